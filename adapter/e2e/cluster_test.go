@@ -29,7 +29,7 @@ func TestNodesShareCatalogAndBucket(t *testing.T) {
 		nodes = append(nodes, n)
 	}
 	written := newModel()
-	from := time.Now().Add(-48 * time.Hour).UnixMilli()
+	from := daysAgo(2).UnixMilli()
 	for i := range envNumber(t, "ROUNDS", 30) {
 		n := nodes[rng.IntN(len(nodes))]
 		list := []sent{{

@@ -23,10 +23,14 @@ compaction: {interval: 24h, level0_files: 2, level0_age: 0s, lateness: 0s, settl
 scrub: {rate: 0B}
 `
 
+// daysAgo is the midnight (UTC) so many days before the last one. Files end at midnight, so samples that begin there
+// make the same files at whatever time a test runs.
+func daysAgo(days int) time.Time { return time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, -days) }
+
 // fillDays writes one metric a day and flushes, for days before now.
 func fillDays(t *testing.T, n *runningNode, metric string, days int) (from time.Time) {
 	t.Helper()
-	from = time.Now().Add(-time.Duration(days) * 24 * time.Hour).Truncate(time.Hour)
+	from = daysAgo(days)
 	for d := range days {
 		s := sent{labels: labels.FromStrings("__name__", metric, "job", "a", "day", fmt.Sprint(d%2))}
 		for i := range int64(100) {

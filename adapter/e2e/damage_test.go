@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"herringbone/storage"
 	"herringbone/storage/series"
@@ -22,7 +21,7 @@ import (
 func newFlushed(t *testing.T, rng *rand.Rand) (*localStore, []string, map[string]string) {
 	t.Helper()
 	c := newLocalStore(t)
-	from := time.Now().Add(-48 * time.Hour).UnixMilli()
+	from := daysAgo(2).UnixMilli()
 	c.append(t, mixture(rng, 24, 12, from))
 	c.flush(t)
 	c.append(t, mixture(rng, 16, 12, from+60_000))

@@ -88,7 +88,7 @@ func TestStartTimestamps(t *testing.T) {
 	n := newNode(t, calmConfig+"downsampling: [{resolution: 5m, after: 1h}]\n")
 	n.args = append(n.args, "--enable-feature=promql-delayed-name-removal,use-start-timestamps")
 	n.startReady()
-	from := time.Now().Add(-72 * time.Hour).Truncate(time.Hour)
+	from := daysAgo(3)
 	list := restarts(from.UnixMilli())
 	j := newJudged(t, list)
 	check := func(state string) {

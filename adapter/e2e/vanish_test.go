@@ -29,7 +29,7 @@ func TestQueriesWhileFilesVanish(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, vanishConfig)
 	n.startReady()
-	from := time.Now().Add(-12 * 24 * time.Hour).Truncate(24 * time.Hour)
+	from := daysAgo(12)
 	body, err := encodeTwo(vanishing(from))
 	if err != nil {
 		t.Fatal(err)
