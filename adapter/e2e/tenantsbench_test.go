@@ -24,7 +24,7 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8)) // Else the quiet one's requests wait in this process for those of the noisy one.
 	n := newNode(b, "tenants: {mode: header}\n")
 	n.startReady()
-	quiet, noisy := &neighbour{n: n, name: "quiet"}, &neighbour{n: n, name: "noisy"}
+	quiet, noisy := &neighbour{n: n, name: "quiet"}, &neighbour{n: n, name: "noisy", discards: true}
 	for _, t := range []*neighbour{quiet, noisy} {
 		t.must(b, "", http.MethodPost, "/api/v1/admin/tenants", "application/json", fmt.Appendf(nil, `{"name":%q}`, t.name))
 	}
@@ -72,6 +72,8 @@ type neighbour struct {
 	n      *runningNode
 	name   string
 	series int // How many newSeries has made.
+	// Answers are read, but not unpacked or kept: a real client does that on another machine.
+	discards bool
 }
 
 // ask returns the status of an answer; tenant "" is the operator.
@@ -89,11 +91,18 @@ func (t *neighbour) ask(ctx context.Context, tenant, method, path, contentType s
 	if strings.HasPrefix(contentType, "application/x-protobuf") {
 		r.Header.Set("Content-Encoding", "snappy")
 	}
+	if t.discards {
+		r.Header.Set("Accept-Encoding", "gzip") // The client asks for it anyway, but then would unpack it.
+	}
 	res, err := t.n.client.Do(r)
 	if err != nil {
 		return 0, "", err
 	}
 	defer res.Body.Close()
+	if t.discards && res.StatusCode/100 == 2 {
+		_, err := io.Copy(io.Discard, res.Body)
+		return res.StatusCode, "", err
+	}
 	text, err := io.ReadAll(res.Body)
 	return res.StatusCode, string(text), err
 }
