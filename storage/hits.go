@@ -90,7 +90,7 @@ func registryHits(ctx context.Context, known *head.Index, generations []*head.Te
 	if len(found) < worthCores {
 		return hitsIn(ctx, generations, found, q)
 	}
-	parts := work.Cores()
+	parts := limits.QueryOf(ctx).Cores()
 	lists, errs := make([][]hit, parts), make([]error, parts)
 	work.EachPart(parts, limits.QueryOf(ctx).Share(func(n int) {
 		lists[n], errs[n] = hitsIn(ctx, generations, found[len(found)*n/parts:len(found)*(n+1)/parts], q)
@@ -103,9 +103,12 @@ const worthCores = 10_000
 
 // hitsIn returns where the series have samples in the query's range.
 func hitsIn(ctx context.Context, generations []*head.Tenant, found []*head.Series, q series.Query) ([]hit, error) {
-	var list hitList
+	list := hitList{hits: make([]hit, 0, min(len(found), worthCores))} // Most series have one; more are reserved first.
 	var ahead []*head.Chunks
 	for n, s := range found {
+		if (n+1)%limits.YieldEvery == 0 {
+			limits.QueryOf(ctx).Yield()
+		}
 		if n%head.PrefetchSeries == 0 {
 			ahead = chunksOf(ahead[:0], generations, found[n:min(n+head.PrefetchSeries, len(found))])
 			head.PrefetchLabels(ahead) // Meets looks at their times, and joinHits at their labels.

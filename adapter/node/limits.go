@@ -1,15 +1,14 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
-	"strconv"
-	"time"
+	runtimemetrics "runtime/metrics"
+	"sync"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/prometheus/client_golang/prometheus"
@@ -37,9 +36,18 @@ func TuneRuntime(c config.Config) error {
 	if c.Tenants.Mode != "" && os.Getenv("GOMAXPROCS") == "" {
 		work.Spare() // It costs some processor time, which is worth it where one's work must not delay another's.
 	}
+	err := setMemoryLimit(c)
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(c.Runtime.GCPercent)
+		var headroom int64
+		if c.Tenants.Mode != "" {
+			headroom = min(tenantsHeadroom, debug.SetMemoryLimit(-1)/headroomShare)
+		}
+		gcPace.set(c.Runtime.GCPercent, headroom)
 	}
+	return err
+}
+
+func setMemoryLimit(c config.Config) error {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return nil
 	}
@@ -49,6 +57,47 @@ func TuneRuntime(c config.Config) error {
 	}
 	debug.SetMemoryLimit(all - sqlMemory(c, all))
 	return nil
+}
+
+// With tenants the heap may grow by at least so many bytes between two garbage collections, or by one in so many of
+// Go's memory limit if that is less. A collection takes all idle cores and delays the requests of all tenants; on a small
+// heap, the wide queries of one would start several a second.
+const tenantsHeadroom, headroomShare = 256 << 20, 16
+
+// gcPacer raises GOGC while the heap is small. Other than a ballast, that takes nothing from the memory limit.
+type gcPacer struct {
+	mu       sync.Mutex // Guards what follows.
+	percent  int        // The least.
+	headroom int64      // Bytes; 0: GOGC is percent.
+	waiting  bool       // For the next collection.
+}
+
+var gcPace gcPacer
+
+func (p *gcPacer) set(percent int, headroom int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.percent, p.headroom = percent, headroom
+	p.applyLocked()
+}
+
+func (p *gcPacer) collected() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.waiting = false; p.headroom > 0 {
+		p.applyLocked()
+	}
+}
+
+func (p *gcPacer) applyLocked() {
+	const smallest = 16 << 20 // Go counts stacks and global variables, too, which matter below that.
+	live := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	runtimemetrics.Read(live)
+	debug.SetGCPercent(max(p.percent, int(100*p.headroom/max(int64(live[0].Value.Uint64()), smallest))))
+	if p.headroom > 0 && !p.waiting {
+		p.waiting = true
+		runtime.AddCleanup(new(*byte), (*gcPacer).collected, p) // Garbage at once.
+	}
 }
 
 // SQLMemory is what the processes of SQL may take together; 0 if there are none.
@@ -193,37 +242,5 @@ func PreferHugePages() error {
 	runtime.KeepAlive(heap)
 	heap = nil
 	runtime.GC()
-	return nil
-}
-
-// turn is for how long a thread of the node keeps a processor that others wait for, the shortest time that Linux
-// knows: 0.1 ms.
-const turn = 100 * time.Microsecond
-
-// takeShortTurns asks the kernel to let the threads of this process take short turns. By default one that reads much
-// for a query keeps its processor for milliseconds while a write that needs little waits for it, several times on its
-// way. Threads and processes that are begun later inherit it. Linux before 6.12 has one length for all and ignores this.
-func takeShortTurns() error {
-	threads, err := os.ReadDir("/proc/self/task")
-	if err != nil {
-		return err
-	}
-	for _, t := range threads {
-		id, err := strconv.Atoi(t.Name())
-		if err != nil {
-			return err
-		}
-		a, err := unix.SchedGetAttr(id, 0)
-		if errors.Is(err, unix.ESRCH) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		a.Runtime = uint64(turn)
-		if err := unix.SchedSetAttr(id, a, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-			return err
-		}
-	}
 	return nil
 }

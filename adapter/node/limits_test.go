@@ -5,7 +5,9 @@ import (
 	"errors"
 	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
+	runtimemetrics "runtime/metrics"
 	"strconv"
 	"strings"
 	"testing"
@@ -58,33 +60,6 @@ func TestPreferHugePages(t *testing.T) {
 	}
 	if now > resident+4*hugePortion {
 		t.Errorf("it took %d MiB of memory", (now-resident)>>20)
-	}
-}
-
-// TestTakeShortTurns looks at what the kernel says of the process' threads.
-func TestTakeShortTurns(t *testing.T) {
-	if err := takeShortTurns(); err != nil {
-		t.Fatal(err)
-	}
-	threads, err := os.ReadDir("/proc/self/task")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, thread := range threads {
-		id, err := strconv.Atoi(thread.Name())
-		if err != nil {
-			t.Fatal(err)
-		}
-		switch a, err := unix.SchedGetAttr(id, 0); {
-		case errors.Is(err, unix.ESRCH): // It has ended.
-		case err != nil:
-			t.Fatal(err)
-		case a.Runtime == 0:
-			t.Log("this kernel has one length of turns for all")
-			return
-		case time.Duration(a.Runtime) != turn:
-			t.Errorf("a thread's turns are of %v", time.Duration(a.Runtime))
-		}
 	}
 }
 
@@ -161,6 +136,40 @@ func TestTuneRuntime(t *testing.T) {
 			}
 		})
 	}
+}
+
+// With tenants a small heap is collected less often, and a large one as configured.
+func TestHeadroomOfTenants(t *testing.T) {
+	percent, limit := debug.SetGCPercent(100), debug.SetMemoryLimit(-1)
+	t.Cleanup(func() {
+		gcPace.set(percent, 0)
+		debug.SetMemoryLimit(limit)
+	})
+	setOrUnset(t, "GOGC", "")
+	setOrUnset(t, "GOMEMLIMIT", "")
+	t.Setenv("GOMAXPROCS", "2") // So it is left alone.
+	c := config.Default()
+	c.Tenants.Mode, c.Runtime.MemoryLimit = "header", 16<<30
+	if err := TuneRuntime(c); err != nil {
+		t.Fatal(err)
+	}
+	await := func(heap string, raised bool) {
+		t.Helper()
+		now := []runtimemetrics.Sample{{Name: "/gc/gogc:percent"}}
+		for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+			runtime.GC()
+			runtimemetrics.Read(now)
+			if got := int(now[0].Value.Uint64()); raised && got > c.Runtime.GCPercent || !raised && got == c.Runtime.GCPercent {
+				return
+			}
+		}
+		t.Fatalf("GOGC of a heap that is %s: %d", heap, now[0].Value.Uint64())
+	}
+	await("small", true)
+	large := make([]byte, 2*tenantsHeadroom)
+	await("large", false)
+	runtime.KeepAlive(large)
+	await("small again", true)
 }
 
 // What SQL's processes may take is taken off the node's limit, in small containers too.

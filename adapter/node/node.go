@@ -44,6 +44,7 @@ import (
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
+	"herringbone/storage/work"
 )
 
 // Options are what belongs to one process rather than to the stored data; the rest
@@ -137,8 +138,8 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	if err := PreferHugePages(); err != nil {
 		log.Debug("could not ask for huge pages", "err", err)
 	}
-	if err := takeShortTurns(); err != nil {
-		log.Debug("could not ask for short turns on the processors", "err", err)
+	if err := work.SetTimeSlice(os.Getpid(), work.ShortSlice); err != nil {
+		log.Debug("could not set the time slice of threads", "err", err)
 	}
 	if n.descriptors, err = DivideDescriptors(cfg.Storage.MaxOpenFiles); err != nil {
 		return err

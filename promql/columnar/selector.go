@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
@@ -89,6 +90,9 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 			r.found = slices.Grow(r.found, len(r.found)) // append copies long lists four times as often.
 		}
 		r.found = append(r.found, set.At())
+		if len(r.found)%limits.YieldEvery == 0 {
+			e.Limits.Yield()
+		}
 	}
 	if err := set.Err(); err != nil {
 		return err
@@ -140,7 +144,6 @@ func (r *reading) work(c computer) {
 		return
 	}
 	w := &worker{reading: r, computer: c, rows: make([]float64, size), metrics: make([]labels.Labels, most)}
-	turns := r.Limits.Turns()
 	for !r.failed.Load() {
 		p := r.next.Add(1) - 1
 		if int(p)*r.portion >= len(r.found) {
@@ -154,7 +157,7 @@ func (r *reading) work(c computer) {
 		if err != nil {
 			r.fail(err)
 		}
-		turns.Next()
+		r.Limits.Yield()
 	}
 }
 

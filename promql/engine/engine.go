@@ -319,7 +319,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		return nil, err
 	}
 	stmt := q.Query.Statement().(*parser.EvalStmt)
-	c := columnar.Query{Source: q.source.ColumnSource(), Statement: stmt, Options: q.engine.options, Cores: idleCores(running)}
+	c := columnar.Query{Source: q.source.ColumnSource(), Statement: stmt, Options: q.engine.options, Cores: min(idleCores(running), limits.QueryOf(ctx).Cores())}
 	c.Options.LookbackDelta = stmt.LookbackDelta
 	if err := columnar.Check(stmt.Expr, c.Options); err != nil {
 		return nil, err

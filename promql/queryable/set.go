@@ -541,7 +541,6 @@ type account struct {
 	running     *queries.Running
 	reservation *queries.Reservation
 	limits      *limits.Query
-	turns       *limits.Turns
 	use         Use
 	copies      int64
 	labelsOnly  bool
@@ -566,7 +565,6 @@ func newAccount(ctx context.Context, use Use, n int, hints *storage.SelectHints)
 		return nil
 	}
 	a := &account{ctx: ctx, running: queries.Of(ctx), reservation: r, limits: limits.QueryOf(ctx), use: use, copies: 2}
-	a.turns = a.limits.Turns()
 	if use.Copies != nil {
 		a.copies = int64(use.Copies(n))
 	}
@@ -598,7 +596,9 @@ func (a *account) series(ls labels.Labels) error {
 	if err := a.limits.Found(1); err != nil {
 		return err
 	}
-	a.found++
+	if a.found++; a.found%limits.YieldEvery == 0 {
+		a.limits.Yield()
+	}
 	n := int64(seriesBytes)
 	switch a.use.Kind {
 	case Evaluated:
@@ -640,7 +640,7 @@ func (a *account) read(s *series.Samples) error {
 		n = min(int64(s.Len())*pointSize(s, pointBytes)/4, frameBytes-a.points)
 	}
 	if a.done++; a.done%seriesOfTurn == 0 {
-		a.turns.Next()
+		a.limits.Yield()
 	}
 	a.points += n
 	return a.grow(n)

@@ -145,7 +145,7 @@ type account struct {
 	writes atomic.Int64 // In flight.
 	uses   [kinds]use
 
-	processors rate // Seconds that queries have had.
+	processors, lately rate // Seconds that queries have had: see Query.worked and Query.busy.
 }
 
 const (

@@ -10,7 +10,6 @@ import (
 
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // ofQueries reports whether any limit is to be looked at when a tenant asks.
@@ -29,35 +28,15 @@ type Query struct {
 	series  atomic.Int64
 	cpu     atomic.Int64 // Nanoseconds.
 	timed   bool         // They are measured.
+
+	mu      sync.Mutex // Guards threads.
+	threads []*thread  // That are in Work.
 }
 
 // Took adds CPU time that was measured elsewhere.
 func (q *Query) Took(d time.Duration) {
 	if q != nil {
 		q.cpu.Add(int64(d))
-	}
-}
-
-// Work runs fn, a part of the query, and adds its CPU time, but for what other goroutines do.
-func (q *Query) Work(fn func()) {
-	if q == nil || !q.timed {
-		fn()
-		return
-	}
-	q.Took(work.OnCPU(fn))
-}
-
-// Share returns fn for work.Run and work.EachPart, which call it with 0 in a goroutine that is in Work already.
-func (q *Query) Share(fn func(i int)) func(i int) {
-	if q == nil || !q.timed {
-		return fn
-	}
-	return func(i int) {
-		if i == 0 {
-			fn(0)
-			return
-		}
-		q.Work(func() { fn(i) })
 	}
 }
 

@@ -1,7 +1,6 @@
 package work
 
 import (
-	"runtime"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -14,16 +13,8 @@ func ProcessCPU(pid int) time.Duration {
 	return clock(int32(^pid)<<3 | processClock)
 }
 
-// OnCPU runs fn and returns for how long this goroutine was on a processor meanwhile.
-func OnCPU(fn func()) time.Duration {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	began := ThreadCPU()
-	fn()
-	return ThreadCPU() - began
-}
-
-// ThreadCPU is the CPU time of the thread that calls it. Two of them can be compared within OnCPU.
+// ThreadCPU is the CPU time of the thread that calls it. Only a goroutine that is locked to its thread can
+// compare two.
 func ThreadCPU() time.Duration { return clock(unix.CLOCK_THREAD_CPUTIME_ID) }
 
 func clock(id int32) time.Duration {
