@@ -62,31 +62,37 @@ func newClusterBench(b *testing.B, nodes ...*runningNode) *clusterBench {
 }
 
 func (c *clusterBench) run(b *testing.B) {
-	written, earlier, value := 0, 0, uint64(1) // Loads that were written, and those of before; the last values.
+	written, sender := 0, uint64(1) // Loads that were written; the last sender.
 	begin := c.load.Start
+	earlier := begin.Add(-72 * time.Hour) // Where the oldest load begins.
 	at := func(n int) time.Time { return begin.Add(time.Duration(n) * c.load.Duration) }
 	newest := func() { written++; c.write(b, at(written), 1) }
+	older := func() { earlier = earlier.Add(-c.load.Duration); c.write(b, earlier, 1) }
 	c.write(b, begin, 1) // Makes the series.
 	for _, kind := range []struct {
 		name  string
 		write func()
 	}{
 		{"in order", newest},
-		{"backfill", func() { earlier--; c.write(b, at(earlier-1000), 1) }},
+		{"backfill", older},
 		{"sent again", func() { c.write(b, begin, 1) }},
-		{"other values", func() { value++; c.write(b, begin, value) }},
+		{"ever more senders", func() { sender++; c.write(b, begin, sender) }},
 	} {
 		b.Run(kind.name, func(b *testing.B) {
 			c.measure(b, func() {}, kind.write)
 		})
 	}
 	c.nodes[0].flush()
+	begin, written = at(written+1).Add(time.Hour), 0
+	c.load.Duration = time.Hour
 	b.Run("an hour with its flush", func(b *testing.B) {
-		c.load.Duration, begin, written = time.Hour, at(written+1).Add(time.Hour), 0
 		c.measure(b, func() {}, func() {
 			newest()
 			c.nodes[0].flush()
 		})
+	})
+	b.Run("second of a pair an hour late", func(b *testing.B) {
+		c.measure(b, func() { c.nodes[0].flush(); older() }, func() { c.write(b, earlier, 2) })
 	})
 }
 
@@ -102,7 +108,8 @@ func (c *clusterBench) measure(b *testing.B, prepare, fn func()) {
 	b.ReportMetric(float64(spent.Nanoseconds())/float64(int64(b.N)*c.load.Samples()), "cpu-ns/sample")
 }
 
-// write sends the samples of the load, moved to another time, with values of their own.
+// write sends the samples of the load, moved to another time, as a sender scrapes them: each seed has values of its
+// own, at other moments of the interval.
 func (c *clusterBench) write(b *testing.B, start time.Time, seed uint64) {
 	load, shape := c.load, workload.DefaultShape()
 	load.Start, load.Seed = start, seed

@@ -260,7 +260,9 @@ func (o *Origin) known(refs *refTable, ref chunks.HeadSeriesRef, samples int) *C
 
 func (o *Origin) merged(samples int, grown int64, next uint16) {
 	o.read += samples
-	o.gen.Grow(grown)
+	if grown != 0 { // Most samples fit into a chunk that is there, and all writers share the counter.
+		o.gen.Grow(grown)
+	}
 	o.next = max(o.next, next)
 }
 

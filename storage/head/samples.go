@@ -3,6 +3,7 @@ package head
 import (
 	"cmp"
 	"math"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -53,6 +54,7 @@ type shared struct {
 type rare struct {
 	histograms []histogramList
 	exemplars  []series.Exemplar
+	filter     timeFilter
 	free       struct{ after, before int64 } // No sample is after the one time and before the other.
 	before     int64                         // If the last chunk is behind: the newest time of those before it.
 	latest     map[int64]layered             // By time: what is seen instead of the sample in the chunks.
@@ -352,22 +354,22 @@ func (m *Chunks) Holds(minT, maxT int64) bool {
 	defer m.mu.Unlock()
 	for c := range m.chunks(minT) {
 		from, to, _ := m.span(c)
-		if to >= minT && from <= maxT && slices.ContainsFunc(m.times(c), func(t int64) bool { return t >= minT && t <= maxT }) {
+		if to >= minT && from <= maxT && slices.ContainsFunc(m.times(nil, c), func(t int64) bool { return t >= minT && t <= maxT }) {
 			return true
 		}
 	}
 	return false
 }
 
-// times returns the times of a chunk's samples. Series.mu is held.
-func (m *Chunks) times(c *chunk) (times []int64) {
+// times appends the times of a chunk's samples. Series.mu is held.
+func (m *Chunks) times(times []int64, c *chunk) []int64 {
 	if c.isList() {
 		for _, h := range m.rare.histograms[c.base].list {
 			times = append(times, h.T)
 		}
 		return times
 	}
-	return m.shared.arena.appendTimes(nil, c)
+	return m.shared.arena.appendTimes(times, c)
 }
 
 // CountDays calls fn with days and how many samples the series has of them; a day may come several times. Of two
@@ -380,7 +382,7 @@ func (m *Chunks) CountDays(fn func(day int64, n int)) {
 		switch first := series.Day(minT); {
 		case minT > maxT:
 		case first != series.Day(maxT):
-			for _, t := range m.times(c) {
+			for _, t := range m.times(nil, c) {
 				fn(series.Day(t), 1)
 			}
 		case c.isList():
@@ -630,6 +632,72 @@ func (p *pages[T]) get(n uint32) *T {
 	return (*T)(unsafe.Add(unsafe.Pointer(page), uintptr((n-1)%pageLen)*unsafe.Sizeof(page[0])))
 }
 
+// timeFilter is a Bloom filter of the times of a series' samples. Only series have one that get samples between older
+// ones, as from the second Prometheus of a pair when it catches up: each would else be searched for in all later chunks.
+type timeFilter struct {
+	words  []uint64 // None, or a power of two. A time sets bits in one.
+	count  int32    // Of times in them.
+	missed int32    // Chunks that were searched in vain before it was made.
+}
+
+const (
+	// timesOfWord is how many times a word has at most, on average: then about one in 200 new ones is searched for.
+	timesOfWord = 4
+	// Samples that are at most littleLate milliseconds late are not worth the memory. A filter is made when
+	// searches for others have looked through manyMissed chunks.
+	littleLate, manyMissed = 4 * 60_000, 16
+)
+
+func (f *timeFilter) place(t int64) (word *uint64, mask uint64) {
+	const golden = 0x9E3779B97F4A7C15
+	h := uint64(t) * golden
+	h = (h ^ h>>32) * golden
+	return &f.words[(h>>16)&uint64(len(f.words)-1)], 1<<(h>>58) | 1<<(h>>52&63) | 1<<(h>>46&63) | 1<<(h>>40&63)
+}
+
+func (f *timeFilter) add(t int64) {
+	word, mask := f.place(t)
+	*word |= mask
+	f.count++
+}
+
+// lacks reports whether there is surely no sample at t.
+func (f *timeFilter) lacks(t int64) bool {
+	if f.words == nil {
+		return false
+	}
+	word, mask := f.place(t)
+	return *word&mask != mask
+}
+
+// filterTime puts the time of the last sample into the filter, if the series needs one, and returns the bytes of memory
+// that it took. Chunks.mu is held.
+func (m *Chunks) filterTime(t int64) (grown int64) {
+	f := &m.rare.filter
+	switch {
+	case f.missed < manyMissed:
+		return 0
+	case int(f.count) < timesOfWord*len(f.words):
+		f.add(t)
+		return 0
+	}
+	samples, before := 0, len(f.words)
+	m.eachTime(func(int64) { samples++ })
+	f.words, f.count = make([]uint64, 1<<bits.Len(uint(samples*3/2/timesOfWord))), 0
+	m.eachTime(f.add)
+	return 8 * int64(len(f.words)-before)
+}
+
+// eachTime calls fn with the times of all samples. Chunks.mu is held.
+func (m *Chunks) eachTime(fn func(t int64)) {
+	var room [longChunk]int64
+	for c := range m.chunks(math.MinInt64) {
+		for _, t := range m.times(room[:0], c) {
+			fn(t)
+		}
+	}
+}
+
 // index finds samples of a series by their times. Only series with very many samples in no order have
 // one: it takes more memory than they do.
 type chunkIndex struct {
@@ -663,7 +731,7 @@ func (m *Chunks) searched(looked int) {
 	r.index.chunks = make(map[int64]uint32, looked*shortChunk)
 	for before, n := uint32(0), m.first; n != 0; {
 		c := m.shared.arena.chunks.get(n)
-		for _, t := range m.times(c) {
+		for _, t := range m.times(nil, c) {
 			r.index.chunks[t] = n
 		}
 		before, n = n, c.link^before
@@ -681,7 +749,7 @@ func (m *Chunks) lookUp(t int64) (c *chunk, at int) {
 }
 
 // noteTime is called when a sample was put into the last chunk. It returns the bytes of memory that
-// the index takes for it, if there is one. Series.mu is held.
+// filter and index take for it, if there are any. Series.mu is held.
 func (m *Chunks) noteTime(t int64) (grown int64) {
 	switch {
 	case t > m.newest:
@@ -695,12 +763,15 @@ func (m *Chunks) noteTime(t int64) (grown int64) {
 	case m.rare != nil && t > m.rare.free.after && t < m.rare.free.before:
 		m.rare.free.after = t
 	}
-	if m.rare == nil || !m.rare.index.made() {
+	if m.rare == nil {
 		return 0
+	}
+	if grown = m.filterTime(t); !m.rare.index.made() {
+		return grown
 	}
 	x := m.rare.index
 	x.chunks[t] = m.last
-	grown = int64(len(x.chunks)-x.counted) * chunkIndexBytes
+	grown += int64(len(x.chunks)-x.counted) * chunkIndexBytes
 	x.counted = len(x.chunks)
 	return grown
 }
@@ -959,7 +1030,7 @@ func (m *Chunks) seen(c *chunk, at int, t int64) layered {
 // samples that are a little late it is soon known whether they are new. For others all chunks may be
 // looked through, and then it is known up to which time those that follow are new. Series.mu is held.
 func (m *Chunks) search(t int64) (c *chunk, at int) {
-	if m.isNew(t) {
+	if m.isNew(t) || m.rare != nil && m.rare.filter.lacks(t) {
 		return nil, 0
 	}
 	if m.rare != nil && m.rare.index.made() {
@@ -978,6 +1049,9 @@ func (m *Chunks) search(t int64) (c *chunk, at int) {
 			if at := m.find(c, t); at >= 0 {
 				if looked > 1 {
 					m.ensureRare().found = chunkPlace{c.link ^ after, n}
+					if m.rare.filter.words != nil { // Then hardly any search is in vain, and these must lead to an index.
+						m.searched(looked)
+					}
 				}
 				return c, at
 			}
@@ -992,6 +1066,9 @@ func (m *Chunks) search(t int64) (c *chunk, at int) {
 	if looked > 1 {
 		r := m.ensureRare()
 		r.free.after, r.free.before = t, min(before, m.after(c, t))
+		if m.newest-t > littleLate {
+			r.filter.missed = int32(min(int(r.filter.missed)+looked, manyMissed))
+		}
 	}
 	m.searched(looked)
 	return nil, 0

@@ -199,6 +199,7 @@ func TestRunsInAnyOrder(t *testing.T) {
 	rng := seriestest.Seeded(t, "HERRINGBONE_ORDER_SEED")
 	for range 400 {
 		m, want := oneSeries(t), map[int64]bool{}
+		unit := []int64{1, 1000}[rng.IntN(2)] // Some are late enough for a filter.
 		for range 1 + rng.IntN(12) {
 			at, step := rng.Int64N(5000), 1+rng.Int64N(3)
 			if rng.IntN(2) == 0 {
@@ -209,7 +210,7 @@ func TestRunsInAnyOrder(t *testing.T) {
 				if at += step; shuffled {
 					at = rng.Int64N(5000)
 				}
-				w := write{sample: record.RefSample{T: at, V: float64(rng.IntN(1 << 30))}}
+				w := write{sample: record.RefSample{T: unit * at, V: float64(rng.IntN(1 << 30))}}
 				if histograms {
 					w.h = &histogram.Histogram{Count: rng.Uint64()}
 				}
@@ -224,10 +225,15 @@ func TestRunsInAnyOrder(t *testing.T) {
 
 // Very many samples in no order are found to be new, or to be there, without a search through all.
 func TestManyInNoOrder(t *testing.T) {
+	t.Run("within a minute", func(t *testing.T) { manyInNoOrder(t, 1) })
+	t.Run("over hours", func(t *testing.T) { manyInNoOrder(t, 1000) })
+}
+
+func manyInNoOrder(t *testing.T, unit int64) {
 	rng := seriestest.Seeded(t, "HERRINGBONE_ORDER_SEED")
 	m, want := oneSeries(t), map[int64]float64{}
 	for i := range 40_000 {
-		s := record.RefSample{T: rng.Int64N(60_000), V: float64(i)}
+		s := record.RefSample{T: unit * rng.Int64N(60_000), V: float64(i)}
 		grown, next := m.MergeFloats([]record.RefSample{s}, 0)
 		if _, again := want[s.T]; again != (next > 0) {
 			t.Fatalf("sample %d at %d: layer %d, written before: %v", i, s.T, next, again)
@@ -252,6 +258,34 @@ func TestManyInNoOrder(t *testing.T) {
 	}
 	if got.Len() != len(want) {
 		t.Errorf("%d samples of %d", got.Len(), len(want))
+	}
+}
+
+// The second Prometheus of a pair catches up: hardly any of its samples is searched for, and all are found afterwards.
+func TestSamplesBetweenOlderOnes(t *testing.T) {
+	const begin, step, count = 1_700_000_000_000, 15_000, 1000
+	m, searched := oneSeries(t), 0
+	offsets := []int64{0, 4321, 9000}
+	for _, offset := range offsets {
+		for i := range int64(count) {
+			at := begin + i*step + offset
+			if !m.isNew(at) && !m.ensureRare().filter.lacks(at) {
+				searched++
+			}
+			if _, next := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
+				t.Fatalf("the first sample at %d replaces another", at)
+			}
+		}
+	}
+	if searched > count/50 {
+		t.Errorf("%d samples were searched for", searched)
+	}
+	for _, offset := range offsets {
+		for i := range int64(count) {
+			if _, next := m.MergeFloats([]record.RefSample{{T: begin + i*step + offset, V: 2}}, 0); next == 0 {
+				t.Fatalf("sample %d at offset %d was not found", i, offset)
+			}
+		}
 	}
 }
 

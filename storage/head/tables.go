@@ -182,7 +182,7 @@ func (m *Chunks) Days() []int64 {
 			days = addDay(days, first)
 			continue
 		}
-		for _, t := range m.times(c) {
+		for _, t := range m.times(nil, c) {
 			days = addDay(days, series.Day(t))
 		}
 	}
