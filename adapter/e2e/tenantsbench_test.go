@@ -33,7 +33,7 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 	noisy.must(b, "", http.MethodPatch, "/api/v1/admin/tenants/noisy", "application/json",
 		[]byte(`{"settings":{"limits":{"samples_per_second":5000,"active_series":12000,"concurrent_queries":1}}}`))
 
-	const span = 20 * time.Second // Of each half of a pair.
+	const span = time.Minute // Of each half of a pair. With fewer requests, one or two of them decide the p99.
 	took := map[string][]float64{}
 	for pair := 0; b.Loop(); pair++ {
 		now := map[string]float64{}
