@@ -270,7 +270,7 @@ func TestCompression(t *testing.T) {
 		h.ServeHTTP(w, r)
 		return w
 	}
-	long := "/api/v1/query?query=%22" + strings.Repeat("long+", 1000) + "%22" // A string, which is its own answer.
+	long := "/api/v1/query?time=60&query=%22" + strings.Repeat("long+", 1000) + "%22" // A string, which is its own answer.
 	for _, target := range []string{long, "/api/v1/openapi.yaml"} {
 		want := ask(target, "identity").Body.String()
 		w := ask(target, "deflate, gzip")
