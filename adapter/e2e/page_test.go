@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+	"time"
 )
 
 const pageSources = "../page"
@@ -124,7 +125,21 @@ func TestPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	tenants := newNode(t, "tenants: {mode: token}\n")
+	tenants.startReady()
+	printed, err := exec.CommandContext(t.Context(), adapterBinary, "token", "first", "--config.file="+tenants.config, "--data.dir="+tenants.dir).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	operator := string(bytes.TrimSpace(printed))
+	await(t, "the node to know the token", time.Minute, func() error {
+		withToken := *tenants.server
+		withToken.address = "operator:" + operator + "@" + tenants.address
+		_, err := withToken.get("/api/v1/admin/tenants")
+		return err
+	})
 	pageTool(t, []string{
+		"PAGE_TENANTS=" + tenants.url("/"), "PAGE_OPERATOR=" + operator,
 		"PAGE_URL=" + proxy.URL + prefix + "/", "PAGE_DIRECT=" + s.url("/"), "PAGE_HOSTILE=" + hostileText, "PAGE_BROWSER=" + browser,
 		"PAGE_PID=" + strconv.Itoa(s.process.pid()), "PAGE_COMMAND=" + string(command),
 	}, "npm", "test")

@@ -21,9 +21,9 @@ after(() => browser.close());
 /**
  * visit runs a test on a page that it opens. The test fails if the browser reports
  * an error: an exception, or anything that the Content-Security-Policy refuses.
- * Answers that the test expects to fail are given as allowed.
+ * Answers that the test expects to fail are given as allowed, the address of another node as node.
  */
-export function visit(name, path, run, { allowed = [], ...options } = {}) {
+export function visit(name, path, run, { allowed = [], node = base, ...options } = {}) {
   test(name, { timeout: 60_000 }, async () => {
     const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, timezoneId: 'Europe/Berlin', ...options });
     const complaints = [];
@@ -32,7 +32,7 @@ export function visit(name, path, run, { allowed = [], ...options } = {}) {
     page.on('console', (m) => m.type() === 'error' && complaints.push(m.text()));
     page.setDefaultTimeout(20_000);
     try {
-      await page.goto(base + path);
+      await page.goto(node + path);
       await run(page);
     } catch (e) {
       const shown = await page.locator('body').innerText();

@@ -87,3 +87,30 @@ visit('dark colours and UTC are kept', 'query?g0.expr=memory_used_bytes', async 
   assert.equal(await page.evaluate(() => document.documentElement.dataset.theme), 'dark');
   await accessible(page);
 });
+
+visit('an operator creates, changes and deletes a tenant', 'status?show=tenants', async (page) => {
+  await page.getByRole('form', { name: 'Who asks' }).getByLabel('Token').fill(process.env.PAGE_OPERATOR);
+  await page.getByRole('button', { name: 'Use' }).click();
+  const form = page.getByRole('form', { name: 'Create or change a tenant' });
+  const row = page.getByRole('row', { name: /^team-a/ });
+  const submit = async (button, settings) => {
+    await form.getByLabel('Tenant').fill('team-a');
+    await form.getByLabel('Settings').fill(settings);
+    await form.getByRole('button', { name: button }).click();
+  };
+  await submit('Create', 'retention=90d');
+  await page.getByText('Settings must be a JSON object').waitFor();
+  await submit('Create', '{"retention": "soon"}');
+  await page.getByText('settings of tenant team-a').waitFor();
+  await submit('Create', '{"retention": "90d", "limits": {"active_series": 5, "concurrent_queries": 2}}');
+  await row.getByText('"retention":"90d"').waitFor();
+  await submit('Save', '{"limits": {"active_series": 7}}');
+  await row.getByText('{"limits":{"active_series":7}}', { exact: true }).waitFor(); // What was left out is taken back.
+  await form.getByLabel('Tenant').fill('team-a');
+  assert.equal(await form.getByLabel('Settings').inputValue(), '{"limits":{"active_series":7}}');
+  await accessible(page);
+  page.once('dialog', (d) => d.accept());
+  await form.getByRole('button', { name: 'Delete' }).click();
+  await page.getByText('Tenant team-a is deleted. Receipt: ').waitFor();
+  await row.waitFor({ state: 'detached' });
+}, { node: process.env.PAGE_TENANTS, allowed: ['401', '400'] });

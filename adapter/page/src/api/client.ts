@@ -16,7 +16,7 @@ export class ApiError extends Error {
 export type Params = Record<string, string | string[] | undefined>;
 
 export interface Request {
-  method?: 'GET' | 'POST' | 'DELETE';
+  method?: 'GET' | 'POST' | 'PATCH' | 'DELETE';
   /** Sent as JSON instead of a form. */
   json?: unknown;
   signal?: AbortSignal;

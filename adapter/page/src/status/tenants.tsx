@@ -11,8 +11,17 @@ import { Time } from '../parts/time';
 interface Tenant {
   name: string;
   created?: number;
-  settings: Record<string, unknown>;
+  settings: Settings;
   tokens: number;
+  receipt?: string;
+}
+
+type Settings = Record<string, unknown>;
+
+/** Changes counts what was changed here: tenants and tokens are then asked for again. */
+interface Changes {
+  changes: number;
+  changed: () => void;
 }
 
 /** Used is a tenant's row of one day. */
@@ -28,10 +37,12 @@ interface Used {
 
 /** Tenants shows those that the token may see, what they use, and their tokens. */
 export function Tenants() {
+  const [changes, setChanges] = useState(0);
+  const changed = () => setChanges((n) => n + 1);
   return (
     <>
-      <Usage />
-      <Tokens />
+      <Usage changes={changes} changed={changed} />
+      <Tokens changes={changes} changed={changed} />
     </>
   );
 }
@@ -49,17 +60,93 @@ function sum(days: Used[]): Map<string, Used> {
 }
 
 /** Usage lists tenants with what they have used. A click asks for another one. */
-function Usage() {
-  const asked = useAnswer((signal) => data<Tenant[]>('api/v1/admin/tenants', {}, { signal }), [], 10_000);
+function Usage({ changes, changed }: Changes) {
+  const asked = useAnswer((signal) => data<Tenant[]>('api/v1/admin/tenants', {}, { signal }), [changes], 10_000);
   const used = useAnswer(async (signal) => sum(await data<Used[]>('api/v1/tenants/usage', {}, { signal })), [], 60_000);
   const rows = asked.data?.map((t): Row => ({ ...t, used: used.data?.get(t.name) }));
   return (
     <section className="panel">
       <h2>Tenants, and what they have used in 30 days</h2>
+      {asked.data && <TenantForm tenants={asked.data} changed={changed} />}
       {asked.error && <Failure error={asked.error} />}
       {used.error && <Failure error={used.error} />}
       {rows && <DataGrid label="Tenants" columns={columns} rows={rows} onRow={(t) => changeIdentity({ ...identity(), tenant: t.name })} />}
     </section>
+  );
+}
+
+const isSection = (value: unknown): value is Settings => typeof value === 'object' && value !== null && !Array.isArray(value);
+
+const example = '{"retention": "90d"}';
+
+function parseSettings(text: string): Settings {
+  let why = '';
+  try {
+    const settings: unknown = JSON.parse(text.trim() || '{}');
+    if (isSection(settings)) return settings;
+  } catch (e) {
+    why = `: ${(e as Error).message}`;
+  }
+  throw new Error(`Settings must be a JSON object such as ${example}${why}`);
+}
+
+/** mergePatch is the JSON merge patch that makes after of before: what is gone is null in it. */
+function mergePatch(before: Settings, after: Settings): Settings {
+  const patch = { ...after };
+  for (const [key, old] of Object.entries(before)) {
+    const now = after[key];
+    patch[key] = isSection(old) && isSection(now) ? mergePatch(old, now) : (now ?? null);
+  }
+  return patch;
+}
+
+/** TenantForm creates the tenant that it names or, if there is one, changes or deletes it. */
+function TenantForm({ tenants, changed }: { tenants: Tenant[]; changed: () => void }) {
+  const [name, setName] = useState('');
+  // What was typed, and the settings that it began with: keys that others add meanwhile stay.
+  const [draft, setDraft] = useState<{ text: string; from?: Tenant }>();
+  const [busy, setBusy] = useState(false);
+  const [outcome, setOutcome] = useState<string | Error>();
+  const known = tenants.find((t) => t.name === name.trim());
+  const edited = draft && draft.from?.name === known?.name ? draft : { text: known ? JSON.stringify(known.settings) : '', from: known };
+  const path = `api/v1/admin/tenants/${encodeURIComponent(name.trim())}`;
+  const attempt = async (act: () => Promise<string>) => {
+    setBusy(true);
+    setOutcome(undefined);
+    try {
+      setOutcome(await act());
+      setName('');
+      setDraft(undefined);
+      changed();
+    } catch (e) {
+      setOutcome(e as Error);
+    }
+    setBusy(false);
+  };
+  const save = () => attempt(async () => {
+    const settings = parseSettings(edited.text);
+    if (edited.from) await send(path, {}, { method: 'PATCH', json: { settings: mergePatch(edited.from.settings, settings) } });
+    else await send('api/v1/admin/tenants', {}, { method: 'POST', json: { name: name.trim(), settings } });
+    return `Tenant ${name} is saved. Nodes apply its settings within ten seconds.`;
+  });
+  const remove = () => {
+    if (!confirm(`Delete the tenant ${name} with all its samples and tokens? This cannot be undone.`)) return;
+    void attempt(async () => {
+      const { receipt } = await data<Tenant>(path, {}, { method: 'DELETE' });
+      return `Tenant ${name} is deleted.${receipt ? ` Receipt: ${receipt}` : ''}`;
+    });
+  };
+  return (
+    <>
+      <form className="delete-form" aria-label="Create or change a tenant" onSubmit={(e) => (e.preventDefault(), void save())}>
+        <label className="field"><span>Tenant</span><input value={name} required list="tenants" placeholder="new or existing" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
+        <datalist id="tenants">{tenants.map((t) => <option key={t.name} value={t.name} />)}</datalist>
+        <label className="field wide"><span>Settings</span><input value={edited.text} placeholder={example} spellCheck={false} onChange={(e) => setDraft({ ...edited, text: e.target.value })} /></label>
+        <button type="submit" disabled={busy}>{known ? 'Save' : 'Create'}</button>
+        {known && <button type="button" className="danger" disabled={busy} onClick={remove}>Delete</button>}
+      </form>
+      {outcome instanceof Error ? <Failure error={outcome} /> : outcome && <p className="note" role="status">{outcome}</p>}
+    </>
   );
 }
 
@@ -92,15 +179,14 @@ interface Token {
 const rights = [['read', 'Read'], ['write', 'Write'], ['delete', 'Delete'], ['admin', 'Admin']] as const;
 
 /** Tokens lists those that may be revoked here, and makes new ones. */
-function Tokens() {
-  const [changes, setChanges] = useState(0);
+function Tokens({ changes, changed }: Changes) {
   const [error, setError] = useState<Error>();
   const asked = useAnswer((signal) => data<Token[]>('api/v1/admin/tokens', {}, { signal }), [changes]);
   const attempt = async (act: () => Promise<unknown>) => {
     setError(undefined);
     try {
       await act();
-      setChanges((n) => n + 1);
+      changed();
     } catch (e) {
       setError(e as Error);
     }
