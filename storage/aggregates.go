@@ -95,7 +95,9 @@ func (r *Querier) SelectAggregates(ctx context.Context, t series.Tenant, q aggre
 	}
 	set.buckets = make([]bucketScan, len(set.scans))
 	if !q.NoSamples {
-		set.choose()
+		if err := set.choose(); err != nil {
+			return nil, errors.Join(fmt.Errorf("select aggregates: %w", err), set.Close())
+		}
 	}
 	return set, nil
 }
@@ -116,12 +118,15 @@ func mod(t, n int64) int64 { return (t%n + n) % n }
 
 // choose decides for every series which aggregates are used, and tells the scans
 // of samples what is left for them to read.
-func (s *aggregateSet) choose() {
+func (s *aggregateSet) choose() error {
 	needed := make([][]int32, len(s.scans))
 	for from := 0; from < len(s.hits); {
 		hits := sameSeries(s.hits[from:])
 		from += len(hits)
-		used := s.chooseRanges(hits)
+		used, err := s.chooseRanges(hits)
+		if err != nil {
+			return err
+		}
 		s.used = append(s.used, used)
 		for _, h := range hits {
 			if h.memory == nil && !s.skips(h, used) {
@@ -133,12 +138,13 @@ func (s *aggregateSet) choose() {
 		slices.Sort(numbers)
 		s.scans[i].found = numbers
 	}
+	return nil
 }
 
 // chooseRanges chooses which of the aggregates among a series' hits are used: of those whose
 // samples are kept, the coarsest that may replace their originals, and of the others what
 // these leave.
-func (s *aggregateSet) chooseRanges(hits []hit) aggregateRanges {
+func (s *aggregateSet) chooseRanges(hits []hit) (aggregateRanges, error) {
 	var kept, dropped aggregateRanges
 	s.originals = s.originals[:0]
 	for i, h := range hits {
@@ -161,7 +167,7 @@ func (s *aggregateSet) chooseRanges(hits []hit) aggregateRanges {
 		}
 	}
 	if kept == nil && dropped == nil {
-		return nil
+		return nil, nil
 	}
 	prefer := func(a, b aggregateRange) int { // The coarser file, then the later one.
 		x, y := s.aggregatesOf(hits[a.hit]), s.aggregatesOf(hits[b.hit])
@@ -175,12 +181,53 @@ func (s *aggregateSet) chooseRanges(hits []hit) aggregateRanges {
 			chosen = append(chosen, c)
 		}
 	}
-	for _, d := range dropped {
+	for i, d := range dropped {
 		s.noteSamplesIn(hits, d)
-		chosen = append(chosen, chosen.leave(d)...)
+		runs, err := s.withoutGaps(hits[d.hit], d, dropped[i+1:])
+		if err != nil {
+			return nil, err
+		}
+		before := chosen
+		for _, run := range runs {
+			chosen = append(chosen, before.leave(run)...)
+		}
 	}
 	slices.SortFunc(chosen, func(a, b aggregateRange) int { return cmp.Compare(a.minT, b.minT) })
-	return chosen
+	return chosen, nil
+}
+
+// withoutGaps returns the range d of a hit but for its empty buckets that others meet. When rules change, some days
+// of a series may be left in one resolution, and those around them in another.
+func (s *aggregateSet) withoutGaps(h hit, d aggregateRange, others aggregateRanges) (runs aggregateRanges, err error) {
+	if !others.meet(d.minT, d.maxT) {
+		return aggregateRanges{d}, nil
+	}
+	own, mask := s.aggregatesOf(h).Kind.Resolution(), s.maskOf(h)
+	empty := d.minT // No row is known from here on.
+	cut := func(until int64) {
+		if empty > until || !others.meet(empty, until) {
+			return
+		}
+		if d.minT < empty {
+			runs = append(runs, aggregateRange{d.minT, empty - 1, d.hit, true})
+		}
+		d.minT = until + 1
+	}
+	scan := s.scans[h.order].open.Aggregates.Scan(aggregate.First, s.minT, s.maxT)
+	defer scan.Close()
+	err = scan.Read(h.ref(), func(a *aggregate.Buckets) {
+		for i := range a.Len() {
+			if first, last := a.Times(i); !mask.Meets(first, last) {
+				end := last + mod(-last, own)
+				cut(min(end-own, d.maxT))
+				empty = max(empty, end+1)
+			}
+		}
+	})
+	if cut(d.maxT); d.minT <= d.maxT {
+		runs = append(runs, d)
+	}
+	return runs, err
 }
 
 func (s *aggregateSet) partOf(h hit, f *catalog.File) catalog.Part {

@@ -88,9 +88,13 @@ func TestPromQLByAggregates(t *testing.T) {
 	first, counters := number(t, "SEED", uint64(time.Now().UnixNano())), prometheus.NewRegistry()
 	api, truth, compared := newPromQL(t, counters), newPromQL(t, nil), map[bool]int{}
 	histories := number(t, "SEEDS", 6)
+	seeds := []uint64{1798176715201649137} // A day of five minutes is left within a month of hours.
 	for i := range histories {
-		t.Run(fmt.Sprintf("SEED=%d", first+i), func(t *testing.T) {
-			w := &asked{t: t, rng: rand.New(rand.NewPCG(first+i, 11)), dropped: map[string]*series.Samples{}, api: api, truth: truth, compared: compared}
+		seeds = append(seeds, first+i)
+	}
+	for _, seed := range seeds {
+		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
+			w := &asked{t: t, rng: rand.New(rand.NewPCG(seed, 11)), dropped: map[string]*series.Samples{}, api: api, truth: truth, compared: compared}
 			var err error
 			w.node, err = openNode(t.Context(), inMemory(t), newClock(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)), nil)
 			if err != nil {
