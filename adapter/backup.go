@@ -314,7 +314,7 @@ func (s *streamed) Size() int64 { return s.size }
 // ReadAt implements io.ReaderAt for what follows what was read.
 func (s *streamed) ReadAt(p []byte, off int64) (int, error) {
 	if off != s.at {
-		return 0, fmt.Errorf("read at %d after %d bytes of a stream: %w", off, s.at, series.ErrInvalid)
+		return 0, series.Errorf(series.ErrInvalid, "read at %d after %d bytes of a stream", off, s.at)
 	}
 	n, err := io.ReadFull(s, p)
 	s.at += int64(n)

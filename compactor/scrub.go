@@ -223,7 +223,7 @@ func (s *Walk) Read(ctx context.Context, b bucket.Bucket, f *catalog.File) (v Ve
 	switch {
 	case err != nil || again == f.SHA256:
 	case again != sum:
-		err = fmt.Errorf("scrub %s: two reads found other bytes: %w", f.Name, series.ErrOverload)
+		err = series.Errorf(series.ErrOverload, "scrub %s: two reads found other bytes", f.Name)
 	default:
 		v.What = "its SHA-256 is not the one in the catalog"
 	}

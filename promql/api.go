@@ -369,14 +369,14 @@ func (o *Options) Validate() error {
 	}
 	for _, p := range positive {
 		if p.value <= 0 {
-			return fmt.Errorf("%s must be positive: %w", p.name, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "%s must be positive", p.name)
 		}
 	}
 	if o.MaxLength < 0 || o.MaxNodes < 0 {
-		return fmt.Errorf("MaxLength and MaxNodes must not be negative: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "MaxLength and MaxNodes must not be negative")
 	}
 	if o.Source == nil {
-		return fmt.Errorf("no Source: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "no Source")
 	}
 	for _, f := range o.Features {
 		if err := checkFeature(f); err != nil {
@@ -384,7 +384,7 @@ func (o *Options) Validate() error {
 		}
 	}
 	if _, err := o.origins(); err != nil {
-		return fmt.Errorf("CORSOrigin: %w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "CORSOrigin: %w", err)
 	}
 	return nil
 }
@@ -518,8 +518,8 @@ func checkFeature(name string) error {
 	if slices.Contains(foreignFeatures, name) {
 		what = "feature of a part of Prometheus that Herringbone does not have"
 	}
-	return fmt.Errorf("%s %q; known features are %s; always on are %s: %w", what, name,
-		strings.Join(slices.Concat(knownFeatures, writeFeatures), ", "), strings.Join(permanentFeatures, ", "), series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "%s %q; known features are %s; always on are %s", what, name,
+		strings.Join(slices.Concat(knownFeatures, writeFeatures), ", "), strings.Join(permanentFeatures, ", "))
 }
 
 // Bounds of a request's body. Prometheus' handlers read up to 10 MiB of form or

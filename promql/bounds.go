@@ -304,7 +304,7 @@ func parseLimit(r *http.Request, name string, otherwise int) (int, error) {
 func ParseSelector(text string) ([]*labels.Matcher, error) {
 	matchers, err := parser.NewParser(parser.Options{}).ParseMetricSelector(text)
 	if err != nil {
-		return nil, fmt.Errorf("selector %s: %w: %w", text, err, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "selector %s: %w", text, err)
 	}
 	return matchers, nil
 }

@@ -126,7 +126,7 @@ func take(budget *int) bool {
 }
 
 func tooMany() error {
-	return fmt.Errorf("the request declares more than a message of its size can hold: %w", series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "the request declares more than a message of its size can hold")
 }
 
 // sample adds one decoded sample to the open series.
@@ -336,7 +336,7 @@ func (d *decoder) decodeOne(body []byte) error {
 		}
 	}
 	if known == 0 && foreign > 0 {
-		return fmt.Errorf("a 2.0 message was sent as 1.0: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a 2.0 message was sent as 1.0")
 	}
 	return nil
 }
@@ -472,7 +472,7 @@ func (s *symbols) check(i uint32, what string) error {
 	if int(i) < len(s.spans) {
 		return nil
 	}
-	return fmt.Errorf("%s reference %d is outside the table of %d symbols: %w", what, i, len(s.spans), series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "%s reference %d is outside the table of %d symbols", what, i, len(s.spans))
 }
 
 const metricName = "__name__"
@@ -513,7 +513,7 @@ func (d *decoder) decodeHistogram(field []byte, m wireHistogram) error {
 		return err
 	}
 	if err := m.Unmarshal(field); err != nil {
-		return fmt.Errorf("decode Histogram: %w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "decode Histogram: %w", err)
 	}
 	return nil
 }
@@ -533,7 +533,7 @@ func (d *decoder) takeHistogram(field []byte) error {
 		return tooMany()
 	}
 	if len(field) > maxHistogramBytes {
-		return fmt.Errorf("a histogram has %d bytes, at most %d are allowed: %w", len(field), maxHistogramBytes, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a histogram has %d bytes, at most %d are allowed", len(field), maxHistogramBytes)
 	}
 	return nil
 }
@@ -715,7 +715,7 @@ func (d *decoder) exemplarTwo(m []byte) error {
 		return malformed("Exemplar")
 	}
 	if n%2 != 0 {
-		bad = fmt.Errorf("%d label references do not form pairs: %w", n, series.ErrInvalid)
+		bad = series.Errorf(series.ErrInvalid, "%d label references do not form pairs", n)
 	}
 	if bad != nil {
 		d.spoil(series.ReasonLabels, "exemplar", bad)
@@ -723,7 +723,7 @@ func (d *decoder) exemplarTwo(m []byte) error {
 	}
 	if ls.err == nil {
 		if d.written -= int64(ls.size); d.written < 0 {
-			return fmt.Errorf("symbol references add up to too many bytes: %w", series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "symbol references add up to too many bytes")
 		}
 	}
 	d.exemplar(e, ls)
@@ -734,7 +734,7 @@ func (d *decoder) exemplarTwo(m []byte) error {
 func (d *decoder) exemplar(e series.Exemplar, ls exemplarLabels) {
 	var err error
 	if e.Labels, err = ls.sorted(); err == nil && e.T > d.maxTime {
-		err = fmt.Errorf("time %d is more than %v ahead: %w", e.T, d.ahead, series.ErrInvalid)
+		err = series.Errorf(series.ErrInvalid, "time %d is more than %v ahead", e.T, d.ahead)
 	}
 	if err != nil {
 		d.spoil(series.ReasonExemplar, "exemplar", err)
@@ -757,9 +757,9 @@ func (ls *exemplarLabels) add(name, value []byte) {
 	}
 	switch ls.size += len(name) + len(value); {
 	case ls.size > maxExemplarBytes:
-		ls.err = fmt.Errorf("labels have more than %d bytes: %w", maxExemplarBytes, series.ErrInvalid)
+		ls.err = series.Errorf(series.ErrInvalid, "labels have more than %d bytes", maxExemplarBytes)
 	case len(name) == 0 || !utf8.Valid(name) || !utf8.Valid(value):
-		ls.err = fmt.Errorf("label %q=%.100q: %w", name, value, series.ErrInvalid)
+		ls.err = series.Errorf(series.ErrInvalid, "label %q=%.100q", name, value)
 	default:
 		ls.builder.Add(string(name), string(value))
 	}
@@ -772,7 +772,7 @@ func (ls *exemplarLabels) sorted() (labels.Labels, error) {
 	ls.builder.Sort()
 	sorted := ls.builder.Labels()
 	if name, dup := sorted.HasDuplicateLabelNames(); dup {
-		return labels.EmptyLabels(), fmt.Errorf("label name %q occurs twice: %w", name, series.ErrInvalid)
+		return labels.EmptyLabels(), series.Errorf(series.ErrInvalid, "label name %q occurs twice", name)
 	}
 	return sorted, nil
 }
@@ -795,7 +795,7 @@ func (d *decoder) metadataOne(field []byte) error {
 	}
 	var m prompb.MetricMetadata
 	if err := m.Unmarshal(field); err != nil {
-		return fmt.Errorf("decode MetricMetadata: %w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "decode MetricMetadata: %w", err)
 	}
 	if m.MetricFamilyName == "" {
 		return nil // Describes nothing.
@@ -874,7 +874,7 @@ func (d *decoder) metadataTwo() error {
 	help, unit := d.symbols.at(r.help), d.symbols.at(r.unit)
 	// Whoever stores it writes the texts out, for each metric.
 	if d.written -= int64(len(family) + len(help) + len(unit)); d.written < 0 {
-		return fmt.Errorf("symbol references of metadata add up to too many bytes: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "symbol references of metadata add up to too many bytes")
 	}
 	d.lastMetadata, d.lastFamily = r, family
 	d.batch.Metadata = append(d.batch.Metadata, series.Metadata{
@@ -932,7 +932,7 @@ func (d *decoder) typedKey() ([]byte, error) {
 	}
 	size := d.last.size + len(typeLabel) + len(kind) + len(unitLabel) + len(unit) + 2*labelOverhead
 	if d.written -= int64(size); d.written < 0 {
-		return nil, fmt.Errorf("labels for types and units add up to too many bytes: %w", series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "labels for types and units add up to too many bytes")
 	}
 	key, err := d.keys.Take(size)
 	if err != nil {

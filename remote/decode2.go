@@ -72,9 +72,9 @@ func (d *decoder) tableTwo(body []byte) error {
 	}
 	switch {
 	case known == 0 && foreign > 0:
-		return fmt.Errorf("a 1.0 message was sent as 2.0: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a 1.0 message was sent as 2.0")
 	case len(d.symbols.spans) > 0 && len(d.symbols.at(0)) > 0:
-		return fmt.Errorf("the first symbol is %.40q, but must be empty: %w", d.symbols.at(0), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "the first symbol is %.40q, but must be empty", d.symbols.at(0))
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func (d *decoder) writeOut(refs []byte) error {
 		return nil
 	}
 	if d.written -= int64(l.size); d.written < 0 {
-		return fmt.Errorf("symbol references add up to too many bytes: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "symbol references add up to too many bytes")
 	}
 	if same {
 		return nil
@@ -267,7 +267,7 @@ func (d *decoder) parseRefs(refs []byte) (size int, ok bool, err error) {
 	}
 	d.refs = parsed
 	if len(parsed)%2 != 0 && err == nil {
-		err = fmt.Errorf("%d label references do not form pairs: %w", len(parsed), series.ErrInvalid)
+		err = series.Errorf(series.ErrInvalid, "%d label references do not form pairs", len(parsed))
 	}
 	return size + len(parsed)/2*labelOverhead, true, err
 }

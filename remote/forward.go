@@ -82,7 +82,7 @@ func CheckReceivers(list []*promconfig.RemoteWriteConfig) error {
 			err = fmt.Errorf("another receiver is called %s as well: give each a name", nameOf(r))
 		}
 		if err != nil {
-			return fmt.Errorf("remote_write[%d]: %w: %w", i, err, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "remote_write[%d]: %w", i, err)
 		}
 		names = append(names, nameOf(r))
 	}
@@ -406,16 +406,16 @@ func appendRecord(to []byte, t series.Tenant, samples int, body []byte) []byte {
 func parseRecord(record []byte) (t series.Tenant, samples int, body []byte, err error) {
 	size, n := binary.Uvarint(record)
 	if n <= 0 || size > uint64(len(record)-n) {
-		return "", 0, nil, fmt.Errorf("record of a queue: %w", series.ErrCorrupt)
+		return "", 0, nil, series.Errorf(series.ErrCorrupt, "record of a queue")
 	}
 	record = record[n:]
 	t, record = series.Tenant(record[:size]), record[size:]
 	count, n := binary.Uvarint(record)
 	if n <= 0 {
-		return "", 0, nil, fmt.Errorf("record of a queue: %w", series.ErrCorrupt)
+		return "", 0, nil, series.Errorf(series.ErrCorrupt, "record of a queue")
 	}
 	if body, err = snappy.Decode(nil, record[n:]); err != nil {
-		err = fmt.Errorf("record of a queue: %w: %w", err, series.ErrCorrupt)
+		err = series.Errorf(series.ErrCorrupt, "record of a queue: %w", err)
 	}
 	return t, int(count), body, err
 }

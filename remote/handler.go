@@ -354,7 +354,7 @@ func (l *lease) enter(ctx context.Context) error {
 // alone. Errors as for enter.
 func (l *lease) reserve(ctx context.Context, n int64) error {
 	if l.bytes+n > largeRequest && l.gate.full() {
-		return fmt.Errorf("the node's memory (runtime.memory_limit) is nearly used up, so large requests are refused for now: %w", series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "the node's memory (runtime.memory_limit) is nearly used up, so large requests are refused for now")
 	}
 	n = min(n, l.gate.maxBytes-l.bytes)
 	if err := l.gate.acquire(ctx, l.gate.memory, l.tenant, n); err != nil {
@@ -445,7 +445,7 @@ func readError(err error) error {
 	if status, _ := statusOf(err); status != http.StatusInternalServerError {
 		return fmt.Errorf("read body: %w", err)
 	}
-	return fmt.Errorf("read body: %w: %w", err, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "read body: %w", err)
 }
 
 // maxExpansion is more than any snappy block can grow: its best element is a
@@ -526,8 +526,8 @@ func rejectionError(w series.Written, v version) error {
 	if !slices.ContainsFunc(w.Rejected, func(r series.Rejection) bool { return !tolerated(r.Reason, v) }) {
 		return nil
 	}
-	return fmt.Errorf("partial write: %d samples, %d histograms and %d exemplars written; rejected: %s: %w",
-		w.Samples, w.Histograms, w.Exemplars, rejectionList(w.Rejected), series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "partial write: %d samples, %d histograms and %d exemplars written; rejected: %s",
+		w.Samples, w.Histograms, w.Exemplars, rejectionList(w.Rejected))
 }
 
 // tolerated reports whether what was set aside for reason r is counted but is no
@@ -734,19 +734,19 @@ const maxAddressable = 1 << 31
 func (o Options) Validate() error {
 	switch {
 	case o.Sink == nil:
-		return fmt.Errorf("remote write: no sink: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "remote write: no sink")
 	case o.MaxBodyBytes <= 0 || o.MaxBodyBytes > maxAddressable:
-		return fmt.Errorf("remote write: body limit of %d bytes, want 1 … %d: %w", o.MaxBodyBytes, maxAddressable, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "remote write: body limit of %d bytes, want 1 … %d", o.MaxBodyBytes, maxAddressable)
 	case o.MaxDecodedBytes <= 0 || o.MaxDecodedBytes > maxAddressable:
-		return fmt.Errorf("remote write: decoded body limit of %d bytes, want 1 … %d: %w", o.MaxDecodedBytes, maxAddressable, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "remote write: decoded body limit of %d bytes, want 1 … %d", o.MaxDecodedBytes, maxAddressable)
 	case o.MaxInFlightRequests <= 0:
-		return fmt.Errorf("remote write: %d requests in flight, want at least 1: %w", o.MaxInFlightRequests, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "remote write: %d requests in flight, want at least 1", o.MaxInFlightRequests)
 	case o.MaxInFlightBytes < o.LargestRequest():
-		return fmt.Errorf("remote write: %d bytes in flight, but one request may need %d: %w", o.MaxInFlightBytes, o.LargestRequest(), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "remote write: %d bytes in flight, but one request may need %d", o.MaxInFlightBytes, o.LargestRequest())
 	case o.MaxWait < 0:
-		return fmt.Errorf("remote write: negative wait %v: %w", o.MaxWait, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "remote write: negative wait %v", o.MaxWait)
 	case o.FutureLimit < 0:
-		return fmt.Errorf("remote write: negative future limit %v: %w", o.FutureLimit, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "remote write: negative future limit %v", o.FutureLimit)
 	}
 	return o.HATracker.Validate()
 }

@@ -42,13 +42,13 @@ type HATracker struct {
 func (o HATracker) Validate() error {
 	switch {
 	case o.ClusterLabel == "" || o.ReplicaLabel == "":
-		return fmt.Errorf("HA tracker: it needs the names of two labels: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "HA tracker: it needs the names of two labels")
 	case o.ClusterLabel == o.ReplicaLabel:
-		return fmt.Errorf("HA tracker: label %s cannot name both cluster and replica: %w", o.ClusterLabel, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "HA tracker: label %s cannot name both cluster and replica", o.ClusterLabel)
 	case o.ReplicaLabel == "__name__":
-		return fmt.Errorf("HA tracker: the replica label is not stored, so it cannot be __name__: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "HA tracker: the replica label is not stored, so it cannot be __name__")
 	case o.FailoverTimeout < time.Second:
-		return fmt.Errorf("HA tracker: failover timeout of %v, want at least 1s: %w", o.FailoverTimeout, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "HA tracker: failover timeout of %v, want at least 1s", o.FailoverTimeout)
 	}
 	return nil
 }

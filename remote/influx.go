@@ -88,7 +88,7 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 }
 
 // errLine is the error of a line that can be read and not be meant.
-var errLine = fmt.Errorf("bad line: %w", series.ErrInvalid)
+var errLine = series.Errorf(series.ErrInvalid, "bad line")
 
 // line decodes one line.
 func (d *lines) line(text *lineprotocol.Decoder) error {

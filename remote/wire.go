@@ -2,7 +2,6 @@ package remote
 
 import (
 	"encoding/binary"
-	"fmt"
 
 	"herringbone/storage/series"
 )
@@ -28,7 +27,7 @@ const (
 // malformed says that message m breaks the wire format; it wraps
 // series.ErrInvalid.
 func malformed(m string) error {
-	return fmt.Errorf("%s is not valid protobuf: %w", m, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "%s is not valid protobuf", m)
 }
 
 // uvarint reads the varint at b[i:]. next is 0 if there is none.

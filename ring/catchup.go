@@ -58,7 +58,7 @@ func (r *Ring) catchUp() error {
 			continue
 		case <-time.After(repairAfter):
 		case <-ctx.Done():
-			return fmt.Errorf("waiting for samples that %s has acknowledged: %w", late[0].from.Name, series.ErrNotReady)
+			return series.Errorf(series.ErrNotReady, "waiting for samples that %s has acknowledged", late[0].from.Name)
 		}
 		r.metrics.repairs.Inc()
 		// Who told of them may be lost since. What others have now is as good.
@@ -188,7 +188,7 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 	}
 	for _, a := range missing(own, answers) {
 		if len(byGeneration(a.positions)[generation]) > 0 {
-			return fmt.Errorf("could not fetch all of generation %d from %s: %w", generation, a.from.Name, series.ErrNotReady)
+			return series.Errorf(series.ErrNotReady, "could not fetch all of generation %d from %s", generation, a.from.Name)
 		}
 	}
 	return nil

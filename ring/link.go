@@ -284,7 +284,7 @@ func (l *link) listen(stream io.ReadCloser) error {
 			l.quorum.update(l.to.ID, func(n *progress) { n.generation = max(n.generation, a.place.generation) })
 		case answerError:
 			l.refused.Store(max(l.refused.Load(), a.place.generation))
-			return fmt.Errorf("replica %s refused log records: %s: %w", l.to.Name, text, series.ErrOverload)
+			return series.Errorf(series.ErrOverload, "replica %s refused log records: %s", l.to.Name, text)
 		}
 	}
 }

@@ -145,7 +145,7 @@ func (m *Member) Ask(ctx context.Context, text []byte, _ func(part []byte) error
 		}
 		select {
 		case <-bounded.Done():
-			return errors.Join(ctx.Err(), fmt.Errorf("node %s has samples that are in no file and did not flush them within %s: %w", strings.Join(waiting, ", "), answeredWithin, series.ErrNotReady))
+			return errors.Join(ctx.Err(), series.Errorf(series.ErrNotReady, "node %s has samples that are in no file and did not flush them within %s", strings.Join(waiting, ", "), answeredWithin))
 		case <-changed:
 		case <-time.After(askAgain):
 		}
@@ -162,10 +162,10 @@ func (m *Member) unanswered(id string) (waiting []string, err error) {
 		_ = json.Unmarshal([]byte(h.About), &told) // Another version may tell other things.
 		switch {
 		case h.place:
-			return nil, fmt.Errorf("node %s belongs to a cluster that shares this node's catalog: ask one of the cluster's nodes: %w", h.name, series.ErrInvalid)
+			return nil, series.Errorf(series.ErrInvalid, "node %s belongs to a cluster that shares this node's catalog: ask one of the cluster's nodes", h.name)
 		case slices.Contains(told.Answered, id):
 		case !h.Up:
-			return nil, fmt.Errorf("node %s has samples that are in no file, and is not running: start it, or, if it is lost for good, let this node forget it (POST /-/replicas/forget?node=%s): %w", h.name, h.name, series.ErrNotReady)
+			return nil, series.Errorf(series.ErrNotReady, "node %s has samples that are in no file, and is not running: start it, or, if it is lost for good, let this node forget it (POST /-/replicas/forget?node=%s)", h.name, h.name)
 		default:
 			waiting = append(waiting, h.name)
 		}
@@ -252,10 +252,10 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 		switch {
 		case h.Lease != namePrefix+name:
 		case h.Up:
-			return fmt.Errorf("node %.100q is running, or was half a minute ago: %w", name, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "node %.100q is running, or was half a minute ago", name)
 		default:
 			return m.catalog.Describe(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, "")
 		}
 	}
-	return fmt.Errorf("no node %.100q has samples that are in no file: %w", name, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "no node %.100q has samples that are in no file", name)
 }

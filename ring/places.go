@@ -161,7 +161,7 @@ func settlePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 			return describe(ctx, c, p.lease, p.Node)
 		}
 	}
-	return fmt.Errorf("this node is no longer a replica: %w", series.ErrNotReady)
+	return series.Errorf(series.ErrNotReady, "this node is no longer a replica")
 }
 
 // placeFor returns a node's place, or one that it can have. up are the names of nodes that live;
@@ -179,7 +179,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, er
 			continue
 		}
 		if p.Size != self.Size && p.Size != 0 {
-			return place{}, fmt.Errorf("node %s has %d replicas configured and this one %d: %w", p.Name, p.Size, self.Size, series.ErrInvalid)
+			return place{}, series.Errorf(series.ErrInvalid, "node %s has %d replicas configured and this one %d", p.Name, p.Size, self.Size)
 		}
 		beside[p.Shard] = beside[p.Shard] || self.Zone != "" && p.Zone == self.Zone
 	}
@@ -206,7 +206,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, er
 			}
 		}
 	}
-	return place{}, fmt.Errorf("there are %d replicas already: %w", len(all), series.ErrInvalid)
+	return place{}, series.Errorf(series.ErrInvalid, "there are %d replicas already", len(all))
 }
 
 // findNode returns the node of a name that has a place. If there are two, it is the one that is
@@ -220,7 +220,7 @@ func findNode(ctx context.Context, c *catalog.Catalog, name string) (Node, error
 	if err != nil {
 		return Node{}, err
 	}
-	found, err := Node{}, fmt.Errorf("there is no replica %.100q: %w", name, series.ErrInvalid)
+	found, err := Node{}, series.Errorf(series.ErrInvalid, "there is no replica %.100q", name)
 	for _, p := range all {
 		if p.free() || p.Name != name {
 			continue

@@ -180,7 +180,7 @@ func (q *quorum) wait(ctx context.Context, generation, number uint64) (series.Pl
 		select {
 		case <-changed:
 		case <-late.C:
-			return placed, fmt.Errorf("no answer for %v: %w", waitMost, series.ErrOverload)
+			return placed, series.Errorf(series.ErrOverload, "no answer for %v", waitMost)
 		case <-ctx.Done():
 			return placed, ctx.Err()
 		}
@@ -223,12 +223,12 @@ func (q *quorum) look(p logPosition) (placed series.Placed, done bool, changed <
 	return series.Placed{}, false, q.changed
 }
 
-var errNew = fmt.Errorf("this replica is not in sync yet: %w", series.ErrNotReady)
+var errNew = series.Errorf(series.ErrNotReady, "this replica is not in sync yet")
 
 // Ready implements storage.Peers.
 func (r *Ring) Ready() error {
 	if r.left.Load() {
-		return fmt.Errorf("this node leaves the cluster: %w", series.ErrNotReady)
+		return series.Errorf(series.ErrNotReady, "this node leaves the cluster")
 	}
 	if !r.keeps() || r.idle() {
 		return nil
@@ -245,8 +245,8 @@ func (r *Ring) Ready() error {
 	if counting >= r.quorum.need {
 		return nil
 	}
-	return fmt.Errorf("only %d of %d replicas are reachable, %d are needed%s: %w",
-		1+counting, r.self.Size, 1+r.quorum.need, r.unreached(reached), series.ErrNotReady)
+	return series.Errorf(series.ErrNotReady, "only %d of %d replicas are reachable, %d are needed%s",
+		1+counting, r.self.Size, 1+r.quorum.need, r.unreached(reached))
 }
 
 // idle reports whether no series have their place in this node's shard, as far as it knows.
@@ -314,6 +314,6 @@ func (r *Ring) askFor(ctx context.Context, need int, question func(context.Conte
 			return answers, nil
 		}
 	}
-	err := fmt.Errorf("%d of %d other replicas answered, %d are needed: %w", len(answers), r.self.Size-1, need, series.ErrNotReady)
+	err := series.Errorf(series.ErrNotReady, "%d of %d other replicas answered, %d are needed", len(answers), r.self.Size-1, need)
 	return nil, errors.Join(append([]error{err}, errs...)...)
 }

@@ -225,7 +225,7 @@ func (r *Ring) localStore() (localStore, error) {
 	if s := r.store.Load(); s != nil {
 		return *s, nil
 	}
-	return nil, fmt.Errorf("the node is starting: %w", series.ErrNotReady)
+	return nil, series.Errorf(series.ErrNotReady, "the node is starting")
 }
 
 // Run keeps this node's name, answers others and keeps connections to them until ctx ends. An error of
@@ -279,7 +279,7 @@ func (r *Ring) answerOthers(ctx context.Context) error {
 // ask another one then. A batch without an answer would be an error for who sent it to them.
 func (r *Ring) finishCalls() {
 	refuse := func(context.Context, []byte, func([]byte) error) error {
-		return fmt.Errorf("the node is stopping: %w", series.ErrNotReady)
+		return series.Errorf(series.ErrNotReady, "the node is stopping")
 	}
 	r.calls.Store(&calls{ask: refuse, append: refuse})
 	ctx, cancel := context.WithTimeout(context.Background(), finishMost)

@@ -63,7 +63,7 @@ const (
 )
 
 // errPlaces: the other node knows of other places of series.
-var errPlaces = fmt.Errorf("series are getting other places: %w", series.ErrOverload)
+var errPlaces = series.Errorf(series.ErrOverload, "series are getting other places")
 
 // Shards is over how many shards the series of a tenant are spread; 1 of a node alone.
 func (r *Ring) Shards() int {
@@ -189,7 +189,7 @@ func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.
 // became of it.
 func (r *router) take(ctx context.Context, message []byte, emit func(part []byte) error) error {
 	if len(message) < 8 {
-		return fmt.Errorf("batch of %d bytes: %w", len(message), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "batch of %d bytes", len(message))
 	}
 	t, b, err := head.ReadBatch(message[8:])
 	if err != nil {

@@ -124,7 +124,7 @@ func (r *Ring) servePositions(own localStore, w http.ResponseWriter, _ *http.Req
 func number(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("number %.30q: %w", text, series.ErrInvalid)
+		return 0, series.Errorf(series.ErrInvalid, "number %.30q", text)
 	}
 	return n, nil
 }
@@ -335,7 +335,7 @@ func (r *Ring) serveCall(which func(*calls) answerer) call {
 	return func(_ localStore, w http.ResponseWriter, req *http.Request) error {
 		calls := r.calls.Load()
 		if calls == nil {
-			return fmt.Errorf("the node is starting: %w", series.ErrNotReady)
+			return series.Errorf(series.ErrNotReady, "the node is starting")
 		}
 		question, err := io.ReadAll(http.MaxBytesReader(w, req.Body, mostQuestion))
 		if err != nil {
@@ -408,7 +408,7 @@ func (s *streams) reached() uint64 {
 // check is an error for a node that knows of other places.
 func (s *streams) check(epoch uint64) error {
 	if now, _ := s.current(); epoch != now {
-		return fmt.Errorf("shard map epoch is %d here, %d at the caller: %w", now, epoch, series.ErrNotReady)
+		return series.Errorf(series.ErrNotReady, "shard map epoch is %d here, %d at the caller", now, epoch)
 	}
 	return nil
 }

@@ -196,7 +196,7 @@ type reply struct {
 // returns the first answer.
 func (s *shardNodes) first(ctx context.Context, what string, patience time.Duration, members []Node, question []byte) (Node, io.ReadCloser, error) {
 	if len(members) == 0 {
-		return Node{}, nil, fmt.Errorf("no replica answers: %w", series.ErrNotReady)
+		return Node{}, nil, series.Errorf(series.ErrNotReady, "no replica answers")
 	}
 	replies := make(chan reply, len(members))
 	var errs []error
@@ -228,7 +228,7 @@ func (s *shardNodes) first(ctx context.Context, what string, patience time.Durat
 			refused := (*refusedError)(nil)
 			switch known := errors.As(r.err, &refused); {
 			case known && refused.status == http.StatusBadRequest:
-				return Node{}, nil, fmt.Errorf("%s: %w", refused.text, series.ErrInvalid)
+				return Node{}, nil, series.Errorf(series.ErrInvalid, "%s", refused.text)
 			case !known && r.sent && what == "append":
 				return Node{}, nil, fmt.Errorf("%s did not answer, so the outcome of the write is unknown: %w: %w", r.from.Name, series.ErrNotReady, r.err)
 			}

@@ -84,7 +84,7 @@ func (r *router) follow(now catalog.Shards) {
 // begun; then it is finished by itself.
 func (r *router) Change(ctx context.Context, count int) error {
 	if count < 1 || count > catalog.MostShards {
-		return fmt.Errorf("count is %d, it must be 1 … %d: %w", count, catalog.MostShards, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "count is %d, it must be 1 … %d", count, catalog.MostShards)
 	}
 	if err := r.ring.look(ctx); err != nil { // The last node may have come just now.
 		return err
@@ -95,7 +95,7 @@ func (r *router) Change(ctx context.Context, count int) error {
 			return err
 		}
 		if len(epochs) < r.ring.self.Size {
-			return fmt.Errorf("shard %d has %d nodes, of which %d answer; it needs %d: %w", shard, nodes, len(epochs), r.ring.self.Size, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "shard %d has %d nodes, of which %d answer; it needs %d", shard, nodes, len(epochs), r.ring.self.Size)
 		}
 	}
 	if err := r.flush(ctx, r.ring.shardMap().InUse()); err != nil { // Then there is little to flush while writes wait.

@@ -159,7 +159,7 @@ func readFrame(r *bufio.Reader, free []byte) (generation uint64, data []byte, er
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > mostFrame {
-		return 0, nil, fmt.Errorf("frame of %d bytes: %w", n, series.ErrInvalid)
+		return 0, nil, series.Errorf(series.ErrInvalid, "frame of %d bytes", n)
 	}
 	if data = free; int(n) > len(free) {
 		data = make([]byte, n)

@@ -229,7 +229,7 @@ func DefaultOptions() EngineOptions {
 // Validate checks what New needs. Errors wrap series.ErrInvalid.
 func (o *EngineOptions) Validate() error {
 	if o.Store == nil || o.Pool == nil || o.Path == nil {
-		return fmt.Errorf("no Store, Pool or Path: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "no Store, Pool or Path")
 	}
 	return o.Limits.Validate()
 }
@@ -238,9 +238,9 @@ func (o *EngineOptions) Validate() error {
 func (l *Limits) Validate() error {
 	switch {
 	case l.Timeout <= 0 || l.Longest < l.Timeout:
-		return fmt.Errorf("timeout %v of at most %v: %w", l.Timeout, l.Longest, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "timeout %v of at most %v", l.Timeout, l.Longest)
 	case l.MaxRows < 0 || l.MaxBytes < 0 || l.MaxFiles < 0:
-		return fmt.Errorf("a limit is negative: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a limit is negative")
 	}
 	return nil
 }

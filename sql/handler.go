@@ -38,7 +38,7 @@ type Options struct {
 // New makes the handler of /api/v1/sql.
 func New(o Options) (http.Handler, error) {
 	if o.Engine == nil {
-		return nil, fmt.Errorf("SQL handler: no engine: %w", series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "SQL handler: no engine")
 	}
 	if o.Tenant == nil {
 		o.Tenant = func(*http.Request) (series.Tenant, error) { return series.DefaultTenant, nil }
@@ -223,7 +223,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 		return nil, o, err
 	}
 	if f.Query == "" {
-		return nil, o, fmt.Errorf("the parameter query is missing: %w", series.ErrInvalid)
+		return nil, o, series.Errorf(series.ErrInvalid, "the parameter query is missing")
 	}
 	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost
 	if out.Params, err = parseParams(f.Params); err != nil {
@@ -237,7 +237,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 	out.Whole = f.Progressive != nil && !*f.Progressive
 	out.Scan = f.Indexed != nil && !*f.Indexed
 	if f.Spreadsheet && out.format != format.CSV {
-		return nil, o, fmt.Errorf("spreadsheet is for the format csv, and the answer would be %s: %w", out.format, series.ErrInvalid)
+		return nil, o, series.Errorf(series.ErrInvalid, "spreadsheet is for the format csv, and the answer would be %s", out.format)
 	}
 	o.Int64AsString, o.Spreadsheet = f.Int64AsString, f.Spreadsheet
 	return out, o, nil
@@ -254,7 +254,7 @@ func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {
 			return f, invalid("read JSON body", err)
 		}
 		if d.More() {
-			return f, fmt.Errorf("more than one JSON value in the body: %w", series.ErrInvalid)
+			return f, series.Errorf(series.ErrInvalid, "more than one JSON value in the body")
 		}
 		return f, nil
 	default:
@@ -292,7 +292,7 @@ func invalid(doing string, err error) error {
 	if errors.As(err, new(*http.MaxBytesError)) {
 		return fmt.Errorf("%s: %w", doing, err)
 	}
-	return fmt.Errorf("%s: %w: %w", doing, err, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "%s: %w", doing, err)
 }
 
 // parseTimeout takes Go's and Prometheus' durations and plain seconds.
@@ -306,7 +306,7 @@ func parseTimeout(s string) (time.Duration, error) {
 		}
 	}
 	if err != nil || d <= 0 {
-		return 0, fmt.Errorf("timeout %.40q is not a positive duration: %w", s, series.ErrInvalid)
+		return 0, series.Errorf(series.ErrInvalid, "timeout %.40q is not a positive duration", s)
 	}
 	return d, nil
 }
@@ -339,7 +339,7 @@ func parseParams(raw json.RawMessage) (p duck.Params, err error) {
 			}
 		}
 	default:
-		return p, fmt.Errorf("params is neither a JSON array nor an object: %w", series.ErrInvalid)
+		return p, series.Errorf(series.ErrInvalid, "params is neither a JSON array nor an object")
 	}
 	return p, nil
 }
@@ -351,7 +351,7 @@ func parseParam(v any) (any, error) {
 		case nil, bool, string:
 			return v, nil
 		}
-		return nil, fmt.Errorf("a value must be a string, a number, a boolean or null: %w", series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "a value must be a string, a number, a boolean or null")
 	}
 	if i, err := strconv.ParseInt(n.String(), 10, 64); err == nil {
 		return i, nil
@@ -361,7 +361,7 @@ func parseParam(v any) (any, error) {
 	}
 	f, err := n.Float64()
 	if err != nil {
-		return nil, fmt.Errorf("number %.40s: %w: %w", n, err, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "number %.40s: %w", n, err)
 	}
 	return f, nil
 }

@@ -207,7 +207,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 		timeout = most.Timeout
 	}
 	if timeout < 0 || timeout > most.Longest {
-		return nil, fmt.Errorf("timeout %v: the longest is %v: %w", timeout, most.Longest, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "timeout %v: the longest is %v", timeout, most.Longest)
 	}
 	ctx, span := instrument.Trace(ctx, "SQL statement")
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -85,7 +85,7 @@ func (q *query) look() error {
 			slices.EqualFunc(known, again, func(a, b plan.Table) bool { return reflect.DeepEqual(a, b) })
 	}
 	if !found {
-		return fmt.Errorf("labels were added or rows deleted %d times while the query was looking for its rows: %w", looks, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "labels were added or rows deleted %d times while the query was looking for its rows", looks)
 	}
 	q.engine.verified.Forget(q.snapshot)
 	for _, r := range q.relations {
@@ -217,9 +217,9 @@ func (q *query) addRelation(r *relation, names map[string]*relation) error {
 	key := r.schema + "." + syntax.Fold(r.ref.Name)
 	if other := names[key]; other != nil {
 		if other.table.Metric != r.table.Metric {
-			return fmt.Errorf("tables %q and %q differ by letter case alone, which one statement cannot tell apart: use samples with __name__ = '…': %w", other.ref.Name, r.ref.Name, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "tables %q and %q differ by letter case alone, which one statement cannot tell apart: use samples with __name__ = '…'", other.ref.Name, r.ref.Name)
 		}
-		return fmt.Errorf("table %q is also written %q: use one spelling in a statement: %w", other.ref.Name, r.ref.Name, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "table %q is also written %q: use one spelling in a statement", other.ref.Name, r.ref.Name)
 	}
 	names[key] = r
 	r.restrict()
@@ -488,7 +488,7 @@ func (q *query) open(r *relation, files []*catalog.File) error {
 	q.report.files += len(todo)
 	if most := q.limits.MaxFiles; most > 0 && q.report.files > most {
 		q.engine.metrics.limit("files")
-		return fmt.Errorf("the query needs more than %d files: narrow its time range or its labels: %w", most, series.ErrLimit)
+		return series.Errorf(series.ErrLimit, "the query needs more than %d files: narrow its time range or its labels", most)
 	}
 	var mu sync.Mutex // Guards the fields of q and r that the goroutines change.
 	g, ctx := errgroup.WithContext(q.ctx)

@@ -85,7 +85,7 @@ func (r *Querier) tells(ctx context.Context, snapshot *catalog.Snapshot, f *cata
 // samples are replaced by aggregates is decided at once, by indexes: see chooseRanges.
 func (r *Querier) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
 	if q.Resolution <= 0 {
-		return nil, fmt.Errorf("select aggregates: resolution %d ms is not positive: %w", q.Resolution, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "select aggregates: resolution %d ms is not positive", q.Resolution)
 	}
 	set := &aggregateSet{resolution: q.Resolution, columns: q.Columns}
 	set.seriesSet = &seriesSet{files: r.files, query: q.Query, trace: series.TraceOf(ctx).Begin(q.Query)}

@@ -74,7 +74,7 @@ func AnswerQuestion(ctx context.Context, from Memories, text []byte, emit func(p
 	case askFlushAll:
 		return from.FlushAll(ctx)
 	}
-	return fmt.Errorf("question of the unknown kind %.20q: %w", q.Kind, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "question of the unknown kind %.20q", q.Kind)
 }
 
 func sendWritten(ctx context.Context, from Memories, q *question, emit func([]byte) error) error {

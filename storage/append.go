@@ -108,7 +108,7 @@ func (in *Ingester) appendPart(ctx context.Context, t series.Tenant, b *series.B
 		}
 		layer = placed.Rewrites[0].Layer
 	}
-	return series.Written{}, fmt.Errorf("concurrent writes to the same samples, try again: %w", series.ErrOverload)
+	return series.Written{}, series.Errorf(series.ErrOverload, "concurrent writes to the same samples, try again")
 }
 
 // logged is where a batch stands in the log, and what became of it there.
@@ -216,7 +216,7 @@ func (in *Ingester) notFlushed() error {
 	if in.active != nil && in.active.broken() != nil {
 		what, cause = "the write-ahead log cannot be written, and no new segment was begun", cmp.Or(cause, in.active.broken())
 	}
-	err := fmt.Errorf("%s in time: %w", what, series.ErrOverload)
+	err := series.Errorf(series.ErrOverload, "%s in time", what)
 	if cause != nil {
 		return fmt.Errorf("%w: %w", err, cause)
 	}
@@ -230,9 +230,9 @@ func (in *Ingester) tryBegin() (g *generation, flushed <-chan struct{}, err erro
 	defer in.mu.RUnlock()
 	switch {
 	case in.active == nil:
-		return nil, nil, fmt.Errorf("store is starting or stopping: %w", series.ErrNotReady)
+		return nil, nil, series.Errorf(series.ErrNotReady, "store is starting or stopping")
 	case in.opts.ReadOnly:
-		return nil, nil, fmt.Errorf("this node takes no writes: %w", series.ErrNotReady)
+		return nil, nil, series.Errorf(series.ErrNotReady, "this node takes no writes")
 	case in.logFullLocked():
 		in.wake()
 		if in.failure.err != nil {

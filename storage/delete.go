@@ -132,7 +132,7 @@ func (d *deletion) validate() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("at least one matcher must not match the empty string: %w", series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "at least one matcher must not match the empty string")
 }
 
 // FlushMatching brings matching samples out of memory, which tombstones do not reach.

@@ -148,7 +148,7 @@ func (f *FileCache) Stats() (open int, bytes int64) {
 // once, after its last use of the reader.
 func (f *FileCache) Samples(ctx context.Context, file *catalog.File) (_ *block.Reader, release func(), err error) {
 	if file.Kind != catalog.Samples {
-		return nil, nil, fmt.Errorf("open file %s: its rows are %s: %w", file.Name, file.Kind, series.ErrInvalid)
+		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: its rows are %s", file.Name, file.Kind)
 	}
 	o, err := f.Acquire(ctx, file)
 	if err != nil {
@@ -160,7 +160,7 @@ func (f *FileCache) Samples(ctx context.Context, file *catalog.File) (_ *block.R
 // AggregatesOf is Samples for a file of aggregates.
 func (f *FileCache) AggregatesOf(ctx context.Context, file *catalog.File) (_ *block.AggregateReader, release func(), err error) {
 	if file.Kind.Resolution() == 0 {
-		return nil, nil, fmt.Errorf("open file %s: its rows are %s: %w", file.Name, file.Kind, series.ErrInvalid)
+		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: its rows are %s", file.Name, file.Kind)
 	}
 	o, err := f.Acquire(ctx, file)
 	if err != nil {
@@ -174,12 +174,12 @@ func (f *FileCache) object(ctx context.Context, file *catalog.File) (bucket.Obje
 	o, err := bucket.OpenSized(ctx, f.bucket, file.Name, file.Size)
 	switch {
 	case errors.Is(err, bucket.ErrNotFound):
-		return nil, fmt.Errorf("file %s is in the catalog and not in the bucket: %w", file.Name, series.ErrCorrupt)
+		return nil, series.Errorf(series.ErrCorrupt, "file %s is in the catalog and not in the bucket", file.Name)
 	case err != nil:
 		return nil, fmt.Errorf("open file %s: %w", file.Name, err)
 	case o.Size() != file.Size:
 		size := o.Size()
-		return nil, errors.Join(fmt.Errorf("file %s has %d bytes, the catalog says %d: %w", file.Name, size, file.Size, series.ErrCorrupt), o.Close())
+		return nil, errors.Join(series.Errorf(series.ErrCorrupt, "file %s has %d bytes, the catalog says %d", file.Name, size, file.Size), o.Close())
 	}
 	return o, nil
 }

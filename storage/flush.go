@@ -334,8 +334,8 @@ func (in *Ingester) dropCommitted(ctx context.Context) error {
 		return err
 	}
 	if done >= in.first {
-		return fmt.Errorf("the write-ahead log is older than the catalog: it ended at segment %d, and the catalog has flushes up to %d: %w",
-			in.first-1, done, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "the write-ahead log is older than the catalog: it ended at segment %d, and the catalog has flushes up to %d",
+			in.first-1, done)
 	}
 	for len(in.frozen) > 0 && in.frozen[0].seq <= done {
 		in.done = append(in.done, in.frozen[0].seq)

@@ -184,7 +184,7 @@ func (in *Ingester) newMemory(seq uint64) (*head.Generation, *head.RecordReader)
 	return m, r
 }
 
-var errNotOpen = fmt.Errorf("store is starting or stopping: %w", series.ErrNotReady)
+var errNotOpen = series.Errorf(series.ErrNotReady, "store is starting or stopping")
 
 // Follow ends all generations before the one with a number, and begins that one unless it
 // or a later one takes writes already.
@@ -245,7 +245,7 @@ func (in *Ingester) View() (*head.View, error) {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
 	if in.active == nil {
-		return nil, fmt.Errorf("store is starting or stopping: %w", series.ErrNotReady)
+		return nil, series.Errorf(series.ErrNotReady, "store is starting or stopping")
 	}
 	all := make([]*head.Generation, 0, len(in.frozen)+1)
 	for _, g := range in.frozen {
@@ -258,7 +258,7 @@ func (in *Ingester) View() (*head.View, error) {
 }
 
 func (in *Ingester) notReadBackLocked() error {
-	err := fmt.Errorf("some samples are only in the write-ahead log, because they could not be flushed yet: %w", series.ErrNotReady)
+	err := series.Errorf(series.ErrNotReady, "some samples are only in the write-ahead log, because they could not be flushed yet")
 	if in.failure.err != nil {
 		return fmt.Errorf("%w; since %s: %w", err, in.failure.since.UTC().Format(time.RFC3339), in.failure.err)
 	}

@@ -289,7 +289,7 @@ func (in *Ingester) Place(ctx context.Context, generation uint64, frames [][]byt
 func (in *Ingester) placeFrame(g *generation, frame []byte, log func() error) (h head.FrameHeader, next uint16, err error) {
 	h, payload := head.ParseFrame(frame)
 	if h.Origin == 0 || h.Origin == g.peers.Origin() {
-		return h, 0, fmt.Errorf("frame of origin %d: %w", h.Origin, series.ErrInvalid)
+		return h, 0, series.Errorf(series.ErrInvalid, "frame of origin %d", h.Origin)
 	}
 	p, err := g.reader.Load().Origin(h.Origin).Place(h, payload, log)
 	if errors.Is(err, head.ErrGap) {
@@ -341,7 +341,7 @@ func (in *Ingester) Restore(generation uint64, frame []byte) error {
 	case g.logOnly.Load():
 		return in.notReadBackLocked()
 	case g == in.active: // What is added to its log after a frame that is not there would help nobody.
-		return fmt.Errorf("generation %d still takes writes here: %w", generation, series.ErrNotReady)
+		return series.Errorf(series.ErrNotReady, "generation %d still takes writes here", generation)
 	}
 	_, _, err := in.placeFrame(g, frame, nil)
 	in.announceArrival()
@@ -354,11 +354,11 @@ func (in *Ingester) adopt(number uint64) (*generation, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.active == nil || in.active.seq <= number {
-		return nil, fmt.Errorf("generation %d is still open here: %w", number, series.ErrNotReady)
+		return nil, series.Errorf(series.ErrNotReady, "generation %d is still open here", number)
 	}
 	at, found := slices.BinarySearchFunc(in.frozen, number, func(g *generation, n uint64) int { return cmp.Compare(g.seq, n) })
 	if !found && !in.fitsLocked(0, in.opts.MaxFrozen+1) && (in.flushed == nil || in.flushed.seq < number) {
-		return nil, fmt.Errorf("there is no memory for generation %d until others are flushed: %w", number, series.ErrNotReady)
+		return nil, series.Errorf(series.ErrNotReady, "there is no memory for generation %d until others are flushed", number)
 	}
 	if !found {
 		in.frozen = slices.Insert(slices.Clone(in.frozen), at, in.newGeneration(number, nil))

@@ -103,7 +103,7 @@ func (in *Ingester) settleOtherLogs(ctx context.Context) error {
 				continue
 			}
 			_, err := wal.Verify(in.fs, log, segment, true, func([]byte) error {
-				return fmt.Errorf("%s has samples of a cluster that are not in files: start the node with cluster.replicas as before: %w", log, series.ErrInvalid)
+				return series.Errorf(series.ErrInvalid, "%s has samples of a cluster that are not in files: start the node with cluster.replicas as before", log)
 			})
 			if err != nil {
 				return err

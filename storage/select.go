@@ -60,7 +60,7 @@ func (r *Querier) readView(ctx context.Context, ask func(OtherMemories) ([]*head
 		view.Close()
 		before = after
 	}
-	return nil, nil, fmt.Errorf("tombstones changed during each of %d attempts to read them: %w", maxLooks, series.ErrOverload)
+	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during each of %d attempts to read them", maxLooks)
 }
 
 func (r *Querier) asksOthers() bool { return r.others != nil && r.others.Any() }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -101,7 +100,7 @@ func (g *Gate) Read(ctx context.Context) error {
 	next := &known{version: a.Version, tokens: map[string]*Token{}, tenants: map[series.Tenant]*Tenant{}, read: at}
 	for name, text := range a.Notes {
 		if err := next.add(name, text); err != nil {
-			return fmt.Errorf("note %.200q of the catalog: %w: %w", name, err, series.ErrCorrupt)
+			return series.Errorf(series.ErrCorrupt, "note %.200q of the catalog: %w", name, err)
 		}
 	}
 	g.known.Store(next)

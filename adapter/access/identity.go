@@ -137,7 +137,7 @@ func Whose(ctx context.Context) ([]series.Tenant, error) {
 func One(r *http.Request) (series.Tenant, error) {
 	t, err := Several(r)
 	if err == nil && t.Several() {
-		return "", fmt.Errorf("this takes one tenant, %s has several; name one in the header %s: %w", t, TenantHeader, series.ErrInvalid)
+		return "", series.Errorf(series.ErrInvalid, "this takes one tenant, %s has several; name one in the header %s", t, TenantHeader)
 	}
 	return t, err
 }

@@ -270,13 +270,13 @@ func defaultOptions() besideOptions {
 func (o besideOptions) Validate() error {
 	switch {
 	case o.Request < 1 || o.Rate < o.Request || o.Rate > workload.MaxSeries:
-		return fmt.Errorf("%d samples a second in requests of %d, from one request to %d samples a second are allowed: %w", o.Rate, o.Request, workload.MaxSeries, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d samples a second in requests of %d, from one request to %d samples a second are allowed", o.Rate, o.Request, workload.MaxSeries)
 	case o.Window < time.Second || o.Windows < 1 || o.Window*time.Duration(o.Windows) > time.Hour:
-		return fmt.Errorf("%d windows of %v, from one of 1s up to an hour are allowed: %w", o.Windows, o.Window, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d windows of %v, from one of 1s up to an hour are allowed", o.Windows, o.Window)
 	case o.Backlog.Duration%time.Hour != 0:
-		return fmt.Errorf("backlog of %v, only whole hours are allowed: %w", o.Backlog.Duration, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "backlog of %v, only whole hours are allowed", o.Backlog.Duration)
 	case o.Timeout <= 0:
-		return fmt.Errorf("timeout %v must be positive: %w", o.Timeout, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "timeout %v must be positive", o.Timeout)
 	}
 	return o.Backlog.Validate()
 }

@@ -531,19 +531,19 @@ func defaultCardinalityOptions() cardinalityOptions {
 func (o cardinalityOptions) Validate() error {
 	switch {
 	case o.Series < 1 || o.Series > workload.MaxSeries:
-		return fmt.Errorf("%d series, 1 to %d are allowed: %w", o.Series, workload.MaxSeries, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d series, 1 to %d are allowed", o.Series, workload.MaxSeries)
 	case o.Scrapes < 2 || o.Scrapes > 100_000:
-		return fmt.Errorf("%d scrapes, 2 to 100000 are allowed: %w", o.Scrapes, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d scrapes, 2 to 100000 are allowed", o.Scrapes)
 	case o.Step < time.Second || o.Pace < 0 || o.Pace > time.Hour:
-		return fmt.Errorf("step %v and pace %v, at least 1s and 0 to 1h are allowed: %w", o.Step, o.Pace, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "step %v and pace %v, at least 1s and 0 to 1h are allowed", o.Step, o.Pace)
 	case o.Flushed < 0 || o.Flushed > 1000:
-		return fmt.Errorf("%d flushes, 0 to 1000 are allowed: %w", o.Flushed, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d flushes, 0 to 1000 are allowed", o.Flushed)
 	case o.Churn < 0 || o.Churn > 1:
-		return fmt.Errorf("churn %v, 0 to 1 are allowed: %w", o.Churn, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "churn %v, 0 to 1 are allowed", o.Churn)
 	case o.Connections < 1 || o.Connections > 256 || o.Request < 1 || o.Request > 100_000:
-		return fmt.Errorf("%d connections and %d samples a request, 1 to 256 and 1 to 100000 are allowed: %w", o.Connections, o.Request, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d connections and %d samples a request, 1 to 256 and 1 to 100000 are allowed", o.Connections, o.Request)
 	case o.Rounds < 1 || o.Timeout <= 0:
-		return fmt.Errorf("%d rounds and a timeout of %v must be positive: %w", o.Rounds, o.Timeout, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d rounds and a timeout of %v must be positive", o.Rounds, o.Timeout)
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ type comparison struct {
 // processes it started, whatever happened. Errors are those of Write and Query.
 func compare(ctx context.Context, o compareOptions, out io.Writer) (err error) {
 	if !o.ShowWrite && !o.ShowQuery {
-		return fmt.Errorf("nothing to compare: choose writes, queries or both: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "nothing to compare: choose writes, queries or both")
 	}
 	root, err := os.MkdirTemp(o.Root, "herringbone-bench-")
 	if err != nil {

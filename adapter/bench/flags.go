@@ -260,7 +260,7 @@ func parseStart(text string) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("start: %w: %w", err, series.ErrInvalid)
+		return time.Time{}, series.Errorf(series.ErrInvalid, "start: %w", err)
 	}
 	return t, nil
 }

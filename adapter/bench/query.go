@@ -63,10 +63,10 @@ func defaultDashboardOptions() DashboardOptions {
 
 func (o DashboardOptions) validate() error {
 	if o.Enabled && (o.Clients < 1 || o.Clients > 1000 || o.Time < time.Second || o.Time > time.Hour) {
-		return fmt.Errorf("%d clients for %v, 1 to 1000 for 1s to 1h are allowed: %w", o.Clients, o.Time, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d clients for %v, 1 to 1000 for 1s to 1h are allowed", o.Clients, o.Time)
 	}
 	if o.Writes < 0 || o.Writes > 10_000_000 {
-		return fmt.Errorf("%d samples a second, 0 to 10000000 are allowed: %w", o.Writes, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d samples a second, 0 to 10000000 are allowed", o.Writes)
 	}
 	return nil
 }
@@ -75,11 +75,11 @@ func (o DashboardOptions) validate() error {
 func (o QueryOptions) Validate() error {
 	switch {
 	case o.Load.Start.IsZero():
-		return fmt.Errorf("the start of the load must be given, bench write prints it: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "the start of the load must be given, bench write prints it")
 	case o.Rounds < 1 || o.Rounds > 10_000:
-		return fmt.Errorf("%d rounds, 1 to 10000 are allowed: %w", o.Rounds, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d rounds, 1 to 10000 are allowed", o.Rounds)
 	case o.Timeout <= 0 || o.Deadline <= 0:
-		return fmt.Errorf("timeouts %v and %v must be positive: %w", o.Timeout, o.Deadline, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "timeouts %v and %v must be positive", o.Timeout, o.Deadline)
 	}
 	return errors.Join(o.Load.Validate(), o.Dashboards.validate(), workload.Validate(o.Targets, o.AllowRemote))
 }
@@ -138,7 +138,7 @@ func measureQueries(ctx context.Context, o *QueryOptions, out io.Writer) ([]quer
 		errs = append(errs, err)
 	}
 	if len(results) == 0 {
-		errs = append(errs, fmt.Errorf("no query has a name that contains %q: %w", o.Only, series.ErrInvalid))
+		errs = append(errs, series.Errorf(series.ErrInvalid, "no query has a name that contains %q", o.Only))
 	}
 	return results, errors.Join(errs...)
 }

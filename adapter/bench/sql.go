@@ -69,13 +69,13 @@ func DefaultOptions() sqlOptions {
 func (o sqlOptions) Validate() error {
 	switch {
 	case o.MemoryMiB < 1 || o.MemoryMiB > 1<<16:
-		return fmt.Errorf("%d MiB of memory, 1 to %d are allowed: %w", o.MemoryMiB, 1<<16, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d MiB of memory, 1 to %d are allowed", o.MemoryMiB, 1<<16)
 	case o.Runs < 1 || o.LastRuns < 1:
-		return fmt.Errorf("%d and %d runs, each must be positive: %w", o.Runs, o.LastRuns, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d and %d runs, each must be positive", o.Runs, o.LastRuns)
 	case o.AnswerBytes < 0 || o.ReadRate < 1<<16:
-		return fmt.Errorf("an answer of %d bytes read at %d a second, 0 and 65536 are the least: %w", o.AnswerBytes, o.ReadRate, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "an answer of %d bytes read at %d a second, 0 and 65536 are the least", o.AnswerBytes, o.ReadRate)
 	case o.Timeout <= 0:
-		return fmt.Errorf("timeout %v must be positive: %w", o.Timeout, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "timeout %v must be positive", o.Timeout)
 	}
 	return nil
 }

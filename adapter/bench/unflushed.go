@@ -68,7 +68,7 @@ type unflushedBench struct {
 
 func runUnflushed(ctx context.Context, o unflushedOptions, out io.Writer) (err error) {
 	if o.Runs < 1 || o.Write.Load.Steps() <= o.Runs {
-		return fmt.Errorf("%d runs of a load of %d scrapes: %w", o.Runs, o.Write.Load.Steps(), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d runs of a load of %d scrapes", o.Runs, o.Write.Load.Steps())
 	}
 	if err := o.Dashboards.validate(); err != nil {
 		return err

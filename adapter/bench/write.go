@@ -300,11 +300,11 @@ func defaultWriteOptions() writeOptions {
 func (o writeOptions) Validate() error {
 	switch {
 	case o.Slices < 1 || o.Slices > 10_000:
-		return fmt.Errorf("%d slices, 1 to 10000 are allowed: %w", o.Slices, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d slices, 1 to 10000 are allowed", o.Slices)
 	case o.Settle < 0 || o.Settle > time.Hour:
-		return fmt.Errorf("settle time %v, 0 to 1h are allowed: %w", o.Settle, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "settle time %v, 0 to 1h are allowed", o.Settle)
 	case o.Timeout <= 0:
-		return fmt.Errorf("timeout %v must be positive: %w", o.Timeout, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "timeout %v must be positive", o.Timeout)
 	}
 	return errors.Join(o.Load.Validate(), o.Shape.Validate(), workload.Validate(o.Targets, o.AllowRemote))
 }
@@ -352,7 +352,7 @@ func newArriving(l workload.Load, rate int, during time.Duration) (*arriving, er
 	follows := l
 	follows.Start, follows.Duration = l.End(), time.Duration(steps)*l.Step
 	if ahead := time.Until(follows.End()); ahead > 0 {
-		return nil, fmt.Errorf("samples that arrive would reach %v into the future, so the load must start earlier: %w", ahead.Round(time.Second), series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "samples that arrive would reach %v into the future, so the load must start earlier", ahead.Round(time.Second))
 	}
 	a := &arriving{load: follows, shape: workload.DefaultShape(), rate: rate, steps: make([]atomic.Int64, arrivingConnections)}
 	a.shape.Connections, a.shape.Pregenerate = arrivingConnections, false

@@ -31,16 +31,16 @@ type TenantSettings struct {
 // ParseTenantSettings reads settings as JSON or YAML. Errors wrap series.ErrInvalid.
 func ParseTenantSettings(text []byte) (s TenantSettings, err error) {
 	if err := decode(text, &s); err != nil {
-		return s, fmt.Errorf("%w: %w", err, series.ErrInvalid)
+		return s, series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	for _, r := range s.RetentionRules {
 		if r.Tenant != "" {
-			return s, fmt.Errorf("retention_rules: the tenant is known, leave it out: %w", series.ErrInvalid)
+			return s, series.Errorf(series.ErrInvalid, "retention_rules: the tenant is known, leave it out")
 		}
 	}
 	for _, r := range s.Downsampling {
 		if r.Tenant != "" {
-			return s, fmt.Errorf("downsampling: the tenant is known, leave it out: %w", series.ErrInvalid)
+			return s, series.Errorf(series.ErrInvalid, "downsampling: the tenant is known, leave it out")
 		}
 	}
 	return s, nil
@@ -66,7 +66,7 @@ func CheckTenantSettings(text []byte) error {
 		err = c.Validate()
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	return nil
 }

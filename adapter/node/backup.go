@@ -243,7 +243,7 @@ func (n *node) serveFile(w http.ResponseWriter, r *http.Request, name string) {
 }
 
 // errTaken: there is something where a store is to be restored to.
-var errTaken = fmt.Errorf("there is a store already: restore to an empty directory, database and bucket: %w", series.ErrInvalid)
+var errTaken = series.Errorf(series.ErrInvalid, "there is a store already: restore to an empty directory, database and bucket")
 
 // restoring marks a data directory whose restore was not finished.
 const restoring = "restoring"

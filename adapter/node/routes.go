@@ -243,7 +243,7 @@ func (r *routes) tenants() []route {
 }
 
 // errCompactorOff answers calls that need the compactor.
-var errCompactorOff = fmt.Errorf("this node has no compactor: it lacks the role compact, or compaction.enabled is false in the configuration: %w", series.ErrNotReady)
+var errCompactorOff = series.Errorf(series.ErrNotReady, "this node has no compactor: it lacks the role compact, or compaction.enabled is false in the configuration")
 
 // whenReady answers 503 unless the node is ready and knows its files.
 func (r *routes) whenReady(pick func(*api) http.Handler) http.Handler {

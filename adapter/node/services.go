@@ -169,7 +169,7 @@ func (n *node) guardAdmin(next http.Handler) http.Handler {
 func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
 	return func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (string, error) {
 		if t.Several() {
-			return "", fmt.Errorf("a delete is for one tenant, the request names %s: %w", t, series.ErrInvalid)
+			return "", series.Errorf(series.ErrInvalid, "a delete is for one tenant, the request names %s", t)
 		}
 		receipt, err := s.Delete(ctx, t, minT, maxT, matchers)
 		return receipt.ID, err

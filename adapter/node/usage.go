@@ -46,7 +46,7 @@ func parseUsageQuery(r *http.Request, now time.Time) (q usageQuery, err error) {
 		}
 		t, err := time.Parse(time.DateOnly, text)
 		if err != nil {
-			return q, fmt.Errorf("%s is %.40q, it must be a day such as 2006-01-31: %w", name, text, series.ErrInvalid)
+			return q, series.Errorf(series.ErrInvalid, "%s is %.40q, it must be a day such as 2006-01-31", name, text)
 		}
 		*to = series.Day(t.UnixMilli())
 	}
@@ -54,25 +54,25 @@ func parseUsageQuery(r *http.Request, now time.Time) (q usageQuery, err error) {
 		q.from = q.to - usageDays + 1
 	}
 	if q.from > q.to {
-		return q, fmt.Errorf("end is before start: %w", series.ErrInvalid)
+		return q, series.Errorf(series.ErrInvalid, "end is before start")
 	}
 	switch by := r.FormValue("by"); by {
 	case "", "tenant":
 	case "metric":
 		q.metrics = true
 	default:
-		return q, fmt.Errorf("by is %.40q, it must be tenant or metric: %w", by, series.ErrInvalid)
+		return q, series.Errorf(series.ErrInvalid, "by is %.40q, it must be tenant or metric", by)
 	}
 	switch format := r.FormValue("format"); format {
 	case "", "json":
 	case "csv":
 		q.csv = true
 	default:
-		return q, fmt.Errorf("format is %.40q, it must be json or csv: %w", format, series.ErrInvalid)
+		return q, series.Errorf(series.ErrInvalid, "format is %.40q, it must be json or csv", format)
 	}
 	if text := r.FormValue("spreadsheet"); text != "" {
 		if q.spreadsheet, err = strconv.ParseBool(text); err != nil {
-			return q, fmt.Errorf("spreadsheet is %.40q, it must be true or false: %w", text, series.ErrInvalid)
+			return q, series.Errorf(series.ErrInvalid, "spreadsheet is %.40q, it must be true or false", text)
 		}
 	}
 	return q, nil

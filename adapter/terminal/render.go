@@ -38,7 +38,7 @@ func (s *session) checkTerminal() error {
 		return nil
 	}
 	if st, err := f.Stat(); err == nil && st.Mode()&os.ModeCharDevice != 0 && st.Name() != os.DevNull {
-		return fmt.Errorf("format %s is not for a terminal: send it to a file (\\o file, or > file): %w", s.format, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "format %s is not for a terminal: send it to a file (\\o file, or > file)", s.format)
 	}
 	return nil
 }

@@ -105,13 +105,13 @@ func (o Options) validate() error {
 	u, err := url.Parse(o.URL)
 	switch {
 	case err != nil:
-		return fmt.Errorf("URL: %w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "URL: %w", err)
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-		return fmt.Errorf("URL %q does not begin with http://host or https://host: %w", o.URL, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "URL %q does not begin with http://host or https://host", o.URL)
 	case o.Timeout < 0:
-		return fmt.Errorf("timeout %v is negative: %w", o.Timeout, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "timeout %v is negative", o.Timeout)
 	case o.Query != "" && o.Interactive:
-		return fmt.Errorf("a query cannot be combined with an interactive session: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a query cannot be combined with an interactive session")
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func (s *session) openFile(name string) error {
 	}
 	f, err := os.Create(name)
 	if err != nil {
-		return fmt.Errorf("%w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	s.file, s.out = f, f
 	return nil
@@ -233,7 +233,7 @@ func (s *session) command(ctx context.Context, line string) error {
 	case `\q`, `\quit`:
 		return errQuit
 	default:
-		return fmt.Errorf(`unknown command %s, \? lists the commands: %w`, visible(name), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, `unknown command %s, \? lists the commands`, visible(name))
 	}
 	return nil
 }
@@ -276,14 +276,14 @@ const maxDepth = 16
 
 func (s *session) include(ctx context.Context, name string) error {
 	if name == "" {
-		return fmt.Errorf(`\i needs a file: %w`, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, `\i needs a file`)
 	}
 	if s.depth == maxDepth {
-		return fmt.Errorf(`\i %s: %d files include each other: %w`, name, maxDepth, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, `\i %s: %d files include each other`, name, maxDepth)
 	}
 	f, err := os.Open(filepath.Clean(name))
 	if err != nil {
-		return fmt.Errorf("%w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	defer f.Close()
 	s.depth++
@@ -384,7 +384,7 @@ func newClient(o Options) (*client, error) {
 	}
 	var err error
 	if c.url, err = url.JoinPath(o.URL, "/api/v1/sql"); err != nil {
-		return nil, fmt.Errorf("URL %q: %w: %w", o.URL, err, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "URL %q: %w", o.URL, err)
 	}
 	c.params, err = encodeParams(o.Params)
 	return c, err
@@ -523,13 +523,13 @@ func encodeParams(params []string) (json.RawMessage, error) {
 			continue
 		}
 		if named[m[1]] != nil {
-			return nil, fmt.Errorf("parameter %s is given twice: %w", m[1], series.ErrInvalid)
+			return nil, series.Errorf(series.ErrInvalid, "parameter %s is given twice", m[1])
 		}
 		named[m[1]] = encodeParam(m[2])
 	}
 	switch {
 	case len(list) > 0 && len(named) > 0:
-		return nil, fmt.Errorf("parameters must be all named or all positional (put a value that contains = in single quotes): %w", series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "parameters must be all named or all positional (put a value that contains = in single quotes)")
 	case len(list) > 0:
 		return json.Marshal(list)
 	case len(named) > 0:

@@ -2,7 +2,6 @@ package merge
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 
@@ -263,7 +262,7 @@ func (w *task) mergeBuckets() error {
 	for _, s := range sources {
 		own := s.Kind.Resolution()
 		if !s.SamplesDropped || own == 0 || resolution%own != 0 {
-			return fmt.Errorf("input %s has %s, of which no %s can be made: %w", s.ID, s.Kind, w.job.Rows, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "input %s has %s, of which no %s can be made", s.ID, s.Kind, w.job.Rows)
 		}
 	}
 	t := w.target(w.job.Rows, w.inputs())
@@ -273,7 +272,7 @@ func (w *task) mergeBuckets() error {
 
 func (w *task) cleanBuckets(in plan.Input, t target) error {
 	if !in.SamplesDropped {
-		return fmt.Errorf("samples of input %s were not dropped: its aggregates are made anew, not cleaned: %w", in.ID, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "samples of input %s were not dropped: its aggregates are made anew, not cleaned", in.ID)
 	}
 	s, err := w.openSource(in)
 	if err != nil {
@@ -321,7 +320,7 @@ func (w *task) combine(dst, scratch *aggregate.Buckets, parts []part, resolution
 	for i := range parts {
 		p := &parts[i]
 		if i > 0 && p.ref.MinT <= parts[i-1].ref.MaxT {
-			return fmt.Errorf("inputs %s and %s both have aggregates of %v at %d: %w", parts[i-1].ID, p.ID, p.ref.Labels(), p.ref.MinT, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "inputs %s and %s both have aggregates of %v at %d", parts[i-1].ID, p.ID, p.ref.Labels(), p.ref.MinT)
 		}
 		scratch.Reset()
 		if err := p.buckets.Read(p.ref, math.MinInt64, math.MaxInt64, scratch); err != nil {

@@ -405,7 +405,7 @@ func (w *task) openObject(ctx context.Context, f *catalog.File) (bucket.Object, 
 	}
 	if o.Size() != f.Size {
 		size := o.Size()
-		return nil, errors.Join(fmt.Errorf("object has %d bytes, the catalog says %d: %w", size, f.Size, series.ErrCorrupt), o.Close())
+		return nil, errors.Join(series.Errorf(series.ErrCorrupt, "object has %d bytes, the catalog says %d", size, f.Size), o.Close())
 	}
 	return o, nil
 }
@@ -439,7 +439,7 @@ func (w *task) openSource(in plan.Input) (_ *source, err error) {
 		rows, count = s.buckets.Rows(), s.buckets.Series()
 	}
 	if rows != f.Rows || int64(count) != f.Series {
-		return nil, damaged(f, fmt.Errorf("file has %d rows of %d series, the catalog says %d of %d: %w", rows, count, f.Rows, f.Series, series.ErrCorrupt))
+		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d rows of %d series, the catalog says %d of %d", rows, count, f.Rows, f.Series))
 	}
 	return s, nil
 }

@@ -320,7 +320,7 @@ func (w *task) mergeExemplars(inputs []*catalog.File, t target) error {
 		bytes += f.Size * plan.ExemplarGrowth
 	}
 	if bytes > w.x.opts.MemoryBytes {
-		return fmt.Errorf("exemplars would take %d bytes of memory, there are %d: %w", bytes, w.x.opts.MemoryBytes, series.ErrLimit)
+		return series.Errorf(series.ErrLimit, "exemplars would take %d bytes of memory, there are %d", bytes, w.x.opts.MemoryBytes)
 	}
 	var all []series.ExemplarSeries
 	for _, in := range w.job.Inputs {
@@ -359,7 +359,7 @@ func (w *task) readExemplars(in plan.Input) ([]series.ExemplarSeries, error) {
 		}
 	}
 	if rows != f.Rows {
-		return nil, damaged(f, fmt.Errorf("file has %d exemplars, the catalog says %d: %w", rows, f.Rows, series.ErrCorrupt))
+		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d exemplars, the catalog says %d", rows, f.Rows))
 	}
 	w.rows.in += rows
 	return out, w.pace.Step()

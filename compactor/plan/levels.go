@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -97,24 +96,24 @@ const WholeDay = 24 * time.Hour
 func (l Levels) Validate() error {
 	switch {
 	case l.Level0Files < 2:
-		return fmt.Errorf("Level0Files %d is below 2: %w", l.Level0Files, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "Level0Files %d is below 2", l.Level0Files)
 	case l.MaxInputs < 2 || l.MaxInputs < l.Level0Files:
-		return fmt.Errorf("MaxInputs %d is below 2 or below Level0Files (%d): %w", l.MaxInputs, l.Level0Files, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "MaxInputs %d is below 2 or below Level0Files (%d)", l.MaxInputs, l.Level0Files)
 	case l.Window < time.Minute || l.Window > WholeDay || WholeDay%l.Window != 0:
-		return fmt.Errorf("a Window of %v is below a minute or does not divide the day: %w", l.Window, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a Window of %v is below a minute or does not divide the day", l.Window)
 	case l.Level0Age < 0 || l.Lateness < 0 || l.Settle < 0 || l.LateAge < 0 || l.CleanAge < 0:
-		return fmt.Errorf("Level0Age %v, Lateness %v, Settle %v, LateAge %v, CleanAge %v: one is below 0: %w",
-			l.Level0Age, l.Lateness, l.Settle, l.LateAge, l.CleanAge, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "Level0Age %v, Lateness %v, Settle %v, LateAge %v, CleanAge %v: one is below 0",
+			l.Level0Age, l.Lateness, l.Settle, l.LateAge, l.CleanAge)
 	case l.MaxWait < l.Settle:
-		return fmt.Errorf("MaxWait %v is below Settle (%v): %w", l.MaxWait, l.Settle, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "MaxWait %v is below Settle (%v)", l.MaxWait, l.Settle)
 	case l.MaxFileBytes < 1:
-		return fmt.Errorf("MaxFileBytes %d is below 1: %w", l.MaxFileBytes, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "MaxFileBytes %d is below 1", l.MaxFileBytes)
 	case l.SparseRows < 0 || l.SparseRows > 0 && l.SparseFiles < 2:
-		return fmt.Errorf("SparseRows %d is below 0, or SparseFiles %d below 2: %w", l.SparseRows, l.SparseFiles, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "SparseRows %d is below 0, or SparseFiles %d below 2", l.SparseRows, l.SparseFiles)
 	case l.MemoryBytes < 0:
-		return fmt.Errorf("MemoryBytes %d is below 0: %w", l.MemoryBytes, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "MemoryBytes %d is below 0", l.MemoryBytes)
 	case !(l.LateShare >= 0 && l.LateShare <= 1):
-		return fmt.Errorf("LateShare %v is not between 0 and 1: %w", l.LateShare, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "LateShare %v is not between 0 and 1", l.LateShare)
 	}
 	return nil
 }

@@ -278,7 +278,7 @@ type Input struct {
 
 // Check is an error that wraps series.ErrInvalid if a plan cannot have such a job.
 func (j *Job) Check() error {
-	invalid := func(what string) error { return fmt.Errorf("%s: %w", what, series.ErrInvalid) }
+	invalid := func(what string) error { return series.Errorf(series.ErrInvalid, "%s", what) }
 	switch {
 	case len(j.Inputs) == 0:
 		return invalid("job without inputs")
@@ -349,9 +349,9 @@ func (r *Rule) Validate() error {
 	}
 	switch {
 	case r.Resolution <= 0 || catalog.Aggregates(r.Resolution).Resolution() != r.Resolution:
-		return fmt.Errorf("resolution of %v is not whole seconds that divide the day: %w", millis(r.Resolution), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "resolution of %v is not whole seconds that divide the day", millis(r.Resolution))
 	case r.After < 0:
-		return fmt.Errorf("aggregates of %v after %v: %w", millis(r.Resolution), millis(r.After), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "aggregates of %v after %v", millis(r.Resolution), millis(r.After))
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ func refusal(s *selector, resolution int64, limit Limit) string {
 }
 
 // errReplaced says that samples were dropped after it was chosen what to read.
-var errReplaced = fmt.Errorf("samples were replaced by aggregates while the query ran; try again: %w", series.ErrNotReady)
+var errReplaced = series.Errorf(series.ErrNotReady, "samples were replaced by aggregates while the query ran; try again")
 
 // warning is the annotation of an approximate answer.
 func warning(c *queryable.Choice, s *selector) error {

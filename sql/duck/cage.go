@@ -27,7 +27,7 @@ func Supported() error {
 	if landlockABI() >= 1 {
 		return nil
 	}
-	return fmt.Errorf("the kernel has no Landlock, or it is not switched on: %w", series.ErrNotReady)
+	return series.Errorf(series.ErrNotReady, "the kernel has no Landlock, or it is not switched on")
 }
 
 // landlockABI returns the kernel's, 0 if it has none.

@@ -185,11 +185,11 @@ const defaultExpressionDepth = 250
 // Validate checks o. Errors wrap series.ErrInvalid.
 func (o Options) Validate() error {
 	if o.Threads < 0 || o.MemoryBytes < 0 || o.TempBytes < 0 || o.ExpressionDepth < 0 {
-		return fmt.Errorf("negative limit in %+v: %w", o, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "negative limit in %+v", o)
 	}
 	for _, dir := range []string{o.TempDir, o.FilesDir} {
 		if dir != "" && !filepath.IsAbs(dir) {
-			return fmt.Errorf("directory %q is not absolute: %w", dir, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "directory %q is not absolute", dir)
 		}
 	}
 	return nil

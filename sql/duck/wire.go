@@ -286,7 +286,7 @@ func encodeValue(v any) (value, error) {
 	case time.Time:
 		return value{"time", strconv.FormatInt(v.UnixMicro(), 10)}, nil
 	}
-	return value{}, fmt.Errorf("a value of type %T cannot be bound: %w", v, series.ErrInvalid)
+	return value{}, series.Errorf(series.ErrInvalid, "a value of type %T cannot be bound", v)
 }
 
 func (v value) decode() (any, error) {

@@ -1,7 +1,6 @@
 package format
 
 import (
-	"fmt"
 	"io"
 
 	"github.com/apache/arrow-go/v18/arrow"
@@ -129,7 +128,7 @@ func newParquet(w io.Writer, result *arrow.Schema) (Encoder, error) {
 	e := &parquetEncoder{recaster: newRecaster(result, uniqueNames(result), true), sink: &sink{w: w}}
 	columns, err := pqarrow.ToParquet(e.schema, nil, pqarrow.DefaultWriterProps())
 	if err != nil {
-		return nil, fmt.Errorf("result as Parquet: %w: %w", err, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "result as Parquet: %w", err)
 	}
 	for i := range columns.NumColumns() {
 		e.perColumn = append(e.perColumn, columnProperties(columns.Column(i))...)

@@ -389,7 +389,7 @@ func newPrinter(f arrow.Field, arr arrow.Array, wideAsText bool) (printer, spell
 	t, ext := unwrap(f)
 	arr = stored(arr)
 	if arr.DataType().ID() != t.ID() {
-		return nil, 0, fmt.Errorf("column %q holds %s, its schema says %s: %w", f.Name, arr.DataType(), t, series.ErrCorrupt)
+		return nil, 0, series.Errorf(series.ErrCorrupt, "column %q holds %s, its schema says %s", f.Name, arr.DataType(), t)
 	}
 	switch ext {
 	case extNone, extOther, extJSON:
@@ -450,7 +450,7 @@ func nestedPrinter(f arrow.Field, arr arrow.Array, wideAsText bool) (printer, er
 	case array.Union:
 		return unionPrinter(a, wideAsText)
 	}
-	return nil, fmt.Errorf("column %q: results of type %s are not supported: %w", f.Name, arr.DataType(), series.ErrInvalid)
+	return nil, series.Errorf(series.ErrInvalid, "column %q: results of type %s are not supported", f.Name, arr.DataType())
 }
 
 func listPrinter(f arrow.Field, a array.ListLike, wideAsText bool) (printer, error) {
@@ -822,7 +822,7 @@ var scalarNames = map[arrow.Type]string{
 func TypeName(f arrow.Field) (string, error) {
 	name, ok := typeName(f)
 	if !ok {
-		return "", fmt.Errorf("column %q: results of type %s are not supported, cast it to VARCHAR: %w", f.Name, name, series.ErrInvalid)
+		return "", series.Errorf(series.ErrInvalid, "column %q: results of type %s are not supported, cast it to VARCHAR", f.Name, name)
 	}
 	return name, nil
 }

@@ -514,8 +514,8 @@ func choose(names []wish, written []string, taken map[string]string) (chosen map
 			taken[syntax.Fold(name)] = name // No column's: DuckDB says so, if the statement means one.
 		case chosen[label] != "":
 		case other != "":
-			return nil, fmt.Errorf("columns %q and %q are different labels, which one statement cannot tell apart by letter case: write %q for the second: %w",
-				other, name, labelPrefix+name, series.ErrInvalid)
+			return nil, series.Errorf(series.ErrInvalid, "columns %q and %q are different labels, which one statement cannot tell apart by letter case: write %q for the second",
+				other, name, labelPrefix+name)
 		default:
 			taken[syntax.Fold(name)], chosen[label] = name, name
 		}

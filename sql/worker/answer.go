@@ -402,7 +402,7 @@ func (r *Rows) checkLimits() error {
 			return nil
 		}
 		r.answer.session.pool.m.limits.WithLabelValues(name).Inc()
-		return fmt.Errorf("the result has more than %d %s (%s): %w", most, name, by, series.ErrLimit)
+		return series.Errorf(series.ErrLimit, "the result has more than %d %s (%s)", most, name, by)
 	}
 	return errors.Join(limit("rows", cmp.Or(r.opts.RowsBy, "sql.max_rows"), r.rows, r.opts.MaxRows), limit("bytes", "sql.max_bytes", r.bytes, r.opts.MaxBytes))
 }
@@ -596,7 +596,7 @@ func (p *Pool) slot(ctx context.Context, tenant series.Tenant) error {
 	own, _ := p.slots.Waiting(tenant)
 	if n := p.queue(1); n > p.opts.Queue && (own > 0 || p.opts.Queue == 0) {
 		p.queue(-1)
-		return fmt.Errorf("%d queries are running and %d are waiting: %w", p.opts.Children, n-1, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%d queries are running and %d are waiting", p.opts.Children, n-1)
 	}
 	defer p.queue(-1)
 	if err := p.slots.Take(ctx, tenant, 1); err != nil {
@@ -641,7 +641,7 @@ func (p *Pool) pick(ctx context.Context, tenant series.Tenant) (*process, error)
 		case proc != nil:
 			return proc, nil
 		case stopped:
-			return nil, fmt.Errorf("stopping: %w", series.ErrNotReady)
+			return nil, series.Errorf(series.ErrNotReady, "stopping")
 		case err != nil && !comes:
 			return nil, fmt.Errorf("%w: %w", series.ErrNotReady, err)
 		}

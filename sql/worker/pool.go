@@ -365,7 +365,7 @@ func (s *Session) Bound(bytes int64) error {
 	}
 	if _, err := s.proc.ask(duck.KindMemory, strconv.AppendInt(nil, bytes, 10), o.StartAfter); err != nil {
 		s.unfit = true
-		return fmt.Errorf("set the memory of an SQL process: %w: %w", err, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "set the memory of an SQL process: %w", err)
 	}
 	s.proc.memory = bytes
 	return nil
@@ -540,7 +540,7 @@ func (o Options) Validate() error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("SQL processes: %s: %w", bad, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "SQL processes: %s", bad)
 }
 
 // dataBytes is the limit of a child's writable memory: DuckDB does not account

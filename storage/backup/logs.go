@@ -271,10 +271,10 @@ func fetchStretch(ctx context.Context, from bucket.Bucket, s stretch, skip int64
 	defer z.Close()
 	text, err := io.ReadAll(io.LimitReader(z, mostStretch+1))
 	if err != nil {
-		return fmt.Errorf("read %s: %w: %w", s.name, err, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "read %s: %w", s.name, err)
 	}
 	if int64(len(text)) != s.to-s.from {
-		return fmt.Errorf("read %s: it has %d bytes instead of %d: %w", s.name, len(text), s.to-s.from, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "read %s: it has %d bytes instead of %d", s.name, len(text), s.to-s.from)
 	}
 	_, err = to.Write(text[skip:])
 	return err

@@ -81,7 +81,7 @@ func timeOf(name string) time.Time {
 }
 
 // ErrNoPoint: the backup has none, or none so old.
-var ErrNoPoint = fmt.Errorf("the backup has no such point in time: %w", series.ErrInvalid)
+var ErrNoPoint = series.Errorf(series.ErrInvalid, "the backup has no such point in time")
 
 // Find returns the last point up to a time; the zero time is now.
 func Find(ctx context.Context, b bucket.Bucket, at time.Time) (Point, error) {
@@ -107,7 +107,7 @@ func readPoint(ctx context.Context, b bucket.Bucket, name string) (p Point, err 
 	}
 	defer o.Close() // Only read.
 	if err := json.NewDecoder(io.NewSectionReader(o, 0, o.Size())).Decode(&p); err != nil {
-		return p, fmt.Errorf("read %s: %w: %w", name, err, series.ErrCorrupt)
+		return p, series.Errorf(series.ErrCorrupt, "read %s: %w", name, err)
 	}
 	p.name = name
 	return p, nil

@@ -205,7 +205,7 @@ type AggregateWriter struct {
 // w's.
 func NewAggregateWriter(w io.Writer, o AggregateOptions) (*AggregateWriter, error) {
 	if o.Resolution <= 0 {
-		return nil, fmt.Errorf("resolution %d ms is not positive: %w", o.Resolution, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "resolution %d ms is not positive", o.Resolution)
 	}
 	if o.PageRows == 0 {
 		o.PageRows = DefaultAggregatePageRows
@@ -255,11 +255,11 @@ func (w *AggregateWriter) check(a *aggregate.Buckets, i int) error {
 	first, last := a.Times(i)
 	switch {
 	case end%w.resolution != 0:
-		return fmt.Errorf("bucket ends at %d, no multiple of %d: %w", end, w.resolution, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "bucket ends at %d, no multiple of %d", end, w.resolution)
 	case i > 0 && end <= a.Ends[i-1]:
-		return fmt.Errorf("bucket that ends at %d follows the one of %d: %w", end, a.Ends[i-1], series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "bucket that ends at %d follows the one of %d", end, a.Ends[i-1])
 	case first <= end-w.resolution || last > end || first > last:
-		return fmt.Errorf("bucket that ends at %d holds times %d to %d: %w", end, first, last, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "bucket that ends at %d holds times %d to %d", end, first, last)
 	default:
 		return nil
 	}

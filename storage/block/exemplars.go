@@ -37,7 +37,7 @@ func WriteExemplars(w io.Writer, all []series.ExemplarSeries) (Meta, error) {
 	var m Meta
 	for i, s := range all {
 		if i > 0 && series.Compare(all[i-1].Labels, s.Labels) >= 0 {
-			return Meta{}, fmt.Errorf("series %v does not come after %v: %w", s.Labels, all[i-1].Labels, series.ErrInvalid)
+			return Meta{}, series.Errorf(series.ErrInvalid, "series %v does not come after %v", s.Labels, all[i-1].Labels)
 		}
 		if err := writeExemplarSeries(rows, s); err != nil {
 			return Meta{}, fmt.Errorf("write exemplars of %v: %w", s.Labels, err)

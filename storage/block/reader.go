@@ -355,7 +355,7 @@ func Examine(r io.ReaderAt, size int64, name string) (Examined, error) {
 		return n
 	}
 	if number("format") > formatVersion {
-		return e, fmt.Errorf("file %s has format %s, newer than this program's %d: %w", name, says["format"], formatVersion, series.ErrInvalid)
+		return e, series.Errorf(series.ErrInvalid, "file %s has format %s, newer than this program's %d", name, says["format"], formatVersion)
 	}
 	_, samples := says["index_offset"] // Or aggregates.
 	if samples {

@@ -59,7 +59,7 @@ func (w *Writer) Append(ls labels.Labels, s *series.Samples) error {
 func (w *Writer) appendSamples(ls labels.Labels, s *series.Samples) error {
 	for i := 1; i < len(s.Times); i++ {
 		if s.Times[i] <= s.Times[i-1] {
-			return fmt.Errorf("series %v: time %d follows %d: %w", ls, s.Times[i], s.Times[i-1], series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "series %v: time %d follows %d", ls, s.Times[i], s.Times[i-1])
 		}
 	}
 	return w.append(part{
@@ -287,16 +287,16 @@ func (w *fileWriter) append(p part) error {
 // the last series.
 func (w *fileWriter) follows(p part) (more bool, err error) {
 	if !p.ls.Has(labels.MetricName) {
-		return false, fmt.Errorf("series %v has no %s: %w", p.ls, labels.MetricName, series.ErrInvalid)
+		return false, series.Errorf(series.ErrInvalid, "series %v has no %s", p.ls, labels.MetricName)
 	}
 	if w.meta.Series == 0 {
 		return false, nil
 	}
 	switch order := series.Compare(w.last, p.ls); {
 	case order > 0:
-		return false, fmt.Errorf("series %v does not come after %v: %w", p.ls, w.last, series.ErrInvalid)
+		return false, series.Errorf(series.ErrInvalid, "series %v does not come after %v", p.ls, w.last)
 	case order == 0 && p.first <= w.lastT:
-		return true, fmt.Errorf("series %v goes on at time %d, which is not after %d: %w", p.ls, p.first, w.lastT, series.ErrInvalid)
+		return true, series.Errorf(series.ErrInvalid, "series %v goes on at time %d, which is not after %d", p.ls, p.first, w.lastT)
 	default:
 		return order == 0, nil
 	}
@@ -373,7 +373,7 @@ func (w *fileWriter) close() (Meta, error) {
 	if w.err != nil {
 		return Meta{}, w.err
 	}
-	w.err = fmt.Errorf("file is closed: %w", series.ErrInvalid)
+	w.err = series.Errorf(series.ErrInvalid, "file is closed")
 	if err := w.flushRowGroup(); err != nil {
 		return Meta{}, err
 	}
@@ -575,11 +575,11 @@ func (o Options) withDefaults() Options {
 func (o Options) validate() error {
 	switch {
 	case o.PageRows < 1 || o.PageRows > maxRows:
-		return fmt.Errorf("page rows %d are not within 1 and %d: %w", o.PageRows, maxRows, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "page rows %d are not within 1 and %d", o.PageRows, maxRows)
 	case o.RowGroupRows < 1 || o.RowGroupRows > maxRowGroupRows:
-		return fmt.Errorf("row group rows %d are not within 1 and %d: %w", o.RowGroupRows, maxRowGroupRows, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "row group rows %d are not within 1 and %d", o.RowGroupRows, maxRowGroupRows)
 	case o.Effort < balanced || o.Effort > Uncompressed:
-		return fmt.Errorf("unknown effort %d: %w", o.Effort, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "unknown effort %d", o.Effort)
 	}
 	return nil
 }

@@ -31,11 +31,11 @@ import (
 
 var (
 	// ErrNotFound means that there is no object of that name.
-	ErrNotFound = fmt.Errorf("no such object: %w", series.ErrCorrupt)
+	ErrNotFound = series.Errorf(series.ErrCorrupt, "no such object")
 	// ErrExists means that there is an object of that name already.
-	ErrExists = fmt.Errorf("object already exists: %w", series.ErrInvalid)
+	ErrExists = series.Errorf(series.ErrInvalid, "object already exists")
 	// ErrName means that no object can have that name, see CheckName.
-	ErrName = fmt.Errorf("invalid object name: %w", series.ErrInvalid)
+	ErrName = series.Errorf(series.ErrInvalid, "invalid object name")
 )
 
 // Bucket is a set of named, immutable objects.

@@ -217,7 +217,7 @@ func (o *limitedObject) checkSize(object Object) error {
 		return nil
 	}
 	size := object.Size()
-	return errors.Join(fmt.Errorf("object %s has %d bytes, it had %d: %w", o.name, size, o.size, series.ErrCorrupt), object.Close())
+	return errors.Join(series.Errorf(series.ErrCorrupt, "object %s has %d bytes, it had %d", o.name, size, o.size), object.Close())
 }
 
 // Register shows the descriptors of l as metrics; use says what they are for and

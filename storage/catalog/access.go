@@ -45,7 +45,7 @@ func scanAccessState(from scanner) (accessState, error) {
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
-		return s, fmt.Errorf("state of access: its checksum is wrong: %w", series.ErrCorrupt)
+		return s, series.Errorf(series.ErrCorrupt, "state of access: its checksum is wrong")
 	}
 	return s, nil
 }
@@ -67,7 +67,7 @@ func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err
 		return nil
 	}, `SELECT name, value FROM access`)
 	if err == nil && got != want {
-		err = fmt.Errorf("access has %d rows with digest %08x, there should be %d with %08x: %w", got.Rows, got.Digest, want.Rows, want.Digest, series.ErrCorrupt)
+		err = series.Errorf(series.ErrCorrupt, "access has %d rows with digest %08x, there should be %d with %08x", got.Rows, got.Digest, want.Rows, want.Digest)
 	}
 	return a, err
 }

@@ -189,7 +189,7 @@ func (c *Catalog) start(ctx context.Context) (err error) {
 		return fmt.Errorf("check database: %w", err)
 	}
 	if len(found) > 0 {
-		return fmt.Errorf("check database: %s: %w", strings.Join(found, "; "), series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "check database: %s", strings.Join(found, "; "))
 	}
 	if err := c.db.Migrate(ctx); err != nil {
 		return err

@@ -267,7 +267,7 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 		found := make(map[string]*fileRow, len(page))
 		err := eachFile(ctx, t, func(r *fileRow, err error) error {
 			if err == nil && !slices.Contains(page, r.ID) { // A damaged index leads to another row.
-				err = fmt.Errorf("the row of file %.40q was found: %w", r.ID, series.ErrCorrupt)
+				err = series.Errorf(series.ErrCorrupt, "the row of file %.40q was found", r.ID)
 			}
 			found[r.ID] = r
 			return err
@@ -319,7 +319,7 @@ func (w *edition) add(ctx context.Context, t *transaction) error {
 	list := make([]fileRow, len(w.edit.Add))
 	for i, f := range w.edit.Add {
 		if f.Clean > w.Before.Version { // Tombstones to come would not hide its rows.
-			return fmt.Errorf("add file %s: it is clean up to version %d, the catalog is at %d: %w", f.ID, f.Clean, w.Before.Version, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "add file %s: it is clean up to version %d, the catalog is at %d", f.ID, f.Clean, w.Before.Version)
 		}
 		if f.Seq == 0 {
 			f.Seq = w.Change.Version

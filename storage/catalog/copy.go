@@ -24,10 +24,10 @@ import (
 // refuses to start on it, and Copy goes on with it.
 
 // ErrSame: the database that a catalog is to be copied into is the one it is in.
-var ErrSame = fmt.Errorf("it is the database that the catalog is in: %w", series.ErrInvalid)
+var ErrSame = series.Errorf(series.ErrInvalid, "it is the database that the catalog is in")
 
 // ErrOccupied: the database that a catalog is to be copied into holds another one.
-var ErrOccupied = fmt.Errorf("there is another catalog already: %w", series.ErrInvalid)
+var ErrOccupied = series.Errorf(series.ErrInvalid, "there is another catalog already")
 
 // Copy copies a catalog into an empty database, or goes on with one that it began. It
 // returns the number of rows, and done says that all of it was there already. Both are
@@ -70,7 +70,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 		return 0, false, err
 	}
 	if name := source.differs(copied, states...); name != "" {
-		return 0, false, fmt.Errorf("table %s was copied as %+v, and is %+v: %w", name, copied[name], source[name], series.ErrCorrupt)
+		return 0, false, series.Errorf(series.ErrCorrupt, "table %s was copied as %+v, and is %+v", name, copied[name], source[name])
 	}
 	if after, err := from.leases(ctx); err != nil || after != before {
 		return 0, false, errors.Join(err, fmt.Errorf("catalog %s changed while it was copied: %w", from.db.Place, ErrRunning))
@@ -312,7 +312,7 @@ func (d *CopyEnd) count(ctx context.Context) (n int64, err error) {
 
 // ErrRunning: a node has joined the cluster of this catalog, or stopped without leaving it
 // less than half a minute ago.
-var ErrRunning = fmt.Errorf("a node uses the catalog: %w", series.ErrNotReady)
+var ErrRunning = series.Errorf(series.ErrNotReady, "a node uses the catalog")
 
 // CopyEnd holds a catalog, or will.
 type CopyEnd struct {

@@ -91,7 +91,7 @@ func (d *database) MigrateTo(ctx context.Context, version int64) error {
 		version = known
 	}
 	if version > known {
-		return fmt.Errorf("schema version %d is newer than this program's %d: %w", version, known, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "schema version %d is newer than this program's %d", version, known)
 	}
 	done, err := p.UpTo(ctx, version)
 	if err != nil {
@@ -136,7 +136,7 @@ func (d *database) tooNew(ctx context.Context, current, known int64) error {
 	if program.String != "" {
 		needs = "version " + program.String + " of the program, or a later one"
 	}
-	return fmt.Errorf("the catalog needs %s, which has changed its tables (schema version %d, this program knows %d): %w", needs, current, known, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "the catalog needs %s, which has changed its tables (schema version %d, this program knows %d)", needs, current, known)
 }
 
 // Reach connects to the database and changes nothing. It returns an error if this program cannot use
@@ -172,7 +172,7 @@ func (d *database) checkApplied(ctx context.Context, p *goose.Provider, current 
 	}
 	for _, m := range list {
 		if m.State == goose.StatePending && m.Source.Version < current {
-			return fmt.Errorf("schema version %d is not recorded, but %d is: %w", m.Source.Version, current, series.ErrCorrupt)
+			return series.Errorf(series.ErrCorrupt, "schema version %d is not recorded, but %d is", m.Source.Version, current)
 		}
 	}
 	return nil
@@ -190,7 +190,7 @@ func classifyScan(err error) error {
 	if err == nil || errors.Is(err, series.ErrCorrupt) || !strings.Contains(err.Error(), "sql: Scan error") {
 		return err
 	}
-	return fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+	return series.Errorf(series.ErrCorrupt, "%w", err)
 }
 
 // transaction is one transaction; statements are written with ? as placeholders. They end with the
@@ -311,7 +311,7 @@ func (s *silence) begin() {
 // patience ends.
 func (d *database) again(ctx context.Context, try func(context.Context, *silence) error) error {
 	if !d.migrated.Load() {
-		return fmt.Errorf("%w: it has not since this process was started: %w", ErrUnavailable, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%w: it has not since this process was started", ErrUnavailable)
 	}
 	if d.patience == 0 {
 		return try(ctx, &silence{})
@@ -322,7 +322,7 @@ func (d *database) again(ctx context.Context, try func(context.Context, *silence
 		silence := &silence{timer: time.AfterFunc(d.silence, cancel), after: d.silence}
 		err := try(attempt, silence)
 		if late := attempt.Err() != nil && ctx.Err() == nil; late && err != nil && !errors.Is(err, series.ErrOverload) {
-			err = fmt.Errorf("%w: %w: %w", ErrUnavailable, err, series.ErrOverload)
+			err = series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
 		}
 		silence.timer.Stop()
 		cancel()
@@ -372,7 +372,7 @@ func (d *database) gone() error {
 		return nil
 	}
 	if err := d.away(); err != nil {
-		return fmt.Errorf("%w: %w: %w", ErrUnavailable, err, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
 	}
 	return nil
 }

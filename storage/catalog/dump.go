@@ -59,7 +59,7 @@ func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err 
 		return h, err
 	}
 	if h.Format != dumpFormat {
-		return h, fmt.Errorf("its format %d is not %d, the one this program knows: %w", h.Format, dumpFormat, series.ErrInvalid)
+		return h, series.Errorf(series.ErrInvalid, "its format %d is not %d, the one this program knows", h.Format, dumpFormat)
 	}
 	d, err := connectSQLite(path)
 	if err != nil {
@@ -82,7 +82,7 @@ func next(lines *json.Decoder, to any) error {
 		err = errCut
 	}
 	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) || errors.Is(err, errCut) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "%w", err)
 	}
 	return err
 }
@@ -109,16 +109,16 @@ func readTables(ctx context.Context, t *transaction, lines *json.Decoder) error 
 		}
 		var s dumpSection
 		if err := json.Unmarshal(line, &s); err != nil {
-			return fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+			return series.Errorf(series.ErrCorrupt, "%w", err)
 		}
 		if s.Table == "" {
 			if s.Rows != total {
-				return fmt.Errorf("it has %d rows, there should be %d: %w", total, s.Rows, series.ErrCorrupt)
+				return series.Errorf(series.ErrCorrupt, "it has %d rows, there should be %d", total, s.Rows)
 			}
 			return nil
 		}
 		if !slices.Contains(dumpTables, s.Table) {
-			return fmt.Errorf("table %.40q is not one of a catalog: %w", s.Table, series.ErrCorrupt)
+			return series.Errorf(series.ErrCorrupt, "table %.40q is not one of a catalog", s.Table)
 		}
 		if _, err := t.Exec(ctx, `DELETE FROM `+s.Table); err != nil { // States begin with a row.
 			return err
@@ -137,10 +137,10 @@ func values(line json.RawMessage, n int) ([]any, error) {
 	decoder := json.NewDecoder(strings.NewReader(string(line)))
 	decoder.UseNumber()
 	if err := decoder.Decode(&row); err != nil {
-		return nil, fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+		return nil, series.Errorf(series.ErrCorrupt, "%w", err)
 	}
 	if len(row) != n {
-		return nil, fmt.Errorf("a row has %d values instead of %d: %w", len(row), n, series.ErrCorrupt)
+		return nil, series.Errorf(series.ErrCorrupt, "a row has %d values instead of %d", len(row), n)
 	}
 	for i, v := range row {
 		number, ok := v.(json.Number)
@@ -149,7 +149,7 @@ func values(line json.RawMessage, n int) ([]any, error) {
 		}
 		whole, err := number.Int64()
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+			return nil, series.Errorf(series.ErrCorrupt, "%w", err)
 		}
 		row[i] = whole
 	}
@@ -289,7 +289,7 @@ func (e *Exported) add(s dumpSection, row []any) error {
 	f := ExportedFile{Name: text("name"), Size: number("size"), Day: number("day"), Rows: number("row_count")}
 	sum, err := hex.DecodeString(text("sha256"))
 	if err != nil || len(sum) != len(f.SHA256) || f.Name == "" {
-		return fmt.Errorf("file %.100q has no checksum: %w", f.Name, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "file %.100q has no checksum", f.Name)
 	}
 	f.SHA256 = [32]byte(sum)
 	e.Files = append(e.Files, f)

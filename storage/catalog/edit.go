@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -15,7 +14,7 @@ import (
 // file it removes or needs is not live, a file it adds has been there before or is
 // an orphan candidate, a tombstone it knows is not there any more, or the log
 // position is behind the one that is known.
-var ErrConflict = fmt.Errorf("catalog conflict: %w", series.ErrInvalid)
+var ErrConflict = series.Errorf(series.ErrInvalid, "catalog conflict")
 
 // ErrUnchanged is wrapped by every error after which the catalog is certainly
 // unchanged: nothing names the objects that were to be added.
@@ -72,10 +71,10 @@ type WALPosition struct {
 // series.ErrInvalid.
 func (e *Edit) Validate() error {
 	if e.Token == "" {
-		return fmt.Errorf("edit without a token: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "edit without a token")
 	}
 	if p := e.WAL; p != nil && (p.Node == "" || p.Segment > math.MaxInt64) {
-		return fmt.Errorf("bad log position %q %d: %w", p.Node, p.Segment, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "bad log position %q %d", p.Node, p.Segment)
 	}
 	if err := errors.Join(e.validateTables(), e.validateTombstones()); err != nil {
 		return err
@@ -88,13 +87,13 @@ func (e *Edit) Validate() error {
 			return err
 		}
 		if ids[f.ID] || names[f.Name] {
-			return fmt.Errorf("file %s (%s) occurs twice in the edit: %w", f.ID, f.Name, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "file %s (%s) occurs twice in the edit", f.ID, f.Name)
 		}
 		ids[f.ID], names[f.Name] = true, true
 	}
 	for _, id := range e.Remove {
 		if ids[id] {
-			return fmt.Errorf("file %s occurs twice in the edit: %w", id, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "file %s occurs twice in the edit", id)
 		}
 		ids[id] = true
 	}
@@ -124,7 +123,7 @@ func (e *Edit) validateTables() error {
 	slices.SortFunc(sorted, compareTables)
 	for i, t := range sorted[1:] {
 		if compareTables(sorted[i], t) == 0 {
-			return fmt.Errorf("table %.60q occurs twice in the edit: %w", t.Metric, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "table %.60q occurs twice in the edit", t.Metric)
 		}
 	}
 	return nil
@@ -138,18 +137,18 @@ func (e *Edit) validateTombstones() error {
 			return err
 		}
 		if ids[t.ID] {
-			return fmt.Errorf("tombstone %s occurs twice in the edit: %w", t.ID, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "tombstone %s occurs twice in the edit", t.ID)
 		}
 		ids[t.ID] = true
 	}
 	for _, p := range e.Purged {
 		if p.Tombstone == "" || p.Rows < 0 || p.Files < 0 || ids[p.Tombstone] {
-			return fmt.Errorf("purge of %d rows in %d files for tombstone %.40q: %w", p.Rows, p.Files, p.Tombstone, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "purge of %d rows in %d files for tombstone %.40q", p.Rows, p.Files, p.Tombstone)
 		}
 	}
 	for _, id := range e.Lift {
 		if id == "" || ids[id] {
-			return fmt.Errorf("lift of tombstone %.40q, without an id or twice in the edit: %w", id, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "lift of tombstone %.40q, without an id or twice in the edit", id)
 		}
 		ids[id] = true
 	}
@@ -157,7 +156,7 @@ func (e *Edit) validateTombstones() error {
 }
 
 // ErrUnknown: the catalog knows nothing of that id.
-var ErrUnknown = fmt.Errorf("not known to the catalog: %w", series.ErrInvalid)
+var ErrUnknown = series.Errorf(series.ErrInvalid, "not known to the catalog")
 
 // Apply returns the snapshot after ch. It copies only the parts that ch touches
 // and, of the sets they are in, the list of parts.

@@ -96,7 +96,7 @@ type File struct {
 // wraps series.ErrInvalid.
 func (f *File) Validate() error {
 	if what := f.fault(); what != "" {
-		return fmt.Errorf("file %.40q: %s: %w", f.ID, what, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "file %.40q: %s", f.ID, what)
 	}
 	return nil
 }
@@ -230,11 +230,11 @@ func (t *Table) Validate() error {
 
 func (t *Table) validateColumns() error {
 	if t.Metric == "" {
-		return fmt.Errorf("table without a name: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "table without a name")
 	}
 	for i, l := range t.Labels {
 		if l == "" || l == labels.MetricName || i > 0 && t.Labels[i-1] >= l {
-			return fmt.Errorf("table %.60q: label %.60q is empty, out of order or the metric name: %w", t.Metric, l, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "table %.60q: label %.60q is empty, out of order or the metric name", t.Metric, l)
 		}
 	}
 	return nil

@@ -20,9 +20,9 @@ type Lease struct {
 
 var (
 	// ErrHeld: another holder has the lease, and it has not expired.
-	ErrHeld = fmt.Errorf("another holder has the lease: %w", series.ErrNotReady)
+	ErrHeld = series.Errorf(series.ErrNotReady, "another holder has the lease")
 	// ErrLost: the lease has expired, or another holder took it.
-	ErrLost = fmt.Errorf("the lease is lost: %w", series.ErrNotReady)
+	ErrLost = series.Errorf(series.ErrNotReady, "the lease is lost")
 )
 
 // Acquire takes a lease that nobody has, that has expired or that the same holder has:

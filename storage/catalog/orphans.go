@@ -60,7 +60,7 @@ func (c *Catalog) OrphanCandidates(ctx context.Context, before time.Time, limit 
 	var list []OrphanCandidate
 	collect := func(s OrphanCandidate, named bool, err error) error {
 		if err == nil && named { // What is removed for being nobody's must be nobody's.
-			err = fmt.Errorf("orphan candidate %.200q is named by a file: %w", s.Name, series.ErrCorrupt)
+			err = series.Errorf(series.ErrCorrupt, "orphan candidate %.200q is named by a file", s.Name)
 		}
 		list = append(list, s)
 		return err
@@ -103,7 +103,7 @@ func eachOrphanCandidate(ctx context.Context, t *transaction, visit func(s Orpha
 		}
 		var damage error
 		if int64(s.Checksum()) != sum {
-			damage = fmt.Errorf("row of orphan candidate %.200q: its checksum is wrong: %w", s.Name, series.ErrCorrupt)
+			damage = series.Errorf(series.ErrCorrupt, "row of orphan candidate %.200q: its checksum is wrong", s.Name)
 		}
 		return visit(s, named != 0, damage)
 	}, `SELECT s.name, s.found_at, s.checksum, CASE WHEN f.id IS NULL THEN 0 ELSE 1 END

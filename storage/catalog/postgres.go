@@ -49,7 +49,7 @@ const sessionSettings = `SET lock_timeout = '10s'; SET idle_in_transaction_sessi
 func connectPostgres(url string) (*database, error) {
 	config, err := pgx.ParseConfig(url)
 	if err != nil { // Its text has most of the URL.
-		return nil, fmt.Errorf("the catalog URL is not a valid PostgreSQL URL (postgres://user:password@host:port/database): %w", series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "the catalog URL is not a valid PostgreSQL URL (postgres://user:password@host:port/database)")
 	}
 	if config.ConnectTimeout == 0 {
 		config.ConnectTimeout = connectTimeout
@@ -95,7 +95,7 @@ func readPassword(_ context.Context, c *pgx.ConnConfig) error {
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return fmt.Errorf("%w: read the password: %w: %w", ErrUnavailable, err, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%w: read the password: %w", ErrUnavailable, err)
 	}
 	c.Password = strings.TrimSpace(string(text))
 	c.RuntimeParams = maps.Clone(c.RuntimeParams) // Other connections have the same ones.
@@ -126,7 +126,7 @@ func classifyPostgres(err error) error {
 	var failure *pgconn.PgError
 	if !errors.As(err, &failure) {
 		if connectionLost(err) {
-			return fmt.Errorf("%w: %w: %w", ErrUnavailable, err, series.ErrOverload)
+			return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
 		}
 		return err
 	}
@@ -134,7 +134,7 @@ func classifyPostgres(err error) error {
 	case code == "XX001" || code == "XX002", // Damaged pages or indexes.
 		// Our statements are fixed, so it is the tables that are not ours any more.
 		code == "42P01" || code == "42703":
-		return fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "%w", err)
 	// What is too long for an index; what is no value of a column; what a constraint forbids.
 	case code == "54000", code[:2] == "22", code[:2] == "23":
 		return fmt.Errorf("%w: %w", errRefused, err)
@@ -143,12 +143,12 @@ func classifyPostgres(err error) error {
 	case code == "53200":
 		return fmt.Errorf("%w: %w: %w", err, series.ErrOverload, syscall.ENOMEM)
 	case code[:2] == "40", code == "55P03": // Serialisation, deadlock; a lock that took too long.
-		return fmt.Errorf("%w: %w", err, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%w", err)
 	// Connections: too many, refused, ended by the administrator, not yet possible; or
 	// a role or database that is missing now, or may only be read (a standby); or this node stood still
 	// in a transaction.
 	case code[:2] == "53", code[:2] == "57", code[:2] == "08", code[:2] == "28", code == "3D000", code == "25006", code == "25P03":
-		return fmt.Errorf("%w: %w: %w", ErrUnavailable, err, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%w: %w", ErrUnavailable, err)
 	}
 	return err
 }

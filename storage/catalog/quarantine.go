@@ -110,7 +110,7 @@ func eachQuarantined(ctx context.Context, t *transaction, visit func(q Quarantin
 		}
 		var damage error
 		if int64(q.Checksum()) != sum {
-			damage = fmt.Errorf("row of quarantined file %.40q: its checksum is wrong: %w", q.ID, series.ErrCorrupt)
+			damage = series.Errorf(series.ErrCorrupt, "row of quarantined file %.40q: its checksum is wrong", q.ID)
 		}
 		return visit(q, deletedAt == 0, damage)
 	}, `SELECT q.file_id, q.what, q.found_at, q.checksum, coalesce(f.name, ''), coalesce(f.deleted_at, 1)

@@ -81,7 +81,7 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 		err = eachFile(ctx, t, collect, `WHERE deleted_at = 0`)
 	case s.Version() == st.Version:
 	case s.Version() > st.Version:
-		return nil, fmt.Errorf("the database went back from version %d to %d: %w", s.Version(), st.Version, series.ErrCorrupt)
+		return nil, series.Errorf(series.ErrCorrupt, "the database went back from version %d to %d", s.Version(), st.Version)
 	case s.Version() < st.Purged:
 		s = &Snapshot{}
 		err = eachFile(ctx, t, collect, `WHERE deleted_at = 0`)
@@ -115,8 +115,8 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 // that is silently not there.
 func tablesProof(s *Snapshot, st TablesState) error {
 	if s.TablesState() != st {
-		return fmt.Errorf("tables are %d rows with digest %08x, there should be %d with %08x: %w",
-			s.TablesState().Rows, s.TablesState().Digest, st.Rows, st.Digest, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "tables are %d rows with digest %08x, there should be %d with %08x",
+			s.TablesState().Rows, s.TablesState().Digest, st.Rows, st.Digest)
 	}
 	return nil
 }
@@ -125,11 +125,11 @@ func tablesProof(s *Snapshot, st TablesState) error {
 func proof(s *Snapshot, st catalogState) error {
 	switch {
 	case s.Version() != st.Version:
-		return fmt.Errorf("files are of version %d, the state is of %d: %w", s.Version(), st.Version, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "files are of version %d, the state is of %d", s.Version(), st.Version)
 	case int64(s.Len()) != st.Live:
-		return fmt.Errorf("%d live files, there should be %d: %w", int64(s.Len()), st.Live, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "%d live files, there should be %d", int64(s.Len()), st.Live)
 	case s.Digest() != st.Digest:
-		return fmt.Errorf("live files have digest %08x, it should be %08x: %w", s.Digest(), st.Digest, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "live files have digest %08x, it should be %08x", s.Digest(), st.Digest)
 	}
 	return nil
 }
@@ -155,8 +155,8 @@ func readTombstones(ctx context.Context, t *transaction, s *Snapshot, anew bool)
 		return nil, err
 	}
 	if read != st {
-		return nil, fmt.Errorf("%d live tombstones with digest %08x, there should be %d with %08x: %w",
-			read.Live, read.Digest, st.Live, st.Digest, series.ErrCorrupt)
+		return nil, series.Errorf(series.ErrCorrupt, "%d live tombstones with digest %08x, there should be %d with %08x",
+			read.Live, read.Digest, st.Live, st.Digest)
 	}
 	return s.WithTombstones(list, st), nil
 }

@@ -111,7 +111,7 @@ func scanFile(from scanner) (fileRow, error) {
 }
 
 func rowDamage(f *File, what string) error {
-	return fmt.Errorf("row of file %.40q (%.200q): %s: %w", f.ID, f.Name, what, series.ErrCorrupt)
+	return series.Errorf(series.ErrCorrupt, "row of file %.40q (%.200q): %s", f.ID, f.Name, what)
 }
 
 // storedMatcher is a matcher as JSON in the database.
@@ -212,7 +212,7 @@ func scanPosition(row scanner) (p WALPosition, err error) {
 		return p, fmt.Errorf("read log position: %w", err)
 	}
 	if int64(positionChecksum(p.Node, segment, changed)) != sum {
-		return p, fmt.Errorf("log position of node %s: its checksum is wrong: %w", p.Node, series.ErrCorrupt)
+		return p, series.Errorf(series.ErrCorrupt, "log position of node %s: its checksum is wrong", p.Node)
 	}
 	p.Segment = uint64(segment)
 	return p, nil
@@ -287,7 +287,7 @@ func lockState(ctx context.Context, t *transaction) (catalogState, error) {
 // stateError is what is wrong if a state, which is always there, was not read.
 func stateError(what string, err error) error {
 	if errors.Is(err, sql.ErrNoRows) {
-		return fmt.Errorf("%s: its row is missing: %w", what, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "%s: its row is missing", what)
 	}
 	return fmt.Errorf("read %s: %w", what, err)
 }
@@ -301,7 +301,7 @@ func scanState(from scanner) (catalogState, error) {
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
-		return s, fmt.Errorf("catalog state: its checksum is wrong: %w", series.ErrCorrupt)
+		return s, series.Errorf(series.ErrCorrupt, "catalog state: its checksum is wrong")
 	}
 	return s, nil
 }
@@ -367,10 +367,10 @@ func scanFact(from scanner) (TableEdit, error) {
 		}
 	}
 	if !whole || int64(f.Sum) != sum {
-		return f, fmt.Errorf("row of table %.200q: its checksum is wrong: %w", metric, series.ErrCorrupt)
+		return f, series.Errorf(series.ErrCorrupt, "row of table %.200q: its checksum is wrong", metric)
 	}
 	if err := json.Unmarshal([]byte(list), &f.Labels); err != nil {
-		return f, fmt.Errorf("row of table %.200q: its labels: %w: %w", metric, err, series.ErrCorrupt)
+		return f, series.Errorf(series.ErrCorrupt, "row of table %.200q: its labels: %w", metric, err)
 	}
 	f.Table = f.Table.Shared()
 	return f, nil
@@ -393,7 +393,7 @@ func readTablesState(ctx context.Context, t *transaction) (TablesState, error) {
 	}
 	s.Digest, s.Complete = uint32(digest), complete != 0
 	if int64(s.Digest) != digest || flagNumber(s.Complete) != complete || int64(s.Checksum()) != sum {
-		return s, fmt.Errorf("state of tables: its checksum is wrong: %w", series.ErrCorrupt)
+		return s, series.Errorf(series.ErrCorrupt, "state of tables: its checksum is wrong")
 	}
 	return s, nil
 }
@@ -438,10 +438,10 @@ func scanTombstone(from scanner) (*Tombstone, error) {
 	}
 	t.Tenant, t.Cause = series.Tenant(interned(tenant)), Cause(interned(cause))
 	if err := parseMatchers(&t, matchers, exceptions); err != nil {
-		return &t, fmt.Errorf("row of tombstone %.40q: %w: %w", t.ID, err, series.ErrCorrupt)
+		return &t, series.Errorf(series.ErrCorrupt, "row of tombstone %.40q: %w", t.ID, err)
 	}
 	if int64(t.Checksum()) != sum {
-		return &t, fmt.Errorf("row of tombstone %.40q: its checksum is wrong: %w", t.ID, series.ErrCorrupt)
+		return &t, series.Errorf(series.ErrCorrupt, "row of tombstone %.40q: its checksum is wrong", t.ID)
 	}
 	return &t, nil
 }
@@ -451,7 +451,7 @@ func scanTombstone(from scanner) (*Tombstone, error) {
 func findTombstone(ctx context.Context, t *transaction, id string) (*Tombstone, error) {
 	found, err := scanTombstone(t.QueryRow(ctx, `SELECT `+tombstoneColumns+` FROM tombstones WHERE id = ?`, id))
 	if err == nil && found.ID != id { // A damaged index leads to another row.
-		err = fmt.Errorf("the row of tombstone %.40q was found: %w", found.ID, series.ErrCorrupt)
+		err = series.Errorf(series.ErrCorrupt, "the row of tombstone %.40q was found", found.ID)
 	}
 	return found, err
 }
@@ -478,7 +478,7 @@ func readTombstonesState(ctx context.Context, t *transaction) (TombstonesState, 
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.Checksum()) != sum {
-		return s, fmt.Errorf("state of tombstones: its checksum is wrong: %w", series.ErrCorrupt)
+		return s, series.Errorf(series.ErrCorrupt, "state of tombstones: its checksum is wrong")
 	}
 	return s, nil
 }

@@ -119,9 +119,9 @@ func classifySQLite(err error) error {
 	// SQLITE_ERROR is SQL that makes no sense. Our statements are fixed, so it is
 	// the tables that are not ours any more.
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR:
-		return fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+		return series.Errorf(series.ErrCorrupt, "%w", err)
 	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
-		return fmt.Errorf("%w: %w", err, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%w", err)
 	case sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_TOOBIG, sqlite3.SQLITE_MISMATCH:
 		return fmt.Errorf("%w: %w", errRefused, err)
 	case sqlite3.SQLITE_FULL:
@@ -129,7 +129,7 @@ func classifySQLite(err error) error {
 	case sqlite3.SQLITE_NOMEM:
 		return fmt.Errorf("%w: %w: %w", err, series.ErrOverload, syscall.ENOMEM)
 	case sqlite3.SQLITE_CANTOPEN: // The file is there: connectSQLite has made it.
-		return fmt.Errorf("%w (too many open files, or no permission): %w", err, series.ErrOverload)
+		return series.Errorf(series.ErrOverload, "%w (too many open files, or no permission)", err)
 	}
 	return err
 }

@@ -79,7 +79,7 @@ type Purge struct {
 // series.ErrInvalid.
 func (t *Tombstone) Validate() error {
 	if what := t.fault(); what != "" {
-		return fmt.Errorf("tombstone %.40q: %s: %w", t.ID, what, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "tombstone %.40q: %s", t.ID, what)
 	}
 	return nil
 }

@@ -368,7 +368,7 @@ func Sealed(payload []byte) []byte {
 func ReadBatch(sealed []byte) (t series.Tenant, b *series.Batch, err error) {
 	end := len(sealed) - crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(sealed[end:]) != crc32.Checksum(sealed[:end], castagnoli) {
-		return "", nil, fmt.Errorf("batch of another node: its checksum is wrong: %w", series.ErrInvalid)
+		return "", nil, series.Errorf(series.ErrInvalid, "batch of another node: its checksum is wrong")
 	}
 	payload := sealed[:end]
 	r := batchReader{dec: record.NewDecoder(promlabels.NewSymbolTable(), silent)}

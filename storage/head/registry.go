@@ -1,7 +1,6 @@
 package head
 
 import (
-	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -213,7 +212,7 @@ func (t *Index) lookup(id identity, key []byte, scratch *Scratch, now int64) (*A
 }
 
 // ErrFull: series that are not known are refused, see Registry.SetMost.
-var ErrFull = fmt.Errorf("no memory for more series: %w", series.ErrOverload)
+var ErrFull = series.Errorf(series.ErrOverload, "no memory for more series")
 
 // Ensure returns the series of a label set, which it makes if it is not known, also if
 // there is no memory for more: it was taken once. now is the time in Unix seconds.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -82,13 +81,13 @@ func (h *HTTP) Top() http.Handler {
 		by, window := orders[0], Window
 		if text := r.FormValue("by"); text != "" {
 			if by = Order(text); !slices.Contains(orders, by) {
-				return nil, fmt.Errorf("by must be one of %v: %w", orders, series.ErrInvalid)
+				return nil, series.Errorf(series.ErrInvalid, "by must be one of %v", orders)
 			}
 		}
 		if text := r.FormValue("window"); text != "" {
 			d, err := model.ParseDuration(text)
 			if err != nil || d <= 0 || time.Duration(d) > Window {
-				return nil, fmt.Errorf("window must be a duration of at most %v: %w", model.Duration(Window), series.ErrInvalid)
+				return nil, series.Errorf(series.ErrInvalid, "window must be a duration of at most %v", model.Duration(Window))
 			}
 			window = time.Duration(d)
 		}
@@ -180,7 +179,7 @@ func (h *HTTP) Cancel() http.Handler {
 	return h.answer(func(r *http.Request, tenant series.Tenant) (any, error) {
 		id, err := strconv.ParseInt(r.PathValue("id"), 10, 64)
 		if err != nil {
-			return nil, fmt.Errorf("the id of a query must be a number: %w", series.ErrInvalid)
+			return nil, series.Errorf(series.ErrInvalid, "the id of a query must be a number")
 		}
 		if !h.Tracker.Cancel(tenant, id) {
 			return nil, errNotRunning
@@ -196,7 +195,7 @@ func limit(r *http.Request, name string, usual int) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 || n > mostListed {
-		return 0, fmt.Errorf("%s must be a number of at most %d: %w", name, mostListed, series.ErrInvalid)
+		return 0, series.Errorf(series.ErrInvalid, "%s must be a number of at most %d", name, mostListed)
 	}
 	return n, nil
 }

@@ -581,15 +581,15 @@ const (
 func (o *BudgetOptions) Validate() error {
 	switch {
 	case o.Size < MinMemory:
-		return fmt.Errorf("a budget of %d bytes for queries is below the minimum of %d: %w", o.Size, MinMemory, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a budget of %d bytes for queries is below the minimum of %d", o.Size, MinMemory)
 	case o.Wait < 0:
-		return fmt.Errorf("a query cannot wait %v for memory: %w", o.Wait, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "a query cannot wait %v for memory", o.Wait)
 	}
 	return nil
 }
 
 // ErrBusy: other queries hold the budget. The same query may succeed later.
-var ErrBusy = fmt.Errorf("the memory for queries (query.memory) is in use by other queries, try again later: %w", series.ErrOverload)
+var ErrBusy = series.Errorf(series.ErrOverload, "the memory for queries (query.memory) is in use by other queries, try again later")
 
 // errYoungest is ErrBusy for the query that made way, because all waited.
 var errYoungest = fmt.Errorf("all running queries are waiting for more memory, and this one started last: %w", ErrBusy)
@@ -599,7 +599,7 @@ var errYoungest = fmt.Errorf("all running queries are waiting for more memory, a
 var errQueue = fmt.Errorf("too many queries are already waiting for memory: %w", ErrBusy)
 
 // errFull is ErrBusy for a large query while all parts of the process together leave none.
-var errFull = fmt.Errorf("the node's memory (runtime.memory_limit) is nearly used up, so large queries are refused for now: %w", series.ErrOverload)
+var errFull = series.Errorf(series.ErrOverload, "the node's memory (runtime.memory_limit) is nearly used up, so large queries are refused for now")
 
 // TooLargeError: a query needs more than any one query can have. A retry fails
 // alike, so it is a series.ErrInvalid.

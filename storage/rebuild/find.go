@@ -3,7 +3,6 @@ package rebuild
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -181,7 +180,7 @@ func (w *work) complete(f *found, opened *storage.OpenFile) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("file %s: its partition key is longer than its name, and storage.partition_tags are others now: %w", f.Name, series.ErrInvalid)
+	return series.Errorf(series.ErrInvalid, "file %s: its partition key is longer than its name, and storage.partition_tags are others now", f.Name)
 }
 
 // tables is what files hold, by tenant and metric.

@@ -2,7 +2,6 @@ package series
 
 import (
 	"encoding/binary"
-	"fmt"
 	"hash/maphash"
 	"slices"
 	"strings"
@@ -102,7 +101,7 @@ func ParseOwnKey(key []byte, b *labels.ScratchBuilder, lim Limits) (ls labels.La
 		own = own && isOwn(key[:len(key)-len(rest)], name, value)
 		key = rest
 		if len(name) == 0 {
-			return labels.EmptyLabels(), false, fmt.Errorf("label with an empty name: %w", ErrInvalid)
+			return labels.EmptyLabels(), false, Errorf(ErrInvalid, "label with an empty name")
 		}
 		if len(value) == 0 {
 			own = false
@@ -119,20 +118,20 @@ func ParseOwnKey(key []byte, b *labels.ScratchBuilder, lim Limits) (ls labels.La
 		}
 	}
 	if lim.Labels > 0 && n > lim.Labels {
-		return labels.EmptyLabels(), false, fmt.Errorf("%d labels, at most %d are allowed: %w", n, lim.Labels, ErrInvalid)
+		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "%d labels, at most %d are allowed", n, lim.Labels)
 	}
 	if !sorted {
 		b.Sort()
 	}
 	ls = b.Labels()
 	if !named {
-		return labels.EmptyLabels(), false, fmt.Errorf("no %s label: %w", labels.MetricName, ErrInvalid)
+		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "no %s label", labels.MetricName)
 	}
 	if sorted { // And so without duplicates.
 		return ls, own, nil
 	}
 	if name, dup := ls.HasDuplicateLabelNames(); dup {
-		return labels.EmptyLabels(), false, fmt.Errorf("label name %q occurs twice: %w", name, ErrInvalid)
+		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "label name %q occurs twice", name)
 	}
 	return ls, false, nil
 }
@@ -155,13 +154,13 @@ func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), l
 func checkLabel(name, value []byte, lim Limits) error {
 	switch {
 	case !utf8.Valid(name):
-		return fmt.Errorf("label name %q is not valid UTF-8: %w", name, ErrInvalid)
+		return Errorf(ErrInvalid, "label name %q is not valid UTF-8", name)
 	case !utf8.Valid(value):
-		return fmt.Errorf("value %.100q of label %q is not valid UTF-8: %w", value, name, ErrInvalid)
+		return Errorf(ErrInvalid, "value %.100q of label %q is not valid UTF-8", value, name)
 	case lim.NameLength > 0 && len(name) > lim.NameLength:
-		return fmt.Errorf("label name %.60q… has %d bytes, at most %d are allowed: %w", name, len(name), lim.NameLength, ErrInvalid)
+		return Errorf(ErrInvalid, "label name %.60q… has %d bytes, at most %d are allowed", name, len(name), lim.NameLength)
 	case lim.ValueLength > 0 && len(value) > lim.ValueLength:
-		return fmt.Errorf("value of label %.60q has %d bytes, at most %d are allowed: %w", name, len(value), lim.ValueLength, ErrInvalid)
+		return Errorf(ErrInvalid, "value of label %.60q has %d bytes, at most %d are allowed", name, len(value), lim.ValueLength)
 	}
 	return nil
 }
@@ -171,11 +170,11 @@ func checkLabel(name, value []byte, lim Limits) error {
 // because no sender writes them and guessing would change the series.
 func nextLabel(key []byte) (name, value, rest []byte, err error) {
 	if key[0] != tagLabel {
-		return nil, nil, nil, fmt.Errorf("series key has field tag %#x where a label should be: %w", key[0], ErrInvalid)
+		return nil, nil, nil, Errorf(ErrInvalid, "series key has field tag %#x where a label should be", key[0])
 	}
 	label, rest, ok := lengthPrefixed(key[1:])
 	if !ok {
-		return nil, nil, nil, fmt.Errorf("series key ends inside a label: %w", ErrInvalid)
+		return nil, nil, nil, Errorf(ErrInvalid, "series key ends inside a label")
 	}
 	for len(label) > 0 {
 		tag := label[0]
@@ -183,13 +182,13 @@ func nextLabel(key []byte) (name, value, rest []byte, err error) {
 		field, label, ok = lengthPrefixed(label[1:])
 		switch {
 		case !ok:
-			return nil, nil, nil, fmt.Errorf("label ends inside a field: %w", ErrInvalid)
+			return nil, nil, nil, Errorf(ErrInvalid, "label ends inside a field")
 		case tag == tagName:
 			name = field
 		case tag == tagValue:
 			value = field
 		default:
-			return nil, nil, nil, fmt.Errorf("label has unknown field tag %#x: %w", tag, ErrInvalid)
+			return nil, nil, nil, Errorf(ErrInvalid, "label has unknown field tag %#x", tag)
 		}
 	}
 	return name, value, rest, nil
@@ -260,16 +259,16 @@ const (
 func ParseTenant(s string) (Tenant, error) {
 	for i := range len(s) {
 		if !isAlphanumeric(s[i]) && strings.IndexByte(tenantMarks, s[i]) < 0 {
-			return "", fmt.Errorf("tenant %.160q has %q, allowed are letters, digits and %s: %w", s, s[i:i+1], tenantMarks, ErrInvalid)
+			return "", Errorf(ErrInvalid, "tenant %.160q has %q, allowed are letters, digits and %s", s, s[i:i+1], tenantMarks)
 		}
 	}
 	switch {
 	case s == "":
-		return "", fmt.Errorf("the name of a tenant is empty: %w", ErrInvalid)
+		return "", Errorf(ErrInvalid, "the name of a tenant is empty")
 	case len(s) > longestTenant:
-		return "", fmt.Errorf("tenant %.160q has %d characters, at most %d are allowed: %w", s, len(s), longestTenant, ErrInvalid)
+		return "", Errorf(ErrInvalid, "tenant %.160q has %d characters, at most %d are allowed", s, len(s), longestTenant)
 	case s == "." || s == ".." || s == "__mimir_cluster":
-		return "", fmt.Errorf("%q cannot be the name of a tenant: %w", s, ErrInvalid)
+		return "", Errorf(ErrInvalid, "%q cannot be the name of a tenant", s)
 	}
 	return Tenant(s), nil
 }

@@ -22,9 +22,9 @@ import (
 
 var (
 	// ErrTooLarge means that a record is longer than MaxRecord.
-	ErrTooLarge = fmt.Errorf("record is longer than %d bytes: %w", MaxRecord, series.ErrInvalid)
+	ErrTooLarge = series.Errorf(series.ErrInvalid, "record is longer than %d bytes", MaxRecord)
 	// ErrClosed means that the segment was closed before the call.
-	ErrClosed = fmt.Errorf("wal segment is closed: %w", series.ErrNotReady)
+	ErrClosed = series.Errorf(series.ErrNotReady, "wal segment is closed")
 )
 
 // Segment is the end of the log: the one file that takes records.
@@ -161,10 +161,10 @@ const MaxRecord = 64 << 20
 
 // ErrVersion means that a segment was written by a newer version of this
 // program.
-var ErrVersion = fmt.Errorf("unknown format version: %w", series.ErrInvalid)
+var ErrVersion = series.Errorf(series.ErrInvalid, "unknown format version")
 
 // ErrForeign means that a segment is whole but is not the one its name says.
-var ErrForeign = fmt.Errorf("file was renamed or copied: %w", series.ErrCorrupt)
+var ErrForeign = series.Errorf(series.ErrCorrupt, "file was renamed or copied")
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 

@@ -130,8 +130,8 @@ func prepare(ctx context.Context, l Load, s Shape, index int, used *atomic.Int64
 			return bodies, nil
 		}
 		if used.Add(int64(len(b.Bytes))) > s.MaxPrepared {
-			return nil, fmt.Errorf("prepared requests exceed %d bytes of memory; make them on the fly or raise the limit: %w",
-				s.MaxPrepared, series.ErrLimit)
+			return nil, series.Errorf(series.ErrLimit, "prepared requests exceed %d bytes of memory; make them on the fly or raise the limit",
+				s.MaxPrepared)
 		}
 		b.Bytes = slices.Clone(b.Bytes)
 		bodies = append(bodies, b)
@@ -179,15 +179,15 @@ const (
 func (l Load) Validate() error {
 	switch {
 	case l.Series < 1 || l.Series > MaxSeries:
-		return fmt.Errorf("%d series, 1 to %d are allowed: %w", l.Series, MaxSeries, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d series, 1 to %d are allowed", l.Series, MaxSeries)
 	case l.Step < 100*time.Millisecond:
-		return fmt.Errorf("step %v is below 100ms: %w", l.Step, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "step %v is below 100ms", l.Step)
 	case l.Duration < l.Step:
-		return fmt.Errorf("duration %v is shorter than the step %v: %w", l.Duration, l.Step, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "duration %v is shorter than the step %v", l.Duration, l.Step)
 	case l.Samples() > maxSamples:
-		return fmt.Errorf("%d samples, at most %d are allowed: %w", l.Samples(), maxSamples, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d samples, at most %d are allowed", l.Samples(), maxSamples)
 	case l.Start.UnixMilli() < 0 && !l.Start.IsZero():
-		return fmt.Errorf("start %v is before 1970: %w", l.Start, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "start %v is before 1970", l.Start)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func newEncoder(p Protocol) (encoder, error) {
 	case Protocol2:
 		return &encoderTwo{refs: map[string]uint32{}}, nil
 	default:
-		return nil, fmt.Errorf("protocol %q, known are %s and %s: %w", p, Protocol1, Protocol2, series.ErrInvalid)
+		return nil, series.Errorf(series.ErrInvalid, "protocol %q, known are %s and %s", p, Protocol1, Protocol2)
 	}
 }
 

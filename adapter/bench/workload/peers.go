@@ -322,7 +322,7 @@ func ParseTarget(text string) (Target, error) {
 	parts := strings.Split(text, ",")
 	name, address, ok := strings.Cut(parts[0], "=")
 	if !ok || name == "" {
-		return Target{}, fmt.Errorf("target %q does not begin with name=URL: %w", text, series.ErrInvalid)
+		return Target{}, series.Errorf(series.ErrInvalid, "target %q does not begin with name=URL", text)
 	}
 	t := Target{Name: name, URL: address}
 	for _, part := range parts[1:] {
@@ -331,7 +331,7 @@ func ParseTarget(text string) (Target, error) {
 		case "pid":
 			pid, err := strconv.Atoi(value)
 			if err != nil || pid < 1 {
-				return Target{}, fmt.Errorf("target %q: pid %q is not a process id: %w", name, value, series.ErrInvalid)
+				return Target{}, series.Errorf(series.ErrInvalid, "target %q: pid %q is not a process id", name, value)
 			}
 			t.PID = pid
 		case "data":
@@ -341,7 +341,7 @@ func ParseTarget(text string) (Target, error) {
 		case "disk-after":
 			t.DiskAfter = value
 		default:
-			return Target{}, fmt.Errorf("target %q: unknown key %q (known: pid, data, after, disk-after): %w", name, key, series.ErrInvalid)
+			return Target{}, series.Errorf(series.ErrInvalid, "target %q: unknown key %q (known: pid, data, after, disk-after)", name, key)
 		}
 	}
 	return t, nil
@@ -356,13 +356,13 @@ func (t Target) validate(remote bool) error {
 		}
 		u, err := url.Parse(address)
 		if err != nil {
-			return fmt.Errorf("target %s: %w: %w", t.Name, err, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "target %s: %w", t.Name, err)
 		}
 		if (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" {
-			return fmt.Errorf("target %s: %q is not an http URL: %w", t.Name, address, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "target %s: %q is not an http URL", t.Name, address)
 		}
 		if !remote && !isLoopback(u.Hostname()) {
-			return fmt.Errorf("target %s: %s is not a loopback address, which needs --allow-remote: %w", t.Name, u.Host, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "target %s: %s is not a loopback address, which needs --allow-remote", t.Name, u.Host)
 		}
 	}
 	return nil
@@ -378,12 +378,12 @@ func isLoopback(host string) bool {
 // addresses of this machine. Errors wrap series.ErrInvalid.
 func Validate(targets []Target, remote bool) error {
 	if len(targets) == 0 {
-		return fmt.Errorf("no target given: %w", series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "no target given")
 	}
 	seen := map[string]bool{}
 	for _, t := range targets {
 		if seen[t.Name] {
-			return fmt.Errorf("target name %q is given twice: %w", t.Name, series.ErrInvalid)
+			return series.Errorf(series.ErrInvalid, "target name %q is given twice", t.Name)
 		}
 		seen[t.Name] = true
 		if err := t.validate(remote); err != nil {
@@ -449,7 +449,7 @@ type answered struct {
 func (s *Sender) attempt(ctx context.Context, b Request, attempt int) (answered, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url, bytes.NewReader(b.Bytes))
 	if err != nil {
-		return answered{}, fmt.Errorf("%w: %w", err, series.ErrInvalid)
+		return answered{}, series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	for k, v := range s.protocol.Headers() {
 		req.Header.Set(k, v)
@@ -473,7 +473,7 @@ func (s *Sender) judge(resp *http.Response, b Request) error {
 		if resp.StatusCode/100 == 5 || resp.StatusCode == http.StatusTooManyRequests {
 			return err
 		}
-		return fmt.Errorf("%w: %w", err, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	// Read to the end, or the connection is not used again.
 	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, 1<<20)); err != nil {
@@ -484,7 +484,7 @@ func (s *Sender) judge(resp *http.Response, b Request) error {
 	}
 	const header = "X-Prometheus-Remote-Write-Samples-Written"
 	if got := resp.Header.Get(header); got != strconv.Itoa(b.Samples) {
-		return fmt.Errorf("%s with %s %q for a request of %d samples: %w", resp.Status, header, got, b.Samples, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%s with %s %q for a request of %d samples", resp.Status, header, got, b.Samples)
 	}
 	return nil
 }

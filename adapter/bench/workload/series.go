@@ -55,15 +55,15 @@ func DefaultShape() Shape {
 func (s Shape) Validate() error {
 	switch {
 	case s.Protocol != Protocol1 && s.Protocol != Protocol2:
-		return fmt.Errorf("protocol %q, known are %s and %s: %w", s.Protocol, Protocol1, Protocol2, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "protocol %q, known are %s and %s", s.Protocol, Protocol1, Protocol2)
 	case s.Connections < 1 || s.Connections > 1024:
-		return fmt.Errorf("%d connections, 1 to 1024 are allowed: %w", s.Connections, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d connections, 1 to 1024 are allowed", s.Connections)
 	case s.SamplesPerRequest < 1 || s.SamplesPerRequest > 100_000:
-		return fmt.Errorf("%d samples a request, 1 to 100000 are allowed: %w", s.SamplesPerRequest, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d samples a request, 1 to 100000 are allowed", s.SamplesPerRequest)
 	case s.MaxSkew <= 0:
-		return fmt.Errorf("skew %v must be positive: %w", s.MaxSkew, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "skew %v must be positive", s.MaxSkew)
 	case s.Retries < 0 || s.Retries > 1000:
-		return fmt.Errorf("%d retries, 0 to 1000 are allowed: %w", s.Retries, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d retries, 0 to 1000 are allowed", s.Retries)
 	}
 	return nil
 }

@@ -192,16 +192,16 @@ const (
 func (l SQLLoad) Validate() error {
 	switch {
 	case l.Rows > maxSamples:
-		return fmt.Errorf("%d rows, at most %d are allowed: %w", l.Rows, maxSamples, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d rows, at most %d are allowed", l.Rows, maxSamples)
 	case l.Series < SQLHostSeries || l.Series > MaxSeries:
-		return fmt.Errorf("%d series, %d to %d are allowed: %w", l.Series, SQLHostSeries, MaxSeries, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d series, %d to %d are allowed", l.Series, SQLHostSeries, MaxSeries)
 	case l.YearSeries < 1 || l.YearSeries > 1000:
-		return fmt.Errorf("%d series of the year, 1 to 1000 are allowed: %w", l.YearSeries, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d series of the year, 1 to 1000 are allowed", l.YearSeries)
 	case l.Days < 1 || l.YearDays < l.Days || l.YearDays > 3660:
-		return fmt.Errorf("%d days in a year of %d, 1 up to the year's and 3660 are allowed: %w", l.Days, l.YearDays, series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d days in a year of %d, 1 up to the year's and 3660 are allowed", l.Days, l.YearDays)
 	case l.Step() < 100*time.Millisecond || l.Step() > time.Hour:
-		return fmt.Errorf("%d rows: %d are the year's, and with the others %d series have one sample each %v, 100ms to 1h are allowed: %w",
-			l.Rows, l.yearRows(), l.Series, l.Step(), series.ErrInvalid)
+		return series.Errorf(series.ErrInvalid, "%d rows: %d are the year's, and with the others %d series have one sample each %v, 100ms to 1h are allowed",
+			l.Rows, l.yearRows(), l.Series, l.Step())
 	}
 	return nil
 }

@@ -461,7 +461,7 @@ func (c *copies) fetch(ctx context.Context, name string, e *entry, f *flight) {
 	defer close(f.done)
 	size, err := c.store.Get(ctx, name, f.data, int64(f.first)*chunkBytes)
 	if err == nil && size != e.size {
-		err = fmt.Errorf("it has %d bytes and should have %d: %w", size, e.size, series.ErrCorrupt)
+		err = series.Errorf(series.ErrCorrupt, "it has %d bytes and should have %d", size, e.size)
 	}
 	if f.err = err; err == nil {
 		c.disk.metrics.fetched.Add(float64(len(f.data)))

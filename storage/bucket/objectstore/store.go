@@ -388,10 +388,10 @@ var (
 	// ErrDenied means that the store understood the request and refuses it: wrong
 	// credentials, no such bucket. Repeating it at once does not help, but the store's
 	// owner can.
-	ErrDenied = fmt.Errorf("the object store refused the request: %w", series.ErrOverload)
+	ErrDenied = series.Errorf(series.ErrOverload, "the object store refused the request")
 	// ErrUnavailable means that the store could not be reached, or failed, for as long
 	// as the caller could wait.
-	ErrUnavailable = fmt.Errorf("the object store is not available: %w", series.ErrOverload)
+	ErrUnavailable = series.Errorf(series.ErrOverload, "the object store is not available")
 	// ErrThrottled means that the store works, but wants fewer requests at a time. The
 	// same request succeeds later.
 	ErrThrottled = errors.New("the object store throttles requests")

@@ -29,7 +29,7 @@ const (
 )
 
 // ErrNotLast: another catalog with the same identity has written to the bucket later.
-var ErrNotLast = fmt.Errorf("the bucket has a later copy of the catalog than its own: %w", series.ErrInvalid)
+var ErrNotLast = series.Errorf(series.ErrInvalid, "the bucket has a later copy of the catalog than its own")
 
 // copyName is that of a copy: its number and a random text.
 var copyName = regexp.MustCompile(`^` + directory + `copy-(\d{10})-[a-z0-9]+\.jsonl\.zst$`)
@@ -70,7 +70,7 @@ type copyReader struct {
 func (r copyReader) Read(p []byte) (int, error) {
 	n, err := r.Decoder.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
-		err = fmt.Errorf("%w: %w", err, series.ErrCorrupt)
+		err = series.Errorf(series.ErrCorrupt, "%w", err)
 	}
 	return n, err
 }

@@ -87,9 +87,9 @@ type mark struct {
 
 var (
 	// ErrForeign: the bucket is another catalog's.
-	ErrForeign = fmt.Errorf("the bucket belongs to another catalog: %w", series.ErrInvalid)
+	ErrForeign = series.Errorf(series.ErrInvalid, "the bucket belongs to another catalog")
 	// ErrUnknownFiles: the bucket has files, and the catalog knows none of them.
-	ErrUnknownFiles = fmt.Errorf("the bucket has files that the catalog does not know: %w", series.ErrInvalid)
+	ErrUnknownFiles = series.Errorf(series.ErrInvalid, "the bucket has files that the catalog does not know")
 )
 
 // Refused reports whether an error says that a node may not use the bucket with its catalog.
@@ -163,7 +163,7 @@ func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 	}
 	defer object.Close() // Only read.
 	if err := json.NewDecoder(io.NewSectionReader(object, 0, object.Size())).Decode(&m); err != nil {
-		return m, fmt.Errorf("read %s of %s: %w: %w", markName, o.Place, err, series.ErrCorrupt)
+		return m, series.Errorf(series.ErrCorrupt, "read %s of %s: %w", markName, o.Place, err)
 	}
 	return m, nil
 }
