@@ -16,8 +16,8 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // lifetime is a compactor over real files, beside a flat model of what must be
@@ -151,7 +151,7 @@ func (l *lifetime) step(t *testing.T) (string, error) {
 // visible is what a flat model of the same says.
 func TestLifeKeepsAndHidesTheRightRows(t *testing.T) {
 	t.Parallel()
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	for life := range 6 {
 		l := newLifetime(t, rng)
 		var did []string

@@ -13,8 +13,8 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // Two nodes compact one catalog and one bucket at once, and neither knows of the
@@ -22,7 +22,7 @@ import (
 // model says, and one of two that do the same loses.
 func TestTwoNodesDoNoHarm(t *testing.T) {
 	t.Parallel()
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	lost := 0.0
 	for range 3 {
 		lost += twoNodes(t, rng)

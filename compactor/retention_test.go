@@ -15,6 +15,7 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -80,7 +81,7 @@ func hiddenUntil(hs []plan.Horizon, ls labels.Labels) int64 {
 }
 
 func TestCutoffIsNeverTooLateAndWholeBuckets(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seed.For(t)
 	r := rand.New(rand.NewPCG(seed, 1))
 	for range 2000 {
 		keep := time.Duration(1+r.Int64N(int64(3*365*hours)/1e6)) * time.Millisecond
@@ -398,7 +399,7 @@ func TestExpiredRowsStayHiddenBetweenBatches(t *testing.T) {
 // The rules say which row is visible; whatever was written and compacted when,
 // after Expire the catalog says the same, to the roundness of cutoffs.
 func TestExpireShowsWhatTheRulesSay(t *testing.T) {
-	seed := rand.Uint64()
+	seed := seed.For(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	for range 10 {
 		y := newTestNode(t, nil)

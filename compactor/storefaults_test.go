@@ -23,8 +23,8 @@ import (
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // storeFault does one request to an object store wrong. do makes the request.
@@ -167,7 +167,7 @@ func (s *faultyStore) List(ctx context.Context, prefix, _ string) (objects []buc
 func TestEveryFaultOfTheStoreIsSurvived(t *testing.T) {
 	for name, fault := range storeFaults {
 		t.Run("a request "+name, func(t *testing.T) {
-			rng := seriestest.Seeded(t, "HERRINGBONE_SEED")
+			rng := seed.Rand(t)
 			n := 1
 			for surviveStore(t, rng, fault, n, 1+rng.IntN(3)*rng.IntN(20)) {
 				n += 1 + rng.IntN(3)

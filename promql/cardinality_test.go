@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -86,7 +87,7 @@ func TestCardinalityOfPeers(t *testing.T) {
 // Counts are those of a plain count, whatever order labels and values come in, and however
 // many are as great as the least that is shown.
 func TestCardinalityOfManySeries(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := seed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c, pairs := census{names: map[string]*valueCounts{}}, map[string]uint64{}
 	const count = 5000

@@ -7,13 +7,13 @@ import (
 	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 // TestStreamedStrings compares the short ways of writing strings and label sets with what
 // the encoder of Prometheus' API writes.
 func TestStreamedStrings(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_STREAM_SEED")
+	rng := seed.Rand(t)
 	pieces := []string{"a", "job", " ", "~", "\x7f", "\n", `"`, `\`, "<", ">", "&", "ü", "\u2028", "\xff", "\x00", "http://x/y?z=1"}
 	random := func() (text string) {
 		for range rng.IntN(5) {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -24,9 +25,7 @@ func compareContent(t *testing.T, what string, got, want content) {
 }
 
 func TestDecodeMatchesGeneratedCode(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	d := newDecoder(0) // One decoder throughout: nothing may be left over from before.
 	for range 500 {
 		one, two := randomOne(rng), randomTwo(rng)

@@ -19,6 +19,7 @@ import (
 	promconfig "github.com/prometheus/prometheus/config"
 	"gopkg.in/yaml.v3"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -66,9 +67,7 @@ func runUntil(t *testing.T, f *Forwarder, done func() bool) {
 // TestForward: after a crash, and after refusals that are no fault of the samples, a receiver has what the store has, in
 // the same order.
 func TestForward(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	there, here := &recorder{}, &recorder{}
 	receiver := testHandler(t, testOptions(there))
 	trouble := []int{503, 401, 429, 404, 500}

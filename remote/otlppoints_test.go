@@ -11,6 +11,8 @@ import (
 	"go.opentelemetry.io/collector/pdata/pcommon"
 	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
+
+	"herringbone/storage/seed"
 )
 
 // randomPoints are metrics whose names and attributes come again in other requests.
@@ -82,9 +84,7 @@ func randomPoints(rng *rand.Rand) pmetric.Metrics {
 
 // TestKnownPoints: what is remembered of points never changes what is stored, or answered.
 func TestKnownPoints(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	fast, slow := &recorder{}, &recorder{}
 	o := testOptions(fast)
 	o.OTLP.Config.PromoteResourceAttributes = []string{"region"}

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -55,9 +56,7 @@ func handedOver(h []series.Histogram, e []series.Exemplar, m []series.Metadata) 
 }
 
 func TestHandedOverOutlivesTheBuffers(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	k := &keeper{}
 	k.before = func(b *series.Batch) (*series.Written, error) {
 		k.texts = append(k.texts, handedOver(b.Histograms, b.Exemplars, b.Metadata)...)
@@ -81,8 +80,7 @@ func TestHandedOverOutlivesTheBuffers(t *testing.T) {
 
 // While one Append is at work, requests beside it use other buffers.
 func TestConcurrentRequestsDoNotShareBuffers(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seed.For(t)
 	var mu sync.Mutex
 	changed := 0
 	gather := make(chan struct{})

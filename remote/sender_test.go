@@ -1,7 +1,6 @@
 package remote
 
 import (
-	"math/rand/v2"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -9,13 +8,13 @@ import (
 	remoteapi "github.com/prometheus/client_golang/exp/api/remote"
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
+
+	"herringbone/storage/seed"
 )
 
 // The official client library sends, and reads our answers.
 func TestOfficialClient(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	sink := &recorder{}
 	server := httptest.NewServer(testHandler(t, testOptions(sink)))
 	defer server.Close()

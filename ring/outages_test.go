@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"herringbone/storage"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestOutages: while all nodes of a cluster are written to, the catalog is away at times, also in the middle of a
@@ -21,7 +21,7 @@ import (
 // every node.
 func TestOutages(t *testing.T) {
 	t.Parallel()
-	rnd := seriestest.Seeded(t, "OUTAGES_SEED")
+	rnd := seed.Rand(t)
 	for left := int(fromEnvironment(t, "OUTAGES", 40)); left > 0; left -= outagesOfACluster {
 		simulate(t, "TestScheduledOutages", filepath.Join(t.TempDir(), "catalog"), min(left, outagesOfACluster), rnd.Uint64(), 1)
 	}

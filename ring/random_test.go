@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // cell is what may be answered for one series and time.
@@ -60,7 +60,7 @@ func TestRandomHistoriesOfShards(t *testing.T) {
 }
 
 func randomHistory(t *testing.T, size, shards int) {
-	rnd := seriestest.Seeded(t, "REPLICAS_SEED")
+	rnd := seed.Rand(t)
 	c := newShards(t, size, shards, func(o *storage.Options) { o.FlushInterval = 2 * time.Second })
 	c.connected()
 	h := &history{cluster: c, rnd: rnd, cells: map[string]map[int64]*cell{}, cut: -1}

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // events are in the order in which they came.
@@ -121,7 +121,7 @@ func key(pairs ...[2]string) (key []byte) {
 
 // A series has one place, however a sender writes its labels.
 func TestPlaceDependsOnLabelsAlone(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rng := seed.Rand(t)
 	for range 1000 {
 		pairs := [][2]string{{"__name__", "up"}, {"a", fmt.Sprint(rng.IntN(1000))}, {"b", "x"}, {"c", "y"}}
 		shards := 1 + rng.IntN(9)
@@ -156,7 +156,7 @@ func TestPlacesAreEven(t *testing.T) {
 }
 
 func TestSplitKeepsEverything(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rng := seed.Rand(t)
 	b := &series.Batch{Metadata: []series.Metadata{{Metric: "m"}}}
 	for i := range 100 {
 		e := series.Entry{Key: key([2]string{"__name__", fmt.Sprint("m", i)}), Samples: int32(rng.IntN(4)), Exemplars: int32(rng.IntN(2))}

@@ -16,8 +16,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 	"herringbone/storage/storagetest"
 )
 
@@ -25,7 +25,7 @@ import (
 // while messages are late or lost at random and nodes are killed or cut off. Each answer is one
 // that a single node could have given.
 func TestSchedules(t *testing.T) {
-	rnd := seriestest.Seeded(t, "SCHEDULES_SEED")
+	rnd := seed.Rand(t)
 	server, making := storagetest.StartPostgres(t, "fsync=off"), sync.Mutex{}
 	for i, left := 0, int(fromEnvironment(t, "SCHEDULES", 2000)); left > 0; i, left = i+1, left-schedulesOfACluster {
 		n, seed, shards := min(left, schedulesOfACluster), rnd.Uint64(), 1+i%2

@@ -9,8 +9,8 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // A file that the catalog does not list any more is closed once nobody reads it,
@@ -118,7 +118,7 @@ func readAll(t *testing.T, set series.Set) map[string][]int64 {
 // Answers are what was put, take no more memory than they may, and are shared by files
 // that say the same.
 func TestLabelAnswers(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_ANSWERS_SEED")
+	rng := seed.Rand(t)
 	const limit = 20_000
 	a := newLabelAnswers(limit)
 	answers := [][]string{nil, {"a"}, {"a", "b"}, {"ab"}, {"b", "c", "d"}}

@@ -6,12 +6,12 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -84,7 +84,7 @@ func described(hits []hit) (text []string) {
 // Grouped, the hits are the same as merged: each series once, in the order of
 // writing.
 func TestGroupedIsMerged(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := seed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		lists := randomLists(t, rng)

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"testing"
 
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 // The union of sorted lists has each string once, in order, and leaves them as they are.
 func TestMergeStrings(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_MERGE_SEED")
+	rng := seed.Rand(t)
 	for range 500 {
 		lists, want := make([][]string, rng.IntN(6)), map[string]bool{}
 		for i := range lists {

@@ -16,8 +16,8 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // open returns an ingester that is ready, and its log.
@@ -123,7 +123,7 @@ func TestPressureIsSaid(t *testing.T) {
 // Samples take as much memory newest first or in no order as in the order of their times, within a
 // request and from one to the next.
 func TestMemoryOfAnyOrder(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_ORDER_SEED")
+	rng := seed.Rand(t)
 	const count, day = 320, 86_400_000
 	var sorted, reversed, shuffled []series.Sample
 	for i := range int64(count) {

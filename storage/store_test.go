@@ -26,8 +26,8 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 	"herringbone/storage/wal"
 )
 
@@ -148,7 +148,7 @@ func all() series.Query {
 }
 
 func seeded(t *testing.T) *rand.Rand {
-	return seriestest.Seeded(t, "HERRINGBONE_SEED")
+	return seed.Rand(t)
 }
 
 // floats makes a batch of one series.

@@ -3,13 +3,13 @@ package e2e
 import (
 	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 
@@ -18,9 +18,7 @@ import (
 // it warns, also when compactors on all three have merged the files.
 func TestNodesShareCatalogAndBucket(t *testing.T) {
 	t.Parallel()
-	seed := envNumber(t, "SEED", uint64(time.Now().UnixNano()))
-	t.Logf("SEED=%d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	url, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
 	var nodes []*runningNode
 	for _, name := range []string{"a", "b", "c"} {

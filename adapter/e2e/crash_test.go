@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/seed"
 )
 
 // crashConfig makes flushes happen all the time. Nothing compacts the many small
@@ -43,8 +45,8 @@ type crashTest struct {
 func TestCrash(t *testing.T) {
 	t.Parallel()
 	cycles := int(envNumber(t, "CYCLES", 5))
-	seed := envNumber(t, "CRASH_SEED", uint64(time.Now().UnixNano()))
-	t.Logf("CYCLES=%d CRASH_SEED=%d", cycles, seed)
+	seed := seed.For(t)
+	t.Logf("CYCLES=%d", cycles)
 	c := &crashTest{t: t, node: newNode(t, crashConfig), rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
 	base := c.began.Add(-40 * time.Hour).UnixMilli()
 	for n := range 4 {

@@ -7,14 +7,7 @@
 // like any client. Every process that a test starts ends with the test, also when
 // the test fails; its log is then printed.
 //
-// Environment:
-//
-//	HERRINGBONE_TAGS        build tags of the adapter
-//	HERRINGBONE_LDFLAGS     flags of its linker, by which it is what packages hold
-//	HERRINGBONE_PROMETHEUS  a Prometheus binary; unset, one is built from the
-//	                        module in go.mod and kept in the user's cache directory
-//	CYCLES                  cycles of the crash test (default 5)
-//	CRASH_SEED              seed of the crash test; each random test prints its own
+// CONTRIBUTING.md lists the environment variables that these tests read.
 //
 // The tests read /proc and so run on Linux only.
 package e2e

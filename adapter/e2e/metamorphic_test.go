@@ -17,6 +17,8 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/seed"
 )
 
 // TestMetamorphic: whatever is written, and in whatever order memory is flushed,
@@ -26,7 +28,7 @@ import (
 // SEEDS is how many histories there are, SEED the first of them.
 func TestMetamorphic(t *testing.T) {
 	t.Parallel()
-	first := envNumber(t, "SEED", uint64(time.Now().UnixNano()))
+	first := seed.For(t)
 	for seed := first; seed < first+envNumber(t, "SEEDS", 20); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()

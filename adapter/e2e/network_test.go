@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 
@@ -52,8 +53,7 @@ func TestNetwork(t *testing.T) {
 }
 
 func newNetworkTest(t *testing.T, size int) *networkTest {
-	seed := envNumber(t, "CRASH_SEED", uint64(time.Now().UnixNano()))
-	t.Logf("CRASH_SEED=%d", seed)
+	seed := seed.For(t)
 	n := &networkTest{site: newSite(t, size), catalog: storagetest.StartPostgres(t)}
 	n.crashTest = crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), cohorts: []string{foreverCohort}}
 	database := strings.Replace(n.catalog.Database(), n.catalog.Address, relay(t, n.catalog.Address), 1)

@@ -10,6 +10,8 @@ import (
 	"go.opentelemetry.io/collector/pdata/pcommon"
 	"go.opentelemetry.io/collector/pdata/pmetric"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
+
+	"herringbone/storage/seed"
 )
 
 const otlpConfig = "otlp: {promote_resource_attributes: [region]}\n"
@@ -17,9 +19,7 @@ const otlpConfig = "otlp: {promote_resource_attributes: [region]}\n"
 // TestOTLPAgreesWithPrometheus: a node and a Prometheus get the same OTLP metrics, of all types, and answer alike.
 func TestOTLPAgreesWithPrometheus(t *testing.T) {
 	t.Parallel()
-	seed := envNumber(t, "SEED", uint64(time.Now().UnixNano()))
-	t.Logf("SEED=%d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := seed.Rand(t)
 	n := newNode(t, calmConfig+otlpConfig)
 	n.args = append(n.args, "--enable-feature=otlp-deltatocumulative")
 	n.startReady()

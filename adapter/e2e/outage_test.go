@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 
@@ -25,8 +26,7 @@ type outageTest struct {
 }
 
 func newOutageTest(t *testing.T, settings ...string) *outageTest {
-	seed := envNumber(t, "OUTAGE_SEED", uint64(time.Now().UnixNano()))
-	t.Logf("OUTAGE_SEED=%d", seed)
+	seed := seed.For(t)
 	o := &outageTest{database: storagetest.StartPostgres(t, settings...)}
 	o.url = o.database.Database()
 	o.crashTest = crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"herringbone/adapter/server/servertest"
+	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 
@@ -41,8 +42,7 @@ func newReplicasTest(t *testing.T, replicas, size int) *replicasTest {
 
 // prepareReplicas makes so many nodes, of which each sample has some replicas.
 func prepareReplicas(t *testing.T, replicas, size int) *replicasTest {
-	seed := envNumber(t, "CRASH_SEED", uint64(time.Now().UnixNano()))
-	t.Logf("CRASH_SEED=%d", seed)
+	seed := seed.For(t)
 	r := &replicasTest{crashTest: crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), cohorts: []string{foreverCohort}}}
 	databases, objects := storagetest.StartPostgres(t), storagetest.StartS3(t).URL
 	url := databases.Database()

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 
@@ -85,7 +85,7 @@ func (d *sqlData) survivesLoss(secret string) {
 func TestMetamorphicShared(t *testing.T) {
 	t.Parallel()
 	objects, databases := storagetest.StartS3(t), storagetest.StartPostgres(t)
-	first := envNumber(t, "SEED", uint64(time.Now().UnixNano()))
+	first := seed.For(t)
 	for seed := first; seed < first+envNumber(t, "SHARED_SEEDS", 20); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()

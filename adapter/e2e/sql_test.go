@@ -20,6 +20,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/seed"
 )
 
 // sqlAnswer is an answer in JSON.
@@ -220,8 +222,7 @@ func newSQLData(t *testing.T) *sqlData { return newSQLDataOn(t, "") }
 
 func newSQLDataOn(t *testing.T, config string) *sqlData {
 	t.Helper()
-	seed := envNumber(t, "SEED", uint64(time.Now().UnixNano()))
-	t.Logf("SEED=%d", seed)
+	seed := seed.For(t)
 	n := newNode(t, config)
 	n.startReady()
 	from := time.Now().Add(-sqlDays * 24 * time.Hour).Truncate(time.Hour)

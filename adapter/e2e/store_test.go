@@ -11,7 +11,6 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
@@ -20,6 +19,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -198,7 +198,6 @@ func mixture(rng *rand.Rand, n, samples int, from int64) *series.Batch {
 // newRand prints the seed of a random test.
 func newRand(t *testing.T) *rand.Rand {
 	t.Helper()
-	seed := envNumber(t, "E2E_SEED", uint64(time.Now().UnixNano()))
-	t.Logf("E2E_SEED=%d", seed)
+	seed := seed.For(t)
 	return rand.New(rand.NewPCG(seed, 1))
 }

@@ -25,6 +25,7 @@ import (
 	"herringbone/promql"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -85,7 +86,7 @@ var askedSeries = []labels.Labels{
 //
 // SEEDS is how many histories there are, SEED the first of them.
 func TestPromQLByAggregates(t *testing.T) {
-	first, counters := number(t, "SEED", uint64(time.Now().UnixNano())), prometheus.NewRegistry()
+	first, counters := seed.For(t), prometheus.NewRegistry()
 	api, truth, compared := newPromQL(t, counters), newPromQL(t, nil), map[bool]int{}
 	histories := number(t, "SEEDS", 6)
 	seeds := []uint64{1798176715201649137} // A day of five minutes is left within a month of hours.

@@ -10,6 +10,7 @@ import (
 
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -39,7 +40,7 @@ func rule(resolution, afterDays int64, keep bool) plan.Rule {
 // among them.
 func TestAggregatesTellOfEverySample(t *testing.T) {
 	seeds := []uint64{74}
-	first := number(t, "SEED", uint64(time.Now().UnixNano()))
+	first := seed.For(t)
 	for i := range number(t, "SEEDS", 15) {
 		seeds = append(seeds, first+i)
 	}

@@ -7,24 +7,18 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"herringbone/promql"
+	"herringbone/storage/seed"
 )
 
 // What is only counted is answered from indexes where they prove it. Prometheus' engine, to
 // which every sample is read, counts the same, whatever happened to the samples.
-// COUNTS_SEED repeats a history.
 func TestCountsByIndexAreTrue(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	if n, err := strconv.ParseUint(os.Getenv("COUNTS_SEED"), 10, 64); err == nil {
-		seed = n
-	}
-	t.Logf("COUNTS_SEED=%d", seed)
+	seed := seed.For(t)
 	var proven int64
 	for i := range uint64(5) {
 		w := &watched{t: t, seed: seed + i, rng: rand.New(rand.NewPCG(seed+i, 7)), dir: inMemory(t)}

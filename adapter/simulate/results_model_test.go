@@ -22,6 +22,7 @@ import (
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
 	"herringbone/promql"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -51,16 +52,12 @@ type panel struct {
 var watchedBegin = time.Date(2026, 3, 1, 21, 0, 0, 0, time.UTC)
 
 // Answers are the same to the last byte whether they are kept or not, whatever happens to
-// the samples. RESULTS_HISTORIES is the number of histories, RESULTS_SEED the first one.
+// the samples. RESULTS_HISTORIES is the number of histories, SEED the first one.
 func TestKeptResultsAreTrue(t *testing.T) {
-	histories, seed := 24, uint64(time.Now().UnixNano())
+	histories, seed := 24, seed.For(t)
 	if n, err := strconv.Atoi(os.Getenv("RESULTS_HISTORIES")); err == nil {
 		histories = n
 	}
-	if n, err := strconv.ParseUint(os.Getenv("RESULTS_SEED"), 10, 64); err == nil {
-		seed = n
-	}
-	t.Logf("RESULTS_SEED=%d RESULTS_HISTORIES=%d", seed, histories)
 	var kept, evaluated float64
 	for i := range histories {
 		w := &watched{t: t, seed: seed + uint64(i), rng: rand.New(rand.NewPCG(seed+uint64(i), 7)), dir: inMemory(t)}

@@ -18,6 +18,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -69,8 +70,9 @@ func (r *rig) addUnit(u unit, all map[string]labels.Labels, resolution int64) {
 // A table of aggregates holds the buckets of all units, those that two units
 // share as one, without what is deleted.
 func TestSQLAggregates(t *testing.T) {
-	for _, resolution := range []int64{300_000, 3_600_000, day} {
-		seed := rand.Uint64()
+	first := seed.For(t)
+	for i, resolution := range []int64{300_000, 3_600_000, day} {
+		seed := first + uint64(i)
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			aggregates{rig: newRig(t, nil), rng: rand.New(rand.NewPCG(seed, 2)), resolution: resolution, all: map[string]labels.Labels{}}.run()
 		})

@@ -16,6 +16,7 @@ import (
 
 	"herringbone/sql"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -64,8 +65,9 @@ func (m model) rows(metric string) []string {
 // Histories of random writes, flushes and deletes: SQL shows what a model shows,
 // in every way there is to read.
 func TestSQLHidesWhatIsDeleted(t *testing.T) {
-	for range 3 {
-		seed := rand.Uint64()
+	first := seed.For(t)
+	for i := range uint64(3) {
+		seed := first + i
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			history{rng: rand.New(rand.NewPCG(seed, 1)), rig: newRig(t, nil), model: model{}}.run()
 		})

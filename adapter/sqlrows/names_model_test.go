@@ -15,8 +15,8 @@ import (
 	"herringbone/sql"
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // odd are names of labels and metrics that SQL, DuckDB or our own tables use, or that
@@ -196,7 +196,7 @@ func (n *names) delete() {
 // with a model, while labels with more such names come. HERRINGBONE_NAMES is the number
 // of sets of names.
 func TestNamesModel(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rng := seed.Rand(t)
 	sets := 5
 	if s := os.Getenv("HERRINGBONE_NAMES"); s != "" {
 		var err error

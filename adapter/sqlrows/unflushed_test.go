@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/sql"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // unflushedModel is what tables must show, whether samples are in memory or in files.
@@ -166,7 +166,7 @@ func (m *unflushedModel) check(after string) {
 // TestUnflushedRows compares SQL over memory, and over the same samples after a flush, with a model, while
 // samples are written, late or again, deleted and flushed, and other ones are written all the time.
 func TestUnflushedRows(t *testing.T) {
-	m := &unflushedModel{rig: newRig(t, nil), rng: seriestest.Seeded(t, "UNFLUSHED_SEED"), seen: map[string]map[int64]float64{}, now: start}
+	m := &unflushedModel{rig: newRig(t, nil), rng: seed.Rand(t), seen: map[string]map[int64]float64{}, now: start}
 	for i := range 60 {
 		m.all = append(m.all, labels.FromStrings("__name__", []string{"m", "other"}[i%6/5], "host", "h"+strconv.Itoa(i)))
 	}
@@ -212,7 +212,7 @@ func (withOthers) AsksOthers() bool { return true }
 // TestUnflushedRowsOfOthers: what other nodes send is not kept for the next statement.
 func TestUnflushedRowsOfOthers(t *testing.T) {
 	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Store = withOthers{o.Store} })
-	m := &unflushedModel{rig: r, rng: seriestest.Seeded(t, "UNFLUSHED_SEED"), seen: map[string]map[int64]float64{}, now: start}
+	m := &unflushedModel{rig: r, rng: seed.Rand(t), seen: map[string]map[int64]float64{}, now: start}
 	for i := range 60 {
 		m.all = append(m.all, labels.FromStrings("__name__", "m", "host", "h"+strconv.Itoa(i)))
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"math"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -30,6 +29,7 @@ import (
 
 	"herringbone/promql"
 	"herringbone/remote"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -99,9 +99,7 @@ const from = 1_767_225_600_000 - day // 2025-12-31.
 // prometheusBlock makes a block of two days, by Prometheus' own code, with samples of every kind.
 func prometheusBlock(t *testing.T, dir string) string {
 	t.Helper()
-	seed := uint64(rand.Int64())
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 1))
+	random := seed.Rand(t)
 	odd := []float64{0, math.Copysign(0, -1), math.Inf(1), math.NaN(), math.Float64frombits(value.StaleNaN), math.Float64frombits(0x7ff8000000000123), 1e-320, 0.1}
 	var all []storage.Series
 	for i, kind := range []string{"float", "float", "counter", "int", "float_histogram", "gauge_histogram", "custom"} {

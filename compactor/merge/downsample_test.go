@@ -15,8 +15,8 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 const fiveMinutes, hour = int64(300_000), int64(3_600_000)
@@ -121,7 +121,7 @@ func equal(t *testing.T, what string, want, got any) {
 // Aggregates made on the way of a merge, or of samples that stay, are those of
 // what a query sees; made again, they take the place of the old ones.
 func TestAggregatesAreThoseOfTheSamples(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	for range 8 {
 		unit := plan.Unit{Day: compacttest.Day, Days: 1 + rng.IntN(7)}
 		r := newRig(t, Options{MaxFileBytes: []int64{0, 4 << 10}[rng.IntN(2)]})
@@ -200,7 +200,7 @@ func TestAggregatesCanGo(t *testing.T) {
 // there, also of those that came or were deleted after the old aggregates were
 // made. Series with histograms keep their samples.
 func TestSamplesGiveWayToAggregates(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	for range 8 {
 		unit := plan.Unit{Day: compacttest.Day, Days: 1 + rng.IntN(3)}
 		r := newRig(t, Options{})
@@ -322,7 +322,7 @@ func (h *chronicle) floats() {
 }
 
 func TestAggregatesWithoutSamplesOfDaysBecomeThoseOfAMonth(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	rejoined := int64(0) // Whether a midnight cuts a bucket is chance in one history, but not in all.
 	for range 5 {
 		unit := plan.Unit{Day: compacttest.Day, Days: 2 + rng.IntN(4)}
@@ -351,7 +351,7 @@ func TestAggregatesWithoutSamplesOfDaysBecomeThoseOfAMonth(t *testing.T) {
 // Of aggregates without samples, buckets go whole in which something was
 // deleted.
 func TestCleanOfAggregatesWithoutSamples(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	r := newRig(t, Options{})
 	seen := samplesDroppedDays(t, r, rng, 1)
 	first := compacttest.Day * series.DayMillis
@@ -377,7 +377,7 @@ func TestCleanOfAggregatesWithoutSamples(t *testing.T) {
 // Cleaned files keep their places in the order of writing, and what is between
 // them.
 func TestCleanKeepsTheOrderOfWriting(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	for range 8 {
 		r := newRig(t, Options{MaxFileBytes: 1})
 		h := randomDays(r, rng, day(compacttest.Day))

@@ -13,8 +13,8 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // addSteady commits a flushed file of one series, with the same value at each
@@ -75,7 +75,7 @@ func TestAnInputThatIsNotWhatTheCatalogSaysIsDamaged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, Options{})
 			threeFiles(t, r)
-			r.addExemplars(seriestest.Seeded(t, "COMPACTOR_SEED"))
+			r.addExemplars(seed.Rand(t))
 			files := r.Live(tt.kind)
 			last := *files[len(files)-1]
 			tt.change(&last)

@@ -23,8 +23,8 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // chronicle makes random files and tombstones.
@@ -133,7 +133,7 @@ func TestMergeChangesNoAnswer(t *testing.T) {
 	if testing.Short() {
 		runs = 10
 	}
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	for range runs {
 		mergeRandom(t, rng)
 	}
@@ -361,7 +361,7 @@ func TestACommitWithUnknownOutcome(t *testing.T) {
 // A job that is told to stop at any time leaves all as it was, or is done.
 func TestCancelAtAnyTime(t *testing.T) {
 	t.Parallel()
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	done := 0
 	var r *rig
 	var files []*catalog.File
@@ -473,7 +473,7 @@ func (o *flippedObject) ReadAt(b []byte, off int64) (int, error) {
 // there whole.
 func TestPowerLossLeavesTheOldOrTheNew(t *testing.T) {
 	t.Parallel()
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	committed := 0
 	for range 30 {
 		fs := fsystest.NewCrash()
@@ -543,7 +543,7 @@ func TestJobsThatCannotBeMeant(t *testing.T) {
 // Jobs run side by side, also if all of them need the whole memory.
 func TestJobsSideBySide(t *testing.T) {
 	r := newRig(t, Options{MemoryBytes: 16 << 20, ReadBytesPerSecond: 1 << 30, Duty: 0.9})
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	var jobs []plan.Job
 	for d := range int64(5) {
 		h := newChronicle(r, rng, day(compacttest.Day+d))

@@ -14,8 +14,8 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // addExemplars commits a file of random exemplars of a day.
@@ -57,7 +57,7 @@ func (r *rig) exemplars() (all []string) {
 }
 
 func TestMergeOfExemplars(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	r := newRig(t, Options{})
 	for i := range 4 {
 		r.addExemplars(rng)
@@ -75,7 +75,7 @@ func TestMergeOfExemplars(t *testing.T) {
 
 // What is flushed of exemplars in the running day becomes one file, again and again.
 func TestExemplarsOfTheRunningDay(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	r := newRig(t, Options{})
 	for range 2 {
 		for range 5 {
@@ -96,7 +96,7 @@ func TestExemplarsOfTheRunningDay(t *testing.T) {
 
 func TestExemplarsThatDoNotFit(t *testing.T) {
 	r := newRig(t, Options{MemoryBytes: 1 << 10})
-	r.addExemplars(seriestest.Seeded(t, "COMPACTOR_SEED"))
+	r.addExemplars(seed.Rand(t))
 	_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Exemplars, 2, day(compacttest.Day), r.Live(catalog.Exemplars)...))
 	if !errors.Is(err, series.ErrLimit) {
 		t.Errorf("error is %v", err)

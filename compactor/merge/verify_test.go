@@ -12,8 +12,8 @@ import (
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // A writer that puts a histogram's buckets elsewhere is found out, also when all
@@ -75,7 +75,7 @@ func floatOf(h *histogram.Histogram) *histogram.FloatHistogram {
 // Whatever byte of an output is wrong when it is read again, nothing is
 // committed.
 func TestOutputsAreReadAgain(t *testing.T) {
-	rng := seriestest.Seeded(t, "COMPACTOR_SEED")
+	rng := seed.Rand(t)
 	r := newRig(t, Options{})
 	files := threeFiles(t, r)
 	want := r.Visible()

@@ -25,8 +25,8 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // judge compares this package with Prometheus' engine.
@@ -388,7 +388,7 @@ func cases(tb testing.TB, most int) int {
 
 // TestRandomQueries compares random expressions over random samples.
 func TestRandomQueries(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_DIFFERENTIAL_SEED")
+	rng := seed.Rand(t)
 	const each = 500 // Questions of the same samples.
 	fallbacks := map[string]int{}
 	asked, left, refused, limited := 0, 0, 0, 0

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/storage/queries"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -40,7 +41,7 @@ func runSteps(ctx context.Context, t *testing.T, source series.Source, text stri
 
 // manySeries has so many that cores share them.
 func manySeries(t *testing.T) *seriestest.Memory {
-	g := &generator{Rand: seriestest.Seeded(t, "HERRINGBONE_DIFFERENTIAL_SEED")}
+	g := &generator{Rand: seed.Rand(t)}
 	m := &seriestest.Memory{}
 	for i := range 4 * worthCores {
 		g.series(m, labels.FromStrings("__name__", "x", "i", strings.Repeat("i", i+1)), 1)

@@ -4,13 +4,13 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 // Of a selector that is only counted, the values are not asked for, unless it stands
 // elsewhere as well.
 func TestCountedSelectors(t *testing.T) {
-	g := &generator{Rand: seriestest.Seeded(t, "HERRINGBONE_DIFFERENTIAL_SEED")}
+	g := &generator{Rand: seed.Rand(t)}
 	j := newJudge(t, g.samples(), 1_000_000, false)
 	for _, text := range []string{
 		"count(g)", "count by (a) ((g))", "group by (a) (g)", "absent(g)", "count(g offset 1m)", "count(g @ 3000)",

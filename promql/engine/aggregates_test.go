@@ -19,6 +19,7 @@ import (
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -182,9 +183,7 @@ func pickInt(rng *rand.Rand, of ...int64) int64 { return of[rng.IntN(len(of))] }
 // TestAggregatesAnswerAsSamplesDo compares the answers to random questions over
 // random samples, of which random parts are aggregated, with those of samples.
 func TestAggregatesAnswerAsSamplesDo(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seed.Rand(t)
 	plain, engines := aggregateEngine(false), []*Engine{aggregateEngine(false), aggregateEngine(true)}
 	asked, used, aligned := 0, 0, 0
 	for range 12 {

@@ -20,6 +20,7 @@ import (
 
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -142,9 +143,7 @@ func TestKeptStepsOfSuite(t *testing.T) {
 // TestKeptStepsOfRandomQueries compares random expressions over random samples with
 // gaps, resets, staleness markers, floats and histograms.
 func TestKeptStepsOfRandomQueries(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seed.Rand(t)
 	d := newDiffer(t, false)
 	d.near = func(x, y float64) bool { // Prometheus' engine adds up in the order of a map, also what is nearly 0 in all.
 		return querytest.Near(x, y) || math.Abs(x-y) <= 1e-9

@@ -5,12 +5,12 @@ import (
 
 	"github.com/prometheus/prometheus/model/histogram"
 
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 // What has grown has no reset by Prometheus' own comparison, whatever the buckets are.
 func TestGrownHistogramsHaveNoReset(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_RESETS_SEED")
+	rng := seed.Rand(t)
 	random := func(before *histogram.FloatHistogram) *histogram.FloatHistogram {
 		h := &histogram.FloatHistogram{Schema: int32(rng.IntN(3)), ZeroThreshold: []float64{0, 0.001, 3}[rng.IntN(3)], ZeroCount: float64(rng.IntN(3))}
 		if before != nil && rng.IntN(4) > 0 {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -17,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"herringbone/promql/querytest"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -54,9 +54,7 @@ func iterate(tb testing.TB, q *Queryable, minT, maxT int64) chunkenc.Iterator {
 
 // TestSeek compares every move with the plain definition.
 func TestSeek(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seed.Rand(t)
 	for range 300 {
 		var times []int64
 		q := oneSeries(t, func(b *series.Batch) {

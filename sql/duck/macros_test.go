@@ -4,14 +4,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"time"
+
+	"herringbone/storage/seed"
 )
 
 // Every call is compared, value and type, with the built-in function's.
 func TestMacrosEqualTheBuiltIn(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seed.Rand(t)
 	i := open(t, Options{Threads: 2})
 	fill := fmt.Sprintf(`CREATE TABLE times AS
 		SELECT make_timestamptz(((hash(range + %[1]d) %% 4000000000000000000)::BIGINT - 2000000000000000000) // (CASE range %% 3 WHEN 0 THEN 1 WHEN 1 THEN 1000 ELSE 100000 END)) AS t FROM range(800)

@@ -7,10 +7,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -23,6 +21,7 @@ import (
 
 	"herringbone/sql/duck"
 	"herringbone/sql/format"
+	"herringbone/storage/seed"
 )
 
 func openDuck(t testing.TB, lossless bool) *duck.Instance {
@@ -308,9 +307,7 @@ func checkBinary(t *testing.T, r result, value string) {
 // TestNumbersAgreeWithDuckDB prints random wide numbers and compares with
 // DuckDB's own text.
 func TestNumbersAgreeWithDuckDB(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seed.Rand(t)
 	d := openDuck(t, true)
 	var values []string
 	for range 300 {

@@ -2,11 +2,9 @@ package plan
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
@@ -14,6 +12,7 @@ import (
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 )
 
 func TestNamesOfLabels(t *testing.T) {
@@ -135,9 +134,7 @@ func TestGroupsOfBuckets(t *testing.T) {
 // the near side of its cut, the last step holds all, and each step at most
 // doubles the sources (times that are equal aside).
 func TestSteps(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	for range 2000 {
 		var list []*Source
 		for range 1 + rng.IntN(12) {

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -221,9 +222,7 @@ func TestRefusedDeletions(t *testing.T) {
 // A DELETE means the rows that the same WHERE would select, for every row there
 // can be: SQL's own answer is DuckDB's.
 func TestDeletionsMeanTheirWhere(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := seed.Rand(t)
 	values := []string{"", "a", "b", "ab", "a\nb", "x%", "é", "a.b", "_"}
 	var rows []string
 	type row struct {

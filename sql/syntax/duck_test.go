@@ -6,9 +6,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	duckdb "github.com/duckdb/duckdb-go-bindings"
+
+	"herringbone/storage/seed"
 )
 
 // judge is the DuckDB that the tests ask for trees and compare answers with.
@@ -140,8 +141,6 @@ func mustParse(t testing.TB, text string, params Params) *Statement {
 
 // chance is what random statements are made with. It logs its seed.
 func chance(t *testing.T) (rng *rand.Rand, pick func(of ...string) string) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng = rand.New(rand.NewPCG(seed, 1))
+	rng = seed.Rand(t)
 	return rng, func(of ...string) string { return of[rng.IntN(len(of))] }
 }

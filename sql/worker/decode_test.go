@@ -8,13 +8,13 @@ import (
 	"os/exec"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"herringbone/sql/duck"
+	"herringbone/storage/seed"
 )
 
 // dead is a process that has ended, with bytes that it has left in the socket.
@@ -73,7 +73,7 @@ func TestNonsenseFromAChild(t *testing.T) {
 	}
 	// The others have made a column a union without type codes, and one of fixed
 	// size too short.
-	for _, seed := range []uint64{uint64(time.Now().UnixNano()), 1795348613118982779, 1795349142409914698} {
+	for _, seed := range []uint64{seed.For(t), 1795348613118982779, 1795349142409914698} {
 		t.Logf("seed %d", seed)
 		nonsense(t, p, good, rand.New(rand.NewPCG(seed, 1)))
 	}

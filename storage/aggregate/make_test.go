@@ -10,8 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 const (
@@ -137,7 +137,7 @@ func counterLike(rnd *rand.Rand, n int) *series.Samples {
 
 // TestAggregateLaws: coarser buckets do not depend on the way they were made.
 func TestAggregateLaws(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	for range 300 {
 		s := counterLike(rnd, 1+rnd.IntN(500))
 		fine, want := aggregatesOf(s, 5*minute), aggregatesOf(s, hour)
@@ -184,7 +184,7 @@ func inParts(s *series.Samples, cut int) *Buckets {
 // TestCoarsenOfFewColumns: columns that were not read change nothing in others, and
 // are not made.
 func TestCoarsenOfFewColumns(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	for range 300 {
 		fine := aggregatesOf(counterLike(rnd, 1+rnd.IntN(300)), 5*minute)
 		c := Columns(rnd.IntN(int(AllColumns) + 1))
@@ -209,7 +209,7 @@ func TestCoarsenOfFewColumns(t *testing.T) {
 // A bucket that begins or ends with NaN, or with an infinity, tells of the resets of a
 // counter all the same: what is made of buckets grew as the samples did.
 func TestResetsBesideNaN(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	odd := []float64{math.NaN(), math.NaN(), math.Inf(1), math.Inf(-1)}
 	for range 2000 {
 		s := counterLike(rnd, 1+rnd.IntN(60))
@@ -248,7 +248,7 @@ func TestTellsResets(t *testing.T) {
 // TestFractionsCoarsenClosely: with fractions only rounding may differ, and not
 // even that where no counter was reset.
 func TestFractionsCoarsenClosely(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	s := &series.Samples{}
 	v := 0.0
 	for i := range 4000 {

@@ -22,8 +22,8 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // node is a store as a node has it.
@@ -161,7 +161,7 @@ func restore(t *testing.T, from bucket.Bucket, at time.Time) (*node, backup.Rest
 // TestRestoreIsWhatWasBackedUp: in a random history of writes, deletes and flushes, during which the backup is
 // killed again and again, each point that was made is restored as the store was at that time.
 func TestRestoreIsWhatWasBackedUp(t *testing.T) {
-	rnd := seriestest.Seeded(t, "BACKUP_SEED")
+	rnd := seed.Rand(t)
 	n := open(t, t.TempDir())
 	to := &fragile{Bucket: directory(t)}
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -14,8 +14,8 @@ import (
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 const fiveMinutes = int64(300_000)
@@ -117,7 +117,7 @@ func aggregateCases(t *testing.T) map[string]struct {
 	o   Options
 	all []oneAggregated
 } {
-	odd := aggregated(seriestest.Seeded(t, "HERRINGBONE_SEED"), 60)
+	odd := aggregated(seed.Rand(t), 60)
 	return map[string]struct {
 		o   Options
 		all []oneAggregated
@@ -157,7 +157,7 @@ func TestAggregatesRoundTrip(t *testing.T) {
 // TestAggregatesRead reads ranges of ends, in parts that were written one by one,
 // from several goroutines.
 func TestAggregatesRead(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	all := aggregated(rnd, 40)
 	var parts []oneAggregated
 	for _, x := range all {

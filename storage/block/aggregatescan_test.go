@@ -5,14 +5,14 @@ import (
 	"testing"
 
 	"herringbone/storage/aggregate"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestAggregateScanReadsTheColumnsAskedFor: with a cache and without, a scan gives
 // the columns it was asked for, and no page of another is read.
 func TestAggregateScanReadsTheColumnsAskedFor(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	all := aggregated(rnd, 60)
 	f := writeAggregates(t, Options{PageRows: 1 + rnd.IntN(300)}, all)
 	plain, cached := f.openAggregates(t), f.openAggregates(t)

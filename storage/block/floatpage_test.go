@@ -11,8 +11,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // both are series of which one's pages are shorter in PLAIN and the other's in
@@ -57,7 +57,7 @@ func encodings(t *testing.T, f written) map[bool]int {
 }
 
 func TestPagesChooseTheirEncoding(t *testing.T) {
-	all := both(seriestest.Seeded(t, "HERRINGBONE_SEED"))
+	all := both(seed.Rand(t))
 	f := write(t, Options{PageRows: 1000}, all)
 	if n := encodings(t, f); n[false] == 0 || n[true] == 0 {
 		t.Fatalf("pages in BYTE_STREAM_SPLIT and not: %v; want some of both", n)

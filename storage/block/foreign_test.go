@@ -13,8 +13,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // row is a row as a foreign reader sees it, in text, column by column.
@@ -139,7 +139,7 @@ func foreignCases(t *testing.T) map[string]struct {
 	o   Options
 	all []one
 } {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	odd := oddSeries(rnd, 60)
 	return map[string]struct {
 		o   Options

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"testing"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestPackedTimes compares packed times with the array that they were made of.
 func TestPackedTimes(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_PAGETIMES_SEED")
+	rng := seed.Rand(t)
 	var spare pageTimes
 	packedPages := 0
 	for range 300 {

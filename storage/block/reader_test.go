@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"go.uber.org/goleak"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestExamine: a file of any kind and version tells by itself what a catalog would know of it.
@@ -200,7 +200,7 @@ func TestCacheReadsOnceForAll(t *testing.T) {
 }
 
 func TestCacheIsBounded(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	all := oddSeries(rnd, 60)
 	f := write(t, Options{PageRows: 100}, all)
 	const limit = 20_000
@@ -268,7 +268,7 @@ func randomMatchers(rnd *rand.Rand) []*labels.Matcher {
 // TestSelectAndScan compares all questions to a file with a walk over what was
 // written.
 func TestSelectAndScan(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	all := oddSeries(rnd, 70)
 	f := write(t, Options{Labels: []string{"id"}, PageRows: 300, RowGroupRows: 1000}, all)
 	r := f.open(t)

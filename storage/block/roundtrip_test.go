@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // bitEqual compares floats by their bits.
@@ -141,7 +141,7 @@ func oddSeries(rnd *rand.Rand, n int) []one {
 }
 
 func TestRoundTrip(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	many := make([]string, 0, 300)
 	for i := range 300 {
 		many = append(many, fmt.Sprintf("label_%03d", i))

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/storage/block/encoding"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestLayout compares with what parquet-go and the samples say.
@@ -307,7 +307,7 @@ func TestRowGroupsBreakOnMetrics(t *testing.T) {
 // TestPageIndex checks Parquet's page index and statistics against the values
 // that parquet-go finds in the pages.
 func TestPageIndex(t *testing.T) {
-	all := oddSeries(seriestest.Seeded(t, "HERRINGBONE_SEED"), 40)
+	all := oddSeries(seed.Rand(t), 40)
 	f := write(t, Options{Labels: []string{"id", "foo", "nowhere"}, PageRows: 70, RowGroupRows: 1000}, all)
 	pf, err := parquet.OpenFile(bytes.NewReader(f.bytes), f.meta.Size)
 	if err != nil {
@@ -405,7 +405,7 @@ func TestFooterNamesTheFile(t *testing.T) {
 
 // TestSeriesInParts: cut anywhere, a series is one series of the same samples.
 func TestSeriesInParts(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	all := oddSeries(rnd, 30)
 	var parts []one
 	for _, x := range all {

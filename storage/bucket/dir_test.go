@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/fsys"
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
@@ -156,7 +157,7 @@ func TestUnnamedObjectsAreRemovedAtOpen(t *testing.T) {
 // TestPowerLoss: after a power loss at any time every committed
 // object is there, and what is there is whole.
 func TestPowerLoss(t *testing.T) {
-	rng := fsystest.Rand(t)
+	rng := seed.Rand(t)
 	points := 0
 	for range 35 {
 		points += losePower(t, rng)
@@ -245,7 +246,7 @@ func TestADeletedObjectStaysDeleted(t *testing.T) {
 	if err := b.Delete(t.Context(), "x"); err != nil {
 		t.Error(err)
 	}
-	after := open(t, files.CloneKeep(fsystest.Rand(t), 0), "/objects")
+	after := open(t, files.CloneKeep(seed.Rand(t), 0), "/objects")
 	fsystest.Equal(t, nil, storagetest.List(t, after, ""))
 }
 

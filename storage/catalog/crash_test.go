@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 // childEnv, if set, makes the test binary the child of TestKill: it commits to
@@ -62,7 +62,7 @@ func commitForEver(path string) error {
 }
 
 func TestKill(t *testing.T) {
-	r := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	r := seed.Rand(t)
 	path := filepath.Join(t.TempDir(), "catalog.db")
 	total := 0
 	for range 12 {

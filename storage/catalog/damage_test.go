@@ -12,8 +12,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestTampered changes one value that decides what exists, as damage that
@@ -204,7 +204,7 @@ func TestFlippedBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	r := seed.Rand(t)
 	answers := map[string]int{}
 	dir := t.TempDir()
 	for range 300 {

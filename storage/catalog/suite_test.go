@@ -21,8 +21,8 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 	"herringbone/storage/usage"
 )
 
@@ -93,7 +93,7 @@ type Open func(t *testing.T, o Options) *Catalog
 
 // random prints its seed.
 func random(t *testing.T) *rand.Rand {
-	return seriestest.Seeded(t, "HERRINGBONE_SEED")
+	return seed.Rand(t)
 }
 
 // file is a valid file of the given name and day.

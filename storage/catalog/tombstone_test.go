@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 func testMatcher(op labels.MatchType, name, value string) *labels.Matcher {
@@ -112,7 +112,7 @@ func TestNoTombstones(t *testing.T) {
 // TestMaskTimes compares a mask's answers about times with those of a model that
 // looks at each.
 func TestMaskTimes(t *testing.T) {
-	r := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	r := seed.Rand(t)
 	for range 5000 {
 		var m Mask
 		for range r.IntN(5) {

@@ -6,8 +6,8 @@ import (
 	"runtime"
 	"testing"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // What is accounted for series of some shapes is what they take on the heap, or somewhat more.
@@ -80,7 +80,7 @@ func TestNoMoreSeries(t *testing.T) {
 // A sender that writes labels in another order each time takes no more and more memory, also when
 // the series leaves meanwhile, and one that keeps to its order is remembered.
 func TestKeysOfOneSeriesAreFew(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_KEYS_SEED")
+	rng := seed.Rand(t)
 	r := NewRegistry(series.DefaultLimits())
 	tenant, scratch := r.EnsureTenant("a"), NewScratch()
 	empty := r.Bytes()

@@ -10,13 +10,13 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/index"
 
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 // Lists are what a plain map of all series says, whatever is added and removed; each
 // value is named once, in the order in which values came.
 func TestPostings(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_POSTINGS_SEED")
+	rng := seed.Rand(t)
 	p := newPostings()
 	live := map[promstorage.SeriesRef]*Series{}
 	next := uint64(0)
@@ -78,7 +78,7 @@ func checkSorted(t *testing.T, p *postings, name string, want map[string][]proms
 
 // TestRefList moves through lists as Prometheus' own postings do. Copies stay as they are.
 func TestRefList(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_REFS_SEED")
+	rng := seed.Rand(t)
 	for range 300 {
 		var list, before refList
 		var want, wantBefore []promstorage.SeriesRef

@@ -13,14 +13,14 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestAliasTable compares the table with a map. Few different hashes make long runs
 // of slots, around the end of the table too.
 func TestAliasTable(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_ALIASES_SEED")
+	rng := seed.Rand(t)
 	var table aliasTable
 	want := map[identity]*Alias{}
 	for step := range 50_000 {
@@ -113,7 +113,7 @@ func TestWrongKeysAreErrors(t *testing.T) {
 func TestFollowers(t *testing.T) {
 	tenant := NewRegistry(series.DefaultLimits()).EnsureTenant("a")
 	scratch := NewScratch()
-	seed := uint64(time.Now().UnixNano())
+	seed := seed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var before *Alias
 	for range 20000 {
@@ -288,7 +288,7 @@ func writeAndLook(t *testing.T, tenant *Index, writer int) {
 
 func TestTable(t *testing.T) {
 	var table hashTable[int]
-	seed := uint64(time.Now().UnixNano())
+	seed := seed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	want := map[uint64]*int{}
 	var bytes int64
@@ -325,7 +325,7 @@ func TestTable(t *testing.T) {
 func TestOrdered(t *testing.T) {
 	r := NewRegistry(series.DefaultLimits())
 	tenant := r.EnsureTenant("a")
-	rng := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))
+	rng := rand.New(rand.NewPCG(seed.For(t), 0))
 	for range 60 {
 		for range rng.IntN(30) {
 			n := rng.IntN(100)

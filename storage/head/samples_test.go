@@ -3,11 +3,9 @@ package head
 import (
 	"maps"
 	"math"
-	"math/rand/v2"
 	"reflect"
 	"slices"
 	"testing"
-	"time"
 	"unsafe"
 
 	"github.com/prometheus/prometheus/model/histogram"
@@ -15,8 +13,8 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/record"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // TestPace reads back what series have whose samples come at a steady pace, with gaps, at any
@@ -26,7 +24,7 @@ func TestPace(t *testing.T) {
 	if unsafe.Sizeof(chunk{}) != headBytes {
 		t.Errorf("the head of a chunk takes %d bytes", unsafe.Sizeof(chunk{}))
 	}
-	rng := seriestest.Seeded(t, "HERRINGBONE_PACE_SEED")
+	rng := seed.Rand(t)
 	const step = 15_000
 	paces := map[string]func(before int64) int64{
 		"steady": func(before int64) int64 { return before + step },
@@ -145,9 +143,7 @@ func (w write) isAt(s *series.Samples, i int) bool {
 // Nodes that get the same writes in any order, some of them twice, have the same samples;
 // and of two writes one after the other the later one is seen.
 func TestMergedInAnyOrder(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := seed.Rand(t)
 	for range 300 {
 		first := oneSeries(t)
 		var writes []write
@@ -196,7 +192,7 @@ func TestMergedInAnyOrder(t *testing.T) {
 // Runs of samples forwards, backwards and in no order, before, behind and within each other: whether
 // there is one at a time is always known.
 func TestRunsInAnyOrder(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_ORDER_SEED")
+	rng := seed.Rand(t)
 	for range 400 {
 		m, want := oneSeries(t), map[int64]bool{}
 		unit := []int64{1, 1000}[rng.IntN(2)] // Some are late enough for a filter.
@@ -230,7 +226,7 @@ func TestManyInNoOrder(t *testing.T) {
 }
 
 func manyInNoOrder(t *testing.T, unit int64) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_ORDER_SEED")
+	rng := seed.Rand(t)
 	m, want := oneSeries(t), map[int64]float64{}
 	for i := range 40_000 {
 		s := record.RefSample{T: unit * rng.Int64N(60_000), V: float64(i)}
@@ -414,7 +410,7 @@ func TestMergeLast(t *testing.T) {
 
 // What Continuous says without a look at the samples is true of them, in whatever order they came.
 func TestContinuous(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_ORDER_SEED")
+	rng := seed.Rand(t)
 	proven := 0
 	for range 2000 {
 		m := oneSeries(t)

@@ -1,12 +1,12 @@
 package head
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -82,9 +82,7 @@ func times(group uint64, all ...int64) *BatchTimes {
 
 // Whatever was written later is reported, also of times that pages are no longer kept of.
 func TestWrittenForgetsNothing(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seed.Rand(t)
 	w := &Written{}
 	type write struct {
 		clock uint64

@@ -8,14 +8,17 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"herringbone/storage/seed"
 )
 
 // TestNoDeadlock lets many queries grow at random, some by two goroutines, some
 // canceled. The bubble's clock only moves when all wait, so time that has passed
 // shows a wait that nobody would have ended.
 func TestNoDeadlock(t *testing.T) {
-	for range 300 {
-		seed := rand.Uint64()
+	first := seed.For(t)
+	for i := range uint64(300) {
+		seed := first + i
 		ok := t.Run("", func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { schedule(t, seed) })
 		})

@@ -2,17 +2,15 @@ package series
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"herringbone/storage/seed"
 )
 
 func TestSort(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := seed.Rand(t)
 	for range 2000 {
 		var list []string
 		for range rnd.IntN(12) {

@@ -5,11 +5,12 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/seed"
 )
 
 var stale = math.Float64frombits(value.StaleNaN)
@@ -37,9 +38,7 @@ func flat(writes []write) map[int64]write {
 // seeded prints its seed. seriestest has one that can be set, but it imports this
 // package.
 func seeded(t *testing.T) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
+	return seed.Rand(t)
 }
 
 func TestMergeEqualsFlatModel(t *testing.T) {

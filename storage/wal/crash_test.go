@@ -11,6 +11,7 @@ import (
 
 	"herringbone/storage/fsys"
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 )
 
 // image is a disk after a power loss, and what had been acknowledged before.
@@ -60,7 +61,7 @@ func (l *ledger) random(writer, i int) string {
 // TestPowerLoss: whatever was acknowledged is there after a
 // power loss at any time, and after another one during recovery.
 func TestPowerLoss(t *testing.T) {
-	rng := fsystest.Rand(t)
+	rng := seed.Rand(t)
 	points := 0
 	for range 40 {
 		l := &ledger{disk: fsystest.NewCrash(), rng: rng, sent: map[string]bool{}, acked: map[string]bool{}}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 )
 
 // small is a segment of a few hundred bytes with all kinds of records: empty,
@@ -70,7 +71,7 @@ func TestATailOfZerosIsTorn(t *testing.T) {
 // Blocks of a disk may be written to the wrong place: a whole frame that is not
 // where it was written must not count.
 func TestMisplacedBlocks(t *testing.T) {
-	rng := fsystest.Rand(t)
+	rng := seed.Rand(t)
 	for _, block := range []int{64, 512, 4096} {
 		// Records of one length make frames line up with blocks.
 		aligned := make([]string, 40)
@@ -106,7 +107,7 @@ func TestAFrameOfAnotherSegmentDoesNotCount(t *testing.T) {
 }
 
 func TestRandomDamage(t *testing.T) {
-	rng := fsystest.Rand(t)
+	rng := seed.Rand(t)
 	for range 1500 {
 		w := write(t, randomRecords(rng, 1+rng.IntN(20), 300)...)
 		image := slices.Clone(w.bytes)

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -61,7 +62,7 @@ func failAt(t *testing.T, kind fsystest.Kind, n int, fault error) {
 		t.Errorf("%v failures are counted", got)
 	}
 	// Whatever power loss makes of the rest, the acknowledged records are there.
-	rng := fsystest.Rand(t)
+	rng := seed.Rand(t)
 	for range 20 {
 		got, _ := replayed(t, disk.Clone(rng), "/", 1, true)
 		if len(got) < len(acked) || !slices.Equal(got[:len(acked)], acked) {
@@ -163,7 +164,7 @@ func TestClose(t *testing.T) {
 	if _, err := s.Enqueue(nil); !errors.Is(err, ErrClosed) || !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("Enqueue after Close: %v", err)
 	}
-	got, _ := replayed(t, disk.CloneKeep(fsystest.Rand(t), 0), "/", 1, true)
+	got, _ := replayed(t, disk.CloneKeep(seed.Rand(t), 0), "/", 1, true)
 	fsystest.Equal(t, []string{"not synced yet"}, got)
 }
 

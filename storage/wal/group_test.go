@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 )
 
 // held is a segment whose first sync is held until release, while more records
@@ -89,7 +90,7 @@ func TestWaitersShareOneSync(t *testing.T) {
 		if n := h.syncs.Load(); n != 2 {
 			t.Errorf("%d syncs for 100 records in two groups", n)
 		}
-		got, _ := replayed(t, h.disk.CloneKeep(fsystest.Rand(t), 0), "/", 1, true)
+		got, _ := replayed(t, h.disk.CloneKeep(seed.Rand(t), 0), "/", 1, true)
 		if len(got) != 100 {
 			t.Errorf("%d records are durable", len(got))
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 )
 
 func TestEvidenceIsNeverOverwritten(t *testing.T) {
@@ -46,7 +47,7 @@ func TestEvidenceIsDurable(t *testing.T) {
 	image[w.starts[0]] ^= 1
 	disk := w.disk(t, image)
 	_, report := replayed(t, disk, "/", 7, true)
-	after := disk.CloneKeep(fsystest.Rand(t), 0)
+	after := disk.CloneKeep(seed.Rand(t), 0)
 	if report.Torn == nil || len(report.Damaged) != 1 {
 		t.Fatalf("torn %v, damaged %v", report.Torn, report.Damaged)
 	}
@@ -114,7 +115,7 @@ func TestEvidenceFoundIsSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, report := replayed(t, disk, "/", 7, true)
-	after := disk.CloneKeep(fsystest.Rand(t), 0)
+	after := disk.CloneKeep(seed.Rand(t), 0)
 	if got := fsystest.Get(t, after, report.Torn.Aside); got != string(torn[w.starts[1]:]) {
 		t.Errorf("after a power loss the copy holds %q", got)
 	}

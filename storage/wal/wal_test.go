@@ -11,6 +11,7 @@ import (
 
 	"herringbone/storage/fsys"
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -199,7 +200,7 @@ func TestListAndRemove(t *testing.T) {
 	if got := fsystest.Get(t, files, "/wal/"+Name(2)+".torn-32"); got != "evidence" {
 		t.Errorf("evidence is %q after Remove", got)
 	}
-	after := files.CloneKeep(fsystest.Rand(t), 0)
+	after := files.CloneKeep(seed.Rand(t), 0)
 	if _, err := List(after, "/wal"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the directory itself was never synced: %v", err)
 	}
@@ -214,7 +215,7 @@ func TestRemoveIsDurable(t *testing.T) {
 	if err := errors.Join(s.Close(), Remove(files, "/", 1)); err != nil {
 		t.Fatal(err)
 	}
-	got, err := List(files.CloneKeep(fsystest.Rand(t), 0), "/")
+	got, err := List(files.CloneKeep(seed.Rand(t), 0), "/")
 	if len(got) != 0 || err != nil {
 		t.Errorf("after a power loss: %v, %v", got, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -76,8 +77,7 @@ func TestFairKeepsSomeFree(t *testing.T) {
 
 // Whatever tenants take, give back and give up, there is never more than there is, and all get something in the end.
 func TestFairRandomly(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := seed.For(t)
 	f := NewFair(100, nil)
 	var wg sync.WaitGroup
 	for i := range 30 {

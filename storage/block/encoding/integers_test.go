@@ -7,11 +7,11 @@ import (
 
 	"github.com/parquet-go/parquet-go/encoding/delta"
 
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 func TestDecodeDeltaUndoesParquetGo(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	for width := range 65 {
 		for _, n := range []int{0, 1, 2, 32, 33, 34, 128, 129, 130, 1000} {
 			values := make([]int64, n)
@@ -39,7 +39,7 @@ func TestDecodeDeltaUndoesParquetGo(t *testing.T) {
 
 // TestAppendDelta: we and parquet-go read what was written, whatever the steps.
 func TestAppendDelta(t *testing.T) {
-	rnd := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rnd := seed.Rand(t)
 	for width := range 65 {
 		for _, n := range []int{1, 2, 32, 33, 34, 128, 129, 130, 1000} {
 			values := make([]int64, n)

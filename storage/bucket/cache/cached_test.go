@@ -16,7 +16,7 @@ import (
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/fsys/fsystest"
-	"herringbone/storage/series/seriestest"
+	"herringbone/storage/seed"
 )
 
 // memory is a Store in memory that counts what it is asked for.
@@ -79,7 +79,7 @@ func newMemory(rng *rand.Rand, sizes map[string]int) *memory {
 }
 
 func newRand(t *testing.T) *rand.Rand {
-	return seriestest.Seeded(t, "HERRINGBONE_SEED")
+	return seed.Rand(t)
 }
 
 func open(t *testing.T, m *memory, dir string, limit int64) *Bucket {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
-	"herringbone/storage/series/seriestest"
 )
 
 // scripted is an object store in memory whose next requests fail as the script says.
@@ -184,7 +184,7 @@ func newStore(t *testing.T, c Client) *Store {
 // TestLostAnswers: whatever is lost in whatever order, an upload that says it succeeded
 // did, with the right bytes, and one that says that the name is taken is right.
 func TestLostAnswers(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rng := seed.Rand(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newScripted()
 		c.script = func(string) fault { return []fault{none, none, none, before, after, after}[rng.IntN(6)] }
@@ -243,7 +243,7 @@ func TestStoreThatIsDown(t *testing.T) {
 // TestThrottling: a store that refuses a third of the requests makes calls slower, and none
 // fails. While it refuses all, few requests are made.
 func TestThrottling(t *testing.T) {
-	rng := seriestest.Seeded(t, "HERRINGBONE_SEED")
+	rng := seed.Rand(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newScripted()
 		c.objects["x"] = "content"

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"herringbone/storage/seed"
 )
 
 func TestCrash(t *testing.T) {
@@ -19,7 +21,7 @@ func TestCrash(t *testing.T) {
 }
 
 func TestWhatWasSyncedSurvives(t *testing.T) {
-	rng := Rand(t)
+	rng := seed.Rand(t)
 	c := NewCrash()
 	f, err := c.Create("/f")
 	if err != nil {
@@ -61,7 +63,7 @@ func TestWhatWasSyncedSurvives(t *testing.T) {
 }
 
 func TestUnsyncedNamesMayGo(t *testing.T) {
-	rng := Rand(t)
+	rng := seed.Rand(t)
 	c := NewCrash()
 	Put(t, c, "/old", "x") // Put syncs the directory.
 	if err := errors.Join(c.Rename("/old", "/new"), c.Mkdir("/d")); err != nil {
@@ -104,7 +106,7 @@ func names(t *testing.T, c *Crash) string {
 }
 
 func TestARenameAcrossDirectoriesMayKeepBothNames(t *testing.T) {
-	rng := Rand(t)
+	rng := seed.Rand(t)
 	c := NewCrash()
 	if err := errors.Join(c.Mkdir("/a"), c.Mkdir("/b"), c.SyncDir("/")); err != nil {
 		t.Fatal(err)
@@ -137,7 +139,7 @@ func TestAFailedSyncCannotBeRepeated(t *testing.T) {
 	if err := c.SyncDir("/"); err != nil {
 		t.Fatal(err)
 	}
-	if got := Get(t, c.CloneKeep(Rand(t), 0), "/f"); got != "aaaa\x00\x00\x00\x00cccc" {
+	if got := Get(t, c.CloneKeep(seed.Rand(t), 0), "/f"); got != "aaaa\x00\x00\x00\x00cccc" {
 		t.Errorf("durable: %q", got)
 	}
 }
