@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -20,13 +21,14 @@ type Fair struct {
 	size int64
 	most func(series.Tenant) int64 // That a tenant may have at once; 0: as much as there is. nil: all may.
 
-	mu      sync.Mutex // Guards what follows.
-	used    int64
-	waiting int
-	parts   map[series.Tenant]*part // Of those that have some, or wait.
-	turns   uint64                  // So far.
-	last    series.Tenant           // Who asked last.
-	mixed   time.Time               // When somebody else than before asked last.
+	mu       sync.Mutex // Guards what follows.
+	used     int64
+	waiting  int
+	parts    map[series.Tenant]*part // Of those that have some, or wait.
+	turns    uint64                  // So far.
+	arrivals uint64                  // Claims queued so far.
+	last     series.Tenant           // Who asked last.
+	mixed    time.Time               // When somebody else than before asked last.
 }
 
 // part is what a tenant has, and what it waits for.
@@ -38,6 +40,7 @@ type part struct {
 
 type claim struct {
 	n       int64
+	arrival uint64 // Breaks ties between tenants that have had no turn yet.
 	granted chan struct{}
 }
 
@@ -78,7 +81,8 @@ func (f *Fair) Take(ctx context.Context, t series.Tenant, n int64) error {
 		return nil
 	}
 	f.mu.Lock()
-	c := &claim{n: n, granted: make(chan struct{})}
+	f.arrivals++
+	c := &claim{n: n, arrival: f.arrivals, granted: make(chan struct{})}
 	p := f.part(t)
 	p.queue = append(p.queue, c)
 	f.waiting++
@@ -187,7 +191,7 @@ func (f *Fair) next() (t series.Tenant, best *part) {
 		if len(p.queue) == 0 || !f.may(name, p, p.queue[0].n) {
 			continue
 		}
-		if best == nil || p.used < best.used || p.used == best.used && p.turn < best.turn {
+		if best == nil || cmp.Or(cmp.Compare(p.used, best.used), cmp.Compare(p.turn, best.turn), cmp.Compare(p.queue[0].arrival, best.queue[0].arrival)) < 0 {
 			t, best = name, p
 		}
 	}

@@ -19,6 +19,7 @@ func TestFairTurns(t *testing.T) {
 		f := NewFair(2, nil)
 		var order string
 		var mu sync.Mutex
+		release := make(chan struct{})
 		ask := func(tenant series.Tenant) {
 			go func() {
 				if err := f.Take(t.Context(), tenant, 1); err != nil {
@@ -27,7 +28,7 @@ func TestFairTurns(t *testing.T) {
 				mu.Lock()
 				order += string(tenant)
 				mu.Unlock()
-				time.Sleep(time.Second)
+				<-release
 				f.Give(tenant, 1)
 			}()
 			synctest.Wait()
@@ -38,7 +39,10 @@ func TestFairTurns(t *testing.T) {
 		if own, all := f.Waiting("a"); order != "aa" || own != 3 || all != 6 {
 			t.Fatalf("%q have slots, %d and %d wait", order, own, all)
 		}
-		time.Sleep(10 * time.Second)
+		for range 8 { // One slot at a time, oldest holder first, so that only Fair decides the order.
+			release <- struct{}{}
+			synctest.Wait()
+		}
 		if order != "aabcabaa" {
 			t.Errorf("order %q", order)
 		}
