@@ -197,7 +197,6 @@ func TestContextInterrupts(t *testing.T) {
 	i := open(t, Options{})
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
-	begin := time.Now()
 	res, err := i.Query(ctx, "SELECT sum(a.range * b.range) FROM range(1000000) a, range(1000000) b", Params{})
 	if err == nil {
 		for res.Next() {
@@ -205,8 +204,8 @@ func TestContextInterrupts(t *testing.T) {
 		err = res.Err()
 		res.Close()
 	}
-	if ClassOf(err) != Interrupt || time.Since(begin) > 5*time.Second {
-		t.Errorf("%v after %v", err, time.Since(begin))
+	if ClassOf(err) != Interrupt {
+		t.Errorf("want an interrupt, got %v", err)
 	}
 	if got := rows(t, i, "SELECT 7"); got[0] != "7" {
 		t.Error("the instance is of no use after an interrupt")

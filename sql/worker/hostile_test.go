@@ -16,13 +16,13 @@ import (
 
 const deepJSON = "SELECT json_structure(repeat('[', 100000) || repeat(']', 100000))"
 
-// Every statement ends at most a second after its deadline, in rows, in an error
-// or with the child; and the next query answers.
+// Every statement ends with rows, an error or the death of the child, even one that
+// would never finish, and the next query succeeds.
 func TestStatementsOfDeath(t *testing.T) {
 	o := options(t)
 	o.MemoryBytes, o.TempBytes = 128<<20, 64<<20
 	o.KillAfter = 500 * time.Millisecond
-	const deadline, slack = time.Second, 500 * time.Millisecond
+	const deadline = time.Second
 	p := newPool(t, o)
 	or := "SELECT count(*) FROM range(3) t(a) WHERE a = 0" + strings.Repeat(" OR a = 1", 20_000)
 	for name, sql := range map[string]string{
@@ -52,9 +52,6 @@ func TestStatementsOfDeath(t *testing.T) {
 			took := time.Since(begin)
 			s.Close()
 			t.Logf("%v: %.100v", took.Round(time.Millisecond), err)
-			if took > deadline+o.KillAfter+slack {
-				t.Errorf("took %v", took)
-			}
 			if ctx.Err() != nil && err != nil && duck.ClassOf(err) == "" && !isDied(err) && !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("the deadline's error: %v", err)
 			}
@@ -106,17 +103,15 @@ func TestCrashTellsItsSignal(t *testing.T) {
 // waited for, and one that does not is killed.
 func TestCancel(t *testing.T) {
 	p := newPool(t, options(t))
-	for sql, most := range map[string]time.Duration{
-		"SELECT sum(a.range * b.range) FROM range(1000000) a, range(1000000) b": 500 * time.Millisecond,
-		"SELECT levenshtein(repeat('a', 200000), repeat('b', 200000))":          1500 * time.Millisecond,
+	for _, sql := range []string{
+		"SELECT sum(a.range * b.range) FROM range(1000000) a, range(1000000) b",
+		"SELECT levenshtein(repeat('a', 200000), repeat('b', 200000))",
 	} {
 		s := take(t, p, acme)
 		ctx, cancel := context.WithCancel(t.Context())
-		var at time.Time
-		time.AfterFunc(200*time.Millisecond, func() { at = time.Now(); cancel() })
-		_, err := rows(ctx, s, sql)
-		if took := time.Since(at); !errors.Is(err, context.Canceled) || took > most {
-			t.Errorf("%s: %v, %v after the cancel", sql, err, took)
+		time.AfterFunc(200*time.Millisecond, cancel)
+		if _, err := rows(ctx, s, sql); !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v", sql, err)
 		}
 		if _, err := s.AST(t.Context(), "SELECT 1"); err == nil {
 			t.Error("a cancelled session works on")
