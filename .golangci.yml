@@ -3,7 +3,13 @@ version: "2"
 run:
   timeout: 30m
 
-# Linters that find faults. What only guards taste is left out.
+# Report every finding: .ci/lint compares them with the list of exempt ones.
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+  uniq-by-line: false
+
+# Linters that find defects, not matters of style.
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused
   enable:

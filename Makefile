@@ -1,4 +1,4 @@
-# Herringbone. Needs Go, gcc and g++. Start with: make run, make test.
+# Herringbone needs Go, gcc and g++. Start with make run and make test; CONTRIBUTING.md lists the other targets.
 
 GO   ?= go
 TAGS ?=
@@ -48,29 +48,37 @@ AZURITE          := $(CACHE)/azurite-$(AZURITE_VERSION)
 HELM_VERSION := v3.22.2
 HELM         := $(CACHE)/helm-$(HELM_VERSION)
 
-# What adapter/e2e and the tests of buckets read.
-TESTENV := HERRINGBONE_TAGS='$(tags)' HERRINGBONE_LDFLAGS='$(STATIC_LDFLAGS)' HERRINGBONE_PROMETHEUS=$(PROMETHEUS) HERRINGBONE_PROMTOOL=$(PROMTOOL) HERRINGBONE_VERSITYGW=$(VERSITYGW) \
+# Where the tests find their tools. The integration tests link the binary statically, as the packages do.
+TESTENV        := HERRINGBONE_TAGS='$(tags)' HERRINGBONE_PROMETHEUS=$(PROMETHEUS) HERRINGBONE_PROMTOOL=$(PROMTOOL)
+INTEGRATIONENV := $(TESTENV) HERRINGBONE_INTEGRATION=1 HERRINGBONE_LDFLAGS='$(STATIC_LDFLAGS)' HERRINGBONE_VERSITYGW=$(VERSITYGW) \
 	HERRINGBONE_FAKE_GCS=$(FAKE_GCS) HERRINGBONE_AZURITE=$(AZURITE) HERRINGBONE_HELM=$(HELM)
 
 GOLANGCI_VERSION := v2.15.0
 GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
-LINT_SINCE       ?= 3b509cb59fa4ad20b970270e33e96f720f82b6b7
 
-# Sizes of continuous integration; make long has others.
-FUZZTIME ?= 5s
+# Example: make test PKG=./storage/wal TESTFLAGS='-run TestReplay -v'
+PKG       ?= ./...
+RACE_PKG  ?= ./storage/... ./ring/... ./remote/...
+TESTFLAGS ?=
+GOTEST     = $(GO) test -tags '$(tags)' -vet=off -timeout 60m $(TESTFLAGS)
+
+# Inputs per fuzz target, and cycles of the crash test. make long uses more.
+FUZZTIME ?= 10000x
 CYCLES   ?= 10
 
-.PHONY: run build install dist docs page browser postgres test check unit race fuzz crash long emulator bench lint types prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz crash long bench check lint types \
+	browser postgres emulator prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
-run: build
+run: server
 	./bin/herringbone
 
-# The program has a second name, adapter, for scripts that have it: a hard link, so that whatever
-# copies one copies the program.
-build:
-	@[ -e bin/herringbone ] || echo "The first build loads 1.7 GB of modules and takes some minutes; later ones take seconds."
+# The binary is also built under its old name, adapter, as a hard link, so that copying either name works.
+server:
+	@[ -e bin/herringbone ] || echo "The first build downloads 1.7 GB of modules and takes several minutes. Later builds take seconds."
 	$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS)' -o bin/herringbone ./adapter
 	ln -f bin/herringbone bin/adapter
+
+build: server
 	$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS)' -o bin/herringbone-bench ./adapter/bench
 
 # Programs, manual page, completions and an example of a configuration, from any clone:
@@ -131,14 +139,9 @@ static:
 		$(GO) build -tags '$(tags)' -ldflags '$(LDFLAGS) $(STATIC_LDFLAGS)' -o '$(OUT)' $(PROGRAM)
 	@echo "What the linker says of dlopen, getaddrinfo and getpwuid is about code that is never called."
 
-# The compiler for another architecture: installed by root on Debian, named elsewhere.
+# The cross compiler for another architecture.
 compiler-%:
-	@if [ $* = $(NATIVE) ] || command -v $(CROSS_$*)-g++ >/dev/null; then exit 0; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && apt-get install -y -qq --no-install-recommends gcc-$(CROSS_$*) g++-$(CROSS_$*); \
-	else \
-		echo "packages for $* need g++-$(CROSS_$*), as Debian calls it"; exit 1; \
-	fi
+	@[ $* = $(NATIVE) ] || .ci/require $(CROSS_$*)-g++=g++-$(CROSS_$*)
 
 # The page and the file of defaults that are made from the code.
 docs: build
@@ -156,89 +159,65 @@ manifests: helm
 		printf '%s\n' "$$made" | sed -e 1d -e '/^# Source: /d' -e '/checksum\/config:/d' > $(MANIFESTS)/$$part.yaml; \
 	done
 
-# The built files of the page, which are committed, from its sources.
-page: browser
-	cd adapter/page && npm ci --no-audit --no-fund && npm run build
+# Rebuilds the web UI. Its built files are committed, so that building the server needs no Node.js.
+page: adapter/page/node_modules/.package-lock.json
+	cd adapter/page && npm run build
 
-# What building and testing the page needs, systemd-analyze for the unit in deploy, and what makes a
-# system to install packages on:
-# installed by root on Debian, named elsewhere.
+adapter/page/node_modules/.package-lock.json: adapter/page/package-lock.json
+	@.ci/require node=nodejs npm
+	cd adapter/page && npm ci --no-audit --no-fund
+
+# Unit tests, and end-to-end tests with the real binary and a real Prometheus. Needs no root and installs nothing system-wide.
+test unit: prometheus promtool
+	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) $(PKG)
+	@echo "Tests that need PostgreSQL, an object store, a browser or root were skipped. Run them with make test-integration."
+
+# Every test, including those that make test skips. Packages without such tests reuse the cached result of make test.
+test-integration: integration-tools
+	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
+	CYCLES=$(CYCLES) $(INTEGRATIONENV) $(GOTEST) $(PKG)
+	@echo "TestUpgrade and TestArm64 were skipped. Run them with make long."
+
+integration-tools: prometheus promtool versitygw gcs helm azurite postgres browser
+	@.ci/require curl git groff=groff-base haproxy ip=iproute2 mmdebstrap rpm systemd-analyze=systemd
+
 browser:
-	@missing=; for tool in nodejs npm chromium systemd haproxy iproute2 mmdebstrap rpm; do \
-		case $$tool in nodejs) command=node;; systemd) command=systemd-analyze;; iproute2) command=ip;; *) command=$$tool;; esac; \
-		command -v $$command >/dev/null || missing="$$missing $$tool"; \
-	done; \
-	if [ -z "$$missing" ]; then exit 0; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && apt-get install -y -qq --no-install-recommends $$missing; \
-	else \
-		echo "the tests need$$missing, as Debian calls them"; exit 1; \
-	fi
+	@.ci/require node=nodejs npm chromium
 
-# The server of the tests of a shared catalog, likewise.
 postgres:
-	@if command -v initdb >/dev/null || ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1; then exit 0; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && apt-get install -y -qq --no-install-recommends postgresql; \
-	else \
-		echo "the tests of the catalog need PostgreSQL 14 or later: Debian's package postgresql, or initdb in PATH"; exit 1; \
-	fi
+	@command -v initdb >/dev/null || .ci/require '/usr/lib/postgresql/*/bin/initdb=postgresql'
 
-# Everything that must be green, in the sizes of continuous integration.
-test: check lint types unit fuzz
+emulator:
+	@.ci/require qemu-aarch64-static=qemu-user-static
 
-check:
-	@out=$$(gofmt -l .) || exit 1; if [ -n "$$out" ]; then echo "not formatted by gofmt:"; echo "$$out"; exit 1; fi
-	$(GO) vet -tags '$(tags)' ./...
+race: versitygw gcs azurite postgres
+	$(INTEGRATIONENV) $(GOTEST) -race $(RACE_PKG)
 
-# Without vet, which is in check.
-unit: prometheus promtool versitygw gcs helm browser azurite postgres
-	CYCLES=$(CYCLES) $(TESTENV) $(GO) test -tags '$(tags)' -vet=off -timeout 70m ./...
-
-race: prometheus promtool versitygw gcs helm browser azurite postgres
-	$(TESTENV) $(GO) test -race -tags '$(tags)' -timeout 60m ./...
-
-# Every fuzz target there is, one after the other; each package is built once. Go's fuzzer at times
-# calls its own deadline a failure, without an input that fails; then the target is run again. Left to
-# itself it spends most of a short run on making inputs smaller.
+# Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
+# limit as a failure. Minimization is capped, or it would use up most of a short run.
 fuzz:
 	@out=$$(mktemp -d) && trap 'rm -rf "$$out"' EXIT && cache=$$($(GO) env GOCACHE)/fuzz && \
 	for dir in $$(grep -rlE --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u); do \
 		$(GO) test -tags '$(tags)' -vet=off -c -fuzz . -o "$$out/fuzz.test" "$$dir" || exit 1; \
 		for name in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' "$$dir"/*_test.go | cut -c 6-); do \
-			for try in 1 2 3; do \
-				echo "fuzz $$name in $$dir for $(FUZZTIME)"; \
-				said=$$(cd "$$dir" && "$$out/fuzz.test" -test.run '^$$' -test.fuzz "^$$name\$$" -test.fuzztime $(FUZZTIME) \
-					-test.fuzzminimizetime 10x -test.fuzzcachedir "$$cache/$$($(GO) list .)" </dev/null 2>&1); code=$$?; \
-				printf '%s\n' "$$said"; \
-				[ $$code -ne 0 ] || break; \
-				case $$said in *"Failing input"*) exit 1;; *"context deadline exceeded"*) ;; *) exit 1;; esac; \
-			done; \
-			[ $$code -eq 0 ] || exit 1; \
+			echo "fuzz $$name in $$dir ($(FUZZTIME))"; \
+			(cd "$$dir" && "$$out/fuzz.test" -test.run '^$$' -test.fuzz "^$$name\$$" -test.fuzztime $(FUZZTIME) \
+				-test.fuzzminimizetime 10x -test.fuzzcachedir "$$cache/$$($(GO) list .)" </dev/null) || exit 1; \
 		done; \
 	done
 
-# kill -9 at random moments, CYCLES times; every acknowledged sample must be there. It is one of
-# the tests of unit.
+# Kills a node at random moments, CYCLES times, and checks that no acknowledged sample is lost. make test includes it.
 crash: prometheus
-	CYCLES=$(CYCLES) $(TESTENV) $(GO) test -tags '$(tags)' -count=1 -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
+	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) -count=1 -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
 
-# What finds rare faults, for a night or before a release. It also upgrades a cluster of the last release,
-# and runs the program for arm64.
-long: emulator
-	$(MAKE) fuzz FUZZTIME=5m
+# For a nightly run or before a release: fresh seeds, long random histories, fuzzing, a rolling upgrade and arm64 packages.
+long: export SEED ?= random
+long: integration-tools emulator
+	$(MAKE) test-integration TESTFLAGS=-count=1
+	$(MAKE) fuzz FUZZTIME=1000000x
 	$(MAKE) crash CYCLES=300
-	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 $(TESTENV) $(GO) test -tags '$(tags)' -count=1 -timeout 24h -run '^Test(Metamorphic|MetamorphicShared|Network)$$' ./adapter/e2e
-	LONG=1 $(TESTENV) $(GO) test -tags '$(tags)' -count=1 -v -timeout 3h -run '^Test(Upgrade|Arm64)$$' ./adapter/e2e
-
-# What runs programs for arm64 on another processor, likewise.
-emulator:
-	@if command -v qemu-aarch64-static >/dev/null; then exit 0; fi; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && apt-get install -y -qq --no-install-recommends qemu-user-static; \
-	else \
-		echo "make long needs qemu-aarch64-static: Debian's package qemu-user-static"; exit 1; \
-	fi
+	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 $(INTEGRATIONENV) $(GOTEST) -count=1 -timeout 24h -run '^Test(Metamorphic.*|Network)$$' ./adapter/e2e
+	LONG=1 $(INTEGRATIONENV) $(GOTEST) -count=1 -v -timeout 3h -run '^Test(Upgrade|Arm64)$$' ./adapter/e2e
 
 # Side by side with Prometheus and VictoriaMetrics.
 BENCHFLAGS ?=
@@ -246,27 +225,23 @@ BENCHFLAGS ?=
 bench: build prometheus victoriametrics
 	./bin/herringbone bench compare --prometheus $(PROMETHEUS) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
-# The linter looks at what is newer than LINT_SINCE: the last release, or the commit that ended a
-# move of code, which is no new code.
-lint:
-	@if git cat-file -e '$(LINT_SINCE)^{commit}' 2>/dev/null; then \
-		[ -x $(GOLANGCI) ] || { mkdir -p $(CACHE) && \
-			GOBIN=$(GOLANGCI).new $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION) && \
-			mv $(GOLANGCI).new/golangci-lint $(GOLANGCI) && rmdir $(GOLANGCI).new; } || \
-			{ echo "NOT LINTED: golangci-lint could not be installed"; exit 0; }; \
-		echo "golangci-lint on what is newer than $(LINT_SINCE)" && \
-		$(GOLANGCI) run --build-tags '$(tags)' --new-from-rev '$(LINT_SINCE)' ./...; code=$$?; \
-		[ $$code -ne 1 ] || exit 1; \
-		[ $$code -eq 0 ] || echo "NOT LINTED: the linter failed, with exit code $$code"; \
-	else \
-		echo "NOT LINTED: this clone lacks the commit $(LINT_SINCE), after which code is new. Get it with: git fetch --unshallow"; \
-	fi
+# Formatting and go.mod. go vet runs as part of make lint.
+check:
+	@out=$$(gofmt -l .) && [ -z "$$out" ] || { echo "not formatted with gofmt:"; echo "$$out"; exit 1; }
+	$(GO) mod tidy -diff
+	$(GO) -C deploy/packages mod tidy -diff
 
-# The types of the page's sources.
-types: browser
-	@cd adapter/page && { [ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --no-audit --no-fund; } || \
-		{ echo "NOT CHECKED: the page's packages could not be installed"; exit 0; }; \
-	npm run check
+lint: $(GOLANGCI)
+	.ci/lint $(GOLANGCI) '$(tags)' . deploy/packages
+
+$(GOLANGCI):
+	@mkdir -p $(CACHE)
+	GOBIN=$@.new $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
+	mv $@.new/golangci-lint $@ && rmdir $@.new
+
+# Type-checks the web UI.
+types: adapter/page/node_modules/.package-lock.json
+	cd adapter/page && npm run check
 
 prometheus: $(PROMETHEUS)
 
@@ -313,17 +288,14 @@ $(FAKE_GCS):
 	GOBIN=$@.new $(GO) install github.com/fsouza/fake-gcs-server@$(FAKE_GCS_VERSION)
 	mv $@.new/fake-gcs-server $@ && rmdir $@.new
 
-# An npm package, without five sixths of what it depends on. Where it cannot be installed,
-# the tests of Azure fail and say so, and all others run.
-azurite:
-	@if [ -d $(AZURITE) ]; then exit 0; fi; \
-	if ! command -v npm >/dev/null && [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-		apt-get update -qq && apt-get install -y -qq --no-install-recommends nodejs npm; \
-	fi; \
-	if ! command -v npm >/dev/null; then echo "the tests of Azure need Azurite, which needs npm"; exit 0; fi; \
-	mkdir -p $(CACHE) && rm -rf $(AZURITE).new && cp -r storage/storagetest/azurite $(AZURITE).new && \
-	(cd $(AZURITE).new && npm install --no-audit --no-fund --omit=dev --ignore-scripts --no-package-lock) && mv $(AZURITE).new $(AZURITE) || \
-	echo "the tests of Azure need Azurite, an npm package, which could not be installed"
+# The Azure Blob Storage emulator. The manifest replaces the dependencies that the tests do not need with an empty package.
+azurite: $(AZURITE)
+
+$(AZURITE):
+	@.ci/require node=nodejs npm
+	mkdir -p $(CACHE) && rm -rf $@.new && cp -r storage/storagetest/azurite $@.new
+	cd $@.new && npm install --no-audit --no-fund --omit=dev --ignore-scripts --no-package-lock
+	mv $@.new $@
 
 clean:
 	rm -rf bin dist

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"herringbone/storage/integrationtest"
 )
 
 // TestHelpOfCommands: the help of a command has the flags that it uses, and no others.
@@ -94,9 +96,10 @@ func TestManual(t *testing.T) {
 			t.Errorf("exit code %d, the page lacks %q", code, want)
 		}
 	}
-	if _, err := exec.LookPath("groff"); err == nil {
+	t.Run("groff", func(t *testing.T) {
+		integrationtest.Needs(t, "groff")
 		if warnings, err := exec.Command("groff", "-man", "-ww", "-z", page).CombinedOutput(); err != nil || len(warnings) > 0 {
 			t.Errorf("groff: %v\n%s", err, warnings)
 		}
-	}
+	})
 }

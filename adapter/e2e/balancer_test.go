@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/integrationtest"
 )
 
 // TestBalancer: with the balancer of deploy before three nodes, each of them is restarted, killed
@@ -96,6 +98,7 @@ func newBalanced(t *testing.T, nodes []*runningNode) *balanced {
 // balancerConfig is that of deploy.
 func balancerConfig(t *testing.T) string {
 	t.Helper()
+	integrationtest.Needs(t, "HAProxy")
 	text, err := os.ReadFile(deploy + "cluster/haproxy.cfg")
 	if err != nil {
 		t.Fatal(err)

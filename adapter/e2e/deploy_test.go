@@ -12,6 +12,8 @@ import (
 
 	promconfig "github.com/prometheus/prometheus/config"
 	"gopkg.in/yaml.v3"
+
+	"herringbone/storage/integrationtest"
 )
 
 const deploy = "../../deploy/"
@@ -42,6 +44,7 @@ func knownFlags(t *testing.T, file string, args []string) {
 
 // TestSystemdUnit: systemd takes the unit, and the node its flags.
 func TestSystemdUnit(t *testing.T) {
+	integrationtest.Needs(t, "systemd-analyze")
 	text, err := os.ReadFile(deploy + "systemd/herringbone.service")
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 
 	"herringbone/adapter/server/servertest"
 	"herringbone/sql/duck"
+	"herringbone/storage/integrationtest"
 )
 
 // documented is the address that the documents show.
@@ -112,6 +113,7 @@ var exceptions = []struct {
 // TestDocuments runs every command, configuration and SQL statement that README
 // and docs show.
 func TestDocuments(t *testing.T) {
+	integrationtest.Needs(t, "curl and the other programs that the manual uses")
 	blocks := docBlocks(t)
 	h := newHandbook(t)
 	used := make([]bool, len(exceptions))

@@ -14,6 +14,8 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	"sigs.k8s.io/yaml"
+
+	"herringbone/storage/integrationtest"
 )
 
 const kubernetes = deploy + "kubernetes/"
@@ -90,6 +92,7 @@ func objects(t *testing.T, name, text string) (all []any) {
 // TestHelm: the chart is one, makes what Kubernetes reads, and is what the manifests are made of.
 func TestHelm(t *testing.T) {
 	t.Parallel()
+	integrationtest.Needs(t, "Helm")
 	helm, err := findHelm()
 	if err != nil {
 		t.Fatal(err)

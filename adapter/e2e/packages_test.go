@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/integrationtest"
 )
 
 // packagesVariable names the folder with what TestPackages installs. It is made while there is a
@@ -26,9 +28,10 @@ const packagesVariable = "E2E_PACKAGES"
 // or image starts it, takes what a real Prometheus sends, and answers. Upgrades, and the way back that
 // docs/install.md shows, keep all of that.
 func TestPackages(t *testing.T) {
+	integrationtest.Needs(t, "root, mmdebstrap and rpm")
 	t.Parallel()
 	if os.Getuid() != 0 {
-		t.Skip("only root can install packages")
+		t.Fatal("installing packages requires root")
 	}
 	dir := os.Getenv(packagesVariable)
 	if dir == "" {
@@ -358,6 +361,7 @@ func TestArm64(t *testing.T) {
 // TestInstallFromClone: make install in a clone of any URL gives programs that somebody else runs, who
 // may not read the clone.
 func TestInstallFromClone(t *testing.T) {
+	integrationtest.Needs(t, "git and a second build")
 	t.Parallel()
 	top, err := filepath.Abs("../..")
 	if err != nil {

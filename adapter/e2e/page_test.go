@@ -17,6 +17,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"herringbone/storage/integrationtest"
 )
 
 const pageSources = "../page"
@@ -36,6 +38,7 @@ func pageTool(t *testing.T, env []string, name string, args ...string) {
 // pageDependencies installs what the lock file names, unless it is there.
 func pageDependencies(t *testing.T) {
 	t.Helper()
+	integrationtest.Needs(t, "Node.js and Chromium")
 	for _, tool := range []string{"node", "npm", "chromium"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatalf("the tests of the page need Node.js 18 or newer, npm and Chromium (on Debian: apt-get install nodejs npm chromium): %v", err)

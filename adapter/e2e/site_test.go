@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -12,12 +13,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"herringbone/storage/integrationtest"
 )
 
 // withNetwork runs the test again in a process that has a network of its own, with nothing in
 // it, and returns false. There it returns true. What happens in that network ends with it.
 func withNetwork(t *testing.T) bool {
 	t.Helper()
+	integrationtest.Needs(t, "network namespaces")
 	const here = "E2E_NETWORK"
 	if os.Getenv(here) != "" {
 		run(t, "ip", "link", "set", "lo", "up")
@@ -26,10 +30,15 @@ func withNetwork(t *testing.T) bool {
 	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=0")
 	c.Env = append(os.Environ(), here+"=1", adapterVariable+"="+adapterBinary)
 	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	out, err := c.CombinedOutput()
-	t.Logf("%s", out)
+	var out bytes.Buffer
+	c.Stdout, c.Stderr = &out, &out
+	err := startOnLastingThread(c)
+	if err == nil {
+		err = c.Wait()
+	}
+	t.Logf("%s", &out)
 	if errors.Is(err, syscall.EPERM) {
-		t.Skip("only root can make networks")
+		t.Fatal("creating a network namespace requires root")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +66,7 @@ func newSite(t *testing.T, nodes int) *site {
 	t.Helper()
 	s := &site{t: t}
 	if out, err := exec.Command("ip", "link", "add", "switch", "type", "bridge").CombinedOutput(); err != nil {
-		t.Skipf("this machine makes no bridges: %v: %s", err, out)
+		t.Fatalf("cannot create a network bridge: %v: %s", err, out)
 	}
 	run(t, "ip", "address", "add", outside+"/24", "dev", "switch")
 	run(t, "ip", "link", "set", "switch", "up")

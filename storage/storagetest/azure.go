@@ -15,6 +15,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
 	"herringbone/storage/bucket/objectstore"
+	"herringbone/storage/integrationtest"
 )
 
 // This file runs Azurite for tests, Microsoft's own server of Azure's interface.
@@ -61,6 +62,7 @@ var findAzure = sync.OnceValues(func() (string, error) {
 // container.
 func StartAzure(t testing.TB) objectstore.AzureOptions {
 	t.Helper()
+	integrationtest.Needs(t, "Azurite")
 	dir, err := findAzure()
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"herringbone/storage/bucket/objectstore"
+	"herringbone/storage/integrationtest"
 )
 
 // This file runs a server of Google Cloud Storage's interface for tests,
@@ -34,6 +35,7 @@ const gcsBucket = "metrics"
 // bucket. The server takes any token; Credentials tells of checks.
 func StartGCS(t testing.TB) objectstore.GCSOptions {
 	t.Helper()
+	integrationtest.Needs(t, "a Google Cloud Storage server")
 	binary, err := findGCS()
 	if err != nil {
 		t.Fatal(err)

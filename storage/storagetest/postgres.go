@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"herringbone/storage/integrationtest"
 )
 
 // This file runs a real PostgreSQL server for tests.
@@ -42,6 +44,7 @@ type Postgres struct {
 // which ends with the test. Settings are lines of postgresql.conf.
 func StartPostgres(t testing.TB, settings ...string) *Postgres {
 	t.Helper()
+	integrationtest.Needs(t, "PostgreSQL")
 	s := &Postgres{t: t, bin: programs(t), settings: settings}
 	s.directory()
 	password := filepath.Join(s.dir, "password")
@@ -49,6 +52,7 @@ func StartPostgres(t testing.TB, settings ...string) *Postgres {
 		t.Fatal(err)
 	}
 	init := s.command("initdb", "-D", s.data(), "-U", "herringbone", "--pwfile="+password, "-A", "scram-sha-256", "-E", "UTF8", "--locale=C.UTF-8", "--no-sync")
+	init.SysProcAttr.Pdeathsig = 0 // It would fire when the starting thread exits, and initdb ends by itself.
 	if out, err := init.CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"herringbone/storage/bucket/objectstore"
+	"herringbone/storage/integrationtest"
 )
 
 // This file runs a real S3 server for tests: versitygw over a directory.
@@ -65,6 +66,7 @@ func (s *S3) Restart() {
 // Binary is the path of versitygw.
 func Binary(t testing.TB) string {
 	t.Helper()
+	integrationtest.Needs(t, "an S3 server")
 	path, err := findS3()
 	if err != nil {
 		t.Fatal(err)

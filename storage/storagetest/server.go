@@ -79,7 +79,7 @@ func await(t testing.TB, url string, ended <-chan struct{}, log string) {
 		case <-ended:
 		default:
 			if time.Now().Before(deadline) {
-				runtime.Gosched()
+				time.Sleep(10 * time.Millisecond)
 				continue
 			}
 		}

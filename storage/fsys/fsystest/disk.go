@@ -6,8 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
+
+	"herringbone/storage/integrationtest"
 )
 
 // SmallDisk calls test with the directory of a file system of its own, in memory,
@@ -15,6 +18,7 @@ import (
 // one does all of t again in a process that may.
 func SmallDisk(t *testing.T, bytes int, test func(dir string)) {
 	t.Helper()
+	integrationtest.Needs(t, "permission to mount a file system")
 	dir := t.TempDir()
 	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", bytes))
 	switch {
@@ -41,6 +45,8 @@ func inOwnNamespace(t *testing.T) {
 		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
 		Pdeathsig:   syscall.SIGKILL,
 	}
+	runtime.LockOSThread() // Pdeathsig is sent when the thread that started the child exits.
+	defer runtime.UnlockOSThread()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Errorf("in namespaces of its own: %v\n%s", err, out)
