@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ const (
 	// on a full disk.
 	standstill = 1500 * time.Millisecond
 )
+
+var errNoProgress = errors.New("no WAL records arrived")
 
 // Current implements storage.Peers. Reads that come while others are being asked share
 // one question to them.
@@ -44,7 +47,7 @@ func (r *Ring) catchUp() error {
 	}
 	answers, err := r.ask(ctx, r.askPositions)
 	if err != nil {
-		return fmt.Errorf("ask other nodes what was written: %w", err)
+		return fmt.Errorf("read the WAL positions of other replicas: %w", err)
 	}
 	for came := time.Now(); ; {
 		arrived := own.Arrived()
@@ -58,7 +61,7 @@ func (r *Ring) catchUp() error {
 			continue
 		case <-time.After(repairAfter):
 		case <-ctx.Done():
-			return series.Errorf(series.ErrNotReady, "waiting for samples that %s has acknowledged", late[0].from.Name)
+			return series.Errorf(series.ErrNotReady, "timed out waiting for samples from replica %s", late[0].from.Name)
 		}
 		r.metrics.repairs.Inc()
 		// Who told of them may be lost since. What others have now is as good.
@@ -73,11 +76,11 @@ func (r *Ring) catchUp() error {
 			came = time.Now()
 		default:
 			if time.Since(came) > standstill {
-				return fmt.Errorf("could not get samples that %s has acknowledged: %w", late[0].from.Name, errors.Join(series.ErrNotReady, err))
+				return series.Errorf(series.ErrNotReady, "cannot fetch missing samples from replica %s: %w", late[0].from.Name, cmp.Or(err, errNoProgress))
 			}
 		}
 		if err != nil && ctx.Err() == nil {
-			r.log.Warn("could not fetch log records from other replicas", "err", err)
+			r.log.Warn("failed to fetch WAL records from other replicas", "err", err)
 		}
 	}
 }
@@ -159,13 +162,13 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 	}
 	var answers []report
 	if others := len(r.members.Load().others); r.tooManyNew() { // Nobody has more than all of them together.
-		r.log.Warn("too many replicas lost their disks or are missing; flushing what the remaining ones have, samples may be lost", "generation", generation)
+		r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
 		answers, err = r.askFor(ctx, others, r.askSeal("sealall", generation))
 	} else {
 		answers, err = r.ask(ctx, r.askSeal("seal", generation))
 	}
 	if err != nil {
-		return fmt.Errorf("end generation %d on other nodes: %w", generation, err)
+		return fmt.Errorf("seal WAL segment %d on other replicas: %w", generation, err)
 	}
 	late, first := missing(own, answers), generation // Memory has space for one, the first that is missing.
 	for _, a := range late {
@@ -180,15 +183,15 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 		}
 		take := func(data []byte) error { return own.Restore(first, data) }
 		if err := r.askFrames(ctx, a.from, first, behind, take); err != nil {
-			return fmt.Errorf("fetch frames of generation %d: %w", first, err)
+			return fmt.Errorf("fetch records of WAL segment %d: %w", first, err)
 		}
 	}
 	if first < generation {
-		return fmt.Errorf("end generation %d: %w", generation, series.ErrEarlier)
+		return fmt.Errorf("seal WAL segment %d: %w", generation, series.ErrEarlier)
 	}
 	for _, a := range missing(own, answers) {
 		if len(byGeneration(a.positions)[generation]) > 0 {
-			return series.Errorf(series.ErrNotReady, "could not fetch all of generation %d from %s", generation, a.from.Name)
+			return series.Errorf(series.ErrNotReady, "failed to fetch all records of WAL segment %d from replica %s", generation, a.from.Name)
 		}
 	}
 	return nil

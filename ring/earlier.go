@@ -44,7 +44,7 @@ func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("set an earlier log aside: %w", err)
+			return fmt.Errorf("set aside an old WAL for recovery: %w", err)
 		}
 	}
 	return nil
@@ -65,7 +65,7 @@ type earlier struct {
 
 // run returns when nothing is left, or ctx ends.
 func (e *earlier) run(ctx context.Context) error {
-	tries := work.Retry{What: "recovery of an old log", First: time.Second, Most: time.Minute, Log: e.log}
+	tries := work.Retry{What: "recovery of an old WAL", First: time.Second, Most: time.Minute, Log: e.log}
 	for {
 		err := e.handOverAll(ctx)
 		if err == nil || ctx.Err() != nil {
@@ -82,7 +82,7 @@ func (e *earlier) run(ctx context.Context) error {
 func (e *earlier) handOverAll(ctx context.Context) error {
 	entries, err := e.files.ReadDir(e.dir)
 	if err != nil {
-		return fmt.Errorf("look for earlier logs: %w", err)
+		return fmt.Errorf("list old WAL directories: %w", err)
 	}
 	for _, entry := range entries {
 		if !entry.Dir || !strings.Contains(entry.Name, earlierSuffix) {
@@ -98,7 +98,7 @@ func (e *earlier) handOverAll(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("%s, segment %d: %w", log, segment, err)
 			}
-			e.log.Info("recovered samples from an old log", "log", log, "segment", segment, "samples_that_were_missing", n)
+			e.log.Info("recovered samples from an old WAL", "dir", log, "segment", segment, "samples", n)
 			if err := wal.Remove(e.files, log, segment); err != nil {
 				return err
 			}

@@ -44,15 +44,15 @@ func newGossip(o Options, seeds func(context.Context) []string, changed func()) 
 	g.about, _ = json.Marshal(Node{Name: o.Self.Name, Address: o.Self.Address}) // It has nothing that could fail.
 	g.transport = newTransport(o.Dial, g)
 	f := instrument.New(o.Registerer, "herringbone_gossip_")
-	f.GaugeFunc("nodes_up", "Nodes of the cluster that answer, this one included.", func() float64 { return float64(1 + len(g.up())) })
-	f.GaugeFunc("clock_difference_seconds", "Largest difference between the clock of this node and that of another one.", func() float64 { return g.clockDifference().Seconds() })
+	f.GaugeFunc("nodes_up", "Number of cluster nodes that gossip reports as up, including this node.", func() float64 { return float64(1 + len(g.up())) })
+	f.GaugeFunc("clock_difference_seconds", "Largest clock skew between this node and any other node, in seconds.", func() float64 { return g.clockDifference().Seconds() })
 	return g
 }
 
 // check is an error if memberlist could not tell the others of this node.
 func (g *gossip) check() error {
 	if len(g.about) > memberlist.MetaMaxSize {
-		return fmt.Errorf("the name and the address of this node have more than %d bytes together", memberlist.MetaMaxSize)
+		return fmt.Errorf("the node name and advertised address are too long: together they must fit in %d bytes", memberlist.MetaMaxSize)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (g *gossip) run(ctx context.Context) error {
 	c.Delegate, c.Events = g, g
 	list, err := memberlist.Create(c)
 	if err != nil {
-		return fmt.Errorf("begin gossip: %w", err)
+		return fmt.Errorf("start gossip: %w", err)
 	}
 	defer func() {
 		_ = list.Leave(leaveMost)
@@ -197,7 +197,7 @@ func (g *gossip) noteClock(id string, ahead time.Duration) {
 		return
 	}
 	if ahead.Abs() > mostDifference && n.Ahead.Abs() <= mostDifference {
-		g.log.Warn("clock of a cluster node differs from this one's", "node", n.Name, "ahead", ahead.Round(time.Millisecond))
+		g.log.Warn("clock skew detected between this node and another cluster node", "node", n.Name, "ahead", ahead.Round(time.Millisecond))
 	}
 	n.Ahead = ahead
 }

@@ -16,13 +16,13 @@ import (
 // How this node comes to its shard and leaves it. places.go has what the catalog says of that.
 
 // ErrMoved ends Run: the node takes part in another place from its next start on.
-var ErrMoved = errors.New("this node was forgotten while it was running, and another node took over as replica: restart this node")
+var ErrMoved = errors.New("this node was forgotten while it was running and the cluster has continued without it: restart this node")
 
 // enter gives this node its place, from the catalog or, while that is away, from memory.
 func (r *Ring) enter(ctx context.Context) error {
 	if !r.opts.Catalog.Known() {
 		if r.recall() {
-			r.log.Warn("the catalog is away, starting as the replica that this node was", "err", r.opts.Catalog.Away())
+			r.log.Warn("the catalog is unavailable; starting with the last known cluster membership", "err", r.opts.Catalog.Away())
 			return nil
 		}
 		r.log.Warn("waiting for the catalog", "err", r.opts.Catalog.Away())
@@ -77,7 +77,7 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		}
 		r.recalled = false
 		if r.joining.Swap(false) {
-			r.log.Warn("this node was forgotten while it was running, and is a replica again")
+			r.log.Warn("this node was forgotten while it was running and has rejoined the cluster")
 		}
 		if all, err = r.read(ctx); err != nil {
 			return nil, err
@@ -107,7 +107,7 @@ func (r *Ring) settle(ctx context.Context) {
 		return
 	}
 	if err := settlePlace(ctx, r.opts.Catalog, r.self.ID); err != nil {
-		r.log.Warn("could not record in the catalog that this replica is in sync", "err", err)
+		r.log.Warn("failed to record in the catalog that this replica is in sync", "err", err)
 		return
 	}
 	r.fresh.Store(false)
@@ -151,7 +151,7 @@ func (r *Ring) leave(ctx context.Context) (err error) {
 	}()
 	for _, n := range r.members.Load().others {
 		if _, err := r.askPositions(ctx, n); err != nil {
-			return fmt.Errorf("%s does not answer: %w: %w", n.Name, series.ErrNotReady, err)
+			return series.Errorf(series.ErrNotReady, "replica %s is not responding: %w", n.Name, err)
 		}
 	}
 	return r.shard(r.self.Shard).flush(ctx)
@@ -213,7 +213,7 @@ func (r *Ring) ServeForget(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-const noCluster = "this node keeps no samples of a cluster: cluster.replicas is 1, or it lacks the role ingest"
+const noCluster = "this node is not a cluster replica: cluster.replicas is 1, or the node does not have the ingest role"
 
 func respond(w http.ResponseWriter, err error) {
 	switch {

@@ -127,7 +127,7 @@ func (l *link) run(ctx context.Context) {
 }
 
 // errNewEpoch ends connections when series change their shards.
-var errNewEpoch = errors.New("series have got other places")
+var errNewEpoch = errors.New("the shard layout has changed")
 
 // protocol is what a connection changes to.
 const protocol = "herringbone-frames/1"
@@ -195,7 +195,7 @@ func (l *link) open(ctx context.Context, epoch, generation uint64) (io.ReadWrite
 		at.number, err = strconv.ParseUint(resp.Header.Get(headerNumber), 10, 64)
 	}
 	if err != nil {
-		return nil, logPosition{}, errors.Join(fmt.Errorf("bad answer of %s: %w", l.to.Name, err), stream.Close())
+		return nil, logPosition{}, errors.Join(fmt.Errorf("invalid response from replica %s: %w", l.to.Name, err), stream.Close())
 	}
 	return stream, at, nil
 }
@@ -254,9 +254,9 @@ func (l *link) begin(own localStore) error {
 		return nil
 	}
 	if time.Since(l.ended) < endEvery {
-		return fmt.Errorf("replica %s fell too far behind and rejoins with the next generation", l.to.Name)
+		return fmt.Errorf("replica %s fell too far behind and will rejoin at the next WAL segment", l.to.Name)
 	}
-	l.log.Warn("replica fell too far behind; starting a new generation", "node", l.to.Name)
+	l.log.Warn("replica fell too far behind; starting a new WAL segment", "node", l.to.Name)
 	l.ended, l.skip = time.Now(), now
 	return own.Follow(now + 1)
 }
@@ -269,7 +269,7 @@ func (l *link) listen(stream io.ReadCloser) error {
 	for {
 		a, text, err := readAnswer(r)
 		if err != nil {
-			return fmt.Errorf("the connection broke: %w", err)
+			return fmt.Errorf("connection broke: %w", err)
 		}
 		quiet.Reset(silence)
 		switch a.kind {
@@ -284,7 +284,7 @@ func (l *link) listen(stream io.ReadCloser) error {
 			l.quorum.update(l.to.ID, func(n *progress) { n.generation = max(n.generation, a.place.generation) })
 		case answerError:
 			l.refused.Store(max(l.refused.Load(), a.place.generation))
-			return series.Errorf(series.ErrOverload, "replica %s refused log records: %s", l.to.Name, text)
+			return series.Errorf(series.ErrOverload, "replica %s rejected WAL records: %s", l.to.Name, text)
 		}
 	}
 }

@@ -42,6 +42,8 @@ type Member struct {
 	others    atomic.Pointer[[]string]      // Leases of compactors; nil before it is one of them.
 	writers   atomic.Int64                  // Other nodes that take writes.
 
+	duties sync.Map // *Duty by name.
+
 	inCluster bool // It asks other nodes of its cluster for what they have in memory.
 	isReplica bool // They ask it, too.
 
@@ -107,12 +109,12 @@ func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error
 		}
 		left, lookErr := m.leftOf(ctx, name)
 		if left > last || lookErr != nil && ctx.Err() == nil {
-			return l, errors.Join(fmt.Errorf("a node named %q with another data directory is running (see catalog.node): %w", m.name, err), lookErr)
+			return l, errors.Join(fmt.Errorf("a node named %q is already running with a different data directory (catalog.node must be unique): %w", m.name, err), lookErr)
 		}
 		last = left
 		select {
 		case <-ctx.Done():
-			return l, fmt.Errorf("wait for the end of another node named %q: %w", m.name, err)
+			return l, fmt.Errorf("wait for another node named %q to stop: %w", m.name, err)
 		case <-time.After(min(left, time.Second)):
 		}
 	}
@@ -195,7 +197,7 @@ func (m *Member) holdNames(ctx context.Context) error {
 		for i, l := range m.leases {
 			l, err := m.catalog.Renew(ctx, l, nameTerm)
 			if errors.Is(err, catalog.ErrLost) {
-				return fmt.Errorf("another node has taken this one's name: %w", err)
+				return fmt.Errorf("another node has taken over this node's name: %w", err)
 			}
 			m.leases[i] = l
 			m.show(l)
@@ -263,7 +265,8 @@ func weight(name string, t series.Tenant, partition string) uint64 {
 	return w ^ w>>33
 }
 
-// Leads reports whether work that is done once for all nodes is this one's.
+// Leads reports whether this node does the compactor's cluster-wide work, such as garbage collection.
+// Other work that is done once per cluster uses a Duty.
 func (m *Member) Leads() bool {
 	others := m.others.Load()
 	if others == nil {

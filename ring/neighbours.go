@@ -64,7 +64,7 @@ func (m *Member) tellLocked(ctx context.Context) error {
 	}
 	text, err := json.Marshal(m.about)
 	if err != nil {
-		return fmt.Errorf("describe this node: %w", err)
+		return fmt.Errorf("encode the node description: %w", err)
 	}
 	return m.catalog.Describe(ctx, catalog.Lease{Name: namePrefix + m.name, Holder: m.id}, string(text))
 }
@@ -145,7 +145,7 @@ func (m *Member) Ask(ctx context.Context, text []byte, _ func(part []byte) error
 		}
 		select {
 		case <-bounded.Done():
-			return errors.Join(ctx.Err(), series.Errorf(series.ErrNotReady, "node %s has samples that are in no file and did not flush them within %s", strings.Join(waiting, ", "), answeredWithin))
+			return errors.Join(ctx.Err(), series.Errorf(series.ErrNotReady, "node %s may have unflushed samples and did not flush them within %s", strings.Join(waiting, ", "), answeredWithin))
 		case <-changed:
 		case <-time.After(askAgain):
 		}
@@ -162,10 +162,10 @@ func (m *Member) unanswered(id string) (waiting []string, err error) {
 		_ = json.Unmarshal([]byte(h.About), &told) // Another version may tell other things.
 		switch {
 		case h.place:
-			return nil, series.Errorf(series.ErrInvalid, "node %s belongs to a cluster that shares this node's catalog: ask one of the cluster's nodes", h.name)
+			return nil, series.Errorf(series.ErrInvalid, "node %s belongs to a cluster that shares this node's catalog: send the request to a node of that cluster", h.name)
 		case slices.Contains(told.Answered, id):
 		case !h.Up:
-			return nil, series.Errorf(series.ErrNotReady, "node %s has samples that are in no file, and is not running: start it, or, if it is lost for good, let this node forget it (POST /-/replicas/forget?node=%s)", h.name, h.name)
+			return nil, series.Errorf(series.ErrNotReady, "node %s may have unflushed samples and is not running: start it or, if it is permanently lost, forget it (POST /-/replicas/forget?node=%s)", h.name, h.name)
 		default:
 			waiting = append(waiting, h.name)
 		}
@@ -176,7 +176,7 @@ func (m *Member) unanswered(id string) (waiting []string, err error) {
 func (m *Member) put(ctx context.Context, q question) (catalog.Lease, error) {
 	text, err := json.Marshal(q)
 	if err != nil {
-		return catalog.Lease{}, fmt.Errorf("ask other nodes: %w", err)
+		return catalog.Lease{}, fmt.Errorf("encode the request to other nodes: %w", err)
 	}
 	l, err := m.catalog.Acquire(ctx, questionPrefix+m.id, m.id, answeredWithin)
 	if err != nil {
@@ -195,7 +195,7 @@ func (m *Member) end(ctx context.Context, l catalog.Lease) {
 // answerNeighbours does what other nodes ask for until ctx ends, by calling do. What fails is tried again as long
 // as it is asked for.
 func (m *Member) answerNeighbours(ctx context.Context, log *slog.Logger, do answerer) error {
-	tries := work.Retry{What: "flush for a delete on another node", First: 100 * time.Millisecond, Most: 2 * time.Second, Log: log}
+	tries := work.Retry{What: "flush requested by a delete on another node", First: 100 * time.Millisecond, Most: 2 * time.Second, Log: log}
 	for {
 		changed := m.catalog.Changed()
 		var again <-chan time.Time
@@ -252,10 +252,10 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 		switch {
 		case h.Lease != namePrefix+name:
 		case h.Up:
-			return series.Errorf(series.ErrInvalid, "node %.100q is running, or was half a minute ago", name)
+			return series.Errorf(series.ErrInvalid, "node %.100q is running, or was running less than 30 seconds ago", name)
 		default:
 			return m.catalog.Describe(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, "")
 		}
 	}
-	return series.Errorf(series.ErrInvalid, "no node %.100q has samples that are in no file", name)
+	return series.Errorf(series.ErrInvalid, "there is no node named %.100q with unflushed samples", name)
 }

@@ -107,7 +107,7 @@ func (r *Ring) known(ctx context.Context, which func(Node) bool) ([]Node, error)
 		return found, nil
 	}
 	if err := r.look(ctx); err != nil && len(found) == 0 {
-		return nil, fmt.Errorf("look which nodes keep samples: %w", err)
+		return nil, fmt.Errorf("read cluster membership: %w", err)
 	}
 	found, _ = find()
 	return found, nil

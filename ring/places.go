@@ -68,7 +68,7 @@ func places(ctx context.Context, c *catalog.Catalog) ([]place, error) {
 		list[i].Shard = shardOfPlace(list[i].lease.Name, size)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read who keeps samples: %w", err)
+		return nil, fmt.Errorf("decode cluster membership: %w", err)
 	}
 	return list, nil
 }
@@ -144,7 +144,7 @@ func describe(ctx context.Context, c *catalog.Catalog, l catalog.Lease, self Nod
 	self.Shard = 0 // The name of the lease says it.
 	about, err := json.Marshal(self)
 	if err != nil {
-		return fmt.Errorf("describe this node: %w", err)
+		return fmt.Errorf("encode the node description: %w", err)
 	}
 	return c.Describe(ctx, l, string(about))
 }
@@ -171,7 +171,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, er
 		return slices.ContainsFunc(up, func(l catalog.Lease) bool { return l.Name == namePrefix+name && l.Holder != self.ID })
 	}
 	if lives(self.Name) {
-		return place{}, fmt.Errorf("a node named %q with another data directory is running (see catalog.node): %w", self.Name, catalog.ErrHeld)
+		return place{}, fmt.Errorf("a node named %q is already running with a different data directory (catalog.node must be unique): %w", self.Name, catalog.ErrHeld)
 	}
 	beside := map[int]bool{} // Shards that have a node of the same zone.
 	for _, p := range all {
@@ -179,7 +179,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, er
 			continue
 		}
 		if p.Size != self.Size && p.Size != 0 {
-			return place{}, series.Errorf(series.ErrInvalid, "node %s has %d replicas configured and this one %d", p.Name, p.Size, self.Size)
+			return place{}, series.Errorf(series.ErrInvalid, "cluster.replicas must be the same on all nodes: node %s has %d, this node has %d", p.Name, p.Size, self.Size)
 		}
 		beside[p.Shard] = beside[p.Shard] || self.Zone != "" && p.Zone == self.Zone
 	}
@@ -206,7 +206,7 @@ func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, er
 			}
 		}
 	}
-	return place{}, series.Errorf(series.ErrInvalid, "there are %d replicas already", len(all))
+	return place{}, series.Errorf(series.ErrInvalid, "no replica slot is free: the cluster already has %d replicas", len(all))
 }
 
 // findNode returns the node of a name that has a place. If there are two, it is the one that is
@@ -220,7 +220,7 @@ func findNode(ctx context.Context, c *catalog.Catalog, name string) (Node, error
 	if err != nil {
 		return Node{}, err
 	}
-	found, err := Node{}, series.Errorf(series.ErrInvalid, "there is no replica %.100q", name)
+	found, err := Node{}, series.Errorf(series.ErrInvalid, "there is no replica named %.100q", name)
 	for _, p := range all {
 		if p.free() || p.Name != name {
 			continue
@@ -242,7 +242,7 @@ func leavePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 
 // forgetNode is LeaveReplicas for a node that will not come back: its name is free as well.
 func forgetNode(ctx context.Context, c *catalog.Catalog, id string) error {
-	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, namePrefix, compactorPrefix, placePrefix)
+	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, namePrefix, compactorPrefix, dutyPrefix, placePrefix)
 }
 
 // release ends some of the leases whose names begin so.

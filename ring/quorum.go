@@ -180,7 +180,7 @@ func (q *quorum) wait(ctx context.Context, generation, number uint64) (series.Pl
 		select {
 		case <-changed:
 		case <-late.C:
-			return placed, series.Errorf(series.ErrOverload, "no answer for %v", waitMost)
+			return placed, series.Errorf(series.ErrOverload, "no response within %v", waitMost)
 		case <-ctx.Done():
 			return placed, ctx.Err()
 		}
@@ -228,7 +228,7 @@ var errNew = series.Errorf(series.ErrNotReady, "this replica is not in sync yet"
 // Ready implements storage.Peers.
 func (r *Ring) Ready() error {
 	if r.left.Load() {
-		return series.Errorf(series.ErrNotReady, "this node leaves the cluster")
+		return series.Errorf(series.ErrNotReady, "this node is leaving the cluster")
 	}
 	if !r.keeps() || r.idle() {
 		return nil
@@ -245,7 +245,7 @@ func (r *Ring) Ready() error {
 	if counting >= r.quorum.need {
 		return nil
 	}
-	return series.Errorf(series.ErrNotReady, "only %d of %d replicas are reachable, %d are needed%s",
+	return series.Errorf(series.ErrNotReady, "no quorum: %d of %d replicas reachable, %d required%s",
 		1+counting, r.self.Size, 1+r.quorum.need, r.unreached(reached))
 }
 
@@ -314,6 +314,6 @@ func (r *Ring) askFor(ctx context.Context, need int, question func(context.Conte
 			return answers, nil
 		}
 	}
-	err := series.Errorf(series.ErrNotReady, "%d of %d other replicas answered, %d are needed", len(answers), r.self.Size-1, need)
+	err := series.Errorf(series.ErrNotReady, "no quorum: %d of %d other replicas responded, %d required", len(answers), r.self.Size-1, need)
 	return nil, errors.Join(append([]error{err}, errs...)...)
 }

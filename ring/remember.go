@@ -49,7 +49,7 @@ func (n *notes) change(do func(*memo)) error {
 		err = fsys.Replace(filepath.Join(n.dir, memoName), text)
 	}
 	if err != nil {
-		return fmt.Errorf("remember the nodes of the cluster: %w", err)
+		return fmt.Errorf("save cluster membership to disk: %w", err)
 	}
 	n.last = next
 	return nil

@@ -270,7 +270,7 @@ func (r *Ring) answerOthers(ctx context.Context) error {
 		linked <- err
 	}()
 	if err := r.server.Serve(r.listener); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("answer other nodes: %w", err)
+		return fmt.Errorf("serve cluster.listen: %w", err)
 	}
 	return <-linked
 }
@@ -287,8 +287,9 @@ func (r *Ring) finishCalls() {
 	_ = r.server.Shutdown(ctx) // What takes longer is cut off.
 }
 
-// Close lets go of the address, also if Run was never called.
+// Close releases the node's duties and its address, even if Run was never called.
 func (r *Ring) Close() error {
+	r.releaseDuties()
 	if r.listener == nil {
 		return nil
 	}
@@ -308,12 +309,12 @@ type metrics struct {
 // newMetrics registers the same for a node alone: one rule of alerts is then right for all nodes.
 func newMetrics(reg prometheus.Registerer, wanted int, reached func() int) *metrics {
 	f := instrument.New(reg, "herringbone_replicas_")
-	f.GaugeFunc("wanted", "Nodes that keep each sample until it is in files.", func() float64 { return float64(wanted) })
-	f.GaugeFunc("reached", "Replicas that this node is connected to, itself included.", func() float64 { return float64(reached()) })
+	f.GaugeFunc("wanted", "Configured number of replicas that hold each sample until it is flushed.", func() float64 { return float64(wanted) })
+	f.GaugeFunc("reached", "Number of replicas that this node is connected to, including itself.", func() float64 { return float64(reached()) })
 	return &metrics{
-		sent:     f.Counter("sent_bytes_total", "Bytes of this node's log that were sent to others."),
-		waits:    f.Histogram("wait_seconds", "Time that writes waited for other replicas after their own disk.", []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 5}),
-		rewrites: f.Counter("rewrites_total", "Batches that were written again because they overwrite samples."),
-		repairs:  f.Counter("repairs_total", "Reads that had to fetch log records which their writer did not send."),
+		sent:     f.Counter("sent_bytes_total", "Total WAL bytes sent to other replicas."),
+		waits:    f.Histogram("wait_seconds", "Time that writes waited for a quorum after syncing to the local disk.", []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 5}),
+		rewrites: f.Counter("rewrites_total", "Total batches that were written again because they overwrite existing samples."),
+		repairs:  f.Counter("repairs_total", "Total attempts by reads to fetch WAL records that replication had not delivered."),
 	}
 }

@@ -63,7 +63,7 @@ const (
 )
 
 // errPlaces: the other node knows of other places of series.
-var errPlaces = series.Errorf(series.ErrOverload, "series are getting other places")
+var errPlaces = series.Errorf(series.ErrOverload, "resharding is in progress")
 
 // Shards is over how many shards the series of a tenant are spread; 1 of a node alone.
 func (r *Ring) Shards() int {
@@ -174,13 +174,13 @@ func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.
 		return json.Unmarshal(part, &a)
 	})
 	if err != nil || !answered { // Whatever it was, who sent the samples did nothing wrong: they come again.
-		return series.Written{}, fmt.Errorf("write to shard %d: %w: %v", shard, series.ErrNotReady, err)
+		return series.Written{}, series.Errorf(series.ErrNotReady, "write to shard %d: %v", shard, err)
 	}
 	if a.Error == "" {
 		return a.Written, nil
 	}
 	if a.Kind > 0 && a.Kind <= len(errorKinds) {
-		return series.Written{}, fmt.Errorf("shard %d: %s: %w", shard, a.Error, errorKinds[a.Kind-1])
+		return series.Written{}, series.Errorf(errorKinds[a.Kind-1], "shard %d: %s", shard, a.Error)
 	}
 	return series.Written{}, fmt.Errorf("shard %d: %s", shard, a.Error)
 }
@@ -189,7 +189,7 @@ func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.
 // became of it.
 func (r *router) take(ctx context.Context, message []byte, emit func(part []byte) error) error {
 	if len(message) < 8 {
-		return series.Errorf(series.ErrInvalid, "batch of %d bytes", len(message))
+		return series.Errorf(series.ErrInvalid, "forwarded batch is truncated: %d bytes", len(message))
 	}
 	t, b, err := head.ReadBatch(message[8:])
 	if err != nil {
@@ -207,7 +207,7 @@ func (r *router) take(ctx context.Context, message []byte, emit func(part []byte
 	}
 	text, err := json.Marshal(a)
 	if err != nil {
-		return fmt.Errorf("write answer for another node: %w", err)
+		return fmt.Errorf("encode the response to a forwarded batch: %w", err)
 	}
 	return emit(text)
 }

@@ -77,7 +77,7 @@ func (r *Ring) serveReplica(h call) http.HandlerFunc {
 func (r *Ring) serveAnyone(h call) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if req.Header.Get(headerTo) != r.self.ID {
-			http.Error(w, "the address belongs to another node now", http.StatusMisdirectedRequest)
+			http.Error(w, "this address now belongs to a different node", http.StatusMisdirectedRequest)
 			return
 		}
 		own, err := r.localStore()
@@ -124,7 +124,7 @@ func (r *Ring) servePositions(own localStore, w http.ResponseWriter, _ *http.Req
 func number(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, series.Errorf(series.ErrInvalid, "number %.30q", text)
+		return 0, series.Errorf(series.ErrInvalid, "invalid number %.30q", text)
 	}
 	return n, nil
 }
@@ -148,12 +148,12 @@ func (r *Ring) serveFrames(own localStore, w http.ResponseWriter, req *http.Requ
 	}
 	var behind []series.Position
 	if err := json.NewDecoder(req.Body).Decode(&behind); err != nil {
-		return fmt.Errorf("read positions: %w: %w", series.ErrInvalid, err)
+		return series.Errorf(series.ErrInvalid, "decode WAL positions: %w", err)
 	}
 	out := bufio.NewWriterSize(w, 256<<10)
 	err = own.Frames(generation, behind, func(data []byte) error { return writeFrame(out, generation, data) })
 	if err != nil {
-		r.log.Warn("could not read log records for another replica", "generation", generation, "err", err)
+		r.log.Warn("failed to read WAL records for another replica", "segment", generation, "err", err)
 		panic(http.ErrAbortHandler) // Else what was written would pass for all.
 	}
 	return out.Flush()
@@ -185,7 +185,7 @@ func (r *Ring) serveStream(own localStore, w http.ResponseWriter, req *http.Requ
 	}
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		return fmt.Errorf("take over the connection: %w", err)
+		return fmt.Errorf("upgrade the connection: %w", err)
 	}
 	defer conn.Close()
 	end, ok := r.streams.begin(epoch, req.Header.Get(headerFrom), conn)
@@ -257,7 +257,7 @@ func (r *Ring) take(ctx context.Context, own localStore, conn net.Conn, in *bufi
 				_ = refused.write(w)
 				_, _ = w.WriteString(text)
 				_ = w.Flush()
-				r.log.Debug("refused log records of another replica", "err", err)
+				r.log.Debug("rejected WAL records from another replica", "err", err)
 				return false
 			}
 		}
@@ -339,7 +339,7 @@ func (r *Ring) serveCall(which func(*calls) answerer) call {
 		}
 		question, err := io.ReadAll(http.MaxBytesReader(w, req.Body, mostQuestion))
 		if err != nil {
-			return fmt.Errorf("read question: %w: %w", series.ErrInvalid, err)
+			return series.Errorf(series.ErrInvalid, "read request body: %w", err)
 		}
 		return r.answerWith(w, req, question, which(calls))
 	}
@@ -356,7 +356,7 @@ func (r *Ring) answerWith(w http.ResponseWriter, req *http.Request, question []b
 	}
 	if err != nil {
 		if req.Context().Err() == nil {
-			r.log.Warn("response to another node was cut off", "err", err)
+			r.log.Warn("aborted a response to another node", "err", err)
 		}
 		panic(http.ErrAbortHandler) // Else what was written would pass for all.
 	}
@@ -408,7 +408,7 @@ func (s *streams) reached() uint64 {
 // check is an error for a node that knows of other places.
 func (s *streams) check(epoch uint64) error {
 	if now, _ := s.current(); epoch != now {
-		return series.Errorf(series.ErrNotReady, "shard map epoch is %d here, %d at the caller", now, epoch)
+		return series.Errorf(series.ErrNotReady, "shard layout mismatch: this node has epoch %d, the caller has epoch %d", now, epoch)
 	}
 	return nil
 }

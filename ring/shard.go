@@ -144,7 +144,7 @@ func (s *shardNodes) call(ctx context.Context, what string, patience time.Durati
 	}
 	return eachFrame(body, func(err error) error {
 		s.note(from, false)
-		return fmt.Errorf("the answer of %s ended early: %w: %w", from.Name, series.ErrNotReady, err)
+		return series.Errorf(series.ErrNotReady, "truncated response from replica %s: %w", from.Name, err)
 	}, fn)
 }
 
@@ -196,7 +196,7 @@ type reply struct {
 // returns the first answer.
 func (s *shardNodes) first(ctx context.Context, what string, patience time.Duration, members []Node, question []byte) (Node, io.ReadCloser, error) {
 	if len(members) == 0 {
-		return Node{}, nil, series.Errorf(series.ErrNotReady, "no replica answers")
+		return Node{}, nil, series.Errorf(series.ErrNotReady, "shard %d has no replicas", s.number)
 	}
 	replies := make(chan reply, len(members))
 	var errs []error
@@ -230,13 +230,13 @@ func (s *shardNodes) first(ctx context.Context, what string, patience time.Durat
 			case known && refused.status == http.StatusBadRequest:
 				return Node{}, nil, series.Errorf(series.ErrInvalid, "%s", refused.text)
 			case !known && r.sent && what == "append":
-				return Node{}, nil, fmt.Errorf("%s did not answer, so the outcome of the write is unknown: %w: %w", r.from.Name, series.ErrNotReady, r.err)
+				return Node{}, nil, series.Errorf(series.ErrNotReady, "replica %s did not respond, so the outcome of the write is unknown: %w", r.from.Name, r.err)
 			}
 			errs = append(errs, fmt.Errorf("%s: %w", r.from.Name, r.err))
 			askNext()
 		}
 	}
-	return Node{}, nil, fmt.Errorf("none of %d replicas answered: %w: %w", len(members), series.ErrNotReady, errors.Join(errs...))
+	return Node{}, nil, series.Errorf(series.ErrNotReady, "no replica of shard %d responded: %w", s.number, errors.Join(errs...))
 }
 
 // closeLate closes the answers that nobody reads.

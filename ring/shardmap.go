@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,7 +47,7 @@ func (r *router) run(ctx context.Context) error {
 			closed = time.Now()
 		case time.Since(closed) > r.patience:
 			if err := r.resume(ctx); err != nil && ctx.Err() == nil {
-				r.ring.log.Warn("resharding was interrupted and could not be finished", "err", err)
+				r.ring.log.Warn("failed to resume an interrupted resharding", "err", err)
 			}
 			closed = time.Now()
 		}
@@ -84,7 +85,7 @@ func (r *router) follow(now catalog.Shards) {
 // begun; then it is finished by itself.
 func (r *router) Change(ctx context.Context, count int) error {
 	if count < 1 || count > catalog.MostShards {
-		return series.Errorf(series.ErrInvalid, "count is %d, it must be 1 … %d", count, catalog.MostShards)
+		return series.Errorf(series.ErrInvalid, "count must be between 1 and %d, got %d", catalog.MostShards, count)
 	}
 	if err := r.ring.look(ctx); err != nil { // The last node may have come just now.
 		return err
@@ -95,7 +96,7 @@ func (r *router) Change(ctx context.Context, count int) error {
 			return err
 		}
 		if len(epochs) < r.ring.self.Size {
-			return series.Errorf(series.ErrInvalid, "shard %d has %d nodes, of which %d answer; it needs %d", shard, nodes, len(epochs), r.ring.self.Size)
+			return series.Errorf(series.ErrInvalid, "shard %d is incomplete: %d registered, %d responding, %d replicas required", shard, nodes, len(epochs), r.ring.self.Size)
 		}
 	}
 	if err := r.flush(ctx, r.ring.shardMap().InUse()); err != nil { // Then there is little to flush while writes wait.
@@ -111,10 +112,10 @@ func (r *router) Change(ctx context.Context, count int) error {
 			return nil
 		}
 		next := catalog.Shards{Epoch: now.Epoch + 1, From: now.Count, Count: count, Closed: true}
-		r.ring.log.Info("resharding done", "shards", count, "before", now.Count)
 		if err := set(next); err != nil {
 			return err
 		}
+		r.ring.log.Info("resharding started", "from_shards", now.Count, "to_shards", count)
 		return r.finish(ctx, next, set)
 	})
 }
@@ -146,7 +147,11 @@ func (r *router) finish(ctx context.Context, change catalog.Shards, set func(cat
 		return err
 	}
 	change.From, change.Closed = change.Count, false
-	return set(change)
+	if err := set(change); err != nil {
+		return err
+	}
+	r.ring.log.Info("resharding done", "shards", change.Count)
+	return nil
 }
 
 // adoptMost is how long the nodes of a shard are waited for.
@@ -168,7 +173,7 @@ func (r *router) adopted(ctx context.Context, shard int, epoch uint64) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("only %d nodes of shard %d have paused writes: %w", n, shard, errors.Join(series.ErrNotReady, err))
+			return series.Errorf(series.ErrNotReady, "only %d of %d replicas of shard %d have paused writes: %w", n, r.ring.self.Size, shard, cmp.Or(err, ctx.Err()))
 		case <-time.After(followEvery):
 		}
 	}
@@ -198,7 +203,7 @@ const (
 func (r *router) change(ctx context.Context, fn func(now catalog.Shards, set func(catalog.Shards) error) error) error {
 	lease, err := r.ring.opts.Catalog.Acquire(ctx, changeLease, r.ring.self.ID, changeTerm)
 	if err != nil {
-		return fmt.Errorf("resharding in progress, started by another node: %w", err)
+		return fmt.Errorf("cannot start resharding; another node may be resharding already: %w", err)
 	}
 	ctx = catalog.UnderLease(ctx, lease)
 	defer r.ring.keepLease(ctx, lease, changeTerm)()
@@ -223,7 +228,7 @@ func (r *Ring) ServeShards(w http.ResponseWriter, req *http.Request) {
 	}
 	count, err := strconv.Atoi(req.FormValue("count"))
 	if err != nil {
-		err = fmt.Errorf("count: %w: %w", series.ErrInvalid, err)
+		err = series.Errorf(series.ErrInvalid, "count must be an integer, got %.30q", req.FormValue("count"))
 	} else {
 		err = r.router.Change(req.Context(), count)
 	}

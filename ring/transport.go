@@ -85,7 +85,7 @@ func (t *transport) address(a memberlist.Address) (string, error) {
 	if strings.Contains(a.Name, ":") {
 		return a.Name, nil
 	}
-	return "", fmt.Errorf("the address of node %q is not known", a.Name)
+	return "", fmt.Errorf("the address of node %q is unknown", a.Name)
 }
 
 // WriteTo implements memberlist.Transport. Nodes are always named.
@@ -103,7 +103,7 @@ func (t *transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, 
 	select {
 	case t.sending <- struct{}{}:
 	default:
-		return time.Time{}, fmt.Errorf("%d packets in flight", mostSending)
+		return time.Time{}, fmt.Errorf("too many gossip packets in flight (limit %d)", mostSending)
 	}
 	packet := bytes.Clone(b)
 	go func() {
@@ -151,7 +151,7 @@ func (t *transport) DialAddressTimeout(to memberlist.Address, timeout time.Durat
 	stream, err := upgrade(conn, address, timeout)
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("begin a stream to %s: %w", address, err)
+		return nil, fmt.Errorf("open a gossip stream to %s: %w", address, err)
 	}
 	return stream, nil
 }
@@ -170,7 +170,7 @@ func upgrade(conn net.Conn, address string, timeout time.Duration) (net.Conn, er
 	}
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		resp.Body.Close()
-		return nil, fmt.Errorf("answer %s", resp.Status)
+		return nil, fmt.Errorf("unexpected HTTP status %s", resp.Status)
 	}
 	return &bufferedConn{conn, r}, conn.SetDeadline(time.Time{})
 }
@@ -214,7 +214,7 @@ func (r remoteAddress) String() string  { return string(r) }
 func (t *transport) serveStream(w http.ResponseWriter, _ *http.Request) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
-		http.Error(w, "take over the connection: "+err.Error(), http.StatusInternalServerError)
+		http.Error(w, "upgrade the connection: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
 	if _, err := fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", gossipProtocol); err != nil {

@@ -55,7 +55,7 @@ const (
 func (c *client) request(ctx context.Context, method string, to Node, call string, body io.Reader) (*http.Request, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+to.Address+pathPrefix+call, body)
 	if err != nil {
-		return nil, fmt.Errorf("address of %s: %w", to.Name, err)
+		return nil, fmt.Errorf("invalid address for node %s: %w", to.Name, err)
 	}
 	req.Header.Set(headerTo, to.ID)
 	req.Header.Set(headerFrom, c.id)
@@ -102,7 +102,7 @@ func (c *client) positions(ctx context.Context, method string, to Node, call str
 	}
 	defer body.Close()
 	if err := json.NewDecoder(body).Decode(&list); err != nil {
-		return nil, fmt.Errorf("read positions: %w", err)
+		return nil, fmt.Errorf("decode WAL positions: %w", err)
 	}
 	return list, nil
 }
@@ -123,14 +123,14 @@ func (c *client) askSeal(call string, generation uint64) func(context.Context, N
 func (c *client) askFrames(ctx context.Context, to Node, generation uint64, behind []series.Position, fn func([]byte) error) error {
 	question, err := json.Marshal(behind)
 	if err != nil {
-		return fmt.Errorf("write positions: %w", err)
+		return fmt.Errorf("encode WAL positions: %w", err)
 	}
 	body, err := c.call(ctx, http.MethodPost, to, "frames?"+url.Values{"generation": {strconv.FormatUint(generation, 10)}}.Encode(), bytes.NewReader(question))
 	if err != nil {
 		return err
 	}
 	defer body.Close()
-	return eachFrame(body, func(err error) error { return fmt.Errorf("read frames of %s: %w", to.Name, err) }, fn)
+	return eachFrame(body, func(err error) error { return fmt.Errorf("read WAL records from replica %s: %w", to.Name, err) }, fn)
 }
 
 // The stream of a link has messages of frames in one direction: the length of a frame, its
@@ -159,7 +159,7 @@ func readFrame(r *bufio.Reader, free []byte) (generation uint64, data []byte, er
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n > mostFrame {
-		return 0, nil, series.Errorf(series.ErrInvalid, "frame of %d bytes", n)
+		return 0, nil, series.Errorf(series.ErrInvalid, "WAL record is too large: %d bytes", n)
 	}
 	if data = free; int(n) > len(free) {
 		data = make([]byte, n)

@@ -1,0 +1,118 @@
+package ring
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"herringbone/storage/catalog"
+)
+
+const (
+	dutyPrefix = "duty/"
+	// dutyTerm is how long a duty stays with a node that has crashed or lost the catalog.
+	dutyTerm = 30 * time.Second
+	// dutyTimeout bounds each catalog call, and is the minimum time between attempts to acquire a duty.
+	dutyTimeout = 2 * time.Second
+)
+
+// Duty is work that one node does for all nodes that share a catalog. Each duty has its own named
+// lease, and only nodes that call Held compete for it, so it never falls to a node that is not
+// configured to do it. All methods are safe for concurrent use.
+//
+// A holder that stalls can outlast its lease, so the work must tolerate a brief overlap of two nodes.
+type Duty struct {
+	catalog *catalog.Catalog // nil: no other node shares the catalog.
+	name    string
+	holder  string
+
+	mu      sync.Mutex // Guards the fields below. Held during catalog calls.
+	lease   catalog.Lease
+	expires time.Time // By this node's clock, never later than in the catalog. Zero: not held.
+	retryAt time.Time
+	renewal *time.Timer
+}
+
+// Duty returns the duty with the given name. Calls with the same name return the same value.
+func (m *Member) Duty(name string) *Duty {
+	d, _ := m.duties.LoadOrStore(name, &Duty{catalog: m.catalog, name: dutyPrefix + name, holder: m.id})
+	return d.(*Duty)
+}
+
+func (m *Member) releaseDuties() {
+	for _, d := range m.duties.Range {
+		d.(*Duty).Release()
+	}
+}
+
+// Held reports whether this node has the duty, and acquires it if no node does. The lease is then
+// renewed in the background until Release or Ring.Close.
+func (d *Duty) Held() bool {
+	if d.catalog == nil {
+		return true
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	if now.Before(d.expires) || now.Before(d.retryAt) {
+		return now.Before(d.expires)
+	}
+	d.retryAt = now.Add(dutyTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), dutyTimeout)
+	defer cancel()
+	held, err := d.catalog.Leases(ctx, d.name) // Unlike Acquire, this does not lock the catalog.
+	if err != nil {
+		return false
+	}
+	for _, l := range held {
+		if l.Name == d.name && l.Holder != d.holder {
+			return false
+		}
+	}
+	lease, err := d.catalog.Acquire(ctx, d.name, d.holder, dutyTerm)
+	if err != nil {
+		return false
+	}
+	d.lease, d.expires = lease, now.Add(dutyTerm)
+	if d.renewal == nil {
+		d.renewal = time.AfterFunc(dutyTerm/3, d.renew)
+	} else {
+		d.renewal.Reset(dutyTerm / 3)
+	}
+	return true
+}
+
+func (d *Duty) renew() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	if !now.Before(d.expires) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), dutyTimeout)
+	defer cancel()
+	switch lease, err := d.catalog.Renew(ctx, d.lease, dutyTerm); {
+	case err == nil:
+		d.lease, d.expires = lease, now.Add(dutyTerm)
+		d.renewal.Reset(dutyTerm / 3)
+	case errors.Is(err, catalog.ErrLost):
+		d.expires = time.Time{}
+	default:
+		d.renewal.Reset(dutyTimeout)
+	}
+}
+
+// Release lets another node take the duty immediately. A later call to Held competes for it again.
+func (d *Duty) Release() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.expires.IsZero() {
+		return
+	}
+	d.expires = time.Time{}
+	d.renewal.Stop()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_ = d.catalog.Release(ctx, d.lease) // If this fails, the lease expires.
+}
