@@ -26,7 +26,7 @@ func wantAnswer(t *testing.T, p *process, path string, want int, part string) {
 func TestAdminAPIIsOff(t *testing.T) {
 	p := startNode(t, t.TempDir(), "--self-monitoring=false")
 	for _, call := range []string{"delete_series?match[]=up", "delete_series?match[]={", "clean_tombstones", "snapshot"} {
-		wantAnswer(t, p, adminTSDB+call, http.StatusForbidden, `"error":"the admin API is off, start the node with --web.enable-admin-api"`)
+		wantAnswer(t, p, adminTSDB+call, http.StatusForbidden, `"error":"the admin API is disabled: start the node with --web.enable-admin-api"`)
 	}
 	wantAnswer(t, p, "/api/v1/query?query=1", http.StatusOK, "success")
 	p.stop(t)

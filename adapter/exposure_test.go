@@ -21,7 +21,7 @@ func TestExposedNodeIsRefused(t *testing.T) {
 
 func TestOpenNodeSaysSo(t *testing.T) {
 	p := startNode(t, t.TempDir(), "--web.listen-address=0.0.0.0:0", "--web.insecure-allow-unauthenticated")
-	p.await(t, "listening beyond loopback")
+	p.await(t, "listening on a non-loopback address")
 	_, port, _ := net.SplitHostPort(p.address)
 	if _, body := get(t, "http://127.0.0.1:"+port+"/metrics"); !strings.Contains(body, "\nherringbone_web_unauthenticated 1\n") {
 		t.Error("no herringbone_web_unauthenticated 1 among the metrics")

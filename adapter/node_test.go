@@ -198,7 +198,7 @@ func TestHangingRequestIsCut(t *testing.T) {
 	push(t, p.url, 10, time.Now())
 	defer hangingWrite(t, p.address).Close()
 	p.stop(t)
-	p.await(t, "requests were cut off")
+	p.await(t, "requests were aborted")
 	if len(parquetFiles(t, dir)) == 0 {
 		t.Error("nothing was flushed")
 	}

@@ -65,7 +65,7 @@ runtime: {profiles: true}
 	for text, want := range map[string]string{
 		"query: {max_samples: 9}\nquerry: {}\n":                             `line 2: unknown key`,
 		"query: {max_samples: -1}\n":                                        "query.max_samples",
-		"query: {timeout: 2h}\ncollection: {grace: 3h}\nlog: {level: info}": "without a restart, which collection.grace would need",
+		"query: {timeout: 2h}\ncollection: {grace: 3h}\nlog: {level: info}": "only valid after a restart, because collection.grace cannot be reloaded",
 	} {
 		writeFile(t, file, text)
 		wantAnswer(t, p, "/-/reload", http.StatusBadRequest, want)
@@ -76,7 +76,7 @@ runtime: {profiles: true}
 	wantAnswer(t, p, "/-/reload", http.StatusOK, "query.max_samples")
 	wantMetrics("herringbone_config_last_reload_successful 1")
 	wantPushed(t, p.url, 10, now)
-	wantAnswer(t, p, "/-/reload", http.StatusOK, "No key has changed.")
+	wantAnswer(t, p, "/-/reload", http.StatusOK, "No settings changed.")
 	p.stop(t)
 }
 

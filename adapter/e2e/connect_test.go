@@ -20,7 +20,7 @@ func TestCheckConfigConnects(t *testing.T) {
 	}
 	good := onPostgres(database, "a") + overS3(objects, "connect")
 	for range 2 { // The second one would find what the first one has made.
-		if out, err := check(good); err != nil || !strings.Contains(out, "catalog: reached") || !strings.Contains(out, "which is empty") {
+		if out, err := check(good); err != nil || !strings.Contains(out, "catalog: connected to") || !strings.Contains(out, "(empty)") {
 			t.Errorf("%v\n%s", err, out)
 		}
 	}

@@ -293,7 +293,7 @@ func testImage(t *testing.T, dir string) {
 	began := time.Now()
 	n.startReady()
 	t.Logf("ready after %v", time.Since(began).Round(time.Millisecond))
-	if log := n.process.tail(100); !strings.Contains(log, "listening beyond loopback") {
+	if log := n.process.tail(100); !strings.Contains(log, "listening on a non-loopback address") {
 		t.Errorf("the log does not say that others reach it:\n%s", log)
 	}
 	outside := newServer(t, "the node, as others reach it", "", "127.0.0.2:9201")
@@ -352,7 +352,7 @@ func TestArm64(t *testing.T) {
 	if text, err := n.get("/api/v1/query?query=emulated"); err != nil || !strings.Contains(string(text), `"42"]`) {
 		t.Errorf("PromQL: %s, %v", text, err)
 	}
-	if text, err := n.get("/api/v1/sql?query=" + url.QueryEscape("SELECT value FROM emulated")); err == nil || !strings.Contains(err.Error(), "cannot confine its processes") {
+	if text, err := n.get("/api/v1/sql?query=" + url.QueryEscape("SELECT value FROM emulated")); err == nil || !strings.Contains(err.Error(), "cannot sandbox SQL worker processes") {
 		t.Errorf("SQL is not refused for want of a sandbox: %s, %v", text, err)
 	}
 	n.process.stop()

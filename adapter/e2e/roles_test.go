@@ -70,7 +70,7 @@ func TestRoles(t *testing.T) {
 			t.Fatal(err)
 		}
 		status, _, text, err := n.write(protocolTwo, body)
-		if err != nil || status != http.StatusServiceUnavailable || !strings.Contains(string(text), "lacks the role ingest") {
+		if err != nil || status != http.StatusServiceUnavailable || !strings.Contains(string(text), "does not have the ingest role") {
 			t.Errorf("a write: %d, %v, %s", status, err, text)
 		}
 	}
@@ -113,7 +113,7 @@ func wantRefusals(t *testing.T, n *runningNode, role string, paths ...string) {
 	for _, path := range paths {
 		_, err := n.get(path)
 		var answer *answerError
-		if !errors.As(err, &answer) || answer.status != http.StatusServiceUnavailable || !strings.Contains(string(answer.body), fmt.Sprintf("lacks the role %s", role)) {
+		if !errors.As(err, &answer) || answer.status != http.StatusServiceUnavailable || !strings.Contains(string(answer.body), fmt.Sprintf("does not have the %s role", role)) {
 			t.Errorf("%s without the role %s: %v", path, role, err)
 		}
 	}

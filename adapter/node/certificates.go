@@ -50,7 +50,7 @@ func (t *trusted) read() error {
 	} {
 		text, err := os.ReadFile(file.name)
 		if err == nil && cutOff(text) {
-			err = fmt.Errorf("%s has an incomplete certificate or key", file.name)
+			err = fmt.Errorf("%s contains an incomplete certificate or key", file.name)
 		}
 		if err != nil {
 			return fmt.Errorf("cluster.%s: %w", file.key, err)
@@ -66,7 +66,7 @@ func (t *trusted) read() error {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(texts[2]) {
-		return fmt.Errorf("cluster.ca_file %s has no certificate", t.config.CAFile)
+		return fmt.Errorf("cluster.ca_file %s contains no PEM certificate", t.config.CAFile)
 	}
 	t.texts, t.valid = texts, &tls.Config{
 		Certificates: []tls.Certificate{own}, RootCAs: roots, ClientCAs: roots,
@@ -99,7 +99,7 @@ func (t *trusted) current() *tls.Config {
 		t.log.Warn("could not load new certificates, keeping the previous ones", "err", wrong)
 	}
 	if t.wrong = wrong; t.valid != before {
-		t.log.Info("certificates reloaded", "until", t.valid.Certificates[0].Leaf.NotAfter)
+		t.log.Info("certificates reloaded", "expires", t.valid.Certificates[0].Leaf.NotAfter)
 	}
 	return t.valid
 }
@@ -116,7 +116,7 @@ func (t *trusted) server() *tls.Config {
 // nil if there is none.
 func registerCertificate(reg prometheus.Registerer, t *trusted) {
 	instrument.New(reg, "herringbone_replicas_").GaugeFunc("certificate_remaining_seconds",
-		"Seconds until this node's cluster certificate expires; NaN if it has none.", func() float64 {
+		"Seconds until this node's cluster certificate expires, or NaN if no certificate is configured.", func() float64 {
 			if t == nil {
 				return math.NaN()
 			}

@@ -48,7 +48,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	registerCertificate(n.registry, trust)
 	if c.Replicas > 1 && n.cfg.Roles.Has(config.Ingest) {
 		if err := server.CheckInternal(ctx, c.Listen, trust != nil, c.Insecure); err != nil {
-			return fmt.Errorf("cluster.listen %s: %w: set cluster.cert_file, key_file and ca_file, or cluster.insecure", c.Listen, err)
+			return fmt.Errorf("cluster.listen %s: %w: set cluster.cert_file, key_file and ca_file, or set cluster.insecure on a trusted network", c.Listen, err)
 		}
 		o.Listen = func(ctx context.Context) (net.Listener, error) { return listenFor(ctx, c.Listen, trust) }
 		o.Handler = serveShared(n.cfg, trust != nil)

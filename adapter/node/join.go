@@ -139,7 +139,7 @@ func keep(text []byte, file string) (config.Shared, error) {
 		return s, err
 	}
 	if err := fsys.Replace(file, text); err != nil {
-		return s, fmt.Errorf("keep what the nodes of the cluster share: %w", err)
+		return s, fmt.Errorf("cache the cluster's settings: %w", err)
 	}
 	return s, nil
 }

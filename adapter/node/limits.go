@@ -133,7 +133,7 @@ func Memory() (int64, error) {
 func machineLimit() (int64, error) {
 	all, err := memlimit.ApplyFallback(memlimit.FromCgroup, memlimit.FromSystem)()
 	if err != nil {
-		return 0, fmt.Errorf("read how much memory the machine has: %w", err)
+		return 0, fmt.Errorf("detect available memory: %w", err)
 	}
 	return LimitOf(int64(min(all, math.MaxInt64))), nil
 }
@@ -173,10 +173,10 @@ const (
 func DivideDescriptors(openFiles int) (Descriptors, error) {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
-		return Descriptors{}, fmt.Errorf("read the limit of open files: %w", err)
+		return Descriptors{}, fmt.Errorf("read the open file limit: %w", err)
 	}
 	if limit.Cur < fewestDescriptors {
-		return Descriptors{}, fmt.Errorf("the process may open only %d files (ulimit -n), at least %d are needed", limit.Cur, fewestDescriptors)
+		return Descriptors{}, fmt.Errorf("the open file limit (ulimit -n) is %d; raise it to at least %d", limit.Cur, fewestDescriptors)
 	}
 	return divide(int(min(limit.Cur, mostDescriptors)), openFiles), nil
 }
@@ -205,10 +205,10 @@ func (d Descriptors) WithConnections(n int) Descriptors {
 // Show logs the division and exposes the number of connections as a metric.
 func (d Descriptors) Show(reg prometheus.Registerer, log *slog.Logger) {
 	f := instrument.New(reg, "herringbone_")
-	f.Gauge("max_connections", "Connections that may be open at once.").Set(float64(d.Connections))
-	log.Info("file descriptors", "limit", d.limit, "read_files", d.Reads, "background_files", d.Background, "connections", d.Connections)
+	f.Gauge("max_connections", "Maximum number of concurrent HTTP connections.").Set(float64(d.Connections))
+	log.Info("file descriptor limits", "limit", d.limit, "query_files", d.Reads, "background_files", d.Background, "connections", d.Connections)
 	if files := d.Reads + d.Background; d.wanted > files {
-		log.Warn("storage.max_open_files is limited to half of the process's file descriptors (ulimit -n)", "max_open_files", d.wanted, "limit", d.limit, "taken", files)
+		log.Warn("storage.max_open_files is capped at half of the open file limit; raise ulimit -n", "max_open_files", d.wanted, "limit", d.limit, "effective", files)
 	}
 }
 

@@ -25,32 +25,32 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer, l *life) *metrics {
 	f := instrument.New(reg, "herringbone_")
-	f.GaugeFunc("ready", "1 if the node answers the API.", func() float64 {
+	f.GaugeFunc("ready", "Whether the node is ready to serve API requests (1) or not (0).", func() float64 {
 		if l.now() == phaseReady {
 			return 1
 		}
 		return 0
 	})
 	return &metrics{
-		requests:  f.CounterVec("http_requests_total", "HTTP requests answered, by handler and status code.", "handler", "code"),
-		durations: f.HistogramVec("http_request_duration_seconds", "Time from the end of a request's header to the end of its answer.", []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 60, 120}, "handler"),
-		inFlight:  f.Gauge("http_requests_in_flight", "HTTP requests being answered now."),
-		open:      f.Gauge("web_unauthenticated", "1 if the node listens beyond loopback without TLS and authentication."),
+		requests:  f.CounterVec("http_requests_total", "Total number of HTTP requests, by handler and status code.", "handler", "code"),
+		durations: f.HistogramVec("http_request_duration_seconds", "HTTP request latency, from reading the request headers to finishing the response.", []float64{.001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 10, 60, 120}, "handler"),
+		inFlight:  f.Gauge("http_requests_in_flight", "Number of HTTP requests currently being served."),
+		open:      f.Gauge("web_unauthenticated", "1 if the node listens on a non-loopback address without both TLS and authentication, otherwise 0."),
 	}
 }
 
 // showConnections exposes what server.Server.Connections says.
 func showConnections(reg prometheus.Registerer, connections func() (open int, displaced, refused uint64)) {
 	f := instrument.New(reg, "herringbone_http_")
-	f.GaugeFunc("connections", "Connections that are open.", func() float64 {
+	f.GaugeFunc("connections", "Number of open HTTP connections.", func() float64 {
 		open, _, _ := connections()
 		return float64(open)
 	})
-	f.CounterFunc("connections_displaced_total", "Connections without a request that were closed in favour of new ones, because there were too many.", func() float64 {
+	f.CounterFunc("connections_displaced_total", "Total number of idle connections closed to make room for new ones at the connection limit.", func() float64 {
 		_, displaced, _ := connections()
 		return float64(displaced)
 	})
-	f.CounterFunc("connections_refused_total", "Requests answered 503 because all connections were busy.", func() float64 {
+	f.CounterFunc("connections_refused_total", "Total number of requests rejected with 503 because all connections were busy.", func() float64 {
 		_, _, refused := connections()
 		return float64(refused)
 	})
@@ -80,14 +80,14 @@ func registerDisk(reg prometheus.Registerer, dir string) {
 		}
 	}
 	f := instrument.New(reg, "herringbone_disk_")
-	f.GaugeFunc("size_bytes", "Size of the disk that the data directory is on.", figure(func(d unix.Statfs_t) uint64 { return d.Blocks }))
-	f.GaugeFunc("free_bytes", "Free space of that disk for this process.", figure(func(d unix.Statfs_t) uint64 { return d.Bavail }))
+	f.GaugeFunc("size_bytes", "Size of the filesystem that holds the data directory.", figure(func(d unix.Statfs_t) uint64 { return d.Blocks }))
+	f.GaugeFunc("free_bytes", "Space available to the process on the filesystem that holds the data directory.", figure(func(d unix.Statfs_t) uint64 { return d.Bavail }))
 }
 
 // registerNoStore exposes the state of the object store for a node that has none, so that rules and
 // dashboards find it on every node.
 func registerNoStore(reg prometheus.Registerer) {
-	instrument.New(reg, "herringbone_object_store_").GaugeFunc("unavailable", "0: this node has its files in its data directory.", func() float64 { return 0 })
+	instrument.New(reg, "herringbone_object_store_").GaugeFunc("unavailable", "Whether the object store is unavailable. Always 0 on a node that stores its files locally.", func() float64 { return 0 })
 }
 
 // gatherer is all metrics of the node: those of its process, and those of the services

@@ -40,6 +40,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -125,7 +126,7 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	n.routes.reload = http.HandlerFunc(r.serveHTTP)
 	log.Info("starting", "version", version.Version, "revision", version.GetRevision(), "data", absolute(o.DataDir), "config", o.ConfigFile, "roles", cfg.Roles)
 	for _, key := range cfg.Unused() {
-		log.Warn("a key of the configuration has no effect any more and can be removed", "key", key)
+		log.Warn("configuration key is deprecated and has no effect; remove it", "key", key)
 	}
 	defer func() {
 		if err = errors.Join(err, n.close()); err == nil {
@@ -136,17 +137,17 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 		return err
 	}
 	if err := PreferHugePages(); err != nil {
-		log.Debug("could not ask for huge pages", "err", err)
+		log.Debug("could not enable transparent huge pages", "err", err)
 	}
 	if err := work.SetTimeSlice(os.Getpid(), work.ShortSlice); err != nil {
-		log.Debug("could not set the time slice of threads", "err", err)
+		log.Debug("could not set the scheduler time slice", "err", err)
 	}
 	if n.descriptors, err = DivideDescriptors(cfg.Storage.MaxOpenFiles); err != nil {
 		return err
 	}
 	n.descriptors = n.descriptors.WithConnections(cfg.Web.MaxConnections)
 	if most := n.descriptors.Connections; most < cfg.Web.MaxConnections {
-		log.Warn("web.max_connections is limited to a quarter of the process's file descriptors (ulimit -n)", "max_connections", cfg.Web.MaxConnections, "taken", most)
+		log.Warn("web.max_connections is capped at a quarter of the open file limit; raise ulimit -n", "max_connections", cfg.Web.MaxConnections, "effective", most)
 	}
 	n.descriptors.Show(n.registry, log)
 	if err := n.listen(ctx); err != nil {
@@ -195,7 +196,7 @@ func (n *node) listen(ctx context.Context) error {
 	}
 	if open {
 		n.metrics.open.Set(1)
-		n.log.Warn("listening beyond loopback without TLS and authentication: whoever reaches this address can read and write everything",
+		n.log.Warn("listening on a non-loopback address without TLS and authentication: anyone who can reach it can read and write all data",
 			"address", n.options.ListenAddress)
 	}
 	if n.lock, err = storage.Lock(n.options.DataDir); err != nil {
@@ -210,7 +211,7 @@ func (n *node) listen(ctx context.Context) error {
 	if err := n.listenGRPC(ctx, e, handler); err != nil {
 		return err
 	}
-	n.log.Info("open this address in a browser", "url", location.Page(n.server.Address(), e))
+	n.log.Info("listening for HTTP requests", "url", location.Page(n.server.Address(), e))
 	return nil
 }
 
@@ -225,7 +226,7 @@ func (n *node) listenGRPC(ctx context.Context, e server.Exposure, handler http.H
 		return fmt.Errorf("--web.grpc-listen-address: %w", err)
 	}
 	if open {
-		n.log.Warn("listening for OTLP beyond loopback without TLS and authentication: whoever reaches this address can write", "address", address)
+		n.log.Warn("listening for OTLP on a non-loopback address without TLS and authentication: anyone who can reach it can write data", "address", address)
 	}
 	if n.grpc, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, remote.GRPC(handler), n.log); err != nil {
 		return err
@@ -287,7 +288,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 	endMonitoring(bounded) // While other nodes can still be written to.
 	if openErr == nil && leaves {
 		if err := n.ring.Leave(bounded); err != nil {
-			n.log.Warn("could not leave the cluster, this node stays a member", "err", err)
+			n.log.Warn("could not leave the cluster, this node remains a member", "err", err)
 		}
 	}
 	stopLoops()
@@ -313,7 +314,7 @@ func (n *node) finishRequests(ctx context.Context) error {
 		err = errors.Join(err, n.grpc.Shutdown(half))
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		n.log.Warn("requests were cut off at the shutdown timeout", "err", err)
+		n.log.Warn("in-flight requests were aborted at the shutdown timeout", "err", err)
 		return nil
 	}
 	return err
@@ -357,15 +358,15 @@ func (n *node) settle(ctx context.Context) error {
 	}
 	err := n.store.Flush(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		n.log.Warn("flush not finished within the shutdown timeout, the next start replays the rest", "timeout", n.options.ShutdownTimeout)
+		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start", "timeout", n.options.ShutdownTimeout)
 		return nil
 	}
 	if errors.Is(err, catalog.ErrUnavailable) || errors.Is(err, objectstore.ErrUnavailable) {
-		n.log.Warn("flush failed at shutdown, the next start replays the rest", "err", err)
+		n.log.Warn("flush failed at shutdown, the remaining data will be replayed from the WAL at the next start", "err", err)
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("flush at stop: %w", err)
+		return fmt.Errorf("flush at shutdown: %w", err)
 	}
 	return nil
 }
@@ -386,7 +387,7 @@ func (n *node) close() error {
 		err = errors.Join(err, n.lock())
 	}
 	if traceErr := n.tracer.Close(context.Background()); traceErr != nil {
-		n.log.Warn("the last spans were not sent", "err", traceErr)
+		n.log.Warn("could not export the remaining trace spans", "err", traceErr)
 	}
 	return err
 }
@@ -486,10 +487,10 @@ func (l *life) refuse(w http.ResponseWriter, _ *http.Request) {
 	r := l.report()
 	msg := "the node is " + r.Status
 	if r.Waits != "" {
-		msg += ", and waits for the catalog: " + r.Waits
+		msg += " and waiting for the catalog: " + r.Waits
 	}
 	if r.Total > 0 {
-		msg = fmt.Sprintf("%s: %d of %d MiB of the write-ahead log", msg, r.Done>>20, r.Total>>20)
+		msg = fmt.Sprintf("%s (WAL replay: %s of %s)", msg, human.Bytes(r.Done), human.Bytes(r.Total))
 	}
 	w.Header().Set("Retry-After", retryAfter)
 	writeJSON(w, http.StatusServiceUnavailable, map[string]string{

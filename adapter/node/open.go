@@ -21,6 +21,7 @@ import (
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -69,8 +70,8 @@ func (n *node) open(ctx context.Context) error {
 		return err
 	}
 	o.Node = dir.Node
-	n.log.Info("memory budgets", "series_and_unflushed_samples", o.MemoryBytes, "indexes_of_files", o.IndexCacheBytes, "pages_of_files", o.PageCacheBytes,
-		"series_that_fit", o.SeriesCapacity(), "write_ahead_log", o.MaxLogBytes)
+	n.log.Info("memory budgets", "storage", human.Bytes(o.MemoryBytes), "index_cache", human.Bytes(o.IndexCacheBytes), "page_cache", human.Bytes(o.PageCacheBytes),
+		"series_capacity", o.SeriesCapacity(), "max_wal_size", human.Bytes(o.MaxLogBytes))
 	if o.MaxOpenFiles = n.descriptors.Reads; dir.Objects.Remote {
 		o.MaxOpenFiles = 0
 	}
@@ -155,7 +156,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 		return nil, nil
 	}
 	if !n.cfg.Compaction.Enabled {
-		n.log.Warn("compaction, retention and collection are off: compaction.enabled is false")
+		n.log.Warn("compaction, retention and garbage collection are disabled because compaction.enabled is false")
 		return nil, nil
 	}
 	limit, err := Memory()
@@ -186,10 +187,10 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		return refuse(errSQLOff), nil, nil
 	}
 	if err := worker.Supported(); err != nil && !n.options.SQLWithoutLandlock {
-		n.log.Warn("SQL is disabled: this kernel cannot confine its processes; --sql.allow-without-landlock runs them unconfined", "err", err)
-		return refuse(fmt.Errorf("SQL is disabled: this kernel cannot confine its processes: %w", err)), nil, nil
+		n.log.Warn("SQL is disabled: this kernel cannot sandbox SQL worker processes; set --sql.allow-without-landlock to run them without a sandbox", "err", err)
+		return refuse(fmt.Errorf("SQL is disabled: this kernel cannot sandbox SQL worker processes (see --sql.allow-without-landlock): %w", err)), nil, nil
 	} else if err != nil {
-		n.log.Warn("SQL processes run unconfined, as --sql.allow-without-landlock allows", "err", err)
+		n.log.Warn("SQL worker processes are running without a sandbox because --sql.allow-without-landlock is set", "err", err)
 	}
 	memory, err := SQLMemory(n.cfg)
 	if err != nil {
@@ -228,7 +229,7 @@ func (n *node) compacts() bool { return n.cfg.Compaction.Enabled && n.cfg.Roles.
 
 // lacks is the error of calls that need a role that this node does not have.
 func lacks(what string, role config.Role) error {
-	return fmt.Errorf("this node %s: it lacks the role %s (--roles, or roles in its configuration)", what, role)
+	return fmt.Errorf("this node does not %s because it does not have the %s role (set by --roles or the roles key)", what, role)
 }
 
 // refuseWrites answers every write with 503, which senders repeat: what they send is not
@@ -238,8 +239,8 @@ func refuseWrites(w http.ResponseWriter, _ *http.Request) {
 }
 
 var (
-	errNoQueries = lacks("answers no queries", config.Query)
-	errNoWrites  = lacks("takes no writes", config.Ingest)
+	errNoQueries = lacks("serve queries", config.Query)
+	errNoWrites  = lacks("accept writes", config.Ingest)
 )
 
 // onlyStatus refuses queries if the node lacks their role. What the page shows of the
@@ -264,7 +265,7 @@ func refuse(why error) http.Handler {
 	})
 }
 
-var errSQLOff = errors.New("SQL is off: sql.enabled is false in the configuration")
+var errSQLOff = errors.New("SQL is disabled: sql.enabled is false in the configuration")
 
 // serveNodes lists the nodes that share this one's catalog; none if it has its own.
 func (n *node) serveNodes(w http.ResponseWriter, r *http.Request) {
@@ -291,7 +292,7 @@ func (n *node) checkOwner(ctx context.Context) error {
 		return err
 	}
 	if err != nil {
-		n.log.Warn("could not check yet whether the bucket belongs to this catalog", "err", err)
+		n.log.Warn("could not verify yet that the bucket belongs to this catalog", "err", err)
 	}
 	return nil
 }

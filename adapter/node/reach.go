@@ -31,7 +31,7 @@ func reachCatalog(ctx context.Context, cfg config.Config, out io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("catalog.url: %w", err)
 	}
-	_, err = fmt.Fprintf(out, "catalog: reached %s\n", place)
+	_, err = fmt.Fprintf(out, "catalog: connected to %s\n", place)
 	return err
 }
 
@@ -46,13 +46,13 @@ func reachBucket(ctx context.Context, cfg config.Config, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	holds := "which is empty"
+	holds := "empty"
 	switch err := store.List(ctx, "", func(bucket.Info) error { return errFound }); {
 	case errors.Is(err, errFound):
-		holds = "which has objects"
+		holds = "not empty"
 	case err != nil:
 		return fmt.Errorf("bucket.url: %w", err)
 	}
-	_, err = fmt.Fprintf(out, "bucket: reached %s, %s\n", cfg.Bucket.URL, holds)
+	_, err = fmt.Fprintf(out, "bucket: connected to %s (%s)\n", cfg.Bucket.URL, holds)
 	return err
 }

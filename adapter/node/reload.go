@@ -39,8 +39,8 @@ func newReloader(n *node) *reloader {
 	f := instrument.New(n.registry, "herringbone_config_")
 	r := &reloader{
 		node:       n,
-		successful: f.Gauge("last_reload_successful", "1 if the last reload of the configuration succeeded."),
-		succeeded:  f.Gauge("last_reload_success_timestamp_seconds", "Time of the last successful reload of the configuration, in seconds since 1970."),
+		successful: f.Gauge("last_reload_successful", "Whether the last configuration reload attempt was successful."),
+		succeeded:  f.Gauge("last_reload_success_timestamp_seconds", "Timestamp of the last successful configuration reload."),
 	}
 	r.count(nil)
 	return r
@@ -85,7 +85,7 @@ func (r *reloader) tenantsChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.node.tune(r.node.cfg); err != nil {
-		r.node.log.Error("could not apply the settings of tenants, keeping the previous ones", "err", err)
+		r.node.log.Error("could not apply tenant settings, keeping the previous ones", "err", err)
 	}
 }
 
@@ -115,16 +115,16 @@ func (r *reloader) reload() (string, error) {
 		return "", err
 	}
 	log.Info("configuration reloaded", "changed", changed, "needs_restart", restart)
-	text := "No key has changed."
+	text := "No settings changed."
 	if len(changed) > 0 {
 		text = "Changed: " + strings.Join(changed, ", ") + "."
 	}
 	if len(restart) > 0 {
-		log.Warn("some changed keys need a restart", "keys", restart)
-		text += " Needs a restart: " + strings.Join(restart, ", ") + "."
+		log.Warn("some configuration changes require a restart", "keys", restart)
+		text += " Restart required: " + strings.Join(restart, ", ") + "."
 	}
 	if !r.opened {
-		text += " The node is " + r.node.life.now().String() + ": only the sections log, runtime and tracing apply now, the others once it is ready."
+		text += " The node is " + r.node.life.now().String() + ": the log, runtime and tracing settings apply now, and the rest will apply once it is ready."
 	}
 	return text, nil
 }
@@ -133,11 +133,11 @@ func (r *reloader) apply() (changed, restart []string, err error) {
 	n := r.node
 	next, err := n.options.Load()
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", series.ErrInvalid, err)
+		return nil, nil, series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	now, changed, restart := n.cfg.Reload(next)
 	if err := now.Validate(); err != nil {
-		return nil, nil, fmt.Errorf("%w: without a restart, which %s would need: %w", series.ErrInvalid, strings.Join(restart, ", "), err)
+		return nil, nil, series.Errorf(series.ErrInvalid, "the new configuration is only valid after a restart, because %s cannot be reloaded: %w", strings.Join(restart, ", "), err)
 	}
 	if !r.opened {
 		r.missed = true

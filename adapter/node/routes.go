@@ -243,7 +243,7 @@ func (r *routes) tenants() []route {
 }
 
 // errCompactorOff answers calls that need the compactor.
-var errCompactorOff = series.Errorf(series.ErrNotReady, "this node has no compactor: it lacks the role compact, or compaction.enabled is false in the configuration")
+var errCompactorOff = series.Errorf(series.ErrNotReady, "the compactor is not running on this node: it requires the compact role and compaction.enabled: true")
 
 // whenReady answers 503 unless the node is ready and knows its files.
 func (r *routes) whenReady(pick func(*api) http.Handler) http.Handler {
@@ -268,7 +268,7 @@ func (r *routes) whenOpen(pick func(*api) http.Handler) http.Handler {
 		defer r.calls.RUnlock()
 		h := pick(a)
 		if h == nil {
-			http.Error(w, "unavailable: "+errCompactorOff.Error(), http.StatusServiceUnavailable)
+			http.Error(w, errCompactorOff.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		h.ServeHTTP(w, req)
@@ -289,7 +289,7 @@ func (r *routes) onlyAdmin(next http.Handler) http.Handler {
 	next = http.MaxBytesHandler(next, maxForm)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if !r.admin {
-			http.Error(w, "unavailable: the admin API is off, start the node with --web.enable-admin-api", http.StatusForbidden)
+			http.Error(w, adminOff, http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, req)
@@ -430,7 +430,8 @@ func serveVersion(w http.ResponseWriter, _ *http.Request) {
 
 const (
 	profilesPath = "/debug/pprof/"
-	profilesOff  = "unavailable: profiles are off: start the node with --web.enable-admin-api, or set runtime.profiles to true in its configuration and send it SIGHUP"
+	adminOff     = "the admin API is disabled: start the node with --web.enable-admin-api"
+	profilesOff  = "profiling is disabled: start the node with --web.enable-admin-api, or set runtime.profiles to true and send SIGHUP to reload the configuration"
 )
 
 // serveProfiles answers /debug/pprof/ as every Go server does, while allowed says so, in

@@ -21,6 +21,7 @@ import (
 	"herringbone/promql"
 	"herringbone/remote"
 	"herringbone/storage"
+	"herringbone/storage/human"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
@@ -36,7 +37,8 @@ func (n *node) openServices() error {
 	if n.queryMemory, err = queryMemory(n.cfg, n.registry); err != nil {
 		return err
 	}
-	n.log.Info("query memory", "bytes", n.queryMemory.Size(), "one_query", n.queryMemory.Most(), "go_memory_limit", debug.SetMemoryLimit(-1))
+	n.log.Info("query memory", "total", human.Bytes(n.queryMemory.Size()), "max_per_query", human.Bytes(n.queryMemory.Most()),
+		"go_memory_limit", human.Bytes(debug.SetMemoryLimit(-1)))
 	if err := n.showConfig(n.cfg); err != nil {
 		return err
 	}
@@ -142,7 +144,7 @@ func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err erro
 func (n *node) showConfig(c config.Config) error {
 	text, err := yaml.Marshal(c)
 	if err != nil {
-		return fmt.Errorf("write out configuration: %w", err)
+		return fmt.Errorf("encode configuration: %w", err)
 	}
 	shown := string(text)
 	n.shownConfig.Store(&shown)
@@ -157,8 +159,7 @@ func (n *node) guardAdmin(next http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/api/v1/admin/tsdb/") {
-			const text = "the admin API is off, start the node with --web.enable-admin-api"
-			writeJSON(w, http.StatusForbidden, map[string]string{"status": "error", "errorType": "unavailable", "error": text})
+			writeJSON(w, http.StatusForbidden, map[string]string{"status": "error", "errorType": "unavailable", "error": adminOff})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -169,7 +170,7 @@ func (n *node) guardAdmin(next http.Handler) http.Handler {
 func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
 	return func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (string, error) {
 		if t.Several() {
-			return "", series.Errorf(series.ErrInvalid, "a delete is for one tenant, the request names %s", t)
+			return "", series.Errorf(series.ErrInvalid, "a delete request must specify exactly one tenant, got %s", t)
 		}
 		receipt, err := s.Delete(ctx, t, minT, maxT, matchers)
 		return receipt.ID, err
@@ -331,7 +332,7 @@ func (l *life) serveReady(w http.ResponseWriter, req *http.Request) {
 	what := req.URL.Query().Get("for")
 	can, known := l.probes[what]
 	if what != "" && !known {
-		http.Error(w, fmt.Sprintf("for=%.100q must be queries or writes", what), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("invalid for=%.100q: must be queries or writes", what), http.StatusBadRequest)
 		return
 	}
 	away, alone := l.waits(), l.alone()
@@ -344,7 +345,7 @@ func (l *life) serveReady(w http.ResponseWriter, req *http.Request) {
 	case l.now() == phaseReady && away == nil:
 		fmt.Fprintln(w, "Herringbone is Ready.")
 	case l.now() == phaseReady && l.writes:
-		fmt.Fprintf(w, "Herringbone is Ready for writes. Queries wait for the catalog: %v\n", away)
+		fmt.Fprintf(w, "Herringbone is Ready for writes. Queries are waiting for the catalog: %v\n", away)
 	default:
 		w.Header().Set("Retry-After", retryAfter)
 		writeJSON(w, http.StatusServiceUnavailable, l.report())

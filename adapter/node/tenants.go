@@ -52,7 +52,7 @@ func settingsIn(g *access.Gate, log *slog.Logger) map[series.Tenant]config.Tenan
 		}
 		s, err := config.StoredTenantSettings(t.Settings)
 		if err != nil {
-			log.Error("the settings of a tenant cannot be read, all its samples are kept", "tenant", t.Name, "err", err)
+			log.Error("could not read tenant settings, retaining all of the tenant's samples", "tenant", t.Name, "err", err)
 		}
 		all[t.Name] = s
 	}
@@ -90,7 +90,7 @@ func (n *node) limitsOf(c config.Config) *tenantLimits {
 	all := &tenantLimits{own: map[series.Tenant]*limits.Limits{}, others: c.Limits.Limits()}
 	for t, s := range n.tenantSettings() {
 		if own, err := s.LimitsOver(c.Limits); err != nil {
-			n.log.Error("the limits of a tenant are not applied", "tenant", t, "err", err)
+			n.log.Error("could not apply tenant limits, using the default limits", "tenant", t, "err", err)
 		} else if !reflect.DeepEqual(own, c.Limits) {
 			all.own[t] = own.Limits()
 		}

@@ -46,7 +46,7 @@ func parseUsageQuery(r *http.Request, now time.Time) (q usageQuery, err error) {
 		}
 		t, err := time.Parse(time.DateOnly, text)
 		if err != nil {
-			return q, series.Errorf(series.ErrInvalid, "%s is %.40q, it must be a day such as 2006-01-31", name, text)
+			return q, series.Errorf(series.ErrInvalid, "invalid %s %.40q: must be a date such as 2026-01-31", name, text)
 		}
 		*to = series.Day(t.UnixMilli())
 	}
@@ -54,25 +54,25 @@ func parseUsageQuery(r *http.Request, now time.Time) (q usageQuery, err error) {
 		q.from = q.to - usageDays + 1
 	}
 	if q.from > q.to {
-		return q, series.Errorf(series.ErrInvalid, "end is before start")
+		return q, series.Errorf(series.ErrInvalid, "end must not be before start")
 	}
 	switch by := r.FormValue("by"); by {
 	case "", "tenant":
 	case "metric":
 		q.metrics = true
 	default:
-		return q, series.Errorf(series.ErrInvalid, "by is %.40q, it must be tenant or metric", by)
+		return q, series.Errorf(series.ErrInvalid, "invalid by parameter %.40q: must be tenant or metric", by)
 	}
 	switch format := r.FormValue("format"); format {
 	case "", "json":
 	case "csv":
 		q.csv = true
 	default:
-		return q, series.Errorf(series.ErrInvalid, "format is %.40q, it must be json or csv", format)
+		return q, series.Errorf(series.ErrInvalid, "invalid format %.40q: must be json or csv", format)
 	}
 	if text := r.FormValue("spreadsheet"); text != "" {
 		if q.spreadsheet, err = strconv.ParseBool(text); err != nil {
-			return q, series.Errorf(series.ErrInvalid, "spreadsheet is %.40q, it must be true or false", text)
+			return q, series.Errorf(series.ErrInvalid, "invalid spreadsheet parameter %.40q: must be true or false", text)
 		}
 	}
 	return q, nil

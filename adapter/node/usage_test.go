@@ -20,10 +20,10 @@ func TestUsageAnswer(t *testing.T) {
 		"": `{"status":"success","data":[{"day":"2026-03-31","tenant":"-a","samples":5,"refused_samples":0,"active_series":0,"created_series":0,"received_bytes":0,"stored_bytes":0,"queries":0,"read_samples":0,"cpu_seconds":0.0015,"metric_reads":0,"day_bytes":0}]}`,
 		"?format=csv&by=metric&spreadsheet=true": "day,tenant,metric,samples,refused_samples,active_series,created_series,received_bytes,stored_bytes,queries,read_samples,cpu_seconds,metric_reads,day_bytes,incomplete\n" +
 			"2026-03-31,'-a,'=m,3,0,0,0,0,0,0,0,0,0,0,false\n2026-03-31,'-a,,2,0,0,0,0,0,0,0,0.0015,0,0,false",
-		"?start=2026-03-01&end=2026-02-01": "end is before start",
-		"?start=1700000000":                "start is",
-		"?by=day":                          "by is",
-		"?format=xml":                      "format is",
+		"?start=2026-03-01&end=2026-02-01": "end must not be before start",
+		"?start=1700000000":                "invalid start",
+		"?by=day":                          "invalid by parameter",
+		"?format=xml":                      "invalid format",
 	} {
 		w := httptest.NewRecorder()
 		q, err := parseUsageQuery(httptest.NewRequestWithContext(t.Context(), "GET", "/"+query, nil), now)
