@@ -7,10 +7,10 @@ import (
 )
 
 // configCommand is herringbone config: the effective configuration as a file, or the
-// reference of all keys and flags.
+// reference of all keys.
 func configCommand(cli *commandLine, cfg config.Config, stdout io.Writer) error {
 	if cli.docs {
-		text, err := config.Docs(cli.app.Model(), cli.printed.All)
+		text, err := config.Docs()
 		if err != nil {
 			return err
 		}

@@ -12,21 +12,6 @@ import (
 	"herringbone/adapter/config"
 )
 
-// docs/configuration.md is what the code says.
-func TestConfigurationPage(t *testing.T) {
-	want, code := runAdapter("config", "--docs")
-	if code != 0 {
-		t.Fatalf("exit code %d: %s", code, want)
-	}
-	got, err := os.ReadFile("../docs/configuration.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(want, string(got)); diff != "" {
-		t.Errorf("docs/configuration.md is not what herringbone config --docs prints; make docs writes it anew (-code +page):\n%s", diff)
-	}
-}
-
 // commandTest is a command's arguments, its exit code and part of its output.
 type commandTest struct {
 	args []string
@@ -55,8 +40,9 @@ func TestConfigCommand(t *testing.T) {
 		"defaults":           {nil, 0, "lookback_delta: 5m\n"},
 		"file":               {[]string{"--config.file=" + good}, 0, "timeout: 1m17s\n"},
 		"rules":              {[]string{"--config.file=" + good}, 0, `match: '{a="b"}'`},
-		"comments":           {[]string{"--comments"}, 0, "    # How long samples are kept."},
-		"their older name":   {[]string{"--meanings"}, 0, "    # How long samples are kept."},
+		"comments":           {[]string{"--comments"}, 0, "    # How long to retain samples."},
+		"their older name":   {[]string{"--meanings"}, 0, "    # How long to retain samples."},
+		"reference":          {[]string{"--docs"}, 0, "| `storage.series_idle` | duration | `30m` | *Advanced.* "},
 		"rare keys":          {[]string{"--all"}, 0, "series_idle: 30m\n"},
 		"a flag wins":        {[]string{"--self-monitoring=false"}, 0, "self_monitoring:\n    enabled: false\n"},
 		"features":           {[]string{"--enable-feature=use-start-timestamps,type-and-unit-labels", "--enable-feature=promql-duration-expr"}, 0, "features:\n        - use-start-timestamps\n        - type-and-unit-labels\n        - promql-duration-expr\n"},

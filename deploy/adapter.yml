@@ -1,270 +1,294 @@
-# What is kept, for how long, and in how much memory.
+# Retention, memory and flushing.
 storage:
-    # How long samples are kept. Older ones are refused and removed. 0s keeps all; otherwise at
-    # least 1h. The flag --storage.retention takes precedence.
+    # How long to retain samples. Older samples are deleted, and rejected on write. 0s retains
+    # samples forever; any other value must be at least 1h. The --storage.retention flag takes
+    # precedence.
     retention: 0s
-    # Memory for known series and unflushed samples together; 0 is 40 % of what the process may
-    # use (runtime.memory_limit), 70 % without the role query. The more of it the series take,
-    # the earlier samples are flushed. If it is too small for the series, writes wait, the log
-    # says so, and herringbone_storage_memory_pressure is above 1.
+    # Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go
+    # memory limit (see runtime.memory_limit), or 70% without the query role. The more memory
+    # the series use, the earlier samples are flushed. If the series do not fit, writes are
+    # delayed, a warning is logged and herringbone_storage_memory_pressure exceeds 1.
     memory: 0B
-    # The size of the write-ahead log from which on writes are answered 503 while nothing can be
-    # flushed, because the catalog or the object store is away. Generations are flushed at a
-    # quarter of it at the latest. 0 is a tenth of the disk, at least 1GiB; otherwise at least
-    # 1MiB.
+    # Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL
+    # reaches this size, writes fail with 503. A flush starts no later than at 25% of this size.
+    # 0B means 10% of the disk, but at least 1GiB.
     max_log: 0B
-    # The age at which a generation is flushed, however small it is.
+    # Maximum age of the in-memory write buffer before it is flushed, regardless of its size.
+    # Must be at least 1s.
     flush_interval: 1h
-    # Bounds of the labels of a series. A series beyond them is refused; the others of its
-    # request are stored.
+    # Limits on the labels of a series. A series that exceeds them is rejected, and the rest of
+    # the request is stored.
     limits:
-        # Number of labels of a series. 0 is no limit.
+        # Maximum number of labels per series. 0 means no limit.
         labels_per_series: 256
-        # Bytes of a label name. 0 is no limit.
+        # Maximum length of a label name, in bytes. 0 means no limit.
         label_name_length: 1024
-        # Bytes of a label value. 0 is no limit.
+        # Maximum length of a label value, in bytes. 0 means no limit.
         label_value_length: 16384
 
-# Where the files are. Left out, they are in the data directory; otherwise in an object store,
-# and the data directory holds the log, the catalog and copies. A change needs a restart.
+# Object storage for the Parquet files. If unset, files are stored in the data directory. With a
+# bucket, the data directory holds only the WAL, the embedded catalog and the cache. Changes
+# require a restart.
 bucket: {}
 
-# The list of files. Left out, it is in the data directory; otherwise in PostgreSQL, where
-# several nodes can share it if they share the bucket as well. A change needs a restart.
+# The catalog is the database that lists the Parquet files. If unset, it is embedded in the data
+# directory. Nodes can share a PostgreSQL catalog if they also share a bucket. Changes require a
+# restart.
 catalog: {}
 
-# How many nodes keep a sample until it is in files. A change needs a restart.
+# Replication of unflushed samples between nodes, for high availability. Changes require a
+# restart.
 cluster:
-    # Number of nodes that keep each sample until it is in files, this one among them; it is the
-    # same on all. Writes are acknowledged by more than half of them, and go on when the others
-    # are lost. 1: this node alone, whoever else shares its catalog. More need a shared catalog
-    # and bucket, and as many nodes with the role ingest.
+    # Replication factor: the number of nodes that hold each sample until it is flushed, from 1
+    # to 7. It must be the same on all nodes. A write is acknowledged once a majority (quorum)
+    # of replicas has stored it, so writes continue if a minority fails. 1 disables replication,
+    # even with a shared catalog. Higher values require a shared catalog and bucket, and at
+    # least that many nodes with the ingest role.
     replicas: 1
-    # The address on which other nodes reach this one.
+    # Address to listen on for connections from other nodes.
     listen: 127.0.0.1:9295
 
-# What the node does, as a list: ingest (takes writes), query (answers PromQL and SQL) and
-# compact (merges files, applies retention, deletes objects). Left out: all. The flag --roles
-# takes precedence. A change needs a restart.
+# Roles of this node: ingest (accept writes), query (serve PromQL and SQL) and compact (run
+# compaction, retention and garbage collection). The --roles flag takes precedence. Changes
+# require a restart.
 roles:
     - ingest
     - query
     - compact
 
-# Limits of PromQL queries and of remote-read.
+# PromQL and remote-read settings and limits.
 query:
-    # Memory that all queries share, at least 16MiB: PromQL, remote-read, federation, questions
-    # for series and labels, and what the node itself does for SQL. 0B is two fifths of Go's
-    # memory limit, see runtime.memory_limit, and three fifths without the role ingest.
+    # Memory shared by all queries, at least 16MiB. It covers PromQL, remote read, federation,
+    # series and label lookups, and the part of a SQL query that runs in the server process. 0B
+    # means 40% of the Go memory limit (see runtime.memory_limit), or 60% without the ingest
+    # role.
     memory: 0B
-    # Number of samples that one query may hold in memory.
+    # Maximum number of samples that a query can hold in memory.
     max_samples: 50000000
-    # How long a query may take, with its time in the queue.
+    # Maximum duration of a query, including time spent in the queue. Must be greater than 0.
     timeout: 2m
-    # Number of queries that run at once. Others wait.
+    # Maximum number of concurrent queries. Additional queries are queued.
     max_concurrency: 20
-    # How long a sample is current in an instant lookup.
+    # How far back an instant selector looks for the latest sample. Must be greater than 0.
     lookback_delta: 5m
 
-# SQL queries and their limits. Each query runs in a process of its own.
+# SQL settings and limits. Each query runs in a separate worker process.
 sql:
-    # Whether the node answers SQL. A change needs a restart.
+    # Enable SQL queries. Changes require a restart.
     enabled: true
-    # Number of queries that run at once. A change needs a restart.
+    # Maximum number of concurrent SQL queries. Changes require a restart.
     max_concurrency: 2
-    # How long a query may take if it names no timeout.
+    # Timeout for queries that do not specify one. Must be greater than 0.
     timeout: 1m
-    # Memory of one query, at least 32MiB. All together get three tenths of runtime.memory_limit
-    # at most, so each has less of it in a small container. A change needs a restart.
+    # Maximum memory per query. Must be at least 32MiB. All SQL workers together are capped at
+    # 30% of runtime.memory_limit, so each query gets less in a small container. Changes require
+    # a restart.
     max_memory: 512MiB
-    # Disk space that one query may use for what does not fit into its memory. A change needs a
-    # restart.
+    # Maximum disk space per query for data that does not fit in memory. 0B disables spilling to
+    # disk. Changes require a restart.
     max_temp: 2GiB
-    # Threads of one query. 0 is one a core. A change needs a restart.
+    # Number of threads per query. 0 means one per CPU core. Changes require a restart.
     threads: 0
-    # Rows of one answer. 0 is no limit.
+    # Maximum number of rows in a result. 0 means no limit.
     max_rows: 0
 
-# Limits of remote-write requests.
+# Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
+# prometheus.yml, this block configures receiving. To send samples, use forward.
 remote_write:
-    # Size of one request's body as it is sent, compressed. A larger one is answered 413.
+    # Maximum size of a compressed request body. Larger requests fail with 413. Must be greater
+    # than 0.
     max_body: 32MiB
-    # Memory for all bodies at once, compressed and decoded. At least max_body plus twice
-    # max_decoded_body. 0B is 192MiB, or 15 % of Go's memory limit if that is less.
+    # Memory for the compressed and decoded bodies of all in-flight requests. Must be at least
+    # max_body plus twice max_decoded_body. 0B means 192MiB or 15% of the Go memory limit,
+    # whichever is less, but not below that minimum.
     max_bytes_in_flight: 0B
-    # How far ahead of the node's clock a sample's time may be. Later samples are refused.
+    # How far a timestamp can be ahead of the node's clock. Samples further in the future are
+    # rejected. Must be greater than 0.
     max_future: 10m
-    # Pairs of Prometheus servers that scrape the same: the samples of one of them are stored,
-    # without the label that tells them apart.
+    # Deduplication for HA pairs of Prometheus servers. Only the samples of the elected replica
+    # are stored, without the replica label.
     ha_tracker:
-        # Whether one server of each pair is elected. If not, all that they send is stored.
+        # Enable HA deduplication. If disabled, samples from all replicas are stored.
         enabled: false
-        # The external label that both servers of a pair have in common, and no other server
-        # has. The Prometheus operator sets prometheus.
+        # External label that identifies an HA pair. Both replicas must have the same value,
+        # which no other server uses. The Prometheus Operator uses the label `prometheus`.
         cluster_label: cluster
-        # The external label that tells the two apart. The Prometheus operator sets
-        # prometheus_replica.
+        # External label that distinguishes the replicas of a pair. The Prometheus Operator uses
+        # the label `prometheus_replica`.
         replica_label: __replica__
-        # How long the elected server must have sent nothing before the other one takes its
-        # place, at least 1s. It may take a fifth longer.
+        # How long the elected replica must be silent before another replica is elected.
+        # Failover can take up to 20% longer. Must be at least 1s.
         failover_timeout: 30s
 
-# What each tenant may do. 0 is no limit. Limits that are the same for all requests, whoever
-# sends them, are in storage.limits, remote_write, query and sql.
+# Default per-tenant limits. Limits that apply to all requests, regardless of the tenant, are
+# under storage.limits, remote_write, query and sql.
 limits:
-    # Samples that a tenant may write in a second, on the average of ten seconds. More is
-    # answered 429, with Retry-After. Nodes that share a catalog and take writes have equal
-    # parts of this limit and the next two.
+    # Ingestion rate limit in samples per second, averaged over 10 seconds. Requests over the
+    # limit fail with 429 and a Retry-After header. This limit, bytes_per_second and
+    # exemplars_per_second are divided equally among the ingest nodes that share a catalog. 0
+    # means no limit.
     samples_per_second: 0
-    # The same for the size of labels and samples, without compression.
+    # Ingestion rate limit for the uncompressed size of labels and samples. Requests over the
+    # limit fail with 429. 0B means no limit.
     bytes_per_second: 0B
-    # The same for exemplars. More are dropped, and the samples of their request are stored.
+    # Ingestion rate limit for exemplars. Excess exemplars are dropped, and the samples of the
+    # request are stored. 0 means no limit.
     exemplars_per_second: 0
-    # Number of a tenant's write requests that a node stores at once. More are answered 429.
+    # Maximum number of concurrent write requests per node. Additional requests fail with 429. 0
+    # means no limit.
     requests_in_flight: 0
-    # Series of a tenant that are written to, or were within storage.series_idle. At this number
-    # new ones are refused with 400; the other samples of their request are stored.
+    # Maximum number of active series, meaning series written to within storage.series_idle. At
+    # the limit, new series are rejected with 400 and the rest of the request is stored. 0 means
+    # no limit.
     active_series: 0
-    # The same for the series of each metric.
+    # Maximum number of active series per metric name. 0 means no limit.
     active_series_per_metric: 0
-    # Labels that a new series may have, where storage.limits does not allow fewer. One with
-    # more is refused with 400; the other samples of its request are stored.
+    # Maximum number of labels on a new series, in addition to storage.limits. A series over the
+    # limit is rejected with 400, and the rest of the request is stored. 0 means no limit.
     labels_per_series: 0
-    # The same for bytes of the name of a label.
+    # Maximum length of a label name on a new series, in bytes. 0 means no limit.
     label_name_length: 0
-    # The same for bytes of its value.
+    # Maximum length of a label value on a new series, in bytes. 0 means no limit.
     label_value_length: 0
-    # Size of a tenant's files. At this size all it writes is answered 429, until retention or a
-    # delete has made them smaller.
+    # Storage quota. When the tenant's files reach this size, all of its writes fail with 429
+    # until retention or a delete frees space. 0B means no limit.
     stored_bytes: 0B
-    # Number of a tenant's queries that a node answers at once, in PromQL, SQL and remote-read.
-    # Up to 100 others wait, more are answered 429.
+    # Maximum number of concurrent PromQL, SQL and remote-read queries per node. Up to 100 more
+    # are queued, and the rest fail with 429. 0 means no limit.
     concurrent_queries: 0
-    # Samples that one PromQL query or remote-read may read. A query beyond this limit or one of
-    # those that follow is answered 422.
+    # Maximum number of samples that a PromQL or remote-read query can read. A query that
+    # exceeds this or another per-query limit fails with 422. 0 means no limit.
     samples_per_query: 0
-    # Series that its selectors may find together.
+    # Maximum number of series that the selectors of a query can match in total. 0 means no
+    # limit.
     series_per_query: 0
-    # Memory of one query in the node. SQL's processes have sql_memory_per_query.
+    # Maximum memory that a query can use in the server process. For SQL worker processes, see
+    # sql_memory_per_query. 0B means no limit.
     memory_per_query: 0B
-    # Rows of an answer to SQL, where sql.max_rows does not allow fewer.
+    # Maximum number of rows in a SQL result. sql.max_rows also applies. 0 means no limit.
     rows_per_query: 0
-    # Memory that the process of an SQL query has, at least 32MiB, where sql.max_memory is not
-    # less. Larger queries write to disk, as far as sql.max_temp allows.
+    # Maximum memory of the worker process of a SQL query, at least 32MiB. Larger queries spill
+    # to disk, up to sql.max_temp. sql.max_memory also applies. 0B means no limit.
     sql_memory_per_query: 0B
-    # How long one query may take, where its timeout is not shorter.
+    # Maximum execution time of a query. The query's timeout also applies. 0s means no limit.
     time_per_query: 0s
-    # Time between start and end of a query, and of a range in it, such as [30d]. SQL needs a
-    # condition on time then.
+    # Maximum time range of a query, and of a range selector such as `[30d]`. If set, SQL
+    # queries must have a condition on time. 0s means no limit.
     range_per_query: 0s
 
-# How OTLP metrics become series. The keys are those of Prometheus' configuration.
+# Translation of OpenTelemetry (OTLP) metrics into series. The keys are the same as in
+# Prometheus.
 otlp:
-    # How names are translated: UnderscoreEscapingWithSuffixes,
+    # How to translate metric and label names: UnderscoreEscapingWithSuffixes,
     # UnderscoreEscapingWithoutSuffixes, NoUTF8EscapingWithSuffixes or NoTranslation.
     translation_strategy: UnderscoreEscapingWithSuffixes
 
-# How lines of InfluxDB's protocol become series.
+# Translation of InfluxDB line protocol into series.
 influx:
-    # What stands between measurement and field in the name of a metric: cpu and usage_idle are
-    # cpu_usage_idle.
+    # Separator between the measurement and the field in a metric name. By default, the
+    # measurement cpu with the field usage_idle becomes cpu_usage_idle.
     separator: _
-    # Whether the name is the measurement alone where a line has one field.
+    # Use only the measurement as the metric name when a line has a single field.
     skip_single_field: false
-    # The label with the database or bucket of a request. Empty: there is none.
+    # Label that stores the database or bucket of the request. An empty string disables the
+    # label.
     database_label: db
 
-# The HTTP server. What else it needs are flags, and the file of --web.config.file. A change
-# needs a restart.
+# HTTP server settings. The listen address is set with --web.listen-address, and TLS and basic
+# authentication with --web.config.file. Changes require a restart.
 web:
-    # Number of connections that may be open at once, at least 16. At this number the one that
-    # has had no request for the longest time is closed when another one comes; if all are busy,
-    # the new one is answered 503. 0 is 4096. A quarter of what the process may have open
-    # (ulimit -n) is the most. The flag --web.max-connections takes precedence.
+    # Maximum number of open connections, at least 16. At the limit, a new connection replaces
+    # the one that has been idle longest, or receives 503 if all are busy. 0 means 4096. The
+    # value is capped at 25% of the open file limit (ulimit -n). The --web.max-connections flag
+    # takes precedence.
     max_connections: 0
 
-# How flushed files are merged into fewer, larger ones.
+# Compaction merges flushed files into fewer, larger files.
 compaction:
-    # Whether the node compacts. If not, it also does no retention, collection, scrub and
-    # downsampling. A change needs a restart.
+    # Enable compaction. Disabling it also disables retention, garbage collection, scrubbing and
+    # downsampling. Changes require a restart.
     enabled: true
-    # Number of jobs that run side by side.
+    # Number of compaction jobs that run concurrently.
     concurrency: 1
-    # Memory of all jobs together, at least 16MiB. 0B is 256MiB, or 15 % of Go's memory limit if
-    # that is less. A change needs a restart.
+    # Memory for all compaction jobs, at least 16MiB. 0B means 256MiB or 15% of the Go memory
+    # limit, whichever is less. Changes require a restart.
     memory: 0B
-    # Bytes a second that all jobs together may write. 0B is no limit.
+    # Maximum write throughput of all jobs combined, per second. 0B means no limit.
     write_rate: 0B
-    # Share of a core that one job may use while requests, queries or flushes wait for one,
-    # above 0.
+    # Fraction of a CPU core that each job can use while requests, queries or flushes are
+    # waiting for CPU. Must be greater than 0.
     duty_under_load: 0.25
 
-# How the retention that section storage names is applied.
+# Retention enforcement. To set the retention period, use storage.retention.
 retention:
-    # Share of a tenant's bytes that may be hidden at once. More is refused, if it is also more
-    # than collection.min_files files.
+    # Safety limit: the largest fraction of a tenant's bytes that one retention run can expire.
+    # A run that exceeds it is blocked if it also affects more than collection.min_files files.
     max_share: 0.5
 
-# How the objects of removed files are deleted. A change needs a restart.
+# Garbage collection deletes the objects of files that were removed from the catalog. Changes
+# require a restart.
 collection:
-    # How long after its removal a file's object is deleted. Longer than query.timeout and
-    # sql.max_timeout, so that no query loses its files.
+    # Delay between removing a file from the catalog and deleting its object. Must be longer
+    # than query.timeout and sql.max_timeout, so that running queries can still read their
+    # files.
     grace: 1h
-    # Share of all bytes that may be deleted at once. More is refused. Files that others have
-    # replaced do not count.
+    # Safety limit: the largest fraction of all stored bytes that one run can delete. A run that
+    # exceeds it is blocked. Files replaced by compaction do not count.
     max_share: 0.5
 
-# Continuous backup. Left out, there is none. A change needs a restart.
+# Continuous backup. It is disabled unless backup.to is set. Changes require a restart.
 backup:
-    # How much may be lost at most: what was written since the last copy.
+    # Interval between restore points, which bounds how much data a restore can lose (RPO). Must
+    # be at least 1s.
     every: 1m
-    # How long points in time are kept to which the store can be restored: all of the last hour,
-    # one an hour of the last day, and one a day of the time before.
+    # How long to retain restore points. All points are retained for an hour, then one per hour
+    # for a day, then one per day. Must be at least 1h.
     keep: 30d
 
-# How files are read again and compared with their checksums. A change needs a restart.
+# Scrubbing periodically reads all files and verifies their checksums. Changes require a
+# restart.
 scrub:
-    # Bytes a second that the scrub reads at most. 0B turns the scrub off.
+    # Maximum read throughput of scrubbing, per second. 0B disables scrubbing.
     rate: 8MiB
 
-# The local copies of what is read from an object store. They may be lost. A change needs a
-# restart.
+# Local disk cache for data read from object storage. Losing the cache loses no data. Changes
+# require a restart.
 cache:
-    # Size of all copies. The least recently used are removed first. 0B is a tenth of the disk
-    # that the directory is on.
+    # Maximum cache size, at least 64MiB. The least recently used entries are evicted first. 0B
+    # means 10% of the disk that holds the cache directory.
     size: 0B
 
-# Go's garbage collector, and profiles. The environment variables GOGC and GOMEMLIMIT take
+# Go runtime settings and profiling. The GOGC and GOMEMLIMIT environment variables take
 # precedence.
 runtime:
-    # Memory of the node and its SQL processes, at least 64MiB. 0B is nine tenths of what the
-    # container or machine has, and leaves at least 112MiB of it.
+    # Total memory for the server and its SQL workers, at least 64MiB. The part that is not
+    # reserved for SQL workers becomes the Go memory limit. 0B means 90% of the container's or
+    # machine's memory, leaving at least 112MiB free.
     memory_limit: 0B
-    # Whether /debug/pprof/ is served although the admin API is off. Profiles show what the node
-    # is busy with and what takes its memory, not what is stored.
+    # Serve /debug/pprof/ even if the admin API is disabled. Profiles show CPU and memory usage,
+    # not stored data.
     profiles: false
 
-# The node's own metrics, written into itself. A change needs a restart.
+# Self-monitoring stores the node's own metrics alongside your data. Changes require a restart.
 self_monitoring:
-    # Whether the node writes its own metrics into itself. The flag --self-monitoring takes
-    # precedence.
+    # Enable self-monitoring. The --self-monitoring flag takes precedence.
     enabled: true
-    # Time between two such writes, at least 1s.
+    # Interval between self-scrapes. Must be at least 1s.
     interval: 15s
 
-# What the node writes to its log.
+# Server log settings.
 log:
-    # Only messages of this severity or above are logged: debug, info, warn or error. The flag
-    # --log.level takes precedence.
+    # Minimum severity to log: debug, info, warn or error. The --log.level flag takes
+    # precedence.
     level: info
 
-# Where spans of requests, queries, flushes and compactions are sent to, by OTLP. The keys are
-# those of Prometheus' configuration.
+# Export of traces for requests, queries, flushes and compactions over OTLP. The keys are the
+# same as in Prometheus.
 tracing:
-    # The protocol of the collector: grpc or http.
+    # Protocol used to export traces: grpc or http.
     client_type: grpc
-    # Share of the traces begun here that are recorded. For requests with a trace of their
-    # caller, the caller decides.
+    # Fraction of new traces to sample. Requests that carry a trace context follow the caller's
+    # sampling decision.
     sampling_fraction: 0
-    # Whether to connect to the collector without TLS.
+    # Connect to the collector without TLS.
     insecure: false

@@ -52,16 +52,16 @@ func (c Config) validateBackup() error {
 	case b.To == "":
 		return nil
 	case b.Directory() && c.Cluster.Replicas > 1:
-		return errors.New("configuration key backup.to is a directory, which the nodes of a cluster cannot share: name a bucket")
+		return errors.New("backup.to is a directory, but a cluster needs a destination that all nodes share: use an object storage URL")
 	case b.Directory():
 		return nil
 	}
 	store := c.BackupBucket()
 	if err := store.validate(); err != nil {
-		return fmt.Errorf("configuration section backup: %w", err)
+		return fmt.Errorf("backup: %w", err)
 	}
 	if nested(store.URL, c.Bucket.URL) && store.Endpoint == c.Bucket.Endpoint {
-		return fmt.Errorf("configuration key backup.to is %s and bucket.url is %s: one is in the other, so each would delete what it does not know; give the backup a bucket or a prefix of its own", store.URL, c.Bucket.URL)
+		return fmt.Errorf("backup.to (%s) overlaps bucket.url (%s), so each would delete the other's objects: use a separate bucket or prefix for the backup", store.URL, c.Bucket.URL)
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func CheckBackupDirectory(to, data string) error {
 		return err
 	}
 	if nested(a, b) {
-		return fmt.Errorf("the backup %s and the data directory %s are one in the other: a backup must be elsewhere, best on another disk", to, data)
+		return fmt.Errorf("the backup directory %s overlaps the data directory %s: choose a separate directory, preferably on another disk", to, data)
 	}
 	return nil
 }

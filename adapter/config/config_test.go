@@ -1,6 +1,8 @@
 package config
 
 import (
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -64,7 +66,8 @@ func TestConfigMistakes(t *testing.T) {
 		"role twice":              {"roles: [query, query]\n", []string{`"query" twice`}},
 		"unknown section":         {"storage: {}\nremote: {}\n", []string{`line 2: unknown key "remote"`}},
 		"retention at the top":    {"retention: 30d\n", []string{"line 1", "`30d`", "storage.retention"}},
-		"value for a section":     {"web: 30d\n", []string{"line 1", "`30d`", "section"}},
+		"value for a section":     {"web: 30d\n", []string{"line 1", "`30d`", "expected a block of keys"}},
+		"list of Prometheus":      {"remote_write:\n  - url: http://a/\n", []string{"line 2", "prometheus.yml", "forward.remote_write"}},
 		"unknown key":             {"storage:\n  retention: 1d\n  retencion: 1d\n", []string{`line 3: unknown key "retencion"`}},
 		"all mistakes at once":    {"a: 1\nstorage: {retention: soon}\nb: 2\n", []string{"line 1:", "line 2:", "line 3:"}},
 		"bad duration":            {"query:\n  timeout: 2 minutes\n", []string{"line 2", "2 minutes"}},
@@ -87,7 +90,7 @@ func TestConfigMistakes(t *testing.T) {
 		"few connections":         {"web: {max_connections: 15}\n", []string{"web.max_connections is 15", "16"}},
 		"unknown log level":       {"log: {level: loud}\n", []string{"log.level", "loud"}},
 		"traces to nowhere":       {"tracing: {sampling_fraction: 1}\n", []string{"tracing.endpoint"}},
-		"collector with a scheme": {"tracing: {endpoint: 'http://a:1'}\n", []string{"section tracing", "host:port"}},
+		"collector with a scheme": {"tracing: {endpoint: 'http://a:1'}\n", []string{"configuration: tracing: ", "host:port"}},
 		"unknown client":          {"tracing: {endpoint: a:1, client_type: udp}\n", []string{"client_type", "udp"}},
 		"unknown compression":     {"tracing: {endpoint: a:1, compression: zstd}\n", []string{"compression", "zstd"}},
 		"no share of the traces":  {"tracing: {endpoint: a:1, sampling_fraction: 2}\n", []string{"sampling_fraction"}},
@@ -95,7 +98,7 @@ func TestConfigMistakes(t *testing.T) {
 		"no certificate":          {"tracing: {endpoint: a:1, tls_config: {ca_file: /no/such.pem}}\n", []string{"tls_config", "/no/such.pem"}},
 		"no samples":              {"query: {max_samples: 0}\n", []string{"query.max_samples"}},
 		"no time":                 {"query: {timeout: 0s}\n", []string{"query.timeout"}},
-		"unknown feature":         {"query: {features: [time-travel]}\n", []string{"section query", "time-travel"}},
+		"unknown feature":         {"query: {features: [time-travel]}\n", []string{"configuration: query: ", "time-travel"}},
 		"negative length":         {"query: {max_length: -1KiB}\n", []string{"query.max_length", "-1KiB"}},
 		"negative nodes":          {"query: {max_nodes: -1}\n", []string{"query.max_nodes is -1"}},
 		"scrape too often":        {"self_monitoring: {interval: 10ms}\n", []string{"self_monitoring.interval"}},
@@ -114,12 +117,12 @@ func TestConfigMistakes(t *testing.T) {
 		"negative write rate":     {"compaction: {write_rate: -1MiB}\n", []string{"compaction.write_rate"}},
 		"merge of one file":       {"compaction: {level0_files: 1}\n", []string{"compaction.level0_files is 1", "at least 2"}},
 		"no window":               {"compaction: {window: 0s}\n", []string{"compaction.window"}},
-		"window across days":      {"compaction: {window: 7h}\n", []string{"compaction.window is 7h", "divide the day"}},
+		"window across days":      {"compaction: {window: 7h}\n", []string{"compaction.window is 7h", "divide 24h"}},
 		"window of two days":      {"compaction: {window: 48h}\n", []string{"compaction.window"}},
-		"wait below settling":     {"compaction: {settle: 1h, max_wait: 0s}\n", []string{"compaction.max_wait is 0s", "compaction.settle, 1h"}},
+		"wait below settling":     {"compaction: {settle: 1h, max_wait: 0s}\n", []string{"compaction.max_wait is 0s", "compaction.settle (1h)"}},
 		"files of nothing":        {"compaction: {max_file_size: 1B}\n", []string{"compaction.max_file_size is 1B", "64KiB"}},
 		"one input":               {"compaction: {max_inputs: 1}\n", []string{"compaction.max_inputs is 1"}},
-		"inputs below level 0":    {"compaction: {max_inputs: 5, level0_files: 6}\n", []string{"compaction.max_inputs is 5", "compaction.level0_files, 6"}},
+		"inputs below level 0":    {"compaction: {max_inputs: 5, level0_files: 6}\n", []string{"compaction.max_inputs is 5", "compaction.level0_files (6)"}},
 		"late share above all":    {"compaction: {late_share: 5}\n", []string{"compaction.late_share"}},
 		"late share is no number": {"compaction: {late_share: .nan}\n", []string{"compaction.late_share"}},
 		"no pause of retention":   {"retention: {interval: 0s}\n", []string{"retention.interval"}},
@@ -162,6 +165,34 @@ func TestConfigMistakes(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A value of the wrong shape is reported without Go types or YAML tags, whichever key it is given to.
+func TestErrorsHideGoTypes(t *testing.T) {
+	keys, err := configKeys(configKeysSource)
+	if err != nil {
+		t.Fatal(err)
+	}
+	paths := []string{"forward.remote_write[].url", "forward.remote_write[].queue_config", "receive_relabel_configs[].source_labels", "backup.bucket.timeout"}
+	for _, k := range keys {
+		paths = append(paths, k.path)
+	}
+	leak := regexp.MustCompile(`unmarshal|!!|in type|\b(config|relabel|model)\.[A-Zp]|int64|float64`)
+	for _, path := range paths {
+		for _, text := range []string{"x", "1.5", `"a\nb"`, "[x]", "[[x]]", "{x: [y]}"} {
+			for _, key := range slices.Backward(strings.Split(path, ".")) {
+				key, list := strings.CutSuffix(key, "[]")
+				if list {
+					text = "[" + text + "]"
+				}
+				text = "{" + key + ": " + text + "}"
+			}
+			cfg := Default()
+			if err := parseConfig([]byte(text), &cfg); err != nil && leak.MatchString(err.Error()) {
+				t.Errorf("%s: %v", text, err)
+			}
+		}
 	}
 }
 

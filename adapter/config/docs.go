@@ -9,9 +9,9 @@ import (
 	"go/token"
 	"os"
 	"reflect"
+	"regexp"
 	"strings"
 
-	"github.com/alecthomas/kingpin/v2"
 	"gopkg.in/yaml.v3"
 )
 
@@ -28,7 +28,7 @@ type configKey struct {
 	kind     string // The type in a reader's words.
 	fallback string // The default as the file would say it; "" if there is none.
 	meaning  string
-	rare     bool // Hardly anybody sets it.
+	rare     bool // An advanced key.
 }
 
 // configKeys lists every key of the file in the order of its declaration. The
@@ -93,10 +93,10 @@ func (w *keyWalk) fields(of configKey, prefix string, v reflect.Value, defaults 
 		k := configKey{path: prefix + name, depth: of.depth + 1, kind: kindName(f.Type), rare: of.rare || f.Tag.Get("rare") == "yes"}
 		k.meaning = w.meanings[v.Type().Name()+"."+f.Name]
 		if k.meaning == "" {
-			w.missing = append(w.missing, fmt.Errorf("configuration key %s has no meaning: write a comment above the field %s of %s in adapter/config/keys.go", k.path, f.Name, v.Type().Name()))
+			w.missing = append(w.missing, fmt.Errorf("configuration key %s has no description: add a comment to the field %s of %s in adapter/config/keys.go", k.path, f.Name, v.Type().Name()))
 		}
 		if needsRestart(f) {
-			k.meaning += " A change needs a restart."
+			k.meaning += " Changes require a restart."
 		}
 		if defaults {
 			k.fallback = defaultText(v.Field(i))
@@ -136,28 +136,25 @@ func kindName(t reflect.Type) string {
 	case reflect.Pointer:
 		return kindName(t.Elem())
 	case reflect.Bool:
-		return "true or false"
+		return "boolean"
 	case reflect.Int, reflect.Int64:
-		return "whole number"
+		return "integer"
 	case reflect.Float64:
-		return "share"
+		return "fraction"
 	case reflect.String:
-		return "text"
+		return "string"
 	case reflect.Slice:
-		if t.Elem().Kind() == reflect.Struct {
-			return "list of rules"
-		}
 		return "list"
 	case reflect.Map:
 		if t.Elem().Kind() == reflect.String {
-			return "texts by name"
+			return "map of strings"
 		}
 		if t.Elem().Kind() == reflect.Slice {
-			return "lists by tenant"
+			return "list per tenant"
 		}
-		return kindName(t.Elem()) + " by tenant"
+		return kindName(t.Elem()) + " per tenant"
 	}
-	return "section"
+	return "block"
 }
 
 // defaultText returns a default as it is written in the file. A section has none.
@@ -165,11 +162,11 @@ func defaultText(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Struct:
 		return ""
-	case reflect.Map:
-		return "none"
+	case reflect.Map, reflect.Pointer:
+		return ""
 	case reflect.Slice:
 		if v.Len() == 0 {
-			return "none"
+			return ""
 		}
 		parts := make([]string, 0, v.Len())
 		for i := range v.Len() {
@@ -180,128 +177,50 @@ func defaultText(v reflect.Value) string {
 	return fmt.Sprint(v.Interface())
 }
 
-const configDocsHead = `# Configuration
+//go:embed reference.md
+var referenceIntro string
 
-This page is made from the code by ` + "`make docs`" + `; do not edit it. A test compares the two.
-
-A node needs no configuration. Flags are about one process: directory, address, logs. The YAML file
-that ` + "`--config.file`" + ` names is about the data. A missing key keeps its default. An unknown key is
-an error that names its line.
-
-` + "`herringbone check-config`" + ` checks a file without starting a node. ` + "`herringbone config`" + ` prints the
-configuration that a node would have: the file with the defaults filled in, and with ` + "`--comments`" + `
-what each key means. Keys that hardly anybody sets are neither there nor on this page, unless the
-file sets them: ` + "`herringbone config --all`" + ` prints them too, and with ` + "`--docs --all`" + ` explains them.
-
-` + "```sh" + `
-./bin/herringbone check-config
-./bin/herringbone config
-` + "```" + `
-
-A running node [reads the file again](operations.md#change-the-configuration) when it is told to.
-Keys that only a restart changes say so.
-
-Durations are written as in Prometheus: ` + "`15s`, `2h`, `30d`" + `. Sizes are bytes, written ` + "`512KiB`" + `,
-` + "`64MiB`, `1GiB`" + `. A share is a number from 0 to 1. A key of a list's elements is written
-` + "`list[].key`" + ` here.
-
-## Keys of the file
-`
-
-// Docs is docs/configuration.md, or with all a page that has the rare keys as well.
-func Docs(model *kingpin.ApplicationModel, all bool) (string, error) {
+// Docs returns the configuration reference, docs/reference/configuration.md.
+func Docs() (string, error) {
 	keys, err := configKeys(configKeysSource)
 	if err != nil {
 		return "", err
 	}
 	var b strings.Builder
-	b.WriteString(configDocsHead)
-	for _, k := range keys {
-		if k.rare && !all {
+	b.WriteString(referenceIntro)
+	for i, k := range keys {
+		if k.depth > 0 {
+			b.WriteString(k.tableRow())
 			continue
 		}
-		if k.depth == 0 {
-			fmt.Fprintf(&b, "\n### %s\n\n%s\n\n", k.path, wrapText(k.meaning, ""))
-			continue
+		fmt.Fprintf(&b, "\n## %s\n\n%s\n", k.path, markdown(k.meaning))
+		if k.fallback != "" {
+			fmt.Fprintf(&b, "\nDefault: `%s`.\n", k.fallback)
 		}
-		b.WriteString(k.entry())
+		if i+1 < len(keys) && keys[i+1].depth > 0 {
+			b.WriteString("\n| Key | Type | Default | Description |\n|---|---|---|---|\n")
+		}
 	}
-	flagDocs(&b, model)
 	return b.String(), nil
 }
 
-// entry is the key's item in a list.
-func (k configKey) entry() string {
-	text := fmt.Sprintf("- `%s`: %s", k.path, k.kind)
-	switch {
-	case k.kind == "section":
-		text = fmt.Sprintf("- `%s`", k.path)
-	case k.fallback == "none":
-		text += ", none by default"
-	case k.fallback != "":
-		text += fmt.Sprintf(", default `%s`", k.fallback)
+func (k configKey) tableRow() string {
+	fallback, description := "", markdown(k.meaning)
+	if k.fallback != "" {
+		fallback = "`" + k.fallback + "`"
 	}
-	return wrapText(text+". "+k.meaning, "  ") + "\n"
+	if k.rare {
+		description = "*Advanced.* " + description
+	}
+	return fmt.Sprintf("| `%s` | %s | %s | %s |\n", k.path, k.kind, fallback, description)
 }
 
-// flagDocs writes the flags that all commands have, then those of each command that none before it had.
-func flagDocs(b *strings.Builder, model *kingpin.ApplicationModel) {
-	b.WriteString("\n## Flags\n\n`herringbone <command> --help` lists them too. What several commands have is listed with the first of them.\n\nAll commands:\n\n")
-	flagEntries(b, model.FlagGroupModel)
-	known := map[string]bool{}
-	for _, c := range model.FlattenedCommands() {
-		own := &kingpin.FlagGroupModel{}
-		for _, f := range c.Flags {
-			if !known[f.Name+f.Help] {
-				own.Flags = append(own.Flags, f)
-			}
-			known[f.Name+f.Help] = true
-		}
-		if len(own.Flags) > 0 {
-			fmt.Fprintf(b, "\n`herringbone %s`:\n\n", c.FullCommand)
-			flagEntries(b, own)
-		}
-	}
-}
+// identifier matches a code span, or a flag, key or variable name outside one.
+var identifier = regexp.MustCompile("`[^`]*`|" + `--[a-z]+([.-][a-z]+)*|\b[a-zA-Z]\w+([._]\w+)+`)
 
-func flagEntries(b *strings.Builder, group *kingpin.FlagGroupModel) {
-	for _, f := range group.Flags {
-		if f.Hidden || f.Name == "help" {
-			continue
-		}
-		text := fmt.Sprintf("- `--%s`", f.Name)
-		if f.Short != 0 {
-			text += fmt.Sprintf(" or `-%c`", f.Short)
-		}
-		if len(f.Default) > 0 && f.Default[0] != "" {
-			text += fmt.Sprintf(", default `%s`", f.Default[0])
-		}
-		fmt.Fprintln(b, wrapText(text+". "+f.Help, "  "))
-	}
-}
-
-// docsWidth is how wide a line of the documents may be.
-const docsWidth = 100
-
-// wrapText breaks text between words; lines after the first begin with indent.
-func wrapText(text, indent string) string {
-	var b strings.Builder
-	column := 0
-	for i, word := range strings.Fields(text) {
-		n := len([]rune(word))
-		switch {
-		case i == 0:
-		case column+1+n > docsWidth:
-			b.WriteString("\n" + indent)
-			column = len(indent)
-		default:
-			b.WriteString(" ")
-			column++
-		}
-		b.WriteString(word)
-		column += n
-	}
-	return b.String()
+// markdown formats the identifiers in a description as code.
+func markdown(text string) string {
+	return identifier.ReplaceAllStringFunc(text, func(name string) string { return "`" + strings.Trim(name, "`") + "`" })
 }
 
 // PrintOptions say how a configuration is written out.
@@ -333,11 +252,11 @@ func Print(c Config, o PrintOptions) (string, error) {
 	}
 	var file, defaults yaml.Node
 	if err := errors.Join(file.Encode(c), defaults.Encode(Default())); err != nil {
-		return "", fmt.Errorf("write out configuration: %w", err)
+		return "", fmt.Errorf("encode configuration: %w", err)
 	}
 	var standard map[string]any
 	if err := defaults.Decode(&standard); err != nil {
-		return "", fmt.Errorf("write out defaults: %w", err)
+		return "", fmt.Errorf("encode default configuration: %w", err)
 	}
 	p.mapping(&file, "", 0, set, standard)
 	text, err := yaml.Marshal(&file)

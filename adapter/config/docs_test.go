@@ -62,17 +62,11 @@ func TestPrintedKeys(t *testing.T) {
 // The annotated file of deploy is what the code says, and holds the defaults.
 func TestAnnotatedDefaults(t *testing.T) {
 	const name = "../../deploy/adapter.yml"
-	text, err := os.ReadFile(name)
-	if err != nil {
-		t.Fatal(err)
-	}
 	want, err := Print(Default(), PrintOptions{Comments: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(want, string(text)); diff != "" {
-		t.Errorf("%s is out of date, run make docs (-code +file):\n%s", name, diff)
-	}
+	checkGenerated(t, name, want)
 	got, err := Load(name)
 	if err != nil {
 		t.Fatal(err)
@@ -145,28 +139,52 @@ func TestEveryKeyHasItsMeaning(t *testing.T) {
 
 // A key without a comment is an error, not a gap on the page.
 func TestKeyWithoutMeaning(t *testing.T) {
-	const comment = "\t// How long a sample is current in an instant lookup.\n"
+	const comment = "\t// How far back an instant selector looks for the latest sample. Must be greater than 0.\n"
 	source := strings.Replace(configKeysSource, comment, "", 1)
 	if source == configKeysSource {
 		t.Fatal("the comment that the test takes away is not there")
 	}
 	_, err := configKeys(source)
-	if err == nil || !strings.Contains(err.Error(), "query.lookback_delta has no meaning") || strings.Contains(err.Error(), "query.timeout") {
+	if err == nil || !strings.Contains(err.Error(), "query.lookback_delta has no description") || strings.Contains(err.Error(), "query.timeout") {
 		t.Errorf("error %v", err)
 	}
 }
 
-func TestWrapText(t *testing.T) {
-	long := strings.Repeat("ö", 99)
-	for _, tt := range []struct{ text, want string }{
-		{"", ""},
-		{"a  b\nc", "a b c"},
-		{long + " a", long + "\n  a"},
-		{long[:98*2] + " a", long[:98*2] + " a"},
-		{"a " + long + "öö b", "a\n  " + long + "öö\n  b"},
-	} {
-		if got := wrapText(tt.text, "  "); got != tt.want {
-			t.Errorf("%q became %q, want %q", tt.text, got, tt.want)
+// Zero means automatic, unlimited or disabled depending on the key, so no description may leave it open.
+func TestDescriptionsExplainZero(t *testing.T) {
+	keys, err := configKeys(configKeysSource)
+	if err != nil {
+		t.Fatal(err)
+	}
+	explained := regexp.MustCompile(`\b0[Bs] |[Mm]ust be (at least|greater than|longer than)|Required.*at least`)
+	for _, k := range keys {
+		if (k.kind == "size" || k.kind == "duration") && !explained.MatchString(k.meaning) {
+			t.Errorf("%s: the description gives neither the meaning of 0 nor a minimum", k.path)
 		}
+	}
+}
+
+func TestReferenceIsCurrent(t *testing.T) {
+	page, err := Docs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkGenerated(t, "../../docs/reference/configuration.md", page)
+}
+
+// checkGenerated compares a generated file with want, or rewrites it if UPDATE_DOCS is set.
+func checkGenerated(t *testing.T, name, want string) {
+	t.Helper()
+	if os.Getenv("UPDATE_DOCS") != "" {
+		if err := os.WriteFile(name, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(want, string(got)); diff != "" {
+		t.Errorf("%s is out of date; run this test with UPDATE_DOCS=1 (-code +file):\n%s", name, diff)
 	}
 }

@@ -5,696 +5,682 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 )
 
-// This file declares every key of the configuration file. The comment of a field
-// is the meaning that herringbone config --docs prints for its key; a type's comment
-// introduces its section. So both are written for a person with a YAML file, and
-// name the unit wherever the type (duration, size) does not. What matters most comes first.
+// This file declares every configuration key. The comment on a field is the key's description in
+// docs/reference/configuration.md and deploy/adapter.yml, so write it for someone who edits the YAML file.
+// For a size or duration, say what 0 means or what the minimum is. To regenerate both files, run
+// UPDATE_DOCS=1 go test ./adapter/config.
 //
-// The tag rare:"yes" marks keys, or sections, that hardly anybody sets: the page and the printed
-// configuration leave them out unless they are asked for all, or somebody has set them.
-//
-// The tag unused:"yes" marks keys that have no effect any more: they are accepted, so that files that
-// have them go on working, and are in no list.
+// Struct tags:
+//   - rare:"yes" marks an advanced key or block. "herringbone config" omits it unless it is set.
+//   - reload:"no" marks a key or block that only takes effect after a restart.
+//   - unused:"yes" marks a key that has no effect any more. It is still accepted, but not documented.
 
-// Config is the YAML file. A missing key keeps its default. An unknown key is an
-// error that names its line. Durations are written as in Prometheus: 15s, 2h, 30d.
-// Sizes are bytes, written 512KiB, 64MiB or 1GiB. A share is a number from 0 to 1.
+// Config is the YAML configuration file.
 type Config struct {
-	// What is kept, for how long, and in how much memory.
+	// Retention, memory and flushing.
 	Storage StorageConfig `yaml:"storage"`
-	// A list of rules that make aggregates of old samples. Empty by default.
+	// Rules that downsample old samples into fixed-interval aggregates. There are none by default.
 	Downsampling []DownsamplingRule `yaml:"downsampling,omitempty"`
-	// Where the files are. Left out, they are in the data directory; otherwise in an object
-	// store, and the data directory holds the log, the catalog and copies.
+	// Object storage for the Parquet files. If unset, files are stored in the data directory. With a
+	// bucket, the data directory holds only the WAL, the embedded catalog and the cache.
 	Bucket BucketConfig `yaml:"bucket" reload:"no"`
-	// The list of files. Left out, it is in the data directory; otherwise in PostgreSQL,
-	// where several nodes can share it if they share the bucket as well.
+	// The catalog is the database that lists the Parquet files. If unset, it is embedded in the data
+	// directory. Nodes can share a PostgreSQL catalog if they also share a bucket.
 	Catalog CatalogConfig `yaml:"catalog" reload:"no"`
-	// How many nodes keep a sample until it is in files.
+	// Replication of unflushed samples between nodes, for high availability.
 	Cluster ClusterConfig `yaml:"cluster" reload:"no"`
-	// What the node does, as a list: ingest (takes writes), query (answers PromQL and SQL)
-	// and compact (merges files, applies retention, deletes objects). Left out: all. The flag
-	// --roles takes precedence.
+	// Roles of this node: ingest (accept writes), query (serve PromQL and SQL) and compact (run
+	// compaction, retention and garbage collection). The --roles flag takes precedence.
 	Roles Roles `yaml:"roles" reload:"no"`
-	// Limits of PromQL queries and of remote-read.
+	// PromQL and remote-read settings and limits.
 	Query QueryConfig `yaml:"query"`
-	// SQL queries and their limits. Each query runs in a process of its own.
+	// SQL settings and limits. Each query runs in a separate worker process.
 	SQL SQLConfig `yaml:"sql"`
-	// Limits of remote-write requests.
+	// Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
+	// prometheus.yml, this block configures receiving. To send samples, use forward.
 	RemoteWrite RemoteWriteConfig `yaml:"remote_write"`
-	// A list of rules that change or drop the series of each write, as Prometheus' own
-	// write_relabel_configs do: they have the same keys. Empty by default.
+	// Relabelling rules that modify or drop incoming series, in the format of write_relabel_configs in
+	// Prometheus. There are none by default.
 	ReceiveRelabelConfigs []*relabel.Config `yaml:"receive_relabel_configs,omitempty"`
-	// What each tenant may do. 0 is no limit. Limits that are the same for all requests, whoever
-	// sends them, are in storage.limits, remote_write, query and sql.
+	// Default per-tenant limits. Limits that apply to all requests, regardless of the tenant, are under
+	// storage.limits, remote_write, query and sql.
 	Limits LimitsConfig `yaml:"limits"`
-	// Who may ask, and for whom: see tenants.md. Left out: there is one tenant, default, and no request can
-	// name another.
+	// Multi-tenancy. If unset, all requests belong to a single tenant named default.
 	Tenants TenantsConfig `yaml:"tenants,omitempty"`
-	// How OTLP metrics become series. The keys are those of Prometheus' configuration.
+	// Translation of OpenTelemetry (OTLP) metrics into series. The keys are the same as in Prometheus.
 	OTLP OTLPConfig `yaml:"otlp"`
-	// How lines of InfluxDB's protocol become series.
+	// Translation of InfluxDB line protocol into series.
 	Influx InfluxConfig `yaml:"influx"`
-	// Where samples are sent on to when they are stored, as for a move to or from another system.
+	// Forwarding of ingested samples to other remote-write receivers, for example during a migration.
 	Forward ForwardConfig `yaml:"forward,omitempty" reload:"no"`
-	// The HTTP server. What else it needs are flags, and the file of --web.config.file.
+	// HTTP server settings. The listen address is set with --web.listen-address, and TLS and basic
+	// authentication with --web.config.file.
 	Web WebConfig `yaml:"web" reload:"no"`
-	// How flushed files are merged into fewer, larger ones.
+	// Compaction merges flushed files into fewer, larger files.
 	Compaction CompactionConfig `yaml:"compaction"`
-	// How the retention that section storage names is applied.
+	// Retention enforcement. To set the retention period, use storage.retention.
 	Retention RetentionConfig `yaml:"retention"`
-	// How the objects of removed files are deleted.
+	// Garbage collection deletes the objects of files that were removed from the catalog.
 	Collection CollectionConfig `yaml:"collection" reload:"no"`
-	// Continuous backup. Left out, there is none.
+	// Continuous backup. It is disabled unless backup.to is set.
 	Backup BackupConfig `yaml:"backup" reload:"no"`
-	// How files are read again and compared with their checksums.
+	// Scrubbing periodically reads all files and verifies their checksums.
 	Scrub ScrubConfig `yaml:"scrub" reload:"no"`
-	// The local copies of what is read from an object store. They may be lost.
+	// Local disk cache for data read from object storage. Losing the cache loses no data.
 	Cache CacheConfig `yaml:"cache" reload:"no"`
-	// Go's garbage collector, and profiles. The environment variables GOGC and GOMEMLIMIT
-	// take precedence.
+	// Go runtime settings and profiling. The GOGC and GOMEMLIMIT environment variables take precedence.
 	Runtime RuntimeConfig `yaml:"runtime"`
-	// The node's own metrics, written into itself.
+	// Self-monitoring stores the node's own metrics alongside your data.
 	SelfMonitoring SelfMonitoringConfig `yaml:"self_monitoring" reload:"no"`
-	// What the node writes to its log.
+	// Server log settings.
 	Log LogConfig `yaml:"log"`
-	// Where spans of requests, queries, flushes and compactions are sent to, by OTLP. The
-	// keys are those of Prometheus' configuration.
+	// Export of traces for requests, queries, flushes and compactions over OTLP. The keys are the same as
+	// in Prometheus.
 	Tracing TracingConfig `yaml:"tracing"`
 }
 
 // StorageConfig is the section storage.
 type StorageConfig struct {
-	// How long samples are kept. Older ones are refused and removed. 0s keeps all;
-	// otherwise at least 1h. The flag --storage.retention takes precedence.
+	// How long to retain samples. Older samples are deleted, and rejected on write. 0s retains samples
+	// forever; any other value must be at least 1h. The --storage.retention flag takes precedence.
 	Retention Duration `yaml:"retention"`
-	// Rules for series with a retention of their own. If several match a series, the
-	// shortest applies; if none does, storage.retention applies.
+	// Retention periods for specific series. If several rules match a series, the shortest period applies.
+	// If none matches, storage.retention applies.
 	RetentionRules []RetentionRule `yaml:"retention_rules,omitempty"`
-	// Memory for known series and unflushed samples together; 0 is 40 % of what the
-	// process may use (runtime.memory_limit), 70 % without the role query. The more of it the series take, the earlier
-	// samples are flushed. If it is too small for the series, writes wait, the log says so,
-	// and herringbone_storage_memory_pressure is above 1.
+	// Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go memory limit
+	// (see runtime.memory_limit), or 70% without the query role. The more memory the series use, the
+	// earlier samples are flushed. If the series do not fit, writes are delayed, a warning is logged and
+	// herringbone_storage_memory_pressure exceeds 1.
 	Memory Size `yaml:"memory"`
-	// Memory of a generation of unflushed samples. At this size it is flushed to
-	// Parquet files. Two generations may exist at a time: one takes writes while
-	// the other is flushed. 0 is 96MiB plus 256 bytes for each known series, within
-	// storage.memory.
+	// Size at which the in-memory write buffer is flushed to Parquet, at least 1MiB. Two buffers can exist
+	// at a time: one accepts writes while the other is being flushed. 0B means 96MiB plus 256 bytes per
+	// active series, within storage.memory.
 	MemoryPerGeneration Size `yaml:"memory_per_generation" rare:"yes"`
-	// The size of the write-ahead log from which on writes are answered 503 while nothing
-	// can be flushed, because the catalog or the object store is away. Generations are
-	// flushed at a quarter of it at the latest. 0 is a tenth of the disk, at least 1GiB;
-	// otherwise at least 1MiB.
+	// Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL reaches this
+	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
+	// disk, but at least 1GiB.
 	MaxLog Size `yaml:"max_log"`
-	// How long a series is known, and takes memory, after its last sample, or until
-	// that is flushed. One that comes back later costs as much as a new one.
+	// How long a series stays active, and in memory, after its last sample. It also stays active until
+	// that sample is flushed. A series that returns later costs as much as a new series. Must be at least
+	// 1m.
 	SeriesIdle Duration `yaml:"series_idle" rare:"yes"`
-	// The age at which a generation is flushed, however small it is.
+	// Maximum age of the in-memory write buffer before it is flushed, regardless of its size. Must be at
+	// least 1s.
 	FlushInterval Duration `yaml:"flush_interval"`
-	// How long a write waits for free memory before it is answered 503.
+	// How long a write waits for free memory before it fails with 503. 0s means no waiting.
 	AppendWait Duration `yaml:"append_wait" rare:"yes"`
-	// Memory for the series indexes of files that were read, a quarter of it for what they
-	// answered to questions about labels; 0 is 3 % of what the
-	// process may use (runtime.memory_limit), 8 % without the role ingest, but at least
-	// 64MiB.
+	// Memory for caching the series indexes of files, 25% of which caches label lookups. 0B means 3% of
+	// the Go memory limit (8% without the ingest role), but at least 64MiB.
 	IndexCache Size `yaml:"index_cache" rare:"yes"`
-	// Memory for decoded pages of files that were read; 0 is 3 % of what the process may
-	// use (runtime.memory_limit), 8 % without the role ingest, but at least 64MiB. 1B keeps
-	// none.
+	// Memory for caching decoded Parquet pages. 0B means 3% of the Go memory limit (8% without the ingest
+	// role), but at least 64MiB. Use 1B to disable the cache.
 	PageCache Size `yaml:"page_cache" rare:"yes"`
-	// Number of object files that may be open at once, for queries, compaction and
-	// checks together. The least recently used are closed first; a query of more files
-	// opens them in turn. 0 is half of what the process may have open (ulimit -n), which
-	// is also the most, because connections, the log, the catalog and SQL processes need
-	// descriptors as well.
+	// Maximum number of data files open for queries, compaction and checks combined, at least 16. The
+	// least recently used files are closed first, so a query can read more files than this. 0 means half
+	// of the open file limit (ulimit -n). That is also the maximum, because connections, the WAL, the
+	// catalog and SQL workers need file descriptors too.
 	MaxOpenFiles int `yaml:"max_open_files" reload:"no" rare:"yes"`
-	// Bounds of the labels of a series. A series beyond them is refused; the others
-	// of its request are stored.
+	// Limits on the labels of a series. A series that exceeds them is rejected, and the rest of the
+	// request is stored.
 	Limits LabelLimits `yaml:"limits"`
-	// Partition tags by tenant. They decide which series share a file. A tenant that
-	// is not named here has eight hash buckets of the metric name, written
-	// `default: [ { label: __name__, buckets: 8 } ]` for the tenant default, or none as
-	// long as it has few series.
+	// Partition labels per tenant, which determine the series that share a file. A tenant that is not
+	// listed has a single partition while it has few series, and then eight hash partitions by metric
+	// name, like `default: [{label: __name__, buckets: 8}]`.
 	PartitionTags map[string][]PartitionTag `yaml:"partition_tags,omitempty" reload:"no" rare:"yes"`
 }
 
 // RetentionRule keeps the series of a selector for a time of their own.
 type RetentionRule struct {
-	// The tenant that the rule is for. Left out: every tenant.
+	// Tenant that the rule applies to. If unset, the rule applies to all tenants.
 	Tenant string `yaml:"tenant,omitempty"`
-	// Required. The series that the rule is for, as a PromQL selector with at least
-	// one matcher.
+	// Required. Series selector with at least one matcher.
 	Match string `yaml:"match"`
-	// Required. How long their samples are kept, at least 1h.
+	// Required. How long to retain the matching samples, at least 1h.
 	Keep Duration `yaml:"keep"`
 }
 
 // LabelLimits bound the labels of one series.
 type LabelLimits struct {
-	// Number of labels of a series. 0 is no limit.
+	// Maximum number of labels per series. 0 means no limit.
 	LabelsPerSeries int `yaml:"labels_per_series"`
-	// Bytes of a label name. 0 is no limit.
+	// Maximum length of a label name, in bytes. 0 means no limit.
 	LabelNameLength int `yaml:"label_name_length"`
-	// Bytes of a label value. 0 is no limit.
+	// Maximum length of a label value, in bytes. 0 means no limit.
 	LabelValueLength int `yaml:"label_value_length"`
 }
 
 // PartitionTag puts the series of one label value, or of one of several hash
 // buckets of it, into files of their own.
 type PartitionTag struct {
-	// Required. The label whose value decides.
+	// Required. Name of the label to partition by.
 	Label string `yaml:"label"`
-	// Number of hash buckets of the value, at most 1024. 0: each value has files of
-	// its own.
+	// Number of hash partitions, at most 1024. 0 means one partition per label value.
 	Buckets int `yaml:"buckets"`
 }
 
 // CatalogConfig is the section catalog.
 type CatalogConfig struct {
-	// A PostgreSQL database, 14 or later, as postgres://user:password@host:port/database
-	// with PostgreSQL's parameters, such as ?sslmode=verify-full. Its tables are made by
-	// the node. The password is never shown.
+	// Connection URL for PostgreSQL 14 or later, in the form
+	// `postgres://user:password@host:port/database`. It can include PostgreSQL parameters such as
+	// `?sslmode=verify-full`. Herringbone creates the tables. The password is redacted in all output.
 	URL URL `yaml:"url,omitempty"`
-	// A file that holds nothing but the password, instead of one in the URL. It is read for
+	// File that contains the password, as an alternative to putting it in the URL. The file is read for
 	// each new connection.
 	PasswordFile string `yaml:"password_file,omitempty"`
-	// The node's name in a shared catalog. Two running nodes cannot have the same name.
-	// Left out: the host's name.
+	// Name of this node in a shared catalog. It must be unique among running nodes. Defaults to the
+	// hostname.
 	Node string `yaml:"node,omitempty"`
 }
 
 // ClusterConfig is the section cluster.
 type ClusterConfig struct {
-	// Number of nodes that keep each sample until it is in files, this one among them; it is
-	// the same on all. Writes are acknowledged by more than half of them, and go on when the
-	// others are lost. 1: this node alone, whoever else shares its catalog. More need a
-	// shared catalog and bucket, and as many nodes with the role ingest.
+	// Replication factor: the number of nodes that hold each sample until it is flushed, from 1 to 7. It
+	// must be the same on all nodes. A write is acknowledged once a majority (quorum) of replicas has
+	// stored it, so writes continue if a minority fails. 1 disables replication, even with a shared
+	// catalog. Higher values require a shared catalog and bucket, and at least that many nodes with the
+	// ingest role.
 	Replicas int `yaml:"replicas"`
-	// The address on which other nodes reach this one.
+	// Address to listen on for connections from other nodes.
 	Listen string `yaml:"listen"`
-	// The same as the others see it, as host:port. Left out: listen, with the host's name if
-	// that is every address of the machine.
+	// Address that other nodes use to reach this node, as host:port. Defaults to cluster.listen, with the
+	// hostname substituted if it listens on all interfaces.
 	Advertise string `yaml:"advertise,omitempty"`
-	// What fails together, such as a rack or a data centre. Nodes of the same zone never keep the
-	// same samples, so there must be at least as many zones as replicas. Left out: all nodes are
-	// alike.
+	// Failure domain of this node, such as a rack or availability zone. Replicas are placed in different
+	// zones, so there must be at least as many zones as replicas. If unset, replication is not zone-aware.
 	Zone string `yaml:"zone,omitempty"`
-	// Whether the node leaves the cluster when it is stopped, so that another one may have its
-	// place. That is for nodes that do not come back: one that does has to catch up first.
+	// Leave the cluster on shutdown, so that another node can take over the replica slot. Use this for
+	// nodes that will not return: a node that does return has to catch up first.
 	LeaveOnStop bool `yaml:"leave_on_stop,omitempty"`
-	// The node's certificate. With it nodes talk to each other by TLS, and only to nodes
-	// whose certificates they trust. This file, key_file and ca_file may be replaced while the
-	// node runs: new connections use what they hold then.
+	// Certificate for mutual TLS between nodes. Nodes then communicate only with peers whose certificates
+	// they trust. You can replace cert_file, key_file and ca_file while the node runs; new connections use
+	// the new files.
 	CertFile string `yaml:"cert_file,omitempty"`
-	// The key that belongs to the certificate.
+	// Private key for cert_file.
 	KeyFile string `yaml:"key_file,omitempty"`
-	// The certificates that have signed those of the nodes.
+	// CA certificates used to verify other nodes.
 	CAFile string `yaml:"ca_file,omitempty"`
-	// Whether to listen beyond loopback without certificates: whoever reaches the address
-	// can then read and write everything.
+	// Allow listening on a non-loopback address without certificates. Anyone who can reach the address can
+	// then read and write all data.
 	Insecure bool `yaml:"insecure,omitempty"`
 }
 
 // BucketConfig is the section bucket.
 type BucketConfig struct {
-	// The bucket, and what the names of all objects begin with: s3://bucket/prefix,
-	// azure://container/prefix or gs://bucket/prefix (Google Cloud Storage). Left out: the
-	// files are in the data directory.
+	// Bucket and object prefix: `s3://bucket/prefix`, `azure://container/prefix` or `gs://bucket/prefix`
+	// (Google Cloud Storage). If unset, files are stored in the data directory.
 	URL string `yaml:"url,omitempty"`
-	// The server, as https://host:port. Left out: Amazon's, Microsoft's or Google's.
+	// Endpoint of the object store, in the form `https://host:port`. Defaults to the public endpoint of
+	// AWS, Azure or Google Cloud.
 	Endpoint string `yaml:"endpoint,omitempty"`
-	// The region of an S3 bucket. Left out: the server is asked for it.
+	// S3 region. If unset, it is detected from the bucket.
 	Region string `yaml:"region,omitempty"`
-	// Whether an S3 bucket's name is in the path of requests and not in the host's name.
-	// Most servers other than Amazon's want that.
+	// Use path-style S3 requests instead of virtual-hosted-style requests. Most S3-compatible stores other
+	// than AWS require this.
 	PathStyle bool `yaml:"path_style,omitempty"`
-	// Name of the access key; for Azure, of the storage account (or AZURE_STORAGE_ACCOUNT in
-	// the environment). Without a secret the credentials come from elsewhere, in this order.
-	// S3: the environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN), the
-	// file ~/.aws/credentials (AWS_SHARED_CREDENTIALS_FILE, AWS_PROFILE), the role of the
-	// machine. Azure: the environment (AZURE_STORAGE_KEY, or AZURE_CLIENT_ID and its like), a
-	// workload's identity, the managed identity of the machine. Google: the file that
-	// GOOGLE_APPLICATION_CREDENTIALS names, the one of gcloud, the service account of the
-	// machine.
+	// S3 access key ID, or Azure storage account name (also read from AZURE_STORAGE_ACCOUNT). If no secret
+	// is configured, credentials are looked up in the following order. S3: environment variables
+	// (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN), `~/.aws/credentials`
+	// (AWS_SHARED_CREDENTIALS_FILE, AWS_PROFILE), the IAM role. Azure: environment variables
+	// (AZURE_STORAGE_KEY, or AZURE_CLIENT_ID and related variables), workload identity, managed identity.
+	// Google Cloud: the file in GOOGLE_APPLICATION_CREDENTIALS, gcloud credentials, the attached service
+	// account.
 	AccessKey string `yaml:"access_key,omitempty"`
-	// The secret that belongs to the access key; for Google, the JSON of a service account's
-	// key. It is never shown.
+	// S3 secret access key, Azure account key, or Google service account key in JSON. It is redacted in
+	// all output.
 	SecretKey Secret `yaml:"secret_key,omitempty"`
-	// A file that holds nothing but the secret, instead of secret_key. It is read again when
-	// the store refuses what it held before.
+	// File that contains the secret, as an alternative to secret_key. The file is read again when the
+	// object store rejects the current secret.
 	SecretKeyFile string `yaml:"secret_key_file,omitempty"`
-	// A file with the certificates to trust, instead of the system's.
+	// CA certificates used to verify the object store, instead of the system CAs.
 	CAFile string `yaml:"ca_file,omitempty"`
-	// Whether to trust any certificate.
+	// Disable verification of the server certificate.
 	InsecureSkipVerify bool `yaml:"insecure_skip_verify,omitempty"`
-	// How long a request may take with all its repetitions before what needed it fails: a
-	// query with 503; a flush is tried again later.
+	// Timeout for an object store request, including retries. When it expires, a query fails with 503 and
+	// a flush is retried later. Must be at least 1s.
 	Timeout Duration `yaml:"timeout" rare:"yes"`
-	// Number of requests that run at once. Others wait.
+	// Maximum number of concurrent object store requests. Additional requests wait.
 	MaxConcurrency int `yaml:"max_concurrency" rare:"yes"`
 }
 
 // CacheConfig is the section cache.
 type CacheConfig struct {
-	// The directory of the copies. Left out: cache in the data directory.
+	// Cache directory. Defaults to `cache` in the data directory.
 	Dir string `yaml:"dir,omitempty"`
-	// Size of all copies. The least recently used are removed first. 0B is a tenth of the
-	// disk that the directory is on.
+	// Maximum cache size, at least 64MiB. The least recently used entries are evicted first. 0B means 10%
+	// of the disk that holds the cache directory.
 	Size Size `yaml:"size"`
 }
 
 // BackupConfig is the section backup.
 type BackupConfig struct {
-	// Where the backup is: s3://bucket/prefix, azure://container/prefix, gs://bucket/prefix, or a
-	// directory. Nothing else may be there. The nodes of a cluster need an object store.
+	// Backup destination: `s3://bucket/prefix`, `azure://container/prefix`, `gs://bucket/prefix` or a
+	// directory. It must not be used for anything else. A cluster requires object storage.
 	To string `yaml:"to,omitempty"`
-	// How much may be lost at most: what was written since the last copy.
+	// Interval between restore points, which bounds how much data a restore can lose (RPO). Must be at
+	// least 1s.
 	Every Duration `yaml:"every"`
-	// How long points in time are kept to which the store can be restored: all of the last hour, one an
-	// hour of the last day, and one a day of the time before.
+	// How long to retain restore points. All points are retained for an hour, then one per hour for a day,
+	// then one per day. Must be at least 1h.
 	Keep Duration `yaml:"keep"`
-	// How the object store of the backup is reached, with the keys of the section bucket but url. Left
-	// out: as that of the section bucket.
+	// Connection settings for the backup's object store, with the same keys as the bucket block except
+	// url. Defaults to the settings in the bucket block.
 	Bucket *BucketConfig `yaml:"bucket,omitempty" rare:"yes"`
 }
 
 // ForwardConfig is the section forward.
 type ForwardConfig struct {
-	// The receivers, each with the keys of Prometheus' section remote_write.
+	// Receivers to forward to, in the format of the remote_write list in prometheus.yml.
 	RemoteWrite []*promconfig.RemoteWriteConfig `yaml:"remote_write,omitempty"`
-	// Disk space of the queue of each receiver. Beyond it the oldest samples are dropped. 0B is a tenth of
-	// the disk, at least 1GiB; otherwise at least 1MiB.
+	// Maximum size of the on-disk queue per receiver, at least 1MiB. When the queue is full, the oldest
+	// samples are dropped. 0B means 10% of the disk, but at least 1GiB.
 	MaxQueue Size `yaml:"max_queue,omitempty"`
 }
 
 // WebConfig is the section web.
 type WebConfig struct {
-	// Number of connections that may be open at once, at least 16. At this number the one that
-	// has had no request for the longest time is closed when another one comes; if all are busy,
-	// the new one is answered 503. 0 is 4096. A quarter of what the process may have open
-	// (ulimit -n) is the most. The flag --web.max-connections takes precedence.
+	// Maximum number of open connections, at least 16. At the limit, a new connection replaces the one
+	// that has been idle longest, or receives 503 if all are busy. 0 means 4096. The value is capped at
+	// 25% of the open file limit (ulimit -n). The --web.max-connections flag takes precedence.
 	MaxConnections int `yaml:"max_connections"`
-	// Address to listen on for OTLP metrics over gRPC, as in 127.0.0.1:4317, with the TLS, the
-	// authentication and the number of connections of the HTTP server. Left out: there is no such port.
-	// The flag --web.grpc-listen-address takes precedence.
+	// Address to listen on for OTLP metrics over gRPC, such as 127.0.0.1:4317. The listener uses the same
+	// TLS, authentication and connection limit settings as the HTTP server. If unset, gRPC is disabled.
+	// The --web.grpc-listen-address flag takes precedence.
 	GRPCListenAddress string `yaml:"grpc_listen_address,omitempty"`
 }
 
 // TenantsConfig is the section tenants.
 type TenantsConfig struct {
-	// How a request says for which tenant it is. header: by X-Scope-OrgID, which a proxy in front of the
-	// node sets. token: by a token that the node has made. Left out: not at all.
+	// How the tenant of a request is determined. `header` trusts the X-Scope-OrgID header, which an
+	// authenticating proxy must set. `token` requires a token issued by Herringbone. If unset,
+	// multi-tenancy is disabled.
 	Mode string `yaml:"mode,omitempty" reload:"no"`
-	// How long the samples of a tenant are kept, by its name, instead of storage.retention. 0s keeps all;
-	// otherwise at least 1h.
+	// Retention period by tenant name, overriding storage.retention. 0s retains samples forever; any other
+	// value must be at least 1h.
 	Retention map[string]Duration `yaml:"retention,omitempty"`
 }
 
 // OTLPConfig is the section otlp.
 type OTLPConfig struct {
-	// Resource attributes that become labels of each series, as service.name or k8s.pod.name. Others
-	// are labels of the metric target_info alone.
+	// Resource attributes to add as labels to every series, such as service.name or k8s.pod.name. Other
+	// attributes appear only on the target_info metric.
 	PromoteResourceAttributes []string `yaml:"promote_resource_attributes,omitempty"`
-	// Whether all resource attributes become labels, but for ignore_resource_attributes.
+	// Promote all resource attributes to labels, except those in ignore_resource_attributes.
 	PromoteAllResourceAttributes bool `yaml:"promote_all_resource_attributes,omitempty"`
-	// Resource attributes that do not become labels.
+	// Resource attributes to exclude from promote_all_resource_attributes.
 	IgnoreResourceAttributes []string `yaml:"ignore_resource_attributes,omitempty" rare:"yes"`
-	// How names are translated: UnderscoreEscapingWithSuffixes, UnderscoreEscapingWithoutSuffixes,
-	// NoUTF8EscapingWithSuffixes or NoTranslation.
+	// How to translate metric and label names: UnderscoreEscapingWithSuffixes,
+	// UnderscoreEscapingWithoutSuffixes, NoUTF8EscapingWithSuffixes or NoTranslation.
 	TranslationStrategy string `yaml:"translation_strategy"`
-	// Whether target_info also has the attributes that job and instance are made of.
+	// Also add the attributes that job and instance are derived from to target_info.
 	KeepIdentifyingResourceAttributes bool `yaml:"keep_identifying_resource_attributes,omitempty"`
-	// Whether histograms with explicit buckets become native histograms with custom ones.
+	// Convert explicit-bucket histograms to native histograms with custom buckets.
 	ConvertHistogramsToNHCB bool `yaml:"convert_histograms_to_nhcb,omitempty"`
-	// Whether name, version and attributes of the scope become labels.
+	// Add the name, version and attributes of the instrumentation scope as labels.
 	PromoteScopeMetadata bool `yaml:"promote_scope_metadata,omitempty" rare:"yes"`
-	// Whether labels that begin with an underscore get the prefix key.
+	// Prefix label names that start with an underscore with `key`.
 	LabelNameUnderscoreSanitization bool `yaml:"label_name_underscore_sanitization" rare:"yes"`
-	// Whether several underscores in a row stay in names of labels.
+	// Preserve consecutive underscores in label names.
 	LabelNamePreserveMultipleUnderscores bool `yaml:"label_name_preserve_multiple_underscores" rare:"yes"`
 }
 
 // InfluxConfig is the section influx.
 type InfluxConfig struct {
-	// What stands between measurement and field in the name of a metric: cpu and usage_idle are
-	// cpu_usage_idle.
+	// Separator between the measurement and the field in a metric name. By default, the measurement cpu
+	// with the field usage_idle becomes cpu_usage_idle.
 	Separator string `yaml:"separator"`
-	// Whether the name is the measurement alone where a line has one field.
+	// Use only the measurement as the metric name when a line has a single field.
 	SkipSingleField bool `yaml:"skip_single_field"`
-	// The label with the database or bucket of a request. Empty: there is none.
+	// Label that stores the database or bucket of the request. An empty string disables the label.
 	DatabaseLabel string `yaml:"database_label"`
 }
 
 // RemoteWriteConfig is the section remote_write.
 type RemoteWriteConfig struct {
-	// Size of one request's body as it is sent, compressed. A larger one is answered
-	// 413.
+	// Maximum size of a compressed request body. Larger requests fail with 413. Must be greater than 0.
 	MaxBody Size `yaml:"max_body"`
-	// Size of one body after decompression. It is checked as the sender declares it,
-	// before memory is allocated. A larger one is answered 400.
+	// Maximum size of a request body after decompression. The declared size is checked before memory is
+	// allocated. Larger requests fail with 400. Must be greater than 0.
 	MaxDecodedBody Size `yaml:"max_decoded_body" rare:"yes"`
-	// Number of requests that are decoded and stored at once.
+	// Maximum number of write requests processed concurrently.
 	MaxRequestsInFlight int `yaml:"max_requests_in_flight" rare:"yes"`
-	// Memory for all bodies at once, compressed and decoded. At least max_body plus
-	// twice max_decoded_body. 0B is 192MiB, or 15 % of Go's memory limit if that is less.
+	// Memory for the compressed and decoded bodies of all in-flight requests. Must be at least max_body
+	// plus twice max_decoded_body. 0B means 192MiB or 15% of the Go memory limit, whichever is less, but
+	// not below that minimum.
 	MaxBytesInFlight Size `yaml:"max_bytes_in_flight"`
-	// How long a request waits for its part of the two bounds above before it is
-	// answered 503. 0s: not at all.
+	// How long a request waits when max_requests_in_flight or max_bytes_in_flight is reached before it
+	// fails with 503. 0s means no waiting.
 	MaxWait Duration `yaml:"max_wait" rare:"yes"`
-	// How far ahead of the node's clock a sample's time may be. Later samples are
-	// refused.
+	// How far a timestamp can be ahead of the node's clock. Samples further in the future are rejected.
+	// Must be greater than 0.
 	MaxFuture Duration `yaml:"max_future"`
-	// Pairs of Prometheus servers that scrape the same: the samples of one of them are
-	// stored, without the label that tells them apart.
+	// Deduplication for HA pairs of Prometheus servers. Only the samples of the elected replica are
+	// stored, without the replica label.
 	HATracker HATrackerConfig `yaml:"ha_tracker"`
 }
 
 // HATrackerConfig is the section remote_write.ha_tracker.
 type HATrackerConfig struct {
-	// Whether one server of each pair is elected. If not, all that they send is stored.
+	// Enable HA deduplication. If disabled, samples from all replicas are stored.
 	Enabled bool `yaml:"enabled"`
-	// The external label that both servers of a pair have in common, and no other server has.
-	// The Prometheus operator sets prometheus.
+	// External label that identifies an HA pair. Both replicas must have the same value, which no other
+	// server uses. The Prometheus Operator uses the label `prometheus`.
 	ClusterLabel string `yaml:"cluster_label"`
-	// The external label that tells the two apart. The Prometheus operator sets
-	// prometheus_replica.
+	// External label that distinguishes the replicas of a pair. The Prometheus Operator uses the label
+	// `prometheus_replica`.
 	ReplicaLabel string `yaml:"replica_label"`
-	// How long the elected server must have sent nothing before the other one takes its
-	// place, at least 1s. It may take a fifth longer.
+	// How long the elected replica must be silent before another replica is elected. Failover can take up
+	// to 20% longer. Must be at least 1s.
 	FailoverTimeout Duration `yaml:"failover_timeout"`
 }
 
 // LimitsConfig is the section limits.
 type LimitsConfig struct {
-	// Samples that a tenant may write in a second, on the average of ten seconds. More is
-	// answered 429, with Retry-After. Nodes that share a catalog and take writes have equal
-	// parts of this limit and the next two.
+	// Ingestion rate limit in samples per second, averaged over 10 seconds. Requests over the limit fail
+	// with 429 and a Retry-After header. This limit, bytes_per_second and exemplars_per_second are divided
+	// equally among the ingest nodes that share a catalog. 0 means no limit.
 	SamplesPerSecond int64 `yaml:"samples_per_second"`
-	// The same for the size of labels and samples, without compression.
+	// Ingestion rate limit for the uncompressed size of labels and samples. Requests over the limit fail
+	// with 429. 0B means no limit.
 	BytesPerSecond Size `yaml:"bytes_per_second"`
-	// The same for exemplars. More are dropped, and the samples of their request are stored.
+	// Ingestion rate limit for exemplars. Excess exemplars are dropped, and the samples of the request are
+	// stored. 0 means no limit.
 	ExemplarsPerSecond int64 `yaml:"exemplars_per_second"`
-	// Number of a tenant's write requests that a node stores at once. More are answered 429.
+	// Maximum number of concurrent write requests per node. Additional requests fail with 429. 0 means no
+	// limit.
 	RequestsInFlight int64 `yaml:"requests_in_flight"`
-	// Series of a tenant that are written to, or were within storage.series_idle. At this number
-	// new ones are refused with 400; the other samples of their request are stored.
+	// Maximum number of active series, meaning series written to within storage.series_idle. At the limit,
+	// new series are rejected with 400 and the rest of the request is stored. 0 means no limit.
 	ActiveSeries int64 `yaml:"active_series"`
-	// The same for the series of each metric.
+	// Maximum number of active series per metric name. 0 means no limit.
 	ActiveSeriesPerMetric int64 `yaml:"active_series_per_metric"`
-	// The same for the series that match a selector, such as those of one team or namespace.
+	// Active series limits for the series that match a selector, such as one team or namespace.
 	Selectors []SelectorLimit `yaml:"selectors,omitempty"`
-	// Labels that a new series may have, where storage.limits does not allow fewer. One with more is
-	// refused with 400; the other samples of its request are stored.
+	// Maximum number of labels on a new series, in addition to storage.limits. A series over the limit is
+	// rejected with 400, and the rest of the request is stored. 0 means no limit.
 	LabelsPerSeries int64 `yaml:"labels_per_series"`
-	// The same for bytes of the name of a label.
+	// Maximum length of a label name on a new series, in bytes. 0 means no limit.
 	LabelNameLength int64 `yaml:"label_name_length"`
-	// The same for bytes of its value.
+	// Maximum length of a label value on a new series, in bytes. 0 means no limit.
 	LabelValueLength int64 `yaml:"label_value_length"`
-	// Size of a tenant's files. At this size all it writes is answered 429, until retention or
-	// a delete has made them smaller.
+	// Storage quota. When the tenant's files reach this size, all of its writes fail with 429 until
+	// retention or a delete frees space. 0B means no limit.
 	StoredBytes Size `yaml:"stored_bytes"`
-	// Number of a tenant's queries that a node answers at once, in PromQL, SQL and remote-read.
-	// Up to 100 others wait, more are answered 429.
+	// Maximum number of concurrent PromQL, SQL and remote-read queries per node. Up to 100 more are
+	// queued, and the rest fail with 429. 0 means no limit.
 	ConcurrentQueries int64 `yaml:"concurrent_queries"`
-	// Samples that one PromQL query or remote-read may read. A query beyond this limit or one of
-	// those that follow is answered 422.
+	// Maximum number of samples that a PromQL or remote-read query can read. A query that exceeds this or
+	// another per-query limit fails with 422. 0 means no limit.
 	SamplesPerQuery int64 `yaml:"samples_per_query"`
-	// Series that its selectors may find together.
+	// Maximum number of series that the selectors of a query can match in total. 0 means no limit.
 	SeriesPerQuery int64 `yaml:"series_per_query"`
-	// Memory of one query in the node. SQL's processes have sql_memory_per_query.
+	// Maximum memory that a query can use in the server process. For SQL worker processes, see
+	// sql_memory_per_query. 0B means no limit.
 	MemoryPerQuery Size `yaml:"memory_per_query"`
-	// Rows of an answer to SQL, where sql.max_rows does not allow fewer.
+	// Maximum number of rows in a SQL result. sql.max_rows also applies. 0 means no limit.
 	RowsPerQuery int64 `yaml:"rows_per_query"`
-	// Memory that the process of an SQL query has, at least 32MiB, where sql.max_memory is not less.
-	// Larger queries write to disk, as far as sql.max_temp allows.
+	// Maximum memory of the worker process of a SQL query, at least 32MiB. Larger queries spill to disk,
+	// up to sql.max_temp. sql.max_memory also applies. 0B means no limit.
 	SQLMemoryPerQuery Size `yaml:"sql_memory_per_query"`
-	// How long one query may take, where its timeout is not shorter.
+	// Maximum execution time of a query. The query's timeout also applies. 0s means no limit.
 	TimePerQuery Duration `yaml:"time_per_query"`
-	// Time between start and end of a query, and of a range in it, such as [30d]. SQL needs a
-	// condition on time then.
+	// Maximum time range of a query, and of a range selector such as `[30d]`. If set, SQL queries must
+	// have a condition on time. 0s means no limit.
 	RangePerQuery Duration `yaml:"range_per_query"`
 }
 
 // SelectorLimit is one of limits.selectors.
 type SelectorLimit struct {
-	// Required. The series that the limit is for, as a PromQL selector.
+	// Required. Selector for the series that the limit applies to.
 	Match string `yaml:"match"`
-	// Required. How many of them there may be.
+	// Required. Maximum number of matching active series.
 	ActiveSeries int64 `yaml:"active_series"`
 }
 
 // QueryConfig is the section query.
 type QueryConfig struct {
-	// Memory that all queries share, at least 16MiB: PromQL, remote-read, federation,
-	// questions for series and labels, and what the node itself does for SQL. 0B is two
-	// fifths of Go's memory limit, see runtime.memory_limit, and three fifths without the
-	// role ingest.
+	// Memory shared by all queries, at least 16MiB. It covers PromQL, remote read, federation, series and
+	// label lookups, and the part of a SQL query that runs in the server process. 0B means 40% of the Go
+	// memory limit (see runtime.memory_limit), or 60% without the ingest role.
 	Memory Size `yaml:"memory"`
-	// How long a query waits for memory that others hold before it is answered 503. 0s:
-	// not at all.
+	// How long a query waits for memory held by other queries before it fails with 503. 0s means no
+	// waiting.
 	MemoryWait Duration `yaml:"memory_wait" rare:"yes"`
-	// Number of samples that one query may hold in memory.
+	// Maximum number of samples that a query can hold in memory.
 	MaxSamples int `yaml:"max_samples"`
-	// Length of one expression, or of all selectors (match[]) of a request together, with
-	// what regular expressions repeat. 0B is no limit.
+	// Maximum length of an expression, or of all `match[]` selectors in a request, with repetitions in
+	// regular expressions expanded. 0B means no limit.
 	MaxLength Size `yaml:"max_length" rare:"yes"`
-	// Number of nodes of one expression: its operators, functions, selectors, ranges,
-	// literals and parentheses. A request may have as many selectors (match[]). 0 is no
-	// limit.
+	// Maximum number of syntax nodes in an expression: operators, functions, selectors, ranges, literals
+	// and parentheses. Also the maximum number of `match[]` selectors in a request. 0 means no limit.
 	MaxNodes int `yaml:"max_nodes" rare:"yes"`
-	// How long a query may take, with its time in the queue.
+	// Maximum duration of a query, including time spent in the queue. Must be greater than 0.
 	Timeout Duration `yaml:"timeout"`
-	// Number of queries that run at once. Others wait.
+	// Maximum number of concurrent queries. Additional queries are queued.
 	MaxConcurrency int `yaml:"max_concurrency"`
-	// How long a sample is current in an instant lookup.
+	// How far back an instant selector looks for the latest sample. Must be greater than 0.
 	LookbackDelta Duration `yaml:"lookback_delta"`
-	// Ranges are evaluated whole.
+	// Deprecated: range queries are no longer split.
 	SplitRange *bool `yaml:"split_range,omitempty" unused:"yes"`
-	// Whether queries are evaluated over whole columns of samples where that is possible,
-	// which costs less CPU. Prometheus' engine evaluates the others. The answers are the
-	// same.
+	// Use the columnar engine, which needs less CPU, for the queries that it supports. Other queries use
+	// the Prometheus engine. The results are identical.
 	Columnar bool `yaml:"columnar" rare:"yes"`
-	// Whether answers of range queries are kept. When a query is repeated, as dashboards do,
-	// only those steps are evaluated that may have changed. The answers are the same.
+	// Enable the results cache for range queries. When a dashboard repeats a query, only the steps that
+	// may have changed are evaluated. The results are identical.
 	KeepResults bool `yaml:"keep_results" rare:"yes"`
-	// Memory for kept answers. 0B is a fiftieth of Go's memory limit, see
-	// runtime.memory_limit.
+	// Size of the results cache. 0B means 2% of the Go memory limit.
 	ResultsMemory Size `yaml:"results_memory" rare:"yes"`
-	// Number of samples of one remote-read answer of the type SAMPLES. Streamed
-	// chunks have no such limit.
+	// Maximum number of samples in a remote-read response of type SAMPLES. Streamed chunk responses are
+	// not limited.
 	ReadMaxSamples int `yaml:"remote_read_max_samples" rare:"yes"`
-	// Number of remote-read requests that run at once.
+	// Maximum number of concurrent remote-read requests.
 	ReadMaxConcurrent int `yaml:"remote_read_max_concurrency" rare:"yes"`
-	// Names of Prometheus' --enable-feature that change PromQL:
-	// promql-experimental-functions, promql-extended-range-selectors,
-	// promql-binop-fill-modifiers, promql-delayed-name-removal,
-	// type-and-unit-labels, use-start-timestamps. Those that the flag --enable-feature
-	// names are added.
+	// Prometheus feature flags to enable: promql-experimental-functions, promql-extended-range-selectors,
+	// promql-binop-fill-modifiers, promql-delayed-name-removal, type-and-unit-labels,
+	// use-start-timestamps, otlp-deltatocumulative or otlp-native-delta-ingestion. The --enable-feature
+	// flag adds to this list.
 	Features []string `yaml:"features,omitempty"`
 }
 
 // SQLConfig is the section sql. Sizes and threads are those of one query.
 type SQLConfig struct {
-	// Whether the node answers SQL.
+	// Enable SQL queries.
 	Enabled bool `yaml:"enabled" reload:"no"`
-	// Number of queries that run at once.
+	// Maximum number of concurrent SQL queries.
 	MaxConcurrency int `yaml:"max_concurrency" reload:"no"`
-	// Number of queries that may wait for a process. More are answered 503.
+	// Maximum number of queries waiting for a worker. Additional queries fail with 503.
 	MaxQueue int `yaml:"max_queue" reload:"no" rare:"yes"`
-	// How long a query may take if it names no timeout.
+	// Timeout for queries that do not specify one. Must be greater than 0.
 	Timeout Duration `yaml:"timeout"`
-	// The longest timeout that a query may name.
+	// Longest timeout that a query can request. Must be at least sql.timeout.
 	MaxTimeout Duration `yaml:"max_timeout" reload:"no" rare:"yes"`
-	// Memory of one query, at least 32MiB. All together get three tenths of
-	// runtime.memory_limit at most, so each has less of it in a small container.
+	// Maximum memory per query. Must be at least 32MiB. All SQL workers together are capped at 30% of
+	// runtime.memory_limit, so each query gets less in a small container.
 	MaxMemory Size `yaml:"max_memory" reload:"no"`
-	// Disk space that one query may use for what does not fit into its memory.
+	// Maximum disk space per query for data that does not fit in memory. 0B disables spilling to disk.
 	MaxTemp Size `yaml:"max_temp" reload:"no"`
-	// Threads of one query. 0 is one a core.
+	// Number of threads per query. 0 means one per CPU core.
 	Threads int `yaml:"threads" reload:"no"`
-	// Rows of one answer. 0 is no limit.
+	// Maximum number of rows in a result. 0 means no limit.
 	MaxRows int64 `yaml:"max_rows"`
-	// Bytes of one answer, counted as Arrow. 0B is no limit.
+	// Maximum size of a result, measured in Arrow format. 0B means no limit.
 	MaxBytes Size `yaml:"max_bytes" rare:"yes"`
-	// Number of files that one query may read. 0 is no limit.
+	// Maximum number of files that a query can read. 0 means no limit.
 	MaxFiles int `yaml:"max_files" rare:"yes"`
 }
 
 // CompactionConfig is the section compaction.
 type CompactionConfig struct {
-	// Whether the node compacts. If not, it also does no retention, collection,
-	// scrub and downsampling.
+	// Enable compaction. Disabling it also disables retention, garbage collection, scrubbing and
+	// downsampling.
 	Enabled bool `yaml:"enabled" reload:"no"`
-	// How often to look for work when there is none.
+	// How often an idle compactor checks for work. Must be greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
-	// Number of jobs that run side by side.
+	// Number of compaction jobs that run concurrently.
 	Concurrency int `yaml:"concurrency"`
-	// Memory of all jobs together, at least 16MiB. 0B is 256MiB, or 15 % of Go's memory
-	// limit if that is less.
+	// Memory for all compaction jobs, at least 16MiB. 0B means 256MiB or 15% of the Go memory limit,
+	// whichever is less.
 	Memory Size `yaml:"memory" reload:"no"`
-	// Bytes a second that all jobs together may read. 0B is no limit.
+	// Maximum read throughput of all jobs combined, per second. 0B means no limit.
 	ReadRate Size `yaml:"read_rate" rare:"yes"`
-	// Bytes a second that all jobs together may write. 0B is no limit.
+	// Maximum write throughput of all jobs combined, per second. 0B means no limit.
 	WriteRate Size `yaml:"write_rate"`
-	// Share of a core that one job may use, above 0.
+	// Fraction of a CPU core that each job can use. Must be greater than 0.
 	Duty float64 `yaml:"duty" rare:"yes"`
-	// Share of a core that one job may use while requests, queries or flushes wait for one,
-	// above 0.
+	// Fraction of a CPU core that each job can use while requests, queries or flushes are waiting for CPU.
+	// Must be greater than 0.
 	DutyUnderLoad float64 `yaml:"duty_under_load"`
 
-	// Number of flushed files of a day and tag bucket that are merged, at least 2.
+	// Number of flushed (level 0) files in one day and partition that triggers compaction, at least 2.
 	Level0Files int `yaml:"level0_files" rare:"yes"`
-	// Fewer flushed files are merged when one of them is older than this.
+	// Compact fewer than level0_files files once one of them is this old. 0s means no delay.
 	Level0Age Duration `yaml:"level0_age" rare:"yes"`
-	// Time that a file of level 1 spans. A day must be a multiple of it.
+	// Time range of a level 1 file. Must be at least 1m and divide 24h evenly.
 	Window Duration `yaml:"window" rare:"yes"`
-	// How long a day stays open after its end, for late samples.
+	// How long a day stays open for late samples after it ends. 0s closes it immediately.
 	Lateness Duration `yaml:"lateness" rare:"yes"`
-	// A closed day is merged when no samples have come for this long.
+	// Compact a closed day once it has received no samples for this long. 0s means no delay.
 	Settle Duration `yaml:"settle" rare:"yes"`
-	// A closed day is merged in any case when its oldest unmerged file is older than
-	// this. At least settle.
+	// Compact a closed day, even if it still receives samples, once its oldest uncompacted file is this
+	// old. Must be at least compaction.settle. 0s means no delay.
 	MaxWait Duration `yaml:"max_wait" rare:"yes"`
-	// What days are merged into. A unit is left out for a tenant whose retention is
-	// shorter than four times its length. What has few rows is merged into a unit
-	// that is not over yet as well.
+	// Time ranges that days are compacted into. A unit is skipped for tenants whose retention is shorter
+	// than four times its length. Sparse data is also compacted into units that have not ended yet.
 	Units []string `yaml:"units" rare:"yes"`
-	// Size at which an output is cut into several files, at least 64KiB.
+	// Size at which compaction output is split into several files. Must be at least 64KiB.
 	MaxFileSize Size `yaml:"max_file_size" reload:"no" rare:"yes"`
-	// Number of files that one merge reads. At least level0_files. Files below 1MiB
-	// count less, down to a sixteenth.
+	// Maximum number of input files per job. Must be at least level0_files. Files smaller than 1MiB count
+	// as a fraction of a file, down to 1/16.
 	MaxInputs int `yaml:"max_inputs" rare:"yes"`
-	// Late data is merged into a unit that was merged before when it has this share
-	// of the bytes that the merge would touch.
+	// Merge late data into an already compacted unit once it reaches this fraction of the bytes that the
+	// job would rewrite.
 	LateShare float64 `yaml:"late_share" rare:"yes"`
-	// Late data is merged in any case when it is older than this.
+	// Merge late data once it is this old, regardless of late_share. 0s means no delay.
 	LateAge Duration `yaml:"late_age" rare:"yes"`
-	// Age at which a delete is carried out in files that no other merge rewrites.
+	// How long after a delete request files are rewritten to remove the deleted data, if no other
+	// compaction has rewritten them. 0s means no delay.
 	CleanAfter Duration `yaml:"clean_after" rare:"yes"`
 }
 
 // RetentionConfig is the section retention.
 type RetentionConfig struct {
-	// How often the rules are applied.
+	// How often retention is enforced. Must be greater than 0.
 	Interval Duration `yaml:"interval" reload:"no" rare:"yes"`
-	// Share of a tenant's bytes that may be hidden at once. More is refused, if it is
-	// also more than collection.min_files files.
+	// Safety limit: the largest fraction of a tenant's bytes that one retention run can expire. A run that
+	// exceeds it is blocked if it also affects more than collection.min_files files.
 	MaxShare float64 `yaml:"max_share"`
 }
 
 // CollectionConfig is the section collection.
 type CollectionConfig struct {
-	// How often the objects of removed files are looked for.
+	// How often garbage collection runs. Must be greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
-	// How long after its removal a file's object is deleted. Longer than
-	// query.timeout and sql.max_timeout, so that no query loses its files.
+	// Delay between removing a file from the catalog and deleting its object. Must be longer than
+	// query.timeout and sql.max_timeout, so that running queries can still read their files.
 	Grace Duration `yaml:"grace"`
-	// Share of all bytes that may be deleted at once. More is refused. Files that
-	// others have replaced do not count.
+	// Safety limit: the largest fraction of all stored bytes that one run can delete. A run that exceeds
+	// it is blocked. Files replaced by compaction do not count.
 	MaxShare float64 `yaml:"max_share"`
-	// Number of files up to which max_share does not apply.
+	// The max_share limits do not apply to runs that affect at most this many files.
 	MinFiles int `yaml:"min_files" rare:"yes"`
-	// How often objects that no catalog row names (orphans) are looked for. 0s:
-	// never.
+	// How often to scan for orphans, which are objects that the catalog does not reference. 0s disables
+	// the scan.
 	OrphanInterval Duration `yaml:"orphan_interval" rare:"yes"`
-	// How old an object must be to become an orphan candidate, and how long it must
-	// have been one before it is deleted. At least 1h.
+	// Minimum age of an object before it is considered an orphan, and the additional time before it is
+	// deleted. Must be at least 1h.
 	OrphanAge Duration `yaml:"orphan_age" rare:"yes"`
 }
 
 // ScrubConfig is the section scrub.
 type ScrubConfig struct {
-	// Bytes a second that the scrub reads at most. 0B turns the scrub off.
+	// Maximum read throughput of scrubbing, per second. 0B disables scrubbing.
 	Rate Size `yaml:"rate"`
-	// How often every file is read again.
+	// How often each file is verified. Must be greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
 }
 
 // DownsamplingRule makes aggregates of old samples.
 type DownsamplingRule struct {
-	// The tenant that the rule is for. Left out: the tenant default.
+	// Tenant that the rule applies to. If unset, the rule applies to the tenant named default.
 	Tenant string `yaml:"tenant,omitempty"`
-	// The series that the rule is for, as a PromQL selector. Left out: all series.
+	// Selector for the series to downsample. If unset, all series are downsampled.
 	Match string `yaml:"match,omitempty"`
-	// Required. Length of a bucket. A day must be a multiple of it.
+	// Required. Length of each downsampling interval. Must be greater than 0 and divide 24h evenly.
 	Resolution Duration `yaml:"resolution"`
-	// Required. The age of samples at which aggregates are made.
+	// Required. Age at which samples are downsampled. Must be greater than 0.
 	After Duration `yaml:"after"`
-	// Whether the samples stay as well. Left out: true. With false the aggregates
-	// are what is left.
+	// Keep the raw samples after downsampling. Defaults to true. If false, only the downsampled data
+	// remains.
 	KeepSamples *bool `yaml:"keep_samples,omitempty"`
 }
 
 // SelfMonitoringConfig is the section self_monitoring.
 type SelfMonitoringConfig struct {
-	// Whether the node writes its own metrics into itself. The flag --self-monitoring takes
-	// precedence.
+	// Enable self-monitoring. The --self-monitoring flag takes precedence.
 	Enabled bool `yaml:"enabled"`
-	// Time between two such writes, at least 1s.
+	// Interval between self-scrapes. Must be at least 1s.
 	Interval Duration `yaml:"interval"`
 }
 
 // RuntimeConfig is the section runtime.
 type RuntimeConfig struct {
-	// Go's GOGC in percent, at least 10. Smaller is less memory and more CPU.
+	// Go garbage collection target (GOGC), at least 10. Lower values use less memory and more CPU.
 	GCPercent int `yaml:"gc_percent" rare:"yes"`
-	// Memory of the node and its SQL processes, at least 64MiB. 0B is nine tenths of what the
-	// container or machine has, and leaves at least 112MiB of it.
+	// Total memory for the server and its SQL workers, at least 64MiB. The part that is not reserved for
+	// SQL workers becomes the Go memory limit. 0B means 90% of the container's or machine's memory,
+	// leaving at least 112MiB free.
 	MemoryLimit Size `yaml:"memory_limit"`
-	// Whether /debug/pprof/ is served although the admin API is off. Profiles show what
-	// the node is busy with and what takes its memory, not what is stored.
+	// Serve /debug/pprof/ even if the admin API is disabled. Profiles show CPU and memory usage, not
+	// stored data.
 	Profiles bool `yaml:"profiles"`
 }
 
 // LogConfig is the section log.
 type LogConfig struct {
-	// Only messages of this severity or above are logged: debug, info, warn or error. The
-	// flag --log.level takes precedence.
+	// Minimum severity to log: debug, info, warn or error. The --log.level flag takes precedence.
 	Level string `yaml:"level"`
 }
 
 // TracingConfig is the section tracing.
 type TracingConfig struct {
-	// The protocol of the collector: grpc or http.
+	// Protocol used to export traces: grpc or http.
 	ClientType string `yaml:"client_type"`
-	// Host and port of the collector. Left out: nothing is traced.
+	// Address of the trace collector, as host:port. If unset, tracing is disabled.
 	Endpoint string `yaml:"endpoint,omitempty"`
-	// Share of the traces begun here that are recorded. For requests with a trace of their
-	// caller, the caller decides.
+	// Fraction of new traces to sample. Requests that carry a trace context follow the caller's sampling
+	// decision.
 	SamplingFraction float64 `yaml:"sampling_fraction"`
-	// Whether to connect to the collector without TLS.
+	// Connect to the collector without TLS.
 	Insecure bool `yaml:"insecure"`
-	// TLS to the collector.
+	// TLS settings for the connection to the collector.
 	TLSConfig TLSConfig `yaml:"tls_config" rare:"yes"`
-	// Headers that are sent with each request to the collector. Their values are not
-	// shown by the node.
+	// Headers to send with each request to the collector. Their values are redacted in all output.
 	Headers map[string]Secret `yaml:"headers,omitempty" rare:"yes"`
-	// How requests to the collector are compressed: gzip, or not if it is left out.
+	// Compression for requests to the collector: gzip, or unset for none.
 	Compression string `yaml:"compression,omitempty" rare:"yes"`
-	// How long one request to the collector may take.
+	// Timeout for each request to the collector. Must be greater than 0.
 	Timeout Duration `yaml:"timeout" rare:"yes"`
 }
 
 // TLSConfig is the TLS of a client: which servers it trusts, and its own certificate.
 type TLSConfig struct {
-	// Certificates of the authorities that are trusted, as PEM. Left out: the system's.
+	// CA certificates used to verify the server, in PEM format. Defaults to the system CAs.
 	CA string `yaml:"ca,omitempty"`
-	// The node's own certificate, as PEM.
+	// Client certificate, in PEM format.
 	Cert string `yaml:"cert,omitempty"`
-	// The key of the node's own certificate, as PEM. The node does not show it.
+	// Client private key, in PEM format. It is redacted in all output.
 	Key Secret `yaml:"key,omitempty"`
-	// A file with these certificates, instead of ca.
+	// File that contains the CA certificates, as an alternative to ca.
 	CAFile string `yaml:"ca_file,omitempty"`
-	// A file with this certificate, instead of cert.
+	// File that contains the client certificate, as an alternative to cert.
 	CertFile string `yaml:"cert_file,omitempty"`
-	// A file with this key, instead of key.
+	// File that contains the client private key, as an alternative to key.
 	KeyFile string `yaml:"key_file,omitempty"`
-	// Name in the server's certificate, if it is not the host of the endpoint.
+	// Name to verify in the server certificate. Defaults to the host of the endpoint.
 	ServerName string `yaml:"server_name,omitempty"`
-	// Whether to trust any certificate.
+	// Disable verification of the server certificate.
 	InsecureSkipVerify bool `yaml:"insecure_skip_verify"`
-	// Oldest version of TLS that is allowed: TLS10, TLS11, TLS12 or TLS13.
+	// Minimum TLS version: TLS10, TLS11, TLS12 or TLS13.
 	MinVersion string `yaml:"min_version,omitempty"`
-	// Newest version of TLS that is allowed.
+	// Maximum TLS version: TLS10, TLS11, TLS12 or TLS13.
 	MaxVersion string `yaml:"max_version,omitempty"`
 }

@@ -15,6 +15,8 @@ import (
 	"unicode/utf8"
 
 	"gopkg.in/yaml.v3"
+
+	"herringbone/storage/human"
 )
 
 // Load returns the defaults overlaid with the file; name "" is no file.
@@ -58,7 +60,7 @@ func decode(text []byte, to any) error {
 		return cmp.Or(indentedByTab(text, err), plainYAMLError(err))
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return errors.New("more than one YAML document")
+		return errors.New("the file contains more than one YAML document")
 	}
 	return nil
 }
@@ -71,7 +73,7 @@ func checkEncoding(text []byte) error {
 	}
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		if !utf8.Valid(line) {
-			return fmt.Errorf("line %d is not in UTF-8: save the file in that encoding", i+1) // It may have a password.
+			return fmt.Errorf("line %d is not valid UTF-8: save the file as UTF-8", i+1) // It may have a password.
 		}
 	}
 	return nil
@@ -87,18 +89,13 @@ func indentedByTab(text []byte, err error) error {
 	}
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		if tabBefore.Match(line) {
-			return fmt.Errorf("line %d begins with a tab: YAML is indented by spaces only", i+1)
+			return fmt.Errorf("line %d is indented with a tab: YAML requires spaces", i+1)
 		}
 	}
 	return nil
 }
 
-// wantsSection matches where a single value stands for a section.
-var wantsSection = regexp.MustCompile("^(line \\d+): cannot unmarshal !!\\w+ (`.*`) into config\\.(\\w+)Config$")
-
-var unknownField = regexp.MustCompile(`^(line \d+): field (\S+) not found in type \S+$`)
-
-// plainYAMLError speaks of keys and sections where the YAML library does of Go types.
+// plainYAMLError replaces the Go types in the YAML library's errors, and adds hints for two common mistakes.
 func plainYAMLError(err error) error {
 	var te *yaml.TypeError
 	if !errors.As(err, &te) {
@@ -106,14 +103,13 @@ func plainYAMLError(err error) error {
 	}
 	var all error
 	for _, msg := range te.Errors {
-		msg = unknownField.ReplaceAllString(msg, `$1: unknown key "$2"`)
-		if m := wantsSection.FindStringSubmatch(msg); m != nil {
-			msg = fmt.Sprintf("%s: %s stands where a section with keys of its own must be", m[1], m[2])
-			if m[3] == "Retention" {
-				msg += "; how long samples are kept is storage.retention"
-			}
+		switch {
+		case strings.HasSuffix(msg, "into config.RetentionConfig"):
+			msg += "; to set the retention period, use storage.retention"
+		case strings.HasSuffix(msg, "!!seq into config.RemoteWriteConfig"):
+			msg += "; a remote_write list belongs in prometheus.yml, or under forward.remote_write to forward samples from Herringbone"
 		}
-		all = errors.Join(all, errors.New(msg))
+		all = errors.Join(all, errors.New(human.YAML(msg)))
 	}
 	return all
 }
@@ -217,7 +213,7 @@ func (c Config) Join(s Shared) (Config, error) {
 		c.Cluster.Replicas = s.Replicas
 	}
 	if err := c.Validate(); err != nil {
-		return Config{}, fmt.Errorf("with the settings of the cluster's nodes: %w", err)
+		return Config{}, fmt.Errorf("after applying the settings received from the cluster: %w", err)
 	}
 	return c, nil
 }

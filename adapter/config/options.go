@@ -216,11 +216,11 @@ func (c Config) RelabelRules() ([]*relabel.Config, error) {
 	rules := make([]*relabel.Config, len(c.ReceiveRelabelConfigs))
 	for i, r := range c.ReceiveRelabelConfigs {
 		if r == nil {
-			return nil, fmt.Errorf("configuration key receive_relabel_configs[%d] is empty", i)
+			return nil, fmt.Errorf("receive_relabel_configs[%d] is empty", i)
 		}
 		own := *r // Validate changes it, and a reload compares what was read.
 		if err := own.Validate(model.UTF8Validation); err != nil {
-			return nil, fmt.Errorf("configuration key receive_relabel_configs[%d]: %w", i, err)
+			return nil, fmt.Errorf("receive_relabel_configs[%d]: %w", i, err)
 		}
 		rules[i] = &own
 	}
@@ -240,7 +240,7 @@ func (l LimitsConfig) checks() (list []check) {
 		key := fmt.Sprintf("limits.selectors[%d].", i)
 		_, err := promql.ParseSelector(s.Match)
 		list = append(list, check{err == nil, key + "match", "a selector such as {namespace=\"a\"}", strconv.Quote(s.Match)},
-			check{s.ActiveSeries > 0, key + "active_series", "1 or more", s.ActiveSeries})
+			check{s.ActiveSeries > 0, key + "active_series", "at least 1", s.ActiveSeries})
 	}
 	return append(list, check{l.SQLMemoryPerQuery == 0 || l.SQLMemoryPerQuery >= 32<<20, "limits.sql_memory_per_query", "0 or at least 32MiB", l.SQLMemoryPerQuery})
 }
@@ -369,14 +369,14 @@ func (s StorageConfig) retain() ([]plan.RetentionRule, error) {
 	var rules []plan.RetentionRule
 	had := map[string]int{}
 	for i, r := range s.RetentionRules {
-		key := fmt.Sprintf("configuration key storage.retention_rules[%d]", i)
+		key := fmt.Sprintf("storage.retention_rules[%d]", i)
 		rule, err := r.retain(key)
 		if err != nil {
 			return nil, err
 		}
 		same := sameRule(rule.Tenant, rule.Matchers)
 		if first, again := had[same]; again {
-			return nil, fmt.Errorf("%s has the same tenant and match as storage.retention_rules[%d]: only one of the two can apply", key, first)
+			return nil, fmt.Errorf("%s has the same tenant and match as storage.retention_rules[%d]: remove one of them", key, first)
 		}
 		had[same] = i
 		rules = append(rules, rule)
@@ -398,9 +398,9 @@ func (r RetentionRule) retain(key string) (plan.RetentionRule, error) {
 	case err != nil:
 		return none, fmt.Errorf("%s.match: %w", key, err)
 	case len(matchers) == 0:
-		return none, fmt.Errorf("%s.match is %s, it must have a matcher; what no rule matches is kept for storage.retention", key, r.Match)
+		return none, fmt.Errorf("%s.match is %s, but must have at least one matcher; use storage.retention to set the default retention", key, r.Match)
 	case r.Keep < minKeep:
-		return none, fmt.Errorf("%s.keep is %v, it must be at least %v", key, r.Keep, minKeep)
+		return none, fmt.Errorf("%s.keep is %v, but must be at least %v", key, r.Keep, minKeep)
 	}
 	if _, err := series.ParseTenant(r.Tenant); err != nil && r.Tenant != "" {
 		return none, fmt.Errorf("%s.tenant: %w", key, err)
@@ -423,7 +423,7 @@ func (c Config) downsampling() ([]plan.Rule, error) {
 	var rules []plan.Rule
 	had := map[string]int{}
 	for i, r := range c.Downsampling {
-		key := fmt.Sprintf("configuration key downsampling[%d]", i)
+		key := fmt.Sprintf("downsampling[%d]", i)
 		rule, err := r.rule(key)
 		if err != nil {
 			return nil, err
@@ -459,7 +459,7 @@ func (r DownsamplingRule) rule(key string) (plan.Rule, error) {
 	// Otherwise a forgotten key would mean at once, and with keep_samples: false all samples
 	// would be lost.
 	if r.After <= 0 {
-		return rule, fmt.Errorf("%s.after is %v, it must be more than 0", key, r.After)
+		return rule, fmt.Errorf("%s.after is %v, but must be greater than 0", key, r.After)
 	}
 	if err := rule.Validate(); err != nil { // Only the resolution is left.
 		return rule, fmt.Errorf("%s.resolution: %w", key, err)
@@ -475,7 +475,7 @@ func (c Config) checkCompaction() error {
 	}
 	o.Catalog, o.Bucket = new(catalog.Catalog), new(bucket.Directory) // Only compared with nil.
 	if err := o.Validate(); err != nil {
-		return fmt.Errorf("configuration of the compactor: %w", err)
+		return fmt.Errorf("compaction: %w", err)
 	}
 	return nil
 }
@@ -489,47 +489,47 @@ const minFileSize = Size(64 << 10)
 func (s CompactionConfig) checks() []check {
 	const day = Duration(24 * time.Hour)
 	return []check{
-		{s.Interval > 0, "compaction.interval", "more than 0", s.Interval},
+		{s.Interval > 0, "compaction.interval", "greater than 0", s.Interval},
 		{s.Concurrency >= 1, "compaction.concurrency", "at least 1", s.Concurrency},
 		{s.Memory == 0 || s.Memory >= leastCompaction, "compaction.memory", "0 or at least 16MiB", s.Memory},
 		{s.ReadRate >= 0, "compaction.read_rate", "0 or more", s.ReadRate},
 		{s.WriteRate >= 0, "compaction.write_rate", "0 or more", s.WriteRate},
-		{s.Duty > 0 && s.Duty <= 1, "compaction.duty", "above 0 and at most 1", s.Duty},
-		{s.DutyUnderLoad > 0 && s.DutyUnderLoad <= 1, "compaction.duty_under_load", "above 0 and at most 1", s.DutyUnderLoad},
+		{s.Duty > 0 && s.Duty <= 1, "compaction.duty", "greater than 0 and at most 1", s.Duty},
+		{s.DutyUnderLoad > 0 && s.DutyUnderLoad <= 1, "compaction.duty_under_load", "greater than 0 and at most 1", s.DutyUnderLoad},
 		{s.Level0Files >= 2, "compaction.level0_files", "at least 2", s.Level0Files},
-		{s.Window >= Duration(time.Minute) && s.Window <= day && day%s.Window == 0, "compaction.window", "at least 1m, and divide the day", s.Window},
-		{s.MaxWait >= s.Settle, "compaction.max_wait", fmt.Sprintf("at least compaction.settle, %v", s.Settle), s.MaxWait},
-		{!slices.ContainsFunc(s.Units, func(u string) bool { return !slices.Contains(knownUnits, u) }), "compaction.units", "some of week, month, year, decade, century", s.Units},
+		{s.Window >= Duration(time.Minute) && s.Window <= day && day%s.Window == 0, "compaction.window", "at least 1m and divide 24h evenly", s.Window},
+		{s.MaxWait >= s.Settle, "compaction.max_wait", fmt.Sprintf("at least compaction.settle (%v)", s.Settle), s.MaxWait},
+		{!slices.ContainsFunc(s.Units, func(u string) bool { return !slices.Contains(knownUnits, u) }), "compaction.units", "a subset of week, month, year, decade and century", s.Units},
 		{s.MaxFileSize >= minFileSize, "compaction.max_file_size", "at least " + minFileSize.String(), s.MaxFileSize},
-		{s.MaxInputs >= max(2, s.Level0Files), "compaction.max_inputs", fmt.Sprintf("at least 2, and at least compaction.level0_files, %d", s.Level0Files), s.MaxInputs},
-		{isShare(s.LateShare), "compaction.late_share", "0 to 1", s.LateShare},
+		{s.MaxInputs >= max(2, s.Level0Files), "compaction.max_inputs", fmt.Sprintf("at least 2 and at least compaction.level0_files (%d)", s.Level0Files), s.MaxInputs},
+		{isShare(s.LateShare), "compaction.late_share", "between 0 and 1", s.LateShare},
 	}
 }
 
 func (r RetentionConfig) checks() []check {
 	return []check{
-		{r.Interval > 0, "retention.interval", "more than 0", r.Interval},
-		{isShare(r.MaxShare), "retention.max_share", "0 to 1", r.MaxShare},
+		{r.Interval > 0, "retention.interval", "greater than 0", r.Interval},
+		{isShare(r.MaxShare), "retention.max_share", "between 0 and 1", r.MaxShare},
 	}
 }
 
 // collectionChecks are of the section collection.
 func (c Config) collectionChecks() []check {
 	s := c.Collection
-	queries := fmt.Sprintf("longer than query.timeout (%v) and sql.max_timeout (%v), or a query could lose its files", c.Query.Timeout, c.SQL.MaxTimeout)
+	queries := fmt.Sprintf("longer than query.timeout (%v) and sql.max_timeout (%v), so that files are not deleted while a query reads them", c.Query.Timeout, c.SQL.MaxTimeout)
 	return []check{
-		{s.Interval > 0, "collection.interval", "more than 0", s.Interval},
+		{s.Interval > 0, "collection.interval", "greater than 0", s.Interval},
 		{s.Grace > max(c.Query.Timeout, c.SQL.MaxTimeout), "collection.grace", queries, s.Grace},
-		{isShare(s.MaxShare), "collection.max_share", "0 to 1", s.MaxShare},
+		{isShare(s.MaxShare), "collection.max_share", "between 0 and 1", s.MaxShare},
 		{s.MinFiles >= 0, "collection.min_files", "0 or more", s.MinFiles},
-		{s.OrphanInterval == 0 || s.OrphanAge >= Duration(time.Hour), "collection.orphan_age", "at least 1h, or an object that is about to be committed could be taken for one", s.OrphanAge},
+		{s.OrphanInterval == 0 || s.OrphanAge >= Duration(time.Hour), "collection.orphan_age", "at least 1h, so that a newly uploaded object is not mistaken for an orphan", s.OrphanAge},
 	}
 }
 
 func (s ScrubConfig) checks() []check {
 	return []check{
 		{s.Rate >= 0, "scrub.rate", "0 or more", s.Rate},
-		{s.Rate == 0 || s.Interval > 0, "scrub.interval", "more than 0", s.Interval},
+		{s.Rate == 0 || s.Interval > 0, "scrub.interval", "greater than 0", s.Interval},
 	}
 }
 
@@ -581,7 +581,7 @@ func (s SQLConfig) checks() []check {
 	return []check{
 		{s.MaxConcurrency >= 1, "sql.max_concurrency", "at least 1", s.MaxConcurrency},
 		{s.MaxQueue >= 0, "sql.max_queue", "0 or more", s.MaxQueue},
-		{s.Timeout > 0, "sql.timeout", "more than 0", s.Timeout},
+		{s.Timeout > 0, "sql.timeout", "greater than 0", s.Timeout},
 		{s.MaxTimeout >= s.Timeout, "sql.max_timeout", "at least sql.timeout", s.MaxTimeout},
 		{s.MaxMemory >= 32<<20, "sql.max_memory", "at least 32MiB", s.MaxMemory},
 		{s.MaxTemp >= 0, "sql.max_temp", "0 or more", s.MaxTemp},
@@ -635,17 +635,17 @@ func (c CatalogConfig) Name() (string, error) {
 	}
 	name, err := os.Hostname()
 	if err != nil {
-		return "", fmt.Errorf("find the host's name for catalog.node: %w", err)
+		return "", fmt.Errorf("get the hostname for catalog.node: %w", err)
 	}
 	return name, nil
 }
 
-var errCatalogURL = fmt.Errorf("configuration key catalog.url must have the form postgres://user@host:port/database")
+var errCatalogURL = fmt.Errorf("catalog.url must have the form postgres://user@host:port/database")
 
 func (c CatalogConfig) validate() error {
 	name := strings.ContainsFunc(c.Node, func(r rune) bool { return !unicode.IsPrint(r) || r == ' ' || r == '/' })
 	if name || len(c.Node) > 253 { // As long as a name in DNS.
-		return fmt.Errorf("configuration key catalog.node is %.300q, it must be at most 253 printable characters without spaces and slashes", c.Node)
+		return fmt.Errorf("catalog.node is %.300q, but must be at most 253 printable characters, without spaces or slashes", c.Node)
 	}
 	if c.Embedded() {
 		return nil
@@ -655,7 +655,7 @@ func (c CatalogConfig) validate() error {
 		return errCatalogURL
 	}
 	if _, has := u.User.Password(); has && c.PasswordFile != "" {
-		return fmt.Errorf("configuration key catalog.password_file must be left out where catalog.url has a password")
+		return fmt.Errorf("catalog.password_file cannot be set when catalog.url contains a password")
 	}
 	return nil
 }
@@ -727,12 +727,12 @@ func (b BucketConfig) store() (StoreOptions, error) {
 	return nil, errBucketURL
 }
 
-var errBucketURL = errors.New("configuration key bucket.url must have the form s3://bucket/prefix, azure://container/prefix or gs://bucket/prefix")
+var errBucketURL = errors.New("bucket.url must have the form s3://bucket/prefix, azure://container/prefix or gs://bucket/prefix")
 
 // onlyS3 returns an error if one of the keys region, path_style and access_key is set.
 func (b BucketConfig) onlyS3(set ...bool) error {
 	if i := slices.Index(set, true); i >= 0 {
-		return fmt.Errorf("configuration key bucket.%s does not apply to %s", []string{"region", "path_style", "access_key"}[i], b.URL)
+		return fmt.Errorf("bucket.%s does not apply to %s", []string{"region", "path_style", "access_key"}[i], b.URL)
 	}
 	return nil
 }
@@ -742,7 +742,7 @@ func (c Config) bucketChecks() []check {
 	return []check{
 		{b.Timeout >= Duration(time.Second), "bucket.timeout", "at least 1s", b.Timeout},
 		{b.MaxConcurrency >= 1, "bucket.max_concurrency", "at least 1", b.MaxConcurrency},
-		{b.SecretKey == "" || b.SecretKeyFile == "", "bucket.secret_key_file", "left out where secret_key is set", b.SecretKeyFile},
+		{b.SecretKey == "" || b.SecretKeyFile == "", "bucket.secret_key_file", "unset when bucket.secret_key is set", b.SecretKeyFile},
 		{c.Cache.Size == 0 || c.Cache.Size >= 64<<20, "cache.size", "0 or at least 64MiB", c.Cache.Size},
 	}
 }
@@ -759,7 +759,7 @@ func (b BucketConfig) validate() error {
 		return err
 	}
 	if err := o.Validate(); err != nil {
-		return fmt.Errorf("configuration section bucket: %w", err)
+		return fmt.Errorf("bucket: %w", err)
 	}
 	return nil
 }
@@ -770,23 +770,23 @@ const mostReplicas = 7
 func (c Config) validateCluster() error {
 	k := c.Cluster
 	if k.Replicas < 1 || k.Replicas > mostReplicas {
-		return fmt.Errorf("configuration key cluster.replicas is %d, it must be 1 … %d", k.Replicas, mostReplicas)
+		return fmt.Errorf("cluster.replicas is %d, but must be between 1 and %d", k.Replicas, mostReplicas)
 	}
 	if k.Replicas == 1 {
 		return nil
 	}
 	switch {
 	case c.Catalog.Embedded() || c.Bucket.URL == "":
-		return errors.New("configuration key cluster.replicas needs a catalog and a bucket that all nodes share: catalog.url and bucket.url")
+		return errors.New("cluster.replicas greater than 1 requires a shared catalog and bucket: set catalog.url and bucket.url")
 	case (k.CertFile == "") != (k.KeyFile == "") || (k.CertFile == "") != (k.CAFile == ""):
-		return errors.New("configuration keys cluster.cert_file, key_file and ca_file must all be set, or none of them")
+		return errors.New("cluster.cert_file, key_file and ca_file must be set together")
 	}
 	if _, _, err := net.SplitHostPort(k.Listen); err != nil {
-		return fmt.Errorf("configuration key cluster.listen must have the form host:port: %w", err)
+		return fmt.Errorf("cluster.listen must have the form host:port: %w", err)
 	}
 	host, port, err := net.SplitHostPort(k.Address())
 	if err != nil || everywhere(host) || port == "0" {
-		return fmt.Errorf("configuration key cluster.advertise must be the host:port under which other nodes reach this one, not %q", k.Address())
+		return fmt.Errorf("cluster.advertise is %q, but must be a host:port that other nodes can connect to", k.Address())
 	}
 	return nil
 }

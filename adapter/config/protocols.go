@@ -26,7 +26,7 @@ func (o OTLPConfig) prometheus() (c promconfig.OTLPConfig, err error) {
 		err = yaml.Unmarshal(text, &c)
 	}
 	if err != nil {
-		return c, fmt.Errorf("configuration section otlp: %w", err)
+		return c, fmt.Errorf("otlp: %w", err)
 	}
 	return c, nil
 }
@@ -51,10 +51,10 @@ func (c Config) WriteOptions(limit int64) (remote.Options, error) {
 
 func (f ForwardConfig) validate() error {
 	if f.MaxQueue != 0 && f.MaxQueue < 1<<20 {
-		return fmt.Errorf("configuration key forward.max_queue is %v, it must be 0 or at least 1MiB", f.MaxQueue)
+		return fmt.Errorf("forward.max_queue is %v, but must be 0 or at least 1MiB", f.MaxQueue)
 	}
 	if err := remote.CheckReceivers(f.RemoteWrite); err != nil {
-		return fmt.Errorf("configuration key forward.%w", err)
+		return fmt.Errorf("forward.%w", err)
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -35,12 +34,12 @@ func ParseTenantSettings(text []byte) (s TenantSettings, err error) {
 	}
 	for _, r := range s.RetentionRules {
 		if r.Tenant != "" {
-			return s, series.Errorf(series.ErrInvalid, "retention_rules: the tenant is known, leave it out")
+			return s, series.Errorf(series.ErrInvalid, "retention_rules: remove the tenant key, which is not allowed in a tenant's own settings")
 		}
 	}
 	for _, r := range s.Downsampling {
 		if r.Tenant != "" {
-			return s, series.Errorf(series.ErrInvalid, "downsampling: the tenant is known, leave it out")
+			return s, series.Errorf(series.ErrInvalid, "downsampling: remove the tenant key, which is not allowed in a tenant's own settings")
 		}
 	}
 	return s, nil
@@ -150,15 +149,14 @@ func (c Config) oldest() time.Duration {
 
 func (t TenantsConfig) validate() error {
 	if m := access.Mode(t.Mode); m != access.Off && m != access.ByHeader && m != access.ByToken {
-		return fmt.Errorf("configuration key tenants.mode is %q, it must be header or token, or left out", t.Mode)
+		return fmt.Errorf("tenants.mode is %q, but must be header, token or unset", t.Mode)
 	}
 	for name, d := range t.Retention {
-		_, err := series.ParseTenant(name)
-		if err == nil && d != 0 && d < minKeep {
-			err = errors.New("it must be 0s or at least 1h")
+		if _, err := series.ParseTenant(name); err != nil {
+			return fmt.Errorf("tenants.retention.%s: %w", name, err)
 		}
-		if err != nil {
-			return fmt.Errorf("configuration key tenants.retention.%s is %v: %w", name, d, err)
+		if d != 0 && d < minKeep {
+			return fmt.Errorf("tenants.retention.%s is %v, but must be 0s or at least 1h", name, d)
 		}
 	}
 	return nil

@@ -17,6 +17,13 @@ import (
 
 // Validate names the first key whose value cannot work.
 func (c Config) Validate() error {
+	if err := c.validate(); err != nil {
+		return fmt.Errorf("invalid configuration: %w", err)
+	}
+	return nil
+}
+
+func (c Config) validate() error {
 	if err := c.Roles.validate(); err != nil {
 		return err
 	}
@@ -27,7 +34,7 @@ func (c Config) Validate() error {
 	for _, section := range rules {
 		for _, r := range section {
 			if !r.ok {
-				return fmt.Errorf("configuration key %s is %v, it must be %s", r.key, r.is, r.must)
+				return fmt.Errorf("%s is %v, but must be %s", r.key, r.is, r.must)
 			}
 		}
 	}
@@ -42,7 +49,7 @@ func (c Config) Validate() error {
 func (c Config) validateServices() error {
 	var store *storage.Store // Only compared with nil.
 	if err := c.Storage.Options("data", 0).Validate(); err != nil {
-		return fmt.Errorf("configuration section storage: %w", err)
+		return fmt.Errorf("storage: %w", err)
 	}
 	w, err := c.WriteOptions(0)
 	if err != nil {
@@ -50,7 +57,7 @@ func (c Config) validateServices() error {
 	}
 	w.Sink = store
 	if err := w.Validate(); err != nil {
-		return fmt.Errorf("configuration section remote_write: %w", err)
+		return fmt.Errorf("remote_write: %w", err)
 	}
 	if _, err := c.RelabelRules(); err != nil {
 		return err
@@ -58,7 +65,7 @@ func (c Config) validateServices() error {
 	q := c.Query.Options()
 	q.Source = store
 	if err := q.Validate(); err != nil {
-		return fmt.Errorf("configuration section query: %w", err)
+		return fmt.Errorf("query: %w", err)
 	}
 	if err := errors.Join(c.Tenants.validate(), c.Forward.validate()); err != nil {
 		return err
@@ -101,13 +108,13 @@ func (s StorageConfig) checks() []check {
 func (r RemoteWriteConfig) checks() []check {
 	request := r.Options(0).LargestRequest()
 	return []check{
-		{r.MaxBody > 0, "remote_write.max_body", "more than 0", r.MaxBody},
-		{r.MaxDecodedBody > 0, "remote_write.max_decoded_body", "more than 0", r.MaxDecodedBody},
-		{r.MaxRequestsInFlight > 0, "remote_write.max_requests_in_flight", "more than 0", r.MaxRequestsInFlight},
-		{r.MaxBytesInFlight == 0 || int64(r.MaxBytesInFlight) >= request, "remote_write.max_bytes_in_flight", fmt.Sprintf("0 or at least %v, max_body plus twice max_decoded_body", Size(request)), r.MaxBytesInFlight},
-		{r.MaxFuture > 0, "remote_write.max_future", "more than 0", r.MaxFuture},
-		{r.HATracker.ClusterLabel != "", "remote_write.ha_tracker.cluster_label", "the name of a label", r.HATracker.ClusterLabel},
-		{r.HATracker.ReplicaLabel != "" && r.HATracker.ReplicaLabel != r.HATracker.ClusterLabel && r.HATracker.ReplicaLabel != "__name__", "remote_write.ha_tracker.replica_label", "the name of another label than cluster_label and __name__", r.HATracker.ReplicaLabel},
+		{r.MaxBody > 0, "remote_write.max_body", "greater than 0", r.MaxBody},
+		{r.MaxDecodedBody > 0, "remote_write.max_decoded_body", "greater than 0", r.MaxDecodedBody},
+		{r.MaxRequestsInFlight > 0, "remote_write.max_requests_in_flight", "greater than 0", r.MaxRequestsInFlight},
+		{r.MaxBytesInFlight == 0 || int64(r.MaxBytesInFlight) >= request, "remote_write.max_bytes_in_flight", fmt.Sprintf("0 or at least %v (max_body plus twice max_decoded_body)", Size(request)), r.MaxBytesInFlight},
+		{r.MaxFuture > 0, "remote_write.max_future", "greater than 0", r.MaxFuture},
+		{r.HATracker.ClusterLabel != "", "remote_write.ha_tracker.cluster_label", "a label name", r.HATracker.ClusterLabel},
+		{r.HATracker.ReplicaLabel != "" && r.HATracker.ReplicaLabel != r.HATracker.ClusterLabel && r.HATracker.ReplicaLabel != "__name__", "remote_write.ha_tracker.replica_label", "a label name other than cluster_label and __name__", r.HATracker.ReplicaLabel},
 		{r.HATracker.FailoverTimeout >= Duration(time.Second), "remote_write.ha_tracker.failover_timeout", "at least 1s", r.HATracker.FailoverTimeout},
 	}
 }
@@ -116,14 +123,14 @@ func (q QueryConfig) checks() []check {
 	return []check{
 		{q.Memory == 0 || q.Memory >= queries.MinMemory, "query.memory", "0 or at least 16MiB", q.Memory},
 		{q.ResultsMemory >= 0, "query.results_memory", "0 or more", q.ResultsMemory},
-		{q.MaxSamples > 0, "query.max_samples", "more than 0", q.MaxSamples},
+		{q.MaxSamples > 0, "query.max_samples", "greater than 0", q.MaxSamples},
 		{q.MaxLength >= 0, "query.max_length", "0 or more", q.MaxLength},
 		{q.MaxNodes >= 0, "query.max_nodes", "0 or more", q.MaxNodes},
-		{q.Timeout > 0, "query.timeout", "more than 0", q.Timeout},
-		{q.MaxConcurrency > 0, "query.max_concurrency", "more than 0", q.MaxConcurrency},
-		{q.LookbackDelta > 0, "query.lookback_delta", "more than 0", q.LookbackDelta},
-		{q.ReadMaxSamples > 0, "query.remote_read_max_samples", "more than 0", q.ReadMaxSamples},
-		{q.ReadMaxConcurrent > 0, "query.remote_read_max_concurrency", "more than 0", q.ReadMaxConcurrent},
+		{q.Timeout > 0, "query.timeout", "greater than 0", q.Timeout},
+		{q.MaxConcurrency > 0, "query.max_concurrency", "greater than 0", q.MaxConcurrency},
+		{q.LookbackDelta > 0, "query.lookback_delta", "greater than 0", q.LookbackDelta},
+		{q.ReadMaxSamples > 0, "query.remote_read_max_samples", "greater than 0", q.ReadMaxSamples},
+		{q.ReadMaxConcurrent > 0, "query.remote_read_max_concurrency", "greater than 0", q.ReadMaxConcurrent},
 	}
 }
 
@@ -133,12 +140,12 @@ const maxBuckets = 1024
 
 func validatePartitionTags(tags map[string][]PartitionTag) error {
 	for tenant, list := range tags {
-		key := "configuration key storage.partition_tags." + tenant
+		key := "storage.partition_tags." + tenant
 		if _, err := series.ParseTenant(tenant); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}
 		if len(list) == 0 {
-			return fmt.Errorf("%s is empty, it must name at least one tag", key)
+			return fmt.Errorf("%s is empty, but must list at least one label", key)
 		}
 		for i, tag := range list {
 			again := slices.ContainsFunc(list[:i], func(t PartitionTag) bool { return t.Label == tag.Label })
@@ -146,9 +153,9 @@ func validatePartitionTags(tags map[string][]PartitionTag) error {
 			case tag.Label == "":
 				return fmt.Errorf("%s[%d].label is empty", key, i)
 			case again:
-				return fmt.Errorf("%s[%d].label names %q a second time", key, i, tag.Label)
+				return fmt.Errorf("%s[%d].label: duplicate label %q", key, i, tag.Label)
 			case tag.Buckets < 0 || tag.Buckets > maxBuckets:
-				return fmt.Errorf("%s[%d].buckets is %d, it must be 0 … %d", key, i, tag.Buckets, maxBuckets)
+				return fmt.Errorf("%s[%d].buckets is %d, but must be between 0 and %d", key, i, tag.Buckets, maxBuckets)
 			}
 		}
 	}
@@ -192,14 +199,14 @@ func (l LogConfig) Severity() slog.Level {
 // processChecks are those of sections about the process.
 func (c Config) processChecks() []check {
 	t := c.Tracing
-	const versions = "left out, or TLS10, TLS11, TLS12 or TLS13"
+	const versions = "TLS10, TLS11, TLS12, TLS13 or unset"
 	return []check{
 		{c.Web.MaxConnections == 0 || c.Web.MaxConnections >= 16, "web.max_connections", "0 or at least 16", c.Web.MaxConnections},
 		{c.SelfMonitoring.Interval >= Duration(time.Second), "self_monitoring.interval", "at least 1s", c.SelfMonitoring.Interval},
 		{c.Runtime.GCPercent >= 10, "runtime.gc_percent", "at least 10", c.Runtime.GCPercent},
 		{c.Runtime.MemoryLimit == 0 || c.Runtime.MemoryLimit >= 64<<20, "runtime.memory_limit", "0 or at least 64MiB", c.Runtime.MemoryLimit},
 		{slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level), "log.level", "debug, info, warn or error", c.Log.Level},
-		{t.Endpoint != "" || len(t.Headers) == 0 && t.SamplingFraction == 0 && !t.Insecure, "tracing.endpoint", "set, or nothing is traced", `""`},
+		{t.Endpoint != "" || len(t.Headers) == 0 && t.SamplingFraction == 0 && !t.Insecure, "tracing.endpoint", "set when other tracing settings are", `""`},
 		{isTLSVersion(t.TLSConfig.MinVersion), "tracing.tls_config.min_version", versions, t.TLSConfig.MinVersion},
 		{isTLSVersion(t.TLSConfig.MaxVersion), "tracing.tls_config.max_version", versions, t.TLSConfig.MaxVersion},
 	}
@@ -212,7 +219,7 @@ func isTLSVersion(name string) bool {
 
 func (t TracingConfig) validate() error {
 	if err := t.Options().Validate(); err != nil {
-		return fmt.Errorf("configuration section tracing: %w", err)
+		return fmt.Errorf("tracing: %w", err)
 	}
 	return nil
 }

@@ -32,10 +32,11 @@ func (d *Duration) UnmarshalYAML(n *yaml.Node) error {
 // Set reads the form that String writes. Whatever it cannot read changes nothing.
 func (d *Duration) Set(text string) error {
 	v, err := model.ParseDuration(text)
-	if err == nil {
-		*d = Duration(v)
+	if err != nil {
+		return fmt.Errorf("invalid duration %q: use an integer with a unit, such as 15s, 2h or 30d", text)
 	}
-	return err
+	*d = Duration(v)
+	return nil
 }
 
 // Size is a number of bytes, written as in Prometheus: 512KiB, 64MiB, 1GiB. As
@@ -52,7 +53,7 @@ func (s Size) MarshalYAML() (any, error) { return s.String(), nil }
 func (s *Size) UnmarshalYAML(n *yaml.Node) error {
 	v, err := units.ParseBase2Bytes(n.Value)
 	if err != nil {
-		return lineError(n, fmt.Errorf("not a valid size: %q (write 512KiB, 64MiB, 1GiB)", n.Value))
+		return lineError(n, fmt.Errorf("invalid size %q: use a number with a unit, such as 512KiB, 64MiB or 1GiB", n.Value))
 	}
 	*s = Size(v)
 	return nil
@@ -133,16 +134,16 @@ func ParseRoles(list string) Roles {
 func (r Roles) Has(role Role) bool { return slices.Contains(r, role) }
 
 func (r Roles) validate() error {
-	const must = "ingest, query and compact, at least one of them"
+	const valid = "valid roles are ingest, query and compact"
 	if len(r) == 0 {
-		return fmt.Errorf("configuration key roles is empty, it must name roles: %s", must)
+		return fmt.Errorf("roles is empty, but must list at least one role; %s", valid)
 	}
 	for i, role := range r {
 		switch {
 		case !allRoles.Has(role):
-			return fmt.Errorf("configuration key roles names %q, which is no role; there are %s", role, must)
+			return fmt.Errorf("roles: unknown role %q; %s", role, valid)
 		case r[:i].Has(role):
-			return fmt.Errorf("configuration key roles names %q twice", role)
+			return fmt.Errorf("roles lists %q twice", role)
 		}
 	}
 	return nil
