@@ -26,7 +26,7 @@ const packagesVariable = "E2E_PACKAGES"
 
 // TestPackages: on a system with nothing else, and in an empty container, the program runs as a package
 // or image starts it, takes what a real Prometheus sends, and answers. Upgrades, and the way back that
-// docs/install.md shows, keep all of that.
+// docs/operating/upgrading.md shows, keep all of that.
 func TestPackages(t *testing.T) {
 	integrationtest.Needs(t, "root, mmdebstrap and rpm")
 	t.Parallel()
@@ -179,7 +179,7 @@ func testPackage(t *testing.T, dir, kind string) {
 	t.Logf("%v from the package to a ready node", time.Since(began).Round(time.Millisecond))
 	n.takesSamples()
 	if kind == "deb" {
-		there, back := blocks(t, "install.md", "/var/lib/herringbone.before")
+		there, back := blocks(t, "upgrading.md", "/var/lib/herringbone.before")
 		for _, step := range []struct{ version, commands string }{{"1.1.0~rc1", there}, {"1.0.0", back}} {
 			n.process.stop()
 			run(t, "sh", "-euc", `rm -f "$2"/herringbone_*; cp "$1" "$2"`, "sh", made(step.version), s.root)

@@ -41,7 +41,7 @@ func findReleased(t *testing.T) string {
 
 // TestUpgrade: the nodes of a cluster get today's program one after the other, while they are written
 // to and asked through the balancer of deploy. No request fails, and nothing that was acknowledged is
-// lost. Then all go back as docs/install.md says, and have what they had.
+// lost. Then all go back as docs/operating/upgrading.md says, and have what they had.
 func TestUpgrade(t *testing.T) {
 	if os.Getenv("LONG") == "" {
 		t.Skip("builds the program of the last release: make long does so")
@@ -64,7 +64,7 @@ func TestUpgrade(t *testing.T) {
 		r.load(func() { time.Sleep(time.Second) }) // The load's pace.
 	}
 	write("before")
-	save, restore := blocks(t, "install.md", "before.dump")
+	save, restore := blocks(t, "upgrading.md", "before.dump")
 	dir := t.TempDir()
 	documented := func(commands string) {
 		t.Helper()
