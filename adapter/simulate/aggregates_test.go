@@ -84,7 +84,7 @@ func (w *told) step() {
 	}
 }
 
-// The rules that docs/compaction.md shows, with samples dropped after the first: a year and
+// The rules that docs/operating/downsampling.md shows, with samples dropped after the first: a year and
 // three months of steady writes.
 func TestCoarserRulesAfterSamplesWereDropped(t *testing.T) {
 	w := newTold(t, 1, time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC), func(_ *rand.Rand, o *compactor.Options) {

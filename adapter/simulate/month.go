@@ -271,7 +271,7 @@ func DefaultYearOptions() YearOptions {
 	}
 }
 
-// yearRules are what docs/compaction.md shows: 5m after 30 days, 1h after 180 days.
+// yearRules are what docs/operating/downsampling.md shows: 5m after 30 days, 1h after 180 days.
 func yearRules() []plan.Rule {
 	const day = 24 * time.Hour
 	return []plan.Rule{

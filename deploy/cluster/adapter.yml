@@ -1,4 +1,4 @@
-# A node of a cluster of three: docs/cluster.md says what that is. All nodes have this file; their
+# A node of a cluster of three: docs/operating/high-availability.md says what that is. All nodes have this file; their
 # names are those of their hosts. compose.yml starts them with all that they need.
 
 # The list of files, which all nodes share.

@@ -46,7 +46,7 @@ spec:
     - { name: http, port: 9201, targetPort: http }
 ---
 # Nodes that take writes and answer queries. With six replicas, series can be spread over two shards:
-# docs/cluster.md says how.
+# docs/operating/high-availability.md says how.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

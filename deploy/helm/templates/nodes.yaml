@@ -5,7 +5,7 @@
 {{- fail "replicas above 1 need config.catalog, config.bucket and config.cluster: cluster.yaml of the chart is an example" }}
 {{- end }}
 # Nodes that take writes and answer queries. With six replicas, series can be spread over two shards:
-# docs/cluster.md says how.
+# docs/operating/high-availability.md says how.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
