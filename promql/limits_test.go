@@ -32,13 +32,13 @@ func TestLimitsOfQueries(t *testing.T) {
 		says        string
 	}{
 		"samples":           {limits.Limits{SamplesPerQuery: 80}, limits.Limits{SamplesPerQuery: 79}, rangeQuery, "reads more than 79 samples (limits.samples_per_query of tenant default)"},
-		"series":            {limits.Limits{SeriesPerQuery: 2}, limits.Limits{SeriesPerQuery: 1}, rangeQuery, "finds more than 1 series (limits.series_per_query"},
-		"series of all":     {limits.Limits{SeriesPerQuery: 3}, limits.Limits{SeriesPerQuery: 2}, "/api/v1/query?time=60&query=count(up)%2Bcount(lat)", "finds more than 2 series"},
-		"series alone":      {limits.Limits{SeriesPerQuery: 2}, limits.Limits{SeriesPerQuery: 1}, "/api/v1/series?match[]=up", "finds more than 1 series"},
-		"memory":            {limits.Limits{MemoryPerQuery: 1 << 20}, limits.Limits{MemoryPerQuery: 100}, rangeQuery, "may have 100 (limits.memory_per_query"},
+		"series":            {limits.Limits{SeriesPerQuery: 2}, limits.Limits{SeriesPerQuery: 1}, rangeQuery, "matches more than 1 series (limits.series_per_query"},
+		"series of all":     {limits.Limits{SeriesPerQuery: 3}, limits.Limits{SeriesPerQuery: 2}, "/api/v1/query?time=60&query=count(up)%2Bcount(lat)", "matches more than 2 series"},
+		"series alone":      {limits.Limits{SeriesPerQuery: 2}, limits.Limits{SeriesPerQuery: 1}, "/api/v1/series?match[]=up", "matches more than 1 series"},
+		"memory":            {limits.Limits{MemoryPerQuery: 1 << 20}, limits.Limits{MemoryPerQuery: 100}, rangeQuery, "exceeding the limit of 100 B (limits.memory_per_query"},
 		"range":             {limits.Limits{RangePerQuery: 585 * time.Second}, limits.Limits{RangePerQuery: 584 * time.Second}, rangeQuery, "covers more than 9m44s (limits.range_per_query"},
 		"range in brackets": {limits.Limits{RangePerQuery: time.Hour}, limits.Limits{RangePerQuery: time.Hour - 1}, "/api/v1/query?time=600&query=rate(up[1h])", "limits.range_per_query"},
-		"time":              {limits.Limits{TimePerQuery: time.Minute}, limits.Limits{TimePerQuery: 1}, rangeQuery, "takes longer than 1ns (limits.time_per_query"},
+		"time":              {limits.Limits{TimePerQuery: time.Minute}, limits.Limits{TimePerQuery: 1}, rangeQuery, "ran longer than 1ns (limits.time_per_query"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if w := get(limited(t, &tt.enough), tt.target); w.Code != 200 {

@@ -551,7 +551,7 @@ func TestLimitIsAnswered(t *testing.T) {
 		t.Fatalf("status %d: %s", w.Code, w.Body)
 	}
 	w := post(h, typeTwo, []byte("not even a request"))
-	if after, err := strconv.Atoi(w.Header().Get("Retry-After")); w.Code != 429 || err != nil || after < 1 || !strings.Contains(w.Body.String(), "tenant default has written more than 1 bytes") || len(sink.batches) != 1 {
+	if after, err := strconv.Atoi(w.Header().Get("Retry-After")); w.Code != 429 || err != nil || after < 1 || !strings.Contains(w.Body.String(), "tenant default exceeded its rate limit of 1 B per second") || len(sink.batches) != 1 {
 		t.Errorf("status %d, Retry-After %q: %s", w.Code, w.Header().Get("Retry-After"), w.Body)
 	}
 }

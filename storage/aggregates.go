@@ -32,7 +32,7 @@ func (r *Querier) Resolutions(ctx context.Context, t series.Tenant, q series.Que
 			}
 			var err error
 			if dropped, err = r.tells(ctx, snapshot, f, &q); err != nil {
-				return nil, fmt.Errorf("look for aggregates: %w", err)
+				return nil, fmt.Errorf("look up downsampled data: %w", err)
 			}
 			if dropped {
 				break
@@ -85,18 +85,18 @@ func (r *Querier) tells(ctx context.Context, snapshot *catalog.Snapshot, f *cata
 // samples are replaced by aggregates is decided at once, by indexes: see chooseRanges.
 func (r *Querier) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
 	if q.Resolution <= 0 {
-		return nil, series.Errorf(series.ErrInvalid, "select aggregates: resolution %d ms is not positive", q.Resolution)
+		return nil, series.Errorf(series.ErrInvalid, "select downsampled data: resolution must be positive, got %d ms", q.Resolution)
 	}
 	set := &aggregateSet{resolution: q.Resolution, columns: q.Columns}
 	set.seriesSet = &seriesSet{files: r.files, query: q.Query, trace: series.TraceOf(ctx).Begin(q.Query)}
 	set.minT, set.maxT = inner(q.MinT, q.MaxT, q.Resolution)
 	if err := r.find(ctx, t, q.Query, set.seriesSet, q.Uses); err != nil {
-		return nil, errors.Join(fmt.Errorf("select aggregates: %w", err), set.Close())
+		return nil, errors.Join(fmt.Errorf("select downsampled data: %w", err), set.Close())
 	}
 	set.buckets = make([]bucketScan, len(set.scans))
 	if !q.NoSamples {
 		if err := set.choose(); err != nil {
-			return nil, errors.Join(fmt.Errorf("select aggregates: %w", err), set.Close())
+			return nil, errors.Join(fmt.Errorf("select downsampled data: %w", err), set.Close())
 		}
 	}
 	return set, nil

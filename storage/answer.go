@@ -74,7 +74,7 @@ func AnswerQuestion(ctx context.Context, from Memories, text []byte, emit func(p
 	case askFlushAll:
 		return from.FlushAll(ctx)
 	}
-	return series.Errorf(series.ErrInvalid, "question of the unknown kind %.20q", q.Kind)
+	return series.Errorf(series.ErrInvalid, "unknown peer request type %.20q", q.Kind)
 }
 
 func sendWritten(ctx context.Context, from Memories, q *question, emit func([]byte) error) error {
@@ -155,7 +155,7 @@ func sendStrings(list []string, emit func([]byte) error) error {
 func sendJSON(what any, emit func([]byte) error) error {
 	text, err := json.Marshal(what)
 	if err != nil {
-		return fmt.Errorf("write answer for another node: %w", err)
+		return fmt.Errorf("write response to peer: %w", err)
 	}
 	return emit(text)
 }
@@ -307,7 +307,7 @@ func (r *Querier) UnflushedExemplars(ctx context.Context, t series.Tenant, minT,
 func (r *Querier) UnflushedLabels(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
 	view, err := r.Alone().unflushed(ctx, nil)
 	if err != nil {
-		return nil, fmt.Errorf("unflushed labels: %w", err)
+		return nil, fmt.Errorf("read unflushed labels: %w", err)
 	}
 	defer view.Close()
 	ask := r.labelValues(ctx, name, q)
@@ -316,7 +316,7 @@ func (r *Querier) UnflushedLabels(ctx context.Context, t series.Tenant, name str
 	}
 	lists, err := askAll(ask.ofView(ctx, view, t, q))
 	if err != nil {
-		return nil, fmt.Errorf("unflushed labels: %w", err)
+		return nil, fmt.Errorf("read unflushed labels: %w", err)
 	}
 	return mergeStrings(lists), nil
 }
@@ -325,7 +325,7 @@ func (r *Querier) UnflushedLabels(ctx context.Context, t series.Tenant, name str
 func (r *Querier) UnflushedTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error) {
 	view, err := r.Alone().unflushed(ctx, nil)
 	if err != nil {
-		return nil, fmt.Errorf("unflushed tables: %w", err)
+		return nil, fmt.Errorf("read unflushed tables: %w", err)
 	}
 	defer view.Close()
 	union := tables{}

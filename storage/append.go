@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"herringbone/storage/head"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
@@ -39,7 +40,7 @@ func (in *Ingester) Append(ctx context.Context, t series.Tenant, b *series.Batch
 func (in *Ingester) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	if len(b.Metadata) > 0 {
 		if err := in.putMetadata(ctx, t, b.Metadata); err != nil {
-			return series.Written{}, fmt.Errorf("put metadata: %w", err)
+			return series.Written{}, fmt.Errorf("store metadata: %w", err)
 		}
 	}
 	var all series.Written
@@ -108,7 +109,7 @@ func (in *Ingester) appendPart(ctx context.Context, t series.Tenant, b *series.B
 		}
 		layer = placed.Rewrites[0].Layer
 	}
-	return series.Written{}, series.Errorf(series.ErrOverload, "concurrent writes to the same samples, try again")
+	return series.Written{}, series.Errorf(series.ErrOverload, "concurrent writes to the same samples conflicted; try again")
 }
 
 // logged is where a batch stands in the log, and what became of it there.
@@ -214,7 +215,7 @@ func (in *Ingester) notFlushed() error {
 	defer in.mu.RUnlock()
 	what, cause := "memory (storage.memory) is full and could not be flushed", in.failure.err
 	if in.active != nil && in.active.broken() != nil {
-		what, cause = "the write-ahead log cannot be written, and no new segment was begun", cmp.Or(cause, in.active.broken())
+		what, cause = "the WAL is not writable and a new segment could not be created", cmp.Or(cause, in.active.broken())
 	}
 	err := series.Errorf(series.ErrOverload, "%s in time", what)
 	if cause != nil {
@@ -230,9 +231,9 @@ func (in *Ingester) tryBegin() (g *generation, flushed <-chan struct{}, err erro
 	defer in.mu.RUnlock()
 	switch {
 	case in.active == nil:
-		return nil, nil, series.Errorf(series.ErrNotReady, "store is starting or stopping")
+		return nil, nil, series.Errorf(series.ErrNotReady, "storage is starting or shutting down")
 	case in.opts.ReadOnly:
-		return nil, nil, series.Errorf(series.ErrNotReady, "this node takes no writes")
+		return nil, nil, series.Errorf(series.ErrNotReady, "this node does not accept writes")
 	case in.logFullLocked():
 		in.wake()
 		if in.failure.err != nil {
@@ -251,8 +252,8 @@ func (in *Ingester) tryBegin() (g *generation, flushed <-chan struct{}, err erro
 
 // logFullErrorLocked is the error of writes while the log cannot be made shorter.
 func (in *Ingester) logFullErrorLocked() error {
-	return fmt.Errorf("the write-ahead log is full (storage.max_log, %d MiB): nothing could be flushed since %s: %w: %w",
-		in.tuned().MaxLogBytes>>20, in.failure.since.UTC().Format(time.RFC3339), series.ErrOverload, in.failure.err)
+	return series.Errorf(series.ErrOverload, "the WAL is full (storage.max_log is %s) because flushes have been failing since %s: %w",
+		human.Bytes(in.tuned().MaxLogBytes), in.failure.since.UTC().Format(time.RFC3339), in.failure.err)
 }
 
 // grown freezes the generation when it is full.
@@ -512,12 +513,12 @@ func (w *appender) refuse(ms *head.Chunks, what string, times ...int64) {
 	w.written.RejectOf(ms.Labels().Get(promlabels.MetricName), 1)
 	if i := slices.IndexFunc(times, tooFar); i >= 0 {
 		w.written.Reject(series.ReasonTime, 1, func() string {
-			return fmt.Sprintf("%s: %s with the time %d: only %d to %d, in milliseconds since 1970, can be stored", ms.Labels(), what, times[i], earliestTime, latestTime)
+			return fmt.Sprintf("%s: %s timestamp %d is out of range: must be between %d and %d (Unix milliseconds)", ms.Labels(), what, times[i], earliestTime, latestTime)
 		})
 		return
 	}
 	w.written.Reject(series.ReasonTooOld, 1, func() string {
-		return fmt.Sprintf("%s: %s at %s is older than the retention", ms.Labels(), what, time.UnixMilli(times[0]).UTC().Format(time.RFC3339))
+		return fmt.Sprintf("%s: %s at %s is older than the retention period", ms.Labels(), what, time.UnixMilli(times[0]).UTC().Format(time.RFC3339))
 	})
 }
 
@@ -535,11 +536,11 @@ func (w *appender) log() error {
 	w.records.Exemplars(w.refExempl)
 	pos, number, err := w.gen.log(w.records, w.layer)
 	if err != nil {
-		return fmt.Errorf("log batch: %w", err)
+		return fmt.Errorf("write batch to WAL: %w", err)
 	}
 	w.number = number
 	if err := w.gen.segment.Sync(pos); err != nil {
-		return fmt.Errorf("log batch: %w", err)
+		return fmt.Errorf("write batch to WAL: %w", err)
 	}
 	return nil
 }

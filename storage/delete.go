@@ -206,7 +206,7 @@ func (d *deletion) count(ctx context.Context, snapshot *catalog.Snapshot) (sum h
 			h, known := d.counted[f.ID]
 			if !known {
 				if h, err = d.look(ctx, f, &t, snapshot.Mask(f)); err != nil {
-					return hidden{}, fmt.Errorf("count what is hidden: %w", err)
+					return hidden{}, fmt.Errorf("count deleted rows: %w", err)
 				}
 			}
 			counted[f.ID] = h
@@ -223,7 +223,7 @@ func (d *deletion) count(ctx context.Context, snapshot *catalog.Snapshot) (sum h
 func (d *deletion) look(ctx context.Context, f *catalog.File, t *catalog.Tombstone, mask catalog.Mask) (hidden, error) {
 	h, err := hiddenIn(ctx, d.files, f, t, mask)
 	if errors.Is(err, series.ErrCorrupt) {
-		d.log.Warn("a delete covers a damaged file; its receipt does not count the rows there", "delete", t.ID, "file", f.Name, "err", err)
+		d.log.Warn("delete request covers a corrupt file; its row count excludes that file", "delete", t.ID, "file", f.Name, "err", err)
 		return hidden{needed: true}, nil
 	}
 	return h, err
@@ -355,8 +355,8 @@ type deleteMetrics struct {
 func newDeleteMetrics(reg prometheus.Registerer) *deleteMetrics {
 	f := instrument.New(reg, "herringbone_storage_")
 	return &deleteMetrics{
-		deletes:     f.Counter("deletes_total", "Deletes committed."),
-		deletedRows: f.Counter("deleted_rows_total", "Rows of files that deletes hid."),
+		deletes:     f.Counter("deletes_total", "Total number of delete requests committed."),
+		deletedRows: f.Counter("deleted_rows_total", "Total number of rows in files that delete requests marked as deleted."),
 	}
 }
 

@@ -113,7 +113,7 @@ func (f *FileCache) load(o *OpenFile) {
 	o.err = err
 }
 
-var errNotLoaded = errors.New("reading the file's index ended in a panic")
+var errNotLoaded = errors.New("panic while reading the file index")
 
 // settle counts a file that was loaded, or drops it if that went wrong.
 func (f *FileCache) settle(o *OpenFile) {
@@ -148,7 +148,7 @@ func (f *FileCache) Stats() (open int, bytes int64) {
 // once, after its last use of the reader.
 func (f *FileCache) Samples(ctx context.Context, file *catalog.File) (_ *block.Reader, release func(), err error) {
 	if file.Kind != catalog.Samples {
-		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: its rows are %s", file.Name, file.Kind)
+		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: unexpected file kind %s", file.Name, file.Kind)
 	}
 	o, err := f.Acquire(ctx, file)
 	if err != nil {
@@ -160,7 +160,7 @@ func (f *FileCache) Samples(ctx context.Context, file *catalog.File) (_ *block.R
 // AggregatesOf is Samples for a file of aggregates.
 func (f *FileCache) AggregatesOf(ctx context.Context, file *catalog.File) (_ *block.AggregateReader, release func(), err error) {
 	if file.Kind.Resolution() == 0 {
-		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: its rows are %s", file.Name, file.Kind)
+		return nil, nil, series.Errorf(series.ErrInvalid, "open file %s: unexpected file kind %s", file.Name, file.Kind)
 	}
 	o, err := f.Acquire(ctx, file)
 	if err != nil {
@@ -174,12 +174,12 @@ func (f *FileCache) object(ctx context.Context, file *catalog.File) (bucket.Obje
 	o, err := bucket.OpenSized(ctx, f.bucket, file.Name, file.Size)
 	switch {
 	case errors.Is(err, bucket.ErrNotFound):
-		return nil, series.Errorf(series.ErrCorrupt, "file %s is in the catalog and not in the bucket", file.Name)
+		return nil, series.Errorf(series.ErrCorrupt, "file %s is listed in the catalog but missing from the bucket", file.Name)
 	case err != nil:
 		return nil, fmt.Errorf("open file %s: %w", file.Name, err)
 	case o.Size() != file.Size:
 		size := o.Size()
-		return nil, errors.Join(series.Errorf(series.ErrCorrupt, "file %s has %d bytes, the catalog says %d", file.Name, size, file.Size), o.Close())
+		return nil, errors.Join(series.Errorf(series.ErrCorrupt, "file %s is corrupt: size is %d bytes, but the catalog records %d", file.Name, size, file.Size), o.Close())
 	}
 	return o, nil
 }

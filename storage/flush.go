@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
@@ -275,7 +276,7 @@ func (in *Ingester) flushOldest(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("flush generation %d: %w", g.seq, series.Classify(err))
+		return fmt.Errorf("flush WAL segment %d: %w", g.seq, series.Classify(err))
 	}
 	return nil
 }
@@ -334,7 +335,7 @@ func (in *Ingester) dropCommitted(ctx context.Context) error {
 		return err
 	}
 	if done >= in.first {
-		return series.Errorf(series.ErrCorrupt, "the write-ahead log is older than the catalog: it ended at segment %d, and the catalog has flushes up to %d",
+		return series.Errorf(series.ErrCorrupt, "the WAL is older than the catalog: it ends at segment %d, but the catalog has flushes up to segment %d",
 			in.first-1, done)
 	}
 	for len(in.frozen) > 0 && in.frozen[0].seq <= done {
@@ -351,8 +352,8 @@ func checkPosition(done, oldest uint64) error {
 	if oldest <= done+1 {
 		return nil
 	}
-	return fmt.Errorf("the catalog covers WAL segments up to %d, but the oldest one left is %d: those between are missing, or the catalog is not the last one of this data directory. If it was lost or restored from a backup: herringbone catalog rebuild (%w)",
-		done, oldest, series.ErrCorrupt)
+	return series.Errorf(series.ErrCorrupt, "the catalog covers WAL segments up to %d, but the oldest remaining segment is %d: either segments are missing or the catalog is out of date. If the catalog was lost or restored from a backup, run `herringbone catalog rebuild`",
+		done, oldest)
 }
 
 // readBack brings a generation that is only in the log into memory.
@@ -360,7 +361,7 @@ func (in *Ingester) readBack(ctx context.Context, g *generation) error {
 	m, r := in.newMemory(g.seq)
 	if err := in.readSegment(ctx, g.seq, g.broken() != nil, r); err != nil {
 		m.Retire(in.now())
-		return fmt.Errorf("read segment %d back: %w", g.seq, err)
+		return fmt.Errorf("reload WAL segment %d: %w", g.seq, err)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -385,18 +386,18 @@ func (in *Ingester) readSegment(ctx context.Context, seq uint64, newest bool, r 
 func (in *Ingester) reportDamage(seq uint64, report wal.Report, r *head.RecordReader) {
 	if t := report.Torn; t != nil {
 		in.metrics.walTorn.Inc()
-		in.log.Warn("the newest WAL segment has a torn end; no acknowledged sample was in it, unless the disk lost what it had synced",
-			"segment", t.Segment, "offset", t.Offset, "bytes", t.Length, "kept_in", t.Aside)
+		in.log.Warn("truncated a torn write at the end of the WAL; no acknowledged samples were lost unless the disk lost synced data",
+			"segment", t.Segment, "offset", t.Offset, "size", human.Bytes(t.Length), "saved_to", t.Aside)
 	}
 	for _, d := range report.Damaged {
 		in.metrics.walDamaged.Inc()
-		in.log.Error("skipped a damaged WAL record and kept its bytes; the rest was replayed",
-			"segment", d.Segment, "offset", d.Offset, "bytes", d.Length, "what", d.Cause, "kept_in", d.Aside)
+		in.log.Error("skipped a corrupt WAL record and saved a copy; the remaining records were replayed",
+			"segment", d.Segment, "offset", d.Offset, "size", human.Bytes(d.Length), "cause", d.Cause, "saved_to", d.Aside)
 	}
 	samples, orphans := r.Counts()
 	if orphans > 0 {
 		in.metrics.walOrphans.Add(float64(orphans))
-		in.log.Error("samples of series whose definition was in a damaged WAL record are lost", "segment", seq, "samples", orphans)
+		in.log.Error("samples were lost because their series were defined in a corrupt WAL record", "segment", seq, "samples", orphans)
 	}
 	in.log.Info("replayed WAL segment", "segment", seq, "records", report.Records, "samples", samples)
 }
@@ -504,7 +505,7 @@ func (in *Ingester) removeDone() error {
 	in.done = slices.DeleteFunc(in.done, func(seq uint64) bool {
 		err := wal.Remove(in.fs, in.walDir(), seq)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("remove flushed WAL: %w", series.Classify(err)))
+			errs = append(errs, fmt.Errorf("remove flushed WAL segments: %w", series.Classify(err)))
 		}
 		return err == nil
 	})

@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -58,7 +59,7 @@ func (f *checker) checkQuarantine(ctx context.Context) error {
 		return err
 	}
 	for _, q := range list {
-		f.found(quarantine, "file %s was found damaged at %s: %s", q.Name, when(q.At), q.What)
+		f.found(quarantine, "file %s was found corrupt at %s: %s", q.Name, when(q.At), q.What)
 	}
 	return nil
 }
@@ -100,7 +101,7 @@ func (f *checker) checkLog(ctx context.Context, name string, done uint64) error 
 			}
 		}
 		for _, d := range report.Damaged {
-			f.found(WAL, "segment %s is damaged at offset %d, %d bytes: %s", d.Segment, d.Offset, d.Length, d.Cause)
+			f.found(WAL, "segment %s is corrupt at offset %d (%s): %s", d.Segment, d.Offset, human.Bytes(d.Length), d.Cause)
 		}
 	}
 	return nil
@@ -189,21 +190,21 @@ func (f *checker) fault(ctx context.Context, kind FindingKind, err error) error 
 func (f *checker) checkFile(ctx context.Context, file *catalog.File) (FindingKind, error) {
 	o, err := f.bucket.Open(ctx, file.Name)
 	if errors.Is(err, bucket.ErrNotFound) {
-		return missing, fmt.Errorf("file %s is in the catalog and not in the bucket", file.Name)
+		return missing, fmt.Errorf("file %s is listed in the catalog but missing from the bucket", file.Name)
 	}
 	if err != nil {
 		return damaged, fmt.Errorf("file %s cannot be opened: %w", file.Name, err)
 	}
 	defer o.Close()
 	if o.Size() != file.Size {
-		return damaged, fmt.Errorf("file %s has %d bytes, the catalog says %d", file.Name, o.Size(), file.Size)
+		return damaged, fmt.Errorf("file %s is %d bytes, but the catalog records %d", file.Name, o.Size(), file.Size)
 	}
 	sum := sha256.New()
 	if _, err := io.Copy(sum, io.NewSectionReader(o, 0, file.Size)); err != nil {
 		return damaged, fmt.Errorf("file %s cannot be read: %w", file.Name, err)
 	}
 	if [32]byte(sum.Sum(nil)) != file.SHA256 {
-		return damaged, fmt.Errorf("file %s does not have the checksum that the catalog says", file.Name)
+		return damaged, fmt.Errorf("file %s does not match the checksum in the catalog", file.Name)
 	}
 	if err := checkContents(o, file); err != nil {
 		return damaged, fmt.Errorf("file %s: %w", file.Name, err)
@@ -231,7 +232,7 @@ func checkContents(o bucket.Object, file *catalog.File) error {
 		return err
 	}
 	if c.rows != file.Rows || c.series != file.Series {
-		return fmt.Errorf("%d rows of %d series, the catalog says %d of %d", c.rows, c.series, file.Rows, file.Series)
+		return fmt.Errorf("found %s and %d series, but the catalog records %d and %d", human.Count(c.rows, "row"), c.series, file.Rows, file.Series)
 	}
 	return nil
 }
@@ -249,7 +250,7 @@ func (c *contents) addBuckets(ls promlabels.Labels, buckets *aggregate.Buckets) 
 
 func (c *contents) add(ls promlabels.Labels, times []int64) error {
 	if !slices.IsSorted(times) {
-		return fmt.Errorf("series %s is not in time order", ls)
+		return fmt.Errorf("samples of series %s are not in time order", ls)
 	}
 	c.rows += int64(len(times))
 	c.series++
@@ -279,9 +280,9 @@ func (f *checker) checkOrphans(ctx context.Context) error {
 		}
 		orphans = append(orphans, o.Name)
 		if t, known := since[o.Name]; known {
-			f.found(Orphan, "object %s is in the bucket and no catalog row names it; an orphan candidate since %s", o.Name, when(t))
+			f.found(Orphan, "object %s is in the bucket but not in the catalog; it has been an orphan candidate since %s", o.Name, when(t))
 		} else {
-			f.found(Orphan, "object %s is in the bucket and no catalog row names it", o.Name)
+			f.found(Orphan, "object %s is in the bucket but not in the catalog", o.Name)
 		}
 		return nil
 	})
@@ -395,7 +396,7 @@ func (f *checker) checkPair(ctx context.Context, a, b *catalog.File) error {
 		}
 	}
 	if count > 0 {
-		f.found(Catalog, "files %s and %s, of one level, have %d series in common at the same time: %s is the first", a.Name, b.Name, count, first)
+		f.found(Catalog, "files %s and %s are on the same level but overlap in %d series, starting with %s", a.Name, b.Name, count, first)
 	}
 	return nil
 }

@@ -81,7 +81,7 @@ func TestFsckKnowsOrphans(t *testing.T) {
 	if n := candidates(); n != 1 {
 		t.Errorf("%d orphan candidates, there is one orphan", n)
 	}
-	wantFindings(t, r.fsck(CheckOptions{Orphans: true}), Orphan, orphan+" is in the bucket and no catalog row names it; an orphan candidate since")
+	wantFindings(t, r.fsck(CheckOptions{Orphans: true}), Orphan, orphan+" is in the bucket but not in the catalog; it has been an orphan candidate since")
 }
 
 func TestFsckNamesQuarantinedFiles(t *testing.T) {
@@ -156,5 +156,5 @@ func TestFsckFindsDamageInTheLogOfACluster(t *testing.T) {
 	if err := os.WriteFile(name, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantFindings(t, r.fsck(CheckOptions{}), WAL, "is damaged")
+	wantFindings(t, r.fsck(CheckOptions{}), WAL, "is corrupt")
 }

@@ -155,7 +155,7 @@ func (in *Ingester) rotateLocked() error {
 	in.nextSeq++ // Also if it fails: the name may be taken then.
 	seg, err := in.segment(seq)
 	if err != nil {
-		return fmt.Errorf("begin WAL segment %d: %w", seq, series.Classify(err))
+		return fmt.Errorf("create WAL segment %d: %w", seq, series.Classify(err))
 	}
 	if in.active != nil {
 		_ = in.active.repeat(in.active.repeats.Take()) // An error ended the segment: its writers are told.
@@ -184,7 +184,7 @@ func (in *Ingester) newMemory(seq uint64) (*head.Generation, *head.RecordReader)
 	return m, r
 }
 
-var errNotOpen = series.Errorf(series.ErrNotReady, "store is starting or stopping")
+var errNotOpen = series.Errorf(series.ErrNotReady, "storage is starting or shutting down")
 
 // Follow ends all generations before the one with a number, and begins that one unless it
 // or a later one takes writes already.
@@ -245,7 +245,7 @@ func (in *Ingester) View() (*head.View, error) {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
 	if in.active == nil {
-		return nil, series.Errorf(series.ErrNotReady, "store is starting or stopping")
+		return nil, series.Errorf(series.ErrNotReady, "storage is starting or shutting down")
 	}
 	all := make([]*head.Generation, 0, len(in.frozen)+1)
 	for _, g := range in.frozen {
@@ -258,9 +258,9 @@ func (in *Ingester) View() (*head.View, error) {
 }
 
 func (in *Ingester) notReadBackLocked() error {
-	err := series.Errorf(series.ErrNotReady, "some samples are only in the write-ahead log, because they could not be flushed yet")
+	err := series.Errorf(series.ErrNotReady, "some samples are only in the WAL and cannot be queried until they are flushed")
 	if in.failure.err != nil {
-		return fmt.Errorf("%w; since %s: %w", err, in.failure.since.UTC().Format(time.RFC3339), in.failure.err)
+		return fmt.Errorf("%w; flushes have been failing since %s: %w", err, in.failure.since.UTC().Format(time.RFC3339), in.failure.err)
 	}
 	return err
 }
@@ -397,7 +397,7 @@ func (g *generation) last() uint64 {
 func (g *generation) define(w *head.RecordWriter) error {
 	_, number, err := g.log(w, 0)
 	if err != nil {
-		return fmt.Errorf("log series: %w", err)
+		return fmt.Errorf("write series to WAL: %w", err)
 	}
 	return g.repeat(g.repeats.Add(w.Frame(head.FrameHeader{Origin: g.peers.Origin(), Number: number})))
 }
@@ -407,7 +407,7 @@ func (g *generation) define(w *head.RecordWriter) error {
 func (g *generation) repeat(frames [][]byte) error {
 	for _, f := range frames {
 		if _, err := g.segment.Enqueue(f); err != nil {
-			return fmt.Errorf("log series again: %w", err)
+			return fmt.Errorf("rewrite series to WAL: %w", err)
 		}
 	}
 	return nil
@@ -446,7 +446,7 @@ func newIngester(fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o WriteOptions
 	in.metrics = newMetrics(reg)
 	in.measure(reg)
 	if err := fsys.MkdirAll(fs, in.walDir()); err != nil {
-		return nil, fmt.Errorf("make WAL directory: %w", err)
+		return nil, fmt.Errorf("create WAL directory: %w", err)
 	}
 	return in, nil
 }
@@ -454,18 +454,18 @@ func newIngester(fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o WriteOptions
 // measure registers the metrics whose values are asked for at each scrape.
 func (in *Ingester) measure(reg prometheus.Registerer) {
 	f := instrument.New(reg, "herringbone_storage_")
-	f.GaugeFunc("memory_bytes", "Estimated memory of samples and series not yet forgotten after their flush.", func() float64 { return float64(in.MemoryBytes()) })
-	f.GaugeFunc("memory_series", "Series in the active generation.", func() float64 { return float64(in.activeSeries()) })
-	f.GaugeFunc("known_series", "Series in the registry: written to within storage.series_idle, or not flushed yet.", func() float64 { return float64(in.known.Len()) })
-	f.GaugeFunc("known_series_bytes", "Estimated memory of known series: labels and the label index.", func() float64 { return float64(in.known.Bytes()) })
-	f.GaugeFunc("known_series_limit_bytes", "Memory of known series from which on samples of new series are refused, a part of storage.memory.", func() float64 { return float64(in.tuned().maxKnownBytes()) })
-	f.CounterFunc("series_created_total", "Series created in memory.", func() float64 { return float64(in.known.Created()) })
-	f.CounterFunc("series_removed_total", "Idle series removed from memory.", func() float64 { return float64(in.known.Removed()) })
-	f.GaugeFunc("generation_limit_bytes", "Memory at which a generation is flushed.", func() float64 { return float64(in.generationLimit()) })
-	f.GaugeFunc("memory_pressure", "Memory that a generation needs for a few samples of each known series, as a multiple of its limit. Above 1 it is flushed early, into small files.", func() float64 { return in.pressure() })
-	f.GaugeFunc("log_bytes", "Size of the write-ahead log.", func() float64 { return float64(in.logBytes()) })
-	f.GaugeFunc("log_limit_bytes", "Size of the write-ahead log from which on writes are refused while nothing can be flushed (storage.max_log).", func() float64 { return float64(in.tuned().MaxLogBytes) })
-	f.GaugeFunc("level0_files", "Flushed files that are not merged yet, of the partition that has most of them.", func() float64 { return float64(in.catalog.Snapshot().MostFlushed()) })
+	f.GaugeFunc("memory_bytes", "Estimated memory used by samples and series that have not yet been released after a flush.", func() float64 { return float64(in.MemoryBytes()) })
+	f.GaugeFunc("memory_series", "Number of series in the active memtable.", func() float64 { return float64(in.activeSeries()) })
+	f.GaugeFunc("known_series", "Number of active series: those written to within storage.series_idle or not yet flushed.", func() float64 { return float64(in.known.Len()) })
+	f.GaugeFunc("known_series_bytes", "Estimated memory used by the labels and label index of active series.", func() float64 { return float64(in.known.Bytes()) })
+	f.GaugeFunc("known_series_limit_bytes", "Memory limit for active series, derived from storage.memory. At this limit, samples of new series are rejected.", func() float64 { return float64(in.tuned().maxKnownBytes()) })
+	f.CounterFunc("series_created_total", "Total number of series created in memory.", func() float64 { return float64(in.known.Created()) })
+	f.CounterFunc("series_removed_total", "Total number of idle series removed from memory.", func() float64 { return float64(in.known.Removed()) })
+	f.GaugeFunc("generation_limit_bytes", "Memtable size that triggers a flush.", func() float64 { return float64(in.generationLimit()) })
+	f.GaugeFunc("memory_pressure", "Memory needed to buffer a few samples per active series, as a ratio of the memtable size limit. Above 1, flushes happen early and produce small files.", func() float64 { return in.pressure() })
+	f.GaugeFunc("log_bytes", "Size of the WAL.", func() float64 { return float64(in.logBytes()) })
+	f.GaugeFunc("log_limit_bytes", "Maximum WAL size (storage.max_log). Writes are rejected if the WAL reaches this size while flushes are failing.", func() float64 { return float64(in.tuned().MaxLogBytes) })
+	f.GaugeFunc("level0_files", "Highest number of uncompacted level 0 files in any partition.", func() float64 { return float64(in.catalog.Snapshot().MostFlushed()) })
 }
 
 // MemoryBytes is an estimate of the memory of samples and series that are not

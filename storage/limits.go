@@ -2,12 +2,13 @@ package storage
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"time"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/human"
+	"herringbone/storage/series"
 )
 
 // minGeneration is the least memory of a generation, however many series are known.
@@ -59,11 +60,11 @@ func (in *Ingester) warnOfFullLog() {
 	in.mu.RUnlock()
 	switch {
 	case refused != nil && !in.full:
-		in.log.Error("refusing writes: the write-ahead log is full (storage.max_log), because flushes fail",
-			"limit_bytes", in.tuned().MaxLogBytes, "since", refused.since, "err", refused.err)
+		in.log.Error("rejecting writes: the WAL is full (storage.max_log) because flushes are failing",
+			"limit", human.Bytes(in.tuned().MaxLogBytes), "since", refused.since, "err", refused.err)
 		in.full = true
 	case refused == nil && !full && in.full:
-		in.log.Info("accepting writes again: the write-ahead log is below storage.max_log", "bytes", in.logBytes())
+		in.log.Info("accepting writes again: the WAL is below storage.max_log", "size", human.Bytes(in.logBytes()))
 		in.full = false
 	}
 }
@@ -86,8 +87,8 @@ func (in *Ingester) tooManySeries(samples int) error {
 	}
 	in.metrics.unknownRefused.Add(float64(samples))
 	o := in.tuned()
-	return fmt.Errorf("no memory for new series (%d samples): %d known series take %d of %d MiB of storage.memory; increase it, write fewer series, or wait until idle ones are dropped after %v (storage.series_idle); samples of known series are written: %w",
-		samples, in.known.Len(), in.known.Bytes()>>20, o.MemoryBytes>>20, o.SeriesIdle, head.ErrFull)
+	return series.Errorf(head.ErrFull, "no memory for new series: rejected %s because %d active series use %s of storage.memory (%s); samples of existing series were stored. Increase storage.memory, send fewer series, or wait for idle series to expire after %v (storage.series_idle)",
+		human.Count(samples, "sample"), in.known.Len(), human.Bytes(in.known.Bytes()), human.Bytes(o.MemoryBytes), o.SeriesIdle)
 }
 
 // share is what the budget leaves for one generation; it can be negative.
@@ -122,7 +123,7 @@ func (in *Ingester) purge() {
 	}
 	in.purged = now
 	if n := in.known.Purge(now, idle); n > 0 {
-		in.log.Debug("dropped idle series from memory", "series", n, "left", in.known.Len())
+		in.log.Debug("removed idle series from memory", "series", n, "remaining", in.known.Len())
 	}
 }
 
@@ -131,10 +132,10 @@ func (in *Ingester) warnOfPressure() {
 	p := in.pressure()
 	switch {
 	case p > 1 && !in.pressed:
-		in.log.Warn("memory pressure: too many series for storage.memory, so flushes come early and writes may wait; increase it or write fewer series",
-			"series", in.known.Len(), "known_series_bytes", in.known.Bytes(), "generation_limit_bytes", in.generationLimit(), "pressure", p)
+		in.log.Warn("memory pressure: too many active series for storage.memory, so flushes happen early and writes may be delayed; increase storage.memory or send fewer series",
+			"series", in.known.Len(), "series_memory", human.Bytes(in.known.Bytes()), "memtable_limit", human.Bytes(in.generationLimit()), "pressure", p)
 	case p < 0.9 && in.pressed:
-		in.log.Info("memory pressure is over", "series", in.known.Len(), "pressure", p)
+		in.log.Info("memory pressure resolved", "series", in.known.Len(), "pressure", p)
 	}
 	in.pressed = p > 1 || in.pressed && p >= 0.9
 }

@@ -109,13 +109,13 @@ func TestPressureIsSaid(t *testing.T) {
 	write(t, in, 5000)
 	in.Maintain()
 	in.Maintain()
-	if in.pressure() <= 1 || strings.Count(log.String(), "too many series for storage.memory") != 1 {
+	if in.pressure() <= 1 || strings.Count(log.String(), "too many active series for storage.memory") != 1 {
 		t.Errorf("pressure %v with 5000 series; log: %s", in.pressure(), log)
 	}
 	in.tuned().GenerationBytes = 10 << 20
 	in.Maintain()
 	in.Maintain()
-	if strings.Count(log.String(), "memory pressure is over") != 1 {
+	if strings.Count(log.String(), "memory pressure resolved") != 1 {
 		t.Errorf("log: %s", log)
 	}
 }

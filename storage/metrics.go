@@ -40,26 +40,26 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_storage_")
 	seconds := func(start float64) []float64 { return prometheus.ExponentialBuckets(start, 2, 14) }
 	return &metrics{
-		samples:        f.Counter("samples_appended_total", "Float samples made durable."),
-		histograms:     f.Counter("histograms_appended_total", "Native-histogram samples made durable."),
-		exemplars:      f.Counter("exemplars_appended_total", "Exemplars made durable."),
-		rejected:       f.CounterVec("rejected_total", "Samples set aside by the store, by reason.", "reason"),
-		appendSeconds:  f.Histogram("append_duration_seconds", "Time of an append, the shared sync included.", seconds(0.0005)),
-		appendFailures: f.Counter("append_failures_total", "Appends that ended with an error."),
-		ofTenant:       instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Samples made durable, native histograms included.", "tenant"),
-		flushes:        f.Counter("flushes_total", "Generations flushed to Parquet and committed."),
-		flushFailures:  f.Counter("flush_failures_total", "Flushes that failed and are tried again."),
-		flushedSamples: f.Counter("flushed_samples_total", "Samples written to level-0 files."),
-		flushedBy:      f.Counter("flushed_bytes_total", "Bytes of level-0 files written."),
-		flushSeconds:   f.Histogram("flush_duration_seconds", "Time of a flush.", seconds(0.01)),
-		held:           f.Counter("flush_held_seconds_total", "Time that flushes waited for compaction, which was behind. Writes wait then as well."),
-		logRefused:     f.Counter("log_full_refusals_total", "Writes refused because the write-ahead log had reached its greatest size and nothing could be flushed."),
-		unknownRefused: f.Counter("new_series_refused_samples_total", "Samples refused because their series was new and there was no memory for more series (storage.memory). Senders repeat them."),
+		samples:        f.Counter("samples_appended_total", "Total number of float samples durably stored."),
+		histograms:     f.Counter("histograms_appended_total", "Total number of native histogram samples durably stored."),
+		exemplars:      f.Counter("exemplars_appended_total", "Total number of exemplars durably stored."),
+		rejected:       f.CounterVec("rejected_total", "Total number of samples rejected by the storage engine, by reason.", "reason"),
+		appendSeconds:  f.Histogram("append_duration_seconds", "Duration of appends, including the WAL sync.", seconds(0.0005)),
+		appendFailures: f.Counter("append_failures_total", "Total number of failed appends."),
+		ofTenant:       instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably stored per tenant, including native histograms.", "tenant"),
+		flushes:        f.Counter("flushes_total", "Total number of memtables flushed to Parquet and committed."),
+		flushFailures:  f.Counter("flush_failures_total", "Total number of failed flushes. Failed flushes are retried."),
+		flushedSamples: f.Counter("flushed_samples_total", "Total number of samples written to level 0 files."),
+		flushedBy:      f.Counter("flushed_bytes_total", "Total bytes written to level 0 files."),
+		flushSeconds:   f.Histogram("flush_duration_seconds", "Duration of flushes.", seconds(0.01)),
+		held:           f.Counter("flush_held_seconds_total", "Total time that flushes waited for compaction to catch up. Writes can be delayed during this time."),
+		logRefused:     f.Counter("log_full_refusals_total", "Total number of writes rejected because the WAL reached storage.max_log while flushes were failing."),
+		unknownRefused: f.Counter("new_series_refused_samples_total", "Total number of samples rejected because storage.memory had no room for new series. Clients retry these samples."),
 		spread:         newSpreadMetrics(f),
 		wal:            wal.NewMetrics(reg),
-		walTorn:        f.Counter("wal_torn_total", "Torn tails truncated from the newest segment at start."),
-		walDamaged:     f.Counter("wal_damaged_records_total", "Damaged WAL records skipped at start."),
-		walOrphans:     f.Counter("wal_orphan_samples_total", "Samples lost because the definition of their series was damaged."),
+		walTorn:        f.Counter("wal_torn_total", "Total number of torn writes truncated from the end of the WAL at startup."),
+		walDamaged:     f.Counter("wal_damaged_records_total", "Total number of corrupt WAL records skipped at startup."),
+		walOrphans:     f.Counter("wal_orphan_samples_total", "Total number of samples lost because their series was defined in a corrupt WAL record."),
 	}
 }
 
@@ -107,8 +107,8 @@ type spreadMetrics struct {
 
 func newSpreadMetrics(f instrument.Factory) *spreadMetrics {
 	return &spreadMetrics{
-		dates:   f.Gauge("flush_dates", "Different days (UTC) that the tenant that was flushed last had samples of."),
-		flushes: f.Counter("scattered_flushes_total", "Flushes of a tenant's samples that are spread over more than 60 days."),
+		dates:   f.Gauge("flush_dates", "Number of distinct UTC days covered by the samples of the most recently flushed tenant."),
+		flushes: f.Counter("scattered_flushes_total", "Total number of flushes in which a tenant's samples covered more than 60 distinct days."),
 	}
 }
 
@@ -127,8 +127,8 @@ func (p *spreadMetrics) scattered(log *slog.Logger, now time.Time, t series.Tena
 		p.unheard++
 		return
 	}
-	log.Warn("flushed samples of very many days: a backfill, or a sender with a wrong clock",
-		"tenant", t, "days", s.days, "series", s.which.Labels().String(), "days_of_series", s.most, "flushes_since_last_warning", p.unheard)
+	log.Warn("flushed samples span many days; this indicates a backfill or a client with an incorrect clock",
+		"tenant", t, "days", s.days, "series", s.which.Labels().String(), "series_days", s.most, "flushes_since_last_warning", p.unheard)
 	p.warned, p.unheard = now, 0
 }
 
@@ -153,10 +153,10 @@ func newTenantMetrics(known func() map[series.Tenant]int, snapshot func() *catal
 	}
 	return &tenantMetrics{
 		known: known, snapshot: snapshot,
-		series: describe("known_series", "Series that this node knows: written to within storage.series_idle, or not flushed yet."),
-		files:  describe("files", "Live files."),
-		bytes:  describe("file_bytes", "Size of live files."),
-		rows:   describe("file_rows", "Rows of live files. A sample that was written twice counts twice until its files are merged."),
+		series: describe("known_series", "Number of active series per tenant on this node: those written to within storage.series_idle or not yet flushed."),
+		files:  describe("files", "Number of live files per tenant."),
+		bytes:  describe("file_bytes", "Total size of live files per tenant."),
+		rows:   describe("file_rows", "Number of rows in live files per tenant. Duplicate samples are counted until their files are compacted."),
 	}
 }
 

@@ -16,11 +16,11 @@ func TestTenantMetrics(t *testing.T) {
 	}
 	check := func(rows string) {
 		t.Helper()
-		want := `# HELP herringbone_tenant_appended_samples_total Samples made durable, native histograms included.
+		want := `# HELP herringbone_tenant_appended_samples_total Total number of samples durably stored per tenant, including native histograms.
 # TYPE herringbone_tenant_appended_samples_total counter
 herringbone_tenant_appended_samples_total{tenant="default"} 2
 herringbone_tenant_appended_samples_total{tenant="other"} 1
-# HELP herringbone_tenant_known_series Series that this node knows: written to within storage.series_idle, or not flushed yet.
+# HELP herringbone_tenant_known_series Number of active series per tenant on this node: those written to within storage.series_idle or not yet flushed.
 # TYPE herringbone_tenant_known_series gauge
 herringbone_tenant_known_series{tenant="default"} 1
 herringbone_tenant_known_series{tenant="other"} 1
@@ -33,11 +33,11 @@ herringbone_tenant_known_series{tenant="other"} 1
 	}
 	check("")
 	r.flush()
-	check(`# HELP herringbone_tenant_file_rows Rows of live files. A sample that was written twice counts twice until its files are merged.
+	check(`# HELP herringbone_tenant_file_rows Number of rows in live files per tenant. Duplicate samples are counted until their files are compacted.
 # TYPE herringbone_tenant_file_rows gauge
 herringbone_tenant_file_rows{tenant="default"} 2
 herringbone_tenant_file_rows{tenant="other"} 1
-# HELP herringbone_tenant_files Live files.
+# HELP herringbone_tenant_files Number of live files per tenant.
 # TYPE herringbone_tenant_files gauge
 herringbone_tenant_files{tenant="default"} 1
 herringbone_tenant_files{tenant="other"} 1

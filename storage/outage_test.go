@@ -138,7 +138,7 @@ func TestLogIsBoundedWhileTheCatalogIsAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.flushed()
-	if n := strings.Count(a.log.String(), "refusing writes"); n != 1 {
+	if n := strings.Count(a.log.String(), "rejecting writes"); n != 1 {
 		t.Errorf("%d lines say that writes are refused", n)
 	}
 }

@@ -289,14 +289,14 @@ func (in *Ingester) Place(ctx context.Context, generation uint64, frames [][]byt
 func (in *Ingester) placeFrame(g *generation, frame []byte, log func() error) (h head.FrameHeader, next uint16, err error) {
 	h, payload := head.ParseFrame(frame)
 	if h.Origin == 0 || h.Origin == g.peers.Origin() {
-		return h, 0, series.Errorf(series.ErrInvalid, "frame of origin %d", h.Origin)
+		return h, 0, series.Errorf(series.ErrInvalid, "invalid origin %d in WAL frame", h.Origin)
 	}
 	p, err := g.reader.Load().Origin(h.Origin).Place(h, payload, log)
 	if errors.Is(err, head.ErrGap) {
-		err = fmt.Errorf("%w: %w", series.ErrInvalid, err)
+		err = series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	if err != nil {
-		return h, 0, fmt.Errorf("append log record of another replica: %w", series.Classify(err))
+		return h, 0, fmt.Errorf("append replicated WAL record: %w", series.Classify(err))
 	}
 	if !p.Old {
 		in.written.Add(p.Tenant, &p.Times)
@@ -341,7 +341,7 @@ func (in *Ingester) Restore(generation uint64, frame []byte) error {
 	case g.logOnly.Load():
 		return in.notReadBackLocked()
 	case g == in.active: // What is added to its log after a frame that is not there would help nobody.
-		return series.Errorf(series.ErrNotReady, "generation %d still takes writes here", generation)
+		return series.Errorf(series.ErrNotReady, "WAL segment %d is still accepting writes on this node", generation)
 	}
 	_, _, err := in.placeFrame(g, frame, nil)
 	in.announceArrival()
@@ -354,11 +354,11 @@ func (in *Ingester) adopt(number uint64) (*generation, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.active == nil || in.active.seq <= number {
-		return nil, series.Errorf(series.ErrNotReady, "generation %d is still open here", number)
+		return nil, series.Errorf(series.ErrNotReady, "WAL segment %d is still open on this node", number)
 	}
 	at, found := slices.BinarySearchFunc(in.frozen, number, func(g *generation, n uint64) int { return cmp.Compare(g.seq, n) })
 	if !found && !in.fitsLocked(0, in.opts.MaxFrozen+1) && (in.flushed == nil || in.flushed.seq < number) {
-		return nil, series.Errorf(series.ErrNotReady, "there is no memory for generation %d until others are flushed", number)
+		return nil, series.Errorf(series.ErrNotReady, "not enough memory for WAL segment %d until earlier segments are flushed", number)
 	}
 	if !found {
 		in.frozen = slices.Insert(slices.Clone(in.frozen), at, in.newGeneration(number, nil))

@@ -92,7 +92,7 @@ func (q *question) encode() []byte {
 // parse returns a question and its matchers.
 func parse(text []byte) (q question, sets [][]*promlabels.Matcher, err error) {
 	if err := json.Unmarshal(text, &q); err != nil {
-		return q, nil, fmt.Errorf("read question of another node: %w: %w", series.ErrInvalid, err)
+		return q, nil, series.Errorf(series.ErrInvalid, "decode peer request: %w", err)
 	}
 	if _, err := series.ParseTenant(string(q.Tenant)); err != nil {
 		return q, nil, err
@@ -102,7 +102,7 @@ func parse(text []byte) (q question, sets [][]*promlabels.Matcher, err error) {
 		for _, m := range list {
 			read, err := promlabels.NewMatcher(m.Type, string(m.Name), string(m.Value))
 			if err != nil {
-				return q, nil, fmt.Errorf("read matcher of another node: %w: %w", series.ErrInvalid, err)
+				return q, nil, series.Errorf(series.ErrInvalid, "decode matcher in peer request: %w", err)
 			}
 			sets[i] = append(sets[i], read)
 		}
@@ -163,7 +163,7 @@ func each(ctx context.Context, groups []AskedNodes, q question, begin func(group
 		err = errors.Join(err, <-errs)
 	}
 	if err != nil {
-		return fmt.Errorf("read unflushed samples of other nodes: %w", err)
+		return fmt.Errorf("read unflushed samples from peers: %w", err)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (o *Asker) generations(ctx context.Context, q question) ([]*head.Generation
 
 func (r *received) take(ctx context.Context, part []byte) error {
 	if err := errors.Join(r.reader.Definitions(part), r.reader.Samples(part)); err != nil {
-		return fmt.Errorf("read series of another node: %w", err)
+		return fmt.Errorf("read series from peer: %w", err)
 	}
 	now := r.Bytes() + r.known.Bytes()
 	grown := now - r.reserved
@@ -256,7 +256,7 @@ func (o *Asker) Labels(ctx context.Context, t series.Tenant, name string, q seri
 	return collect(ctx, o.Groups(), asked, func() []string { return nil }, func(list *[]string, part []byte) error {
 		var read [][]byte
 		if err := json.Unmarshal(part, &read); err != nil {
-			return fmt.Errorf("read labels of another node: %w", err)
+			return fmt.Errorf("read labels from peer: %w", err)
 		}
 		for _, s := range read {
 			*list = append(*list, string(s))
@@ -269,7 +269,7 @@ func (o *Asker) Labels(ctx context.Context, t series.Tenant, name string, q seri
 func (o *Asker) Tables(ctx context.Context, t series.Tenant) ([][]catalog.Table, error) {
 	return collect(ctx, o.Groups(), question{Kind: askTables, Tenant: t}, func() []catalog.Table { return nil }, func(list *[]catalog.Table, part []byte) error {
 		if err := json.Unmarshal(part, list); err != nil {
-			return fmt.Errorf("read tables of another node: %w", err)
+			return fmt.Errorf("read tables from peer: %w", err)
 		}
 		return nil
 	})
@@ -318,7 +318,7 @@ func (o *Asker) VersionOf(ctx context.Context, t series.Tenant) (string, error) 
 	}
 	text, err := json.Marshal(version)
 	if err != nil {
-		return "", fmt.Errorf("write what other nodes have seen: %w", err)
+		return "", fmt.Errorf("encode peer write versions: %w", err)
 	}
 	return string(text), nil
 }
@@ -353,7 +353,7 @@ func (o *Asker) ChangedSince(ctx context.Context, t series.Tenant, version strin
 func readWritten(a *writes, part []byte) error {
 	*a = writes{}
 	if err := json.Unmarshal(part, a); err != nil {
-		return fmt.Errorf("read what was written to another node: %w", err)
+		return fmt.Errorf("read recent writes from peer: %w", err)
 	}
 	return nil
 }

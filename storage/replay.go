@@ -96,14 +96,14 @@ func (in *Ingester) settleOtherLogs(ctx context.Context) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("look for the log of a cluster: %w", err)
+			return fmt.Errorf("check for a cluster WAL: %w", err)
 		}
 		for _, segment := range left {
 			if segment <= in.catalog.Snapshot().ShardFlushed(shard) {
 				continue
 			}
 			_, err := wal.Verify(in.fs, log, segment, true, func([]byte) error {
-				return series.Errorf(series.ErrInvalid, "%s has samples of a cluster that are not in files: start the node with cluster.replicas as before", log)
+				return series.Errorf(series.ErrInvalid, "%s contains unflushed samples from cluster mode: start the node with its previous cluster.replicas setting", log)
 			})
 			if err != nil {
 				return err
@@ -121,7 +121,7 @@ func (in *Ingester) flushOwnLog(ctx context.Context) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("look for the log of this node alone: %w", err)
+		return fmt.Errorf("check for a standalone WAL: %w", err)
 	}
 	alone, err := newIngester(in.fs, in.bucket, in.catalog, o, prometheus.NewRegistry(), in.log)
 	if err != nil {
@@ -132,7 +132,7 @@ func (in *Ingester) flushOwnLog(ctx context.Context) error {
 		err = alone.Flush(ctx)
 	}
 	if err = errors.Join(err, alone.Close()); err != nil {
-		return fmt.Errorf("flush the log of this node alone: %w", err)
+		return fmt.Errorf("flush the standalone WAL: %w", err)
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (in *Ingester) openLocked() error {
 	if !series.DiskFull(err) {
 		return err
 	}
-	in.log.Error("refusing writes: no disk space for the write-ahead log", "err", err)
+	in.log.Error("rejecting writes: no disk space for the WAL", "err", err)
 	in.active = in.newGeneration(seq, wal.Failed(seq, err))
 	in.announceLocked()
 	return nil
@@ -202,7 +202,7 @@ func backfillTables(ctx context.Context, c *catalog.Catalog, opened *FileCache, 
 	if snapshot.TablesComplete() {
 		return nil
 	}
-	log.Info("reading the columns of files that are older than the catalog's list of tables", "files", snapshot.Len())
+	log.Info("adding the columns of older files to the catalog's SQL schema", "files", snapshot.Len())
 	found := tableUnion{}
 	complete := true
 	for f := range snapshot.All() {
@@ -212,7 +212,7 @@ func backfillTables(ctx context.Context, c *catalog.Catalog, opened *FileCache, 
 		err := backfillFile(ctx, opened, f, found)
 		switch {
 		case errors.Is(err, series.ErrCorrupt):
-			log.Error("SQL does not know the columns of a damaged file", "err", err)
+			log.Error("columns of a corrupt file are missing from the SQL schema", "err", err)
 			complete = false
 		case err != nil:
 			return fmt.Errorf("backfill tables: %w", err)
@@ -239,7 +239,7 @@ func backfillFile(ctx context.Context, opened *FileCache, f *catalog.File, found
 	defer release()
 	metrics, err := r.Metrics()
 	if err != nil {
-		return fmt.Errorf("read metrics of file %s: %w", f.Name, err)
+		return fmt.Errorf("read metric names from file %s: %w", f.Name, err)
 	}
 	for _, m := range metrics {
 		found.add(catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})

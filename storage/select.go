@@ -60,7 +60,7 @@ func (r *Querier) readView(ctx context.Context, ask func(OtherMemories) ([]*head
 		view.Close()
 		before = after
 	}
-	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during each of %d attempts to read them", maxLooks)
+	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during all %d attempts to read them; try again", maxLooks)
 }
 
 func (r *Querier) asksOthers() bool { return r.others != nil && r.others.Any() }
@@ -635,7 +635,7 @@ func (r *Querier) current(ctx context.Context) error {
 	}
 	if lack := series.PartialOf(ctx); lack != nil && r.neighbours != nil {
 		if names := r.neighbours.Unflushed(); len(names) > 0 {
-			lack.Lacks(fmt.Sprintf("the newest ones of node %s are in no file yet, and this node cannot ask for them; nodes with a section cluster in their configuration show all",
+			lack.Lacks(fmt.Sprintf("recent samples on node %s are not flushed yet, and this node cannot query other nodes; add a cluster block to its configuration to include them",
 				strings.Join(names, ", ")))
 		}
 	}

@@ -181,7 +181,7 @@ func TestWarningOfSpreadSamples(t *testing.T) {
 		}
 		r.append(b)
 		r.flush()
-		if got, want := strings.Count(text.String(), "samples of very many days"), min(i, 1); got != want {
+		if got, want := strings.Count(text.String(), "samples span many days"), min(i, 1); got != want {
 			t.Fatalf("%d warnings after flush %d:\n%s", got, i, text.String())
 		}
 	}

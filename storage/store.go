@@ -228,7 +228,7 @@ const lockPatience = 2 * time.Second
 // files of one name.
 func Lock(dir string) (release func() error, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make data directory: %w", err)
+		return nil, fmt.Errorf("create data directory: %w", err)
 	}
 	name := filepath.Join(dir, "LOCK")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)

@@ -236,7 +236,7 @@ func (u *Usage) Run(ctx context.Context) error {
 
 func (u *Usage) tell(err error) {
 	if err != nil {
-		u.log.Warn("could not write down what tenants have used, will try again", "err", err)
+		u.log.Warn("failed to save tenant usage; will retry", "err", err)
 	}
 }
 
@@ -290,7 +290,7 @@ func (u *Usage) CountSeries(ctx context.Context) error {
 			}
 			now, err := u.seriesOf(ctx, d)
 			if err != nil {
-				return fmt.Errorf("count the series of tenant %s: %w", d.Tenant, err)
+				return fmt.Errorf("count series for tenant %s: %w", d.Tenant, err)
 			}
 			now.All[usage.StoredBytes] = bytes
 			counted = append(counted, now)

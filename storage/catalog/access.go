@@ -41,11 +41,11 @@ func scanAccessState(from scanner) (accessState, error) {
 	var s accessState
 	var digest, sum int64
 	if err := from.Scan(&s.Version, &s.Rows, &digest, &sum); err != nil {
-		return s, stateError("state of access", err)
+		return s, stateError("access state", err)
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
-		return s, series.Errorf(series.ErrCorrupt, "state of access: its checksum is wrong")
+		return s, series.Errorf(series.ErrCorrupt, "access state is corrupt: checksum mismatch")
 	}
 	return s, nil
 }
@@ -60,14 +60,14 @@ func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err
 	err = each(ctx, t, "access", func(row scanner) error {
 		var name, value string
 		if err := row.Scan(&name, &value); err != nil {
-			return fmt.Errorf("read access: %w", err)
+			return fmt.Errorf("read access table: %w", err)
 		}
 		a.Notes[name] = value
 		got.add(1, name, value)
 		return nil
 	}, `SELECT name, value FROM access`)
 	if err == nil && got != want {
-		err = series.Errorf(series.ErrCorrupt, "access has %d rows with digest %08x, there should be %d with %08x", got.Rows, got.Digest, want.Rows, want.Digest)
+		err = series.Errorf(series.ErrCorrupt, "access table is corrupt: row count %d and digest %08x, expected %d and %08x", got.Rows, got.Digest, want.Rows, want.Digest)
 	}
 	return a, err
 }
@@ -79,7 +79,7 @@ func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error)
 		return err
 	})
 	if err != nil {
-		return Access{}, fmt.Errorf("read who may ask: %w", err)
+		return Access{}, fmt.Errorf("read tenants and tokens: %w", err)
 	}
 	return a, nil
 }
@@ -126,7 +126,7 @@ func (c *Catalog) NoteAccess(ctx context.Context, name string, change func(old s
 	case refused != nil:
 		return refused
 	case err != nil:
-		return fmt.Errorf("note %s: %w", name, err)
+		return fmt.Errorf("save %s: %w", name, err)
 	}
 	return nil
 }

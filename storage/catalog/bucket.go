@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"herringbone/storage/human"
 )
 
 // BucketNote returns what is noted of the bucket under a name, "" if nothing is.
@@ -15,7 +17,7 @@ func (c *Catalog) BucketNote(ctx context.Context, name string) (value string, er
 		return err
 	})
 	if err != nil {
-		return "", fmt.Errorf("read %s of the bucket: %w", name, err)
+		return "", fmt.Errorf("read bucket property %s: %w", name, err)
 	}
 	return value, nil
 }
@@ -49,7 +51,7 @@ func (c *Catalog) NoteBucket(ctx context.Context, name string, change func(old s
 		return err
 	})
 	if err != nil {
-		return "", fmt.Errorf("note %s of the bucket: %w", name, err)
+		return "", fmt.Errorf("save bucket property %s: %w", name, err)
 	}
 	return value, nil
 }
@@ -68,7 +70,7 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 		return t.QueryRow(ctx, `SELECT count(*) FROM files WHERE name IN (`+Placeholders(len(args))+`)`, args...).Scan(&n)
 	})
 	if err != nil {
-		return 0, fmt.Errorf("look for files of %d objects: %w", len(names), err)
+		return 0, fmt.Errorf("look up %s in the catalog: %w", human.Count(len(names), "object"), err)
 	}
 	return n, nil
 }

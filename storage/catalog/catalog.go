@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
@@ -189,7 +190,7 @@ func (c *Catalog) start(ctx context.Context) (err error) {
 		return fmt.Errorf("check database: %w", err)
 	}
 	if len(found) > 0 {
-		return series.Errorf(series.ErrCorrupt, "check database: %s", strings.Join(found, "; "))
+		return series.Errorf(series.ErrCorrupt, "database is corrupt: %s", strings.Join(found, "; "))
 	}
 	if err := c.db.Migrate(ctx); err != nil {
 		return err
@@ -325,21 +326,21 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_catalog_")
 	return &metrics{
-		commits:          f.CounterVec("commits_total", "Edits of the catalog, by result: committed, repeated (changed nothing), conflict, invalid, error.", "result"),
-		commitSeconds:    f.Histogram("commit_seconds", "Time of an edit of the catalog, from call to durable.", prometheus.ExponentialBuckets(0.001, 2, 14)),
-		files:            f.Gauge("files", "Live files."),
-		version:          f.Gauge("version", "Number of the last edit that this process has seen."),
-		tombstones:       f.Gauge("tombstones", "Live tombstones: deletes and rules of retention that hide rows of files."),
-		orphanCandidates: f.Gauge("suspects", "Objects that no file of the catalog names, as of the last look."),
-		quarantined:      f.Gauge("quarantined_files", "Live files that were found damaged."),
-		versionChecks:    f.Counter("version_checks_total", "Queries of a shared database for the version of the catalog. Reads that wait share one."),
-		followErrors:     f.Counter("follow_errors_total", "Failures to hear from a shared database what other nodes have committed."),
-		unavailable:      f.Gauge("unavailable", "1 if the catalog's database did not answer when it was last asked."),
-		wentBack:         f.Counter("went_back_total", "Times that a shared database had lost commits, as in a failover to a lagging standby."),
-		restored:         f.Counter("commits_restored_total", "Commits of this process that a database had lost and that were repeated."),
-		metadataWrites:   f.Counter("metadata_writes_total", "Metric metadata rows written because they were new or had not been written for long."),
-		refusedRows:      f.Counter("refused_rows_total", "Rows about tables or metadata of metrics that the database refused because of their content."),
-		metadataBytes:    f.Gauge("metadata_cache_bytes", "Memory for metric metadata that is known to be stored."),
+		commits:          f.CounterVec("commits_total", "Total number of catalog commits, by result: committed, repeated (no change), conflict, invalid or error.", "result"),
+		commitSeconds:    f.Histogram("commit_seconds", "Duration of catalog commits, until the change is durable.", prometheus.ExponentialBuckets(0.001, 2, 14)),
+		files:            f.Gauge("files", "Number of live files."),
+		version:          f.Gauge("version", "Latest catalog version seen by this process."),
+		tombstones:       f.Gauge("tombstones", "Number of active tombstones from delete requests and retention rules."),
+		orphanCandidates: f.Gauge("suspects", "Number of orphan candidates (objects that the catalog does not reference) at the last check."),
+		quarantined:      f.Gauge("quarantined_files", "Number of live files quarantined as corrupt."),
+		versionChecks:    f.Counter("version_checks_total", "Total number of catalog version queries sent to a shared database. Concurrent reads share one query."),
+		followErrors:     f.Counter("follow_errors_total", "Total number of failures to fetch other nodes' commits from a shared database."),
+		unavailable:      f.Gauge("unavailable", "Whether the most recent request to the catalog database got no response (1) or not (0)."),
+		wentBack:         f.Counter("went_back_total", "Total number of times a shared database lost commits, for example in a failover to a lagging standby."),
+		restored:         f.Counter("commits_restored_total", "Total number of commits that this process reapplied after the database lost them."),
+		metadataWrites:   f.Counter("metadata_writes_total", "Total number of metric metadata rows written because they were new or due for a refresh."),
+		refusedRows:      f.Counter("refused_rows_total", "Total number of table schema and metric metadata rows that the database rejected because of their content."),
+		metadataBytes:    f.Gauge("metadata_cache_bytes", "Memory used by the cache of stored metric metadata."),
 	}
 }
 
@@ -390,7 +391,7 @@ func (c *Catalog) clock(ctx context.Context, t *transaction) (now int64, err err
 		return c.opts.now().UnixMilli(), nil
 	}
 	if err := t.QueryRow(ctx, `SELECT `+t.Now()).Scan(&now); err != nil {
-		return 0, fmt.Errorf("ask the database for the time: %w", err)
+		return 0, fmt.Errorf("read database time: %w", err)
 	}
 	return now, nil
 }
@@ -403,7 +404,7 @@ func (c *Catalog) Purge(ctx context.Context, ids []string) error {
 	defer c.writing.Unlock()
 	err := c.db.Change(ctx, func(t *transaction) error { return purge(ctx, t, ids) })
 	if err != nil {
-		return fmt.Errorf("purge %d files: %w", len(ids), err)
+		return fmt.Errorf("purge %s: %w", human.Count(len(ids), "file"), err)
 	}
 	return nil
 }
@@ -420,7 +421,7 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 		where, list := `WHERE id IN (`+Placeholders(len(page))+`)`, anyList(page)
 		err := eachFile(ctx, t, func(r *fileRow, err error) error {
 			if err == nil && r.DeletedAt == 0 {
-				err = fmt.Errorf("file %s is live: %w", r.ID, ErrConflict)
+				err = series.Errorf(ErrConflict, "file %s is still live", r.ID)
 			}
 			st.Purged = max(st.Purged, r.Changed)
 			return err
@@ -429,7 +430,7 @@ func purge(ctx context.Context, t *transaction, ids []string) error {
 			return err
 		}
 		if _, err := t.Exec(ctx, `DELETE FROM files `+where, list...); err != nil {
-			return fmt.Errorf("forget files: %w", err)
+			return fmt.Errorf("delete file records: %w", err)
 		}
 	}
 	return writeState(ctx, t, st)

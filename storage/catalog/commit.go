@@ -74,7 +74,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	if s = c.Snapshot(); !done.Repeated && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
 		c.publish(s.Apply(done.Change), nil) // Nobody else committed since: this is all that is new.
 	} else if err := c.refresh(ctx); err != nil {
-		return nil, "error", fmt.Errorf("read what was committed: %w", err)
+		return nil, "error", fmt.Errorf("read back commit: %w", err)
 	}
 	c.remember(e, &done.Change)
 	return c.current.Load(), result, nil
@@ -106,9 +106,9 @@ func (c *Catalog) Receipt(ctx context.Context, id string) (Tombstone, error) {
 	})
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return Tombstone{}, fmt.Errorf("receipt %.40q: %w", id, ErrUnknown)
+		return Tombstone{}, fmt.Errorf("delete request %.40q: %w", id, ErrUnknown)
 	case err != nil:
-		return Tombstone{}, fmt.Errorf("receipt %.40q: %w", id, err)
+		return Tombstone{}, fmt.Errorf("delete request %.40q: %w", id, err)
 	}
 	return *found, nil
 }
@@ -126,7 +126,7 @@ func (c *Catalog) Receipts(ctx context.Context, tenant series.Tenant, limit int)
 		return eachTombstone(ctx, t, collect, `WHERE cause = ? AND ? IN ('', tenant) ORDER BY seq DESC, id DESC LIMIT ?`, string(Deleted), string(tenant), limit)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list receipts: %w", err)
+		return nil, fmt.Errorf("list delete requests: %w", err)
 	}
 	return list, nil
 }
@@ -208,7 +208,7 @@ func (w *edition) done(ctx context.Context, t *transaction) (bool, error) {
 	case errors.Is(err, sql.ErrNoRows):
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("look for token: %w", err)
+		return false, fmt.Errorf("look up commit token: %w", err)
 	}
 	w.Repeated, w.Change = true, Change{Version: version}
 	return true, nil
@@ -228,7 +228,7 @@ func (w *edition) version(st catalogState) int64 {
 func (w *edition) needs(ctx context.Context, t *transaction) error {
 	_, err := live(ctx, t, w.edit.Needs)
 	if err != nil {
-		return fmt.Errorf("look for needed files: %w", err)
+		return fmt.Errorf("look up required files: %w", err)
 	}
 	return nil
 }
@@ -267,7 +267,7 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 		found := make(map[string]*fileRow, len(page))
 		err := eachFile(ctx, t, func(r *fileRow, err error) error {
 			if err == nil && !slices.Contains(page, r.ID) { // A damaged index leads to another row.
-				err = series.Errorf(series.ErrCorrupt, "the row of file %.40q was found", r.ID)
+				err = series.Errorf(series.ErrCorrupt, "catalog index is corrupt: lookup returned unrelated file %.40q", r.ID)
 			}
 			found[r.ID] = r
 			return err
@@ -278,9 +278,9 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 		for _, id := range page {
 			switch r := found[id]; {
 			case r == nil:
-				return nil, fmt.Errorf("file %s is not known: %w", id, ErrConflict)
+				return nil, series.Errorf(ErrConflict, "file %s not found", id)
 			case r.DeletedAt != 0:
-				return nil, fmt.Errorf("file %s is already removed: %w", id, ErrConflict)
+				return nil, series.Errorf(ErrConflict, "file %s was already removed", id)
 			default:
 				list = append(list, r)
 			}
@@ -307,9 +307,9 @@ func (w *edition) alone(ctx context.Context, t *transaction) error {
 		switch {
 		case errors.Is(err, sql.ErrNoRows):
 		case err != nil:
-			return fmt.Errorf("look for later files: %w", err)
+			return fmt.Errorf("look up newer files: %w", err)
 		default:
-			return fmt.Errorf("add file %s: file %s of the same days was added since version %d: %w", f.ID, id, w.edit.Base, ErrConflict)
+			return series.Errorf(ErrConflict, "add file %s: file %s was added for the same days after version %d", f.ID, id, w.edit.Base)
 		}
 	}
 	return nil
@@ -319,7 +319,7 @@ func (w *edition) add(ctx context.Context, t *transaction) error {
 	list := make([]fileRow, len(w.edit.Add))
 	for i, f := range w.edit.Add {
 		if f.Clean > w.Before.Version { // Tombstones to come would not hide its rows.
-			return series.Errorf(series.ErrInvalid, "add file %s: it is clean up to version %d, the catalog is at %d", f.ID, f.Clean, w.Before.Version)
+			return series.Errorf(series.ErrInvalid, "add file %s: tombstones are applied up to version %d, but the catalog is at version %d", f.ID, f.Clean, w.Before.Version)
 		}
 		if f.Seq == 0 {
 			f.Seq = w.Change.Version
@@ -357,9 +357,9 @@ func mayAdd(ctx context.Context, t *transaction, files []File) error {
 	case errors.Is(err, sql.ErrNoRows):
 		return nil
 	case err != nil:
-		return fmt.Errorf("look for files that are to be added: %w", err)
+		return fmt.Errorf("check for duplicate files: %w", err)
 	}
-	return fmt.Errorf("add file %s: it is %s: %w", name, what, ErrConflict)
+	return series.Errorf(ErrConflict, "add file %s: it is %s", name, what)
 }
 
 // tables writes what the edit's tables have beyond those that are known. Known
@@ -421,7 +421,7 @@ func (w *edition) position(ctx context.Context, t *transaction) error {
 		return err
 	}
 	if p.Segment < old {
-		return fmt.Errorf("files already hold the log of node %s up to segment %d, not only %d: %w", p.Node, old, p.Segment, ErrConflict)
+		return series.Errorf(ErrConflict, "the WAL of node %s is already flushed up to segment %d, which is past segment %d", p.Node, old, p.Segment)
 	}
 	if ofCluster(p.Node) {
 		w.Change.Logs = []WALPosition{*p}
@@ -434,10 +434,10 @@ func (w *edition) position(ctx context.Context, t *transaction) error {
 func (w *edition) token(ctx context.Context, t *transaction) error {
 	_, err := t.Exec(ctx, `INSERT INTO commits (token, version, committed_at) VALUES (?, ?, ?)`, w.edit.Token, w.Change.Version, w.Now)
 	if err != nil {
-		return fmt.Errorf("write token: %w", err)
+		return fmt.Errorf("write commit token: %w", err)
 	}
 	if _, err := t.Exec(ctx, `DELETE FROM commits WHERE committed_at < ?`, w.Now-w.TokenAge.Milliseconds()); err != nil {
-		return fmt.Errorf("forget old tokens: %w", err)
+		return fmt.Errorf("delete old commit tokens: %w", err)
 	}
 	return nil
 }
@@ -483,13 +483,13 @@ func (w *edition) lift(ctx context.Context, t *transaction, st *TombstonesState)
 	for _, id := range w.edit.Lift {
 		err := w.alter(ctx, t, st, id, func(now *Tombstone) error {
 			if now.Done != 0 {
-				return fmt.Errorf("it is already lifted: %w", ErrConflict)
+				return series.Errorf(ErrConflict, "already revoked")
 			}
 			now.Done = max(w.Now, 1) // 0 would mean live.
 			return nil
 		})
 		if err != nil {
-			return fmt.Errorf("lift tombstone %s: %w", id, err)
+			return fmt.Errorf("revoke tombstone %s: %w", id, err)
 		}
 	}
 	return nil
@@ -500,7 +500,7 @@ func (w *edition) alter(ctx context.Context, t *transaction, st *TombstonesState
 	old, err := findTombstone(ctx, t, id)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
-		return fmt.Errorf("it is not known: %w", ErrConflict)
+		return series.Errorf(ErrConflict, "not found")
 	case err != nil:
 		return err
 	}
@@ -511,7 +511,7 @@ func (w *edition) alter(ctx context.Context, t *transaction, st *TombstonesState
 	_, err = t.Exec(ctx, `UPDATE tombstones SET purged = ?, rewritten = ?, done = ?, checksum = ? WHERE id = ?`,
 		now.Purged, now.Rewritten, now.Done, int64(now.Checksum()), id)
 	if err != nil {
-		return fmt.Errorf("write it: %w", err)
+		return fmt.Errorf("update tombstone: %w", err)
 	}
 	if old.Done == 0 {
 		st.Replace(old, &now, w.Change.Version)
@@ -536,7 +536,7 @@ func (w *edition) addTombstones(ctx context.Context, t *transaction, st *Tombsto
 		case err != nil:
 			return fmt.Errorf("add tombstone %s: %w", now.ID, err)
 		case n == 0:
-			return fmt.Errorf("add tombstone %s: its id is already known: %w", now.ID, ErrConflict)
+			return series.Errorf(ErrConflict, "add tombstone %s: duplicate ID", now.ID)
 		}
 		st.Replace(nil, now, w.Change.Version)
 		w.Change.Tombstones = append(w.Change.Tombstones, now)
@@ -559,7 +559,7 @@ func (w *edition) forget(ctx context.Context, t *transaction) error {
 		SELECT id FROM tombstones WHERE done > 0 AND (done < ? OR done < ? AND cause <> ?) ORDER BY done LIMIT ?)`,
 		w.Now-w.ReceiptAge.Milliseconds(), w.Now-expiredAge.Milliseconds(), string(Deleted), forgetAtOnce)
 	if err != nil {
-		return fmt.Errorf("forget old tombstones: %w", err)
+		return fmt.Errorf("delete old tombstones: %w", err)
 	}
 	return nil
 }

@@ -24,10 +24,10 @@ import (
 // refuses to start on it, and Copy goes on with it.
 
 // ErrSame: the database that a catalog is to be copied into is the one it is in.
-var ErrSame = series.Errorf(series.ErrInvalid, "it is the database that the catalog is in")
+var ErrSame = series.Errorf(series.ErrInvalid, "the source and destination are the same database")
 
 // ErrOccupied: the database that a catalog is to be copied into holds another one.
-var ErrOccupied = series.Errorf(series.ErrInvalid, "there is another catalog already")
+var ErrOccupied = series.Errorf(series.ErrInvalid, "the destination already contains another catalog")
 
 // Copy copies a catalog into an empty database, or goes on with one that it began. It
 // returns the number of rows, and done says that all of it was there already. Both are
@@ -70,10 +70,10 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 		return 0, false, err
 	}
 	if name := source.differs(copied, states...); name != "" {
-		return 0, false, series.Errorf(series.ErrCorrupt, "table %s was copied as %+v, and is %+v", name, copied[name], source[name])
+		return 0, false, series.Errorf(series.ErrCorrupt, "copy of table %s does not match the source: got %+v, expected %+v", name, copied[name], source[name])
 	}
 	if after, err := from.leases(ctx); err != nil || after != before {
-		return 0, false, errors.Join(err, fmt.Errorf("catalog %s changed while it was copied: %w", from.db.Place, ErrRunning))
+		return 0, false, errors.Join(err, fmt.Errorf("catalog %s changed during the copy: %w", from.db.Place, ErrRunning))
 	}
 	return n, false, finish(ctx, from, to, source)
 }
@@ -151,7 +151,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 		return err
 	})
 	if err != nil {
-		return false, fmt.Errorf("begin to fill catalog %s: %w", d.db.Place, err)
+		return false, fmt.Errorf("start copying into catalog %s: %w", d.db.Place, err)
 	}
 	return done, nil
 }
@@ -172,7 +172,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 				return err
 			}
 			if s != source[name] {
-				return fmt.Errorf("%s changed while it was copied: %w", name, ErrRunning)
+				return fmt.Errorf("%s changed during the copy: %w", name, ErrRunning)
 			}
 			all[name] = func(t *transaction) error {
 				_, err := t.Exec(ctx, fmt.Sprintf(`UPDATE %s SET %s = ?`, name, strings.Join(columns, " = ?, ")), page[0]...)
@@ -206,7 +206,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 		return rename(ctx, t, from.node, to.node)
 	})
 	if err != nil {
-		return fmt.Errorf("finish catalog %s: %w", to.db.Place, err)
+		return fmt.Errorf("finish copying into catalog %s: %w", to.db.Place, err)
 	}
 	return nil
 }
@@ -312,7 +312,7 @@ func (d *CopyEnd) count(ctx context.Context) (n int64, err error) {
 
 // ErrRunning: a node has joined the cluster of this catalog, or stopped without leaving it
 // less than half a minute ago.
-var ErrRunning = series.Errorf(series.ErrNotReady, "a node uses the catalog")
+var ErrRunning = series.Errorf(series.ErrNotReady, "the catalog is in use by a running node")
 
 // CopyEnd holds a catalog, or will.
 type CopyEnd struct {
@@ -375,7 +375,7 @@ func (d *CopyEnd) leases(ctx context.Context) (sum, error) {
 		return err
 	})
 	if err != nil {
-		return s, fmt.Errorf("look for nodes of catalog %s: %w", d.db.Place, err)
+		return s, fmt.Errorf("list nodes using catalog %s: %w", d.db.Place, err)
 	}
 	return s, nil
 }
@@ -396,7 +396,7 @@ func (s *sum) add(row []any) error {
 		case string:
 			fmt.Fprintf(h, "%d:%s ", len(v), v)
 		default:
-			return fmt.Errorf("a column has a %T", value)
+			return fmt.Errorf("unsupported column type %T", value)
 		}
 	}
 	s.Rows++

@@ -91,7 +91,7 @@ func (d *database) MigrateTo(ctx context.Context, version int64) error {
 		version = known
 	}
 	if version > known {
-		return series.Errorf(series.ErrInvalid, "schema version %d is newer than this program's %d", version, known)
+		return series.Errorf(series.ErrInvalid, "schema version %d is newer than the latest supported version, %d; upgrade Herringbone", version, known)
 	}
 	done, err := p.UpTo(ctx, version)
 	if err != nil {
@@ -132,11 +132,11 @@ func (d *database) notePrograms(ctx context.Context, from int64) {
 func (d *database) tooNew(ctx context.Context, current, known int64) error {
 	var program sql.NullString
 	_ = d.Write.QueryRowContext(ctx, d.placeholders(`SELECT program FROM goose_db_version WHERE version_id = ?`), current).Scan(&program)
-	needs := "a newer version of the program"
+	needs := "a newer version of Herringbone"
 	if program.String != "" {
-		needs = "version " + program.String + " of the program, or a later one"
+		needs = "Herringbone " + program.String + " or later"
 	}
-	return series.Errorf(series.ErrInvalid, "the catalog needs %s, which has changed its tables (schema version %d, this program knows %d)", needs, current, known)
+	return series.Errorf(series.ErrInvalid, "the catalog requires %s: its schema version is %d, but this binary supports only up to %d", needs, current, known)
 }
 
 // Reach connects to the database and changes nothing. It returns an error if this program cannot use
@@ -172,7 +172,7 @@ func (d *database) checkApplied(ctx context.Context, p *goose.Provider, current 
 	}
 	for _, m := range list {
 		if m.State == goose.StatePending && m.Source.Version < current {
-			return series.Errorf(series.ErrCorrupt, "schema version %d is not recorded, but %d is", m.Source.Version, current)
+			return series.Errorf(series.ErrCorrupt, "migration history is corrupt: schema version %d is missing, but %d is recorded", m.Source.Version, current)
 		}
 	}
 	return nil
@@ -190,7 +190,7 @@ func classifyScan(err error) error {
 	if err == nil || errors.Is(err, series.ErrCorrupt) || !strings.Contains(err.Error(), "sql: Scan error") {
 		return err
 	}
-	return series.Errorf(series.ErrCorrupt, "%w", err)
+	return series.Errorf(series.ErrCorrupt, "catalog is corrupt: %w", err)
 }
 
 // transaction is one transaction; statements are written with ? as placeholders. They end with the
@@ -311,7 +311,7 @@ func (s *silence) begin() {
 // patience ends.
 func (d *database) again(ctx context.Context, try func(context.Context, *silence) error) error {
 	if !d.migrated.Load() {
-		return series.Errorf(series.ErrOverload, "%w: it has not since this process was started", ErrUnavailable)
+		return series.Errorf(series.ErrOverload, "%w: no connection has succeeded since startup", ErrUnavailable)
 	}
 	if d.patience == 0 {
 		return try(ctx, &silence{})
@@ -435,7 +435,7 @@ func decodeKey(key, long string) string {
 }
 
 // errRefused: the database cannot store a row, for what is in it.
-var errRefused = errors.New("the database refuses the row")
+var errRefused = errors.New("the database rejected the row")
 
 // rowsAtOnce is how many values a list of a statement should have, as that of IN.
 const rowsAtOnce = 200
@@ -524,7 +524,7 @@ func (d *database) longNames() *goose.Migration {
 				return err
 			}
 			if err := d.shorten(ctx, t, table); err != nil {
-				return fmt.Errorf("long names in %s: %w", table, err)
+				return fmt.Errorf("migrate long metric names in %s: %w", table, err)
 			}
 		}
 		return nil

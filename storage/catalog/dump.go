@@ -43,14 +43,14 @@ var dumpTables = []string{
 	"files", "tables", "tombstones", "wal_positions", "commits", "suspects", "quarantine", "metadata", "usage",
 }
 
-var errCut = errors.New("it ends too early")
+var errCut = errors.New("unexpected end of file")
 
 // readDump makes a new SQLite database, in a file that is not there yet, of what Write wrote.
 // Damage wraps series.ErrCorrupt.
 func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("read a copy of a catalog: %w", err)
+			err = fmt.Errorf("read catalog dump: %w", err)
 		}
 	}()
 	lines := json.NewDecoder(r)
@@ -59,7 +59,7 @@ func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err 
 		return h, err
 	}
 	if h.Format != dumpFormat {
-		return h, series.Errorf(series.ErrInvalid, "its format %d is not %d, the one this program knows", h.Format, dumpFormat)
+		return h, series.Errorf(series.ErrInvalid, "unsupported dump format %d: this binary supports format %d", h.Format, dumpFormat)
 	}
 	d, err := connectSQLite(path)
 	if err != nil {
@@ -82,7 +82,7 @@ func next(lines *json.Decoder, to any) error {
 		err = errCut
 	}
 	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) || errors.Is(err, errCut) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return series.Errorf(series.ErrCorrupt, "%w", err)
+		return series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
 	}
 	return err
 }
@@ -109,16 +109,16 @@ func readTables(ctx context.Context, t *transaction, lines *json.Decoder) error 
 		}
 		var s dumpSection
 		if err := json.Unmarshal(line, &s); err != nil {
-			return series.Errorf(series.ErrCorrupt, "%w", err)
+			return series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
 		}
 		if s.Table == "" {
 			if s.Rows != total {
-				return series.Errorf(series.ErrCorrupt, "it has %d rows, there should be %d", total, s.Rows)
+				return series.Errorf(series.ErrCorrupt, "dump is corrupt: row count is %d, expected %d", total, s.Rows)
 			}
 			return nil
 		}
 		if !slices.Contains(dumpTables, s.Table) {
-			return series.Errorf(series.ErrCorrupt, "table %.40q is not one of a catalog", s.Table)
+			return series.Errorf(series.ErrCorrupt, "dump is corrupt: unknown table %.40q", s.Table)
 		}
 		if _, err := t.Exec(ctx, `DELETE FROM `+s.Table); err != nil { // States begin with a row.
 			return err
@@ -137,10 +137,10 @@ func values(line json.RawMessage, n int) ([]any, error) {
 	decoder := json.NewDecoder(strings.NewReader(string(line)))
 	decoder.UseNumber()
 	if err := decoder.Decode(&row); err != nil {
-		return nil, series.Errorf(series.ErrCorrupt, "%w", err)
+		return nil, series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
 	}
 	if len(row) != n {
-		return nil, series.Errorf(series.ErrCorrupt, "a row has %d values instead of %d", len(row), n)
+		return nil, series.Errorf(series.ErrCorrupt, "dump is corrupt: row has %d values, expected %d", len(row), n)
 	}
 	for i, v := range row {
 		number, ok := v.(json.Number)
@@ -149,7 +149,7 @@ func values(line json.RawMessage, n int) ([]any, error) {
 		}
 		whole, err := number.Int64()
 		if err != nil {
-			return nil, series.Errorf(series.ErrCorrupt, "%w", err)
+			return nil, series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
 		}
 		row[i] = whole
 	}
@@ -189,7 +189,7 @@ func writeDump(ctx context.Context, d *database, at int64, begin func() (io.Writ
 		return lines.Encode(dumpSection{Rows: total})
 	})
 	if err != nil {
-		return h, fmt.Errorf("write a copy of the catalog: %w", err)
+		return h, fmt.Errorf("write catalog dump: %w", err)
 	}
 	return h, nil
 }
@@ -247,14 +247,14 @@ func ReadExported(r io.Reader) (e Exported, err error) {
 	lines := json.NewDecoder(r)
 	var h dumpHeader
 	if err := next(lines, &h); err != nil {
-		return e, fmt.Errorf("read a copy of a catalog: %w", err)
+		return e, fmt.Errorf("read catalog dump: %w", err)
 	}
 	e.Version, e.Logs = h.Version, map[string]uint64{}
 	var s dumpSection
 	for {
 		var line json.RawMessage
 		if err := next(lines, &line); err != nil {
-			return e, fmt.Errorf("read a copy of a catalog: %w", err)
+			return e, fmt.Errorf("read catalog dump: %w", err)
 		}
 		if line[0] != '[' {
 			s = dumpSection{}
@@ -271,7 +271,7 @@ func ReadExported(r io.Reader) (e Exported, err error) {
 			err = e.add(s, row)
 		}
 		if err != nil {
-			return e, fmt.Errorf("read a copy of a catalog: table %s: %w", s.Table, err)
+			return e, fmt.Errorf("read catalog dump: table %s: %w", s.Table, err)
 		}
 	}
 }

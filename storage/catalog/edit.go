@@ -22,7 +22,7 @@ var ErrUnchanged = errors.New("the catalog is unchanged")
 
 // ErrUnavailable: the catalog's database cannot be reached now. Errors that wrap it wrap
 // series.ErrOverload too.
-var ErrUnavailable = errors.New("the catalog's database does not answer")
+var ErrUnavailable = errors.New("the catalog database is unavailable")
 
 // Edit is one change of the catalog, applied whole or not at all.
 type Edit struct {
@@ -71,10 +71,10 @@ type WALPosition struct {
 // series.ErrInvalid.
 func (e *Edit) Validate() error {
 	if e.Token == "" {
-		return series.Errorf(series.ErrInvalid, "edit without a token")
+		return series.Errorf(series.ErrInvalid, "edit has no commit token")
 	}
 	if p := e.WAL; p != nil && (p.Node == "" || p.Segment > math.MaxInt64) {
-		return series.Errorf(series.ErrInvalid, "bad log position %q %d", p.Node, p.Segment)
+		return series.Errorf(series.ErrInvalid, "invalid WAL position %q %d", p.Node, p.Segment)
 	}
 	if err := errors.Join(e.validateTables(), e.validateTombstones()); err != nil {
 		return err
@@ -143,12 +143,12 @@ func (e *Edit) validateTombstones() error {
 	}
 	for _, p := range e.Purged {
 		if p.Tombstone == "" || p.Rows < 0 || p.Files < 0 || ids[p.Tombstone] {
-			return series.Errorf(series.ErrInvalid, "purge of %d rows in %d files for tombstone %.40q", p.Rows, p.Files, p.Tombstone)
+			return series.Errorf(series.ErrInvalid, "invalid purge for tombstone %.40q: rows=%d, files=%d", p.Tombstone, p.Rows, p.Files)
 		}
 	}
 	for _, id := range e.Lift {
 		if id == "" || ids[id] {
-			return series.Errorf(series.ErrInvalid, "lift of tombstone %.40q, without an id or twice in the edit", id)
+			return series.Errorf(series.ErrInvalid, "cannot revoke tombstone %.40q: ID is empty or occurs twice in the edit", id)
 		}
 		ids[id] = true
 	}
@@ -156,7 +156,7 @@ func (e *Edit) validateTombstones() error {
 }
 
 // ErrUnknown: the catalog knows nothing of that id.
-var ErrUnknown = series.Errorf(series.ErrInvalid, "not known to the catalog")
+var ErrUnknown = series.Errorf(series.ErrInvalid, "not found in the catalog")
 
 // Apply returns the snapshot after ch. It copies only the parts that ch touches
 // and, of the sets they are in, the list of parts.

@@ -103,23 +103,23 @@ func (f *File) Validate() error {
 
 func (f *File) fault() string {
 	if _, err := series.ParseTenant(string(f.Tenant)); err != nil {
-		return fmt.Sprintf("bad tenant %.140q", f.Tenant)
+		return fmt.Sprintf("invalid tenant %.140q", f.Tenant)
 	}
 	switch {
 	case f.ID == "":
-		return "no id"
+		return "missing ID"
 	case f.Name == "":
-		return "no name"
+		return "missing name"
 	case !f.Kind.known():
 		return fmt.Sprintf("unknown kind %.40q", f.Kind)
 	case f.Size <= 0 || f.Tail < 0 || f.Tail > f.Size:
-		return fmt.Sprintf("size %d, tail %d", f.Size, f.Tail)
+		return fmt.Sprintf("invalid size %d or tail size %d", f.Size, f.Tail)
 	case f.Rows <= 0 || f.Series <= 0 || f.Series > f.Rows:
-		return fmt.Sprintf("%d rows of %d series", f.Rows, f.Series)
+		return fmt.Sprintf("invalid row count %d or series count %d", f.Rows, f.Series)
 	case f.Level < 0 || f.Seq < 0 || f.Clean < 0:
-		return fmt.Sprintf("level %d, sequence %d, clean up to %d", f.Level, f.Seq, f.Clean)
+		return fmt.Sprintf("invalid level %d, sequence %d or tombstone version %d", f.Level, f.Seq, f.Clean)
 	case f.SamplesDropped && f.Kind.Resolution() == 0:
-		return fmt.Sprintf("samples cannot be dropped in favour of files of kind %q", f.Kind)
+		return fmt.Sprintf("files of kind %q cannot replace raw samples", f.Kind)
 	case f.MinT > f.MaxT:
 		return fmt.Sprintf("time range %d to %d is empty", f.MinT, f.MaxT)
 	case f.Days < 1 || series.Day(f.MinT) < f.Day || series.Day(f.MaxT)-f.Day >= int64(f.Days):
@@ -230,11 +230,11 @@ func (t *Table) Validate() error {
 
 func (t *Table) validateColumns() error {
 	if t.Metric == "" {
-		return series.Errorf(series.ErrInvalid, "table without a name")
+		return series.Errorf(series.ErrInvalid, "table has no name")
 	}
 	for i, l := range t.Labels {
 		if l == "" || l == labels.MetricName || i > 0 && t.Labels[i-1] >= l {
-			return series.Errorf(series.ErrInvalid, "table %.60q: label %.60q is empty, out of order or the metric name", t.Metric, l)
+			return series.Errorf(series.ErrInvalid, "table %.60q: label %.60q is empty, out of order or __name__", t.Metric, l)
 		}
 	}
 	return nil

@@ -44,10 +44,10 @@ func (in *inspection) compare(s *Snapshot) {
 		return
 	}
 	if int64(s.Len()) != in.state.Live || s.Digest() != in.state.Digest {
-		in.find("", "the files in memory are not those in the database")
+		in.find("", "the cached file list does not match the database")
 	}
 	if s.TombstonesState() != in.laid {
-		in.find("", "the tombstones in memory are not those in the database")
+		in.find("", "the cached tombstones do not match the database")
 	}
 }
 
@@ -64,11 +64,11 @@ func (in *inspection) read(ctx context.Context, t *transaction) (err error) {
 		}
 	}
 	if in.counted.Live != in.state.Live || in.counted.Digest != in.state.Digest {
-		in.find("", fmt.Sprintf("%d live files with digest %08x, there should be %d with %08x",
+		in.find("", fmt.Sprintf("live file count is %d with digest %08x, expected %d with digest %08x",
 			in.counted.Live, in.counted.Digest, in.state.Live, in.state.Digest))
 	}
 	if in.counted.Version > in.state.Version {
-		in.find("", fmt.Sprintf("a row of version %d, the state is of %d", in.counted.Version, in.state.Version))
+		in.find("", fmt.Sprintf("a row has version %d, but the catalog state has version %d", in.counted.Version, in.state.Version))
 	}
 	return in.positions(ctx, t)
 }
@@ -85,7 +85,7 @@ func (in *inspection) access(ctx context.Context, t *transaction) error {
 func (in *inspection) usage(ctx context.Context, t *transaction) error {
 	return eachUsage(ctx, t, func(r *usageRow) {
 		if r.Incomplete {
-			in.find("", fmt.Sprintf("what tenant %s has used on day %d (%s) is damaged: it is counted anew from then on", r.Tenant, r.Day.Day, r.part))
+			in.find("", fmt.Sprintf("usage record for tenant %s on day %d (%s) is corrupt; counting restarts from zero", r.Tenant, r.Day.Day, r.part))
 		}
 	}, ``)
 }
@@ -111,7 +111,7 @@ func (in *inspection) tables(ctx context.Context, t *transaction) error {
 		return nil
 	})
 	if err == nil && counted != st {
-		in.find("", fmt.Sprintf("tables are %d rows with digest %08x, there should be %d with %08x", counted.Rows, counted.Digest, st.Rows, st.Digest))
+		in.find("", fmt.Sprintf("table count is %d with digest %08x, expected %d with digest %08x", counted.Rows, counted.Digest, st.Rows, st.Digest))
 	}
 	return err
 }
@@ -139,7 +139,7 @@ func (in *inspection) row(r *fileRow, err error) error {
 func (in *inspection) positions(ctx context.Context, t *transaction) error {
 	list, err := t.Query(ctx, `SELECT node FROM wal_positions`)
 	if err != nil {
-		return fmt.Errorf("read log positions: %w", err)
+		return fmt.Errorf("read WAL positions: %w", err)
 	}
 	var nodes []string
 	for list.Next() {
@@ -150,7 +150,7 @@ func (in *inspection) positions(ctx context.Context, t *transaction) error {
 		nodes = append(nodes, node)
 	}
 	if err := errors.Join(list.Err(), list.Close()); err != nil {
-		return fmt.Errorf("read log positions: %w", err)
+		return fmt.Errorf("read WAL positions: %w", err)
 	}
 	for _, node := range nodes {
 		if _, err := readPosition(ctx, t, node); errors.Is(err, series.ErrCorrupt) {
@@ -180,7 +180,7 @@ func (in *inspection) overlaps() {
 		open = slices.DeleteFunc(open, func(a *File) bool { return place(a, b) != 0 || a.MaxT < b.MinT })
 		for _, a := range open {
 			if unknown := a.MaxName == "" || b.MaxName == ""; unknown || a.MaxName > b.MinName && b.MaxName > a.MinName {
-				in.find(b.ID, fmt.Sprintf("overlaps file %s of the same partition and level %d", a.ID, b.Level))
+				in.find(b.ID, fmt.Sprintf("overlaps file %s in the same partition at level %d", a.ID, b.Level))
 			}
 		}
 		open = append(open, b)
@@ -209,7 +209,7 @@ func (in *inspection) orphanCandidates(ctx context.Context, t *transaction) erro
 			in.find("", err.Error())
 		}
 		if named {
-			in.find("", fmt.Sprintf("object %.200q is an orphan candidate, but a file names it", s.Name))
+			in.find("", fmt.Sprintf("object %.200q is an orphan candidate, but the catalog references it", s.Name))
 		}
 		return nil
 	}, ``)
@@ -223,7 +223,7 @@ func (in *inspection) quarantine(ctx context.Context, t *transaction) error {
 			in.find(q.ID, err.Error())
 		}
 		if !live {
-			in.find(q.ID, "is in quarantine, but not live")
+			in.find(q.ID, "is quarantined but not live")
 		}
 		return nil
 	})
@@ -255,7 +255,7 @@ func (in *inspection) tombstones(ctx context.Context, t *transaction) error {
 		return nil
 	}, ``)
 	if err == nil && counted != st {
-		in.find("", fmt.Sprintf("%d live tombstones with digest %08x, there should be %d with %08x", counted.Live, counted.Digest, st.Live, st.Digest))
+		in.find("", fmt.Sprintf("live tombstone count is %d with digest %08x, expected %d with digest %08x", counted.Live, counted.Digest, st.Live, st.Digest))
 	}
 	in.counted.Version = max(in.counted.Version, st.Version)
 	return err

@@ -20,9 +20,9 @@ type Lease struct {
 
 var (
 	// ErrHeld: another holder has the lease, and it has not expired.
-	ErrHeld = series.Errorf(series.ErrNotReady, "another holder has the lease")
+	ErrHeld = series.Errorf(series.ErrNotReady, "the lease is held by another process")
 	// ErrLost: the lease has expired, or another holder took it.
-	ErrLost = series.Errorf(series.ErrNotReady, "the lease is lost")
+	ErrLost = series.Errorf(series.ErrNotReady, "the lease was lost")
 )
 
 // Acquire takes a lease that nobody has, that has expired or that the same holder has:
@@ -144,9 +144,9 @@ func holds(ctx context.Context, t *transaction) error {
 		l.Name, l.Holder, l.Fence).Scan(&held)
 	switch {
 	case err != nil:
-		return fmt.Errorf("look for lease %s: %w", l.Name, err)
+		return fmt.Errorf("look up lease %s: %w", l.Name, err)
 	case held == 0:
-		return fmt.Errorf("work under lease %s: %w: %w", l.Name, ErrLost, ErrConflict)
+		return series.Errorf(ErrConflict, "commit under lease %s: %w", l.Name, ErrLost)
 	}
 	return nil
 }
@@ -203,7 +203,7 @@ func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
 		return t.Announce(ctx, 0)
 	})
 	if err != nil {
-		return fmt.Errorf("describe the holder of lease %s: %w", l.Name, err)
+		return fmt.Errorf("update holder details for lease %s: %w", l.Name, err)
 	}
 	return nil
 }
@@ -232,7 +232,7 @@ func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Dura
 		return found.Err()
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list holders of leases: %w", err)
+		return nil, fmt.Errorf("list lease holders: %w", err)
 	}
 	return list, nil
 }
@@ -245,7 +245,7 @@ func (c *Catalog) Vacate(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("forget leases: %w", err)
+		return fmt.Errorf("delete old leases: %w", err)
 	}
 	return nil
 }

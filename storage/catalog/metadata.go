@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -24,7 +25,7 @@ func (c *Catalog) PutMetadata(ctx context.Context, tenant series.Tenant, list []
 		return nil
 	}
 	if err := c.writeMetadata(ctx, saidAt(tenant, news, now.UnixMilli())); err != nil {
-		return fmt.Errorf("put metadata of %d metrics: %w", len(news), err)
+		return fmt.Errorf("store metadata for %s: %w", human.Count(len(news), "metric"), err)
 	}
 	c.metrics.metadataBytes.Set(float64(c.metadata.Stored(tenant, news, now.UnixMilli())))
 	return nil
@@ -72,11 +73,11 @@ func (c *Catalog) StoreMetadata(ctx context.Context) error {
 	}
 	err := c.writeMetadata(ctx, list)
 	if err != nil && (errors.Is(err, series.ErrOverload) || ctx.Err() != nil) {
-		return fmt.Errorf("put metadata that waited: %w", err)
+		return fmt.Errorf("store pending metadata: %w", err)
 	}
 	c.waiting.Done(len(list))
 	if err != nil {
-		return fmt.Errorf("put metadata that waited, which is dropped: %w", err)
+		return fmt.Errorf("dropped pending metadata that could not be stored: %w", err)
 	}
 	return nil
 }
@@ -351,7 +352,7 @@ func writeMetadata(ctx context.Context, t *transaction, list []saidMetadata) (re
 				encodeText(m.Type), encodeText(m.Help), encodeText(m.Unit), list[i].first, list[i].last, long}
 		},
 		Skip: func(i int, err error) {
-			refused = append(refused, fmt.Errorf("metadata of metric %.200q: %w", list[i].key.Metric, err))
+			refused = append(refused, fmt.Errorf("metadata for metric %.200q: %w", list[i].key.Metric, err))
 		},
 	})
 	return refused, err

@@ -91,8 +91,8 @@ func TestDamagedMigrations(t *testing.T) {
 // TestOlderProgram: a program that is too old for a catalog says which one it takes, if that was noted.
 func TestOlderProgram(t *testing.T) {
 	for want, note := range map[string]string{
-		"needs version 9.8.7 of the program":   `INSERT INTO goose_db_version (version_id, is_applied, program) VALUES (99, 1, '9.8.7')`,
-		"needs a newer version of the program": `INSERT INTO goose_db_version (version_id, is_applied) VALUES (99, 1)`,
+		"requires Herringbone 9.8.7 or later":     `INSERT INTO goose_db_version (version_id, is_applied, program) VALUES (99, 1, '9.8.7')`,
+		"requires a newer version of Herringbone": `INSERT INTO goose_db_version (version_id, is_applied) VALUES (99, 1)`,
 	} {
 		path, _ := sample(t)
 		c := openSQLite(t, path)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -23,7 +24,7 @@ func (c *Catalog) AddOrphanCandidates(ctx context.Context, names []string) (int,
 		return err
 	})
 	if err != nil {
-		return 0, fmt.Errorf("record %d orphan candidates: %w", len(names), err)
+		return 0, fmt.Errorf("record %s: %w", human.Count(len(names), "orphan candidate"), err)
 	}
 	return n, nil
 }
@@ -60,7 +61,7 @@ func (c *Catalog) OrphanCandidates(ctx context.Context, before time.Time, limit 
 	var list []OrphanCandidate
 	collect := func(s OrphanCandidate, named bool, err error) error {
 		if err == nil && named { // What is removed for being nobody's must be nobody's.
-			err = series.Errorf(series.ErrCorrupt, "orphan candidate %.200q is named by a file", s.Name)
+			err = series.Errorf(series.ErrCorrupt, "orphan candidate %.200q is referenced by the catalog", s.Name)
 		}
 		list = append(list, s)
 		return err
@@ -87,7 +88,7 @@ func (c *Catalog) ForgetOrphanCandidates(ctx context.Context, names []string) er
 		return nil
 	})
 	if err != nil {
-		return fmt.Errorf("forget %d orphan candidates: %w", len(names), err)
+		return fmt.Errorf("clear %s: %w", human.Count(len(names), "orphan candidate"), err)
 	}
 	return nil
 }
@@ -103,7 +104,7 @@ func eachOrphanCandidate(ctx context.Context, t *transaction, visit func(s Orpha
 		}
 		var damage error
 		if int64(s.Checksum()) != sum {
-			damage = series.Errorf(series.ErrCorrupt, "row of orphan candidate %.200q: its checksum is wrong", s.Name)
+			damage = series.Errorf(series.ErrCorrupt, "catalog row for orphan candidate %.200q is corrupt: checksum mismatch", s.Name)
 		}
 		return visit(s, named != 0, damage)
 	}, `SELECT s.name, s.found_at, s.checksum, CASE WHEN f.id IS NULL THEN 0 ELSE 1 END

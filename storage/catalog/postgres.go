@@ -95,7 +95,7 @@ func readPassword(_ context.Context, c *pgx.ConnConfig) error {
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return series.Errorf(series.ErrOverload, "%w: read the password: %w", ErrUnavailable, err)
+		return series.Errorf(series.ErrOverload, "%w: read password: %w", ErrUnavailable, err)
 	}
 	c.Password = strings.TrimSpace(string(text))
 	c.RuntimeParams = maps.Clone(c.RuntimeParams) // Other connections have the same ones.
@@ -134,14 +134,14 @@ func classifyPostgres(err error) error {
 	case code == "XX001" || code == "XX002", // Damaged pages or indexes.
 		// Our statements are fixed, so it is the tables that are not ours any more.
 		code == "42P01" || code == "42703":
-		return series.Errorf(series.ErrCorrupt, "%w", err)
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: %w", err)
 	// What is too long for an index; what is no value of a column; what a constraint forbids.
 	case code == "54000", code[:2] == "22", code[:2] == "23":
 		return fmt.Errorf("%w: %w", errRefused, err)
 	case code == "53100":
-		return fmt.Errorf("%w: %w: %w", err, series.ErrOverload, syscall.ENOSPC)
+		return series.Errorf(series.ErrOverload, "%w: %w", err, syscall.ENOSPC)
 	case code == "53200":
-		return fmt.Errorf("%w: %w: %w", err, series.ErrOverload, syscall.ENOMEM)
+		return series.Errorf(series.ErrOverload, "%w: %w", err, syscall.ENOMEM)
 	case code[:2] == "40", code == "55P03": // Serialisation, deadlock; a lock that took too long.
 		return series.Errorf(series.ErrOverload, "%w", err)
 	// Connections: too many, refused, ended by the administrator, not yet possible; or
@@ -193,21 +193,21 @@ func (t *transaction) Announce(ctx context.Context, version int64) error {
 func (d *database) Listen(ctx context.Context, heard func(version int64)) error {
 	config := d.listening.Copy()
 	if err := readPassword(ctx, config); err != nil {
-		return fmt.Errorf("connect to listen: %w", err)
+		return fmt.Errorf("connect for notifications: %w", err)
 	}
 	c, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
-		return fmt.Errorf("connect to listen: %w", d.classify(err))
+		return fmt.Errorf("connect for notifications: %w", d.classify(err))
 	}
 	defer c.Close(context.WithoutCancel(ctx)) //nolint:errcheck // Nothing was written.
 	if _, err := c.Exec(ctx, `LISTEN `+channel); err != nil {
-		return fmt.Errorf("listen: %w", d.classify(err))
+		return fmt.Errorf("listen for notifications: %w", d.classify(err))
 	}
 	heard(0)
 	for {
 		n, err := c.WaitForNotification(ctx)
 		if err != nil {
-			return fmt.Errorf("listen: %w", d.classify(err))
+			return fmt.Errorf("listen for notifications: %w", d.classify(err))
 		}
 		if version, err := strconv.ParseInt(n.Payload, 10, 64); err == nil {
 			heard(version)

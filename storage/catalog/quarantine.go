@@ -30,7 +30,7 @@ func quarantine(ctx context.Context, t *transaction, q *Quarantined) error {
 	case errors.Is(err, sql.ErrNoRows):
 		return ErrUnknown
 	case err != nil:
-		return fmt.Errorf("look for file: %w", err)
+		return fmt.Errorf("look up file: %w", err)
 	case deletedAt != 0:
 		return nil
 	}
@@ -49,7 +49,7 @@ func (c *Catalog) Acquit(ctx context.Context, fileID string) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("acquit file %.40q: %w", fileID, err)
+		return fmt.Errorf("release file %.40q from quarantine: %w", fileID, err)
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func eachQuarantined(ctx context.Context, t *transaction, visit func(q Quarantin
 		}
 		var damage error
 		if int64(q.Checksum()) != sum {
-			damage = series.Errorf(series.ErrCorrupt, "row of quarantined file %.40q: its checksum is wrong", q.ID)
+			damage = series.Errorf(series.ErrCorrupt, "catalog row for quarantined file %.40q is corrupt: checksum mismatch", q.ID)
 		}
 		return visit(q, deletedAt == 0, damage)
 	}, `SELECT q.file_id, q.what, q.found_at, q.checksum, coalesce(f.name, ''), coalesce(f.deleted_at, 1)
@@ -121,7 +121,7 @@ func eachQuarantined(ctx context.Context, t *transaction, visit func(q Quarantin
 func unquarantine(ctx context.Context, t *transaction, ids ...any) (int64, error) {
 	n, err := affectedRows(t.Exec(ctx, `DELETE FROM quarantine WHERE file_id IN (`+Placeholders(len(ids))+`)`, ids...))
 	if err != nil {
-		return 0, fmt.Errorf("take files out of quarantine: %w", err)
+		return 0, fmt.Errorf("release files from quarantine: %w", err)
 	}
 	return n, nil
 }

@@ -81,7 +81,7 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 		err = eachFile(ctx, t, collect, `WHERE deleted_at = 0`)
 	case s.Version() == st.Version:
 	case s.Version() > st.Version:
-		return nil, series.Errorf(series.ErrCorrupt, "the database went back from version %d to %d", s.Version(), st.Version)
+		return nil, series.Errorf(series.ErrCorrupt, "the database went back from version %d to %d and has lost commits", s.Version(), st.Version)
 	case s.Version() < st.Purged:
 		s = &Snapshot{}
 		err = eachFile(ctx, t, collect, `WHERE deleted_at = 0`)
@@ -115,7 +115,7 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 // that is silently not there.
 func tablesProof(s *Snapshot, st TablesState) error {
 	if s.TablesState() != st {
-		return series.Errorf(series.ErrCorrupt, "tables are %d rows with digest %08x, there should be %d with %08x",
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: table count is %d with digest %08x, expected %d with digest %08x",
 			s.TablesState().Rows, s.TablesState().Digest, st.Rows, st.Digest)
 	}
 	return nil
@@ -125,11 +125,11 @@ func tablesProof(s *Snapshot, st TablesState) error {
 func proof(s *Snapshot, st catalogState) error {
 	switch {
 	case s.Version() != st.Version:
-		return series.Errorf(series.ErrCorrupt, "files are of version %d, the state is of %d", s.Version(), st.Version)
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: files have version %d, but the catalog state has version %d", s.Version(), st.Version)
 	case int64(s.Len()) != st.Live:
-		return series.Errorf(series.ErrCorrupt, "%d live files, there should be %d", int64(s.Len()), st.Live)
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: live file count is %d, expected %d", int64(s.Len()), st.Live)
 	case s.Digest() != st.Digest:
-		return series.Errorf(series.ErrCorrupt, "live files have digest %08x, it should be %08x", s.Digest(), st.Digest)
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: live files have digest %08x, expected %08x", s.Digest(), st.Digest)
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func readTombstones(ctx context.Context, t *transaction, s *Snapshot, anew bool)
 		return nil, err
 	}
 	if read != st {
-		return nil, series.Errorf(series.ErrCorrupt, "%d live tombstones with digest %08x, there should be %d with %08x",
+		return nil, series.Errorf(series.ErrCorrupt, "catalog is corrupt: live tombstone count is %d with digest %08x, expected %d with digest %08x",
 			read.Live, read.Digest, st.Live, st.Digest)
 	}
 	return s.WithTombstones(list, st), nil
@@ -184,7 +184,7 @@ func (c *Catalog) askVersion() error {
 	c.metrics.versionChecks.Inc()
 	now, err := c.db.Version(ctx)
 	if c.answered(err); err != nil {
-		return fmt.Errorf("ask the catalog for its version: %w", err)
+		return fmt.Errorf("read catalog version: %w", err)
 	}
 	if s := c.current.Load(); s != nil && s.Version() == now.version && s.Digest() == now.digest {
 		err = c.restore(ctx)
@@ -256,10 +256,10 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 		case <-ctx.Done():
 			return nil
 		case r := <-c.restored:
-			log.Warn("the catalog's database lost commits, probably in a failover to a lagging standby; this node has repeated its own, but the last commits of other nodes may be missing",
-				"version", r.version, "lost_here", r.lost)
+			log.Warn("the catalog database lost commits, probably in a failover to a lagging standby; this node reapplied its own commits, but recent commits from other nodes may be missing",
+				"version", r.version, "reapplied", r.lost)
 		case rows := <-c.refusals:
-			log.Error("the catalog's database refused some rows because of their content; the samples are stored, but SQL may lack the table or the help text of these metrics",
+			log.Error("the catalog database rejected some rows because of their content; the samples are stored, but the SQL tables or HELP metadata for these metrics may be missing",
 				"rows", len(rows), "first", rows[0])
 		case <-tick.C:
 			err = c.Current(ctx)

@@ -80,7 +80,7 @@ func (c *Catalog) restore(ctx context.Context) error {
 		switch {
 		case errors.Is(err, ErrConflict): // Somebody else has done it, or its objects are not there any more.
 		case err != nil:
-			return fmt.Errorf("commit %s again, which the database has lost: %w", r.edit.Token, err)
+			return fmt.Errorf("reapply lost commit %s: %w", r.edit.Token, err)
 		case !repeated:
 			lost++
 		}

@@ -95,23 +95,23 @@ func scanFile(from scanner) (fileRow, error) {
 	f.Partition, f.Writer = interned(f.Partition), interned(f.Writer)
 	f.MinName, f.MaxName = interned(decodeText(f.MinName)), interned(decodeText(f.MaxName))
 	if tailCRC < 0 || tailCRC > math.MaxUint32 {
-		return r, rowDamage(f, "its tail checksum is out of range")
+		return r, rowDamage(f, "tail checksum is out of range")
 	}
 	if dropped != 0 && dropped != 1 {
-		return r, rowDamage(f, "whether its samples were dropped is neither 0 nor 1")
+		return r, rowDamage(f, "the flag for dropped raw samples is neither 0 nor 1")
 	}
 	f.TailCRC, f.SamplesDropped = uint32(tailCRC), dropped == 1
 	if n, err := hex.Decode(f.SHA256[:], []byte(sum256[:min(len(sum256), 64)])); err != nil || n != len(f.SHA256) || len(sum256) != 64 {
-		return r, rowDamage(f, "its SHA-256 cannot be read")
+		return r, rowDamage(f, "invalid SHA-256")
 	}
 	if int64(r.Sum()) != sum {
-		return r, rowDamage(f, "its checksum is wrong")
+		return r, rowDamage(f, "checksum mismatch")
 	}
 	return r, nil
 }
 
 func rowDamage(f *File, what string) error {
-	return series.Errorf(series.ErrCorrupt, "row of file %.40q (%.200q): %s", f.ID, f.Name, what)
+	return series.Errorf(series.ErrCorrupt, "catalog row for file %.40q (%.200q) is corrupt: %s", f.ID, f.Name, what)
 }
 
 // storedMatcher is a matcher as JSON in the database.
@@ -151,10 +151,10 @@ func parseMatchers(t *Tombstone, matchers, exceptions string) error {
 	var list []storedMatcher
 	var except [][]storedMatcher
 	if err := json.Unmarshal([]byte(matchers), &list); err != nil {
-		return fmt.Errorf("its matchers: %w", err)
+		return fmt.Errorf("decode matchers: %w", err)
 	}
 	if err := json.Unmarshal([]byte(exceptions), &except); err != nil {
-		return fmt.Errorf("its exceptions: %w", err)
+		return fmt.Errorf("decode exceptions: %w", err)
 	}
 	var err error
 	if t.Matchers, err = loadMatchers(list); err != nil {
@@ -175,7 +175,7 @@ func loadMatchers(list []storedMatcher) ([]*labels.Matcher, error) {
 	for _, stored := range list {
 		op, ok := matchType(stored.Op)
 		if !ok {
-			return nil, fmt.Errorf("matcher with the operator %.20q", stored.Op)
+			return nil, fmt.Errorf("unknown matcher operator %.20q", stored.Op)
 		}
 		m, err := labels.NewMatcher(op, stored.Label, stored.Value)
 		if err != nil {
@@ -209,10 +209,10 @@ const positionColumns = `node, segment, changed, checksum`
 func scanPosition(row scanner) (p WALPosition, err error) {
 	var segment, changed, sum int64
 	if err := row.Scan(&p.Node, &segment, &changed, &sum); err != nil {
-		return p, fmt.Errorf("read log position: %w", err)
+		return p, fmt.Errorf("read WAL position: %w", err)
 	}
 	if int64(positionChecksum(p.Node, segment, changed)) != sum {
-		return p, series.Errorf(series.ErrCorrupt, "log position of node %s: its checksum is wrong", p.Node)
+		return p, series.Errorf(series.ErrCorrupt, "WAL position for node %s is corrupt: checksum mismatch", p.Node)
 	}
 	p.Segment = uint64(segment)
 	return p, nil
@@ -222,7 +222,7 @@ func scanPosition(row scanner) (p WALPosition, err error) {
 func clusterPositions(ctx context.Context, t *transaction) (list []WALPosition, err error) {
 	found, err := t.Query(ctx, `SELECT `+positionColumns+` FROM wal_positions WHERE substr(node, 1, 8) = 'replicas'`)
 	if err != nil {
-		return nil, fmt.Errorf("read log positions: %w", err)
+		return nil, fmt.Errorf("read WAL positions: %w", err)
 	}
 	defer found.Close()
 	for found.Next() {
@@ -243,7 +243,7 @@ func writePosition(ctx context.Context, t *transaction, p WALPosition, version i
 		ON CONFLICT (node) DO UPDATE SET segment = excluded.segment, changed = excluded.changed, checksum = excluded.checksum`,
 		p.Node, segment, version, int64(positionChecksum(p.Node, segment, version)))
 	if err != nil {
-		return fmt.Errorf("write log position of node %s: %w", p.Node, err)
+		return fmt.Errorf("write WAL position for node %s: %w", p.Node, err)
 	}
 	return nil
 }
@@ -287,7 +287,7 @@ func lockState(ctx context.Context, t *transaction) (catalogState, error) {
 // stateError is what is wrong if a state, which is always there, was not read.
 func stateError(what string, err error) error {
 	if errors.Is(err, sql.ErrNoRows) {
-		return series.Errorf(series.ErrCorrupt, "%s: its row is missing", what)
+		return series.Errorf(series.ErrCorrupt, "%s is corrupt: row is missing", what)
 	}
 	return fmt.Errorf("read %s: %w", what, err)
 }
@@ -301,7 +301,7 @@ func scanState(from scanner) (catalogState, error) {
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.checksum()) != sum {
-		return s, series.Errorf(series.ErrCorrupt, "catalog state: its checksum is wrong")
+		return s, series.Errorf(series.ErrCorrupt, "catalog state is corrupt: checksum mismatch")
 	}
 	return s, nil
 }
@@ -367,10 +367,10 @@ func scanFact(from scanner) (TableEdit, error) {
 		}
 	}
 	if !whole || int64(f.Sum) != sum {
-		return f, series.Errorf(series.ErrCorrupt, "row of table %.200q: its checksum is wrong", metric)
+		return f, series.Errorf(series.ErrCorrupt, "catalog row for table %.200q is corrupt: checksum mismatch", metric)
 	}
 	if err := json.Unmarshal([]byte(list), &f.Labels); err != nil {
-		return f, series.Errorf(series.ErrCorrupt, "row of table %.200q: its labels: %w", metric, err)
+		return f, series.Errorf(series.ErrCorrupt, "catalog row for table %.200q is corrupt: decode labels: %w", metric, err)
 	}
 	f.Table = f.Table.Shared()
 	return f, nil
@@ -389,11 +389,11 @@ func readTablesState(ctx context.Context, t *transaction) (TablesState, error) {
 	var digest, complete, sum int64
 	err := t.QueryRow(ctx, `SELECT row_count, digest, complete, checksum FROM tables_state WHERE id = 1`).Scan(&s.Rows, &digest, &complete, &sum)
 	if err != nil {
-		return s, stateError("state of tables", err)
+		return s, stateError("table state", err)
 	}
 	s.Digest, s.Complete = uint32(digest), complete != 0
 	if int64(s.Digest) != digest || flagNumber(s.Complete) != complete || int64(s.Checksum()) != sum {
-		return s, series.Errorf(series.ErrCorrupt, "state of tables: its checksum is wrong")
+		return s, series.Errorf(series.ErrCorrupt, "table state is corrupt: checksum mismatch")
 	}
 	return s, nil
 }
@@ -402,7 +402,7 @@ func writeTablesState(ctx context.Context, t *transaction, s TablesState) error 
 	_, err := t.Exec(ctx, `UPDATE tables_state SET row_count = ?, digest = ?, complete = ?, checksum = ? WHERE id = 1`,
 		s.Rows, int64(s.Digest), flagNumber(s.Complete), int64(s.Checksum()))
 	if err != nil {
-		return fmt.Errorf("write state of tables: %w", err)
+		return fmt.Errorf("write table state: %w", err)
 	}
 	return nil
 }
@@ -438,10 +438,10 @@ func scanTombstone(from scanner) (*Tombstone, error) {
 	}
 	t.Tenant, t.Cause = series.Tenant(interned(tenant)), Cause(interned(cause))
 	if err := parseMatchers(&t, matchers, exceptions); err != nil {
-		return &t, series.Errorf(series.ErrCorrupt, "row of tombstone %.40q: %w", t.ID, err)
+		return &t, series.Errorf(series.ErrCorrupt, "catalog row for tombstone %.40q is corrupt: %w", t.ID, err)
 	}
 	if int64(t.Checksum()) != sum {
-		return &t, series.Errorf(series.ErrCorrupt, "row of tombstone %.40q: its checksum is wrong", t.ID)
+		return &t, series.Errorf(series.ErrCorrupt, "catalog row for tombstone %.40q is corrupt: checksum mismatch", t.ID)
 	}
 	return &t, nil
 }
@@ -451,7 +451,7 @@ func scanTombstone(from scanner) (*Tombstone, error) {
 func findTombstone(ctx context.Context, t *transaction, id string) (*Tombstone, error) {
 	found, err := scanTombstone(t.QueryRow(ctx, `SELECT `+tombstoneColumns+` FROM tombstones WHERE id = ?`, id))
 	if err == nil && found.ID != id { // A damaged index leads to another row.
-		err = series.Errorf(series.ErrCorrupt, "the row of tombstone %.40q was found", found.ID)
+		err = series.Errorf(series.ErrCorrupt, "catalog index is corrupt: lookup returned unrelated tombstone %.40q", found.ID)
 	}
 	return found, err
 }
@@ -474,11 +474,11 @@ func readTombstonesState(ctx context.Context, t *transaction) (TombstonesState, 
 	var digest, sum int64
 	err := t.QueryRow(ctx, `SELECT live, digest, version, checksum FROM tombstones_state WHERE id = 1`).Scan(&s.Live, &digest, &s.Version, &sum)
 	if err != nil {
-		return s, stateError("state of tombstones", err)
+		return s, stateError("tombstone state", err)
 	}
 	s.Digest = uint32(digest)
 	if int64(s.Digest) != digest || int64(s.Checksum()) != sum {
-		return s, series.Errorf(series.ErrCorrupt, "state of tombstones: its checksum is wrong")
+		return s, series.Errorf(series.ErrCorrupt, "tombstone state is corrupt: checksum mismatch")
 	}
 	return s, nil
 }
@@ -487,7 +487,7 @@ func writeTombstonesState(ctx context.Context, t *transaction, s TombstonesState
 	_, err := t.Exec(ctx, `UPDATE tombstones_state SET live = ?, digest = ?, version = ?, checksum = ? WHERE id = 1`,
 		s.Live, int64(s.Digest), s.Version, int64(s.Checksum()))
 	if err != nil {
-		return fmt.Errorf("write state of tombstones: %w", err)
+		return fmt.Errorf("write tombstone state: %w", err)
 	}
 	return nil
 }

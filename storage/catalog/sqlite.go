@@ -48,17 +48,17 @@ func connectSQLite(path string) (*database, error) {
 func makeFile(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return fmt.Errorf("make database file: %w", err)
+		return fmt.Errorf("create database file: %w", err)
 	}
 	if err := f.Close(); err != nil {
-		return fmt.Errorf("make database file: %w", err)
+		return fmt.Errorf("create database file: %w", err)
 	}
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
-		return fmt.Errorf("sync directory of database: %w", err)
+		return fmt.Errorf("sync database directory: %w", err)
 	}
 	if err := errors.Join(dir.Sync(), dir.Close()); err != nil {
-		return fmt.Errorf("sync directory of database: %w", err)
+		return fmt.Errorf("sync database directory: %w", err)
 	}
 	return nil
 }
@@ -119,17 +119,17 @@ func classifySQLite(err error) error {
 	// SQLITE_ERROR is SQL that makes no sense. Our statements are fixed, so it is
 	// the tables that are not ours any more.
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR:
-		return series.Errorf(series.ErrCorrupt, "%w", err)
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: %w", err)
 	case sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED:
 		return series.Errorf(series.ErrOverload, "%w", err)
 	case sqlite3.SQLITE_CONSTRAINT, sqlite3.SQLITE_TOOBIG, sqlite3.SQLITE_MISMATCH:
 		return fmt.Errorf("%w: %w", errRefused, err)
 	case sqlite3.SQLITE_FULL:
-		return fmt.Errorf("%w: %w: %w", err, series.ErrOverload, syscall.ENOSPC)
+		return series.Errorf(series.ErrOverload, "%w: %w", err, syscall.ENOSPC)
 	case sqlite3.SQLITE_NOMEM:
-		return fmt.Errorf("%w: %w: %w", err, series.ErrOverload, syscall.ENOMEM)
+		return series.Errorf(series.ErrOverload, "%w: %w", err, syscall.ENOMEM)
 	case sqlite3.SQLITE_CANTOPEN: // The file is there: connectSQLite has made it.
-		return series.Errorf(series.ErrOverload, "%w (too many open files, or no permission)", err)
+		return series.Errorf(series.ErrOverload, "%w (too many open files, or permission denied)", err)
 	}
 	return err
 }

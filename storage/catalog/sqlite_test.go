@@ -132,28 +132,28 @@ func TestMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := `# HELP herringbone_catalog_commits_total Edits of the catalog, by result: committed, repeated (changed nothing), conflict, invalid, error.
+	want := `# HELP herringbone_catalog_commits_total Total number of catalog commits, by result: committed, repeated (no change), conflict, invalid or error.
 # TYPE herringbone_catalog_commits_total counter
 herringbone_catalog_commits_total{result="committed"} 4
 herringbone_catalog_commits_total{result="conflict"} 1
 herringbone_catalog_commits_total{result="invalid"} 1
 herringbone_catalog_commits_total{result="repeated"} 1
-# HELP herringbone_catalog_files Live files.
+# HELP herringbone_catalog_files Number of live files.
 # TYPE herringbone_catalog_files gauge
 herringbone_catalog_files 1
-# HELP herringbone_catalog_metadata_writes_total Metric metadata rows written because they were new or had not been written for long.
+# HELP herringbone_catalog_metadata_writes_total Total number of metric metadata rows written because they were new or due for a refresh.
 # TYPE herringbone_catalog_metadata_writes_total counter
 herringbone_catalog_metadata_writes_total 2
-# HELP herringbone_catalog_quarantined_files Live files that were found damaged.
+# HELP herringbone_catalog_quarantined_files Number of live files quarantined as corrupt.
 # TYPE herringbone_catalog_quarantined_files gauge
 herringbone_catalog_quarantined_files 1
-# HELP herringbone_catalog_suspects Objects that no file of the catalog names, as of the last look.
+# HELP herringbone_catalog_suspects Number of orphan candidates (objects that the catalog does not reference) at the last check.
 # TYPE herringbone_catalog_suspects gauge
 herringbone_catalog_suspects 1
-# HELP herringbone_catalog_tombstones Live tombstones: deletes and rules of retention that hide rows of files.
+# HELP herringbone_catalog_tombstones Number of active tombstones from delete requests and retention rules.
 # TYPE herringbone_catalog_tombstones gauge
 herringbone_catalog_tombstones 2
-# HELP herringbone_catalog_version Number of the last edit that this process has seen.
+# HELP herringbone_catalog_version Latest catalog version seen by this process.
 # TYPE herringbone_catalog_version gauge
 herringbone_catalog_version 4
 `

@@ -86,25 +86,25 @@ func (t *Tombstone) Validate() error {
 
 func (t *Tombstone) fault() string {
 	if _, err := series.ParseTenant(string(t.Tenant)); err != nil {
-		return fmt.Sprintf("bad tenant %.140q", t.Tenant)
+		return fmt.Sprintf("invalid tenant %.140q", t.Tenant)
 	}
 	switch {
 	case t.ID == "":
-		return "no id"
+		return "missing ID"
 	case t.Cause != Deleted && t.Cause != Expired:
 		return fmt.Sprintf("unknown cause %.40q", t.Cause)
 	case t.Cause == Expired && t.Rule == "":
-		return "of no rule"
+		return "missing rule name"
 	case !utf8.ValidString(t.Rule):
-		return "the name of its rule is not valid UTF-8"
+		return "rule name is not valid UTF-8"
 	case t.MinT > t.MaxT:
 		return fmt.Sprintf("time range %d to %d is empty", t.MinT, t.MaxT)
 	case t.Hidden < 0 || t.Purged != 0 || t.Rewritten != 0 || t.Done != 0:
-		return fmt.Sprintf("new, but %d rows hidden, %d purged, %d files rewritten, done at %d", t.Hidden, t.Purged, t.Rewritten, t.Done)
+		return fmt.Sprintf("new tombstone already has progress: hidden=%d, purged=%d, rewritten=%d, done=%d", t.Hidden, t.Purged, t.Rewritten, t.Done)
 	}
 	for _, list := range t.Except {
 		if len(list) == 0 {
-			return "an exception that excepts everything"
+			return "an exception matches all series"
 		}
 		if what := matchersFault(list); what != "" {
 			return what
@@ -117,9 +117,9 @@ func matchersFault(list []*labels.Matcher) string {
 	for _, m := range list {
 		switch {
 		case m == nil:
-			return "a matcher that is nil"
+			return "missing matcher"
 		case m.Type < labels.MatchEqual || m.Type > labels.MatchNotRegexp:
-			return fmt.Sprintf("a matcher of type %d", int(m.Type))
+			return fmt.Sprintf("unknown matcher type %d", int(m.Type))
 		case !utf8.ValidString(m.Name) || !utf8.ValidString(m.Value):
 			return fmt.Sprintf("matcher %.200q is not valid UTF-8", m.String())
 		}

@@ -124,7 +124,7 @@ func writeUsage(ctx context.Context, t *transaction, rows []*usageRow) error {
 func (c *Catalog) AddUsage(ctx context.Context, node, token string, list []usage.Day) error {
 	err := c.alone(ctx, func(t *transaction) error { return addUsage(ctx, t, "node/"+node, token, list) })
 	if err != nil {
-		return fmt.Errorf("store what tenants have used: %w", err)
+		return fmt.Errorf("save tenant usage: %w", err)
 	}
 	return nil
 }
@@ -137,12 +137,12 @@ func (c *Catalog) SetUsage(ctx context.Context, list []usage.Day, first int64) e
 	}
 	err := c.alone(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `DELETE FROM usage WHERE day < ?`, first); err != nil {
-			return fmt.Errorf("forget old usage: %w", err)
+			return fmt.Errorf("delete old usage records: %w", err)
 		}
 		return writeUsage(ctx, t, rows)
 	})
 	if err != nil {
-		return fmt.Errorf("store what files tell of tenants: %w", err)
+		return fmt.Errorf("save tenant storage usage: %w", err)
 	}
 	return nil
 }
@@ -170,7 +170,7 @@ func (c *Catalog) Usage(ctx context.Context, of []series.Tenant, day int64, log 
 		}, where+` ORDER BY tenant, part`, args...)
 	})
 	if err != nil {
-		return nil, 0, fmt.Errorf("read what tenants have used: %w", err)
+		return nil, 0, fmt.Errorf("read tenant usage: %w", err)
 	}
 	return list, flushed, nil
 }

@@ -80,7 +80,7 @@ func (o *Origin) lastLogged() uint64 {
 }
 
 // ErrGap: a frame came before one that should come first.
-var ErrGap = errors.New("frames are missing")
+var ErrGap = errors.New("WAL frames are missing")
 
 // Placed is what became of a frame.
 type Placed struct {
@@ -111,7 +111,7 @@ func (o *Origin) Place(h FrameHeader, payload []byte, log func() error) (p Place
 		err = o.samples(payload, h.Layer)
 	}
 	if err != nil {
-		return Placed{}, fmt.Errorf("%w: %w", series.ErrInvalid, err)
+		return Placed{}, series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	if log != nil {
 		if err := log(); err != nil {
@@ -167,7 +167,7 @@ func (o *Origin) record(t series.Tenant, rec []byte) error {
 	case record.Exemplars:
 		return o.appendExemplars(refs, rec)
 	default:
-		return fmt.Errorf("record of unknown type %v", typ)
+		return fmt.Errorf("unknown record type %v", typ)
 	}
 }
 

@@ -211,7 +211,7 @@ func (m *Tenant) Known() *Index { return m.known }
 func (m *Tenant) Series(s *Series) *Chunks { return m.byID.Get(s.ID) }
 
 // ErrLeft: a series has left the registry since it was resolved.
-var ErrLeft = errors.New("the series has left the registry")
+var ErrLeft = errors.New("series was removed from memory")
 
 // Define makes those of the series that the generation does not hold yet. ErrLeft: resolve the
 // keys again.

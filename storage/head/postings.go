@@ -302,10 +302,10 @@ func (t *Index) Match(ctx context.Context, matchers []*promlabels.Matcher, fn fu
 	t.indexAll()
 	p, err := tsdb.PostingsForMatchers(ctx, postingsReader{tenant: t}, matchers...)
 	if err != nil {
-		return fmt.Errorf("match known series: %w", err)
+		return fmt.Errorf("match active series: %w", err)
 	}
 	if err := t.each(p, fn); err != nil {
-		return fmt.Errorf("match known series: %w", err)
+		return fmt.Errorf("match active series: %w", err)
 	}
 	return nil
 }

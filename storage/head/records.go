@@ -124,14 +124,14 @@ const typeMetadata = 0xC6
 func readMetadata(rec []byte) (at int64, list []series.Metadata, err error) {
 	at, size := binary.Varint(rec[1:])
 	if size <= 0 {
-		return 0, nil, errors.New("metadata has no time")
+		return 0, nil, errors.New("metadata record has no timestamp")
 	}
 	for rec = rec[1+size:]; len(rec) > 0; {
 		var m series.Metadata
 		for _, text := range []*string{&m.Metric, &m.Type, &m.Help, &m.Unit} {
 			n, size := binary.Uvarint(rec)
 			if size <= 0 || n > uint64(len(rec)-size) {
-				return 0, nil, errors.New("metadata ends inside a text")
+				return 0, nil, errors.New("metadata record has a truncated string")
 			}
 			*text, rec = string(rec[size:size+int(n)]), rec[size+int(n):]
 		}
@@ -158,11 +158,11 @@ func splitPayload(p []byte, fn func(t series.Tenant, rec []byte) error) error {
 	}
 	for len(p) > 0 {
 		if len(p) < lengthBytes {
-			return errors.New("record ends inside a length")
+			return errors.New("record has a truncated length field")
 		}
 		n := int(binary.BigEndian.Uint32(p))
 		if p = p[lengthBytes:]; n > len(p) {
-			return fmt.Errorf("record of %d bytes where %d are left", n, len(p))
+			return fmt.Errorf("record length is %d bytes, but only %d remain", n, len(p))
 		}
 		if err := fn(t, p[:n]); err != nil {
 			return err
@@ -257,7 +257,7 @@ func expand(rec []byte) ([]byte, error) {
 	}
 	plain, err := s2.Decode(nil, rec[1:])
 	if err != nil {
-		return nil, fmt.Errorf("expand record: %w", err)
+		return nil, fmt.Errorf("decompress record: %w", err)
 	}
 	return plain, nil
 }
@@ -368,7 +368,7 @@ func Sealed(payload []byte) []byte {
 func ReadBatch(sealed []byte) (t series.Tenant, b *series.Batch, err error) {
 	end := len(sealed) - crc32.Size
 	if end < 0 || binary.BigEndian.Uint32(sealed[end:]) != crc32.Checksum(sealed[:end], castagnoli) {
-		return "", nil, series.Errorf(series.ErrInvalid, "batch of another node: its checksum is wrong")
+		return "", nil, series.Errorf(series.ErrInvalid, "checksum mismatch in batch from peer")
 	}
 	payload := sealed[:end]
 	r := batchReader{dec: record.NewDecoder(promlabels.NewSymbolTable(), silent)}
@@ -380,7 +380,7 @@ func ReadBatch(sealed []byte) (t series.Tenant, b *series.Batch, err error) {
 		err = r.arrange()
 	}
 	if err != nil {
-		return "", nil, fmt.Errorf("read batch of another node: %w: %w", series.ErrInvalid, err)
+		return "", nil, series.Errorf(series.ErrInvalid, "decode batch from peer: %w", err)
 	}
 	return t, &r.batch, nil
 }
@@ -406,7 +406,7 @@ func (r *batchReader) read(rec []byte) (err error) {
 	case record.Exemplars:
 		r.examples, err = r.dec.Exemplars(rec, nil)
 	default:
-		err = fmt.Errorf("record of unknown type %v", typ)
+		err = fmt.Errorf("unknown record type %v", typ)
 	}
 	return err
 }
@@ -415,7 +415,7 @@ func (r *batchReader) keys(rec []byte) error {
 	for len(rec) > 0 {
 		n, size := binary.Uvarint(rec)
 		if size <= 0 || n > uint64(len(rec)-size) {
-			return errors.New("keys end inside one")
+			return errors.New("truncated series key")
 		}
 		r.batch.Entries = append(r.batch.Entries, series.Entry{Key: rec[size : size+int(n)]})
 		rec = rec[size+int(n):]
@@ -450,7 +450,7 @@ func (r *batchReader) arrange() error {
 		}
 	}
 	if len(r.floats)+len(r.ints)+len(r.hists)+len(r.examples) > 0 {
-		return errors.New("samples refer to no key")
+		return errors.New("samples reference an unknown series")
 	}
 	return nil
 }

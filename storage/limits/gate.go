@@ -218,7 +218,7 @@ func (a *account) note(k kind, used, most float64, now time.Time) {
 		return
 	}
 	u.warned = now
-	a.log.Warn("a tenant is near one of its limits, beyond which requests are refused",
+	a.log.Warn("tenant is approaching a limit; requests that exceed it will be rejected",
 		"tenant", a.tenant, "limit", "limits."+k.String(), "used_percent", int(100*share))
 }
 
@@ -229,8 +229,8 @@ func (a *account) refuse(k kind, after time.Duration, format string, args ...any
 }
 
 var (
-	usedDesc    = prometheus.NewDesc("herringbone_tenant_limit_used_ratio", "The most that a tenant has used of a limit within a minute: 1 is all of it. Only limits that are set.", []string{"tenant", "limit"}, nil)
-	refusedDesc = prometheus.NewDesc("herringbone_tenant_limit_refused_total", "What was refused because a tenant has reached a limit: requests, series, exemplars and queries.", []string{"tenant", "limit"}, nil)
+	usedDesc    = prometheus.NewDesc("herringbone_tenant_limit_used_ratio", "Peak usage of a tenant limit within the last minute, as a ratio of the limit. Reported only for limits that are set.", []string{"tenant", "limit"}, nil)
+	refusedDesc = prometheus.NewDesc("herringbone_tenant_limit_refused_total", "Total number of requests, series, exemplars and queries rejected because a tenant reached a limit.", []string{"tenant", "limit"}, nil)
 )
 
 // Describe implements prometheus.Collector.

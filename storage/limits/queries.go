@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/storage/human"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -79,11 +80,11 @@ func (g *Gate) Begin(ctx context.Context, t series.Tenant) (_ context.Context, e
 	if l.ConcurrentQueries > 0 {
 		if own, _ := g.queries.Waiting(t); own >= mostWaiting {
 			defer a.done()
-			return ctx, nil, a.refuse(concurrentQueries, time.Second, "may ask %d queries at once, and %d more are waiting already", l.ConcurrentQueries, own)
+			return ctx, nil, a.refuse(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", l.ConcurrentQueries, own)
 		}
 		if err := g.queries.Take(ctx, t, 1); err != nil {
 			defer a.done()
-			return ctx, nil, fmt.Errorf("wait for other queries of the tenant (limits.%s): %w", concurrentQueries, err)
+			return ctx, nil, fmt.Errorf("wait for a tenant query slot (limits.%s): %w", concurrentQueries, err)
 		}
 		used, _ := g.queries.Used(t)
 		a.note(concurrentQueries, float64(used), float64(l.ConcurrentQueries), now)
@@ -95,7 +96,7 @@ func (g *Gate) Begin(ctx context.Context, t series.Tenant) (_ context.Context, e
 	}
 	if l.MemoryPerQuery > 0 {
 		queries.ReservationOf(ctx).Bound(l.MemoryPerQuery, func(needs int64) error {
-			return q.tooLarge(memoryPerQuery, "needs at least %d bytes of memory, and may have %d", needs, l.MemoryPerQuery)
+			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(l.MemoryPerQuery))
 		})
 	}
 	return ctx, sync.OnceFunc(func() {
@@ -126,7 +127,7 @@ func Ended(ctx context.Context, err error) error {
 	if err == nil || !errors.As(context.Cause(ctx), &o) {
 		return err
 	}
-	return o.query.tooLarge(timePerQuery, "takes longer than %v", o.query.limits.TimePerQuery)
+	return o.query.tooLarge(timePerQuery, "ran longer than %v", o.query.limits.TimePerQuery)
 }
 
 // note tells how near the query came to its limits.
@@ -148,7 +149,7 @@ func (q *Query) note(took time.Duration) {
 // tooLarge counts a refusal and returns its error.
 func (q *Query) tooLarge(k kind, format string, args ...any) error {
 	q.account.uses[k].refused.Add(1)
-	return &queries.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s of tenant %s): narrow its time range or its selectors", append(args, k, q.account.tenant)...)}
+	return &queries.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s for tenant %s): narrow the time range or use more specific selectors", append(args, k, q.account.tenant)...)}
 }
 
 // Found counts series that a selector has found.
@@ -156,7 +157,7 @@ func (q *Query) Found(n int) error {
 	if q == nil || q.limits.SeriesPerQuery == 0 || q.series.Add(int64(n)) <= q.limits.SeriesPerQuery {
 		return nil
 	}
-	return q.tooLarge(seriesPerQuery, "finds more than %d series", q.limits.SeriesPerQuery)
+	return q.tooLarge(seriesPerQuery, "matches more than %d series", q.limits.SeriesPerQuery)
 }
 
 // Read counts samples that were read.
@@ -196,7 +197,7 @@ func (q *Query) Rows(most int64, otherwise string) (rows int64, by string) {
 	if q == nil || q.limits.RowsPerQuery == 0 || most > 0 && most < q.limits.RowsPerQuery {
 		return most, otherwise
 	}
-	return q.limits.RowsPerQuery, "limits.rows_per_query of tenant " + string(q.account.tenant)
+	return q.limits.RowsPerQuery, "limits.rows_per_query for tenant " + string(q.account.tenant)
 }
 
 // SQLMemory is the memory in bytes that the process of an SQL query may have; 0: as much as others.

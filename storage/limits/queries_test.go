@@ -29,7 +29,7 @@ func TestConcurrentQueries(t *testing.T) {
 			synctest.Wait()
 		}
 		_, _, err := g.Begin(t.Context(), "a")
-		refused(t, err, time.Second, "tenant a", "2 queries", "100 more", "limits.concurrent_queries")
+		refused(t, err, time.Second, "tenant a", "2 running", "100 queued", "limits.concurrent_queries")
 		if _, end, err := g.Begin(t.Context(), "b"); err != nil {
 			t.Errorf("another tenant: %v", err)
 		} else {

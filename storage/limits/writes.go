@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -34,14 +35,14 @@ func (g *Gate) MayWrite(t series.Tenant) error {
 func (g *Gate) mayWrite(l *Limits, a *account, writes int64, now time.Time) error {
 	if l.RequestsInFlight > 0 {
 		if writes > l.RequestsInFlight {
-			return a.refuse(requestsInFlight, time.Second, "may have %d writes stored at once", l.RequestsInFlight)
+			return a.refuse(requestsInFlight, time.Second, "has reached its limit of %s", human.Count(l.RequestsInFlight, "concurrent write request"))
 		}
 		a.note(requestsInFlight, float64(writes), float64(l.RequestsInFlight), now)
 	}
 	if l.StoredBytes > 0 {
 		stored := g.opts.Stored(a.tenant)
 		if stored >= l.StoredBytes {
-			return a.refuse(storedBytes, time.Minute, "has files of %d bytes, and may have %d", stored, l.StoredBytes)
+			return a.refuse(storedBytes, time.Minute, "stores %s and has reached its limit of %s", human.Bytes(stored), human.Bytes(l.StoredBytes))
 		}
 		a.note(storedBytes, float64(stored), float64(l.StoredBytes), now)
 	}
@@ -50,7 +51,7 @@ func (g *Gate) mayWrite(l *Limits, a *account, writes int64, now time.Time) erro
 			continue
 		}
 		if after := a.rates[k].full(g.part(most), now); after > 0 {
-			return a.refuse(kind(k), after, "has written more than %d %s a second%s", most, [...]string{"samples", "bytes of labels and samples"}[k], g.shared())
+			return a.refuse(kind(k), after, "exceeded its rate limit of %s per second%s", [...]string{human.Count(most, "sample"), human.Bytes(most)}[k], g.shared())
 		}
 	}
 	return nil
@@ -61,7 +62,7 @@ func (g *Gate) part(most int64) float64 { return float64(most) / float64(max(1, 
 
 func (g *Gate) shared() string {
 	if n := g.opts.Writers(); n > 1 {
-		return fmt.Sprintf(" to %d nodes, of which each takes its part", n)
+		return fmt.Sprintf(", divided evenly among %d nodes", n)
 	}
 	return ""
 }
@@ -124,7 +125,7 @@ func (s *sink) append(ctx context.Context, t series.Tenant, b *series.Batch) (se
 	if err == nil {
 		a.uses[exemplarsPerSecond].refused.Add(int64(len(b.Exemplars)))
 		w.Reject(series.ReasonExemplarLimit, len(b.Exemplars), func() string {
-			return fmt.Sprintf("tenant %s may write %d exemplars a second%s (limits.%s)", t, l.ExemplarsPerSecond, s.shared(), exemplarsPerSecond)
+			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.shared(), exemplarsPerSecond)
 		})
 	}
 	return w, err
@@ -159,7 +160,7 @@ func (g *Gate) MayAdd(t series.Tenant, ls labels.Labels, has Counts) error {
 	one := func(k kind, has int, limit int64, of string) error {
 		n, most := float64(has), float64(limit)/shards
 		if n >= most {
-			return a.refuse(k, 0, "has %d active series%s, so those that are new are refused, as this one of metric %s", limit, of, metric)
+			return a.refuse(k, 0, "has reached its limit of %d active series%s; rejected a new series of metric %s", limit, of, metric)
 		}
 		a.note(k, n+1, most, now)
 		return nil
@@ -170,7 +171,7 @@ func (g *Gate) MayAdd(t series.Tenant, ls labels.Labels, has Counts) error {
 		}
 	}
 	if l.ActiveSeriesPerMetric > 0 {
-		if err := one(activeSeriesPerMetric, has.OfMetric(metric), l.ActiveSeriesPerMetric, " of metric "+metric); err != nil {
+		if err := one(activeSeriesPerMetric, has.OfMetric(metric), l.ActiveSeriesPerMetric, " for metric "+metric); err != nil {
 			return err
 		}
 	}
@@ -178,7 +179,7 @@ func (g *Gate) MayAdd(t series.Tenant, ls labels.Labels, has Counts) error {
 		if !series.Matches(ls, l.matchers[i]) {
 			continue
 		}
-		if err := one(selectors, has.Matching(l.matchers)[i], s.ActiveSeries, " that match "+s.Text); err != nil {
+		if err := one(selectors, has.Matching(l.matchers)[i], s.ActiveSeries, " matching "+s.Text); err != nil {
 			return err
 		}
 	}
@@ -188,17 +189,17 @@ func (g *Gate) MayAdd(t series.Tenant, ls labels.Labels, has Counts) error {
 // mayHave judges the labels of a series.
 func (a *account) mayHave(l *Limits, ls labels.Labels) error {
 	if n := int64(ls.Len()); l.LabelsPerSeries > 0 && n > l.LabelsPerSeries {
-		return a.refuse(labelsPerSeries, 0, "may have series of %d labels, and sent one of %d, of metric %s", l.LabelsPerSeries, n, ls.Get(labels.MetricName))
+		return a.refuse(labelsPerSeries, 0, "sent a series of metric %s with %d labels, exceeding the limit of %d", ls.Get(labels.MetricName), n, l.LabelsPerSeries)
 	}
 	if l.LabelNameLength == 0 && l.LabelValueLength == 0 {
 		return nil
 	}
 	return ls.Validate(func(one labels.Label) error {
 		if n := int64(len(one.Name)); l.LabelNameLength > 0 && n > l.LabelNameLength {
-			return a.refuse(labelNameLength, 0, "may have names of labels of %d bytes, and sent one of %d, %.60q…", l.LabelNameLength, n, one.Name)
+			return a.refuse(labelNameLength, 0, "sent label name %.60q…, which is %d bytes long, exceeding the limit of %d", one.Name, n, l.LabelNameLength)
 		}
 		if n := int64(len(one.Value)); l.LabelValueLength > 0 && n > l.LabelValueLength {
-			return a.refuse(labelValueLength, 0, "may have values of labels of %d bytes, and sent one of %d, of label %.60q", l.LabelValueLength, n, one.Name)
+			return a.refuse(labelValueLength, 0, "sent a value for label %.60q that is %d bytes long, exceeding the limit of %d", one.Name, n, l.LabelValueLength)
 		}
 		return nil
 	})

@@ -76,7 +76,7 @@ func TestSamplesPerSecond(t *testing.T) {
 		if err := errors.Join(write("a", 10), write("a", 5000), write("b", 1), write("free", 1_000_000)); err != nil {
 			t.Fatal(err)
 		}
-		refused(t, write("a", 1), 40*time.Second+100*time.Millisecond, "tenant a ", "100 samples a second", "limits.samples_per_second")
+		refused(t, write("a", 1), 40*time.Second+100*time.Millisecond, "tenant a ", "100 samples per second", "limits.samples_per_second")
 		refused(t, g.MayWrite("a"), 40*time.Second+100*time.Millisecond)
 		if err := errors.Join(write("b", 1), write("free", 1), g.MayWrite("b"), g.MayWrite("free")); err != nil {
 			t.Error(err)
@@ -115,7 +115,7 @@ func TestOtherLimitsOfWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err := write(1)
-		refused(t, err, time.Minute, "1 bytes", "limits.bytes_per_second")
+		refused(t, err, time.Minute, "1 B per second", "limits.bytes_per_second")
 
 		l = Limits{RequestsInFlight: 1}
 		var second error
@@ -126,14 +126,14 @@ func TestOtherLimitsOfWrites(t *testing.T) {
 		if _, err := write(1); err != nil {
 			t.Error(err)
 		}
-		refused(t, second, time.Second, "1 writes", "limits.requests_in_flight")
+		refused(t, second, time.Second, "1 concurrent write request ", "limits.requests_in_flight")
 		if _, err := write(1); err != nil {
 			t.Errorf("after the others: %v", err)
 		}
 
 		l, stored = Limits{StoredBytes: 50}, 50
 		_, err = write(1)
-		refused(t, err, time.Minute, "50 bytes", "limits.stored_bytes")
+		refused(t, err, time.Minute, "50 B ", "limits.stored_bytes")
 		stored--
 		if _, err := write(1); err != nil {
 			t.Error(err)
@@ -209,11 +209,11 @@ func TestMayAdd(t *testing.T) {
 		want []string // Nothing: it may.
 	}{
 		{dev, had{9, 4, 1}, nil},
-		{dev, had{9, 4, 2}, []string{"2 active series", `that match {ns="dev"}`, "limits.selectors"}},
+		{dev, had{9, 4, 2}, []string{"2 active series", `matching {ns="dev"}`, "limits.selectors"}},
 		{labels.FromStrings("__name__", "up", "ns", "prod"), had{9, 4, 2}, nil},
-		{dev, had{9, 5, 0}, []string{"5 active series of metric up", "limits.active_series_per_metric"}},
+		{dev, had{9, 5, 0}, []string{"5 active series for metric up", "limits.active_series_per_metric"}},
 		{dev, had{10, 0, 0}, []string{"10 active series", "limits.active_series)"}},
-		{labels.FromStrings("__name__", "up", "a", "1", "b", "1", "c", "1"), had{}, []string{"of 3 labels", "one of 4", "limits.labels_per_series"}},
+		{labels.FromStrings("__name__", "up", "a", "1", "b", "1", "c", "1"), had{}, []string{"limit of 3", "with 4 labels", "limits.labels_per_series"}},
 		{labels.FromStrings("__name__", "up", "nineBytes", "1"), had{}, []string{"nineBytes", "limits.label_name_length"}},
 		{labels.FromStrings("__name__", "up", "a", "123456"), had{}, []string{`label "a"`, "limits.label_value_length"}},
 	} {

@@ -3,7 +3,6 @@ package series
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"syscall"
@@ -257,5 +256,5 @@ func Classify(err error) error {
 	if !Exhausted(err) || errors.Is(err, ErrOverload) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", ErrOverload, err)
+	return Errorf(ErrOverload, "%w", err)
 }

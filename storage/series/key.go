@@ -101,7 +101,7 @@ func ParseOwnKey(key []byte, b *labels.ScratchBuilder, lim Limits) (ls labels.La
 		own = own && isOwn(key[:len(key)-len(rest)], name, value)
 		key = rest
 		if len(name) == 0 {
-			return labels.EmptyLabels(), false, Errorf(ErrInvalid, "label with an empty name")
+			return labels.EmptyLabels(), false, Errorf(ErrInvalid, "label name is empty")
 		}
 		if len(value) == 0 {
 			own = false
@@ -118,20 +118,20 @@ func ParseOwnKey(key []byte, b *labels.ScratchBuilder, lim Limits) (ls labels.La
 		}
 	}
 	if lim.Labels > 0 && n > lim.Labels {
-		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "%d labels, at most %d are allowed", n, lim.Labels)
+		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "series has %d labels, exceeding the limit of %d", n, lim.Labels)
 	}
 	if !sorted {
 		b.Sort()
 	}
 	ls = b.Labels()
 	if !named {
-		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "no %s label", labels.MetricName)
+		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "series has no %s label", labels.MetricName)
 	}
 	if sorted { // And so without duplicates.
 		return ls, own, nil
 	}
 	if name, dup := ls.HasDuplicateLabelNames(); dup {
-		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "label name %q occurs twice", name)
+		return labels.EmptyLabels(), false, Errorf(ErrInvalid, "duplicate label name %q", name)
 	}
 	return ls, false, nil
 }
@@ -158,9 +158,9 @@ func checkLabel(name, value []byte, lim Limits) error {
 	case !utf8.Valid(value):
 		return Errorf(ErrInvalid, "value %.100q of label %q is not valid UTF-8", value, name)
 	case lim.NameLength > 0 && len(name) > lim.NameLength:
-		return Errorf(ErrInvalid, "label name %.60q… has %d bytes, at most %d are allowed", name, len(name), lim.NameLength)
+		return Errorf(ErrInvalid, "label name %.60q… is %d bytes long, exceeding the limit of %d", name, len(name), lim.NameLength)
 	case lim.ValueLength > 0 && len(value) > lim.ValueLength:
-		return Errorf(ErrInvalid, "value of label %.60q has %d bytes, at most %d are allowed", name, len(value), lim.ValueLength)
+		return Errorf(ErrInvalid, "value of label %.60q is %d bytes long, exceeding the limit of %d", name, len(value), lim.ValueLength)
 	}
 	return nil
 }
@@ -170,11 +170,11 @@ func checkLabel(name, value []byte, lim Limits) error {
 // because no sender writes them and guessing would change the series.
 func nextLabel(key []byte) (name, value, rest []byte, err error) {
 	if key[0] != tagLabel {
-		return nil, nil, nil, Errorf(ErrInvalid, "series key has field tag %#x where a label should be", key[0])
+		return nil, nil, nil, Errorf(ErrInvalid, "malformed series: expected a label, found field tag %#x", key[0])
 	}
 	label, rest, ok := lengthPrefixed(key[1:])
 	if !ok {
-		return nil, nil, nil, Errorf(ErrInvalid, "series key ends inside a label")
+		return nil, nil, nil, Errorf(ErrInvalid, "malformed series: truncated label")
 	}
 	for len(label) > 0 {
 		tag := label[0]
@@ -182,13 +182,13 @@ func nextLabel(key []byte) (name, value, rest []byte, err error) {
 		field, label, ok = lengthPrefixed(label[1:])
 		switch {
 		case !ok:
-			return nil, nil, nil, Errorf(ErrInvalid, "label ends inside a field")
+			return nil, nil, nil, Errorf(ErrInvalid, "malformed label: truncated field")
 		case tag == tagName:
 			name = field
 		case tag == tagValue:
 			value = field
 		default:
-			return nil, nil, nil, Errorf(ErrInvalid, "label has unknown field tag %#x", tag)
+			return nil, nil, nil, Errorf(ErrInvalid, "malformed label: unknown field tag %#x", tag)
 		}
 	}
 	return name, value, rest, nil
@@ -259,16 +259,16 @@ const (
 func ParseTenant(s string) (Tenant, error) {
 	for i := range len(s) {
 		if !isAlphanumeric(s[i]) && strings.IndexByte(tenantMarks, s[i]) < 0 {
-			return "", Errorf(ErrInvalid, "tenant %.160q has %q, allowed are letters, digits and %s", s, s[i:i+1], tenantMarks)
+			return "", Errorf(ErrInvalid, "tenant name %.160q contains %q; only letters, digits and %s are allowed", s, s[i:i+1], tenantMarks)
 		}
 	}
 	switch {
 	case s == "":
-		return "", Errorf(ErrInvalid, "the name of a tenant is empty")
+		return "", Errorf(ErrInvalid, "tenant name is empty")
 	case len(s) > longestTenant:
-		return "", Errorf(ErrInvalid, "tenant %.160q has %d characters, at most %d are allowed", s, len(s), longestTenant)
+		return "", Errorf(ErrInvalid, "tenant name %.160q is %d characters long, exceeding the limit of %d", s, len(s), longestTenant)
 	case s == "." || s == ".." || s == "__mimir_cluster":
-		return "", Errorf(ErrInvalid, "%q cannot be the name of a tenant", s)
+		return "", Errorf(ErrInvalid, "%q is not a valid tenant name", s)
 	}
 	return Tenant(s), nil
 }

@@ -34,4 +34,4 @@ type Rewrite struct {
 }
 
 // ErrEarlier: another generation must be flushed first.
-var ErrEarlier = errors.New("there is an earlier generation")
+var ErrEarlier = errors.New("an earlier WAL segment must be flushed first")

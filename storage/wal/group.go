@@ -43,7 +43,7 @@ func (s *Segment) Close() error {
 		s.step()
 	}
 	if err := s.file.Close(); err != nil {
-		return errors.Join(s.err, fmt.Errorf("close wal segment %d: %w", s.seq, err))
+		return errors.Join(s.err, fmt.Errorf("close WAL segment %d: %w", s.seq, err))
 	}
 	return s.err
 }
@@ -82,11 +82,11 @@ func (s *Segment) write(group []byte, m *Metrics) error {
 	_, err := s.file.Write(group)
 	if err != nil {
 		m.failures.Inc()
-		return fmt.Errorf("write to wal segment %d: %w", s.seq, err)
+		return fmt.Errorf("write to WAL segment %d: %w", s.seq, err)
 	}
 	if err := s.file.Datasync(); err != nil {
 		m.failures.Inc()
-		return fmt.Errorf("sync wal segment %d: %w", s.seq, err)
+		return fmt.Errorf("sync WAL segment %d: %w", s.seq, err)
 	}
 	m.bytes.Add(float64(len(group)))
 	m.seconds.Observe(time.Since(start).Seconds())

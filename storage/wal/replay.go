@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"herringbone/storage/fsys"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -38,9 +39,9 @@ type Damage struct {
 }
 
 func (d Damage) Error() string {
-	s := fmt.Sprintf("%s: %d bytes at offset %d: %s", d.Segment, d.Length, d.Offset, d.Cause)
+	s := fmt.Sprintf("%s: %s of corrupt data at offset %d: %s", d.Segment, human.Bytes(d.Length), d.Offset, d.Cause)
 	if d.Aside != "" {
-		s += ", kept in " + d.Aside
+		s += "; copy saved to " + d.Aside
 	}
 	return s
 }
@@ -89,7 +90,7 @@ func replay(files fsys.FS, dir string, seq uint64, newest bool, fn func([]byte) 
 	r.Segment = filepath.Join(dir, Name(seq))
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("replay wal segment %s: %w", r.Segment, err)
+			err = fmt.Errorf("replay WAL segment %s: %w", r.Segment, err)
 		}
 	}()
 	file, err := files.Open(r.Segment)
@@ -129,7 +130,7 @@ func (r *Report) list(d *Damage) *Damage {
 	}
 	if len(r.Damaged) == maxDamage-1 {
 		d.Length = r.Bytes - d.Offset
-		d.Cause += ", and more than can be listed after it"
+		d.Cause += "; further corrupt records are not listed"
 	}
 	r.Damaged = append(r.Damaged, *d)
 	return &r.Damaged[len(r.Damaged)-1]
@@ -174,7 +175,7 @@ func (s *scan) header() (pos int64, err error) {
 	}
 	s.salt, s.known, err = parseHeader(b, s.seq)
 	if err == nil && !s.known {
-		err = s.addDamage(0, int64(len(b)), "segment header")
+		err = s.addDamage(0, int64(len(b)), "invalid segment header")
 	}
 	return int64(len(b)), err
 }
@@ -190,9 +191,9 @@ func (s *scan) next(pos int64) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
-		return to, s.addDamage(pos, to, "record header")
+		return to, s.addDamage(pos, to, "invalid record header")
 	case f.end() > s.size:
-		return s.size, s.addDamage(pos, s.size, "record cut short")
+		return s.size, s.addDamage(pos, s.size, "truncated record")
 	}
 	b, err := s.bytes(pos+frameSize, f.length)
 	switch {
@@ -201,7 +202,7 @@ func (s *scan) next(pos int64) (int64, error) {
 	case checksum(b) != f.payload:
 		// The header is whole, so its length can be trusted, and what looks like
 		// a frame inside the record is not looked at.
-		return f.end(), s.addDamage(pos, f.end(), "record checksum")
+		return f.end(), s.addDamage(pos, f.end(), "record checksum mismatch")
 	}
 	if err := s.closeDamage(); err != nil {
 		return 0, err
@@ -350,7 +351,7 @@ func (e *evidence) keep(infix string, offset, length int64) (string, error) {
 			err = e.files.SyncDir(e.dir)
 		}
 		if err != nil {
-			return "", fmt.Errorf("keep %d bytes at offset %d in %s: %w", length, offset, path, err)
+			return "", fmt.Errorf("save %d bytes at offset %d to %s: %w", length, offset, path, err)
 		}
 		return path, nil
 	}

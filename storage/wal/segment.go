@@ -16,15 +16,16 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/fsys"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
 
 var (
 	// ErrTooLarge means that a record is longer than MaxRecord.
-	ErrTooLarge = series.Errorf(series.ErrInvalid, "record is longer than %d bytes", MaxRecord)
+	ErrTooLarge = series.Errorf(series.ErrInvalid, "WAL record exceeds the limit of %s", human.Bytes(MaxRecord))
 	// ErrClosed means that the segment was closed before the call.
-	ErrClosed = series.Errorf(series.ErrNotReady, "wal segment is closed")
+	ErrClosed = series.Errorf(series.ErrNotReady, "WAL segment is closed")
 )
 
 // Segment is the end of the log: the one file that takes records.
@@ -70,7 +71,7 @@ func Create(files fsys.FS, dir string, seq uint64) (*Segment, error) {
 func create(files fsys.FS, dir string, seq, salt uint64) (_ *Segment, err error) {
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("create wal segment %d: %w", seq, err)
+			err = fmt.Errorf("create WAL segment %d: %w", seq, err)
 		}
 	}()
 	name := filepath.Join(dir, Name(seq))
@@ -109,7 +110,7 @@ func (s *Segment) Seq() uint64 { return s.seq }
 // Sync, rec can be lost. The caller bounds what is enqueued and not synced.
 func (s *Segment) Enqueue(rec []byte) (pos int64, err error) {
 	if len(rec) > MaxRecord {
-		return 0, fmt.Errorf("%d bytes: %w", len(rec), ErrTooLarge)
+		return 0, fmt.Errorf("%w: got %s", ErrTooLarge, human.Bytes(len(rec)))
 	}
 	payload := checksum(rec)
 	s.mu.Lock()
@@ -161,10 +162,10 @@ const MaxRecord = 64 << 20
 
 // ErrVersion means that a segment was written by a newer version of this
 // program.
-var ErrVersion = series.Errorf(series.ErrInvalid, "unknown format version")
+var ErrVersion = series.Errorf(series.ErrInvalid, "unsupported WAL format version")
 
 // ErrForeign means that a segment is whole but is not the one its name says.
-var ErrForeign = series.Errorf(series.ErrCorrupt, "file was renamed or copied")
+var ErrForeign = series.Errorf(series.ErrCorrupt, "WAL segment file was renamed or copied")
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
@@ -187,7 +188,7 @@ func parseHeader(b []byte, seq uint64) (salt uint64, whole bool, err error) {
 		return 0, true, fmt.Errorf("version %d: %w", v, ErrVersion)
 	}
 	if s := binary.LittleEndian.Uint64(b[8:]); s != seq {
-		return 0, true, fmt.Errorf("header is of segment %d: %w", s, ErrForeign)
+		return 0, true, fmt.Errorf("header belongs to segment %d: %w", s, ErrForeign)
 	}
 	return binary.LittleEndian.Uint64(b[16:]), true, nil
 }
@@ -264,7 +265,7 @@ func asideName(seq uint64, infix string, offset int64, attempt int) string {
 func List(files fsys.FS, dir string) ([]uint64, error) {
 	entries, err := files.ReadDir(dir)
 	if err != nil {
-		return nil, fmt.Errorf("list wal: %w", err)
+		return nil, fmt.Errorf("list WAL segments: %w", err)
 	}
 	var seqs []uint64
 	for _, e := range entries {
@@ -280,7 +281,7 @@ func List(files fsys.FS, dir string) ([]uint64, error) {
 func Length(files fsys.FS, dir string, seq uint64) (int64, error) {
 	st, err := files.Stat(filepath.Join(dir, Name(seq)))
 	if err != nil {
-		return 0, fmt.Errorf("stat wal segment %d: %w", seq, err)
+		return 0, fmt.Errorf("stat WAL segment %d: %w", seq, err)
 	}
 	return st.Size, nil
 }
@@ -290,10 +291,10 @@ func Length(files fsys.FS, dir string, seq uint64) (int64, error) {
 func Remove(files fsys.FS, dir string, seq uint64) error {
 	err := files.Remove(filepath.Join(dir, Name(seq)))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove wal segment %d: %w", seq, err)
+		return fmt.Errorf("remove WAL segment %d: %w", seq, err)
 	}
 	if err := files.SyncDir(dir); err != nil {
-		return fmt.Errorf("remove wal segment %d: sync directory: %w", seq, err)
+		return fmt.Errorf("remove WAL segment %d: sync directory: %w", seq, err)
 	}
 	return nil
 }
@@ -310,8 +311,8 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_wal_")
 	return &Metrics{
-		seconds:  f.Histogram("sync_duration_seconds", "Time to write and sync one group of log records.", prometheus.ExponentialBuckets(0.0005, 2, 15)),
-		bytes:    f.Counter("written_bytes_total", "Bytes of the log that were made durable."),
-		failures: f.Counter("failures_total", "Writes and syncs of the log that failed, each of which ended a segment."),
+		seconds:  f.Histogram("sync_duration_seconds", "Time taken to write and sync one group of WAL records.", prometheus.ExponentialBuckets(0.0005, 2, 15)),
+		bytes:    f.Counter("written_bytes_total", "Total bytes written and synced to the WAL."),
+		failures: f.Counter("failures_total", "Total number of failed WAL writes and syncs. Each failure closes the current segment."),
 	}
 }
