@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -9,14 +11,22 @@ import (
 	"unicode"
 )
 
-// documents are the pages that people read.
+// documents returns the Markdown files in the repository root and under docs, by path.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
-	names, err := filepath.Glob("../docs/*.md")
-	if err != nil || len(names) == 0 {
-		t.Fatalf("%d pages in docs, %v", len(names), err)
+	names, err := filepath.Glob("../*.md")
+	if err != nil {
+		t.Fatal(err)
 	}
-	names = append(names, "../README.md", "../ARCHITECTURE.md", "../CHANGELOG.md")
+	err = filepath.WalkDir("../docs", func(name string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(name) == ".md" {
+			names = append(names, name)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
 	pages := map[string]string{}
 	for _, name := range names {
 		text, err := os.ReadFile(name)
@@ -31,15 +41,14 @@ func documents(t *testing.T) map[string]string {
 var (
 	link    = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	heading = regexp.MustCompile(`(?m)^#+ (.*)$`)
-	fenced  = regexp.MustCompile("(?ms)^```.*?^```")
+	fenced  = regexp.MustCompile("(?ms)^ *```.*?^ *```")
 )
 
-// anchors are what links may name behind the # of a page: its headings as GitHub
-// writes them.
+// anchors returns the fragment identifiers that GitHub generates for the headings of a page.
 func anchors(text string) map[string]bool {
 	out := map[string]bool{}
 	for _, m := range heading.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) {
-		out[strings.Map(func(r rune) rune {
+		slug := strings.Map(func(r rune) rune {
 			switch {
 			case r == ' ':
 				return '-'
@@ -47,57 +56,100 @@ func anchors(text string) map[string]bool {
 				return unicode.ToLower(r)
 			}
 			return -1
-		}, m[1])] = true
+		}, m[1])
+		anchor := slug
+		for n := 1; out[anchor]; n++ { // Repeated headings are numbered.
+			anchor = fmt.Sprintf("%s-%d", slug, n)
+		}
+		out[anchor] = true
 	}
 	return out
 }
 
-// Links between the pages, and from them to the source, lead somewhere.
+// docLink is a relative link, resolved against the page that contains it.
+type docLink struct{ text, target, anchor string }
+
+func relativeLinks(page, text string) []docLink {
+	var links []docLink
+	for _, m := range link.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) {
+		if strings.Contains(m[1], "://") {
+			continue
+		}
+		path, anchor, _ := strings.Cut(m[1], "#")
+		target := page
+		if path != "" {
+			target = filepath.Join(filepath.Dir(page), path)
+		}
+		links = append(links, docLink{m[1], target, anchor})
+	}
+	return links
+}
+
+// Every relative link points to an existing file and, if it has an anchor, to an existing heading.
 func TestDocumentsLink(t *testing.T) {
 	found := 0
 	for name, text := range documents(t) {
-		for _, m := range link.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) {
-			if strings.Contains(m[1], "://") {
-				continue
-			}
+		for _, l := range relativeLinks(name, text) {
 			found++
-			path, anchor, _ := strings.Cut(m[1], "#")
-			target := name
-			if path != "" {
-				target = filepath.Join(filepath.Dir(name), path)
-			}
-			there, err := os.ReadFile(target)
-			if err != nil {
-				t.Errorf("%s links to %s: %v", name, m[1], err)
+			if _, err := os.Stat(l.target); err != nil {
+				t.Errorf("%s: broken link %s: %v", name, l.text, err)
 				continue
 			}
-			if anchor != "" && !anchors(string(there))[anchor] {
-				t.Errorf("%s links to %s, where no heading is called so", name, m[1])
+			if l.anchor == "" {
+				continue
+			}
+			target, err := os.ReadFile(l.target)
+			if err != nil {
+				t.Errorf("%s: broken link %s: %v", name, l.text, err)
+			} else if !anchors(string(target))[l.anchor] {
+				t.Errorf("%s: broken link %s: no such heading", name, l.text)
 			}
 		}
 	}
-	if found < 30 {
-		t.Errorf("only %d links found", found)
+	if found < 100 {
+		t.Errorf("found only %d links", found)
 	}
 }
 
-// The figures of README stand among the benchmarks, with their commands.
+// The index links to every page of the manual.
+func TestDocumentsIndex(t *testing.T) {
+	const index = "../docs/README.md"
+	pages := documents(t)
+	listed := map[string]bool{index: true}
+	for _, l := range relativeLinks(index, pages[index]) {
+		listed[l.target] = true
+	}
+	for name := range pages {
+		if strings.HasPrefix(name, "../docs/") && !listed[name] {
+			t.Errorf("%s is not listed in %s", name, index)
+		}
+	}
+}
+
+// Every row of the README's performance table is a copy of a row on the benchmarks page.
 func TestReadmeFigures(t *testing.T) {
 	pages := documents(t)
-	_, figures, _ := strings.Cut(pages["../README.md"], "## Figures")
-	figures, _, _ = strings.Cut(figures, "\n## ")
-	_, table, found := strings.Cut(figures, "|---|---|\n")
-	if !found {
-		t.Fatal("README has no table of figures")
-	}
-	known := map[string]bool{}
 	number := regexp.MustCompile(`\d[\d.,]*\d|\d`)
-	for _, n := range number.FindAllString(pages["../docs/benchmarks.md"], -1) {
-		known[n] = true
+	values := func(row string) string { // The numbers after the first cell.
+		_, cells, _ := strings.Cut(strings.TrimPrefix(row, "|"), "|")
+		return strings.Join(number.FindAllString(cells, -1), " ")
 	}
-	for _, n := range number.FindAllString(table, -1) {
-		if n != "50" && n != "99" && !known[n] { // As in p50 and p99.
-			t.Errorf("README says %s, which docs/benchmarks.md does not", n)
+	measured := map[string]bool{}
+	for row := range strings.Lines(pages["../docs/benchmarks.md"]) {
+		measured[values(row)] = true
+	}
+	_, section, _ := strings.Cut(pages["../README.md"], "\n## Performance\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	rows := 0
+	for row := range strings.Lines(section) {
+		if v := values(row); v != "" {
+			rows++
+			if !measured[v] {
+				t.Errorf("docs/benchmarks.md has no row with the numbers in README's %q", row)
+			}
 		}
+	}
+	if rows < 2 {
+		t.Error("README has no performance table")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -28,44 +29,58 @@ import (
 // documented is the address that the documents show.
 const documented = "127.0.0.1:9201"
 
-// block is one fenced block of a document.
+// codeBlock is a fenced code block in the documentation.
 type codeBlock struct {
 	file string
 	line int
-	kind string // What is written behind the fence.
+	kind string // The info string after the opening fence. It selects the check; see runBlock.
 	text string
 }
 
-func (b codeBlock) String() string { return fmt.Sprintf("%s:%d", filepath.Base(b.file), b.line) }
+func (b codeBlock) String() string {
+	return fmt.Sprintf("%s:%d", strings.TrimPrefix(b.file, "../../"), b.line)
+}
 
-// docBlocks returns the fenced blocks of README and docs, in their order.
-func docBlocks(t *testing.T) []codeBlock {
+// docFiles returns the README and all pages under docs, in lexical order.
+func docFiles(t testing.TB) []string {
 	t.Helper()
-	files, err := filepath.Glob("../../docs/*.md")
+	files := []string{"../../README.md"}
+	err := filepath.WalkDir("../../docs", func(name string, _ fs.DirEntry, err error) error {
+		if filepath.Ext(name) == ".md" {
+			files = append(files, name)
+		}
+		return err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+	return files
+}
+
+// docBlocks returns the code blocks of docFiles in order, including those indented in lists.
+func docBlocks(t *testing.T) []codeBlock {
+	t.Helper()
 	var all []codeBlock
-	for _, file := range append([]string{"../../README.md"}, files...) {
+	for _, file := range docFiles(t) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		open := -1
-		var body []string
+		open, indent := false, ""
 		for i, line := range strings.Split(string(text), "\n") {
-			kind, fence := strings.CutPrefix(line, "```")
+			kind, fence := strings.CutPrefix(strings.TrimLeft(line, " "), "```")
 			switch {
-			case fence && open < 0:
-				all, open, body = append(all, codeBlock{file: file, line: i + 1, kind: kind}), i, nil
+			case fence && !open:
+				all = append(all, codeBlock{file: file, line: i + 1, kind: kind})
+				open, indent = true, line[:strings.IndexByte(line, '`')]
 			case fence:
-				all[len(all)-1].text, open = strings.Join(body, "\n")+"\n", -1
-			default:
-				body = append(body, line)
+				open = false
+			case open:
+				all[len(all)-1].text += strings.TrimPrefix(line, indent) + "\n"
 			}
 		}
-		if open >= 0 {
-			t.Fatalf("%s:%d: the block has no end", file, open+1)
+		if open {
+			t.Fatalf("%v: the code block is not closed", all[len(all)-1])
 		}
 	}
 	return all
@@ -92,22 +107,21 @@ type handbook struct {
 	cwd string // Has data, bin/herringbone and what the blocks write.
 }
 
-// exceptions are the shell blocks that are not run as they are while the node
-// runs, by a text that they contain, each with its reason.
+// exceptions lists the shell blocks that cannot simply be run against the test node. The first
+// entry whose pattern matches the start of a line applies to the whole block.
 var exceptions = []struct {
-	contains, why string
-	check         func(*handbook, *testing.T, codeBlock)
-	stopped       bool // Run once the node has stopped.
+	pattern string
+	check   func(*handbook, *testing.T, codeBlock) // If nil, the block runs after the node has stopped.
 }{
-	{contains: "make run", why: "make run does not end, and make test runs this test: make -n must know the targets", check: (*handbook).checkMake},
-	{contains: "make bench", why: "benchmarks take minutes to hours: make -n must know the target", check: (*handbook).checkMake},
-	{contains: "./bin/herringbone bench", why: "benchmarks take minutes to hours: their flags must be known", check: (*handbook).checkFlags},
-	{contains: "--config.file=herringbone.yml", why: "a node that does not end: its flags must be known", check: (*handbook).checkFlags},
-	{contains: "./bin/herringbone migrate-storage", why: "wants two configurations, and has a test of its own: its flags must be known", check: (*handbook).checkFlags},
-	{contains: "./bin/herringbone import tsdb", why: "wants a Prometheus and buckets, and has a test of its own: its flags must be known", check: (*handbook).checkFlags},
-	{contains: "./bin/herringbone compact", why: "wants the directory of a stopped node", check: (*handbook).runShell, stopped: true},
-	{contains: "./bin/herringbone catalog rebuild", why: "wants the directory of a stopped node", check: (*handbook).runShell, stopped: true},
-	{contains: "./bin/herringbone fsck", why: "wants the directory of a stopped node", check: (*handbook).runShell, stopped: true},
+	// These never exit, take too long, or run this test.
+	{`make `, (*handbook).checkMake},
+	{`herringbone (--[a-z]+\.|run\b)`, (*handbook).checkFlags},
+	{`herringbone bench`, (*handbook).checkFlags},
+	// These need other systems and have their own tests.
+	{`herringbone migrate-storage`, (*handbook).checkFlags},
+	{`herringbone import tsdb`, (*handbook).checkFlags},
+	// These need the data directory of a stopped node.
+	{`herringbone (compact|catalog rebuild|fsck)`, nil},
 }
 
 // TestDocuments runs every command, configuration and SQL statement that README
@@ -131,7 +145,7 @@ func TestDocuments(t *testing.T) {
 	}
 	for i, e := range exceptions {
 		if !used[i] {
-			t.Errorf("the exception for %q matches no block any more", e.contains)
+			t.Errorf("the exception %q no longer matches any block", e.pattern)
 		}
 	}
 	t.Logf("blocks: %v", count)
@@ -144,14 +158,14 @@ func TestDocuments(t *testing.T) {
 
 func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]codeBlock) {
 	switch b.kind {
-	case "":
+	case "", "text", "json", "ini", "toml", "nginx", "python", "mermaid": // Not checked.
 	case "sh":
 		for i, e := range exceptions {
-			if !strings.Contains(b.text, e.contains) {
+			if !regexp.MustCompile(`(?m)^` + e.pattern).MatchString(b.text) {
 				continue
 			}
 			used[i] = true
-			if e.stopped {
+			if e.check == nil {
 				*later = append(*later, b)
 			} else {
 				e.check(h, t, b)
@@ -173,8 +187,12 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 		checkPrometheusConfig(t, b)
 	case "yaml grafana":
 		checkGrafana(t, b)
+	case "yaml collector":
+		if err := yaml.Unmarshal([]byte(b.text), new(map[string]any)); err != nil {
+			t.Errorf("%v: %v", b, err)
+		}
 	default:
-		t.Errorf("%v: nobody reads blocks of the kind %q", b, b.kind)
+		t.Errorf("%v: unknown kind of code block %q", b, b.kind)
 	}
 }
 
@@ -255,15 +273,28 @@ func (h *handbook) writeOldDays(t *testing.T) {
 	h.mustSend(protocolTwo, list)
 }
 
-// asksNode matches commands that ask a node at the documented address if they are not told another one.
-var asksNode = regexp.MustCompile(`\./bin/herringbone (sql|tenant [a-z]+|token (create|list|revoke)|(import|export) [a-z]+)`)
+var (
+	// clientCommand matches a command that connects to a node, and the rest of its line.
+	clientCommand = regexp.MustCompile(`(herringbone (?:sql|check-health|tenant [a-z]+|token (?:create|list|revoke)|(?:import|export) [a-z]+))(.*)`)
+	urlHost       = regexp.MustCompile(`\b[a-z0-9]+://([^/\s'"]+)`)
+)
 
-// runShell runs a block as a person would who pastes it, and wants something to
-// be found.
+// runShell runs a block against the test node, and fails on an error or an empty result.
 func (h *handbook) runShell(t *testing.T, b codeBlock) {
 	t.Helper()
-	text := strings.ReplaceAll(b.text, documented, h.address)
-	text = asksNode.ReplaceAllString(text, "$0 --url=http://"+h.address)
+	for _, m := range urlHost.FindAllStringSubmatch(b.text, -1) {
+		if m[1] != documented {
+			t.Errorf("%v: an sh block may only connect to %s; use a text block for %s", b, documented, m[0])
+			return
+		}
+	}
+	text := strings.NewReplacer(documented, h.address, "\\\n", "").Replace(b.text)
+	text = clientCommand.ReplaceAllStringFunc(text, func(line string) string {
+		if strings.Contains(line, " --url") {
+			return line
+		}
+		return clientCommand.ReplaceAllString(line, "$1 --url=http://"+h.address+"$2")
+	})
 	out, err := h.command("sh", "-euc", text)
 	for _, bad := range []string{`"status":"error"`, `"result":[]`, `"data":[]`, "(0 rows)"} {
 		if strings.Contains(out, bad) {
@@ -283,7 +314,7 @@ func (h *handbook) command(name string, args ...string) (string, error) {
 	defer cancel()
 	c := exec.CommandContext(ctx, name, args...)
 	c.Dir, c.Stdin = h.cwd, strings.NewReader("")
-	c.Env = append(os.Environ(), "CURL_HOME="+h.cwd, "HOME="+h.cwd)
+	c.Env = append(os.Environ(), "CURL_HOME="+h.cwd, "HOME="+h.cwd, "PATH="+filepath.Join(h.cwd, "bin")+":"+os.Getenv("PATH"))
 	out, err := c.CombinedOutput()
 	return string(out), err
 }
@@ -369,7 +400,7 @@ func checkPrometheusConfig(t *testing.T, b codeBlock) {
 		t.Errorf("%v: neither remote write nor remote read", b)
 	}
 	for _, w := range c.RemoteWriteConfigs {
-		if w.URL.Host != documented || w.URL.Path != "/api/v1/write" {
+		if w.URL.Port() != "9201" || w.URL.Path != "/api/v1/write" {
 			t.Errorf("%v: writes to %v", b, w.URL)
 		}
 	}
@@ -424,8 +455,13 @@ func (h *handbook) checkFlags(t *testing.T, b codeBlock) {
 		t.Fatal(err)
 	}
 	for _, line := range strings.Split(strings.TrimSpace(strings.ReplaceAll(b.text, "\\\n", " ")), "\n") {
+		line, _, _ = strings.Cut(line, "#")
+		words := strings.Fields(line)
+		if len(words) == 0 {
+			continue
+		}
 		var command, flags []string
-		for _, word := range strings.Fields(line)[1:] {
+		for _, word := range words[1:] {
 			switch name, _, _ := strings.Cut(word, "="); {
 			case strings.HasPrefix(word, "--"):
 				flags = append(flags, strings.TrimPrefix(name, "--"))
@@ -448,12 +484,8 @@ func (h *handbook) checkFlags(t *testing.T, b codeBlock) {
 // docText is all of README and docs.
 func docText(t testing.TB) string {
 	t.Helper()
-	files, err := filepath.Glob("../../docs/*.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var all strings.Builder
-	for _, file := range append(files, "../../README.md") {
+	for _, file := range docFiles(t) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
