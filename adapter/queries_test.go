@@ -65,7 +65,7 @@ func TestCancelQueries(t *testing.T) {
 		if a := <-answered; !strings.HasPrefix(a, "499 ") || !strings.Contains(a, `"canceled"`) {
 			t.Errorf("%s answered %s", path, a)
 		}
-		wantAnswer(t, p, fmt.Sprintf("/api/v1/admin/queries/%d/cancel", id), http.StatusNotFound, "no such query")
+		wantAnswer(t, p, fmt.Sprintf("/api/v1/admin/queries/%d/cancel", id), http.StatusNotFound, "no running query has this ID")
 	}
 	_, top := get(t, p.url+"/api/v1/status/top_queries?by=longest")
 	if !strings.Contains(top, "quantile_over_time") || !strings.Contains(top, "b.range") {

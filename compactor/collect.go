@@ -14,6 +14,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -78,10 +79,10 @@ type collectMetrics struct {
 func newCollectMetrics(reg prometheus.Registerer) *collectMetrics {
 	f := instrument.New(reg, "herringbone_compactor_")
 	return &collectMetrics{
-		collectedFiles:   f.Counter("collected_files_total", "Objects of removed files that were deleted."),
-		collectedBytes:   f.Counter("collected_bytes_total", "Bytes of objects of removed files that were deleted."),
-		orphansDeleted:   f.Counter("orphans_deleted_total", "Objects that were deleted because the catalog never knew them."),
-		orphanCandidates: f.Gauge("orphan_suspects", "Objects that the catalog did not know at the last listing."),
+		collectedFiles:   f.Counter("collected_files_total", "Total number of files deleted from storage by garbage collection."),
+		collectedBytes:   f.Counter("collected_bytes_total", "Total bytes deleted from storage by garbage collection."),
+		orphansDeleted:   f.Counter("orphans_deleted_total", "Total number of orphaned objects deleted. An orphaned object is one that the catalog does not reference."),
+		orphanCandidates: f.Gauge("orphan_suspects", "Number of objects that the catalog did not reference at the last orphan scan."),
 	}
 }
 
@@ -100,12 +101,12 @@ const collectBatch = 200
 // error wraps plan.ErrRefused and names the setting.
 func (c *Collector) Collect(ctx context.Context, now time.Time) error {
 	if err := c.catalog.Refresh(ctx); err != nil {
-		return fmt.Errorf("collect: %w", err)
+		return fmt.Errorf("garbage collection: %w", err)
 	}
 	before := now.Add(-c.objects.Grace)
 	due, err := c.catalog.Deleted(ctx, before, collectMost)
 	if err != nil {
-		return fmt.Errorf("collect: %w", err)
+		return fmt.Errorf("garbage collection: %w", err)
 	}
 	due, refused := c.check(ctx, due)
 	if len(due) == 0 {
@@ -117,7 +118,7 @@ func (c *Collector) Collect(ctx context.Context, now time.Time) error {
 	for len(due) > 0 {
 		n := min(len(due), collectBatch)
 		if err := c.collect(ctx, due[:n]); err != nil {
-			return errors.Join(refused, fmt.Errorf("collect: %w", err))
+			return errors.Join(refused, fmt.Errorf("garbage collection: %w", err))
 		}
 		due = due[n:]
 	}
@@ -168,13 +169,13 @@ func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]cat
 	}
 	t, err := c.catalog.Totals(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("collect: %w", err)
+		return nil, fmt.Errorf("garbage collection: %w", err)
 	}
 	if len(due) == collectMost { // There are more; take them for like these.
 		bytes = int64(float64(bytes) / float64(looked) * float64(t.RemovedBytes))
 	}
-	if err := c.guard(ctx, "collect", len(due)-len(taken), float64(bytes)/float64(t.LiveBytes+t.RemovedBytes), "that were removed and not replaced"); err != nil {
-		return taken, fmt.Errorf("collect: %w", err)
+	if err := c.guard(ctx, "collect", len(due)-len(taken), float64(bytes)/float64(t.LiveBytes+t.RemovedBytes), "removed from the catalog without replacement"); err != nil {
+		return taken, fmt.Errorf("garbage collection: %w", err)
 	}
 	return due, nil
 }
@@ -205,10 +206,10 @@ const (
 func (c *Collector) CollectOrphans(ctx context.Context, now time.Time) error {
 	before := now.Add(-c.orphans.Age)
 	if err := c.deleteOrphans(ctx, before); err != nil {
-		return fmt.Errorf("collect orphans: %w", err)
+		return fmt.Errorf("delete orphaned objects: %w", err)
 	}
 	if err := c.findOrphans(ctx, before); err != nil {
-		return fmt.Errorf("look for orphans: %w", err)
+		return fmt.Errorf("scan for orphaned objects: %w", err)
 	}
 	return nil
 }
@@ -263,7 +264,7 @@ func (c *Collector) deleteOrphans(ctx context.Context, before time.Time) error {
 	}
 	// If it does not know many, it is more likely that the catalog is the wrong one.
 	share := float64(len(list)) / float64(int64(len(list))+t.LiveFiles+t.RemovedFiles)
-	if err := c.guard(ctx, "orphans", len(list), share, "that the catalog does not know"); err != nil {
+	if err := c.guard(ctx, "orphans", len(list), share, "not referenced by the catalog"); err != nil {
 		return err
 	}
 	var errs []error
@@ -313,7 +314,6 @@ func (c *Collector) guard(ctx context.Context, step string, count int, share flo
 		return err
 	}
 	c.refused(step)
-	return fmt.Errorf("%d files %s are not deleted: that needs a collection.max_share of %s, and it is %v. "+
-		"If they are to be deleted, set it to that until they are; if not, check that this is the right catalog: %w",
-		count, what, note, c.objects.MaxShare, plan.ErrRefused)
+	return series.Errorf(plan.ErrRefused, "refusing to delete %s %s: this requires collection.max_share to be at least %s, but it is %v. Check that this is the right catalog; if the deletion is intended, raise the setting until it completes",
+		human.Count(count, "file"), what, note, c.objects.MaxShare)
 }

@@ -131,7 +131,7 @@ func TestShortagesAreNotTriedAtFullSpeed(t *testing.T) {
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}
-		if n := strings.Count(log.String(), "compaction failed"); n < 4 || n > 6 || !strings.Contains(log.String(), "compaction works again") {
+		if n := strings.Count(log.String(), "compaction failed"); n < 4 || n > 6 || !strings.Contains(log.String(), "compaction succeeded after earlier failures") {
 			t.Errorf("%d lines of it in an hour:\n%s", n, log.String())
 		}
 	})

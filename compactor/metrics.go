@@ -29,28 +29,28 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal) *metrics {
 	f := instrument.New(reg, "herringbone_compactor_")
-	f.GaugeFunc("backlog_jobs", "Jobs in the last plan.", func() float64 { return float64(journal.Backlog().Jobs) })
-	f.GaugeFunc("backlog_bytes", "Bytes of the inputs of all jobs in the last plan.", func() float64 { return float64(journal.Backlog().Bytes) })
+	f.GaugeFunc("backlog_jobs", "Number of jobs in the latest compaction plan.", func() float64 { return float64(journal.Backlog().Jobs) })
+	f.GaugeFunc("backlog_bytes", "Total input size of the jobs in the latest compaction plan.", func() float64 { return float64(journal.Backlog().Bytes) })
 	for _, step := range []string{stepCompact, stepExpire, stepCollect, stepOrphans, stepScrub} {
 		f.LabeledGaugeFunc("last_success_timestamp_seconds",
-			"When a step last succeeded: a job, retention, the collector, the search for orphans, a walk of the scrub. 0: not since the start.",
+			"Unix time at which each step (compaction, retention, garbage collection, orphan scan, scrub) last succeeded, or 0 if it has not succeeded since startup.",
 			prometheus.Labels{"step": step}, func() float64 { return seconds(journal.LastSuccess(step)) })
 	}
 	if reg != nil {
 		reg.MustRegister(&levelsCollector{Catalog: c})
 	}
 	m := &metrics{
-		jobs:         f.CounterVec("jobs_total", "Jobs that ended, by kind and result: done, lost_race, damaged_input, stopped, failed.", "kind", "result"),
-		jobSeconds:   f.HistogramVec("job_duration_seconds", "Time of jobs that were done, by kind, with the pauses they are made to take.", prometheus.ExponentialBuckets(0.01, 4, 10), "kind"),
-		read:         f.CounterVec("read_bytes_total", "Bytes of the inputs of jobs that were done, by level and kind of rows.", "level", "rows"),
-		written:      f.CounterVec("written_bytes_total", "Bytes of files that jobs made, by level and kind of rows. Divided by herringbone_storage_flushed_bytes_total it is the write amplification of compaction.", "level", "rows"),
-		rows:         f.CounterVec("rows_total", "Rows of jobs that were done: in, out, duplicate (another write won), hidden (by a delete or by retention), dropped (only aggregates are left), aggregated (read for aggregates alone, they stay).", "what"),
-		paused:       f.Counter("paused_seconds_total", "Time in which jobs that were done paused: for requests that needed a core, for compaction.duty, or for limits of bytes."),
-		lostRaces:    f.Counter("lost_races_total", "Commits that lost a race against another one. Harmless; the work is planned again."),
-		failures:     f.CounterVec("failures_total", "Failures of steps other than jobs.", "step"),
-		refused:      f.CounterVec("refused_total", "How often a step refused to remove too much at once: expire, collect, orphans. The log names the setting.", "step"),
-		expiredFiles: f.CounterVec("expired_files_total", "Files that retention removed as a whole, by kind of rows.", "rows"),
-		expiredBytes: f.CounterVec("expired_bytes_total", "Bytes of files that retention removed as a whole, by kind of rows.", "rows"),
+		jobs:         f.CounterVec("jobs_total", "Total number of finished compaction jobs, by kind and result: done, lost_race, damaged_input, stopped or failed.", "kind", "result"),
+		jobSeconds:   f.HistogramVec("job_duration_seconds", "Duration of successful compaction jobs, including throttling pauses, by kind.", prometheus.ExponentialBuckets(0.01, 4, 10), "kind"),
+		read:         f.CounterVec("read_bytes_total", "Total input bytes of successful compaction jobs, by level and row kind.", "level", "rows"),
+		written:      f.CounterVec("written_bytes_total", "Total bytes written by compaction jobs, by level and row kind. Divide by herringbone_storage_flushed_bytes_total to get write amplification.", "level", "rows"),
+		rows:         f.CounterVec("rows_total", "Total number of rows processed by successful compaction jobs: in, out, duplicate (overwritten by a later write), hidden (removed by a delete request or retention), dropped (replaced by downsampled data) or aggregated (read for downsampling and retained).", "what"),
+		paused:       f.Counter("paused_seconds_total", "Total time that successful compaction jobs were paused to yield CPU to requests or to respect compaction.duty and throughput limits."),
+		lostRaces:    f.Counter("lost_races_total", "Total number of compaction commits that conflicted with another commit. This is harmless: the work is planned again."),
+		failures:     f.CounterVec("failures_total", "Total number of failures in maintenance steps other than compaction jobs.", "step"),
+		refused:      f.CounterVec("refused_total", "Total number of times a safety limit stopped a step (expire, collect or orphans) from deleting too much data. The server log reports which setting to change.", "step"),
+		expiredFiles: f.CounterVec("expired_files_total", "Total number of whole files removed by retention, by row kind.", "rows"),
+		expiredBytes: f.CounterVec("expired_bytes_total", "Total size of whole files removed by retention, by row kind.", "rows"),
 	}
 	for _, step := range []string{stepExpire, stepCollect, stepOrphans} {
 		m.refused.WithLabelValues(step) // From 0 on, so that the first one shows as growth.

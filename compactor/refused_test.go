@@ -29,7 +29,7 @@ func TestRefusalStays(t *testing.T) {
 	refused := func(when string) {
 		t.Helper()
 		for step, err := range map[string]error{"collect": y.Collect(t.Context(), y.now), "orphans": y.CollectOrphans(t.Context(), y.now)} {
-			if !errors.Is(err, plan.ErrRefused) || !strings.Contains(err.Error(), "needs a collection.max_share of ") {
+			if !errors.Is(err, plan.ErrRefused) || !strings.Contains(err.Error(), "requires collection.max_share to be at least ") {
 				t.Fatalf("%s, %s: %v", step, when, err)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -272,7 +273,7 @@ func resultOf(ctx context.Context, err error) string {
 // for one tenant is not held up by another's error.
 func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
-		return fmt.Errorf("expire: %w", err)
+		return fmt.Errorf("apply retention: %w", err)
 	}
 	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
 	var errs []error
@@ -283,7 +284,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 			errs = append(errs, p.Refused)
 		}
 		if err := c.commitExpiry(ctx, p); err != nil && !c.lost(err) {
-			errs = append(errs, fmt.Errorf("expire data of tenant %s: %w", t, err))
+			errs = append(errs, fmt.Errorf("apply retention for tenant %s: %w", t, err))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -324,7 +325,7 @@ func (c *Compactor) LiftDone(ctx context.Context) error {
 	s := c.opts.Catalog.Snapshot()
 	tenants, err := c.tombstoneTenants(ctx, s)
 	if err != nil {
-		return fmt.Errorf("lift tombstones: %w", err)
+		return fmt.Errorf("revoke tombstones: %w", err)
 	}
 	return c.lift(ctx, s, tenants)
 }
@@ -343,7 +344,7 @@ func (c *Compactor) lift(ctx context.Context, s *catalog.Snapshot, tenants []ser
 		return nil
 	}
 	if _, err := c.opts.Catalog.Commit(ctx, edit); err != nil && !c.lost(err) {
-		return fmt.Errorf("lift %d tombstones: %w", len(edit.Lift), err)
+		return fmt.Errorf("revoke %s: %w", human.Count(len(edit.Lift), "tombstone"), err)
 	}
 	return nil
 }
@@ -399,7 +400,7 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 			return fmt.Errorf("clean tombstones: %w", err)
 		case t.ran == 0 && c.uncleaned(until) == nil: // Another node did it.
 		case t.ran == 0:
-			errs = append(errs, fmt.Errorf("file %s still holds rows that delete %s hides", left.files[0].Name, left.tombstones[0].ID))
+			errs = append(errs, fmt.Errorf("file %s still contains rows covered by delete request %s", left.files[0].Name, left.tombstones[0].ID))
 			return fmt.Errorf("clean tombstones: %w", errors.Join(errs...))
 		}
 	}

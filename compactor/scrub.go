@@ -134,7 +134,7 @@ func (x *Scrubber) SetAside(ctx context.Context, f *catalog.File, what string) e
 	if err := x.quarantine.add(ctx, f, what); err != nil {
 		return err
 	}
-	return fmt.Errorf("file %s is damaged: %s; it is quarantined, and queries that need it fail", f.Name, what)
+	return fmt.Errorf("file %s is corrupt: %s; the file is quarantined, and queries that need it will fail", f.Name, what)
 }
 
 func isLive(s *catalog.Snapshot, f *catalog.File) bool {
@@ -153,7 +153,7 @@ func (x *Scrubber) Unreadable(ctx context.Context, f *catalog.File, err error) e
 	if asked != nil || known || !x.unread.failed(f.ID) {
 		return err
 	}
-	return x.SetAside(ctx, f, fmt.Sprintf("the disk could not read it %d times in a row: %v", readsTried, err))
+	return x.SetAside(ctx, f, fmt.Sprintf("%d consecutive disk reads failed: %v", readsTried, err))
 }
 
 // CountError counts trouble of the scrub.
@@ -206,13 +206,13 @@ func (s *Walk) Read(ctx context.Context, b bucket.Bucket, f *catalog.File) (v Ve
 	o, err := b.Open(ctx, f.Name)
 	switch {
 	case errors.Is(err, bucket.ErrNotFound):
-		return Verdict{What: "its object is missing"}, nil
+		return Verdict{What: "the object is missing"}, nil
 	case err != nil:
 		return Verdict{}, fmt.Errorf("scrub %s: %w", f.Name, err)
 	}
 	defer func() { err = errors.Join(err, o.Close()) }()
 	if o.Size() != f.Size {
-		return Verdict{What: fmt.Sprintf("it has %d bytes, the catalog says %d", o.Size(), f.Size)}, nil
+		return Verdict{What: fmt.Sprintf("size is %d bytes, but the catalog records %d", o.Size(), f.Size)}, nil
 	}
 	sum, err := s.sum(ctx, o, f, &v)
 	if err != nil || sum == f.SHA256 {
@@ -223,9 +223,9 @@ func (s *Walk) Read(ctx context.Context, b bucket.Bucket, f *catalog.File) (v Ve
 	switch {
 	case err != nil || again == f.SHA256:
 	case again != sum:
-		err = series.Errorf(series.ErrOverload, "scrub %s: two reads found other bytes", f.Name)
+		err = series.Errorf(series.ErrOverload, "scrub %s: two reads returned different data", f.Name)
 	default:
-		v.What = "its SHA-256 is not the one in the catalog"
+		v.What = "SHA-256 does not match the catalog"
 	}
 	return v, err
 }
@@ -358,12 +358,12 @@ type scrubMetrics struct {
 func newScrubMetrics(reg prometheus.Registerer) *scrubMetrics {
 	f := instrument.New(reg, "herringbone_compactor_")
 	return &scrubMetrics{
-		damaged:     f.Gauge("quarantined_files", "Live files that are known to be damaged or missing."),
-		quarantined: f.GaugeVec("quarantined_file", "1 for each live file that is known to be damaged or missing, the first 20 by name.", "file"),
-		scrubFiles:  f.Counter("scrubbed_files_total", "Files that the scrub has read."),
-		scrubBytes:  f.Counter("scrubbed_bytes_total", "Bytes that the scrub has read."),
-		scrubErrors: f.Counter("scrub_errors_total", "Files that the scrub newly found damaged or could not read."),
-		scrubLeft:   f.Gauge("scrub_left_bytes", "Bytes that are left of the scrub's walk over all files."),
+		damaged:     f.Gauge("quarantined_files", "Number of live files known to be corrupt or missing."),
+		quarantined: f.GaugeVec("quarantined_file", "Set to 1 for each live file known to be corrupt or missing, limited to the first 20 by name.", "file"),
+		scrubFiles:  f.Counter("scrubbed_files_total", "Total number of files read by the scrubber."),
+		scrubBytes:  f.Counter("scrubbed_bytes_total", "Total bytes read by the scrubber."),
+		scrubErrors: f.Counter("scrub_errors_total", "Total number of files that the scrubber newly found to be corrupt or unreadable."),
+		scrubLeft:   f.Gauge("scrub_left_bytes", "Bytes remaining in the current scrub pass."),
 	}
 }
 
@@ -420,7 +420,7 @@ func (c *Compactor) scrubLoop(ctx context.Context) {
 			continue
 		case err != nil:
 			c.scrubber.CountError()
-			c.opts.log().Error("scrub of a file failed", "err", err)
+			c.opts.log().Error("failed to scrub a file", "err", err)
 		}
 		tries.Succeeded()
 		if !more {

@@ -102,7 +102,7 @@ func TestScrubDoesNotBlameWhatWasRemovedMeanwhile(t *testing.T) {
 	f := y.add(nil)[0]
 	y.remove(f)
 	y.must(y.bucket.Delete(t.Context(), f.Name))
-	y.must(y.scrubber.Pass(t.Context(), &f, Verdict{What: "its object is missing"}))
+	y.must(y.scrubber.Pass(t.Context(), &f, Verdict{What: "the object is missing"}))
 	if got := y.quarantined(); got != nil {
 		t.Errorf("in quarantine: %v", got)
 	}

@@ -338,8 +338,8 @@ func levelsOf(s *catalog.Snapshot) []LevelRecord {
 }
 
 var (
-	descFiles = prometheus.NewDesc("herringbone_compactor_level_files", "Live files, by level and kind of rows.", []string{"level", "rows"}, nil)
-	descBytes = prometheus.NewDesc("herringbone_compactor_level_bytes", "Bytes of live files, by level and kind of rows.", []string{"level", "rows"}, nil)
+	descFiles = prometheus.NewDesc("herringbone_compactor_level_files", "Number of live files, by level and row kind.", []string{"level", "rows"}, nil)
+	descBytes = prometheus.NewDesc("herringbone_compactor_level_bytes", "Total size of live files, by level and row kind.", []string{"level", "rows"}, nil)
 )
 
 // levelsCollector shows what a catalog has, as of each scrape.
@@ -401,7 +401,7 @@ func (d deletes) list(w http.ResponseWriter, r *http.Request) {
 	e := envelope{Status: "success"}
 	if len(all) > receiptsLimit {
 		all = all[:receiptsLimit]
-		e.Warnings = []string{fmt.Sprintf("only the %d newest deletes are listed; older ones are found by their id", receiptsLimit)}
+		e.Warnings = []string{fmt.Sprintf("only the %d most recent delete requests are listed; look up older ones by ID", receiptsLimit)}
 	}
 	list := make([]ReceiptRecord, len(all))
 	for i := range all {
@@ -422,7 +422,7 @@ func (d deletes) one(w http.ResponseWriter, r *http.Request) {
 	case err == nil && ts.Cause == catalog.Deleted && ts.Tenant == t:
 		respond(w, http.StatusOK, envelope{Status: "success", Data: receiptOf(&ts)})
 	case err == nil || errors.Is(err, catalog.ErrUnknown):
-		respondError(w, http.StatusNotFound, "not_found", errors.New("there is no delete with this id"))
+		respondError(w, http.StatusNotFound, "not_found", errors.New("delete request not found"))
 	default:
 		respondFailure(w, err)
 	}
@@ -541,7 +541,7 @@ func (c *Compactor) Maintenance() map[string]http.Handler {
 	}
 }
 
-var errJobs = errors.New("jobs must be a positive number; leave it out to run all jobs")
+var errJobs = errors.New(`parameter "jobs" must be a positive integer; omit it to run all jobs`)
 
 // parseJobs reads how many jobs are wanted; 0 is all.
 func parseJobs(text string) (int, error) {

@@ -129,7 +129,7 @@ func TestReceipts(t *testing.T) {
 		`"created":"1970-01-01T00:00:02Z","done":null,"rows_hidden":7,"rows_purged":0,"files_rewritten":0}`
 	purged := `{"id":"1","tenant":"default","state":"purged","matchers":"{a=~\"b\"}","start":"1970-01-01T00:00:01Z","end":"1970-01-01T00:00:02Z",` +
 		`"created":"1970-01-01T00:00:01Z","done":"1970-01-01T00:00:09Z","rows_hidden":7,"rows_purged":6,"files_rewritten":3}`
-	unknown := `{"status":"error","errorType":"not_found","error":"there is no delete with this id"}`
+	unknown := `{"status":"error","errorType":"not_found","error":"delete request not found"}`
 	overload := receipts{err: series.ErrOverload}
 	tests := map[string]struct {
 		from receipts
@@ -158,7 +158,7 @@ func TestReceipts(t *testing.T) {
 	}
 	t.Run("more than are listed", func(t *testing.T) {
 		many := receipts{list: slices.Repeat(all.list[:1], receiptsLimit+1)}
-		if w := get(Deletes(many, tenant), "/api/v1/admin/deletes"); w.Code != 200 || !strings.Contains(w.Body.String(), `"warnings":["only the 1000 newest`) {
+		if w := get(Deletes(many, tenant), "/api/v1/admin/deletes"); w.Code != 200 || !strings.Contains(w.Body.String(), `"warnings":["only the 1000 most recent`) {
 			t.Errorf("%d %.200s", w.Code, w.Body)
 		}
 	})

@@ -72,7 +72,7 @@ func TestUnreadableFilesAreSetAsideInTheEnd(t *testing.T) {
 		}
 		checkQuarantined(t, c, 0)
 	}
-	if err := c.Settle(t.Context()); err == nil || !strings.Contains(err.Error(), "3 times in a row") {
+	if err := c.Settle(t.Context()); err == nil || !strings.Contains(err.Error(), "3 consecutive disk reads failed") {
 		t.Errorf("error is %v", err)
 	}
 	checkQuarantined(t, c, 1)

@@ -674,7 +674,7 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	for _, target := range []string{rangeVector, stepRange} {
-		check(get(h, target), http.StatusUnprocessableEntity, "one query may have 12.0 MiB of the 16.0 MiB that all share: narrow its time range")
+		check(get(h, target), http.StatusUnprocessableEntity, "per-query limit of 12 MiB (query.memory is 16 MiB): narrow the time range")
 	}
 	check(get(h, `/api/v1/query?time=21600&query=count({__name__=~"metric_1"})`), http.StatusOK, `"30"`)
 	other := b.Open()

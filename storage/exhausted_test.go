@@ -247,7 +247,7 @@ func TestFailedFlushesPause(t *testing.T) {
 		fs.SetHook(nil)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		if n := r.catalog.Snapshot().Len(); n != 1 || !strings.Contains(log.String(), "flush works again") {
+		if n := r.catalog.Snapshot().Len(); n != 1 || !strings.Contains(log.String(), "flush succeeded after earlier failures") {
 			t.Errorf("%d files ten seconds after it; log:\n%s", n, log.String())
 		}
 		cancel()

@@ -142,7 +142,7 @@ func TestConfigMistakes(t *testing.T) {
 		"rule for everything":     {"storage: {retention_rules: [{match: '{}', keep: 1d}]}\n", []string{"storage.retention_rules[0].match is {}", "storage.retention"}},
 		"rule that keeps a blink": {"storage: {retention_rules: [{match: '{a=\"b\"}', keep: 59m}]}\n", []string{"storage.retention_rules[0].keep is 59m", "1h"}},
 		"rule twice":              {"storage: {retention_rules: [{match: 'x{a=\"b\"}', keep: 1d}, {match: '{a=\"b\",__name__=\"x\"}', keep: 2d}]}\n", []string{"storage.retention_rules[1]", "storage.retention_rules[0]"}},
-		"odd resolution":          {"downsampling: [{resolution: 7m, after: 30d}]\n", []string{"downsampling[0].resolution", "divide the day"}},
+		"odd resolution":          {"downsampling: [{resolution: 7m, after: 30d}]\n", []string{"downsampling[0].resolution", "divides a day"}},
 		"downsampling at once":    {"downsampling: [{resolution: 5m, after: 1d}, {resolution: 1h, keep_samples: false}]\n", []string{"downsampling[1].after is 0s"}},
 		"bad downsampling match":  {"downsampling: [{match: '{', resolution: 5m, after: 30d}]\n", []string{"downsampling[0].match"}},
 		"bad downsampling tenant": {"downsampling: [{tenant: ../x, resolution: 5m, after: 30d}]\n", []string{"downsampling[0].tenant"}},

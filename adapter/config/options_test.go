@@ -15,7 +15,7 @@ func TestBucketKeys(t *testing.T) {
 		"{}":                  "",
 		"{url: s3://metrics}": "",
 		"{url: s3://metrics/a/b, endpoint: http://127.0.0.1:9000}":             "",
-		"{url: s3://metrics, access_key: a}":                                   "needed together",
+		"{url: s3://metrics, access_key: a}":                                   "must be set together",
 		"{url: gs://metrics/a, secret_key_file: x}":                            "",
 		"{url: gs://metrics, access_key: a}":                                   "bucket.access_key",
 		"{url: gs://metrics, region: a}":                                       "bucket.region",

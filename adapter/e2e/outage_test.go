@@ -162,11 +162,11 @@ func TestClusterStartsWhileTheCatalogIsBusy(t *testing.T) {
 			return nil
 		})
 	}
-	says("joining the cluster failed, will try again")
+	says("joining the cluster failed; will retry")
 	if err := lock.Rollback(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	says("joining the cluster works again")
+	says("joining the cluster succeeded after earlier failures")
 }
 
 // TestPostgresWithoutConnections: the catalog's server is killed under load, and when it is

@@ -122,7 +122,7 @@ func (d *downsampler) end(ls labels.Labels) error {
 		return nil
 	}
 	if n := totalOf(d.buckets.Counts); n != d.fed {
-		return differ("aggregates of %v are of %d samples, there are %d", ls, n, d.fed)
+		return differ("downsampled data for %v covers %d samples, expected %d", ls, n, d.fed)
 	}
 	return d.write(ls)
 }
@@ -262,7 +262,7 @@ func (w *task) mergeBuckets() error {
 	for _, s := range sources {
 		own := s.Kind.Resolution()
 		if !s.SamplesDropped || own == 0 || resolution%own != 0 {
-			return series.Errorf(series.ErrInvalid, "input %s has %s, of which no %s can be made", s.ID, s.Kind, w.job.Rows)
+			return series.Errorf(series.ErrInvalid, "input %s contains %s, which cannot be converted to %s", s.ID, s.Kind, w.job.Rows)
 		}
 	}
 	t := w.target(w.job.Rows, w.inputs())
@@ -272,7 +272,7 @@ func (w *task) mergeBuckets() error {
 
 func (w *task) cleanBuckets(in plan.Input, t target) error {
 	if !in.SamplesDropped {
-		return series.Errorf(series.ErrInvalid, "samples of input %s were not dropped: its aggregates are made anew, not cleaned", in.ID)
+		return series.Errorf(series.ErrInvalid, "input %s still has its raw samples, so it must be downsampled again instead of cleaned", in.ID)
 	}
 	s, err := w.openSource(in)
 	if err != nil {
@@ -320,14 +320,14 @@ func (w *task) combine(dst, scratch *aggregate.Buckets, parts []part, resolution
 	for i := range parts {
 		p := &parts[i]
 		if i > 0 && p.ref.MinT <= parts[i-1].ref.MaxT {
-			return series.Errorf(series.ErrInvalid, "inputs %s and %s both have aggregates of %v at %d", parts[i-1].ID, p.ID, p.ref.Labels(), p.ref.MinT)
+			return series.Errorf(series.ErrInvalid, "inputs %s and %s both contain downsampled data for %v at %d", parts[i-1].ID, p.ID, p.ref.Labels(), p.ref.MinT)
 		}
 		scratch.Reset()
 		if err := p.buckets.Read(p.ref, math.MinInt64, math.MaxInt64, scratch); err != nil {
 			return damaged(p.File, err)
 		}
 		if int64(scratch.Len()) != p.ref.Rows {
-			return differ("input %s has %d buckets in %d rows of %v", p.ID, scratch.Len(), p.ref.Rows, p.ref.Labels())
+			return differ("input %s has %d intervals in %d rows for %v", p.ID, scratch.Len(), p.ref.Rows, p.ref.Labels())
 		}
 		w.buckets.in += p.ref.Rows
 		w.buckets.cutBuckets(&p.Input, p.mask, scratch)
@@ -335,7 +335,7 @@ func (w *task) combine(dst, scratch *aggregate.Buckets, parts []part, resolution
 		aggregate.Coarsen(dst, scratch, resolution)
 	}
 	if n := totalOf(dst.Counts); n != samples {
-		return differ("aggregates of %v are of %d samples, there were %d", parts[0].ref.Labels(), n, samples)
+		return differ("downsampled data for %v covers %d samples, expected %d", parts[0].ref.Labels(), n, samples)
 	}
 	w.buckets.duplicates += rows - int64(dst.Len())
 	return nil

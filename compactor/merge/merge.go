@@ -270,7 +270,7 @@ func (w *task) present() error {
 		case errors.Is(err, bucket.ErrNotFound):
 			return fmt.Errorf("%w: output %s is missing: %w", errLostRace, w.made[i].ID, err)
 		case err != nil:
-			return fmt.Errorf("look for output %s: %w", w.made[i].ID, err)
+			return fmt.Errorf("look up output %s: %w", w.made[i].ID, err)
 		}
 		_ = o.Close() // It was not read.
 	}
@@ -405,7 +405,7 @@ func (w *task) openObject(ctx context.Context, f *catalog.File) (bucket.Object, 
 	}
 	if o.Size() != f.Size {
 		size := o.Size()
-		return nil, errors.Join(series.Errorf(series.ErrCorrupt, "object has %d bytes, the catalog says %d", size, f.Size), o.Close())
+		return nil, errors.Join(series.Errorf(series.ErrCorrupt, "size is %d bytes, but the catalog records %d", size, f.Size), o.Close())
 	}
 	return o, nil
 }
@@ -439,7 +439,7 @@ func (w *task) openSource(in plan.Input) (_ *source, err error) {
 		rows, count = s.buckets.Rows(), s.buckets.Series()
 	}
 	if rows != f.Rows || int64(count) != f.Series {
-		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d rows of %d series, the catalog says %d of %d", rows, count, f.Rows, f.Series))
+		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d rows and %d series, but the catalog records %d and %d", rows, count, f.Rows, f.Series))
 	}
 	return s, nil
 }
@@ -533,13 +533,13 @@ func (t *ledger) balance(what string) error {
 	if t.in == t.out+t.duplicates+t.hidden+t.dropped+t.aggregated {
 		return nil
 	}
-	return differ("of %d %s that came in, %d came out, %d were duplicates, %d hidden, %d dropped and %d only aggregated",
+	return differ("counts do not add up: %d %s read, %d written, %d duplicate, %d deleted, %d dropped, %d only downsampled",
 		t.in, what, t.out, t.duplicates, t.hidden, t.dropped, t.aggregated)
 }
 
 // errLostRace: a job's inputs are not live any more, or what it relied on has
 // changed. Nothing was written; a new plan does better.
-var errLostRace = fmt.Errorf("lost a race: %w", catalog.ErrConflict)
+var errLostRace = series.Errorf(catalog.ErrConflict, "conflict with a concurrent commit")
 
 // DamagedError says which input of a job is damaged. It wraps the error of the read,
 // and so series.ErrCorrupt.
@@ -549,7 +549,7 @@ type DamagedError struct {
 }
 
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("input %s (%s) is damaged: %v", e.File.ID, e.File.Name, e.Err)
+	return fmt.Sprintf("input %s (%s) is corrupt: %v", e.File.ID, e.File.Name, e.Err)
 }
 
 func (e *DamagedError) Unwrap() error { return e.Err }
@@ -586,7 +586,7 @@ type verifyError struct {
 	What string
 }
 
-func (e *verifyError) Error() string { return "outputs are wrong: " + e.What }
+func (e *verifyError) Error() string { return "output verification failed: " + e.What }
 
 func differ(format string, args ...any) error {
 	return &verifyError{What: fmt.Sprintf(format, args...)}

@@ -17,6 +17,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
@@ -320,7 +321,7 @@ func (w *task) mergeExemplars(inputs []*catalog.File, t target) error {
 		bytes += f.Size * plan.ExemplarGrowth
 	}
 	if bytes > w.x.opts.MemoryBytes {
-		return series.Errorf(series.ErrLimit, "exemplars would take %d bytes of memory, there are %d", bytes, w.x.opts.MemoryBytes)
+		return series.Errorf(series.ErrLimit, "exemplars need %s of memory, exceeding the limit of %s (compaction.memory)", human.Bytes(bytes), human.Bytes(w.x.opts.MemoryBytes))
 	}
 	var all []series.ExemplarSeries
 	for _, in := range w.job.Inputs {
@@ -359,7 +360,7 @@ func (w *task) readExemplars(in plan.Input) ([]series.ExemplarSeries, error) {
 		}
 	}
 	if rows != f.Rows {
-		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d exemplars, the catalog says %d", rows, f.Rows))
+		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d exemplars, but the catalog records %d", rows, f.Rows))
 	}
 	w.rows.in += rows
 	return out, w.pace.Step()

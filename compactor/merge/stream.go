@@ -133,7 +133,7 @@ func (m *merger) read(p *part, at, n int64, dst *series.Samples) error {
 		return damaged(p.File, err)
 	}
 	if got := int64(to.Len() - before); got != n {
-		return differ("input %s has %d samples in %d rows of %v", p.ID, got, n, ref.Labels())
+		return differ("input %s has %d samples in %d rows for %v", p.ID, got, n, ref.Labels())
 	}
 	if masked {
 		m.w.rows.cut(&p.Input, p.mask, to)
@@ -217,7 +217,7 @@ func (m *merger) mergeUpTo(limit int64, fn func(*series.Samples) error) error {
 	series.Merge(&m.merged, pointers...)
 	left := m.union.count(m.views)
 	if m.merged.Len() != left {
-		return differ("merging left %d samples of %d times", m.merged.Len(), left)
+		return differ("merge produced %d samples for %d timestamps", m.merged.Len(), left)
 	}
 	m.w.rows.duplicates += int64(n - left)
 	m.out.AppendRange(&m.merged, 0, m.merged.Len())

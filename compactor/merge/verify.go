@@ -38,11 +38,11 @@ func (w *task) verify(f *catalog.File, want Digest) error {
 		return err
 	}
 	if f.Rows != want.Rows || f.Series != want.Series || f.MinT != want.MinT || f.MaxT != want.MaxT {
-		return differ("output %s has %d rows of %d series in %d to %d, %d of %d in %d to %d were written", f.Name,
+		return differ("output %s has %d rows and %d series from %d to %d, expected %d rows and %d series from %d to %d", f.Name,
 			f.Rows, f.Series, f.MinT, f.MaxT, want.Rows, want.Series, want.MinT, want.MaxT)
 	}
 	if got != want {
-		return differ("output %s reads as %+v, %+v was written", f.Name, got, want)
+		return differ("output %s reads back as %+v, expected %+v", f.Name, got, want)
 	}
 	w.count(f)
 	return nil
@@ -66,7 +66,7 @@ func (w *task) verifyBytes(r io.Reader, f *catalog.File) error {
 		switch {
 		case errors.Is(err, io.EOF):
 			if !bytes.Equal(sum.Sum(nil), f.SHA256[:]) {
-				return differ("output %s does not have the bytes that were written", f.Name)
+				return differ("output %s does not match the bytes that were written", f.Name)
 			}
 			return nil
 		case err != nil:

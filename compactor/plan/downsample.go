@@ -228,7 +228,7 @@ func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) {
 		j.Inputs, j.Rules = append(j.Inputs, inputs(old, true)...), append(j.Rules, rules...)
 		kinds = append(kinds, string(kind))
 	}
-	j.Why = strings.Join(kinds, " and ") + " are kept instead"
+	j.Why = strings.Join(kinds, " and ") + " replace the raw samples"
 	if len(kinds) == 0 || p.foreign(sh, u.Unit) || p.NoOps[j.ID()] {
 		return
 	}

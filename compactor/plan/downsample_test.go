@@ -103,7 +103,7 @@ func TestPlanAggregates(t *testing.T) {
 		"a merge of old samples makes aggregates on the way, of all files of the unit": {
 			now:   "d62 00:00",
 			files: []string{"l L4 d0 seq 3 names a-f 500MB", "m L4 d0 seq 3 500MB names g-k", "x L4 d0 seq 3 rows aggregates-5m age 1h", "a L0 d3 00:00-01:00 seq 9 names g-g"}, rules: []Rule{five, hour},
-			want: []string{"L4 d0+31: l m a x +5m (late for its month)"},
+			want: []string{"L4 d0+31: l m a x +5m (late data for month)"},
 		},
 		"a merge keeps up aggregates that it would make look old": {
 			now: "d365 04:00", files: []string{"a L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 1h", "b L4 d31 seq 4"}, rules: []Rule{five, hour},
@@ -115,14 +115,14 @@ func TestPlanAggregates(t *testing.T) {
 		},
 		"samples go when their aggregates have settled": {
 			now: "d62 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 1h"}, rules: []Rule{drop},
-			want: []string{"drop_samples L4 d0+31: m x +5m (aggregates-5m are kept instead)"},
+			want: []string{"drop_samples L4 d0+31: m x +5m (aggregates-5m replace the raw samples)"},
 		},
 		"not before": {
 			now: "d62 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 59m"}, rules: []Rule{drop},
 		},
 		"also where another rule of the resolution keeps those of some series": {
 			now: "d62 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 1h"}, rules: []Rule{drop, early},
-			want: []string{"drop_samples L4 d0+31: m x +5m +5m (aggregates-5m are kept instead)"},
+			want: []string{"drop_samples L4 d0+31: m x +5m +5m (aggregates-5m replace the raw samples)"},
 		},
 		"not where another rule of the resolution keeps all": {
 			now: "d62 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 1h"}, rules: []Rule{drop, five},
@@ -130,7 +130,7 @@ func TestPlanAggregates(t *testing.T) {
 		"those of rules of several resolutions at once": {
 			now:   "d100 00:00",
 			files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 24h", "y L4 d0 seq 3 rows aggregates-1h age 24h"}, rules: []Rule{drop, dropHour},
-			want: []string{"drop_samples L4 d0+31: m x y +5m +1h (aggregates-5m and aggregates-1h are kept instead)"},
+			want: []string{"drop_samples L4 d0+31: m x y +5m +1h (aggregates-5m and aggregates-1h replace the raw samples)"},
 		},
 		"not before all aggregates are made": {
 			now: "d100 00:00", files: []string{"m L4 d0 seq 3", "x L4 d0 seq 3 rows aggregates-5m age 24h"}, rules: []Rule{drop, hour},

@@ -13,11 +13,11 @@ func TestPlanSeesOneNameInCommon(t *testing.T) {
 	runScenarios(t, map[string]scenario{
 		"late data joins by its first name": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 512MB names a-f", "a L0 d3 00:00-01:00 seq 2 names f-l age 24h"},
-			want: []string{"L4 d0+31: m a (late for its month)"},
+			want: []string{"L4 d0+31: m a (late data for month)"},
 		},
 		"late data joins by its last name": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 512MB names f-l", "a L0 d3 00:00-01:00 seq 2 names a-f age 24h"},
-			want: []string{"L4 d0+31: m a (late for its month)"},
+			want: []string{"L4 d0+31: m a (late data for month)"},
 		},
 		"what lies between files of one name is in the way": {
 			now:   "d4 04:00",
@@ -48,7 +48,7 @@ func TestSamplesDoNotGoBeforeTheirRuleIsDue(t *testing.T) {
 		"a minute before": {now: "d90 23:59", files: files, rules: []Rule{drop, keep}},
 		"on the day": {
 			now: "d91 00:00", files: files, rules: []Rule{drop, keep},
-			want: []string{"drop_samples L4 d0+31: m x +5m (aggregates-5m are kept instead)"},
+			want: []string{"drop_samples L4 d0+31: m x +5m (aggregates-5m replace the raw samples)"},
 		},
 	})
 }

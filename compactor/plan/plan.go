@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -281,22 +282,22 @@ func (j *Job) Check() error {
 	invalid := func(what string) error { return series.Errorf(series.ErrInvalid, "%s", what) }
 	switch {
 	case len(j.Inputs) == 0:
-		return invalid("job without inputs")
+		return invalid("job has no inputs")
 	case j.Unit.Days < 1 || j.Window < 0 || j.Level < 0:
-		return invalid("job without days, or with a negative window or level")
+		return invalid("job has no days, or a negative window or level")
 	case j.Rows == catalog.Exemplars && j.Kind != Merge && j.Kind != Clean:
-		return invalid("exemplars are only merged and cleaned")
+		return invalid("exemplars can only be merged or cleaned")
 	case j.Kind == Coarsen && j.Rows.Resolution() == 0:
-		return invalid("outputs are not aggregates")
+		return invalid("outputs are not downsampled data")
 	case (j.Kind == Downsample || j.Kind == Coarsen) && len(j.Rules) == 0:
-		return invalid("no rule to make aggregates by")
+		return invalid("job has no downsampling rule")
 	}
 	for _, in := range j.Inputs {
 		if in.Tenant != j.Tenant || in.Partition != j.Partition {
-			return invalid("input " + in.ID + " is of another tenant or partition")
+			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
 		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == Merge && j.Rows == catalog.Samples) {
-			return invalid("input " + in.ID + " is all that is left of its samples")
+			return invalid("input " + in.ID + " is the only remaining copy of its data")
 		}
 	}
 	return nil
@@ -328,7 +329,7 @@ func (j *Job) FilesRead() (files []*catalog.File) {
 
 // ErrRefused: a guard found that too much would be taken away at once, and took
 // nothing. The error that wraps it names the setting to raise if it is meant.
-var ErrRefused = errors.New("refused")
+var ErrRefused = errors.New("blocked by a safety limit")
 
 // Rule makes aggregates of old samples.
 type Rule struct {
@@ -349,9 +350,9 @@ func (r *Rule) Validate() error {
 	}
 	switch {
 	case r.Resolution <= 0 || catalog.Aggregates(r.Resolution).Resolution() != r.Resolution:
-		return series.Errorf(series.ErrInvalid, "resolution of %v is not whole seconds that divide the day", millis(r.Resolution))
+		return series.Errorf(series.ErrInvalid, "resolution %v must be a whole number of seconds that divides a day evenly", millis(r.Resolution))
 	case r.After < 0:
-		return series.Errorf(series.ErrInvalid, "aggregates of %v after %v", millis(r.Resolution), millis(r.After))
+		return series.Errorf(series.ErrInvalid, "invalid downsampling delay for resolution %v: %v", millis(r.Resolution), millis(r.After))
 	}
 	return nil
 }
@@ -371,7 +372,7 @@ func (r *Rule) Kind() catalog.Kind { return catalog.Aggregates(r.Resolution) }
 // due reports whether the rule wants aggregates of a unit by now.
 func (r *Rule) due(u Unit, now int64) bool { return u.End()+r.After <= now }
 
-// KeptInstead returns the resolution of the aggregates that are kept instead of a series'
+// KeptInstead returns the resolution of the aggregates that replace the raw samples of a series'
 // samples by rules that are due: the finest of which every rule for the series drops them. 0:
 // the samples stay.
 func KeptInstead(rules []*Rule, ls labels.Labels) (finest int64) {
@@ -409,8 +410,7 @@ func (s Selector) String() string {
 // String names the job in one line, without its inputs:
 // "merge default samples __name__~8=3 2026-05-03 to day: 4 files (closed day)".
 func (j Job) String() string {
-	return fmt.Sprintf("%s %s %s %s %s to %s: %d files (%s)",
-		j.Kind, j.Tenant, j.Rows, keyName(j.Partition), j.Unit, levelName(j.Level), len(j.Inputs), j.Why)
+	return fmt.Sprintf("%s %s %s %s %s to %s: %s (%s)", j.Kind, j.Tenant, j.Rows, keyName(j.Partition), j.Unit, levelName(j.Level), human.Count(len(j.Inputs), "file"), j.Why)
 }
 
 func keyName(partition string) string {
@@ -456,14 +456,14 @@ func WritePlan(w io.Writer, jobs []Job) error {
 			fmt.Fprintf(&b, "     rule  %s\n", r)
 		}
 		for _, f := range j.Inputs {
-			fmt.Fprintf(&b, "     %-6s %s L%d %s seq %d, %d rows of %d series, %d bytes%s\n",
-				verb(f), f.ID, f.Level, UnitOfFile(f.File), f.Seq, f.Rows, f.Series, f.Size, unlike(j, f.File))
+			fmt.Fprintf(&b, "     %-6s %s L%d %s seq %d, %s, %d series, %s%s\n",
+				verb(f), f.ID, f.Level, UnitOfFile(f.File), f.Seq, human.Count(f.Rows, "row"), f.Series, human.Bytes(f.Size), unlike(j, f.File))
 			files++
 			bytes += f.Size
 		}
 	}
 	if len(jobs) > 0 {
-		fmt.Fprintf(&b, "%d jobs, %d files, %d bytes.\n", len(jobs), files, bytes)
+		fmt.Fprintf(&b, "%s, %s, %s.\n", human.Count(len(jobs), "job"), human.Count(files, "file"), human.Bytes(bytes))
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -472,9 +472,9 @@ func WritePlan(w io.Writer, jobs []Job) error {
 // verb says what becomes of an input.
 func verb(f Input) string {
 	if f.Remove {
-		return "takes"
+		return "remove"
 	}
-	return "reads"
+	return "keep"
 }
 
 func unlike(j Job, f *catalog.File) string {

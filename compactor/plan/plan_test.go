@@ -251,14 +251,14 @@ func TestPlanLateData(t *testing.T) {
 		},
 		"much late data does not": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 100MB", "a L0 d3 00:00-01:00 seq 2 9MB age 3h", "b L0 d4 00:00-01:00 seq 2 1MB age 2h"},
-			want: []string{"L4 d0+31: m a b (late for its month)"},
+			want: []string{"L4 d0+31: m a b (late data for month)"},
 		},
 		"unless more of it comes": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 100MB", "a L0 d3 00:00-01:00 seq 2 9MB age 3h", "b L0 d4 00:00-01:00 seq 2 1MB age 2m"},
 		},
 		"old late data does not wait": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 100MB", "a L0 d3 00:00-01:00 seq 2 1MB age 24h"},
-			want: []string{"L4 d0+31: m a (late for its month)"},
+			want: []string{"L4 d0+31: m a (late data for month)"},
 		},
 		"several L0 that wait become one": {
 			now: "d40 00:00", files: append(several(4, "a%[1]d L0 d3 00:00-01:00 seq 1%[1]d age 2h"), "m L4 d0 seq 1 100MB"),
@@ -266,18 +266,18 @@ func TestPlanLateData(t *testing.T) {
 		},
 		"only files with the names of late data are written again": {
 			now: "d40 00:00", files: []string{"l L4 d0 seq 1 500MB names a-f", "m L4 d0 seq 1 500MB names f-m", "n L4 d0 seq 1 500MB names n-z", "a L0 d3 00:00-01:00 seq 2 names k-l"},
-			want: []string{"L4 d0+31: m a (late for its month)"},
+			want: []string{"L4 d0+31: m a (late data for month)"},
 		},
 		"small ones of its unit join": {
 			now: "d40 00:00", files: []string{"l L4 d0 seq 1 5MB names a-f", "m L4 d0 seq 1 5MB names f-m", "a L0 d3 00:00-01:00 seq 2 names k-l"},
-			want: []string{"L4 d0+31: l m a (late for its month)"},
+			want: []string{"L4 d0+31: l m a (late data for month)"},
 		},
 		"with names of its own a lone late file stays": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 512MB names a-f", "a L0 d3 00:00-01:00 seq 2 names k-l"},
 		},
 		"a unit that is not used any more takes what belongs to it": {
 			now: "d40 00:00", keep: 10 * WholeDay, files: []string{"m L4 d0 seq 1", "a L0 d3 00:00-01:00 seq 2"},
-			want: []string{"L4 d0+31: m a (late for its month)"},
+			want: []string{"L4 d0+31: m a (late data for month)"},
 		},
 	})
 }
@@ -499,10 +499,10 @@ func TestWritePlan(t *testing.T) {
 	}
 	const want = `1. merge default samples __name__~2=0 2026-01-01..2026-01-31 to month: 3 files (closed month)
      rule  aggregates-5m after 0s of {}
-     takes  a L2 2026-01-04 seq 4, 10 rows of 1 series, 2097152 bytes
-     takes  b L0 2026-01-04 seq 9, 10 rows of 1 series, 1048576 bytes
-     takes  c L4 2026-01-01..2026-01-31 seq 4, 10 rows of 1 series, 1048576 bytes, aggregates-5m
-1 jobs, 3 files, 4194304 bytes.
+     remove a L2 2026-01-04 seq 4, 10 rows, 1 series, 2 MiB
+     remove b L0 2026-01-04 seq 9, 10 rows, 1 series, 1 MiB
+     remove c L4 2026-01-01..2026-01-31 seq 4, 10 rows, 1 series, 1 MiB, aggregates-5m
+1 job, 3 files, 4 MiB.
 `
 	if b.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", b.String(), want)

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -361,9 +361,8 @@ func (g Guard) check(l loss) error {
 	if l.count <= g.Files || float64(l.bytes) <= g.Share*float64(l.all) {
 		return nil
 	}
-	return fmt.Errorf("retention of tenant %s would remove %d files with %.0f%% of its bytes, more than the %.0f%% at once that retention.max_share (MaxExpireShare) allows "+
-		"above %d files (collection.min_files); nothing was removed. If this is intended, raise the share for a while: %w",
-		l.tenant, l.count, 100*float64(l.bytes)/float64(l.all), 100*g.Share, g.Files, ErrRefused)
+	return series.Errorf(ErrRefused, "retention would remove %s (%.0f%% of the data) from tenant %s, exceeding retention.max_share (%.0f%%) and collection.min_files (%d); nothing was removed. If this is intended, raise retention.max_share temporarily",
+		human.Count(l.count, "file"), 100*float64(l.bytes)/float64(l.all), l.tenant, 100*g.Share, g.Files)
 }
 
 // Edits adds the new tombstones first, removes files in batches, and lifts the

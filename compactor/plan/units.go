@@ -196,7 +196,7 @@ func (p *planner) mergeUnit(sh *partitionFiles, u *unitFiles) bool {
 	}
 	why := fmt.Sprintf("closed %s", levelName(u.level))
 	if len(own) > 0 {
-		why = fmt.Sprintf("late for its %s", levelName(u.level))
+		why = fmt.Sprintf("late data for %s", levelName(u.level))
 	}
 	p.addMerge(sh, u.level, u.Unit, union(lower, own), why)
 	return true

@@ -172,7 +172,7 @@ func (s *AggregateScan) Read(ref Ref, add func(*aggregate.Buckets)) error {
 	for g := range s.reader.groups(ref, s.minEnd, s.maxEnd) {
 		rows, err := s.pages.Load(g)
 		if err != nil {
-			return fmt.Errorf("read aggregates: %w", err)
+			return fmt.Errorf("read downsampled data: %w", err)
 		}
 		group := &s.reader.index.Groups[g]
 		from := int(max(ref.FirstRow-group.FirstRow, 0))
@@ -205,7 +205,7 @@ type AggregateWriter struct {
 // w's.
 func NewAggregateWriter(w io.Writer, o AggregateOptions) (*AggregateWriter, error) {
 	if o.Resolution <= 0 {
-		return nil, series.Errorf(series.ErrInvalid, "resolution %d ms is not positive", o.Resolution)
+		return nil, series.Errorf(series.ErrInvalid, "resolution must be positive, got %d ms", o.Resolution)
 	}
 	if o.PageRows == 0 {
 		o.PageRows = DefaultAggregatePageRows
@@ -255,11 +255,11 @@ func (w *AggregateWriter) check(a *aggregate.Buckets, i int) error {
 	first, last := a.Times(i)
 	switch {
 	case end%w.resolution != 0:
-		return series.Errorf(series.ErrInvalid, "bucket ends at %d, no multiple of %d", end, w.resolution)
+		return series.Errorf(series.ErrInvalid, "interval end %d is not a multiple of %d", end, w.resolution)
 	case i > 0 && end <= a.Ends[i-1]:
-		return series.Errorf(series.ErrInvalid, "bucket that ends at %d follows the one of %d", end, a.Ends[i-1])
+		return series.Errorf(series.ErrInvalid, "interval ending at %d is out of order after the interval ending at %d", end, a.Ends[i-1])
 	case first <= end-w.resolution || last > end || first > last:
-		return series.Errorf(series.ErrInvalid, "bucket that ends at %d holds times %d to %d", end, first, last)
+		return series.Errorf(series.ErrInvalid, "interval ending at %d contains out-of-range timestamps %d to %d", end, first, last)
 	default:
 		return nil
 	}

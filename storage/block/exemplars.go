@@ -37,18 +37,18 @@ func WriteExemplars(w io.Writer, all []series.ExemplarSeries) (Meta, error) {
 	var m Meta
 	for i, s := range all {
 		if i > 0 && series.Compare(all[i-1].Labels, s.Labels) >= 0 {
-			return Meta{}, series.Errorf(series.ErrInvalid, "series %v does not come after %v", s.Labels, all[i-1].Labels)
+			return Meta{}, series.Errorf(series.ErrInvalid, "series %v is out of order after %v", s.Labels, all[i-1].Labels)
 		}
 		if err := writeExemplarSeries(rows, s); err != nil {
-			return Meta{}, fmt.Errorf("write exemplars of %v: %w", s.Labels, err)
+			return Meta{}, fmt.Errorf("write exemplars for %v: %w", s.Labels, err)
 		}
 		countExemplars(&m, s)
 	}
 	if err := rows.Close(); err != nil {
-		return Meta{}, fmt.Errorf("write end of exemplar file: %w", err)
+		return Meta{}, fmt.Errorf("write exemplar file footer: %w", err)
 	}
 	if err := out.buf.Flush(); err != nil {
-		return Meta{}, fmt.Errorf("write end of exemplar file: %w", err)
+		return Meta{}, fmt.Errorf("write exemplar file footer: %w", err)
 	}
 	m.Size, m.TailCRC = out.size, out.tail
 	out.sum.Sum(m.SHA256[:0])
@@ -107,7 +107,7 @@ func CheckExemplars(r io.ReaderAt, size int64, name string, tail int64, tailCRC 
 
 func openExemplars(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32, read func(*parquet.File) error) error {
 	if tail != 0 || size < footerEnd || size > maxBytes {
-		return encoding.Corrupt(name, tail, fmt.Sprintf("file of %d bytes is no file of exemplars", size))
+		return encoding.Corrupt(name, tail, fmt.Sprintf("invalid size for an exemplar file: %d bytes", size))
 	}
 	b := make([]byte, size)
 	crc, err := encoding.Read(r, name, b, 0, tailCRC, nil)
@@ -115,7 +115,7 @@ func openExemplars(r io.ReaderAt, size int64, name string, tail int64, tailCRC u
 		return err
 	}
 	if crc != tailCRC {
-		return encoding.Corrupt(name, 0, fmt.Sprintf("file has checksum %08x, recorded is %08x", crc, tailCRC))
+		return encoding.Corrupt(name, 0, fmt.Sprintf("file checksum is %08x, expected %08x", crc, tailCRC))
 	}
 	if err := parseExemplars(b, read); err != nil {
 		return encoding.Corrupt(name, 0, err.Error())

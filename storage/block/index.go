@@ -257,14 +257,14 @@ const (
 	maxPageGrowth = 128 << 10 / 4
 )
 
-var errIndex = errors.New("does not parse")
+var errIndex = errors.New("is malformed")
 
 // parse undoes Builder.AppendBlob and AppendPresence. tail begins with the blobs; pages
 // must end before offset end of the file. It is safe for any bytes, and takes memory in
 // proportion to them.
 func parse(f *form, tail []byte, end int64, z *encoding.Inflater) (*Index, error) {
 	if !bytes.HasPrefix(tail, []byte(f.Magic)) {
-		return nil, fmt.Errorf("no series index of %s", f.Root)
+		return nil, fmt.Errorf("missing series index for %s", f.Root)
 	}
 	version, body, rest, err := parseBlob(tail, z)
 	switch {
@@ -290,7 +290,7 @@ func (x *Index) parsePresence(tail []byte, z *encoding.Inflater) error {
 	case err != nil:
 		return fmt.Errorf("presence index %w", err)
 	case len(body) != x.series():
-		return errors.New("presence index is of another number of series")
+		return errors.New("presence index has the wrong number of series")
 	}
 	x.presence = bytes.Clone(body) // It may be a part of tail.
 	return nil
@@ -303,11 +303,11 @@ func parseBlob(tail []byte, z *encoding.Inflater) (version byte, body, rest []by
 	head := c.Bytes(2)
 	raw, size := c.Fixed64(), c.Fixed64()
 	if c.Bad || size > uint64(len(c.Rest)) {
-		return 0, nil, nil, errors.New("is cut short")
+		return 0, nil, nil, errors.New("is truncated")
 	}
 	stored := c.Bytes(int(size))
 	if crc := c.Fixed32(); c.Bad || crc32.Checksum(tail[:len(tail)-len(c.Rest)-4], encoding.Castagnoli) != crc {
-		return 0, nil, nil, errors.New("has a wrong checksum")
+		return 0, nil, nil, errors.New("has a checksum mismatch")
 	}
 	body, err = inflateIndex(head[1], stored, raw, z)
 	return head[0], body, c.Rest, err
@@ -339,7 +339,7 @@ func parseBody(f *form, version byte, body []byte, end int64) (*Index, error) {
 		rows += int64(g.Rows)
 	}
 	if rows != x.rows() {
-		return nil, errors.New("series and pages have different numbers of rows")
+		return nil, errors.New("row counts of series and pages do not match")
 	}
 	return newIndex(x), nil
 }

@@ -81,7 +81,7 @@ func (c *Cache) take(key cacheKey, load func(*decoded) error) (*cacheEntry, erro
 	return e, nil
 }
 
-var errNotLoaded = errors.New("reading the page ended in a panic")
+var errNotLoaded = errors.New("panic while reading a page")
 
 // load fills e and tells those who wait for it, also if load panics.
 func (c *Cache) load(e *cacheEntry, load func(*decoded) error) {
@@ -396,7 +396,7 @@ func (p *pageReader) load(at *encoding.Page, kind int, into *[]byte) ([]byte, er
 		return nil, err
 	}
 	if crc != at.Crc {
-		return nil, p.corrupt(at, kind, fmt.Errorf("checksum is %08x, recorded is %08x", crc, at.Crc))
+		return nil, p.corrupt(at, kind, fmt.Errorf("checksum is %08x, expected %08x", crc, at.Crc))
 	}
 	*into = resize(*into, int(at.Raw)+encoding.Slack)
 	body, err := p.inflater.Inflate(*into, p.stored[at.Header:], int(at.Raw))
@@ -411,7 +411,7 @@ func (p *pageReader) corrupt(at *encoding.Page, kind int, err error) error {
 	return encoding.Corrupt(p.file.Name, at.Offset, fmt.Sprintf("page of column %s: %v", p.file.Form.name(kind), err))
 }
 
-var errPage = errors.New("page does not parse")
+var errPage = errors.New("malformed page")
 
 func resize[T any](s []T, n int) []T {
 	if cap(s) < n {

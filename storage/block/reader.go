@@ -54,7 +54,7 @@ func Open(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) (*
 func open(f *form, r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) (*Reader, error) {
 	corrupt := func(what string) error { return encoding.Corrupt(name, tail, what) }
 	if tail < int64(len(parquetMagic)) || tail > size-footerEnd || size-tail > maxBytes {
-		return nil, corrupt(fmt.Sprintf("file of %d bytes has no tail there", size))
+		return nil, corrupt(fmt.Sprintf("tail offset is outside the file (%d bytes)", size))
 	}
 	b := make([]byte, size-tail)
 	crc, err := encoding.Read(r, name, b, tail, tailCRC, nil)
@@ -62,10 +62,10 @@ func open(f *form, r io.ReaderAt, size int64, name string, tail int64, tailCRC u
 		return nil, err
 	}
 	if crc != tailCRC {
-		return nil, corrupt(fmt.Sprintf("tail has checksum %08x, recorded is %08x", crc, tailCRC))
+		return nil, corrupt(fmt.Sprintf("tail checksum is %08x, expected %08x", crc, tailCRC))
 	}
 	if string(b[len(b)-4:]) != parquetMagic {
-		return nil, corrupt("no Parquet footer at the end")
+		return nil, corrupt("missing Parquet footer")
 	}
 	if n := binary.LittleEndian.Uint32(b[len(b)-footerEnd:]); int64(n) > int64(len(b)-footerEnd) {
 		return nil, corrupt("footer is longer than the tail")
@@ -136,7 +136,7 @@ func (r *Reader) readFooter() (*format.FileMetaData, error) {
 		return nil, err
 	}
 	if crc != r.tail.crc {
-		return nil, r.footerFault(fmt.Errorf("tail has checksum %08x, recorded is %08x", crc, r.tail.crc))
+		return nil, r.footerFault(fmt.Errorf("tail checksum is %08x, expected %08x", crc, r.tail.crc))
 	}
 	n := int(binary.LittleEndian.Uint32(b[len(b)-footerEnd:]))
 	if n > len(b)-footerEnd {
@@ -350,12 +350,12 @@ func Examine(r io.ReaderAt, size int64, name string) (Examined, error) {
 	number := func(key string) int64 {
 		n, parseErr := strconv.ParseInt(says[key], 10, 64)
 		if parseErr != nil && err == nil {
-			err = encoding.Corrupt(name, size, fmt.Sprintf("footer: herringbone.%s is %.40q", key, says[key]))
+			err = encoding.Corrupt(name, size, fmt.Sprintf("footer: invalid value for herringbone.%s: %.40q", key, says[key]))
 		}
 		return n
 	}
 	if number("format") > formatVersion {
-		return e, series.Errorf(series.ErrInvalid, "file %s has format %s, newer than this program's %d", name, says["format"], formatVersion)
+		return e, series.Errorf(series.ErrInvalid, "file %s has format version %s, but this binary supports only up to %d; upgrade Herringbone", name, says["format"], formatVersion)
 	}
 	_, samples := says["index_offset"] // Or aggregates.
 	if samples {
@@ -363,7 +363,7 @@ func Examine(r io.ReaderAt, size int64, name string) (Examined, error) {
 		e.Tail, e.MinT, e.MaxT = number("index_offset"), number("min_time"), number("max_time")
 	}
 	if err == nil && (e.Tail < 0 || e.Tail > size) {
-		err = encoding.Corrupt(name, size, fmt.Sprintf("footer: the series index begins at %d", e.Tail))
+		err = encoding.Corrupt(name, size, fmt.Sprintf("footer: invalid series index offset %d", e.Tail))
 	}
 	if err != nil {
 		return e, err
@@ -389,14 +389,14 @@ func footerOf(r io.ReaderAt, size int64, name string) (m *format.FileMetaData, e
 	corrupt := func(what string) error { return encoding.Corrupt(name, size, what) }
 	end := make([]byte, footerEnd)
 	if size < int64(len(parquetMagic)+footerEnd) {
-		return nil, corrupt(fmt.Sprintf("%d bytes are no file", size))
+		return nil, corrupt(fmt.Sprintf("invalid size for a Parquet file: %d bytes", size))
 	}
 	if _, err := r.ReadAt(end, size-footerEnd); err != nil && err != io.EOF {
 		return nil, fmt.Errorf("read file %s: %w", name, err)
 	}
 	n := int64(binary.LittleEndian.Uint32(end))
 	if string(end[4:]) != parquetMagic || n > size-footerEnd || n > maxBytes {
-		return nil, corrupt("no Parquet footer at the end")
+		return nil, corrupt("missing Parquet footer")
 	}
 	footer := make([]byte, n)
 	if _, err := r.ReadAt(footer, size-footerEnd-n); err != nil && err != io.EOF {

@@ -59,7 +59,7 @@ func (w *Writer) Append(ls labels.Labels, s *series.Samples) error {
 func (w *Writer) appendSamples(ls labels.Labels, s *series.Samples) error {
 	for i := 1; i < len(s.Times); i++ {
 		if s.Times[i] <= s.Times[i-1] {
-			return series.Errorf(series.ErrInvalid, "series %v: time %d follows %d", ls, s.Times[i], s.Times[i-1])
+			return series.Errorf(series.ErrInvalid, "series %v: timestamp %d is out of order after %d", ls, s.Times[i], s.Times[i-1])
 		}
 	}
 	return w.append(part{
@@ -294,9 +294,9 @@ func (w *fileWriter) follows(p part) (more bool, err error) {
 	}
 	switch order := series.Compare(w.last, p.ls); {
 	case order > 0:
-		return false, series.Errorf(series.ErrInvalid, "series %v does not come after %v", p.ls, w.last)
+		return false, series.Errorf(series.ErrInvalid, "series %v is out of order after %v", p.ls, w.last)
 	case order == 0 && p.first <= w.lastT:
-		return true, series.Errorf(series.ErrInvalid, "series %v goes on at time %d, which is not after %d", p.ls, p.first, w.lastT)
+		return true, series.Errorf(series.ErrInvalid, "series %v continues at timestamp %d, which is not after %d", p.ls, p.first, w.lastT)
 	default:
 		return order == 0, nil
 	}
@@ -381,7 +381,7 @@ func (w *fileWriter) close() (Meta, error) {
 		return Meta{}, err
 	}
 	if err := w.out.buf.Flush(); err != nil {
-		return Meta{}, fmt.Errorf("write end of file: %w", err)
+		return Meta{}, fmt.Errorf("write file footer: %w", err)
 	}
 	w.meta.Size = w.out.size
 	w.out.sum.Sum(w.meta.SHA256[:0])
@@ -419,7 +419,7 @@ type RowGroup struct {
 	Columns          map[string]int64 // Compressed bytes by name of the top-level column.
 }
 
-var errLayout = errors.New("it does not describe the columns or rows of this file")
+var errLayout = errors.New("metadata does not match the columns or rows of the file")
 
 func makeLayout(x *Index, m *format.FileMetaData) (*Layout, error) {
 	l := &Layout{}
@@ -575,11 +575,11 @@ func (o Options) withDefaults() Options {
 func (o Options) validate() error {
 	switch {
 	case o.PageRows < 1 || o.PageRows > maxRows:
-		return series.Errorf(series.ErrInvalid, "page rows %d are not within 1 and %d", o.PageRows, maxRows)
+		return series.Errorf(series.ErrInvalid, "rows per page is %d, must be between 1 and %d", o.PageRows, maxRows)
 	case o.RowGroupRows < 1 || o.RowGroupRows > maxRowGroupRows:
-		return series.Errorf(series.ErrInvalid, "row group rows %d are not within 1 and %d", o.RowGroupRows, maxRowGroupRows)
+		return series.Errorf(series.ErrInvalid, "rows per row group is %d, must be between 1 and %d", o.RowGroupRows, maxRowGroupRows)
 	case o.Effort < balanced || o.Effort > Uncompressed:
-		return series.Errorf(series.ErrInvalid, "unknown effort %d", o.Effort)
+		return series.Errorf(series.ErrInvalid, "unknown compression effort %d", o.Effort)
 	}
 	return nil
 }

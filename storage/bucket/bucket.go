@@ -31,7 +31,7 @@ import (
 
 var (
 	// ErrNotFound means that there is no object of that name.
-	ErrNotFound = series.Errorf(series.ErrCorrupt, "no such object")
+	ErrNotFound = series.Errorf(series.ErrCorrupt, "object not found")
 	// ErrExists means that there is an object of that name already.
 	ErrExists = series.Errorf(series.ErrInvalid, "object already exists")
 	// ErrName means that no object can have that name, see CheckName.
@@ -183,20 +183,20 @@ const (
 func CheckName(name string) error {
 	switch {
 	case len(name) > maxName:
-		return fmt.Errorf("%.100q… has %d bytes, at most %d are allowed: %w", name, len(name), maxName, ErrName)
+		return fmt.Errorf("%w %.100q…: %d bytes long, exceeding the limit of %d", ErrName, name, len(name), maxName)
 	case !utf8.ValidString(name):
-		return fmt.Errorf("%q is not valid UTF-8: %w", name, ErrName)
+		return fmt.Errorf("%w %q: not valid UTF-8", ErrName, name)
 	case strings.ContainsFunc(name, forbidden):
-		return fmt.Errorf("%q has a character that is not allowed: %w", name, ErrName)
+		return fmt.Errorf("%w %q: contains a forbidden character", ErrName, name)
 	}
 	for part := range strings.SplitSeq(name, "/") {
 		switch {
 		case part == "":
-			return fmt.Errorf("%q has an empty part: %w", name, ErrName)
+			return fmt.Errorf("%w %q: empty path component", ErrName, name)
 		case part[0] == '.':
-			return fmt.Errorf("%q has a part that begins with a dot: %w", name, ErrName)
+			return fmt.Errorf("%w %q: path component starts with a dot", ErrName, name)
 		case len(part) > maxPart:
-			return fmt.Errorf("%.100q… has a part of %d bytes, at most %d are allowed: %w", name, len(part), maxPart, ErrName)
+			return fmt.Errorf("%w %.100q…: path component is %d bytes long, exceeding the limit of %d", ErrName, name, len(part), maxPart)
 		}
 	}
 	return nil

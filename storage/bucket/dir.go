@@ -46,7 +46,7 @@ func Dir(files fsys.FS, root string) (*Directory, error) {
 	}
 	for _, e := range left {
 		if err := files.Remove(d.path(tempDir + "/" + e.Name)); err != nil {
-			return nil, fmt.Errorf("open bucket: remove unnamed object: %w", err)
+			return nil, fmt.Errorf("open bucket: remove temporary object: %w", err)
 		}
 	}
 	return d, nil
@@ -180,7 +180,7 @@ type writer struct {
 	err      error // Of a sync; nothing is known about the bytes then.
 }
 
-var errDone = errors.New("object was committed or aborted before")
+var errDone = errors.New("object was already committed or aborted")
 
 // Write implements Writer.
 func (w *writer) Write(p []byte) (int, error) {

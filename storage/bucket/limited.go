@@ -217,7 +217,7 @@ func (o *limitedObject) checkSize(object Object) error {
 		return nil
 	}
 	size := object.Size()
-	return errors.Join(series.Errorf(series.ErrCorrupt, "object %s has %d bytes, it had %d", o.name, size, o.size), object.Close())
+	return errors.Join(series.Errorf(series.ErrCorrupt, "object %s is corrupt: size changed to %d bytes from %d", o.name, size, o.size), object.Close())
 }
 
 // Register shows the descriptors of l as metrics; use says what they are for and
@@ -225,12 +225,12 @@ func (o *limitedObject) checkSize(object Object) error {
 func (l *Limited) Register(reg prometheus.Registerer, use string) {
 	f := instrument.New(reg, "herringbone_bucket_")
 	labels := prometheus.Labels{"use": use}
-	f.LabeledGaugeFunc("open_files", "Descriptors of objects that are open.", labels, func() float64 { return float64(l.OpenDescriptors()) })
-	f.LabeledGaugeFunc("open_files_limit", "Descriptors of objects that may be open.", labels, func() float64 { return float64(l.limit) })
+	f.LabeledGaugeFunc("open_files", "Number of open file descriptors for objects.", labels, func() float64 { return float64(l.OpenDescriptors()) })
+	f.LabeledGaugeFunc("open_files_limit", "Maximum number of open file descriptors for objects.", labels, func() float64 { return float64(l.limit) })
 	count := func(name, help string, n *atomic.Int64) {
 		f.LabeledCounterFunc(name, help, labels, func() float64 { return float64(n.Load()) })
 	}
-	count("file_opens_total", "Descriptors of objects that were opened.", &l.metrics.opens)
-	count("file_evictions_total", "Descriptors that were closed to make space for others.", &l.metrics.evictions)
-	count("file_waits_total", "Times that a reader waited because all descriptors were in use.", &l.metrics.waits)
+	count("file_opens_total", "Total number of file descriptors opened for objects.", &l.metrics.opens)
+	count("file_evictions_total", "Total number of file descriptors closed to stay within the limit.", &l.metrics.evictions)
+	count("file_waits_total", "Total number of times a reader waited because all file descriptors were in use.", &l.metrics.waits)
 }

@@ -98,20 +98,20 @@ func MkdirAll(fsys FS, dir string) error {
 	st, err := fsys.Stat(dir)
 	switch {
 	case err == nil && !st.Dir:
-		return fmt.Errorf("make directory %s: a file has that name: %w", dir, fs.ErrExist)
+		return fmt.Errorf("create directory %s: a file with that name exists: %w", dir, fs.ErrExist)
 	case err == nil:
 		if err := fsys.SyncDir(parent); err != nil && !errors.Is(err, fs.ErrPermission) {
 			return fmt.Errorf("sync directory %s: %w", parent, err)
 		}
 		return nil // A parent that we may not open is not one we made dir in.
 	case !errors.Is(err, fs.ErrNotExist) || parent == dir:
-		return fmt.Errorf("make directory %s: %w", dir, err)
+		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	if err := MkdirAll(fsys, parent); err != nil {
 		return err
 	}
 	if err := fsys.Mkdir(dir); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("make directory %s: %w", dir, err)
+		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	if err := fsys.SyncDir(parent); err != nil {
 		return fmt.Errorf("sync directory %s: %w", parent, err)

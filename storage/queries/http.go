@@ -81,13 +81,13 @@ func (h *HTTP) Top() http.Handler {
 		by, window := orders[0], Window
 		if text := r.FormValue("by"); text != "" {
 			if by = Order(text); !slices.Contains(orders, by) {
-				return nil, series.Errorf(series.ErrInvalid, "by must be one of %v", orders)
+				return nil, series.Errorf(series.ErrInvalid, `parameter "by" must be one of %v`, orders)
 			}
 		}
 		if text := r.FormValue("window"); text != "" {
 			d, err := model.ParseDuration(text)
 			if err != nil || d <= 0 || time.Duration(d) > Window {
-				return nil, series.Errorf(series.ErrInvalid, "window must be a duration of at most %v", model.Duration(Window))
+				return nil, series.Errorf(series.ErrInvalid, `parameter "window" must be a duration of at most %v`, model.Duration(Window))
 			}
 			window = time.Duration(d)
 		}
@@ -172,14 +172,14 @@ func (h *HTTP) past(ctx context.Context, t series.Tenant, metrics []string, days
 }
 
 // errNotRunning answers 404.
-var errNotRunning = errors.New("no such query is running")
+var errNotRunning = errors.New("no running query has this ID")
 
 // Cancel answers POST /api/v1/admin/queries/{id}/cancel.
 func (h *HTTP) Cancel() http.Handler {
 	return h.answer(func(r *http.Request, tenant series.Tenant) (any, error) {
 		id, err := strconv.ParseInt(r.PathValue("id"), 10, 64)
 		if err != nil {
-			return nil, series.Errorf(series.ErrInvalid, "the id of a query must be a number")
+			return nil, series.Errorf(series.ErrInvalid, "query ID must be a number")
 		}
 		if !h.Tracker.Cancel(tenant, id) {
 			return nil, errNotRunning
@@ -195,7 +195,7 @@ func limit(r *http.Request, name string, usual int) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 || n > mostListed {
-		return 0, series.Errorf(series.ErrInvalid, "%s must be a number of at most %d", name, mostListed)
+		return 0, series.Errorf(series.ErrInvalid, "parameter %q must be a number no greater than %d", name, mostListed)
 	}
 	return n, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -89,9 +90,9 @@ func NewBudget(o BudgetOptions) (*Budget, error) {
 	b.divide()
 	f := instrument.New(o.Registerer, "herringbone_query_memory_")
 	b.metrics = newMetrics(f)
-	f.GaugeFunc("limit_bytes", "Memory that all queries share.", func() float64 { return float64(b.Size()) })
-	f.GaugeFunc("reserved_bytes", "Memory that running queries have reserved.", func() float64 { return float64(b.Reserved()) })
-	f.GaugeFunc("queries_waiting", "Queries that wait for memory.", func() float64 { return float64(b.Waiting()) })
+	f.GaugeFunc("limit_bytes", "Memory limit shared by all queries (query.memory).", func() float64 { return float64(b.Size()) })
+	f.GaugeFunc("reserved_bytes", "Memory reserved by running queries.", func() float64 { return float64(b.Reserved()) })
+	f.GaugeFunc("queries_waiting", "Number of queries waiting for memory.", func() float64 { return float64(b.Waiting()) })
 	return b, nil
 }
 
@@ -581,25 +582,25 @@ const (
 func (o *BudgetOptions) Validate() error {
 	switch {
 	case o.Size < MinMemory:
-		return series.Errorf(series.ErrInvalid, "a budget of %d bytes for queries is below the minimum of %d", o.Size, MinMemory)
+		return series.Errorf(series.ErrInvalid, "query memory is %s, below the minimum of %s", human.Bytes(o.Size), human.Bytes(MinMemory))
 	case o.Wait < 0:
-		return series.Errorf(series.ErrInvalid, "a query cannot wait %v for memory", o.Wait)
+		return series.Errorf(series.ErrInvalid, "invalid wait time for query memory: %v", o.Wait)
 	}
 	return nil
 }
 
 // ErrBusy: other queries hold the budget. The same query may succeed later.
-var ErrBusy = series.Errorf(series.ErrOverload, "the memory for queries (query.memory) is in use by other queries, try again later")
+var ErrBusy = series.Errorf(series.ErrOverload, "query memory (query.memory) is in use by other queries; try again later")
 
 // errYoungest is ErrBusy for the query that made way, because all waited.
-var errYoungest = fmt.Errorf("all running queries are waiting for more memory, and this one started last: %w", ErrBusy)
+var errYoungest = fmt.Errorf("all running queries are waiting for more memory, so the newest was cancelled: %w", ErrBusy)
 
 // errQueue is ErrBusy for a query that would wait, but what waits already holds half
 // of what small queries live from.
 var errQueue = fmt.Errorf("too many queries are already waiting for memory: %w", ErrBusy)
 
 // errFull is ErrBusy for a large query while all parts of the process together leave none.
-var errFull = series.Errorf(series.ErrOverload, "the node's memory (runtime.memory_limit) is nearly used up, so large queries are refused for now")
+var errFull = series.Errorf(series.ErrOverload, "the node is close to its memory limit (runtime.memory_limit) and is temporarily rejecting large queries")
 
 // TooLargeError: a query needs more than any one query can have. A retry fails
 // alike, so it is a series.ErrInvalid.
@@ -615,14 +616,12 @@ func (e *TooLargeError) Error() string {
 	if e.Text != "" {
 		return e.Text
 	}
-	return fmt.Sprintf("the query needs at least %s of memory, one query may have %s of the %s that all share: narrow its time range, its selectors or its step, or raise query.memory",
-		megabytes(e.Needs), megabytes(e.Most), megabytes(e.Size))
+	return fmt.Sprintf("the query needs at least %s of memory, exceeding the per-query limit of %s (query.memory is %s): narrow the time range, use more specific selectors, increase the step, or raise query.memory",
+		human.Bytes(e.Needs), human.Bytes(e.Most), human.Bytes(e.Size))
 }
 
 // Unwrap makes it a series.ErrInvalid.
 func (e *TooLargeError) Unwrap() error { return series.ErrInvalid }
-
-func megabytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
 // Reasons for which a query is refused, as label values.
 const (
@@ -640,8 +639,8 @@ type metrics struct {
 
 func newMetrics(f instrument.Factory) *metrics {
 	m := &metrics{
-		refused: f.CounterVec("refused_total", "Queries that were refused for their memory, by reason: timeout (waited as long as they may), youngest (all waited for each other), queue (too many wait already), too_large (more than one query may have), full (the node's memory is nearly used up).", "reason"),
-		waits:   f.Counter("waits_total", "Times that a query had to wait for memory."),
+		refused: f.CounterVec("refused_total", "Total number of queries rejected for lack of memory, by reason: timeout (waited too long), youngest (cancelled to resolve a deadlock), queue (too many queries waiting), too_large (over the per-query limit) or full (node close to its memory limit).", "reason"),
+		waits:   f.Counter("waits_total", "Total number of times a query waited for memory."),
 	}
 	for _, reason := range []string{reasonTimeout, reasonYoungest, reasonQueue, reasonTooLarge, reasonFull} {
 		m.refused.WithLabelValues(reason)

@@ -164,7 +164,7 @@ func TestTooLargeSaysTheFigures(t *testing.T) {
 	if !errors.As(err, &large) || !errors.Is(err, series.ErrInvalid) {
 		t.Fatalf("%v", err)
 	}
-	const want = "the query needs at least 50.0 MiB of memory, one query may have 48.0 MiB of the 64.0 MiB that all share: narrow its time range, its selectors or its step, or raise query.memory"
+	const want = "the query needs at least 50 MiB of memory, exceeding the per-query limit of 48 MiB (query.memory is 64 MiB): narrow the time range, use more specific selectors, increase the step, or raise query.memory"
 	if err.Error() != want {
 		t.Errorf("%s\nwant %s", err, want)
 	}

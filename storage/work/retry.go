@@ -25,7 +25,7 @@ func (r *Retry) Failed(err error) (pause time.Duration) {
 	r.failures++
 	if times, say := r.repeated.Again(time.Now()); say {
 		r.told = true
-		r.Log.Error(r.What+" failed, will try again", "err", err, "times", times)
+		r.Log.Error(r.What+" failed; will retry", "err", err, "times", times)
 	}
 	return pause
 }
@@ -33,7 +33,7 @@ func (r *Retry) Failed(err error) (pause time.Duration) {
 // Succeeded notes a try that went well.
 func (r *Retry) Succeeded() {
 	if r.told {
-		r.Log.Info(r.What+" works again", "failures", r.failures)
+		r.Log.Info(r.What+" succeeded after earlier failures", "failures", r.failures)
 		r.told = false
 	}
 	r.failures = 0

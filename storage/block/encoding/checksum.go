@@ -83,8 +83,8 @@ func readAt(r io.ReaderAt, name string, b []byte, off int64) error {
 	case n == len(b):
 		return nil
 	case err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-		return &CorruptError{name, off, fmt.Sprintf("file ends after %d of %d bytes", n, len(b))}
+		return &CorruptError{name, off, fmt.Sprintf("file is truncated: read %d of %d bytes", n, len(b))}
 	default:
-		return fmt.Errorf("read %d bytes of %s at %d: %w", len(b), name, off, err)
+		return fmt.Errorf("read %d bytes from %s at offset %d: %w", len(b), name, off, err)
 	}
 }

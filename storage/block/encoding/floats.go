@@ -65,7 +65,7 @@ func newFloatPages(z *zstd.Encoder) (floatPages, error) {
 		// Else a plane without matches is stored as it is, even one of few different bytes.
 		zstd.WithAllLitEntropyCompression(true))
 	if err != nil {
-		return floatPages{}, fmt.Errorf("make compressor: %w", err)
+		return floatPages{}, fmt.Errorf("create compressor: %w", err)
 	}
 	f := floatPages{zstd: z, planar: planar, bits: make([]float64, sampled+1)}
 	for n := 1; n <= sampled; n++ {

@@ -25,7 +25,7 @@ func TakeInflater() (*Inflater, error) {
 	// The limit to the capacity makes a wrong size an error instead of memory.
 	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
 	if err != nil {
-		return nil, fmt.Errorf("make decompressor: %w", err)
+		return nil, fmt.Errorf("create decompressor: %w", err)
 	}
 	return &Inflater{d}, nil
 }
@@ -33,7 +33,7 @@ func TakeInflater() (*Inflater, error) {
 // Release gives z back to the pool.
 func (z *Inflater) Release() { inflaters.Put(z) }
 
-var errSize = errors.New("decompressed size is not as recorded")
+var errSize = errors.New("decompressed size does not match the recorded size")
 
 // Slack is how much longer than the result the memory for it has to be for the
 // decompressor to take its fast path, which writes 16 bytes at a time.

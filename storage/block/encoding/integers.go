@@ -21,7 +21,7 @@ import (
 // The package knows no file, no column and no series index. It does no I/O and
 // starts no goroutine.
 
-var errDelta = errors.New("times do not parse")
+var errDelta = errors.New("malformed timestamps")
 
 // Blocks of DELTA_BINARY_PACKED as AppendDelta writes them, in values.
 const (

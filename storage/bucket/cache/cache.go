@@ -49,7 +49,7 @@ var (
 func Open(s Store, dir string, limit int64, reg prometheus.Registerer) (*Bucket, error) {
 	d, err := openDisk(dir, limit, reg)
 	if err != nil {
-		return nil, fmt.Errorf("open cache of objects: %w", err)
+		return nil, fmt.Errorf("open object cache: %w", err)
 	}
 	return &Bucket{copies{store: s, disk: d, ahead: newReadAhead()}}, nil
 }
@@ -219,7 +219,7 @@ func (b *Bucket) File(ctx context.Context, name string, size int64) (string, err
 		}
 		b.disk.forget(e)
 	}
-	return "", fmt.Errorf("fetch object %s: its copy was removed repeatedly: %w", name, series.Classify(err))
+	return "", fmt.Errorf("fetch object %s: the cached copy was evicted repeatedly: %w", name, series.Classify(err))
 }
 
 // Drop removes the copy of an object.
@@ -254,7 +254,7 @@ func (b *Bucket) complete(ctx context.Context, name string, e *entry) error {
 
 const writeBuffer = 256 << 10
 
-var errDone = errors.New("object was committed or aborted before")
+var errDone = errors.New("object was already committed or aborted")
 
 // writer fills a local file, which Commit uploads.
 type writer struct {
@@ -493,10 +493,10 @@ type metrics struct {
 
 func newMetrics(f instrument.Factory) *metrics {
 	return &metrics{
-		hits:      f.Counter("hit_bytes_total", "Bytes that were read from the local cache."),
-		fetched:   f.Counter("fetched_bytes_total", "Bytes that were fetched from the object store because they were not in the local cache."),
-		damaged:   f.Counter("damaged_chunks_total", "Chunks in the local cache whose bytes were not as recorded; they are fetched anew."),
-		failures:  f.Counter("failures_total", "Times that fetched or written bytes could not be kept in the local cache, for example because the disk is full."),
-		evictions: f.Counter("evictions_total", "Objects whose copies were removed to make space for others."),
+		hits:      f.Counter("hit_bytes_total", "Total bytes read from the local cache."),
+		fetched:   f.Counter("fetched_bytes_total", "Total bytes fetched from the object store on cache misses."),
+		damaged:   f.Counter("damaged_chunks_total", "Total number of corrupt chunks found in the local cache. Corrupt chunks are fetched again."),
+		failures:  f.Counter("failures_total", "Total number of failed writes to the local cache, for example because the disk is full."),
+		evictions: f.Counter("evictions_total", "Total number of objects evicted from the local cache."),
 	}
 }

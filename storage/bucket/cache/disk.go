@@ -72,9 +72,9 @@ func (d *disk) measure(f instrument.Factory) {
 			return float64(value())
 		}
 	}
-	f.GaugeFunc("bytes", "Bytes of objects that the local cache holds.", locked(func() int64 { return d.bytes }))
-	f.GaugeFunc("limit_bytes", "Bytes of objects that the local cache may hold.", locked(func() int64 { return d.limit }))
-	f.GaugeFunc("objects", "Objects that the local cache holds, or parts of.", locked(func() int64 { return int64(len(d.entries)) }))
+	f.GaugeFunc("bytes", "Size of the data in the local cache.", locked(func() int64 { return d.bytes }))
+	f.GaugeFunc("limit_bytes", "Maximum size of the local cache.", locked(func() int64 { return d.limit }))
+	f.GaugeFunc("objects", "Number of objects that are fully or partly in the local cache.", locked(func() int64 { return int64(len(d.entries)) }))
 }
 
 // fileName is what an object's files are called, without suffix: object names may be
@@ -318,11 +318,11 @@ func readEntry(file, path string) (*entry, error) {
 		return nil, err
 	}
 	if len(b) < sumsHead || string(b[:len(sumsMagic)]) != string(sumsMagic) {
-		return nil, errors.New("no file of checksums")
+		return nil, errors.New("invalid checksum file")
 	}
 	size := int64(binary.LittleEndian.Uint64(b[len(sumsMagic):]))
 	if size < 0 || size > 1<<44 {
-		return nil, fmt.Errorf("object of %d bytes", size)
+		return nil, fmt.Errorf("invalid object size: %d bytes", size)
 	}
 	e := newEntry(file, size)
 	for b = b[sumsHead:]; len(b) >= sumsRecord; b = b[sumsRecord:] {
@@ -461,7 +461,7 @@ func (c *copies) fetch(ctx context.Context, name string, e *entry, f *flight) {
 	defer close(f.done)
 	size, err := c.store.Get(ctx, name, f.data, int64(f.first)*chunkBytes)
 	if err == nil && size != e.size {
-		err = series.Errorf(series.ErrCorrupt, "it has %d bytes and should have %d", size, e.size)
+		err = series.Errorf(series.ErrCorrupt, "cached copy is corrupt: size is %d bytes, expected %d", size, e.size)
 	}
 	if f.err = err; err == nil {
 		c.disk.metrics.fetched.Add(float64(len(f.data)))

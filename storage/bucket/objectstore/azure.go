@@ -95,7 +95,7 @@ func ifNew() *blob.AccessConditions {
 func content(b Body) (io.ReadSeekCloser, blob.TransferValidationType, error) {
 	sum := md5.New()
 	if _, err := io.Copy(sum, b.Reader()); err != nil {
-		return nil, nil, fmt.Errorf("read what is uploaded: %w", err)
+		return nil, nil, fmt.Errorf("read upload data: %w", err)
 	}
 	return streaming.NopCloser(b.Reader()), blob.TransferValidationTypeMD5(sum.Sum(nil)), nil
 }
@@ -128,7 +128,7 @@ func (c *Azure) Copy(ctx context.Context, from Client, name string, sha256 [32]b
 	begun, err := c.blob(name).StartCopyFromURL(ctx, source.blob(name).URL(), &blob.StartCopyFromURLOptions{AccessConditions: ifNew()})
 	for status := begun.CopyStatus; err == nil && value(status) != blob.CopyStatusTypeSuccess; {
 		if value(status) != blob.CopyStatusTypePending {
-			return fmt.Errorf("%w: the copy has the status %q", errOtherCopy, value(status))
+			return fmt.Errorf("%w: copy status is %q", errOtherCopy, value(status))
 		}
 		select {
 		case <-time.After(time.Second):
@@ -244,7 +244,7 @@ func classifyAzure(err error) error {
 	switch {
 	case errors.As(err, &refused):
 		if a := refused.RawResponse; a == nil || a.StatusCode >= 500 || slices.Contains(notYet, a.StatusCode) {
-			return fmt.Errorf("get an access token: %w", err)
+			return fmt.Errorf("get access token: %w", err)
 		}
 		return fmt.Errorf("%w: %w", ErrDenied, err)
 	case !errors.As(err, &r):
@@ -260,7 +260,7 @@ func classifyAzure(err error) error {
 	case r.StatusCode == http.StatusTooManyRequests, r.ErrorCode == "ServerBusy":
 		return fmt.Errorf("%w: %w", ErrThrottled, err)
 	case r.ErrorCode == "InvalidBlockList":
-		return fmt.Errorf("%w: the blocks of this upload are in a blob, or dropped", bucket.ErrExists)
+		return fmt.Errorf("%w: the blocks of this upload were already committed or discarded", bucket.ErrExists)
 	}
 	return err
 }
@@ -288,9 +288,9 @@ type AzureOptions struct {
 func (o AzureOptions) Validate() error {
 	switch {
 	case o.Container == "":
-		return errors.New("the name of the container is missing")
+		return errors.New("container name is required")
 	case o.Key != "" && o.Account == "":
-		return errors.New("a key needs the name of its storage account")
+		return errors.New("storage account name is required when an account key is set")
 	case o.Endpoint == "":
 		return nil
 	}
@@ -314,7 +314,7 @@ func (o AzureOptions) url() (string, error) {
 	endpoint := o.Endpoint
 	if endpoint == "" {
 		if o.Account == "" {
-			return "", errors.New("the name of the storage account is missing")
+			return "", errors.New("storage account name is required")
 		}
 		endpoint = "https://" + o.Account + ".blob.core.windows.net"
 	}
@@ -342,7 +342,7 @@ func (o AzureOptions) open(client *http.Client) (*container.Client, error) {
 	}
 	key, err := container.NewSharedKeyCredential(o.Account, o.Key)
 	if err != nil {
-		return nil, errors.New("the key of the storage account is not in base64")
+		return nil, errors.New("storage account key is not valid base64")
 	}
 	return container.NewClientWithSharedKeyCredential(url, key, &container.ClientOptions{ClientOptions: c})
 }
@@ -363,7 +363,7 @@ func identity(c policy.ClientOptions) (azcore.TokenCredential, error) {
 	}
 	m, err := azidentity.NewManagedIdentityCredential(o)
 	if err != nil {
-		return nil, fmt.Errorf("the machine's identity: %w", err)
+		return nil, fmt.Errorf("managed identity: %w", err)
 	}
 	return azidentity.NewChainedTokenCredential(append(chain, m), nil)
 }

@@ -199,7 +199,7 @@ func (c *GCS) ask(r *http.Request, answer any) error {
 		err = json.NewDecoder(a.Body).Decode(answer)
 	}
 	if err != nil {
-		return fmt.Errorf("read the answer: %w", err)
+		return fmt.Errorf("read response: %w", err)
 	}
 	_, err = io.Copy(io.Discard, a.Body) // So that the connection is used again.
 	return err
@@ -247,7 +247,7 @@ type GCSOptions struct {
 // Validate names what cannot work. Errors never hold a secret.
 func (o GCSOptions) Validate() error {
 	if o.Bucket == "" {
-		return errors.New("the name of the bucket is missing")
+		return errors.New("bucket name is required")
 	}
 	_, err := o.server()
 	return err
@@ -284,7 +284,7 @@ func (o GCSOptions) tokens(t *http.Transport) func() (oauth2.TokenSource, error)
 		} else {
 			c, err = google.CredentialsFromJSONWithType(ctx, []byte(o.Credentials), google.ServiceAccount, scope)
 			if err != nil {
-				err = errors.New("the credentials are not the JSON of a service account's key") // Which must not be quoted.
+				err = errors.New("credentials are not a valid service account JSON key") // Which must not be quoted.
 			}
 		}
 		if err != nil {
@@ -322,7 +322,7 @@ func classifyToken(err error) error {
 	if errors.As(err, &r) && r.Response.StatusCode/100 == 4 && r.Response.StatusCode != http.StatusTooManyRequests {
 		return fmt.Errorf("%w: %w", ErrDenied, err)
 	}
-	return fmt.Errorf("get an access token: %w", err)
+	return fmt.Errorf("get access token: %w", err)
 }
 
 // Where an object's metadata has the Writer, and the SHA-256 in hexadecimal.
@@ -343,7 +343,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func newUpload(name string, b Body) (*upload, error) {
 	sum := crc32.New(castagnoli) // The server takes no SHA-256.
 	if _, err := io.Copy(sum, b.Reader()); err != nil {
-		return nil, fmt.Errorf("read what is uploaded: %w", err)
+		return nil, fmt.Errorf("read upload data: %w", err)
 	}
 	about, err := json.Marshal(map[string]any{
 		"name": name, "contentType": "application/octet-stream", "metadata": map[string]string{gcsWriterKey: b.Writer, gcsSumKey: hex.EncodeToString(b.SHA256[:])},

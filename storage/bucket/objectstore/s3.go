@@ -218,7 +218,7 @@ func (c *S3) Complete(ctx context.Context, name, upload string, tags []string, _
 		_, err := c.core.CompleteMultipartUpload(ctx, c.bucket, c.key(name), upload, parts, o)
 		switch r := minio.ToErrorResponse(err); {
 		case r.Code == "NoSuchUpload":
-			return fmt.Errorf("%w: perhaps by this upload, which is completed or dropped", bucket.ErrExists)
+			return fmt.Errorf("%w: this upload may already have been completed or aborted", bucket.ErrExists)
 		case r.StatusCode == http.StatusConflict, r.Code == "ConditionalRequestConflict":
 			return fmt.Errorf("%w: the parts must be uploaded again: %w", ErrUnavailable, err)
 		}
@@ -278,9 +278,9 @@ type S3Options struct {
 func (o S3Options) Validate() error {
 	switch {
 	case o.Bucket == "":
-		return errors.New("the name of the bucket is missing")
+		return errors.New("bucket name is required")
 	case (o.AccessKey == "") != (o.SecretKey == ""):
-		return errors.New("an access key and a secret key are needed together")
+		return errors.New("access key and secret key must be set together")
 	}
 	_, _, err := o.server()
 	return err

@@ -34,6 +34,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -258,11 +259,11 @@ func (s *Store) once(ctx context.Context, kind string, bytes int, most, pause ti
 			<-s.slots
 		}()
 	case <-ctx.Done():
-		return fmt.Errorf("%d requests were under way: %w", cap(s.slots), ctx.Err())
+		return fmt.Errorf("wait for one of %d object store request slots: %w", cap(s.slots), ctx.Err())
 	}
 	probe, err := s.breaker.allow()
 	if err != nil {
-		return fmt.Errorf("%w; it failed repeatedly, last with: %w", ErrUnavailable, err)
+		return fmt.Errorf("%w after repeated failures; last error: %w", ErrUnavailable, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
@@ -307,13 +308,13 @@ func (s *Store) Put(ctx context.Context, name string, content io.ReaderAt, size 
 	info, by, statErr := s.stat(ctx, name)
 	switch {
 	case errors.Is(statErr, bucket.ErrNotFound):
-		return fmt.Errorf("%w: it no longer knows the upload of %s", ErrUnavailable, name)
+		return fmt.Errorf("%w: the multipart upload of %s no longer exists", ErrUnavailable, name)
 	case statErr != nil:
 		return statErr // Whose object has the name is not known.
 	case by != writer:
 		return err
 	case info.Size != size:
-		return fmt.Errorf("object %s has %d bytes after an upload of %d", name, info.Size, size)
+		return fmt.Errorf("object %s is %d bytes after an upload of %d bytes", name, info.Size, size)
 	}
 	return nil
 }
@@ -327,7 +328,7 @@ func body(content io.ReaderAt, off, size int64, writer string) (Body, error) {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
-		return b, fmt.Errorf("read %d bytes to upload: %w", size, err)
+		return b, fmt.Errorf("read %s to upload: %w", human.Bytes(size), err)
 	}
 	b.SHA256 = [32]byte(h.Sum(nil))
 	return b, nil
@@ -388,16 +389,16 @@ var (
 	// ErrDenied means that the store understood the request and refuses it: wrong
 	// credentials, no such bucket. Repeating it at once does not help, but the store's
 	// owner can.
-	ErrDenied = series.Errorf(series.ErrOverload, "the object store refused the request")
+	ErrDenied = series.Errorf(series.ErrOverload, "the object store rejected the request")
 	// ErrUnavailable means that the store could not be reached, or failed, for as long
 	// as the caller could wait.
-	ErrUnavailable = series.Errorf(series.ErrOverload, "the object store is not available")
+	ErrUnavailable = series.Errorf(series.ErrOverload, "the object store is unavailable")
 	// ErrThrottled means that the store works, but wants fewer requests at a time. The
 	// same request succeeds later.
-	ErrThrottled = errors.New("the object store throttles requests")
+	ErrThrottled = errors.New("the object store is throttling requests")
 
 	// errOtherCopy means that the store made a copy that is not what was asked for.
-	errOtherCopy = errors.New("the copy has another checksum")
+	errOtherCopy = errors.New("the copy has a different checksum")
 )
 
 // Client makes requests to one bucket of an object store. Each call is one request at most, but
@@ -481,7 +482,7 @@ func transport(requests int, caFile string, skipVerify bool) (*http.Transport, e
 	}
 	t.TLSClientConfig.RootCAs = x509.NewCertPool()
 	if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s holds no certificate", caFile)
+		return nil, fmt.Errorf("%s contains no certificates", caFile)
 	}
 	return t, nil
 }
@@ -492,7 +493,7 @@ func endpoint(text string, path bool) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || u.RawQuery != "" ||
 		!path && strings.Trim(u.Path, "/") != "" {
-		return nil, errors.New("the endpoint must look like https://host:port")
+		return nil, errors.New("endpoint must be a URL such as https://host:port")
 	}
 	return u, nil
 }
@@ -505,10 +506,10 @@ func readRange(contentRange string, body io.Reader, p []byte, off int64) (size i
 	text, ok := strings.CutPrefix(contentRange, want)
 	size, err = strconv.ParseInt(text, 10, 64)
 	if !ok || err != nil {
-		return 0, fmt.Errorf("asked for %s, got %q", want, contentRange)
+		return 0, fmt.Errorf("requested range %s, got %q", want, contentRange)
 	}
 	if _, err := io.ReadFull(body, p); err != nil {
-		return 0, fmt.Errorf("the response was cut off: %w", err)
+		return 0, fmt.Errorf("truncated response: %w", err)
 	}
 	return size, nil
 }
@@ -524,17 +525,17 @@ type metrics struct {
 // newMetrics registers the metrics. unavailable reports whether requests fail at once.
 func newMetrics(reg prometheus.Registerer, unavailable func() bool) *metrics {
 	f := instrument.New(reg, "herringbone_object_store_")
-	f.GaugeFunc("unavailable", "1 while requests to the object store fail at once, because it failed again and again.", func() float64 {
+	f.GaugeFunc("unavailable", "Whether object store requests are failing fast after repeated errors (1) or not (0).", func() float64 {
 		if unavailable() {
 			return 1
 		}
 		return 0
 	})
 	return &metrics{
-		requests: f.CounterVec("requests_total", "Requests to the object store, by kind and result.", "kind", "result"),
-		bytes:    f.CounterVec("bytes_total", "Bytes of objects that were sent to the object store and received from it, by kind of request.", "kind"),
-		seconds:  f.HistogramVec("request_seconds", "Time of a request to the object store, by kind.", prometheus.ExponentialBuckets(0.001, 4, 8), "kind"),
-		retries:  f.Counter("retries_total", "Requests to the object store that were repeated."),
+		requests: f.CounterVec("requests_total", "Total number of object store requests, by kind and result.", "kind", "result"),
+		bytes:    f.CounterVec("bytes_total", "Total bytes sent to and received from the object store, by request kind.", "kind"),
+		seconds:  f.HistogramVec("request_seconds", "Duration of object store requests, by kind.", prometheus.ExponentialBuckets(0.001, 4, 8), "kind"),
+		retries:  f.Counter("retries_total", "Total number of retried object store requests."),
 	}
 }
 
