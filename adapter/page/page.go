@@ -2,7 +2,7 @@
 // what the node does.
 //
 // The sources are in src; dist is what Vite makes of them, committed, so that a
-// machine without Node.js builds the whole binary. How to change it: docs/page.md.
+// machine without Node.js builds the whole binary. See CONTRIBUTING.md for how to change it.
 package page
 
 import (

@@ -4,7 +4,7 @@ import { count, short, whole } from '../format/number';
 import { Answered } from '../parts/state';
 import { type TimeWindow, evaluation } from '../timewindow';
 
-/** What a selector read; see docs/promql.md, Explain. */
+/** What a selector read; see "Explain a query" in docs/querying/promql.md. */
 interface Storage {
   files_known: number;
   files_opened: number;
