@@ -14,7 +14,7 @@ import (
 
 func TestExposedNodeIsRefused(t *testing.T) {
 	out, code := runAdapter("--data.dir="+t.TempDir(), "--web.listen-address=0.0.0.0:0")
-	if code != 1 || !strings.Contains(out, "refused to listen beyond loopback") {
+	if code != 1 || !strings.Contains(out, "refusing to listen on a non-loopback address") {
 		t.Errorf("exit code %d, output %q", code, out)
 	}
 }
@@ -34,7 +34,7 @@ func TestTLSAndBasicAuth(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := startNode(t, t.TempDir(), "--web.listen-address=0.0.0.0:0", "--web.config.file="+f.Both)
-	p.await(t, "the web configuration can be read by other users")
+	p.await(t, "the web configuration file is readable by other users")
 	_, port, _ := net.SplitHostPort(p.address)
 	url := "https://127.0.0.1:" + port + "/api/v1/query?query=1"
 

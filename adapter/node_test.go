@@ -198,7 +198,7 @@ func TestHangingRequestIsCut(t *testing.T) {
 	push(t, p.url, 10, time.Now())
 	defer hangingWrite(t, p.address).Close()
 	p.stop(t)
-	p.await(t, "requests were aborted")
+	p.await(t, "in-flight requests were aborted")
 	if len(parquetFiles(t, dir)) == 0 {
 		t.Error("nothing was flushed")
 	}
@@ -266,7 +266,7 @@ func parquetFiles(t *testing.T, dir string) (names []string) {
 
 func TestSelfMonitoringIsQueryable(t *testing.T) {
 	p := startNode(t, t.TempDir())
-	p.await(t, "scraped own metrics")
+	p.await(t, "self-monitoring scrape completed")
 	// The first queries that the page offers: adapter/page/src/explore/view.tsx.
 	for _, q := range []string{`up`, `process_resident_memory_bytes{job="herringbone"}`, `topk(10, count by (__name__) ({__name__!=""}))`} {
 		if got := query(t, p.url, q, time.Now().Add(time.Second)); len(got) == 0 {
@@ -288,7 +288,7 @@ func TestSelfMonitoringOff(t *testing.T) {
 	writeFile(t, file, "self_monitoring: {enabled: true}")
 	p := startNode(t, t.TempDir(), "--config.file="+file, "--self-monitoring=false")
 	p.stop(t)
-	if strings.Contains(p.log(), "scraped own metrics") {
+	if strings.Contains(p.log(), "self-monitoring scrape completed") {
 		t.Error("the flag does not win over the file")
 	}
 }
@@ -297,7 +297,7 @@ func TestSelfMonitoringOff(t *testing.T) {
 func TestStopEndsOwnSeries(t *testing.T) {
 	dir := t.TempDir()
 	p := startNode(t, dir)
-	p.await(t, "scraped own metrics")
+	p.await(t, "self-monitoring scrape completed")
 	address := p.address
 	p.stop(t)
 	p = startNode(t, dir, "--self-monitoring=false")

@@ -90,7 +90,7 @@ func TestCollectorIsAway(t *testing.T) {
 	writeFile(t, file, `tracing: {client_type: http, endpoint: "127.0.0.1:1", insecure: true, sampling_fraction: 1, timeout: 100ms}`)
 	p := startNode(t, t.TempDir(), "--config.file="+file, "--self-monitoring=false")
 	push(t, p.url, 10, time.Now())
-	p.await(t, "spans cannot be sent")
+	p.await(t, "could not export trace spans")
 	if _, body := get(t, p.url+"/metrics"); strings.Contains(body, "herringbone_tracing_failures_total 0\n") {
 		t.Error("failures are not counted")
 	}

@@ -99,7 +99,7 @@ func TestLifeOfTenants(t *testing.T) {
 	a.do(op, "PATCH", "/tenants/old", `{"settings":{"retention":"1d"}}`, 200, "1d")
 	a.do(op, "GET", "/tenants", "", 200, `"name":"old"`)
 
-	a.do(op, "POST", "/tokens", `{"name":"x","tenants":["team_a"],"rights":["read"]}`, 400, "no tenant")
+	a.do(op, "POST", "/tokens", `{"name":"x","tenants":["team_a"],"rights":["read"]}`, 400, "create the tenant first")
 	a.do(op, "POST", "/tokens", `{"name":"x","tenants":["team.a"],"rights":["root"]}`, 400, "root")
 	a.do(op, "POST", "/tokens", `{"name":"x","rights":["read"]}`, 400, "operator")
 	own := a.create(op, `{"name":"own","tenants":["team.a"],"rights":["admin"]}`)
@@ -107,7 +107,7 @@ func TestLifeOfTenants(t *testing.T) {
 	a.do(own.Text, "GET", "/tenants/old", "", 404, "old")
 	a.do(own.Text, "POST", "/tokens", `{"name":"x","tenants":["old"],"rights":["read"]}`, 403, "own tenants")
 	a.do(own.Text, "POST", "/tokens", `{"name":"x","operator":true,"rights":["read"]}`, 403, "own tenants")
-	a.do(own.Text, "DELETE", "/tokens/"+first.ID, "", 404, "no token")
+	a.do(own.Text, "DELETE", "/tokens/"+first.ID, "", 404, "does not exist")
 	reader := a.create(own.Text, `{"name":"reader","tenants":["team.a"],"rights":["read"],"expires_in":"1h"}`)
 	if list := string(a.do(own.Text, "GET", "/tokens", "", 200, reader.ID)); strings.Contains(list, first.ID) || strings.Contains(list, "secret") || strings.Contains(list, reader.Text) {
 		t.Errorf("tokens that the tenant sees: %s", list)

@@ -1,8 +1,10 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -64,7 +66,10 @@ func body(r *http.Request, to any) error {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {
-		return refuse(http.StatusBadRequest, "the body must be a JSON object: %v", err)
+		if wrong := new(json.UnmarshalTypeError); errors.As(err, &wrong) { // Its message contains Go types.
+			err = fmt.Errorf("unexpected %s for %s", wrong.Value, cmp.Or(wrong.Field, "the body"))
+		}
+		return refuse(http.StatusBadRequest, "the request body must be a valid JSON object: %v", err)
 	}
 	return nil
 }
@@ -115,7 +120,7 @@ func view(list []TenantView, name series.Tenant) (TenantView, error) {
 			return v, nil
 		}
 	}
-	return TenantView{}, refuse(http.StatusNotFound, "there is no tenant %.160q", name)
+	return TenantView{}, refuse(http.StatusNotFound, "tenant %.160q does not exist", name)
 }
 
 // Tenants lists them.
@@ -153,7 +158,7 @@ func (a *API) CreateTenant() http.Handler {
 		t.Created = time.Now().Unix()
 		return a.change(r.Context(), i, t.Name, func(old *Tenant) (*Tenant, error) {
 			if old != nil && old.Created != t.Created {
-				return nil, refuse(http.StatusConflict, "there is a tenant %s already", t.Name)
+				return nil, refuse(http.StatusConflict, "tenant %s already exists", t.Name)
 			}
 			return &t, nil
 		})
@@ -360,18 +365,18 @@ func (n *NewToken) token(now time.Time) (*Token, error) {
 	unknown := slices.IndexFunc(n.Rights, func(r Right) bool { return !slices.Contains(Rights, r) })
 	switch {
 	case t.Name == "" || len(t.Name) > 200:
-		return nil, refuse(http.StatusBadRequest, "a token needs a name of up to 200 bytes, by which one knows it again")
+		return nil, refuse(http.StatusBadRequest, "token name is required (at most 200 bytes)")
 	case t.Operator == (len(t.Tenants) > 0):
-		return nil, refuse(http.StatusBadRequest, "a token is for tenants or for an operator: give one of both")
+		return nil, refuse(http.StatusBadRequest, "a token must either list tenants (--tenant) or be an operator token (--operator), but not both")
 	case unknown >= 0:
-		return nil, refuse(http.StatusBadRequest, "%.40q is no right; there are %v", n.Rights[unknown], Rights)
+		return nil, refuse(http.StatusBadRequest, "unknown permission %.40q: must be one of %v", n.Rights[unknown], Rights)
 	case len(t.Rights) == 0:
-		return nil, refuse(http.StatusBadRequest, "a token needs one of the rights %v", Rights)
+		return nil, refuse(http.StatusBadRequest, "a token requires at least one of the permissions %v", Rights)
 	}
 	if n.ExpiresIn != "" {
 		d, err := model.ParseDuration(n.ExpiresIn)
 		if err != nil || d <= 0 {
-			return nil, refuse(http.StatusBadRequest, "expires_in is %.40q, it must be a duration as 90d", n.ExpiresIn)
+			return nil, refuse(http.StatusBadRequest, "invalid expires_in %.40q: must be a positive duration such as 90d", n.ExpiresIn)
 		}
 		t.Expires = now.Add(time.Duration(d)).Unix()
 	}
@@ -390,7 +395,7 @@ func (a *API) CreateToken() http.Handler {
 			return nil, err
 		}
 		if !i.owns(t.Operator, t.Tenants) {
-			return nil, refuse(http.StatusForbidden, "the token %s can make others only for its own tenants", i.name)
+			return nil, refuse(http.StatusForbidden, "token %q can only create tokens for its own tenants", i.name)
 		}
 		k, err := a.state(r.Context())
 		if err != nil {
@@ -399,7 +404,7 @@ func (a *API) CreateToken() http.Handler {
 		there := a.views(k, i)
 		for _, name := range t.Tenants {
 			if _, err := view(there, name); err != nil {
-				return nil, refuse(http.StatusBadRequest, "%v: create it before its tokens", err)
+				return nil, refuse(http.StatusBadRequest, "%v: create the tenant first", err)
 			}
 		}
 		v, err := Make(r.Context(), *a.Gate.notes.Load(), t)
@@ -421,7 +426,7 @@ func Make(ctx context.Context, notes Notes, t *Token) (TokenView, error) {
 	}
 	err = notes.NoteAccess(ctx, tokenNotes+id, func(old string) (string, error) {
 		if old != "" && old != string(written) {
-			return "", refuse(http.StatusServiceUnavailable, "the random id of the token is taken, try again")
+			return "", refuse(http.StatusServiceUnavailable, "the generated token ID is already in use; try again")
 		}
 		return string(written), nil
 	})
@@ -450,7 +455,7 @@ func (a *API) RevokeToken() http.Handler {
 		id := r.PathValue("id")
 		t := k.tokens[id]
 		if t == nil || !i.owns(t.Operator, t.Tenants) {
-			return nil, refuse(http.StatusNotFound, "there is no token with the id %.40q", id)
+			return nil, refuse(http.StatusNotFound, "token with ID %.40q does not exist", id)
 		}
 		if err := (*a.Gate.notes.Load()).NoteAccess(r.Context(), tokenNotes+id, func(string) (string, error) { return "", nil }); err != nil {
 			return nil, err

@@ -100,7 +100,7 @@ func (g *Gate) Read(ctx context.Context) error {
 	next := &known{version: a.Version, tokens: map[string]*Token{}, tenants: map[series.Tenant]*Tenant{}, read: at}
 	for name, text := range a.Notes {
 		if err := next.add(name, text); err != nil {
-			return series.Errorf(series.ErrCorrupt, "note %.200q of the catalog: %w", name, err)
+			return series.Errorf(series.ErrCorrupt, "corrupt catalog entry %.200q: %w", name, err)
 		}
 	}
 	g.known.Store(next)
@@ -172,7 +172,7 @@ func (g *Gate) Follow(ctx context.Context, log *slog.Logger) error {
 		err := g.Read(question)
 		cancel()
 		if err != nil && ctx.Err() == nil && !failed {
-			log.Warn("could not read which tokens and tenants there are; those known are good for an hour", "err", err)
+			log.Warn("could not read tokens and tenants from the catalog, cached tokens remain valid for one hour", "err", err)
 		}
 		if failed = err != nil; !failed {
 			if version := g.known.Load().version; version != told && g.Changed != nil {
@@ -189,7 +189,7 @@ func (g *Gate) Follow(ctx context.Context, log *slog.Logger) error {
 }
 
 // errUnknown is answered with 503: senders repeat what they have.
-var errUnknown = &refusal{http.StatusServiceUnavailable, "it is not known which tokens there are: the catalog does not answer"}
+var errUnknown = &refusal{http.StatusServiceUnavailable, "cannot verify the token because the catalog is unavailable"}
 
 // identify returns who asks.
 func (g *Gate) identify(r *http.Request) (*identity, error) {
@@ -198,7 +198,7 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 	}
 	names := r.Header.Values(TenantHeader)
 	if len(names) > 1 {
-		return nil, refuse(http.StatusBadRequest, "the request has more than one header %s", TenantHeader)
+		return nil, refuse(http.StatusBadRequest, "the request has more than one %s header", TenantHeader)
 	}
 	name := strings.Join(names, "")
 	if g.Mode == ByHeader {
@@ -221,7 +221,7 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 		text = r.URL.Query().Get("p")
 	}
 	if text == "" {
-		return nil, refuse(http.StatusUnauthorized, "a token is needed: Authorization: Bearer …, or the password of basic authentication")
+		return nil, refuse(http.StatusUnauthorized, "authentication required: send a token in the Authorization: Bearer header, or as the basic authentication password")
 	}
 	now, known := time.Now(), g.known.Load()
 	if known == nil || now.Sub(known.read) > KnownFor {
@@ -230,9 +230,9 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 	t := find(known.tokens, text)
 	switch {
 	case t == nil:
-		return nil, refuse(http.StatusUnauthorized, "the token is not known, or was revoked")
+		return nil, refuse(http.StatusUnauthorized, "unknown or revoked token")
 	case t.expired(now):
-		return nil, refuse(http.StatusUnauthorized, "the token %s has expired", t.Name)
+		return nil, refuse(http.StatusUnauthorized, "token %q has expired", t.Name)
 	}
 	i := &identity{name: t.Name, operator: t.Operator, tenants: t.Tenants, rights: t.Rights}
 	return i, i.ask(name)
@@ -256,7 +256,7 @@ func (g *Gate) Guard(need Need, next http.Handler) http.Handler {
 			err = i.may(need)
 		}
 		if err == nil && i.asked == "" && !need.Operator && !need.OfAll {
-			err = refuse(http.StatusUnauthorized, "the header %s is missing: it names the tenant", TenantHeader)
+			err = refuse(http.StatusUnauthorized, "the %s header is required to identify the tenant", TenantHeader)
 		}
 		if err != nil {
 			if own := new(refusal); g.Mode == ByToken && errors.As(err, &own) && own.status == http.StatusUnauthorized {

@@ -66,9 +66,9 @@ func refuse(status int, format string, args ...any) error {
 func (i *identity) may(need Need) error {
 	switch {
 	case need.Operator && !i.operator:
-		return refuse(http.StatusForbidden, "this is for operators: tenants have no access")
+		return refuse(http.StatusForbidden, "this endpoint requires operator access, which tenants do not have")
 	case !slices.Contains(i.rights, need.Right):
-		return refuse(http.StatusForbidden, "the token %s lacks the right %s", i.name, need.Right)
+		return refuse(http.StatusForbidden, "token %q does not have the %s permission", i.name, need.Right)
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func (i *identity) ask(text string) error {
 	}
 	for _, t := range asked.Each() {
 		if !i.operator && !slices.Contains(i.tenants, t) {
-			return refuse(http.StatusForbidden, "the token %s is not for the tenant %s", i.name, t) // Whether there is one or not.
+			return refuse(http.StatusForbidden, "token %q does not have access to tenant %s", i.name, t) // Whether there is one or not.
 		}
 	}
 	i.asked = asked
@@ -104,7 +104,7 @@ func with(ctx context.Context, i *identity) context.Context {
 	return context.WithValue(ctx, identityKey{}, i)
 }
 
-var errNobody = errors.New("it is not known who asks")
+var errNobody = errors.New("the request has not been authenticated")
 
 // of returns who asks. A route without a Guard is an error, not somebody's data.
 func of(ctx context.Context) (*identity, error) {
@@ -137,7 +137,7 @@ func Whose(ctx context.Context) ([]series.Tenant, error) {
 func One(r *http.Request) (series.Tenant, error) {
 	t, err := Several(r)
 	if err == nil && t.Several() {
-		return "", series.Errorf(series.ErrInvalid, "this takes one tenant, %s has several; name one in the header %s", t, TenantHeader)
+		return "", series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s: specify one in the %s header", t, TenantHeader)
 	}
 	return t, err
 }

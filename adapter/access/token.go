@@ -74,11 +74,11 @@ func credential(h http.Header) (string, error) {
 	case strings.EqualFold(scheme, "Bearer"), strings.EqualFold(scheme, "Token"):
 		return text, nil
 	case !strings.EqualFold(scheme, "Basic"):
-		return "", refuse(http.StatusUnauthorized, "the Authorization header must have a token: Bearer, Token, or the password of Basic")
+		return "", refuse(http.StatusUnauthorized, "unsupported Authorization scheme: use Bearer, Token, or Basic with the token as the password")
 	}
 	pair, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
-		return "", refuse(http.StatusBadRequest, "the Authorization header is not valid: Basic must have a name and a password in base64")
+		return "", refuse(http.StatusBadRequest, "invalid Authorization header: Basic requires a base64-encoded username:password")
 	}
 	_, password, _ := strings.Cut(string(pair), ":")
 	return password, nil

@@ -42,7 +42,7 @@ func runBeside(ctx context.Context, o besideOptions, out io.Writer) (err error) 
 	defer cancel()
 	root, err := os.MkdirTemp("", "herringbone-bench-")
 	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
 	if o.Adapter, err = workload.Adapter(o.Adapter); err != nil {
@@ -270,11 +270,11 @@ func defaultOptions() besideOptions {
 func (o besideOptions) Validate() error {
 	switch {
 	case o.Request < 1 || o.Rate < o.Request || o.Rate > workload.MaxSeries:
-		return series.Errorf(series.ErrInvalid, "%d samples a second in requests of %d, from one request to %d samples a second are allowed", o.Rate, o.Request, workload.MaxSeries)
+		return series.Errorf(series.ErrInvalid, "rate of %d samples per second with %d per request: must be between one request and %d samples per second", o.Rate, o.Request, workload.MaxSeries)
 	case o.Window < time.Second || o.Windows < 1 || o.Window*time.Duration(o.Windows) > time.Hour:
-		return series.Errorf(series.ErrInvalid, "%d windows of %v, from one of 1s up to an hour are allowed", o.Windows, o.Window)
+		return series.Errorf(series.ErrInvalid, "%d windows of %v: need at least one window, each at least 1s, and at most 1h in total", o.Windows, o.Window)
 	case o.Backlog.Duration%time.Hour != 0:
-		return series.Errorf(series.ErrInvalid, "backlog of %v, only whole hours are allowed", o.Backlog.Duration)
+		return series.Errorf(series.ErrInvalid, "backlog duration %v must be a whole number of hours", o.Backlog.Duration)
 	case o.Timeout <= 0:
 		return series.Errorf(series.ErrInvalid, "timeout %v must be positive", o.Timeout)
 	}

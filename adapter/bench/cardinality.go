@@ -61,7 +61,7 @@ func (o cardinalityOptions) measure(ctx context.Context, p workload.Peer) (r car
 	r.Target = p.Name
 	root, err := os.MkdirTemp("", "herringbone-bench-")
 	if err != nil {
-		return r, fmt.Errorf("make directory: %w", err)
+		return r, fmt.Errorf("create directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
 	p.Args = manySeries(p)
@@ -242,7 +242,7 @@ func (q wideQuestion) ask(ctx context.Context, c *http.Client, base string) (ans
 func (q wideQuestion) read(ctx context.Context, c *http.Client, base string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+q.path+"?"+q.values.Encode(), nil)
 	if err != nil {
-		return nil, fmt.Errorf("ask: %w", err)
+		return nil, fmt.Errorf("query: %w", err)
 	}
 	resp, err := c.Do(req)
 	if err != nil {
@@ -250,11 +250,11 @@ func (q wideQuestion) read(ctx context.Context, c *http.Client, base string) ([]
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("answer %s: %s", resp.Status, workload.Excerpt(resp.Body))
+		return nil, fmt.Errorf("server returned %s: %s", resp.Status, workload.Excerpt(resp.Body))
 	}
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	return text, nil
 }
@@ -293,7 +293,7 @@ func readGauge(ctx context.Context, base, name string) (float64, error) {
 	}
 	f := families[name]
 	if f == nil || len(f.Metric) == 0 {
-		return 0, fmt.Errorf("read metrics: there is no %s", name)
+		return 0, fmt.Errorf("read metrics: %s not found", name)
 	}
 	sum := 0.0
 	for _, m := range f.Metric {
@@ -531,19 +531,19 @@ func defaultCardinalityOptions() cardinalityOptions {
 func (o cardinalityOptions) Validate() error {
 	switch {
 	case o.Series < 1 || o.Series > workload.MaxSeries:
-		return series.Errorf(series.ErrInvalid, "%d series, 1 to %d are allowed", o.Series, workload.MaxSeries)
+		return series.Errorf(series.ErrInvalid, "--series is %d, but must be between 1 and %d", o.Series, workload.MaxSeries)
 	case o.Scrapes < 2 || o.Scrapes > 100_000:
-		return series.Errorf(series.ErrInvalid, "%d scrapes, 2 to 100000 are allowed", o.Scrapes)
+		return series.Errorf(series.ErrInvalid, "--scrapes is %d, but must be between 2 and 100000", o.Scrapes)
 	case o.Step < time.Second || o.Pace < 0 || o.Pace > time.Hour:
-		return series.Errorf(series.ErrInvalid, "step %v and pace %v, at least 1s and 0 to 1h are allowed", o.Step, o.Pace)
+		return series.Errorf(series.ErrInvalid, "--step (%v) must be at least 1s, and --pace (%v) between 0s and 1h", o.Step, o.Pace)
 	case o.Flushed < 0 || o.Flushed > 1000:
-		return series.Errorf(series.ErrInvalid, "%d flushes, 0 to 1000 are allowed", o.Flushed)
+		return series.Errorf(series.ErrInvalid, "--flushed is %d, but must be between 0 and 1000", o.Flushed)
 	case o.Churn < 0 || o.Churn > 1:
-		return series.Errorf(series.ErrInvalid, "churn %v, 0 to 1 are allowed", o.Churn)
+		return series.Errorf(series.ErrInvalid, "--churn is %v, but must be between 0 and 1", o.Churn)
 	case o.Connections < 1 || o.Connections > 256 || o.Request < 1 || o.Request > 100_000:
-		return series.Errorf(series.ErrInvalid, "%d connections and %d samples a request, 1 to 256 and 1 to 100000 are allowed", o.Connections, o.Request)
+		return series.Errorf(series.ErrInvalid, "--connections (%d) must be between 1 and 256, and --samples-per-request (%d) between 1 and 100000", o.Connections, o.Request)
 	case o.Rounds < 1 || o.Timeout <= 0:
-		return series.Errorf(series.ErrInvalid, "%d rounds and a timeout of %v must be positive", o.Rounds, o.Timeout)
+		return series.Errorf(series.ErrInvalid, "--rounds (%d) and --timeout (%v) must be positive", o.Rounds, o.Timeout)
 	}
 	return nil
 }

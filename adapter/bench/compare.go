@@ -56,11 +56,11 @@ type comparison struct {
 // processes it started, whatever happened. Errors are those of Write and Query.
 func compare(ctx context.Context, o compareOptions, out io.Writer) (err error) {
 	if !o.ShowWrite && !o.ShowQuery {
-		return series.Errorf(series.ErrInvalid, "nothing to compare: choose writes, queries or both")
+		return series.Errorf(series.ErrInvalid, "nothing to compare: enable --write, --query or both")
 	}
 	root, err := os.MkdirTemp(o.Root, "herringbone-bench-")
 	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	defer func() {
 		if o.Keep {

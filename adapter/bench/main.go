@@ -15,7 +15,7 @@ import (
 
 func main() {
 	const name = "herringbone-bench"
-	app := kingpin.New(name, "Put load on Prometheus-compatible stores and measure them.").UsageWriter(os.Stdout).Version(version.Print(name))
+	app := kingpin.New(name, "Load-test and compare Prometheus-compatible stores.").UsageWriter(os.Stdout).Version(version.Print(name))
 	app.HelpFlag.Short('h')
 	commands := register(app)
 	command, err := app.Parse(os.Args[1:])

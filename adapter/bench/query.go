@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"herringbone/adapter/bench/workload"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -63,10 +64,10 @@ func defaultDashboardOptions() DashboardOptions {
 
 func (o DashboardOptions) validate() error {
 	if o.Enabled && (o.Clients < 1 || o.Clients > 1000 || o.Time < time.Second || o.Time > time.Hour) {
-		return series.Errorf(series.ErrInvalid, "%d clients for %v, 1 to 1000 for 1s to 1h are allowed", o.Clients, o.Time)
+		return series.Errorf(series.ErrInvalid, "--clients (%d) must be between 1 and 1000, and --dashboard-time (%v) between 1s and 1h", o.Clients, o.Time)
 	}
 	if o.Writes < 0 || o.Writes > 10_000_000 {
-		return series.Errorf(series.ErrInvalid, "%d samples a second, 0 to 10000000 are allowed", o.Writes)
+		return series.Errorf(series.ErrInvalid, "--dashboard-writes is %d, but must be between 0 and 10000000", o.Writes)
 	}
 	return nil
 }
@@ -75,11 +76,11 @@ func (o DashboardOptions) validate() error {
 func (o QueryOptions) Validate() error {
 	switch {
 	case o.Load.Start.IsZero():
-		return series.Errorf(series.ErrInvalid, "the start of the load must be given, bench write prints it")
+		return series.Errorf(series.ErrInvalid, "--start is required: use the start time that bench write printed")
 	case o.Rounds < 1 || o.Rounds > 10_000:
-		return series.Errorf(series.ErrInvalid, "%d rounds, 1 to 10000 are allowed", o.Rounds)
+		return series.Errorf(series.ErrInvalid, "--rounds is %d, but must be between 1 and 10000", o.Rounds)
 	case o.Timeout <= 0 || o.Deadline <= 0:
-		return series.Errorf(series.ErrInvalid, "timeouts %v and %v must be positive", o.Timeout, o.Deadline)
+		return series.Errorf(series.ErrInvalid, "--timeout (%v) and --deadline (%v) must be positive", o.Timeout, o.Deadline)
 	}
 	return errors.Join(o.Load.Validate(), o.Dashboards.validate(), workload.Validate(o.Targets, o.AllowRemote))
 }
@@ -138,7 +139,7 @@ func measureQueries(ctx context.Context, o *QueryOptions, out io.Writer) ([]quer
 		errs = append(errs, err)
 	}
 	if len(results) == 0 {
-		errs = append(errs, series.Errorf(series.ErrInvalid, "no query has a name that contains %q", o.Only))
+		errs = append(errs, series.Errorf(series.ErrInvalid, "no query name contains %q", o.Only))
 	}
 	return results, errors.Join(errs...)
 }
@@ -170,10 +171,10 @@ func askAll(ctx context.Context, client *http.Client, o QueryOptions, q question
 		rows[i] = trials[i].row()
 		rows[i].Ratio = workload.Ratio(rows[i].Median, rows[0].Median)
 		if err := trials[i].err; err != nil {
-			errs = append(errs, fmt.Errorf("ask %s %s: %w", rows[i].Target, q.name, err))
+			errs = append(errs, fmt.Errorf("%s, query %s: %w", rows[i].Target, q.name, err))
 		}
 		if d := rows[i].Differs; d != "" && o.Strict {
-			errs = append(errs, fmt.Errorf("answer of %s to %s differs: %s", rows[i].Target, q.name, d))
+			errs = append(errs, fmt.Errorf("result from %s for query %s differs: %s", rows[i].Target, q.name, d))
 		}
 	}
 	return rows, errors.Join(errs...)
@@ -234,7 +235,7 @@ func (t *trial) round(ctx context.Context) {
 	after, cpuErr2 := t.cpuTime()
 	t.err = errors.Join(err, cpuErr, cpuErr2)
 	if t.err == nil && len(text) == 0 {
-		t.err = fmt.Errorf("empty answer")
+		t.err = fmt.Errorf("empty result")
 	}
 	t.times = append(t.times, took)
 	t.cpu += after - before
@@ -265,10 +266,10 @@ func (t *trial) ask(ctx context.Context) ([]byte, error) {
 	}
 	t.text.Reset()
 	if _, err := t.text.ReadFrom(io.LimitReader(resp.Body, workload.MaxAnswer+1)); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	if t.text.Len() > workload.MaxAnswer {
-		return nil, fmt.Errorf("answer is longer than %d bytes", workload.MaxAnswer)
+		return nil, fmt.Errorf("response is larger than %s", human.Bytes(workload.MaxAnswer))
 	}
 	return t.text.Bytes(), nil
 }
@@ -443,10 +444,10 @@ func parseAnswer(text []byte) (answer, error) {
 		Result json.RawMessage `json:"data"`
 	}
 	if err := json.Unmarshal(text, &envelope); err != nil {
-		return nil, fmt.Errorf("parse answer: %w", err)
+		return nil, fmt.Errorf("parse response: %w", err)
 	}
 	if envelope.Status != "success" {
-		return nil, fmt.Errorf("answer has status %q: %s", envelope.Status, envelope.Error)
+		return nil, fmt.Errorf("response has status %q: %s", envelope.Status, envelope.Error)
 	}
 	if strings.HasPrefix(strings.TrimSpace(string(envelope.Result)), "{") {
 		return parseValues(envelope.Result)
@@ -643,7 +644,7 @@ func measureDashboards(ctx context.Context, o QueryOptions, out io.Writer) ([]da
 		r, err := lookAt(ctx, o, t)
 		if err != nil {
 			r.Error = err.Error()
-			errs = append(errs, fmt.Errorf("dashboards of %s: %w", t.Name, err))
+			errs = append(errs, fmt.Errorf("dashboard queries against %s: %w", t.Name, err))
 		}
 		results = append(results, r)
 	}
@@ -676,7 +677,7 @@ func lookAt(ctx context.Context, o QueryOptions, t workload.Target) (r dashboard
 	took := time.Since(begin)
 	r.Written = written
 	if r.Queries = len(times); r.Queries == 0 {
-		return r, errors.Join(err, errors.New("no query was answered"))
+		return r, errors.Join(err, errors.New("no query succeeded"))
 	}
 	r.PerSecond, r.Latency = float64(len(times))/took.Seconds(), workload.Summarise(times)
 	if t.PID == 0 {

@@ -69,11 +69,11 @@ func DefaultOptions() sqlOptions {
 func (o sqlOptions) Validate() error {
 	switch {
 	case o.MemoryMiB < 1 || o.MemoryMiB > 1<<16:
-		return series.Errorf(series.ErrInvalid, "%d MiB of memory, 1 to %d are allowed", o.MemoryMiB, 1<<16)
+		return series.Errorf(series.ErrInvalid, "--memory is %d, but must be between 1 and %d", o.MemoryMiB, 1<<16)
 	case o.Runs < 1 || o.LastRuns < 1:
-		return series.Errorf(series.ErrInvalid, "%d and %d runs, each must be positive", o.Runs, o.LastRuns)
+		return series.Errorf(series.ErrInvalid, "--runs (%d) and --last-runs (%d) must be positive", o.Runs, o.LastRuns)
 	case o.AnswerBytes < 0 || o.ReadRate < 1<<16:
-		return series.Errorf(series.ErrInvalid, "an answer of %d bytes read at %d a second, 0 and 65536 are the least", o.AnswerBytes, o.ReadRate)
+		return series.Errorf(series.ErrInvalid, "--answer-bytes (%d) must not be negative, and --read-rate (%d) must be at least 65536", o.AnswerBytes, o.ReadRate)
 	case o.Timeout <= 0:
 		return series.Errorf(series.ErrInvalid, "timeout %v must be positive", o.Timeout)
 	}
@@ -141,7 +141,7 @@ func runSQL(ctx context.Context, o sqlOptions, out io.Writer) (err error) {
 	}
 	if b.root == "" {
 		if b.root, err = os.MkdirTemp("", "herringbone-bench-"); err != nil {
-			return fmt.Errorf("make directory: %w", err)
+			return fmt.Errorf("create directory: %w", err)
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(b.root)) }()
 	}
@@ -168,7 +168,7 @@ func (b *sqlBench) measure(ctx context.Context, r *sqlResults, out io.Writer) (e
 	b.client = &sqlClient{http: workload.NewClient(2, 0), base: b.node.Base}
 	defer b.client.http.CloseIdleConnections()
 	if err := os.MkdirAll(b.temp(), 0o755); err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(b.temp())) }()
 	if b.plain, err = openPlain(ctx, b.plainOptions()); err != nil {
@@ -209,7 +209,7 @@ func (b *sqlBench) checkRows(ctx context.Context, rows int64) error {
 	want := appendText(nil, fmt.Sprint(rows))
 	for name, a := range map[string]*sqlAnswer{"the API": ours, "the files": plain} {
 		if len(a.kept) != 1 || a.kept[0].key != string(want) {
-			return fmt.Errorf("%d rows were acknowledged, %s has %v", rows, name, a.kept)
+			return fmt.Errorf("%d rows were acknowledged, but %s has %v", rows, name, a.kept)
 		}
 	}
 	return nil
@@ -543,7 +543,7 @@ func (b *sqlBench) readSlowly(ctx context.Context, statement string) (n int64, t
 			return n, time.Since(begin), nil
 		}
 		if err != nil {
-			return n, 0, fmt.Errorf("read answer after %d bytes: %w", n, err)
+			return n, 0, fmt.Errorf("read response after %d bytes: %w", n, err)
 		}
 		ahead := time.Duration(float64(n)/float64(b.ReadRate)*float64(time.Second)) - time.Since(begin)
 		if err := workload.Pause(ctx, max(0, ahead)); err != nil {

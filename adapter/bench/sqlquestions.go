@@ -124,7 +124,7 @@ func (c *sqlClient) open(ctx context.Context, statement, format string, whole bo
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.base+"/api/v1/sql", strings.NewReader(form.Encode()))
 	if err != nil {
-		return nil, fmt.Errorf("ask: %w", err)
+		return nil, fmt.Errorf("query: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	resp, err := c.http.Do(req)
@@ -133,7 +133,7 @@ func (c *sqlClient) open(ctx context.Context, statement, format string, whole bo
 	}
 	if resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
-		return nil, fmt.Errorf("ask %.200s: %s: %s", statement, resp.Status, workload.Excerpt(resp.Body))
+		return nil, fmt.Errorf("query %.200s: %s: %s", statement, resp.Status, workload.Excerpt(resp.Body))
 	}
 	return resp.Body, nil
 }
@@ -160,7 +160,7 @@ func (c *sqlClient) answer(ctx context.Context, statement string, keep, whole bo
 	defer body.Close()
 	r, err := ipc.NewReader(body)
 	if err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	defer r.Release()
 	a := &sqlAnswer{keep: keep}
@@ -168,7 +168,7 @@ func (c *sqlClient) answer(ctx context.Context, statement string, keep, whole bo
 		a.Add(r.RecordBatch())
 	}
 	if err := r.Err(); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	return a, nil
 }
@@ -200,7 +200,7 @@ func (c *sqlClient) planned(ctx context.Context, statement string) ([]string, er
 	}
 	names := plannedNames(text)
 	if len(names) == 0 {
-		return nil, fmt.Errorf("EXPLAIN VERBOSE lists no file")
+		return nil, fmt.Errorf("EXPLAIN VERBOSE lists no files")
 	}
 	return names, nil
 }
@@ -224,7 +224,7 @@ func (c *sqlClient) opened(ctx context.Context, statement string) (files, of int
 func parseOpened(text string) (files, of int, err error) {
 	m := filesOpened.FindStringSubmatch(text)
 	if m == nil {
-		return 0, 0, fmt.Errorf("EXPLAIN ANALYZE does not say how many files were opened")
+		return 0, 0, fmt.Errorf("EXPLAIN ANALYZE does not report how many files were opened")
 	}
 	if files, err = strconv.Atoi(m[1]); err == nil {
 		of, err = strconv.Atoi(m[2])
@@ -266,7 +266,7 @@ func (p *plainDuck) answer(ctx context.Context, statement string, keep bool) (*s
 func (p *plainDuck) each(ctx context.Context, statement string, a *sqlAnswer) error {
 	res, err := p.instance.Query(ctx, statement, duck.Params{})
 	if err != nil {
-		return fmt.Errorf("ask DuckDB %.200s: %w", statement, err)
+		return fmt.Errorf("DuckDB query %.200s: %w", statement, err)
 	}
 	defer res.Close()
 	for res.Next() {
@@ -275,7 +275,7 @@ func (p *plainDuck) each(ctx context.Context, statement string, a *sqlAnswer) er
 		}
 	}
 	if err := res.Err(); err != nil {
-		return fmt.Errorf("ask DuckDB %.200s: %w", statement, err)
+		return fmt.Errorf("DuckDB query %.200s: %w", statement, err)
 	}
 	return nil
 }
@@ -382,7 +382,7 @@ func (b *sqlBench) compareLast(ctx context.Context, list []lastQuestion) error {
 			return fmt.Errorf("%s: %w", q.name, err)
 		}
 		if d := sqlDifference(want, got); d != "" {
-			return fmt.Errorf("%s: the answer differs from DuckDB's: %s", q.name, d)
+			return fmt.Errorf("%s: the result differs from DuckDB's: %s", q.name, d)
 		}
 	}
 	return nil
@@ -498,7 +498,7 @@ func (b *sqlBench) compare(ctx context.Context, q sqlQuestion, plain ...string) 
 			return 0, err
 		}
 		if d := sqlDifference(want, ours); d != "" {
-			return 0, fmt.Errorf("the answer differs from DuckDB's: %s", d)
+			return 0, fmt.Errorf("the result differs from DuckDB's: %s", d)
 		}
 	}
 	return ours.rows, nil

@@ -68,7 +68,7 @@ type unflushedBench struct {
 
 func runUnflushed(ctx context.Context, o unflushedOptions, out io.Writer) (err error) {
 	if o.Runs < 1 || o.Write.Load.Steps() <= o.Runs {
-		return series.Errorf(series.ErrInvalid, "%d runs of a load of %d scrapes", o.Runs, o.Write.Load.Steps())
+		return series.Errorf(series.ErrInvalid, "--runs (%d) must be at least 1 and less than the number of scrapes in the load (%d)", o.Runs, o.Write.Load.Steps())
 	}
 	if err := o.Dashboards.validate(); err != nil {
 		return err
@@ -81,7 +81,7 @@ func runUnflushed(ctx context.Context, o unflushedOptions, out io.Writer) (err e
 	}
 	root, err := os.MkdirTemp("", "herringbone-bench-")
 	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
 	b := &unflushedBench{unflushedOptions: o}
@@ -220,7 +220,7 @@ func (b *unflushedBench) ask(ctx context.Context, r *unflushedResult) (float64, 
 	}
 	if r.answer != nil {
 		if d := sqlDifference(r.answer, a); d != "" {
-			return 0, fmt.Errorf("answers to %s differ: %s", r.Question, d)
+			return 0, fmt.Errorf("results for query %s differ: %s", r.Question, d)
 		}
 	}
 	r.answer = a

@@ -300,9 +300,9 @@ func defaultWriteOptions() writeOptions {
 func (o writeOptions) Validate() error {
 	switch {
 	case o.Slices < 1 || o.Slices > 10_000:
-		return series.Errorf(series.ErrInvalid, "%d slices, 1 to 10000 are allowed", o.Slices)
+		return series.Errorf(series.ErrInvalid, "--interleave is %d, but must be between 1 and 10000", o.Slices)
 	case o.Settle < 0 || o.Settle > time.Hour:
-		return series.Errorf(series.ErrInvalid, "settle time %v, 0 to 1h are allowed", o.Settle)
+		return series.Errorf(series.ErrInvalid, "--settle is %v, but must be between 0s and 1h", o.Settle)
 	case o.Timeout <= 0:
 		return series.Errorf(series.ErrInvalid, "timeout %v must be positive", o.Timeout)
 	}
@@ -352,7 +352,7 @@ func newArriving(l workload.Load, rate int, during time.Duration) (*arriving, er
 	follows := l
 	follows.Start, follows.Duration = l.End(), time.Duration(steps)*l.Step
 	if ahead := time.Until(follows.End()); ahead > 0 {
-		return nil, series.Errorf(series.ErrInvalid, "samples that arrive would reach %v into the future, so the load must start earlier", ahead.Round(time.Second))
+		return nil, series.Errorf(series.ErrInvalid, "live samples would be %v in the future: use an earlier --start", ahead.Round(time.Second))
 	}
 	a := &arriving{load: follows, shape: workload.DefaultShape(), rate: rate, steps: make([]atomic.Int64, arrivingConnections)}
 	a.shape.Connections, a.shape.Pregenerate = arrivingConnections, false

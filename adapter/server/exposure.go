@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/exporter-toolkit/web"
 	"gopkg.in/yaml.v3"
+
+	"herringbone/storage/human"
 )
 
 // Exposure says how --web.config.file protects the HTTP server.
@@ -27,7 +29,7 @@ func ReadExposure(name string) (Exposure, error) {
 		return Exposure{}, nil
 	}
 	if err := web.Validate(name); err != nil {
-		return Exposure{}, fmt.Errorf("web configuration %s: %w", name, err)
+		return Exposure{}, fmt.Errorf("web configuration %s: %s", name, human.YAML(err.Error()))
 	}
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -47,8 +49,8 @@ func ReadExposure(name string) (Exposure, error) {
 // has one Authorization header, and cannot send both.
 func (e Exposure) WithTokens() (Exposure, error) {
 	if e.users {
-		return e, errors.New("tenants.mode is token, and --web.config.file has basic_auth_users: a request can send only one of both. " +
-			"Take the users out of that file and give each a token, which can be sent as a password")
+		return e, errors.New("tenants.mode: token cannot be combined with basic_auth_users in --web.config.file, because both use the Authorization header: " +
+			"remove the users from that file and give each a token, which can be sent as the password")
 	}
 	e.auth = true
 	return e, nil
@@ -62,12 +64,12 @@ func WarnReadable(name string, log *slog.Logger) {
 	}
 	st, err := os.Stat(name)
 	if err == nil && st.Mode().Perm()&0o077 != 0 {
-		log.Warn("the web configuration can be read by other users of this machine", "file", name, "mode", st.Mode().Perm())
+		log.Warn("the web configuration file is readable by other users", "file", name, "mode", st.Mode().Perm())
 	}
 }
 
-var errExposed = errors.New("refused to listen beyond loopback without TLS and authentication: " +
-	"configure both in --web.config.file (tenants.mode: token is authentication, too), or set --web.insecure-allow-unauthenticated")
+var errExposed = errors.New("refusing to listen on a non-loopback address without TLS and authentication: " +
+	"configure both in --web.config.file (tenants.mode: token also counts as authentication), or set --web.insecure-allow-unauthenticated")
 
 // Check refuses addresses that other machines can reach, unless e protects them or
 // insecure allows it. open reports that only insecure allowed it.
@@ -92,7 +94,7 @@ func CheckInternal(ctx context.Context, address string, certificates, insecure b
 	}
 	local, err := isLoopback(ctx, address)
 	if err == nil && !local {
-		err = errors.New("refused to listen beyond loopback without certificates")
+		err = errors.New("refusing to listen on a non-loopback address without certificates")
 	}
 	return err
 }
@@ -102,14 +104,14 @@ func CheckInternal(ctx context.Context, address string, certificates, insecure b
 func isLoopback(ctx context.Context, address string) (bool, error) {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return false, fmt.Errorf("address to listen on: %w", err)
+		return false, fmt.Errorf("invalid listen address: %w", err)
 	}
 	if host == "" {
 		return false, nil // Every address of the machine.
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
-		return false, fmt.Errorf("address to listen on: %w", err)
+		return false, fmt.Errorf("invalid listen address: %w", err)
 	}
 	for _, ip := range ips {
 		if !ip.Unmap().IsLoopback() {

@@ -95,7 +95,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.connections.stopping.Store(true)
 	err := s.http.Shutdown(ctx)
 	if err != nil {
-		err = errors.Join(fmt.Errorf("finish HTTP requests: %w", err), s.http.Close())
+		err = errors.Join(fmt.Errorf("wait for in-flight HTTP requests: %w", err), s.http.Close())
 	}
 	if e := s.connections.Close(); e != nil && !errors.Is(e, net.ErrClosed) {
 		err = errors.Join(err, e)
@@ -117,10 +117,10 @@ func ParseLocation(external, prefix string) (Location, error) {
 	if external != "" {
 		u, err := url.Parse(external)
 		if err == nil && (u.Scheme != "http" && u.Scheme != "https" || u.Host == "") {
-			err = errors.New("it must begin with http:// or https:// and a host")
+			err = errors.New("must start with http:// or https:// and include a host")
 		}
 		if err != nil {
-			return Location{}, fmt.Errorf("--web.external-url is %q: %w", external, err)
+			return Location{}, fmt.Errorf("invalid --web.external-url %q: %w", external, err)
 		}
 		u.Path = strings.TrimRight(u.Path, "/")
 		l.external = u
@@ -132,7 +132,7 @@ func ParseLocation(external, prefix string) (Location, error) {
 		return l, nil
 	}
 	if l.prefix = "/" + prefix; path.Clean(l.prefix) != l.prefix || strings.ContainsAny(prefix, "{}%?# ") {
-		return Location{}, fmt.Errorf("%q cannot be the prefix of all paths: set --web.route-prefix to one like /metrics-store", l.prefix)
+		return Location{}, fmt.Errorf("invalid route prefix %q: set --web.route-prefix to a plain path such as /metrics-store", l.prefix)
 	}
 	return l, nil
 }
@@ -347,7 +347,7 @@ func (s *connections) admit(next http.Handler) http.Handler {
 		if c.late && !strings.HasSuffix(r.URL.Path, "/-/healthy") && !strings.HasSuffix(r.URL.Path, "/-/ready") {
 			s.refused.Add(1)
 			w.Header().Set("Retry-After", "5")
-			http.Error(w, "too many connections: all that web.max_connections allows are busy", http.StatusServiceUnavailable)
+			http.Error(w, "too many connections: the web.max_connections limit is reached and all connections are busy", http.StatusServiceUnavailable)
 		} else {
 			next.ServeHTTP(w, r)
 		}

@@ -77,7 +77,7 @@ func (m *Monitor) scrape(ctx context.Context, at time.Time) error {
 	m.Metrics.scrapes.Inc()
 	families, err := m.Gatherer.Gather()
 	if err != nil {
-		return fmt.Errorf("gather own metrics: %w", err)
+		return fmt.Errorf("self-monitoring: gather metrics: %w", err)
 	}
 	s := newScrape(m.Instance, at.UnixMilli())
 	s.addFamilies(families, m.described)
@@ -86,7 +86,7 @@ func (m *Monitor) scrape(ctx context.Context, at time.Time) error {
 	if err := m.store(ctx, s); err != nil {
 		return err
 	}
-	m.Logger.Debug("scraped own metrics", "samples", len(s.batch.Samples))
+	m.Logger.Debug("self-monitoring scrape completed", "samples", len(s.batch.Samples))
 	m.last = now
 	if m.described == nil {
 		m.described = make(map[string]bool)
@@ -111,10 +111,10 @@ func (m *Monitor) Finish(ctx context.Context, at time.Time) error {
 func (m *Monitor) store(ctx context.Context, s *scrape) error {
 	w, err := m.Sink.Append(ctx, series.DefaultTenant, &s.batch)
 	if err != nil {
-		return fmt.Errorf("store own metrics: %w", err)
+		return fmt.Errorf("self-monitoring: store metrics: %w", err)
 	}
 	for _, r := range w.Rejected {
-		m.Logger.Warn("samples of the node's own metrics were rejected", "reason", r.Reason, "count", r.Count, "example", r.Example)
+		m.Logger.Warn("self-monitoring samples were rejected", "reason", r.Reason, "count", r.Count, "example", r.Example)
 	}
 	return nil
 }
@@ -273,7 +273,7 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_")
 	return &Metrics{
-		scrapes:  f.Counter("self_scrapes_total", "Scrapes of the node's own metrics into itself."),
-		failures: f.Counter("self_scrape_failures_total", "Self-scrapes that could not be gathered or stored."),
+		scrapes:  f.Counter("self_scrapes_total", "Total number of self-monitoring scrapes."),
+		failures: f.Counter("self_scrape_failures_total", "Total number of self-monitoring scrapes that could not be gathered or stored."),
 	}
 }

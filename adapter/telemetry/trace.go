@@ -57,7 +57,7 @@ type Tracer struct {
 // others that send to the same collector.
 func NewTracer(instance string, reg prometheus.Registerer, log *slog.Logger) *Tracer {
 	f := instrument.New(reg, "herringbone_tracing_")
-	return &Tracer{instance: instance, log: log, failures: f.Counter("failures_total", "Failures to send spans to the collector.")}
+	return &Tracer{instance: instance, log: log, failures: f.Counter("failures_total", "Total number of failed attempts to export trace spans.")}
 }
 
 // closeTimeout bounds the time that the last spans may take to be sent.
@@ -89,7 +89,7 @@ func (t *Tracer) Apply(o TraceOptions) error {
 	t.opts = o
 	t.on.Store(t.provider != nil)
 	if err := shutdown(context.Background(), before); err != nil {
-		t.log.Warn("the last spans were not sent", "err", err)
+		t.log.Warn("could not export the remaining trace spans", "err", err)
 	}
 	return nil
 }
@@ -98,7 +98,7 @@ func (t *Tracer) Apply(o TraceOptions) error {
 func (t *Tracer) failed(err error) {
 	t.failures.Inc()
 	if times, say := t.repeated.Again(time.Now()); say {
-		t.log.Warn("spans cannot be sent", "err", err, "times", times)
+		t.log.Warn("could not export trace spans", "err", err, "failures", times)
 	}
 }
 
@@ -120,7 +120,7 @@ func shutdown(ctx context.Context, p *trace.TracerProvider) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	if err := p.Shutdown(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		return fmt.Errorf("send the last spans: %w", err)
+		return fmt.Errorf("export the remaining spans: %w", err)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func newProvider(o TraceOptions, instance string) (*trace.TracerProvider, error)
 		resource.WithFromEnv(),
 	)
 	if err != nil {
-		return nil, fmt.Errorf("describe this process: %w", err)
+		return nil, fmt.Errorf("detect resource attributes: %w", err)
 	}
 	return trace.NewTracerProvider(
 		trace.WithBatcher(exporter),
@@ -188,7 +188,7 @@ func newClient(o TraceOptions) (otlptrace.Client, error) {
 	}
 	tls, err := config.NewTLSConfig(&o.TLS)
 	if err != nil {
-		return nil, fmt.Errorf("TLS to the collector: %w", err)
+		return nil, fmt.Errorf("configure TLS for the trace collector: %w", err)
 	}
 	return otlptracegrpc.NewClient(append(opts, otlptracegrpc.WithTLSCredentials(credentials.NewTLS(tls)))...), nil
 }
@@ -205,7 +205,7 @@ func newHTTPClient(o TraceOptions) (otlptrace.Client, error) {
 	}
 	tls, err := config.NewTLSConfig(&o.TLS)
 	if err != nil {
-		return nil, fmt.Errorf("TLS to the collector: %w", err)
+		return nil, fmt.Errorf("configure TLS for the trace collector: %w", err)
 	}
 	return otlptracehttp.NewClient(append(opts, otlptracehttp.WithTLSClientConfig(tls))...), nil
 }
@@ -239,15 +239,15 @@ func (o TraceOptions) Validate() error {
 	}
 	switch {
 	case o.Client != ClientGRPC && o.Client != clientHTTP:
-		return fmt.Errorf("client_type is %q, it must be %s or %s", o.Client, ClientGRPC, clientHTTP)
+		return fmt.Errorf("client_type is %q, but must be %s or %s", o.Client, ClientGRPC, clientHTTP)
 	case strings.Contains(o.Endpoint, "/"):
-		return fmt.Errorf("endpoint is %q, it must be host:port, without a scheme or path", o.Endpoint)
+		return fmt.Errorf("endpoint is %q, but must be host:port, without a scheme or path", o.Endpoint)
 	case !(o.SamplingFraction >= 0 && o.SamplingFraction <= 1):
-		return fmt.Errorf("sampling_fraction is %v, it must be 0 to 1", o.SamplingFraction)
+		return fmt.Errorf("sampling_fraction is %v, but must be between 0 and 1", o.SamplingFraction)
 	case o.Compression != "" && o.Compression != compressionGzip:
-		return fmt.Errorf("compression is %q, it must be left out or %s", o.Compression, compressionGzip)
+		return fmt.Errorf("compression is %q, but must be %s or unset", o.Compression, compressionGzip)
 	case o.Timeout <= 0:
-		return errors.New("timeout must be more than 0")
+		return errors.New("timeout must be greater than 0")
 	case o.Insecure:
 		return nil
 	}

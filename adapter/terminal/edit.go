@@ -38,7 +38,7 @@ func (s *session) dialogue(ctx context.Context) error {
 	}
 	defer rl.Close()
 	defer context.AfterFunc(ctx, func() { rl.Close() })()
-	s.tell("%s, \\? for help", s.opts.URL)
+	s.tell("Using %s. Type \\? for help.", s.opts.URL)
 	var sc script
 	for ctx.Err() == nil {
 		rl.SetPrompt(prompt)
@@ -91,7 +91,7 @@ func (s *session) interruptible(ctx context.Context, f func(context.Context) err
 // terminal, so another In (a test's) is taken as it comes.
 func (s *session) openTerminal(ctx context.Context) (*readline.Instance, error) {
 	if err := makeHistory(s.opts.HistoryFile); err != nil {
-		s.tell("no history: %v", err)
+		s.tell("command history is disabled: %v", err)
 		s.opts.HistoryFile = ""
 	}
 	config := &readline.Config{
@@ -319,7 +319,7 @@ func (s *session) firstColumn(ctx context.Context, sql string) ([]string, error)
 		Rows [][]any `json:"rows"`
 	}
 	if err := json.NewDecoder(io.LimitReader(body, maxNames)).Decode(&answer); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	var out []string
 	for _, row := range answer.Rows {

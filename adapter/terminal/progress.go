@@ -63,7 +63,7 @@ func every(d time.Duration, show func(done, total int64), of Of) (stop func()) {
 // line writes one; done is negative at the end.
 func line(w io.Writer, name string, done, total int64) {
 	if done >= 0 && total > 0 {
-		fmt.Fprintf(w, "%s: %d %% done\n", name, min(done, total)*100/total)
+		fmt.Fprintf(w, "%s: %d%% done\n", name, min(done, total)*100/total)
 	}
 }
 

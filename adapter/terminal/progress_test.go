@@ -26,7 +26,7 @@ func TestLines(t *testing.T) {
 		if got := work(9 * time.Second); got != "" {
 			t.Errorf("short work: %q", got)
 		}
-		if got, want := work(25*time.Second), "check: 25 % done\ncheck: 50 % done\n"; got != want {
+		if got, want := work(25*time.Second), "check: 25% done\ncheck: 50% done\n"; got != want {
 			t.Errorf("long work: %q, want %q", got, want)
 		}
 	})

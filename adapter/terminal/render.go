@@ -17,6 +17,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 
 	"herringbone/sql/format"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -38,7 +39,7 @@ func (s *session) checkTerminal() error {
 		return nil
 	}
 	if st, err := f.Stat(); err == nil && st.Mode()&os.ModeCharDevice != 0 && st.Name() != os.DevNull {
-		return series.Errorf(series.ErrInvalid, "format %s is not for a terminal: send it to a file (\\o file, or > file)", s.format)
+		return series.Errorf(series.ErrInvalid, "format %s is binary and cannot be shown on a terminal: write it to a file with \\o FILE or > FILE", s.format)
 	}
 	return nil
 }
@@ -109,7 +110,7 @@ func (t *tail) Read(p []byte) (int, error) {
 // cutOff is the error of an answer that began well. The node's status line was
 // sent before the query failed, so the reason is not in the answer.
 func cutOff(err error) error {
-	return fmt.Errorf("the answer was cut off, what is shown is not the whole result (the query failed midway: the node's log and system.queries may say why): %w", err)
+	return fmt.Errorf("the response was cut off, so the result shown is incomplete (check the server log or system.queries for the cause): %w", err)
 }
 
 func (s *session) show(ctx context.Context, sql string, params []byte) error {
@@ -120,7 +121,7 @@ func (s *session) show(ctx context.Context, sql string, params []byte) error {
 		// The node ends the query; this is for a node that does not answer.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, s.client.timeout+10*time.Second,
-			fmt.Errorf("no answer 10 s after the timeout of %v", s.client.timeout))
+			fmt.Errorf("no response from the server 10s after the query timeout of %v", s.client.timeout))
 		defer cancel()
 	}
 	start := time.Now()
@@ -215,13 +216,13 @@ type active struct {
 func (a *active) String() string {
 	text := ""
 	if a.Percent != nil {
-		text = fmt.Sprintf(", %d %%", *a.Percent)
+		text = fmt.Sprintf(", %d%%", *a.Percent)
 	}
 	if a.Rows > 0 {
-		text += fmt.Sprintf(", %d rows", a.Rows)
+		text += ", " + human.Count(a.Rows, "row")
 	}
 	if a.Memory > 0 {
-		text += fmt.Sprintf(", %d MiB of memory", a.Memory>>20)
+		text += ", " + human.Bytes(a.Memory) + " of memory"
 	}
 	return text
 }

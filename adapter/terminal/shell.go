@@ -105,11 +105,11 @@ func (o Options) validate() error {
 	u, err := url.Parse(o.URL)
 	switch {
 	case err != nil:
-		return series.Errorf(series.ErrInvalid, "URL: %w", err)
+		return series.Errorf(series.ErrInvalid, "invalid URL: %w", err)
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
-		return series.Errorf(series.ErrInvalid, "URL %q does not begin with http://host or https://host", o.URL)
+		return series.Errorf(series.ErrInvalid, "invalid URL %q: must start with http:// or https:// and include a host", o.URL)
 	case o.Timeout < 0:
-		return series.Errorf(series.ErrInvalid, "timeout %v is negative", o.Timeout)
+		return series.Errorf(series.ErrInvalid, "timeout %v must not be negative", o.Timeout)
 	case o.Query != "" && o.Interactive:
 		return series.Errorf(series.ErrInvalid, "a query cannot be combined with an interactive session")
 	}
@@ -193,14 +193,14 @@ type names struct {
 	columns map[string][]string
 }
 
-const help = `\d          list the tables            \timing       show how long queries take
+const help = `\d          list tables                \timing       toggle query timing
 \d name     describe a table           \format name  json, jsonl, csv, arrow, parquet, pretty
-\df         list the files             \x            a line a value, or a table again
-\l          list the labels            \o [file]     results into a file, or back
-\dt         list the tables            \i file       run the statements of a file
-\?          this help                  \q            quit
-exit, quit and help need no backslash. Statements end in a semicolon.
-Ctrl-C ends a running query, Ctrl-D the shell, Tab completes names.
+\df         list files                 \x            toggle expanded output
+\l          list labels                \o [file]     write results to a file, or stop
+\dt         list tables                \i file       run statements from a file
+\?          show this help             \q            quit
+exit, quit and help also work without a backslash. End statements with a semicolon.
+Ctrl-C cancels the running query, Ctrl-D exits, and Tab completes names.
 `
 
 // command runs a line that begins with a backslash.
@@ -233,7 +233,7 @@ func (s *session) command(ctx context.Context, line string) error {
 	case `\q`, `\quit`:
 		return errQuit
 	default:
-		return series.Errorf(series.ErrInvalid, `unknown command %s, \? lists the commands`, visible(name))
+		return series.Errorf(series.ErrInvalid, `unknown command %s: type \? for help`, visible(name))
 	}
 	return nil
 }
@@ -259,7 +259,7 @@ func (s *session) toggleExpanded() error {
 
 func (s *session) setFormat(name string) error {
 	if name == "" {
-		s.tell("The format is %s.", s.format)
+		s.tell("Output format is %s.", s.format)
 		return nil
 	}
 	f, err := checkFormat(name)
@@ -267,7 +267,7 @@ func (s *session) setFormat(name string) error {
 		return err
 	}
 	s.format = f
-	s.tell("The format is %s.", s.format)
+	s.tell("Output format is %s.", s.format)
 	return nil
 }
 
@@ -276,10 +276,10 @@ const maxDepth = 16
 
 func (s *session) include(ctx context.Context, name string) error {
 	if name == "" {
-		return series.Errorf(series.ErrInvalid, `\i needs a file`)
+		return series.Errorf(series.ErrInvalid, `\i requires a file name`)
 	}
 	if s.depth == maxDepth {
-		return series.Errorf(series.ErrInvalid, `\i %s: %d files include each other`, name, maxDepth)
+		return series.Errorf(series.ErrInvalid, `\i %s: includes are nested more than %d levels deep`, name, maxDepth)
 	}
 	f, err := os.Open(filepath.Clean(name))
 	if err != nil {
@@ -345,7 +345,7 @@ func (s *session) feed(ctx context.Context, sc *script, line, name string) error
 	}
 	err := s.runAll(ctx, sc.add(line), name, sc.line > 1)
 	if word != "" && typed && sc.pending.Len() > 0 {
-		s.tell(`%s is a part of the statement here. \q quits, \? helps, Ctrl-C forgets the statement.`, strings.TrimSpace(line))
+		s.tell(`%s was added to the current statement. Use \q to quit, \? for help, or Ctrl-C to discard the statement.`, strings.TrimSpace(line))
 	}
 	return err
 }
@@ -360,7 +360,7 @@ func (s *session) runAll(ctx context.Context, statements []statement, name strin
 		case name != "":
 			return fmt.Errorf("%s:%d: %w", name, st.line, err)
 		case manyLines && !s.opts.Interactive:
-			return fmt.Errorf("statement of line %d: %w", st.line, err)
+			return fmt.Errorf("statement at line %d: %w", st.line, err)
 		default:
 			return err
 		}
@@ -412,12 +412,12 @@ func (c *client) ask(ctx context.Context, sql, format string, params json.RawMes
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(body))
 	if err != nil {
-		return nil, fmt.Errorf("make request: %w", err)
+		return nil, fmt.Errorf("create request: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := c.do(req)
 	if err != nil {
-		return nil, fmt.Errorf("ask %s: %w", c.opts.URL, plainError(err))
+		return nil, fmt.Errorf("request to %s failed: %w", c.opts.URL, plainError(err))
 	}
 	if resp.StatusCode != http.StatusOK {
 		defer resp.Body.Close()
@@ -425,7 +425,7 @@ func (c *client) ask(ctx context.Context, sql, format string, params json.RawMes
 	}
 	if endless(resp) {
 		resp.Body.Close()
-		return nil, fmt.Errorf("ask %s: the answer has no length and no end-of-stream marker, so it cannot be told whether it is whole", c.opts.URL)
+		return nil, fmt.Errorf("the response from %s may be incomplete: it has neither a content length nor an end-of-stream marker", c.opts.URL)
 	}
 	return resp.Body, nil
 }
@@ -523,7 +523,7 @@ func encodeParams(params []string) (json.RawMessage, error) {
 			continue
 		}
 		if named[m[1]] != nil {
-			return nil, series.Errorf(series.ErrInvalid, "parameter %s is given twice", m[1])
+			return nil, series.Errorf(series.ErrInvalid, "parameter %s is specified twice", m[1])
 		}
 		named[m[1]] = encodeParam(m[2])
 	}

@@ -195,7 +195,7 @@ func TestProgress(t *testing.T) {
 	n := newNode(t)
 	for _, terminal := range []bool{true, false} {
 		out := &seen{text: "LONG", found: func() {}}
-		err := &seen{text: "s, 42 %, 7 rows", found: sync.OnceFunc(func() { n.ended <- struct{}{} })}
+		err := &seen{text: "s, 42%, 7 rows", found: sync.OnceFunc(func() { n.ended <- struct{}{} })}
 		if !terminal {
 			n.ended <- struct{}{}
 		}
@@ -216,7 +216,7 @@ func TestProgress(t *testing.T) {
 func TestErrorsHaveACaret(t *testing.T) {
 	n := newNode(t)
 	_, _, err := run(Options{URL: n.URL, Query: "SELECT 1;\nSELECT\t'日本', x,\n  y FRM t;\nSELECT 3"})
-	want := "statement of line 2: bad_data: syntax error at or near \"FRM\"\nLINE 2:   y FRM t\n            ^"
+	want := "statement at line 2: bad_data: syntax error at or near \"FRM\"\nLINE 2:   y FRM t\n            ^"
 	if err == nil || err.Error() != want {
 		t.Errorf("%v, want\n%s", err, want)
 	}
@@ -328,7 +328,7 @@ func TestScriptCommands(t *testing.T) {
 	if got, err := os.ReadFile(result); err != nil || string(got) != `{"name":"SELECT 1"}`+"\n"+`{"name":"second"}`+"\n" {
 		t.Errorf("%q %v", got, err)
 	}
-	if errs != "The format is jsonl.\n" {
+	if errs != "Output format is jsonl.\n" {
 		t.Errorf("%q", errs)
 	}
 	if _, _, err := run(Options{URL: n.URL, In: strings.NewReader(`\nothing`)}); !errors.Is(err, series.ErrInvalid) {
@@ -433,12 +433,12 @@ func TestWordsInStatements(t *testing.T) {
 	n := newNode(t)
 	tm := openDialogue(t, Options{URL: n.URL})
 	tm.typed("SELECT 1\nHELP\n")
-	tm.expect("list the tables")
+	tm.expect("list tables")
 	tm.expect("...> ")
 	tm.typed("AS help;\n")
 	tm.expect("(2 rows)")
 	tm.typed("SELECT a,\nexit\n")
-	tm.expect("exit is a part of the statement here")
+	tm.expect("exit was added to the current statement")
 	tm.typed("FROM doors;\n")
 	tm.expect("(2 rows)")
 	tm.typed("SELECT 1 AS\nquit;\n")

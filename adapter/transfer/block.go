@@ -122,7 +122,7 @@ func (e *Export) Blocks(ctx context.Context, dir string, size int64, made func(t
 	for from := stepOf(e.MinT, size) * size; from <= e.MaxT; from += size {
 		m, err := e.block(ctx, dir, from, from+size-1)
 		if err != nil {
-			return fmt.Errorf("block of %s: %w", time.UnixMilli(from).UTC().Format(time.RFC3339), err)
+			return fmt.Errorf("block starting at %s: %w", time.UnixMilli(from).UTC().Format(time.RFC3339), err)
 		}
 		if m.Stats.NumSamples > 0 {
 			made(m)

@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
 	"golang.org/x/sync/errgroup"
+
+	"herringbone/storage/human"
 )
 
 // Import brings the blocks of a source to a node.
@@ -62,7 +64,7 @@ func (i *Import) Run(ctx context.Context, blocks []*Block) (done, left int, err 
 	for _, b := range blocks {
 		switch until, begun := i.notes.Until[b.Name]; {
 		case b.Left != "":
-			i.Say("left out: block %s: %s", b.Name, b.Left)
+			i.Say("Skipped block %s: %s", b.Name, b.Left)
 			left++
 		case begun && until >= b.Meta.MaxTime:
 			done++
@@ -116,9 +118,9 @@ func (i *Import) resume() error {
 		err = json.Unmarshal(text, &i.notes)
 	}
 	if err != nil {
-		return fmt.Errorf("read how far the last import came (remove %s to begin anew): %w", i.Notes, err)
+		return fmt.Errorf("read the progress of the previous import (remove %s to start from scratch): %w", i.Notes, err)
 	}
-	i.Say("Going on where the last import stopped: %d samples were written. Remove %s to begin anew.", i.notes.Written, i.Notes)
+	i.Say("Resuming the previous import (%s already written). Remove %s to start from scratch.", human.Count(i.notes.Written, "sample"), i.Notes)
 	i.Writer.Read.Store(i.notes.Read)
 	i.Writer.Written.Store(i.notes.Written)
 	return nil
@@ -202,7 +204,7 @@ func (i *Import) day(ctx context.Context, b *Block, open opener, minT, maxT int6
 	missing, different, example, err := i.Writer.Node.compare(ctx, q.Select(ctx, false, nil, all), Add(b.Labels), minT, maxT, matchers)
 	if err == nil && missing+different > 0 {
 		i.Differences += missing + different
-		i.Say("block %s: %d series are missing, %d have other samples %s", b.Name, missing, different, example)
+		i.Say("Verification of block %s failed: %d series missing, %d with different samples %s", b.Name, missing, different, example)
 	}
 	return err
 }

@@ -68,7 +68,7 @@ func (m *message) add(kind chunkenc.ValueType, it chunkenc.Iterator) (err error)
 		b = binary.AppendUvarint(append(b, tagHistogramTime), uint64(it.AtT()))
 		b = binary.AppendUvarint(binary.AppendUvarint(b, tagHistogramStart), uint64(it.AtST()))
 	default:
-		return fmt.Errorf("samples of kind %v are not known", kind)
+		return fmt.Errorf("unsupported sample type %v", kind)
 	}
 	m.scratch, m.content = b, appendField(m.content, tag, b)
 	m.samples++

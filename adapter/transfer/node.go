@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"time"
+
+	"herringbone/storage/series"
 )
 
 // Node is a running node, or anything else that takes remote-write 2.0 and answers remote-read. It may
@@ -27,7 +30,7 @@ type Node struct {
 func NewNode(address string, authorize func(*http.Request) error) (*Node, error) {
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" {
-		return nil, fmt.Errorf("--url %q is not the URL of a node", address)
+		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", address)
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = 64 // Else all but two requests at once make a connection each.
@@ -53,7 +56,24 @@ type answerError struct {
 }
 
 func (e *answerError) Error() string {
-	return fmt.Sprintf("%s answers %d %s: %s", e.node, e.status, http.StatusText(e.status), e.text)
+	return fmt.Sprintf("%s returned %d %s: %s", e.node, e.status, http.StatusText(e.status), e.text)
+}
+
+func (e *answerError) temporary() bool {
+	return e.status >= http.StatusInternalServerError || e.status == http.StatusTooManyRequests
+}
+
+// Temporary reports whether retrying could succeed without the user changing anything: after an
+// interruption, a network failure, or an overloaded or unavailable server.
+func Temporary(err error) bool {
+	if response := new(answerError); errors.As(err, &response) {
+		return response.temporary()
+	}
+	if request := new(url.Error); errors.As(err, &request) && errors.Is(request, io.EOF) {
+		return true // The server closed the connection.
+	}
+	return errors.As(err, new(*net.OpError)) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, series.ErrOverload)
 }
 
 // once sends a request. The caller closes the answer, which is of a status below 300.
@@ -87,7 +107,7 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 	for {
 		answer, err := n.once(ctx, r)
 		var refused *answerError
-		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && refused.status < 500 && refused.status != http.StatusTooManyRequests || time.Since(since) > n.patience {
+		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || time.Since(since) > n.patience {
 			return answer, err
 		}
 		wait := pause

@@ -198,13 +198,13 @@ func (p *ParquetFile) columns(schema *arrow.Schema, called map[string]string) er
 	}
 	for column := range called {
 		if !schema.HasField(column) {
-			return fmt.Errorf("there is no column %q; there are %s", column, strings.Join(p.names, ", "))
+			return fmt.Errorf("column %q not found; available columns: %s", column, strings.Join(p.names, ", "))
 		}
 	}
 	find := func(name string) int { return slices.Index(p.names, name) }
 	p.time, p.value, p.stale, p.start, p.histogram, p.name, p.more = find(timeColumn), find(valueColumn), find(staleColumn), find(startColumn), find(histogramColumn), find(labels.MetricName), find(moreLabelsColumn)
 	if p.time < 0 {
-		return fmt.Errorf("there is no column time: name the one that is, as time=ts; there are %s", strings.Join(p.names, ", "))
+		return fmt.Errorf("no time column: rename one with --column, e.g. --column=ts=time; available columns: %s", strings.Join(p.names, ", "))
 	}
 	for i, f := range schema.Fields() {
 		if slices.Contains([]int{p.time, p.value, p.start, p.histogram, p.name, p.more}, i) || strings.HasPrefix(p.names[i], "__") {
@@ -226,9 +226,9 @@ func (p *ParquetFile) columns(schema *arrow.Schema, called map[string]string) er
 	}
 	switch {
 	case p.value < 0 && len(p.metrics) == 0:
-		return errors.New("no column has numbers")
+		return errors.New("no numeric column to import as values")
 	case p.value >= 0 && p.name < 0 && p.metric == "":
-		return errors.New("no column __name__ has the name of the metric: name one, as __name__=measurement, or the metric")
+		return errors.New("no metric name: set --metric, or rename a column to __name__, e.g. --column=measurement=__name__")
 	}
 	return nil
 }
@@ -346,7 +346,7 @@ func text(a arrow.Array, row int) string {
 
 func (p *ParquetFile) sample(batch arrow.RecordBatch, column, row int) (s parquetSample, there bool, err error) {
 	if s.t, err = instant(batch.Column(p.time), row); err != nil {
-		return s, false, fmt.Errorf("column time: %w", err)
+		return s, false, fmt.Errorf("time column: %w", err)
 	}
 	if p.start >= 0 && !batch.Column(p.start).IsNull(row) {
 		if s.start, err = instant(batch.Column(p.start), row); err != nil {
@@ -387,7 +387,7 @@ func instant(a arrow.Array, row int) (int64, error) {
 			return int64(math.Round(n)), nil
 		}
 	}
-	return 0, fmt.Errorf("%.40q is no time", a.ValueStr(row))
+	return 0, fmt.Errorf("invalid timestamp %.40q", a.ValueStr(row))
 }
 
 func number(a arrow.Array, row int) (v float64, there bool, err error) {
@@ -405,7 +405,7 @@ func number(a arrow.Array, row int) (v float64, there bool, err error) {
 		return float64(a.Value(row)), true, nil
 	}
 	if _, err := fmt.Sscanf(a.ValueStr(row), "%g", &v); err != nil {
-		return 0, false, fmt.Errorf("%.40q is no number", a.ValueStr(row))
+		return 0, false, fmt.Errorf("invalid number %.40q", a.ValueStr(row))
 	}
 	return v, true, nil
 }

@@ -56,7 +56,7 @@ func (n *Node) Read(ctx context.Context, minT, maxT int64, matchers []*labels.Ma
 		return nil, err
 	}
 	if kind := got.Header.Get("Content-Type"); !strings.HasPrefix(kind, "application/x-streamed-protobuf") {
-		return nil, errors.Join(fmt.Errorf("%v answers a remote-read with %.100q, and not with a stream of chunks", n, kind), got.Body.Close())
+		return nil, errors.Join(fmt.Errorf("%v returned content type %.100q for a remote-read request, expected streamed chunks", n, kind), got.Body.Close())
 	}
 	a := &answer{body: got.Body, frames: remote.NewChunkedReader(got.Body, maxFrame, nil)}
 	a.ahead()
@@ -70,9 +70,9 @@ func (a *answer) ahead() {
 	switch err := a.frames.NextProto(&frame); {
 	case errors.Is(err, io.EOF):
 	case err != nil:
-		a.err = fmt.Errorf("the answer broke off: %w", err)
+		a.err = fmt.Errorf("the response was cut off: %w", err)
 	case len(frame.ChunkedSeries) != 1:
-		a.err = fmt.Errorf("a frame of the answer has %d series, and not one", len(frame.ChunkedSeries))
+		a.err = fmt.Errorf("a response frame contains %d series, expected 1", len(frame.ChunkedSeries))
 	default:
 		a.next = frame.ChunkedSeries[0]
 	}
@@ -93,7 +93,7 @@ func (a *answer) Next() bool {
 		for _, c := range a.next.Chunks {
 			chunk, err := chunkenc.FromData(chunkenc.Encoding(c.Type), c.Data)
 			if err != nil {
-				a.err = fmt.Errorf("read a chunk of the answer: %w", err)
+				a.err = fmt.Errorf("decode a chunk of the response: %w", err)
 				return false
 			}
 			list = append(list, chunks.Meta{MinTime: c.MinTimeMs, MaxTime: c.MaxTimeMs, Chunk: chunk})

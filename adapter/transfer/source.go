@@ -36,7 +36,7 @@ func DirSource(dir string) (Source, error) {
 		return Source{}, err
 	}
 	if !info.IsDir() {
-		return Source{}, fmt.Errorf("%s is a file, and blocks are directories", dir)
+		return Source{}, fmt.Errorf("%s is a file: specify the directory that contains the blocks", dir)
 	}
 	return Source{Bucket: bucket.ReadDir(fsys.OS, dir), Dir: dir}, nil
 }
@@ -110,7 +110,7 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 				}
 			}
 		})
-		return nil, fmt.Errorf("the blocks are in folders, as of tenants: name one of them (%s), and the tenant that it is for with --header", strings.Join(folders[:min(len(folders), 20)], ", "))
+		return nil, fmt.Errorf("the blocks are in subdirectories, probably one per tenant (%s): import one subdirectory at a time, and set the target tenant with --header", strings.Join(folders[:min(len(folders), 20)], ", "))
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
@@ -144,12 +144,12 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 		return slices.ContainsFunc(b.files, func(f bucket.Info) bool { return path.Base(f.Name) == name })
 	}
 	if !has(metaFile) {
-		b.Left = "it has no meta.json: it was not written or uploaded to its end"
+		b.Left = "meta.json is missing, so the block was not completely written or uploaded"
 		return nil
 	}
 	o, err := s.Bucket.Open(ctx, path.Join(b.Name, metaFile))
 	if errors.Is(err, bucket.ErrNotFound) {
-		b.Left = "it was deleted meanwhile"
+		b.Left = "it was deleted during the import"
 		return nil
 	}
 	if err != nil {
@@ -164,7 +164,7 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 	}
 	var m meta
 	if err := json.Unmarshal(text, &m); err != nil {
-		b.Left = fmt.Sprintf("its meta.json cannot be read: %v", err)
+		b.Left = fmt.Sprintf("cannot read meta.json: %v", err)
 		return nil
 	}
 	b.Meta = m.BlockMeta
@@ -178,11 +178,11 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 	b.Labels = builder.Labels()
 	switch {
 	case m.Version != 1:
-		b.Left = fmt.Sprintf("its version is %d, and only 1 is known", m.Version)
+		b.Left = fmt.Sprintf("unsupported block version %d, expected 1", m.Version)
 	case m.Thanos.Downsample.Resolution != 0:
-		b.Left = fmt.Sprintf("it is downsampled to one value in %d s, which PromQL cannot query as samples; the block of raw samples is needed", m.Thanos.Downsample.Resolution/1000)
+		b.Left = fmt.Sprintf("it is downsampled (%ds resolution), and only blocks of raw samples can be imported", m.Thanos.Downsample.Resolution/1000)
 	case has(deletionMark):
-		b.Left = "it is marked for deletion: another one has its samples"
+		b.Left = "it is marked for deletion, and another block contains its samples"
 	}
 	return nil
 }
@@ -215,7 +215,7 @@ func (s Source) local(ctx context.Context, b *Block, scratch string) (*copied, e
 		})
 	}
 	if err := g.Wait(); err != nil {
-		return nil, errors.Join(fmt.Errorf("copy it here: %w", err), remove())
+		return nil, errors.Join(fmt.Errorf("download: %w", err), remove())
 	}
 	return &copied{b, dir, remove}, nil
 }

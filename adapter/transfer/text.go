@@ -193,7 +193,7 @@ func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err erro
 	}
 	defer func() { err = errors.Join(err, got.Body.Close()) }()
 	if _, err := io.Copy(to, got.Body); err != nil {
-		return c, fmt.Errorf("the answer broke off: %w", err)
+		return c, fmt.Errorf("the response was cut off: %w", err)
 	}
 	c.Left, _ = strconv.ParseInt(got.Trailer.Get("X-Histograms-Left-Out"), 10, 64)
 	return c, nil

@@ -328,7 +328,7 @@ func TestBlocksOfOthers(t *testing.T) {
 	run, blocks := newImport(t, dir, newTestNode(t, m, nil))
 	run.Source.Dir = "" // As in an object store, whose blocks are copied first.
 	for _, b := range blocks {
-		if says := map[string]string{raw: "", coarse: "300 s", marked: "deletion", half: "no meta.json"}[b.Name]; !strings.Contains(b.Left, says) || (says == "") != (b.Left == "") {
+		if says := map[string]string{raw: "", coarse: "300s", marked: "deletion", half: "meta.json is missing"}[b.Name]; !strings.Contains(b.Left, says) || (says == "") != (b.Left == "") {
 			t.Errorf("%s: left out because %q, want %q", b.Name, b.Left, says)
 		}
 	}
@@ -407,7 +407,7 @@ func TestParquet(t *testing.T) {
 		}
 		return errors.Join(out.Write(rows.NewRecordBatch()), out.Close())
 	})
-	if err := read(others, nil, ""); err == nil || !strings.Contains(err.Error(), "no column time") {
+	if err := read(others, nil, ""); err == nil || !strings.Contains(err.Error(), "no time column") {
 		t.Errorf("without names: %v", err)
 	}
 	if err := read(others, map[string]string{"ts": "time"}, ""); err != nil {

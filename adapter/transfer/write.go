@@ -133,7 +133,7 @@ func (w *Writer) flush(ctx context.Context, m *message) error {
 			return refused
 		}
 		if err != nil {
-			return fmt.Errorf("%v does not say what it has written: it does not know remote-write 2.0", w.Node)
+			return fmt.Errorf("%v did not report how many samples it wrote: the target must support remote write 2.0", w.Node)
 		}
 		written += count
 	}

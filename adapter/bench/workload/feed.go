@@ -14,6 +14,7 @@ import (
 	"github.com/golang/snappy"
 	"golang.org/x/sync/errgroup"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -112,7 +113,7 @@ func NewFeeds(ctx context.Context, l Load, s Shape) (*Feeds, error) {
 		})
 	}
 	if err := g.Wait(); err != nil {
-		return nil, fmt.Errorf("make requests: %w", err)
+		return nil, fmt.Errorf("generate requests: %w", err)
 	}
 	return k, nil
 }
@@ -130,8 +131,8 @@ func prepare(ctx context.Context, l Load, s Shape, index int, used *atomic.Int64
 			return bodies, nil
 		}
 		if used.Add(int64(len(b.Bytes))) > s.MaxPrepared {
-			return nil, series.Errorf(series.ErrLimit, "prepared requests exceed %d bytes of memory; make them on the fly or raise the limit",
-				s.MaxPrepared)
+			return nil, series.Errorf(series.ErrLimit, "pregenerated requests exceed %s: use --no-pregenerate or raise --pregenerate-bytes",
+				human.Bytes(s.MaxPrepared))
 		}
 		b.Bytes = slices.Clone(b.Bytes)
 		bodies = append(bodies, b)
@@ -179,13 +180,13 @@ const (
 func (l Load) Validate() error {
 	switch {
 	case l.Series < 1 || l.Series > MaxSeries:
-		return series.Errorf(series.ErrInvalid, "%d series, 1 to %d are allowed", l.Series, MaxSeries)
+		return series.Errorf(series.ErrInvalid, "the number of series is %d, but must be between 1 and %d", l.Series, MaxSeries)
 	case l.Step < 100*time.Millisecond:
-		return series.Errorf(series.ErrInvalid, "step %v is below 100ms", l.Step)
+		return series.Errorf(series.ErrInvalid, "step is %v, but must be at least 100ms", l.Step)
 	case l.Duration < l.Step:
 		return series.Errorf(series.ErrInvalid, "duration %v is shorter than the step %v", l.Duration, l.Step)
 	case l.Samples() > maxSamples:
-		return series.Errorf(series.ErrInvalid, "%d samples, at most %d are allowed", l.Samples(), maxSamples)
+		return series.Errorf(series.ErrInvalid, "the load has %d samples, but the maximum is %d", l.Samples(), maxSamples)
 	case l.Start.UnixMilli() < 0 && !l.Start.IsZero():
 		return series.Errorf(series.ErrInvalid, "start %v is before 1970", l.Start)
 	}
@@ -257,7 +258,7 @@ func newEncoder(p Protocol) (encoder, error) {
 	case Protocol2:
 		return &encoderTwo{refs: map[string]uint32{}}, nil
 	default:
-		return nil, series.Errorf(series.ErrInvalid, "protocol %q, known are %s and %s", p, Protocol1, Protocol2)
+		return nil, series.Errorf(series.ErrInvalid, "unknown protocol %q: must be %s or %s", p, Protocol1, Protocol2)
 	}
 }
 

@@ -63,7 +63,7 @@ type Memory struct {
 func ReadMemory(pid int) (Memory, error) {
 	f, err := os.Open(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		return Memory{}, fmt.Errorf("read memory of process: %w", err)
+		return Memory{}, fmt.Errorf("read process memory: %w", err)
 	}
 	defer f.Close()
 	return parseMemory(f)
@@ -88,15 +88,15 @@ func parseMemory(r io.Reader) (Memory, error) {
 		kib, ok := strings.CutSuffix(strings.TrimSpace(value), " kB")
 		n, err := strconv.ParseInt(kib, 10, 64)
 		if err != nil || !ok {
-			return Memory{}, fmt.Errorf("read memory of process: %s is %q", key, value)
+			return Memory{}, fmt.Errorf("read process memory: %s is %q", key, value)
 		}
 		*field = n << 10
 	}
 	if err := lines.Err(); err != nil {
-		return Memory{}, fmt.Errorf("read memory of process: %w", err)
+		return Memory{}, fmt.Errorf("read process memory: %w", err)
 	}
 	if m.Peak < 0 || m.Resident < 0 || m.Anon < 0 {
-		return Memory{}, fmt.Errorf("read memory of process: VmHWM, VmRSS or RssAnon is missing, the process has ended")
+		return Memory{}, fmt.Errorf("read process memory: VmHWM, VmRSS or RssAnon is missing because the process has exited")
 	}
 	return m, nil
 }

@@ -58,7 +58,7 @@ func Adapter(path string) (string, error) {
 	}
 	self, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("find this program's own directory: %w", err)
+		return "", fmt.Errorf("locate the running binary: %w", err)
 	}
 	const name = "herringbone"
 	if beside, err := exec.LookPath(filepath.Join(filepath.Dir(self), name)); err == nil {
@@ -131,7 +131,7 @@ func (p Peer) Start(ctx context.Context, root string) (*Server, error) {
 		return nil, fmt.Errorf("start %s: %w", p.Name, err)
 	}
 	if err := s.waitReady(ctx); err != nil {
-		err = fmt.Errorf("start %s: %w; the end of its log: %s", p.Name, err, s.logEnd())
+		err = fmt.Errorf("start %s: %w; last log lines: %s", p.Name, err, s.logEnd())
 		return nil, errors.Join(err, s.Stop())
 	}
 	return s, nil
@@ -199,7 +199,7 @@ func (s *Server) waitReady(ctx context.Context) error {
 		select {
 		case <-tick.C:
 		case <-s.ended:
-			return fmt.Errorf("ended: %v", s.cmd.ProcessState)
+			return fmt.Errorf("exited: %v", s.cmd.ProcessState)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -322,7 +322,7 @@ func ParseTarget(text string) (Target, error) {
 	parts := strings.Split(text, ",")
 	name, address, ok := strings.Cut(parts[0], "=")
 	if !ok || name == "" {
-		return Target{}, series.Errorf(series.ErrInvalid, "target %q does not begin with name=URL", text)
+		return Target{}, series.Errorf(series.ErrInvalid, "invalid target %q: expected name=URL", text)
 	}
 	t := Target{Name: name, URL: address}
 	for _, part := range parts[1:] {
@@ -362,7 +362,7 @@ func (t Target) validate(remote bool) error {
 			return series.Errorf(series.ErrInvalid, "target %s: %q is not an http URL", t.Name, address)
 		}
 		if !remote && !isLoopback(u.Hostname()) {
-			return series.Errorf(series.ErrInvalid, "target %s: %s is not a loopback address, which needs --allow-remote", t.Name, u.Host)
+			return series.Errorf(series.ErrInvalid, "target %s: %s is not a loopback address; use --allow-remote to allow it", t.Name, u.Host)
 		}
 	}
 	return nil
@@ -378,12 +378,12 @@ func isLoopback(host string) bool {
 // addresses of this machine. Errors wrap series.ErrInvalid.
 func Validate(targets []Target, remote bool) error {
 	if len(targets) == 0 {
-		return series.Errorf(series.ErrInvalid, "no target given")
+		return series.Errorf(series.ErrInvalid, "no target specified")
 	}
 	seen := map[string]bool{}
 	for _, t := range targets {
 		if seen[t.Name] {
-			return series.Errorf(series.ErrInvalid, "target name %q is given twice", t.Name)
+			return series.Errorf(series.ErrInvalid, "duplicate target name %q", t.Name)
 		}
 		seen[t.Name] = true
 		if err := t.validate(remote); err != nil {
@@ -477,7 +477,7 @@ func (s *Sender) judge(resp *http.Response, b Request) error {
 	}
 	// Read to the end, or the connection is not used again.
 	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, 1<<20)); err != nil {
-		return fmt.Errorf("read answer: %w", err)
+		return fmt.Errorf("read response: %w", err)
 	}
 	if s.protocol != Protocol2 {
 		return nil

@@ -55,15 +55,15 @@ func DefaultShape() Shape {
 func (s Shape) Validate() error {
 	switch {
 	case s.Protocol != Protocol1 && s.Protocol != Protocol2:
-		return series.Errorf(series.ErrInvalid, "protocol %q, known are %s and %s", s.Protocol, Protocol1, Protocol2)
+		return series.Errorf(series.ErrInvalid, "unknown protocol %q: must be %s or %s", s.Protocol, Protocol1, Protocol2)
 	case s.Connections < 1 || s.Connections > 1024:
-		return series.Errorf(series.ErrInvalid, "%d connections, 1 to 1024 are allowed", s.Connections)
+		return series.Errorf(series.ErrInvalid, "--connections is %d, but must be between 1 and 1024", s.Connections)
 	case s.SamplesPerRequest < 1 || s.SamplesPerRequest > 100_000:
-		return series.Errorf(series.ErrInvalid, "%d samples a request, 1 to 100000 are allowed", s.SamplesPerRequest)
+		return series.Errorf(series.ErrInvalid, "--samples-per-request is %d, but must be between 1 and 100000", s.SamplesPerRequest)
 	case s.MaxSkew <= 0:
 		return series.Errorf(series.ErrInvalid, "skew %v must be positive", s.MaxSkew)
 	case s.Retries < 0 || s.Retries > 1000:
-		return series.Errorf(series.ErrInvalid, "%d retries, 0 to 1000 are allowed", s.Retries)
+		return series.Errorf(series.ErrInvalid, "--retries is %d, but must be between 0 and 1000", s.Retries)
 	}
 	return nil
 }

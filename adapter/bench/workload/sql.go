@@ -192,15 +192,15 @@ const (
 func (l SQLLoad) Validate() error {
 	switch {
 	case l.Rows > maxSamples:
-		return series.Errorf(series.ErrInvalid, "%d rows, at most %d are allowed", l.Rows, maxSamples)
+		return series.Errorf(series.ErrInvalid, "--rows is %d, but the maximum is %d", l.Rows, maxSamples)
 	case l.Series < SQLHostSeries || l.Series > MaxSeries:
-		return series.Errorf(series.ErrInvalid, "%d series, %d to %d are allowed", l.Series, SQLHostSeries, MaxSeries)
+		return series.Errorf(series.ErrInvalid, "--series is %d, but must be between %d and %d", l.Series, SQLHostSeries, MaxSeries)
 	case l.YearSeries < 1 || l.YearSeries > 1000:
-		return series.Errorf(series.ErrInvalid, "%d series of the year, 1 to 1000 are allowed", l.YearSeries)
+		return series.Errorf(series.ErrInvalid, "--year-series is %d, but must be between 1 and 1000", l.YearSeries)
 	case l.Days < 1 || l.YearDays < l.Days || l.YearDays > 3660:
-		return series.Errorf(series.ErrInvalid, "%d days in a year of %d, 1 up to the year's and 3660 are allowed", l.Days, l.YearDays)
+		return series.Errorf(series.ErrInvalid, "--days (%d) must be between 1 and --year-days (%d), which must be at most 3660", l.Days, l.YearDays)
 	case l.Step() < 100*time.Millisecond || l.Step() > time.Hour:
-		return series.Errorf(series.ErrInvalid, "%d rows: %d are the year's, and with the others %d series have one sample each %v, 100ms to 1h are allowed",
+		return series.Errorf(series.ErrInvalid, "--rows is %d, of which --year-series uses %d; the other %d series would have a sample every %v, but the interval must be between 100ms and 1h",
 			l.Rows, l.yearRows(), l.Series, l.Step())
 	}
 	return nil
