@@ -35,14 +35,14 @@ func (c *commandLine) benchArgs(args []string) (rest []string, ok bool) {
 func startBench(args []string) error {
 	self, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("find this program's own directory: %w", err)
+		return fmt.Errorf("locate the herringbone binary: %w", err)
 	}
 	path, err := exec.LookPath(filepath.Join(filepath.Dir(self), benchProgram))
 	if err != nil {
 		path, err = exec.LookPath(benchProgram)
 	}
 	if err != nil {
-		return fmt.Errorf("%s is neither beside %s nor in PATH; in the source of Herringbone, make build makes it as bin/%s", benchProgram, self, benchProgram)
+		return fmt.Errorf("%s was not found next to %s or in PATH; in a source checkout, make build creates bin/%s", benchProgram, self, benchProgram)
 	}
 	return fmt.Errorf("start %s: %w", path, syscall.Exec(path, append([]string{path}, args...), os.Environ()))
 }

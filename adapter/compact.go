@@ -20,6 +20,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/promql"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -81,7 +82,7 @@ func writePlan(ctx context.Context, w io.Writer, c *catalog.Catalog, k *compacto
 		return err
 	}
 	var b strings.Builder
-	b.WriteString("Compaction, of the files as they are now (retention comes first and may change that):\n")
+	b.WriteString("Compaction (based on the current files; retention runs first and may change the plan):\n")
 	if err := plan.WritePlan(&b, jobs); err != nil {
 		return err
 	}
@@ -100,8 +101,9 @@ func writePlan(ctx context.Context, w io.Writer, c *catalog.Catalog, k *compacto
 	if len(due) == mostDue {
 		more = " or more"
 	}
-	fmt.Fprintf(&b, "\nCollection:\n%d%s objects of files that were removed before %s, %d bytes.\n", len(due), more, calendar(before), sizeOf(due))
-	b.WriteString("\nNot shown: whether retention.max_share or collection.max_share refuses this, and the jobs that follow from these.\n")
+	fmt.Fprintf(&b, "\nGarbage collection:\n%s%s (%s) removed from the catalog before %s would be deleted.\n",
+		human.Count(len(due), "file"), more, human.Bytes(sizeOf(due)), calendar(before))
+	b.WriteString("\nThis plan does not include follow-up jobs, or check retention.max_share and collection.max_share.\n")
 	_, err = io.WriteString(w, b.String())
 	return err
 }
@@ -112,7 +114,7 @@ const mostDue = 20000
 // writeRule says up to when a rule of retention hides samples, and which files
 // may hold such.
 func writeRule(b *strings.Builder, s *catalog.Snapshot, r compactor.RetentionRecord) error {
-	fmt.Fprintf(b, "tenant %s, %s, kept %s: ", r.Tenant, r.Rule, r.Keep)
+	fmt.Fprintf(b, "tenant %s, %s, retention %s: ", r.Tenant, r.Rule, r.Keep)
 	if r.Cutoff == nil {
 		b.WriteString("nothing expires.\n")
 		return nil
@@ -121,22 +123,26 @@ func writeRule(b *strings.Builder, s *catalog.Snapshot, r compactor.RetentionRec
 	if strings.HasPrefix(r.Rule, "{") { // Otherwise it is the default's name.
 		var err error
 		if matchers, err = promql.ParseSelector(r.Rule); err != nil {
-			return fmt.Errorf("rule of retention: %w", err)
+			return fmt.Errorf("retention rule: %w", err)
 		}
 	}
-	files, bytes := 0, int64(0)
+	var files, bytes int64
 	for _, kind := range s.Kinds(series.Tenant(r.Tenant)) {
 		for _, f := range s.Files(series.Tenant(r.Tenant), kind, math.MinInt64, r.Cutoff.UnixMilli(), matchers...) {
 			files++
 			bytes += f.Size
 		}
 	}
-	hidden := "nothing is hidden by it now"
+	hidden := "nothing is marked as deleted yet"
 	if r.HiddenUntil != nil {
-		hidden = "hidden now up to " + calendar(*r.HiddenUntil)
+		hidden = "already marked as deleted up to " + calendar(*r.HiddenUntil)
 	}
-	fmt.Fprintf(b, "expired up to %s, which at most %d files of %d bytes hold; %s.\n", calendar(*r.Cutoff), files, bytes, hidden)
+	fmt.Fprintf(b, "samples up to %s expire, affecting at most %s; %s.\n", calendar(*r.Cutoff), filesAndSize(files, bytes), hidden)
 	return nil
+}
+
+func filesAndSize(files, bytes int64) string {
+	return human.Count(files, "file") + " (" + human.Bytes(bytes) + ")"
 }
 
 func calendar(t time.Time) string { return t.UTC().Format(time.RFC3339) }
@@ -158,17 +164,17 @@ func writeSummary(ctx context.Context, w io.Writer, c *catalog.Catalog, k *compa
 	if err != nil {
 		return err
 	}
-	const prefix = "herringbone_compactor_"
-	done := sum(prefix+"jobs_total", "done")
-	_, err = fmt.Fprintf(w, "Retention: %.0f files removed as a whole%s.\n"+
-		"Compaction: %.0f jobs done, %.0f not; rows taken out: %.0f duplicate, %.0f deleted or expired, %.0f of which aggregates are left.\n"+
-		"Collection: %.0f objects deleted, %.0f bytes.\n"+
-		"Files: %d of %d bytes before, %d of %d bytes now; %d removed ones of %d bytes are collected later.\n",
-		sum(prefix+"expired_files_total", ""), hiddenNow(k),
-		done, sum(prefix+"jobs_total", "")-done,
-		sum(prefix+"rows_total", "duplicate"), sum(prefix+"rows_total", "hidden"), sum(prefix+"rows_total", "dropped"),
-		sum(prefix+"collected_files_total", ""), sum(prefix+"collected_bytes_total", ""),
-		before.LiveFiles, before.LiveBytes, after.LiveFiles, after.LiveBytes, after.RemovedFiles, after.RemovedBytes)
+	count := func(name, label string) int64 { return int64(sum("herringbone_compactor_"+name, label)) }
+	done := count("jobs_total", "done")
+	_, err = fmt.Fprintf(w, "Retention: %s removed%s.\n"+
+		"Compaction: %s completed, %d not completed. Rows dropped: %d duplicate, %d deleted or expired, %d downsampled.\n"+
+		"Garbage collection: %s deleted.\n"+
+		"Storage: %s before, %s now; %s awaiting garbage collection.\n",
+		human.Count(count("expired_files_total", ""), "file"), hiddenNow(k),
+		human.Count(done, "job"), count("jobs_total", "")-done,
+		count("rows_total", "duplicate"), count("rows_total", "hidden"), count("rows_total", "dropped"),
+		filesAndSize(count("collected_files_total", ""), count("collected_bytes_total", "")),
+		filesAndSize(before.LiveFiles, before.LiveBytes), filesAndSize(after.LiveFiles, after.LiveBytes), filesAndSize(after.RemovedFiles, after.RemovedBytes))
 	return err
 }
 
@@ -178,7 +184,7 @@ func hiddenNow(k *compactor.Compactor) string {
 	var b strings.Builder
 	for _, r := range k.Status().Retention {
 		if r.HiddenUntil != nil {
-			fmt.Fprintf(&b, "; hidden for tenant %s by %s up to %s", r.Tenant, r.Rule, calendar(*r.HiddenUntil))
+			fmt.Fprintf(&b, "; tenant %s, %s: marked as deleted up to %s", r.Tenant, r.Rule, calendar(*r.HiddenUntil))
 		}
 	}
 	return b.String()

@@ -42,15 +42,17 @@ func TestCompactSaysWhatItDoes(t *testing.T) {
 			}
 		}
 	}
+	const someFiles = `[1-9]\d* files? \([1-9][\d.]* (Ki)?B\)`
 	wantText(run(rule, "--plan"), `1\. merge default `,
-		`tenant default, \{__name__="pushed",i!="3"\}, kept 5d: expired up to \S+Z, which at most 4 files of \d+ bytes hold; nothing is hidden by it now\.$`,
-		`tenant default, default, kept forever: nothing expires\.$`,
-		`0 objects of files that were removed before \S+Z, 0 bytes\.$`, `Not shown: .*retention\.max_share`)
-	wantText(run(patient), `Retention: 0 files removed as a whole; hidden for tenant default by \{__name__="pushed",i!="3"\} up to \S+Z\.$`, `Compaction: 0 jobs done`)
-	wantText(run(patient, "--plan"), `Nothing to do\.$`, `tenant default, .* hold; hidden now up to \S+Z\.$`)
-	wantText(run(rule), `Retention: 0 files removed as a whole`,
-		`Compaction: [1-9]\d* jobs done, 0 not; rows taken out: [1-9]\d* duplicate, [1-9]\d* deleted or expired, 0 of`,
-		`Collection: 0 objects deleted, 0 bytes\.$`, `Files: 6 of \d+ bytes before, [23] of \d+ bytes now; [1-9]\d* removed ones of [1-9]\d* bytes are collected later\.$`)
-	wantText(run(impatient, "--plan"), `Nothing to do\.$`, `[1-9]\d* objects of files that were removed before \S+Z, [1-9]\d* bytes\.$`)
-	wantText(run(impatient), `Collection: [1-9]\d* objects deleted, [1-9]\d* bytes\.$`, `Files: .*; 0 removed ones of 0 bytes`)
+		`tenant default, \{__name__="pushed",i!="3"\}, retention 5d: samples up to \S+Z expire, affecting at most 4 files \([\d.]+ KiB\); nothing is marked as deleted yet\.$`,
+		`tenant default, default, retention forever: nothing expires\.$`,
+		`0 files \(0 B\) removed from the catalog before \S+Z would be deleted\.$`, `This plan does not .*retention\.max_share`)
+	wantText(run(patient), `Retention: 0 files removed; tenant default, \{__name__="pushed",i!="3"\}: marked as deleted up to \S+Z\.$`, `Compaction: 0 jobs completed`)
+	wantText(run(patient, "--plan"), `Nothing to do\.$`, `tenant default, .*\); already marked as deleted up to \S+Z\.$`)
+	wantText(run(rule), `Retention: 0 files removed`,
+		`Compaction: [1-9]\d* jobs? completed, 0 not completed\. Rows dropped: [1-9]\d* duplicate, [1-9]\d* deleted or expired, 0 downsampled`,
+		`Garbage collection: 0 files \(0 B\) deleted\.$`,
+		`Storage: 6 files \([\d.]+ KiB\) before, [23] files \([\d.]+ KiB\) now; `+someFiles+` awaiting garbage collection\.$`)
+	wantText(run(impatient, "--plan"), `Nothing to do\.$`, someFiles+` removed from the catalog before \S+Z would be deleted\.$`)
+	wantText(run(impatient), `Garbage collection: `+someFiles+` deleted\.$`, `Storage: .*; 0 files \(0 B\) awaiting`)
 }

@@ -18,6 +18,7 @@ import (
 
 	"herringbone/adapter/transfer"
 	"herringbone/promql"
+	"herringbone/storage/human"
 )
 
 // exportCommands are herringbone export and what it writes.
@@ -37,14 +38,14 @@ type selection struct {
 }
 
 func (s *selection) register(command *kingpin.CmdClause) {
-	command.Flag("match", "Selector of series, as '{job=\"node\"}'. Repeatable: series of any of them are taken. Default: all series.").PlaceHolder("SELECTOR").StringsVar(&s.match)
-	command.Flag("start", "Time of the oldest sample, as 2026-01-31T12:00:00Z or in seconds since 1970. Default: all.").PlaceHolder("TIME").StringVar(&s.start)
-	command.Flag("end", "Time of the newest sample, likewise.").PlaceHolder("TIME").StringVar(&s.end)
+	command.Flag("match", "Series selector, e.g. '{job=\"node\"}'. Repeat the flag to include series that match any of the selectors. Defaults to all series.").PlaceHolder("SELECTOR").StringsVar(&s.match)
+	command.Flag("start", "Start time, in RFC 3339 format (2026-01-31T12:00:00Z) or as a Unix timestamp in seconds. Defaults to the oldest sample.").PlaceHolder("TIME").StringVar(&s.start)
+	command.Flag("end", "End time, in the same format as --start. Defaults to the newest sample.").PlaceHolder("TIME").StringVar(&s.end)
 }
 
 func (c *exportCommands) register(app *kingpin.Application) {
 	c.commands = map[string]func(context.Context, io.Writer) error{}
-	all := app.Command("export", "Write the samples of a running node or cluster as other programs read them.")
+	all := app.Command("export", "Export samples from a running node to files.")
 	add := func(name, help, to string, run func(context.Context, io.Writer) error) *kingpin.CmdClause {
 		command := all.Command(name, help)
 		c.commands[command.FullCommand()] = run
@@ -57,13 +58,13 @@ func (c *exportCommands) register(app *kingpin.Application) {
 		c.node.register(command)
 		return command
 	}
-	const file = "The file; .gz and .zst are compressed. Default: standard output."
-	add("tsdb", "Write blocks of Prometheus' TSDB: for the data directory of a Prometheus, or for Thanos and Mimir.", "The directory.", c.runTSDB).
-		Flag("block", "The time that a block has at most. A Prometheus merges them later.").Default("2h").DurationVar(&c.block)
-	add("openmetrics", "Write OpenMetrics text with times.", file, c.text((*transfer.Export).OpenMetrics))
-	add("jsonl", "Write JSON lines, as VictoriaMetrics has them.", file, c.text((*transfer.Export).JSONLines))
-	add("parquet", "Write a Parquet file with a row a sample. Native histograms, staleness markers and start timestamps are in it.", file, c.text((*transfer.Export).Parquet))
-	add("csv", "Write a line a sample: time, labels, value.", file, c.text((*transfer.Export).CSV))
+	const file = "Output file, compressed if its name ends in .gz or .zst. Defaults to standard output."
+	add("tsdb", "Export Prometheus TSDB blocks, for Prometheus, Thanos or Mimir.", "Output directory.", c.runTSDB).
+		Flag("block", "Maximum time range of each block. Prometheus compacts the blocks later.").Default("2h").DurationVar(&c.block)
+	add("openmetrics", "Export OpenMetrics text with timestamps.", file, c.text((*transfer.Export).OpenMetrics))
+	add("jsonl", "Export JSON lines in the VictoriaMetrics format.", file, c.text((*transfer.Export).JSONLines))
+	add("parquet", "Export a Parquet file with one row per sample, including native histograms, staleness markers and start timestamps.", file, c.text((*transfer.Export).Parquet))
+	add("csv", "Export CSV with one row per sample: time, labels and value.", file, c.text((*transfer.Export).CSV))
 }
 
 // export asks a node for what the flags say.
@@ -92,7 +93,7 @@ func (c *selection) export(from connection) (e *transfer.Export, err error) {
 
 func (c *exportCommands) runTSDB(ctx context.Context, stdout io.Writer) error {
 	if c.block < time.Minute {
-		return fmt.Errorf("--block is %v, it must be at least 1m", c.block)
+		return fmt.Errorf("--block is %v, but must be at least 1m", c.block)
 	}
 	e, err := c.export(c.node)
 	if err != nil {
@@ -101,12 +102,12 @@ func (c *exportCommands) runTSDB(ctx context.Context, stdout io.Writer) error {
 	var blocks, series, samples uint64
 	err = e.Blocks(ctx, c.to, c.block.Milliseconds(), func(m tsdb.BlockMeta) {
 		blocks, series, samples = blocks+1, max(series, m.Stats.NumSeries), samples+m.Stats.NumSamples
-		fmt.Fprintf(stdout, "%v  %s … %s  %d series  %d samples\n", m.ULID, time.UnixMilli(m.MinTime).UTC().Format(time.RFC3339), time.UnixMilli(m.MaxTime).UTC().Format(time.RFC3339), m.Stats.NumSeries, m.Stats.NumSamples)
+		fmt.Fprintf(stdout, "%v  %s to %s  %d series  %s\n", m.ULID, time.UnixMilli(m.MinTime).UTC().Format(time.RFC3339), time.UnixMilli(m.MaxTime).UTC().Format(time.RFC3339), m.Stats.NumSeries, human.Count(m.Stats.NumSamples, "sample"))
 	})
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(stdout, "Exported %d samples in %d blocks to %s.\n", samples, blocks, c.to)
+	_, err = fmt.Fprintf(stdout, "Exported %s in %s to %s.\n", human.Count(samples, "sample"), human.Count(blocks, "block"), c.to)
 	return err
 }
 
@@ -126,10 +127,10 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 			return err
 		}
 		if n.Left > 0 {
-			fmt.Fprintf(os.Stderr, "left out: %d native histograms and staleness markers, which have no form here; blocks (herringbone export tsdb) have them\n", n.Left)
+			fmt.Fprintf(os.Stderr, "Skipped %s: this format cannot represent native histograms or staleness markers. To include them, export as tsdb or parquet.\n", human.Count(n.Left, "sample"))
 		}
 		if c.to != "" && n.Samples > 0 {
-			fmt.Fprintf(stdout, "Exported %d samples of %d series to %s.\n", n.Samples, n.Series, c.to)
+			fmt.Fprintf(stdout, "Exported %s from %d series to %s.\n", human.Count(n.Samples, "sample"), n.Series, c.to)
 		}
 		return nil
 	}

@@ -59,71 +59,72 @@ type commandLine struct {
 }
 
 func newCommandLine() *commandLine {
-	c := &commandLine{app: kingpin.New("herringbone", "A long-term store for Prometheus: remote write in, Parquet files, PromQL and SQL out.")}
+	c := &commandLine{app: kingpin.New("herringbone", "Herringbone is a Prometheus-compatible long-term metrics store. It stores samples as Parquet files and serves PromQL and SQL.")}
 	c.app.UsageWriter(os.Stdout).Version(versionText())
 	c.app.HelpFlag.Short('h')
-	c.app.HelpFlag.Help("Show this help. herringbone help COMMAND shows that of a command.")
-	helpByCommand(c.app)
-	c.run = c.app.Command("run", "Run a node (the default command).").Default()
-	c.checkConfig = c.app.Command("check-config", "Check --config.file and --web.config.file, and exit.")
-	c.checkConfig.Flag("connect", "Also reach the catalog and the bucket, which are not changed.").BoolVar(&c.connect)
-	c.checkHealth = c.app.Command("check-health", "Ask a node whether it is healthy. Exits 1 if not: for containers, which have no other program to ask with.")
+	c.app.HelpFlag.Help("Show help.")
+	c.app.VersionFlag.Help("Print the version and exit.")
+	setUpHelp(c.app)
+	c.run = c.app.Command("run", "Run the server. This is the default command.").Default()
+	c.checkConfig = c.app.Command("check-config", "Validate the configuration without starting the server. Checks --config.file, --web.config.file and any server flags that you pass.")
+	c.checkConfig.Flag("connect", "Also test the connections to the catalog and the bucket, without modifying them.").BoolVar(&c.connect)
+	c.checkHealth = c.app.Command("check-health", "Check whether a running node is healthy. Exits with status 1 if it is not, so it can serve as a container health check.")
 	c.checkHealth.Flag("url", "Base URL of the node.").Default(terminal.DefaultURL).StringVar(&c.healthURL)
-	c.printConfig = c.app.Command("config", "Print the effective configuration as YAML: the defaults, overlaid with --config.file and flags.")
-	c.printConfig.Flag("all", "Print also what hardly anybody sets.").BoolVar(&c.printed.All)
-	c.printConfig.Flag("comments", "Put the meaning of each key above it.").BoolVar(&c.printed.Comments)
-	c.printConfig.Flag("meanings", "The older name of --comments.").Hidden().BoolVar(&c.printed.Comments)
-	c.printConfig.Flag("docs", "Print the reference of keys and flags instead, as Markdown.").BoolVar(&c.docs)
-	c.fsck = c.app.Command("fsck", "Check the data directory of a stopped node: catalog against objects, checksums, overlaps, write-ahead log. Exits 1 if there is a finding.")
-	c.fsck.Flag("orphans", "Also report objects that the catalog does not name: harmless leftovers of interrupted work, which a node deletes after 48 hours.").BoolVar(&c.orphans)
-	c.compact = c.app.Command("compact", "Expire, compact and collect in the data directory of a stopped node until there is nothing more to do, and print what was done.")
-	c.compact.Flag("plan", "Only print what would be done: the jobs; up to when rules of retention expire samples, and the files that may hold such; how many objects are due. Jobs that only follow from these, and refusals by max_share, are not shown.").BoolVar(&c.plan)
-	c.migrate = c.app.Command("migrate-storage", "Copy the files and the catalog of a stopped node to the places in --config.file, and verify them. Can be repeated after an interruption. The old ones stay.")
-	c.migrate.Flag("from", "Configuration file with the old bucket and catalog. Default: both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
-	catalog := c.app.Command("catalog", "Rebuild a lost catalog, or keep a restored one.")
-	c.rebuild = catalog.Command("rebuild", "Rebuild the catalog of a stopped node from the files in its bucket and the copy of the catalog there. A sound catalog is left alone.")
-	c.claim = catalog.Command("claim", "Keep a catalog that was restored from a backup. Files that it does not know are deleted some days later. No other node may run with a copy of the catalog.")
+	c.printConfig = c.app.Command("config", "Print the effective configuration as YAML. The output combines the defaults, --config.file and flags.")
+	c.printConfig.Flag("all", "Include advanced settings.").BoolVar(&c.printed.All)
+	c.printConfig.Flag("comments", "Add a comment that describes each key.").BoolVar(&c.printed.Comments)
+	c.printConfig.Flag("meanings", "Alias for --comments.").Hidden().BoolVar(&c.printed.Comments)
+	c.printConfig.Flag("docs", "Print the configuration reference as Markdown instead.").BoolVar(&c.docs)
+	c.fsck = c.app.Command("fsck", "Check the data of a stopped node for corruption. Compares the catalog with the stored objects, verifies checksums and the WAL, and looks for overlapping files. Exits with status 1 if it finds a problem.")
+	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after 48 hours.").BoolVar(&c.orphans)
+	c.compact = c.app.Command("compact", "Compact the data of a stopped node. Runs retention, compaction and garbage collection until no work is left, then prints a summary.")
+	c.compact.Flag("plan", "Dry run: print the compaction jobs, the retention cutoffs with the files that they affect, and the objects due for deletion. Follow-up jobs and max_share limits are not evaluated.").BoolVar(&c.plan)
+	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
+	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
+	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
+	c.rebuild = catalog.Command("rebuild", "Rebuild the catalog of a stopped node from the data files and the catalog copy in its bucket. An intact catalog is left unchanged.")
+	c.claim = catalog.Command("claim", "Make a catalog that was restored from a backup the owner of the bucket. Files that it does not reference are deleted after a few days. Make sure that no node is running with another copy of the catalog.")
 	c.backup.register(c.app)
 	c.imports.register(c.app)
 	c.exports.register(c.app)
 	c.sql = c.shell.register(c.app)
 	c.tenants.register(c.app)
 	c.version = c.app.Command("version", "Print the version and exit.")
-	c.completion = c.app.Command("completion", "Print the completion of a shell, which is to read it: source <(herringbone completion bash).")
-	c.completion.Arg("shell", "bash, zsh or fish.").Required().EnumVar(&c.shellName, slices.Sorted(maps.Keys(completions))...)
-	c.bench = c.app.Command("bench", "Put load on Prometheus-compatible stores and measure them: starts "+benchProgram+" with all arguments that follow.")
+	c.completion = c.app.Command("completion", "Print a shell completion script. To enable it in bash, run: source <(herringbone completion bash)")
+	c.completion.Arg("shell", "Shell: bash, zsh or fish.").Required().EnumVar(&c.shellName, slices.Sorted(maps.Keys(completions))...)
+	c.bench = c.app.Command("bench", "Benchmark Prometheus-compatible stores. Runs "+benchProgram+" with the remaining arguments.")
 	c.flags.register(c.app)
 	return c
 }
 
 func (f *flags) register(app *kingpin.Application) {
-	app.Flag("config.file", "YAML configuration file; without it, the embedded defaults.").StringVar(&f.ConfigFile)
-	app.Flag("data.dir", "Directory of this node's data.").Default("data").StringVar(&f.DataDir)
-	app.Flag("storage.retention", "How long samples are kept, as in 90d; 0s keeps all. Overrides storage.retention of the file.").PlaceHolder("0s").StringVar(&f.retention)
-	app.Flag("web.listen-address", "Address to listen on.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
-	app.Flag("web.external-url", "URL under which the node is reachable from outside, for example through a reverse proxy. Its path, if any, is the prefix of all paths.").PlaceHolder("URL").StringVar(&f.ExternalURL)
-	app.Flag("web.route-prefix", "Prefix of all paths that the node serves. Default: the path of --web.external-url. Set it to / if the proxy strips that path.").PlaceHolder("PATH").StringVar(&f.RoutePrefix)
-	app.Flag("web.max-connections", "Number of connections that may be open at once. Overrides web.max_connections of the file.").PlaceHolder("4096").IntVar(&f.maxConnections)
-	app.Flag("web.grpc-listen-address", "Address to listen on for OTLP metrics over gRPC. Overrides web.grpc_listen_address of the file; without both, there is no such port.").PlaceHolder("127.0.0.1:4317").StringVar(&f.grpcAddress)
-	app.Flag("web.config.file", "TLS and basic authentication, in the format of every Prometheus server: https://prometheus.io/docs/prometheus/latest/configuration/https/").StringVar(&f.WebConfigFile)
-	app.Flag("web.insecure-allow-unauthenticated", "Listen beyond loopback although TLS and authentication are not both configured.").BoolVar(&f.Insecure)
-	app.Flag("web.enable-admin-api", "Serve the calls that act on the store: deletes (PromQL's admin API, SQL's DELETE, /api/v1/admin/deletes), POST /-/flush, /-/compact, /-/expire, /-/collect, /-/reload, and the profiles of /debug/pprof/.").BoolVar(&f.AdminAPI)
-	app.Flag("web.cors.origin", "Regular expression, fully anchored, of the origins that may read answers in a browser; empty is none.").StringVar(&f.CORSOrigin)
-	app.Flag("shutdown.timeout", "Time limit of a shutdown: running requests finish and memory is flushed. What is not flushed is replayed at the next start.").Default("30s").DurationVar(&f.ShutdownTimeout)
-	app.Flag("roles", "What the node does, with commas between: ingest (takes writes), query (answers PromQL and SQL), compact (merges and removes files). Overrides roles of the file; the default is all.").
-		PlaceHolder("ingest,query,compact").IsSetByUser(&f.rolesGiven).StringVar(&f.roles)
-	app.Flag("cluster.advertise", "The address on which other nodes reach this one, as host:port. Overrides cluster.advertise of the file, which nodes then can share.").
+	app.Flag("config.file", "Path to the YAML configuration file. If omitted, the built-in defaults apply.").PlaceHolder("FILE").StringVar(&f.ConfigFile)
+	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
+	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").StringVar(&f.retention)
+	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
+	app.Flag("web.external-url", "URL at which the node is externally reachable, for example through a reverse proxy. If the URL has a path, it prefixes all HTTP endpoints.").PlaceHolder("URL").StringVar(&f.ExternalURL)
+	app.Flag("web.route-prefix", "Prefix for all HTTP endpoints. Defaults to the path of --web.external-url. Set it to / if the proxy strips that path.").PlaceHolder("PATH").StringVar(&f.RoutePrefix)
+	app.Flag("web.max-connections", "Maximum number of concurrent connections (default 4096). Overrides web.max_connections.").PlaceHolder("N").IntVar(&f.maxConnections)
+	app.Flag("web.grpc-listen-address", "Address to listen on for OTLP metrics over gRPC, e.g. 127.0.0.1:4317. Disabled by default. Overrides web.grpc_listen_address.").PlaceHolder("HOST:PORT").StringVar(&f.grpcAddress)
+	app.Flag("web.config.file", "Path to a file that configures TLS and basic authentication, in the Prometheus format: https://prometheus.io/docs/prometheus/latest/configuration/https/").PlaceHolder("FILE").StringVar(&f.WebConfigFile)
+	app.Flag("web.insecure-allow-unauthenticated", "Allow listening on a non-loopback address without both TLS and authentication.").BoolVar(&f.Insecure)
+	app.Flag("web.enable-admin-api", "Enable the admin API: deletes (the Prometheus admin API, SQL DELETE, /api/v1/admin/deletes), tenant and token management, backups, POST /-/flush, /-/compact, /-/expire, /-/collect and /-/reload, and /debug/pprof/.").BoolVar(&f.AdminAPI)
+	app.Flag("web.cors.origin", "Fully anchored regular expression for the allowed CORS origins. By default, no origin is allowed.").PlaceHolder("REGEX").StringVar(&f.CORSOrigin)
+	app.Flag("shutdown.timeout", "Maximum time to finish in-flight requests and flush on shutdown. Unflushed data is replayed from the WAL at the next start.").Default("30s").DurationVar(&f.ShutdownTimeout)
+	app.Flag("roles", "Comma-separated roles of this node: ingest (accept writes), query (serve PromQL and SQL), compact (run compaction and retention). Defaults to all three. Overrides the roles key.").
+		PlaceHolder("ROLES").IsSetByUser(&f.rolesGiven).StringVar(&f.roles)
+	app.Flag("cluster.advertise", "Address that other nodes use to reach this node. Overrides cluster.advertise, so that all nodes can share one configuration file.").
 		PlaceHolder("HOST:PORT").StringVar(&f.advertise)
-	app.Flag("catalog.node", "The node's name in a shared catalog. Overrides catalog.node of the file.").PlaceHolder("NAME").StringVar(&f.name)
-	app.Flag("cluster.join", "Address (cluster.listen) of a node whose cluster this one joins; may be given several times. From there come catalog.url, bucket and cluster.replicas, as far as the file does not have them.").
+	app.Flag("catalog.node", "Name of this node in a shared catalog. Defaults to the hostname. Overrides catalog.node.").PlaceHolder("NAME").StringVar(&f.name)
+	app.Flag("cluster.join", "Cluster address (cluster.listen) of an existing node to join. That node supplies catalog.url, bucket and cluster.replicas unless they are set in the configuration file. Repeatable.").
 		PlaceHolder("HOST:PORT").StringsVar(&f.Join)
-	app.Flag("self-monitoring", "Scrape the node's own metrics into itself: true or false. Overrides self_monitoring.enabled.").
-		PlaceHolder("true").EnumVar(&f.selfMonitoring, "true", "false")
-	app.Flag("enable-feature", "Experimental PromQL by Prometheus' names, with commas between; may be given several times. Adds to query.features.").
+	app.Flag("self-monitoring", "Store the node's own metrics: true (default) or false. Overrides self_monitoring.enabled.").
+		PlaceHolder("BOOL").EnumVar(&f.selfMonitoring, "true", "false")
+	app.Flag("enable-feature", "Comma-separated Prometheus feature flags to enable, e.g. promql-experimental-functions. Adds to query.features, whose description lists the values. Repeatable.").
 		PlaceHolder("NAME").StringsVar(&f.features)
-	app.Flag("sql.allow-without-landlock", "Run SQL on a kernel without Landlock: its processes can then read and write what the node can.").BoolVar(&f.SQLWithoutLandlock)
-	app.Flag("log.level", "Only log messages of this severity or above: debug, info, warn, error. Overrides log.level of the file, which a running node reads again.").PlaceHolder("info").EnumVar(&f.logLevel, "debug", "info", "warn", "error")
-	app.Flag("log.format", "Format of log lines.").Default("logfmt").EnumVar(&f.logFormat, "logfmt", "json")
+	app.Flag("sql.allow-without-landlock", "Allow SQL on a kernel without Landlock. SQL workers then run without a file system sandbox and can access every file that the server can.").BoolVar(&f.SQLWithoutLandlock)
+	app.Flag("log.level", "Minimum severity to log: debug, info (default), warn or error. Overrides log.level, even after a configuration reload.").PlaceHolder("LEVEL").EnumVar(&f.logLevel, "debug", "info", "warn", "error")
+	app.Flag("log.format", "Log format: logfmt or json.").Default("logfmt").EnumVar(&f.logFormat, "logfmt", "json")
 	for name := range f.shown() {
 		app.GetFlag(name).Envar(variable(name))
 	}
@@ -164,7 +165,7 @@ func (f *flags) config() (config.Config, error) {
 		cfg.Log.Level = f.logLevel
 	}
 	if f.ShutdownTimeout <= 0 {
-		return config.Config{}, fmt.Errorf("--shutdown.timeout is %v, it must be positive", f.ShutdownTimeout)
+		return config.Config{}, fmt.Errorf("--shutdown.timeout is %v, but must be greater than 0", f.ShutdownTimeout)
 	}
 	if _, err := regexp.Compile(f.CORSOrigin); err != nil {
 		return config.Config{}, fmt.Errorf("--web.cors.origin: %w", err)
@@ -181,14 +182,14 @@ func checkDataDir(dir string, cfg config.Config) error {
 		}
 	}
 	if f, err := os.Stat(dir); err == nil && !f.IsDir() {
-		return fmt.Errorf("--data.dir %s is a file: name a directory, which is made if there is none", dir)
+		return fmt.Errorf("--data.dir %s is a file: specify a directory, which is created if it does not exist", dir)
 	}
 	has := func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return err == nil
 	}
 	if has("chunks_head") && !has("objects") && !has("catalog.db") && !has("cache") {
-		return fmt.Errorf("--data.dir %s is the data directory of a Prometheus: name another one, and let that Prometheus send its samples by remote_write", dir)
+		return fmt.Errorf("--data.dir %s is the data directory of a Prometheus server: choose another directory, then send samples with remote_write or copy them with herringbone import tsdb", dir)
 	}
 	return nil
 }

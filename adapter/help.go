@@ -5,26 +5,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
-	"text/template"
 	"time"
 	"unicode"
-
-	"github.com/alecthomas/kingpin/v2"
-	"github.com/prometheus/common/version"
-
-	"herringbone/sql/duck"
 )
 
-// versionText is what --version prints.
-func versionText() string {
-	return version.Print("herringbone") + "\n  DuckDB:           " + duck.Version()
-}
-
-// nodeFlags are the flags of a node that other commands use as well; a command that is missing here
-// uses none of them, and run and check-config all.
+// nodeFlags lists the server flags that the help of each command shows. run shows all of them.
 var nodeFlags = map[string][]string{
+	"check-config":    {"config.file", "data.dir", "web.listen-address", "web.config.file"},
 	"config":          {"config.file", "storage.retention", "roles", "self-monitoring", "enable-feature", "web.max-connections", "log.level"},
 	"fsck":            {"config.file", "data.dir"},
 	"compact":         {"config.file", "data.dir", "storage.retention"},
@@ -41,44 +29,25 @@ var nodeFlags = map[string][]string{
 	"import tsdb":     {"config.file"},
 }
 
-// helpByCommand makes the help of a command that of its own flags, and of those of a node that it uses.
-func helpByCommand(app *kingpin.Application) {
-	app.UsageFuncs(template.FuncMap{
-		"Used": func(c *kingpin.CmdModel, all []*kingpin.FlagModel) (used []*kingpin.FlagModel) {
-			if c == nil || c.FullCommand == "run" || c.FullCommand == "check-config" {
-				return all
-			}
-			for _, f := range all {
-				if slices.Contains(nodeFlags[c.FullCommand], f.Name) || slices.ContainsFunc(c.Flags, func(own *kingpin.FlagModel) bool { return own.Name == f.Name }) {
-					used = append(used, f)
-				}
-			}
-			return used
-		},
-		"Roff": func(text string) string {
-			var b strings.Builder
-			if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
-				b.WriteString(`\&`) // Else it is a request to the formatter.
-			}
-			for _, r := range text {
-				switch {
-				case r == '\\':
-					b.WriteString(`\e`)
-				case r == '-':
-					b.WriteString(`\-`)
-				case r > unicode.MaxASCII:
-					fmt.Fprintf(&b, `\[u%04X]`, r)
-				default:
-					b.WriteRune(r)
-				}
-			}
-			return b.String()
-		},
-		"Version": func() string { return version.Version },
-	})
-	const flags, used = "{{if .Context.Flags -}}\nFlags:\n{{.Context.Flags|", "{{with Used .Context.SelectedCommand .Context.Flags -}}\nFlags:\n{{.|"
-	app.UsageTemplate(strings.Replace(kingpin.DefaultUsageTemplate, flags, used, 1))
-	kingpin.ManPageTemplate = manPage
+// escapeRoff escapes text for the manual page.
+func escapeRoff(text string) string {
+	var b strings.Builder
+	if strings.HasPrefix(text, ".") || strings.HasPrefix(text, "'") {
+		b.WriteString(`\&`) // Otherwise the line is a formatter request.
+	}
+	for _, r := range text {
+		switch {
+		case r == '\\':
+			b.WriteString(`\e`)
+		case r == '-':
+			b.WriteString(`\-`)
+		case r > unicode.MaxASCII:
+			fmt.Fprintf(&b, `\[u%04X]`, r)
+		default:
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
 }
 
 // manPage is what --help-man prints.
@@ -97,7 +66,7 @@ herringbone \- long\-term store for Prometheus
 .SH SYNOPSIS
 \fBherringbone\fR [\fIflags\fR] [\fIcommand\fR] [\fIarguments\fR]
 .SH DESCRIPTION
-Prometheus, or any other sender of remote\-write, pours samples in. They become plain Parquet files. PromQL and SQL answer from them. Without a command, a node is run.
+{{.App.Help|Roff}} Without a command, \fBherringbone\fR runs the server.
 .SH COMMANDS
 {{range .App.FlattenedCommands -}}
 {{if not .Hidden -}}
@@ -106,24 +75,24 @@ Prometheus, or any other sender of remote\-write, pours samples in. They become 
 {{template "Flags" .Flags -}}
 {{end -}}
 {{end -}}
-.SH FLAGS OF A NODE
+.SH SERVER FLAGS
 {{template "Flags" .App.Flags -}}
 .SH ENVIRONMENT
-Each flag of a node can be given by a variable: HERRINGBONE_DATA_DIR stands for \-\-data.dir. A flag wins over its variable, and both win over the configuration file.
+Every server flag can also be set with an environment variable, such as HERRINGBONE_DATA_DIR for \-\-data.dir. A flag takes precedence over its variable, and both take precedence over the configuration file.
 .SH FILES
 .TP
 \fI/etc/herringbone/adapter.yml\fR
-The configuration of the service that packages install.
+Configuration file of the packaged service.
 .TP
 \fI/var/lib/herringbone\fR
-Its data.
+Data directory of the packaged service.
 .SH EXIT STATUS
 .TP
 0
-All is done, or a node was stopped.
+The command succeeded, or the server shut down cleanly.
 .TP
 1
-An error, which is on standard error; or fsck, catalog rebuild or migrate\-storage has findings, which are on standard output.
+An error occurred (see standard error), or a command such as fsck, import or migrate\-storage found problems (see standard output).
 `
 
 // completions ask the program itself what may come next, so they know its commands and flags. A word that
@@ -171,7 +140,7 @@ func checkHealth(ctx context.Context, url string, stdout io.Writer) error {
 	}
 	defer answer.Body.Close() // Only read.
 	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers %s", url, answer.Status)
+		return fmt.Errorf("%s returned %s", url, answer.Status)
 	}
 	_, err = fmt.Fprintln(stdout, "healthy")
 	return err

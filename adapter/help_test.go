@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,7 +17,7 @@ func TestHelpOfCommands(t *testing.T) {
 		"fsck":            {[]string{"--orphans", "--data.dir", "--config.file"}, []string{"--web.listen-address", "--plan"}},
 		"sql":             {[]string{"--format", "<query>"}, []string{"--data.dir", "--web."}},
 		"config":          {[]string{"--comments", "--storage.retention"}, []string{"--data.dir"}},
-		"check-config":    {[]string{"--connect", "--web.listen-address"}, nil},
+		"check-config":    {[]string{"--connect", "--web.listen-address"}, []string{"--log.format"}},
 		"catalog rebuild": {[]string{"--data.dir"}, []string{"--web."}},
 		"version":         {nil, []string{"--data.dir"}},
 	} {
@@ -102,4 +103,45 @@ func TestManual(t *testing.T) {
 			t.Errorf("groff: %v\n%s", err, warnings)
 		}
 	})
+}
+
+// The top-level help has an example, then the commands in groups, then the server flags.
+func TestTopLevelHelp(t *testing.T) {
+	out, _ := runAdapter("--help")
+	rest := out
+	for _, part := range []string{"Examples:", "Server commands:", "\n  run ", "Offline maintenance commands:", "\n  fsck ", "Server flags:", "--web.listen-address"} {
+		var found bool
+		if _, rest, found = strings.Cut(rest, part); !found {
+			t.Fatalf("%q is missing or out of order:\n%s", part, out)
+		}
+	}
+	for _, c := range newCommandLine().app.Model().Commands {
+		if !strings.Contains(out, "\n  "+c.Name+" ") {
+			t.Errorf("the command %s is not listed", c.Name)
+		}
+	}
+}
+
+// A flag that accepts a fixed set of values lists them in its help.
+func TestFlagsListTheirValues(t *testing.T) {
+	app := newCommandLine().app.Model()
+	enums := 0
+	for _, c := range app.FlattenedCommands() {
+		for _, f := range relevantFlags(app, c) {
+			// kingpin reveals the values only in this error.
+			list, isEnum := strings.CutPrefix(fmt.Sprint(f.Value.Set("?")), "enum value must be one of ")
+			if !isEnum {
+				continue
+			}
+			enums++
+			for value := range strings.SplitSeq(strings.TrimSuffix(list, ", got '?'"), ",") {
+				if !strings.Contains(f.Help, value) {
+					t.Errorf("%s --%s: the help does not list %q", c.FullCommand, f.Name, value)
+				}
+			}
+		}
+	}
+	if enums == 0 {
+		t.Error("found no flag with a fixed set of values")
+	}
 }

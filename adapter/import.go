@@ -17,6 +17,7 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
+	"herringbone/storage/human"
 )
 
 // importCommands are herringbone import and what it takes.
@@ -38,32 +39,32 @@ type importCommands struct {
 }
 
 func (c *importCommands) register(app *kingpin.Application) {
-	all := app.Command("import", "Bring history of other stores to a running node, through the same tenants, limits and rules as other writes.")
-	c.tsdb = all.Command("tsdb", "Import blocks of Prometheus, Thanos, Mimir or Cortex. Run it again if it was interrupted: it goes on where it stopped.")
-	c.tsdb.Arg("from", "The data directory or a snapshot of a Prometheus, or s3://bucket/prefix, azure://container/prefix or gs://bucket/prefix. In Mimir and Cortex the prefix is the tenant.").Required().StringVar(&c.from)
-	c.tsdb.Flag("endpoint", "URL of the object store, if it is not that of its cloud. Credentials are those of the section bucket, or of the environment.").PlaceHolder("URL").StringVar(&c.endpoint)
-	c.tsdb.Flag("requests", "How many requests are sent at once.").Default("4").IntVar(&c.requests)
-	c.tsdb.Flag("compare", "Read everything back and compare each sample.").BoolVar(&c.compare)
+	all := app.Command("import", "Import historical data into a running node. Tenants, limits and relabelling rules apply as they do to other writes.")
+	c.tsdb = all.Command("tsdb", "Import TSDB blocks from Prometheus, Thanos, Mimir or Cortex. If the import is interrupted, run it again to resume.")
+	c.tsdb.Arg("from", "Prometheus data directory or snapshot, or s3://bucket/prefix, azure://container/prefix or gs://bucket/prefix. For Mimir and Cortex, the prefix is the tenant.").Required().StringVar(&c.from)
+	c.tsdb.Flag("endpoint", "Endpoint of the object store, if it is not the cloud provider's default. Credentials come from the bucket block of --config.file or from the environment.").PlaceHolder("URL").StringVar(&c.endpoint)
+	c.tsdb.Flag("requests", "Number of concurrent write requests.").Default("4").IntVar(&c.requests)
+	c.tsdb.Flag("compare", "Verify the import by reading every sample back.").BoolVar(&c.compare)
 	c.node.register(c.tsdb)
 
 	c.commands, c.columns = map[string]func(context.Context, io.Writer) error{}, map[string]string{}
 	file := func(name, help string, run func(context.Context, io.Writer) error) *kingpin.CmdClause {
 		command := all.Command(name, help)
 		c.commands[command.FullCommand()] = run
-		command.Arg("files", "The files. Default: standard input.").StringsVar(&c.files)
-		command.Flag("label", "Label name=value that every series gets. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
+		command.Arg("files", "Files to import. Except for Parquet, the default is standard input.").StringsVar(&c.files)
+		command.Flag("label", "Label to add to every series. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
 		c.node.register(command)
 		return command
 	}
-	const packed = " They may be compressed by gzip or zstd."
-	file("openmetrics", "Import texts of OpenMetrics, or as exporters have them, with times."+packed, c.upload("api/v1/import/prometheus"))
-	file("jsonl", "Import JSON lines, as VictoriaMetrics exports them."+packed, c.upload("api/v1/import"))
-	csv := file("csv", "Import tables as text."+packed, c.upload("api/v1/import/csv"))
-	csv.Flag("format", "What the columns are, as 1:time:unix_s,2:label:host,3:metric:cpu. Default: as the line says that names them.").PlaceHolder("COLUMNS").StringVar(&c.format)
-	parquet := file("parquet", "Import Parquet files: those of a node, or others with a column for the time.", c.runParquet)
-	parquet.Flag("column", "Another name for a column, as ts=time: time, value and __name__ have a meaning, others are labels and metrics. Repeatable.").PlaceHolder("COLUMN=NAME").StringMapVar(&c.columns)
+	const packed = " Files can be compressed with gzip or zstd."
+	file("openmetrics", "Import OpenMetrics or Prometheus text format with timestamps."+packed, c.upload("api/v1/import/prometheus"))
+	file("jsonl", "Import JSON lines in the VictoriaMetrics export format."+packed, c.upload("api/v1/import"))
+	csv := file("csv", "Import CSV files."+packed, c.upload("api/v1/import/csv"))
+	csv.Flag("format", "Column mapping, e.g. 1:time:unix_s,2:label:host,3:metric:cpu. By default, it is read from the header row.").PlaceHolder("COLUMNS").StringVar(&c.format)
+	parquet := file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet)
+	parquet.Flag("column", "Rename a column, e.g. ts=time. The names time, value and __name__ are special; other columns become labels or metrics. Repeatable.").PlaceHolder("COLUMN=NAME").StringMapVar(&c.columns)
 	for _, command := range []*kingpin.CmdClause{csv, parquet} {
-		command.Flag("metric", "The name of the metric that is in the column value, where no column has it.").PlaceHolder("NAME").StringVar(&c.metric)
+		command.Flag("metric", "Metric name for the value column, if no column contains the name.").PlaceHolder("NAME").StringVar(&c.metric)
 	}
 }
 
@@ -86,7 +87,7 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 		var failed error
 		for _, name := range c.files {
 			written, err := uploadFile(ctx, to, path, query, name)
-			fmt.Fprintf(stdout, "%s: %d samples written\n", name, written)
+			fmt.Fprintf(stdout, "%s: %s written\n", name, human.Count(written, "sample"))
 			if err != nil {
 				fmt.Fprintf(stdout, "%s: %v\n", name, err)
 				failed = errFindings
@@ -132,13 +133,13 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 		return err
 	}
 	if len(c.files) == 0 {
-		return errors.New("name the files: Parquet cannot be read from standard input")
+		return errors.New("specify at least one file: Parquet cannot be read from standard input")
 	}
 	more := labels.NewScratchBuilder(len(c.labels))
 	for _, text := range c.labels {
 		name, value, found := strings.Cut(text, "=")
 		if !found || name == "" {
-			return fmt.Errorf("--label %q is not of the form name=value", text)
+			return fmt.Errorf("invalid --label %q: expected name=value", text)
 		}
 		more.Add(name, value)
 	}
@@ -156,16 +157,16 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	return written(w, stdout, fmt.Sprintf("%d files", len(c.files)))
+	return written(w, stdout, human.Count(len(c.files), "file"))
 }
 
 // written says what became of the samples. It returns errFindings if some were refused.
 func written(w *transfer.Writer, stdout io.Writer, what string) error {
 	for _, text := range w.Refused() {
-		fmt.Fprintf(stdout, "refused: %s\n", text)
+		fmt.Fprintf(stdout, "rejected: %s\n", text)
 	}
 	read, written := w.Read.Load(), w.Written.Load()
-	fmt.Fprintf(stdout, "Imported %s into %v: %d samples read, %d written, %d refused.\n", what, w.Node, read, written, read-written)
+	fmt.Fprintf(stdout, "Imported %s into %v: %s read, %d written, %d rejected.\n", what, w.Node, human.Count(read, "sample"), written, read-written)
 	if read != written {
 		return errFindings
 	}
@@ -174,7 +175,7 @@ func written(w *transfer.Writer, stdout io.Writer, what string) error {
 
 func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout io.Writer) (err error) {
 	if c.requests < 1 {
-		return fmt.Errorf("--requests is %d, it must be at least 1", c.requests)
+		return fmt.Errorf("--requests is %d, but must be at least 1", c.requests)
 	}
 	to, err := transfer.NewNode(c.node.url, c.node.authorize)
 	if err != nil {
@@ -190,7 +191,7 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 		return err
 	}
 	if len(blocks) == 0 {
-		return fmt.Errorf("there are no blocks in %s", c.from)
+		return fmt.Errorf("no TSDB blocks found in %s", c.from)
 	}
 	scratch, err := os.MkdirTemp("", "herringbone-import")
 	if err != nil {
@@ -211,10 +212,13 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	shown := terminal.Show(os.Stderr, "import", func() (int64, int64) { return w.Read.Load(), total })
 	done, left, err := run.Run(ctx, blocks)
 	shown()
-	if err != nil {
-		return fmt.Errorf("%w (run the command again to continue)", err)
+	if transfer.Temporary(err) {
+		return fmt.Errorf("%w (run the command again to resume)", err)
 	}
-	if err := written(w, stdout, fmt.Sprintf("%d blocks", done)); err != nil || left > 0 || run.Differences > 0 {
+	if err != nil {
+		return err
+	}
+	if err := written(w, stdout, human.Count(done, "block")); err != nil || left > 0 || run.Differences > 0 {
 		return errFindings
 	}
 	return nil

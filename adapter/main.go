@@ -24,6 +24,7 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/server"
 	"herringbone/sql/worker"
+	"herringbone/storage/human"
 )
 
 func main() {
@@ -159,11 +160,11 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 			return err
 		}
 	}
-	name := cli.ConfigFile
-	if name == "" {
-		name = "embedded defaults"
+	result := cli.ConfigFile + " is a valid configuration file"
+	if cli.ConfigFile == "" {
+		result = "the built-in defaults are valid, but no file was checked: specify one with --config.file"
 	}
-	if _, err := fmt.Fprintf(stdout, "SUCCESS: %s: valid configuration\n", name); err != nil {
+	if _, err := fmt.Fprintln(stdout, "SUCCESS:", result); err != nil {
 		return err
 	}
 	return printCapacity(cfg, stdout)
@@ -223,8 +224,8 @@ func printCapacity(cfg config.Config, stdout io.Writer) error {
 		return err
 	}
 	o := cfg.StorageOptions("data", limit)
-	_, err = fmt.Fprintf(stdout, "memory for series and unflushed samples: %d MiB, enough for about %d active series with ten labels each\n",
-		o.MemoryBytes>>20, o.SeriesCapacity())
+	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each.\n",
+		human.Bytes(o.MemoryBytes), o.SeriesCapacity())
 	return err
 }
 
@@ -237,5 +238,5 @@ func newLogger(level slog.Leveler, format string, w io.Writer) (*slog.Logger, er
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, o)), nil
 	}
-	return nil, fmt.Errorf("--log.format %q is neither logfmt nor json", format)
+	return nil, fmt.Errorf("invalid --log.format %q: must be logfmt or json", format)
 }

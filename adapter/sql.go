@@ -32,10 +32,10 @@ type connection struct {
 
 func (c *connection) register(command *kingpin.CmdClause) {
 	command.Flag("url", "Base URL of the node.").Default(terminal.DefaultURL).StringVar(&c.url)
-	command.Flag("header", "Header 'Name: value' of each request. Repeatable.").Short('H').StringsVar(&c.headers)
-	command.Flag("username", "Name for basic authentication.").StringVar(&c.username)
-	command.Flag("password-file", "File that holds the password.").StringVar(&c.passwordFile)
-	command.Flag("bearer-token-file", "File that holds a bearer token.").StringVar(&c.tokenFile)
+	command.Flag("header", "HTTP header to send with each request, as 'Name: value'. Repeatable.").Short('H').StringsVar(&c.headers)
+	command.Flag("username", "Username for basic authentication.").StringVar(&c.username)
+	command.Flag("password-file", "File that contains the password for basic authentication.").PlaceHolder("FILE").StringVar(&c.passwordFile)
+	command.Flag("bearer-token-file", "File that contains a bearer token.").PlaceHolder("FILE").StringVar(&c.tokenFile)
 }
 
 // authorize sets the headers of a request.
@@ -63,18 +63,18 @@ func (c *connection) authorize(r *http.Request) error {
 }
 
 func (s *sqlShell) register(app *kingpin.Application) *kingpin.CmdClause {
-	c := app.Command("sql", "Ask a node SQL: one query, a script, or a dialogue.")
+	c := app.Command("sql", "Run SQL queries or open an interactive shell.")
 	o := &s.options
 	names := make([]string, 0, 7)
 	for _, f := range format.Formats() {
 		names = append(names, string(f))
 	}
-	c.Arg("query", "Statements, separated by semicolons. Without them: --file, or standard input, which may be a terminal.").StringVar(&o.Query)
+	c.Arg("query", "SQL statements, separated by semicolons. If omitted, statements are read from --file or standard input. On a terminal, an interactive shell opens.").StringVar(&o.Query)
 	s.connection.register(c)
-	c.Flag("format", "Format of answers.").Default("pretty").EnumVar(&o.Format, append(names, "expanded")...)
-	c.Flag("file", "File of statements.").Short('f').StringVar(&s.file)
-	c.Flag("param", "Value of the next of $1, $2 …, or name=value for $name. Repeatable.").Short('p').StringsVar(&o.Params)
-	c.Flag("timeout", "How long a query may run; 0 leaves it to the node.").Default("0s").DurationVar(&o.Timeout)
+	c.Flag("format", "Output format: "+strings.Join(names, ", ")+" or expanded.").Default("pretty").EnumVar(&o.Format, append(names, "expanded")...)
+	c.Flag("file", "Read statements from this file.").Short('f').StringVar(&s.file)
+	c.Flag("param", "Query parameter: a value for $1, $2 and so on, in order, or name=value for $name. Repeatable.").Short('p').StringsVar(&o.Params)
+	c.Flag("timeout", "Query timeout. 0s uses the server's default.").Default("0s").DurationVar(&o.Timeout)
 	return c
 }
 
@@ -100,7 +100,7 @@ func (s *sqlShell) run(ctx context.Context, stdin *os.File, stdout, stderr io.Wr
 	case s.file != "":
 		f, err := os.Open(s.file)
 		if err != nil {
-			return fmt.Errorf("open statements: %w", err)
+			return fmt.Errorf("--file: %w", err)
 		}
 		defer f.Close() // Only read.
 		o.In = f
@@ -118,7 +118,7 @@ func parseHeaders(list []string) (http.Header, error) {
 	for _, line := range list {
 		name, value, ok := strings.Cut(line, ":")
 		if !ok || strings.TrimSpace(name) == "" {
-			return nil, fmt.Errorf("--header %q is not of the form 'Name: value'", line)
+			return nil, fmt.Errorf("invalid --header %q: expected 'Name: value'", line)
 		}
 		h.Add(strings.TrimSpace(name), strings.TrimSpace(value))
 	}
@@ -132,7 +132,7 @@ func secret(file string) (string, error) {
 	}
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return "", fmt.Errorf("read secret: %w", err)
+		return "", fmt.Errorf("read credentials file: %w", err)
 	}
 	return strings.TrimRight(string(text), "\r\n"), nil
 }

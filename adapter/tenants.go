@@ -44,28 +44,28 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 		return command
 	}
 	named := func(command *kingpin.CmdClause) *kingpin.CmdClause {
-		command.Arg("name", "The tenant.").Required().StringVar(&c.name)
+		command.Arg("name", "Tenant name.").Required().StringVar(&c.name)
 		return command
 	}
-	const settings = "key=value, as retention=90d; a value may be JSON, and null takes it back."
-	tenant := app.Command("tenant", "Make, show, set and delete the tenants of a node or cluster.")
-	add(tenant, "list", "List the tenants.", c.listTenants)
+	const settings = "Settings as key=value, e.g. retention=90d. A value can be JSON, and null removes the setting."
+	tenant := app.Command("tenant", "Manage tenants and their settings.")
+	add(tenant, "list", "List tenants.", c.listTenants)
 	named(add(tenant, "create", "Create a tenant.", c.createTenant)).Arg("settings", settings).StringsVar(&c.settings)
-	named(add(tenant, "show", "Show what is set for a tenant.", c.showTenant))
-	named(add(tenant, "set", "Change what is set for a tenant.", c.setTenant)).Arg("settings", settings).Required().StringsVar(&c.settings)
-	named(add(tenant, "delete", "Revoke a tenant's tokens and delete its samples and settings, for good.", c.deleteTenant))
+	named(add(tenant, "show", "Show a tenant's settings.", c.showTenant))
+	named(add(tenant, "set", "Change a tenant's settings.", c.setTenant)).Arg("settings", settings).Required().StringsVar(&c.settings)
+	named(add(tenant, "delete", "Permanently delete a tenant, including its samples and settings, and revoke its tokens.", c.deleteTenant))
 
-	token := app.Command("token", "Make, list and revoke the tokens that requests need when tenants.mode is token.")
-	create := add(token, "create", "Create a token and print it. It is not shown again.", c.createToken)
-	create.Arg("name", "What it is for.").Required().StringVar(&c.token.Name)
-	create.Flag("tenant", "A tenant that it is for. Repeatable.").StringsVar(&c.tenants)
-	create.Flag("operator", "It is for an operator, who may ask for every tenant.").BoolVar(&c.token.Operator)
-	create.Flag("right", "write, read, delete or admin. Repeatable.").Required().StringsVar(&c.rights)
-	create.Flag("expires-in", "How long it is good, as 90d. Default: until it is revoked.").StringVar(&c.token.ExpiresIn)
-	add(token, "list", "List the tokens.", c.listTokens)
-	add(token, "revoke", "Revoke a token, on all nodes within ten seconds.", c.revokeToken).
-		Arg("id", "Its id, as list shows it.").Required().StringVar(&c.id)
-	c.first = token.Command("first", "Create a token for an operator in the data directory itself, whose node may run, and print it: for the first one, or when all are lost.")
+	token := app.Command("token", "Manage access tokens. Requests need a token when tenants.mode is token.")
+	create := add(token, "create", "Create a token and print it. The token is shown only once.", c.createToken)
+	create.Arg("name", "Token name.").Required().StringVar(&c.token.Name)
+	create.Flag("tenant", "Tenant that the token can access. Repeatable.").StringsVar(&c.tenants)
+	create.Flag("operator", "Create an operator token: an administrator token that can access every tenant.").BoolVar(&c.token.Operator)
+	create.Flag("right", "Permission to grant: write, read, delete or admin. Repeatable.").PlaceHolder("PERMISSION").Required().StringsVar(&c.rights)
+	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked.").PlaceHolder("DURATION").StringVar(&c.token.ExpiresIn)
+	add(token, "list", "List tokens.", c.listTokens)
+	add(token, "revoke", "Revoke a token. All nodes reject it within 10 seconds.", c.revokeToken).
+		Arg("id", "Token ID, as shown by herringbone token list.").Required().StringVar(&c.id)
+	c.first = token.Command("first", "Create an operator token by writing directly to the catalog. Use it for initial setup or to regain access. The server can be running.")
 }
 
 // firstToken prints a new token of an operator.
@@ -112,7 +112,7 @@ func settingsOf(list []string) (map[string]any, error) {
 	for _, text := range list {
 		key, value, found := strings.Cut(text, "=")
 		if !found || key == "" {
-			return nil, fmt.Errorf("%q is not of the form key=value", text)
+			return nil, fmt.Errorf("invalid setting %q: expected key=value", text)
 		}
 		var parsed any
 		if err := yaml.Unmarshal([]byte(value), &parsed); err != nil {
@@ -179,7 +179,7 @@ func (c *tenantCommands) deleteTenant(ctx context.Context, out io.Writer) error 
 	if err := c.connection.call(ctx, http.MethodDelete, tenantPath(c.name), nil, &t); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "Deleted. The receipt is %s.\n", t.Receipt)
+	_, err := fmt.Fprintf(out, "Deleted the tenant. The delete request ID is %s.\n", t.Receipt)
 	return err
 }
 
@@ -206,7 +206,7 @@ func (c *tenantCommands) listTokens(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "ID\tNAME\tFOR\tRIGHTS\tCREATED\tEXPIRES")
+	fmt.Fprintln(w, "ID\tNAME\tTENANTS\tPERMISSIONS\tCREATED\tEXPIRES")
 	for _, t := range list {
 		of := "operator"
 		if !t.Operator {
@@ -230,7 +230,7 @@ func (c *tenantCommands) revokeToken(ctx context.Context, out io.Writer) error {
 	if err := c.connection.call(ctx, http.MethodDelete, tokensPath+"/"+url.PathEscape(c.id), nil, &t); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "Revoked %q.\n", t.Name)
+	_, err := fmt.Fprintf(out, "Revoked token %q.\n", t.Name)
 	return err
 }
 
@@ -259,7 +259,7 @@ func (c *connection) call(ctx context.Context, method, path string, body, data a
 	defer answer.Body.Close() // Only read.
 	text, err = io.ReadAll(answer.Body)
 	if err != nil {
-		return fmt.Errorf("read the answer of %s: %w", c.url, err)
+		return fmt.Errorf("read response from %s: %w", c.url, err)
 	}
 	var envelope struct {
 		Error string
@@ -269,7 +269,7 @@ func (c *connection) call(ctx context.Context, method, path string, body, data a
 		if envelope.Error == "" {
 			envelope.Error = strings.TrimSpace(string(text[:min(len(text), 500)]))
 		}
-		return fmt.Errorf("%s answers %s: %s", c.url, answer.Status, envelope.Error)
+		return fmt.Errorf("%s returned %s: %s", c.url, answer.Status, envelope.Error)
 	}
 	return json.Unmarshal(envelope.Data, data)
 }

@@ -136,7 +136,7 @@ func TestComparePeerThatDoesNotStart(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "start herringbone") || !strings.Contains(err.Error(), "cannot open the database") {
 		t.Errorf("error %v", err)
 	}
-	if err != nil && !strings.Contains(err.Error(), "ended: exit status 3") {
+	if err != nil && !strings.Contains(err.Error(), "exited: exit status 3") {
 		t.Errorf("a process that ended was waited for: %v", err)
 	}
 	if left, err := os.ReadDir(o.Root); err != nil || len(left) > 0 {

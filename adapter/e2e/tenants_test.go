@@ -117,7 +117,7 @@ remote_write: [{url: %q, authorization: {credentials: %s}, queue_config: {batch_
 		}
 		return nil
 	})
-	if out := at("tenant", "delete", "team.a"); !strings.Contains(out, "receipt") {
+	if out := at("tenant", "delete", "team.a"); !strings.Contains(out, "delete request ID") {
 		t.Errorf("delete a tenant: %s", out)
 	}
 	if out := at("tenant", "list"); strings.Contains(out, "90d") || !strings.Contains(out, "team.b") {

@@ -5,7 +5,7 @@ image:
   tag: "" # Left out: what the registry calls latest.
   pullPolicy: "" # Left out: as Kubernetes has it for the tag.
 
-# The configuration of all nodes: docs/configuration.md has the keys.
+# The configuration of all nodes: docs/reference/configuration.md has the keys.
 config: {}
 
 # Nodes that take writes and answer queries. More than one need config.catalog, config.bucket and

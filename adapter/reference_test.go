@@ -1,0 +1,110 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/alecthomas/kingpin/v2"
+	"github.com/google/go-cmp/cmp"
+)
+
+const cliReferenceIntro = `# Command-line reference
+
+<!-- Generated from the code by "UPDATE_DOCS=1 go test -run TestCLIReference ./adapter". Do not edit. -->
+
+Without a command, ~herringbone~ runs the server. ~herringbone help COMMAND~ prints the help for a command.
+
+Every [server flag](#herringbone-run) can also be set with an environment variable: ~HERRINGBONE_~ followed by
+the flag's name in upper case, with dots and hyphens replaced by underscores. For example,
+~HERRINGBONE_DATA_DIR~ sets ~--data.dir~. A flag takes precedence over its variable, and both take precedence
+over the [configuration file](configuration.md). To turn off a boolean flag, use ~--no-FLAG~.
+
+The exit status is 0 on success. It is 1 after an error, or when a command such as ~fsck~ or ~import~ finds a problem.
+
+| Command | Description |
+|---|---|
+`
+
+// TestCLIReference checks that the reference page is current, or rewrites it if UPDATE_DOCS is set.
+func TestCLIReference(t *testing.T) {
+	const name = "../docs/reference/cli.md"
+	want := cliReference(newCommandLine().app.Model())
+	if os.Getenv("UPDATE_DOCS") != "" {
+		writeFile(t, name, want)
+	}
+	got, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(want, string(got)); diff != "" {
+		t.Errorf("%s is out of date; run this test with UPDATE_DOCS=1 (-code +file):\n%s", name, diff)
+	}
+}
+
+func cliReference(app *kingpin.ApplicationModel) string {
+	var index, body strings.Builder
+	for _, group := range groupCommands(app.Commands) {
+		fmt.Fprintf(&body, "\n## %s\n", group.Title)
+		for i, row := range summaries(group.Commands) {
+			fmt.Fprintf(&index, "| [`%s`](#herringbone-%[1]s) | %s |\n", row[0], markdownText(row[1]))
+			writeCommand(&body, app, group.Commands[i], "###")
+		}
+	}
+	return strings.ReplaceAll(cliReferenceIntro, "~", "`") + index.String() + body.String()
+}
+
+func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, c *kingpin.CmdModel, heading string) {
+	fmt.Fprintf(b, "\n%s herringbone %s\n\n%s\n", heading, c.FullCommand, markdownText(c.Help))
+	for _, sub := range c.Commands {
+		if sub.Default {
+			fmt.Fprintf(b, "The default subcommand is `%s`.\n", sub.Name)
+		}
+	}
+	for _, sub := range c.Commands {
+		writeCommand(b, app, sub, heading+"#")
+	}
+	flags := slices.DeleteFunc(relevantFlags(app, c), func(f *kingpin.FlagModel) bool { return f.Hidden })
+	if len(c.Commands) > 0 || len(flags)+len(c.Args) == 0 {
+		return
+	}
+	b.WriteString("\n| Argument or flag | Default | Description |\n|---|---|---|\n")
+	row := func(name string, required bool, defaults []string, help string) {
+		value := strings.Join(defaults, ", ")
+		if required {
+			value = "required"
+		} else if value != "" {
+			value = "`" + value + "`"
+		}
+		fmt.Fprintf(b, "| %s | %s | %s |\n", name, value, markdownText(help))
+	}
+	for _, a := range c.Args {
+		row("`<"+a.Name+">`", a.Required, a.Default, a.Help)
+	}
+	for _, f := range flags {
+		name := "`--" + f.Name + "`"
+		if !f.IsBoolFlag() && len(f.Default) == 0 {
+			name = "`--" + f.Name + "=" + f.FormatPlaceHolder() + "`"
+		}
+		if f.Short != 0 {
+			name = fmt.Sprintf("`-%c`, %s", f.Short, name)
+		}
+		row(name, f.Required, f.Default, f.Help)
+	}
+}
+
+// codeInHelp matches the parts of a help text that are code: a shell command, a web link (which stays as it is),
+// a URL or path, a flag, a parameter, or a key.
+var codeInHelp = regexp.MustCompile(`source <\(.*\)|\B'[^']+'|\w+://\S*[\w/]|\B/[\w/-]+|--[a-z]+([.-][a-z]+)*|\$\w+|[\w:,]*\b\w\w+([._=]\w+)+[\w:,]*\b|\b__\w+__`)
+
+func markdownText(help string) string {
+	return codeInHelp.ReplaceAllStringFunc(help, func(code string) string {
+		if strings.HasPrefix(code, "https://") {
+			return code
+		}
+		return "`" + code + "`"
+	})
+}

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+func TestVersionFollowsFile(t *testing.T) {
+	text, err := os.ReadFile("../VERSION")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := strings.TrimSpace(string(text))
+	if out, code := runAdapter("--version"); code != 0 || !strings.HasPrefix(out, "herringbone, version "+want+" ") {
+		t.Errorf("--version: exit code %d, want version %s:\n%s", code, want, out)
+	}
+	out, err := exec.Command("../deploy/packages/version.sh").Output()
+	packaged := strings.TrimSpace(string(out))
+	if err != nil || !strings.HasPrefix(packaged, strings.Replace(want, "-", "~", 1)) {
+		t.Fatalf("version.sh printed %q (%v), want a form of %s", packaged, err, want)
+	}
+	if _, err := exec.LookPath("dpkg"); err != nil {
+		return
+	}
+	// Up to 0.3.0, packages were versioned by their commit.
+	for _, earlier := range []string{"0.0.0~git20261225054726.fdbc527", "0.3.0"} {
+		if err := exec.Command("dpkg", "--compare-versions", packaged, "gt", earlier).Run(); err != nil {
+			t.Errorf("%s does not sort after %s: %v", packaged, earlier, err)
+		}
+	}
+}
