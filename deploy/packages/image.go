@@ -120,7 +120,7 @@ func (b build) save(img v1.Image) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }() // Best effort: the image is complete without it.
 	// Tags have no signs like ~.
 	tag := "herringbone:" + strings.NewReplacer("~", "-", "+", "-").Replace(b.version)
 	path, err := layout.Write(dir, empty.Index)

@@ -320,9 +320,6 @@ func (t *Index) each(p index.Postings, fn func(*Series) (more bool)) error {
 	return p.Err()
 }
 
-// matchesAll reports whether every series matches.
-func matchesAll(matchers []*promlabels.Matcher) bool { return len(selective(matchers)) == 0 }
-
 // selective returns the matchers without those that every series matches: every
 // series has a name.
 func selective(matchers []*promlabels.Matcher) []*promlabels.Matcher {
