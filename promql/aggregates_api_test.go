@@ -55,30 +55,30 @@ func TestChosenResolution(t *testing.T) {
 		want  string // What explain says, or an error.
 	}{
 		"the coarsest that is exact":                     {"sum(rate(c_total[1h]))", "3600", far, "", bothResolutions, "aggregates of 1h"},
-		"a range of 5 minutes needs 5 minutes":           {"sum(rate(c_total[5m]))", "3600", far, "", bothResolutions, "aggregates of 5m (times and ranges are not multiples of 1h, but of 5m)"},
-		"a step of 5 minutes, too":                       {"max_over_time(g[1h])", "300", far, "", bothResolutions, "aggregates of 5m (times and ranges are not multiples of 1h, but of 5m)"},
-		"a step of a minute needs samples":               {"max_over_time(g[1h])", "60", far, "", bothResolutions, "samples (times and ranges are not multiples of 5m, but of 1m)"},
-		"a start off the grid needs samples":             {"max_over_time(g[1h])", "3600", near, "", bothResolutions, "samples (times and ranges are not multiples of 5m, but of 1m)"},
+		"a range of 5 minutes needs 5 minutes":           {"sum(rate(c_total[5m]))", "3600", far, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 5m)"},
+		"a step of 5 minutes, too":                       {"max_over_time(g[1h])", "300", far, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 5m)"},
+		"a step of a minute needs samples":               {"max_over_time(g[1h])", "60", far, "", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 1m)"},
+		"a start off the grid needs samples":             {"max_over_time(g[1h])", "3600", near, "", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 1m)"},
 		"buckets as long as the windows allow":           {"avg_over_time(g[6h])", "7200", far, "", bothResolutions, "aggregates of 1h, combined to 2h"},
 		"an instant query":                               {"g", "", far, "", bothResolutions, "aggregates of 1h"},
-		"an offset":                                      {"g offset 10m", "", far, "", bothResolutions, "aggregates of 5m (times and ranges are not multiples of 1h, but of 10m)"},
-		"a time of its own":                              {"g @ 7230", "3600", far, "", bothResolutions, "samples (times and ranges are not multiples of 5m, but of 2h30s)"},
-		"a subquery's step":                              {"max_over_time(g[50m:5m])", "60", near, "", bothResolutions, "aggregates of 5m (times and ranges are not multiples of 1h, but of 5m)"},
-		"functions that look at each sample":             {"changes(g[1h])", "3600", far, "", bothResolutions, "samples (changes needs samples)"},
-		"a plain range":                                  {"g[1h]", "", far, "", bothResolutions, "samples (the query returns a range of samples)"},
-		"raw":                                            {"max_over_time(g[1h])", "3600", far, "raw", bothResolutions, "samples (samples were asked for)"},
-		"raw, as Thanos writes it":                       {"max_over_time(g[1h])", "3600", far, "0s", bothResolutions, "samples (samples were asked for)"},
+		"an offset":                                      {"g offset 10m", "", far, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 10m)"},
+		"a time of its own":                              {"g @ 7230", "3600", far, "", bothResolutions, "samples (times and ranges are not aligned to 5m, only to 2h30s)"},
+		"a subquery's step":                              {"max_over_time(g[50m:5m])", "60", near, "", bothResolutions, "aggregates of 5m (times and ranges are not aligned to 1h, only to 5m)"},
+		"functions that look at each sample":             {"changes(g[1h])", "3600", far, "", bothResolutions, "samples (changes requires raw samples)"},
+		"a plain range":                                  {"g[1h]", "", far, "", bothResolutions, "samples (the query returns raw samples)"},
+		"raw":                                            {"max_over_time(g[1h])", "3600", far, "raw", bothResolutions, "samples (raw samples were requested)"},
+		"raw, as Thanos writes it":                       {"max_over_time(g[1h])", "3600", far, "0s", bothResolutions, "samples (raw samples were requested)"},
 		"a forced resolution":                            {"max_over_time(g[1h])", "60", far, "5m", bothResolutions, "aggregates of 5m, approximately (1h is coarser than max_source_resolution)"},
 		"a forced resolution that fits":                  {"max_over_time(g[1h])", "3600", far, "1h", bothResolutions, "aggregates of 1h"},
 		"auto is a fifth of the step":                    {"max_over_time(g[1h])", "1501", far, "auto", bothResolutions, "aggregates of 5m, approximately (1h is coarser than max_source_resolution)"},
 		"auto with a short step":                         {"max_over_time(g[1h])", "300", far, "auto", bothResolutions, "samples (5m is coarser than max_source_resolution)"},
 		"nothing is aggregated":                          {"max_over_time(g[1h])", "3600", far, "", nil, "samples"},
-		"samples were dropped, and it fits":              {"max_over_time(g[1h])", "300", far, "", dropped, "aggregates of 5m (times and ranges are not multiples of 1h, but of 5m)"},
-		"samples were dropped, and it does not fit":      {"max_over_time(g[1h])", "60", far, "", dropped, "aggregates of 5m, approximately (times and ranges are not multiples of 5m, but of 1m)"},
+		"samples were dropped, and it fits":              {"max_over_time(g[1h])", "300", far, "", dropped, "aggregates of 5m (times and ranges are not aligned to 1h, only to 5m)"},
+		"samples were dropped, and it does not fit":      {"max_over_time(g[1h])", "60", far, "", dropped, "aggregates of 5m, approximately (times and ranges are not aligned to 5m, only to 1m)"},
 		"what is left cannot be made a coarser one":      {"max_over_time(g[1h])", "3600", far, "", []aggregate.Resolution{{Millis: 5 * querytest.Minute, SamplesDropped: true}, {Millis: 12 * querytest.Minute}}, "aggregates of 5m, combined to 1h"},
-		"what is left does not go together":              {"max_over_time(g[1h])", "60", far, "", []aggregate.Resolution{{Millis: 5 * querytest.Minute, SamplesDropped: true}, {Millis: 12 * querytest.Minute, SamplesDropped: true}}, "error: the kept resolutions have no common one, but for part of the time only aggregates of 12m are kept"},
-		"samples were dropped that the function needs":   {"stddev_over_time(g[1h])", "3600", far, "", dropped, "error: g: stddev_over_time needs samples, but for part of the time only aggregates of 5m are kept; query a later time"},
-		"samples were dropped that were asked for":       {"max_over_time(g[1h])", "3600", far, "raw", dropped, "error: g: samples were asked for, but for part of the time only aggregates of 5m are kept; query a later time"},
+		"what is left does not go together":              {"max_over_time(g[1h])", "60", far, "", []aggregate.Resolution{{Millis: 5 * querytest.Minute, SamplesDropped: true}, {Millis: 12 * querytest.Minute, SamplesDropped: true}}, "error: the stored resolutions cannot be combined, but part of the time range only has data downsampled to 12m"},
+		"samples were dropped that the function needs":   {"stddev_over_time(g[1h])", "3600", far, "", dropped, "error: g: stddev_over_time requires raw samples, but part of the time range only has data downsampled to 5m; query a more recent time range"},
+		"samples were dropped that were asked for":       {"max_over_time(g[1h])", "3600", far, "raw", dropped, "error: g: raw samples were requested, but part of the time range only has data downsampled to 5m; query a more recent time range"},
 		"a word that is no resolution":                   {"g", "", far, "coarse", bothResolutions, `error: max_source_resolution must be a duration, "raw" or "auto"`},
 		"the function's own name is not for users":       {"rate on aggregates(g[5m])", "", far, "", bothResolutions, "error: …"},
 		"a label that looks like one of ours is a label": {`g{__aggregates__="5m"}`, "", far, "", bothResolutions, "aggregates of 1h"},
@@ -143,7 +143,7 @@ func TestApproximateAnswers(t *testing.T) {
 				t.Errorf("got %s, want %s: %s", value, tt.want, w.Body)
 			}
 			exact := tt.at%3600 == 0 && strings.Contains(tt.expr, "1h]")
-			if warned := strings.Contains(w.Body.String(), "approximate: "); warned == exact {
+			if warned := strings.Contains(w.Body.String(), "approximate result: "); warned == exact {
 				t.Errorf("warned %v: %s", warned, w.Body)
 			}
 			if d.Selects.Load() > 0 {
@@ -164,7 +164,7 @@ func TestRemoteReadOfDroppedSamplesIsAnError(t *testing.T) {
 			t.Errorf("%s of what has its samples: %d %s", kind, w.Code, w.Body)
 		}
 		d.Known[0].SamplesDropped = true
-		if w := readRequest(t, h, kind); w.Code != http.StatusUnprocessableEntity || !strings.Contains(w.Body.String(), "only aggregates of 1h are kept") {
+		if w := readRequest(t, h, kind); w.Code != http.StatusUnprocessableEntity || !strings.Contains(w.Body.String(), "only has data downsampled to 1h") {
 			t.Errorf("%s of dropped samples: %d %s", kind, w.Code, w.Body)
 		}
 	}

@@ -30,6 +30,7 @@ import (
 	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
 	"herringbone/storage/aggregate"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -119,14 +120,14 @@ func (a *API) respondTenantError(w http.ResponseWriter, r *http.Request, err err
 func (a *API) write(w http.ResponseWriter, r *http.Request, code int, body apiv1.Response) {
 	b, err := json.Marshal(body)
 	if err != nil {
-		a.log.Error("encode response", "path", r.URL.Path, "err", err)
+		a.log.Error("failed to encode response", "path", r.URL.Path, "err", err)
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	if _, err := w.Write(b); err != nil {
-		a.log.Debug("write response", "path", r.URL.Path, "err", err)
+		a.log.Debug("failed to write response", "path", r.URL.Path, "err", err)
 	}
 }
 
@@ -151,8 +152,8 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_promql_")
 	m := &metrics{
-		federation: f.Counter("federation_errors_total", "Federation requests that ended with an error of the server."),
-		refused:    f.CounterVec("texts_refused_total", "Expressions and selectors that were not parsed, by the limit that they exceed.", "limit"),
+		federation: f.Counter("federation_errors_total", "Total number of federation requests that failed with a server error."),
+		refused:    f.CounterVec("texts_refused_total", "Total number of expressions and selectors rejected before parsing, by the limit they exceeded.", "limit"),
 	}
 	for _, limit := range []string{limitLength, limitNodes} {
 		m.refused.WithLabelValues(limit)
@@ -516,9 +517,9 @@ func checkFeature(name string) error {
 	}
 	what := "unknown feature"
 	if slices.Contains(foreignFeatures, name) {
-		what = "feature of a part of Prometheus that Herringbone does not have"
+		what = "unsupported Prometheus feature"
 	}
-	return series.Errorf(series.ErrInvalid, "%s %q; known features are %s; always on are %s", what, name,
+	return series.Errorf(series.ErrInvalid, "%s %q; supported features: %s; always enabled: %s", what, name,
 		strings.Join(slices.Concat(knownFeatures, writeFeatures), ", "), strings.Join(permanentFeatures, ", "))
 }
 
@@ -546,7 +547,7 @@ func (a *API) boundBody(next http.Handler) http.Handler {
 			code := http.StatusBadRequest
 			var large *http.MaxBytesError
 			if errors.As(err, &large) {
-				code, err = http.StatusRequestEntityTooLarge, fmt.Errorf("the body has more than %d bytes", large.Limit)
+				code, err = http.StatusRequestEntityTooLarge, fmt.Errorf("request body exceeds the limit of %s", human.Bytes(large.Limit))
 			}
 			a.respondError(w, r, code, badData, err)
 			return
@@ -576,10 +577,10 @@ func boundRead(w http.ResponseWriter, r *http.Request) error {
 	}
 	n, err := snappy.DecodedLen(body)
 	if err != nil {
-		return fmt.Errorf("body of %d bytes is not a snappy block: %w", len(body), err)
+		return fmt.Errorf("request body is not valid Snappy block data: %w", err)
 	}
 	if n > maxReadDecoded {
-		return fmt.Errorf("body decodes to %d bytes, at most %d are allowed", n, maxReadDecoded)
+		return fmt.Errorf("decompressed request body exceeds the limit of %s", human.Bytes(maxReadDecoded))
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	r.Form = r.URL.Query() // Whatever type the body has been given, it is no form.

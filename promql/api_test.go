@@ -452,7 +452,7 @@ func TestFeatures(t *testing.T) {
 func TestRefusedFeatures(t *testing.T) {
 	for name, want := range map[string]string{
 		"time-travel": `unknown feature "time-travel"`,
-		"search-api":  `feature of a part of Prometheus that Herringbone does not have "search-api"`,
+		"search-api":  `unsupported Prometheus feature "search-api"`,
 	} {
 		err := checkFeature(name)
 		if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), want) {

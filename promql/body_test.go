@@ -46,7 +46,7 @@ func TestBoundReadDecoded(t *testing.T) {
 	r := httptest.NewRequest(http.MethodPost, "/api/v1/read", strings.NewReader(string(declared)+"\x00x"))
 	w := httptest.NewRecorder()
 	testAPI(t, filled(t), nil).Handler().ServeHTTP(w, r)
-	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "at most") {
+	if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "exceeds the limit of 1 MiB") {
 		t.Errorf("a declared length of %d bytes: status %d, %s", maxReadDecoded+1, w.Code, w.Body)
 	}
 }

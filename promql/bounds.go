@@ -40,7 +40,7 @@ type boundedParser struct {
 }
 
 func (p *boundedParser) ParseExpr(text string) (parser.Expr, error) {
-	if err := p.check("the expression has %d nodes", "the expression has %d bytes", text); err != nil {
+	if err := p.check("the expression has %d nodes", "the expression is %d bytes long", text); err != nil {
 		return nil, err
 	}
 	return p.Parser.ParseExpr(text)
@@ -62,7 +62,7 @@ func (p *boundedParser) ParseMetricSelectors(texts []string) ([][]*labels.Matche
 
 // checkSelectors checks all selectors of one request, each of which is selected.
 func (p *boundedParser) checkSelectors(texts []string) error {
-	return p.check("the request has %d selectors", "the text of all selectors has %d bytes", texts...)
+	return p.check("the request has %d selectors", "the combined selectors are %d bytes long", texts...)
 }
 
 // check measures the texts of one request. Errors begin with one of the two formats.
@@ -72,7 +72,7 @@ func (p *boundedParser) check(nodesFormat, bytesFormat string, texts ...string) 
 			return nil
 		}
 		p.refused.WithLabelValues(limitLength).Inc()
-		return fmt.Errorf(bytesFormat+"%s, at most %d are allowed (query.max_length)", length, how, p.length)
+		return fmt.Errorf(bytesFormat+"%s, exceeding the limit of %d (query.max_length)", length, how, p.length)
 	}
 	length := 0
 	for _, text := range texts {
@@ -91,9 +91,9 @@ func (p *boundedParser) check(nodesFormat, bytesFormat string, texts ...string) 
 	}
 	if p.nodes > 0 && nodes > p.nodes {
 		p.refused.WithLabelValues(limitNodes).Inc()
-		return fmt.Errorf(nodesFormat+", at most %d are allowed (query.max_nodes)", nodes, p.nodes)
+		return fmt.Errorf(nodesFormat+", exceeding the limit of %d (query.max_nodes)", nodes, p.nodes)
 	}
-	return tooLong(length, " with what regular expressions repeat")
+	return tooLong(length, " after expanding repetitions in regular expressions")
 }
 
 // classRanges is about how many ranges of characters a class as \pL has. Each use has a copy.
@@ -261,7 +261,7 @@ func timeParameter(r *http.Request, name string, otherwise time.Time) (time.Time
 	return t, nil
 }
 
-var errTimeRange = errors.New("out of range: a number must be seconds since 1970")
+var errTimeRange = errors.New("out of range: numeric timestamps must be in Unix seconds")
 
 // parseTime is that of web/api/v1, but refuses numbers outside MinTime … MaxTime. These are
 // far enough from the ends of int64 milliseconds for every range and offset.

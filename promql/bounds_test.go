@@ -51,13 +51,13 @@ func TestCountNodes(t *testing.T) {
 
 // Every way in that parses a text is bounded, and says by what.
 func TestTextBounds(t *testing.T) {
-	const long, many, selectors = "600007 bytes, at most 524288 are allowed (query.max_length)",
-		"2001 nodes, at most 1000 are allowed (query.max_nodes)", "1001 selectors, at most 1000 are allowed (query.max_nodes)"
+	const long, many, selectors = "600007 bytes long, exceeding the limit of 524288 (query.max_length)",
+		"2001 nodes, exceeding the limit of 1000 (query.max_nodes)", "1001 selectors, exceeding the limit of 1000 (query.max_nodes)"
 	h, deleted := deletable(t)
 	text := `{a=~"` + strings.Repeat("x", 600_000) + `"}`
 	sum := strings.Repeat("1+", 1000) + "1"
 	repeating := `up{a=~"(` + strings.Repeat("x", 600) + `){999}"}`
-	const repeated = "bytes with what regular expressions repeat, at most 524288 are allowed (query.max_length)"
+	const repeated = "bytes long after expanding repetitions in regular expressions, exceeding the limit of 524288 (query.max_length)"
 	tests := []struct {
 		path, parameter string
 		values          []string

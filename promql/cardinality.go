@@ -129,7 +129,7 @@ func (a *API) serveCardinality(w http.ResponseWriter, r *http.Request) {
 	if text := r.FormValue("date"); text != "" && err == nil {
 		var day time.Time
 		if day, err = time.Parse(time.DateOnly, text); err != nil {
-			err = fmt.Errorf("date is %.40q, it must be a day such as 2006-01-31", text)
+			err = fmt.Errorf("invalid date %.40q: expected YYYY-MM-DD", text)
 		}
 		s.minT, s.maxT = day.UnixMilli(), day.UnixMilli()+series.DayMillis-1
 	}
@@ -164,7 +164,7 @@ func (a *API) mimirCensus(w http.ResponseWriter, r *http.Request) (*census, *sel
 		err = fmt.Errorf("limit must not exceed %d", mostMimirLimit)
 	}
 	if method := r.FormValue("count_method"); method != "" && method != "inmemory" && method != "active" && err == nil {
-		err = fmt.Errorf("count_method is %.40q, it must be inmemory or active", method) // Both are the series of the last hour.
+		err = fmt.Errorf("invalid count_method %.40q: must be inmemory or active", method) // Both are the series of the last hour.
 	}
 	if err != nil {
 		a.respondError(w, r, http.StatusBadRequest, badData, err)
@@ -303,7 +303,7 @@ func (a *API) serveActiveSeries(w http.ResponseWriter, r *http.Request) {
 func (a *API) respondBare(w http.ResponseWriter, r *http.Request, body any) {
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(body); err != nil {
-		a.log.Debug("write response", "path", r.URL.Path, "err", err)
+		a.log.Debug("failed to write response", "path", r.URL.Path, "err", err)
 	}
 }
 

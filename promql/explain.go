@@ -30,7 +30,7 @@ func (a *API) serveExplain(inner http.Handler) http.HandlerFunc {
 		if r.FormValue("format") == "text" {
 			w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 			if _, err := w.Write([]byte(e.Text)); err != nil {
-				a.log.Debug("write response", "path", r.URL.Path, "err", err)
+				a.log.Debug("failed to write response", "path", r.URL.Path, "err", err)
 			}
 			return
 		}
@@ -38,7 +38,7 @@ func (a *API) serveExplain(inner http.Handler) http.HandlerFunc {
 	}
 }
 
-var errExplainBoth = errors.New("give time for an instant query, or start, end and step for a range query, not both")
+var errExplainBoth = errors.New("specify either time (instant query) or start, end and step (range query), not both")
 
 // explainPath is the path of the handler whose parameters the request has.
 func explainPath(r *http.Request) (string, error) {

@@ -68,7 +68,7 @@ func TestExplainInstant(t *testing.T) {
 		t.Errorf("totals (-want +got):\n%s", diff)
 	}
 	text := get(h, "/api/v1/explain?format=text&time=100&query=sum(up)")
-	for _, line := range []string{"aggregate: sum(up)\n  selector: up\n    matchers: __name__=\"up\"\n", "series: 2 in memory, 0 in files", "instant query at 1970-01-01T00:01:40.000Z", "result: 1 series, 1 points"} {
+	for _, line := range []string{"aggregate: sum(up)\n  selector: up\n    matchers: __name__=\"up\"\n", "series: 2 in memory, 0 in files", "instant query at 1970-01-01T00:01:40.000Z", "result: 1 series, 1 point;"} {
 		if !strings.Contains(text.Body.String(), line) || text.Header().Get("Content-Type") != "text/plain; charset=utf-8" {
 			t.Errorf("no %q in %v\n%s", line, text.Header(), text.Body)
 		}

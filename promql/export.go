@@ -53,7 +53,7 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 				http.Error(w, err.Error(), sourceStatus(err))
 				return
 			}
-			a.log.Debug("write export", "err", err)
+			a.log.Debug("failed to write export response", "err", err)
 			panic(http.ErrAbortHandler) // Its status is out: what there is must not be taken for all.
 		}
 	}
@@ -73,7 +73,7 @@ func ParseTime(text string) (int64, error) {
 	}
 	t, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil {
-		return 0, fmt.Errorf("%.40q is neither a number of seconds nor a time as 2026-01-31T12:00:00Z", text)
+		return 0, fmt.Errorf("invalid time %.40q: expected Unix seconds or an RFC 3339 timestamp such as 2026-01-31T12:00:00Z", text)
 	}
 	return t.UnixMilli(), nil
 }

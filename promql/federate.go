@@ -70,7 +70,7 @@ func (a *API) serveFederation(w http.ResponseWriter, r *http.Request) {
 	for _, family := range families(found, format.FormatType() != expfmt.TypeTextPlain) {
 		if err := encoder.Encode(family); err != nil {
 			a.metrics.federation.Inc()
-			a.log.Debug("write federation response", "err", err)
+			a.log.Debug("failed to write federation response", "err", err)
 			panic(http.ErrAbortHandler) // Its status is out: what there is must not be taken for all.
 		}
 	}

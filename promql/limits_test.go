@@ -31,7 +31,7 @@ func TestLimitsOfQueries(t *testing.T) {
 		target      string
 		says        string
 	}{
-		"samples":           {limits.Limits{SamplesPerQuery: 80}, limits.Limits{SamplesPerQuery: 79}, rangeQuery, "reads more than 79 samples (limits.samples_per_query of tenant default)"},
+		"samples":           {limits.Limits{SamplesPerQuery: 80}, limits.Limits{SamplesPerQuery: 79}, rangeQuery, "reads more than 79 samples (limits.samples_per_query for tenant default)"},
 		"series":            {limits.Limits{SeriesPerQuery: 2}, limits.Limits{SeriesPerQuery: 1}, rangeQuery, "matches more than 1 series (limits.series_per_query"},
 		"series of all":     {limits.Limits{SeriesPerQuery: 3}, limits.Limits{SeriesPerQuery: 2}, "/api/v1/query?time=60&query=count(up)%2Bcount(lat)", "matches more than 2 series"},
 		"series alone":      {limits.Limits{SeriesPerQuery: 2}, limits.Limits{SeriesPerQuery: 1}, "/api/v1/series?match[]=up", "matches more than 1 series"},

@@ -67,7 +67,7 @@ func (a *API) serveConfig(w http.ResponseWriter, r *http.Request) {
 	a.respond(w, r, map[string]string{"yaml": text})
 }
 
-var errNoSnapshots = errors.New("snapshots are not supported: copy the data directory's files, which never change")
+var errNoSnapshots = errors.New("snapshots are not supported: use `herringbone backup` instead")
 
 func (a *API) serveNoSnapshot(w http.ResponseWriter, r *http.Request) {
 	a.respondError(w, r, http.StatusNotImplemented, unavailable, errNoSnapshots)
@@ -170,7 +170,7 @@ func (a *API) parseDeletion(r *http.Request) (d deletion, err error) {
 	}
 	d.minT, d.maxT = timestamp.FromTime(start), timestamp.FromTime(end)
 	if d.minT > d.maxT {
-		return d, fmt.Errorf("invalid parameter %q: %.100q is before start, %.100q", "end", r.FormValue("end"), r.FormValue("start"))
+		return d, fmt.Errorf("invalid parameter %q: %.100q is before the start time %.100q", "end", r.FormValue("end"), r.FormValue("start"))
 	}
 	texts := r.Form["match[]"]
 	if len(texts) == 0 {

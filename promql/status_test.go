@@ -42,7 +42,7 @@ func TestRefusedDelete(t *testing.T) {
 		"second matches the empty":       {url.Values{"match[]": {"up", `{x=""}`}}, []string{"match[]", `x=`, "empty string"}},
 		"everything":                     {url.Values{"match[]": {"{}"}}, []string{"match[]"}},
 		"not UTF-8":                      {url.Values{"match[]": {"up", `{x="\xff"}`}}, []string{"match[]", "UTF-8"}},
-		"backwards":                      {url.Values{"match[]": {"up"}, "start": {"2"}, "end": {"1"}}, []string{"end", "1", "before start"}},
+		"backwards":                      {url.Values{"match[]": {"up"}, "start": {"2"}, "end": {"1"}}, []string{"end", "1", "before the start time"}},
 		"start is no time":               {url.Values{"match[]": {"up"}, "start": {"soon"}}, []string{"start", "soon"}},
 		"end is no time":                 {url.Values{"match[]": {"up"}, "end": {"soon"}}, []string{"end", "soon"}},
 		"nothing":                        {url.Values{}, []string{"match[]"}},

@@ -99,7 +99,7 @@ func (nothing) Snapshot(string, bool) error            { return errors.ErrUnsupp
 func (nothing) Stats(string, int) (*tsdb.Stats, error) { return nil, errors.ErrUnsupported }
 func (nothing) BlockMetas() ([]tsdb.BlockMeta, error)  { return []tsdb.BlockMeta{}, nil }
 func (nothing) ScrapePoolConfig(pool string) (*config.ScrapeConfig, error) {
-	return nil, fmt.Errorf("no scrape pool %q", pool)
+	return nil, fmt.Errorf("scrape pool %q not found", pool)
 }
 
 func noScrapePools(context.Context) apiv1.ScrapePoolsRetriever          { return nothing{} }

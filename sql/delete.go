@@ -15,19 +15,20 @@ import (
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 )
 
 // mayDelete reports why a DELETE may not run. EXPLAIN of one is always allowed.
 func (q *query) mayDelete() error {
 	switch {
 	case q.command.Analyze:
-		return syntax.ErrorAt(-1, "EXPLAIN ANALYZE would run the DELETE: leave ANALYZE out")
+		return syntax.ErrorAt(-1, "EXPLAIN ANALYZE would execute the DELETE; use EXPLAIN without ANALYZE")
 	case q.command.Explain:
 		return nil
 	case !q.request.Writes:
-		return fmt.Errorf("DELETE needs a POST: %w", errReadOnly)
+		return series.Errorf(errReadOnly, "DELETE requires a POST request")
 	case q.engine.opts.Delete == nil:
-		return fmt.Errorf("DELETE is off: start the node with --web.enable-admin-api: %w", ErrForbidden)
+		return series.Errorf(ErrForbidden, "DELETE is disabled: start the node with --web.enable-admin-api")
 	}
 	return nil
 }
@@ -52,7 +53,7 @@ func (q *query) delete() (*Answer, error) {
 	if q.command.Explain {
 		text := "DeleteExec: {" + Matchers(matchers) + "} in " + span(d.MinT, d.MaxT)
 		if d.Nothing {
-			text = "DeleteExec: nothing, no row can meet the conditions"
+			text = "DeleteExec: no rows can match the conditions"
 		}
 		schema, batch := batch([]section{{Kind: "physical_plan", Text: text}})
 		return &Answer{query: q, Schema: schema, ready: []arrow.RecordBatch{batch}, Plan: true}, nil
@@ -72,11 +73,12 @@ func (q *query) delete() (*Answer, error) {
 // deletable finds the table and refuses those that are made of others.
 func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
 	if isMade(ref) {
-		return plan.Table{}, syntax.ErrorAt(-1, "DELETE FROM a metric or samples; rows of %s cannot be deleted", ref.Name)
+		return plan.Table{}, syntax.ErrorAt(-1, "cannot delete from %s: DELETE supports only metric tables and the samples table", ref.Name)
 	}
 	table, err := q.describeTable(ref)
 	if err == nil && table.Resolution > 0 {
-		err = syntax.ErrorAt(-1, "DELETE FROM %s: the aggregates in %s follow by themselves", syntax.QuoteName(table.Metric), syntax.QuoteName(ref.Name))
+		err = syntax.ErrorAt(-1, "cannot delete from downsampled table %s: use DELETE FROM %s, which also updates its downsampled data",
+			syntax.QuoteName(ref.Name), syntax.QuoteName(table.Metric))
 	}
 	return table, err
 }
@@ -86,7 +88,7 @@ func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
 func (q *query) bind(table plan.Table) error {
 	ref := q.statement.Tables[0]
 	if err := q.session.Exec(q.ctx, table.Stub(view(ref))); err != nil {
-		return fmt.Errorf("make the table of a DELETE: %w", err)
+		return fmt.Errorf("create table for DELETE: %w", err)
 	}
 	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, worker.QueryOptions{})
 	if err != nil {
@@ -103,7 +105,7 @@ func (q *query) deleteMatchers(table plan.Table) ([]*labels.Matcher, error) {
 	d := q.statement.Delete
 	for _, word := range d.Keywords() {
 		if _, ok := table.Find(word); ok {
-			return nil, syntax.ErrorAt(-1, "%s is a column of the table: write now() for the clock", word)
+			return nil, syntax.ErrorAt(-1, "%s is a column of this table; use now() for the current time", word)
 		}
 	}
 	matchers := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, table.Metric)}
@@ -117,7 +119,7 @@ func (q *query) deleteMatchers(table plan.Table) ([]*labels.Matcher, error) {
 		case column.Kind == plan.Name && column.Name != "":
 			name = labels.MetricName
 		case column.Kind != plan.Label:
-			return nil, syntax.ErrorAt(c.Position, "DELETE takes conditions on labels and time; %s is no label", c.Column)
+			return nil, syntax.ErrorAt(c.Position, "DELETE supports only conditions on labels and time; %s is not a label", c.Column)
 		}
 		m, err := labels.NewMatcher(c.Type, name, c.Value)
 		if err != nil {

@@ -250,7 +250,7 @@ var (
 	// ErrForbidden: who asks may not do it. EngineOptions.Delete may return it.
 	ErrForbidden = errors.New("forbidden")
 	// errReadOnly: not by a request that only reads.
-	errReadOnly = errors.New("the request may only read")
+	errReadOnly = errors.New("the request is read-only")
 )
 
 type metrics struct {
@@ -268,15 +268,15 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_sql_")
 	return &metrics{
-		queries:     f.CounterVec("statements_total", "SQL statements by how they ended.", "result"),
-		seconds:     f.Histogram("query_duration_seconds", "Time of SQL statements, from their start to the end of their answers.", prometheus.ExponentialBuckets(0.005, 3, 11)),
-		rows:        f.Counter("returned_rows_total", "Rows of answers to SQL statements."),
-		bytes:       f.Counter("returned_bytes_total", "Bytes of answers to SQL statements, as Arrow."),
-		files:       f.CounterVec("files_total", "Files of SQL statements: those scanned, and those that their series index excluded. What the catalog excludes is not counted.", "state"),
-		memoryRows:  f.Counter("unflushed_rows_total", "Unflushed rows that were handed to SQL statements."),
-		hashed:      f.Counter("verified_bytes_total", "Bytes of files whose checksum was verified before their first use."),
-		progressive: f.Counter("progressive_total", "SQL statements that were evaluated progressively."),
-		limits:      f.CounterVec("statements_limited_total", "SQL statements that met a limit.", "limit"),
+		queries:     f.CounterVec("statements_total", "Total number of SQL statements, by result.", "result"),
+		seconds:     f.Histogram("query_duration_seconds", "Duration of SQL statements, including sending the response.", prometheus.ExponentialBuckets(0.005, 3, 11)),
+		rows:        f.Counter("returned_rows_total", "Total number of rows returned by SQL statements."),
+		bytes:       f.Counter("returned_bytes_total", "Total bytes returned by SQL statements, measured in Arrow format."),
+		files:       f.CounterVec("files_total", "Total number of files that SQL statements scanned or pruned by series index. Files pruned by the catalog are not counted.", "state"),
+		memoryRows:  f.Counter("unflushed_rows_total", "Total number of unflushed rows passed to SQL statements."),
+		hashed:      f.Counter("verified_bytes_total", "Total size of files whose checksum was verified before their first use in SQL."),
+		progressive: f.Counter("progressive_total", "Total number of SQL statements evaluated progressively."),
+		limits:      f.CounterVec("statements_limited_total", "Total number of SQL statements that hit a limit.", "limit"),
 	}
 }
 
@@ -361,7 +361,7 @@ func (q *query) bounds() error {
 		var d *duck.Error
 		switch {
 		case !errors.As(err, &d):
-			return fmt.Errorf("compute bounds of time: %w", err)
+			return fmt.Errorf("compute time bounds: %w", err)
 		case q.command.Delete:
 			d.Position = -1 // It would be one in our own question.
 			return d

@@ -16,6 +16,7 @@ import (
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/block"
+	"herringbone/storage/human"
 )
 
 // This file writes the answer of EXPLAIN: sections of lines, indented as trees,
@@ -137,7 +138,8 @@ func (q *query) analyze(ran *totals) ([]section, error) {
 			fetched += f.BytesFetched
 		}
 	}
-	fmt.Fprintf(&b, ", files=%d of %d, bytes=%d, unflushed rows=%d, checksums verified of %d bytes", files, filesKnown(q.relations), bytes, memory, q.report.hashed)
+	fmt.Fprintf(&b, ", files=%d of %d, size=%s, unflushed rows=%d, checksums verified=%s",
+		files, filesKnown(q.relations), human.Bytes(bytes), memory, human.Bytes(q.report.hashed))
 	if fetched > 0 {
 		fmt.Fprintf(&b, ", fetched from the object store=%d bytes", fetched)
 	}
@@ -193,17 +195,17 @@ func (q *query) physicalOf(b *strings.Builder, r *relation, indent int) error {
 	line(b, indent, "UnionExec: table %q", r.ref.Name)
 	line(b, indent+1, "projection=[%s]", q.projection(r))
 	line(b, indent+1, "pruning_predicate=%s", r.predicate())
-	line(b, indent+1, "files=%d, pruned: by time %d, by partition tags %d, by metric names %d, by series index %d; opened %d",
+	line(b, indent+1, "files=%d, pruned: by time %d, by partition labels %d, by metric names %d, by series index %d; opened %d",
 		r.pruned.Known, r.pruned.Time, r.pruned.Tags, r.pruned.Names, r.pruned.bySeries, r.pruned.opened)
 	if r.table.Resolution > 0 {
-		line(b, indent+1, "AggregatesExec: buckets of %v; those that units of files share are made one", time.Duration(r.table.Resolution)*time.Millisecond)
+		line(b, indent+1, "AggregatesExec: intervals of %v; intervals that span files are merged", time.Duration(r.table.Resolution)*time.Millisecond)
 	}
 	if r.pruned.masked > 0 {
-		line(b, indent+1, "MaskExec: deletes or retention hide rows of %d files", r.pruned.masked)
+		line(b, indent+1, "MaskExec: filters deleted or expired rows in %s", human.Count(r.pruned.masked, "file"))
 	}
 	grouped := map[int]bool{}
 	for i, g := range r.groups {
-		line(b, indent+1, "DeduplicateExec: group %d, shared time=%s, the later write wins, a real value beats a staleness marker", i+1, span(g.MinT, g.MaxT))
+		line(b, indent+1, "DeduplicateExec: group %d, overlap=%s, last write wins, values take precedence over staleness markers", i+1, span(g.MinT, g.MaxT))
 		line(b, indent+2, "MergeExec: sources=%d", len(g.Sources))
 		for _, k := range g.Sources {
 			grouped[k] = true
@@ -211,7 +213,7 @@ func (q *query) physicalOf(b *strings.Builder, r *relation, indent int) error {
 				return err
 			}
 		}
-		line(b, indent+1, "ParquetExec: the same sources outside of the shared time, plain")
+		line(b, indent+1, "ParquetExec: the same sources outside the overlap, without deduplication")
 	}
 	var plain []*plan.Source
 	for i, s := range r.sources {
@@ -229,8 +231,8 @@ func (q *query) scan(b *strings.Builder, r *relation, sources []*plan.Source, in
 	for _, s := range sources {
 		if s.Memory() && r.indexed != nil {
 			f := r.indexed.trace.Figures()
-			line(b, indent, "SeriesIndexExec: rows=%d of %d series, files=%d, pages=%d, bytes=%d, from the page cache=%d, time=%s",
-				s.Rows, len(r.indexed.Refs), f.FilesOpened-f.FilesEmpty, f.PagesRead, f.BytesRead, f.PagesCached, span(s.MinT, s.MaxT))
+			line(b, indent, "SeriesIndexExec: rows=%d of %d series, files=%d, pages=%d, size=%s, from the page cache=%d, time=%s",
+				s.Rows, len(r.indexed.Refs), f.FilesOpened-f.FilesEmpty, f.PagesRead, human.Bytes(f.BytesRead), f.PagesCached, span(s.MinT, s.MaxT))
 			continue
 		}
 		if s.Memory() {
@@ -252,8 +254,8 @@ func (q *query) scan(b *strings.Builder, r *relation, sources []*plan.Source, in
 		if err != nil {
 			return err
 		}
-		line(b, indent, "ParquetExec: level=%d, files=%d, time=%s, rows=%d, row groups with matching series=%d of %d (%d of %d bytes)",
-			level, len(byLevel[level]), span(g.minT, g.maxT), g.rows, g.used, g.all, g.usedBytes, g.bytes)
+		line(b, indent, "ParquetExec: level=%d, files=%d, time=%s, rows=%d, row groups with matching series=%d of %d (%s of %s)",
+			level, len(byLevel[level]), span(g.minT, g.maxT), g.rows, g.used, g.all, human.Bytes(g.usedBytes), human.Bytes(g.bytes))
 	}
 	return nil
 }
@@ -321,8 +323,8 @@ func (q *query) verbose() string {
 				continue
 			}
 			f := s.File
-			line(&b, 1, "%s: level=%d, sequence=%d, bytes=%d, rows=%d, series=%d of %d, time=%s, label columns=[%s], in map=[%s]", f.Name, f.Level, f.Seq, f.Size, f.Rows,
-				len(s.Refs(r.minT(), r.maxT())), f.Series, span(f.MinT, f.MaxT), strings.Join(s.Columns, ", "), strings.Join(s.Mapped, ", "))
+			line(&b, 1, "%s: level=%d, sequence=%d, size=%s, rows=%d, series=%d of %d, time=%s, label columns=[%s], in map=[%s]",
+				f.Name, f.Level, f.Seq, human.Bytes(f.Size), f.Rows, len(s.Refs(r.minT(), r.maxT())), f.Series, span(f.MinT, f.MaxT), strings.Join(s.Columns, ", "), strings.Join(s.Mapped, ", "))
 		}
 	}
 	return b.String()
@@ -414,7 +416,7 @@ type profile struct {
 func parseProfile(text string) (*profile, error) {
 	var p profile
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
-		return nil, fmt.Errorf("read DuckDB's profile: %w", err)
+		return nil, fmt.Errorf("read DuckDB profile: %w", err)
 	}
 	return &p, nil
 }

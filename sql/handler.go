@@ -97,7 +97,7 @@ func (h *handler) answer(ctx context.Context, w http.ResponseWriter, tenant seri
 		}
 	default:
 		if ctx.Err() == nil {
-			h.opts.Logger.Warn("SQL answer was cut off", "tenant", tenant, "err", err)
+			h.opts.Logger.Warn("SQL response was truncated", "tenant", tenant, "err", err)
 			held.fail(err)
 		}
 		panic(http.ErrAbortHandler)
@@ -167,7 +167,7 @@ func (w *heldWriter) release() error {
 		w.released = true
 		w.to.Header().Set("Content-Type", w.format.ContentType())
 		for _, lack := range w.lack.Lack() { // No format has a place for it.
-			w.to.Header().Add("Warning", "199 herringbone "+strconv.QuoteToASCII("the answer may lack samples: "+lack))
+			w.to.Header().Add("Warning", "199 herringbone "+strconv.QuoteToASCII("the result may be incomplete: "+lack))
 		}
 		w.to.WriteHeader(http.StatusOK)
 	}
@@ -223,7 +223,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 		return nil, o, err
 	}
 	if f.Query == "" {
-		return nil, o, series.Errorf(series.ErrInvalid, "the parameter query is missing")
+		return nil, o, series.Errorf(series.ErrInvalid, `parameter "query" is required`)
 	}
 	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost
 	if out.Params, err = parseParams(f.Params); err != nil {
@@ -237,7 +237,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 	out.Whole = f.Progressive != nil && !*f.Progressive
 	out.Scan = f.Indexed != nil && !*f.Indexed
 	if f.Spreadsheet && out.format != format.CSV {
-		return nil, o, series.Errorf(series.ErrInvalid, "spreadsheet is for the format csv, and the answer would be %s", out.format)
+		return nil, o, series.Errorf(series.ErrInvalid, `parameter "spreadsheet" requires the csv format, not %s`, out.format)
 	}
 	o.Int64AsString, o.Spreadsheet = f.Int64AsString, f.Spreadsheet
 	return out, o, nil
@@ -254,7 +254,7 @@ func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {
 			return f, invalid("read JSON body", err)
 		}
 		if d.More() {
-			return f, series.Errorf(series.ErrInvalid, "more than one JSON value in the body")
+			return f, series.Errorf(series.ErrInvalid, "request body contains more than one JSON value")
 		}
 		return f, nil
 	default:
@@ -273,14 +273,14 @@ func readFields(w http.ResponseWriter, r *http.Request) (f fields, err error) {
 		}
 		b, err := strconv.ParseBool(p)
 		if err != nil {
-			return f, invalid("parameter "+name, err)
+			return f, notBoolean(name, p)
 		}
 		*to = &b
 	}
 	for name, to := range map[string]*bool{"int64_as_string": &f.Int64AsString, "spreadsheet": &f.Spreadsheet} {
 		if p := r.Form.Get(name); p != "" {
 			if *to, err = strconv.ParseBool(p); err != nil {
-				return f, invalid("parameter "+name, err)
+				return f, notBoolean(name, p)
 			}
 		}
 	}
@@ -292,7 +292,17 @@ func invalid(doing string, err error) error {
 	if errors.As(err, new(*http.MaxBytesError)) {
 		return fmt.Errorf("%s: %w", doing, err)
 	}
+	if wrong := new(json.UnmarshalTypeError); errors.As(err, &wrong) { // Its own message names Go types.
+		if wrong.Field == "" {
+			return series.Errorf(series.ErrInvalid, "%s: expected an object, got %s", doing, wrong.Value)
+		}
+		return series.Errorf(series.ErrInvalid, "%s: field %q must be a %s, got %s", doing, wrong.Field, wrong.Type.Kind(), wrong.Value)
+	}
 	return series.Errorf(series.ErrInvalid, "%s: %w", doing, err)
+}
+
+func notBoolean(name, value string) error {
+	return series.Errorf(series.ErrInvalid, "parameter %q must be true or false, got %.40q", name, value)
 }
 
 // parseTimeout takes Go's and Prometheus' durations and plain seconds.
@@ -339,7 +349,7 @@ func parseParams(raw json.RawMessage) (p duck.Params, err error) {
 			}
 		}
 	default:
-		return p, series.Errorf(series.ErrInvalid, "params is neither a JSON array nor an object")
+		return p, series.Errorf(series.ErrInvalid, "params must be a JSON array or object")
 	}
 	return p, nil
 }
@@ -351,7 +361,7 @@ func parseParam(v any) (any, error) {
 		case nil, bool, string:
 			return v, nil
 		}
-		return nil, series.Errorf(series.ErrInvalid, "a value must be a string, a number, a boolean or null")
+		return nil, series.Errorf(series.ErrInvalid, "value must be a string, number, boolean or null")
 	}
 	if i, err := strconv.ParseInt(n.String(), 10, 64); err == nil {
 		return i, nil
@@ -361,7 +371,7 @@ func parseParam(v any) (any, error) {
 	}
 	f, err := n.Float64()
 	if err != nil {
-		return nil, series.Errorf(series.ErrInvalid, "number %.40s: %w", n, err)
+		return nil, series.Errorf(series.ErrInvalid, "number %.40s is out of range", n)
 	}
 	return f, nil
 }

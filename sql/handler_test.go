@@ -21,10 +21,12 @@ func TestSpreadsheetParameter(t *testing.T) {
 		{form, "query=SELECT+1&format=csv", false, ""},
 		{form, "query=SELECT+1&format=csv&spreadsheet=true", true, ""},
 		{form, "query=SELECT+1&format=parquet&spreadsheet=false", false, ""},
-		{form, "query=SELECT+1&format=parquet&spreadsheet=true", false, "the format csv"},
-		{form, "query=SELECT+1&format=csv&spreadsheet=excel", false, "parameter spreadsheet"},
+		{form, "query=SELECT+1&format=parquet&spreadsheet=true", false, "the csv format"},
+		{form, "query=SELECT+1&format=csv&spreadsheet=excel", false, `parameter "spreadsheet" must be true or false`},
 		{object, `{"query": "SELECT 1", "format": "csv", "spreadsheet": true}`, true, ""},
-		{object, `{"query": "SELECT 1", "spreadsheet": true}`, false, "would be json"},
+		{object, `{"query": "SELECT 1", "spreadsheet": true}`, false, "not json"},
+		{object, `{"query": "SELECT 1", "spreadsheet": "yes"}`, false, `field "spreadsheet" must be a bool, got string`},
+		{object, `["SELECT 1"]`, false, "expected an object, got array"},
 	} {
 		r := httptest.NewRequest("POST", "/api/v1/sql", strings.NewReader(c.body))
 		r.Header.Set("Content-Type", c.kind)

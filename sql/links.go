@@ -59,7 +59,7 @@ func (v *checkedFiles) Link(ctx context.Context, f *catalog.File, add func(path 
 			return hashed, err
 		}
 	}
-	return hashed, series.Errorf(series.ErrCorrupt, "file %s disappears each time, or every copy of it is damaged", f.Name)
+	return hashed, series.Errorf(series.ErrCorrupt, "file %s keeps disappearing from the cache, or every copy of it is corrupt", f.Name)
 }
 
 // verify returns the path of a file whose bytes are those the catalog recorded.
@@ -93,11 +93,11 @@ func identify(path string, f *catalog.File) (identity, error) {
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return identity{}, series.Errorf(series.ErrCorrupt, "file %s is in the catalog and not in the bucket", f.Name)
+		return identity{}, series.Errorf(series.ErrCorrupt, "file %s is listed in the catalog but missing from the bucket", f.Name)
 	case err != nil:
-		return identity{}, fmt.Errorf("look at file %s: %w", f.Name, series.Classify(err))
+		return identity{}, fmt.Errorf("stat file %s: %w", f.Name, series.Classify(err))
 	case info.Size() != f.Size:
-		return identity{}, series.Errorf(series.ErrCorrupt, "file %s has %d bytes, the catalog says %d", f.Name, info.Size(), f.Size)
+		return identity{}, series.Errorf(series.ErrCorrupt, "file %s is corrupt: size is %d bytes, but the catalog records %d", f.Name, info.Size(), f.Size)
 	}
 	id := identity{size: info.Size(), modified: info.ModTime().UnixNano()}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
@@ -117,7 +117,7 @@ func hash(path string, f *catalog.File) error {
 		return fmt.Errorf("read file %s: %w", f.Name, series.Classify(err))
 	}
 	if sum := [32]byte(h.Sum(nil)); sum != f.SHA256 {
-		return series.Errorf(series.ErrCorrupt, "file %s has SHA-256 %x, the catalog says %x", f.Name, sum[:8], f.SHA256[:8])
+		return series.Errorf(series.ErrCorrupt, "file %s is corrupt: SHA-256 is %x, but the catalog records %x", f.Name, sum[:8], f.SHA256[:8])
 	}
 	return nil
 }

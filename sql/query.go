@@ -16,6 +16,7 @@ import (
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -207,7 +208,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 		timeout = most.Timeout
 	}
 	if timeout < 0 || timeout > most.Longest {
-		return nil, series.Errorf(series.ErrInvalid, "timeout %v: the longest is %v", timeout, most.Longest)
+		return nil, series.Errorf(series.ErrInvalid, "timeout %v exceeds the maximum of %v (sql.max_timeout)", timeout, most.Longest)
 	}
 	ctx, span := instrument.Trace(ctx, "SQL statement")
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -405,7 +406,7 @@ func (q *query) progressive() *progress {
 		sources = append(sources, r.memory)
 	}
 	if len(sources) < 2 {
-		q.report.notProgressive = fmt.Sprintf("there are only %d files and rows in memory", len(sources))
+		q.report.notProgressive = fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source"))
 		return nil
 	}
 	p.ordered = plan.Order(sources, p.desc)
@@ -422,9 +423,9 @@ func (q *query) whetherProgressive() (p *progress, why string) {
 	case len(q.relations) != 1 || len(st.Tables) != 1:
 		return nil, st.WhyNotTop
 	case aggregated(q.relations):
-		return nil, "it reads aggregates"
+		return nil, "it reads downsampled data"
 	case st.Top != nil && st.Top.Rows > maxBuffered:
-		return nil, fmt.Sprintf("LIMIT and OFFSET are above %d", maxBuffered)
+		return nil, fmt.Sprintf("LIMIT plus OFFSET exceeds %d", maxBuffered)
 	case st.Top != nil:
 		want := st.Top.Limit
 		return &progress{
@@ -436,7 +437,7 @@ func (q *query) whetherProgressive() (p *progress, why string) {
 	}
 	why = st.WhyNotTop
 	if st.WhyNotLast != "" && st.WhyNotLast != why {
-		why += "; as last value of each series: " + st.WhyNotLast
+		why += "; as a last-value query: " + st.WhyNotLast
 	}
 	return nil, why
 }
@@ -451,10 +452,10 @@ func (q *query) lastOfEach() (*progress, string) {
 	}
 	groups, ok := q.countGroups(r, last.Group)
 	if !ok {
-		return nil, "it is grouped by a column that is no label"
+		return nil, "it groups by a column that is not a label"
 	}
 	return &progress{
-		kind: "last of each", desc: last.Desc,
+		kind: "last value per series", desc: last.Desc,
 		enough: func(batches []arrow.RecordBatch, rows int64) bool {
 			return rows >= int64(groups) && !anyNull(batches, last.Aggregates)
 		},

@@ -19,6 +19,7 @@ import (
 	"herringbone/sql/syntax"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -85,7 +86,7 @@ func (q *query) look() error {
 			slices.EqualFunc(known, again, func(a, b plan.Table) bool { return reflect.DeepEqual(a, b) })
 	}
 	if !found {
-		return series.Errorf(series.ErrOverload, "labels were added or rows deleted %d times while the query was looking for its rows", looks)
+		return series.Errorf(series.ErrOverload, "labels were added or rows were deleted during all %d attempts to plan the query; try again", looks)
 	}
 	q.engine.verified.Forget(q.snapshot)
 	for _, r := range q.relations {
@@ -102,7 +103,7 @@ func (q *query) current() error {
 	}
 	set, err := q.engine.opts.Store.Unflushed(q.ctx, q.tenant, series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64})
 	if err != nil {
-		return fmt.Errorf("look for new files: %w", err)
+		return fmt.Errorf("check for new files: %w", err)
 	}
 	return set.Close()
 }
@@ -217,9 +218,9 @@ func (q *query) addRelation(r *relation, names map[string]*relation) error {
 	key := r.schema + "." + syntax.Fold(r.ref.Name)
 	if other := names[key]; other != nil {
 		if other.table.Metric != r.table.Metric {
-			return series.Errorf(series.ErrInvalid, "tables %q and %q differ by letter case alone, which one statement cannot tell apart: use samples with __name__ = '…'", other.ref.Name, r.ref.Name)
+			return series.Errorf(series.ErrInvalid, "tables %q and %q differ only in case and cannot be used in the same statement: query the samples table with __name__ = '…' instead", other.ref.Name, r.ref.Name)
 		}
-		return series.Errorf(series.ErrInvalid, "table %q is also written %q: use one spelling in a statement", other.ref.Name, r.ref.Name)
+		return series.Errorf(series.ErrInvalid, "table %q is also spelled %q: use the same spelling throughout the statement", other.ref.Name, r.ref.Name)
 	}
 	names[key] = r
 	r.restrict()
@@ -233,7 +234,7 @@ func (q *query) loadMemory(r *relation) error {
 		return nil
 	}
 	if err := q.memory.Grow(q.ctx, loadedBytes(&r.table, r.list)); err != nil {
-		return fmt.Errorf("hand over rows in memory: %w", err)
+		return fmt.Errorf("load in-memory rows: %w", err)
 	}
 	name := fmt.Sprintf("__memory_%d", len(q.report.loaded))
 	err := q.session.Load(q.ctx, name, func(w io.Writer) (err error) {
@@ -241,7 +242,7 @@ func (q *query) loadMemory(r *relation) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("hand over rows in memory: %w", err)
+		return fmt.Errorf("load in-memory rows: %w", err)
 	}
 	q.report.loaded = append(q.report.loaded, name)
 	if r.loaded.Rows > 0 {
@@ -293,10 +294,10 @@ func (q *query) makeTable(ref syntax.Table) error {
 	q.made = append(q.made, t.Name)
 	q.report.loaded = append(q.report.loaded, name)
 	if err := q.session.Load(q.ctx, name, func(w io.Writer) error { return q.tables.Write(q.ctx, w, t, ref.Filter) }); err != nil {
-		return fmt.Errorf("make table %s: %w", t.Name, err)
+		return fmt.Errorf("create table %s: %w", t.Name, err)
 	}
 	if err := q.session.Exec(q.ctx, "CREATE VIEW "+t.View()+" AS SELECT * FROM "+name); err != nil {
-		return fmt.Errorf("name table %s: %w", t.Name, err)
+		return fmt.Errorf("create view for table %s: %w", t.Name, err)
 	}
 	return nil
 }
@@ -488,7 +489,7 @@ func (q *query) open(r *relation, files []*catalog.File) error {
 	q.report.files += len(todo)
 	if most := q.limits.MaxFiles; most > 0 && q.report.files > most {
 		q.engine.metrics.limit("files")
-		return series.Errorf(series.ErrLimit, "the query needs more than %d files: narrow its time range or its labels", most)
+		return series.Errorf(series.ErrLimit, "the query reads more than %s (sql.max_files): narrow the time range or add label filters", human.Count(most, "file"))
 	}
 	var mu sync.Mutex // Guards the fields of q and r that the goroutines change.
 	g, ctx := errgroup.WithContext(q.ctx)
@@ -586,7 +587,7 @@ func (q *query) execView(r *relation, t plan.Table, minT, maxT int64) error {
 	r.viewed = true
 	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Tests: r.tests}
 	if err := q.session.Exec(q.ctx, v.SQL(r.view)); err != nil {
-		return fmt.Errorf("make the view of table %q: %w", r.ref.Name, err)
+		return fmt.Errorf("create view for table %q: %w", r.ref.Name, err)
 	}
 	return nil
 }
@@ -650,7 +651,7 @@ func (q *query) ofView(r *relation) plan.Table {
 func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) error {
 	if r.direct { // By a step before.
 		if err := q.session.Exec(q.ctx, "DROP TABLE "+r.view); err != nil {
-			return fmt.Errorf("make table %q anew: %w", r.ref.Name, err)
+			return fmt.Errorf("recreate table %q: %w", r.ref.Name, err)
 		}
 		r.direct = false
 	}
@@ -722,7 +723,7 @@ func (q *query) makeIndexed(r *relation, minT, maxT int64) error {
 	defer done()
 	table := q.needed(r)
 	if err := q.memory.Grow(q.ctx, loadedBytes(&table, list)); err != nil {
-		return fmt.Errorf("hand over rows found by index: %w", err)
+		return fmt.Errorf("load rows selected by index: %w", err)
 	}
 	if top := q.statement.Top; top != nil && top.Nearest && len(q.relations) == 1 && !q.request.Whole {
 		list = plan.Nearest(list, top.Rows, top.Desc)
@@ -735,7 +736,7 @@ func (q *query) makeIndexed(r *relation, minT, maxT int64) error {
 	text := ""
 	if direct {
 		if text, r.indexed.Memory, err = plan.MemoryValues(table, list); err != nil {
-			return fmt.Errorf("write out rows found by index: %w", err)
+			return fmt.Errorf("write rows selected by index: %w", err)
 		}
 	}
 	if text != "" {
@@ -747,7 +748,7 @@ func (q *query) makeIndexed(r *relation, minT, maxT int64) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("hand over rows found by index: %w", err)
+		return fmt.Errorf("load rows selected by index: %w", err)
 	}
 	q.report.loaded = append(q.report.loaded, name)
 	r.sources, r.groups = []*plan.Source{memorySource(name, &r.indexed.Memory)}, nil

@@ -113,9 +113,9 @@ func (ts *systemSchema) metric(name string) (catalog.Table, error) {
 	case 1:
 		return found[0], nil
 	case 0:
-		return catalog.Table{}, syntax.ErrorAt(-1, "there is no table %q: SHOW TABLES lists the metrics", name)
+		return catalog.Table{}, syntax.ErrorAt(-1, "table %q does not exist; use SHOW TABLES to list the metrics", name)
 	default:
-		return catalog.Table{}, syntax.ErrorAt(-1, "%q may be any of %d metrics that differ by letter case: write it as it is", name, len(found))
+		return catalog.Table{}, syntax.ErrorAt(-1, "table name %q is ambiguous: %d metrics differ only in case; use the exact spelling", name, len(found))
 	}
 }
 
@@ -190,7 +190,7 @@ func findMade(ref syntax.Table) (t Made, ok bool, err error) {
 			}
 			names[i] = t.Name
 		}
-		return t, false, syntax.ErrorAt(-1, "there is no table system.%s, only %s", ref.Name, strings.Join(names, ", "))
+		return t, false, syntax.ErrorAt(-1, "table system.%s does not exist; available tables: %s", ref.Name, strings.Join(names, ", "))
 	case (schema == "" || schema == main) && strings.EqualFold(ref.Name, Exemplars):
 		return exemplars, true, nil
 	}

@@ -160,7 +160,7 @@ func TestPrometheusFeatureNames(t *testing.T) {
 	}
 	for _, name := range names {
 		out, err := exec.CommandContext(t.Context(), adapterBinary, "check-config", "--enable-feature="+name).CombinedOutput()
-		if err != nil && !strings.Contains(string(out), "a part of Prometheus that Herringbone does not have") {
+		if err != nil && !strings.Contains(string(out), "unsupported Prometheus feature") {
 			t.Errorf("%s: %v %s", name, err, out)
 		}
 	}

@@ -302,7 +302,7 @@ func (h *history) deleteRows() {
 	h.note("%s", text)
 	// One that ran out of time may have happened; again it does nothing more.
 	if _, err := patient(func() (sqlAnswer, error) { return h.sqlRows(text) }); err != nil {
-		if strings.Contains(err.Error(), "there is no table") || strings.Contains(err.Error(), `\"job\" not found`) {
+		if strings.Contains(err.Error(), "does not exist; use SHOW TABLES") || strings.Contains(err.Error(), `\"job\" not found`) {
 			return // No series has been written that has it.
 		}
 		h.t.Fatal(err)

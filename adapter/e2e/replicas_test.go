@@ -188,7 +188,7 @@ func TestReplicasCrash(t *testing.T) {
 		}
 		return nil
 	})
-	if text, err := r.node.get(question + "&partial_response=true"); err != nil || !strings.Contains(string(text), "may lack samples") {
+	if text, err := r.node.get(question + "&partial_response=true"); err != nil || !strings.Contains(string(text), "may be incomplete") {
 		t.Errorf("a partial answer: %v, %s", err, text)
 	}
 	await(t, "notice of the nodes that are lost, before their leases end", 20*time.Second, func() error {

@@ -74,7 +74,7 @@ func TestSQLPlans(t *testing.T) {
 		[]string{"files=12, pruned: by time 10, ", "no progressive evaluation: .+"}, nil)
 	d.wantPlan("EXPLAIN SELECT count(*) FROM steady WHERE host = 'nobody'", []string{"by series index 12; opened 0"}, nil)
 	d.wantPlan("EXPLAIN VERBOSE "+top, []string{`files:   default/samples/.*\.parquet: level=0`}, nil, "indexed", "false")
-	d.wantPlan("EXPLAIN ANALYZE SELECT host, last(value, time) FROM steady GROUP BY host", []string{"ProgressiveEvalExec: last of each", "files=1 of 12", "rows=2,"}, nil)
+	d.wantPlan("EXPLAIN ANALYZE SELECT host, last(value, time) FROM steady GROUP BY host", []string{"ProgressiveEvalExec: last value per series", "files=1 of 12", "rows=2,"}, nil)
 	d.wantPlan("EXPLAIN ANALYZE SELECT host, last(value, time) FROM steady WHERE value < 3 GROUP BY host", []string{"no progressive evaluation"}, nil)
 
 	write("steady", 5, 3_600_000) // Again, other times of it once more: in memory.

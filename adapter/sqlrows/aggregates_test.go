@@ -145,10 +145,10 @@ func (h aggregates) tables(name string) {
 		h.t.Error(diff)
 	}
 	plan := strings.Join(h.mustAsk(sql.Request{SQL: "EXPLAIN ANALYZE VERBOSE SELECT * FROM " + name + " ORDER BY time DESC LIMIT 3"}), "\n")
-	if !strings.Contains(plan, "AggregatesExec") || !strings.Contains(plan, "no progressive evaluation: it reads aggregates") {
+	if !strings.Contains(plan, "AggregatesExec") || !strings.Contains(plan, "no progressive evaluation: it reads downsampled data") {
 		h.t.Error(plan)
 	}
-	if _, err := h.ask(sql.Request{SQL: `FROM "c@7m"`}); err == nil || !strings.Contains(err.Error(), `there is no table "c@7m"`) {
+	if _, err := h.ask(sql.Request{SQL: `FROM "c@7m"`}); err == nil || !strings.Contains(err.Error(), `table "c@7m" does not exist`) {
 		h.t.Error(err)
 	}
 	if got := h.mustAsk(sql.Request{SQL: "SELECT count(*) FROM " + name + " WHERE count = 0"}); got[0] != "0" {

@@ -78,14 +78,14 @@ func TestSQLRefusedDelete(t *testing.T) {
 	r := newDeleteRig(t)
 	for statement, want := range map[string]string{
 		"DELETE FROM m WHERE value > 3":                                 "conditions on labels",
-		"DELETE FROM m WHERE value = 'x'":                               "value is no label",
+		"DELETE FROM m WHERE value = 'x'":                               "value is not a label",
 		"DELETE FROM m WHERE nosuch = 'x'":                              "nosuch",
-		"DELETE FROM nosuch WHERE true":                                 "there is no table",
+		"DELETE FROM nosuch WHERE true":                                 `table "nosuch" does not exist`,
 		"DELETE FROM m WHERE time < 'garbage'":                          "garbage",
 		"DELETE FROM m WHERE time < 5":                                  "Cannot compare",
-		"DELETE FROM system.files WHERE true":                           "cannot be deleted",
-		"DELETE FROM exemplars WHERE true":                              "cannot be deleted",
-		"EXPLAIN ANALYZE DELETE FROM m WHERE true":                      "leave ANALYZE out",
+		"DELETE FROM system.files WHERE true":                           "cannot delete from",
+		"DELETE FROM exemplars WHERE true":                              "cannot delete from",
+		"EXPLAIN ANALYZE DELETE FROM m WHERE true":                      "use EXPLAIN without ANALYZE",
 		"DELETE FROM m WHERE job = 'a' AND time < now() - INTERVAL 'x'": "",
 	} {
 		_, err := r.ask(sql.Request{SQL: statement, Writes: true})

@@ -75,7 +75,7 @@ func TestSQLNamesLabelsAlike(t *testing.T) {
 		"SELECT pod, label_Pod FROM m_": "a|b", "SELECT Pod, label_pod FROM m_": "b|a", "SELECT pod FROM m_ WHERE label_Pod = 'b'": "a",
 		"SELECT * EXCLUDE (time, value, pod) FROM m_": "b", "SELECT * EXCLUDE (time, value, Pod) FROM m_": "a",
 	})
-	if _, err := r.ask(sql.Request{SQL: "SELECT pod, Pod FROM m_"}); err == nil || !strings.Contains(err.Error(), `write "label_pod"`) {
+	if _, err := r.ask(sql.Request{SQL: "SELECT pod, Pod FROM m_"}); err == nil || !strings.Contains(err.Error(), `the second as "label_pod"`) {
 		t.Errorf("two labels by one name: %v", err)
 	}
 }

@@ -129,7 +129,7 @@ type valueCounter struct {
 func countValues(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 	label := text(n.Param)
 	if !model.UTF8Validation.IsValidLabelName(label) {
-		return fallback("count_values has a bad label name")
+		return fallback("count_values has an invalid label name")
 	}
 	by := newGrouping(n)
 	if !n.Without {
@@ -274,7 +274,7 @@ func selectSeries(e *Evaluator, n *parser.AggregateExpr, out Sink) error {
 		return err
 	}
 	if slices.ContainsFunc(params, func(v float64) bool { return !(math.Abs(v) < math.MaxInt64) }) {
-		return fallback("a parameter of %s is not a number, or too large", n.Op)
+		return fallback("a parameter of %s is NaN or too large", n.Op)
 	}
 	g, err := newGrouped(e, n)
 	if err != nil {

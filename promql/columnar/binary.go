@@ -217,7 +217,7 @@ func match(e *Evaluator, n *parser.BinaryExpr, out Sink) error {
 func checkMatches(m *parser.VectorMatching, many, one *side, ones map[string][]int) error {
 	for _, rows := range ones {
 		if one.overlap(rows) {
-			return fallback("series may match several others")
+			return fallback("a series may match more than one other series")
 		}
 	}
 	if m.Card != parser.CardOneToOne {
@@ -225,7 +225,7 @@ func checkMatches(m *parser.VectorMatching, many, one *side, ones map[string][]i
 	}
 	for key, rows := range many.byKey() {
 		if len(ones[key]) > 0 && many.overlap(rows) {
-			return fallback("series may match several others")
+			return fallback("a series may match more than one other series")
 		}
 	}
 	return nil
@@ -274,7 +274,7 @@ func (m *matched) insert(r Row, i int, many *side) error {
 			take(from.taken, many.List[from.last].Values)
 		}
 		if from.last = i; take(from.taken, many.List[i].Values) {
-			return fallback("matches may have the same labels")
+			return fallback("matched series may have identical labels")
 		}
 	}
 	for k, v := range r.Values {
@@ -413,7 +413,7 @@ func union(left, right []Row) ([]Row, error) {
 			case isAbsent(left[at].Values[k]):
 				left[at].Values[k] = v
 			default:
-				return nil, fallback("series have the same labels")
+				return nil, fallback("series have identical labels")
 			}
 		}
 	}

@@ -213,7 +213,7 @@ func labelReplace(e *Evaluator, n *parser.Call, out Sink) error {
 	target, replacement, source := text(n.Args[1]), text(n.Args[2]), text(n.Args[3])
 	pattern, err := regexp.Compile("^(?s:" + text(n.Args[4]) + ")$")
 	if err != nil {
-		return fallback("label_replace has a bad regular expression")
+		return fallback("label_replace has an invalid regular expression")
 	}
 	return relabel(e, n, target, out, func(metric labels.Labels) (string, bool) {
 		value := metric.Get(source)
@@ -228,7 +228,7 @@ func labelJoin(e *Evaluator, n *parser.Call, out Sink) error {
 	values := make([]string, len(n.Args)-3)
 	for _, source := range n.Args[3:] {
 		if !model.UTF8Validation.IsValidLabelName(text(source)) {
-			return fallback("label_join has a bad label name")
+			return fallback("label_join has an invalid label name")
 		}
 	}
 	return relabel(e, n, target, out, func(metric labels.Labels) (string, bool) {
@@ -242,7 +242,7 @@ func labelJoin(e *Evaluator, n *parser.Call, out Sink) error {
 // relabel sets a label of all series for which value has one.
 func relabel(e *Evaluator, n *parser.Call, target string, out Sink, value func(labels.Labels) (string, bool)) error {
 	if !model.UTF8Validation.IsValidLabelName(target) {
-		return fallback("%s has a bad label name", n.Func.Name)
+		return fallback("%s has an invalid label name", n.Func.Name)
 	}
 	builder := labels.NewBuilder(labels.EmptyLabels())
 	unique := distinct{}

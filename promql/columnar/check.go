@@ -11,7 +11,7 @@ import (
 // evaluates.
 func Check(expr parser.Expr, o Options) error {
 	if expr.Type() != parser.ValueTypeVector {
-		return fallback("the answer is not an instant vector")
+		return fallback("the result is not an instant vector")
 	}
 	selectors := 0
 	parser.Inspect(expr, func(n parser.Node, _ []parser.Node) error {
@@ -21,7 +21,7 @@ func Check(expr parser.Expr, o Options) error {
 		return nil
 	})
 	if selectors == 0 {
-		return fallback("there is no selector")
+		return fallback("the query has no selector")
 	}
 	return check(&o, expr, false)
 }
@@ -63,9 +63,9 @@ func checkAggregation(n *parser.AggregateExpr) error {
 	case !slices.Contains(aggregations, n.Op):
 		return fallback("%s", n.Op)
 	case n.Op == parser.LIMIT_RATIO && !constant:
-		return fallback("%s with a parameter that is not a number", n.Op)
+		return fallback("%s has a non-numeric parameter", n.Op)
 	case n.Param != nil && hasFixedTime(n.Param):
-		return fallback("a fixed time within a parameter") // The engine forgets that it is fixed.
+		return fallback("a parameter uses the @ modifier") // The engine forgets that it is fixed.
 	}
 	return nil
 }
@@ -109,13 +109,13 @@ func checkBinary(o *Options, n *parser.BinaryExpr) error {
 	switch {
 	case vectors && n.Op.IsSetOperator():
 		if n.Op == parser.LOR && o.LateNames {
-			return fallback("or with delayed name removal")
+			return fallback("the or operator is used with delayed name removal")
 		}
 		return nil
 	case arithmetic[n.Op] == nil:
-		return fallback("the operator %s", n.Op)
+		return fallback("unsupported operator %s", n.Op)
 	case n.VectorMatching != nil && (n.VectorMatching.FillValues.LHS != nil || n.VectorMatching.FillValues.RHS != nil):
-		return fallback("fill modifiers")
+		return fallback("the query uses fill modifiers")
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ func checkBinary(o *Options, n *parser.BinaryExpr) error {
 // checkSubquery is check for the node of a subquery alone.
 func checkSubquery(n *parser.SubqueryExpr) error {
 	if hasFixedTime(n.Expr) {
-		return fallback("a fixed time within a subquery")
+		return fallback("a subquery uses the @ modifier")
 	}
 	return nil
 }
@@ -139,11 +139,11 @@ func checkCall(n *parser.Call, once bool) error {
 		}
 		m := asSelector(n, at).Args[at].(*parser.MatrixSelector)
 		if m.VectorSelector.(*parser.VectorSelector).Timestamp != nil && !once {
-			return fallback("%s of a fixed window at several steps", name)
+			return fallback("%s is applied to a fixed window at multiple steps", name)
 		}
 		return nil
 	case name == "timestamp" && offsetFromFixed(n.Args[0]):
-		return fallback("timestamp of a selector with @ and offset") // The engine forgets the offset.
+		return fallback("timestamp is applied to a selector with both @ and offset") // The engine forgets the offset.
 	case n.Type() == parser.ValueTypeScalar:
 		if name == "scalar" || name == "time" || name == "pi" {
 			return nil
@@ -151,7 +151,7 @@ func checkCall(n *parser.Call, once bool) error {
 	case hasCall(n):
 		return nil
 	}
-	return fallback("the function %s", name)
+	return fallback("unsupported function %s", name)
 }
 
 func offsetFromFixed(n parser.Expr) bool {

@@ -404,7 +404,7 @@ func (d distinct) Add(metric labels.Labels) error {
 	before := len(d)
 	d[metric.Hash()] = struct{}{}
 	if len(d) == before {
-		return fallback("series have the same labels")
+		return fallback("series have identical labels")
 	}
 	return nil
 }

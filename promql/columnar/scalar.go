@@ -34,7 +34,7 @@ func (e *Evaluator) Scalar(node parser.Expr) ([]float64, error) {
 			return e.only(n)
 		}
 	}
-	return nil, fallback("%T as a scalar", node)
+	return nil, fallback("unsupported scalar expression %s", node)
 }
 
 func (e *Evaluator) number(f func(i int) float64) ([]float64, error) {

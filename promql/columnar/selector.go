@@ -195,9 +195,9 @@ func (w *worker) load(s series.Series) error {
 	}
 	switch {
 	case w.samples.Histograms != nil:
-		return fallback("there are native histograms")
+		return fallback("the data contains native histograms")
 	case w.samples.Len() > w.Options.MaxSamples:
-		return fallback("a series has more samples than a query may hold")
+		return fallback("a series exceeds the query's sample limit")
 	}
 	if more := int64(cap(w.samples.Times)+cap(w.samples.Values))*8 - w.reserved; more > 0 {
 		w.reserved += more
@@ -325,7 +325,7 @@ type withoutStarts struct{ *windowReader }
 
 func (r withoutStarts) Compute(metric labels.Labels, s *series.Samples, values []float64) error {
 	if s.Starts != nil {
-		return fallback("there are start timestamps")
+		return fallback("the data contains start timestamps")
 	}
 	return r.windowReader.Compute(metric, s, values)
 }

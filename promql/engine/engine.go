@@ -354,15 +354,15 @@ func (q *query) checkColumnar(ctx context.Context, p *plan) error {
 	why := ""
 	switch {
 	case !ok || !q.engine.Columnar || q.source == nil:
-		why = "query.columnar is off"
+		why = "query.columnar is disabled"
 	case ctx.Value(statisticsKey{}) != nil:
-		why = "its statistics are asked for"
+		why = "query statistics were requested"
 	case q.made.unusual():
-		why = "it may make long labels"
+		why = "the query may produce long labels"
 	case !plainTime(stmt.Start) || !plainTime(stmt.End):
 		why = errFarTime.Error()
 	case p.Substitutes():
-		why = "there are aggregates that answer it"
+		why = "the query reads downsampled data"
 	default:
 		return nil
 	}
@@ -405,13 +405,13 @@ const (
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_promql_")
 	for _, name := range []string{"queries_split_total", "queries_split_undone_total"} { // Dashboards may name them.
-		f.Counter(name, "Always 0: range queries are evaluated whole.")
+		f.Counter(name, "Always 0. Range queries are no longer split.")
 	}
 	return &Metrics{
-		waiting:   f.Gauge("queries_waiting", "PromQL queries that wait for a slot."),
-		limit:     f.Gauge("queries_concurrent_max", "PromQL queries that may run at once."),
-		selectors: f.CounterVec("selectors_total", "Selectors of queries by what answered them: samples, or aggregates that are exact or approximate. Counted where there is a source of aggregates.", "from"),
-		evaluated: f.CounterVec("queries_evaluated_total", "PromQL queries by what evaluated them: columnar; or prometheus, which is Prometheus' engine.", "evaluator"),
+		waiting:   f.Gauge("queries_waiting", "Number of PromQL queries waiting for a slot."),
+		limit:     f.Gauge("queries_concurrent_max", "Maximum number of concurrent PromQL queries."),
+		selectors: f.CounterVec("selectors_total", "Total number of selectors evaluated, by data source: raw samples, or exact or approximate downsampled data. Counted only when downsampled data can be queried.", "from"),
+		evaluated: f.CounterVec("queries_evaluated_total", "Total number of PromQL queries, by evaluator: columnar or prometheus (the upstream engine).", "evaluator"),
 	}
 }
 
@@ -420,7 +420,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 // metric. A year in steps of ten seconds fits.
 const maxSubquerySteps = 5_000_000
 
-var errTinyStep = errors.New("step is less than a millisecond")
+var errTinyStep = errors.New("step must be at least 1ms")
 
 // checkSubqueries refuses a statement with more steps than that in a subquery
 // whose step is otherwise step.

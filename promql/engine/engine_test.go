@@ -44,11 +44,11 @@ func TestOneEvaluatorAnswersAll(t *testing.T) {
 	for text, why := range map[string]string{
 		"sum by (a) (rate(x_total[5m]))":                                   "",
 		"topk(scalar(count(x_total)), max by (b) (x_total))":               "",
-		"histogram_count(sum(h))":                                          "the function histogram_count",
-		"sum(rate(x_total[5m])) + on () sum(rate(h[5m]))":                  "there are native histograms",
-		"sum by (a) (x_total) * on (a) group_right () rate(h[5m])":         "there are native histograms",
-		"label_replace(x_total, \"b\", \"\", \"\", \"\")":                  "series have the same labels",
-		"max by (b) (x_total) + on (a) group_left () sum by (b) (x_total)": "series may match several others",
+		"histogram_count(sum(h))":                                          "unsupported function histogram_count",
+		"sum(rate(x_total[5m])) + on () sum(rate(h[5m]))":                  "the data contains native histograms",
+		"sum by (a) (x_total) * on (a) group_right () rate(h[5m])":         "the data contains native histograms",
+		"label_replace(x_total, \"b\", \"\", \"\", \"\")":                  "series have identical labels",
+		"max by (b) (x_total) + on (a) group_left () sum by (b) (x_total)": "a series may match more than one other series",
 	} {
 		_, want := ask(t, q, text, false, 1_000_000, nil)
 		by := map[bool]string{true: byColumns, false: byPrometheus}[why == ""]

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/storage"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -59,7 +60,7 @@ func (x *Explanation) Answer(verbose bool) *Explained {
 	p := planner{rest: x.selectors, choices: x.choices, verbose: verbose}
 	e.Plan = p.node(x.expr)
 	if len(x.others.Selections()) > 0 {
-		other := &PlanNode{Type: "selector", Expr: "of functions"}
+		other := &PlanNode{Type: "selector", Expr: "series read by functions"}
 		p.reads(other, x.others)
 		e.Plan.Children = append(e.Plan.Children, other)
 	}
@@ -83,15 +84,15 @@ func (x *Explanation) writeTotals(b *strings.Builder, t *ExplainTotals) {
 		fmt.Fprintf(b, "instant query at %s\n", planTime(x.start.UnixMilli()))
 	} else {
 		steps := x.end.Sub(x.start)/x.step + 1
-		fmt.Fprintf(b, "range query from %s to %s, %d steps of %s\n", planTime(x.start.UnixMilli()), planTime(x.end.UnixMilli()), steps, x.step)
+		fmt.Fprintf(b, "range query from %s to %s, %s of %s\n", planTime(x.start.UnixMilli()), planTime(x.end.UnixMilli()), human.Count(steps, "step"), x.step)
 	}
 	fmt.Fprintf(b, "evaluator: %s%s\n", x.evaluator, because(x.because))
 	if t.Results != "" {
 		fmt.Fprintf(b, "results: %s\n", t.Results)
 	}
-	fmt.Fprintf(b, "total: %.6f s (queued %.6f s before), %d files opened, %d pages of %d bytes read, %d pages from cache, %d samples decoded, %d returned\n",
-		t.Seconds, t.QueuedSeconds, t.FilesOpened, t.PagesRead, t.BytesRead, t.PagesCached, t.SamplesDecoded, t.SamplesReturned)
-	fmt.Fprintf(b, "result: %d series, %d points; %d samples evaluated, %d held at once\n", t.Series, t.Points, t.Samples, t.PeakSamples)
+	fmt.Fprintf(b, "total: %.6f s (plus %.6f s queued), %s opened, %s read (%s), %s from cache, %s decoded, %d returned\n",
+		t.Seconds, t.QueuedSeconds, human.Count(t.FilesOpened, "file"), human.Count(t.PagesRead, "page"), human.Bytes(t.BytesRead), human.Count(t.PagesCached, "page"), human.Count(t.SamplesDecoded, "sample"), t.SamplesReturned)
+	fmt.Fprintf(b, "result: %d series, %s; %s evaluated, peak %d in memory\n", t.Series, human.Count(t.Points, "point"), human.Count(t.Samples, "sample"), t.PeakSamples)
 	for _, text := range append(append([]string(nil), t.Warnings...), t.Infos...) {
 		fmt.Fprintf(b, "note: %s\n", text)
 	}
@@ -390,20 +391,20 @@ func (n *PlanNode) writeText(b *strings.Builder, depth int) {
 	}
 	if s := n.Storage; s != nil {
 		fmt.Fprintf(b, "%stime: %s to %s\n", indent, n.MinTime, n.MaxTime)
-		fmt.Fprintf(b, "%sfiles: %d known, pruned %d by time, %d by partition, %d by name; %d opened, %d of them without a matching series\n",
+		fmt.Fprintf(b, "%sfiles: %d total, pruned %d by time, %d by partition, %d by name; %d opened, %d of them without a matching series\n",
 			indent, s.FilesKnown, s.PrunedByTime, s.PrunedByTags, s.PrunedByNames, s.FilesOpened, s.FilesEmpty)
 		fmt.Fprintf(b, "%sseries: %d in memory, %d in files\n", indent, s.SeriesInMemory, s.SeriesInFiles)
-		fmt.Fprintf(b, "%sread: %d pages of %d bytes, %d samples decoded, %d pages from cache; %d samples returned\n",
-			indent, s.PagesRead, s.BytesRead, s.SamplesDecoded, s.PagesCached, s.SamplesReturned)
+		fmt.Fprintf(b, "%sread: %s (%s), %s decoded, %s from cache; %s returned\n",
+			indent, human.Count(s.PagesRead, "page"), human.Bytes(s.BytesRead), human.Count(s.SamplesDecoded, "sample"), human.Count(s.PagesCached, "page"), human.Count(s.SamplesReturned, "sample"))
 		if s.SeriesByIndex > 0 {
-			fmt.Fprintf(b, "%sindex: %d series answered without reading samples\n", indent, s.SeriesByIndex)
+			fmt.Fprintf(b, "%sindex: %d series resolved without reading samples\n", indent, s.SeriesByIndex)
 		}
 		if s.BytesFetched > 0 {
-			fmt.Fprintf(b, "%sfetched: %d bytes from the object store\n", indent, s.BytesFetched)
+			fmt.Fprintf(b, "%sfetched: %s from the object store\n", indent, human.Bytes(s.BytesFetched))
 		}
 	}
 	for _, f := range n.Files {
-		fmt.Fprintf(b, "%sfile %s: level %d, %d rows, %s to %s, %d matching series\n", indent, f.Name, f.Level, f.Rows, f.MinTime, f.MaxTime, f.Series)
+		fmt.Fprintf(b, "%sfile %s: level %d, %s, %s to %s, %d matching series\n", indent, f.Name, f.Level, human.Count(f.Rows, "row"), f.MinTime, f.MaxTime, f.Series)
 	}
 	for _, c := range n.Children {
 		c.writeText(b, depth+1)

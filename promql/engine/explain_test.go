@@ -22,7 +22,7 @@ func TestExplainFiles(t *testing.T) {
 		if got := strings.Contains(b.String(), "file day/L0-x.parquet: level 0, 7 rows"); got != verbose || (len(n.Files) == 1) != verbose {
 			t.Errorf("verbose %v: %+v\n%s", verbose, n.Files, b.String())
 		}
-		if want := "files: 3 known, pruned 1 by time, 1 by partition, 0 by name; 1 opened, 0 of them"; !strings.Contains(b.String(), want) {
+		if want := "files: 3 total, pruned 1 by time, 1 by partition, 0 by name; 1 opened, 0 of them"; !strings.Contains(b.String(), want) {
 			t.Errorf("no %q in\n%s", want, b.String())
 		}
 	}

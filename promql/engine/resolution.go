@@ -50,7 +50,7 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 	case s.samples != "":
 		c.Why = s.samples
 	case limit.kind == limitRaw:
-		c.Why = "samples were asked for"
+		c.Why = "raw samples were requested"
 	default:
 		take(c, s, known, dropped, limit)
 	}
@@ -59,7 +59,7 @@ func choose(s *selector, known []aggregate.Resolution, limit Limit) (*queryable.
 		return c, nil
 	}
 	if !madeOf(c.DroppedBelow, dropped) {
-		c.Why = "the kept resolutions have no common one"
+		c.Why = "the stored resolutions cannot be combined"
 	}
 	if s.samples != "" || limit.kind == limitRaw || !madeOf(c.DroppedBelow, dropped) {
 		return nil, &queryable.SamplesDroppedError{Expr: s.node.String(), Why: c.Why, DroppedBelow: c.DroppedBelow}
@@ -103,13 +103,13 @@ func refusal(s *selector, resolution int64, limit Limit) string {
 	case limit.kind == limitForced && resolution > limit.millis:
 		return queryable.MillisText(resolution) + " is coarser than max_source_resolution"
 	case limit.kind != limitForced && s.grid%resolution != 0:
-		return fmt.Sprintf("times and ranges are not multiples of %s, but of %s", queryable.MillisText(resolution), queryable.MillisText(s.grid))
+		return fmt.Sprintf("times and ranges are not aligned to %s, only to %s", queryable.MillisText(resolution), queryable.MillisText(s.grid))
 	}
 	return ""
 }
 
 // errReplaced says that samples were dropped after it was chosen what to read.
-var errReplaced = series.Errorf(series.ErrNotReady, "samples were replaced by aggregates while the query ran; try again")
+var errReplaced = series.Errorf(series.ErrNotReady, "raw samples were replaced by downsampled data while the query ran; try again")
 
 // warning is the annotation of an approximate answer.
 func warning(c *queryable.Choice, s *selector) error {
@@ -117,7 +117,7 @@ func warning(c *queryable.Choice, s *selector) error {
 	if c.DroppedBelow < c.Resolution {
 		cure += ", or omit max_source_resolution"
 	}
-	return fmt.Errorf("%w: approximate: %s is answered from aggregates of %s, whose buckets do not fit its windows; %s",
+	return fmt.Errorf("%w: approximate result: %s uses data downsampled to %s, whose intervals do not align with the query windows; %s",
 		annotations.PromQLWarning, s.node.String(), queryable.MillisText(c.Resolution), cure)
 }
 
@@ -172,7 +172,7 @@ func (l Limit) of(step time.Duration) Limit {
 }
 
 // errFarTime: the arithmetic of times would overflow.
-var errFarTime = errors.New("the range is too far from now")
+var errFarTime = errors.New("the time range is too far from the present")
 
 // selector is one selector of a statement and what its use asks of aggregates.
 type selector struct {
@@ -267,7 +267,7 @@ func (v *surveyor) instant(n *parser.VectorSelector, parent parser.Node, s scope
 	found := v.selector(n, s, v.lookback)
 	found.column, found.reads = queryable.ColumnLast, aggregate.Last
 	if call, ok := parent.(*parser.Call); ok && call.Func.Name == "start_timestamp" {
-		found.samples = "start_timestamp needs samples"
+		found.samples = "start_timestamp requires raw samples"
 	}
 }
 
@@ -277,13 +277,13 @@ func (v *surveyor) matrix(n *parser.MatrixSelector, parent parser.Node, s scope)
 	call, ok := parent.(*parser.Call)
 	switch {
 	case !ok:
-		found.samples = "the query returns a range of samples"
+		found.samples = "the query returns raw samples"
 	case v.starts && (call.Func.Name == "rate" || call.Func.Name == "increase"):
-		found.samples = "start timestamps are used"
+		found.samples = "start timestamps require raw samples"
 	default:
 		use, ok := queryable.Columns[call.Func.Name]
 		if !ok {
-			found.samples = call.Func.Name + " needs samples"
+			found.samples = call.Func.Name + " requires raw samples"
 		}
 		found.column, found.reads = use.Column, use.Reads
 	}
@@ -306,7 +306,7 @@ func (v *surveyor) selector(n *parser.VectorSelector, s scope, back time.Duratio
 	}
 	switch {
 	case s.info:
-		found.samples = "info needs samples"
+		found.samples = "info requires raw samples"
 	case n.Anchored || n.Smoothed:
 		found.samples = "the range is anchored or smoothed"
 	case !nearTime(found.minT) || !nearTime(found.maxT):

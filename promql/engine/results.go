@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/promql/columnar"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -45,8 +46,8 @@ func WithoutCache(ctx context.Context) context.Context {
 }
 
 var (
-	errNothingKept  = errors.New("no answers are kept")
-	errWithoutCache = errors.New("the request has nocache or partial_response")
+	errNothingKept  = errors.New("the results cache is disabled")
+	errWithoutCache = errors.New("the request sets nocache or partial_response")
 )
 
 // keepable decides whether the answer of a range query may be kept and put together from
@@ -129,11 +130,11 @@ func (x *Explanation) kept(r keptReport) {
 func (x *Explanation) keptText() string {
 	switch {
 	case x.unkept != "":
-		return "not kept: " + x.unkept
+		return "not cached: " + x.unkept
 	case x.results == keptReport{}:
-		return "not kept: evaluated by Prometheus' engine"
+		return "not cached: evaluated by the Prometheus engine"
 	}
-	return fmt.Sprintf("%d steps kept from earlier answers, %d evaluated", x.results.Kept, x.results.Evaluated)
+	return fmt.Sprintf("%s from cache, %d evaluated", human.Count(x.results.Kept, "step"), x.results.Evaluated)
 }
 
 // dependentError says that evaluating a part of the range may not give the same
@@ -290,7 +291,7 @@ func NewResults(changes series.Changes, size int64, reg prometheus.Registerer) *
 func (c *Results) Answer(ctx context.Context, q *keptQuery, evaluate func(first, last int64) (keptAnswer, error)) (keptAnswer, keptReport, error) {
 	version, err := c.changes.VersionOf(ctx, q.Tenant) // Before anything is read.
 	if err != nil {
-		return keptAnswer{}, keptReport{}, fmt.Errorf("ask whether kept answers hold: %w", err)
+		return keptAnswer{}, keptReport{}, fmt.Errorf("validate cached results: %w", err)
 	}
 	whole := keptSpan{q.Start, q.stepTo(q.End)}
 	next := &entry{key: q.key(), steps: whole, version: version}
@@ -366,7 +367,7 @@ func (c *Results) complete(ctx context.Context, q *keptQuery, known *entry, eval
 		return keptAnswer{}, keptReport{}, nil
 	}
 	if err := queries.Reserve(ctx, sizeOfAll(parts)); err != nil {
-		return keptAnswer{}, keptReport{}, fmt.Errorf("put an answer together: %w", err)
+		return keptAnswer{}, keptReport{}, fmt.Errorf("assemble result: %w", err)
 	}
 	return keptAnswer{Matrix: join(parts)}, r, nil
 }
@@ -434,10 +435,10 @@ type metrics struct {
 // newMetrics registers with reg, or nowhere if it is nil.
 func newMetrics(reg prometheus.Registerer, c *Results) *metrics {
 	f := instrument.New(reg, "herringbone_promql_results_")
-	f.GaugeFunc("kept", "Answers of range queries that are kept.", func() float64 { n, _ := c.use(); return float64(n) })
-	f.GaugeFunc("kept_bytes", "Memory of kept answers.", func() float64 { _, n := c.use(); return float64(n) })
-	f.GaugeFunc("kept_bytes_max", "Memory that kept answers may have.", func() float64 { return float64(c.size) })
-	steps := f.CounterVec("steps_total", "Steps of range queries whose answers can be kept, by where they came from: kept, or evaluated.", "from")
+	f.GaugeFunc("kept", "Number of range query results in the results cache.", func() float64 { n, _ := c.use(); return float64(n) })
+	f.GaugeFunc("kept_bytes", "Memory used by the results cache.", func() float64 { _, n := c.use(); return float64(n) })
+	f.GaugeFunc("kept_bytes_max", "Memory limit of the results cache.", func() float64 { return float64(c.size) })
+	steps := f.CounterVec("steps_total", "Total number of steps in cacheable range queries, by source: kept (served from the results cache) or evaluated.", "from")
 	return &metrics{kept: steps.WithLabelValues("kept"), evaluated: steps.WithLabelValues("evaluated")}
 }
 

@@ -174,7 +174,7 @@ func WithTenant(ctx context.Context, t series.Tenant) context.Context {
 	return context.WithValue(ctx, tenantKey{}, t)
 }
 
-var errNoTenant = errors.New("query without a tenant")
+var errNoTenant = errors.New("query has no tenant")
 
 // TenantOf returns the tenant that ctx carries, or else fallback. Neither is an
 // error: answering for some tenant by accident would show it another's data.
@@ -246,7 +246,7 @@ type SamplesDroppedError struct {
 }
 
 func (e *SamplesDroppedError) Error() string {
-	return fmt.Sprintf("%s: %s, but for part of the time only aggregates of %s are kept; query a later time", e.Expr, e.Why, MillisText(e.DroppedBelow))
+	return fmt.Sprintf("%s: %s, but part of the time range only has data downsampled to %s; query a more recent time range", e.Expr, e.Why, MillisText(e.DroppedBelow))
 }
 
 func (e *SamplesDroppedError) Unwrap() error { return series.ErrInvalid }
@@ -260,7 +260,7 @@ func partialWarnings(ctx context.Context) (w annotations.Annotations) {
 // AddPartialWarnings adds what series.Partial has noted of a query.
 func AddPartialWarnings(ctx context.Context, to *annotations.Annotations) {
 	for _, lack := range series.PartialOf(ctx).Lack() {
-		to.Add(fmt.Errorf("%w: the answer may lack samples: %s", annotations.PromQLWarning, lack))
+		to.Add(fmt.Errorf("%w: the result may be incomplete: %s", annotations.PromQLWarning, lack))
 	}
 }
 

@@ -81,7 +81,7 @@ func (q *querier) checkSamplesKept(ctx context.Context, t series.Tenant, query s
 	for _, m := range query.Matchers {
 		texts = append(texts, m.String())
 	}
-	return &SamplesDroppedError{Expr: "{" + strings.Join(texts, ",") + "}", Why: "samples were asked for", DroppedBelow: kept}
+	return &SamplesDroppedError{Expr: "{" + strings.Join(texts, ",") + "}", Why: "raw samples were requested", DroppedBelow: kept}
 }
 
 // sourceError is SourceError, and notes the status of an error that a retry may cure.

@@ -236,7 +236,7 @@ func (x *Tenants) VersionOf(ctx context.Context, t series.Tenant) (series.Versio
 	}
 	text, err := json.Marshal(each)
 	if err != nil {
-		return series.Version{}, fmt.Errorf("versions of tenants: %w", err)
+		return series.Version{}, fmt.Errorf("decode tenant versions: %w", err)
 	}
 	return series.Version{Others: string(text)}, nil
 }

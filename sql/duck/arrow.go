@@ -76,7 +76,7 @@ func scanArrow(conn duckdb.Connection, view string, rows array.RecordReader) (re
 	defer C.free(unsafe.Pointer(name))
 	if C.duckdb_arrow_scan(conn.Ptr, name, stream) != 0 {
 		release()
-		return nil, fmt.Errorf("scan Arrow rows as %s: DuckDB refuses the schema", view)
+		return nil, fmt.Errorf("scan Arrow rows as %s: DuckDB rejected the schema", view)
 	}
 	return release, nil
 }

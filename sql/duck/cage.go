@@ -27,7 +27,7 @@ func Supported() error {
 	if landlockABI() >= 1 {
 		return nil
 	}
-	return series.Errorf(series.ErrNotReady, "the kernel has no Landlock, or it is not switched on")
+	return series.Errorf(series.ErrNotReady, "Landlock is not supported or not enabled in this kernel")
 }
 
 // landlockABI returns the kernel's, 0 if it has none.
@@ -50,14 +50,14 @@ func build(h Hello) (Cage, error) {
 	}
 	if built.Landlock > 0 {
 		if err := restrictFiles(h.Duck.FilesDir, h.Duck.TempDir); err != nil {
-			return built, fmt.Errorf("confine by Landlock: %w", err)
+			return built, fmt.Errorf("apply Landlock rules: %w", err)
 		}
 		if err := checkFiles(h.Dir); err != nil {
-			return built, fmt.Errorf("confine by Landlock: %w", err)
+			return built, fmt.Errorf("apply Landlock rules: %w", err)
 		}
 	}
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
-		return built, fmt.Errorf("no new privileges: %w", err)
+		return built, fmt.Errorf("set no_new_privs: %w", err)
 	}
 	if err := restrictCalls(); err != nil {
 		return built, fmt.Errorf("seccomp: %w", err)
@@ -146,7 +146,7 @@ func limit(h Hello) error {
 		}
 		var got unix.Rlimit
 		if err := unix.Getrlimit(which, &got); err != nil || got != now {
-			return fmt.Errorf("limit %d reads back as %v and not %v: %w", which, got, now, err)
+			return fmt.Errorf("resource limit %d is %v, expected %v: %w", which, got, now, err)
 		}
 	}
 	return nil

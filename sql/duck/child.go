@@ -19,6 +19,8 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/ipc"
 	"github.com/apache/arrow-go/v18/arrow/memory"
+
+	"herringbone/storage/human"
 )
 
 // This file is the process that runs SQL: a copy of the node's binary in a cage.
@@ -69,11 +71,11 @@ func serve(socket *os.File) error {
 	c := &child{Frames: New(socket), requests: make(chan request)}
 	k, payload, err := c.Receive(fromParent, 0)
 	if err != nil || k != KindHello {
-		return errors.Join(err, fmt.Errorf("no hello: %w", ErrProtocol))
+		return errors.Join(err, fmt.Errorf("missing handshake: %w", ErrProtocol))
 	}
 	var h Hello
 	if err := json.Unmarshal(payload, &h); err != nil {
-		return fmt.Errorf("read hello: %w", err)
+		return fmt.Errorf("read handshake: %w", err)
 	}
 	built, err := c.settle(h)
 	if err != nil {
@@ -117,7 +119,7 @@ func (c *child) settle(h Hello) ([]byte, error) {
 	}
 	built, err := build(h)
 	if err != nil {
-		return nil, fmt.Errorf("build cage: %w", err)
+		return nil, fmt.Errorf("set up sandbox: %w", err)
 	}
 	c.opts, c.cpu = h.Duck, h.CPUSeconds
 	if err := c.reset(); err != nil {
@@ -259,7 +261,7 @@ func (c *child) query(r request) error {
 }
 
 // errSocket says that nothing can be sent to the parent any more.
-var errSocket = errors.New("write to the parent")
+var errSocket = errors.New("write to parent process")
 
 // incoming reads the rows of a load.
 type incoming struct {
@@ -276,11 +278,11 @@ func (in *incoming) Read(p []byte) (int, error) {
 		case r.kind == KindRows:
 			in.left = r.payload
 		case r.kind == KindEnd && len(r.payload) > 0:
-			in.err = fmt.Errorf("rows were cut off: %s", r.payload)
+			in.err = fmt.Errorf("row stream was truncated: %s", r.payload)
 		case r.kind == KindEnd:
 			in.err = io.EOF
 		default:
-			in.err = fmt.Errorf("request %c within rows: %w", r.kind, ErrProtocol)
+			in.err = fmt.Errorf("unexpected request %c in row stream: %w", r.kind, ErrProtocol)
 		}
 	}
 	if len(in.left) == 0 {
@@ -418,8 +420,8 @@ func writeBatch(w *ipc.Writer, b arrow.RecordBatch) error {
 // errLargeRow: what one row holds is more than a message may.
 var errLargeRow = &Error{
 	Class: OutOfRange, Position: -1,
-	Message: fmt.Sprintf("a row of the answer is larger than %d MiB, which is the most that one may have: "+
-		"list, string_agg and others like them make one value of all rows; select the rows, or aggregate fewer of them", MaxBody>>20),
+	Message: fmt.Sprintf("a result row exceeds the limit of %s: aggregates such as list and string_agg combine all rows into one value; select the rows directly or aggregate fewer of them",
+		human.Bytes(MaxBody)),
 }
 
 // writePart writes the rows from … to-1 of b, in halves where they are too large

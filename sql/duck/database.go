@@ -68,7 +68,7 @@ func (i *Instance) open(o Options) error {
 	}
 	for _, opt := range options {
 		if duckdb.SetConfig(cfg, opt[0], opt[1]) != duckdb.StateSuccess {
-			return fmt.Errorf("set %s: DuckDB refuses %q", opt[0], opt[1])
+			return fmt.Errorf("set %s: DuckDB rejected %q", opt[0], opt[1])
 		}
 	}
 	var message string
@@ -76,7 +76,7 @@ func (i *Instance) open(o Options) error {
 		return parse(message)
 	}
 	if duckdb.Connect(i.db, &i.conn) != duckdb.StateSuccess {
-		return fmt.Errorf("connect: DuckDB refuses")
+		return fmt.Errorf("failed to connect to DuckDB")
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (i *Instance) checkLocks() error {
 		return fmt.Errorf("read settings back: %w", err)
 	}
 	if want := strings.Join(wanted, " "); got != want {
-		return fmt.Errorf("settings are %s and not %s", got, want)
+		return fmt.Errorf("settings are %s, expected %s", got, want)
 	}
 	return nil
 }
@@ -301,7 +301,7 @@ func (i *Instance) Clear(ctx context.Context) error {
 	}
 	left, err := i.text("SELECT ((SELECT count(*) FROM duckdb_views() WHERE NOT internal) + (SELECT count(*) FROM duckdb_tables()))::VARCHAR")
 	if err == nil && left != "0" {
-		err = fmt.Errorf("%s tables or views are left", left)
+		err = fmt.Errorf("%s tables or views remain", left)
 	}
 	if err != nil {
 		return fmt.Errorf("clear DuckDB: %w", err)

@@ -97,7 +97,7 @@ func restrictCalls() error {
 		return fmt.Errorf("install filter of %d instructions: %w", len(program), errno)
 	}
 	if failed != 0 {
-		return fmt.Errorf("thread %d cannot get the filter", failed)
+		return fmt.Errorf("cannot apply the filter to thread %d", failed)
 	}
 	return nil
 }
@@ -111,5 +111,5 @@ func checkCalls() error {
 	if err == nil {
 		unix.Close(fd)
 	}
-	return fmt.Errorf("seccomp: socket gives %v and not %v", err, unix.EPERM)
+	return fmt.Errorf("seccomp: socket returned %v, expected %v", err, unix.EPERM)
 }

@@ -29,7 +29,7 @@ type Params struct {
 func (i *Instance) prepare(sql string, params Params) (_ duckdb.PreparedStatement, err error) {
 	var none, st duckdb.PreparedStatement
 	if strings.ContainsRune(sql, 0) {
-		return none, &Error{Class: Parser, Message: "statement holds a NUL byte", Position: strings.IndexByte(sql, 0)}
+		return none, &Error{Class: Parser, Message: "statement contains a NUL byte", Position: strings.IndexByte(sql, 0)}
 	}
 	var all duckdb.ExtractedStatements
 	defer duckdb.DestroyExtracted(&all)
@@ -38,7 +38,7 @@ func (i *Instance) prepare(sql string, params Params) (_ duckdb.PreparedStatemen
 		if text := duckdb.ExtractStatementsError(all); n == 0 && text != "" {
 			return none, parse(text)
 		}
-		return none, &Error{Class: Parser, Message: fmt.Sprintf("exactly one statement is needed, not %d", n), Position: -1}
+		return none, &Error{Class: Parser, Message: fmt.Sprintf("expected exactly one statement, got %d", n), Position: -1}
 	}
 	state := duckdb.PrepareExtractedStatement(i.conn, all, 0, &st)
 	defer func() {

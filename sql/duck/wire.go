@@ -98,7 +98,7 @@ const (
 )
 
 // ErrProtocol says that the other side does not speak the protocol.
-var ErrProtocol = errors.New("protocol broken")
+var ErrProtocol = errors.New("SQL process protocol error")
 
 // Frames reads and writes messages. Reading and writing are independent; each is
 // for one goroutine at a time.
@@ -157,11 +157,11 @@ func (f Frames) ReceiveInto(limit func(Kind) int, hint int, payload []byte) (Kin
 		}
 		k, n := Kind(head[0]&^MoreBit), int(binary.BigEndian.Uint32(head[1:]))
 		if first != 0 && k != first {
-			return 0, nil, fmt.Errorf("message %c goes on as %c: %w", first, k, ErrProtocol)
+			return 0, nil, fmt.Errorf("message %c continues as %c: %w", first, k, ErrProtocol)
 		}
 		first = k
 		if n > MaxFrame || len(payload)+n > limit(k) {
-			return 0, nil, fmt.Errorf("message %c of more than %d bytes: %w", k, limit(k), ErrProtocol)
+			return 0, nil, fmt.Errorf("message %c exceeds %d bytes: %w", k, limit(k), ErrProtocol)
 		}
 		if payload == nil && head[0]&MoreBit != 0 {
 			payload = make([]byte, 0, max(hint, n))
@@ -314,8 +314,8 @@ func (v value) decode() (any, error) {
 }
 
 // CPUMessage is what a child writes to stderr at the limit of its CPU time.
-const CPUMessage = "CPU time is over"
+const CPUMessage = "CPU time limit exceeded"
 
 // NeedsMemory names the settings that an operator can change. DuckDB spills to disk
 // only what it can.
-const NeedsMemory = "the query needs more memory than it may use (sql.max_memory or the tenant's limits.sql_memory_per_query, and sql.max_temp on disk)"
+const NeedsMemory = "the query exceeded its memory limit (sql.max_memory or the tenant's limits.sql_memory_per_query, and sql.max_temp on disk)"

@@ -128,7 +128,7 @@ func newParquet(w io.Writer, result *arrow.Schema) (Encoder, error) {
 	e := &parquetEncoder{recaster: newRecaster(result, uniqueNames(result), true), sink: &sink{w: w}}
 	columns, err := pqarrow.ToParquet(e.schema, nil, pqarrow.DefaultWriterProps())
 	if err != nil {
-		return nil, series.Errorf(series.ErrInvalid, "result as Parquet: %w", err)
+		return nil, series.Errorf(series.ErrInvalid, "encode result as Parquet: %w", err)
 	}
 	for i := range columns.NumColumns() {
 		e.perColumn = append(e.perColumn, columnProperties(columns.Column(i))...)

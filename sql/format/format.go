@@ -54,7 +54,7 @@ func Formats() []Format { return slices.Clone(formats) }
 func Parse(name string) (Format, error) {
 	f := Format(strings.ToLower(name))
 	if !slices.Contains(formats, f) {
-		return "", series.Errorf(series.ErrInvalid, "unknown format %.40q, the formats are %s", name, choices())
+		return "", series.Errorf(series.ErrInvalid, "unknown format %.40q; supported formats: %s", name, choices())
 	}
 	return f, nil
 }
@@ -130,7 +130,7 @@ func guard(e Encoder) Encoder { return guarded{e} }
 func (g guarded) Write(b arrow.RecordBatch) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = series.Errorf(series.ErrCorrupt, "batch cannot be read: %v", p)
+			err = series.Errorf(series.ErrCorrupt, "corrupt result batch: %v", p)
 		}
 	}()
 	return g.Encoder.Write(b)
@@ -139,7 +139,7 @@ func (g guarded) Write(b arrow.RecordBatch) (err error) {
 // checkColumns says whether a batch has as many columns as its schema said.
 func checkColumns(want int, b arrow.RecordBatch) error {
 	if int(b.NumCols()) != want {
-		return series.Errorf(series.ErrCorrupt, "a batch of %d columns, the result has %d", b.NumCols(), want)
+		return series.Errorf(series.ErrCorrupt, "corrupt result batch: column count is %d, expected %d", b.NumCols(), want)
 	}
 	return nil
 }
@@ -209,7 +209,7 @@ func Negotiate(param, accept string) (Format, error) {
 		}
 	}
 	if best == "" {
-		return "", series.Errorf(series.ErrInvalid, "no format for Accept %.100q, the formats are %s", accept, choices())
+		return "", series.Errorf(series.ErrInvalid, "no supported format matches the Accept header %.100q; supported formats: %s", accept, choices())
 	}
 	return best, nil
 }
@@ -432,7 +432,7 @@ func castHugeint(name string, ext extension) caster {
 			v := decimal128.New(int64(hi), lo)
 			if !v.FitsInPrecision(38) || (ext == extUhugeint && v.Sign() < 0) {
 				text := appendInt128(nil, hi, lo, ext == extHugeint, 0)
-				return nil, series.Errorf(series.ErrInvalid, "column %q: %s %s has more than 38 digits, cast it to VARCHAR", name, ext.Name(), text)
+				return nil, series.Errorf(series.ErrInvalid, "column %q: %s %s has more than 38 digits; cast it to VARCHAR", name, ext.Name(), text)
 			}
 			b.Append(v)
 		}
@@ -479,7 +479,7 @@ func castSeconds(name string, out arrow.DataType) caster {
 				b.AppendNull()
 			case v > math.MaxInt64/1000 || v < math.MinInt64/1000:
 				text := appendTimestamp(nil, int64(v), 1, false)
-				return nil, series.Errorf(series.ErrInvalid, "column %q: %s does not fit Parquet's milliseconds, cast it to VARCHAR", name, text)
+				return nil, series.Errorf(series.ErrInvalid, "column %q: %s cannot be represented in Parquet milliseconds; cast it to VARCHAR", name, text)
 			default:
 				b.Append(v * 1000)
 			}

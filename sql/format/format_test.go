@@ -182,7 +182,7 @@ func TestRefused(t *testing.T) {
 	for _, c := range []struct{ sql, format, want string }{
 		{"170141183460469231731687303715884105727::HUGEINT AS big", "arrow", `column "big": HUGEINT 170141183460469231731687303715884105727 has more than 38 digits`},
 		{"340282366920938463463374607431768211455::UHUGEINT AS big", "parquet", "UHUGEINT 340282366920938463463374607431768211455"},
-		{"'infinity'::TIMESTAMP_S AS t", "parquet", `column "t": infinity does not fit`},
+		{"'infinity'::TIMESTAMP_S AS t", "parquet", `column "t": infinity cannot be represented`},
 	} {
 		_, err := tryEncode(format.Format(c.format), run(t, d, "SELECT "+c.sql), format.Options{})
 		if !errors.Is(err, series.ErrInvalid) || !strings.Contains(err.Error(), c.want) {

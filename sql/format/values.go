@@ -389,7 +389,7 @@ func newPrinter(f arrow.Field, arr arrow.Array, wideAsText bool) (printer, spell
 	t, ext := unwrap(f)
 	arr = stored(arr)
 	if arr.DataType().ID() != t.ID() {
-		return nil, 0, series.Errorf(series.ErrCorrupt, "column %q holds %s, its schema says %s", f.Name, arr.DataType(), t)
+		return nil, 0, series.Errorf(series.ErrCorrupt, "corrupt result batch: column %q contains %s, but the schema declares %s", f.Name, arr.DataType(), t)
 	}
 	switch ext {
 	case extNone, extOther, extJSON:
@@ -822,7 +822,7 @@ var scalarNames = map[arrow.Type]string{
 func TypeName(f arrow.Field) (string, error) {
 	name, ok := typeName(f)
 	if !ok {
-		return "", series.Errorf(series.ErrInvalid, "column %q: results of type %s are not supported, cast it to VARCHAR", f.Name, name)
+		return "", series.Errorf(series.ErrInvalid, "column %q: results of type %s are not supported; cast it to VARCHAR", f.Name, name)
 	}
 	return name, nil
 }

@@ -514,7 +514,7 @@ func choose(names []wish, written []string, taken map[string]string) (chosen map
 			taken[syntax.Fold(name)] = name // No column's: DuckDB says so, if the statement means one.
 		case chosen[label] != "":
 		case other != "":
-			return nil, series.Errorf(series.ErrInvalid, "columns %q and %q are different labels, which one statement cannot tell apart by letter case: write %q for the second",
+			return nil, series.Errorf(series.ErrInvalid, "columns %q and %q are different labels that differ only in case: refer to the second as %q",
 				other, name, labelPrefix+name)
 		default:
 			taken[syntax.Fold(name)], chosen[label] = name, name

@@ -27,7 +27,7 @@ const maxAlternatives = 2000
 // refuses the others.
 func (c *checker) fields(n Node, what string, s shape, rest []field, p place) error {
 	if p.depth++; p.depth > maxDepth {
-		return ErrorAt(n.Position(), "the statement nests too deeply")
+		return ErrorAt(n.Position(), "the statement is nested too deeply")
 	}
 	if len(s.types) > 0 && !slices.Contains(s.types, n.Str("type")) {
 		return ErrorAt(n.Position(), "unknown type %q of %s", n.Str("type"), what)
@@ -54,7 +54,7 @@ func (c *checker) fields(n Node, what string, s shape, rest []field, p place) er
 func (c *checker) unknownField(n Node, what string, s shape, rest []field) error {
 	for _, name := range slices.Sorted(maps.Keys(n)) {
 		if !slices.ContainsFunc(slices.Concat(rest, s.fields), func(f field) bool { return f.name == name }) {
-			return ErrorAt(n.Position(), "%s with %q is not available", what, name)
+			return ErrorAt(n.Position(), "%s with %q is not supported", what, name)
 		}
 	}
 	return nil
@@ -69,7 +69,7 @@ func (c *checker) field(n Node, f field, v any, p place) error {
 		return nil
 	case expr, query, wrapped, table, typed, ordered, sample:
 		if !isNode {
-			return ErrorAt(n.Position(), "field %q has an unknown form", f.name)
+			return ErrorAt(n.Position(), "field %q has an unsupported form", f.name)
 		}
 	case constants:
 		if isNode {
@@ -78,7 +78,7 @@ func (c *checker) field(n Node, f field, v any, p place) error {
 		fallthrough
 	default:
 		if !isList {
-			return ErrorAt(n.Position(), "field %q has an unknown form", f.name)
+			return ErrorAt(n.Position(), "field %q has an unsupported form", f.name)
 		}
 		return c.list(n, f, list, p)
 	}
@@ -111,7 +111,7 @@ func (c *checker) list(n Node, f field, list []any, p place) error {
 		}
 		one, ok := v.(map[string]any)
 		if !ok {
-			return ErrorAt(n.Position(), "field %q has an unknown form", f.name)
+			return ErrorAt(n.Position(), "field %q has an unsupported form", f.name)
 		}
 		if err := c.element(one, f.kind, p); err != nil {
 			return err
@@ -156,7 +156,7 @@ func (c *checker) expression(n Node, p place) error {
 	class := n.Str("class")
 	s, ok := expressions[class]
 	if !ok {
-		return ErrorAt(n.Position(), "unknown class %q of expression", class)
+		return ErrorAt(n.Position(), "unknown expression class %q", class)
 	}
 	switch class {
 	case "FUNCTION", "WINDOW":
@@ -183,7 +183,7 @@ func (c *checker) expression(n Node, p place) error {
 		c.subqueries++
 	case "CONJUNCTION":
 		if list, _ := n["children"].([]any); len(list) > maxAlternatives {
-			return ErrorAt(n.Position(), "%d conditions are joined by AND or OR, at most %d are allowed; use IN", len(list), maxAlternatives)
+			return ErrorAt(n.Position(), "%d conditions are joined by AND or OR, exceeding the limit of %d; use IN instead", len(list), maxAlternatives)
 		}
 	}
 	return c.fields(n, class, s, expressionFields, p)
@@ -207,7 +207,7 @@ func (c *checker) allColumns(p place) {
 func (c *checker) function(n Node, inFrom bool) error {
 	name, schema, catalog := Fold(n.Str("function_name")), Fold(n.Str("schema")), Fold(n.Str("catalog"))
 	if schema != "" && schema != "main" && schema != "pg_catalog" || catalog != "" && catalog != "system" {
-		return ErrorAt(n.Position(), "function %s is not available; functions have no schema, and x.f() is written f(x)",
+		return ErrorAt(n.Position(), "function %s is not available; schema-qualified and method-style calls are not supported, so write f(x) instead of x.f()",
 			strings.TrimLeft(n.Str("catalog")+"."+n.Str("schema")+"."+name, "."))
 	}
 	r := all()
@@ -237,13 +237,13 @@ func unavailable(position int, name string, inFrom bool) error {
 	r := all()
 	switch about := r.Reason(name); {
 	case about != "" && inFrom:
-		return ErrorAt(position, "function %s is not available: it %s; SQL here reads only the tables listed by SHOW TABLES", name, about)
+		return ErrorAt(position, "function %s is not available: it %s; queries can read only the tables listed by SHOW TABLES", name, about)
 	case about != "":
 		return ErrorAt(position, "function %s is not available: it %s", name, about)
 	case inFrom && (r.Scalar[name] || r.Aggregate[name]):
 		return ErrorAt(position, "function %s is not available in FROM", name)
 	case r.Table[name]:
-		return ErrorAt(position, "function %s is available in FROM only", name)
+		return ErrorAt(position, "function %s is available only in FROM", name)
 	default:
 		return ErrorAt(position, "unknown function %s", name)
 	}
@@ -308,7 +308,7 @@ func (c *checker) capped(name string, n Node, inFrom bool) error {
 	switch name {
 	case "repeat":
 		if len(args) < 1 || len(stringOf(args[0], c.params)) > maxRepeated || !isString(args[0], c.params) {
-			return ErrorAt(n.Position(), "repeat is available for a constant string of at most %d bytes", maxRepeated)
+			return ErrorAt(n.Position(), "repeat requires a constant string of at most %d bytes", maxRepeated)
 		}
 		return c.size(name, n, args, 1, maxWidth)
 	case "lpad", "rpad", "approx_top_k":
@@ -339,7 +339,7 @@ func (c *checker) size(name string, n Node, args []Node, i int, limit int64) err
 		return nil
 	}
 	if v, ok := Int(args[i], c.params); !ok || v > limit {
-		return ErrorAt(n.Position(), "argument %d of %s must be a constant number, at most %d", i+1, name, limit)
+		return ErrorAt(n.Position(), "argument %d of %s must be a constant number no greater than %d", i+1, name, limit)
 	}
 	return nil
 }
@@ -367,7 +367,7 @@ func (c *checker) rangeSize(name string, n Node, args []Node, inFrom bool) error
 		start, stop, step = bounds[0], bounds[1], bounds[2]
 	}
 	if step != 0 && (stop-start)/step > float64(limit) {
-		return ErrorAt(n.Position(), "%s makes more than %d values", name, limit)
+		return ErrorAt(n.Position(), "%s generates more than %d values", name, limit)
 	}
 	return nil
 }
@@ -395,7 +395,7 @@ func (c *checker) layout(name string, n Node, args []Node) error {
 			digits = 0
 		}
 		if digits > maxDigits || inside && r == '*' || depth > 1 {
-			return ErrorAt(n.Position(), "the format of %s may have widths of at most %d digits, and none that is itself an argument", name, maxDigits)
+			return ErrorAt(n.Position(), "widths in the format string of %s must be constants of at most %d digits", name, maxDigits)
 		}
 	}
 	return nil
@@ -404,7 +404,7 @@ func (c *checker) layout(name string, n Node, args []Node) error {
 // aggregateByName: the name of the aggregate is an argument.
 func (c *checker) aggregateByName(name string, n Node, args []Node) error {
 	if len(args) < 2 || !isString(args[1], c.params) || !all().Aggregate[Fold(stringOf(args[1], c.params))] {
-		return ErrorAt(n.Position(), "argument 2 of %s must be the constant name of an aggregate function", name)
+		return ErrorAt(n.Position(), "argument 2 of %s must be a constant string that names an aggregate function", name)
 	}
 	return nil
 }
@@ -420,7 +420,7 @@ func (c *checker) lastOrFirst(n Node, name string) error {
 		i += 2
 	}
 	if c.words.Name(i) != name || !c.words.Is(i+1, '(') {
-		return ErrorAt(n.Position(), "%s(value, time) was not found in the text; write %s(value, time)", name, inDuckDB[name])
+		return ErrorAt(n.Position(), "cannot resolve this call to %s(value, time); use %s(value, time) instead", name, inDuckDB[name])
 	}
 	t := c.words.Tokens[i]
 	c.edits = append(c.edits, edit{at: t.Start, remove: t.End - t.Start, insert: inDuckDB[name]})
@@ -449,7 +449,7 @@ func (c *checker) typed(t Node, at int) error { return c.typeOf(t, at, maxArray)
 func (c *checker) typeOf(t Node, at, budget int) error {
 	for name := range t {
 		if name != "id" && name != "type_info" {
-			return ErrorAt(at, "unknown field %q of a type", name)
+			return ErrorAt(at, "unknown type field %q", name)
 		}
 	}
 	id, details := t.Str("id"), t.Node("type_info")
@@ -463,7 +463,7 @@ func (c *checker) typeOf(t Node, at, budget int) error {
 		size, _ := details["size"].(json.Number)
 		n, err := size.Int64()
 		if err != nil || n < 1 || n > int64(budget) {
-			return ErrorAt(at, "arrays of a fixed size have at most %d elements; use a list: []", maxArray)
+			return ErrorAt(at, "fixed-size arrays are limited to %d elements; use a list type ([]) instead", maxArray)
 		}
 		budget /= int(n)
 	}
@@ -579,10 +579,10 @@ var denied = []group{
 	{"reads or lists files", `glob parquet_bloom_probe parquet_file_metadata parquet_full_metadata parquet_kv_metadata parquet_metadata
 		parquet_scan parquet_schema read_blob read_csv read_csv_auto read_duckdb read_json read_json_auto read_json_objects
 		read_json_objects_auto read_ndjson read_ndjson_auto read_ndjson_objects read_parquet read_text sniff_csv`},
-	{"runs SQL or names tables in a string, where it cannot be judged", `histogram_values json_deserialize_sql json_execute_serialized_sql
+	{"runs SQL or references tables from a string, which cannot be validated", `histogram_values json_deserialize_sql json_execute_serialized_sql
 		json_serialize_plan json_serialize_sql query query_table seq_scan sql_auto_complete summary`},
 	{"reads memory by address", "arrow_scan arrow_scan_dumb"},
-	{"changes logging, profiling or the parser; writes files", `all_profiling_output check_peg_parser disable_logging disable_peg_parser
+	{"changes logging, profiling or parser settings, or writes files", `all_profiling_output check_peg_parser disable_logging disable_peg_parser
 		disable_profile disable_profiling enable_logging enable_peg_parser enable_profile enable_profiling parse_duckdb_log_message
 		truncate_duckdb_logs write_log`},
 	{"changes the database or its settings", `add_parquet_key checkpoint copy_database disable_checkpoint_on_shutdown disable_object_cache
@@ -590,7 +590,7 @@ var denied = []group{
 		disable_verify_fetch_row disable_verify_parallelism disable_verify_serializer enable_checkpoint_on_shutdown enable_object_cache
 		enable_optimizer enable_print_progress_bar enable_progress_bar enable_verification force_checkpoint import_database verify_external
 		verify_fetch_row verify_parallelism verify_serializer`},
-	{"tells about the process, its settings, secrets or other queries", `collations current_connection_id current_query current_query_id
+	{"exposes process details, settings, secrets or other queries", `collations current_connection_id current_query current_query_id
 		current_setting current_transaction_id database_list database_size duckdb_approx_database_count duckdb_columns
 		duckdb_connection_count duckdb_constraints duckdb_coordinate_systems duckdb_databases duckdb_dependencies duckdb_extensions
 		duckdb_external_file_cache duckdb_functions duckdb_indexes duckdb_keywords duckdb_log_contexts duckdb_logs duckdb_logs_parsed
@@ -600,13 +600,13 @@ var denied = []group{
 		pragma_collations pragma_database_size pragma_metadata_info pragma_platform pragma_show pragma_storage_info pragma_table_info
 		pragma_user_agent pragma_version show show_databases show_tables show_tables_expanded storage_info table_info txid_current
 		user_agent which_secret`},
-	{"has an effect beside its result", "currval nextval pg_sleep setseed sleep_ms"},
-	{"takes time or memory out of proportion and cannot be interrupted", `bitstring bitstring_agg damerau_levenshtein editdist3 hamming
+	{"has side effects", "currval nextval pg_sleep setseed sleep_ms"},
+	{"can use excessive time or memory and cannot be interrupted", `bitstring bitstring_agg damerau_levenshtein editdist3 hamming
 		jaccard jaro_similarity jaro_winkler_similarity levenshtein mismatches repeat_row`},
-	{"recurses as deep as its argument, down to the end of the stack", `from_json from_json_strict json_contains json_group_structure
+	{"can overflow the stack on deeply nested input", `from_json from_json_strict json_contains json_group_structure
 		json_merge_patch json_pretty json_structure json_transform json_transform_strict json_tree variant_bytes_to_variant
 		variant_extract variant_normalize variant_to_parquet_variant variant_typeof`},
-	{"belongs to DuckDB's inside or tests", `__internal_compress_integral_ubigint __internal_compress_integral_uinteger
+	{"is internal to DuckDB", `__internal_compress_integral_ubigint __internal_compress_integral_uinteger
 		__internal_compress_integral_usmallint __internal_compress_integral_utinyint __internal_compress_string_hugeint
 		__internal_compress_string_ubigint __internal_compress_string_uhugeint __internal_compress_string_uinteger
 		__internal_compress_string_usmallint __internal_compress_string_utinyint __internal_decompress_integral_bigint
@@ -616,9 +616,9 @@ var denied = []group{
 		constant_or_null create_sort_key enum_code enum_first enum_last enum_range enum_range_boundary finalize get_type make_type
 		remap_struct replace_type stats switch test_all_types test_vector_types timetz_byte_comparable vector_type icu_sort_key
 		icu_calendar_names`},
-	{"is geometry, of which there is none here", `st_asbinary st_astext st_aswkb st_aswkt st_crs st_geomfromwkb st_intersects_extent
+	{"operates on geometry types, which are not supported", `st_asbinary st_astext st_aswkb st_aswkt st_crs st_geomfromwkb st_intersects_extent
 		st_setcrs`},
-	{"imitates the catalog of PostgreSQL, which is not here", `col_description format_pg_type format_type has_any_column_privilege
+	{"emulates the PostgreSQL system catalog, which is not supported", `col_description format_pg_type format_type has_any_column_privilege
 		has_column_privilege has_database_privilege has_foreign_data_wrapper_privilege has_function_privilege has_language_privilege
 		has_schema_privilege has_sequence_privilege has_server_privilege has_table_privilege has_tablespace_privilege inet_client_addr
 		inet_client_port inet_server_addr inet_server_port map_to_pg_oid obj_description pg_collation_is_visible pg_conf_load_time
@@ -629,7 +629,7 @@ var denied = []group{
 }
 
 // deniedPrefix are families of names; the collations are used by COLLATE.
-var deniedPrefix = []group{{"is DuckDB's inside of COLLATE; write x COLLATE de", "icu_collate_"}}
+var deniedPrefix = []group{{"is internal to COLLATE; use x COLLATE de instead", "icu_collate_"}}
 
 // moving are the functions whose answer differs from call to call, or from
 // query to query.

@@ -35,7 +35,7 @@ func ParseDelete(ast []byte, text string, params Params) (*Statement, error) {
 
 // deleteForm checks everything but the conditions.
 func (c *checker) deleteForm(n Node, end int) error {
-	const form = "DELETE is written DELETE FROM table WHERE conditions"
+	const form = "expected DELETE FROM table WHERE conditions"
 	if n.Str("type") != "SELECT_NODE" {
 		return ErrorAt(-1, form)
 	}
@@ -43,7 +43,7 @@ func (c *checker) deleteForm(n Node, end int) error {
 		switch field {
 		case "type", "select_list", "from_table", "where_clause", "aggregate_handling":
 		default:
-			return ErrorAt(-1, form+": it has no %s", field)
+			return ErrorAt(-1, form+"; unsupported clause: %s", field)
 		}
 	}
 	items := n.Nodes("select_list")
@@ -53,10 +53,10 @@ func (c *checker) deleteForm(n Node, end int) error {
 	}
 	if c.subqueries > 0 || c.ctes > 0 || c.selects != 1 || c.shows > 0 || len(c.uses) != 1 || !c.uses[0].alone() ||
 		c.uses[0].ref["column_name_alias"] != nil || c.uses[0].ref["sample"] != nil {
-		return ErrorAt(-1, form+": it reads one table and nothing else")
+		return ErrorAt(-1, form+"; joins, subqueries and other tables are not supported")
 	}
 	if n.Node("where_clause") == nil {
-		return ErrorAt(end, "DELETE without WHERE would delete the whole table: write WHERE true if that is meant")
+		return ErrorAt(end, "DELETE without WHERE would delete the whole table; add WHERE true if that is intended")
 	}
 	return nil
 }
@@ -135,12 +135,12 @@ func (d *deleter) time(n Node, op string) error {
 	case flipped[op] != "" && d.isTime(n.Node("right"), d.use):
 		sides = []side{{flipped[op], n.Node("left")}}
 	default:
-		return ErrorAt(n.Position(), "time cannot be compared like that in DELETE: use <, <=, =, >=, > and BETWEEN")
+		return ErrorAt(n.Position(), "unsupported time comparison in DELETE: use <, <=, =, >=, > or BETWEEN")
 	}
 	for _, s := range sides {
 		keywords, ok := closed(s.expr)
 		if !ok || !onlyClocks(s.expr) {
-			return ErrorAt(n.Position(), "DELETE compares time with constants, parameters, now() and intervals")
+			return ErrorAt(n.Position(), "DELETE can compare time only with constants, parameters, now() and intervals")
 		}
 		v := &boundValue{expr: s.expr, keywords: keywords}
 		d.st.values = append(d.st.values, v)
@@ -183,7 +183,7 @@ func (d *deleter) pattern(n Node, not bool) error {
 	case d.null(args[1]):
 		d.out.Nothing, text = true, ""
 	case !ok:
-		return ErrorAt(n.Position(), "DELETE takes plain regular expressions: without (?i), (?m), \\p, \\b and names of groups")
+		return ErrorAt(n.Position(), "regular expressions in DELETE cannot use (?i), (?m), \\p, \\b or named groups")
 	}
 	kind := labels.MatchRegexp
 	if not {

@@ -17,30 +17,30 @@ func (c *checker) onlyTable(n Node) (*use, string) {
 	case c.shows > 0:
 		return nil, "it describes tables"
 	case c.ctes > 0:
-		return nil, "it has a WITH"
+		return nil, "it has a WITH clause"
 	case c.setops > 0:
 		return nil, "it has a set operation"
 	case c.subqueries > 0 || c.selects != 1 || n.Str("type") != "SELECT_NODE":
 		return nil, "it has a subquery"
 	case c.samples > 0 || n["sample"] != nil:
-		return nil, "it takes a sample"
+		return nil, "it uses sampling"
 	case len(c.uses) != 1 || !c.uses[0].alone():
 		return nil, "it does not read exactly one table"
 	case c.uses[0].key.schema == "system":
-		return nil, "it reads a table of the schema system"
+		return nil, "it reads a system table"
 	case c.uses[0].ref["column_name_alias"] != nil:
-		return nil, "it gives the table's columns other names"
+		return nil, "it renames the table's columns"
 	case c.windows > 0 || n["qualify"] != nil:
 		return nil, "it has a window function"
 	case c.spreads > 0:
-		return nil, "it makes several rows of one"
+		return nil, "it expands one row into several"
 	case n["having"] != nil:
-		return nil, "it has a HAVING"
+		return nil, "it has a HAVING clause"
 	}
 	for _, m := range n.Nodes("modifiers") {
 		switch m.Str("type") {
 		case "DISTINCT_MODIFIER":
-			return nil, "it has a DISTINCT"
+			return nil, "it uses DISTINCT"
 		case "LIMIT_PERCENT_MODIFIER":
 			return nil, "its LIMIT is a percentage"
 		}
@@ -70,7 +70,7 @@ func (c *checker) top(n Node, u *use) (*Top, string) {
 		return nil, "it has no LIMIT"
 	}
 	if len(order) == 0 || !c.isTimeKey(n, order[0].Node("expression"), u) {
-		return nil, "its first ORDER BY is not the column time"
+		return nil, "its first ORDER BY key is not time"
 	}
 	rows, ok := Int(limit.Node("limit"), c.params)
 	skip := int64(0)
@@ -78,7 +78,7 @@ func (c *checker) top(n Node, u *use) (*Top, string) {
 		skip, ok = Int(limit.Node("offset"), c.params)
 	}
 	if !ok || rows < 0 || skip < 0 || rows > math.MaxInt64-skip {
-		return nil, "its LIMIT or OFFSET is no constant number"
+		return nil, "its LIMIT or OFFSET is not a constant"
 	}
 	t := &Top{Desc: order[0].Str("type") == "DESCENDING", Rows: rows + skip, Limit: rows}
 	t.Nearest = c.nearest(n.Node("where_clause"), u, t.Desc)
@@ -205,11 +205,11 @@ func (c *checker) last(n Node, u *use) (*Last, string) {
 		return nil, "it has a LIMIT"
 	}
 	if where := n.Node("where_clause"); where != nil && !c.rowWise(where, u, func(column string) bool { return label(column) || column == "time" }) {
-		return nil, "its WHERE has more than labels and time"
+		return nil, "its WHERE clause filters on more than labels and time"
 	}
 	for _, o := range modifier(n, "ORDER_MODIFIER").Nodes("orders") {
 		if aggregateIn(o) {
-			return nil, "its ORDER BY aggregates"
+			return nil, "its ORDER BY contains an aggregate"
 		}
 	}
 	l := &Last{Group: []string{}}
@@ -231,7 +231,7 @@ func (c *checker) lastItems(n Node, u *use, l *Last) string {
 		case !ok && c.rowWise(item, u, label):
 			continue
 		case !ok:
-			return "it selects something else than labels and last, arg_max or max of time"
+			return "it selects something other than labels, last, arg_max or max(time)"
 		case len(l.Aggregates) > 0 && desc != l.Desc:
 			return "it selects both first and last values"
 		}
@@ -337,10 +337,10 @@ func (c *checker) table(n Node, p place) error {
 		return ErrorAt(n.Position(), "unknown kind of table %q", kind)
 	}
 	if p.sel == nil {
-		return ErrorAt(n.Position(), "a table outside of SELECT")
+		return ErrorAt(n.Position(), "table reference outside a SELECT")
 	}
 	if p.depth++; p.depth > maxDepth {
-		return ErrorAt(n.Position(), "the statement nests too deeply")
+		return ErrorAt(n.Position(), "the statement is nested too deeply")
 	}
 	what := fmt.Sprintf("a table of kind %s", kind)
 	if n["sample"] != nil {
@@ -414,7 +414,7 @@ func (c *checker) join(n Node, s shape, p place) error {
 func (c *checker) tableFunction(n Node, s shape, p place) error {
 	f := n.Node("function")
 	if f.Str("class") != "FUNCTION" {
-		return ErrorAt(n.Position(), "unknown form of a table function")
+		return ErrorAt(n.Position(), "unsupported table function syntax")
 	}
 	if err := c.function(f, true); err != nil {
 		return err
@@ -499,7 +499,7 @@ func (c *checker) with(n Node, p place) (*cte, error) {
 		c.ctes++
 		value := entry.Node("value")
 		if value == nil || len(entry) != 2 {
-			return nil, ErrorAt(-1, "WITH has an unknown form")
+			return nil, ErrorAt(-1, "unsupported WITH syntax")
 		}
 		if err := c.fields(value, "WITH", cteShape, nil, p); err != nil {
 			return nil, err
@@ -508,7 +508,7 @@ func (c *checker) with(n Node, p place) (*cte, error) {
 	}
 	for name := range n.Node("cte_map") {
 		if name != "map" {
-			return nil, ErrorAt(-1, "WITH with %q is not available", name)
+			return nil, ErrorAt(-1, "WITH with %q is not supported", name)
 		}
 	}
 	return p.ctes, nil
@@ -681,17 +681,17 @@ type Command struct {
 // ASCII spaces of the same length, as DuckDB would shift positions over them.
 func Split(text string) (Command, error) {
 	if len(text) > maxLength {
-		return Command{}, ErrorAt(-1, "the statement has %d bytes, at most %d are allowed", len(text), maxLength)
+		return Command{}, ErrorAt(-1, "the statement is %d bytes long, exceeding the limit of %d", len(text), maxLength)
 	}
 	if i := strings.IndexByte(text, 0); i >= 0 {
-		return Command{}, ErrorAt(i, "the statement contains a zero byte")
+		return Command{}, ErrorAt(i, "the statement contains a NUL byte")
 	}
 	if !utf8.ValidString(text) {
 		return Command{}, ErrorAt(-1, "the statement is not valid UTF-8")
 	}
 	w := wordsOf(text)
 	if len(w.Tokens) > maxTokens {
-		return Command{}, ErrorAt(-1, "the statement has too many terms: %d words, values and signs, at most %d are allowed", len(w.Tokens), maxTokens)
+		return Command{}, ErrorAt(-1, "the statement is too complex: it has %d tokens, exceeding the limit of %d", len(w.Tokens), maxTokens)
 	}
 	if n := len(w.Tokens); n > 0 && w.Is(n-1, ';') {
 		w.Tokens = w.Tokens[:n-1]
@@ -702,7 +702,7 @@ func Split(text string) (Command, error) {
 		return Command{}, err
 	}
 	if next >= len(w.Tokens) {
-		return Command{}, ErrorAt(len(text), "there is no statement")
+		return Command{}, ErrorAt(len(text), "the statement is empty")
 	}
 	if w.Tokens[next].Kind == Word && w.Name(next) == "delete" {
 		if next, err = c.deletes(w, next+1); err != nil {
@@ -721,16 +721,16 @@ func Split(text string) (Command, error) {
 func (c *Command) deletes(w words, next int) (int, error) {
 	c.Delete = true
 	if next >= len(w.Tokens) {
-		return 0, ErrorAt(len(w.Text), "DELETE is written DELETE FROM table WHERE conditions")
+		return 0, ErrorAt(len(w.Text), "expected DELETE FROM table WHERE conditions")
 	}
 	if w.Tokens[next].Kind != Word || w.Name(next) != "from" {
-		return 0, ErrorAt(w.Tokens[next].Start, "DELETE is written DELETE FROM table WHERE conditions")
+		return 0, ErrorAt(w.Tokens[next].Start, "expected DELETE FROM table WHERE conditions")
 	}
 	for i := next + 1; i < len(w.Tokens); i++ {
 		switch name := w.Name(i); name {
 		case "select", "using", "returning":
 			if w.Tokens[i].Kind == Word && !w.Is(i-1, '.') {
-				return 0, ErrorAt(w.Tokens[i].Start, "DELETE has no %s here: it is written DELETE FROM table WHERE conditions", strings.ToUpper(name))
+				return 0, ErrorAt(w.Tokens[i].Start, "DELETE does not support %s; expected DELETE FROM table WHERE conditions", strings.ToUpper(name))
 			}
 		}
 	}
@@ -768,7 +768,7 @@ func (c *Command) options(w words, i int) (next int, err error) {
 		case w.Is(i+1, ')'):
 			return i + 2, nil
 		default:
-			return 0, ErrorAt(w.Tokens[i].End, "the options of EXPLAIN are ANALYZE and VERBOSE, without values")
+			return 0, ErrorAt(w.Tokens[i].End, "EXPLAIN supports only the ANALYZE and VERBOSE options, without values")
 		}
 	}
 }
@@ -784,9 +784,9 @@ func (c *Command) set(w words, i int) error {
 	case "verbose":
 		c.Verbose = true
 	case "format":
-		return ErrorAt(w.Tokens[i].Start, "EXPLAIN has no FORMAT here: the plan is text; leave the option out")
+		return ErrorAt(w.Tokens[i].Start, "EXPLAIN does not support FORMAT; the plan is always text")
 	default:
-		return ErrorAt(w.Tokens[min(i, len(w.Tokens)-1)].Start, "the options of EXPLAIN are ANALYZE and VERBOSE")
+		return ErrorAt(w.Tokens[min(i, len(w.Tokens)-1)].Start, "EXPLAIN supports only the ANALYZE and VERBOSE options")
 	}
 	return nil
 }

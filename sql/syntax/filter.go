@@ -257,8 +257,7 @@ type deleter struct {
 	out *Deletion
 }
 
-const deletable = "DELETE takes conditions on labels (=, <>, IN, IS NULL, LIKE, regexp_matches and their opposites, with constants) " +
-	"and on time (comparisons, BETWEEN), joined by AND; OR only joins values of one label"
+const deletable = "DELETE supports only conditions on labels (=, <>, IN, IS NULL, LIKE, regexp_matches and their negations, with constants) and on time (comparisons, BETWEEN), joined by AND; OR can only join values of the same label"
 
 // null reports whether n is the constant NULL, or a parameter that is.
 func (d *deleter) null(n Node) bool {
@@ -445,7 +444,7 @@ func (c *checker) base(n Node, p place) error {
 		return err
 	}
 	if catalog := Fold(n.Str("catalog_name")); catalog != "" && catalog != "memory" {
-		return ErrorAt(n.Position(), "table %s is not available: there is no database %s", name, n.Str("catalog_name"))
+		return ErrorAt(n.Position(), "table %s is not available: database %s does not exist", name, n.Str("catalog_name"))
 	}
 	switch schema {
 	case "":
@@ -461,7 +460,7 @@ func (c *checker) base(n Node, p place) error {
 		}
 	case "information_schema":
 		if !slices.Contains(information, Fold(name)) {
-			return ErrorAt(n.Position(), "table information_schema.%s is not available; there are %s", name, strings.Join(information, ", "))
+			return ErrorAt(n.Position(), "table information_schema.%s is not available; available tables: %s", name, strings.Join(information, ", "))
 		}
 		c.st.NeedsAll = true
 		return nil
@@ -494,13 +493,13 @@ func (c *checker) database(position int) string {
 func (c *checker) spelled(n Node) error {
 	i := c.words.At(n.Position())
 	if i >= 0 && c.words.Tokens[i].Kind == String {
-		return ErrorAt(n.Position(), "file %q is not available: SQL here reads only the tables listed by SHOW TABLES (names in double quotes)",
+		return ErrorAt(n.Position(), "file %q is not available: queries can read only the tables listed by SHOW TABLES (put table names in double quotes)",
 			n.Str("table_name"))
 	}
 	for _, f := range []string{"catalog_name", "schema_name", "table_name"} {
 		if first := n.Str(f); first != "" {
 			if c.words.Name(i) != Fold(first) {
-				return ErrorAt(n.Position(), "the name of table %s was not found in the text", n.Str("table_name"))
+				return ErrorAt(n.Position(), "cannot locate table name %s in the statement", n.Str("table_name"))
 			}
 			break
 		}

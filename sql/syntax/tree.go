@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -108,25 +109,25 @@ const maxTree = 4 << 20
 // decode reads the tree of exactly one statement.
 func decode(ast []byte, text string) (statement Node, err error) {
 	if len(ast) > maxTree {
-		return nil, ErrorAt(-1, "the statement has too many terms: its parse tree has %d bytes, at most %d are allowed", len(ast), maxTree)
+		return nil, ErrorAt(-1, "the statement is too complex: its parse tree exceeds the limit of %s", human.Bytes(maxTree))
 	}
 	d := json.NewDecoder(bytes.NewReader(ast))
 	d.UseNumber() // Constants must come back out as they went in.
 	var tree Node
 	if err := d.Decode(&tree); err != nil {
-		return nil, ErrorAt(-1, "the parse tree is unreadable: %v", err)
+		return nil, ErrorAt(-1, "cannot read the parse tree: %v", err)
 	}
 	if tree.Flag("error") {
 		return nil, parseError(tree, text)
 	}
 	switch list, _ := tree["statements"].([]any); len(list) {
 	case 0:
-		return nil, ErrorAt(-1, "there is no statement")
+		return nil, ErrorAt(-1, "the statement is empty")
 	case 1:
 		statement, _ := list[0].(map[string]any)
 		return statement, nil
 	default:
-		return nil, ErrorAt(-1, "there are %d statements, only one is allowed", len(list))
+		return nil, ErrorAt(-1, "expected one statement, got %d", len(list))
 	}
 }
 
@@ -146,10 +147,9 @@ func parseError(tree Node, text string) error {
 	message := tree.Str("error_message")
 	switch {
 	case strings.HasPrefix(message, "Max expression depth limit"):
-		message = "the statement nests too deeply" // DuckDB's text names a setting that is locked.
+		message = "the statement is nested too deeply" // DuckDB's text names a setting that is locked.
 	case message == "Only SELECT statements can be serialized to json!":
-		message = "only SELECT, FROM, VALUES, WITH, DESCRIBE, SUMMARIZE, SHOW TABLES and DELETE FROM are available; " +
-			"PIVOT needs its values: PIVOT t ON column IN (…)"
+		message = "only SELECT, FROM, VALUES, WITH, DESCRIBE, SUMMARIZE, SHOW TABLES and DELETE FROM are supported; PIVOT requires explicit values: PIVOT t ON column IN (…)"
 	}
 	return ErrorAt(position, "%s", message)
 }

@@ -48,10 +48,10 @@ var accepted = []string{
 // refused statements, and what the error says.
 var refused = []struct{ text, want string }{
 	// The table of what DuckDB calls a SELECT.
-	{"select 1; select 2", "2 statements"},
-	{"", "no statement"}, {"-- nothing", "no statement"}, {";", "no statement"},
+	{"select 1; select 2", "one statement, got 2"},
+	{"", "statement is empty"}, {"-- nothing", "statement is empty"}, {";", "statement is empty"},
 	{"PRAGMA table_info('t')", "only SELECT"}, {"PRAGMA version", "only SELECT"}, {"PRAGMA memory_limit='1GB'", "only SELECT"},
-	{"USE x", "only SELECT"}, {"CALL pragma_version()", "only SELECT"}, {"CHECKPOINT", "only SELECT"}, {"PIVOT t ON a", "PIVOT needs its values"},
+	{"USE x", "only SELECT"}, {"CALL pragma_version()", "only SELECT"}, {"CHECKPOINT", "only SELECT"}, {"PIVOT t ON a", "PIVOT requires explicit values"},
 	{"IMPORT DATABASE 'd'", "only SELECT"}, {"COPY t TO '/tmp/x'", "only SELECT"}, {"ATTACH '/tmp/x'", "only SELECT"},
 	{"INSTALL httpfs", "only SELECT"}, {"LOAD httpfs", "only SELECT"}, {"SET memory_limit='1GB'", "only SELECT"},
 	{"EXPORT DATABASE 'd'", "only SELECT"}, {"PREPARE x AS SELECT 1", "only SELECT"}, {"EXECUTE x", "only SELECT"},
@@ -85,9 +85,9 @@ var refused = []struct{ text, want string }{
 	{"select * from range(sleep_ms(1))", "sleep_ms"}, {"select * from a join b on sleep_ms(1) is null", "sleep_ms"},
 	// Tables and functions of elsewhere.
 	{"select * from pg_catalog.pg_class", "the schemas are"}, {"select * from information_schema.character_sets", "information_schema.character_sets"},
-	{"select * from other.main.t", "no database other"}, {"select * from temp.main.t", "no database temp"}, {"select * from system.main.duckdb_logs", "no database system"},
+	{"select * from other.main.t", "database other does not exist"}, {"select * from temp.main.t", "database temp does not exist"}, {"select * from system.main.duckdb_logs", "database system does not exist"},
 	{"select x.abs() from t", "x.abs"}, {"select temp.main.abs(1)", "temp.main.abs"}, {"show databases", "SHOW databases"}, {"show tables from main", "use SHOW TABLES"},
-	{"show variables", "SHOW variables"}, {"select * from t at (version => 1)", "at_clause"}, {"select 1::geometry", "GEOMETRY"}, {"select null::int[1000][1000]", "fixed size"},
+	{"show variables", "SHOW variables"}, {"select * from t at (version => 1)", "at_clause"}, {"select 1::geometry", "GEOMETRY"}, {"select null::int[1000][1000]", "fixed-size"},
 	{"select 'a'::enum('a')", "ENUM"}, {"select null::variant", "VARIANT"}, {"select null::sch.foo", "foo"},
 	// Much out of little.
 	{"select json_structure('[[[')", "json_structure"}, {"select length(repeat('x', 4000000000))", "argument 2 of repeat"},
@@ -96,11 +96,11 @@ var refused = []struct{ text, want string }{
 	{"select format('{:{}}', 1, 2)", "widths"}, {"select printf(a, 1) from t", "constant string"}, {"select range(60000000)", "more than 1000000"}, {"select * from range(600000000)", "more than 10000000"},
 	{"select list_aggregate([1], 'bitstring_agg')", "argument 2"}, {"select json_transform('1', '1')", "json_transform"},
 	{"select 1 where " + strings.Repeat("a=0 or ", 3000) + "a=1", "use IN"}, {"select 1" + strings.Repeat(" union all select 1", 600), "more than 500"},
-	{"select " + strings.Repeat("a+b*c,", 10000) + "1 from t", "too many terms"},
+	{"select " + strings.Repeat("a+b*c,", 10000) + "1 from t", "too complex"},
 	// Parameters and mistakes.
 	{"select $1", "parameter $1"}, {"select $x", "parameter $x"}, {"selec 1", "at byte 0"}, {"select 'üü' 5 6", "at byte 14"}, {"select 'üü', sleep_ms(1)", "at byte 15"}, {"select 1 from t where", "at byte 21"}, {"select  sleep_ms(1)", "at byte 8"},
-	{strings.Repeat("x", maxLength+1), "262145 bytes, at most 262144"}, {"select 1" + strings.Repeat(",1", maxTokens/2), "65538 words, values and signs, at most 65536"},
-	{"select 1" + strings.Repeat("+1", 2000), "nests too deeply"}, {"select \x00", "zero byte"}, {"select '\xff'", "UTF-8"}, {"EXPLAIN (FORMAT json) SELECT 1", "no FORMAT"},
+	{strings.Repeat("x", maxLength+1), "262145 bytes long, exceeding the limit of 262144"}, {"select 1" + strings.Repeat(",1", maxTokens/2), "65538 tokens, exceeding the limit of 65536"},
+	{"select 1" + strings.Repeat("+1", 2000), "nested too deeply"}, {"select \x00", "NUL byte"}, {"select '\xff'", "UTF-8"}, {"EXPLAIN (FORMAT json) SELECT 1", "does not support FORMAT"},
 	{"EXPLAIN (ANALYZE, TIMING) SELECT 1", "ANALYZE and VERBOSE"},
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/apache/arrow-go/v18/arrow/memory"
 
 	"herringbone/sql/duck"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -81,7 +82,7 @@ func (a *answer) load(write func(io.Writer) error) error {
 	}
 	reason := []byte(nil)
 	if err != nil {
-		reason = append([]byte("by the sender: "), err.Error()...)
+		reason = append([]byte("sender failed: "), err.Error()...)
 	}
 	_ = a.write(duck.KindEnd, reason)
 	return err
@@ -218,7 +219,7 @@ func (a *answer) abandon() {
 }
 
 // errAbandoned: the rows of the last query were not read to their end.
-var errAbandoned = errors.New("the query was ended before its rows were read")
+var errAbandoned = errors.New("the query was closed before its rows were read")
 
 // QueryOptions bound one result.
 type QueryOptions struct {
@@ -397,14 +398,17 @@ func (r *Rows) cause(err error) error {
 }
 
 func (r *Rows) checkLimits() error {
-	limit := func(name, by string, got, most int64) error {
+	limit := func(name, by string, got, most int64, format func(int64) string) error {
 		if most == 0 || got <= most {
 			return nil
 		}
 		r.answer.session.pool.m.limits.WithLabelValues(name).Inc()
-		return series.Errorf(series.ErrLimit, "the result has more than %d %s (%s)", most, name, by)
+		return series.Errorf(series.ErrLimit, "the result exceeds the limit of %s (%s)", format(most), by)
 	}
-	return errors.Join(limit("rows", cmp.Or(r.opts.RowsBy, "sql.max_rows"), r.rows, r.opts.MaxRows), limit("bytes", "sql.max_bytes", r.bytes, r.opts.MaxBytes))
+	return errors.Join(
+		limit("rows", cmp.Or(r.opts.RowsBy, "sql.max_rows"), r.rows, r.opts.MaxRows, func(n int64) string { return human.Count(n, "row") }),
+		limit("bytes", "sql.max_bytes", r.bytes, r.opts.MaxBytes, human.Bytes[int64]),
+	)
 }
 
 // Close ends the query. In the middle of the rows, that ends the child, too. It
@@ -496,7 +500,7 @@ type boundedMemory struct{ memory.GoAllocator }
 // Allocate implements memory.Allocator.
 func (b *boundedMemory) Allocate(size int) []byte {
 	if size < 0 || size > duck.MaxBody {
-		panic(fmt.Sprintf("batch wants %d bytes", size))
+		panic(fmt.Sprintf("batch requests %d bytes", size))
 	}
 	return b.GoAllocator.Allocate(size)
 }
@@ -504,7 +508,7 @@ func (b *boundedMemory) Allocate(size int) []byte {
 // Reallocate implements memory.Allocator.
 func (b *boundedMemory) Reallocate(size int, old []byte) []byte {
 	if size < 0 || size > duck.MaxBody {
-		panic(fmt.Sprintf("batch wants %d bytes", size))
+		panic(fmt.Sprintf("batch requests %d bytes", size))
 	}
 	return b.GoAllocator.Reallocate(size, old)
 }
@@ -596,11 +600,11 @@ func (p *Pool) slot(ctx context.Context, tenant series.Tenant) error {
 	own, _ := p.slots.Waiting(tenant)
 	if n := p.queue(1); n > p.opts.Queue && (own > 0 || p.opts.Queue == 0) {
 		p.queue(-1)
-		return series.Errorf(series.ErrOverload, "%d queries are running and %d are waiting", p.opts.Children, n-1)
+		return series.Errorf(series.ErrOverload, "the SQL queue is full (%d running, %d waiting); try again later", p.opts.Children, n-1)
 	}
 	defer p.queue(-1)
 	if err := p.slots.Take(ctx, tenant, 1); err != nil {
-		return fmt.Errorf("%w: %w", series.ErrOverload, err)
+		return series.Errorf(series.ErrOverload, "%w", err)
 	}
 	return nil
 }
@@ -641,14 +645,14 @@ func (p *Pool) pick(ctx context.Context, tenant series.Tenant) (*process, error)
 		case proc != nil:
 			return proc, nil
 		case stopped:
-			return nil, series.Errorf(series.ErrNotReady, "stopping")
+			return nil, series.Errorf(series.ErrNotReady, "the node is shutting down")
 		case err != nil && !comes:
-			return nil, fmt.Errorf("%w: %w", series.ErrNotReady, err)
+			return nil, series.Errorf(series.ErrNotReady, "%w", err)
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", series.ErrOverload, ctx.Err())
+			return nil, series.Errorf(series.ErrOverload, "%w", ctx.Err())
 		}
 	}
 }

@@ -109,7 +109,7 @@ func TestTooManyOpenFilesToStartAChild(t *testing.T) {
 		if len(entries) > o.Children+1 {
 			t.Errorf("with %d descriptors: %d directories are left of %d children", left, len(entries), o.Children+1)
 		}
-		if n := log.count("could not start an SQL process"); n > 1 {
+		if n := log.count("failed to start an SQL process"); n > 1 {
 			t.Errorf("with %d descriptors: said %d times that no process could be started", left, n)
 		}
 		cancel()

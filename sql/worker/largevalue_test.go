@@ -19,7 +19,7 @@ func TestValuesThatAreTooLarge(t *testing.T) {
 		class  duck.Class
 		text   string
 	}{
-		{"SELECT list(range) FROM range(9000000)", 2 << 30, duck.OutOfRange, "larger than 64 MiB"},
+		{"SELECT list(range) FROM range(9000000)", 2 << 30, duck.OutOfRange, "exceeds the limit of 64 MiB"},
 		{"SELECT string_agg(repeat('x', 1000), ',') FROM range(140000)", 512 << 20, duck.OutOfMemory, "sql.max_memory"},
 		{"SELECT repeat('x', 600000000)", 512 << 20, duck.OutOfMemory, "sql.max_memory"},
 	} {

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/sql/duck"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
@@ -109,7 +110,7 @@ func (p *Pool) put(proc *process) {
 func (p *Pool) drop(proc *process, reason string) {
 	proc.kill(reason)
 	if err := proc.close(); err != nil {
-		p.log.Error("could not close the socket of an SQL process", "err", err)
+		p.log.Error("failed to close the socket of an SQL process", "err", err)
 	}
 	p.remove(proc.dir)
 	p.m.deaths.WithLabelValues(*proc.reason.Load()).Inc()
@@ -131,7 +132,7 @@ func (p *Pool) remove(dir string) {
 	p.left = append(p.left, dir)
 	p.mu.Unlock()
 	if times, say := p.notRemoved.Again(time.Now()); say {
-		p.log.Error("could not remove the directory of an SQL process, will try again", "dir", dir, "err", err, "times", times)
+		p.log.Error("failed to remove the directory of an SQL process; will retry", "dir", dir, "err", err, "times", times)
 	}
 }
 
@@ -365,7 +366,7 @@ func (s *Session) Bound(bytes int64) error {
 	}
 	if _, err := s.proc.ask(duck.KindMemory, strconv.AppendInt(nil, bytes, 10), o.StartAfter); err != nil {
 		s.unfit = true
-		return series.Errorf(series.ErrOverload, "set the memory of an SQL process: %w", err)
+		return series.Errorf(series.ErrOverload, "set SQL process memory limit: %w", err)
 	}
 	s.proc.memory = bytes
 	return nil
@@ -534,7 +535,7 @@ func (o Options) Validate() error {
 	case o.Queue < 0, o.TempBytes < 0, o.CPUSeconds < 0:
 		bad = "queue, temporary bytes and CPU seconds must not be negative"
 	case o.MemoryBytes < leastMemory:
-		bad = fmt.Sprintf("%d bytes of memory are less than 32 MiB", o.MemoryBytes)
+		bad = fmt.Sprintf("memory limit %s is below the minimum of 32 MiB", human.Bytes(o.MemoryBytes))
 	case o.KillAfter <= 0, o.StartAfter <= 0:
 		bad = "kill-after and start-after must be above 0"
 	default:
@@ -565,16 +566,16 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_sql_")
 	return &metrics{
-		processes: f.GaugeVec("processes", "SQL processes, by state: starting, idle, busy, resetting.", "state"),
-		starts:    f.Counter("process_starts_total", "SQL processes that were started and became ready."),
-		startErrs: f.Counter("process_start_failures_total", "SQL processes that could not be started."),
-		deaths:    f.CounterVec("process_deaths_total", "Ends of SQL processes, by reason: deadline (did not obey a cancel), out_of_memory, crashed, killed, cpu_time, protocol, replaced (all was well), start, stop.", "reason"),
-		queries:   f.Counter("process_queries_total", "Queries that an SQL process ran."),
-		wait:      f.Histogram("queue_seconds", "Time from asking for an SQL process to having one.", prometheus.ExponentialBuckets(0.0005, 4, 9)),
-		waiting:   f.Gauge("queue_length", "Queries that wait for an SQL process."),
-		refused:   f.Counter("queue_refused_total", "Queries that got no SQL process: the queue was full or the wait too long."),
-		limits:    f.CounterVec("result_limits_total", "Queries ended because their result was too large, by limit: rows, bytes.", "limit"),
-		rows:      f.Counter("result_rows_total", "Rows that SQL processes answered."),
-		bytes:     f.Counter("result_bytes_total", "Bytes of Arrow rows that SQL processes answered."),
+		processes: f.GaugeVec("processes", "Number of SQL worker processes, by state: starting, idle, busy or resetting.", "state"),
+		starts:    f.Counter("process_starts_total", "Total number of SQL worker processes that started successfully."),
+		startErrs: f.Counter("process_start_failures_total", "Total number of SQL worker processes that failed to start."),
+		deaths:    f.CounterVec("process_deaths_total", "Total number of SQL worker process exits, by reason: deadline (did not respond to cancellation), out_of_memory, crashed, killed, cpu_time, protocol, replaced (routine recycling), start or stop.", "reason"),
+		queries:   f.Counter("process_queries_total", "Total number of queries run by SQL worker processes."),
+		wait:      f.Histogram("queue_seconds", "Time that queries waited for an SQL worker process.", prometheus.ExponentialBuckets(0.0005, 4, 9)),
+		waiting:   f.Gauge("queue_length", "Number of queries waiting for an SQL worker process."),
+		refused:   f.Counter("queue_refused_total", "Total number of queries rejected because the SQL queue was full or the wait timed out."),
+		limits:    f.CounterVec("result_limits_total", "Total number of queries aborted because their result was too large, by limit: rows or bytes.", "limit"),
+		rows:      f.Counter("result_rows_total", "Total number of rows returned by SQL worker processes."),
+		bytes:     f.Counter("result_bytes_total", "Total bytes of Arrow data returned by SQL worker processes."),
 	}
 }

@@ -38,7 +38,7 @@ func (p *Pool) Run(ctx context.Context) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if err := p.clean(); err != nil {
-		return fmt.Errorf("prepare directory of SQL processes: %w", err)
+		return fmt.Errorf("prepare directory for SQL processes: %w", err)
 	}
 	defer p.stop()
 	for n := uint64(1); ; n++ {
@@ -107,7 +107,7 @@ func (p *Pool) ready(proc *process) {
 	if err != nil {
 		proc.kill("start")
 		// Its text about a query would mislead: there was none.
-		err = fmt.Errorf("start SQL process: %w (it said %q)", err, proc.died().Line)
+		err = fmt.Errorf("start SQL process: %w (stderr: %q)", err, proc.died().Line)
 	}
 	p.mu.Lock()
 	p.starting--
@@ -135,7 +135,7 @@ func (p *Pool) startFailed(err error) {
 	}
 	p.m.startErrs.Inc()
 	if times, say := p.notStarted.Again(time.Now()); say {
-		p.log.Error("could not start an SQL process, will try again", "err", err, "times", times)
+		p.log.Error("failed to start an SQL process; will retry", "err", err, "times", times)
 	}
 	time.AfterFunc(pause, p.nudge)
 }
@@ -277,9 +277,9 @@ func (e *DiedError) Error() string {
 	what := map[Cause]string{
 		causeMemory:   duck.NeedsMemory,
 		CauseCrash:    "the query crashed the SQL process",
-		CauseKilled:   "the SQL process was killed from outside",
-		CauseCPU:      "the query used all of its CPU time",
-		causeProtocol: "the SQL process sent an invalid answer and was stopped",
+		CauseKilled:   "the SQL process was killed externally",
+		CauseCPU:      "the query exceeded its CPU time limit",
+		causeProtocol: "the SQL process sent an invalid response and was stopped",
 	}[e.Cause]
 	if e.Line == "" {
 		return what

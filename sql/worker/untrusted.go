@@ -18,7 +18,7 @@ import (
 // FlatBuffer (Message.fbs and Schema.fbs of Arrow); slots are the fields of a
 // table in the order of those files.
 
-var errMetadata = errors.New("metadata of rows make no sense")
+var errMetadata = errors.New("invalid row metadata")
 
 const (
 	headerSchema     = 1
@@ -169,8 +169,8 @@ func rowsOf(meta []byte) int64 {
 }
 
 var (
-	errOffsets = errors.New("offsets leave their column")
-	errBuffer  = errors.New("a column has fewer bytes than rows")
+	errOffsets = errors.New("column offsets are out of bounds")
+	errBuffer  = errors.New("column buffer is too short for its row count")
 )
 
 // checkRows makes sure that reading the values of a batch stays inside its buffers
@@ -234,7 +234,7 @@ func checkPlain(a arrow.Array) error {
 	case a.DataType().ID() == arrow.NULL:
 		return nil
 	case !ok:
-		return fmt.Errorf("a column of type %s", a.DataType())
+		return fmt.Errorf("unsupported column type %s", a.DataType())
 	default:
 		return checkBits(a.Data(), 1, t.BitWidth())
 	}
