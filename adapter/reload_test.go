@@ -57,7 +57,7 @@ runtime: {profiles: true}
 		}
 	}
 	wantNew()
-	if answer := tryPush(p.url, 100, now); !strings.Contains(answer, "at most 100 are allowed") {
+	if answer := tryPush(p.url, 100, now); !strings.Contains(answer, "the limit is 100") {
 		t.Errorf("a large body was answered %q", answer)
 	}
 	p.await(t, "remote write refused") // Of level debug.

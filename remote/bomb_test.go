@@ -37,21 +37,22 @@ func allocated(f func()) uint64 {
 func TestDeclaredSizes(t *testing.T) {
 	h := testHandler(t, testOptions(&recorder{}))
 	for _, tt := range []struct {
-		body []byte
-		want string
+		body   []byte
+		status int
+		want   string
 	}{
-		{declare(2_500_000_000, 48), "at most"},
-		{declare(32<<20+1, 48), "at most"},
-		{declare(32<<20, 48), "cannot decode"},
-		{declare(48*22+1, 48), "cannot decode"},
-		{declare(1<<63, 48), "not a snappy block"},
+		{declare(2_500_000_000, 48), 413, "the limit is"},
+		{declare(32<<20+1, 48), 413, "the limit is"},
+		{declare(32<<20, 48), 400, "cannot decompress"},
+		{declare(48*22+1, 48), 400, "cannot decompress"},
+		{declare(1<<63, 48), 400, "not valid snappy"},
 	} {
 		for _, contentType := range []string{typeOne, typeTwo} {
 			w := httptest.NewRecorder()
 			r := httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(tt.body))
 			r.Header.Set("Content-Type", contentType)
 			n := allocated(func() { h.ServeHTTP(w, r) })
-			if w.Code != 400 || !strings.Contains(w.Body.String(), tt.want) {
+			if w.Code != tt.status || !strings.Contains(w.Body.String(), tt.want) {
 				t.Errorf("body %x…: status %d: %s", tt.body[:8], w.Code, w.Body)
 			}
 			if n > 1<<20 {
@@ -109,7 +110,7 @@ func TestProtobufBombs(t *testing.T) {
 			d := new(decoder)
 			var err error
 			n := allocated(func() {
-				d.reset(len(tt.body), now.UnixMilli(), 0, 32<<20, func(int64) error { return nil })
+				d.reset(remoteWriteBounds(len(tt.body)), now.UnixMilli(), 0, 32<<20, func(int64) error { return nil })
 				if tt.version == versionOne {
 					err = d.decodeOne(tt.body)
 				} else {
@@ -139,10 +140,10 @@ func TestBucketsAreReserved(t *testing.T) {
 	for inFlight, want := range map[int64]float64{64 << 20: 8 * 100_000 * histograms, 0: 24 << 20} {
 		o.MaxInFlightBytes = max(inFlight, o.LargestRequest())
 		var h *handler
-		o.Sink = &recorder{before: func(b *series.Batch) (*series.Written, error) {
+		o.Pipeline = testPipeline(&recorder{before: func(b *series.Batch) (*series.Written, error) {
 			reserved = testutil.ToFloat64(h.metrics.inFlightBytes)
 			return &series.Written{Histograms: len(b.Histograms)}, nil
-		}}
+		}})
 		h = testHandler(t, o)
 		if w := post(h, typeOne, body); w.Code != 204 {
 			t.Fatalf("status %d: %s", w.Code, w.Body)

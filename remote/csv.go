@@ -8,7 +8,6 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +27,7 @@ type csvLines struct {
 	now      int64  // Of lines without a time.
 	comma    byte   // 0 until it is known.
 	columns  []csvColumn
+	special  []int // The time and name columns, which a short row lacks.
 	begun    bool  // A line was stored.
 	title    error // What was wrong with the first line until then, and its number.
 	titleRow int
@@ -36,6 +36,18 @@ type csvLines struct {
 	keys  map[string]int // Of the piece's series, in samples.
 	order []string
 	list  [][]series.Sample
+	bytes int // Of keys, order and list.
+
+	// The current row.
+	at     int64
+	values []csvSample
+	labels []byte // Encoded as in a key.
+	key    []byte
+}
+
+type csvSample struct {
+	metric string
+	v      float64
 }
 
 type csvKind uint8
@@ -55,11 +67,12 @@ type csvColumn struct {
 	time func(string) (int64, error)
 }
 
-func newCSVLines(q url.Values, more extraLabels, now int64) (*csvLines, error) {
-	c := &csvLines{more: more, metric: q.Get("metric"), now: now, keys: map[string]int{}}
+func newCSVLines(p importParams) (lineFormat, error) {
+	q := p.query
+	c := &csvLines{more: p.extra, metric: q.Get("metric"), now: p.now, keys: map[string]int{}}
 	if text := q.Get("delimiter"); text != "" {
 		if len(text) != 1 || strings.ContainsAny(text, "\"\r\n") {
-			return nil, refuse(http.StatusBadRequest, "delimiter %.20q is not one character", text)
+			return nil, refuse(http.StatusBadRequest, "delimiter %.20q must be a single character", text)
 		}
 		c.comma = text[0]
 	}
@@ -72,7 +85,7 @@ func newCSVLines(q url.Values, more extraLabels, now int64) (*csvLines, error) {
 		}
 	}
 	if c.columns != nil && !slices.ContainsFunc(c.columns, func(col csvColumn) bool { return col.kind == csvMetric }) {
-		return nil, refuse(http.StatusBadRequest, "format: no column is a metric, as in 2:metric:temperature")
+		return nil, refuse(http.StatusBadRequest, "format must have at least one metric column, such as 2:metric:temperature")
 	}
 	return c, nil
 }
@@ -83,7 +96,7 @@ func (c *csvLines) parseColumn(text string) error {
 	kind, name, _ := strings.Cut(rest, ":")
 	n, err := strconv.Atoi(number)
 	if err != nil || n < 1 || n > 10_000 {
-		return errors.New("does not begin with the number of a column, the first of which is 1")
+		return errors.New("must start with a column number between 1 and 10000")
 	}
 	column := csvColumn{name: name}
 	switch kind {
@@ -97,10 +110,10 @@ func (c *csvLines) parseColumn(text string) error {
 	case "metric":
 		column.kind = csvMetric
 	default:
-		return errors.New("is neither time, label nor metric, as in 1:time:rfc3339")
+		return errors.New("must have the type time, label or metric, such as 1:time:rfc3339")
 	}
 	if name == "" {
-		return errors.New("lacks a name behind its kind")
+		return errors.New("is missing a name after the type")
 	}
 	if len(c.columns) < n {
 		c.columns = append(c.columns, make([]csvColumn, n-len(c.columns))...)
@@ -114,7 +127,7 @@ func timeFormat(name string) (func(string) (int64, error), error) {
 		return func(text string) (int64, error) {
 			n, err := strconv.ParseFloat(text, 64)
 			if err != nil || math.IsNaN(n) || math.Abs(n/perMilli) > math.MaxInt64/2 {
-				return 0, fmt.Errorf("%.40q is no number", text)
+				return 0, fmt.Errorf("%.40q is not a number", text)
 			}
 			return int64(math.Round(n / perMilli)), nil
 		}
@@ -131,7 +144,7 @@ func timeFormat(name string) (func(string) (int64, error), error) {
 	}
 	layout, custom := strings.CutPrefix(name, "custom:")
 	if !custom {
-		return nil, errors.New("has none of the times unix_s, unix_ms, unix_ns, rfc3339, and custom: with a layout of Go")
+		return nil, errors.New("must have the time format unix_s, unix_ms, unix_ns, rfc3339, or custom: followed by a Go time layout")
 	}
 	return func(text string) (int64, error) {
 		t, err := time.Parse(layout, text)
@@ -159,7 +172,7 @@ func anyTime(text string) (int64, error) {
 			return t.UnixMilli(), nil
 		}
 	}
-	return 0, fmt.Errorf("%.40q is no time as 2026-01-31T12:00:00Z or in seconds since 1970; others are named by the parameter format, as 1:time:custom:01/02/2006", text)
+	return 0, fmt.Errorf("%.40q is not a time such as 2026-01-31T12:00:00Z or a Unix timestamp; specify other layouts with the format parameter, for example 1:time:custom:01/02/2006", text)
 }
 
 // cut ends a piece behind a line break that is not in quotes.
@@ -187,6 +200,14 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error 
 			return err
 		}
 	}
+	if c.special == nil {
+		c.special = []int{}
+		for i, column := range c.columns {
+			if column.kind == csvTime || column.kind == csvName {
+				c.special = append(c.special, i)
+			}
+		}
+	}
 	r := c.reader(piece)
 	for {
 		fields, err := r.Read()
@@ -197,7 +218,11 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error 
 		if err == nil {
 			at, _ := r.FieldPos(0)
 			line += at - 1
-			err = c.row(fields)
+			if err = c.parseRow(fields); err == nil {
+				if err := c.addRow(d, line, fields); err != nil {
+					return err
+				}
+			}
 		} else if wrong := new(csv.ParseError); errors.As(err, &wrong) {
 			line += wrong.StartLine - 1
 			err = wrong.Err
@@ -294,7 +319,7 @@ func (c *csvLines) findColumns(piece []byte) error {
 		}
 	}
 	if names == nil {
-		return refuse(http.StatusBadRequest, "no line names the columns: none of the first 100 has one called time, timestamp or date; say what they are, as format=1:time:rfc3339,2:label:host,3:metric:temperature")
+		return refuse(http.StatusBadRequest, "no header row found: none of the first 100 lines has a column named time, timestamp or date; specify the columns, for example format=1:time:rfc3339,2:label:host,3:metric:temperature")
 	}
 	c.columns[slices.IndexFunc(names, is(timeNames))] = csvColumn{kind: csvTime, time: anyTime}
 	value, name := slices.IndexFunc(names, is(valueNames)), slices.IndexFunc(names, is(nameNames))
@@ -345,13 +370,14 @@ func (c *csvLines) number(text string) (float64, error) {
 	}
 	v, err := strconv.ParseFloat(plain, 64)
 	if err != nil && !errors.Is(err, strconv.ErrRange) {
-		return 0, fmt.Errorf("%.40q is no number", text)
+		return 0, fmt.Errorf("%.40q is not a number", text)
 	}
 	return v, nil
 }
 
-// row adds the samples of a line.
-func (c *csvLines) row(fields []string) error {
+// parseRow reads the time and values of a row. It takes time in proportion to the row, however wide the header is.
+func (c *csvLines) parseRow(fields []string) error {
+	c.values = c.values[:0]
 	empty := true
 	for i := range fields {
 		fields[i] = strings.TrimSpace(fields[i])
@@ -361,8 +387,8 @@ func (c *csvLines) row(fields []string) error {
 		return nil
 	}
 	at, name := c.now, c.metric
-	for i, column := range c.columns {
-		text := ""
+	for _, i := range c.special {
+		column, text := c.columns[i], ""
 		if i < len(fields) {
 			text = fields[i]
 		}
@@ -376,14 +402,9 @@ func (c *csvLines) row(fields []string) error {
 			name = text
 		}
 	}
-	type value struct {
-		metric string
-		v      float64
-	}
-	var values [8]value
-	found := values[:0]
-	for i, column := range c.columns {
-		if i >= len(fields) || column.kind != csvMetric && column.kind != csvValue || nothing(fields[i]) {
+	c.at = at
+	for i, column := range c.columns[:min(len(c.columns), len(fields))] {
+		if column.kind != csvMetric && column.kind != csvValue || nothing(fields[i]) {
 			continue
 		}
 		v, err := c.number(fields[i])
@@ -394,52 +415,82 @@ func (c *csvLines) row(fields []string) error {
 		if column.kind == csvValue {
 			metric = name
 		}
-		found = append(found, value{metric, v})
+		c.values = append(c.values, csvSample{metric, v})
 	}
-	for _, one := range found {
-		c.sample(fields, one.metric, series.Sample{T: at, V: one.v})
-	}
-	c.begun = c.begun || len(found) > 0
+	c.begun = c.begun || len(c.values) > 0
 	return nil
 }
 
-func (c *csvLines) sample(fields []string, metric string, s series.Sample) {
-	var space [512]byte
-	key := space[:0]
-	if !c.more.has(labels.MetricName) {
-		key = series.AppendKeyLabel(key, labels.MetricName, metric)
+// addRow adds the values that parseRow found. Each repeats all labels of the row, so the labels are counted first.
+func (c *csvLines) addRow(d *decoder, line int, fields []string) error {
+	if len(c.values) == 0 {
+		return nil
 	}
-	for i, column := range c.columns {
-		if column.kind == csvLabel && i < len(fields) && fields[i] != "" && !c.more.has(column.name) {
-			key = series.AppendKeyLabel(key, column.name, fields[i])
+	c.labels = c.labels[:0]
+	count := 1 // The metric name.
+	for i, column := range c.columns[:min(len(c.columns), len(fields))] {
+		if column.kind == csvLabel && fields[i] != "" && !c.more.has(column.name) {
+			c.labels = series.AppendKeyLabel(c.labels, column.name, fields[i])
+			count++
 		}
 	}
-	key = c.more.appendTo(key)
-	n, known := c.keys[string(key)]
-	if !known {
-		n = len(c.order)
-		c.keys[string(key)] = n
-		c.order = append(c.order, string(key))
-		c.list = append(c.list, nil)
+	if limit := d.labelLimits.Labels; limit > 0 && count > limit {
+		d.setAside.Reject(series.ReasonLabels, len(c.values), func() string {
+			return fmt.Sprintf("line %d: %d labels, the limit is %d (storage.limits.labels_per_series)", line, count, limit)
+		})
+		return nil
 	}
-	c.list[n] = append(c.list[n], s)
+	c.labels = c.more.appendTo(c.labels)
+	for _, one := range c.values {
+		if c.sample(one); c.bytes >= pieceBytes {
+			if err := c.flush(d); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
-// flush gives the series of a piece to the batch.
+// sample adds a value of the current row to its series.
+func (c *csvLines) sample(s csvSample) {
+	const seriesOverhead = 128
+	c.key = c.key[:0]
+	if !c.more.has(labels.MetricName) {
+		c.key = series.AppendKeyLabel(c.key, labels.MetricName, s.metric)
+	}
+	c.key = append(c.key, c.labels...)
+	n, known := c.keys[string(c.key)]
+	if !known {
+		key := string(c.key)
+		n = len(c.order)
+		c.keys[key], c.order, c.list = n, append(c.order, key), append(c.list, nil)
+		c.bytes += len(key) + seriesOverhead
+	}
+	c.list[n] = append(c.list[n], series.Sample{T: c.at, V: s.v})
+	c.bytes += int(sampleBytes)
+}
+
+// flush moves the collected series to the batch.
 func (c *csvLines) flush(d *decoder) error {
 	for i, text := range c.order {
+		if err := d.open(); err != nil {
+			return err
+		}
 		key, err := d.keys.Take(len(text))
 		if err != nil {
 			return err
 		}
-		d.open() // What a line has is bounded by its size.
 		for _, s := range c.list[i] {
+			if err := d.count(); err != nil {
+				return err
+			}
 			d.sample(s)
 		}
 		d.close(append(key, text...))
 	}
 	clear(c.keys)
+	clear(c.order)
 	clear(c.list)
-	c.order, c.list = c.order[:0], c.list[:0]
+	c.order, c.list, c.bytes = c.order[:0], c.list[:0], 0
 	return nil
 }

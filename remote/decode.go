@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+	"unsafe"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -33,7 +34,7 @@ const (
 // next one.
 //
 // Memory: a message of two bytes can stand for a struct of hundreds, so the
-// number of things in a request is bounded by its size (the budgets). written bounds
+// number of things in a request is bounded (see bounds). written bounds
 // what its symbol references add up to.
 type decoder struct {
 	batch    series.Batch
@@ -42,13 +43,13 @@ type decoder struct {
 	maxTime int64 // Samples after it are in the future, milliseconds.
 	ahead   time.Duration
 
-	sampleBudget    int   // Samples, histograms and exemplars still allowed.
-	seriesBudget    int   // Series and metadata.
-	histogramBudget int   // Histograms.
-	written         int64 // Bytes that symbol references may still amount to.
+	budget
+	written     int64         // Bytes that symbol references may still amount to.
+	labelLimits series.Limits // For formats that must check labels before they build keys.
 
-	reserve    func(int64) error
-	unreserved int64 // Bytes of histograms that reserve was not asked for yet.
+	// spill, if set, stores the batch. It is called between two series when the batch has grown to spillBytes.
+	spill  func() error
+	spills int
 
 	current  current
 	problems []problem // Of the current series.
@@ -86,20 +87,11 @@ type problem struct {
 	first  error
 }
 
-// reset prepares for a body of size bytes. now is the clock's milliseconds.
-//
-// An honest sample takes 9 bytes or more (its time alone has 6), an honest series
-// with one sample 17, one with a histogram 32; the constants allow small requests more.
-func (d *decoder) reset(size int, now int64, ahead time.Duration, written int64, reserve func(int64) error) {
-	d.batch.Reset()
-	d.setAside = series.Written{}
+// reset prepares for the next body. now is the clock's milliseconds.
+func (d *decoder) reset(b bounds, now int64, ahead time.Duration, written int64, reserve func(int64) error) {
 	d.maxTime, d.ahead = now+ahead.Milliseconds(), ahead
-	d.sampleBudget = size/8 + 2048
-	d.seriesBudget = size/16 + 1024
-	d.histogramBudget = size/32 + 1024
-	d.written = written
-	d.reserve, d.unreserved = reserve, 0
-	d.keys.Reset(reserve)
+	d.budget, d.written = newBudget(b, reserve), written
+	d.emptyBatch()
 	clear(d.labels[:min(len(d.labels), len(d.symbols.spans))]) // Those that the last request used.
 	d.symbols.reset(nil)
 	d.last = writtenSeries{refs: d.last.refs[:0]}
@@ -107,8 +99,24 @@ func (d *decoder) reset(size int, now int64, ahead time.Duration, written int64,
 	d.lastMetadata, d.lastFamily = metadataRef{}, nil
 }
 
-// open starts a series and reports whether the request may have one more.
-func (d *decoder) open() bool {
+func (d *decoder) emptyBatch() {
+	d.batch.Reset()
+	d.setAside, d.reserved = series.Written{}, 0
+	d.keys.Reset(d.charge)
+}
+
+// spillBytes is the size at which the batch of a streamed format is stored.
+const spillBytes = 16 << 20
+
+// open starts a series.
+func (d *decoder) open() error {
+	if d.reserved >= spillBytes && d.spill != nil {
+		if err := d.spill(); err != nil {
+			return err
+		}
+		d.spills++
+		d.emptyBatch()
+	}
 	d.current = current{
 		samples:    len(d.batch.Samples),
 		histograms: len(d.batch.Histograms),
@@ -116,17 +124,16 @@ func (d *decoder) open() bool {
 	}
 	clear(d.problems)
 	d.problems = d.problems[:0]
-	return take(&d.seriesBudget)
+	return d.take(&d.left.series, entryBytes)
 }
 
-// take counts one more thing against a budget and reports whether it fits.
-func take(budget *int) bool {
-	*budget--
-	return *budget >= 0
-}
-
-func tooMany() error {
-	return series.Errorf(series.ErrInvalid, "the request declares more than a message of its size can hold")
+// describe adds the metadata of a metric.
+func (d *decoder) describe(m series.Metadata) error {
+	if err := d.take(&d.left.series, metadataBytes); err != nil {
+		return err
+	}
+	d.batch.Metadata = append(d.batch.Metadata, m)
+	return nil
 }
 
 // sample adds one decoded sample to the open series.
@@ -175,7 +182,7 @@ func (d *decoder) close(key []byte) {
 	}
 	if d.spoiled() == 0 && !c.described {
 		d.setAside.Reject(series.ReasonEmpty, 1, func() string {
-			return describe(key) + ": series without samples, histograms or exemplars"
+			return describe(key) + ": the series has no samples, histograms or exemplars"
 		})
 	}
 }
@@ -214,7 +221,7 @@ func (d *decoder) drop(err error) {
 }
 
 func (d *decoder) describeFuture(key []byte, t int64) string {
-	return fmt.Sprintf("%s: time %s is more than %v ahead", describe(key), time.UnixMilli(t).UTC().Format(time.RFC3339Nano), d.ahead)
+	return fmt.Sprintf("%s: timestamp %s is more than %v in the future (remote_write.max_future)", describe(key), time.UnixMilli(t).UTC().Format(time.RFC3339Nano), d.ahead)
 }
 
 // maxDescribed is the longest key whose labels are read only to name the series.
@@ -350,8 +357,8 @@ func (d *decoder) fieldOne(tag byte, field []byte) error {
 
 // seriesOne decodes one TimeSeries.
 func (d *decoder) seriesOne(m []byte) error {
-	if !d.open() {
-		return tooMany()
+	if err := d.open(); err != nil {
+		return err
 	}
 	var key pieces
 	for i := 0; i < len(m); {
@@ -424,8 +431,8 @@ func (d *decoder) closeOne(m []byte, p pieces) error {
 
 // valueOne decodes a sample, exemplar or histogram of the open series.
 func (d *decoder) valueOne(tag byte, field []byte) error {
-	if !take(&d.sampleBudget) {
-		return tooMany()
+	if err := d.count(); err != nil {
+		return err
 	}
 	switch tag {
 	case tagOneSample:
@@ -442,6 +449,8 @@ func (d *decoder) valueOne(tag byte, field []byte) error {
 		return d.histogramOne(field)
 	}
 }
+
+var errSymbolExpansion = series.Errorf(series.ErrInvalid, "the symbol references of the request expand to more than remote_write.max_decoded_body; send smaller requests")
 
 // symbols is the table of a 2.0 request: where in its body each string lies.
 // Eight bytes a symbol, because a symbol may be as short as two.
@@ -529,11 +538,11 @@ func histogramOf(m wireHistogram, h series.Histogram) series.Histogram {
 }
 
 func (d *decoder) takeHistogram(field []byte) error {
-	if !take(&d.histogramBudget) {
-		return tooMany()
+	if err := d.take(&d.left.histograms, 0); err != nil {
+		return err
 	}
 	if len(field) > maxHistogramBytes {
-		return series.Errorf(series.ErrInvalid, "a histogram has %d bytes, at most %d are allowed", len(field), maxHistogramBytes)
+		return series.Errorf(series.ErrInvalid, "a histogram is %d bytes, the limit is %d", len(field), maxHistogramBytes)
 	}
 	return nil
 }
@@ -550,13 +559,7 @@ func (d *decoder) histogram(h series.Histogram) error {
 		return nil
 	}
 	d.batch.Histograms = append(d.batch.Histograms, h)
-	d.unreserved += bucketBytes(h)
-	if d.unreserved < arenaBlock { // Not a call for each.
-		return nil
-	}
-	n := d.unreserved
-	d.unreserved = 0
-	return d.reserve(n)
+	return d.charge(histogramBytes + int64(unsafe.Sizeof(histogram.FloatHistogram{})) + bucketBytes(h))
 }
 
 // bucketBytes is the memory of h's buckets and spans: up to eight bytes for each of the
@@ -715,7 +718,7 @@ func (d *decoder) exemplarTwo(m []byte) error {
 		return malformed("Exemplar")
 	}
 	if n%2 != 0 {
-		bad = series.Errorf(series.ErrInvalid, "%d label references do not form pairs", n)
+		bad = series.Errorf(series.ErrInvalid, "odd number of label references (%d)", n)
 	}
 	if bad != nil {
 		d.spoil(series.ReasonLabels, "exemplar", bad)
@@ -723,7 +726,7 @@ func (d *decoder) exemplarTwo(m []byte) error {
 	}
 	if ls.err == nil {
 		if d.written -= int64(ls.size); d.written < 0 {
-			return series.Errorf(series.ErrInvalid, "symbol references add up to too many bytes")
+			return errSymbolExpansion
 		}
 	}
 	d.exemplar(e, ls)
@@ -734,13 +737,14 @@ func (d *decoder) exemplarTwo(m []byte) error {
 func (d *decoder) exemplar(e series.Exemplar, ls exemplarLabels) {
 	var err error
 	if e.Labels, err = ls.sorted(); err == nil && e.T > d.maxTime {
-		err = series.Errorf(series.ErrInvalid, "time %d is more than %v ahead", e.T, d.ahead)
+		err = series.Errorf(series.ErrInvalid, "timestamp %d is more than %v in the future", e.T, d.ahead)
 	}
 	if err != nil {
 		d.spoil(series.ReasonExemplar, "exemplar", err)
 		return
 	}
 	d.batch.Exemplars = append(d.batch.Exemplars, e)
+	d.unreserved += exemplarBytes + int64(ls.size) // Reserved with the next charge.
 }
 
 // exemplarLabels are the labels of one exemplar. From the first bad one on, no more are
@@ -757,9 +761,9 @@ func (ls *exemplarLabels) add(name, value []byte) {
 	}
 	switch ls.size += len(name) + len(value); {
 	case ls.size > maxExemplarBytes:
-		ls.err = series.Errorf(series.ErrInvalid, "labels have more than %d bytes", maxExemplarBytes)
+		ls.err = series.Errorf(series.ErrInvalid, "labels are longer than %d bytes", maxExemplarBytes)
 	case len(name) == 0 || !utf8.Valid(name) || !utf8.Valid(value):
-		ls.err = series.Errorf(series.ErrInvalid, "label %q=%.100q", name, value)
+		ls.err = series.Errorf(series.ErrInvalid, "invalid label %q=%.100q", name, value)
 	default:
 		ls.builder.Add(string(name), string(value))
 	}
@@ -772,7 +776,7 @@ func (ls *exemplarLabels) sorted() (labels.Labels, error) {
 	ls.builder.Sort()
 	sorted := ls.builder.Labels()
 	if name, dup := sorted.HasDuplicateLabelNames(); dup {
-		return labels.EmptyLabels(), series.Errorf(series.ErrInvalid, "label name %q occurs twice", name)
+		return labels.EmptyLabels(), series.Errorf(series.ErrInvalid, "duplicate label name %q", name)
 	}
 	return sorted, nil
 }
@@ -790,9 +794,6 @@ func metricType(number uint32) string {
 
 // metadataOne decodes a 1.0 MetricMetadata.
 func (d *decoder) metadataOne(field []byte) error {
-	if !take(&d.seriesBudget) {
-		return tooMany()
-	}
 	var m prompb.MetricMetadata
 	if err := m.Unmarshal(field); err != nil {
 		return series.Errorf(series.ErrInvalid, "decode MetricMetadata: %w", err)
@@ -800,13 +801,12 @@ func (d *decoder) metadataOne(field []byte) error {
 	if m.MetricFamilyName == "" {
 		return nil // Describes nothing.
 	}
-	d.batch.Metadata = append(d.batch.Metadata, series.Metadata{
+	return d.describe(series.Metadata{
 		Metric: strings.ToValidUTF8(m.MetricFamilyName, "\uFFFD"),
 		Type:   metricType(uint32(m.Type)),
 		Help:   strings.ToValidUTF8(m.Help, "\uFFFD"),
 		Unit:   strings.ToValidUTF8(m.Unit, "\uFFFD"),
 	})
-	return nil
 }
 
 const (
@@ -868,22 +868,18 @@ func (d *decoder) metadataTwo() error {
 	if r == d.lastMetadata && bytes.Equal(family, d.lastFamily) {
 		return nil
 	}
-	if !take(&d.seriesBudget) {
-		return tooMany()
-	}
 	help, unit := d.symbols.at(r.help), d.symbols.at(r.unit)
 	// Whoever stores it writes the texts out, for each metric.
 	if d.written -= int64(len(family) + len(help) + len(unit)); d.written < 0 {
-		return series.Errorf(series.ErrInvalid, "symbol references of metadata add up to too many bytes")
+		return errSymbolExpansion
 	}
 	d.lastMetadata, d.lastFamily = r, family
-	d.batch.Metadata = append(d.batch.Metadata, series.Metadata{
+	return d.describe(series.Metadata{
 		Metric: d.texts.Text(family),
 		Type:   metricType(r.kind),
 		Help:   d.texts.Text(help),
 		Unit:   d.texts.Text(unit),
 	})
-	return nil
 }
 
 // family is the name that metadata of metric name is known under: for the parts of
@@ -932,7 +928,7 @@ func (d *decoder) typedKey() ([]byte, error) {
 	}
 	size := d.last.size + len(typeLabel) + len(kind) + len(unitLabel) + len(unit) + 2*labelOverhead
 	if d.written -= int64(size); d.written < 0 {
-		return nil, series.Errorf(series.ErrInvalid, "labels for types and units add up to too many bytes")
+		return nil, errSymbolExpansion
 	}
 	key, err := d.keys.Take(size)
 	if err != nil {

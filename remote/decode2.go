@@ -81,8 +81,8 @@ func (d *decoder) tableTwo(body []byte) error {
 
 // seriesTwo decodes one TimeSeries.
 func (d *decoder) seriesTwo(m []byte) error {
-	if !d.open() {
-		return tooMany()
+	if err := d.open(); err != nil {
+		return err
 	}
 	var refs []byte // Varints; a slice of m, or of scratch if they come in pieces.
 	d.scratch = d.scratch[:0]
@@ -137,8 +137,8 @@ func (d *decoder) valueTwo(tag byte, field []byte) error {
 	if tag == tagTwoMetadata {
 		return d.current.metadata.decode(field)
 	}
-	if !take(&d.sampleBudget) {
-		return tooMany()
+	if err := d.count(); err != nil {
+		return err
 	}
 	switch tag {
 	case tagTwoSample:
@@ -216,7 +216,7 @@ func (d *decoder) writeOut(refs []byte) error {
 		return nil
 	}
 	if d.written -= int64(l.size); d.written < 0 {
-		return series.Errorf(series.ErrInvalid, "symbol references add up to too many bytes")
+		return errSymbolExpansion
 	}
 	if same {
 		return nil
@@ -267,7 +267,7 @@ func (d *decoder) parseRefs(refs []byte) (size int, ok bool, err error) {
 	}
 	d.refs = parsed
 	if len(parsed)%2 != 0 && err == nil {
-		err = series.Errorf(series.ErrInvalid, "%d label references do not form pairs", len(parsed))
+		err = series.Errorf(series.ErrInvalid, "odd number of label references (%d)", len(parsed))
 	}
 	return size + len(parsed)/2*labelOverhead, true, err
 }

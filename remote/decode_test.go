@@ -55,7 +55,7 @@ func TestDecodeMatchesGeneratedCode(t *testing.T) {
 }
 
 func resetFor(d *decoder, body []byte) {
-	d.reset(len(body), now.UnixMilli(), 10*60e9, 32<<20, func(int64) error { return nil })
+	d.reset(remoteWriteBounds(len(body)), now.UnixMilli(), 10*60e9, 32<<20, func(int64) error { return nil })
 }
 
 // Every prefix of a request is an error or a request of its own, never a panic.

@@ -1,20 +1,15 @@
-// Package remote takes Prometheus remote write, versions 1.0 and 2.0, over HTTP.
+// Package remote receives writes. It has two halves.
 //
-// Life story of a request: the headers are judged before a byte of the body is
-// read (negotiate). The body is read into a pooled buffer, no faster than the
-// gate grants memory, and its declared decoded size is judged before anything is
-// allocated for it (body). A slot is taken once the body is complete, so a slow
-// sender holds none. The decoder walks the protobuf bytes once and leaves a
-// series.Batch: keys are slices of the decoded body (1.0) or are written out
-// from the symbols into an arena (2.0), samples are plain arrays. Invalid parts
-// are set aside and counted. Of several Prometheus servers that scrape the same one
-// is taken (hatracker.go). The Sink gets the rest, and the answer says what became
-// durable and what did not (answer, status).
+// The Pipeline (pipeline.go) is independent of HTTP and is the only way into the store. It takes a tenant and a batch
+// through HA deduplication, relabelling, time bounds, tenant limits, the store and forwarding, and returns one result that
+// accounts for every sample.
 //
-// Both versions keep the good samples of a request and report the bad ones with
-// status 400. Bad exemplars are counted, but never turn an answer into a 400.
+// The handler (handler.go) is a table of protocols in front of it (protocols.go). Headers are checked before the body is
+// read. The body goes into a pooled buffer no faster than the gate grants memory (gate.go), and a slot is only taken once
+// it is complete, so a slow client holds none. The protocol's decoder builds a series.Batch within the bounds of its format
+// (bounds.go) and counts what it has to leave out. Imports are streamed in pieces (stream.go).
 //
-// Ownership: the Sink may use the batch until Append returns; then every buffer
+// Ownership: the store may use the batch until Append returns; then every buffer
 // goes back to the pool. Histograms, exemplar labels and metadata texts share no
 // memory with the buffers.
 //

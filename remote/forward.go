@@ -44,7 +44,10 @@ type ForwardOptions struct {
 
 // Forwarder sends what it is given to other receivers of remote-write, each from a queue on disk, at least once and in
 // order. Its methods may be called from any goroutine.
-type Forwarder struct{ queues []*queue }
+type Forwarder struct {
+	queues     []*queue
+	relabelled []*Pipeline // In front of each queue.
+}
 
 // OpenForwarder opens the queues for receivers that CheckReceivers has found to be right.
 func OpenForwarder(o ForwardOptions) (*Forwarder, error) {
@@ -58,7 +61,11 @@ func OpenForwarder(o ForwardOptions) (*Forwarder, error) {
 		if err != nil {
 			return nil, fmt.Errorf("open queue for receiver %s: %w", nameOf(r), err)
 		}
-		f.queues = append(f.queues, q)
+		p := NewPipeline(PipelineOptions{Store: q})
+		if err := p.Configure(PipelineSettings{RelabelRules: q.rules, RelabelCacheBytes: 16 << 20}); err != nil {
+			return nil, err
+		}
+		f.queues, f.relabelled = append(f.queues, q), append(f.relabelled, p)
 	}
 	return f, nil
 }
@@ -106,34 +113,11 @@ func dirOf(o ForwardOptions, r *promconfig.RemoteWriteConfig) string {
 	return filepath.Join(o.Dir, url.PathEscape(nameOf(r))+queueSuffix)
 }
 
-// Sink returns a sink that gives next what it gets, and the queues what next has taken. What is in them comes back after
-// a crash.
-func (f *Forwarder) Sink(next series.Sink) series.Sink {
-	if len(f.queues) == 0 {
-		return next
+// Forward adds a batch that has been stored to all queues. What is in them comes back after a crash.
+func (f *Forwarder) Forward(t series.Tenant, b *series.Batch) {
+	for _, p := range f.relabelled {
+		_, _ = p.Append(context.Background(), t, b) // A queue counts what it loses; the samples are stored here all the same.
 	}
-	t := &tee{next: next}
-	for _, q := range f.queues {
-		t.queues = append(t.queues, Relabel(q, q.rules, nil, slog.New(slog.DiscardHandler)))
-	}
-	return t
-}
-
-type tee struct {
-	next   series.Sink
-	queues []series.Sink
-}
-
-// Append implements series.Sink.
-func (s *tee) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
-	w, err := s.next.Append(ctx, t, b)
-	if err != nil {
-		return w, err
-	}
-	for _, q := range s.queues {
-		_, _ = q.Append(ctx, t, b) // A queue counts what it loses; the samples are stored here all the same.
-	}
-	return w, nil
 }
 
 // Run sends until ctx ends. What is left then is sent after the next start.

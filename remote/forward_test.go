@@ -86,7 +86,9 @@ func TestForward(t *testing.T) {
 	o := forwardTo(t, server.URL, ", send_exemplars: true, send_native_histograms: true")
 	var want, got content
 	for range 3 { // The first two end as by kill -9: without a word.
-		sender := testHandler(t, testOptions(mustForward(t, o).Sink(here)))
+		options := testOptions(nil)
+		options.Pipeline = NewPipeline(PipelineOptions{Store: here, Forward: mustForward(t, o).Forward})
+		sender := testHandler(t, options)
 		for range 20 {
 			post(sender, typeOne, encode(t, randomOne(rng)))
 		}
@@ -129,7 +131,7 @@ func TestFullQueue(t *testing.T) {
 	reg, log := prometheus.NewRegistry(), &bytes.Buffer{}
 	o.MaxBytes, o.Registerer, o.Logger = 1<<20, reg, slog.New(slog.NewTextHandler(log, nil))
 	f := mustForward(t, o)
-	sink := f.Sink(&recorder{})
+	sink := NewPipeline(PipelineOptions{Store: &recorder{}, Forward: f.Forward})
 	rng := rand.New(rand.NewPCG(1, 1))
 	runUntil(t, f, func() bool {
 		for i := range 30 {

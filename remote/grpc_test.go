@@ -73,7 +73,7 @@ func TestGRPCErrors(t *testing.T) {
 		"overload": {fmt.Errorf("busy: %w", series.ErrOverload), points(), codes.Unavailable, time.Second, "busy"},
 		"fault":    {fmt.Errorf("bad disk, 100 %% of it, ü"), points(), codes.Unavailable, 0, "bad disk, 100 % of it, ü"},
 		"limit":    {&limits.Error{After: 7 * time.Second}, points(), codes.ResourceExhausted, 7 * time.Second, ""},
-		"size":     {nil, large, codes.ResourceExhausted, 0, "at most"},
+		"size":     {nil, large, codes.ResourceExhausted, 0, "the limit is"},
 	} {
 		o := testOptions(&recorder{before: func(*series.Batch) (*series.Written, error) { return &series.Written{}, c.store }})
 		o.MaxBodyBytes = 1 << 19

@@ -254,7 +254,7 @@ func TestStatus(t *testing.T) {
 	packed := func(b []byte) []byte { return snappy.Encode(nil, b) }
 	sinkError := func(err error) func(*Options) {
 		return func(o *Options) {
-			o.Sink = &recorder{before: func(*series.Batch) (*series.Written, error) { return &series.Written{Samples: 9}, err }}
+			o.Pipeline = testPipeline(&recorder{before: func(*series.Batch) (*series.Written, error) { return &series.Written{Samples: 9}, err }})
 		}
 	}
 	for _, tt := range []struct {
@@ -289,7 +289,7 @@ func TestStatus(t *testing.T) {
 		{name: "two codings", coding: []string{"snappy", "snappy"}, body: packed(one), status: 415, headers: "//"},
 
 		{name: "body too large", body: packed(one), opts: func(o *Options) { o.MaxBodyBytes = 10 }, status: 413, headers: "//"},
-		{name: "decoded too large", types: []string{typeTwo}, body: packed(two), opts: func(o *Options) { o.MaxDecodedBytes = 10 }, status: 400, headers: "0/0/0", contains: "at most 10"},
+		{name: "decoded too large", types: []string{typeTwo}, body: packed(two), opts: func(o *Options) { o.MaxDecodedBytes = 10 }, status: 413, headers: "0/0/0", contains: "the limit is 10"},
 		{name: "no body", status: 400, headers: "//", contains: "snappy"},
 		{name: "not snappy", body: []byte("\xff\xff\xff\xff\xff\xff\xff"), status: 400, headers: "//", contains: "snappy"},
 		{name: "cut snappy", body: packed(one)[:20], status: 400, headers: "//", contains: "snappy"},
@@ -438,7 +438,7 @@ func TestPartialWrites(t *testing.T) {
 		}
 		for _, part := range []string{
 			"1 samples, 1 histograms and 0 exemplars written", "2 invalid_labels (for example", "1 no_samples (for example {__name__=\"empty\"}",
-			"1 too_far_in_future (for example {__name__=\"a\"}: time 2023-11-14T22:23:20.001Z", "1 invalid_histogram (for example {__name__=\"h\"}",
+			"1 too_far_in_future (for example {__name__=\"a\"}: timestamp 2023-11-14T22:23:20.001Z", "1 invalid_histogram (for example {__name__=\"h\"}",
 		} {
 			if !strings.Contains(w.Body.String(), part) {
 				t.Errorf("%s: answer lacks %q:\n%s", tt.contentType, part, w.Body)
@@ -448,11 +448,11 @@ func TestPartialWrites(t *testing.T) {
 			t.Errorf("answer has %d lines: %q", n, w.Body)
 		}
 		for reason, want := range map[series.Reason]float64{series.ReasonLabels: 2, series.ReasonFuture: 1, series.ReasonEmpty: 1, series.ReasonHistogram: 1} {
-			if got := testutil.ToFloat64(h.metrics.rejected.WithLabelValues(string(reason))); got != want {
+			if got := testutil.ToFloat64(h.opts.Pipeline.metrics.rejected.WithLabelValues(string(reason))); got != want {
 				t.Errorf("metric of %s is %v, want %v", reason, got, want)
 			}
 		}
-		if got := testutil.ToFloat64(h.metrics.writtenSamples); got != 1 {
+		if got := testutil.ToFloat64(h.opts.Pipeline.metrics.samples); got != 1 {
 			t.Errorf("metric of written samples is %v", got)
 		}
 	}
@@ -472,7 +472,7 @@ func TestBadExemplarsDoNotFail(t *testing.T) {
 	if w.Code != 204 || writtenHeaders(w.Header()) != "1/0/1" {
 		t.Errorf("status %d, written %s: %s", w.Code, writtenHeaders(w.Header()), w.Body)
 	}
-	if got := testutil.ToFloat64(h.metrics.rejected.WithLabelValues("invalid_exemplar")); got != 2 {
+	if got := testutil.ToFloat64(h.opts.Pipeline.metrics.rejected.WithLabelValues("invalid_exemplar")); got != 2 {
 		t.Errorf("metric of bad exemplars is %v, want 2", got)
 	}
 }
@@ -520,7 +520,7 @@ func TestSeriesWithoutSamplesOne(t *testing.T) {
 		if w.Code != 204 || w.Body.Len() != 0 || len(sink.batches) != tt.batches {
 			t.Errorf("%s: status %d, %d batches: %s", name, w.Code, len(sink.batches), w.Body)
 		}
-		if got := testutil.ToFloat64(h.metrics.rejected.WithLabelValues(string(series.ReasonEmpty))); got != 2 {
+		if got := testutil.ToFloat64(h.opts.Pipeline.metrics.rejected.WithLabelValues(string(series.ReasonEmpty))); got != 2 {
 			t.Errorf("%s: metric of series without samples is %v, want 2", name, got)
 		}
 	}
@@ -544,8 +544,8 @@ func TestMetadataOnlyRequest(t *testing.T) {
 func TestLimitIsAnswered(t *testing.T) {
 	sink := &recorder{}
 	gate := limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{BytesPerSecond: 1} }})
-	o := testOptions(gate.Sink(sink))
-	o.MayWrite = gate.MayWrite
+	o := testOptions(nil)
+	o.Pipeline = NewPipeline(PipelineOptions{Store: sink, Limits: gate})
 	h := testHandler(t, o)
 	if w := post(h, typeTwo, goodTwo(t)); w.Code != 204 {
 		t.Fatalf("status %d: %s", w.Code, w.Body)
@@ -590,7 +590,7 @@ func TestOptionsValidate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, spoil := range map[string]func(*Options){
-		"sink":     func(o *Options) { o.Sink = nil },
+		"pipeline": func(o *Options) { o.Pipeline = nil },
 		"body":     func(o *Options) { o.MaxBodyBytes = 0 },
 		"decoded":  func(o *Options) { o.MaxDecodedBytes = 4 << 30 },
 		"requests": func(o *Options) { o.MaxInFlightRequests = 0 },

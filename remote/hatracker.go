@@ -1,12 +1,13 @@
 package remote
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,230 +16,261 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file stores the samples of several Prometheus servers that scrape the same only once.
+// This file is the pipeline stage that deduplicates HA pairs.
 //
-// Such servers are the replicas of one cluster, and say so by two external labels. Of each cluster one
-// replica is elected. Its requests are stored without the label that tells replicas apart, so the series
-// stay the same whoever is elected; requests of the others are dropped. Once the elected one has been silent
-// for the failover timeout, the next one that sends takes its place.
-//
-// What all nodes agree on is in the catalog. A node asks it when it hears of a cluster for the first time,
-// five times in a failover timeout to say that the elected replica is there, and when that has been silent
-// for too long. In between it decides by what it knows, and so it does while the catalog is away.
+// Prometheus servers that scrape the same targets are the replicas of a cluster, identified by two external labels. One
+// replica per cluster is elected (election.go). Its series are stored without the replica label, so they stay the same
+// after a failover, and the series of the other replicas are dropped. Every series is decided on its own, because a target
+// can override the cluster label.
 
-// HATracker are options for clusters of Prometheus servers.
+// HATracker configures HA deduplication.
 type HATracker struct {
-	// ClusterLabel is what all replicas of a cluster have in common.
+	Enabled bool
+	// ClusterLabel has the same value on all replicas of a cluster.
 	ClusterLabel string
-	// ReplicaLabel tells them apart. It is not stored.
+	// ReplicaLabel tells the replicas apart. It is not stored.
 	ReplicaLabel string
-	// FailoverTimeout is how long the elected replica must have been silent before another one is.
+	// FailoverTimeout is how long the elected replica must be silent before another replica is elected.
 	FailoverTimeout time.Duration
-	// Elect is that of the catalog; nil: requests of all replicas are stored as they are.
-	Elect func(ctx context.Context, name, candidate string, silence time.Duration) (elected string, left time.Duration, err error)
 }
 
-// Validate reports the first wrong option; the error wraps series.ErrInvalid.
+// DefaultHATracker returns the default labels and timeout. Deduplication is off.
+func DefaultHATracker() HATracker {
+	return HATracker{ClusterLabel: "cluster", ReplicaLabel: "__replica__", FailoverTimeout: 30 * time.Second}
+}
+
+// Validate reports the first invalid setting; the error wraps series.ErrInvalid.
 func (o HATracker) Validate() error {
 	switch {
 	case o.ClusterLabel == "" || o.ReplicaLabel == "":
-		return series.Errorf(series.ErrInvalid, "HA tracker: it needs the names of two labels")
+		return series.Errorf(series.ErrInvalid, "HA tracker: the cluster label and the replica label are required")
 	case o.ClusterLabel == o.ReplicaLabel:
-		return series.Errorf(series.ErrInvalid, "HA tracker: label %s cannot name both cluster and replica", o.ClusterLabel)
-	case o.ReplicaLabel == "__name__":
+		return series.Errorf(series.ErrInvalid, "HA tracker: %s cannot be both the cluster label and the replica label", o.ClusterLabel)
+	case o.ReplicaLabel == metricName:
 		return series.Errorf(series.ErrInvalid, "HA tracker: the replica label is not stored, so it cannot be __name__")
 	case o.FailoverTimeout < time.Second:
-		return series.Errorf(series.ErrInvalid, "HA tracker: failover timeout of %v, want at least 1s", o.FailoverTimeout)
+		return series.Errorf(series.ErrInvalid, "HA tracker: the failover timeout is %v, but must be at least 1s", o.FailoverTimeout)
 	}
 	return nil
 }
 
 const (
-	// maxClusters bounds the clusters that a node knows at once: there are as many as a sender likes.
+	// maxClusters is how many clusters a node tracks per tenant.
 	maxClusters = 1000
 	// maxHAValue bounds the names of clusters and replicas, in bytes.
 	maxHAValue = 512
-	// electTime is how long a request waits for the catalog before the node decides alone.
-	electTime = 2 * time.Second
+	// forgetAfter is how long a cluster that sends nothing stays in memory, unless its tenant needs the room.
+	forgetAfter = 10 * time.Minute
 )
 
-// haTracker may be used from any goroutine.
+// haTracker is safe for concurrent use.
 type haTracker struct {
-	HATracker
-	log *slog.Logger
+	elect ElectFunc
+	log   *slog.Logger
 
-	mu       sync.Mutex // Guards clusters. It is taken before that of an election.
-	clusters map[string]*election
+	mu      sync.Mutex // Guards what follows, and every haTenant.
+	tenants map[series.Tenant]*haTenant
+	swept   time.Time
+	seen    map[string]string // A replica of each cluster, until the hint is logged.
 
 	hinted atomic.Bool
-	seen   map[string]string // Replicas by cluster, until the hint was given. Guarded by mu.
 }
 
-// election is what a node knows of one cluster.
-type election struct {
-	name    string // In the catalog.
-	cluster string
-	mu      sync.Mutex // Held while the catalog is asked: meanwhile nobody knows better.
-	elected string     // "" until somebody is.
-	here    bool       // This node has heard the elected one itself since it last learned of it from the catalog.
-	until   time.Time  // When another one can be elected, if the elected one is not heard again.
-	alone   bool       // The catalog did not answer when it was last asked.
+// haTenant is the state of one tenant.
+type haTenant struct {
+	clusters   map[string]*election
+	overloaded time.Time // When a request was last turned away unread.
+	swept      time.Time
 }
 
-func newHATracker(o HATracker, log *slog.Logger) *haTracker {
-	return &haTracker{HATracker: o, log: log, clusters: map[string]*election{}, seen: map[string]string{}}
+// candidacy is a replica in the election of its cluster.
+type candidacy struct {
+	election *election
+	replica  string
 }
 
-// admit reports whether a request is to be stored, and takes the replica label off its series. The first
-// series decides for all. Without both labels the request is stored as it is.
-func (t *haTracker) admit(ctx context.Context, tenant series.Tenant, d *decoder) (bool, error) {
-	if len(d.batch.Entries) == 0 { // Metadata alone: it is the same from all replicas.
-		return true, nil
-	}
-	first := d.batch.Entries[0].Key
-	if t.Elect == nil {
-		t.hint(first)
-		return true, nil
-	}
-	cluster, _, _ := series.FindLabel(first, t.ClusterLabel)
-	replica, _, _ := series.FindLabel(first, t.ReplicaLabel)
-	if len(cluster) == 0 || len(replica) == 0 {
-		return true, nil
-	}
-	if err := errors.Join(checkHAValue(t.ClusterLabel, cluster), checkHAValue(t.ReplicaLabel, replica)); err != nil {
-		return false, err
-	}
-	e, err := t.election(tenant, string(cluster))
-	if err != nil || !t.isElected(ctx, e, string(replica)) {
-		return false, err
-	}
-	return true, d.removeLabel(t.ReplicaLabel)
+func newHATracker(elect ElectFunc, log *slog.Logger) *haTracker {
+	return &haTracker{elect: elect, log: log, tenants: map[series.Tenant]*haTenant{}, seen: map[string]string{}}
 }
 
-// checkHAValue refuses what the catalog cannot keep as a name.
-func checkHAValue(label string, value []byte) error {
-	if len(value) <= maxHAValue && utf8.Valid(value) && bytes.IndexByte(value, 0) < 0 {
+// haSource is the cluster and replica of a series.
+type haSource struct{ cluster, replica string }
+
+// haDecision applies to all series of a write with the same source.
+type haDecision struct {
+	fate   fate
+	reason series.Reason // If rejected.
+	why    string
+}
+
+// deduplicate drops the series of standby replicas and removes the replica label from the rest. Series that lack one of
+// the two labels are left as they are.
+func (t *haTracker) deduplicate(ctx context.Context, w *pendingWrite) error {
+	o := &w.settings.HATracker
+	if len(w.batch.Entries) == 0 {
 		return nil
 	}
-	return refuse(http.StatusBadRequest, "label %s=%.100q cannot tell Prometheus servers apart: it must be UTF-8 without zero bytes, %d bytes at most", label, value, maxHAValue)
+	if !o.Enabled {
+		t.hint(o, w.Tenant, w.batch.Entries[0].Key)
+		return nil
+	}
+	var (
+		decisions = map[haSource]haDecision{}
+		source    haSource // Of the previous series, which is nearly always the same.
+		decision  haDecision
+		failed    error
+	)
+	err := w.filter(func(e *series.Entry) fate {
+		replica, from, to := series.FindLabel(e.Key, o.ReplicaLabel)
+		if len(replica) == 0 || failed != nil {
+			return kept
+		}
+		cluster, _, _ := series.FindLabel(e.Key, o.ClusterLabel)
+		if len(cluster) == 0 {
+			return kept
+		}
+		if string(cluster) != source.cluster || string(replica) != source.replica {
+			source = haSource{string(cluster), string(replica)}
+			var known bool
+			if decision, known = decisions[source]; !known {
+				decision, failed = t.decide(ctx, w, source), ctx.Err()
+				if len(decisions) < 2*maxClusters {
+					decisions[source] = decision
+				}
+			}
+		}
+		switch decision.fate {
+		case dropped:
+			w.result.Deduplicated.AddEntry(e)
+		case rejected:
+			w.reject(e, decision.reason, e.Len(), func() string { return decision.why })
+		case kept:
+			key, err := w.keys.Take(len(e.Key) - (to - from))
+			if e.Key = append(append(key, e.Key[:from]...), e.Key[to:]...); err != nil {
+				failed = err
+			}
+		}
+		return decision.fate
+	}, nil)
+	if err == nil && len(w.batch.Entries) == 0 {
+		w.batch.Metadata = nil // The elected replica sends the same.
+	}
+	return cmp.Or(err, failed)
 }
 
-// election returns that of a cluster. The error wraps series.ErrLimit.
-func (t *haTracker) election(tenant series.Tenant, cluster string) (*election, error) {
-	name := string(tenant) + "/" + cluster
+func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haDecision {
+	o := &w.settings.HATracker
+	for _, l := range [...][2]string{{o.ClusterLabel, s.cluster}, {o.ReplicaLabel, s.replica}} {
+		if len(l[1]) > maxHAValue || !utf8.ValidString(l[1]) || strings.IndexByte(l[1], 0) >= 0 { // The catalog could not store it.
+			return haDecision{rejected, series.ReasonLabels, fmt.Sprintf("HA label %s=%.100q must be valid UTF-8 without NUL bytes, and at most %d bytes long", l[0], l[1], maxHAValue)}
+		}
+	}
+	e, overloaded := t.election(w.Tenant, s.cluster, o.FailoverTimeout)
+	if e == nil {
+		return haDecision{rejected, series.ReasonLimit, fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", maxClusters, o.ClusterLabel)}
+	}
+	switch e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, func(t int64) bool { return hasSampleAfter(w.Batch, t) }) {
+	case roleElected:
+		w.elected = append(w.elected, candidacy{e, s.replica})
+		return haDecision{fate: kept}
+	case roleWaiting:
+		// The series for which the client is elected are stored first. Otherwise two replicas that have each won one
+		// election could wait for each other forever.
+		if w.deferred == nil {
+			w.deferred = series.Errorf(series.ErrOverload, "the elected replica of HA cluster %q is not being stored at the moment; keep these samples and retry", s.cluster)
+		}
+	}
+	return haDecision{fate: dropped}
+}
+
+func hasSampleAfter(b *series.Batch, t int64) bool {
+	return slices.ContainsFunc(b.Samples, func(s series.Sample) bool { return s.T > t }) ||
+		slices.ContainsFunc(b.Histograms, func(h series.Histogram) bool { return h.T > t })
+}
+
+// finish records whether the write of an elected replica succeeded.
+func (t *haTracker) finish(ctx context.Context, w *pendingWrite, err error) {
+	for _, c := range w.elected {
+		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, err)
+	}
+}
+
+// election returns the election of a cluster, or nil if the tenant has too many, and when the tenant was last overloaded.
+func (t *haTracker) election(tenant series.Tenant, cluster string, timeout time.Duration) (*election, time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e := t.clusters[name]; e != nil {
-		return e, nil
+	now := time.Now()
+	if now.Sub(t.swept) > forgetAfter {
+		t.swept = now
+		maps.DeleteFunc(t.tenants, func(_ series.Tenant, of *haTenant) bool {
+			of.forget(now.Add(-max(forgetAfter, 2*timeout)))
+			return len(of.clusters) == 0
+		})
 	}
-	if len(t.clusters) >= maxClusters {
-		t.forget()
+	of := t.tenants[tenant]
+	if of == nil {
+		of = &haTenant{clusters: map[string]*election{}}
+		t.tenants[tenant] = of
 	}
-	if len(t.clusters) >= maxClusters {
-		return nil, fmt.Errorf("more than %d clusters of Prometheus servers send at once: is %s the label that all replicas of a cluster have in common? %w", maxClusters, t.ClusterLabel, series.ErrLimit)
+	e := of.clusters[cluster]
+	if e == nil && len(of.clusters) >= maxClusters && now.Sub(of.swept) >= time.Second {
+		of.swept = now
+		of.forget(now.Add(-timeout))
 	}
-	e := &election{name: name, cluster: cluster}
-	t.clusters[name] = e
-	return e, nil
+	if e == nil && len(of.clusters) < maxClusters {
+		e = &election{name: string(tenant) + "/" + cluster, elect: t.elect, log: t.log}
+		of.clusters[cluster] = e
+	}
+	if e != nil {
+		e.used = now
+	}
+	return e, of.overloaded
 }
 
-// forget makes space for other clusters where nobody is elected any more.
-func (t *haTracker) forget() {
-	for name, e := range t.clusters {
-		if !e.mu.TryLock() {
-			continue // A request is waiting for it.
-		}
-		if time.Now().After(e.until) {
-			delete(t.clusters, name)
-		}
-		e.mu.Unlock()
+// forget removes the clusters that have sent nothing since a time. The catalog still knows their elected replicas.
+func (of *haTenant) forget(since time.Time) {
+	maps.DeleteFunc(of.clusters, func(_ string, e *election) bool { return e.used.Before(since) })
+}
+
+// tracks reports whether a tenant has HA clusters.
+func (t *haTracker) tracks(tenant series.Tenant) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.tenants[tenant] != nil
+}
+
+func (t *haTracker) overloaded(tenant series.Tenant) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if of := t.tenants[tenant]; of != nil {
+		of.overloaded = time.Now()
 	}
 }
 
-// isElected reports whether a replica, which has just sent something, is the elected one.
-func (t *haTracker) isElected(ctx context.Context, e *election, replica string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	due := e.until
-	if replica == e.elected {
-		e.here = true
-		due = due.Add(-t.FailoverTimeout)
-	}
-	if time.Now().Before(due) {
-		return replica == e.elected
-	}
-	before := e.elected
-	t.ask(ctx, e, replica)
-	if e.elected != before {
-		t.log.Info("the samples of one Prometheus server of a cluster are stored, those of others are dropped",
-			"cluster", e.cluster, "elected", e.elected, "before", before)
-	}
-	return replica == e.elected
-}
-
-// ask lets the catalog decide. While that is away, the elected one stays it, unless this node has heard
-// that one itself and does so no more.
-func (t *haTracker) ask(ctx context.Context, e *election, replica string) {
-	// Until the elected one is heard again, which the catalog learns with some delay.
-	pause := t.FailoverTimeout / 5
-	silence := t.FailoverTimeout + pause
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), electTime)
-	defer cancel()
-	elected, left, err := t.Elect(ctx, e.name, replica, silence)
-	if err != nil {
-		if !e.alone {
-			t.log.Warn("could not ask the catalog which Prometheus server of a cluster is elected, going on with what this node knows", "cluster", e.cluster, "err", err)
-		}
-		elected, left = e.elected, pause
-		if elected == "" || e.here {
-			elected, left = replica, silence
-		}
-	}
-	e.elected, e.here, e.until, e.alone = elected, elected == replica, time.Now().Add(left), err != nil
-}
-
-// removeLabel takes a label off all series of the batch. Keys are written anew, because several series may
-// share one. Errors are those of reserving memory.
-func (d *decoder) removeLabel(name string) error {
-	for i := range d.batch.Entries {
-		e := &d.batch.Entries[i]
-		_, from, to := series.FindLabel(e.Key, name)
-		if to == 0 {
-			continue
-		}
-		key, err := d.keys.Take(len(e.Key) - (to - from))
-		if err != nil {
-			return err
-		}
-		e.Key = append(append(key, e.Key[:from]...), e.Key[to:]...)
-	}
-	return nil
-}
-
-// hint says once in the log that several replicas of a cluster are stored side by side. It knows the labels
-// of the configuration and those that the Prometheus operator sets.
-func (t *haTracker) hint(first []byte) {
+// hint logs once that two replicas of a cluster are both being stored. It recognises the configured labels and the labels
+// that the Prometheus Operator sets.
+func (t *haTracker) hint(o *HATracker, tenant series.Tenant, key []byte) {
 	if t.hinted.Load() {
 		return
 	}
-	for _, label := range [...][2]string{{t.ClusterLabel, t.ReplicaLabel}, {"prometheus", "prometheus_replica"}} {
-		replica, _, _ := series.FindLabel(first, label[1])
+	for _, label := range [...][2]string{{o.ClusterLabel, o.ReplicaLabel}, {"prometheus", "prometheus_replica"}} {
+		replica, _, _ := series.FindLabel(key, label[1])
 		if len(replica) == 0 {
 			continue
 		}
-		cluster, _, _ := series.FindLabel(first, label[0])
+		cluster, _, _ := series.FindLabel(key, label[0])
 		if len(cluster) == 0 || len(cluster)+len(replica) > 2*maxHAValue {
 			continue
 		}
-		if other := t.meet(label[0]+"="+string(cluster), string(replica)); other != "" && t.hinted.CompareAndSwap(false, true) {
-			t.log.Warn("two Prometheus servers of one cluster write here, and the samples of both are stored: if they scrape the same, remote_write.ha_tracker stores them once",
+		if other := t.otherReplica(string(tenant)+"/"+label[0]+"="+string(cluster), string(replica)); other != "" && t.hinted.CompareAndSwap(false, true) {
+			t.log.Warn("storing samples from two replicas of the same Prometheus cluster; enable remote_write.ha_tracker to deduplicate them",
 				"cluster_label", label[0], "cluster", string(cluster), "replica_label", label[1], "replicas", []string{other, string(replica)})
 		}
 	}
 }
 
-// meet returns another replica of the cluster that was seen before, or "".
-func (t *haTracker) meet(cluster, replica string) string {
+// otherReplica returns a different replica of the cluster that was seen earlier, or "".
+func (t *haTracker) otherReplica(cluster, replica string) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	before, known := t.seen[cluster]

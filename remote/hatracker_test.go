@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -14,9 +17,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/storage/catalog"
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
 
@@ -25,49 +31,93 @@ type ballot struct {
 	mu      sync.Mutex
 	asked   int
 	away    bool
-	elected map[string]string
+	elected map[string]catalog.Candidate
 	heard   map[string]time.Time
 }
 
 func newBallot() *ballot {
-	return &ballot{elected: map[string]string{}, heard: map[string]time.Time{}}
+	return &ballot{elected: map[string]catalog.Candidate{}, heard: map[string]time.Time{}}
 }
 
-func (b *ballot) elect(_ context.Context, name, candidate string, silence time.Duration) (string, time.Duration, error) {
+func (b *ballot) elect(_ context.Context, name string, c catalog.Candidate) (catalog.Election, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.asked++
 	if b.away {
-		return "", 0, errors.New("away")
+		return catalog.Election{}, errors.New("away")
 	}
-	ago := time.Since(b.heard[name])
-	if b.elected[name] != candidate && ago < silence {
-		return b.elected[name], silence - ago, nil
+	holder, held := b.elected[name]
+	if ago := time.Since(b.heard[name]); held && holder.Name != c.Name && ago < c.Silence {
+		return catalog.Election{Elected: holder.Name, Silent: ago, Failing: holder.Failing}, nil
 	}
-	b.elected[name], b.heard[name] = candidate, time.Now()
-	return candidate, silence, nil
+	b.elected[name], b.heard[name] = c, time.Now()
+	return catalog.Election{Elected: c.Name, Failing: c.Failing}, nil
 }
 
-// pairNode is a handler that takes one of each pair.
+// pairNode is a handler with HA deduplication. Its store fails with *fail, and its tenants have *limits.
 type pairNode struct {
 	*handler
 	stored *recorder
+	fail   *error
+	limits *limits.Limits
 }
 
 func newPairNode(t *testing.T, b *ballot) pairNode {
-	r := &recorder{}
-	o := testOptions(r)
-	o.HATracker.Elect = b.elect
-	return pairNode{testHandler(t, o), r}
+	n := pairNode{fail: new(error), limits: &limits.Limits{}}
+	n.stored = &recorder{before: func(*series.Batch) (*series.Written, error) {
+		if *n.fail != nil {
+			return &series.Written{}, *n.fail
+		}
+		return nil, nil
+	}}
+	o := DefaultOptions()
+	o.MaxWait = 0
+	o.Pipeline = NewPipeline(PipelineOptions{Store: n.stored, Elect: b.elect, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return n.limits }})})
+	configure(t, o.Pipeline, PipelineSettings{HATracker: enabledHATracker()})
+	n.handler = testHandler(t, o)
+	return n
 }
 
-// send lets a replica of a cluster write one sample by 1.0 and returns the status.
-func (n pairNode) send(t *testing.T, cluster, replica string) int {
+func enabledHATracker() HATracker {
+	o := DefaultHATracker()
+	o.Enabled = true
+	return o
+}
+
+// send lets a replica write one current sample for each of some clusters, and returns the status.
+func (n pairNode) send(t *testing.T, clusters, replica string) int {
 	t.Helper()
-	return post(n.handler, typeOne, encode(t, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
-		Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: replica}, {Name: "cluster", Value: cluster}},
-		Samples: []prompb.Sample{{Value: 1, Timestamp: now.UnixMilli()}},
-	}}})).Code
+	var r prompb.WriteRequest
+	for cluster := range strings.SplitSeq(clusters, ",") {
+		r.Timeseries = append(r.Timeseries, prompb.TimeSeries{
+			Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: replica}, {Name: "cluster", Value: cluster}},
+			Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().UnixMilli()}},
+		})
+	}
+	return post(n.handler, typeOne, encode(t, &r)).Code
+}
+
+// untilElected lets a replica send every second until it is stored, and returns how often it got each other status.
+func (n pairNode) untilElected(t *testing.T, cluster, replica string) map[int]int {
+	t.Helper()
+	statuses := map[int]int{}
+	for range 300 {
+		status := n.send(t, cluster, replica)
+		if status == 204 {
+			return statuses
+		}
+		statuses[status]++
+		time.Sleep(time.Second)
+	}
+	t.Fatalf("replica %s is not elected: %v", replica, statuses)
+	return nil
+}
+
+func wantStatuses(t *testing.T, what string, got, want map[int]int) {
+	t.Helper()
+	if !maps.Equal(got, want) {
+		t.Errorf("%s: statuses %v, want %v", what, got, want)
+	}
 }
 
 func wantStatus(t *testing.T, what string, got, want int) {
@@ -91,7 +141,7 @@ func TestPairOnOneNode(t *testing.T) {
 		if most := 2 * 600 / 6; b.asked > most+2 {
 			t.Errorf("the catalog was asked %d times, want %d at most", b.asked, most)
 		}
-		if got := testutil.ToFloat64(n.metrics.deduplicated); got != 600 {
+		if got := testutil.ToFloat64(n.opts.Pipeline.metrics.deduplicated); got != 600 {
 			t.Errorf("%v samples dropped, want 600", got)
 		}
 		silent := time.Now().Add(-time.Second)
@@ -120,11 +170,10 @@ func TestPairOnTwoNodes(t *testing.T) {
 			wantStatus(t, "other", two.send(t, "eu", "b"), 202)
 			time.Sleep(time.Second)
 		}
-		if most := 300/6 + 300/30; b.asked > most+2 {
+		if most := 2 * 300 / 6; b.asked > most+2 {
 			t.Errorf("the catalog was asked %d times, want %d at most", b.asked, most)
 		}
-		time.Sleep(36 * time.Second)
-		wantStatus(t, "other after silence", two.send(t, "eu", "b"), 204)
+		wantStatuses(t, "other after silence", two.untilElected(t, "eu", "b"), map[int]int{202: 30})
 		wantStatus(t, "first one, back", one.send(t, "eu", "a"), 202)
 		wantStatus(t, "first one elsewhere", two.send(t, "eu", "a"), 202)
 	})
@@ -146,11 +195,10 @@ func TestPairWithoutCatalog(t *testing.T) {
 			wantStatus(t, "away: other, on a node that never heard the elected one", second.send(t, "eu", "b"), 202)
 			time.Sleep(time.Second)
 		}
-		wantStatus(t, "away: other, on a node that heard the elected one long ago", late.send(t, "eu", "b"), 204)
+		wantStatuses(t, "away: other, on a node that heard the elected one long ago", late.untilElected(t, "eu", "b"), map[int]int{503: 30})
 		wantStatus(t, "away: a new cluster", both.send(t, "us", "a"), 204)
 		wantStatus(t, "away: its other one", both.send(t, "us", "b"), 202)
-		time.Sleep(36 * time.Second)
-		wantStatus(t, "away: other after silence", both.send(t, "eu", "b"), 204)
+		wantStatuses(t, "away: other after silence", both.untilElected(t, "eu", "b"), map[int]int{503: 30})
 		b.away = false
 		time.Sleep(6 * time.Second)
 		wantStatus(t, "back: who asks first", both.send(t, "eu", "b"), 204)
@@ -163,8 +211,9 @@ func TestPairWithoutCatalog(t *testing.T) {
 func TestPairKeepsTheRest(t *testing.T) {
 	b := newBallot()
 	r := &recorder{}
-	o := testOptions(r)
-	o.HATracker.Elect, o.TypeAndUnitLabels = b.elect, true
+	o := testOptions(nil)
+	o.Pipeline, o.TypeAndUnitLabels = NewPipeline(PipelineOptions{Store: r, Elect: b.elect}), true
+	configure(t, o.Pipeline, PipelineSettings{HATracker: enabledHATracker()})
 	h := testHandler(t, o)
 	request := func(replica string, refs []uint32) []byte {
 		at := now.UnixMilli()
@@ -222,7 +271,15 @@ func TestPairNamesAreBounded(t *testing.T) {
 		for i := range maxClusters {
 			wantStatus(t, "cluster", n.send(t, fmt.Sprint(i), "a"), 204)
 		}
-		wantStatus(t, "one too many", n.send(t, "eu", "a"), 429)
+		before := len(n.stored.batches)
+		wantStatus(t, "one too many", n.send(t, "eu,7", "a"), 400)
+		if len(n.stored.batches) != before+1 {
+			t.Error("the series of a known cluster in the same request was not stored")
+		}
+		other := batchOf(labels.FromStrings("__name__", "up", "cluster", "eu", "__replica__", "a"))
+		if w, err := n.opts.Pipeline.Append(t.Context(), "other", other); err != nil || w.Samples != 1 {
+			t.Errorf("another tenant: %+v, %v", w, err)
+		}
 		wantStatus(t, "a known one", n.send(t, "7", "a"), 204)
 		time.Sleep(37 * time.Second)
 		wantStatus(t, "when others are silent", n.send(t, "eu", "a"), 204)
@@ -232,8 +289,9 @@ func TestPairNamesAreBounded(t *testing.T) {
 // Where pairs are not looked for, the log says once that there is one.
 func TestPairHint(t *testing.T) {
 	var log bytes.Buffer
-	o := testOptions(&recorder{})
-	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	o := DefaultOptions()
+	o.Pipeline = NewPipeline(PipelineOptions{Store: &recorder{}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	configure(t, o.Pipeline, PipelineSettings{HATracker: DefaultHATracker()})
 	n := pairNode{handler: testHandler(t, o)}
 	for _, who := range [][2]string{{"eu", "a"}, {"us", "b"}, {"eu", "a"}, {"", "b"}, {"eu", ""}} {
 		wantStatus(t, "no pair", n.send(t, who[0], who[1]), 204)
@@ -257,10 +315,138 @@ func TestHATrackerOptions(t *testing.T) {
 		"metric name":   func(o *HATracker) { o.ReplicaLabel = "__name__" },
 		"short timeout": func(o *HATracker) { o.FailoverTimeout = time.Millisecond },
 	} {
-		o := testOptions(&recorder{})
-		change(&o.HATracker)
-		if err := o.Validate(); !errors.Is(err, series.ErrInvalid) {
+		o := enabledHATracker()
+		change(&o)
+		if err := testPipeline(nil).Configure(PipelineSettings{HATracker: o}); !errors.Is(err, series.ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+}
+
+// A target can override the cluster label, so one request can take part in several elections.
+func TestPairDecidesPerSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		wantStatus(t, "a wins eu", n.send(t, "eu", "a"), 204)
+		wantStatus(t, "b wins ceph", n.send(t, "ceph,eu", "b"), 204)
+		wantStatus(t, "a", n.send(t, "ceph,eu", "a"), 204)
+		wantStatus(t, "b", n.send(t, "eu,ceph,eu", "b"), 204)
+		var got []string
+		for _, s := range storedSeries(n.stored) {
+			got = append(got, strings.Split(s, `"`)[3])
+		}
+		if d := cmp.Diff([]string{"eu", "ceph", "eu", "ceph"}, got); d != "" {
+			t.Error(d)
+		}
+
+		*n.fail = series.ErrOverload
+		wantStatus(t, "outage: a", n.send(t, "ceph,eu", "a"), 503)
+		wantStatus(t, "outage: b", n.send(t, "ceph,eu", "b"), 503)
+		*n.fail = nil
+		wantStatus(t, "a waits for b", n.send(t, "ceph,eu", "a"), 503)
+		wantStatus(t, "b does not wait for a any more", n.send(t, "ceph,eu", "b"), 204)
+		wantStatus(t, "a again", n.send(t, "ceph,eu", "a"), 204)
+	})
+}
+
+// While the elected replica's writes fail, the standby keeps its samples, on any node, and does not take over.
+func TestPairWhileElectedFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBallot()
+		one, two := newPairNode(t, b), newPairNode(t, b)
+		wantStatus(t, "elected", one.send(t, "eu", "a"), 204)
+		*one.fail = series.ErrOverload
+		for range 120 {
+			wantStatus(t, "failing: elected", one.send(t, "eu", "a"), 503)
+			wantStatus(t, "failing: standby", one.send(t, "eu", "b"), 503)
+			wantStatus(t, "failing: standby on another node", two.send(t, "eu", "b"), 503)
+			time.Sleep(time.Second)
+		}
+		*one.fail = nil
+		wantStatus(t, "recovered: elected", one.send(t, "eu", "a"), 204)
+		wantStatus(t, "recovered: standby", one.send(t, "eu", "b"), 202)
+		time.Sleep(6 * time.Second)
+		wantStatus(t, "recovered: standby on another node", two.send(t, "eu", "b"), 202)
+
+		*one.fail = series.ErrOverload
+		wantStatus(t, "the elected replica's last write", one.send(t, "eu", "a"), 503)
+		wantStatuses(t, "the standby takes over without a gap", two.untilElected(t, "eu", "b"), map[int]int{202: 6, 503: 30})
+	})
+}
+
+// A node's downtime is not silence of the elected replica.
+func TestPairAfterOutage(t *testing.T) {
+	for name, restart := range map[string]bool{"restart": true, "unreachable": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBallot()
+				n := newPairNode(t, b)
+				outage := func() {
+					wantStatus(t, "elected", n.send(t, "eu", "a"), 204)
+					if time.Sleep(10 * time.Minute); restart {
+						n = newPairNode(t, b)
+					}
+				}
+				outage()
+				wantStatus(t, "the standby is first", n.send(t, "eu", "b"), 503)
+				time.Sleep(20 * time.Second)
+				wantStatus(t, "the elected replica's backlog", n.send(t, "eu", "a"), 204)
+				wantStatus(t, "the standby's backlog", n.send(t, "eu", "b"), 202)
+				outage()
+				wantStatuses(t, "the elected replica never returns", n.untilElected(t, "eu", "b"), map[int]int{503: 30})
+			})
+		})
+	}
+}
+
+// Requests that a limit or an overload rejects are not silence either.
+func TestPairWhileRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		n.limits.SamplesPerSecond = 1
+		wantStatus(t, "elected", n.send(t, strings.Repeat("eu,", 200)+"eu", "a"), 204)
+		for range 3 { // The elected replica obeys Retry-After, which is longer than the failover timeout.
+			wantStatus(t, "limited: elected", n.send(t, "eu", "a"), 429)
+			for range 60 {
+				wantStatus(t, "limited: standby", n.send(t, "eu", "b"), 503)
+				time.Sleep(time.Second)
+			}
+		}
+		n.limits.SamplesPerSecond = 0
+		wantStatus(t, "after the limit", n.send(t, "eu", "a"), 204)
+		for range 120 {
+			time.Sleep(time.Second)
+			full := &lease{gate: n.gate, tenant: series.DefaultTenant}
+			if err := full.reserve(t.Context(), n.gate.maxBytes); err != nil {
+				t.Fatal(err)
+			}
+			wantStatus(t, "overloaded: elected", n.send(t, "eu", "a"), 503)
+			full.release()
+			wantStatus(t, "overloaded: standby", n.send(t, "eu", "b"), 503)
+		}
+		wantStatus(t, "after the overload", n.send(t, "eu", "a"), 204)
+	})
+}
+
+// Imports are stored as they are, and neither lose nor win an election.
+func TestPairIgnoresImports(t *testing.T) {
+	b := newBallot()
+	n := newPairNode(t, b)
+	const want = `{__name__="up", __replica__="b", cluster="eu"}`
+	imports := func() {
+		t.Helper()
+		n.stored.batches = nil
+		wantStatus(t, "text", sendTo(n.handler, "/api/v1/import/prometheus", "", "", []byte(`up{cluster="eu",__replica__="b"} 1`)).Code, 204)
+		r := httptest.NewRequest(http.MethodPost, "/write", strings.NewReader("up,cluster=eu,__replica__=b value=1"))
+		r.Header.Set(OriginHeader, "import")
+		w := httptest.NewRecorder()
+		n.ServeHTTP(w, r)
+		wantStatus(t, "declared by header", w.Code, 204)
+		if got := storedSeries(n.stored); len(got) != 2 || !strings.HasPrefix(got[0], want) || !strings.Contains(got[1], `__replica__="b"`) {
+			t.Errorf("stored %q", got)
+		}
+	}
+	imports()
+	wantStatus(t, "live", n.send(t, "eu", "a"), 204)
+	imports()
 }

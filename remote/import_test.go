@@ -45,11 +45,11 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 			want: []string{lineOf("__name__=\"up\", dc=\"eu\", job=\"b\", path=\"x\\n,y\"", noon+500, math.NaN()), lineOf(`__name__="down", dc="eu", job="b"`, noon+1000, math.Inf(1))}},
 		"times of all units": {path: "csv", body: "ts,v\n1675166400,1\n1675166400000,2\n1675166400000000,3\n1675166400000000000,4\n1675166400.25,5\n",
 			want: []string{`{__name__="v"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon, V: 2}) + sampleText(series.Sample{T: noon, V: 3}) + sampleText(series.Sample{T: noon, V: 4}) + sampleText(series.Sample{T: noon + 250, V: 5})}},
-		"a word among numbers":     {path: "csv", body: "ts,v\n1675166400,1\n1675166401,broken\n1675166402,3\n", says: `line 3: column 2: "broken" is no number`, want: []string{`{__name__="v"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon + 2000, V: 3})}},
-		"a date of two readings":   {path: "csv", body: "date,v\n01/02/2026,1\n", says: "line 2: column 1: \"01/02/2026\" is no time"},
-		"no names":                 {path: "csv", body: "1675166400,1\n", says: "no line names the columns"},
-		"a format without a value": {path: "csv?format=1:time:unix_s", body: "1\n", says: "no column is a metric"},
-		"a format of nonsense":     {path: "csv?format=x:time:unix_s", body: "1\n", says: "number of a column"},
+		"a word among numbers":     {path: "csv", body: "ts,v\n1675166400,1\n1675166401,broken\n1675166402,3\n", says: `line 3: column 2: "broken" is not a number`, want: []string{`{__name__="v"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon + 2000, V: 3})}},
+		"a date of two readings":   {path: "csv", body: "date,v\n01/02/2026,1\n", says: "line 2: column 1: \"01/02/2026\" is not a time"},
+		"no names":                 {path: "csv", body: "1675166400,1\n", says: "no header row found"},
+		"a format without a value": {path: "csv?format=1:time:unix_s", body: "1\n", says: "at least one metric column"},
+		"a format of nonsense":     {path: "csv?format=x:time:unix_s", body: "1\n", says: "column number"},
 
 		"seconds of promtool": {path: "prometheus", body: "up{job=\"a\"} 1 1675166400.5\n\nup{job=\"a\"} 0 1675166401\r\n# EOF\nup 1 1675166400\n# EOF\n",
 			want: []string{`{__name__="up", job="a"}` + sampleText(series.Sample{T: noon + 500, V: 1}) + sampleText(series.Sample{T: noon + 1000, V: 0}), lineOf(`__name__="up"`, noon, 1)}},
@@ -104,7 +104,7 @@ func TestImportOfAnySize(t *testing.T) {
 			t.Errorf("%q: status %d, %d of %d samples: %s", path, w.Code, samples, n-1, w.Body)
 		}
 		w = sendTo(h, "/api/v1/import"+path, "", "gzip", compressed(t, "gzip", bytes.Repeat([]byte("x"), 11<<20)))
-		if w.Code != 413 || !strings.Contains(w.Body.String(), "line 1 has more") {
+		if w.Code != 413 || !strings.Contains(w.Body.String(), "line 1 is longer") {
 			t.Errorf("%q, a line without an end: status %d: %s", path, w.Code, w.Body)
 		}
 	}

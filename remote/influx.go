@@ -62,7 +62,7 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	if err := h.inflate(ctx, r.Header.Get("Content-Encoding"), req, l); err != nil {
 		return err
 	}
-	h.resetDecoder(ctx, req, l)
+	h.resetDecoder(ctx, req, l, h.expandedBounds())
 	d := lines{decoder: &req.decoder, options: h.opts.Influx, now: h.opts.Now(), unit: unit}
 	for _, name := range []string{"db", "bucket"} {
 		if d.database == "" {
@@ -169,8 +169,11 @@ func numberOf(v lineprotocol.Value) (float64, bool) {
 
 // field adds one sample.
 func (d *lines) field(measurement, name []byte, t int64, v float64) error {
-	if !d.open() || !take(&d.sampleBudget) {
-		return tooMany()
+	if err := d.open(); err != nil {
+		return err
+	}
+	if err := d.count(); err != nil {
+		return err
 	}
 	size := len(metricName) + len(measurement) + len(d.options.Separator) + len(name) + labelOverhead + len(d.tags)
 	if d.written -= int64(size); d.written < 0 {
@@ -231,7 +234,10 @@ type influxError struct {
 	Error   string `json:"error"`
 }
 
-func (h *handler) answerInflux(w http.ResponseWriter, r *http.Request, err error) int {
+func (h *handler) answerInflux(w http.ResponseWriter, r *http.Request, req *request, err error) int {
+	if err == nil {
+		err = rejectionError(req.written)
+	}
 	status, retryAfter := statusOf(err)
 	if err == nil {
 		w.WriteHeader(status)

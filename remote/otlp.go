@@ -98,8 +98,8 @@ func otlpType(r *http.Request) (string, error) {
 }
 
 // decodeOTLP makes a batch of an OTLP request. What cannot be translated is set aside, the rest is kept.
-func (h *handler) decodeOTLP(r *http.Request, tenant series.Tenant, req *request, l *lease) error {
-	ctx := r.Context()
+func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
+	ctx, tenant := r.Context(), l.tenant
 	if err := h.inflate(ctx, r.Header.Get("Content-Encoding"), req, l); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (h *handler) decodeOTLP(r *http.Request, tenant series.Tenant, req *request
 		return err
 	}
 	d := &req.decoder
-	h.resetDecoder(ctx, req, l)
+	h.resetDecoder(ctx, req, l, h.expandedBounds())
 	d.written = otlpExpansion * h.opts.MaxDecodedBytes
 	c := &collector{decoder: d, known: h.points}
 	body := req.decoded
@@ -195,8 +195,11 @@ func (c *collector) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64
 
 func (c *collector) add(ls labels.Labels, start, t int64, v float64, ih *histogram.Histogram, fh *histogram.FloatHistogram, o storage.AppendV2Options) error {
 	d := c.decoder
-	if !d.open() || !take(&d.sampleBudget) {
-		return tooMany()
+	if err := d.open(); err != nil {
+		return err
+	}
+	if err := d.count(); err != nil {
+		return err
 	}
 	size := 0
 	ls.Range(func(l labels.Label) { size += len(l.Name) + len(l.Value) + labelOverhead })
@@ -234,8 +237,11 @@ func (c *collector) add(ls labels.Labels, start, t int64, v float64, ih *histogr
 // addKnown adds a point whose series is known.
 func (c *collector) addKnown(p knownPoint, s series.Sample) error {
 	d := c.decoder
-	if !d.open() || !take(&d.sampleBudget) {
-		return tooMany()
+	if err := d.open(); err != nil {
+		return err
+	}
+	if err := d.count(); err != nil {
+		return err
 	}
 	if c.family == nil || *p.metadata != *c.family {
 		c.describe(p.metadata)
@@ -248,9 +254,7 @@ func (c *collector) addKnown(p knownPoint, s series.Sample) error {
 // describe adds metadata, which does not change any more.
 func (c *collector) describe(m *series.Metadata) {
 	c.family = m
-	if take(&c.decoder.seriesBudget) {
-		c.decoder.batch.Metadata = append(c.decoder.batch.Metadata, *m)
-	}
+	c.decoder.batch.Metadata = append(c.decoder.batch.Metadata, *m)
 }
 
 // Commit implements storage.AppenderV2: the batch goes the way of all others.
@@ -268,9 +272,10 @@ const (
 
 // answerOTLP answers as the OTLP specification has it, in the type of the request: what was set aside is
 // a partial success, which is not sent again.
-func (h *handler) answerOTLP(w http.ResponseWriter, r *http.Request, written series.Written, err error) int {
+func (h *handler) answerOTLP(w http.ResponseWriter, r *http.Request, req *request, err error) int {
+	written := req.written
 	media, _ := otlpType(r) // Its error was that of the request.
-	partial := err != nil && len(written.Rejected) > 0
+	partial := err == nil && written.Partial()
 	status, retryAfter := statusOf(err)
 	if status >= 300 && !partial {
 		h.log(r.Context(), status, err)
@@ -291,7 +296,7 @@ func (h *handler) answerOTLP(w http.ResponseWriter, r *http.Request, written ser
 	if partial {
 		left := 0
 		for _, why := range written.Rejected {
-			if !tolerated(why.Reason, versionOTLP) {
+			if !why.Reason.Tolerated() {
 				left += why.Count
 			}
 		}

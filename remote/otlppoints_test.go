@@ -89,7 +89,7 @@ func TestKnownPoints(t *testing.T) {
 	o := testOptions(fast)
 	o.OTLP.Config.PromoteResourceAttributes = []string{"region"}
 	h := testHandler(t, o)
-	o.Sink = slow
+	o.Pipeline = testPipeline(slow)
 	plain := testHandler(t, o)
 	plain.points = nil
 	stored := func(r *recorder) (all content) {

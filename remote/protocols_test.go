@@ -87,7 +87,7 @@ func TestInfluxLines(t *testing.T) {
 		{lines: "m text=\"hello\",v=1", want: []string{"m_v 1"}, status: 204}, // Texts are counted.
 		{lines: "good v=1\nm v=\nbad line\nalso v=2", want: []string{"also_v 2", "good_v 1"}, status: 400, says: "2 untranslated (for example at line 2"},
 		{lines: fmt.Sprintf("m v=1 %d", now.Unix()), status: 400, says: "is precision= right?"},
-		{query: "?precision=s", lines: fmt.Sprintf("m v=1 %d", now.UnixMilli()), status: 400, says: "ahead"},
+		{query: "?precision=s", lines: fmt.Sprintf("m v=1 %d", now.UnixMilli()), status: 400, says: "in the future"},
 		{query: "?precision=weeks", lines: "m v=1", status: 400, says: "unknown precision"},
 		{lines: "", status: 204},
 	} {

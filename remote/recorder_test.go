@@ -120,13 +120,29 @@ func decodedContent(d *decoder) content {
 
 func newDecoder(size int) *decoder {
 	d := new(decoder)
-	d.reset(size, now.UnixMilli(), 10*time.Minute, 32<<20, func(int64) error { return nil })
+	d.reset(remoteWriteBounds(size), now.UnixMilli(), 10*time.Minute, 32<<20, func(int64) error { return nil })
 	return d
+}
+
+// version names a protocol in the tables of tests.
+type version int
+
+const (
+	versionOne version = iota + 1
+	versionTwo
+	versionOTLP
+	versionInflux
+)
+
+func (v version) String() string { return [...]string{"", "1.0", "2.0", "otlp", "influx"}[v] }
+
+func testPipeline(s series.Sink) *Pipeline {
+	return NewPipeline(PipelineOptions{Store: s, Now: func() time.Time { return now }})
 }
 
 func testOptions(s series.Sink) Options {
 	o := DefaultOptions()
-	o.Sink = s
+	o.Pipeline = testPipeline(s)
 	o.Now = func() time.Time { return now }
 	return o
 }

@@ -77,27 +77,25 @@ func TestRelabel(t *testing.T) {
 `
 	of := labels.FromStrings
 	batch := numbered(of("__name__", "a"), of("__name__", "debug_x"), of("__name__", "b", "pod", "1", "z", "2"), of("__name__", "c", "region", "eu"), of("no", "name"))
-	want := stored{`{__name__="a", region="eu"} exemplar`, `{__name__="b", region="eu", z="2"} 20 21 exemplar`, `{__name__="c", region="eu"} 30 31 32 exemplar`, `no __name__ label: invalid 40 41 42 43 exemplar`}
+	want := stored{`{__name__="a", region="eu"} exemplar`, `{__name__="b", region="eu", z="2"} 20 21 exemplar`, `{__name__="c", region="eu"} 30 31 32 exemplar`, `series has no __name__ label 40 41 42 43 exemplar`}
 	var got stored
-	sink := Relabel(&got, rules(t, text), nil, slog.New(slog.DiscardHandler))
+	sink := testPipeline(&got)
+	configure(t, sink, PipelineSettings{RelabelRules: rules(t, text), RelabelCacheBytes: 1 << 20})
 	for range 2 {
 		got = nil
 		w, err := sink.Append(t.Context(), "a", batch)
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("%v (-want +got):\n%s", err, diff)
 		}
-		if w.Samples != 10 || w.Exemplars != 5 {
-			t.Errorf("written %+v, want all: who sent them has lost nothing", w)
+		if w.Samples != 9 || w.Exemplars != 4 || w.Dropped != (series.Counts{Samples: 1, Exemplars: 1}) {
+			t.Errorf("written %+v", w)
 		}
 	}
-	if n := testutil.ToFloat64(sink.(*relabeler).dropped); n != 2 {
+	if n := testutil.ToFloat64(sink.metrics.dropped); n != 2 {
 		t.Errorf("%v samples were dropped", n)
 	}
 	if diff := cmp.Diff(numbered(of("__name__", "a")).Entries, batch.Entries[:1]); diff != "" {
 		t.Errorf("the batch is its caller's: %s", diff)
-	}
-	if next := Relabel(&got, nil, nil, nil); next != series.Sink(&got) {
-		t.Error("without rules there is something in the way")
 	}
 }
 
@@ -105,18 +103,48 @@ func TestRelabel(t *testing.T) {
 func TestRelabelMerges(t *testing.T) {
 	var log bytes.Buffer
 	var got stored
-	sink := Relabel(&got, rules(t, `[{ regex: pod, action: labeldrop }]`), nil, slog.New(slog.NewTextHandler(&log, nil)))
+	sink := NewPipeline(PipelineOptions{Store: &got, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	configure(t, sink, PipelineSettings{RelabelRules: rules(t, `[{ regex: pod, action: labeldrop }]`), RelabelCacheBytes: 1 << 20})
 	of := labels.FromStrings
 	for _, ls := range []labels.Labels{of("__name__", "a", "pod", "1"), of("__name__", "b"), of("__name__", "a", "pod", "2"), of("__name__", "b", "pod", "1"), of("__name__", "a", "pod", "1")} {
 		if _, err := sink.Append(t.Context(), "a", numbered(ls)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := testutil.ToFloat64(sink.(*relabeler).merged); n != 2 || len(got) != 5 {
+	if n := testutil.ToFloat64(sink.metrics.merged); n != 2 || len(got) != 5 {
 		t.Errorf("%v series became others, %d are stored", n, len(got))
 	}
 	if text := log.String(); strings.Count(text, "\n") != 1 || !strings.Contains(text, `pod=\"2\"`) || !strings.Contains(text, `becomes="{__name__=\"a\"}"`) {
 		t.Errorf("log: %s", text)
+	}
+}
+
+// The cache is bounded in bytes, holds no rejected series, and survives a reload that keeps the rules.
+func TestRelabelCache(t *testing.T) {
+	const size, text = 100_000, `[{ regex: "a|z", action: labeldrop }]`
+	p := testPipeline(rejecting{})
+	configure(t, p, PipelineSettings{RelabelRules: rules(t, text), RelabelCacheBytes: size})
+	write := func(metric string) int64 {
+		for i := range 100 {
+			if _, err := p.Append(t.Context(), "a", batchOf(labels.FromStrings("__name__", metric, "a", "1", "id", fmt.Sprint(i, strings.Repeat("x", 8000)), "z", "1"))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return p.settings.Load().relabeler.cacheBytes()
+	}
+	if n := write("limited"); n != 0 {
+		t.Errorf("rejected series take %d bytes", n)
+	}
+	if n := write("stored"); n > size || n < size-9000 {
+		t.Errorf("the cache has %d bytes, want nearly %d", n, size)
+	}
+	configure(t, p, PipelineSettings{RelabelRules: rules(t, text), RelabelCacheBytes: size})
+	if p.settings.Load().relabeler.cacheBytes() == 0 {
+		t.Error("a reload with the same rules emptied the cache")
+	}
+	configure(t, p, PipelineSettings{RelabelRules: rules(t, `[{ regex: "a", action: labeldrop }]`), RelabelCacheBytes: size})
+	if p.settings.Load().relabeler.cacheBytes() != 0 {
+		t.Error("the cache outlives its rules")
 	}
 }
 
@@ -126,16 +154,12 @@ func BenchmarkRelabel(b *testing.B) {
 	for i := range 2000 {
 		sets = append(sets, labels.FromStrings("__name__", "http_requests_total", "instance", fmt.Sprintf("10.0.0.%d:9100", i%200), "job", "api", "handler", fmt.Sprint("/v1/", i/200), "code", "200", "method", "GET"))
 	}
-	batch := numbered(sets[:1]...)
-	batch.Entries = nil
-	for _, ls := range sets {
-		batch.Entries = append(batch.Entries, series.Entry{Key: series.AppendKey(nil, ls)})
-	}
+	batch := batchOf(sets...)
 	list := rules(b, `[{ source_labels: [__name__], regex: "debug_.*|trace_.*", action: drop }, { target_label: region, replacement: eu }]`)
-	for name, most := range map[string]int{"remembered": mostEdits, "anew": 0} {
+	for name, most := range map[string]int64{"cached": 1 << 20, "uncached": 0} {
 		b.Run(name, func(b *testing.B) {
-			sink := Relabel(discard{}, list, nil, nil).(*relabeler)
-			sink.known.most = most
+			sink := testPipeline(discard{})
+			configure(b, sink, PipelineSettings{RelabelRules: list, RelabelCacheBytes: most})
 			for b.Loop() {
 				if _, err := sink.Append(b.Context(), "a", batch); err != nil {
 					b.Fatal(err)
@@ -151,7 +175,7 @@ func BenchmarkLimits(b *testing.B) {
 	for name, l := range map[string]*limits.Limits{"none": {}, "all": {SamplesPerSecond: 1 << 50, BytesPerSecond: 1 << 50, ExemplarsPerSecond: 1 << 50, RequestsInFlight: 1 << 50, StoredBytes: 1}} {
 		b.Run(name, func(b *testing.B) {
 			gate := limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return l }})
-			sink := Relabel(gate.Sink(discard{}), nil, nil, nil)
+			sink := NewPipeline(PipelineOptions{Store: discard{}, Limits: gate})
 			for b.Loop() {
 				if err := gate.MayWrite("a"); err != nil {
 					b.Fatal(err)

@@ -198,11 +198,11 @@ func TestWrittenOutLabelsAreReserved(t *testing.T) {
 	body := benchTwo(t)
 	var reserved int64
 	d := new(decoder)
-	d.reset(len(body), now.UnixMilli(), 0, 32<<20, func(n int64) error { reserved += n; return nil })
+	d.reset(remoteWriteBounds(len(body)), now.UnixMilli(), 0, 32<<20, func(n int64) error { reserved += n; return nil })
 	if err := d.decodeTwo(body); err != nil || reserved < int64(d.keys.Size()) || reserved == 0 {
 		t.Errorf("reserved %d of %d bytes, error %v", reserved, d.keys.Size(), err)
 	}
-	d.reset(len(body), now.UnixMilli(), 0, 32<<20, func(int64) error { return series.ErrOverload })
+	d.reset(remoteWriteBounds(len(body)), now.UnixMilli(), 0, 32<<20, func(int64) error { return series.ErrOverload })
 	if err := d.decodeTwo(body); !errors.Is(err, series.ErrOverload) {
 		t.Errorf("error %v, want overload", err)
 	}

@@ -51,6 +51,7 @@ func (in *Ingester) append(ctx context.Context, t series.Tenant, b *series.Batch
 			return all, err
 		}
 		all.Add(&written)
+		all.Repeated = all.Repeated || len(part.Entries) < len(b.Entries) // Parts can land in different generations.
 		full = cmp.Or(err, full)
 	}
 	return all, full
@@ -269,16 +270,10 @@ func (in *Ingester) grown(g *generation) {
 	in.wake()
 }
 
-// earliestTime and latestTime bound the times and start times that are kept, in
-// milliseconds: SQL tells times in microseconds, and could read no row of a table
-// that has one outside. They are far enough from the limits of an int64 that the
-// year of compaction around a time does not overflow.
-const (
-	latestTime   = math.MaxInt64 / 1000
-	earliestTime = -latestTime
-)
+// earliestTime and latestTime bound the timestamps that are stored.
+const earliestTime, latestTime = -series.MaxStoredTime, series.MaxStoredTime
 
-func tooFar(t int64) bool { return t < earliestTime || t > latestTime }
+func tooFar(t int64) bool { return !series.Storable(t) }
 
 // appender is the memory of one append, reused.
 type appender struct {
@@ -374,7 +369,7 @@ func (w *appender) find(b *series.Batch) error {
 	clear(w.wrong)
 	w.known, w.found, w.missing, w.wrong = w.known[:0], w.found[:0], w.missing[:0], w.wrong[:0]
 	known := w.memory.Known()
-	w.scratch.Exempt = b.Own
+	w.scratch.Exempt = b.Own || b.Origin == series.OriginSelf
 	var before *head.Alias
 	for i := range b.Entries {
 		e := &b.Entries[i]
@@ -443,6 +438,7 @@ func (w *appender) keepAll(b *series.Batch) {
 
 func (w *appender) rejectKey(why series.Reason, key []byte, n int, err error) {
 	w.written.Reject(why, n, err.Error)
+	w.written.RejectedKeys = append(w.written.RejectedKeys, series.HashKey(key))
 	name, _, _ := series.FindLabel(key, promlabels.MetricName)
 	w.written.RejectOf(string(name), n)
 }
@@ -582,8 +578,8 @@ func (w *appender) rememberFloats() (grown int64) {
 	var from int32
 	for i, ms := range w.refs {
 		if end := w.floatsEnd[i]; end > from {
-			more, next := ms.MergeFloats(w.floats[from:end], w.layer)
-			grown, w.next = grown+more, max(w.next, next)
+			more, next, repeated := ms.MergeFloats(w.floats[from:end], w.layer)
+			grown, w.next, w.written.Repeated = grown+more, max(w.next, next), w.written.Repeated || repeated
 			from = end
 		}
 	}
@@ -594,8 +590,8 @@ func (w *appender) rememberHistograms() (grown int64) {
 	var from int32
 	for i, ms := range w.refs {
 		if end := w.histsEnd[i]; end > from {
-			more, next := ms.MergeHistograms(w.hists[from:end], w.layer)
-			grown, w.next = grown+more, max(w.next, next)
+			more, next, repeated := ms.MergeHistograms(w.hists[from:end], w.layer)
+			grown, w.next, w.written.Repeated = grown+more, max(w.next, next), w.written.Repeated || repeated
 			from = end
 		}
 	}

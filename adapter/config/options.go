@@ -160,7 +160,7 @@ func templates(tags map[string][]PartitionTag) map[series.Tenant]series.Template
 }
 
 func defaultRemoteWriteConfig() RemoteWriteConfig {
-	o := remote.DefaultOptions()
+	o, ha := remote.DefaultOptions(), remote.DefaultHATracker()
 	return RemoteWriteConfig{
 		MaxBody:             Size(o.MaxBodyBytes),
 		MaxDecodedBody:      Size(o.MaxDecodedBytes),
@@ -168,9 +168,9 @@ func defaultRemoteWriteConfig() RemoteWriteConfig {
 		MaxWait:             Duration(o.MaxWait),
 		MaxFuture:           Duration(o.FutureLimit),
 		HATracker: HATrackerConfig{
-			ClusterLabel:    o.HATracker.ClusterLabel,
-			ReplicaLabel:    o.HATracker.ReplicaLabel,
-			FailoverTimeout: Duration(o.HATracker.FailoverTimeout),
+			ClusterLabel:    ha.ClusterLabel,
+			ReplicaLabel:    ha.ReplicaLabel,
+			FailoverTimeout: Duration(ha.FailoverTimeout),
 		},
 	}
 }
@@ -187,10 +187,6 @@ func (r RemoteWriteConfig) Options(limit int64) remote.Options {
 	}
 	o.MaxWait = time.Duration(r.MaxWait)
 	o.FutureLimit = time.Duration(r.MaxFuture)
-	o.HATracker = remote.HATracker{
-		ClusterLabel: r.HATracker.ClusterLabel, ReplicaLabel: r.HATracker.ReplicaLabel,
-		FailoverTimeout: time.Duration(r.HATracker.FailoverTimeout),
-	}
 	return o
 }
 
@@ -211,7 +207,7 @@ func (l LimitsConfig) Limits() *limits.Limits {
 	return out
 }
 
-// RelabelRules are what Relabel of package remote needs.
+// RelabelRules returns receive_relabel_configs, validated.
 func (c Config) RelabelRules() ([]*relabel.Config, error) {
 	rules := make([]*relabel.Config, len(c.ReceiveRelabelConfigs))
 	for i, r := range c.ReceiveRelabelConfigs {

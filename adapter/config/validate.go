@@ -10,6 +10,7 @@ import (
 	promconfig "github.com/prometheus/common/config"
 
 	"herringbone/adapter/telemetry"
+	"herringbone/remote"
 	"herringbone/storage"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -55,7 +56,7 @@ func (c Config) validateServices() error {
 	if err != nil {
 		return err
 	}
-	w.Sink = store
+	w.Pipeline = new(remote.Pipeline) // Only compared with nil.
 	if err := w.Validate(); err != nil {
 		return fmt.Errorf("remote_write: %w", err)
 	}

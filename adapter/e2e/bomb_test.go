@@ -36,8 +36,8 @@ func shots() []shot {
 	const large = 80 << 20
 	one, two := "application/x-protobuf;proto="+protocolOne.message, "application/x-protobuf;proto="+protocolTwo.message
 	list := []shot{
-		{name: "write 1.0, declared size", path: "write", contentType: one, body: bomb(), want: []int{400}},
-		{name: "write 2.0, declared size", path: "write", contentType: two, body: bomb(), want: []int{400}},
+		{name: "write 1.0, declared size", path: "write", contentType: one, body: bomb(), want: []int{413}},
+		{name: "write 2.0, declared size", path: "write", contentType: two, body: bomb(), want: []int{413}},
 		{name: "remote read, declared size", path: "read", contentType: "application/x-protobuf", body: bomb(), want: []int{400}},
 		{name: "write, large body", path: "write", contentType: one, padding: large, want: []int{413, 503}},
 		{name: "write, large chunked body", path: "write", contentType: two, padding: large, chunked: true, want: []int{413, 503}},

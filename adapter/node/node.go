@@ -43,7 +43,6 @@ import (
 	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
-	"herringbone/storage/series"
 	"herringbone/storage/usage"
 	"herringbone/storage/work"
 )
@@ -96,7 +95,7 @@ type node struct {
 	ring         *ring.Ring         // The other nodes; nil until it is open.
 	store        *storage.Store     // nil until it is open.
 	forward      *remote.Forwarder  // nil until it is open.
-	sink         series.Sink        // What takes writes: the store, or the nodes that each series has its place on.
+	pipeline     *remote.Pipeline   // nil until the store is open, and without the ingest role.
 	self         *telemetry.Monitor // nil when switched off or not open.
 	limits       *limits.Gate       // What tenants may do; nil until the store is open.
 	usage        *storage.Usage     // What they use, likewise.

@@ -99,10 +99,12 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.replay(ctx); err != nil {
 		return err
 	}
-	n.sink = n.ring.Serve(s)
+	if err := n.openPipeline(n.ring.Serve(s)); err != nil {
+		return err
+	}
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
 		n.self = telemetry.NewScraper(telemetry.ScrapeOptions{
-			Gatherer: ownTenant{n.gatherer, n.gate.Mode}, Sink: n.sink, Instance: n.server.Address(),
+			Gatherer: ownTenant{n.gatherer, n.gate.Mode}, Sink: n.pipeline, Instance: n.server.Address(),
 			Interval: time.Duration(n.cfg.SelfMonitoring.Interval), Logger: n.log, Metrics: n.selfMetrics,
 		})
 	}

@@ -198,7 +198,7 @@ func (n *node) tune(c config.Config) error {
 		return err
 	}
 	n.tenantLimits.Store(n.limitsOf(c))
-	errs := []error{n.queryMemory.Resize(size, time.Duration(c.Query.MemoryWait)), n.store.Tune(o)}
+	errs := []error{n.queryMemory.Resize(size, time.Duration(c.Query.MemoryWait)), n.store.Tune(o), n.configurePipeline(c)}
 	if n.compactor != nil {
 		errs = append(errs, n.compactor.Tune(compaction))
 	}
@@ -221,7 +221,6 @@ func (n *node) replaceHandlers(c config.Config) (func(), error) {
 		done = append(done, put, func() { n.routes.change(func(a *api) { a.query = h }) })
 	}
 	if n.cfg.RemoteWrite != c.RemoteWrite || n.cfg.Influx != c.Influx || !reflect.DeepEqual(n.cfg.OTLP, c.OTLP) ||
-		!reflect.DeepEqual(n.cfg.ReceiveRelabelConfigs, c.ReceiveRelabelConfigs) ||
 		n.cfg.Query.LookbackDelta != c.Query.LookbackDelta || !slices.Equal(n.cfg.Query.Features, c.Query.Features) { // Some are about writes.
 		h, put, err := n.openWrite(c)
 		if err != nil {

@@ -42,9 +42,6 @@ func (n *node) openServices() error {
 	if err := n.showConfig(n.cfg); err != nil {
 		return err
 	}
-	if n.forward, err = n.openForwarder(); err != nil {
-		return err
-	}
 	write, showWrite, err := n.openWrite(n.cfg)
 	if err != nil {
 		return err
@@ -72,6 +69,33 @@ func (n *node) openServices() error {
 	}
 	n.routes.open(a)
 	return nil
+}
+
+// openPipeline creates the write pipeline in front of store. It lasts as long as the node; reloads only change its settings.
+func (n *node) openPipeline(store series.Sink) (err error) {
+	if n.forward, err = n.openForwarder(); err != nil || !n.cfg.Roles.Has(config.Ingest) {
+		return err
+	}
+	n.pipeline = remote.NewPipeline(remote.PipelineOptions{
+		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, Forward: n.forward.Forward, Registerer: n.registry, Logger: n.log,
+	})
+	return n.configurePipeline(n.cfg)
+}
+
+// configurePipeline applies c and the tenants' settings in the catalog.
+func (n *node) configurePipeline(c config.Config) error {
+	if n.pipeline == nil {
+		return nil
+	}
+	limit, err := Memory()
+	if err != nil {
+		return err
+	}
+	settings, err := n.withTenants(c).PipelineSettings(limit)
+	if err != nil {
+		return err
+	}
+	return n.pipeline.Configure(settings)
 }
 
 // openForwarder opens the queues of what is sent on to other receivers.
@@ -107,17 +131,9 @@ func (n *node) openWrite(c config.Config) (h http.Handler, show func(), err erro
 	if err != nil {
 		return nil, nil, err
 	}
-	rules, err := c.RelabelRules()
-	if err != nil {
-		return nil, nil, err
-	}
-	o.Sink = remote.Relabel(n.forward.Sink(n.limits.Sink(n.sink)), rules, reg, n.log)
-	o.Tenant, o.MayWrite, o.Registerer, o.Logger = access.One, n.limits.MayWrite, reg, n.log
+	o.Pipeline, o.Tenant, o.Registerer, o.Logger = n.pipeline, access.One, reg, n.log
 	if a := n.routes.api.Load(); a != nil {
 		o.Previous = a.write
-	}
-	if c.RemoteWrite.HATracker.Enabled {
-		o.HATracker.Elect = n.dir.Catalog.Elect
 	}
 	if h, err = remote.NewWriteHandler(o); err != nil {
 		return nil, nil, fmt.Errorf("open remote write: %w", err)

@@ -118,7 +118,7 @@ func (b *countedBucket) Create(ctx context.Context, name string) (bucket.Writer,
 
 func (n *node) openServices(log *slog.Logger) (err error) {
 	w := remote.DefaultOptions()
-	w.Sink, w.Logger = n.store, log
+	w.Pipeline, w.Logger = remote.NewPipeline(remote.PipelineOptions{Store: n.store}), log
 	// The handler goes by the real clock, and the simulated time may be ahead of it.
 	w.FutureLimit = 400 * 24 * time.Hour
 	if n.write, err = remote.NewWriteHandler(w); err != nil {

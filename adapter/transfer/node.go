@@ -125,6 +125,14 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 	}
 }
 
+// originHeader is remote.OriginHeader. With the value "import", a write bypasses HA deduplication.
+const originHeader = "X-Herringbone-Origin"
+
+// errDeduplicated is the error for a 202, with which an older node or another store drops the samples of a standby replica.
+func (n *Node) errDeduplicated() error {
+	return fmt.Errorf("%v returned 202 Accepted: its HA tracker dropped the samples instead of storing them; upgrade it, or disable the HA tracker during the import", n)
+}
+
 // Upload sends a text of any size, which is read once, to one of the node's ways in, and returns how many samples
 // were written. With an error there can be some, too.
 func (n *Node) Upload(ctx context.Context, path string, query url.Values, body io.Reader) (written int64, err error) {
@@ -142,6 +150,9 @@ func (n *Node) Upload(ctx context.Context, path string, query url.Values, body i
 		return 0, err
 	}
 	defer answer.Body.Close() // Only read.
+	if answer.StatusCode == http.StatusAccepted {
+		return 0, n.errDeduplicated()
+	}
 	written, _ = strconv.ParseInt(answer.Header.Get("X-Prometheus-Remote-Write-Samples-Written"), 10, 64)
 	if answer.StatusCode < http.StatusMultipleChoices {
 		return written, nil

@@ -38,7 +38,7 @@ import (
 func newTestNode(t *testing.T, m *seriestest.Memory, before func(http.ResponseWriter, *http.Request) bool) *Node {
 	t.Helper()
 	written := remote.DefaultOptions()
-	written.Sink = m
+	written.Pipeline = remote.NewPipeline(remote.PipelineOptions{Store: m})
 	write, err := remote.NewWriteHandler(written)
 	if err != nil {
 		t.Fatal(err)

@@ -120,10 +120,17 @@ func (w *Writer) flush(ctx context.Context, m *message) error {
 		"Content-Type":                      "application/x-protobuf;proto=io.prometheus.write.v2.Request",
 		"Content-Encoding":                  "snappy",
 		"X-Prometheus-Remote-Write-Version": "2.0.0",
+		originHeader:                        "import",
 	}})
 	var refused *answerError
 	if err != nil && (!errors.As(err, &refused) || refused.status != http.StatusBadRequest) {
 		return err
+	}
+	if refused == nil {
+		_ = answer.Body.Close() // Only the headers matter.
+		if answer.StatusCode == http.StatusAccepted {
+			return w.Node.errDeduplicated()
+		}
 	}
 	written := 0
 	for _, kind := range []string{"Samples", "Histograms"} {
@@ -137,9 +144,7 @@ func (w *Writer) flush(ctx context.Context, m *message) error {
 		}
 		written += count
 	}
-	if refused == nil {
-		_ = answer.Body.Close() // It has none.
-	} else {
+	if refused != nil {
 		w.note(refused.text)
 	}
 	w.Read.Add(int64(n))

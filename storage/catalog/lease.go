@@ -88,29 +88,47 @@ const (
 	electionKept = 24 * time.Hour
 )
 
-// Elect lets one of several candidates have a name for as long as it goes on asking for it: another one
-// that asks gets the name after so long a silence. It returns who has it, and how long another one has to
-// wait if the elected one does not ask again.
+// Candidate asks to be elected, or to stay elected.
+type Candidate struct {
+	Name string
+	// Silence is how long the elected candidate must not have asked before this one replaces it.
+	Silence time.Duration
+	// Failing is recorded if the candidate is elected, and shown to the others.
+	Failing bool
+}
+
+// Election is the state of an election after a candidate has asked.
+type Election struct {
+	Elected string
+	Silent  time.Duration // Since the elected candidate last asked.
+	Failing bool          // As the elected candidate last reported.
+}
+
+// Elect lets one of several candidates hold a name for as long as it keeps asking for it.
 //
-// A candidate is something that nodes know of, not a node. So its lease expires at once, and nobody takes
-// it for that of a running node.
-func (c *Catalog) Elect(ctx context.Context, name, candidate string, silence time.Duration) (elected string, left time.Duration, err error) {
+// A candidate is something that nodes know about, not a node. Its lease therefore expires immediately, so that it is not
+// mistaken for the lease of a running node. The lease's description is the name of the holder while that is failing.
+func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (e Election, err error) {
 	if err := c.Away(); err != nil {
-		return "", 0, fmt.Errorf("elect %s: %w", name, err)
+		return e, fmt.Errorf("elect %s: %w", name, err)
+	}
+	var failing string
+	if candidate.Failing {
+		failing = candidate.Name
 	}
 	err = c.db.Change(ctx, func(t *transaction) error {
 		var times int64
-		err := t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 1, `+t.Now()+`)
-			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at
+		err := t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+`, ?)
+			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about
 			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+` - ? RETURNING fence`,
-			electionPrefix+name, candidate, silence.Milliseconds()).Scan(&times)
+			electionPrefix+name, candidate.Name, failing, candidate.Silence.Milliseconds()).Scan(&times)
 		if errors.Is(err, sql.ErrNoRows) {
 			var ago int64
-			err = t.QueryRow(ctx, `SELECT holder, `+t.Now()+` - expires_at FROM leases WHERE name = ?`, electionPrefix+name).Scan(&elected, &ago)
-			left = silence - time.Duration(ago)*time.Millisecond
+			err = t.QueryRow(ctx, `SELECT holder, `+t.Now()+` - expires_at, about = holder FROM leases WHERE name = ?`, electionPrefix+name).Scan(&e.Elected, &ago, &e.Failing)
+			e.Silent = time.Duration(ago) * time.Millisecond
 			return err
 		}
-		elected, left = candidate, silence
+		e = Election{Elected: candidate.Name, Failing: candidate.Failing}
 		if err == nil && times == 1 { // With each new name the old ones are cleared away.
 			_, err = t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ? AND expires_at <= `+t.Now()+` - ?`,
 				len(electionPrefix), electionPrefix, electionKept.Milliseconds())
@@ -118,9 +136,9 @@ func (c *Catalog) Elect(ctx context.Context, name, candidate string, silence tim
 		return err
 	})
 	if err != nil {
-		return "", 0, fmt.Errorf("elect %s: %w", name, err)
+		return Election{}, fmt.Errorf("elect %s: %w", name, err)
 	}
-	return elected, left, nil
+	return e, nil
 }
 
 type leaseKey struct{}

@@ -607,9 +607,9 @@ func elections(t *testing.T, open Open) {
 	a, b := open(t, DefaultOptions()), open(t, DefaultOptions())
 	elect := func(c *Catalog, name, candidate string, silence time.Duration, want string) {
 		t.Helper()
-		got, left, err := c.Elect(t.Context(), name, candidate, silence)
-		if err != nil || got != want || left > silence || left < silence-time.Minute {
-			t.Errorf("%s asks for %s: elected %q, %v left, %v; want %q", candidate, name, got, left, err, want)
+		got, err := c.Elect(t.Context(), name, Candidate{Name: candidate, Silence: silence})
+		if err != nil || got.Elected != want || got.Failing || got.Silent < 0 || got.Elected == candidate && got.Silent != 0 {
+			t.Errorf("%s asks for %s: %+v, %v; want %q", candidate, name, got, err, want)
 		}
 	}
 	elect(a, "eu", "one", time.Hour, "one")
@@ -617,7 +617,15 @@ func elections(t *testing.T, open Open) {
 	elect(b, "us", "two", time.Hour, "two")
 	elect(b, "eu", "one", time.Hour, "one")
 	elect(b, "eu", "two", 0, "two") // Any silence is enough.
-	elect(a, "eu", "one", time.Hour, "two")
+	elect(a, "eu", "one", 100*365*24*time.Hour, "two")
+	for _, failing := range []bool{true, false} {
+		if _, err := b.Elect(t.Context(), "eu", Candidate{Name: "two", Failing: failing}); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := a.Elect(t.Context(), "eu", Candidate{Name: "one", Silence: time.Hour, Failing: !failing}); err != nil || got.Failing != failing {
+			t.Errorf("the elected candidate reported failing=%v, another node sees %+v, %v", failing, got, err)
+		}
+	}
 	if list, err := a.Leases(t.Context(), ""); err != nil || len(list) != 0 {
 		t.Errorf("candidates are taken for running nodes: %v, %v", list, err)
 	}

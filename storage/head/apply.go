@@ -243,7 +243,7 @@ func (o *Origin) appendFloatsOf(refs *refTable, samples []record.RefSample) {
 	for _, f := range samples {
 		o.times.Add(group, f.T)
 	}
-	grown, next := ms.MergeFloats(samples, o.layer)
+	grown, next, _ := ms.MergeFloats(samples, o.layer)
 	o.merged(len(samples), grown, next)
 }
 
@@ -299,7 +299,7 @@ func (o *Origin) appendHistogram(m *Tenant, refs *refTable, ref chunks.HeadSerie
 		return
 	}
 	o.times.Add(ms.MetricGroup(), h.T)
-	grown, next := ms.MergeHistograms([]series.Histogram{h}, o.layer)
+	grown, next, _ := ms.MergeHistograms([]series.Histogram{h}, o.layer)
 	o.merged(1, grown, next)
 }
 

@@ -65,7 +65,7 @@ type rare struct {
 // chunkPlace is a chunk and the one before it, by number.
 type chunkPlace struct{ before, chunk uint32 }
 
-// histogramList is a run of histograms with no float between.
+// histogramList is a run of histograms with no float between. It has at most longChunk, because it is searched linearly.
 type histogramList struct {
 	minT, maxT int64
 	sorted     bool // Times strictly increase.
@@ -200,7 +200,7 @@ func (m *Chunks) appendHistogram(h series.Histogram) (grown int64) {
 // histogramList returns the list that the next histogram, of a time, belongs to.
 func (m *Chunks) histogramList(t int64, grown *int64) *histogramList {
 	a, r := m.shared.arena, m.ensureRare()
-	if m.last == 0 || !a.chunks.get(m.last).isList() {
+	if m.last == 0 || !a.chunks.get(m.last).isList() || len(r.histograms[len(r.histograms)-1].list) == longChunk {
 		m.grow(a, t, 0).base = int64(len(r.histograms))
 		r.histograms = append(r.histograms, histogramList{})
 		*grown += chunkBytes(0) + 64
@@ -878,7 +878,8 @@ func (s *layered) text() []string {
 // next is 0 unless one of them replaces another value, which is in the same layer or a
 // higher one: then it is the layer in which the samples must be written again, by whoever
 // wants them to be seen. If it is above MaxLayer, only a later generation will do.
-func (m *Chunks) MergeFloats(samples []record.RefSample, layer uint16) (grown int64, next uint16) {
+// repeated reports whether the series already had a sample at one of the timestamps.
+func (m *Chunks) MergeFloats(samples []record.RefSample, layer uint16) (grown int64, next uint16, repeated bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range samples {
@@ -888,13 +889,14 @@ func (m *Chunks) MergeFloats(samples []record.RefSample, layer uint16) (grown in
 			grown += m.appendFloat(*s)
 			continue
 		}
+		repeated = repeated || c != nil
 		if layer == 0 && m.repeats(c, at, s) {
 			continue
 		}
 		more, above := m.merge(layered{series.Histogram{T: s.T, Start: s.ST}, s.V, layer}, c, at)
 		grown, next = grown+more, max(next, above)
 	}
-	return grown, next
+	return grown, next, repeated
 }
 
 // repeats reports whether a sample is the one that a chunk has at a place, and no other was ever there.
@@ -923,15 +925,16 @@ func (m *Chunks) Above(samples []record.RefSample) (layer uint16) {
 }
 
 // MergeHistograms is MergeFloats for native histograms.
-func (m *Chunks) MergeHistograms(histograms []series.Histogram, layer uint16) (grown int64, next uint16) {
+func (m *Chunks) MergeHistograms(histograms []series.Histogram, layer uint16) (grown int64, next uint16, repeated bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, h := range histograms {
 		c, at := m.search(h.T)
+		repeated = repeated || c != nil
 		more, above := m.merge(layered{h, 0, layer}, c, at)
 		grown, next = grown+more, max(next, above)
 	}
-	return grown, next
+	return grown, next, repeated
 }
 
 // MergeLast adds a sample that was written after all that are there, and returns the bytes of memory

@@ -127,9 +127,11 @@ func (w write) mergeInto(m *Chunks) (next uint16) {
 
 func (w write) merge(m *Chunks) (grown int64, next uint16) {
 	if w.h != nil {
-		return m.MergeHistograms([]series.Histogram{{T: w.sample.T, H: w.h}}, w.layer)
+		grown, next, _ = m.MergeHistograms([]series.Histogram{{T: w.sample.T, H: w.h}}, w.layer)
+		return grown, next
 	}
-	return m.MergeFloats([]record.RefSample{w.sample}, w.layer)
+	grown, next, _ = m.MergeFloats([]record.RefSample{w.sample}, w.layer)
+	return grown, next
 }
 
 // isAt reports whether a sample that was read is the one that was written.
@@ -230,12 +232,12 @@ func manyInNoOrder(t *testing.T, unit int64) {
 	m, want := oneSeries(t), map[int64]float64{}
 	for i := range 40_000 {
 		s := record.RefSample{T: unit * rng.Int64N(60_000), V: float64(i)}
-		grown, next := m.MergeFloats([]record.RefSample{s}, 0)
+		grown, next, _ := m.MergeFloats([]record.RefSample{s}, 0)
 		if _, again := want[s.T]; again != (next > 0) {
 			t.Fatalf("sample %d at %d: layer %d, written before: %v", i, s.T, next, again)
 		}
 		if next > 0 {
-			grown, _ = m.MergeFloats([]record.RefSample{s}, next)
+			grown, _, _ = m.MergeFloats([]record.RefSample{s}, next)
 		}
 		if grown > 5000+int64(len(want))*2*chunkIndexBytes {
 			t.Fatalf("sample %d takes %d bytes", i, grown)
@@ -268,7 +270,7 @@ func TestSamplesBetweenOlderOnes(t *testing.T) {
 			if !m.isNew(at) && !m.ensureRare().filter.lacks(at) {
 				searched++
 			}
-			if _, next := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
+			if _, next, _ := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
 				t.Fatalf("the first sample at %d replaces another", at)
 			}
 		}
@@ -278,7 +280,7 @@ func TestSamplesBetweenOlderOnes(t *testing.T) {
 	}
 	for _, offset := range offsets {
 		for i := range int64(count) {
-			if _, next := m.MergeFloats([]record.RefSample{{T: begin + i*step + offset, V: 2}}, 0); next == 0 {
+			if _, next, _ := m.MergeFloats([]record.RefSample{{T: begin + i*step + offset, V: 2}}, 0); next == 0 {
 				t.Fatalf("sample %d at offset %d was not found", i, offset)
 			}
 		}
@@ -300,11 +302,11 @@ func plainly(s *series.Samples) (all [][3]uint64) {
 func TestMergeInOrder(t *testing.T) {
 	m := oneSeries(t)
 	for at := range int64(100) {
-		if _, next := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
+		if _, next, _ := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
 			t.Fatalf("at %d: layer %d", at, next)
 		}
 	}
-	if grown, next := m.MergeFloats([]record.RefSample{{T: 7, V: 1}}, 0); grown != 0 || next != 0 {
+	if grown, next, _ := m.MergeFloats([]record.RefSample{{T: 7, V: 1}}, 0); grown != 0 || next != 0 {
 		t.Errorf("a sample written twice takes %d bytes, layer %d", grown, next)
 	}
 	if m.shared.arena.chunks.get(m.last).behind {
@@ -312,7 +314,7 @@ func TestMergeInOrder(t *testing.T) {
 	}
 	// So are old ones, behind those that share a chunk with newer ones.
 	for at := int64(-1000); at < -100; at++ {
-		if _, next := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
+		if _, next, _ := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
 			t.Fatalf("at %d: layer %d", at, next)
 		}
 		if at >= -1000+shortChunk && !m.isNew(at+1) {
@@ -465,11 +467,34 @@ func TestAbove(t *testing.T) {
 	for want := uint16(1); want < 4; want++ {
 		batch[0].V, batch[1].V = batch[0].V-1, batch[1].V-1
 		layer := m.Above(batch)
-		if _, next := m.MergeFloats(batch, layer); layer != want || next != 0 {
+		if _, next, _ := m.MergeFloats(batch, layer); layer != want || next != 0 {
 			t.Errorf("write %d has the layer %d, and is to have %d", want, layer, next)
 		}
 	}
 	if layer := m.Above([]record.RefSample{{T: 2, V: 9}, {T: 3, V: 9}}); layer != 0 {
 		t.Errorf("layer %d with a new sample", layer)
+	}
+}
+
+// Lists of histograms are searched linearly, so they must stay short, in whatever order the samples arrive.
+func TestHistogramListsAreShort(t *testing.T) {
+	const count = 1000
+	m, order := oneSeries(t), seed.Rand(t).Perm(count)
+	for round := range 2 {
+		for _, at := range order {
+			_, _, repeated := m.MergeHistograms([]series.Histogram{{T: int64(at), H: &histogram.Histogram{}}}, 0)
+			if repeated != (round == 1) {
+				t.Fatalf("round %d, timestamp %d: repeated is %v", round, at, repeated)
+			}
+		}
+	}
+	for _, l := range m.rare.histograms {
+		if len(l.list) > longChunk {
+			t.Errorf("a list has %d histograms", len(l.list))
+		}
+	}
+	var got series.Samples
+	if m.Read(&got, 0, count); got.Len() != count || !slices.IsSorted(got.Times) {
+		t.Errorf("read %d of %d histograms, sorted: %v", got.Len(), count, slices.IsSorted(got.Times))
 	}
 }

@@ -2,7 +2,6 @@ package limits
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -81,21 +80,6 @@ type sink struct {
 // Append implements series.Sink.
 func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	s.company.meet(t)
-	bytes, samples := 0, len(b.Samples)+len(b.Histograms)
-	if s.opts.Meter != nil {
-		bytes = b.Bytes() // Later it may be another's.
-	}
-	w, err := s.append(ctx, t, b)
-	switch {
-	case err == nil:
-		s.opts.Meter.Wrote(t, bytes, &w)
-	case errors.Is(err, series.ErrLimit), errors.Is(err, series.ErrOverload), errors.Is(err, series.ErrInvalid):
-		s.opts.Meter.Refused(t, samples)
-	}
-	return w, err
-}
-
-func (s *sink) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	l := s.opts.Of(t)
 	if !l.ofWrites() {
 		return s.next.Append(ctx, t, b)
@@ -186,6 +170,17 @@ func (g *Gate) MayAdd(t series.Tenant, ls labels.Labels, has Counts) error {
 	return nil
 }
 
+// CheckLabels returns an *Error if the labels of a series exceed the tenant's limits.
+func (g *Gate) CheckLabels(t series.Tenant, ls labels.Labels) error {
+	l := g.opts.Of(t)
+	if !l.ofSeries() {
+		return nil
+	}
+	a := g.account(t, time.Now())
+	defer a.done()
+	return a.mayHave(l, ls)
+}
+
 // mayHave judges the labels of a series.
 func (a *account) mayHave(l *Limits, ls labels.Labels) error {
 	if n := int64(ls.Len()); l.LabelsPerSeries > 0 && n > l.LabelsPerSeries {
@@ -214,6 +209,9 @@ func withoutExemplars(b *series.Batch) *series.Batch {
 	}
 	return &own
 }
+
+// IsRate reports whether the limit is a rate, which waiting always satisfies.
+func (e *Error) IsRate() bool { return e.limit == samplesPerSecond || e.limit == bytesPerSecond }
 
 // rate bounds how much is taken a second: as from a bucket that leaks. It may be filled beyond its brim, so one request
 // can have any size; then there is no more until it has leaked.

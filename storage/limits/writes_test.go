@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/series"
-	"herringbone/storage/usage"
 )
 
 // kept is a sink that remembers the last batch, and whatever else is done meanwhile.
@@ -104,8 +103,7 @@ func TestOtherLimitsOfWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Limits
 		stored := int64(0)
-		var meter usage.Meter
-		g := New(Options{Of: func(series.Tenant) *Limits { return &l }, Stored: func(series.Tenant) int64 { return stored }, Meter: &meter})
+		g := New(Options{Of: func(series.Tenant) *Limits { return &l }, Stored: func(series.Tenant) int64 { return stored }})
 		next := &kept{}
 		s := g.Sink(next)
 		write := func(n int) (series.Written, error) { return s.Append(t.Context(), "a", batch(n)) }
@@ -137,9 +135,6 @@ func TestOtherLimitsOfWrites(t *testing.T) {
 		stored--
 		if _, err := write(1); err != nil {
 			t.Error(err)
-		}
-		if days := meter.Take(); len(days) != 1 || days[0].All[usage.Refused] != 3 {
-			t.Errorf("of three refused writes of one sample the usage is %+v", days)
 		}
 
 		l = Limits{ExemplarsPerSecond: 1}

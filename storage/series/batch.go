@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"math"
 	"slices"
 	"syscall"
 
@@ -17,6 +18,14 @@ type Sample struct {
 	V     float64 // Every NaN bit pattern is kept; the staleness marker is one.
 	Start int64   // Start (created) timestamp in milliseconds; 0 is unknown.
 }
+
+// MaxStoredTime bounds the timestamps and start timestamps that can be stored, in milliseconds on either side of 1970.
+// SQL has microseconds, and could not read a table with a time outside this range. It is also far enough from the limits
+// of an int64 that the compaction period around a timestamp does not overflow.
+const MaxStoredTime = math.MaxInt64 / 1000
+
+// Storable reports whether a timestamp is within MaxStoredTime.
+func Storable(t int64) bool { return t >= -MaxStoredTime && t <= MaxStoredTime }
 
 // Histogram is one native-histogram sample. Exactly one of H and FH is set.
 type Histogram struct {
@@ -55,6 +64,9 @@ type Entry struct {
 	Exemplars  int32
 }
 
+// Len is the number of the entry's samples, histograms and exemplars.
+func (e *Entry) Len() int { return int(e.Samples + e.Histograms + e.Exemplars) }
+
 // Batch is one write request, decoded. The same series may occur in several
 // entries, and samples need no order.
 //
@@ -67,7 +79,8 @@ type Batch struct {
 	Histograms []Histogram
 	Exemplars  []Exemplar
 	Metadata   []Metadata
-	// Own: the samples are those of the node itself, whose series count and are not limited.
+	Origin     Origin
+	// Own is OriginSelf for the shard router, which does not copy Origin yet.
 	Own bool
 }
 
@@ -116,93 +129,13 @@ func (b *Batch) Parts(size int) iter.Seq[*Batch] {
 				e := &left.Entries[entries]
 				entries, samples, histograms, exemplars = entries+1, samples+int(e.Samples), histograms+int(e.Histograms), exemplars+int(e.Exemplars)
 			}
-			part := &Batch{Entries: left.Entries[:entries], Samples: left.Samples[:samples], Histograms: left.Histograms[:histograms], Exemplars: left.Exemplars[:exemplars], Own: b.Own}
+			part := &Batch{Entries: left.Entries[:entries], Samples: left.Samples[:samples], Histograms: left.Histograms[:histograms], Exemplars: left.Exemplars[:exemplars], Origin: b.Origin, Own: b.Own}
 			if !yield(part) {
 				return
 			}
 			left.Entries, left.Samples = left.Entries[entries:], left.Samples[samples:]
 			left.Histograms, left.Exemplars = left.Histograms[histograms:], left.Exemplars[exemplars:]
 		}
-	}
-}
-
-// Rejection counts the samples, histograms and exemplars that were set aside
-// for one reason, with the first of them as an example.
-type Rejection struct {
-	Reason  Reason
-	Count   int
-	Example string // For people: names the series and the cause.
-}
-
-// Reason says why a sample was set aside; it is a metric's label value.
-type Reason string
-
-// The reasons.
-const (
-	ReasonLabels    Reason = "invalid_labels"
-	ReasonFuture    Reason = "too_far_in_future"
-	ReasonTooOld    Reason = "older_than_retention"
-	ReasonTime      Reason = "invalid_time" // Not to be stored, whatever the retention.
-	ReasonHistogram Reason = "invalid_histogram"
-	ReasonExemplar  Reason = "invalid_exemplar"
-	ReasonEmpty     Reason = "no_samples"
-	ReasonLimit     Reason = "limit" // The series is new, and its tenant may have no more.
-	// ReasonExemplarLimit: there were more exemplars than their tenant may write in that time.
-	ReasonExemplarLimit Reason = "exemplar_limit"
-	// ReasonUntranslated: what came by another protocol has no form as a series, or is malformed.
-	ReasonUntranslated Reason = "untranslated"
-	ReasonText         Reason = "text" // A text where others have numbers.
-)
-
-// Reasons are all of them.
-var Reasons = []Reason{
-	ReasonLabels, ReasonFuture, ReasonTooOld, ReasonTime, ReasonHistogram, ReasonExemplar, ReasonEmpty, ReasonLimit, ReasonExemplarLimit,
-	ReasonUntranslated, ReasonText,
-}
-
-// Written says what became durable and what was set aside.
-type Written struct {
-	Samples    int
-	Histograms int
-	Exemplars  int
-	Rejected   []Rejection
-	// RejectedOf is how many of the rejected are of a metric, for up to mostRejectedOf metrics.
-	RejectedOf map[string]int `json:",omitempty"`
-}
-
-const mostRejectedOf = 1000
-
-// RejectOf says of which metric n samples are that Reject was told of.
-func (w *Written) RejectOf(metric string, n int) {
-	if _, known := w.RejectedOf[metric]; !known && len(w.RejectedOf) >= mostRejectedOf {
-		return
-	}
-	if w.RejectedOf == nil {
-		w.RejectedOf = map[string]int{}
-	}
-	w.RejectedOf[metric] += n
-}
-
-// Reject adds n set-aside samples. Only the first example of a reason is kept,
-// so example is called at most once a reason.
-func (w *Written) Reject(r Reason, n int, example func() string) {
-	for i := range w.Rejected {
-		if w.Rejected[i].Reason == r {
-			w.Rejected[i].Count += n
-			return
-		}
-	}
-	w.Rejected = append(w.Rejected, Rejection{Reason: r, Count: n, Example: example()})
-}
-
-// Add adds what became of another part of a write.
-func (w *Written) Add(part *Written) {
-	w.Samples, w.Histograms, w.Exemplars = w.Samples+part.Samples, w.Histograms+part.Histograms, w.Exemplars+part.Exemplars
-	for _, r := range part.Rejected {
-		w.Reject(r.Reason, r.Count, func() string { return r.Example })
-	}
-	for metric, n := range part.RejectedOf {
-		w.RejectOf(metric, n)
 	}
 }
 

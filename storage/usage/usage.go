@@ -190,7 +190,9 @@ func (m *Meter) Wrote(t series.Tenant, bytes int, w *series.Written) {
 	d := m.at(t)
 	d.All[ReceivedBytes] += int64(bytes)
 	for _, r := range w.Rejected {
-		d.All[Refused] += int64(r.Count)
+		if !r.Reason.Tolerated() {
+			d.All[Refused] += int64(r.Count)
+		}
 	}
 	for name, n := range w.RejectedOf {
 		d.Of(name, &Figures{Refused: int64(n)})

@@ -1,0 +1,152 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+	"herringbone/storage/work"
+)
+
+// gate bounds the requests at work and the bytes they hold, of which tenants have
+// fair parts. It may be used from any goroutine.
+type gate struct {
+	slots    *work.Fair
+	memory   *work.Fair
+	maxSlots int
+	maxBytes int64
+	wait     time.Duration
+	full     func() bool // See queries.MemoryFull.
+	metrics  *metrics
+}
+
+// largeRequest is what a request holds from which on it makes way while memory is short. Those of
+// Prometheus have some hundred KiB.
+const largeRequest = 4 << 20
+
+func newGate(o Options, m *metrics) *gate {
+	return &gate{
+		slots:    work.NewFair(int64(o.MaxInFlightRequests), nil),
+		memory:   work.NewFair(o.MaxInFlightBytes, nil),
+		maxSlots: o.MaxInFlightRequests,
+		maxBytes: o.MaxInFlightBytes,
+		wait:     o.MaxWait,
+		full:     queries.MemoryFull,
+		metrics:  m,
+	}
+}
+
+// lease is one request's share of the gate. It belongs to one goroutine, which must call release.
+type lease struct {
+	gate    *gate
+	tenant  series.Tenant
+	patient bool // See patiently.
+	slot    bool
+	bytes   int64
+}
+
+// enter takes a slot. Errors wrap series.ErrOverload, or are ctx's.
+func (l *lease) enter(ctx context.Context) error {
+	err := patiently(ctx, l.patient, func() error { return l.gate.acquire(ctx, l.gate.slots, l.tenant, 1) })
+	if err != nil {
+		return fmt.Errorf("too many write requests in progress (remote_write.max_requests_in_flight is %d): %w", l.gate.maxSlots, err)
+	}
+	l.slot = true
+	l.gate.metrics.inFlightRequests.Inc()
+	return nil
+}
+
+// reserve takes n more bytes, up to the gate's total: a request that needs more than that runs alone. Errors are as for
+// enter, so reserving also stops a request whose client has disconnected.
+func (l *lease) reserve(ctx context.Context, n int64) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return patiently(ctx, l.patient, func() error {
+		if l.bytes+n > largeRequest && l.gate.full() {
+			return series.Errorf(series.ErrOverload, "the node is close to runtime.memory_limit and temporarily rejects large requests")
+		}
+		n := min(n, l.gate.maxBytes-l.bytes)
+		if err := l.gate.acquire(ctx, l.gate.memory, l.tenant, n); err != nil {
+			return fmt.Errorf("write requests in progress use too much memory (remote_write.max_bytes_in_flight is %d bytes): %w", l.gate.maxBytes, err)
+		}
+		l.bytes += n
+		l.gate.metrics.inFlightBytes.Add(float64(n))
+		return nil
+	})
+}
+
+// shrink gives back all but n bytes.
+func (l *lease) shrink(n int64) {
+	l.gate.memory.Give(l.tenant, l.bytes-n)
+	l.gate.metrics.inFlightBytes.Sub(float64(l.bytes - n))
+	l.bytes = n
+}
+
+// leave gives the slot back.
+func (l *lease) leave() {
+	if l.slot {
+		l.gate.slots.Give(l.tenant, 1)
+		l.gate.metrics.inFlightRequests.Dec()
+		l.slot = false
+	}
+}
+
+// release gives everything back.
+func (l *lease) release() {
+	l.leave()
+	l.shrink(0)
+}
+
+func (g *gate) acquire(ctx context.Context, f *work.Fair, t series.Tenant, n int64) error {
+	if f.TryTake(t, n) {
+		return nil
+	}
+	if g.wait == 0 {
+		return series.ErrOverload
+	}
+	waiting, cancel := context.WithTimeout(ctx, g.wait)
+	defer cancel()
+	if err := f.Take(waiting, t, n); err != nil {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return series.ErrOverload
+	}
+	return nil
+}
+
+// patience is how long an import that is partly stored waits for an overload or a limit to pass. Failing would make the
+// client start again from the first line.
+const patience = time.Minute
+
+// patiently calls f, and if patient is set, calls it again while that may help. A rate limit always passes, so the time
+// spent waiting for it is not limited.
+func patiently(ctx context.Context, patient bool, f func() error) error {
+	if !patient {
+		return f()
+	}
+	for pause, since := 100*time.Millisecond, time.Now(); ; pause = min(2*pause, 5*time.Second) {
+		err := f()
+		var limit *limits.Error
+		switch isLimit := errors.As(err, &limit); {
+		case isLimit && limit.IsRate():
+			pause, since = limit.After, time.Now().Add(limit.After)
+		case err == nil || time.Since(since) > patience:
+			return err
+		case isLimit && limit.After > 0:
+			pause = max(pause, limit.After)
+		case !errors.Is(err, series.ErrOverload):
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package remote
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+
+	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/series"
+)
+
+// jsonLines reads lines, of which each is a series:
+//
+//	{"metric":{"__name__":"up","job":"a"},"values":[1,0],"timestamps":[1700000000000,1700000015000]}
+//
+// Times are milliseconds. What stands for no number is a text; null is a staleness marker. Lines that cannot be
+// read are set aside, each alone.
+type jsonLines struct {
+	more   extraLabels
+	text   *jsoniter.Iterator
+	values []float64
+	times  []int64
+}
+
+func newJSONLines(p importParams) (lineFormat, error) {
+	return &jsonLines{more: p.extra, text: jsoniter.NewIterator(jsoniter.ConfigFastest)}, nil
+}
+
+func (*jsonLines) cut(piece []byte) int { return afterLastLine(piece) }
+
+func (j *jsonLines) decode(d *decoder, piece []byte, first int, _ bool) error {
+	for line := range bytes.Lines(piece) {
+		if text := bytes.TrimSpace(line); len(text) > 0 {
+			if err := j.grow(d, text); err != nil {
+				return err
+			}
+			if err := j.parse(d, text); err != nil {
+				d.aside(first, err)
+			} else if err := j.add(d); err != nil {
+				return err
+			}
+		}
+		first++
+	}
+	return nil
+}
+
+// grow reserves the memory that the numbers of a line need beyond the working memory of its piece.
+func (j *jsonLines) grow(d *decoder, line []byte) error {
+	if len(line) < pieceBytes/4 {
+		return nil
+	}
+	return d.reserve(8 * int64(bytes.Count(line, []byte(","))))
+}
+
+// parse reads a line into j.values, j.times and the key in d.scratch.
+func (j *jsonLines) parse(d *decoder, line []byte) error {
+	d.scratch, j.values, j.times = d.scratch[:0], j.values[:0], j.times[:0]
+	it := j.text.ResetBytes(line)
+	it.Error = nil
+	it.ReadObjectCB(func(it *jsoniter.Iterator, field string) bool {
+		switch field {
+		case "metric":
+			it.ReadMapCB(func(it *jsoniter.Iterator, name string) bool {
+				if value := it.ReadString(); !j.more.has(name) {
+					d.scratch = series.AppendKeyLabel(d.scratch, name, value)
+				}
+				return true
+			})
+		case "values":
+			it.ReadArrayCB(func(it *jsoniter.Iterator) bool {
+				j.values = append(j.values, readNumber(it))
+				return it.Error == nil
+			})
+		case "timestamps":
+			it.ReadArrayCB(func(it *jsoniter.Iterator) bool {
+				j.times = append(j.times, it.ReadInt64())
+				return it.Error == nil
+			})
+		default:
+			it.Skip()
+		}
+		return it.Error == nil
+	})
+	if it.Error != nil && !errors.Is(it.Error, io.EOF) {
+		return it.Error
+	}
+	if len(j.values) != len(j.times) {
+		return fmt.Errorf("%d values but %d timestamps", len(j.values), len(j.times))
+	}
+	d.scratch = j.more.appendTo(d.scratch)
+	return nil
+}
+
+// maxEntrySamples splits a long line into several entries, so that its batch can be stored in parts.
+const maxEntrySamples = 50_000
+
+// add adds the line that was parsed last to the batch.
+func (j *jsonLines) add(d *decoder) error {
+	for from := 0; from == 0 || from < len(j.times); from += maxEntrySamples {
+		if err := d.open(); err != nil {
+			return err
+		}
+		for i := from; i < min(from+maxEntrySamples, len(j.times)); i++ {
+			if err := d.count(); err != nil {
+				return err
+			}
+			d.sample(series.Sample{T: j.times[i], V: j.values[i]})
+		}
+		key, err := d.keys.Take(len(d.scratch))
+		if err != nil {
+			return err
+		}
+		d.close(append(key, d.scratch...))
+	}
+	return nil
+}
+
+// readNumber reads a value of a sample.
+func readNumber(it *jsoniter.Iterator) float64 {
+	switch it.WhatIsNext() {
+	case jsoniter.NilValue:
+		it.ReadNil()
+		return math.Float64frombits(value.StaleNaN)
+	case jsoniter.StringValue:
+		text := it.ReadString()
+		v, err := strconv.ParseFloat(text, 64)
+		if err != nil {
+			it.ReportError("read value", fmt.Sprintf("%.40q is not a number", text))
+		}
+		return v
+	}
+	return it.ReadFloat64()
+}

@@ -1,0 +1,192 @@
+package remote
+
+import (
+	"slices"
+	"unsafe"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/series"
+)
+
+// pendingWrite is the state of one Write while it passes through the pipeline. Its memory is reused.
+//
+// Stages remove what they drop or reject with filter. The first call copies the batch, so a write that is stored
+// unchanged copies nothing.
+type pendingWrite struct {
+	Write
+	settings *pipelineSettings
+	batch    *series.Batch // What is left: Write.Batch, or filtered.
+	result   series.Written
+	bytes    int   // Size of the batch that was passed to the store.
+	deferred error // Returned after the rest of the batch is stored: a standby replica has to retry.
+
+	filtered                    series.Batch
+	sampleIndex, histogramIndex []int32 // For each sample and histogram of filtered, its index in Write.Batch.
+	keys                        arena   // Keys that stages have rewritten.
+	builder                     labels.ScratchBuilder
+
+	elected  []candidacy    // The elections that this write comes from the winner of.
+	uncached []uncachedEdit // Relabelling results that are cached if the write succeeds.
+}
+
+// Memory that one element of a batch uses.
+const (
+	entryBytes     = int64(unsafe.Sizeof(series.Entry{}))
+	sampleBytes    = int64(unsafe.Sizeof(series.Sample{}))
+	histogramBytes = int64(unsafe.Sizeof(series.Histogram{}))
+	exemplarBytes  = int64(unsafe.Sizeof(series.Exemplar{}))
+	metadataBytes  = int64(unsafe.Sizeof(series.Metadata{}))
+)
+
+func reserveNothing(int64) error { return nil }
+
+func (w *pendingWrite) start(write Write, s *pipelineSettings) {
+	if write.Reserve == nil {
+		write.Reserve = reserveNothing
+	}
+	w.Write, w.settings, w.batch = write, s, write.Batch
+	w.result.Add(&series.Written{Rejected: write.Rejected})
+	w.keys.Reset(write.Reserve)
+}
+
+// reset drops all references to the caller's memory.
+func (w *pendingWrite) reset() {
+	w.filtered.Metadata = nil // It belongs to the caller.
+	w.filtered.Reset()
+	w.keys.Reset(nil)
+	clear(w.elected)
+	clear(w.uncached)
+	w.elected, w.uncached = w.elected[:0], w.uncached[:0]
+	w.Write, w.settings, w.batch, w.result, w.bytes, w.deferred = Write{}, nil, nil, series.Written{}, 0, nil
+}
+
+func (w *pendingWrite) size() int {
+	return w.keys.Size() + batchCapacity(&w.filtered) + cap(w.uncached)*int(unsafe.Sizeof(uncachedEdit{}))
+}
+
+// batchCapacity is the memory of a batch's slices, in bytes.
+func batchCapacity(b *series.Batch) int {
+	return int(entryBytes)*cap(b.Entries) + int(sampleBytes)*cap(b.Samples) + int(histogramBytes)*cap(b.Histograms) +
+		int(exemplarBytes)*cap(b.Exemplars) + int(metadataBytes)*cap(b.Metadata)
+}
+
+func (w *pendingWrite) empty() bool { return len(w.batch.Entries)+len(w.batch.Metadata) == 0 }
+
+// fate is a stage's decision about a series or a sample. The stage does the counting.
+type fate uint8
+
+const (
+	kept fate = iota
+	dropped
+	rejected
+)
+
+// reject counts n samples of a series as rejected.
+func (w *pendingWrite) reject(e *series.Entry, why series.Reason, n int, example func() string) fate {
+	w.result.Reject(why, n, example)
+	name, _, _ := series.FindLabel(e.Key, metricName)
+	w.result.RejectOf(string(name), n)
+	return rejected
+}
+
+type itemKind uint8
+
+const (
+	kindSample itemKind = iota
+	kindHistogram
+	kindExemplar
+)
+
+// item is a sample, histogram or exemplar of the batch being filtered.
+type item struct {
+	kind     itemKind
+	index    int // In the batch's slice of that kind.
+	t, start int64
+}
+
+// filter removes series and samples from the batch. ofEntry decides about whole series and may replace their keys; ofItem
+// decides about the contents of those that are kept. Either may be nil. Series that end up empty are removed.
+func (w *pendingWrite) filter(ofEntry func(*series.Entry) fate, ofItem func(*series.Entry, item) fate) error {
+	from := *w.batch
+	if err := w.prepareCopy(); err != nil {
+		return err
+	}
+	// From the second call on, both batches share their memory. Writing never overtakes reading.
+	to := &w.filtered
+	to.Entries, to.Samples, to.Histograms, to.Exemplars = to.Entries[:0], to.Samples[:0], to.Histograms[:0], to.Exemplars[:0]
+	var s, h, x int
+	e := new(series.Entry)
+	for _, *e = range from.Entries {
+		whole := kept
+		if ofEntry != nil {
+			whole = ofEntry(e)
+		}
+		out, ask := series.Entry{Key: e.Key}, whole == kept && ofItem != nil
+		for end := s + int(e.Samples); s < end; s++ {
+			f := whole
+			if ask {
+				f = ofItem(e, item{kindSample, s, from.Samples[s].T, from.Samples[s].Start})
+			}
+			if f == kept {
+				w.sampleIndex[len(to.Samples)] = w.sampleIndex[s]
+				to.Samples = append(to.Samples, from.Samples[s])
+				out.Samples++
+			} else if f == rejected && w.OnReject != nil {
+				w.OnReject(false, int(w.sampleIndex[s]))
+			}
+		}
+		for end := h + int(e.Histograms); h < end; h++ {
+			f := whole
+			if ask {
+				f = ofItem(e, item{kindHistogram, h, from.Histograms[h].T, from.Histograms[h].Start})
+			}
+			if f == kept {
+				w.histogramIndex[len(to.Histograms)] = w.histogramIndex[h]
+				to.Histograms = append(to.Histograms, from.Histograms[h])
+				out.Histograms++
+			} else if f == rejected && w.OnReject != nil {
+				w.OnReject(true, int(w.histogramIndex[h]))
+			}
+		}
+		for end := x + int(e.Exemplars); x < end; x++ {
+			if whole == kept && (!ask || ofItem(e, item{kind: kindExemplar, index: x, t: from.Exemplars[x].T}) == kept) {
+				to.Exemplars = append(to.Exemplars, from.Exemplars[x])
+				out.Exemplars++
+			}
+		}
+		if out.Len() > 0 {
+			to.Entries = append(to.Entries, out)
+		}
+	}
+	return nil
+}
+
+// prepareCopy makes room for a filtered copy of the caller's batch, unless there already is one.
+func (w *pendingWrite) prepareCopy() error {
+	b, to := w.batch, &w.filtered
+	if b == to {
+		return nil
+	}
+	const indexBytes = 4
+	err := w.Reserve(entryBytes*int64(len(b.Entries)) + (sampleBytes+indexBytes)*int64(len(b.Samples)) +
+		(histogramBytes+indexBytes)*int64(len(b.Histograms)) + exemplarBytes*int64(len(b.Exemplars)))
+	if err != nil {
+		return err
+	}
+	to.Entries, to.Samples = slices.Grow(to.Entries, len(b.Entries)), slices.Grow(to.Samples, len(b.Samples))
+	to.Histograms, to.Exemplars = slices.Grow(to.Histograms, len(b.Histograms)), slices.Grow(to.Exemplars, len(b.Exemplars))
+	to.Metadata, to.Origin = b.Metadata, b.Origin
+	w.sampleIndex, w.histogramIndex = sequence(w.sampleIndex, len(b.Samples)), sequence(w.histogramIndex, len(b.Histograms))
+	w.batch = to
+	return nil
+}
+
+// sequence fills buf with 0 … n-1.
+func sequence(buf []int32, n int) []int32 {
+	buf = slices.Grow(buf[:0], n)[:n]
+	for i := range buf {
+		buf[i] = int32(i)
+	}
+	return buf
+}

@@ -1,0 +1,322 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/relabel"
+
+	"herringbone/storage/limits"
+	"herringbone/storage/series"
+	"herringbone/storage/usage"
+)
+
+// PipelineOptions connect a Pipeline to the rest of the node. Only Store is required.
+type PipelineOptions struct {
+	Store series.Sink
+	// Limits enforces tenant limits.
+	Limits *limits.Gate
+	// Meter records tenant usage.
+	Meter *usage.Meter
+	// Elect is the catalog's election. HA deduplication requires it.
+	Elect ElectFunc
+	// Forward receives the samples that were stored. It must not keep or modify the batch.
+	Forward    func(series.Tenant, *series.Batch)
+	Registerer prometheus.Registerer
+	Logger     *slog.Logger
+	// Now is the clock that retention is measured from; nil means time.Now.
+	Now func() time.Time
+}
+
+// PipelineSettings are the parts of a Pipeline that a reload can change. The zero value turns every optional stage off.
+type PipelineSettings struct {
+	HATracker HATracker
+	// RelabelRules must be valid, and must not be modified afterwards.
+	RelabelRules []*relabel.Config
+	// RelabelCacheBytes bounds the cache of relabelling results.
+	RelabelCacheBytes int64
+	// Retention returns the maximum age of a tenant's samples, or 0 if there is none.
+	Retention func(series.Tenant) time.Duration
+	// LabelLimits are the store's. They let writes be checked before anything is stored.
+	LabelLimits series.Limits
+}
+
+// Pipeline is the only way into the store. Its stages are HA deduplication, relabelling, time bounds, tenant limits,
+// the store and forwarding; the batch's origin decides which of them apply. It is safe for concurrent use.
+type Pipeline struct {
+	opts     PipelineOptions
+	limited  series.Sink // The store behind the tenant limits.
+	settings atomic.Pointer[pipelineSettings]
+	tracker  *haTracker
+	metrics  *pipelineMetrics
+	pool     sync.Pool // of *pendingWrite
+}
+
+type pipelineSettings struct {
+	PipelineSettings
+	relabeler *relabeler // nil without rules.
+}
+
+// NewPipeline returns a pipeline with zero settings.
+func NewPipeline(o PipelineOptions) *Pipeline {
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.Now == nil {
+		o.Now = time.Now
+	}
+	if o.Limits == nil {
+		none := &limits.Limits{}
+		o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return none }})
+	}
+	p := &Pipeline{
+		opts: o, limited: o.Limits.Sink(o.Store), tracker: newHATracker(o.Elect, o.Logger),
+		pool: sync.Pool{New: func() any { return new(pendingWrite) }},
+	}
+	p.settings.Store(&pipelineSettings{})
+	p.metrics = newPipelineMetrics(o.Registerer, func() float64 { return float64(p.settings.Load().relabeler.cacheBytes()) })
+	return p
+}
+
+// Configure replaces the settings. Writes in progress finish with the previous ones. Elections and counters are kept,
+// and so is the relabelling cache if the rules are the same.
+func (p *Pipeline) Configure(s PipelineSettings) error {
+	if s.HATracker.Enabled {
+		if err := s.HATracker.Validate(); err != nil {
+			return err
+		}
+	}
+	next := &pipelineSettings{PipelineSettings: s, relabeler: p.settings.Load().relabeler}
+	switch {
+	case len(s.RelabelRules) == 0:
+		next.relabeler = nil
+	case !next.relabeler.configuredAs(&s):
+		next.relabeler = newRelabeler(&s, p.metrics.merged, p.opts.Logger)
+	}
+	p.settings.Store(next)
+	return nil
+}
+
+// Write is one call to the pipeline.
+type Write struct {
+	Tenant series.Tenant
+	// Batch is not modified, so a failed write can be repeated.
+	Batch *series.Batch
+	// Rejected is what the decoder left out of the batch. It becomes part of the result.
+	Rejected []series.Rejection
+	// AllOrNothing stores nothing if any sample is rejected before the store: by the decoder, by the HA tracker, for its
+	// timestamp, or for its labels. The valid samples are then rejected with series.ReasonAborted. Limits on active series
+	// are not covered, because each shard applies them while it stores, and neither are errors.
+	AllOrNothing bool
+	// Reserve, if set, is called before the pipeline allocates memory in proportion to the batch.
+	Reserve func(bytes int64) error
+	// OnReject, if set, is called with the index in Batch of each sample and histogram that is rejected.
+	OnReject func(histogram bool, index int)
+}
+
+// Append implements series.Sink for callers that do not decode anything.
+func (p *Pipeline) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	return p.Write(ctx, Write{Tenant: t, Batch: b})
+}
+
+// Write passes a batch through all stages. The result accounts for every sample, histogram and exemplar exactly once.
+// After an error the outcome is unknown, and the write can be retried.
+func (p *Pipeline) Write(ctx context.Context, write Write) (series.Written, error) {
+	w := p.pool.Get().(*pendingWrite) // Not returned after a panic: the store may still hold it.
+	w.start(write, p.settings.Load())
+	err := p.run(ctx, w)
+	p.tracker.finish(ctx, w, err)
+	if err == nil {
+		err = w.deferred
+	}
+	p.account(w, err)
+	result := w.result
+	if w.reset(); w.size() <= maxPooled {
+		p.pool.Put(w)
+	}
+	if err != nil {
+		return series.Written{}, err
+	}
+	return result, nil
+}
+
+func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
+	origin := w.Batch.Origin
+	if origin == series.OriginLive {
+		if err := p.tracker.deduplicate(ctx, w); err != nil {
+			return err
+		}
+	}
+	if r := w.settings.relabeler; r != nil && origin.External() {
+		if err := r.apply(w); err != nil {
+			return err
+		}
+	}
+	if err := w.checkTimes(p.opts.Now()); err != nil {
+		return err
+	}
+	if w.AllOrNothing {
+		if err := w.checkAll(p.opts.Limits); err != nil {
+			return err
+		}
+	}
+	if err := p.store(ctx, w); err != nil {
+		return err
+	}
+	w.settings.relabeler.remember(w)
+	if p.opts.Forward != nil && origin != series.OriginSelf && !w.empty() {
+		p.opts.Forward(w.Tenant, w.batch)
+	}
+	return nil
+}
+
+// store writes what is left of the batch, and reduces the batch to what was stored.
+func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
+	if w.empty() {
+		return nil
+	}
+	sink := p.limited
+	if w.Batch.Origin == series.OriginSelf {
+		sink = p.opts.Store
+	}
+	if p.opts.Meter != nil {
+		w.bytes = w.batch.Bytes()
+	}
+	stored, err := sink.Append(ctx, w.Tenant, w.batch)
+	if err != nil {
+		return err
+	}
+	rejectedKeys, repeated := stored.RejectedKeys, stored.Repeated
+	stored.RejectedKeys, stored.Repeated = nil, false
+	w.result.Add(&stored)
+	noExemplars := slices.ContainsFunc(stored.Rejected, func(r series.Rejection) bool { return r.Reason == series.ReasonExemplarLimit })
+	if err := w.removeRejected(rejectedKeys, noExemplars); err != nil || !repeated {
+		return err
+	}
+	return w.removeOverwritten()
+}
+
+// account derives metrics and usage from the result. The node's own metrics count toward neither.
+func (p *Pipeline) account(w *pendingWrite, err error) {
+	switch {
+	case w.Batch.Origin == series.OriginSelf:
+	case err == nil:
+		p.metrics.observe(&w.result)
+		p.opts.Meter.Wrote(w.Tenant, w.bytes, &w.result)
+	case w.deferred != nil: // A standby replica that has to wait has lost nothing.
+	case errors.Is(err, series.ErrLimit), errors.Is(err, series.ErrOverload), errors.Is(err, series.ErrInvalid):
+		p.opts.Meter.Refused(w.Tenant, len(w.batch.Samples)+len(w.batch.Histograms))
+	}
+}
+
+// MayWrite returns an error if any write of the tenant would be rejected now, so that a request need not be read.
+// Live writes of tenants with HA pairs are always read: the tracker has to know which replica is being rejected.
+func (p *Pipeline) MayWrite(t series.Tenant, origin series.Origin) error {
+	if origin == series.OriginLive && p.settings.Load().HATracker.Enabled && p.tracker.tracks(t) {
+		return nil
+	}
+	return p.opts.Limits.MayWrite(t)
+}
+
+// Overloaded reports that a write was turned away before it reached the pipeline. It may have come from an elected
+// replica, which is therefore not considered silent.
+func (p *Pipeline) Overloaded(t series.Tenant, origin series.Origin) {
+	if origin == series.OriginLive {
+		p.tracker.overloaded(t)
+	}
+}
+
+// checkTimes rejects samples that are older than the tenant's retention or have a timestamp that cannot be stored.
+func (w *pendingWrite) checkTimes(now time.Time) error {
+	oldest := int64(-series.MaxStoredTime)
+	var retention time.Duration
+	if w.settings.Retention != nil {
+		if retention = w.settings.Retention(w.Tenant); retention > 0 {
+			oldest = now.Add(-retention).UnixMilli()
+		}
+	}
+	if timesWithin(w.batch, oldest) {
+		return nil
+	}
+	return w.filter(nil, func(e *series.Entry, it item) fate {
+		switch {
+		case !series.Storable(it.t) || !series.Storable(it.start):
+			return w.reject(e, series.ReasonTime, 1, func() string {
+				t := it.t
+				if series.Storable(t) {
+					t = it.start
+				}
+				return fmt.Sprintf("%s: timestamp %d is outside the supported range of ±%d milliseconds", describe(e.Key), t, int64(series.MaxStoredTime))
+			})
+		case it.t < oldest && it.kind != kindExemplar:
+			return w.reject(e, series.ReasonTooOld, 1, func() string {
+				return fmt.Sprintf("%s: sample at %s is older than the retention period of %v", describe(e.Key), time.UnixMilli(it.t).UTC().Format(time.RFC3339), model.Duration(retention))
+			})
+		}
+		return kept
+	})
+}
+
+func timesWithin(b *series.Batch, oldest int64) bool {
+	for i := range b.Samples {
+		if s := &b.Samples[i]; s.T < oldest || s.T > series.MaxStoredTime || !series.Storable(s.Start) {
+			return false
+		}
+	}
+	for i := range b.Histograms {
+		if h := &b.Histograms[i]; h.T < oldest || h.T > series.MaxStoredTime || !series.Storable(h.Start) {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(b.Exemplars, func(e series.Exemplar) bool { return !series.Storable(e.T) })
+}
+
+// checkAll implements Write.AllOrNothing. It checks labels as the store would, and rejects the whole batch if any sample
+// has been rejected.
+func (w *pendingWrite) checkAll(gate *limits.Gate) error {
+	err := w.filter(func(e *series.Entry) fate {
+		ls, err := series.ParseKey(e.Key, &w.builder, w.settings.LabelLimits)
+		if err != nil {
+			return w.reject(e, series.ReasonLabels, e.Len(), err.Error)
+		}
+		if err := gate.CheckLabels(w.Tenant, ls); err != nil {
+			return w.reject(e, series.ReasonLimit, e.Len(), err.Error)
+		}
+		return kept
+	}, nil)
+	if err != nil || !w.result.Partial() {
+		return err
+	}
+	w.batch.Metadata = nil
+	return w.filter(func(e *series.Entry) fate {
+		return w.reject(e, series.ReasonAborted, e.Len(), func() string { return describe(e.Key) + ": the request does not accept a partial write" })
+	}, nil)
+}
+
+// removeRejected removes the series that the store has rejected, and the exemplars if they were over the tenant's limit.
+// Both are already counted.
+func (w *pendingWrite) removeRejected(keyHashes []uint64, noExemplars bool) error {
+	if len(keyHashes) == 0 && !noExemplars {
+		return nil
+	}
+	slices.Sort(keyHashes)
+	return w.filter(func(e *series.Entry) fate {
+		if _, found := slices.BinarySearch(keyHashes, series.HashKey(e.Key)); found {
+			return rejected
+		}
+		return kept
+	}, func(_ *series.Entry, it item) fate {
+		if noExemplars && it.kind == kindExemplar {
+			return rejected
+		}
+		return kept
+	})
+}

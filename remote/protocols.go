@@ -1,0 +1,131 @@
+package remote
+
+import (
+	"mime"
+	"net/http"
+	"slices"
+	"strings"
+
+	"herringbone/storage/series"
+)
+
+// protocol is one way of sending samples: a decoder in front of the pipeline.
+type protocol struct {
+	name   string // The version label of the request metrics.
+	paths  []string
+	origin series.Origin
+	// streamed protocols read the body themselves and have no size limit. For the others, decode finds it in req.body.
+	streamed bool
+	// decode sets the bounds of its format with resetDecoder and fills the decoder's batch, which the handler then submits.
+	decode func(h *handler, r *http.Request, req *request, l *lease) error
+	// respond reports req.written, or an error of the whole request, and returns the status.
+	respond func(h *handler, w http.ResponseWriter, r *http.Request, req *request, err error) int
+}
+
+// Remote write is served on any other path, and negotiated by content type.
+var (
+	remoteWriteOne     = &protocol{name: "1.0", decode: remoteWrite((*decoder).decodeOne), respond: (*handler).respondOne}
+	remoteWriteTwo     = &protocol{name: "2.0", decode: remoteWrite((*decoder).decodeTwo), respond: (*handler).respondTwo}
+	remoteWriteUnknown = &protocol{name: "unknown", respond: (*handler).respondOne}
+)
+
+var protocols = []*protocol{
+	{name: "otlp", paths: []string{otlpPath, "/v1/metrics"}, decode: (*handler).decodeOTLP, respond: (*handler).answerOTLP},
+	{name: "influx", paths: []string{"/write", "/api/v2/write", "/api/v3/write_lp"}, decode: (*handler).decodeInflux, respond: (*handler).answerInflux},
+	importProtocol("json", "/api/v1/import", newJSONLines),
+	importProtocol("text", "/api/v1/import/prometheus", newTextLines),
+	importProtocol("csv", "/api/v1/import/csv", newCSVLines),
+}
+
+// Paths returns the paths of all protocols other than remote write.
+func Paths() (paths []string) {
+	for _, p := range protocols {
+		paths = append(paths, p.paths...)
+	}
+	slices.Sort(paths)
+	return paths
+}
+
+// OriginHeader with the value "import" marks a request of any protocol as historical data.
+const OriginHeader = "X-Herringbone-Origin"
+
+func (p *protocol) originOf(r *http.Request) (series.Origin, error) {
+	switch value := r.Header.Get(OriginHeader); value {
+	case "":
+		return p.origin, nil
+	case "import":
+		return series.OriginImport, nil
+	default:
+		return 0, refuse(http.StatusBadRequest, "unsupported %s %.40q: the only valid value is import", OriginHeader, value)
+	}
+}
+
+// remoteWrite returns the decode function of one version of remote write.
+func remoteWrite(decode func(*decoder, []byte) error) func(*handler, *http.Request, *request, *lease) error {
+	return func(h *handler, r *http.Request, req *request, l *lease) error {
+		coding := r.Header.Get("Content-Encoding")
+		if coding == "" {
+			coding = snappyCoding
+		}
+		if err := h.inflate(r.Context(), coding, req, l); err != nil {
+			return err
+		}
+		h.resetDecoder(r.Context(), req, l, remoteWriteBounds(len(req.decoded)))
+		return decode(&req.decoder, req.decoded)
+	}
+}
+
+const (
+	mediaType    = "application/x-protobuf"
+	protoOne     = "prometheus.WriteRequest"
+	protoTwo     = "io.prometheus.write.v2.Request"
+	snappyCoding = "snappy"
+	zstdCoding   = "zstd" // Of VictoriaMetrics' agent.
+	framedSnappy = "x-snappy-framed"
+)
+
+// negotiate finds the protocol of a request and checks its method and headers. It returns a protocol even with an error,
+// because each one has its own form of response.
+func negotiate(r *http.Request) (p *protocol, err error) {
+	if i := slices.IndexFunc(protocols, func(p *protocol) bool { return slices.Contains(p.paths, r.URL.Path) }); i >= 0 {
+		p = protocols[i]
+	} else if p, err = messageVersion(r.Header.Values("Content-Type")); err == nil {
+		err = checkCoding(r.Header.Values("Content-Encoding"))
+	}
+	if r.Method != http.MethodPost {
+		err = refuse(http.StatusMethodNotAllowed, "writes require POST, not %.20s", r.Method)
+	}
+	return p, err
+}
+
+// messageVersion reads the Content-Type. None at all, and the media type without
+// a proto parameter, mean 1.0.
+func messageVersion(values []string) (*protocol, error) {
+	if len(values) == 0 || values[0] == "" || values[0] == mediaType {
+		return remoteWriteOne, nil
+	}
+	media, params, err := mime.ParseMediaType(values[0])
+	if err != nil || media != mediaType {
+		return remoteWriteUnknown, refuse(http.StatusUnsupportedMediaType, "unsupported content type %.100q, use %s", values[0], mediaType)
+	}
+	switch proto, ok := params["proto"]; {
+	case !ok || proto == protoOne:
+		return remoteWriteOne, nil
+	case proto == protoTwo:
+		return remoteWriteTwo, nil
+	default:
+		return remoteWriteUnknown, refuse(http.StatusUnsupportedMediaType, "unsupported message %.100q, use %s or %s", proto, protoOne, protoTwo)
+	}
+}
+
+// checkCoding accepts the block format of snappy, named or not. A list of codings
+// is refused: nothing may hide a second compression.
+func checkCoding(values []string) error {
+	if len(values) == 0 {
+		return nil
+	}
+	if len(values) > 1 || values[0] != "" && !strings.EqualFold(values[0], snappyCoding) && values[0] != zstdCoding {
+		return refuse(http.StatusUnsupportedMediaType, "unsupported content encoding %.100q, use %s or %s", strings.Join(values, ", "), snappyCoding, zstdCoding)
+	}
+	return nil
+}

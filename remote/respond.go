@@ -1,0 +1,154 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"herringbone/storage/limits"
+	"herringbone/storage/series"
+)
+
+// respondOne responds to remote write 1.0.
+func (h *handler) respondOne(w http.ResponseWriter, r *http.Request, req *request, err error) int {
+	if err == nil {
+		err = rejectionError(req.written)
+	}
+	status, retryAfter := statusOf(err)
+	switch {
+	case err == nil && req.written.OnlyDeduplicated():
+		status = http.StatusAccepted
+		http.Error(w, "samples dropped: another replica of this HA cluster is elected", status)
+		return status
+	case err == nil:
+		w.WriteHeader(status)
+		return status
+	case retryAfter != "":
+		w.Header().Set("Retry-After", retryAfter)
+	case status == http.StatusMethodNotAllowed:
+		w.Header().Set("Allow", http.MethodPost)
+	}
+	http.Error(w, err.Error(), status)
+	h.log(r.Context(), status, err)
+	return status
+}
+
+// respondTwo responds to remote write 2.0, which unlike 1.0 forbids series without samples.
+func (h *handler) respondTwo(w http.ResponseWriter, r *http.Request, req *request, err error) int {
+	if err == nil && slices.ContainsFunc(req.written.Rejected, func(r series.Rejection) bool { return r.Reason == series.ReasonEmpty }) {
+		err = partialWrite(req.written)
+	}
+	return h.respondWithCounts(w, r, req, err)
+}
+
+// respondWithCounts adds the headers of remote write 2.0. They include what was dropped on purpose or overwritten, because
+// Prometheus reports any shortfall as lost samples.
+func (h *handler) respondWithCounts(w http.ResponseWriter, r *http.Request, req *request, err error) int {
+	n, header := req.written.Acknowledged(), w.Header()
+	header.Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(n.Samples))
+	header.Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(n.Histograms))
+	header.Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(n.Exemplars))
+	return h.respondOne(w, r, req, err)
+}
+
+// log logs internal errors. The client's mistakes and temporary failures are counted, and only logged at debug level.
+func (h *handler) log(ctx context.Context, status int, err error) {
+	level := slog.LevelDebug
+	if status == http.StatusInternalServerError {
+		level = slog.LevelError
+	}
+	h.opts.Logger.Log(ctx, level, "write request failed", "status", status, "err", err)
+}
+
+// statusOf is the only map from errors to HTTP. The second result is the
+// Retry-After header in seconds, "" for none.
+//
+// A request that timed out or was cancelled is answered like overload: its
+// outcome is unknown, and a sender drops what is answered 4xx.
+func statusOf(err error) (status int, retryAfter string) {
+	var r *refusal
+	var tooLarge *http.MaxBytesError
+	var limit *limits.Error
+	switch {
+	case err == nil:
+		return http.StatusNoContent, ""
+	case errors.As(err, &r):
+		return r.status, ""
+	case errors.As(err, &tooLarge):
+		return http.StatusRequestEntityTooLarge, ""
+	case errors.Is(err, series.ErrOverload), gaveUp(err):
+		return http.StatusServiceUnavailable, "1"
+	case errors.Is(err, series.ErrNotReady):
+		return http.StatusServiceUnavailable, "5"
+	case errors.As(err, &limit):
+		return http.StatusTooManyRequests, strconv.Itoa(int(math.Ceil(limit.After.Seconds())))
+	case errors.Is(err, series.ErrLimit):
+		return http.StatusTooManyRequests, ""
+	case errors.Is(err, series.ErrInvalid):
+		return http.StatusBadRequest, ""
+	default:
+		return http.StatusInternalServerError, ""
+	}
+}
+
+func gaveUp(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// rejectionError returns the error for a write that lost samples, or nil. It is always a 400, even for a limit: a client
+// that retries on 429 would resend the same request forever.
+func rejectionError(w series.Written) error {
+	if !w.Partial() {
+		return nil
+	}
+	return partialWrite(w)
+}
+
+// partialWrite describes a result in one line, because clients only log the first line of a response.
+func partialWrite(w series.Written) error {
+	n := w.Acknowledged()
+	return series.Errorf(series.ErrInvalid, "partial write: %d samples, %d histograms and %d exemplars written; rejected: %s",
+		n.Samples, n.Histograms, n.Exemplars, rejectionList(w.Rejected))
+}
+
+func rejectionList(rejected []series.Rejection) string {
+	parts := make([]string, len(rejected))
+	for i, r := range rejected {
+		parts[i] = fmt.Sprintf("%d %s (for example %s)", r.Count, r.Reason, oneLine(r.Example))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// maxExample bounds one example in an answer, in bytes: a Prometheus sender
+// reads 1 KiB of an answer.
+const maxExample = 400
+
+func oneLine(s string) string {
+	s = strings.NewReplacer("\n", " ", "\r", " ").Replace(s)
+	if len(s) > maxExample {
+		s = strings.ToValidUTF8(s[:maxExample], "") + "…"
+	}
+	return s
+}
+
+// refusal is an answer that the protocol prescribes and no class of error
+// stands for. It wraps series.ErrInvalid: the request is at fault.
+type refusal struct {
+	status int
+	text   string
+}
+
+func (r *refusal) Error() string { return r.text }
+
+func (r *refusal) Unwrap() error { return series.ErrInvalid }
+
+func refuse(status int, format string, args ...any) error {
+	return &refusal{status: status, text: fmt.Sprintf(format, args...)}
+}

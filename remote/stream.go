@@ -1,0 +1,287 @@
+package remote
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/text/encoding/unicode"
+
+	"herringbone/storage/series"
+)
+
+// This file reads the bodies of the import endpoints, which can be of any size. They are split into pieces of whole lines,
+// and each piece is stored before the next is read.
+
+// pieceBytes is the size of a piece, unless a line is longer.
+const pieceBytes = 4 << 20
+
+// lineFormat is a format of texts.
+type lineFormat interface {
+	// cut returns how much of a piece can be decoded without what follows it; 0 if nothing.
+	cut(piece []byte) int
+	// decode adds a piece to the decoder's batch, and sets aside what it cannot read. first is the number of its first
+	// line, last whether it ends the text. It may change the piece.
+	decode(d *decoder, piece []byte, first int, last bool) error
+}
+
+// importParams are what all import formats get from the request.
+type importParams struct {
+	query       url.Values
+	contentType string
+	extra       extraLabels
+	now         int64 // The timestamp of samples that have none.
+}
+
+// importProtocol returns the protocol for a line format.
+func importProtocol(name, path string, newFormat func(importParams) (lineFormat, error)) *protocol {
+	decode := func(h *handler, r *http.Request, req *request, l *lease) error {
+		params, err := h.importParams(r)
+		if err != nil {
+			return err
+		}
+		format, err := newFormat(params)
+		if err != nil {
+			return err
+		}
+		held := &lease{gate: h.gate, tenant: l.tenant} // For memory that outlives a piece.
+		defer held.release()
+		plain, done, err := h.plainText(r, req, held)
+		if err != nil {
+			return err
+		}
+		defer done()
+		s := &stream{h: h, req: req, lease: l, format: format, line: 1}
+		if err = s.read(r.Context(), plain); err != nil && s.line > 1 {
+			err = fmt.Errorf("lines 1 to %d were processed: %w", s.line-1, err)
+		}
+		return err
+	}
+	return &protocol{name: name, paths: []string{path}, origin: series.OriginImport, streamed: true, decode: decode, respond: (*handler).respondWithCounts}
+}
+
+// stream is one import in progress.
+type stream struct {
+	h      *handler
+	req    *request
+	lease  *lease
+	format lineFormat
+	line   int // The first line that is not stored yet.
+}
+
+func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
+	rest, size, limit := []byte(nil), int64(pieceBytes), s.h.opts.MaxDecodedBytes
+	for last := false; !last; {
+		if _, err := plain.Peek(1); err != nil && !errors.Is(err, io.EOF) { // A stalled client holds no piece.
+			return readError(err)
+		}
+		piece, err := readBody(ctx, io.LimitReader(io.MultiReader(bytes.NewReader(rest), plain), size), size, s.req.decoded, s.lease)
+		if err != nil {
+			return err
+		}
+		n := len(piece)
+		if last = int64(n) < size; !last {
+			if n = s.format.cut(piece); n == 0 {
+				if size >= limit {
+					return refuse(http.StatusRequestEntityTooLarge, "line %d is longer than %d bytes (remote_write.max_decoded_body)", s.line, limit)
+				}
+				size = min(2*size, limit)
+			}
+			rest = bytes.Clone(piece[n:])
+		}
+		if s.req.decoded = piece[:n]; n == 0 {
+			s.lease.release()
+			continue
+		}
+		if err := s.process(ctx, last); err != nil {
+			return err
+		}
+		size = pieceBytes
+	}
+	return nil
+}
+
+// resumeTimeout is the read deadline after a piece has been stored. The server extends it as the body arrives.
+const resumeTimeout = time.Minute
+
+// process stores a piece and waits until the tenant may write the next. That time is not the client's, so the server's read
+// deadline is suspended. Response writers that have no deadlines return an error, which is ignored.
+func (s *stream) process(ctx context.Context, last bool) error {
+	connection := http.NewResponseController(s.req.response)
+	_ = connection.SetReadDeadline(time.Time{})
+	defer func() { _ = connection.SetReadDeadline(time.Now().Add(resumeTimeout)) }()
+	err := s.storePiece(ctx, last)
+	s.lease.release()
+	if err != nil || last {
+		return err
+	}
+	return patiently(ctx, true, s.mayWrite)
+}
+
+func (s *stream) mayWrite() error { return s.h.opts.Pipeline.MayWrite(s.lease.tenant, s.req.origin) }
+
+// maxPieceExpansion is how many times its size a piece may decode to. A piece is stored in batches of spillBytes, so this
+// bounds CPU time rather than memory: every value in a CSV row repeats all the labels of that row.
+const maxPieceExpansion = 512
+
+// storePiece decodes and stores the lines in req.decoded.
+func (s *stream) storePiece(ctx context.Context, last bool) error {
+	piece, d := slices.Clip(s.req.decoded), &s.req.decoder
+	if err := s.lease.enter(ctx); err != nil {
+		return err
+	}
+	if err := s.lease.reserve(ctx, 2*int64(len(piece))); err != nil { // The format's working memory.
+		return err
+	}
+	b := s.h.expandedBounds()
+	b.bytes = max(b.bytes, maxPieceExpansion*int64(len(piece)))
+	s.h.resetDecoder(ctx, s.req, s.lease, b)
+	withoutBatch, lines := s.lease.bytes, bytes.Count(piece, []byte("\n"))
+	d.spill = func() error {
+		withBatch := s.lease.bytes
+		err := patiently(ctx, s.lease.patient, func() error {
+			s.lease.shrink(withBatch) // What the previous attempt reserved.
+			if err := s.mayWrite(); err != nil {
+				return err
+			}
+			return s.h.submit(ctx, s.req, s.lease)
+		})
+		s.lease.shrink(withoutBatch)
+		s.lease.patient = true
+		return err
+	}
+	if err := s.format.decode(d, piece, s.line, last); err != nil {
+		return err
+	}
+	if err := d.spill(); err != nil {
+		return err
+	}
+	s.line += lines
+	return nil
+}
+
+// plainText returns the body as UTF-8, without compression or byte order mark. Files have both without saying so.
+func (h *handler) plainText(r *http.Request, req *request, held *lease) (*bufio.Reader, func(), error) {
+	coding := strings.ToLower(strings.TrimSpace(r.Header.Get("Content-Encoding")))
+	body := bufio.NewReaderSize(&counted{r.Body, h.metrics.bodyBytes}, 64<<10)
+	if coding == snappyCoding { // Its blocks are not streams.
+		if err := h.receive(req.response, r, req, held); err != nil {
+			return nil, nil, err
+		}
+		if err := h.inflate(r.Context(), coding, req, held); err != nil {
+			return nil, nil, err
+		}
+		text := req.decoded
+		req.body, req.decoded = nil, nil
+		held.shrink(min(held.bytes, int64(len(text))))
+		held.leave()
+		return plainReader(bytes.NewReader(text)), func() {}, nil
+	}
+	begin, err := body.Peek(4)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, nil, readError(err)
+	}
+	if coding == "" || coding == "identity" {
+		switch {
+		case bytes.HasPrefix(begin, []byte{0x1f, 0x8b}):
+			coding = "gzip"
+		case bytes.HasPrefix(begin, []byte{0x28, 0xb5, 0x2f, 0xfd}):
+			coding = zstdCoding
+		default:
+			return plainReader(body), func() {}, nil
+		}
+	}
+	plain, err := decompressor(coding, body)
+	if err != nil {
+		return nil, nil, err
+	}
+	return plainReader(plain), func() { _ = plain.Close() }, nil // Only read.
+}
+
+// plainReader leaves a byte order mark out, and makes UTF-8 of UTF-16, in which Excel writes "Unicode text".
+func plainReader(r io.Reader) *bufio.Reader {
+	b := bufio.NewReaderSize(r, 64<<10)
+	begin, _ := b.Peek(3) // An error comes again.
+	switch {
+	case bytes.HasPrefix(begin, []byte("\xef\xbb\xbf")):
+		_, _ = b.Discard(3) // They are there.
+	case bytes.HasPrefix(begin, []byte{0xff, 0xfe}), bytes.HasPrefix(begin, []byte{0xfe, 0xff}):
+		return bufio.NewReaderSize(unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Reader(b), 64<<10)
+	}
+	return b
+}
+
+// counted adds what is read to a counter.
+type counted struct {
+	io.Reader
+	bytes prometheus.Counter
+}
+
+func (c *counted) Read(p []byte) (int, error) {
+	n, err := c.Reader.Read(p)
+	c.bytes.Add(float64(n))
+	return n, err
+}
+
+func (h *handler) importParams(r *http.Request) (p importParams, err error) {
+	p = importParams{query: r.URL.Query(), contentType: r.Header.Get("Content-Type"), now: h.opts.Now().UnixMilli()}
+	if text := p.query.Get("timestamp"); text != "" {
+		if p.now, err = strconv.ParseInt(text, 10, 64); err != nil {
+			return p, refuse(http.StatusBadRequest, "timestamp %.40q must be an integer number of milliseconds", text)
+		}
+	}
+	p.extra, err = parseExtraLabels(p.query["extra_label"])
+	return p, err
+}
+
+// extraLabels are added to every series, and replace its own.
+type extraLabels []labels.Label
+
+// maxExtraLabels bounds the extra_label parameters, which are compared with every label of every series.
+const maxExtraLabels = 256
+
+func parseExtraLabels(texts []string) (all extraLabels, err error) {
+	if len(texts) > maxExtraLabels {
+		return nil, refuse(http.StatusBadRequest, "the request has %d extra_label parameters, the limit is %d", len(texts), maxExtraLabels)
+	}
+	for _, text := range texts {
+		name, value, found := strings.Cut(text, "=")
+		if !found || name == "" {
+			return nil, refuse(http.StatusBadRequest, "extra_label %.100q must have the form name=value", text)
+		}
+		all = append(all, labels.Label{Name: name, Value: value})
+	}
+	return all, nil
+}
+
+func (e extraLabels) has(name string) bool {
+	return slices.ContainsFunc(e, func(l labels.Label) bool { return l.Name == name })
+}
+
+func (e extraLabels) appendTo(key []byte) []byte {
+	for _, l := range e {
+		if l.Value != "" {
+			key = series.AppendKeyLabel(key, l.Name, l.Value)
+		}
+	}
+	return key
+}
+
+// afterLastLine is how much of a piece is whole lines.
+func afterLastLine(piece []byte) int { return bytes.LastIndexByte(piece, '\n') + 1 }
+
+// aside sets a line aside that cannot be read.
+func (d *decoder) aside(line int, err error) {
+	d.setAside.Reject(series.ReasonUntranslated, 1, func() string { return fmt.Sprintf("line %d: %v", line, err) })
+}

@@ -1,0 +1,196 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"herringbone/storage/limits"
+	"herringbone/storage/series"
+)
+
+// tally is a store that counts. It calls each, if set, for every batch.
+type tally struct {
+	samples, batches int
+	each             func(*series.Batch)
+}
+
+func (c *tally) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	if c.samples, c.batches = c.samples+len(b.Samples), c.batches+1; c.each != nil {
+		c.each(b)
+	}
+	return series.Written{Samples: len(b.Samples)}, nil
+}
+
+func repeatLines(n int, line func(i int) string) string {
+	var b strings.Builder
+	for i := range n {
+		b.WriteString(line(i))
+	}
+	return b.String()
+}
+
+func wideCSV(labels, values, rows int) string {
+	header := "time" + repeatLines(labels, func(i int) string { return fmt.Sprint(",label", i) }) + repeatLines(values, func(i int) string { return fmt.Sprint(",m", i) })
+	return header + repeatLines(rows, func(i int) string {
+		return "\n1600000000" + strings.Repeat(fmt.Sprint(",v", i), labels) + strings.Repeat(",1", values)
+	})
+}
+
+// Formats that are denser than remote write are accepted, and stored in batches whose memory is reserved and bounded.
+func TestDenseImports(t *testing.T) {
+	for name, tt := range map[string]struct {
+		path, body string
+		samples    int
+	}{
+		"short lines":  {"/prometheus", repeatLines(9000, func(i int) string { return fmt.Sprintf("m%d 1\n", i) }), 9000},
+		"extra labels": {"/prometheus?extra_label=a=" + strings.Repeat("x", 8000), repeatLines(9000, func(i int) string { return fmt.Sprintf("m%d 1\n", i) }), 9000},
+		"wide table":   {"/csv", wideCSV(50, 200, 400), 80_000},
+		"long line":    {"", `{"metric":{"__name__":"m"},"values":[1` + strings.Repeat(",1", 999_999) + `],"timestamps":[1` + strings.Repeat(",1", 999_999) + "]}", 1_000_000},
+	} {
+		store := &tally{}
+		h := testHandler(t, testOptions(store))
+		store.each = func(b *series.Batch) {
+			if size, reserved := b.Bytes(), testutil.ToFloat64(h.metrics.inFlightBytes); size > spillBytes+2<<20 || reserved+arenaBlock < float64(size) {
+				t.Errorf("%s: a batch of %d bytes, with %v reserved", name, size, reserved)
+			}
+		}
+		if w := sendTo(h, "/api/v1/import"+tt.path, "", "", []byte(tt.body)); w.Code != 204 || store.samples != tt.samples {
+			t.Errorf("%s: status %d, %d of %d samples: %s", name, w.Code, store.samples, tt.samples, w.Body)
+		}
+		expectIdle(t, h)
+	}
+}
+
+// A CSV row with too many labels is rejected before a key is built for each of its values.
+func TestCSVChecksLabelsFirst(t *testing.T) {
+	store := &tally{}
+	o := testOptions(store)
+	configure(t, o.Pipeline, PipelineSettings{LabelLimits: series.DefaultLimits()})
+	w := sendTo(testHandler(t, o), "/api/v1/import/csv", "", "", []byte(wideCSV(2000, 2000, 1)))
+	if w.Code != 400 || store.batches != 0 || !strings.Contains(w.Body.String(), "2000 invalid_labels (for example line 2: 2001 labels") {
+		t.Errorf("status %d, %d batches: %s", w.Code, store.batches, w.Body)
+	}
+}
+
+// slowConnection is a response writer and a request body with a read deadline.
+type slowConnection struct {
+	*httptest.ResponseRecorder
+	body     io.Reader
+	deadline time.Time
+}
+
+func (c *slowConnection) SetReadDeadline(t time.Time) error {
+	c.deadline = t
+	return nil
+}
+
+func (c *slowConnection) Read(p []byte) (int, error) {
+	if !c.deadline.IsZero() && time.Now().After(c.deadline) {
+		return 0, os.ErrDeadlineExceeded
+	}
+	return c.body.Read(p)
+}
+
+// An import that has started waits for a rate limit as long as it takes, and loses nothing to an overload.
+func TestImportWaits(t *testing.T) {
+	const lines = 400
+	body := repeatLines(lines, func(i int) string {
+		return fmt.Sprintf(`{"metric":{"__name__":"m%d"},"values":[1%s],"timestamps":[1%s]}`+"\n", i, strings.Repeat(",1", 999), strings.Repeat(",1600000000000", 999))
+	})
+	synctest.Test(t, func(t *testing.T) {
+		store := &tally{}
+		o := testOptions(nil)
+		o.Pipeline = NewPipeline(PipelineOptions{Store: store, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{SamplesPerSecond: 500} }})})
+		h := testHandler(t, o)
+		var refusals int
+		h.gate.full = func() bool { refusals++; return store.batches == 1 && refusals%2 == 0 }
+		began := time.Now()
+		w := &slowConnection{ResponseRecorder: httptest.NewRecorder(), body: strings.NewReader(body), deadline: began.Add(time.Minute)}
+		if h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/v1/import", w)); w.Code != 204 || store.samples != lines*1000 || time.Since(began) < 5*patience {
+			t.Errorf("status %d, %d samples after %v of simulated time: %s", w.Code, store.samples, time.Since(began), w.Body)
+		}
+	})
+}
+
+func TestImportStopsWhenTheClientLeaves(t *testing.T) {
+	ctx, disconnect := context.WithCancel(t.Context())
+	store := &tally{each: func(*series.Batch) { disconnect() }}
+	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/api/v1/import/csv", strings.NewReader(wideCSV(50, 200, 400)))
+	w := httptest.NewRecorder()
+	if testHandler(t, testOptions(store)).ServeHTTP(w, r); w.Code != 503 || store.batches != 1 {
+		t.Errorf("status %d after %d batches: %s", w.Code, store.batches, w.Body)
+	}
+}
+
+func TestOpenMetricsCreatedLines(t *testing.T) {
+	const body = `# TYPE c counter
+c_total{i="1"} 1 10
+c_total{i="2"} 2 10
+c_created{i="2"} 5.5 10
+c_total{i="2"} 3 20
+c_created{i="2"} 15 20
+c_total{i="3"} 4 10
+other_created 9 10
+# TYPE h histogram
+h_bucket{le="+Inf"} 1 10
+broken{
+h_count 1 10
+h_created 7 10
+# EOF
+`
+	h, sink := testProtocols(t)
+	w := sendTo(h, "/api/v1/import/prometheus", "", "", []byte(body))
+	at := func(t int64, v float64, start int64) string {
+		return sampleText(series.Sample{T: t, V: v, Start: start})
+	}
+	want := []string{
+		`{__name__="c_total", i="1"}` + at(10_000, 1, 0), `{__name__="c_total", i="2"}` + at(10_000, 2, 5500) + at(20_000, 3, 15_000), `{__name__="c_total", i="3"}` + at(10_000, 4, 0),
+		`{__name__="other_created"}` + at(10_000, 9, 0), `{__name__="h_bucket", le="+Inf"}` + at(10_000, 1, 7000), `{__name__="h_count"}` + at(10_000, 1, 7000),
+	}
+	if got := storedSeries(sink); !slices.Equal(got, want) || !strings.Contains(w.Body.String(), "1 untranslated (for example line 11:") {
+		t.Errorf("stored\n%s\nwant\n%s\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"), w.Body)
+	}
+}
+
+// One large import costs about as much CPU as the same lines in many small ones. With quadratic parsing it costs tens of
+// times as much, so the margin is wide enough for any machine and load.
+func TestImportsScaleLinearly(t *testing.T) {
+	const parts = 50
+	for name, tt := range map[string]struct {
+		path string
+		size int
+		body func(n int) string
+	}{
+		"counters without _created": {"/prometheus", 100, func(n int) string {
+			return "# TYPE c counter\n" + repeatLines(n, func(i int) string { return fmt.Sprintf("c_total{i=\"%d\"} 1\n", i) }) + "# EOF\n"
+		}},
+		"invalid lines": {"/prometheus", 1000, func(n int) string { return strings.Repeat("2026-01-31T12:00:00Z,host,20.5,some more text\n", n) }},
+		"short CSV rows": {"/csv", 400, func(n int) string {
+			return "time" + repeatLines(n, func(i int) string { return fmt.Sprint(",c", i) }) + strings.Repeat("\n1600000000,1", n)
+		}},
+	} {
+		h := testHandler(t, testOptions(&tally{}))
+		cost := func(body []byte, times int) time.Duration {
+			before := cpuTime()
+			for range times {
+				h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/api/v1/import"+tt.path, bytes.NewReader(body)))
+			}
+			return cpuTime() - before
+		}
+		if small, large := cost([]byte(tt.body(tt.size)), parts), cost([]byte(tt.body(parts*tt.size)), 1); large > 8*small {
+			t.Errorf("%s: one request uses %.0f times the CPU of %d small ones", name, float64(large)/float64(small), parts)
+		}
+	}
+}

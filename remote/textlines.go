@@ -1,0 +1,302 @@
+package remote
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"mime"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/exemplar"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/textparse"
+
+	"herringbone/storage/series"
+)
+
+// textLines reads texts as exporters have them: Prometheus' format or OpenMetrics. Samples without a time have the
+// time at.
+type textLines struct {
+	more  extraLabels
+	at    int64
+	media string // "" until it is known.
+	told  series.Metadata
+
+	part []byte // The open series as the text has it: in exports one has many lines.
+	key  []byte // The same as a key; nil: none is open.
+
+	point metricPoint
+}
+
+// metricPoint is a run of OpenMetrics samples that share one _created line: a counter, or the buckets, count and sum of a
+// histogram or summary. The parser can look ahead for that line, but takes quadratic time when there is none.
+type metricPoint struct {
+	labels uint64 // Hash of the labels other than the name, le and quantile.
+	start  int64  // From the last _created line.
+	from   int    // The first sample in the batch that the next _created line applies to.
+	spills int    // decoder.spills when from was set.
+}
+
+const openMetrics = "application/openmetrics-text"
+
+func newTextLines(p importParams) (lineFormat, error) {
+	t := &textLines{more: p.extra, at: p.now}
+	switch media, _, _ := mime.ParseMediaType(p.contentType); media {
+	case openMetrics:
+		t.media = openMetrics
+	case "", "text/plain", "application/x-www-form-urlencoded", "application/octet-stream": // As curl says of any file.
+	default:
+		return nil, refuse(http.StatusUnsupportedMediaType, "unsupported content type %.100q, use text/plain or %s", p.contentType, openMetrics)
+	}
+	return t, nil
+}
+
+var endOfMetrics = []byte("# EOF")
+
+// cut ends a piece in front of a metric, if it can: what is said of that stands there.
+func (t *textLines) cut(piece []byte) int {
+	if at := bytes.LastIndex(piece, []byte("\n# ")); at > len(piece)/2 && !bytes.HasPrefix(piece[at+1:], endOfMetrics) {
+		return at + 1
+	}
+	return afterLastLine(piece)
+}
+
+// withFraction finds a time in seconds, as only OpenMetrics has them.
+var withFraction = regexp.MustCompile(`(?m)^[^#\n]*[ }][^ \n]+ [0-9]+\.[0-9]+\r?$`)
+
+func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error {
+	if t.media == "" {
+		t.media = "text/plain"
+		if bytes.Contains(piece, endOfMetrics) || withFraction.Match(piece[:min(len(piece), 64<<10)]) {
+			t.media = openMetrics
+		}
+	}
+	t.point = metricPoint{}
+	piece = bytes.ReplaceAll(piece, []byte("\r\n"), []byte("\n"))
+	for len(piece) > 0 {
+		n := len(piece)
+		if at := bytes.Index(piece, endOfMetrics); t.media == openMetrics && at >= 0 && (at == 0 || piece[at-1] == '\n') { // Several texts may follow each other.
+			n = at
+		}
+		if err := t.parse(d, piece[:n:n], first); err != nil {
+			return err
+		}
+		if n < len(piece) {
+			end := bytes.IndexByte(piece[n:], '\n')
+			if end < 0 {
+				break
+			}
+			n += end + 1
+		}
+		first += bytes.Count(piece[:n], []byte("\n"))
+		piece = piece[n:]
+	}
+	t.close(d)
+	if last {
+		return t.beginFamily(d, nil)
+	}
+	return nil
+}
+
+// close ends the open series.
+func (t *textLines) close(d *decoder) {
+	if t.key != nil {
+		d.close(t.key)
+		t.key = nil
+	}
+}
+
+// beginFamily adds the metadata of the previous metric family to the batch, unless metric is the same family.
+func (t *textLines) beginFamily(d *decoder, metric []byte) error {
+	previous := t.told
+	if previous.Metric == string(metric) {
+		return nil
+	}
+	t.told, t.point = series.Metadata{Metric: string(metric), Type: metricTypes[0]}, metricPoint{}
+	if previous.Metric == "" {
+		return nil
+	}
+	return d.describe(previous)
+}
+
+// parse reads lines with Prometheus' parser. That stops at a line that it cannot read, and is started again behind it.
+func (t *textLines) parse(d *decoder, piece []byte, first int) error {
+	body := make([]byte, 0, len(piece)+16) // With space for what the parser adds, so that it does not copy it.
+	body = append(body, piece...)
+	if len(body) > 0 && body[len(body)-1] != '\n' {
+		body = append(body, '\n')
+	}
+	end := len(body)
+	if t.media == openMetrics {
+		body = append(append(body, endOfMetrics...), '\n')
+	}
+	for from := 0; from < end; {
+		read, syntax, err := t.parseSome(d, body[from:])
+		if syntax == nil {
+			return err
+		}
+		if read > 0 { // Skip the rest of the last valid line.
+			read += bytes.IndexByte(body[from+read:], '\n') + 1
+		}
+		first += bytes.Count(body[from:from+read], []byte("\n"))
+		from += read
+		next := from + bytes.IndexByte(body[from:], '\n') + 1
+		if line := bytes.TrimSpace(body[from:next]); len(line) > 0 && from < end {
+			d.aside(first, syntax)
+		}
+		from, first = next, first+1
+	}
+	return nil
+}
+
+// parseSome reads lines up to the first syntax error. read is the offset in body at which the last valid token ends.
+// err fails the whole request.
+func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err error) {
+	text, err := textparse.New(body, t.media, labels.NewSymbolTable(), textparse.ParserOptions{})
+	if text == nil {
+		return 0, nil, err
+	}
+	seen := func(part []byte) []byte {
+		if len(part) > 0 { // It is a part of body, so their ends tell where.
+			read = max(read, cap(body)-cap(part)+len(part))
+		}
+		return part
+	}
+	for {
+		entry, syntax := text.Next()
+		if errors.Is(syntax, io.EOF) {
+			return read, nil, nil
+		}
+		if syntax != nil {
+			return read, syntax, nil
+		}
+		var err error
+		switch entry {
+		case textparse.EntryHelp:
+			name, help := text.Help()
+			err = t.beginFamily(d, seen(name))
+			t.told.Help = string(help)
+		case textparse.EntryType:
+			name, kind := text.Type()
+			err = t.beginFamily(d, seen(name))
+			t.told.Type = string(kind)
+		case textparse.EntryUnit:
+			name, unit := text.Unit()
+			err = t.beginFamily(d, seen(name))
+			t.told.Unit = string(unit)
+		case textparse.EntryComment:
+			seen(text.Comment())
+		case textparse.EntrySeries:
+			part, at, v := text.Series()
+			err = t.sample(d, text, seen(part), at, v)
+		}
+		if err != nil {
+			return read, nil, err
+		}
+	}
+}
+
+// sample adds one to the series that a part of the text names.
+func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told *int64, v float64) error {
+	if t.key == nil || !bytes.Equal(part, t.part) {
+		var ls labels.Labels
+		text.Labels(&ls)
+		if t.trackPoint(d, ls, v) {
+			return nil
+		}
+		t.close(d)
+		if err := t.open(d, ls); err != nil {
+			return err
+		}
+		t.part = append(t.part[:0], part...)
+	}
+	at := t.at
+	if told != nil {
+		at = millis(*told, t.media == openMetrics)
+	}
+	if err := d.count(); err != nil {
+		return err
+	}
+	d.sample(series.Sample{T: at, V: v, Start: t.point.start})
+	for x := (exemplar.Exemplar{}); text.Exemplar(&x); x = (exemplar.Exemplar{}) {
+		own := exemplarLabels{builder: &d.builder}
+		d.builder.Reset()
+		x.Labels.Range(func(l labels.Label) { own.add([]byte(l.Name), []byte(l.Value)) })
+		if !x.HasTs {
+			x.Ts = at
+		}
+		d.exemplar(series.Exemplar{T: x.Ts, V: x.Value}, own)
+	}
+	return nil
+}
+
+// trackPoint is called for each line that starts another series. It reports whether that is a _created line, whose value
+// then becomes the start timestamp of the samples before it.
+func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created bool) {
+	var ignored []string
+	switch kind := model.MetricType(t.told.Type); {
+	case t.media != openMetrics || !strings.HasPrefix(ls.Get(metricName), t.told.Metric):
+		t.point = metricPoint{}
+		return false
+	case kind == model.MetricTypeHistogram:
+		ignored = []string{model.BucketLabel}
+	case kind == model.MetricTypeSummary:
+		ignored = []string{model.QuantileLabel}
+	case kind != model.MetricTypeCounter:
+		return false
+	}
+	p := &t.point
+	var hash uint64
+	if hash, d.scratch = ls.HashWithoutLabels(d.scratch, ignored...); hash != p.labels {
+		*p = metricPoint{labels: hash, from: len(d.batch.Samples), spills: d.spills}
+	}
+	if !strings.HasSuffix(ls.Get(metricName), "_created") {
+		return false
+	}
+	if p.spills != d.spills { // The earlier samples are already stored.
+		p.from = 0
+	}
+	p.start = int64(v * 1000)
+	for i := p.from; i < len(d.batch.Samples); i++ {
+		d.batch.Samples[i].Start = p.start
+	}
+	p.from, p.spills = len(d.batch.Samples), d.spills
+	return true
+}
+
+// open begins a series.
+func (t *textLines) open(d *decoder, ls labels.Labels) error {
+	if err := d.open(); err != nil {
+		return err
+	}
+	if len(t.more) > 0 {
+		builder := labels.NewBuilder(ls)
+		for _, l := range t.more {
+			builder.Set(l.Name, l.Value)
+		}
+		ls = builder.Labels()
+	}
+	size := 0
+	ls.Range(func(l labels.Label) { size += len(l.Name) + len(l.Value) + labelOverhead })
+	key, err := d.keys.Take(size)
+	if err != nil {
+		return err
+	}
+	t.key = series.AppendKey(key, ls)
+	return nil
+}
+
+// millis corrects a time whose unit is not that of its format: OpenMetrics has seconds, which are times 1000 here, and
+// Prometheus' text milliseconds.
+func millis(t int64, seconds bool) int64 {
+	switch {
+	case seconds && (t > 1e14 || t < -1e14):
+		return t / 1000
+	case !seconds && t > -1<<31 && t < 1<<31:
+		return t * 1000
+	}
+	return t
+}

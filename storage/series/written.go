@@ -1,0 +1,146 @@
+package series
+
+import (
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// Rejection counts the samples, histograms and exemplars that were set aside
+// for one reason, with the first of them as an example.
+type Rejection struct {
+	Reason  Reason
+	Count   int
+	Example string // For people: names the series and the cause.
+}
+
+// Reason says why a sample was set aside; it is a metric's label value.
+type Reason string
+
+// The reasons.
+const (
+	ReasonLabels    Reason = "invalid_labels"
+	ReasonFuture    Reason = "too_far_in_future"
+	ReasonTooOld    Reason = "older_than_retention"
+	ReasonTime      Reason = "invalid_time" // Not to be stored, whatever the retention.
+	ReasonHistogram Reason = "invalid_histogram"
+	ReasonExemplar  Reason = "invalid_exemplar"
+	ReasonEmpty     Reason = "no_samples"
+	ReasonLimit     Reason = "limit" // The series is new, and its tenant may have no more.
+	// ReasonExemplarLimit: there were more exemplars than their tenant may write in that time.
+	ReasonExemplarLimit Reason = "exemplar_limit"
+	// ReasonUntranslated: what came by another protocol has no form as a series, or is malformed.
+	ReasonUntranslated Reason = "untranslated"
+	ReasonText         Reason = "text" // A text where others have numbers.
+	// ReasonAborted: the sample is valid, but its request asked for all or nothing and had an invalid one.
+	ReasonAborted Reason = "request_aborted"
+)
+
+// Reasons are all of them.
+var Reasons = []Reason{
+	ReasonLabels, ReasonFuture, ReasonTooOld, ReasonTime, ReasonHistogram, ReasonExemplar, ReasonEmpty, ReasonLimit, ReasonExemplarLimit,
+	ReasonUntranslated, ReasonText, ReasonAborted,
+}
+
+// Tolerated reports whether a rejection loses no sample. It is counted, but does not make the write a partial one.
+func (r Reason) Tolerated() bool {
+	return r == ReasonExemplar || r == ReasonExemplarLimit || r == ReasonText || r == ReasonEmpty
+}
+
+// Counts are numbers of float samples, histograms and exemplars.
+type Counts struct{ Samples, Histograms, Exemplars int }
+
+// AddEntry counts all that belongs to an entry.
+func (c *Counts) AddEntry(e *Entry) {
+	c.add(Counts{int(e.Samples), int(e.Histograms), int(e.Exemplars)})
+}
+
+func (c *Counts) add(o Counts) {
+	c.Samples, c.Histograms, c.Exemplars = c.Samples+o.Samples, c.Histograms+o.Histograms, c.Exemplars+o.Exemplars
+}
+
+// Written is the result of a write. In the write pipeline's result, every sample, histogram and exemplar is counted
+// exactly once: as stored, overwritten, deduplicated, dropped or rejected.
+type Written struct {
+	// What was stored.
+	Samples    int
+	Histograms int
+	Exemplars  int
+
+	Overwritten  Counts `json:"-"` // Replaced by a sample of the same batch with the same series and timestamp.
+	Deduplicated Counts `json:"-"` // Sent by an HA replica that is not elected.
+	Dropped      Counts `json:"-"` // Dropped by relabelling.
+
+	Rejected []Rejection
+	// RejectedOf breaks the rejected count down by metric, for up to mostRejectedOf metrics.
+	RejectedOf map[string]int `json:",omitempty"`
+
+	// The store uses these two to tell the pipeline what it needs to work out which samples were stored.
+
+	// RejectedKeys has the HashKey of each entry that was rejected as a whole.
+	RejectedKeys []uint64 `json:",omitempty"`
+	// Repeated is set if the batch may have two samples with the same series and timestamp. Both are counted as stored.
+	Repeated bool `json:",omitempty"`
+}
+
+// HashKey returns a hash of an entry's key that is the same on all nodes.
+func HashKey(key []byte) uint64 { return xxhash.Sum64(key) }
+
+// Acknowledged counts everything that was not rejected: the client has no reason to send it again.
+func (w *Written) Acknowledged() Counts {
+	c := Counts{w.Samples, w.Histograms, w.Exemplars}
+	c.add(w.Overwritten)
+	c.add(w.Deduplicated)
+	c.add(w.Dropped)
+	return c
+}
+
+// OnlyDeduplicated reports whether all that was acknowledged came from a standby HA replica.
+func (w *Written) OnlyDeduplicated() bool {
+	return w.Deduplicated != Counts{} && w.Deduplicated == w.Acknowledged()
+}
+
+// Partial reports whether any sample was rejected.
+func (w *Written) Partial() bool {
+	return slices.ContainsFunc(w.Rejected, func(r Rejection) bool { return !r.Reason.Tolerated() })
+}
+
+const mostRejectedOf = 1000
+
+// RejectOf says of which metric n samples are that Reject was told of.
+func (w *Written) RejectOf(metric string, n int) {
+	if _, known := w.RejectedOf[metric]; !known && len(w.RejectedOf) >= mostRejectedOf {
+		return
+	}
+	if w.RejectedOf == nil {
+		w.RejectedOf = map[string]int{}
+	}
+	w.RejectedOf[metric] += n
+}
+
+// Reject adds n set-aside samples. Only the first example of a reason is kept,
+// so example is called at most once a reason.
+func (w *Written) Reject(r Reason, n int, example func() string) {
+	for i := range w.Rejected {
+		if w.Rejected[i].Reason == r {
+			w.Rejected[i].Count += n
+			return
+		}
+	}
+	w.Rejected = append(w.Rejected, Rejection{Reason: r, Count: n, Example: example()})
+}
+
+// Add adds what became of another part of a write.
+func (w *Written) Add(part *Written) {
+	w.Samples, w.Histograms, w.Exemplars = w.Samples+part.Samples, w.Histograms+part.Histograms, w.Exemplars+part.Exemplars
+	w.Overwritten.add(part.Overwritten)
+	w.Deduplicated.add(part.Deduplicated)
+	w.Dropped.add(part.Dropped)
+	w.RejectedKeys, w.Repeated = append(w.RejectedKeys, part.RejectedKeys...), w.Repeated || part.Repeated
+	for _, r := range part.Rejected {
+		w.Reject(r.Reason, r.Count, func() string { return r.Example })
+	}
+	for metric, n := range part.RejectedOf {
+		w.RejectOf(metric, n)
+	}
+}
