@@ -47,7 +47,7 @@ func TestAdminAPIWithoutCompactor(t *testing.T) {
 		t.Errorf("deleted, and still there: %v", got)
 	}
 	for _, path := range []string{adminTSDB + "clean_tombstones", "/-/compact"} {
-		wantAnswer(t, p, path, http.StatusServiceUnavailable, "compaction.enabled: true")
+		wantAnswer(t, p, path, http.StatusServiceUnavailable, "compaction.enabled is false")
 	}
 	wantAnswer(t, p, adminTSDB+"snapshot", http.StatusNotImplemented, "not supported")
 	p.stop(t)

@@ -210,7 +210,7 @@ func (n *node) listen(ctx context.Context) error {
 	if err := n.listenGRPC(ctx, e, handler); err != nil {
 		return err
 	}
-	n.log.Info("listening for HTTP requests", "url", location.Page(n.server.Address(), e))
+	n.log.Info("web UI address", "url", location.Page(n.server.Address(), e))
 	return nil
 }
 

@@ -243,7 +243,7 @@ func (r *routes) tenants() []route {
 }
 
 // errCompactorOff answers calls that need the compactor.
-var errCompactorOff = series.Errorf(series.ErrNotReady, "the compactor is not running on this node: it requires the compact role and compaction.enabled: true")
+var errCompactorOff = series.Errorf(series.ErrNotReady, "the compactor is not running: this node does not have the compact role, or compaction.enabled is false")
 
 // whenReady answers 503 unless the node is ready and knows its files.
 func (r *routes) whenReady(pick func(*api) http.Handler) http.Handler {
