@@ -1,9 +1,9 @@
 package remote
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -25,28 +25,40 @@ const (
 	grpcPrefix = 5 // Bytes before a message: whether it is compressed, and its length.
 )
 
-// GRPC returns a handler for OTLP over gRPC. It gives next, which are all routes of a node, the same as a request
-// of OTLP over HTTP, so it has the same tenants, tokens and bounds: nothing is allocated for a message before next
-// has judged its size. The server must speak HTTP/2.
+// GRPC returns a handler for OTLP over gRPC. It passes each call to next, the node's root handler, as an OTLP/HTTP
+// request, so the same tenants, tokens and limits apply. The server must support HTTP/2.
 func GRPC(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor < 2 || !strings.HasPrefix(r.Header.Get("Content-Type"), grpcType) {
-			http.Error(w, "this port takes OTLP metrics by gRPC only; all else is served at --web.listen-address", http.StatusUnsupportedMediaType)
+			http.Error(w, "this port accepts only OTLP metrics over gRPC; everything else is served on --web.listen-address", http.StatusUnsupportedMediaType)
 			return
 		}
-		said := &reply{header: http.Header{}, status: http.StatusOK}
+		response := &reply{header: http.Header{}, status: http.StatusOK}
 		if r.URL.Path != grpcMethod {
-			http.Error(said, "only metrics are stored, and the method for them is "+grpcMethod[1:], http.StatusNotFound)
+			http.Error(response, "only metrics are supported; the method is "+grpcMethod[1:], http.StatusNotFound)
 		} else if inner, err := unframe(r); err != nil {
-			http.Error(said, err.Error(), http.StatusBadRequest)
+			http.Error(response, err.Error(), http.StatusBadRequest)
 		} else {
-			next.ServeHTTP(said, inner)
+			next.ServeHTTP(response, inner)
 		}
-		said.sendGRPC(w)
+		response.sendGRPC(w)
 	})
 }
 
-// unframe makes the request over HTTP of one over gRPC.
+// reply buffers the response to the OTLP/HTTP request. It is an http.ResponseWriter.
+type reply struct {
+	header http.Header
+	status int
+	text   bytes.Buffer
+}
+
+func (r *reply) Header() http.Header { return r.header }
+
+func (r *reply) WriteHeader(status int) { r.status = status }
+
+func (r *reply) Write(p []byte) (int, error) { return r.text.Write(p) }
+
+// unframe turns a gRPC request into an OTLP/HTTP request.
 func unframe(r *http.Request) (*http.Request, error) {
 	var prefix [grpcPrefix]byte
 	if _, err := io.ReadFull(r.Body, prefix[:]); err != nil {
@@ -91,14 +103,7 @@ func (m *message) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// grpcCodes are the codes of gRPC for the status of OTLP over HTTP. A sender repeats what is unavailable, and what is
-// exhausted if it is told when.
-var grpcCodes = map[int]int32{
-	http.StatusBadRequest: invalidArgument, http.StatusUnauthorized: 16, http.StatusForbidden: 7, http.StatusNotFound: 12,
-	http.StatusUnsupportedMediaType: 12, http.StatusRequestEntityTooLarge: 8, http.StatusTooManyRequests: 8,
-}
-
-// sendGRPC sends what was answered over HTTP.
+// sendGRPC sends the buffered response.
 func (r *reply) sendGRPC(w http.ResponseWriter) {
 	h := w.Header()
 	h.Set("Content-Type", grpcType)
@@ -108,11 +113,7 @@ func (r *reply) sendGRPC(w http.ResponseWriter) {
 		_, _ = w.Write(append(framed, r.text.Bytes()...)) // The only possible error is that the client has disconnected.
 		return
 	}
-	code, known := grpcCodes[r.status]
-	if !known {
-		code = unavailable
-	}
-	status := &spb.Status{Code: code, Message: oneLine(r.message())}
+	status := &spb.Status{Code: grpcCode(r.status), Message: oneLine(errorMessage(r.header, r.text.Bytes()))}
 	if after, err := strconv.Atoi(r.header.Get("Retry-After")); err == nil {
 		if info, err := anypb.New(&errdetails.RetryInfo{RetryDelay: durationpb.New(time.Duration(after) * time.Second)}); err == nil {
 			status.Details = append(status.Details, info)
@@ -124,20 +125,7 @@ func (r *reply) sendGRPC(w http.ResponseWriter) {
 	if r.status == http.StatusUnsupportedMediaType {
 		h.Set("Grpc-Accept-Encoding", "identity,gzip,zstd,snappy")
 	}
-	h.Set("Grpc-Status", strconv.Itoa(int(code)))
+	h.Set("Grpc-Status", strconv.Itoa(int(status.Code)))
 	h.Set("Grpc-Message", strings.ReplaceAll(url.PathEscape(status.Message), "%20", " "))
 	w.WriteHeader(http.StatusOK)
-}
-
-// message is what an answer says of an error: as OTLP, as Prometheus' API or as text.
-func (r *reply) message() string {
-	var status spb.Status
-	var envelope struct{ Error string }
-	switch media := r.header.Get("Content-Type"); {
-	case media == mediaType && proto.Unmarshal(r.text.Bytes(), &status) == nil:
-		return status.Message
-	case media == jsonType && json.Unmarshal(r.text.Bytes(), &envelope) == nil:
-		return envelope.Error
-	}
-	return strings.TrimSpace(r.text.String())
 }

@@ -10,16 +10,18 @@ import (
 	"time"
 
 	"herringbone/storage/series"
+	"herringbone/storage/work"
 )
 
 // handler serves the write requests of all protocols. It is safe for concurrent use.
 type handler struct {
-	opts       Options
-	gate       *gate
-	metrics    *metrics
-	translator *translator
-	points     *knownPoints // As this handler's configuration makes them.
-	pool       sync.Pool    // of *request
+	opts      Options
+	gate      *gate
+	metrics   *metrics
+	windows   *work.Fair // See streamWindowBytes.
+	deltas    *deltaSums
+	databases *influxDatabases
+	pool      sync.Pool // of *request
 
 	// scrub is called on a request's buffers when they go back to the pool; tests
 	// overwrite them there.
@@ -40,6 +42,8 @@ type request struct {
 	allOrNothing bool                            // See Write.AllOrNothing.
 	onReject     func(histogram bool, index int) // See Write.OnReject.
 	onDone       func(series.Written, error)     // Called with the outcome, even if decoding fails.
+
+	rejectedPoints int // Set by OTLP's onDone.
 }
 
 // maxPooled bounds the buffers of one request that the pool may keep, in bytes.
@@ -74,20 +78,21 @@ func newHandler(o Options) (*handler, error) {
 	}
 	m := newMetrics(o.Registerer)
 	return &handler{
-		opts:       o,
-		gate:       newGate(o, m),
-		metrics:    m,
-		translator: newTranslator(o),
-		points:     &knownPoints{},
-		pool:       sync.Pool{New: func() any { return new(request) }},
-		scrub:      func(*request) {},
+		opts:      o,
+		gate:      newGate(o, m),
+		metrics:   m,
+		windows:   work.NewFair(streamWindowBytes, nil),
+		deltas:    newDeltaSums(o),
+		databases: newInfluxDatabases(o),
+		pool:      sync.Pool{New: func() any { return new(request) }},
+		scrub:     func(*request) {},
 	}, nil
 }
 
 // ServeHTTP implements http.Handler.
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == InfluxQueryPath {
-		ServeInfluxQuery(w, r)
+		h.serveInfluxQuery(w, r)
 		return
 	}
 	began := time.Now()

@@ -1,12 +1,13 @@
 package remote
 
 import (
-	"encoding/json"
-	"errors"
+	"bytes"
+	"cmp"
 	"fmt"
+	"io"
 	"net/http"
+	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
@@ -14,37 +15,51 @@ import (
 	"herringbone/storage/series"
 )
 
-// InfluxOptions say how lines become series. Each field is one: its metric is called as measurement and
-// field, with the separator between, and the tags are its labels.
+// InfluxOptions control how line protocol becomes series. Each field becomes one series, named after the measurement
+// and the field, with the tags as labels.
 type InfluxOptions struct {
 	Separator string
-	// SkipSingleField leaves the field out of the name where a line has no other.
+	// SkipSingleField omits the field from the name if the line has no other field.
 	SkipSingleField bool
-	// DatabaseLabel has the database or bucket that a request names; "" for none.
+	// DatabaseLabel is the label for the request's database or bucket; "" for none.
 	DatabaseLabel string
+	// Databases are always listed by SHOW DATABASES.
+	Databases []string
 }
 
-// precisions are the names that Influx' three APIs have for units of time.
+const (
+	influxV3Path = "/api/v3/write_lp"
+
+	// maxLineFields limits the fields of one line, which are held in memory until its timestamp has been read.
+	maxLineFields = 1 << 16
+)
+
+// precisions are the names of timestamp units in the three InfluxDB APIs. For 0, the unit is guessed per line.
 var precisions = map[string]time.Duration{
-	"": time.Nanosecond, "n": time.Nanosecond, "ns": time.Nanosecond, "nanosecond": time.Nanosecond,
+	"n": time.Nanosecond, "ns": time.Nanosecond, "nanosecond": time.Nanosecond,
 	"u": time.Microsecond, "us": time.Microsecond, "µ": time.Microsecond, "microsecond": time.Microsecond,
 	"ms": time.Millisecond, "millisecond": time.Millisecond,
 	"s": time.Second, "second": time.Second, "m": time.Minute, "h": time.Hour,
 	"auto": 0,
 }
 
-// lines decodes the lines of one request.
-type lines struct {
+// influxDecoder decodes the lines of one request.
+type influxDecoder struct {
 	*decoder
-	options  InfluxOptions
-	now      time.Time
-	unit     time.Duration // Of times; 0: each tells by its size.
-	database string
+	options    InfluxOptions
+	now        int64
+	unit       time.Duration
+	database   string
+	extra      extraLabels
+	hiddenTabs bool // See hiddenTab.
 
-	tags   []byte // As they stand in keys, for all fields of a line.
-	fields []influxField
-	failed int // Lines.
-	first  error
+	// Of the current line:
+	name    []byte // The measurement, or the value of the tag __name__.
+	nameTag bool
+	tags    []byte // Encoded as in a series key.
+	fields  []influxField
+	strings int // String fields, which cannot be stored.
+	example []byte
 }
 
 type influxField struct {
@@ -52,102 +67,149 @@ type influxField struct {
 	value float64
 }
 
-// decodeInflux makes a batch of lines. Those that cannot be read are set aside, each alone.
+// decodeInflux turns line protocol into a batch. Bad lines are rejected one by one.
 func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
-	ctx, form := r.Context(), r.URL.Query()
-	unit, known := precisions[form.Get("precision")]
-	if !known {
-		return refuse(http.StatusBadRequest, "unknown precision %.20q, use ns, us, ms, s, m or h", form.Get("precision"))
+	ctx, query := r.Context(), r.URL.Query()
+	d := influxDecoder{decoder: &req.decoder, options: h.opts.Influx, now: h.opts.Now().UnixMilli()}
+	var err error
+	if req.allOrNothing, err = d.readParameters(r.URL.Path, query); err != nil {
+		return err
 	}
 	if err := h.inflate(ctx, r.Header.Get("Content-Encoding"), req, l); err != nil {
 		return err
 	}
 	h.resetDecoder(ctx, req, l, h.expandedBounds())
-	d := lines{decoder: &req.decoder, options: h.opts.Influx, now: h.opts.Now(), unit: unit}
-	for _, name := range []string{"db", "bucket"} {
-		if d.database == "" {
-			d.database = form.Get(name)
+	body, err := d.normalize(req.decoded)
+	if err != nil {
+		return err
+	}
+	for lines, n := lineprotocol.NewDecoderWithBytes(body), 0; lines.Next(); n++ {
+		if n%1024 == 0 && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if t, err := d.readLine(lines); err != nil {
+			d.setAside.Reject(series.ReasonUntranslated, 1, err.Error)
+		} else if err := d.addLine(t); err != nil {
+			return err
 		}
 	}
-	text := lineprotocol.NewDecoderWithBytes(req.decoded)
-	for text.Next() {
-		if err := d.line(text); err != nil {
-			var broken *lineprotocol.DecodeError
-			if !errors.As(err, &broken) && !errors.Is(err, errLine) {
-				return err
-			}
-			if d.failed++; d.first == nil {
-				d.first = err
-			}
-		}
-	}
-	if d.failed > 0 {
-		d.setAside.Reject(series.ReasonUntranslated, d.failed, func() string { return d.first.Error() })
-	}
+	h.databases.add(l.tenant, d.database)
 	return nil
 }
 
-// errLine is the error of a line that can be read and not be meant.
-var errLine = series.Errorf(series.ErrInvalid, "bad line")
+func (d *influxDecoder) readParameters(path string, query url.Values) (allOrNothing bool, err error) {
+	precision := cmp.Or(query.Get("precision"), "ns")
+	if path == influxV3Path {
+		precision = cmp.Or(query.Get("precision"), "auto")
+	}
+	var known bool
+	if d.unit, known = precisions[precision]; !known {
+		return false, refuse(http.StatusBadRequest, "unknown precision %.20q; use ns, us, ms, s, m, h or auto", precision)
+	}
+	partial, err := strconv.ParseBool(cmp.Or(query.Get("accept_partial"), "true"))
+	if err != nil {
+		return false, refuse(http.StatusBadRequest, "accept_partial must be true or false, not %.20q", query.Get("accept_partial"))
+	}
+	d.database = cmp.Or(query.Get("db"), query.Get("bucket"))
+	d.extra, err = parseExtraLabels(query["extra_label"])
+	return !partial, err
+}
 
-// line decodes one line.
-func (d *lines) line(text *lineprotocol.Decoder) error {
-	measurement, err := text.Measurement()
+// InfluxDB accepts tabs in names and tags, but the line-protocol library does not. While a body is parsed, its tabs are
+// replaced by U+FFFF, which Unicode reserves for such internal use.
+var tab, hiddenTab = []byte("\t"), []byte("\uffff")
+
+// normalize returns the body as UTF-8 without a byte order mark, and with its tabs hidden.
+func (d *influxDecoder) normalize(body []byte) ([]byte, error) {
+	body = bytes.TrimPrefix(body, []byte("\ufeff"))
+	if bytes.HasPrefix(body, []byte{0xff, 0xfe}) || bytes.HasPrefix(body, []byte{0xfe, 0xff}) { // UTF-16.
+		err := d.charge(3 * int64(len(body)))
+		if err == nil {
+			body, err = io.ReadAll(plainReader(bytes.NewReader(body)))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	tabs := bytes.Count(body, tab)
+	if d.hiddenTabs = tabs > 0 && !bytes.Contains(body, hiddenTab); !d.hiddenTabs {
+		return body, nil
+	}
+	if err := d.charge(int64(len(body) + 2*tabs)); err != nil {
+		return nil, err
+	}
+	return bytes.ReplaceAll(body, tab, hiddenTab), nil
+}
+
+func (d *influxDecoder) restoreTabs(text []byte) []byte {
+	if d.hiddenTabs && bytes.Contains(text, hiddenTab) {
+		return bytes.ReplaceAll(text, hiddenTab, tab)
+	}
+	return text
+}
+
+// readLine parses one line and returns its timestamp. An error concerns only this line.
+func (d *influxDecoder) readLine(lines *lineprotocol.Decoder) (int64, error) {
+	measurement, err := lines.Measurement()
 	if err != nil {
-		return err
+		return 0, err
 	}
-	d.tags, d.fields = d.tags[:0], d.fields[:0]
-	named := d.options.DatabaseLabel == "" || d.database == ""
+	d.name, d.nameTag = bytes.TrimLeft(d.restoreTabs(measurement), "\t"), false // Leading tabs are indentation.
+	if err := d.readTags(lines); err != nil {
+		return 0, err
+	}
+	if err := d.readFields(lines); err != nil {
+		return 0, err
+	}
+	text, err := lines.TimeBytes()
+	if err != nil || text == nil {
+		return d.now, err
+	}
+	return influxTime(text, d.unit)
+}
+
+func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
+	label := d.options.DatabaseLabel
+	addDatabase := label != "" && d.database != "" && !d.extra.has(label)
+	d.tags = d.tags[:0]
+	for n := 1; ; n++ {
+		name, value, err := lines.NextTag()
+		switch {
+		case err != nil:
+			return err
+		case name == nil:
+			if addDatabase {
+				d.tags = series.AppendKeyLabel(d.tags, label, d.database)
+			}
+			d.tags = d.extra.appendTo(d.tags)
+			return nil
+		case n > maxLineFields:
+			return fmt.Errorf("a line of measurement %.100q has more than %d tags", d.name, maxLineFields)
+		case string(name) == metricName:
+			d.name, d.nameTag = d.restoreTabs(value), true
+		case len(d.extra) == 0 || !d.extra.has(string(name)):
+			addDatabase = addDatabase && string(name) != label
+			d.tags = series.AppendKeyLabel(d.tags, d.restoreTabs(name), d.restoreTabs(value))
+		}
+	}
+}
+
+func (d *influxDecoder) readFields(lines *lineprotocol.Decoder) error {
+	d.fields, d.strings = d.fields[:0], 0
 	for {
-		name, value, err := text.NextTag()
-		if err != nil {
+		name, value, err := lines.NextField()
+		if err != nil || name == nil {
 			return err
 		}
-		if name == nil {
-			break
+		if len(d.fields) == maxLineFields {
+			return fmt.Errorf("a line of measurement %.100q has more than %d fields", d.name, maxLineFields)
 		}
-		named = named || string(name) == d.options.DatabaseLabel
-		d.tags = series.AppendKeyLabel(d.tags, name, value)
-	}
-	if !named {
-		d.tags = series.AppendKeyLabel(d.tags, d.options.DatabaseLabel, d.database)
-	}
-	all := 0
-	for {
-		name, value, err := text.NextField()
-		if err != nil {
-			return err
-		}
-		if name == nil {
-			break
-		}
-		all++
 		if number, ok := numberOf(value); ok {
-			d.fields = append(d.fields, influxField{name, number})
-			continue
-		}
-		d.setAside.Reject(series.ReasonText, 1, func() string {
-			return fmt.Sprintf("field %.100q of %.100q is a text, and only numbers and booleans are stored", name, measurement)
-		})
-	}
-	at, err := text.TimeBytes()
-	if err != nil {
-		return err
-	}
-	t, err := d.time(at)
-	if err != nil {
-		return err
-	}
-	for _, f := range d.fields {
-		name := f.name
-		if all == 1 && d.options.SkipSingleField {
-			name = nil
-		}
-		if err := d.field(measurement, name, t, f.value); err != nil {
-			return err
+			d.fields = append(d.fields, influxField{d.restoreTabs(name), number})
+		} else {
+			d.strings, d.example = d.strings+1, name
 		}
 	}
-	return nil
 }
 
 func numberOf(v lineprotocol.Value) (float64, bool) {
@@ -167,138 +229,59 @@ func numberOf(v lineprotocol.Value) (float64, bool) {
 	return 0, false
 }
 
-// field adds one sample.
-func (d *lines) field(measurement, name []byte, t int64, v float64) error {
-	if err := d.open(); err != nil {
-		return err
+// addLine adds the samples of the line that was just read. An error fails the request.
+func (d *influxDecoder) addLine(t int64) error {
+	if d.strings > 0 {
+		d.setAside.Reject(series.ReasonText, d.strings, func() string {
+			return fmt.Sprintf("field %.100q of %.100q is a string; only numbers and booleans are stored", d.example, d.name)
+		})
 	}
-	if err := d.count(); err != nil {
-		return err
+	single := d.options.SkipSingleField && len(d.fields)+d.strings == 1
+	for _, f := range d.fields {
+		d.scratch = append(d.scratch[:0], d.name...)
+		// InfluxDB stores a Prometheus series with the tag __name__ and the field "value". It gets its name back.
+		if !single && (!d.nameTag || string(f.name) != "value") {
+			d.scratch = append(append(d.scratch, d.options.Separator...), f.name...)
+		}
+		if err := d.open(); err != nil {
+			return err
+		}
+		if err := d.count(); err != nil {
+			return err
+		}
+		key, err := d.keys.Take(len(metricName) + len(d.scratch) + labelOverhead + len(d.tags))
+		if err != nil {
+			return err
+		}
+		d.sample(series.Sample{T: t, V: f.value})
+		d.close(append(series.AppendKeyLabel(key, []byte(metricName), d.scratch), d.tags...))
 	}
-	size := len(metricName) + len(measurement) + len(d.options.Separator) + len(name) + labelOverhead + len(d.tags)
-	if d.written -= int64(size); d.written < 0 {
-		return refuse(http.StatusRequestEntityTooLarge, "the tags of all fields of the request add up to too many bytes: send fewer lines at once")
-	}
-	key, err := d.keys.Take(size)
-	if err != nil {
-		return err
-	}
-	d.scratch = append(d.scratch[:0], measurement...)
-	if len(name) > 0 {
-		d.scratch = append(append(d.scratch, d.options.Separator...), name...)
-	}
-	d.sample(series.Sample{T: t, V: v})
-	d.close(append(series.AppendKeyLabel(key, []byte(metricName), d.scratch), d.tags...))
 	return nil
 }
 
-// earliest is what no agent measures before: a time that is older has another unit.
-var earliest = time.Date(1990, 1, 1, 0, 0, 0, 0, time.UTC)
-
-// time returns the time of a line in milliseconds; that of its arrival if it has none.
-func (d *lines) time(text []byte) (int64, error) {
-	if text == nil {
-		return d.now.UnixMilli(), nil
-	}
+// influxTime converts a timestamp to milliseconds, rounding down. A unit of 0 is guessed.
+func influxTime(text []byte, unit time.Duration) (int64, error) {
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("time %.40q: %w", text, errLine)
+		return 0, fmt.Errorf("timestamp %.40q is not a 64-bit integer", text)
 	}
-	unit := d.unit
-	if unit == 0 { // As InfluxDB 3 guesses it.
+	if unit == 0 { // The coarsest unit that gives a date within 200 years of 1970.
+		const maxHours = 200 * 365 * 24
 		for _, unit = range []time.Duration{time.Second, time.Millisecond, time.Microsecond, time.Nanosecond} {
-			if n/int64(time.Hour/unit) < 24*365*200 {
+			if hours := n / int64(time.Hour/unit); hours < maxHours && hours > -maxHours {
 				break
 			}
 		}
 	}
-	if unit >= time.Millisecond {
-		ms := n * int64(unit/time.Millisecond)
-		if n != 0 && ms/n != int64(unit/time.Millisecond) {
-			return 0, fmt.Errorf("time %d in units of %v is out of range; is precision= right? %w", n, unit, errLine)
-		}
-		n = ms
-	} else {
-		n /= int64(time.Millisecond / unit)
+	var ms int64
+	if unit < time.Millisecond {
+		ms = series.FloorDiv(n, int64(time.Millisecond/unit))
+	} else if ms = n * unit.Milliseconds(); ms/unit.Milliseconds() != n {
+		return 0, fmt.Errorf("timestamp %d in units of %v is out of range; check the precision parameter", n, unit)
 	}
-	if n < earliest.UnixMilli() && len(text) > 6 {
-		return 0, fmt.Errorf("time %s in units of %v is %s; is precision= right? %w", text, unit, time.UnixMilli(n).UTC().Format(time.RFC3339), errLine)
+	// Small numbers are what people type to try things out.
+	if unit < time.Second && n >= 1e6 && ms < wrongUnitBefore {
+		return 0, fmt.Errorf("timestamp %d in units of %v is %s; check the precision parameter", n, unit, time.UnixMilli(ms).UTC().Format(time.RFC3339))
 	}
-	return n, nil
-}
-
-// influxError is the answer of InfluxDB's three APIs: each has its own names.
-type influxError struct {
-	Code    string `json:"code"`
-	Message string `json:"message"`
-	Error   string `json:"error"`
-}
-
-func (h *handler) answerInflux(w http.ResponseWriter, r *http.Request, req *request, err error) int {
-	if err == nil {
-		err = rejectionError(req.written)
-	}
-	status, retryAfter := statusOf(err)
-	if err == nil {
-		w.WriteHeader(status)
-		return status
-	}
-	if retryAfter != "" {
-		w.Header().Set("Retry-After", retryAfter)
-	}
-	code := map[int]string{401: "unauthorized", 404: "not found", 413: "request too large", 429: "too many requests", 500: "internal error", 503: "unavailable"}[status]
-	if code == "" {
-		code = "invalid"
-	}
-	text, encodeErr := json.Marshal(influxError{Code: code, Message: err.Error(), Error: err.Error()})
-	w.Header().Set("X-Influxdb-Error", oneLine(err.Error()))
-	send(w, jsonType, status, text, encodeErr)
-	h.log(r.Context(), status, err)
-	return status
-}
-
-// InfluxQueryPath is where clients of InfluxDB 1 send statements by POST before they write.
-const InfluxQueryPath = "/query"
-
-// ServeInfluxQuery answers what clients of InfluxDB 1 ask before they write: databases need not be made.
-// Other statements are refused.
-func ServeInfluxQuery(w http.ResponseWriter, r *http.Request) {
-	q := strings.TrimSpace(r.FormValue("q"))
-	type result struct {
-		Statement int   `json:"statement_id"`
-		Series    []any `json:"series,omitempty"`
-	}
-	answer := struct {
-		Results []result `json:"results,omitempty"`
-		Error   string   `json:"error,omitempty"`
-	}{Results: []result{{}}}
-	status := http.StatusOK
-	switch upper := strings.ToUpper(q); {
-	case strings.HasPrefix(upper, "CREATE "):
-	case strings.HasPrefix(upper, "SHOW DATABASES"):
-		answer.Results[0].Series = []any{map[string]any{"name": "databases", "columns": []string{"name"}, "values": [][]string{}}}
-	default:
-		status, answer.Results = http.StatusBadRequest, nil
-		answer.Error = "InfluxQL is not supported: ask with PromQL (/api/v1/query) or SQL (/api/v1/sql)"
-	}
-	text, err := json.Marshal(answer)
-	send(w, jsonType, status, text, err)
-}
-
-// ServeInfluxHealth answers GET /health and /ping as clients of InfluxDB want it. err is why the node does not
-// take writes now, or nil.
-func ServeInfluxHealth(w http.ResponseWriter, r *http.Request, version string, err error) {
-	w.Header().Set("X-Influxdb-Version", version)
-	w.Header().Set("X-Influxdb-Build", "Herringbone")
-	if r.URL.Path == "/ping" && r.URL.Query().Get("verbose") == "" {
-		w.WriteHeader(http.StatusNoContent)
-		return
-	}
-	answer := map[string]any{"name": "herringbone", "status": "pass", "message": "ready for queries and writes", "checks": []string{}, "version": version}
-	status := http.StatusOK
-	if err != nil {
-		status, answer["status"], answer["message"] = http.StatusServiceUnavailable, "fail", err.Error()
-	}
-	text, encodeErr := json.Marshal(answer)
-	send(w, jsonType, status, text, encodeErr)
+	return ms, nil
 }

@@ -45,7 +45,7 @@ type Options struct {
 	// OTLP and Influx say how what is not Prometheus' own becomes series.
 	OTLP   OTLPOptions
 	Influx InfluxOptions
-	// Previous is the handler that this one replaces: sums of OTLP's deltas go on. nil: there is none.
+	// Previous is the handler that this one replaces, or nil. OTLP delta sums and InfluxDB database names carry over.
 	Previous http.Handler
 	// Now is the clock that FutureLimit is measured from; nil: time.Now.
 	Now func() time.Time

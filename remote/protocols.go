@@ -30,8 +30,8 @@ var (
 )
 
 var protocols = []*protocol{
-	{name: "otlp", paths: []string{otlpPath, "/v1/metrics"}, decode: (*handler).decodeOTLP, respond: (*handler).answerOTLP},
-	{name: "influx", paths: []string{"/write", "/api/v2/write", "/api/v3/write_lp"}, decode: (*handler).decodeInflux, respond: (*handler).answerInflux},
+	{name: "otlp", paths: []string{otlpPath, "/v1/metrics"}, decode: (*handler).decodeOTLP, respond: (*handler).respondOTLP},
+	{name: "influx", paths: []string{"/write", "/api/v2/write", influxV3Path}, decode: (*handler).decodeInflux, respond: (*handler).respondInflux},
 	importProtocol("json", "/api/v1/import", newJSONLines),
 	importProtocol("text", "/api/v1/import/prometheus", newTextLines),
 	importProtocol("csv", "/api/v1/import/csv", newCSVLines),

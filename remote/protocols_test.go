@@ -86,7 +86,7 @@ func TestInfluxLines(t *testing.T) {
 		{query: "?precision=auto", lines: fmt.Sprintf("m v=1 %d\nn v=1 %d", now.Unix(), now.UnixMicro()), want: []string{"m_v 1", "n_v 1"}, status: 204},
 		{lines: "m text=\"hello\",v=1", want: []string{"m_v 1"}, status: 204}, // Texts are counted.
 		{lines: "good v=1\nm v=\nbad line\nalso v=2", want: []string{"also_v 2", "good_v 1"}, status: 400, says: "2 untranslated (for example at line 2"},
-		{lines: fmt.Sprintf("m v=1 %d", now.Unix()), status: 400, says: "is precision= right?"},
+		{lines: fmt.Sprintf("m v=1 %d", now.Unix()), status: 400, says: "check the precision parameter"},
 		{query: "?precision=s", lines: fmt.Sprintf("m v=1 %d", now.UnixMilli()), status: 400, says: "in the future"},
 		{query: "?precision=weeks", lines: "m v=1", status: 400, says: "unknown precision"},
 		{lines: "", status: 204},
@@ -221,7 +221,7 @@ func TestSumsOutliveReload(t *testing.T) {
 	sink := &recorder{}
 	o := testOptions(sink)
 	o.OTLP.ConvertDelta = true
-	for i, want := range []string{`{__name__="d_total", job="shop"} sample(t=1700000000000 v=4008000000000000`, `{__name__="d_total", job="shop", service_name="shop"} sample(t=1700000001000 v=4018000000000000`} {
+	for i, want := range []string{`{__name__="d_total", job="shop"} sample(t=1700000000000 v=4008000000000000`, `{__name__="d_total", job="shop"} sample(t=1700000001000 v=4018000000000000`} {
 		h := testHandler(t, o)
 		md := pmetric.NewMetrics()
 		rm := md.ResourceMetrics().AppendEmpty()
@@ -242,7 +242,7 @@ func TestSumsOutliveReload(t *testing.T) {
 			t.Errorf("status %d, stored %v, want %s", w.Code, sink.batches, want)
 		}
 		o.Previous = h
-		o.OTLP.Config.PromoteResourceAttributes = []string{"service.name"}
+		o.OTLP.Config.PromoteResourceAttributes = []string{"host.name"}
 	}
 }
 
@@ -254,10 +254,10 @@ func TestBadOTLP(t *testing.T) {
 		says                string
 	}{
 		{"text/plain", "", "x", 415, "unsupported content type"},
-		{jsonType, "", "{", 400, "no OTLP request"},
-		{mediaType, "", "\xff\xff", 400, "no OTLP request"},
+		{jsonType, "", "{", 400, "not a valid OTLP"},
+		{mediaType, "", "\xff\xff", 400, "not a valid OTLP"},
 		{jsonType, "br", "{}", 415, "unsupported content encoding"},
-		{jsonType, "gzip", "{}", 400, "not gzip"},
+		{jsonType, "gzip", "{}", 400, "not valid gzip"},
 	} {
 		h, _ := testProtocols(t)
 		w := sendTo(h, "/v1/metrics", c.media, c.coding, []byte(c.body))

@@ -202,11 +202,11 @@ func (h *handler) plainText(r *http.Request, req *request, held *lease) (*bufio.
 			return plainReader(body), func() {}, nil
 		}
 	}
-	plain, err := decompressor(coding, body)
+	plain, done, err := h.decompressUpload(r.Context(), held.tenant, coding, body)
 	if err != nil {
 		return nil, nil, err
 	}
-	return plainReader(plain), func() { _ = plain.Close() }, nil // Only read.
+	return plainReader(plain), done, nil
 }
 
 // plainReader leaves a byte order mark out, and makes UTF-8 of UTF-16, in which Excel writes "Unicode text".

@@ -274,6 +274,9 @@ type ForwardConfig struct {
 	// Maximum size of the on-disk queue per receiver, at least 1MiB. When the queue is full, the oldest
 	// samples are dropped. 0B means 10% of the disk, but at least 1GiB.
 	MaxQueue Size `yaml:"max_queue,omitempty"`
+	// Do not forward imported samples. Use this during a migration, so that imported history is not sent
+	// back to the system it came from.
+	ExcludeImports bool `yaml:"exclude_imports,omitempty"`
 }
 
 // WebConfig is the section web.
@@ -332,6 +335,9 @@ type InfluxConfig struct {
 	SkipSingleField bool `yaml:"skip_single_field"`
 	// Label that stores the database or bucket of the request. An empty string disables the label.
 	DatabaseLabel string `yaml:"database_label"`
+	// Databases that SHOW DATABASES always lists, for clients that check before they write. Writes to
+	// other databases are accepted too.
+	Databases []string `yaml:"databases,omitempty" rare:"yes"`
 }
 
 // RemoteWriteConfig is the section remote_write.

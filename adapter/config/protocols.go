@@ -36,10 +36,10 @@ func (o OTLPConfig) prometheus() (c promconfig.OTLPConfig, err error) {
 func (c Config) WriteOptions(limit int64) (remote.Options, error) {
 	o := c.RemoteWrite.Options(limit)
 	o.TypeAndUnitLabels = slices.Contains(c.Query.Features, "type-and-unit-labels")
-	o.Influx = remote.InfluxOptions{Separator: c.Influx.Separator, SkipSingleField: c.Influx.SkipSingleField, DatabaseLabel: c.Influx.DatabaseLabel}
+	o.Influx = remote.InfluxOptions{Separator: c.Influx.Separator, SkipSingleField: c.Influx.SkipSingleField, DatabaseLabel: c.Influx.DatabaseLabel, Databases: c.Influx.Databases}
 	otlp, err := c.OTLP.prometheus()
 	o.OTLP = remote.OTLPOptions{
-		Config: otlp, LookbackDelta: time.Duration(c.Query.LookbackDelta),
+		Config: otlp, LookbackDelta: time.Duration(c.Query.LookbackDelta), MaxDeltaBytes: limit / 16,
 		ConvertDelta: slices.Contains(c.Query.Features, "otlp-deltatocumulative"),
 		NativeDelta:  slices.Contains(c.Query.Features, "otlp-native-delta-ingestion"),
 	}

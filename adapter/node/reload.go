@@ -220,7 +220,7 @@ func (n *node) replaceHandlers(c config.Config) (func(), error) {
 		}
 		done = append(done, put, func() { n.routes.change(func(a *api) { a.query = h }) })
 	}
-	if n.cfg.RemoteWrite != c.RemoteWrite || n.cfg.Influx != c.Influx || !reflect.DeepEqual(n.cfg.OTLP, c.OTLP) ||
+	if n.cfg.RemoteWrite != c.RemoteWrite || !reflect.DeepEqual(n.cfg.Influx, c.Influx) || !reflect.DeepEqual(n.cfg.OTLP, c.OTLP) ||
 		n.cfg.Query.LookbackDelta != c.Query.LookbackDelta || !slices.Equal(n.cfg.Query.Features, c.Query.Features) { // Some are about writes.
 		h, put, err := n.openWrite(c)
 		if err != nil {

@@ -113,7 +113,7 @@ func (r *routes) handler() http.Handler {
 	for _, route := range r.table() {
 		mux.Handle(route.pattern, r.gate.Guard(route.need, route.handler))
 	}
-	return r.instrument(secure(mux))
+	return r.instrument(secure(remote.WithOTLPErrors(mux)))
 }
 
 // table lists all that the node answers.
@@ -141,7 +141,7 @@ func (r *routes) table() []route {
 	list = append(list, route{"POST " + remote.InfluxQueryPath, forWriters, write})
 	page.Register(func(pattern string, h http.Handler) {
 		if pattern == "GET /query" { // InfluxDB has that path, too.
-			h = influxQueryOr(h)
+			h = influxQueryOr(r.gate.Guard(forWriters, write), h)
 		}
 		list = append(list, route{pattern, forAll, h})
 	})
@@ -157,10 +157,10 @@ func (r *routes) serveInfluxHealth(w http.ResponseWriter, req *http.Request) {
 }
 
 // influxQueryOr answers statements of InfluxQL, and next the rest.
-func influxQueryOr(next http.Handler) http.Handler {
+func influxQueryOr(influx, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("q") {
-			remote.ServeInfluxQuery(w, r)
+			influx.ServeHTTP(w, r)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -1,0 +1,114 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"golang.org/x/text/encoding/unicode"
+
+	"herringbone/storage/series"
+)
+
+// TestInfluxClients covers what InfluxDB accepts from real clients.
+func TestInfluxClients(t *testing.T) {
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("größe v=1\r\n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	at := func(ms int64) string { return fmt.Sprintf(`{__name__="m_v"} %d 1`, ms-now.UnixMilli()) }
+	current := at(now.UnixMilli())
+	for name, c := range map[string]struct {
+		target, body string
+		status       int
+		want         []string
+	}{
+		"v3 guesses the unit": {influxV3Path, fmt.Sprintf("m v=1 %d\nm v=1 %d\nm v=1 %d", now.Unix(), now.UnixMilli()+1, now.UnixNano()+2e6), 204,
+			[]string{current, at(now.UnixMilli() + 1), at(now.UnixMilli() + 2)}},
+		"guess before 1970":  {influxV3Path, "m v=1 -315619200000000000", 204, []string{at(-315619200000)}},
+		"1985":               {"/write?precision=s", "m v=1 473385600", 204, []string{at(473385600000)}},
+		"1985, nanoseconds":  {"/write", "m v=1 473385600000000000", 204, []string{at(473385600000)}},
+		"January 1970":       {"/write?precision=s", "m v=1 2000000", 204, []string{at(2000000000)}},
+		"rounds down":        {"/write?precision=us", "m v=1 -1500", 204, []string{at(-2)}},
+		"wrong unit":         {"/write?precision=ms", fmt.Sprintf("m v=1 %d", now.Unix()), 400, nil},
+		"all or nothing":     {influxV3Path + "?accept_partial=false", "m v=1\nbroken", 400, nil},
+		"all":                {influxV3Path + "?accept_partial=false", `m v=1,s="x"`, 204, []string{current}},
+		"partial":            {influxV3Path + "?accept_partial=true", "broken\nm v=1", 400, []string{current}},
+		"bad accept_partial": {influxV3Path + "?accept_partial=maybe", "m v=1", 400, nil},
+		"byte order mark":    {"/write", "\ufeffm v=1\r\n", 204, []string{current}},
+		"UTF-16":             {"/write", utf16, 204, []string{`{__name__="größe_v"} 0 1`}},
+		"tabs":               {"/write", "\tm,a=x\ty v=1,s=\"\t\"", 204, []string{`{__name__="m_v", a="x\ty"} 0 1`}},
+		"from Prometheus":    {"/write", "up,__name__=up,job=a value=1,other=2", 204, []string{`{__name__="up", job="a"} 0 1`, `{__name__="up_other", job="a"} 0 2`}},
+		"extra_label":        {"/write?db=d&extra_label=a=new&extra_label=b=2", "m,a=old v=1", 204, []string{`{__name__="m_v", a="new", b="2", db="d"} 0 1`}},
+		"too many fields":    {"/write", "wide " + strings.Repeat("f=1,", maxLineFields) + "f=1\nm v=1", 400, []string{current}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store := &sampleLog{}
+			w := sendTo(testHandler(t, testOptions(store)), c.target, "", "", []byte(c.body))
+			if w.Code != c.status || w.Header().Get("X-Influxdb-Version") == "" {
+				t.Errorf("status %d, headers %v: %s", w.Code, w.Header(), w.Body)
+			}
+			wantLines(t, store.lines, c.want...)
+		})
+	}
+}
+
+func TestInfluxShortFields(t *testing.T) {
+	var body strings.Builder
+	for i := range 2000 {
+		fmt.Fprintf(&body, "m a=1,b=1,c=1,d=1,e=1,f=1 %d\n", now.Add(-time.Duration(i)*time.Second).Unix())
+	}
+	store := &sampleLog{}
+	if w := sendTo(testHandler(t, testOptions(store)), "/write?precision=s", "", "", []byte(body.String())); w.Code != 204 || len(store.lines) != 12_000 {
+		t.Errorf("status %d, %d samples: %s", w.Code, len(store.lines), w.Body)
+	}
+}
+
+func TestInfluxStopsWhenClientLeaves(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	o, w := testOptions(&sampleLog{}), httptest.NewRecorder()
+	var h *handler
+	o.Now = func() time.Time {
+		if testutil.ToFloat64(h.metrics.decodedBytes) > 0 { // Parsing is about to start.
+			cancel()
+		}
+		return now
+	}
+	h = testHandler(t, o)
+	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, "/write", strings.NewReader(strings.Repeat("broken\n", 5000))))
+	if w.Code != 503 {
+		t.Errorf("status %d: %s", w.Code, w.Body)
+	}
+}
+
+func TestShowDatabases(t *testing.T) {
+	o, tenant := testOptions(&sampleLog{}), series.Tenant("a")
+	o.Tenant = func(*http.Request) (series.Tenant, error) { return tenant, nil }
+	o.Influx.Databases = []string{"configured"}
+	h := testHandler(t, o)
+	query := func(q string) string {
+		return sendTo(h, InfluxQueryPath, "application/x-www-form-urlencoded", "", []byte(url.Values{"q": {q}}.Encode())).Body.String()
+	}
+	query(`CREATE DATABASE plant;`)
+	query(`create database "two words" WITH DURATION 1d`)
+	sendTo(h, "/write?db=written", "", "", []byte("m v=1"))
+	o.Previous = h
+	h = testHandler(t, o)
+	if got := query("show  databases"); !strings.Contains(got, `"values":[["configured"],["plant"],["two words"],["written"]]`) {
+		t.Error(got)
+	}
+	tenant = "b"
+	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
+		t.Errorf("another tenant sees %s", got)
+	}
+	if got := query("SELECT * FROM m"); !strings.Contains(got, `"error":"InfluxQL is not supported`) {
+		t.Error(got)
+	}
+}

@@ -1,0 +1,276 @@
+package remote
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/storage"
+	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
+	"go.opentelemetry.io/collector/pdata/pmetric"
+
+	"herringbone/storage/series"
+)
+
+// otlpConversion turns one request into a batch with Prometheus' converter, whose storage.AppenderV2 it is. It tracks
+// which data point each sample comes from, because OTLP reports rejections in data points.
+type otlpConversion struct {
+	decoder  *decoder
+	tenant   series.Tenant
+	settings prometheusremotewrite.Settings
+	deltas   *deltaSums // Nil unless deltas are summed up.
+	now      time.Time
+	// infoInterval is the time between target_info samples.
+	infoInterval time.Duration
+
+	filtered int         // Data points rejected before the conversion.
+	points   []otlpPoint // The others, in the converter's order.
+	next     int         // The point that the converter's next sample belongs to.
+	// The points of the batch's samples and histograms; -1 for target_info.
+	samplePoints, histogramPoints []int32
+
+	metadata   series.Metadata // The last that was added.
+	targetInfo labels.Labels   // Of the current resource; empty if it has none.
+	infoSent   map[targetInfoSample]bool
+	undo       []deltaUndo
+	err        error // Fails the whole request.
+}
+
+type otlpPoint struct {
+	time     int64 // In nanoseconds.
+	samples  int32 // That the converter has yet to deliver.
+	delta    bool
+	rejected bool
+}
+
+// targetInfoBytes is the memory of one target_info sample, in the batch and in infoSent.
+const targetInfoBytes = 112
+
+type targetInfoSample struct {
+	labels uint64
+	time   int64
+}
+
+func (h *handler) newOTLPConversion(d *decoder, tenant series.Tenant) *otlpConversion {
+	o := h.opts.OTLP
+	c := &otlpConversion{
+		decoder: d, tenant: tenant, deltas: h.deltas, now: h.opts.Now(), infoInterval: o.LookbackDelta / 2,
+		infoSent: map[targetInfoSample]bool{},
+		settings: prometheusremotewrite.Settings{
+			AddMetricSuffixes:                    o.Config.TranslationStrategy.ShouldAddSuffixes(),
+			AllowUTF8:                            !o.Config.TranslationStrategy.ShouldEscape(),
+			PromoteResourceAttributes:            prometheusremotewrite.NewPromoteResourceAttributes(o.Config),
+			KeepIdentifyingResourceAttributes:    o.Config.KeepIdentifyingResourceAttributes,
+			ConvertHistogramsToNHCB:              o.Config.ConvertHistogramsToNHCB,
+			PromoteScopeMetadata:                 o.Config.PromoteScopeMetadata,
+			LabelNameUnderscoreSanitization:      o.Config.LabelNameUnderscoreSanitization,
+			LabelNamePreserveMultipleUnderscores: o.Config.LabelNamePreserveMultipleUnderscores,
+			AllowDeltaTemporality:                o.NativeDelta,
+			EnableTypeAndUnitLabels:              h.opts.TypeAndUnitLabels,
+			LookbackDelta:                        math.MaxInt64, // Only the labels of target_info are used: see addTargetInfo.
+		},
+	}
+	if c.infoInterval <= 0 {
+		c.infoInterval = defaultLookback / 2
+	}
+	return c
+}
+
+// convert adds md to the decoder's batch, and empties md.
+func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics) error {
+	converter := prometheusremotewrite.NewPrometheusConverter(c)
+	one := pmetric.NewMetrics()
+	resource := one.ResourceMetrics().AppendEmpty()
+	for _, rm := range md.ResourceMetrics().All() {
+		rm.MoveTo(resource)
+		first := len(c.points)
+		if c.filterResource(resource); len(c.points) == first {
+			continue
+		}
+		c.targetInfo = labels.EmptyLabels()
+		_, err := converter.FromMetrics(ctx, one, c.settings)
+		if c.err != nil {
+			return c.err
+		}
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			c.rejectResource(err)
+		} else if err := c.addTargetInfo(c.points[first:]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rejectResource handles an error of the converter. After filtering, that is a resource attribute with an invalid name:
+// it costs all data points if the attribute is promoted, and otherwise only target_info.
+func (c *otlpConversion) rejectResource(err error) {
+	c.decoder.setAside.Reject(series.ReasonLabels, max(1, len(c.points)-c.next), func() string { return "resource attributes: " + err.Error() })
+	for ; c.next < len(c.points); c.next++ {
+		c.points[c.next].rejected = true
+	}
+}
+
+// Append implements storage.AppenderV2.
+func (c *otlpConversion) Append(_ storage.SeriesRef, ls labels.Labels, start, t int64, v float64, h *histogram.Histogram, _ *histogram.FloatHistogram, o storage.AppendV2Options) (storage.SeriesRef, error) {
+	if c.next == len(c.points) { // It follows the resource's last data point.
+		c.targetInfo = ls
+		return 0, nil
+	}
+	point := c.next
+	if c.points[point].samples--; c.points[point].samples == 0 {
+		c.next++
+	}
+	if c.err = c.add(point, ls, otlpValue{start: start, float: v, histogram: h}, t, &o); c.err != nil {
+		return 0, context.Canceled // The converter carries on after any other error.
+	}
+	return 0, nil
+}
+
+// Commit implements storage.AppenderV2. The converter does not call it.
+func (*otlpConversion) Commit() error { return nil }
+
+// Rollback implements storage.AppenderV2. The converter does not call it.
+func (*otlpConversion) Rollback() error { return nil }
+
+// otlpValue is a float or, if histogram is set, a native histogram.
+type otlpValue struct {
+	start     int64
+	float     float64
+	histogram *histogram.Histogram
+}
+
+func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, o *storage.AppendV2Options) error {
+	d := c.decoder
+	key, err := c.openSeries(ls, series.Metadata{Metric: o.MetricFamilyName, Type: string(o.Metadata.Type), Help: o.Metadata.Help, Unit: o.Metadata.Unit})
+	if err != nil {
+		return err
+	}
+	if err := d.count(); err != nil {
+		return err
+	}
+	if c.points[point].delta {
+		var bad fault
+		if v, bad = c.sumDelta(point, key, v); bad.reason != "" {
+			c.points[point].rejected = true
+			d.setAside.Reject(bad.reason, 1, func() string { return describe(key) + ": " + bad.message })
+			return nil
+		}
+		if err := d.charge(deltaUndoBytes); err != nil {
+			return err
+		}
+	}
+	if v.histogram == nil {
+		d.sample(series.Sample{T: t, V: v.float, Start: v.start})
+		c.samplePoints = append(c.samplePoints, int32(point))
+	} else if err := d.histogram(series.Histogram{T: t, Start: v.start, H: v.histogram}); err != nil {
+		return err
+	} else if len(d.batch.Histograms) > len(c.histogramPoints) {
+		c.histogramPoints = append(c.histogramPoints, int32(point))
+	} else {
+		c.points[point].rejected = true
+	}
+	for _, x := range o.Exemplars {
+		if err := d.count(); err != nil {
+			return err
+		}
+		text := exemplarLabels{builder: &d.builder}
+		d.builder.Reset()
+		x.Labels.Range(func(l labels.Label) { text.add([]byte(l.Name), []byte(l.Value)) })
+		d.exemplar(series.Exemplar{T: x.Ts, V: x.Value}, text)
+	}
+	d.close(key)
+	return nil
+}
+
+// openSeries starts a series in the decoder and returns its key.
+func (c *otlpConversion) openSeries(ls labels.Labels, m series.Metadata) ([]byte, error) {
+	d := c.decoder
+	if m != c.metadata {
+		c.metadata = m
+		m.Help, m.Unit = strings.ToValidUTF8(m.Help, "\uFFFD"), strings.ToValidUTF8(m.Unit, "\uFFFD")
+		if err := d.describe(m); err != nil {
+			return nil, err
+		}
+	}
+	if err := d.open(); err != nil {
+		return nil, err
+	}
+	d.scratch = series.AppendKey(d.scratch[:0], ls)
+	key, err := d.keys.Take(len(d.scratch))
+	if err != nil {
+		return nil, err
+	}
+	return append(key, d.scratch...), nil
+}
+
+// onReject marks the data point of a sample that the pipeline has rejected.
+func (c *otlpConversion) onReject(histogram bool, index int) {
+	points := c.samplePoints
+	if histogram {
+		points = c.histogramPoints
+	}
+	if p := points[index]; p >= 0 {
+		c.points[p].rejected = true
+	}
+}
+
+// rejectedPoints is the number of data points of which at least one sample was rejected.
+func (c *otlpConversion) rejectedPoints() int {
+	n := c.filtered
+	for _, p := range c.points {
+		if p.rejected {
+			n++
+		}
+	}
+	return n
+}
+
+// addTargetInfo adds the target_info samples of the resource with these points. Prometheus writes one per interval from
+// the first point to the last. Here only those next to a point are written, so that two points that are a year apart do
+// not become 200,000 samples.
+func (c *otlpConversion) addTargetInfo(points []otlpPoint) error {
+	if c.targetInfo.IsEmpty() {
+		return nil
+	}
+	first, last := points[0].time, points[0].time
+	for _, p := range points {
+		first, last = min(first, p.time), max(last, p.time)
+	}
+	interval, hash := int64(c.infoInterval), c.targetInfo.Hash()
+	var times []int64
+	for i, p := range points {
+		if i > 0 && p.time == points[i-1].time {
+			continue
+		}
+		before := p.time - (p.time-first)%interval
+		for _, at := range [...]int64{before, before + min(interval, last-before)} {
+			if s := (targetInfoSample{hash, at / 1e6}); !c.infoSent[s] {
+				if err := c.decoder.charge(targetInfoBytes); err != nil {
+					return err
+				}
+				c.infoSent[s], times = true, append(times, s.time)
+			}
+		}
+	}
+	if len(times) == 0 { // An earlier resource of the request was the same.
+		return nil
+	}
+	key, err := c.openSeries(c.targetInfo, series.Metadata{Metric: "target_info", Type: "gauge", Help: "Target metadata"})
+	if err != nil {
+		return err
+	}
+	slices.Sort(times)
+	for _, t := range times {
+		c.decoder.sample(series.Sample{T: t, V: 1})
+		c.samplePoints = append(c.samplePoints, -1)
+	}
+	c.decoder.close(key)
+	return nil
+}

@@ -1,0 +1,189 @@
+package remote
+
+import (
+	"cmp"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/series"
+)
+
+// This file converts deltas to cumulative values. The Collector's deltatocumulative processor is not used: it keeps
+// a copy of each stream's attributes, cannot be limited in bytes, and cannot take back a delta whose write has failed.
+
+const (
+	defaultDeltaBytes = 256 << 20
+	// deltaIdle is how long a sum outlives its last delta. The series then restarts from zero.
+	deltaIdle = 5 * time.Minute
+	// maxDeltaBuckets is the number of positive or negative buckets above which a sum's resolution is reduced.
+	maxDeltaBuckets = 160
+
+	// The memory of one sum, with its share of the map, and of one deltaUndo.
+	deltaSumBytes, deltaUndoBytes = 192, 192
+)
+
+// deltaSums holds the running sum of every delta series. It is safe for concurrent use.
+type deltaSums struct {
+	maxBytes int64
+
+	mu    sync.Mutex
+	sums  map[deltaKey]deltaSum
+	bytes int64
+	swept time.Time
+}
+
+type deltaKey struct {
+	tenant series.Tenant
+	series series.Identity
+}
+
+// deltaSum is immutable. Its zero value stands for a series without a sum.
+type deltaSum struct {
+	time      int64 // Of the last delta, in nanoseconds.
+	received  int64 // When the last delta arrived, in milliseconds.
+	start     int64
+	float     float64
+	histogram *histogram.FloatHistogram
+}
+
+func (s deltaSum) size() int64 {
+	switch {
+	case s.time == 0:
+		return 0
+	case s.histogram != nil:
+		return deltaSumBytes + int64(s.histogram.Size())
+	}
+	return deltaSumBytes
+}
+
+// deltaUndo takes back one delta.
+type deltaUndo struct {
+	key    deltaKey
+	point  int
+	before deltaSum
+}
+
+// newDeltaSums returns nil unless deltas are to be summed up. Sums survive a configuration reload.
+func newDeltaSums(o Options) *deltaSums {
+	if !o.OTLP.ConvertDelta {
+		return nil
+	}
+	if before, ok := o.Previous.(*handler); ok && before.deltas != nil {
+		return before.deltas
+	}
+	return &deltaSums{maxBytes: cmp.Or(o.OTLP.MaxDeltaBytes, defaultDeltaBytes), sums: map[deltaKey]deltaSum{}}
+}
+
+// replace requires s.mu.
+func (s *deltaSums) replace(key deltaKey, old, sum deltaSum) {
+	s.bytes += sum.size() - old.size()
+	if sum.time == 0 {
+		delete(s.sums, key)
+	} else {
+		s.sums[key] = sum
+	}
+}
+
+// sweep removes idle sums, at most once per minute. It requires s.mu.
+func (s *deltaSums) sweep(now time.Time) {
+	if now.Sub(s.swept) < time.Minute {
+		return
+	}
+	s.swept = now
+	maps.DeleteFunc(s.sums, func(_ deltaKey, sum deltaSum) bool {
+		idle := now.UnixMilli()-sum.received > deltaIdle.Milliseconds()
+		if idle {
+			s.bytes -= sum.size()
+		}
+		return idle
+	})
+}
+
+// sumDelta adds a sample of a data point to the sum of its series, and returns the sum.
+func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otlpValue, fault) {
+	if value.IsStaleNaN(v.float) || v.histogram != nil && value.IsStaleNaN(v.histogram.Sum) {
+		return v, fault{}
+	}
+	sum := deltaSum{time: c.points[point].time, received: c.now.UnixMilli(), start: v.start, float: v.float}
+	if v.histogram != nil {
+		if err := v.histogram.Validate(); err != nil {
+			return v, fault{series.ReasonHistogram, err.Error()}
+		}
+		sum.histogram = v.histogram.ToFloat(nil)
+	}
+	key, s := deltaKey{c.tenant, series.IdentityOf(seriesKey)}, c.deltas
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.sweep(c.now)
+	before := s.sums[key]
+	if sum.time <= before.time {
+		return v, fault{series.ReasonUntranslated, "the delta is late or a duplicate: the series already has a delta with the same or a later timestamp"}
+	}
+	sum = before.plus(sum)
+	if s.bytes+sum.size()-before.size() > s.maxBytes {
+		return v, fault{series.ReasonLimit, "the memory for converting deltas is full; convert them in the OpenTelemetry Collector or raise runtime.memory_limit"}
+	}
+	s.replace(key, before, sum)
+	c.undo = append(c.undo, deltaUndo{key, point, before})
+	return otlpValue{start: sum.start, float: sum.float, histogram: integerHistogram(sum.histogram)}, fault{}
+}
+
+// undoDeltas takes back the deltas that were not stored, so that a retry adds them again and a rejected series uses no
+// memory. A delta stays in the sum if a later one has been added since.
+func (c *otlpConversion) undoDeltas(all bool) {
+	if len(c.undo) == 0 {
+		return
+	}
+	s := c.deltas
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := len(c.undo) - 1; i >= 0; i-- {
+		u := c.undo[i]
+		if p, sum := c.points[u.point], s.sums[u.key]; (all || p.rejected) && sum.time == p.time {
+			s.replace(u.key, sum, u.before)
+		}
+	}
+}
+
+// plus returns the sum after a delta. It restarts from the delta if the type or the bucket bounds have changed.
+func (s deltaSum) plus(delta deltaSum) deltaSum {
+	if s.time == 0 || (s.histogram == nil) != (delta.histogram == nil) {
+		return delta
+	}
+	if s.histogram != nil {
+		h, _, boundsChanged, err := s.histogram.Copy().Add(delta.histogram)
+		if err != nil || boundsChanged {
+			return delta
+		}
+		h = h.Compact(0)
+		for !h.UsesCustomBuckets() && h.Schema > histogram.ExponentialSchemaMin && max(len(h.PositiveBuckets), len(h.NegativeBuckets)) > maxDeltaBuckets {
+			h = h.CopyToSchema(h.Schema - 1)
+		}
+		delta.histogram = h
+	}
+	delta.start, delta.float = s.start, s.float+delta.float
+	return delta
+}
+
+// integerHistogram is the inverse of Histogram.ToFloat. It returns nil for nil.
+func integerHistogram(h *histogram.FloatHistogram) *histogram.Histogram {
+	if h == nil {
+		return nil
+	}
+	differences := func(counts []float64) (out []int64) {
+		var previous int64
+		for _, n := range counts {
+			out, previous = append(out, int64(n)-previous), int64(n)
+		}
+		return out
+	}
+	return &histogram.Histogram{
+		Schema: h.Schema, ZeroThreshold: h.ZeroThreshold, ZeroCount: uint64(h.ZeroCount), Count: uint64(h.Count), Sum: h.Sum,
+		PositiveSpans: h.PositiveSpans, PositiveBuckets: differences(h.PositiveBuckets),
+		NegativeSpans: h.NegativeSpans, NegativeBuckets: differences(h.NegativeBuckets), CustomValues: h.CustomValues,
+	}
+}

@@ -1,0 +1,199 @@
+package remote
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/prometheus/otlptranslator"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
+	"go.opentelemetry.io/collector/pdata/pcommon"
+	"go.opentelemetry.io/collector/pdata/pmetric"
+
+	"herringbone/storage/series"
+)
+
+// This file removes the data points that cannot be stored before Prometheus' converter sees them. The converter abandons
+// a metric at its first bad point, and does not say how many points it has left out.
+
+// maxAttributes limits the attributes of one resource, scope or data point. Building labels takes quadratic time.
+const maxAttributes = 1000
+
+// wrongUnitBefore is 1970-03-01 in milliseconds. A current timestamp that is read in too fine a unit is earlier.
+const wrongUnitBefore = 59 * series.DayMillis
+
+// fault is the reason for rejecting a data point. The zero value is no fault.
+type fault struct {
+	reason  series.Reason
+	message string
+}
+
+// filterResource removes the bad data points of a resource, and lists the others in c.points.
+func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
+	ofResource := checkAttributeCount("the resource", rm.Resource().Attributes())
+	rm.ScopeMetrics().RemoveIf(func(sm pmetric.ScopeMetrics) bool {
+		inherited := ofResource
+		if inherited.reason == "" {
+			inherited = checkAttributeCount("the scope", sm.Scope().Attributes())
+		}
+		sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
+			before := len(c.points)
+			f := metricFilter{otlpConversion: c, metric: m, fault: inherited}
+			f.filter()
+			return len(c.points) == before
+		})
+		return sm.Metrics().Len() == 0
+	})
+}
+
+func checkAttributeCount(owner string, attributes pcommon.Map) fault {
+	if n := attributes.Len(); n > maxAttributes {
+		return fault{series.ReasonLabels, fmt.Sprintf("%s has %d attributes; the limit is %d", owner, n, maxAttributes)}
+	}
+	return fault{}
+}
+
+// metricFilter filters the data points of one metric.
+type metricFilter struct {
+	*otlpConversion
+	metric pmetric.Metric
+	fault  fault // Of all its points.
+	delta  bool  // Its points are to be summed up.
+}
+
+func (f *metricFilter) filter() {
+	f.checkName()
+	switch m := f.metric; m.Type() {
+	case pmetric.MetricTypeGauge:
+		m.Gauge().DataPoints().RemoveIf(func(p pmetric.NumberDataPoint) bool { return !f.keep(p.Timestamp(), p.Attributes(), 1) })
+	case pmetric.MetricTypeSum:
+		f.checkTemporality(m.Sum())
+		m.Sum().DataPoints().RemoveIf(func(p pmetric.NumberDataPoint) bool {
+			f.filterExemplars(p.Exemplars())
+			return !f.keep(p.Timestamp(), p.Attributes(), 1)
+		})
+	case pmetric.MetricTypeHistogram:
+		f.checkTemporality(m.Histogram())
+		m.Histogram().DataPoints().RemoveIf(func(p pmetric.HistogramDataPoint) bool {
+			f.filterExemplars(p.Exemplars())
+			return !f.keep(p.Timestamp(), p.Attributes(), f.histogramSamples(p))
+		})
+	case pmetric.MetricTypeExponentialHistogram:
+		f.checkTemporality(m.ExponentialHistogram())
+		m.ExponentialHistogram().DataPoints().RemoveIf(func(p pmetric.ExponentialHistogramDataPoint) bool {
+			if p.Scale() < histogram.ExponentialSchemaMin {
+				f.reject(series.ReasonHistogram, func() string {
+					return fmt.Sprintf("scale %d is below the minimum of %d", p.Scale(), histogram.ExponentialSchemaMin)
+				})
+				return true
+			}
+			f.filterExemplars(p.Exemplars())
+			return !f.keep(p.Timestamp(), p.Attributes(), 1)
+		})
+	case pmetric.MetricTypeSummary:
+		m.Summary().DataPoints().RemoveIf(func(p pmetric.SummaryDataPoint) bool {
+			return !f.keep(p.Timestamp(), p.Attributes(), 2+p.QuantileValues().Len()) // With _sum and _count.
+		})
+	}
+}
+
+// histogramSamples is the number of samples that the converter makes of p.
+func (f *metricFilter) histogramSamples(p pmetric.HistogramDataPoint) int {
+	if f.settings.ConvertHistogramsToNHCB {
+		return 1
+	}
+	n := 2 + min(p.ExplicitBounds().Len(), p.BucketCounts().Len()) // With _count and the +Inf bucket.
+	if p.HasSum() {
+		n++
+	}
+	return n
+}
+
+func (f *metricFilter) checkName() {
+	if hasAlphanumeric(f.metric.Name()) {
+		return
+	}
+	namer := otlptranslator.MetricNamer{WithMetricSuffixes: f.settings.AddMetricSuffixes, UTF8Allowed: f.settings.AllowUTF8}
+	if _, err := namer.Build(prometheusremotewrite.TranslatorMetricFromOtelMetric(f.metric)); err != nil {
+		f.fault = fault{series.ReasonUntranslated, err.Error()}
+	}
+}
+
+// hasAlphanumeric reports whether name has an ASCII letter or digit. Such a name survives every translation.
+func hasAlphanumeric(name string) bool {
+	for i := range len(name) {
+		if c := name[i]; c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' {
+			return true
+		}
+	}
+	return false
+}
+
+type aggregation interface {
+	AggregationTemporality() pmetric.AggregationTemporality
+	SetAggregationTemporality(pmetric.AggregationTemporality)
+}
+
+func (f *metricFilter) checkTemporality(a aggregation) {
+	switch t := a.AggregationTemporality(); {
+	case t == pmetric.AggregationTemporalityCumulative:
+	case t != pmetric.AggregationTemporalityDelta:
+		f.fault = fault{series.ReasonUntranslated, "the aggregation temporality is neither cumulative nor delta"}
+	case f.deltas != nil:
+		f.delta = true
+		a.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
+	case !f.settings.AllowDeltaTemporality:
+		f.fault = fault{series.ReasonUntranslated, "delta temporality requires the feature flag otlp-deltatocumulative or otlp-native-delta-ingestion"}
+	}
+}
+
+func (f *metricFilter) filterExemplars(list pmetric.ExemplarSlice) {
+	list.RemoveIf(func(e pmetric.Exemplar) bool {
+		empty := e.ValueType() == pmetric.ExemplarValueTypeEmpty
+		if empty {
+			f.decoder.setAside.Reject(series.ReasonExemplar, 1, func() string { return fmt.Sprintf("metric %.100q: an exemplar has no value", f.metric.Name()) })
+		}
+		return empty
+	})
+}
+
+// keep lists a data point that will become the given number of samples, or rejects it.
+func (f *metricFilter) keep(at pcommon.Timestamp, attributes pcommon.Map, samples int) bool {
+	bad := f.fault
+	if bad.reason == "" {
+		bad = f.checkAttributes(attributes)
+	}
+	switch ms := int64(at / 1e6); {
+	case bad.reason != "":
+		f.reject(bad.reason, func() string { return bad.message })
+	case ms < wrongUnitBefore:
+		f.reject(series.ReasonTime, func() string { return fmt.Sprintf("time_unix_nano %d is missing or not in nanoseconds", uint64(at)) })
+	case ms > f.decoder.maxTime || at > math.MaxInt64:
+		f.reject(series.ReasonFuture, func() string {
+			return fmt.Sprintf("timestamp %s is more than %v in the future", time.UnixMilli(ms).UTC().Format(time.RFC3339), f.decoder.ahead)
+		})
+	default:
+		f.points = append(f.points, otlpPoint{time: int64(at), samples: int32(samples), delta: f.delta})
+		return true
+	}
+	return false
+}
+
+func (f *metricFilter) checkAttributes(attributes pcommon.Map) (bad fault) {
+	if bad = checkAttributeCount("a data point", attributes); bad.reason != "" || f.settings.AllowUTF8 {
+		return bad
+	}
+	attributes.Range(func(name string, _ pcommon.Value) bool {
+		if !hasAlphanumeric(name) {
+			bad = fault{series.ReasonLabels, fmt.Sprintf("attribute name %.100q cannot be translated to a label name", name)}
+		}
+		return bad.reason == ""
+	})
+	return bad
+}
+
+func (f *metricFilter) reject(reason series.Reason, message func() string) {
+	f.filtered++
+	f.decoder.setAside.Reject(reason, 1, func() string { return fmt.Sprintf("metric %.100q: %s", f.metric.Name(), message()) })
+}
