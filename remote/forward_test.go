@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -64,8 +65,21 @@ func runUntil(t *testing.T, f *Forwarder, done func() bool) {
 	}
 }
 
-// TestForward: after a crash, and after refusals that are no fault of the samples, a receiver has what the store has, in
-// the same order.
+var itemStart = regexp.MustCompile(` (sample|histogram|exemplar)\(t=`)
+
+// acceptedItems returns a line for each sample, histogram and exemplar of the series that the recorder has accepted.
+func acceptedItems(c content) (lines []string) {
+	for _, line := range c.Series {
+		if parts := itemStart.Split(line, -1); parts[0] != "bad labels" {
+			for _, item := range parts[1:] {
+				lines = append(lines, parts[0]+" "+item)
+			}
+		}
+	}
+	return lines
+}
+
+// TestForward checks that after crashes and retryable errors, the receiver has what the store has, in the same order.
 func TestForward(t *testing.T) {
 	rng := seed.Rand(t)
 	there, here := &recorder{}, &recorder{}
@@ -94,18 +108,14 @@ func TestForward(t *testing.T) {
 		}
 	}
 	for _, b := range here.batches {
-		for _, line := range b.Series {
-			if strings.Contains(line, "(t=") { // Without a sample there is nothing to send.
-				want.Series = append(want.Series, line)
-			}
-		}
+		want.Series = append(want.Series, acceptedItems(b)...)
 	}
 	runUntil(t, mustForward(t, o), func() bool {
 		there.mu.Lock()
 		defer there.mu.Unlock()
 		got = content{}
 		for _, b := range there.batches {
-			got.Series, got.Metadata = append(got.Series, b.Series...), append(got.Metadata, b.Metadata...)
+			got.Series, got.Metadata = append(got.Series, acceptedItems(b)...), append(got.Metadata, b.Metadata...)
 		}
 		return len(got.Series) >= len(want.Series)
 	})
@@ -143,7 +153,7 @@ func TestFullQueue(t *testing.T) {
 			if _, err := sink.Append(t.Context(), series.DefaultTenant, &series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: 1, V: 1}}}); err != nil {
 				t.Error(err)
 			}
-			if size := f.queues[0].size(); size > o.MaxBytes+60_000 {
+			if size := f.queues[0].bytes.Load(); size > o.MaxBytes+60_000 {
 				t.Errorf("%d bytes wait", size)
 			}
 		}
@@ -163,7 +173,7 @@ func TestFullQueue(t *testing.T) {
 	if first := there.batches[0].Series[0]; strings.HasPrefix(first, `{__name__="m00"`) || strings.Contains(last, "secret") {
 		t.Errorf("the oldest samples were not dropped, or rules not applied: %.30s", first)
 	}
-	if dropped := testutil.ToFloat64(f.queues[0].metrics.dropped); dropped < 500_000 || strings.Count(log.String(), "were dropped") != 1 {
+	if dropped := testutil.ToFloat64(f.queues[0].dropped); dropped < 500_000 || strings.Count(log.String(), "were dropped") != 1 {
 		t.Errorf("%v bytes were dropped, log:\n%s", dropped, log)
 	}
 }

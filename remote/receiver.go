@@ -3,41 +3,54 @@ package remote
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"math"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/golang/snappy"
-	"github.com/prometheus/common/model"
+	"github.com/prometheus/client_golang/prometheus"
 	promconfig "github.com/prometheus/prometheus/config"
 	"github.com/prometheus/prometheus/model/relabel"
-	"github.com/prometheus/prometheus/prompb"
 	promremote "github.com/prometheus/prometheus/storage/remote"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"herringbone/storage/series"
 )
 
-// receiver is another store that takes remote-write 1.0, by Prometheus' own client.
+const (
+	// maxRequestBytes is the uncompressed size at which a request is full.
+	maxRequestBytes = 4 << 20
+	// maxConcurrentRequests limits the requests to one receiver. Each tenant has at most one in flight.
+	maxConcurrentRequests = 32
+	// maxRetryAfter limits how long a Retry-After header pauses a tenant.
+	maxRetryAfter = time.Hour
+	// maxSplitsPerMinute limits, per tenant, the search for rejected samples within single writes. Without it, a receiver
+	// that rejects everything would get two requests per sample.
+	maxSplitsPerMinute = 300
+)
+
+// receiver is a remote-write 1.0 endpoint, reached through Prometheus' client.
 type receiver struct {
-	name                  string
-	client                *promremote.Client
-	rules                 []*relabel.Config
-	exemplars, histograms bool
-	metadataEvery         time.Duration // 0: it gets none.
-	perRequest            int           // Samples.
-	every                 time.Duration // How long samples wait for others.
-	minWait, maxWait      time.Duration // Between attempts.
-	metrics               *forwardMetrics
-	log                   *slog.Logger
-	complaints            complaints
-	told                  metadataTold
+	name                   string
+	client                 *promremote.Client
+	slots                  chan struct{}
+	rules                  []*relabel.Config
+	exemplars, histograms  bool
+	metadataInterval       time.Duration // 0 disables metadata.
+	maxSamples             int           // Per request.
+	batchDeadline          time.Duration
+	minBackoff, maxBackoff time.Duration
+	ageLimit               time.Duration // 0 is unlimited.
+	sentMetadata           sentMetadata
+
+	sent, rejected, expired, dropped prometheus.Counter
+	log                              *slog.Logger
+	rejectionLog, retryLog           logLimiter
 }
 
 func newReceiver(r *promconfig.RemoteWriteConfig, tenantHeader string, m *forwardMetrics, log *slog.Logger) (*receiver, error) {
@@ -51,183 +64,200 @@ func newReceiver(r *promconfig.RemoteWriteConfig, tenantHeader string, m *forwar
 	}
 	client := made.(*promremote.Client)
 	client.Client.Transport = &transport{next: client.Client.Transport, tenantHeader: tenantHeader}
+	c := r.QueueConfig
 	to := &receiver{
-		name: name, client: client, rules: r.WriteRelabelConfigs, exemplars: r.SendExemplars, histograms: r.SendNativeHistograms,
-		perRequest: r.QueueConfig.MaxSamplesPerSend, every: time.Duration(r.QueueConfig.BatchSendDeadline),
-		minWait: time.Duration(r.QueueConfig.MinBackoff), maxWait: time.Duration(r.QueueConfig.MaxBackoff), metrics: m, log: log.With("receiver", name),
+		name: name, client: client, slots: make(chan struct{}, maxConcurrentRequests), log: log.With("receiver", name),
+		rules: r.WriteRelabelConfigs, exemplars: r.SendExemplars, histograms: r.SendNativeHistograms,
+		maxSamples: c.MaxSamplesPerSend, ageLimit: time.Duration(c.SampleAgeLimit), batchDeadline: max(time.Duration(c.BatchSendDeadline), time.Millisecond),
+		minBackoff: max(time.Duration(c.MinBackoff), time.Millisecond), maxBackoff: max(time.Duration(c.MaxBackoff), time.Millisecond),
+		sent: m.sent.WithLabelValues(name), rejected: m.rejected.WithLabelValues(name),
+		expired: m.expired.WithLabelValues(name), dropped: m.dropped.WithLabelValues(name),
 	}
 	if r.MetadataConfig.Send {
-		to.metadataEvery = cmp.Or(time.Duration(r.MetadataConfig.SendInterval), time.Minute)
+		to.metadataInterval = cmp.Or(time.Duration(r.MetadataConfig.SendInterval), time.Minute)
 	}
 	return to, nil
 }
 
-type tenantKey struct{}
+// oldestAllowed is the oldest timestamp that sample_age_limit lets through now.
+func (to *receiver) oldestAllowed() int64 {
+	if to.ageLimit == 0 {
+		return math.MinInt64
+	}
+	return time.Now().Add(-to.ageLimit).UnixMilli()
+}
 
-// transport names the tenant. Where a receiver refuses all requests because its address or a password is wrong, it makes
-// that an error, after which the client repeats the request: Prometheus would drop the samples.
+// exchange passes to and from the transport what Prometheus' client does not.
+type exchange struct {
+	tenant     series.Tenant
+	retryAfter time.Duration
+}
+
+type exchangeKey struct{}
+
+// transport sets the tenant header and reads Retry-After. It also makes the statuses of a wrong URL or wrong
+// credentials retryable: Prometheus' client would drop the samples.
 type transport struct {
 	next         http.RoundTripper
 	tenantHeader string
 }
 
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	x := r.Context().Value(exchangeKey{}).(*exchange)
 	if t.tenantHeader != "" {
-		r.Header.Set(t.tenantHeader, string(r.Context().Value(tenantKey{}).(series.Tenant)))
+		r.Header.Set(t.tenantHeader, string(x.tenant))
 	}
 	res, err := t.next.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
+	x.retryAfter = parseRetryAfter(res.Header.Get("Retry-After"), time.Now())
 	switch res.StatusCode {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusRequestTimeout:
 		text, _ := io.ReadAll(io.LimitReader(res.Body, maxExample))
 		_ = res.Body.Close()
-		return nil, fmt.Errorf("the receiver answers %s: %s", res.Status, oneLine(string(text)))
+		return nil, fmt.Errorf("the receiver returned %s: %s", res.Status, oneLine(string(text)))
 	}
 	return res, nil
 }
 
-// forwarded is a request that is being made.
-type forwarded struct {
-	body    []byte // Without compression.
-	samples int
+// parseRetryAfter accepts seconds or an HTTP date, and returns 0 for anything else.
+func parseRetryAfter(header string, now time.Time) time.Duration {
+	var d time.Duration
+	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil {
+		d = time.Duration(seconds) * time.Second
+	} else if at, err := http.ParseTime(header); err == nil {
+		d = at.Sub(now)
+	}
+	return min(max(d, 0), maxRetryAfter)
 }
 
-// send sends a request until the receiver has taken it or refused it for good, and empties it. An error is that of ctx.
-func (to *receiver) send(ctx context.Context, t series.Tenant, r *forwarded) error {
-	body, wait := snappy.Encode(nil, r.body), to.minWait
-	for attempt := 0; ; attempt++ {
-		_, err := to.client.Store(context.WithValue(ctx, tenantKey{}, t), body, attempt)
-		if ctx.Err() != nil {
-			return ctx.Err()
+// sender sends the requests of one lane. Its methods return only the context's error.
+type sender struct {
+	*receiver
+	notBefore   time.Time // Of the next attempt.
+	splits      int
+	splitsSince time.Time
+}
+
+// forwardRequest collects records of one tenant.
+type forwardRequest struct {
+	tenant         series.Tenant
+	records        []payload
+	samples, bytes int
+}
+
+// add adds a record to r, after sending r if the record does not fit.
+func (s *sender) add(ctx context.Context, r *forwardRequest, t series.Tenant, p payload) error {
+	if t != r.tenant || r.samples+p.samples > s.maxSamples || r.bytes+len(p.body) > maxRequestBytes {
+		if err := s.flush(ctx, r); err != nil {
+			return err
 		}
-		if err == nil || !errors.As(err, new(promremote.RecoverableError)) {
-			count := to.metrics.sent
-			if err != nil {
-				count = to.metrics.refused
-				to.complaints.say(func() {
-					to.log.Warn("a receiver has refused samples, which are not sent again", "samples", r.samples, "err", err)
-				})
+	}
+	r.tenant, r.records, r.samples, r.bytes = t, append(r.records, p), r.samples+p.samples, r.bytes+len(p.body)
+	return nil
+}
+
+// flush sends r and empties it.
+func (s *sender) flush(ctx context.Context, r *forwardRequest) error {
+	t, records := r.tenant, r.records
+	*r = forwardRequest{}
+	return s.deliver(ctx, t, records)
+}
+
+// deliver sends records as one request. Prometheus discards a whole request because of one sample, so a rejected request
+// is sent again in halves until the rejected samples are isolated.
+func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload) error {
+	rejection := s.post(ctx, t, records)
+	if rejection == nil || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if len(records) == 1 {
+		var halves []payload
+		if records[0].samples > 1 && s.maySplit() {
+			halves = records[0].split()
+		}
+		if halves == nil {
+			s.rejected.Add(float64(records[0].samples))
+			if s.rejectionLog.allow() {
+				s.log.Warn("the receiver rejected forwarded samples; they will not be retried", "tenant", t, "samples", records[0].samples, "err", rejection)
 			}
-			count.WithLabelValues(to.name).Add(float64(r.samples))
-			r.body, r.samples = r.body[:0], 0
 			return nil
 		}
-		to.complaints.say(func() { to.log.Warn("cannot forward samples now, they wait on disk", "err", err) })
+		records = halves
+	}
+	if err := s.deliver(ctx, t, records[:len(records)/2]); err != nil {
+		return err
+	}
+	return s.deliver(ctx, t, records[len(records)/2:])
+}
+
+func (s *sender) maySplit() bool {
+	if now := time.Now(); now.Sub(s.splitsSince) >= time.Minute {
+		s.splits, s.splitsSince = 0, now
+	}
+	s.splits++
+	return s.splits <= maxSplitsPerMinute
+}
+
+// post retries one request until the receiver accepts it or rejects it permanently, or ctx is done. It removes expired
+// samples from records.
+func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) error {
+	for attempt, backoff := 0, s.minBackoff; ; attempt, backoff = attempt+1, min(2*backoff, s.maxBackoff) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(wait):
+		case <-time.After(time.Until(s.notBefore)):
 		}
-		wait = min(2*wait, to.maxWait)
+		x := &exchange{tenant: t}
+		err := s.attempt(context.WithValue(ctx, exchangeKey{}, x), records, attempt)
+		if ctx.Err() != nil || !errors.As(err, new(promremote.RecoverableError)) {
+			return err
+		}
+		s.notBefore = time.Now().Add(max(backoff, x.retryAfter))
+		if s.retryLog.allow() {
+			s.log.Warn("cannot forward samples; they stay in the queue and will be retried", "tenant", t, "err", err)
+		}
 	}
 }
 
-const complainEvery = 10 * time.Minute
+func (s *sender) attempt(ctx context.Context, records []payload, attempt int) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case s.slots <- struct{}{}:
+		defer func() { <-s.slots }()
+	}
+	var all payload
+	for i, p := range records {
+		if s.ageLimit > 0 {
+			records[i] = p.since(s.oldestAllowed())
+			s.expired.Add(float64(max(0, p.samples-records[i].samples)))
+		}
+		all.body, all.samples = append(all.body, records[i].body...), all.samples+records[i].samples
+	}
+	if len(all.body) == 0 {
+		return nil
+	}
+	_, err := s.client.Store(ctx, snappy.Encode(nil, all.body), attempt)
+	if err == nil {
+		s.sent.Add(float64(all.samples))
+	}
+	return err
+}
 
-// complaints keep the log short.
-type complaints struct {
+// logLimiter allows one log line every ten minutes.
+type logLimiter struct {
 	mu   sync.Mutex
 	last time.Time
 }
 
-func (c *complaints) say(what func()) {
-	c.mu.Lock()
-	now := time.Now()
-	silent := now.Sub(c.last) < complainEvery
-	if !silent {
-		c.last = now
+func (l *logLimiter) allow() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.last) < 10*time.Minute {
+		return false
 	}
-	c.mu.Unlock()
-	if !silent {
-		what()
-	}
-}
-
-// Numbers of the fields in prompb/types.proto and prompb/remote.proto.
-const (
-	requestSeries, requestMetadata                   = 1, 3
-	seriesSamples, seriesExemplars, seriesHistograms = 2, 3, 4
-	sampleValue, sampleTime                          = 1, 2
-)
-
-// appendSeries appends the series of a batch as fields of a request of remote-write 1.0. Their labels are encoded already.
-func (to *receiver) appendSeries(request []byte, b *series.Batch) []byte {
-	var one []byte
-	left := *b
-	for i := range b.Entries {
-		e := &b.Entries[i]
-		one = append(one[:0], e.Key...)
-		for _, s := range left.Samples[:e.Samples] {
-			one = protowire.AppendTag(one, seriesSamples, protowire.BytesType)
-			one = protowire.AppendVarint(one, uint64(1+8+1+protowire.SizeVarint(uint64(s.T))))
-			one = protowire.AppendTag(one, sampleValue, protowire.Fixed64Type)
-			one = binary.LittleEndian.AppendUint64(one, math.Float64bits(s.V))
-			one = protowire.AppendTag(one, sampleTime, protowire.VarintType)
-			one = protowire.AppendVarint(one, uint64(s.T))
-		}
-		if to.exemplars {
-			for _, x := range left.Exemplars[:e.Exemplars] {
-				one = appendMessage(one, seriesExemplars, &prompb.Exemplar{Labels: prompb.FromLabels(x.Labels, nil), Value: x.V, Timestamp: x.T})
-			}
-		}
-		if to.histograms {
-			for _, h := range left.Histograms[:e.Histograms] {
-				var m prompb.Histogram
-				if h.H != nil {
-					m = prompb.FromIntHistogram(h.T, h.H)
-				} else {
-					m = prompb.FromFloatHistogram(h.T, h.FH)
-				}
-				one = appendMessage(one, seriesHistograms, &m)
-			}
-		}
-		left.Samples, left.Histograms, left.Exemplars = left.Samples[e.Samples:], left.Histograms[e.Histograms:], left.Exemplars[e.Exemplars:]
-		if len(one) > len(e.Key) {
-			request = protowire.AppendBytes(protowire.AppendTag(request, requestSeries, protowire.BytesType), one)
-		}
-	}
-	return request
-}
-
-// appendMessage appends a message as a field.
-func appendMessage(to []byte, field protowire.Number, m interface{ Marshal() ([]byte, error) }) []byte {
-	text, err := m.Marshal()
-	if err != nil {
-		panic("BUG: " + err.Error()) // Generated code of plain fields has no errors.
-	}
-	return protowire.AppendBytes(protowire.AppendTag(to, field, protowire.BytesType), text)
-}
-
-// metadataTold is which metadata a receiver has: senders repeat it with each sample.
-type metadataTold struct {
-	mu    sync.Mutex
-	known map[series.Tenant]map[string]series.Metadata // By metric.
-	since time.Time
-}
-
-// append appends what is new as fields of a request, and once in every all.
-func (m *metadataTold) append(request []byte, t series.Tenant, list []series.Metadata, every time.Duration) []byte {
-	if len(list) == 0 || every == 0 {
-		return request
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if now := time.Now(); m.known == nil || now.Sub(m.since) >= every {
-		m.known, m.since = map[series.Tenant]map[string]series.Metadata{}, now
-	}
-	if m.known[t] == nil {
-		m.known[t] = map[string]series.Metadata{}
-	}
-	for _, x := range list {
-		if m.known[t][x.Metric] == x {
-			continue
-		}
-		m.known[t][x.Metric] = x
-		request = appendMessage(request, requestMetadata, &prompb.MetricMetadata{
-			MetricFamilyName: x.Metric, Type: prompb.FromMetadataType(model.MetricType(x.Type)), Help: x.Help, Unit: x.Unit,
-		})
-	}
-	return request
+	l.last = time.Now()
+	return true
 }

@@ -102,7 +102,7 @@ func (n *node) configurePipeline(c config.Config) error {
 func (n *node) openForwarder() (*remote.Forwarder, error) {
 	o := remote.ForwardOptions{
 		Receivers: n.cfg.Forward.RemoteWrite, Dir: filepath.Join(n.options.DataDir, "forward"), MaxBytes: int64(n.cfg.Forward.MaxQueue),
-		Registerer: n.registry, Logger: n.log,
+		ExcludeImports: n.cfg.Forward.ExcludeImports, Registerer: n.registry, Logger: n.log,
 	}
 	if n.gate.Mode != access.Off {
 		o.TenantHeader = access.TenantHeader

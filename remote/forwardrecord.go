@@ -1,0 +1,273 @@
+package remote
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/golang/snappy"
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
+	"github.com/prometheus/prometheus/prompb"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"herringbone/storage/series"
+)
+
+// payload is an uncompressed remote-write 1.0 request. Concatenated bodies are a valid request too.
+type payload struct {
+	body    []byte
+	samples int // Including histograms.
+}
+
+// encodeRecord returns a queue record; see FORMAT.md.
+func encodeRecord(t series.Tenant, p payload) []byte {
+	record := binary.AppendUvarint(nil, uint64(len(t)))
+	record = append(record, t...)
+	record = binary.AppendUvarint(record, uint64(p.samples))
+	return append(record, snappy.Encode(nil, p.body)...)
+}
+
+func decodeRecord(record []byte) (series.Tenant, payload, error) {
+	name, i := lengthPrefixed(record, 0)
+	var samples uint64
+	if i > 0 {
+		samples, i = uvarint(record, i)
+	}
+	if i == 0 {
+		return "", payload{}, series.Errorf(series.ErrCorrupt, "the record header is truncated")
+	}
+	t, err := series.ParseTenant(string(name))
+	var body []byte
+	if err == nil {
+		body, err = snappy.Decode(nil, record[i:])
+	}
+	if err != nil {
+		return "", payload{}, series.Errorf(series.ErrCorrupt, "decode record: %v", err)
+	}
+	return t, payload{body, int(samples)}, nil
+}
+
+// Field numbers in prompb/types.proto and prompb/remote.proto.
+const (
+	requestSeries, requestMetadata                   = 1, 3
+	seriesSamples, seriesExemplars, seriesHistograms = 2, 3, 4
+	sampleValue, sampleTime                          = 1, 2
+)
+
+// recordEncoder cuts one batch into records, each of which fits in one request.
+type recordEncoder struct {
+	*receiver
+	tenant  series.Tenant
+	minTime int64
+	records [][]byte
+	current payload
+	key     []byte // The labels of the current series, sorted.
+	series  []byte // Its fields that are not in current yet.
+	scratch labels.ScratchBuilder
+}
+
+// encode returns the queue records for a batch.
+func (to *receiver) encode(t series.Tenant, b *series.Batch) [][]byte {
+	e := recordEncoder{receiver: to, tenant: t, minTime: to.oldestAllowed()}
+	rest := *b
+	for _, entry := range b.Entries {
+		if e.setLabels(entry.Key) {
+			e.addSeries(rest.Samples[:entry.Samples], rest.Histograms[:entry.Histograms], rest.Exemplars[:entry.Exemplars])
+		}
+		rest.Samples, rest.Histograms, rest.Exemplars = rest.Samples[entry.Samples:], rest.Histograms[entry.Histograms:], rest.Exemplars[entry.Exemplars:]
+	}
+	e.endRecord()
+	for _, m := range to.sentMetadata.changed(t, b.Metadata, to.metadataInterval) {
+		e.current.body = appendMessage(e.current.body, requestMetadata, &prompb.MetricMetadata{
+			MetricFamilyName: m.Metric, Type: prompb.FromMetadataType(model.MetricType(m.Type)), Help: m.Help, Unit: m.Unit,
+		})
+		e.added(0)
+	}
+	e.endRecord()
+	return e.records
+}
+
+// setLabels applies write_relabel_configs, sorts the labels as remote write requires, and reports whether the series is
+// to be sent.
+func (e *recordEncoder) setLabels(key []byte) bool {
+	ls, err := series.ParseKey(key, &e.scratch, series.Limits{})
+	if err != nil {
+		return false // The store has rejected it too.
+	}
+	if len(e.rules) > 0 {
+		b := labels.NewBuilder(ls)
+		if !relabel.ProcessBuilder(b, e.rules...) {
+			return false
+		}
+		ls = b.Labels()
+	}
+	e.key = series.AppendKey(e.key[:0], ls)
+	return !ls.IsEmpty()
+}
+
+func (e *recordEncoder) addSeries(samples []series.Sample, histograms []series.Histogram, exemplars []series.Exemplar) {
+	for _, s := range samples {
+		if e.tooOld(s.T) {
+			continue
+		}
+		e.series = protowire.AppendTag(e.series, seriesSamples, protowire.BytesType)
+		e.series = protowire.AppendVarint(e.series, uint64(1+8+1+protowire.SizeVarint(uint64(s.T))))
+		e.series = protowire.AppendFixed64(protowire.AppendTag(e.series, sampleValue, protowire.Fixed64Type), math.Float64bits(s.V))
+		e.series = protowire.AppendVarint(protowire.AppendTag(e.series, sampleTime, protowire.VarintType), uint64(s.T))
+		e.added(1)
+	}
+	for _, h := range histograms {
+		if !e.histograms || e.tooOld(h.T) {
+			continue
+		}
+		var m prompb.Histogram
+		if h.H != nil {
+			m = prompb.FromIntHistogram(h.T, h.H)
+		} else {
+			m = prompb.FromFloatHistogram(h.T, h.FH)
+		}
+		e.series = appendMessage(e.series, seriesHistograms, &m)
+		e.added(1)
+	}
+	for _, x := range exemplars {
+		if e.exemplars && x.T >= e.minTime {
+			e.series = appendMessage(e.series, seriesExemplars, &prompb.Exemplar{Labels: prompb.FromLabels(x.Labels, nil), Value: x.V, Timestamp: x.T})
+			e.added(0)
+		}
+	}
+	e.endSeries()
+}
+
+// tooOld reports whether a sample is past sample_age_limit, and counts it if so.
+func (e *recordEncoder) tooOld(t int64) bool {
+	if t < e.minTime {
+		e.expired.Inc()
+	}
+	return t < e.minTime
+}
+
+// added ends the record if it has become full.
+func (e *recordEncoder) added(samples int) {
+	if e.current.samples += samples; e.current.samples >= e.maxSamples || len(e.current.body)+len(e.series) >= maxRequestBytes {
+		e.endSeries()
+		e.endRecord()
+	}
+}
+
+func (e *recordEncoder) endSeries() {
+	if len(e.series) > 0 {
+		body := protowire.AppendTag(e.current.body, requestSeries, protowire.BytesType)
+		body = protowire.AppendVarint(body, uint64(len(e.key)+len(e.series)))
+		e.current.body, e.series = append(append(body, e.key...), e.series...), e.series[:0]
+	}
+}
+
+func (e *recordEncoder) endRecord() {
+	if len(e.current.body) > 0 {
+		e.records = append(e.records, encodeRecord(e.tenant, e.current))
+		e.current = payload{body: e.current.body[:0]}
+	}
+}
+
+// appendMessage appends a message as a field.
+func appendMessage(to []byte, field protowire.Number, m interface{ Marshal() ([]byte, error) }) []byte {
+	text, err := m.Marshal()
+	if err != nil {
+		panic("BUG: " + err.Error()) // Generated code cannot fail on plain fields.
+	}
+	return protowire.AppendBytes(protowire.AppendTag(to, field, protowire.BytesType), text)
+}
+
+// payloadOf encodes the parts of list whose timestamps pass keep.
+func payloadOf(list []prompb.TimeSeries, keep func(t int64) bool) (p payload) {
+	for _, ts := range list {
+		ts.Samples = slices.DeleteFunc(slices.Clone(ts.Samples), func(s prompb.Sample) bool { return !keep(s.Timestamp) })
+		ts.Histograms = slices.DeleteFunc(slices.Clone(ts.Histograms), func(h prompb.Histogram) bool { return !keep(h.Timestamp) })
+		ts.Exemplars = slices.DeleteFunc(slices.Clone(ts.Exemplars), func(x prompb.Exemplar) bool { return !keep(x.Timestamp) })
+		if samples := len(ts.Samples) + len(ts.Histograms); samples+len(ts.Exemplars) > 0 {
+			p.body, p.samples = appendMessage(p.body, requestSeries, &ts), p.samples+samples
+		}
+	}
+	return p
+}
+
+// decode returns the series of p and the sorted timestamps of their samples. A metadata record has neither.
+func (p payload) decode() (list []prompb.TimeSeries, times []int64) {
+	var r prompb.WriteRequest
+	if r.Unmarshal(p.body) != nil {
+		return nil, nil // It is sent as it is, and the receiver rejects it.
+	}
+	for _, ts := range r.Timeseries {
+		for _, s := range ts.Samples {
+			times = append(times, s.Timestamp)
+		}
+		for _, h := range ts.Histograms {
+			times = append(times, h.Timestamp)
+		}
+	}
+	slices.Sort(times)
+	return r.Timeseries, times
+}
+
+// since returns p without the samples before minTime.
+func (p payload) since(minTime int64) payload {
+	list, times := p.decode()
+	if len(times) == 0 || times[0] >= minTime {
+		return p
+	}
+	return payloadOf(list, func(t int64) bool { return t >= minTime })
+}
+
+// split cuts p in two, or returns nil if it cannot be cut. Receivers mostly reject samples for their age, so it cuts by
+// time if the samples form an older and a newer group, and otherwise by series.
+func (p payload) split() []payload {
+	list, times := p.decode()
+	if len(times) == 0 {
+		return nil
+	}
+	first, span := times[0], times[len(times)-1]-times[0]
+	grouped := span > time.Minute.Milliseconds() && !slices.ContainsFunc(times, func(t int64) bool { return t > first+span/4 && t < first+span/4*3 })
+	switch {
+	case len(list) > 1 && !grouped:
+		all := func(int64) bool { return true }
+		return []payload{payloadOf(list[:len(list)/2], all), payloadOf(list[len(list)/2:], all)}
+	case span > 0:
+		middle := first + span/2
+		return []payload{payloadOf(list, func(t int64) bool { return t <= middle }), payloadOf(list, func(t int64) bool { return t > middle })}
+	}
+	return nil
+}
+
+// sentMetadata remembers which metadata a receiver has, because clients repeat it in every request.
+type sentMetadata struct {
+	mu    sync.Mutex
+	known map[metadataKey]series.Metadata
+	since time.Time
+}
+
+type metadataKey struct {
+	tenant series.Tenant
+	metric string
+}
+
+// changed returns the entries of list that were not sent within the current interval. An interval of 0 sends none.
+func (m *sentMetadata) changed(t series.Tenant, list []series.Metadata, interval time.Duration) (out []series.Metadata) {
+	if len(list) == 0 || interval == 0 {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if now := time.Now(); m.known == nil || now.Sub(m.since) >= interval {
+		m.known, m.since = map[metadataKey]series.Metadata{}, now
+	}
+	for _, x := range list {
+		if key := (metadataKey{t, x.Metric}); m.known[key] != x {
+			m.known[key], out = x, append(out, x)
+		}
+	}
+	return out
+}
