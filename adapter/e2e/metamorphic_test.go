@@ -21,7 +21,7 @@ import (
 	"herringbone/storage/seed"
 )
 
-// TestMetamorphic: whatever is written, and in whatever order memory is flushed,
+// TestMetamorphic: whatever is written over whichever protocol, and in whatever order memory is flushed,
 // files are compacted, samples deleted and expired, files collected and the node
 // killed, PromQL and SQL answer what a flat model of the writes and deletes says.
 //
@@ -42,6 +42,7 @@ func TestMetamorphic(t *testing.T) {
 const historyConfig = `
 storage:
   memory_per_generation: 1MiB
+  retention: 3650d
   retention_rules:
     - {match: '{__name__="debug"}', keep: 20d}
     - {match: '{__name__="gauge", host="h3"}', keep: 30d}
@@ -73,11 +74,13 @@ type history struct {
 	rng  *rand.Rand
 	from int64 // Milliseconds; samples are in the historyDays after it.
 	log  []string
+
+	outcomes map[string]int // Of the samples sent since the node started: see predict.
 }
 
 // newHistory begins one; more is added to the configuration.
 func newHistory(t *testing.T, seed uint64, more string) *history {
-	n := newNode(t, historyConfig+more)
+	n := newNode(t, historyConfig+historyWriteConfig+more)
 	from := time.Now().Add(-historyDays * 24 * time.Hour).Truncate(time.Hour)
 	h := &history{runningNode: n, model: newModel(), rng: rand.New(rand.NewPCG(seed, 1)), from: from.UnixMilli()}
 	t.Cleanup(func() {
@@ -105,6 +108,7 @@ var historySteps = []func(*history){
 func (h *history) run() {
 	for range 20 + h.rng.IntN(20) {
 		historySteps[h.rng.IntN(len(historySteps))](h)
+		h.checkCounts()
 		h.checkSamples()
 		h.checkPanels()
 		switch h.rng.IntN(4) {
@@ -136,29 +140,13 @@ func (h *history) run() {
 // historyMetrics are the tables, each with some series that differ by host.
 var historyMetrics = []string{"gauge", "requests_total", "hist", "debug", "odd"}
 
-// send writes one request: new, late and repeated samples.
-func (h *history) send() {
-	var list []sent
-	for _, metric := range historyMetrics {
-		for host := range 4 {
-			if h.rng.IntN(3) == 0 {
-				list = append(list, sent{labels: h.series(metric, host), points: h.points(metric)})
-			}
-		}
-	}
-	h.runningNode.mustSend(protocolTwo, list)
-	h.model.write(list)
-	n := 0
-	for _, s := range list {
-		n += len(s.points)
-	}
-	h.note("write %d samples of %d series", n, len(list))
-}
-
 func (h *history) series(metric string, host int) labels.Labels {
 	l := map[string]string{"__name__": metric, "host": fmt.Sprintf("h%d", host)}
 	if host%2 == 1 {
 		l["job"] = "a"
+	}
+	if host >= 2 {
+		l["cluster"] = "eu" // Scraped by an HA pair.
 	}
 	return labels.FromMap(l)
 }
@@ -255,6 +243,7 @@ func (h *history) startUp() {
 		}
 		return err
 	})
+	h.elect()
 }
 
 // span is a random range of time: mostly days, sometimes everything.
