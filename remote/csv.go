@@ -175,25 +175,53 @@ func anyTime(text string) (int64, error) {
 	return 0, fmt.Errorf("%.40q is not a time such as 2026-01-31T12:00:00Z or a Unix timestamp; specify other layouts with the format parameter, for example 1:time:custom:01/02/2006", text)
 }
 
-// cut ends a piece behind a line break that is not in quotes.
+// cut ends a piece after its last complete record.
 func (c *csvLines) cut(piece []byte) int {
-	quotes := bytes.Count(piece, []byte{'"'})
-	for n := len(piece); n > 0; {
-		at := bytes.LastIndexByte(piece[:n], '\n')
-		if at < 0 {
-			break
-		}
-		if quotes -= bytes.Count(piece[at:n], []byte{'"'}); quotes%2 == 0 {
-			return at + 1
-		}
-		n = at
-	}
-	return 0
+	end, _ := c.scan(piece)
+	return end
 }
 
-func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error {
+// scan finds the end of the last complete record and the largest number of fields in any record, without allocating. It
+// treats quotes as csv.Reader does with LazyQuotes: they only count at the start and at the end of a field.
+func (c *csvLines) scan(piece []byte) (end, maxFields int) {
 	if c.comma == 0 {
 		c.comma = delimiterOf(piece)
+	}
+	fields, fieldStart, quoted := 1, 0, false
+	for i := 0; i < len(piece); i++ {
+		switch b := piece[i]; {
+		case b == '"' && !quoted:
+			quoted = i == fieldStart
+		case b == '"':
+			rest := piece[i+1:]
+			if bytes.HasPrefix(rest, []byte{'"'}) {
+				i++
+			} else if len(rest) > 0 && (rest[0] == c.comma || rest[0] == '\n') || bytes.HasPrefix(rest, []byte("\r\n")) {
+				quoted = false
+			}
+		case quoted:
+		case b == c.comma:
+			fields, fieldStart = fields+1, i+1
+		case b == '\n':
+			end, maxFields, fields, fieldStart = i+1, max(maxFields, fields), 1, i+1
+		}
+	}
+	return end, max(maxFields, fields)
+}
+
+const (
+	// maxCSVFields bounds a record, because a field of one byte takes csvFieldBytes of memory.
+	maxCSVFields  = 100_000
+	csvFieldBytes = 256
+)
+
+func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error {
+	_, fields := c.scan(piece)
+	if fields > maxCSVFields {
+		return refuse(http.StatusRequestEntityTooLarge, "a row at or after line %d has %d columns, the limit is %d", first, fields, maxCSVFields)
+	}
+	if err := d.reserve(csvFieldBytes * int64(max(fields, len(c.columns)))); err != nil {
+		return err
 	}
 	if c.columns == nil {
 		if err := c.findColumns(piece); err != nil {

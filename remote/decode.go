@@ -461,6 +461,8 @@ type symbols struct {
 
 type span struct{ from, to uint32 }
 
+const spanBytes = 8
+
 func (s *symbols) reset(body []byte) { s.body, s.spans = body, s.spans[:0] }
 
 func (s *symbols) add(from, to int) { s.spans = append(s.spans, span{uint32(from), uint32(to)}) }

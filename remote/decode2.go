@@ -57,6 +57,9 @@ func (d *decoder) tableTwo(body []byte) error {
 				return malformed("remote-write 2.0 request")
 			}
 			if tag == tagTwoSymbol {
+				if err := d.charge(spanBytes); err != nil {
+					return err
+				}
 				d.symbols.add(next-len(field), next)
 			}
 			i = next
@@ -206,6 +209,12 @@ func (d *decoder) writeOut(refs []byte) error {
 	l := &d.last
 	same := l.valid && bytes.Equal(refs, l.refs)
 	if !same {
+		if len(refs) > cap(d.refs) { // A reference of one byte takes four in d.refs.
+			if err := d.charge(4 * int64(len(refs))); err != nil {
+				return err
+			}
+			d.refs = make([]uint32, 0, len(refs))
+		}
 		*l = writtenSeries{valid: true, refs: append(l.refs[:0], refs...)}
 		var ok bool
 		if l.size, ok, l.err = d.parseRefs(refs); !ok {

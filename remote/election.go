@@ -73,8 +73,8 @@ type election struct {
 }
 
 // vote returns the role of a replica that has just sent samples. overloaded is when a request of the tenant was last
-// turned away unread; hasAfter reports whether the request has samples after a timestamp.
-func (e *election) vote(ctx context.Context, replica string, timeout time.Duration, overloaded time.Time, hasAfter func(int64) bool) haRole {
+// turned away unread; newest returns the latest timestamp of the request.
+func (e *election) vote(ctx context.Context, replica string, timeout time.Duration, overloaded time.Time, newest func() int64) haRole {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now, interval := time.Now(), syncInterval(timeout)
@@ -97,7 +97,7 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 	e.overdue = now.Sub(e.renewed) >= maxSilence(timeout)
 	mayBeRejected := overloaded.After(e.stored) && now.Sub(overloaded) < interval
 	// After an outage the elected replica may never return. It cannot have sent what is newer than its last write.
-	if e.failing || mayBeRejected || e.overdue && hasAfter(e.renewed.UnixMilli()) {
+	if e.failing || mayBeRejected || e.overdue && newest() > e.renewed.UnixMilli() {
 		return roleWaiting
 	}
 	return roleStandby

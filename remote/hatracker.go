@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -169,7 +168,7 @@ func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haD
 	if e == nil {
 		return haDecision{rejected, series.ReasonLimit, fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", maxClusters, o.ClusterLabel)}
 	}
-	switch e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, func(t int64) bool { return hasSampleAfter(w.Batch, t) }) {
+	switch e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, w.newestTimestamp) {
 	case roleElected:
 		w.elected = append(w.elected, candidacy{e, s.replica})
 		return haDecision{fate: kept}
@@ -183,9 +182,18 @@ func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haD
 	return haDecision{fate: dropped}
 }
 
-func hasSampleAfter(b *series.Batch, t int64) bool {
-	return slices.ContainsFunc(b.Samples, func(s series.Sample) bool { return s.T > t }) ||
-		slices.ContainsFunc(b.Histograms, func(h series.Histogram) bool { return h.T > t })
+// newestTimestamp returns the latest timestamp of the caller's batch.
+func (w *pendingWrite) newestTimestamp() int64 {
+	if w.newest == 0 {
+		w.newest = 1 // Older timestamps make no difference to an election.
+		for _, s := range w.Batch.Samples {
+			w.newest = max(w.newest, s.T)
+		}
+		for _, h := range w.Batch.Histograms {
+			w.newest = max(w.newest, h.T)
+		}
+	}
+	return w.newest
 }
 
 // finish records whether the write of an elected replica succeeded.

@@ -26,6 +26,7 @@ type pendingWrite struct {
 	keys                        arena   // Keys that stages have rewritten.
 	builder                     labels.ScratchBuilder
 
+	newest   int64          // See newestTimestamp; 0 until it is needed.
 	elected  []candidacy    // The elections that this write comes from the winner of.
 	uncached []uncachedEdit // Relabelling results that are cached if the write succeeds.
 }
@@ -58,7 +59,8 @@ func (w *pendingWrite) reset() {
 	clear(w.elected)
 	clear(w.uncached)
 	w.elected, w.uncached = w.elected[:0], w.uncached[:0]
-	w.Write, w.settings, w.batch, w.result, w.bytes, w.deferred = Write{}, nil, nil, series.Written{}, 0, nil
+	w.Write, w.settings, w.batch, w.result, w.deferred = Write{}, nil, nil, series.Written{}, nil
+	w.bytes, w.newest = 0, 0
 }
 
 func (w *pendingWrite) size() int {

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"herringbone/storage/limits"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -81,6 +82,51 @@ func TestCSVChecksLabelsFirst(t *testing.T) {
 	w := sendTo(testHandler(t, o), "/api/v1/import/csv", "", "", []byte(wideCSV(2000, 2000, 1)))
 	if w.Code != 400 || store.batches != 0 || !strings.Contains(w.Body.String(), "2000 invalid_labels (for example line 2: 2001 labels") {
 		t.Errorf("status %d, %d batches: %s", w.Code, store.batches, w.Body)
+	}
+}
+
+// Columns and labels are counted before a parser allocates memory for each of them.
+func TestImportsCountBeforeParsing(t *testing.T) {
+	h := testHandler(t, testOptions(&tally{}))
+	for name, tt := range map[string]struct{ path, body string }{
+		"columns":              {"/csv", "time" + strings.Repeat(",", 3<<20)},
+		"columns across lines": {"/csv", "time" + strings.Repeat(",,,,,,,,,,,\"\n\"", 200_000)},
+		"labels":               {"/prometheus", "m{" + strings.Repeat(`a="",`, maxTextLabels+1) + "} 1"},
+	} {
+		var w *httptest.ResponseRecorder
+		body := []byte(tt.body)
+		if n := allocated(func() { w = sendTo(h, "/api/v1/import"+tt.path, "", "", body) }); w.Code != 413 || n > 10*uint64(len(body)) {
+			t.Errorf("%s: %d bytes allocate %d; status %d: %.200s", name, len(body), n, w.Code, w.Body)
+		}
+	}
+	if got := labelsBound([]byte("m{a=\"1\"} 1\nm{a=\"\n\",b=\"\n\",c=\"\n\"} 1\n")); got < 3 {
+		t.Errorf("a series with 3 labels on several lines is bounded by %d", got)
+	}
+}
+
+// csvLines.scan agrees with the CSV reader about where records end and how many fields they have.
+func TestCSVScan(t *testing.T) {
+	rng := seed.Rand(t)
+	for range 5000 {
+		text := []byte(repeatLines(rng.IntN(20), func(int) string { return []string{"a", ",", `"`, "\n", "\r\n"}[rng.IntN(5)] }))
+		c := &csvLines{comma: ','}
+		end, fields := c.scan(text)
+		read := func(b []byte) [][]string {
+			r := c.reader(b)
+			r.ReuseRecord = false
+			all, err := r.ReadAll()
+			if err != nil {
+				t.Fatal(err)
+			}
+			return all
+		}
+		whole, most := read(text), 1
+		for _, record := range whole {
+			most = max(most, len(record))
+		}
+		if parts := append(read(text[:end]), read(text[end:])...); most != fields || !slices.EqualFunc(whole, parts, slices.Equal) {
+			t.Fatalf("%q: cut at %d with %d fields; whole %q, in parts %q", text, end, fields, whole, parts)
+		}
 	}
 }
 

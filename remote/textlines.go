@@ -67,7 +67,34 @@ func (t *textLines) cut(piece []byte) int {
 // withFraction finds a time in seconds, as only OpenMetrics has them.
 var withFraction = regexp.MustCompile(`(?m)^[^#\n]*[ }][^ \n]+ [0-9]+\.[0-9]+\r?$`)
 
+const (
+	// maxTextLabels bounds the labels of a line, each of which takes textLabelBytes in the parser. The configured limit
+	// applies afterwards, to each series on its own.
+	maxTextLabels  = 1 << 20
+	textLabelBytes = 128
+)
+
+// labelsBound returns an upper bound for the number of labels of any series in a piece.
+func labelsBound(piece []byte) (most int) {
+	count := func(b []byte, c byte) int { return bytes.Count(b, []byte{c}) }
+	for rest := piece; len(rest) > 0; {
+		line, next, _ := bytes.Cut(rest, []byte("\n"))
+		if !bytes.HasPrefix(line, []byte("#")) && (count(line, '"')%2 != 0 || bytes.Contains(line, []byte(`\"`))) {
+			return max(most, count(rest, '=')) // The parser lets a label value continue on the next line.
+		}
+		most, rest = max(most, count(line, '=')), next
+	}
+	return most
+}
+
 func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error {
+	bound := labelsBound(piece)
+	if bound > maxTextLabels {
+		return refuse(http.StatusRequestEntityTooLarge, "a series at or after line %d has more than %d labels", first, maxTextLabels)
+	}
+	if err := d.reserve(textLabelBytes * int64(bound)); err != nil {
+		return err
+	}
 	if t.media == "" {
 		t.media = "text/plain"
 		if bytes.Contains(piece, endOfMetrics) || withFraction.Match(piece[:min(len(piece), 64<<10)]) {
