@@ -345,7 +345,7 @@ type RemoteWriteConfig struct {
 	// Maximum size of a compressed request body. Larger requests fail with 413. Must be greater than 0.
 	MaxBody Size `yaml:"max_body"`
 	// Maximum size of a request body after decompression. The declared size is checked before memory is
-	// allocated. Larger requests fail with 400. Must be greater than 0.
+	// allocated. Larger requests fail with 413. Must be greater than 0.
 	MaxDecodedBody Size `yaml:"max_decoded_body" rare:"yes"`
 	// Maximum number of write requests processed concurrently.
 	MaxRequestsInFlight int `yaml:"max_requests_in_flight" rare:"yes"`
