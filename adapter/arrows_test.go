@@ -23,7 +23,7 @@ var order = []string{
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
 	"storage/block/encoding", "storage/block", "storage/catalog", "storage/wal",
-	"storage/head", "storage/backup", "storage", "storage/rebuild",
+	"storage/head", "storage", "storage/backup", "storage/rebuild",
 	// Services.
 	"remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",

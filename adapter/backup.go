@@ -1,14 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,64 +17,70 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/prometheus/common/model"
 	"golang.org/x/sys/unix"
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
 	"herringbone/storage/backup"
-	"herringbone/storage/bucket"
-	"herringbone/storage/series"
+	"herringbone/storage/human"
 )
 
-// backupCommands are backup and restore, with what their flags say.
+// backupCommands are the backup and restore commands, and the values of their flags.
 type backupCommands struct {
 	create, list, verify, restore *kingpin.CmdClause
 
-	from     string // List, verify and restore: where the backup is.
-	to       string // Create: the same. Restore: the new data directory.
-	endpoint string // Of an object store that is not Amazon's, Microsoft's or Google's.
-	at       string
-	days     bool
+	from     string // The backup location, for list, verify and restore.
+	to       string // The backup location for create, or the data directory for restore.
+	endpoint string
 	node     connection
 
-	selection        // Restore: only these samples, into a running node.
-	tenant    string // Of these.
+	keep     string
+	checksum bool
+
+	at, ambiguousWAL  string
+	days, skipDamaged bool
+
+	selection // Of a partial restore.
+	tenant    string
 }
 
 func (b *backupCommands) register(app *kingpin.Application) {
-	const places = "s3://bucket/prefix, azure://container/prefix, gs://bucket/prefix or a directory"
-	c := app.Command("backup", "Back up a running node or cluster, list backups and verify them.")
-	b.create = c.Command("create", "Copy what the backup lacks and add a point in time. No write stops.").Default()
-	b.create.Flag("to", "Where the backup is kept: "+places+". Default: backup.to of --config.file.").PlaceHolder("PLACE").StringVar(&b.to)
+	const location = "Backup location: s3://bucket/prefix, azure://container/prefix, gs://bucket/prefix or a directory. Default: backup.to in --config.file."
+	c := app.Command("backup", "Create, list and verify backups.")
+	b.create = c.Command("create", "Create a restore point of a running node or cluster. Only new or damaged files are copied, and writes are not blocked.").Default()
+	b.create.Flag("to", location).PlaceHolder("LOCATION").StringVar(&b.to)
+	b.create.Flag("keep", "After the backup, remove restore points older than this, e.g. 30d, and thin out the rest as continuous backup does. Default: remove nothing.").PlaceHolder("DURATION").StringVar(&b.keep)
+	b.create.Flag("checksum", "Read back every file that is already in the backup, and replace corrupt copies. By default, only missing, truncated and modified files are detected.").BoolVar(&b.checksum)
 	b.node.register(b.create)
-	b.list = c.Command("list", "List the points in time to which a store can be restored.")
-	b.verify = c.Command("verify", "Read everything that a restore needs, and compare it with its checksums. Exits 1 if something is missing or damaged.")
-	b.restore = app.Command("restore", "Make a store of a backup: in an empty directory, or where --config.file says that catalog and files are. Can be repeated after an interruption. "+
-		"With --match or --tenant, only these samples are brought back, to the running node at --url.")
-	b.restore.Flag("to", "The new data directory. Default: --data.dir; with --match or --tenant, a temporary one.").PlaceHolder("DIR").StringVar(&b.to)
+	b.list = c.Command("list", "List the restore points of a backup.")
+	b.verify = c.Command("verify", "Check that a restore point can be restored, by reading all of it. Exits with status 1 if anything is missing or corrupt.")
+	b.restore = app.Command("restore", "Restore a backup into an empty data directory, and into the empty catalog and bucket set in --config.file. Run it again to resume after an interruption. "+
+		"With --match or --tenant, write only the selected series to the running node at --url.")
+	b.restore.Flag("to", "Data directory to restore into. Default: --data.dir. With --match or --tenant, the directory for temporary files.").PlaceHolder("DIR").StringVar(&b.to)
 	b.selection.register(b.restore)
-	b.restore.Flag("tenant", "The tenant whose samples are brought back. That of the running node is named by --header or a token. Default: default.").PlaceHolder("NAME").StringVar(&b.tenant)
+	b.restore.Flag("tenant", "Tenant in the backup whose series are restored. Set the receiving tenant with --header or a token. Default: default.").PlaceHolder("NAME").StringVar(&b.tenant)
 	b.node.register(b.restore)
 	for _, cmd := range []*kingpin.CmdClause{b.list, b.verify, b.restore} {
-		cmd.Flag("from", "Where the backup is: "+places+". Default: backup.to of --config.file.").PlaceHolder("PLACE").StringVar(&b.from)
+		cmd.Flag("from", location).PlaceHolder("LOCATION").StringVar(&b.from)
 	}
 	for _, cmd := range []*kingpin.CmdClause{b.verify, b.restore} {
-		cmd.Flag("at", "Time as 2026-01-31T12:00:00Z: the last point up to then is taken. Default: the newest.").PlaceHolder("TIME").StringVar(&b.at)
+		cmd.Flag("at", "Use the last restore point at or before this time, e.g. 2026-01-31T12:00:00Z. Default: the newest restore point.").PlaceHolder("TIME").StringVar(&b.at)
+		cmd.Flag("ambiguous-wal", "For restore points written by version 0.3.0: whether to skip or replay WAL segments that may predate an earlier restore or migration. Default: fail.").
+			PlaceHolder("skip|replay").EnumVar(&b.ambiguousWAL, backup.SkipAmbiguous, backup.ReplayAmbiguous)
 	}
-	b.restore.Flag("days", "Print the number of samples of each day.").BoolVar(&b.days)
+	b.restore.Flag("days", "Print the number of raw samples restored per day.").BoolVar(&b.days)
+	b.restore.Flag("skip-damaged", "Restore everything that is intact even if objects are missing or corrupt. The command lists them and exits with status 1.").BoolVar(&b.skipDamaged)
 	for _, cmd := range []*kingpin.CmdClause{b.create, b.list, b.verify, b.restore} {
-		cmd.Flag("endpoint", "URL of the object store, if it is not that of its cloud. Credentials are those of the section bucket, or of the environment.").PlaceHolder("URL").StringVar(&b.endpoint)
+		cmd.Flag("endpoint", "Custom endpoint of the object store that holds the backup. Credentials come from the bucket block or the environment.").PlaceHolder("URL").StringVar(&b.endpoint)
 	}
 }
 
-// config is the configuration with the backup that the flags name.
-func (b *backupCommands) config(cfg config.Config, place string) (config.Config, error) {
-	if place != "" {
-		cfg.Backup.To = place
-	}
-	if cfg.Backup.To == "" {
-		return cfg, errors.New("name the place of the backup: with --to or --from, or as backup.to in --config.file")
+// config returns the configuration with the backup location that the flags specify.
+func (b *backupCommands) config(cfg config.Config, location string) (config.Config, error) {
+	if cfg.Backup.To = cmp.Or(location, cfg.Backup.To); cfg.Backup.To == "" {
+		return cfg, errors.New("no backup location: set --to (backup create), --from (other commands), or backup.to in --config.file")
 	}
 	if b.endpoint != "" {
 		store := cfg.BackupBucket()
@@ -83,243 +90,158 @@ func (b *backupCommands) config(cfg config.Config, place string) (config.Config,
 	return cfg, cfg.Validate()
 }
 
-func (b *backupCommands) time() (time.Time, error) {
-	if b.at == "" {
-		return time.Time{}, nil
+func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdout io.Writer) (err error) {
+	if cfg, err = b.config(cfg, b.to); err != nil {
+		return err
 	}
-	t, err := time.Parse(time.RFC3339, b.at)
-	if err != nil {
-		return t, fmt.Errorf("--at %q is not a time as 2026-01-31T12:00:00Z", b.at)
+	keep, err := model.ParseDuration(cmp.Or(b.keep, "1h"))
+	if err != nil || time.Duration(keep) < time.Hour {
+		return fmt.Errorf("invalid --keep %q: expected a duration of at least 1h, e.g. 30d", b.keep)
 	}
-	return t, nil
-}
-
-// runCreate makes a point of what a running node has.
-func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdout io.Writer) error {
-	cfg, err := b.config(cfg, b.to)
+	base, err := url.Parse(b.node.url)
+	if err != nil || base.Host == "" {
+		return fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", b.node.url)
+	}
+	if cfg.Backup.Directory() {
+		if err := checkOutsideDataDir(cfg.Backup.To); err != nil {
+			return err
+		}
+	}
+	to, closeBucket, err := node.OpenBackup(cfg, "")
 	if err != nil {
 		return err
 	}
-	from, err := newRemoteStore(b.node)
-	if err != nil {
-		return err
-	}
-	to, closed, err := node.OpenBackup(cfg, "")
-	if err != nil {
-		return err
-	}
-	makeWay()
-	run := backup.New(backup.Source{Files: from, Export: from.Export}, to, nil)
+	defer func() { err = errors.Join(err, closeBucket()) }()
+	lowerPriority()
+	run := &backup.Backup{From: backup.Remote(base, b.node.authorize), To: to, Checksum: b.checksum}
 	shown := terminal.Show(os.Stderr, "backup", run.Of)
-	p, err := run.Run(ctx, 0)
+	p, err := run.Run(ctx)
 	shown()
-	if err := errors.Join(err, closed()); err != nil {
-		return err
+	if err != nil {
+		return fmt.Errorf("back up to %s: %w", cfg.Backup.To, err)
 	}
-	fmt.Fprintf(stdout, "Backed up to %s as of %s: %d files of %d bytes, %d of them copied now.\n", cfg.Backup.To, p.Time.Format(time.RFC3339), p.Files, p.Bytes, run.Copied())
-	return leftOut(p, stdout)
+	fmt.Fprintf(stdout, "Created restore point %s in %s: %s, %s (%s new).\n",
+		p.Time.Format(backup.TimeLayout), cfg.Backup.To, human.Count(p.Files, "file"), human.Bytes(p.Bytes), human.Bytes(run.Copied()))
+	if b.keep != "" {
+		if err := run.Expire(ctx, time.Duration(keep)); err != nil {
+			return fmt.Errorf("remove expired restore points: %w", err)
+		}
+	}
+	return printFindings(stdout, "left out of the backup: ", slices.Sorted(maps.Values(p.Left)))
 }
 
-// makeWay lets other processes go first where all want the processor: the node that is backed up may be on this machine.
-func makeWay() {
-	threads, err := os.ReadDir("/proc/self/task") // Those to come inherit it. Elsewhere than on Linux there is none.
+// checkOutsideDataDir returns an error if a backup directory is in the data directory of any node.
+func checkOutsideDataDir(location string) error {
+	dir, err := filepath.Abs(location)
+	for ; err == nil && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if node.IsDataDir(dir) {
+			return fmt.Errorf("the backup location %s is inside the data directory %s: use a separate directory, preferably on another disk", location, dir)
+		}
+	}
+	return err
+}
+
+// lowerPriority yields the CPU to the node that is backed up, which may run on this machine.
+func lowerPriority() {
+	threads, err := os.ReadDir("/proc/self/task") // Linux only. New threads inherit the priority.
 	if err != nil {
 		return
 	}
 	for _, t := range threads {
 		if id, err := strconv.Atoi(t.Name()); err == nil {
-			_ = unix.Setpriority(unix.PRIO_PROCESS, id, 10) // Without it the backup runs as well.
+			_ = unix.Setpriority(unix.PRIO_PROCESS, id, 10) // The backup works without it.
 		}
 	}
 }
 
-// leftOut says what is not in a backup. It returns errFindings if there is something.
-func leftOut(p backup.Point, stdout io.Writer) error {
-	for _, name := range slices.Sorted(maps.Keys(p.Left)) {
-		fmt.Fprintf(stdout, "left out: %s\n", p.Left[name])
+// printFindings prints one line per finding, and returns errFindings if there are any.
+func printFindings(stdout io.Writer, prefix string, findings []string) error {
+	for _, text := range findings {
+		fmt.Fprintln(stdout, prefix+text)
 	}
-	if len(p.Left) > 0 {
+	if len(findings) > 0 {
 		return errFindings
 	}
 	return nil
 }
 
 func (b *backupCommands) runList(ctx context.Context, cfg config.Config, stdout io.Writer) (err error) {
-	from, closed, err := b.open(cfg)
+	if cfg, err = b.config(cfg, b.from); err != nil {
+		return err
+	}
+	from, closeBucket, err := node.ReadBackup(cfg)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, closed()) }()
+	defer func() { err = errors.Join(err, closeBucket()) }()
 	all, err := backup.Points(ctx, from)
 	if err != nil {
 		return err
 	}
 	if len(all) == 0 {
-		return fmt.Errorf("there is no complete backup here: %w", backup.ErrNoPoint)
+		return backup.ErrNoPoint
 	}
+	var damaged []string
 	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "TIME\tFILES\tBYTES\tROWS\tLEFT OUT")
+	fmt.Fprintln(table, "TIME\tFILES\tSIZE\tROWS\tLEFT OUT\tWAL\tTIMELINE")
 	for _, p := range all {
-		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", p.Time.Format(time.RFC3339), p.Files, p.Bytes, p.Rows, len(p.Left))
+		wal, timeline := human.Bytes(p.WALBytes()), p.Timeline
+		switch {
+		case p.Damage != nil:
+			damaged = append(damaged, p.Damage.Error())
+			continue
+		case p.Legacy():
+			wal, timeline = "unknown", "none (0.3.0)"
+		}
+		fmt.Fprintf(table, "%s\t%d\t%s\t%d\t%d\t%s\t%s\n", p.Time.Format(backup.TimeLayout), p.Files, human.Bytes(p.Bytes), p.Rows, len(p.Left), wal, timeline)
 	}
-	return table.Flush()
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	return printFindings(stdout, "", damaged)
 }
 
-func (b *backupCommands) open(cfg config.Config) (from bucket.Bucket, closed func() error, err error) {
+// withSnapshot loads the selected restore point and calls do with it.
+func (b *backupCommands) withSnapshot(ctx context.Context, cfg config.Config, stdout io.Writer, do func(*backup.Snapshot) error) (err error) {
 	if cfg, err = b.config(cfg, b.from); err != nil {
-		return nil, nil, err
-	}
-	return node.ReadBackup(cfg)
-}
-
-func (b *backupCommands) runVerify(ctx context.Context, cfg config.Config, stdout io.Writer) (err error) {
-	from, closed, err := b.open(cfg)
-	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, closed()) }()
-	at, err := b.time()
-	if err != nil {
-		return err
-	}
-	p, err := backup.Find(ctx, from, at)
-	if err != nil {
-		return err
-	}
-	var progress backup.Progress
-	shown := terminal.Show(os.Stderr, "backup verify", progress.Of)
-	found, err := backup.Verify(ctx, from, p, os.TempDir(), &progress)
-	shown()
-	if err != nil {
-		return err
-	}
-	for _, what := range found {
-		fmt.Fprintln(stdout, what)
-	}
-	if len(found) > 0 {
-		return errFindings
-	}
-	_, err = fmt.Fprintf(stdout, "The backup of %s is sound: %d files of %d bytes.\n", p.Time.Format(time.RFC3339), p.Files, p.Bytes)
-	return err
-}
-
-func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	cfg, err := b.config(cfg, b.from)
-	if err != nil {
-		return err
-	}
-	at, err := b.time()
-	if err != nil {
-		return err
-	}
-	if len(b.match) > 0 || b.tenant != "" {
-		return b.restorePart(ctx, cfg, at, stdout)
-	}
-	if b.start != "" || b.end != "" {
-		return errors.New("--start and --end need --match or --tenant: a whole store is restored without them")
-	}
-	dir := f.DataDir
-	if b.to != "" {
-		dir = b.to
-	}
-	var progress backup.Progress
-	shown := terminal.Show(os.Stderr, "restore", progress.Of)
-	r, err := node.Restore(ctx, cfg, dir, at, nil, &progress)
-	shown()
-	if err != nil {
-		return fmt.Errorf("%w (run the command again to continue)", err)
-	}
-	fmt.Fprintf(stdout, "Restored to %s as of %s: %d files with %d samples, and %d bytes of write-ahead log.\n", dir, r.Time.Format(time.RFC3339), r.Files, r.Rows, r.Joined.Bytes)
-	if b.days {
-		for _, day := range slices.Sorted(maps.Keys(r.Days)) {
-			fmt.Fprintf(stdout, "%s  %d\n", time.Unix(day*24*3600, 0).UTC().Format(time.DateOnly), r.Days[day])
+	sel := backup.Selection{AmbiguousWAL: b.ambiguousWAL, SkipDamaged: b.skipDamaged}
+	if b.at != "" {
+		if sel.At, err = time.Parse(time.RFC3339, b.at); err != nil {
+			return fmt.Errorf("invalid --at %q: expected a time such as 2026-01-31T12:00:00Z", b.at)
 		}
 	}
-	for _, what := range r.Damaged {
-		fmt.Fprintf(stdout, "damaged: %s\n", what)
-	}
-	if err := leftOut(r.Point, stdout); err != nil || len(r.Damaged) > 0 {
-		return errFindings
-	}
-	return nil
-}
-
-// remoteStore is a running node as the source of a backup.
-type remoteStore struct {
-	connection
-	base *url.URL
-}
-
-func newRemoteStore(c connection) (r *remoteStore, err error) {
-	r = &remoteStore{connection: c}
-	if r.base, err = url.Parse(c.url); err != nil || r.base.Host == "" {
-		return nil, fmt.Errorf("--url %q is not the URL of a node", c.url)
-	}
-	return r, nil
-}
-
-func (r *remoteStore) get(ctx context.Context, what string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, r.base.JoinPath(node.BackupPath, what).String(), nil)
+	from, closeBucket, err := node.ReadBackup(cfg)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := r.authorize(req); err != nil {
-		return nil, err
-	}
-	answer, err := http.DefaultClient.Do(req)
-	if err != nil || answer.StatusCode == http.StatusOK {
-		return answer, err
-	}
-	defer answer.Body.Close() // Only read.
-	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
-	err = fmt.Errorf("%s answered %s: %s", r.url, answer.Status, strings.TrimSpace(string(text)))
-	if answer.StatusCode == http.StatusNotFound {
-		err = fmt.Errorf("%w: %w", err, bucket.ErrNotFound)
-	}
-	return nil, err
-}
-
-// Export writes the catalog, as that of a backup.Source. Which version that is, is in what it writes.
-func (r *remoteStore) Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error) {
-	answer, err := r.get(ctx, "catalog")
+	defer func() { err = errors.Join(err, closeBucket()) }()
+	s, err := backup.Load(ctx, from, sel)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	defer answer.Body.Close() // Only read.
-	w, err := begin()
-	if err != nil {
-		return 0, err
+	for _, warning := range s.Warnings {
+		fmt.Fprintf(stdout, "Warning: %s.\n", warning)
 	}
-	_, err = io.Copy(w, answer.Body)
-	return 0, err
+	return do(s)
 }
 
-// Open implements backup.Opener.
-func (r *remoteStore) Open(ctx context.Context, name string) (bucket.Object, error) {
-	answer, err := r.get(ctx, "files/"+name) //nolint:bodyclose // streamed closes it.
-	if err != nil {
-		return nil, err
-	}
-	return &streamed{ReadCloser: answer.Body, size: answer.ContentLength}, nil
-}
-
-// streamed is an object that can be read once, from front to back.
-type streamed struct {
-	io.ReadCloser
-	size, at int64
-}
-
-func (s *streamed) Size() int64 { return s.size }
-
-// ReadAt implements io.ReaderAt for what follows what was read.
-func (s *streamed) ReadAt(p []byte, off int64) (int, error) {
-	if off != s.at {
-		return 0, series.Errorf(series.ErrInvalid, "read at %d after %d bytes of a stream", off, s.at)
-	}
-	n, err := io.ReadFull(s, p)
-	s.at += int64(n)
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = io.EOF
-	}
-	return n, err
+func (b *backupCommands) runVerify(ctx context.Context, cfg config.Config, stdout io.Writer) error {
+	return b.withSnapshot(ctx, cfg, stdout, func(s *backup.Snapshot) error {
+		shown := terminal.Show(os.Stderr, "backup verify", s.Of)
+		err := s.Verify(ctx)
+		shown()
+		findings := printFindings(stdout, "", s.Findings())
+		at := s.Time.Format(backup.TimeLayout)
+		switch {
+		case err != nil:
+			return err
+		case findings != nil:
+			fmt.Fprintf(stdout, "Restore point %s is damaged. If the store is still running, \"herringbone backup --checksum\" repairs the files that it has and creates a new restore point.\n", at)
+			return findings
+		}
+		_, err = fmt.Fprintf(stdout, "Restore point %s is intact: %s, %s, and %s of WAL.\n", at, human.Count(s.Files, "file"), human.Bytes(s.Bytes), human.Bytes(s.WALBytes()))
+		return err
+	})
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -10,66 +11,79 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
+	"herringbone/storage/backup"
+	"herringbone/storage/human"
 	"herringbone/storage/rebuild"
 )
 
-// rebuildCatalog makes the catalog of a node that does not run again, and says what it cannot
-// know. It returns errFindings if files are missing or damaged.
+// rebuildCatalog rebuilds the catalog of a stopped node and reports what could not be recovered. It
+// returns errFindings if files are missing or corrupt.
 func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	var p rebuild.Progress
 	shown := terminal.Show(os.Stderr, "catalog rebuild", p.Of)
 	r, err := node.Rebuild(ctx, cfg, f.DataDir, &p)
 	shown()
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case r.Sound && r.Advanced:
+		fmt.Fprintln(stdout, "The catalog is intact. Updated this node's WAL position: segments that are no longer in its data directory now count as flushed.")
+		return nil
+	case r.Sound:
+		fmt.Fprintln(stdout, "The catalog is intact and up to date: nothing was done.")
+		return nil
+	case r.Copy.IsZero():
+		fmt.Fprintf(stdout, "The bucket has no copy of the catalog. Rebuilt the catalog from the data files alone: %s, %s.\n"+
+			"Not recovered: tenants, their settings and tokens; delete requests (deleted samples reappear unless compaction had removed them); metric metadata, "+
+			"until clients send it again; and the order of writes to the same sample just before a compaction.\n", human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
+	default:
+		fmt.Fprintf(stdout, "Rebuilt the catalog from the bucket's copy of %s (%s), and added %s (%s) flushed since then.\n"+
+			"Not recovered: delete requests, changes to tenants and tokens, and new metric metadata after that time.\n",
+			r.Copy.UTC().Format(time.RFC3339), human.Count(r.Copied, "file"), human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
 	}
-	if r.Sound {
-		_, err := fmt.Fprintln(stdout, "The catalog is sound and up to date: nothing was done.")
-		return err
-	}
-	if r.Copy.IsZero() {
-		fmt.Fprintf(stdout, "The bucket has no copy of a catalog. The new catalog was made of the files alone: %d of %d bytes.\n"+
-			"Not known: deletes (samples that were deleted are back, unless compaction had taken them out), types and help texts of metrics until senders repeat them, "+
-			"and which value is the later one where a sample was written twice just before files were merged.\n", r.Added, r.AddedBytes)
-	} else {
-		fmt.Fprintf(stdout, "The new catalog has the %d files of the bucket's copy of %s, and %d of %d bytes that were flushed since.\n"+
-			"Not known: deletes since then, and types and help texts of metrics that were new since then, until senders repeat them.\n",
-			r.Copied, r.Copy.UTC().Format(time.RFC3339), r.Added, r.AddedBytes)
+	if r.RetentionPaused {
+		fmt.Fprintln(stdout, "Retention is paused, because tenant retention settings may have been lost. Start the node, check \"herringbone tenant list\" and "+
+			"\"herringbone token list\", and then run \"herringbone catalog resume-retention\".")
 	}
 	if r.Left > 0 {
-		fmt.Fprintf(stdout, "%d objects are not needed: files that compaction replaced or will make again.\n", r.Left)
+		fmt.Fprintf(stdout, "Left out %s that compaction has replaced or will create again.\n", human.Count(r.Left, "object"))
 	}
 	if r.Aggregates > 0 {
-		fmt.Fprintf(stdout, "%d of them are aggregates of samples that seem to be there.\n", r.Aggregates)
+		fmt.Fprintf(stdout, "This includes %s whose raw samples appear to exist.\n", human.Count(r.Aggregates, "downsampled file"))
 	}
 	if r.Kept {
-		fmt.Fprintln(stdout, "Aggregates that were left out, and damaged files, are not deleted until collection.max_share is 1.")
+		fmt.Fprintln(stdout, "Corrupt files and downsampled files that were left out are not deleted until you set collection.max_share to 1.")
 	}
 	if r.Before != "" {
 		fmt.Fprintf(stdout, "The previous catalog is in %s.\n", r.Before)
 	}
-	for _, what := range r.Damaged {
-		fmt.Fprintf(stdout, "damaged: %s\n", what)
-	}
-	for _, name := range r.Missing {
-		fmt.Fprintf(stdout, "missing: %s\n", name)
-	}
-	if len(r.Damaged)+len(r.Missing) > 0 {
-		return errFindings
-	}
-	return nil
+	return errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing))
 }
 
-// claimBucket makes the catalog of a node that does not run the one that the bucket belongs to.
+// claimBucket makes the catalog of a stopped node the owner of its bucket, and starts a new backup timeline.
 func claimBucket(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	return node.Offline(ctx, cfg, f.DataDir, func(d *node.Dir) error {
 		if err := d.Owner.Adopt(ctx); err != nil {
 			return err
 		}
-		if err := rebuild.Logs(ctx, d.Catalog, d.FS, f.DataDir, d.Node); err != nil {
+		if err := errors.Join(rebuild.Logs(ctx, d.Catalog, d.FS, f.DataDir, d.Node), backup.EndTimeline(ctx, d.Catalog)); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(stdout, "The bucket belongs to this catalog now, which knows %d files.\n", d.Catalog.Snapshot().Len())
+		_, err := fmt.Fprintf(stdout, "The bucket now belongs to this catalog, which lists %s.\n", human.Count(d.Catalog.Snapshot().Len(), "file"))
 		return err
 	})
+}
+
+// resumeRetention ends the pause that a rebuild put on retention. The node may be running.
+func resumeRetention(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
+	paused, err := node.ResumeRetention(ctx, cfg, f.DataDir)
+	switch {
+	case err != nil:
+		return err
+	case paused:
+		fmt.Fprintln(stdout, "Retention has been resumed and applies from its next run.")
+	default:
+		fmt.Fprintln(stdout, "Retention is not paused.")
+	}
+	return nil
 }

@@ -106,7 +106,7 @@ func (l *lostCatalog) rebuild(says string) {
 // TestLostCatalog: the files of a lost catalog are refused to a new one, and it is made again of
 // them and of the copy in the bucket. What was deleted stays so.
 func TestLostCatalog(t *testing.T) {
-	loseCatalog(t, true).rebuild("of the bucket's copy of")
+	loseCatalog(t, true).rebuild("from the bucket's copy of")
 }
 
 // TestLostCatalogWithoutCopy: as a released version leaves it.
@@ -115,7 +115,7 @@ func TestLostCatalogWithoutCopy(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(l.dir, "objects/_catalog")); err != nil {
 		t.Fatal(err)
 	}
-	l.rebuild("Not known: deletes")
+	l.rebuild("from the data files alone")
 }
 
 // TestRestoredCatalog: a catalog from a backup is refused. It can be made new from the last copy,
@@ -138,7 +138,7 @@ func TestRestoredCatalog(t *testing.T) {
 	for _, tt := range []struct {
 		command, says string
 		series        int
-	}{{"rebuild", "The previous catalog is in ", 20}, {"claim", "belongs to this catalog now", 10}} {
+	}{{"rebuild", "The previous catalog is in ", 20}, {"claim", "now belongs to this catalog", 10}} {
 		writeFile(t, catalog, string(backup))
 		if out, code := runAdapter("--data.dir="+dir, "--web.listen-address=127.0.0.1:0"); code != 1 || !strings.Contains(out, "catalog rebuild") {
 			t.Fatalf("started with an older catalog: exit code %d, output %s", code, out)

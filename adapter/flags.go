@@ -47,7 +47,7 @@ type commandLine struct {
 	flags
 	app *kingpin.Application
 
-	run, checkConfig, checkHealth, printConfig, fsck, compact, migrate, rebuild, claim, version, sql, bench, completion *kingpin.CmdClause
+	run, checkConfig, checkHealth, printConfig, fsck, compact, migrate, rebuild, claim, resumeRetention, version, sql, bench, completion *kingpin.CmdClause
 
 	shell     sqlShell
 	backup    backupCommands
@@ -84,6 +84,7 @@ func newCommandLine() *commandLine {
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
 	c.rebuild = catalog.Command("rebuild", "Rebuild the catalog of a stopped node from the data files and the catalog copy in its bucket. An intact catalog is left unchanged.")
 	c.claim = catalog.Command("claim", "Make a catalog that was restored from a backup the owner of the bucket. Files that it does not reference are deleted after a few days. Make sure that no node is running with another copy of the catalog.")
+	c.resumeRetention = catalog.Command("resume-retention", "Resume retention after a catalog rebuild paused it. Check the retention settings of all tenants first. The server can be running.")
 	c.backup.register(c.app)
 	c.imports.register(c.app)
 	c.exports.register(c.app)

@@ -12,6 +12,7 @@ import (
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
 	"herringbone/storage"
+	"herringbone/storage/human"
 )
 
 // errFindings means that a command ran to its end and has reported findings.
@@ -40,7 +41,7 @@ func runFsck(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(stdout, "%d findings in %s\n", findings, f.DataDir)
+	fmt.Fprintf(stdout, "%s in %s\n", human.Count(findings, "finding"), f.DataDir)
 	if findings > 0 {
 		return errFindings
 	}

@@ -12,21 +12,22 @@ import (
 
 // nodeFlags lists the server flags that the help of each command shows. run shows all of them.
 var nodeFlags = map[string][]string{
-	"check-config":    {"config.file", "data.dir", "web.listen-address", "web.config.file"},
-	"config":          {"config.file", "storage.retention", "roles", "self-monitoring", "enable-feature", "web.max-connections", "log.level"},
-	"fsck":            {"config.file", "data.dir"},
-	"compact":         {"config.file", "data.dir", "storage.retention"},
-	"migrate-storage": {"config.file", "data.dir"},
-	"catalog":         {"config.file", "data.dir"},
-	"catalog rebuild": {"config.file", "data.dir"},
-	"catalog claim":   {"config.file", "data.dir"},
-	"token first":     {"config.file", "data.dir"},
-	"backup":          {"config.file"},
-	"backup create":   {"config.file"},
-	"backup list":     {"config.file"},
-	"backup verify":   {"config.file"},
-	"restore":         {"config.file", "data.dir"},
-	"import tsdb":     {"config.file"},
+	"check-config":             {"config.file", "data.dir", "web.listen-address", "web.config.file"},
+	"config":                   {"config.file", "storage.retention", "roles", "self-monitoring", "enable-feature", "web.max-connections", "log.level"},
+	"fsck":                     {"config.file", "data.dir"},
+	"compact":                  {"config.file", "data.dir", "storage.retention"},
+	"migrate-storage":          {"config.file", "data.dir"},
+	"catalog":                  {"config.file", "data.dir"},
+	"catalog rebuild":          {"config.file", "data.dir"},
+	"catalog claim":            {"config.file", "data.dir"},
+	"catalog resume-retention": {"config.file", "data.dir"},
+	"token first":              {"config.file", "data.dir"},
+	"backup":                   {"config.file"},
+	"backup create":            {"config.file"},
+	"backup list":              {"config.file"},
+	"backup verify":            {"config.file"},
+	"restore":                  {"config.file", "data.dir"},
+	"import tsdb":              {"config.file"},
 }
 
 // escapeRoff escapes text for the manual page.

@@ -117,6 +117,8 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 		return rebuildCatalog(ctx, cli.flags, cfg, stdout)
 	case cli.claim.FullCommand():
 		return claimBucket(ctx, cli.flags, cfg, stdout)
+	case cli.resumeRetention.FullCommand():
+		return resumeRetention(ctx, cli.flags, cfg, stdout)
 	case cli.backup.create.FullCommand():
 		return cli.backup.runCreate(ctx, cfg, stdout)
 	case cli.backup.list.FullCommand():

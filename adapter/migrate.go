@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -24,6 +25,8 @@ import (
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/human"
+	"herringbone/storage/series"
 )
 
 // migrators is how many files are copied at once.
@@ -39,7 +42,7 @@ func migrateStorage(ctx context.Context, f flags, to config.Config, stdout io.Wr
 		err = from.Validate()
 	}
 	if err != nil {
-		return fmt.Errorf("configuration to migrate from: %w", err)
+		return fmt.Errorf("load the source configuration (--from): %w", err)
 	}
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
 	var old []string // Places that nothing is needed of any more.
@@ -70,11 +73,11 @@ func migrateStorage(ctx context.Context, f flags, to config.Config, stdout io.Wr
 	}
 	switch {
 	case len(old) == 0:
-		return errors.New("both configurations name the same bucket and the same catalog: pass the old one with --from and the new one with --config.file")
+		return errors.New("both configurations specify the same bucket and catalog: pass the old configuration with --from and the new one with --config.file")
 	case len(m.failed) > 0:
 		return errFindings
 	}
-	fmt.Fprintf(stdout, "Once a node has run with the new configuration, these can be deleted: %s.\n", strings.Join(old, "; "))
+	fmt.Fprintf(stdout, "After a node has started with the new configuration, you can delete %s.\n", strings.Join(old, " and "))
 	return nil
 }
 
@@ -104,19 +107,27 @@ func migrateCatalog(ctx context.Context, f flags, from, to config.Config, stdout
 	case errors.Is(err, catalog.ErrSame):
 		return err
 	case errors.Is(err, catalog.ErrOccupied):
-		return fmt.Errorf("copy the catalog (it needs a new database; a catalog.db that is left of before must be moved away): %w", err)
+		return fmt.Errorf("%s already contains a different catalog: use an empty database, or move the old catalog.db file away", catalogPlace(to, f.DataDir))
 	case err != nil:
-		return fmt.Errorf("copy the catalog (run the command again to continue): %w", err)
+		return resumable("copy the catalog", err)
 	case done:
-		fmt.Fprintf(stdout, "The catalog is already there: %d rows.\n", rows)
+		fmt.Fprintf(stdout, "The catalog has already been copied: %s.\n", human.Count(rows, "row"))
 	default:
-		fmt.Fprintf(stdout, "The catalog is copied and compared: %d rows.\n", rows)
+		fmt.Fprintf(stdout, "Copied and verified the catalog: %s.\n", human.Count(rows, "row"))
 	}
 	return nil
 }
 
+// resumable adds advice to run the command again, unless that cannot help.
+func resumable(step string, err error) error {
+	if errors.Is(err, series.ErrInvalid) || errors.Is(err, series.ErrCorrupt) || errors.Is(err, catalog.ErrRunning) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%s: %w", step, err)
+	}
+	return fmt.Errorf("%s: %w (run the command again to resume)", step, err)
+}
+
 // errSameBucket: there is nothing to copy, whatever the two configurations call the place.
-var errSameBucket = errors.New("both configurations name the same bucket")
+var errSameBucket = errors.New("both configurations specify the same bucket")
 
 // copyFiles copies the files that were not looked at yet, until there are no others: a node
 // that shares the catalog may have run meanwhile.
@@ -149,7 +160,8 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			}
 			m.add(d.Catalog.Snapshot())
 			if len(m.files) == 0 && !first {
-				return d.Owner.Adopt(ctx) // It may have copies of the catalog from long ago.
+				// The new bucket may have copies of the catalog from long ago.
+				return errors.Join(d.Owner.Adopt(ctx), backup.EndTimeline(ctx, d.Catalog))
 			}
 			if err := m.run(ctx); err != nil {
 				return err
@@ -178,7 +190,7 @@ func (m *migration) differ(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := w.Write([]byte("Written by migrate-storage to see whether two configurations name one bucket. It can be deleted.\n")); err != nil {
+	if _, err := w.Write([]byte("Written by migrate-storage to check whether two configurations refer to the same bucket. It is safe to delete.\n")); err != nil {
 		return errors.Join(err, w.Abort())
 	}
 	if err := w.Commit(); err != nil {
@@ -229,9 +241,9 @@ func (m *migration) run(ctx context.Context) error {
 	}
 	err := g.Wait()
 	shown()
-	fmt.Fprintf(m.stdout, "%d files: %d copied, %d already there, %d cannot be copied.\n", len(m.seen), m.copied.Load(), m.kept.Load(), len(m.failed))
+	fmt.Fprintf(m.stdout, "%s: %d copied, %d already present, %d missing or corrupt.\n", human.Count(len(m.seen), "file"), m.copied.Load(), m.kept.Load(), len(m.failed))
 	if err != nil {
-		return fmt.Errorf("copy files (run the command again to continue): %w", err)
+		return resumable("copy files", err)
 	}
 	return nil
 }
@@ -240,23 +252,19 @@ func (m *migration) run(ctx context.Context) error {
 // from is noted and does not keep the others from being copied.
 func (m *migration) move(ctx context.Context, f *catalog.File) error {
 	defer m.done.Add(f.Size)
-	if o, err := m.there.Open(ctx, f.Name); err == nil {
-		same, err := backup.Compare(io.Discard, o, exported(f))
-		if err := errors.Join(err, o.Close()); err != nil {
-			return err
+	err := backup.CheckFile(ctx, m.there, exported(f))
+	switch {
+	case err == nil:
+		m.kept.Add(1)
+		return nil
+	case errors.Is(err, bucket.ErrNotFound):
+		err = backup.CopyFile(ctx, m.from, m.to, exported(f), nil)
+	case errors.Is(err, backup.ErrDamaged):
+		if err = m.to.Delete(ctx, f.Name); err == nil { // That also drops the cached copy.
+			err = backup.CopyFile(ctx, m.from, m.to, exported(f), nil)
 		}
-		if same {
-			m.kept.Add(1)
-			return nil
-		}
-		if err := m.to.Delete(ctx, f.Name); err != nil {
-			return err
-		}
-	} else if !errors.Is(err, bucket.ErrNotFound) {
-		return err
 	}
-	err := backup.CopyFile(ctx, m.from, m.to, exported(f), nil)
-	if errors.Is(err, backup.ErrFile) {
+	if errors.Is(err, backup.ErrDamaged) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.failed = append(m.failed, err.Error())

@@ -6,120 +6,110 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"net"
-	"net/http"
+	"maps"
 	"os"
+	"slices"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/storage"
-
-	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
 	"herringbone/storage/backup"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
-// restorePart brings some samples of a backup to a running node. A node of its own is started on the files that
-// may have them, and asked as any other.
-func (b *backupCommands) restorePart(ctx context.Context, cfg config.Config, at time.Time, stdout io.Writer) (err error) {
-	to, err := transfer.NewNode(b.node.url, b.node.authorize)
-	if err != nil {
+func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
+	partial := len(b.match) > 0 || b.tenant != ""
+	if !partial && (b.start != "" || b.end != "") {
+		return errors.New("--start and --end require --match or --tenant")
+	}
+	return b.withSnapshot(ctx, cfg, stdout, func(s *backup.Snapshot) (err error) {
+		if partial {
+			err = b.restorePart(ctx, s, stdout)
+		} else {
+			err = b.restoreAll(ctx, cfg, cmp.Or(b.to, f.DataDir), s, stdout)
+		}
+		if errors.Is(err, backup.ErrDamaged) {
+			return fmt.Errorf("%w\nSelect another restore point with --at, or restore the intact data with --skip-damaged", err)
+		}
 		return err
-	}
-	tenant, err := series.ParseTenant(cmp.Or(b.tenant, string(series.DefaultTenant)))
-	if err != nil {
-		return fmt.Errorf("--tenant: %w", err)
-	}
-	address, err := freeLoopback()
-	if err != nil {
-		return err
-	}
-	e, err := b.export(connection{url: "http://" + address, headers: []string{access.TenantHeader + ": " + string(tenant)}})
-	if err != nil {
-		return err
-	}
-	dir := b.to
-	if dir == "" {
-		if dir, err = os.MkdirTemp("", "herringbone-restore"); err != nil {
+	})
+}
+
+func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir string, s *backup.Snapshot, stdout io.Writer) error {
+	if location := cmp.Or(b.from, cfg.Backup.To); (config.BackupConfig{To: location}).Directory() {
+		if err := config.CheckBackupDirectory(location, dir); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	}
-	own, err := config.Load("")
+	shown := terminal.Show(os.Stderr, "restore", s.Of)
+	r, err := node.Restore(ctx, cfg, dir, s)
+	shown()
+	if err != nil {
+		permanent := errors.Is(err, series.ErrInvalid) || errors.Is(err, series.ErrCorrupt)
+		if !permanent && backup.CheckFinished(dir) != nil {
+			return fmt.Errorf("%w (run the command again to resume the restore)", err)
+		}
+		return err
+	}
+	var samples int64
+	for _, n := range r.Days {
+		samples += n
+	}
+	fmt.Fprintf(stdout, "Restored %s into %s: %s, %s, %s.\n",
+		s.Time.Format(backup.TimeLayout), dir, human.Count(r.Files, "file"), human.Bytes(r.Bytes), human.Count(samples, "raw sample"))
+	if r.Shards > 1 {
+		fmt.Fprintf(stdout, "The source had %d shards, and the restored store has one. To add shards, start all nodes and send POST /-/shards?count=%[1]d.\n", r.Shards)
+	}
+	if b.days {
+		for _, day := range slices.Sorted(maps.Keys(r.Days)) {
+			fmt.Fprintf(stdout, "%s  %d\n", time.UnixMilli(day*series.DayMillis).UTC().Format(time.DateOnly), r.Days[day])
+		}
+	}
+	return printFindings(stdout, "", r.Findings)
+}
+
+// restorePart writes the selected series of a restore point to a running node.
+func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, stdout io.Writer) error {
+	tenant, err := series.ParseTenant(cmp.Or(b.tenant, string(series.DefaultTenant)))
+	if err != nil {
+		return fmt.Errorf("invalid --tenant: %w", err)
+	}
+	e, err := b.export(b.node)
 	if err != nil {
 		return err
 	}
-	own.Backup = cfg.Backup
-	if !cfg.Backup.Directory() {
-		store := cfg.BackupBucket()
-		own.Backup.Bucket = &store
+	if b.to != "" {
+		if err := os.MkdirAll(b.to, 0o700); err != nil {
+			return err
+		}
 	}
-	var progress backup.Progress
-	shown := terminal.Show(os.Stderr, "restore", progress.Of)
-	r, err := node.Restore(ctx, own, dir, at, func(name string) bool {
-		p, ok := series.ParseObjectName(name)
-		return !ok || p.Tenant == tenant && p.Day*series.DayMillis <= e.MaxT && (p.Day+int64(p.Days))*series.DayMillis > e.MinT
-	}, &progress)
+	w := &transfer.StoreWriter{Writer: transfer.Writer{Node: e.Node, Requests: 4}}
+	shown := terminal.Show(os.Stderr, "restore", s.Of)
+	downsampled, err := s.ReadPart(ctx, backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT}, b.to, w)
 	shown()
 	if err != nil {
 		return err
 	}
-	own.Backup = config.BackupConfig{Every: own.Backup.Every, Keep: own.Backup.Keep}
-	own.Tenants.Mode, own.Compaction.Enabled, own.SelfMonitoring.Enabled = string(access.ByHeader), false, false
-	stop, err := startBeside(ctx, own, dir, address)
-	if err != nil {
-		return err
+	at, findings := s.Time.Format(backup.TimeLayout), s.Findings()
+	if n := len(downsampled); n > 0 {
+		findings = append(findings, fmt.Sprintf("Not restored: on %s from %s to %s, some matching series have only downsampled data, which cannot be written to a running node. "+
+			"To query that data, restore the whole backup into a separate directory (herringbone restore --at=%s --to=DIR) and start a node on it.",
+			human.Count(n, "day"), downsampled[0].Format(time.DateOnly), downsampled[n-1].Format(time.DateOnly), at))
 	}
-	defer func() { err = errors.Join(err, stop()) }()
-	w := &transfer.Writer{Node: to, Requests: 4}
-	if err := e.Days(ctx, func(set storage.SeriesSet) error { return w.Write(ctx, set, transfer.Add(labels.EmptyLabels())) }); err != nil {
-		return err
+	read, stored := w.Read.Load(), w.Written.Load()
+	if read+w.Exemplars == 0 && len(findings) == 0 {
+		return fmt.Errorf("nothing was restored: restore point %s has no matching samples for tenant %q. Check --tenant, --match, --start, --end and --at", at, tenant)
 	}
-	return written(w, stdout, "samples as of "+r.Time.Format(time.RFC3339))
-}
-
-// freeLoopback is an address of this machine that nobody listens on.
-func freeLoopback() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
+	fmt.Fprintf(stdout, "Restored %d of %s and %d of %s from restore point %s to %v.\n",
+		stored, human.Count(read, "sample"), w.ExemplarsWritten, human.Count(w.Exemplars, "exemplar"), at, w.Node)
+	for _, text := range w.Refused() {
+		findings = append(findings, "rejected: "+text)
 	}
-	return l.Addr().String(), l.Close()
-}
-
-// startBeside runs a node in this process, and returns when it answers.
-func startBeside(ctx context.Context, cfg config.Config, dir, address string) (stop func() error, err error) {
-	running, cancel := context.WithCancel(ctx)
-	ended := make(chan error, 1)
-	go func() {
-		o := node.Options{DataDir: dir, ListenAddress: address, ShutdownTimeout: 30 * time.Second, Load: func() (config.Config, error) { return cfg, nil }}
-		ended <- node.Run(running, o, cfg, slog.New(slog.DiscardHandler), new(slog.LevelVar))
-	}()
-	stop = func() error {
-		cancel()
-		return <-ended
+	if err := printFindings(stdout, "", findings); err != nil || stored < read || w.ExemplarsWritten < w.Exemplars {
+		return errFindings
 	}
-	for {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/-/ready", nil)
-		if err != nil {
-			return nil, errors.Join(err, stop())
-		}
-		if answer, err := http.DefaultClient.Do(req); err == nil {
-			_ = answer.Body.Close() // Nobody reads it.
-			if answer.StatusCode == http.StatusOK {
-				return stop, nil
-			}
-		}
-		select {
-		case err := <-ended:
-			cancel()
-			return nil, fmt.Errorf("open what was restored: %w", cmp.Or(err, ctx.Err()))
-		case <-time.After(50 * time.Millisecond):
-		}
-	}
+	return nil
 }

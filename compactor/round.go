@@ -16,6 +16,7 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/human"
 	"herringbone/storage/instrument"
@@ -274,6 +275,12 @@ func resultOf(ctx context.Context, err error) string {
 func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
+	}
+	if paused, err := c.opts.Catalog.BucketNote(ctx, owner.RetentionPausedNote); err != nil {
+		return fmt.Errorf("apply retention: %w", err)
+	} else if paused != "" {
+		c.metrics.refused.WithLabelValues("expire").Inc()
+		return series.Errorf(plan.ErrRefused, `retention has been paused since the catalog was rebuilt at %s. Check the retention settings of all tenants, then run "herringbone catalog resume-retention"`, paused)
 	}
 	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
 	var errs []error

@@ -71,7 +71,7 @@ func (f *checker) checkWAL(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read WAL position: %w", err)
 	}
-	if err := f.checkLog(ctx, "wal", done); err != nil {
+	if err := f.checkLog(ctx, "wal", done); err != nil && !errors.Is(err, os.ErrNotExist) { // Cluster nodes have none.
 		return err
 	}
 	for shard := range catalog.MostShards {

@@ -60,7 +60,7 @@ func (c Config) validateBackup() error {
 	if err := store.validate(); err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
-	if nested(store.URL, c.Bucket.URL) && store.Endpoint == c.Bucket.Endpoint {
+	if nested(store.URL, c.Bucket.URL) && strings.EqualFold(strings.TrimRight(store.Endpoint, "/"), strings.TrimRight(c.Bucket.Endpoint, "/")) {
 		return fmt.Errorf("backup.to (%s) overlaps bucket.url (%s), so each would delete the other's objects: use a separate bucket or prefix for the backup", store.URL, c.Bucket.URL)
 	}
 	return nil

@@ -1,10 +1,11 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -36,33 +37,120 @@ func TestDisastersOfACluster(t *testing.T) {
 	r.loseNodes()
 	r.again("catalog", "rebuild")
 	write("in the logs")
-	written := time.Now()
-	await(t, "a backup of all that was written", time.Minute, func() error {
-		made := false
-		for _, n := range r.nodes {
-			lag, err := n.metricValue("herringbone_backup_lag_seconds")
-			if err != nil {
-				return err
-			}
-			if lag > time.Since(written).Seconds() {
-				return fmt.Errorf("the last copy began %v s ago", lag)
-			}
-			point, err := n.metricValue("herringbone_backup_last_point_timestamp_seconds")
-			if err != nil {
-				return err
-			}
-			made = made || point > float64(time.Now().Unix()-1) // After the others' logs were copied.
-		}
-		if !made {
-			return errors.New("no point yet")
-		}
-		return nil
-	})
+	for _, n := range r.nodes {
+		n.awaitBackup()
+	}
 	r.loseNodes()
 	for _, n := range r.nodes {
 		n.configure(func(text string) string { return strings.Replace(text, "/replicas,", "/new,", 1) })
 	}
 	r.again("restore")
+	r.nodes[1].process.stop()
+	r.nodes[1].fsck() // This node has never had a WAL of its own.
+}
+
+// TestRestoreIntoUsedDatabase: the refusal comes before the bucket or the directory is touched.
+func TestRestoreIntoUsedDatabase(t *testing.T) {
+	t.Parallel()
+	objects, location := storagetest.StartS3(t), t.TempDir()
+	n := newNode(t, onPostgres(storagetest.StartPostgres(t).Database(), "a")+overS3(objects.URL, "live"))
+	n.startReady()
+	n.importText("m 1 1700000000000\n")
+	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
+	n.process.stop()
+	n.configure(func(text string) string { return strings.Replace(text, "/live", "/empty", 1) })
+	dir := filepath.Join(t.TempDir(), "new")
+	if out := runCommand(t, false, "restore", "--from="+location, "--config.file="+n.config, "--to="+dir); !strings.Contains(out, "already contains a catalog") || strings.Contains(out, "again") {
+		t.Errorf("output: %s", out)
+	}
+	for _, path := range []string{dir, filepath.Join(objects.Root, storagetest.S3Bucket, "empty")} {
+		if _, err := os.Stat(path); err == nil {
+			t.Errorf("%s was created", path)
+		}
+	}
+}
+
+// TestUnfinishedRestore: nothing uses a directory whose restore failed halfway, until the restore is repeated.
+func TestUnfinishedRestore(t *testing.T) {
+	t.Parallel()
+	from, n, location := newNode(t, ""), newNode(t, ""), t.TempDir()
+	from.startReady()
+	from.importText("m 1 1700000000000\n")
+	runCommand(t, true, "backup", "--url="+from.url(""), "--to="+location)
+	err := filepath.Walk(filepath.Join(location, "default"), func(path string, info os.FileInfo, err error) error {
+		if err != nil || info.IsDir() {
+			return err
+		}
+		return os.WriteFile(path, make([]byte, info.Size()), 0o600)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	runCommand(t, false, "restore", "--from="+location, "--to="+n.dir)
+	for _, args := range [][]string{{"--web.listen-address=" + n.address}, {"catalog", "rebuild"}, {"catalog", "claim"}, {"fsck"}} {
+		if out := runCommand(t, false, append(args, "--data.dir="+n.dir)...); !strings.Contains(out, "has not finished") {
+			t.Errorf("%v: %s", args, out)
+		}
+	}
+	runCommand(t, true, "backup", "--url="+from.url(""), "--to="+location)
+	runCommand(t, true, "restore", "--from="+location, "--to="+n.dir)
+	n.startReady()
+	if got := n.exportedLines(); len(got) != 1 {
+		t.Errorf("restored %q", got)
+	}
+}
+
+// TestRelease030BackupIsAdopted: an upgraded store continues its backup in the same location, and an
+// empty node may not.
+func TestRelease030BackupIsAdopted(t *testing.T) {
+	t.Parallel()
+	location, want := t.TempDir(), loadRelease030(t)
+	unpack(t, "fdbc527/backup.tar.gz", location)
+	empty := newNode(t, "")
+	empty.startReady()
+	if out := runCommand(t, false, "backup", "--url="+empty.url(""), "--to="+location); !strings.Contains(out, "another store") {
+		t.Errorf("an empty node: %s", out)
+	}
+	n := newNode(t, fmt.Sprintf("tenants: {mode: token}\nbackup: {to: %q, every: 1s}\n", location))
+	unpack(t, "fdbc527/data.tar.gz", n.dir)
+	n.startReady()
+	(&runningNode{server: n.withHeader("Authorization", "Bearer "+want.OperatorToken)}).awaitBackup()
+	n.process.kill()
+	restored := newNode(t, "tenants: {mode: token}\n")
+	if out := runCommand(t, true, "restore", "--from="+location, "--to="+restored.dir); strings.Contains(out, "0.3.0") {
+		t.Errorf("an old restore point was used: %s", out)
+	}
+	restored.startReady()
+	want.check(t, restored)
+}
+
+// TestRebuildPausesRetention: settings made just before a stop survive a rebuild. Those that may not
+// have survived cannot cause data to expire before an administrator has agreed.
+func TestRebuildPausesRetention(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "")
+	n.startReady()
+	n.importText("m 1 1700000000000\n")
+	runCommand(t, true, "tenant", "create", "archive", "retention=10y", "--url="+n.url(""))
+	n.process.stop()
+	if err := os.Remove(filepath.Join(n.dir, "catalog.db")); err != nil {
+		t.Fatal(err)
+	}
+	if out := runCommand(t, true, "catalog", "rebuild", "--data.dir="+n.dir); !strings.Contains(out, "resume-retention") {
+		t.Errorf("output: %s", out)
+	}
+	n.configure(func(string) string { return "storage: {retention: 30d}\n" })
+	n.startReady()
+	if settings := n.mustDo(http.MethodGet, "/api/v1/admin/tenants/archive", "", ""); !strings.Contains(settings, "10y") {
+		t.Errorf("settings: %s", settings)
+	}
+	if _, err := n.do(http.MethodPost, "/-/expire", "", nil); err == nil || len(n.exportedLines()) != 1 {
+		t.Errorf("retention ran while it was paused: %v", err)
+	}
+	runCommand(t, true, "catalog", "resume-retention", "--data.dir="+n.dir)
+	if n.mustDo(http.MethodPost, "/-/expire", "", ""); len(n.exportedLines()) != 0 {
+		t.Error("retention did not resume")
+	}
 }
 
 // loseNodes kills all nodes, and removes their directories and their database.

@@ -45,7 +45,7 @@ func TestMigrateStorage(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, same := range []string{local, patient} {
-		if out, err := d.migrate(local, same); err == nil || !strings.Contains(out, "the same bucket and the same catalog") {
+		if out, err := d.migrate(local, same); err == nil || !strings.Contains(out, "the same bucket and catalog") {
 			t.Errorf("to itself: %v\n%s", err, out)
 		}
 	}
@@ -60,7 +60,7 @@ func TestMigrateStorage(t *testing.T) {
 		content []byte
 		ok      bool
 		says    string
-	}{{broken, false, "1 cannot be copied"}, {content, true, " 1 copied"}, {content, true, " 0 copied"}} {
+	}{{broken, false, "1 missing or corrupt"}, {content, true, " 1 copied"}, {content, true, " 0 copied"}} {
 		if err := os.WriteFile(damaged, step.content, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -90,7 +90,7 @@ func TestMigrateStorage(t *testing.T) {
 	if err := os.WriteFile(damaged, broken, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := d.migrate(remote, local); err != nil || !strings.Contains(out, " 0 already there") {
+	if out, err := d.migrate(remote, local); err != nil || !strings.Contains(out, " 0 already present") {
 		t.Fatalf("back: %v\n%s", err, out)
 	}
 	server.Kill()
@@ -175,7 +175,7 @@ func TestMigrateCatalog(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, step := range [][2]string{{local, remote}, {remote, local}} {
-		for _, says := range []string{"The catalog is copied", "The catalog is already there"} {
+		for _, says := range []string{"Copied and verified the catalog", "The catalog has already been copied"} {
 			if out, err := d.migrate(step[0], step[1]); err != nil || !strings.Contains(out, says) {
 				t.Fatalf("%v, want %q in:\n%s", err, says, out)
 			}

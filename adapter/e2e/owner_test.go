@@ -35,7 +35,7 @@ func TestOneBucket(t *testing.T) {
 	}
 	d.write()
 	want := d.readAll()
-	newNode(t, store).refused("belongs to the catalog of ")
+	newNode(t, store).refused("belongs to another catalog")
 	d.process.kill()
 	d.loseCopies()
 
@@ -53,7 +53,7 @@ func TestOneBucket(t *testing.T) {
 	o.write()
 	o.flush()
 	o.process.stop()
-	if out, err := rebuild(other); err == nil || !strings.Contains(out, "name an empty database") {
+	if out, err := rebuild(other); err == nil || !strings.Contains(out, "to an empty database") {
 		t.Errorf("over another catalog: %v\n%s", err, out)
 	}
 	next := databases.Database()

@@ -1,58 +1,98 @@
 package e2e
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
-// TestRestoreOfAPart: what was deleted by mistake comes back from a backup into the running node, and nothing else
-// changes there.
+func (s *server) mustDo(method, path, contentType, body string) string {
+	s.t.Helper()
+	text, err := s.do(method, path, contentType, []byte(body))
+	if err != nil {
+		s.t.Fatalf("%s %s: %v", method, path, err)
+	}
+	return string(text)
+}
+
+func (s *server) importText(text string) {
+	s.t.Helper()
+	s.mustDo(http.MethodPost, "/api/v1/import/prometheus", "", text)
+}
+
+func (s *server) exportedLines() []string {
+	s.t.Helper()
+	text := s.mustDo(http.MethodGet, "/api/v1/export?"+url.Values{"match[]": {`{__name__!=""}`}}.Encode(), "", "")
+	return slices.Sorted(strings.Lines(text))
+}
+
+// TestRestoreOfAPart: series that were deleted by mistake come back into the running node, whatever query
+// limits the backup has, and nothing else changes.
 func TestRestoreOfAPart(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, "")
+	n, location := newNode(t, ""), t.TempDir()
 	n.startReady()
-	write := func(text string) {
-		t.Helper()
-		if _, err := n.do(http.MethodPost, "/api/v1/import/prometheus", "", []byte(text)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	run := func(args ...string) {
-		t.Helper()
-		out, err := exec.Command(adapterBinary, args...).CombinedOutput()
-		t.Logf("%s", out)
-		if err != nil {
-			t.Fatalf("%v: %v", args, err)
-		}
-	}
-	lines := func() []string {
-		t.Helper()
-		text, err := n.get("/api/v1/export?" + url.Values{"match[]": {`{__name__!=""}`}}.Encode())
-		if err != nil {
-			t.Fatal(err)
-		}
-		all := strings.Split(strings.TrimSpace(string(text)), "\n")
-		slices.Sort(all)
-		return all
-	}
-	write("lost{i=\"1\"} 1 1700000000000\nlost{i=\"2\"} 2 1700000000000\nlost{i=\"1\"} 3 1700100000000\nkept 4 1700000000000\n")
-	want := lines()
-	place := t.TempDir()
-	run("backup", "--url="+n.url(""), "--to="+place)
-	if _, err := n.do(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=lost", "", nil); err != nil {
-		t.Fatal(err)
-	}
-	write("kept 5 1700000000000\n")
+	n.importText("lost{i=\"1\"} 1 1700000000000\nlost{i=\"2\"} 2 1700000000000\nlost{i=\"1\"} 3 1700100000000\nkept 4 1700000000000\n")
+	want := n.exportedLines()
+	runCommand(t, true, "tenant", "set", "default", "limits.series_per_query=1", "--url="+n.url(""))
+	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
+	runCommand(t, true, "tenant", "set", "default", "limits=null", "--url="+n.url(""))
+	n.mustDo(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=lost", "", "")
+	n.importText("kept 5 1700000000000\n")
 	want[0] = strings.Replace(want[0], "[4]", "[5]", 1)
-	if left := lines(); !slices.Equal(left, want[:1]) {
+	if left := n.exportedLines(); !slices.Equal(left, want[:1]) {
 		t.Fatalf("after the delete there are %q", left)
 	}
-	run("restore", "--from="+place, "--url="+n.url(""), "--match=lost")
-	if got := lines(); !slices.Equal(got, want) {
-		t.Errorf("got %q\nwant %q", got, want)
+	for _, typo := range []string{"--match=lots", "--tenant=other"} {
+		if out := runCommand(t, false, "restore", "--from="+location, "--url="+n.url(""), typo); !strings.Contains(out, "no matching samples") {
+			t.Errorf("%s: %s", typo, out)
+		}
+	}
+	runCommand(t, true, "restore", "--from="+location, "--url="+n.url(""), "--match=lost")
+	await(t, "the restored samples", time.Minute, func() error { // The limit is lifted asynchronously.
+		text, err := n.get("/api/v1/export?" + url.Values{"match[]": {`{__name__!=""}`}}.Encode())
+		if got := slices.Sorted(strings.Lines(string(text))); err == nil && !slices.Equal(got, want) {
+			t.Fatalf("got %q\nwant %q", got, want)
+		}
+		return err
+	})
+}
+
+// TestPartialRestoreKeepsEveryKindOfSample uses a fixture with histograms and exemplars.
+func TestPartialRestoreKeepsEveryKindOfSample(t *testing.T) {
+	t.Parallel()
+	from, to, location := newNode(t, ""), newNode(t, ""), t.TempDir()
+	unpack(t, "06c4f5f.tar.gz", from.dir)
+	from.startReady()
+	to.startReady()
+	runCommand(t, true, "backup", "--url="+from.url(""), "--to="+location)
+	if out := runCommand(t, true, "restore", "--from="+location, "--url="+to.url(""), "--tenant=default"); strings.Contains(out, " 0 exemplars") {
+		t.Errorf("no exemplars were restored: %s", out)
+	}
+	want, got := sortedJSON(t, from.released()), sortedJSON(t, to.released())
+	for _, kind := range []string{"samples", "exemplars"} {
+		if fmt.Sprint(got[kind]) != fmt.Sprint(want[kind]) {
+			t.Errorf("the %s differ:\n%.2000v\nwant:\n%.2000v", kind, fmt.Sprint(got[kind]), fmt.Sprint(want[kind]))
+		}
+	}
+}
+
+func TestPartialRestoreOfDownsampledSeries(t *testing.T) {
+	t.Parallel()
+	n, location := newNode(t, "downsampling: [{resolution: 1h, after: 10d, keep_samples: false}]\ncompaction: {settle: 0s, level0_age: 0s, late_age: 0s}\n"), t.TempDir()
+	n.startReady()
+	now := time.Now()
+	n.importText(fmt.Sprintf("m 1 %d\nm 2 %d\n", now.Add(-100*24*time.Hour).UnixMilli(), now.UnixMilli()))
+	n.flush()
+	n.mustDo(http.MethodPost, "/-/compact", "", "")
+	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
+	n.mustDo(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=m", "", "")
+	out := runCommand(t, false, "restore", "--from="+location, "--url="+n.url(""), "--match=m")
+	if lines := n.exportedLines(); len(lines) != 1 || !strings.Contains(lines[0], "[2]") || !strings.Contains(out, "only downsampled data") {
+		t.Errorf("restored %q, output: %s", lines, out)
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/storage"
+	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/bucket/objectstore"
@@ -48,6 +49,9 @@ func Open(ctx context.Context, cfg config.Config, dir string, d Descriptors, reg
 }
 
 func open(ctx context.Context, cfg config.Config, dir string, later bool, d Descriptors, reg prometheus.Registerer) (*Dir, error) {
+	if err := backup.CheckFinished(dir); err != nil {
+		return nil, err
+	}
 	b, err := openObjects(cfg, dir, d, reg)
 	if err != nil {
 		return nil, err
@@ -121,7 +125,7 @@ func CheckCatalog(c config.CatalogConfig) error {
 	ended, end := context.WithCancel(context.Background())
 	end()
 	if _, err := catalog.OpenPostgres(ended, url, catalog.DefaultOptions(), prometheus.NewRegistry()); errors.Is(err, series.ErrInvalid) {
-		return fmt.Errorf("configuration key catalog.url: %w", err)
+		return fmt.Errorf("catalog.url: %w", err)
 	}
 	return nil
 }
@@ -145,14 +149,14 @@ func nodeIdentity(cfg config.Config, dir string) (string, error) {
 		if id := strings.TrimSpace(string(text)); id != "" {
 			return name + "-" + id, nil
 		}
-		return "", fmt.Errorf("the file %s of the data directory is empty", identityName)
+		return "", fmt.Errorf("the file %s in the data directory is empty", identityName)
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("read the node's identity: %w", err)
+		return "", fmt.Errorf("read the node ID: %w", err)
 	}
 	id := strings.ToLower(rand.Text()[:12])
 	if err := fsys.Replace(filepath.Join(dir, identityName), []byte(id+"\n")); err != nil {
-		return "", fmt.Errorf("write the node's identity: %w", err)
+		return "", fmt.Errorf("write the node ID: %w", err)
 	}
 	return name + "-" + id, nil
 }
@@ -160,14 +164,59 @@ func nodeIdentity(cfg config.Config, dir string) (string, error) {
 // checkUsed returns an error unless a node has run on the data directory with the
 // configured catalog. A wrong path must not create a directory, nor an empty catalog in one.
 func checkUsed(cfg config.Config, dir string) error {
+	if err := backup.CheckFinished(dir); err != nil {
+		return err
+	}
 	if !cfg.Catalog.Embedded() {
 		if _, err := os.Stat(filepath.Join(dir, identityName)); err != nil {
-			return fmt.Errorf("the data directory was never used with the configured catalog: %w", err)
+			return fmt.Errorf("the data directory has never been used with the configured catalog: %w", err)
 		}
 	} else if _, err := os.Stat(filepath.Join(dir, catalogName)); err != nil {
 		return fmt.Errorf("no catalog in the data directory: %w", err)
 	}
 	return nil
+}
+
+// IsDataDir reports whether dir is the data directory of a node.
+func IsDataDir(dir string) bool {
+	exists := func(name string) bool {
+		_, err := os.Stat(filepath.Join(dir, name))
+		return err == nil
+	}
+	return exists("LOCK") && (exists(catalogName) || exists(identityName))
+}
+
+// unrecoverableChanges returns a function for owner.Owner.Run. Its value grows with each change to the
+// catalog that a rebuild cannot infer from the files: deletes, tenants, tokens and shard WAL positions.
+func unrecoverableChanges(c *catalog.Catalog) func() int64 {
+	access := int64(0)
+	return func() int64 {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second) // Also called during shutdown.
+		defer cancel()
+		if a, err := c.Access(ctx, access); err == nil {
+			access = a.Version
+		}
+		s := c.Snapshot()
+		sum := access + s.TombstonesVersion()
+		for shard := range s.Shards().InUse() {
+			sum += int64(s.ShardFlushed(shard))
+		}
+		return sum
+	}
+}
+
+// ResumeRetention ends the pause of retention after a rebuild, and reports whether there was one. The
+// node may be running.
+func ResumeRetention(ctx context.Context, cfg config.Config, dir string) (paused bool, err error) {
+	if err := checkUsed(cfg, dir); err != nil {
+		return false, err
+	}
+	c, _, err := openCatalog(ctx, cfg, dir, false, prometheus.NewRegistry())
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	return rebuild.ResumeRetention(ctx, c)
 }
 
 // MoveCatalog copies the catalog of a node that does not run from where one configuration
@@ -186,7 +235,8 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	if err != nil {
 		return 0, false, err
 	}
-	if err := c.Close(); err != nil {
+	// The copy renames the node's WAL, so the backup must not go on using what it uploaded under the old name.
+	if err := errors.Join(backup.EndTimeline(ctx, c), c.Close()); err != nil {
 		return 0, false, err
 	}
 	source, err := openTransfer(ctx, from, dir)
@@ -388,8 +438,10 @@ func Offline(ctx context.Context, cfg config.Config, dir string, do func(*Dir) e
 // Rebuilt is what Rebuild did.
 type Rebuilt struct {
 	rebuild.Report
-	// Sound says that the catalog is there, and the last one of its bucket: nothing was done.
+	// Sound says that the catalog is there, and the last one of its bucket: it was not rebuilt.
 	Sound bool
+	// Advanced says that the catalog was sound, but the position of this node's WAL had to be updated.
+	Advanced bool
 	// Before is the file that an earlier catalog is in now, "" if there was none.
 	Before string
 }
@@ -398,7 +450,10 @@ type Rebuilt struct {
 // sound is left alone. See package rebuild.
 func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Progress) (r Rebuilt, err error) {
 	if _, err := os.Stat(dir); err != nil && cfg.Bucket.Directory() { // A wrong path makes no directory.
-		return r, fmt.Errorf("no data directory: %w", err)
+		return r, fmt.Errorf("open the data directory: %w", err)
+	}
+	if err := backup.CheckFinished(dir); err != nil {
+		return r, err
 	}
 	unlock, err := storage.Lock(dir)
 	if err != nil {
@@ -415,14 +470,12 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
 	old, err := look(ctx, cfg, dir, b)
-	if err != nil || old == sound {
-		return Rebuilt{Sound: err == nil}, err
+	if err != nil || old == sound || old == advanced {
+		return Rebuilt{Sound: old == sound || old == advanced, Advanced: old == advanced}, err
 	}
-	node := storage.DefaultOptions().Node
-	if !cfg.Catalog.Embedded() {
-		if node, err = nodeIdentity(cfg, dir); err != nil {
-			return r, err
-		}
+	node, err := catalogNode(cfg, dir)
+	if err != nil {
+		return r, err
 	}
 	made := filepath.Join(dir, catalogName+".new")
 	if err := moveCatalogFile(made, ""); err != nil {
@@ -448,17 +501,19 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 type condition int
 
 const (
-	none  condition = iota // Or an empty one.
-	sound                  // It is its bucket's, and the last one.
-	other                  // It is another bucket's, older than the last one, or damaged.
+	none     condition = iota // Or an empty one.
+	sound                     // It is its bucket's, and the last one.
+	advanced                  // It is sound, and has just learned this node's WAL position.
+	other                     // It is another bucket's, older than the last one, or damaged.
 )
 
-// look opens the catalog that there is.
+// look opens the existing catalog. If it is sound, it may have been rebuilt on another node, which could
+// not know how much of this node's WAL was flushed; look records that.
 func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is condition, err error) {
 	if cfg.Catalog.Embedded() && checkUsed(cfg, dir) != nil {
 		return none, nil
 	}
-	c, _, err := openCatalog(ctx, cfg, dir, false, prometheus.NewRegistry())
+	c, node, err := openCatalog(ctx, cfg, dir, false, prometheus.NewRegistry())
 	if cfg.Catalog.Embedded() && errors.Is(err, series.ErrCorrupt) {
 		return other, nil
 	}
@@ -470,6 +525,9 @@ func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is co
 	o.Catalog = c
 	switch err := owner.New(o).Save(ctx); {
 	case err == nil:
+		if changed, err := rebuild.PrivateLog(ctx, c, fsys.OS, dir, node); changed || err != nil {
+			return advanced, err
+		}
 		return sound, nil
 	case !owner.Refused(err) && !errors.Is(err, owner.ErrNotLast):
 		return none, err
@@ -514,7 +572,7 @@ func copyToServer(ctx context.Context, cfg config.Config, path, node string) (er
 	defer func() { err = errors.Join(err, to.Close()) }()
 	_, _, err = catalog.Copy(ctx, from, to, &catalog.CopyProgress{})
 	if errors.Is(err, catalog.ErrOccupied) {
-		return fmt.Errorf("the database of catalog.url holds a catalog that does not belong to the bucket, or not any more: name an empty database there: %w", err)
+		return series.Errorf(catalog.ErrOccupied, "the database in catalog.url already contains a different catalog: set catalog.url to an empty database")
 	}
 	return err
 }

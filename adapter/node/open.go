@@ -301,6 +301,5 @@ func (n *node) checkOwner(ctx context.Context) error {
 
 // ownBucket keeps the bucket for the catalog, and copies of the catalog there.
 func (n *node) ownBucket(ctx context.Context) error {
-	deletes := func() int64 { return n.dir.Catalog.Snapshot().TombstonesVersion() }
-	return n.dir.Owner.Run(ctx, deletes, n.ring.Leads)
+	return n.dir.Owner.Run(ctx, unrecoverableChanges(n.dir.Catalog), n.ring.Leads)
 }

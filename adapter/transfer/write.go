@@ -116,6 +116,17 @@ func (w *Writer) flush(ctx context.Context, m *message) error {
 	if n == 0 {
 		return nil
 	}
+	written, err := w.post(ctx, m, "Samples", "Histograms")
+	if err != nil {
+		return err
+	}
+	w.Read.Add(int64(n))
+	w.Written.Add(written)
+	return nil
+}
+
+// post sends and resets a message. It returns how many items of the given kinds the node accepted.
+func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, error) {
 	answer, err := w.Node.send(ctx, request{method: http.MethodPost, path: "api/v1/write", body: m.body(), header: map[string]string{
 		"Content-Type":                      "application/x-protobuf;proto=io.prometheus.write.v2.Request",
 		"Content-Encoding":                  "snappy",
@@ -124,33 +135,31 @@ func (w *Writer) flush(ctx context.Context, m *message) error {
 	}})
 	var refused *answerError
 	if err != nil && (!errors.As(err, &refused) || refused.status != http.StatusBadRequest) {
-		return err
+		return 0, err
 	}
 	if refused == nil {
 		_ = answer.Body.Close() // Only the headers matter.
 		if answer.StatusCode == http.StatusAccepted {
-			return w.Node.errDeduplicated()
+			return 0, w.Node.errDeduplicated()
 		}
 	}
 	written := 0
-	for _, kind := range []string{"Samples", "Histograms"} {
+	for _, kind := range kinds {
 		text := answer.Header.Get("X-Prometheus-Remote-Write-" + kind + "-Written")
 		count, err := strconv.Atoi(text)
 		if err != nil && refused != nil {
-			return refused
+			return 0, refused
 		}
 		if err != nil {
-			return fmt.Errorf("%v did not report how many samples it wrote: the target must support remote write 2.0", w.Node)
+			return 0, fmt.Errorf("%v did not report how many samples it wrote: the target must support remote write 2.0", w.Node)
 		}
 		written += count
 	}
 	if refused != nil {
 		w.note(refused.text)
 	}
-	w.Read.Add(int64(n))
-	w.Written.Add(int64(written))
 	m.reset()
-	return nil
+	return int64(written), nil
 }
 
 func (w *Writer) note(text string) {

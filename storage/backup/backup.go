@@ -1,14 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,9 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/storage/bucket"
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
 
@@ -27,180 +23,189 @@ type Source struct {
 	Files Opener
 	// Export writes the whole catalog; see catalog.Catalog.Export.
 	Export func(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error)
-	// Serves says that this process answers requests as well, which go first.
-	Serves bool
 }
 
-// Progress is how far a copy is. Its methods may be called from any goroutine.
+// Progress reports how far a copy has come. It is safe for concurrent use.
 type Progress struct{ done, total, copied atomic.Int64 }
 
-// Of returns how many bytes of files are done, of how many.
+// Of returns the number of bytes that are done, and the total.
 func (p *Progress) Of() (done, total int64) { return p.done.Load(), p.total.Load() }
 
-// Copied is how many bytes were copied and not there before.
+// Copied returns the number of bytes that had to be copied.
 func (p *Progress) Copied() int64 { return p.copied.Load() }
 
-// copiers is how many files are copied to an object store, or verified, at once.
-const copiers = 4
-
-// DutyUnderLoad is the share of the time that a copy of a file works while requests wait for a core, as
-// work.NewPace has it.
-const DutyUnderLoad = 0.25
-
-// Backup makes points of a store in a bucket. Its methods may be called from any goroutine.
-type Backup struct {
-	Progress
-
-	from Source
-	to   bucket.Bucket
-	now  func() time.Time
-
-	mu    sync.Mutex       // Held throughout a run.
-	there map[string]int64 // The objects in the bucket and their bytes; nil: not known yet.
-	last  Point            // Of this process.
-	whole time.Time        // When the catalog of last was written.
-
-	logs map[string]int64 // By segment, as names begin with it: how much of it is there. nil: not known yet.
-}
-
-// New returns a Backup of a store. It asks nothing yet. now is the clock; nil is time.Now.
-func New(from Source, to bucket.Bucket, now func() time.Time) *Backup {
-	if now == nil {
-		now = time.Now
-	}
-	return &Backup{from: from, to: to, now: now}
-}
-
 const (
-	// tries is how often a catalog is asked for anew because compaction has removed files
-	// before they were copied.
-	tries = 3
-	// sameCatalog is how long points name the catalog of an earlier one while files are the
-	// same: the texts of metrics may have changed.
-	sameCatalog = time.Hour
+	// copiers is the number of files that a backup copies to an object store concurrently.
+	copiers = 4
+	// dutyUnderLoad is the fraction of time that a node spends copying while requests wait for a CPU.
+	dutyUnderLoad = 0.25
+	// attempts is how often a backup starts over because compaction deleted files before they were copied.
+	attempts = 3
 )
 
-// Run copies what the backup lacks, and adds a point. version is that of the store's catalog, or 0 if it
-// is not known: with the same one as before no catalog is written.
-//
-// A file that is missing or damaged in the store is left out, as Point.Left says. After an error
-// there is no new point, and the next run goes on with what was copied.
-func (b *Backup) Run(ctx context.Context, version int64) (p Point, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("back up: %w", err)
-		}
-	}()
-	if err := b.look(ctx); err != nil {
-		return p, err
+// Backup creates restore points. Several processes may write to one location concurrently.
+type Backup struct {
+	From Source
+	To   bucket.Bucket
+	// Checksum reads back every file that is already in the location. Otherwise only files that were
+	// modified since the previous restore point are read; the rest are checked for presence and size.
+	Checksum bool
+	Now      func() time.Time // Defaults to time.Now.
+
+	Progress
+
+	// interval is the interval of a continuous backup. It is 0 for an on-demand backup, whose source has
+	// flushed everything, so that no WAL is needed.
+	interval time.Duration
+}
+
+func (b *Backup) now() time.Time {
+	if b.Now != nil {
+		return b.Now().UTC()
 	}
-	began := b.now()
-	if p = b.last; version == 0 || p.Version != version || began.Sub(b.whole) > sameCatalog {
-		if p, err = b.files(ctx, began); err != nil {
-			return p, err
-		}
-		b.whole = began
-	}
-	p.Time = began.UTC()
-	p.name = points + stamp(began) + ".json"
-	text, err := json.Marshal(p)
+	return time.Now().UTC()
+}
+
+// Run copies what is missing or corrupt in the location, and adds a restore point. A file that is
+// missing or corrupt in the store is recorded in Point.Left. After an error there is no new restore
+// point, and the next run reuses the files that were copied.
+func (b *Backup) Run(ctx context.Context) (Point, error) {
+	names, err := pointNames(ctx, b.To)
 	if err != nil {
-		return p, err
+		return Point{}, err
 	}
-	if err := writeObject(ctx, b.to, p.name, text); err != nil {
-		return p, err
-	}
-	b.last = p
-	return p, nil
-}
-
-// stamp begins or ends the name of something that was made at a time.
-func stamp(t time.Time) string {
-	return t.UTC().Format(timeFormat) + "-" + strings.ToLower(rand.Text()[:8])
-}
-
-// look lists what is in the bucket, once.
-func (b *Backup) look(ctx context.Context) error {
-	if b.there != nil {
-		return nil
-	}
-	there := map[string]int64{}
-	err := b.to.List(ctx, "", func(i bucket.Info) error {
-		if _, file := series.ParseObjectName(i.Name); file {
-			there[i.Name] = i.Size
+	var newest pointName
+	var previous Point
+	if len(names) > 0 {
+		newest = names[len(names)-1]
+		if previous, err = readPoint(ctx, b.To, newest); ignoreDamage(err) != nil {
+			return Point{}, err
 		}
-		return nil
+	}
+	suspect := func(i bucket.Info) bool {
+		return b.Checksum || previous.Left[i.Name] != "" || !i.Modified.Before(newest.modified)
+	}
+	for attempt := 1; ; attempt++ {
+		p, e, err := b.begin(ctx, names)
+		if err != nil {
+			return Point{}, err
+		}
+		there, err := list(ctx, b.To, "")
+		if err != nil {
+			return Point{}, fmt.Errorf("list the backup location: %w", err)
+		}
+		p.dropMissingRanges(there)
+		gone, err := b.copyFiles(ctx, e.Files, there, suspect, &p)
+		if err != nil {
+			return Point{}, err
+		}
+		if attempt < attempts && slices.ContainsFunc(gone, func(name string) bool { return previous.Left[name] == "" }) {
+			continue
+		}
+		p.setName(newest.sequence + 1)
+		return p, writeSealed(ctx, b.To, p.name, p)
+	}
+}
+
+// takeoverPause is how long a timeline must have been silent to lose its location to a newer one.
+const takeoverPause = 30 * time.Minute
+
+// begin exports the catalog, checks that the store may use the location, and uploads the export. From
+// then on, expiry does not delete the files that the export lists.
+func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *export, err error) {
+	if e, err = takeExport(ctx, b.From); err != nil {
+		return p, nil, fmt.Errorf("export the catalog: %w", err)
+	}
+	p = Point{
+		Format: format, Store: e.store(), Timeline: cmp.Or(e.Notes[timelineNote], noTimeline), Time: b.now().Truncate(time.Millisecond),
+		Files: len(e.Files), Left: map[string]string{},
+	}
+	for _, f := range e.Files {
+		p.Bytes += f.Size
+		p.Rows += f.Rows
+	}
+	if err := claim(ctx, b.To, p.Store, p.Time); err != nil {
+		return p, nil, err
+	}
+	if b.interval > 0 {
+		if p.Timeline == noTimeline {
+			return p, nil, errors.New("the timeline ended while the backup was running")
+		}
+		if err := errors.Join(checkTimeline(names, p.Timeline, p.Time, takeoverPause+2*b.interval), p.addReports(e)); err != nil {
+			return p, nil, err
+		}
+	}
+	p.Catalog, err = writeObject(ctx, b.To, catalogs+stamp(p.Time)+".jsonl.zst", e.compressed)
+	return p, e, err
+}
+
+// dropMissingRanges cuts each segment at the first range that is not in the location. Only the node
+// that owns the segment can upload that range again.
+func (p *Point) dropMissingRanges(there inventory) {
+	for i := range p.WAL {
+		s := &p.WAL[i]
+		for n, r := range s.Ranges {
+			if err := there.check(r.Name, r.Size); err != nil {
+				p.Left[r.Name], s.Ranges = err.Error(), s.Ranges[:n]
+				break
+			}
+		}
+	}
+}
+
+// copyFiles makes sure that the location has an intact copy of each file. It returns the names of
+// files that were missing in the store.
+func (b *Backup) copyFiles(ctx context.Context, files []catalog.ExportedFile, there inventory, suspect func(bucket.Info) bool, p *Point) (gone []string, err error) {
+	files = slices.DeleteFunc(slices.Clone(files), func(f catalog.ExportedFile) bool {
+		return there.check(f.Name, f.Size) == nil && !suspect(there[f.Name])
 	})
-	if err != nil {
-		return fmt.Errorf("list what is there: %w", err)
-	}
-	b.there = there
-	return nil
-}
-
-// files writes a catalog and copies its files.
-func (b *Backup) files(ctx context.Context, at time.Time) (p Point, err error) {
-	for try := 1; ; try++ {
-		p = Point{Catalog: catalogs + stamp(at) + ".jsonl.zst", Left: map[string]string{}}
-		if err := owner.WriteCopy(ctx, b.to, p.Catalog, b.from.Export); err != nil {
-			return p, fmt.Errorf("copy the catalog: %w", err)
-		}
-		is, err := readCatalog(ctx, b.to, p.Catalog)
-		if err != nil {
-			return p, err
-		}
-		p.Version, p.Files = is.Version, len(is.Files)
-		for _, f := range is.Files {
-			p.Bytes += f.Size
-			p.Rows += f.Rows
-		}
-		gone, err := b.copy(ctx, is.Files, &p)
-		if err != nil || !gone || try == tries {
-			return p, err
-		}
-	}
-}
-
-// copy copies files that are not there. gone says that some were missing: if they are not
-// damage, a newer catalog does not have them.
-func (b *Backup) copy(ctx context.Context, files []catalog.ExportedFile, p *Point) (gone bool, err error) {
-	missing := slices.Clone(files)
-	missing = slices.DeleteFunc(missing, func(f catalog.ExportedFile) bool { return b.there[f.Name] == f.Size })
 	b.done.Store(0)
 	b.total.Store(0)
-	for _, f := range missing {
+	for _, f := range files {
 		b.total.Add(f.Size)
 	}
-	var mu sync.Mutex // Guards what the copiers tell.
-	g, copying := errgroup.WithContext(ctx)
-	if _, disk := b.to.(*bucket.Directory); disk {
-		g.SetLimit(1) // More would not be faster, but the node's log may be on the same disk and wait for them.
-	} else {
-		g.SetLimit(copiers)
+	var mu sync.Mutex // Guards p.Left and gone.
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(copiers)
+	if _, disk := b.To.(*bucket.Directory); disk {
+		g.SetLimit(1) // More is not faster, and would delay WAL syncs on the same disk.
 	}
-	for _, f := range missing {
+	for _, f := range files {
 		g.Go(func() error {
+			defer b.done.Add(f.Size)
 			var pace *work.Pace
-			if b.from.Serves {
-				pace = work.NewPace(copying, nil, nil, 1, DutyUnderLoad)
+			if b.interval > 0 { // This process also serves requests.
+				pace = work.NewPace(ctx, nil, nil, 1, dutyUnderLoad)
 			}
-			err := CopyFile(copying, b.from.Files, b.to, f, pace)
-			b.done.Add(f.Size)
+			err := b.ensure(ctx, b.From.Files, b.To, f, there, pace)
+			if !errors.Is(err, ErrDamaged) {
+				return err
+			}
 			mu.Lock()
 			defer mu.Unlock()
-			if errors.Is(err, ErrFile) {
-				p.Left[f.Name] = err.Error()
-				gone = gone || errors.Is(err, bucket.ErrNotFound)
-				return nil
+			p.Left[f.Name] = "in the store, " + err.Error()
+			if errors.Is(err, bucket.ErrNotFound) {
+				gone = append(gone, f.Name)
 			}
-			if err == nil {
-				b.there[f.Name] = f.Size
-				b.copied.Add(f.Size)
-			}
-			return err
+			return nil
 		})
 	}
-	return gone, g.Wait()
+	err = g.Wait()
+	return gone, err
+}
+
+// ensure copies a file unless the destination, whose listing is there, has an intact copy.
+func (p *Progress) ensure(ctx context.Context, from Opener, to bucket.Bucket, f catalog.ExportedFile, there inventory, pace *work.Pace) error {
+	transfer := CopyFile
+	if _, exists := there[f.Name]; exists {
+		if err := CheckFile(ctx, to, f); !errors.Is(err, ErrDamaged) {
+			return err
+		}
+		transfer = ReplaceFile
+	}
+	if err := transfer(ctx, from, to, f, pace); err != nil {
+		return err
+	}
+	p.copied.Add(f.Size)
+	return nil
 }

@@ -2,408 +2,318 @@ package backup_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
+	"maps"
 	"math"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/prometheus/prometheus/model/labels"
-
-	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
+	"herringbone/storage/storagetest"
 )
 
-// node is a store as a node has it.
-type node struct {
-	*storage.Store
-	t       *testing.T
-	dir     string
-	bucket  bucket.Bucket
-	catalog *catalog.Catalog
-}
-
-func open(t *testing.T, dir string) *node {
-	t.Helper()
-	b, err := bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(dir, "catalog.db"), catalog.DefaultOptions(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	o := storage.DefaultOptions()
-	o.Dir, o.Retention = dir, 0
-	s, err := storage.Open(t.Context(), fsys.OS, b, c, o, nil, slog.New(slog.DiscardHandler))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Replay(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _, _ = s.Close(), c.Close() })
-	return &node{Store: s, t: t, dir: dir, bucket: b, catalog: c}
-}
-
-func (n *node) source() backup.Source {
-	return backup.Source{Files: n.bucket, Export: n.catalog.Export}
-}
-
-func (n *node) log() backup.Log {
-	return backup.Log{FS: fsys.OS, Dir: filepath.Join(n.dir, "wal"), Name: storage.DefaultOptions().Node, Node: "a"}
-}
-
-func (n *node) write(name string, t int64, v float64) {
+func (n *node) randomStep(rnd *rand.Rand) {
 	n.t.Helper()
-	key := series.AppendKeyLabel(series.AppendKeyLabel(nil, "__name__", "m"), "series", name)
-	b := &series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: t, V: v}}}
-	if _, err := n.Append(n.t.Context(), series.DefaultTenant, b); err != nil {
-		n.t.Fatal(err)
-	}
-}
-
-// everything is all that queries see.
-func (n *node) everything() string {
-	n.t.Helper()
-	all, err := n.Select(n.t.Context(), series.DefaultTenant, series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64})
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	defer all.Close()
-	var text strings.Builder
-	for all.Next() {
-		var samples series.Samples
-		if err := all.At().Read(&samples); err != nil {
-			n.t.Fatal(err)
-		}
-		fmt.Fprintln(&text, all.At().Labels(), samples)
-	}
-	if err := all.Err(); err != nil {
-		n.t.Fatal(err)
-	}
-	return text.String()
-}
-
-// fragile is a bucket that fails from some operation on, as if the process had been killed there.
-type fragile struct {
-	bucket.Bucket
-	left atomic.Int64
-}
-
-var errKilled = errors.New("killed")
-
-func (f *fragile) Create(ctx context.Context, name string) (bucket.Writer, error) {
-	if f.left.Add(-1) < 0 {
-		return nil, errKilled
-	}
-	w, err := f.Bucket.Create(ctx, name)
-	return &fragileWriter{w, f}, err
-}
-
-func (f *fragile) Delete(ctx context.Context, name string) error {
-	if f.left.Add(-1) < 0 {
-		return errKilled
-	}
-	return f.Bucket.Delete(ctx, name)
-}
-
-type fragileWriter struct {
-	bucket.Writer
-	of *fragile
-}
-
-func (w *fragileWriter) Commit() error {
-	if w.of.left.Add(-1) < 0 {
-		return errors.Join(errKilled, w.Abort())
-	}
-	return w.Writer.Commit()
-}
-
-func directory(t *testing.T) bucket.Bucket {
-	t.Helper()
-	b, err := bucket.Dir(fsys.OS, t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
-func restore(t *testing.T, from bucket.Bucket, at time.Time) (*node, backup.Restored, error) {
-	t.Helper()
-	dir := t.TempDir()
-	to, err := bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, err := backup.Restore(t.Context(), backup.RestoreOptions{
-		From: from, At: at, FS: fsys.OS, Dir: dir, Node: storage.DefaultOptions().Node, Catalog: filepath.Join(dir, "catalog.db"),
-		Owner: owner.Options{Bucket: to, Place: dir, Alone: true},
-	})
-	if err != nil {
-		return nil, r, err
-	}
-	return open(t, dir), r, nil
-}
-
-// TestRestoreIsWhatWasBackedUp: in a random history of writes, deletes and flushes, during which the backup is
-// killed again and again, each point that was made is restored as the store was at that time.
-func TestRestoreIsWhatWasBackedUp(t *testing.T) {
-	rnd := seed.Rand(t)
-	n := open(t, t.TempDir())
-	to := &fragile{Bucket: directory(t)}
-	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	clock := func() time.Time { return now }
-	b, killed := backup.New(n.source(), to, clock), 0
-	was := map[time.Time]string{}
-	for range 40 {
-		n.step(rnd)
-		now = now.Add(time.Minute)
-		to.left.Store(math.MaxInt64)
-		if rnd.IntN(2) == 0 {
-			to.left.Store(rnd.Int64N(10))
-		}
-		err := b.CopyLog(t.Context(), n.log())
-		if err == nil {
-			_, err = b.Run(t.Context(), []int64{0, n.catalog.Snapshot().Version()}[rnd.IntN(2)])
-		}
-		if err == nil {
-			was[now] = n.everything()
-		} else if errors.Is(err, errKilled) {
-			b = backup.New(n.source(), to, clock)
-			killed++
-		} else {
-			t.Fatal(err)
-		}
-	}
-	if killed < 3 || len(was) < 3 {
-		t.Fatalf("killed %d times, %d points", killed, len(was))
-	}
-	list, err := backup.Points(t.Context(), to)
-	if err != nil || len(list) != len(was) {
-		t.Fatalf("%d points of %d are listed, %v", len(list), len(was), err)
-	}
-	for i, p := range list {
-		if i%4 > 0 && i < len(list)-1 {
-			continue
-		}
-		r, _, err := restore(t, to, p.Time.Add(time.Second))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if is := r.everything(); is != was[p.Time] {
-			t.Errorf("restored to %v:\n%s\nit was:\n%s", p.Time, is, was[p.Time])
-		}
-		r.write("new", 1, 1) // It goes on as any store.
-		if err := r.Flush(t.Context()); err != nil {
-			t.Error(err)
-		}
-	}
-	t.Logf("killed %d times, %d points", killed, len(was))
-}
-
-// step does something at random.
-func (n *node) step(rnd *rand.Rand) {
-	n.t.Helper()
-	for range rnd.IntN(20) {
-		n.write(string(rune('a'+rnd.IntN(5))), rnd.Int64N(30)*1000, float64(rnd.IntN(1000)))
+	name := func() string { return string(rune('a' + rnd.IntN(5))) }
+	for range rnd.IntN(10) {
+		n.write(name(), rnd.Int64N(30)*1000, float64(rnd.IntN(1000)))
 	}
 	switch rnd.IntN(5) {
 	case 0:
-		if err := n.Flush(n.t.Context()); err != nil {
-			n.t.Fatal(err)
-		}
+		n.flush()
 	case 1:
 		from := rnd.Int64N(30) * 1000
-		_, err := n.Delete(n.t.Context(), series.DefaultTenant, from, from+5000, []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "series", string(rune('a'+rnd.IntN(5))))})
-		if err != nil {
-			n.t.Fatal(err)
+		n.remove(name(), from, from+5000)
+	}
+}
+
+// TestRandomHistory writes, deletes, kills the backup, expires restore points, and continues from earlier
+// ones with the same location. Every restore point must equal the store at its time.
+func TestRandomHistory(t *testing.T) {
+	rnd := seed.Rand(t)
+	n, l := open(t, t.TempDir()), newLocation(t)
+	to := &fragile{Bucket: l.Bucket}
+	l.Bucket = to
+	c, was := l.continuous(n), map[time.Time]string{}
+	for step := range 40 {
+		n.randomStep(rnd)
+		l.now = l.now.Add(time.Duration(rnd.IntN(8)) * time.Hour)
+		if to.left.Store(math.MaxInt64); step%3 == 1 {
+			to.left.Store(rnd.Int64N(6))
+		}
+		p, err := c.Step(t.Context())
+		if err == nil {
+			was[p.Time] = n.everything()
+			err = l.onDemand(n).Expire(t.Context(), 72*time.Hour)
+		}
+		if errors.Is(err, errKilled) {
+			c = l.continuous(n)
+		} else {
+			must(t, err)
+		}
+		if step%8 == 7 {
+			all, err := backup.Points(t.Context(), l)
+			must(t, err)
+			n = l.restore(backup.Selection{At: all[rnd.IntN(len(all))].Time})
+			c = l.continuous(n)
+		}
+	}
+	all, err := backup.Points(t.Context(), l)
+	must(t, err)
+	if len(all) < 3 || len(all) >= len(was) {
+		t.Fatalf("%d of %d restore points are left", len(all), len(was))
+	}
+	for _, p := range all {
+		l.wantRestored(backup.Selection{At: p.Time}, was[p.Time])
+	}
+}
+
+func TestRestorePointHasCurrentAccess(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	c := l.continuous(n)
+	c.step()
+	must(t, n.catalog.NoteAccess(t.Context(), "tenant/a", func(string) (string, error) { return "5y", nil }))
+	c.step()
+	access, err := l.restore(newest).catalog.Access(t.Context(), -1)
+	if err != nil || access.Notes["tenant/a"] != "5y" {
+		t.Errorf("restored access: %v, %v", access, err)
+	}
+}
+
+// TestFollower: the leader's restore points include the WAL of other nodes, and their lag only falls when
+// such a restore point exists. The WAL of a node that is gone is eventually dropped.
+func TestFollower(t *testing.T) {
+	a, l := open(t, t.TempDir()), newLocation(t)
+	b := a.neighbour(t.TempDir(), "b")
+	leader, follower := l.continuous(a), l.continuous(b)
+	follower.follows = true
+	b.write("b", 1, 1)
+	l.now = l.now.Add(24 * time.Hour)
+	written := l.now.Add(-time.Minute)
+	follower.step()
+	if follower.covered().After(written) {
+		t.Error("the lag fell although there is no restore point")
+	}
+	leader.step()
+	follower.step()
+	if !follower.covered().After(written) || !leader.covered().After(written) {
+		t.Error("the lag did not fall after a restore point")
+	}
+	restarted := l.continuous(b)
+	restarted.follows = true
+	l.now = l.now.Add(10 * time.Minute)
+	restarted.step()
+	if restarted.covered().After(written.Add(5 * time.Minute)) {
+		t.Error("a restart reset the lag")
+	}
+	l.wantRestored(newest, "b [1] [1]\n")
+	l.now = l.now.Add(2 * time.Hour)
+	a.write("b", 1, 2)
+	a.flush()
+	leader.step()
+	l.wantRestored(newest, "b [1] [2]\n")
+}
+
+func TestLocationIsRefused(t *testing.T) {
+	n, other := open(t, t.TempDir()), open(t, t.TempDir())
+	other.write("a", 1, 1)
+	for name, fill := range map[string]func(*location){
+		"another store's backup": func(l *location) { l.backUp(other) },
+		"the same without its mark": func(l *location) {
+			l.backUp(other)
+			must(t, os.Remove(filepath.Join(l.dir, "_backup/owner.json")))
+		},
+		"a live bucket":   func(l *location) { must(t, os.CopyFS(l.dir, os.DirFS(filepath.Join(other.dir, "objects")))) },
+		"unrelated files": func(l *location) { put(t, l.dir, "notes.txt", "x") },
+		"a later format": func(l *location) {
+			put(t, l.dir, "_backup/owner.json", fmt.Sprintf(`{"format":3,"checksum":"%x"}`+"\n", sha256.Sum256([]byte(`{"format":3`))))
+		},
+	} {
+		l := newLocation(t)
+		fill(l)
+		before := contents(t, l.dir)
+		_, continuous := l.continuous(n).Step(t.Context())
+		_, onDemand := l.onDemand(n).Run(t.Context())
+		for _, err := range []error{continuous, onDemand} {
+			if !errors.Is(err, backup.ErrForeign) && !errors.Is(err, backup.ErrFormat) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		if !maps.Equal(before, contents(t, l.dir)) {
+			t.Errorf("%s: the location was changed", name)
 		}
 	}
 }
 
-// flip damages a byte of the first object whose name begins so.
-func flip(t *testing.T, b bucket.Bucket, prefix string) string {
-	t.Helper()
-	var name string
-	if err := b.List(t.Context(), prefix, func(i bucket.Info) error { name = i.Name; return nil }); err != nil || name == "" {
-		t.Fatalf("no object %s, %v", prefix, err)
+// TestTwoCopiesOfAStore: a restore drill does not take the location from production, and a store that
+// was replaced long ago does not take it back.
+func TestTwoCopiesOfAStore(t *testing.T) {
+	l := newLocation(t)
+	production := l.continuous(open(t, t.TempDir()))
+	production.step()
+	drill := l.continuous(l.restore(newest))
+	drill.step()
+	production.step()
+	if _, err := drill.Step(t.Context()); !errors.Is(err, backup.ErrSuperseded) {
+		t.Errorf("the drill: %v", err)
 	}
-	o, err := b.Open(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
+	production.step()
+	replacement := l.continuous(l.restore(newest))
+	l.now = l.now.Add(time.Hour)
+	replacement.step()
+	if _, err := production.Step(t.Context()); !errors.Is(err, backup.ErrSuperseded) {
+		t.Errorf("the replaced store: %v", err)
 	}
-	defer o.Close()
-	text := make([]byte, o.Size())
-	if _, err := o.ReadAt(text, 0); err != nil && !errors.Is(err, io.EOF) {
-		t.Fatal(err)
-	}
-	text[len(text)/2] ^= 1
-	if err := b.Delete(t.Context(), name); err != nil {
-		t.Fatal(err)
-	}
-	w, err := b.Create(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := w.Write(text); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.Commit(); err != nil {
-		t.Fatal(err)
-	}
-	return name
+	replacement.step()
 }
 
-// TestDamagedBackupIsFound: a flipped byte is named, by verify and by restore.
-func TestDamagedBackupIsFound(t *testing.T) {
-	n, to := open(t, t.TempDir()), directory(t)
+// TestNextBackupRepairs damages each object in turn.
+func TestNextBackupRepairs(t *testing.T) {
+	for how, harm := range harms {
+		n, l := open(t, t.TempDir()), newLocation(t)
+		n.write("a", 1, 1)
+		n.flush()
+		n.write("a", 2, 2)
+		c := l.continuous(n)
+		first := c.step()
+		for name, content := range contents(t, l.dir) {
+			harm(t, l.dir, name, content)
+			c.step()
+			if err := l.verify(newest); err != nil {
+				t.Errorf("%s was %s: %v", name, how, err)
+			}
+			if strings.Contains(name, "/points/") || name == first.Catalog.Name { // These are replaced, not repaired.
+				put(t, l.dir, name, content)
+			}
+		}
+		must(t, l.verify(backup.Selection{At: first.Time}))
+	}
+}
+
+func onlyFile(n *node) *catalog.File {
+	for f := range n.catalog.Snapshot().All() {
+		return f
+	}
+	return nil
+}
+
+func TestChecksumRepairsBitRot(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
 	n.write("a", 1, 1)
-	if err := n.Flush(t.Context()); err != nil {
-		t.Fatal(err)
+	l.backUp(n)
+	name := onlyFile(n).Name
+	harms["flipped"](t, l.dir, name, contents(t, l.dir)[name])
+	must(t, os.Chtimes(filepath.Join(l.dir, name), time.Unix(1, 0), time.Unix(1, 0)))
+	b := l.onDemand(n)
+	b.Checksum = true
+	_, err := b.Run(t.Context())
+	must(t, err)
+	l.wantRestored(newest, n.everything())
+}
+
+// TestFileDamagedInTheStore: the restore point says what it lacks, and does not count for the lag.
+func TestFileDamagedInTheStore(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	c := l.continuous(n)
+	complete := c.step()
+	n.write("a", 1, 1)
+	n.flush()
+	name, objects := onlyFile(n).Name, filepath.Join(n.dir, "objects")
+	harms["flipped"](t, objects, name, contents(t, objects)[name])
+	l.now = l.now.Add(time.Hour)
+	if p, err := c.Step(t.Context()); err == nil || p.Left[name] == "" || c.covered().After(complete.Time.Add(time.Minute)) {
+		t.Errorf("restore point %+v, error %v, covered until %v", p, err, c.covered())
 	}
-	n.write("a", 2, 2)
-	b := backup.New(n.source(), to, nil)
-	if err := b.CopyLog(t.Context(), n.log()); err != nil {
-		t.Fatal(err)
-	}
-	p, err := b.Run(t.Context(), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	verify := func() []string {
-		t.Helper()
-		found, err := backup.Verify(t.Context(), to, p, t.TempDir(), &backup.Progress{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return found
-	}
-	if found := verify(); len(found) > 0 {
-		t.Fatalf("a sound backup has findings: %q", found)
-	}
-	name := flip(t, to, string(series.DefaultTenant)+"/")
-	if found := verify(); len(found) != 1 || !strings.Contains(found[0], name) {
-		t.Errorf("findings %q, want one of %s", found, name)
-	}
-	if _, _, err := restore(t, to, time.Time{}); err == nil || !strings.Contains(err.Error(), name) {
-		t.Errorf("restore says %v, which does not name %s", err, name)
-	}
-	name = flip(t, to, "_backup/logs/")
-	if found := verify(); len(found) != 2 || !strings.Contains(found[1], name) {
-		t.Errorf("findings %q, want one of %s", found, name)
+	r, err := restoreInto(t.Context(), l, newest, target(t.TempDir()))
+	if verified := l.verify(newest); err != nil || len(r.Findings) != 1 || verified == nil || verified.Error() != r.Findings[0] {
+		t.Errorf("restore: %q, %v; verify: %v", r.Findings, err, verified)
 	}
 }
 
-// TestExpire: old points go with what only they need, and what is left can be restored.
-func TestExpire(t *testing.T) {
-	n, to := open(t, t.TempDir()), directory(t)
-	now := time.Now().Add(-12 * 24 * time.Hour)
-	b := backup.New(n.source(), to, func() time.Time { return now })
-	var was string
-	for day := range 12 {
-		for range 3 {
-			n.write("a", int64(day), float64(day))
-			if err := errors.Join(n.Flush(t.Context()), b.CopyLog(t.Context(), n.log())); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := b.Run(t.Context(), 0); err != nil {
-				t.Fatal(err)
-			}
-			now = now.Add(8 * time.Hour)
-		}
-		was = n.everything()
-	}
-	now = now.Add(48 * time.Hour) // Objects are as old as they are.
-	if err := b.Expire(t.Context(), 6*24*time.Hour); err != nil {
-		t.Fatal(err)
-	}
-	list, err := backup.Points(t.Context(), to)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(list) < 3 || len(list) > 5 { // One a day; the last two days have none.
-		t.Errorf("%d points are kept", len(list))
-	}
-	catalogs := 0
-	// Those of the last day may belong to another process.
-	if err := to.List(t.Context(), "_backup/catalogs/", func(bucket.Info) error { catalogs++; return nil }); err != nil || catalogs > len(list)+3 {
-		t.Errorf("%d catalogs are kept for %d points, %v", catalogs, len(list), err)
-	}
-	r, _, err := restore(t, to, time.Time{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if is := r.everything(); is != was {
-		t.Errorf("restored:\n%s\nit was:\n%s", is, was)
-	}
-	if _, _, err := restore(t, to, list[0].Time.Add(-time.Hour)); !errors.Is(err, backup.ErrNoPoint) {
-		t.Errorf("a time before all points: %v", err)
-	}
-}
-
-// copying is a bucket whose store makes copies of what is in another one, if it wants to.
+// copying is a bucket whose object store copies files itself. An asynchronous copy that failed leaves an empty object.
 type copying struct {
 	bucket.Bucket
-	wants bool
+	t     *testing.T
+	from  bucket.Bucket
+	fails bool
 }
 
-func (c copying) CopyFrom(ctx context.Context, from any, name string, size int64, sha256 [32]byte) (bool, error) {
-	if !c.wants {
-		return false, nil
+func (c copying) CopyFrom(ctx context.Context, _ any, name string, size int64, sum [32]byte) (bool, error) {
+	if c.fails {
+		storagetest.Put(c.t, c.Bucket, name, "")
+		return true, nil
 	}
-	o, err := from.(unreadable).Bucket.Open(ctx, name)
-	if err != nil {
-		return false, err
-	}
-	defer o.Close()
-	w, err := c.Create(ctx, name)
-	if err != nil {
-		return false, err
-	}
-	same, err := backup.Compare(w, o, catalog.ExportedFile{Name: name, Size: size, SHA256: sha256})
-	return same, errors.Join(err, w.Commit())
+	return true, backup.CopyFile(ctx, c.from, c.Bucket, catalog.ExportedFile{Name: name, Size: size, SHA256: sum}, nil)
 }
 
-// unreadable is a bucket from which this process gets no byte.
-type unreadable struct{ bucket.Bucket }
+type unreadable struct{}
 
-var errRead = errors.New("read by this process")
+func (unreadable) Open(context.Context, string) (bucket.Object, error) {
+	return nil, errors.New("the file was downloaded")
+}
 
-func (unreadable) Open(context.Context, string) (bucket.Object, error) { return nil, errRead }
-
-// TestStoreMakesTheCopies: where the store can copy files itself, this process does not read them.
-func TestStoreMakesTheCopies(t *testing.T) {
+func TestServerSideCopy(t *testing.T) {
 	n := open(t, t.TempDir())
 	n.write("a", 1, 1)
-	if err := n.Flush(t.Context()); err != nil {
-		t.Fatal(err)
+	n.flush()
+	for _, fails := range []bool{false, true} {
+		l := newLocation(t)
+		b := l.onDemand(n)
+		if b.To = (copying{l.Bucket, t, n.bucket, fails}); !fails {
+			b.From.Files = unreadable{}
+		}
+		_, err := b.Run(t.Context())
+		must(t, err)
+		l.wantRestored(newest, n.everything())
 	}
-	from, to := n.source(), directory(t)
-	from.Files = unreadable{n.bucket}
-	if _, err := backup.New(from, copying{to, false}, nil).Run(t.Context(), 0); !errors.Is(err, errRead) {
-		t.Errorf("the store makes no copies, and the bytes are not asked for: %v", err)
+}
+
+// halfWriter drops the second half of a response body.
+type halfWriter struct{ http.ResponseWriter }
+
+func (w halfWriter) Write(p []byte) (int, error) {
+	_, err := w.ResponseWriter.Write(p[:len(p)/2])
+	return len(p), err
+}
+
+// TestRemote covers tenant names that need escaping or look like a lock file, and a broken connection.
+func TestRemote(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	for _, tenant := range []series.Tenant{"example.com", "LOCK"} {
+		b := &series.Batch{Entries: []series.Entry{{Key: series.AppendKeyLabel(nil, "__name__", "m"), Samples: 1}}, Samples: []series.Sample{{T: 1}}}
+		_, err := n.Append(t.Context(), tenant, b)
+		must(t, err)
 	}
-	if _, err := backup.New(from, copying{to, true}, nil).Run(t.Context(), 0); err != nil {
-		t.Fatal(err)
+	put(t, l.dir, "LOCK", "") // Left by version 0.3.0.
+	h := &backup.Handler{Catalog: n.catalog, Files: n.bucket, Flush: n.FlushAll}
+	for _, broken := range []bool{true, false} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if broken && strings.Contains(r.URL.Path, "/files/") {
+				w = halfWriter{w}
+			}
+			h.ServeHTTP(w, r)
+		}))
+		defer server.Close()
+		base, err := url.Parse(server.URL)
+		must(t, err)
+		p, err := (&backup.Backup{From: backup.Remote(base, func(*http.Request) error { return nil }), To: l.Bucket}).Run(t.Context())
+		all, _ := backup.Points(t.Context(), l)
+		if broken && (err == nil || errors.Is(err, backup.ErrDamaged) || len(all) > 0) || !broken && (err != nil || p.Files != 2 || len(p.Left) > 0) {
+			t.Errorf("broken connection %v: restore points %+v, error %v", broken, all, err)
+		}
 	}
-	r, _, err := restore(t, to, time.Time{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if is, was := r.everything(), n.everything(); is != was {
-		t.Errorf("restored:\n%s\nit was:\n%s", is, was)
-	}
+	must(t, l.verify(newest))
 }

@@ -48,14 +48,7 @@ func BenchmarkRestore(b *testing.B) {
 	}
 	restore := func(from bucket.Bucket) func(string) error {
 		return func(to string) error {
-			objects, err := bucket.Dir(fsys.OS, filepath.Join(to, "objects"))
-			if err != nil {
-				return err
-			}
-			_, err = backup.Restore(b.Context(), backup.RestoreOptions{
-				From: from, FS: fsys.OS, Dir: to, Node: "n", Catalog: filepath.Join(to, "catalog.db"),
-				Owner: owner.Options{Bucket: objects, Place: to, Alone: true},
-			})
+			_, err := restoreInto(b.Context(), from, backup.Selection{}, target(to))
 			return err
 		}
 	}
@@ -113,12 +106,15 @@ func filesOf(b *testing.B, files, size int) string {
 	if _, err := c.Commit(b.Context(), e); err != nil {
 		b.Fatal(err)
 	}
+	if err := owner.New(owner.Options{Catalog: c, Bucket: stored}).Check(b.Context()); err != nil {
+		b.Fatal(err)
+	}
 	dir := b.TempDir()
 	to, err := bucket.Dir(fsys.OS, dir)
 	if err != nil {
 		b.Fatal(err)
 	}
-	if _, err := backup.New(backup.Source{Files: stored, Export: c.Export}, to, nil).Run(b.Context(), 0); err != nil {
+	if _, err := (&backup.Backup{From: backup.Source{Files: stored, Export: c.Export}, To: to}).Run(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 	return dir

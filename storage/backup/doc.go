@@ -1,25 +1,22 @@
-// Package backup keeps a copy of a store in another bucket, and makes a store of it again.
+// Package backup copies a store to a backup location and restores it from there.
 //
-// A backup has the files of the store under their own names, once for all points in time. What
-// else there is begins with _backup/, which no tenant's name does:
+// A location belongs to one store. It holds each Parquet file once, and any number of restore
+// points. A restore point is a manifest that lists a catalog export and ranges of the WAL with their
+// checksums; the catalog lists the files. The manifest is written last, so an interrupted backup
+// leaves no restore point. FORMAT.md describes the layout.
 //
-//	catalogs/TIME-RANDOM.jsonl.zst              the catalog as it was, as package owner has it in
-//	                                            the store's own bucket
-//	logs/LOG/NODE/SEGMENT/FROM-TO-TIME.zst      a stretch of a node's write-ahead log
-//	points/TIME-RANDOM.json                     a point in time to which the store can be restored
-//
-// A point names a catalog, whose files were all copied before the point was written: an
-// interrupted backup leaves none, and the next one goes on with what is there. What was in no
-// file yet is in the logs, as far as they had been copied at the time of the point. So a backup
-// every minute costs what was written in that minute, and a catalog when files have changed.
-//
-// Nothing here is needed by a running store, and nothing of the store's bucket by a backup.
-//
-//	copy.go      one file, from one place to another
-//	points.go    what a backup has
-//	backup.go    a new point
-//	logs.go      stretches of write-ahead logs, and segments made of them
-//	restore.go   a catalog, files and a log made of a point
-//	verify.go    whether a point can be restored
-//	keep.go      which points are kept, and what they need
+//	location.go    who may write to a location
+//	timeline.go    the state of the backup in the catalog: timelines and WAL reports
+//	points.go      manifests: encoding, listing and selection
+//	objects.go     copying and checking single objects
+//	export.go      catalog exports
+//	backup.go      creating a restore point
+//	wal.go         uploading the WAL and reassembling it
+//	continuous.go  the backup loop of a running node, and its metrics
+//	remote.go      a running node as the source of an on-demand backup
+//	expire.go      removing old restore points
+//	stage.go       turning a restore point into files and a catalog, for restore and verify alike
+//	restore.go     checking and filling the target of a full restore
+//	partial.go     reading selected series from a restore point
+//	legacy.go      restore points written by version 0.3.0
 package backup

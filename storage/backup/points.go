@@ -1,154 +1,203 @@
 package backup
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"herringbone/storage/bucket"
-	"herringbone/storage/bucket/owner"
-	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
 const (
-	directory = "_backup/"
-	points    = directory + "points/"
-	catalogs  = directory + "catalogs/"
-	logs      = directory + "logs/"
-
-	// timeFormat is that of times in names, which sort by it: UTC.
-	timeFormat = "20060102T150405.000Z"
+	// TimeLayout formats the time of a restore point precisely enough to select that point again.
+	TimeLayout = "2006-01-02T15:04:05.000Z07:00"
+	// nameLayout is the layout of UTC times in object names.
+	nameLayout = "20060102T150405.000Z"
 )
 
-// Point is a time to which a store can be restored.
+// Point is the manifest of a restore point.
 type Point struct {
-	Time    time.Time `json:"time"`    // Everything acknowledged before is there.
-	Catalog string    `json:"catalog"` // The object that has it.
-	Version int64     `json:"version"` // Of the catalog.
-	Files   int       `json:"files"`
-	Bytes   int64     `json:"bytes"` // Of files.
-	Rows    int64     `json:"rows"`  // Of files.
-	// Left says why files are not here, by name: they were missing or damaged in the store.
+	Format   int    `json:"format"`
+	Store    string `json:"store"`
+	Timeline string `json:"timeline"`
+	// Time is when the catalog had been exported. Nothing that happened later is in the restore point.
+	Time time.Time `json:"time"`
+	// Nodes gives, for each node of a continuous backup, the time before which every acknowledged sample is included.
+	Nodes   map[string]time.Time `json:"nodes,omitempty"`
+	Catalog Object               `json:"catalog"`
+	Files   int                  `json:"files"`
+	Bytes   int64                `json:"bytes"` // Of files.
+	Rows    int64                `json:"rows"`  // Of files.
+	WAL     []Segment            `json:"wal,omitempty"`
+	// Left explains, by object name, what could not be backed up because it was missing or corrupt.
 	Left map[string]string `json:"left_out,omitempty"`
 
-	name string
+	// Damage is set by Points if the manifest cannot be read. Only Time and Timeline are valid then.
+	Damage error `json:"-"`
+
+	name    string
+	version int64 // Of the catalog, in format 1.
 }
 
-var pointName = regexp.MustCompile(`^` + points + `(\d{8}T\d{6}\.\d{3}Z)-[a-z0-9]+\.json$`)
+// Legacy reports whether version 0.3.0 wrote the restore point.
+func (p *Point) Legacy() bool { return p.Format == 1 }
 
-// Points returns the points of a backup, the newest last.
-func Points(ctx context.Context, b bucket.Bucket) (list []Point, err error) {
-	names, err := pointNames(ctx, b)
-	if err != nil {
-		return nil, err
+// WALBytes returns the uncompressed size of the WAL ranges in the restore point.
+func (p *Point) WALBytes() (n int64) {
+	for _, s := range p.WAL {
+		n += s.size()
 	}
-	for _, name := range names {
-		p, err := readPoint(ctx, b, name)
-		if errors.Is(err, bucket.ErrNotFound) { // It was not kept.
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, p)
-	}
-	return list, nil
+	return n
 }
 
-func pointNames(ctx context.Context, b bucket.Bucket) (list []string, err error) {
+// pointName is the parsed name of a manifest.
+type pointName struct {
+	name     string
+	time     time.Time
+	sequence int64 // Orders restore points independently of clocks. It is 0 in format 1.
+	timeline string
+	modified time.Time
+}
+
+var pointPattern = regexp.MustCompile(`^` + points + `(\d{8}T\d{6}\.\d{3}Z)-(?:(\d{10})([a-z0-9]{26})|[a-z0-9]+)\.json$`)
+
+func parsePointName(name string) (n pointName, ok bool) {
+	m := pointPattern.FindStringSubmatch(name)
+	if m == nil {
+		return n, false
+	}
+	n = pointName{name: name, timeline: cmp.Or(m[3], noTimeline)}
+	n.time, _ = time.Parse(nameLayout, m[1])       // An impossible date counts as very old.
+	n.sequence, _ = strconv.ParseInt(m[2], 10, 64) // Format 1 has none.
+	return n, true
+}
+
+func (p *Point) setName(sequence int64) {
+	p.name = fmt.Sprintf("%s%s-%010d%s.json", points, p.Time.Format(nameLayout), sequence, p.Timeline)
+}
+
+// stamp returns a unique part of an object name that sorts by time.
+func stamp(t time.Time) string {
+	return t.UTC().Format(nameLayout) + "-" + strings.ToLower(rand.Text()[:8])
+}
+
+// pointNames lists the manifests, newest last.
+func pointNames(ctx context.Context, b bucket.Bucket) (all []pointName, err error) {
 	err = b.List(ctx, points, func(i bucket.Info) error {
-		if pointName.MatchString(i.Name) {
-			list = append(list, i.Name)
+		if n, ok := parsePointName(i.Name); ok {
+			n.modified = i.Modified
+			all = append(all, n)
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("list the points of the backup: %w", err)
+		return nil, fmt.Errorf("list restore points: %w", err)
 	}
-	return list, nil
+	slices.SortStableFunc(all, func(a, b pointName) int { return cmp.Compare(a.sequence, b.sequence) })
+	return all, nil
 }
 
-// timeOf is the time in the name of a point.
-func timeOf(name string) time.Time {
-	t, _ := time.Parse(timeFormat, pointName.FindStringSubmatch(name)[1]) // What matches can be parsed, or is as old as can be.
-	return t
+// Points returns the restore points of a backup, newest last, including those whose manifest is corrupt.
+func Points(ctx context.Context, b bucket.Bucket) (all []Point, err error) {
+	if _, err := readMark(ctx, b); ignoreDamage(err) != nil {
+		return nil, err
+	}
+	names, err := pointNames(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range names {
+		p, err := readPoint(ctx, b, n)
+		switch {
+		case errors.Is(err, bucket.ErrNotFound): // It has just expired.
+			continue
+		case errors.Is(err, ErrDamaged):
+			p = Point{Time: n.time, Timeline: n.timeline, Damage: err, name: n.name}
+		case err != nil:
+			return nil, err
+		}
+		all = append(all, p)
+	}
+	return all, nil
 }
 
-// ErrNoPoint: the backup has none, or none so old.
-var ErrNoPoint = series.Errorf(series.ErrInvalid, "the backup has no such point in time")
+// ErrNoPoint means that the backup has no restore point, or none that is old enough.
+var ErrNoPoint = series.Errorf(series.ErrInvalid, "the backup location contains no restore point")
 
-// Find returns the last point up to a time; the zero time is now.
-func Find(ctx context.Context, b bucket.Bucket, at time.Time) (Point, error) {
+// find returns the newest restore point that is not later than at. The zero time selects the newest of all.
+func find(ctx context.Context, b bucket.Bucket, at time.Time) (Point, error) {
+	if _, err := readMark(ctx, b); ignoreDamage(err) != nil { // Only its format matters to readers.
+		return Point{}, err
+	}
 	names, err := pointNames(ctx, b)
 	if err != nil {
 		return Point{}, err
 	}
 	if len(names) == 0 {
-		return Point{}, fmt.Errorf("there is no complete backup here: %w", ErrNoPoint)
+		return Point{}, ErrNoPoint
 	}
-	for i := len(names) - 1; i >= 0; i-- {
-		if at.IsZero() || !timeOf(names[i]).After(at) {
-			return readPoint(ctx, b, names[i])
+	for _, n := range slices.Backward(names) {
+		if at.IsZero() || !n.time.After(at) {
+			return readPoint(ctx, b, n)
 		}
 	}
-	return Point{}, fmt.Errorf("the oldest point is %s, later than %s: %w", timeOf(names[0]).Format(time.RFC3339), at.UTC().Format(time.RFC3339), ErrNoPoint)
+	return Point{}, series.Errorf(ErrNoPoint, "there is no restore point at or before %s: the oldest is %s", at.UTC().Format(TimeLayout), names[0].time.Format(TimeLayout))
 }
 
-func readPoint(ctx context.Context, b bucket.Bucket, name string) (p Point, err error) {
-	o, err := b.Open(ctx, name)
-	if err != nil {
-		return p, err
-	}
-	defer o.Close() // Only read.
-	if err := json.NewDecoder(io.NewSectionReader(o, 0, o.Size())).Decode(&p); err != nil {
-		return p, series.Errorf(series.ErrCorrupt, "read %s: %w", name, err)
-	}
-	p.name = name
-	return p, nil
-}
+// Manifests and the owner's mark are JSON objects whose last field is the checksum of all preceding bytes.
+const (
+	checksumField = `,"checksum":"`
+	sealedEnd     = "\"}\n"
+	trailerSize   = len(checksumField) + 2*sha256.Size + len(sealedEnd)
+)
 
-// readCatalog returns what the catalog of a point says of files and logs.
-func readCatalog(ctx context.Context, b bucket.Bucket, name string) (catalog.Exported, error) {
-	r, err := owner.ReadCopy(ctx, b, name)
-	if err != nil {
-		return catalog.Exported{}, err
-	}
-	defer r.Close() // Only read.
-	e, err := catalog.ReadExported(r)
-	if err != nil {
-		return e, fmt.Errorf("%s: %w", name, err)
-	}
-	return e, nil
-}
+func trailer(body []byte) []byte { return []byte(checksumField + checksum(body) + sealedEnd) }
 
-// writeObject writes a small object.
-func writeObject(ctx context.Context, b bucket.Bucket, name string, content []byte) error {
-	w, err := b.Create(ctx, name)
+func writeSealed(ctx context.Context, b bucket.Bucket, name string, value any) error {
+	body, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	if _, err := w.Write(content); err != nil {
-		return errors.Join(err, w.Abort())
-	}
-	return w.Commit()
+	body = body[:len(body)-1] // The closing brace.
+	_, err = writeObject(ctx, b, name, append(body, trailer(body)...))
+	return err
 }
 
-// escaped makes any text a part of an object's name. Parts do not begin with a dot.
-func escaped(text string) string {
-	var b strings.Builder
-	for i := range len(text) {
-		c := text[i]
-		if c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '.' && i > 0 {
-			b.WriteByte(c)
-		} else {
-			fmt.Fprintf(&b, "_%02x", c)
-		}
+func readSealed(ctx context.Context, b bucket.Bucket, name string, value any) error {
+	content, err := readObject(ctx, b, unchecked(name))
+	if err != nil {
+		return err
 	}
-	return b.String()
+	end := max(0, len(content)-trailerSize)
+	if !bytes.Equal(content[end:], trailer(content[:end])) {
+		return corruptError(name, wrongChecksum)
+	}
+	var header struct{ Format int }
+	if json.Unmarshal(content, &header) == nil && header.Format > format {
+		return formatError(name, header.Format)
+	}
+	if json.Unmarshal(content, value) != nil {
+		return corruptError(name, "it cannot be parsed")
+	}
+	return nil
+}
+
+func readPoint(ctx context.Context, b bucket.Bucket, n pointName) (Point, error) {
+	if n.sequence == 0 {
+		return readLegacyPoint(ctx, b, n)
+	}
+	p := Point{name: n.name}
+	err := readSealed(ctx, b, n.name, &p)
+	return p, err
 }

@@ -2,196 +2,306 @@ package backup
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
-	"time"
+	"strings"
 
-	"golang.org/x/sync/errgroup"
-
+	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/series"
 )
 
-// RestoreOptions say what a store is made of, and where.
-type RestoreOptions struct {
-	From bucket.Bucket
-	At   time.Time // The last point up to then is taken; zero: the newest.
-
-	FS      fsys.FS
-	Dir     string        // The data directory of a node that does not run. It gets the log.
-	Node    string        // What the catalog will call that node.
-	Catalog string        // File of the catalog that is made, which is not there yet: a SQLite database.
-	Owner   owner.Options // As those of a node, but for the catalog: files are copied to its bucket.
-
-	// Only says which files are wanted; nil: all. The catalog has the others as well, and queries for them are errors.
-	Only     func(name string) bool
-	Progress *Progress // nil: nobody asks.
+// Target is where a store is restored to.
+type Target struct {
+	Dir   string // The data directory.
+	Place string // The bucket, for messages. It must not change between the runs of one restore.
+	// Inspect gives access to the bucket without creating anything.
+	Inspect bucket.Bucket
+	// Open opens the bucket for writing. Dir exists and is locked.
+	Open func() (b bucket.Bucket, closeBucket func() error, err error)
+	// CheckCatalog returns an error if a catalog outside Dir is not empty. It changes nothing.
+	CheckCatalog func(context.Context) error
+	// Install makes the SQLite database at path the store's catalog and removes the file. It must be
+	// safe to repeat after an interruption.
+	Install   func(ctx context.Context, path string) error
+	Templates map[series.Tenant]series.Template // The partition labels for samples from the WAL.
 }
 
-// restorers is how many files are copied at once: more than of a running node, because nobody waits for the disk, and
-// small files of an object store take a request each.
-const restorers = 16
-
-// Restored says what was restored.
+// Restored describes a restored store.
 type Restored struct {
-	Point
-	Joined
-	Kept int             // Files that were there already, from an interrupted run.
-	Days map[int64]int64 // Rows by the first day of their file, as series.Day has it.
+	Files int
+	Bytes int64
+	// Days counts raw samples by the first day of their file, as numbered by series.Day.
+	Days     map[int64]int64
+	Shards   int      // The number of shards of the source.
+	Findings []string // See Snapshot.Findings.
 }
 
-// Restore makes files, a catalog and a log of a point. Files that are there already are kept, so an
-// interrupted run can be repeated. What was in no file at the time of the point is in the log, which the
-// first start of the node replays as after a crash.
-//
-// A file of the backup that is missing or damaged is an error that names it: there may be an earlier
-// point without it.
-func Restore(ctx context.Context, o RestoreOptions) (r Restored, err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("restore: %w", err)
-		}
-	}()
-	if o.Progress == nil {
-		o.Progress = &Progress{}
-	}
-	if r.Point, err = Find(ctx, o.From, o.At); err != nil {
-		return r, err
-	}
-	is, err := readCatalog(ctx, o.From, r.Catalog)
-	if err != nil {
-		return r, err
-	}
-	if o.Only != nil {
-		is.Files = slices.DeleteFunc(is.Files, func(f catalog.ExportedFile) bool { return !o.Only(f.Name) })
-	}
-	if err := r.files(ctx, o, is.Files); err != nil {
-		return r, err
-	}
-	if err := importCatalog(ctx, o, r.Catalog); err != nil {
-		return r, err
-	}
-	c, err := catalog.OpenSQLite(ctx, o.Catalog, catalog.DefaultOptions(), nil)
-	if err != nil {
-		return r, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	if err := settle(ctx, c); err != nil {
-		return r, err
-	}
-	o.Owner.Catalog = c
-	if err := owner.New(o.Owner).Adopt(ctx); err != nil {
-		return r, err
-	}
-	return r, r.log(ctx, o, c, is.Logs)
+const (
+	// markerName is the file that exists in a data directory while its restore is unfinished.
+	markerName = "restoring"
+	// stageName is the working directory of a restore, in the data directory.
+	stageName = "restoring.tmp"
+)
+
+// marker is the state of an unfinished restore. The bucket has a marker with the same ID, which proves
+// that its content comes from this restore.
+type marker struct {
+	Format int    `json:"format"`
+	ID     string `json:"id"`
+	Bucket string `json:"bucket,omitempty"`
+	Point  string `json:"point,omitempty"`
+	// Staged is set once all files are in the bucket, and only the catalog remains to be installed.
+	Staged *Restored `json:"staged,omitempty"`
 }
 
-// files copies those that are not there yet.
-func (r *Restored) files(ctx context.Context, o RestoreOptions, files []catalog.ExportedFile) error {
-	there := map[string]int64{}
-	err := o.Owner.Bucket.List(ctx, "", func(i bucket.Info) error {
-		there[i.Name] = i.Size
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("list what is there: %w", err)
-	}
-	r.Days = map[int64]int64{}
-	for _, f := range files {
-		o.Progress.total.Add(f.Size)
-		r.Days[f.Day] += f.Rows
-	}
-	var mu sync.Mutex // Guards failed.
-	var failed []error
-	g, copying := errgroup.WithContext(ctx)
-	g.SetLimit(restorers)
-	for _, f := range files {
-		if size, ok := there[f.Name]; ok && size == f.Size {
-			r.Kept++
-			o.Progress.done.Add(f.Size)
-			continue
-		}
-		if _, left := r.Left[f.Name]; left { // Queries for it are errors, as they were before.
-			continue
-		}
-		g.Go(func() error {
-			err := CopyFile(copying, o.From, o.Owner.Bucket, f, nil)
-			o.Progress.done.Add(f.Size)
-			if errors.Is(err, ErrFile) {
-				mu.Lock()
-				defer mu.Unlock()
-				failed = append(failed, err)
-				return nil
-			}
-			return err
-		})
-	}
-	return errors.Join(g.Wait(), errors.Join(failed...))
-}
+var (
+	// ErrUnfinished means that a restore was started and has not completed.
+	ErrUnfinished = series.Errorf(series.ErrInvalid, "unfinished restore")
+	// ErrNotEmpty means that the target of a restore is in use.
+	ErrNotEmpty = series.Errorf(series.ErrInvalid, "the restore target is not empty")
+)
 
-func importCatalog(ctx context.Context, o RestoreOptions, name string) error {
-	read, err := owner.ReadCopy(ctx, o.From, name)
-	if err != nil {
-		return err
+// CheckFinished returns an error if the data directory holds an unfinished restore.
+func CheckFinished(dir string) error {
+	m, err := readMarker(dir)
+	if err == nil && m != nil {
+		return series.Errorf(ErrUnfinished, "the restore into %s has not finished: run \"herringbone restore\" again", dir)
 	}
-	defer read.Close() // Only read.
-	_, err = catalog.Import(ctx, read, o.Catalog)
 	return err
 }
 
-// settle makes the catalog that of a new place: without objects that were to be deleted in the old one,
-// and without nodes.
-func settle(ctx context.Context, c *catalog.Catalog) error {
-	end := time.UnixMilli(math.MaxInt64)
-	removed, err := c.Deleted(ctx, end, math.MaxInt32)
+// readMarker returns nil if the data directory has no marker.
+func readMarker(dir string) (*marker, error) {
+	path := filepath.Join(dir, markerName)
+	content, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	if err != nil {
-		return err
+		return nil, err
 	}
-	ids := make([]string, len(removed))
-	for i := range removed {
-		ids[i] = removed[i].ID
+	var m marker
+	if json.Unmarshal(content, &m) != nil || m.Format != format {
+		return nil, series.Errorf(ErrUnfinished, "another version of Herringbone started a restore into %s and did not finish it: run \"herringbone restore\" "+
+			"with an empty target. If the directory has been in use since then and you want to keep its data, delete the file %s", dir, path)
 	}
-	if err := c.Purge(ctx, ids); err != nil {
-		return err
-	}
-	orphans, err := c.OrphanCandidates(ctx, end, math.MaxInt32)
-	if err != nil {
-		return err
-	}
-	names := make([]string, len(orphans))
-	for i := range orphans {
-		names[i] = orphans[i].Name
-	}
-	return errors.Join(c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx))
+	return &m, nil
 }
 
-// log makes a log of what was in no file.
-func (r *Restored) log(ctx context.Context, o RestoreOptions, c *catalog.Catalog, inFiles map[string]uint64) error {
-	all, err := stretches(ctx, o.From, logs)
+func (m *marker) write(dir string) error {
+	content, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}
-	flushed, err := c.WALPosition(ctx, o.Node)
+	return fsys.Replace(filepath.Join(dir, markerName), append(content, '\n'))
+}
+
+// Restore creates a store from the restore point. It changes nothing unless the data directory, the
+// catalog and the bucket are all empty, or hold an unfinished restore, which it then continues. No node
+// starts on the target until Restore has succeeded.
+func (s *Snapshot) Restore(ctx context.Context, t Target) (r Restored, err error) {
+	if _, err := s.checkTarget(ctx, t); err != nil {
+		return r, err
+	}
+	if err := s.checkPresence(ctx); err != nil {
+		return r, err
+	}
+	unlock, err := storage.Lock(t.Dir)
 	if err != nil {
-		return err
+		return r, err
 	}
-	dir, scratch := filepath.Join(o.Dir, "wal"), filepath.Join(o.Dir, "restored-log")
-	for _, d := range []string{dir, scratch} { // Of an interrupted run.
-		if err := os.RemoveAll(d); err != nil {
-			return err
+	defer func() { err = errors.Join(err, unlock()) }()
+	m, err := s.checkTarget(ctx, t) // A node may have run before the lock was taken.
+	if err != nil {
+		return r, err
+	}
+	if err := m.write(t.Dir); err != nil {
+		return r, err
+	}
+	objects, closeBucket, err := t.Open()
+	if err != nil {
+		return r, err
+	}
+	defer func() { err = errors.Join(err, closeBucket()) }()
+	dir := filepath.Join(t.Dir, stageName)
+	if m.Staged == nil {
+		if m.Staged, err = s.fill(ctx, m.ID, &stage{Snapshot: s, dir: dir, objects: objects, templates: t.Templates}); err != nil {
+			return r, err
 		}
-		if err := fsys.MkdirAll(o.FS, d); err != nil && !errors.Is(err, fs.ErrExist) {
-			return err
+		if err := m.write(t.Dir); err != nil {
+			return r, err
 		}
 	}
-	r.Joined, err = joinLogs(ctx, o.From, needed(all, r.Time, inFiles), o.FS, dir, scratch, flushed+1)
-	return errors.Join(err, os.RemoveAll(scratch))
+	path := filepath.Join(dir, stagedCatalog)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		if err := t.Install(ctx, path); err != nil {
+			return r, fmt.Errorf("install the catalog: %w", err)
+		}
+	}
+	if err := errors.Join(os.RemoveAll(dir), fsys.OS.SyncDir(t.Dir)); err != nil {
+		return r, err
+	}
+	if err := objects.Delete(ctx, owner.RestoreMarker); err != nil {
+		return r, err
+	}
+	return *m.Staged, errors.Join(os.Remove(filepath.Join(t.Dir, markerName)), fsys.OS.SyncDir(t.Dir))
+}
+
+// checkTarget returns the marker for this run if the target may be used. It changes nothing.
+func (s *Snapshot) checkTarget(ctx context.Context, t Target) (*marker, error) {
+	m, err := readMarker(t.Dir)
+	switch {
+	case err != nil:
+		return nil, err
+	case m == nil:
+		if err := checkEmpty(t.Dir); err != nil {
+			return nil, err
+		}
+		m = &marker{Format: format, ID: rand.Text()}
+	case m.Staged != nil && (m.Point != s.name || m.Bucket != t.Place):
+		at, _ := parsePointName(m.Point)
+		return nil, series.Errorf(ErrNotEmpty, "%s holds an almost complete restore into %s: finish it with the same configuration and --at=%s, or use an empty target",
+			t.Dir, m.Bucket, at.time.Format(TimeLayout))
+	case m.Staged != nil:
+		return m, nil
+	}
+	m.Bucket, m.Point = t.Place, s.name
+	if err := t.CheckCatalog(ctx); err != nil {
+		return nil, err
+	}
+	return m, checkBucket(ctx, t.Inspect, t.Place, m.ID)
+}
+
+// harmless are entries of a data directory that hold no data of a store.
+var harmless = []string{"LOCK", "lost+found", "node-id", "cache"}
+
+func checkEmpty(dir string) error {
+	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {
+		switch {
+		case path != "." && (slices.Contains(harmless, path) || strings.HasPrefix(path, ".")):
+			if e.IsDir() {
+				return fs.SkipDir
+			}
+		case err != nil:
+			return fmt.Errorf("read the data directory %s: %w", dir, err)
+		case !e.IsDir():
+			return series.Errorf(ErrNotEmpty, "the data directory %s is not empty (it contains %s): restore into an empty directory", dir, path)
+		}
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// checkBucket returns an error unless the bucket is empty or belongs to the restore with that ID.
+func checkBucket(ctx context.Context, b bucket.Bucket, place, id string) error {
+	content, err := readObject(ctx, b, unchecked(owner.RestoreMarker))
+	if ignoreDamage(err) != nil {
+		return fmt.Errorf("check the bucket %s: %w", place, err)
+	}
+	if m := (marker{}); json.Unmarshal(content, &m) == nil && m.ID == id {
+		return nil
+	}
+	name, err := first(ctx, b, "", anyName)
+	if err != nil {
+		return fmt.Errorf("check the bucket %s: %w", place, err)
+	}
+	if name != "" {
+		return series.Errorf(ErrNotEmpty, "the bucket %s is not empty (it contains %s): restore into an empty bucket or prefix", place, name)
+	}
+	return nil
+}
+
+// checkPresence finds missing and truncated objects without reading them.
+func (s *Snapshot) checkPresence(ctx context.Context) error {
+	if s.skipDamaged {
+		return nil
+	}
+	there, err := list(ctx, s.from, "")
+	if err != nil {
+		return fmt.Errorf("list the backup location: %w", err)
+	}
+	for _, f := range s.export.Files {
+		if s.Left[f.Name] == "" {
+			_ = s.damage.collect(there.check(f.Name, f.Size))
+		}
+	}
+	for _, segment := range s.WAL {
+		for _, r := range segment.Ranges {
+			_ = s.damage.collect(there.check(r.Name, r.Size))
+		}
+	}
+	return s.checkDamage()
+}
+
+// fill marks the bucket, copies the files into it, and leaves the catalog in the stage's directory.
+func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, error) {
+	content, err := json.Marshal(marker{Format: format, ID: id})
+	if err != nil {
+		return nil, err
+	}
+	if _, err := writeObject(ctx, st.objects, owner.RestoreMarker, content); err != nil && !errors.Is(err, bucket.ErrExists) {
+		return nil, err
+	}
+	if err := checkBucket(ctx, st.objects, "to restore into", id); err != nil { // Another restore may have been faster.
+		return nil, err
+	}
+	there, err := s.removeLeftovers(ctx, st.objects)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.RemoveAll(st.dir), fsys.MkdirAll(fsys.OS, st.dir)); err != nil {
+		return nil, err
+	}
+	r := &Restored{Days: map[int64]int64{}}
+	err = st.run(ctx, nil, func(ctx context.Context, f catalog.ExportedFile) error {
+		return s.ensure(ctx, s.from, st.objects, f, there, nil)
+	}, func(_ *storage.Store, c *catalog.Catalog) error {
+		for f := range c.Snapshot().All() {
+			r.Files++
+			r.Bytes += f.Size
+			if f.Kind == catalog.Samples {
+				r.Days[f.Day] += f.Rows
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.Shards, r.Findings = st.shards, s.Findings()
+	return r, fsys.OS.SyncDir(st.dir)
+}
+
+// removeLeftovers deletes files of an earlier attempt that this restore point does not have, and
+// returns the listing of the bucket.
+func (s *Snapshot) removeLeftovers(ctx context.Context, objects bucket.Bucket) (inventory, error) {
+	there, err := list(ctx, objects, "")
+	if err != nil {
+		return nil, err
+	}
+	wanted := map[string]bool{}
+	for _, f := range s.export.Files {
+		wanted[f.Name] = true
+	}
+	for name := range there {
+		if series.IsObjectName(name) && !wanted[name] {
+			if err := objects.Delete(ctx, name); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return there, nil
 }

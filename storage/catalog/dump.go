@@ -231,6 +231,7 @@ type Exported struct {
 	Version int64 // Of the last commit.
 	Files   []ExportedFile
 	Logs    map[string]uint64 // The last segment that is in files, by the name of the log.
+	Notes   map[string]string // See Catalog.BucketNote.
 }
 
 // ExportedFile is a live file.
@@ -249,7 +250,7 @@ func ReadExported(r io.Reader) (e Exported, err error) {
 	if err := next(lines, &h); err != nil {
 		return e, fmt.Errorf("read catalog dump: %w", err)
 	}
-	e.Version, e.Logs = h.Version, map[string]uint64{}
+	e.Version, e.Logs, e.Notes = h.Version, map[string]uint64{}, map[string]string{}
 	var s dumpSection
 	for {
 		var line json.RawMessage
@@ -263,7 +264,7 @@ func ReadExported(r io.Reader) (e Exported, err error) {
 			}
 			continue
 		}
-		if s.Table != "files" && s.Table != "wal_positions" {
+		if s.Table != "files" && s.Table != "wal_positions" && s.Table != "bucket" {
 			continue
 		}
 		row, err := values(line, len(s.Columns))
@@ -279,6 +280,10 @@ func ReadExported(r io.Reader) (e Exported, err error) {
 func (e *Exported) add(s dumpSection, row []any) error {
 	text := func(column string) (v string) { v, _ = row[slices.Index(s.Columns, column)].(string); return v }
 	number := func(column string) (n int64) { n, _ = row[slices.Index(s.Columns, column)].(int64); return n }
+	if s.Table == "bucket" {
+		e.Notes[text("name")] = text("value")
+		return nil
+	}
 	if s.Table == "wal_positions" {
 		e.Logs[text("node")] = uint64(number("segment"))
 		return nil

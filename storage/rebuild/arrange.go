@@ -5,17 +5,19 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+
+	"github.com/oklog/ulid/v2"
 
 	"herringbone/storage/catalog"
 )
 
 // arrange chooses files and says in which order they were written. Their IDs rise with time.
-func (w *work) arrange(context.Context) error {
+func (w *work) arrange(ctx context.Context) error {
 	slices.SortFunc(w.found, func(a, b *found) int { return cmp.Compare(a.ID, b.ID) })
 	if !w.Copy.IsZero() {
-		w.follow()
-		return nil
+		return w.follow(ctx)
 	}
 	w.leaveReplaced()
 	w.leaveAggregates()
@@ -23,17 +25,58 @@ func (w *work) arrange(context.Context) error {
 	return nil
 }
 
-// follow puts the files after all that the copy knows, but before deletes that came later: an
-// object may be left of a flush that was not committed, and was repeated before a delete.
-func (w *work) follow() {
+// follow orders the files that the copy does not list. Such a file was either committed after the copy,
+// or left behind by a flush that was never committed and was repeated. So each file goes after
+// everything in the copy, except for flushes and deletes that happened after it was written.
+func (w *work) follow(ctx context.Context) error {
 	s := w.catalog.Snapshot()
+	removed, err := w.catalog.Deleted(ctx, everything, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	flushed := slices.Collect(s.All())
+	for i := range removed {
+		flushed = append(flushed, &removed[i].File)
+	}
+	flushed = slices.DeleteFunc(flushed, func(f *catalog.File) bool { return f.Level > 0 })
+	receipts, err := w.catalog.Receipts(ctx, "", math.MaxInt32)
+	if err != nil {
+		return err
+	}
 	for i, f := range w.found {
 		f.Seq = s.Version() + 1 + int64(i)
+		for _, later := range flushed {
+			if later.ID > f.ID && later.Tenant == f.Tenant && later.MinT <= f.MaxT && later.MaxT >= f.MinT {
+				f.Seq = max(1, min(f.Seq, later.Seq-1))
+			}
+		}
 		for _, t := range s.Tombstones(f.Tenant) {
 			if t.Created > f.Created {
 				f.Seq = max(1, min(f.Seq, t.Seq-1))
 			}
 		}
+	}
+	for _, t := range receipts {
+		if t.Done != 0 {
+			w.revive(t)
+		}
+	}
+	return nil
+}
+
+// revive repeats a completed delete, at its original place in the order of writes, if a file that was
+// written before it may hold matching samples.
+func (w *work) revive(t catalog.Tombstone) {
+	needed := false
+	for _, f := range w.found {
+		before := f.File
+		if before.Seq = min(f.Seq, max(1, t.Seq-1)); t.Created > f.Created && t.Hides(&before) {
+			f.Seq, needed = before.Seq, true
+		}
+	}
+	if needed {
+		t.ID, t.Done, t.Hidden, t.Purged, t.Rewritten = ulid.Make().String(), 0, 0, 0, 0
+		w.revived = append(w.revived, t)
 	}
 }
 
@@ -134,7 +177,7 @@ func (w *work) add(ctx context.Context) error {
 	for n := 0; len(w.found) > 0; n++ {
 		part := w.found[:min(len(w.found), atOnce)]
 		w.found = w.found[len(part):]
-		e := catalog.Edit{Token: fmt.Sprintf("rebuild/%s/%d", part[0].ID, n), Tables: known}
+		e := catalog.Edit{Token: fmt.Sprintf("rebuild/%s/%d", part[0].ID, n), Tables: known, Tombstones: w.revived}
 		for _, f := range part {
 			e.Add = append(e.Add, f.File)
 			w.Added++
@@ -143,7 +186,7 @@ func (w *work) add(ctx context.Context) error {
 		if _, err := w.catalog.Commit(ctx, e); err != nil {
 			return err
 		}
-		known = nil
+		known, w.revived = nil, nil
 	}
 	return nil
 }

@@ -180,7 +180,7 @@ func (w *work) complete(f *found, opened *storage.OpenFile) error {
 			return nil
 		}
 	}
-	return series.Errorf(series.ErrInvalid, "file %s: its partition key is longer than its name, and storage.partition_tags are others now", f.Name)
+	return series.Errorf(series.ErrInvalid, "file %s: cannot recover its partition key, which is truncated in the file name, because storage.partition_tags has changed", f.Name)
 }
 
 // tables is what files hold, by tenant and metric.

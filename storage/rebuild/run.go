@@ -7,9 +7,11 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"herringbone/storage/backup"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
@@ -40,11 +42,13 @@ type Report struct {
 	Copied     int       // Files that it lists and that are live.
 	Added      int       // Files that it does not know, or all if there was none.
 	AddedBytes int64
-	Left       int      // Objects that are not needed.
-	Aggregates int      // Of them, aggregates of samples that seem to be there.
-	Kept       bool     // Objects that are not needed are not deleted until somebody allows it.
-	Missing    []string // Objects of live files that are not there.
-	Damaged    []string // What could not be read, and why.
+	Left       int  // Objects that are not needed.
+	Aggregates int  // Of them, aggregates of samples that seem to be there.
+	Kept       bool // Objects that are not needed are not deleted until somebody allows it.
+	// RetentionPaused: tenant settings may have been lost, so retention waits for an administrator.
+	RetentionPaused bool
+	Missing         []string // Objects of live files that are not there.
+	Damaged         []string // What could not be read, and why.
 }
 
 // work is one run.
@@ -54,6 +58,8 @@ type work struct {
 	catalog *catalog.Catalog
 	found   []*found
 	tables  tables
+	revived []catalog.Tombstone // See follow.
+	stale   bool                // The newest copy of the catalog could not be read.
 }
 
 // Run makes a catalog in a new SQLite database, whose file is not there yet. It changes
@@ -71,7 +77,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	}
 	defer func() { err = errors.Join(err, w.catalog.Close()) }()
 	w.Copied = w.catalog.Snapshot().Len()
-	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.add, w.positions, w.own} {
+	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.add, w.positions, w.pauseRetention, w.own} {
 		if err := step(ctx); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}
@@ -94,7 +100,7 @@ func (w *work) restore(ctx context.Context, path string) error {
 		if !errors.Is(err, series.ErrCorrupt) {
 			return err
 		}
-		w.Damaged = append(w.Damaged, fmt.Sprintf("%s: %v", list[i].Name, err))
+		w.Damaged, w.stale = append(w.Damaged, fmt.Sprintf("%s: %v", list[i].Name, err)), true
 		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
@@ -112,36 +118,71 @@ func (w *work) read(ctx context.Context, name, path string) (at int64, err error
 }
 
 func (w *work) positions(ctx context.Context) error {
-	return Logs(ctx, w.catalog, w.FS, w.Dir, w.Node)
+	return errors.Join(Logs(ctx, w.catalog, w.FS, w.Dir, w.Node), backup.EndTimeline(ctx, w.catalog))
 }
 
-// Logs tells a catalog, which may be older, that what is not in the logs of a data directory any
-// more was flushed. node is what the catalog calls the node, which does not run.
+// Logs records in a catalog, which may be older than a data directory, that the WAL segments which are no
+// longer in that directory were flushed. node is the catalog's name for the node, which is not running.
 func Logs(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) error {
-	logs := map[string]string{"wal": node}
-	for shard := range catalog.MostShards {
-		logs[catalog.ShardDir(shard)] = catalog.ShardLog(shard)
+	if _, err := PrivateLog(ctx, c, files, dir, node); err != nil {
+		return err
 	}
-	for name, log := range logs {
-		segments, err := wal.List(files, filepath.Join(dir, name))
-		if errors.Is(err, os.ErrNotExist) || err == nil && len(segments) == 0 {
-			continue
-		}
-		if err != nil {
+	for shard := range catalog.MostShards {
+		if _, err := advance(ctx, c, files, filepath.Join(dir, catalog.ShardDir(shard)), catalog.ShardLog(shard)); err != nil {
 			return err
-		}
-		known, err := c.WALPosition(ctx, log)
-		if err != nil {
-			return err
-		}
-		if flushed := segments[0] - 1; flushed > known {
-			e := catalog.Edit{Token: fmt.Sprintf("log/%s/%d", log, flushed), WAL: &catalog.WALPosition{Node: log, Segment: flushed}}
-			if _, err := c.Commit(ctx, e); err != nil {
-				return err
-			}
 		}
 	}
 	return nil
+}
+
+// PrivateLog is Logs for only the WAL that no other node shares, so other nodes may be running. It reports
+// whether the position changed.
+func PrivateLog(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) (bool, error) {
+	return advance(ctx, c, files, filepath.Join(dir, "wal"), node)
+}
+
+func advance(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, log string) (bool, error) {
+	segments, err := wal.List(files, dir)
+	if errors.Is(err, os.ErrNotExist) || err == nil && len(segments) == 0 {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	known, err := c.WALPosition(ctx, log)
+	flushed := segments[0] - 1
+	if err != nil || flushed <= known {
+		return false, err
+	}
+	_, err = c.Commit(ctx, catalog.Edit{Token: fmt.Sprintf("log/%s/%d", log, flushed), WAL: &catalog.WALPosition{Node: log, Segment: flushed}})
+	return err == nil, err
+}
+
+// pauseRetention pauses retention unless the newest copy of the catalog shows a store that has never
+// had tenants. Otherwise a tenant's retention may have been extended after the copy was written.
+func (w *work) pauseRetention(ctx context.Context) error {
+	access, err := w.catalog.Access(ctx, -1)
+	if err != nil {
+		return err
+	}
+	tenants := slices.ContainsFunc(w.catalog.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant })
+	note, err := w.catalog.NoteBucket(ctx, owner.RetentionPausedNote, func(old string) string {
+		if w.Copy.IsZero() || w.stale || tenants || access.Version > 0 {
+			return time.Now().UTC().Format(time.RFC3339)
+		}
+		return old
+	})
+	w.RetentionPaused = note != ""
+	return err
+}
+
+// ResumeRetention ends the pause of retention after a rebuild, and reports whether there was one.
+func ResumeRetention(ctx context.Context, c *catalog.Catalog) (paused bool, err error) {
+	_, err = c.NoteBucket(ctx, owner.RetentionPausedNote, func(old string) string {
+		paused = paused || old != ""
+		return ""
+	})
+	return paused, err
 }
 
 // own gives the bucket to the new catalog. Damaged files, and aggregates that were perhaps wrongly

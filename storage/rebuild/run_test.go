@@ -258,3 +258,35 @@ func TestDamagedCopy(t *testing.T) {
 		t.Errorf("the new catalog may not use the bucket: %v", err)
 	}
 }
+
+// TestUncommittedFlush: a file left by an interrupted flush neither undoes a delete that compaction has
+// completed, nor overwrites a later flush.
+func TestUncommittedFlush(t *testing.T) {
+	r := newRig(t)
+	later := r.samples("k=1", 0, 2, 0, 5, "b")
+	_, c, _ := r.run()
+	deleted := catalog.Tombstone{
+		ID: id(3), Tenant: "t", Cause: catalog.Deleted, MinT: 0, MaxT: (day + 1) * series.DayMillis, Created: start.Add(3 * time.Minute).UnixMilli(),
+		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "__name__", "a")},
+	}
+	for _, e := range []catalog.Edit{{Token: "delete", Tombstones: []catalog.Tombstone{deleted}}, {Token: "lift", Lift: []string{deleted.ID}}} {
+		if _, err := c.Commit(t.Context(), e); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := owner.New(owner.Options{Catalog: c, Bucket: r.bucket, Alone: true}).Save(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	left, rewritten := r.samples("k=1", 0, 1, 0, 5, "a", "b"), r.samples("k=1", 0, 4, 0, 5, "a")
+	_, c, _ = r.run()
+	var order []string
+	for _, f := range c.Snapshot().Files("t", catalog.Samples, deleted.MinT, deleted.MaxT) {
+		order = append(order, f.Name)
+		if hidden := len(c.Snapshot().Mask(f)) > 0; hidden != (f.Name == left) {
+			t.Errorf("the delete applies to %s: %t", f.Name, hidden)
+		}
+	}
+	if want := []string{left, later, rewritten}; !slices.Equal(order, want) {
+		t.Errorf("order of writes: %q, want %q", order, want)
+	}
+}

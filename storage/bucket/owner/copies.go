@@ -29,21 +29,21 @@ const (
 )
 
 // ErrNotLast: another catalog with the same identity has written to the bucket later.
-var ErrNotLast = series.Errorf(series.ErrInvalid, "the bucket has a later copy of the catalog than its own")
+var ErrNotLast = series.Errorf(series.ErrInvalid, "the bucket has a newer copy of the catalog")
 
 // copyName is that of a copy: its number and a random text.
-var copyName = regexp.MustCompile(`^` + directory + `copy-(\d{10})-[a-z0-9]+\.jsonl\.zst$`)
+var copyName = regexp.MustCompile(`^` + Directory + `copy-(\d{10})-[a-z0-9]+\.jsonl\.zst$`)
 
 // Copies returns the copies of catalogs in a bucket, the newest last.
 func Copies(ctx context.Context, b bucket.Bucket) (list []bucket.Info, err error) {
-	err = b.List(ctx, directory+"copy-", func(i bucket.Info) error {
+	err = b.List(ctx, Directory+"copy-", func(i bucket.Info) error {
 		if copyName.MatchString(i.Name) {
 			list = append(list, i)
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("look for copies of the catalog: %w", err)
+		return nil, fmt.Errorf("list the catalog copies: %w", err)
 	}
 	return list, nil
 }
@@ -130,7 +130,7 @@ func (o *Owner) save(ctx context.Context) error {
 		}
 		number++
 	}
-	name := fmt.Sprintf("%scopy-%010d-%s.jsonl.zst", directory, number, strings.ToLower(rand.Text()[:10]))
+	name := fmt.Sprintf("%scopy-%010d-%s.jsonl.zst", Directory, number, strings.ToLower(rand.Text()[:10]))
 	if err := o.know(ctx, name); err != nil {
 		return err
 	}
@@ -174,13 +174,12 @@ func (o *Owner) compare(ctx context.Context, there []bucket.Info) error {
 	}
 	own := slices.IndexFunc(there, func(i bucket.Info) bool { return i.Name == o.last })
 	if o.holds() && own >= 0 && newest.Modified.Sub(there[own].Modified) < settled {
-		o.Log.Warn("another node uses this bucket with a copy of this catalog; it deletes nothing, but should be stopped", "bucket", o.Place, "wrote", newest.Name)
+		o.Log.Warn("another node is using this bucket with a copy of this catalog; it will not delete anything, but it should be stopped", "bucket", o.Place, "wrote", newest.Name)
 		return nil
 	}
 	o.since = time.Time{}
-	return fmt.Errorf("nothing is deleted from %s: since %s another node uses it with a copy of this catalog, or this catalog was restored from a backup. "+
-		"Stop the node that should not run, and then this one. To continue from the newest copy in the bucket: herringbone catalog rebuild. To keep this catalog as it is: herringbone catalog claim (%w)",
-		o.Place, newest.Modified.UTC().Format(time.RFC3339), ErrNotLast)
+	return series.Errorf(ErrNotLast, "garbage collection in %s is suspended: another node has been using the bucket with a copy of this catalog since %s, or this catalog was restored from a backup. "+
+		"Stop the node that should not be running, and then stop this one. "+remedies, o.Place, newest.Modified.UTC().Format(time.RFC3339))
 }
 
 // WriteCopy writes what export writes to an object, for ReadCopy. See catalog.Catalog.Export.
@@ -241,7 +240,7 @@ func (o *Owner) adopt(ctx context.Context, m mark) error {
 	if err != nil {
 		return err
 	}
-	if _, err := o.Catalog.NoteBucket(ctx, identityNote, func(string) string { return m.Catalog }); err != nil {
+	if _, err := o.Catalog.NoteBucket(ctx, IdentityNote, func(string) string { return m.Catalog }); err != nil {
 		return err
 	}
 	if n := len(there); n > 0 {

@@ -12,12 +12,19 @@ import (
 	"time"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
 const (
-	directory = "_catalog/"
-	markName  = directory + "owner.json"
+	// Directory holds the owner's mark and the copies of the catalog.
+	Directory = "_catalog/"
+	// RestoreMarker exists in a bucket while a restore into it is unfinished.
+	RestoreMarker = Directory + "restoring.json"
+
+	markName   = Directory + "owner.json"
+	markFormat = 1 // Marks without a format have this one.
+	backupMark = "_backup/owner.json"
 )
 
 // Catalog is what is asked of the catalog whose files are in the bucket.
@@ -34,8 +41,10 @@ type Catalog interface {
 
 // Names of notes in the catalog.
 const (
-	identityNote = "catalog" // The catalog's identity.
-	copiesNote   = "copies"  // The last copies, with spaces between.
+	IdentityNote = "catalog" // The catalog's identity.
+	// RetentionPausedNote is not empty while retention waits for an administrator after a rebuild.
+	RetentionPausedNote = "retention-paused"
+	copiesNote          = "copies" // The last copies, with spaces between.
 )
 
 // RefusedNote is the name of the note with the share of all that a step of the collector
@@ -80,6 +89,7 @@ func New(o Options) *Owner {
 
 // mark says whose a bucket is.
 type mark struct {
+	Format  int       `json:"format"`
 	Catalog string    `json:"catalog"` // Its identity.
 	Node    string    `json:"node"`    // The first one.
 	Since   time.Time `json:"since"`
@@ -89,7 +99,7 @@ var (
 	// ErrForeign: the bucket is another catalog's.
 	ErrForeign = series.Errorf(series.ErrInvalid, "the bucket belongs to another catalog")
 	// ErrUnknownFiles: the bucket has files, and the catalog knows none of them.
-	ErrUnknownFiles = series.Errorf(series.ErrInvalid, "the bucket has files that the catalog does not know")
+	ErrUnknownFiles = series.Errorf(series.ErrInvalid, "the bucket contains files that are not in the catalog")
 )
 
 // Refused reports whether an error says that a node may not use the bucket with its catalog.
@@ -116,9 +126,9 @@ func (o *Owner) check(ctx context.Context) error {
 		return err
 	}
 	if err != nil {
-		return fmt.Errorf("ask whose the bucket is: %w", err)
+		return fmt.Errorf("check the owner of the bucket: %w", err)
 	}
-	id, err := o.Catalog.BucketNote(ctx, identityNote)
+	id, err := o.Catalog.BucketNote(ctx, IdentityNote)
 	if err != nil {
 		return err
 	}
@@ -135,8 +145,8 @@ func (o *Owner) check(ctx context.Context) error {
 // nobody else can use is taken over.
 func (o *Owner) foreign(ctx context.Context, m mark) error {
 	if !o.Alone {
-		return fmt.Errorf("%s belongs to the catalog of %s, since %s. Two catalogs would delete each other's files: give this node a bucket or a prefix of its own. "+
-			"If that catalog is lost and this node takes its place: herringbone catalog rebuild (%w)", o.Place, m.Node, m.Since.UTC().Format(time.RFC3339), ErrForeign)
+		return series.Errorf(ErrForeign, "%s belongs to another catalog (claimed by %s at %s). Two catalogs would delete each other's files, so use a separate bucket or prefix for this node. "+
+			"If the other catalog was lost and this node replaces it, run \"herringbone catalog rebuild\"", o.Place, m.Node, m.Since.UTC().Format(time.RFC3339))
 	}
 	switch all, known, err := o.look(ctx); {
 	case err != nil:
@@ -146,15 +156,16 @@ func (o *Owner) foreign(ctx context.Context, m mark) error {
 	case known == 0:
 		return o.unknown(all)
 	}
-	return fmt.Errorf("the files in %s belong to a newer catalog than the one here. "+
-		"To continue from the newest copy in the bucket: herringbone catalog rebuild. To keep this catalog as it is: herringbone catalog claim (%w)", o.Place, ErrForeign)
+	return series.Errorf(ErrForeign, "the files in %s belong to a newer catalog than this one. "+remedies, o.Place)
 }
 
 // unknown is the error of a bucket with files of which the catalog knows none.
 func (o *Owner) unknown(files int) error {
-	return fmt.Errorf("%s has %d files, and the catalog knows none of them: it was lost, or belongs to another bucket. "+
-		"To make it again from the files: herringbone catalog rebuild. A new node needs a bucket or a prefix of its own (%w)", o.Place, files, ErrUnknownFiles)
+	return series.Errorf(ErrUnknownFiles, "%s contains %s, but the catalog lists none of them: the catalog was lost or belongs to another bucket. "+
+		"To recover a lost catalog, run \"herringbone catalog rebuild\". A new store needs an empty bucket or prefix", o.Place, human.Count(files, "file"))
 }
+
+const remedies = `To continue from the newest catalog copy in the bucket, run "herringbone catalog rebuild". To keep this catalog as it is, run "herringbone catalog claim"`
 
 func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 	object, err := o.Bucket.Open(ctx, markName)
@@ -163,7 +174,10 @@ func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 	}
 	defer object.Close() // Only read.
 	if err := json.NewDecoder(io.NewSectionReader(object, 0, object.Size())).Decode(&m); err != nil {
-		return m, series.Errorf(series.ErrCorrupt, "read %s of %s: %w", markName, o.Place, err)
+		return m, series.Errorf(series.ErrCorrupt, "%s in %s is corrupt: %w", markName, o.Place, err)
+	}
+	if m.Format > markFormat {
+		return m, series.Errorf(ErrForeign, "%s in %s has format %d, which requires a later version of Herringbone", markName, o.Place, m.Format)
 	}
 	return m, nil
 }
@@ -183,7 +197,7 @@ func (o *Owner) claim(ctx context.Context) (mark, error) {
 			return mark{}, err
 		}
 	}
-	id, err := o.Catalog.NoteBucket(ctx, identityNote, func(old string) string {
+	id, err := o.Catalog.NoteBucket(ctx, IdentityNote, func(old string) string {
 		if old != "" {
 			return old
 		}
@@ -192,7 +206,7 @@ func (o *Owner) claim(ctx context.Context) (mark, error) {
 	if err != nil {
 		return mark{}, err
 	}
-	text, err := json.Marshal(mark{Catalog: id, Node: o.Self, Since: o.Now().UTC()})
+	text, err := json.Marshal(mark{Format: markFormat, Catalog: id, Node: o.Self, Since: o.Now().UTC()})
 	if err != nil {
 		return mark{}, err
 	}
@@ -235,7 +249,12 @@ func (o *Owner) look(ctx context.Context) (all, known int, err error) {
 		return err
 	}
 	err = o.Bucket.List(ctx, "", func(i bucket.Info) error {
-		if !series.IsObjectName(i.Name) {
+		switch {
+		case i.Name == RestoreMarker:
+			return series.Errorf(ErrForeign, "the restore into %s has not finished: run \"herringbone restore\" again on the machine where it was started", o.Place)
+		case i.Name == backupMark:
+			return series.Errorf(ErrForeign, "%s is a backup location and cannot be used as a bucket: use \"herringbone restore\" to restore it into an empty bucket", o.Place)
+		case !series.IsObjectName(i.Name):
 			return nil
 		}
 		if names = append(names, i.Name); len(names) < lookAtOnce {
@@ -246,8 +265,8 @@ func (o *Owner) look(ctx context.Context) (all, known int, err error) {
 	if err == nil {
 		err = ask()
 	}
-	if err != nil {
-		return 0, 0, fmt.Errorf("look for files in %s: %w", o.Place, err)
+	if err != nil && !Refused(err) {
+		err = fmt.Errorf("list the files in %s: %w", o.Place, err)
 	}
-	return all, known, nil
+	return all, known, err
 }

@@ -168,7 +168,7 @@ func TestWhoseBucket(t *testing.T) {
 				return
 			}
 			err := r.node(newNotes(object(1)), false).Check(t.Context())
-			if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "the catalog of somebody") || !strings.Contains(err.Error(), "herringbone catalog rebuild") {
+			if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "claimed by somebody") || !strings.Contains(err.Error(), "herringbone catalog rebuild") {
 				t.Errorf("a second catalog: %v", err)
 			}
 		})

@@ -8,27 +8,28 @@ import (
 )
 
 const (
-	looks    = time.Second     // Between two looks for deletes.
+	looks    = time.Second     // Between two checks for changes.
 	lastTime = 5 * time.Second // What the copy at a stop may take.
 )
 
-// Run writes copies of the catalog until ctx ends: every few minutes, and soon after deletes,
-// which a lost catalog would forget. deletes returns a number that changes with each of them;
-// leads says whether this node does it for all that share the catalog.
+// Run copies the catalog to the bucket until ctx ends: every few minutes, and soon after each change
+// that a rebuild could not recover from the files. changes returns a number that grows with each such
+// change. leads reports whether this node writes the copies for all nodes that share the catalog.
 //
 // It returns an error only if the bucket turns out not to be the catalog's.
-func (o *Owner) Run(ctx context.Context, deletes func() int64, leads func() bool) error {
-	tries := work.Retry{What: "writing a copy of the catalog to the bucket", First: time.Second, Most: time.Minute, Log: o.Log}
-	saved := int64(-1)            // Of deletes.
+func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool) error {
+	tries := work.Retry{What: "copying the catalog to the bucket", First: time.Second, Most: time.Minute, Log: o.Log}
+	saved := int64(-1)            // The value of changes at the last copy.
 	var soonest, latest time.Time // For the next copy.
 	for {
-		began, count := time.Now(), deletes()
 		err := o.Check(ctx)
-		if err == nil && leads() && (began.After(latest) || count != saved && began.After(soonest)) {
-			if err = o.Save(ctx); err == nil {
-				saved = count
-				soonest, latest = began.Add(10*time.Since(began)), began.Add(every)
-				tries.Succeeded()
+		if err == nil && leads() {
+			if began, count := time.Now(), changes(); began.After(latest) || count != saved && began.After(soonest) {
+				if err = o.Save(ctx); err == nil {
+					saved = count
+					soonest, latest = began.Add(10*time.Since(began)), began.Add(every)
+					tries.Succeeded()
+				}
 			}
 		}
 		if Refused(err) {
@@ -40,13 +41,13 @@ func (o *Owner) Run(ctx context.Context, deletes func() int64, leads func() bool
 		}
 		select {
 		case <-ctx.Done():
-			if deletes() == saved || !leads() {
+			if !leads() || changes() == saved {
 				return nil
 			}
 			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTime)
 			defer cancel()
 			if err := o.Save(bounded); err != nil {
-				o.Log.Warn("could not copy the last deletes to the bucket; a rebuilt catalog would not know them", "err", err)
+				o.Log.Warn("failed to copy the catalog to the bucket; a rebuilt catalog would lack the latest deletes and changes to tenants and tokens", "err", err)
 			}
 			return nil
 		case <-time.After(pause):

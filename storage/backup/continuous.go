@@ -1,0 +1,219 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/storage/bucket"
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
+	"herringbone/storage/instrument"
+	"herringbone/storage/work"
+)
+
+// Options configure the continuous backup of one node.
+type Options struct {
+	Catalog *catalog.Catalog
+	Files   Opener
+	// Open opens the backup location. It is called until it succeeds.
+	Open func() (b bucket.Bucket, closeBucket func() error, err error)
+	// Node is the node's name. A node that replaces another under the same name replaces its WAL too.
+	Node string
+	// WALDir is the directory of the node's WAL, and WALName its name in the catalog.
+	WALDir, WALName string
+	// Leads reports whether this node creates and expires the restore points of the store.
+	Leads func() bool
+	// Resign lets another node lead. It is called after a failure, which may be specific to this node.
+	Resign      func()
+	Every, Keep time.Duration
+	Metrics     *Metrics
+	Log         *slog.Logger
+	Now         func() time.Time // Defaults to time.Now.
+}
+
+// Continuous is the continuous backup of one node. Every node uploads its WAL and reports the ranges
+// to the catalog. One node turns the catalog, with those reports, into restore points.
+type Continuous struct {
+	o           Options
+	backup      Backup
+	wal         *uploader
+	closeBucket func() error
+	lagKnown    bool
+}
+
+// NewContinuous returns a continuous backup. It does no I/O.
+func NewContinuous(o Options) *Continuous {
+	return &Continuous{o: o, backup: Backup{From: Source{Files: o.Files, Export: o.Catalog.Export}, Now: o.Now, interval: o.Every}}
+}
+
+// Run backs up at the configured interval until ctx ends. It logs failures and retries.
+func (c *Continuous) Run(ctx context.Context) {
+	var expiry sync.WaitGroup
+	defer func() {
+		expiry.Wait()
+		if c.closeBucket != nil {
+			if err := c.closeBucket(); err != nil {
+				c.o.Log.Warn("failed to close the backup location", "err", err)
+			}
+		}
+	}()
+	c.o.Metrics.through.Store(c.backup.now().UnixMilli())
+	retry := work.Retry{What: "backup", First: min(c.o.Every, 10*time.Second), Most: max(c.o.Every, time.Minute), Log: c.o.Log}
+	for expired := (time.Time{}); ; {
+		began := time.Now()
+		p, err := c.Step(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		pause := c.o.Every - time.Since(began)
+		if err != nil {
+			c.o.Metrics.failures.Inc()
+			pause = retry.Failed(err)
+			if p == nil {
+				c.o.Resign()
+			}
+		} else {
+			retry.Succeeded()
+		}
+		if p != nil && began.Sub(expired) > time.Hour {
+			expired = began
+			expiry.Wait()
+			expiry.Go(func() { // It reads many catalogs, and must not delay restore points.
+				if err := c.backup.Expire(ctx, c.o.Keep); err != nil && ctx.Err() == nil {
+					c.o.Log.Warn("failed to remove expired restore points, retrying in one hour", "err", err)
+				}
+			})
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+// Step uploads the node's WAL. If the node leads, Step also creates a restore point and returns it.
+func (c *Continuous) Step(ctx context.Context) (p *Point, err error) {
+	defer func(before int64) { c.o.Metrics.bytes.Add(float64(c.backup.Copied() - before)) }(c.backup.Copied())
+	if err := c.o.Catalog.Await(ctx); err != nil {
+		return nil, err
+	}
+	timeline, err := Timeline(ctx, c.o.Catalog)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, c.updateLag(ctx, timeline)) }()
+	if c.backup.To == nil {
+		to, closeBucket, err := c.o.Open()
+		if err != nil {
+			return nil, err
+		}
+		c.backup.To, c.closeBucket = to, closeBucket
+	}
+	if err := c.reportWAL(ctx, timeline); err != nil {
+		return nil, err
+	}
+	if !c.o.Leads() {
+		c.o.Metrics.left.Set(0)
+		return nil, nil
+	}
+	point, err := c.backup.Run(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c.o.Metrics.last.Set(float64(point.Time.UnixMilli()) / 1000)
+	c.o.Metrics.left.Set(float64(len(point.Left)))
+	for _, why := range point.Left {
+		return &point, fmt.Errorf("the restore point is incomplete: %s", why)
+	}
+	return &point, writeNote(ctx, c.o.Catalog, newestNote, coverage{Time: point.Time, Nodes: point.Nodes})
+}
+
+// reportLife is how long restore points keep including the WAL of a node that has stopped reporting.
+const reportLife = time.Hour
+
+func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
+	began := c.backup.now()
+	store, err := c.o.Catalog.BucketNote(ctx, owner.IdentityNote)
+	if err != nil {
+		return err
+	}
+	if err := claim(ctx, c.backup.To, store, began); err != nil {
+		return err
+	}
+	if c.wal == nil || c.wal.timeline != timeline {
+		c.wal = &uploader{to: c.backup.To, timeline: timeline, node: c.o.Node, dir: c.o.WALDir, log: c.o.WALName, progress: &c.backup.Progress}
+	}
+	if err := c.wal.upload(ctx, began); err != nil {
+		return fmt.Errorf("upload the WAL: %w", err)
+	}
+	return writeNote(ctx, c.o.Catalog, reportPrefix+c.o.Node, report{
+		Format: format, Timeline: timeline, Through: began, Expires: c.backup.now().Add(reportLife + 2*c.o.Every), Segments: c.wal.segments,
+	})
+}
+
+// updateLag finds out up to when the newest complete restore point has this node's samples. Until a
+// restore point includes the node, the lag counts from the newest restore point or from the start of
+// the timeline, so that a restart does not reset it.
+func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
+	text, err := c.o.Catalog.BucketNote(ctx, newestNote)
+	if err != nil {
+		return err
+	}
+	var newest coverage
+	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &newest); err != nil {
+		return fmt.Errorf("read the state of the backup from the catalog: %w", err)
+	}
+	through, included := newest.Nodes[c.o.Node]
+	switch {
+	case included:
+	case c.lagKnown:
+		return nil
+	case text != "":
+		through = newest.Time
+	default:
+		id, err := ulid.Parse(timeline)
+		if err != nil {
+			return fmt.Errorf("read the backup timeline from the catalog: %w", err)
+		}
+		through = ulid.Time(id.Time())
+	}
+	c.lagKnown = true
+	c.o.Metrics.through.Store(through.UnixMilli())
+	return nil
+}
+
+// Metrics are the metrics of continuous backup.
+type Metrics struct {
+	through         atomic.Int64 // Unix milliseconds; 0 if backup is disabled.
+	last, left      prometheus.Gauge
+	failures, bytes prometheus.Counter
+}
+
+// NewMetrics registers the metrics. They are 0 unless a Continuous runs.
+func NewMetrics(reg prometheus.Registerer) *Metrics {
+	f := instrument.New(reg, "herringbone_backup_")
+	m := &Metrics{
+		last:     f.Gauge("last_point_timestamp_seconds", "Time of the last restore point that this node created, or 0 if it has created none."),
+		left:     f.Gauge("files_left_out", "Number of files and WAL ranges that the last restore point lacks because they are missing or corrupt at the source."),
+		failures: f.Counter("failures_total", "Total number of backup attempts that failed or produced an incomplete restore point."),
+		bytes:    f.Counter("copied_bytes_total", "Total bytes of files and WAL copied to the backup location."),
+	}
+	f.GaugeFunc("lag_seconds", "Age of the newest complete restore point that includes this node's samples, or 0 if backup is disabled.", func() float64 {
+		if through := m.through.Load(); through != 0 {
+			return time.Since(time.UnixMilli(through)).Seconds()
+		}
+		return 0
+	})
+	return m
+}

@@ -1,0 +1,202 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"herringbone/storage/bucket"
+)
+
+const (
+	// Every restore point of the last hour is kept, then one per hour for a day, then one per day.
+	keepAll    = time.Hour
+	keepHourly = 24 * time.Hour
+	// inFlight is how long an object that no manifest lists may belong to a backup that is still running.
+	inFlight = 24 * time.Hour
+)
+
+// expired returns the names of the restore points to remove. all is sorted with the newest last.
+//
+// Each timeline is thinned out separately, so the last state before a restore stays available. The
+// newest complete restore point is always kept, and a damaged one never displaces a complete one.
+func expired(all []Point, now time.Time, keep time.Duration) map[string]bool {
+	names, taken := map[string]bool{}, map[string]bool{}
+	var gap, newer time.Duration
+	var haveComplete bool
+	for _, p := range slices.Backward(all) {
+		age := now.Sub(p.Time)
+		// A gap longer than the retention period is an outage or a clock jump. The most recent one does
+		// not count, or the first backup after it would remove all history.
+		if gap == 0 && newer >= 0 && age-newer > keep {
+			gap = age - newer
+		}
+		newer = age
+		complete := p.Damage == nil && len(p.Left) == 0
+		slot := p.name
+		switch {
+		case age.Abs() > keepHourly:
+			slot = fmt.Sprint(p.Timeline, complete, p.Time.UTC().Format("20060102"))
+		case age.Abs() > keepAll:
+			slot = fmt.Sprint(p.Timeline, complete, p.Time.UTC().Format("20060102T15"))
+		}
+		if (haveComplete || !complete) && (age-gap > keep || taken[slot]) {
+			names[p.name] = true
+		}
+		taken[slot], haveComplete = true, haveComplete || complete
+	}
+	return names
+}
+
+// Expire removes the owner's restore points that are older than keep, thins out the others, and deletes
+// the objects that only the removed ones needed. Call it only after a successful Run, which proves that
+// the caller is the owner. The next call finishes the work of an interrupted one.
+func (b *Backup) Expire(ctx context.Context, keep time.Duration) error {
+	m, err := readMark(ctx, b.To)
+	if err != nil {
+		return err
+	}
+	all, err := Points(ctx, b.To)
+	if err != nil {
+		return err
+	}
+	x := expiry{b: b.To, store: m.Store, before: b.now().Add(-inFlight).Format(nameLayout)}
+	var own []Point
+	for _, p := range all {
+		ours, err := x.owns(ctx, p)
+		if err != nil {
+			return err
+		}
+		if ours {
+			own = append(own, p)
+		} else {
+			x.kept, x.shared = append(x.kept, p), true
+		}
+	}
+	remove, released := expired(own, b.now(), keep), map[string]bool{}
+	for _, p := range own {
+		if !remove[p.name] {
+			x.kept = append(x.kept, p)
+			continue
+		}
+		if err := b.To.Delete(ctx, p.name); err != nil {
+			return err
+		}
+		released[p.Catalog.Name] = true
+	}
+	if err := x.deleteFiles(ctx, released); err != nil {
+		return err
+	}
+	return x.deleteRanges(ctx)
+}
+
+// expiry is one run of Expire.
+type expiry struct {
+	b      bucket.Bucket
+	store  string
+	before string  // Objects whose names have an earlier time do not belong to a running backup.
+	kept   []Point // Including those of other stores.
+	shared bool    // The location has restore points of version 0.3.0 that may be another store's.
+}
+
+// owns reports whether the owner of the location wrote a restore point. Version 0.3.0 let any store write.
+func (x *expiry) owns(ctx context.Context, p Point) (bool, error) {
+	if p.Damage != nil {
+		return p.Timeline != noTimeline, nil
+	}
+	if !p.Legacy() {
+		return p.Store == x.store, nil
+	}
+	e, err := readExport(ctx, x.b, p.Catalog)
+	return err == nil && e.store() == x.store, ignoreDamage(err)
+}
+
+// deleteFiles deletes the owner's unused catalog exports, and the files that only those list. A file
+// that no export lists is not provably the owner's, and is never deleted.
+func (x *expiry) deleteFiles(ctx context.Context, released map[string]bool) error {
+	exports, err := list(ctx, x.b, catalogs)
+	if err != nil {
+		return err
+	}
+	inUse := map[string]bool{}
+	for _, p := range x.kept {
+		inUse[p.Catalog.Name] = true
+	}
+	var unused []string
+	files := map[string]bool{}
+	for name := range exports {
+		if inUse[name] || !released[name] && name >= catalogs+x.before {
+			continue
+		}
+		e, err := readExport(ctx, x.b, unchecked(name))
+		switch {
+		case ignoreDamage(err) != nil:
+			return err
+		case err == nil && e.store() == x.store:
+			for _, f := range e.Files {
+				files[f.Name] = true
+			}
+		case !released[name]:
+			continue
+		}
+		unused = append(unused, name)
+		delete(exports, name)
+	}
+	// Old exports first: they list most of the candidates, so the rest often need not be read.
+	for _, name := range slices.Sorted(maps.Keys(exports)) {
+		if len(files) == 0 {
+			break
+		}
+		e, err := readExport(ctx, x.b, unchecked(name))
+		if ignoreDamage(err) != nil {
+			return err
+		}
+		if err == nil {
+			for _, f := range e.Files {
+				delete(files, f.Name)
+			}
+		}
+	}
+	for _, name := range append(slices.Collect(maps.Keys(files)), unused...) {
+		if err := x.b.Delete(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteRanges deletes the WAL ranges that no restore point needs.
+func (x *expiry) deleteRanges(ctx context.Context) error {
+	all, err := listRanges(ctx, x.b)
+	if err != nil {
+		return err
+	}
+	needed := map[string]bool{}
+	for _, p := range x.kept {
+		if p.Legacy() {
+			e, err := readExport(ctx, x.b, p.Catalog)
+			if ignoreDamage(err) != nil {
+				return err
+			}
+			if err == nil {
+				p.WAL = legacySegments(legacyRanges(all, p.Time, e.Logs))
+			}
+		}
+		for _, s := range p.WAL {
+			for _, r := range s.Ranges {
+				needed[r.Name] = true
+			}
+		}
+	}
+	for _, r := range all {
+		if needed[r.Name] || r.legacy && x.shared || r.time.Format(nameLayout) >= x.before {
+			continue
+		}
+		if err := x.b.Delete(ctx, r.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

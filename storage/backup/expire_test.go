@@ -1,0 +1,98 @@
+package backup_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"herringbone/storage/backup"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+const day = 24 * time.Hour
+
+func (l *location) expire(n *node, keep time.Duration) []backup.Point {
+	l.t.Helper()
+	must(l.t, l.onDemand(n).Expire(l.t.Context(), keep))
+	all, err := backup.Points(l.t.Context(), l)
+	must(l.t, err)
+	return all
+}
+
+func (l *location) count(part string) (n int) {
+	for name := range contents(l.t, l.dir) {
+		if strings.Contains(name, part) {
+			n++
+		}
+	}
+	return n
+}
+
+// TestExpire: old restore points go, with what only they need, and nothing else does.
+func TestExpire(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.now = time.Date(2026, 1, 1, 1, 0, 0, 0, time.UTC)
+	c := l.continuous(n)
+	for i := range int64(30) { // Each restore point has one file and one WAL segment of its own.
+		if f := onlyFile(n); f != nil {
+			_, err := n.catalog.Commit(t.Context(), catalog.Edit{Token: f.ID, Remove: []string{f.ID}})
+			must(t, err)
+		}
+		n.write("a", i, 1)
+		n.flush()
+		n.write("b", i, 1)
+		c.step()
+		l.now = l.now.Add(8 * time.Hour)
+	}
+	stranger := series.ObjectName("other", catalog.Samples, 1, 1, "", 0, onlyFile(n).ID)
+	put(t, l.dir, stranger, "x")
+	l.now = l.now.Add(day)
+	all := l.expire(n, 5*day)
+	if len(all) != 4 || l.count("/catalogs/") != 4 || l.count("/logs/") != 4 || l.count("default/") != 4 || l.count(stranger) != 1 {
+		t.Errorf("left: %d restore points, %d catalogs, %d ranges, %d files, %d unrelated files",
+			len(all), l.count("/catalogs/"), l.count("/logs/"), l.count("default/"), l.count(stranger))
+	}
+	for _, p := range all {
+		must(t, l.verify(backup.Selection{At: p.Time}))
+	}
+	if _, err := backup.Load(t.Context(), l, backup.Selection{At: all[0].Time.Add(-time.Millisecond)}); !errors.Is(err, backup.ErrNoPoint) {
+		t.Errorf("a time before all restore points: %v", err)
+	}
+}
+
+func TestClockJump(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	for range 3 {
+		l.backUp(n)
+		l.now = l.now.Add(day)
+	}
+	l.now = l.now.Add(1000 * day)
+	l.backUp(n)
+	if all := l.expire(n, 30*day); len(all) != 4 {
+		t.Errorf("%d of 4 restore points survived a clock jump", len(all))
+	}
+	l.now = l.now.Add(-1000 * day)
+	n.write("a", 1, 1)
+	l.backUp(n)
+	l.wantRestored(newest, n.everything())
+}
+
+// TestCorruptManifest: it hinders neither listing nor expiry, and does not displace an intact restore point.
+func TestCorruptManifest(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.now = time.Date(2026, 1, 1, 1, 0, 0, 0, time.UTC)
+	l.backUp(n)
+	intact, corrupt := l.backUp(n), l.backUp(n)
+	for name, content := range contents(t, l.dir) {
+		if strings.Contains(content, corrupt.Catalog.Name) {
+			harms["flipped"](t, l.dir, name, content)
+		}
+	}
+	l.now = l.now.Add(2 * day)
+	l.backUp(n)
+	if all := l.expire(n, 30*day); len(all) != 3 || !all[0].Time.Equal(intact.Time) || all[1].Damage == nil {
+		t.Errorf("left: %+v", all)
+	}
+}

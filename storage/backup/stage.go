@@ -1,0 +1,223 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/storage"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
+	"herringbone/storage/series"
+)
+
+// Selection selects a restore point and says how to treat its defects.
+type Selection struct {
+	At time.Time // The newest restore point that is not later. The zero time selects the newest of all.
+	// AmbiguousWAL is SkipAmbiguous, ReplayAmbiguous, or "" to reject an ambiguous restore point.
+	AmbiguousWAL string
+	// SkipDamaged restores what is intact instead of failing.
+	SkipDamaged bool
+}
+
+// Snapshot is a restore point whose manifest and catalog have been read. It can be used for one
+// verification or restore.
+type Snapshot struct {
+	Point
+	Progress
+	Warnings []string
+
+	from        bucket.Bucket
+	export      *export
+	skipDamaged bool
+	damage      damage
+}
+
+// Load reads a restore point.
+func Load(ctx context.Context, from bucket.Bucket, sel Selection) (s *Snapshot, err error) {
+	s = &Snapshot{from: from, skipDamaged: sel.SkipDamaged}
+	if s.Point, err = find(ctx, from, sel.At); err != nil {
+		return nil, err
+	}
+	if s.export, err = readExport(ctx, from, s.Catalog); err != nil {
+		return nil, err
+	}
+	if s.Legacy() {
+		err = s.resolveLegacy(ctx, sel)
+	}
+	return s, err
+}
+
+// Findings lists what the restore point lacks: objects that were left out when it was created, and
+// damaged objects that have been found since.
+func (s *Snapshot) Findings() []string {
+	found := s.damage.list()
+	for _, name := range slices.Sorted(maps.Keys(s.Left)) {
+		found = append(found, "left out of the backup: "+s.Left[name])
+	}
+	return found
+}
+
+// checkDamage returns an error if damage has been found and is not to be skipped.
+func (s *Snapshot) checkDamage() error {
+	if s.skipDamaged {
+		return nil
+	}
+	return s.damage.err()
+}
+
+// Verify does everything that a restore does, in a temporary directory, except that it discards files
+// after checking them. The restore point is intact if there is no error and Findings is empty.
+func (s *Snapshot) Verify(ctx context.Context) error {
+	s.skipDamaged = true
+	return s.inTemporaryStore("", func(st *stage) error {
+		return st.run(ctx, nil, func(ctx context.Context, f catalog.ExportedFile) error { return CheckFile(ctx, s.from, f) }, nil)
+	})
+}
+
+// inTemporaryStore calls do with a stage in a new directory under parent, and removes that directory.
+func (s *Snapshot) inTemporaryStore(parent string, do func(*stage) error) (err error) {
+	dir, err := os.MkdirTemp(parent, "herringbone-restore")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	objects, err := bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
+	if err != nil {
+		return err
+	}
+	return do(&stage{Snapshot: s, dir: dir, objects: objects})
+}
+
+// stage turns a restore point into files and a SQLite catalog. It flushes the WAL into files, so the
+// result does not depend on the names or the number of the nodes that wrote it.
+type stage struct {
+	*Snapshot
+	dir       string // An existing, empty directory for the catalog and the WAL.
+	objects   bucket.Bucket
+	templates map[series.Tenant]series.Template
+
+	shards int // The number of shards of the source; set by run.
+}
+
+const (
+	stagedCatalog = "catalog.db"
+	// restorers is the number of files that are read concurrently. Small files cost one request each.
+	restorers = 16
+)
+
+// run calls transfer for each file that pick selects, and then use with the resulting store. Without
+// pick, all files are selected. use may be nil.
+func (st *stage) run(ctx context.Context, pick func(*catalog.Snapshot) map[string]bool, transfer func(context.Context, catalog.ExportedFile) error,
+	use func(*storage.Store, *catalog.Catalog) error,
+) (err error) {
+	path := filepath.Join(st.dir, stagedCatalog)
+	if err := st.export.importTo(ctx, path); err != nil {
+		return fmt.Errorf("import %s: %w", st.Catalog.Name, err)
+	}
+	c, err := catalog.OpenSQLite(ctx, path, catalog.DefaultOptions(), nil)
+	if err != nil {
+		return fmt.Errorf("open %s: %w", st.Catalog.Name, err)
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	st.shards = c.Snapshot().Shards().Count
+	if err := detach(ctx, c); err != nil {
+		return err
+	}
+	files := st.export.Files
+	if pick != nil {
+		picked := pick(c.Snapshot())
+		files = slices.DeleteFunc(slices.Clone(files), func(f catalog.ExportedFile) bool { return !picked[f.Name] })
+		maps.DeleteFunc(st.Left, func(name, _ string) bool { return series.IsObjectName(name) && !picked[name] })
+	}
+	if err := errors.Join(st.assembleWAL(ctx), st.transferFiles(ctx, files, transfer)); err != nil {
+		return err
+	}
+	if err := st.checkDamage(); err != nil {
+		return err
+	}
+	o := storage.DefaultOptions()
+	o.Dir, o.Node, o.Templates = st.dir, "restore-"+rand.Text(), st.templates
+	store, err := storage.Open(ctx, fsys.OS, st.objects, c, o, nil, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	if err := store.Replay(ctx); err != nil {
+		return fmt.Errorf("replay the WAL: %w", err)
+	}
+	if err := store.Flush(ctx); err != nil {
+		return fmt.Errorf("flush the WAL: %w", err)
+	}
+	if use == nil {
+		return nil
+	}
+	return use(store, c)
+}
+
+func (st *stage) assembleWAL(ctx context.Context) error {
+	a := assembler{from: st.from, dir: filepath.Join(st.dir, "wal"), scratch: filepath.Join(st.dir, "download"), damage: &st.damage}
+	if err := errors.Join(os.Mkdir(a.dir, 0o700), os.Mkdir(a.scratch, 0o700)); err != nil {
+		return err
+	}
+	return a.assemble(ctx, st.WAL)
+}
+
+func (st *stage) transferFiles(ctx context.Context, files []catalog.ExportedFile, transfer func(context.Context, catalog.ExportedFile) error) error {
+	for _, f := range files {
+		st.total.Add(f.Size)
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(restorers)
+	for _, f := range files {
+		g.Go(func() error {
+			defer st.done.Add(f.Size)
+			if st.Left[f.Name] != "" { // Queries that need it fail, as they did in the source.
+				return nil
+			}
+			return st.damage.collect(transfer(ctx, f))
+		})
+	}
+	return g.Wait()
+}
+
+// detach removes everything from a catalog that describes the old deployment rather than the data:
+// objects awaiting deletion, nodes, the shard layout and the backup timeline.
+func detach(ctx context.Context, c *catalog.Catalog) error {
+	end := time.UnixMilli(math.MaxInt64)
+	removed, err := c.Deleted(ctx, end, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	ids := make([]string, len(removed))
+	for i := range removed {
+		ids[i] = removed[i].ID
+	}
+	orphans, err := c.OrphanCandidates(ctx, end, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+	names := make([]string, len(orphans))
+	for i := range orphans {
+		names[i] = orphans[i].Name
+	}
+	if shards := c.Snapshot().Shards(); shards.InUse() > 1 {
+		one := catalog.Shards{Epoch: shards.Epoch + 1, From: 1, Count: 1}
+		edit := catalog.Edit{Token: "restore/" + rand.Text(), WAL: &catalog.WALPosition{Node: catalog.ShardsLog, Segment: one.Segment()}}
+		if _, err := c.Commit(ctx, edit); err != nil {
+			return err
+		}
+	}
+	return errors.Join(c.Purge(ctx, ids), c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx), EndTimeline(ctx, c))
+}

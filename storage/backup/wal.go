@@ -1,0 +1,271 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"herringbone/storage/bucket"
+	"herringbone/storage/fsys"
+	"herringbone/storage/head"
+	"herringbone/storage/wal"
+)
+
+// Segment is the uploaded part of one node's WAL segment.
+type Segment struct {
+	Log    string  `json:"log"` // The name of the WAL in the catalog. The replicas of a shard share it.
+	Node   string  `json:"node"`
+	Number uint64  `json:"number"`
+	Ranges []Range `json:"ranges"` // Contiguous, starting at offset 0.
+}
+
+// Range is an object with the compressed bytes From to To (exclusive) of a segment.
+type Range struct {
+	Object
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+}
+
+func (s *Segment) size() int64 {
+	if len(s.Ranges) == 0 {
+		return 0
+	}
+	return s.Ranges[len(s.Ranges)-1].To
+}
+
+// maxRange limits the size of a range, and so the memory needed for it.
+const maxRange = 32 << 20
+
+// uploader copies one node's WAL to the location. It trusts only what it has uploaded itself: a
+// restart may have truncated or replaced any segment.
+type uploader struct {
+	to             bucket.Bucket
+	timeline, node string
+	dir, log       string
+	progress       *Progress
+
+	segments []Segment
+	modified map[string]time.Time // Of each range, when it was first listed.
+}
+
+// upload copies what was written since the last call, and repairs ranges that are missing or were modified.
+func (u *uploader) upload(ctx context.Context, now time.Time) error {
+	numbers, err := wal.List(fsys.OS, u.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	u.segments = slices.DeleteFunc(u.segments, func(s Segment) bool { return !slices.Contains(numbers, s.Number) })
+	modified := map[string]time.Time{}
+	for _, number := range numbers {
+		i := slices.IndexFunc(u.segments, func(s Segment) bool { return s.Number == number })
+		if i < 0 {
+			i, u.segments = len(u.segments), append(u.segments, Segment{Log: u.log, Node: u.node, Number: number})
+		}
+		if err := u.uploadSegment(ctx, &u.segments[i], now, modified); err != nil {
+			return err
+		}
+	}
+	u.modified = modified
+	return nil
+}
+
+func (u *uploader) uploadSegment(ctx context.Context, s *Segment, now time.Time, modified map[string]time.Time) error {
+	file, err := fsys.OS.Open(filepath.Join(u.dir, wal.Name(s.Number)))
+	if errors.Is(err, fs.ErrNotExist) { // It has just been flushed.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer file.Close() // Only read.
+	size, err := file.Size()
+	if err != nil {
+		return err
+	}
+	prefix := fmt.Sprintf("%s%s/%s/%020d/", logs, u.timeline, escaped(u.node), s.Number)
+	for s.size() < size {
+		r := Range{From: s.size(), To: min(size, s.size()+maxRange)}
+		r.Name = fmt.Sprintf("%s%020d-%020d-%s.zst", prefix, r.From, r.To, stamp(now))
+		if err := u.uploadRange(ctx, file, &r); err != nil {
+			return err
+		}
+		s.Ranges = append(s.Ranges, r)
+	}
+	there, err := list(ctx, u.to, prefix)
+	if err != nil {
+		return err
+	}
+	for i, r := range s.Ranges {
+		if seen, ok := u.modified[r.Name]; there.check(r.Name, r.Size) == nil && (!ok || seen.Equal(there[r.Name].Modified)) {
+			modified[r.Name] = there[r.Name].Modified
+			continue
+		}
+		// The same bytes under the same name also repair earlier restore points.
+		if err := u.to.Delete(ctx, r.Name); err != nil {
+			return err
+		}
+		if err := u.uploadRange(ctx, file, &s.Ranges[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var (
+	rangeEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
+	})
+	rangeDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
+		return zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(2*maxRange))
+	})
+)
+
+func (u *uploader) uploadRange(ctx context.Context, segment io.ReaderAt, r *Range) error {
+	z, err := rangeEncoder()
+	if err != nil {
+		return err
+	}
+	plain := make([]byte, r.To-r.From)
+	if _, err := io.ReadFull(io.NewSectionReader(segment, r.From, r.To-r.From), plain); err != nil {
+		return err
+	}
+	o, err := writeObject(ctx, u.to, r.Name, z.EncodeAll(plain, nil))
+	if err != nil {
+		return err
+	}
+	r.Object = o
+	u.progress.copied.Add(r.To - r.From)
+	return nil
+}
+
+// escaped turns any text into one part of an object name.
+func escaped(text string) string {
+	var b strings.Builder
+	for i := range len(text) {
+		c := text[i]
+		if c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '.' && i > 0 {
+			b.WriteByte(c)
+		} else {
+			fmt.Fprintf(&b, "_%02x", c)
+		}
+	}
+	return b.String()
+}
+
+// assembler writes the segments of a restore point as one new WAL.
+type assembler struct {
+	from         bucket.Bucket
+	dir, scratch string // Existing directories for the result, and for one downloaded segment.
+	damage       *damage
+}
+
+func (a *assembler) assemble(ctx context.Context, all []Segment) error {
+	all = slices.SortedStableFunc(slices.Values(all), func(a, b Segment) int {
+		return cmp.Or(strings.Compare(a.Log, b.Log), cmp.Compare(a.Number, b.Number))
+	})
+	for number := uint64(1); len(all) > 0; number++ {
+		n := 1
+		for n < len(all) && all[n].Log == all[0].Log && all[n].Number == all[0].Number {
+			n++
+		}
+		if err := a.merge(ctx, all[:n], number); err != nil {
+			return err
+		}
+		all = all[n:]
+	}
+	return nil
+}
+
+// merge writes the replicas of one segment as a single segment that has each frame once.
+func (a *assembler) merge(ctx context.Context, replicas []Segment, number uint64) (err error) {
+	to, err := wal.Create(fsys.OS, a.dir, number)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, to.Close()) }()
+	type id struct{ origin, number uint64 }
+	seen, synced := map[id]bool{}, int64(0)
+	add := func(frame []byte) error {
+		h, _ := head.ParseFrame(frame)
+		if h.Origin != 0 && seen[id{h.Origin, h.Number}] {
+			return nil
+		}
+		seen[id{h.Origin, h.Number}] = true
+		end, err := to.Enqueue(frame)
+		if err == nil && end-synced > maxRange { // Frames stay in memory until they are synced.
+			err, synced = to.Sync(end), end
+		}
+		return err
+	}
+	for _, s := range replicas {
+		path := filepath.Join(a.scratch, wal.Name(s.Number))
+		if err := a.download(ctx, s, path); err != nil {
+			return err
+		}
+		report, err := wal.Verify(fsys.OS, a.scratch, s.Number, true, add)
+		if err := errors.Join(err, fsys.OS.Remove(path)); err != nil {
+			return err
+		}
+		for _, d := range report.Damaged {
+			_ = a.damage.collect(corruptError(fmt.Sprintf("WAL segment %d of node %s", s.Number, s.Node), fmt.Sprintf("%s at offset %d", d.Cause, d.Offset)))
+		}
+	}
+	return nil
+}
+
+// download writes a segment to a file, up to its first damaged range. It checks the later ranges too.
+func (a *assembler) download(ctx context.Context, s Segment, path string) (err error) {
+	to, err := fsys.OS.Create(path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, to.Close()) }()
+	end, intact := int64(0), true
+	for _, r := range s.Ranges {
+		plain, err := readRange(ctx, a.from, r)
+		if err == nil && intact && r.From > end { // Format 1 only, whose ranges come from a listing.
+			err = missingError("the WAL range before " + r.Name)
+		}
+		if err != nil {
+			if intact = false; a.damage.collect(err) != nil {
+				return err
+			}
+		}
+		if intact && r.To > end { // Ranges of format 1 can overlap.
+			if _, err := to.Write(plain[end-r.From:]); err != nil {
+				return err
+			}
+			end = r.To
+		}
+	}
+	return nil
+}
+
+func readRange(ctx context.Context, from Opener, r Range) ([]byte, error) {
+	z, err := rangeDecoder()
+	if err != nil {
+		return nil, err
+	}
+	compressed, err := readObject(ctx, from, r.Object)
+	if err != nil {
+		return nil, err
+	}
+	plain, err := z.DecodeAll(compressed, nil)
+	switch {
+	case err != nil:
+		return nil, corruptError(r.Name, "it cannot be decompressed")
+	case int64(len(plain)) != r.To-r.From:
+		return nil, corruptError(r.Name, wrongSize)
+	}
+	return plain, nil
+}
