@@ -1,20 +1,20 @@
-# Rules for a Prometheus that scrapes Herringbone under the job "herringbone".
-# Each alert has its heading in docs/runbook.md. Severity "page" means: samples are being
-# lost, or will be soon; "ticket": somebody has to look within days.
+# Recording and alerting rules for a Prometheus server that scrapes Herringbone as job "herringbone".
+# Each alert has an entry in docs/runbook.md. Severity "page" means that samples are being lost or
+# soon will be. Severity "ticket" means that the problem needs attention within days.
 groups:
   - name: herringbone-rates
     rules:
-      # Remote-write requests that failed for a reason of ours, as a share of all.
+      # Fraction of remote-write requests that failed with 5xx.
       - record: herringbone:remote_write_failures:ratio5m
         expr: |
           sum by (job, instance) (rate(herringbone_remote_write_requests_total{code=~"5.."}[5m]))
             / sum by (job, instance) (rate(herringbone_remote_write_requests_total[5m]))
-      # Queries that failed likewise.
+      # Fraction of queries that failed with 5xx.
       - record: herringbone:query_failures:ratio5m
         expr: |
           sum by (job, instance) (rate(herringbone_http_requests_total{handler=~"query|query_range|read|sql",code=~"5.."}[5m]))
             / sum by (job, instance) (rate(herringbone_http_requests_total{handler=~"query|query_range|read|sql"}[5m]))
-      # How long the slowest hundredth of syncs of the log takes, in seconds.
+      # 99th percentile of WAL sync latency, in seconds.
       - record: herringbone:wal_sync_seconds:p99_5m
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(herringbone_wal_sync_duration_seconds_bucket[5m])))
 
@@ -25,97 +25,97 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped; senders keep their samples for two hours"
+          summary: "{{ $labels.instance }} cannot be scraped. Prometheus buffers unsent samples for about two hours."
           runbook: docs/runbook.md#herringbonedown
-      # A replay takes seconds to a few minutes; a quarter of an hour is no replay any more.
+      # WAL replay normally takes seconds to a few minutes.
       - alert: HerringboneNotReady
         expr: herringbone_ready == 0
         for: 15m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} runs but is not ready"
+          summary: "{{ $labels.instance }} is running but has not been ready for 15 minutes."
           runbook: docs/runbook.md#herringbonenotready
-      # Senders repeat what fails, so a short failure costs nothing.
+      # Clients retry failed writes, so a short outage loses no data.
       - alert: HerringboneWritesFail
         expr: herringbone:remote_write_failures:ratio5m > 0.05
         for: 10m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of the writes"
+          summary: "{{ $value | humanizePercentage }} of write requests to {{ $labels.instance }} are failing with 5xx."
           runbook: docs/runbook.md#herringbonewritesfail
-      # With one more gone, writes and queries may stop.
+      # One more failure may break the quorum and stop writes and queries.
       - alert: HerringboneReplicasMissing
         expr: herringbone_replicas_reached < herringbone_replicas_wanted
         for: 10m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} reaches {{ $value }} nodes of its cluster, itself included"
+          summary: "{{ $labels.instance }} cannot reach all of its replicas ({{ $value }} reachable, including itself)."
           runbook: docs/runbook.md#herringbonereplicasmissing
-      # "Now" differs between their queries, and what is too old or too new to be written.
+      # Clock skew affects queries for the current time, and which timestamps a node accepts.
       - alert: HerringboneClocksDiffer
         expr: herringbone_gossip_clock_difference_seconds > 10
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "the clocks of {{ $labels.instance }} and another node differ by {{ $value | humanizeDuration }}"
+          summary: "Clock skew between {{ $labels.instance }} and another node is {{ $value | humanizeDuration }}."
           runbook: docs/runbook.md#herringboneclocksdiffer
-      # What renews certificates does so weeks before. When one has ended, nodes that lose their
-      # connection do not find each other again.
+      # Automatic renewal normally happens weeks before expiry. Once a certificate has expired, nodes
+      # cannot reconnect to each other.
       - alert: HerringboneCertificateEnds
         expr: herringbone_replicas_certificate_remaining_seconds < 7 * 86400
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "the certificate of {{ $labels.instance }} for its cluster ends in {{ $value | humanizeDuration }}"
+          summary: "The cluster certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/runbook.md#herringbonecertificateends
-      # Senders do not repeat these: they are lost. A series without samples loses none.
+      # Clients do not retry rejected samples. no_samples is excluded because it loses no data.
       - alert: HerringboneSamplesRejected
         expr: sum by (job, instance, reason) (rate(herringbone_remote_write_rejected_samples_total{reason!="no_samples"}[10m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} refuses samples: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} is rejecting samples (reason: {{ $labels.reason }})."
           runbook: docs/runbook.md#herringbonesamplesrejected
-      # Samples are lost if their sender does not repeat what is answered 429.
+      # Samples are lost unless the client retries on 429.
       - alert: HerringboneTenantAtLimit
         expr: sum by (job, instance, tenant, limit) (rate(herringbone_tenant_limit_refused_total[10m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "tenant {{ $labels.tenant }} is refused by {{ $labels.instance }}: it has reached limits.{{ $labels.limit }}"
+          summary: "Tenant {{ $labels.tenant }} has reached limits.{{ $labels.limit }} on {{ $labels.instance }}. Excess writes or queries are being rejected."
           runbook: docs/runbook.md#herringbonetenantatlimit
       - alert: HerringboneLogFails
         expr: increase(herringbone_wal_failures_total[1h]) > 0
         labels: { severity: page }
         annotations:
-          summary: "the disk of {{ $labels.instance }} failed to write or sync the log"
+          summary: "{{ $labels.instance }} failed to write or sync the WAL."
           runbook: docs/runbook.md#herringbonelogfails
-      # A sync takes 2 to 10 ms; every write waits for one.
+      # Every write waits for a sync, which normally takes 2 to 10 ms.
       - alert: HerringboneLogSlow
         expr: herringbone:wal_sync_seconds:p99_5m > 0.5
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "the disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to sync the log"
+          summary: "The p99 WAL sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           runbook: docs/runbook.md#herringbonelogslow
       - alert: HerringboneLogDamaged
         expr: herringbone_storage_wal_damaged_records_total > 0 or herringbone_storage_wal_orphan_samples_total > 0
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} found damaged records in its log when it started"
+          summary: "{{ $labels.instance }} found corrupt WAL records at startup."
           runbook: docs/runbook.md#herringbonelogdamaged
       - alert: HerringboneTooManySeries
         expr: herringbone_storage_memory_pressure > 1
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} knows more series than storage.memory is made for"
+          summary: "{{ $labels.instance }} has more active series than storage.memory is sized for."
           runbook: docs/runbook.md#herringbonetoomanyseries
 
   - name: herringbone-files
     rules:
-      # Flushes and merges write new files before old ones go. Less than a twentieth, or
-      # full within a day at the pace of the last six hours.
+      # Flushes and compaction write new files before deleting old ones. Fires below 5% free space, or
+      # below 25% if the trend of the last six hours would fill the disk within a day.
       - alert: HerringboneDiskFull
         expr: |
           herringbone_disk_free_bytes / herringbone_disk_size_bytes < 0.05
@@ -124,39 +124,39 @@ groups:
         for: 15m
         labels: { severity: page }
         annotations:
-          summary: "the disk of {{ $labels.instance }} is full or will be within a day"
+          summary: "The disk of {{ $labels.instance }} is almost full or is predicted to fill up within a day."
           runbook: docs/runbook.md#herringbonediskfull
       - alert: HerringboneFlushesFail
         expr: increase(herringbone_storage_flush_failures_total[10m]) > 0
         for: 15m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.instance }} cannot write its memory to files; writes will stop when it is full"
+          summary: "{{ $labels.instance }} cannot flush samples to files. Writes will fail once memory or the WAL is full."
           runbook: docs/runbook.md#herringboneflushesfail
-      # A failover takes seconds, a restart a minute or two.
+      # The delay allows for a database failover or restart.
       - alert: HerringboneDatabaseUnavailable
         expr: herringbone_catalog_unavailable == 1
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "the catalog's database does not answer {{ $labels.instance }}: no queries, and writes will stop when memory or log is full"
+          summary: "{{ $labels.instance }} cannot reach the catalog database. Queries are failing, and writes will fail once memory or the WAL is full."
           runbook: docs/runbook.md#herringbonedatabaseunavailable
       - alert: HerringboneBucketUnavailable
         expr: herringbone_object_store_unavailable == 1
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "the object store does not answer {{ $labels.instance }}: queries fail, and writes will stop when memory is full"
+          summary: "{{ $labels.instance }} cannot reach the object store. Queries for uncached data are failing, and writes will fail once memory is full."
           runbook: docs/runbook.md#herringbonebucketunavailable
-      # At 48 files of one partition flushes wait, and writes behind them.
+      # At 48 files in a partition, flushes wait for compaction and writes slow down.
       - alert: HerringboneCompactionBehind
         expr: herringbone_storage_level0_files > 36
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value }} unmerged files in one partition; writes slow down at 48"
+          summary: "{{ $labels.instance }} has {{ $value }} uncompacted files in one partition. Writes slow down at 48."
           runbook: docs/runbook.md#herringbonecompactionbehind
-      # One failure is tried again; three hours of them are not cured by themselves.
+      # Failed jobs are retried, so only persistent failures need attention.
       - alert: HerringboneCompactionFails
         expr: |
           sum by (job, instance) (increase(herringbone_compactor_jobs_total{result=~"failed|damaged_input"}[1h])) > 0
@@ -164,26 +164,26 @@ groups:
         for: 3h
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} fails to merge, expire or collect files"
+          summary: "Compaction, retention or garbage collection is failing on {{ $labels.instance }}."
           runbook: docs/runbook.md#herringbonecompactionfails
       - alert: HerringboneRemovalRefused
         expr: increase(herringbone_compactor_refused_total[3h]) > 0
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} refused to remove too much at once: {{ $labels.step }}"
+          summary: "{{ $labels.instance }} skipped the {{ $labels.step }} step because it would have removed too much data."
           runbook: docs/runbook.md#herringboneremovalrefused
       - alert: HerringboneBackupBehind
         expr: herringbone_backup_lag_seconds > 900
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "samples of {{ $value | humanizeDuration }} on {{ $labels.instance }} are in no backup"
+          summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           runbook: docs/runbook.md#herringbonebackupbehind
       - alert: HerringboneFilesDamaged
         expr: herringbone_catalog_quarantined_files > 0
         labels: { severity: page }
         annotations:
-          summary: "{{ $value }} files of {{ $labels.instance }} are damaged or missing; queries that need them fail"
+          summary: "{{ $labels.instance }} has corrupt or missing data files (count: {{ $value }}). Queries that need them are failing."
           runbook: docs/runbook.md#herringbonefilesdamaged
 
   - name: herringbone-queries
@@ -193,22 +193,22 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} fails {{ $value | humanizePercentage }} of the queries"
+          summary: "{{ $value | humanizePercentage }} of queries to {{ $labels.instance }} are failing with 5xx."
           runbook: docs/runbook.md#herringbonequeriesfail
-      # A query that alone is too large (too_large) is a matter of who asks it.
+      # too_large is excluded because it indicates one oversized query, not an overloaded node.
       - alert: HerringboneQueryMemoryShort
         expr: sum by (job, instance) (rate(herringbone_query_memory_refused_total{reason!="too_large"}[10m])) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} refuses queries because others have all the memory"
+          summary: "{{ $labels.instance }} is rejecting queries because query.memory is exhausted."
           runbook: docs/runbook.md#herringbonequerymemoryshort
       - alert: HerringboneSQLCannotStart
         expr: increase(herringbone_sql_process_start_failures_total[10m]) > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} cannot start processes for SQL"
+          summary: "{{ $labels.instance }} cannot start SQL worker processes."
           runbook: docs/runbook.md#herringbonesqlcannotstart
 
   - name: herringbone-configuration
@@ -218,12 +218,12 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} could not reload its configuration file; the next restart will fail"
+          summary: "{{ $labels.instance }} failed to reload its configuration file and will fail to restart."
           runbook: docs/runbook.md#herringboneconfigurationwrong
       - alert: HerringboneOpenToAll
         expr: herringbone_web_unauthenticated == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "whoever reaches {{ $labels.instance }} can read and write everything"
+          summary: "{{ $labels.instance }} is listening on a non-loopback address without both TLS and authentication."
           runbook: docs/runbook.md#herringboneopentoall

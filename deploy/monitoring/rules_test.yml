@@ -1,10 +1,10 @@
 # promtool test rules deploy/monitoring/rules_test.yml
-# Each alert is quiet on a healthy node, waits as long as it should, and then fires.
+# Checks that each alert stays inactive on a healthy node, and fires only after its "for" duration.
 rule_files: [rules.yml]
 evaluation_interval: 1m
 tests:
-  # Ten hours of a healthy node with the small troubles that need nobody: four minutes of
-  # overload, a few samples that were too old, one flush and one merge tried again.
+  # Ten hours of a healthy node with minor problems that need no action: four minutes of
+  # overload, a few samples that were too old, one retried flush and one retried compaction.
   - name: healthy
     interval: 1m
     input_series:
@@ -95,7 +95,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 cannot be scraped; senders keep their samples for two hours"
+              summary: "a:9201 cannot be scraped. Prometheus buffers unsent samples for about two hours."
               runbook: docs/runbook.md#herringbonedown
 
   - name: HerringboneNotReady
@@ -109,7 +109,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 runs but is not ready"
+              summary: "a:9201 is running but has not been ready for 15 minutes."
               runbook: docs/runbook.md#herringbonenotready
 
   - name: HerringboneWritesFail
@@ -124,7 +124,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 fails 10% of the writes"
+              summary: "10% of write requests to a:9201 are failing with 5xx."
               runbook: docs/runbook.md#herringbonewritesfail
 
   - name: HerringboneSamplesRejected
@@ -138,7 +138,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", reason: older_than_retention }
             exp_annotations:
-              summary: "a:9201 refuses samples: older_than_retention"
+              summary: "a:9201 is rejecting samples (reason: older_than_retention)."
               runbook: docs/runbook.md#herringbonesamplesrejected
 
   - name: HerringboneTenantAtLimit
@@ -152,7 +152,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", tenant: b, limit: active_series }
             exp_annotations:
-              summary: "tenant b is refused by a:9201: it has reached limits.active_series"
+              summary: "Tenant b has reached limits.active_series on a:9201. Excess writes or queries are being rejected."
               runbook: docs/runbook.md#herringbonetenantatlimit
 
   - name: HerringboneLogFails
@@ -166,7 +166,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "the disk of a:9201 failed to write or sync the log"
+              summary: "a:9201 failed to write or sync the WAL."
               runbook: docs/runbook.md#herringbonelogfails
 
   - name: HerringboneLogSlow
@@ -182,7 +182,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "the disk of a:9201 takes 990ms to sync the log"
+              summary: "The p99 WAL sync latency on a:9201 is 990ms."
               runbook: docs/runbook.md#herringbonelogslow
 
   - name: HerringboneLogDamaged
@@ -196,7 +196,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 found damaged records in its log when it started"
+              summary: "a:9201 found corrupt WAL records at startup."
               runbook: docs/runbook.md#herringbonelogdamaged
 
   - name: HerringboneTooManySeries
@@ -210,7 +210,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 knows more series than storage.memory is made for"
+              summary: "a:9201 has more active series than storage.memory is sized for."
               runbook: docs/runbook.md#herringbonetoomanyseries
 
   - name: HerringboneDiskFull
@@ -225,7 +225,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "the disk of a:9201 is full or will be within a day"
+              summary: "The disk of a:9201 is almost full or is predicted to fill up within a day."
               runbook: docs/runbook.md#herringbonediskfull
 
   - name: HerringboneFlushesFail
@@ -239,7 +239,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 cannot write its memory to files; writes will stop when it is full"
+              summary: "a:9201 cannot flush samples to files. Writes will fail once memory or the WAL is full."
               runbook: docs/runbook.md#herringboneflushesfail
 
   - name: HerringboneDatabaseUnavailable
@@ -253,7 +253,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "the catalog's database does not answer a:9201: no queries, and writes will stop when memory or log is full"
+              summary: "a:9201 cannot reach the catalog database. Queries are failing, and writes will fail once memory or the WAL is full."
               runbook: docs/runbook.md#herringbonedatabaseunavailable
 
   - name: HerringboneBucketUnavailable
@@ -267,7 +267,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "the object store does not answer a:9201: queries fail, and writes will stop when memory is full"
+              summary: "a:9201 cannot reach the object store. Queries for uncached data are failing, and writes will fail once memory is full."
               runbook: docs/runbook.md#herringbonebucketunavailable
 
   - name: HerringboneCompactionBehind
@@ -281,7 +281,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 has 40 unmerged files in one partition; writes slow down at 48"
+              summary: "a:9201 has 40 uncompacted files in one partition. Writes slow down at 48."
               runbook: docs/runbook.md#herringbonecompactionbehind
 
   - name: HerringboneCompactionFails
@@ -295,7 +295,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 fails to merge, expire or collect files"
+              summary: "Compaction, retention or garbage collection is failing on a:9201."
               runbook: docs/runbook.md#herringbonecompactionfails
 
   - name: HerringboneRemovalRefused
@@ -309,7 +309,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", step: expire }
             exp_annotations:
-              summary: "a:9201 refused to remove too much at once: expire"
+              summary: "a:9201 skipped the expire step because it would have removed too much data."
               runbook: docs/runbook.md#herringboneremovalrefused
 
   - name: HerringboneBackupBehind
@@ -323,7 +323,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "samples of 21m 0s on a:9201 are in no backup"
+              summary: "The backup of a:9201 is 21m 0s behind."
               runbook: docs/runbook.md#herringbonebackupbehind
 
   - name: HerringboneFilesDamaged
@@ -337,7 +337,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "3 files of a:9201 are damaged or missing; queries that need them fail"
+              summary: "a:9201 has corrupt or missing data files (count: 3). Queries that need them are failing."
               runbook: docs/runbook.md#herringbonefilesdamaged
 
   - name: HerringboneQueriesFail
@@ -352,7 +352,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 fails 10% of the queries"
+              summary: "10% of queries to a:9201 are failing with 5xx."
               runbook: docs/runbook.md#herringbonequeriesfail
 
   - name: HerringboneQueryMemoryShort
@@ -366,7 +366,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 refuses queries because others have all the memory"
+              summary: "a:9201 is rejecting queries because query.memory is exhausted."
               runbook: docs/runbook.md#herringbonequerymemoryshort
 
   - name: HerringboneSQLCannotStart
@@ -380,7 +380,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 cannot start processes for SQL"
+              summary: "a:9201 cannot start SQL worker processes."
               runbook: docs/runbook.md#herringbonesqlcannotstart
 
   - name: HerringboneConfigurationWrong
@@ -394,7 +394,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 could not reload its configuration file; the next restart will fail"
+              summary: "a:9201 failed to reload its configuration file and will fail to restart."
               runbook: docs/runbook.md#herringboneconfigurationwrong
 
   - name: HerringboneOpenToAll
@@ -408,7 +408,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "whoever reaches a:9201 can read and write everything"
+              summary: "a:9201 is listening on a non-loopback address without both TLS and authentication."
               runbook: docs/runbook.md#herringboneopentoall
 
   - name: HerringboneClocksDiffer
@@ -422,7 +422,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "the clocks of a:9201 and another node differ by 30s"
+              summary: "Clock skew between a:9201 and another node is 30s."
               runbook: docs/runbook.md#herringboneclocksdiffer
 
   - name: HerringboneReplicasMissing
@@ -437,7 +437,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 reaches 2 nodes of its cluster, itself included"
+              summary: "a:9201 cannot reach all of its replicas (2 reachable, including itself)."
               runbook: docs/runbook.md#herringbonereplicasmissing
 
   - name: HerringboneCertificateEnds
@@ -451,5 +451,5 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "the certificate of a:9201 for its cluster ends in 6d 21h 0m 0s"
+              summary: "The cluster certificate of a:9201 expires in 6d 21h 0m 0s."
               runbook: docs/runbook.md#herringbonecertificateends
