@@ -1,11 +1,11 @@
-# A node of a cluster of three: docs/operating/high-availability.md says what that is. All nodes have this file; their
-# names are those of their hosts. compose.yml starts them with all that they need.
+# Configuration for a three-node cluster. See docs/operating/high-availability.md.
+# All nodes use this file and are named after their hosts. compose.yml starts them and their dependencies.
 
-# The list of files, which all nodes share.
+# The shared catalog, which lists the data files.
 catalog:
   url: postgres://herringbone:herringbone@postgres/herringbone?sslmode=disable
 
-# The files themselves, likewise.
+# The shared bucket, which stores the data files.
 bucket:
   url: s3://metrics/herringbone
   endpoint: http://s3:7070
@@ -15,9 +15,9 @@ bucket:
   secret_key: change-this-one-too
 
 cluster:
-  # Each sample is on the disks of two nodes when a write is answered, and soon on three.
+  # A write is acknowledged once two nodes have synced it to disk. The third copy follows shortly.
   replicas: 3
-  # The others reach this node by the name of its host, unless cluster.advertise says another.
+  # Other nodes connect to this node's hostname, unless cluster.advertise is set.
   listen: 0.0.0.0:9295
-  # The network of the containers is closed. Elsewhere, give nodes certificates instead.
+  # Disables TLS between nodes because the container network is private. On other networks, use certificates.
   insecure: true

@@ -1,19 +1,19 @@
-# Three nodes that keep the same samples, with a PostgreSQL, an S3 server, a balancer before them, a
-# Prometheus that scrapes and feeds them, and a Grafana with their dashboards:
+# A replicated three-node cluster with PostgreSQL, an S3 server, a load balancer, Grafana with the
+# Herringbone dashboards, and a Prometheus server that scrapes the nodes and writes to the cluster:
 #   docker compose -f deploy/cluster/compose.yml up --build
-# Grafana is then at http://127.0.0.1:3000, the cluster at http://127.0.0.1:9201. Stop a node
-# (docker compose ... stop b), and nothing else stops.
+# Grafana is at http://127.0.0.1:3000 and the cluster is at http://127.0.0.1:9201. To test failover,
+# stop one node (docker compose ... stop b). Writes and queries keep working.
 x-node: &node
   build:
     context: ../..
     dockerfile: deploy/docker/Dockerfile
   command:
     - --config.file=/etc/herringbone/adapter.yml
-    # Only the balancer's port is published, on loopback. Whoever publishes it further removes
-    # this flag and gives the nodes a --web.config.file.
+    # The cluster is published only through the load balancer, on loopback. Before you expose it to
+    # other hosts, replace this flag with a --web.config.file that enables TLS and authentication.
     - --web.insecure-allow-unauthenticated
-    - --web.enable-admin-api # Deletes, maintenance, nodes that leave: other calls of the documents.
-    - --self-monitoring=false # Prometheus scrapes the nodes and writes that into them.
+    - --web.enable-admin-api # Enables deletes, maintenance tasks and node removal.
+    - --self-monitoring=false # Prometheus already scrapes the nodes and writes their metrics back.
     - --shutdown.timeout=60s
   depends_on:
     postgres: { condition: service_healthy }
@@ -52,7 +52,7 @@ services:
       retries: 30
     restart: unless-stopped
 
-  # A bucket is a directory of the S3 server.
+  # Creates the bucket. This S3 server stores each bucket as a directory.
   bucket:
     image: busybox:1.37
     command: ["mkdir", "-p", "/objects/metrics"]

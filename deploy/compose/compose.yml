@@ -1,6 +1,7 @@
-# One node with a Prometheus that scrapes and feeds it, and a Grafana with its dashboards:
+# A single node, Grafana with the Herringbone dashboards, and a Prometheus server that scrapes the
+# node and writes to it:
 #   docker compose -f deploy/compose/compose.yml up --build
-# Grafana is then at http://127.0.0.1:3000, the node at http://127.0.0.1:9201.
+# Grafana is at http://127.0.0.1:3000 and Herringbone is at http://127.0.0.1:9201.
 services:
   herringbone:
     build:
@@ -8,11 +9,11 @@ services:
       dockerfile: deploy/docker/Dockerfile
     command:
       - --config.file=/etc/herringbone/adapter.yml
-      # The port is published on loopback only. Whoever publishes it further removes this
-      # flag and gives the node a --web.config.file; until then HerringboneOpenToAll fires.
+      # The port is published on loopback only. Before you expose it to other hosts, replace this flag
+      # with a --web.config.file that enables TLS and authentication. Until then, HerringboneOpenToAll fires.
       - --web.insecure-allow-unauthenticated
-      - --web.enable-admin-api # Deletes, maintenance and other calls of the documents.
-      - --self-monitoring=false # Prometheus scrapes the node and writes that into it.
+      - --web.enable-admin-api # Enables deletes and maintenance tasks.
+      - --self-monitoring=false # Prometheus already scrapes the node and writes its metrics back.
       - --shutdown.timeout=60s
     volumes:
       - ../adapter.yml:/etc/herringbone/adapter.yml:ro

@@ -1,12 +1,12 @@
-# From the top of the repository:
+# Build from the repository root:
 #   docker build -f deploy/docker/Dockerfile -t herringbone .
 FROM golang:1.26-trixie AS build
 WORKDIR /src
 COPY . .
-# The build loads the half of the modules that it needs, and the next one finds them here.
+# The build downloads only the modules it needs. The cache mounts keep them for later builds.
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build make build
 
-# DuckDB is linked into the binary and needs libstdc++, which this image has.
+# DuckDB is linked into the binary and requires libstdc++.
 FROM debian:trixie-slim AS node
 RUN apt-get update \
  && apt-get install -y --no-install-recommends ca-certificates libstdc++6 \
@@ -14,17 +14,18 @@ RUN apt-get update \
  && useradd --system --uid 9201 --home-dir /data herringbone \
  && install -d -m 700 -o herringbone -g herringbone /data
 COPY --from=build /src/bin/herringbone /usr/local/bin/herringbone
-# Its second name, for scripts that have it.
+# "adapter" is an alias for scripts that use the old binary name.
 RUN ln -s herringbone /usr/local/bin/adapter
 USER herringbone
 WORKDIR /data
 VOLUME /data
 EXPOSE 9201
 STOPSIGNAL SIGTERM
-# Beyond loopback the node wants --web.config.file with TLS and passwords.
+# Listening on a non-loopback address requires a --web.config.file with TLS and authentication,
+# or --web.insecure-allow-unauthenticated.
 ENTRYPOINT ["herringbone", "--data.dir=/data", "--web.listen-address=0.0.0.0:9201"]
 
-# With --target bench: the programs for load as well, which no node needs.
+# Build with --target bench to include the benchmark tool.
 FROM node AS bench
 COPY --from=build /src/bin/herringbone-bench /usr/local/bin/herringbone-bench
 

@@ -1,6 +1,6 @@
-# Three nodes that keep the same samples, and two more that only answer queries:
+# A replicated three-node cluster with two additional query-only nodes:
 #   helm install herringbone deploy/helm --values deploy/helm/cluster.yaml
-# Name your database and bucket in config, and make the secret before.
+# Before you install, set your database and bucket below and create the Secret (see values.yaml).
 replicas: 3
 readers: 2
 secret: herringbone
@@ -14,6 +14,6 @@ config:
   cluster:
     replicas: 3
     listen: 0.0.0.0:9295
-    # Only pods of this namespace reach the port, by the NetworkPolicy. Where the network does not
-    # enforce that, give nodes certificates instead.
+    # Disables TLS between nodes. The NetworkPolicy restricts this port to the pods of this release.
+    # If your network plugin does not enforce network policies, use certificates instead.
     insecure: true

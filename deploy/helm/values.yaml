@@ -1,31 +1,36 @@
-# One node that keeps everything on its own volume. cluster.yaml beside this file is a cluster.
+# The defaults run a single node that stores all data on a persistent volume.
+# For a replicated cluster, see cluster.yaml.
 
 image:
   repository: herringbone
-  tag: "" # Left out: what the registry calls latest.
-  pullPolicy: "" # Left out: as Kubernetes has it for the tag.
+  tag: "" # Defaults to "latest".
+  pullPolicy: "" # Defaults to the Kubernetes pull policy for the tag.
 
-# The configuration of all nodes: docs/reference/configuration.md has the keys.
+# Herringbone configuration for all nodes. See docs/reference/configuration.md.
 config: {}
 
-# Nodes that take writes and answer queries. More than one need config.catalog, config.bucket and
-# config.cluster.
+# Number of nodes that accept writes and serve queries. More than one requires config.catalog,
+# config.bucket and config.cluster.
 replicas: 1
-# Nodes that keep no samples and answer queries for all. They need a shared catalog and bucket.
+# Number of query-only nodes. They store no samples, and require a shared catalog and bucket.
 readers: 0
 
-# The volume of each node.
+# Size of each node's persistent volume.
 storage: 50Gi
-storageClass: "" # Left out: the default one.
+storageClass: "" # Defaults to the cluster's default StorageClass.
 
-# A secret with the keys postgres-password, s3-access-key and s3-secret-key, for a cluster. Files of it
-# are below /etc/herringbone/secret.
+# Name of an existing Secret with the database and bucket credentials. It must have these keys:
+#   postgres-password  mounted at /etc/herringbone/secret/postgres-password
+#   s3-access-key      passed as the environment variable AWS_ACCESS_KEY_ID
+#   s3-secret-key      passed as the environment variable AWS_SECRET_ACCESS_KEY
+# No other keys are mounted.
 secret: ""
 
-# More flags, such as --web.enable-admin-api.
+# Additional command-line flags, such as --web.enable-admin-api.
 args: []
-# Whoever reaches the Services can read and write everything, unless this is false and args name a
-# --web.config.file with TLS and passwords.
+# If true, nodes run with --web.insecure-allow-unauthenticated, and anyone who can reach the Services
+# can read and write all data. If false, args must include a --web.config.file that enables TLS and
+# authentication.
 insecure: true
 
 resources:
@@ -35,5 +40,5 @@ readerResources:
   requests: { cpu: "1", memory: 1Gi }
   limits: { memory: 4Gi }
 
-# The domain of the cluster's DNS, which is part of the nodes' names.
+# DNS domain of the Kubernetes cluster, used in node names.
 clusterDomain: cluster.local

@@ -1,10 +1,10 @@
-# All nodes of the cluster have this file; their names are those of their pods.
+# Configuration for all nodes of the cluster. Nodes are named after their pods.
 
 catalog:
   url: postgres://herringbone@postgres.example.org/herringbone?sslmode=require
   password_file: /etc/herringbone/secret/postgres-password
 
-# Its credentials come from the environment: see nodes.yaml.
+# The bucket credentials come from environment variables. See nodes.yaml.
 bucket:
   url: s3://metrics/herringbone
   region: eu-central-1
@@ -12,6 +12,6 @@ bucket:
 cluster:
   replicas: 3
   listen: 0.0.0.0:9295
-  # Only pods of this namespace reach the port: see the NetworkPolicy in nodes.yaml. Where the
-  # network does not enforce that, give nodes certificates instead.
+  # Disables TLS between nodes. The NetworkPolicy in nodes.yaml restricts this port to Herringbone pods.
+  # If your network plugin does not enforce network policies, use certificates instead.
   insecure: true

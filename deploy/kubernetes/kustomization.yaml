@@ -1,8 +1,7 @@
-# A cluster of three nodes, and two more that only answer queries:
+# A replicated three-node cluster with two additional query-only nodes:
 #   kubectl apply -k deploy/kubernetes
-# Kubernetes has to be 1.30 or later.
-# It needs a PostgreSQL and a bucket: adapter.yml names them, and the secret herringbone has their
-# passwords. secret.yaml is an example of that.
+# Requires Kubernetes 1.30 or later, a PostgreSQL database and a bucket. Set the database and bucket
+# in adapter.yml, and their credentials in the Secret "herringbone" (see secret.yaml).
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: herringbone

@@ -22,7 +22,7 @@ spec:
   selector:
     matchLabels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: node }
 ---
-# The names of the nodes, which they tell each other; also before they are ready.
+# Headless Service that gives each node a stable DNS name, even before the node is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -34,8 +34,8 @@ spec:
   ports:
     - { name: cluster, port: 9295 }
 ---
-# Where senders go. Its nodes answer queries, too, but are asked only whether they take writes: where
-# there are readers, Grafana goes to herringbone-queries.
+# Service for writes. It also serves queries, but its readiness probe checks only writes.
+# If you run readers, point Grafana at herringbone-queries instead.
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,8 +45,8 @@ spec:
   ports:
     - { name: http, port: 9201, targetPort: http }
 ---
-# Nodes that take writes and answer queries. With six replicas, series can be spread over two shards:
-# docs/operating/high-availability.md says how.
+# Nodes that accept writes and serve queries. With six nodes, series can be split across two shards.
+# See docs/operating/high-availability.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -55,7 +55,7 @@ metadata:
 spec:
   serviceName: herringbone-nodes
   replicas: 3
-  podManagementPolicy: Parallel # They find each other in the catalog, in any order.
+  podManagementPolicy: Parallel # Nodes discover each other through the catalog and can start in any order.
   selector:
     matchLabels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: node }
   template:
@@ -68,7 +68,7 @@ spec:
       terminationGracePeriodSeconds: 90
       securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
       affinity:
-        podAntiAffinity: # Two copies of a sample are not on one machine.
+        podAntiAffinity: # Schedule replicas on different machines.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -79,7 +79,7 @@ spec:
             - --config.file=/etc/herringbone/config/adapter.yml
             - --web.insecure-allow-unauthenticated
             - --shutdown.timeout=60s
-            # Not the host's name: that may have 64 characters at most.
+            # Set the name explicitly because hostnames are limited to 64 characters.
             - --catalog.node=$(POD).herringbone-nodes.$(NAMESPACE).svc.cluster.local
             - --cluster.advertise=$(POD).herringbone-nodes.$(NAMESPACE).svc.cluster.local:9295
           env:
@@ -90,10 +90,10 @@ spec:
           ports:
             - { name: http, containerPort: 9201 }
             - { name: cluster, containerPort: 9295 }
-          startupProbe: # The log is replayed.
+          startupProbe: # Allow time for WAL replay.
             httpGet: { path: /-/healthy, port: http }
             failureThreshold: 60
-          readinessProbe: # One late answer takes no node out.
+          readinessProbe: # A single slow response does not mark the pod as unready.
             httpGet: { path: "/-/ready?for=writes", port: http }
             periodSeconds: 2
             timeoutSeconds: 3
@@ -106,7 +106,7 @@ spec:
               memory: 2Gi
           image: herringbone
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
-          lifecycle: # It takes a moment until nobody is sent here any more.
+          lifecycle: # Wait for the pod to be removed from the Service endpoints.
             preStop: { sleep: { seconds: 5 } }
           livenessProbe:
             httpGet: { path: /-/healthy, port: http }

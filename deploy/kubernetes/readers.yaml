@@ -1,4 +1,4 @@
-# Where Grafana goes.
+# Service for queries. Use it as the Grafana data source.
 apiVersion: v1
 kind: Service
 metadata:
@@ -8,7 +8,7 @@ spec:
   ports:
     - { name: http, port: 9201, targetPort: http }
 ---
-# Nodes that keep no samples and answer queries for all: as many as Grafana's users need.
+# Query-only nodes. They store no samples, so you can scale them to match the query load.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -38,7 +38,7 @@ spec:
             - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key } } }
           ports:
             - { name: http, containerPort: 9201 }
-          readinessProbe: # One late answer takes no node out.
+          readinessProbe: # A single slow response does not mark the pod as unready.
             httpGet: { path: "/-/ready?for=queries", port: http }
             periodSeconds: 2
             timeoutSeconds: 3
@@ -51,7 +51,7 @@ spec:
               memory: 1Gi
           image: herringbone
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
-          lifecycle: # It takes a moment until nobody is sent here any more.
+          lifecycle: # Wait for the pod to be removed from the Service endpoints.
             preStop: { sleep: { seconds: 5 } }
           livenessProbe:
             httpGet: { path: /-/healthy, port: http }

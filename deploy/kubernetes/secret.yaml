@@ -1,4 +1,4 @@
-# Replace the values, or make the secret in another way and leave this file out.
+# Replace the values, or create the Secret separately and remove this file from kustomization.yaml.
 apiVersion: v1
 kind: Secret
 metadata:

@@ -1,4 +1,4 @@
-# What the .deb and the .rpm hold. ${TREE} is what make install PREFIX=/usr has made.
+# Contents of the .deb and .rpm packages. ${TREE} is the output of make install PREFIX=/usr.
 name: herringbone
 arch: ${ARCH}
 version: ${VERSION}
@@ -6,8 +6,9 @@ version_schema: none
 section: database
 maintainer: The Herringbone authors
 description: |
-  Long-term store for Prometheus
-  Takes remote-write, keeps samples as Parquet files, and answers PromQL and SQL from them.
+  Long-term storage for Prometheus metrics
+  Herringbone ingests samples over Prometheus remote write, stores them as
+  Parquet files, and serves PromQL and SQL queries.
 license: Apache-2.0
 contents:
   - { src: "${TREE}/usr/bin", dst: /usr/bin, type: tree, expand: true }
@@ -18,7 +19,7 @@ contents:
   - { src: "${TREE}/usr/share/fish/vendor_completions.d/herringbone.fish", dst: /usr/share/fish/vendor_completions.d/herringbone.fish, expand: true }
   - { src: "${TREE}/usr/share/zsh/site-functions/_herringbone", dst: /usr/share/zsh/site-functions/_herringbone, expand: true, packager: rpm }
   - { src: "${TREE}/usr/share/zsh/site-functions/_herringbone", dst: /usr/share/zsh/vendor-completions/_herringbone, expand: true, packager: deb }
-  # It may get passwords. Upgrades keep it when it was changed.
+  # The configuration file may contain passwords. Upgrades preserve local changes.
   - { src: "${TREE}/usr/share/doc/herringbone/adapter.yml", dst: /etc/herringbone/adapter.yml, expand: true, type: config|noreplace, file_info: { mode: 0640, group: herringbone } }
   - { dst: /etc/herringbone, type: dir, file_info: { mode: 0755 } }
   - { dst: /var/lib/herringbone, type: dir, file_info: { mode: 0700, owner: herringbone, group: herringbone } }

@@ -1,48 +1,49 @@
-# One of several nodes over a shared catalog in PostgreSQL and shared files in S3. Start it with
+# Configuration for a node that stores its catalog in PostgreSQL and its data files in S3. Several
+# nodes can share both. Start the node with:
 #
 #   herringbone --config.file=adapter.yml --data.dir=/var/lib/herringbone
 #
-# Every key that is not here has a default: herringbone config --docs lists them all.
+# Omitted settings use their defaults. See docs/reference/configuration.md.
 
-# The Parquet files. The node's own disk holds the write-ahead log, which is precious until
-# it is flushed, and copies of what was read, which are not.
+# Object storage for the Parquet files. The local disk still holds the write-ahead log (WAL), which
+# is the only durable copy of unflushed samples, and a disposable read cache.
 bucket:
-  # Bucket, and what the names of all objects begin with.
+  # Bucket name and object key prefix.
   url: s3://metrics/herringbone
-  # Leave this out for Amazon's S3. Most other servers want path_style as well.
+  # Omit the endpoint for Amazon S3. Most other S3-compatible servers also need path_style.
   endpoint: https://s3.example.com
   region: eu-central-1
   path_style: true
-  # Without these two, the credentials come from the environment (AWS_ACCESS_KEY_ID and
-  # AWS_SECRET_ACCESS_KEY), from ~/.aws/credentials, or from the role of the machine. They need
-  # GetObject, PutObject, DeleteObject, AbortMultipartUpload and ListBucket.
+  # If these keys are omitted, credentials come from the environment (AWS_ACCESS_KEY_ID and
+  # AWS_SECRET_ACCESS_KEY), from ~/.aws/credentials, or from the instance role. Required
+  # permissions: GetObject, PutObject, DeleteObject, AbortMultipartUpload and ListBucket.
   access_key: herringbone
   secret_key_file: /etc/herringbone/s3-secret
-  # For a server with a certificate of your own.
+  # CA certificate, if the server's certificate is signed by a private CA.
   # ca_file: /etc/herringbone/ca.pem
 
-# The list of the files, in a database that exists and is empty at first: the node makes its
-# tables. All nodes that have this database must have the same bucket. What a node has not flushed
-# yet is seen by itself only, so a Prometheus should write to one of them and be asked there.
+# The catalog lists the data files. Create an empty database, and the node creates its tables on first
+# start. All nodes that share the database must use the same bucket. Nodes cannot see each other's
+# unflushed samples, so send each Prometheus server's writes to one node and query that same node.
 catalog:
   url: postgres://herringbone@db.example.com/herringbone?sslmode=verify-full
   password_file: /etc/herringbone/postgres-password
-  # The name of this node: no two that run can have the same. Left out, it is the host's.
+  # Node name, which must be unique among running nodes. Defaults to the hostname.
   node: a
 
-# Copies of what is read. The more of them, the fewer requests: a fast disk of its own is well
-# spent. It may be lost at any time.
+# Local cache of data read from the bucket. A larger cache means fewer requests, and a fast dedicated
+# disk is recommended. Losing the cache does not lose data.
 cache:
   dir: /var/cache/herringbone
   size: 200GiB
 
 storage:
-  # How much memory is lost to the log's replay at a start is bounded by this, not by the store:
-  # an hour of samples is flushed at once, in files that merge later.
+  # Flush samples to the bucket every hour; the files are compacted later. This interval, not the total
+  # amount of data, limits how much of the WAL is replayed into memory at startup.
   flush_interval: 1h
   retention: 2y
 
 compaction:
-  # A merge reads and writes whole files, and each is a request or more. Fewer, larger merges cost
-  # less at stores that are paid by the request.
+  # Compaction makes at least one request for each file it reads or writes. Fewer, larger compactions
+  # cost less on object stores that charge per request.
   level0_files: 12

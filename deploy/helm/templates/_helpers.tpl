@@ -12,14 +12,14 @@
 {{- end }}
 {{- end }}
 
-{{- /* Pods of nodes and of readers have these in common. */}}
+{{- /* Container settings shared by nodes and readers. */}}
 {{- define "container" -}}
 image: {{ include "image" . }}
 {{- with .Values.image.pullPolicy }}
 imagePullPolicy: {{ . }}
 {{- end }}
 securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
-lifecycle: # It takes a moment until nobody is sent here any more.
+lifecycle: # Wait for the pod to be removed from the Service endpoints.
   preStop: { sleep: { seconds: 5 } }
 livenessProbe:
   httpGet: { path: /-/healthy, port: http }

@@ -2,10 +2,10 @@
 {{- $node := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: node }" $name }}
 {{- $cluster := gt (int .Values.replicas) 1 }}
 {{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket .Values.config.cluster)) }}
-{{- fail "replicas above 1 need config.catalog, config.bucket and config.cluster: cluster.yaml of the chart is an example" }}
+{{- fail "more than one replica requires config.catalog, config.bucket and config.cluster; see cluster.yaml in the chart for an example" }}
 {{- end }}
-# Nodes that take writes and answer queries. With six replicas, series can be spread over two shards:
-# docs/operating/high-availability.md says how.
+# Nodes that accept writes and serve queries. With six nodes, series can be split across two shards.
+# See docs/operating/high-availability.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -14,7 +14,7 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
-  podManagementPolicy: Parallel # They find each other in the catalog, in any order.
+  podManagementPolicy: Parallel # Nodes discover each other through the catalog and can start in any order.
   selector:
     matchLabels: {{ $node }}
   template:
@@ -23,13 +23,13 @@ spec:
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9201"
-        checksum/config: {{ toYaml .Values.config | sha256sum }} # A change restarts the nodes, one after the other.
+        checksum/config: {{ toYaml .Values.config | sha256sum }} # A configuration change triggers a rolling restart.
     spec:
       terminationGracePeriodSeconds: 90
       securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
       {{- if $cluster }}
       affinity:
-        podAntiAffinity: # Two copies of a sample are not on one machine.
+        podAntiAffinity: # Schedule replicas on different machines.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -41,7 +41,7 @@ spec:
             {{- include "args" . | nindent 12 }}
             - --shutdown.timeout=60s
             {{- if $cluster }}
-            # Not the host's name: that may have 64 characters at most.
+            # Set the name explicitly because hostnames are limited to 64 characters.
             - --catalog.node=$(POD).{{ $name }}-nodes.$(NAMESPACE).svc.{{ .Values.clusterDomain }}
             - --cluster.advertise=$(POD).{{ $name }}-nodes.$(NAMESPACE).svc.{{ .Values.clusterDomain }}:9295
             {{- end }}
@@ -52,10 +52,10 @@ spec:
           ports:
             - { name: http, containerPort: 9201 }
             - { name: cluster, containerPort: 9295 }
-          startupProbe: # The log is replayed.
+          startupProbe: # Allow time for WAL replay.
             httpGet: { path: /-/healthy, port: http }
             failureThreshold: 60
-          readinessProbe: # One late answer takes no node out.
+          readinessProbe: # A single slow response does not mark the pod as unready.
             httpGet: { path: "/-/ready?for=writes", port: http }
             periodSeconds: 2
             timeoutSeconds: 3
@@ -73,7 +73,7 @@ spec:
         {{- end }}
         resources: { requests: { storage: {{ .Values.storage }} } }
 ---
-# The names of the nodes, which they tell each other; also before they are ready.
+# Headless Service that gives each node a stable DNS name, even before the node is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -85,8 +85,8 @@ spec:
   ports:
     - { name: cluster, port: 9295 }
 ---
-# Where senders go. Its nodes answer queries, too, but are asked only whether they take writes: where
-# there are readers, Grafana goes to {{ $name }}-queries.
+# Service for writes. It also serves queries, but its readiness probe checks only writes.
+# If you run readers, point Grafana at {{ $name }}-queries instead.
 apiVersion: v1
 kind: Service
 metadata:

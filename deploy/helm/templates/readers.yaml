@@ -1,7 +1,7 @@
 {{- if .Values.readers }}
 {{- $name := .Release.Name }}
 {{- $reader := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: reader }" $name }}
-# Nodes that keep no samples and answer queries for all: as many as Grafana's users need.
+# Query-only nodes. They store no samples, so you can scale them to match the query load.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -30,7 +30,7 @@ spec:
             {{- include "credentials" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
-          readinessProbe: # One late answer takes no node out.
+          readinessProbe: # A single slow response does not mark the pod as unready.
             httpGet: { path: "/-/ready?for=queries", port: http }
             periodSeconds: 2
             timeoutSeconds: 3
@@ -41,7 +41,7 @@ spec:
         - { name: data, emptyDir: {} }
         {{- include "volumes" . | nindent 8 }}
 ---
-# Where Grafana goes.
+# Service for queries. Use it as the Grafana data source.
 apiVersion: v1
 kind: Service
 metadata:

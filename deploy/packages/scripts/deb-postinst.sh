@@ -1,5 +1,5 @@
 #!/bin/sh
-# As Debian's own services: enabled and started when installed, restarted by an upgrade.
+# Follow the Debian convention: enable and start the service on install, and restart it on upgrade.
 set -e
 [ "$1" = configure ] || exit 0
 unit=herringbone.service

@@ -8,7 +8,7 @@ remove)
 purge)
 	[ ! -x /usr/bin/deb-systemd-helper ] || { deb-systemd-helper purge $unit && deb-systemd-helper unmask $unit; } >/dev/null || true
 	if [ -d /var/lib/herringbone ]; then
-		echo "The samples in /var/lib/herringbone, and their owner herringbone, are kept. Delete the directory if nobody needs them."
+		echo "The data in /var/lib/herringbone and the herringbone user were not removed. Delete them manually if you no longer need them."
 	fi
 	;;
 esac

@@ -1,5 +1,5 @@
 #!/bin/sh
-# An upgrade leaves the node running until the new program is there.
+# During an upgrade, the service keeps running until the new binary is installed.
 set -e
 if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
 	deb-systemd-invoke stop herringbone.service

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Not before an upgrade: 0 packages are left only by a removal.
+# Stop the service only on removal ($1 is 0), not on upgrade.
 if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
 	systemctl --no-reload disable --now herringbone.service >/dev/null 2>&1 || true
 fi

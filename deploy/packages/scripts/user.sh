@@ -1,5 +1,5 @@
 #!/bin/sh
-# Before files are unpacked, which belong to this user.
+# Create the user and group before the files that they own are unpacked.
 set -e
 getent group herringbone >/dev/null || groupadd --system herringbone
 getent passwd herringbone >/dev/null ||
