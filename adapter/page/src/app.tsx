@@ -40,7 +40,7 @@ export function App() {
           <svg viewBox="0 0 32 20" aria-hidden="true"><path d="M2 8l7-6 7 6 7-6 7 6M2 17l7-6 7 6 7-6 7 6" /></svg>
           Herringbone
         </a>
-        <nav aria-label="Views">
+        <nav aria-label="Main">
           {Object.entries(names).map(([v, name]) => (
             <a key={v} href={address(v as View)} aria-current={v === view ? 'page' : undefined} onClick={follow(v as View)}>{name}</a>
           ))}
@@ -66,21 +66,22 @@ const follow = (view: View) => (e: MouseEvent) => {
 function Lost() {
   const { lost } = useConnection();
   if (!lost) return null;
-  return <p className="lost" role="alert">{lost} What you see is from before; it is asked again every two seconds.</p>;
+  return <p className="lost" role="alert">{lost} The data shown may be out of date. Retrying every 2 seconds.</p>;
 }
 
 const nextTheme = { system: 'dark', dark: 'light', light: 'system' } as const;
+const themeIcons = { system: '◐', dark: '☾', light: '☼' } as const;
 
 function Preferences() {
   const { theme, zone } = useSettings();
   return (
     <div className="preferences">
       <IdentityButton />
-      <button type="button" title="Time zone of all times" onClick={() => changeSettings({ zone: zone === 'UTC' ? 'local' : 'UTC' })}>
+      <button type="button" title="Switch between local time and UTC" onClick={() => changeSettings({ zone: zone === 'UTC' ? 'local' : 'UTC' })}>
         {zone === 'UTC' ? 'UTC' : 'Local time'}
       </button>
-      <button type="button" title="Colours: those of the system, dark or light" onClick={() => changeSettings({ theme: nextTheme[theme] })}>
-        {{ system: 'Auto', dark: 'Dark', light: 'Light' }[theme]}
+      <button type="button" title={`Theme: ${theme}. Click to change.`} aria-label={`Theme: ${theme}`} onClick={() => changeSettings({ theme: nextTheme[theme] })}>
+        {themeIcons[theme]}
       </button>
     </div>
   );

@@ -17,7 +17,7 @@ visit('a lost connection is said, and the page goes on when it is back', 'query?
   process.kill(pid, 'SIGKILL');
   for (const p of pages) {
     await p.getByRole('button', { name: 'Refresh' }).click();
-    await p.getByText('No connection to the node.').waitFor();
+    await p.getByText('Cannot connect to the server.').waitFor();
     await p.getByRole('img', { name: 'Graph of 4 series' }).waitFor(); // As it was.
   }
   await direct.getByRole('link', { name: 'SQL' }).click(); // Its scripts are not loaded yet.

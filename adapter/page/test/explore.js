@@ -15,7 +15,7 @@ visit('a counter shows its rate, with type, help, series and labels', 'explore',
   await page.getByRole('heading', { name: 'http_requests_total' }).waitFor();
   await page.getByText('Requests answered, by method and status.').waitFor();
   await page.getByText('24 series', { exact: true }).waitFor();
-  await page.getByText(/last sample \d+ (s|min) ago/).waitFor();
+  await page.getByText(/Last sample: \d+[sm] ago/).waitFor();
   await page.getByText('sum by (code) (rate(http_requests_total[5m]))').waitFor();
   await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
   await accessible(page);
@@ -23,13 +23,13 @@ visit('a counter shows its rate, with type, help, series and labels', 'explore',
 
 visit('CPU time is split by mode, as all cores are alike, or as one likes', 'explore?metric=node_cpu_seconds_total', async (page) => {
   await page.getByText('sum by (mode) (rate(node_cpu_seconds_total[5m]))').waitFor();
-  for (const mode of ['idle', 'system', 'user']) await page.getByRole('button', { name: new RegExp(`^${mode} [\\d.]+ %`) }).waitFor();
+  for (const mode of ['idle', 'system', 'user']) await page.getByRole('button', { name: new RegExp(`^${mode} [\\d.]+%`) }).waitFor();
   await page.getByText('8 series by mode').waitFor();
-  await page.getByLabel('A line for').selectOption('by cpu');
+  await page.getByLabel('Group by').selectOption('By cpu');
   await page.getByText('sum by (cpu) (rate(node_cpu_seconds_total[5m]))').waitFor();
-  await page.getByLabel('A line for').selectOption('each series');
+  await page.getByLabel('Group by').selectOption('Individual series');
   await page.getByRole('img', { name: 'Graph of 64 series' }).waitFor();
-  await page.getByText('64 series of node_cpu_seconds_total{instance="shop-0", job="node"}').or(page.getByText(/^64 series of \{/)).waitFor();
+  await page.getByText('64 series matching node_cpu_seconds_total{instance="shop-0", job="node"}').or(page.getByText(/^64 series matching \{/)).waitFor();
   await accessible(page);
 });
 
@@ -42,13 +42,13 @@ visit('a label value narrows the plot, and the back button undoes it', 'explore?
 });
 
 visit('a native histogram is a heat map with exemplars', 'explore?metric=http_request_duration_seconds&range=7200', async (page) => {
-  const map = page.getByRole('img', { name: 'Heat map of a histogram' });
+  const map = page.getByRole('img', { name: 'Histogram heatmap' });
   await map.waitFor();
   await page.getByRole('button', { name: /^p99 / }).waitFor();
   const { width, height } = await map.boundingBox();
   // Somewhere in the middle of the map are observations.
   await map.hover({ position: { x: width / 2, y: height / 2 } });
-  await page.locator('.tip').getByText(/above|Exemplar/).waitFor();
+  await page.locator('.tip').getByText(/Bucket \(|Exemplar/).waitFor();
 });
 
 visit('a classic histogram shows quantiles', 'explore?metric=db_query_duration_seconds_bucket', async (page) => {

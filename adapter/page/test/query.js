@@ -11,12 +11,12 @@ visit('a query is written, completed and drawn; its link shows the same', 'query
   await page.keyboard.press('Escape');
   await page.keyboard.press('Enter');
   await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
-  await page.getByText(/3 series · 241 points each · step 15s/).waitFor();
+  await page.getByText(/3 series · 241 points per series · step 15s/).waitFor();
   await accessible(page);
   await page.goto(page.url());
   await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
   assert.match(new URL(page.url()).searchParams.get('g0.expr'), /^sum by \(code\) \(rate\(http_requests_total\[5m\]\)+$/);
-  await page.getByLabel('Earlier queries').selectOption({ index: 1 });
+  await page.getByLabel('Query history').selectOption({ index: 1 });
 });
 
 visit("links of Prometheus' page work", `graph?g0.expr=${encode('memory_used_bytes')}&g0.tab=1`, async (page) => {
@@ -32,7 +32,7 @@ visit("links of Prometheus' page work", `graph?g0.expr=${encode('memory_used_byt
 visit('several queries, stacked, logarithmic, zoomed', `query?g0.expr=memory_used_bytes&g1.expr=${encode('rate(http_requests_total[5m])')}`, async (page) => {
   await page.getByRole('img', { name: 'Graph of 24 series' }).waitFor();
   await page.getByRole('button', { name: 'Stacked' }).first().click();
-  await page.getByRole('button', { name: 'Log axis' }).last().click();
+  await page.getByRole('button', { name: 'Log scale' }).last().click();
   const plot = page.getByRole('img', { name: 'Graph of 4 series' });
   const { x, y, width, height } = await plot.boundingBox();
   await page.mouse.move(x + width * 0.4, y + height / 2);
@@ -42,12 +42,12 @@ visit('several queries, stacked, logarithmic, zoomed', `query?g0.expr=memory_use
   await page.waitForURL(/g0\.end_input/);
   assert.match(page.url(), /g0\.display_mode=stacked/);
   assert.match(page.url(), /g1\.axis=log/);
-  await page.getByRole('button', { name: 'Remove this query' }).first().click();
+  await page.getByRole('button', { name: 'Remove query' }).first().click();
   await page.waitForURL((url) => !url.searchParams.has('g1.expr'));
 });
 
 visit('the plan says what was read', `query?g0.expr=${encode('sum(rate(http_requests_total[5m]))')}&g0.tab=explain`, async (page) => {
-  await page.getByText(/reads samples: 24 series in memory/).waitFor();
+  await page.getByText(/Reads samples: 24 series in memory/).waitFor();
   await accessible(page);
 });
 
@@ -55,7 +55,7 @@ visit('mistakes and empty answers are said', 'query', async (page) => {
   await write(page, 'rate(http_requests_total)');
   await page.getByRole('alert').getByText(/expected type range vector/).waitFor();
   await write(page, 'no_such_metric');
-  await page.getByText('No series in this time.').waitFor();
+  await page.getByText('The query returned no data in this time range.').waitFor();
   await write(page, 'rate(memory_used_bytes[5m])');
   await page.getByText(/metric might not be a counter/).waitFor();
 }, { allowed: ['400 (Bad Request)'] });
@@ -69,7 +69,7 @@ visit('a running query is stopped, on the page and in the node', `query?g0.expr=
   };
   while (!(await runs()));
   await page.getByRole('button', { name: 'Stop' }).click();
-  await page.getByRole('alert').getByText('Stopped.').waitFor();
+  await page.getByRole('alert').getByText('Query cancelled.').waitFor();
   while (await runs());
   await write(page, 'memory_used_bytes');
   await page.getByRole('img', { name: 'Graph of 4 series' }).waitFor();

@@ -48,17 +48,17 @@ visit('tables are found and shown with their columns', 'sql', async (page) => {
   await page.getByRole('button', { name: 'http_requests_total', exact: true }).click();
   const columns = page.getByRole('region', { name: 'Columns of http_requests_total' });
   await columns.getByText('method').waitFor();
-  await columns.getByRole('button', { name: 'Show rows' }).click();
+  await columns.getByRole('button', { name: 'Preview rows' }).click();
   await page.getByText(/^100 rows/).waitFor();
 });
 
 visit('more rows than a browser shows are cut, and said', `sql?q=${encode('SELECT * FROM samples')}`, async (page) => {
-  await page.getByText('the first 10,000 rows, a download has all').waitFor();
+  await page.getByText('First 10,000 rows (download for the full result)').waitFor();
 });
 
 visit('a running statement is listed and cancelled', `sql?q=${encode('SELECT sum(a.value * b.value * c.value) FROM sensor_celsius a, sensor_celsius b, sensor_celsius c')}`, async (page) => {
   const running = page.getByRole('region', { name: 'Running queries' });
-  await running.getByRole('progressbar', { name: 'Done' }).waitFor();
+  await running.getByRole('progressbar', { name: 'Progress' }).waitFor();
   await accessible(page);
   await running.getByRole('button', { name: 'Cancel' }).click();
   await page.getByRole('alert').waitFor();

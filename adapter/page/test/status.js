@@ -12,19 +12,19 @@ visit('the node shows its rates', 'status', async (page) => {
 visit('queries that ended are listed and can be run again', 'status?show=queries', async (page) => {
   const query = 'memory_used_bytes / 1024';
   for (let i = 0; i < 40; i++) await (await fetch(`${base}api/v1/query?query=${encodeURIComponent(query)}`)).arrayBuffer();
-  await page.getByRole('button', { name: 'Most often' }).click();
-  await page.getByRole('region', { name: 'Queries of the last hour' }).getByText(query).click();
+  await page.getByRole('group', { name: 'Sort by' }).getByRole('button', { name: 'Count', exact: true }).click();
+  await page.getByRole('region', { name: 'Top queries' }).getByText(query).click();
   await page.getByRole('region', { name: 'Result' }).getByText('shop-3').waitFor();
 });
 
 visit('cardinality shows large and unread metrics', 'status?show=cardinality', async (page) => {
   await page.getByRole('region', { name: 'Metrics with the most series' }).getByText('sensor_celsius').waitFor();
-  await page.getByRole('row', { name: /^sensor_celsius 200 [\d.]+ % 0 –$/ }).waitFor(); // As many as an hour ago; a day ago there was nothing.
-  await page.getByRole('region', { name: 'Metrics that nobody reads' }).getByText('bulk_00005_total').waitFor();
+  await page.getByRole('row', { name: /^sensor_celsius 200 [\d.]+% 0 –$/ }).waitFor(); // As many as an hour ago; a day ago there was nothing.
+  await page.getByRole('region', { name: 'Unused metrics' }).getByText('bulk_00005_total').waitFor();
   await accessible(page);
   await page.getByLabel('Selector').fill('sensor_celsius');
-  await page.getByRole('button', { name: 'Count' }).click();
-  await page.getByRole('heading', { name: '200 series selected' }).waitFor();
+  await page.getByRole('button', { name: 'Apply' }).click();
+  await page.getByRole('heading', { name: '200 matching series' }).waitFor();
   await page.getByRole('region', { name: 'Labels with the most values' }).getByText('__name__').click();
   await page.getByRole('region', { name: 'Values of __name__ with the most series' }).getByText('sensor_celsius').waitFor();
 });
@@ -41,19 +41,19 @@ visit('a delete shows what it hides and wants its number', 'status?show=deletes'
   await page.getByRole('button', { name: 'Find series' }).click();
   const remove = page.getByRole('button', { name: 'Delete 10 series' });
   assert.equal(await remove.isDisabled(), true);
-  await page.getByLabel('To go on, type their number').fill('11');
+  await page.getByLabel('Type the number of series to confirm').fill('11');
   assert.equal(await remove.isDisabled(), true);
-  await page.getByLabel('To go on, type their number').fill('10');
+  await page.getByLabel('Type the number of series to confirm').fill('10');
   await accessible(page);
   await remove.click();
-  await page.getByText(/Deleted. The receipt is \w+/).waitFor();
-  await page.getByRole('region', { name: 'Receipts' }).getByText('bulk_0998').waitFor();
+  await page.getByText(/Series deleted. Delete request ID: \w+/).waitFor();
+  await page.getByRole('region', { name: 'Delete requests' }).getByText('bulk_0998').waitFor();
   const answer = await fetch(`${base}api/v1/series?match[]={__name__=~"bulk_0998[0-9]_total"}`);
   assert.deepEqual((await answer.json()).data, []);
 });
 
 visit('each sender has a block with the address of the page', 'status?show=senders', async (page) => {
-  for (const [sender, part] of [['Prometheus', 'api/v1/write'], ['OpenTelemetry SDK', 'api/v1/otlp/v1/metrics'], ['Collector', 'api/v1/otlp/v1/metrics'], ['Telegraf', '"]'], ['InfluxDB client', '"'], ['vmagent', 'api/v1/write']]) {
+  for (const [sender, part] of [['Prometheus', 'api/v1/write'], ['OpenTelemetry SDK', 'api/v1/otlp/v1/metrics'], ['OpenTelemetry Collector', 'api/v1/otlp/v1/metrics'], ['Telegraf', '"]'], ['InfluxDB client', '"'], ['vmagent', 'api/v1/write']]) {
     await page.getByRole('button', { name: sender, exact: true }).click();
     const text = await page.locator('.senders pre').innerText();
     const address = part.startsWith('"') ? base.slice(0, -1) : base;
@@ -69,7 +69,7 @@ visit('configuration, flags and build are shown', 'config', async (page) => {
 });
 
 visit('a phone shows each section without scrolling sideways', 'status', async (page) => {
-  for (const [section, shown] of [['Node', 'Started'], ['Queries', 'Of the last hour'], ['Cardinality', 'Labels with the most values'], ['Compaction', 'Files by level'], ['Deletes', 'Receipts'], ['Senders', 'Copy'], ['Configuration', 'Configuration in force']]) {
+  for (const [section, shown] of [['Node', 'Started'], ['Queries', 'Top queries (last hour)'], ['Cardinality', 'Labels with the most values'], ['Compaction', 'Files by level'], ['Deletes', 'Delete requests'], ['Clients', 'Copy'], ['Configuration', 'Active configuration']]) {
     await page.getByRole('button', { name: section, exact: true }).click();
     await page.getByText(shown, { exact: true }).waitFor();
     const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
@@ -79,7 +79,7 @@ visit('a phone shows each section without scrolling sideways', 'status', async (
 }, { viewport: { width: 390, height: 780 }, hasTouch: true });
 
 visit('dark colours and UTC are kept', 'query?g0.expr=memory_used_bytes', async (page) => {
-  await page.getByRole('button', { name: 'Auto' }).click();
+  await page.getByRole('button', { name: 'Theme: system' }).click();
   await page.getByRole('button', { name: 'Local time' }).click();
   await page.reload();
   await page.getByRole('button', { name: 'UTC' }).waitFor();
@@ -89,9 +89,9 @@ visit('dark colours and UTC are kept', 'query?g0.expr=memory_used_bytes', async 
 });
 
 visit('an operator creates, changes and deletes a tenant', 'status?show=tenants', async (page) => {
-  await page.getByRole('form', { name: 'Who asks' }).getByLabel('Token').fill(process.env.PAGE_OPERATOR);
-  await page.getByRole('button', { name: 'Use' }).click();
-  const form = page.getByRole('form', { name: 'Create or change a tenant' });
+  await page.getByRole('form', { name: 'Sign in' }).getByLabel('Token').fill(process.env.PAGE_OPERATOR);
+  await page.getByRole('button', { name: 'Sign in' }).click();
+  const form = page.getByRole('form', { name: 'Create or edit a tenant' });
   const row = page.getByRole('row', { name: /^team-a/ });
   const submit = async (button, settings) => {
     await form.getByLabel('Tenant').fill('team-a');
@@ -111,6 +111,6 @@ visit('an operator creates, changes and deletes a tenant', 'status?show=tenants'
   await accessible(page);
   page.once('dialog', (d) => d.accept());
   await form.getByRole('button', { name: 'Delete' }).click();
-  await page.getByText('Tenant team-a is deleted. Receipt: ').waitFor();
+  await page.getByText('Tenant team-a deleted. Delete request ID: ').waitFor();
   await row.waitFor({ state: 'detached' });
 }, { node: process.env.PAGE_TENANTS, allowed: ['401', '400'] });

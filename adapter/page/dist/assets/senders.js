@@ -1,8 +1,8 @@
-import{r as n,j as t}from"./react.js";import{i as c}from"./page.js";import{C as p}from"./graph.js";const o={prometheus:["Prometheus",e=>`remote_write:
+import{r as i,j as t}from"./react.js";import{i as c}from"./page.js";import{C as p}from"./graph.js";const r={prometheus:["Prometheus",e=>`remote_write:
   - url: ${e}api/v1/write
     send_exemplars: true
     send_native_histograms: true`],sdk:["OpenTelemetry SDK",e=>`export OTEL_EXPORTER_OTLP_METRICS_ENDPOINT=${e}api/v1/otlp/v1/metrics
-export OTEL_EXPORTER_OTLP_METRICS_PROTOCOL=http/protobuf`],collector:["Collector",e=>`exporters:
+export OTEL_EXPORTER_OTLP_METRICS_PROTOCOL=http/protobuf`],collector:["OpenTelemetry Collector",e=>`exporters:
   otlphttp/herringbone:
     metrics_endpoint: ${e}api/v1/otlp/v1/metrics`],telegraf:["Telegraf",e=>`[[outputs.influxdb_v2]]
   urls = ["${e.slice(0,-1)}"]
@@ -10,4 +10,4 @@ export OTEL_EXPORTER_OTLP_METRICS_PROTOCOL=http/protobuf`],collector:["Collector
 from influxdb_client.client.write_api import SYNCHRONOUS
 
 client = InfluxDBClient(url="${e.slice(0,-1)}", token="none", org="none")
-client.write_api(write_options=SYNCHRONOUS).write("home", record="room,name=kitchen celsius=21.5")`],vmagent:["vmagent",e=>`vmagent -promscrape.config=prometheus.yml -remoteWrite.url=${e}api/v1/write`]},m=Object.keys(o).map(e=>[e,o[e][0]]);function h(){const[e,i]=n.useState("prometheus"),[s,a]=n.useState(""),r=o[e][1](new URL(".",location.href).href),l=async()=>{await navigator.clipboard.writeText(r),a(r)};return t.jsxs("div",{className:"senders",children:[t.jsx(p,{label:"Sender",options:m,value:e,onChange:i}),t.jsx("pre",{className:"text",tabIndex:0,children:r}),navigator.clipboard&&t.jsx("button",{type:"button",onClick:()=>void l(),children:s===r?"Copy ✓":"Copy"}),c().token!==void 0&&t.jsx("p",{className:"quiet",children:"The sender needs a token that may write, as a bearer token or as a password."})]})}export{h as S};
+client.write_api(write_options=SYNCHRONOUS).write("home", record="room,name=kitchen celsius=21.5")`],vmagent:["vmagent",e=>`vmagent -promscrape.config=prometheus.yml -remoteWrite.url=${e}api/v1/write`]},m=Object.keys(r).map(e=>[e,r[e][0]]);function x(){const[e,n]=i.useState("prometheus"),[s,a]=i.useState(""),o=r[e][1](new URL(".",location.href).href),l=async()=>{await navigator.clipboard.writeText(o),a(o)};return t.jsxs("div",{className:"senders",children:[t.jsx(p,{label:"Client",options:m,value:e,onChange:n}),t.jsx("pre",{className:"text",tabIndex:0,children:o}),navigator.clipboard&&t.jsx("button",{type:"button",onClick:()=>void l(),children:s===o?"Copied":"Copy"}),c().token!==void 0&&t.jsx("p",{className:"quiet",children:"The client needs a token with write permission. Send it as a bearer token or as the basic auth password."})]})}export{x as S};

@@ -16,7 +16,9 @@ function set(next: Connection) {
   listeners.forEach((tell) => tell());
 }
 
-export const noConnection = 'No connection to the node.';
+export const noConnection = 'Cannot connect to the server.';
+
+const phases: Record<string, string> = { opening: 'starting', replaying: 'replaying the WAL', stopping: 'shutting down' };
 
 /** unreadiness asks the node whether it answers queries; undefined if it does. */
 export async function unreadiness(): Promise<string | undefined> {
@@ -24,7 +26,7 @@ export async function unreadiness(): Promise<string | undefined> {
     const answer = await fetch('-/ready?for=queries', { cache: 'no-store' });
     if (answer.ok) return undefined;
     const { status, waits_for } = (await answer.json()) as { status: string; waits_for?: string };
-    return waits_for ? 'The node waits for its catalog.' : `The node is ${status}.`;
+    return waits_for ? 'The server is waiting for the catalog.' : `The server is ${phases[status] ?? 'not ready'}.`;
   } catch {
     return noConnection; // Nobody answered, or a proxy in its place.
   }

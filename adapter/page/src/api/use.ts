@@ -46,7 +46,7 @@ export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, deps: Dep
   }, [...deps, restored, refresh]);
   const stop = () => {
     running.current?.abort();
-    setState((s) => ({ data: s.data, error: new Error('Stopped.'), loading: false }));
+    setState((s) => ({ data: s.data, error: new Error('Query cancelled.'), loading: false }));
   };
   return { ...state, stop };
 }

@@ -44,5 +44,5 @@ interface Props {
 }
 
 export default function PromQLEditor(props: Props) {
-  return <Editor {...props} label="PromQL expression" hint="Expression, for example rate(http_requests_total[5m])" language={language} runKey="Enter" />;
+  return <Editor {...props} label="PromQL expression" hint="Enter an expression, e.g. rate(http_requests_total[5m])" language={language} runKey="Enter" />;
 }

@@ -34,5 +34,5 @@ export default function SQLEditor({ tables, columns, ...props }: Props) {
     () => [sql({ dialect: PostgreSQL, upperCaseKeywords: true }), PostgreSQL.language.data.of({ autocomplete: completeNames(tables, columns) })],
     [tables, columns],
   );
-  return <Editor {...props} label="SQL statement" hint="SELECT … — Ctrl-Enter runs it" language={language} runKey="Mod-Enter" />;
+  return <Editor {...props} label="SQL statement" hint="Enter a SQL query and press Ctrl+Enter to run it" language={language} runKey="Mod-Enter" />;
 }

@@ -1,6 +1,6 @@
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { type KeyboardEvent, useDeferredValue, useEffect, useMemo, useRef, useState } from 'react';
-import { whole } from '../format/number';
+import { count, whole } from '../format/number';
 import { type Metric, search } from './metrics';
 
 const rowHeight = 30;
@@ -36,7 +36,7 @@ export function MetricList({ metrics, chosen, onChoose }: Props) {
   return (
     <nav className="metrics" aria-label="Metrics">
       <input type="search" placeholder="Search metrics" aria-label="Search metrics" value={text} autoFocus onChange={(e) => setText(e.target.value)} onKeyDown={move} />
-      <p className="found">{text ? `${whole(found.length)} of ${whole(metrics.length)} metrics` : `${whole(metrics.length)} metrics`}<span>series</span></p>
+      <p className="found">{`${text ? `${whole(found.length)} of ` : ''}${count(metrics.length, 'metric')}`}<span>Series</span></p>
       <div className="metric-rows" ref={box}>
         <ul style={{ height: rows.getTotalSize() }}>
           {rows.getVirtualItems().map(({ index, start }) => {

@@ -53,20 +53,20 @@ export function MetricView({ metric, params }: { metric: Metric; params: URLSear
       <header>
         <a className="back" href={address('explore')} onClick={(e) => (e.preventDefault(), go('explore'))}>All metrics</a>
         <h1>{metric.name}</h1>
-        <p className="help">{metric.help || 'Nobody sent a help text for this metric.'}</p>
+        <p className="help">{metric.help || 'No description'}</p>
         <p className="facts">
           <span><TypeBadge type={metric.type} /> {metric.type}</span>
-          {metric.unit && <span>unit {metric.unit}</span>}
-          {found && <span>{count(found.count, 'series', 'series')}{found.count >= mostSeries ? ' or more' : ''}</span>}
+          {metric.unit && <span>Unit: {metric.unit}</span>}
+          {found && <span>{found.count >= mostSeries ? 'At least ' : ''}{count(found.count, 'series', 'series')}</span>}
           <LastSample from={from} time={time} runs={runs} />
         </p>
       </header>
       <div className="toolbar">
         <div className="split">
-          <h2>{suggestion?.about ?? 'Plot'}</h2>
+          <h2>{suggestion?.about ?? 'Graph'}</h2>
           {choices.length > 2 && (
-            <select aria-label="A line for" value={split} onChange={(e) => show(time, filters, e.target.value)}>
-              {choices.map((c) => <option key={c} value={c}>{c === eachSeries ? 'each series' : c === together ? 'all series' : `by ${c}`}</option>)}
+            <select aria-label="Group by" value={split} onChange={(e) => show(time, filters, e.target.value)}>
+              {choices.map((c) => <option key={c} value={c}>{c === eachSeries ? 'Individual series' : c === together ? 'All series combined' : `By ${c}`}</option>)}
             </select>
           )}
         </div>
@@ -92,7 +92,7 @@ export function MetricView({ metric, params }: { metric: Metric; params: URLSear
 function LastSample({ from, time, runs }: { from: string; time: TimeWindow; runs: number }) {
   const asked = useAnswer((signal) => newestSample(from, time, signal), [from, time.range, time.end, runs]);
   if (!asked.data) return null;
-  return <span>last sample {ago(asked.data)}</span>;
+  return <span>Last sample: {ago(asked.data)}</span>;
 }
 
 async function newestSample(from: string, { range, end }: TimeWindow, signal: AbortSignal): Promise<number> {

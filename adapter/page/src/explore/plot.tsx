@@ -30,7 +30,7 @@ export function SuggestedPlot({ suggestion, time, runs, onZoom }: Props) {
         return (
           <>
             <Notes texts={[...new Set(answers.flatMap((a) => [...a.warnings, ...a.infos]))]} />
-            {histograms.length === 0 && grid.lines.length === 0 && <Empty>No samples in this time. A rate needs two.</Empty>}
+            {histograms.length === 0 && grid.lines.length === 0 && <Empty>No data in this time range. Rates require at least two samples.</Empty>}
             {histograms.length > 0 && <HeatMap series={histograms} range={range} unit={unit} exemplars={exemplars} onZoom={onZoom} />}
             {grid.lines.length > 0 && <Graph grid={grid} unit={unit} onZoom={onZoom} />}
           </>

@@ -40,17 +40,17 @@ export function suggest(metric: Metric, facts: Facts): Suggestion {
     const classic = metric.name.endsWith('_bucket');
     const all = `sum${classic ? ' by (le) ' : ''}(rate(${from}[${over}]))`;
     const lines = quantiles.map((q) => ({ name: `p${q * 100}`, expr: `histogram_quantile(${q}, ${all})` }));
-    if (classic) return { about: `Quantiles over ${over}`, unit, heatmap: false, queries: lines };
-    return { about: `Observations over ${over}`, unit, heatmap: true, queries: [{ name: '', expr: all }, ...lines] };
+    if (classic) return { about: `Percentiles (${over} window)`, unit, heatmap: false, queries: lines };
+    return { about: `Distribution (${over} window)`, unit, heatmap: true, queries: [{ name: '', expr: all }, ...lines] };
   }
   const expr = measure(metric, facts.labels, facts.step);
   const each = facts.split === eachSeries;
   const by = facts.split && ` by (${facts.split})`;
   if (metric.type === 'counter') {
     const perSecond = unit === 'seconds' ? 'ratio' : unit === 'bytes' ? 'bytes/s' : '/s';
-    return single(`Rate over ${over}${each ? '' : ', summed up'}`, each ? expr : `sum${by} (${expr})`, perSecond);
+    return single(each ? `${over} rate` : `Sum of ${over} rate`, each ? expr : `sum${by} (${expr})`, perSecond);
   }
-  return single(`Value${each ? '' : ', averaged'}`, each ? expr : `avg${by} (${expr})`);
+  return single(each ? 'Value' : 'Average value', each ? expr : `avg${by} (${expr})`);
 }
 
 export function unitOf(metric: { name: string; unit: string }): string {

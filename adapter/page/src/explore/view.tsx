@@ -1,6 +1,6 @@
 import { useEffect, useMemo, useState } from 'react';
 import { useAnswer } from '../api/use';
-import { whole } from '../format/number';
+import { count } from '../format/number';
 import { address, go } from '../location';
 import { Senders } from '../parts/senders';
 import { Failure, Loading } from '../parts/state';
@@ -20,18 +20,18 @@ export default function ExploreView({ params }: { params: URLSearchParams }) {
   const metric = useMemo(() => metrics?.find((m) => m.name === name), [metrics, name]);
   const error = (!names.data && names.error) || (!known.data && known.error);
   if (error) return <main className="view"><Failure error={error} /></main>;
-  if (!metrics) return <main className="view"><Loading what="Reading the names of metrics" /></main>;
+  if (!metrics) return <main className="view"><Loading what="Loading metrics" /></main>;
   const open = (m: Metric) => go('explore', new URLSearchParams({ metric: m.name }));
   return (
     <main className={`explore${name === null ? '' : ' chosen'}`}>
       <MetricList metrics={metrics} chosen={name} onChoose={open} />
-      {!metric ? <Start metrics={metrics} missing={name} /> : known.data ? <MetricView key={metric.name} metric={metric} params={params} /> : <Loading what="Reading what the metrics are" />}
+      {!metric ? <Start metrics={metrics} missing={name} /> : known.data ? <MetricView key={metric.name} metric={metric} params={params} /> : <Loading what="Loading metadata" />}
     </main>
   );
 }
 
 const firstQueries = [
-  ['Is it there?', 'up'],
+  ['Which targets are up?', 'up'],
   ['How much memory does this node use?', 'process_resident_memory_bytes{job="herringbone"}'],
   ['Which metrics have the most series?', 'topk(10, count by (__name__) ({__name__!=""}))'],
 ] as const;
@@ -41,16 +41,16 @@ function Start({ metrics, missing }: { metrics: Metric[]; missing: string | null
     return (
       <section className="start">
         <h1>No metrics yet</h1>
-        <p>Nothing was written to this node. Tell a sender where it is; what comes in appears here by itself.</p>
+        <p>Configure a client to send data to this node. New metrics appear here automatically.</p>
         <Senders />
       </section>
     );
   }
   return (
     <section className="start">
-      <h1>{missing === null ? 'Choose a metric' : 'No such metric'}</h1>
-      {missing !== null && <p><code>{missing}</code> has no series here.</p>}
-      <p>This node has {whole(metrics.length)} metrics. Choose one to see it plotted, with its labels. Or begin with a query:</p>
+      <h1>{missing === null ? 'Select a metric' : 'Metric not found'}</h1>
+      {missing !== null && <p>No series found for <code>{missing}</code>.</p>}
+      <p>This node has {count(metrics.length, 'metric')}. Select a metric to see its graph and labels, or try an example query:</p>
       <ul className="links">
         {firstQueries.map(([about, expr]) => {
           const panel = { ...newPanel(expr), tab: expr.startsWith('topk') ? ('table' as const) : ('graph' as const) };

@@ -18,8 +18,8 @@ export function short(v: number, unit = '', digits = 4): string {
   if (unit === 'bytes') return `${scaled(v, 1024, binary, digits)}${Math.abs(v) < 1024 ? ' ' : ''}B`;
   if (unit === 'bytes/s') return `${short(v, 'bytes', digits)}/s`;
   if (unit === 'seconds') return seconds(v, digits);
-  if (unit === 'ratio') return `${trim(v * 100, digits)} %`;
-  return scaled(v, 1000, decimal, digits) + (unit && ` ${unit}`);
+  if (unit === 'ratio') return `${trim(v * 100, digits)}%`;
+  return scaled(v, 1000, decimal, digits) + (unit === '/s' ? unit : unit && ` ${unit}`);
 }
 
 function seconds(v: number, digits: number): string {

@@ -35,9 +35,9 @@ export function legend(series: Labels[]): Legend {
   if (differ.length === 0) return { title: '', names: series.map(seriesName) };
   const only = (of: Labels, which: string[]) => Object.fromEntries(which.filter((l) => of[l] !== undefined).map((l) => [l, of[l]!]));
   const shared = labels.filter((l) => !differ.includes(l));
-  const title = shared.length > 0 ? `of ${seriesName(only(first, shared))}` : '';
+  const title = shared.length > 0 ? `matching ${seriesName(only(first, shared))}` : '';
   if (differ.length > 1) return { title, names: series.map((s) => seriesName(only(s, differ))) };
   const [label] = differ as [string];
   const name = label === '__name__' ? 'metric' : label;
-  return { title: `by ${name}${title && `, ${title}`}`, names: series.map((s) => s[label] ?? `no ${name}`) };
+  return { title: `by ${name}${title && `, ${title}`}`, names: series.map((s) => s[label] ?? `(no ${name})`) };
 }

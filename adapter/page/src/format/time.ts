@@ -67,9 +67,9 @@ export function parseDateTime(text: string, zone: Zone): number | undefined {
   return Number.isNaN(ms) ? undefined : ms / 1000;
 }
 
-/** ago is how long before now a time was: 3 min ago. */
+/** ago is how long before now a time was: 3m ago. */
 export function ago(seconds: number, now = Date.now() / 1000): string {
   const s = Math.max(0, now - seconds);
-  for (const [name, size] of [['days', 86400], ['h', 3600], ['min', 60]] as const) if (s >= 2 * size) return `${Math.floor(s / size)} ${name} ago`;
-  return `${Math.floor(s)} s ago`;
+  for (const [name, size] of [['d', 86400], ['h', 3600], ['m', 60]] as const) if (s >= 2 * size) return `${Math.floor(s / size)}${name} ago`;
+  return `${Math.floor(s)}s ago`;
 }

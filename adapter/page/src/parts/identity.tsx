@@ -9,11 +9,11 @@ export function IdentityForm() {
   const [tenant, setTenant] = useState(known.tenant ?? '');
   if (!wanted) return null;
   return (
-    <form className="identity" aria-label="Who asks" onSubmit={(e) => (e.preventDefault(), changeIdentity({ token: token.trim() || undefined, tenant: tenant.trim() || undefined }))}>
+    <form className="identity" aria-label="Sign in" onSubmit={(e) => (e.preventDefault(), changeIdentity({ token: token.trim() || undefined, tenant: tenant.trim() || undefined }))}>
       {wanted.token && <label className="field wide"><span>Token</span><input type="password" autoComplete="current-password" value={token} onChange={(e) => setToken(e.target.value)} /></label>}
-      <label className="field"><span>Tenant</span><input value={tenant} placeholder={wanted.token ? 'that of the token' : ''} spellCheck={false} onChange={(e) => setTenant(e.target.value)} /></label>
-      <button type="submit" className="main">Use</button>
-      {(known.token || known.tenant) && <button type="button" onClick={() => changeIdentity({})}>Forget</button>}
+      <label className="field"><span>Tenant</span><input value={tenant} placeholder={wanted.token ? 'Optional' : ''} spellCheck={false} onChange={(e) => setTenant(e.target.value)} /></label>
+      <button type="submit" className="main">Sign in</button>
+      {(known.token || known.tenant) && <button type="button" onClick={() => changeIdentity({})}>Sign out</button>}
     </form>
   );
 }
@@ -24,8 +24,8 @@ export function IdentityButton() {
   const wanted = useWanted();
   if (!token && !tenant) return null;
   return (
-    <button type="button" title="Token and tenant of this page's requests" onClick={() => askIdentity(wanted ? undefined : { token: token !== undefined })}>
-      {tenant ? `Tenant ${tenant}` : 'Token'}
+    <button type="button" title="Change the token or tenant" onClick={() => askIdentity(wanted ? undefined : { token: token !== undefined })}>
+      {tenant ? `Tenant: ${tenant}` : 'Signed in'}
     </button>
   );
 }

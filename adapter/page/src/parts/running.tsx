@@ -2,7 +2,7 @@ import { useState } from 'react';
 import { ApiError, data, send } from '../api/client';
 import { useAdmin } from '../api/features';
 import { useAnswer } from '../api/use';
-import { short, whole } from '../format/number';
+import { count, short } from '../format/number';
 import { Failure } from './state';
 
 interface Running {
@@ -34,19 +34,19 @@ export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
     }
   };
   if (asked.error && !asked.data) return kind ? null : <Failure error={asked.error} />;
-  if (queries.length === 0) return kind ? null : <p className="quiet">No query runs now.</p>;
+  if (queries.length === 0) return kind ? null : <p className="quiet">No running queries.</p>;
   return (
     <section className="running" aria-label="Running queries">
-      {kind && <h2>Running now</h2>}
+      {kind && <h2>Running queries</h2>}
       {error && <Failure error={error} />}
       <ul>
         {queries.map((q) => (
           <li key={q.id}>
             <code>{q.query}</code>
-            {q.percent !== undefined && <progress max={100} value={q.percent} aria-label="Done" />}
+            {q.percent !== undefined && <progress max={100} value={q.percent} aria-label="Progress" />}
             <span className="progress">
-              {q.percent !== undefined && `${q.percent} % · `}
-              {short(q.seconds, 'seconds', 2)} · {q.kind === 'sql' ? `${whole(q.rows)} rows` : `${whole(q.samples)} samples`} · {short(q.memory_bytes, 'bytes', 3)}
+              {q.percent !== undefined && `${q.percent}% · `}
+              {short(q.seconds, 'seconds', 2)} · {q.kind === 'sql' ? count(q.rows, 'row') : count(q.samples, 'sample')} · {short(q.memory_bytes, 'bytes', 3)}
               {q.client && ` · ${q.client}`}
             </span>
             {admin && <button type="button" onClick={() => void cancel(q.id)}>Cancel</button>}

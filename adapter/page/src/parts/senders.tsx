@@ -10,7 +10,7 @@ const senders = {
     send_native_histograms: true`],
   sdk: ['OpenTelemetry SDK', (node) => `export OTEL_EXPORTER_OTLP_METRICS_ENDPOINT=${node}api/v1/otlp/v1/metrics
 export OTEL_EXPORTER_OTLP_METRICS_PROTOCOL=http/protobuf`],
-  collector: ['Collector', (node) => `exporters:
+  collector: ['OpenTelemetry Collector', (node) => `exporters:
   otlphttp/herringbone:
     metrics_endpoint: ${node}api/v1/otlp/v1/metrics`],
   telegraf: ['Telegraf', (node) => `[[outputs.influxdb_v2]]
@@ -38,10 +38,10 @@ export function Senders() {
   };
   return (
     <div className="senders">
-      <Choice label="Sender" options={options} value={chosen} onChange={choose} />
+      <Choice label="Client" options={options} value={chosen} onChange={choose} />
       <pre className="text" tabIndex={0}>{text}</pre>
-      {navigator.clipboard && <button type="button" onClick={() => void copy()}>{copied === text ? 'Copy ✓' : 'Copy'}</button>}
-      {identity().token !== undefined && <p className="quiet">The sender needs a token that may write, as a bearer token or as a password.</p>}
+      {navigator.clipboard && <button type="button" onClick={() => void copy()}>{copied === text ? 'Copied' : 'Copy'}</button>}
+      {identity().token !== undefined && <p className="quiet">The client needs a token with write permission. Send it as a bearer token or as the basic auth password.</p>}
     </div>
   );
 }

@@ -22,17 +22,17 @@ export function TimePicker({ value, onChange, onRefresh, steps = true }: TimePic
   };
   return (
     <div className="timepicker">
-      <button type="button" className="icon" aria-label="Earlier" title="Earlier" onClick={() => move(-0.5)}>‹</button>
+      <button type="button" className="icon" aria-label="Move time range back" title="Move time range back" onClick={() => move(-0.5)}>‹</button>
       <Field label="Range" list="ranges" text={duration(range)} read={parseDuration} onRead={(r) => onChange({ ...value, range: r })} />
       <datalist id="ranges">{ranges.map((r) => <option key={r} value={r} />)}</datalist>
       <Field
-        label="Until"
+        label="End time"
         wide
         text={end === undefined ? 'now' : dateTime(end, zone)}
         read={(t) => (t === '' || t === 'now' ? 0 : parseDateTime(t, zone))}
         onRead={(e) => onChange({ ...value, end: e || undefined })}
       />
-      <button type="button" className="icon" aria-label="Later" title="Later" disabled={end === undefined} onClick={() => move(0.5)}>›</button>
+      <button type="button" className="icon" aria-label="Move time range forward" title="Move time range forward" disabled={end === undefined} onClick={() => move(0.5)}>›</button>
       {steps && (
         <Field
           label="Step"

@@ -48,7 +48,7 @@ export function HeatMap({ series, range, unit = '', exemplars, height = 280, onZ
     };
   }, [cells, range, zone, dark, unit, exemplars]);
   return (
-    <Frame label="Heat map of a histogram" height={height} options={options} data={data} onZoom={onZoom}>
+    <Frame label="Histogram heatmap" height={height} options={options} data={data} onZoom={onZoom}>
       {tip && <Tip {...tip} />}
     </Frame>
   );
@@ -99,5 +99,5 @@ function tipOf(u: uPlot, cells: Cell[], step: number, unit: string, dots: Dot[])
   const time = u.posToVal(left, 'x');
   const value = u.posToVal(top, 'y');
   const cell = cells.find((c) => c.time - step < time && time <= c.time && c.low < value && value <= c.high);
-  return cell && { ...place, time: cell.time, name: `above ${cell.low.toPrecision(3)} up to ${cell.high.toPrecision(3)}`, value: cell.count, unit: '' };
+  return cell && { ...place, time: cell.time, name: `Bucket (${cell.low.toPrecision(3)}, ${cell.high.toPrecision(3)}]`, value: cell.count, unit: '' };
 }

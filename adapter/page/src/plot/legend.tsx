@@ -32,10 +32,10 @@ export function Legend({ title, lines, unit, only, onOnly }: LegendProps) {
     <div className="legend">
       <div className="legend-row legend-head" aria-hidden="true">
         <span title={title}>{lines.length} series {title}</span>
-        <span>last</span>
-        <span className="wide">min</span>
-        <span className="wide">mean</span>
-        <span className="wide">max</span>
+        <span>Last</span>
+        <span className="wide">Min</span>
+        <span className="wide">Mean</span>
+        <span className="wide">Max</span>
       </div>
       <div className="legend-rows" ref={box} style={{ height: Math.min(lines.length, 8) * rowHeight }}>
         <div style={{ height: rows.getTotalSize() }}>

@@ -38,7 +38,7 @@ export function GraphTab({ panel, time, runs, onZoom }: Props) {
         return (
           <>
             <Notes texts={[...warnings, ...infos]} />
-            {data.result.length === 0 && <Empty>No series in this time. The expression is right, but nothing matches it.</Empty>}
+            {data.result.length === 0 && <Empty>The query returned no data in this time range.</Empty>}
             {histograms.length > 0 && <HeatMap series={histograms} range={range} exemplars={dots.data} onZoom={onZoom} />}
             {grid.lines.length > 0 && <Graph grid={grid} stack={panel.stack} log={panel.log} exemplars={dots.data} onZoom={onZoom} height={320} />}
             <StatisticsLine series={data.result.length} points={grid.times.length} step={range.step} milliseconds={milliseconds} />

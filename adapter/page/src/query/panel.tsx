@@ -45,20 +45,20 @@ export function PanelView({ panel, time, runs, onChange, onRun, onZoom, onRemove
         </Suspense>
         <History expr={panel.expr} onPick={run} />
         <button type="button" className="main" onClick={() => run()}>Run</button>
-        {onRemove && <button type="button" className="icon" aria-label="Remove this query" title="Remove this query" onClick={onRemove}>×</button>}
+        {onRemove && <button type="button" className="icon" aria-label="Remove query" title="Remove query" onClick={onRemove}>×</button>}
       </div>
       <div className="options">
         <Choice label="Show as" options={tabNames} value={panel.tab} onChange={(tab) => onChange({ ...panel, tab })} />
         {panel.tab === 'graph' && (
-          <div className="choice" role="group" aria-label="Graph">
+          <div className="choice" role="group" aria-label="Graph options">
             {toggle('stack', 'Stacked')}
-            {toggle('log', 'Log axis')}
+            {toggle('log', 'Log scale')}
             {toggle('exemplars', 'Exemplars')}
           </div>
         )}
       </div>
       {panel.expr === '' ? (
-        <Empty>Write an expression and press Enter. Ctrl-Space completes names, functions and labels.</Empty>
+        <Empty>Type an expression and press Enter to run it. Press Ctrl+Space to autocomplete metrics, functions and labels.</Empty>
       ) : (
         <>
           {panel.tab === 'graph' && <GraphTab panel={panel} time={time} runs={runs} onZoom={onZoom} />}
@@ -74,7 +74,7 @@ function History({ expr, onPick }: { expr: string; onPick: (expr: string) => voi
   const [all, setAll] = useState<string[]>(history);
   useEffect(() => setAll(history()), [expr]);
   return (
-    <select className="history" aria-label="Earlier queries" value="" disabled={all.length === 0} onFocus={() => setAll(history())} onChange={(e) => e.target.value && onPick(e.target.value)}>
+    <select className="history" aria-label="Query history" value="" disabled={all.length === 0} onFocus={() => setAll(history())} onChange={(e) => e.target.value && onPick(e.target.value)}>
       <option value="">History</option>
       {all.map((e) => (
         <option key={e} value={e}>{e.length > 120 ? `${e.slice(0, 120)}…` : e}</option>

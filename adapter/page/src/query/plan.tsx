@@ -27,7 +27,7 @@ interface Step {
 
 interface Plan {
   plan: Step;
-  totals: Storage & { seconds: number; evaluator: string; parts: number; whole?: string; result_series: number; result_points: number };
+  totals: Storage & { seconds: number; evaluator: string; parts: number; result_series: number; result_points: number };
 }
 
 /** PlanTab evaluates the query and shows what each part of it read. */
@@ -43,28 +43,28 @@ function PlanView({ plan, totals }: Plan) {
   return (
     <>
       <dl className="figures">
-        <Figure name="time" value={short(totals.seconds, 'seconds', 3)} />
-        <Figure name="files opened" value={`${whole(totals.files_opened)} of ${whole(totals.files_known)}`} />
-        <Figure name="pages read" value={whole(totals.pages_read)} />
-        <Figure name="bytes read" value={short(totals.bytes_read, 'bytes', 3)} />
-        <Figure name="samples returned" value={whole(totals.samples_returned)} />
-        <Figure name="result" value={`${whole(totals.result_series)} series`} />
+        <Figure name="Duration" value={short(totals.seconds, 'seconds', 3)} />
+        <Figure name="Files opened" value={`${whole(totals.files_opened)} of ${whole(totals.files_known)}`} />
+        <Figure name="Pages read" value={whole(totals.pages_read)} />
+        <Figure name="Data read" value={short(totals.bytes_read, 'bytes', 3)} />
+        <Figure name="Samples returned" value={whole(totals.samples_returned)} />
+        <Figure name="Result" value={`${whole(totals.result_series)} series`} />
       </dl>
       <ul className="tree">
         <StepView step={plan} />
       </ul>
       <p className="statistics">
         Evaluated {evaluators[totals.evaluator] ?? totals.evaluator}
-        {totals.parts > 1 ? `, in ${totals.parts} parts side by side` : totals.whole ? `, as a whole: ${totals.whole}` : ''}.
+        {totals.parts > 1 ? ` in ${totals.parts} parallel parts` : ''}.
       </p>
     </>
   );
 }
 
 const evaluators: Record<string, string> = {
-  columnar: 'over columns of samples',
-  prometheus: "by Prometheus' engine",
-  mixed: "in parts over columns of samples, the rest by Prometheus' engine",
+  columnar: 'by the columnar engine',
+  prometheus: 'by the Prometheus engine',
+  mixed: 'partly by the columnar engine and partly by the Prometheus engine',
 };
 
 export const Figure = ({ name, value }: { name: string; value: string }) => (
@@ -81,8 +81,8 @@ function StepView({ step }: { step: Step }) {
       <span className="kind">{step.type.replaceAll('_', ' ')}</span> <code>{step.expr}</code>
       {s && (
         <div className="read">
-          reads {step.from}: {count(s.series_in_memory, 'series', 'series')} in memory, {whole(s.series_in_files)} in files; {whole(s.files_opened)} of {count(s.files_known, 'file')} opened,{' '}
-          {count(s.pages_read, 'page')} of {short(s.bytes_read, 'bytes', 3)} read, {whole(s.pages_cached)} from the cache; {count(s.samples_returned, 'sample')}
+          Reads {step.from}: {count(s.series_in_memory, 'series', 'series')} in memory, {whole(s.series_in_files)} in files; {whole(s.files_opened)} of {count(s.files_known, 'file')} opened,{' '}
+          {count(s.pages_read, 'page')} read ({short(s.bytes_read, 'bytes', 3)}), {whole(s.pages_cached)} from cache; {count(s.samples_returned, 'sample')} returned
         </div>
       )}
       {step.children && (

@@ -1,4 +1,4 @@
-import { whole } from '../format/number';
+import { count, whole } from '../format/number';
 import { duration } from '../format/time';
 
 interface Props {
@@ -11,7 +11,7 @@ interface Props {
 /** StatisticsLine says how large an answer is and how long it took. */
 export function StatisticsLine({ series, points, step, milliseconds }: Props) {
   const parts = [`${whole(series)} series`];
-  if (points !== undefined) parts.push(`${whole(points)} points each`);
+  if (points !== undefined) parts.push(`${count(points, 'point')} per series`);
   if (step !== undefined) parts.push(`step ${duration(step)}`);
   parts.push(`${Math.round(milliseconds)} ms`);
   return <p className="statistics">{parts.join(' · ')}</p>;

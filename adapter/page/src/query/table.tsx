@@ -30,7 +30,7 @@ function Rows({ data, warnings, infos, milliseconds }: Answer<Instant> & { milli
   return (
     <>
       <Notes texts={[...warnings, ...infos]} />
-      {rows.length === 0 && <Empty>Nothing matches the expression at this time.</Empty>}
+      {rows.length === 0 && <Empty>The query returned no data.</Empty>}
       {same.length > 0 && (
         <p className="same">
           {same.map(([name, value]) => (

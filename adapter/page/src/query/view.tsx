@@ -36,7 +36,7 @@ export default function QueryView({ params }: { params: URLSearchParams }) {
         />
       ))}
       <button type="button" className="add" onClick={() => show({ panels: [...panels, newPanel()] })}>
-        Add a query
+        Add query
       </button>
     </main>
   );

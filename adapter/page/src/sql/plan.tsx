@@ -10,7 +10,7 @@ export function SQLPlan({ answer }: { answer: SQLAnswer }) {
   const others = [...new Set(answer.rows.map((r) => text(r[0]!)))].filter((t) => !known.includes(t));
   return (
     <div className="plans">
-      <Tree title="What is read" steps={outline(lines('physical_plan'))} />
+      <Tree title="Data sources" steps={outline(lines('physical_plan'))} />
       <Tree title="Operators" steps={treeOf(lines('duckdb_physical_plan'))} />
       {others.map((t) => (
         <section key={t}>

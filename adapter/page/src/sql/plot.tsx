@@ -10,7 +10,7 @@ const mostLines = 200;
 /** SQLPlot draws numbers over the first column of times; texts beside them name the lines. */
 export function SQLPlot({ answer }: { answer: SQLAnswer }) {
   const grid = useMemo(() => gridOf(answer), [answer]);
-  if (!grid) return <Empty>A plot needs a column of times and one of numbers.</Empty>;
+  if (!grid) return <Empty>To draw a graph, the result needs a time column and a numeric column.</Empty>;
   return <Graph grid={grid} join height={320} />;
 }
 

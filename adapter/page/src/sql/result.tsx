@@ -13,18 +13,18 @@ export function ResultTable({ answer }: { answer: SQLAnswer }) {
     () =>
       answer.columns.map((c, i) => ({
         name: c.name,
-        title: hasZone(c) && zone === 'local' ? `${c.type}, shown in local time; in statements a time without zone is in UTC` : c.type,
+        title: hasZone(c) && zone === 'local' ? `${c.type}, shown in local time. In queries, timestamps without a time zone are in UTC.` : c.type,
         number: isNumber(c),
         key: (row) => (row[i] === null ? null : isNumber(c) ? Number(row[i]) : text(row[i]!)),
         cell: (row) => (row[i] === null ? <i className="null">null</i> : hasZone(c) ? <time title={text(row[i]!)}>{inZone(text(row[i]!), zone)}</time> : text(row[i]!)),
       })),
     [answer, zone],
   );
-  if (answer.rows.length === 0) return <Empty>The statement is right, and has no rows.</Empty>;
+  if (answer.rows.length === 0) return <Empty>The query returned no rows.</Empty>;
   return <DataGrid label="Result" columns={columns} rows={answer.rows} height={560} />;
 }
 
 export function RowCount({ answer }: { answer: SQLAnswer }) {
-  const rows = answer.more ? `the first ${whole(mostRows)} rows, a download has all` : count(answer.rows.length, 'row');
+  const rows = answer.more ? `First ${whole(mostRows)} rows (download for the full result)` : count(answer.rows.length, 'row');
   return <p className="statistics">{rows} · {count(answer.columns.length, 'column')} · {Math.round(answer.milliseconds)} ms</p>;
 }

@@ -1,7 +1,7 @@
 import { useVirtualizer } from '@tanstack/react-virtual';
 import { useMemo, useRef, useState } from 'react';
 import { useAnswer } from '../api/use';
-import { whole } from '../format/number';
+import { count } from '../format/number';
 import { Failure, Loading } from '../parts/state';
 import { ask, text } from './answer';
 import { tableName } from './names';
@@ -23,7 +23,7 @@ export function TableList({ tables, onQuery }: Props) {
   return (
     <nav className="metrics tables" aria-label="Tables">
       <input type="search" placeholder="Search tables" aria-label="Search tables" value={filter} onChange={(e) => setFilter(e.target.value)} />
-      <p className="found">{whole(found.length)} tables</p>
+      <p className="found">{count(found.length, 'table')}</p>
       <div className="metric-rows" ref={box}>
         <ul style={{ height: rows.getTotalSize() }}>
           {rows.getVirtualItems().map(({ index, start }) => {
@@ -55,7 +55,7 @@ function Columns({ table, onQuery }: { table: string; onQuery: Props['onQuery'] 
       {columns && (
         <>
           <ul>{columns.map(([name, type]) => <li key={name}><span>{name}</span> <small>{type.replace('TIMESTAMP WITH TIME ZONE', 'TIMESTAMPTZ').toLowerCase()}</small></li>)}</ul>
-          <button type="button" onClick={() => onQuery(`SELECT * FROM ${tableName(table)}${order} LIMIT 100`)}>Show rows</button>
+          <button type="button" onClick={() => onQuery(`SELECT * FROM ${tableName(table)}${order} LIMIT 100`)}>Preview rows</button>
         </>
       )}
     </section>

@@ -18,12 +18,12 @@ import { TableList } from './tables';
 const SQLEditor = lazy(() => import('../editor/sql'));
 
 const examples = [
-  ['Newest samples of a metric', 'SELECT * FROM up ORDER BY time DESC LIMIT 100'],
-  ['Averages of five minutes, as a plot', "SELECT time_bucket(INTERVAL '5 minutes', time) AS t, avg(value) AS goroutines\nFROM go_goroutines GROUP BY t ORDER BY t"],
+  ['Latest samples of a metric', 'SELECT * FROM up ORDER BY time DESC LIMIT 100'],
+  ['5-minute averages', "SELECT time_bucket(INTERVAL '5 minutes', time) AS t, avg(value) AS goroutines\nFROM go_goroutines GROUP BY t ORDER BY t"],
   ['Which metrics have the most series?', 'SELECT name, type, series, help FROM system.metrics ORDER BY series DESC LIMIT 50'],
 ] as const;
 
-const tabs = [['table', 'Table'], ['plot', 'Plot'], ['plan', 'Plan']] as const;
+const tabs = [['table', 'Table'], ['plot', 'Graph'], ['plan', 'Plan']] as const;
 type Tab = (typeof tabs)[number][0];
 
 /** The SQL view. The address has the statement that was run, and how its answer is shown. */
@@ -51,7 +51,7 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
             <Suspense fallback={<pre className="editor waiting">{draft.shown.text}</pre>}>
               <SQLEditor shown={draft.shown} tables={tables} columns={columns} onChange={draft.change} onRun={() => run()} />
             </Suspense>
-            <button type="button" className="main" title="Ctrl-Enter" onClick={() => run()}>Run</button>
+            <button type="button" className="main" title="Run query (Ctrl+Enter)" onClick={() => run()}>Run</button>
           </div>
           {statement === '' ? <Examples onPick={run} /> : <Answer key={statement} statement={statement} tab={tab} runs={runs} onTab={(t) => show(statement, t)} />}
         </section>
@@ -64,7 +64,7 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
 function Examples({ onPick }: { onPick: (statement: string) => void }) {
   return (
     <div className="start-sql">
-      <p>Every metric is a table, every label a column. Begin with</p>
+      <p>Each metric is a table and each label is a column. Try an example:</p>
       {examples.map(([about, statement]) => <button key={about} type="button" onClick={() => onPick(statement)}>{about}</button>)}
     </div>
   );

@@ -48,16 +48,16 @@ function SelectionForm({ of, choose }: { of: Selection; choose: (of: Selection) 
   const [date, setDate] = useState(of.date);
   return (
     <form className="panel delete-form" onSubmit={(e) => (e.preventDefault(), choose({ ...of, match, date }))}>
-      <label className="field wide"><span>Selector</span><input value={match} placeholder="all series" spellCheck={false} onChange={(e) => setMatch(e.target.value)} /></label>
-      <label className="field"><span>Day</span><input type="date" value={date} onChange={(e) => setDate(e.target.value)} /></label>
-      <button type="submit">Count</button>
+      <label className="field wide"><span>Selector</span><input value={match} placeholder="All series" spellCheck={false} onChange={(e) => setMatch(e.target.value)} /></label>
+      <label className="field"><span>Date</span><input type="date" value={date} onChange={(e) => setDate(e.target.value)} /></label>
+      <button type="submit">Apply</button>
     </form>
   );
 }
 
 function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (of: Selection) => void }) {
   const total = all.headStats.numSeries;
-  const title = of.match || of.date ? `${count(total, 'series', 'series')} selected` : undefined;
+  const title = of.match || of.date ? `${whole(total)} matching series` : undefined;
   return (
     <>
       {title ? <section className="panel"><h2>{title}</h2></section> : <Growth total={total} />}
@@ -65,7 +65,7 @@ function Counts({ of, all, choose }: { of: Selection; all: Statistics; choose: (
       <div className="columns-wide">
         <Table title="Labels with the most values" rows={all.labelValueCountByLabelName} name={(n) => n} onRow={(r) => choose({ ...of, label: r.name })} />
         {of.label && <Table title={`Values of ${of.label} with the most series`} rows={all.seriesCountByFocusLabelValue ?? []} total={total} name={(n) => n} />}
-        <Table title="Values with the most series" rows={all.seriesCountByLabelValuePair} total={total} name={(n) => n} />
+        <Table title="Label pairs with the most series" rows={all.seriesCountByLabelValuePair} total={total} name={(n) => n} />
         <Unread />
       </div>
     </>
@@ -77,18 +77,18 @@ function Growth({ total }: { total: number }) {
     const times = evaluation({ range: 86400 });
     const { data: found } = await queryRange('sum(herringbone_storage_known_series{job="herringbone"})', times, signal);
     const grid = gridOf(found.result, times);
-    return { ...grid, lines: grid.lines.map((l) => ({ ...l, name: 'series', short: undefined })) };
+    return { ...grid, lines: grid.lines.map((l) => ({ ...l, name: 'Active series', short: undefined })) };
   }, []);
   return (
     <section className="panel">
-      <h2>{count(total, 'series', 'series')} written lately</h2>
+      <h2>{whole(total)} active series</h2>
       {asked.data && asked.data.lines.length > 0 && <Graph grid={asked.data} height={160} />}
     </section>
   );
 }
 
 /** How many series with samples a metric has more than so long ago. */
-const spans = [['in an hour', '1h'], ['in a day', '1d']] as const;
+const spans = [['Change (1h)', '1h'], ['Change (1d)', '1d']] as const;
 
 type ByMetric = Map<string, number>;
 
@@ -105,7 +105,7 @@ function Metrics({ rows, total }: { rows: Counted[]; total: number }) {
   const growth = spans.map(([name], i): Column<Counted> => {
     const then = before[i];
     const grown = (r: Counted) => (now && then && then.size > 0 ? (now.get(r.name) ?? 0) - (then.get(r.name) ?? 0) : null);
-    return { name, number: true, key: grown, cell: (r) => signed(grown(r)), title: 'How many more series have samples than before; – if there were no samples then' };
+    return { name, number: true, key: grown, cell: (r) => signed(grown(r)), title: 'Change in the number of series with samples. A dash means that there is no earlier data to compare with.' };
   });
   return (
     <>
@@ -128,10 +128,10 @@ interface TableProps {
 
 function Table({ title, rows, total, name, more = [], onRow }: TableProps) {
   const columns: Column<Counted>[] = [
-    { name: 'name', key: (r) => r.name, cell: (r) => name(r.name) },
-    { name: total ? 'series' : 'values', number: true, key: (r) => r.value, cell: (r) => whole(r.value) },
+    { name: 'Name', key: (r) => r.name, cell: (r) => name(r.name) },
+    { name: total ? 'Series' : 'Values', number: true, key: (r) => r.value, cell: (r) => whole(r.value) },
   ];
-  if (total) columns.push({ name: 'share', number: true, key: (r) => r.value, cell: (r) => `${((100 * r.value) / total).toFixed(1)} %` });
+  if (total) columns.push({ name: '% of total', number: true, key: (r) => r.value, cell: (r) => `${((100 * r.value) / total).toFixed(1)}%` });
   return (
     <section className="panel">
       <h2>{title}</h2>
@@ -154,8 +154,8 @@ function Unread() {
   const { metrics, total } = asked.data;
   return (
     <section className="panel">
-      <h2>{count(total, 'metric')} that nobody has read for 30 days</h2>
-      {metrics.length === 0 ? <Empty>All have been read.</Empty> : <DataGrid label="Metrics that nobody reads" columns={[{ name: 'name', key: (m) => m.metric, cell: (m) => metricLink(m.metric) }]} rows={metrics} height={320} />}
+      <h2>{count(total, 'metric')} not queried in the last 30 days</h2>
+      {metrics.length === 0 ? <Empty>No unused metrics.</Empty> : <DataGrid label="Unused metrics" columns={[{ name: 'Name', key: (m) => m.metric, cell: (m) => metricLink(m.metric) }]} rows={metrics} height={320} />}
     </section>
   );
 }

@@ -15,12 +15,12 @@ export function Configuration() {
   return (
     <div className="columns-wide">
       <section className="panel">
-        <h2>Configuration in force</h2>
+        <h2>Active configuration</h2>
         <pre className="text" tabIndex={0}>{config.yaml}</pre>
       </section>
       <div className="stack">
-        <Pairs title="Flags" of={flags} />
-        <Pairs title="Build" of={build} />
+        <Pairs title="Command-line flags" of={flags} />
+        <Pairs title="Build information" of={build} />
       </div>
     </div>
   );

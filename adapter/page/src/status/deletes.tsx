@@ -27,26 +27,26 @@ export function Deletes() {
       {admin ? <DeleteForm onDone={() => setMade(made + 1)} /> : <p className="quiet">To delete series, start the node with <code>--web.enable-admin-api</code>.</p>}
       <section className="panel">
         <div className="toolbar">
-          <h2>Receipts</h2>
-          {admin && <ActionButton path="api/v1/admin/tsdb/clean_tombstones" name="Remove hidden rows from files now" />}
+          <h2>Delete requests</h2>
+          {admin && <ActionButton path="api/v1/admin/tsdb/clean_tombstones" name="Purge deleted data now" />}
         </div>
         {asked.error && <Failure error={asked.error} />}
-        {asked.data?.length === 0 && <Empty>Nothing was deleted.</Empty>}
-        {asked.data && asked.data.length > 0 && <DataGrid label="Receipts" columns={columns} rows={asked.data} />}
+        {asked.data?.length === 0 && <Empty>No delete requests.</Empty>}
+        {asked.data && asked.data.length > 0 && <DataGrid label="Delete requests" columns={columns} rows={asked.data} />}
       </section>
     </>
   );
 }
 
 const columns: Column<Receipt>[] = [
-  { name: 'when', key: (r) => r.created, cell: (r) => <Time at={r.created} /> },
-  { name: 'series', key: (r) => r.matchers, cell: (r) => <code title={r.matchers}>{r.matchers}</code> },
-  { name: 'from', cell: (r) => (r.start ? <Time at={r.start} /> : 'the beginning') },
-  { name: 'to', cell: (r) => (r.end ? <Time at={r.end} /> : 'the end') },
-  { name: 'state', key: (r) => r.state, cell: (r) => r.state },
-  { name: 'rows hidden', number: true, key: (r) => r.rows_hidden, cell: (r) => whole(r.rows_hidden) },
-  { name: 'rows removed', number: true, key: (r) => r.rows_purged, cell: (r) => whole(r.rows_purged) },
-  { name: 'files rewritten', number: true, key: (r) => r.files_rewritten, cell: (r) => whole(r.files_rewritten) },
+  { name: 'Created', key: (r) => r.created, cell: (r) => <Time at={r.created} /> },
+  { name: 'Selector', key: (r) => r.matchers, cell: (r) => <code title={r.matchers}>{r.matchers}</code> },
+  { name: 'Start time', cell: (r) => (r.start ? <Time at={r.start} /> : 'Unbounded') },
+  { name: 'End time', cell: (r) => (r.end ? <Time at={r.end} /> : 'Unbounded') },
+  { name: 'State', key: (r) => r.state, cell: (r) => (r.state === 'hidden' ? 'marked as deleted' : r.state) },
+  { name: 'Rows marked as deleted', number: true, key: (r) => r.rows_hidden, cell: (r) => whole(r.rows_hidden) },
+  { name: 'Rows purged', number: true, key: (r) => r.rows_purged, cell: (r) => whole(r.rows_purged) },
+  { name: 'Files rewritten', number: true, key: (r) => r.files_rewritten, cell: (r) => whole(r.files_rewritten) },
 ];
 
 /** Matched is what the form found before it may delete: for exactly this text. */
@@ -71,7 +71,7 @@ function DeleteForm({ onDone }: { onDone: () => void }) {
   const bounds = () => {
     const read = (text: string) => {
       const time = text === '' ? undefined : parseDateTime(text, zone);
-      if (text !== '' && time === undefined) throw new Error(`${text} is no time: write it as ${dateTime(Date.now() / 1000, zone)}`);
+      if (text !== '' && time === undefined) throw new Error(`Invalid time "${text}". Use the format ${dateTime(Date.now() / 1000, zone)}.`);
       return time === undefined ? undefined : String(time);
     };
     return { start: read(from), end: read(to) };
@@ -105,19 +105,19 @@ function DeleteForm({ onDone }: { onDone: () => void }) {
       <h2>Delete series</h2>
       <div className="delete-form">
         <label className="field wide"><span>Selector</span><input value={match} required placeholder='up{job="old"}' spellCheck={false} onChange={edit(setMatch)} /></label>
-        <label className="field"><span>From</span><input value={from} placeholder="the beginning" onChange={edit(setFrom)} /></label>
-        <label className="field"><span>To</span><input value={to} placeholder="the end" onChange={edit(setTo)} /></label>
+        <label className="field"><span>Start time</span><input value={from} placeholder="Unbounded" onChange={edit(setFrom)} /></label>
+        <label className="field"><span>End time</span><input value={to} placeholder="Unbounded" onChange={edit(setTo)} /></label>
         <button type="submit">Find series</button>
       </div>
       {error && <Failure error={error} />}
-      {receipt && <p className="quiet" role="status">Deleted. The receipt is {receipt}.</p>}
-      {matched && found === 0 && <Empty>No series match: there is nothing to delete.</Empty>}
+      {receipt && <p className="quiet" role="status">Series deleted. Delete request ID: {receipt}</p>}
+      {matched && found === 0 && <Empty>No matching series.</Empty>}
       {matched && found > 0 && (
         <div className="note warn">
-          <p>This hides {count(found, 'series', 'series')} from every query, for good:</p>
+          <p>This permanently deletes the samples of {count(found, 'series', 'series')} in the selected time range:</p>
           <ul>{matched.series.slice(0, mostShown).map((s, i) => <li key={i}><code>{seriesName(s)}</code></li>)}</ul>
           {found > mostShown && <p>and {whole(found - mostShown)} more</p>}
-          <label className="field"><span>To go on, type their number</span><input value={typed} inputMode="numeric" onChange={(e) => setTyped(e.target.value)} /></label>
+          <label className="field"><span>Type the number of series to confirm</span><input value={typed} inputMode="numeric" onChange={(e) => setTyped(e.target.value)} /></label>
           <button type="button" className="danger" disabled={typed !== String(found)} onClick={() => void remove()}>Delete {count(found, 'series', 'series')}</button>
         </div>
       )}

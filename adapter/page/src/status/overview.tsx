@@ -18,14 +18,14 @@ const refresh = 15_000;
 
 /** What a node tells of itself, by its own metrics. */
 const charts = [
-  ['Samples written', `sum(rate(herringbone_storage_samples_appended_total${own}[2m]))`, '/s'],
-  ['Queries answered', `sum(rate(herringbone_http_requests_total{job="herringbone", handler=~"query|query_range|sql"}[2m]))`, '/s'],
-  ['Time to write, 99th percentile', `histogram_quantile(0.99, sum by (le) (rate(herringbone_remote_write_request_duration_seconds_bucket${own}[5m])))`, 'seconds'],
-  ['Requests that failed', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"5.."}[2m])) or vector(0)`, '/s'],
-  ['Processor, of one core', `sum(rate(process_cpu_seconds_total${own}[2m]))`, 'ratio'],
+  ['Samples ingested', `sum(rate(herringbone_storage_samples_appended_total${own}[2m]))`, '/s'],
+  ['Queries', `sum(rate(herringbone_http_requests_total{job="herringbone", handler=~"query|query_range|sql"}[2m]))`, '/s'],
+  ['Write latency (p99)', `histogram_quantile(0.99, sum by (le) (rate(herringbone_remote_write_request_duration_seconds_bucket${own}[5m])))`, 'seconds'],
+  ['5xx errors', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"5.."}[2m])) or vector(0)`, '/s'],
+  ['CPU (% of one core)', `sum(rate(process_cpu_seconds_total${own}[2m]))`, 'ratio'],
   ['Memory', `sum(process_resident_memory_bytes${own})`, 'bytes'],
-  ['Series in memory', `sum(herringbone_storage_known_series${own})`, ''],
-  ['Files', `sum(herringbone_compactor_level_bytes${own})`, 'bytes'],
+  ['Active series', `sum(herringbone_storage_known_series${own})`, ''],
+  ['Storage size', `sum(herringbone_compactor_level_bytes${own})`, 'bytes'],
 ] as const;
 
 export function Overview() {
@@ -36,7 +36,7 @@ export function Overview() {
       <div className="cards">
         {charts.map(([title, expr, unit]) => <Chart key={title} title={title} expr={expr} unit={unit} />)}
       </div>
-      <p className="quiet">The last hour, from the metrics that the node writes into itself every 15 s.</p>
+      <p className="quiet">Graphs show the last hour of self-monitoring metrics, which the node records every 15 seconds.</p>
     </>
   );
 }
@@ -77,20 +77,20 @@ interface Member {
 const mostDifference = 1;
 
 const memberColumns: Column<Member>[] = [
-  { name: 'node', key: (n) => n.name, cell: (n) => (n.url ? <a href={n.url}>{n.name}</a> : n.name) },
-  { name: 'roles', cell: (n) => n.roles?.join(', ') },
-  { name: 'version', key: (n) => n.version, cell: (n) => n.version || '–' },
-  { name: 'last heartbeat', key: (n) => n.heartbeat, cell: (n) => <span className={n.up ? undefined : 'bad-text'}>{ago(Date.parse(n.heartbeat) / 1000)}{!n.up && ', down'}</span> },
+  { name: 'Node', key: (n) => n.name, cell: (n) => (n.url ? <a href={n.url}>{n.name}</a> : n.name) },
+  { name: 'Roles', cell: (n) => n.roles?.join(', ') },
+  { name: 'Version', key: (n) => n.version, cell: (n) => n.version || '–' },
+  { name: 'Last heartbeat', key: (n) => n.heartbeat, cell: (n) => <span className={n.up ? undefined : 'bad-text'}>{ago(Date.parse(n.heartbeat) / 1000)}{!n.up && ' (down)'}</span> },
 ];
 
 const replicaColumns: Column<Member>[] = [
-  { name: 'shard', key: (n) => n.shard ?? -1, cell: (n) => n.shard },
+  { name: 'Shard', key: (n) => n.shard ?? -1, cell: (n) => n.shard },
   {
-    name: 'keeps the same samples',
-    cell: (n) => n.replica !== undefined && (n.replica ? 'yes' : <span className="bad-text">no connection</span>),
+    name: 'Replica',
+    cell: (n) => n.replica !== undefined && (n.replica ? 'Connected' : <span className="bad-text">Unreachable</span>),
   },
   {
-    name: 'clock',
+    name: 'Clock skew',
     cell: (n) => {
       const ahead = n.clock_ahead_seconds ?? 0;
       return Math.abs(ahead) > mostDifference && <span className="bad-text">{short(Math.abs(ahead), 'seconds', 3)} {ahead > 0 ? 'ahead' : 'behind'}</span>;
@@ -105,7 +105,7 @@ function Nodes() {
   if (!asked.data?.length) return null;
   return (
     <section className="panel">
-      <h2>Nodes that share the catalog</h2>
+      <h2>Nodes</h2>
       <DataGrid label="Nodes" columns={asked.data.some((n) => n.shard !== undefined) ? [...memberColumns, ...replicaColumns] : memberColumns} rows={asked.data} />
     </section>
   );
@@ -127,8 +127,8 @@ function Node() {
   const started = Date.parse(runtime.startTime) / 1000;
   const facts = [
     ['Host', runtime.hostname],
-    ['Started', `${dateTime(started, zone)}, ${ago(started)}`],
-    ['Cores', String(runtime.GOMAXPROCS)],
+    ['Started', `${dateTime(started, zone)} (${ago(started)})`],
+    ['CPU cores', String(runtime.GOMAXPROCS)],
     ['Retention', runtime.storageRetention],
     ['Version', build.version],
   ];

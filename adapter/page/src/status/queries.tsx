@@ -24,7 +24,7 @@ interface Sum {
   memory_bytes: number;
 }
 
-const orders = [['seconds', 'Time in all'], ['longest', 'Longest'], ['count', 'Most often'], ['samples', 'Samples'], ['memory', 'Memory']] as const;
+const orders = [['seconds', 'Total time'], ['longest', 'Max time'], ['count', 'Count'], ['samples', 'Samples'], ['memory', 'Memory']] as const;
 type Order = (typeof orders)[number][0];
 
 export function Queries() {
@@ -36,18 +36,18 @@ export function Queries() {
   return (
     <>
       <section className="panel">
-        <h2>Running now</h2>
+        <h2>Running queries</h2>
         <RunningQueries />
       </section>
       {!missing && (
         <section className="panel">
           <div className="toolbar">
-            <h2>Of the last hour</h2>
-            <Choice label="Order" options={orders} value={by} onChange={setBy} />
+            <h2>Top queries (last hour)</h2>
+            <Choice label="Sort by" options={orders} value={by} onChange={setBy} />
           </div>
           {asked.error && <Failure error={asked.error} />}
-          {queries?.length === 0 && <Empty>No query has ended in the last hour.</Empty>}
-          {queries && queries.length > 0 && <DataGrid label="Queries of the last hour" columns={columns} rows={queries} onRow={open} />}
+          {queries?.length === 0 && <Empty>No queries finished in the last hour.</Empty>}
+          {queries && queries.length > 0 && <DataGrid label="Top queries" columns={columns} rows={queries} onRow={open} />}
         </section>
       )}
     </>
@@ -55,14 +55,14 @@ export function Queries() {
 }
 
 const columns: Column<Sum>[] = [
-  { name: 'query', cell: (q) => <code title={q.query}>{q.query}</code> },
-  { name: 'kind', key: (q) => q.kind, cell: (q) => (q.kind === 'sql' ? 'SQL' : q.range_seconds ? `PromQL over ${duration(q.range_seconds)}` : 'PromQL') },
-  { name: 'times', number: true, key: (q) => q.count, cell: (q) => whole(q.count) },
-  { name: 'failed', number: true, key: (q) => q.failed, cell: (q) => whole(q.failed) },
-  { name: 'in all', number: true, key: (q) => q.seconds, cell: (q) => short(q.seconds, 'seconds', 3) },
-  { name: 'longest', number: true, key: (q) => q.longest_seconds, cell: (q) => short(q.longest_seconds, 'seconds', 3) },
-  { name: 'samples or rows', number: true, key: (q) => q.samples || q.rows, cell: (q) => whole(q.samples || q.rows) },
-  { name: 'memory', number: true, key: (q) => q.memory_bytes, cell: (q) => short(q.memory_bytes, 'bytes', 3) },
+  { name: 'Query', cell: (q) => <code title={q.query}>{q.query}</code> },
+  { name: 'Type', key: (q) => q.kind, cell: (q) => (q.kind === 'sql' ? 'SQL' : q.range_seconds ? `PromQL (${duration(q.range_seconds)} range)` : 'PromQL') },
+  { name: 'Count', number: true, key: (q) => q.count, cell: (q) => whole(q.count) },
+  { name: 'Failed', number: true, key: (q) => q.failed, cell: (q) => whole(q.failed) },
+  { name: 'Total time', number: true, key: (q) => q.seconds, cell: (q) => short(q.seconds, 'seconds', 3) },
+  { name: 'Max time', number: true, key: (q) => q.longest_seconds, cell: (q) => short(q.longest_seconds, 'seconds', 3) },
+  { name: 'Samples or rows', number: true, key: (q) => q.samples || q.rows, cell: (q) => whole(q.samples || q.rows) },
+  { name: 'Memory', number: true, key: (q) => q.memory_bytes, cell: (q) => short(q.memory_bytes, 'bytes', 3) },
 ];
 
 /** open shows a query where it can be run again. */

@@ -66,7 +66,7 @@ function Usage({ changes, changed }: Changes) {
   const rows = asked.data?.map((t): Row => ({ ...t, used: used.data?.get(t.name) }));
   return (
     <section className="panel">
-      <h2>Tenants, and what they have used in 30 days</h2>
+      <h2>Tenants and usage (last 30 days)</h2>
       {asked.data && <TenantForm tenants={asked.data} changed={changed} />}
       {asked.error && <Failure error={asked.error} />}
       {used.error && <Failure error={used.error} />}
@@ -127,19 +127,19 @@ function TenantForm({ tenants, changed }: { tenants: Tenant[]; changed: () => vo
     const settings = parseSettings(edited.text);
     if (edited.from) await send(path, {}, { method: 'PATCH', json: { settings: mergePatch(edited.from.settings, settings) } });
     else await send('api/v1/admin/tenants', {}, { method: 'POST', json: { name: name.trim(), settings } });
-    return `Tenant ${name} is saved. Nodes apply its settings within ten seconds.`;
+    return `Tenant ${name} saved. The settings take effect on all nodes within 10 seconds.`;
   });
   const remove = () => {
-    if (!confirm(`Delete the tenant ${name} with all its samples and tokens? This cannot be undone.`)) return;
+    if (!confirm(`Delete tenant ${name} and all of its samples and tokens? This cannot be undone.`)) return;
     void attempt(async () => {
       const { receipt } = await data<Tenant>(path, {}, { method: 'DELETE' });
-      return `Tenant ${name} is deleted.${receipt ? ` Receipt: ${receipt}` : ''}`;
+      return `Tenant ${name} deleted.${receipt ? ` Delete request ID: ${receipt}` : ''}`;
     });
   };
   return (
     <>
-      <form className="delete-form" aria-label="Create or change a tenant" onSubmit={(e) => (e.preventDefault(), void save())}>
-        <label className="field"><span>Tenant</span><input value={name} required list="tenants" placeholder="new or existing" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
+      <form className="delete-form" aria-label="Create or edit a tenant" onSubmit={(e) => (e.preventDefault(), void save())}>
+        <label className="field"><span>Tenant</span><input value={name} required list="tenants" placeholder="New or existing" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
         <datalist id="tenants">{tenants.map((t) => <option key={t.name} value={t.name} />)}</datalist>
         <label className="field wide"><span>Settings</span><input value={edited.text} placeholder={example} spellCheck={false} onChange={(e) => setDraft({ ...edited, text: e.target.value })} /></label>
         <button type="submit" disabled={busy}>{known ? 'Save' : 'Create'}</button>
@@ -155,15 +155,15 @@ const figure = (name: string, of: (u: Used) => number, cell: (n: number) => stri
 });
 
 const columns: Column<Row>[] = [
-  { name: 'tenant', key: (t) => t.name, cell: (t) => t.name },
-  figure('samples', (u) => u.samples, whole),
-  figure('series', (u) => u.active_series, whole, 'With samples on the last day'),
-  figure('files', (u) => u.stored_bytes, (n) => short(n, 'bytes'), 'Their size now'),
-  figure('queries', (u) => u.queries, whole),
-  figure('CPU of queries', (u) => u.cpu_seconds, (n) => short(n, 'seconds')),
-  { name: 'tokens', number: true, key: (t) => t.tokens, cell: (t) => whole(t.tokens) },
-  { name: 'created', key: (t) => t.created ?? 0, cell: (t) => (t.created ? <Time at={new Date(t.created * 1000).toISOString()} /> : '–') },
-  { name: 'settings', cell: (t) => <code>{JSON.stringify(t.settings)}</code> },
+  { name: 'Tenant', key: (t) => t.name, cell: (t) => t.name },
+  figure('Samples', (u) => u.samples, whole),
+  figure('Active series', (u) => u.active_series, whole, 'Series with samples on the most recent day'),
+  figure('Storage size', (u) => u.stored_bytes, (n) => short(n, 'bytes'), 'Current size of all files'),
+  figure('Queries', (u) => u.queries, whole),
+  figure('Query CPU time', (u) => u.cpu_seconds, (n) => short(n, 'seconds')),
+  { name: 'Tokens', number: true, key: (t) => t.tokens, cell: (t) => whole(t.tokens) },
+  { name: 'Created', key: (t) => t.created ?? 0, cell: (t) => (t.created ? <Time at={new Date(t.created * 1000).toISOString()} /> : '–') },
+  { name: 'Settings', cell: (t) => <code>{JSON.stringify(t.settings)}</code> },
 ];
 
 interface Token {
@@ -192,13 +192,13 @@ function Tokens({ changes, changed }: Changes) {
     }
   };
   const revoke = (t: Token) => {
-    if (confirm(`Revoke the token ${t.name}? Whoever uses it is refused from then on.`)) void attempt(() => send(`api/v1/admin/tokens/${encodeURIComponent(t.id)}`, {}, { method: 'DELETE' }));
+    if (confirm(`Revoke token ${t.name}? Clients that use it will lose access.`)) void attempt(() => send(`api/v1/admin/tokens/${encodeURIComponent(t.id)}`, {}, { method: 'DELETE' }));
   };
   const all: Column<Token>[] = [
-    { name: 'token', key: (t) => t.name, cell: (t) => t.name },
-    { name: 'for', key: (t) => (t.tenants ?? []).join(), cell: (t) => (t.operator ? 'operators' : t.tenants?.join(', ')) },
-    { name: 'rights', cell: (t) => t.rights.join(', ') },
-    { name: 'expires', key: (t) => t.expires ?? Infinity, cell: (t) => (t.expires ? <Time at={new Date(t.expires * 1000).toISOString()} /> : 'never') },
+    { name: 'Name', key: (t) => t.name, cell: (t) => t.name },
+    { name: 'Tenants', key: (t) => (t.tenants ?? []).join(), cell: (t) => (t.operator ? 'All (operator token)' : t.tenants?.join(', ')) },
+    { name: 'Permissions', cell: (t) => t.rights.join(', ') },
+    { name: 'Expires', key: (t) => t.expires ?? Infinity, cell: (t) => (t.expires ? <Time at={new Date(t.expires * 1000).toISOString()} /> : 'Never') },
     { name: '', cell: (t) => <button type="button" onClick={() => revoke(t)}>Revoke</button> },
   ];
   return (
@@ -206,7 +206,7 @@ function Tokens({ changes, changed }: Changes) {
       <h2>Tokens</h2>
       <TokenForm attempt={attempt} />
       {(error ?? asked.error) && <Failure error={(error ?? asked.error)!} />}
-      {asked.data?.length === 0 && <Empty>There are none.</Empty>}
+      {asked.data?.length === 0 && <Empty>No tokens.</Empty>}
       {asked.data && asked.data.length > 0 && <DataGrid label="Tokens" columns={all} rows={asked.data} height={320} />}
     </section>
   );
@@ -227,9 +227,9 @@ function TokenForm({ attempt }: { attempt: (act: () => Promise<unknown>) => Prom
     <form className="delete-form" onSubmit={(e) => (e.preventDefault(), void make())}>
       <label className="field"><span>Name</span><input value={name} required placeholder="grafana" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
       <label className="field"><span>Tenant</span><input value={tenant} required spellCheck={false} onChange={(e) => setTenant(e.target.value)} /></label>
-      <Choice label="Right" options={rights} value={right} onChange={setRight} />
-      <button type="submit">Make a token</button>
-      {made?.token && <p className="note" role="status">{made.name}: <code>{made.token}</code> It is shown only now.</p>}
+      <Choice label="Permission" options={rights} value={right} onChange={setRight} />
+      <button type="submit">Create token</button>
+      {made?.token && <p className="note" role="status">Token {made.name} created. Copy it now, because it will not be shown again: <code>{made.token}</code></p>}
     </form>
   );
 }

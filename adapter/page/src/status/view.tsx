@@ -18,7 +18,7 @@ const sections = {
   compaction: ['Compaction', () => <Compaction />],
   deletes: ['Deletes', () => <Deletes />],
   tenants: ['Tenants', () => <Tenants />],
-  senders: ['Senders', () => <Senders />],
+  senders: ['Clients', () => <Senders />],
   configuration: ['Configuration', () => <Configuration />],
 } as const satisfies Record<string, readonly [string, () => ReactNode]>;
 
