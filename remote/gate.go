@@ -60,8 +60,10 @@ func (l *lease) enter(ctx context.Context) error {
 	return nil
 }
 
-// reserve takes n more bytes, up to the gate's total: a request that needs more than that runs alone. Errors are as for
-// enter, so reserving also stops a request whose client has disconnected.
+// reserve takes n more bytes. Errors are as for enter, so reserving also stops a request whose client has disconnected.
+//
+// A request only waits for the first three quarters of the gate, the most that work.Fair gives one of several tenants.
+// Beyond that it takes what is free and continues: no second request of that size can run at the same time.
 func (l *lease) reserve(ctx context.Context, n int64) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -70,12 +72,18 @@ func (l *lease) reserve(ctx context.Context, n int64) error {
 		if l.bytes+n > largeRequest && l.gate.full() {
 			return series.Errorf(series.ErrOverload, "the node is close to runtime.memory_limit and temporarily rejects large requests")
 		}
-		n := min(n, l.gate.maxBytes-l.bytes)
-		if err := l.gate.acquire(ctx, l.gate.memory, l.tenant, n); err != nil {
-			return fmt.Errorf("write requests in progress use too much memory (remote_write.max_bytes_in_flight is %d bytes): %w", l.gate.maxBytes, err)
+		most := l.gate.maxBytes
+		got := max(0, min(n, most/4*3-l.bytes))
+		if got > 0 {
+			if err := l.gate.acquire(ctx, l.gate.memory, l.tenant, got); err != nil {
+				return fmt.Errorf("write requests in progress use too much memory (remote_write.max_bytes_in_flight is %d bytes): %w", most, err)
+			}
 		}
-		l.bytes += n
-		l.gate.metrics.inFlightBytes.Add(float64(n))
+		if rest := min(n, most-l.bytes) - got; rest > 0 && l.gate.memory.TryTake(l.tenant, rest) {
+			got += rest
+		}
+		l.bytes += got
+		l.gate.metrics.inFlightBytes.Add(float64(got))
 		return nil
 	})
 }

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -95,6 +96,30 @@ func newHATracker(elect ElectFunc, log *slog.Logger) *haTracker {
 // haSource is the cluster and replica of a series.
 type haSource struct{ cluster, replica string }
 
+// haLabels are a cluster label and a replica label as they are encoded in a key. Comparing them is much faster than
+// decoding the labels of every series.
+type haLabels struct{ cluster, replica []byte }
+
+// findIn reports whether a key has both labels, and where the replica label is.
+func (l *haLabels) findIn(key []byte) (from, to int, found bool) {
+	hasCluster := false
+	for i := 0; l.replica != nil && i < len(key); {
+		_, next := lengthPrefixed(key, i+1)
+		switch {
+		case next == 0:
+			return 0, 0, false
+		case bytes.Equal(key[i:next], l.replica):
+			from, to = i, next
+		case bytes.Equal(key[i:next], l.cluster):
+			hasCluster = true
+		}
+		if i = next; hasCluster && to > 0 {
+			return from, to, true
+		}
+	}
+	return 0, 0, false
+}
+
 // haDecision applies to all series of a write with the same source.
 type haDecision struct {
 	fate   fate
@@ -115,21 +140,27 @@ func (t *haTracker) deduplicate(ctx context.Context, w *pendingWrite) error {
 	}
 	var (
 		decisions = map[haSource]haDecision{}
-		source    haSource // Of the previous series, which is nearly always the same.
+		previous  haLabels // Nearly always those of the next series too.
 		decision  haDecision
 		failed    error
 	)
 	err := w.filter(func(e *series.Entry) fate {
-		replica, from, to := series.FindLabel(e.Key, o.ReplicaLabel)
-		if len(replica) == 0 || failed != nil {
+		if failed != nil {
 			return kept
 		}
-		cluster, _, _ := series.FindLabel(e.Key, o.ClusterLabel)
-		if len(cluster) == 0 {
-			return kept
-		}
-		if string(cluster) != source.cluster || string(replica) != source.replica {
-			source = haSource{string(cluster), string(replica)}
+		from, to, same := previous.findIn(e.Key)
+		if !same {
+			replica, replicaFrom, replicaTo := series.FindLabel(e.Key, o.ReplicaLabel)
+			if len(replica) == 0 {
+				return kept
+			}
+			cluster, clusterFrom, clusterTo := series.FindLabel(e.Key, o.ClusterLabel)
+			if len(cluster) == 0 {
+				return kept
+			}
+			from, to = replicaFrom, replicaTo
+			previous = haLabels{cluster: e.Key[clusterFrom:clusterTo], replica: e.Key[from:to]}
+			source := haSource{string(cluster), string(replica)}
 			var known bool
 			if decision, known = decisions[source]; !known {
 				decision, failed = t.decide(ctx, w, source), ctx.Err()

@@ -55,14 +55,12 @@ func importProtocol(name, path string, newFormat func(importParams) (lineFormat,
 		if err != nil {
 			return err
 		}
-		held := &lease{gate: h.gate, tenant: l.tenant} // For memory that outlives a piece.
-		defer held.release()
-		plain, done, err := h.plainText(r, req, held)
+		plain, done, err := h.plainText(r, req, l)
 		if err != nil {
 			return err
 		}
 		defer done()
-		s := &stream{h: h, req: req, lease: l, format: format, line: 1}
+		s := &stream{h: h, req: req, lease: l, format: format, line: 1, bodyBytes: l.bytes}
 		if err = s.read(r.Context(), plain); err != nil && s.line > 1 {
 			err = fmt.Errorf("lines 1 to %d were processed: %w", s.line-1, err)
 		}
@@ -78,6 +76,8 @@ type stream struct {
 	lease  *lease
 	format lineFormat
 	line   int // The first line that is not stored yet.
+
+	bodyBytes int64 // Reserved for the whole request: a snappy body is decompressed at once.
 }
 
 func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
@@ -101,7 +101,7 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 			rest = bytes.Clone(piece[n:])
 		}
 		if s.req.decoded = piece[:n]; n == 0 {
-			s.lease.release()
+			s.releasePiece()
 			continue
 		}
 		if err := s.process(ctx, last); err != nil {
@@ -122,11 +122,16 @@ func (s *stream) process(ctx context.Context, last bool) error {
 	_ = connection.SetReadDeadline(time.Time{})
 	defer func() { _ = connection.SetReadDeadline(time.Now().Add(resumeTimeout)) }()
 	err := s.storePiece(ctx, last)
-	s.lease.release()
+	s.releasePiece()
 	if err != nil || last {
 		return err
 	}
 	return patiently(ctx, true, s.mayWrite)
+}
+
+func (s *stream) releasePiece() {
+	s.lease.leave()
+	s.lease.shrink(s.bodyBytes)
 }
 
 func (s *stream) mayWrite() error { return s.h.opts.Pipeline.MayWrite(s.lease.tenant, s.req.origin) }
@@ -172,20 +177,20 @@ func (s *stream) storePiece(ctx context.Context, last bool) error {
 }
 
 // plainText returns the body as UTF-8, without compression or byte order mark. Files have both without saying so.
-func (h *handler) plainText(r *http.Request, req *request, held *lease) (*bufio.Reader, func(), error) {
+func (h *handler) plainText(r *http.Request, req *request, l *lease) (*bufio.Reader, func(), error) {
 	coding := strings.ToLower(strings.TrimSpace(r.Header.Get("Content-Encoding")))
 	body := bufio.NewReaderSize(&counted{r.Body, h.metrics.bodyBytes}, 64<<10)
 	if coding == snappyCoding { // Its blocks are not streams.
-		if err := h.receive(req.response, r, req, held); err != nil {
+		if err := h.receive(req.response, r, req, l); err != nil {
 			return nil, nil, err
 		}
-		if err := h.inflate(r.Context(), coding, req, held); err != nil {
+		if err := h.inflate(r.Context(), coding, req, l); err != nil {
 			return nil, nil, err
 		}
 		text := req.decoded
 		req.body, req.decoded = nil, nil
-		held.shrink(min(held.bytes, int64(len(text))))
-		held.leave()
+		l.shrink(min(l.bytes, int64(len(text))))
+		l.leave()
 		return plainReader(bytes.NewReader(text)), func() {}, nil
 	}
 	begin, err := body.Peek(4)
@@ -202,7 +207,7 @@ func (h *handler) plainText(r *http.Request, req *request, held *lease) (*bufio.
 			return plainReader(body), func() {}, nil
 		}
 	}
-	plain, done, err := h.decompressUpload(r.Context(), held.tenant, coding, body)
+	plain, done, err := h.decompressUpload(r.Context(), l.tenant, coding, body)
 	if err != nil {
 		return nil, nil, err
 	}

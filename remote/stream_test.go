@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -71,6 +72,22 @@ func TestDenseImports(t *testing.T) {
 			t.Errorf("%s: status %d, %d of %d samples: %s", name, w.Code, store.samples, tt.samples, w.Body)
 		}
 		expectIdle(t, h)
+	}
+}
+
+// A valid request that needs more memory than one of several tenants can reserve is accepted, but only one at a time.
+func TestLargeRequestAmongTenants(t *testing.T) {
+	o := testOptions(&tally{})
+	o.MaxWait = 0
+	h := testHandler(t, o)
+	small, large, second := &lease{gate: h.gate, tenant: "a"}, &lease{gate: h.gate, tenant: "b"}, &lease{gate: h.gate, tenant: "c"}
+	for range 20 {
+		if err := errors.Join(small.reserve(t.Context(), 1000), large.reserve(t.Context(), o.MaxInFlightBytes/10)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := second.reserve(t.Context(), o.MaxInFlightBytes); !errors.Is(err, series.ErrOverload) {
+		t.Errorf("a second large request: %v", err)
 	}
 }
 
