@@ -104,7 +104,7 @@ define install_files
 endef
 
 # What users install, in dist: for each architecture an archive, a .deb, an .rpm, an image and a list of
-# what is in them. docs/install.md says how they are used. Tests have it made of the programs that they
+# what is in them. docs/getting-started/installation.md explains how to use them. Tests have it made of the programs that they
 # have built, which are in the folder PROGRAMS.
 ARCHITECTURES ?= amd64 arm64
 DIST          ?= dist
@@ -143,12 +143,9 @@ static:
 compiler-%:
 	@[ $* = $(NATIVE) ] || .ci/require $(CROSS_$*)-g++=g++-$(CROSS_$*)
 
-# The page and the file of defaults that are made from the code.
-docs: build
-	./bin/herringbone config --docs > docs/configuration.md.new
-	mv docs/configuration.md.new docs/configuration.md
-	./bin/herringbone config --comments > deploy/adapter.yml.new
-	mv deploy/adapter.yml.new deploy/adapter.yml
+# Regenerates the reference pages and deploy/adapter.yml from the code.
+docs:
+	UPDATE_DOCS=1 $(GOTEST) -count=1 -run 'Reference|TestAnnotatedDefaults' ./adapter ./adapter/config ./adapter/node
 
 # The manifests for kubectl, which the chart makes. Their configuration is in files of its own.
 MANIFESTS ?= deploy/kubernetes
