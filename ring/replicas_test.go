@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -406,4 +407,27 @@ func TestLeave(t *testing.T) {
 	if rows := a.rows(); rows < 2 { // A write that met the end of a generation is in two.
 		t.Errorf("%d rows in files", rows)
 	}
+}
+
+// Metadata is acknowledged like samples: only when a quorum has it.
+func TestMetadataNeedsQuorum(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.connected()
+	a := c.nodes[0]
+	put := func(within time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), within)
+		defer cancel()
+		_, err := a.router.Append(ctx, series.DefaultTenant, &series.Batch{Metadata: []series.Metadata{{Metric: "m", Help: "Help."}}})
+		return err
+	}
+	c.network.silence(0, true) // The node still considers itself connected.
+	for attempt := range 2 {
+		if put(100*time.Millisecond) == nil {
+			t.Errorf("attempt %d was acknowledged without a quorum", attempt)
+		}
+	}
+	c.network.silence(0, false)
+	c.network.isolate(0, true) // Drops the connections that hold delayed messages.
+	c.network.isolate(0, false)
+	a.until("accepting metadata", func() error { return put(10 * time.Second) })
 }

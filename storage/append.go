@@ -128,6 +128,9 @@ func (in *Ingester) write(ctx context.Context, t series.Tenant, b *series.Batch,
 		return series.Written{}, logged{}, err
 	}
 	defer g.writers.Done()
+	if err := in.opts.Peers.Admit(ctx, g.seq); err != nil {
+		return series.Written{}, logged{}, err
+	}
 	w := in.appenders.Get().(*appender)
 	defer in.appenders.Put(w)
 	w.reset(g, t, in.oldest(), in.now().Unix())
@@ -143,34 +146,6 @@ func (in *Ingester) write(ctx context.Context, t series.Tenant, b *series.Batch,
 	in.written.Add(t, &w.times) // Now that it is seen, answers without it are old.
 	in.grown(g)
 	return w.written, logged{generation: g.seq, number: w.number, next: w.next, unknown: w.unknown}, nil
-}
-
-// putMetadata makes metadata durable in the log. Whether the catalog answers must not matter to
-// the samples; Run tells it soon.
-func (in *Ingester) putMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) error {
-	now := in.now()
-	news := in.catalog.NewMetadata(t, list, now)
-	if len(news) == 0 {
-		return nil
-	}
-	g, err := in.begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer g.writers.Done() // Only then the segment can be flushed, and with it what waits.
-	w := head.NewRecordWriter()
-	w.Begin(t)
-	w.Metadata(now.UnixMilli(), news)
-	pos, _, err := g.log(w, 0)
-	if err == nil {
-		err = g.segment.Sync(pos)
-	}
-	if err != nil {
-		return series.Classify(err)
-	}
-	in.catalog.RememberMetadata(t, news, now.UnixMilli())
-	in.wake()
-	return nil
 }
 
 // oldest is the time before which samples are rejected.

@@ -24,6 +24,9 @@ type Peers interface {
 	Origin() uint64
 	// Ready is an error while writes cannot be acknowledged.
 	Ready() error
+	// Admit is called before each attempt to log a batch in a generation. It returns an error if the
+	// caller has given up on the batch, which could then overwrite later writes.
+	Admit(ctx context.Context, generation uint64) error
 	// Send gives the others a frame of this node's log, in the order of numbers. It returns
 	// at once and keeps no frame.
 	Send(generation, number uint64, frame []byte)
@@ -50,6 +53,9 @@ func (Nobody) Origin() uint64 { return 1 }
 
 // Ready implements Peers.
 func (Nobody) Ready() error { return nil }
+
+// Admit implements Peers.
+func (Nobody) Admit(context.Context, uint64) error { return nil }
 
 // Send implements Peers.
 func (Nobody) Send(uint64, uint64, []byte) {}

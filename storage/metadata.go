@@ -1,0 +1,56 @@
+package storage
+
+import (
+	"context"
+
+	"herringbone/storage/head"
+	"herringbone/storage/series"
+)
+
+// putMetadata makes metadata durable in the WAL, on a quorum of replicas in a cluster. It does not
+// wait for the catalog, so that samples are accepted during a catalog outage; Run stores it there soon.
+func (in *Ingester) putMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) error {
+	for range maxWrites {
+		if err := in.opts.Peers.Ready(); err != nil {
+			return err
+		}
+		if stored, err := in.logMetadata(ctx, t, list); stored || err != nil {
+			return err
+		}
+	}
+	return series.Errorf(series.ErrOverload, "the replicas keep starting new WAL segments; retry the request")
+}
+
+// logMetadata makes one attempt. It returns false if the other replicas have moved to a later generation.
+func (in *Ingester) logMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) (stored bool, err error) {
+	now := in.now()
+	changed := in.catalog.NewMetadata(t, list, now)
+	if len(changed) == 0 {
+		return true, nil
+	}
+	g, err := in.begin(ctx)
+	if err != nil {
+		return false, err
+	}
+	defer g.writers.Done() // The segment must not be flushed before the catalog has queued the metadata.
+	w := head.NewRecordWriter()
+	w.Begin(t)
+	w.Metadata(now.UnixMilli(), changed)
+	pos, number, err := g.log(w, 0)
+	if err == nil {
+		err = g.segment.Sync(pos)
+	}
+	if err != nil {
+		return false, series.Classify(err)
+	}
+	placed, err := in.opts.Peers.Wait(ctx, g.seq, number)
+	if err != nil {
+		return false, err
+	}
+	if placed.Generation > g.seq {
+		return false, in.Follow(placed.Generation)
+	}
+	in.catalog.RememberMetadata(t, changed, now.UnixMilli())
+	in.wake()
+	return true, nil
+}
