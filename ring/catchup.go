@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"herringbone/storage/series"
@@ -49,40 +50,57 @@ func (r *Ring) catchUp() error {
 	if err != nil {
 		return fmt.Errorf("read the WAL positions of other replicas: %w", err)
 	}
-	for came := time.Now(); ; {
-		arrived := own.Arrived()
-		late := missing(own, answers)
-		if len(late) == 0 {
-			return nil
-		}
-		select {
-		case <-arrived:
-			came = time.Now()
-			continue
-		case <-time.After(repairAfter):
-		case <-ctx.Done():
-			return series.Errorf(series.ErrNotReady, "timed out waiting for samples from replica %s", late[0].from.Name)
+	for progressed := time.Now(); ; {
+		late, err := awaitStreams(ctx, own, answers, &progressed)
+		if err != nil || len(late) == 0 {
+			return err
 		}
 		r.metrics.repairs.Inc()
-		// Who told of them may be lost since. What others have now is as good.
+		// The replica that reported the frames may be lost by now. What the others have now is as good.
 		if again, err := r.ask(ctx, r.askPositions); err == nil {
 			answers = again
 		}
+		before := missing(own, answers)
 		repairing, stop := context.WithTimeout(ctx, standstill)
-		err := r.repair(repairing, own, answers)
+		err = r.repair(repairing, own, answers)
 		stop()
-		select {
-		case <-arrived:
-			came = time.Now()
-		default:
-			if time.Since(came) > standstill {
-				return series.Errorf(series.ErrNotReady, "cannot fetch missing samples from replica %s: %w", late[0].from.Name, cmp.Or(err, errNoProgress))
-			}
+		if len(before) == 0 || !samePositions(before, missing(own, answers)) {
+			progressed = time.Now()
+		} else if time.Since(progressed) > standstill {
+			return series.Errorf(series.ErrNotReady, "cannot fetch missing samples from replica %s: %w", before[0].from.Name, cmp.Or(err, errNoProgress))
 		}
 		if err != nil && ctx.Err() == nil {
 			r.log.Warn("failed to fetch WAL records from other replicas", "err", err)
 		}
 	}
+}
+
+// awaitStreams waits for the frames in answers for as long as they keep arriving, and returns what is still
+// missing. It sets progressed whenever some arrive. Other frames do not count: under steady writes there
+// are always some.
+func awaitStreams(ctx context.Context, own localStore, answers []report, progressed *time.Time) ([]report, error) {
+	arrived, late := own.Arrived(), missing(own, answers)
+	stalled := time.NewTimer(repairAfter)
+	defer stalled.Stop()
+	for len(late) > 0 {
+		select {
+		case <-arrived:
+		case <-stalled.C:
+			return late, nil
+		case <-ctx.Done():
+			return nil, series.Errorf(series.ErrNotReady, "timed out waiting for samples from replica %s", late[0].from.Name)
+		}
+		arrived = own.Arrived()
+		if now := missing(own, answers); !samePositions(now, late) {
+			late, *progressed = now, time.Now()
+			stalled.Reset(repairAfter)
+		}
+	}
+	return nil, nil
+}
+
+func samePositions(a, b []report) bool {
+	return slices.EqualFunc(a, b, func(a, b report) bool { return slices.Equal(a.positions, b.positions) })
 }
 
 // missing returns of the answers what this node lacks, each position as far as it is.
@@ -160,13 +178,7 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 	if err != nil {
 		return err
 	}
-	var answers []report
-	if others := len(r.members.Load().others); r.tooManyNew() { // Nobody has more than all of them together.
-		r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
-		answers, err = r.askFor(ctx, others, r.askSeal("sealall", generation))
-	} else {
-		answers, err = r.ask(ctx, r.askSeal("seal", generation))
-	}
+	answers, err := r.seal(ctx, generation)
 	if err != nil {
 		return fmt.Errorf("seal WAL segment %d on other replicas: %w", generation, err)
 	}
@@ -197,14 +209,37 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 	return nil
 }
 
+// seal ends a generation on a quorum and returns what the other replicas in it have. If too many replicas
+// are new for a quorum, it does so on all that are left.
+func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
+	others := r.members.Load().others
+	if !r.tooManyNew(others) {
+		return r.ask(ctx, r.askSeal("seal", generation))
+	}
+	answers, err := r.askFor(ctx, len(others), r.askSeal("sealall", generation))
+	if err != nil {
+		return nil, err
+	}
+	present := make([]Node, len(answers))
+	for i, a := range answers {
+		present[i] = a.from
+	}
+	if err := markVacantPlaces(ctx, r.opts.Catalog, r.self, present); err != nil {
+		r.lookSoon()
+		return nil, err
+	}
+	r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
+	return answers, nil
+}
+
 // tooManyNew reports whether the nodes that are not new are too few to be sure of anything, and are a
 // quorum only with those that are.
-func (r *Ring) tooManyNew() bool {
+func (r *Ring) tooManyNew(others []Node) bool {
 	all, counting := 1, 0
 	if !r.fresh.Load() {
 		counting++
 	}
-	for _, m := range r.members.Load().others {
+	for _, m := range others {
 		all++
 		if !m.New {
 			counting++

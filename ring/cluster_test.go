@@ -179,7 +179,7 @@ func (n *node) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var loops sync.WaitGroup
 	loops.Go(func() { server.Serve(n.network.listen(n.address)) })
-	running := []func(context.Context) error{r.keepLinks, r.router.run, r.earlier.run}
+	running := []func(context.Context) error{r.keepLinks, r.router.run, r.earlier.run, r.keepCheckpoint}
 	if !n.alone {
 		running = append(running, n.store.Run)
 	}

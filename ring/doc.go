@@ -32,8 +32,9 @@
 // # Nodes with other series
 //
 // A router gives each series to its shard (router.go), and the number of shards can change (shardmap.go). Who
-// has not the series of a query asks one of the nodes that have them (shard.go). What a node finds in its log
-// of a place that others have now, it hands over (earlier.go).
+// has not the series of a query asks one of the nodes that have them (shard.go). Batches for another shard are
+// fenced, so that a late copy cannot undo later writes (forward.go). A node that returns after the cluster has
+// continued without it recovers the missing samples from its old WAL (earlier.go, checkpoint.go).
 //
 // wire.go has what nodes say to each other.
 package ring

@@ -88,57 +88,88 @@ func (e *earlier) handOverAll(ctx context.Context) error {
 		if !entry.Dir || !strings.Contains(entry.Name, earlierSuffix) {
 			continue
 		}
-		log := filepath.Join(e.dir, entry.Name)
-		segments, err := wal.List(e.files, log)
-		if err != nil {
+		if err := e.recoverWAL(ctx, filepath.Join(e.dir, entry.Name)); err != nil {
 			return err
 		}
-		for _, segment := range slices.Backward(segments) { // Of two samples at one time the later one is there first.
-			n, err := e.handOver(ctx, log, segment)
-			if err != nil {
-				return fmt.Errorf("%s, segment %d: %w", log, segment, err)
-			}
-			e.log.Info("recovered samples from an old WAL", "dir", log, "segment", segment, "samples", n)
-			if err := wal.Remove(e.files, log, segment); err != nil {
-				return err
-			}
-		}
-		_ = e.files.Remove(log) // It stays if damaged records were kept in it.
 	}
 	return nil
 }
 
-// handOver writes the samples of a segment that are missing, and returns how many there were.
-func (e *earlier) handOver(ctx context.Context, log string, segment uint64) (written int, err error) {
+// recoverWAL removes each segment of a WAL once the cluster has its samples.
+func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
+	segments, err := wal.List(e.files, dir)
+	if err != nil {
+		return err
+	}
+	known, err := readCheckpoint(dir)
+	if err != nil {
+		return err
+	}
+	for _, segment := range slices.Backward(segments) { // Of two samples at one time the later one is there first.
+		if segment > known.FlushedSegment {
+			n, err := e.handOver(ctx, dir, segment, known.CatalogVersion)
+			if err != nil {
+				return fmt.Errorf("%s, segment %d: %w", dir, segment, err)
+			}
+			e.log.Info("recovered samples from an old WAL", "dir", dir, "segment", segment, "samples", n)
+		}
+		if err := wal.Remove(e.files, dir, segment); err != nil {
+			return err
+		}
+	}
+	_ = e.files.Remove(filepath.Join(dir, checkpointName)) // There may be none.
+	_ = e.files.Remove(dir)                                // It stays if corrupt records were kept in it.
+	return nil
+}
+
+// handOver writes the samples of a segment that the cluster is missing, and returns how many there were.
+// Deletes up to the catalog version since are older than these samples.
+func (e *earlier) handOver(ctx context.Context, dir string, segment uint64, since int64) (written int, err error) {
 	g := head.NewGeneration(head.NewRegistry(e.limits))
 	defer func() { g.Retire(time.Now()) }()
 	r := head.NewRecordReader(g, time.Now().Unix())
-	for _, read := range []func([]byte) error{r.Definitions, r.Samples} {
-		if _, err := wal.Verify(e.files, log, segment, true, read); err != nil {
-			return 0, err
-		}
+	report, err := wal.Replay(e.files, dir, segment, true, r.Definitions)
+	if err != nil {
+		return 0, err
+	}
+	for _, d := range report.Damaged {
+		e.log.Error("skipped a corrupt record in an old WAL", "segment", d.Segment, "offset", d.Offset, "kept_in", d.Aside)
+	}
+	if _, err := wal.Verify(e.files, dir, segment, true, r.Samples); err != nil {
+		return 0, err
 	}
 	for _, m := range g.Tenants() {
-		deleted, err := e.catalog.Receipts(ctx, m.ID, math.MaxInt32)
-		if err != nil {
-			return written, err
-		}
 		names := map[string][]*head.Chunks{}
 		for _, s := range m.All() {
 			name := s.Labels().Get(labels.MetricName)
 			names[name] = append(names[name], s)
 		}
 		for name, list := range names {
-			missing, err := e.missing(ctx, m.ID, name, list, deleted)
+			missing, err := e.missing(ctx, m.ID, name, list, since)
 			if err != nil {
 				return written, err
 			}
-			for part := range missing.Parts(partSamples) {
-				w, err := e.sink.Append(ctx, m.ID, part)
-				if err != nil {
-					return written, err
-				}
-				written += w.Samples + w.Histograms
+			n, err := e.write(ctx, m.ID, missing)
+			if written += n; err != nil {
+				return written, err
+			}
+		}
+	}
+	return written, nil
+}
+
+// write returns an error if samples within the retention period are rejected, for example by a series
+// limit. Their segment is then kept, because it has the only copy.
+func (e *earlier) write(ctx context.Context, t series.Tenant, b *series.Batch) (written int, err error) {
+	for part := range b.Parts(partSamples) {
+		w, err := e.sink.Append(ctx, t, part)
+		if err != nil {
+			return written, err
+		}
+		written += w.Samples + w.Histograms
+		for _, r := range w.Rejected {
+			if r.Reason != series.ReasonTooOld {
+				return written, fmt.Errorf("samples of tenant %s were rejected: %s", t, r.Example)
 			}
 		}
 	}
@@ -149,7 +180,7 @@ func (e *earlier) handOver(ctx context.Context, log string, segment uint64) (wri
 const partSamples = 5000
 
 // missing returns the samples of some series of a metric that the cluster has not.
-func (e *earlier) missing(ctx context.Context, t series.Tenant, name string, list []*head.Chunks, deleted []catalog.Tombstone) (*series.Batch, error) {
+func (e *earlier) missing(ctx context.Context, t series.Tenant, name string, list []*head.Chunks, since int64) (*series.Batch, error) {
 	left, q := map[string]*head.Chunks{}, series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64}
 	for _, s := range list {
 		if minT, maxT, ok := s.TimeRange(); ok {
@@ -167,6 +198,12 @@ func (e *earlier) missing(ctx context.Context, t series.Tenant, name string, lis
 		return nil, err
 	}
 	defer set.Close()
+	// After the query: otherwise the samples of a delete in between would look as if they were missing.
+	deleted, err := e.catalog.Receipts(ctx, t, math.MaxInt32)
+	if err != nil {
+		return nil, err
+	}
+	deleted = slices.DeleteFunc(deleted, func(t catalog.Tombstone) bool { return t.Seq <= since })
 	var there series.Samples
 	for set.Next() {
 		key := string(series.AppendKey(nil, set.At().Labels()))

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
@@ -67,7 +68,7 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 	if !r.left.Load() && !slices.ContainsFunc(all, own) {
 		r.joining.Store(true)
 	}
-	if !r.left.Load() && (r.joining.Load() || r.recalled) { // Since the latter, it may have another address.
+	if !r.left.Load() && (r.joining.Load() || r.recalled.Load()) { // Since the latter, it may have another address.
 		again, err := takePlace(ctx, r.opts.Catalog, r.opts.Self)
 		if err != nil {
 			return nil, err
@@ -75,7 +76,7 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		if r.moved = again.Shard != r.self.Shard || again.New; r.moved {
 			return nil, ErrMoved
 		}
-		r.recalled = false
+		r.recalled.Store(false)
 		if r.joining.Swap(false) {
 			r.log.Warn("this node was forgotten while it was running and has rejoined the cluster")
 		}
@@ -87,6 +88,26 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		return all, settlePlace(ctx, r.opts.Catalog, r.self.ID)
 	}
 	return all, nil
+}
+
+// Confirm implements storage.Peers. A flush without a quorum first marks the vacant places of its shard
+// (markVacantPlaces), so a node that holds its place and has not found that mark has missed no such flush.
+func (r *Ring) Confirm(ctx context.Context) (context.Context, error) {
+	for range 2 {
+		held, err := r.opts.Catalog.Leases(ctx, placePrefix)
+		if err != nil {
+			return nil, err
+		}
+		at := slices.IndexFunc(held, func(l catalog.Lease) bool { return l.Holder == r.self.ID })
+		// Both flags stay set from before keepPlace acquires a place until it has found no mark there.
+		if at >= 0 && !r.joining.Load() && !r.recalled.Load() {
+			return catalog.UnderLease(ctx, held[at]), nil
+		}
+		if err := r.look(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return nil, errNotReplica
 }
 
 // settle ends being new when everything is in files that is from before this node took part. Until then
@@ -115,21 +136,20 @@ func (r *Ring) settle(ctx context.Context) {
 	go r.client.announce(context.Background(), r.members.Load().others) // They may be about to tell this one the same.
 }
 
-// Leave takes this node out of its cluster, whose other nodes must all answer. It takes no writes any more,
-// and what it has in memory is brought to files. Its place and its name are free when it has stopped. After
-// an error it stays what it was.
+// Leave removes this node from its cluster. It stops accepting writes and flushes its shard. Its place is
+// free when Leave returns, and its name when the node has stopped. After an error it remains a replica.
+//
+// Errors: series.ErrInvalid if the remaining replicas would not be a quorum; series.ErrNotReady if one of
+// them does not respond or is leaving too.
 func (r *Ring) Leave(ctx context.Context) error {
-	if !r.keeps() {
+	r.leaving.Lock()
+	defer r.leaving.Unlock()
+	if !r.keeps() || r.left.Load() {
 		return nil
 	}
 	if err := r.leave(ctx); err != nil {
-		return fmt.Errorf("leave the cluster: %w", err)
-	}
-	err := r.notes.change(func(m *memo) { *m = memo{} })
-	if err == nil {
-		err = leavePlace(ctx, r.opts.Catalog, r.self.ID)
-	}
-	if err != nil {
+		r.left.Store(false)
+		r.lookSoon() // If the place was released after all, keepPlace takes it again.
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	r.client.announce(ctx, r.members.Load().others)
@@ -137,24 +157,53 @@ func (r *Ring) Leave(ctx context.Context) error {
 	return nil
 }
 
-func (r *Ring) leave(ctx context.Context) (err error) {
+// leaveTerm is the term of the lease that lets only one replica of a shard leave at a time.
+const leaveTerm = 10 * time.Second
+
+func (r *Ring) leave(ctx context.Context) error {
+	if err := r.opts.Catalog.Current(ctx); err != nil {
+		return err
+	}
+	if !r.idle() {
+		lease, err := r.opts.Catalog.Acquire(ctx, fmt.Sprint("leave/", r.self.Shard), r.self.ID, leaveTerm)
+		if errors.Is(err, catalog.ErrHeld) {
+			return series.Errorf(series.ErrNotReady, "another replica of shard %d is leaving", r.self.Shard)
+		}
+		if err != nil {
+			return err
+		}
+		defer r.keepLease(ctx, lease, leaveTerm)()
+		if err := r.checkRemaining(ctx); err != nil {
+			return err
+		}
+		r.left.Store(true)
+		if err := r.shard(r.self.Shard).flush(ctx); err != nil {
+			return err
+		}
+	}
+	r.left.Store(true)
+	if err := r.notes.change(func(m *memo) { *m = memo{} }); err != nil {
+		return err
+	}
+	return leavePlace(ctx, r.opts.Catalog, r.self.ID)
+}
+
+// checkRemaining returns an error unless the other replicas of the shard are a quorum, in sync and responding.
+func (r *Ring) checkRemaining(ctx context.Context) error {
 	if err := r.look(ctx); err != nil {
 		return err
 	}
-	if r.left.Swap(true) || r.idle() {
-		return nil
+	others := r.members.Load().others
+	if need := 1 + r.quorum.need; len(others) < need {
+		return series.Errorf(series.ErrInvalid, "shard %d would lose its quorum: %d of %d replicas would remain, %d required; add a replica or reduce the number of shards first",
+			r.self.Shard, len(others), r.self.Size, need)
 	}
-	defer func() {
-		if err != nil {
-			r.left.Store(false)
-		}
-	}()
-	for _, n := range r.members.Load().others {
-		if _, err := r.askPositions(ctx, n); err != nil {
-			return series.Errorf(series.ErrNotReady, "replica %s is not responding: %w", n.Name, err)
+	for _, n := range others {
+		if _, err := r.askPositions(ctx, n); err != nil { // A replica that is not in sync rejects this call.
+			return series.Errorf(series.ErrNotReady, "replica %s is not available: %w", n.Name, err)
 		}
 	}
-	return r.shard(r.self.Shard).flush(ctx)
+	return nil
 }
 
 // forget gives the place of a node away that is lost for good. If it lives nevertheless, it takes that
@@ -189,11 +238,7 @@ func (c *client) announce(ctx context.Context, to []Node) {
 	defer cancel()
 	var all sync.WaitGroup
 	for _, n := range to {
-		all.Go(func() {
-			if body, err := c.call(ctx, http.MethodPost, n, "look", nil); err == nil {
-				body.Close()
-			}
-		})
+		all.Go(func() { _ = c.notify(ctx, http.MethodPost, n, "look") })
 	}
 	all.Wait()
 }

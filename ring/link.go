@@ -116,7 +116,7 @@ func (l *link) run(ctx context.Context) {
 		if errors.Is(err, errNewEpoch) {
 			continue
 		}
-		if refused := (*refusedError)(nil); errors.As(err, &refused) && refused.status == http.StatusForbidden {
+		if statusOf(err) == http.StatusForbidden {
 			l.lookSoon()
 		}
 		select {
@@ -317,11 +317,15 @@ type outbox struct {
 
 func newOutbox() *outbox { return &outbox{arrived: make(chan struct{})} }
 
-// add appends a copy of a frame.
+// add appends a copy of a frame. It drops one that a slow writer adds after frames of a later generation:
+// no replica would accept it, and the writer repeats it when they report the later generation.
 func (o *outbox) add(generation, number uint64, data []byte) {
 	f := frame{logPosition{generation, number}, bytes.Clone(data)}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if generation < o.last.generation {
+		return
+	}
 	o.frames, o.last = append(o.frames, f), f.logPosition
 	o.bytes += len(data)
 	for o.bytes > outboxBytes && len(o.frames) > 1 {

@@ -234,7 +234,7 @@ func TestConnectionCountsWhatCameBefore(t *testing.T) {
 // any more; a generation can always begin.
 func TestOutbox(t *testing.T) {
 	o := newOutbox()
-	for _, p := range []logPosition{{1, 1}, {1, 2}, {1, 3}, {4, 1}, {4, 2}} {
+	for _, p := range []logPosition{{1, 1}, {1, 2}, {1, 3}, {4, 1}, {1, 4}, {4, 2}} { // {1, 4} is from a slow writer.
 		o.add(p.generation, p.number, []byte{byte(p.generation), byte(p.number)})
 	}
 	o.release(logPosition{1, 1})
@@ -247,6 +247,7 @@ func TestOutbox(t *testing.T) {
 		{logPosition{1, 2}, logPosition{1, 3}, true},
 		{logPosition{1, 3}, logPosition{4, 1}, true},
 		{logPosition{4, 0}, logPosition{4, 1}, true},
+		{logPosition{4, 1}, logPosition{4, 2}, true},
 		{logPosition{4, 2}, logPosition{}, true},
 		{logPosition{5, 0}, logPosition{}, true},
 		{logPosition{1, 0}, logPosition{1, 2}, false}, // The first frame is not there any more.

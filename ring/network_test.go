@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"regexp"
 	"sync"
 	"time"
 )
@@ -16,7 +17,8 @@ type network struct {
 	cut       map[int]bool // Nodes that reach nobody, and that nobody reaches.
 	silent    map[int]bool // The same, but nobody is told: messages wait.
 	conns     map[*conn]struct{}
-	fate      func(from, to int) fate // nil: everything arrives.
+	fate      func(from, to int) fate                       // nil: everything arrives.
+	lag       func(from, to int, call string) time.Duration // Extra delay of requests, by the name of the call; may be nil.
 }
 
 // fate is what becomes of a message: of what is written at once.
@@ -43,7 +45,7 @@ func (n *network) dial(from int) func(ctx context.Context, address string) (net.
 			return nil, errCut
 		}
 		there, back := newPipe(), newPipe()
-		here, remote := &conn{n, from, to, back, there}, &conn{n, to, from, there, back}
+		here, remote := &conn{net: n, from: from, to: to, in: back, out: there}, &conn{net: n, from: to, to: from, in: there, out: back}
 		select {
 		case l.arrived <- remote:
 		case <-l.closed:
@@ -89,16 +91,32 @@ func (n *network) decide(fn func(from, to int) fate) {
 	n.fate = fn
 }
 
-func (n *network) fateOf(from, to int) fate {
+// delay lets fn hold up what callers send. Responses are not delayed.
+func (n *network) delay(fn func(from, to int, call string) time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.lag = fn
+}
+
+var requestLine = regexp.MustCompile(`^(?:GET|POST) ` + pathPrefix + `(\w+)`)
+
+func (n *network) fateOf(c *conn, message []byte) (f fate) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	from, to := c.from, c.to
+	if m := requestLine.FindSubmatch(message); m != nil {
+		c.call = string(m[1])
+	}
 	if n.silent[from] || n.silent[to] {
 		return fate{late: time.Minute}
 	}
-	if n.fate == nil {
-		return fate{}
+	if n.fate != nil {
+		f = n.fate(from, to)
 	}
-	return n.fate(from, to)
+	if n.lag != nil && c.call != "" {
+		f.late += n.lag(from, to, c.call)
+	}
+	return f
 }
 
 type listener struct {
@@ -148,12 +166,13 @@ type conn struct {
 	net      *network
 	from, to int
 	in, out  *pipe
+	call     string // The last one made over it; "" on the server's side. Guarded by net.mu.
 }
 
 func (c *conn) Read(b []byte) (int, error) { return c.in.read(b) }
 
 func (c *conn) Write(b []byte) (int, error) {
-	f := c.net.fateOf(c.from, c.to)
+	f := c.net.fateOf(c, b)
 	if f.lost {
 		c.destroy()
 		return 0, errCut

@@ -19,7 +19,8 @@ type Node struct {
 	// zones; "" is none.
 	Zone string `json:"zone,omitempty"`
 	// New: another node had the place before, and samples from then are not in files yet. This one has
-	// none of them, and does not count for a quorum.
+	// none of them, and does not count for a quorum. On a vacant place it means that the next node to take
+	// the place is new, even if it is the one that had it last: see markVacantPlaces.
 	New   bool `json:"new,omitempty"`
 	Shard int  `json:"shard,omitempty"` // From 0; storage.NoShard if it keeps no samples. As many nodes as Size are one.
 
@@ -127,19 +128,31 @@ func (r *Ring) Statuses(ctx context.Context) ([]Status, error) {
 	if err != nil {
 		return nil, err
 	}
-	heard, others, reached := r.gossip.all(), r.members.Load().others, r.quorum.reached()
+	names, err := r.opts.Catalog.Leases(ctx, namePrefix)
+	if err != nil {
+		return nil, err
+	}
+	// A name passes to the node that replaces a lost disk, so nodes are matched by ID.
+	ids := map[string]string{}
+	for _, n := range all {
+		ids[n.Name] = n.ID
+	}
+	for _, l := range names {
+		ids[strings.TrimPrefix(l.Name, namePrefix)] = l.Holder
+	}
+	others, reached := r.members.Load().others, r.quorum.reached()
 	for i := range list {
-		s := &list[i]
-		named := func(n Node) bool { return n.Name == s.Name }
-		if at := slices.IndexFunc(heard, named); at >= 0 {
-			ahead := heard[at].Ahead.Seconds()
-			s.Up, s.ClockAhead = heard[at].Up, &ahead
+		s, id := &list[i], ids[list[i].Name]
+		is := func(n Node) bool { return n.ID == id }
+		if heard, ok := r.gossip.of(id); ok {
+			ahead := heard.Ahead.Seconds()
+			s.Up, s.ClockAhead = heard.Up, &ahead
 		}
-		if at := slices.IndexFunc(all, named); at >= 0 {
+		if at := slices.IndexFunc(all, is); at >= 0 {
 			s.Shard, s.New = &all[at].Shard, all[at].New
 		}
-		if at := slices.IndexFunc(others, named); at >= 0 {
-			connected := slices.Contains(reached, others[at].ID)
+		if slices.ContainsFunc(others, is) {
+			connected := slices.Contains(reached, id)
 			s.Replica = &connected
 		}
 	}

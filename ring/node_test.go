@@ -4,8 +4,11 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
+	"path/filepath"
 	"testing"
 
+	"github.com/hashicorp/memberlist"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"herringbone/storage/catalog"
@@ -54,5 +57,23 @@ func TestMembersOfHangingCatalog(t *testing.T) {
 	stop()
 	if err := <-patient; !errors.Is(err, context.Canceled) {
 		t.Errorf("who waited gets %v", err)
+	}
+}
+
+// The node that replaces a lost disk is reported as up, although gossip remembers a dead node of its name.
+func TestStatusOfReplacedNode(t *testing.T) {
+	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	r := newRing(Options{Catalog: c, Self: Node{ID: "1", Name: "a", Size: 3}})
+	r.Member = join(t, c, "a", "1")
+	r.inCluster = true
+	join(t, c, "b", "new")
+	for i := range 50 {
+		r.gossip.set(&memberlist.Node{Name: fmt.Sprint("lost-", i), Meta: []byte(`{"name":"b"}`)}, false)
+	}
+	for _, up := range []bool{true, false} {
+		r.gossip.set(&memberlist.Node{Name: "new", Meta: []byte(`{"name":"b"}`)}, up)
+		if list, err := r.Statuses(t.Context()); err != nil || len(list) != 2 || list[1].Up != up {
+			t.Errorf("gossip reports up=%v: %+v, %v", up, list, err)
+		}
 	}
 }

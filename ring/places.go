@@ -128,8 +128,12 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 		if err != nil {
 			return self, err
 		}
+		now, err := places(ctx, c) // markVacantPlaces may have run since the first read.
+		if err != nil {
+			return self, err
+		}
 		self.Shard = shardOfPlace(l.Name, self.Size)
-		self.New = l.Fence > 1 && (p.ID != self.ID || p.New) // Else nobody else took part in its place.
+		self.New = l.Fence > 1 && (p.ID != self.ID || p.New || placeNamed(now, l.Name).New) // Else nobody else took part in its place.
 		if err := describe(ctx, c, l, self); err != nil {
 			return self, err
 		}
@@ -139,6 +143,52 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 		}, placePrefix)
 	}
 }
+
+// placeNamed returns the place with the given lease name. It is free if no node has ever had it.
+func placeNamed(all []place, name string) place {
+	if at := slices.IndexFunc(all, func(p place) bool { return p.lease.Name == name }); at >= 0 {
+		return all[at]
+	}
+	return place{lease: catalog.Lease{Name: name}}
+}
+
+// markVacantPlaces is called before self flushes without a quorum, together with the nodes in present.
+// A forgotten node may have acknowledged samples that this flush lacks. Marking every vacant place of the
+// shard as New makes such a node set its WAL aside and recover it when it returns, instead of deleting it.
+//
+// It returns an error if a node that is not in present has returned in the meantime.
+func markVacantPlaces(ctx context.Context, c *catalog.Catalog, self Node, present []Node) error {
+	for changed := true; changed; { // The last pass verifies the marks.
+		changed = false
+		all, err := places(ctx, c)
+		if err != nil {
+			return err
+		}
+		for n := range self.Size {
+			p := placeNamed(all, fmt.Sprint(placePrefix, self.Shard*self.Size+n))
+			known := p.ID == self.ID || slices.ContainsFunc(present, func(n Node) bool { return n.ID == p.ID })
+			if p.New || !p.free() && (known || p.gone()) {
+				continue
+			}
+			if !p.free() {
+				return series.Errorf(series.ErrNotReady, "replica %s has rejoined the cluster", p.Name)
+			}
+			// The lease expires immediately. It only makes sure that the place is still vacant, and that
+			// the mark does not land on a node that takes the place now.
+			l, err := c.Acquire(ctx, p.lease.Name, self.ID, 0)
+			if err != nil {
+				return err
+			}
+			p.New, changed = true, true
+			if err := describe(ctx, c, l, p.Node); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+var errNotReplica = series.Errorf(series.ErrNotReady, "this node is no longer a replica")
 
 func describe(ctx context.Context, c *catalog.Catalog, l catalog.Lease, self Node) error {
 	self.Shard = 0 // The name of the lease says it.
@@ -161,7 +211,7 @@ func settlePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 			return describe(ctx, c, p.lease, p.Node)
 		}
 	}
-	return series.Errorf(series.ErrNotReady, "this node is no longer a replica")
+	return errNotReplica
 }
 
 // placeFor returns a node's place, or one that it can have. up are the names of nodes that live;
@@ -195,14 +245,8 @@ func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, er
 			}
 		}
 		for n := range self.Size * most {
-			name := fmt.Sprint(placePrefix, n)
-			at := slices.IndexFunc(all, func(p place) bool { return p.lease.Name == name })
-			switch {
-			case beside[n/self.Size] || at >= 0 && !all[at].free():
-			case at >= 0:
-				return all[at], nil
-			default:
-				return place{lease: catalog.Lease{Name: name}}, nil
+			if p := placeNamed(all, fmt.Sprint(placePrefix, n)); p.free() && !beside[n/self.Size] {
+				return p, nil
 			}
 		}
 	}

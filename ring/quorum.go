@@ -249,9 +249,6 @@ func (r *Ring) Ready() error {
 		1+counting, r.self.Size, 1+r.quorum.need, r.unreached(reached))
 }
 
-// Admit implements storage.Peers.
-func (r *Ring) Admit(ctx context.Context, _ uint64) error { return ctx.Err() }
-
 // idle reports whether no series have their place in this node's shard, as far as it knows.
 func (r *Ring) idle() bool { return r.self.Shard >= r.shardMap().InUse() }
 

@@ -188,10 +188,9 @@ func (h *history) part(n *node) {
 		}
 		h.parted[0]++
 	case 2:
-		if n.store == nil || n.ring.leave(h.t.Context()) != nil {
+		if n.store == nil || n.ring.Leave(h.t.Context()) != nil {
 			return
 		}
-		n.release()
 		n.kill()
 		h.parted[1]++
 	default:

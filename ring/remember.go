@@ -66,7 +66,8 @@ func (r *Ring) recall() bool {
 	if at < 0 {
 		return false
 	}
-	r.self.Shard, r.recalled, r.recalledMap, r.notes.last = m.Nodes[at].Shard, true, m.Shards, m
+	r.self.Shard, r.recalledMap, r.notes.last = m.Nodes[at].Shard, m.Shards, m
+	r.recalled.Store(true)
 	r.adopt(m.Nodes, time.Time{})
 	return true
 }

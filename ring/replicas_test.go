@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
+	"path/filepath"
 	"reflect"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -378,7 +381,7 @@ func TestLeave(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.connected()
 	a, b, leaving := c.nodes[0], c.nodes[1], c.nodes[2]
-	leave := func() error { return leaving.ring.leave(t.Context()) }
+	leave := func() error { return leaving.ring.Leave(t.Context()) }
 	c.network.isolate(1, true)
 	if err := leaving.write("a", series.Sample{T: 1, V: 5}); err != nil {
 		t.Fatal(err)
@@ -430,4 +433,69 @@ func TestMetadataNeedsQuorum(t *testing.T) {
 	c.network.isolate(0, true) // Drops the connections that hold delayed messages.
 	c.network.isolate(0, false)
 	a.until("accepting metadata", func() error { return put(10 * time.Second) })
+}
+
+// Of three replicas only one can leave, even if two try at the same time.
+func TestLeaveKeepsQuorum(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.connected()
+	var leaving sync.WaitGroup
+	errs := make([]error, 2)
+	for i := range errs {
+		leaving.Go(func() { errs[i] = c.nodes[i].ring.Leave(t.Context()) })
+	}
+	leaving.Wait()
+	if (errs[0] == nil) == (errs[1] == nil) {
+		t.Fatalf("exactly one node must leave: %v", errs)
+	}
+	if err := c.nodes[2].ring.Leave(t.Context()); !errors.Is(err, series.ErrInvalid) {
+		t.Errorf("a second node leaves: %v", err)
+	}
+	c.nodes[2].mustWrite("a", 1, 1)
+}
+
+// A node that fails at the last step of leaving remains a replica.
+func TestFailedLeave(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.connected()
+	n := c.nodes[0]
+	if err := os.Mkdir(filepath.Join(n.dir, memoName+".new"), 0o700); err != nil { // The file cannot be replaced.
+		t.Fatal(err)
+	}
+	if err := n.ring.Leave(t.Context()); !errors.Is(err, syscall.EISDIR) {
+		t.Fatalf("leave: %v", err)
+	}
+	if err := n.write("a", series.Sample{T: 1, V: 1}); err != nil {
+		t.Error(err)
+	}
+}
+
+// A read fetches what one replica could not send, even while frames of another keep arriving.
+func TestRepairUnderSteadyWrites(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	c.connected()
+	a, b, busy := c.nodes[0], c.nodes[1], c.nodes[2]
+	c.network.decide(func(from, to int) fate { return fate{lost: from+to == 1} }) // Between a and b.
+	b.until("past the segment in which it lost a", func() error {
+		if g, _ := b.store.Ingester().Generation(); b.ring.Reached() == 3 || a.ring.Reached() == 3 || g <= begunAlone {
+			return errors.New("they are still connected")
+		}
+		return nil
+	})
+	ctx, stop := context.WithCancel(t.Context())
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer stop()
+	writer.Go(func() {
+		for at := int64(0); ctx.Err() == nil; at++ {
+			_ = busy.write("steady", series.Sample{T: at, V: 1}) // Only the traffic matters.
+			time.Sleep(repairAfter / 20)
+		}
+	})
+	for at := range int64(3) { // The first may be flushed when a generation ends.
+		b.mustWrite("b", at, 1)
+		if got, err := a.read(); err != nil || got["b"][at] != 1 {
+			t.Fatalf("%v, %v", got["b"], err)
+		}
+	}
 }

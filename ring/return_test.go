@@ -39,17 +39,8 @@ func (c *cluster) settled() {
 // leave lets a node leave the cluster and stop.
 func (n *node) leave() {
 	n.t.Helper()
-	n.until("alone", func() error { return n.ring.leave(n.t.Context()) })
-	n.release()
+	n.until("alone", func() error { return n.ring.Leave(n.t.Context()) })
 	n.kill()
-}
-
-// release gives the node's place to others.
-func (n *node) release() {
-	n.t.Helper()
-	if err := leavePlace(n.t.Context(), n.catalog, n.id); err != nil {
-		n.t.Fatal(err)
-	}
 }
 
 // forget gives another node's place to others.
@@ -86,8 +77,8 @@ func TestReturnWithItsDisk(t *testing.T) {
 	b.start()
 	c.connected()
 	a.leave()
-	b.leave()
-	n.kill() // The last one has nobody to leave to.
+	b.kill() // The other two cannot leave: they are the quorum.
+	n.kill()
 	for _, n := range c.nodes {
 		n.start()
 	}

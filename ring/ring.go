@@ -91,6 +91,7 @@ type Ring struct {
 	quorum   *quorum
 	streams  *streams
 	lost     *lost
+	forwards forwards
 	catchUps work.SharedCall
 
 	fresh   atomic.Bool // See Node.New.
@@ -99,8 +100,10 @@ type Ring struct {
 	met     uint64      // Of lookNow alone: the first generation in which all others knew this node, while it is fresh; 0: none yet.
 	moved   bool        // Of lookNow alone: ErrMoved.
 
+	leaving sync.Mutex // Held throughout Leave.
+
 	notes       notes
-	recalled    bool           // Of lookNow alone: this node has its place from memory, and not from the catalog yet.
+	recalled    atomic.Bool    // This node has its place from memory, and not from the catalog yet.
 	recalledMap catalog.Shards // What shardMap was then.
 }
 
@@ -242,6 +245,7 @@ func (r *Ring) Run(ctx context.Context) error {
 		run(r.gossip.run)
 		run(r.router.run)
 		run(r.earlier.run)
+		run(r.keepCheckpoint)
 	case r.Member.catalog != nil: // The nodes of a cluster ask each other.
 		run(func(ctx context.Context) error { return r.answerNeighbours(ctx, r.log, r.calls.Load().ask) })
 	}

@@ -168,13 +168,13 @@ func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.
 	w.Begin(t)
 	w.Batch(part)
 	message := append(binary.BigEndian.AppendUint64(nil, epoch), head.Sealed(w.Payload())...)
-	a, answered := appended{}, false
-	err := r.ring.shard(shard).append(ctx, message, func(part []byte) error {
-		answered = true
-		return json.Unmarshal(part, &a)
-	})
-	if err != nil || !answered { // Whatever it was, who sent the samples did nothing wrong: they come again.
-		return series.Written{}, series.Errorf(series.ErrNotReady, "write to shard %d: %v", shard, err)
+	a, err := r.ring.shard(shard).forward(ctx, message)
+	if err != nil { // The cause is not wrapped: whatever its class, the client did nothing wrong and must retry.
+		class := series.ErrNotReady
+		if errors.Is(err, errUnfenced) {
+			class = errUnfenced
+		}
+		return series.Written{}, series.Errorf(class, "write to shard %d: %s", shard, err.Error())
 	}
 	if a.Error == "" {
 		return a.Written, nil
@@ -196,7 +196,11 @@ func (r *router) take(ctx context.Context, message []byte, emit func(part []byte
 		return err
 	}
 	var a appended
-	if a.Written, err = r.appendHere(ctx, binary.BigEndian.Uint64(message), t, b); err != nil {
+	a.Written, err = r.appendHere(ctx, binary.BigEndian.Uint64(message), t, b)
+	if errors.Is(err, errUnclaimed) { // Not a result: the forwarder tries another replica.
+		return err
+	}
+	if err != nil {
 		a.Error = err.Error()
 		for i, kind := range errorKinds {
 			if errors.Is(err, kind) {

@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -80,6 +81,7 @@ func TestScheduledCluster(t *testing.T) {
 		}
 		t.Logf("%d schedules: %d of %d writes and deletes acknowledged, %d of %d reads answered, %d messages disturbed, %d nodes killed, %d cut off, %d of them silently, %d forgotten, %d changes of places",
 			n, p.acked, p.changes, p.answered, p.reads, p.disturbed, p.killed, p.isolated+p.silenced, p.silenced, p.forgotten, p.spread)
+		t.Logf("%d schedules with slow streams, %d with held forwards, %d in which the cluster continued without a quorum", p.slowed, p.held, p.forked)
 		if p.acked*2 < p.changes || p.answered*2 < p.reads {
 			t.Error("less than half was answered")
 		}
@@ -110,11 +112,16 @@ type player struct {
 	*cluster
 	rnd *rand.Rand
 
+	// Of the current schedule.
+	patience  time.Duration // How long a client waits for a write.
+	recovered bool          // Samples were recovered from an old WAL, which does not replace existing values.
+
 	mu    sync.Mutex // Guards what follows while clients run.
 	now   int        // Counts the begins and ends of calls.
 	calls []*clientCall
 
 	acked, changes, answered, reads, disturbed, killed, isolated, silenced, forgotten, spread int
+	slowed, held, forked                                                                      int
 }
 
 // clientCall is one of a client. Its value is what it wrote, 0 for a delete, or what it read.
@@ -124,6 +131,7 @@ type clientCall struct {
 	value      float64
 	begin, end int
 	ok         bool
+	unfenced   bool // It failed, and the node reported that it may still be applied.
 }
 
 type callKind string
@@ -136,16 +144,26 @@ const (
 
 // play lets clients call nodes about the sample at one time, and then looks what they were told.
 func (p *player) play(at int64) {
-	p.now, p.calls = 0, nil
-	p.disturb()
+	p.now, p.calls, p.patience, p.recovered = 0, nil, 10*time.Second, false
+	trouble := p.trouble
+	switch dice := p.rnd.IntN(100); {
+	case dice < 25 && p.size > 2:
+		trouble = p.slowStreams()
+	case dice < 28 && p.size > 2:
+		trouble = p.loseQuorum()
+	case dice < 15:
+		trouble = p.holdForwards()
+	default:
+		p.disturb()
+	}
 	var clients sync.WaitGroup
 	for client := range 2 + p.rnd.IntN(3) {
 		rnd := rand.New(rand.NewPCG(p.rnd.Uint64(), 3))
 		clients.Go(func() { p.client(rnd, client, at) })
 	}
-	trouble := p.trouble()
+	end := trouble()
 	clients.Wait()
-	trouble()
+	end()
 	p.network.decide(nil)
 	p.connected()
 	for _, n := range p.nodes {
@@ -249,7 +267,7 @@ func (p *player) client(rnd *rand.Rand, number int, at int64) {
 		switch dice := rnd.IntN(100); {
 		case dice < 55:
 			v := float64(1 + number*10 + i)
-			p.change(&clientCall{kind: write, node: n.number, value: v}, func() error { return n.write(p.name(at), series.Sample{T: at, V: v}) })
+			p.change(&clientCall{kind: write, node: n.number, value: v}, func() error { return n.writeWithin(p.patience, p.name(at), series.Sample{T: at, V: v}) })
 		case dice < 96:
 			p.read(n, at)
 		case dice < 98:
@@ -280,7 +298,7 @@ func (p *player) end(c *clientCall, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.now++
-	c.end, c.ok = p.now, err == nil
+	c.end, c.ok, c.unfenced = p.now, err == nil, errors.Is(err, errUnfenced)
 }
 
 func (p *player) change(c *clientCall, do func() error) {
@@ -323,22 +341,22 @@ func (p *player) judge(at int64) {
 
 // allowed reports whether the value that was read is that of a change which had begun, and which
 // no other had replaced before the read began. A write that was refused may be seen, but not when
-// a later one was acknowledged. Only a delete may happen later, and what a node gave to another shard.
+// a later one was acknowledged. Only a delete may happen later, and a forwarded write that could not be fenced.
 func (p *player) allowed(r *clientCall) bool {
-	late := func(c *clientCall) bool { return !c.ok && (c.kind == remove || len(p.nodes) > p.size) }
-	replaced := func(end int) bool {
+	late := func(c *clientCall) bool { return !c.ok && (c.kind == remove || c.unfenced) }
+	replaced := func(end int, byWrite bool) bool {
 		for _, c := range p.calls {
-			if c.kind != read && c.ok && end < c.begin && c.end < r.begin {
+			if (c.kind == remove || c.kind == write && byWrite) && c.ok && end < c.begin && c.end < r.begin {
 				return true
 			}
 		}
 		return false
 	}
-	if r.value == 0 && !replaced(0) {
+	if r.value == 0 && !replaced(0, true) {
 		return true
 	}
 	for _, c := range p.calls {
-		if c.kind != read && c.value == r.value && c.begin < r.end && (late(c) || !replaced(c.end)) {
+		if c.kind != read && c.value == r.value && c.begin < r.end && (late(c) || !replaced(c.end, c.kind == remove || !p.recovered)) {
 			return true
 		}
 	}

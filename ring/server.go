@@ -29,7 +29,11 @@ func (r *Ring) handler() http.Handler {
 	mux.HandleFunc("POST "+pathPrefix+"drop", r.serveAnyone(r.serveLook)) // Of earlier versions, before a node has lost its place.
 	mux.HandleFunc("POST "+pathPrefix+"frames", r.serveReplica(r.serveFrames))
 	mux.HandleFunc("POST "+pathPrefix+"ask", r.serveAnyone(r.settled(r.serveCall(func(calls *calls) answerer { return calls.ask }))))
-	mux.HandleFunc("POST "+pathPrefix+"append", r.serveAnyone(r.able(r.serveCall(func(calls *calls) answerer { return calls.append }))))
+	appendBatch := r.serveCall(func(calls *calls) answerer { return calls.append })
+	mux.HandleFunc("POST "+pathPrefix+"forward", r.serveAnyone(r.able(r.claiming(appendBatch))))
+	mux.HandleFunc("POST "+pathPrefix+"append", r.serveAnyone(r.able(appendBatch))) // How version 0.3.0 forwards.
+	mux.HandleFunc("POST "+pathPrefix+"claim", r.serveAnyone(r.serveClaim))
+	mux.HandleFunc("POST "+pathPrefix+"fence", r.serveAnyone(r.serveFence))
 	mux.HandleFunc("GET "+pathPrefix+"epoch", r.serveAnyone(r.serveEpoch))
 	mux.Handle("/gossip/", r.gossip.handler())
 	if r.opts.Handler != nil {
@@ -78,6 +82,10 @@ func (r *Ring) serveAnyone(h call) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if req.Header.Get(headerTo) != r.self.ID {
 			http.Error(w, "this address now belongs to a different node", http.StatusMisdirectedRequest)
+			return
+		}
+		if shard := req.Header.Get(headerShard); shard != "" && shard != strconv.Itoa(r.self.Shard) {
+			http.Error(w, "this node now belongs to a different shard", http.StatusMisdirectedRequest)
 			return
 		}
 		own, err := r.localStore()

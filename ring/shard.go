@@ -9,7 +9,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"net/http/httptrace"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -70,7 +69,7 @@ func (s *shardNodes) flush(ctx context.Context) error { return storage.FlushNode
 // Errors wrap series.ErrInvalid if the question was refused, series.ErrNotReady if nobody
 // could answer, and are fn's else.
 func (s *shardNodes) Ask(ctx context.Context, question []byte, fn func(part []byte) error) error {
-	return s.call(ctx, "ask", hedge, question, fn)
+	return s.call(ctx, "ask", question, fn)
 }
 
 // Turns is how often another node than before answered a question: as long as it is the same,
@@ -88,12 +87,6 @@ func (s *shardNodes) answered(m Node) {
 		s.answers = m.ID
 		s.turns++
 	}
-}
-
-// append gives a batch to one of the nodes. It is Ask, but another node gets it only if it is
-// certain that one has not taken it, and will not: it could do so after a later write.
-func (s *shardNodes) append(ctx context.Context, batch []byte, fn func(part []byte) error) error {
-	return s.call(ctx, "append", time.Hour, batch, fn)
 }
 
 // epochs returns which places of series the nodes know of, as far as they answer, and how many there are.
@@ -127,14 +120,14 @@ func (s *shardNodes) epochs(ctx context.Context) (list []uint64, nodes int, err 
 	return list, len(all), nil
 }
 
-func (s *shardNodes) call(ctx context.Context, what string, patience time.Duration, question []byte, fn func(part []byte) error) error {
+func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn func(part []byte) error) error {
 	members, err := s.nodes(ctx)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx) // The body of an answer ends with it.
 	defer cancel()
-	from, body, err := s.first(ctx, what, patience, s.order(members, what == "ask"), question)
+	from, body, err := s.first(ctx, what, s.order(members, what == "ask"), question)
 	if err != nil {
 		return err
 	}
@@ -189,12 +182,11 @@ type reply struct {
 	from Node
 	body io.ReadCloser
 	err  error
-	sent bool // The node may have got the question.
 }
 
 // first asks one node after the other, each when the one before has failed or is slow, and
 // returns the first answer.
-func (s *shardNodes) first(ctx context.Context, what string, patience time.Duration, members []Node, question []byte) (Node, io.ReadCloser, error) {
+func (s *shardNodes) first(ctx context.Context, what string, members []Node, question []byte) (Node, io.ReadCloser, error) {
 	if len(members) == 0 {
 		return Node{}, nil, series.Errorf(series.ErrNotReady, "shard %d has no replicas", s.number)
 	}
@@ -206,15 +198,13 @@ func (s *shardNodes) first(ctx context.Context, what string, patience time.Durat
 			m := members[asked]
 			asked++
 			go func() {
-				var sent atomic.Bool
-				ctx := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { sent.Store(true) }})
 				body, err := s.ring.asker.call(ctx, http.MethodPost, m, what, bytes.NewReader(question))
-				replies <- reply{m, body, err, sent.Load()}
+				replies <- reply{m, body, err}
 			}()
 		}
 	}
 	askNext()
-	tick := time.NewTicker(patience)
+	tick := time.NewTicker(hedge)
 	defer tick.Stop()
 	for len(errs) < len(members) {
 		select {
@@ -225,12 +215,8 @@ func (s *shardNodes) first(ctx context.Context, what string, patience time.Durat
 				go closeLate(replies, asked-len(errs)-1)
 				return r.from, r.body, nil
 			}
-			refused := (*refusedError)(nil)
-			switch known := errors.As(r.err, &refused); {
-			case known && refused.status == http.StatusBadRequest:
-				return Node{}, nil, series.Errorf(series.ErrInvalid, "%s", refused.text)
-			case !known && r.sent && what == "append":
-				return Node{}, nil, series.Errorf(series.ErrNotReady, "replica %s did not respond, so the outcome of the write is unknown: %w", r.from.Name, r.err)
+			if statusOf(r.err) == http.StatusBadRequest {
+				return Node{}, nil, series.Errorf(series.ErrInvalid, "%s: %w", r.from.Name, r.err)
 			}
 			errs = append(errs, fmt.Errorf("%s: %w", r.from.Name, r.err))
 			askNext()

@@ -44,6 +44,7 @@ const pathPrefix = "/replicas/v1/"
 const (
 	headerTo         = "Herringbone-To"
 	headerFrom       = "Herringbone-From"
+	headerShard      = "Herringbone-Shard" // The shard that the caller expects the node in. Version 0.3.0 omits it.
 	headerOrigin     = "Herringbone-Origin"
 	headerGeneration = "Herringbone-Generation"
 	headerNumber     = "Herringbone-Number"
@@ -59,6 +60,7 @@ func (c *client) request(ctx context.Context, method string, to Node, call strin
 	}
 	req.Header.Set(headerTo, to.ID)
 	req.Header.Set(headerFrom, c.id)
+	req.Header.Set(headerShard, strconv.Itoa(to.Shard))
 	return req, nil
 }
 
@@ -77,6 +79,25 @@ type refusedError struct {
 
 func (e *refusedError) Error() string {
 	return fmt.Sprintf("%d %s: %s", e.status, http.StatusText(e.status), e.text)
+}
+
+// statusOf returns the HTTP status with which a node rejected a call, or 0 for any other error.
+func statusOf(err error) int {
+	if refused := (*refusedError)(nil); errors.As(err, &refused) {
+		return refused.status
+	}
+	return 0
+}
+
+// notify makes a call whose response has no content.
+func (c *client) notify(ctx context.Context, method string, to Node, call string) error {
+	body, err := c.call(ctx, method, to, call, nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	_, err = io.Copy(io.Discard, body) // Lets the connection be reused.
+	return err
 }
 
 // call returns the body of an answer; the caller closes it.

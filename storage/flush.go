@@ -290,6 +290,12 @@ func (in *Ingester) flushInTurn(ctx context.Context, g *generation) error {
 	if err != nil {
 		return err
 	}
+	if !done {
+		defer end()
+	}
+	if ctx, err = in.opts.Peers.Confirm(ctx); err != nil {
+		return err
+	}
 	if done {
 		if err := in.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
 			return err
@@ -298,7 +304,6 @@ func (in *Ingester) flushInTurn(ctx context.Context, g *generation) error {
 		in.forget(g)
 		return nil
 	}
-	defer end()
 	if g.logOnly.Load() {
 		if err := in.readBack(ctx, g); err != nil {
 			return err

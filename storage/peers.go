@@ -39,6 +39,11 @@ type Peers interface {
 	// Turn returns when it falls to this node to write a generation to files, until end is called, or
 	// when others have done so: then done is true, and there is no end.
 	Turn(ctx context.Context, generation uint64) (end func(), done bool, err error)
+	// Confirm returns an error unless this node has been a replica for the whole life of its WAL. Only
+	// then does a WAL position that was read from the catalog before the call cover its segments: a
+	// cluster that has continued without the node reuses their numbers for other samples. The catalog
+	// rejects commits made with the returned context once the node is no longer a replica.
+	Confirm(ctx context.Context) (context.Context, error)
 	// Complete returns when this node has all of a generation that was acknowledged or will
 	// be. The error wraps series.ErrEarlier if another one must be flushed before, which this node
 	// did not have.
@@ -72,6 +77,9 @@ func (Nobody) Current(context.Context) error { return nil }
 func (Nobody) Turn(context.Context, uint64) (end func(), done bool, err error) {
 	return func() {}, false, nil
 }
+
+// Confirm implements Peers.
+func (Nobody) Confirm(ctx context.Context) (context.Context, error) { return ctx, nil }
 
 // Complete implements Peers.
 func (Nobody) Complete(context.Context, uint64) error { return nil }
@@ -297,15 +305,12 @@ func (in *Ingester) placeFrame(g *generation, frame []byte, log func() error) (h
 	if h.Origin == 0 || h.Origin == g.peers.Origin() {
 		return h, 0, series.Errorf(series.ErrInvalid, "invalid origin %d in WAL frame", h.Origin)
 	}
-	p, err := g.reader.Load().Origin(h.Origin).Place(h, payload, log)
+	p, err := g.reader.Load().Origin(h.Origin).Place(h, payload, in.written.Add, log)
 	if errors.Is(err, head.ErrGap) {
 		err = series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	if err != nil {
 		return h, 0, fmt.Errorf("append replicated WAL record: %w", series.Classify(err))
-	}
-	if !p.Old {
-		in.written.Add(p.Tenant, &p.Times)
 	}
 	return h, p.Next, nil
 }

@@ -49,6 +49,11 @@ func (in *Ingester) replay(ctx context.Context) error {
 			return fmt.Errorf("replay: %w", err)
 		}
 	}
+	if len(segments) > 0 && segments[0] <= done { // Some are removed below.
+		if _, err := in.opts.Peers.Confirm(ctx); err != nil {
+			return fmt.Errorf("replay: %w", err)
+		}
+	}
 	in.measureReplay(segments)
 	next := done + 1
 	for i, seq := range segments {

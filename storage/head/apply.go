@@ -39,6 +39,9 @@ type Origin struct {
 	floats  []record.RefSample
 	read    int
 	orphans int // Samples of unknown series.
+	// conflicts holds Placed.Next by frame number, where it is not 0. A frame can arrive twice, fetched
+	// by a read and then over its stream, and its writer only hears the second result.
+	conflicts map[uint64]uint16
 
 	// Of the frame that is being read.
 	layer uint16
@@ -55,7 +58,7 @@ var silent = slog.New(slog.DiscardHandler)
 func newOrigin(t *target, id uint64) *Origin {
 	return &Origin{
 		id: id, target: t, dec: record.NewDecoder(promlabels.NewSymbolTable(), silent), scratch: NewScratch(),
-		refs: map[series.Tenant]*refTable{},
+		refs: map[series.Tenant]*refTable{}, conflicts: map[uint64]uint16{},
 	}
 }
 
@@ -84,21 +87,20 @@ var ErrGap = errors.New("WAL frames are missing")
 
 // Placed is what became of a frame.
 type Placed struct {
-	Tenant series.Tenant
-	Times  BatchTimes // Of its samples.
-	Next   uint16     // See Chunks.MergeFloats.
-	Old    bool       // It had been read before, and nothing has changed.
+	Next uint16 // See Chunks.MergeFloats. It is the same each time the frame is placed.
+	Old  bool   // It had been read before, and nothing has changed.
 }
 
 // Place reads the next frame of the origin, and then log writes it to this node's own log; nil: it
 // is not in that. One that cannot be read, as series.ErrInvalid, is not logged: the next start
-// would fail.
-func (o *Origin) Place(h FrameHeader, payload []byte, log func() error) (p Placed, err error) {
+// would fail. The frame's times are added to written before Number reports the frame, so that a
+// query that has waited for the frame does not use cached results that lack it.
+func (o *Origin) Place(h FrameHeader, payload []byte, written func(series.Tenant, *BatchTimes), log func() error) (p Placed, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
 	case h.Number <= o.number:
-		return Placed{Old: true}, nil
+		return Placed{Old: true, Next: o.conflicts[h.Number]}, nil
 	case h.Number > o.number+1:
 		return Placed{}, fmt.Errorf("frame %d came after frame %d: %w", h.Number, o.number, ErrGap)
 	}
@@ -113,6 +115,7 @@ func (o *Origin) Place(h FrameHeader, payload []byte, log func() error) (p Place
 	if err != nil {
 		return Placed{}, series.Errorf(series.ErrInvalid, "%w", err)
 	}
+	written(t, &o.times)
 	if log != nil {
 		if err := log(); err != nil {
 			return Placed{}, err
@@ -121,7 +124,10 @@ func (o *Origin) Place(h FrameHeader, payload []byte, log func() error) (p Place
 	if o.number = h.Number; log != nil && o.logged == h.Number-1 {
 		o.logged = h.Number
 	}
-	return Placed{Tenant: t, Times: o.times, Next: o.next}, nil
+	if o.next > 0 {
+		o.conflicts[h.Number] = o.next
+	}
+	return Placed{Next: o.next}, nil
 }
 
 func (o *Origin) definitions(payload []byte) error {

@@ -1,0 +1,263 @@
+package ring
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptrace"
+	"net/url"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// A batch that is forwarded to another shard can be delayed for any length of time. If it were written
+// after the forwarder has given up, it would undo whatever followed the client's retry. So it is fenced:
+//
+//  1. Each time the receiver is about to log the batch, it calls the forwarder back to claim it, naming
+//     the generation that it will write to.
+//  2. A forwarder that has given up, crashed or been cut off grants no claims.
+//  3. A forwarder that gives up after granting a claim first ends that generation on a quorum of the
+//     shard. Later writes then go to later generations, which take precedence.
+//
+// Giving up is therefore safe, and a forwarder moves on to the next replica within seconds.
+
+const (
+	// probeEvery is how often a forwarder that waits for a result checks that the receiver is alive.
+	probeEvery = time.Second
+	// probeTimeout bounds such a check, and a claim.
+	probeTimeout = 2 * time.Second
+	// unclaimedTimeout is how long a live receiver may leave a batch unclaimed before the next one is tried.
+	unclaimedTimeout = 4 * time.Second
+	// fenceTimeout is how long a forwarder tries to end a claimed generation. It exceeds probeTimeout, so
+	// that a granted claim has been used or has expired even if fencing fails.
+	fenceTimeout = 3 * time.Second
+)
+
+var (
+	errUnclaimed = series.Errorf(series.ErrNotReady, "the forwarding node did not confirm the batch")
+	errUnfenced  = series.Errorf(series.ErrNotReady, "the outcome of the write is unknown")
+)
+
+// forwards tracks this node's attempts to forward a batch. The zero value is ready for use.
+type forwards struct {
+	mu      sync.Mutex // Guards the fields below.
+	count   uint64
+	claimed map[string]uint64 // By ID of an open attempt: the last generation claimed, or 0.
+}
+
+// open starts an attempt. Origin distinguishes it from those of earlier processes.
+func (f *forwards) open(origin uint64) (id string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.claimed == nil {
+		f.claimed = map[string]uint64{}
+	}
+	f.count++
+	id = fmt.Sprint(origin, "-", f.count)
+	f.claimed[id] = 0
+	return id
+}
+
+// claim reports whether the attempt is still open, and if so records the generation.
+func (f *forwards) claim(id string, generation uint64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	before, open := f.claimed[id]
+	if open {
+		f.claimed[id] = max(before, generation)
+	}
+	return open
+}
+
+func (f *forwards) isClaimed(id string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.claimed[id] > 0
+}
+
+// close ends an attempt and returns the last generation claimed, or 0.
+func (f *forwards) close(id string) (generation uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	generation = f.claimed[id]
+	delete(f.claimed, id)
+	return generation
+}
+
+// forward sends a batch to one replica of the shard after another until one returns a result. Unless the
+// error wraps errUnfenced, no copy of the batch can take precedence over a later write.
+func (s *shardNodes) forward(ctx context.Context, batch []byte) (appended, error) {
+	members, err := s.nodes(ctx)
+	if err != nil {
+		return appended{}, err
+	}
+	errs := []error{errors.New("no replica accepted the batch")}
+	var outdated []Node
+	for i, n := range s.order(members, false) {
+		id := s.ring.forwards.open(s.ring.origin)
+		result, err := s.attempt(ctx, n, id, i == len(members)-1, batch)
+		claimed := s.ring.forwards.close(id)
+		if s.note(n, err == nil); err == nil {
+			return result, nil
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
+		if claimed > 0 {
+			if fenceErr := s.fence(context.WithoutCancel(ctx), claimed); fenceErr != nil {
+				return appended{}, fmt.Errorf("%w: %s: %w; %w", errUnfenced, n.Name, err, fenceErr)
+			}
+		}
+		if ctx.Err() != nil {
+			return appended{}, errors.Join(errs...)
+		}
+		if statusOf(err) == http.StatusNotFound {
+			outdated = append(outdated, n)
+		}
+	}
+	for _, n := range outdated { // Version 0.3.0 cannot be fenced, so only a certain failure is retried.
+		var sent atomic.Bool
+		traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { sent.Store(true) }})
+		result, err := s.send(traced, n, "append", batch)
+		if err == nil {
+			return result, nil
+		}
+		if sent.Load() && statusOf(err) == 0 {
+			return appended{}, fmt.Errorf("%w: %s: %w", errUnfenced, n.Name, err)
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
+	}
+	return appended{}, errors.Join(errs...)
+}
+
+// attempt sends a batch to one replica and waits for the result for as long as the replica is alive. A
+// slow replica is not abandoned: under overload, that would only add work.
+func (s *shardNodes) attempt(ctx context.Context, to Node, id string, last bool, batch []byte) (appended, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	began := time.Now()
+	watch := time.AfterFunc(probeEvery, func() {
+		for ctx.Err() == nil {
+			if err := s.probe(ctx, to); err != nil {
+				cancel(fmt.Errorf("not responding: %w", err))
+			}
+			if !last && time.Since(began) >= unclaimedTimeout && !s.ring.forwards.isClaimed(id) {
+				cancel(fmt.Errorf("did not start writing within %v", unclaimedTimeout))
+			}
+			select {
+			case <-ctx.Done():
+			case <-time.After(probeEvery):
+			}
+		}
+	})
+	defer watch.Stop()
+	return s.send(ctx, to, "forward?attempt="+id, batch)
+}
+
+func (s *shardNodes) probe(ctx context.Context, n Node) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return s.ring.asker.notify(ctx, http.MethodGet, n, "epoch")
+}
+
+func (s *shardNodes) send(ctx context.Context, to Node, call string, batch []byte) (result appended, err error) {
+	body, err := s.ring.asker.call(ctx, http.MethodPost, to, call, bytes.NewReader(batch))
+	if err != nil {
+		return result, err
+	}
+	defer body.Close()
+	parts := 0
+	err = eachFrame(body, func(err error) error { return fmt.Errorf("truncated response: %w", err) }, func(part []byte) error {
+		parts++
+		return json.Unmarshal(part, &result)
+	})
+	if err == nil && parts == 0 {
+		err = errors.New("empty response")
+	}
+	return result, err
+}
+
+// fence ends a generation on a quorum of the shard.
+func (s *shardNodes) fence(ctx context.Context, generation uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, fenceTimeout)
+	defer cancel()
+	for {
+		err := s.call(ctx, fmt.Sprint("fence?generation=", generation), nil, func([]byte) error { return nil })
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("seal WAL segment %d: %w", generation, err)
+		case <-time.After(routePause):
+		}
+	}
+}
+
+func (r *Ring) serveFence(own localStore, _ http.ResponseWriter, req *http.Request) error {
+	generation, err := number(req.URL.Query().Get("generation"))
+	if err != nil {
+		return err
+	}
+	if _, err := r.ask(req.Context(), r.askSeal("seal", generation)); err != nil {
+		return err
+	}
+	_, err = own.Seal(generation)
+	return err
+}
+
+func (r *Ring) serveClaim(_ localStore, _ http.ResponseWriter, req *http.Request) error {
+	query := req.URL.Query()
+	generation, err := number(query.Get("generation"))
+	if err == nil && !r.forwards.claim(query.Get("attempt"), generation) {
+		err = errors.New("the forwarding node has given up on the batch")
+	}
+	return err
+}
+
+// forwarded is the context value of a write that has to be claimed from another node.
+type forwarded struct {
+	from    Node
+	attempt string
+}
+
+type forwardedKey struct{}
+
+// claiming makes the writes of h depend on claims: see Admit.
+func (r *Ring) claiming(h call) call {
+	return func(own localStore, w http.ResponseWriter, req *http.Request) error {
+		isCaller := func(n Node) bool { return n.ID == req.Header.Get(headerFrom) }
+		nodes := r.members.Load().all
+		if !slices.ContainsFunc(nodes, isCaller) && r.look(req.Context()) == nil { // It may have just joined.
+			nodes = r.members.Load().all
+		}
+		at := slices.IndexFunc(nodes, isCaller)
+		if at < 0 {
+			return errors.New("the forwarding node is not a member of the cluster")
+		}
+		ctx := context.WithValue(req.Context(), forwardedKey{}, forwarded{nodes[at], req.URL.Query().Get("attempt")})
+		return h(own, w, req.WithContext(ctx))
+	}
+}
+
+// Admit implements storage.Peers.
+func (r *Ring) Admit(ctx context.Context, generation uint64) error {
+	f, ok := ctx.Value(forwardedKey{}).(forwarded)
+	if !ok {
+		return ctx.Err()
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	claim := url.Values{"attempt": {f.attempt}, "generation": {strconv.FormatUint(generation, 10)}}
+	if err := r.asker.notify(ctx, http.MethodPost, f.from, "claim?"+claim.Encode()); err != nil {
+		r.lookSoon() // Its address or shard may have changed.
+		return fmt.Errorf("%w: %w", errUnclaimed, err)
+	}
+	return nil
+}
