@@ -234,6 +234,12 @@ func (m *Member) awaitNames(ctx context.Context) error {
 func (m *Member) releaseNames(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+	m.telling.Lock()
+	defer m.telling.Unlock()
+	if m.about != nil && m.about.Writable {
+		m.about.Writable = false
+		_ = m.tellLocked(ctx) // If this fails, deletes wait until the node is started or forgotten.
+	}
 	for _, l := range m.leases {
 		_ = m.catalog.Release(ctx, l)
 	}
@@ -288,6 +294,10 @@ type About struct {
 	// Unflushed: it may have samples that are in no file, and is in no cluster whose nodes could ask for
 	// them. The catalog looks for this field: see catalog.Unflushed.
 	Unflushed bool `json:"unflushed,omitempty"`
+	// Writable: it accepts writes outside a cluster, and has not stopped cleanly. It keeps accepting them
+	// while it cannot reach the catalog to set Unflushed, so a delete has to ask it either way. The catalog
+	// looks for this field too.
+	Writable bool `json:"writable,omitempty"`
 	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.
 	Answered []string `json:"answered,omitempty"`
 }
@@ -335,7 +345,7 @@ func (m *Member) statuses(ctx context.Context) ([]Status, error) {
 	for i, d := range list {
 		all[i] = Status{Name: strings.TrimPrefix(d.Name, namePrefix), Heartbeat: now.Add(d.Left - nameTerm).UTC(), Up: d.Left > 0}
 		_ = json.Unmarshal([]byte(d.About), &all[i].About) // Another version may tell other things.
-		all[i].Answered = nil                              // It is for who asks alone.
+		all[i].Answered, all[i].Writable = nil, false      // Only deletes need these.
 	}
 	return all, nil
 }

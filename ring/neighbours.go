@@ -73,16 +73,19 @@ func (m *Member) tellLocked(ctx context.Context) error {
 // of a cluster can ask all of that. It is what the catalog's last Current found.
 func (m *Member) Unflushed() (names []string) {
 	for _, n := range m.unflushed() {
-		names = append(names, n.name)
+		if n.place || n.told.Unflushed {
+			names = append(names, n.name)
+		}
 	}
 	return names
 }
 
-// neighbour is a node that Unflushed names.
+// neighbour is a node that may have unflushed samples: one that Unflushed names, or one that is Writable.
 type neighbour struct {
 	catalog.Holder
 	name  string
 	place bool // In a cluster.
+	told  About
 }
 
 func (m *Member) unflushed() (list []neighbour) {
@@ -93,9 +96,11 @@ func (m *Member) unflushed() (list []neighbour) {
 		case place:
 			var n Node
 			_ = json.Unmarshal([]byte(h.About), &n)
-			list = append(list, neighbour{h, n.Name, true})
+			list = append(list, neighbour{Holder: h, name: n.Name, place: true})
 		default:
-			list = append(list, neighbour{h, strings.TrimPrefix(h.Lease, namePrefix), false})
+			n := neighbour{Holder: h, name: strings.TrimPrefix(h.Lease, namePrefix)}
+			_ = json.Unmarshal([]byte(h.About), &n.told) // Another version may tell other things.
+			list = append(list, n)
 		}
 	}
 	return list
@@ -114,8 +119,8 @@ type question struct {
 	Text []byte `json:"text"`
 }
 
-// Ask implements storage.Neighbours. It returns when every node that Unflushed names has done what text
-// says, or has everything in files.
+// Ask implements storage.Neighbours. It returns when every neighbour has done what text says, or has
+// stopped with everything in files.
 //
 // Errors: series.ErrNotReady if one of them is not running or does not answer in time;
 // series.ErrInvalid if one of them belongs to a cluster, which has to be asked itself.
@@ -158,12 +163,10 @@ func (m *Member) Turns() uint64 { return 0 }
 // unanswered names the nodes that may have samples in no file and have not answered a question.
 func (m *Member) unanswered(id string) (waiting []string, err error) {
 	for _, h := range m.unflushed() {
-		var told About
-		_ = json.Unmarshal([]byte(h.About), &told) // Another version may tell other things.
 		switch {
 		case h.place:
 			return nil, series.Errorf(series.ErrInvalid, "node %s belongs to a cluster that shares this node's catalog: send the request to a node of that cluster", h.name)
-		case slices.Contains(told.Answered, id):
+		case slices.Contains(h.told.Answered, id):
 		case !h.Up:
 			return nil, series.Errorf(series.ErrNotReady, "node %s may have unflushed samples and is not running: start it or, if it is permanently lost, forget it (POST /-/replicas/forget?node=%s)", h.name, h.name)
 		default:

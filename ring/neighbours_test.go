@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -20,6 +21,7 @@ import (
 func TestNeighbours(t *testing.T) {
 	server := storagetest.StartPostgres(t)
 	t.Run("unflushed", func(t *testing.T) { testUnflushed(t, nodesOf(t, server.Database())) })
+	t.Run("writable", func(t *testing.T) { testWritable(t, server.Database()) })
 	t.Run("questions", func(t *testing.T) { testQuestions(t, nodesOf(t, server.Database())) })
 }
 
@@ -73,6 +75,43 @@ func testUnflushed(t *testing.T, start starts) {
 	}
 	check(b, false, "renamed", "c")
 	check(b, true, "renamed")
+}
+
+// A delete waits for a node that accepts writes even if that node reports nothing unflushed: it may have
+// been unable to. A clean stop ends this, and a crash does not.
+func testWritable(t *testing.T, url string) {
+	a := nodesOf(t, url)("a", "1", false)
+	start := func() *Member {
+		r, err := Open(t.Context(), Options{Catalog: a.catalog, Shared: true, Self: Node{ID: "2", Name: "b", Size: 1}, About: About{Roles: []string{"ingest"}}})
+		if err == nil {
+			err = r.NoteUnflushed(t.Context(), false)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r.Member
+	}
+	ask := func(within time.Duration) error {
+		ctx, cancel := context.WithTimeout(t.Context(), within)
+		defer cancel()
+		return a.Ask(ctx, []byte("flush"), nil)
+	}
+	b := start()
+	if ask(500*time.Millisecond) == nil {
+		t.Error("a delete did not wait for a running node")
+	}
+	if names := a.Unflushed(); len(names) > 0 {
+		t.Errorf("queries warn of %v", names)
+	}
+	if err := a.catalog.Release(t.Context(), b.leases[0]); err != nil { // As if it had expired.
+		t.Fatal(err)
+	}
+	if err := ask(time.Minute); err == nil || !strings.Contains(err.Error(), "node b") {
+		t.Errorf("after a crash: %v", err)
+	}
+	if err := errors.Join(start().releaseNames(t.Context()), ask(time.Minute)); err != nil {
+		t.Errorf("after a clean stop: %v", err)
+	}
 }
 
 // A question is answered by every node that may have samples in no file, each once, and by no other. Who

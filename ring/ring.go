@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -149,6 +150,7 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 		}
 		r.inCluster, r.isReplica = o.Self.Size > 1, o.Listen != nil
 		o.About.Unflushed = !r.isReplica
+		o.About.Writable = !r.isReplica && slices.Contains(o.About.Roles, "ingest")
 		if err := r.tellAbout(ctx, o.About); err != nil {
 			return nil, err
 		}

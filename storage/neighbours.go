@@ -64,8 +64,9 @@ type note struct {
 	told bool       // They know that dirty is true.
 }
 
-// begin is called before a write, and its end after it. While the catalog is away no other node
-// answers queries: then the write goes on, and settle tells them later.
+// begin is called before a write, and its end after it. If the catalog cannot be reached, the write
+// continues and settle tells them later. Until then their queries have no warning, but their deletes
+// still wait for this node.
 func (n *note) begin(ctx context.Context) (end func()) {
 	if n.neighbours == nil {
 		return func() {}

@@ -226,12 +226,15 @@ type state struct {
 // a cluster do not say so: their places in it do.
 const Unflushed = `"unflushed":true`
 
+// writable is what the About of such a node contains from its start until it stops cleanly.
+const writable = `"writable":true`
+
 // Version is one statement, and one round trip: what it says of nodes is as old as the version.
 func (d *database) Version(ctx context.Context) (s state, err error) {
 	err = d.again(ctx, func(ctx context.Context, _ *silence) error {
 		s = state{}
 		found, err := d.Read.QueryContext(ctx, `SELECT version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > `+d.now+`, false)
-			FROM catalog_state LEFT JOIN leases ON name LIKE 'node/%' AND about LIKE '%`+Unflushed+`%'
+			FROM catalog_state LEFT JOIN leases ON name LIKE 'node/%' AND (about LIKE '%`+Unflushed+`%' OR about LIKE '%`+writable+`%')
 				OR (name LIKE 'replica/%' OR name LIKE 'question/%') AND expires_at > `+d.now+`
 			WHERE id = 1 ORDER BY name`)
 		if err != nil {
