@@ -112,6 +112,7 @@ func newBalancer(t *testing.T, config string, nodes ...string) (balancer, state 
 	t.Helper()
 	address, stateAddress := freeAddress(t), freeAddress(t)
 	config = strings.Replace(config, "bind :9201", "bind "+address, 1)
+	config = strings.Replace(config, "bind "+statsAddress, "bind "+freeAddress(t), 1)
 	config = strings.ReplaceAll(config, "abns@herringbone", "abns@"+address)
 	for i, name := range []string{"a", "b", "c"} {
 		config = strings.ReplaceAll(config, " "+name+":9201", " "+nodes[i])

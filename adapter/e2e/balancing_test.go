@@ -25,13 +25,22 @@ func balancedMocks(t *testing.T, text string, h http.HandlerFunc) (balancer, sta
 	t.Helper()
 	var nodes []string
 	for range 3 {
-		s := httptest.NewServer(h)
+		s := httptest.NewServer(alwaysHealthy(h))
 		t.Cleanup(s.Close)
 		nodes = append(nodes, strings.TrimPrefix(s.URL, "http://"))
 	}
 	balancer, state = newBalancer(t, text, nodes...)
 	balancer.startReady()
 	return balancer, state
+}
+
+// alwaysHealthy responds to liveness checks and passes all other requests to h.
+func alwaysHealthy(h http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/-/healthy" {
+			h(w, r)
+		}
+	}
 }
 
 // localAddress is that of the mock which was asked.
