@@ -279,7 +279,7 @@ func (c cache) split(t series.Tenant, b *series.Batch, shards, home int) []*seri
 	parts, salt := make([]*series.Batch, shards), xxhash.Sum64String(string(t))+uint64(shards)*0x9e3779b97f4a7c15
 	of := func(shard int) *series.Batch {
 		if parts[shard] == nil {
-			parts[shard] = &series.Batch{Own: b.Own}
+			parts[shard] = &series.Batch{Origin: b.Origin}
 		}
 		return parts[shard]
 	}

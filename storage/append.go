@@ -133,7 +133,7 @@ func (in *Ingester) write(ctx context.Context, t series.Tenant, b *series.Batch,
 	}
 	w := in.appenders.Get().(*appender)
 	defer in.appenders.Put(w)
-	w.reset(g, t, in.oldest(), in.now().Unix())
+	w.reset(g, t, in.now().Unix())
 	w.layer = layer
 	err = w.resolve(b)
 	if err == nil {
@@ -146,15 +146,6 @@ func (in *Ingester) write(ctx context.Context, t series.Tenant, b *series.Batch,
 	in.written.Add(t, &w.times) // Now that it is seen, answers without it are old.
 	in.grown(g)
 	return w.written, logged{generation: g.seq, number: w.number, next: w.next, unknown: w.unknown}, nil
-}
-
-// oldest is the time before which samples are rejected.
-func (in *Ingester) oldest() int64 {
-	keep := in.tuned().Retention
-	if keep == 0 {
-		return earliestTime
-	}
-	return max(earliestTime, in.now().Add(-keep).UnixMilli())
 }
 
 // begin returns the active generation, counted as having one more writer. It
@@ -245,9 +236,6 @@ func (in *Ingester) grown(g *generation) {
 	in.wake()
 }
 
-// earliestTime and latestTime bound the timestamps that are stored.
-const earliestTime, latestTime = -series.MaxStoredTime, series.MaxStoredTime
-
 func tooFar(t int64) bool { return !series.Storable(t) }
 
 // appender is the memory of one append, reused.
@@ -255,7 +243,6 @@ type appender struct {
 	memory  *head.Tenant
 	gen     *generation
 	tenant  series.Tenant
-	oldest  int64
 	now     int64 // Unix seconds.
 	written series.Written
 	unknown int // Samples of new series for which there is no memory.
@@ -297,8 +284,8 @@ func newAppenderPool() *sync.Pool {
 	}}
 }
 
-func (w *appender) reset(g *generation, t series.Tenant, oldest, now int64) {
-	w.gen, w.tenant, w.oldest, w.now, w.memory = g, t, oldest, now, g.EnsureTenant(t)
+func (w *appender) reset(g *generation, t series.Tenant, now int64) {
+	w.gen, w.tenant, w.now, w.memory = g, t, now, g.EnsureTenant(t)
 	w.minT, w.maxT = math.MaxInt64, math.MinInt64
 	w.times = head.BatchTimes{}
 	clear(w.refs)
@@ -344,7 +331,7 @@ func (w *appender) find(b *series.Batch) error {
 	clear(w.wrong)
 	w.known, w.found, w.missing, w.wrong = w.known[:0], w.found[:0], w.missing[:0], w.wrong[:0]
 	known := w.memory.Known()
-	w.scratch.Exempt = b.Own || b.Origin == series.OriginSelf
+	w.scratch.Exempt = b.Origin == series.OriginSelf
 	var before *head.Alias
 	for i := range b.Entries {
 		e := &b.Entries[i]
@@ -423,7 +410,7 @@ func (w *appender) keep(ms *head.Chunks, samples []series.Sample, histograms []s
 	from := len(w.floats)
 	for i := range samples {
 		s := samples[i]
-		if s.T < w.oldest || tooFar(s.T) || tooFar(s.Start) {
+		if tooFar(s.T) || tooFar(s.Start) {
 			w.refuse(ms, "sample", s.T, s.Start)
 			continue
 		}
@@ -438,7 +425,7 @@ func (w *appender) keep(ms *head.Chunks, samples []series.Sample, histograms []s
 	w.sort(from)
 	for i := range histograms {
 		h := histograms[i]
-		if h.T < w.oldest || tooFar(h.T) || tooFar(h.Start) {
+		if tooFar(h.T) || tooFar(h.Start) {
 			w.refuse(ms, "sample", h.T, h.Start)
 			continue
 		}
@@ -478,18 +465,11 @@ func (w *appender) sort(from int) {
 	}
 }
 
-// refuse sets aside what has a time that cannot be stored, or else is too old. The
-// first time is that of the sample.
+// refuse rejects a sample or exemplar with a timestamp that cannot be stored. The write pipeline normally does that first.
 func (w *appender) refuse(ms *head.Chunks, what string, times ...int64) {
 	w.written.RejectOf(ms.Labels().Get(promlabels.MetricName), 1)
-	if i := slices.IndexFunc(times, tooFar); i >= 0 {
-		w.written.Reject(series.ReasonTime, 1, func() string {
-			return fmt.Sprintf("%s: %s timestamp %d is out of range: must be between %d and %d (Unix milliseconds)", ms.Labels(), what, times[i], earliestTime, latestTime)
-		})
-		return
-	}
-	w.written.Reject(series.ReasonTooOld, 1, func() string {
-		return fmt.Sprintf("%s: %s at %s is older than the retention period", ms.Labels(), what, time.UnixMilli(times[0]).UTC().Format(time.RFC3339))
+	w.written.Reject(series.ReasonTime, 1, func() string {
+		return fmt.Sprintf("%s: %s timestamp %d is outside the supported range of ±%d milliseconds", ms.Labels(), what, times[slices.IndexFunc(times, tooFar)], int64(series.MaxStoredTime))
 	})
 }
 

@@ -94,7 +94,7 @@ func (in *Ingester) outageLocked() bool {
 	return in.failure.err != nil && !series.Exhausted(in.failure.err)
 }
 
-// Tune applies Retention, Limits, and the bounds of memory and time of o. It ignores
+// Tune applies Limits and the bounds of memory and time of o. It ignores
 // the others. Errors are those of o.Validate; then nothing has changed.
 func (in *Ingester) Tune(o WriteOptions) error {
 	if err := o.Validate(); err != nil {

@@ -60,8 +60,6 @@ type WriteOptions struct {
 	// ReadOnly: appends are refused, and no log is written. What is in one that is there is
 	// replayed and flushed.
 	ReadOnly bool
-	// Retention: samples older than this are rejected; 0 keeps all.
-	Retention time.Duration
 	// GenerationBytes and GenerationBytesPerSeries say at how much memory a
 	// generation is frozen and flushed: the first, and the second for each known
 	// series. At most MaxFrozen more generations wait for their flush.
@@ -129,8 +127,6 @@ func (o WriteOptions) Validate() error {
 		return errors.New("storage: Node is empty")
 	case o.Peers == nil:
 		return errors.New("storage: Peers is missing")
-	case o.Retention < 0:
-		return fmt.Errorf("storage: Retention %v is negative", o.Retention)
 	case o.GenerationBytes < 1<<16:
 		return fmt.Errorf("storage: GenerationBytes %d is below 64 KiB", o.GenerationBytes)
 	case o.GenerationBytesPerSeries < 0 || o.MemoryBytes < 0:

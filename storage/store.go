@@ -124,7 +124,7 @@ func (s *Store) Append(ctx context.Context, t series.Tenant, b *series.Batch) (s
 	return s.ingester.Append(ctx, t, b)
 }
 
-// Tune applies the options that a running store can change: Retention, Limits, the
+// Tune applies the options that a running store can change: Limits, the
 // sizes of caches, and the Ingester's bounds of memory and time. It ignores the others.
 // Errors are those of o.Validate; then nothing has changed.
 func (s *Store) Tune(o Options) error {

@@ -328,18 +328,31 @@ func TestTenantsAreApart(t *testing.T) {
 
 func TestBadSeriesAreSetAside(t *testing.T) {
 	now := time.UnixMilli(100 * series.DayMillis)
-	r := newRig(t, func(o *Options) { o.Retention = 24 * time.Hour; o.Now = func() time.Time { return now } })
-	b := floats("good", now.UnixMilli()-1, now.UnixMilli()-24*3600*1000-1)
+	r := newRig(t, func(o *Options) { o.Now = func() time.Time { return now } })
+	b := floats("good", now.UnixMilli()-1, series.MaxStoredTime+1)
 	b.Entries = append(b.Entries, series.Entry{Key: series.AppendKeyLabel([]byte(nil), "job", "nameless"), Samples: 1})
 	b.Samples = append(b.Samples, series.Sample{T: now.UnixMilli(), V: 1})
 	w := r.append(b)
 	if w.Samples != 1 || len(w.Rejected) != 2 {
 		t.Fatalf("written %+v", w)
 	}
-	for i, reason := range []series.Reason{series.ReasonTooOld, series.ReasonLabels} {
+	for i, reason := range []series.Reason{series.ReasonTime, series.ReasonLabels} {
 		if w.Rejected[i].Reason != reason || w.Rejected[i].Count != 1 || w.Rejected[i].Example == "" {
 			t.Errorf("rejection %+v, want one for %s", w.Rejected[i], reason)
 		}
+	}
+}
+
+// The store tells the write pipeline which series it rejected, and whether it has seen a timestamp twice.
+func TestAppendReportsRejectedKeysAndRepeats(t *testing.T) {
+	r := newRig(t, nil)
+	b, nameless := floats("m", 1, 2), series.AppendKeyLabel([]byte(nil), "job", "nameless")
+	b.Entries, b.Samples = append(b.Entries, series.Entry{Key: nameless, Samples: 1}), append(b.Samples, series.Sample{T: 1})
+	if w := r.append(b); w.Repeated || len(w.RejectedKeys) != 1 || w.RejectedKeys[0] != series.HashKey(nameless) {
+		t.Errorf("new samples and an invalid series: %+v", w)
+	}
+	if w := r.append(floats("m", 3, 3)); !w.Repeated {
+		t.Errorf("one timestamp twice: %+v", w)
 	}
 }
 

@@ -22,7 +22,7 @@ func TestTune(t *testing.T) {
 		t.Errorf("rejected for %s before any limit", got)
 	}
 	o := r.opts
-	o.Retention, o.Limits.ValueLength, o.PageCacheBytes = time.Hour, 4, 1<<20
+	o.Limits.ValueLength, o.PageCacheBytes = 4, 1<<20
 	if err := r.store.Tune(o); err != nil {
 		t.Fatal(err)
 	}
@@ -31,15 +31,12 @@ func TestTune(t *testing.T) {
 			t.Errorf("%s: rejected for %q, want %q", name, got, want)
 		}
 	}
-	if got := rejected("new", now-2*3_600_000); got != series.ReasonTooOld {
-		t.Errorf("an old sample was rejected for %q", got)
-	}
 	r.flush()
 	o.FlushInterval = 0
 	if err := r.store.Tune(o); err == nil {
 		t.Error("a wrong option was taken")
 	}
-	if got := rejected("new", now-2*3_600_000); got != series.ReasonTooOld {
-		t.Errorf("after a wrong option an old sample was rejected for %q", got)
+	if got := rejected("long_name", now); got != series.ReasonLabels {
+		t.Errorf("after a wrong option a long name was rejected for %q", got)
 	}
 }

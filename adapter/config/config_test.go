@@ -259,28 +259,15 @@ func TestURLHidesPasswords(t *testing.T) {
 	}
 }
 
-// What a rule keeps longer than the default must also be taken.
-func TestOldestIsTaken(t *testing.T) {
-	s := StorageConfig{RetentionRules: []RetentionRule{{Match: `{a="b"}`, Keep: Duration(72 * time.Hour)}}}
-	if got := s.oldest(); got != 0 {
-		t.Errorf("everything is kept, %v is refused", got)
-	}
-	s.Retention = Duration(24 * time.Hour)
-	if got := s.oldest(); got != 72*time.Hour {
-		t.Errorf("samples are taken up to %v, want 72h", got)
-	}
-}
-
 func TestStorageOptions(t *testing.T) {
 	cfg := Default()
-	cfg.Storage.Retention = Duration(time.Hour)
 	cfg.Storage.PartitionTags = map[string][]PartitionTag{"default": {{"cluster", 3}}}
 	o := cfg.Storage.Options("somewhere", 0)
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
 	}
 	want := series.Template{{Label: "cluster", Buckets: 3}}
-	if diff := cmp.Diff(want, o.Templates[series.DefaultTenant]); diff != "" || o.Retention != time.Hour || o.Dir != "somewhere" {
+	if diff := cmp.Diff(want, o.Templates[series.DefaultTenant]); diff != "" || o.Dir != "somewhere" {
 		t.Errorf("options %+v, templates (-want +got):\n%s", o, diff)
 	}
 	for limit, want := range map[int64]int64{1 << 30: 64 << 20, 100 << 30: 3 << 30} {

@@ -38,7 +38,6 @@ import (
 func defaultStorageConfig() StorageConfig {
 	o := storage.DefaultOptions()
 	return StorageConfig{
-		Retention:     Duration(o.Retention),
 		SeriesIdle:    Duration(o.SeriesIdle),
 		FlushInterval: Duration(o.FlushInterval),
 		AppendWait:    Duration(o.AppendWait),
@@ -69,7 +68,6 @@ const (
 // others have its memory.
 func (c Config) StorageOptions(dir string, limit int64) storage.Options {
 	o := c.Storage.Options(dir, limit)
-	o.Retention = c.oldest()
 	if !c.Roles.Has(Query) && c.Storage.Memory == 0 {
 		o.MemoryBytes = int64(storageShareAlone * float64(limit))
 	}
@@ -86,7 +84,6 @@ func (c Config) StorageOptions(dir string, limit int64) storage.Options {
 func (s StorageConfig) Options(dir string, limit int64) storage.Options {
 	o := storage.DefaultOptions()
 	o.Dir = dir
-	o.Retention = s.oldest()
 	if s.MemoryPerGeneration > 0 {
 		o.GenerationBytes, o.GenerationBytesPerSeries = int64(s.MemoryPerGeneration), 0
 	}
@@ -132,19 +129,6 @@ func cacheSize(configured Size, share float64, limit, least int64) int64 {
 		return int64(configured)
 	}
 	return max(least, int64(share*float64(limit)))
-}
-
-// oldest is the age up to which samples are accepted: that of the rule that keeps them
-// longest, or 0 if anything is kept for ever.
-func (s StorageConfig) oldest() time.Duration {
-	age := s.Retention
-	if age == 0 {
-		return 0
-	}
-	for _, r := range s.RetentionRules {
-		age = max(age, r.Keep)
-	}
-	return time.Duration(age)
 }
 
 func templates(tags map[string][]PartitionTag) map[series.Tenant]series.Template {

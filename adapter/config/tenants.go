@@ -135,18 +135,6 @@ func (t TenantsConfig) keep() map[series.Tenant]time.Duration {
 	return out
 }
 
-// oldest is StorageConfig.oldest with what tenants have of their own.
-func (c Config) oldest() time.Duration {
-	age := c.Storage.oldest()
-	for _, d := range c.Tenants.Retention {
-		if d == 0 || age == 0 {
-			return 0
-		}
-		age = max(age, time.Duration(d))
-	}
-	return age
-}
-
 func (t TenantsConfig) validate() error {
 	if m := access.Mode(t.Mode); m != access.Off && m != access.ByHeader && m != access.ByToken {
 		return fmt.Errorf("tenants.mode is %q, but must be header, token or unset", t.Mode)

@@ -32,7 +32,7 @@ func TestTenantSettings(t *testing.T) {
 	if len(o.Retention) != 2 || o.Retention[0].Tenant != "" || o.Retention[1].Keep != 4*time.Hour {
 		t.Errorf("rules %+v", o.Retention)
 	}
-	if with.StorageOptions("data", 0).Retention != 0 || c.StorageOptions("data", 0).Retention != 30*24*time.Hour {
+	if keep := with.writeRetention(); keep("a") != 0 || keep("other") != 30*24*time.Hour {
 		t.Error("samples that a tenant keeps for ever are refused when they are old, or those of all others are not")
 	}
 	if tags := with.StorageOptions("data", 0).Templates["a"]; len(tags) != 1 || tags[0].Label != "job" || len(c.Storage.PartitionTags) > 0 {

@@ -134,7 +134,7 @@ func newScrape(instance string, t int64) *scrape {
 	return &scrape{
 		target: []dtoLabel{{"instance", instance}, {"job", "herringbone"}},
 		t:      t,
-		batch:  series.Batch{Origin: series.OriginSelf, Own: true},
+		batch:  series.Batch{Origin: series.OriginSelf},
 	}
 }
 

@@ -80,8 +80,6 @@ type Batch struct {
 	Exemplars  []Exemplar
 	Metadata   []Metadata
 	Origin     Origin
-	// Own is OriginSelf for the shard router, which does not copy Origin yet.
-	Own bool
 }
 
 // Reset empties b and keeps its memory, without holding on to what histograms
@@ -129,7 +127,7 @@ func (b *Batch) Parts(size int) iter.Seq[*Batch] {
 				e := &left.Entries[entries]
 				entries, samples, histograms, exemplars = entries+1, samples+int(e.Samples), histograms+int(e.Histograms), exemplars+int(e.Exemplars)
 			}
-			part := &Batch{Entries: left.Entries[:entries], Samples: left.Samples[:samples], Histograms: left.Histograms[:histograms], Exemplars: left.Exemplars[:exemplars], Origin: b.Origin, Own: b.Own}
+			part := &Batch{Entries: left.Entries[:entries], Samples: left.Samples[:samples], Histograms: left.Histograms[:histograms], Exemplars: left.Exemplars[:exemplars], Origin: b.Origin}
 			if !yield(part) {
 				return
 			}
