@@ -148,15 +148,12 @@ type tenantMetrics struct {
 type tenantFiles struct{ files, bytes, rows int64 }
 
 func newTenantMetrics(known func() map[series.Tenant]int, snapshot func() *catalog.Snapshot) *tenantMetrics {
-	describe := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc("herringbone_tenant_"+name, help, []string{"tenant"}, nil)
-	}
 	return &tenantMetrics{
 		known: known, snapshot: snapshot,
-		series: describe("known_series", "Number of active series per tenant on this node: those written to within storage.series_idle or not yet flushed."),
-		files:  describe("files", "Number of live files per tenant."),
-		bytes:  describe("file_bytes", "Total size of live files per tenant."),
-		rows:   describe("file_rows", "Number of rows in live files per tenant. Duplicate samples are counted until their files are compacted."),
+		series: prometheus.NewDesc("herringbone_tenant_known_series", "Number of active series per tenant on this node: those written to within storage.series_idle or not yet flushed.", []string{"tenant"}, nil),
+		files:  prometheus.NewDesc("herringbone_tenant_files", "Number of live files per tenant.", []string{"tenant"}, nil),
+		bytes:  prometheus.NewDesc("herringbone_tenant_file_bytes", "Total size of live files per tenant.", []string{"tenant"}, nil),
+		rows:   prometheus.NewDesc("herringbone_tenant_file_rows", "Number of rows in live files per tenant. Duplicate samples are counted until their files are compacted.", []string{"tenant"}, nil),
 	}
 }
 

@@ -516,7 +516,18 @@ func (s *server) checkDocumented(which func(name string) bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range regexp.MustCompile(`herringbone_[a-z0-9_]+`).FindAllString(docText(t), -1) {
+	// The reference is generated from the source and also lists metrics that this node does not expose.
+	reference, err := os.ReadFile("../../docs/reference/metrics.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range regexp.MustCompile(`# TYPE (herringbone_\w+) (\w+)`).FindAllStringSubmatch(string(text), -1) {
+		if m[1] != "herringbone_build_info" && !strings.Contains(string(reference), "| `"+m[1]+"` | "+m[2]+" |") {
+			t.Errorf("the metrics reference does not list the %s %s", m[2], m[1])
+		}
+	}
+	otherPages := strings.Replace(docText(t), string(reference), "", 1)
+	for _, name := range regexp.MustCompile(`herringbone_[a-z0-9_]+`).FindAllString(otherPages, -1) {
 		if which(name) && !strings.Contains(string(text), "# TYPE "+strings.TrimSuffix(name, "_bucket")+" ") {
 			t.Errorf("the documents name the metric %s, which /metrics does not have", name)
 		}
@@ -527,7 +538,10 @@ func (s *server) checkDocumented(which func(name string) bool) {
 func (h *handbook) checkEndpoints(t *testing.T) {
 	t.Helper()
 	found := 0
-	for _, m := range regexp.MustCompile("`(GET|POST) (/[^`]*)`").FindAllStringSubmatch(docText(t), -1) {
+	inText := regexp.MustCompile("`(GET|POST) (/[^`]*)`")
+	inReference := regexp.MustCompile("(?m)^\\| (GET)[A-Z, ]* \\| `(/[^`{]*)`") // Read-only rows without path parameters.
+	text := docText(t)
+	for _, m := range append(inText.FindAllStringSubmatch(text, -1), inReference.FindAllStringSubmatch(text, -1)...) {
 		found++
 		_, err := h.do(m[1], m[2], "", nil)
 		var a *answerError

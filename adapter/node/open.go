@@ -208,7 +208,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	if n.options.AdminAPI {
 		o.Delete = func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (catalog.Tombstone, error) {
 			if err := access.May(ctx, access.Delete); err != nil {
-				return catalog.Tombstone{}, fmt.Errorf("%w: %w", err, sql.ErrForbidden)
+				return catalog.Tombstone{}, series.Errorf(sql.ErrForbidden, "%w", err)
 			}
 			return n.store.Delete(ctx, t, minT, maxT, matchers)
 		}

@@ -404,9 +404,9 @@ const (
 // NewMetrics registers with reg, or nowhere if it is nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_promql_")
-	for _, name := range []string{"queries_split_total", "queries_split_undone_total"} { // Dashboards may name them.
-		f.Counter(name, "Always 0. Range queries are no longer split.")
-	}
+	// These two remain for existing dashboards.
+	f.Counter("queries_split_total", "Always 0. Range queries are no longer split.")
+	f.Counter("queries_split_undone_total", "Always 0. Range queries are no longer split.")
 	return &Metrics{
 		waiting:   f.Gauge("queries_waiting", "Number of PromQL queries waiting for a slot."),
 		limit:     f.Gauge("queries_concurrent_max", "Maximum number of concurrent PromQL queries."),

@@ -227,10 +227,8 @@ func (l *Limited) Register(reg prometheus.Registerer, use string) {
 	labels := prometheus.Labels{"use": use}
 	f.LabeledGaugeFunc("open_files", "Number of open file descriptors for objects.", labels, func() float64 { return float64(l.OpenDescriptors()) })
 	f.LabeledGaugeFunc("open_files_limit", "Maximum number of open file descriptors for objects.", labels, func() float64 { return float64(l.limit) })
-	count := func(name, help string, n *atomic.Int64) {
-		f.LabeledCounterFunc(name, help, labels, func() float64 { return float64(n.Load()) })
-	}
-	count("file_opens_total", "Total number of file descriptors opened for objects.", &l.metrics.opens)
-	count("file_evictions_total", "Total number of file descriptors closed to stay within the limit.", &l.metrics.evictions)
-	count("file_waits_total", "Total number of times a reader waited because all file descriptors were in use.", &l.metrics.waits)
+	count := func(n *atomic.Int64) func() float64 { return func() float64 { return float64(n.Load()) } }
+	f.LabeledCounterFunc("file_opens_total", "Total number of file descriptors opened for objects.", labels, count(&l.metrics.opens))
+	f.LabeledCounterFunc("file_evictions_total", "Total number of file descriptors closed to stay within the limit.", labels, count(&l.metrics.evictions))
+	f.LabeledCounterFunc("file_waits_total", "Total number of times a reader waited because all file descriptors were in use.", labels, count(&l.metrics.waits))
 }
