@@ -113,7 +113,7 @@ func (s *Snapshot) Restore(ctx context.Context, t Target) (r Restored, err error
 	if _, err := s.checkTarget(ctx, t); err != nil {
 		return r, err
 	}
-	if err := s.checkPresence(ctx); err != nil {
+	if err := s.checkRanges(ctx); err != nil {
 		return r, err
 	}
 	unlock, err := storage.Lock(t.Dir)
@@ -224,19 +224,11 @@ func checkBucket(ctx context.Context, b bucket.Bucket, place, id string) error {
 	return nil
 }
 
-// checkPresence finds missing and truncated objects without reading them.
-func (s *Snapshot) checkPresence(ctx context.Context) error {
-	if s.skipDamaged {
-		return nil
-	}
-	there, err := list(ctx, s.from, "")
+// checkRanges finds missing and truncated WAL ranges without reading them.
+func (s *Snapshot) checkRanges(ctx context.Context) error {
+	there, err := list(ctx, s.from, logs)
 	if err != nil {
-		return fmt.Errorf("list the backup location: %w", err)
-	}
-	for _, f := range s.export.Files {
-		if s.Left[f.Name] == "" {
-			_ = s.damage.collect(there.check(f.Name, f.Size))
-		}
+		return fmt.Errorf("list WAL ranges: %w", err)
 	}
 	for _, segment := range s.WAL {
 		for _, r := range segment.Ranges {
@@ -246,8 +238,25 @@ func (s *Snapshot) checkPresence(ctx context.Context) error {
 	return s.checkDamage()
 }
 
+// checkFiles finds missing and truncated files before a long copy starts.
+func (s *Snapshot) checkFiles(ctx context.Context) error {
+	there, err := list(ctx, s.from, "")
+	if err != nil {
+		return fmt.Errorf("list the backup location: %w", err)
+	}
+	for _, f := range s.export.Files {
+		if s.Left[f.Name] == "" {
+			_ = s.damage.collect(there.check(f.Name, f.Size))
+		}
+	}
+	return s.checkDamage()
+}
+
 // fill marks the bucket, copies the files into it, and leaves the catalog in the stage's directory.
 func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, error) {
+	if err := s.checkFiles(ctx); err != nil {
+		return nil, err
+	}
 	content, err := json.Marshal(marker{Format: format, ID: id})
 	if err != nil {
 		return nil, err

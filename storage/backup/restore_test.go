@@ -186,6 +186,27 @@ func TestInterruptedRestore(t *testing.T) {
 	}
 }
 
+// TestFailedRestoreContinuesWithAnotherPoint: files of the first attempt do not stay behind.
+func TestFailedRestoreContinuesWithAnotherPoint(t *testing.T) {
+	for how, harm := range harms {
+		n, l, dir := open(t, t.TempDir()), newLocation(t), t.TempDir()
+		earlier := l.backUp(n)
+		n.write("a", 1, 1)
+		n.write("a", series.DayMillis, 1)
+		l.backUp(n)
+		name := onlyFile(n).Name
+		harm(t, l.dir, name, contents(t, l.dir)[name])
+		if _, err := restoreInto(t.Context(), l, newest, target(dir)); !errors.Is(err, backup.ErrDamaged) || backup.CheckFinished(dir) == nil {
+			t.Fatalf("a file was %s: restore returned %v, and a node may start: %v", how, err, backup.CheckFinished(dir) == nil)
+		}
+		_, err := restoreInto(t.Context(), l, backup.Selection{At: earlier.Time}, target(dir))
+		must(t, err)
+		if left := contents(t, filepath.Join(dir, "objects")); len(left) > 0 {
+			t.Errorf("a file was %s: %d objects were left behind", how, len(left))
+		}
+	}
+}
+
 func TestRestoreHasOneShard(t *testing.T) {
 	n, l := open(t, t.TempDir()), newLocation(t)
 	two := catalog.Shards{Epoch: 1, From: 1, Count: 2}
