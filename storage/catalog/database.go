@@ -361,6 +361,9 @@ func (d *database) run(ctx context.Context, s *silence, db *sql.DB, o *sql.TxOpt
 	}
 	s.begin()
 	if err := t.Commit(); err != nil {
+		if errors.Is(err, sql.ErrTxDone) && ctx.Err() != nil { // database/sql has rolled back because ctx ended.
+			err = ctx.Err()
+		}
 		return true, fmt.Errorf("commit transaction: %w", err)
 	}
 	return true, d.gone()
