@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -194,22 +195,30 @@ func (r *recovery) listPoints() []backup.Point {
 	return all
 }
 
-// saveState records that the newest restore point must equal the model.
-func (r *recovery) saveState() {
+// saveState records that the restore point of that time must equal the model.
+func (r *recovery) saveState(at time.Time) {
+	r.points = append(r.points, savedState{at, cloneModel(r.model), maps.Clone(r.tenants)})
+	r.note("restore point %s", at.Format(backup.TimeLayout))
+}
+
+func (r *recovery) newestPoint() time.Time {
 	all := r.listPoints()
-	r.points = append(r.points, savedState{all[len(all)-1].Time, cloneModel(r.model), maps.Clone(r.tenants)})
-	r.note("restore point %s", all[len(all)-1].Time.Format(backup.TimeLayout))
+	return all[len(all)-1].Time
 }
 
 func (r *recovery) continuousPoint() {
 	r.awaitBackup()
-	r.saveState()
+	r.saveState(r.newestPoint())
 }
 
 func (r *recovery) onDemandPoint() {
 	r.note("on-demand backup")
-	runCommand(r.t, true, "backup", "--config.file="+r.config, "--url="+r.url(""), "--keep=1h")
-	r.continuousPoint()
+	out := runCommand(r.t, true, "backup", "--config.file="+r.config, "--url="+r.url(""), "--keep=1h")
+	at, err := time.Parse(time.RFC3339, regexp.MustCompile(`\S+T\S+Z`).FindString(out))
+	if err != nil {
+		r.t.Fatalf("%v in the output: %s", err, out)
+	}
+	r.saveState(at)
 }
 
 // resume starts the node, which applies retention.
@@ -248,7 +257,7 @@ func (r *recovery) removeData(prefix string) {
 func (r *recovery) expireBackup() {
 	r.awaitBackup()
 	r.process.kill()
-	r.saveState()
+	r.saveState(r.newestPoint())
 	to, err := bucket.SharedDir(fsys.OS, r.location)
 	if err == nil {
 		err = (&backup.Backup{To: to, Now: func() time.Time { return time.Now().Add(48 * time.Hour) }}).Expire(r.t.Context(), 30*24*time.Hour)
