@@ -175,6 +175,8 @@ func anyTime(text string) (int64, error) {
 	return 0, fmt.Errorf("%.40q is not a time such as 2026-01-31T12:00:00Z or a Unix timestamp; specify other layouts with the format parameter, for example 1:time:custom:01/02/2006", text)
 }
 
+func (*csvLines) longLines() bool { return true }
+
 // cut ends a piece after its last complete record.
 func (c *csvLines) cut(piece []byte) int {
 	end, _ := c.scan(piece)

@@ -31,6 +31,8 @@ func newJSONLines(p importParams) (lineFormat, error) {
 	return &jsonLines{more: p.extra, text: jsoniter.NewIterator(jsoniter.ConfigFastest)}, nil
 }
 
+func (*jsonLines) longLines() bool { return true }
+
 func (*jsonLines) cut(piece []byte) int { return afterLastLine(piece) }
 
 func (j *jsonLines) decode(d *decoder, piece []byte, first int, _ bool) error {

@@ -31,6 +31,8 @@ const pieceBytes = 4 << 20
 type lineFormat interface {
 	// cut returns how much of a piece can be decoded without what follows it; 0 if nothing.
 	cut(piece []byte) int
+	// longLines reports whether a line may be longer than pieceBytes, up to Options.MaxDecodedBytes.
+	longLines() bool
 	// decode adds a piece to the decoder's batch, and sets aside what it cannot read. first is the number of its first
 	// line, last whether it ends the text. It may change the piece.
 	decode(d *decoder, piece []byte, first int, last bool) error
@@ -82,6 +84,9 @@ type stream struct {
 
 func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 	rest, size, limit := []byte(nil), int64(pieceBytes), s.h.opts.MaxDecodedBytes
+	if !s.format.longLines() {
+		limit = pieceBytes
+	}
 	for last := false; !last; {
 		if _, err := plain.Peek(1); err != nil && !errors.Is(err, io.EOF) { // A stalled client holds no piece.
 			return readError(err)
@@ -94,7 +99,7 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 		if last = int64(n) < size; !last {
 			if n = s.format.cut(piece); n == 0 {
 				if size >= limit {
-					return refuse(http.StatusRequestEntityTooLarge, "line %d is longer than %d bytes (remote_write.max_decoded_body)", s.line, limit)
+					return refuse(http.StatusRequestEntityTooLarge, "line %d is longer than the limit of %d bytes", s.line, max(limit, size))
 				}
 				size = min(2*size, limit)
 			}

@@ -108,7 +108,8 @@ func TestImportsCountBeforeParsing(t *testing.T) {
 	for name, tt := range map[string]struct{ path, body string }{
 		"columns":              {"/csv", "time" + strings.Repeat(",", 3<<20)},
 		"columns across lines": {"/csv", "time" + strings.Repeat(",,,,,,,,,,,\"\n\"", 200_000)},
-		"labels":               {"/prometheus", "m{" + strings.Repeat(`a="",`, maxTextLabels+1) + "} 1"},
+		"labels":               {"/prometheus", "m{" + strings.Repeat(`a="",`, 1<<20) + "} 1"},
+		"label value":          {"/prometheus", `m{a="` + strings.Repeat("x", 17<<20) + `"} 1`},
 	} {
 		var w *httptest.ResponseRecorder
 		body := []byte(tt.body)

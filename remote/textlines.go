@@ -56,6 +56,9 @@ func newTextLines(p importParams) (lineFormat, error) {
 
 var endOfMetrics = []byte("# EOF")
 
+// longLines is false, because the parser panics on a label of more than 16 MiB, and quotes a whole invalid line in its error.
+func (*textLines) longLines() bool { return false }
+
 // cut ends a piece in front of a metric, if it can: what is said of that stands there.
 func (t *textLines) cut(piece []byte) int {
 	if at := bytes.LastIndex(piece, []byte("\n# ")); at > len(piece)/2 && !bytes.HasPrefix(piece[at+1:], endOfMetrics) {
@@ -67,12 +70,8 @@ func (t *textLines) cut(piece []byte) int {
 // withFraction finds a time in seconds, as only OpenMetrics has them.
 var withFraction = regexp.MustCompile(`(?m)^[^#\n]*[ }][^ \n]+ [0-9]+\.[0-9]+\r?$`)
 
-const (
-	// maxTextLabels bounds the labels of a line, each of which takes textLabelBytes in the parser. The configured limit
-	// applies afterwards, to each series on its own.
-	maxTextLabels  = 1 << 20
-	textLabelBytes = 128
-)
+// textLabelBytes is the memory of one label in the parser.
+const textLabelBytes = 128
 
 // labelsBound returns an upper bound for the number of labels of any series in a piece.
 func labelsBound(piece []byte) (most int) {
@@ -88,11 +87,8 @@ func labelsBound(piece []byte) (most int) {
 }
 
 func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error {
-	bound := labelsBound(piece)
-	if bound > maxTextLabels {
-		return refuse(http.StatusRequestEntityTooLarge, "a series at or after line %d has more than %d labels", first, maxTextLabels)
-	}
-	if err := d.reserve(textLabelBytes * int64(bound)); err != nil {
+	const minLabel = len(`a="",`)
+	if err := d.reserve(textLabelBytes * int64(min(labelsBound(piece), len(piece)/minLabel))); err != nil {
 		return err
 	}
 	if t.media == "" {

@@ -151,12 +151,17 @@ func labelSize(name, value int) int {
 // unsafeString is b as a string, without a copy: it changes when b does.
 func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
+// maxLabelBytes bounds a name or value whatever the Limits. labels.Labels panics on strings of more than 16 MiB.
+const maxLabelBytes = 8 << 20
+
 func checkLabel(name, value []byte, lim Limits) error {
 	switch {
+	case len(name) > maxLabelBytes || len(value) > maxLabelBytes:
+		return Errorf(ErrInvalid, "label %.60q is %d bytes long, exceeding the limit of %d", name, max(len(name), len(value)), maxLabelBytes)
 	case !utf8.Valid(name):
-		return Errorf(ErrInvalid, "label name %q is not valid UTF-8", name)
+		return Errorf(ErrInvalid, "label name %.100q is not valid UTF-8", name)
 	case !utf8.Valid(value):
-		return Errorf(ErrInvalid, "value %.100q of label %q is not valid UTF-8", value, name)
+		return Errorf(ErrInvalid, "value %.100q of label %.100q is not valid UTF-8", value, name)
 	case lim.NameLength > 0 && len(name) > lim.NameLength:
 		return Errorf(ErrInvalid, "label name %.60q… is %d bytes long, exceeding the limit of %d", name, len(name), lim.NameLength)
 	case lim.ValueLength > 0 && len(value) > lim.ValueLength:

@@ -108,3 +108,15 @@ func FuzzParseKey(f *testing.F) {
 		}
 	})
 }
+
+// A label that labels.Labels cannot encode is an error even without limits, and its name is not kept for usage.
+func TestHugeLabel(t *testing.T) {
+	huge := strings.Repeat("x", 17<<20)
+	if _, err := ParseKey(AppendKeyLabel(nil, labels.MetricName, huge), new(labels.ScratchBuilder), Limits{}); !errors.Is(err, ErrInvalid) {
+		t.Errorf("error %v", err)
+	}
+	var w Written
+	if w.RejectOf(huge, 1); len(w.RejectedOf) > 0 {
+		t.Error("the name is kept")
+	}
+}

@@ -105,11 +105,12 @@ func (w *Written) Partial() bool {
 	return slices.ContainsFunc(w.Rejected, func(r Rejection) bool { return !r.Reason.Tolerated() })
 }
 
-const mostRejectedOf = 1000
+// RejectedOf outlives the request in usage records, so both the number and the length of its names are bounded.
+const mostRejectedOf, longestRejectedOf = 1000, 1024
 
 // RejectOf says of which metric n samples are that Reject was told of.
 func (w *Written) RejectOf(metric string, n int) {
-	if _, known := w.RejectedOf[metric]; !known && len(w.RejectedOf) >= mostRejectedOf {
+	if _, known := w.RejectedOf[metric]; !known && (len(w.RejectedOf) >= mostRejectedOf || len(metric) > longestRejectedOf) {
 		return
 	}
 	if w.RejectedOf == nil {
