@@ -49,9 +49,9 @@ type backupCommands struct {
 func (b *backupCommands) register(app *kingpin.Application) {
 	const location = "Backup location: s3://bucket/prefix, azure://container/prefix, gs://bucket/prefix or a directory. Default: backup.to in --config.file."
 	c := app.Command("backup", "Create, list and verify backups.")
-	b.create = c.Command("create", "Create a restore point of a running node or cluster. Only new or damaged files are copied, and writes are not blocked.").Default()
+	b.create = c.Command("create", "Create a restore point of a running node or cluster. Only new or corrupt files are copied, and writes are not blocked.").Default()
 	b.create.Flag("to", location).PlaceHolder("LOCATION").StringVar(&b.to)
-	b.create.Flag("keep", "After the backup, remove restore points older than this, e.g. 30d, and thin out the rest as continuous backup does. Default: remove nothing.").PlaceHolder("DURATION").StringVar(&b.keep)
+	b.create.Flag("keep", "After the backup, remove restore points older than this, e.g. 30d, and prune the rest as continuous backup does. Default: remove nothing.").PlaceHolder("DURATION").StringVar(&b.keep)
 	b.create.Flag("checksum", "Read back every file that is already in the backup, and replace corrupt copies. By default, only missing, truncated and modified files are detected.").BoolVar(&b.checksum)
 	b.node.register(b.create)
 	b.list = c.Command("list", "List the restore points of a backup.")
@@ -238,7 +238,7 @@ func (b *backupCommands) runVerify(ctx context.Context, cfg config.Config, stdou
 		case err != nil:
 			return err
 		case findings != nil:
-			fmt.Fprintf(stdout, "Restore point %s is damaged. If the store is still running, \"herringbone backup --checksum\" repairs the files that it has and creates a new restore point.\n", at)
+			fmt.Fprintf(stdout, "Restore point %s has missing or corrupt objects. If the store is still running, \"herringbone backup --checksum\" copies them again from the store, where possible, and creates a new restore point.\n", at)
 			return findings
 		}
 		_, err = fmt.Fprintf(stdout, "Restore point %s is intact: %s, %s, and %s of WAL.\n", at, human.Count(s.Files, "file"), human.Bytes(s.Bytes), human.Bytes(s.WALBytes()))

@@ -33,11 +33,11 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		fmt.Fprintln(stdout, "The catalog is intact and up to date: nothing was done.")
 		return nil
 	case r.Copy.IsZero():
-		fmt.Fprintf(stdout, "The bucket has no copy of the catalog. Rebuilt the catalog from the data files alone: %s, %s.\n"+
+		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
 			"Not recovered: tenants, their settings and tokens; delete requests (deleted samples reappear unless compaction had removed them); metric metadata, "+
 			"until clients send it again; and the order of writes to the same sample just before a compaction.\n", human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
 	default:
-		fmt.Fprintf(stdout, "Rebuilt the catalog from the bucket's copy of %s (%s), and added %s (%s) flushed since then.\n"+
+		fmt.Fprintf(stdout, "Rebuilt the catalog from the snapshot taken at %s (%s), and added %s (%s) flushed since then.\n"+
 			"Not recovered: delete requests, changes to tenants and tokens, and new metric metadata after that time.\n",
 			r.Copy.UTC().Format(time.RFC3339), human.Count(r.Copied, "file"), human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
 	}
@@ -46,7 +46,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 			"\"herringbone token list\", and then run \"herringbone catalog resume-retention\".")
 	}
 	if r.Left > 0 {
-		fmt.Fprintf(stdout, "Left out %s that compaction has replaced or will create again.\n", human.Count(r.Left, "object"))
+		fmt.Fprintf(stdout, "Skipped %s that compaction has replaced or will create again.\n", human.Count(r.Left, "object"))
 	}
 	if r.Aggregates > 0 {
 		fmt.Fprintf(stdout, "This includes %s whose raw samples appear to exist.\n", human.Count(r.Aggregates, "downsampled file"))

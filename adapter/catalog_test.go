@@ -106,7 +106,7 @@ func (l *lostCatalog) rebuild(says string) {
 // TestLostCatalog: the files of a lost catalog are refused to a new one, and it is made again of
 // them and of the copy in the bucket. What was deleted stays so.
 func TestLostCatalog(t *testing.T) {
-	loseCatalog(t, true).rebuild("from the bucket's copy of")
+	loseCatalog(t, true).rebuild("from the snapshot taken at")
 }
 
 // TestLostCatalogWithoutCopy: as a released version leaves it.

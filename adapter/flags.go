@@ -76,7 +76,7 @@ func newCommandLine() *commandLine {
 	c.printConfig.Flag("meanings", "Alias for --comments.").Hidden().BoolVar(&c.printed.Comments)
 	c.printConfig.Flag("docs", "Print the configuration reference as Markdown instead.").BoolVar(&c.docs)
 	c.fsck = c.app.Command("fsck", "Check the data of a stopped node for corruption. Compares the catalog with the stored objects, verifies checksums and the WAL, and looks for overlapping files. Exits with status 1 if it finds a problem.")
-	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after 48 hours.").BoolVar(&c.orphans)
+	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after a few days (see collection.orphan_age).").BoolVar(&c.orphans)
 	c.compact = c.app.Command("compact", "Compact the data of a stopped node. Runs retention, compaction and garbage collection until no work is left, then prints a summary.")
 	c.compact.Flag("plan", "Dry run: print the compaction jobs, the retention cutoffs with the files that they affect, and the objects due for deletion. Follow-up jobs and max_share limits are not evaluated.").BoolVar(&c.plan)
 	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
@@ -109,7 +109,7 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("web.grpc-listen-address", "Address to listen on for OTLP metrics over gRPC, e.g. 127.0.0.1:4317. Disabled by default. Overrides web.grpc_listen_address.").PlaceHolder("HOST:PORT").StringVar(&f.grpcAddress)
 	app.Flag("web.config.file", "Path to a file that configures TLS and basic authentication, in the Prometheus format: https://prometheus.io/docs/prometheus/latest/configuration/https/").PlaceHolder("FILE").StringVar(&f.WebConfigFile)
 	app.Flag("web.insecure-allow-unauthenticated", "Allow listening on a non-loopback address without both TLS and authentication.").BoolVar(&f.Insecure)
-	app.Flag("web.enable-admin-api", "Enable the admin API: deletes (the Prometheus admin API, SQL DELETE, /api/v1/admin/deletes), tenant and token management, backups, POST /-/flush, /-/compact, /-/expire, /-/collect and /-/reload, and /debug/pprof/.").BoolVar(&f.AdminAPI)
+	app.Flag("web.enable-admin-api", "Enable the admin API: deletes (the Prometheus admin API, SQL DELETE, /api/v1/admin/deletes), tenant and token management, cluster membership and resharding, query cancellation, backups, POST /-/flush, /-/compact, /-/expire, /-/collect and /-/reload, and /debug/pprof/.").BoolVar(&f.AdminAPI)
 	app.Flag("web.cors.origin", "Fully anchored regular expression for the allowed CORS origins. By default, no origin is allowed.").PlaceHolder("REGEX").StringVar(&f.CORSOrigin)
 	app.Flag("shutdown.timeout", "Maximum time to finish in-flight requests and flush on shutdown. Unflushed data is replayed from the WAL at the next start.").Default("30s").DurationVar(&f.ShutdownTimeout)
 	app.Flag("roles", "Comma-separated roles of this node: ingest (accept writes), query (serve PromQL and SQL), compact (run compaction and retention). Defaults to all three. Overrides the roles key.").

@@ -60,7 +60,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 	file("openmetrics", "Import OpenMetrics or Prometheus text format with timestamps."+packed, c.upload("api/v1/import/prometheus"))
 	file("jsonl", "Import JSON lines in the VictoriaMetrics export format."+packed, c.upload("api/v1/import"))
 	csv := file("csv", "Import CSV files."+packed, c.upload("api/v1/import/csv"))
-	csv.Flag("format", "Column mapping, e.g. 1:time:unix_s,2:label:host,3:metric:cpu. By default, it is read from the header row.").PlaceHolder("COLUMNS").StringVar(&c.format)
+	csv.Flag("format", "Column mapping, e.g. 1:time:unix_s,2:label:host,3:metric:cpu. By default, columns are mapped from the header row.").PlaceHolder("COLUMNS").StringVar(&c.format)
 	parquet := file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet)
 	parquet.Flag("column", "Rename a column, e.g. ts=time. The names time, value and __name__ are special; other columns become labels or metrics. Repeatable.").PlaceHolder("COLUMN=NAME").StringMapVar(&c.columns)
 	for _, command := range []*kingpin.CmdClause{csv, parquet} {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/golang/snappy"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -16,7 +17,7 @@ import (
 func (h *handler) receive(w http.ResponseWriter, r *http.Request, req *request, l *lease) error {
 	limit := h.opts.MaxBodyBytes
 	if r.ContentLength > limit {
-		return refuse(http.StatusRequestEntityTooLarge, "request body is %d bytes, the limit is %d (remote_write.max_body)", r.ContentLength, limit)
+		return refuse(http.StatusRequestEntityTooLarge, "request body is too large: the limit is %s (remote_write.max_body)", human.Bytes(limit))
 	}
 	most := limit
 	if r.ContentLength >= 0 {
@@ -97,7 +98,7 @@ func decodedLen(body []byte, limit int64) (int64, error) {
 		return 0, refuse(http.StatusBadRequest, "request body is not valid snappy data: %v", err)
 	}
 	if int64(n) > limit {
-		return 0, refuse(http.StatusRequestEntityTooLarge, "request body is %d bytes after decompression, the limit is %d (remote_write.max_decoded_body)", n, limit)
+		return 0, refuse(http.StatusRequestEntityTooLarge, "request body is too large after decompression: the limit is %s (remote_write.max_decoded_body)", human.Bytes(limit))
 	}
 	if n > maxExpansion*len(body) {
 		return 0, refuse(http.StatusBadRequest, "request body is not valid snappy data: %d bytes cannot decompress to the declared %d", len(body), n)

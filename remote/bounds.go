@@ -4,6 +4,7 @@ import (
 	"math"
 	"net/http"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -56,7 +57,7 @@ func (b *budget) reserveCharged() error {
 	n := b.unreserved
 	b.unreserved = 0
 	if b.left.bytes -= n; b.left.bytes < 0 {
-		return refuse(http.StatusRequestEntityTooLarge, "the request expands to more than %d bytes of labels and samples; send smaller requests or fewer labels", b.maxBytes)
+		return refuse(http.StatusRequestEntityTooLarge, "the request expands to more than %s of labels and samples; send smaller requests or fewer labels", human.Bytes(b.maxBytes))
 	}
 	b.reserved += n
 	return b.reserve(n)

@@ -14,6 +14,7 @@ import (
 	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -58,7 +59,7 @@ func (h *handler) inflate(ctx context.Context, coding string, req *request, l *l
 		err = h.inflateStream(ctx, coding, req, l)
 	}
 	if limit := h.opts.MaxDecodedBytes; err == nil && int64(len(req.decoded)) > limit {
-		return refuse(http.StatusRequestEntityTooLarge, "the decompressed body is larger than %d bytes (remote_write.max_decoded_body)", limit)
+		return refuse(http.StatusRequestEntityTooLarge, "the decompressed body is larger than %s (remote_write.max_decoded_body)", human.Bytes(limit))
 	}
 	return err
 }
@@ -119,7 +120,7 @@ func zstdWindow(coding string, body []byte) (int64, error) {
 		window = header.FrameContentSize
 	}
 	if window > maxZstdWindow {
-		return 0, refuse(http.StatusRequestEntityTooLarge, "the zstd window is %d bytes, the limit is %d; compress without --long or with --long=27", window, maxZstdWindow)
+		return 0, refuse(http.StatusRequestEntityTooLarge, "the zstd window is larger than %s; compress without --long or with --long=27", human.Bytes(maxZstdWindow))
 	}
 	return int64(window), nil
 }

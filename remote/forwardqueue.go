@@ -18,6 +18,7 @@ import (
 	promconfig "github.com/prometheus/prometheus/config"
 
 	"herringbone/storage/fsys"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 )
@@ -186,7 +187,7 @@ func (q *queue) trim() {
 func (q *queue) lose(bytes int64, cause string, err error) {
 	q.dropped.Add(float64(bytes))
 	if q.lossLog.allow() {
-		q.log.Error("samples were dropped from the forwarding queue", "cause", cause, "bytes", bytes, "err", err)
+		q.log.Error("samples were dropped from the forwarding queue", "cause", cause, "size", human.Bytes(bytes), "err", err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -76,7 +77,7 @@ func (l *lease) reserve(ctx context.Context, n int64) error {
 		got := max(0, min(n, most/4*3-l.bytes))
 		if got > 0 {
 			if err := l.gate.acquire(ctx, l.gate.memory, l.tenant, got); err != nil {
-				return fmt.Errorf("write requests in progress use too much memory (remote_write.max_bytes_in_flight is %d bytes): %w", most, err)
+				return fmt.Errorf("write requests in progress use too much memory (remote_write.max_bytes_in_flight is %s): %w", human.Bytes(most), err)
 			}
 		}
 		if rest := min(n, most-l.bytes) - got; rest > 0 && l.gate.memory.TryTake(l.tenant, rest) {

@@ -35,7 +35,7 @@ func GRPC(next http.Handler) http.Handler {
 		}
 		response := &reply{header: http.Header{}, status: http.StatusOK}
 		if r.URL.Path != grpcMethod {
-			http.Error(response, "only metrics are supported; the method is "+grpcMethod[1:], http.StatusNotFound)
+			http.Error(response, "only metrics are supported, got method "+grpcMethod[1:], http.StatusNotFound)
 		} else if inner, err := unframe(r); err != nil {
 			http.Error(response, err.Error(), http.StatusBadRequest)
 		} else {

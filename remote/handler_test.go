@@ -437,7 +437,7 @@ func TestPartialWrites(t *testing.T) {
 			t.Errorf("stored %q", got)
 		}
 		for _, part := range []string{
-			"1 samples, 1 histograms and 0 exemplars written", "2 invalid_labels (for example", "1 no_samples (for example {__name__=\"empty\"}",
+			"1 sample, 1 histogram and 0 exemplars written", "2 invalid_labels (for example", "1 no_samples (for example {__name__=\"empty\"}",
 			"1 too_far_in_future (for example {__name__=\"a\"}: timestamp 2023-11-14T22:23:20.001Z", "1 invalid_histogram (for example {__name__=\"h\"}",
 		} {
 			if !strings.Contains(w.Body.String(), part) {

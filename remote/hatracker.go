@@ -207,7 +207,7 @@ func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haD
 		// The series for which the client is elected are stored first. Otherwise two replicas that have each won one
 		// election could wait for each other forever.
 		if w.deferred == nil {
-			w.deferred = series.Errorf(series.ErrOverload, "the elected replica of HA cluster %q is not being stored at the moment; keep these samples and retry", s.cluster)
+			w.deferred = series.Errorf(series.ErrOverload, "writes from the elected replica of HA cluster %q are failing; retry later", s.cluster)
 		}
 	}
 	return haDecision{fate: dropped}

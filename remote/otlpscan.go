@@ -6,6 +6,8 @@ import (
 	jsoniter "github.com/json-iterator/go"
 	metricspb "go.opentelemetry.io/proto/otlp/metrics/v1"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"herringbone/storage/human"
 )
 
 // This file measures an OTLP request before it is unmarshalled. The pdata library recurses without a bound, and allocates
@@ -123,7 +125,7 @@ func (s *otlpScan) checkSize() error {
 	case s.points > s.maxPoints:
 		return refuse(http.StatusRequestEntityTooLarge, "the request has more than %d data points; send smaller batches", s.maxPoints)
 	case s.memory > s.maxMemory:
-		return refuse(http.StatusRequestEntityTooLarge, "the data points and attributes of the request need more than %d bytes of memory; send smaller batches", s.maxMemory)
+		return refuse(http.StatusRequestEntityTooLarge, "the data points and attributes of the request need more than %s of memory; send smaller batches", human.Bytes(s.maxMemory))
 	}
 	return nil
 }

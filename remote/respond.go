@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"herringbone/storage/human"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -114,8 +115,8 @@ func rejectionError(w series.Written) error {
 // partialWrite describes a result in one line, because clients only log the first line of a response.
 func partialWrite(w series.Written) error {
 	n := w.Acknowledged()
-	return series.Errorf(series.ErrInvalid, "partial write: %d samples, %d histograms and %d exemplars written; rejected: %s",
-		n.Samples, n.Histograms, n.Exemplars, rejectionList(w.Rejected))
+	return series.Errorf(series.ErrInvalid, "partial write: %s, %s and %s written; rejected: %s",
+		human.Count(n.Samples, "sample"), human.Count(n.Histograms, "histogram"), human.Count(n.Exemplars, "exemplar"), rejectionList(w.Rejected))
 }
 
 func rejectionList(rejected []series.Rejection) string {

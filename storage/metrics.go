@@ -47,7 +47,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		appendSeconds:  f.Histogram("append_duration_seconds", "Duration of appends, including the WAL sync.", seconds(0.0005)),
 		appendFailures: f.Counter("append_failures_total", "Total number of failed appends."),
 		ofTenant:       instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably stored per tenant, including native histograms.", "tenant"),
-		flushes:        f.Counter("flushes_total", "Total number of memtables flushed to Parquet and committed."),
+		flushes:        f.Counter("flushes_total", "Total number of successful flushes."),
 		flushFailures:  f.Counter("flush_failures_total", "Total number of failed flushes. Failed flushes are retried."),
 		flushedSamples: f.Counter("flushed_samples_total", "Total number of samples written to level 0 files."),
 		flushedBy:      f.Counter("flushed_bytes_total", "Total bytes written to level 0 files."),

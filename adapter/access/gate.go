@@ -241,7 +241,7 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 // Guard lets requests pass that have what a route needs. It panics if need is none.
 func (g *Gate) Guard(need Need, next http.Handler) http.Handler {
 	if need.Right == "" {
-		panic("BUG: a route that says nothing of who may use it")
+		panic("BUG: route has no access rule")
 	}
 	if need.Right == Open {
 		return next

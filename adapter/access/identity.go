@@ -66,7 +66,7 @@ func refuse(status int, format string, args ...any) error {
 func (i *identity) may(need Need) error {
 	switch {
 	case need.Operator && !i.operator:
-		return refuse(http.StatusForbidden, "this endpoint requires operator access, which tenants do not have")
+		return refuse(http.StatusForbidden, "this endpoint requires administrator access: use an operator token, or omit X-Scope-OrgID in header mode")
 	case !slices.Contains(i.rights, need.Right):
 		return refuse(http.StatusForbidden, "token %q does not have the %s permission", i.name, need.Right)
 	}

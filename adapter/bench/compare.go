@@ -110,7 +110,7 @@ func leftOut(out io.Writer, p workload.Peer, adapter string, err error) bool {
 	if !errors.Is(err, workload.ErrAbsent) || p.Binary == adapter {
 		return false
 	}
-	fmt.Fprintf(out, "%s: left out, %v\n", p.Name, err)
+	fmt.Fprintf(out, "%s: skipped: %v\n", p.Name, err)
 	return true
 }
 

@@ -207,7 +207,7 @@ func (c Config) processChecks() []check {
 		{c.Runtime.GCPercent >= 10, "runtime.gc_percent", "at least 10", c.Runtime.GCPercent},
 		{c.Runtime.MemoryLimit == 0 || c.Runtime.MemoryLimit >= 64<<20, "runtime.memory_limit", "0 or at least 64MiB", c.Runtime.MemoryLimit},
 		{slices.Contains([]string{"debug", "info", "warn", "error"}, c.Log.Level), "log.level", "debug, info, warn or error", c.Log.Level},
-		{t.Endpoint != "" || len(t.Headers) == 0 && t.SamplingFraction == 0 && !t.Insecure, "tracing.endpoint", "set when other tracing settings are", `""`},
+		{t.Endpoint != "" || len(t.Headers) == 0 && t.SamplingFraction == 0 && !t.Insecure, "tracing.endpoint", "set if any other tracing setting is used", `""`},
 		{isTLSVersion(t.TLSConfig.MinVersion), "tracing.tls_config.min_version", versions, t.TLSConfig.MinVersion},
 		{isTLSVersion(t.TLSConfig.MaxVersion), "tracing.tls_config.max_version", versions, t.TLSConfig.MaxVersion},
 	}

@@ -34,7 +34,7 @@ func sharedCatalog(ctx context.Context, o SharedOptions, server, dir string, out
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if c.Snapshot().Len() > 0 {
-		return errors.New("the database of --postgres is not empty")
+		return errors.New("the --postgres database is not empty")
 	}
 	compared, err := comparedFiles(ctx, dir)
 	if err != nil {

@@ -351,10 +351,10 @@ func Commands(app *kingpin.Application) map[string]func(ctx context.Context) err
 	commands := map[string]func(ctx context.Context) error{}
 	add := func(name, help string, dir *string, l *workload.Load, run func(context.Context) error) {
 		c := app.Command(name, help)
-		c.Flag("dir", "Directory for the data, which is kept; default is a temporary one.").StringVar(dir)
+		c.Flag("dir", "Directory for the data, which is kept after the run. Defaults to a temporary directory.").StringVar(dir)
 		c.Flag("series", "Number of series.").Default("0").IntVar(&l.Series)
 		c.Flag("duration", "Simulated time.").DurationVar(&l.Duration)
-		c.Flag("step", "Time between two samples of a series.").DurationVar(&l.Step)
+		c.Flag("step", "Interval between the samples of a series.").DurationVar(&l.Step)
 		commands[c.FullCommand()] = run
 	}
 	was := []workload.Load{week.Load, month.Load, year.Load}
@@ -368,7 +368,7 @@ func Commands(app *kingpin.Application) map[string]func(ctx context.Context) err
 			month.Load = overlaid(was[1], month.Load)
 			return Month(ctx, month, os.Stdout)
 		})
-	add("year", "Compare queries over a simulated year with and without aggregates.", &year.Dir, &year.Load,
+	add("year", "Compare queries over a simulated year with and without downsampling.", &year.Dir, &year.Load,
 		func(ctx context.Context) error {
 			year.Load = overlaid(was[2], year.Load)
 			return Year(ctx, year, os.Stdout)
@@ -380,20 +380,20 @@ func Commands(app *kingpin.Application) map[string]func(ctx context.Context) err
 			churn.Load = overlaid(steady, churn.Load)
 			return Churn(ctx, churn, os.Stdout)
 		})
-	app.GetCommand("churn").Flag("fresh", "Number of series beside them that are replaced every ten minutes.").Default("20000").IntVar(&churn.Fresh)
+	app.GetCommand("churn").Flag("fresh", "Number of additional series that are replaced every 10 minutes.").Default("20000").IntVar(&churn.Fresh)
 	shared := DefaultSharedOptions()
 	load := shared.Load
-	add("shared", "Compare files in S3, on loopback, with files in a directory, count the requests of a steady load, and measure a catalog in PostgreSQL.", &shared.Dir, &shared.Load,
+	add("shared", "Compare a local S3 server with local disk, count object store requests under a steady load, and benchmark a PostgreSQL catalog.", &shared.Dir, &shared.Load,
 		func(ctx context.Context) error {
 			shared.Load = overlaid(load, shared.Load)
 			return Shared(ctx, shared, os.Stdout)
 		})
 	c := app.GetCommand("shared")
 	c.Flag("versitygw", "The S3 server's binary.").Default(shared.S3).StringVar(&shared.S3)
-	c.Flag("postgres", "URL of an empty database; left out, no catalog is measured.").StringVar(&shared.Postgres)
-	c.Flag("steady", "Time that 10,000 series are written for, whose requests are counted.").Default(shared.Steady.Duration.String()).DurationVar(&shared.Steady.Duration)
-	c.Flag("files", "How many files that catalog has in the end.").Default(fmt.Sprint(shared.Files)).IntVar(&shared.Files)
-	c.Flag("adapter", "Our binary; by default the one beside this program, or else in PATH.").StringVar(&shared.Adapter)
+	c.Flag("postgres", "URL of an empty PostgreSQL database. If omitted, the catalog benchmark is skipped.").StringVar(&shared.Postgres)
+	c.Flag("steady", "Duration of the steady load (10,000 series) for which requests are counted.").Default(shared.Steady.Duration.String()).DurationVar(&shared.Steady.Duration)
+	c.Flag("files", "Number of files in the catalog at the end of the benchmark.").Default(fmt.Sprint(shared.Files)).IntVar(&shared.Files)
+	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(&shared.Adapter)
 	return commands
 }
 

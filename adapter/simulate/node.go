@@ -488,7 +488,7 @@ func (q question) line(before, after took) string {
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-var errEmpty = errors.New("the answer is empty, so its time means nothing")
+var errEmpty = errors.New("the query result is empty, so its timing is meaningless")
 
 // check refuses answers without samples.
 func (t took) check() error {

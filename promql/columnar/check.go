@@ -44,7 +44,7 @@ func check(o *Options, node parser.Node, once bool) error {
 		once = true
 	case *parser.MatrixSelector, *parser.UnaryExpr, *parser.ParenExpr, *parser.NumberLiteral, *parser.StringLiteral:
 	default:
-		err = fallback("%T", n)
+		err = fallback("unsupported expression %s", n)
 	}
 	if err != nil {
 		return err

@@ -77,7 +77,7 @@ func evaluateNode(e *Evaluator, node parser.Expr, out Sink) error {
 	case *parser.BinaryExpr:
 		return evalBinary(e, n, out)
 	}
-	return fallback("%T", node)
+	return fallback("unsupported expression %s", node)
 }
 
 // result makes the answer of the rows of the whole expression.

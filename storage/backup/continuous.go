@@ -205,7 +205,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_backup_")
 	m := &Metrics{
 		last:     f.Gauge("last_point_timestamp_seconds", "Time of the last restore point that this node created, or 0 if it has created none."),
-		left:     f.Gauge("files_left_out", "Number of files and WAL ranges that the last restore point lacks because they are missing or corrupt at the source."),
+		left:     f.Gauge("files_left_out", "Number of files and WAL ranges omitted from the last restore point because they are missing or corrupt at the source."),
 		failures: f.Counter("failures_total", "Total number of backup attempts that failed or produced an incomplete restore point."),
 		bytes:    f.Counter("copied_bytes_total", "Total bytes of files and WAL copied to the backup location."),
 	}

@@ -81,7 +81,7 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 		err = eachFile(ctx, t, collect, `WHERE deleted_at = 0`)
 	case s.Version() == st.Version:
 	case s.Version() > st.Version:
-		return nil, series.Errorf(series.ErrCorrupt, "the database went back from version %d to %d and has lost commits", s.Version(), st.Version)
+		return nil, series.Errorf(series.ErrCorrupt, "the database reverted from version %d to %d and has lost commits", s.Version(), st.Version)
 	case s.Version() < st.Purged:
 		s = &Snapshot{}
 		err = eachFile(ctx, t, collect, `WHERE deleted_at = 0`)

@@ -67,7 +67,7 @@ func (o Options) Validate() error {
 	case o.Requests < 1:
 		return errors.New("object store: Requests must be at least 1")
 	case o.PartBytes < 5<<20:
-		return errors.New("object store: PartBytes must be at least 5 MiB, the least that S3 takes")
+		return errors.New("object store: PartBytes must be at least 5 MiB, the S3 minimum")
 	}
 	return nil
 }
