@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"sync"
 	"time"
 )
 
@@ -13,27 +14,39 @@ type fault func() (end func())
 
 func endsWith(end func()) fault { return func() func() { return end } }
 
-// slowStreams delays some replication streams by up to 2 s while all other calls are prompt, so that
-// reads fetch frames before their streams deliver them.
-func (p *player) slowStreams() fault {
+// slowStreams delays some replication streams by up to 2 s while other calls are prompt. All nodes serve
+// reads during that time, which fetch frames before their streams deliver them.
+func (p *player) slowStreams(at int64) fault {
+	const longest = 2 * time.Second
 	p.slowed++
 	lag := map[[2]int]time.Duration{}
 	for from := range p.nodes {
 		for to := range p.nodes {
-			if p.rnd.IntN(3) > 0 {
-				lag[[2]int{from, to}] = time.Duration(600+p.rnd.IntN(1400)) * time.Millisecond
+			if p.rnd.IntN(4) > 0 {
+				lag[[2]int{from, to}] = longest - time.Duration(p.rnd.IntN(1000))*time.Millisecond
 			}
 		}
 	}
+	rnd := rand.New(rand.NewPCG(p.rnd.Uint64(), 9))
 	p.network.delay(func(from, to int, call string) time.Duration {
 		if call != "stream" {
-			return 0
+			return soon(rnd) // Varies which replica responds first.
 		}
 		return lag[[2]int{from, to}]
 	})
+	var readers sync.WaitGroup
+	for _, n := range p.nodes {
+		readers.Go(func() {
+			for range 4 {
+				time.Sleep(repairAfter / 10)
+				p.read(n, at)
+			}
+		})
+	}
 	return endsWith(func() {
+		readers.Wait()
 		p.network.delay(nil)
-		time.Sleep(2 * time.Second)
+		time.Sleep(longest)
 	})
 }
 

@@ -148,7 +148,7 @@ func (p *player) play(at int64) {
 	trouble := p.trouble
 	switch dice := p.rnd.IntN(100); {
 	case dice < 25 && p.size > 2:
-		trouble = p.slowStreams()
+		trouble = p.slowStreams(at)
 	case dice < 28 && p.size > 2:
 		trouble = p.loseQuorum()
 	case dice < 15:
@@ -266,7 +266,7 @@ func (p *player) client(rnd *rand.Rand, number int, at int64) {
 		n := p.nodes[rnd.IntN(len(p.nodes))]
 		switch dice := rnd.IntN(100); {
 		case dice < 55:
-			v := float64(1 + number*10 + i)
+			v := float64(10 + number*10 - i) // Decreasing, because the greater value wins a conflict that goes unnoticed.
 			p.change(&clientCall{kind: write, node: n.number, value: v}, func() error { return n.writeWithin(p.patience, p.name(at), series.Sample{T: at, V: v}) })
 		case dice < 96:
 			p.read(n, at)

@@ -85,7 +85,7 @@ func TestAnswersNameNodesWithUnflushedSamples(t *testing.T) {
 	check(b, 0, "")
 	write("x")
 	for range 2 {
-		check(b, 0, "of node a are")
+		check(b, 0, "on node a are")
 		check(a, 1, "")
 	}
 	// A busy database may hear of it a little later.
@@ -103,7 +103,7 @@ func TestAnswersNameNodesWithUnflushedSamples(t *testing.T) {
 	check(b, 1, "")
 	write("y")
 	a.process.kill()
-	check(b, 1, "of node a are")
+	check(b, 1, "on node a are")
 	a.startReady() // It flushes what was in its log.
 	flushed()
 	check(b, 2, "")
