@@ -92,7 +92,7 @@ func (n *node) open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open store: %w", err)
 	}
-	n.store, n.usage = s, s.Usage(&n.meter, n.ring.Leads)
+	n.store, n.usage = s, s.Usage(&n.meter, n.ring.Duty("usage").Held)
 	progress := s.Progress
 	n.life.progress.Store(&progress)
 	n.life.enter(phaseReplaying)
@@ -301,5 +301,7 @@ func (n *node) checkOwner(ctx context.Context) error {
 
 // ownBucket keeps the bucket for the catalog, and copies of the catalog there.
 func (n *node) ownBucket(ctx context.Context) error {
-	return n.dir.Owner.Run(ctx, unrecoverableChanges(n.dir.Catalog), n.ring.Leads)
+	// A query-only node may have read-only access to the bucket.
+	duty, writes := n.ring.Duty("catalog-copy"), n.life.writes || n.compactor != nil
+	return n.dir.Owner.Run(ctx, unrecoverableChanges(n.dir.Catalog), func() bool { return writes && duty.Held() })
 }
