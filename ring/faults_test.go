@@ -19,6 +19,7 @@ func endsWith(end func()) fault { return func() func() { return end } }
 func (p *player) slowStreams(at int64) fault {
 	const longest = 2 * time.Second
 	p.slowed++
+	p.lagging = true
 	lag := map[[2]int]time.Duration{}
 	for from := range p.nodes {
 		for to := range p.nodes {

@@ -115,6 +115,7 @@ type player struct {
 	// Of the current schedule.
 	patience  time.Duration // How long a client waits for a write.
 	recovered bool          // Samples were recovered from an old WAL, which does not replace existing values.
+	lagging   bool          // Streams are slow, so a write can time out while its frames are still under way.
 
 	mu    sync.Mutex // Guards what follows while clients run.
 	now   int        // Counts the begins and ends of calls.
@@ -144,7 +145,7 @@ const (
 
 // play lets clients call nodes about the sample at one time, and then looks what they were told.
 func (p *player) play(at int64) {
-	p.now, p.calls, p.patience, p.recovered = 0, nil, 10*time.Second, false
+	p.now, p.calls, p.patience, p.recovered, p.lagging = 0, nil, 10*time.Second, false, false
 	trouble := p.trouble
 	switch dice := p.rnd.IntN(100); {
 	case dice < 25 && p.size > 2:
@@ -341,9 +342,10 @@ func (p *player) judge(at int64) {
 
 // allowed reports whether the value that was read is that of a change which had begun, and which
 // no other had replaced before the read began. A write that was refused may be seen, but not when
-// a later one was acknowledged. Only a delete may happen later, and a forwarded write that could not be fenced.
+// a later one was acknowledged. Only these may happen later: a delete, a forwarded write that could not be
+// fenced, and a write that timed out on slow streams.
 func (p *player) allowed(r *clientCall) bool {
-	late := func(c *clientCall) bool { return !c.ok && (c.kind == remove || c.unfenced) }
+	late := func(c *clientCall) bool { return !c.ok && (c.kind == remove || c.unfenced || p.lagging) }
 	replaced := func(end int, byWrite bool) bool {
 		for _, c := range p.calls {
 			if (c.kind == remove || c.kind == write && byWrite) && c.ok && end < c.begin && c.end < r.begin {
