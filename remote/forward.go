@@ -107,11 +107,9 @@ func warnOfSettings(r *promconfig.RemoteWriteConfig, o ForwardOptions) {
 		slices.Sort(ignored)
 		o.Logger.Warn("these forwarding settings have no effect", "receiver", nameOf(r), "settings", strings.Join(ignored, ", "))
 	}
-	for header := range r.Headers {
-		if o.TenantHeader != "" && strings.EqualFold(header, o.TenantHeader) {
-			o.Logger.Warn("a fixed tenant header merges the samples of all tenants into one tenant at the receiver; remove it from headers to keep tenants apart",
-				"receiver", nameOf(r), "header", header)
-		}
+	if _, tenant := splitTenantHeader(r.Headers, o.TenantHeader); tenant != "" {
+		o.Logger.Warn("the configured tenant header applies only to the default tenant; other tenants are forwarded under their own names",
+			"receiver", nameOf(r), "header", o.TenantHeader)
 	}
 }
 

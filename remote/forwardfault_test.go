@@ -182,6 +182,18 @@ func TestForwardThrottledTenant(t *testing.T) {
 	})
 }
 
+func TestConfiguredTenantHeaderDoesNotMergeTenants(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{}
+		f := startForwarder(t, forwardTo(t, noAddress, ", headers: {x-scope-orgid: copied}"), to)
+		f.Forward(series.DefaultTenant, agedBatch(0, "m"))
+		to.after(time.Second)
+		f.Forward("a", agedBatch(0, "m"))
+		got, _ := to.after(time.Second)
+		wantLines(t, got, "copied __name__=m", "a __name__=m")
+	})
+}
+
 func TestParseRetryAfter(t *testing.T) {
 	for header, want := range map[string]time.Duration{
 		"": 0, "soon": 0, "-1": 0, "7": 7 * time.Second, "999999": maxRetryAfter,
@@ -308,7 +320,7 @@ func TestForwardUnknownQueueVersion(t *testing.T) {
 func TestForwardWarnings(t *testing.T) {
 	for settings, want := range map[string]string{
 		"":                              "",
-		", headers: {x-scope-orgid: a}": "merges the samples of all tenants",
+		", headers: {x-scope-orgid: a}": "applies only to the default tenant",
 		", failed_request_logging: true, metadata_config: {max_samples_per_send: 5}": "failed_request_logging, metadata_config.max_samples_per_send",
 	} {
 		var log bytes.Buffer

@@ -10,6 +10,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -53,17 +54,32 @@ type receiver struct {
 	rejectionLog, retryLog           logLimiter
 }
 
+// splitTenantHeader separates a configured tenant header from the other headers. Sent with every request, it would merge
+// all tenants at the receiver.
+func splitTenantHeader(configured map[string]string, tenantHeader string) (others map[string]string, tenant string) {
+	others = map[string]string{}
+	for name, value := range configured {
+		if strings.EqualFold(name, tenantHeader) {
+			tenant = value
+		} else {
+			others[name] = value
+		}
+	}
+	return others, tenant
+}
+
 func newReceiver(r *promconfig.RemoteWriteConfig, tenantHeader string, m *forwardMetrics, log *slog.Logger) (*receiver, error) {
 	name := nameOf(r)
+	headers, defaultTenant := splitTenantHeader(r.Headers, tenantHeader)
 	made, err := promremote.NewWriteClient(name, &promremote.ClientConfig{
 		URL: r.URL, Timeout: r.RemoteTimeout, HTTPClientConfig: r.HTTPClientConfig, SigV4Config: r.SigV4Config, AzureADConfig: r.AzureADConfig,
-		GoogleIAMConfig: r.GoogleIAMConfig, Headers: r.Headers, RetryOnRateLimit: true, WriteProtoMsg: r.ProtobufMessage, RoundRobinDNS: r.RoundRobinDNS,
+		GoogleIAMConfig: r.GoogleIAMConfig, Headers: headers, RetryOnRateLimit: true, WriteProtoMsg: r.ProtobufMessage, RoundRobinDNS: r.RoundRobinDNS,
 	})
 	if err != nil {
 		return nil, err
 	}
 	client := made.(*promremote.Client)
-	client.Client.Transport = &transport{next: client.Client.Transport, tenantHeader: tenantHeader}
+	client.Client.Transport = &transport{next: client.Client.Transport, tenantHeader: tenantHeader, defaultTenant: cmp.Or(defaultTenant, string(series.DefaultTenant))}
 	c := r.QueueConfig
 	to := &receiver{
 		name: name, client: client, slots: make(chan struct{}, maxConcurrentRequests), log: log.With("receiver", name),
@@ -98,13 +114,18 @@ type exchangeKey struct{}
 // transport sets the tenant header and reads Retry-After. It also makes the statuses of a wrong URL or wrong
 // credentials retryable: Prometheus' client would drop the samples.
 type transport struct {
-	next         http.RoundTripper
-	tenantHeader string
+	next          http.RoundTripper
+	tenantHeader  string
+	defaultTenant string // The name of the default tenant at the receiver.
 }
 
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := r.Context().Value(exchangeKey{}).(*exchange)
-	if t.tenantHeader != "" {
+	switch {
+	case t.tenantHeader == "":
+	case x.tenant == series.DefaultTenant:
+		r.Header.Set(t.tenantHeader, t.defaultTenant)
+	default:
 		r.Header.Set(t.tenantHeader, string(x.tenant))
 	}
 	res, err := t.next.RoundTrip(r)
