@@ -234,7 +234,7 @@ func TestConnectionCountsWhatCameBefore(t *testing.T) {
 // any more; a generation can always begin.
 func TestOutbox(t *testing.T) {
 	o := newOutbox()
-	for _, p := range []logPosition{{1, 1}, {1, 2}, {1, 3}, {4, 1}, {1, 4}, {4, 2}} { // {1, 4} is from a slow writer.
+	for _, p := range []logPosition{{1, 1}, {1, 2}, {1, 3}, {4, 1}, {4, 2}} {
 		o.add(p.generation, p.number, []byte{byte(p.generation), byte(p.number)})
 	}
 	o.release(logPosition{1, 1})
@@ -271,6 +271,17 @@ func TestOutbox(t *testing.T) {
 		case list[0].logPosition != test.next:
 			t.Errorf("after %v comes %v", test.after, list[0].logPosition)
 		}
+	}
+}
+
+// Frames that a slow writer adds to an ended generation do not hide those of the next one.
+func TestOutboxWithSlowWriter(t *testing.T) {
+	o := newOutbox()
+	for _, p := range []logPosition{{1, 1}, {2, 1}, {1, 2}, {1, 3}, {2, 2}} {
+		o.add(p.generation, p.number, nil)
+	}
+	if at, ok := o.after(logPosition{2, 0}); !ok || at != 1 {
+		t.Errorf("a replica that starts generation 2 continues at frame %d, %v; want 1, true", at, ok)
 	}
 }
 
