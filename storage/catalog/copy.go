@@ -12,6 +12,7 @@ import (
 	"maps"
 	"strings"
 	"sync/atomic"
+	"unicode/utf8"
 
 	"herringbone/storage/series"
 )
@@ -133,7 +134,7 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 		switch {
 		case err != nil && !errors.Is(err, sql.ErrNoRows):
 			return err
-		case id == "" && source.differs(is, "wal_positions") == "": // There the node has another name.
+		case id == "" && source.differs(is, "wal_positions", "commits") == "": // See rename.
 			done = true
 			return nil
 		case state != catalogState{} || id == "" && is.rows() > 0:
@@ -211,17 +212,23 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 	return nil
 }
 
-// rename gives the position in a node's log to its new name.
+// rename moves the position of a node's WAL to its new name. A restored or rebuilt catalog may know an
+// earlier WAL of that name. Its position and flush tokens are removed, or they would make new segments
+// count as flushed.
 func rename(ctx context.Context, t *transaction, from, to string) error {
 	segment, err := readPosition(ctx, t, from)
-	if err != nil || segment == 0 || from == to {
+	if err != nil || from == to {
 		return err
 	}
 	state, err := readState(ctx, t)
 	if err != nil {
 		return err
 	}
-	if _, err := t.Exec(ctx, `DELETE FROM wal_positions WHERE node = ?`, from); err != nil {
+	if _, err := t.Exec(ctx, `DELETE FROM wal_positions WHERE node IN (?, ?)`, from, to); err != nil {
+		return err
+	}
+	flushes := "flush/" + to + "/" // As the store names them.
+	if _, err := t.Exec(ctx, `DELETE FROM commits WHERE substr(token, 1, ?) = ?`, utf8.RuneCountInString(flushes), flushes); err != nil || segment == 0 {
 		return err
 	}
 	return writePosition(ctx, t, WALPosition{Node: to, Segment: segment}, state.Version)
