@@ -60,7 +60,17 @@ GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
 PKG       ?= ./...
 RACE_PKG  ?= ./storage/... ./ring/... ./remote/...
 TESTFLAGS ?=
-GOTEST     = $(GO) test -tags '$(tags)' -vet=off -timeout 60m $(TESTFLAGS)
+GOTEST     = $(GO) test -tags '$(tags)' -vet=off -timeout 60m $(if $(SEED),-count=1) $(TESTFLAGS)
+
+# Runs the tests of PKG in the given environment. Go's test cache cannot see the binary that the
+# end-to-end tests build, so they always run.
+define run_tests
+	@packages=$$($(GO) list -tags '$(tags)' $(PKG)) || exit 1; status=0; \
+	others=$$(echo "$$packages" | grep -v /adapter/e2e$$); \
+	[ -z "$$others" ] || $(1) $(GOTEST) $$others || status=1; \
+	[ "$$others" = "$$packages" ] || CYCLES=$(CYCLES) $(1) $(GOTEST) -count=1 ./adapter/e2e || status=1; \
+	exit $$status
+endef
 
 # Inputs per fuzz target, and cycles of the crash test. make long uses more.
 FUZZTIME ?= 10000x
@@ -166,13 +176,13 @@ adapter/page/node_modules/.package-lock.json: adapter/page/package-lock.json
 
 # Unit tests, and end-to-end tests with the real binary and a real Prometheus. Needs no root and installs nothing system-wide.
 test unit: prometheus promtool
-	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) $(PKG)
+	$(call run_tests,$(TESTENV))
 	@echo "Tests that need PostgreSQL, an object store, a browser or root were skipped. Run them with make test-integration."
 
 # Every test, including those that make test skips. Packages without such tests reuse the cached result of make test.
 test-integration: integration-tools
 	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
-	CYCLES=$(CYCLES) $(INTEGRATIONENV) $(GOTEST) $(PKG)
+	$(call run_tests,$(INTEGRATIONENV))
 	@echo "TestUpgrade and TestArm64 were skipped. Run them with make long."
 
 integration-tools: prometheus promtool versitygw gcs helm azurite postgres browser
@@ -187,8 +197,9 @@ postgres:
 emulator:
 	@.ci/require qemu-aarch64-static=qemu-user-static
 
+# The race detector makes the simulations much slower, so it gets fewer schedules.
 race: versitygw gcs azurite postgres
-	$(INTEGRATIONENV) $(GOTEST) -race $(RACE_PKG)
+	SCHEDULES=$${SCHEDULES:-200} $(INTEGRATIONENV) $(GOTEST) -race $(RACE_PKG)
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run.
@@ -210,7 +221,7 @@ crash: prometheus
 # For a nightly run or before a release: fresh seeds, long random histories, fuzzing, a rolling upgrade and arm64 packages.
 long: export SEED ?= random
 long: integration-tools emulator
-	$(MAKE) test-integration TESTFLAGS=-count=1
+	$(MAKE) test-integration race
 	$(MAKE) fuzz FUZZTIME=1000000x
 	$(MAKE) crash CYCLES=300
 	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 $(INTEGRATIONENV) $(GOTEST) -count=1 -timeout 24h -run '^Test(Metamorphic.*|Network)$$' ./adapter/e2e

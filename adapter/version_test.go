@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"herringbone/storage/integrationtest"
 )
 
 func TestVersionFollowsFile(t *testing.T) {
@@ -21,13 +23,13 @@ func TestVersionFollowsFile(t *testing.T) {
 	if err != nil || !strings.HasPrefix(packaged, strings.Replace(want, "-", "~", 1)) {
 		t.Fatalf("version.sh printed %q (%v), want a form of %s", packaged, err, want)
 	}
-	if _, err := exec.LookPath("dpkg"); err != nil {
-		return
-	}
-	// Up to 0.3.0, packages were versioned by their commit.
-	for _, earlier := range []string{"0.0.0~git20261225054726.fdbc527", "0.3.0"} {
-		if err := exec.Command("dpkg", "--compare-versions", packaged, "gt", earlier).Run(); err != nil {
-			t.Errorf("%s does not sort after %s: %v", packaged, earlier, err)
+	t.Run("order", func(t *testing.T) {
+		integrationtest.Needs(t, "dpkg")
+		// Up to 0.3.0, packages were versioned by their commit.
+		for _, earlier := range []string{"0.0.0~git20261225054726.fdbc527", "0.3.0"} {
+			if err := exec.Command("dpkg", "--compare-versions", packaged, "gt", earlier).Run(); err != nil {
+				t.Errorf("%s does not sort after %s: %v", packaged, earlier, err)
+			}
 		}
-	}
+	})
 }

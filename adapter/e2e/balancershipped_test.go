@@ -81,7 +81,7 @@ func TestBalancerAsShipped(t *testing.T) {
 func startShippedBalancer(t *testing.T) *server {
 	t.Helper()
 	if _, err := exec.LookPath("haproxy"); err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	resolvConf := filepath.Join(t.TempDir(), "resolv.conf")
 	if err := os.WriteFile(resolvConf, []byte("nameserver 127.0.0.1\n"), 0o600); err != nil {

@@ -40,9 +40,6 @@ func buildAndRun(m *testing.M) (int, error) {
 		return 1, err
 	}
 	adapterBinary = filepath.Join(dir, "herringbone")
-	if err := noteSources("../.."); err != nil {
-		return 1, err
-	}
 	err = buildOurs(adapterBinary, "herringbone/adapter")
 	code := 1
 	if err == nil {
@@ -67,17 +64,6 @@ func benchCommand(t *testing.T, args ...string) *exec.Cmd {
 		t.Fatal(err)
 	}
 	return exec.Command(adapterBinary, append([]string{"bench"}, args...)...)
-}
-
-// noteSources looks at every source file of the module: go test keeps a result
-// until a file changes that the test looked at, and the binary is none of them.
-func noteSources(root string) error {
-	return filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() && filepath.Ext(name) == ".go" {
-			_, err = os.Stat(name)
-		}
-		return err
-	})
 }
 
 // buildOurs builds a program as the Makefile says: for packages, or for this machine alone.

@@ -334,17 +334,20 @@ func (h *history) expire() {
 	}
 }
 
-// patient repeats a question that ran into its time-out: that is an answer, too,
-// on a busy machine, and the short one is needed for files to be collected soon.
+// patient repeats a query that ran into the node's query timeout, and no other failure. The
+// timeout has to be short, so that replaced files are collected while a history runs.
 func patient[T any](ask func() (T, error)) (T, error) {
 	for tries := 0; ; tries++ {
 		found, err := ask()
 		var a *answerError
-		if !errors.As(err, &a) || a.status < 503 || a.status > 504 || tries == 20 {
+		if !errors.As(err, &a) || !timeoutResponse.Match(a.body) || tries == 20 {
 			return found, err
 		}
+		fmt.Println("repeating a query that timed out:", err)
 	}
 }
+
+var timeoutResponse = regexp.MustCompile(`"errorType":"timeout"|timed out|deadline exceeded`)
 
 func (h *history) checkSamples() {
 	h.t.Helper()

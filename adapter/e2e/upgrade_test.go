@@ -13,7 +13,7 @@ import (
 )
 
 // released is the last release, whose nodes are upgraded here.
-const released = "06c4f5f"
+const released = "fdbc527"
 
 // findReleased returns its program, which is built once and kept outside the repository.
 func findReleased(t *testing.T) string {

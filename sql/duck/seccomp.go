@@ -110,6 +110,7 @@ func checkCalls() error {
 	}
 	if err == nil {
 		unix.Close(fd)
+		return errors.New("seccomp: creating a socket succeeded, expected EPERM")
 	}
-	return fmt.Errorf("seccomp: socket returned %v, expected %v", err, unix.EPERM)
+	return fmt.Errorf("seccomp: creating a socket should fail with EPERM: %w", err)
 }

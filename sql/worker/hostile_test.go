@@ -99,29 +99,34 @@ func TestCrashTellsItsSignal(t *testing.T) {
 	}
 }
 
-// The client goes away: the call returns at once, a child that obeys is not
-// waited for, and one that does not is killed.
+// When the client goes away, a child that can be interrupted survives and one that cannot is killed.
 func TestCancel(t *testing.T) {
-	p := newPool(t, options(t))
-	for _, sql := range []string{
-		"SELECT sum(a.range * b.range) FROM range(1000000) a, range(1000000) b",
-		"SELECT levenshtein(repeat('a', 200000), repeat('b', 200000))",
+	for _, tt := range []struct {
+		sql       string
+		killAfter time.Duration
+		deaths    float64
+	}{
+		{"SELECT sum(a.range * b.range) FROM range(1000000) a, range(1000000) b", 24 * time.Hour, 0},
+		{"SELECT levenshtein(repeat('a', 200000), repeat('b', 200000))", 100 * time.Millisecond, 1},
 	} {
+		o := options(t)
+		o.KillAfter = tt.killAfter
+		p := newPool(t, o)
 		s := take(t, p, acme)
 		ctx, cancel := context.WithCancel(t.Context())
-		time.AfterFunc(200*time.Millisecond, cancel)
-		if _, err := rows(ctx, s, sql); !errors.Is(err, context.Canceled) {
-			t.Errorf("%s: %v", sql, err)
+		time.AfterFunc(500*time.Millisecond, cancel)
+		if _, err := rows(ctx, s, tt.sql); !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: %v", tt.sql, err)
 		}
 		if _, err := s.AST(t.Context(), "SELECT 1"); err == nil {
-			t.Error("a cancelled session works on")
+			t.Error("a cancelled session still works")
 		}
 		s.Close()
 		answers(t, p, acme)
-	}
-	idle(t, p, 0)
-	if n := p.Deaths("deadline"); n != 1 {
-		t.Errorf("%v children did not obey", n)
+		idle(t, p, 0)
+		if n := p.Deaths("deadline"); n != tt.deaths {
+			t.Errorf("%s: %v children were killed, want %v", tt.sql, n, tt.deaths)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package limits
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,7 +15,7 @@ func TestConcurrentQueries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{ConcurrentQueries: 2} }})
 		ctx, giveUp := context.WithCancel(t.Context())
-		answered := 0
+		var answered atomic.Int64
 		for range 2 + mostWaiting {
 			go func() {
 				_, end, err := g.Begin(ctx, "a")
@@ -24,7 +25,7 @@ func TestConcurrentQueries(t *testing.T) {
 				time.Sleep(time.Second)
 				end()
 				end()
-				answered++
+				answered.Add(1)
 			}()
 			synctest.Wait()
 		}
@@ -36,7 +37,7 @@ func TestConcurrentQueries(t *testing.T) {
 			end()
 		}
 		time.Sleep(10*time.Second + time.Millisecond)
-		if answered != 20 {
+		if answered := answered.Load(); answered != 20 {
 			t.Errorf("%d answered in 10s, want 2 a second", answered)
 		}
 		giveUp()

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"syscall"
@@ -62,7 +63,7 @@ func failAt(t *testing.T, kind fsystest.Kind, n int, fault error) {
 		t.Errorf("%v failures are counted", got)
 	}
 	// Whatever power loss makes of the rest, the acknowledged records are there.
-	rng := seed.Rand(t)
+	rng := rand.New(rand.NewPCG(seed.For(t), uint64(n)))
 	for range 20 {
 		got, _ := replayed(t, disk.Clone(rng), "/", 1, true)
 		if len(got) < len(acked) || !slices.Equal(got[:len(acked)], acked) {
