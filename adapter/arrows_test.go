@@ -84,7 +84,8 @@ var doors = map[string]string{
 
 // twoDoors are exceptions to doors, with their reason.
 var twoDoors = map[string][]string{
-	"database/sql": {"sql"}, // DuckDB's driver speaks it as well.
+	"database/sql":           {"sql"},    // DuckDB's driver speaks it as well.
+	"google.golang.org/grpc": {"remote"}, // OTLP errors carry gRPC status codes.
 }
 
 // source is one Go file.

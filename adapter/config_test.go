@@ -46,7 +46,7 @@ func TestConfigCommand(t *testing.T) {
 		"rare keys":          {[]string{"--all"}, 0, "series_idle: 30m\n"},
 		"a flag wins":        {[]string{"--self-monitoring=false"}, 0, "self_monitoring:\n    enabled: false\n"},
 		"features":           {[]string{"--enable-feature=use-start-timestamps,type-and-unit-labels", "--enable-feature=promql-duration-expr"}, 0, "features:\n        - use-start-timestamps\n        - type-and-unit-labels\n        - promql-duration-expr\n"},
-		"unknown feature":    {[]string{"--enable-feature=time-travel"}, 1, `unknown feature "time-travel"; known features are promql-`},
+		"unknown feature":    {[]string{"--enable-feature=time-travel"}, 1, `unknown feature "time-travel"; supported features: promql-`},
 		"unknown key":        {[]string{"--config.file=" + bad}, 1, `bad.yml: line 1: unknown key "timeoutt"`},
 		"unknown flag":       {[]string{"--doc"}, 1, "--doc"},
 		"unexpected argment": {[]string{"docs"}, 1, "unexpected docs"},

@@ -60,7 +60,7 @@ runtime: {profiles: true}
 	if answer := tryPush(p.url, 100, now); !strings.Contains(answer, "the limit is 100") {
 		t.Errorf("a large body was answered %q", answer)
 	}
-	p.await(t, "remote write refused") // Of level debug.
+	p.await(t, "write request failed") // Of level debug.
 
 	for text, want := range map[string]string{
 		"query: {max_samples: 9}\nquerry: {}\n":                             `line 2: unknown key`,

@@ -367,7 +367,7 @@ func (n *NewToken) token(now time.Time) (*Token, error) {
 	case t.Name == "" || len(t.Name) > 200:
 		return nil, refuse(http.StatusBadRequest, "token name is required (at most 200 bytes)")
 	case t.Operator == (len(t.Tenants) > 0):
-		return nil, refuse(http.StatusBadRequest, "a token must either list tenants (--tenant) or be an operator token (--operator), but not both")
+		return nil, refuse(http.StatusBadRequest, "specify either tenants (--tenant) or an operator token (--operator)")
 	case unknown >= 0:
 		return nil, refuse(http.StatusBadRequest, "unknown permission %.40q: must be one of %v", n.Rights[unknown], Rights)
 	case len(t.Rights) == 0:

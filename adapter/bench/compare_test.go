@@ -89,7 +89,7 @@ func TestCompare(t *testing.T) {
 	if err := compare(context.Background(), o, &out); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
-	for _, want := range []string{"victoria-metrics: left out", "prometheus: stand-in 1.2.3;", "herringbone: stand-in 1.2.3;", "instant_sum_by"} {
+	for _, want := range []string{"victoria-metrics: skipped", "prometheus: stand-in 1.2.3;", "herringbone: stand-in 1.2.3;", "instant_sum_by"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("report lacks %q:\n%s", want, out.String())
 		}

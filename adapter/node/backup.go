@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/model"
 
 	"herringbone/adapter/config"
 	"herringbone/storage"
@@ -86,7 +87,7 @@ func (n *node) backUp(ctx context.Context) error {
 			return err
 		}
 	}
-	n.log.Info("backing up continuously", "to", cfg.Backup.To, "every", o.Every, "keep", o.Keep)
+	n.log.Info("backing up continuously", "to", cfg.Backup.To, "every", model.Duration(o.Every), "keep", model.Duration(o.Keep))
 	backup.NewContinuous(o).Run(ctx)
 	return nil
 }

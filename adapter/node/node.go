@@ -489,7 +489,7 @@ func (l *life) refuse(w http.ResponseWriter, _ *http.Request) {
 		msg += " and waiting for the catalog: " + r.Waits
 	}
 	if r.Total > 0 {
-		msg = fmt.Sprintf("%s (WAL replay: %s of %s)", msg, human.Bytes(r.Done), human.Bytes(r.Total))
+		msg = fmt.Sprintf("%s (%s of %s of the WAL)", msg, human.Bytes(r.Done), human.Bytes(r.Total))
 	}
 	w.Header().Set("Retry-After", retryAfter)
 	writeJSON(w, http.StatusServiceUnavailable, map[string]string{

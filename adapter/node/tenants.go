@@ -127,7 +127,7 @@ func FirstToken(ctx context.Context, cfg config.Config, dir, name string) (text 
 	var c *catalog.Catalog
 	if cfg.Catalog.Embedded() {
 		if err := checkUsed(cfg, dir); err != nil {
-			return "", fmt.Errorf("start the node first: %w", err)
+			return "", fmt.Errorf("check --data.dir, or start the node first to create its catalog: %w", err)
 		}
 		c, err = catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
 	} else {

@@ -501,7 +501,9 @@ func readFailure(resp *http.Response, sql string) error {
 		return e
 	}
 	e.Text = resp.Status
-	if line, _, _ := strings.Cut(strings.TrimSpace(string(body)), "\n"); line != "" {
+	if line, _, _ := strings.Cut(strings.TrimSpace(string(body)), "\n"); line == http.StatusText(http.StatusUnauthorized) {
+		e.Text += ": check --username and --password-file, or --bearer-token-file"
+	} else if line != "" {
 		e.Text += ": " + visible(line)
 	}
 	return e

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"encoding/json"
 	"context"
 	"errors"
 	"fmt"
@@ -114,6 +115,10 @@ func (r *remote) get(ctx context.Context, path string) (*http.Response, error) {
 	}
 	defer res.Body.Close() // Only read.
 	text, _ := io.ReadAll(io.LimitReader(res.Body, 4096))
+	var envelope struct{ Error string }
+	if json.Unmarshal(text, &envelope) == nil && envelope.Error != "" {
+		text = []byte(envelope.Error)
+	}
 	err = fmt.Errorf("%s returned %s: %s", r.base.Redacted(), res.Status, strings.TrimSpace(string(text)))
 	if res.StatusCode == http.StatusNotFound {
 		err = series.Errorf(bucket.ErrNotFound, "%w", err)
