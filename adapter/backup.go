@@ -106,6 +106,9 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 		if err := checkOutsideDataDir(cfg.Backup.To); err != nil {
 			return err
 		}
+		if err := backup.CheckUser(cfg.Backup.To); err != nil {
+			return err
+		}
 	}
 	to, closeBucket, err := node.OpenBackup(cfg, "")
 	if err != nil {
@@ -181,19 +184,24 @@ func (b *backupCommands) runList(ctx context.Context, cfg config.Config, stdout 
 	if len(all) == 0 {
 		return backup.ErrNoPoint
 	}
+	return printPoints(stdout, all)
+}
+
+// printPoints prints a table that scripts can split at spaces. New columns go at the end.
+func printPoints(stdout io.Writer, all []backup.Point) error {
 	var damaged []string
 	table := tabwriter.NewWriter(stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "TIME\tFILES\tSIZE\tROWS\tLEFT OUT\tWAL\tTIMELINE")
+	fmt.Fprintln(table, "TIME\tFILES\tBYTES\tROWS\tLEFT OUT\tWAL\tTIMELINE")
 	for _, p := range all {
-		wal, timeline := human.Bytes(p.WALBytes()), p.Timeline
+		wal, timeline := strconv.FormatInt(p.WALBytes(), 10), p.Timeline
 		switch {
 		case p.Damage != nil:
 			damaged = append(damaged, p.Damage.Error())
 			continue
 		case p.Legacy():
-			wal, timeline = "unknown", "none (0.3.0)"
+			wal, timeline = "unknown", "none"
 		}
-		fmt.Fprintf(table, "%s\t%d\t%s\t%d\t%d\t%s\t%s\n", p.Time.Format(backup.TimeLayout), p.Files, human.Bytes(p.Bytes), p.Rows, len(p.Left), wal, timeline)
+		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%s\t%s\n", p.Time.Format(backup.TimeLayout), p.Files, p.Bytes, p.Rows, len(p.Left), wal, timeline)
 	}
 	if err := table.Flush(); err != nil {
 		return err

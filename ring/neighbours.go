@@ -12,6 +12,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
@@ -257,6 +258,10 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 		case h.Up:
 			return series.Errorf(series.ErrInvalid, "node %.100q is running, or was running less than 30 seconds ago", name)
 		default:
+			// First, so that no restore point has both the node's WAL and a delete that did not wait for it.
+			if err := backup.Forget(ctx, m.catalog, name); err != nil {
+				return err
+			}
 			return m.catalog.Describe(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, "")
 		}
 	}

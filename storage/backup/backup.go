@@ -76,6 +76,10 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 	}
 	var newest pointName
 	var previous Point
+	var sequence int64
+	for _, n := range names {
+		sequence = max(sequence, n.sequence)
+	}
 	if len(names) > 0 {
 		newest = names[len(names)-1]
 		if previous, err = readPoint(ctx, b.To, newest); ignoreDamage(err) != nil {
@@ -102,7 +106,7 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 		if attempt < attempts && slices.ContainsFunc(gone, func(name string) bool { return previous.Left[name] == "" }) {
 			continue
 		}
-		p.setName(newest.sequence + 1)
+		p.setName(sequence + 1)
 		return p, writeSealed(ctx, b.To, p.name, p)
 	}
 }

@@ -317,3 +317,70 @@ func TestRemote(t *testing.T) {
 	}
 	must(t, l.verify(newest))
 }
+
+// TestReplacedCopyWithoutRestorePoints: the restore points of a replaced store have expired when it starts again.
+func TestReplacedCopyWithoutRestorePoints(t *testing.T) {
+	l := newLocation(t)
+	replaced := l.continuous(open(t, t.TempDir()))
+	replaced.step()
+	n := l.restore(newest)
+	production := l.continuous(n)
+	for range 3 {
+		l.now = l.now.Add(2 * day)
+		production.step()
+	}
+	if all := l.expire(n, 3*day); all[0].Timeline != all[len(all)-1].Timeline {
+		t.Fatalf("the first timeline has not expired: %+v", all)
+	}
+	if _, err := replaced.Step(t.Context()); !errors.Is(err, backup.ErrSuperseded) {
+		t.Errorf("the replaced store: %v", err)
+	}
+	production.step()
+}
+
+func TestWarningAboutDrill(t *testing.T) {
+	l := newLocation(t)
+	production := l.continuous(open(t, t.TempDir()))
+	last := production.step()
+	l.continuous(l.restore(newest)).step()
+	s, err := backup.Load(t.Context(), l, newest)
+	must(t, err)
+	if len(s.Warnings) != 1 || !strings.Contains(s.Warnings[0], "--at="+last.Time.Format(backup.TimeLayout)) {
+		t.Errorf("after the drill's restore point: %q", s.Warnings)
+	}
+	production.step()
+	s, err = backup.Load(t.Context(), l, newest)
+	if must(t, err); len(s.Warnings) > 0 {
+		t.Errorf("after the next restore point of production: %q", s.Warnings)
+	}
+}
+
+// TestForgottenNode: its WAL does not undo later writes.
+func TestForgottenNode(t *testing.T) {
+	a, l := open(t, t.TempDir()), newLocation(t)
+	b := a.neighbour(t.TempDir(), "b")
+	b.write("x", 1, 1)
+	before := l.continuous(b).step()
+	for _, name := range []string{"b", "a node without a backup"} {
+		must(t, backup.Forget(t.Context(), a.catalog, name))
+	}
+	a.write("x", 1, 2)
+	a.flush()
+	l.continuous(a).step()
+	l.wantRestored(newest, "x [1] [2]\n")
+	l.wantRestored(backup.Selection{At: before.Time}, "x [1] [1]\n")
+}
+
+func TestDirectoryOfAnotherUser(t *testing.T) {
+	l := newLocation(t)
+	must(t, backup.CheckUser(l.dir))
+	l.backUp(open(t, t.TempDir()))
+	must(t, backup.CheckUser(l.dir))
+	if err := os.Chown(filepath.Join(l.dir, "_backup"), os.Geteuid()+1, -1); err != nil {
+		t.Skipf("changing the owner requires root: %v", err)
+	}
+	before := contents(t, l.dir)
+	if err := backup.CheckUser(l.dir); !errors.Is(err, series.ErrInvalid) || !maps.Equal(before, contents(t, l.dir)) {
+		t.Errorf("the backup of another user: %v", err)
+	}
+}

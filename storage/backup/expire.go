@@ -14,7 +14,7 @@ const (
 	// Every restore point of the last hour is kept, then one per hour for a day, then one per day.
 	keepAll    = time.Hour
 	keepHourly = 24 * time.Hour
-	// inFlight is how long an object that no manifest lists may belong to a backup that is still running.
+	// inFlight is how long an object that no manifest lists may belong to a backup or a restore that is still running.
 	inFlight = 24 * time.Hour
 )
 
@@ -96,7 +96,7 @@ func (b *Backup) Expire(ctx context.Context, keep time.Duration) error {
 type expiry struct {
 	b      bucket.Bucket
 	store  string
-	before string  // Objects whose names have an earlier time do not belong to a running backup.
+	before string  // Objects whose names have an earlier time do not belong to a running backup or restore.
 	kept   []Point // Including those of other stores.
 	shared bool    // The location has restore points of version 0.3.0 that may be another store's.
 }
@@ -127,7 +127,7 @@ func (x *expiry) deleteFiles(ctx context.Context, released map[string]bool) erro
 	var unused []string
 	files := map[string]bool{}
 	for name := range exports {
-		if inUse[name] || !released[name] && name >= catalogs+x.before {
+		if inUse[name] || name >= catalogs+x.before {
 			continue
 		}
 		e, err := readExport(ctx, x.b, unchecked(name))

@@ -96,3 +96,37 @@ func TestCorruptManifest(t *testing.T) {
 		t.Errorf("left: %+v", all)
 	}
 }
+
+func TestExactTimeAfterClockWasSetBack(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	n.write("a", 1, 1)
+	first, was := l.backUp(n), n.everything()
+	l.now = l.now.Add(-time.Hour)
+	n.write("b", 1, 1)
+	l.backUp(n)
+	l.wantRestored(backup.Selection{At: first.Time}, was)
+}
+
+// TestExpiryDuringRestore: the files of a recent restore point outlive its manifest.
+func TestExpiryDuringRestore(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.now = time.Date(2026, 1, 1, 1, 0, 0, 0, time.UTC)
+	n.write("a", 1, 1)
+	l.backUp(n)
+	s, err := backup.Load(t.Context(), l, newest)
+	must(t, err)
+	f := onlyFile(n)
+	_, err = n.catalog.Commit(t.Context(), catalog.Edit{Token: f.ID, Remove: []string{f.ID}})
+	must(t, err)
+	l.backUp(n)
+	l.now = l.now.Add(2 * time.Hour)
+	if all := l.expire(n, 30*day); len(all) != 1 {
+		t.Fatalf("left: %+v", all)
+	}
+	_, err = s.Restore(t.Context(), target(t.TempDir()))
+	must(t, err)
+	l.now = l.now.Add(day)
+	if l.expire(n, 30*day); l.count(f.Name) != 0 || l.count("/catalogs/") != 1 {
+		t.Errorf("left after a day: %d files, %d catalogs", l.count(f.Name), l.count("/catalogs/"))
+	}
+}

@@ -117,3 +117,18 @@ func TestLegacyAmbiguousWAL(t *testing.T) {
 		l.wantRestored(backup.Selection{AmbiguousWAL: backup.ReplayAmbiguous}, "a [1] [1]\nabandoned [1] [1]\n")
 	}
 }
+
+// TestLegacyAfterCurrent: version 0.3.0 goes on writing after a later version, as it does after a rollback.
+func TestLegacyAfterCurrent(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	n.write("a", 1, 1)
+	l.backUp(n)
+	n.write("b", 1, 1)
+	at, was := l.backUpLegacy(n), n.everything()
+	l.wantRestored(newest, was)
+	l.wantRestored(backup.Selection{At: at.Add(time.Hour)}, was)
+	n.write("c", 1, 1)
+	l.backUp(n)
+	l.wantRestored(newest, n.everything())
+	l.wantRestored(backup.Selection{At: at}, was)
+}

@@ -104,8 +104,25 @@ func pointNames(ctx context.Context, b bucket.Bucket) (all []pointName, err erro
 	if err != nil {
 		return nil, fmt.Errorf("list restore points: %w", err)
 	}
-	slices.SortStableFunc(all, func(a, b pointName) int { return cmp.Compare(a.sequence, b.sequence) })
-	return all, nil
+	return inOrder(all), nil
+}
+
+// inOrder sorts names that are in order of time by their sequence numbers. Format 1 names have none, and
+// keep their place in time: version 0.3.0 may write after a later version, as it does after a rollback.
+func inOrder(names []pointName) (all []pointName) {
+	slices.SortStableFunc(names, func(a, b pointName) int { return cmp.Compare(a.sequence, b.sequence) })
+	first := slices.IndexFunc(names, func(n pointName) bool { return n.sequence > 0 })
+	if first < 0 {
+		return names
+	}
+	legacy := names[:first]
+	for _, n := range names[first:] {
+		for len(legacy) > 0 && !legacy[0].time.After(n.time) {
+			all, legacy = append(all, legacy[0]), legacy[1:]
+		}
+		all = append(all, n)
+	}
+	return append(all, legacy...)
 }
 
 // Points returns the restore points of a backup, newest last, including those whose manifest is corrupt.
@@ -135,17 +152,16 @@ func Points(ctx context.Context, b bucket.Bucket) (all []Point, err error) {
 // ErrNoPoint means that the backup has no restore point, or none that is old enough.
 var ErrNoPoint = series.Errorf(series.ErrInvalid, "the backup location contains no restore point")
 
-// find returns the newest restore point that is not later than at. The zero time selects the newest of all.
-func find(ctx context.Context, b bucket.Bucket, at time.Time) (Point, error) {
-	if _, err := readMark(ctx, b); ignoreDamage(err) != nil { // Only its format matters to readers.
-		return Point{}, err
-	}
-	names, err := pointNames(ctx, b)
-	if err != nil {
-		return Point{}, err
-	}
+// find returns the restore point of that time, or else the newest one that is not later. The zero time
+// selects the newest of all.
+func find(ctx context.Context, b bucket.Bucket, names []pointName, at time.Time) (Point, error) {
 	if len(names) == 0 {
 		return Point{}, ErrNoPoint
+	}
+	for _, n := range slices.Backward(names) { // After a clock was set back, a newer restore point has an earlier time.
+		if !at.IsZero() && n.time.Equal(at) {
+			return readPoint(ctx, b, n)
+		}
 	}
 	for _, n := range slices.Backward(names) {
 		if at.IsZero() || !n.time.After(at) {

@@ -9,8 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
+	"regexp"
 
 	"herringbone/storage"
 	"herringbone/storage/bucket"
@@ -62,6 +61,10 @@ type marker struct {
 	Point  string `json:"point,omitempty"`
 	// Staged is set once all files are in the bucket, and only the catalog remains to be installed.
 	Staged *Restored `json:"staged,omitempty"`
+	// Objects is the number of data files that the bucket had when Staged was set.
+	Objects int `json:"objects,omitempty"`
+	// Installed is set once the catalog is in place, and only the markers remain to be removed.
+	Installed bool `json:"installed,omitempty"`
 }
 
 var (
@@ -113,9 +116,6 @@ func (s *Snapshot) Restore(ctx context.Context, t Target) (r Restored, err error
 	if _, err := s.checkTarget(ctx, t); err != nil {
 		return r, err
 	}
-	if err := s.checkRanges(ctx); err != nil {
-		return r, err
-	}
 	unlock, err := storage.Lock(t.Dir)
 	if err != nil {
 		return r, err
@@ -138,14 +138,20 @@ func (s *Snapshot) Restore(ctx context.Context, t Target) (r Restored, err error
 		if m.Staged, err = s.fill(ctx, m.ID, &stage{Snapshot: s, dir: dir, objects: objects, templates: t.Templates}); err != nil {
 			return r, err
 		}
+		if m.Objects, err = countFiles(ctx, objects); err != nil {
+			return r, err
+		}
 		if err := m.write(t.Dir); err != nil {
 			return r, err
 		}
 	}
-	path := filepath.Join(dir, stagedCatalog)
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		if err := t.Install(ctx, path); err != nil {
+	if !m.Installed {
+		if err := t.Install(ctx, filepath.Join(dir, stagedCatalog)); err != nil {
 			return r, fmt.Errorf("install the catalog: %w", err)
+		}
+		m.Installed = true
+		if err := m.write(t.Dir); err != nil {
+			return r, err
 		}
 	}
 	if err := errors.Join(os.RemoveAll(dir), fsys.OS.SyncDir(t.Dir)); err != nil {
@@ -160,6 +166,12 @@ func (s *Snapshot) Restore(ctx context.Context, t Target) (r Restored, err error
 // checkTarget returns the marker for this run if the target may be used. It changes nothing.
 func (s *Snapshot) checkTarget(ctx context.Context, t Target) (*marker, error) {
 	m, err := readMarker(t.Dir)
+	if err == nil && m != nil && m.Staged != nil && m.Bucket == t.Place {
+		var intact bool
+		if intact, err = m.intact(ctx, t); !intact {
+			m = &marker{Format: format, ID: m.ID} // Start over.
+		}
+	}
 	switch {
 	case err != nil:
 		return nil, err
@@ -182,13 +194,51 @@ func (s *Snapshot) checkTarget(ctx context.Context, t Target) (*marker, error) {
 	return m, checkBucket(ctx, t.Inspect, t.Place, m.ID)
 }
 
-// harmless are entries of a data directory that hold no data of a store.
-var harmless = []string{"LOCK", "lost+found", "node-id", "cache"}
+// intact reports whether the target still has the files and the catalog that a staged restore put there.
+func (m *marker) intact(ctx context.Context, t Target) (bool, error) {
+	if n, err := countFiles(ctx, t.Inspect); err != nil || n < m.Objects {
+		return false, err
+	}
+	if !m.Installed {
+		if staged, err := exists(filepath.Join(t.Dir, stageName, stagedCatalog)); !staged {
+			return false, err
+		}
+		return isMarked(ctx, t.Inspect, m.ID)
+	}
+	if err := t.CheckCatalog(ctx); errors.Is(err, catalog.ErrOccupied) {
+		return true, nil
+	} else if err != nil {
+		return false, err
+	}
+	return exists(filepath.Join(t.Dir, stagedCatalog)) // An embedded catalog keeps its name.
+}
+
+func exists(path string) (bool, error) {
+	_, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// countFiles returns the number of data files in a bucket.
+func countFiles(ctx context.Context, b bucket.Bucket) (n int, err error) {
+	err = b.List(ctx, "", func(i bucket.Info) error {
+		if series.IsObjectName(i.Name) {
+			n++
+		}
+		return nil
+	})
+	return n, err
+}
+
+// storeData matches the paths in a data directory that hold data of a store.
+var storeData = regexp.MustCompile(`^(wal|wal-replicas[^/]*|catalog\.db[^/]*|objects|forward|cluster(-nodes)?\.json|restoring\.tmp)(/|$)`)
 
 func checkEmpty(dir string) error {
 	err := fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {
 		switch {
-		case path != "." && (slices.Contains(harmless, path) || strings.HasPrefix(path, ".")):
+		case path != "." && !storeData.MatchString(path):
 			if e.IsDir() {
 				return fs.SkipDir
 			}
@@ -205,13 +255,20 @@ func checkEmpty(dir string) error {
 	return err
 }
 
+// isMarked reports whether the bucket has the marker of the restore with that ID.
+func isMarked(ctx context.Context, b bucket.Bucket, id string) (bool, error) {
+	content, err := readObject(ctx, b, unchecked(owner.RestoreMarker))
+	var m marker
+	return err == nil && json.Unmarshal(content, &m) == nil && m.ID == id, ignoreDamage(err)
+}
+
 // checkBucket returns an error unless the bucket is empty or belongs to the restore with that ID.
 func checkBucket(ctx context.Context, b bucket.Bucket, place, id string) error {
-	content, err := readObject(ctx, b, unchecked(owner.RestoreMarker))
-	if ignoreDamage(err) != nil {
+	marked, err := isMarked(ctx, b, id)
+	if err != nil {
 		return fmt.Errorf("check the bucket %s: %w", place, err)
 	}
-	if m := (marker{}); json.Unmarshal(content, &m) == nil && m.ID == id {
+	if marked {
 		return nil
 	}
 	name, err := first(ctx, b, "", anyName)
@@ -254,6 +311,9 @@ func (s *Snapshot) checkFiles(ctx context.Context) error {
 
 // fill marks the bucket, copies the files into it, and leaves the catalog in the stage's directory.
 func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, error) {
+	if err := s.checkRanges(ctx); err != nil {
+		return nil, err
+	}
 	if err := s.checkFiles(ctx); err != nil {
 		return nil, err
 	}

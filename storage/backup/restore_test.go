@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"math"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -215,5 +216,61 @@ func TestRestoreHasOneShard(t *testing.T) {
 	l.backUp(n)
 	if got := l.restore(newest).catalog.Snapshot().Shards(); got.InUse() != 1 || got.Closed {
 		t.Errorf("restored shards: %+v", got)
+	}
+}
+
+// undeletable is a bucket that grants no permission to delete.
+type undeletable struct{ bucket.Bucket }
+
+func (undeletable) Delete(context.Context, string) error { return errKilled }
+
+// TestResumeAfterCleanup: a restore fails just before or after it installs the catalog, and part of the
+// target is removed before the next attempt.
+func TestResumeAfterCleanup(t *testing.T) {
+	n, l, _ := smallBackup(t)
+	for _, tt := range []struct {
+		installed bool
+		remove    string
+	}{{false, "objects"}, {false, "objects/default"}, {false, "restoring.tmp"}, {true, "objects"}, {true, "catalog.db"}, {true, "objects/_catalog"}} {
+		dir := t.TempDir()
+		to := target(dir)
+		if openBucket := to.Open; tt.installed {
+			to.Open = func() (bucket.Bucket, func() error, error) {
+				b, closeBucket, err := openBucket()
+				return undeletable{b}, closeBucket, err
+			}
+		} else {
+			to.Install = func(context.Context, string) error { return errKilled }
+		}
+		if _, err := restoreInto(t.Context(), l, newest, to); !errors.Is(err, errKilled) {
+			t.Fatalf("%+v: %v", tt, err)
+		}
+		must(t, os.RemoveAll(filepath.Join(dir, tt.remove)))
+		_, err := restoreInto(t.Context(), l, newest, target(dir))
+		must(t, err)
+		if got := open(t, dir).everything(); got != n.everything() {
+			t.Errorf("%+v: restored:\n%s", tt, got)
+		}
+	}
+}
+
+func TestRestoreNextToOtherFiles(t *testing.T) {
+	n, l, _ := smallBackup(t)
+	dir := t.TempDir()
+	put(t, dir, "herringbone.yml", "x")
+	put(t, dir, "rules/wal.yml", "x")
+	_, err := restoreInto(t.Context(), l, newest, target(dir))
+	must(t, err)
+	if got := open(t, dir).everything(); got != n.everything() || contents(t, dir)["herringbone.yml"] != "x" {
+		t.Errorf("restored:\n%s", got)
+	}
+}
+
+func TestMissingRangeKeepsNodesOff(t *testing.T) {
+	_, l, p := smallBackup(t)
+	harms["removed"](t, l.dir, p.WAL[0].Ranges[1].Name, "")
+	dir := t.TempDir()
+	if _, err := restoreInto(t.Context(), l, newest, target(dir)); !errors.Is(err, backup.ErrDamaged) || backup.CheckFinished(dir) == nil {
+		t.Errorf("restore returned %v, and a node may start: %v", err, backup.CheckFinished(dir) == nil)
 	}
 }

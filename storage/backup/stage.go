@@ -47,8 +47,19 @@ type Snapshot struct {
 // Load reads a restore point.
 func Load(ctx context.Context, from bucket.Bucket, sel Selection) (s *Snapshot, err error) {
 	s = &Snapshot{from: from, skipDamaged: sel.SkipDamaged}
-	if s.Point, err = find(ctx, from, sel.At); err != nil {
+	if _, err := readMark(ctx, from); ignoreDamage(err) != nil { // Only its format matters to readers.
 		return nil, err
+	}
+	names, err := pointNames(ctx, from)
+	if err != nil {
+		return nil, err
+	}
+	if s.Point, err = find(ctx, from, names, sel.At); err != nil {
+		return nil, err
+	}
+	if previous, ok := justForked(names); ok && sel.At.IsZero() {
+		s.Warnings = append(s.Warnings, "this is the only restore point of a new timeline. If a restore drill wrote it, "+
+			"select the last restore point of the previous timeline with --at="+previous.time.Format(TimeLayout))
 	}
 	if s.export, err = readExport(ctx, from, s.Catalog); err != nil {
 		return nil, err

@@ -108,6 +108,31 @@ func (p *Point) addReports(e *export) error {
 	return nil
 }
 
+// Forget leaves the private WAL of a node that is permanently lost out of all later restore points,
+// unless the node reports again. Call it before the store accepts deletes without that node.
+func Forget(ctx context.Context, c *catalog.Catalog, node string) error {
+	var invalid error
+	_, err := c.NoteBucket(ctx, reportPrefix+node, func(text string) string {
+		if text == "" {
+			return text
+		}
+		var r report
+		if invalid = json.Unmarshal([]byte(text), &r); invalid != nil {
+			return text
+		}
+		r.Expires = time.Time{}
+		var expired []byte
+		if expired, invalid = json.Marshal(r); invalid != nil {
+			return text
+		}
+		return string(expired)
+	})
+	if invalid != nil {
+		return fmt.Errorf("update the WAL report of node %s: %w", node, invalid)
+	}
+	return err
+}
+
 // ErrSuperseded means that another copy of the store has taken over the backup location.
 var ErrSuperseded = series.Errorf(series.ErrInvalid, "another timeline uses the backup location")
 
@@ -121,12 +146,37 @@ func checkTimeline(all []pointName, timeline string, now time.Time, pause time.D
 		}
 		for _, other := range all[i+1:] {
 			if other.timeline != noTimeline && (other.timeline < timeline || now.Sub(own.time) > pause) {
-				return series.Errorf(ErrSuperseded, "another copy of this store wrote a restore point to the same backup location at %s. "+
-					"Give one of the two a different location. To take over this location, stop the other copy, stop this node and run \"herringbone catalog claim\"",
-					other.time.Format(TimeLayout))
+				return supersededError(other)
 			}
 		}
 		return nil
 	}
+	// A timeline without restore points is either new, or was replaced so long ago that they have expired.
+	for _, other := range slices.Backward(all) {
+		if other.timeline == noTimeline {
+			continue
+		}
+		// An ID from the future comes from a wrong clock. Not even a new timeline would sort after it.
+		if id, err := ulid.Parse(other.timeline); err == nil && id.Time() <= ulid.Now() && other.timeline > timeline {
+			return supersededError(other)
+		}
+		break
+	}
 	return nil
+}
+
+func supersededError(other pointName) error {
+	return series.Errorf(ErrSuperseded, "another copy of this store wrote a restore point to the same backup location at %s. "+
+		"Give one of the two a different location. To take over this location, stop the other copy, stop this node and run \"herringbone catalog claim\"",
+		other.time.Format(TimeLayout))
+}
+
+// justForked returns the last restore point but one if the newest is the only one of its timeline. Until
+// the previous timeline writes again, a restore drill cannot be told from a real restore.
+func justForked(all []pointName) (previous pointName, ok bool) {
+	n := len(all) - 1
+	if n < 1 || all[n].timeline == noTimeline || all[n-1].timeline == noTimeline {
+		return previous, false
+	}
+	return all[n-1], !slices.ContainsFunc(all[:n], func(p pointName) bool { return p.timeline == all[n].timeline })
 }
