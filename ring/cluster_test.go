@@ -108,7 +108,9 @@ func (c *cluster) begin(nodes int) {
 func (c *cluster) add(id string) *node {
 	n := &node{cluster: c, number: len(c.nodes), id: id, dir: c.t.TempDir()}
 	n.address = fmt.Sprintf("node-%d:1", n.number)
+	c.network.mu.Lock()
 	c.network.nodes[n.address] = n.number
+	c.network.mu.Unlock()
 	c.nodes = append(c.nodes, n)
 	return n
 }

@@ -98,7 +98,8 @@ func (o *outages) play(number int) {
 	})
 	var clients sync.WaitGroup
 	for _, n := range o.nodes {
-		clients.Go(func() { o.client(n, fmt.Sprint(number, "/", n.number), stop, rand.New(rand.NewPCG(o.rnd.Uint64(), 6))) })
+		rnd := rand.New(rand.NewPCG(o.rnd.Uint64(), 6))
+		clients.Go(func() { o.client(n, fmt.Sprint(number, "/", n.number), stop, rnd) })
 	}
 	for range 1 + o.rnd.IntN(5) {
 		o.trouble()
