@@ -20,7 +20,7 @@ import (
 // Acknowledging a standby's samples makes it discard them. Two rules keep that from losing data:
 //
 //   - A standby takes over only after this node has been listening for a whole failover timeout. Time in which the node was
-//     down, unreachable or rejecting requests is not silence of the elected replica.
+//     down, unreachable, stalled or rejecting requests is not silence of the elected replica.
 //   - A standby has to retry while the elected replica's samples are not being stored, so that it keeps its own.
 
 // ElectFunc is catalog.Catalog.Elect.
@@ -101,6 +101,21 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 		return roleWaiting
 	}
 	return roleStandby
+}
+
+// stall records that a write from the elected replica is still waiting for the store, unless ctx is done. The replica is
+// not silent, and its samples are not stored yet.
+func (e *election) stall(ctx context.Context, replica string, timeout time.Duration) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if replica != e.elected || ctx.Err() != nil {
+		return
+	}
+	now := time.Now()
+	e.failing, e.heard, e.listening = true, now, later(e.listening, now)
+	if !e.sharedFailing || now.Sub(e.synced) >= syncInterval(timeout)/2 { // Many writes can be waiting.
+		e.sync(ctx, replica, timeout, false)
+	}
 }
 
 // finish records the outcome of a write from the elected replica, and tells the other nodes when it changes.

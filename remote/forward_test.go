@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -101,14 +102,22 @@ func TestForward(t *testing.T) {
 	var want, got content
 	for range 3 { // The first two end as by kill -9: without a word.
 		options := testOptions(nil)
-		options.Pipeline = NewPipeline(PipelineOptions{Store: here, Forward: mustForward(t, o).Forward})
+		f := mustForward(t, o)
+		options.Pipeline = NewPipeline(PipelineOptions{Store: here, Forward: func(tenant series.Tenant, b *series.Batch) {
+			want.Series = append(want.Series, acceptedItems(contentOf(inTimeOrder(b)))...)
+			f.Forward(tenant, b)
+		}})
 		sender := testHandler(t, options)
 		for range 20 {
 			post(sender, typeOne, encode(t, randomOne(rng)))
 		}
 	}
+	var stored []string
 	for _, b := range here.batches {
-		want.Series = append(want.Series, acceptedItems(b)...)
+		stored = append(stored, acceptedItems(b)...)
+	}
+	if diff := cmp.Diff(slices.Sorted(slices.Values(stored)), slices.Sorted(slices.Values(want.Series))); diff != "" {
+		t.Errorf("(-stored +queued):\n%s", diff)
 	}
 	runUntil(t, mustForward(t, o), func() bool {
 		there.mu.Lock()
@@ -175,5 +184,45 @@ func TestFullQueue(t *testing.T) {
 	}
 	if dropped := testutil.ToFloat64(f.queues[0].dropped); dropped < 500_000 || strings.Count(log.String(), "were dropped") != 1 {
 		t.Errorf("%v bytes were dropped, log:\n%s", dropped, log)
+	}
+}
+
+// Samples that arrive newest first are forwarded oldest first, and a redirect to a login page is not an acknowledgement.
+func TestForwardOrderAndRedirects(t *testing.T) {
+	there := &sampleLog{}
+	receiver := testHandler(t, testOptions(there))
+	redirects := []int{301, 302, 303}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/login":
+		case len(redirects) > 0:
+			status := redirects[0]
+			redirects = redirects[1:]
+			http.Redirect(w, r, "/login", status)
+		default:
+			receiver.ServeHTTP(w, r)
+		}
+	}))
+	defer server.Close()
+	f := mustForward(t, forwardTo(t, server.URL, ""))
+	a, b, at := series.AppendKeyLabel(nil, metricName, "a"), series.AppendKeyLabel(nil, metricName, "b"), now.UnixMilli()
+	f.Forward(series.DefaultTenant, &series.Batch{
+		Entries: []series.Entry{{Key: a, Samples: 2}, {Key: b, Samples: 1}, {Key: a, Samples: 1}},
+		Samples: []series.Sample{{T: at + 3, V: 3}, {T: at + 1, V: 1}, {T: at, V: 9}, {T: at + 2, V: 2}},
+	})
+	runUntil(t, f, func() bool { return testutil.ToFloat64(f.queues[0].sent) == 4 })
+	wantLines(t, there.lines, `{__name__="a"} 1 1`, `{__name__="a"} 2 2`, `{__name__="a"} 3 3`, `{__name__="b"} 0 9`)
+}
+
+func TestSentMetadataIsBounded(t *testing.T) {
+	var m sentMetadata
+	list := make([]series.Metadata, maxSentMetadata+10)
+	for i := range list {
+		list[i].Metric = fmt.Sprint("m", i)
+	}
+	first := m.changed("a", list, time.Hour)
+	list[0].Help = "changed"
+	if again := m.changed("a", list, time.Hour); len(first) != len(list) || len(again) != 11 || len(m.known) != maxSentMetadata {
+		t.Errorf("sent %d and then %d, remembered %d", len(first), len(again), len(m.known))
 	}
 }

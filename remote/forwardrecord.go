@@ -2,6 +2,7 @@ package remote
 
 import (
 	"encoding/binary"
+	"hash/maphash"
 	"math"
 	"slices"
 	"sync"
@@ -245,9 +246,13 @@ func (p payload) split() []payload {
 // sentMetadata remembers which metadata a receiver has, because clients repeat it in every request.
 type sentMetadata struct {
 	mu    sync.Mutex
-	known map[metadataKey]series.Metadata
+	known map[uint64]uint64 // From the hash of a metadataKey to the hash of its metadata.
+	seed  maphash.Seed
 	since time.Time
 }
+
+// maxSentMetadata bounds the memory of sentMetadata. Metadata of further metrics is sent every time.
+const maxSentMetadata = 100_000
 
 type metadataKey struct {
 	tenant series.Tenant
@@ -262,11 +267,16 @@ func (m *sentMetadata) changed(t series.Tenant, list []series.Metadata, interval
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now := time.Now(); m.known == nil || now.Sub(m.since) >= interval {
-		m.known, m.since = map[metadataKey]series.Metadata{}, now
+		m.known, m.seed, m.since = map[uint64]uint64{}, maphash.MakeSeed(), now
 	}
 	for _, x := range list {
-		if key := (metadataKey{t, x.Metric}); m.known[key] != x {
-			m.known[key], out = x, append(out, x)
+		key, hash := maphash.Comparable(m.seed, metadataKey{t, x.Metric}), maphash.Comparable(m.seed, x)
+		before, known := m.known[key]
+		if !known || before != hash {
+			out = append(out, x)
+		}
+		if known || len(m.known) < maxSentMetadata {
+			m.known[key] = hash
 		}
 	}
 	return out

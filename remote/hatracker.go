@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -225,6 +226,30 @@ func (w *pendingWrite) newestTimestamp() int64 {
 		}
 	}
 	return w.newest
+}
+
+// watch keeps the replicas of a slow write elected, on all nodes, until stop is called or the client disconnects.
+func (t *haTracker) watch(ctx context.Context, w *pendingWrite) (stop func()) {
+	if len(w.elected) == 0 {
+		return func() {}
+	}
+	elected, timeout := slices.Clone(w.elected), w.settings.HATracker.FailoverTimeout
+	waiting, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(syncInterval(timeout), func() {
+		for waiting.Err() == nil {
+			for _, c := range elected {
+				c.election.stall(waiting, c.replica, timeout)
+			}
+			select {
+			case <-waiting.Done():
+			case <-time.After(syncInterval(timeout)):
+			}
+		}
+	})
+	return func() {
+		timer.Stop()
+		cancel()
+	}
 }
 
 // finish records whether the write of an elected replica succeeded.

@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -464,5 +465,42 @@ func BenchmarkPair(b *testing.B) {
 		if _, err := p.Append(b.Context(), "a", batch); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+// While the store holds a write of the elected replica, the standby keeps its samples and does not take over.
+func TestPairWithStalledWrite(t *testing.T) {
+	for _, nodes := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBallot()
+			one := newPairNode(t, b)
+			other := one
+			if nodes == 2 {
+				other = newPairNode(t, b)
+			}
+			wantStatus(t, "elected", one.send(t, "eu", "a"), 204)
+			wantStatus(t, "standby", other.send(t, "eu", "b"), 202)
+			release, status := make(chan struct{}), make(chan int)
+			var held atomic.Bool
+			one.stored.before = func(*series.Batch) (*series.Written, error) {
+				if held.CompareAndSwap(false, true) {
+					<-release
+				}
+				return nil, nil
+			}
+			go func() { status <- one.send(t, "eu", "a") }()
+			for second := range 120 {
+				time.Sleep(time.Second)
+				if got := other.send(t, "eu", "b"); got == 204 || second > 12 && got != 503 {
+					t.Errorf("%d nodes: the standby gets %d after %d seconds", nodes, got, second)
+					break
+				}
+			}
+			close(release)
+			wantStatus(t, "the stalled write", <-status, 204)
+			time.Sleep(7 * time.Second)
+			wantStatus(t, "standby afterwards", other.send(t, "eu", "b"), 202)
+			wantStatus(t, "elected afterwards", one.send(t, "eu", "a"), 204)
+		})
 	}
 }

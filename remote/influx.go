@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/influxdata/line-protocol/v2/lineprotocol"
@@ -83,6 +84,7 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	if err != nil {
 		return err
 	}
+	d.rejectOpenQuotes(body)
 	for lines, n := lineprotocol.NewDecoderWithBytes(body), 0; lines.Next(); n++ {
 		if n%1024 == 0 && ctx.Err() != nil {
 			return ctx.Err()
@@ -146,6 +148,60 @@ func (d *influxDecoder) restoreTabs(text []byte) []byte {
 		return bytes.ReplaceAll(text, hiddenTab, tab)
 	}
 	return text
+}
+
+// rejectOpenQuotes rejects the lines with a string that is never closed, and overwrites them with spaces. A string may
+// contain newlines, so the library would skip all lines up to the next quote as part of the bad one.
+func (d *influxDecoder) rejectOpenQuotes(body []byte) {
+	if bytes.IndexByte(body, '"') < 0 {
+		return
+	}
+	for from := 0; from < len(body); {
+		n, closed := influxLineLength(body[from:])
+		if !closed {
+			d.setAside.Reject(series.ReasonUntranslated, 1, func() string {
+				return fmt.Sprintf("at line %d: a string field has no closing quote", 1+bytes.Count(body[:from], []byte("\n")))
+			})
+			for i := from; i < from+n; i++ {
+				if body[i] != '\n' {
+					body[i] = ' '
+				}
+			}
+		}
+		from += n + 1
+	}
+}
+
+// influxLineLength returns the length of the first line without its final newline, and whether its strings are closed.
+func influxLineLength(text []byte) (n int, closed bool) {
+	n, closed = len(text)-len(bytes.TrimLeft(text, " ")), true
+	comment := n < len(text) && text[n] == '#'
+	for inFields := false; n < len(text) && text[n] != '\n'; n++ {
+		switch {
+		case comment || !closed || n > 0 && text[n-1] == '\\':
+		case text[n] == ' ':
+			inFields = true
+		case inFields && bytes.HasPrefix(text[n:], []byte(`="`)):
+			var length int
+			if length, closed = influxStringLength(text[n+2:]); closed {
+				n += 2 + length
+			}
+		}
+	}
+	return n, closed
+}
+
+// influxStringLength finds the closing quote of a string. A quote in a later line closes it only at the end of a field.
+func influxStringLength(text []byte) (n int, closed bool) {
+	for ; n < len(text); n++ {
+		switch text[n] {
+		case '\\':
+			n++
+		case '"':
+			return n, n+1 == len(text) || strings.IndexByte(", \r\n", text[n+1]) >= 0 || bytes.IndexByte(text[:n], '\n') < 0
+		}
+	}
+	return 0, false
 }
 
 // readLine parses one line and returns its timestamp. An error concerns only this line.

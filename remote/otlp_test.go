@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -584,4 +585,128 @@ func BenchmarkOTLP(b *testing.B) {
 			b.Fatal(w.Body)
 		}
 	}
+}
+
+// TestOTLPScanRejectsAmbiguity covers input that pdata would read differently from the scan, or only in part.
+func TestOTLPScanRejectsAmbiguity(t *testing.T) {
+	group := slices.Concat(tag(15, Group), varintField(1, 0), nest(nil, 1), tag(15, end))
+	for name, body := range map[string][]byte{
+		"group":            group,
+		"group in a point": nest(group, 1, 5, 2, 2, 1),
+		"field number":     bytesField(1<<32|1, nil),
+		"long varint":      slices.Concat(tag(15, varint), bytes.Repeat([]byte{0xff}, 9), []byte{0x7f}),
+	} {
+		if _, err := scanOTLP(body, mediaType, 1<<20); err == nil {
+			t.Errorf("%s: accepted", name)
+		}
+	}
+	for _, body := range []string{`{}{"resourceMetrics":[]}`, `{"":1,"resourceMetrics":[]}`, `{"resourceMetrics":[{"":[]}`, `,"resourceMetrics":[]}`, "{}\x00"} {
+		if _, err := scanOTLP([]byte(body), jsonType, 1<<20); err == nil {
+			t.Errorf("%s: accepted", body)
+		}
+	}
+}
+
+// TestOTLPScanFindsErrorsOfPdata tries many values in every JSON field. pdata must accept whatever the scan accepts.
+func TestOTLPScanFindsErrorsOfPdata(t *testing.T) {
+	values := []string{
+		`null`, `true`, `1`, `-1`, `1.5`, `4294967296`, `{}`, `[]`, `""`, `"x"`, `"1"`, `"-1"`, `"1.5"`, `"NaN"`, `"1e999"`, `"2147483648"`, `"4294967296"`,
+		`"9223372036854775808"`, `"AA=="`, `"a\"b"`, `"0123456789abcdef"`, `"0123456789abcdeg"`, `"0123456789abcdef0123456789abcdef"`, `"AGGREGATION_TEMPORALITY_DELTA"`,
+	}
+	seen := map[*otlpMessage]bool{}
+	var visit func(m *otlpMessage, before, after string)
+	visit = func(m *otlpMessage, before, after string) {
+		seen[m] = true
+		fields := map[string]*otlpField{"keyStrindex": {}, "stringValueStrindex": {}} // In pdata, whatever the version of the schema.
+		maps.Copy(fields, m.byName)
+		for name, f := range fields {
+			before, after := before+`{"`+name+`":`, "}"+after
+			if f.repeated {
+				before, after = before+"[", "]"+after
+			}
+			for _, v := range values {
+				body := []byte(before + v + after + "\n")
+				_, ours := scanOTLP(body, jsonType, 1<<20)
+				if theirs := pmetricotlp.NewExportRequest().UnmarshalJSON(body); (ours == nil) != (theirs == nil) {
+					t.Errorf("%s: scan: %v; pdata: %v", body, ours, theirs)
+				}
+			}
+			if f.message != nil && !seen[f.message] {
+				visit(f.message, before, after)
+			}
+		}
+	}
+	visit(otlpSchema, "", "")
+}
+
+// TestOTLPHugeLabels checks every text that can become a label. The converter panics on a label of 16 MiB.
+func TestOTLPHugeLabels(t *testing.T) {
+	huge := strings.Repeat("x", 16<<20)
+	for name, add := range map[string]func(otlpRequest){
+		"attribute": func(r otlpRequest) { addPoint(r.gauge("g"), 0, 1).Attributes().PutStr("a", huge) },
+		"array": func(r otlpRequest) {
+			addPoint(r.gauge("g"), 0, 1).Attributes().PutEmptySlice("a").AppendEmpty().SetStr(strings.Repeat("\x01", 3<<20))
+		},
+		"metric name": func(r otlpRequest) { addPoint(r.gauge(huge), 0, 1) },
+		"resource":    func(r otlpRequest) { r.resource.PutStr("service.name", huge); addPoint(r.gauge("g"), 0, 1) },
+		"scope": func(r otlpRequest) {
+			r.ResourceMetrics().At(0).ScopeMetrics().At(0).Scope().SetName(huge)
+			addPoint(r.gauge("g"), 0, 1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			store, bad, good := &sampleLog{}, newOTLPRequest(), newOTLPRequest()
+			add(bad)
+			addPoint(good.gauge("ok"), 0, 1)
+			good.ResourceMetrics().MoveAndAppendTo(bad.ResourceMetrics())
+			o := testOptions(store)
+			o.OTLP.Config.PromoteScopeMetadata = true
+			export(t, testHandler(t, o), bad.Metrics, 1, "the limit is 1048576")
+			wantLines(t, store.lines, `{__name__="ok"} 0 1`)
+		})
+	}
+}
+
+// The stored series of a delta histogram keep their sums when another of its series is rejected.
+func TestOTLPDeltaHistogramStoredInPart(t *testing.T) {
+	store := &sampleLog{}
+	o := testOptions(store)
+	o.OTLP.ConvertDelta = true
+	configure(t, o.Pipeline, PipelineSettings{RelabelCacheBytes: 1 << 20, RelabelRules: rules(t,
+		"[{source_labels: [le], regex: '1', target_label: long, replacement: "+strings.Repeat("x", 20_000)+"}]")})
+	h := testHandler(t, o)
+	for i := range 2 {
+		r := newOTLPRequest()
+		m := r.metric("h").SetEmptyHistogram()
+		m.SetAggregationTemporality(pmetric.AggregationTemporalityDelta)
+		p := m.DataPoints().AppendEmpty()
+		p.SetTimestamp(fromNow(time.Duration(i) * time.Second))
+		p.SetCount(5)
+		p.ExplicitBounds().FromRaw([]float64{1})
+		p.BucketCounts().FromRaw([]uint64{2, 3})
+		export(t, h, r.Metrics, 1, "invalid_labels")
+	}
+	wantLines(t, store.take("h_count"), `{__name__="h_count"} 0 5`, `{__name__="h_count"} 1000 10`)
+	if len(h.deltas.sums) != 2 {
+		t.Errorf("%d sums for 2 stored series", len(h.deltas.sums))
+	}
+}
+
+func TestOTLPDeltaMemoryAmongTenants(t *testing.T) {
+	o, tenant := testOptions(&sampleLog{}), series.Tenant("a")
+	o.Tenant = func(*http.Request) (series.Tenant, error) { return tenant, nil }
+	o.OTLP.ConvertDelta, o.OTLP.MaxDeltaBytes = true, 4*deltaSumBytes
+	h := testHandler(t, o)
+	five := func(second time.Duration) pmetric.Metrics {
+		r := newOTLPRequest()
+		for i := range 5 {
+			addPoint(r.deltas(fmt.Sprint("m", i)), second*time.Second, 1)
+		}
+		return r.Metrics
+	}
+	export(t, h, five(1), 1, "is full")
+	tenant = "b"
+	export(t, h, five(1), 3, "is full") // It gets an equal share.
+	tenant = "a"
+	export(t, h, five(2), 1, "is full") // Existing sums continue.
 }

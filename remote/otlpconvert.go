@@ -30,8 +30,8 @@ type otlpConversion struct {
 	filtered int         // Data points rejected before the conversion.
 	points   []otlpPoint // The others, in the converter's order.
 	next     int         // The point that the converter's next sample belongs to.
-	// The points of the batch's samples and histograms; -1 for target_info.
-	samplePoints, histogramPoints []int32
+	// One for each of the batch's samples and histograms.
+	sampleSources, histogramSources []otlpSource
 
 	metadata   series.Metadata // The last that was added.
 	targetInfo labels.Labels   // Of the current resource; empty if it has none.
@@ -45,6 +45,12 @@ type otlpPoint struct {
 	samples  int32 // That the converter has yet to deliver.
 	delta    bool
 	rejected bool
+}
+
+// otlpSource is where a sample comes from.
+type otlpSource struct {
+	point int32 // Index in points; -1 for target_info.
+	undo  int32 // Index in undo; -1 unless it is a sum of deltas.
 }
 
 // targetInfoBytes is the memory of one target_info sample, in the batch and in infoSent.
@@ -155,12 +161,17 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 	if err := d.count(); err != nil {
 		return err
 	}
+	source := otlpSource{point: int32(point), undo: -1}
 	if c.points[point].delta {
+		undo := len(c.undo)
 		var bad fault
 		if v, bad = c.sumDelta(point, key, v); bad.reason != "" {
 			c.points[point].rejected = true
 			d.setAside.Reject(bad.reason, 1, func() string { return describe(key) + ": " + bad.message })
 			return nil
+		}
+		if len(c.undo) > undo { // A stale marker is not added to the sum.
+			source.undo = int32(undo)
 		}
 		if err := d.charge(deltaUndoBytes); err != nil {
 			return err
@@ -168,13 +179,13 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 	}
 	if v.histogram == nil {
 		d.sample(series.Sample{T: t, V: v.float, Start: v.start})
-		c.samplePoints = append(c.samplePoints, int32(point))
+		c.sampleSources = append(c.sampleSources, source)
 	} else if err := d.histogram(series.Histogram{T: t, Start: v.start, H: v.histogram}); err != nil {
 		return err
-	} else if len(d.batch.Histograms) > len(c.histogramPoints) {
-		c.histogramPoints = append(c.histogramPoints, int32(point))
+	} else if len(d.batch.Histograms) > len(c.histogramSources) {
+		c.histogramSources = append(c.histogramSources, source)
 	} else {
-		c.points[point].rejected = true
+		c.markRejected(source)
 	}
 	for _, x := range o.Exemplars {
 		if err := d.count(); err != nil {
@@ -212,12 +223,19 @@ func (c *otlpConversion) openSeries(ls labels.Labels, m series.Metadata) ([]byte
 
 // onReject marks the data point of a sample that the pipeline has rejected.
 func (c *otlpConversion) onReject(histogram bool, index int) {
-	points := c.samplePoints
 	if histogram {
-		points = c.histogramPoints
+		c.markRejected(c.histogramSources[index])
+	} else {
+		c.markRejected(c.sampleSources[index])
 	}
-	if p := points[index]; p >= 0 {
-		c.points[p].rejected = true
+}
+
+func (c *otlpConversion) markRejected(s otlpSource) {
+	if s.point >= 0 {
+		c.points[s.point].rejected = true
+	}
+	if s.undo >= 0 {
+		c.undo[s.undo].rejected = true
 	}
 }
 
@@ -269,7 +287,7 @@ func (c *otlpConversion) addTargetInfo(points []otlpPoint) error {
 	slices.Sort(times)
 	for _, t := range times {
 		c.decoder.sample(series.Sample{T: t, V: 1})
-		c.samplePoints = append(c.samplePoints, -1)
+		c.sampleSources = append(c.sampleSources, otlpSource{-1, -1})
 	}
 	c.decoder.close(key)
 	return nil

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"cmp"
-	"maps"
 	"sync"
 	"time"
 
@@ -30,10 +29,11 @@ const (
 type deltaSums struct {
 	maxBytes int64
 
-	mu    sync.Mutex
-	sums  map[deltaKey]deltaSum
-	bytes int64
-	swept time.Time
+	mu       sync.Mutex
+	sums     map[deltaKey]deltaSum
+	bytes    int64
+	byTenant map[series.Tenant]int64 // The bytes of each tenant that has sums.
+	swept    time.Time
 }
 
 type deltaKey struct {
@@ -62,9 +62,10 @@ func (s deltaSum) size() int64 {
 
 // deltaUndo takes back one delta.
 type deltaUndo struct {
-	key    deltaKey
-	point  int
-	before deltaSum
+	key      deltaKey
+	point    int
+	before   deltaSum
+	rejected bool // This sample was. Other series of its data point may have been stored.
 }
 
 // newDeltaSums returns nil unless deltas are to be summed up. Sums survive a configuration reload.
@@ -75,12 +76,26 @@ func newDeltaSums(o Options) *deltaSums {
 	if before, ok := o.Previous.(*handler); ok && before.deltas != nil {
 		return before.deltas
 	}
-	return &deltaSums{maxBytes: cmp.Or(o.OTLP.MaxDeltaBytes, defaultDeltaBytes), sums: map[deltaKey]deltaSum{}}
+	return &deltaSums{maxBytes: cmp.Or(o.OTLP.MaxDeltaBytes, defaultDeltaBytes), sums: map[deltaKey]deltaSum{}, byTenant: map[series.Tenant]int64{}}
+}
+
+// fits reports whether a tenant's sums may grow by n bytes. So that one tenant cannot lock the others out, a tenant with
+// less than an equal share may exceed maxBytes, up to twice that in total. It requires s.mu.
+func (s *deltaSums) fits(t series.Tenant, n int64) bool {
+	tenants := int64(len(s.byTenant))
+	if s.byTenant[t] == 0 {
+		tenants++
+	}
+	return n <= 0 || s.bytes+n <= s.maxBytes || s.byTenant[t]+n <= s.maxBytes/tenants && s.bytes+n <= 2*s.maxBytes
 }
 
 // replace requires s.mu.
 func (s *deltaSums) replace(key deltaKey, old, sum deltaSum) {
-	s.bytes += sum.size() - old.size()
+	growth := sum.size() - old.size()
+	s.bytes += growth
+	if s.byTenant[key.tenant] += growth; s.byTenant[key.tenant] == 0 {
+		delete(s.byTenant, key.tenant)
+	}
 	if sum.time == 0 {
 		delete(s.sums, key)
 	} else {
@@ -94,13 +109,11 @@ func (s *deltaSums) sweep(now time.Time) {
 		return
 	}
 	s.swept = now
-	maps.DeleteFunc(s.sums, func(_ deltaKey, sum deltaSum) bool {
-		idle := now.UnixMilli()-sum.received > deltaIdle.Milliseconds()
-		if idle {
-			s.bytes -= sum.size()
+	for key, sum := range s.sums {
+		if now.UnixMilli()-sum.received > deltaIdle.Milliseconds() {
+			s.replace(key, sum, deltaSum{})
 		}
-		return idle
-	})
+	}
 }
 
 // sumDelta adds a sample of a data point to the sum of its series, and returns the sum.
@@ -124,11 +137,11 @@ func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otl
 		return v, fault{series.ReasonUntranslated, "the delta is late or a duplicate: the series already has a delta with the same or a later timestamp"}
 	}
 	sum = before.plus(sum)
-	if s.bytes+sum.size()-before.size() > s.maxBytes {
+	if !s.fits(c.tenant, sum.size()-before.size()) {
 		return v, fault{series.ReasonLimit, "the memory for converting deltas is full; convert them in the OpenTelemetry Collector or raise runtime.memory_limit"}
 	}
 	s.replace(key, before, sum)
-	c.undo = append(c.undo, deltaUndo{key, point, before})
+	c.undo = append(c.undo, deltaUndo{key: key, point: point, before: before})
 	return otlpValue{start: sum.start, float: sum.float, histogram: integerHistogram(sum.histogram)}, fault{}
 }
 
@@ -143,7 +156,7 @@ func (c *otlpConversion) undoDeltas(all bool) {
 	defer s.mu.Unlock()
 	for i := len(c.undo) - 1; i >= 0; i-- {
 		u := c.undo[i]
-		if p, sum := c.points[u.point], s.sums[u.key]; (all || p.rejected) && sum.time == p.time {
+		if p, sum := c.points[u.point], s.sums[u.key]; (all || u.rejected) && sum.time == p.time {
 			s.replace(u.key, sum, u.before)
 		}
 	}

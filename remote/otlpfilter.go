@@ -20,6 +20,10 @@ import (
 // maxAttributes limits the attributes of one resource, scope or data point. Building labels takes quadratic time.
 const maxAttributes = 1000
 
+// maxLabelText limits the text that one resource, scope, metric, data point or exemplar adds to labels. The converter
+// copies that text several times, and panics on a label of 16 MiB.
+const maxLabelText = 1 << 20
+
 // wrongUnitBefore is 1970-03-01 in milliseconds. A current timestamp that is read in too fine a unit is earlier.
 const wrongUnitBefore = 59 * series.DayMillis
 
@@ -31,11 +35,11 @@ type fault struct {
 
 // filterResource removes the bad data points of a resource, and lists the others in c.points.
 func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
-	ofResource := checkAttributeCount("the resource", rm.Resource().Attributes())
+	ofResource := checkSize("the resource", rm.Resource().Attributes())
 	rm.ScopeMetrics().RemoveIf(func(sm pmetric.ScopeMetrics) bool {
 		inherited := ofResource
 		if inherited.reason == "" {
-			inherited = checkAttributeCount("the scope", sm.Scope().Attributes())
+			inherited = checkSize("the scope", sm.Scope().Attributes(), sm.Scope().Name(), sm.Scope().Version(), sm.SchemaUrl())
 		}
 		sm.Metrics().RemoveIf(func(m pmetric.Metric) bool {
 			before := len(c.points)
@@ -47,11 +51,43 @@ func (c *otlpConversion) filterResource(rm pmetric.ResourceMetrics) {
 	})
 }
 
-func checkAttributeCount(owner string, attributes pcommon.Map) fault {
+// checkSize checks attributes, and other texts of their owner that can become labels.
+func checkSize(owner string, attributes pcommon.Map, texts ...string) fault {
 	if n := attributes.Len(); n > maxAttributes {
 		return fault{series.ReasonLabels, fmt.Sprintf("%s has %d attributes; the limit is %d", owner, n, maxAttributes)}
 	}
+	size := 0
+	for _, text := range texts {
+		size += len(text)
+	}
+	for name, v := range attributes.All() {
+		size += len(name) + textSize(v, 1)
+	}
+	if size > maxLabelText {
+		return fault{series.ReasonLabels, fmt.Sprintf("the labels of %s can take %d bytes; the limit is %d", owner, size, maxLabelText)}
+	}
 	return fault{}
+}
+
+// textSize is an upper bound for the length of v as a label value, if each byte of a string becomes perByte bytes.
+func textSize(v pcommon.Value, perByte int) int {
+	const escaped = len(`\u0000`) // Arrays and maps become JSON.
+	size := 32                    // A number, or punctuation.
+	switch v.Type() {
+	case pcommon.ValueTypeStr:
+		size += perByte * len(v.Str())
+	case pcommon.ValueTypeBytes:
+		size += 2 * v.Bytes().Len()
+	case pcommon.ValueTypeSlice:
+		for _, element := range v.Slice().All() {
+			size += textSize(element, escaped)
+		}
+	case pcommon.ValueTypeMap:
+		for name, element := range v.Map().All() {
+			size += escaped*len(name) + textSize(element, escaped)
+		}
+	}
+	return size
 }
 
 // metricFilter filters the data points of one metric.
@@ -111,6 +147,10 @@ func (f *metricFilter) histogramSamples(p pmetric.HistogramDataPoint) int {
 }
 
 func (f *metricFilter) checkName() {
+	if size := len(f.metric.Name()) + len(f.metric.Unit()); size > maxLabelText {
+		f.fault = fault{series.ReasonLabels, fmt.Sprintf("the name and unit have %d bytes; the limit is %d", size, maxLabelText)}
+		return
+	}
 	if hasAlphanumeric(f.metric.Name()) {
 		return
 	}
@@ -150,6 +190,9 @@ func (f *metricFilter) checkTemporality(a aggregation) {
 
 func (f *metricFilter) filterExemplars(list pmetric.ExemplarSlice) {
 	list.RemoveIf(func(e pmetric.Exemplar) bool {
+		if checkSize("an exemplar", e.FilteredAttributes()).reason != "" {
+			e.FilteredAttributes().Clear() // The converter omits them above 128 characters, but only after building them.
+		}
 		empty := e.ValueType() == pmetric.ExemplarValueTypeEmpty
 		if empty {
 			f.decoder.setAside.Reject(series.ReasonExemplar, 1, func() string { return fmt.Sprintf("metric %.100q: an exemplar has no value", f.metric.Name()) })
@@ -181,7 +224,7 @@ func (f *metricFilter) keep(at pcommon.Timestamp, attributes pcommon.Map, sample
 }
 
 func (f *metricFilter) checkAttributes(attributes pcommon.Map) (bad fault) {
-	if bad = checkAttributeCount("a data point", attributes); bad.reason != "" || f.settings.AllowUTF8 {
+	if bad = checkSize("a data point", attributes); bad.reason != "" || f.settings.AllowUTF8 {
 		return bad
 	}
 	attributes.Range(func(name string, _ pcommon.Value) bool {

@@ -1,7 +1,13 @@
 package remote
 
 import (
+	"encoding/base64"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
 	"net/http"
+	"strconv"
 
 	jsoniter "github.com/json-iterator/go"
 	metricspb "go.opentelemetry.io/proto/otlp/metrics/v1"
@@ -45,8 +51,12 @@ type otlpField struct {
 	kind     protoreflect.Kind
 	repeated bool
 	point    bool
-	message  *otlpMessage // Set if kind is MessageKind.
+	message  *otlpMessage                // Set if kind is MessageKind.
+	enum     protoreflect.EnumDescriptor // Set if kind is EnumKind.
+	idBytes  int                         // The length of a trace or span ID; otherwise 0.
 }
+
+var idBytes = map[protoreflect.Name]int{"trace_id": 16, "span_id": 8}
 
 // otlpSchema describes an export request, which has the same fields as MetricsData.
 var otlpSchema = describeMessage((*metricspb.MetricsData)(nil).ProtoReflect().Descriptor(), map[protoreflect.Name]*otlpMessage{})
@@ -65,7 +75,7 @@ func describeMessage(d protoreflect.MessageDescriptor, known map[protoreflect.Na
 	}
 	for i := range d.Fields().Len() {
 		fd := d.Fields().Get(i)
-		f := &otlpField{kind: fd.Kind(), repeated: fd.IsList(), point: fd.Name() == "data_points"}
+		f := &otlpField{kind: fd.Kind(), repeated: fd.IsList(), point: fd.Name() == "data_points", enum: fd.Enum(), idBytes: idBytes[fd.Name()]}
 		if f.kind == protoreflect.MessageKind {
 			f.message = describeMessage(fd.Message(), known)
 		}
@@ -92,6 +102,9 @@ func scanOTLP(body []byte, media string, maxDecoded int64) (memory int64, err er
 		defer jsoniter.ConfigFastest.ReturnIterator(iter)
 		if err = s.json(iter, otlpSchema, 0); err == nil && iter.Error != nil {
 			err = invalidOTLP(iter.Error)
+		}
+		if iter.WhatIsNext(); err == nil && !errors.Is(iter.Error, io.EOF) { // pdata would ignore a second request.
+			err = invalidOTLP(errors.New("unexpected data after the JSON object"))
 		}
 	} else {
 		err = s.protobuf(body, otlpSchema, 0)
@@ -141,6 +154,9 @@ func (s *otlpScan) addString(f *otlpField, n int) {
 func (s *otlpScan) protobuf(b []byte, m *otlpMessage, depth int) error {
 	for i := 0; i < len(b); {
 		number, wire, next := tagAt(b, i)
+		if wire == Group { // OTLP has no groups, and pdata would read the contents of one as fields of m.
+			return invalidOTLP(malformed(m.name))
+		}
 		var f *otlpField
 		if number < uint64(len(m.byNumber)) {
 			f = m.byNumber[number]
@@ -176,29 +192,32 @@ func (s *otlpScan) protobuf(b []byte, m *otlpMessage, depth int) error {
 	return nil
 }
 
-// json scans one object. A syntax error ends the scan and is left in iter.Error.
-func (s *otlpScan) json(iter *jsoniter.Iterator, m *otlpMessage, depth int) error {
-	for name := iter.ReadObject(); name != "" && iter.Error == nil; name = iter.ReadObject() {
+// json scans one object. An error in the JSON ends the scan and is left in iter.Error.
+//
+// The scan must find every error that pdata would. pdata does not stop at one: it continues out of step with the syntax,
+// for example inside a string, where it can find a structure that the scan has not seen.
+func (s *otlpScan) json(iter *jsoniter.Iterator, m *otlpMessage, depth int) (err error) {
+	iter.ReadObjectCB(func(_ *jsoniter.Iterator, name string) bool {
 		switch f := m.byName[name]; {
+		case iter.Error != nil:
+		case name == "": // pdata would take it for the end of the object.
+			iter.ReportError("read object", "a field name is empty")
 		case f == nil:
 			iter.Skip()
 		case f.repeated:
-			for iter.ReadArray() && iter.Error == nil {
-				if err := s.jsonValue(iter, f, depth); err != nil {
-					return err
-				}
-			}
+			iter.ReadArrayCB(func(*jsoniter.Iterator) bool {
+				err = s.jsonValue(iter, f, depth)
+				return err == nil && iter.Error == nil
+			})
 		default:
-			if err := s.jsonValue(iter, f, depth); err != nil {
-				return err
-			}
+			err = s.jsonValue(iter, f, depth)
 		}
-	}
-	return nil
+		return err == nil && iter.Error == nil
+	})
+	return err
 }
 
-// jsonValue reads scalars with the same calls as pdata instead of skipping them. After a value of the wrong type, pdata
-// continues in the middle of that value, where it would find a structure that the scan has not seen.
+// jsonValue reads a value with the same calls as pdata.
 func (s *otlpScan) jsonValue(iter *jsoniter.Iterator, f *otlpField, depth int) error {
 	switch f.kind {
 	case protoreflect.MessageKind:
@@ -210,22 +229,42 @@ func (s *otlpScan) jsonValue(iter *jsoniter.Iterator, f *otlpField, depth int) e
 	case protoreflect.StringKind:
 		s.addString(f, len(iter.ReadString()))
 	case protoreflect.BytesKind:
-		s.addString(f, len(iter.ReadStringAsSlice()))
+		text := iter.ReadStringAsSlice()
+		s.addString(f, len(text))
+		if err := checkJSONBytes(text, f.idBytes); err != nil {
+			iter.ReportError("read bytes", err.Error())
+		}
 	case protoreflect.BoolKind:
 		iter.ReadBool()
 	default:
 		if f.repeated {
 			s.memory += elementMemory
 		}
-		readJSONNumber(iter, f.kind)
+		readJSONNumber(iter, f)
 	}
 	return nil
 }
 
-func readJSONNumber(iter *jsoniter.Iterator, kind protoreflect.Kind) {
-	switch next := iter.WhatIsNext(); {
+// checkJSONBytes checks an ID in hexadecimal or, if idBytes is 0, any bytes in base64.
+func checkJSONBytes(text []byte, idBytes int) (err error) {
+	switch {
+	case len(text) == 0:
+	case idBytes == 0:
+		_, err = base64.StdEncoding.AppendDecode(nil, text)
+	case len(text) != 2*idBytes:
+		err = fmt.Errorf("the ID must have %d hexadecimal digits", 2*idBytes)
+	default:
+		_, err = hex.AppendDecode(nil, text)
+	}
+	return err
+}
+
+func readJSONNumber(iter *jsoniter.Iterator, f *otlpField) {
+	switch next, kind := iter.WhatIsNext(), f.kind; {
 	case next == jsoniter.StringValue:
-		iter.ReadString()
+		if !validQuotedNumber(iter.ReadString(), f) {
+			iter.ReportError("read number", "the string is not a valid "+kind.String())
+		}
 	case next != jsoniter.NumberValue:
 		iter.ReportError("read number", "expected a number or a string")
 	case kind == protoreflect.DoubleKind:
@@ -239,4 +278,23 @@ func readJSONNumber(iter *jsoniter.Iterator, kind protoreflect.Kind) {
 	default:
 		iter.ReadInt32()
 	}
+}
+
+func validQuotedNumber(text string, f *otlpField) bool {
+	var err error
+	switch f.kind {
+	case protoreflect.EnumKind:
+		return f.enum.Values().ByName(protoreflect.Name(text)) != nil
+	case protoreflect.DoubleKind:
+		_, err = strconv.ParseFloat(text, 64)
+	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
+		_, err = strconv.ParseUint(text, 10, 64)
+	case protoreflect.Int64Kind, protoreflect.Sfixed64Kind:
+		_, err = strconv.ParseInt(text, 10, 64)
+	case protoreflect.Uint32Kind:
+		_, err = strconv.ParseUint(text, 10, 32)
+	default:
+		_, err = strconv.ParseInt(text, 10, 32)
+	}
+	return err == nil
 }

@@ -154,6 +154,7 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 		if err := p.tracker.deduplicate(ctx, w); err != nil {
 			return err
 		}
+		defer p.tracker.watch(ctx, w)()
 	}
 	if r := w.settings.relabeler; r != nil && origin.External() {
 		if err := r.apply(w); err != nil {

@@ -134,6 +134,9 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	x.retryAfter = parseRetryAfter(res.Header.Get("Retry-After"), time.Now())
 	switch res.StatusCode {
+	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther: // The client would follow with a GET, without the samples.
+		_ = res.Body.Close()
+		return nil, fmt.Errorf("the receiver returned %s, a redirect to %.200q; check the URL and the credentials", res.Status, res.Header.Get("Location"))
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusRequestTimeout:
 		text, _ := io.ReadAll(io.LimitReader(res.Body, maxExample))
 		_ = res.Body.Close()

@@ -112,7 +112,7 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 		if err := s.process(ctx, last); err != nil {
 			return err
 		}
-		size = pieceBytes
+		size = max(pieceBytes, min(2*int64(len(rest)), limit)) // The next piece must hold all of rest.
 	}
 	return nil
 }

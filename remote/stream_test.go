@@ -258,3 +258,26 @@ func TestImportsScaleLinearly(t *testing.T) {
 		}
 	}
 }
+
+// After a long line, what is left of the enlarged piece can be longer than a normal piece.
+func TestImportOfSeveralLongLines(t *testing.T) {
+	line := `{"metric":{"__name__":"m"},` + strings.Repeat(" ", 2*pieceBytes+1000) + `"values":[1],"timestamps":[1]}` + "\n"
+	store := &tally{}
+	second := `{"metric":{"__name__":"m"},"values":[1` + strings.Repeat(",1.00000000000000", 500_000) + `],"timestamps":[1` + strings.Repeat(",1", 500_000) + "]}\n"
+	if w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import", "", "", []byte(line+second)); w.Code != 204 || store.samples != 500_002 {
+		t.Errorf("status %d, %d samples: %s", w.Code, store.samples, w.Body)
+	}
+}
+
+// Only <family>_created is a start timestamp.
+func TestImportOfNamesEndingInCreated(t *testing.T) {
+	const body = "# TYPE users_created counter\nusers_created 5 100\n# TYPE http counter\nhttp_total 1 100\nhttp_sessions_created 7 100\n# EOF\n"
+	store := &tally{each: func(b *series.Batch) {
+		if slices.ContainsFunc(b.Samples, func(s series.Sample) bool { return s.Start != 0 }) {
+			t.Errorf("start timestamps in %v", b.Samples)
+		}
+	}}
+	if w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/prometheus", "", "", []byte(body)); w.Code != 204 || store.samples != 3 {
+		t.Errorf("status %d, %d samples: %s", w.Code, store.samples, w.Body)
+	}
+}

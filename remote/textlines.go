@@ -7,6 +7,7 @@ import (
 	"mime"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/common/model"
@@ -256,12 +257,16 @@ func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told 
 	return nil
 }
 
+// familySuffixes follow the name of a counter, histogram or summary in the names of its series.
+var familySuffixes = []string{"", "_total", "_bucket", "_count", "_sum", "_created"}
+
 // trackPoint is called for each line that starts another series. It reports whether that is a _created line, whose value
 // then becomes the start timestamp of the samples before it.
 func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created bool) {
 	var ignored []string
+	suffix, inFamily := strings.CutPrefix(ls.Get(metricName), t.told.Metric)
 	switch kind := model.MetricType(t.told.Type); {
-	case t.media != openMetrics || !strings.HasPrefix(ls.Get(metricName), t.told.Metric):
+	case t.media != openMetrics || !inFamily || !slices.Contains(familySuffixes, suffix):
 		t.point = metricPoint{}
 		return false
 	case kind == model.MetricTypeHistogram:
@@ -276,7 +281,7 @@ func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created
 	if hash, d.scratch = ls.HashWithoutLabels(d.scratch, ignored...); hash != p.labels {
 		*p = metricPoint{labels: hash, from: len(d.batch.Samples), spills: d.spills}
 	}
-	if !strings.HasSuffix(ls.Get(metricName), "_created") {
+	if suffix != "_created" {
 		return false
 	}
 	if p.spills != d.spills { // The earlier samples are already stored.
