@@ -218,7 +218,14 @@ const (
 )
 
 func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error {
-	_, fields := c.scan(piece)
+	complete, fields := c.scan(piece)
+	if tail := piece[complete:]; bytes.Contains(bytes.TrimSpace(tail), []byte("\n")) && c.cut(slices.Concat(tail, []byte("\n"))) == 0 {
+		// csv.Reader would make one field of all remaining lines.
+		piece = piece[:complete]
+		d.setAside.Reject(series.ReasonUntranslated, 1+bytes.Count(bytes.TrimSpace(tail), []byte("\n")), func() string {
+			return fmt.Sprintf("line %d: a quote is not closed, so this line and all later lines were skipped", first+bytes.Count(piece, []byte("\n")))
+		})
+	}
 	if fields > maxCSVFields {
 		return refuse(http.StatusRequestEntityTooLarge, "a row at or after line %d has %d columns, the limit is %d", first, fields, maxCSVFields)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -357,6 +358,7 @@ func TestOTLPDeltas(t *testing.T) {
 		return r.Metrics
 	}
 	export(t, h, delta("a", 1, 1), 0, "")
+	export(t, h, delta("a", 2, math.NaN()), 1, "finite")
 	export(t, h, delta("a", 3, 100), 0, "")
 	export(t, h, delta("a", 2, 10), 1, "late")
 	export(t, h, delta("a", 3, 100), 1, "duplicate")

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"cmp"
+	"math"
 	"sync"
 	"time"
 
@@ -120,6 +121,9 @@ func (s *deltaSums) sweep(now time.Time) {
 func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otlpValue, fault) {
 	if value.IsStaleNaN(v.float) || v.histogram != nil && value.IsStaleNaN(v.histogram.Sum) {
 		return v, fault{}
+	}
+	if math.IsNaN(v.float) || math.IsInf(v.float, 0) { // The sum would never recover.
+		return v, fault{series.ReasonUntranslated, "the delta is not a finite number"}
 	}
 	sum := deltaSum{time: c.points[point].time, received: c.now.UnixMilli(), start: v.start, float: v.float}
 	if v.histogram != nil {

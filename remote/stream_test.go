@@ -281,3 +281,11 @@ func TestImportOfNamesEndingInCreated(t *testing.T) {
 		t.Errorf("status %d, %d samples: %s", w.Code, store.samples, w.Body)
 	}
 }
+
+func TestCSVWithOpenQuote(t *testing.T) {
+	store := &tally{}
+	w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/csv?format=1:time:unix_s,2:metric:c,3:label:l", "", "", []byte("1,1,x\n2,1,\"y\n3,1,x\n4,1,x\n"))
+	if w.Code != 400 || store.samples != 1 || !strings.Contains(w.Body.String(), "3 untranslated") {
+		t.Errorf("status %d, %d samples: %s", w.Code, store.samples, w.Body)
+	}
+}
