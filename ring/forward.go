@@ -77,10 +77,15 @@ func (f *forwards) claim(id string, generation uint64) bool {
 	return open
 }
 
-func (f *forwards) isClaimed(id string) bool {
+// closeUnclaimed ends an attempt unless it has been claimed, and reports whether it has ended.
+func (f *forwards) closeUnclaimed(id string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.claimed[id] > 0
+	if f.claimed[id] > 0 {
+		return false
+	}
+	delete(f.claimed, id)
+	return true
 }
 
 // close ends an attempt and returns the last generation claimed, or 0.
@@ -105,6 +110,9 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte) (appended, error
 		id := s.ring.forwards.open(s.ring.origin)
 		result, err := s.attempt(ctx, n, id, i == len(members)-1, batch)
 		claimed := s.ring.forwards.close(id)
+		if err != nil && claimed == 0 && ctx.Err() != nil { // The client gave up; the replica has not failed.
+			return appended{}, fmt.Errorf("%s: %w", n.Name, err)
+		}
 		if s.note(n, err == nil); err == nil {
 			return result, nil
 		}
@@ -137,17 +145,23 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte) (appended, error
 }
 
 // attempt sends a batch to one replica and waits for the result for as long as the replica is alive. A
-// slow replica is not abandoned: under overload, that would only add work.
-func (s *shardNodes) attempt(ctx context.Context, to Node, id string, last bool, batch []byte) (appended, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
+// slow replica is not abandoned: under overload, that would only add work. For the same reason, the
+// client cancels only an unclaimed batch: a claimed one would have to be fenced, which flushes the shard.
+func (s *shardNodes) attempt(client context.Context, to Node, id string, last bool, batch []byte) (appended, error) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(client))
 	defer cancel(nil)
+	defer context.AfterFunc(client, func() {
+		if s.ring.forwards.closeUnclaimed(id) {
+			cancel(context.Cause(client))
+		}
+	})()
 	began := time.Now()
 	watch := time.AfterFunc(probeEvery, func() {
 		for ctx.Err() == nil {
 			if err := s.probe(ctx, to); err != nil {
 				cancel(fmt.Errorf("not responding: %w", err))
 			}
-			if !last && time.Since(began) >= unclaimedTimeout && !s.ring.forwards.isClaimed(id) {
+			if !last && time.Since(began) >= unclaimedTimeout && s.ring.forwards.closeUnclaimed(id) {
 				cancel(fmt.Errorf("did not start writing within %v", unclaimedTimeout))
 			}
 			select {

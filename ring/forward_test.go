@@ -135,3 +135,52 @@ func TestCallForAnotherShardIsRejected(t *testing.T) {
 		}
 	}
 }
+
+// A client that disconnects neither forces a flush of the other shard nor marks its replica as failed.
+func TestClientAbandonsForwardedBatch(t *testing.T) {
+	for name, claims := range map[string]bool{"before the claim": false, "after the claim": true} {
+		t.Run(name, func(t *testing.T) {
+			shard, forwarder := newForwarder(t)
+			before, err := shard[0].store.Ingester().Generation()
+			if err != nil {
+				t.Fatal(err)
+			}
+			client, disconnect := context.WithCancel(t.Context())
+			defer disconnect()
+			for _, n := range shard {
+				actual := *n.ring.calls.Load()
+				n.ring.calls.Store(&calls{ask: actual.ask, append: func(ctx context.Context, batch []byte, emit func([]byte) error) error {
+					if claims {
+						if err := n.ring.Admit(ctx, before); err != nil {
+							t.Error(err)
+						}
+					}
+					disconnect()
+					select {
+					case <-ctx.Done():
+					case <-time.After(probeEvery): // The forwarder is still waiting.
+					}
+					return actual.append(ctx, batch, emit)
+				}})
+			}
+			others := forwarder.ring.shard(0)
+			others.mu.Lock()
+			clear(others.failed)
+			others.mu.Unlock()
+			batch := &series.Batch{Entries: []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 1}}, Samples: []series.Sample{{T: 1, V: 1}}}
+			if _, err := forwarder.router.Append(client, series.DefaultTenant, batch); (err == nil) != claims {
+				t.Errorf("the write returned %v", err)
+			}
+			for _, n := range shard {
+				if now, err := n.store.Ingester().Generation(); err != nil || now != before {
+					t.Errorf("node %d went from generation %d to %d, %v", n.number, before, now, err)
+				}
+			}
+			others.mu.Lock()
+			defer others.mu.Unlock()
+			if len(others.failed) > 0 {
+				t.Errorf("marked as failed: %v", others.failed)
+			}
+		})
+	}
+}
