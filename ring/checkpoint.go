@@ -19,13 +19,20 @@ import (
 // recovered later (earlier.go). A delete flushes the samples that it covers before it commits. So no delete
 // up to CatalogVersion applies to a segment after FlushedSegment, and the segments up to there are in
 // files. Later deletes cannot be ordered and apply to every segment, as do all deletes if there is no
-// checkpoint.
+// checkpoint. A catalog that is restored or rebuilt uses version numbers again, so a delete counts as
+// earlier only if it was also created no later than LastDelete.
 //
 // It is stored as JSON in the WAL directory, and replaced whenever the node learns of a delete.
 type checkpoint struct {
 	Format         int    `json:"format"`
 	CatalogVersion int64  `json:"catalog_version"`
 	FlushedSegment uint64 `json:"flushed_segment"`
+	LastDelete     int64  `json:"last_delete"` // When the newest known delete was created, in milliseconds.
+}
+
+// covers reports whether a delete precedes the segments after FlushedSegment.
+func (c checkpoint) covers(t catalog.Tombstone) bool {
+	return t.Seq <= c.CatalogVersion && t.Created <= c.LastDelete
 }
 
 const (
@@ -33,6 +40,8 @@ const (
 	checkpointFormat = 1
 	// checkpointEvery is how often the catalog's snapshot, which is in memory, is checked for deletes.
 	checkpointEvery = 200 * time.Millisecond
+	// recentDeletes is how many deletes are searched for the newest: they can commit out of order.
+	recentDeletes = 100
 )
 
 // keepCheckpoint updates the checkpoint of this node's WAL until ctx ends.
@@ -60,7 +69,15 @@ func (r *Ring) writeCheckpoint(ctx context.Context, s *catalog.Snapshot) error {
 	if _, err := r.Confirm(ctx); err != nil {
 		return err
 	}
-	text, err := json.Marshal(checkpoint{checkpointFormat, s.Version(), s.ShardFlushed(r.self.Shard)})
+	deletes, err := r.opts.Catalog.Receipts(ctx, "", recentDeletes)
+	if err != nil {
+		return err
+	}
+	c := checkpoint{Format: checkpointFormat, CatalogVersion: s.Version(), FlushedSegment: s.ShardFlushed(r.self.Shard)}
+	for _, t := range deletes {
+		c.LastDelete = max(c.LastDelete, t.Created)
+	}
+	text, err := json.Marshal(c)
 	if err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,6 +23,9 @@ import (
 
 // earlierSuffix is behind the name of a log that was set aside.
 const earlierSuffix = "-earlier-"
+
+// keptSuffix is appended to the name of a segment that has data which recovery does not restore.
+const keptSuffix = ".kept"
 
 // setAside renames the logs in a node's data directory that belong to places which others have now:
 // those of other shards, and its own if the node is new in its place. They are handed over later.
@@ -54,13 +56,14 @@ func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
 // of it: a node that has another one's place counts only when everything from before is in files.
 // What is missing there was on disks that were lost.
 type earlier struct {
-	files   fsys.FS
-	dir     string // The node's data directory.
-	limits  series.Limits
-	catalog *catalog.Catalog // Says what was deleted. None of it is written again.
-	source  series.Source    // What the cluster has.
-	sink    series.Sink
-	log     *slog.Logger
+	files     fsys.FS
+	dir       string // The node's data directory.
+	limits    series.Limits
+	catalog   *catalog.Catalog // Says what was deleted. None of it is written again.
+	source    series.Source    // What the cluster has.
+	exemplars series.ExemplarSource
+	sink      series.Sink
+	log       *slog.Logger
 }
 
 // run returns when nothing is left, or ctx ends.
@@ -84,165 +87,163 @@ func (e *earlier) handOverAll(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("list old WAL directories: %w", err)
 	}
+	var errs []error
 	for _, entry := range entries {
-		if !entry.Dir || !strings.Contains(entry.Name, earlierSuffix) {
-			continue
-		}
-		if err := e.recoverWAL(ctx, filepath.Join(e.dir, entry.Name)); err != nil {
-			return err
+		if entry.Dir && strings.Contains(entry.Name, earlierSuffix) {
+			errs = append(errs, e.recoverWAL(ctx, filepath.Join(e.dir, entry.Name)))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
-// recoverWAL removes each segment of a WAL once the cluster has its samples.
+// walRecovery is one pass over an old WAL, from its newest segment to its oldest.
+type walRecovery struct {
+	*earlier
+	known checkpoint
+	// held has the series with rejected samples. They are skipped in older segments, which might
+	// otherwise fill the same timestamps with older values.
+	held      map[tenantSeries]bool
+	rejection error // The first one.
+}
+
+type tenantSeries struct {
+	tenant series.Tenant
+	key    string
+}
+
+// segmentResult is what the recovery of a segment achieved.
+type segmentResult struct {
+	written    int
+	incomplete bool // Some series are held, so the segment must be retried.
+	unrestored
+}
+
+// unrestored counts what a WAL has, the cluster lacks, and recovery does not write.
+type unrestored struct {
+	conflicts int // Samples for which the cluster has another value. Which one is newer is unknown.
+	exemplars int
+}
+
+// recoverWAL removes each segment of a WAL once the cluster has its samples. Rejected samples, for example
+// by a series limit, keep their segment and cause an error, but do not hold up other series.
 func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 	segments, err := wal.List(e.files, dir)
 	if err != nil {
 		return err
 	}
-	known, err := readCheckpoint(dir)
-	if err != nil {
+	w := walRecovery{earlier: e, held: map[tenantSeries]bool{}}
+	if w.known, err = readCheckpoint(dir); err != nil {
 		return err
 	}
 	for _, segment := range slices.Backward(segments) { // Of two samples at one time the later one is there first.
-		if segment > known.FlushedSegment {
-			n, err := e.handOver(ctx, dir, segment, known.CatalogVersion)
-			if err != nil {
+		var result segmentResult
+		if segment > w.known.FlushedSegment {
+			if result, err = w.recoverSegment(ctx, dir, segment); err != nil {
 				return fmt.Errorf("%s, segment %d: %w", dir, segment, err)
 			}
-			e.log.Info("recovered samples from an old WAL", "dir", dir, "segment", segment, "samples", n)
+			if result.written > 0 || !result.incomplete {
+				e.log.Info("recovered samples from an old WAL", "dir", dir, "segment", segment, "samples", result.written)
+			}
 		}
-		if err := wal.Remove(e.files, dir, segment); err != nil {
+		if result.incomplete {
+			continue
+		}
+		if err := e.retire(dir, segment, result.unrestored); err != nil {
 			return err
 		}
 	}
+	if w.rejection != nil {
+		return fmt.Errorf("%s: %w", dir, w.rejection)
+	}
 	_ = e.files.Remove(filepath.Join(dir, checkpointName)) // There may be none.
-	_ = e.files.Remove(dir)                                // It stays if corrupt records were kept in it.
+	_ = e.files.Remove(dir)                                // It stays if corrupt records or segments were kept in it.
 	return nil
 }
 
-// handOver writes the samples of a segment that the cluster is missing, and returns how many there were.
-// Deletes up to the catalog version since are older than these samples.
-func (e *earlier) handOver(ctx context.Context, dir string, segment uint64, since int64) (written int, err error) {
-	g := head.NewGeneration(head.NewRegistry(e.limits))
+// retire removes a recovered segment, or renames it if it may have the only copy of something.
+func (e *earlier) retire(dir string, segment uint64, left unrestored) error {
+	if left == (unrestored{}) {
+		return wal.Remove(e.files, dir, segment)
+	}
+	name := filepath.Join(dir, wal.Name(segment))
+	if err := e.files.Rename(name, name+keptSuffix); err != nil {
+		return fmt.Errorf("keep a segment of an old WAL: %w", err)
+	}
+	e.log.Warn("an old WAL segment has conflicting samples or exemplars that were not restored; the segment was kept",
+		"conflicting_samples", left.conflicts, "exemplars", left.exemplars, "saved_to", name+keptSuffix)
+	return e.files.SyncDir(dir)
+}
+
+// recoverSegment writes the samples of a segment that the cluster is missing.
+func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment uint64) (result segmentResult, err error) {
+	g := head.NewGeneration(head.NewRegistry(w.limits))
 	defer func() { g.Retire(time.Now()) }()
 	r := head.NewRecordReader(g, time.Now().Unix())
-	report, err := wal.Replay(e.files, dir, segment, true, r.Definitions)
+	report, err := wal.Replay(w.files, dir, segment, true, r.Definitions)
 	if err != nil {
-		return 0, err
+		return result, err
 	}
 	for _, d := range report.Damaged {
-		e.log.Error("skipped a corrupt record in an old WAL", "segment", d.Segment, "offset", d.Offset, "kept_in", d.Aside)
+		w.log.Error("skipped a corrupt record in an old WAL", "segment", d.Segment, "offset", d.Offset, "kept_in", d.Aside)
 	}
-	if _, err := wal.Verify(e.files, dir, segment, true, r.Samples); err != nil {
-		return 0, err
+	if _, err := wal.Verify(w.files, dir, segment, true, r.Samples); err != nil {
+		return result, err
 	}
 	for _, m := range g.Tenants() {
 		names := map[string][]*head.Chunks{}
 		for _, s := range m.All() {
+			if w.held[tenantSeries{m.ID, seriesKey(s.Labels())}] {
+				result.incomplete = true
+				continue
+			}
 			name := s.Labels().Get(labels.MetricName)
 			names[name] = append(names[name], s)
 		}
 		for name, list := range names {
-			missing, err := e.missing(ctx, m.ID, name, list, since)
-			if err != nil {
-				return written, err
-			}
-			n, err := e.write(ctx, m.ID, missing)
-			if written += n; err != nil {
-				return written, err
+			if err := w.recoverMetric(ctx, m.ID, name, list, &result); err != nil {
+				return result, err
 			}
 		}
 	}
-	return written, nil
-}
-
-// write returns an error if samples within the retention period are rejected, for example by a series
-// limit. Their segment is then kept, because it has the only copy.
-func (e *earlier) write(ctx context.Context, t series.Tenant, b *series.Batch) (written int, err error) {
-	for part := range b.Parts(partSamples) {
-		w, err := e.sink.Append(ctx, t, part)
-		if err != nil {
-			return written, err
-		}
-		written += w.Samples + w.Histograms
-		for _, r := range w.Rejected {
-			if r.Reason != series.ReasonTooOld {
-				return written, fmt.Errorf("samples of tenant %s were rejected: %s", t, r.Example)
-			}
-		}
-	}
-	return written, nil
+	return result, nil
 }
 
 // partSamples is how many samples are written at once.
 const partSamples = 5000
 
-// missing returns the samples of some series of a metric that the cluster has not.
-func (e *earlier) missing(ctx context.Context, t series.Tenant, name string, list []*head.Chunks, since int64) (*series.Batch, error) {
-	left, q := map[string]*head.Chunks{}, series.Query{MinT: math.MaxInt64, MaxT: math.MinInt64}
-	for _, s := range list {
-		if minT, maxT, ok := s.TimeRange(); ok {
-			left[string(series.AppendKey(nil, s.Labels()))] = s
-			q.MinT, q.MaxT = min(q.MinT, minT), max(q.MaxT, maxT)
-		}
-	}
-	var b series.Batch
-	if len(left) == 0 {
-		return &b, nil
-	}
-	q.Matchers = []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, name)}
-	set, err := e.source.Select(ctx, t, q)
+// recoverMetric writes the missing samples of some series of a metric, and adds the outcome to result.
+func (w *walRecovery) recoverMetric(ctx context.Context, t series.Tenant, name string, list []*head.Chunks, result *segmentResult) error {
+	d, err := w.compare(ctx, t, name, list)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer set.Close()
-	// After the query: otherwise the samples of a delete in between would look as if they were missing.
-	deleted, err := e.catalog.Receipts(ctx, t, math.MaxInt32)
-	if err != nil {
-		return nil, err
-	}
-	deleted = slices.DeleteFunc(deleted, func(t catalog.Tombstone) bool { return t.Seq <= since })
-	var there series.Samples
-	for set.Next() {
-		key := string(series.AppendKey(nil, set.At().Labels()))
-		s := left[key]
-		if s == nil {
-			continue
+	result.conflicts += d.conflicts
+	result.exemplars += d.exemplars
+	var rejection error
+	for part := range d.missing.Parts(partSamples) {
+		written, err := w.sink.Append(ctx, t, part)
+		switch {
+		case errors.Is(err, series.ErrLimit) || errors.Is(err, series.ErrInvalid):
+			rejection = err
+		case err != nil:
+			return err
+		case len(written.Rejected) > 0:
+			rejection = errors.New(written.Rejected[0].Example)
 		}
-		if err := set.At().Read(&there); err != nil {
-			return nil, err
-		}
-		addMissing(&b, key, s, there.Times, deleted)
-		delete(left, key)
+		result.written += written.Samples + written.Histograms
 	}
-	for key, s := range left {
-		addMissing(&b, key, s, nil, deleted)
+	if rejection == nil {
+		return nil
 	}
-	return &b, set.Err()
-}
-
-// addMissing adds the samples of a series at other times than these, unless they were deleted.
-func addMissing(b *series.Batch, key string, s *head.Chunks, there []int64, deleted []catalog.Tombstone) {
-	deleted = slices.DeleteFunc(slices.Clone(deleted), func(t catalog.Tombstone) bool { return !t.HidesSeries(s.Labels()) })
-	var own series.Samples
-	s.Read(&own, math.MinInt64, math.MaxInt64)
-	entry := series.Entry{Key: []byte(key)}
-	for i, at := range own.Times {
-		_, known := slices.BinarySearch(there, at)
-		if known || slices.ContainsFunc(deleted, func(t catalog.Tombstone) bool { return t.MinT <= at && at <= t.MaxT }) {
-			continue
-		}
-		if h := own.HistogramAt(i); h != nil {
-			b.Histograms = append(b.Histograms, *h)
-			entry.Histograms++
-			continue
-		}
-		b.Samples = append(b.Samples, series.Sample{T: at, Start: own.StartAt(i), V: own.Values[i]})
-		entry.Samples++
+	result.incomplete = true
+	if w.rejection == nil {
+		w.rejection = fmt.Errorf("samples of tenant %s were rejected: %w", t, rejection)
 	}
-	if entry.Samples+entry.Histograms > 0 {
-		b.Entries = append(b.Entries, entry)
+	if d, err = w.compare(ctx, t, name, list); err != nil { // A write does not report which series it rejected.
+		return err
 	}
+	for _, entry := range d.missing.Entries {
+		w.held[tenantSeries{t, string(entry.Key)}] = true
+	}
+	return nil
 }

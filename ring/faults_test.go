@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"herringbone/storage/wal"
 )
 
 // These are the faults of TestSchedules that last for a whole schedule. Each is set up before the
@@ -135,8 +137,13 @@ func (c *cluster) readmit(n *node) {
 	c.settled()
 	n.until("done with its old WAL", func() error {
 		left, err := filepath.Glob(filepath.Join(n.dir, "*"+earlierSuffix+"*"))
-		if len(left) > 0 {
-			return fmt.Errorf("%v is left", left)
+		for _, dir := range left {
+			if kept, _ := filepath.Glob(filepath.Join(dir, "*"+keptSuffix)); len(kept) == 0 {
+				return fmt.Errorf("%s is left", dir)
+			}
+			if segments, err := wal.List(quick, dir); err != nil || len(segments) > 0 {
+				return fmt.Errorf("%s has segments %v, %w", dir, segments, err)
+			}
 		}
 		return err
 	})

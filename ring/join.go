@@ -152,6 +152,7 @@ func (r *Ring) Leave(ctx context.Context) error {
 		r.lookSoon() // If the place was released after all, keepPlace takes it again.
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
+	r.released.Store(true)
 	r.client.announce(ctx, r.members.Load().others)
 	r.log.Info("this node has left the cluster and can be stopped")
 	return nil
@@ -180,12 +181,31 @@ func (r *Ring) leave(ctx context.Context) error {
 		if err := r.shard(r.self.Shard).flush(ctx); err != nil {
 			return err
 		}
+		if err := r.dropFlushed(ctx); err != nil {
+			return err
+		}
 	}
 	r.left.Store(true)
 	if err := r.notes.change(func(m *memo) { *m = memo{} }); err != nil {
 		return err
 	}
 	return leavePlace(ctx, r.opts.Catalog, r.self.ID)
+}
+
+// dropFlushed drops this node's copy of the generations that another replica has flushed. Only a node
+// that still holds its place can do that (see Confirm).
+func (r *Ring) dropFlushed(ctx context.Context) error {
+	own, err := r.localStore()
+	if err != nil {
+		return err
+	}
+	if err := own.Refresh(ctx); err != nil {
+		return err
+	}
+	if err := own.Follow(own.Flushed() + 1); err != nil {
+		return err
+	}
+	return own.FlushFrozen(ctx)
 }
 
 // checkRemaining returns an error unless the other replicas of the shard are a quorum, in sync and responding.

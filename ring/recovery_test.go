@@ -2,14 +2,17 @@ package ring
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
+	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/catalog"
@@ -125,11 +128,18 @@ func (limitedSink) Append(_ context.Context, _ series.Tenant, b *series.Batch) (
 // oldWAL returns the recovery of a WAL with one sample of the series "a" into a new cluster.
 func oldWAL(t *testing.T) (e *earlier, into *node, dir string) {
 	t.Helper()
+	return oldWALWith(t, func(from *node) { from.mustWrite("a", 1, 1) })
+}
+
+// oldWALWith is oldWAL for whatever fill writes.
+func oldWALWith(t *testing.T, fill func(*node)) (e *earlier, into *node, dir string) {
+	t.Helper()
 	from := newCluster(t, 1, nil).nodes[0]
-	from.mustWrite("a", 1, 1)
+	from.restartWithoutFlushes()
+	fill(from)
 	from.kill()
 	into = newCluster(t, 1, nil).nodes[0]
-	return &earlier{files: quick, catalog: into.catalog, source: into.store, sink: into.router, log: slog.New(slog.DiscardHandler)},
+	return &earlier{files: quick, catalog: into.catalog, source: into.store, exemplars: into.store, sink: into.router, log: into.ring.log},
 		into, filepath.Join(from.dir, catalog.ShardDir(0))
 }
 
@@ -159,4 +169,123 @@ func TestRecoveryKeepsRejectedSamples(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.expect(map[string]map[int64]float64{"a": {1: 1}})
+}
+
+// restartWithoutFlushes restarts a node so that it flushes only on request.
+func (n *node) restartWithoutFlushes() {
+	n.kill()
+	n.alone = true
+	n.start()
+}
+
+// pickySink rejects the samples with one value. Each series of a batch must have one sample.
+type pickySink struct {
+	series.Sink
+	rejects float64
+}
+
+func (s pickySink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	var accepted series.Batch
+	for i, sample := range b.Samples {
+		if sample.V != s.rejects {
+			accepted.Entries, accepted.Samples = append(accepted.Entries, b.Entries[i]), append(accepted.Samples, sample)
+		}
+	}
+	w, err := s.Sink.Append(ctx, t, &accepted)
+	if n := len(b.Samples) - len(accepted.Samples); n > 0 {
+		w.Reject(series.ReasonLimit, n, func() string { return "too many series" })
+	}
+	return w, err
+}
+
+// A rejected series does not hold up other series, and its older value does not take the place of the
+// rejected one.
+func TestRecoveryContinuesAfterRejection(t *testing.T) {
+	e, n, dir := oldWALWith(t, func(from *node) {
+		from.mustWrite("rejected", 1, 1)
+		from.mustWrite("other", 1, 1)
+		if err := from.store.Ingester().Freeze(); err != nil {
+			t.Fatal(err)
+		}
+		from.mustWrite("rejected", 1, 9)
+		from.mustWrite("other", 2, 2)
+	})
+	e.sink = pickySink{n.router, 9}
+	if err := e.recoverWAL(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "too many series") {
+		t.Errorf("recovery returned %v", err)
+	}
+	n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}})
+	if left, err := wal.List(quick, dir); err != nil || len(left) != 2 {
+		t.Errorf("segments left: %v, %v", left, err)
+	}
+	e.sink = n.router
+	if err := e.recoverWAL(t.Context(), dir); err != nil {
+		t.Fatal(err)
+	}
+	n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}, "rejected": {1: 9}})
+}
+
+// A segment is kept, with a warning, only if it has a value or an exemplar that the cluster lacks.
+func TestRecoveryKeepsWhatItDoesNotRestore(t *testing.T) {
+	write := func(n *node, value float64, count uint64, exemplars int32) {
+		b := &series.Batch{
+			Entries:    []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 2, Histograms: 1, Exemplars: exemplars}},
+			Samples:    []series.Sample{{T: 1, V: value}, {T: 2, V: math.NaN()}},
+			Histograms: []series.Histogram{{T: 3, H: &histogram.Histogram{Count: count, ZeroCount: count}}},
+			Exemplars:  []series.Exemplar{{T: 1, V: 1, Labels: labels.FromStrings("trace_id", "1")}}[:exemplars],
+		}
+		n.until("accepting writes", func() error {
+			_, err := n.router.Append(n.t.Context(), series.DefaultTenant, b)
+			return err
+		})
+	}
+	for _, test := range []struct {
+		name      string
+		value     float64
+		count     uint64
+		exemplars int32
+		warning   string
+	}{
+		{"identical", 1, 1, 1, ""},
+		{"overwrites", 2, 2, 1, "conflicting_samples=2 exemplars=0"},
+		{"exemplar", 1, 1, 0, "conflicting_samples=0 exemplars=1"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			e, n, dir := oldWALWith(t, func(from *node) { write(from, 1, 1, 1) })
+			write(n, test.value, test.count, test.exemplars)
+			if err := n.store.Flush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			for range 2 { // The next start must leave a kept segment alone.
+				if err := e.recoverWAL(t.Context(), dir); err != nil && !errors.Is(err, os.ErrNotExist) {
+					t.Fatal(err)
+				}
+			}
+			kept, err := filepath.Glob(filepath.Join(dir, "*"+keptSuffix))
+			if err != nil || (len(kept) == 1) != (test.warning != "") {
+				t.Errorf("kept segments: %v, %v", kept, err)
+			}
+			if test.warning != "" && strings.Count(n.log.String(), test.warning) != 1 {
+				t.Errorf("want one warning with %q", test.warning)
+			}
+		})
+	}
+}
+
+// A catalog that was restored uses version numbers again. Its new deletes still apply to an old WAL.
+func TestCheckpointAheadOfRestoredCatalog(t *testing.T) {
+	e, n, dir := oldWAL(t)
+	text, err := json.Marshal(map[string]int{"format": checkpointFormat, "catalog_version": 1000, "last_delete": 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, checkpointName), text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.mustWrite("a", 1, 1)
+	n.deleteSeries("a")
+	if err := e.recoverWAL(t.Context(), dir); err != nil {
+		t.Fatal(err)
+	}
+	n.expect(map[string]map[int64]float64{})
 }

@@ -257,3 +257,19 @@ func TestPlaceGivenAway(t *testing.T) {
 		})
 	}
 }
+
+// A node that leaves drops what another replica has flushed for it, so its later flushes do not fail.
+func TestNothingToFlushAfterLeaving(t *testing.T) {
+	c := newCluster(t, 3, nil)
+	n := c.nodes[2]
+	n.restartWithoutFlushes()
+	c.connected()
+	c.settled()
+	n.mustWrite("a", 1, 1)
+	n.ring.shard(0).note(n.ring.self, false) // Another replica gets the request to flush.
+	n.until("out of the cluster", func() error { return n.ring.Leave(t.Context()) })
+	if err := n.store.Ingester().Flush(t.Context()); err != nil {
+		t.Error(err)
+	}
+	c.nodes[0].expect(map[string]map[int64]float64{"a": {1: 1}})
+}

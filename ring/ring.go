@@ -95,11 +95,12 @@ type Ring struct {
 	forwards forwards
 	catchUps work.SharedCall
 
-	fresh   atomic.Bool // See Node.New.
-	joining atomic.Bool // It has been without a place, and may have missed something.
-	left    atomic.Bool // See Leave.
-	met     uint64      // Of lookNow alone: the first generation in which all others knew this node, while it is fresh; 0: none yet.
-	moved   bool        // Of lookNow alone: ErrMoved.
+	fresh    atomic.Bool // See Node.New.
+	joining  atomic.Bool // It has been without a place, and may have missed something.
+	left     atomic.Bool // See Leave.
+	released atomic.Bool // Leave has succeeded: this node no longer holds a place.
+	met      uint64      // Of lookNow alone: the first generation in which all others knew this node, while it is fresh; 0: none yet.
+	moved    bool        // Of lookNow alone: ErrMoved.
 
 	leaving sync.Mutex // Held throughout Leave.
 
@@ -203,7 +204,7 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 	}
 	r.open(s.Ingester())
 	r.router = newRouter(r, s)
-	r.earlier = &earlier{files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog, source: s, sink: r.router, log: r.log}
+	r.earlier = &earlier{files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog, source: s, exemplars: s, sink: r.router, log: r.log}
 	r.calls.Store(&calls{ask: ask, append: r.router.take})
 	return r.router
 }
@@ -214,6 +215,7 @@ type localStore interface {
 	Follow(generation uint64) error
 	Seal(generation uint64) ([]series.Position, error)
 	Flushed() uint64
+	FlushFrozen(ctx context.Context) error
 	Positions() ([]series.Position, error)
 	Missing(list []series.Position) []series.Position
 	Arrived() <-chan struct{}
@@ -225,8 +227,12 @@ type localStore interface {
 
 func (r *Ring) open(s localStore) { r.store.Store(&s) }
 
-// localStore is an error until there is one.
+// localStore is an error until there is one, and after this node has left: replication would go on ending
+// generations, which it can no longer flush.
 func (r *Ring) localStore() (localStore, error) {
+	if r.released.Load() {
+		return nil, errNotReplica
+	}
 	if s := r.store.Load(); s != nil {
 		return *s, nil
 	}
