@@ -44,7 +44,7 @@ func TestBenchCardinality(t *testing.T) {
 			t.Errorf("%s: %s%s, want %s", q.Question, q.Answer, q.Error, want[q.Question])
 		}
 	}
-	if !strings.Contains(string(out), "left out") || !strings.Contains(string(out), "first scrape/s") {
+	if !strings.Contains(string(out), "prometheus: skipped") || !strings.Contains(string(out), "first scrape/s") {
 		t.Errorf("output: %s", out)
 	}
 	out, err = benchCommand(t, "cardinality", "--series=5000", "--flushed=3", "--rounds=1", "--no-restart",
@@ -52,7 +52,7 @@ func TestBenchCardinality(t *testing.T) {
 	if all := regexp.MustCompile(`count of all +herringbone +\d+ +\d+ +5000\b`); err != nil || !all.Match(out) {
 		t.Errorf("half of the series in files: %v: %s", err, out)
 	}
-	if out, err := benchCommand(t, "cardinality", "--churn=2").CombinedOutput(); err == nil || !strings.Contains(string(out), "churn 2") {
+	if out, err := benchCommand(t, "cardinality", "--churn=2").CombinedOutput(); err == nil || !strings.Contains(string(out), "--churn is 2") {
 		t.Errorf("%v: %s", err, out)
 	}
 }
