@@ -139,7 +139,9 @@ func TestForwardIsolatesRejectedSamples(t *testing.T) {
 			}
 			return 0
 		}}
-		f := startForwarder(t, forwardTo(t, noAddress, ""), to)
+		o := forwardTo(t, noAddress, "")
+		o.Receivers[0].QueueConfig.MaxSamplesPerSend = 2000
+		f := startForwarder(t, o, to)
 		f.Forward("a", agedBatch(0, metricNames("first", 10)...))
 		f.Forward("a", agedBatch(24*time.Hour, "late"))
 		mixed := agedBatch(0, metricNames("mixed", 30)...)
@@ -156,6 +158,16 @@ func TestForwardIsolatesRejectedSamples(t *testing.T) {
 		f.Forward("a", agedBatch(0, "last"))
 		if got, requests := to.after(3 * time.Second); len(got) != 39 || requests > 1000 || testutil.ToFloat64(q.rejected) != 5003 {
 			t.Errorf("%d samples received in %d requests, %v rejected", len(got), requests, testutil.ToFloat64(q.rejected))
+		}
+
+		// However many rejected samples are scattered through a write, the others arrive.
+		names := metricNames("scattered", 2000)
+		for i := 0; i < len(names); i += 20 {
+			names[i] += "bad"
+		}
+		f.Forward("a", agedBatch(0, names...))
+		if got, _ := to.after(3 * time.Second); len(got) != 39+1900 {
+			t.Errorf("%d of 1900 valid samples arrived", len(got)-39)
 		}
 	})
 }

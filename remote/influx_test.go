@@ -112,6 +112,11 @@ func TestShowDatabases(t *testing.T) {
 	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
 		t.Errorf("another tenant sees %s", got)
 	}
+	tenant = "a"
+	ForgetTenant(h, tenant)
+	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
+		t.Errorf("a re-created tenant sees %s", got)
+	}
 	if got := query("SELECT * FROM m"); !strings.Contains(got, `"error":"InfluxQL is not supported`) {
 		t.Error(got)
 	}

@@ -127,6 +127,13 @@ func (d *influxDatabases) add(t series.Tenant, name string) {
 	}
 }
 
+func (d *influxDatabases) forget(t series.Tenant) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.count -= len(d.names[t])
+	delete(d.names, t)
+}
+
 func (d *influxDatabases) list(t series.Tenant) []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -711,4 +711,8 @@ func TestOTLPDeltaMemoryAmongTenants(t *testing.T) {
 	export(t, h, five(1), 3, "is full") // It gets an equal share.
 	tenant = "a"
 	export(t, h, five(2), 1, "is full") // Existing sums continue.
+	ForgetTenant(h, "a")
+	if held := h.deltas.byTenant; held["a"] != 0 || held["b"] == 0 {
+		t.Errorf("bytes held after deleting tenant a: %v", held)
+	}
 }

@@ -204,3 +204,17 @@ func integerHistogram(h *histogram.FloatHistogram) *histogram.Histogram {
 		NegativeSpans: h.NegativeSpans, NegativeBuckets: differences(h.NegativeBuckets), CustomValues: h.CustomValues,
 	}
 }
+
+// forget removes the sums of a tenant. s may be nil.
+func (s *deltaSums) forget(t series.Tenant) {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key, sum := range s.sums {
+		if key.tenant == t {
+			s.replace(key, sum, deltaSum{})
+		}
+	}
+}

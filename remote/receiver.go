@@ -30,9 +30,9 @@ const (
 	maxConcurrentRequests = 32
 	// maxRetryAfter limits how long a Retry-After header pauses a tenant.
 	maxRetryAfter = time.Hour
-	// maxSplitsPerMinute limits, per tenant, the search for rejected samples within single writes. Without it, a receiver
-	// that rejects everything would get two requests per sample.
-	maxSplitsPerMinute = 300
+	// A receiver that rejects everything would get two requests per sample. So a rejected record is always split
+	// minSplitDepth times, but further only until maxFruitlessSplits splits in a row have delivered nothing.
+	minSplitDepth, maxFruitlessSplits = 4, 32
 )
 
 // receiver is a remote-write 1.0 endpoint, reached through Prometheus' client.
@@ -159,9 +159,8 @@ func parseRetryAfter(header string, now time.Time) time.Duration {
 // sender sends the requests of one lane. Its methods return only the context's error.
 type sender struct {
 	*receiver
-	notBefore   time.Time // Of the next attempt.
-	splits      int
-	splitsSince time.Time
+	notBefore time.Time // Of the next attempt.
+	fruitless int       // Splits of the current record since a part of it was accepted.
 }
 
 // forwardRequest collects records of one tenant.
@@ -186,19 +185,22 @@ func (s *sender) add(ctx context.Context, r *forwardRequest, t series.Tenant, p 
 func (s *sender) flush(ctx context.Context, r *forwardRequest) error {
 	t, records := r.tenant, r.records
 	*r = forwardRequest{}
-	return s.deliver(ctx, t, records)
+	return s.deliver(ctx, t, records, 0)
 }
 
 // deliver sends records as one request. Prometheus discards a whole request because of one sample, so a rejected request
-// is sent again in halves until the rejected samples are isolated.
-func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload) error {
+// is sent again in halves until the rejected samples are isolated. depth is how often a single record has been split.
+func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload, depth int) error {
 	rejection := s.post(ctx, t, records)
+	if rejection == nil || depth == 0 {
+		s.fruitless = 0
+	}
 	if rejection == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
 	if len(records) == 1 {
 		var halves []payload
-		if records[0].samples > 1 && s.maySplit() {
+		if records[0].samples > 1 && (depth < minSplitDepth || s.fruitless < maxFruitlessSplits) {
 			halves = records[0].split()
 		}
 		if halves == nil {
@@ -208,20 +210,13 @@ func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload
 			}
 			return nil
 		}
-		records = halves
+		records, depth = halves, depth+1
+		s.fruitless++
 	}
-	if err := s.deliver(ctx, t, records[:len(records)/2]); err != nil {
+	if err := s.deliver(ctx, t, records[:len(records)/2], depth); err != nil {
 		return err
 	}
-	return s.deliver(ctx, t, records[len(records)/2:])
-}
-
-func (s *sender) maySplit() bool {
-	if now := time.Now(); now.Sub(s.splitsSince) >= time.Minute {
-		s.splits, s.splitsSince = 0, now
-	}
-	s.splits++
-	return s.splits <= maxSplitsPerMinute
+	return s.deliver(ctx, t, records[len(records)/2:], depth)
 }
 
 // post retries one request until the receiver accepts it or rejects it permanently, or ctx is done. It removes expired

@@ -33,6 +33,8 @@ type reloader struct {
 	mu     sync.Mutex // Held throughout a reload. Guards node.cfg, to which only join and reloads write, and what follows.
 	opened bool       // The services are open.
 	missed bool       // A reload was asked for before that.
+
+	tenants map[series.Tenant]int64 // The creation time of each tenant, as of the last change.
 }
 
 func newReloader(n *node) *reloader {
@@ -84,9 +86,24 @@ func (r *reloader) serveHTTP(w http.ResponseWriter, _ *http.Request) {
 func (r *reloader) tenantsChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.forgetDeletedTenants()
 	if err := r.node.tune(r.node.cfg); err != nil {
 		r.node.log.Error("could not apply tenant settings, keeping the previous ones", "err", err)
 	}
+}
+
+// forgetDeletedTenants also covers tenants that were deleted through another node. It requires r.mu.
+func (r *reloader) forgetDeletedTenants() {
+	tenants := map[series.Tenant]int64{}
+	for _, t := range r.node.gate.Tenants() {
+		tenants[t.Name] = t.Created
+	}
+	for name, created := range r.tenants {
+		if now, exists := tenants[name]; !exists || now != created {
+			r.node.forgetTenant(name)
+		}
+	}
+	r.tenants = tenants
 }
 
 // ready is called once the services are open. It does the reload that was asked for
@@ -94,6 +111,7 @@ func (r *reloader) tenantsChanged() {
 func (r *reloader) ready() {
 	r.mu.Lock()
 	r.opened = true
+	r.forgetDeletedTenants()
 	missed := r.missed
 	r.mu.Unlock()
 	if missed {

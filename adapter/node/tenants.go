@@ -18,6 +18,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/remote"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -33,9 +34,17 @@ func (n *node) accessAPI() *access.API {
 		Check:  func(settings json.RawMessage) error { return config.CheckTenantSettings(settings) },
 		Stored: func() []series.Tenant { return n.dir.Catalog.Snapshot().Tenants() },
 		Delete: func(ctx context.Context, t series.Tenant) (string, error) {
+			n.forgetTenant(t)
 			every := []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}
 			return n.deleteSeries(n.store)(ctx, t, math.MinInt64, math.MaxInt64, every)
 		},
+	}
+}
+
+// forgetTenant drops what the write handler remembers about a deleted tenant.
+func (n *node) forgetTenant(t series.Tenant) {
+	if a := n.routes.api.Load(); a != nil {
+		remote.ForgetTenant(a.write, t)
 	}
 }
 
