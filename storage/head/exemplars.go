@@ -59,11 +59,11 @@ func (m *Chunks) ExemplarsIn(minT, maxT int64) []series.Exemplar {
 	return slices.DeleteFunc(list, func(e series.Exemplar) bool { return e.T < minT || e.T > maxT })
 }
 
-// SortExemplars sorts a list by time and labels and leaves one of equal ones. It
+// SortExemplars sorts a list by time, labels and value and leaves one of equal ones. It
 // changes the list.
 func SortExemplars(list []series.Exemplar) []series.Exemplar {
 	slices.SortStableFunc(list, func(a, b series.Exemplar) int {
-		return cmp.Or(cmp.Compare(a.T, b.T), promlabels.Compare(a.Labels, b.Labels))
+		return cmp.Or(cmp.Compare(a.T, b.T), promlabels.Compare(a.Labels, b.Labels), cmp.Compare(math.Float64bits(a.V), math.Float64bits(b.V)))
 	})
 	return slices.CompactFunc(list, sameExemplar)
 }
