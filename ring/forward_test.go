@@ -28,6 +28,7 @@ func newForwarder(t *testing.T) (shard []*node, forwarder *node) {
 func TestLateForwardedBatch(t *testing.T) {
 	shard, forwarder := newForwarder(t)
 	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
 	arrive, done := make(chan struct{}), make(chan struct{})
 	var first atomic.Bool
 	for _, n := range shard {

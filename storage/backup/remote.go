@@ -142,7 +142,7 @@ func (r *remote) export(ctx context.Context, begin func() (io.Writer, error)) (v
 
 // Open implements Opener.
 func (r *remote) Open(ctx context.Context, name string) (bucket.Object, error) {
-	res, err := r.get(ctx, "files/"+name) //nolint:bodyclose // The caller closes the object.
+	res, err := r.get(ctx, "files/"+name)
 	if err != nil {
 		return nil, err
 	}
