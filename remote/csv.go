@@ -19,7 +19,7 @@ import (
 )
 
 // csvLines reads tables as people have them. The parameter format says what the columns are, as VictoriaMetrics has
-// it; without it a line that has a column for the time says so. Lines above the first one with a time and a number
+// it; without it a line that has a column for the time says so. Lines above the first one with a time or a number
 // are titles.
 type csvLines struct {
 	more     extraLabels
@@ -28,7 +28,8 @@ type csvLines struct {
 	comma    byte   // 0 until it is known.
 	columns  []csvColumn
 	special  []int // The time and name columns, which a short row lacks.
-	begun    bool  // A line was stored.
+	begun    bool  // A data row was seen.
+	header   int   // The line that names the columns; 0 if the format parameter does.
 	title    error // What was wrong with the first line until then, and its number.
 	titleRow int
 	titles   int
@@ -179,29 +180,33 @@ func (*csvLines) longLines() bool { return true }
 
 // cut ends a piece after its last complete record.
 func (c *csvLines) cut(piece []byte) int {
-	end, _ := c.scan(piece)
+	end, _ := c.scan(piece, nil)
 	return end
 }
 
-// scan finds the end of the last complete record and the largest number of fields in any record, without allocating. It
-// treats quotes as csv.Reader does with LazyQuotes: they only count at the start and at the end of a field.
-func (c *csvLines) scan(piece []byte) (end, maxFields int) {
+// scan finds the end of the last complete record and the largest number of fields in any record, without allocating.
+// A record with an unclosed quote ends with the line of that quote, and is passed to unclosed. If unclosed is nil, more
+// text may follow the piece and close a quote.
+func (c *csvLines) scan(piece []byte, unclosed func(from, to int)) (end, maxFields int) {
 	if c.comma == 0 {
 		c.comma = delimiterOf(piece)
 	}
-	fields, fieldStart, quoted := 1, 0, false
+	fields, fieldStart := 1, 0
 	for i := 0; i < len(piece); i++ {
 		switch b := piece[i]; {
-		case b == '"' && !quoted:
-			quoted = i == fieldStart
-		case b == '"':
-			rest := piece[i+1:]
-			if bytes.HasPrefix(rest, []byte{'"'}) {
-				i++
-			} else if len(rest) > 0 && (rest[0] == c.comma || rest[0] == '\n') || bytes.HasPrefix(rest, []byte("\r\n")) {
-				quoted = false
+		case b == '"' && i == fieldStart:
+			n, closed := c.closingQuote(piece[i+1:])
+			if closed {
+				i += 1 + n
+				continue
 			}
-		case quoted:
+			if unclosed == nil && i+1+n == len(piece) {
+				return end, max(maxFields, fields)
+			}
+			i = lineEnd(piece, i) - 1
+			if fields = 1; unclosed != nil {
+				unclosed(end, i+1)
+			}
 		case b == c.comma:
 			fields, fieldStart = fields+1, i+1
 		case b == '\n':
@@ -211,6 +216,28 @@ func (c *csvLines) scan(piece []byte) (end, maxFields int) {
 	return end, max(maxFields, fields)
 }
 
+// closingQuote returns the offset of the quote that ends a field, or of the byte that shows there is none. As in csv.Reader
+// with LazyQuotes, a field may contain bare quotes, but not if it spans lines: it would swallow the rows in between.
+func (c *csvLines) closingQuote(text []byte) (n int, closed bool) {
+	var bareQuote, newline bool
+	for ; n < len(text); n++ {
+		switch rest := text[n+1:]; {
+		case text[n] != '"':
+			newline = newline || text[n] == '\n'
+		case len(rest) == 0 || rest[0] == c.comma || rest[0] == '\n' || rest[0] == '\r' && (len(rest) == 1 || rest[1] == '\n'):
+			return n, true
+		case rest[0] == '"':
+			n++
+		default:
+			bareQuote = true
+		}
+		if bareQuote && newline {
+			break
+		}
+	}
+	return n, false
+}
+
 const (
 	// maxCSVFields bounds a record, because a field of one byte takes csvFieldBytes of memory.
 	maxCSVFields  = 100_000
@@ -218,14 +245,12 @@ const (
 )
 
 func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error {
-	complete, fields := c.scan(piece)
-	if tail := piece[complete:]; bytes.Contains(bytes.TrimSpace(tail), []byte("\n")) && c.cut(slices.Concat(tail, []byte("\n"))) == 0 {
-		// csv.Reader would make one field of all remaining lines.
-		piece = piece[:complete]
-		d.setAside.Reject(series.ReasonUntranslated, 1+bytes.Count(bytes.TrimSpace(tail), []byte("\n")), func() string {
-			return fmt.Sprintf("line %d: a quote is not closed, so this line and all later lines were skipped", first+bytes.Count(piece, []byte("\n")))
+	_, fields := c.scan(piece, func(from, to int) {
+		d.setAside.Reject(series.ReasonUntranslated, 1, func() string {
+			return fmt.Sprintf("line %d: a quote is not closed", first+bytes.Count(piece[:from], []byte("\n")))
 		})
-	}
+		blankOut(piece[from:to])
+	})
 	if fields > maxCSVFields {
 		return refuse(http.StatusRequestEntityTooLarge, "a row at or after line %d has %d columns, the limit is %d", first, fields, maxCSVFields)
 	}
@@ -233,7 +258,7 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error 
 		return err
 	}
 	if c.columns == nil {
-		if err := c.findColumns(piece); err != nil {
+		if err := c.findColumns(piece, first); err != nil {
 			return err
 		}
 	}
@@ -259,6 +284,8 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error 
 				if err := c.addRow(d, line, fields); err != nil {
 					return err
 				}
+			} else if !c.begun && line > c.header {
+				c.begun = c.isData(fields)
 			}
 		} else if wrong := new(csv.ParseError); errors.As(err, &wrong) {
 			line += wrong.StartLine - 1
@@ -278,7 +305,25 @@ func (c *csvLines) reader(piece []byte) *csv.Reader {
 	return r
 }
 
-// note sets a line aside, but for those above the first one that is right.
+// isData reports whether a row that could not be parsed has a valid time or value, and so is not a title or a header.
+func (c *csvLines) isData(fields []string) (data bool) {
+	for i, column := range c.columns[:min(len(c.columns), len(fields))] {
+		switch column.kind {
+		case csvTime:
+			if slices.Contains(timeNames, strings.ToLower(fields[i])) {
+				return false
+			}
+			_, err := column.time(fields[i])
+			data = data || err == nil
+		case csvMetric, csvValue:
+			_, err := c.number(fields[i])
+			data = data || err == nil
+		}
+	}
+	return data
+}
+
+// note rejects an invalid line, unless it is above the first data row.
 func (c *csvLines) note(d *decoder, line int, err error) {
 	switch {
 	case err == nil:
@@ -322,7 +367,7 @@ var (
 
 // findColumns finds the line that names the columns. A column of numbers is a metric, any other one a label; where
 // there is a column value, all others are labels, or name the metric.
-func (c *csvLines) findColumns(piece []byte) error {
+func (c *csvLines) findColumns(piece []byte, first int) error {
 	r := c.reader(piece)
 	var names []string
 	is := func(known []string) func(string) bool {
@@ -341,7 +386,8 @@ func (c *csvLines) findColumns(piece []byte) error {
 		}
 		if names == nil {
 			if len(fields) > 1 && slices.ContainsFunc(fields, is(timeNames)) {
-				names = slices.Clone(fields)
+				line, _ := r.FieldPos(0)
+				names, c.header = slices.Clone(fields), first+line-1
 				c.columns = make([]csvColumn, len(names))
 			}
 			continue

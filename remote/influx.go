@@ -3,6 +3,8 @@ package remote
 import (
 	"bytes"
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -84,7 +86,9 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	if err != nil {
 		return err
 	}
-	d.rejectOpenQuotes(body)
+	if err := d.rejectOpenQuotes(ctx, body); err != nil {
+		return err
+	}
 	for lines, n := lineprotocol.NewDecoderWithBytes(body), 0; lines.Next(); n++ {
 		if n%1024 == 0 && ctx.Err() != nil {
 			return ctx.Err()
@@ -151,25 +155,45 @@ func (d *influxDecoder) restoreTabs(text []byte) []byte {
 }
 
 // rejectOpenQuotes rejects the lines with a string that is never closed, and overwrites them with spaces. A string may
-// contain newlines, so the library would skip all lines up to the next quote as part of the bad one.
-func (d *influxDecoder) rejectOpenQuotes(body []byte) {
+// contain newlines, so the library would skip all lines up to the next quote as part of the bad one. A record that spans
+// lines and has a syntax error counts as such a line, followed by others.
+func (d *influxDecoder) rejectOpenQuotes(ctx context.Context, body []byte) error {
 	if bytes.IndexByte(body, '"') < 0 {
-		return
+		return nil
 	}
+	singleUntil := 0 // Lines inside a rejected record cannot start another that spans lines, which keeps the work linear.
 	for from := 0; from < len(body); {
-		n, closed := influxLineLength(body[from:])
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		text, firstLine := body[from:], body[from:lineEnd(body, from)]
+		if from < singleUntil {
+			text = firstLine
+		}
+		n, closed := influxLineLength(text)
+		if n > len(firstLine) && (!closed || d.hasSyntaxError(text[:min(n+1, len(text))])) {
+			singleUntil = from + bytes.LastIndexByte(text[:n], '\n')
+			n, closed = len(firstLine), false
+		}
 		if !closed {
 			d.setAside.Reject(series.ReasonUntranslated, 1, func() string {
-				return fmt.Sprintf("at line %d: a string field has no closing quote", 1+bytes.Count(body[:from], []byte("\n")))
+				return fmt.Sprintf("at line %d: a string field has no closing quote, or spans lines in an invalid record", 1+bytes.Count(body[:from], []byte("\n")))
 			})
-			for i := from; i < from+n; i++ {
-				if body[i] != '\n' {
-					body[i] = ' '
-				}
-			}
+			blankOut(firstLine)
 		}
 		from += n + 1
 	}
+	return nil
+}
+
+func (d *influxDecoder) hasSyntaxError(record []byte) bool {
+	lines := lineprotocol.NewDecoderWithBytes(record)
+	if !lines.Next() {
+		return false
+	}
+	_, err := d.readLine(lines)
+	var syntax *lineprotocol.DecodeError
+	return errors.As(err, &syntax)
 }
 
 // influxLineLength returns the length of the first line without its final newline, and whether its strings are closed.

@@ -46,6 +46,7 @@ func TestInfluxClients(t *testing.T) {
 		"tabs":                      {"/write", "\tm,a=x\ty v=1,s=\"\t\"", 204, []string{`{__name__="m_v", a="x\ty"} 0 1`}},
 		"from Prometheus":           {"/write", "up,__name__=up,job=a value=1,other=2", 204, []string{`{__name__="up", job="a"} 0 1`, `{__name__="up_other", job="a"} 0 2`}},
 		"extra_label":               {"/write?db=d&extra_label=a=new&extra_label=b=2", "m,a=old v=1", 204, []string{`{__name__="m_v", a="new", b="2", db="d"} 0 1`}},
+		"tag named db":              {"/write?db=d", "m,db=tag v=1", 204, []string{`{__name__="m_v", db="tag"} 0 1`}},
 		"open quote":                {"/write", "bad s=\"oops\nm v=1\nm v=1", 400, []string{current, current}},
 		"open quote, then a string": {"/write", "bad v=1,s=\"oops\nm v=1\nm v=1,s=\"x\"", 400, []string{current, current}},
 		"newline in a string":       {"/write", "# a s=\"\nm s=\"a\\\"\nb v=1\n\\\\\",v=1\n", 204, []string{current}},

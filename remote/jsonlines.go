@@ -89,8 +89,14 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 		}
 		return it.Error == nil
 	})
-	if it.Error != nil && !errors.Is(it.Error, io.EOF) {
+	if errors.Is(it.Error, io.EOF) {
+		return errors.New("the line ends before the JSON object is complete")
+	}
+	if it.Error != nil {
 		return it.Error
+	}
+	if it.WhatIsNext(); !errors.Is(it.Error, io.EOF) {
+		return errors.New("unexpected data after the JSON object; put each object on its own line")
 	}
 	if len(j.values) != len(j.times) {
 		return fmt.Errorf("%d values but %d timestamps", len(j.values), len(j.times))

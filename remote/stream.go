@@ -43,7 +43,8 @@ type importParams struct {
 	query       url.Values
 	contentType string
 	extra       extraLabels
-	now         int64 // The timestamp of samples that have none.
+	now         int64        // The timestamp of samples that have none.
+	canceled    func() error // Returns an error once the client has disconnected.
 }
 
 // importProtocol returns the protocol for a line format.
@@ -245,7 +246,7 @@ func (c *counted) Read(p []byte) (int, error) {
 }
 
 func (h *handler) importParams(r *http.Request) (p importParams, err error) {
-	p = importParams{query: r.URL.Query(), contentType: r.Header.Get("Content-Type"), now: h.opts.Now().UnixMilli()}
+	p = importParams{query: r.URL.Query(), contentType: r.Header.Get("Content-Type"), now: h.opts.Now().UnixMilli(), canceled: r.Context().Err}
 	if text := p.query.Get("timestamp"); text != "" {
 		if p.now, err = strconv.ParseInt(text, 10, 64); err != nil {
 			return p, refuse(http.StatusBadRequest, "timestamp %.40q must be an integer number of milliseconds", text)
@@ -290,6 +291,23 @@ func (e extraLabels) appendTo(key []byte) []byte {
 
 // afterLastLine is how much of a piece is whole lines.
 func afterLastLine(piece []byte) int { return bytes.LastIndexByte(piece, '\n') + 1 }
+
+// blankOut overwrites rejected lines with spaces, so that a parser skips them and later lines keep their numbers.
+func blankOut(lines []byte) {
+	for i, b := range lines {
+		if b != '\n' {
+			lines[i] = ' '
+		}
+	}
+}
+
+// lineEnd returns the offset of the first newline at or after from, or the length of text.
+func lineEnd(text []byte, from int) int {
+	if n := bytes.IndexByte(text[from:], '\n'); n >= 0 {
+		return from + n
+	}
+	return len(text)
+}
 
 // aside sets a line aside that cannot be read.
 func (d *decoder) aside(line int, err error) {

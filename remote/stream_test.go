@@ -128,7 +128,8 @@ func TestCSVScan(t *testing.T) {
 	for range 5000 {
 		text := []byte(repeatLines(rng.IntN(20), func(int) string { return []string{"a", ",", `"`, "\n", "\r\n"}[rng.IntN(5)] }))
 		c := &csvLines{comma: ','}
-		end, fields := c.scan(text)
+		c.scan(text, func(from, to int) { blankOut(text[from:to]) })
+		end, fields := c.scan(text, nil)
 		read := func(b []byte) [][]string {
 			r := c.reader(b)
 			r.ReuseRecord = false
@@ -240,7 +241,9 @@ func TestImportsScaleLinearly(t *testing.T) {
 		"counters without _created": {"/prometheus", 100, func(n int) string {
 			return "# TYPE c counter\n" + repeatLines(n, func(i int) string { return fmt.Sprintf("c_total{i=\"%d\"} 1\n", i) }) + "# EOF\n"
 		}},
-		"invalid lines": {"/prometheus", 1000, func(n int) string { return strings.Repeat("2026-01-31T12:00:00Z,host,20.5,some more text\n", n) }},
+		"invalid lines":   {"/prometheus", 1000, func(n int) string { return strings.Repeat("2026-01-31T12:00:00Z,host,20.5,some more text\n", n) }},
+		"blank lines":     {"/prometheus", 400, func(n int) string { return strings.Repeat("\n", n) + "!\n" }},
+		"open CSV quotes": {"/csv?format=1:metric:m", 400, func(n int) string { return strings.Repeat("\"1\n\"\"1\n", n) }},
 		"short CSV rows": {"/csv", 400, func(n int) string {
 			return "time" + repeatLines(n, func(i int) string { return fmt.Sprint(",c", i) }) + strings.Repeat("\n1600000000,1", n)
 		}},
@@ -282,10 +285,61 @@ func TestImportOfNamesEndingInCreated(t *testing.T) {
 	}
 }
 
-func TestCSVWithOpenQuote(t *testing.T) {
-	store := &tally{}
-	w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/csv?format=1:time:unix_s,2:metric:c,3:label:l", "", "", []byte("1,1,x\n2,1,\"y\n3,1,x\n4,1,x\n"))
-	if w.Code != 400 || store.samples != 1 || !strings.Contains(w.Body.String(), "3 untranslated") {
-		t.Errorf("status %d, %d samples: %s", w.Code, store.samples, w.Body)
+// Each line is stored or counted as rejected, and an invalid line does not affect the others.
+func TestInvalidLinesCostOnlyThemselves(t *testing.T) {
+	const (
+		jsonPath = "/api/v1/import"
+		text     = jsonPath + "/prometheus"
+		table    = jsonPath + "/csv?format=1:time:unix_s,2:metric:a,3:label:l"
+		object   = `{"metric":{"__name__":"m"},"timestamps":[1],"values":[123456]}`
+	)
+	for name, tt := range map[string]struct {
+		target, body      string
+		samples, rejected int
+		example           string
+	}{
+		"NUL line":            {text, "a 1\n\x00\nb 1\nc 1\n", 3, 1, "line 2: unexpected NUL"},
+		"NUL before a sample": {text, "a 1\n\n\x00\x00b 1\nc 1", 2, 1, "line 3: unexpected NUL"},
+		"NUL in a comment":    {text, "#a\x00\nb 1\n", 1, 1, "line 1:"},
+		"NUL in OpenMetrics":  {text, "a 1\n\x00\nb 1\n# EOF\n", 2, 1, "line 2:"},
+		"trailing comments":   {text, "a 1\n#\n# \n\n# b\n# HELP a\tb\n \n#\n", 1, 0, ""},
+		"empty last comment":  {text, "a 1\n# \n", 1, 0, ""},
+		"sample after # EOF":  {text, "a 1\n# EOFb 1\nc 1\n# EOF\n", 2, 1, "line 2:"},
+		"# EOF in a label":    {text, "a{l=\"# EOF\"} 1\n# EOF\n\nb 1\n# EOF", 2, 0, ""},
+		"blank lines":         {text, "\n\n\n!\na 1\n", 1, 1, "line 4:"},
+		"CSV open quote":      {table, "1,1,x\n2,1,\"y\n3,1,x\n4,1,x\n", 3, 1, "line 2: a quote"},
+		"CSV later quotes":    {table, "1,1,x\n2,1,\"y\n3,1,x\n4,1,\"a,b\"\n", 3, 1, "line 2: a quote"},
+		"CSV valid quotes":    {table, "1,1,\"a\n\"\"b\"\"\"\r\n2,1,\"a\"b\"", 2, 0, ""},
+		"CSV first values":    {table, "when,a\n1,n/a\n2,n/a\n3,1\n", 1, 2, "line 2: column 2"},
+		"CSV first time":      {table, "never,1\n3,1\n", 1, 1, "line 1: column 1"},
+		"CSV numeric titles":  {jsonPath + "/csv", "Report,2026\ntime,99\n3,1\n", 1, 0, ""},
+		"JSON objects joined": {jsonPath, object + object + "\n" + object + " \r\n", 1, 1, "line 1: unexpected data"},
+		"JSON cut off":        {jsonPath, object + "\n" + object[:len(object)-5], 1, 1, "line 2:"},
+		"influx later string": {"/write", "b s=\"open\nm v=1\nn v=1\ne v=1,s=\" x\"\nf v=1\n", 4, 1, "line 1:"},
+		"influx two open":     {"/write", "b s=\"open\nm v=1\ne s=\",t=\"x\nf v=1\n", 2, 2, "line 1:"},
+		"influx chained":      {"/write", strings.Repeat("a b=1\" ,s=\"\n", 20_000) + "f v=1\n", 1, 20_000, "line 1:"},
+	} {
+		store := &tally{}
+		w := sendTo(testHandler(t, testOptions(store)), tt.target, "", "", []byte(tt.body))
+		status, count := 204, ""
+		if tt.rejected > 0 {
+			status, count = 400, fmt.Sprintf(" %d untranslated", tt.rejected)
+		}
+		if got := w.Body.String(); w.Code != status || store.samples != tt.samples || !strings.Contains(got, count) || !strings.Contains(got, tt.example) {
+			t.Errorf("%s: status %d, %d samples: %s", name, w.Code, store.samples, got)
+		}
+	}
+}
+
+func TestTextImportStopsBetweenInvalidLines(t *testing.T) {
+	checks := 0
+	format := &textLines{media: "text/plain", canceled: func() error {
+		if checks++; checks == 3 {
+			return context.Canceled
+		}
+		return nil
+	}}
+	if err := format.parse(&decoder{}, []byte(strings.Repeat("!\n", 10)), 1); !errors.Is(err, context.Canceled) || checks != 3 {
+		t.Errorf("error %v after %d checks", err, checks)
 	}
 }

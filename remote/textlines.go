@@ -29,7 +29,8 @@ type textLines struct {
 	part []byte // The open series as the text has it: in exports one has many lines.
 	key  []byte // The same as a key; nil: none is open.
 
-	point metricPoint
+	point    metricPoint
+	canceled func() error
 }
 
 // metricPoint is a run of OpenMetrics samples that share one _created line: a counter, or the buckets, count and sum of a
@@ -44,7 +45,7 @@ type metricPoint struct {
 const openMetrics = "application/openmetrics-text"
 
 func newTextLines(p importParams) (lineFormat, error) {
-	t := &textLines{more: p.extra, at: p.now}
+	t := &textLines{more: p.extra, at: p.now, canceled: p.canceled}
 	switch media, _, _ := mime.ParseMediaType(p.contentType); media {
 	case openMetrics:
 		t.media = openMetrics
@@ -99,24 +100,8 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 		}
 	}
 	t.point = metricPoint{}
-	piece = bytes.ReplaceAll(piece, []byte("\r\n"), []byte("\n"))
-	for len(piece) > 0 {
-		n := len(piece)
-		if at := bytes.Index(piece, endOfMetrics); t.media == openMetrics && at >= 0 && (at == 0 || piece[at-1] == '\n') { // Several texts may follow each other.
-			n = at
-		}
-		if err := t.parse(d, piece[:n:n], first); err != nil {
-			return err
-		}
-		if n < len(piece) {
-			end := bytes.IndexByte(piece[n:], '\n')
-			if end < 0 {
-				break
-			}
-			n += end + 1
-		}
-		first += bytes.Count(piece[:n], []byte("\n"))
-		piece = piece[n:]
+	if err := t.parse(d, bytes.ReplaceAll(piece, []byte("\r\n"), []byte("\n")), first); err != nil {
+		return err
 	}
 	t.close(d)
 	if last {
@@ -158,8 +143,11 @@ func (t *textLines) parse(d *decoder, piece []byte, first int) error {
 		body = append(append(body, endOfMetrics...), '\n')
 	}
 	for from := 0; from < end; {
+		if err := t.canceled(); err != nil {
+			return err
+		}
 		read, syntax, err := t.parseSome(d, body[from:])
-		if syntax == nil {
+		if err != nil {
 			return err
 		}
 		if read > 0 { // Skip the rest of the last valid line.
@@ -167,17 +155,34 @@ func (t *textLines) parse(d *decoder, piece []byte, first int) error {
 		}
 		first += bytes.Count(body[from:from+read], []byte("\n"))
 		from += read
-		next := from + bytes.IndexByte(body[from:], '\n') + 1
-		if line := bytes.TrimSpace(body[from:next]); len(line) > 0 && from < end {
+		// The parser may have stopped at one of these lines or after them, so it is restarted to find out.
+		if n, lines := ignoredLines(body[from:max(from, end)]); n > 0 {
+			from, first = from+n, first+lines
+		} else if from < end {
 			d.aside(first, syntax)
+			from, first = lineEnd(body, from)+1, first+1
 		}
-		from, first = next, first+1
 	}
 	return nil
 }
 
+// ignoredLines returns the size and number of the blank and "# EOF" lines at the start of text. The OpenMetrics parser
+// stops at both, but several documents may follow each other.
+func ignoredLines(text []byte) (size, lines int) {
+	for line := range bytes.Lines(text) {
+		if trimmed := bytes.TrimSpace(line); len(trimmed) > 0 && !bytes.Equal(trimmed, endOfMetrics) {
+			break
+		}
+		size, lines = size+len(line), lines+1
+	}
+	return size, lines
+}
+
+// errEarlyEOF describes a line at which the parser reported the end of its input.
+var errEarlyEOF = errors.New("unexpected NUL byte or end of input")
+
 // parseSome reads lines up to the first syntax error. read is the offset in body at which the last valid token ends.
-// err fails the whole request.
+// syntax applies to the next line, if there is one. err fails the whole request.
 func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err error) {
 	text, err := textparse.New(body, t.media, labels.NewSymbolTable(), textparse.ParserOptions{})
 	if text == nil {
@@ -192,7 +197,7 @@ func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err er
 	for {
 		entry, syntax := text.Next()
 		if errors.Is(syntax, io.EOF) {
-			return read, nil, nil
+			return read, errEarlyEOF, nil
 		}
 		if syntax != nil {
 			return read, syntax, nil
