@@ -88,7 +88,14 @@ func otlpMetrics(rnd *rand.Rand, values map[string]float64, at time.Time) pmetri
 		sum.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
 		number(sum.DataPoints().AppendEmpty(), count("requests"))
 
-		changes := add("cart.changes", "1").SetEmptySum()
+		// Prometheus restarts a delta total when any resource attribute changes. A node continues it if the series is the same.
+		stable := md.ResourceMetrics().AppendEmpty()
+		r.Resource().CopyTo(stable.Resource())
+		stable.Resource().Attributes().Remove("service.version")
+		delta := stable.ScopeMetrics().AppendEmpty().Metrics().AppendEmpty()
+		delta.SetName("cart.changes")
+		delta.SetUnit("1")
+		changes := delta.SetEmptySum()
 		changes.SetIsMonotonic(true)
 		changes.SetAggregationTemporality(pmetric.AggregationTemporalityDelta)
 		change := changes.DataPoints().AppendEmpty()

@@ -57,7 +57,7 @@ func TestOneBucket(t *testing.T) {
 		t.Errorf("over another catalog: %v\n%s", err, out)
 	}
 	next := databases.Database()
-	for _, says := range []string{"copy of 20", "nothing was done"} {
+	for _, says := range []string{"snapshot taken at 20", "nothing was done"} {
 		if out, err := rebuild(next); err != nil || !strings.Contains(out, says) {
 			t.Fatalf("%v, want %q in:\n%s", err, says, out)
 		}
