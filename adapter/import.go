@@ -87,7 +87,7 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 		var failed error
 		for _, name := range c.files {
 			written, err := uploadFile(ctx, to, path, query, name)
-			fmt.Fprintf(stdout, "%s: %s written\n", name, human.Count(written, "sample"))
+			fmt.Fprintf(stdout, "%s: %v\n", name, written)
 			if err != nil {
 				fmt.Fprintf(stdout, "%s: %v\n", name, err)
 				failed = errFindings
@@ -97,11 +97,11 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 	}
 }
 
-func uploadFile(ctx context.Context, to *transfer.Node, path string, query url.Values, name string) (written int64, err error) {
+func uploadFile(ctx context.Context, to *transfer.Node, path string, query url.Values, name string) (written transfer.Counts, err error) {
 	f := os.Stdin
 	if name != "-" {
 		if f, err = os.Open(name); err != nil {
-			return 0, err
+			return written, err
 		}
 		defer f.Close() // Only read.
 	}
@@ -165,9 +165,13 @@ func written(w *transfer.Writer, stdout io.Writer, what string) error {
 	for _, text := range w.Refused() {
 		fmt.Fprintf(stdout, "rejected: %s\n", text)
 	}
-	read, written := w.Read.Load(), w.Written.Load()
-	fmt.Fprintf(stdout, "Imported %s into %v: %s read, %d written, %d rejected.\n", what, w.Node, human.Count(read, "sample"), written, read-written)
-	if read != written {
+	read, counts := w.Read.Load(), w.Counts()
+	accepted := fmt.Sprintf("%d written", counts.Written)
+	if counts.Stored() != counts.Written {
+		accepted = counts.String()
+	}
+	fmt.Fprintf(stdout, "Imported %s into %v: %s read, %s, %d rejected.\n", what, w.Node, human.Count(read, "sample"), accepted, read-counts.Written)
+	if read != counts.Written {
 		return errFindings
 	}
 	return nil

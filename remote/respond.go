@@ -50,12 +50,15 @@ func (h *handler) respondTwo(w http.ResponseWriter, r *http.Request, req *reques
 }
 
 // respondWithCounts adds the headers of remote write 2.0. They include what was dropped on purpose or overwritten, because
-// Prometheus reports any shortfall as lost samples.
+// Prometheus reports any shortfall as lost samples. Two more headers report those two parts.
 func (h *handler) respondWithCounts(w http.ResponseWriter, r *http.Request, req *request, err error) int {
 	n, header := req.written.Acknowledged(), w.Header()
 	header.Set("X-Prometheus-Remote-Write-Samples-Written", strconv.Itoa(n.Samples))
 	header.Set("X-Prometheus-Remote-Write-Histograms-Written", strconv.Itoa(n.Histograms))
 	header.Set("X-Prometheus-Remote-Write-Exemplars-Written", strconv.Itoa(n.Exemplars))
+	dropped, overwritten := req.written.Dropped, req.written.Overwritten
+	header.Set("X-Herringbone-Samples-Dropped", strconv.Itoa(dropped.Samples+dropped.Histograms))
+	header.Set("X-Herringbone-Samples-Overwritten", strconv.Itoa(overwritten.Samples+overwritten.Histograms))
 	return h.respondOne(w, r, req, err)
 }
 

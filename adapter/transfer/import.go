@@ -41,8 +41,9 @@ type Import struct {
 
 // notes are what an interrupted import knows of itself.
 type notes struct {
-	Until         map[string]int64 // By block, milliseconds: what is older is there.
-	Read, Written int64
+	Until map[string]int64 // By block, milliseconds: what is older is there.
+	Read  int64
+	Counts
 }
 
 // NotesFile is a file for the notes of an import of a source to a node. for whom tells tenants apart.
@@ -120,15 +121,17 @@ func (i *Import) resume() error {
 	if err != nil {
 		return fmt.Errorf("read the progress of the previous import (remove %s to start from scratch): %w", i.Notes, err)
 	}
-	i.Say("Resuming the previous import (%s already written). Remove %s to start from scratch.", human.Count(i.notes.Written, "sample"), i.Notes)
+	i.Say("Resuming the previous import (%s already written). Remove %s to start from scratch.", human.Count(i.notes.Stored(), "sample"), i.Notes)
 	i.Writer.Read.Store(i.notes.Read)
 	i.Writer.Written.Store(i.notes.Written)
+	i.Writer.dropped.Store(i.notes.Dropped)
+	i.Writer.overwritten.Store(i.notes.Overwritten)
 	return nil
 }
 
 // note remembers that the samples of a block before a time are there.
 func (i *Import) note(b *Block, until int64) error {
-	i.notes.Until[b.Name], i.notes.Read, i.notes.Written = until, i.Writer.Read.Load(), i.Writer.Written.Load()
+	i.notes.Until[b.Name], i.notes.Read, i.notes.Counts = until, i.Writer.Read.Load(), i.Writer.Counts()
 	text, err := json.Marshal(i.notes)
 	if err != nil {
 		return err

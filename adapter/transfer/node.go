@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -133,27 +134,57 @@ func (n *Node) errDeduplicated() error {
 	return fmt.Errorf("%v returned 202 Accepted: its HA tracker dropped the samples instead of storing them; upgrade it, or disable the HA tracker during the import", n)
 }
 
+// Counts says what became of the samples that a node accepted.
+type Counts struct {
+	Written              int64 // Including the other two.
+	Dropped, Overwritten int64 // By relabelling, and by another sample of the same request.
+}
+
+// countsOf reads the headers of a response. Older nodes and other stores only report what was written.
+func countsOf(h http.Header) Counts {
+	number := func(name string) int64 {
+		n, _ := strconv.ParseInt(h.Get(name), 10, 64) // 0 if it is missing.
+		return n
+	}
+	return Counts{
+		Written:     number("X-Prometheus-Remote-Write-Samples-Written") + number("X-Prometheus-Remote-Write-Histograms-Written"),
+		Dropped:     number("X-Herringbone-Samples-Dropped"),
+		Overwritten: number("X-Herringbone-Samples-Overwritten"),
+	}
+}
+
+// Stored is the number of samples that were neither dropped nor overwritten.
+func (c Counts) Stored() int64 { return c.Written - c.Dropped - c.Overwritten }
+
+// String lists dropped and overwritten samples only if there are any.
+func (c Counts) String() string {
+	if c.Stored() == c.Written {
+		return human.Count(c.Written, "sample") + " written"
+	}
+	return fmt.Sprintf("%s stored, %d dropped by relabelling, %d overwritten", human.Count(c.Stored(), "sample"), c.Dropped, c.Overwritten)
+}
+
 // Upload sends a text of any size, which is read once, to one of the node's ways in, and returns how many samples
 // were written. With an error there can be some, too.
-func (n *Node) Upload(ctx context.Context, path string, query url.Values, body io.Reader) (written int64, err error) {
+func (n *Node) Upload(ctx context.Context, path string, query url.Values, body io.Reader) (Counts, error) {
 	address := n.base.JoinPath(path)
 	address.RawQuery = query.Encode()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address.String(), io.NopCloser(body))
 	if err != nil {
-		return 0, err
+		return Counts{}, err
 	}
 	if err := n.authorize(req); err != nil {
-		return 0, err
+		return Counts{}, err
 	}
 	answer, err := n.client.Do(req)
 	if err != nil {
-		return 0, err
+		return Counts{}, err
 	}
 	defer answer.Body.Close() // Only read.
 	if answer.StatusCode == http.StatusAccepted {
-		return 0, n.errDeduplicated()
+		return Counts{}, n.errDeduplicated()
 	}
-	written, _ = strconv.ParseInt(answer.Header.Get("X-Prometheus-Remote-Write-Samples-Written"), 10, 64)
+	written := countsOf(answer.Header)
 	if answer.StatusCode < http.StatusMultipleChoices {
 		return written, nil
 	}

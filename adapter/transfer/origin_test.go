@@ -26,7 +26,7 @@ func TestDeduplicatedImportFails(t *testing.T) {
 	if _, _, err := run.Run(t.Context(), blocks); err == nil || !strings.Contains(err.Error(), "HA tracker") || run.Writer.Written.Load() != 0 {
 		t.Errorf("blocks: %d samples written, %v", run.Writer.Written.Load(), err)
 	}
-	if written, err := n.Upload(t.Context(), "api/v1/import", nil, strings.NewReader("")); err == nil || written != 0 {
-		t.Errorf("file: %d samples written, %v", written, err)
+	if written, err := n.Upload(t.Context(), "api/v1/import", nil, strings.NewReader("")); err == nil || written != (Counts{}) {
+		t.Errorf("file: %v, %v", written, err)
 	}
 }

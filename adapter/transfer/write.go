@@ -27,8 +27,15 @@ type Writer struct {
 	Read    atomic.Int64 // Samples that were read from the source and sent.
 	Written atomic.Int64 // Samples that the node has, or dropped by a rule of its own.
 
+	dropped, overwritten atomic.Int64 // Parts of Written.
+
 	mu      sync.Mutex // Guards refused.
 	refused []string
+}
+
+// Counts returns what became of the samples that the node accepted.
+func (w *Writer) Counts() Counts {
+	return Counts{Written: w.Written.Load(), Dropped: w.dropped.Load(), Overwritten: w.overwritten.Load()}
 }
 
 // Refused are answers to samples that the node does not take, some of each kind.
@@ -158,6 +165,9 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 	if refused != nil {
 		w.note(refused.text)
 	}
+	counts := countsOf(answer.Header)
+	w.dropped.Add(counts.Dropped)
+	w.overwritten.Add(counts.Overwritten)
 	m.reset()
 	return int64(written), nil
 }
