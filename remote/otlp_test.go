@@ -285,8 +285,8 @@ func TestOTLPRejectsSinglePoints(t *testing.T) {
 		add      func(otlpRequest, points)
 	}{
 		"in the future":             {1, func(_ otlpRequest, g points) { addPoint(g, 3*time.Hour, 1) }},
-		"time_unix_nano 0":          {1, func(_ otlpRequest, g points) { g.AppendEmpty() }},
-		"not in nanoseconds":        {1, func(_ otlpRequest, g points) { g.AppendEmpty().SetTimestamp(pcommon.Timestamp(now.UnixMicro())) }},
+		"time_unix_nano 0":          {1, func(_ otlpRequest, g points) { addPoint(g, 0, 1).SetTimestamp(0) }},
+		"not in nanoseconds":        {1, func(_ otlpRequest, g points) { addPoint(g, 0, 1).SetTimestamp(pcommon.Timestamp(now.UnixMicro())) }},
 		"cannot be translated":      {1, func(_ otlpRequest, g points) { addPoint(g, 0, 1).Attributes().PutStr("", "x") }},
 		"empty name":                {2, func(r otlpRequest, _ points) { g := r.gauge(""); addPoint(g, 0, 1); addPoint(g, 1, 1) }},
 		"delta temporality":         {2, func(r otlpRequest, _ points) { g := r.deltas("d"); addPoint(g, 0, 1); addPoint(g, 1, 1) }},
@@ -715,4 +715,36 @@ func TestOTLPDeltaMemoryAmongTenants(t *testing.T) {
 	if held := h.deltas.byTenant; held["a"] != 0 || held["b"] == 0 {
 		t.Errorf("bytes held after deleting tenant a: %v", held)
 	}
+}
+
+func TestOTLPDeltaHistogramSumNotFinite(t *testing.T) {
+	store := &sampleLog{}
+	o := testOptions(store)
+	o.OTLP.ConvertDelta = true
+	r := newOTLPRequest()
+	m := r.metric("e").SetEmptyExponentialHistogram()
+	m.SetAggregationTemporality(pmetric.AggregationTemporalityDelta)
+	for i, sum := range []float64{2, math.NaN(), math.Inf(1), math.Inf(-1), 2} {
+		p := m.DataPoints().AppendEmpty()
+		p.SetTimestamp(fromNow(time.Duration(i) * time.Second))
+		p.SetCount(1)
+		p.SetSum(sum)
+		p.Positive().BucketCounts().FromRaw([]uint64{1})
+	}
+	export(t, testHandler(t, o), r.Metrics, 3, "not a finite number")
+	wantLines(t, store.lines, `{__name__="e"} 0 {count:1, sum:2, (1,2]:1}`, `{__name__="e"} 4000 {count:2, sum:4, (1,2]:2}`)
+}
+
+func TestOTLPPointWithoutValue(t *testing.T) {
+	store, r := &sampleLog{}, newOTLPRequest()
+	sum := r.metric("s").SetEmptySum()
+	sum.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
+	sum.DataPoints().AppendEmpty().SetTimestamp(fromNow(0))
+	r.gauge("g").AppendEmpty().SetTimestamp(fromNow(0))
+	stale := r.gauge("stale").AppendEmpty()
+	stale.SetTimestamp(fromNow(0))
+	stale.SetFlags(pmetric.DefaultDataPointFlags.WithNoRecordedValue(true))
+	addPoint(r.gauge("zero"), 0, 0)
+	export(t, testHandler(t, testOptions(store)), r.Metrics, 2, "has no value")
+	wantLines(t, store.lines, `{__name__="stale"} 0 NaN`, `{__name__="zero"} 0 0`)
 }

@@ -119,10 +119,14 @@ func (s *deltaSums) sweep(now time.Time) {
 
 // sumDelta adds a sample of a data point to the sum of its series, and returns the sum.
 func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otlpValue, fault) {
-	if value.IsStaleNaN(v.float) || v.histogram != nil && value.IsStaleNaN(v.histogram.Sum) {
+	amount := v.float
+	if v.histogram != nil {
+		amount = v.histogram.Sum
+	}
+	if value.IsStaleNaN(amount) {
 		return v, fault{}
 	}
-	if math.IsNaN(v.float) || math.IsInf(v.float, 0) { // The sum would never recover.
+	if math.IsNaN(amount) || math.IsInf(amount, 0) { // The sum would never recover.
 		return v, fault{series.ReasonUntranslated, "the delta is not a finite number"}
 	}
 	sum := deltaSum{time: c.points[point].time, received: c.now.UnixMilli(), start: v.start, float: v.float}

@@ -102,12 +102,12 @@ func (f *metricFilter) filter() {
 	f.checkName()
 	switch m := f.metric; m.Type() {
 	case pmetric.MetricTypeGauge:
-		m.Gauge().DataPoints().RemoveIf(func(p pmetric.NumberDataPoint) bool { return !f.keep(p.Timestamp(), p.Attributes(), 1) })
+		m.Gauge().DataPoints().RemoveIf(func(p pmetric.NumberDataPoint) bool { return !f.keepNumber(p) })
 	case pmetric.MetricTypeSum:
 		f.checkTemporality(m.Sum())
 		m.Sum().DataPoints().RemoveIf(func(p pmetric.NumberDataPoint) bool {
 			f.filterExemplars(p.Exemplars())
-			return !f.keep(p.Timestamp(), p.Attributes(), 1)
+			return !f.keepNumber(p)
 		})
 	case pmetric.MetricTypeHistogram:
 		f.checkTemporality(m.Histogram())
@@ -199,6 +199,15 @@ func (f *metricFilter) filterExemplars(list pmetric.ExemplarSlice) {
 		}
 		return empty
 	})
+}
+
+// keepNumber is keep for a gauge or a sum. The converter would store a missing value as 0.
+func (f *metricFilter) keepNumber(p pmetric.NumberDataPoint) bool {
+	if p.ValueType() == pmetric.NumberDataPointValueTypeEmpty && !p.Flags().NoRecordedValue() {
+		f.reject(series.ReasonUntranslated, func() string { return "a data point has no value" })
+		return false
+	}
+	return f.keep(p.Timestamp(), p.Attributes(), 1)
 }
 
 // keep lists a data point that will become the given number of samples, or rejects it.
