@@ -343,3 +343,57 @@ func TestForwardWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestForwardSplitsUntilSmallEnough(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, request, samples := &fakeReceiver{}, 0, 0
+		to.status = func(line string, _ int64) int {
+			if request != to.requests {
+				request, samples = to.requests, 0
+			}
+			if samples++; samples > 10 || strings.Contains(line, "huge") {
+				return http.StatusRequestEntityTooLarge
+			}
+			return 0
+		}
+		o := forwardTo(t, noAddress, "")
+		o.Receivers[0].QueueConfig.MaxSamplesPerSend = 2000
+		f := startForwarder(t, o, to)
+		f.Forward("a", agedBatch(0, append(metricNames("huge", 100), metricNames("m", 1900)...)...))
+		if got, _ := to.after(3 * time.Second); len(got) != 1900 || testutil.ToFloat64(f.queues[0].rejected) != 100 {
+			t.Errorf("%d of 1900 samples arrived, %v rejected", len(got), testutil.ToFloat64(f.queues[0].rejected))
+		}
+	})
+}
+
+func TestForwardRetriesProxyErrorsAndRedirects(t *testing.T) {
+	for _, status := range []int{300, 304, 305, 307, 308, 407} { // Without a Location header.
+		synctest.Test(t, func(t *testing.T) {
+			to := &fakeReceiver{}
+			to.status = func(string, int64) int {
+				if to.requests < 3 {
+					return status
+				}
+				return 0
+			}
+			startForwarder(t, forwardTo(t, noAddress, ""), to).Forward("a", agedBatch(0, "m"))
+			if got, _ := to.after(3 * time.Second); len(got) != 1 {
+				t.Errorf("status %d: received %v", status, got)
+			}
+		})
+	}
+}
+
+func TestForwardRelabelHugeLabel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{}
+		f := startForwarder(t, forwardTo(t, noAddress, ", write_relabel_configs: "+joinRule), to)
+		b := agedBatch(0, "huge", "ok")
+		b.Entries[0].Key = series.AppendKeyLabel(b.Entries[0].Key, "a", strings.Repeat("x", 1<<20))
+		f.Forward("a", b)
+		got, _ := to.after(3 * time.Second)
+		if wantLines(t, got, "a __name__=ok"); testutil.ToFloat64(f.queues[0].rejected) != 1 {
+			t.Error("the sample was not counted as rejected")
+		}
+	})
+}

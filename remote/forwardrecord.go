@@ -11,7 +11,6 @@ import (
 	"github.com/golang/snappy"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/relabel"
 	"github.com/prometheus/prometheus/prompb"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -76,7 +75,7 @@ func (to *receiver) encode(t series.Tenant, b *series.Batch) [][]byte {
 	e := recordEncoder{receiver: to, tenant: t, minTime: to.oldestAllowed()}
 	rest := *b
 	for _, entry := range b.Entries {
-		if e.setLabels(entry.Key) {
+		if e.setLabels(entry) {
 			e.addSeries(rest.Samples[:entry.Samples], rest.Histograms[:entry.Histograms], rest.Exemplars[:entry.Exemplars])
 		}
 		rest.Samples, rest.Histograms, rest.Exemplars = rest.Samples[entry.Samples:], rest.Histograms[entry.Histograms:], rest.Exemplars[entry.Exemplars:]
@@ -94,17 +93,22 @@ func (to *receiver) encode(t series.Tenant, b *series.Batch) [][]byte {
 
 // setLabels applies write_relabel_configs, sorts the labels as remote write requires, and reports whether the series is
 // to be sent.
-func (e *recordEncoder) setLabels(key []byte) bool {
-	ls, err := series.ParseKey(key, &e.scratch, series.Limits{})
+func (e *recordEncoder) setLabels(entry series.Entry) bool {
+	ls, err := series.ParseKey(entry.Key, &e.scratch, series.Limits{})
 	if err != nil {
 		return false // The store has rejected it too.
 	}
 	if len(e.rules) > 0 {
-		b := labels.NewBuilder(ls)
-		if !relabel.ProcessBuilder(b, e.rules...) {
+		var keep bool
+		if ls, keep, err = applyRules(ls, e.rules); err != nil {
+			e.rejected.Add(float64(entry.Samples + entry.Histograms))
+			if e.rejectionLog.allow() {
+				e.log.Warn("cannot forward a series; check write_relabel_configs", "tenant", e.tenant, "err", err)
+			}
+		}
+		if !keep {
 			return false
 		}
-		ls = b.Labels()
 	}
 	e.key = series.AppendKey(e.key[:0], ls)
 	return !ls.IsEmpty()

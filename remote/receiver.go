@@ -107,6 +107,7 @@ func (to *receiver) oldestAllowed() int64 {
 type exchange struct {
 	tenant     series.Tenant
 	retryAfter time.Duration
+	status     int // Of the last response, after any redirects.
 }
 
 type exchangeKey struct{}
@@ -132,12 +133,12 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	x.retryAfter = parseRetryAfter(res.Header.Get("Retry-After"), time.Now())
+	x.status, x.retryAfter = res.StatusCode, parseRetryAfter(res.Header.Get("Retry-After"), time.Now())
 	switch res.StatusCode {
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther: // The client would follow with a GET, without the samples.
 		_ = res.Body.Close()
 		return nil, fmt.Errorf("the receiver returned %s, a redirect to %.200q; check the URL and the credentials", res.Status, res.Header.Get("Location"))
-	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusRequestTimeout:
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired, http.StatusRequestTimeout:
 		text, _ := io.ReadAll(io.LimitReader(res.Body, maxExample))
 		_ = res.Body.Close()
 		return nil, fmt.Errorf("the receiver returned %s: %s", res.Status, oneLine(string(text)))
@@ -190,8 +191,9 @@ func (s *sender) flush(ctx context.Context, r *forwardRequest) error {
 
 // deliver sends records as one request. Prometheus discards a whole request because of one sample, so a rejected request
 // is sent again in halves until the rejected samples are isolated. depth is how often a single record has been split.
+// Splits after a 413 are not counted or limited, because that status says nothing about the samples.
 func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload, depth int) error {
-	rejection := s.post(ctx, t, records)
+	status, rejection := s.post(ctx, t, records)
 	if rejection == nil || depth == 0 {
 		s.fruitless = 0
 	}
@@ -200,7 +202,8 @@ func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload
 	}
 	if len(records) == 1 {
 		var halves []payload
-		if records[0].samples > 1 && (depth < minSplitDepth || s.fruitless < maxFruitlessSplits) {
+		tooLarge := status == http.StatusRequestEntityTooLarge
+		if tooLarge || records[0].samples > 1 && (depth < minSplitDepth || s.fruitless < maxFruitlessSplits) {
 			halves = records[0].split()
 		}
 		if halves == nil {
@@ -210,8 +213,10 @@ func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload
 			}
 			return nil
 		}
-		records, depth = halves, depth+1
-		s.fruitless++
+		if records = halves; !tooLarge {
+			depth++
+			s.fruitless++
+		}
 	}
 	if err := s.deliver(ctx, t, records[:len(records)/2], depth); err != nil {
 		return err
@@ -220,18 +225,19 @@ func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload
 }
 
 // post retries one request until the receiver accepts it or rejects it permanently, or ctx is done. It removes expired
-// samples from records.
-func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) error {
+// samples from records, and returns the status of the last response.
+func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) (int, error) {
 	for attempt, backoff := 0, s.minBackoff; ; attempt, backoff = attempt+1, min(2*backoff, s.maxBackoff) {
 		select {
 		case <-ctx.Done():
-			return ctx.Err()
+			return 0, ctx.Err()
 		case <-time.After(time.Until(s.notBefore)):
 		}
 		x := &exchange{tenant: t}
 		err := s.attempt(context.WithValue(ctx, exchangeKey{}, x), records, attempt)
-		if ctx.Err() != nil || !errors.As(err, new(promremote.RecoverableError)) {
-			return err
+		redirected := x.status/100 == 3 // The client could not follow.
+		if err == nil || ctx.Err() != nil || !redirected && !errors.As(err, new(promremote.RecoverableError)) {
+			return x.status, err
 		}
 		s.notBefore = time.Now().Add(max(backoff, x.retryAfter))
 		if s.retryLog.allow() {

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"cmp"
+	"fmt"
 	"log/slog"
 	"reflect"
 	"slices"
@@ -80,7 +81,10 @@ func (r *relabeler) apply(w *pendingWrite) error {
 		id, change, cached := l.id, l.edit, l.cached
 		next++
 		if !cached {
-			change = r.evaluate(e.Key, &w.builder)
+			var err error
+			if change, err = r.evaluate(e.Key, &w.builder); err != nil {
+				return w.reject(e, series.ReasonLabels, e.Len(), err.Error)
+			}
 		}
 		if change.rewrite {
 			var key []byte
@@ -101,20 +105,39 @@ func (r *relabeler) apply(w *pendingWrite) error {
 }
 
 // evaluate applies the rules to one series. A key that cannot be parsed is left for the store to reject.
-func (r *relabeler) evaluate(key []byte, scratch *labels.ScratchBuilder) edit {
+func (r *relabeler) evaluate(key []byte, scratch *labels.ScratchBuilder) (edit, error) {
 	before, err := series.ParseKey(key, scratch, series.Limits{Labels: r.maxLabels})
 	if err != nil {
-		return edit{}
+		return edit{}, nil
 	}
-	builder := labels.NewBuilder(before)
-	if !relabel.ProcessBuilder(builder, r.rules...) {
-		return edit{drop: true}
+	after, keep, err := applyRules(before, r.rules)
+	if err != nil || !keep {
+		return edit{drop: true}, err
 	}
-	after := builder.Labels()
 	if labels.Equal(before, after) {
-		return edit{}
+		return edit{}, nil
 	}
-	return difference(key, series.AppendKey(make([]byte, 0, 2*len(key)), after))
+	return difference(key, series.AppendKey(make([]byte, 0, 2*len(key)), after)), nil
+}
+
+// maxRelabelledBytes is the longest name or value that the store accepts under any limits. labels.Labels panics at 16 MiB.
+const maxRelabelledBytes = 8 << 20
+
+// applyRules relabels a series and reports whether it is kept. It fails if the rules produce a label that is too long.
+func applyRules(ls labels.Labels, rules []*relabel.Config) (_ labels.Labels, keep bool, err error) {
+	b := labels.NewBuilder(ls)
+	if !relabel.ProcessBuilder(b, rules...) {
+		return labels.EmptyLabels(), false, nil
+	}
+	b.Range(func(l labels.Label) {
+		if n := max(len(l.Name), len(l.Value)); n > maxRelabelledBytes {
+			err = fmt.Errorf("metric %.100q: after relabelling, label %.60q is %d bytes long, exceeding the limit of %d", ls.Get(metricName), l.Name, n, maxRelabelledBytes)
+		}
+	})
+	if err != nil {
+		return labels.EmptyLabels(), false, err
+	}
+	return b.Labels(), true, nil
 }
 
 // remember caches the new results of a successful write, except those of series that were rejected.

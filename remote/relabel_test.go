@@ -193,3 +193,18 @@ type discard struct{}
 func (discard) Append(context.Context, series.Tenant, *series.Batch) (series.Written, error) {
 	return series.Written{}, nil
 }
+
+// joinRule makes a label that is 17 times as long as the label a.
+var joinRule = "[{source_labels: [a" + strings.Repeat(", a", 16) + "], separator: '', target_label: joined}]"
+
+func TestRelabelHugeLabel(t *testing.T) {
+	var got stored
+	sink := testPipeline(&got)
+	configure(t, sink, PipelineSettings{RelabelRules: rules(t, joinRule), RelabelCacheBytes: 1 << 20})
+	batch := numbered(labels.FromStrings("__name__", "huge", "a", strings.Repeat("x", 1<<20)), labels.FromStrings("__name__", "ok"))
+	w, err := sink.Append(t.Context(), "a", batch)
+	if err != nil || len(w.Rejected) != 1 || !strings.Contains(w.Rejected[0].Example, `label "joined"`) || w.Dropped != (series.Counts{}) {
+		t.Errorf("%+v, %v", w, err)
+	}
+	wantLines(t, got, `{__name__="ok"} 10 exemplar`)
+}
