@@ -77,7 +77,7 @@ FUZZTIME ?= 10000x
 CYCLES   ?= 10
 
 .PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz crash long bench check lint types \
-	browser postgres emulator prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
+	integration-packages postgres emulator prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
 	./bin/herringbone
@@ -180,19 +180,21 @@ test unit: prometheus promtool
 	@echo "Tests that need PostgreSQL, an object store, a browser or root were skipped. Run them with make test-integration."
 
 # Every test, including those that make test skips. Packages without such tests reuse the cached result of make test.
+test-integration: export PATH := $(PATH):/usr/sbin:/sbin
 test-integration: integration-tools
-	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
 	$(call run_tests,$(INTEGRATIONENV))
 	@echo "TestUpgrade and TestArm64 were skipped. Run them with make long."
 
-integration-tools: prometheus promtool versitygw gcs helm azurite postgres browser
-	@.ci/require curl git groff=groff-base haproxy ip=iproute2 mmdebstrap rpm systemd-analyze=systemd
+integration-tools: integration-packages prometheus promtool versitygw gcs helm azurite
 
-browser:
-	@.ci/require node=nodejs npm chromium
+integration-packages:
+	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
+	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 mmdebstrap rpm systemd-analyze=systemd
+
+POSTGRES = 'initdb /usr/lib/postgresql/*/bin/initdb=postgresql'
 
 postgres:
-	@command -v initdb >/dev/null || .ci/require '/usr/lib/postgresql/*/bin/initdb=postgresql'
+	@.ci/require $(POSTGRES)
 
 emulator:
 	@.ci/require qemu-aarch64-static=qemu-user-static
@@ -235,7 +237,7 @@ bench: build prometheus victoriametrics
 
 # Formatting and go.mod. go vet runs as part of make lint.
 check:
-	@out=$$(gofmt -l .) && [ -z "$$out" ] || { echo "not formatted with gofmt:"; echo "$$out"; exit 1; }
+	@out=$$(gofmt -l .) || exit 1; [ -z "$$out" ] || { echo "not formatted with gofmt:"; echo "$$out"; exit 1; }
 	$(GO) mod tidy -diff
 	$(GO) -C deploy/packages mod tidy -diff
 
