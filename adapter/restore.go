@@ -99,12 +99,16 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 			"To query that data, restore the whole backup into a separate directory (herringbone restore --at=%s --to=DIR) and start a node on it.",
 			human.Count(n, "day"), downsampled[0].Format(time.DateOnly), downsampled[n-1].Format(time.DateOnly), at))
 	}
-	read, stored := w.Read.Load(), w.Written.Load()
+	counts := w.Counts()
+	read, stored := w.Read.Load(), w.Written.Load()-counts.Dropped
 	if read+w.Exemplars == 0 && len(findings) == 0 {
 		return fmt.Errorf("nothing was restored: restore point %s has no matching samples for tenant %q. Check --tenant, --match, --start, --end and --at", at, tenant)
 	}
 	fmt.Fprintf(stdout, "Restored %d of %s and %d of %s from restore point %s to %v.\n",
 		stored, human.Count(read, "sample"), w.ExemplarsWritten, human.Count(w.Exemplars, "exemplar"), at, w.Node)
+	if counts.Dropped > 0 {
+		findings = append(findings, "Not restored: the node's relabelling rules dropped "+human.Count(counts.Dropped, "sample")+".")
+	}
 	for _, text := range w.Refused() {
 		findings = append(findings, "rejected: "+text)
 	}
