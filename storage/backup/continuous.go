@@ -21,6 +21,9 @@ import (
 	"herringbone/storage/work"
 )
 
+// processStart precedes every write that this process has accepted.
+var processStart = time.Now()
+
 // Options configure the continuous backup of one node.
 type Options struct {
 	Catalog *catalog.Catalog
@@ -67,7 +70,7 @@ func (c *Continuous) Run(ctx context.Context) {
 			}
 		}
 	}()
-	c.o.Metrics.through.Store(c.o.Metrics.started.UnixMilli())
+	c.o.Metrics.through.Store(processStart.UnixMilli())
 	retry := work.Retry{What: "backup", First: min(c.o.Every, 10*time.Second), Most: max(c.o.Every, time.Minute), Log: c.o.Log}
 	for expired := (time.Time{}); ; {
 		began := time.Now()
@@ -188,8 +191,8 @@ func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
 		}
 		through = ulid.Time(id.Time())
 	}
-	if !included && c.o.Metrics.started.Before(through) { // Nothing that the node has accepted is backed up yet.
-		through = c.o.Metrics.started
+	if !included && processStart.Before(through) { // Nothing that the node has accepted is backed up yet.
+		through = processStart
 	}
 	c.lagKnown = true
 	c.o.Metrics.through.Store(through.UnixMilli())
@@ -199,7 +202,6 @@ func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
 // Metrics are the metrics of continuous backup.
 type Metrics struct {
 	through         atomic.Int64 // Unix milliseconds; 0 if backup is disabled.
-	started         time.Time    // Before the node accepted its first write.
 	last, left      prometheus.Gauge
 	failures, bytes prometheus.Counter
 }
@@ -208,7 +210,6 @@ type Metrics struct {
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_backup_")
 	m := &Metrics{
-		started:  time.Now(),
 		last:     f.Gauge("last_point_timestamp_seconds", "Time of the last restore point that this node created, or 0 if it has created none."),
 		left:     f.Gauge("files_left_out", "Number of files and WAL ranges omitted from the last restore point because they are missing or corrupt at the source."),
 		failures: f.Counter("failures_total", "Total number of backup attempts that failed or produced an incomplete restore point."),
