@@ -202,7 +202,9 @@ func randomSample(rng *rand.Rand, t int64) series.Sample {
 	case 2:
 		s.V = math.Inf(1)
 	case 3:
-		s.Start = t - 1000
+		// Rewriting a value with an earlier or no start timestamp is not an overwrite, and the model
+		// does not track that. So only samples with a start timestamp get these values.
+		s.Start, s.V = t-1000, s.V+1.0/16
 	}
 	return s
 }
