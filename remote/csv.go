@@ -22,17 +22,18 @@ import (
 // it; without it a line that has a column for the time says so. Lines above the first one with a time or a number
 // are titles.
 type csvLines struct {
-	more     extraLabels
-	metric   string // The parameter metric: of values that have no other name.
-	now      int64  // Of lines without a time.
-	comma    byte   // 0 until it is known.
-	columns  []csvColumn
-	special  []int // The time and name columns, which a short row lacks.
-	begun    bool  // A data row was seen.
-	header   int   // The line that names the columns; 0 if the format parameter does.
-	title    error // What was wrong with the first line until then, and its number.
-	titleRow int
-	titles   int
+	more      extraLabels
+	metric    string // The parameter metric: of values that have no other name.
+	now       int64  // Of lines without a time.
+	comma     byte   // 0 until it is known.
+	columns   []csvColumn
+	special   []int // The time and name columns, which a short row lacks.
+	minFields int   // A row needs this many fields to reach its first value.
+	begun     bool  // A data row was seen.
+	header    int   // The line that names the columns; 0 if the format parameter does.
+	title     error // What was wrong with the first line until then, and its number.
+	titleRow  int
+	titles    int
 
 	keys  map[string]int // Of the piece's series, in samples.
 	order []string
@@ -264,6 +265,7 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error 
 	}
 	if c.special == nil {
 		c.special = []int{}
+		c.minFields = 1 + slices.IndexFunc(c.columns, func(column csvColumn) bool { return column.kind == csvMetric || column.kind == csvValue })
 		for i, column := range c.columns {
 			if column.kind == csvTime || column.kind == csvName {
 				c.special = append(c.special, i)
@@ -314,7 +316,7 @@ func (c *csvLines) isData(fields []string) (data bool) {
 				return false
 			}
 			_, err := column.time(fields[i])
-			data = data || err == nil
+			data = data || err == nil || strings.IndexAny(fields[i], "0123456789") == 0 // A time in the wrong format.
 		case csvMetric, csvValue:
 			_, err := c.number(fields[i])
 			data = data || err == nil
@@ -468,6 +470,12 @@ func (c *csvLines) parseRow(fields []string) error {
 	}
 	if empty {
 		return nil
+	}
+	if len(fields) < c.minFields {
+		return fmt.Errorf("the row ends before column %d, which has the first value", c.minFields)
+	}
+	if n := len(c.columns); c.header > 0 && len(fields) > n && slices.ContainsFunc(fields[n:], func(f string) bool { return f != "" }) {
+		return fmt.Errorf("the row has %d columns, but the header has %d", len(fields), n)
 	}
 	at, name := c.now, c.metric
 	for _, i := range c.special {
