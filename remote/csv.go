@@ -219,6 +219,7 @@ func (c *csvLines) scan(piece []byte, unclosed func(from, to int)) (end, maxFiel
 
 // closingQuote returns the offset of the quote that ends a field, or of the byte that shows there is none. As in csv.Reader
 // with LazyQuotes, a field may contain bare quotes, but not if it spans lines: it would swallow the rows in between.
+// For the same reason, a field that spans lines is unclosed once it is longer than pieceBytes.
 func (c *csvLines) closingQuote(text []byte) (n int, closed bool) {
 	var bareQuote, newline bool
 	for ; n < len(text); n++ {
@@ -232,7 +233,7 @@ func (c *csvLines) closingQuote(text []byte) (n int, closed bool) {
 		default:
 			bareQuote = true
 		}
-		if bareQuote && newline {
+		if newline && (bareQuote || n >= pieceBytes) {
 			break
 		}
 	}
@@ -250,7 +251,7 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error 
 		d.setAside.Reject(series.ReasonUntranslated, 1, func() string {
 			return fmt.Sprintf("line %d: a quote is not closed", first+bytes.Count(piece[:from], []byte("\n")))
 		})
-		blankOut(piece[from:to])
+		blankOut(piece[from:to], c.blank())
 	})
 	if fields > maxCSVFields {
 		return refuse(http.StatusRequestEntityTooLarge, "a row at or after line %d has %d columns, the limit is %d", first, fields, maxCSVFields)
@@ -299,6 +300,14 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error 
 		d.setAside.Reject(series.ReasonUntranslated, c.titles, func() string { return fmt.Sprintf("line %d: %v", c.titleRow, c.title) })
 	}
 	return c.flush(d)
+}
+
+// blank returns a whitespace byte other than the delimiter, so that a row filled with it is one empty field.
+func (c *csvLines) blank() byte {
+	if c.comma == ' ' {
+		return '\t'
+	}
+	return ' '
 }
 
 func (c *csvLines) reader(piece []byte) *csv.Reader {

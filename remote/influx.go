@@ -179,7 +179,7 @@ func (d *influxDecoder) rejectOpenQuotes(ctx context.Context, body []byte) error
 			d.setAside.Reject(series.ReasonUntranslated, 1, func() string {
 				return fmt.Sprintf("at line %d: a string field has no closing quote, or spans lines in an invalid record", 1+bytes.Count(body[:from], []byte("\n")))
 			})
-			blankOut(firstLine)
+			blankOut(firstLine, ' ')
 		}
 		from += n + 1
 	}

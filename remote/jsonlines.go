@@ -65,6 +65,7 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 	d.scratch, j.values, j.times = d.scratch[:0], j.values[:0], j.times[:0]
 	it := j.text.ResetBytes(line)
 	it.Error = nil
+	var hasValues, hasTimes bool
 	it.ReadObjectCB(func(it *jsoniter.Iterator, field string) bool {
 		switch field {
 		case "metric":
@@ -75,11 +76,13 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 				return true
 			})
 		case "values":
+			hasValues = true
 			it.ReadArrayCB(func(it *jsoniter.Iterator) bool {
 				j.values = append(j.values, readNumber(it))
 				return it.Error == nil
 			})
 		case "timestamps":
+			hasTimes = true
 			it.ReadArrayCB(func(it *jsoniter.Iterator) bool {
 				j.times = append(j.times, it.ReadInt64())
 				return it.Error == nil
@@ -100,6 +103,9 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 	}
 	if len(j.values) != len(j.times) {
 		return fmt.Errorf("%d values but %d timestamps", len(j.values), len(j.times))
+	}
+	if !hasValues || !hasTimes {
+		return errors.New(`the object must have the arrays "values" and "timestamps"`)
 	}
 	d.scratch = j.more.appendTo(d.scratch)
 	return nil

@@ -292,11 +292,11 @@ func (e extraLabels) appendTo(key []byte) []byte {
 // afterLastLine is how much of a piece is whole lines.
 func afterLastLine(piece []byte) int { return bytes.LastIndexByte(piece, '\n') + 1 }
 
-// blankOut overwrites rejected lines with spaces, so that a parser skips them and later lines keep their numbers.
-func blankOut(lines []byte) {
+// blankOut overwrites rejected lines with a whitespace byte, so that a parser skips them and later lines keep their numbers.
+func blankOut(lines []byte, blank byte) {
 	for i, b := range lines {
 		if b != '\n' {
-			lines[i] = ' '
+			lines[i] = blank
 		}
 	}
 }

@@ -128,7 +128,7 @@ func TestCSVScan(t *testing.T) {
 	for range 5000 {
 		text := []byte(repeatLines(rng.IntN(20), func(int) string { return []string{"a", ",", `"`, "\n", "\r\n"}[rng.IntN(5)] }))
 		c := &csvLines{comma: ','}
-		c.scan(text, func(from, to int) { blankOut(text[from:to]) })
+		c.scan(text, func(from, to int) { blankOut(text[from:to], c.blank()) })
 		end, fields := c.scan(text, nil)
 		read := func(b []byte) [][]string {
 			r := c.reader(b)
@@ -241,6 +241,7 @@ func TestImportsScaleLinearly(t *testing.T) {
 		"counters without _created": {"/prometheus", 100, func(n int) string {
 			return "# TYPE c counter\n" + repeatLines(n, func(i int) string { return fmt.Sprintf("c_total{i=\"%d\"} 1\n", i) }) + "# EOF\n"
 		}},
+		"trailing spaces": {"/prometheus", 400, func(n int) string { return strings.Repeat("a 1 \n", n) + "# EOF\n" }},
 		"invalid lines":   {"/prometheus", 1000, func(n int) string { return strings.Repeat("2026-01-31T12:00:00Z,host,20.5,some more text\n", n) }},
 		"blank lines":     {"/prometheus", 400, func(n int) string { return strings.Repeat("\n", n) + "!\n" }},
 		"open CSV quotes": {"/csv?format=1:metric:m", 400, func(n int) string { return strings.Repeat("\"1\n\"\"1\n", n) }},
@@ -307,6 +308,12 @@ func TestInvalidLinesCostOnlyThemselves(t *testing.T) {
 		"sample after # EOF":  {text, "a 1\n# EOFb 1\nc 1\n# EOF\n", 2, 1, "line 2:"},
 		"# EOF in a label":    {text, "a{l=\"# EOF\"} 1\n# EOF\n\nb 1\n# EOF", 2, 0, ""},
 		"blank lines":         {text, "\n\n\n!\na 1\n", 1, 1, "line 4:"},
+		"trailing space":      {text, "a 1 \nb 1\nc 1  \nd 1 \n# EOF\n", 4, 0, ""},
+		"NUL after a value":   {text, "a 1\x00\nb 1\n# EOF\n", 2, 0, ""},
+		"space, invalid line": {text, "a 1 \nb 1\n!\nc 1 \n\n!\nd 1\n# EOF\n", 4, 2, "line 3:"},
+		"text after a value":  {text, "a 1\nb 1  100\nc 1 # {id=\"x\"} 1\nd 1\x002\ne 1\n# EOF\n", 3, 2, "line 2: unexpected text"},
+		"JSON without arrays": {jsonPath, `{"metric":{"__name__":"m"},"value":[1,"1"]}` + "\nnull\n" + `{"values":[]}` + "\n" + object, 1, 3, "line 1: the object must have"},
+		"JSON empty arrays":   {jsonPath, `{"metric":{"__name__":"m"},"values":[],"timestamps":[]}` + "\n" + object, 1, 0, ""},
 		"CSV open quote":      {table, "1,1,x\n2,1,\"y\n3,1,x\n4,1,x\n", 3, 1, "line 2: a quote"},
 		"CSV later quotes":    {table, "1,1,x\n2,1,\"y\n3,1,x\n4,1,\"a,b\"\n", 3, 1, "line 2: a quote"},
 		"CSV valid quotes":    {table, "1,1,\"a\n\"\"b\"\"\"\r\n2,1,\"a\"b\"", 2, 0, ""},
@@ -330,6 +337,44 @@ func TestInvalidLinesCostOnlyThemselves(t *testing.T) {
 		}
 		if got := w.Body.String(); w.Code != status || store.samples != tt.samples || !strings.Contains(got, count) || !strings.Contains(got, tt.example) {
 			t.Errorf("%s: status %d, %d samples: %s", name, w.Code, store.samples, got)
+		}
+	}
+}
+
+// A rejected row takes the same memory with any delimiter.
+func TestCSVRejectedRowHasNoFields(t *testing.T) {
+	for _, delimiter := range []string{",", " ", "\t"} {
+		store := &tally{}
+		h := testHandler(t, testOptions(store))
+		target := fmt.Sprintf("/api/v1/import/csv?format=1:time:unix_s,2:metric:m&delimiter=%%%02X", delimiter)
+		body := []byte(strings.ReplaceAll("1,1,\""+strings.Repeat("x", 3<<20)+"\n2,1\n", ",", delimiter))
+		var w *httptest.ResponseRecorder
+		n := allocated(func() { w = sendTo(h, target, "", "", body) })
+		if n > 20*uint64(len(body)) || store.samples != 1 || !strings.Contains(w.Body.String(), "1 untranslated (for example line 1: a quote") {
+			t.Errorf("%q: %d bytes allocate %d; %d samples: %s", delimiter, len(body), n, store.samples, w.Body)
+		}
+	}
+}
+
+// A stray quote costs one row, even if more than the line limit follows it. Long fields that are closed stay valid.
+func TestCSVQuotesInLargeImports(t *testing.T) {
+	row := "1,1," + strings.Repeat("x", 1020) + "\n"
+	const rows = 3 * pieceBytes / 1024
+	for name, tt := range map[string]struct {
+		body    string
+		samples int
+		message string
+	}{
+		"stray quote":         {"1,1\n1,1,\"oops\n" + strings.Repeat(row, rows), 1 + rows, "1 untranslated (for example line 2: a quote"},
+		"long field":          {"1,1,\"" + strings.Repeat("x", pieceBytes+1000) + "\"\n2,1\n", 2, ""},
+		"field across pieces": {strings.Repeat(row, 3000) + "1,1,\"" + strings.Repeat(row, 3000) + "\"\n2,1\n", 3002, ""},
+	} {
+		store := &tally{}
+		o := testOptions(store)
+		o.MaxDecodedBytes = 2 * pieceBytes
+		w := sendTo(testHandler(t, o), "/api/v1/import/csv?format=1:time:unix_s,2:metric:m", "", "", []byte(tt.body))
+		if (w.Code == 204) != (tt.message == "") || store.samples != tt.samples || !strings.Contains(w.Body.String(), tt.message) {
+			t.Errorf("%s: status %d, %d of %d samples: %s", name, w.Code, store.samples, tt.samples, w.Body)
 		}
 	}
 }

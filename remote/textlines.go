@@ -150,15 +150,15 @@ func (t *textLines) parse(d *decoder, piece []byte, first int) error {
 		if err != nil {
 			return err
 		}
-		if read > 0 { // Skip the rest of the last valid line.
-			read += bytes.IndexByte(body[from+read:], '\n') + 1
+		if read > 0 { // The error may be in the rest of the last valid line, so the next line gets its own attempt.
+			next := lineEnd(body, from+read) + 1
+			from, first = next, first+bytes.Count(body[from:next], []byte("\n"))
+			continue
 		}
-		first += bytes.Count(body[from:from+read], []byte("\n"))
-		from += read
 		// The parser may have stopped at one of these lines or after them, so it is restarted to find out.
-		if n, lines := ignoredLines(body[from:max(from, end)]); n > 0 {
+		if n, lines := ignoredLines(body[from:end]); n > 0 {
 			from, first = from+n, first+lines
-		} else if from < end {
+		} else {
 			d.aside(first, syntax)
 			from, first = lineEnd(body, from)+1, first+1
 		}
@@ -181,8 +181,19 @@ func ignoredLines(text []byte) (size, lines int) {
 // errEarlyEOF describes a line at which the parser reported the end of its input.
 var errEarlyEOF = errors.New("unexpected NUL byte or end of input")
 
+var errTextAfterValue = errors.New("unexpected text after the value; a timestamp must follow exactly one space")
+
+// hasTextAfterValue reports whether anything but padding or an exemplar follows the value of an OpenMetrics sample
+// without a timestamp. The parser returns such a sample as valid, although the text may be its timestamp.
+// rest starts with the space before the value.
+func hasTextAfterValue(rest []byte) bool {
+	value := rest[1:lineEnd(rest, 1)]
+	n := bytes.IndexAny(value, " \x00")
+	return n >= 0 && !bytes.HasPrefix(value[n:], []byte(" # {")) && len(bytes.Trim(value[n:], " \t\x00")) > 0
+}
+
 // parseSome reads lines up to the first syntax error. read is the offset in body at which the last valid token ends.
-// syntax applies to the next line, if there is one. err fails the whole request.
+// If read is 0, syntax applies to the first line. err fails the whole request.
 func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err error) {
 	text, err := textparse.New(body, t.media, labels.NewSymbolTable(), textparse.ParserOptions{})
 	if text == nil {
@@ -220,6 +231,9 @@ func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err er
 			seen(text.Comment())
 		case textparse.EntrySeries:
 			part, at, v := text.Series()
+			if at == nil && t.media == openMetrics && hasTextAfterValue(body[cap(body)-cap(part)+len(part):]) {
+				return read, errTextAfterValue, nil
+			}
 			err = t.sample(d, text, seen(part), at, v)
 		}
 		if err != nil {
