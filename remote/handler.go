@@ -41,7 +41,7 @@ type request struct {
 	// A protocol's decode function may set these.
 	allOrNothing bool                            // See Write.AllOrNothing.
 	onReject     func(histogram bool, index int) // See Write.OnReject.
-	onDone       func(series.Written, error)     // Called with the outcome, even if decoding fails.
+	onDone       func(series.Written, error)     // Called with the outcome, even after a decoding error or a panic.
 
 	rejectedPoints int // Set by OTLP's onDone.
 }
@@ -119,6 +119,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.metrics.observe(p.name, status, time.Since(began))
 }
 
+// errPanicked is the outcome of a write that did not return.
+var errPanicked = errors.New("the write panicked")
+
 // write takes one request from its body to the pipeline, and leaves the result in req.written.
 func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req *request) error {
 	tenant, err := h.tenant(r)
@@ -133,6 +136,12 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 	}
 	l := &lease{gate: h.gate, tenant: tenant}
 	defer l.release()
+	outcome := errPanicked
+	defer func() {
+		if req.onDone != nil {
+			req.onDone(req.written, outcome)
+		}
+	}()
 	if !p.streamed {
 		err = h.receive(w, r, req, l)
 	}
@@ -145,9 +154,7 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 	case err == nil && !p.streamed:
 		err = h.submit(r.Context(), req, l)
 	}
-	if req.onDone != nil {
-		req.onDone(req.written, err)
-	}
+	outcome = err
 	return err
 }
 

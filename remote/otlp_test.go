@@ -748,3 +748,64 @@ func TestOTLPPointWithoutValue(t *testing.T) {
 	export(t, testHandler(t, testOptions(store)), r.Metrics, 2, "has no value")
 	wantLines(t, store.lines, `{__name__="stale"} 0 NaN`, `{__name__="zero"} 0 0`)
 }
+
+func TestOTLPBucketIndexRange(t *testing.T) {
+	for _, c := range []struct {
+		scale, offset int32
+		valid         bool
+	}{
+		{0, math.MaxInt32, false}, {0, math.MaxInt32 - 2, false}, {0, math.MinInt32, false},
+		{0, -1076, false}, {0, -1075, true}, {0, 1023, true}, {0, 1024, false},
+		{-4, -68, true}, {-4, 63, true}, {-4, 64, false},
+		{20, 1<<30 - 1, true}, {20, 1 << 30, false}, {30, math.MaxInt32, false}, {30, math.MinInt32, true},
+	} {
+		for _, negative := range []bool{false, true} {
+			t.Run(fmt.Sprint(c, negative), func(t *testing.T) {
+				o := testOptions(&sampleLog{})
+				o.OTLP.ConvertDelta = true
+				r := newOTLPRequest()
+				m := r.metric("e").SetEmptyExponentialHistogram()
+				m.SetAggregationTemporality(pmetric.AggregationTemporalityDelta)
+				if c.valid && c.offset < 0 { // FloatHistogram.Add omits buckets below the zero threshold.
+					m.SetAggregationTemporality(pmetric.AggregationTemporalityCumulative)
+				}
+				for i, offset := range []int32{-5, c.offset, 0} {
+					p := m.DataPoints().AppendEmpty()
+					p.SetTimestamp(fromNow(time.Duration(i) * time.Second))
+					p.SetScale(c.scale)
+					p.SetCount(2)
+					p.SetSum(1)
+					buckets := p.Positive()
+					if negative {
+						buckets = p.Negative()
+					}
+					buckets.SetOffset(offset)
+					buckets.BucketCounts().FromRaw([]uint64{1, 1})
+				}
+				if c.valid {
+					export(t, testHandler(t, o), r.Metrics, 0, "")
+				} else {
+					export(t, testHandler(t, o), r.Metrics, 1, "outside the float64 range")
+				}
+			})
+		}
+	}
+}
+
+func TestOTLPDeltasAreUndoneAfterPanic(t *testing.T) {
+	store := &recorder{before: func(*series.Batch) (*series.Written, error) { panic("broken store") }}
+	o := testOptions(store)
+	o.OTLP.ConvertDelta = true
+	h, r := testHandler(t, o), newOTLPRequest()
+	addPoint(r.deltas("a"), 0, 5)
+	func() {
+		defer func() {
+			if recover() == nil {
+				t.Error("the write did not panic")
+			}
+		}()
+		sendTo(h, otlpPath, mediaType, "", marshalOTLP(t, r.Metrics, mediaType))
+	}()
+	store.before = nil
+	export(t, h, r.Metrics, 0, "") // The retry is not a duplicate.
+}

@@ -118,10 +118,8 @@ func (f *metricFilter) filter() {
 	case pmetric.MetricTypeExponentialHistogram:
 		f.checkTemporality(m.ExponentialHistogram())
 		m.ExponentialHistogram().DataPoints().RemoveIf(func(p pmetric.ExponentialHistogramDataPoint) bool {
-			if p.Scale() < histogram.ExponentialSchemaMin {
-				f.reject(series.ReasonHistogram, func() string {
-					return fmt.Sprintf("scale %d is below the minimum of %d", p.Scale(), histogram.ExponentialSchemaMin)
-				})
+			if err := checkExponential(p); err != nil {
+				f.reject(series.ReasonHistogram, err.Error)
 				return true
 			}
 			f.filterExemplars(p.Exemplars())
@@ -132,6 +130,23 @@ func (f *metricFilter) filter() {
 			return !f.keep(p.Timestamp(), p.Attributes(), 2+p.QuantileValues().Len()) // With _sum and _count.
 		})
 	}
+}
+
+// checkExponential checks the scale and the bucket indexes of p. Extreme indexes overflow in Prometheus' histogram arithmetic.
+func checkExponential(p pmetric.ExponentialHistogramDataPoint) error {
+	if p.Scale() < histogram.ExponentialSchemaMin {
+		return fmt.Errorf("scale %d is below the minimum of %d", p.Scale(), histogram.ExponentialSchemaMin)
+	}
+	// The buckets from the smallest float64, 2^-1074, to the one for infinity, above 2^1024.
+	lowest := math.Floor(math.Ldexp(-1074, int(p.Scale()))) - 1
+	highest := min(math.Ldexp(1024, int(p.Scale())), math.MaxInt32)
+	for _, b := range [...]pmetric.ExponentialHistogramDataPointBuckets{p.Positive(), p.Negative()} {
+		first, n := int64(b.Offset()), int64(b.BucketCounts().Len())
+		if last := first + n - 1; n > 0 && (float64(first) < lowest || float64(last) > highest) {
+			return fmt.Errorf("bucket indexes %d to %d are outside the float64 range at scale %d", first, last, p.Scale())
+		}
+	}
+	return nil
 }
 
 // histogramSamples is the number of samples that the converter makes of p.
