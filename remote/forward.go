@@ -108,8 +108,9 @@ func warnOfSettings(r *promconfig.RemoteWriteConfig, o ForwardOptions) {
 		o.Logger.Warn("these forwarding settings have no effect", "receiver", nameOf(r), "settings", strings.Join(ignored, ", "))
 	}
 	if _, tenant := splitTenantHeader(r.Headers, o.TenantHeader); tenant != "" {
-		o.Logger.Warn("the configured tenant header applies only to the default tenant; other tenants are forwarded under their own names",
-			"receiver", nameOf(r), "header", o.TenantHeader)
+		o.Logger.Warn("the configured tenant header applies only to the default tenant; other tenants are forwarded under their own names, "+
+			"so a tenant whose name equals the header's value is merged with the default tenant at the receiver",
+			"receiver", nameOf(r), "header", o.TenantHeader, "value", tenant)
 	}
 }
 

@@ -397,3 +397,40 @@ func TestForwardRelabelHugeLabel(t *testing.T) {
 		}
 	})
 }
+
+func TestSplitMetadataAndExemplars(t *testing.T) {
+	var metadata, manySeries prompb.WriteRequest
+	one := prompb.TimeSeries{Labels: []prompb.Label{{Name: "__name__", Value: "m"}}}
+	for i := range 7 {
+		name, x := fmt.Sprint("m", i), prompb.Exemplar{Value: 1, Timestamp: int64(i)}
+		metadata.Metadata = append(metadata.Metadata, prompb.MetricMetadata{MetricFamilyName: name})
+		manySeries.Timeseries = append(manySeries.Timeseries, prompb.TimeSeries{
+			Labels: []prompb.Label{{Name: "__name__", Value: name}}, Exemplars: []prompb.Exemplar{x},
+		})
+		one.Exemplars = append(one.Exemplars, x)
+	}
+	withSample := one
+	withSample.Samples, withSample.Exemplars = []prompb.Sample{{Value: 1}}, one.Exemplars[1:]
+	for name, r := range map[string]prompb.WriteRequest{
+		"metadata":                 metadata,
+		"exemplars of many series": manySeries,
+		"exemplars of one series":  {Timeseries: []prompb.TimeSeries{one}},
+		"exemplars and a sample":   {Timeseries: []prompb.TimeSeries{withSample}},
+	} {
+		body, err := r.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		parts := map[string]int{}
+		for queue := []payload{{body: body}}; len(queue) > 0; queue = queue[1:] {
+			if halves := queue[0].split(); halves != nil {
+				queue = append(queue, halves...)
+			} else {
+				parts[string(queue[0].body)]++
+			}
+		}
+		if len(parts) != 7 || parts[""] > 0 {
+			t.Errorf("%s: split into %d distinct parts (%d empty), want 7", name, len(parts), parts[""])
+		}
+	}
+}

@@ -228,23 +228,45 @@ func (p payload) since(minTime int64) payload {
 }
 
 // split cuts p in two, or returns nil if it cannot be cut. Receivers mostly reject samples for their age, so it cuts by
-// time if the samples form an older and a newer group, and otherwise by series.
+// time if the samples form an older and a newer group, and otherwise by series. Exemplars of one series are cut last.
 func (p payload) split() []payload {
 	list, times := p.decode()
-	if len(times) == 0 {
-		return nil
+	if len(list) == 0 {
+		return p.splitMetadata()
 	}
-	first, span := times[0], times[len(times)-1]-times[0]
+	var first, span int64
+	if len(times) > 0 {
+		first, span = times[0], times[len(times)-1]-times[0]
+	}
+	all := func(int64) bool { return true }
 	grouped := span > time.Minute.Milliseconds() && !slices.ContainsFunc(times, func(t int64) bool { return t > first+span/4 && t < first+span/4*3 })
 	switch {
 	case len(list) > 1 && !grouped:
-		all := func(int64) bool { return true }
 		return []payload{payloadOf(list[:len(list)/2], all), payloadOf(list[len(list)/2:], all)}
 	case span > 0:
 		middle := first + span/2
 		return []payload{payloadOf(list, func(t int64) bool { return t <= middle }), payloadOf(list, func(t int64) bool { return t > middle })}
+	case len(list[0].Exemplars) > 1 || len(list[0].Exemplars) == 1 && len(times) > 0:
+		exemplars := list[0].Exemplars
+		rest := []prompb.TimeSeries{{Labels: list[0].Labels, Exemplars: exemplars[len(exemplars)/2:]}}
+		list[0].Exemplars = exemplars[:len(exemplars)/2]
+		return []payload{payloadOf(list, all), payloadOf(rest, all)}
 	}
 	return nil
+}
+
+// splitMetadata is split for a metadata record.
+func (p payload) splitMetadata() []payload {
+	var r prompb.WriteRequest
+	if r.Unmarshal(p.body) != nil || len(r.Metadata) < 2 {
+		return nil
+	}
+	halves := make([]payload, 2)
+	for i := range r.Metadata {
+		half := &halves[2*i/len(r.Metadata)]
+		half.body = appendMessage(half.body, requestMetadata, &r.Metadata[i])
+	}
+	return halves
 }
 
 // sentMetadata remembers which metadata a receiver has, because clients repeat it in every request.
