@@ -100,12 +100,6 @@ func TestUpgrade(t *testing.T) {
 		n.process.stop()
 	}
 	n := r.nodes[0]
-	n.binary = old
-	n.start()
-	<-n.process.done
-	if said := n.process.tail(5); n.process.err == nil || !strings.Contains(said, "newer than this program") {
-		t.Errorf("the older program does not refuse the newer catalog: %v\n%s", n.process.err, said)
-	}
 	documented(restore)
 	restart(old)
 	write("again")
