@@ -173,6 +173,13 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 			return
 		}
 		h.runShell(t, b)
+		if strings.Contains(b.text, "clean_tombstones") {
+			// This removes the downsampled files that a delete touches. Later blocks query them, so
+			// recompute them now: the node's own compaction interval is a day.
+			if _, err := h.do(http.MethodPost, "/-/compact", "", nil); err != nil {
+				t.Errorf("%v: %v", b, err)
+			}
+		}
 	case "sql":
 		h.runSQL(t, b)
 	case "promql":
@@ -304,7 +311,9 @@ func (h *handbook) runShell(t *testing.T, b codeBlock) {
 	if err != nil {
 		t.Errorf("%v: %v\n%s\n%s", b, err, text, out)
 	}
-	t.Logf("%v: %.300s", b, out)
+	if testing.Verbose() { // Otherwise the output of all blocks would bury the one that failed.
+		t.Logf("%v: %.300s", b, out)
+	}
 }
 
 // command runs a program in the handbook's directory, with an empty input that is
