@@ -391,3 +391,16 @@ func TestTextImportStopsBetweenInvalidLines(t *testing.T) {
 		t.Errorf("error %v after %d checks", err, checks)
 	}
 }
+
+// A bucket stays one series, whether or not the parser is restarted after the TYPE line.
+func TestImportNormalizesBoundsAfterAnInvalidLine(t *testing.T) {
+	for kind, metric := range map[string]string{"histogram": `m_bucket{le="1"}`, "summary": `m{quantile="1"}`} {
+		body := fmt.Sprintf("# TYPE m %s\n%s 1 100\n!\n%[2]s 2 200\n", kind, metric)
+		sink := &recorder{}
+		sendTo(testHandler(t, testOptions(sink)), "/api/v1/import/prometheus", "", "", []byte(body))
+		got := strings.Join(storedSeries(sink), "\n")
+		if strings.Contains(got, `="1"`) || !strings.Contains(got, `="1.0"`) || !strings.Contains(got, sampleText(series.Sample{T: 200_000, V: 2})) {
+			t.Errorf("%s: stored %s", kind, got)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/prometheus/common/model"
@@ -25,6 +26,7 @@ type textLines struct {
 	at    int64
 	media string // "" until it is known.
 	told  series.Metadata
+	kind  model.MetricType // From the last TYPE line. A restarted parser has forgotten it.
 
 	part []byte // The open series as the text has it: in exports one has many lines.
 	key  []byte // The same as a key; nil: none is open.
@@ -222,7 +224,7 @@ func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err er
 		case textparse.EntryType:
 			name, kind := text.Type()
 			err = t.beginFamily(d, seen(name))
-			t.told.Type = string(kind)
+			t.told.Type, t.kind = string(kind), kind
 		case textparse.EntryUnit:
 			name, unit := text.Unit()
 			err = t.beginFamily(d, seen(name))
@@ -247,6 +249,7 @@ func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told 
 	if t.key == nil || !bytes.Equal(part, t.part) {
 		var ls labels.Labels
 		text.Labels(&ls)
+		ls = normalizeBound(ls, t.kind)
 		if t.trackPoint(d, ls, v) {
 			return nil
 		}
@@ -274,6 +277,24 @@ func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told 
 		d.exemplar(series.Exemplar{T: x.Ts, V: x.Value}, own)
 	}
 	return nil
+}
+
+// normalizeBound formats the le label of a histogram or the quantile label of a summary as Prometheus does ("1" becomes
+// "1.0"). The parser does so only if it has read the TYPE line itself, which would split one series into two.
+func normalizeBound(ls labels.Labels, kind model.MetricType) labels.Labels {
+	name := model.BucketLabel
+	if kind == model.MetricTypeSummary {
+		name = model.QuantileLabel
+	} else if kind != model.MetricTypeHistogram {
+		return ls
+	}
+	value := ls.Get(name)
+	if bound, err := strconv.ParseFloat(value, 64); err == nil {
+		if normal := labels.FormatOpenMetricsFloat(bound); normal != value {
+			return labels.NewBuilder(ls).Set(name, normal).Labels()
+		}
+	}
+	return ls
 }
 
 // familySuffixes follow the name of a counter, histogram or summary in the names of its series.
