@@ -380,7 +380,7 @@ func instant(a arrow.Array, row int) (int64, error) {
 			return a.Value(row).ToTime().UnixMilli(), nil
 		}
 	default:
-		if n, there, err := number(a, row); err == nil && there {
+		if n, there, err := number(a, row); err == nil && there && math.Abs(n) < 1e19 { // Not NaN, infinite or beyond nanoseconds.
 			for n *= 1000; math.Abs(n) >= 1e14; {
 				n /= 1000
 			}
