@@ -121,6 +121,9 @@ func (q *query) deleteMatchers(table plan.Table) ([]*labels.Matcher, error) {
 		case column.Kind != plan.Label:
 			return nil, syntax.ErrorAt(c.Position, "DELETE supports only conditions on labels and time; %s is not a label", c.Column)
 		}
+		if candidates := table.Candidates(c.Column); len(candidates) > 1 {
+			return nil, syntax.ErrorAt(c.Position, "column %s is ambiguous, because it could refer to any of the labels %q: use the exact spelling of the label, or the column name that DESCRIBE shows", c.Column, candidates)
+		}
 		m, err := labels.NewMatcher(c.Type, name, c.Value)
 		if err != nil {
 			return nil, syntax.ErrorAt(c.Position, "unsupported condition on %s: %v", c.Column, err)
@@ -171,7 +174,8 @@ func (q *query) describeTable(ref syntax.Table) (plan.Table, error) {
 }
 
 // written are the names of columns in the statement that may be of ref, as they are
-// written. A name that the statement itself gives to something is none.
+// written. A name that the statement also defines as an alias counts only if the statement does not
+// write it in another case too.
 func (q *query) written(ref syntax.Table) []string {
 	var root any
 	if err := json.Unmarshal(q.tree, &root); err != nil {
@@ -188,12 +192,15 @@ func (q *query) written(ref syntax.Table) []string {
 				continue
 			}
 		}
-		if !w.made[name] {
-			own = append(own, name)
-		}
+		own = append(own, name)
 	}
 	slices.Sort(own)
-	return slices.Compact(own)
+	own = slices.Compact(own)
+	spellings := map[string]int{}
+	for _, name := range own {
+		spellings[syntax.Fold(name)]++
+	}
+	return slices.DeleteFunc(own, func(name string) bool { return w.made[name] && spellings[syntax.Fold(name)] > 1 })
 }
 
 // writtenNames are those in a parse tree.

@@ -12,7 +12,8 @@
 // Every metric is a table of its name: time, value, one column a label (NULL where
 // a series has no such label), and, where the metric has them, count and sum of
 // native histograms and start_time. A label named like one of these, or like
-// another label but for letter case, is the column label_<name>. samples holds all
+// another label but for letter case, is the column label_<name>, unless a label
+// has exactly that name, in which case the prefix is repeated. samples holds all
 // metrics with __name__; exemplars the exemplars. The schema metric holds every
 // metric's table again, for metrics that are called samples or exemplars. The
 // schema system describes the store: metrics, labels, files, partitions, queries.

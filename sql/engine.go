@@ -55,7 +55,7 @@ func NewEngine(o EngineOptions) (*Engine, error) {
 	}
 	e := &Engine{
 		opts: o, verified: newCheckedFiles(o.Path, o.Drop), overlaps: plan.NewOverlaps(), trees: newTrees(),
-		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed"), o.Memory),
+		unflushed: newUnflushedFiles(o.Store, filepath.Join(o.Pool.Dir(), "unflushed")),
 		metrics:   newMetrics(o.Registerer),
 	}
 	e.limits.Store(&o.Limits)

@@ -124,6 +124,7 @@ func (q *query) findUnflushed(r *relation) (err error) {
 	key := unflushedKey{q.tenant, r.metric()}
 	others := q.engine.opts.Store.AsksOthers()
 	if others || !q.engine.unflushed.Known(key) {
+		held := q.memory.Held()
 		r.set, err = q.engine.opts.Store.Unflushed(q.ctx, q.tenant, series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()})
 		if err != nil {
 			return err
@@ -140,7 +141,13 @@ func (q *query) findUnflushed(r *relation) (err error) {
 			r.list = nil
 			return err
 		}
-		r.list = nil
+		// Link selects the series again, so release this selection and its memory first.
+		err = r.set.Close()
+		r.set, r.list = nil, nil
+		q.memory.Settle(held)
+		if err != nil {
+			return err
+		}
 	}
 	r.unflushed, err = q.engine.unflushed.Link(q.ctx, key, q.links.Add)
 	return err

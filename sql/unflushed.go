@@ -19,7 +19,6 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // This file gives what is only in memory to children: as Parquet files, which DuckDB reads as it reads
@@ -47,11 +46,10 @@ const (
 
 // unflushedFiles has the files of all metrics. Its methods may be called from any goroutine.
 type unflushedFiles struct {
-	store  Files
-	dir    string // On the file system of the children's.
-	budget *queries.Budget
+	store Files
+	dir   string // On the file system of the children's.
 
-	mu     sync.Mutex // Guards what follows, and in what it points to what is not refresh's own.
+	mu     sync.Mutex // Guards tables and the fields of each table.
 	tables map[unflushedKey]*unflushedTable
 }
 
@@ -62,9 +60,10 @@ type unflushedKey struct {
 }
 
 type unflushedTable struct {
-	call  work.SharedCall // Of refresh.
+	turn  chan struct{} // Held by the statement that refreshes and links the files.
+	users int           // Statements that hold turn or wait for it.
 	parts []*unflushedPart
-	timer *time.Timer // Removes the files when nobody asks for them.
+	timer *time.Timer // Removes the files after they have been unused for unflushedUnused.
 }
 
 // unflushedPart is one file. It does not change.
@@ -76,8 +75,8 @@ type unflushedPart struct {
 	times   []series.TimeRange // Of which it has everything that was in memory.
 }
 
-func newUnflushedFiles(store Files, dir string, budget *queries.Budget) *unflushedFiles {
-	return &unflushedFiles{store: store, dir: dir, budget: budget, tables: map[unflushedKey]*unflushedTable{}}
+func newUnflushedFiles(store Files, dir string) *unflushedFiles {
+	return &unflushedFiles{store: store, dir: dir, tables: map[unflushedKey]*unflushedTable{}}
 }
 
 // Known reports whether there are files of a metric.
@@ -89,15 +88,19 @@ func (u *unflushedFiles) Known(key unflushedKey) bool {
 }
 
 // Link gives the files of a metric names with add. They have what was only in memory when it was called,
-// and perhaps what came later.
+// and perhaps what came later. The memory for writing them is reserved from the reservation in ctx.
 func (u *unflushedFiles) Link(ctx context.Context, key unflushedKey, add func(f *catalog.File, path string) (string, error)) ([]*linkedPart, error) {
-	t := u.table(key)
-	if err := t.call.Ask(ctx, func() error { return u.refresh(key, t) }); err != nil {
+	t := u.acquire(key)
+	defer u.release(t)
+	select {
+	case t.turn <- struct{}{}:
+		defer func() { <-t.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if err := u.refresh(ctx, key, t); err != nil {
 		return nil, fmt.Errorf("write unflushed rows for SQL: %w", err)
 	}
-	u.mu.Lock() // So that no file is removed before it is linked.
-	defer u.mu.Unlock()
-	t.timer.Reset(unflushedUnused)
 	linked := make([]*linkedPart, len(t.parts))
 	var later []series.TimeRange
 	for i, p := range slices.Backward(t.parts) {
@@ -135,26 +138,36 @@ type linkedPart struct {
 	except []series.TimeRange // Other files have these times.
 }
 
-func (u *unflushedFiles) table(key unflushedKey) *unflushedTable {
+// acquire returns the table for key. Its files do not expire until release is called.
+func (u *unflushedFiles) acquire(key unflushedKey) *unflushedTable {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	t := u.tables[key]
 	if t == nil {
-		t = &unflushedTable{}
-		t.timer = time.AfterFunc(unflushedUnused, func() { u.forget(key, t) })
+		t = &unflushedTable{turn: make(chan struct{}, 1)}
+		t.timer = time.AfterFunc(unflushedUnused, func() { u.expire(key, t) })
 		u.tables[key] = t
 	}
+	t.users++
 	return t
 }
 
-func (u *unflushedFiles) forget(key unflushedKey, t *unflushedTable) {
+func (u *unflushedFiles) release(t *unflushedTable) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.tables[key] == t {
-		delete(u.tables, key)
+	t.users--
+	t.timer.Reset(unflushedUnused)
+}
+
+// expire removes a table and its files, unless a statement is using them.
+func (u *unflushedFiles) expire(key unflushedKey, t *unflushedTable) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if t.users > 0 || u.tables[key] != t {
+		return
 	}
+	delete(u.tables, key)
 	remove(t.parts)
-	t.parts = nil
 }
 
 // remove removes files. One that cannot be removed goes when the node starts again.
@@ -164,19 +177,18 @@ func remove(parts []*unflushedPart) {
 	}
 }
 
-// refresh brings the files of a table up to date. It is called by one goroutine at a time.
-func (u *unflushedFiles) refresh(key unflushedKey, t *unflushedTable) error {
-	reservation := u.budget.Open()
-	defer reservation.Close()
-	ctx := queries.WithReservation(context.Background(), reservation) // No statement's: others wait as well.
+// refresh brings the files of a table up to date. The caller holds t.turn.
+func (u *unflushedFiles) refresh(ctx context.Context, key unflushedKey, t *unflushedTable) error {
+	reservation := queries.ReservationOf(ctx)
+	held := reservation.Held()
+	defer reservation.Settle(held)
 	var matchers []*labels.Matcher
 	if key.metric != "" {
 		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, key.metric))
 	}
-	u.mu.Lock()
 	parts := t.parts
-	u.mu.Unlock()
 	for {
+		reservation.Settle(held) // The selection of the previous iteration is no longer needed.
 		var since storage.MemoryVersion
 		if len(parts) > 0 {
 			since = parts[len(parts)-1].version

@@ -91,8 +91,9 @@ func (n *names) column(metric, label string) string {
 	}
 	name := strings.ReplaceAll(label, "\x00", "␀")
 	switch {
-	case slices.Contains([]string{"time", "value", "count", "sum", "start_time"}, syntax.Fold(label)),
-		label == "label_value" && has("value"), label != name && has(name):
+	case syntax.Fold(label) == "value" && has("label_value"):
+		return "label_label_" + name
+	case slices.Contains([]string{"time", "value", "count", "sum", "start_time"}, syntax.Fold(label)), label != name && has(name):
 		return "label_" + name
 	}
 	return name

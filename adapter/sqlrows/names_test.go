@@ -44,7 +44,8 @@ func TestSQLOfOthersLabels(t *testing.T) {
 		"a name by WITH":                  {[]string{"pod", "a"}, []string{"Pod", "b"}, "WITH x(Pod) AS (SELECT pod FROM m_) SELECT count(Pod) FROM x"},
 		"of two tables": {[]string{"Pod", "a"}, []string{"pod", "b"},
 			"SELECT count(*) FROM m_ a JOIN m_xxxxxxxxx b ON a.Pod = b.pod"},
-		"a label called like a column":      {[]string{"value", "a"}, []string{"label_value", "b"}, "SELECT count(*) FROM m_ WHERE label_value = 'a'"},
+		"a label called like a column":      {[]string{"label_value", "a"}, []string{"value", "b"}, "SELECT count(*) FROM m_ WHERE label_value = 'a'"},
+		"an alias with the same name":       {[]string{"Pod", "a"}, []string{"pod", "b"}, "SELECT count(*) FROM (SELECT Pod AS Pod FROM m_) WHERE Pod = 'a'"},
 		"DuckDB's number of the file":       {[]string{"job", "a"}, []string{"file_index", "7"}, "SELECT count(*) FROM m_ WHERE job = 'a'"},
 		"a number that is none":             {[]string{"job", "a"}, []string{"File_Index", "x"}, "SELECT count(*) FROM samples WHERE job = 'a'"},
 		"a zero byte":                       {[]string{"job", "a"}, []string{"a\x00b", "x"}, "SELECT count(*) FROM samples WHERE job = 'a'"},
@@ -78,6 +79,18 @@ func TestSQLNamesLabelsAlike(t *testing.T) {
 	if _, err := r.ask(sql.Request{SQL: "SELECT pod, Pod FROM m_"}); err == nil || !strings.Contains(err.Error(), `the second as "label_pod"`) {
 		t.Errorf("two labels by one name: %v", err)
 	}
+}
+
+// DELETE uses the label that a name spells exactly, and does not guess between two labels.
+func TestSQLDeleteByAmbiguousName(t *testing.T) {
+	r := newRig(t, func(r *rig, o *sql.EngineOptions) { o.Delete = r.store.Delete })
+	r.write(point{series1("label_value", "a"), start, 1}, point{series1("value", "a"), start, 2})
+	_, err := r.ask(sql.Request{SQL: "DELETE FROM samples WHERE LABEL_VALUE = 'a'", Writes: true})
+	if err == nil || !strings.Contains(err.Error(), "ambiguous") {
+		t.Errorf("DELETE with an ambiguous name: %v", err)
+	}
+	r.mustAsk(sql.Request{SQL: "DELETE FROM samples WHERE label_value = 'a'", Writes: true})
+	r.counts("after DELETE", map[string]string{"SELECT value, label_label_value FROM m_": "2|a"})
 }
 
 // Metrics with a zero byte in their name are listed, and can be read.

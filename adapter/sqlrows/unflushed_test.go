@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/sql"
+	"herringbone/storage/queries"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
@@ -220,4 +221,22 @@ func TestUnflushedRowsOfOthers(t *testing.T) {
 	m.check("the first scrapes")
 	m.scrape(1)
 	m.check("another scrape")
+}
+
+// The budget has room to select the series once and write them to a file, but not to select them twice.
+func TestUnflushedSeriesAreReservedOnce(t *testing.T) {
+	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 40_000_000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = budget })
+	points := make([]point, 25_000)
+	for i := range points {
+		points[i] = point{labels.FromStrings("__name__", "m", "host", strconv.Itoa(i)), start, 1}
+	}
+	r.write(points...)
+	r.counts("unflushed", map[string]string{"SELECT count(*) FROM samples": "25000"})
+	if n := budget.Reserved(); n != 0 {
+		t.Errorf("%d bytes are still reserved", n)
+	}
 }

@@ -84,20 +84,22 @@ func fixed(interval string) string {
 }
 
 func timeBucket() []overload {
+	// The width has no declared type, so that it can be a string, as in the built-in function.
+	const w = "w::INTERVAL"
 	// The built-in function refuses what is not above 0, and days with a time.
-	width := fmt.Sprintf(`CASE WHEN %s AND epoch_us(w) BETWEEN 1 AND %d
-		AND (date_part('day', w) = 0 OR (date_part('hour', w) = 0 AND date_part('minute', w) = 0 AND date_part('microsecond', w) = 0))
-		THEN epoch_us(w) END`, fixed("w"), widest)
+	width := fmt.Sprintf(`CASE WHEN %[1]s AND epoch_us(%[3]s) BETWEEN 1 AND %[2]d
+		AND (date_part('day', %[3]s) = 0 OR (date_part('hour', %[3]s) = 0 AND date_part('minute', %[3]s) = 0 AND date_part('microsecond', %[3]s) = 0))
+		THEN epoch_us(%[3]s) END`, fixed(w), widest, w)
 	shifted := fmt.Sprintf("CASE WHEN %s AND epoch_us(o) BETWEEN -%d AND %[2]d THEN %d + epoch_us(o) END", fixed("o"), widest, monday2000)
 	return append(handedOn("time_bucket",
-		"w INTERVAL, t DATE", "w INTERVAL, t DATE, o DATE", "w INTERVAL, t DATE, o INTERVAL",
-		"w INTERVAL, t TIMESTAMP", "w INTERVAL, t TIMESTAMP, o TIMESTAMP", "w INTERVAL, t TIMESTAMP, o INTERVAL",
-		"w INTERVAL, t TIMESTAMPTZ, o VARCHAR"),
-		overload{"w INTERVAL, t TIMESTAMPTZ", fmt.Sprintf("coalesce(%s, system.main.time_bucket(w, t))",
+		"w, t DATE", "w, t DATE, o DATE", "w, t DATE, o INTERVAL",
+		"w, t TIMESTAMP", "w, t TIMESTAMP, o TIMESTAMP", "w, t TIMESTAMP, o INTERVAL",
+		"w, t TIMESTAMPTZ, o VARCHAR"),
+		overload{"w, t TIMESTAMPTZ", fmt.Sprintf("coalesce(%s, system.main.time_bucket(w, t))",
 			floor("t", width, fmt.Sprint(monday2000)))},
-		overload{"w INTERVAL, t TIMESTAMPTZ, o TIMESTAMPTZ", fmt.Sprintf("coalesce(%s, system.main.time_bucket(w, t, o))",
+		overload{"w, t TIMESTAMPTZ, o TIMESTAMPTZ", fmt.Sprintf("coalesce(%s, system.main.time_bucket(w, t, o))",
 			floor("t", width, "epoch_us(o)"))},
-		overload{"w INTERVAL, t TIMESTAMPTZ, o INTERVAL", fmt.Sprintf("coalesce(%s, system.main.time_bucket(w, t, o))",
+		overload{"w, t TIMESTAMPTZ, o INTERVAL", fmt.Sprintf("coalesce(%s, system.main.time_bucket(w, t, o))",
 			floor("t", width, shifted))},
 	)
 }

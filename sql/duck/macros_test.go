@@ -42,6 +42,12 @@ func TestMacrosEqualTheBuiltIn(t *testing.T) {
 		same(t, i, "time_bucket", w, casts[2])
 		same(t, i, "time_bucket", w, casts[2], "DATE '2001-01-01'")
 	}
+	for _, w := range []string{"'1 minute'", "'300s'", "'1 month'", "'nonsense'", "NULL", "60"} {
+		same(t, i, "time_bucket", w, "t")
+		same(t, i, "time_bucket", w, "t::TIMESTAMP")
+		same(t, i, "time_bucket", w, "t", "INTERVAL '7 seconds'")
+		same(t, i, "time_bucket", w, "t", "'Europe/Berlin'")
+	}
 	same(t, i, "time_bucket", "INTERVAL '1 hour'", "t", "INTERVAL '1 month 3 days'")
 	same(t, i, "time_bucket", "INTERVAL '1 hour'", "t", "'infinity'::TIMESTAMPTZ")
 }

@@ -22,7 +22,7 @@ func TestNamesOfLabels(t *testing.T) {
 		"in another letter case":                {"Value", "", "label_Value=Value"},
 		"the name of a column not in use":       {"start_time", "", "label_start_time=start_time"},
 		"what a reserved name is written as":    {"label_time", "", "label_time"},
-		"the same beside that name":             {"label_time time", "label_time", "label_label_time=label_time label_time=time"},
+		"the same beside that name":             {"label_time time", "label_time", "label_label_time=time label_time"},
 		"both cases of a reserved name":         {"Value value", "", "label_label_Value=Value label_value=value"},
 		"alone, in whatever case it is written": {"podName", "PODNAME", "podName"},
 		"small letters beside capitals":         {"Host host", "", "host label_Host=Host"},
@@ -36,7 +36,8 @@ func TestNamesOfLabels(t *testing.T) {
 		"the long name is a label":              {"Host host label_host", "label_host", "host label_host label_label_Host=Host"},
 		"two in one statement":                  {"Host host", "host Host", `columns "Host" and "host" are different labels`},
 		"other scripts have no letter case":     {"GRÖSSE grÖsse grösse", "", "grÖsse grösse label_GRÖSSE=GRÖSSE"},
-		"the other after that name":             {"label_time time", "label_label_time", "label_label_time=label_time label_time=time"},
+		"the other after that name":             {"label_time time", "label_label_time", "label_label_time=time label_time"},
+		"an exact name is never taken":          {"Pod label_Pod pod", "", "label_Pod label_label_Pod=Pod pod"},
 		"a zero byte":                           {"a\x00b", "", "a␀b=a\x00b"},
 		"a zero byte beside its picture":        {"a\x00b a␀b", "", "a␀b label_a␀b=a\x00b"},
 	}
@@ -58,6 +59,31 @@ func TestNamesOfLabels(t *testing.T) {
 				t.Errorf("columns are %q, want %q", s, tt.want)
 			}
 		})
+	}
+}
+
+func TestCandidates(t *testing.T) {
+	for _, tt := range []struct{ labels, name, want string }{
+		{"pod", "POD", "pod"},
+		{"Pod pod", "Pod", "Pod"},
+		{"Pod pod", "label_Pod", "Pod"},
+		{"Pod pod", "POD", "Pod pod"},
+		{"Pod pod", "LABEL_POD", "Pod pod"},
+		{"value", "label_value", "value"},
+		{"value", "value", ""},
+		{"label_value value", "label_value", "label_value"},
+		{"label_value value", "label_label_value", "value"},
+		{"label_value value", "LABEL_VALUE", "label_value value"},
+		{"Value label_value", "label_Value", "Value label_value"},
+		{"Value label_value", "label_label_Value", "Value"},
+	} {
+		table := MetricTable(catalog.Table{Labels: strings.Fields(tt.labels)})
+		if err := table.Spell([]string{tt.name}); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(table.Candidates(tt.name), " "); got != tt.want {
+			t.Errorf("%s with the labels %s: got %q, want %q", tt.name, tt.labels, got, tt.want)
+		}
 	}
 }
 

@@ -423,10 +423,8 @@ func wishes(labels, reserved []string) []wish {
 		folded := syntax.Fold(l)
 		switch {
 		case slices.Contains(reserved, folded):
-			w.name = labelPrefix + l
-		case w.name == l:
-			w.order = 2
-		default:
+			w.name, w.order = labelPrefix+l, 2 // A label that really has this name takes precedence.
+		case w.name != l:
 			w.order = 4
 		}
 		if folded != l {
@@ -446,25 +444,23 @@ func wishes(labels, reserved []string) []wish {
 //
 // The error wraps series.ErrInvalid: the statement writes two such names.
 func (t *Table) Spell(written []string) error {
-	columns := t.labels()
-	labels := make([]string, len(columns))
-	for i, c := range columns {
-		labels[i] = c.Label
-	}
-	reserved := reserved
-	if t.Resolution > 0 {
-		reserved = reservedInAggregates
-	}
+	names := t.wishes()
 	taken := map[string]string{} // By folded name.
-	for _, r := range reserved {
+	for _, r := range t.reserved() {
 		taken[r] = r
 	}
-	names := wishes(labels, reserved)
 	chosen, err := choose(names, written, taken)
 	if err != nil {
 		return err
 	}
+	// Assign the preferred names first, so that no renamed label takes the name of another label.
+	for _, w := range names {
+		if chosen[w.label] == "" && taken[syntax.Fold(w.name)] == "" {
+			taken[syntax.Fold(w.name)], chosen[w.label] = w.name, w.name
+		}
+	}
 	t.Alike = false
+	columns := t.labels()
 	for i, w := range names {
 		name := chosen[w.label]
 		if name == "" {
@@ -477,6 +473,55 @@ func (t *Table) Spell(written []string) error {
 	}
 	slices.SortFunc(columns, func(a, b Column) int { return cmp.Compare(a.Name, b.Name) })
 	return nil
+}
+
+// Candidates returns the labels that a column name could refer to, sorted. A name that spells a
+// label exactly refers only to that label.
+func (t *Table) Candidates(name string) []string {
+	column, ok := t.Find(name)
+	if !ok || column.Kind != Label {
+		return nil
+	}
+	out := []string{column.Label}
+	if Visible(column.Label) == name {
+		return out
+	}
+	names := t.wishes()
+	preferred := names[slices.IndexFunc(names, func(w wish) bool { return w.label == column.Label })].name
+	exactCase := spelled(names, countFolded(names), name) == column.Label
+	for _, w := range names {
+		if syntax.Fold(Visible(w.label)) == syntax.Fold(name) || !exactCase && syntax.Fold(w.name) == syntax.Fold(preferred) {
+			out = append(out, w.label)
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out)
+}
+
+// reserved returns the column names that no label can have in this table.
+func (t *Table) reserved() []string {
+	if t.Resolution > 0 {
+		return reservedInAggregates
+	}
+	return reserved
+}
+
+// wishes returns the preferred column name of each label, in order of precedence.
+func (t *Table) wishes() []wish {
+	var labels []string
+	for _, c := range t.labels() {
+		labels = append(labels, c.Label)
+	}
+	return wishes(labels, t.reserved())
+}
+
+// countFolded counts the labels that prefer each column name, ignoring case.
+func countFolded(names []wish) map[string]int {
+	counts := map[string]int{}
+	for _, w := range names {
+		counts[syntax.Fold(w.name)]++
+	}
+	return counts
 }
 
 // labels are the columns of labels, which stand together.
@@ -495,13 +540,7 @@ func (t *Table) labels() []Column {
 // choose gives the labels that a statement writes the names by which it does, and
 // notes them in taken.
 func choose(names []wish, written []string, taken map[string]string) (chosen map[string]string, err error) {
-	if len(written) == 0 {
-		return nil, nil
-	}
-	alike := map[string]int{}
-	for _, w := range names {
-		alike[syntax.Fold(w.name)]++
-	}
+	alike := countFolded(names)
 	// The shortest first: a label's own name comes before the one with labelPrefix.
 	written = slices.SortedFunc(slices.Values(written), func(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) })
 	chosen = map[string]string{}

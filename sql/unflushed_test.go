@@ -1,0 +1,50 @@
+package sql
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// unchangedStore reports that nothing was written, and calls during while it does so.
+type unchangedStore struct {
+	Files
+	during func()
+}
+
+func (s *unchangedStore) UnflushedSince(context.Context, series.Tenant, storage.MemoryVersion, []*labels.Matcher) (storage.UnflushedChange, error) {
+	s.during()
+	return storage.UnflushedChange{}, nil
+}
+
+func TestUnflushedFilesDoNotExpireWhileInUse(t *testing.T) {
+	store, key, path := &unchangedStore{}, unflushedKey{metric: "m"}, filepath.Join(t.TempDir(), "part")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	u := newUnflushedFiles(store, t.TempDir())
+	table := u.acquire(key)
+	u.replace(table, []*unflushedPart{{path: path}})
+	u.release(table)
+
+	store.during = func() { u.expire(key, table) }
+	linked, err := u.Link(t.Context(), key, func(_ *catalog.File, path string) (string, error) {
+		_, err := os.Stat(path)
+		return path, err
+	})
+	if err != nil || len(linked) != 1 {
+		t.Fatalf("linked %d files, want 1: %v", len(linked), err)
+	}
+
+	u.expire(key, table)
+	if _, err := os.Stat(path); !os.IsNotExist(err) || u.Known(key) {
+		t.Errorf("the unused file did not expire: %v", err)
+	}
+}
