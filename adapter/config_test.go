@@ -82,27 +82,38 @@ func TestCheckConfigCommand(t *testing.T) {
 	writeFile(t, exposed, fmt.Sprintf(database, good, "192.0.2.1:1"))
 	certificate, noTLS, noAccount := filepath.Join(dir, "certificate.yml"), filepath.Join(dir, "tls.yml"), filepath.Join(dir, "azure.yml")
 	writeFile(t, certificate, fmt.Sprintf(database, good, "192.0.2.1:1', cert_file: '"+good+"', key_file: '"+good+"', ca_file: '"+good))
-	writeFile(t, noTLS, "catalog: {url: 'postgres://a@localhost/x?sslmode=never'}\nbucket: {url: 's3://a'}\n")
+	writeFile(t, noTLS, "catalog: {url: 'postgres://a@localhost/x?sslmode=never', password_file: /nonexistent}\nbucket: {url: 's3://a'}\n")
 	writeFile(t, noAccount, "bucket: {url: 'azure://a'}\n")
+	noSecretKey, noCertificates, noBackup := filepath.Join(dir, "s3.yml"), filepath.Join(dir, "cluster.yml"), filepath.Join(dir, "backup.yml")
+	absent := filepath.Join(dir, "absent")
+	writeFile(t, noSecretKey, "bucket: {url: 's3://a', access_key: a, secret_key_file: "+absent+"}\n")
+	writeFile(t, noCertificates, fmt.Sprintf(database, good, "192.0.2.1:1', cert_file: '"+absent+"', key_file: '"+absent+"', ca_file: '"+absent))
+	writeFile(t, noBackup, "backup: {every: 5m}\n")
 	testCommand(t, "check-config", map[string]commandTest{
-		"Prometheus' data": {[]string{"--data.dir=" + prometheus}, 1, "data directory of a Prometheus"},
-		"no password":      {[]string{"--config.file=" + shared}, 1, "catalog.password_file"},
-		"exposed to nodes": {[]string{"--config.file=" + exposed}, 1, "cluster.listen"},
-		"no certificate":   {[]string{"--config.file=" + certificate}, 1, "cluster.cert_file"},
-		"unknown sslmode":  {[]string{"--config.file=" + noTLS}, 1, "catalog.url"},
-		"no Azure account": {[]string{"--config.file=" + noAccount}, 1, "storage account"},
-		"data in a file":   {[]string{"--data.dir=" + good}, 1, "--data.dir"},
-		"defaults":         {nil, 0, "SUCCESS: the built-in defaults are valid, but no file was checked"},
-		"good file":        {[]string{"--config.file=" + good}, 0, good},
-		"unknown key":      {[]string{"--config.file=" + bad}, 1, `bad.yml: line 2: unknown key "timeoutt"`},
-		"no such file":     {[]string{"--config.file=" + good + "x"}, 1, "good.ymlx"},
-		"web file absent":  {[]string{"--web.config.file=" + good + "x"}, 1, "good.ymlx"},
-		"bad web file":     {[]string{"--web.config.file=" + bad}, 1, `bad.yml: line 1: unknown key "query"`},
-		"exposed":          {[]string{"--web.listen-address=:9201"}, 1, "web.insecure-allow-unauthenticated"},
-		"no address":       {[]string{"--web.listen-address=9201"}, 1, "web.listen-address"},
-		"no port for OTLP": {[]string{"--web.grpc-listen-address=4317"}, 1, "web.grpc-listen-address"},
-		"bad CORS origin":  {[]string{"--web.cors.origin=("}, 1, "web.cors.origin"},
-		"no time to stop":  {[]string{"--shutdown.timeout=0s"}, 1, "shutdown.timeout"},
-		"unknown flag":     {[]string{"--no-such-flag"}, 1, "no-such-flag"},
+		"file as argument":      {[]string{bad}, 1, `bad.yml: line 2: unknown key "timeoutt"`},
+		"two files":             {[]string{good, "--config.file=" + bad}, 1, "not both"},
+		"no secret key":         {[]string{noSecretKey}, 0, "WARNING: open bucket: read bucket.secret_key_file"},
+		"no cluster files":      {[]string{noCertificates}, 0, "WARNING: configuration key cluster.cert_file"},
+		"connect needs secrets": {[]string{shared, "--connect"}, 1, "catalog.password_file"},
+		"backup without to":     {[]string{noBackup}, 0, "continuous backup is disabled: set backup.to"},
+		"Prometheus' data":      {[]string{"--data.dir=" + prometheus}, 1, "data directory of a Prometheus"},
+		"no password":           {[]string{"--config.file=" + shared}, 0, "WARNING: read catalog.password_file"},
+		"exposed to nodes":      {[]string{"--config.file=" + exposed}, 1, "cluster.listen"},
+		"no certificate":        {[]string{"--config.file=" + certificate}, 1, "cluster.cert_file"},
+		"unknown sslmode":       {[]string{"--config.file=" + noTLS}, 1, "catalog.url"},
+		"no Azure account":      {[]string{"--config.file=" + noAccount}, 1, "storage account"},
+		"data in a file":        {[]string{"--data.dir=" + good}, 1, "--data.dir"},
+		"defaults":              {nil, 0, "SUCCESS: the built-in defaults are valid, but no file was checked"},
+		"good file":             {[]string{"--config.file=" + good}, 0, good},
+		"unknown key":           {[]string{"--config.file=" + bad}, 1, `bad.yml: line 2: unknown key "timeoutt"`},
+		"no such file":          {[]string{"--config.file=" + good + "x"}, 1, "good.ymlx"},
+		"web file absent":       {[]string{"--web.config.file=" + good + "x"}, 1, "good.ymlx"},
+		"bad web file":          {[]string{"--web.config.file=" + bad}, 1, `bad.yml: line 1: unknown key "query"`},
+		"exposed":               {[]string{"--web.listen-address=:9201"}, 1, "web.insecure-allow-unauthenticated"},
+		"no address":            {[]string{"--web.listen-address=9201"}, 1, "web.listen-address"},
+		"no port for OTLP":      {[]string{"--web.grpc-listen-address=4317"}, 1, "web.grpc-listen-address"},
+		"bad CORS origin":       {[]string{"--web.cors.origin=("}, 1, "web.cors.origin"},
+		"no time to stop":       {[]string{"--shutdown.timeout=0s"}, 1, "shutdown.timeout"},
+		"unknown flag":          {[]string{"--no-such-flag"}, 1, "no-such-flag"},
 	})
 }

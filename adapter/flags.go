@@ -27,19 +27,21 @@ type flags struct {
 	plan        bool   // compact: only say what it would do.
 	docs        bool   // config: print the reference page instead.
 	printed     config.PrintOptions
-	connect     bool // check-config: also reach the catalog and the bucket.
+	connect     bool   // check-config: also reach the catalog and the bucket.
+	checkedFile string // check-config: the positional argument.
 	logLevel    string
 	logFormat   string
 
-	retention      string // As the configuration has it; "" for what the file says.
-	advertise      string
-	name           string // In a shared catalog.
-	roles          string // With commas between.
-	rolesGiven     bool
-	selfMonitoring string // true, false, or "" for what the file says.
-	maxConnections int
-	grpcAddress    string
-	features       []string // Each may be several, with commas between.
+	retention       string // As the configuration has it; "" for what the file says.
+	advertise       string
+	name            string // In a shared catalog.
+	roles           string // With commas between.
+	rolesGiven      bool
+	configFileGiven bool
+	selfMonitoring  string // true, false, or "" for what the file says.
+	maxConnections  int
+	grpcAddress     string
+	features        []string // Each may be several, with commas between.
 }
 
 // commandLine is the parsed command line and its commands.
@@ -66,7 +68,8 @@ func newCommandLine() *commandLine {
 	c.app.VersionFlag.Help("Print the version and exit.")
 	setUpHelp(c.app)
 	c.run = c.app.Command("run", "Run the server. This is the default command.").Default()
-	c.checkConfig = c.app.Command("check-config", "Validate the configuration without starting the server. Checks --config.file, --web.config.file and any server flags that you pass.")
+	c.checkConfig = c.app.Command("check-config", "Validate the configuration without starting the server. Checks the configuration file, --web.config.file and any server flags that you pass. Without --connect, a missing password, secret key or cluster certificate file is only a warning.")
+	c.checkConfig.Arg("file", "Configuration file to check. Equivalent to --config.file.").StringVar(&c.checkedFile)
 	c.checkConfig.Flag("connect", "Also test the connections to the catalog and the bucket, without modifying them.").BoolVar(&c.connect)
 	c.checkHealth = c.app.Command("check-health", "Check whether a running node is healthy. Exits with status 1 if it is not, so it can serve as a container health check.")
 	c.checkHealth.Flag("url", "Base URL of the node.").Default(terminal.DefaultURL).StringVar(&c.healthURL)
@@ -99,7 +102,7 @@ func newCommandLine() *commandLine {
 }
 
 func (f *flags) register(app *kingpin.Application) {
-	app.Flag("config.file", "Path to the YAML configuration file. If omitted, the built-in defaults apply.").PlaceHolder("FILE").StringVar(&f.ConfigFile)
+	app.Flag("config.file", "Path to the YAML configuration file. If omitted, the built-in defaults apply.").PlaceHolder("FILE").IsSetByUser(&f.configFileGiven).StringVar(&f.ConfigFile)
 	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
 	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").StringVar(&f.retention)
 	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)

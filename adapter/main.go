@@ -17,14 +17,8 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/prometheus/client_golang/prometheus"
-
-	"herringbone/adapter/access"
-	"herringbone/adapter/config"
 	"herringbone/adapter/node"
-	"herringbone/adapter/server"
 	"herringbone/sql/worker"
-	"herringbone/storage/human"
 )
 
 func main() {
@@ -142,93 +136,6 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 		return err
 	}
 	return node.Run(ctx, cli.node(), cfg, log, level)
-}
-
-// checkConfig says whether a node would accept its configuration, without
-// starting one.
-func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error {
-	cfg, err := cli.config()
-	if err != nil {
-		return err
-	}
-	if err := checkWeb(cli.flags, cfg); err != nil {
-		return err
-	}
-	if err := errors.Join(checkDataDir(cli.DataDir, cfg), checkOutside(cfg)); err != nil {
-		return err
-	}
-	if cli.connect {
-		if err := node.Reach(ctx, cfg, stdout); err != nil {
-			return err
-		}
-	}
-	result := cli.ConfigFile + " is a valid configuration file"
-	if cli.ConfigFile == "" {
-		result = "the built-in defaults are valid, but no file was checked: specify one with --config.file"
-	}
-	if _, err := fmt.Fprintln(stdout, "SUCCESS:", result); err != nil {
-		return err
-	}
-	return printCapacity(cfg, stdout)
-}
-
-// checkOutside checks what a start reads beside the configuration, as files and the limits of this
-// process. It asks no database and no object store.
-func checkOutside(cfg config.Config) error {
-	if _, err := node.DivideDescriptors(cfg.Storage.MaxOpenFiles); err != nil {
-		return err
-	}
-	if err := node.CheckCatalog(cfg.Catalog); err != nil {
-		return err
-	}
-	if !cfg.Bucket.Directory() {
-		if _, err := node.OpenObjectStore(cfg, prometheus.NewRegistry()); err != nil {
-			return err
-		}
-	}
-	return node.CheckCluster(context.Background(), cfg)
-}
-
-// checkWeb checks what the flags say about the HTTP server, without listening.
-func checkWeb(f flags, cfg config.Config) error {
-	if _, err := server.ParseLocation(f.ExternalURL, f.RoutePrefix); err != nil {
-		return err
-	}
-	e, err := server.ReadExposure(f.WebConfigFile)
-	if err != nil {
-		return err
-	}
-	if access.Mode(cfg.Tenants.Mode) == access.ByToken {
-		if e, err = e.WithTokens(); err != nil {
-			return err
-		}
-	}
-	if _, err := e.Check(context.Background(), f.ListenAddress, f.Insecure); err != nil {
-		return fmt.Errorf("--web.listen-address: %w", err)
-	}
-	if cfg.Web.GRPCListenAddress == "" {
-		return nil
-	}
-	if _, err := e.Check(context.Background(), cfg.Web.GRPCListenAddress, f.Insecure); err != nil {
-		return fmt.Errorf("--web.grpc-listen-address: %w", err)
-	}
-	return nil
-}
-
-// printCapacity says how many series a node with this configuration can take on a
-// machine like this one.
-func printCapacity(cfg config.Config, stdout io.Writer) error {
-	if err := node.TuneRuntime(cfg); err != nil {
-		return err
-	}
-	limit, err := node.Memory()
-	if err != nil {
-		return err
-	}
-	o := cfg.StorageOptions("data", limit)
-	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each.\n",
-		human.Bytes(o.MemoryBytes), o.SeriesCapacity())
-	return err
 }
 
 // newLogger writes lines of level and above to w, as "logfmt" or "json".

@@ -26,14 +26,17 @@ const (
 	limitNodes  = "nodes"
 )
 
+// minExpandedLength is the length that a text may always reach after the repetitions in its regular
+// expressions are expanded. A higher length limit raises it, but a lower one does not reduce it.
+const minExpandedLength = 512 << 10
+
 // boundedParser refuses texts that cost too much before it parses them. Parsing cannot be
 // cancelled. Its time grows with the square of the number of nodes, as does some of the
 // engine's work before it first checks its timeout, and with what regular expressions
 // repeat. A list of a thousand names costs little.
 type boundedParser struct {
 	parser.Parser
-	// Bytes of an expression, or of all selectors of a request, with what their regular
-	// expressions repeat written out. 0: no limit.
+	// Bytes of an expression, or of all selectors of a request. 0: no limit.
 	length  int
 	nodes   int                    // Of an expression, or selectors of a request. 0: no limit.
 	refused *prometheus.CounterVec // By limit.
@@ -67,24 +70,24 @@ func (p *boundedParser) checkSelectors(texts []string) error {
 
 // check measures the texts of one request. Errors begin with one of the two formats.
 func (p *boundedParser) check(nodesFormat, bytesFormat string, texts ...string) error {
-	tooLong := func(length int, how string) error {
-		if p.length == 0 || length <= p.length {
+	tooLong := func(length, limit int, how string) error {
+		if p.length == 0 || length <= limit {
 			return nil
 		}
 		p.refused.WithLabelValues(limitLength).Inc()
-		return fmt.Errorf(bytesFormat+"%s, exceeding the limit of %d (query.max_length)", length, how, p.length)
+		return fmt.Errorf(bytesFormat+"%s, exceeding the limit of %d (query.max_length)", length, how, limit)
 	}
 	length := 0
 	for _, text := range texts {
 		length += len(text)
 	}
-	if err := tooLong(length, ""); err != nil {
+	if err := tooLong(length, p.length, ""); err != nil {
 		return err
 	}
-	nodes := 0
+	nodes, expandedLimit := 0, max(p.length, minExpandedLength)
 	for _, text := range texts {
 		nodes += countNodes(text, func(pattern string) {
-			if p.length > 0 && length <= p.length {
+			if p.length > 0 && length <= expandedLimit {
 				length += repeated(pattern)
 			}
 		})
@@ -93,7 +96,7 @@ func (p *boundedParser) check(nodesFormat, bytesFormat string, texts ...string) 
 		p.refused.WithLabelValues(limitNodes).Inc()
 		return fmt.Errorf(nodesFormat+", exceeding the limit of %d (query.max_nodes)", nodes, p.nodes)
 	}
-	return tooLong(length, " after expanding repetitions in regular expressions")
+	return tooLong(length, expandedLimit, " after expanding repetitions in regular expressions")
 }
 
 // classRanges is about how many ranges of characters a class as \pL has. Each use has a copy.

@@ -157,6 +157,12 @@ func TestTextLimits(t *testing.T) {
 			t.Errorf("%v refusals by %s, want 1", n, limit)
 		}
 	}
+	// A low limit applies to the text as written. Repetitions have a separate bound.
+	for query, want := range map[string]int{`up{a=~"[a-z]{500}"}`: 200, `up{a=~"(` + strings.Repeat(`\\pL`, 3) + `){999}"}`: 400} {
+		if got := post(a.Handler(), "/api/v1/query", url.Values{"query": {query}}).Code; got != want {
+			t.Errorf("%s: %d, want %d", query, got, want)
+		}
+	}
 	a = testAPI(t, filled(t), func(o *Options) { o.MaxLength, o.MaxNodes = 0, 0 })
 	if got := ask(a, 2001, 20_000); got != 200 {
 		t.Errorf("without limits: %d", got)

@@ -453,8 +453,8 @@ type QueryConfig struct {
 	MemoryWait Duration `yaml:"memory_wait" rare:"yes"`
 	// Maximum number of samples that a query can hold in memory.
 	MaxSamples int `yaml:"max_samples"`
-	// Maximum length of an expression, or of all `match[]` selectors in a request, with repetitions in
-	// regular expressions expanded. 0B means no limit.
+	// Maximum length of an expression, or of all `match[]` selectors in a request. With repetitions in
+	// regular expressions expanded, the limit is this value or 512KiB, whichever is greater. 0B means no limit.
 	MaxLength Size `yaml:"max_length" rare:"yes"`
 	// Maximum number of syntax nodes in an expression: operators, functions, selectors, ranges, literals
 	// and parentheses. Also the maximum number of `match[]` selectors in a request. 0 means no limit.

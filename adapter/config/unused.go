@@ -5,6 +5,17 @@ import (
 	"strings"
 )
 
+// Warnings describes settings that are valid but have no effect.
+func (c Config) Warnings() (warnings []string) {
+	for _, key := range c.Unused() {
+		warnings = append(warnings, key+" is deprecated and has no effect: remove it")
+	}
+	if b, defaults := c.Backup, Default().Backup; b.To == "" && (b.Every != defaults.Every || b.Keep != defaults.Keep) {
+		warnings = append(warnings, "backup.every or backup.keep is set, but continuous backup is disabled: set backup.to")
+	}
+	return warnings
+}
+
 // Unused names the keys that the file has although they have no effect.
 func (c Config) Unused() []string { return unused("", reflect.ValueOf(c)) }
 

@@ -124,8 +124,8 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	r := newReloader(n)
 	n.routes.reload = http.HandlerFunc(r.serveHTTP)
 	log.Info("starting", "version", version.Version, "revision", version.GetRevision(), "data", absolute(o.DataDir), "config", o.ConfigFile, "roles", cfg.Roles)
-	for _, key := range cfg.Unused() {
-		log.Warn("configuration key is deprecated and has no effect; remove it", "key", key)
+	for _, warning := range cfg.Warnings() {
+		log.Warn(warning)
 	}
 	defer func() {
 		if err = errors.Join(err, n.close()); err == nil {

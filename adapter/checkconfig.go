@@ -1,0 +1,122 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/config"
+	"herringbone/adapter/node"
+	"herringbone/adapter/server"
+	"herringbone/storage/human"
+)
+
+// checkConfig says whether a node would accept its configuration, without
+// starting one.
+func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error {
+	if cli.checkedFile != "" {
+		if cli.configFileGiven {
+			return errors.New("specify the configuration file either as an argument or with --config.file, not both")
+		}
+		cli.ConfigFile = cli.checkedFile
+	}
+	cfg, err := cli.config()
+	if err != nil {
+		return err
+	}
+	if err := checkWeb(cli.flags, cfg); err != nil {
+		return err
+	}
+	if err := checkDataDir(cli.DataDir, cfg); err != nil {
+		return err
+	}
+	warnings := cfg.Warnings()
+	for _, err := range checkOutside(ctx, cfg) {
+		// A configuration is often validated on a machine, or by a user, without access to the secrets.
+		if !cli.connect && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)) {
+			warnings = append(warnings, fmt.Sprintf("%v (the node needs this file to start)", err))
+		} else if err != nil {
+			return err
+		}
+	}
+	for _, warning := range warnings {
+		if _, err := fmt.Fprintln(stdout, "WARNING:", warning); err != nil {
+			return err
+		}
+	}
+	if cli.connect {
+		if err := node.Reach(ctx, cfg, stdout); err != nil {
+			return err
+		}
+	}
+	result := cli.ConfigFile + " is a valid configuration file"
+	if cli.ConfigFile == "" {
+		result = "the built-in defaults are valid, but no file was checked: run herringbone check-config FILE"
+	}
+	if _, err := fmt.Fprintln(stdout, "SUCCESS:", result); err != nil {
+		return err
+	}
+	return printCapacity(cfg, stdout)
+}
+
+// checkOutside checks the files and process limits that a node needs to start, and returns the result of
+// each check. It does not connect to the database or the object store.
+func checkOutside(ctx context.Context, cfg config.Config) []error {
+	_, descriptors := node.DivideDescriptors(cfg.Storage.MaxOpenFiles)
+	var password, bucket error
+	if !cfg.Catalog.Embedded() {
+		_, password = cfg.Catalog.Address()
+		cfg.Catalog.PasswordFile = "" // Check the URL even if the file is missing.
+	}
+	if !cfg.Bucket.Directory() {
+		_, bucket = node.OpenObjectStore(cfg, prometheus.NewRegistry())
+	}
+	return []error{descriptors, password, node.CheckCatalog(cfg.Catalog), bucket, node.CheckCluster(ctx, cfg)}
+}
+
+// checkWeb checks what the flags say about the HTTP server, without listening.
+func checkWeb(f flags, cfg config.Config) error {
+	if _, err := server.ParseLocation(f.ExternalURL, f.RoutePrefix); err != nil {
+		return err
+	}
+	e, err := server.ReadExposure(f.WebConfigFile)
+	if err != nil {
+		return err
+	}
+	if access.Mode(cfg.Tenants.Mode) == access.ByToken {
+		if e, err = e.WithTokens(); err != nil {
+			return err
+		}
+	}
+	if _, err := e.Check(context.Background(), f.ListenAddress, f.Insecure); err != nil {
+		return fmt.Errorf("--web.listen-address: %w", err)
+	}
+	if cfg.Web.GRPCListenAddress == "" {
+		return nil
+	}
+	if _, err := e.Check(context.Background(), cfg.Web.GRPCListenAddress, f.Insecure); err != nil {
+		return fmt.Errorf("--web.grpc-listen-address: %w", err)
+	}
+	return nil
+}
+
+// printCapacity says how many series a node with this configuration can take on a
+// machine like this one.
+func printCapacity(cfg config.Config, stdout io.Writer) error {
+	if err := node.TuneRuntime(cfg); err != nil {
+		return err
+	}
+	limit, err := node.Memory()
+	if err != nil {
+		return err
+	}
+	o := cfg.StorageOptions("data", limit)
+	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each.\n",
+		human.Bytes(o.MemoryBytes), o.SeriesCapacity())
+	return err
+}
