@@ -60,7 +60,7 @@ func (b *backupCommands) register(app *kingpin.Application) {
 		"With --match or --tenant, write only the selected series to the running node at --url.")
 	b.restore.Flag("to", "Data directory to restore into. Default: --data.dir. With --match or --tenant, the directory for temporary files.").PlaceHolder("DIR").StringVar(&b.to)
 	b.selection.register(b.restore)
-	b.restore.Flag("tenant", "Tenant in the backup whose series are restored. Set the receiving tenant with --header or a token. Default: default.").PlaceHolder("NAME").StringVar(&b.tenant)
+	b.restore.Flag("tenant", "Tenant in the backup whose series are restored. They are written to the same tenant, unless --header or the token selects another. Default: default.").PlaceHolder("NAME").StringVar(&b.tenant)
 	b.node.register(b.restore)
 	for _, cmd := range []*kingpin.CmdClause{b.list, b.verify, b.restore} {
 		cmd.Flag("from", location).PlaceHolder("LOCATION").StringVar(&b.from)

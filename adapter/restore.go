@@ -81,6 +81,10 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	if err != nil {
 		return err
 	}
+	sameTenant, err := e.Node.PreferTenant(ctx, string(tenant))
+	if err != nil {
+		return err
+	}
 	if b.to != "" {
 		if err := os.MkdirAll(b.to, 0o700); err != nil {
 			return err
@@ -88,8 +92,12 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	}
 	w := &transfer.StoreWriter{Writer: transfer.Writer{Node: e.Node, Requests: 4}}
 	shown := terminal.Show(os.Stderr, "restore", s.Of)
-	downsampled, err := s.ReadPart(ctx, backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT}, b.to, w)
+	part := backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT, OnlyTenant: b.tenant == "" && !sameTenant}
+	downsampled, err := s.ReadPart(ctx, part, b.to, w)
 	shown()
+	if errors.Is(err, backup.ErrSeveralTenants) {
+		return errors.New("nothing was restored: the backup has several tenants, and your token or header does not select the default tenant. Set --tenant to the tenant to read from")
+	}
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -94,5 +97,54 @@ func TestPartialRestoreOfDownsampledSeries(t *testing.T) {
 	out := runCommand(t, false, "restore", "--from="+location, "--url="+n.url(""), "--match=m")
 	if lines := n.exportedLines(); len(lines) != 1 || !strings.Contains(lines[0], "[2]") || !strings.Contains(out, "only downsampled data") {
 		t.Errorf("restored %q, output: %s", lines, out)
+	}
+}
+
+// A partial restore copies samples from one tenant to another only if both are specified.
+func TestPartialRestoreStaysInItsTenant(t *testing.T) {
+	t.Parallel()
+	n, location := newNode(t, "tenants: {mode: token}\n"), t.TempDir()
+	n.startReady()
+	save := func(text string) string {
+		file := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return file
+	}
+	token := func(args ...string) string {
+		out, err := exec.CommandContext(t.Context(), adapterBinary, append([]string{"token"}, args...)...).Output()
+		if err != nil {
+			t.Fatalf("token %v: %v", args, err)
+		}
+		return "--bearer-token-file=" + save(string(out))
+	}
+	address, operator := "--url="+n.url(""), token("first", "--data.dir="+n.dir)
+	await(t, "the operator token", time.Minute, func() error {
+		return exec.CommandContext(t.Context(), adapterBinary, "tenant", "list", address, operator).Run()
+	})
+	for _, tenant := range []string{"a", "b"} {
+		runCommand(t, true, "tenant", "create", tenant, address, operator)
+	}
+	for _, tenant := range []string{"default", "a"} {
+		runCommand(t, true, "import", "openmetrics", save("of_"+tenant+" 1 1700000000000\n"), address, operator, "-HX-Scope-OrgID: "+tenant)
+	}
+	runCommand(t, true, "backup", "--to="+location, address, operator)
+	ofB := token("create", "writer", "--tenant=b", "--right=write", address, operator)
+	restore := []string{"restore", "--from=" + location, `--match={__name__=~"of_.*"}`, address}
+
+	runCommand(t, true, append(restore, operator)...)
+	runCommand(t, true, append(restore, operator, "--tenant=a")...)
+	runCommand(t, true, append(restore, ofB, "--tenant=a")...)
+	for _, toB := range [][]string{{ofB}, {operator, "-HX-Scope-OrgID: b"}} {
+		if out := runCommand(t, false, append(restore, toB...)...); !strings.Contains(out, "Set --tenant") {
+			t.Errorf("%v: %s", toB, out)
+		}
+	}
+	for tenant, want := range map[string]string{"default": "of_default", "a": "of_a", "b": "of_a"} {
+		out := runCommand(t, true, "export", "jsonl", address, operator, "-HX-Scope-OrgID: "+tenant)
+		if !strings.Contains(out, want) || strings.Count(out, "of_") != 1 {
+			t.Errorf("tenant %s should have only %s: %s", tenant, want, out)
+		}
 	}
 }

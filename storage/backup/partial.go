@@ -19,7 +19,12 @@ type Part struct {
 	Tenant     series.Tenant
 	Selectors  [][]*labels.Matcher // A series is selected if it matches any of them.
 	MinT, MaxT int64
+	// OnlyTenant fails the read if the restore point has data of other tenants.
+	OnlyTenant bool
 }
+
+// ErrSeveralTenants is returned for a Part with OnlyTenant.
+var ErrSeveralTenants = errors.New("the restore point contains other tenants")
 
 // PartWriter receives the data of a Part, one day at a time.
 type PartWriter interface {
@@ -43,6 +48,9 @@ func (s *Snapshot) ReadPart(ctx context.Context, p Part, scratch string, w PartW
 			return CopyFile(ctx, s.from, st.objects, f, nil)
 		}
 		return st.run(ctx, pick, transfer, func(store *storage.Store, c *catalog.Catalog) error {
+			if p.OnlyTenant && slices.ContainsFunc(c.Snapshot().Tenants(), func(t series.Tenant) bool { return t != p.Tenant }) {
+				return ErrSeveralTenants
+			}
 			if err := s.dropUnreadable(ctx, p, st, c); err != nil {
 				return err
 			}
