@@ -9,6 +9,7 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
+	"herringbone/storage/series"
 )
 
 // This file decides which replica of one HA cluster is elected.
@@ -22,6 +23,8 @@ import (
 //   - A standby takes over only after this node has been listening for a whole failover timeout. Time in which the node was
 //     down, unreachable, stalled or rejecting requests is not silence of the elected replica.
 //   - A standby has to retry while the elected replica's samples are not being stored, so that it keeps its own.
+//
+// A replica whose samples are all rejected does not retry them, so its requests count as silence.
 
 // ElectFunc is catalog.Catalog.Elect.
 type ElectFunc func(ctx context.Context, name string, c catalog.Candidate) (catalog.Election, error)
@@ -60,7 +63,8 @@ type election struct {
 	renewed time.Time  // When the catalog last heard of the elected replica.
 	heard   time.Time  // When this node last heard from it.
 	stored  time.Time  // When this node last stored a write from it.
-	failing bool       // Its last write failed.
+	failing bool       // Its last write failed, or was rejected.
+	invalid bool       // All samples of its last write were rejected.
 
 	contact   time.Time // The last request from any replica.
 	listening time.Time // The start of the time that can count as silence.
@@ -86,6 +90,9 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 	due := now.Sub(e.synced) >= interval
 	if replica != e.elected { // While the elected replica writes to this node, the catalog has no news.
 		due = now.Sub(e.heard) >= interval && (due || mayTakeOver && now.Sub(e.renewed) >= maxSilence(timeout))
+	}
+	if replica == e.elected && e.invalid { // It does not renew its election until a sample is stored.
+		return roleElected
 	}
 	if due {
 		e.sync(ctx, replica, timeout, mayTakeOver)
@@ -119,14 +126,15 @@ func (e *election) stall(ctx context.Context, replica string, timeout time.Durat
 }
 
 // finish records the outcome of a write from the elected replica, and tells the other nodes when it changes.
-func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, err error) {
+func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, result *series.Written, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if replica != e.elected {
 		return
 	}
 	now := time.Now()
-	if e.failing = err != nil; err == nil {
+	e.invalid = err == nil && result.Samples+result.Histograms == 0 && (e.invalid || result.Partial())
+	if e.failing = err != nil || e.invalid; !e.failing {
 		e.stored = now
 	} else if limit := (*limits.Error)(nil); errors.As(err, &limit) {
 		e.listening = later(e.listening, now.Add(limit.After)) // Retry-After tells the replica to be silent.
@@ -158,7 +166,7 @@ func (e *election) sync(ctx context.Context, replica string, timeout time.Durati
 	}
 	if state.Elected != e.elected {
 		e.log.Info("elected HA replica changed", "cluster", e.name, "elected", state.Elected, "previous", e.elected)
-		e.elected, e.heard, e.failing = state.Elected, time.Time{}, false
+		e.elected, e.heard, e.failing, e.invalid = state.Elected, time.Time{}, false, false
 	}
 	e.synced, e.offline = time.Now(), err != nil
 	e.renewed, e.sharedFailing = e.synced.Add(-state.Silent), state.Failing

@@ -63,12 +63,13 @@ func (r *request) size() int {
 // overloaded, not ready or timed out.
 func NewWriteHandler(o Options) (http.Handler, error) { return newHandler(o) }
 
-// ForgetTenant removes the delta sums and database names that a write handler holds for a deleted tenant, so that the next
-// owner of the name does not inherit them. It ignores other handlers.
+// ForgetTenant removes the delta sums, database names and HA state that a write handler holds for a deleted tenant, so that
+// the next owner of the name does not inherit them. It ignores other handlers.
 func ForgetTenant(write http.Handler, t series.Tenant) {
 	if h, ok := write.(*handler); ok {
 		h.deltas.forget(t)
 		h.databases.forget(t)
+		h.opts.Pipeline.tracker.forgetTenant(t)
 	}
 }
 

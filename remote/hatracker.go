@@ -255,7 +255,7 @@ func (t *haTracker) watch(ctx context.Context, w *pendingWrite) (stop func()) {
 // finish records whether the write of an elected replica succeeded.
 func (t *haTracker) finish(ctx context.Context, w *pendingWrite, err error) {
 	for _, c := range w.elected {
-		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, err)
+		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, &w.result, err)
 	}
 }
 
@@ -282,7 +282,7 @@ func (t *haTracker) election(tenant series.Tenant, cluster string, timeout time.
 		of.forget(now.Add(-timeout))
 	}
 	if e == nil && len(of.clusters) < maxClusters {
-		e = &election{name: string(tenant) + "/" + cluster, elect: t.elect, log: t.log}
+		e = &election{name: ElectionPrefix(tenant) + cluster, elect: t.elect, log: t.log}
 		of.clusters[cluster] = e
 	}
 	if e != nil {
@@ -294,6 +294,16 @@ func (t *haTracker) election(tenant series.Tenant, cluster string, timeout time.
 // forget removes the clusters that have sent nothing since a time. The catalog still knows their elected replicas.
 func (of *haTenant) forget(since time.Time) {
 	maps.DeleteFunc(of.clusters, func(_ string, e *election) bool { return e.used.Before(since) })
+}
+
+// ElectionPrefix is how the names of a tenant's elections start in the catalog.
+func ElectionPrefix(t series.Tenant) string { return string(t) + "/" }
+
+// forgetTenant removes what this node knows about a tenant's elections.
+func (t *haTracker) forgetTenant(tenant series.Tenant) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.tenants, tenant)
 }
 
 // tracks reports whether a tenant has HA clusters.

@@ -78,7 +78,7 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 	c := h.newOTLPConversion(&req.decoder, l.tenant)
 	req.onReject = c.onReject
 	req.onDone = func(_ series.Written, err error) {
-		c.undoDeltas(err != nil)
+		c.finishDeltas(err != nil)
 		req.rejectedPoints = c.rejectedPoints()
 	}
 	return c.convert(ctx, export.Metrics())

@@ -38,6 +38,7 @@ type otlpConversion struct {
 	infoSent   map[targetInfoSample]bool
 	undo       []deltaUndo
 	err        error // Fails the whole request.
+	converted  bool  // The batch is complete, so it may reach the store.
 }
 
 type otlpPoint struct {
@@ -111,6 +112,7 @@ func (c *otlpConversion) convert(ctx context.Context, md pmetric.Metrics) error 
 			return err
 		}
 	}
+	c.converted = true
 	return nil
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // This file converts deltas to cumulative values. The Collector's deltatocumulative processor is not used: it keeps
-// a copy of each stream's attributes, cannot be limited in bytes, and cannot take back a delta whose write has failed.
+// a copy of each stream's attributes, cannot be limited in bytes, and rejects the retry of a delta whose write has failed.
 
 const (
 	defaultDeltaBytes = 256 << 20
@@ -40,6 +40,9 @@ type deltaSums struct {
 type deltaKey struct {
 	tenant series.Tenant
 	series series.Identity
+	// failedAt is 0 for the running sum. Otherwise it is the time of a delta whose write has failed, and the entry is the
+	// sum up to that delta, which a retry writes again.
+	failedAt int64
 }
 
 // deltaSum is immutable. Its zero value stands for a series without a sum.
@@ -64,8 +67,8 @@ func (s deltaSum) size() int64 {
 // deltaUndo takes back one delta.
 type deltaUndo struct {
 	key      deltaKey
-	point    int
 	before   deltaSum
+	after    deltaSum
 	rejected bool // This sample was. Other series of its data point may have been stored.
 }
 
@@ -136,26 +139,34 @@ func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otl
 		}
 		sum.histogram = v.histogram.ToFloat(nil)
 	}
-	key, s := deltaKey{c.tenant, series.IdentityOf(seriesKey)}, c.deltas
+	key, s := deltaKey{tenant: c.tenant, series: series.IdentityOf(seriesKey)}, c.deltas
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sweep(c.now)
 	before := s.sums[key]
 	if sum.time <= before.time {
-		return v, fault{series.ReasonUntranslated, "the delta is late or a duplicate: the series already has a delta with the same or a later timestamp"}
+		failed := deltaKey{key.tenant, key.series, sum.time}
+		if sum = s.sums[failed]; sum.time == 0 {
+			return v, fault{series.ReasonUntranslated, "the delta is late or a duplicate: the series already has a delta with the same or a later timestamp"}
+		}
+		s.replace(failed, sum, deltaSum{})
+	} else {
+		sum = before.plus(sum)
+		if !s.fits(c.tenant, sum.size()-before.size()) {
+			return v, fault{series.ReasonLimit, "the memory for converting deltas is full; convert them in the OpenTelemetry Collector or raise runtime.memory_limit"}
+		}
+		s.replace(key, before, sum)
 	}
-	sum = before.plus(sum)
-	if !s.fits(c.tenant, sum.size()-before.size()) {
-		return v, fault{series.ReasonLimit, "the memory for converting deltas is full; convert them in the OpenTelemetry Collector or raise runtime.memory_limit"}
-	}
-	s.replace(key, before, sum)
-	c.undo = append(c.undo, deltaUndo{key: key, point: point, before: before})
+	c.undo = append(c.undo, deltaUndo{key: key, before: before, after: sum})
 	return otlpValue{start: sum.start, float: sum.float, histogram: integerHistogram(sum.histogram)}, fault{}
 }
 
-// undoDeltas takes back the deltas that were not stored, so that a retry adds them again and a rejected series uses no
-// memory. A delta stays in the sum if a later one has been added since.
-func (c *otlpConversion) undoDeltas(all bool) {
+// finishDeltas takes back the deltas that were rejected, so that a rejected series uses no memory, unless a later delta
+// has been added since.
+//
+// A failed write may have been stored nevertheless, and taking its deltas back would make a counter decrease. They stay
+// in the sums, and their results are kept for a retry. Only if half of the memory is in use are they taken back instead.
+func (c *otlpConversion) finishDeltas(failed bool) {
 	if len(c.undo) == 0 {
 		return
 	}
@@ -164,7 +175,13 @@ func (c *otlpConversion) undoDeltas(all bool) {
 	defer s.mu.Unlock()
 	for i := len(c.undo) - 1; i >= 0; i-- {
 		u := c.undo[i]
-		if p, sum := c.points[u.point], s.sums[u.key]; (all || u.rejected) && sum.time == p.time {
+		if !failed && !u.rejected {
+			continue
+		}
+		if c.converted && !u.rejected && s.bytes+u.after.size() <= s.maxBytes/2 {
+			key := deltaKey{u.key.tenant, u.key.series, u.after.time}
+			s.replace(key, s.sums[key], u.after)
+		} else if sum := s.sums[u.key]; sum.time == u.after.time {
 			s.replace(u.key, sum, u.before)
 		}
 	}

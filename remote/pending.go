@@ -19,6 +19,7 @@ type pendingWrite struct {
 	batch    *series.Batch // What is left: Write.Batch, or filtered.
 	result   series.Written
 	bytes    int   // Size of the batch that was passed to the store.
+	failed   int   // Samples and histograms that the store failed to write.
 	deferred error // Returned after the rest of the batch is stored: a standby replica has to retry.
 
 	filtered                    series.Batch
@@ -60,7 +61,7 @@ func (w *pendingWrite) reset() {
 	clear(w.uncached)
 	w.elected, w.uncached = w.elected[:0], w.uncached[:0]
 	w.Write, w.settings, w.batch, w.result, w.deferred = Write{}, nil, nil, series.Written{}, nil
-	w.bytes, w.newest = 0, 0
+	w.bytes, w.failed, w.newest = 0, 0, 0
 }
 
 func (w *pendingWrite) size() int {

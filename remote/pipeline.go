@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,7 +129,8 @@ func (p *Pipeline) Append(ctx context.Context, t series.Tenant, b *series.Batch)
 }
 
 // Write passes a batch through all stages. The result accounts for every sample, histogram and exemplar exactly once.
-// After an error the outcome is unknown, and the write can be retried.
+// After an error the result is empty, and the write can be retried. Whatever is known to have been stored despite the
+// error is forwarded and counted, because the client may never retry.
 func (p *Pipeline) Write(ctx context.Context, write Write) (series.Written, error) {
 	w := p.pool.Get().(*pendingWrite) // Not returned after a panic: the store may still hold it.
 	w.start(write, p.settings.Load())
@@ -173,13 +175,10 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 		return err
 	}
 	w.settings.relabeler.remember(w)
-	if p.opts.Forward != nil && origin != series.OriginSelf && !w.empty() {
-		p.opts.Forward(w.Tenant, w.batch)
-	}
 	return nil
 }
 
-// store writes what is left of the batch, and reduces the batch to what was stored.
+// store writes what is left of the batch, and forwards what was stored.
 func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 	if w.empty() {
 		return nil
@@ -192,12 +191,26 @@ func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 		w.bytes = w.batch.Bytes()
 	}
 	stored, err := sink.Append(ctx, w.Tenant, w.batch)
-	if err != nil {
+	if err != nil && !stored.StoredAny() {
 		return err
 	}
-	rejectedKeys, repeated := stored.RejectedKeys, stored.Repeated
-	stored.RejectedKeys, stored.Repeated = nil, false
+	if reduceErr := w.reduceTo(stored); reduceErr != nil {
+		return cmp.Or(err, reduceErr)
+	}
+	if p.opts.Forward != nil && w.Batch.Origin != series.OriginSelf && !w.empty() {
+		p.opts.Forward(w.Tenant, w.batch)
+	}
+	return err
+}
+
+// reduceTo records the store's result, and reduces the batch to what was stored.
+func (w *pendingWrite) reduceTo(stored series.Written) error {
+	rejectedKeys, failedKeys, repeated := stored.RejectedKeys, stored.FailedKeys, stored.Repeated
+	stored.RejectedKeys, stored.FailedKeys, stored.Repeated = nil, nil, false
 	w.result.Add(&stored)
+	if err := w.removeFailed(failedKeys); err != nil {
+		return err
+	}
 	noExemplars := slices.ContainsFunc(stored.Rejected, func(r series.Rejection) bool { return r.Reason == series.ReasonExemplarLimit })
 	if err := w.removeRejected(rejectedKeys, noExemplars); err != nil || !repeated {
 		return err
@@ -207,14 +220,22 @@ func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 
 // account derives metrics and usage from the result. The node's own metrics count toward neither.
 func (p *Pipeline) account(w *pendingWrite, err error) {
-	switch {
-	case w.Batch.Origin == series.OriginSelf:
-	case err == nil:
+	if w.Batch.Origin == series.OriginSelf {
+		return
+	}
+	refused := len(w.batch.Samples) + len(w.batch.Histograms)
+	if err == nil || w.result.StoredAny() {
+		if err != nil {
+			w.result.Deduplicated = series.Counts{} // They were not acknowledged.
+		}
 		p.metrics.observe(&w.result)
 		p.opts.Meter.Wrote(w.Tenant, w.bytes, &w.result)
+		refused = w.failed
+	}
+	switch {
 	case w.deferred != nil: // A standby replica that has to wait has lost nothing.
 	case errors.Is(err, series.ErrLimit), errors.Is(err, series.ErrOverload), errors.Is(err, series.ErrInvalid):
-		p.opts.Meter.Refused(w.Tenant, len(w.batch.Samples)+len(w.batch.Histograms))
+		p.opts.Meter.Refused(w.Tenant, refused)
 	}
 }
 
@@ -300,6 +321,23 @@ func (w *pendingWrite) checkAll(gate *limits.Gate) error {
 	return w.filter(func(e *series.Entry) fate {
 		return w.reject(e, series.ReasonAborted, e.Len(), func() string { return describe(e.Key) + ": the request does not accept a partial write" })
 	}, nil)
+}
+
+// removeFailed removes the series that the store failed to write.
+func (w *pendingWrite) removeFailed(keyHashes []uint64) error {
+	if len(keyHashes) == 0 {
+		return nil
+	}
+	slices.Sort(keyHashes)
+	err := w.filter(func(e *series.Entry) fate {
+		if _, found := slices.BinarySearch(keyHashes, series.HashKey(e.Key)); found {
+			w.failed += int(e.Samples + e.Histograms)
+			return dropped
+		}
+		return kept
+	}, nil)
+	w.bytes = w.batch.Bytes()
+	return err
 }
 
 // removeRejected removes the series that the store has rejected, and the exemplars if they were over the tenant's limit.

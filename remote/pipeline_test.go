@@ -131,11 +131,12 @@ func TestAccounting(t *testing.T) {
 		HATracker: ha, Retention: func(series.Tenant) time.Duration { return time.Hour }, RelabelCacheBytes: 4000,
 		RelabelRules: rules(t, `[{ source_labels: [__name__], regex: debug, action: drop }, { regex: pod, action: labeldrop }]`),
 	})
-	if _, err := p.Append(t.Context(), "a", batchOf(labels.FromStrings(metricName, "debug", "cluster", "eu", "__replica__", "one"))); err != nil {
-		t.Fatal(err)
-	}
 	overwritten := 0
 	for range 200 {
+		forwarded = map[string]float64{} // Replica one is elected, and its last write was stored.
+		if _, err := p.Append(t.Context(), "a", batchOf(labels.FromStrings(metricName, "up", "cluster", "eu", "__replica__", "one"))); err != nil {
+			t.Fatal(err)
+		}
 		m := accountingModel{counts: map[string]int{"stored": 0, "overwritten": 0, "deduplicated": 0, "dropped": 0}, stored: map[string]float64{}}
 		for range rng.IntN(100) {
 			m.addSeries(rng)

@@ -119,6 +119,7 @@ func (r *router) appendTo(ctx context.Context, places catalog.Shards, t series.T
 		home = 0
 	}
 	type result struct {
+		part *series.Batch
 		series.Written
 		error
 	}
@@ -136,20 +137,17 @@ func (r *router) appendTo(ctx context.Context, places catalog.Shards, t series.T
 			} else {
 				w, err = r.forward(ctx, shard, places.Epoch, t, part)
 			}
-			results <- result{w, err}
+			results <- result{part, w, err}
 		}()
 	}
 	var all series.Written
 	var errs []error
 	for range n {
 		one := <-results
-		all.Add(&one.Written)
+		all.AddOutcome(one.part, &one.Written, one.error)
 		errs = append(errs, one.error)
 	}
-	if err := errors.Join(errs...); err != nil {
-		return series.Written{}, err
-	}
-	return all, nil
+	return all, errors.Join(errs...)
 }
 
 // appended is what take says of a batch.
@@ -180,9 +178,9 @@ func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.
 		return a.Written, nil
 	}
 	if a.Kind > 0 && a.Kind <= len(errorKinds) {
-		return series.Written{}, series.Errorf(errorKinds[a.Kind-1], "shard %d: %s", shard, a.Error)
+		return a.Written, series.Errorf(errorKinds[a.Kind-1], "shard %d: %s", shard, a.Error)
 	}
-	return series.Written{}, fmt.Errorf("shard %d: %s", shard, a.Error)
+	return a.Written, fmt.Errorf("shard %d: %s", shard, a.Error)
 }
 
 // take appends a batch that the router of another node has given to this one, and emits what

@@ -203,3 +203,31 @@ func BenchmarkSplit(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2000, "ns/sample")
 }
+
+// countingSink stores all samples.
+type countingSink struct{}
+
+func (countingSink) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	return series.Written{Samples: len(b.Samples)}, nil
+}
+
+// If one shard fails, the result still says what the others have stored.
+func TestResultOfPartlyFailedWrite(t *testing.T) {
+	node := ringOf(t, Node{ID: "a", Size: 1})
+	node.shardMap = func() catalog.Shards { return catalog.Shards{From: 2, Count: 2} }
+	b := &series.Batch{}
+	var failed []uint64
+	for i := range 20 {
+		k := key([2]string{"__name__", fmt.Sprint("m", i)})
+		b.Entries, b.Samples = append(b.Entries, series.Entry{Key: k, Samples: 1}), append(b.Samples, series.Sample{T: 1})
+		if shardOf("t", k, 2) == 1 {
+			failed = append(failed, series.HashKey(k))
+		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // Shard 1 has no node to wait for.
+	w, err := newRouter(node, countingSink{}).Append(ctx, "t", b)
+	if err == nil || w.Samples != 20-len(failed) || !slices.Equal(w.FailedKeys, failed) {
+		t.Errorf("result %+v, error %v; want %d failed series", w, err, len(failed))
+	}
+}

@@ -29,11 +29,13 @@ func (in *Ingester) Append(ctx context.Context, t series.Tenant, b *series.Batch
 	written, err := in.append(ctx, t, b)
 	span.Number("samples", int64(written.Samples+written.Histograms))
 	span.End(err)
+	if err == nil || written.StoredAny() {
+		in.metrics.appended(t, written, time.Since(begin))
+	}
 	if err != nil {
 		in.metrics.appendFailures.Inc()
-		return series.Written{}, fmt.Errorf("append batch: %w", err)
+		return written, fmt.Errorf("append batch: %w", err)
 	}
-	in.metrics.appended(t, written, time.Since(begin))
 	return written, nil
 }
 
@@ -44,17 +46,21 @@ func (in *Ingester) append(ctx context.Context, t series.Tenant, b *series.Batch
 		}
 	}
 	var all series.Written
-	var full error
+	var full, failed error
 	for part := range b.Parts(maxAtOnce) {
-		written, err := in.appendPart(ctx, t, part)
-		if err != nil && !errors.Is(err, head.ErrFull) {
-			return all, err
+		var written series.Written
+		err := failed
+		if err == nil {
+			written, err = in.appendPart(ctx, t, part)
 		}
-		all.Add(&written)
+		if err != nil && !errors.Is(err, head.ErrFull) {
+			written, failed = series.Written{}, err
+		}
+		all.AddOutcome(part, &written, err)
 		all.Repeated = all.Repeated || len(part.Entries) < len(b.Entries) // Parts can land in different generations.
 		full = cmp.Or(err, full)
 	}
-	return all, full
+	return all, cmp.Or(failed, full)
 }
 
 // maxAtOnce is how many samples of a request are written at a time: a request can have
@@ -381,6 +387,7 @@ func (w *appender) keepAll(b *series.Batch) {
 			switch n := int(e.Samples + e.Histograms + e.Exemplars); {
 			case errors.Is(wrong[0], head.ErrFull):
 				w.unknown += n
+				w.written.FailedKeys = append(w.written.FailedKeys, series.HashKey(e.Key))
 			case errors.Is(wrong[0], series.ErrLimit):
 				w.rejectKey(series.ReasonLimit, e.Key, n, wrong[0])
 			default:

@@ -176,8 +176,12 @@ func TestNewSeriesAreRefused(t *testing.T) {
 	for i := range b.Samples {
 		b.Samples[i].T = 2000
 	}
-	if _, err := in.Append(context.Background(), series.DefaultTenant, b); !errors.Is(err, series.ErrOverload) || !strings.Contains(err.Error(), "10 samples") {
+	result, err := in.Append(context.Background(), series.DefaultTenant, b)
+	if !errors.Is(err, series.ErrOverload) || !strings.Contains(err.Error(), "10 samples") {
 		t.Errorf("with ten new ones: %v", err)
+	}
+	if result.Samples != known || len(result.FailedKeys) != 10 {
+		t.Errorf("the result has %d stored samples and %d failed series, want %d and 10", result.Samples, len(result.FailedKeys), known)
 	}
 	view, err := in.View()
 	if err != nil {

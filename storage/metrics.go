@@ -46,7 +46,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		rejected:       f.CounterVec("rejected_total", "Total number of samples rejected by the storage engine, by reason.", "reason"),
 		appendSeconds:  f.Histogram("append_duration_seconds", "Duration of appends, including the WAL sync.", seconds(0.0005)),
 		appendFailures: f.Counter("append_failures_total", "Total number of failed appends."),
-		ofTenant:       instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably stored per tenant, including native histograms.", "tenant"),
+		ofTenant:       instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably appended per tenant, including native histograms and samples overwritten within their own request.", "tenant"),
 		flushes:        f.Counter("flushes_total", "Total number of successful flushes."),
 		flushFailures:  f.Counter("flush_failures_total", "Total number of failed flushes. Failed flushes are retried."),
 		flushedSamples: f.Counter("flushed_samples_total", "Total number of samples written to level 0 files."),

@@ -16,7 +16,7 @@ func TestTenantMetrics(t *testing.T) {
 	}
 	check := func(rows string) {
 		t.Helper()
-		want := `# HELP herringbone_tenant_appended_samples_total Total number of samples durably stored per tenant, including native histograms.
+		want := `# HELP herringbone_tenant_appended_samples_total Total number of samples durably appended per tenant, including native histograms and samples overwritten within their own request.
 # TYPE herringbone_tenant_appended_samples_total counter
 herringbone_tenant_appended_samples_total{tenant="default"} 2
 herringbone_tenant_appended_samples_total{tenant="other"} 1

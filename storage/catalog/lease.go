@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"time"
+	"unicode/utf8"
 
 	"herringbone/storage/series"
 )
@@ -139,6 +140,19 @@ func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (
 		return Election{}, fmt.Errorf("elect %s: %w", name, err)
 	}
 	return e, nil
+}
+
+// ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.
+func (c *Catalog) ForgetElections(ctx context.Context, prefix string) error {
+	prefix = electionPrefix + prefix
+	err := c.db.Change(ctx, func(t *transaction) error {
+		_, err := t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ?`, utf8.RuneCountInString(prefix), prefix)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("remove elections: %w", err)
+	}
+	return nil
 }
 
 type leaseKey struct{}

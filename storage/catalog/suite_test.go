@@ -643,6 +643,13 @@ func elections(t *testing.T, open Open) {
 	}); err != nil || names != 2 {
 		t.Errorf("%d names are remembered, %v; want us and new", names, err)
 	}
+	elect(a, "t/eu", "one", time.Hour, "one")
+	elect(a, "t2/eu", "one", time.Hour, "one")
+	if err := a.ForgetElections(t.Context(), "t/"); err != nil {
+		t.Fatal(err)
+	}
+	elect(b, "t/eu", "two", time.Hour, "two")
+	elect(b, "t2/eu", "two", time.Hour, "one")
 }
 
 // fences: whoever has lost a lease commits nothing under it any more, of any kind.

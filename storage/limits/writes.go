@@ -106,7 +106,7 @@ func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (se
 		return s.next.Append(ctx, t, b)
 	}
 	w, err := s.next.Append(ctx, t, withoutExemplars(b))
-	if err == nil {
+	if err == nil || w.StoredAny() {
 		a.uses[exemplarsPerSecond].refused.Add(int64(len(b.Exemplars)))
 		w.Reject(series.ReasonExemplarLimit, len(b.Exemplars), func() string {
 			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.shared(), exemplarsPerSecond)

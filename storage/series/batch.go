@@ -143,7 +143,9 @@ type Sink interface {
 	// is durable and visible to every query that starts later, and that what is
 	// listed as Rejected was wrong in itself and would be again. On an error the
 	// outcome is unknown; repeating the call is harmless, because the same sample
-	// written twice is one sample.
+	// written twice is one sample. If Written.StoredAny is true despite an error,
+	// only the outcome of Written.FailedKeys is unknown, and the result describes
+	// the other entries.
 	//
 	// Errors wrap ErrOverload, ErrNotReady or ErrLimit, or else are faults of the
 	// store. Append may be called from any goroutine.

@@ -75,10 +75,12 @@ type Written struct {
 	// RejectedOf breaks the rejected count down by metric, for up to mostRejectedOf metrics.
 	RejectedOf map[string]int `json:",omitempty"`
 
-	// The store uses these two to tell the pipeline what it needs to work out which samples were stored.
+	// The store uses these three to tell the pipeline what it needs to work out which samples were stored.
 
 	// RejectedKeys has the HashKey of each entry that was rejected as a whole.
 	RejectedKeys []uint64 `json:",omitempty"`
+	// FailedKeys has the HashKey of each entry that is not known to be stored. It is set only along with an error.
+	FailedKeys []uint64 `json:",omitempty"`
 	// Repeated is set if the batch may have two samples with the same series and timestamp. Both are counted as stored.
 	Repeated bool `json:",omitempty"`
 }
@@ -94,6 +96,9 @@ func (w *Written) Acknowledged() Counts {
 	c.add(w.Dropped)
 	return c
 }
+
+// StoredAny reports whether a sample, histogram or exemplar was stored.
+func (w *Written) StoredAny() bool { return w.Samples+w.Histograms+w.Exemplars > 0 }
 
 // OnlyDeduplicated reports whether all that was acknowledged came from a standby HA replica.
 func (w *Written) OnlyDeduplicated() bool {
@@ -138,10 +143,22 @@ func (w *Written) Add(part *Written) {
 	w.Deduplicated.add(part.Deduplicated)
 	w.Dropped.add(part.Dropped)
 	w.RejectedKeys, w.Repeated = append(w.RejectedKeys, part.RejectedKeys...), w.Repeated || part.Repeated
+	w.FailedKeys = append(w.FailedKeys, part.FailedKeys...)
 	for _, r := range part.Rejected {
 		w.Reject(r.Reason, r.Count, func() string { return r.Example })
 	}
 	for metric, n := range part.RejectedOf {
 		w.RejectOf(metric, n)
+	}
+}
+
+// AddOutcome adds what Sink.Append returned for one part of a batch.
+func (w *Written) AddOutcome(part *Batch, result *Written, err error) {
+	if err == nil || result.StoredAny() {
+		w.Add(result)
+		return
+	}
+	for i := range part.Entries {
+		w.FailedKeys = append(w.FailedKeys, HashKey(part.Entries[i].Key))
 	}
 }

@@ -1,0 +1,135 @@
+package remote
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"go.opentelemetry.io/collector/pdata/pmetric"
+
+	"herringbone/storage/series"
+)
+
+// What the store keeps of a failed write is forwarded and counted.
+func TestFailedWriteStoredInPart(t *testing.T) {
+	b := agedBatch(0, "old", "new", "invalid")
+	store := &recorder{before: func(*series.Batch) (*series.Written, error) {
+		return &series.Written{
+			Samples: 1, FailedKeys: []uint64{series.HashKey(b.Entries[1].Key)}, RejectedKeys: []uint64{series.HashKey(b.Entries[2].Key)},
+		}, series.ErrOverload
+	}}
+	var forwarded []string
+	p := NewPipeline(PipelineOptions{Store: store, Forward: func(_ series.Tenant, b *series.Batch) {
+		for _, e := range b.Entries {
+			name, _, _ := series.FindLabel(e.Key, metricName)
+			forwarded = append(forwarded, string(name))
+		}
+	}})
+	if _, err := p.Append(t.Context(), "a", b); !errors.Is(err, series.ErrOverload) {
+		t.Errorf("error %v", err)
+	}
+	if written := testutil.ToFloat64(p.metrics.samples); written != 1 || !slices.Equal(forwarded, []string{"old"}) {
+		t.Errorf("%v samples counted as written, forwarded %v", written, forwarded)
+	}
+}
+
+// A failed write may have been stored. Its deltas count exactly once, whether it is retried early, late or never.
+func TestOTLPDeltasOfFailedWrites(t *testing.T) {
+	store := &sampleLog{}
+	o := testOptions(store)
+	o.OTLP.ConvertDelta = true
+	h := testHandler(t, o)
+	delta := func(second time.Duration, v float64) pmetric.Metrics {
+		r := newOTLPRequest()
+		addPoint(r.deltas("a"), second*time.Second, v)
+		return r.Metrics
+	}
+	export(t, h, delta(1, 1000), 0, "")
+	store.err = series.ErrOverload
+	for _, md := range []pmetric.Metrics{delta(2, 10), delta(2, 10), delta(3, 5), delta(4, 2)} {
+		wantStatus(t, "failing store", sendTo(h, otlpPath, mediaType, "", marshalOTLP(t, md, mediaType)).Code, 503)
+	}
+	store.err = nil
+	export(t, h, delta(4, 2), 0, "")
+	export(t, h, delta(5, 1), 0, "")
+	export(t, h, delta(2, 10), 0, "")
+	export(t, h, delta(2, 10), 1, "duplicate")
+	wantLines(t, store.lines, `{__name__="a"} 1000 1000`, `{__name__="a"} 4000 1017`, `{__name__="a"} 5000 1018`, `{__name__="a"} 2000 1010`)
+	if ForgetTenant(h, series.DefaultTenant); h.deltas.bytes != 0 {
+		t.Errorf("%d bytes are left after deleting the tenant", h.deltas.bytes)
+	}
+}
+
+// The standby keeps its samples, and then takes over, while all samples of the elected replica are rejected.
+func TestPairElectedReplicaRejected(t *testing.T) {
+	for _, nodes := range []string{"one node", "two nodes"} {
+		t.Run(nodes, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := newBallot()
+				first := newPairNode(t, b)
+				second := first
+				if nodes == "two nodes" {
+					second = newPairNode(t, b)
+				}
+				sendRejected := func() {
+					accept := first.stored.before
+					first.stored.before = func(*series.Batch) (*series.Written, error) {
+						return &series.Written{Rejected: []series.Rejection{{Reason: series.ReasonLimit, Count: 1}}}, nil
+					}
+					wantStatus(t, "rejected", first.send(t, "eu", "a"), 400)
+					first.stored.before = accept
+				}
+				sendRejected()
+				for range 60 { // One rejected write does not cost the election.
+					wantStatus(t, "elected", first.send(t, "eu", "a"), 204)
+					wantStatus(t, "standby", second.send(t, "eu", "b"), 202)
+					time.Sleep(time.Second)
+				}
+				statuses := map[int]int{}
+				for i := 0; i < 40 && statuses[204] == 0; i++ {
+					sendRejected()
+					statuses[second.send(t, "eu", "b")]++
+					time.Sleep(time.Second)
+				}
+				wantStatuses(t, "standby", statuses, map[int]int{503: 36, 204: 1})
+			})
+		})
+	}
+}
+
+func TestDeletedTenantLosesElection(t *testing.T) {
+	b := newBallot()
+	n := newPairNode(t, b)
+	wantStatus(t, "previous owner", n.send(t, "eu", "old"), 204)
+	delete(b.elected, ElectionPrefix(series.DefaultTenant)+"eu")
+	ForgetTenant(n.handler, series.DefaultTenant)
+	wantStatus(t, "new owner", n.send(t, "eu", "new"), 204)
+}
+
+func TestDeletedTenantIsNotForwarded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{status: func(string, int64) int { return http.StatusServiceUnavailable }}
+		f := startForwarder(t, forwardTo(t, noAddress, ""), to)
+		f.Forward("a", agedBatch(0, "being_sent"))
+		f.Forward("b", agedBatch(0, "other"))
+		to.after(5 * time.Second)
+		f.Forward("a", agedBatch(0, "waiting"))
+		if err := errors.Join(f.Discard("a"), f.Discard("unknown")); err != nil {
+			t.Fatal(err)
+		}
+		f.Forward("a", agedBatch(0, "new_owner"))
+		to.mu.Lock()
+		to.status = nil
+		to.mu.Unlock()
+		lines, _ := to.after(time.Minute)
+		slices.Sort(lines)
+		if got := strings.Join(lines, ", "); got != "a __name__=new_owner, b __name__=other" || f.queues[0].bytes.Load() != 0 {
+			t.Errorf("delivered %s; %d bytes are queued", got, f.queues[0].bytes.Load())
+		}
+	})
+}
