@@ -136,9 +136,6 @@ func (f *Forwarder) Forward(t series.Tenant, b *series.Batch) {
 	if f.excludeImports && b.Origin == series.OriginImport {
 		return
 	}
-	if len(f.queues) > 0 {
-		b = inTimeOrder(b)
-	}
 	for _, q := range f.queues {
 		records := q.encode(t, b)
 		if err := q.add(t, records); err != nil {

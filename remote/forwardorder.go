@@ -1,76 +1,121 @@
 package remote
 
 import (
+	"bytes"
 	"cmp"
+	"hash/maphash"
+	"iter"
 	"slices"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"herringbone/storage/series"
 )
 
-// inTimeOrder returns b, or a copy in which each series has its samples in time order, as remote write requires.
-// Prometheus acknowledges a request in another order, but stores only a part of it.
-func inTimeOrder(b *series.Batch) *series.Batch {
-	if timesAscend(b) {
-		return b
-	}
-	// Each series gets one entry. ofSamples and the others have the index of that entry for each element of b.
-	out := &series.Batch{Metadata: b.Metadata, Origin: b.Origin}
-	index := map[series.Identity]int{}
-	var ofSamples, ofHistograms, ofExemplars []int
-	for _, e := range b.Entries {
-		id := series.IdentityOf(e.Key)
-		i, known := index[id]
-		if !known {
-			i = len(out.Entries)
-			index[id], out.Entries = i, append(out.Entries, series.Entry{Key: e.Key})
-		}
-		to := &out.Entries[i]
-		to.Samples, to.Histograms, to.Exemplars = to.Samples+e.Samples, to.Histograms+e.Histograms, to.Exemplars+e.Exemplars
-		ofSamples = append(ofSamples, slices.Repeat([]int{i}, int(e.Samples))...)
-		ofHistograms = append(ofHistograms, slices.Repeat([]int{i}, int(e.Histograms))...)
-		ofExemplars = append(ofExemplars, slices.Repeat([]int{i}, int(e.Exemplars))...)
-	}
-	out.Samples = sortedBySeries(b.Samples, ofSamples, func(s series.Sample) int64 { return s.T })
-	out.Histograms = sortedBySeries(b.Histograms, ofHistograms, func(h series.Histogram) int64 { return h.T })
-	out.Exemplars = sortedBySeries(b.Exemplars, ofExemplars, func(x series.Exemplar) int64 { return x.T })
-	return out
+// Remote write requires the samples of each series in time order. Prometheus acknowledges a request in another order,
+// but stores only a part of it. So each write is sorted, and a write that goes back in time starts a new request, which
+// the receiver can reject.
+
+// forwardedSeries is everything that a batch has for one series of the receiver.
+type forwardedSeries struct {
+	key        []byte
+	samples    []series.Sample
+	histograms []series.Histogram
+	exemplars  []series.Exemplar
 }
 
-// timesAscend reports whether the samples and histograms of each series are in time order.
-func timesAscend(b *series.Batch) bool {
-	newest := make(map[series.Identity]int64, len(b.Entries))
-	samples, histograms := b.Samples, b.Histograms
+// inTimeOrder groups a batch by the keys that keyOf returns, and sorts each group by time. It skips entries for which
+// keyOf returns nil, and does not modify b. keyOf may reuse its result.
+func inTimeOrder(b *series.Batch, keyOf func(series.Entry) []byte) []forwardedSeries {
+	list := make([]forwardedSeries, 0, len(b.Entries))
+	index := make(map[series.Identity]int, len(b.Entries))
+	rest := *b
 	for _, e := range b.Entries {
-		id := series.IdentityOf(e.Key)
-		last, known := newest[id]
-		for _, s := range samples[:e.Samples] {
-			if known && s.T < last {
-				return false
-			}
-			last, known = s.T, true
+		s := forwardedSeries{e.Key, slices.Clip(rest.Samples[:e.Samples]), slices.Clip(rest.Histograms[:e.Histograms]), slices.Clip(rest.Exemplars[:e.Exemplars])}
+		rest.Samples, rest.Histograms, rest.Exemplars = rest.Samples[e.Samples:], rest.Histograms[e.Histograms:], rest.Exemplars[e.Exemplars:]
+		key := keyOf(e)
+		if key == nil {
+			continue
 		}
-		for _, h := range histograms[:e.Histograms] {
-			if known && h.T < last {
-				return false
-			}
-			last, known = h.T, true
+		id := series.IdentityOf(key)
+		if i, known := index[id]; known {
+			to := &list[i]
+			to.samples, to.histograms, to.exemplars = append(to.samples, s.samples...), append(to.histograms, s.histograms...), append(to.exemplars, s.exemplars...)
+			continue
 		}
-		if samples, histograms = samples[e.Samples:], histograms[e.Histograms:]; known {
-			newest[id] = last
+		if !bytes.Equal(key, s.key) {
+			s.key = bytes.Clone(key)
 		}
+		index[id], list = len(list), append(list, s)
 	}
-	return true
+	for i := range list {
+		s := &list[i]
+		s.samples = sorted(s.samples, func(a, b series.Sample) int { return cmp.Compare(a.T, b.T) })
+		s.histograms = sorted(s.histograms, func(a, b series.Histogram) int { return cmp.Compare(a.T, b.T) })
+		s.exemplars = sorted(s.exemplars, func(a, b series.Exemplar) int { return cmp.Compare(a.T, b.T) })
+	}
+	return list
 }
 
-// sortedBySeries returns a copy of list that is sorted by entry and time.
-func sortedBySeries[T any](list []T, entry []int, timeOf func(T) int64) []T {
-	order := sequence(nil, len(entry))
-	slices.SortFunc(order, func(a, b int32) int {
-		return cmp.Or(cmp.Compare(entry[a], entry[b]), cmp.Compare(timeOf(list[a]), timeOf(list[b])), cmp.Compare(a, b))
-	})
-	sorted := make([]T, len(order))
-	for i, from := range order {
-		sorted[i] = list[from]
+// sorted returns list, or a sorted copy of it.
+func sorted[T any](list []T, compare func(a, b T) int) []T {
+	if !slices.IsSortedFunc(list, compare) {
+		list = slices.Clone(list)
+		slices.SortStableFunc(list, compare)
 	}
-	return sorted
+	return list
+}
+
+// appendSlots appends the series and timestamp of each sample and histogram in p.
+func (p payload) appendSlots(slots []sampleSlot) []sampleSlot {
+	for field, ts := range messageFields(p.body) {
+		if field != requestSeries {
+			continue
+		}
+		var id uint64
+		for field, m := range messageFields(ts) {
+			switch field {
+			case seriesLabels: // They come first.
+				id += maphash.Bytes(nameSeed, m)
+			case seriesSamples:
+				slots = append(slots, sampleSlot{id, int64Field(m, sampleTime)})
+			case seriesHistograms:
+				slots = append(slots, sampleSlot{id, int64Field(m, histogramTime)})
+			}
+		}
+	}
+	return slots
+}
+
+// messageFields yields the number and value of each field of a protobuf message, up to the first malformed one.
+func messageFields(m []byte) iter.Seq2[protowire.Number, []byte] {
+	return func(yield func(protowire.Number, []byte) bool) {
+		for rest := m; len(rest) > 0; {
+			field, kind, tag := protowire.ConsumeTag(rest)
+			if tag < 0 {
+				return
+			}
+			size := protowire.ConsumeFieldValue(field, kind, rest[tag:])
+			if size < 0 {
+				return
+			}
+			value := rest[tag : tag+size]
+			if rest = rest[tag+size:]; kind == protowire.BytesType {
+				value, _ = protowire.ConsumeBytes(value)
+			}
+			if !yield(field, value) {
+				return
+			}
+		}
+	}
+}
+
+func int64Field(m []byte, number protowire.Number) int64 {
+	for field, value := range messageFields(m) {
+		if field == number {
+			v, _ := protowire.ConsumeVarint(value)
+			return int64(v)
+		}
+	}
+	return 0
 }

@@ -55,6 +55,7 @@ func decodeRecord(record []byte) (series.Tenant, payload, error) {
 const (
 	requestSeries, requestMetadata                   = 1, 3
 	seriesSamples, seriesExemplars, seriesHistograms = 2, 3, 4
+	seriesLabels, histogramTime                      = 1, 15
 	sampleValue, sampleTime                          = 1, 2
 )
 
@@ -67,18 +68,16 @@ type recordEncoder struct {
 	current payload
 	key     []byte // The labels of the current series, sorted.
 	series  []byte // Its fields that are not in current yet.
-	scratch labels.ScratchBuilder
+
+	scratch   labels.ScratchBuilder
+	keyBuffer []byte
 }
 
 // encode returns the queue records for a batch.
 func (to *receiver) encode(t series.Tenant, b *series.Batch) [][]byte {
 	e := recordEncoder{receiver: to, tenant: t, minTime: to.oldestAllowed()}
-	rest := *b
-	for _, entry := range b.Entries {
-		if e.setLabels(entry) {
-			e.addSeries(rest.Samples[:entry.Samples], rest.Histograms[:entry.Histograms], rest.Exemplars[:entry.Exemplars])
-		}
-		rest.Samples, rest.Histograms, rest.Exemplars = rest.Samples[entry.Samples:], rest.Histograms[entry.Histograms:], rest.Exemplars[entry.Exemplars:]
+	for _, s := range inTimeOrder(b, e.keyOf) {
+		e.addSeries(s)
 	}
 	e.endRecord()
 	for _, m := range to.sentMetadata.changed(t, b.Metadata, to.metadataInterval) {
@@ -91,12 +90,12 @@ func (to *receiver) encode(t series.Tenant, b *series.Batch) [][]byte {
 	return e.records
 }
 
-// setLabels applies write_relabel_configs, sorts the labels as remote write requires, and reports whether the series is
-// to be sent.
-func (e *recordEncoder) setLabels(entry series.Entry) bool {
+// keyOf applies write_relabel_configs and sorts the labels, as remote write requires. It returns nil if the series is not
+// to be sent. The result is valid until the next call.
+func (e *recordEncoder) keyOf(entry series.Entry) []byte {
 	ls, err := series.ParseKey(entry.Key, &e.scratch, series.Limits{})
 	if err != nil {
-		return false // The store has rejected it too.
+		return nil // The store has rejected it too.
 	}
 	if len(e.rules) > 0 {
 		var keep bool
@@ -107,44 +106,65 @@ func (e *recordEncoder) setLabels(entry series.Entry) bool {
 			}
 		}
 		if !keep {
-			return false
+			return nil
 		}
 	}
-	e.key = series.AppendKey(e.key[:0], ls)
-	return !ls.IsEmpty()
+	if ls.IsEmpty() {
+		return nil
+	}
+	e.keyBuffer = series.AppendKey(e.keyBuffer[:0], ls)
+	return e.keyBuffer
 }
 
-func (e *recordEncoder) addSeries(samples []series.Sample, histograms []series.Histogram, exemplars []series.Exemplar) {
-	for _, s := range samples {
-		if e.tooOld(s.T) {
+// addSeries adds floats and histograms in time order. Receivers read the floats of a TimeSeries message before its
+// histograms, so a float that follows a histogram starts another message.
+func (e *recordEncoder) addSeries(s forwardedSeries) {
+	e.key = s.key
+	afterHistogram := false
+	for len(s.samples)+len(s.histograms) > 0 {
+		if len(s.samples) == 0 || len(s.histograms) > 0 && s.histograms[0].T < s.samples[0].T {
+			e.addHistogram(s.histograms[0])
+			s.histograms, afterHistogram = s.histograms[1:], true
 			continue
 		}
-		e.series = protowire.AppendTag(e.series, seriesSamples, protowire.BytesType)
-		e.series = protowire.AppendVarint(e.series, uint64(1+8+1+protowire.SizeVarint(uint64(s.T))))
-		e.series = protowire.AppendFixed64(protowire.AppendTag(e.series, sampleValue, protowire.Fixed64Type), math.Float64bits(s.V))
-		e.series = protowire.AppendVarint(protowire.AppendTag(e.series, sampleTime, protowire.VarintType), uint64(s.T))
-		e.added(1)
-	}
-	for _, h := range histograms {
-		if !e.histograms || e.tooOld(h.T) {
-			continue
+		if afterHistogram {
+			e.endSeries()
 		}
-		var m prompb.Histogram
-		if h.H != nil {
-			m = prompb.FromIntHistogram(h.T, h.H)
-		} else {
-			m = prompb.FromFloatHistogram(h.T, h.FH)
-		}
-		e.series = appendMessage(e.series, seriesHistograms, &m)
-		e.added(1)
+		e.addSample(s.samples[0])
+		s.samples, afterHistogram = s.samples[1:], false
 	}
-	for _, x := range exemplars {
+	for _, x := range s.exemplars {
 		if e.exemplars && x.T >= e.minTime {
 			e.series = appendMessage(e.series, seriesExemplars, &prompb.Exemplar{Labels: prompb.FromLabels(x.Labels, nil), Value: x.V, Timestamp: x.T})
 			e.added(0)
 		}
 	}
 	e.endSeries()
+}
+
+func (e *recordEncoder) addSample(s series.Sample) {
+	if e.tooOld(s.T) {
+		return
+	}
+	e.series = protowire.AppendTag(e.series, seriesSamples, protowire.BytesType)
+	e.series = protowire.AppendVarint(e.series, uint64(1+8+1+protowire.SizeVarint(uint64(s.T))))
+	e.series = protowire.AppendFixed64(protowire.AppendTag(e.series, sampleValue, protowire.Fixed64Type), math.Float64bits(s.V))
+	e.series = protowire.AppendVarint(protowire.AppendTag(e.series, sampleTime, protowire.VarintType), uint64(s.T))
+	e.added(1)
+}
+
+func (e *recordEncoder) addHistogram(h series.Histogram) {
+	if !e.histograms || e.tooOld(h.T) {
+		return
+	}
+	var m prompb.Histogram
+	if h.H != nil {
+		m = prompb.FromIntHistogram(h.T, h.H)
+	} else {
+		m = prompb.FromFloatHistogram(h.T, h.FH)
+	}
+	e.series = appendMessage(e.series, seriesHistograms, &m)
+	e.added(1)
 }
 
 // tooOld reports whether a sample is past sample_age_limit, and counts it if so.

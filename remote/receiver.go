@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -169,14 +170,27 @@ type forwardRequest struct {
 	tenant         series.Tenant
 	records        []payload
 	samples, bytes int
+	newest         map[uint64]int64 // The last timestamp of each series.
 }
 
-// add adds a record to r, after sending r if the record does not fit.
+// add adds a record to r, after sending r if the record does not fit or has a sample that is not newer than those
+// of its series in r.
 func (s *sender) add(ctx context.Context, r *forwardRequest, t series.Tenant, p payload) error {
-	if t != r.tenant || r.samples+p.samples > s.maxSamples || r.bytes+len(p.body) > maxRequestBytes {
+	slots := p.appendSlots(nil)
+	late := slices.ContainsFunc(slots, func(slot sampleSlot) bool {
+		newest, known := r.newest[slot.series]
+		return known && slot.t <= newest
+	})
+	if late || t != r.tenant || r.samples+p.samples > s.maxSamples || r.bytes+len(p.body) > maxRequestBytes {
 		if err := s.flush(ctx, r); err != nil {
 			return err
 		}
+	}
+	if r.newest == nil {
+		r.newest = make(map[uint64]int64, len(slots))
+	}
+	for _, slot := range slots {
+		r.newest[slot.series] = slot.t
 	}
 	r.tenant, r.records, r.samples, r.bytes = t, append(r.records, p), r.samples+p.samples, r.bytes+len(p.body)
 	return nil

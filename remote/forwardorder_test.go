@@ -1,0 +1,84 @@
+package remote
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/golang/snappy"
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/prompb"
+
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+// Within a request, the timestamps of each series ascend, whatever the order of labels, sample types and writes.
+func TestForwardedRequestsAscend(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		body, _ = snappy.Decode(nil, body)
+		var request prompb.WriteRequest
+		if err := request.Unmarshal(body); err != nil {
+			t.Error(err)
+		}
+		newest := map[string]int64{}
+		for _, ts := range request.Timeseries {
+			name := fmt.Sprint(ts.Labels)
+			see := func(at int64) {
+				if at <= newest[name] {
+					t.Errorf("%s: %d follows %d", name, at, newest[name])
+				}
+				newest[name] = at
+			}
+			for _, s := range ts.Samples {
+				see(s.Timestamp)
+			}
+			for _, h := range ts.Histograms {
+				see(h.Timestamp)
+			}
+		}
+	}))
+	defer server.Close()
+	f := mustForward(t, forwardTo(t, server.URL, ", send_native_histograms: true, write_relabel_configs: [{action: labeldrop, regex: pod}]"))
+	rng, total := seed.Rand(t), 0
+	for range 60 {
+		b := &series.Batch{}
+		for _, at := range rng.Perm(12)[:1+rng.IntN(12)] {
+			e, pairs := series.Entry{}, [][2]string{{metricName, "m"}, {"a", fmt.Sprint(rng.IntN(2))}, {"pod", fmt.Sprint(rng.IntN(2))}}
+			for _, i := range rng.Perm(len(pairs)) {
+				e.Key = series.AppendKeyLabel(e.Key, pairs[i][0], pairs[i][1])
+			}
+			if rng.IntN(2) == 0 {
+				e.Samples, b.Samples = 1, append(b.Samples, series.Sample{T: int64(1 + at)})
+			} else {
+				e.Histograms, b.Histograms = 1, append(b.Histograms, series.Histogram{T: int64(1 + at), H: &histogram.Histogram{}})
+			}
+			b.Entries, total = append(b.Entries, e), total+1
+		}
+		before := slices.Clone(b.Samples)
+		if f.Forward("a", b); !slices.Equal(before, b.Samples) {
+			t.Fatal("Forward modified the batch")
+		}
+	}
+	runUntil(t, f, func() bool { return testutil.ToFloat64(f.queues[0].sent) == float64(total) })
+}
+
+func TestForwardJoinsWritesInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{}
+		f := startForwarder(t, forwardTo(t, noAddress, ""), to)
+		f.Forward("a", agedBatch(time.Minute, "m"))
+		f.Forward("a", agedBatch(time.Hour, "other"))
+		f.Forward("a", agedBatch(0, "m"))
+		if got, requests := to.after(3 * time.Second); len(got) != 3 || requests != 1 {
+			t.Errorf("%d requests: %v", requests, got)
+		}
+	})
+}
