@@ -200,3 +200,23 @@ func TestBadThingsAreCountedNotKept(t *testing.T) {
 		t.Errorf("set aside %v, kept %d problems", got, cap(d.problems))
 	}
 }
+
+// The bounds do not reject valid 2.0 requests whose series are as small as they can be.
+func TestDenseRequestsAreAccepted(t *testing.T) {
+	const n = 50_000
+	for name, ts := range map[string]writev2.TimeSeries{
+		"zeros with metadata": {Samples: []writev2.Sample{{Timestamp: now.UnixMilli()}}, Metadata: writev2.Metadata{Type: writev2.Metadata_METRIC_TYPE_COUNTER}},
+		"empty histograms":    {Histograms: []writev2.Histogram{{Timestamp: now.UnixMilli(), ZeroThreshold: 1e-128, Count: &writev2.Histogram_CountInt{}}}},
+	} {
+		request := &writev2.Request{Symbols: []string{"", metricName, "a", "b"}}
+		for i := range uint32(n) {
+			ts.LabelsRefs = []uint32{1, 2 + i%2}
+			request.Timeseries = append(request.Timeseries, ts)
+		}
+		body, d := encode(t, request), new(decoder)
+		d.reset(remoteWriteBounds(len(body)), now.UnixMilli(), 0, 32<<20, func(int64) error { return nil })
+		if err := d.decodeTwo(body); err != nil || len(d.batch.Entries) != n {
+			t.Errorf("%s: %d of %d series in %d bytes: %v", name, len(d.batch.Entries), n, len(body), err)
+		}
+	}
+}

@@ -12,15 +12,16 @@ import (
 type bounds struct {
 	// bytes is the memory of the batch: keys, entries, samples, and whatever else the format charges.
 	bytes int64
-	// The counts are for formats in which a valid element has a known minimum size. Metadata counts as series, and
-	// histograms and exemplars count as samples.
-	series, samples, histograms int
+	// The counts are for formats in which a valid element has a known minimum size. Histograms and exemplars also
+	// count as samples.
+	series, samples, histograms, metadata int
 }
 
 // remoteWriteBounds follow from the encoding. A real sample takes at least 9 bytes, a series with one sample 15, and a
-// series with one histogram 32. The constants leave room for small requests with tiny timestamps.
+// histogram with a zero threshold 22. Each series of 2.0 can carry metadata. The constants leave room for small requests
+// with tiny timestamps.
 func remoteWriteBounds(size int) bounds {
-	return bounds{series: size/15 + 1024, samples: size/8 + 2048, histograms: size/32 + 1024}
+	return bounds{series: size/15 + 1024, samples: size/8 + 2048, histograms: size/22 + 1024, metadata: size/15 + 1024}
 }
 
 // budget enforces bounds and reserves the memory of the batch as it grows.
@@ -33,7 +34,7 @@ type budget struct {
 }
 
 func newBudget(b bounds, reserve func(int64) error) budget {
-	for _, n := range [...]*int{&b.series, &b.samples, &b.histograms} {
+	for _, n := range [...]*int{&b.series, &b.samples, &b.histograms, &b.metadata} {
 		if *n == 0 {
 			*n = math.MaxInt
 		}

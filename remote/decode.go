@@ -117,6 +117,11 @@ func (d *decoder) open() error {
 		d.spills++
 		d.emptyBatch()
 	}
+	return d.openInBatch()
+}
+
+// openInBatch starts a series without storing the batch first.
+func (d *decoder) openInBatch() error {
 	d.current = current{
 		samples:    len(d.batch.Samples),
 		histograms: len(d.batch.Histograms),
@@ -129,7 +134,7 @@ func (d *decoder) open() error {
 
 // describe adds the metadata of a metric.
 func (d *decoder) describe(m series.Metadata) error {
-	if err := d.take(&d.left.series, metadataBytes); err != nil {
+	if err := d.take(&d.left.metadata, metadataBytes); err != nil {
 		return err
 	}
 	d.batch.Metadata = append(d.batch.Metadata, m)
