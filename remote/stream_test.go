@@ -404,3 +404,54 @@ func TestImportNormalizesBoundsAfterAnInvalidLine(t *testing.T) {
 		}
 	}
 }
+
+// A file gives the same result whether or not its "# EOF" is in the first piece.
+func TestOpenMetricsOfAnySize(t *testing.T) {
+	const head = `# TYPE c_seconds counter
+# UNIT c_seconds seconds
+c_seconds_total 5 100
+c_seconds_created 50 100
+c_seconds_total 6 110 # {id="x"} 1 109
+c_seconds_created 50 110
+# TYPE i info
+i_info 1 100
+`
+	var results []string
+	for _, lines := range []int{1, 5000} {
+		var got string
+		store := &tally{each: func(b *series.Batch) {
+			if got == "" {
+				got = fmt.Sprint(b.Samples[:3], b.Exemplars, b.Metadata[:2])
+			}
+		}}
+		body := head + "# TYPE pad gauge\n" + strings.Repeat(`pad{x="`+strings.Repeat("x", 1000)+"\"} 1 100\n", lines) + "pad 1 100.5\n# EOF\n"
+		if w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/prometheus", "", "", []byte(body)); w.Code != 204 || store.samples != 4+lines {
+			t.Errorf("%d lines: status %d, %d samples: %s", lines, w.Code, store.samples, w.Body)
+		}
+		results = append(results, got)
+	}
+	if results[0] != results[1] {
+		t.Errorf("small file: %s\nlarge file: %s", results[0], results[1])
+	}
+}
+
+// Neither the end of a piece nor the end of a batch separates samples from their _created line.
+func TestCreatedLinesInLargeFamily(t *testing.T) {
+	const points, buckets = 500, 20
+	pad, missing := strings.Repeat("x", 500), 0
+	body := "# TYPE h histogram\n" + repeatLines(points, func(i int) string {
+		return repeatLines(buckets, func(le int) string { return fmt.Sprintf("h_bucket{i=\"%d%s\",le=\"%d\"} 1 100\n", i, pad, le) }) +
+			fmt.Sprintf("h_created{i=\"%d%s\"} 50 100\n", i, pad)
+	}) + "# EOF\n"
+	store := &tally{each: func(b *series.Batch) {
+		for _, s := range b.Samples {
+			if s.Start != 50_000 {
+				missing++
+			}
+		}
+	}}
+	w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/prometheus?extra_label=a="+strings.Repeat("x", 4000), "", "", []byte(body))
+	if w.Code != 204 || store.samples != points*buckets || store.batches < 3 || missing > 0 {
+		t.Errorf("status %d, %d samples in %d batches, %d without a start timestamp: %s", w.Code, store.samples, store.batches, missing, w.Body)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/exemplar"
@@ -22,11 +23,12 @@ import (
 // textLines reads texts as exporters have them: Prometheus' format or OpenMetrics. Samples without a time have the
 // time at.
 type textLines struct {
-	more  extraLabels
-	at    int64
-	media string // "" until it is known.
-	told  series.Metadata
-	kind  model.MetricType // From the last TYPE line. A restarted parser has forgotten it.
+	more    extraLabels
+	at      int64
+	media   string // The format to try first; "" until it is known.
+	parsing string // The format of the running parser.
+	told    series.Metadata
+	kind    model.MetricType // From the last TYPE line. A restarted parser has forgotten it.
 
 	part []byte // The open series as the text has it: in exports one has many lines.
 	key  []byte // The same as a key; nil: none is open.
@@ -63,10 +65,18 @@ var endOfMetrics = []byte("# EOF")
 // longLines is false, because the parser panics on a label of more than 16 MiB, and quotes a whole invalid line in its error.
 func (*textLines) longLines() bool { return false }
 
-// cut ends a piece in front of a metric, if it can: what is said of that stands there.
+// cut ends a piece before a metric family or after a _created line, if it can, so that samples stay with their _created line.
 func (t *textLines) cut(piece []byte) int {
 	if at := bytes.LastIndex(piece, []byte("\n# ")); at > len(piece)/2 && !bytes.HasPrefix(piece[at+1:], endOfMetrics) {
 		return at + 1
+	}
+	for end := afterLastLine(piece); end > len(piece)/2; {
+		start := afterLastLine(piece[:end-1])
+		line := bytes.TrimPrefix(piece[start:end], []byte(`{"`))
+		if bytes.HasSuffix(line[:bytes.IndexAny(line, "{\" \n")], []byte("_created")) {
+			return end
+		}
+		end = start
 	}
 	return afterLastLine(piece)
 }
@@ -101,7 +111,7 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 			t.media = openMetrics
 		}
 	}
-	t.point = metricPoint{}
+	t.point.from, t.point.spills = 0, d.spills // Each piece has a new batch.
 	if err := t.parse(d, bytes.ReplaceAll(piece, []byte("\r\n"), []byte("\n")), first); err != nil {
 		return err
 	}
@@ -141,14 +151,15 @@ func (t *textLines) parse(d *decoder, piece []byte, first int) error {
 		body = append(body, '\n')
 	}
 	end := len(body)
-	if t.media == openMetrics {
-		body = append(append(body, endOfMetrics...), '\n')
-	}
+	body = append(append(body, endOfMetrics...), '\n') // A comment in Prometheus' format.
 	for from := 0; from < end; {
 		if err := t.canceled(); err != nil {
 			return err
 		}
-		read, syntax, err := t.parseSome(d, body[from:])
+		read, syntax, err := t.parseSome(d, body[from:], t.media)
+		if read == 0 && err == nil && t.media != openMetrics { // The "# EOF" of a large file is in a later piece.
+			read, _, err = t.parseSome(d, body[from:], openMetrics)
+		}
 		if err != nil {
 			return err
 		}
@@ -196,8 +207,9 @@ func hasTextAfterValue(rest []byte) bool {
 
 // parseSome reads lines up to the first syntax error. read is the offset in body at which the last valid token ends.
 // If read is 0, syntax applies to the first line. err fails the whole request.
-func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err error) {
-	text, err := textparse.New(body, t.media, labels.NewSymbolTable(), textparse.ParserOptions{})
+func (t *textLines) parseSome(d *decoder, body []byte, media string) (read int, syntax, err error) {
+	t.parsing = media
+	text, err := textparse.New(body, media, labels.NewSymbolTable(), textparse.ParserOptions{})
 	if text == nil {
 		return 0, nil, err
 	}
@@ -230,10 +242,10 @@ func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err er
 			err = t.beginFamily(d, seen(name))
 			t.told.Unit = string(unit)
 		case textparse.EntryComment:
-			seen(text.Comment())
+			err = t.comment(d, seen(text.Comment()))
 		case textparse.EntrySeries:
 			part, at, v := text.Series()
-			if at == nil && t.media == openMetrics && hasTextAfterValue(body[cap(body)-cap(part)+len(part):]) {
+			if at == nil && media == openMetrics && hasTextAfterValue(body[cap(body)-cap(part)+len(part):]) {
 				return read, errTextAfterValue, nil
 			}
 			err = t.sample(d, text, seen(part), at, v)
@@ -242,6 +254,18 @@ func (t *textLines) parseSome(d *decoder, body []byte) (read int, syntax, err er
 			return read, nil, err
 		}
 	}
+}
+
+// comment reads a UNIT line, which is a comment to the parser of Prometheus' format.
+func (t *textLines) comment(d *decoder, line []byte) error {
+	rest, isUnit := bytes.CutPrefix(line, []byte("# UNIT "))
+	name, unit, found := bytes.Cut(rest, []byte(" "))
+	if !isUnit || !found || !bytes.HasSuffix(name, unit) || !utf8.Valid(rest) {
+		return nil
+	}
+	err := t.beginFamily(d, name)
+	t.told.Unit = string(unit)
+	return err
 }
 
 // sample adds one to the series that a part of the text names.
@@ -261,7 +285,7 @@ func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told 
 	}
 	at := t.at
 	if told != nil {
-		at = millis(*told, t.media == openMetrics)
+		at = millis(*told, t.parsing == openMetrics)
 	}
 	if err := d.count(); err != nil {
 		return err
@@ -306,7 +330,7 @@ func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created
 	var ignored []string
 	suffix, inFamily := strings.CutPrefix(ls.Get(metricName), t.told.Metric)
 	switch kind := model.MetricType(t.told.Type); {
-	case t.media != openMetrics || !inFamily || !slices.Contains(familySuffixes, suffix):
+	case !inFamily || !slices.Contains(familySuffixes, suffix):
 		t.point = metricPoint{}
 		return false
 	case kind == model.MetricTypeHistogram:
@@ -321,23 +345,27 @@ func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created
 	if hash, d.scratch = ls.HashWithoutLabels(d.scratch, ignored...); hash != p.labels {
 		*p = metricPoint{labels: hash, from: len(d.batch.Samples), spills: d.spills}
 	}
+	if p.spills != d.spills { // The earlier samples are already stored.
+		p.from, p.spills = 0, d.spills
+	}
 	if suffix != "_created" {
 		return false
-	}
-	if p.spills != d.spills { // The earlier samples are already stored.
-		p.from = 0
 	}
 	p.start = int64(v * 1000)
 	for i := p.from; i < len(d.batch.Samples); i++ {
 		d.batch.Samples[i].Start = p.start
 	}
-	p.from, p.spills = len(d.batch.Samples), d.spills
+	p.from = len(d.batch.Samples)
 	return true
 }
 
 // open begins a series.
 func (t *textLines) open(d *decoder, ls labels.Labels) error {
-	if err := d.open(); err != nil {
+	open := d.open
+	if p := t.point; p.labels != 0 && p.from < len(d.batch.Samples) && d.reserved < 2*spillBytes {
+		open = d.openInBatch // Earlier samples of this point may still get a start timestamp.
+	}
+	if err := open(); err != nil {
 		return err
 	}
 	if len(t.more) > 0 {
