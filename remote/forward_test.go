@@ -226,3 +226,21 @@ func TestSentMetadataIsBounded(t *testing.T) {
 		t.Errorf("sent %d and then %d, remembered %d", len(first), len(again), len(m.known))
 	}
 }
+
+type decliningMetadata struct{}
+
+func (decliningMetadata) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	return series.Written{Samples: len(b.Samples), MetadataDeclined: true}, nil
+}
+
+func TestDeclinedMetadataIsNotForwarded(t *testing.T) {
+	var samples, metadata int
+	p := NewPipeline(PipelineOptions{Store: decliningMetadata{}, Forward: func(_ series.Tenant, b *series.Batch) {
+		samples, metadata = len(b.Samples), len(b.Metadata)
+	}})
+	b := agedBatch(0, "m")
+	b.Metadata = []series.Metadata{{Metric: "m", Type: "gauge"}}
+	if _, err := p.Append(t.Context(), "a", b); err != nil || samples != 1 || metadata != 0 || len(b.Metadata) != 1 {
+		t.Errorf("forwarded %d samples and %d of %d metadata entries: %v", samples, metadata, len(b.Metadata), err)
+	}
+}

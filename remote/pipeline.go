@@ -208,6 +208,12 @@ func (w *pendingWrite) reduceTo(stored series.Written) error {
 	rejectedKeys, failedKeys, repeated := stored.RejectedKeys, stored.FailedKeys, stored.Repeated
 	stored.RejectedKeys, stored.FailedKeys, stored.Repeated = nil, nil, false
 	w.result.Add(&stored)
+	if stored.MetadataDeclined {
+		if err := w.filter(nil, nil); err != nil { // The caller's batch must not be modified.
+			return err
+		}
+		w.batch.Metadata = nil
+	}
 	if err := w.removeFailed(failedKeys); err != nil {
 		return err
 	}

@@ -40,12 +40,14 @@ func (in *Ingester) Append(ctx context.Context, t series.Tenant, b *series.Batch
 }
 
 func (in *Ingester) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	var all series.Written
 	if len(b.Metadata) > 0 {
-		if err := in.putMetadata(ctx, t, b.Metadata); err != nil {
+		if err := in.putMetadata(ctx, t, b.Metadata); errors.Is(err, errMetadataDeclined) {
+			all.MetadataDeclined = true
+		} else if err != nil {
 			return series.Written{}, fmt.Errorf("store metadata: %w", err)
 		}
 	}
-	var all series.Written
 	var full, failed error
 	for part := range b.Parts(maxAtOnce) {
 		var written series.Written

@@ -2,10 +2,14 @@ package storage
 
 import (
 	"context"
+	"errors"
 
 	"herringbone/storage/head"
 	"herringbone/storage/series"
 )
+
+// errMetadataDeclined does not fail a write, because clients send their metadata again and again.
+var errMetadataDeclined = errors.New("too much metadata is waiting for the catalog")
 
 // putMetadata makes metadata durable in the WAL, on a quorum of replicas in a cluster. It does not
 // wait for the catalog, so that samples are accepted during a catalog outage; Run stores it there soon.
@@ -24,7 +28,10 @@ func (in *Ingester) putMetadata(ctx context.Context, t series.Tenant, list []ser
 // logMetadata makes one attempt. It returns false if the other replicas have moved to a later generation.
 func (in *Ingester) logMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) (stored bool, err error) {
 	now := in.now()
-	changed := in.catalog.NewMetadata(t, list, now)
+	changed, ok := in.catalog.NewMetadata(t, list, now)
+	if !ok {
+		return false, errMetadataDeclined
+	}
 	if len(changed) == 0 {
 		return true, nil
 	}

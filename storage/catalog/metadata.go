@@ -45,14 +45,13 @@ func (c *Catalog) writeMetadata(ctx context.Context, list []saidMetadata) error 
 	return err
 }
 
-// NewMetadata returns what of a list is not stored yet and does not wait for it. While as
-// much as Options.MetadataCacheBytes waits, nothing is new: whoever says it again is heard
-// later.
-func (c *Catalog) NewMetadata(tenant series.Tenant, list []series.Metadata, now time.Time) []series.Metadata {
+// NewMetadata returns the entries of list that are neither stored nor waiting to be stored. ok is false while
+// Options.MetadataCacheBytes of metadata is waiting: no more is accepted until the database has caught up.
+func (c *Catalog) NewMetadata(tenant series.Tenant, list []series.Metadata, now time.Time) (changed []series.Metadata, ok bool) {
 	if c.waiting.Full(c.opts.MetadataCacheBytes) {
-		return nil
+		return nil, false
 	}
-	return c.metadata.News(tenant, list, now.UnixMilli())
+	return c.metadata.News(tenant, list, now.UnixMilli()), true
 }
 
 // RememberMetadata lets metadata wait for StoreMetadata: the database may be away. The caller

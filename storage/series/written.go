@@ -75,7 +75,7 @@ type Written struct {
 	// RejectedOf breaks the rejected count down by metric, for up to mostRejectedOf metrics.
 	RejectedOf map[string]int `json:",omitempty"`
 
-	// The store uses these three to tell the pipeline what it needs to work out which samples were stored.
+	// The store uses these fields to tell the pipeline which parts of the batch were stored.
 
 	// RejectedKeys has the HashKey of each entry that was rejected as a whole.
 	RejectedKeys []uint64 `json:",omitempty"`
@@ -83,6 +83,8 @@ type Written struct {
 	FailedKeys []uint64 `json:",omitempty"`
 	// Repeated is set if the batch may have two samples with the same series and timestamp. Both are counted as stored.
 	Repeated bool `json:",omitempty"`
+	// MetadataDeclined is set if the batch's metadata is not known to be stored.
+	MetadataDeclined bool `json:",omitempty"`
 }
 
 // HashKey returns a hash of an entry's key that is the same on all nodes.
@@ -144,6 +146,7 @@ func (w *Written) Add(part *Written) {
 	w.Dropped.add(part.Dropped)
 	w.RejectedKeys, w.Repeated = append(w.RejectedKeys, part.RejectedKeys...), w.Repeated || part.Repeated
 	w.FailedKeys = append(w.FailedKeys, part.FailedKeys...)
+	w.MetadataDeclined = w.MetadataDeclined || part.MetadataDeclined
 	for _, r := range part.Rejected {
 		w.Reject(r.Reason, r.Count, func() string { return r.Example })
 	}
@@ -158,6 +161,7 @@ func (w *Written) AddOutcome(part *Batch, result *Written, err error) {
 		w.Add(result)
 		return
 	}
+	w.MetadataDeclined = w.MetadataDeclined || len(part.Metadata) > 0
 	for i := range part.Entries {
 		w.FailedKeys = append(w.FailedKeys, HashKey(part.Entries[i].Key))
 	}
