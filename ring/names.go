@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -89,6 +90,10 @@ func (m *Member) takeNames(ctx context.Context) error {
 		}
 		leases = append(leases, l)
 		m.show(l)
+	}
+	// Before tell, which lets deletes proceed without the previous holder of the name.
+	if err := backup.TakeName(ctx, m.catalog, m.name, strings.TrimPrefix(m.id, m.name+"-")); err != nil {
+		return err
 	}
 	if err := m.findOthers(ctx); err != nil {
 		return err

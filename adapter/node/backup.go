@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -86,6 +87,7 @@ func (n *node) backUp(ctx context.Context) error {
 		if o.Node, err = cfg.Catalog.Name(); err != nil {
 			return err
 		}
+		o.Directory = strings.TrimPrefix(n.dir.Node, o.Node+"-")
 	}
 	n.log.Info("backing up continuously", "to", cfg.Backup.To, "every", model.Duration(o.Every), "keep", model.Duration(o.Keep))
 	backup.NewContinuous(o).Run(ctx)

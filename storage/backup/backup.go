@@ -48,7 +48,7 @@ type Backup struct {
 	From Source
 	To   bucket.Bucket
 	// Checksum reads back every file that is already in the location. Otherwise only files that were
-	// modified since the previous restore point are read; the rest are checked for presence and size.
+	// written since the previous backup began are read; the rest are checked for presence and size.
 	Checksum bool
 	Now      func() time.Time // Defaults to time.Now.
 
@@ -57,6 +57,9 @@ type Backup struct {
 	// interval is the interval of a continuous backup. It is 0 for an on-demand backup, whose source has
 	// flushed everything, so that no WAL is needed.
 	interval time.Duration
+	// The remaining fields are set only for a continuous backup.
+	catalog *catalog.Catalog
+	started time.Time // See Point.Started.
 }
 
 func (b *Backup) now() time.Time {
@@ -74,20 +77,15 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 	if err != nil {
 		return Point{}, err
 	}
-	var newest pointName
 	var previous Point
 	var sequence int64
 	for _, n := range names {
 		sequence = max(sequence, n.sequence)
 	}
 	if len(names) > 0 {
-		newest = names[len(names)-1]
-		if previous, err = readPoint(ctx, b.To, newest); ignoreDamage(err) != nil {
+		if previous, err = readPoint(ctx, b.To, names[len(names)-1]); ignoreDamage(err) != nil {
 			return Point{}, err
 		}
-	}
-	suspect := func(i bucket.Info) bool {
-		return b.Checksum || previous.Left[i.Name] != "" || !i.Modified.Before(newest.modified)
 	}
 	for attempt := 1; ; attempt++ {
 		p, e, err := b.begin(ctx, names)
@@ -99,6 +97,11 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 			return Point{}, fmt.Errorf("list the backup location: %w", err)
 		}
 		p.dropMissingRanges(there)
+		// The previous run uploaded its catalog before it listed the location, so it saw every earlier change.
+		checked := there[previous.Catalog.Name].Modified
+		suspect := func(i bucket.Info) bool {
+			return b.Checksum || previous.Left[i.Name] != "" || !i.Modified.Before(checked)
+		}
 		gone, err := b.copyFiles(ctx, e.Files, there, suspect, &p)
 		if err != nil {
 			return Point{}, err
@@ -107,6 +110,11 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 			continue
 		}
 		p.setName(sequence + 1)
+		if b.interval > 0 {
+			if err := recordPoint(ctx, b.catalog, p.name); err != nil {
+				return Point{}, err
+			}
+		}
 		return p, writeSealed(ctx, b.To, p.name, p)
 	}
 }
@@ -135,7 +143,14 @@ func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *expo
 		if p.Timeline == noTimeline {
 			return p, nil, errors.New("the timeline ended while the backup was running")
 		}
-		if err := errors.Join(checkTimeline(names, p.Timeline, p.Time, takeoverPause+2*b.interval), p.addReports(e)); err != nil {
+		if b.started.IsZero() {
+			b.started = p.Time
+		}
+		p.Started, names = b.started, continuousOnly(names)
+		if err := checkTimeline(names, p.Timeline, p.Time, takeoverPause+2*b.interval); err != nil {
+			return p, nil, err
+		}
+		if err := errors.Join(checkFork(ctx, b.To, names, &p, e), p.addReports(e, b.catalog.Snapshot().Shards().InUse())); err != nil {
 			return p, nil, err
 		}
 	}
@@ -150,7 +165,8 @@ func (p *Point) dropMissingRanges(there inventory) {
 		s := &p.WAL[i]
 		for n, r := range s.Ranges {
 			if err := there.check(r.Name, r.Size); err != nil {
-				p.Left[r.Name], s.Ranges = err.Error(), s.Ranges[:n]
+				p.Left[r.Name] = fmt.Sprintf("%v, so %s ends at offset %d instead of %d", err, s.name(), r.From, s.size())
+				s.Ranges = s.Ranges[:n]
 				break
 			}
 		}

@@ -32,6 +32,8 @@ type Options struct {
 	Open func() (b bucket.Bucket, closeBucket func() error, err error)
 	// Node is the node's name. A node that replaces another under the same name replaces its WAL too.
 	Node string
+	// Directory is the ID of the node's data directory; see TakeName.
+	Directory string
 	// WALDir is the directory of the node's WAL, and WALName its name in the catalog.
 	WALDir, WALName string
 	// Leads reports whether this node creates and expires the restore points of the store.
@@ -52,11 +54,12 @@ type Continuous struct {
 	wal         *uploader
 	closeBucket func() error
 	lagKnown    bool
+	unreported  int // The number of consecutive restore points with Point.Unreported.
 }
 
 // NewContinuous returns a continuous backup. It does no I/O.
 func NewContinuous(o Options) *Continuous {
-	return &Continuous{o: o, backup: Backup{From: Source{Files: o.Files, Export: o.Catalog.Export}, Now: o.Now, interval: o.Every}}
+	return &Continuous{o: o, backup: Backup{From: Source{Files: o.Files, Export: o.Catalog.Export}, Now: o.Now, interval: o.Every, catalog: o.Catalog}}
 }
 
 // Run backs up at the configured interval until ctx ends. It logs failures and retries.
@@ -91,8 +94,9 @@ func (c *Continuous) Run(ctx context.Context) {
 		if p != nil && began.Sub(expired) > time.Hour {
 			expired = began
 			expiry.Wait()
+			b := &Backup{To: c.backup.To, Now: c.o.Now}
 			expiry.Go(func() { // It reads many catalogs, and must not delay restore points.
-				if err := c.backup.Expire(ctx, c.o.Keep); err != nil && ctx.Err() == nil {
+				if err := b.Expire(ctx, c.o.Keep); err != nil && ctx.Err() == nil {
 					c.o.Log.Warn("failed to remove expired restore points, retrying in one hour", "err", err)
 				}
 			})
@@ -106,7 +110,22 @@ func (c *Continuous) Run(ctx context.Context) {
 }
 
 // Step uploads the node's WAL. If the node leads, Step also creates a restore point and returns it.
-func (c *Continuous) Step(ctx context.Context) (p *Point, err error) {
+func (c *Continuous) Step(ctx context.Context) (*Point, error) {
+	p, err := c.step(ctx)
+	if errors.Is(err, errForked) {
+		c.o.Log.Warn("starting a new backup timeline, because this store is a copy or was reverted to an earlier state", "reason", err)
+		if err = EndTimeline(ctx, c.o.Catalog); err == nil {
+			p, err = c.step(ctx)
+		}
+	}
+	// A directory may have been emptied. Opening it again recreates its subdirectories.
+	if _, disk := c.backup.To.(*bucket.Directory); disk && err != nil && p == nil {
+		c.backup.To = nil
+	}
+	return p, err
+}
+
+func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 	defer func(before int64) { c.o.Metrics.bytes.Add(float64(c.backup.Copied() - before)) }(c.backup.Copied())
 	if err := c.o.Catalog.Await(ctx); err != nil {
 		return nil, err
@@ -134,6 +153,11 @@ func (c *Continuous) Step(ctx context.Context) (p *Point, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(point.Unreported) == 0 {
+		c.unreported = 0
+	} else if c.unreported++; c.unreported%60 == 3 { // Other nodes need an interval or two for their first report.
+		c.o.Log.Warn(point.unreportedWarning())
+	}
 	c.o.Metrics.last.Set(float64(point.Time.UnixMilli()) / 1000)
 	c.o.Metrics.left.Set(float64(len(point.Left)))
 	for _, why := range point.Left {
@@ -155,13 +179,18 @@ func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 		return err
 	}
 	if c.wal == nil || c.wal.timeline != timeline {
-		c.wal = &uploader{to: c.backup.To, timeline: timeline, node: c.o.Node, dir: c.o.WALDir, log: c.o.WALName, progress: &c.backup.Progress}
+		if _, err := c.o.Catalog.NoteBucket(ctx, directoryPrefix+c.o.Directory, func(string) string { return c.o.Node }); err != nil {
+			return err
+		}
+		c.wal = &uploader{timeline: timeline, node: c.o.Node, dir: c.o.WALDir, log: c.o.WALName, progress: &c.backup.Progress}
 	}
+	c.wal.to = c.backup.To
 	if err := c.wal.upload(ctx, began); err != nil {
 		return fmt.Errorf("upload the WAL: %w", err)
 	}
 	return writeNote(ctx, c.o.Catalog, reportPrefix+c.o.Node, report{
-		Format: format, Timeline: timeline, Through: began, Expires: c.backup.now().Add(reportLife + 2*c.o.Every), Segments: c.wal.segments,
+		Format: format, Timeline: timeline, Directory: c.o.Directory, Log: c.o.WALName,
+		Through: began, Expires: c.backup.now().Add(reportLife + 2*c.o.Every), Segments: c.wal.segments,
 	})
 }
 

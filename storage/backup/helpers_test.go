@@ -147,9 +147,15 @@ func (l *location) continuous(n *node) *continuous {
 	c := &continuous{t: l.t, registry: prometheus.NewRegistry()}
 	dir, name := n.Log()
 	c.Continuous = backup.NewContinuous(backup.Options{
-		Catalog: n.catalog, Files: n.bucket, Node: name, WALDir: dir, WALName: name, Leads: func() bool { return !c.follows },
-		Open:  func() (bucket.Bucket, func() error, error) { return l.Bucket, nil, nil },
-		Every: time.Minute, Metrics: backup.NewMetrics(c.registry), Now: l.clock,
+		Catalog: n.catalog, Files: n.bucket, Node: name, Directory: n.dir, WALDir: dir, WALName: name, Leads: func() bool { return !c.follows },
+		Open: func() (bucket.Bucket, func() error, error) {
+			if _, plain := l.Bucket.(*bucket.Directory); !plain {
+				return l.Bucket, nil, nil
+			}
+			b, err := bucket.SharedDir(fsys.OS, l.dir)
+			return b, nil, err
+		},
+		Every: time.Minute, Metrics: backup.NewMetrics(c.registry), Now: l.clock, Log: slog.New(slog.DiscardHandler),
 	})
 	return c
 }

@@ -42,6 +42,10 @@ type Point struct {
 	WAL     []Segment            `json:"wal,omitempty"`
 	// Left explains, by object name, what could not be backed up because it was missing or corrupt.
 	Left map[string]string `json:"left_out,omitempty"`
+	// Started is when the writing process began its continuous backup. It is zero for an on-demand backup.
+	Started time.Time `json:"started,omitzero"`
+	// Unreported lists the WALs of shards that no node was uploading.
+	Unreported []string `json:"unreported,omitempty"`
 
 	// Damage is set by Points if the manifest cannot be read. Only Time and Timeline are valid then.
 	Damage error `json:"-"`
@@ -67,24 +71,28 @@ type pointName struct {
 	time     time.Time
 	sequence int64 // Orders restore points independently of clocks. It is 0 in format 1.
 	timeline string
-	modified time.Time
+	onDemand bool
 }
 
-var pointPattern = regexp.MustCompile(`^` + points + `(\d{8}T\d{6}\.\d{3}Z)-(?:(\d{10})([a-z0-9]{26})|[a-z0-9]+)\.json$`)
+var pointPattern = regexp.MustCompile(`^` + points + `(\d{8}T\d{6}\.\d{3}Z)-(?:(\d{10})([a-z0-9]{26})(d?)|[a-z0-9]+)\.json$`)
 
 func parsePointName(name string) (n pointName, ok bool) {
 	m := pointPattern.FindStringSubmatch(name)
 	if m == nil {
 		return n, false
 	}
-	n = pointName{name: name, timeline: cmp.Or(m[3], noTimeline)}
+	n = pointName{name: name, timeline: cmp.Or(m[3], noTimeline), onDemand: m[4] != ""}
 	n.time, _ = time.Parse(nameLayout, m[1])       // An impossible date counts as very old.
 	n.sequence, _ = strconv.ParseInt(m[2], 10, 64) // Format 1 has none.
 	return n, true
 }
 
 func (p *Point) setName(sequence int64) {
-	p.name = fmt.Sprintf("%s%s-%010d%s.json", points, p.Time.Format(nameLayout), sequence, p.Timeline)
+	kind := ""
+	if p.Started.IsZero() {
+		kind = "d"
+	}
+	p.name = fmt.Sprintf("%s%s-%010d%s%s.json", points, p.Time.Format(nameLayout), sequence, p.Timeline, kind)
 }
 
 // stamp returns a unique part of an object name that sorts by time.
@@ -96,7 +104,6 @@ func stamp(t time.Time) string {
 func pointNames(ctx context.Context, b bucket.Bucket) (all []pointName, err error) {
 	err = b.List(ctx, points, func(i bucket.Info) error {
 		if n, ok := parsePointName(i.Name); ok {
-			n.modified = i.Modified
 			all = append(all, n)
 		}
 		return nil

@@ -61,6 +61,13 @@ func Load(ctx context.Context, from bucket.Bucket, sel Selection) (s *Snapshot, 
 		s.Warnings = append(s.Warnings, "this is the only restore point of a new timeline. If a restore drill wrote it, "+
 			"select the last restore point of the previous timeline with --at="+previous.time.Format(TimeLayout))
 	}
+	if current, ok := outdatedCopy(names); ok && sel.At.IsZero() {
+		s.Warnings = append(s.Warnings, "this is an on-demand backup of an earlier timeline, so it may come from a store that has been replaced. "+
+			"Select the last restore point of continuous backup with --at="+current.time.Format(TimeLayout))
+	}
+	if len(s.Unreported) > 0 {
+		s.Warnings = append(s.Warnings, s.unreportedWarning())
+	}
 	if s.export, err = readExport(ctx, from, s.Catalog); err != nil {
 		return nil, err
 	}

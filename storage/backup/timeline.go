@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -22,6 +24,9 @@ const (
 	timelineNote = notePrefix + "timeline" // The ID of the current timeline.
 	newestNote   = notePrefix + "newest"   // The coverage of the newest complete restore point.
 	reportPrefix = notePrefix + "wal/"     // Followed by a node name: that node's report.
+	// directoryPrefix is followed by the ID of a data directory: the node name under which it last reported.
+	directoryPrefix = notePrefix + "directory/"
+	writtenNote     = notePrefix + "written" // The names of the latest manifests of continuous backup, one per line.
 )
 
 // noTimeline is the timeline of a store that has none because it still runs version 0.3.0.
@@ -52,6 +57,9 @@ func EndTimeline(ctx context.Context, c *catalog.Catalog) error {
 type report struct {
 	Format   int    `json:"format"`
 	Timeline string `json:"timeline"`
+	// Directory is the ID of the node's data directory, and Log the name of its WAL in the catalog.
+	Directory string `json:"directory"`
+	Log       string `json:"log"`
 	// Through: everything that the node acknowledged before this time is in Segments or in files.
 	Through time.Time `json:"through"`
 	// Expires is when the node counts as gone unless it has reported again.
@@ -78,8 +86,9 @@ func writeNote(ctx context.Context, c *catalog.Catalog, name string, value any) 
 //
 // The private WAL of a node that is gone is dropped. The running store does not have those samples
 // either, and replaying them indefinitely would undo later deletes and overwrites.
-func (p *Point) addReports(e *export) error {
+func (p *Point) addReports(e *export, shards int) error {
 	p.Nodes = map[string]time.Time{}
+	reported := map[string]bool{}
 	for _, note := range slices.Sorted(maps.Keys(e.Notes)) {
 		node, ok := strings.CutPrefix(note, reportPrefix)
 		if !ok {
@@ -97,7 +106,7 @@ func (p *Point) addReports(e *export) error {
 		}
 		gone := p.Time.After(r.Expires)
 		if !gone {
-			p.Nodes[node] = r.Through
+			p.Nodes[node], reported[r.Log] = r.Through, true
 		}
 		for _, s := range r.Segments {
 			if s.Number > e.Logs[s.Log] && (!gone || catalog.IsShardLog(s.Log)) {
@@ -105,19 +114,49 @@ func (p *Point) addReports(e *export) error {
 			}
 		}
 	}
+	for shard := range shards {
+		if log := catalog.ShardLog(shard); shards > 1 && !reported[log] {
+			p.Unreported = append(p.Unreported, log)
+		}
+	}
 	return nil
+}
+
+// unreportedWarning explains Point.Unreported.
+func (p *Point) unreportedWarning() string {
+	return "the restore point may be missing unflushed samples, because no node was uploading the WAL of some shards (" +
+		strings.Join(p.Unreported, ", ") + "). Every node needs the same backup block"
 }
 
 // Forget leaves the private WAL of a node that is permanently lost out of all later restore points,
 // unless the node reports again. Call it before the store accepts deletes without that node.
 func Forget(ctx context.Context, c *catalog.Catalog, node string) error {
+	return expireReport(ctx, c, node, func(report) bool { return true })
+}
+
+// TakeName ends the reports that become obsolete when a data directory runs under a node name: the report
+// of another directory under that name, and the directory's own report under its previous name. Neither
+// WAL will be flushed under the reported name, so replaying it would undo later deletes and overwrites.
+// Every node that shares a catalog must call it before it serves, even if it has no backup configured.
+func TakeName(ctx context.Context, c *catalog.Catalog, node, directory string) error {
+	previous, err := c.BucketNote(ctx, directoryPrefix+directory)
+	if err == nil && previous != "" && previous != node {
+		err = expireReport(ctx, c, previous, func(r report) bool { return r.Directory == directory })
+	}
+	if err != nil {
+		return err
+	}
+	return expireReport(ctx, c, node, func(r report) bool { return r.Directory != directory })
+}
+
+func expireReport(ctx context.Context, c *catalog.Catalog, node string, obsolete func(report) bool) error {
 	var invalid error
 	_, err := c.NoteBucket(ctx, reportPrefix+node, func(text string) string {
 		if text == "" {
 			return text
 		}
 		var r report
-		if invalid = json.Unmarshal([]byte(text), &r); invalid != nil {
+		if invalid = json.Unmarshal([]byte(text), &r); invalid != nil || !obsolete(r) {
 			return text
 		}
 		r.Expires = time.Time{}
@@ -135,6 +174,47 @@ func Forget(ctx context.Context, c *catalog.Catalog, node string) error {
 
 // ErrSuperseded means that another copy of the store has taken over the backup location.
 var ErrSuperseded = series.Errorf(series.ErrInvalid, "another timeline uses the backup location")
+
+// continuousOnly omits on-demand restore points, which say nothing about who is using the location.
+func continuousOnly(all []pointName) []pointName {
+	return slices.DeleteFunc(slices.Clone(all), func(n pointName) bool { return n.onDemand })
+}
+
+// recordedPoints is the number of names in writtenNote. Some may belong to manifests that failed to upload.
+const recordedPoints = 32
+
+// recordPoint notes the name of a manifest before it is written, so that checkFork recognizes it.
+func recordPoint(ctx context.Context, c *catalog.Catalog, name string) error {
+	_, err := c.NoteBucket(ctx, writtenNote, func(text string) string {
+		names := append(strings.Fields(text), name)
+		return strings.Join(names[max(0, len(names)-recordedPoints):], "\n")
+	})
+	return err
+}
+
+var errForked = errors.New("the timeline has a restore point that this catalog did not write")
+
+// checkFork returns errForked if another copy of the catalog, such as the original of a disk snapshot, has
+// continued the timeline of p. Both copies may notice, and the one that started first keeps the timeline.
+func checkFork(ctx context.Context, b bucket.Bucket, all []pointName, p *Point, e *export) error {
+	written, known := strings.Fields(e.Notes[writtenNote]), int64(0)
+	for _, n := range slices.Backward(all) {
+		switch {
+		case n.timeline != p.Timeline || n.sequence < known:
+		case slices.Contains(written, n.name):
+			known = n.sequence
+		default:
+			other, err := readPoint(ctx, b, n)
+			if ignoreDamage(err) != nil {
+				return err
+			}
+			if !other.Started.After(p.Started) {
+				return errForked
+			}
+		}
+	}
+	return nil
+}
 
 // checkTimeline decides between two running copies of one store, such as production and a restore
 // drill with the same configuration. A new timeline takes over, unless the previous one has been
@@ -169,6 +249,16 @@ func supersededError(other pointName) error {
 	return series.Errorf(ErrSuperseded, "another copy of this store wrote a restore point to the same backup location at %s. "+
 		"Give one of the two a different location. To take over this location, stop the other copy, stop this node and run \"herringbone catalog claim\"",
 		other.time.Format(TimeLayout))
+}
+
+// outdatedCopy returns the last continuous restore point if the newest is an on-demand backup of an earlier timeline.
+func outdatedCopy(all []pointName) (current pointName, ok bool) {
+	continuous := continuousOnly(all)
+	if len(continuous) == 0 {
+		return current, false
+	}
+	current = continuous[len(continuous)-1]
+	return current, current.timeline > all[len(all)-1].timeline
 }
 
 // justForked returns the last restore point but one if the newest is the only one of its timeline. Until

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,6 +36,8 @@ type Range struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
 }
+
+func (s *Segment) name() string { return fmt.Sprintf("WAL segment %d of node %s", s.Number, s.Node) }
 
 func (s *Segment) size() int64 {
 	if len(s.Ranges) == 0 {
@@ -207,48 +210,70 @@ func (a *assembler) merge(ctx context.Context, replicas []Segment, number uint64
 		}
 		return err
 	}
+	// What follows a damaged range comes last: another replica may have the earlier writes that it overwrites.
+	var broken []Segment
 	for _, s := range replicas {
-		path := filepath.Join(a.scratch, wal.Name(s.Number))
-		if err := a.download(ctx, s, path); err != nil {
+		gaps, err := a.read(ctx, s, false, add)
+		if err != nil {
 			return err
 		}
-		report, err := wal.Verify(fsys.OS, a.scratch, s.Number, true, add)
-		if err := errors.Join(err, fsys.OS.Remove(path)); err != nil {
-			return err
+		if gaps {
+			broken = append(broken, s)
 		}
-		for _, d := range report.Damaged {
-			_ = a.damage.collect(corruptError(fmt.Sprintf("WAL segment %d of node %s", s.Number, s.Node), fmt.Sprintf("%s at offset %d", d.Cause, d.Offset)))
+	}
+	for _, s := range broken {
+		if _, err := a.read(ctx, s, true, add); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// download writes a segment to a file, up to its first damaged range. It checks the later ranges too.
-func (a *assembler) download(ctx context.Context, s Segment, path string) (err error) {
-	to, err := fsys.OS.Create(path)
+// read calls add with the frames of one replica: those before its first damaged range or, if pastGaps
+// is set, the intact ones after it. It reports whether there is such a range.
+func (a *assembler) read(ctx context.Context, s Segment, pastGaps bool, add func([]byte) error) (gaps bool, err error) {
+	path := filepath.Join(a.scratch, wal.Name(s.Number))
+	if gaps, err = a.download(ctx, s, pastGaps, path); err != nil {
+		return gaps, err
+	}
+	report, err := wal.Verify(fsys.OS, a.scratch, s.Number, true, add)
+	if !pastGaps { // Otherwise the damage is the gaps, which have been reported by name.
+		for _, d := range report.Damaged {
+			_ = a.damage.collect(corruptError(s.name(), fmt.Sprintf("%s at offset %d", d.Cause, d.Offset)))
+		}
+	}
+	return gaps, errors.Join(err, fsys.OS.Remove(path))
+}
+
+// download checks all ranges of a segment, and writes those that read needs to a file. Frames are only
+// valid at their original offsets, so omitted ranges become zeros.
+func (a *assembler) download(ctx context.Context, s Segment, pastGaps bool, path string) (gaps bool, err error) {
+	to, err := os.Create(path)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer func() { err = errors.Join(err, to.Close()) }()
-	end, intact := int64(0), true
-	for _, r := range s.Ranges {
+	end := int64(0)
+	for i, r := range s.Ranges {
+		if r.From > end { // Format 1 only, whose ranges come from a listing.
+			gaps, _ = true, a.damage.collect(missingError("the WAL range before "+r.Name))
+		}
+		from := max(end, r.From) // Ranges of format 1 can overlap.
+		end = max(end, r.To)
 		plain, err := readRange(ctx, a.from, r)
-		if err == nil && intact && r.From > end { // Format 1 only, whose ranges come from a listing.
-			err = missingError("the WAL range before " + r.Name)
+		if errors.Is(err, ErrDamaged) && i < len(s.Ranges)-1 {
+			_ = a.damage.collect(corruptError(s.name(), "later samples in it are also lost if the labels of their series were only in a damaged range"))
 		}
 		if err != nil {
-			if intact = false; a.damage.collect(err) != nil {
-				return err
-			}
+			gaps, err = true, a.damage.collect(err)
+		} else if gaps == pastGaps && from < r.To {
+			_, err = to.WriteAt(plain[from-r.From:], from)
 		}
-		if intact && r.To > end { // Ranges of format 1 can overlap.
-			if _, err := to.Write(plain[end-r.From:]); err != nil {
-				return err
-			}
-			end = r.To
+		if err != nil {
+			return gaps, err
 		}
 	}
-	return nil
+	return gaps, nil
 }
 
 func readRange(ctx context.Context, from Opener, r Range) ([]byte, error) {
