@@ -35,6 +35,7 @@ type backupCommands struct {
 	to       string // The backup location for create, or the data directory for restore.
 	endpoint string
 	node     connection
+	urlSet   bool // Whether restore was given --url.
 
 	keep     string
 	checksum bool
@@ -62,6 +63,7 @@ func (b *backupCommands) register(app *kingpin.Application) {
 	b.selection.register(b.restore)
 	b.restore.Flag("tenant", "Tenant in the backup whose series are restored. They are written to the same tenant, unless --header or the token selects another. Default: default.").PlaceHolder("NAME").StringVar(&b.tenant)
 	b.node.register(b.restore)
+	b.restore.GetFlag("url").IsSetByUser(&b.urlSet)
 	for _, cmd := range []*kingpin.CmdClause{b.list, b.verify, b.restore} {
 		cmd.Flag("from", location).PlaceHolder("LOCATION").StringVar(&b.from)
 	}

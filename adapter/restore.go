@@ -25,6 +25,9 @@ func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Con
 	if !partial && (b.start != "" || b.end != "") {
 		return errors.New("--start and --end require --match or --tenant")
 	}
+	if !partial && b.urlSet {
+		return errors.New("--url requires --match or --tenant: a full restore writes to an empty data directory, not to a running node")
+	}
 	return b.withSnapshot(ctx, cfg, stdout, func(s *backup.Snapshot) (err error) {
 		if partial {
 			err = b.restorePart(ctx, s, stdout)
