@@ -43,12 +43,22 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+	tenant, err := a.queryable.Tenant(r.Context())
+	for _, matchers := range selectors { // Before the first line, while the status can still report it.
+		if q.Matchers = matchers; err == nil {
+			err = a.queryable.CheckSamplesKept(r.Context(), tenant, q)
+		}
+	}
+	if err != nil {
+		http.Error(w, err.Error(), sourceStatus(err))
+		return
+	}
 	w.Header().Set("Content-Type", "application/stream+json")
 	w.Header().Set("Trailer", "X-Histograms-Left-Out")
 	e := &exporter{out: bufio.NewWriterSize(w, 64<<10)}
 	for i, matchers := range selectors {
 		q.Matchers = matchers
-		if err := a.export(r, q, selectors[:i], e); err != nil {
+		if err := a.export(r, tenant, q, selectors[:i], e); err != nil {
 			if e.lines == 0 {
 				http.Error(w, err.Error(), sourceStatus(err))
 				return
@@ -79,16 +89,15 @@ func ParseTime(text string) (int64, error) {
 }
 
 // export writes the series of a query but for those that earlier selectors had.
-func (a *API) export(r *http.Request, q series.Query, earlier [][]*labels.Matcher, e *exporter) (err error) {
-	tenant, err := a.queryable.Tenant(r.Context())
-	if err != nil {
-		return err
-	}
+func (a *API) export(r *http.Request, tenant series.Tenant, q series.Query, earlier [][]*labels.Matcher, e *exporter) (err error) {
 	set, err := a.opts.Source.Select(r.Context(), tenant, q)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, set.Close()) }()
+	if err := a.queryable.CheckSamplesKept(r.Context(), tenant, q); err != nil { // Samples may have been dropped since the first check.
+		return err
+	}
 	var samples series.Samples
 next:
 	for set.Next() {

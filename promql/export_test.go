@@ -10,6 +10,8 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/promql/querytest"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -57,5 +59,14 @@ func TestExport(t *testing.T) {
 		if status, text, _ := ask(query); status != 400 || !strings.Contains(text, says) {
 			t.Errorf("%q: status %d: %s", query, status, text)
 		}
+	}
+}
+
+func TestExportFailsWithoutRawSamples(t *testing.T) {
+	d := &querytest.Downsampled{Memory: steady(t), Share: 10, Known: []aggregate.Resolution{{Millis: querytest.Hour, SamplesDropped: true}}}
+	w := httptest.NewRecorder()
+	aggregatedAPI(t, d).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/export?match[]=g", nil))
+	if w.Code != http.StatusUnprocessableEntity || !strings.Contains(w.Body.String(), "downsampled to 1h") {
+		t.Errorf("status %d: %.200s", w.Code, w.Body)
 	}
 }

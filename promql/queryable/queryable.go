@@ -91,6 +91,12 @@ func (q *Queryable) Tenant(ctx context.Context) (series.Tenant, error) {
 	return TenantOf(ctx, q.fallback)
 }
 
+// CheckSamplesKept returns a *SamplesDroppedError if part of the query's range has only downsampled data.
+// It is for callers that select from the Source themselves.
+func (q *Queryable) CheckSamplesKept(ctx context.Context, t series.Tenant, query series.Query) error {
+	return q.querier(query.MinT, query.MaxT).checkSamplesKept(ctx, t, query)
+}
+
 // Querier answers for samples in minT … maxT.
 func (q *Queryable) Querier(minT, maxT int64) (storage.Querier, error) {
 	return q.querier(minT, maxT), nil
