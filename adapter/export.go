@@ -29,6 +29,8 @@ type exportCommands struct {
 	block time.Duration
 	node  connection
 	selection
+
+	startTimestamps, spreadsheet bool
 }
 
 // selection are flags that say which samples are wanted.
@@ -59,12 +61,14 @@ func (c *exportCommands) register(app *kingpin.Application) {
 		return command
 	}
 	const file = "Output file, compressed if its name ends in .gz or .zst. Defaults to standard output."
-	add("tsdb", "Export Prometheus TSDB blocks, for Prometheus, Thanos or Mimir.", "Output directory.", c.runTSDB).
-		Flag("block", "Maximum time range of each block. Prometheus compacts the blocks later.").Default("2h").DurationVar(&c.block)
+	blocks := add("tsdb", "Export Prometheus TSDB blocks, for Prometheus, Thanos or Mimir.", "Output directory.", c.runTSDB)
+	blocks.Flag("block", "Maximum time range of each block. Prometheus compacts the blocks later.").Default("2h").DurationVar(&c.block)
+	blocks.Flag("start-timestamps", "Include start timestamps. They need chunk encodings that Prometheus before 3.11 cannot read.").BoolVar(&c.startTimestamps)
 	add("openmetrics", "Export OpenMetrics text with timestamps.", file, c.text((*transfer.Export).OpenMetrics))
 	add("jsonl", "Export JSON lines in the VictoriaMetrics format.", file, c.text((*transfer.Export).JSONLines))
 	add("parquet", "Export a Parquet file with one row per sample, including native histograms, staleness markers and start timestamps.", file, c.text((*transfer.Export).Parquet))
-	add("csv", "Export CSV with one row per sample: time, labels and value.", file, c.text((*transfer.Export).CSV))
+	add("csv", "Export CSV with one row per sample: time, labels and value.", file, c.text((*transfer.Export).CSV)).
+		Flag("spreadsheet", "Write a byte order mark, and put an apostrophe before text that a spreadsheet would evaluate as a formula.").BoolVar(&c.spreadsheet)
 }
 
 // export asks a node for what the flags say.
@@ -99,13 +103,22 @@ func (c *exportCommands) runTSDB(ctx context.Context, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
+	e.StartTimestamps = c.startTimestamps
 	var blocks, series, samples uint64
+	var newest int64
 	err = e.Blocks(ctx, c.to, c.block.Milliseconds(), func(m tsdb.BlockMeta) {
 		blocks, series, samples = blocks+1, max(series, m.Stats.NumSeries), samples+m.Stats.NumSamples
+		newest = max(newest, m.MaxTime)
 		fmt.Fprintf(stdout, "%v  %s to %s  %d series  %s\n", m.ULID, time.UnixMilli(m.MinTime).UTC().Format(time.RFC3339), time.UnixMilli(m.MaxTime).UTC().Format(time.RFC3339), m.Stats.NumSeries, human.Count(m.Stats.NumSamples, "sample"))
 	})
 	if err != nil {
 		return err
+	}
+	if e.OmittedStarts {
+		fmt.Fprintln(os.Stderr, "Start timestamps were omitted, because Prometheus before 3.11 cannot read them. To include them, use --start-timestamps.")
+	}
+	if time.Since(time.UnixMilli(newest)) < 3*time.Hour {
+		fmt.Fprintln(os.Stderr, "The blocks include the last 3 hours. Prometheus before 3.15 may discard its own recent samples when it loads or compacts such blocks. For those versions, set --end to at least 3 hours ago.")
 	}
 	_, err = fmt.Fprintf(stdout, "Exported %s in %s to %s.\n", human.Count(samples, "sample"), human.Count(blocks, "block"), c.to)
 	return err
@@ -118,6 +131,7 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 		if err != nil {
 			return err
 		}
+		e.Spreadsheet = c.spreadsheet
 		var n transfer.Count
 		err = into(c.to, stdout, func(w io.Writer) error {
 			n, err = write(e, ctx, w)

@@ -29,6 +29,7 @@ type csvLines struct {
 	columns   []csvColumn
 	special   []int // The time and name columns, which a short row lacks.
 	minFields int   // A row needs this many fields to reach its first value.
+	exported  bool  // The file has the header of herringbone export csv, so its labels are taken literally.
 	begun     bool  // A data row was seen.
 	header    int   // The line that names the columns; 0 if the format parameter does.
 	title     error // What was wrong with the first line until then, and its number.
@@ -350,6 +351,9 @@ func (c *csvLines) note(d *decoder, line int, err error) {
 // delimiterOf is the character that divides most lines in the same way. A comma is the last choice: it can be in
 // every number.
 func delimiterOf(piece []byte) byte {
+	if exportedColumns(piece) != nil {
+		return ','
+	}
 	best, most := byte(','), 0
 	for _, comma := range []byte(";\t|,") {
 		counts, lines := map[int]int{}, 0
@@ -379,6 +383,10 @@ var (
 // findColumns finds the line that names the columns. A column of numbers is a metric, any other one a label; where
 // there is a column value, all others are labels, or name the metric.
 func (c *csvLines) findColumns(piece []byte, first int) error {
+	if columns := exportedColumns(piece); columns != nil && c.comma == ',' {
+		c.columns, c.header, c.exported = columns, first, true
+		return nil
+	}
 	r := c.reader(piece)
 	var names []string
 	is := func(known []string) func(string) bool {
@@ -474,8 +482,11 @@ func (c *csvLines) parseRow(fields []string) error {
 	c.values = c.values[:0]
 	empty := true
 	for i := range fields {
-		fields[i] = strings.TrimSpace(fields[i])
-		empty = empty && fields[i] == ""
+		trimmed := strings.TrimSpace(fields[i])
+		if !c.exported || i == 0 || i >= len(c.columns)-1 {
+			fields[i] = trimmed
+		}
+		empty = empty && trimmed == ""
 	}
 	if empty {
 		return nil

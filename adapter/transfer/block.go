@@ -30,6 +30,11 @@ type Export struct {
 	Node       *Node
 	MinT, MaxT int64
 	Selectors  [][]*labels.Matcher // Series of any of them.
+
+	StartTimestamps bool // Blocks keeps start timestamps, which need chunk encodings that older readers lack.
+	Spreadsheet     bool // CSV writes a byte order mark and escapes formulas.
+
+	OmittedStarts bool // Set by Blocks if it omitted any start timestamp.
 }
 
 // Bounds narrows the range to what there is, in steps of some milliseconds. It reports whether there is
@@ -131,23 +136,6 @@ func (e *Export) Blocks(ctx context.Context, dir string, size int64, made func(t
 	return nil
 }
 
-// Days calls f with the samples of each day, which a node keeps in files of their own.
-func (e *Export) Days(ctx context.Context, f func(storage.SeriesSet) error) error {
-	if found, err := e.Bounds(ctx, day); !found || err != nil {
-		return err
-	}
-	for from := stepOf(e.MinT, day) * day; from <= e.MaxT; from += day {
-		set, closed, err := e.read(ctx, from, from+day-1)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(f(storage.NewSeriesSetFromChunkSeriesSet(set)), closed()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // written is a series whose chunks are in their file.
 type written struct {
 	labels labels.Labels
@@ -164,6 +152,10 @@ func (e *Export) block(ctx context.Context, dir string, minT, maxT int64) (m tsd
 	defer func() { err = errors.Join(err, closed()) }()
 	m = tsdb.BlockMeta{ULID: ulid.MustNew(ulid.Now(), rand.Reader), Version: 1, MinTime: math.MaxInt64, MaxTime: math.MinInt64}
 	m.Compaction = tsdb.BlockMetaCompaction{Level: 1, Sources: []ulid.ULID{m.ULID}}
+	// Prometheus discards the part of its head that is older than its newest block, unless that block has one of these
+	// hints. More versions know the first. The second also keeps the block from being compacted with the server's own.
+	m.Compaction.SetOutOfOrder()
+	m.Compaction.SetSelectedSeries()
 	name := filepath.Join(dir, m.ULID.String())
 	part := name + ".tmp-for-creation" // A Prometheus removes what is left of such.
 	defer func() { err = errors.Join(err, os.RemoveAll(part)) }()
@@ -171,7 +163,7 @@ func (e *Export) block(ctx context.Context, dir string, minT, maxT int64) (m tsd
 	if err != nil {
 		return m, err
 	}
-	list, err := writeChunks(out, set, &m)
+	list, err := e.writeChunks(out, set, &m)
 	if err := errors.Join(err, out.Close()); err != nil || len(list) == 0 {
 		return m, err
 	}
@@ -194,13 +186,15 @@ func (e *Export) block(ctx context.Context, dir string, minT, maxT int64) (m tsd
 	return m, fsys.OS.SyncDir(dir)
 }
 
-func writeChunks(out *chunks.Writer, set storage.ChunkSeriesSet, m *tsdb.BlockMeta) (all []written, err error) {
+func (e *Export) writeChunks(out *chunks.Writer, set storage.ChunkSeriesSet, m *tsdb.BlockMeta) (all []written, err error) {
 	var it chunks.Iterator
 	for set.Next() {
 		s := set.At()
 		var list []chunks.Meta
 		for it = s.Iterator(it); it.Next(); {
-			list = append(list, it.At())
+			if list, err = e.appendChunk(list, it.At()); err != nil {
+				return nil, err
+			}
 		}
 		if it.Err() != nil {
 			return nil, it.Err()
@@ -217,7 +211,7 @@ func writeChunks(out *chunks.Writer, set storage.ChunkSeriesSet, m *tsdb.BlockMe
 		for i := range list {
 			n := uint64(list[i].Chunk.NumSamples())
 			m.Stats.NumSamples += n
-			if e := list[i].Chunk.Encoding(); e == chunkenc.EncXOR || e == chunkenc.EncXOR2 {
+			if enc := list[i].Chunk.Encoding(); enc == chunkenc.EncXOR || enc == chunkenc.EncXOR2 {
 				m.Stats.NumFloatSamples += n
 			} else {
 				m.Stats.NumHistogramSamples += n
@@ -228,6 +222,24 @@ func writeChunks(out *chunks.Writer, set storage.ChunkSeriesSet, m *tsdb.BlockMe
 	}
 	return all, set.Err()
 }
+
+// appendChunk appends c to list. Unless start timestamps are wanted, it uses an encoding that Prometheus 2.x reads.
+func (e *Export) appendChunk(list []chunks.Meta, c chunks.Meta) ([]chunks.Meta, error) {
+	enc := c.Chunk.Encoding()
+	if e.StartTimestamps || enc == chunkenc.EncXOR || enc == chunkenc.EncHistogram || enc == chunkenc.EncFloatHistogram {
+		return append(list, c), nil
+	}
+	e.OmittedStarts = true
+	samples := &storage.SeriesEntry{SampleIteratorFn: func(chunkenc.Iterator) chunkenc.Iterator {
+		return withoutStarts{c.Chunk.Iterator(nil)}
+	}}
+	encoded, err := storage.ExpandChunks(storage.NewSeriesToChunkEncoder(samples).Iterator(nil))
+	return append(list, encoded...), err
+}
+
+type withoutStarts struct{ chunkenc.Iterator }
+
+func (withoutStarts) AtST() int64 { return 0 }
 
 func writeIndex(ctx context.Context, file string, list []written) (err error) {
 	w, err := index.NewWriter(ctx, file)

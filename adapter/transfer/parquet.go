@@ -44,6 +44,7 @@ func (e *Export) Parquet(ctx context.Context, to io.Writer) (c Count, err error)
 	if err != nil {
 		return c, err
 	}
+	names = slices.DeleteFunc(names, needsMap)
 	schema := parquetSchema(names)
 	as := parquet.NewWriterProperties(parquet.WithCompression(compress.Codecs.Zstd), parquet.WithDictionaryFor(valueColumn, false)) // One would have a single NaN.
 	w, err := pqarrow.NewFileWriter(schema, struct{ io.Writer }{to}, as, pqarrow.DefaultWriterProps())
@@ -66,14 +67,11 @@ func (e *Export) Parquet(ctx context.Context, to io.Writer) (c Count, err error)
 	var it chunkenc.Iterator
 	for found.Next() {
 		s := found.At()
-		texts := make([]string, len(names))
-		for i, name := range names {
-			texts[i] = s.Labels().Get(name)
-		}
+		texts, more := splitLabels(s.Labels(), names)
 		c.Series++
 		it = s.Iterator(it)
 		for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-			if err := rows.add(texts, kind, it); err != nil {
+			if err := rows.add(texts, more, kind, it); err != nil {
 				return c, err
 			}
 			if c.Samples++; c.Samples%rowsAtOnce == 0 {
@@ -92,9 +90,28 @@ func (e *Export) Parquet(ctx context.Context, to io.Writer) (c Count, err error)
 	return c, errors.Join(flush(), w.Close())
 }
 
+// needsMap reports whether a column for the label would be read back under another name, or not at all.
+func needsMap(name string) bool {
+	return strings.HasPrefix(name, "__") && name != labels.MetricName || strings.Contains(name, "^") ||
+		name == "label_"+timeColumn || name == "label_"+valueColumn
+}
+
+// splitLabels returns the value for each of the sorted columns, and the labels that have no column.
+func splitLabels(ls labels.Labels, columns []string) (values []string, more []labels.Label) {
+	values = make([]string, len(columns))
+	ls.Range(func(l labels.Label) {
+		if i, found := slices.BinarySearch(columns, l.Name); found {
+			values[i] = l.Value
+		} else {
+			more = append(more, l)
+		}
+	})
+	return values, more
+}
+
 // parquetSchema has a column for each label, and then those that parquetRows.add fills.
 func parquetSchema(names []string) *arrow.Schema {
-	fields := make([]arrow.Field, 0, len(names)+5)
+	fields := make([]arrow.Field, 0, len(names)+6)
 	for _, name := range names {
 		if name == timeColumn || name == valueColumn {
 			name = "label_" + name
@@ -104,13 +121,14 @@ func parquetSchema(names []string) *arrow.Schema {
 	instant := &arrow.TimestampType{Unit: arrow.Millisecond, TimeZone: "UTC"}
 	fields = append(fields, arrow.Field{Name: timeColumn, Type: instant}, arrow.Field{Name: valueColumn, Type: arrow.PrimitiveTypes.Float64, Nullable: true},
 		arrow.Field{Name: staleColumn, Type: arrow.FixedWidthTypes.Boolean}, arrow.Field{Name: startColumn, Type: instant, Nullable: true}, arrow.Field{Name: histogramColumn, Type: arrow.BinaryTypes.Binary, Nullable: true})
+	fields = append(fields, arrow.Field{Name: moreLabelsColumn, Type: arrow.MapOf(arrow.BinaryTypes.String, arrow.BinaryTypes.String)})
 	return arrow.NewSchema(fields, nil)
 }
 
 type parquetRows struct{ *array.RecordBuilder }
 
 // add adds a row for the sample at which it stands, with the value of each label.
-func (r parquetRows) add(texts []string, kind chunkenc.ValueType, it chunkenc.Iterator) error {
+func (r parquetRows) add(texts []string, more []labels.Label, kind chunkenc.ValueType, it chunkenc.Iterator) error {
 	n := len(texts)
 	for i, text := range texts {
 		if b := r.Field(i).(*array.StringBuilder); text != "" {
@@ -118,6 +136,12 @@ func (r parquetRows) add(texts []string, kind chunkenc.ValueType, it chunkenc.It
 		} else {
 			b.AppendNull()
 		}
+	}
+	m := r.Field(n + 5).(*array.MapBuilder)
+	m.Append(true)
+	for _, l := range more {
+		m.KeyBuilder().(*array.StringBuilder).Append(l.Name)
+		m.ItemBuilder().(*array.StringBuilder).Append(l.Value)
 	}
 	r.Field(n).(*array.TimestampBuilder).Append(arrow.Timestamp(it.AtT()))
 	stale := false

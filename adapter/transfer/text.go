@@ -11,14 +11,18 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/textparse"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
+
+	"herringbone/sql/format"
 )
 
 // Count is what became of an export.
@@ -28,7 +32,7 @@ type Count struct {
 }
 
 // floats calls series for each series and sample for each of its floats.
-func (e *Export) floats(ctx context.Context, begin func(labels.Labels), sample func(t int64, v float64) error) (c Count, err error) {
+func (e *Export) floats(ctx context.Context, begin func(labels.Labels) error, sample func(t int64, v float64) error) (c Count, err error) {
 	set, closed, err := e.read(ctx, e.MinT, e.MaxT)
 	if err != nil {
 		return c, err
@@ -36,7 +40,9 @@ func (e *Export) floats(ctx context.Context, begin func(labels.Labels), sample f
 	defer func() { err = errors.Join(err, closed()) }()
 	for set.Next() {
 		s := set.At()
-		begin(s.Labels())
+		if err := begin(s.Labels()); err != nil {
+			return c, err
+		}
 		c.Series++
 		var it chunkenc.Iterator
 		chunks := s.Iterator(nil)
@@ -72,10 +78,16 @@ func (e *Export) floats(ctx context.Context, begin func(labels.Labels), sample f
 func (e *Export) OpenMetrics(ctx context.Context, to io.Writer) (Count, error) {
 	w := bufio.NewWriterSize(to, 64<<10)
 	var prefix, line []byte
-	c, err := e.floats(ctx, func(ls labels.Labels) { prefix = appendSeries(prefix[:0], ls) }, func(t int64, v float64) error {
+	c, err := e.floats(ctx, func(ls labels.Labels) error {
+		prefix = appendSeries(prefix[:0], ls)
+		if !parsesAs(prefix, ls) {
+			return errUnrepresentable("OpenMetrics", ls)
+		}
+		return nil
+	}, func(t int64, v float64) error {
 		line = append(append(line[:0], prefix...), ' ')
 		line = append(appendFloat(line, v), ' ')
-		line = strconv.AppendFloat(line, float64(t)/1000, 'f', -1, 64)
+		line = appendSeconds(line, t)
 		_, err := w.Write(append(line, '\n'))
 		return err
 	})
@@ -84,6 +96,31 @@ func (e *Export) OpenMetrics(ctx context.Context, to io.Writer) (Count, error) {
 	}
 	_, err = w.WriteString("# EOF\n")
 	return c, errors.Join(err, w.Flush())
+}
+
+// parsesAs reports whether Prometheus' OpenMetrics parser reads text as the series ls.
+func parsesAs(text []byte, ls labels.Labels) bool {
+	p := textparse.NewOpenMetricsParser(slices.Concat(text, []byte(" 0\n# EOF\n")), labels.NewSymbolTable())
+	if entry, err := p.Next(); err != nil || entry != textparse.EntrySeries {
+		return false
+	}
+	var got labels.Labels
+	p.Labels(&got)
+	return labels.Equal(got, ls)
+}
+
+func errUnrepresentable(format string, ls labels.Labels) error {
+	return fmt.Errorf("%s cannot represent the labels of %.500q exactly: export as jsonl, parquet or tsdb, or exclude the series with --match", format, ls.String())
+}
+
+// appendSeconds writes a timestamp in seconds. It always has a fraction, which distinguishes it from the
+// milliseconds of the Prometheus text format.
+func appendSeconds(to []byte, millis int64) []byte {
+	seconds := float64(millis) / 1000
+	if int64(seconds*1000) != millis { // Prometheus' parser truncates, so it would be off by a millisecond.
+		return strconv.AppendFloat(to, seconds+math.Copysign(0.0001, seconds), 'f', 4, 64)
+	}
+	return strconv.AppendFloat(to, seconds, 'f', 3, 64)
 }
 
 func appendFloat(to []byte, v float64) []byte {
@@ -136,36 +173,60 @@ const (
 	valueColumn = "value"
 )
 
-// CSV writes a line a sample: its time, the labels, and its value.
+// reservedHeading matches the label names whose CSV column gets the prefix label_. The CSV importer removes it again.
+var reservedHeading = regexp.MustCompile(`^(label_)*(time|value)$`)
+
+// CSV writes one row per sample: its time, labels and value.
 func (e *Export) CSV(ctx context.Context, to io.Writer) (Count, error) {
 	names, err := e.labelNames(ctx)
 	if err != nil {
 		return Count{}, err
 	}
-	w := csv.NewWriter(to)
-	fields := append(append([]string{timeColumn}, names...), valueColumn)
-	for i, name := range names {
-		if name == timeColumn || name == valueColumn {
-			fields[i+1] = "label_" + name
+	cell := func(text string) string { return text }
+	if e.Spreadsheet {
+		cell = format.Inert
+		if _, err := io.WriteString(to, "\ufeff"); err != nil {
+			return Count{}, err
 		}
 	}
+	fields := []string{timeColumn}
+	for _, name := range names {
+		if reservedHeading.MatchString(name) {
+			name = "label_" + name
+		}
+		fields = append(fields, cell(name))
+	}
+	fields = append(fields, valueColumn)
+	w := csv.NewWriter(to)
 	if err := w.Write(fields); err != nil {
 		return Count{}, err
 	}
-	c, err := e.floats(ctx, func(ls labels.Labels) {
+	c, err := e.floats(ctx, func(ls labels.Labels) error {
 		for i, name := range names {
-			fields[i+1] = ls.Get(name)
+			fields[i+1] = cell(ls.Get(name))
 		}
+		return ls.Validate(func(l labels.Label) error {
+			if _, found := slices.BinarySearch(names, l.Name); !found {
+				return fmt.Errorf("label %q first appeared after the CSV header was written: run the export again", l.Name)
+			}
+			if !e.Spreadsheet && (strings.Contains(l.Name, "\r\n") || strings.Contains(l.Value, "\r\n")) { // It is read as "\n".
+				return errUnrepresentable("CSV", ls)
+			}
+			return nil
+		})
 	}, func(t int64, v float64) error {
-		fields[0] = timeText(t)
-		fields[len(fields)-1] = string(appendFloat(nil, v))
+		text := string(appendFloat(nil, v))
+		if math.IsInf(v, 0) { // A spreadsheet takes the sign for the start of a formula.
+			text = cell(text)
+		}
+		fields[0], fields[len(fields)-1] = timeText(t), text
 		return w.Write(fields)
 	})
 	w.Flush()
 	return c, errors.Join(err, w.Error())
 }
 
-// labelNames are those that the series have.
+// labelNames returns the sorted label names of the selected series, always including __name__.
 func (e *Export) labelNames(ctx context.Context) ([]string, error) {
 	got, err := e.Node.send(ctx, request{method: http.MethodGet, path: "api/v1/labels", query: e.query()})
 	if err != nil {
@@ -173,8 +234,9 @@ func (e *Export) labelNames(ctx context.Context) ([]string, error) {
 	}
 	var all struct{ Data []string }
 	err = json.NewDecoder(got.Body).Decode(&all)
-	slices.Sort(all.Data)
-	return all.Data, errors.Join(err, got.Body.Close())
+	names := append(all.Data, labels.MetricName)
+	slices.Sort(names)
+	return slices.Compact(names), errors.Join(err, got.Body.Close())
 }
 
 func (e *Export) query() url.Values {

@@ -245,7 +245,7 @@ func TestStartTimes(t *testing.T) {
 		t.Fatal(err)
 	}
 	export := func(n *Node, dir string) map[string][]string {
-		e := &Export{Node: n, MaxT: 2 * from, Selectors: [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, "__name__", "")}}}
+		e := &Export{Node: n, StartTimestamps: true, MaxT: 2 * from, Selectors: [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, "__name__", "")}}}
 		var made []string
 		if err := e.Blocks(t.Context(), dir, day, func(m tsdb.BlockMeta) { made = append(made, filepath.Join(dir, m.ULID.String())) }); err != nil {
 			t.Fatal(err)
