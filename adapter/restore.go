@@ -93,7 +93,7 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 			return err
 		}
 	}
-	w := &transfer.StoreWriter{Writer: transfer.Writer{Node: e.Node, Requests: 4}}
+	w := &transfer.StoreWriter{Writer: transfer.Writer{Node: e.Node, Requests: 4, SkipRelabel: true}}
 	shown := terminal.Show(os.Stderr, "restore", s.Of)
 	part := backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT, OnlyTenant: b.tenant == "" && !sameTenant}
 	downsampled, err := s.ReadPart(ctx, part, b.to, w)

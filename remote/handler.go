@@ -36,6 +36,7 @@ type request struct {
 
 	response http.ResponseWriter
 	origin   series.Origin
+	verbatim bool           // See Write.SkipRelabel.
 	written  series.Written // The result of all batches submitted so far.
 
 	// A protocol's decode function may set these.
@@ -132,6 +133,9 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 	if req.origin, err = p.originOf(r); err != nil {
 		return err
 	}
+	if req.verbatim, err = h.skipsRelabel(r); err != nil {
+		return err
+	}
 	if err := h.opts.Pipeline.MayWrite(tenant, req.origin); err != nil {
 		return err
 	}
@@ -165,6 +169,7 @@ func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 	d.batch.Origin = req.origin
 	written, err := h.opts.Pipeline.Write(ctx, Write{
 		Tenant: l.tenant, Batch: &d.batch, Rejected: d.setAside.Rejected, AllOrNothing: req.allOrNothing, Reserve: d.reserve, OnReject: req.onReject,
+		SkipRelabel: req.verbatim,
 	})
 	req.written.Add(&written)
 	return err

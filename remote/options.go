@@ -18,6 +18,8 @@ type Options struct {
 	// Tenant names the tenant of a request; nil: always the default tenant. An
 	// error wrapping series.ErrInvalid is answered 401, others by their class.
 	Tenant func(*http.Request) (series.Tenant, error)
+	// MaySkipRelabel returns an error unless a request may use RelabelHeader. If it is nil, no request may.
+	MaySkipRelabel func(*http.Request) error
 	// Registerer takes the handler's metrics; nil: they are not registered.
 	Registerer prometheus.Registerer
 	// Logger gets faults of the store, and refusals at debug level; nil: nothing

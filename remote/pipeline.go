@@ -117,6 +117,8 @@ type Write struct {
 	// timestamp, or for its labels. The valid samples are then rejected with series.ReasonAborted. Limits on active series
 	// are not covered, because each shard applies them while it stores, and neither are errors.
 	AllOrNothing bool
+	// SkipRelabel is for series that have been relabelled before, such as those of a backup.
+	SkipRelabel bool
 	// Reserve, if set, is called before the pipeline allocates memory in proportion to the batch.
 	Reserve func(bytes int64) error
 	// OnReject, if set, is called with the index in Batch of each sample and histogram that is rejected.
@@ -158,7 +160,7 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 		}
 		defer p.tracker.watch(ctx, w)()
 	}
-	if r := w.settings.relabeler; r != nil && origin.External() {
+	if r := w.settings.relabeler; r != nil && origin.External() && !w.SkipRelabel {
 		if err := r.apply(w); err != nil {
 			return err
 		}

@@ -60,6 +60,24 @@ func (p *protocol) originOf(r *http.Request) (series.Origin, error) {
 	}
 }
 
+// RelabelHeader with the value "skip" stores series with the labels they were sent with.
+const RelabelHeader = "X-Herringbone-Relabel"
+
+// skipsRelabel evaluates RelabelHeader. The permission is only needed if there are rules to skip.
+func (h *handler) skipsRelabel(r *http.Request) (bool, error) {
+	switch value := r.Header.Get(RelabelHeader); {
+	case value == "":
+		return false, nil
+	case value != "skip":
+		return false, refuse(http.StatusBadRequest, "unsupported %s %.40q: the only valid value is skip", RelabelHeader, value)
+	case h.opts.Pipeline.settings.Load().relabeler == nil:
+		return false, nil
+	case h.opts.MaySkipRelabel == nil || h.opts.MaySkipRelabel(r) != nil:
+		return false, refuse(http.StatusForbidden, "skipping the relabelling rules, as a restore does, requires the admin permission")
+	}
+	return true, nil
+}
+
 // remoteWrite returns the decode function of one version of remote write.
 func remoteWrite(decode func(*decoder, []byte) error) func(*handler, *http.Request, *request, *lease) error {
 	return func(h *handler, r *http.Request, req *request, l *lease) error {

@@ -3,8 +3,10 @@ package remote
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -207,4 +209,33 @@ func TestRelabelHugeLabel(t *testing.T) {
 		t.Errorf("%+v, %v", w, err)
 	}
 	wantLines(t, got, `{__name__="ok"} 10 exemplar`)
+}
+
+func TestSkipRelabel(t *testing.T) {
+	const text = `[{ target_label: region, replacement: eu }]`
+	for _, tt := range []struct {
+		rules, header string
+		denied        error
+		status        int
+		want          stored
+	}{
+		{text, "", nil, 204, stored{`{__name__="up", job="x", region="eu"} 1`}},
+		{text, "skip", nil, 204, stored{`{__name__="up", job="x"} 1`}},
+		{text, "skip", errors.New("denied"), 403, nil},
+		{"[]", "skip", errors.New("denied"), 204, stored{`{__name__="up", job="x"} 1`}},
+		{text, "no", nil, 400, nil},
+	} {
+		var got stored
+		o := testOptions(&got)
+		o.MaySkipRelabel = func(*http.Request) error { return tt.denied }
+		configure(t, o.Pipeline, PipelineSettings{RelabelRules: rules(t, tt.rules)})
+		h := testHandler(t, o)
+		response := post(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.Header.Set(RelabelHeader, tt.header)
+			h.ServeHTTP(w, r)
+		}), typeOne, goodOne(t))
+		if response.Code != tt.status || !cmp.Equal(got, tt.want) {
+			t.Errorf("%+v: status %d, stored %q", tt, response.Code, got)
+		}
+	}
 }

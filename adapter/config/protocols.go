@@ -2,12 +2,14 @@ package config
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
 	promconfig "github.com/prometheus/prometheus/config"
 	"gopkg.in/yaml.v3"
 
+	"herringbone/adapter/access"
 	"herringbone/remote"
 )
 
@@ -35,6 +37,7 @@ func (o OTLPConfig) prometheus() (c promconfig.OTLPConfig, err error) {
 // memory; 0 is no limit.
 func (c Config) WriteOptions(limit int64) (remote.Options, error) {
 	o := c.RemoteWrite.Options(limit)
+	o.MaySkipRelabel = func(r *http.Request) error { return access.May(r.Context(), access.Admin) }
 	o.TypeAndUnitLabels = slices.Contains(c.Query.Features, "type-and-unit-labels")
 	o.Influx = remote.InfluxOptions{Separator: c.Influx.Separator, SkipSingleField: c.Influx.SkipSingleField, DatabaseLabel: c.Influx.DatabaseLabel, Databases: c.Influx.Databases}
 	otlp, err := c.OTLP.prometheus()

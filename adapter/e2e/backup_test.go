@@ -192,3 +192,16 @@ func (n *runningNode) configure(change func(string) string) {
 		n.t.Fatal(err)
 	}
 }
+
+// TestBackupInsideLiveBucket: the command has the credentials, but not the node's bucket URL.
+func TestBackupInsideLiveBucket(t *testing.T) {
+	t.Parallel()
+	objects := storagetest.StartS3(t)
+	n, other := newNode(t, overS3(objects.URL, "live")), newNode(t, overS3(objects.URL, "unused"))
+	n.startReady()
+	args := []string{"backup", "--url=" + n.url(""), "--config.file=" + other.config}
+	if out := runCommand(t, false, append(args, "--to=s3://"+storagetest.S3Bucket+"/live/a/b")...); !strings.Contains(out, "is the bucket of a store") {
+		t.Errorf("output: %s", out)
+	}
+	runCommand(t, true, append(args, "--to=s3://"+storagetest.S3Bucket+"/backups/a")...)
+}

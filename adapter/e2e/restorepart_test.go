@@ -148,3 +148,21 @@ func TestPartialRestoreStaysInItsTenant(t *testing.T) {
 		}
 	}
 }
+
+func TestPartialRestoreIsNotRelabelledAgain(t *testing.T) {
+	t.Parallel()
+	n, location := newNode(t, "receive_relabel_configs: [{source_labels: [i], target_label: i, replacement: eu-$1}]\n"), t.TempDir()
+	n.startReady()
+	n.importText("m{i=\"a\"} 1 1700000000000\n")
+	want := n.exportedLines()
+	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
+	n.mustDo(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=m", "", "")
+	restore := []string{"restore", "--from=" + location, "--url=" + n.url(""), "--to=" + t.TempDir()}
+	if out := runCommand(t, false, restore...); !strings.Contains(out, "--url requires --match") {
+		t.Errorf("without a selection: %s", out)
+	}
+	runCommand(t, true, append(restore, "--match=m")...)
+	if got := n.exportedLines(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -18,6 +18,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 )
@@ -39,6 +40,30 @@ func OpenBackup(cfg config.Config, scratch string) (b bucket.Bucket, closeBucket
 		return nil, nil, fmt.Errorf("open the backup location %s: %w", cfg.Backup.To, err)
 	}
 	return b, closeBucket, nil
+}
+
+// CheckBackupOutsideBucket returns an error if a backup location in object storage is below the bucket URL of a store.
+// It ignores parents that cannot be listed, because credentials may be limited to the location.
+func CheckBackupOutsideBucket(ctx context.Context, cfg config.Config) error {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	parent := cfg.BackupBucket()
+	for parent.URL = strings.TrimRight(parent.URL, "/"); strings.Count(parent.URL, "/") > 2; {
+		parent.URL = parent.URL[:strings.LastIndex(parent.URL, "/")]
+		b, closeBucket, err := OpenOther(parent, "")
+		if err != nil {
+			continue
+		}
+		live := false
+		_ = b.List(ctx, owner.Directory, func(bucket.Info) error { live = true; return nil })
+		if err := closeBucket(); err != nil {
+			return err
+		}
+		if live {
+			return fmt.Errorf("the backup location %s is inside %s, which is the bucket of a store: use a separate bucket or prefix", cfg.Backup.To, parent.URL)
+		}
+	}
+	return nil
 }
 
 // ReadBackup opens the configured backup location for reading.

@@ -23,6 +23,8 @@ const seriesAtOnce = 16
 type Writer struct {
 	Node     *Node
 	Requests int // At once.
+	// SkipRelabel asks the node not to apply its relabelling rules.
+	SkipRelabel bool
 
 	Read    atomic.Int64 // Samples that were read from the source and sent.
 	Written atomic.Int64 // Samples that the node has, or dropped by a rule of its own.
@@ -134,12 +136,16 @@ func (w *Writer) flush(ctx context.Context, m *message) error {
 
 // post sends and resets a message. It returns how many items of the given kinds the node accepted.
 func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, error) {
-	answer, err := w.Node.send(ctx, request{method: http.MethodPost, path: "api/v1/write", body: m.body(), header: map[string]string{
+	header := map[string]string{
 		"Content-Type":                      "application/x-protobuf;proto=io.prometheus.write.v2.Request",
 		"Content-Encoding":                  "snappy",
 		"X-Prometheus-Remote-Write-Version": "2.0.0",
 		originHeader:                        "import",
-	}})
+	}
+	if w.SkipRelabel {
+		header["X-Herringbone-Relabel"] = "skip" // remote.RelabelHeader.
+	}
+	answer, err := w.Node.send(ctx, request{method: http.MethodPost, path: "api/v1/write", body: m.body(), header: header})
 	var refused *answerError
 	if err != nil && (!errors.As(err, &refused) || refused.status != http.StatusBadRequest) {
 		return 0, err
