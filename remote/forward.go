@@ -29,8 +29,11 @@ type ForwardOptions struct {
 	Dir string
 	// MaxBytes limits each receiver's queue on disk. Above it, the oldest samples are dropped.
 	MaxBytes int64
-	// TenantHeader is the header that carries the tenant, or "" if the node has no tenants.
+	// TenantHeader is the header that carries the tenant, or "" to send none.
 	TenantHeader string
+	// SingleTenant forwards the default tenant without a tenant header, unless the receiver configures one. If
+	// multi-tenancy is enabled later, other tenants are still kept apart.
+	SingleTenant bool
 	// ExcludeImports keeps batches with the import origin from being forwarded.
 	ExcludeImports bool
 	Registerer     prometheus.Registerer
@@ -107,7 +110,7 @@ func warnOfSettings(r *promconfig.RemoteWriteConfig, o ForwardOptions) {
 		slices.Sort(ignored)
 		o.Logger.Warn("these forwarding settings have no effect", "receiver", nameOf(r), "settings", strings.Join(ignored, ", "))
 	}
-	if _, tenant := splitTenantHeader(r.Headers, o.TenantHeader); tenant != "" {
+	if _, tenant := splitTenantHeader(r.Headers, o.TenantHeader); tenant != "" && !o.SingleTenant {
 		o.Logger.Warn("the configured tenant header applies only to the default tenant; other tenants are forwarded under their own names, "+
 			"so a tenant whose name equals the header's value is merged with the default tenant at the receiver",
 			"receiver", nameOf(r), "header", o.TenantHeader, "value", tenant)

@@ -297,6 +297,22 @@ func TestForwardVersion1Queue(t *testing.T) {
 	})
 }
 
+// Multi-tenancy can be enabled while the forwarder runs.
+func TestSingleTenantForwarderKeepsLaterTenantsApart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, o := &fakeReceiver{}, forwardTo(t, noAddress, "")
+		o.SingleTenant = true
+		f := startForwarder(t, o, to)
+		f.Forward("default", agedBatch(0, "first"))
+		got, _ := to.after(10 * time.Second)
+		wantLines(t, got, " __name__=first")
+		f.Forward("b", agedBatch(0, "second"))
+		if got, _ = to.after(10 * time.Second); len(got) == 0 || got[len(got)-1] != "b __name__=second" {
+			t.Errorf("received %q", got)
+		}
+	})
+}
+
 func TestForwardCountsCorruptRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		to, o := &fakeReceiver{}, forwardTo(t, noAddress, "")

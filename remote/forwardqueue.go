@@ -51,12 +51,12 @@ type queue struct {
 }
 
 func openQueue(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetrics) (*queue, error) {
-	to, err := newReceiver(r, o.TenantHeader, m, o.Logger)
+	to, err := newReceiver(r, o, m)
 	if err != nil {
 		return nil, err
 	}
 	q := &queue{
-		receiver: to, dir: dirOf(o, r), maxBytes: o.MaxBytes, perTenant: o.TenantHeader != "",
+		receiver: to, dir: dirOf(o, r), maxBytes: o.MaxBytes, perTenant: o.TenantHeader != "" && !o.SingleTenant,
 		lanes: map[string]*lane{}, newLane: make(chan struct{}, 1),
 	}
 	if err := prepareQueueDir(q.dir); err != nil {
@@ -130,7 +130,7 @@ func (q *queue) splitSharedLane() error {
 }
 
 func (q *queue) laneOf(t series.Tenant) *lane {
-	if !q.perTenant {
+	if !q.perTenant && t == series.DefaultTenant {
 		return q.shared
 	}
 	return q.lane(filepath.Join(q.dir, tenantLanesDir, string(t)))

@@ -69,9 +69,12 @@ func splitTenantHeader(configured map[string]string, tenantHeader string) (other
 	return others, tenant
 }
 
-func newReceiver(r *promconfig.RemoteWriteConfig, tenantHeader string, m *forwardMetrics, log *slog.Logger) (*receiver, error) {
+func newReceiver(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetrics) (*receiver, error) {
 	name := nameOf(r)
-	headers, defaultTenant := splitTenantHeader(r.Headers, tenantHeader)
+	headers, defaultTenant := splitTenantHeader(r.Headers, o.TenantHeader)
+	if !o.SingleTenant {
+		defaultTenant = cmp.Or(defaultTenant, string(series.DefaultTenant))
+	}
 	made, err := promremote.NewWriteClient(name, &promremote.ClientConfig{
 		URL: r.URL, Timeout: r.RemoteTimeout, HTTPClientConfig: r.HTTPClientConfig, SigV4Config: r.SigV4Config, AzureADConfig: r.AzureADConfig,
 		GoogleIAMConfig: r.GoogleIAMConfig, Headers: headers, RetryOnRateLimit: true, WriteProtoMsg: r.ProtobufMessage, RoundRobinDNS: r.RoundRobinDNS,
@@ -80,10 +83,10 @@ func newReceiver(r *promconfig.RemoteWriteConfig, tenantHeader string, m *forwar
 		return nil, err
 	}
 	client := made.(*promremote.Client)
-	client.Client.Transport = &transport{next: client.Client.Transport, tenantHeader: tenantHeader, defaultTenant: cmp.Or(defaultTenant, string(series.DefaultTenant))}
+	client.Client.Transport = &transport{next: client.Client.Transport, tenantHeader: o.TenantHeader, defaultTenant: defaultTenant}
 	c := r.QueueConfig
 	to := &receiver{
-		name: name, client: client, slots: make(chan struct{}, maxConcurrentRequests), log: log.With("receiver", name),
+		name: name, client: client, slots: make(chan struct{}, maxConcurrentRequests), log: o.Logger.With("receiver", name),
 		rules: r.WriteRelabelConfigs, exemplars: r.SendExemplars, histograms: r.SendNativeHistograms,
 		maxSamples: c.MaxSamplesPerSend, ageLimit: time.Duration(c.SampleAgeLimit), batchDeadline: max(time.Duration(c.BatchSendDeadline), time.Millisecond),
 		minBackoff: max(time.Duration(c.MinBackoff), time.Millisecond), maxBackoff: max(time.Duration(c.MaxBackoff), time.Millisecond),
@@ -118,13 +121,13 @@ type exchangeKey struct{}
 type transport struct {
 	next          http.RoundTripper
 	tenantHeader  string
-	defaultTenant string // The name of the default tenant at the receiver.
+	defaultTenant string // The name of the default tenant at the receiver, or "" for no header.
 }
 
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	x := r.Context().Value(exchangeKey{}).(*exchange)
 	switch {
-	case t.tenantHeader == "":
+	case t.tenantHeader == "", x.tenant == series.DefaultTenant && t.defaultTenant == "":
 	case x.tenant == series.DefaultTenant:
 		r.Header.Set(t.tenantHeader, t.defaultTenant)
 	default:
