@@ -82,3 +82,28 @@ func TestForwardJoinsWritesInOrder(t *testing.T) {
 		}
 	})
 }
+
+// Queued samples keep their tenant and their order.
+func TestForwardAfterTenancyIsTurnedOff(t *testing.T) {
+	for headers, name := range map[string]string{"": "", ", headers: {x-scope-orgid: copied}": "copied"} {
+		synctest.Test(t, func(t *testing.T) {
+			o := forwardTo(t, noAddress, headers)
+			before := mustForward(t, o)
+			before.Forward("a", agedBatch(0, "m"))
+			before.Forward(series.DefaultTenant, agedBatch(0, "old"))
+			until := time.Now().Add(10 * time.Second)
+			to := &fakeReceiver{status: func(line string, _ int64) int {
+				if line == name+" __name__=old" && time.Now().Before(until) {
+					return http.StatusServiceUnavailable
+				}
+				return 0
+			}}
+			o.SingleTenant = true
+			f := startForwarder(t, o, to)
+			to.after(time.Second)
+			f.Forward(series.DefaultTenant, agedBatch(0, "new"))
+			got, _ := to.after(time.Minute)
+			wantLines(t, got, "a __name__=m", name+" __name__=old", name+" __name__=new")
+		})
+	}
+}

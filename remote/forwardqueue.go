@@ -83,6 +83,9 @@ func openQueue(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetr
 			q.log.Warn("cannot split the forwarding queue by tenant; its remaining samples are sent as they are", "err", err)
 		}
 	}
+	if l := q.lanes[filepath.Join(q.dir, tenantLanesDir, string(series.DefaultTenant))]; l != nil && !q.perTenant {
+		q.shared = l // New samples must not overtake those that were queued while multi-tenancy was on.
+	}
 	m.factory.LabeledGaugeFunc("queue_bytes", "Size on disk of the samples waiting to be sent to the receiver.", prometheus.Labels{"receiver": q.name}, func() float64 {
 		return float64(q.bytes.Load())
 	})
