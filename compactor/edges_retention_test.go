@@ -45,7 +45,7 @@ func TestExpireHidesOldRowsOfEveryKind(t *testing.T) {
 		y.add(func(f *catalog.File) { y.on(20, 5)(f); f.Kind = kind })
 		y.must(y.Expire(t.Context(), y.now))
 		stones := y.catalog.Snapshot().Tombstones("default")
-		if len(stones) != 1 || stones[0].MaxT != y.tuned().policy.Cutoff(10*hours, y.now) {
+		if len(stones) != 1 || stones[0].MaxT != y.tuned().policy.Cutoff("default", 10*hours, y.now) {
 			t.Errorf("tombstones of %s: %v", kind, stones)
 		}
 	}
@@ -56,7 +56,7 @@ func TestWhatIsExactlyAsOldAsTheRuleIsKept(t *testing.T) {
 	p := policyOf(Options{})
 	now := time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC) // A whole minute, hour and half a day.
 	for _, keep := range []time.Duration{time.Hour, 100 * time.Minute, 100 * time.Hour} {
-		if got := p.Cutoff(keep, now); got >= now.Add(-keep).UnixMilli() {
+		if got := p.Cutoff("default", keep, now); got >= now.Add(-keep).UnixMilli() {
 			t.Errorf("of %v to be kept, all up to %d ms after that are hidden", keep, got-now.Add(-keep).UnixMilli())
 		}
 	}

@@ -48,7 +48,7 @@ func TestTheShortestMatchingRuleHolds(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			p := plan.NewPolicy(tt.rules, 30*hours, nil, nil)
-			got, want := hiddenUntil(p.Horizons("default", now), compacttest.ParseLabels(tt.series)), p.Cutoff(tt.want, now)
+			got, want := hiddenUntil(p.Horizons("default", now), compacttest.ParseLabels(tt.series)), p.Cutoff("default", tt.want, now)
 			if got != want {
 				t.Errorf("hidden until %d, it should be %d", got, want)
 			}
@@ -86,9 +86,12 @@ func TestCutoffIsNeverTooLateAndWholeBuckets(t *testing.T) {
 	for range 2000 {
 		keep := time.Duration(1+r.Int64N(int64(3*365*hours)/1e6)) * time.Millisecond
 		now := time.UnixMilli(r.Int64N(4e12) - 1e12)
-		p := policyOf(Options{Rules: []plan.Rule{{Resolution: 5 * 60e3}, {Resolution: 90 * 60e3}, {Resolution: 3600e3}}})
+		p := policyOf(Options{Rules: []plan.Rule{
+			{Tenant: "default", Resolution: 5 * 60e3}, {Tenant: "default", Resolution: 90 * 60e3}, {Tenant: "default", Resolution: 3600e3},
+			{Tenant: "other", Resolution: 24 * 3600e3}, // Must have no effect.
+		}})
 		const step = 3 * 3600e3 // The least common multiple of the resolutions.
-		maxT := p.Cutoff(keep, now)
+		maxT := p.Cutoff("default", keep, now)
 		late := now.UnixMilli() - keep.Milliseconds() - maxT
 		if late <= 0 || late > max(keep.Milliseconds()/100, 60e3)+step {
 			t.Fatalf("seed %d: of %v at %v the last expired time is %d ms before the rule", seed, keep, now, late)
@@ -208,7 +211,7 @@ func TestExpire(t *testing.T) {
 			o.Retention = []plan.RetentionRule{{Matchers: compacttest.Selector(t, "env", "dev"), Keep: 14 * hours}}
 		})
 		y.must(y.Expire(t.Context(), y.now))
-		if diff := cmp.Diff([]int64{y.tuned().policy.Cutoff(14*hours, y.now)}, until(y)); diff != "" {
+		if diff := cmp.Diff([]int64{y.tuned().policy.Cutoff("default", 14*hours, y.now)}, until(y)); diff != "" {
 			t.Error(diff)
 		}
 	})
@@ -304,6 +307,37 @@ func TestExpireRefusesToTakeAwayTooMuch(t *testing.T) {
 	y.must(y.Expire(t.Context(), y.now))
 	if n := len(y.live()); n != 1 {
 		t.Errorf("%d files live", n)
+	}
+}
+
+// The guard measures what a rule matches: a narrow rule passes, and a broad one is held back until it is allowed once.
+func TestExpireGuardsRetentionRules(t *testing.T) {
+	for selector, refused := range map[string]bool{"debug": false, "main": true, ".+": true} {
+		y := newTestNode(t, nil)
+		for day := range int64(20) {
+			unit := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 10 - day, Days: 1}
+			var all []compacttest.Series
+			for i, job := range []string{"debug", "main", "main", "main"} {
+				samples := &series.Samples{Times: []int64{unit.Day * series.DayMillis}, Values: []float64{1}}
+				all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(fmt.Sprintf("m i=%d job=%s", i, job)), Samples: samples})
+			}
+			y.rig.Add(unit, 1, all)
+		}
+		expire := func(share float64) (tombstones int, err error) {
+			rule := plan.RetentionRule{Matchers: plan.Selector{labels.MustNewMatcher(labels.MatchRegexp, "job", selector)}, Keep: hours}
+			y.rebuild(func(o *Options) { o.Retention, o.MaxExpireShare = []plan.RetentionRule{rule}, share })
+			err = y.Expire(t.Context(), y.now)
+			return len(y.catalog.Snapshot().Tombstones("default")), err
+		}
+		if n, err := expire(0.5); errors.Is(err, plan.ErrRefused) != refused || (n == 0) != refused {
+			t.Errorf("job=~%q: %d tombstones, error %v", selector, n, err)
+		}
+		for _, share := range []float64{1, 0.5} {
+			if n, err := expire(share); err != nil || n != 1 {
+				t.Errorf("job=~%q with a share of %v: %d tombstones, error %v", selector, share, n, err)
+			}
+			y.now = y.now.Add(hours)
+		}
 	}
 }
 
@@ -425,7 +459,7 @@ func TestExpireShowsWhatTheRulesSay(t *testing.T) {
 		}
 		for range 200 {
 			ls := compacttest.ParseLabels(fmt.Sprintf("m%d env=e%d zone=z%d", r.IntN(3), r.IntN(3), r.IntN(3)))
-			want := y.tuned().policy.Cutoff(definition(rules, keep, ls), y.now)
+			want := y.tuned().policy.Cutoff("default", definition(rules, keep, ls), y.now)
 			for f := range y.catalog.Snapshot().All() {
 				if f.Level > 0 {
 					continue // Rows that a job has dropped are not this test's to know.

@@ -38,7 +38,7 @@ type Policy struct {
 	rules  []RetentionRule
 	keep   time.Duration // Where no rule matches; 0: for ever.
 	tenant map[series.Tenant]time.Duration
-	step   int64 // Times of expiry are its multiples, in milliseconds.
+	step   map[series.Tenant]int64 // A tenant's cutoffs are multiples of it, in milliseconds. Absent: 1.
 }
 
 // defaultRule names the tombstone of what no rule matches.
@@ -46,11 +46,11 @@ const defaultRule = "default"
 
 // NewPolicy returns the policy of these rules, and of how long what no rule matches
 // is kept, in general and by tenant. Nothing expires inside of a bucket of one of
-// the rules of downsampling.
+// the tenant's downsampling rules.
 func NewPolicy(rules []RetentionRule, keep time.Duration, byTenant map[series.Tenant]time.Duration, downsampling []Rule) *Policy {
-	p := &Policy{rules: rules, keep: keep, tenant: byTenant, step: 1}
+	p := &Policy{rules: rules, keep: keep, tenant: byTenant, step: map[series.Tenant]int64{}}
 	for _, r := range downsampling {
-		p.step = leastMultiple(p.step, r.Resolution)
+		p.step[r.Tenant] = leastMultiple(max(p.step[r.Tenant], 1), r.Resolution)
 	}
 	return p
 }
@@ -90,7 +90,7 @@ func (p *Policy) Horizons(t series.Tenant, now time.Time) []Horizon {
 	}
 	all = append(all, last)
 	for i := range all {
-		all[i].MaxT = p.Cutoff(all[i].Keep, now)
+		all[i].MaxT = p.Cutoff(t, all[i].Keep, now)
 	}
 	return all
 }
@@ -119,12 +119,13 @@ func longer(a, b time.Duration) bool { return b != 0 && (a == 0 || a > b) }
 // Cutoff is the last time that is older than keep, rounded down to a hundredth of
 // keep and at least a minute, so that tombstones are not replaced all the time,
 // and to buckets of aggregates, so that these are hidden whole or not at all.
-func (p *Policy) Cutoff(keep time.Duration, now time.Time) int64 {
+func (p *Policy) Cutoff(tenant series.Tenant, keep time.Duration, now time.Time) int64 {
 	if keep <= 0 {
 		return math.MinInt64
 	}
 	step := max(keep/100, time.Minute).Milliseconds()
-	step = (step + p.step - 1) / p.step * p.step
+	bucket := max(p.step[tenant], 1)
+	step = (step + bucket - 1) / bucket * bucket
 	t := now.UnixMilli() - keep.Milliseconds() - 1
 	return t - (t%step+step)%step // Also before 1970.
 }
@@ -191,7 +192,7 @@ type Expiry struct {
 	tombstones []catalog.Tombstone
 	lift       []string
 	Remove     []*catalog.File
-	Refused    error // Why the default rule and the removal of files are left out.
+	Refused    error // Why the default rule, the removal of files and rules that would hide more files are left out.
 }
 
 // Expiry compares what the rules say with what the catalog has. It is pure but
@@ -209,7 +210,7 @@ func (p *Policy) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g G
 	for _, h := range hs {
 		had := live[h.Rule]
 		delete(live, h.Rule)
-		if h.Rule == defaultRule && e.Refused != nil {
+		if e.Refused != nil && (h.Rule == defaultRule || loss.byRule(h.Rule)) {
 			continue // What is hidden stays so; what is not stays to be seen.
 		}
 		if h.settled(files, had) {
@@ -279,13 +280,27 @@ type staying struct {
 	removed  map[string]bool // By ID.
 }
 
-// loss is what would no longer be visible because whole files go.
+// loss is what would no longer be visible in files that are past a cutoff as a whole.
 type loss struct {
 	tenant series.Tenant
 	files  []*catalog.File // To remove.
 	count  int             // They, and files that the default rule hides, if some of it is to be seen now.
 	bytes  int64           // Of what is to be seen now in those counted.
 	all    int64           // Bytes of the tenant.
+	ruled  []ruledFile     // Files that are not counted above, of which retention rules may hide some series.
+}
+
+// ruledFile is a file of which retention rules may hide some series. The catalog does not know how many.
+type ruledFile struct {
+	file  *catalog.File
+	rules []Horizon
+	bytes int64 // What is lost if the rules match all series.
+}
+
+func (l *loss) byRule(name string) bool {
+	return slices.ContainsFunc(l.ruled, func(f ruledFile) bool {
+		return slices.ContainsFunc(f.rules, func(h Horizon) bool { return h.Rule == name })
+	})
 }
 
 func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live map[string]*catalog.Tombstone) loss {
@@ -298,8 +313,10 @@ func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live m
 			case f.MaxT <= expired(f, hs):
 				l.files = append(l.files, f)
 				l.add(f, masked(f, hs, live))
-			case f.MaxT <= byDefault:
+			case f.MaxT <= byDefault && f.MaxT > reach(live[defaultRule], f):
 				l.add(f, reach(live[defaultRule], f))
+			default:
+				l.addRuled(f, hs[:len(hs)-1], live)
 			}
 		}
 	}
@@ -314,8 +331,30 @@ func (l *loss) add(f *catalog.File, until int64) {
 		return
 	}
 	l.count++
+	l.bytes += bytesAfter(f, until)
+}
+
+// addRuled records f if it is past the cutoff of a rule that has not been applied that far yet.
+func (l *loss) addRuled(f *catalog.File, rules []Horizon, live map[string]*catalog.Tombstone) {
+	r := ruledFile{file: f}
+	for _, h := range rules {
+		applied := int64(math.MinInt64)
+		if had := live[h.Rule]; had != nil {
+			applied = had.MaxT // Also for files that compaction has written since.
+		}
+		if applied < f.MaxT && f.MaxT <= h.MaxT && h.mayHold(f) {
+			r.rules, r.bytes = append(r.rules, h), max(r.bytes, bytesAfter(f, applied))
+		}
+	}
+	if len(r.rules) > 0 {
+		l.ruled = append(l.ruled, r)
+	}
+}
+
+// bytesAfter estimates the bytes of the rows of f that are later than until.
+func bytesAfter(f *catalog.File, until int64) int64 {
 	from := max(float64(until), float64(f.MinT)-1)
-	l.bytes += int64(float64(f.Size) * (float64(f.MaxT) - from) / (float64(f.MaxT) - float64(f.MinT) + 1))
+	return int64(float64(f.Size) * (float64(f.MaxT) - from) / (float64(f.MaxT) - float64(f.MinT) + 1))
 }
 
 // masked is like expired, of what the tombstones of these same rules hide by now.
@@ -355,13 +394,48 @@ func idsOf(files []*catalog.File) map[string]bool {
 type Guard struct {
 	Share float64
 	Files int
+	// Matched returns the share of a file's rows, from 0 to 1, that match at least one of the selectors. It is called
+	// only if retention rules could exceed Share. If it is nil, all rows count.
+	Matched func(*catalog.File, []Selector) float64
+}
+
+// sampledFiles bounds the calls of Guard.Matched for one tenant.
+const sampledFiles = 16
+
+// matchedBytes estimates the bytes that the rules hide. It samples the files in proportion to their bytes, which add up to total.
+func (g Guard) matchedBytes(files []ruledFile, total int64) int64 {
+	var seen int64
+	sampled, sum := 0, 0.0
+	for _, f := range files {
+		seen += f.bytes
+		weight := int(math.Round(sampledFiles*float64(seen)/float64(total))) - sampled
+		if weight == 0 {
+			continue
+		}
+		var selectors []Selector
+		for _, h := range f.rules {
+			selectors = append(selectors, h.Matchers)
+		}
+		sampled += weight
+		sum += float64(weight) * g.Matched(f.file, selectors)
+	}
+	return int64(float64(total) * sum / sampledFiles)
 }
 
 func (g Guard) check(l loss) error {
-	if l.count <= g.Files || float64(l.bytes) <= g.Share*float64(l.all) {
+	var ruled int64
+	for _, f := range l.ruled {
+		ruled += f.bytes
+	}
+	l.count += len(l.ruled)
+	allowed := func(bytes int64) bool { return l.count <= g.Files || float64(bytes) <= g.Share*float64(l.all) }
+	if ruled > 0 && g.Matched != nil && !allowed(l.bytes+ruled) {
+		ruled = g.matchedBytes(l.ruled, ruled)
+	}
+	if l.bytes += ruled; allowed(l.bytes) {
 		return nil
 	}
-	return series.Errorf(ErrRefused, "retention would remove %s (%.0f%% of the data) from tenant %s, exceeding retention.max_share (%.0f%%) and collection.min_files (%d); nothing was removed. If this is intended, raise retention.max_share temporarily",
+	return series.Errorf(ErrRefused, "retention would expire samples in %s (%.0f%% of the data) of tenant %s, exceeding retention.max_share (%.0f%%) and collection.min_files (%d); nothing was removed. If this is intended, raise retention.max_share temporarily",
 		human.Count(l.count, "file"), 100*float64(l.bytes)/float64(l.all), l.tenant, 100*g.Share, g.Files)
 }
 
