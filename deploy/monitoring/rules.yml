@@ -43,6 +43,14 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of write requests to {{ $labels.instance }} are failing with 5xx."
           runbook: docs/runbook.md#herringbonewritesfail
+      # Clients do not retry after 401 or 403, so their samples are lost.
+      - alert: HerringboneWritesUnauthorized
+        expr: sum by (job, instance) (rate(herringbone_http_requests_total{handler=~"write|otlp|influx|import",code=~"401|403"}[5m])) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting writes from clients that are not authorized."
+          runbook: docs/runbook.md#herringbonewritesunauthorized
       # One more failure may break the quorum and stop writes and queries.
       - alert: HerringboneReplicasMissing
         expr: herringbone_replicas_reached < herringbone_replicas_wanted

@@ -14,6 +14,8 @@ tests:
       - { series: 'herringbone_tenant_limit_refused_total{job="herringbone",instance="a:9201",tenant="b",limit="samples_per_second"}', values: '0x100 1x10 3x490' }
       - { series: 'herringbone_remote_write_requests_total{job="herringbone",instance="a:9201",code="503"}', values: '0x100 0+50x4 200x495' }
       - { series: 'herringbone_remote_write_rejected_samples_total{job="herringbone",instance="a:9201",reason="older_than_retention"}', values: '0x100 7x500' }
+      - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="write",code="401"}', values: '0x100 1x500' }
+      - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="query",code="401"}', values: '0+1x600' }
       - { series: 'herringbone_wal_failures_total{job="herringbone",instance="a:9201"}', values: '0x600' }
       - { series: 'herringbone_wal_sync_duration_seconds_bucket{job="herringbone",instance="a:9201",le="0.5"}', values: '0+100x600' }
       - { series: 'herringbone_wal_sync_duration_seconds_bucket{job="herringbone",instance="a:9201",le="+Inf"}', values: '0+100x600' }
@@ -43,6 +45,8 @@ tests:
       - { alertname: HerringboneNotReady, eval_time: 9h }
       - { alertname: HerringboneWritesFail, eval_time: 1h50m }
       - { alertname: HerringboneWritesFail, eval_time: 9h }
+      - { alertname: HerringboneWritesUnauthorized, eval_time: 1h50m }
+      - { alertname: HerringboneWritesUnauthorized, eval_time: 9h }
       - { alertname: HerringboneSamplesRejected, eval_time: 1h50m }
       - { alertname: HerringboneSamplesRejected, eval_time: 9h }
       - { alertname: HerringboneTenantAtLimit, eval_time: 1h50m }
@@ -126,6 +130,20 @@ tests:
             exp_annotations:
               summary: "10% of write requests to a:9201 are failing with 5xx."
               runbook: docs/runbook.md#herringbonewritesfail
+
+  - name: HerringboneWritesUnauthorized
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_http_requests_total{job="herringbone",instance="a:9201",handler="write",code="401"}', values: '0+10x60' }
+    alert_rule_test:
+      - { alertname: HerringboneWritesUnauthorized, eval_time: 9m }
+      - alertname: HerringboneWritesUnauthorized
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 is rejecting writes from clients that are not authorized."
+              runbook: docs/runbook.md#herringbonewritesunauthorized
 
   - name: HerringboneSamplesRejected
     interval: 1m
