@@ -21,6 +21,7 @@ var nodeFlags = map[string][]string{
 	"catalog rebuild":          {"config.file", "data.dir"},
 	"catalog claim":            {"config.file", "data.dir"},
 	"catalog resume-retention": {"config.file", "data.dir"},
+	"tenant mode":              {"config.file", "data.dir"},
 	"token first":              {"config.file", "data.dir"},
 	"backup":                   {"config.file"},
 	"backup create":            {"config.file"},

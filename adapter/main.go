@@ -123,6 +123,8 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 		return cli.backup.runRestore(ctx, cli.flags, cfg, stdout)
 	case cli.imports.tsdb.FullCommand():
 		return cli.imports.runTSDB(ctx, cfg, stdout)
+	case cli.tenants.mode.FullCommand():
+		return cli.tenants.runMode(ctx, cli.flags, cfg, stdout)
 	case cli.tenants.first.FullCommand():
 		return firstToken(ctx, cli.flags, cfg, stdout)
 	}

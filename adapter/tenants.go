@@ -1,13 +1,16 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -18,13 +21,15 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/adapter/terminal"
 	"herringbone/storage/series"
 )
 
 // tenantCommands are herringbone tenant and herringbone token.
 type tenantCommands struct {
-	commands map[string]func(context.Context, io.Writer) error // All but first, by their full names.
+	commands map[string]func(context.Context, io.Writer) error // All but first and mode, by their full names.
 	first    *kingpin.CmdClause
+	mode     *kingpin.CmdClause
 
 	connection connection
 	name       string
@@ -33,6 +38,8 @@ type tenantCommands struct {
 	tenants    []string
 	rights     []string
 	id         string
+	newMode    string
+	yes        bool
 }
 
 func (c *tenantCommands) register(app *kingpin.Application) {
@@ -53,7 +60,10 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	named(add(tenant, "create", "Create a tenant.", c.createTenant)).Arg("settings", settings).StringsVar(&c.settings)
 	named(add(tenant, "show", "Show a tenant's settings.", c.showTenant))
 	named(add(tenant, "set", "Change a tenant's settings.", c.setTenant)).Arg("settings", settings).Required().StringsVar(&c.settings)
-	named(add(tenant, "delete", "Permanently delete a tenant, including its samples and settings, and revoke its tokens.", c.deleteTenant))
+	named(add(tenant, "delete", "Permanently delete a tenant, including its samples and settings, and revoke its tokens.", c.deleteTenant)).
+		Flag("yes", "Do not ask for confirmation. The command only asks on a terminal.").BoolVar(&c.yes)
+	c.mode = tenant.Command("mode", "Show or change the tenant mode of the store, by accessing the catalog directly. Running nodes adopt a change within 10 seconds.")
+	c.mode.Arg("mode", "New mode: token, header or off. With off, requests need no token or header and belong to the default tenant.").EnumVar(&c.newMode, "token", "header", "off")
 
 	token := app.Command("token", "Manage access tokens. Requests need a token when tenants.mode is token.")
 	create := add(token, "create", "Create a token and print it. The token is shown only once.", c.createToken)
@@ -61,7 +71,7 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	create.Flag("tenant", "Tenant that the token can access. Repeatable.").StringsVar(&c.tenants)
 	create.Flag("operator", "Create an operator token: an administrator token that can access every tenant.").BoolVar(&c.token.Operator)
 	create.Flag("right", "Permission to grant: write, read, delete or admin. Repeatable.").PlaceHolder("PERMISSION").Required().StringsVar(&c.rights)
-	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked.").PlaceHolder("DURATION").StringVar(&c.token.ExpiresIn)
+	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked. It never outlives the token that creates it.").PlaceHolder("DURATION").StringVar(&c.token.ExpiresIn)
 	add(token, "list", "List tokens.", c.listTokens)
 	add(token, "revoke", "Revoke a token. All nodes reject it within 10 seconds.", c.revokeToken).
 		Arg("id", "Token ID, as shown by herringbone token list.").Required().StringVar(&c.id)
@@ -75,6 +85,26 @@ func firstToken(ctx context.Context, f flags, cfg config.Config, stdout io.Write
 		return err
 	}
 	_, err = fmt.Fprintln(stdout, text)
+	return err
+}
+
+// runMode is herringbone tenant mode.
+func (c *tenantCommands) runMode(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
+	if c.newMode == "" {
+		mode, err := node.TenantMode(ctx, cfg, f.DataDir)
+		if err == nil {
+			_, err = fmt.Fprintln(stdout, mode)
+		}
+		return err
+	}
+	mode, err := access.ParseMode(c.newMode)
+	if err != nil {
+		return err
+	}
+	if err := node.SetTenantMode(ctx, cfg, f.DataDir, mode); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(stdout, "The tenant mode is now %s. Running nodes adopt it within 10 seconds. Update or remove tenants.mode in their configuration files before they restart.\n", mode)
 	return err
 }
 
@@ -117,6 +147,9 @@ func settingsOf(list []string) (map[string]any, error) {
 		var parsed any
 		if err := yaml.Unmarshal([]byte(value), &parsed); err != nil {
 			return nil, fmt.Errorf("%s: %w", key, err)
+		}
+		if parsed == nil && strings.TrimSpace(value) != "null" && strings.TrimSpace(value) != "~" {
+			return nil, fmt.Errorf("%[1]s has an empty value: to remove the setting, use %[1]s=null", key)
 		}
 		parts := strings.Split(key, ".")
 		section := all
@@ -174,7 +207,30 @@ func (c *tenantCommands) show(ctx context.Context, out io.Writer, method, path s
 	return err
 }
 
+// confirmDelete returns nil if the user types the tenant's name.
+func confirmDelete(ctx context.Context, name string, in io.Reader, prompt io.Writer) error {
+	fmt.Fprintf(prompt, "This permanently deletes tenant %s with all of its samples and tokens. Type its name to confirm: ", name)
+	typed := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // An error leaves the line unconfirmed.
+		typed <- strings.TrimSpace(line)
+	}()
+	select {
+	case <-ctx.Done():
+	case line := <-typed:
+		if line == name {
+			return nil
+		}
+	}
+	return errors.New("not confirmed; nothing was deleted")
+}
+
 func (c *tenantCommands) deleteTenant(ctx context.Context, out io.Writer) error {
+	if !c.yes && terminal.IsTerminal(os.Stdin) && terminal.IsTerminal(os.Stderr) {
+		if err := confirmDelete(ctx, c.name, os.Stdin, os.Stderr); err != nil {
+			return err
+		}
+	}
 	var t access.TenantView
 	if err := c.connection.call(ctx, http.MethodDelete, tenantPath(c.name), nil, &t); err != nil {
 		return err

@@ -29,6 +29,10 @@ func (q *query) mayDelete() error {
 		return series.Errorf(errReadOnly, "DELETE requires a POST request")
 	case q.engine.opts.Delete == nil:
 		return series.Errorf(ErrForbidden, "DELETE is disabled: start the node with --web.enable-admin-api")
+	case q.engine.opts.MayDelete != nil:
+		if err := q.engine.opts.MayDelete(q.ctx); err != nil {
+			return series.Errorf(ErrForbidden, "%w", err)
+		}
 	}
 	return nil
 }

@@ -186,6 +186,8 @@ type EngineOptions struct {
 	// Drop is told that the bytes at Path are not the file's. It returns true if Path
 	// may bring others. nil: it never does.
 	Drop func(f *catalog.File) bool
+	// MayDelete, if not nil, returns an error if the caller is not allowed to run DELETE.
+	MayDelete func(ctx context.Context) error
 	// Delete hides the tenant's samples of matching series in minT … maxT
 	// (milliseconds, both included) from every later query and returns the receipt.
 	// nil: DELETE is refused.

@@ -27,7 +27,7 @@ type site struct {
 }
 
 func newSite(t *testing.T, notes Notes) *site {
-	s := &site{t: t, gate: &Gate{Mode: ByToken}, mux: http.NewServeMux()}
+	s := &site{t: t, gate: &Gate{Configured: ByToken}, mux: http.NewServeMux()}
 	s.gate.Connect(notes)
 	a := &API{
 		Gate: s.gate, Stored: func() []series.Tenant { return []series.Tenant{"old"} },
@@ -181,7 +181,7 @@ func FuzzIdentify(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	g := &Gate{Mode: ByToken}
+	g := &Gate{Configured: ByToken}
 	g.Connect(notes)
 	if err := g.Read(f.Context()); err != nil {
 		f.Fatal(err)

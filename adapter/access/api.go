@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,7 +37,8 @@ type TenantView struct {
 	Created  int64           `json:"created,omitempty"` // Seconds since the Unix epoch; 0: it has samples, and nobody has made it.
 	Settings json.RawMessage `json:"settings"`
 	Tokens   int             `json:"tokens"`
-	Receipt  string          `json:"receipt,omitempty"` // Of the delete of its samples.
+	Deleting bool            `json:"deleting,omitempty"` // A delete is running or was interrupted.
+	Receipt  string          `json:"receipt,omitempty"`  // Of the delete of its samples.
 }
 
 // TokenView is a token as the API shows it. Its text is only there when it was just made.
@@ -54,7 +56,7 @@ func answer(f func(*http.Request, *identity) (any, error)) http.Handler {
 			data, err = f(r, i)
 		}
 		if err != nil {
-			respondError(w, err)
+			respondError(w, cmp.Or(accessLost(r.Context()), err))
 			return
 		}
 		respond(w, http.StatusOK, map[string]any{"status": "success", "data": data})
@@ -99,8 +101,8 @@ func (a *API) views(k *known, i *identity) []TenantView {
 		}
 		v := TenantView{Name: name, Settings: json.RawMessage("{}")}
 		if t := k.tenants[name]; t != nil {
-			v.Created = t.Created
-			if len(t.Settings) > 0 {
+			v.Created, v.Deleting = t.Created, t.Deleting
+			if len(t.Settings) > 0 && string(t.Settings) != "null" {
 				v.Settings = t.Settings
 			}
 		}
@@ -155,9 +157,12 @@ func (a *API) CreateTenant() http.Handler {
 		if _, err := series.ParseTenant(string(t.Name)); err != nil {
 			return nil, err
 		}
-		t.Created = time.Now().Unix()
+		if string(t.Settings) == "null" {
+			t.Settings = nil
+		}
+		t.Created, t.ID, t.Deleting = time.Now().Unix(), rand.Text(), false
 		return a.change(r.Context(), i, t.Name, func(old *Tenant) (*Tenant, error) {
-			if old != nil && old.Created != t.Created {
+			if old != nil && old.ID != t.ID { // The same ID means that the transaction is being retried.
 				return nil, refuse(http.StatusConflict, "tenant %s already exists", t.Name)
 			}
 			return &t, nil
@@ -184,12 +189,15 @@ func (a *API) SetTenant() http.Handler {
 		}
 		return a.change(r.Context(), i, name, func(old *Tenant) (*Tenant, error) {
 			next := Tenant{Created: time.Now().Unix()}
-			settings := map[string]any{}
+			var settings map[string]any
 			if old != nil {
 				next = *old
 				if err := json.Unmarshal(old.Settings, &settings); err != nil && len(old.Settings) > 0 {
 					return nil, err
 				}
+			}
+			if settings == nil { // Absent, or null as stored by 0.3.0.
+				settings = map[string]any{}
 			}
 			merge(settings, patch.Settings)
 			var err error
@@ -218,31 +226,19 @@ func merge(to, patch map[string]any) {
 	}
 }
 
-// change notes what f makes of a tenant; nil is none.
+// change stores the tenant that f returns, after checking its settings.
 func (a *API) change(ctx context.Context, i *identity, name series.Tenant, f func(old *Tenant) (*Tenant, error)) (any, error) {
-	if a.Gate.notes.Load() == nil {
-		return nil, errUnknown
-	}
-	err := (*a.Gate.notes.Load()).NoteAccess(ctx, tenantNotes+string(name), func(text string) (string, error) {
-		var old *Tenant
-		if text != "" {
-			old = &Tenant{}
-			if err := json.Unmarshal([]byte(text), old); err != nil {
-				return "", err
-			}
+	err := a.update(ctx, name, func(old *Tenant) (*Tenant, error) {
+		if old != nil && old.Deleting {
+			return nil, errDeleting(name)
 		}
 		next, err := f(old)
-		if err != nil || next == nil {
-			return "", err
-		}
-		if len(next.Settings) > 0 {
+		if err == nil && len(next.Settings) > 0 {
 			if err := a.Check(next.Settings); err != nil {
-				return "", fmt.Errorf("settings of tenant %s: %w", name, err)
+				return nil, fmt.Errorf("settings of tenant %s: %w", name, err)
 			}
 		}
-		next.Name = ""
-		written, err := json.Marshal(next)
-		return string(written), err
+		return next, err
 	})
 	if err != nil {
 		return nil, err
@@ -254,7 +250,34 @@ func (a *API) change(ctx context.Context, i *identity, name series.Tenant, f fun
 	return view(a.views(k, i), name)
 }
 
-// DeleteTenant revokes a tenant's tokens, deletes its samples and forgets its settings.
+func errDeleting(name series.Tenant) error {
+	return refuse(http.StatusConflict, "tenant %s is being deleted; if the delete was interrupted, run it again", name)
+}
+
+// update replaces a tenant's catalog entry with the result of f. nil stands for no entry.
+func (a *API) update(ctx context.Context, name series.Tenant, f func(old *Tenant) (*Tenant, error)) error {
+	if a.Gate.notes.Load() == nil {
+		return errUnknown
+	}
+	return (*a.Gate.notes.Load()).NoteAccess(ctx, tenantNotes+string(name), func(text string) (string, error) {
+		var old *Tenant
+		if text != "" {
+			old = &Tenant{}
+			if err := json.Unmarshal([]byte(text), old); err != nil {
+				return "", err
+			}
+		}
+		next, err := f(old)
+		if err != nil || next == nil {
+			return "", err
+		}
+		next.Name = ""
+		written, err := json.Marshal(next)
+		return string(written), err
+	})
+}
+
+// DeleteTenant shuts out a tenant's clients, deletes its samples and removes its settings.
 func (a *API) DeleteTenant() http.Handler {
 	return answer(func(r *http.Request, i *identity) (any, error) {
 		ctx := r.Context()
@@ -266,33 +289,64 @@ func (a *API) DeleteTenant() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		notes := *a.Gate.notes.Load()
-		for id, t := range k.tokens {
-			if !slices.Contains(t.Tenants, v.Name) {
-				continue
-			}
-			if err := notes.NoteAccess(ctx, tokenNotes+id, func(text string) (string, error) { return without(text, v.Name) }); err != nil {
-				return nil, err
-			}
-		}
-		if v.Tokens > 0 && a.Settle > 0 { // What is written until then would be left over.
-			select {
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			case <-time.After(a.Settle):
-			}
-		}
-		if err := a.Gate.Read(ctx); err != nil {
+		if err := a.shutOut(ctx, v.Name); err != nil {
 			return nil, err
 		}
 		if v.Receipt, err = a.Delete(ctx, v.Name); err != nil {
 			return nil, err
 		}
-		if err := notes.NoteAccess(ctx, tenantNotes+string(v.Name), func(string) (string, error) { return "", nil }); err != nil {
+		err = a.update(ctx, v.Name, func(old *Tenant) (*Tenant, error) {
+			if old != nil && old.Deleting {
+				return nil, nil
+			}
+			return old, nil // A concurrent delete has finished, and the name may have a new owner.
+		})
+		if err != nil {
 			return nil, err
 		}
+		v.Deleting = false
 		return v, a.Gate.Read(ctx)
 	})
+}
+
+// shutOut marks a tenant as being deleted, revokes its tokens, and waits for its requests to end on all nodes.
+// It lists the tokens after writing the mark, and CreateToken checks for the mark after writing a token, so no token is missed.
+func (a *API) shutOut(ctx context.Context, name series.Tenant) error {
+	err := a.update(ctx, name, func(old *Tenant) (*Tenant, error) {
+		next := cmp.Or(old, &Tenant{})
+		next.Deleting = true
+		return next, nil
+	})
+	if err != nil {
+		return err
+	}
+	k, err := a.state(ctx)
+	if err != nil {
+		return err
+	}
+	for id, t := range k.tokens {
+		if !slices.Contains(t.Tenants, name) {
+			continue
+		}
+		if err := (*a.Gate.notes.Load()).NoteAccess(ctx, tokenNotes+id, func(text string) (string, error) { return without(text, name) }); err != nil {
+			return err
+		}
+	}
+	if a.Gate.Mode() != Off && a.Settle > 0 {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(a.Settle):
+		}
+	}
+	a.Gate.running.awaitCancelled(ctx)
+	if k, err = a.state(ctx); err != nil {
+		return err
+	}
+	if t := k.tenants[name]; t == nil || !t.Deleting {
+		return refuse(http.StatusConflict, "tenant %s was deleted by a concurrent request", name)
+	}
+	return nil
 }
 
 // without returns a token's note without a tenant; "" if it has no other.
@@ -397,6 +451,9 @@ func (a *API) CreateToken() http.Handler {
 		if !i.owns(t.Operator, t.Tenants) {
 			return nil, refuse(http.StatusForbidden, "token %q can only create tokens for its own tenants", i.name)
 		}
+		if i.token != nil && i.token.Expires != 0 && (t.Expires == 0 || t.Expires > i.token.Expires) {
+			t.Expires = i.token.Expires
+		}
 		k, err := a.state(r.Context())
 		if err != nil {
 			return nil, err
@@ -411,8 +468,36 @@ func (a *API) CreateToken() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return v, a.Gate.Read(r.Context())
+		if err := a.confirmToken(r.Context(), i, t, k); err != nil {
+			// If this fails too, the entry is harmless: the token's text is never disclosed.
+			_ = a.revoke(context.WithoutCancel(r.Context()), v.ID)
+			return nil, err
+		}
+		return v, nil
 	})
+}
+
+// confirmToken returns an error if, since before was read, the creator of t has lost its access or a tenant of t was deleted.
+func (a *API) confirmToken(ctx context.Context, creator *identity, t *Token, before *known) error {
+	k, err := a.state(ctx)
+	if err != nil {
+		return err
+	}
+	if err := k.stillAllows(creator, Need{OfAll: true}); err != nil {
+		return err
+	}
+	for _, name := range t.Tenants {
+		old, now := before.tenants[name], k.tenants[name]
+		if now != nil && now.Deleting || old != nil && (now == nil || now.ID != old.ID) ||
+			creator.token != nil && !k.tokens[creator.token.ID].covers(name) {
+			return errDeleting(name)
+		}
+	}
+	return nil
+}
+
+func (a *API) revoke(ctx context.Context, id string) error {
+	return (*a.Gate.notes.Load()).NoteAccess(ctx, tokenNotes+id, func(string) (string, error) { return "", nil })
 }
 
 // Make notes a new token in a catalog and returns its text. The command that makes the first one does it without
@@ -457,11 +542,11 @@ func (a *API) RevokeToken() http.Handler {
 		if t == nil || !i.owns(t.Operator, t.Tenants) {
 			return nil, refuse(http.StatusNotFound, "token with ID %.40q does not exist", id)
 		}
-		if err := (*a.Gate.notes.Load()).NoteAccess(r.Context(), tokenNotes+id, func(string) (string, error) { return "", nil }); err != nil {
+		if err := a.revoke(r.Context(), id); err != nil {
 			return nil, err
 		}
 		shown := *t
 		shown.Secret = ""
-		return TokenView{Token: shown}, a.Gate.Read(r.Context())
+		return TokenView{Token: shown}, a.Gate.Read(context.WithoutCancel(r.Context())) // Revoking its own token cancels the request.
 	})
 }

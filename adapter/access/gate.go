@@ -16,16 +16,6 @@ import (
 	"herringbone/storage/series"
 )
 
-// Mode says how requests tell who asks.
-type Mode string
-
-// The modes.
-const (
-	Off      Mode = ""       // Not at all: all is the tenant default's.
-	ByHeader Mode = "header" // A proxy in front says it.
-	ByToken  Mode = "token"
-)
-
 // What the names of notes in the catalog begin with.
 const (
 	tokenNotes  = "token/"
@@ -38,6 +28,10 @@ const (
 	readEvery = 4 * time.Second
 	// readWithin bounds one question.
 	readWithin = 5 * time.Second
+	// refreshEvery is the minimum interval between the catalog reads that unknown tokens cause.
+	refreshEvery = 100 * time.Millisecond
+	// logRejectedEvery is the minimum interval between log lines about rejected writers.
+	logRejectedEvery = time.Minute
 	// KnownFor is how long tokens are good for while the catalog does not answer.
 	KnownFor = time.Hour
 )
@@ -47,6 +41,9 @@ type Tenant struct {
 	Name     series.Tenant   `json:"name,omitempty"`
 	Created  int64           `json:"created,omitempty"` // Seconds since the Unix epoch.
 	Settings json.RawMessage `json:"settings,omitempty"`
+	// ID distinguishes tenants that had the same name. It is empty unless CreateTenant of a release after 0.3.0 wrote the entry.
+	ID       string `json:"id,omitempty"`
+	Deleting bool   `json:"deleting,omitempty"` // DeleteTenant has started and not finished.
 }
 
 // Notes is the part of a catalog that a Gate uses.
@@ -57,18 +54,50 @@ type Notes interface {
 
 // Gate knows tokens and tenants. Its methods may be called from any goroutine.
 type Gate struct {
-	Mode Mode
+	// Configured is the node's tenants.mode. It is recorded in a catalog that has no mode yet, unless it is Off.
+	Configured Mode
+	// RequireHeader makes requests without the tenant header in header mode present an operator token.
+	RequireHeader bool
+	// Allow, if not nil, returns an error if the node cannot safely serve requests in a mode.
+	Allow func(Mode) error
+	// Adopted, if not nil, is called with the first mode and with each change. It must not read the catalog.
+	Adopted func(Mode)
+	// Log may be nil.
+	Log *slog.Logger
 	// Changed is called by Follow when a tenant or a token has changed since the last time. nil: nobody is told.
 	Changed func()
 
-	notes   atomic.Pointer[Notes] // nil until Connect.
-	known   atomic.Pointer[known]
-	reading sync.Mutex // Held throughout Read.
+	notes          atomic.Pointer[Notes] // nil until Connect.
+	known          atomic.Pointer[known]
+	mode           atomic.Pointer[modeState] // nil: Configured.
+	reading        sync.Mutex                // Held throughout Read.
+	running        inFlight
+	warnUnrecorded sync.Once
+
+	refreshed struct { // The last catalog read that an unknown token caused.
+		sync.Mutex
+		at  time.Time
+		err error
+	}
+	rejected struct { // Rejected writes since the last log line.
+		sync.Mutex
+		logged time.Time
+		count  int
+	}
+}
+
+func (g *Gate) log() *slog.Logger {
+	if g.Log == nil {
+		return slog.New(slog.DiscardHandler)
+	}
+	return g.Log
 }
 
 // known is what the catalog had.
 type known struct {
 	version int64
+	mode    Mode
+	hasMode bool
 	tokens  map[string]*Token // By id.
 	tenants map[series.Tenant]*Tenant
 	read    time.Time // When it was still so.
@@ -77,11 +106,29 @@ type known struct {
 // Connect gives g the catalog. Until then, and until it was read, no token is known.
 func (g *Gate) Connect(n Notes) { g.notes.Store(&n) }
 
-// Read reads what has changed.
+// Read loads changes from the catalog, adopts its mode, and cancels requests that are no longer allowed.
 func (g *Gate) Read(ctx context.Context) error {
 	g.reading.Lock()
 	defer g.reading.Unlock()
-	before := g.known.Load()
+	k, err := g.load(ctx, g.known.Load())
+	if err == nil && !k.hasMode && g.Configured != Off {
+		if failed := g.recordMode(ctx); failed == nil {
+			k, err = g.load(ctx, k)
+		} else { // A full disk, for example, must not keep the node from starting.
+			g.warnUnrecorded.Do(func() { g.log().Warn("could not record the tenant mode in the catalog, retrying", "err", failed) })
+		}
+	}
+	if err != nil {
+		return err
+	}
+	g.known.Store(k)
+	g.adopt(k)
+	g.running.recheck(k)
+	return nil
+}
+
+// load returns the current contents of the catalog. before is the previous result, or nil.
+func (g *Gate) load(ctx context.Context, before *known) (*known, error) {
 	version := int64(-1)
 	if before != nil {
 		version = before.version
@@ -89,23 +136,59 @@ func (g *Gate) Read(ctx context.Context) error {
 	at := time.Now()
 	a, err := (*g.notes.Load()).Access(ctx, version)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if a.Notes == nil {
 		same := *before
 		same.read = at
-		g.known.Store(&same)
-		return nil
+		return &same, nil
 	}
 	next := &known{version: a.Version, tokens: map[string]*Token{}, tenants: map[series.Tenant]*Tenant{}, read: at}
 	for name, text := range a.Notes {
 		if err := next.add(name, text); err != nil {
-			return series.Errorf(series.ErrCorrupt, "corrupt catalog entry %.200q: %w", name, err)
+			return nil, series.Errorf(series.ErrCorrupt, "corrupt catalog entry %.200q: %w", name, err)
 		}
 	}
-	g.known.Store(next)
-	return nil
+	return next, nil
 }
+
+// refresh makes sure that the catalog has been read since the given time. Concurrent callers share one read.
+func (g *Gate) refresh(ctx context.Context, since time.Time) error {
+	last := &g.refreshed
+	last.Lock()
+	defer last.Unlock()
+	if last.at.After(since) || last.err != nil && time.Since(last.at) < time.Second {
+		return last.err
+	}
+	time.Sleep(refreshEvery - min(time.Since(last.at), refreshEvery))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readWithin)
+	defer cancel()
+	last.at = time.Now()
+	if last.err = g.Read(ctx); last.err != nil {
+		last.at = time.Now() // The callers that waited share the failure.
+	}
+	return last.err
+}
+
+// Version returns the version of the catalog's entries as last read, or -1.
+func (g *Gate) Version() int64 {
+	if k := g.known.Load(); k != nil {
+		return k.version
+	}
+	return -1
+}
+
+// Ready returns an error if every request would be rejected with 503.
+func (g *Gate) Ready() error {
+	s := g.modeState()
+	if s.err == nil && s.mode == ByToken && !g.known.Load().fresh() {
+		return errUnknown
+	}
+	return s.err
+}
+
+// fresh reports whether the cached tokens may be used.
+func (k *known) fresh() bool { return k != nil && time.Since(k.read) <= KnownFor }
 
 // Known reports whether the catalog was ever read.
 func (g *Gate) Known() bool { return g.known.Load() != nil }
@@ -141,7 +224,12 @@ func (g *Gate) Tenants() []Tenant {
 	return list
 }
 
-func (k *known) add(name, text string) error {
+func (k *known) add(name, text string) (err error) {
+	if name == modeNote {
+		k.hasMode = true
+		k.mode, err = parseModeRecord(text)
+		return err
+	}
 	if id, found := strings.CutPrefix(name, tokenNotes); found {
 		t := &Token{}
 		k.tokens[id] = t
@@ -159,20 +247,17 @@ func (k *known) add(name, text string) error {
 	return nil // A later version's.
 }
 
-// Follow reads what other nodes change until ctx ends.
-func (g *Gate) Follow(ctx context.Context, log *slog.Logger) error {
+// Follow reads what other nodes change until ctx ends. told is the Version whose settings the caller has applied.
+func (g *Gate) Follow(ctx context.Context, told int64) error {
 	tick := time.NewTicker(readEvery)
 	defer tick.Stop()
-	told, failed := int64(0), false
-	if k := g.known.Load(); k != nil {
-		told = k.version
-	}
+	failed := false
 	for {
 		question, cancel := context.WithTimeout(ctx, readWithin)
 		err := g.Read(question)
 		cancel()
 		if err != nil && ctx.Err() == nil && !failed {
-			log.Warn("could not read tokens and tenants from the catalog, cached tokens remain valid for one hour", "err", err)
+			g.log().Warn("could not read tokens and tenants from the catalog, cached tokens remain valid for one hour", "err", err)
 		}
 		if failed = err != nil; !failed {
 			if version := g.known.Load().version; version != told && g.Changed != nil {
@@ -191,28 +276,58 @@ func (g *Gate) Follow(ctx context.Context, log *slog.Logger) error {
 // errUnknown is answered with 503: senders repeat what they have.
 var errUnknown = &refusal{http.StatusServiceUnavailable, "cannot verify the token because the catalog is unavailable"}
 
-// identify returns who asks.
+var errRevoked = &refusal{http.StatusUnauthorized, "unknown or revoked token"}
+
+// identify authenticates a request.
 func (g *Gate) identify(r *http.Request) (*identity, error) {
-	if g.Mode == Off {
+	s := g.modeState()
+	if s.err != nil {
+		return nil, s.err
+	}
+	if s.mode == Off {
 		return anybody, nil
 	}
 	names := r.Header.Values(TenantHeader)
-	if len(names) > 1 {
-		return nil, refuse(http.StatusBadRequest, "the request has more than one %s header", TenantHeader)
-	}
 	name := strings.Join(names, "")
-	if g.Mode == ByHeader {
-		i := &identity{operator: name == "", all: name == "", rights: Rights}
-		if name == "" {
-			return i, nil
-		}
+	switch {
+	case len(names) > 1:
+		return nil, refuse(http.StatusBadRequest, "the request has more than one %s header", TenantHeader)
+	case len(names) == 1 && name == "":
+		return nil, refuse(http.StatusUnauthorized, "the %s header is empty", TenantHeader)
+	case s.mode == ByHeader:
+		return g.identifyByHeader(r, name)
+	}
+	t, err := g.authenticate(r)
+	if err != nil {
+		return nil, err
+	}
+	i := &identity{name: t.Name, token: t, tokenMode: true, operator: t.Operator, tenants: t.Tenants, rights: t.Rights}
+	return i, i.ask(name)
+}
+
+func (g *Gate) identifyByHeader(r *http.Request, name string) (*identity, error) {
+	if name != "" {
 		asked, err := series.ParseTenants(name)
 		if err != nil {
 			return nil, refuse(http.StatusBadRequest, "%s: %v", TenantHeader, err)
 		}
-		i.asked, i.tenants = asked, asked.Each()
-		return i, nil
+		return &identity{rights: Rights, asked: asked, tenants: asked.Each()}, nil
 	}
+	if !g.RequireHeader {
+		return &identity{operator: true, all: true, rights: Rights}, nil
+	}
+	t, err := g.authenticate(r)
+	if errors.Is(err, errUnknown) {
+		return nil, err
+	}
+	if err != nil || !t.Operator {
+		return nil, refuse(http.StatusUnauthorized, "the %s header or a valid operator token is required", TenantHeader)
+	}
+	return &identity{name: t.Name, token: t, operator: true, all: true, rights: t.Rights}, nil
+}
+
+// authenticate returns the valid token that a request carries.
+func (g *Gate) authenticate(r *http.Request) (*Token, error) {
 	text, err := credential(r.Header)
 	if err != nil {
 		return nil, err
@@ -224,18 +339,23 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 		return nil, refuse(http.StatusUnauthorized, "authentication required: send a token in the Authorization: Bearer header, or as the basic authentication password")
 	}
 	now, known := time.Now(), g.known.Load()
-	if known == nil || now.Sub(known.read) > KnownFor {
+	if !known.fresh() {
 		return nil, errUnknown
 	}
 	t := find(known.tokens, text)
+	if t == nil && strings.HasPrefix(text, tokenPrefix) { // It may be new, and Prometheus does not retry after a 401.
+		if g.refresh(r.Context(), now) != nil {
+			return nil, errUnknown
+		}
+		t = find(g.known.Load().tokens, text)
+	}
 	switch {
 	case t == nil:
-		return nil, refuse(http.StatusUnauthorized, "unknown or revoked token")
+		return nil, errRevoked
 	case t.expired(now):
 		return nil, refuse(http.StatusUnauthorized, "token %q has expired", t.Name)
 	}
-	i := &identity{name: t.Name, operator: t.Operator, tenants: t.Tenants, rights: t.Rights}
-	return i, i.ask(name)
+	return t, nil
 }
 
 // Guard lets requests pass that have what a route needs. It panics if need is none.
@@ -259,14 +379,45 @@ func (g *Gate) Guard(need Need, next http.Handler) http.Handler {
 			err = refuse(http.StatusUnauthorized, "the %s header is required to identify the tenant", TenantHeader)
 		}
 		if err != nil {
-			if own := new(refusal); g.Mode == ByToken && errors.As(err, &own) && own.status == http.StatusUnauthorized {
-				w.Header().Set("WWW-Authenticate", `Bearer realm="herringbone"`) // Not Basic: browsers would ask before the page can.
-			}
-			respondError(w, err)
+			g.reject(w, r, need, err)
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(with(r.Context(), i)))
+		if i == anybody {
+			next.ServeHTTP(w, r.WithContext(with(r.Context(), i)))
+			return
+		}
+		r, tracked := g.running.begin(r, i, need)
+		defer g.running.end(tracked)
+		if err := g.known.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
+			g.reject(w, r, need, err)
+			return
+		}
+		next.ServeHTTP(w, r)
 	})
+}
+
+func (g *Gate) reject(w http.ResponseWriter, r *http.Request, need Need, err error) {
+	if own := new(refusal); errors.As(err, &own) {
+		if g.Mode() == ByToken && own.status == http.StatusUnauthorized {
+			w.Header().Set("WWW-Authenticate", `Bearer realm="herringbone"`) // Not Basic: browsers would ask before the page can.
+		}
+		if need.Right == Write && own.status < http.StatusInternalServerError {
+			g.logRejectedWrite(r, own)
+		}
+	}
+	respondError(w, err)
+}
+
+// logRejectedWrite is rate-limited. It omits the query string, which can contain a token.
+func (g *Gate) logRejectedWrite(r *http.Request, why *refusal) {
+	g.rejected.Lock()
+	defer g.rejected.Unlock()
+	if g.rejected.count++; time.Since(g.rejected.logged) < logRejectedEvery {
+		return
+	}
+	g.log().Warn("rejected a write because the client is not authorized; most clients drop the samples",
+		"client", r.RemoteAddr, "path", r.URL.Path, "status", why.status, "err", why.text, "requests", g.rejected.count)
+	g.rejected.logged, g.rejected.count = time.Now(), 0
 }
 
 // respondError answers in the envelope of Prometheus' API.

@@ -39,12 +39,14 @@ type Need struct {
 
 // identity is who asks.
 type identity struct {
-	name     string          // Of the token, for messages.
-	operator bool            // All tenants, and the nodes.
-	tenants  []series.Tenant // Those of a token that is not an operator's.
-	rights   []Right
-	asked    series.Tenant // The tenant of this request, or several; "": none was named.
-	all      bool          // An operator, who has named none.
+	name      string // Of the token, for messages.
+	token     *Token // nil if the request was not authenticated with a token.
+	tokenMode bool
+	operator  bool            // All tenants, and the nodes.
+	tenants   []series.Tenant // Those of a token that is not an operator's.
+	rights    []Right
+	asked     series.Tenant // The tenant of this request, or several; "": none was named.
+	all       bool          // An operator, who has named none.
 }
 
 // anybody is who asks where nobody has to say it.
@@ -150,4 +152,10 @@ func May(ctx context.Context, right Right) error {
 		return err
 	}
 	return i.may(Need{Right: right})
+}
+
+// InTokenMode reports whether the request was authenticated in token mode, where permissions control the admin API.
+func InTokenMode(ctx context.Context) bool {
+	i, err := of(ctx)
+	return err == nil && i.tokenMode
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -58,6 +59,10 @@ func find(tokens map[string]*Token, text string) *Token {
 }
 
 func (t *Token) expired(now time.Time) bool { return t.Expires != 0 && now.Unix() >= t.Expires }
+
+func (t *Token) covers(name series.Tenant) bool {
+	return t.Operator || slices.Contains(t.Tenants, name)
+}
 
 // credential is the token in a request's header: after Bearer, as Prometheus and Grafana send it, after Token,
 // as clients of InfluxDB do, or the password of basic authentication with any name. "" if there is none.

@@ -45,7 +45,7 @@ type Config struct {
 	// Default per-tenant limits. Limits that apply to all requests, regardless of the tenant, are under
 	// storage.limits, remote_write, query and sql.
 	Limits LimitsConfig `yaml:"limits"`
-	// Multi-tenancy. If unset, all requests belong to a single tenant named default.
+	// Multi-tenancy. By default, all requests belong to a single tenant named default.
 	Tenants TenantsConfig `yaml:"tenants,omitempty"`
 	// Translation of OpenTelemetry (OTLP) metrics into series. The keys are the same as in Prometheus.
 	OTLP OTLPConfig `yaml:"otlp"`
@@ -294,9 +294,13 @@ type WebConfig struct {
 // TenantsConfig is the section tenants.
 type TenantsConfig struct {
 	// How the tenant of a request is determined. `header` trusts the X-Scope-OrgID header, which an
-	// authenticating proxy must set. `token` requires a token issued by Herringbone. If unset,
-	// multi-tenancy is disabled.
+	// authenticating proxy must set. `token` requires a token issued by Herringbone. The first
+	// node that sets a mode records it in the catalog. If unset, the node uses the recorded mode, and
+	// multi-tenancy is disabled if there is none. A node with a different mode refuses to start.
 	Mode string `yaml:"mode,omitempty" reload:"no"`
+	// In header mode, reject requests without the X-Scope-OrgID header unless they carry an operator
+	// token. By default, such requests have administrator access. Set it on every node.
+	RequireHeader bool `yaml:"require_header,omitempty" reload:"no"`
 	// Retention period by tenant name, overriding storage.retention. 0s retains samples forever; any other
 	// value must be at least 1h.
 	Retention map[string]Duration `yaml:"retention,omitempty"`

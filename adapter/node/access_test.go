@@ -23,7 +23,7 @@ func guarded(t *testing.T, mode access.Mode) (r *routes, token func(who string, 
 	t.Helper()
 	r = newRoutes(true)
 	notes := &accesstest.Notes{}
-	r.gate = &access.Gate{Mode: mode}
+	r.gate = &access.Gate{Configured: mode}
 	r.gate.Connect(notes)
 	r.access = &access.API{Gate: r.gate, Stored: func() []series.Tenant { return []series.Tenant{"azure", "crimson"} }}
 	r.queries = &queries.HTTP{

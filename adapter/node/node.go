@@ -91,15 +91,18 @@ type node struct {
 	meter       usage.Meter
 	descriptors Descriptors
 
-	dir          *Dir               // nil until it is open.
-	ring         *ring.Ring         // The other nodes; nil until it is open.
-	store        *storage.Store     // nil until it is open.
-	forward      *remote.Forwarder  // nil until it is open.
-	pipeline     *remote.Pipeline   // nil until the store is open, and without the ingest role.
-	self         *telemetry.Monitor // nil when switched off or not open.
-	limits       *limits.Gate       // What tenants may do; nil until the store is open.
-	usage        *storage.Usage     // What they use, likewise.
-	tenantLimits atomic.Pointer[tenantLimits]
+	dir      *Dir               // nil until it is open.
+	ring     *ring.Ring         // The other nodes; nil until it is open.
+	store    *storage.Store     // nil until it is open.
+	forward  *remote.Forwarder  // nil until it is open.
+	pipeline *remote.Pipeline   // nil until the store is open, and without the ingest role.
+	self     *telemetry.Monitor // nil when switched off or not open.
+	limits   *limits.Gate       // What tenants may do; nil until the store is open.
+	usage    *storage.Usage     // What they use, likewise.
+	// accessVersion is the gate's version from before the tenants' settings were first applied; -1 if the catalog was unavailable.
+	accessVersion int64
+	openedMode    access.Mode // The mode for which the query handler was made. Guarded by reloader.mu once the node is open.
+	tenantLimits  atomic.Pointer[tenantLimits]
 	// selfMetrics are there also when self-monitoring is off.
 	selfMetrics *telemetry.Metrics
 	// children keeps the processes of SQL; nil when there are none.
@@ -156,10 +159,9 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 }
 
 func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVar) *node {
-	gate := &access.Gate{Mode: access.Mode(cfg.Tenants.Mode)}
-	o.AdminAPI = o.AdminAPI || gate.Mode == access.ByToken // Then the rights of tokens say who may use it.
+	gate := &access.Gate{Configured: access.Mode(cfg.Tenants.Mode), RequireHeader: cfg.Tenants.RequireHeader, Log: log}
 	n := &node{gate: gate, options: o, cfg: cfg, log: log, level: level, started: time.Now(), life: &life{writes: cfg.Roles.Has(config.Ingest)}, registry: newRegistry(), tracker: queries.NewTracker(), askedFor: queries.NewNames()}
-	n.life.probes = n.probes()
+	n.life.probes, n.life.admits = n.probes(), gate.Ready
 	n.gatherer = newGatherer(n.registry)
 	registerDisk(n.registry, o.DataDir)
 	n.tracer = telemetry.NewTracer(o.ListenAddress, n.registry, log)
@@ -176,7 +178,9 @@ func (n *node) listen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if n.gate.Mode == access.ByToken {
+	// A node without the setting may adopt token mode. If it does not, allowMode stops it before it serves any data.
+	_, unprotected := e.Check(ctx, n.options.ListenAddress, n.options.Insecure)
+	if n.gate.Configured == access.ByToken || n.gate.Configured == access.Off && unprotected != nil && e.OnlyTLS() {
 		if e, err = e.WithTokens(); err != nil {
 			return err
 		}
@@ -201,6 +205,8 @@ func (n *node) listen(ctx context.Context) error {
 	if n.lock, err = storage.Lock(n.options.DataDir); err != nil {
 		return err
 	}
+	n.gate.Allow = n.allowMode(n.cfg.Web.GRPCListenAddress)
+	n.gate.Suspend()
 	handler := n.tracer.Handler(n.routes.handler(), spanName)
 	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(handler), n.log)
 	if err != nil {
@@ -274,7 +280,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 			n.loop(loops, g, n.compact)
 		}
 		r.ready()
-		n.loop(loops, g, func(ctx context.Context) error { return n.gate.Follow(ctx, n.log) })
+		n.loop(loops, g, func(ctx context.Context) error { return n.gate.Follow(ctx, n.accessVersion) })
 		n.life.enter(phaseReady)
 		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started))
 		<-ctx.Done()
@@ -410,6 +416,7 @@ func (p phase) String() string {
 type life struct {
 	writes   bool // The node takes some.
 	probes   map[string]probe
+	admits   func() error // Why no request can be authenticated. May be nil.
 	phase    atomic.Int32
 	progress atomic.Pointer[func() (done, total int64)] // Bytes; nil before replay.
 	catalog  atomic.Pointer[readiness]                  // nil until it is open.
@@ -437,6 +444,14 @@ func (l *life) alone() error {
 		return (*ready)()
 	}
 	return nil
+}
+
+// rejects returns an error if the node cannot authenticate any request.
+func (l *life) rejects() error {
+	if l.admits == nil {
+		return nil
+	}
+	return l.admits()
 }
 
 // incomplete reports whether nothing is known yet of what is in files.

@@ -58,11 +58,7 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.checkOwner(ctx); err != nil {
 		return err
 	}
-	n.gate.Connect(dir.Catalog)
-	if dir.Catalog.Shared() {
-		n.routes.access.Settle = settleTime
-	}
-	if err := n.gate.Read(ctx); err != nil && !errors.Is(err, series.ErrOverload) {
+	if err := n.openAccess(ctx); err != nil {
 		return err
 	}
 	o, err := n.storageOptions(n.cfg)
@@ -104,7 +100,7 @@ func (n *node) open(ctx context.Context) error {
 	}
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
 		n.self = telemetry.NewScraper(telemetry.ScrapeOptions{
-			Gatherer: ownTenant{n.gatherer, n.gate.Mode}, Sink: n.pipeline, Instance: n.server.Address(),
+			Gatherer: ownTenant{n.gatherer, n.gate}, Sink: n.pipeline, Instance: n.server.Address(),
 			Interval: time.Duration(n.cfg.SelfMonitoring.Interval), Logger: n.log, Metrics: n.selfMetrics,
 		})
 	}
@@ -118,7 +114,7 @@ func (n *node) openLimits(o *storage.Options) {
 		Of:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Writers: n.ring.Writers, Shards: n.ring.Shards, Stored: func(t series.Tenant) int64 { return n.store.StoredBytes(t) },
 		Series: func(t series.Tenant) int { return n.store.Ingester().KnownSeriesIn(t) },
-		Meter:  &n.meter, MeasureCPU: n.gate.Mode != access.Off,
+		Meter:  &n.meter, MeasureCPU: n.gate.Mode() != access.Off,
 		Registerer: n.registry, Logger: n.log,
 	})
 	o.MayAdd = func(t series.Tenant, ls labels.Labels, has head.Counts) error { return n.limits.MayAdd(t, ls, has) }
@@ -143,7 +139,7 @@ func (n *node) compact(ctx context.Context) error {
 	if err := n.dir.Catalog.Await(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
-	if !n.gate.Known() {
+	if n.accessVersion < 0 {
 		if err := n.gate.Await(ctx); err != nil || ctx.Err() != nil {
 			return err
 		}
@@ -205,13 +201,12 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	o := n.cfg.SQL.Options()
 	o.Store, o.Pool, o.Registerer, o.Memory = n.store, pool, prometheus.Registerer(n.registry), n.queryMemory
 	o.Tracker, o.Names, o.Gate, o.Usage = n.tracker, n.askedFor, n.limits, n.usageOf
-	if n.options.AdminAPI {
-		o.Delete = func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (catalog.Tombstone, error) {
-			if err := access.May(ctx, access.Delete); err != nil {
-				return catalog.Tombstone{}, series.Errorf(sql.ErrForbidden, "%w", err)
-			}
-			return n.store.Delete(ctx, t, minT, maxT, matchers)
+	o.Delete = n.store.Delete
+	o.MayDelete = func(ctx context.Context) error {
+		if !n.routes.adminEnabled(ctx) {
+			return errors.New("DELETE is disabled: start the node with --web.enable-admin-api")
 		}
+		return access.May(ctx, access.Delete)
 	}
 	o.Path, o.Drop = n.dir.Objects.Path, n.dir.Objects.Drop
 	e, err := sql.NewEngine(o)

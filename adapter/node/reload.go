@@ -90,6 +90,26 @@ func (r *reloader) tenantsChanged() {
 	if err := r.node.tune(r.node.cfg); err != nil {
 		r.node.log.Error("could not apply tenant settings, keeping the previous ones", "err", err)
 	}
+	if err := r.applyMode(); err != nil {
+		r.node.log.Error("could not apply the tenant mode to the query API", "err", err)
+	}
+}
+
+// applyMode replaces the query handler after a change of the tenant mode, which decides whether it has the admin API.
+// It requires r.mu.
+func (r *reloader) applyMode() error {
+	n, mode := r.node, r.node.gate.Mode()
+	if mode == n.openedMode {
+		return nil
+	}
+	h, show, err := n.openQuery(n.cfg)
+	if err != nil {
+		return err
+	}
+	show()
+	n.routes.change(func(a *api) { a.query = h })
+	n.openedMode = mode
+	return nil
 }
 
 // forgetDeletedTenants also covers tenants that were deleted through another node. It requires r.mu.
@@ -169,6 +189,7 @@ func (n *node) applyProcess(c config.Config) error {
 	if err := n.tracer.Apply(c.Tracing.Options()); err != nil {
 		return err
 	}
+	c.Tenants.Mode = string(n.gate.Mode())
 	if err := TuneRuntime(c); err != nil {
 		n.log.Warn("could not set the soft memory limit", "err", err)
 	}

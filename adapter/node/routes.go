@@ -126,7 +126,7 @@ func (r *routes) table() []route {
 		{"GET /-/ready", forAll, http.HandlerFunc(r.life.serveReady)},
 		{"GET /metrics", forWatchers, promhttp.HandlerFor(r.gatherer, promhttp.HandlerOpts{EnableOpenMetrics: true})},
 		{"GET /version", forAll, http.HandlerFunc(serveVersion)},
-		{profilesPath, forOperators, serveProfiles(func() bool { return r.admin || r.profiles.Load() })},
+		{profilesPath, forOperators, serveProfiles(func() bool { return r.admin || r.profiles.Load() || r.gate.Mode() == access.ByToken })},
 		{"/api/v1/write", forWriters, write},
 		{"/api/v1/sql", forReaders, sql}, // Whether it may delete is asked when it does.
 		{"GET /api/v1/status/nodes", forWatchers, r.whenReady(func(a *api) http.Handler { return a.nodes })},
@@ -284,11 +284,14 @@ func (r *routes) whenAdmin(pick func(*api) http.Handler) http.Handler {
 // disk.
 const maxForm = 1 << 20
 
+// adminEnabled reports whether a request may use the admin API. In token mode, only permissions restrict it.
+func (r *routes) adminEnabled(ctx context.Context) bool { return r.admin || access.InTokenMode(ctx) }
+
 // onlyAdmin answers 403 if the admin API is off.
 func (r *routes) onlyAdmin(next http.Handler) http.Handler {
 	next = http.MaxBytesHandler(next, maxForm)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if !r.admin {
+		if !r.adminEnabled(req.Context()) {
 			http.Error(w, adminOff, http.StatusForbidden)
 			return
 		}

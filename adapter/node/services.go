@@ -64,9 +64,7 @@ func (n *node) openServices() error {
 	if n.compactor != nil {
 		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
 	}
-	if n.options.AdminAPI {
-		a.deletes = compactor.Deletes(n.dir.Catalog, access.One)
-	}
+	a.deletes = compactor.Deletes(n.dir.Catalog, access.One)
 	n.routes.open(a)
 	return nil
 }
@@ -104,9 +102,7 @@ func (n *node) openForwarder() (*remote.Forwarder, error) {
 		Receivers: n.cfg.Forward.RemoteWrite, Dir: filepath.Join(n.options.DataDir, "forward"), MaxBytes: int64(n.cfg.Forward.MaxQueue),
 		ExcludeImports: n.cfg.Forward.ExcludeImports, Registerer: n.registry, Logger: n.log,
 	}
-	if n.gate.Mode != access.Off {
-		o.TenantHeader = access.TenantHeader
-	}
+	o.TenantHeader, o.SingleTenant = access.TenantHeader, n.gate.Mode() == access.Off
 	if o.MaxBytes == 0 {
 		var err error
 		if o.MaxBytes, err = logSize(n.options.DataDir); err != nil {
@@ -170,11 +166,8 @@ func (n *node) showConfig(c config.Config) error {
 // guardAdmin refuses the calls of Prometheus' admin API if it is off, in the format of
 // that API.
 func (n *node) guardAdmin(next http.Handler) http.Handler {
-	if n.options.AdminAPI {
-		return next
-	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, "/api/v1/admin/tsdb/") {
+		if strings.HasPrefix(r.URL.Path, "/api/v1/admin/tsdb/") && !n.routes.adminEnabled(r.Context()) {
 			writeJSON(w, http.StatusForbidden, map[string]string{"status": "error", "errorType": "unavailable", "error": adminOff})
 			return
 		}
@@ -220,7 +213,7 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	o := c.Query.Options()
 	o.Tenant = access.Several
 	o.Source, o.Exemplars, o.Metadata, o.Aggregates = n.askedFor.Source(s), s, s, n.askedFor.Aggregates(s)
-	if n.options.AdminAPI {
+	if n.options.AdminAPI || n.gate.Mode() == access.ByToken {
 		o.Delete = n.deleteSeries(s)
 		o.CleanTombstones = func(context.Context) error { return errCompactorOff }
 		if n.compactor != nil {
@@ -351,13 +344,18 @@ func (l *life) serveReady(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, fmt.Sprintf("invalid for=%.100q: must be queries or writes", what), http.StatusBadRequest)
 		return
 	}
-	away, alone := l.waits(), l.alone()
+	away, alone, rejects := l.waits(), l.alone(), l.rejects()
 	switch {
 	case l.now() == phaseReady && alone != nil:
 		w.Header().Set("Retry-After", retryAfter)
 		http.Error(w, alone.Error(), http.StatusServiceUnavailable)
 	case l.now() == phaseReady && known:
 		l.serveProbe(w, req, can)
+	case l.now() == phaseReady && rejects != nil && away == nil:
+		w.Header().Set("Retry-After", retryAfter)
+		http.Error(w, rejects.Error(), http.StatusServiceUnavailable)
+	case l.now() == phaseReady && rejects != nil && l.writes:
+		fmt.Fprintf(w, "Herringbone has started. Writes and queries are waiting for the catalog: %v\n", away)
 	case l.now() == phaseReady && away == nil:
 		fmt.Fprintln(w, "Herringbone is Ready.")
 	case l.now() == phaseReady && l.writes:
@@ -371,7 +369,10 @@ func (l *life) serveReady(w http.ResponseWriter, req *http.Request) {
 func (l *life) serveProbe(w http.ResponseWriter, req *http.Request, p probe) {
 	ctx, cancel := context.WithTimeout(req.Context(), probeTime)
 	defer cancel()
-	err := p(ctx)
+	err := l.rejects()
+	if err == nil {
+		err = p(ctx)
+	}
 	if err == nil {
 		fmt.Fprintln(w, "Herringbone is Ready.")
 		return

@@ -111,13 +111,13 @@ func (n *node) limitsOf(c config.Config) *tenantLimits {
 // that name one are left out: only operators may know of them, and find them at /metrics.
 type ownTenant struct {
 	all  prometheus.Gatherer
-	mode access.Mode
+	gate *access.Gate
 }
 
 // Gather implements prometheus.Gatherer.
 func (o ownTenant) Gather() ([]*dto.MetricFamily, error) {
 	families, err := o.all.Gather()
-	if o.mode == access.Off {
+	if o.gate.Mode() == access.Off {
 		return families, err
 	}
 	for _, f := range families {
@@ -130,13 +130,23 @@ func (o ownTenant) Gather() ([]*dto.MetricFamily, error) {
 	return families, err
 }
 
-// FirstToken makes a token for an operator in the catalog of a data directory, whose node may run. It takes
-// it within some seconds.
+// FirstToken makes a token for an operator in the catalog of a data directory, whose node may run. The token
+// is valid immediately.
 func FirstToken(ctx context.Context, cfg config.Config, dir, name string) (text string, err error) {
+	err = withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
+		t, err := access.MakeFirst(ctx, c, name)
+		text = t.Text
+		return err
+	})
+	return text, err
+}
+
+// withCatalog opens the catalog of a data directory, whose node may be running, for the duration of f.
+func withCatalog(ctx context.Context, cfg config.Config, dir string, f func(*catalog.Catalog) error) (err error) {
 	var c *catalog.Catalog
 	if cfg.Catalog.Embedded() {
 		if err := checkUsed(cfg, dir); err != nil {
-			return "", fmt.Errorf("check --data.dir, or start the node first to create its catalog: %w", err)
+			return fmt.Errorf("check --data.dir, or start the node first to create its catalog: %w", err)
 		}
 		c, err = catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
 	} else {
@@ -146,9 +156,7 @@ func FirstToken(ctx context.Context, cfg config.Config, dir, name string) (text 
 		}
 	}
 	if err != nil {
-		return "", err
+		return err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	t, err := access.MakeFirst(ctx, c, name)
-	return t.Text, err
+	return errors.Join(f(c), c.Close())
 }

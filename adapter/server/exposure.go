@@ -56,6 +56,9 @@ func (e Exposure) WithTokens() (Exposure, error) {
 	return e, nil
 }
 
+// OnlyTLS reports whether the file configures TLS but no authentication.
+func (e Exposure) OnlyTLS() bool { return e.tls && !e.auth }
+
 // WarnReadable warns of a file with password hashes or keys that other users of
 // the machine can read.
 func WarnReadable(name string, log *slog.Logger) {

@@ -1,0 +1,137 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// inFlight tracks running requests, so that they end when their token is revoked or their tenant is deleted.
+type inFlight struct {
+	mu       sync.Mutex
+	requests map[*request]struct{}
+}
+
+type request struct {
+	identity *identity
+	need     Need
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	done     chan struct{}
+}
+
+// begin returns r with the identity and with a context that recheck can cancel. The caller must call end.
+func (f *inFlight) begin(r *http.Request, i *identity, need Need) (*http.Request, *request) {
+	q := &request{identity: i, need: need, done: make(chan struct{})}
+	q.ctx, q.cancel = context.WithCancelCause(with(r.Context(), i))
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.requests == nil {
+		f.requests = map[*request]struct{}{}
+	}
+	f.requests[q] = struct{}{}
+	r = r.WithContext(q.ctx)
+	if r.Body != nil && r.Body != http.NoBody {
+		r.Body = cancellableBody{r.Body, q.ctx}
+	}
+	return r, q
+}
+
+func (f *inFlight) end(q *request) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.requests, q)
+	q.cancel(nil)
+	close(q.done)
+}
+
+// recheck cancels the requests that k no longer allows.
+func (f *inFlight) recheck(k *known) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for q := range f.requests {
+		if err := k.stillAllows(q.identity, q.need); err != nil {
+			q.cancel(err)
+		}
+	}
+}
+
+// cancelledWithin bounds the wait for cancelled requests. One that takes longer is blocked on its client.
+const cancelledWithin = 5 * time.Second
+
+// awaitCancelled waits until the cancelled requests have returned.
+func (f *inFlight) awaitCancelled(ctx context.Context) {
+	var cancelled []*request
+	f.mu.Lock()
+	for q := range f.requests {
+		if q.ctx.Err() != nil {
+			cancelled = append(cancelled, q)
+		}
+	}
+	f.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, cancelledWithin)
+	defer cancel()
+	for _, q := range cancelled {
+		select {
+		case <-q.done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// cancellableBody discards data that arrives after the request was cancelled.
+type cancellableBody struct {
+	io.ReadCloser
+	ctx context.Context
+}
+
+func (b cancellableBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if lost := accessLost(b.ctx); lost != nil {
+		return 0, lost
+	}
+	return n, err
+}
+
+// accessLost returns the reason if recheck has cancelled ctx, and otherwise nil.
+func accessLost(ctx context.Context) error {
+	if ctx.Err() == nil {
+		return nil
+	}
+	var reason *refusal
+	if errors.As(context.Cause(ctx), &reason) {
+		return reason
+	}
+	return nil
+}
+
+// stillAllows returns an error if the identity's token is no longer valid, or its tenant is being deleted.
+func (k *known) stillAllows(i *identity, need Need) error {
+	if k == nil {
+		return nil
+	}
+	var token *Token
+	if i.token != nil {
+		if token = k.tokens[i.token.ID]; token == nil {
+			return errRevoked
+		}
+		if token.expired(time.Now()) {
+			return refuse(http.StatusUnauthorized, "token %q has expired", token.Name)
+		}
+	}
+	if need.Operator || need.OfAll { // These routes manage tenants rather than access their data.
+		return nil
+	}
+	for _, name := range i.asked.Each() {
+		if t := k.tenants[name]; t != nil && t.Deleting {
+			return refuse(http.StatusForbidden, "tenant %s is being deleted", name)
+		}
+		if token != nil && !token.covers(name) {
+			return refuse(http.StatusForbidden, "token %q does not have access to tenant %s", token.Name, name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,147 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"herringbone/storage/series"
+)
+
+// Mode selects how the tenant of a request is determined. It is a property of the store, recorded in the catalog.
+type Mode string
+
+// The modes.
+const (
+	Off      Mode = ""       // All requests belong to the default tenant.
+	ByHeader Mode = "header" // A proxy sets the tenant header.
+	ByToken  Mode = "token"
+)
+
+// String returns the name that ParseMode accepts.
+func (m Mode) String() string { return cmp.Or(string(m), "off") }
+
+// ParseMode returns the mode with the given name.
+func ParseMode(name string) (Mode, error) {
+	for _, m := range []Mode{Off, ByHeader, ByToken} {
+		if m.String() == name {
+			return m, nil
+		}
+	}
+	return Off, series.Errorf(series.ErrInvalid, "unknown tenant mode %.40q: must be off, header or token", name)
+}
+
+// modeNote is the name of the mode's catalog entry. Release 0.3.0 ignores it.
+const modeNote = "mode"
+
+type modeRecord struct {
+	Mode string `json:"mode"`
+}
+
+func (m Mode) record() string { return `{"mode":"` + m.String() + `"}` }
+
+func parseModeRecord(text string) (Mode, error) {
+	var r modeRecord
+	if err := json.Unmarshal([]byte(text), &r); err != nil {
+		return Off, err
+	}
+	return ParseMode(r.Mode)
+}
+
+// SetMode records the mode in the catalog. Running nodes adopt it when they next read the catalog.
+func SetMode(ctx context.Context, notes Notes, m Mode) error {
+	return notes.NoteAccess(ctx, modeNote, func(string) (string, error) { return m.record(), nil })
+}
+
+// modeState is the mode that a node uses.
+type modeState struct {
+	mode Mode
+	err  error // If not nil, the node rejects all requests that need an identity with this error.
+}
+
+var modeUnknown = &modeState{err: refuse(http.StatusServiceUnavailable, "the node is opening and has not read the tenant mode from the catalog yet")}
+
+func (g *Gate) modeState() modeState {
+	if s := g.mode.Load(); s != nil {
+		return *s
+	}
+	return modeState{mode: g.Configured}
+}
+
+// Mode returns the mode in effect.
+func (g *Gate) Mode() Mode { return g.modeState().mode }
+
+// Suspend rejects requests until Read or Assume has determined the mode.
+func (g *Gate) Suspend() { g.mode.Store(modeUnknown) }
+
+// Assume uses m until the catalog can be read.
+func (g *Gate) Assume(m Mode) {
+	g.reading.Lock()
+	defer g.reading.Unlock()
+	if !g.Known() {
+		g.use(m)
+	}
+}
+
+// CheckMode returns an error if the node must not start: its setting conflicts with the catalog, or Allow rejects the mode.
+func (g *Gate) CheckMode() error {
+	s := g.modeState()
+	if g.conflicts(s.mode) {
+		return series.Errorf(series.ErrInvalid, `tenants.mode is %[1]s, but the tenant mode of this store is %[2]s: remove the setting to use the store's mode, or change the mode for all nodes with "herringbone tenant mode %[1]s"`,
+			g.Configured, s.mode)
+	}
+	return s.err
+}
+
+func (g *Gate) conflicts(m Mode) bool { return g.Configured != Off && g.Configured != m }
+
+// recordMode records the configured mode, unless another node has recorded a mode first.
+func (g *Gate) recordMode(ctx context.Context) error {
+	return (*g.notes.Load()).NoteAccess(ctx, modeNote, func(old string) (string, error) { return cmp.Or(old, g.Configured.record()), nil })
+}
+
+// adopt switches to the mode in the catalog. A missing entry never turns tenants off. It requires g.reading.
+func (g *Gate) adopt(k *known) {
+	switch {
+	case k.hasMode:
+		g.use(k.mode)
+	case g.mode.Load() == modeUnknown:
+		g.use(g.Configured)
+	default:
+		g.use(g.Mode())
+	}
+}
+
+// use requires g.reading.
+func (g *Gate) use(m Mode) {
+	before := g.mode.Load()
+	changed := before == nil || before == modeUnknown || before.mode != m
+	if !changed && before.err == nil {
+		return
+	}
+	next := &modeState{mode: m}
+	if g.Allow != nil {
+		if err := g.Allow(m); err != nil {
+			next.err = &refusal{http.StatusServiceUnavailable, fmt.Sprintf("this node cannot serve requests in the store's tenant mode (%s): %v", m, err)}
+		}
+	}
+	g.mode.Store(next)
+	if !changed {
+		return
+	}
+	if g.Adopted != nil {
+		g.Adopted(m)
+	}
+	if before == nil || before == modeUnknown {
+		return // The node is starting, and CheckMode reports any problem.
+	}
+	g.log().Info("tenant mode changed", "from", before.mode.String(), "to", m.String())
+	if g.conflicts(m) {
+		g.log().Warn("tenants.mode differs from the store's tenant mode; update or remove the setting, or this node will not restart", "configured", g.Configured.String(), "mode", m.String())
+	}
+	if next.err != nil {
+		g.log().Error("rejecting all requests", "err", next.err)
+	}
+}

@@ -1,0 +1,80 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"herringbone/storage/storagetest"
+)
+
+// wantStatus returns an error unless a request without a body gets the status. 200 stands for any success.
+func wantStatus(s *server, method, path string, want int) error {
+	_, err := s.do(method, path, "", nil)
+	if rejected := new(answerError); err == nil && want == http.StatusOK || errors.As(err, &rejected) && rejected.status == want {
+		return nil
+	}
+	return errors.Join(fmt.Errorf("%s %s: want status %d", method, path, want), err)
+}
+
+// TestTenantMode follows a node without tenants.mode through changes of the store's mode and a catalog outage.
+func TestTenantMode(t *testing.T) {
+	t.Parallel()
+	postgres := storagetest.StartPostgres(t)
+	catalog, objects := postgres.Database(), storagetest.StartS3(t).URL
+	node := func(name, config string) *runningNode {
+		return newNode(t, config+onPostgres(catalog, name)+overS3(objects, "shared"))
+	}
+	check := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const labels, write = "/api/v1/labels", "/api/v1/import/prometheus"
+	plain, configured := node("plain", ""), node("configured", "tenants: {mode: token}\n")
+	plain.args = append(plain.args[:3:3], "--self-monitoring=false") // Without the admin API.
+	command := func(args ...string) string {
+		return strings.TrimSpace(runCommand(t, true, append(args, "--config.file="+plain.config)...))
+	}
+	plain.startReady()
+	check(wantStatus(plain.server, http.MethodGet, labels, http.StatusOK))
+
+	configured.startReady()
+	await(t, "the running node to require tokens", time.Minute, func() error { return wantStatus(plain.server, http.MethodGet, labels, http.StatusUnauthorized) })
+	operator := plain.withHeader("Authorization", "Bearer "+command("token", "first"))
+	check(wantStatus(operator, http.MethodGet, "/api/v1/admin/tenants", http.StatusOK))
+	await(t, "the admin API", time.Minute, func() error {
+		return wantStatus(operator, http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=none", http.StatusOK)
+	})
+	configured.process.stop()
+
+	conflicting := node("conflicting", "tenants: {mode: header}\n")
+	if out := runCommand(t, false, conflicting.args...); !strings.Contains(out, "the tenant mode of this store is token") {
+		t.Errorf("conflicting node: %s", out)
+	}
+
+	plain.process.stop()
+	postgres.Stop()
+	plain.startReady()
+	check(
+		wantStatus(plain.server, http.MethodPost, write, http.StatusUnauthorized),
+		wantStatus(operator, http.MethodPost, write, http.StatusServiceUnavailable),
+		wantStatus(plain.server, http.MethodGet, "/-/ready?for=writes", http.StatusServiceUnavailable),
+	)
+	postgres.Restart()
+	await(t, "the token to work again", time.Minute, func() error { return wantStatus(operator, http.MethodGet, labels, http.StatusOK) })
+
+	command("tenant", "mode", "off")
+	if got := command("tenant", "mode"); got != "off" {
+		t.Errorf("mode: %s", got)
+	}
+	await(t, "tenants to be off", time.Minute, func() error { return wantStatus(plain.server, http.MethodGet, labels, http.StatusOK) })
+	check(
+		wantStatus(operator, http.MethodGet, "/api/v1/admin/tenants", http.StatusForbidden),
+		wantStatus(operator, http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=none", http.StatusForbidden),
+	)
+}

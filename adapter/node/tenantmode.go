@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/config"
+	"herringbone/adapter/server"
+	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
+	"herringbone/storage/series"
+)
+
+// modeFile caches the tenant mode of a shared catalog in the data directory, for starts during a catalog outage.
+const modeFile = "tenant-mode"
+
+// openAccess determines the tenant mode, and loads tenants and tokens if the catalog is available.
+func (n *node) openAccess(ctx context.Context) error {
+	if n.dir.Catalog.Shared() {
+		n.routes.access.Settle, n.gate.Adopted = settleTime, n.cacheMode
+	}
+	n.gate.Connect(n.dir.Catalog)
+	err := n.gate.Read(ctx)
+	if errors.Is(err, series.ErrOverload) {
+		err = n.assumeMode(ctx, err)
+	}
+	if err == nil {
+		err = n.gate.CheckMode()
+	}
+	if err != nil {
+		return err
+	}
+	n.accessVersion, n.openedMode = n.gate.Version(), n.gate.Mode()
+	if n.openedMode == n.gate.Configured {
+		return nil
+	}
+	n.log.Info("using the tenant mode of the store", "mode", n.openedMode.String())
+	c := n.cfg
+	c.Tenants.Mode = string(n.openedMode)
+	if err := TuneRuntime(c); err != nil {
+		n.log.Warn("could not set the soft memory limit", "err", err)
+	}
+	return nil
+}
+
+// assumeMode uses the last known mode while the catalog is unavailable. If the mode is in doubt, it waits for the catalog.
+func (n *node) assumeMode(ctx context.Context, unavailable error) error {
+	configured := n.gate.Configured
+	text, _ := os.ReadFile(filepath.Join(n.options.DataDir, modeFile)) // An unreadable file fails to parse.
+	cached, err := access.ParseMode(strings.TrimSpace(string(text)))
+	switch {
+	case err == nil && (configured == access.Off || configured == cached):
+		n.gate.Assume(cached)
+	case err != nil && configured != access.Off:
+		n.gate.Assume(configured)
+	default:
+		n.log.Warn("waiting for the catalog to determine the tenant mode", "err", unavailable)
+		if err := n.dir.Catalog.Await(ctx); err != nil {
+			return err
+		}
+		return errors.Join(n.gate.Await(ctx), ctx.Err())
+	}
+	return nil
+}
+
+func (n *node) cacheMode(m access.Mode) {
+	name, text := filepath.Join(n.options.DataDir, modeFile), m.String()+"\n"
+	if old, err := os.ReadFile(name); err == nil && string(old) == text {
+		return
+	}
+	if err := fsys.Replace(name, []byte(text)); err != nil {
+		_ = os.Remove(name) // No file is safer than an outdated one.
+		n.log.Warn("could not cache the tenant mode in the data directory", "err", err)
+	}
+}
+
+// allowMode returns a function that checks whether the node's listeners would be protected in a mode.
+func (n *node) allowMode(grpcAddress string) func(access.Mode) error {
+	return func(m access.Mode) error {
+		e, err := server.ReadExposure(n.options.WebConfigFile)
+		if err == nil && m == access.ByToken {
+			e, err = e.WithTokens()
+		}
+		if err != nil {
+			return err
+		}
+		open, err := e.Check(context.Background(), n.options.ListenAddress, n.options.Insecure)
+		if err != nil {
+			return fmt.Errorf("--web.listen-address: %w", err)
+		}
+		if grpcAddress != "" {
+			if _, err := e.Check(context.Background(), grpcAddress, n.options.Insecure); err != nil {
+				return fmt.Errorf("--web.grpc-listen-address: %w", err)
+			}
+		}
+		if open {
+			n.metrics.open.Set(1)
+		} else {
+			n.metrics.open.Set(0)
+		}
+		return nil
+	}
+}
+
+// TenantMode returns the mode recorded in the catalog of a data directory, whose node may be running.
+func TenantMode(ctx context.Context, cfg config.Config, dir string) (access.Mode, error) {
+	g := &access.Gate{}
+	err := withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
+		g.Connect(c)
+		return g.Read(ctx)
+	})
+	return g.Mode(), err
+}
+
+// SetTenantMode changes the mode in the catalog of a data directory, whose node may be running.
+func SetTenantMode(ctx context.Context, cfg config.Config, dir string, m access.Mode) error {
+	return withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error { return access.SetMode(ctx, c, m) })
+}
