@@ -71,23 +71,36 @@ func (c *exportCommands) register(app *kingpin.Application) {
 		Flag("spreadsheet", "Write a byte order mark, and put an apostrophe before text that a spreadsheet would evaluate as a formula.").BoolVar(&c.spreadsheet)
 }
 
-// export asks a node for what the flags say.
-func (c *selection) export(from connection) (e *transfer.Export, err error) {
-	e = &transfer.Export{MinT: time.Date(1, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), MaxT: time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).UnixMilli()}
-	for t, text := range map[*int64]string{&e.MinT: c.start, &e.MaxT: c.end} {
+// parse returns the range and the selectors that the flags specify.
+func (c *selection) parse() (s transfer.Selection, err error) {
+	s.MinT, s.MaxT = time.Date(1, 1, 1, 0, 0, 0, 0, time.UTC).UnixMilli(), time.Date(9999, 12, 31, 0, 0, 0, 0, time.UTC).UnixMilli()
+	for t, text := range map[*int64]string{&s.MinT: c.start, &s.MaxT: c.end} {
 		if text != "" {
 			if *t, err = promql.ParseTime(text); err != nil {
-				return nil, err
+				return s, err
 			}
 		}
+	}
+	if s.MinT > s.MaxT {
+		return s, errors.New("--start is after --end")
 	}
 	for _, text := range c.match {
 		matchers, err := promql.ParseSelector(text)
 		if err != nil {
-			return nil, fmt.Errorf("--match: %w", err)
+			return s, fmt.Errorf("--match: %w", err)
 		}
-		e.Selectors = append(e.Selectors, matchers)
+		s.Selectors = append(s.Selectors, matchers)
 	}
+	return s, nil
+}
+
+// export asks a node for what the flags say.
+func (c *selection) export(from connection) (*transfer.Export, error) {
+	s, err := c.parse()
+	if err != nil {
+		return nil, err
+	}
+	e := &transfer.Export{MinT: s.MinT, MaxT: s.MaxT, Selectors: s.Selectors}
 	if len(e.Selectors) == 0 {
 		e.Selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}}
 	}
@@ -103,6 +116,7 @@ func (c *exportCommands) runTSDB(ctx context.Context, stdout io.Writer) error {
 	if err != nil {
 		return err
 	}
+	c.node.announceTenant(ctx, e.Node, os.Stderr)
 	e.StartTimestamps = c.startTimestamps
 	var blocks, series, samples uint64
 	var newest int64
@@ -131,6 +145,7 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 		if err != nil {
 			return err
 		}
+		c.node.announceTenant(ctx, e.Node, os.Stderr)
 		e.Spreadsheet = c.spreadsheet
 		var n transfer.Count
 		err = into(c.to, stdout, func(w io.Writer) error {

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 
@@ -36,6 +38,7 @@ type importCommands struct {
 	requests int
 	compare  bool
 	node     connection
+	selection
 }
 
 func (c *importCommands) register(app *kingpin.Application) {
@@ -45,6 +48,8 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.tsdb.Flag("endpoint", "Endpoint of the object store, if it is not the cloud provider's default. Credentials come from the bucket block of --config.file or from the environment.").PlaceHolder("URL").StringVar(&c.endpoint)
 	c.tsdb.Flag("requests", "Number of concurrent write requests.").Default("4").IntVar(&c.requests)
 	c.tsdb.Flag("compare", "Verify the import by reading every sample back.").BoolVar(&c.compare)
+	c.tsdb.Flag("label", "Label to add to series that lack it, such as an external label of the Prometheus server. NAME= removes the label. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
+	c.selection.register(c.tsdb)
 	c.node.register(c.tsdb)
 
 	c.commands, c.columns = map[string]func(context.Context, io.Writer) error{}, map[string]string{}
@@ -75,6 +80,7 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 		if err != nil {
 			return err
 		}
+		c.node.warnIfTenantIgnored(ctx, to, stdout)
 		query := url.Values{"extra_label": c.labels}
 		for name, value := range map[string]string{"metric": c.metric, "format": c.format} {
 			if value != "" {
@@ -135,14 +141,11 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 	if len(c.files) == 0 {
 		return errors.New("specify at least one file: Parquet cannot be read from standard input")
 	}
-	more := labels.NewScratchBuilder(len(c.labels))
-	for _, text := range c.labels {
-		name, value, found := strings.Cut(text, "=")
-		if !found || name == "" {
-			return fmt.Errorf("invalid --label %q: expected name=value", text)
-		}
-		more.Add(name, value)
+	more, err := parseLabels(c.labels)
+	if err != nil {
+		return err
 	}
+	c.node.warnIfTenantIgnored(ctx, to, stdout)
 	w := &transfer.Writer{Node: to, Requests: 4}
 	for _, name := range c.files {
 		f, err := transfer.OpenParquet(ctx, name, c.columns, c.metric)
@@ -151,13 +154,25 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 		}
 		before := w.Read.Load()
 		shown := terminal.Show(os.Stderr, "import "+name, func() (int64, int64) { return w.Read.Load() - before, f.Rows() })
-		err = errors.Join(w.Write(ctx, f, transfer.Add(more.Labels())), f.Close())
+		err = errors.Join(w.Write(ctx, f, transfer.Add(labels.FromMap(more))), f.Close())
 		shown()
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 	return written(w, stdout, human.Count(len(c.files), "file"))
+}
+
+func parseLabels(flags []string) (map[string]string, error) {
+	all := map[string]string{}
+	for _, text := range flags {
+		name, value, found := strings.Cut(text, "=")
+		if !found || name == "" {
+			return nil, fmt.Errorf("invalid --label %q: expected name=value", text)
+		}
+		all[name] = value
+	}
+	return all, nil
 }
 
 // written says what became of the samples. It returns errFindings if some were refused.
@@ -190,42 +205,59 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 		return err
 	}
 	defer func() { err = errors.Join(err, closed()) }()
-	blocks, err := from.Blocks(ctx)
-	if err != nil {
-		return err
-	}
-	if len(blocks) == 0 {
-		return fmt.Errorf("no TSDB blocks found in %s", c.from)
-	}
-	scratch, err := os.MkdirTemp("", "herringbone-import")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
-	var total int64
-	for _, b := range blocks {
-		if b.Left == "" {
-			total += int64(b.Meta.Stats.NumSamples)
-		}
-	}
 	w := &transfer.Writer{Node: to, Requests: c.requests}
-	run := transfer.Import{
-		Source: from, Writer: w, Scratch: scratch, Compare: c.compare, Notes: transfer.NotesFile(c.from, to, c.node.headers),
+	run := &transfer.Import{
+		Source: from, Writer: w, Compare: c.compare,
 		Say: func(format string, args ...any) { fmt.Fprintf(stdout, format+"\n", args...) },
 	}
-	shown := terminal.Show(os.Stderr, "import", func() (int64, int64) { return w.Read.Load(), total })
-	done, left, err := run.Run(ctx, blocks)
-	shown()
-	if transfer.Temporary(err) {
-		return fmt.Errorf("%w (run the command again to resume)", err)
-	}
-	if err != nil {
+	if run.Selection, err = c.selection.parse(); err != nil {
 		return err
 	}
-	if err := written(w, stdout, human.Count(done, "block")); err != nil || left > 0 || run.Differences > 0 {
+	if run.Labels, err = parseLabels(c.labels); err != nil {
+		return err
+	}
+	c.node.warnIfTenantIgnored(ctx, to, stdout)
+	if run.Notes, err = c.notesFile(to, to.Identify(ctx, true), run); err != nil {
+		return err
+	}
+	if run.Scratch, err = os.MkdirTemp("", "herringbone-import"); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(run.Scratch)) }()
+	shown := terminal.Show(os.Stderr, "import", func() (int64, int64) { return w.Read.Load(), run.Total.Load() })
+	err = run.Run(ctx)
+	shown()
+	switch {
+	case errors.Is(err, transfer.ErrNoBlocks):
+		return fmt.Errorf("%w in %s", err, c.from)
+	case transfer.Temporary(err):
+		return fmt.Errorf("%w (run the command again to resume)", err)
+	case err != nil:
+		return err
+	}
+	what := human.Count(run.Blocks, "block")
+	if run.Head {
+		what += " and the head"
+	}
+	if err := written(w, stdout, what); err != nil || run.Lost > 0 || run.Differences > 0 {
 		return errFindings
 	}
 	return nil
+}
+
+// notesFile returns the progress file. An import only resumes with the same source, selection, store and tenant.
+func (c *importCommands) notesFile(to *transfer.Node, target transfer.Identity, run *transfer.Import) (_ string, err error) {
+	source := c.from
+	if run.Source.Dir != "" {
+		if source, err = filepath.Abs(source); err != nil {
+			return "", err
+		}
+	}
+	var credentials http.Header
+	if target.Store == "" { // The node does not identify itself, so assume that other credentials select another tenant.
+		credentials = c.node.requestHeaders()
+	}
+	return transfer.NotesFile(source, c.endpoint, to, target, credentials, run.Selection), nil
 }
 
 // source opens the place that the blocks are in.

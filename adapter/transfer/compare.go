@@ -1,80 +1,146 @@
 package transfer
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"math"
+	"regexp"
+	"slices"
+	"strings"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 )
 
-// compare reads from the node what it was sent, and returns how many series it lacks or has with other
-// samples, and one of the latter. Series are told apart by hashes, so that many of them fit into memory.
-func (n *Node) compare(ctx context.Context, sent storage.SeriesSet, rename func(labels.Labels) labels.Labels, minT, maxT int64, matchers []*labels.Matcher) (missing, different int, example string, err error) {
-	want := map[uint64]uint64{}
-	var it chunkenc.Iterator
-	for sent.Next() {
-		s := sent.At()
-		it = s.Iterator(it)
-		sum, samples, err := digest(it)
-		if err != nil {
-			return 0, 0, "", err
-		}
-		if samples > 0 {
-			want[rename(s.Labels()).Hash()] = sum
-		}
-	}
-	if err := sent.Err(); err != nil {
-		return 0, 0, "", err
-	}
-	got, err := n.Read(ctx, minT, maxT, matchers)
-	if err != nil {
-		return 0, 0, "", err
-	}
-	defer func() { err = errors.Join(err, got.Close()) }()
-	found := storage.NewSeriesSetFromChunkSeriesSet(got)
-	for found.Next() {
-		s := found.At()
-		id := s.Labels().Hash()
-		sum, asked := want[id]
-		if !asked {
-			continue // Of somebody else.
-		}
-		delete(want, id)
-		it = s.Iterator(it)
-		switch is, _, err := digest(it); {
-		case err != nil:
-			return 0, 0, "", err
-		case is != sum:
-			different++
-			example = s.Labels().String()
-		}
-	}
-	return len(want), different, example, found.Err()
+// One remote-read request verifies at most this many series and metric names.
+const (
+	comparedSeries  = 50_000
+	comparedMetrics = 200
+)
+
+// comparison is the result of looking for the samples of a source in a node.
+type comparison struct {
+	missing, different int // Series.
+	example            string
+	samples            uint64 // In the source.
 }
 
-// digest is a hash of samples, the same however they were encoded.
-func digest(it chunkenc.Iterator) (sum uint64, samples int, err error) {
-	h := xxhash.New()
-	var b []byte
-	for kind := it.Next(); kind != chunkenc.ValNone; kind = it.Next() {
-		samples++
-		b = binary.LittleEndian.AppendUint64(b[:0], uint64(it.AtT()))
-		b = binary.LittleEndian.AppendUint64(b, uint64(it.AtST()))
-		if kind == chunkenc.ValFloat {
-			_, v := it.At()
-			b = binary.LittleEndian.AppendUint64(b, math.Float64bits(v))
-		} else if b, err = appendHistogram(b, kind, plainHistograms{it}); err != nil {
-			return 0, samples, err
-		}
-		_, _ = h.Write(b) // It never fails.
+// verify checks that the node has every selected sample of a part, if Compare is set.
+func (i *Import) verify(ctx context.Context, p part) error {
+	if !i.Compare {
+		return nil
 	}
-	return h.Sum64(), samples, it.Err()
+	var c comparison
+	err := i.eachDay(p, func(q storage.Querier, minT, maxT int64) error {
+		return c.compare(ctx, i.Writer.Node, i.series(ctx, q, p.external), i.rename(p.external), minT, maxT)
+	})
+	whole := i.Selectors == nil && i.MinT <= p.minT && i.MaxT >= p.maxT
+	switch {
+	case err != nil:
+	case c.missing+c.different > 0:
+		i.Differences += c.missing + c.different
+		i.Say("Verification of %s failed: %d series missing, %d with missing or different samples, for example %s", p.name, c.missing, c.different, c.example)
+	case whole && c.samples < p.samples:
+		i.Differences++
+		i.Say("Verification of %s failed: its meta.json lists %d samples, but only %d could be read", p.name, p.samples, c.samples)
+	}
+	return err
+}
+
+// compare looks for the samples of source in the node. The node may have more, from other blocks or from live writes.
+func (c *comparison) compare(ctx context.Context, n *Node, source storage.SeriesSet, rename func(labels.Labels) labels.Labels, minT, maxT int64) error {
+	for more := true; more; {
+		want, metrics := map[string][]storage.Series{}, map[string]bool{}
+		for len(want) < comparedSeries && len(metrics) < comparedMetrics {
+			if more = source.Next(); !more {
+				break
+			}
+			s := source.At()
+			ls := rename(s.Labels())
+			name := ls.String()
+			want[name], metrics[regexp.QuoteMeta(ls.Get(labels.MetricName))] = append(want[name], s), true
+		}
+		if len(want) == 0 {
+			break
+		}
+		matcher, err := labels.NewMatcher(labels.MatchRegexp, labels.MetricName, strings.Join(slices.Sorted(maps.Keys(metrics)), "|"))
+		if err != nil {
+			return err
+		}
+		got, err := n.Read(ctx, minT, maxT, []*labels.Matcher{matcher})
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(c.batch(want, storage.NewSeriesSetFromChunkSeriesSet(got)), got.Close()); err != nil {
+			return err
+		}
+	}
+	return source.Err()
+}
+
+func (c *comparison) batch(want map[string][]storage.Series, got storage.SeriesSet) error {
+	for got.Next() {
+		s := got.At()
+		name := s.Labels().String()
+		for _, source := range want[name] {
+			found, err := c.contains(s.Iterator(nil), source.Iterator(nil))
+			if err != nil {
+				return err
+			}
+			if !found {
+				c.different, c.example = c.different+1, name
+			}
+		}
+		delete(want, name)
+	}
+	for name, list := range want {
+		for _, source := range list {
+			if it := source.Iterator(nil); it.Next() != chunkenc.ValNone {
+				c.missing, c.example = c.missing+1, name
+			} else if it.Err() != nil {
+				return it.Err()
+			}
+		}
+	}
+	return got.Err()
+}
+
+// contains reports whether got has every sample of want.
+func (c *comparison) contains(got, want chunkenc.Iterator) (_ bool, err error) {
+	var a, b []byte
+	gotKind := got.Next()
+	for kind := want.Next(); kind != chunkenc.ValNone; kind = want.Next() {
+		c.samples++
+		for gotKind != chunkenc.ValNone && got.AtT() < want.AtT() {
+			gotKind = got.Next()
+		}
+		if gotKind == chunkenc.ValNone {
+			return false, got.Err()
+		}
+		if a, err = appendSample(a[:0], kind, want); err != nil {
+			return false, err
+		}
+		if b, err = appendSample(b[:0], gotKind, got); err != nil || !bytes.Equal(a, b) {
+			return false, err
+		}
+	}
+	return true, want.Err()
+}
+
+// appendSample encodes the current sample in a form that does not depend on its chunk.
+func appendSample(b []byte, kind chunkenc.ValueType, it chunkenc.Iterator) ([]byte, error) {
+	b = binary.LittleEndian.AppendUint64(b, uint64(it.AtT()))
+	b = binary.LittleEndian.AppendUint64(b, uint64(it.AtST()))
+	if kind != chunkenc.ValFloat {
+		return appendHistogram(b, kind, plainHistograms{it})
+	}
+	_, v := it.At()
+	return binary.LittleEndian.AppendUint64(b, math.Float64bits(v)), nil
 }
 
 // plainHistograms takes away what depends on the chunk that a histogram is in: empty buckets, which others there

@@ -46,9 +46,9 @@ func TestDroppedAndOverwrittenAreCounted(t *testing.T) {
 	}
 	dir := t.TempDir()
 	prometheusBlock(t, dir)
-	run, blocks := newImport(t, dir, n)
+	run := newImport(t, dir, n)
 	run.Compare = false
-	if _, _, err := run.Run(t.Context(), blocks); err != nil {
+	if err := run.Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := run.Writer.Counts(); got != (Counts{Written: 7 * 600, Dropped: 7 * 600}) {

@@ -10,6 +10,10 @@
 //	read.go      series on their way from a node
 //	source.go    the blocks in a directory or an object store
 //	import.go    blocks on their way to a node
+//	part.go      selecting and relabelling the series of a block or head
+//	prometheus.go  a private copy of a Prometheus data directory
+//	external.go  the warning about external labels
+//	identity.go  the store and tenant that a node uses for a client
 //	compare.go   whether a node has what a block has
 //	block.go     new blocks, made of what a node answers
 //	text.go      texts, likewise

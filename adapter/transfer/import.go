@@ -11,32 +11,40 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb"
+	"github.com/prometheus/prometheus/tsdb/wlog"
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/storage/human"
 )
 
-// Import brings the blocks of a source to a node.
-//
-// A block is written day by day, because a node keeps days in files of their own. What day is there is noted, so an
-// interrupted import goes on behind it.
+// Import copies the blocks of a source, and the head of a Prometheus server, to a node.
+// It records each completed day of a block, so an interrupted import can resume.
 type Import struct {
-	Source  Source
-	Writer  *Writer
-	Scratch string // A directory for copies of two blocks, and for the samples of a Prometheus that are in no block.
-	Notes   string // The file that says how far the import is; see NotesFile.
-	Compare bool   // Read back all that was written.
+	Source Source
+	Writer *Writer
+	Selection
+	Scratch string // A directory for copies of two blocks, or of the WAL of a Prometheus server.
+	Notes   string // The file that records the progress; see NotesFile.
+	Compare bool   // Read back all selected samples, including those that an earlier run wrote.
 	Say     func(format string, args ...any)
 
-	Differences int // Series that the node lacks, or has with other samples.
+	Total atomic.Int64 // The number of samples in the blocks, for showing progress.
 
-	notes notes
+	// Results of Run.
+	Blocks      int  // Imported blocks.
+	Head        bool // The head of a Prometheus server was imported too.
+	Lost        int  // Blocks and WALs with samples that could not be imported.
+	Differences int  // Found by Compare.
+
+	notes         notes
+	labelsChecked bool
 }
 
 // notes are what an interrupted import knows of itself.
@@ -46,34 +54,131 @@ type notes struct {
 	Counts
 }
 
-// NotesFile is a file for the notes of an import of a source to a node. for whom tells tenants apart.
-func NotesFile(source string, n *Node, forWhom []string) string {
+// NotesFile returns the progress file of an import. key has everything that decides which samples go where.
+func NotesFile(key ...any) string {
 	dir, err := os.UserCacheDir()
 	if err != nil {
 		dir = os.TempDir()
 	}
-	sum := sha256.Sum256([]byte(strings.Join(append([]string{source, n.String()}, forWhom...), "\x00")))
+	sum := sha256.Sum256(fmt.Appendln(nil, key...))
 	return filepath.Join(dir, "herringbone", "import-"+hex.EncodeToString(sum[:8])+".json")
 }
 
-// Run imports the blocks, and returns how many that were and how many were left out.
-func (i *Import) Run(ctx context.Context, blocks []*Block) (done, left int, err error) {
+// ErrNoBlocks means that a source has neither blocks nor a WAL.
+var ErrNoBlocks = errors.New("no TSDB blocks found")
+
+// Run imports the source. It never writes to the source.
+func (i *Import) Run(ctx context.Context) error {
 	if err := i.resume(); err != nil {
-		return 0, 0, err
+		return err
 	}
-	var todo []*Block
+	run := i.importBlocks
+	if i.Source.hasHead() {
+		run = i.importPrometheus
+	}
+	if err := run(ctx); err != nil {
+		return err
+	}
+	if err := os.Remove(i.Notes); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// importable returns the blocks that overlap the selected range, and reports those among them that must be skipped.
+func (i *Import) importable(blocks []*Block) (todo []*Block) {
 	for _, b := range blocks {
-		switch until, begun := i.notes.Until[b.Name]; {
-		case b.Left != "":
-			i.Say("Skipped block %s: %s", b.Name, b.Left)
-			left++
-		case begun && until >= b.Meta.MaxTime:
-			done++
-		default:
+		switch {
+		case b.Meta.Version != 0 && (b.Meta.MaxTime <= i.MinT || b.Meta.MinTime > i.MaxT):
+		case b.Left == "":
 			todo = append(todo, b)
+			i.Total.Add(int64(b.Meta.Stats.NumSamples))
+		default:
+			i.Say("Skipped block %s: %s", b.Name, b.Left)
+			if !b.Redundant {
+				i.Lost++
+			}
 		}
 	}
-	// While one block is sent, the next one is copied.
+	return todo
+}
+
+// importPrometheus imports the data directory of a server, which may be running.
+func (i *Import) importPrometheus(ctx context.Context) (err error) {
+	// The head is copied first: whatever the server has removed from it by then is in the blocks that are listed next.
+	dir := filepath.Join(i.Scratch, "prometheus")
+	if err := i.Source.copyHead(ctx, dir); err != nil {
+		return fmt.Errorf("copy the WAL to the temporary directory: %w", err)
+	}
+	blocks, err := i.Source.Blocks(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{walDir, wlog.WblDirName} {
+		if err := checkLog(filepath.Join(dir, name)); err != nil {
+			i.Say("Skipped the end of the WAL: %v", err)
+			i.Lost++
+		}
+	}
+	db, err := i.Source.openDB(dir, blocks)
+	if err != nil {
+		return fmt.Errorf("open the data directory: %w", err)
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	i.checkLabels(ctx, db.all())
+	var parts []part
+	external := false
+	for _, b := range i.importable(blocks) {
+		// A block is not loaded if it has been compacted into another one.
+		if n := slices.IndexFunc(db.Blocks(), func(loaded *tsdb.Block) bool { return filepath.Base(loaded.Dir()) == b.Name }); n >= 0 {
+			parts, external = append(parts, blockPart(b, db.Blocks()[n])), external || !b.Labels.IsEmpty()
+		}
+	}
+	for _, p := range parts {
+		if err := i.write(ctx, p, true); err != nil {
+			return err
+		}
+		i.Blocks++
+	}
+	if err := i.write(ctx, db.head(), false); err != nil { // The head changes, so it is never resumed.
+		return err
+	}
+	i.Head = true
+	// Compare with the server's own view, which does not depend on how the directory was split into parts.
+	if parts = append(parts, db.head()); !external {
+		parts = []part{db.all()}
+	}
+	for _, p := range parts {
+		if err := i.verify(ctx, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// importBlocks imports a source that has only blocks. While it sends one, it downloads the next.
+func (i *Import) importBlocks(ctx context.Context) error {
+	blocks, err := i.Source.Blocks(ctx)
+	if err != nil {
+		return err
+	}
+	if len(blocks) == 0 {
+		return ErrNoBlocks
+	}
+	blocks = i.importable(blocks)
+	if n := len(blocks); n > 0 && i.Source.Dir != "" { // The newest block is the most likely to have live series.
+		if c, err := i.Source.local(ctx, blocks[n-1], i.Scratch); err == nil {
+			_ = c.read(func(p part) error { i.checkLabels(ctx, p); return nil }) // Importing the block reports any error.
+		}
+	}
+	todo := slices.DeleteFunc(blocks, func(b *Block) bool {
+		until, begun := i.notes.Until["block "+b.Name]
+		done := begun && until > min(b.Meta.MaxTime-1, i.MaxT) && !i.Compare
+		if done {
+			i.Blocks++
+		}
+		return done
+	})
 	g, ctx := errgroup.WithContext(ctx)
 	ready := make(chan *copied)
 	g.Go(func() error {
@@ -93,20 +198,44 @@ func (i *Import) Run(ctx context.Context, blocks []*Block) (done, left int, err 
 	})
 	g.Go(func() error {
 		for c := range ready {
-			if err := errors.Join(i.block(ctx, c), c.remove()); err != nil {
-				return fmt.Errorf("block %s: %w", c.Name, err)
+			if err := errors.Join(c.read(func(p part) error { return i.importBlock(ctx, p) }), c.remove()); err != nil {
+				return err
 			}
-			done++
 		}
 		return nil
 	})
-	if err := g.Wait(); err != nil {
-		return done, left, err
+	return g.Wait()
+}
+
+func (i *Import) importBlock(ctx context.Context, p part) error {
+	i.checkLabels(ctx, p)
+	if err := i.write(ctx, p, true); err != nil {
+		return err
 	}
-	if err := os.Remove(i.Notes); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return done, left, err
+	i.Blocks++
+	return i.verify(ctx, p)
+}
+
+// read calls f with the opened block.
+func (c *copied) read(f func(part) error) error {
+	block, err := tsdb.OpenBlock(slog.New(slog.DiscardHandler), c.dir, nil, nil)
+	if err != nil {
+		return fmt.Errorf("block %s: %w", c.Name, err)
 	}
-	return done, left, nil
+	return errors.Join(f(blockPart(c.Block, block)), block.Close())
+}
+
+// write sends the selected samples of a part.
+func (i *Import) write(ctx context.Context, p part, resumable bool) error {
+	if until, begun := i.notes.Until[p.name]; begun {
+		p.minT = until
+	}
+	return i.eachDay(p, func(q storage.Querier, _, maxT int64) error {
+		if err := i.Writer.Write(ctx, i.series(ctx, q, p.external), i.rename(p.external)); err != nil || !resumable {
+			return err
+		}
+		return i.note(p.name, maxT+1)
+	})
 }
 
 func (i *Import) resume() error {
@@ -130,8 +259,8 @@ func (i *Import) resume() error {
 }
 
 // note remembers that the samples of a block before a time are there.
-func (i *Import) note(b *Block, until int64) error {
-	i.notes.Until[b.Name], i.notes.Read, i.notes.Counts = until, i.Writer.Read.Load(), i.Writer.Counts()
+func (i *Import) note(name string, until int64) error {
+	i.notes.Until[name], i.notes.Read, i.notes.Counts = until, i.Writer.Read.Load(), i.Writer.Counts()
 	text, err := json.Marshal(i.notes)
 	if err != nil {
 		return err
@@ -143,74 +272,6 @@ func (i *Import) note(b *Block, until int64) error {
 }
 
 const day = 24 * int64(time.Hour/time.Millisecond)
-
-func (i *Import) block(ctx context.Context, b *copied) (err error) {
-	open, closed, err := b.open()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, closed()) }()
-	from := b.Meta.MinTime
-	if until, begun := i.notes.Until[b.Name]; begun {
-		from = until
-	}
-	for from < b.Meta.MaxTime {
-		to := b.Meta.MaxTime // Not included.
-		if !b.wal {
-			to = min(to, (from/day+1)*day)
-		}
-		if err := i.day(ctx, b.Block, open, from, to-1); err != nil {
-			return err
-		}
-		if err := i.note(b.Block, to); err != nil {
-			return err
-		}
-		from = to
-	}
-	return nil
-}
-
-// opener opens what a block has in a range of milliseconds, both ends included.
-type opener func(minT, maxT int64) (storage.Querier, error)
-
-func (b *copied) open() (opener, func() error, error) {
-	log := slog.New(slog.DiscardHandler)
-	if b.wal {
-		db, err := tsdb.OpenDBReadOnly(b.dir, "", log) // It links files below that directory, and removes the links.
-		if err != nil {
-			return nil, nil, err
-		}
-		return db.Querier, db.Close, nil
-	}
-	block, err := tsdb.OpenBlock(log, b.dir, nil, nil)
-	if err != nil {
-		return nil, nil, err
-	}
-	return func(minT, maxT int64) (storage.Querier, error) { return tsdb.NewBlockQuerier(block, minT, maxT) }, block.Close, nil
-}
-
-// day writes the samples of a block in minT … maxT, and compares them.
-func (i *Import) day(ctx context.Context, b *Block, open opener, minT, maxT int64) (err error) {
-	q, err := open(minT, maxT)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, q.Close()) }()
-	all := labels.MustNewMatcher(labels.MatchEqual, "", "") // As the TSDB calls it.
-	if err := i.Writer.Write(ctx, q.Select(ctx, false, nil, all), Add(b.Labels)); err != nil || !i.Compare {
-		return err
-	}
-	matchers := []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}
-	b.Labels.Range(func(l labels.Label) {
-		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
-	})
-	missing, different, example, err := i.Writer.Node.compare(ctx, q.Select(ctx, false, nil, all), Add(b.Labels), minT, maxT, matchers)
-	if err == nil && missing+different > 0 {
-		i.Differences += missing + different
-		i.Say("Verification of block %s failed: %d series missing, %d with different samples %s", b.Name, missing, different, example)
-	}
-	return err
-}
 
 // Add returns a function that adds labels to those of a series, or replaces them.
 func Add(more labels.Labels) func(labels.Labels) labels.Labels {

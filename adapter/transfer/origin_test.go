@@ -22,8 +22,8 @@ func TestDeduplicatedImportFails(t *testing.T) {
 		w.WriteHeader(http.StatusAccepted)
 		return true
 	})
-	run, blocks := newImport(t, dir, n)
-	if _, _, err := run.Run(t.Context(), blocks); err == nil || !strings.Contains(err.Error(), "HA tracker") || run.Writer.Written.Load() != 0 {
+	run := newImport(t, dir, n)
+	if err := run.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "HA tracker") || run.Writer.Written.Load() != 0 {
 		t.Errorf("blocks: %d samples written, %v", run.Writer.Written.Load(), err)
 	}
 	if written, err := n.Upload(t.Context(), "api/v1/import", nil, strings.NewReader("")); err == nil || written != (Counts{}) {

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
+	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
@@ -49,9 +49,11 @@ type Block struct {
 	Labels labels.Labels
 	// Left says why the block is not to be imported; "" if it is.
 	Left string
+	// Redundant is set if skipping the block loses nothing.
+	Redundant bool
 
-	files []bucket.Info
-	wal   bool // It is no block, but what a Prometheus has in memory and in its write-ahead log.
+	files       []bucket.Info
+	downsampled bool
 }
 
 // meta is meta.json, with what Thanos and Mimir add.
@@ -73,10 +75,43 @@ const (
 // blockFile matches the files of blocks: the folder above, if any; the block; the file.
 var blockFile = regexp.MustCompile(`^(?:(.+)/)?([0-7][0-9A-HJKMNP-TV-Z]{25})/(meta\.json|deletion-mark\.json|index|tombstones|chunks/[0-9]+)$`)
 
+var blockDir = regexp.MustCompile(`^[0-7][0-9A-HJKMNP-TV-Z]{25}$`)
+
+// internalLabels are the external labels that Mimir and Cortex use for their own bookkeeping.
+var internalLabels = []string{"__org_id__", "__ingester_id__", "__shard_id__", "__compactor_shard_id__", "__out_of_order__"}
+
+// list calls fn for the objects of the source. In a directory it only enters blocks, because other
+// subdirectories, such as lost+found, may not be readable.
+func (s Source) list(ctx context.Context, fn func(bucket.Info) error) error {
+	if s.Dir == "" || exists(filepath.Join(s.Dir, metaFile)) {
+		return s.Bucket.List(ctx, "", fn)
+	}
+	entries, err := os.ReadDir(s.Dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		switch {
+		case blockDir.MatchString(e.Name()):
+			if err := s.Bucket.List(ctx, e.Name()+"/", fn); err != nil {
+				return err
+			}
+		case e.IsDir() && !s.hasHead():
+			_ = s.Bucket.List(ctx, e.Name()+"/", fn) // It only serves to suggest a subdirectory.
+		}
+	}
+	return nil
+}
+
+func exists(name string) bool {
+	_, err := os.Stat(name)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
 // Blocks finds the blocks of a source, in the order of their times.
 func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 	found, tenants := map[string]*Block{}, map[string]bool{}
-	err := s.Bucket.List(ctx, "", func(o bucket.Info) error {
+	err := s.list(ctx, func(o bucket.Info) error {
 		name := o.Name
 		if name == metaFile || name == "index" || name == "tombstones" || strings.HasPrefix(name, "chunks/") {
 			name = "00000000000000000000000000/" + name // The source is a block.
@@ -123,20 +158,27 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 	slices.SortFunc(all, func(a, b *Block) int {
 		return cmp.Or(cmp.Compare(a.Meta.MinTime, b.Meta.MinTime), cmp.Compare(a.Name, b.Name))
 	})
-	if s.Dir != "" && err == nil {
-		if _, err := os.Stat(filepath.Join(s.Dir, walFolder)); err == nil {
-			head := &Block{Name: walFolder, Meta: tsdb.BlockMeta{MinTime: math.MinInt64, MaxTime: math.MaxInt64}, wal: true}
-			for _, b := range all {
-				head.Meta.MinTime = max(head.Meta.MinTime, b.Meta.MaxTime)
-			}
-			all = append(all, head)
+	for _, b := range all {
+		if !b.downsampled || b.Redundant {
+			continue
+		}
+		if b.Redundant = covered(b, all); b.Redundant {
+			b.Left += "; raw blocks cover the same period"
 		}
 	}
 	return all, err
 }
 
-// walFolder is where a Prometheus logs the samples that are in no block yet.
-const walFolder = "wal"
+// covered reports whether importable blocks with the same labels span the time range of b. all is sorted by MinTime.
+func covered(b *Block, all []*Block) bool {
+	until := b.Meta.MinTime
+	for _, raw := range all {
+		if raw.Left == "" && raw.Meta.MinTime <= until && labels.Equal(raw.Labels, b.Labels) {
+			until = max(until, raw.Meta.MaxTime)
+		}
+	}
+	return until >= b.Meta.MaxTime
+}
 
 // describe reads what a block says of itself.
 func (s Source) describe(ctx context.Context, b *Block) error {
@@ -170,19 +212,20 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 	b.Meta = m.BlockMeta
 	builder := labels.NewScratchBuilder(len(m.Thanos.Labels))
 	for name, value := range m.Thanos.Labels {
-		if !strings.HasPrefix(name, "__") { // Those are Mimir's and Cortex', as for the shard of the compactor.
+		if !slices.Contains(internalLabels, name) {
 			builder.Add(name, value)
 		}
 	}
 	builder.Sort()
 	b.Labels = builder.Labels()
 	switch {
+	case has(deletionMark):
+		b.Left, b.Redundant = "it is marked for deletion", true
 	case m.Version != 1:
 		b.Left = fmt.Sprintf("unsupported block version %d, expected 1", m.Version)
 	case m.Thanos.Downsample.Resolution != 0:
 		b.Left = fmt.Sprintf("it is downsampled (%ds resolution), and only blocks of raw samples can be imported", m.Thanos.Downsample.Resolution/1000)
-	case has(deletionMark):
-		b.Left = "it is marked for deletion, and another block contains its samples"
+		b.downsampled = true
 	}
 	return nil
 }
@@ -190,16 +233,13 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 // copied is a block on this machine.
 type copied struct {
 	*Block
-	dir    string // For the log: that of the Prometheus.
+	dir    string
 	remove func() error
 }
 
 // local copies a block below scratch, unless it is on this machine.
 func (s Source) local(ctx context.Context, b *Block, scratch string) (*copied, error) {
-	switch {
-	case b.wal:
-		return &copied{b, s.Dir, func() error { return nil }}, nil
-	case s.Dir != "":
+	if s.Dir != "" {
 		return &copied{b, filepath.Join(s.Dir, b.Name), func() error { return nil }}, nil
 	}
 	dir := filepath.Join(scratch, b.Meta.ULID.String())

@@ -185,20 +185,16 @@ func texts(t *testing.T, dirs ...string) map[string][]string {
 	return all
 }
 
-func newImport(t *testing.T, dir string, n *Node) (*Import, []*Block) {
+func newImport(t *testing.T, dir string, n *Node) *Import {
 	t.Helper()
 	source, err := DirSource(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks, err := source.Blocks(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
 	return &Import{
 		Source: source, Writer: &Writer{Node: n, Requests: 3}, Scratch: t.TempDir(), Notes: filepath.Join(t.TempDir(), "a", "notes.json"),
-		Compare: true, Say: t.Logf,
-	}, blocks
+		Selection: Selection{MinT: math.MinInt64, MaxT: math.MaxInt64}, Compare: true, Say: t.Logf,
+	}
 }
 
 // TestRoundTrip: blocks of a Prometheus, brought to a node and back, have every sample as it was.
@@ -206,9 +202,9 @@ func TestRoundTrip(t *testing.T) {
 	dir, out := t.TempDir(), t.TempDir()
 	name := prometheusBlock(t, dir)
 	n := newTestNode(t, &seriestest.Memory{}, nil)
-	run, blocks := newImport(t, dir, n)
-	if done, left, err := run.Run(t.Context(), blocks); done != 1 || left != 0 || err != nil || run.Differences != 0 {
-		t.Fatalf("%d blocks, %d left out, %d differences: %v", done, left, run.Differences, err)
+	run := newImport(t, dir, n)
+	if err := run.Run(t.Context()); run.Blocks != 1 || run.Lost != 0 || err != nil || run.Differences != 0 {
+		t.Fatalf("%d blocks, %d left out, %d differences: %v", run.Blocks, run.Lost, run.Differences, err)
 	}
 	if read, written := run.Writer.Read.Load(), run.Writer.Written.Load(); read != 7*600 || written != read {
 		t.Errorf("%d samples read, %d written", read, written)
@@ -258,8 +254,8 @@ func TestStartTimes(t *testing.T) {
 		t.Fatalf("no start times: %s", text)
 	}
 	n := newTestNode(t, &seriestest.Memory{}, nil)
-	run, blocks := newImport(t, first, n)
-	if _, _, err := run.Run(t.Context(), blocks); err != nil || run.Differences != 0 {
+	run := newImport(t, first, n)
+	if err := run.Run(t.Context()); err != nil || run.Differences != 0 {
 		t.Fatal(err, run.Differences)
 	}
 	if got := export(n, t.TempDir()); fmt.Sprint(got) != fmt.Sprint(want) {
@@ -284,14 +280,14 @@ func TestInterrupted(t *testing.T) {
 		}
 		return false
 	})
-	run, blocks := newImport(t, dir, n)
+	run := newImport(t, dir, n)
 	run.Writer.Requests = 1
-	if _, _, err := run.Run(ctx, blocks); err == nil {
+	if err := run.Run(ctx); err == nil {
 		t.Fatal("the import was not interrupted")
 	}
-	again := &Import{Source: run.Source, Writer: &Writer{Node: n, Requests: 1}, Notes: run.Notes, Say: t.Logf}
-	if done, _, err := again.Run(t.Context(), blocks); done != 1 || err != nil {
-		t.Fatal(done, err)
+	again := &Import{Source: run.Source, Writer: &Writer{Node: n, Requests: 1}, Selection: run.Selection, Notes: run.Notes, Say: t.Logf}
+	if err := again.Run(t.Context()); again.Blocks != 1 || err != nil {
+		t.Fatal(again.Blocks, err)
 	}
 	if writes != 3 || again.Writer.Read.Load() != 7*600 || again.Writer.Written.Load() != 7*600 {
 		t.Errorf("%d requests, %d samples read and %d written", writes, again.Writer.Read.Load(), again.Writer.Written.Load())
@@ -314,8 +310,12 @@ func TestBlocksOfOthers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const thanos = `"thanos": {"labels": {"replica": "a", "region": "eu", "__compactor_shard_id__": "1_of_4"}, "downsample": {"resolution": %d}}, "version"`
+	const thanos = `"thanos": {"labels": {"replica": "a", "region": "eu", "__replica__": "x", "__compactor_shard_id__": "1_of_4"}, "downsample": {"resolution": %d}}, "version"`
 	raw, coarse, marked, half := prometheusBlock(t, dir), prometheusBlock(t, dir), prometheusBlock(t, dir), prometheusBlock(t, dir)
+	for _, name := range []string{raw, coarse} { // The same range, which is otherwise random.
+		change(name, `"minTime"`, fmt.Sprintf(`"minTime": %d, "maxTime": %d, "unusedMin"`, int64(from), int64(from+2*day)))
+		change(name, "\t\"maxTime\"", `"unusedMax"`)
+	}
 	change(raw, `"version"`, fmt.Sprintf(thanos, 0))
 	change(coarse, `"version"`, fmt.Sprintf(thanos, 300_000))
 	if err := os.WriteFile(filepath.Join(dir, marked, deletionMark), []byte("{}"), 0o600); err != nil {
@@ -325,18 +325,22 @@ func TestBlocksOfOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := &seriestest.Memory{}
-	run, blocks := newImport(t, dir, newTestNode(t, m, nil))
+	run := newImport(t, dir, newTestNode(t, m, nil))
 	run.Source.Dir = "" // As in an object store, whose blocks are copied first.
+	blocks, err := run.Source.Blocks(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, b := range blocks {
 		if says := map[string]string{raw: "", coarse: "300s", marked: "deletion", half: "meta.json is missing"}[b.Name]; !strings.Contains(b.Left, says) || (says == "") != (b.Left == "") {
 			t.Errorf("%s: left out because %q, want %q", b.Name, b.Left, says)
 		}
 	}
-	if done, left, err := run.Run(t.Context(), blocks); done != 1 || left != 3 || err != nil || run.Differences != 0 {
-		t.Fatal(done, left, err, run.Differences)
+	if err := run.Run(t.Context()); run.Blocks != 1 || run.Lost != 1 || err != nil || run.Differences != 0 { // Only the incomplete block is lost.
+		t.Fatal(run.Blocks, run.Lost, err, run.Differences)
 	}
 	names, err := m.LabelNames(t.Context(), series.DefaultTenant, series.Query{MinT: 0, MaxT: math.MaxInt64})
-	if err != nil || strings.Join(names, " ") != "__name__ n region replica" {
+	if err != nil || strings.Join(names, " ") != "__name__ __replica__ n region replica" {
 		t.Errorf("labels %q, %v", names, err)
 	}
 	if values, err := m.LabelValues(t.Context(), series.DefaultTenant, "replica", series.Query{MinT: 0, MaxT: math.MaxInt64}); err != nil || strings.Join(values, " ") != "a" {
@@ -356,8 +360,8 @@ func TestParquet(t *testing.T) {
 	dir := t.TempDir()
 	prometheusBlock(t, dir)
 	a, b := newTestNode(t, &seriestest.Memory{}, nil), newTestNode(t, &seriestest.Memory{}, nil)
-	run, blocks := newImport(t, dir, a)
-	if _, _, err := run.Run(t.Context(), blocks); err != nil {
+	run := newImport(t, dir, a)
+	if err := run.Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	all := []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, "__name__", "")}
@@ -389,9 +393,10 @@ func TestParquet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	missing, different, example, err := b.compare(t.Context(), storage.NewSeriesSetFromChunkSeriesSet(sent), Add(labels.EmptyLabels()), 0, 2*from, all)
-	if missing+different > 0 || errors.Join(err, sent.Close()) != nil {
-		t.Errorf("%d series are missing, %d differ %s: %v", missing, different, example, err)
+	var c comparison
+	err = c.compare(t.Context(), b, storage.NewSeriesSetFromChunkSeriesSet(sent), Add(labels.EmptyLabels()), 0, 2*from)
+	if c.missing+c.different > 0 || c.samples != 7*600 || errors.Join(err, sent.Close()) != nil {
+		t.Errorf("%+v: %v", c, err)
 	}
 
 	schema := arrow.NewSchema([]arrow.Field{{Name: "ts", Type: arrow.PrimitiveTypes.Int64}, {Name: "host", Type: arrow.BinaryTypes.String}, {Name: "cpu", Type: arrow.PrimitiveTypes.Float32}}, nil)

@@ -1,0 +1,33 @@
+package transfer
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+)
+
+// Identity says which store and tenant a node uses for the client's requests.
+type Identity struct {
+	Store, Tenant string
+	MultiTenancy  bool
+}
+
+// Identify returns the identity for writes, or for reads. It returns the zero Identity if the node does not report one,
+// as older versions and other stores do not. A failure that matters is reported by the requests that follow.
+func (n *Node) Identify(ctx context.Context, write bool) Identity {
+	r := request{method: http.MethodGet, path: "api/v1/status/identity"}
+	if write {
+		r.method = http.MethodPost
+	}
+	var id Identity
+	if response, err := n.once(ctx, r); err != nil || decodeData(response, &id) != nil {
+		return Identity{}
+	}
+	return id
+}
+
+// decodeData decodes the data field of a Prometheus API response, and closes the response.
+func decodeData(response *http.Response, data any) error {
+	return errors.Join(json.NewDecoder(response.Body).Decode(&struct{ Data any }{data}), response.Body.Close())
+}

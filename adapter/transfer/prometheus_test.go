@@ -1,0 +1,194 @@
+package transfer
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/series"
+	"herringbone/storage/series/seriestest"
+)
+
+// files returns a checksum of each file under dir, and the modification time of each directory.
+func files(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	err := filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		if info.IsDir() {
+			all[name] = info.ModTime().String()
+			return nil
+		}
+		content, err := os.ReadFile(name)
+		all[name] = fmt.Sprintf("%x", sha256.Sum256(content))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// runImport runs an import and returns its output.
+func runImport(t *testing.T, run *Import) string {
+	t.Helper()
+	var out strings.Builder
+	run.Say = func(format string, args ...any) { fmt.Fprintf(&out, format+"\n", args...) }
+	if err := run.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return out.String()
+}
+
+func TestImportHasEverythingPrometheusServes(t *testing.T) {
+	dir := t.TempDir()
+	db := openPrometheus(t, dir)
+	scrape(t, db, "deleted", from, from+hour)
+	scrape(t, db, "steady", from, from+7*hour/2)
+	scrape(t, db, "steady", from+2*hour+1, from+2*hour+2) // Its out-of-order block ends after the head does.
+	if err := errors.Join(db.Compact(t.Context()), db.Delete(t.Context(), from, from+hour/2, labels.MustNewMatcher(labels.MatchEqual, "__name__", "deleted"))); err != nil {
+		t.Fatal(err)
+	}
+	scrape(t, db, "steady", from+7*hour/2, from+23*hour/6)
+	scrape(t, db, "late", from-10*hour, from+hour) // Only in the out-of-order head, and older than all blocks.
+	if len(db.Blocks()) != 2 {
+		t.Fatalf("%d blocks, want an in-order and an out-of-order one", len(db.Blocks()))
+	}
+	if err := db.Snapshot(filepath.Join(dir, "snapshots", "a"), true); err != nil {
+		t.Fatal(err)
+	}
+	want := served(t, db)
+	for _, state := range []string{"running", "stopped"} {
+		if state == "stopped" {
+			if err := db.Close(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		before, m := files(t, dir), &seriestest.Memory{}
+		run := newImport(t, dir, newTestNode(t, m, nil))
+		if out := runImport(t, run); out != "" || run.Blocks != 2 || !run.Head {
+			t.Errorf("%s: %d blocks: %s", state, run.Blocks, out)
+		}
+		if diff := cmp.Diff(want, contents(t, m)); diff != "" {
+			t.Errorf("%s: %s", state, diff)
+		}
+		if diff := cmp.Diff(before, files(t, dir)); diff != "" {
+			t.Errorf("%s: the source changed: %s", state, diff)
+		}
+	}
+}
+
+func TestImportReportsCorruptWAL(t *testing.T) {
+	for damage, lost := range map[string]int{"torn last record": 0, "flipped byte": 1} {
+		dir := t.TempDir()
+		scrape(t, openPrometheus(t, dir), "m", from, from+2*hour)
+		segment := filepath.Join(dir, walDir, "00000000")
+		content, err := os.ReadFile(segment)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if lost == 0 {
+			content = content[:len(content)-10]
+		} else {
+			content[20] ^= 0xff
+		}
+		if err := os.WriteFile(segment, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+		if out := runImport(t, run); run.Lost != lost || lost == 0 && run.Writer.Written.Load() != 11 {
+			t.Errorf("%s: %d lost, %d written: %s", damage, run.Lost, run.Writer.Written.Load(), out)
+		}
+	}
+}
+
+func TestImportSelectionAndLabels(t *testing.T) {
+	dir, m := t.TempDir(), &seriestest.Memory{}
+	db := openPrometheus(t, dir)
+	for _, name := range []string{"a", "b", "c"} {
+		scrape(t, db, name, from, from+hour)
+	}
+	run := newImport(t, dir, newTestNode(t, m, nil))
+	run.Selection = Selection{MinT: from + 1, MaxT: from + hour/6, Labels: map[string]string{"site": "lab", "job": "ignored"}, Selectors: [][]*labels.Matcher{
+		{labels.MustNewMatcher(labels.MatchRegexp, "__name__", "a|b")}, {labels.MustNewMatcher(labels.MatchEqual, "__name__", "a")},
+	}}
+	out := runImport(t, run)
+	want := []string{`{__name__="a", job="node", site="lab"}`, `{__name__="b", job="node", site="lab"}`}
+	if got := slices.Sorted(maps.Keys(contents(t, m))); out != "" || !slices.Equal(got, want) || run.Writer.Read.Load() != 2 {
+		t.Errorf("%d samples of %v: %s", run.Writer.Read.Load(), got, out)
+	}
+}
+
+func TestImportOneReplica(t *testing.T) {
+	dir, m := t.TempDir(), &seriestest.Memory{}
+	for _, replica := range []string{"a", "b"} {
+		file := filepath.Join(dir, prometheusBlock(t, dir), metaFile)
+		text, err := os.ReadFile(file)
+		if err == nil {
+			err = os.WriteFile(file, fmt.Appendf(nil, `{"thanos": {"labels": {"__replica__": %q}}, %s`, replica, text[1:]), 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := newImport(t, dir, newTestNode(t, m, nil))
+	run.Labels, run.Selectors = map[string]string{"__replica__": ""}, [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchEqual, "__replica__", "b")}}
+	out := runImport(t, run)
+	if got := fmt.Sprint(slices.Collect(maps.Keys(contents(t, m)))); out != "" || run.Writer.Read.Load() != 7*600 || strings.Contains(got, "__replica__") {
+		t.Errorf("%d samples of %s: %s", run.Writer.Read.Load(), got, out)
+	}
+}
+
+func TestImportWarnsAboutExternalLabels(t *testing.T) {
+	dir := t.TempDir()
+	scrape(t, openPrometheus(t, dir), "m", from, from+hour)
+	for site, warns := range map[string]bool{"": true, "other": true, "lab": false} {
+		m := &seriestest.Memory{}
+		store(t, m, labels.FromStrings("__name__", "m", "job", "node", "site", "lab"), series.Sample{T: from + 1, V: 1})
+		run := newImport(t, dir, newTestNode(t, m, nil))
+		run.Labels = map[string]string{"site": site}
+		// With the right label, the live sample is in the imported series. That is not a difference.
+		if out := runImport(t, run); strings.Contains(out, `site="lab"`) != warns || run.Differences != 0 {
+			t.Errorf("site=%q: %d differences: %s", site, run.Differences, out)
+		}
+	}
+}
+
+func TestCompareChecksResumedBlocks(t *testing.T) {
+	dir := t.TempDir()
+	name := prometheusBlock(t, dir)
+	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+	if err := errors.Join(run.resume(), run.note("block "+name, from+day)); err != nil { // The node does not have that day.
+		t.Fatal(err)
+	}
+	if out := runImport(t, run); run.Differences != 7 {
+		t.Errorf("%d differences: %s", run.Differences, out)
+	}
+}
+
+func TestCompareFindsChangedSample(t *testing.T) {
+	dir, m := t.TempDir(), &seriestest.Memory{}
+	scrape(t, openPrometheus(t, dir), "m", from, from+hour)
+	run := newImport(t, dir, newTestNode(t, m, func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == "/api/v1/read" {
+			store(t, m, labels.FromStrings("__name__", "m", "job", "node"), series.Sample{T: from + hour/2, V: -1})
+		}
+		return false
+	}))
+	if out := runImport(t, run); run.Differences != 1 {
+		t.Errorf("%d differences: %s", run.Differences, out)
+	}
+}
