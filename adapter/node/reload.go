@@ -119,8 +119,15 @@ func (r *reloader) forgetDeletedTenants() {
 		tenants[t.Name] = t.Created
 	}
 	for name, created := range r.tenants {
-		if now, exists := tenants[name]; !exists || now != created {
+		now, exists := tenants[name]
+		if !exists || now != created {
 			r.node.forgetTenant(name)
+		}
+		if exists { // If it has been created again, the queue may already hold the new owner's samples.
+			continue
+		}
+		if err := r.node.forward.Discard(name); err != nil {
+			r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "tenant", name, "err", err)
 		}
 	}
 	r.tenants = tenants

@@ -34,9 +34,16 @@ func (n *node) accessAPI() *access.API {
 		Check:  func(settings json.RawMessage) error { return config.CheckTenantSettings(settings) },
 		Stored: func() []series.Tenant { return n.dir.Catalog.Snapshot().Tenants() },
 		Delete: func(ctx context.Context, t series.Tenant) (string, error) {
+			if err := n.dir.Catalog.ForgetElections(ctx, remote.ElectionPrefix(t)); err != nil {
+				return "", err
+			}
 			n.forgetTenant(t)
 			every := []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}
-			return n.deleteSeries(n.store)(ctx, t, math.MinInt64, math.MaxInt64, every)
+			request, err := n.deleteSeries(n.store)(ctx, t, math.MinInt64, math.MaxInt64, every)
+			if err != nil {
+				return "", err
+			}
+			return request, n.forward.Discard(t)
 		},
 	}
 }
