@@ -39,6 +39,12 @@ func object(kind string) any {
 		return &policyv1.PodDisruptionBudget{}
 	case "NetworkPolicy":
 		return &networkingv1.NetworkPolicy{}
+	case "Ingress":
+		return &networkingv1.Ingress{}
+	case "ServiceAccount":
+		return &corev1.ServiceAccount{}
+	case "ServiceMonitor": // A custom resource, whose type is not a dependency.
+		return &map[string]any{}
 	}
 	return nil
 }
@@ -98,7 +104,7 @@ func TestHelm(t *testing.T) {
 		t.Fatal(err)
 	}
 	const chart = deploy + "helm"
-	for name, values := range map[string]string{"one node": chart + "/values.yaml", "cluster": chart + "/cluster.yaml"} {
+	for name, values := range map[string]string{"one node": chart + "/values.yaml", "cluster": chart + "/cluster.yaml", "secure": chart + "/secure.yaml"} {
 		run(t, helm, "lint", "--strict", chart, "--values", values)
 		release, namespace := strings.Repeat("r", 52), strings.Repeat("n", 63) // As long as they can be.
 		text, err := exec.Command(helm, "template", release, chart, "--kube-version", "1.30", "--values", values, "--namespace", namespace).Output()
@@ -218,7 +224,7 @@ func checkPod(t *testing.T, n *runningNode, p *corev1.PodTemplateSpec, secret *c
 		t.Errorf("one late answer takes a node out: %+v", r)
 	}
 	for _, e := range c.Env {
-		if e.ValueFrom.SecretKeyRef == nil {
+		if e.ValueFrom == nil || e.ValueFrom.SecretKeyRef == nil {
 			continue
 		}
 		if _, there := secret.StringData[e.ValueFrom.SecretKeyRef.Key]; !there || e.ValueFrom.SecretKeyRef.Name != secret.Name {

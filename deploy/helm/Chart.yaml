@@ -2,5 +2,7 @@ apiVersion: v2
 name: herringbone
 description: Long-term storage for Prometheus metrics, as a single node or a replicated cluster
 type: application
-version: 0.1.0
+# Both versions match the VERSION file.
+version: 0.4.0-dev
+appVersion: 0.4.0-dev
 kubeVersion: ">=1.30.0-0"

@@ -15,5 +15,5 @@ config:
     replicas: 3
     listen: 0.0.0.0:9295
     # Disables TLS between nodes. The NetworkPolicy restricts this port to the pods of this release.
-    # If your network plugin does not enforce network policies, use certificates instead.
+    # If your network plugin does not enforce network policies, set clusterTLS.secret instead.
     insecure: true

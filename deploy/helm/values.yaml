@@ -1,10 +1,11 @@
 # The defaults run a single node that stores all data on a persistent volume.
-# For a replicated cluster, see cluster.yaml.
+# For a replicated cluster, see cluster.yaml. To add TLS and authentication, see secure.yaml.
 
 image:
   repository: herringbone
   tag: "" # Defaults to "latest".
   pullPolicy: "" # Defaults to the Kubernetes pull policy for the tag.
+  pullSecrets: [] # For example, [{name: registry}].
 
 # Herringbone configuration for all nodes. See docs/reference/configuration.md.
 config: {}
@@ -15,23 +16,77 @@ replicas: 1
 # Number of query-only nodes. They store no samples, and require a shared catalog and bucket.
 readers: 0
 
-# Size of each node's persistent volume.
+# Size of each node's persistent volume. Kubernetes does not allow changing these two values in an
+# existing StatefulSet. To grow a volume, edit its PersistentVolumeClaim instead.
 storage: 50Gi
 storageClass: "" # Defaults to the cluster's default StorageClass.
 
-# Name of an existing Secret with the database and bucket credentials. It must have these keys:
-#   postgres-password  mounted at /etc/herringbone/secret/postgres-password
-#   s3-access-key      passed as the environment variable AWS_ACCESS_KEY_ID
-#   s3-secret-key      passed as the environment variable AWS_SECRET_ACCESS_KEY
-# No other keys are mounted.
+# Name of an existing Secret with the database and bucket credentials. Every key is mounted as a file in
+# /etc/herringbone/secret, such as postgres-password. The optional keys s3-access-key and s3-secret-key
+# are also passed as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 secret: ""
 
-# Additional command-line flags, such as --web.enable-admin-api.
+tls:
+  # Name of an existing Secret with tls.crt and tls.key. Enables TLS for the API, the web UI and OTLP.
+  # The Secret is mounted at /etc/herringbone/tls.
+  secret: ""
+# Contents of the web configuration file, such as basic_auth_users. The chart stores it in a Secret and
+# adds the certificate from tls.secret. To use your own file, pass --web.config.file in args instead.
+#
+# If client certificates are required (tls_server_config.client_auth_type), the probes present the
+# certificate from tls.secret, so it must also be valid for client authentication.
+webConfig: {}
+clusterTLS:
+  # Name of an existing Secret with tls.crt, tls.key and ca.crt. Enables mutual TLS between nodes, and
+  # overrides config.cluster.insecure. The certificate must be valid for server and client
+  # authentication, and for the name *.RELEASE-nodes.NAMESPACE.svc.CLUSTER_DOMAIN.
+  secret: ""
+
+# If true, nodes can run without TLS and authentication, so that anyone who can reach the Services can
+# read and write all data. If false, a node refuses to start unless it has both.
+# Defaults to false if tls.secret or webConfig.tls_server_config is set, and to true otherwise.
+insecure: null
+
+# Additional command-line flags, such as --web.enable-admin-api. Write them as --flag=value. The probes,
+# the Ingress and the ServiceMonitor follow --web.external-url and --web.route-prefix.
 args: []
-# If true, nodes run with --web.insecure-allow-unauthenticated, and anyone who can reach the Services
-# can read and write all data. If false, args must include a --web.config.file that enables TLS and
-# authentication.
-insecure: true
+
+# Accept OTLP metrics over gRPC on port 4317.
+grpc:
+  enabled: false
+
+# The service account of the pods, for example for workload identity instead of bucket credentials.
+serviceAccount:
+  create: false
+  name: "" # Defaults to the release name if create is true.
+  annotations: {}
+
+# Routes one host name to the Service that accepts writes and serves queries. With TLS on the nodes, add
+# the annotation that makes your ingress controller connect to them over HTTPS.
+ingress:
+  enabled: false
+  className: ""
+  annotations: {}
+  host: ""
+  tlsSecret: "" # Name of the Secret with the certificate for host.
+
+# Requires the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  endpoint: {} # Additional endpoint fields, such as interval, tlsConfig, basicAuth or authorization.
+
+# These values apply to both nodes and readers, and have the same format as in a pod specification.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+podLabels: {}
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+affinity: {} # Unless you set podAntiAffinity, the nodes of a cluster run on different machines.
 
 resources:
   requests: { cpu: "1", memory: 2Gi }

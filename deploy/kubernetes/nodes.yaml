@@ -40,6 +40,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: herringbone
+  labels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: node }
 spec:
   selector: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: node }
   ports:
@@ -60,10 +61,14 @@ spec:
     matchLabels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: node }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: node }
+      labels:
+        app.kubernetes.io/name: herringbone
+        app.kubernetes.io/component: node
       annotations:
-        prometheus.io/scrape: "true"
+        prometheus.io/path: /metrics
         prometheus.io/port: "9201"
+        prometheus.io/scheme: http
+        prometheus.io/scrape: "true"
     spec:
       terminationGracePeriodSeconds: 90
       securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
@@ -77,7 +82,6 @@ spec:
         - name: adapter
           args:
             - --config.file=/etc/herringbone/config/adapter.yml
-            - --web.insecure-allow-unauthenticated
             - --shutdown.timeout=60s
             # Set the name explicitly because hostnames are limited to 64 characters.
             - --catalog.node=$(POD).herringbone-nodes.$(NAMESPACE).svc.cluster.local
@@ -85,16 +89,18 @@ spec:
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key } } }
-            - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key } } }
+            - { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "true" }
+            - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key, optional: true } } }
+            - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key, optional: true } } }
           ports:
             - { name: http, containerPort: 9201 }
             - { name: cluster, containerPort: 9295 }
           startupProbe: # Allow time for WAL replay.
-            httpGet: { path: /-/healthy, port: http }
+            httpGet: { path: "/-/healthy", port: http, scheme: HTTP }
+            timeoutSeconds: 5
             failureThreshold: 60
           readinessProbe: # A single slow response does not mark the pod as unready.
-            httpGet: { path: "/-/ready?for=writes", port: http }
+            httpGet: { path: "/-/ready?for=writes", port: http, scheme: HTTP }
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -109,7 +115,7 @@ spec:
           lifecycle: # Wait for the pod to be removed from the Service endpoints.
             preStop: { sleep: { seconds: 5 } }
           livenessProbe:
-            httpGet: { path: /-/healthy, port: http }
+            httpGet: { path: "/-/healthy", port: http, scheme: HTTP }
             timeoutSeconds: 5
           volumeMounts:
             - { name: data, mountPath: /data }
@@ -119,7 +125,7 @@ spec:
       volumes:
         - { name: tmp, emptyDir: {} }
         - { name: config, configMap: { name: herringbone } }
-        - { name: secret, secret: { secretName: herringbone, items: [{ key: postgres-password, path: postgres-password }] } }
+        - { name: secret, secret: { secretName: herringbone } }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

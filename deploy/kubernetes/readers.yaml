@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: herringbone-queries
+  labels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: reader }
 spec:
   selector: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: reader }
   ports:
@@ -20,10 +21,14 @@ spec:
     matchLabels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: reader }
   template:
     metadata:
-      labels: { app.kubernetes.io/name: herringbone, app.kubernetes.io/component: reader }
+      labels:
+        app.kubernetes.io/name: herringbone
+        app.kubernetes.io/component: reader
       annotations:
-        prometheus.io/scrape: "true"
+        prometheus.io/path: /metrics
         prometheus.io/port: "9201"
+        prometheus.io/scheme: http
+        prometheus.io/scrape: "true"
     spec:
       terminationGracePeriodSeconds: 45
       securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
@@ -31,15 +36,15 @@ spec:
         - name: adapter
           args:
             - --config.file=/etc/herringbone/config/adapter.yml
-            - --web.insecure-allow-unauthenticated
             - --roles=query
           env:
-            - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key } } }
-            - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key } } }
+            - { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "true" }
+            - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key, optional: true } } }
+            - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key, optional: true } } }
           ports:
             - { name: http, containerPort: 9201 }
           readinessProbe: # A single slow response does not mark the pod as unready.
-            httpGet: { path: "/-/ready?for=queries", port: http }
+            httpGet: { path: "/-/ready?for=queries", port: http, scheme: HTTP }
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -54,7 +59,7 @@ spec:
           lifecycle: # Wait for the pod to be removed from the Service endpoints.
             preStop: { sleep: { seconds: 5 } }
           livenessProbe:
-            httpGet: { path: /-/healthy, port: http }
+            httpGet: { path: "/-/healthy", port: http, scheme: HTTP }
             timeoutSeconds: 5
           volumeMounts:
             - { name: data, mountPath: /data }
@@ -65,4 +70,4 @@ spec:
         - { name: data, emptyDir: {} }
         - { name: tmp, emptyDir: {} }
         - { name: config, configMap: { name: herringbone } }
-        - { name: secret, secret: { secretName: herringbone, items: [{ key: postgres-password, path: postgres-password }] } }
+        - { name: secret, secret: { secretName: herringbone } }

@@ -2,13 +2,142 @@
 {{ .Values.image.repository }}{{ with .Values.image.tag }}:{{ . }}{{ end }}
 {{- end }}
 
+{{- /* The value of a flag in args. Takes a list of the root context and the flag's name. */}}
+{{- define "flag" -}}
+{{- $prefix := printf "--%s=" (index . 1) }}
+{{- range (index . 0).Values.args }}
+{{- if hasPrefix $prefix . }}{{ trimPrefix $prefix . }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* The prefix of all HTTP paths, such as /metrics-store. Usually empty. */}}
+{{- define "prefix" -}}
+{{- $external := urlParse (include "flag" (list . "web.external-url")) }}
+{{- with include "flag" (list . "web.route-prefix") | default $external.path | trimAll "/" }}/{{ . }}{{ end }}
+{{- end }}
+
+{{- /* The web configuration file that the chart generates. Empty if there is none. */}}
+{{- define "webConfig" -}}
+{{- $web := deepCopy (.Values.webConfig | default dict) }}
+{{- if include "flag" (list . "web.config.file") }}
+{{- if $web }}{{ fail "set either webConfig or --web.config.file in args, not both" }}{{ end }}
+{{- else }}
+{{- if (.Values.tls).secret }}
+{{- $files := dict "cert_file" "/etc/herringbone/tls/tls.crt" "key_file" "/etc/herringbone/tls/tls.key" }}
+{{- $web = merge $web (dict "tls_server_config" $files) }}
+{{- end }}
+{{- with $web }}{{ toYaml . }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* A node with insecure: false starts only with TLS, wherever that is configured. */}}
+{{- define "scheme" -}}
+{{- if or (.Values.tls).secret (.Values.webConfig).tls_server_config (eq (toString .Values.insecure) "false") }}https{{ else }}http{{ end }}
+{{- end }}
+
+{{- define "config" -}}
+{{- $config := deepCopy (.Values.config | default dict) }}
+{{- if (.Values.clusterTLS).secret }}
+{{- $dir := "/etc/herringbone/cluster-tls/" }}
+{{- $files := dict "cert_file" (print $dir "tls.crt") "key_file" (print $dir "tls.key") "ca_file" (print $dir "ca.crt") }}
+{{- $_ := set $config "cluster" (merge $files (omit ($config.cluster | default dict) "insecure")) }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
+
 {{- define "args" -}}
 - --config.file=/etc/herringbone/config/adapter.yml
-{{- if .Values.insecure }}
-- --web.insecure-allow-unauthenticated
+{{- if include "webConfig" . }}
+- --web.config.file=/etc/herringbone/web/web.yml
 {{- end }}
 {{- range .Values.args }}
 - {{ . | quote }}
+{{- end }}
+{{- end }}
+
+{{- define "env" -}}
+{{- /* Always set, because the image sets it to true. */ -}}
+- { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "{{ or (eq (toString .Values.insecure) "true") (eq (include "scheme" .) "http") }}" }
+{{- with .Values.secret }}
+- { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-access-key, optional: true } } }
+- { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-secret-key, optional: true } } }
+{{- end }}
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- /* A probe's action. Takes a list of the root context and "writes", "queries", or "" for liveness. */}}
+{{- define "probe" -}}
+{{- $root := index . 0 }}
+{{- $ready := index . 1 }}
+{{- $prefix := include "prefix" $root }}
+{{- $tls := (include "webConfig" $root | fromYaml).tls_server_config | default dict }}
+{{- if hasPrefix "Require" ($tls.client_auth_type | default "") -}}
+exec: # The kubelet cannot present a client certificate.
+  command:
+    - herringbone
+    - check-health
+    - --web.config.file=/etc/herringbone/web/web.yml
+    - --web.route-prefix={{ $prefix | default "/" }}
+    - --cert-file={{ $tls.cert_file }}
+    - --key-file={{ $tls.key_file }}
+    {{- with $ready }}
+    - --ready={{ . }}
+    {{- end }}
+{{- else -}}
+httpGet: { path: "{{ $prefix }}/-/{{ with $ready }}ready?for={{ . }}{{ else }}healthy{{ end }}", port: http, scheme: {{ include "scheme" $root | upper }} }
+{{- end }}
+{{- end }}
+
+{{- /* Pod metadata. Takes a list of the root context and the component. */}}
+{{- define "podMetadata" -}}
+{{- $root := index . 0 -}}
+labels:
+  app.kubernetes.io/name: {{ $root.Release.Name }}
+  app.kubernetes.io/component: {{ index . 1 }}
+  {{- with $root.Values.podLabels }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+annotations:
+  {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "9201" "prometheus.io/scheme" (include "scheme" $root) "prometheus.io/path" (print (include "prefix" $root) "/metrics") }}
+  {{- merge (dict) ($root.Values.podAnnotations | default dict) $scrape | toYaml | nindent 2 }}
+  checksum/config: {{ include "config" $root | sha256sum }} # A configuration change triggers a rolling restart.
+{{- end }}
+
+{{- define "serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ $.Release.Name }}{{ end }}{{ end }}
+{{- end }}
+
+{{- /* Pod settings shared by nodes and readers. */}}
+{{- define "pod" -}}
+securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
+{{- with include "serviceAccount" . }}
+serviceAccountName: {{ . }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- range $key, $value := pick .Values "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
+{{- if $value }}
+{{ dict $key $value | toYaml }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* The Secrets to mount, by the name of their directory in /etc/herringbone. */}}
+{{- define "secrets" -}}
+{{- with .Values.secret }}
+secret: {{ quote . }}
+{{- end }}
+{{- with (.Values.tls).secret }}
+tls: {{ quote . }}
+{{- end }}
+{{- with (.Values.clusterTLS).secret }}
+cluster-tls: {{ quote . }}
+{{- end }}
+{{- if include "webConfig" . }}
+web: {{ .Release.Name }}-web
 {{- end }}
 {{- end }}
 
@@ -22,28 +151,27 @@ securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true
 lifecycle: # Wait for the pod to be removed from the Service endpoints.
   preStop: { sleep: { seconds: 5 } }
 livenessProbe:
-  httpGet: { path: /-/healthy, port: http }
+  {{- include "probe" (list . "") | nindent 2 }}
   timeoutSeconds: 5
 volumeMounts:
   - { name: data, mountPath: /data }
   - { name: tmp, mountPath: /tmp }
   - { name: config, mountPath: /etc/herringbone/config, readOnly: true }
-  {{- if .Values.secret }}
-  - { name: secret, mountPath: /etc/herringbone/secret, readOnly: true }
+  {{- range $name, $_ := include "secrets" . | fromYaml }}
+  - { name: {{ $name }}, mountPath: /etc/herringbone/{{ $name }}, readOnly: true }
   {{- end }}
-{{- end }}
-
-{{- define "credentials" -}}
-{{- with .Values.secret -}}
-- { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-access-key } } }
-- { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: {{ . }}, key: s3-secret-key } } }
-{{- end }}
+  {{- with .Values.extraVolumeMounts }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
 {{- end }}
 
 {{- define "volumes" -}}
 - { name: tmp, emptyDir: {} }
 - { name: config, configMap: { name: {{ .Release.Name }} } }
-{{- with .Values.secret }}
-- { name: secret, secret: { secretName: {{ . }}, items: [{ key: postgres-password, path: postgres-password }] } }
+{{- range $name, $secret := include "secrets" . | fromYaml }}
+- { name: {{ $name }}, secret: { secretName: {{ $secret }} } }
+{{- end }}
+{{- with .Values.extraVolumes }}
+{{ toYaml . }}
 {{- end }}
 {{- end }}

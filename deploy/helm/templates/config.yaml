@@ -4,4 +4,14 @@ metadata:
   name: {{ .Release.Name }}
 data:
   adapter.yml: |
-    {{- toYaml .Values.config | nindent 4 }}
+    {{- include "config" . | nindent 4 }}
+{{- with include "webConfig" . }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $.Release.Name }}-web
+stringData:
+  web.yml: |
+    {{- . | nindent 4 }}
+{{- end }}

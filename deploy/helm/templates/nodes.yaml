@@ -19,27 +19,31 @@ spec:
     matchLabels: {{ $node }}
   template:
     metadata:
-      labels: {{ $node }}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9201"
-        checksum/config: {{ toYaml .Values.config | sha256sum }} # A configuration change triggers a rolling restart.
+      {{- include "podMetadata" (list . "node") | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 90
-      securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
-      {{- if $cluster }}
+      {{- include "pod" . | nindent 6 }}
+      {{- if or $cluster .Values.affinity }}
       affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- if and $cluster (not (hasKey (.Values.affinity | default dict) "podAntiAffinity")) }}
         podAntiAffinity: # Schedule replicas on different machines.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {{ $node }}
+        {{- end }}
       {{- end }}
       containers:
         - name: adapter
           args:
             {{- include "args" . | nindent 12 }}
             - --shutdown.timeout=60s
+            {{- if (.Values.grpc).enabled }}
+            - --web.grpc-listen-address=0.0.0.0:4317
+            {{- end }}
             {{- if $cluster }}
             # Set the name explicitly because hostnames are limited to 64 characters.
             - --catalog.node=$(POD).{{ $name }}-nodes.$(NAMESPACE).svc.{{ .Values.clusterDomain }}
@@ -48,15 +52,19 @@ spec:
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            {{- include "credentials" . | nindent 12 }}
+            {{- include "env" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
             - { name: cluster, containerPort: 9295 }
+            {{- if (.Values.grpc).enabled }}
+            - { name: grpc, containerPort: 4317 }
+            {{- end }}
           startupProbe: # Allow time for WAL replay.
-            httpGet: { path: /-/healthy, port: http }
+            {{- include "probe" (list . "") | nindent 12 }}
+            timeoutSeconds: 5
             failureThreshold: 60
           readinessProbe: # A single slow response does not mark the pod as unready.
-            httpGet: { path: "/-/ready?for=writes", port: http }
+            {{- include "probe" (list . "writes") | nindent 12 }}
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -91,10 +99,14 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
+  labels: {{ $node }}
 spec:
   selector: {{ $node }}
   ports:
     - { name: http, port: 9201, targetPort: http }
+    {{- if (.Values.grpc).enabled }}
+    - { name: grpc, port: 4317, targetPort: grpc }
+    {{- end }}
 {{- if $cluster }}
 ---
 apiVersion: policy/v1
@@ -117,6 +129,9 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{ port: http }]
+    {{- if (.Values.grpc).enabled }}
+    - ports: [{ port: grpc }]
+    {{- end }}
     - ports: [{ port: cluster }]
       from:
         - podSelector:

@@ -13,25 +13,24 @@ spec:
     matchLabels: {{ $reader }}
   template:
     metadata:
-      labels: {{ $reader }}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "9201"
-        checksum/config: {{ toYaml .Values.config | sha256sum }}
+      {{- include "podMetadata" (list . "reader") | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 45
-      securityContext: { runAsNonRoot: true, runAsUser: 9201, fsGroup: 9201, seccompProfile: { type: RuntimeDefault } }
+      {{- include "pod" . | nindent 6 }}
+      {{- with .Values.affinity }}
+      affinity: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: adapter
           args:
             {{- include "args" . | nindent 12 }}
             - --roles=query
           env:
-            {{- include "credentials" . | nindent 12 }}
+            {{- include "env" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
           readinessProbe: # A single slow response does not mark the pod as unready.
-            httpGet: { path: "/-/ready?for=queries", port: http }
+            {{- include "probe" (list . "queries") | nindent 12 }}
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
@@ -46,6 +45,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-queries
+  labels: {{ $reader }}
 spec:
   selector: {{ $reader }}
   ports:

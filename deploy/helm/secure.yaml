@@ -1,0 +1,10 @@
+# TLS and token authentication, for a single node or together with cluster.yaml:
+#   helm install herringbone deploy/helm --values deploy/helm/secure.yaml
+# Before you install, create the Secret with your certificate:
+#   kubectl create secret tls herringbone-tls --cert=server.crt --key=server.key
+# In a cluster, also set clusterTLS.secret (see values.yaml).
+tls:
+  secret: herringbone-tls
+config:
+  tenants:
+    mode: token

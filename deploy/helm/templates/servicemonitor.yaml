@@ -1,0 +1,16 @@
+{{- if (.Values.serviceMonitor).enabled }}
+{{- $endpoint := dict "port" "http" "scheme" (include "scheme" .) "path" (print (include "prefix" .) "/metrics") }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ .Release.Name }}
+  {{- with .Values.serviceMonitor.labels }}
+  labels: {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  jobLabel: app.kubernetes.io/name # Nodes and readers share one job.
+  selector:
+    matchLabels: { app.kubernetes.io/name: {{ .Release.Name }} }
+  endpoints:
+    {{- merge (dict) (.Values.serviceMonitor.endpoint | default dict) $endpoint | list | toYaml | nindent 4 }}
+{{- end }}
