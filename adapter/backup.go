@@ -100,9 +100,13 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 	if err != nil || time.Duration(keep) < time.Hour {
 		return fmt.Errorf("invalid --keep %q: expected a duration of at least 1h, e.g. 30d", b.keep)
 	}
+	client, err := b.node.client()
+	if err != nil {
+		return err
+	}
 	base, err := url.Parse(b.node.url)
-	if err != nil || base.Host == "" {
-		return fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", b.node.url)
+	if err != nil {
+		return err
 	}
 	if cfg.Backup.Directory() {
 		if err := checkOutsideDataDir(cfg.Backup.To); err != nil {
@@ -120,7 +124,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 	}
 	defer func() { err = errors.Join(err, closeBucket()) }()
 	lowerPriority()
-	run := &backup.Backup{From: backup.Remote(base, b.node.authorize), To: to, Checksum: b.checksum}
+	run := &backup.Backup{From: backup.Remote(base, client), To: to, Checksum: b.checksum}
 	shown := terminal.Show(os.Stderr, "backup", run.Of)
 	p, err := run.Run(ctx)
 	shown()

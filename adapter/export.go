@@ -104,7 +104,7 @@ func (c *selection) export(from connection) (*transfer.Export, error) {
 	if len(e.Selectors) == 0 {
 		e.Selectors = [][]*labels.Matcher{{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}}
 	}
-	e.Node, err = transfer.NewNode(from.url, from.authorize)
+	e.Node, err = from.transferNode()
 	return e, err
 }
 

@@ -14,7 +14,6 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
-	"herringbone/adapter/terminal"
 )
 
 // flags are what belongs to one process rather than to the stored data; the rest
@@ -56,7 +55,7 @@ type commandLine struct {
 	imports   importCommands
 	exports   exportCommands
 	tenants   tenantCommands
-	healthURL string
+	health    healthCommand
 	shellName string // completion: whose.
 }
 
@@ -71,8 +70,7 @@ func newCommandLine() *commandLine {
 	c.checkConfig = c.app.Command("check-config", "Validate the configuration without starting the server. Checks the configuration file, --web.config.file and any server flags that you pass. Without --connect, a missing password, secret key or cluster certificate file is only a warning.")
 	c.checkConfig.Arg("file", "Configuration file to check. Equivalent to --config.file.").StringVar(&c.checkedFile)
 	c.checkConfig.Flag("connect", "Also test the connections to the catalog and the bucket, without modifying them.").BoolVar(&c.connect)
-	c.checkHealth = c.app.Command("check-health", "Check whether a running node is healthy. Exits with status 1 if it is not, so it can serve as a container health check.")
-	c.checkHealth.Flag("url", "Base URL of the node.").Default(terminal.DefaultURL).StringVar(&c.healthURL)
+	c.checkHealth = c.health.register(c.app)
 	c.printConfig = c.app.Command("config", "Print the effective configuration as YAML. The output combines the defaults, --config.file and flags.")
 	c.printConfig.Flag("all", "Include advanced settings.").BoolVar(&c.printed.All)
 	c.printConfig.Flag("comments", "Add a comment that describes each key.").BoolVar(&c.printed.Comments)

@@ -1,18 +1,15 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
-	"time"
 	"unicode"
 )
 
 // nodeFlags lists the server flags that the help of each command shows. run shows all of them.
 var nodeFlags = map[string][]string{
 	"check-config":             {"config.file", "data.dir", "web.listen-address", "web.config.file"},
+	"check-health":             {"web.listen-address", "web.config.file", "web.external-url", "web.route-prefix"},
 	"config":                   {"config.file", "storage.retention", "roles", "self-monitoring", "enable-feature", "web.max-connections", "log.level"},
 	"fsck":                     {"config.file", "data.dir"},
 	"compact":                  {"config.file", "data.dir", "storage.retention"},
@@ -81,6 +78,8 @@ herringbone \- long\-term store for Prometheus
 {{template "Flags" .App.Flags -}}
 .SH ENVIRONMENT
 Every server flag can also be set with an environment variable, such as HERRINGBONE_DATA_DIR for \-\-data.dir. A flag takes precedence over its variable, and both take precedence over the configuration file.
+.PP
+Commands that connect to a node read HERRINGBONE_URL, HERRINGBONE_TOKEN, HERRINGBONE_CA_FILE, HERRINGBONE_CERT_FILE and HERRINGBONE_KEY_FILE.
 .SH FILES
 .TP
 \fI/etc/herringbone/adapter.yml\fR
@@ -126,24 +125,4 @@ if [ "$funcstack[1]" = _herringbone ]; then _herringbone "$@"; fi
 end
 complete -c herringbone -a '(__herringbone_next)'
 `,
-}
-
-// checkHealth asks a node whether it is healthy.
-func checkHealth(ctx context.Context, url string, stdout io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(url, "/")+"/-/healthy", nil)
-	if err != nil {
-		return err
-	}
-	answer, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer answer.Body.Close() // Only read.
-	if answer.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s returned %s", url, answer.Status)
-	}
-	_, err = fmt.Fprintln(stdout, "healthy")
-	return err
 }

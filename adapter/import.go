@@ -76,7 +76,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 // upload sends files to a path that takes them as they are.
 func (c *importCommands) upload(path string) func(context.Context, io.Writer) error {
 	return func(ctx context.Context, stdout io.Writer) error {
-		to, err := transfer.NewNode(c.node.url, c.node.authorize)
+		to, err := c.node.transferNode()
 		if err != nil {
 			return err
 		}
@@ -134,7 +134,7 @@ func (s *sentBytes) Read(p []byte) (int, error) {
 }
 
 func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error {
-	to, err := transfer.NewNode(c.node.url, c.node.authorize)
+	to, err := c.node.transferNode()
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	if c.requests < 1 {
 		return fmt.Errorf("--requests is %d, but must be at least 1", c.requests)
 	}
-	to, err := transfer.NewNode(c.node.url, c.node.authorize)
+	to, err := c.node.transferNode()
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 		_, err := io.WriteString(stdout, completions[cli.shellName])
 		return err
 	case cli.checkHealth.FullCommand():
-		return checkHealth(ctx, cli.healthURL, stdout)
+		return cli.health.run(ctx, cli.flags, stdout)
 	case cli.checkConfig.FullCommand():
 		return checkConfig(ctx, cli, stdout)
 	case cli.sql.FullCommand():

@@ -23,6 +23,9 @@ the flag's name in upper case, with dots and hyphens replaced by underscores. Fo
 ~HERRINGBONE_DATA_DIR~ sets ~--data.dir~. A flag takes precedence over its variable, and both take precedence
 over the [configuration file](configuration.md). To turn off a boolean flag, use ~--no-FLAG~.
 
+Commands that connect to a node read the URL, the token and TLS files from
+[environment variables](../operating/security.md#command-line-clients) too.
+
 The exit status is 0 on success. It is 1 after an error, or when a command such as ~fsck~ or ~import~ finds a problem.
 
 | Command | Description |

@@ -84,7 +84,11 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	if err != nil {
 		return err
 	}
-	sameTenant, err := e.Node.PreferTenant(ctx, string(tenant))
+	headers, err := parseHeaders(b.node.headers)
+	if err != nil {
+		return err
+	}
+	sameTenant, err := e.Node.PreferTenant(ctx, string(tenant), headers)
 	if err != nil {
 		return err
 	}

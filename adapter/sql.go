@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strings"
 
@@ -19,47 +18,6 @@ type sqlShell struct {
 	options    terminal.Options
 	connection connection
 	file       string
-}
-
-// connection is how a command reaches a node.
-type connection struct {
-	url          string
-	headers      []string
-	username     string
-	passwordFile string
-	tokenFile    string
-}
-
-func (c *connection) register(command *kingpin.CmdClause) {
-	command.Flag("url", "Base URL of the node.").Default(terminal.DefaultURL).StringVar(&c.url)
-	command.Flag("header", "HTTP header to send with each request, as 'Name: value'. Repeatable.").Short('H').StringsVar(&c.headers)
-	command.Flag("username", "Username for basic authentication.").StringVar(&c.username)
-	command.Flag("password-file", "File that contains the password for basic authentication.").PlaceHolder("FILE").StringVar(&c.passwordFile)
-	command.Flag("bearer-token-file", "File that contains a bearer token.").PlaceHolder("FILE").StringVar(&c.tokenFile)
-}
-
-// authorize sets the headers of a request.
-func (c *connection) authorize(r *http.Request) error {
-	h, err := parseHeaders(c.headers)
-	if err != nil {
-		return err
-	}
-	password, err := secret(c.passwordFile)
-	if err != nil {
-		return err
-	}
-	token, err := secret(c.tokenFile)
-	if err != nil {
-		return err
-	}
-	r.Header = h
-	switch {
-	case token != "":
-		h.Set("Authorization", "Bearer "+token)
-	case c.username != "":
-		r.SetBasicAuth(c.username, password)
-	}
-	return nil
 }
 
 func (s *sqlShell) register(app *kingpin.Application) *kingpin.CmdClause {
@@ -82,16 +40,10 @@ func (s *sqlShell) register(app *kingpin.Application) *kingpin.CmdClause {
 // use ctx, which ends at the first one.
 func (s *sqlShell) run(ctx context.Context, stdin *os.File, stdout, stderr io.Writer) (err error) {
 	o := s.options
-	o.URL, o.Username = s.connection.url, s.connection.username
+	o.URL = s.connection.url
 	o.Out, o.Err, o.In = stdout, stderr, stdin
 	o.Progress = terminal.IsTerminal(stderr)
-	if o.Header, err = parseHeaders(s.connection.headers); err != nil {
-		return err
-	}
-	if o.Password, err = secret(s.connection.passwordFile); err != nil {
-		return err
-	}
-	if o.BearerToken, err = secret(s.connection.tokenFile); err != nil {
+	if o.Client, err = s.connection.client(); err != nil {
 		return err
 	}
 	switch {
@@ -111,28 +63,4 @@ func (s *sqlShell) run(ctx context.Context, stdin *os.File, stdout, stderr io.Wr
 		}
 	}
 	return terminal.Run(ctx, o)
-}
-
-func parseHeaders(list []string) (http.Header, error) {
-	h := http.Header{}
-	for _, line := range list {
-		name, value, ok := strings.Cut(line, ":")
-		if !ok || strings.TrimSpace(name) == "" {
-			return nil, fmt.Errorf("invalid --header %q: expected 'Name: value'", line)
-		}
-		h.Add(strings.TrimSpace(name), strings.TrimSpace(value))
-	}
-	return h, nil
-}
-
-// secret is the content of a file without the end of its line.
-func secret(file string) (string, error) {
-	if file == "" {
-		return "", nil
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return "", fmt.Errorf("read credentials file: %w", err)
-	}
-	return strings.TrimRight(string(text), "\r\n"), nil
 }

@@ -304,11 +304,12 @@ func (c *connection) call(ctx context.Context, method, path string, body, data a
 	if err != nil {
 		return err
 	}
-	if err := c.authorize(req); err != nil {
+	client, err := c.client()
+	if err != nil {
 		return err
 	}
 	req.Header.Set("Content-Type", "application/json")
-	answer, err := http.DefaultClient.Do(req)
+	answer, err := client.Do(req)
 	if err != nil {
 		return err
 	}

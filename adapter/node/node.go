@@ -212,6 +212,7 @@ func (n *node) listen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	n.server.AllowProbes(location)
 	showConnections(n.registry, n.server.Connections)
 	if err := n.listenGRPC(ctx, e, handler); err != nil {
 		return err

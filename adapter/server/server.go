@@ -71,6 +71,26 @@ func New(ctx context.Context, address, configFile string, most int, h http.Handl
 	}, nil
 }
 
+// AllowProbes exempts the liveness and readiness endpoints below l from basic authentication, because
+// container runtimes and load balancers probe them without credentials. Call it before Serve.
+func (s *Server) AllowProbes(l Location) {
+	open := s.http.Handler
+	// web.Serve wraps the handler in its authentication and has no option for exceptions. BaseContext is
+	// called after that, and before the first connection is accepted.
+	s.http.BaseContext = func(net.Listener) context.Context {
+		protected := s.http.Handler
+		s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			probe := r.URL.Path == l.prefix+"/-/healthy" || r.URL.Path == l.prefix+"/-/ready"
+			if probe && r.URL.RawPath == "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+				open.ServeHTTP(w, r)
+			} else {
+				protected.ServeHTTP(w, r)
+			}
+		})
+		return context.Background()
+	}
+}
+
 // Address is where the server listens, with the port that was really taken.
 func (s *Server) Address() string { return s.connections.Addr().String() }
 
@@ -151,6 +171,11 @@ func (l Location) Page(address string, e Exposure) string {
 	if l.external != nil {
 		return l.external.String() + "/"
 	}
+	return l.LocalURL(address, e) + "/"
+}
+
+// LocalURL is the base URL at which this machine reaches a server that listens on address.
+func (l Location) LocalURL(address string, e Exposure) string {
 	host, port, err := net.SplitHostPort(address)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip.IsUnspecified()) {
 		address = net.JoinHostPort("localhost", port)
@@ -159,7 +184,7 @@ func (l Location) Page(address string, e Exposure) string {
 	if e.tls {
 		scheme = "https://"
 	}
-	return scheme + address + l.prefix + "/"
+	return scheme + address + l.prefix
 }
 
 // Route serves next below the prefix, as if there were none. Who asks for / is led there.

@@ -240,7 +240,7 @@ func (c *client) progress(ctx context.Context, sql string) string {
 	if err != nil {
 		return ""
 	}
-	resp, err := c.do(req)
+	resp, err := c.http.Do(req)
 	if err != nil {
 		return ""
 	}

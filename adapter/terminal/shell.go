@@ -82,11 +82,7 @@ type Options struct {
 	// Timeout is how long a query may run; 0 leaves it to the node.
 	Timeout time.Duration
 
-	Header      http.Header // Sent with each request: the tenant, say.
-	Username    string      // Basic authentication, if not empty.
-	Password    string
-	BearerToken string
-	Client      *http.Client // nil: http.DefaultTransport, no timeout of its own.
+	Client *http.Client // nil: http.DefaultTransport, no timeout of its own.
 
 	In       io.Reader
 	Out, Err io.Writer
@@ -415,7 +411,7 @@ func (c *client) ask(ctx context.Context, sql, format string, params json.RawMes
 		return nil, fmt.Errorf("create request: %w", err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	resp, err := c.do(req)
+	resp, err := c.http.Do(req)
 	if err != nil {
 		return nil, fmt.Errorf("request to %s failed: %w", c.opts.URL, plainError(err))
 	}
@@ -428,22 +424,6 @@ func (c *client) ask(ctx context.Context, sql, format string, params json.RawMes
 		return nil, fmt.Errorf("the response from %s may be incomplete: it has neither a content length nor an end-of-stream marker", c.opts.URL)
 	}
 	return resp.Body, nil
-}
-
-// do sends a request with the headers and the secrets of the options.
-func (c *client) do(req *http.Request) (*http.Response, error) {
-	for name, values := range c.opts.Header {
-		if name = http.CanonicalHeaderKey(name); req.Header[name] == nil {
-			req.Header[name] = values
-		}
-	}
-	switch {
-	case c.opts.BearerToken != "":
-		req.Header.Set("Authorization", "Bearer "+c.opts.BearerToken)
-	case c.opts.Username != "":
-		req.SetBasicAuth(c.opts.Username, c.opts.Password)
-	}
-	return c.http.Do(req)
 }
 
 // endless says whether the end of the body looks like a broken connection.

@@ -31,11 +31,10 @@ import (
 // node answers as a Herringbone node does, one row a statement: its text.
 type node struct {
 	*httptest.Server
-	mu      sync.Mutex
-	asked   []question
-	headers []http.Header
-	began   chan struct{} // A query called SLEEP began,
-	ended   chan struct{} // and its request ended.
+	mu    sync.Mutex
+	asked []question
+	began chan struct{} // A query called SLEEP began,
+	ended chan struct{} // and its request ended.
 }
 
 func newNode(t *testing.T) *node {
@@ -58,7 +57,7 @@ func (n *node) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	n.mu.Lock()
-	n.asked, n.headers = append(n.asked, q), append(n.headers, r.Header)
+	n.asked = append(n.asked, q)
 	n.mu.Unlock()
 	switch {
 	case strings.Contains(q.Query, "FRM"):
@@ -146,22 +145,18 @@ func TestRequest(t *testing.T) {
 	out, _, err := run(Options{
 		URL: n.URL + "/", Query: "SELECT 'é'", Format: "CSV", Timeout: 1500e6,
 		Params: []string{"9223372036854775807", "1.50", "true", "text", "'1'", "null", "'it''s a=b'"},
-		Header: http.Header{"X-Scope-OrgID": {"team-a"}}, Username: "ann", Password: "pw",
 	})
 	if err != nil || out != "name\r\nSELECT 'é'\r\nsecond\r\n" {
 		t.Errorf("%q %v", out, err)
 	}
-	q, h := n.asked[0], n.headers[0]
+	q := n.asked[0]
 	if string(q.Params) != `[9223372036854775807,1.50,true,"text","1",null,"it's a=b"]` || q.Timeout != "1.5s" || q.Format != "csv" {
 		t.Errorf("%+v %s", q, q.Params)
 	}
-	if user, pw, _ := (&http.Request{Header: h}).BasicAuth(); user != "ann" || pw != "pw" || h.Get("X-Scope-OrgID") != "team-a" {
-		t.Errorf("%v", h)
-	}
-	if _, _, err := run(Options{URL: n.URL, Query: "SELECT $a", Params: []string{"a=1", "b=x=y"}, BearerToken: "tok"}); err != nil {
+	if _, _, err := run(Options{URL: n.URL, Query: "SELECT $a", Params: []string{"a=1", "b=x=y"}}); err != nil {
 		t.Error(err)
 	}
-	if q := n.asked[1]; string(q.Params) != `{"a":1,"b":"x=y"}` || q.Format != "arrow" || n.headers[1].Get("Authorization") != "Bearer tok" {
+	if q := n.asked[1]; string(q.Params) != `{"a":1,"b":"x=y"}` || q.Format != "arrow" {
 		t.Errorf("%+v %s", q, q.Params)
 	}
 	for _, o := range []Options{

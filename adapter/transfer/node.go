@@ -20,22 +20,19 @@ import (
 // Node is a running node, or anything else that takes remote-write 2.0 and answers remote-read. It may
 // be used from any goroutine.
 type Node struct {
-	base      *url.URL
-	authorize func(*http.Request) error
-	client    *http.Client
-	patience  time.Duration // How long a request is repeated.
+	base     *url.URL
+	client   *http.Client
+	tenant   string        // Set by PreferTenant.
+	patience time.Duration // How long a request is repeated.
 }
 
-// NewNode returns the node at a URL. authorize replaces the headers of each request by those that the
-// node wants, as a token or a tenant.
-func NewNode(address string, authorize func(*http.Request) error) (*Node, error) {
+// NewNode returns the node at a URL. The client adds the credentials and the tenant to each request.
+func NewNode(address string, client *http.Client) (*Node, error) {
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" {
 		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", address)
 	}
-	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.MaxIdleConnsPerHost = 64 // Else all but two requests at once make a connection each.
-	return &Node{base: base, authorize: authorize, client: &http.Client{Transport: transport}, patience: 5 * time.Minute}, nil
+	return &Node{base: base, client: client, patience: 5 * time.Minute}, nil
 }
 
 // String is the node's URL without a password.
@@ -85,13 +82,10 @@ func (n *Node) once(ctx context.Context, r request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.authorize(req); err != nil {
-		return nil, err
-	}
 	for name, value := range r.header {
 		req.Header.Set(name, value)
 	}
-	answer, err := n.client.Do(req)
+	answer, err := n.do(req)
 	if err != nil || answer.StatusCode < http.StatusMultipleChoices {
 		return answer, err
 	}
@@ -173,10 +167,7 @@ func (n *Node) Upload(ctx context.Context, path string, query url.Values, body i
 	if err != nil {
 		return Counts{}, err
 	}
-	if err := n.authorize(req); err != nil {
-		return Counts{}, err
-	}
-	answer, err := n.client.Do(req)
+	answer, err := n.do(req)
 	if err != nil {
 		return Counts{}, err
 	}

@@ -9,13 +9,10 @@ import (
 const tenantHeader = "X-Scope-OrgID"
 
 // PreferTenant directs later writes to the given tenant, unless the user's own header or token selects
-// another. It reports whether they go to that tenant. Call it before the Node is shared.
-func (n *Node) PreferTenant(ctx context.Context, tenant string) (bool, error) {
-	authorize, own := n.authorize, &http.Request{Header: http.Header{}}
-	if err := authorize(own); err != nil {
-		return false, err
-	}
-	if selected := own.Header.Get(tenantHeader); selected != "" {
+// another. own holds the user's headers. It reports whether writes go to that tenant.
+// Call it before the Node is shared.
+func (n *Node) PreferTenant(ctx context.Context, tenant string, own http.Header) (bool, error) {
+	if selected := own.Get(tenantHeader); selected != "" {
 		return selected == tenant, nil
 	}
 	emptyWrite := request{method: http.MethodPost, path: "api/v1/write", body: []byte{0}, header: map[string]string{
@@ -31,10 +28,14 @@ func (n *Node) PreferTenant(ctx context.Context, tenant string) (bool, error) {
 	case refused.status == http.StatusForbidden:
 		return false, nil
 	}
-	n.authorize = func(r *http.Request) error {
-		err := authorize(r)
-		r.Header.Set(tenantHeader, tenant)
-		return err
-	}
+	n.tenant = tenant
 	return true, nil
+}
+
+// do sends a request, on behalf of the preferred tenant if there is one.
+func (n *Node) do(r *http.Request) (*http.Response, error) {
+	if n.tenant != "" {
+		r.Header.Set(tenantHeader, n.tenant)
+	}
+	return n.client.Do(r)
 }

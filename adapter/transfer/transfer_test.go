@@ -60,10 +60,7 @@ func newTestNode(t *testing.T, m *seriestest.Memory, before func(http.ResponseWr
 		}
 	}))
 	t.Cleanup(server.Close)
-	n, err := NewNode(server.URL, func(r *http.Request) error {
-		r.Header = http.Header{}
-		return nil
-	})
+	n, err := NewNode(server.URL, server.Client())
 	if err != nil {
 		t.Fatal(err)
 	}

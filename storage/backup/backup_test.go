@@ -309,7 +309,7 @@ func TestRemote(t *testing.T) {
 		defer server.Close()
 		base, err := url.Parse(server.URL)
 		must(t, err)
-		p, err := (&backup.Backup{From: backup.Remote(base, func(*http.Request) error { return nil }), To: l.Bucket}).Run(t.Context())
+		p, err := (&backup.Backup{From: backup.Remote(base, http.DefaultClient), To: l.Bucket}).Run(t.Context())
 		all, _ := backup.Points(t.Context(), l)
 		if broken && (err == nil || errors.Is(err, backup.ErrDamaged) || len(all) > 0) || !broken && (err != nil || p.Files != 2 || len(p.Left) > 0) {
 			t.Errorf("broken connection %v: restore points %+v, error %v", broken, all, err)

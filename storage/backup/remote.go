@@ -89,14 +89,14 @@ func (h *Handler) serveFile(w http.ResponseWriter, r *http.Request, name string)
 }
 
 // Remote returns the running node at base as the source of a backup. authorize adds credentials to a request.
-func Remote(base *url.URL, authorize func(*http.Request) error) Source {
-	r := &remote{base: base, authorize: authorize}
+func Remote(base *url.URL, client *http.Client) Source {
+	r := &remote{base: base, client: client}
 	return Source{Files: r, Export: r.export}
 }
 
 type remote struct {
-	base      *url.URL
-	authorize func(*http.Request) error
+	base   *url.URL
+	client *http.Client
 }
 
 func (r *remote) get(ctx context.Context, path string) (*http.Response, error) {
@@ -105,11 +105,8 @@ func (r *remote) get(ctx context.Context, path string) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.authorize(req); err != nil {
-		return nil, err
-	}
 	req.Header.Set("Accept-Encoding", "identity") // A proxy that compresses would drop Content-Length.
-	res, err := http.DefaultClient.Do(req)
+	res, err := r.client.Do(req)
 	if err != nil || res.StatusCode == http.StatusOK {
 		return res, err
 	}

@@ -1,0 +1,204 @@
+package main
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"herringbone/adapter/terminal"
+	"herringbone/adapter/transfer"
+)
+
+// tokenVariable holds a bearer token. It has no flag, because other users can see a command line.
+const tokenVariable = "HERRINGBONE_TOKEN"
+
+// connection is how a command reaches a node. Every command sends its requests through client.
+type connection struct {
+	url          string
+	headers      []string
+	username     string
+	passwordFile string
+	tokenFile    string
+
+	caFile, certFile, keyFile string
+	skipVerify                bool
+}
+
+func (c *connection) register(command *kingpin.CmdClause) {
+	c.registerURL(command, "Base URL of the node.").Default(terminal.DefaultURL)
+	c.registerCredentials(command)
+}
+
+func (c *connection) registerURL(command *kingpin.CmdClause, help string) *kingpin.FlagClause {
+	flag := clientFlag(command, "url", help)
+	flag.SetValue((*baseURL)(&c.url))
+	return flag
+}
+
+func (c *connection) registerCredentials(command *kingpin.CmdClause) {
+	command.Flag("header", "HTTP header to send with each request, as 'Name: value'. Repeatable.").Short('H').StringsVar(&c.headers)
+	command.Flag("username", "Username for basic authentication.").StringVar(&c.username)
+	command.Flag("password-file", "File that contains the password for basic authentication.").PlaceHolder("FILE").StringVar(&c.passwordFile)
+	command.Flag("bearer-token-file", "File that contains a bearer token. Without other credentials, the token is read from "+tokenVariable+".").PlaceHolder("FILE").StringVar(&c.tokenFile)
+	clientFlag(command, "ca-file", "CA certificates that verify the node, instead of the system's.").PlaceHolder("FILE").StringVar(&c.caFile)
+	clientFlag(command, "cert-file", "Client certificate for mutual TLS.").PlaceHolder("FILE").StringVar(&c.certFile)
+	clientFlag(command, "key-file", "Private key for --cert-file.").PlaceHolder("FILE").StringVar(&c.keyFile)
+}
+
+// clientFlag defines a flag that can also be set with an environment variable.
+func clientFlag(command *kingpin.CmdClause, name, help string) *kingpin.FlagClause {
+	return command.Flag(name, help).Envar(variable(name))
+}
+
+// baseURL is a flag value that defaults to the scheme http.
+type baseURL string
+
+func (u *baseURL) String() string { return string(*u) }
+
+func (u *baseURL) Set(text string) error {
+	if text != "" && !strings.Contains(text, "://") {
+		text = "http://" + text
+	}
+	*u = baseURL(text)
+	return nil
+}
+
+// client returns an HTTP client that adds the headers and credentials to each request to the node.
+// It has no timeout.
+func (c *connection) client() (*http.Client, error) {
+	base, err := url.Parse(c.url)
+	if err != nil || base.Host == "" {
+		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", c.url)
+	}
+	if err := c.authorize(&http.Request{Header: http.Header{}}); err != nil { // Fail before the first request.
+		return nil, err
+	}
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxIdleConnsPerHost = 64 // Imports and backups send many requests concurrently.
+	if transport.TLSClientConfig, err = c.tlsConfig(); err != nil {
+		return nil, err
+	}
+	return &http.Client{Transport: &authorizingTransport{next: transport, base: base, connection: c}}, nil
+}
+
+// transferNode returns the node for an import or an export.
+func (c *connection) transferNode() (*transfer.Node, error) {
+	client, err := c.client()
+	if err != nil {
+		return nil, err
+	}
+	return transfer.NewNode(c.url, client)
+}
+
+func (c *connection) tlsConfig() (*tls.Config, error) {
+	config := &tls.Config{InsecureSkipVerify: c.skipVerify}
+	if c.caFile != "" {
+		text, err := os.ReadFile(c.caFile)
+		if err != nil {
+			return nil, fmt.Errorf("--ca-file: %w", err)
+		}
+		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
+			return nil, fmt.Errorf("--ca-file %s contains no PEM certificate", c.caFile)
+		}
+	}
+	if (c.certFile == "") != (c.keyFile == "") {
+		return nil, errors.New("--cert-file and --key-file must be used together")
+	}
+	if c.certFile != "" {
+		certificate, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
+		if err != nil {
+			return nil, fmt.Errorf("load --cert-file and --key-file: %w", err)
+		}
+		config.Certificates = []tls.Certificate{certificate}
+	}
+	return config, nil
+}
+
+// authorize adds the headers that a request does not have yet, and the credentials. It reads their
+// files each time, so they can be rotated while a long command runs.
+func (c *connection) authorize(r *http.Request) error {
+	headers, err := parseHeaders(c.headers)
+	if err != nil {
+		return err
+	}
+	password, err := secret(c.passwordFile)
+	if err != nil {
+		return err
+	}
+	token, err := secret(c.tokenFile)
+	if err != nil {
+		return err
+	}
+	for name, values := range headers {
+		if r.Header[name] == nil {
+			r.Header[name] = values
+		}
+	}
+	// The token in the environment may be meant for another node, so never send it to an unverified one.
+	if c.tokenFile == "" && c.username == "" && r.Header.Get("Authorization") == "" && !c.skipVerify {
+		token = strings.TrimSpace(os.Getenv(tokenVariable))
+	}
+	switch {
+	case token != "":
+		r.Header.Set("Authorization", "Bearer "+token)
+	case c.username != "":
+		r.SetBasicAuth(c.username, password)
+	}
+	return nil
+}
+
+// authorizingTransport authorizes requests to the node, but not those that are redirected to another
+// host or from HTTPS to HTTP.
+type authorizingTransport struct {
+	next       http.RoundTripper
+	base       *url.URL
+	connection *connection
+}
+
+func (t *authorizingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if strings.EqualFold(r.URL.Hostname(), t.base.Hostname()) && (r.URL.Scheme == t.base.Scheme || r.URL.Scheme == "https") {
+		r = r.Clone(r.Context())
+		if err := t.connection.authorize(r); err != nil {
+			if r.Body != nil {
+				_ = r.Body.Close()
+			}
+			return nil, err
+		}
+	}
+	res, err := t.next.RoundTrip(r)
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		err = fmt.Errorf("%w (to trust a private CA, use --ca-file)", err)
+	}
+	return res, err
+}
+
+func parseHeaders(list []string) (http.Header, error) {
+	h := http.Header{}
+	for _, line := range list {
+		name, value, ok := strings.Cut(line, ":")
+		if !ok || strings.TrimSpace(name) == "" {
+			return nil, fmt.Errorf("invalid --header %q: expected 'Name: value'", line)
+		}
+		h.Add(strings.TrimSpace(name), strings.TrimSpace(value))
+	}
+	return h, nil
+}
+
+// secret is the content of a file without the end of its line.
+func secret(file string) (string, error) {
+	if file == "" {
+		return "", nil
+	}
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", fmt.Errorf("read credentials file: %w", err)
+	}
+	return strings.TrimRight(string(text), "\r\n"), nil
+}

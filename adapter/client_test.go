@@ -1,0 +1,104 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"herringbone/adapter/server/servertest"
+)
+
+// runWithEnv is runAdapter with additional environment variables.
+func runWithEnv(env []string, args ...string) (output string, code int) {
+	cmd := adapterCommand(args...)
+	cmd.Env = append(cmd.Env, env...)
+	out, _ := cmd.CombinedOutput()
+	return string(out), cmd.ProcessState.ExitCode()
+}
+
+func TestClientCommandsUseMutualTLS(t *testing.T) {
+	f, dir := servertest.MakeWebFiles(t), t.TempDir()
+	cert, key := filepath.Join(filepath.Dir(f.TLS), "cert.pem"), filepath.Join(filepath.Dir(f.TLS), "key.pem")
+	n := startNode(t, t.TempDir(), "--web.config.file="+f.ClientCerts, "--web.enable-admin-api")
+	env := []string{"HERRINGBONE_URL=https://" + n.address, "HERRINGBONE_CA_FILE=" + cert, "HERRINGBONE_CERT_FILE=" + cert, "HERRINGBONE_KEY_FILE=" + key}
+	writeFile(t, dir+"/in.txt", "up 1 1700000000\n# EOF\n")
+	for _, args := range [][]string{
+		{"check-health", "--ready=writes"},
+		{"sql", "SELECT 1"},
+		{"import", "openmetrics", dir + "/in.txt"},
+		{"export", "tsdb", dir + "/blocks"},
+		{"backup", "--to=" + dir + "/backup"},
+		{"tenant", "list"},
+	} {
+		if out, code := runWithEnv(env, args...); code != 0 {
+			t.Errorf("%v: exit code %d: %s", args, code, out)
+		}
+	}
+	url := "--url=https://" + n.address
+	testCommand(t, "check-health", map[string]commandTest{
+		"flags":          {[]string{url, "--ca-file=" + cert, "--cert-file=" + cert, "--key-file=" + key}, 0, "healthy"},
+		"unknown CA":     {[]string{url}, 1, "use --ca-file"},
+		"no certificate": {[]string{url, "--ca-file=" + cert}, 1, n.address},
+		"no key":         {[]string{url, "--cert-file=" + cert}, 1, "must be used together"},
+		"not a CA file":  {[]string{url, "--ca-file=" + key}, 1, "contains no PEM certificate"},
+	})
+}
+
+func TestHealthCheckOfSecuredNode(t *testing.T) {
+	f := servertest.MakeWebFiles(t)
+	n := startNode(t, t.TempDir(), "--web.config.file="+f.Both, "--web.route-prefix=/store")
+	env := []string{"HERRINGBONE_WEB_LISTEN_ADDRESS=" + n.address, "HERRINGBONE_WEB_ROUTE_PREFIX=/store"}
+	for _, env := range [][]string{env, append(env, "HERRINGBONE_WEB_CONFIG_FILE="+f.Both)} {
+		if out, code := runWithEnv(env, "check-health"); code != 0 {
+			t.Errorf("%v: exit code %d: %s", env, code, out)
+		}
+	}
+	c := connection{url: "https://" + n.address, caFile: filepath.Join(filepath.Dir(f.Both), "cert.pem")}
+	for path, want := range map[string]int{
+		"/store/-/healthy": 200, "/store/-/ready?for=queries": 200,
+		"/-/healthy": 401, "/store/-%2Fhealthy": 401, "/store/api/v1/label/-/healthy": 401, "/store/-/healthy/../../metrics": 401, "/store/metrics": 401,
+	} {
+		if got, err := c.probe(t.Context(), path); got != want {
+			t.Errorf("%s without credentials: status %d, want %d: %v", path, got, want, err)
+		}
+	}
+}
+
+func TestClientCredentials(t *testing.T) {
+	t.Setenv(tokenVariable, "from-env")
+	file := filepath.Join(t.TempDir(), "secret")
+	writeFile(t, file, "pw\n")
+	received := make(chan http.Header, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/elsewhere" {
+			http.Redirect(w, r, "http://"+strings.Replace(r.Host, "127.0.0.1", "localhost", 1), http.StatusFound)
+			return
+		}
+		received <- r.Header
+	}))
+	defer server.Close()
+	for name, tt := range map[string]struct {
+		connection
+		path, header, want string
+	}{
+		"environment":           {connection{}, "/", "Authorization", "Bearer from-env"},
+		"token file":            {connection{tokenFile: file}, "/", "Authorization", "Bearer pw"},
+		"password":              {connection{username: "ann", passwordFile: file}, "/", "Authorization", "Basic YW5uOnB3"},
+		"authorization header":  {connection{headers: []string{"authorization: Other x"}}, "/", "Authorization", "Other x"},
+		"tenant header":         {connection{headers: []string{"X-Scope-OrgID: a"}}, "/", "X-Scope-OrgID", "a"},
+		"unverified server":     {connection{skipVerify: true}, "/", "Authorization", ""},
+		"redirect to elsewhere": {connection{tokenFile: file}, "/elsewhere", "Authorization", ""},
+	} {
+		if err := (*baseURL)(&tt.url).Set(server.Listener.Addr().String()); err != nil { // Without a scheme.
+			t.Fatal(err)
+		}
+		if _, err := tt.probe(t.Context(), tt.path); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got := (<-received).Get(tt.header); got != tt.want {
+			t.Errorf("%s: %s is %q, want %q", name, tt.header, got, tt.want)
+		}
+	}
+}
