@@ -93,7 +93,7 @@ sql:
     max_rows: 0
 
 # Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
-# prometheus.yml, this block configures receiving. To send samples, use forward.
+# prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
 remote_write:
     # Maximum size of a compressed request body. Larger requests fail with 413. Must be greater
     # than 0.
@@ -121,7 +121,7 @@ remote_write:
         failover_timeout: 30s
 
 # Default per-tenant limits. Limits that apply to all requests, regardless of the tenant, are
-# under storage.limits, remote_write, query and sql.
+# under storage.limits and the `remote_write`, `query` and `sql` blocks.
 limits:
     # Ingestion rate limit in samples per second, averaged over 10 seconds. Requests over the
     # limit fail with 429 and a Retry-After header. This limit, bytes_per_second and

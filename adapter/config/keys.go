@@ -37,15 +37,15 @@ type Config struct {
 	// SQL settings and limits. Each query runs in a separate worker process.
 	SQL SQLConfig `yaml:"sql"`
 	// Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
-	// prometheus.yml, this block configures receiving. To send samples, use forward.
+	// prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
 	RemoteWrite RemoteWriteConfig `yaml:"remote_write"`
 	// Relabelling rules that modify or drop incoming series, in the format of write_relabel_configs in
 	// Prometheus. There are none by default.
 	ReceiveRelabelConfigs []*relabel.Config `yaml:"receive_relabel_configs,omitempty"`
 	// Default per-tenant limits. Limits that apply to all requests, regardless of the tenant, are under
-	// storage.limits, remote_write, query and sql.
+	// storage.limits and the `remote_write`, `query` and `sql` blocks.
 	Limits LimitsConfig `yaml:"limits"`
-	// Multi-tenancy. By default, all requests belong to a single tenant named default.
+	// Multi-tenancy. By default, all requests belong to the `default` tenant.
 	Tenants TenantsConfig `yaml:"tenants,omitempty"`
 	// Translation of OpenTelemetry (OTLP) metrics into series. The keys are the same as in Prometheus.
 	OTLP OTLPConfig `yaml:"otlp"`
@@ -610,7 +610,7 @@ type ScrubConfig struct {
 
 // DownsamplingRule makes aggregates of old samples.
 type DownsamplingRule struct {
-	// Tenant that the rule applies to. If unset, the rule applies to the tenant named default.
+	// Tenant that the rule applies to. If unset, the rule applies to the `default` tenant.
 	Tenant string `yaml:"tenant,omitempty"`
 	// Selector for the series to downsample. If unset, all series are downsampled.
 	Match string `yaml:"match,omitempty"`
