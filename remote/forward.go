@@ -140,14 +140,15 @@ func (f *Forwarder) Forward(t series.Tenant, b *series.Batch) {
 		return
 	}
 	for _, q := range f.queues {
-		records := q.encode(t, b)
-		if err := q.add(t, records); err != nil {
-			size := 0
-			for _, r := range records {
-				size += len(r)
+		q.encode(t, b, func(records [][]byte) {
+			if err := q.add(t, records); err != nil {
+				size := 0
+				for _, r := range records {
+					size += len(r)
+				}
+				q.lose(int64(size), "the queue cannot be written", err)
 			}
-			q.lose(int64(size), "the queue cannot be written", err)
-		}
+		})
 	}
 }
 

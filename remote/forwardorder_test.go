@@ -107,3 +107,46 @@ func TestForwardAfterTenancyIsTurnedOff(t *testing.T) {
 		})
 	}
 }
+
+// The labels of a series are not repeated without limit, and records do not pile up in memory.
+func TestForwardEncodingIsBounded(t *testing.T) {
+	const n = 1000
+	rng, value := seed.Rand(t), make([]byte, 32<<10)
+	for i := range value {
+		value[i] = byte('a' + rng.IntN(26))
+	}
+	key := series.AppendKeyLabel(series.AppendKeyLabel(nil, metricName, "m"), "a", string(value))
+	b := &series.Batch{Entries: []series.Entry{{Key: key, Samples: n, Histograms: n}}}
+	for i := range int64(n) {
+		b.Samples = append(b.Samples, series.Sample{T: 2 * i})
+		b.Histograms = append(b.Histograms, series.Histogram{T: 2*i + 1, H: &histogram.Histogram{}})
+	}
+	for _, tt := range []struct {
+		histograms                    bool
+		perRecord, samples, mostBytes int
+	}{
+		{false, 2000, n, 2 * len(key)},
+		{true, 2000, 2 * n, 2 * maxRequestBytes},
+		{false, 2, n, n * len(key)},
+	} {
+		to := mustForward(t, forwardTo(t, noAddress, "")).queues[0].receiver
+		to.histograms, to.maxSamples = tt.histograms, tt.perRecord
+		samples, size := 0, 0
+		to.encode("a", b, func(records [][]byte) {
+			if held := len(slices.Concat(records...)); held > 2*maxRequestBytes {
+				t.Errorf("%+v: %d bytes of records in memory", tt, held)
+			}
+			for _, record := range records {
+				_, p, err := decodeRecord(record)
+				slots := p.appendSlots(nil)
+				if err != nil || !slices.IsSortedFunc(slots, func(a, b sampleSlot) int { return int(a.t - b.t) }) {
+					t.Errorf("%+v: a record is corrupt or out of order: %v", tt, err)
+				}
+				samples, size = samples+len(slots), size+len(p.body)
+			}
+		})
+		if samples != tt.samples || size > tt.mostBytes {
+			t.Errorf("%+v: %d samples in %d bytes", tt, samples, size)
+		}
+	}
+}

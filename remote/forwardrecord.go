@@ -64,19 +64,30 @@ type recordEncoder struct {
 	*receiver
 	tenant  series.Tenant
 	minTime int64
-	records [][]byte
 	current payload
 	key     []byte // The labels of the current series, sorted.
 	series  []byte // Its fields that are not in current yet.
+
+	enqueue     func(records [][]byte)
+	records     [][]byte // Not enqueued yet.
+	recordBytes int
+	repeatBytes int // How many more bytes of labels may be repeated to keep floats and histograms in order.
 
 	scratch   labels.ScratchBuilder
 	keyBuffer []byte
 }
 
-// encode returns the queue records for a batch.
-func (to *receiver) encode(t series.Tenant, b *series.Batch) [][]byte {
-	e := recordEncoder{receiver: to, tenant: t, minTime: to.oldestAllowed()}
+// encode passes the queue records for a batch to enqueue, a few megabytes at a time.
+func (to *receiver) encode(t series.Tenant, b *series.Batch, enqueue func(records [][]byte)) {
+	e := recordEncoder{receiver: to, tenant: t, minTime: to.oldestAllowed(), enqueue: enqueue, repeatBytes: maxRequestBytes}
+	var postponed []forwardedSeries
 	for _, s := range inTimeOrder(b, e.keyOf) {
+		if rest := e.addSeries(s); len(rest) > 0 {
+			postponed = append(postponed, forwardedSeries{key: s.key, histograms: rest})
+		}
+	}
+	e.endRecord()
+	for _, s := range postponed {
 		e.addSeries(s)
 	}
 	e.endRecord()
@@ -87,7 +98,7 @@ func (to *receiver) encode(t series.Tenant, b *series.Batch) [][]byte {
 		e.added(0)
 	}
 	e.endRecord()
-	return e.records
+	enqueue(e.records)
 }
 
 // keyOf applies write_relabel_configs and sorts the labels, as remote write requires. It returns nil if the series is not
@@ -117,9 +128,14 @@ func (e *recordEncoder) keyOf(entry series.Entry) []byte {
 }
 
 // addSeries adds floats and histograms in time order. Receivers read the floats of a TimeSeries message before its
-// histograms, so a float that follows a histogram starts another message.
-func (e *recordEncoder) addSeries(s forwardedSeries) {
+// histograms, so a float that follows a histogram starts another message, which repeats the labels. Once repeatBytes is
+// used up, it returns the remaining histograms, which have to go into a later record.
+func (e *recordEncoder) addSeries(s forwardedSeries) (postponed []series.Histogram) {
+	if !e.histograms {
+		s.histograms = nil
+	}
 	e.key = s.key
+	e.repeatBytes += len(s.key) // Every series may change its type once.
 	afterHistogram := false
 	for len(s.samples)+len(s.histograms) > 0 {
 		if len(s.samples) == 0 || len(s.histograms) > 0 && s.histograms[0].T < s.samples[0].T {
@@ -129,6 +145,9 @@ func (e *recordEncoder) addSeries(s forwardedSeries) {
 		}
 		if afterHistogram {
 			e.endSeries()
+			if e.repeatBytes -= len(s.key); e.repeatBytes < len(s.key) {
+				postponed, s.histograms = s.histograms, nil
+			}
 		}
 		e.addSample(s.samples[0])
 		s.samples, afterHistogram = s.samples[1:], false
@@ -140,6 +159,7 @@ func (e *recordEncoder) addSeries(s forwardedSeries) {
 		}
 	}
 	e.endSeries()
+	return postponed
 }
 
 func (e *recordEncoder) addSample(s series.Sample) {
@@ -154,7 +174,7 @@ func (e *recordEncoder) addSample(s series.Sample) {
 }
 
 func (e *recordEncoder) addHistogram(h series.Histogram) {
-	if !e.histograms || e.tooOld(h.T) {
+	if e.tooOld(h.T) {
 		return
 	}
 	var m prompb.Histogram
@@ -192,9 +212,14 @@ func (e *recordEncoder) endSeries() {
 }
 
 func (e *recordEncoder) endRecord() {
-	if len(e.current.body) > 0 {
-		e.records = append(e.records, encodeRecord(e.tenant, e.current))
-		e.current = payload{body: e.current.body[:0]}
+	if len(e.current.body) == 0 {
+		return
+	}
+	record := encodeRecord(e.tenant, e.current)
+	e.records, e.current = append(e.records, record), payload{body: e.current.body[:0]}
+	if e.recordBytes += len(record); e.recordBytes >= maxRequestBytes {
+		e.enqueue(e.records)
+		e.records, e.recordBytes = nil, 0
 	}
 }
 
