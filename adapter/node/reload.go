@@ -33,8 +33,6 @@ type reloader struct {
 	mu     sync.Mutex // Held throughout a reload. Guards node.cfg, to which only join and reloads write, and what follows.
 	opened bool       // The services are open.
 	missed bool       // A reload was asked for before that.
-
-	tenants map[series.Tenant]int64 // The creation time of each tenant, as of the last change.
 }
 
 func newReloader(n *node) *reloader {
@@ -112,25 +110,18 @@ func (r *reloader) applyMode() error {
 	return nil
 }
 
-// forgetDeletedTenants also covers tenants that were deleted through another node. It requires r.mu.
+// forgetDeletedTenants covers tenants that are being deleted through another node. It acts while they are marked and their
+// writes are rejected, because once the mark is gone, the name may have a new owner.
 func (r *reloader) forgetDeletedTenants() {
-	tenants := map[series.Tenant]int64{}
 	for _, t := range r.node.gate.Tenants() {
-		tenants[t.Name] = t.Created
-	}
-	for name, created := range r.tenants {
-		now, exists := tenants[name]
-		if !exists || now != created {
-			r.node.forgetTenant(name)
-		}
-		if exists { // If it has been created again, the queue may already hold the new owner's samples.
+		if !t.Deleting {
 			continue
 		}
-		if err := r.node.forward.Discard(name); err != nil {
-			r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "tenant", name, "err", err)
+		r.node.forgetTenant(t.Name)
+		if err := r.node.forward.Discard(t.Name); err != nil {
+			r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "tenant", t.Name, "err", err)
 		}
 	}
-	r.tenants = tenants
 }
 
 // ready is called once the services are open. It does the reload that was asked for

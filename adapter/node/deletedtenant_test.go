@@ -1,0 +1,61 @@
+package node
+
+import (
+	"log/slog"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+	commonconfig "github.com/prometheus/common/config"
+	promconfig "github.com/prometheus/prometheus/config"
+
+	"herringbone/adapter/access"
+	"herringbone/remote"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// A tenant's queue is discarded while its deletion is in progress, and not afterwards.
+func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), catalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
+	must(err)
+	defer func() { must(c.Close()) }()
+	n := &node{gate: &access.Gate{}, routes: &routes{}, log: slog.New(slog.DiscardHandler)}
+	n.gate.Connect(c)
+	receiver, registry := promconfig.DefaultRemoteWriteConfig, prometheus.NewRegistry()
+	receiver.URL = &commonconfig.URL{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}} // The forwarder does not run.
+	n.forward, err = remote.OpenForwarder(remote.ForwardOptions{
+		Receivers: []*promconfig.RemoteWriteConfig{&receiver}, Dir: t.TempDir(), MaxBytes: 1 << 20,
+		TenantHeader: access.TenantHeader, Registerer: registry, Logger: n.log,
+	})
+	must(err)
+	r := &reloader{node: n}
+	for _, step := range []struct {
+		record string
+		queued bool
+	}{{"{}", true}, {"", true}, {`{"deleting":true}`, false}} {
+		n.forward.Forward("acme", &series.Batch{
+			Entries: []series.Entry{{Key: series.AppendKeyLabel(nil, "__name__", "up"), Samples: 1}}, Samples: []series.Sample{{T: 1}},
+		})
+		must(c.NoteAccess(t.Context(), "tenant/acme", func(string) (string, error) { return step.record, nil }))
+		must(n.gate.Read(t.Context()))
+		r.forgetDeletedTenants()
+		families, err := registry.Gather()
+		must(err)
+		queued := slices.ContainsFunc(families, func(f *dto.MetricFamily) bool {
+			return f.GetName() == "herringbone_forward_queue_bytes" && f.Metric[0].GetGauge().GetValue() > 0
+		})
+		if queued != step.queued {
+			t.Errorf("with the record %q, queued is %v", step.record, queued)
+		}
+	}
+}
