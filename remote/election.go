@@ -9,7 +9,6 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
-	"herringbone/storage/series"
 )
 
 // This file decides which replica of one HA cluster is elected.
@@ -126,14 +125,15 @@ func (e *election) stall(ctx context.Context, replica string, timeout time.Durat
 }
 
 // finish records the outcome of a write from the elected replica, and tells the other nodes when it changes.
-func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, result *series.Written, err error) {
+// stored is whether a sample of this cluster was stored, and rejected whether the write had any rejected samples.
+func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, stored, rejected bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if replica != e.elected {
 		return
 	}
 	now := time.Now()
-	e.invalid = err == nil && result.Samples+result.Histograms == 0 && (e.invalid || result.Partial())
+	e.invalid = err == nil && !stored && (e.invalid || rejected)
 	if e.failing = err != nil || e.invalid; !e.failing {
 		e.stored = now
 	} else if limit := (*limits.Error)(nil); errors.As(err, &limit) {

@@ -87,7 +87,7 @@ type haTenant struct {
 // candidacy is a replica in the election of its cluster.
 type candidacy struct {
 	election *election
-	replica  string
+	haSource
 }
 
 func newHATracker(elect ElectFunc, log *slog.Logger) *haTracker {
@@ -202,7 +202,7 @@ func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haD
 	}
 	switch e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, w.newestTimestamp) {
 	case roleElected:
-		w.elected = append(w.elected, candidacy{e, s.replica})
+		w.elected = append(w.elected, candidacy{e, s})
 		return haDecision{fate: kept}
 	case roleWaiting:
 		// The series for which the client is elected are stored first. Otherwise two replicas that have each won one
@@ -252,10 +252,41 @@ func (t *haTracker) watch(ctx context.Context, w *pendingWrite) (stop func()) {
 	}
 }
 
-// finish records whether the write of an elected replica succeeded.
+// finish records for each cluster whether the write of its elected replica succeeded.
 func (t *haTracker) finish(ctx context.Context, w *pendingWrite, err error) {
+	if len(w.elected) == 0 {
+		return
+	}
+	unstored := make(map[haSource]bool, len(w.elected))
 	for _, c := range w.elected {
-		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, &w.result, err)
+		unstored[c.haSource] = true
+	}
+	if err == nil && w.result.Samples+w.result.Histograms > 0 {
+		w.removeStoredSources(unstored)
+	}
+	for _, c := range w.elected {
+		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, !unstored[c.haSource], w.result.Partial(), err)
+	}
+}
+
+// removeStoredSources removes the sources of which a sample or histogram was stored. It reads the labels of the caller's
+// batch, because the stored series may have lost theirs.
+func (w *pendingWrite) removeStoredSources(sources map[haSource]bool) {
+	o := &w.settings.HATracker
+	samples, histograms := w.sampleIndex[:len(w.batch.Samples)], w.histogramIndex[:len(w.batch.Histograms)]
+	var sampleEnd, histogramEnd int32
+	for _, e := range w.Batch.Entries {
+		sampleEnd, histogramEnd = sampleEnd+int32(e.Samples), histogramEnd+int32(e.Histograms)
+		s, _ := slices.BinarySearch(samples, sampleEnd)
+		h, _ := slices.BinarySearch(histograms, histogramEnd)
+		if samples, histograms = samples[s:], histograms[h:]; s+h == 0 {
+			continue
+		}
+		cluster, _, _ := series.FindLabel(e.Key, o.ClusterLabel)
+		replica, _, _ := series.FindLabel(e.Key, o.ReplicaLabel)
+		if delete(sources, haSource{string(cluster), string(replica)}); len(sources) == 0 {
+			return
+		}
 	}
 }
 

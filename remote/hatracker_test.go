@@ -504,3 +504,28 @@ func TestPairWithStalledWrite(t *testing.T) {
 		})
 	}
 }
+
+// Stored series of other clusters, or of none, do not hide that all samples of a cluster are rejected.
+func TestPairJudgesEachCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
+		up := func(cluster string, age time.Duration) prompb.TimeSeries {
+			return prompb.TimeSeries{
+				Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "a"}, {Name: "cluster", Value: cluster}},
+				Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().Add(-age).UnixMilli()}},
+			}
+		}
+		for range 60 {
+			post(n.handler, typeOne, encode(t, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{up("", 0), up("eu", 2*time.Hour), up("us", 0)}}))
+			wantStatus(t, "standby of the stored cluster", n.send(t, "us", "b"), 202)
+			status := n.send(t, "eu", "b")
+			if status == 204 {
+				return
+			}
+			wantStatus(t, "standby of the rejected cluster", status, 503)
+			time.Sleep(time.Second)
+		}
+		t.Error("the standby did not take over")
+	})
+}
