@@ -455,3 +455,36 @@ func TestCreatedLinesInLargeFamily(t *testing.T) {
 		t.Errorf("status %d, %d samples in %d batches, %d without a start timestamp: %s", w.Code, store.samples, store.batches, missing, w.Body)
 	}
 }
+
+func TestTextTimestampsAndCreatedLines(t *testing.T) {
+	at := func(name string, t int64, v float64) string {
+		return `{__name__="` + name + `"}` + sampleText(series.Sample{T: t, V: v})
+	}
+	for body, want := range map[string][]string{
+		// Only the OpenMetrics parser reads negative timestamps. The unit stays that of the file.
+		"a 1 -31536000000\nb 1 3000000000\nc 1 100\n": {at("a", -31536000000, 1), at("b", 3000000000, 1), at("c", 100_000, 1)},
+		// Prometheus' format has no start timestamps.
+		"# TYPE c counter\nc_total 5 100\nc_created 50 100\n": {at("c_total", 100_000, 5), at("c_created", 100_000, 50)},
+		// Invalid start timestamps are ignored.
+		"# TYPE c counter\nc_total 5 100\nc_created NaN 100\n# EOF\n":    {at("c_total", 100_000, 5)},
+		"# TYPE c counter\nc_total 5 100\nc_created 1.7e18 100\n# EOF\n": {at("c_total", 100_000, 5)},
+	} {
+		sink := &recorder{}
+		w := sendTo(testHandler(t, testOptions(sink)), "/api/v1/import/prometheus", "", "", []byte(body))
+		got := storedSeries(sink)
+		slices.Sort(got)
+		if slices.Sort(want); w.Code != 204 || !slices.Equal(got, want) {
+			t.Errorf("%q: status %d, stored %q, want %q: %s", body, w.Code, got, want, w.Body)
+		}
+	}
+}
+
+func TestCreatedIsASeriesInLargePrometheusText(t *testing.T) {
+	const pad = 5000
+	body := "# TYPE h histogram\nh_count 1 1700000000000\nh_created 50 1700000000000\n" +
+		repeatLines(pad, func(i int) string { return fmt.Sprintf("pad{i=\"%01000d\"} 1\n", i) })
+	store := &tally{}
+	if w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/prometheus", "", "", []byte(body)); w.Code != 204 || store.samples != pad+2 {
+		t.Errorf("status %d, %d samples: %s", w.Code, store.samples, w.Body)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math"
 	"mime"
 	"net/http"
 	"regexp"
@@ -27,6 +28,7 @@ type textLines struct {
 	at      int64
 	media   string // The format to try first; "" until it is known.
 	parsing string // The format of the running parser.
+	unsure  bool   // media is a guess, because a later piece may end with "# EOF".
 	told    series.Metadata
 	kind    model.MetricType // From the last TYPE line. A restarted parser has forgotten it.
 
@@ -106,7 +108,7 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 		return err
 	}
 	if t.media == "" {
-		t.media = "text/plain"
+		t.media, t.unsure = "text/plain", !last
 		if bytes.Contains(piece, endOfMetrics) || withFraction.Match(piece[:min(len(piece), 64<<10)]) {
 			t.media = openMetrics
 		}
@@ -270,11 +272,17 @@ func (t *textLines) comment(d *decoder, line []byte) error {
 
 // sample adds one to the series that a part of the text names.
 func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told *int64, v float64) error {
+	at, inSeconds := t.at, false
+	if told != nil {
+		at, inSeconds = t.millis(*told)
+	}
 	if t.key == nil || !bytes.Equal(part, t.part) {
 		var ls labels.Labels
 		text.Labels(&ls)
 		ls = normalizeBound(ls, t.kind)
-		if t.trackPoint(d, ls, v) {
+		if t.media != openMetrics && (!t.unsure || !inSeconds) {
+			t.point = metricPoint{} // In Prometheus' format, _created is an ordinary series.
+		} else if t.trackPoint(d, ls, v) {
 			return nil
 		}
 		t.close(d)
@@ -282,10 +290,6 @@ func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told 
 			return err
 		}
 		t.part = append(t.part[:0], part...)
-	}
-	at := t.at
-	if told != nil {
-		at = millis(*told, t.parsing == openMetrics)
 	}
 	if err := d.count(); err != nil {
 		return err
@@ -324,8 +328,8 @@ func normalizeBound(ls labels.Labels, kind model.MetricType) labels.Labels {
 // familySuffixes follow the name of a counter, histogram or summary in the names of its series.
 var familySuffixes = []string{"", "_total", "_bucket", "_count", "_sum", "_created"}
 
-// trackPoint is called for each line that starts another series. It reports whether that is a _created line, whose value
-// then becomes the start timestamp of the samples before it.
+// trackPoint is called for each OpenMetrics line that starts another series. It reports whether that is a _created line,
+// whose value then becomes the start timestamp of the samples before it.
 func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created bool) {
 	var ignored []string
 	suffix, inFamily := strings.CutPrefix(ls.Get(metricName), t.told.Metric)
@@ -351,7 +355,10 @@ func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created
 	if suffix != "_created" {
 		return false
 	}
-	p.start = int64(v * 1000)
+	p.start = 0
+	if math.Abs(v*1000) < series.MaxStoredTime { // An invalid start timestamp must not get the samples rejected.
+		p.start = int64(v * 1000)
+	}
 	for i := p.from; i < len(d.batch.Samples); i++ {
 		d.batch.Samples[i].Start = p.start
 	}
@@ -385,14 +392,18 @@ func (t *textLines) open(d *decoder, ls labels.Labels) error {
 	return nil
 }
 
-// millis corrects a time whose unit is not that of its format: OpenMetrics has seconds, which are times 1000 here, and
-// Prometheus' text milliseconds.
-func millis(t int64, seconds bool) int64 {
-	switch {
-	case seconds && (t > 1e14 || t < -1e14):
-		return t / 1000
-	case !seconds && t > -1<<31 && t < 1<<31:
-		return t * 1000
+// millis converts a timestamp from the parser, and reports whether the text has it in seconds. OpenMetrics has seconds,
+// which its parser multiplies by 1000, and Prometheus' format has milliseconds. Implausible values are read in the other unit.
+func (t *textLines) millis(parsed int64) (ms int64, inSeconds bool) {
+	if t.parsing == openMetrics {
+		// The format of the file decides, not the parser that stands in for some lines. A fraction is always of a second.
+		if (t.media == openMetrics || parsed%1000 != 0) && parsed >= -1e14 && parsed <= 1e14 {
+			return parsed, true
+		}
+		parsed /= 1000
 	}
-	return t
+	if parsed > -1<<31 && parsed < 1<<31 {
+		return parsed * 1000, true
+	}
+	return parsed, false
 }
