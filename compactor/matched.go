@@ -19,9 +19,9 @@ type seriesIndex interface {
 	Ref(number int32) block.Ref
 }
 
-// matchedShare returns the share of a file's rows that match at least one of the selectors. It reads only the
-// file's index. Exemplars are not counted.
-func matchedShare(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors []plan.Selector) (float64, error) {
+// matchedShare returns the share of a file's rows that match at least one of the selectors and none of except.
+// It reads only the file's index. Exemplars are not counted.
+func matchedShare(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors, except []plan.Selector) (float64, error) {
 	if f.Kind != catalog.Samples && f.Kind.Resolution() <= 0 {
 		return 0, nil
 	}
@@ -41,6 +41,12 @@ func matchedShare(ctx context.Context, b bucket.Bucket, f *catalog.File, selecto
 	}
 	var rows int64
 	counted := map[int32]bool{}
+	for _, s := range except {
+		index.Match(s, math.MinInt64, math.MaxInt64, func(number int32) bool {
+			counted[number] = true
+			return true
+		})
+	}
 	for _, s := range selectors {
 		index.Match(s, math.MinInt64, math.MaxInt64, func(number int32) bool {
 			if !counted[number] {

@@ -505,3 +505,51 @@ func definition(rules []plan.RetentionRule, keep time.Duration, ls labels.Labels
 func policyOf(o Options) *plan.Policy {
 	return plan.NewPolicy(o.Retention, o.DefaultKeep, o.TenantKeep, o.Rules)
 }
+
+// nodeWithJobs has 20 old files, in which the job main has 75% of the samples and the job debug has the rest. expire
+// applies a policy.
+func nodeWithJobs(t *testing.T) (tombstones func() []*catalog.Tombstone, expire func(share float64, keep time.Duration, rules ...plan.RetentionRule) error) {
+	y := newTestNode(t, nil)
+	for day := range int64(20) {
+		unit := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 10 - day, Days: 1}
+		var all []compacttest.Series
+		for i, job := range []string{"debug", "main", "main", "main"} {
+			samples := &series.Samples{Times: []int64{unit.Day * series.DayMillis}, Values: []float64{1}}
+			all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(fmt.Sprintf("m i=%d job=%s", i, job)), Samples: samples})
+		}
+		y.rig.Add(unit, 1, all)
+	}
+	tombstones = func() []*catalog.Tombstone { return y.catalog.Snapshot().Tombstones("default") }
+	return tombstones, func(share float64, keep time.Duration, rules ...plan.RetentionRule) error {
+		y.rebuild(func(o *Options) { o.DefaultKeep, o.Retention, o.MaxExpireShare = keep, rules, share })
+		return y.Expire(t.Context(), y.now)
+	}
+}
+
+func jobRule(job string, keep time.Duration) plan.RetentionRule {
+	return plan.RetentionRule{Matchers: plan.Selector{labels.MustNewMatcher(labels.MatchRegexp, "job", job)}, Keep: keep}
+}
+
+func TestRefusedExpiryAppliesNoRule(t *testing.T) {
+	tombstones, expire := nodeWithJobs(t)
+	if err := expire(0.5, 2*hours, jobRule(".+", hours)); !errors.Is(err, plan.ErrRefused) || len(tombstones()) > 0 {
+		t.Errorf("%d tombstones, error %v", len(tombstones()), err)
+	}
+}
+
+func TestExpireGuardsChangesToLongerRules(t *testing.T) {
+	for _, c := range []struct {
+		from, to string
+		refused  bool
+	}{{"main", "mian", true}, {"main", "audit", true}, {"main", "main|other", false}, {"debug", "audit", false}} {
+		tombstones, expire := nodeWithJobs(t)
+		if err := expire(1, hours, jobRule(c.from, 0), jobRule("audit", 0)); err != nil {
+			t.Fatal(err)
+		}
+		before := tombstones()[0].ID
+		err := expire(0.5, hours, jobRule(c.to, 0), jobRule("audit", 0))
+		if unchanged := tombstones()[0].ID == before; errors.Is(err, plan.ErrRefused) != c.refused || unchanged != c.refused {
+			t.Errorf("%+v: tombstone unchanged: %v, error %v", c, unchanged, err)
+		}
+	}
+}

@@ -284,8 +284,8 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	}
 	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
 	var errs []error
-	guard := plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles, Matched: func(f *catalog.File, rules []plan.Selector) float64 {
-		share, err := matchedShare(ctx, c.opts.Bucket, f, rules)
+	guard := plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles, Matched: func(f *catalog.File, rules []plan.Selector, except ...plan.Selector) float64 {
+		share, err := matchedShare(ctx, c.opts.Bucket, f, rules, except)
 		if err != nil {
 			c.opts.Log.Warn("could not check how much of a file the retention rules match, assuming all of it", "file", f.Name, "err", err)
 			return 1

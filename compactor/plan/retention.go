@@ -192,7 +192,7 @@ type Expiry struct {
 	tombstones []catalog.Tombstone
 	lift       []string
 	Remove     []*catalog.File
-	Refused    error // Why the default rule, the removal of files and rules that would hide more files are left out.
+	Refused    error // Why no files are removed and no cutoff advances.
 }
 
 // Expiry compares what the rules say with what the catalog has. It is pure but
@@ -210,7 +210,7 @@ func (p *Policy) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g G
 	for _, h := range hs {
 		had := live[h.Rule]
 		delete(live, h.Rule)
-		if e.Refused != nil && (h.Rule == defaultRule || loss.byRule(h.Rule)) {
+		if e.Refused != nil && (h.Rule == defaultRule || had == nil || h.MaxT > had.MaxT) {
 			continue // What is hidden stays so; what is not stays to be seen.
 		}
 		if h.settled(files, had) {
@@ -288,24 +288,24 @@ type loss struct {
 	bytes  int64           // Of what is to be seen now in those counted.
 	all    int64           // Bytes of the tenant.
 	ruled  []ruledFile     // Files that are not counted above, of which retention rules may hide some series.
+	rules  []Selector      // All current rules.
 }
 
 // ruledFile is a file of which retention rules may hide some series. The catalog does not know how many.
 type ruledFile struct {
-	file  *catalog.File
-	rules []Horizon
-	bytes int64 // What is lost if the rules match all series.
-}
-
-func (l *loss) byRule(name string) bool {
-	return slices.ContainsFunc(l.ruled, func(f ruledFile) bool {
-		return slices.ContainsFunc(f.rules, func(h Horizon) bool { return h.Rule == name })
-	})
+	file    *catalog.File
+	rules   []Selector // Rules that newly expire the file.
+	removed []Selector // Removed rules, whose series now expire by default.
+	bytes   int64      // What is lost if the rules match all series.
 }
 
 func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live map[string]*catalog.Tombstone) loss {
 	l := loss{tenant: t}
 	byDefault := hs[len(hs)-1].MaxT
+	for _, h := range hs[:len(hs)-1] {
+		l.rules = append(l.rules, h.Matchers)
+	}
+	removed := removedRules(hs, live[defaultRule])
 	for _, kind := range s.Kinds(t) {
 		for _, f := range s.Files(t, kind, math.MinInt64, math.MaxInt64) {
 			l.all += f.Size
@@ -316,7 +316,7 @@ func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live m
 			case f.MaxT <= byDefault && f.MaxT > reach(live[defaultRule], f):
 				l.add(f, reach(live[defaultRule], f))
 			default:
-				l.addRuled(f, hs[:len(hs)-1], live)
+				l.addRuled(f, hs[:len(hs)-1], removed, live)
 			}
 		}
 	}
@@ -334,19 +334,40 @@ func (l *loss) add(f *catalog.File, until int64) {
 	l.bytes += bytesAfter(f, until)
 }
 
-// addRuled records f if it is past the cutoff of a rule that has not been applied that far yet.
-func (l *loss) addRuled(f *catalog.File, rules []Horizon, live map[string]*catalog.Tombstone) {
-	r := ruledFile{file: f}
-	for _, h := range rules {
-		applied := int64(math.MinInt64)
-		if had := live[h.Rule]; had != nil {
-			applied = had.MaxT // Also for files that compaction has written since.
-		}
-		if applied < f.MaxT && f.MaxT <= h.MaxT && h.mayHold(f) {
-			r.rules, r.bytes = append(r.rules, h), max(r.bytes, bytesAfter(f, applied))
+// removedRules returns the rules that the default tombstone still excepts but that no longer exist, each with the
+// default cutoff, which applies to its series from now on.
+func removedRules(hs []Horizon, byDefault *catalog.Tombstone) []Horizon {
+	if byDefault == nil {
+		return nil
+	}
+	var removed []Horizon
+	for _, matchers := range byDefault.Except {
+		name := Selector(matchers).String()
+		if !slices.ContainsFunc(hs, func(h Horizon) bool { return h.Rule == name }) {
+			removed = append(removed, Horizon{Rule: name, Matchers: matchers, MaxT: hs[len(hs)-1].MaxT})
 		}
 	}
-	if len(r.rules) > 0 {
+	return removed
+}
+
+// addRuled records f if it is past the cutoff of a current or removed rule that has not been applied that far yet.
+func (l *loss) addRuled(f *catalog.File, rules, removed []Horizon, live map[string]*catalog.Tombstone) {
+	r := ruledFile{file: f}
+	expiring := func(rules []Horizon) (selectors []Selector) {
+		for _, h := range rules {
+			applied := int64(math.MinInt64)
+			if had := live[h.Rule]; had != nil {
+				applied = had.MaxT // Also for files that compaction has written since.
+			}
+			if applied < f.MaxT && f.MaxT <= h.MaxT && h.mayHold(f) {
+				selectors, r.bytes = append(selectors, h.Matchers), max(r.bytes, bytesAfter(f, applied))
+			}
+		}
+		return selectors
+	}
+	r.rules = expiring(rules)
+	r.removed = expiring(removed)
+	if len(r.rules)+len(r.removed) > 0 {
 		l.ruled = append(l.ruled, r)
 	}
 }
@@ -394,30 +415,33 @@ func idsOf(files []*catalog.File) map[string]bool {
 type Guard struct {
 	Share float64
 	Files int
-	// Matched returns the share of a file's rows, from 0 to 1, that match at least one of the selectors. It is called
-	// only if retention rules could exceed Share. If it is nil, all rows count.
-	Matched func(*catalog.File, []Selector) float64
+	// Matched returns the share of a file's rows, from 0 to 1, that match at least one of the selectors and none of
+	// except. It is called only if retention rules could exceed Share. If it is nil, all rows count.
+	Matched func(f *catalog.File, selectors []Selector, except ...Selector) float64
 }
 
-// sampledFiles bounds the calls of Guard.Matched for one tenant.
+// sampledFiles bounds the files that Guard.Matched is called with for one tenant.
 const sampledFiles = 16
 
 // matchedBytes estimates the bytes that the rules hide. It samples the files in proportion to their bytes, which add up to total.
-func (g Guard) matchedBytes(files []ruledFile, total int64) int64 {
+func (g Guard) matchedBytes(l loss, total int64) int64 {
 	var seen int64
 	sampled, sum := 0, 0.0
-	for _, f := range files {
+	for _, f := range l.ruled {
 		seen += f.bytes
 		weight := int(math.Round(sampledFiles*float64(seen)/float64(total))) - sampled
 		if weight == 0 {
 			continue
 		}
-		var selectors []Selector
-		for _, h := range f.rules {
-			selectors = append(selectors, h.Matchers)
+		share := 0.0
+		if len(f.rules) > 0 {
+			share = g.Matched(f.file, f.rules)
+		}
+		if len(f.removed) > 0 {
+			share += g.Matched(f.file, f.removed, l.rules...)
 		}
 		sampled += weight
-		sum += float64(weight) * g.Matched(f.file, selectors)
+		sum += float64(weight) * min(share, 1)
 	}
 	return int64(float64(total) * sum / sampledFiles)
 }
@@ -430,7 +454,7 @@ func (g Guard) check(l loss) error {
 	l.count += len(l.ruled)
 	allowed := func(bytes int64) bool { return l.count <= g.Files || float64(bytes) <= g.Share*float64(l.all) }
 	if ruled > 0 && g.Matched != nil && !allowed(l.bytes+ruled) {
-		ruled = g.matchedBytes(l.ruled, ruled)
+		ruled = g.matchedBytes(l, ruled)
 	}
 	if l.bytes += ruled; allowed(l.bytes) {
 		return nil
