@@ -66,8 +66,14 @@ func sorted[T any](list []T, compare func(a, b T) int) []T {
 	return list
 }
 
+// queuedSample identifies a sample or histogram of a record.
+type queuedSample struct {
+	sampleSlot
+	content uint64 // Hash of the timestamp and value.
+}
+
 // appendSlots appends the series and timestamp of each sample and histogram in p.
-func (p payload) appendSlots(slots []sampleSlot) []sampleSlot {
+func (p payload) appendSlots(slots []queuedSample) []queuedSample {
 	for field, ts := range messageFields(p.body) {
 		if field != requestSeries {
 			continue
@@ -78,9 +84,9 @@ func (p payload) appendSlots(slots []sampleSlot) []sampleSlot {
 			case seriesLabels: // They come first.
 				id += maphash.Bytes(nameSeed, m)
 			case seriesSamples:
-				slots = append(slots, sampleSlot{id, int64Field(m, sampleTime)})
+				slots = append(slots, queuedSample{sampleSlot{id, int64Field(m, sampleTime)}, maphash.Bytes(nameSeed, m)})
 			case seriesHistograms:
-				slots = append(slots, sampleSlot{id, int64Field(m, histogramTime)})
+				slots = append(slots, queuedSample{sampleSlot{id, int64Field(m, histogramTime)}, maphash.Bytes(nameSeed, m)})
 			}
 		}
 	}

@@ -56,9 +56,9 @@ func TestForwardedRequestsAscend(t *testing.T) {
 				e.Key = series.AppendKeyLabel(e.Key, pairs[i][0], pairs[i][1])
 			}
 			if rng.IntN(2) == 0 {
-				e.Samples, b.Samples = 1, append(b.Samples, series.Sample{T: int64(1 + at)})
+				e.Samples, b.Samples = 1, append(b.Samples, series.Sample{T: int64(1 + at), V: float64(total)})
 			} else {
-				e.Histograms, b.Histograms = 1, append(b.Histograms, series.Histogram{T: int64(1 + at), H: &histogram.Histogram{}})
+				e.Histograms, b.Histograms = 1, append(b.Histograms, series.Histogram{T: int64(1 + at), H: &histogram.Histogram{Sum: float64(total)}})
 			}
 			b.Entries, total = append(b.Entries, e), total+1
 		}
@@ -78,6 +78,22 @@ func TestForwardJoinsWritesInOrder(t *testing.T) {
 		f.Forward("a", agedBatch(time.Hour, "other"))
 		f.Forward("a", agedBatch(0, "m"))
 		if got, requests := to.after(3 * time.Second); len(got) != 3 || requests != 1 {
+			t.Errorf("%d requests: %v", requests, got)
+		}
+	})
+}
+
+func TestForwardJoinsExactRepeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{}
+		f := startForwarder(t, forwardTo(t, noAddress, ""), to)
+		b := agedBatch(0, "target_info")
+		for range 3 {
+			f.Forward("a", b)
+		}
+		b.Samples[0].V++ // An overwrite needs its own request.
+		f.Forward("a", b)
+		if got, requests := to.after(3 * time.Second); requests != 2 {
 			t.Errorf("%d requests: %v", requests, got)
 		}
 	})
@@ -139,7 +155,7 @@ func TestForwardEncodingIsBounded(t *testing.T) {
 			for _, record := range records {
 				_, p, err := decodeRecord(record)
 				slots := p.appendSlots(nil)
-				if err != nil || !slices.IsSortedFunc(slots, func(a, b sampleSlot) int { return int(a.t - b.t) }) {
+				if err != nil || !slices.IsSortedFunc(slots, func(a, b queuedSample) int { return int(a.t - b.t) }) {
 					t.Errorf("%+v: a record is corrupt or out of order: %v", tt, err)
 				}
 				samples, size = samples+len(slots), size+len(p.body)

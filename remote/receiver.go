@@ -173,16 +173,16 @@ type forwardRequest struct {
 	tenant         series.Tenant
 	records        []payload
 	samples, bytes int
-	newest         map[uint64]int64 // The last timestamp of each series.
+	newest         map[uint64]queuedSample // The last sample of each series.
 }
 
 // add adds a record to r, after sending r if the record does not fit or has a sample that is not newer than those
-// of its series in r.
+// of its series in r. An exact repeat of the last sample, as OTLP's target_info often is, is harmless.
 func (s *sender) add(ctx context.Context, r *forwardRequest, t series.Tenant, p payload) error {
 	slots := p.appendSlots(nil)
-	late := slices.ContainsFunc(slots, func(slot sampleSlot) bool {
+	late := slices.ContainsFunc(slots, func(slot queuedSample) bool {
 		newest, known := r.newest[slot.series]
-		return known && slot.t <= newest
+		return known && slot.t <= newest.t && slot != newest
 	})
 	if late || t != r.tenant || r.samples+p.samples > s.maxSamples || r.bytes+len(p.body) > maxRequestBytes {
 		if err := s.flush(ctx, r); err != nil {
@@ -190,10 +190,10 @@ func (s *sender) add(ctx context.Context, r *forwardRequest, t series.Tenant, p 
 		}
 	}
 	if r.newest == nil {
-		r.newest = make(map[uint64]int64, len(slots))
+		r.newest = make(map[uint64]queuedSample, len(slots))
 	}
 	for _, slot := range slots {
-		r.newest[slot.series] = slot.t
+		r.newest[slot.series] = slot
 	}
 	r.tenant, r.records, r.samples, r.bytes = t, append(r.records, p), r.samples+p.samples, r.bytes+len(p.body)
 	return nil
