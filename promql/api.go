@@ -187,6 +187,7 @@ func New(opts Options) (*API, error) {
 		return nil, err
 	}
 	opts.readSeveral()
+	opts.requireAdmission()
 	a := &API{
 		opts:      opts,
 		queryable: queryable.New(opts.Source, "", opts.MaxSamples).WithAggregates(opts.Aggregates),
@@ -199,7 +200,7 @@ func New(opts Options) (*API, error) {
 	a.parser = &boundedParser{Parser: opts.parser(), length: opts.MaxLength, nodes: opts.MaxNodes, refused: a.metrics.refused}
 	registry := apiFeatures(opts)
 	a.engine = engine.New(engineOptions(opts, a.parser, a.log, opts.Registerer, registry), opts.MaxConcurrency, engine.NewMetrics(opts.Registerer))
-	a.engine.Columnar, a.engine.Tracker = opts.Columnar, opts.Tracker
+	a.engine.Columnar = opts.Columnar
 	if opts.Changes != nil && opts.ResultsBytes > 0 {
 		a.engine.Results = engine.NewResults(opts.Changes, opts.ResultsBytes, opts.Registerer)
 	}
@@ -239,7 +240,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle("GET /federate", a.readyFunc(a.serveFederation))
 	mux.Handle("POST "+prefix+"/read", abortBroken(http.StripPrefix(prefix, router)))
 	mux.Handle(prefix+"/", a.streamed(http.StripPrefix(prefix, router)))
-	return a.withTenant(a.boundBody(a.withMemory(a.withResolution(mux))))
+	return a.withTenant(a.boundBody(a.withAdmission(a.withResolution(mux))))
 }
 
 // withTenant puts the request's tenant into its context. A browser's preflight
@@ -589,32 +590,6 @@ func boundRead(w http.ResponseWriter, r *http.Request) error {
 
 // retryAfter is when a client whose query was refused may come again, in seconds.
 const retryAfter = 5
-
-// withMemory opens a reservation for each request, and waits until its tenant may ask
-// one thing more. Both are held until the answer was sent. What is refused says when to
-// come back.
-func (a *API) withMemory(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		memory := a.opts.Memory.Open()
-		defer memory.Close()
-		ctx := queries.WithReservation(r.Context(), memory)
-		if t, err := queryable.TenantOf(ctx, ""); err == nil && reads(r.URL.Path) {
-			limited, end, err := a.opts.Limits.Begin(ctx, t)
-			if err != nil {
-				a.respondLimit(w, r, err)
-				return
-			}
-			defer end()
-			ctx = limited
-		}
-		limits.QueryOf(ctx).Work(func() { next.ServeHTTP(&retryWriter{ResponseWriter: w}, r.WithContext(ctx)) })
-	})
-}
-
-// reads reports whether a request asks for what is stored.
-func reads(path string) bool {
-	return !strings.HasPrefix(path, "/api/v1/status/") && !strings.HasPrefix(path, "/api/v1/admin/")
-}
 
 func (a *API) respondLimit(w http.ResponseWriter, r *http.Request, err error) {
 	httputil.SetCORS(w, a.origins, r)

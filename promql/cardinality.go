@@ -16,6 +16,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -68,7 +69,7 @@ func (a *API) eachSeries(ctx context.Context, s *selection, fn func(labels.Label
 	for i, matchers := range s.selectors {
 		q := series.Query{Matchers: matchers, MinT: s.minT, MaxT: s.maxT, NoSamples: true, Unsorted: true}
 		if err := a.eachSeriesOf(ctx, tenant, q, s.selectors[:i], fn); err != nil {
-			return err
+			return limits.Ended(ctx, err)
 		}
 	}
 	return nil
@@ -76,6 +77,10 @@ func (a *API) eachSeries(ctx context.Context, s *selection, fn func(labels.Label
 
 // eachSeriesOf leaves out the series that earlier selectors had.
 func (a *API) eachSeriesOf(ctx context.Context, tenant series.Tenant, q series.Query, earlier [][]*labels.Matcher, fn func(labels.Labels) error) (err error) {
+	admitted := limits.QueryOf(ctx)
+	if err := admitted.Selects(q); err != nil {
+		return err
+	}
 	set, err := a.opts.Source.Select(ctx, tenant, q)
 	if err != nil {
 		return err
@@ -88,6 +93,9 @@ func (a *API) eachSeriesOf(ctx context.Context, tenant series.Tenant, q series.Q
 		ls := set.At().Labels()
 		if slices.ContainsFunc(earlier, func(matchers []*labels.Matcher) bool { return series.Matches(ls, matchers) }) {
 			continue
+		}
+		if err := admitted.Found(1); err != nil {
+			return err
 		}
 		if err := fn(ls); err != nil {
 			return err
@@ -260,7 +268,7 @@ func (a *API) serveActiveSeries(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	line := jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, w, 64<<10)
-	sent := false
+	sent, flushed := false, false
 	err = a.eachSeries(r.Context(), &s, func(ls labels.Labels) error {
 		if sent {
 			line.WriteMore()
@@ -283,10 +291,11 @@ func (a *API) serveActiveSeries(w http.ResponseWriter, r *http.Request) {
 		if line.Buffered() < 64<<10 {
 			return nil
 		}
+		flushed = true
 		return line.Flush()
 	})
 	switch {
-	case err != nil && sent:
+	case err != nil && flushed:
 		panic(http.ErrAbortHandler) // What there is must not be taken for all.
 	case err != nil:
 		a.respondSourceError(w, r, err)

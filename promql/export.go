@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
 
@@ -55,11 +56,12 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/stream+json")
 	w.Header().Set("Trailer", "X-Histograms-Left-Out")
-	e := &exporter{out: bufio.NewWriterSize(w, 64<<10)}
+	body := &startedWriter{Writer: w}
+	e := &exporter{out: bufio.NewWriterSize(body, exportBufferBytes)}
 	for i, matchers := range selectors {
 		q.Matchers = matchers
 		if err := a.export(r, tenant, q, selectors[:i], e); err != nil {
-			if e.lines == 0 {
+			if !body.started {
 				http.Error(w, err.Error(), sourceStatus(err))
 				return
 			}
@@ -90,6 +92,9 @@ func ParseTime(text string) (int64, error) {
 
 // export writes the series of a query but for those that earlier selectors had.
 func (a *API) export(r *http.Request, tenant series.Tenant, q series.Query, earlier [][]*labels.Matcher, e *exporter) (err error) {
+	if err := limits.QueryOf(r.Context()).Selects(q); err != nil {
+		return err
+	}
 	set, err := a.opts.Source.Select(r.Context(), tenant, q)
 	if err != nil {
 		return err
@@ -98,32 +103,16 @@ func (a *API) export(r *http.Request, tenant series.Tenant, q series.Query, earl
 	if err := a.queryable.CheckSamplesKept(r.Context(), tenant, q); err != nil { // Samples may have been dropped since the first check.
 		return err
 	}
-	var samples series.Samples
-next:
-	for set.Next() {
-		s := set.At()
-		for _, matchers := range earlier {
-			if series.Matches(s.Labels(), matchers) {
-				continue next
-			}
-		}
-		samples.Reset()
-		if err := s.Read(&samples); err != nil {
-			return err
-		}
-		if err := e.write(s.Labels(), &samples); err != nil {
-			return err
-		}
-	}
-	return set.Err()
+	return e.writeSet(r.Context(), set, earlier)
 }
 
 // exporter writes lines.
 type exporter struct {
-	out   *bufio.Writer
-	line  *jsoniter.Stream
-	lines int
-	left  int // Histograms.
+	out  *bufio.Writer
+	line *jsoniter.Stream
+	left int // Histograms.
+
+	reserved int64 // Bytes of query memory.
 }
 
 func (e *exporter) write(ls labels.Labels, s *series.Samples) error {
@@ -168,7 +157,6 @@ func (e *exporter) write(ls labels.Labels, s *series.Samples) error {
 		if len(at) == 0 {
 			continue
 		}
-		e.lines++
 		if _, err := e.out.Write(line.Buffer()); err != nil {
 			return err
 		}

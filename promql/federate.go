@@ -1,6 +1,7 @@
 package promql
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -84,6 +85,8 @@ func sourceStatus(err error) int {
 		return http.StatusServiceUnavailable
 	case errors.Is(err, series.ErrLimit):
 		return http.StatusTooManyRequests
+	case errors.Is(err, context.Canceled), errors.As(err, new(prom.ErrQueryCanceled)):
+		return 499
 	default:
 		return http.StatusInternalServerError
 	}

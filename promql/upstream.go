@@ -1,6 +1,7 @@
 package promql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -159,7 +161,7 @@ func tooLarge(err error) bool { return errors.As(err, new(*queries.TooLargeError
 // store gets a status of its own, see queryable.StatusKey: web/api/v1 would answer 500.
 func abortBroken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		own := &begunWriter{ResponseWriter: w, memory: queries.ReservationOf(r.Context())}
+		own := &begunWriter{ResponseWriter: w, ctx: r.Context()}
 		next.ServeHTTP(own, r.WithContext(context.WithValue(r.Context(), queryable.StatusKey{}, &own.status)))
 	})
 }
@@ -167,11 +169,16 @@ func abortBroken(next http.Handler) http.Handler {
 type begunWriter struct {
 	http.ResponseWriter
 	begun  bool
-	status atomic.Int32 // See queryable.StatusKey; 0: none.
-	memory *queries.Reservation
+	status atomic.Int32    // See queryable.StatusKey; 0: none.
+	ctx    context.Context // Of the admitted request.
+
+	replaced bool // The handler's error was replaced by the reason that the query ended.
 }
 
 func (w *begunWriter) Write(b []byte) (int, error) {
+	if w.replaced {
+		return len(b), nil
+	}
 	w.begun = true
 	return w.ResponseWriter.Write(b)
 }
@@ -180,13 +187,13 @@ func (w *begunWriter) WriteHeader(code int) {
 	if w.begun && code >= http.StatusBadRequest {
 		panic(http.ErrAbortHandler)
 	}
-	if err := w.memory.Err(); code == http.StatusInternalServerError && err != nil {
-		code = http.StatusUnprocessableEntity
-		if errors.Is(err, series.ErrOverload) {
-			code = http.StatusServiceUnavailable
+	if code == http.StatusInternalServerError {
+		if err := cmp.Or(limits.QueryOf(w.ctx).Err(), limits.Ended(w.ctx, w.ctx.Err())); err != nil {
+			w.begun, w.replaced = true, true
+			http.Error(w.ResponseWriter, err.Error(), sourceStatus(err))
+			return
 		}
-	} else if own := int(w.status.Load()); code == http.StatusInternalServerError && own > 0 {
-		code = own
+		code = cmp.Or(int(w.status.Load()), code)
 	}
 	w.begun = true
 	w.ResponseWriter.WriteHeader(code)

@@ -36,6 +36,8 @@ type query struct {
 	span    instrument.Span
 	running *queries.Running
 
+	admitted *limits.Query
+
 	session   *worker.Session
 	links     *links
 	releases  []func() // Of files that were opened.
@@ -54,17 +56,16 @@ type query struct {
 func (q *query) end(err error) {
 	q.closeSets()
 	if q.session != nil {
-		limits.QueryOf(q.ctx).Took(q.session.CPU())
+		q.admitted.Took(q.session.CPU())
 		q.session.Close() // Which removes the links.
 	}
 	for _, release := range q.releases {
 		release()
 	}
-	q.memory.Close()
 	q.cancel()
 	q.engine.metrics.ended(q, err)
 	q.engine.history.Add(q.running, result(err), err)
-	q.running.End(err)
+	q.admitted.End(err)
 	q.span.Number("files", int64(q.report.files))
 	q.span.Number("rows", q.running.Rows())
 	q.span.End(err)
@@ -212,17 +213,18 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 	}
 	ctx, span := instrument.Trace(ctx, "SQL statement")
 	ctx, cancel := context.WithTimeout(ctx, timeout)
-	memory := e.opts.Memory.Open()
-	ctx, leave, err := e.opts.Gate.Begin(queries.WithReservation(ctx, memory), tenant)
+	admitter := limits.Admitter{Limits: e.opts.Gate, Memory: e.opts.Memory, Tracker: e.opts.Tracker}
+	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(tenant), Kind: queries.SQL, Text: r.SQL})
 	if err != nil {
-		memory.Close()
 		cancel()
 		span.End(err)
 		return nil, err
 	}
-	most.MaxRows, most.rowsBy = limits.QueryOf(ctx).Rows(most.MaxRows, "sql.max_rows")
-	ctx, running := e.opts.Tracker.Begin(ctx, queries.Query{Tenant: tenant, Kind: queries.SQL, Text: r.SQL})
-	q := &query{engine: e, limits: &most, tenant: tenant, request: r, ctx: ctx, cancel: func() { leave(); cancel() }, memory: memory, span: span, running: running}
+	most.MaxRows, most.rowsBy = admitted.Rows(most.MaxRows, "sql.max_rows")
+	q := &query{
+		engine: e, limits: &most, tenant: tenant, request: r, ctx: ctx, cancel: cancel, span: span,
+		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(),
+	}
 	q.tables = systemSchema{Store: e.opts.Store, Tenant: tenant, Running: e.opts.Tracker, Ended: &e.history, Usage: e.opts.Usage}
 	defer func() {
 		if err != nil {
@@ -247,7 +249,7 @@ func (q *query) run() (*Answer, error) {
 	if q.session, err = q.engine.opts.Pool.Take(q.ctx, q.tenant); err != nil {
 		return nil, fmt.Errorf("wait for an SQL process: %w", err)
 	}
-	if err := q.session.Bound(limits.QueryOf(q.ctx).SQLMemory()); err != nil {
+	if err := q.session.Bound(q.admitted.SQLMemory()); err != nil {
 		return nil, err
 	}
 	q.links = newLinks(q.session.Dir())

@@ -20,7 +20,6 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/human"
-	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
 
@@ -38,7 +37,7 @@ func (q *query) relate() error {
 	for _, r := range q.relations {
 		if !q.statement.Describe {
 			q.engine.opts.Names.Asked(q.tenant, r.matchers)
-			if err := limits.QueryOf(q.ctx).Covers(r.covers(time.Now())); err != nil {
+			if err := q.admitted.Covers(r.covers(time.Now())); err != nil {
 				return err
 			}
 		}

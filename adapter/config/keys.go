@@ -415,13 +415,13 @@ type LimitsConfig struct {
 	// Storage quota. When the tenant's files reach this size, all of its writes fail with 429 until
 	// retention or a delete frees space. 0B means no limit.
 	StoredBytes Size `yaml:"stored_bytes"`
-	// Maximum number of concurrent PromQL, SQL and remote-read queries per node. Up to 100 more are
+	// Maximum number of concurrent queries and other reads per node. Up to 100 more are
 	// queued, and the rest fail with 429. 0 means no limit.
 	ConcurrentQueries int64 `yaml:"concurrent_queries"`
-	// Maximum number of samples that a PromQL or remote-read query can read. A query that exceeds this or
+	// Maximum number of samples that a query can read, except in SQL. A query that exceeds this or
 	// another per-query limit fails with 422. 0 means no limit.
 	SamplesPerQuery int64 `yaml:"samples_per_query"`
-	// Maximum number of series that the selectors of a query can match in total. 0 means no limit.
+	// Maximum number of series that the selectors of a query can match in total, except in SQL. 0 means no limit.
 	SeriesPerQuery int64 `yaml:"series_per_query"`
 	// Maximum memory that a query can use in the server process. For SQL worker processes, see
 	// sql_memory_per_query. 0B means no limit.

@@ -190,7 +190,7 @@ func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenan
 func (n *node) queriesHTTP() *queries.HTTP {
 	return &queries.HTTP{
 		Tracker: n.tracker, Names: n.askedFor,
-		Tenant: access.One,
+		Tenant: access.One, Viewer: queryViewer,
 		Past: func(ctx context.Context, t series.Tenant, from int64, fn func(*usage.Day) error) error {
 			return n.usage.Each(ctx, []series.Tenant{t}, from, series.Day(time.Now().UnixMilli()), fn)
 		},

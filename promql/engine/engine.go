@@ -40,7 +40,6 @@ type Engine struct {
 	// Results keeps answers of queries that are evaluated by columns; nil: none is kept.
 	Results *Results
 
-	Tracker  *queries.Tracker // Lists running queries; nil: they are not listed.
 	Columnar bool             // Queries are evaluated by columns where that is possible.
 	options  columnar.Options // Of both evaluators. A query may have a lookback of its own.
 }
@@ -104,10 +103,10 @@ func (q *query) Exec(ctx context.Context) *prom.Result {
 	q.onCancel(cancel)
 
 	about := q.description(ctx)
-	ctx, running := q.engine.Tracker.Begin(ctx, about)
+	ctx, running := limits.QueryOf(ctx).Track(ctx, about)
 	res := &prom.Result{Err: limits.QueryOf(ctx).Covers(q.covers(about))}
 	if res.Err == nil {
-		res = q.admit(ctx, about.Tenant)
+		res = q.admit(ctx, about.Tenant.Each()[0]) // A set of tenants gets no fair share of its own.
 		res.Err = limits.Ended(ctx, res.Err)
 	}
 	running.End(res.Err)

@@ -86,7 +86,7 @@ func (q *querier) checkSamplesKept(ctx context.Context, t series.Tenant, query s
 
 // sourceError is SourceError, and notes the status of an error that a retry may cure.
 func (s *seriesSet) sourceError(err error) error {
-	err = SourceError(err)
+	err = SourceError(limits.Ended(s.ctx, err))
 	if errors.Is(err, tsdb.ErrNotReady) {
 		noteStatus(s.ctx, http.StatusServiceUnavailable)
 	}
@@ -126,6 +126,9 @@ func (s *seriesSet) added(found series.Series) bool {
 }
 
 func (s *seriesSet) start() error {
+	if err := limits.QueryOf(s.ctx).Selects(s.query); err != nil {
+		return err
+	}
 	set, err := s.open(s.query)
 	if err != nil {
 		return s.sourceError(err)
@@ -205,7 +208,7 @@ func (it *iterator) read(s *promSeries) {
 		err = s.set.account.read(it.samples)
 	}
 	if err != nil {
-		it.fail(err)
+		it.fail(limits.Ended(s.set.ctx, err))
 		return
 	}
 	if s.set.wide != nil {
@@ -534,7 +537,7 @@ func stringsBytes(list []string) int64 {
 	return sum
 }
 
-// account reserves memory for one Select. A nil one, of a query without a budget,
+// account reserves memory for one Select. A nil one, of a query without a budget or limits,
 // reserves nothing. It is used by one goroutine.
 type account struct {
 	ctx         context.Context
@@ -561,7 +564,7 @@ const seriesOfTurn = 16
 
 func newAccount(ctx context.Context, use Use, n int, hints *storage.SelectHints) *account {
 	r := queries.ReservationOf(ctx)
-	if r == nil {
+	if r == nil && limits.QueryOf(ctx) == nil {
 		return nil
 	}
 	a := &account{ctx: ctx, running: queries.Of(ctx), reservation: r, limits: limits.QueryOf(ctx), use: use, copies: 2}
@@ -625,6 +628,9 @@ func (a *account) all() error {
 func (a *account) read(s *series.Samples) error {
 	if a == nil {
 		return nil
+	}
+	if err := a.ctx.Err(); err != nil {
+		return err
 	}
 	a.running.Read(s.Len())
 	if err := a.limits.Read(s.Len()); err != nil {

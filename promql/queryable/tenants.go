@@ -356,6 +356,8 @@ type tenantSeries struct{ found[series.Series] }
 
 func (s tenantSeries) Read(dst *series.Samples) error { return s.series.Read(dst) }
 
+func (s tenantSeries) Parts(size int64) []series.Part { return series.Parts(s.series, size) }
+
 type aggregatesOfTenants struct{ *tenantSets[aggregate.Series] }
 
 func (s aggregatesOfTenants) At() aggregate.Series { return tenantAggregates{s.current} }

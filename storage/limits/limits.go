@@ -1,7 +1,7 @@
 // Package limits keeps one tenant from taking the part of others: how much it may write, keep and ask for.
 //
 // Life story: a node makes one Gate (gate.go), which knows what each tenant may do (Limits) and what it does. Writes
-// pass Gate.Sink before they reach the store (writes.go), questions begin with Gate.Begin (queries.go). What a tenant may do can change at any time: it is asked
+// pass Gate.Sink before they reach the store (writes.go), reads pass Admitter.Admit (admission.go). What a tenant may do can change at any time: it is asked
 // for again at each request. What it does is remembered from its first request with a limit on, and forgotten some
 // minutes after its last one.
 //
@@ -42,7 +42,7 @@ type Limits struct {
 
 	// Of one query.
 
-	SamplesPerQuery int64 // That it reads, for PromQL and remote-read.
+	SamplesPerQuery int64 // That it reads. Does not apply to SQL.
 	SeriesPerQuery  int64 // That its selectors find, likewise.
 	MemoryPerQuery  int64 // Bytes, without those of SQL's processes.
 	RowsPerQuery    int64 // That SQL answers.

@@ -156,13 +156,16 @@ func (q *Query) Yield() {
 
 // busy counts processor time of the tenant's queries, and reports whether the tenant is busy. It is not for long
 // after its last query.
-func (q *Query) busy(d time.Duration, now time.Time) bool {
-	r := &q.account.lately
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.leak(busyShare, now)
-	r.level = min(r.level+d.Seconds(), free.Seconds())
-	return r.level > busyAfter.Seconds()
+func (q *Query) busy(d time.Duration, now time.Time) (busy bool) {
+	for _, m := range q.members {
+		r := &m.lately
+		r.mu.Lock()
+		r.leak(busyShare, now)
+		r.level = min(r.level+d.Seconds(), free.Seconds())
+		busy = busy || r.level > busyAfter.Seconds()
+		r.mu.Unlock()
+	}
+	return busy
 }
 
 // worked counts processor time of the tenant's queries, and returns how long they should pause now.
@@ -170,10 +173,14 @@ func (q *Query) worked(d time.Duration, now time.Time) time.Duration {
 	if !q.gate.company.several(now) {
 		return 0
 	}
-	r, most := &q.account.processors, processors()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.leak(most, now)
-	r.level += d.Seconds()
-	return time.Duration(r.level/most*float64(time.Second)) - free
+	most, level := processors(), 0.0
+	for _, m := range q.members {
+		r := &m.processors
+		r.mu.Lock()
+		r.leak(most, now)
+		r.level += d.Seconds()
+		level = max(level, r.level)
+		r.mu.Unlock()
+	}
+	return time.Duration(level/most*float64(time.Second)) - free
 }

@@ -17,7 +17,7 @@ func TestQueriesShareProcessors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{} }, MeasureCPU: true})
 		takes := func(tenant series.Tenant, cpu time.Duration) time.Duration {
-			ctx, end, err := g.Begin(t.Context(), tenant)
+			ctx, end, err := begin(t.Context(), g, tenant)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -48,7 +48,7 @@ func TestQueriesShareProcessors(t *testing.T) {
 // timedQuery begins one that ends with the test.
 func timedQuery(t *testing.T, g *Gate, tenant series.Tenant) *Query {
 	t.Helper()
-	ctx, end, err := g.Begin(t.Context(), tenant)
+	ctx, end, err := begin(t.Context(), g, tenant)
 	if err != nil {
 		t.Fatal(err)
 	}

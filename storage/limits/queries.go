@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"herringbone/storage/human"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -19,12 +19,26 @@ func (l *Limits) ofQueries() bool {
 		l.RowsPerQuery > 0 || l.SQLMemoryPerQuery > 0 || l.TimePerQuery > 0 || l.RangePerQuery > 0
 }
 
-// Query is what one query takes of the limits of its tenant. Its methods may be called from any goroutine; those of
-// nil allow everything. Their errors are a *queries.TooLargeError: the same query would fail again.
+// Query is an admitted read: its tenants, limits, memory reservation and entry in the list of active queries. Its
+// methods may be called from any goroutine. Exceeding a limit is a *queries.TooLargeError: a retry would fail too.
+//
+// The counting methods do nothing on a nil Query, so that an evaluator can run on its own. They are not what keeps a
+// read without admission from running: the data source does that, by calling Admitted.
 type Query struct {
 	gate    *Gate
-	account *account // nil if there is no limit, and CPU time is not measured.
-	limits  *Limits
+	tracker *queries.Tracker
+	tenants series.TenantSet
+	members []member // The tenants that have query limits, or all of them if CPU time is measured.
+	limits  Limits   // The strictest per-query limits of the members.
+	kind    queries.Kind
+	began   time.Time
+	memory  *queries.Reservation
+	running *queries.Running
+	cancel  context.CancelFunc
+	ended   sync.Once
+
+	exceeded atomic.Pointer[queries.TooLargeError] // The first limit that the query exceeded.
+
 	samples atomic.Int64
 	series  atomic.Int64
 	cpu     atomic.Int64 // Nanoseconds.
@@ -49,71 +63,18 @@ func QueryOf(ctx context.Context) *Query {
 	return q
 }
 
-// mostWaiting is how many queries of a tenant may wait for others of it.
-const mostWaiting = 100
+// Memory returns the query's memory reservation.
+func (q *Query) Memory() *queries.Reservation { return q.memory }
 
-// Begin waits until a tenant may ask one thing more. What is asked runs under the context that is returned, and end is
-// called when it is answered, also more than once. A nil Gate has no limits.
-//
-// Errors are that of ctx, or an *Error if too many wait already.
-func (g *Gate) Begin(ctx context.Context, t series.Tenant) (_ context.Context, end func(), err error) {
-	if g == nil {
-		return ctx, func() {}, nil
-	}
-	l := g.opts.Of(t)
-	g.company.meet(t)
-	q := &Query{gate: g, limits: l, timed: g.opts.MeasureCPU}
-	asked := func() { g.opts.Meter.Asked(t, q.samples.Load(), time.Duration(q.cpu.Load())) }
-	if !l.ofQueries() {
-		if g.opts.Meter == nil && !q.timed {
-			return ctx, func() {}, nil
-		}
-		end := asked
-		if q.timed {
-			q.account = g.account(t, time.Now())
-			end = func() { asked(); q.account.done() }
-		}
-		return context.WithValue(ctx, queryKey{}, q), sync.OnceFunc(end), nil
-	}
-	now := time.Now()
-	a := g.account(t, now)
-	if l.ConcurrentQueries > 0 {
-		if own, _ := g.queries.Waiting(t); own >= mostWaiting {
-			defer a.done()
-			return ctx, nil, a.refuse(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", l.ConcurrentQueries, own)
-		}
-		if err := g.queries.Take(ctx, t, 1); err != nil {
-			defer a.done()
-			return ctx, nil, fmt.Errorf("wait for a tenant query slot (limits.%s): %w", concurrentQueries, err)
-		}
-		used, _ := g.queries.Used(t)
-		a.note(concurrentQueries, float64(used), float64(l.ConcurrentQueries), now)
-	}
-	q.account = a
-	ctx, cancel := context.WithCancel(context.WithValue(ctx, queryKey{}, q))
-	if l.TimePerQuery > 0 {
-		ctx, cancel = withTimeout(ctx, cancel, l.TimePerQuery, q)
-	}
-	if l.MemoryPerQuery > 0 {
-		queries.ReservationOf(ctx).Bound(l.MemoryPerQuery, func(needs int64) error {
-			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(l.MemoryPerQuery))
-		})
-	}
-	return ctx, sync.OnceFunc(func() {
-		cancel()
-		if l.ConcurrentQueries > 0 {
-			g.queries.Give(t, 1)
-		}
-		asked()
-		q.note(time.Since(now))
-		a.done()
-	}), nil
-}
+// Running returns the query's entry in the list of active queries, or nil if Admit did not list it.
+func (q *Query) Running() *queries.Running { return q.running }
 
-// withTimeout ends ctx after a time, for a reason that Ended tells.
-func withTimeout(ctx context.Context, before context.CancelFunc, d time.Duration, q *Query) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeoutCause(ctx, d, &overtime{q})
-	return ctx, func() { cancel(); before() }
+// Err returns the limit that the query exceeded or the reason that it was denied memory, or nil.
+func (q *Query) Err() error {
+	if err := q.exceeded.Load(); err != nil {
+		return err
+	}
+	return q.memory.Err()
 }
 
 // overtime is the cause of the end of a query's context.
@@ -130,26 +91,23 @@ func Ended(ctx context.Context, err error) error {
 	return o.query.tooLarge(timePerQuery, "ran longer than %v", o.query.limits.TimePerQuery)
 }
 
-// note tells how near the query came to its limits.
-func (q *Query) note(took time.Duration) {
-	now, l := time.Now(), q.limits
-	for _, u := range [...]struct {
-		kind
-		used, most int64
-	}{
-		{samplesPerQuery, q.samples.Load(), l.SamplesPerQuery}, {seriesPerQuery, q.series.Load(), l.SeriesPerQuery},
-		{timePerQuery, int64(took), int64(l.TimePerQuery)},
-	} {
-		if u.most > 0 {
-			q.account.note(u.kind, float64(u.used), float64(u.most), now)
+// note records how much of a limit the query used, for each tenant that has the limit.
+func (q *Query) note(k kind, used int64) {
+	for _, m := range q.members {
+		if most := m.limits.of(k); most > 0 {
+			m.note(k, float64(used), float64(most), time.Now())
 		}
 	}
 }
 
-// tooLarge counts a refusal and returns its error.
+// tooLarge returns the error for an exceeded limit. A query counts as one rejection, however often this is called.
 func (q *Query) tooLarge(k kind, format string, args ...any) error {
-	q.account.uses[k].refused.Add(1)
-	return &queries.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s for tenant %s): narrow the time range or use more specific selectors", append(args, k, q.account.tenant)...)}
+	a := q.strictest(func(l *Limits) int64 { return l.of(k) })
+	err := &queries.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s for tenant %s): narrow the time range or use more specific selectors", append(args, k, a.tenant)...)}
+	if q.exceeded.CompareAndSwap(nil, err) {
+		a.uses[k].refused.Add(1)
+	}
+	return err
 }
 
 // Found counts series that a selector has found.
@@ -188,8 +146,19 @@ func (q *Query) Covers(d time.Duration) error {
 	if d > q.limits.RangePerQuery {
 		return q.tooLarge(rangePerQuery, "covers more than %v", q.limits.RangePerQuery)
 	}
-	q.account.note(rangePerQuery, float64(d), float64(q.limits.RangePerQuery), time.Now())
+	q.note(rangePerQuery, int64(d))
 	return nil
+}
+
+// Selects checks the time range of a selection, up to the current time. It skips PromQL, whose engine calls Covers
+// with the ranges in the expression, and label lookups without a start time, which only read indexes.
+func (q *Query) Selects(s series.Query) error {
+	if q == nil || q.limits.RangePerQuery == 0 || q.kind == queries.PromQL || s.NoSamples && s.MinT < -series.MaxStoredTime {
+		return nil
+	}
+	const longest = math.MaxInt64 / int64(time.Millisecond)
+	millis := max(min(s.MaxT, time.Now().UnixMilli()), -series.MaxStoredTime) - max(s.MinT, -series.MaxStoredTime)
+	return q.Covers(time.Duration(min(max(millis, 0), longest)) * time.Millisecond)
 }
 
 // Rows is how many rows an answer may have: most, which may be 0 for no limit, or fewer. by names what bounds them.
@@ -197,7 +166,7 @@ func (q *Query) Rows(most int64, otherwise string) (rows int64, by string) {
 	if q == nil || q.limits.RowsPerQuery == 0 || most > 0 && most < q.limits.RowsPerQuery {
 		return most, otherwise
 	}
-	return q.limits.RowsPerQuery, "limits.rows_per_query for tenant " + string(q.account.tenant)
+	return q.limits.RowsPerQuery, "limits.rows_per_query for tenant " + string(q.strictest(func(l *Limits) int64 { return l.RowsPerQuery }).tenant)
 }
 
 // SQLMemory is the memory in bytes that the process of an SQL query may have; 0: as much as others.

@@ -2,6 +2,8 @@ package limits
 
 import (
 	"context"
+	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -9,6 +11,57 @@ import (
 
 	"herringbone/storage/series"
 )
+
+func begin(ctx context.Context, g *Gate, tenants series.Tenant) (_ context.Context, end func(), err error) {
+	ctx, q, err := Admitter{Limits: g}.Admit(ctx, Request{Tenants: series.NewTenantSet(tenants)})
+	return ctx, func() { q.End(nil) }, err
+}
+
+func TestStrictestLimitApplies(t *testing.T) {
+	of := map[series.Tenant]*Limits{"a": {SeriesPerQuery: 9, SamplesPerQuery: 3}, "b": {SeriesPerQuery: 5, RowsPerQuery: 7}, "c": {}}
+	ctx, end, err := begin(t.Context(), New(Options{Of: func(t series.Tenant) *Limits { return of[t] }}), "a|b|c")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer end()
+	q := QueryOf(ctx)
+	if err := errors.Join(q.Found(5), q.Read(3)); err != nil {
+		t.Errorf("within the limits: %v", err)
+	}
+	for want, err := range map[string]error{"series_per_query for tenant b": q.Found(1), "samples_per_query for tenant a": q.Read(1)} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	if rows, by := q.Rows(0, ""); rows != 7 || !strings.HasSuffix(by, "tenant b") {
+		t.Errorf("%d rows, limited by %s", rows, by)
+	}
+	for tenant, want := range map[series.Tenant]error{"a": nil, "a|c": nil, "d": ErrNotAdmitted, "a|d": ErrNotAdmitted} {
+		if _, err := Admitted(ctx, tenant); !errors.Is(err, want) {
+			t.Errorf("Admitted(%s) = %v, want %v", tenant, err, want)
+		}
+	}
+}
+
+// A query that gives up while it waits for one tenant's slot releases the slots of the others.
+func TestFailedAdmissionReleasesSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{ConcurrentQueries: 1} }})
+		_, end, err := begin(t.Context(), g, "b")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer end()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, _, err := begin(ctx, g, "a|b"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want a timeout", err)
+		}
+		if own, _ := g.queries.Used("a"); own != 0 {
+			t.Errorf("tenant a still holds %d slots", own)
+		}
+	})
+}
 
 // Queries beyond the number of a tenant wait for its others, and not for those of another one. They do not pile up.
 func TestConcurrentQueries(t *testing.T) {
@@ -18,7 +71,7 @@ func TestConcurrentQueries(t *testing.T) {
 		var answered atomic.Int64
 		for range 2 + mostWaiting {
 			go func() {
-				_, end, err := g.Begin(ctx, "a")
+				_, end, err := begin(ctx, g, "a")
 				if err != nil {
 					return
 				}
@@ -29,9 +82,9 @@ func TestConcurrentQueries(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		_, _, err := g.Begin(t.Context(), "a")
+		_, _, err := begin(t.Context(), g, "a")
 		refused(t, err, time.Second, "tenant a", "2 running", "100 queued", "limits.concurrent_queries")
-		if _, end, err := g.Begin(t.Context(), "b"); err != nil {
+		if _, end, err := begin(t.Context(), g, "b"); err != nil {
 			t.Errorf("another tenant: %v", err)
 		} else {
 			end()

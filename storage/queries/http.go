@@ -23,6 +23,8 @@ type HTTP struct {
 	// Tenant reads from a request whose queries are shown. Its error is answered with
 	// 400 if it wraps series.ErrInvalid and with 401 otherwise.
 	Tenant func(*http.Request) (series.Tenant, error)
+	// Viewer, if not nil, replaces Tenant for listing and cancelling queries. It may return several tenants, or AllTenants.
+	Viewer func(*http.Request) (series.Tenant, error)
 	// Metrics are the names of all metrics of a tenant.
 	Metrics func(context.Context, series.Tenant) ([]string, error)
 	// Past calls fn with what a tenant has used on each day from one on, see series.Day.
@@ -31,6 +33,8 @@ type HTTP struct {
 
 // shown is a running query as JSON.
 type shown struct {
+	Tenant series.Tenant `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
+
 	ID      int64   `json:"id"`
 	Kind    Kind    `json:"kind"`
 	Query   string  `json:"query"`
@@ -47,9 +51,24 @@ type shown struct {
 	Percent *int64  `json:"percent,omitempty"` // Done, by SQL's estimate.
 }
 
-func (r *Running) shown(now time.Time) shown {
+// unless returns t, or "" if it equals other.
+func unless(t, other series.Tenant) series.Tenant {
+	if t == other {
+		return ""
+	}
+	return t
+}
+
+func (h *HTTP) viewer(r *http.Request) (series.Tenant, error) {
+	if h.Viewer == nil {
+		return h.Tenant(r)
+	}
+	return h.Viewer(r)
+}
+
+func (r *Running) shown(viewer series.Tenant, now time.Time) shown {
 	return shown{
-		ID: r.ID, Kind: r.Kind, Query: r.Text,
+		Tenant: unless(r.Tenant, viewer), ID: r.ID, Kind: r.Kind, Query: r.Text,
 		Start: seconds(r.From), End: seconds(r.To), Step: seconds(r.Step),
 		Client: r.Client, Agent: r.Agent,
 		Began: seconds(r.Began.UnixMilli()), Seconds: now.Sub(r.Began).Seconds(),
@@ -59,10 +78,10 @@ func (r *Running) shown(now time.Time) shown {
 
 // Active answers GET /api/v1/status/active_queries.
 func (h *HTTP) Active() http.Handler {
-	return h.answer(func(r *http.Request, tenant series.Tenant) (any, error) {
+	return answer(h.viewer, func(r *http.Request, tenant series.Tenant) (any, error) {
 		now, list := time.Now(), []shown{}
 		for _, q := range h.Tracker.Active(tenant) {
-			list = append(list, q.shown(now))
+			list = append(list, q.shown(tenant, now))
 		}
 		return map[string]any{"queries": list}, nil
 	})
@@ -77,7 +96,7 @@ const (
 // Top answers GET /api/v1/status/top_queries.
 func (h *HTTP) Top() http.Handler {
 	orders := []Order{bySeconds, byCount, byLongest, bySamples, byMemory}
-	return h.answer(func(r *http.Request, tenant series.Tenant) (any, error) {
+	return answer(h.viewer, func(r *http.Request, tenant series.Tenant) (any, error) {
 		by, window := orders[0], Window
 		if text := r.FormValue("by"); text != "" {
 			if by = Order(text); !slices.Contains(orders, by) {
@@ -101,7 +120,7 @@ func (h *HTTP) Top() http.Handler {
 
 // Usage answers GET /api/v1/status/metric_names_stats.
 func (h *HTTP) Usage() http.Handler {
-	return h.answer(func(r *http.Request, tenant series.Tenant) (any, error) {
+	return answer(h.Tenant, func(r *http.Request, tenant series.Tenant) (any, error) {
 		n, err := limit(r, "limit", usualNames)
 		if err != nil {
 			return nil, err
@@ -176,7 +195,7 @@ var errNotRunning = errors.New("no running query has this ID")
 
 // Cancel answers POST /api/v1/admin/queries/{id}/cancel.
 func (h *HTTP) Cancel() http.Handler {
-	return h.answer(func(r *http.Request, tenant series.Tenant) (any, error) {
+	return answer(h.viewer, func(r *http.Request, tenant series.Tenant) (any, error) {
 		id, err := strconv.ParseInt(r.PathValue("id"), 10, 64)
 		if err != nil {
 			return nil, series.Errorf(series.ErrInvalid, "query ID must be a number")
@@ -209,9 +228,9 @@ type response struct {
 }
 
 // answer sends what data returns for the request's tenant.
-func (h *HTTP) answer(data func(*http.Request, series.Tenant) (any, error)) http.Handler {
+func answer(tenantOf func(*http.Request) (series.Tenant, error), data func(*http.Request, series.Tenant) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		tenant, err := h.Tenant(r)
+		tenant, err := tenantOf(r)
 		if err != nil && !errors.Is(err, series.ErrInvalid) {
 			respond(w, http.StatusUnauthorized, response{Status: "error", ErrorType: "bad_data", Error: err.Error()})
 			return

@@ -517,6 +517,9 @@ func (r *Reservation) Err() error {
 
 // Left is by how many bytes it can grow at most.
 func (r *Reservation) Left() int64 {
+	if r == nil {
+		return 0
+	}
 	most := r.budget.Most()
 	if r.most > 0 {
 		most = min(most, r.most)

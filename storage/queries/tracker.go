@@ -127,12 +127,25 @@ func (r *Running) End(err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.active, r.ID)
+	switch r.Kind {
+	case RemoteRead, Export, Federation, Cardinality, Lookup:
+		return // Only PromQL and SQL queries are summed up.
+	}
 	took := now.Sub(r.Began).Seconds()
 	one := Sum{Count: 1, Seconds: took, Longest: took, Samples: r.Samples(), Rows: r.Rows(), Memory: r.memory.Peak()}
 	if err != nil {
 		one.Failed = 1
 	}
 	t.sums.add(now, &r.Query, &one)
+}
+
+// AllTenants makes Top, Active and Cancel apply to the queries of every tenant. It is not a valid tenant name.
+const AllTenants series.Tenant = "|"
+
+// visible reports whether a caller with access to the tenants of viewer may see a query. A query over several tenants
+// requires access to all of them, because its text may refer to any of them.
+func visible(query, viewer series.Tenant) bool {
+	return query == viewer || viewer == AllTenants || viewer.Several() && series.NewTenantSet(viewer).Contains(query)
 }
 
 // Top returns the tenant's n greatest sums of the queries that ended within the window,
@@ -149,7 +162,7 @@ func (t *Tracker) Active(tenant series.Tenant) []*Running {
 	defer t.mu.Unlock()
 	var out []*Running
 	for _, r := range t.active {
-		if r.Tenant == tenant {
+		if visible(r.Tenant, tenant) {
 			out = append(out, r)
 		}
 	}
@@ -162,7 +175,7 @@ func (t *Tracker) Cancel(tenant series.Tenant, id int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.active[id]
-	if r == nil || r.Tenant != tenant {
+	if r == nil || !visible(r.Tenant, tenant) {
 		return false
 	}
 	r.cancel(ErrCancelled)
@@ -186,13 +199,19 @@ func WithClient(next http.Handler) http.Handler {
 	})
 }
 
-// Kind is the language of a query.
+// Kind is the language or API of a query.
 type Kind string
 
 // The kinds.
 const (
 	PromQL Kind = "promql"
 	SQL    Kind = "sql"
+
+	RemoteRead  Kind = "remote_read"
+	Export      Kind = "export"
+	Federation  Kind = "federation"
+	Cardinality Kind = "cardinality"
+	Lookup      Kind = "lookup" // Series, labels, exemplars or metadata.
 )
 
 // Query is what is known of a query when it begins.

@@ -43,6 +43,8 @@ const (
 // Sum is what the queries of one text took. Those of a range query with another length
 // or step are queries of their own.
 type Sum struct {
+	Tenant series.Tenant `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
+
 	Kind  Kind   `json:"kind"`
 	Query string `json:"query"`
 	// Range and Step are those of range queries, in seconds.
@@ -185,11 +187,11 @@ func (s *sums) top(tenant series.Tenant, by Order, window time.Duration, n int) 
 		top.Since = min(top.Since, slot.begins.Unix())
 		top.Pruned = top.Pruned || slot.pruned
 		for k, one := range slot.sums {
-			if k.tenant != tenant {
+			if !visible(k.tenant, tenant) {
 				continue
 			}
 			if all[k] == nil {
-				all[k] = &Sum{Kind: one.Kind, Query: one.Query, Range: one.Range, Step: one.Step}
+				all[k] = &Sum{Tenant: unless(k.tenant, tenant), Kind: one.Kind, Query: one.Query, Range: one.Range, Step: one.Step}
 				top.Queries = append(top.Queries, all[k])
 			}
 			all[k].add(one)

@@ -1,0 +1,165 @@
+package promql
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/promql/queryable"
+	"herringbone/storage/aggregate"
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+)
+
+// withAdmission passes each read through admission control, and holds its slots and memory until the response has been
+// sent. Other requests only get a memory reservation: admittedSource does not let them read.
+func (a *API) withAdmission(next http.Handler) http.Handler {
+	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w = &retryWriter{ResponseWriter: w}
+		kind, isRead := readKind(r.URL.Path)
+		tenant, err := queryable.TenantOf(r.Context(), "")
+		if !isRead || err != nil { // A CORS preflight has no tenant.
+			memory := a.opts.Memory.Open()
+			defer memory.Close()
+			next.ServeHTTP(w, r.WithContext(queries.WithReservation(r.Context(), memory)))
+			return
+		}
+		text := strings.Join(slices.Concat([]string{r.URL.Path}, r.Form["match[]"], r.Form["selector"]), " ")
+		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: series.NewTenantSet(tenant), Kind: kind, Text: text})
+		if err != nil {
+			a.respondLimit(w, r, err)
+			return
+		}
+		defer admitted.End(nil)
+		admitted.Work(func() { next.ServeHTTP(w, r.WithContext(ctx)) })
+	})
+}
+
+// readKind reports whether a request for path needs admission, and the kind under which it is listed, if any.
+func readKind(path string) (kind queries.Kind, isRead bool) {
+	path = strings.TrimPrefix(path, "/api/v1")
+	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	switch first {
+	case "query", "query_range", "explain":
+		return queries.PromQL, true
+	case "read":
+		return queries.RemoteRead, true
+	case "export":
+		return queries.Export, true
+	case "federate":
+		return queries.Federation, true
+	case "series", "labels", "label", "query_exemplars", "metadata":
+		return queries.Lookup, true
+	case "cardinality":
+		return queries.Cardinality, true
+	case "status":
+		return queries.Cardinality, path == "/status/tsdb"
+	}
+	return "", first != "admin"
+}
+
+// requireAdmission puts admittedSource in front of every source of stored data.
+func (o *Options) requireAdmission() {
+	s := &admittedSource{source: o.Source, aggregates: o.Aggregates, exemplars: o.Exemplars, metadata: o.Metadata}
+	o.Source = s
+	if o.Aggregates != nil {
+		o.Aggregates = s
+	}
+	if o.Exemplars != nil {
+		o.Exemplars = s
+	}
+	if o.Metadata != nil {
+		o.Metadata = s
+	}
+}
+
+// admittedSource fails every read that was not admitted for its tenants, so a handler cannot run without limits by
+// accident. It also applies the limits to results that are returned whole. Sets are counted by the code that iterates them.
+type admittedSource struct {
+	source     series.Source
+	aggregates aggregate.Source
+	exemplars  series.ExemplarSource
+	metadata   series.MetadataSource
+}
+
+// ifAdmitted calls read if ctx belongs to a query that was admitted for t.
+func ifAdmitted[T any](ctx context.Context, t series.Tenant, read func(*limits.Query) (T, error)) (result T, err error) {
+	admitted, err := limits.Admitted(ctx, t)
+	if err != nil {
+		return result, err
+	}
+	result, err = read(admitted)
+	return result, limits.Ended(ctx, err)
+}
+
+func (s *admittedSource) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
+	return ifAdmitted(ctx, t, func(*limits.Query) (series.Set, error) { return s.source.Select(ctx, t, q) })
+}
+
+func (s *admittedSource) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
+	return ifAdmitted(ctx, t, func(*limits.Query) (aggregate.Set, error) { return s.aggregates.SelectAggregates(ctx, t, q) })
+}
+
+func (s *admittedSource) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
+	return ifAdmitted(ctx, t, func(*limits.Query) ([]aggregate.Resolution, error) { return s.aggregates.Resolutions(ctx, t, q) })
+}
+
+func (s *admittedSource) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
+	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]string, error) {
+		if err := admitted.Selects(q); err != nil {
+			return nil, err
+		}
+		return s.source.LabelNames(ctx, t, q)
+	})
+}
+
+func (s *admittedSource) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
+	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]string, error) {
+		if err := admitted.Selects(q); err != nil {
+			return nil, err
+		}
+		return s.source.LabelValues(ctx, t, name, q)
+	})
+}
+
+// Estimated memory of one item of a response, in addition to its strings.
+const exemplarBytes, metadataBytes = 128, 128
+
+func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
+	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]series.ExemplarSeries, error) {
+		if err := admitted.Selects(series.Query{MinT: minT, MaxT: maxT}); err != nil {
+			return nil, err
+		}
+		found, err := s.exemplars.SelectExemplars(ctx, t, minT, maxT, sets...)
+		if err != nil {
+			return nil, err
+		}
+		var size int64
+		for _, one := range found {
+			size += int64(one.Labels.ByteSize()) + int64(len(one.Exemplars))*exemplarBytes
+		}
+		if err := admitted.Found(len(found)); err != nil {
+			return nil, err
+		}
+		return found, queries.Reserve(ctx, size)
+	})
+}
+
+func (s *admittedSource) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
+	return ifAdmitted(ctx, t, func(*limits.Query) ([]series.Metadata, error) {
+		found, err := s.metadata.Metadata(ctx, t, metric)
+		if err != nil {
+			return nil, err
+		}
+		var size int64
+		for _, m := range found {
+			size += metadataBytes + int64(len(m.Metric)+len(m.Help))
+		}
+		return found, queries.Reserve(ctx, size)
+	})
+}

@@ -1,0 +1,178 @@
+package limits
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"herringbone/storage/human"
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+)
+
+// Admitter is the step that every read passes before it touches stored data, whatever its protocol.
+type Admitter struct {
+	Limits  *Gate            // If nil, tenants have no limits.
+	Memory  *queries.Budget  // If nil, memory is not accounted for.
+	Tracker *queries.Tracker // If nil, queries are not listed.
+}
+
+// Request describes a read that asks for admission.
+type Request struct {
+	Tenants series.TenantSet
+	// Kind and Text are shown in the list of active queries. A read without a Kind is not listed, and a PromQL query is
+	// listed by Query.Track once it has been parsed.
+	Kind queries.Kind
+	Text string
+}
+
+// mostWaiting is how many queries of a tenant may wait for one of its query slots.
+const mostWaiting = 100
+
+// noLimits is the Gate of an Admitter that has none.
+var noLimits = func() *Gate {
+	none := &Limits{}
+	return New(Options{Of: func(series.Tenant) *Limits { return none }})
+}()
+
+// Admit waits for a query slot of each tenant, opens a memory reservation and lists the query. The strictest value of
+// each limit applies. The read runs under the returned context, and the caller calls Query.End after it has sent the
+// result.
+//
+// It fails with the error of ctx, or with an *Error if too many queries are waiting already.
+func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query, error) {
+	if len(r.Tenants) == 0 {
+		return ctx, nil, errors.New("query has no tenant")
+	}
+	g := a.Limits
+	if g == nil {
+		g = noLimits
+	}
+	g.company.meet(r.Tenants[0])
+	q := &Query{gate: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, timed: g.opts.MeasureCPU}
+	for _, t := range r.Tenants { // In sorted order, so that two queries never wait for each other's slots.
+		if err := q.join(ctx, t); err != nil {
+			q.release()
+			return ctx, nil, err
+		}
+	}
+	q.began, q.memory = time.Now(), a.Memory.Open()
+	if most := q.limits.MemoryPerQuery; most > 0 {
+		q.memory.Bound(most, func(needs int64) error {
+			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(most))
+		})
+	}
+	ctx = context.WithValue(queries.WithReservation(ctx, q.memory), queryKey{}, q)
+	if q.limits.TimePerQuery > 0 {
+		ctx, q.cancel = context.WithTimeoutCause(ctx, q.limits.TimePerQuery, &overtime{q})
+	} else {
+		ctx, q.cancel = context.WithCancel(ctx)
+	}
+	if r.Kind != "" && r.Kind != queries.PromQL {
+		ctx, q.running = q.Track(ctx, queries.Query{Kind: r.Kind, Text: r.Text})
+	}
+	return ctx, q, nil
+}
+
+// member is one tenant of a query.
+type member struct {
+	*account
+	limits  *Limits
+	hasSlot bool
+}
+
+// join adds a tenant to the query and waits for one of its slots.
+func (q *Query) join(ctx context.Context, t series.Tenant) error {
+	g, now := q.gate, time.Now()
+	l := g.opts.Of(t)
+	if !l.ofQueries() && !q.timed {
+		return nil
+	}
+	a := g.account(t, now)
+	q.members = append(q.members, member{account: a, limits: l})
+	q.limits.tighten(l)
+	if l.ConcurrentQueries == 0 {
+		return nil
+	}
+	if own, _ := g.queries.Waiting(t); own >= mostWaiting {
+		return a.refuse(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", l.ConcurrentQueries, own)
+	}
+	if err := g.queries.Take(ctx, t, 1); err != nil {
+		return fmt.Errorf("wait for a tenant query slot (limits.%s): %w", concurrentQueries, err)
+	}
+	q.members[len(q.members)-1].hasSlot = true
+	used, _ := g.queries.Used(t)
+	a.note(concurrentQueries, float64(used), float64(l.ConcurrentQueries), now)
+	return nil
+}
+
+// tighten lowers each per-query limit to the value in other, if that is stricter.
+func (l *Limits) tighten(other *Limits) {
+	l.SamplesPerQuery = stricter(l.SamplesPerQuery, other.SamplesPerQuery)
+	l.SeriesPerQuery = stricter(l.SeriesPerQuery, other.SeriesPerQuery)
+	l.MemoryPerQuery = stricter(l.MemoryPerQuery, other.MemoryPerQuery)
+	l.RowsPerQuery = stricter(l.RowsPerQuery, other.RowsPerQuery)
+	l.SQLMemoryPerQuery = stricter(l.SQLMemoryPerQuery, other.SQLMemoryPerQuery)
+	l.TimePerQuery = stricter(l.TimePerQuery, other.TimePerQuery)
+	l.RangePerQuery = stricter(l.RangePerQuery, other.RangePerQuery)
+}
+
+// stricter returns the lower of two limits, where 0 means no limit.
+func stricter[N ~int64](a, b N) N {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// strictest returns the tenant whose value of a limit applies to the query. The limit must be set.
+func (q *Query) strictest(of func(*Limits) int64) *account {
+	return q.members[slices.IndexFunc(q.members, func(m member) bool { return of(m.limits) == of(&q.limits) })].account
+}
+
+// Track adds the query to the list of active queries. The caller ends the entry.
+func (q *Query) Track(ctx context.Context, about queries.Query) (context.Context, *queries.Running) {
+	if q == nil {
+		return ctx, nil
+	}
+	about.Tenant = q.tenants.Join()
+	return q.tracker.Begin(ctx, about)
+}
+
+// End releases the query's slots and memory, and records its usage. err is the query's result. Further calls do nothing.
+func (q *Query) End(err error) {
+	q.ended.Do(func() {
+		q.memory.Close()
+		q.running.End(err)
+		q.cancel()
+		q.gate.opts.Meter.Asked(q.tenants.Join(), q.samples.Load(), time.Duration(q.cpu.Load()))
+		q.note(samplesPerQuery, q.samples.Load())
+		q.note(seriesPerQuery, q.series.Load())
+		q.note(timePerQuery, int64(time.Since(q.began)))
+		q.release()
+	})
+}
+
+func (q *Query) release() {
+	for _, m := range q.members {
+		if m.hasSlot {
+			q.gate.queries.Give(m.tenant, 1)
+		}
+		m.done()
+	}
+}
+
+// ErrNotAdmitted means that code tried to read a tenant's data without calling Admit for that tenant. It is a bug.
+var ErrNotAdmitted = errors.New("internal error: the read did not pass admission control")
+
+// Admitted returns the query that ctx belongs to. It fails unless the query was admitted for t and is still allowed to
+// run.
+func Admitted(ctx context.Context, t series.Tenant) (*Query, error) {
+	q := QueryOf(ctx)
+	if q == nil || !q.tenants.Contains(t) {
+		return nil, ErrNotAdmitted
+	}
+	return q, Ended(ctx, ctx.Err())
+}
