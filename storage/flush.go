@@ -430,8 +430,12 @@ func (in *Ingester) unpin() {
 func (in *Ingester) flush(ctx context.Context, g *generation) (err error) {
 	begin := time.Now()
 	ctx, span := instrument.Trace(ctx, "flush")
-	defer func() { span.End(err) }()
 	g.writers.Wait()
+	redact := in.redactor(g)
+	defer func() {
+		span.End(err)
+		err = redact(err)
+	}()
 	if err := in.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
 		return err
 	}
