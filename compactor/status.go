@@ -21,6 +21,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // This file shows people what a compactor does: its state as JSON, the
@@ -462,12 +463,8 @@ func respondError(w http.ResponseWriter, code int, kind string, err error) {
 
 // respondFailure answers an error of the catalog by its class.
 func respondFailure(w http.ResponseWriter, err error) {
-	if errors.Is(err, series.ErrOverload) || errors.Is(err, series.ErrNotReady) {
-		w.Header().Set("Retry-After", "1")
-		respondError(w, http.StatusServiceUnavailable, "unavailable", err)
-		return
-	}
-	respondError(w, http.StatusInternalServerError, "internal", err)
+	code := status.Prepare(w, err)
+	respondError(w, code, status.Type(code), err)
 }
 
 // Status is what the status page shows. It does no I/O: what other nodes changed is
@@ -511,14 +508,8 @@ func (c *Compactor) Maintenance() map[string]http.Handler {
 			case errors.Is(err, plan.ErrRefused): // Trying again does not help: a setting forbids it.
 				http.Error(w, err.Error(), http.StatusConflict)
 				return
-			case series.DiskFull(err):
-				http.Error(w, err.Error(), http.StatusInsufficientStorage)
-				return
-			case exhausted(err):
-				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-				return
 			case err != nil:
-				http.Error(w, err.Error(), http.StatusInternalServerError)
+				http.Error(w, err.Error(), status.OfMaintenance(err))
 				return
 			}
 			w.WriteHeader(http.StatusNoContent)

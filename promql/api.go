@@ -35,6 +35,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // API serves the Prometheus HTTP API over a Source.
@@ -62,8 +63,6 @@ func (a *API) Handler() http.Handler { return a.handler }
 // Error types of the API's envelope.
 const (
 	badData     = "bad_data"
-	execution   = "execution"
-	internal    = "internal"
 	unavailable = "unavailable"
 )
 
@@ -94,18 +93,23 @@ func (a *API) respondError(w http.ResponseWriter, r *http.Request, code int, kin
 	a.write(w, r, code, apiv1.Response{Status: "error", ErrorType: kind, Error: err.Error()})
 }
 
-// respondSourceError answers an error of a Source by its class.
+// respondSourceError responds with an error of a Source.
 func (a *API) respondSourceError(w http.ResponseWriter, r *http.Request, err error) {
+	code := sourceStatus(err)
+	a.respondError(w, r, code, status.Type(code), err)
+}
+
+// sourceStatus is status.Of with the conventions of the Prometheus API: a query that fails while it runs gets 422, and a
+// cancelled query gets 499.
+func sourceStatus(err error) int {
 	switch {
-	case errors.Is(err, series.ErrInvalid):
-		a.respondError(w, r, http.StatusUnprocessableEntity, execution, err)
-	case errors.Is(err, series.ErrLimit):
-		a.respondError(w, r, http.StatusTooManyRequests, execution, err)
-	case errors.Is(err, series.ErrNotReady), errors.Is(err, series.ErrOverload):
-		a.respondError(w, r, http.StatusServiceUnavailable, unavailable, err)
-	default:
-		a.respondError(w, r, http.StatusInternalServerError, internal, err)
+	case errors.Is(err, series.ErrInvalid), errors.As(err, new(prom.ErrTooManySamples)):
+		return http.StatusUnprocessableEntity
+	case errors.Is(err, context.Canceled), errors.As(err, new(prom.ErrQueryCanceled)):
+		return status.Cancelled
 	}
+	code, _ := status.Of(err)
+	return code
 }
 
 func (a *API) respondTenantError(w http.ResponseWriter, r *http.Request, err error) {
@@ -593,13 +597,8 @@ const retryAfter = 5
 
 func (a *API) respondLimit(w http.ResponseWriter, r *http.Request, err error) {
 	httputil.SetCORS(w, a.origins, r)
-	code, kind, after := http.StatusServiceUnavailable, unavailable, time.Duration(retryAfter)*time.Second
-	var limit *limits.Error
-	if errors.As(err, &limit) {
-		code, kind, after = http.StatusTooManyRequests, execution, limit.After
-	}
-	w.Header().Set("Retry-After", strconv.Itoa(int(after.Seconds())))
-	a.respondError(w, r, code, kind, err)
+	code := status.Prepare(w, err)
+	a.respondError(w, r, code, status.Type(code), err)
 }
 
 // retryWriter adds Retry-After to answers of status 503.

@@ -1,7 +1,6 @@
 package promql
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,13 +13,11 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
-	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"google.golang.org/protobuf/proto"
 
 	"herringbone/promql/queryable"
-	"herringbone/storage/series"
 )
 
 // current is the newest sample of a series.
@@ -74,21 +71,6 @@ func (a *API) serveFederation(w http.ResponseWriter, r *http.Request) {
 			a.log.Debug("failed to write federation response", "err", err)
 			panic(http.ErrAbortHandler) // Its status is out: what there is must not be taken for all.
 		}
-	}
-}
-
-func sourceStatus(err error) int {
-	switch {
-	case errors.Is(err, series.ErrInvalid), errors.As(err, new(prom.ErrTooManySamples)): // Also what needs too much memory.
-		return http.StatusUnprocessableEntity
-	case errors.Is(err, series.ErrNotReady), errors.Is(err, series.ErrOverload):
-		return http.StatusServiceUnavailable
-	case errors.Is(err, series.ErrLimit):
-		return http.StatusTooManyRequests
-	case errors.Is(err, context.Canceled), errors.As(err, new(prom.ErrQueryCanceled)):
-		return 499
-	default:
-		return http.StatusInternalServerError
 	}
 }
 

@@ -2,19 +2,16 @@ package remote
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 
 	"herringbone/storage/human"
-	"herringbone/storage/limits"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // respondOne responds to remote write 1.0.
@@ -71,39 +68,12 @@ func (h *handler) log(ctx context.Context, status int, err error) {
 	h.opts.Logger.Log(ctx, level, "write request failed", "status", status, "err", err)
 }
 
-// statusOf is the only map from errors to HTTP. The second result is the
-// Retry-After header in seconds, "" for none.
-//
-// A request that timed out or was cancelled is answered like overload: its
-// outcome is unknown, and a sender drops what is answered 4xx.
-func statusOf(err error) (status int, retryAfter string) {
-	var r *refusal
-	var tooLarge *http.MaxBytesError
-	var limit *limits.Error
-	switch {
-	case err == nil:
+// statusOf returns the status of a write that ended with err, which may be nil, and its Retry-After header or "".
+func statusOf(err error) (code int, retryAfter string) {
+	if err == nil {
 		return http.StatusNoContent, ""
-	case errors.As(err, &r):
-		return r.status, ""
-	case errors.As(err, &tooLarge):
-		return http.StatusRequestEntityTooLarge, ""
-	case errors.Is(err, series.ErrOverload), gaveUp(err):
-		return http.StatusServiceUnavailable, "1"
-	case errors.Is(err, series.ErrNotReady):
-		return http.StatusServiceUnavailable, "5"
-	case errors.As(err, &limit):
-		return http.StatusTooManyRequests, strconv.Itoa(int(math.Ceil(limit.After.Seconds())))
-	case errors.Is(err, series.ErrLimit):
-		return http.StatusTooManyRequests, ""
-	case errors.Is(err, series.ErrInvalid):
-		return http.StatusBadRequest, ""
-	default:
-		return http.StatusInternalServerError, ""
 	}
-}
-
-func gaveUp(err error) bool {
-	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+	return status.Of(err)
 }
 
 // rejectionError returns the error for a write that lost samples, or nil. It is always a 400, even for a limit: a client
@@ -150,6 +120,9 @@ type refusal struct {
 }
 
 func (r *refusal) Error() string { return r.text }
+
+// HTTPStatus is used by status.Of.
+func (r *refusal) HTTPStatus() int { return r.status }
 
 func (r *refusal) Unwrap() error { return series.ErrInvalid }
 

@@ -24,6 +24,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // Options steer New.
@@ -385,50 +386,40 @@ type failure struct {
 	Position *int `json:"position,omitempty"`
 }
 
-// statusCancelled is what Prometheus' API answers after a query was cancelled.
-const statusCancelled = 499
-
-// classify chooses the status and the body for err.
+// classify chooses the status and the body for err. It handles the errors that are specific to SQL, and leaves the rest
+// to status.Of.
 func classify(err error) (code int, f failure) {
 	f = failure{Status: "error", Error: err.Error()}
-	var tooLarge *http.MaxBytesError
 	var s *syntax.Error
 	var d *duck.Error
-	var memory *queries.TooLargeError
+	code, _ = status.Of(err)
 	switch {
-	case errors.As(err, &memory):
-		code, f.ErrorType = http.StatusUnprocessableEntity, "execution"
-	case errors.As(err, &tooLarge):
-		code, f.ErrorType = http.StatusRequestEntityTooLarge, "bad_data"
+	case code == http.StatusUnprocessableEntity, code == http.StatusRequestEntityTooLarge:
 	case errors.Is(err, queries.ErrCancelled):
-		code, f.ErrorType = statusCancelled, "canceled"
+		code = status.Cancelled
 	case errors.Is(err, context.DeadlineExceeded):
-		code, f.ErrorType = http.StatusGatewayTimeout, "timeout"
+		code = http.StatusGatewayTimeout
 	case errors.Is(err, context.Canceled):
-		code, f.ErrorType = http.StatusServiceUnavailable, "canceled"
+		f.ErrorType = "canceled"
 	case errors.Is(err, errReadOnly):
-		code, f.ErrorType = http.StatusMethodNotAllowed, "bad_data"
+		code = http.StatusMethodNotAllowed
 	case errors.Is(err, ErrForbidden):
 		code, f.ErrorType = http.StatusForbidden, "unavailable"
 	case errors.As(err, &s):
-		code, f.ErrorType, f.Position = http.StatusBadRequest, "bad_data", position(s.Position)
+		code, f.Position = http.StatusBadRequest, position(s.Position)
 	case errors.Is(err, series.ErrCorrupt):
-		code, f.ErrorType = http.StatusInternalServerError, "internal"
-	case errors.Is(err, series.ErrOverload), errors.Is(err, series.ErrNotReady):
-		code, f.ErrorType = http.StatusServiceUnavailable, "unavailable"
+		code = http.StatusInternalServerError
+	case code == http.StatusServiceUnavailable:
 	case errors.Is(err, worker.ErrDied):
-		code, f.ErrorType = http.StatusUnprocessableEntity, "execution"
+		code = http.StatusUnprocessableEntity
 	case errors.As(err, &d):
 		code, f.ErrorType = duckStatus(d.Class)
 		f.Position = position(d.Position)
-	case errors.As(err, new(*limits.Error)):
-		code, f.ErrorType = http.StatusTooManyRequests, "execution"
-	case errors.Is(err, series.ErrLimit):
-		code, f.ErrorType = http.StatusUnprocessableEntity, "execution"
-	case errors.Is(err, series.ErrInvalid):
-		code, f.ErrorType = http.StatusBadRequest, "bad_data"
-	default:
-		code, f.ErrorType = http.StatusInternalServerError, "internal"
+	case code == http.StatusTooManyRequests && !errors.As(err, new(*limits.Error)): // Too many rows, bytes or files.
+		code = http.StatusUnprocessableEntity
+	}
+	if f.ErrorType == "" {
+		f.ErrorType = status.Type(code)
 	}
 	return code, f
 }

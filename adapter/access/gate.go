@@ -14,6 +14,7 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // What the names of notes in the catalog begin with.
@@ -422,24 +423,11 @@ func (g *Gate) logRejectedWrite(r *http.Request, why *refusal) {
 
 // respondError answers in the envelope of Prometheus' API.
 func respondError(w http.ResponseWriter, err error) {
-	kind, status := "internal", http.StatusInternalServerError
-	var own *refusal
-	switch {
-	case errors.As(err, &own):
-		status = own.status
-		kind = map[int]string{
-			http.StatusBadRequest: "bad_data", http.StatusUnauthorized: "unauthorized", http.StatusForbidden: "forbidden",
-			http.StatusNotFound: "not_found", http.StatusConflict: "conflict", http.StatusServiceUnavailable: "unavailable",
-		}[status]
-	case errors.Is(err, series.ErrInvalid):
-		kind, status = "bad_data", http.StatusBadRequest
-	case errors.Is(err, series.ErrOverload), errors.Is(err, series.ErrNotReady):
-		kind, status = "unavailable", http.StatusServiceUnavailable
-	}
-	if status == http.StatusServiceUnavailable {
+	code, _ := status.Of(err)
+	if code == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", "5")
 	}
-	respond(w, status, map[string]any{"status": "error", "errorType": kind, "error": err.Error()})
+	respond(w, code, map[string]any{"status": "error", "errorType": status.Type(code), "error": err.Error()})
 }
 
 func respond(w http.ResponseWriter, status int, body any) {

@@ -60,6 +60,9 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.text }
 
+// HTTPStatus is used by status.Of.
+func (r *refusal) HTTPStatus() int { return r.status }
+
 func refuse(status int, format string, args ...any) error {
 	return &refusal{status, fmt.Sprintf(format, args...)}
 }

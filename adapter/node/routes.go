@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/pprof"
@@ -23,6 +22,7 @@ import (
 	"herringbone/remote"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 )
 
 // api are the handlers that need an open store.
@@ -301,16 +301,11 @@ func (r *routes) onlyAdmin(next http.Handler) http.Handler {
 
 func flushHandler(flush func(context.Context) error) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		switch err := flush(req.Context()); {
-		case err == nil:
-			w.WriteHeader(http.StatusNoContent)
-		case series.DiskFull(err):
-			http.Error(w, err.Error(), http.StatusInsufficientStorage)
-		case errors.Is(err, series.ErrOverload), errors.Is(err, series.ErrNotReady):
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		default:
-			http.Error(w, err.Error(), http.StatusInternalServerError)
+		if err := flush(req.Context()); err != nil {
+			http.Error(w, err.Error(), status.OfMaintenance(err))
+			return
 		}
+		w.WriteHeader(http.StatusNoContent)
 	})
 }
 

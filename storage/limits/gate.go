@@ -131,6 +131,9 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("tenant %s %s (limits.%s)", e.tenant, fmt.Sprintf(e.format, e.args...), e.limit)
 }
 
+// RetryAfter is used by status.Of.
+func (e *Error) RetryAfter() time.Duration { return e.After }
+
 // Unwrap makes it a series.ErrLimit.
 func (e *Error) Unwrap() error { return series.ErrLimit }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/series"
+	"herringbone/storage/status"
 	"herringbone/storage/usage"
 )
 
@@ -239,16 +240,15 @@ func answer(tenantOf func(*http.Request) (series.Tenant, error), data func(*http
 		if err == nil {
 			found, err = data(r, tenant)
 		}
-		switch {
-		case err == nil:
+		if err == nil {
 			respond(w, http.StatusOK, response{Status: "success", Data: found})
-		case errors.Is(err, series.ErrInvalid):
-			respond(w, http.StatusBadRequest, response{Status: "error", ErrorType: "bad_data", Error: err.Error()})
-		case errors.Is(err, errNotRunning):
-			respond(w, http.StatusNotFound, response{Status: "error", ErrorType: "not_found", Error: err.Error()})
-		default:
-			respond(w, http.StatusInternalServerError, response{Status: "error", ErrorType: "internal", Error: err.Error()})
+			return
 		}
+		code := http.StatusNotFound
+		if !errors.Is(err, errNotRunning) {
+			code = status.Prepare(w, err)
+		}
+		respond(w, code, response{Status: "error", ErrorType: status.Type(code), Error: err.Error()})
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"runtime"
 	gometrics "runtime/metrics"
 	"slices"
@@ -622,6 +623,9 @@ func (e *TooLargeError) Error() string {
 	return fmt.Sprintf("the query needs at least %s of memory, exceeding the per-query limit of %s (query.memory is %s): narrow the time range, use more specific selectors, increase the step, or raise query.memory",
 		human.Bytes(e.Needs), human.Bytes(e.Most), human.Bytes(e.Size))
 }
+
+// HTTPStatus is used by status.Of.
+func (e *TooLargeError) HTTPStatus() int { return http.StatusUnprocessableEntity }
 
 // Unwrap makes it a series.ErrInvalid.
 func (e *TooLargeError) Unwrap() error { return series.ErrInvalid }

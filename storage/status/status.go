@@ -1,0 +1,106 @@
+// Package status maps errors to HTTP statuses. An API whose protocol prescribes something else for an error handles that
+// case first and leaves the rest to Of.
+package status
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"os"
+	"strconv"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// Cancelled is the status that the Prometheus API returns for a cancelled query.
+const Cancelled = 499
+
+// coded is an error that has its own status.
+type coded interface {
+	error
+	HTTPStatus() int
+}
+
+// retryable is an error that knows when a retry may succeed.
+type retryable interface {
+	error
+	RetryAfter() time.Duration
+}
+
+// Of returns the status for an error, and the value of the Retry-After header or "".
+//
+// A request that timed out or was cancelled gets 503: its outcome is unknown, and clients drop writes after a 4xx.
+func Of(err error) (code int, retryAfter string) {
+	var own coded
+	var limit retryable
+	switch {
+	case errors.As(err, &own):
+		return own.HTTPStatus(), ""
+	case errors.As(err, new(*http.MaxBytesError)):
+		return http.StatusRequestEntityTooLarge, ""
+	case errors.Is(err, series.ErrOverload), Interrupted(err):
+		return http.StatusServiceUnavailable, "1"
+	case errors.Is(err, series.ErrNotReady):
+		return http.StatusServiceUnavailable, "5"
+	case errors.As(err, &limit):
+		return http.StatusTooManyRequests, strconv.Itoa(int(math.Ceil(limit.RetryAfter().Seconds())))
+	case errors.Is(err, series.ErrLimit):
+		return http.StatusTooManyRequests, ""
+	case errors.Is(err, series.ErrInvalid):
+		return http.StatusBadRequest, ""
+	default:
+		return http.StatusInternalServerError, ""
+	}
+}
+
+// Interrupted reports whether a request timed out or was cancelled.
+func Interrupted(err error) bool {
+	return errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// Prepare returns the status for an error and sets the Retry-After header, if the error has one.
+func Prepare(w http.ResponseWriter, err error) int {
+	code, retryAfter := Of(err)
+	if retryAfter != "" {
+		w.Header().Set("Retry-After", retryAfter)
+	}
+	return code
+}
+
+// OfMaintenance returns the status for a failed flush, compaction or similar operation. Such an operation has no input
+// that could be at fault, and a full disk gets 507.
+func OfMaintenance(err error) int {
+	if series.DiskFull(err) {
+		return http.StatusInsufficientStorage
+	}
+	code, _ := Of(series.Classify(err))
+	return max(code, http.StatusInternalServerError)
+}
+
+// Type returns the errorType of the Prometheus response format for a status.
+func Type(code int) string {
+	switch code {
+	case http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusRequestEntityTooLarge:
+		return "bad_data"
+	case http.StatusUnauthorized:
+		return "unauthorized"
+	case http.StatusForbidden:
+		return "forbidden"
+	case http.StatusNotFound:
+		return "not_found"
+	case http.StatusConflict:
+		return "conflict"
+	case http.StatusUnprocessableEntity, http.StatusTooManyRequests:
+		return "execution"
+	case Cancelled:
+		return "canceled"
+	case http.StatusServiceUnavailable:
+		return "unavailable"
+	case http.StatusGatewayTimeout:
+		return "timeout"
+	default:
+		return "internal"
+	}
+}
