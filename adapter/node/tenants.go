@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -129,12 +130,20 @@ func (o ownTenant) Gather() ([]*dto.MetricFamily, error) {
 	}
 	for _, f := range families {
 		f.Metric = slices.DeleteFunc(f.Metric, func(m *dto.Metric) bool {
-			return slices.ContainsFunc(m.Label, func(l *dto.LabelPair) bool {
-				return l.GetName() == "tenant" && l.GetValue() != string(series.DefaultTenant)
-			})
+			return slices.ContainsFunc(m.Label, namesOtherTenant)
 		})
 	}
 	return families, err
+}
+
+// namesOtherTenant reports whether a label contains the name of a tenant other than default. The name of a stored file
+// starts with its tenant.
+func namesOtherTenant(l *dto.LabelPair) bool {
+	if l.GetName() != "tenant" && l.GetName() != "file" {
+		return false
+	}
+	tenant, _, _ := strings.Cut(l.GetValue(), "/")
+	return tenant != string(series.DefaultTenant)
 }
 
 // FirstToken makes a token for an operator in the catalog of a data directory, whose node may run. The token
