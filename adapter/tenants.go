@@ -40,6 +40,7 @@ type tenantCommands struct {
 	id         string
 	newMode    string
 	yes        bool
+	expires    bool // Whether --expires-in was given.
 }
 
 func (c *tenantCommands) register(app *kingpin.Application) {
@@ -71,7 +72,7 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	create.Flag("tenant", "Tenant that the token can access. Repeatable.").StringsVar(&c.tenants)
 	create.Flag("operator", "Create an operator token: an administrator token that can access every tenant.").BoolVar(&c.token.Operator)
 	create.Flag("right", "Permission to grant: write, read, delete or admin. Repeatable.").PlaceHolder("PERMISSION").Required().StringsVar(&c.rights)
-	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked. It never outlives the token that creates it.").PlaceHolder("DURATION").StringVar(&c.token.ExpiresIn)
+	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked. It never outlives the token that creates it.").PlaceHolder("DURATION").IsSetByUser(&c.expires).StringVar(&c.token.ExpiresIn)
 	add(token, "list", "List tokens.", c.listTokens)
 	add(token, "revoke", "Revoke a token. All nodes reject it within 10 seconds.", c.revokeToken).
 		Arg("id", "Token ID, as shown by herringbone token list.").Required().StringVar(&c.id)
@@ -240,6 +241,9 @@ func (c *tenantCommands) deleteTenant(ctx context.Context, out io.Writer) error 
 }
 
 func (c *tenantCommands) createToken(ctx context.Context, out io.Writer) error {
+	if c.expires && c.token.ExpiresIn == "" {
+		return errors.New("--expires-in has an empty value: specify a duration such as 90d, or omit the flag for a token that does not expire")
+	}
 	for _, t := range c.tenants {
 		c.token.Tenants = append(c.token.Tenants, series.Tenant(t))
 	}

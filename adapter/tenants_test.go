@@ -4,6 +4,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"herringbone/adapter/config"
 )
 
 func TestEmptySettingIsAnError(t *testing.T) {
@@ -21,5 +23,20 @@ func TestTenantDeleteNeedsTheName(t *testing.T) {
 		if err := confirmDelete(t.Context(), "team-a", strings.NewReader(typed), io.Discard); (err == nil) != confirmed {
 			t.Errorf("%q: error %v", typed, err)
 		}
+	}
+}
+
+func TestEmptyListEntryIsAnError(t *testing.T) {
+	for _, key := range []string{"retention_rules", "downsampling", "partition_tags"} {
+		if err := config.CheckTenantSettings([]byte(`{"` + key + `": [null]}`)); err == nil {
+			t.Errorf("%s accepts a null entry", key)
+		}
+	}
+}
+
+func TestEmptyExpiryIsAnError(t *testing.T) {
+	out, code := runAdapter("token", "create", "x", "--operator", "--right=read", "--expires-in=", "--url=http://127.0.0.1:0")
+	if code == 0 || !strings.Contains(out, "--expires-in has an empty value") {
+		t.Errorf("exit code %d, output %s", code, out)
 	}
 }

@@ -32,6 +32,15 @@ func ParseTenantSettings(text []byte) (s TenantSettings, err error) {
 	if err := decode(text, &s); err != nil {
 		return s, series.Errorf(series.ErrInvalid, "%w", err)
 	}
+	var keys map[string]any
+	if err := yaml.Unmarshal(text, &keys); err != nil {
+		return s, series.Errorf(series.ErrInvalid, "%w", err)
+	}
+	for key, value := range keys { // Decoding into s skips null entries.
+		if list, ok := value.([]any); ok && slices.Contains(list, nil) {
+			return s, series.Errorf(series.ErrInvalid, "%s: the list has an empty entry", key)
+		}
+	}
 	for _, r := range s.RetentionRules {
 		if r.Tenant != "" {
 			return s, series.Errorf(series.ErrInvalid, "retention_rules: remove the tenant key, which is not allowed in a tenant's own settings")
