@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
@@ -40,6 +41,12 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		fmt.Fprintf(stdout, "Rebuilt the catalog from the snapshot taken at %s (%s), and added %s (%s) flushed since then.\n"+
 			"Not recovered: delete requests, changes to tenants and tokens, and new metric metadata after that time.\n",
 			r.Copy.UTC().Format(time.RFC3339), human.Count(r.Copied, "file"), human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
+	}
+	if r.Mode != access.Off {
+		fmt.Fprintf(stdout, "The tenant mode was not recovered and has been set to %s. To change it, run \"herringbone tenant mode\". "+
+			"To create an operator token, run \"herringbone token first\".\n", r.Mode)
+	} else if r.Copy.IsZero() {
+		fmt.Fprintln(stdout, "The tenant mode is off, so requests need no token. If the store required tokens, run \"herringbone tenant mode token\" before you start the node.")
 	}
 	if r.RetentionPaused {
 		fmt.Fprintln(stdout, "Retention is paused, because tenant retention settings may have been lost. Start the node, check \"herringbone tenant list\" and "+

@@ -118,6 +118,42 @@ func TestLostCatalogWithoutCopy(t *testing.T) {
 	l.rebuild("from the data files alone")
 }
 
+func TestRebuildDoesNotTurnTenantsOff(t *testing.T) {
+	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "herringbone.yml")
+	if err := os.WriteFile(file, []byte("tenants: {mode: header}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p := startNode(t, dir, "--self-monitoring=false", "--web.enable-admin-api", "--config.file="+file)
+	for _, path := range []string{"/write", "/-/flush"} {
+		req, err := http.NewRequest(http.MethodPost, p.url+path, strings.NewReader("m value=1\n"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if path == "/write" {
+			req.Header.Set("X-Scope-OrgID", "a")
+		}
+		res, err := http.DefaultClient.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if code, body := readAnswer(t, res); code != http.StatusNoContent {
+			t.Fatalf("%s: %d %s", path, code, body)
+		}
+	}
+	p.stop(t)
+	for _, name := range []string{"catalog.db", "catalog.db-wal", "catalog.db-shm", "objects/_catalog"} {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if out, code := runAdapter("catalog", "rebuild", "--data.dir="+dir); code != 0 || !strings.Contains(out, "has been set to token") {
+		t.Fatalf("rebuild: exit code %d, output %s", code, out)
+	}
+	if out, _ := runAdapter("tenant", "mode", "--data.dir="+dir); strings.TrimSpace(out) != "token" {
+		t.Errorf("mode: %s", out)
+	}
+}
+
 // TestRestoredCatalog: a catalog from a backup is refused. It can be made new from the last copy,
 // or kept as it is; then the files are those of the backup.
 func TestRestoredCatalog(t *testing.T) {

@@ -55,6 +55,15 @@ func SetMode(ctx context.Context, notes Notes, m Mode) error {
 	return notes.NoteAccess(ctx, modeNote, func(string) (string, error) { return m.record(), nil })
 }
 
+// InitMode records the mode unless the catalog already has one, and reports whether it did.
+func InitMode(ctx context.Context, notes Notes, m Mode) (recorded bool, err error) {
+	err = notes.NoteAccess(ctx, modeNote, func(old string) (string, error) {
+		recorded = old == ""
+		return cmp.Or(old, m.record()), nil
+	})
+	return recorded, err
+}
+
 // modeState is the mode that a node uses.
 type modeState struct {
 	mode Mode
@@ -99,7 +108,8 @@ func (g *Gate) conflicts(m Mode) bool { return g.Configured != Off && g.Configur
 
 // recordMode records the configured mode, unless another node has recorded a mode first.
 func (g *Gate) recordMode(ctx context.Context) error {
-	return (*g.notes.Load()).NoteAccess(ctx, modeNote, func(old string) (string, error) { return cmp.Or(old, g.Configured.record()), nil })
+	_, err := InitMode(ctx, *g.notes.Load(), g.Configured)
+	return err
 }
 
 // adopt switches to the mode in the catalog. A missing entry never turns tenants off. It requires g.reading.

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
+	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/storage"
 	"herringbone/storage/backup"
@@ -96,7 +97,7 @@ func (d *Dir) Close() error {
 // directory was used with one before: a first start with a wrong address is to fail.
 func openCatalog(ctx context.Context, cfg config.Config, dir string, later bool, reg prometheus.Registerer) (c *catalog.Catalog, node string, err error) {
 	o := catalog.DefaultOptions()
-	o.Later = later && checkUsed(cfg, dir) == nil
+	o.Later = later && checkExists(cfg, dir) == nil
 	if cfg.Catalog.Embedded() {
 		c, err := catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), o, reg)
 		return c, storage.DefaultOptions().Node, err
@@ -161,9 +162,18 @@ func nodeIdentity(cfg config.Config, dir string) (string, error) {
 	return name + "-" + id, nil
 }
 
-// checkUsed returns an error unless a node has run on the data directory with the
-// configured catalog. A wrong path must not create a directory, nor an empty catalog in one.
+// checkUsed is checkExists for commands that change the catalog of a running node. It also rejects the SQLite catalog
+// that a migration to PostgreSQL has left behind.
 func checkUsed(cfg config.Config, dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, modeFile)); err == nil && cfg.Catalog.Embedded() {
+		return errors.New("the data directory was last used with a PostgreSQL catalog: pass the node's configuration with --config.file")
+	}
+	return checkExists(cfg, dir)
+}
+
+// checkExists returns an error unless a node has run on the data directory with the
+// configured catalog. A wrong path must not create a directory, nor an empty catalog in one.
+func checkExists(cfg config.Config, dir string) error {
 	if err := backup.CheckFinished(dir); err != nil {
 		return err
 	}
@@ -222,7 +232,7 @@ func ResumeRetention(ctx context.Context, cfg config.Config, dir string) (paused
 // MoveCatalog copies the catalog of a node that does not run from where one configuration
 // has it to where another does. See catalog.Copy.
 func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *catalog.CopyProgress) (rows int64, done bool, err error) {
-	if err := checkUsed(from, dir); err != nil {
+	if err := checkExists(from, dir); err != nil {
 		return 0, false, err
 	}
 	unlock, err := storage.Lock(dir)
@@ -249,7 +259,10 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 		return 0, false, err
 	}
 	defer func() { err = errors.Join(err, target.Close()) }()
-	return catalog.Copy(ctx, source, target, p)
+	if rows, done, err = catalog.Copy(ctx, source, target, p); err != nil {
+		return rows, done, err
+	}
+	return rows, done, resetModeFile(dir, !to.Catalog.Embedded())
 }
 
 func openTransfer(ctx context.Context, cfg config.Config, dir string) (*catalog.CopyEnd, error) {
@@ -419,7 +432,7 @@ func Offline(ctx context.Context, cfg config.Config, dir string, do func(*Dir) e
 	if err != nil {
 		return err
 	}
-	if err := checkUsed(cfg, dir); err != nil {
+	if err := checkExists(cfg, dir); err != nil {
 		return err
 	}
 	unlock, err := storage.Lock(dir)
@@ -444,6 +457,8 @@ type Rebuilt struct {
 	Advanced bool
 	// Before is the file that an earlier catalog is in now, "" if there was none.
 	Before string
+	// Mode is the tenant mode that was chosen because the rebuilt catalog had none. It is Off if none was chosen.
+	Mode access.Mode
 }
 
 // Rebuild makes the catalog of a node that does not run again, from the bucket. A catalog that is
@@ -484,6 +499,9 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 	r.Report, err = rebuild.Run(ctx, made, rebuild.Options{
 		FS: fsys.OS, Owner: ownerOptions(cfg, dir, b), Dir: dir, Node: node, Templates: cfg.StorageOptions(dir, 0).Templates, Progress: p,
 	})
+	if err == nil {
+		r.Mode, err = recoverMode(ctx, cfg, dir, made)
+	}
 	if err != nil {
 		return r, errors.Join(err, moveCatalogFile(made, ""))
 	}
@@ -494,7 +512,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 	if old == other {
 		r.Before = name + ".before-" + time.Now().UTC().Format("20060102T150405")
 	}
-	return r, errors.Join(moveCatalogFile(name, r.Before), moveCatalogFile(made, name), fsys.OS.SyncDir(dir))
+	return r, errors.Join(moveCatalogFile(name, r.Before), moveCatalogFile(made, name), resetModeFile(dir, false), fsys.OS.SyncDir(dir))
 }
 
 // condition is that of the catalog that there is.
@@ -510,7 +528,7 @@ const (
 // look opens the existing catalog. If it is sound, it may have been rebuilt on another node, which could
 // not know how much of this node's WAL was flushed; look records that.
 func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is condition, err error) {
-	if cfg.Catalog.Embedded() && checkUsed(cfg, dir) != nil {
+	if cfg.Catalog.Embedded() && checkExists(cfg, dir) != nil {
 		return none, nil
 	}
 	c, node, err := openCatalog(ctx, cfg, dir, false, prometheus.NewRegistry())

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"herringbone/adapter/access"
@@ -17,12 +19,55 @@ import (
 )
 
 // modeFile caches the tenant mode of a shared catalog in the data directory, for starts during a catalog outage.
+// It exists only while the directory uses a shared catalog, and is empty if the mode is not known yet.
 const modeFile = "tenant-mode"
+
+// resetModeFile discards the cached mode, and records whether the data directory uses a shared catalog.
+func resetModeFile(dir string, shared bool) error {
+	name := filepath.Join(dir, modeFile)
+	if shared {
+		return fsys.Replace(name, nil)
+	}
+	if err := os.Remove(name); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func cachedMode(dir string) (access.Mode, error) {
+	text, _ := os.ReadFile(filepath.Join(dir, modeFile)) // An unreadable file fails to parse.
+	return access.ParseMode(strings.TrimSpace(string(text)))
+}
+
+// recoverMode keeps a rebuild from turning authentication off. If the rebuilt catalog at path has no mode, it records the
+// configured mode, else the cached mode, else token mode if other tenants than default have data. It returns the mode
+// that it recorded, or Off.
+func recoverMode(ctx context.Context, cfg config.Config, dir, path string) (_ access.Mode, err error) {
+	c, err := catalog.OpenSQLite(ctx, path, catalog.DefaultOptions(), nil)
+	if err != nil {
+		return access.Off, err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	cached, _ := cachedMode(dir) // Off if there is none.
+	m := cmp.Or(access.Mode(cfg.Tenants.Mode), cached)
+	if m == access.Off {
+		if !slices.ContainsFunc(c.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant }) {
+			return access.Off, nil
+		}
+		m = access.ByToken
+	}
+	if recorded, err := access.InitMode(ctx, c, m); err != nil || !recorded {
+		return access.Off, err
+	}
+	return m, nil
+}
 
 // openAccess determines the tenant mode, and loads tenants and tokens if the catalog is available.
 func (n *node) openAccess(ctx context.Context) error {
 	if n.dir.Catalog.Shared() {
 		n.routes.access.Settle, n.gate.Adopted = settleTime, n.cacheMode
+	} else if err := resetModeFile(n.options.DataDir, false); err != nil {
+		n.log.Warn("could not remove the cached tenant mode of a previous catalog", "err", err)
 	}
 	n.gate.Connect(n.dir.Catalog)
 	err := n.gate.Read(ctx)
@@ -51,8 +96,7 @@ func (n *node) openAccess(ctx context.Context) error {
 // assumeMode uses the last known mode while the catalog is unavailable. If the mode is in doubt, it waits for the catalog.
 func (n *node) assumeMode(ctx context.Context, unavailable error) error {
 	configured := n.gate.Configured
-	text, _ := os.ReadFile(filepath.Join(n.options.DataDir, modeFile)) // An unreadable file fails to parse.
-	cached, err := access.ParseMode(strings.TrimSpace(string(text)))
+	cached, err := cachedMode(n.options.DataDir)
 	switch {
 	case err == nil && (configured == access.Off || configured == cached):
 		n.gate.Assume(cached)
