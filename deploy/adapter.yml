@@ -59,7 +59,7 @@ roles:
 # PromQL and remote-read settings and limits.
 query:
     # Memory shared by all queries, at least 16MiB. It covers PromQL, remote read, federation,
-    # series and label lookups, and the part of a SQL query that runs in the server process. 0B
+    # series and label lookups, and the part of an SQL query that runs in the server process. 0B
     # means 40% of the Go memory limit (see runtime.memory_limit), or 60% without the ingest
     # role.
     memory: 0B
@@ -153,21 +153,21 @@ limits:
     # Storage quota. When the tenant's files reach this size, all of its writes fail with 429
     # until retention or a delete frees space. 0B means no limit.
     stored_bytes: 0B
-    # Maximum number of concurrent PromQL, SQL and remote-read queries per node. Up to 100 more
-    # are queued, and the rest fail with 429. 0 means no limit.
+    # Maximum number of concurrent queries and other reads per node. Up to 100 more are queued,
+    # and the rest fail with 429. 0 means no limit.
     concurrent_queries: 0
-    # Maximum number of samples that a PromQL or remote-read query can read. A query that
-    # exceeds this or another per-query limit fails with 422. 0 means no limit.
+    # Maximum number of samples that a query can read, except in SQL. A query that exceeds this
+    # or another per-query limit fails with 422. 0 means no limit.
     samples_per_query: 0
-    # Maximum number of series that the selectors of a query can match in total. 0 means no
-    # limit.
+    # Maximum number of series that the selectors of a query can match in total, except in SQL.
+    # 0 means no limit.
     series_per_query: 0
     # Maximum memory that a query can use in the server process. For SQL worker processes, see
     # sql_memory_per_query. 0B means no limit.
     memory_per_query: 0B
-    # Maximum number of rows in a SQL result. sql.max_rows also applies. 0 means no limit.
+    # Maximum number of rows in an SQL result. sql.max_rows also applies. 0 means no limit.
     rows_per_query: 0
-    # Maximum memory of the worker process of a SQL query, at least 32MiB. Larger queries spill
+    # Maximum memory of the worker process of an SQL query, at least 32MiB. Larger queries spill
     # to disk, up to sql.max_temp. sql.max_memory also applies. 0B means no limit.
     sql_memory_per_query: 0B
     # Maximum execution time of a query. The query's timeout also applies. 0s means no limit.

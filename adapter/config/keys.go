@@ -85,7 +85,7 @@ type StorageConfig struct {
 	// forever; any other value must be at least 1h. The --storage.retention flag takes precedence.
 	Retention Duration `yaml:"retention"`
 	// Retention periods for specific series. If several rules match a series, the shortest period applies.
-	// If none matches, storage.retention applies.
+	// If none matches, the tenant's retention period applies, or storage.retention if the tenant has none.
 	RetentionRules []RetentionRule `yaml:"retention_rules,omitempty"`
 	// Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go memory limit
 	// (see runtime.memory_limit), or 70% without the query role. The more memory the series use, the
@@ -426,9 +426,9 @@ type LimitsConfig struct {
 	// Maximum memory that a query can use in the server process. For SQL worker processes, see
 	// sql_memory_per_query. 0B means no limit.
 	MemoryPerQuery Size `yaml:"memory_per_query"`
-	// Maximum number of rows in a SQL result. sql.max_rows also applies. 0 means no limit.
+	// Maximum number of rows in an SQL result. sql.max_rows also applies. 0 means no limit.
 	RowsPerQuery int64 `yaml:"rows_per_query"`
-	// Maximum memory of the worker process of a SQL query, at least 32MiB. Larger queries spill to disk,
+	// Maximum memory of the worker process of an SQL query, at least 32MiB. Larger queries spill to disk,
 	// up to sql.max_temp. sql.max_memory also applies. 0B means no limit.
 	SQLMemoryPerQuery Size `yaml:"sql_memory_per_query"`
 	// Maximum execution time of a query. The query's timeout also applies. 0s means no limit.
@@ -449,7 +449,7 @@ type SelectorLimit struct {
 // QueryConfig is the section query.
 type QueryConfig struct {
 	// Memory shared by all queries, at least 16MiB. It covers PromQL, remote read, federation, series and
-	// label lookups, and the part of a SQL query that runs in the server process. 0B means 40% of the Go
+	// label lookups, and the part of an SQL query that runs in the server process. 0B means 40% of the Go
 	// memory limit (see runtime.memory_limit), or 60% without the ingest role.
 	Memory Size `yaml:"memory"`
 	// How long a query waits for memory held by other queries before it fails with 503. 0s means no
