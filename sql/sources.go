@@ -122,7 +122,9 @@ func (q *query) findUnflushed(r *relation) (err error) {
 	}
 	key := unflushedKey{q.tenant, r.metric()}
 	others := q.engine.opts.Store.AsksOthers()
-	if others || !q.engine.unflushed.Known(key) {
+	// A statement that selects only some series may have few rows, and then must not pay for the files of the whole metric.
+	narrow := slices.ContainsFunc(r.tests, func(t plan.Test) bool { return t.Label != labels.MetricName || key.metric == "" })
+	if others || narrow || !q.engine.unflushed.Known(key) {
 		held := q.memory.Held()
 		r.set, err = q.engine.opts.Store.Unflushed(q.ctx, q.tenant, series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()})
 		if err != nil {

@@ -240,3 +240,20 @@ func TestUnflushedSeriesAreReservedOnce(t *testing.T) {
 		t.Errorf("%d bytes are still reserved", n)
 	}
 }
+
+// The metric outgrows the budget after a wide statement has written its file.
+func TestNarrowStatementIsNotChargedForTheMetric(t *testing.T) {
+	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 40_000_000})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) { o.Memory = budget })
+	points := make([]point, 100_000)
+	for i := range points {
+		points[i] = point{labels.FromStrings("__name__", "m", "host", strconv.Itoa(i)), start, 1}
+	}
+	r.write(points[:25_000]...)
+	r.counts("wide", map[string]string{"SELECT count(*) FROM m": "25000"})
+	r.write(points[25_000:]...)
+	r.counts("narrow", map[string]string{"SELECT count(*) FROM m WHERE host = '7'": "1"})
+}
