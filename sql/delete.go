@@ -185,14 +185,14 @@ func (q *query) written(ref syntax.Table) []string {
 	if err := json.Unmarshal(q.tree, &root); err != nil {
 		return nil // It was parsed before: this cannot be.
 	}
-	w := writtenNames{tables: map[string]string{}, made: map[string]bool{}}
+	w := writtenNames{tables: map[string]string{}, made: map[string]bool{}, ctes: map[string]bool{}}
 	w.visit(root)
 	var own []string
 	for _, names := range w.columns {
 		name := names[len(names)-1]
 		if len(names) > 1 {
 			table, ok := w.tables[syntax.Fold(names[len(names)-2])]
-			if ok && table != syntax.Fold(ref.Name) {
+			if ok && table != syntax.Fold(ref.Name) && !w.ctes[table] {
 				continue
 			}
 		}
@@ -211,6 +211,7 @@ func (q *query) written(ref syntax.Table) []string {
 type writtenNames struct {
 	tables  map[string]string // Folded, by the name that they have in the statement.
 	made    map[string]bool   // By AS and by lists of columns.
+	ctes    map[string]bool   // Folded. Like a subquery, a CTE may pass on the columns of any table.
 	columns [][]string        // With the names of their tables before them, if these are written.
 }
 
@@ -221,8 +222,14 @@ func (w *writtenNames) visit(n any) {
 			w.visit(v)
 		}
 	case map[string]any:
+		before := len(w.columns)
 		for field, v := range n {
 			w.field(n, field, v)
+		}
+		// In max(Pod) AS Pod, the alias does not define the name that the expression uses.
+		alias, _ := n["alias"].(string)
+		if !slices.ContainsFunc(w.columns[before:], func(names []string) bool { return slices.Contains(names, alias) }) {
+			w.made[alias] = true
 		}
 	}
 }
@@ -235,7 +242,12 @@ func (w *writtenNames) field(n map[string]any, field string, v any) {
 		for _, name := range texts(v) {
 			w.columns = append(w.columns, []string{name})
 		}
-	case "alias", "aliases", "column_name_alias":
+	case "key": // In cte_map.
+		if name, ok := v.(string); ok {
+			w.ctes[syntax.Fold(name)] = true
+		}
+		w.visit(v)
+	case "aliases", "column_name_alias":
 		for _, name := range texts(v) {
 			w.made[name] = true
 		}

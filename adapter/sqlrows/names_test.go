@@ -75,9 +75,12 @@ func TestSQLNamesLabelsAlike(t *testing.T) {
 	r.counts("both", map[string]string{
 		"SELECT pod, label_Pod FROM m_": "a|b", "SELECT Pod, label_pod FROM m_": "b|a", "SELECT pod FROM m_ WHERE label_Pod = 'b'": "a",
 		"SELECT * EXCLUDE (time, value, pod) FROM m_": "b", "SELECT * EXCLUDE (time, value, Pod) FROM m_": "a",
+		"WITH t AS (SELECT * FROM m_) SELECT t.Pod FROM t": "b",
 	})
-	if _, err := r.ask(sql.Request{SQL: "SELECT pod, Pod FROM m_"}); err == nil || !strings.Contains(err.Error(), `the second as "label_pod"`) {
-		t.Errorf("two labels by one name: %v", err)
+	for _, statement := range []string{"SELECT pod, Pod FROM m_", "SELECT max(Pod) AS Pod FROM m_ WHERE pod = 'a'", "SELECT Pod AS Pod FROM m_ WHERE pod = 'a'"} {
+		if _, err := r.ask(sql.Request{SQL: statement}); err == nil || !strings.Contains(err.Error(), `the second as "label_pod"`) {
+			t.Errorf("%s: %v", statement, err)
+		}
 	}
 }
 
