@@ -34,6 +34,8 @@ type api struct {
 	usage http.Handler // /api/v1/tenants/usage.
 	flush func(context.Context) error
 
+	identity http.Handler // /api/v1/status/identity.
+
 	backup http.Handler // What is below BackupPath.
 	forget http.Handler // POST /-/replicas/forget.
 	shards http.Handler // POST /-/shards.
@@ -229,7 +231,10 @@ func (r *routes) tenants() []route {
 	admin := func(h http.Handler) http.Handler {
 		return r.sameOrigin(r.whenAdmin(func(*api) http.Handler { return h }))
 	}
+	identity := r.whenOpen(func(a *api) http.Handler { return a.identity })
 	return []route{
+		{"GET /api/v1/status/identity", forReaders, identity},
+		{"POST /api/v1/status/identity", forWriters, identity}, // A token may have only one of the permissions.
 		{"GET /api/v1/tenants/usage", forReadersOf, r.whenReady(func(a *api) http.Handler { return a.usage })},
 		{"GET /api/v1/admin/tenants", forAdminsOf, admin(r.access.Tenants())},
 		{"POST /api/v1/admin/tenants", forOperators, admin(r.access.CreateTenant())},

@@ -59,7 +59,8 @@ func (n *node) openServices() error {
 	n.children = children
 	a := &api{
 		write: write, query: query, sql: sql, flush: n.store.Own().FlushAll, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
-		backup: http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
+		identity: http.HandlerFunc(n.serveIdentity),
+		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
 	}
 	if n.compactor != nil {
 		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
