@@ -308,6 +308,7 @@ func TestInvalidLinesCostOnlyThemselves(t *testing.T) {
 		"sample after # EOF":  {text, "a 1\n# EOFb 1\nc 1\n# EOF\n", 2, 1, "line 2:"},
 		"# EOF in a label":    {text, "a{l=\"# EOF\"} 1\n# EOF\n\nb 1\n# EOF", 2, 0, ""},
 		"blank lines":         {text, "\n\n\n!\na 1\n", 1, 1, "line 4:"},
+		"label like a value":  {text, "a{l=\"G1 Eden\"} 0.25\na{l=\"/{id}\"} 0.25\n# a comment about # EOF\nb{l=\"x\",}   1\n", 3, 0, ""},
 		"trailing space":      {text, "a 1 \nb 1\nc 1  \nd 1 \n# EOF\n", 4, 0, ""},
 		"NUL after a value":   {text, "a 1\x00\nb 1\n# EOF\n", 2, 0, ""},
 		"space, invalid line": {text, "a 1 \nb 1\n!\nc 1 \n\n!\nd 1\n# EOF\n", 4, 2, "line 3:"},

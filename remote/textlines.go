@@ -83,8 +83,9 @@ func (t *textLines) cut(piece []byte) int {
 	return afterLastLine(piece)
 }
 
-// withFraction finds a time in seconds, as only OpenMetrics has them.
-var withFraction = regexp.MustCompile(`(?m)^[^#\n]*[ }][^ \n]+ [0-9]+\.[0-9]+\r?$`)
+// withFraction finds a value followed by a timestamp in seconds, which only OpenMetrics has. The value cannot be the end
+// of a label value or a metric name.
+var withFraction = regexp.MustCompile(`(?m)^[^#\n]*[ }][-+]?([0-9.][-+0-9.eE]*|(?i:nan|inf|infinity)) [0-9]+\.[0-9]+\r?$`)
 
 // textLabelBytes is the memory of one label in the parser.
 const textLabelBytes = 128
@@ -109,7 +110,8 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 	}
 	if t.media == "" {
 		t.media, t.unsure = "text/plain", !last
-		if bytes.Contains(piece, endOfMetrics) || withFraction.Match(piece[:min(len(piece), 64<<10)]) {
+		hasEOF := bytes.HasPrefix(piece, endOfMetrics) || bytes.Contains(piece, []byte("\n# EOF"))
+		if hasEOF || withFraction.Match(piece[:min(len(piece), 64<<10)]) {
 			t.media = openMetrics
 		}
 	}
