@@ -529,3 +529,27 @@ func TestPairJudgesEachCluster(t *testing.T) {
 		t.Error("the standby did not take over")
 	})
 }
+
+// A target that is invalid for both replicas causes one failover, and then stops delaying their other series.
+func TestPairWithOneInvalidTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
+		send := func(replica string) int {
+			var request prompb.WriteRequest
+			for i, age := range []time.Duration{0, 2 * time.Hour} {
+				request.Timeseries = append(request.Timeseries, prompb.TimeSeries{
+					Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: replica}, {Name: "cluster", Value: []string{"prod", "ceph"}[i]}},
+					Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().Add(-age).UnixMilli()}},
+				})
+			}
+			return post(n.handler, typeOne, encode(t, &request)).Code
+		}
+		for second := range 300 {
+			if a, b := send("a"), send("b"); second > 120 && (a == 503 || b == 503) {
+				t.Fatalf("after %d s, the replicas get %d and %d", second, a, b)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
