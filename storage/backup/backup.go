@@ -58,8 +58,9 @@ type Backup struct {
 	// flushed everything, so that no WAL is needed.
 	interval time.Duration
 	// The remaining fields are set only for a continuous backup.
-	catalog *catalog.Catalog
-	started time.Time // See Point.Started.
+	catalog    *catalog.Catalog
+	started    time.Time // See Point.Started.
+	replicated bool      // See Options.Replicated.
 }
 
 func (b *Backup) now() time.Time {
@@ -150,9 +151,11 @@ func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *expo
 		if err := checkTimeline(names, p.Timeline, p.Time, takeoverPause+2*b.interval); err != nil {
 			return p, nil, err
 		}
-		if err := errors.Join(checkFork(ctx, b.To, names, &p, e), p.addReports(e, b.catalog.Snapshot().Shards().InUse())); err != nil {
+		if err := errors.Join(checkFork(ctx, b.To, names, &p, e), p.addReports(e, b.catalog.Snapshot().Shards().InUse(), b.replicated)); err != nil {
 			return p, nil, err
 		}
+	} else {
+		p.Missed = missedPoint(names, p.Timeline, e)
 	}
 	p.Catalog, err = writeObject(ctx, b.To, catalogs+stamp(p.Time)+".jsonl.zst", e.compressed)
 	return p, e, err

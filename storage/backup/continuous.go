@@ -36,6 +36,8 @@ type Options struct {
 	Directory string
 	// WALDir is the directory of the node's WAL, and WALName its name in the catalog.
 	WALDir, WALName string
+	// Replicated is set in a cluster, where the WAL of each shard needs a node that uploads it.
+	Replicated bool
 	// Leads reports whether this node creates and expires the restore points of the store.
 	Leads func() bool
 	// Resign lets another node lead. It is called after a failure, which may be specific to this node.
@@ -59,7 +61,7 @@ type Continuous struct {
 
 // NewContinuous returns a continuous backup. It does no I/O.
 func NewContinuous(o Options) *Continuous {
-	return &Continuous{o: o, backup: Backup{From: Source{Files: o.Files, Export: o.Catalog.Export}, Now: o.Now, interval: o.Every, catalog: o.Catalog}}
+	return &Continuous{o: o, backup: Backup{From: Source{Files: o.Files, Export: o.Catalog.Export}, Now: o.Now, interval: o.Every, catalog: o.Catalog, replicated: o.Replicated}}
 }
 
 // Run backs up at the configured interval until ctx ends. It logs failures and retries.

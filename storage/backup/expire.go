@@ -22,6 +22,7 @@ const (
 //
 // Each timeline is thinned out separately, so the last state before a restore stays available. The
 // newest complete restore point is always kept, and a damaged one never displaces a complete one.
+// Nor does a backup of an outdated copy displace one of the original.
 func expired(all []Point, now time.Time, keep time.Duration) map[string]bool {
 	names, taken := map[string]bool{}, map[string]bool{}
 	var gap, newer time.Duration
@@ -38,9 +39,9 @@ func expired(all []Point, now time.Time, keep time.Duration) map[string]bool {
 		slot := p.name
 		switch {
 		case age.Abs() > keepHourly:
-			slot = fmt.Sprint(p.Timeline, complete, p.Time.UTC().Format("20060102"))
+			slot = fmt.Sprint(p.Timeline, complete, p.Missed.IsZero(), p.Time.UTC().Format("20060102"))
 		case age.Abs() > keepAll:
-			slot = fmt.Sprint(p.Timeline, complete, p.Time.UTC().Format("20060102T15"))
+			slot = fmt.Sprint(p.Timeline, complete, p.Missed.IsZero(), p.Time.UTC().Format("20060102T15"))
 		}
 		if (haveComplete || !complete) && (age-gap > keep || taken[slot]) {
 			names[p.name] = true

@@ -119,6 +119,8 @@ type location struct {
 	t   *testing.T
 	dir string
 	now time.Time
+
+	replicated bool // See backup.Options.
 }
 
 func newLocation(t *testing.T) *location {
@@ -155,7 +157,7 @@ func (l *location) continuous(n *node) *continuous {
 			b, err := bucket.SharedDir(fsys.OS, l.dir)
 			return b, nil, err
 		},
-		Every: time.Minute, Metrics: backup.NewMetrics(c.registry), Now: l.clock, Log: slog.New(slog.DiscardHandler),
+		Replicated: l.replicated, Every: time.Minute, Metrics: backup.NewMetrics(c.registry), Now: l.clock, Log: slog.New(slog.DiscardHandler),
 	})
 	return c
 }

@@ -46,6 +46,8 @@ type Point struct {
 	Started time.Time `json:"started,omitzero"`
 	// Unreported lists the WALs of shards that no node was uploading.
 	Unreported []string `json:"unreported,omitempty"`
+	// Missed is set in an on-demand backup of an outdated copy of the store; see missedPoint.
+	Missed time.Time `json:"missed,omitzero"`
 
 	// Damage is set by Points if the manifest cannot be read. Only Time and Timeline are valid then.
 	Damage error `json:"-"`

@@ -63,7 +63,11 @@ func Load(ctx context.Context, from bucket.Bucket, sel Selection) (s *Snapshot, 
 	}
 	if current, ok := outdatedCopy(names); ok && sel.At.IsZero() {
 		s.Warnings = append(s.Warnings, "this is an on-demand backup of an earlier timeline, so it may come from a store that has been replaced. "+
-			"Select the last restore point of continuous backup with --at="+current.time.Format(TimeLayout))
+			"Select the last restore point of the later timeline with --at="+current.time.Format(TimeLayout))
+	}
+	if !s.Missed.IsZero() {
+		s.Warnings = append(s.Warnings, "this is an on-demand backup of an outdated copy of the store, such as a disk snapshot. "+
+			"Select the last restore point of continuous backup with --at="+s.Missed.Format(TimeLayout))
 	}
 	if len(s.Unreported) > 0 {
 		s.Warnings = append(s.Warnings, s.unreportedWarning())

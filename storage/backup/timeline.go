@@ -86,7 +86,7 @@ func writeNote(ctx context.Context, c *catalog.Catalog, name string, value any) 
 //
 // The private WAL of a node that is gone is dropped. The running store does not have those samples
 // either, and replaying them indefinitely would undo later deletes and overwrites.
-func (p *Point) addReports(e *export, shards int) error {
+func (p *Point) addReports(e *export, shards int, replicated bool) error {
 	p.Nodes = map[string]time.Time{}
 	reported := map[string]bool{}
 	for _, note := range slices.Sorted(maps.Keys(e.Notes)) {
@@ -115,7 +115,7 @@ func (p *Point) addReports(e *export, shards int) error {
 		}
 	}
 	for shard := range shards {
-		if log := catalog.ShardLog(shard); shards > 1 && !reported[log] {
+		if log := catalog.ShardLog(shard); (replicated || shards > 1) && !reported[log] {
 			p.Unreported = append(p.Unreported, log)
 		}
 	}
@@ -251,14 +251,38 @@ func supersededError(other pointName) error {
 		other.time.Format(TimeLayout))
 }
 
-// outdatedCopy returns the last continuous restore point if the newest is an on-demand backup of an earlier timeline.
+// outdatedCopy returns the last restore point of the latest timeline if the newest is an on-demand backup of an
+// earlier timeline. It looks back only as far as the last continuous restore point, whose store owned the location.
 func outdatedCopy(all []pointName) (current pointName, ok bool) {
-	continuous := continuousOnly(all)
-	if len(continuous) == 0 {
-		return current, false
+	for _, n := range slices.Backward(all) {
+		if n.timeline > current.timeline {
+			current = n
+		}
+		if !n.onDemand {
+			break
+		}
 	}
-	current = continuous[len(continuous)-1]
-	return current, current.timeline > all[len(all)-1].timeline
+	return current, len(all) > 0 && current.timeline > all[len(all)-1].timeline
+}
+
+// missedPoint returns the time of the timeline's last continuous restore point if the exported catalog did not
+// write it, which makes the catalog an outdated copy. Otherwise it returns the zero time.
+func missedPoint(all []pointName, timeline string, e *export) time.Time {
+	written := strings.Fields(e.Notes[writtenNote])
+	var oldest pointName // The catalog has no record of restore points before this one.
+	if len(written) > 0 {
+		oldest, _ = parsePointName(written[0])
+	}
+	for _, n := range slices.Backward(continuousOnly(all)) {
+		if n.timeline != timeline || timeline == noTimeline {
+			continue
+		}
+		if n.sequence < oldest.sequence || slices.Contains(written, n.name) {
+			break
+		}
+		return n.time
+	}
+	return time.Time{}
 }
 
 // justForked returns the last restore point but one if the newest is the only one of its timeline. Until

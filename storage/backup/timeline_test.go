@@ -173,3 +173,55 @@ func TestSkipDamagedRestoresLaterRanges(t *testing.T) {
 		}
 	}
 }
+
+func (l *location) wantNoWarning() {
+	l.t.Helper()
+	s, err := backup.Load(l.t.Context(), l, newest)
+	must(l.t, err)
+	if len(s.Warnings) > 0 {
+		l.t.Errorf("unexpected warnings %q", s.Warnings)
+	}
+}
+
+func TestOnlyShardWithoutUploader(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.continuous(n).step()
+	l.wantNoWarning()
+	l.replicated = true
+	l.continuous(n).step()
+	l.wantWarning(catalog.ShardLog(0))
+}
+
+func TestOnDemandBackupOfReplacedStoreWithoutContinuousBackup(t *testing.T) {
+	old, l := open(t, t.TempDir()), newLocation(t)
+	backUp := func(n *node) backup.Point {
+		_, err := backup.Timeline(t.Context(), n.catalog)
+		must(t, err)
+		return l.backUp(n)
+	}
+	backUp(old)
+	current := l.restore(newest)
+	last := backUp(current)
+	backUp(old)
+	l.wantWarning("--at=" + last.Time.Format(backup.TimeLayout))
+	backUp(current)
+	l.wantNoWarning()
+}
+
+func TestOnDemandBackupOfDiskSnapshot(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.now = l.now.Truncate(time.Hour) // All restore points are in one hour.
+	production := l.continuous(n)
+	production.step()
+	snapshot := n.clone()
+	l.backUp(n)
+	l.wantNoWarning()
+	n.write("x", 1, 1)
+	last := production.step()
+	l.backUp(snapshot)
+	l.wantWarning("--at=" + last.Time.Format(backup.TimeLayout))
+
+	l.now = l.now.Add(3 * time.Hour)
+	must(t, l.onDemand(snapshot).Expire(t.Context(), 24*time.Hour))
+	l.wantRestored(backup.Selection{At: last.Time}, "x [1] [1]\n")
+}
