@@ -121,6 +121,9 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	}
 	fmt.Fprintf(stdout, "Restored %d of %s and %d of %s from restore point %s to %v.\n",
 		stored, human.Count(read, "sample"), w.ExemplarsWritten, human.Count(w.Exemplars, "exemplar"), at, w.Node)
+	if !sameTenant {
+		fmt.Fprintf(stdout, "The samples of tenant %q were written to another tenant, which your token or header selects.\n", tenant)
+	}
 	if counts.Dropped > 0 {
 		findings = append(findings, "Not restored: the node's relabelling rules dropped "+human.Count(counts.Dropped, "sample")+".")
 	}

@@ -135,7 +135,9 @@ func TestPartialRestoreStaysInItsTenant(t *testing.T) {
 
 	runCommand(t, true, append(restore, operator)...)
 	runCommand(t, true, append(restore, operator, "--tenant=a")...)
-	runCommand(t, true, append(restore, ofB, "--tenant=a")...)
+	if out := runCommand(t, true, append(restore, ofB, "--tenant=a")...); !strings.Contains(out, "written to another tenant") {
+		t.Errorf("the change of tenant is not reported: %s", out)
+	}
 	for _, toB := range [][]string{{ofB}, {operator, "-HX-Scope-OrgID: b"}} {
 		if out := runCommand(t, false, append(restore, toB...)...); !strings.Contains(out, "Set --tenant") {
 			t.Errorf("%v: %s", toB, out)

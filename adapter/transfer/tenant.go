@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"regexp"
 )
 
 const tenantHeader = "X-Scope-OrgID"
+
+// noAccess matches a node's error for a token that belongs to other tenants, in the current wording and in that of
+// version 0.3.0. An operator token never gets this error.
+var noAccess = regexp.MustCompile(`does not have access to tenant|is not for the tenant`)
 
 // PreferTenant directs later writes to the given tenant, unless the user's own header or token selects
 // another. own holds the user's headers. It reports whether writes go to that tenant.
@@ -26,6 +31,10 @@ func (n *Node) PreferTenant(ctx context.Context, tenant string, own http.Header)
 	case !errors.As(err, &refused) || refused.temporary():
 		return false, err
 	case refused.status == http.StatusForbidden:
+		// Any other cause, such as a tenant that is being deleted, must not redirect the samples.
+		if !noAccess.MatchString(refused.text) {
+			return false, err
+		}
 		return false, nil
 	}
 	n.tenant = tenant
