@@ -115,7 +115,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 		if err := backup.CheckUser(cfg.Backup.To); err != nil {
 			return err
 		}
-	} else if err := node.CheckBackupOutsideBucket(ctx, cfg); err != nil {
+	} else if err := node.CheckBackupOutsideBucket(ctx, cfg, ""); err != nil {
 		return err
 	}
 	to, closeBucket, err := node.OpenBackup(cfg, "")

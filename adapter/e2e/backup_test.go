@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -204,4 +205,20 @@ func TestBackupInsideLiveBucket(t *testing.T) {
 		t.Errorf("output: %s", out)
 	}
 	runCommand(t, true, append(args, "--to=s3://"+storagetest.S3Bucket+"/backups/a")...)
+
+	inside := newNode(t, overS3(objects.URL, "second")+fmt.Sprintf("backup: {to: 's3://%s/live/c', every: 1s}\n", storagetest.S3Bucket))
+	leftover := filepath.Join(inside.dir, "backup.tmp", "left-by-a-crash")
+	if err := os.MkdirAll(leftover, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	inside.startReady()
+	await(t, "continuous backup to be rejected", time.Minute, func() error {
+		if failures, err := inside.metricValue("herringbone_backup_failures_total"); err != nil || failures > 0 {
+			return err
+		}
+		return errors.New("no backup has failed")
+	})
+	if _, err := os.Stat(leftover); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("temporary files were not removed: %v", err)
+	}
 }

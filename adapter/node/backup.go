@@ -43,14 +43,14 @@ func OpenBackup(cfg config.Config, scratch string) (b bucket.Bucket, closeBucket
 }
 
 // CheckBackupOutsideBucket returns an error if a backup location in object storage is below the bucket URL of a store.
-// It ignores parents that cannot be listed, because credentials may be limited to the location.
-func CheckBackupOutsideBucket(ctx context.Context, cfg config.Config) error {
+// It ignores parents that cannot be listed, because credentials may be limited to the location. For scratch, see OpenBackup.
+func CheckBackupOutsideBucket(ctx context.Context, cfg config.Config, scratch string) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	parent := cfg.BackupBucket()
 	for parent.URL = strings.TrimRight(parent.URL, "/"); strings.Count(parent.URL, "/") > 2; {
 		parent.URL = parent.URL[:strings.LastIndex(parent.URL, "/")]
-		b, closeBucket, err := OpenOther(parent, "")
+		b, closeBucket, err := OpenOther(parent, scratch)
 		if err != nil {
 			continue
 		}
@@ -94,16 +94,39 @@ func OpenOther(with config.BucketConfig, scratch string) (bucket.Bucket, func() 
 	return b.Direct(), func() error { return errors.Join(b.Close(), os.RemoveAll(dir)) }, nil
 }
 
+// backupOpener returns backup.Options.Open. Only its first successful call creates a backup directory: one that
+// disappears later is probably on an unmounted disk, and a new backup below the mount point would hide that.
+// The directory scratch is emptied, so it must not be used for anything else.
+func backupOpener(ctx context.Context, cfg config.Config, scratch string) func() (bucket.Bucket, func() error, error) {
+	opened := false
+	return func() (bucket.Bucket, func() error, error) {
+		if !cfg.Backup.Directory() {
+			if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil { // A crash leaves files there.
+				return nil, nil, err
+			}
+			if err := CheckBackupOutsideBucket(ctx, cfg, scratch); err != nil {
+				return nil, nil, err
+			}
+		} else if _, err := os.Stat(cfg.Backup.To); err != nil && opened {
+			return nil, nil, fmt.Errorf("the backup directory is no longer available: %w. Mount its disk again, or create the directory to start a new backup", err)
+		}
+		b, closeBucket, err := OpenBackup(cfg, scratch)
+		opened = opened || err == nil
+		return b, closeBucket, err
+	}
+}
+
 // backUp runs continuous backup, if it is configured, until ctx ends.
 func (n *node) backUp(ctx context.Context) error {
 	metrics, cfg := backup.NewMetrics(n.registry), n.cfg
 	if cfg.Backup.To == "" {
 		return nil
 	}
-	duty := n.ring.Duty("backup")
+	duty, scratch := n.ring.Duty("backup"), filepath.Join(n.options.DataDir, "backup.tmp")
+	defer func() { _ = os.RemoveAll(scratch) }() // The next start tries again.
 	o := backup.Options{
 		Catalog: n.dir.Catalog, Files: n.dir.Objects.Stored, Node: n.dir.Node, Leads: duty.Held, Resign: duty.Release,
-		Open:  func() (bucket.Bucket, func() error, error) { return OpenBackup(cfg, n.options.DataDir) },
+		Open: backupOpener(ctx, cfg, scratch), Replicated: cfg.Cluster.Replicas > 1,
 		Every: time.Duration(cfg.Backup.Every), Keep: time.Duration(cfg.Backup.Keep), Metrics: metrics, Log: n.log,
 	}
 	o.WALDir, o.WALName = n.store.Log()
