@@ -1,8 +1,13 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,5 +57,43 @@ func TestImportOutOfOrderPrometheus(t *testing.T) {
 	}
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+func TestImportAndExportNameTheirTenant(t *testing.T) {
+	t.Parallel()
+	single, multi := newNode(t, ""), newNode(t, "tenants: {mode: token}\n")
+	single.startReady()
+	multi.startReady()
+	token, err := exec.CommandContext(t.Context(), adapterBinary, "token", "first", "--data.dir="+multi.dir).Output()
+	tokenFile, blocks := filepath.Join(t.TempDir(), "token"), t.TempDir()
+	if err := errors.Join(err, os.WriteFile(tokenFile, token, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	single.importText("m 1 1700000000000\n")
+	toSingle, toMulti := []string{"--url=" + single.url("")}, []string{"--url=" + multi.url(""), "--bearer-token-file=" + tokenFile}
+	runCommand(t, true, append([]string{"tenant", "create", "a"}, toMulti...)...)
+	for _, c := range []struct {
+		to, args []string
+		want     string // "": the output does not mention a tenant.
+	}{
+		{toSingle, []string{"export", "tsdb", blocks}, ""},
+		{toSingle, []string{"import", "tsdb", blocks, "-HX-Scope-OrgID: a"}, `go to tenant "default", not "a"`},
+		{toMulti, []string{"import", "tsdb", blocks, "-HX-Scope-OrgID: a"}, ""},
+		{toMulti, []string{"export", "csv"}, `Exporting tenant "default" only`},
+		{toMulti, []string{"export", "csv", "-HX-Scope-OrgID: a"}, ""},
+	} {
+		out := runCommand(t, true, append(c.args, c.to...)...)
+		if !strings.Contains(out, c.want) || c.want == "" && strings.Contains(out, "tenant ") {
+			t.Errorf("%v: want %q, got: %s", c.args, c.want, out)
+		}
+	}
+
+	// The store ID keeps an import from resuming against a different store at the same URL.
+	other := newNode(t, "")
+	other.startReady()
+	const path = "/api/v1/status/identity"
+	if a, b := single.mustDo(http.MethodPost, path, "", ""), other.mustDo(http.MethodPost, path, "", ""); a == b {
+		t.Errorf("two stores have the identity %s", a)
 	}
 }
