@@ -89,9 +89,9 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 	}
 	e.contact, e.listening = now, later(e.listening, overloaded)
 	mayTakeOver := now.Sub(e.listening) >= timeout
-	due := now.Sub(e.synced) >= interval
-	if replica != e.elected { // While the elected replica writes to this node, the catalog has no news.
-		due = now.Sub(e.heard) >= interval && (due || mayTakeOver && now.Sub(e.renewed) >= maxSilence(timeout))
+	due := now.Sub(e.renewed) >= interval // Not e.synced: a sync for the standby does not renew the election.
+	if replica != e.elected {             // While the elected replica writes to this node, the catalog has no news.
+		due = now.Sub(e.heard) >= interval && (now.Sub(e.synced) >= interval || mayTakeOver && now.Sub(e.renewed) >= maxSilence(timeout))
 	}
 	if replica == e.elected && e.invalid { // It does not renew its election until a sample is stored.
 		return roleElected
@@ -122,7 +122,7 @@ func (e *election) stall(ctx context.Context, replica string, timeout time.Durat
 	}
 	now := time.Now()
 	e.failing, e.heard, e.listening = true, now, later(e.listening, now)
-	if !e.sharedFailing || now.Sub(e.synced) >= syncInterval(timeout)/2 { // Many writes can be waiting.
+	if !e.sharedFailing || now.Sub(e.renewed) >= syncInterval(timeout)/2 { // Many writes can be waiting.
 		e.sync(ctx, replica, timeout, false)
 	}
 }

@@ -553,3 +553,22 @@ func TestPairWithOneInvalidTarget(t *testing.T) {
 		}
 	})
 }
+
+// A replica that writes within the failover timeout stays elected, however its writes are timed against the standby's.
+func TestPairKeepsAHealthyReplica(t *testing.T) {
+	for _, every := range []time.Duration{time.Second, 6 * time.Second, 10 * time.Second, 15 * time.Second, 29 * time.Second} {
+		for tenths := time.Duration(1); tenths < 10; tenths++ {
+			synctest.Test(t, func(t *testing.T) {
+				n, lead := newPairNode(t, newBallot()), every*tenths/10
+				configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker()})
+				for start := time.Now(); time.Since(start) < 2*time.Minute; time.Sleep(lead) {
+					elected := n.send(t, "eu", "a")
+					time.Sleep(every - lead)
+					if standby := n.send(t, "eu", "b"); elected != 204 || standby != 202 {
+						t.Fatalf("writes every %v, the standby %v earlier: statuses %d and %d after %v", every, lead, elected, standby, time.Since(start))
+					}
+				}
+			})
+		}
+	}
+}
