@@ -57,7 +57,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 		command := all.Command(name, help)
 		c.commands[command.FullCommand()] = run
 		command.Arg("files", "Files to import. Except for Parquet, the default is standard input.").StringsVar(&c.files)
-		command.Flag("label", "Label to add to every series. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
+		command.Flag("label", "Label to set on every series, replacing any existing value. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
 		c.node.register(command)
 		return command
 	}
