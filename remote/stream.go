@@ -97,7 +97,13 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 			return err
 		}
 		n := len(piece)
-		if last = int64(n) < size; !last {
+		if last = int64(n) < size; !last { // A full piece can be the last one too.
+			_, err := plain.Peek(1)
+			if last = errors.Is(err, io.EOF); err != nil && !last {
+				return readError(err)
+			}
+		}
+		if !last {
 			if n = s.format.cut(piece); n == 0 {
 				if size >= limit {
 					return refuse(http.StatusRequestEntityTooLarge, "line %d is longer than the limit of %d bytes", s.line, max(limit, size))

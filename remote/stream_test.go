@@ -489,3 +489,14 @@ func TestCreatedIsASeriesInLargePrometheusText(t *testing.T) {
 		t.Errorf("status %d, %d samples: %s", w.Code, store.samples, w.Body)
 	}
 }
+
+// The metadata of the last metric family is stored at the end of the text, also if that is the end of a full piece.
+func TestImportOfExactlyOnePiece(t *testing.T) {
+	const family = "# TYPE m gauge\nm 1\n"
+	body := strings.Repeat("\n", pieceBytes/4) + family + strings.Repeat("\n", pieceBytes-pieceBytes/4-len(family))
+	metadata := 0
+	store := &tally{each: func(b *series.Batch) { metadata += len(b.Metadata) }}
+	if w := sendTo(testHandler(t, testOptions(store)), "/api/v1/import/prometheus", "", "", []byte(body)); w.Code != 204 || metadata != 1 {
+		t.Errorf("status %d, %d metadata entries: %s", w.Code, metadata, w.Body)
+	}
+}
