@@ -9,7 +9,6 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
-	"herringbone/storage/series"
 )
 
 // This file decides which replica of one HA cluster is elected.
@@ -32,6 +31,9 @@ type ElectFunc func(ctx context.Context, name string, c catalog.Candidate) (cata
 const (
 	// electTimeout is how long a write waits for the catalog before the node decides alone.
 	electTimeout = 2 * time.Second
+	// invalidRetryTimeouts is the number of failover timeouts between failovers while the samples of all replicas are
+	// rejected. Each failover makes the standby wait, which delays its valid series too.
+	invalidRetryTimeouts = 20
 	// never is a silence that no replica reaches.
 	never = 100 * 365 * 24 * time.Hour
 )
@@ -65,8 +67,9 @@ type election struct {
 	stored  time.Time  // When this node last stored a write from it.
 	failing bool       // Its last write failed, or was rejected.
 	invalid bool       // All samples of its last write were rejected.
-	// replacedInvalid is set from the failover of an invalid replica until a sample is stored again.
-	replacedInvalid bool
+	// After an invalid replica has been replaced, rejected samples cause no further failover until this time, or until a
+	// sample is stored.
+	nextAttempt time.Time
 
 	contact   time.Time // The last request from any replica.
 	listening time.Time // The start of the time that can count as silence.
@@ -128,19 +131,18 @@ func (e *election) stall(ctx context.Context, replica string, timeout time.Durat
 }
 
 // finish records the outcome of a write from the elected replica, and tells the other nodes when it changes.
-// stored is whether a sample of this cluster was stored, and result is that of the whole write.
-func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, stored bool, result *series.Written, err error) {
+// stored is whether a sample of this cluster was stored, and rejected whether the write had any rejected samples.
+func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, stored, rejected bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if replica != e.elected {
 		return
 	}
 	now := time.Now()
-	// If a failover has not helped, the series themselves are invalid. More failovers would only delay the valid series
-	// that arrive in the same requests.
-	e.replacedInvalid = e.replacedInvalid && !stored
-	futile := e.replacedInvalid && result.Samples+result.Histograms > 0
-	e.invalid = err == nil && !stored && !futile && (e.invalid || result.Partial())
+	if stored {
+		e.nextAttempt = time.Time{}
+	}
+	e.invalid = err == nil && !stored && (e.invalid || rejected) && !now.Before(e.nextAttempt)
 	if e.failing = err != nil || e.invalid; !e.failing {
 		e.stored = now
 	} else if limit := (*limits.Error)(nil); errors.As(err, &limit) {
@@ -173,7 +175,9 @@ func (e *election) sync(ctx context.Context, replica string, timeout time.Durati
 	}
 	if state.Elected != e.elected {
 		e.log.Info("elected HA replica changed", "cluster", e.name, "elected", state.Elected, "previous", e.elected)
-		e.replacedInvalid = e.replacedInvalid || e.invalid
+		if e.invalid {
+			e.nextAttempt = time.Now().Add(invalidRetryTimeouts * timeout)
+		}
 		e.elected, e.heard, e.failing, e.invalid = state.Elected, time.Time{}, false, false
 	}
 	e.synced, e.offline = time.Now(), err != nil

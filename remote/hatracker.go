@@ -265,7 +265,7 @@ func (t *haTracker) finish(ctx context.Context, w *pendingWrite, err error) {
 		w.removeStoredSources(unstored)
 	}
 	for _, c := range w.elected {
-		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, !unstored[c.haSource], &w.result, err)
+		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, !unstored[c.haSource], w.result.Partial(), err)
 	}
 }
 

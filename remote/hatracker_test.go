@@ -530,14 +530,16 @@ func TestPairJudgesEachCluster(t *testing.T) {
 	})
 }
 
-// A target that is invalid for both replicas causes one failover, and then stops delaying their other series.
+// A target that is invalid for both replicas causes one failover, and then stops delaying their other series for a
+// while. The election still follows a replica on which the target is repaired.
 func TestPairWithOneInvalidTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
 		configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
+		ageOfTarget := map[string]time.Duration{"a": 2 * time.Hour, "b": 2 * time.Hour}
 		send := func(replica string) int {
 			var request prompb.WriteRequest
-			for i, age := range []time.Duration{0, 2 * time.Hour} {
+			for i, age := range []time.Duration{0, ageOfTarget[replica]} {
 				request.Timeseries = append(request.Timeseries, prompb.TimeSeries{
 					Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: replica}, {Name: "cluster", Value: []string{"prod", "ceph"}[i]}},
 					Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().Add(-age).UnixMilli()}},
@@ -551,6 +553,13 @@ func TestPairWithOneInvalidTarget(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
+		ageOfTarget["a"] = 0
+		for range 600 {
+			send("a")
+			send("b")
+			time.Sleep(time.Second)
+		}
+		wantStatus(t, "the repaired replica", n.send(t, "ceph", "a"), 204)
 	})
 }
 
