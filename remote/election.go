@@ -166,7 +166,15 @@ func (e *election) sync(ctx context.Context, replica string, timeout time.Durati
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), electTimeout)
 	defer cancel()
-	state, err := e.elect(ctx, e.name, c)
+	// No node could renew the election while the catalog was unavailable, so that time is not silence either.
+	asked := c
+	if e.offline && replica != e.elected {
+		asked.Silence = never
+	}
+	state, err := e.elect(ctx, e.name, asked)
+	if err == nil && e.offline {
+		e.listening = later(e.listening, time.Now())
+	}
 	if err != nil {
 		if !e.offline {
 			e.log.Warn("cannot read the elected HA replica from the catalog, using the last known state", "cluster", e.name, "err", err)

@@ -581,3 +581,22 @@ func TestPairKeepsAHealthyReplica(t *testing.T) {
 		}
 	}
 }
+
+// The elected replica could not renew its election during a catalog outage. It keeps it even if the standby's node
+// reaches the catalog first.
+func TestPairWhenTheCatalogReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBallot()
+		one, two := newPairNode(t, b), newPairNode(t, b)
+		wantStatus(t, "elected", one.send(t, "eu", "a"), 204)
+		for second := range 300 {
+			b.away = second >= 10 && second < 100
+			if status := two.send(t, "eu", "b"); status == 204 || status == 503 && second > 120 {
+				t.Fatalf("after %d s, the standby gets %d", second, status)
+			}
+			wantStatus(t, "elected", one.send(t, "eu", "a"), 204)
+			time.Sleep(time.Second)
+		}
+		two.untilElected(t, "eu", "b")
+	})
+}
