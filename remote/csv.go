@@ -150,9 +150,20 @@ func timeFormat(name string) (func(string) (int64, error), error) {
 		return nil, errors.New("must have the time format unix_s, unix_ms, unix_ns, rfc3339, or custom: followed by a Go time layout")
 	}
 	return func(text string) (int64, error) {
-		t, err := time.Parse(layout, text)
-		return t.UnixMilli(), err
+		t, err := time.ParseInLocation(layout, text, time.UTC)
+		if err != nil {
+			return 0, err
+		}
+		return t.UnixMilli(), checkZone(layout, t)
 	}, nil
+}
+
+// checkZone rejects a time whose zone is only an abbreviation such as EST. Those are ambiguous, and Go reads them as UTC.
+func checkZone(layout string, t time.Time) error {
+	if name, _ := t.Zone(); strings.Contains(layout, "MST") && !strings.Contains(layout, "07") && name != "UTC" && name != "GMT" {
+		return fmt.Errorf("the time zone %.10q is ambiguous; use UTC or a numeric offset such as -05:00", name)
+	}
+	return nil
 }
 
 // layouts are times whose order of day and month is certain. Those without a zone are in UTC.
@@ -171,8 +182,8 @@ func anyTime(text string) (int64, error) {
 		return int64(math.Round(n)), nil
 	}
 	for _, layout := range layouts {
-		if t, err := time.Parse(layout, text); err == nil {
-			return t.UnixMilli(), nil
+		if t, err := time.ParseInLocation(layout, text, time.UTC); err == nil {
+			return t.UnixMilli(), checkZone(layout, t)
 		}
 	}
 	return 0, fmt.Errorf("%.40q is not a time such as 2026-01-31T12:00:00Z or a Unix timestamp; specify other layouts with the format parameter, for example 1:time:custom:01/02/2006", text)
@@ -515,6 +526,9 @@ func (c *csvLines) parseRow(fields []string) error {
 	}
 	c.at = at
 	for i, column := range c.columns[:min(len(c.columns), len(fields))] {
+		if column.kind == csvIgnored && c.header > 0 && !nothing(fields[i]) {
+			return fmt.Errorf("column %d is empty in the first 100 lines, so it could be a label or a metric; map the columns with the format parameter", i+1)
+		}
 		if column.kind != csvMetric && column.kind != csvValue || nothing(fields[i]) {
 			continue
 		}
