@@ -79,6 +79,7 @@ type election struct {
 	sharedFailing bool      // What the catalog has for failing.
 	recovered     time.Time // When the catalog was last told about a recovery.
 	offline       bool      // The last call to the catalog failed.
+	guessed       bool      // No call has succeeded yet, so another replica may be the elected one.
 }
 
 // vote returns the role of a replica that has just sent samples. overloaded is when a request of the tenant was last
@@ -168,7 +169,7 @@ func (e *election) sync(ctx context.Context, replica string, timeout time.Durati
 	defer cancel()
 	// No node could renew the election while the catalog was unavailable, so that time is not silence either.
 	asked := c
-	if e.offline && replica != e.elected {
+	if e.offline && (replica != e.elected || e.guessed) {
 		asked.Silence = never
 	}
 	state, err := e.elect(ctx, e.name, asked)
@@ -181,6 +182,7 @@ func (e *election) sync(ctx context.Context, replica string, timeout time.Durati
 		}
 		state = e.decideAlone(c, timeout)
 	}
+	e.guessed = err != nil && (e.guessed || e.elected == "")
 	if state.Elected != e.elected {
 		e.log.Info("elected HA replica changed", "cluster", e.name, "elected", state.Elected, "previous", e.elected)
 		if e.invalid {

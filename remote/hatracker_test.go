@@ -598,5 +598,16 @@ func TestPairWhenTheCatalogReturns(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		two.untilElected(t, "eu", "b")
+
+		// The same holds on a node that first sees the pair during the outage.
+		three := newPairNode(t, b)
+		for second := range 200 {
+			b.away = second < 100
+			if status := three.send(t, "eu", "a"); status == 204 && second > 110 {
+				t.Fatalf("after %d s, the standby is elected on the new node", second)
+			}
+			wantStatus(t, "elected", two.send(t, "eu", "b"), 204)
+			time.Sleep(time.Second)
+		}
 	})
 }
