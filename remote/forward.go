@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -120,9 +122,13 @@ func warnOfSettings(r *promconfig.RemoteWriteConfig, o ForwardOptions) {
 const queueSuffix = ".queue"
 
 func warnOfOrphanedQueues(o ForwardOptions) error {
-	dirs, err := filepath.Glob(filepath.Join(o.Dir, "*"+queueSuffix))
-	for _, dir := range dirs {
-		if !slices.ContainsFunc(o.Receivers, func(r *promconfig.RemoteWriteConfig) bool { return dir == dirOf(o, r) }) {
+	entries, err := os.ReadDir(o.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, entry := range entries {
+		dir := filepath.Join(o.Dir, entry.Name())
+		if strings.HasSuffix(dir, queueSuffix) && !slices.ContainsFunc(o.Receivers, func(r *promconfig.RemoteWriteConfig) bool { return dir == dirOf(o, r) }) {
 			o.Logger.Warn("found the forwarding queue of a receiver that is no longer configured; delete the directory if you do not need it", "dir", dir)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -35,7 +36,7 @@ func GRPC(next http.Handler) http.Handler {
 		}
 		response := &reply{header: http.Header{}, status: http.StatusOK}
 		if r.URL.Path != grpcMethod {
-			http.Error(response, "only metrics are supported, got method "+grpcMethod[1:], http.StatusNotFound)
+			http.Error(response, fmt.Sprintf("only %s is supported, got method %.200q", grpcMethod[1:], r.URL.Path), http.StatusNotFound)
 		} else if inner, err := unframe(r); err != nil {
 			http.Error(response, err.Error(), http.StatusBadRequest)
 		} else {
