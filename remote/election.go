@@ -76,6 +76,7 @@ type election struct {
 	overdue   bool      // At the last contact, the elected replica had been silent for too long.
 
 	synced        time.Time
+	reached       time.Time // The last successful call to the catalog.
 	sharedFailing bool      // What the catalog has for failing.
 	recovered     time.Time // When the catalog was last told about a recovery.
 	offline       bool      // The last call to the catalog failed.
@@ -104,7 +105,7 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 		e.sync(ctx, replica, timeout, mayTakeOver)
 	}
 	if replica == e.elected {
-		e.heard, e.overdue = now, false
+		e.heard, e.overdue = later(e.heard, now), false
 		return roleElected
 	}
 	e.overdue = now.Sub(e.renewed) >= maxSilence(timeout)
@@ -173,10 +174,12 @@ func (e *election) sync(ctx context.Context, replica string, timeout time.Durati
 		asked.Silence = never
 	}
 	state, err := e.elect(ctx, e.name, asked)
-	if err == nil && e.offline {
-		e.listening = later(e.listening, time.Now())
-	}
-	if err != nil {
+	if now := time.Now(); err == nil {
+		if e.offline { // Wait as long as the outage lasted, up to a timeout. Longer would rule out failover between short outages.
+			e.listening = later(e.listening, now.Add(min(now.Sub(e.reached), timeout)-timeout))
+		}
+		e.reached = now
+	} else {
 		if !e.offline {
 			e.log.Warn("cannot read the elected HA replica from the catalog, using the last known state", "cluster", e.name, "err", err)
 		}
@@ -191,6 +194,9 @@ func (e *election) sync(ctx context.Context, replica string, timeout time.Durati
 		e.elected, e.heard, e.failing, e.invalid = state.Elected, time.Time{}, false, false
 	}
 	e.synced, e.offline = time.Now(), err != nil
+	if replica == e.elected { // The call may have taken a while.
+		e.heard = e.synced
+	}
 	e.renewed, e.sharedFailing = e.synced.Add(-state.Silent), state.Failing
 	e.failing = state.Failing && (e.failing || state.Silent < maxSilence(timeout)) // An old failure says nothing about the present.
 }

@@ -611,3 +611,41 @@ func TestPairWhenTheCatalogReturns(t *testing.T) {
 		}
 	})
 }
+
+// A dead replica is replaced even if the catalog is never up for a whole failover timeout.
+func TestPairWithFlappingCatalog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBallot()
+		wantStatus(t, "elected", newPairNode(t, b).send(t, "eu", "a"), 204)
+		n := newPairNode(t, b)
+		for second := range 120 {
+			b.away = second%30 >= 20
+			if n.send(t, "eu", "b") == 204 {
+				return
+			}
+			time.Sleep(time.Second)
+		}
+		t.Error("the standby did not take over")
+	})
+}
+
+// A node knows that the elected replica wrote to it, however long that write waited for the catalog.
+func TestPairWithSlowCatalogFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 5 * time.Second
+		e := &election{log: slog.New(slog.DiscardHandler), elect: func(ctx context.Context, _ string, _ catalog.Candidate) (catalog.Election, error) {
+			<-ctx.Done()
+			return catalog.Election{}, ctx.Err()
+		}}
+		vote := func(replica string) haRole {
+			return e.vote(t.Context(), replica, timeout, time.Time{}, func() int64 { return time.Now().UnixMilli() })
+		}
+		vote("a")
+		for range 20 {
+			if time.Sleep(time.Second); vote("b") == roleElected {
+				return
+			}
+		}
+		t.Error("the standby did not take over")
+	})
+}
