@@ -40,8 +40,10 @@ func (h *healthCommand) run(ctx context.Context, f flags, stdout io.Writer) erro
 		if err != nil {
 			return err
 		}
+		// A minimal container may have no hosts file to resolve localhost with.
+		address := strings.Replace(location.LocalURL(f.ListenAddress, exposure), "://localhost:", "://127.0.0.1:", 1)
 		// A certificate is rarely issued for the loopback address, and the check needs no credentials.
-		node = connection{url: location.LocalURL(f.ListenAddress, exposure), certFile: node.certFile, keyFile: node.keyFile, skipVerify: true}
+		node = connection{url: address, certFile: node.certFile, keyFile: node.keyFile, skipVerify: true}
 	}
 	path, result := "/-/healthy", "healthy"
 	if h.ready != "" {
