@@ -117,7 +117,7 @@ type Write struct {
 	// timestamp, or for its labels. The valid samples are then rejected with series.ReasonAborted. Limits on active series
 	// are not covered, because each shard applies them while it stores, and neither are errors.
 	AllOrNothing bool
-	// SkipRelabel is for series that have been relabelled before, such as those of a backup.
+	// SkipRelabel is for series that have been relabelled before, such as restored series.
 	SkipRelabel bool
 	// Reserve, if set, is called before the pipeline allocates memory in proportion to the batch.
 	Reserve func(bytes int64) error

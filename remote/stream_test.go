@@ -464,7 +464,7 @@ func TestTextTimestampsAndCreatedLines(t *testing.T) {
 		return `{__name__="` + name + `"}` + sampleText(series.Sample{T: t, V: v})
 	}
 	for body, want := range map[string][]string{
-		// Only the OpenMetrics parser reads negative timestamps. The unit stays that of the file.
+		// Only the OpenMetrics parser reads negative timestamps. The file format still determines the unit.
 		"a 1 -31536000000\nb 1 3000000000\nc 1 100\n": {at("a", -31536000000, 1), at("b", 3000000000, 1), at("c", 100_000, 1)},
 		// Prometheus' format has no start timestamps.
 		"# TYPE c counter\nc_total 5 100\nc_created 50 100\n": {at("c_total", 100_000, 5), at("c_created", 100_000, 50)},
@@ -492,7 +492,7 @@ func TestCreatedIsASeriesInLargePrometheusText(t *testing.T) {
 	}
 }
 
-// The metadata of the last metric family is stored at the end of the text, also if that is the end of a full piece.
+// The metadata of the last metric family is stored even if the text ends exactly at the end of a piece.
 func TestImportOfExactlyOnePiece(t *testing.T) {
 	const family = "# TYPE m gauge\nm 1\n"
 	body := strings.Repeat("\n", pieceBytes/4) + family + strings.Repeat("\n", pieceBytes-pieceBytes/4-len(family))

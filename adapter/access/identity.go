@@ -43,7 +43,7 @@ type identity struct {
 	token     *Token // nil if the request was not authenticated with a token.
 	tokenMode bool
 	operator  bool            // All tenants, and the nodes.
-	tenants   []series.Tenant // Those of a token that is not an operator's.
+	tenants   []series.Tenant // The tenants that the caller may access. Unused for operators.
 	rights    []Right
 	asked     series.Tenant // The tenant of this request, or several; "": none was named.
 	all       bool          // An operator, who has named none.
