@@ -13,17 +13,16 @@ import (
 
 // This file decides which replica of one HA cluster is elected.
 //
-// The catalog holds the state that all nodes share: the elected replica, when it last wrote, and whether that write failed.
-// A node syncs with it five times per failover timeout, and decides from memory in between and while the catalog is
-// unavailable.
+// The catalog holds one entry per cluster: the elected replica, when the entry was renewed, and the outcome of that replica's
+// last write. A node syncs with it five times per failover timeout, and decides from memory in between.
 //
-// Acknowledging a standby's samples makes it discard them. Two rules keep that from losing data:
+// A replica discards the samples that are acknowledged, so all doubt is resolved by making the standby retry:
 //
-//   - A standby takes over only after this node has been listening for a whole failover timeout. Time in which the node was
-//     down, unreachable, stalled or rejecting requests is not silence of the elected replica.
-//   - A standby has to retry while the elected replica's samples are not being stored, so that it keeps its own.
-//
-// A replica whose samples are all rejected does not retry them, so its requests count as silence.
+//   - A standby is acknowledged only while the entry is recent and its last write was stored, or for samples
+//     that are older than the elected replica's progress.
+//   - A standby takes over only after this node has been listening, and has reached the catalog, for a whole failover timeout.
+//   - Without the catalog, a node may guess which replica to store. A guess never acknowledges a standby, because another
+//     node may have guessed differently.
 
 // ElectFunc is catalog.Catalog.Elect.
 type ElectFunc func(ctx context.Context, name string, c catalog.Candidate) (catalog.Election, error)
@@ -31,11 +30,15 @@ type ElectFunc func(ctx context.Context, name string, c catalog.Candidate) (cata
 const (
 	// electTimeout is how long a write waits for the catalog before the node decides alone.
 	electTimeout = 2 * time.Second
-	// invalidRetryTimeouts is the number of failover timeouts between failovers while the samples of all replicas are
-	// rejected. Each failover makes the standby wait, which delays its valid series too.
-	invalidRetryTimeouts = 20
 	// never is a silence that no replica reaches.
 	never = 100 * 365 * 24 * time.Hour
+)
+
+// Outcomes of the elected replica's last write, as the catalog records them.
+const (
+	outcomeStored   = ""
+	outcomePending  = "pending"  // It has not finished, or has failed and will be retried.
+	outcomeRejected = "rejected" // All its samples were invalid. Such writes are not retried, and count as silence.
 )
 
 // syncInterval is how often the elected replica's entry in the catalog is renewed.
@@ -62,59 +65,98 @@ type election struct {
 
 	mu      sync.Mutex // Guards what follows. It is held during calls to the catalog.
 	elected string     // Empty before the first vote.
-	renewed time.Time  // When the catalog last heard of the elected replica.
-	heard   time.Time  // When this node last heard from it.
-	stored  time.Time  // When this node last stored a write from it.
-	failing bool       // Its last write failed, or was rejected.
-	invalid bool       // All samples of its last write were rejected.
-	// After an invalid replica has been replaced, rejected samples cause no further failover until this time, or until a
-	// sample is stored.
-	nextAttempt time.Time
+	renewed time.Time  // When its entry was renewed. Zero if the elected replica is a guess.
+	outcome string     // Of its last write on any node.
+	shared  string     // The outcome that the catalog has.
+	retryAt time.Time  // Retry-After has told it to be silent until then.
+	// The oldest timestamp of its last stored write. A replica sends in order, so it has no older samples left.
+	progress int64
+
+	heard  time.Time // When this node last heard from the elected replica.
+	stored time.Time // When this node last stored a write from it.
 
 	contact   time.Time // The last request from any replica.
+	overdue   bool      // That request found the entry expired.
 	listening time.Time // The start of the time that can count as silence.
-	overdue   bool      // At the last contact, the elected replica had been silent for too long.
 
-	synced        time.Time
-	reached       time.Time // The last successful call to the catalog.
-	sharedFailing bool      // What the catalog has for failing.
-	recovered     time.Time // When the catalog was last told about a recovery.
-	offline       bool      // The last call to the catalog failed.
-	guessed       bool      // No call has succeeded yet, so another replica may be the elected one.
+	synced    time.Time // The last call to the catalog.
+	reported  time.Time // The last call on behalf of the elected replica.
+	recovered time.Time // The last call to report that its writes are stored again.
+	offline   bool      // The last call failed.
+	returned  time.Time // The first successful call after a failed one.
 }
 
 // vote returns the role of a replica that has just sent samples. overloaded is when a request of the tenant was last
-// turned away unread; newest returns the latest timestamp of the request.
-func (e *election) vote(ctx context.Context, replica string, timeout time.Duration, overloaded time.Time, newest func() int64) haRole {
+// turned away unread, and newest is the latest timestamp of the request.
+func (e *election) vote(ctx context.Context, replica string, timeout time.Duration, overloaded time.Time, newest int64) haRole {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	now, interval := time.Now(), syncInterval(timeout)
+	now := time.Now()
 	if now.Sub(e.contact) > timeout && !e.overdue { // No replica got through, so this node may have been the cause.
 		e.listening = later(e.listening, now)
 	}
 	e.contact, e.listening = now, later(e.listening, overloaded)
-	mayTakeOver := now.Sub(e.listening) >= timeout
-	due := now.Sub(e.renewed) >= interval // Not e.synced: a sync for the standby does not renew the election.
-	if replica != e.elected {             // While the elected replica writes to this node, the catalog has no news.
-		due = now.Sub(e.heard) >= interval && (now.Sub(e.synced) >= interval || mayTakeOver && now.Sub(e.renewed) >= maxSilence(timeout))
-	}
-	if replica == e.elected && e.invalid { // It does not renew its election until a sample is stored.
-		return roleElected
-	}
-	if due {
-		e.sync(ctx, replica, timeout, mayTakeOver)
+	if replica == e.elected {
+		e.renew(ctx, timeout)
+	} else {
+		e.challenge(ctx, replica, timeout)
 	}
 	if replica == e.elected {
-		e.heard, e.overdue = later(e.heard, now), false
+		e.heard, e.overdue = time.Now(), false
 		return roleElected
 	}
-	e.overdue = now.Sub(e.renewed) >= maxSilence(timeout)
-	mayBeRejected := overloaded.After(e.stored) && now.Sub(overloaded) < interval
-	// After an outage the elected replica may never return. It cannot have sent what is newer than its last write.
-	if e.failing || mayBeRejected || e.overdue && newest() > e.renewed.UnixMilli() {
+	e.overdue = e.expired(timeout)
+	mayBeRejected := overloaded.After(e.stored) && now.Sub(overloaded) < syncInterval(timeout)
+	switch {
+	case e.outcome == outcomeRejected && e.vacant(timeout):
+		return roleElected // Its samples may be invalid too, so it takes over only when one is stored.
+	case e.overdue && !e.offline && newest < e.progress:
+		return roleStandby
+	case e.overdue || e.outcome != outcomeStored || mayBeRejected:
 		return roleWaiting
 	}
 	return roleStandby
+}
+
+// renew keeps the elected replica's entry from expiring.
+func (e *election) renew(ctx context.Context, timeout time.Duration) {
+	if e.outcome == outcomeRejected || time.Since(e.reported) < syncInterval(timeout) {
+		return
+	}
+	if e.expired(timeout) { // The standby may have a backlog, which it must keep until this write is stored.
+		e.outcome = outcomePending
+	}
+	e.report(ctx, timeout)
+}
+
+// challenge reads the entry on behalf of a standby, which takes over if the election is vacant.
+func (e *election) challenge(ctx context.Context, replica string, timeout time.Duration) {
+	interval := syncInterval(timeout)
+	if time.Since(e.heard) < interval { // While the elected replica writes to this node, the catalog has no news.
+		return
+	}
+	if e.expired(timeout) && e.outcome != outcomeRejected && !e.offline {
+		interval = min(interval, time.Second)
+	}
+	if time.Since(e.synced) >= interval {
+		e.sync(ctx, catalog.Candidate{Name: replica, Report: catalog.Report{Outcome: outcomePending}}, timeout, e.outcome != outcomeRejected)
+	}
+}
+
+func (e *election) expired(timeout time.Duration) bool {
+	return time.Since(e.renewed) >= maxSilence(timeout)
+}
+
+// vacant reports whether the elected replica may be replaced. Without the catalog, a node can only judge the silence of a
+// replica that was writing to that node.
+func (e *election) vacant(timeout time.Duration) bool {
+	switch {
+	case !e.expired(timeout) || time.Since(later(e.listening, e.retryAt)) < timeout:
+		return false
+	case e.offline:
+		return e.renewed.Sub(e.heard) < syncInterval(timeout) && (e.outcome == outcomeRejected || time.Since(e.heard) >= timeout)
+	}
+	return time.Since(e.returned) >= timeout // No node could renew the entry while the catalog was unavailable.
 }
 
 // stall records that a write from the elected replica is still waiting for the store, unless ctx is done. The replica is
@@ -125,92 +167,98 @@ func (e *election) stall(ctx context.Context, replica string, timeout time.Durat
 	if replica != e.elected || ctx.Err() != nil {
 		return
 	}
-	now := time.Now()
-	e.failing, e.heard, e.listening = true, now, later(e.listening, now)
-	if !e.sharedFailing || now.Sub(e.renewed) >= syncInterval(timeout)/2 { // Many writes can be waiting.
-		e.sync(ctx, replica, timeout, false)
+	e.outcome, e.heard = outcomePending, time.Now()
+	if e.shared != e.outcome && !e.offline || time.Since(e.reported) >= syncInterval(timeout)/2 { // Many writes can be waiting.
+		e.report(ctx, timeout)
 	}
 }
 
-// finish records the outcome of a write from the elected replica, and tells the other nodes when it changes.
-// stored is whether a sample of this cluster was stored, and rejected whether the write had any rejected samples.
-func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, stored, rejected bool, err error) {
+// haWrite is the result of a write that vote let through.
+type haWrite struct {
+	stored   bool  // A sample of this cluster was stored.
+	rejected bool  // The request had rejected samples.
+	oldest   int64 // The earliest timestamp of the request.
+	err      error
+}
+
+// finish records the outcome of a write, and tells the other nodes when it changes.
+func (e *election) finish(ctx context.Context, replica string, timeout time.Duration, w haWrite) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	now := time.Now()
 	if replica != e.elected {
+		if w.stored && e.outcome == outcomeRejected {
+			e.sync(ctx, catalog.Candidate{Name: replica, Report: catalog.Report{Outcome: outcomeStored, Progress: w.oldest}}, timeout, true)
+		}
 		return
 	}
-	now := time.Now()
-	if stored {
-		e.nextAttempt = time.Time{}
-	}
-	e.invalid = err == nil && !stored && (e.invalid || rejected) && !now.Before(e.nextAttempt)
-	if e.failing = err != nil || e.invalid; !e.failing {
-		e.stored = now
-	} else if limit := (*limits.Error)(nil); errors.As(err, &limit) {
-		e.listening = later(e.listening, now.Add(limit.After)) // Retry-After tells the replica to be silent.
+	extended := false
+	switch limit := (*limits.Error)(nil); {
+	case w.err != nil:
+		e.outcome = outcomePending
+		if errors.As(w.err, &limit) && now.Add(limit.After).Sub(later(e.retryAt, now)) >= syncInterval(timeout) {
+			e.retryAt, extended = now.Add(limit.After), true
+		}
+	case !w.stored && (w.rejected || e.outcome == outcomeRejected):
+		e.outcome = outcomeRejected
+	default:
+		e.outcome, e.stored, e.retryAt, e.progress = outcomeStored, now, time.Time{}, min(w.oldest, now.UnixMilli())
+		if e.offline && !e.expired(timeout) { // The replica has not been silent, so it is still the elected one.
+			e.renewed = now
+		}
 	}
 	switch {
-	case e.failing == e.sharedFailing || e.offline:
-	case e.failing:
-		e.sync(ctx, replica, timeout, false)
-	case now.Sub(e.recovered) >= time.Second: // Outcomes can alternate with every request.
+	case e.outcome == e.shared && !extended || e.offline:
+	case e.outcome != outcomeStored:
+		e.report(ctx, timeout)
+	case now.Sub(e.recovered) >= min(time.Second, syncInterval(timeout)): // Outcomes can alternate with every request.
 		e.recovered = now
-		e.sync(ctx, replica, timeout, false)
+		e.report(ctx, timeout)
 	}
 }
 
-// sync reports a replica to the catalog and adopts the result. e.mu is held.
-func (e *election) sync(ctx context.Context, replica string, timeout time.Duration, mayTakeOver bool) {
-	c := catalog.Candidate{Name: replica, Silence: never, Failing: e.failing && replica == e.elected}
-	if mayTakeOver {
+// report renews the entry with the elected replica's outcome.
+func (e *election) report(ctx context.Context, timeout time.Duration) {
+	r := catalog.Report{Outcome: e.outcome, RetryAfter: max(0, time.Until(e.retryAt)), Progress: e.progress}
+	e.sync(ctx, catalog.Candidate{Name: e.elected, Report: r}, timeout, false)
+}
+
+// sync offers a candidate to the catalog and adopts the result.
+func (e *election) sync(ctx context.Context, c catalog.Candidate, timeout time.Duration, mayReplace bool) {
+	c.Silence = never
+	if mayReplace && !e.offline && e.vacant(timeout) {
 		c.Silence = maxSilence(timeout)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), electTimeout)
 	defer cancel()
-	// No node could renew the election while the catalog was unavailable, so that time is not silence either.
-	asked := c
-	if e.offline && (replica != e.elected || e.guessed) {
-		asked.Silence = never
+	entry, err := e.elect(ctx, e.name, c)
+	now := time.Now()
+	switch {
+	case err != nil && !e.offline:
+		e.log.Warn("cannot read the elected HA replica from the catalog, using the last known state", "cluster", e.name, "err", err)
+	case err == nil && e.offline:
+		e.returned = now
 	}
-	state, err := e.elect(ctx, e.name, asked)
-	if now := time.Now(); err == nil {
-		if e.offline { // Wait as long as the outage lasted, up to a timeout. Longer would rule out failover between short outages.
-			e.listening = later(e.listening, now.Add(min(now.Sub(e.reached), timeout)-timeout))
-		}
-		e.reached = now
-	} else {
-		if !e.offline {
-			e.log.Warn("cannot read the elected HA replica from the catalog, using the last known state", "cluster", e.name, "err", err)
-		}
-		state = e.decideAlone(c, timeout)
+	e.synced, e.offline = now, err != nil
+	switch {
+	case err == nil:
+		e.replace(entry.Elected)
+		e.renewed, e.outcome, e.shared = now.Add(-entry.Silent), entry.Report.Outcome, entry.Report.Outcome
+		e.retryAt, e.progress = e.renewed.Add(entry.Report.RetryAfter), entry.Report.Progress
+	case e.elected == "" || mayReplace && e.vacant(timeout):
+		e.replace(c.Name)
+		e.renewed, e.outcome, e.progress = time.Time{}, c.Report.Outcome, 0
 	}
-	e.guessed = err != nil && (e.guessed || e.elected == "")
-	if state.Elected != e.elected {
-		e.log.Info("elected HA replica changed", "cluster", e.name, "elected", state.Elected, "previous", e.elected)
-		if e.invalid {
-			e.nextAttempt = time.Now().Add(invalidRetryTimeouts * timeout)
-		}
-		e.elected, e.heard, e.failing, e.invalid = state.Elected, time.Time{}, false, false
+	if c.Name == e.elected {
+		e.reported, e.heard = now, now
 	}
-	e.synced, e.offline = time.Now(), err != nil
-	if replica == e.elected { // The call may have taken a while.
-		e.heard = e.synced
-	}
-	e.renewed, e.sharedFailing = e.synced.Add(-state.Silent), state.Failing
-	e.failing = state.Failing && (e.failing || state.Silent < maxSilence(timeout)) // An old failure says nothing about the present.
 }
 
-// decideAlone stands in for the catalog. A node only replaces an elected replica that was writing to that node.
-func (e *election) decideAlone(c catalog.Candidate, timeout time.Duration) catalog.Election {
-	silent, wroteHere := time.Since(e.renewed), e.renewed.Sub(e.heard) < syncInterval(timeout)
-	switch {
-	case e.elected == "" || e.elected == c.Name || wroteHere && silent >= c.Silence:
-		return catalog.Election{Elected: c.Name, Failing: c.Failing}
-	case wroteHere:
-		return catalog.Election{Elected: e.elected, Silent: silent, Failing: e.failing}
+func (e *election) replace(replica string) {
+	if replica != e.elected {
+		e.log.Info("elected HA replica changed", "cluster", e.name, "elected", replica, "previous", e.elected)
+		e.elected, e.heard, e.reported, e.recovered = replica, time.Time{}, time.Time{}, time.Time{}
 	}
-	return catalog.Election{Elected: e.elected}
 }
 
 func later(a, b time.Time) time.Time {

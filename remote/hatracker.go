@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -164,6 +165,9 @@ func (t *haTracker) deduplicate(ctx context.Context, w *pendingWrite) error {
 			source := haSource{string(cluster), string(replica)}
 			var known bool
 			if decision, known = decisions[source]; !known {
+				if len(decisions) == 0 {
+					w.oldest, w.newest = timeRange(w.Batch)
+				}
 				decision, failed = t.decide(ctx, w, source), ctx.Err()
 				if len(decisions) < 2*maxClusters {
 					decisions[source] = decision
@@ -200,7 +204,7 @@ func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haD
 	if e == nil {
 		return haDecision{rejected, series.ReasonLimit, fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", maxClusters, o.ClusterLabel)}
 	}
-	switch e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, w.newestTimestamp) {
+	switch e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, w.newest) {
 	case roleElected:
 		w.elected = append(w.elected, candidacy{e, s})
 		return haDecision{fate: kept}
@@ -208,24 +212,25 @@ func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haD
 		// The series for which the client is elected are stored first. Otherwise two replicas that have each won one
 		// election could wait for each other forever.
 		if w.deferred == nil {
-			w.deferred = series.Errorf(series.ErrOverload, "writes from the elected replica of HA cluster %q are failing; retry later", s.cluster)
+			w.deferred = series.Errorf(series.ErrOverload, "cannot confirm that the elected replica of HA cluster %q is being stored; retry later", s.cluster)
 		}
 	}
 	return haDecision{fate: dropped}
 }
 
-// newestTimestamp returns the latest timestamp of the caller's batch.
-func (w *pendingWrite) newestTimestamp() int64 {
-	if w.newest == 0 {
-		w.newest = 1 // Older timestamps make no difference to an election.
-		for _, s := range w.Batch.Samples {
-			w.newest = max(w.newest, s.T)
-		}
-		for _, h := range w.Batch.Histograms {
-			w.newest = max(w.newest, h.T)
-		}
+// timeRange returns the earliest and latest timestamps of a batch's samples and histograms, or zeros if it has none.
+func timeRange(b *series.Batch) (oldest, newest int64) {
+	if len(b.Samples)+len(b.Histograms) == 0 {
+		return 0, 0
 	}
-	return w.newest
+	oldest, newest = math.MaxInt64, math.MinInt64
+	for i := range b.Samples {
+		oldest, newest = min(oldest, b.Samples[i].T), max(newest, b.Samples[i].T)
+	}
+	for i := range b.Histograms {
+		oldest, newest = min(oldest, b.Histograms[i].T), max(newest, b.Histograms[i].T)
+	}
+	return oldest, newest
 }
 
 // watch keeps the replicas of a slow write elected, on all nodes, until stop is called or the client disconnects.
@@ -265,7 +270,7 @@ func (t *haTracker) finish(ctx context.Context, w *pendingWrite, err error) {
 		w.removeStoredSources(unstored)
 	}
 	for _, c := range w.elected {
-		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, !unstored[c.haSource], w.result.Partial(), err)
+		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, haWrite{!unstored[c.haSource], w.result.Partial(), w.oldest, err})
 	}
 }
 

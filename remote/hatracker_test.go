@@ -49,10 +49,10 @@ func (b *ballot) elect(_ context.Context, name string, c catalog.Candidate) (cat
 	}
 	holder, held := b.elected[name]
 	if ago := time.Since(b.heard[name]); held && holder.Name != c.Name && ago < c.Silence {
-		return catalog.Election{Elected: holder.Name, Silent: ago, Failing: holder.Failing}, nil
+		return catalog.Election{Elected: holder.Name, Silent: ago, Report: holder.Report}, nil
 	}
 	b.elected[name], b.heard[name] = c, time.Now()
-	return catalog.Election{Elected: c.Name, Failing: c.Failing}, nil
+	return catalog.Election{Elected: c.Name, Report: c.Report}, nil
 }
 
 // pairNode is a handler with HA deduplication. Its store fails with *fail, and its tenants have *limits.
@@ -190,19 +190,21 @@ func TestPairWithoutCatalog(t *testing.T) {
 		wantStatus(t, "other, on a node that will hear the elected one", late.send(t, "eu", "b"), 202)
 		wantStatus(t, "elected, on that node", late.send(t, "eu", "a"), 204)
 		b.away = true
+		elsewhere := map[int]int{}
 		for range 300 {
 			wantStatus(t, "away: elected", both.send(t, "eu", "a"), 204)
 			wantStatus(t, "away: other", both.send(t, "eu", "b"), 202)
-			wantStatus(t, "away: other, on a node that never heard the elected one", second.send(t, "eu", "b"), 202)
+			elsewhere[second.send(t, "eu", "b")]++
 			time.Sleep(time.Second)
 		}
+		wantStatuses(t, "away: other, on a node that never heard the elected one", elsewhere, map[int]int{202: 36, 503: 264})
 		wantStatuses(t, "away: other, on a node that heard the elected one long ago", late.untilElected(t, "eu", "b"), map[int]int{503: 30})
 		wantStatus(t, "away: a new cluster", both.send(t, "us", "a"), 204)
-		wantStatus(t, "away: its other one", both.send(t, "us", "b"), 202)
-		wantStatuses(t, "away: other after silence", both.untilElected(t, "eu", "b"), map[int]int{503: 30})
+		wantStatus(t, "away: its other one", both.send(t, "us", "b"), 503)
+		wantStatuses(t, "away: other after silence", both.untilElected(t, "eu", "b"), map[int]int{202: 5, 503: 25})
 		b.away = false
 		time.Sleep(6 * time.Second)
-		wantStatus(t, "back: who asks first", both.send(t, "eu", "b"), 204)
+		wantStatuses(t, "back: the catalog's replica has a timeout to return", both.untilElected(t, "eu", "b"), map[int]int{503: 30})
 		wantStatus(t, "back: the first one", second.send(t, "eu", "a"), 202)
 	})
 }
@@ -468,6 +470,44 @@ func BenchmarkPair(b *testing.B) {
 	}
 }
 
+// Retry-After keeps a replica elected on every node, not only on the node that sent it.
+func TestPairWithRetryAfterOnAnotherNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBallot()
+		one, two := newPairNode(t, b), newPairNode(t, b)
+		one.limits.SamplesPerSecond = 1
+		wantStatus(t, "elected", one.send(t, strings.Repeat("eu,", 200)+"eu", "a"), 204)
+		wantStatus(t, "limited", one.send(t, "eu", "a"), 429)
+		for range 60 {
+			wantStatus(t, "standby", two.send(t, "eu", "b"), 503)
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+// After an outage, a standby discards only the samples that are older than what the elected replica has stored.
+func TestPairBacklogAfterOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := newBallot(), time.Now()
+		n := newPairNode(t, b)
+		wantStatus(t, "elected", n.send(t, "eu", "a"), 204)
+		*n.fail = series.ErrOverload
+		for range 60 {
+			time.Sleep(10 * time.Second)
+			wantStatus(t, "failing", n.send(t, "eu", "a"), 503)
+		}
+		time.Sleep(time.Minute)
+		n = newPairNode(t, b)
+		for offset, want := range map[time.Duration]int{-time.Second: 202, time.Second: 503} {
+			request := prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+				Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "b"}, {Name: "cluster", Value: "eu"}},
+				Samples: []prompb.Sample{{Value: 1, Timestamp: began.Add(offset).UnixMilli()}},
+			}}}
+			wantStatus(t, fmt.Sprint("standby sample at ", offset), post(n.handler, typeOne, encode(t, &request)).Code, want)
+		}
+	})
+}
+
 // While the store holds a write of the elected replica, the standby keeps its samples and does not take over.
 func TestPairWithStalledWrite(t *testing.T) {
 	for _, nodes := range []int{1, 2} {
@@ -530,8 +570,8 @@ func TestPairJudgesEachCluster(t *testing.T) {
 	})
 }
 
-// A target that is invalid for both replicas causes one failover, and then stops delaying their other series for a
-// while. The election still follows a replica on which the target is repaired.
+// A target that is invalid for both replicas delays their other series for one failover timeout. The election
+// then follows a replica on which the target is repaired.
 func TestPairWithOneInvalidTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
@@ -548,18 +588,13 @@ func TestPairWithOneInvalidTarget(t *testing.T) {
 			return post(n.handler, typeOne, encode(t, &request)).Code
 		}
 		for second := range 300 {
-			if a, b := send("a"), send("b"); second > 120 && (a == 503 || b == 503) {
+			if a, b := send("a"), send("b"); second > 37 && (a == 503 || b == 503) {
 				t.Fatalf("after %d s, the replicas get %d and %d", second, a, b)
 			}
 			time.Sleep(time.Second)
 		}
-		ageOfTarget["a"] = 0
-		for range 600 {
-			send("a")
-			send("b")
-			time.Sleep(time.Second)
-		}
-		wantStatus(t, "the repaired replica", n.send(t, "ceph", "a"), 204)
+		wantStatus(t, "the other replica, repaired", n.send(t, "ceph", "b"), 204)
+		wantStatus(t, "the first replica, repaired later", n.send(t, "ceph", "a"), 202)
 	})
 }
 
@@ -612,7 +647,7 @@ func TestPairWhenTheCatalogReturns(t *testing.T) {
 	})
 }
 
-// A dead replica is replaced even if the catalog is never up for a whole failover timeout.
+// While the catalog is never up for a whole failover timeout, the standby of a dead replica keeps its samples.
 func TestPairWithFlappingCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBallot()
@@ -620,12 +655,15 @@ func TestPairWithFlappingCatalog(t *testing.T) {
 		n := newPairNode(t, b)
 		for second := range 120 {
 			b.away = second%30 >= 20
-			if n.send(t, "eu", "b") == 204 {
-				return
+			if status := n.send(t, "eu", "b"); second >= 36 && status != 503 {
+				t.Fatalf("after %d s, the standby gets %d", second, status)
 			}
 			time.Sleep(time.Second)
 		}
-		t.Error("the standby did not take over")
+		b.away = false
+		if statuses := n.untilElected(t, "eu", "b"); statuses[202] > 0 {
+			t.Errorf("once the catalog is stable, the standby gets %v", statuses)
+		}
 	})
 }
 
@@ -638,7 +676,7 @@ func TestPairWithSlowCatalogFailure(t *testing.T) {
 			return catalog.Election{}, ctx.Err()
 		}}
 		vote := func(replica string) haRole {
-			return e.vote(t.Context(), replica, timeout, time.Time{}, func() int64 { return time.Now().UnixMilli() })
+			return e.vote(t.Context(), replica, timeout, time.Time{}, time.Now().UnixMilli())
 		}
 		vote("a")
 		for range 20 {

@@ -27,9 +27,9 @@ type pendingWrite struct {
 	keys                        arena   // Keys that stages have rewritten.
 	builder                     labels.ScratchBuilder
 
-	newest   int64          // See newestTimestamp; 0 until it is needed.
-	elected  []candidacy    // The elections that this write comes from the winner of.
-	uncached []uncachedEdit // Relabelling results that are cached if the write succeeds.
+	elected        []candidacy    // The elections that this write comes from the winner of.
+	oldest, newest int64          // The time range of the caller's batch, if it has HA labels.
+	uncached       []uncachedEdit // Relabelling results that are cached if the write succeeds.
 }
 
 // Memory that one element of a batch uses.
@@ -61,7 +61,7 @@ func (w *pendingWrite) reset() {
 	clear(w.uncached)
 	w.elected, w.uncached = w.elected[:0], w.uncached[:0]
 	w.Write, w.settings, w.batch, w.result, w.deferred = Write{}, nil, nil, series.Written{}, nil
-	w.bytes, w.failed, w.newest = 0, 0, 0
+	w.bytes, w.failed, w.oldest, w.newest = 0, 0, 0, 0
 }
 
 func (w *pendingWrite) size() int {

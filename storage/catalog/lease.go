@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-	"unicode/utf8"
 
 	"herringbone/storage/series"
 )
@@ -78,79 +77,6 @@ func (c *Catalog) Release(ctx context.Context, l Lease) error {
 	})
 	if err != nil {
 		return fmt.Errorf("release lease %s: %w", l.Name, err)
-	}
-	return nil
-}
-
-const (
-	// electionPrefix begins the names of leases that Elect gives.
-	electionPrefix = "elected/"
-	// electionKept is how long one is remembered that no candidate asks for any more.
-	electionKept = 24 * time.Hour
-)
-
-// Candidate asks to be elected, or to stay elected.
-type Candidate struct {
-	Name string
-	// Silence is how long the elected candidate must not have asked before this one replaces it.
-	Silence time.Duration
-	// Failing is recorded if the candidate is elected, and shown to the others.
-	Failing bool
-}
-
-// Election is the state of an election after a candidate has asked.
-type Election struct {
-	Elected string
-	Silent  time.Duration // Since the elected candidate last asked.
-	Failing bool          // As the elected candidate last reported.
-}
-
-// Elect lets one of several candidates hold a name for as long as it keeps asking for it.
-//
-// A candidate is something that nodes know about, not a node. Its lease therefore expires immediately, so that it is not
-// mistaken for the lease of a running node. The lease's description is the name of the holder while that is failing.
-func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (e Election, err error) {
-	if err := c.Away(); err != nil {
-		return e, fmt.Errorf("elect %s: %w", name, err)
-	}
-	var failing string
-	if candidate.Failing {
-		failing = candidate.Name
-	}
-	err = c.db.Change(ctx, func(t *transaction) error {
-		var times int64
-		err := t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+`, ?)
-			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about
-			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+` - ? RETURNING fence`,
-			electionPrefix+name, candidate.Name, failing, candidate.Silence.Milliseconds()).Scan(&times)
-		if errors.Is(err, sql.ErrNoRows) {
-			var ago int64
-			err = t.QueryRow(ctx, `SELECT holder, `+t.Now()+` - expires_at, about = holder FROM leases WHERE name = ?`, electionPrefix+name).Scan(&e.Elected, &ago, &e.Failing)
-			e.Silent = time.Duration(ago) * time.Millisecond
-			return err
-		}
-		e = Election{Elected: candidate.Name, Failing: candidate.Failing}
-		if err == nil && times == 1 { // With each new name the old ones are cleared away.
-			_, err = t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ? AND expires_at <= `+t.Now()+` - ?`,
-				len(electionPrefix), electionPrefix, electionKept.Milliseconds())
-		}
-		return err
-	})
-	if err != nil {
-		return Election{}, fmt.Errorf("elect %s: %w", name, err)
-	}
-	return e, nil
-}
-
-// ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.
-func (c *Catalog) ForgetElections(ctx context.Context, prefix string) error {
-	prefix = electionPrefix + prefix
-	err := c.db.Change(ctx, func(t *transaction) error {
-		_, err := t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ?`, utf8.RuneCountInString(prefix), prefix)
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("remove elections: %w", err)
 	}
 	return nil
 }

@@ -608,7 +608,7 @@ func elections(t *testing.T, open Open) {
 	elect := func(c *Catalog, name, candidate string, silence time.Duration, want string) {
 		t.Helper()
 		got, err := c.Elect(t.Context(), name, Candidate{Name: candidate, Silence: silence})
-		if err != nil || got.Elected != want || got.Failing || got.Silent < 0 || got.Elected == candidate && got.Silent != 0 {
+		if err != nil || got.Elected != want || got.Report != (Report{}) || got.Silent < 0 || got.Elected == candidate && got.Silent != 0 {
 			t.Errorf("%s asks for %s: %+v, %v; want %q", candidate, name, got, err, want)
 		}
 	}
@@ -618,12 +618,12 @@ func elections(t *testing.T, open Open) {
 	elect(b, "eu", "one", time.Hour, "one")
 	elect(b, "eu", "two", 0, "two") // Any silence is enough.
 	elect(a, "eu", "one", 100*365*24*time.Hour, "two")
-	for _, failing := range []bool{true, false} {
-		if _, err := b.Elect(t.Context(), "eu", Candidate{Name: "two", Failing: failing}); err != nil {
+	for _, report := range []Report{{Outcome: "pending", RetryAfter: time.Minute, Progress: 1 << 60}, {}} {
+		if _, err := b.Elect(t.Context(), "eu", Candidate{Name: "two", Report: report}); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := a.Elect(t.Context(), "eu", Candidate{Name: "one", Silence: time.Hour, Failing: !failing}); err != nil || got.Failing != failing {
-			t.Errorf("the elected candidate reported failing=%v, another node sees %+v, %v", failing, got, err)
+		if got, err := a.Elect(t.Context(), "eu", Candidate{Name: "one", Silence: time.Hour, Report: Report{Outcome: "other"}}); err != nil || got.Report != report {
+			t.Errorf("the elected candidate reported %+v, another node sees %+v, %v", report, got, err)
 		}
 	}
 	if list, err := a.Leases(t.Context(), ""); err != nil || len(list) != 0 {

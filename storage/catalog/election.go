@@ -1,0 +1,96 @@
+package catalog
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+	"unicode/utf8"
+)
+
+const (
+	// electionPrefix begins the names of leases that Elect gives.
+	electionPrefix = "elected/"
+	// electionKept is how long one is remembered that no candidate asks for any more.
+	electionKept = 24 * time.Hour
+)
+
+// Candidate asks to be elected, or to stay elected.
+type Candidate struct {
+	Name string
+	// Silence is how long the elected candidate must not have asked before this one replaces it.
+	Silence time.Duration
+	// Report is recorded if the candidate is elected.
+	Report Report
+}
+
+// Report is what the elected candidate shows to the others. The catalog does not interpret it.
+type Report struct {
+	Outcome    string        // Of its last write.
+	RetryAfter time.Duration // How long it was told to wait.
+	Progress   int64         // The timestamp up to which its samples are stored.
+}
+
+// Election is the state of an election after a candidate has asked.
+type Election struct {
+	Elected string
+	Silent  time.Duration // Since the elected candidate last asked.
+	Report  Report        // The elected candidate's last.
+}
+
+// Elect lets one of several candidates hold a name for as long as it keeps asking for it.
+//
+// A candidate is something that nodes know about, not a node. Its lease therefore expires immediately, so that it is not
+// mistaken for the lease of a running node. The lease's description is the candidate as JSON.
+func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (e Election, err error) {
+	if err := c.Away(); err != nil {
+		return e, fmt.Errorf("elect %s: %w", name, err)
+	}
+	about, err := json.Marshal(candidate)
+	if err != nil {
+		return e, fmt.Errorf("elect %s: %w", name, err)
+	}
+	err = c.db.Change(ctx, func(t *transaction) error {
+		var times int64
+		err := t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+`, ?)
+			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about
+			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+` - ? RETURNING fence`,
+			electionPrefix+name, candidate.Name, string(about), candidate.Silence.Milliseconds()).Scan(&times)
+		if errors.Is(err, sql.ErrNoRows) {
+			var ago int64
+			var holder, described string
+			err = t.QueryRow(ctx, `SELECT holder, `+t.Now()+` - expires_at, about FROM leases WHERE name = ?`, electionPrefix+name).Scan(&holder, &ago, &described)
+			e = Election{Elected: holder, Silent: time.Duration(ago) * time.Millisecond}
+			// Nodes of version 0.3.0 change the holder but not the description.
+			if last := (Candidate{}); json.Unmarshal([]byte(described), &last) == nil && last.Name == holder {
+				e.Report = last.Report
+			}
+			return err
+		}
+		e = Election{Elected: candidate.Name, Report: candidate.Report}
+		if err == nil && times == 1 { // With each new name the old ones are cleared away.
+			_, err = t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ? AND expires_at <= `+t.Now()+` - ?`,
+				len(electionPrefix), electionPrefix, electionKept.Milliseconds())
+		}
+		return err
+	})
+	if err != nil {
+		return Election{}, fmt.Errorf("elect %s: %w", name, err)
+	}
+	return e, nil
+}
+
+// ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.
+func (c *Catalog) ForgetElections(ctx context.Context, prefix string) error {
+	prefix = electionPrefix + prefix
+	err := c.db.Change(ctx, func(t *transaction) error {
+		_, err := t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ?`, utf8.RuneCountInString(prefix), prefix)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("remove elections: %w", err)
+	}
+	return nil
+}
