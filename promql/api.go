@@ -270,7 +270,7 @@ func (a *API) streamed(next http.Handler) http.Handler {
 	return compressed(func(w http.ResponseWriter, r *http.Request) {
 		in := r.Clone(r.Context())
 		in.Header.Del("Accept-Encoding")
-		next.ServeHTTP(&streamWriter{ResponseWriter: w, streams: a.streams, query: limits.QueryOf(r.Context())}, in)
+		next.ServeHTTP(&streamWriter{ResponseWriter: w, streams: a.streams}, in)
 	})
 }
 

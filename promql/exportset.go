@@ -66,11 +66,9 @@ func (e *exporter) read(ctx context.Context, part series.Part, dst *series.Sampl
 		return err
 	}
 	queries.Of(ctx).Read(dst.Len())
-	admitted := limits.QueryOf(ctx)
-	if err := admitted.Read(dst.Len()); err != nil {
+	if err := limits.QueryOf(ctx).Read(dst.Len()); err != nil {
 		return err
 	}
-	admitted.Yield()
 	return e.reserve(ctx, int64(dst.Len())*exportSampleBytes+int64(len(dst.Histograms))*exportHistogramBytes)
 }
 

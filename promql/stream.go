@@ -11,8 +11,6 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/util/jsonutil"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
-
-	"herringbone/storage/limits"
 )
 
 // web/api/v1 encodes an answer into one slice and then writes that. For large
@@ -78,20 +76,6 @@ func large(data any) bool {
 type streamWriter struct {
 	http.ResponseWriter
 	streams *streams
-	query   *limits.Query
-}
-
-// yieldingWriter yields when a piece of an answer is encoded, and when it is compressed: together that can take as
-// long as to evaluate the query.
-type yieldingWriter struct {
-	io.Writer
-	query *limits.Query
-}
-
-func (w yieldingWriter) Write(b []byte) (int, error) {
-	w.query.Yield()
-	defer w.query.Yield()
-	return w.Writer.Write(b)
 }
 
 // Write cuts the connection when an answer breaks off: its status is out.
@@ -100,7 +84,7 @@ func (w *streamWriter) Write(b []byte) (int, error) {
 	if resp == nil {
 		return w.ResponseWriter.Write(b)
 	}
-	if err := writeResponse(yieldingWriter{w.ResponseWriter, w.query}, resp); err != nil {
+	if err := writeResponse(w.ResponseWriter, resp); err != nil {
 		panic(http.ErrAbortHandler)
 	}
 	return len(b), nil

@@ -19,7 +19,6 @@ import (
 	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Append implements series.Sink: resolve, log, sync, remember.
@@ -327,10 +326,6 @@ func (w *appender) resolve(b *series.Batch) error {
 	return nil
 }
 
-// refusedAtOnce is after how many refused series a write lets other requests go first. Their labels are parsed each
-// time that they are sent, so they cost several times as much as those that are stored.
-const refusedAtOnce = 256
-
 // find looks up every entry's series, in the registry and in the generation.
 func (w *appender) find(b *series.Batch) error {
 	clear(w.known)
@@ -349,9 +344,6 @@ func (w *appender) find(b *series.Batch) error {
 				return err
 			}
 			w.known, w.found, w.wrong = append(w.known, nil), append(w.found, nil), append(w.wrong, err)
-			if len(w.wrong)%refusedAtOnce == 0 {
-				work.Yield()
-			}
 			continue
 		}
 		before = a

@@ -106,9 +106,6 @@ func hitsIn(ctx context.Context, generations []*head.Tenant, found []*head.Serie
 	list := hitList{hits: make([]hit, 0, min(len(found), worthCores))} // Most series have one; more are reserved first.
 	var ahead []*head.Chunks
 	for n, s := range found {
-		if (n+1)%limits.YieldEvery == 0 {
-			limits.QueryOf(ctx).Yield()
-		}
 		if n%head.PrefetchSeries == 0 {
 			ahead = chunksOf(ahead[:0], generations, found[n:min(n+head.PrefetchSeries, len(found))])
 			head.PrefetchLabels(ahead) // Meets looks at their times, and joinHits at their labels.

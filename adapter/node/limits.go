@@ -5,10 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"os"
-	"runtime"
 	"runtime/debug"
-	runtimemetrics "runtime/metrics"
-	"sync"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,7 +13,6 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/storage/instrument"
-	"herringbone/storage/work"
 )
 
 // Go's soft limit is nine tenths of the container's or machine's memory, but leaves at
@@ -30,21 +26,13 @@ const (
 // sqlShare is the most that SQL's processes get of the memory of all.
 const sqlShare = 0.3
 
-// TuneRuntime sets up Go's scheduler and garbage collector. The soft limit leaves what SQL's processes may
-// take. Environment variables take precedence, as operators of Go programs expect.
+// TuneRuntime configures Go's garbage collector. The soft limit leaves room for the SQL workers. Environment variables take
+// precedence.
 func TuneRuntime(c config.Config) error {
-	if c.Tenants.Mode != "" && os.Getenv("GOMAXPROCS") == "" {
-		work.Spare() // It costs some processor time, which is worth it where one's work must not delay another's.
-	}
-	err := setMemoryLimit(c)
 	if os.Getenv("GOGC") == "" {
-		var headroom int64
-		if c.Tenants.Mode != "" {
-			headroom = min(tenantsHeadroom, debug.SetMemoryLimit(-1)/headroomShare)
-		}
-		gcPace.set(c.Runtime.GCPercent, headroom)
+		debug.SetGCPercent(c.Runtime.GCPercent)
 	}
-	return err
+	return setMemoryLimit(c)
 }
 
 func setMemoryLimit(c config.Config) error {
@@ -57,47 +45,6 @@ func setMemoryLimit(c config.Config) error {
 	}
 	debug.SetMemoryLimit(all - sqlMemory(c, all))
 	return nil
-}
-
-// With tenants the heap may grow by at least so many bytes between two garbage collections, or by one in so many of
-// Go's memory limit if that is less. A collection takes all idle cores and delays the requests of all tenants; on a small
-// heap, the wide queries of one would start several a second.
-const tenantsHeadroom, headroomShare = 256 << 20, 16
-
-// gcPacer raises GOGC while the heap is small. Other than a ballast, that takes nothing from the memory limit.
-type gcPacer struct {
-	mu       sync.Mutex // Guards what follows.
-	percent  int        // The least.
-	headroom int64      // Bytes; 0: GOGC is percent.
-	waiting  bool       // For the next collection.
-}
-
-var gcPace gcPacer
-
-func (p *gcPacer) set(percent int, headroom int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.percent, p.headroom = percent, headroom
-	p.applyLocked()
-}
-
-func (p *gcPacer) collected() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.waiting = false; p.headroom > 0 {
-		p.applyLocked()
-	}
-}
-
-func (p *gcPacer) applyLocked() {
-	const smallest = 16 << 20 // Go counts stacks and global variables, too, which matter below that.
-	live := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	runtimemetrics.Read(live)
-	debug.SetGCPercent(max(p.percent, int(100*p.headroom/max(int64(live[0].Value.Uint64()), smallest))))
-	if p.headroom > 0 && !p.waiting {
-		p.waiting = true
-		runtime.AddCleanup(new(*byte), (*gcPacer).collected, p) // Garbage at once.
-	}
 }
 
 // SQLMemory is what the processes of SQL may take together; 0 if there are none.
@@ -210,37 +157,4 @@ func (d Descriptors) Show(reg prometheus.Registerer, log *slog.Logger) {
 	if files := d.Reads + d.Background; d.wanted > files {
 		log.Warn("storage.max_open_files is capped at half of the open file limit; raise ulimit -n", "max_open_files", d.wanted, "limit", d.limit, "effective", files)
 	}
-}
-
-const (
-	huge = 2 << 30 // The most of the heap that is asked to be of huge pages.
-	// Go clears a slice whole if any of its addresses was in use before, as those of the
-	// first may have been.
-	hugePortion = 16 << 20
-)
-
-// PreferHugePages asks the kernel for huge pages where the heap will grow, up to half of
-// Go's memory limit. Where the system leaves the choice to programs ("madvise"), Go
-// itself never asks, and a first scrape of a million series takes a third more CPU.
-//
-// Go maps the heap's addresses when it first needs them. So slices of the wanted size are
-// made, not touched, and given back: what is allocated there later comes on huge pages.
-// They take no memory. To be called once, before there is much on the heap. Errors are
-// those of a kernel without huge pages: everything works without.
-func PreferHugePages() error {
-	limit, err := Memory()
-	if err != nil {
-		return err
-	}
-	var heap [][]byte
-	for range min(limit/2, huge) / hugePortion {
-		heap = append(heap, make([]byte, hugePortion))
-		if err := unix.Madvise(heap[len(heap)-1], unix.MADV_HUGEPAGE); err != nil {
-			return err
-		}
-	}
-	runtime.KeepAlive(heap)
-	heap = nil
-	runtime.GC()
-	return nil
 }

@@ -1,19 +1,10 @@
 package node
 
 import (
-	"bufio"
-	"errors"
 	"math"
 	"os"
-	"runtime"
 	"runtime/debug"
-	runtimemetrics "runtime/metrics"
-	"strconv"
-	"strings"
 	"testing"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"herringbone/adapter/config"
 )
@@ -38,61 +29,6 @@ func TestDescriptorsAreSharedOut(t *testing.T) {
 	if got, want := divide(1024, 0), (Descriptors{limit: 1024, Reads: 384, Background: 128, Connections: 256}); got != want {
 		t.Errorf("of 1024: %+v, want %+v", got, want)
 	}
-}
-
-// TestPreferHugePages looks at what the kernel says of the process' memory.
-func TestPreferHugePages(t *testing.T) {
-	const limit = 1 << 30
-	before := debug.SetMemoryLimit(limit)
-	t.Cleanup(func() { debug.SetMemoryLimit(before) })
-	_, resident := advised(t)
-	err := PreferHugePages()
-	if _, missing := os.Stat("/sys/kernel/mm/transparent_hugepage"); missing != nil && errors.Is(err, unix.EINVAL) {
-		t.Logf("this kernel has no huge pages: %v", err)
-		return
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	size, now := advised(t)
-	if size < limit/2 {
-		t.Errorf("%d MiB are asked to be of huge pages, want %d", size>>20, limit>>21)
-	}
-	if now > resident+4*hugePortion {
-		t.Errorf("it took %d MiB of memory", (now-resident)>>20)
-	}
-}
-
-// advised returns the bytes of address space that are to be of huge pages, and the
-// resident bytes of the whole process.
-func advised(t *testing.T) (size, resident int) {
-	t.Helper()
-	f, err := os.Open("/proc/self/smaps")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	mapping := 0
-	for s := bufio.NewScanner(f); s.Scan(); {
-		fields := strings.Fields(s.Text())
-		switch fields[0] {
-		case "Size:", "Rss:":
-			kib, err := strconv.Atoi(fields[1])
-			if err != nil {
-				t.Fatal(err)
-			}
-			if fields[0] == "Rss:" {
-				resident += kib << 10
-			} else {
-				mapping = kib << 10
-			}
-		case "VmFlags:":
-			if strings.Contains(s.Text()+" ", " hg ") {
-				size += mapping
-			}
-		}
-	}
-	return size, resident
 }
 
 func TestTuneRuntime(t *testing.T) {
@@ -136,40 +72,6 @@ func TestTuneRuntime(t *testing.T) {
 			}
 		})
 	}
-}
-
-// With tenants a small heap is collected less often, and a large one as configured.
-func TestHeadroomOfTenants(t *testing.T) {
-	percent, limit := debug.SetGCPercent(100), debug.SetMemoryLimit(-1)
-	t.Cleanup(func() {
-		gcPace.set(percent, 0)
-		debug.SetMemoryLimit(limit)
-	})
-	setOrUnset(t, "GOGC", "")
-	setOrUnset(t, "GOMEMLIMIT", "")
-	t.Setenv("GOMAXPROCS", "2") // So it is left alone.
-	c := config.Default()
-	c.Tenants.Mode, c.Runtime.MemoryLimit = "header", 16<<30
-	if err := TuneRuntime(c); err != nil {
-		t.Fatal(err)
-	}
-	await := func(heap string, raised bool) {
-		t.Helper()
-		now := []runtimemetrics.Sample{{Name: "/gc/gogc:percent"}}
-		for end := time.Now().Add(time.Minute); time.Now().Before(end); {
-			runtime.GC()
-			runtimemetrics.Read(now)
-			if got := int(now[0].Value.Uint64()); raised && got > c.Runtime.GCPercent || !raised && got == c.Runtime.GCPercent {
-				return
-			}
-		}
-		t.Fatalf("GOGC of a heap that is %s: %d", heap, now[0].Value.Uint64())
-	}
-	await("small", true)
-	large := make([]byte, 2*tenantsHeadroom)
-	await("large", false)
-	runtime.KeepAlive(large)
-	await("small again", true)
 }
 
 // What SQL's processes may take is taken off the node's limit, in small containers too.

@@ -44,7 +44,6 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/usage"
-	"herringbone/storage/work"
 )
 
 // Options are what belongs to one process rather than to the stored data; the rest
@@ -137,12 +136,6 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	}()
 	if err := n.applyProcess(cfg); err != nil {
 		return err
-	}
-	if err := PreferHugePages(); err != nil {
-		log.Debug("could not enable transparent huge pages", "err", err)
-	}
-	if err := work.SetTimeSlice(os.Getpid(), work.ShortSlice); err != nil {
-		log.Debug("could not set the scheduler time slice", "err", err)
 	}
 	if n.descriptors, err = DivideDescriptors(cfg.Storage.MaxOpenFiles); err != nil {
 		return err

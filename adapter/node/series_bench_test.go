@@ -17,12 +17,8 @@ import (
 )
 
 // BenchmarkNewSeries appends one sample to series that nobody has seen before: they are registered,
-// logged, synced and kept. CPU is that of the process, with the collection of garbage. Much of it is
-// memory that is touched for the first time, so the heap is of huge pages, as Run makes it.
+// logged, synced and kept. CPU is that of the process, with the collection of garbage.
 func BenchmarkNewSeries(b *testing.B) {
-	if err := PreferHugePages(); err != nil {
-		b.Log(err)
-	}
 	const perBatch = 2000
 	s := benchStore(b)
 	batch := &series.Batch{Entries: make([]series.Entry, perBatch), Samples: make([]series.Sample, perBatch)}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"herringbone/adapter/bench/workload"
-	server "herringbone/adapter/node"
 	"herringbone/compactor"
 	"herringbone/promql"
 )
@@ -19,9 +18,6 @@ import (
 // BenchmarkNewest asks for one hour, and for six, of 10,000 series at 15 s: with the newest hour in memory,
 // and with the same in files, in turns. CPU is that of the process for an answer, as a median.
 func BenchmarkNewest(b *testing.B) {
-	if err := server.PreferHugePages(); err != nil { // As a node does.
-		b.Log(err)
-	}
 	for _, hours := range []int{1, 6} {
 		b.Run(fmt.Sprintf("%dh", hours), func(b *testing.B) { benchmarkNewest(b, hours) })
 	}

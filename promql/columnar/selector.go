@@ -9,7 +9,6 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/promql/queryable"
-	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
@@ -90,9 +89,6 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 			r.found = slices.Grow(r.found, len(r.found)) // append copies long lists four times as often.
 		}
 		r.found = append(r.found, set.At())
-		if len(r.found)%limits.YieldEvery == 0 {
-			e.Limits.Yield()
-		}
 	}
 	if err := set.Err(); err != nil {
 		return err
@@ -157,7 +153,6 @@ func (r *reading) work(c computer) {
 		if err != nil {
 			r.fail(err)
 		}
-		r.Limits.Yield()
 	}
 }
 

@@ -559,9 +559,6 @@ type account struct {
 	reserved int64 // Bytes; at least used after a call.
 }
 
-// seriesOfTurn is after how many series other tenants have their turn.
-const seriesOfTurn = 16
-
 func newAccount(ctx context.Context, use Use, n int, hints *storage.SelectHints) *account {
 	r := queries.ReservationOf(ctx)
 	if r == nil && limits.QueryOf(ctx) == nil {
@@ -599,9 +596,7 @@ func (a *account) series(ls labels.Labels) error {
 	if err := a.limits.Found(1); err != nil {
 		return err
 	}
-	if a.found++; a.found%limits.YieldEvery == 0 {
-		a.limits.Yield()
-	}
+	a.found++
 	n := int64(seriesBytes)
 	switch a.use.Kind {
 	case Evaluated:
@@ -645,9 +640,7 @@ func (a *account) read(s *series.Samples) error {
 	case streamed:
 		n = min(int64(s.Len())*pointSize(s, pointBytes)/4, frameBytes-a.points)
 	}
-	if a.done++; a.done%seriesOfTurn == 0 {
-		a.limits.Yield()
-	}
+	a.done++
 	a.points += n
 	return a.grow(n)
 }

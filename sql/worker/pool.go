@@ -222,7 +222,6 @@ func (p *process) spawn(socket, stderr *os.File) error {
 		if err = p.cmd.Start(); err == nil {
 			p.yieldMemory()
 			_ = unix.Setpriority(unix.PRIO_PGRP, p.cmd.Process.Pid, niceness) // Without these the child runs as well.
-			_ = work.SetTimeSlice(p.cmd.Process.Pid, work.LongSlice)
 			return nil
 		}
 	}

@@ -50,7 +50,7 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 	if g == nil {
 		g = noLimits
 	}
-	g.company.meet(r.Tenants[0])
+	g.active.observe(r.Tenants[0])
 	q := &Query{gate: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, timed: g.opts.MeasureCPU}
 	for _, t := range r.Tenants { // In sorted order, so that two queries never wait for each other's slots.
 		if err := q.join(ctx, t); err != nil {

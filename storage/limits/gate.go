@@ -42,7 +42,7 @@ type Options struct {
 type Gate struct {
 	opts    Options
 	queries *work.Fair // One slot each.
-	company company
+	active  activeTenants
 
 	mu      sync.RWMutex // Guards what follows.
 	tenants map[series.Tenant]*account
@@ -147,8 +147,6 @@ type account struct {
 	rates  [exemplarsPerSecond + 1]rate
 	writes atomic.Int64 // In flight.
 	uses   [kinds]use
-
-	processors, lately rate // Seconds that queries have had: see Query.worked and Query.busy.
 }
 
 const (

@@ -45,7 +45,7 @@ type Query struct {
 	timed   bool         // They are measured.
 
 	mu      sync.Mutex // Guards threads.
-	threads []*thread  // That are in Work.
+	threads []int      // That are in Work.
 }
 
 // Took adds CPU time that was measured elsewhere.

@@ -79,7 +79,7 @@ type sink struct {
 
 // Append implements series.Sink.
 func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
-	s.company.meet(t)
+	s.active.observe(t)
 	l := s.opts.Of(t)
 	if !l.ofWrites() {
 		return s.next.Append(ctx, t, b)

@@ -8,22 +8,8 @@ import (
 
 // This file shares the work of one query out to several cores.
 
-// spare is how many more goroutines may run at once than there are cores; see Spare.
-const spare = 2
-
-var spared atomic.Int64 // spare, or 0.
-
-// Spare lets Go run more goroutines at once than there are cores. A request that comes while all cores compute is then
-// the kernel's to schedule, which takes it before those that have run for long. Go itself would look for it after ten
-// milliseconds, and let each of its goroutines wait as long again.
-func Spare() {
-	if spared.CompareAndSwap(0, spare) {
-		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + spare)
-	}
-}
-
 // Cores is how many goroutines should compute at once.
-func Cores() int { return max(runtime.GOMAXPROCS(0)-int(spared.Load()), 1) }
+func Cores() int { return runtime.GOMAXPROCS(0) }
 
 // Run calls work for 0 … n-1 at the same time, for 0 in this goroutine, and returns when all
 // calls have. If one panics, Run calls stop, which may end the others early, and then panics
@@ -42,27 +28,6 @@ func Run(n int, stop func(), work func(i int)) {
 	for i := 1; i < n; i++ {
 		wg.Go(func() { one(i) })
 	}
-	one(0)
-	wg.Wait()
-	for _, p := range panics {
-		if p != nil {
-			panic(p)
-		}
-	}
-}
-
-// eachPart calls fn with the numbers below n at once. If one call panics, it panics itself:
-// in the caller's goroutine a server recovers it.
-func EachPart(n int, fn func(n int)) {
-	panics := make([]any, n)
-	one := func(i int) {
-		defer func() { panics[i] = recover() }()
-		fn(i)
-	}
-	var wg sync.WaitGroup
-	for i := 1; i < n; i++ {
-		wg.Go(func() { one(i) })
-	}
 	if n > 0 {
 		one(0)
 	}
@@ -74,7 +39,10 @@ func EachPart(n int, fn func(n int)) {
 	}
 }
 
-// eachOf calls fn with the numbers below n, in order, as cores are free. After an error no
+// EachPart is Run for calls that cannot be stopped early.
+func EachPart(n int, fn func(i int)) { Run(n, func() {}, fn) }
+
+// EachOf calls fn with the numbers below n, in order, as cores are free. After an error no
 // more are called; it returns that of the lowest number.
 func EachOf(n int, fn func(i int) error) error {
 	errs := make([]error, n)
