@@ -197,17 +197,20 @@ func IsDataDir(dir string) bool {
 }
 
 // unrecoverableChanges returns a function for owner.Owner.Run. Its value grows with each change to the
-// catalog that a rebuild cannot infer from the files: deletes, tenants, tokens and shard WAL positions.
+// catalog that a rebuild cannot infer from the files: deletes, tenants, tokens, rules and shard WAL positions.
 func unrecoverableChanges(c *catalog.Catalog) func() int64 {
-	access := int64(0)
+	access, rules := int64(0), catalog.RuleGroupsVersion{}
 	return func() int64 {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second) // Also called during shutdown.
 		defer cancel()
 		if a, err := c.Access(ctx, access); err == nil {
 			access = a.Version
 		}
+		if _, version, err := c.RuleGroups(ctx, rules); err == nil {
+			rules = version
+		}
 		s := c.Snapshot()
-		sum := access + s.TombstonesVersion()
+		sum := access + rules.Number + s.TombstonesVersion()
 		for shard := range s.Shards().InUse() {
 			sum += int64(s.ShardFlushed(shard))
 		}

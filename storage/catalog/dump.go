@@ -41,6 +41,7 @@ type dumpSection struct {
 var dumpTables = []string{
 	"catalog_state", "tables_state", "tombstones_state", "access_state", "bucket", "leases", "access",
 	"files", "tables", "tombstones", "wal_positions", "commits", "suspects", "quarantine", "metadata", "usage",
+	"rule_groups_state", "rule_groups", "rule_checkpoints",
 }
 
 var errCut = errors.New("unexpected end of file")

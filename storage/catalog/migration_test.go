@@ -16,6 +16,7 @@ var withoutCompactor = []string{
 	`DROP TABLE tombstones`, `DROP TABLE tombstones_state`, `DROP TABLE suspects`, `DROP TABLE quarantine`,
 	`ALTER TABLE files DROP COLUMN clean`, `ALTER TABLE files DROP COLUMN sole`,
 	`DROP TABLE leases`, `DROP TABLE bucket`, `DROP TABLE access`, `DROP TABLE access_state`, `DROP TABLE usage`,
+	`DROP TABLE rule_groups`, `DROP TABLE rule_groups_state`, `DROP TABLE rule_checkpoints`,
 	`ALTER TABLE tables DROP COLUMN long_metric`, `ALTER TABLE metadata DROP COLUMN long_metric`,
 	`DELETE FROM goose_db_version WHERE version_id > 2`,
 }

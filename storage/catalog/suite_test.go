@@ -74,6 +74,7 @@ func runSuite(t *testing.T, place func(t *testing.T) Open) {
 		{"quarantine", suiteQuarantine},
 		{"access", suiteAccess},
 		{"usage", suiteUsage},
+		{"rules", suiteRules},
 		{"totals", totals},
 		{"leases", leases},
 		{"elections", elections},

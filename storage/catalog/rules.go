@@ -1,0 +1,269 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// RuleGroup is a rule group that a tenant has stored. The catalog does not interpret the definition.
+type RuleGroup struct {
+	Tenant     series.Tenant
+	Namespace  string
+	Name       string
+	Definition string
+}
+
+// RuleGroupsVersion identifies the contents of the rule_groups table. The zero value stands for a table that has never
+// been changed. It includes a digest, because a database that fails over can repeat a number.
+type RuleGroupsVersion struct {
+	Number int64
+	Digest uint32
+}
+
+func (s *accessState) addRuleGroup(n int64, g RuleGroup) {
+	sum := newChecksum()
+	sum.Text(string(g.Tenant), g.Namespace, g.Name, g.Definition)
+	s.Rows += n
+	s.Digest += uint32(n) * sum.Sum()
+}
+
+func scanRuleGroupsState(from scanner) (accessState, error) {
+	s, err := scanAccessState(from)
+	if err != nil {
+		return s, fmt.Errorf("table rule_groups_state: %w", err)
+	}
+	return s, nil
+}
+
+func selectRuleGroups(ctx context.Context, t *transaction, where string, args ...any) (list []RuleGroup, err error) {
+	err = each(ctx, t, "rule groups", func(row scanner) error {
+		var g RuleGroup
+		if err := row.Scan(&g.Tenant, &g.Namespace, &g.Name, &g.Definition); err != nil {
+			return fmt.Errorf("read rule groups: %w", err)
+		}
+		list = append(list, g)
+		return nil
+	}, `SELECT tenant, namespace, name, definition FROM rule_groups `+where, args...)
+	return list, err
+}
+
+func readRuleGroups(ctx context.Context, t *transaction, known *RuleGroupsVersion) ([]RuleGroup, RuleGroupsVersion, error) {
+	want, err := scanRuleGroupsState(t.QueryRow(ctx, `SELECT `+accessColumns+` FROM rule_groups_state WHERE id = 1`))
+	version := RuleGroupsVersion{Number: want.Version, Digest: want.Digest}
+	if err != nil || known != nil && *known == version {
+		return nil, version, err
+	}
+	list, err := selectRuleGroups(ctx, t, ``)
+	got := accessState{Version: want.Version}
+	for _, g := range list {
+		got.addRuleGroup(1, g)
+	}
+	if err == nil && got != want {
+		err = series.Errorf(series.ErrCorrupt, "rule_groups table is corrupt: row count %d and digest %08x, expected %d and %08x", got.Rows, got.Digest, want.Rows, want.Digest)
+	}
+	return list, version, err
+}
+
+// RuleGroups returns the rule groups of all tenants, in no particular order. If their version is still known, it returns
+// only the version.
+func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list []RuleGroup, version RuleGroupsVersion, err error) {
+	err = c.db.Look(ctx, func(t *transaction) (err error) {
+		list, version, err = readRuleGroups(ctx, t, &known)
+		return err
+	})
+	if err != nil {
+		return nil, known, fmt.Errorf("read rule groups: %w", err)
+	}
+	return list, version, nil
+}
+
+// ChangeRuleGroups atomically replaces a tenant's rule groups with the result of change, which receives the current ones
+// and may modify the slice. change may be called more than once. If it fails, nothing changes and its error is returned.
+func (c *Catalog) ChangeRuleGroups(ctx context.Context, tenant series.Tenant, change func([]RuleGroup) ([]RuleGroup, error)) error {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	var rejected error
+	err := c.db.Change(ctx, func(t *transaction) error {
+		s, err := scanRuleGroupsState(t.QueryRow(ctx, `UPDATE rule_groups_state SET version = version WHERE id = 1 RETURNING `+accessColumns))
+		if err != nil {
+			return err
+		}
+		old, err := selectRuleGroups(ctx, t, `WHERE tenant = ?`, string(tenant))
+		if err != nil {
+			return err
+		}
+		var next []RuleGroup
+		if next, rejected = change(slices.Clone(old)); rejected != nil {
+			return rejected
+		}
+		return replaceRuleGroups(ctx, t, s, ruleGroupsNotIn(old, next), ruleGroupsNotIn(next, old))
+	})
+	if err != nil && rejected == nil {
+		return fmt.Errorf("save rule groups: %w", err)
+	}
+	return rejected
+}
+
+func ruleGroupsNotIn(list, other []RuleGroup) []RuleGroup {
+	set := make(map[RuleGroup]bool, len(other))
+	for _, g := range other {
+		set[g] = true
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(g RuleGroup) bool { return set[g] })
+}
+
+func replaceRuleGroups(ctx context.Context, t *transaction, s accessState, removed, added []RuleGroup) error {
+	if len(removed)+len(added) == 0 {
+		return nil
+	}
+	for _, g := range removed {
+		s.addRuleGroup(-1, g)
+		if _, err := t.Exec(ctx, `DELETE FROM rule_groups WHERE tenant = ? AND namespace = ? AND name = ?`, string(g.Tenant), g.Namespace, g.Name); err != nil {
+			return err
+		}
+	}
+	for _, g := range added {
+		s.addRuleGroup(1, g)
+		_, err := t.Exec(ctx, `INSERT INTO rule_groups (tenant, namespace, name, definition) VALUES (?, ?, ?, ?)`, string(g.Tenant), g.Namespace, g.Name, g.Definition)
+		if err != nil {
+			return err
+		}
+	}
+	s.Version++
+	_, err := t.Exec(ctx, `UPDATE rule_groups_state SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`,
+		s.Version, s.Rows, int64(s.Digest), int64(s.checksum()))
+	return err
+}
+
+func (in *inspection) ruleGroups(ctx context.Context, t *transaction) error {
+	_, _, err := readRuleGroups(ctx, t, nil)
+	if errors.Is(classifyScan(err), series.ErrCorrupt) {
+		in.find("", err.Error())
+		return nil
+	}
+	return err
+}
+
+// RuleCheckpoint is the state of a rule group after an evaluation.
+type RuleCheckpoint struct {
+	ID     string // Of the group.
+	Tenant series.Tenant
+	Slot   int64  // The evaluation time in milliseconds.
+	State  string // When read, it is empty if the row is corrupt. When saved, an empty state deletes the row.
+}
+
+// ruleCheckpointsKept is how long the checkpoint of a group that is no longer evaluated is retained.
+const ruleCheckpointsKept = 30 * 24 * time.Hour
+
+func (p RuleCheckpoint) checksum() int64 {
+	sum := newChecksum()
+	sum.Text(p.ID, string(p.Tenant), p.State)
+	sum.Numbers(p.Slot)
+	return int64(sum.Sum())
+}
+
+// SaveRuleCheckpoints stores checkpoints with distinct IDs. A checkpoint does not replace a later one, unless that one is
+// in the future, so a node that has lost its lease cannot undo its successor's progress.
+func (c *Catalog) SaveRuleCheckpoints(ctx context.Context, list []RuleCheckpoint) error {
+	saved := slices.DeleteFunc(slices.Clone(list), func(p RuleCheckpoint) bool { return p.State == "" })
+	err := c.db.Change(ctx, func(t *transaction) error {
+		for _, p := range list {
+			if p.State != "" {
+				continue
+			}
+			if _, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE id = ?`, p.ID); err != nil {
+				return err
+			}
+		}
+		return t.Insert(ctx, Insertion{
+			Into: `rule_checkpoints (id, tenant, slot, state, checksum)`, Rows: len(saved),
+			Row: func(i int) []any {
+				p := saved[i]
+				return []any{p.ID, string(p.Tenant), p.Slot, p.State, p.checksum()}
+			},
+			Then: `ON CONFLICT (id) DO UPDATE SET slot = excluded.slot, state = excluded.state, checksum = excluded.checksum
+				WHERE excluded.slot >= rule_checkpoints.slot OR rule_checkpoints.slot > ` + t.Now(),
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("save rule checkpoints: %w", err)
+	}
+	return nil
+}
+
+// RuleCheckpoints returns the checkpoints of the given groups, by ID.
+func (c *Catalog) RuleCheckpoints(ctx context.Context, ids []string) (map[string]RuleCheckpoint, error) {
+	found := map[string]RuleCheckpoint{}
+	visit := func(row scanner) error {
+		var p RuleCheckpoint
+		var sum int64
+		if err := row.Scan(&p.ID, &p.Tenant, &p.Slot, &p.State, &sum); err != nil {
+			return err
+		}
+		if sum != p.checksum() {
+			p.State = ""
+		}
+		found[p.ID] = p
+		return nil
+	}
+	for page := range slices.Chunk(ids, rowsAtOnce) {
+		err := c.db.Look(ctx, func(t *transaction) error {
+			return each(ctx, t, "rule checkpoints", visit,
+				`SELECT id, tenant, slot, state, checksum FROM rule_checkpoints WHERE id IN (`+Placeholders(len(page))+`)`, anyList(page)...)
+		})
+		if err != nil {
+			return nil, fmt.Errorf("read rule checkpoints: %w", err)
+		}
+	}
+	return found, nil
+}
+
+// RuleSlots returns the time of every checkpoint, by ID.
+func (c *Catalog) RuleSlots(ctx context.Context) (map[string]int64, error) {
+	slots := map[string]int64{}
+	err := c.db.Look(ctx, func(t *transaction) error {
+		return each(ctx, t, "rule checkpoints", func(row scanner) error {
+			var id string
+			var slot int64
+			err := row.Scan(&id, &slot)
+			slots[id] = slot
+			return err
+		}, `SELECT id, slot FROM rule_checkpoints`)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read rule checkpoints: %w", err)
+	}
+	return slots, nil
+}
+
+// ExpireRuleCheckpoints deletes the checkpoints of groups that have not been evaluated for a long time.
+func (c *Catalog) ExpireRuleCheckpoints(ctx context.Context) error {
+	err := c.db.Change(ctx, func(t *transaction) error {
+		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE slot < `+t.Now()+` - ?`, ruleCheckpointsKept.Milliseconds())
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("expire rule checkpoints: %w", err)
+	}
+	return nil
+}
+
+// DeleteRules deletes a tenant's rule groups and checkpoints.
+func (c *Catalog) DeleteRules(ctx context.Context, tenant series.Tenant) error {
+	if err := c.ChangeRuleGroups(ctx, tenant, func([]RuleGroup) ([]RuleGroup, error) { return nil, nil }); err != nil {
+		return err
+	}
+	err := c.db.Change(ctx, func(t *transaction) error {
+		_, err := t.Exec(ctx, `DELETE FROM rule_checkpoints WHERE tenant = ?`, string(tenant))
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("delete rule checkpoints: %w", err)
+	}
+	return nil
+}
