@@ -7,6 +7,8 @@ import (
 	"net/http"
 )
 
+const identityPath = "api/v1/status/identity"
+
 // Identity says which store and tenant a node uses for the client's requests.
 type Identity struct {
 	Store, Tenant string
@@ -16,7 +18,7 @@ type Identity struct {
 // Identify returns the identity for writes, or for reads. It returns the zero Identity if the node does not report one,
 // as older versions and other stores do not. A failure that matters is reported by the requests that follow.
 func (n *Node) Identify(ctx context.Context, write bool) Identity {
-	r := request{method: http.MethodGet, path: "api/v1/status/identity"}
+	r := request{method: http.MethodGet, path: identityPath}
 	if write {
 		r.method = http.MethodPost
 	}

@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"regexp"
+	"slices"
+	"strings"
 )
 
 const tenantHeader = "X-Scope-OrgID"
-
-// noAccess matches a node's error for a token that belongs to other tenants, in the current wording and in that of
-// version 0.3.0. An operator token never gets this error.
-var noAccess = regexp.MustCompile(`does not have access to tenant|is not for the tenant`)
 
 // PreferTenant directs later writes to the given tenant, unless the user's own header or token selects
 // another. own holds the user's headers. It reports whether writes go to that tenant.
@@ -20,21 +17,16 @@ func (n *Node) PreferTenant(ctx context.Context, tenant string, own http.Header)
 	if selected := own.Get(tenantHeader); selected != "" {
 		return selected == tenant, nil
 	}
-	emptyWrite := request{method: http.MethodPost, path: "api/v1/write", body: []byte{0}, header: map[string]string{
-		"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy", tenantHeader: tenant,
-	}}
-	response, err := n.send(ctx, emptyWrite)
-	var refused *answerError
-	switch {
-	case err == nil:
-		_ = response.Body.Close() // Only the status matters.
-	case !errors.As(err, &refused) || refused.temporary():
+	var id struct {
+		Identity
+		AnyTenant bool
+	}
+	response, err := n.send(ctx, request{method: http.MethodPost, path: identityPath})
+	if refused := new(answerError); err != nil && (!errors.As(err, &refused) || refused.temporary()) {
 		return false, err
-	case refused.status == http.StatusForbidden:
-		// Any other cause, such as a tenant that is being deleted, must not redirect the samples.
-		if !noAccess.MatchString(refused.text) {
-			return false, err
-		}
+	}
+	// If the node reports no identity, the header is set: the writes then fail rather than reach another tenant.
+	if err == nil && decodeData(response, &id) == nil && id.MultiTenancy && !id.AnyTenant && !slices.Contains(strings.Split(id.Tenant, "|"), tenant) {
 		return false, nil
 	}
 	n.tenant = tenant

@@ -1,21 +1,33 @@
 package transfer
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 )
 
 func TestPreferTenantFallsBackOnlyForAnotherTenantsToken(t *testing.T) {
-	for message, fallsBack := range map[string]bool{
-		`token "writer" does not have access to tenant a`: true,
-		"the token writer is not for the tenant a":        true,
-		"tenant a is being deleted":                       false,
-		"forbidden by a proxy":                            false,
+	for name, tt := range map[string]struct {
+		status    int
+		identity  string
+		fallsBack bool
+	}{
+		"another tenant's token":  {200, `{"tenant":"b","multiTenancy":true}`, true},
+		"the default's token":     {200, `{"tenant":"default","multiTenancy":true}`, true},
+		"a token of two tenants":  {200, `{"tenant":"a|b","multiTenancy":true}`, false},
+		"an operator token":       {200, `{"tenant":"default","multiTenancy":true,"anyTenant":true}`, false},
+		"no multi-tenancy":        {200, `{"tenant":"default"}`, false},
+		"a tenant being deleted":  {403, `{}`, false},
+		"an older node":           {404, `{}`, false},
+		"an unparseable response": {200, `<`, false},
 	} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, message, http.StatusForbidden)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/"+identityPath {
+				t.Errorf("%s: request to %s", name, r.URL.Path)
+			}
+			w.WriteHeader(tt.status)
+			fmt.Fprintf(w, `{"data":%s}`, tt.identity)
 		}))
 		t.Cleanup(server.Close)
 		n, err := NewNode(server.URL, server.Client())
@@ -23,8 +35,8 @@ func TestPreferTenantFallsBackOnlyForAnotherTenantsToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		same, err := n.PreferTenant(t.Context(), "a", nil)
-		if same || (err == nil) != fallsBack || err != nil && !strings.Contains(err.Error(), message) {
-			t.Errorf("%s: got %v, %v", message, same, err)
+		if err != nil || same == tt.fallsBack || (n.tenant == "a") != same {
+			t.Errorf("%s: got %v, %v and header %q", name, same, err, n.tenant)
 		}
 	}
 }
