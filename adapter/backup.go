@@ -115,10 +115,8 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 		if err := backup.CheckUser(cfg.Backup.To); err != nil {
 			return err
 		}
-	} else if err := node.CheckBackupOutsideBucket(ctx, cfg, ""); err != nil {
-		return err
 	}
-	to, closeBucket, err := node.OpenBackup(cfg, "")
+	to, closeBucket, err := node.BackupLocation(cfg).Create(ctx)
 	if err != nil {
 		return err
 	}
@@ -180,7 +178,7 @@ func (b *backupCommands) runList(ctx context.Context, cfg config.Config, stdout 
 	if cfg, err = b.config(cfg, b.from); err != nil {
 		return err
 	}
-	from, closeBucket, err := node.ReadBackup(cfg)
+	from, closeBucket, err := node.BackupLocation(cfg).Read()
 	if err != nil {
 		return err
 	}
@@ -228,7 +226,7 @@ func (b *backupCommands) withSnapshot(ctx context.Context, cfg config.Config, st
 			return fmt.Errorf("invalid --at %q: expected a time such as 2026-01-31T12:00:00Z", b.at)
 		}
 	}
-	from, closeBucket, err := node.ReadBackup(cfg)
+	from, closeBucket, err := node.BackupLocation(cfg).Read()
 	if err != nil {
 		return err
 	}

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -18,66 +17,27 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 )
 
 // This file connects package backup to the configuration and to a running node.
 
-func closeNothing() error { return nil }
-
-// OpenBackup opens the configured backup location for writing. Uploads are buffered in the directory
-// scratch, or in the system's temporary directory if scratch is "".
-func OpenBackup(cfg config.Config, scratch string) (b bucket.Bucket, closeBucket func() error, err error) {
+// BackupLocation returns the configured backup location.
+func BackupLocation(cfg config.Config) *backup.Location {
+	l := &backup.Location{To: cfg.Backup.To}
 	if !cfg.Backup.Directory() {
-		b, closeBucket, err = OpenOther(cfg.BackupBucket(), scratch)
-	} else if err = os.MkdirAll(cfg.Backup.To, 0o700); err == nil {
-		b, err = bucket.SharedDir(fsys.OS, cfg.Backup.To)
-		closeBucket = closeNothing
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("open the backup location %s: %w", cfg.Backup.To, err)
-	}
-	return b, closeBucket, nil
-}
-
-// CheckBackupOutsideBucket returns an error if a backup location in object storage is below the bucket URL of a store.
-// It ignores parents that cannot be listed, because credentials may be limited to the location. For scratch, see OpenBackup.
-func CheckBackupOutsideBucket(ctx context.Context, cfg config.Config, scratch string) error {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	parent := cfg.BackupBucket()
-	for parent.URL = strings.TrimRight(parent.URL, "/"); strings.Count(parent.URL, "/") > 2; {
-		parent.URL = parent.URL[:strings.LastIndex(parent.URL, "/")]
-		b, closeBucket, err := OpenOther(parent, scratch)
-		if err != nil {
-			continue
-		}
-		live := false
-		_ = b.List(ctx, owner.Directory, func(bucket.Info) error { live = true; return nil })
-		if err := closeBucket(); err != nil {
-			return err
-		}
-		if live {
-			return fmt.Errorf("the backup location %s is inside %s, which is the bucket of a store: use a separate bucket or prefix", cfg.Backup.To, parent.URL)
+		l.OpenURL = func(url, scratch string) (bucket.Bucket, func() error, error) {
+			with := cfg.BackupBucket()
+			with.URL = url
+			return OpenOther(with, scratch)
 		}
 	}
-	return nil
+	return l
 }
 
-// ReadBackup opens the configured backup location for reading.
-func ReadBackup(cfg config.Config) (b bucket.Bucket, closeBucket func() error, err error) {
-	if !cfg.Backup.Directory() {
-		return OpenBackup(cfg, "")
-	}
-	if _, err := os.Stat(cfg.Backup.To); err != nil {
-		return nil, nil, fmt.Errorf("open the backup location: %w", err)
-	}
-	return bucket.ReadDir(fsys.OS, cfg.Backup.To), closeNothing, nil
-}
-
-// OpenOther opens an object store other than the node's bucket. For scratch, see OpenBackup.
+// OpenOther opens an object store other than the node's bucket. Uploads are buffered in a new directory
+// under scratch, or under the system's temporary directory if scratch is "".
 func OpenOther(with config.BucketConfig, scratch string) (bucket.Bucket, func() error, error) {
 	store, err := OpenObjectStore(config.Config{Bucket: with}, prometheus.NewRegistry()) // The node's metrics are about its own bucket.
 	if err != nil {
@@ -94,39 +54,17 @@ func OpenOther(with config.BucketConfig, scratch string) (bucket.Bucket, func() 
 	return b.Direct(), func() error { return errors.Join(b.Close(), os.RemoveAll(dir)) }, nil
 }
 
-// backupOpener returns backup.Options.Open. Only its first successful call creates a backup directory: one that
-// disappears later is probably on an unmounted disk, and a new backup below the mount point would hide that.
-// The directory scratch is emptied, so it must not be used for anything else.
-func backupOpener(ctx context.Context, cfg config.Config, scratch string) func() (bucket.Bucket, func() error, error) {
-	opened := false
-	return func() (bucket.Bucket, func() error, error) {
-		if !cfg.Backup.Directory() {
-			if err := errors.Join(os.RemoveAll(scratch), os.Mkdir(scratch, 0o700)); err != nil { // A crash leaves files there.
-				return nil, nil, err
-			}
-			if err := CheckBackupOutsideBucket(ctx, cfg, scratch); err != nil {
-				return nil, nil, err
-			}
-		} else if _, err := os.Stat(cfg.Backup.To); err != nil && opened {
-			return nil, nil, fmt.Errorf("the backup directory is no longer available: %w. Mount its disk again, or create the directory to start a new backup", err)
-		}
-		b, closeBucket, err := OpenBackup(cfg, scratch)
-		opened = opened || err == nil
-		return b, closeBucket, err
-	}
-}
-
 // backUp runs continuous backup, if it is configured, until ctx ends.
 func (n *node) backUp(ctx context.Context) error {
 	metrics, cfg := backup.NewMetrics(n.registry), n.cfg
 	if cfg.Backup.To == "" {
 		return nil
 	}
-	duty, scratch := n.ring.Duty("backup"), filepath.Join(n.options.DataDir, "backup.tmp")
-	defer func() { _ = os.RemoveAll(scratch) }() // The next start tries again.
+	duty, location := n.ring.Duty("backup"), BackupLocation(cfg)
+	location.Scratch = filepath.Join(n.options.DataDir, "backup.tmp")
 	o := backup.Options{
 		Catalog: n.dir.Catalog, Files: n.dir.Objects.Stored, Node: n.dir.Node, Leads: duty.Held, Resign: duty.Release,
-		Open: backupOpener(ctx, cfg, scratch), Replicated: cfg.Cluster.Replicas > 1,
+		Open: func() (bucket.Bucket, func() error, error) { return location.Create(ctx) }, Replicated: cfg.Cluster.Replicas > 1,
 		Every: time.Duration(cfg.Backup.Every), Keep: time.Duration(cfg.Backup.Keep), Metrics: metrics, Log: n.log,
 	}
 	o.WALDir, o.WALName = n.store.Log()
