@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/bucket"
@@ -165,7 +164,7 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 	for _, why := range point.Left {
 		return &point, fmt.Errorf("the restore point is incomplete: %s", why)
 	}
-	return &point, writeNote(ctx, c.o.Catalog, newestNote, coverage{Time: point.Time, Nodes: point.Nodes})
+	return &point, writeNote(ctx, c.o.Catalog, newestNote, coverage{Time: point.Time, Nodes: point.Nodes, Shards: point.shardsThrough})
 }
 
 // reportLife is how long restore points keep including the WAL of a node that has stopped reporting.
@@ -196,9 +195,9 @@ func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 	})
 }
 
-// updateLag finds out up to when the newest complete restore point has this node's samples. Until a
-// restore point includes the node, the lag counts from the newest restore point or from the start of
-// the timeline, so that a restart does not reset it.
+// updateLag finds out up to when the newest complete restore point has this node's samples and those of
+// every shard. Until a restore point includes the node, the lag counts from the newest restore point or
+// from the start of the timeline, so that a restart does not reset it.
 func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
 	text, err := c.o.Catalog.BucketNote(ctx, newestNote)
 	if err != nil {
@@ -216,14 +215,15 @@ func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
 	case text != "":
 		through = newest.Time
 	default:
-		id, err := ulid.Parse(timeline)
-		if err != nil {
-			return fmt.Errorf("read the backup timeline from the catalog: %w", err)
+		if through, err = timelineStart(timeline); err != nil {
+			return err
 		}
-		through = ulid.Time(id.Time())
 	}
 	if !included && processStart.Before(through) { // Nothing that the node has accepted is backed up yet.
 		through = processStart
+	}
+	if !newest.Shards.IsZero() && newest.Shards.Before(through) {
+		through = newest.Shards
 	}
 	c.lagKnown = true
 	c.o.Metrics.through.Store(through.UnixMilli())
@@ -246,7 +246,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		failures: f.Counter("failures_total", "Total number of backup attempts that failed or produced an incomplete restore point."),
 		bytes:    f.Counter("copied_bytes_total", "Total bytes of files and WAL copied to the backup location."),
 	}
-	f.GaugeFunc("lag_seconds", "Age of the newest complete restore point that includes this node's samples, or 0 if backup is disabled.", func() float64 {
+	f.GaugeFunc("lag_seconds", "Age of the newest complete restore point that includes the samples of this node and of every shard, or 0 if backup is disabled.", func() float64 {
 		if through := m.through.Load(); through != 0 {
 			return time.Since(time.UnixMilli(through)).Seconds()
 		}

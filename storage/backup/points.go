@@ -52,6 +52,9 @@ type Point struct {
 	// Damage is set by Points if the manifest cannot be read. Only Time and Timeline are valid then.
 	Damage error `json:"-"`
 
+	// shardsThrough is the time up to which the WAL of every shard is included. It is zero without a cluster.
+	shardsThrough time.Time
+
 	name    string
 	version int64 // Of the catalog, in format 1.
 }

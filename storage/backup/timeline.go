@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -71,6 +72,8 @@ type report struct {
 type coverage struct {
 	Time  time.Time            `json:"time"`
 	Nodes map[string]time.Time `json:"nodes"` // See Point.Nodes.
+	// Shards is the time up to which the WAL of every shard is included. It is zero without a cluster.
+	Shards time.Time `json:"shards,omitzero"`
 }
 
 func writeNote(ctx context.Context, c *catalog.Catalog, name string, value any) error {
@@ -88,7 +91,7 @@ func writeNote(ctx context.Context, c *catalog.Catalog, name string, value any) 
 // either, and replaying them indefinitely would undo later deletes and overwrites.
 func (p *Point) addReports(e *export, shards int, replicated bool) error {
 	p.Nodes = map[string]time.Time{}
-	reported := map[string]bool{}
+	reported, through := map[string]bool{}, map[string]time.Time{} // By WAL name.
 	for _, note := range slices.Sorted(maps.Keys(e.Notes)) {
 		node, ok := strings.CutPrefix(note, reportPrefix)
 		if !ok {
@@ -104,6 +107,9 @@ func (p *Point) addReports(e *export, shards int, replicated bool) error {
 		if r.Timeline != p.Timeline {
 			continue
 		}
+		if r.Through.After(through[r.Log]) {
+			through[r.Log] = r.Through
+		}
 		gone := p.Time.After(r.Expires)
 		if !gone {
 			p.Nodes[node], reported[r.Log] = r.Through, true
@@ -114,12 +120,32 @@ func (p *Point) addReports(e *export, shards int, replicated bool) error {
 			}
 		}
 	}
+	if !replicated && shards <= 1 {
+		return nil
+	}
+	began, err := timelineStart(p.Timeline)
+	if err != nil {
+		return err
+	}
+	p.shardsThrough = p.Time
 	for shard := range shards {
-		if log := catalog.ShardLog(shard); (replicated || shards > 1) && !reported[log] {
+		log := catalog.ShardLog(shard)
+		if !reported[log] {
 			p.Unreported = append(p.Unreported, log)
+		}
+		if t := cmp.Or(through[log], began); t.Before(p.shardsThrough) {
+			p.shardsThrough = t
 		}
 	}
 	return nil
+}
+
+func timelineStart(timeline string) (time.Time, error) {
+	id, err := ulid.Parse(timeline)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("read the backup timeline from the catalog: %w", err)
+	}
+	return ulid.Time(id.Time()), nil
 }
 
 // unreportedWarning explains Point.Unreported.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -112,6 +114,30 @@ func TestShardWithoutUploader(t *testing.T) {
 	must(t, err)
 	l.continuous(n).step()
 	l.wantWarning(catalog.ShardLog(1))
+}
+
+// TestLagCoversEveryShard: a node that keeps creating restore points shows the lag of a shard that uploads nothing.
+func TestLagCoversEveryShard(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.replicated, l.now = true, time.Now().Add(24*time.Hour)
+	leader := l.continuous(n)
+	wantLag := func(behind bool) {
+		t.Helper()
+		if p := leader.step(); p.Time.Sub(leader.covered()) > 10*time.Minute != behind {
+			t.Errorf("at %v, the lag counts from %v", p.Time, leader.covered())
+		}
+	}
+	wantLag(true)
+	dir, _ := n.Log()
+	_, err := backup.NewContinuous(backup.Options{
+		Catalog: n.catalog, Node: "replica", WALDir: dir, WALName: catalog.ShardLog(0), Leads: func() bool { return false },
+		Open:    func() (bucket.Bucket, func() error, error) { return l.Bucket, nil, nil },
+		Metrics: backup.NewMetrics(prometheus.NewRegistry()), Now: l.clock,
+	}).Step(t.Context())
+	must(t, err)
+	wantLag(false)
+	l.now = l.now.Add(20 * time.Minute) // The replica has stopped uploading, but its report has not expired.
+	wantLag(true)
 }
 
 func TestEmptiedDirectory(t *testing.T) {
