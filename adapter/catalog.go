@@ -12,7 +12,6 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
-	"herringbone/storage/backup"
 	"herringbone/storage/human"
 	"herringbone/storage/rebuild"
 )
@@ -73,7 +72,7 @@ func claimBucket(ctx context.Context, f flags, cfg config.Config, stdout io.Writ
 		if err := d.Owner.Adopt(ctx); err != nil {
 			return err
 		}
-		if err := errors.Join(rebuild.Logs(ctx, d.Catalog, d.FS, f.DataDir, d.Node), backup.EndTimeline(ctx, d.Catalog)); err != nil {
+		if err := rebuild.Claim(ctx, d.Catalog, d.FS, f.DataDir, d.Node); err != nil {
 			return err
 		}
 		_, err := fmt.Fprintf(stdout, "The bucket now belongs to this catalog, which lists %s.\n", human.Count(d.Catalog.Snapshot().Len(), "file"))

@@ -39,6 +39,7 @@ type Dir struct {
 	Catalog *catalog.Catalog
 	Node    string // What the catalog calls this node.
 	Owner   *owner.Owner
+	guard   *rebuild.Guard // nil unless a running node uses a shared catalog.
 }
 
 // Open opens bucket and catalog under dir, whose lock the caller holds. What
@@ -46,10 +47,17 @@ type Dir struct {
 // is on a server that does not answer, a node that has run here before can go on: see
 // catalog.Options.Later.
 func Open(ctx context.Context, cfg config.Config, dir string, d Descriptors, reg prometheus.Registerer) (*Dir, error) {
-	return open(ctx, cfg, dir, true, d, reg)
+	if cfg.Catalog.Embedded() {
+		return open(ctx, cfg, dir, nil, d, reg)
+	}
+	guard, err := rebuild.OpenGuard(dir)
+	if err != nil {
+		return nil, err
+	}
+	return open(ctx, cfg, dir, guard, d, reg)
 }
 
-func open(ctx context.Context, cfg config.Config, dir string, later bool, d Descriptors, reg prometheus.Registerer) (*Dir, error) {
+func open(ctx context.Context, cfg config.Config, dir string, guard *rebuild.Guard, d Descriptors, reg prometheus.Registerer) (*Dir, error) {
 	if err := backup.CheckFinished(dir); err != nil {
 		return nil, err
 	}
@@ -57,13 +65,13 @@ func open(ctx context.Context, cfg config.Config, dir string, later bool, d Desc
 	if err != nil {
 		return nil, err
 	}
-	c, node, err := openCatalog(ctx, cfg, dir, later, reg)
+	c, node, err := openCatalog(ctx, cfg, dir, guard, reg)
 	if err != nil {
 		return nil, errors.Join(err, b.close())
 	}
 	own := ownerOptions(cfg, dir, b)
 	own.Catalog = c
-	return &Dir{FS: fsys.OS, Objects: b, Catalog: c, Node: node, Owner: owner.New(own)}, nil
+	return &Dir{FS: fsys.OS, Objects: b, Catalog: c, Node: node, Owner: owner.New(own), guard: guard}, nil
 }
 
 // ownerOptions are all but the catalog.
@@ -87,17 +95,32 @@ func absolute(dir string) string {
 	return dir
 }
 
+// guardCatalog records the position of a shared catalog in the data directory until ctx ends.
+func (n *node) guardCatalog(ctx context.Context) error {
+	if n.dir.guard == nil {
+		return nil
+	}
+	return n.dir.guard.Run(ctx, n.dir.Catalog, n.dir.Owner, n.log)
+}
+
 // Close closes catalog and bucket.
 func (d *Dir) Close() error {
+	if d.guard != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = d.guard.Record(ctx, d.Catalog, d.Owner) // For the flush at shutdown. An earlier position only detects less.
+	}
 	return errors.Join(d.Catalog.Close(), d.Objects.close())
 }
 
 // openCatalog opens the configured catalog and returns the node's name in it. The caller
-// holds the lock of the data directory dir. later allows that the database is away, if the
-// directory was used with one before: a first start with a wrong address is to fail.
-func openCatalog(ctx context.Context, cfg config.Config, dir string, later bool, reg prometheus.Registerer) (c *catalog.Catalog, node string, err error) {
+// holds the lock of the data directory dir. guard is nil for commands. With a guard, the database
+// may be unavailable if the directory was used with one before: a first start with a wrong address must fail.
+func openCatalog(ctx context.Context, cfg config.Config, dir string, guard *rebuild.Guard, reg prometheus.Registerer) (c *catalog.Catalog, node string, err error) {
 	o := catalog.DefaultOptions()
-	o.Later = later && checkExists(cfg, dir) == nil
+	if guard != nil {
+		o.Later, o.Verify = checkExists(cfg, dir) == nil, guard.Verify
+	}
 	if cfg.Catalog.Embedded() {
 		c, err := catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), o, reg)
 		return c, storage.DefaultOptions().Node, err
@@ -224,7 +247,7 @@ func ResumeRetention(ctx context.Context, cfg config.Config, dir string) (paused
 	if err := checkUsed(cfg, dir); err != nil {
 		return false, err
 	}
-	c, _, err := openCatalog(ctx, cfg, dir, false, prometheus.NewRegistry())
+	c, _, err := openCatalog(ctx, cfg, dir, nil, prometheus.NewRegistry())
 	if err != nil {
 		return false, err
 	}
@@ -244,12 +267,16 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
 	// A damaged catalog is not copied: opening it finds out.
-	c, _, err := openCatalog(ctx, from, dir, false, prometheus.NewRegistry())
+	c, _, err := openCatalog(ctx, from, dir, nil, prometheus.NewRegistry())
 	if err != nil {
 		return 0, false, err
 	}
 	// The copy renames the node's WAL, so the backup must not go on using what it uploaded under the old name.
-	if err := errors.Join(backup.EndTimeline(ctx, c), c.Close()); err != nil {
+	err = backup.EndTimeline(ctx, c)
+	if err == nil && from.Catalog.Embedded() { // Its WAL belongs with this catalog, even if that was restored.
+		err = rebuild.Accept(ctx, c, dir)
+	}
+	if err := errors.Join(err, c.Close()); err != nil {
 		return 0, false, err
 	}
 	source, err := openTransfer(ctx, from, dir)
@@ -443,7 +470,7 @@ func Offline(ctx context.Context, cfg config.Config, dir string, do func(*Dir) e
 		return err
 	}
 	defer func() { err = errors.Join(err, unlock()) }()
-	c, err := open(ctx, cfg, dir, false, d, prometheus.NewRegistry())
+	c, err := open(ctx, cfg, dir, nil, d, prometheus.NewRegistry())
 	if err != nil {
 		return err
 	}
@@ -491,6 +518,9 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 	if err != nil || old == sound || old == advanced {
 		return Rebuilt{Sound: old == sound || old == advanced, Advanced: old == advanced}, err
 	}
+	if old == other && !cfg.Catalog.Embedded() {
+		return r, errOccupied
+	}
 	node, err := catalogNode(cfg, dir)
 	if err != nil {
 		return r, err
@@ -534,7 +564,7 @@ func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is co
 	if cfg.Catalog.Embedded() && checkExists(cfg, dir) != nil {
 		return none, nil
 	}
-	c, node, err := openCatalog(ctx, cfg, dir, false, prometheus.NewRegistry())
+	c, node, err := openCatalog(ctx, cfg, dir, nil, prometheus.NewRegistry())
 	if cfg.Catalog.Embedded() && errors.Is(err, series.ErrCorrupt) {
 		return other, nil
 	}
@@ -542,6 +572,9 @@ func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is co
 		return none, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	if stale, err := isStale(ctx, c, dir); stale || err != nil {
+		return other, err
+	}
 	o := ownerOptions(cfg, dir, b)
 	o.Catalog = c
 	switch err := owner.New(o).Save(ctx); {
@@ -556,6 +589,16 @@ func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is co
 		return other, nil
 	}
 	return none, nil
+}
+
+// isStale reports whether the node of a data directory has seen a later state of a shared catalog.
+func isStale(ctx context.Context, c *catalog.Catalog, dir string) (bool, error) {
+	guard, unreadable := rebuild.OpenGuard(dir)
+	if !c.Shared() || unreadable != nil { // The node reports an unreadable record. It must not prevent a rebuild.
+		return false, nil
+	}
+	p, err := c.Position(ctx)
+	return err == nil && guard.Stale(p), err
 }
 
 // moveCatalogFile gives the file of a SQLite database, if there is one, another name, with those
@@ -575,6 +618,9 @@ func moveCatalogFile(from, to string) error {
 	return nil
 }
 
+var errOccupied = series.Errorf(catalog.ErrOccupied, "the database in catalog.url already contains a catalog, which this command does not overwrite: "+
+	"stop all nodes and set catalog.url to an empty database on each of them")
+
 // copyToServer copies a catalog from a file to the configured database, which must be empty.
 func copyToServer(ctx context.Context, cfg config.Config, path, node string) (err error) {
 	url, err := cfg.Catalog.Connection()
@@ -593,7 +639,7 @@ func copyToServer(ctx context.Context, cfg config.Config, path, node string) (er
 	defer func() { err = errors.Join(err, to.Close()) }()
 	_, _, err = catalog.Copy(ctx, from, to, &catalog.CopyProgress{})
 	if errors.Is(err, catalog.ErrOccupied) {
-		return series.Errorf(catalog.ErrOccupied, "the database in catalog.url already contains a different catalog: set catalog.url to an empty database")
+		return errOccupied
 	}
 	return err
 }

@@ -241,5 +241,5 @@ func detach(ctx context.Context, c *catalog.Catalog) error {
 			return err
 		}
 	}
-	return errors.Join(c.Purge(ctx, ids), c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx), EndTimeline(ctx, c))
+	return errors.Join(c.Purge(ctx, ids), c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx), c.MarkRestored(ctx), EndTimeline(ctx, c))
 }

@@ -258,6 +258,9 @@ type Options struct {
 	// Away, if not nil, is asked before and after each use of the database. While it returns an error, the
 	// database counts as away: simulations have outages with that.
 	Away func() error
+	// Verify, if not nil, is called before the catalog is first used, and when the database turns out to have
+	// lost commits. If it returns an error, that state is not used.
+	Verify func(Position) error
 	// TokenAge is how long the token of an edit is remembered.
 	TokenAge time.Duration
 	// ReceiptAge is how long a tombstone of the cause Deleted is remembered after

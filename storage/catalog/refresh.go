@@ -41,6 +41,9 @@ func (c *Catalog) refresh(ctx context.Context) error {
 			instead = known
 			next, err = catchUp(ctx, t, nil, st)
 		}
+		if err == nil && (known == nil || instead != nil) {
+			err = c.verify(ctx, t)
+		}
 		if err != nil {
 			return err
 		}
@@ -265,6 +268,9 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 			err = c.Current(ctx)
 		case <-news: // Versions are asked for, not taken from it: it may have dropped one.
 			err = c.Current(ctx)
+		}
+		if errors.Is(err, ErrWrongHistory) {
+			return err
 		}
 		if err != nil && ctx.Err() == nil {
 			c.metrics.followErrors.Inc()

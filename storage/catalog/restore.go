@@ -26,8 +26,8 @@ type restoration struct {
 	lost    int   // Commits of this node.
 }
 
-// recentAge is how long after a commit a database may turn out to lack it.
-const recentAge = 15 * time.Minute
+// RecommitWindow is how long after a commit a database may turn out to lack it.
+const RecommitWindow = 15 * time.Minute
 
 // remember keeps an edit that was committed as ch, with the numbers that it got: what was
 // written before a delete stays before it.
@@ -47,7 +47,7 @@ func (c *Catalog) remember(e *Edit, ch *Change) {
 	now := time.Now()
 	c.restoring.Lock()
 	defer c.restoring.Unlock()
-	c.recent = slices.DeleteFunc(c.recent, func(r recentEdit) bool { return r.edit.Token == e.Token || now.Sub(r.at) > recentAge })
+	c.recent = slices.DeleteFunc(c.recent, func(r recentEdit) bool { return r.edit.Token == e.Token || now.Sub(r.at) > RecommitWindow })
 	c.recent = append(c.recent, recentEdit{edit: again, at: now})
 }
 

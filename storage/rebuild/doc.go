@@ -8,4 +8,6 @@
 // Without a copy, as in buckets of versions that made none, a catalog is made of the files
 // alone. Then it is not known what was deleted and is still in files, and files that compaction
 // had just replaced may be there beside their replacement.
+//
+// A Guard stops a node whose shared catalog needs a rebuild, or was restored from a backup.
 package rebuild

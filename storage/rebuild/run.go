@@ -118,7 +118,15 @@ func (w *work) read(ctx context.Context, name, path string) (at int64, err error
 }
 
 func (w *work) positions(ctx context.Context) error {
-	return errors.Join(Logs(ctx, w.catalog, w.FS, w.Dir, w.Node), backup.EndTimeline(ctx, w.catalog))
+	return errors.Join(Logs(ctx, w.catalog, w.FS, w.Dir, w.Node), backup.EndTimeline(ctx, w.catalog), w.catalog.StartEpoch(ctx))
+}
+
+// Claim makes the store continue from an outdated catalog as it is. For dir and node, see Logs.
+func Claim(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) error {
+	if err := errors.Join(Logs(ctx, c, files, dir, node), backup.EndTimeline(ctx, c), c.StartEpoch(ctx)); err != nil || !c.Shared() {
+		return err
+	}
+	return Accept(ctx, c, dir)
 }
 
 // Logs records in a catalog, which may be older than a data directory, that the WAL segments which are no

@@ -179,7 +179,7 @@ func (o *Owner) compare(ctx context.Context, there []bucket.Info) error {
 	}
 	o.since = time.Time{}
 	return series.Errorf(ErrNotLast, "garbage collection in %s is suspended: another node has been using the bucket with a copy of this catalog since %s, or this catalog was restored from a backup. "+
-		"Stop the node that should not be running, and then stop this one. "+remedies, o.Place, newest.Modified.UTC().Format(time.RFC3339))
+		Remedies, o.Place, newest.Modified.UTC().Format(time.RFC3339))
 }
 
 // WriteCopy writes what export writes to an object, for ReadCopy. See catalog.Catalog.Export.

@@ -156,7 +156,7 @@ func (o *Owner) foreign(ctx context.Context, m mark) error {
 	case known == 0:
 		return o.unknown(all)
 	}
-	return series.Errorf(ErrForeign, "the files in %s belong to a newer catalog than this one. "+remedies, o.Place)
+	return series.Errorf(ErrForeign, "the files in %s belong to a newer catalog than this one. "+Remedies, o.Place)
 }
 
 // unknown is the error of a bucket with files of which the catalog knows none.
@@ -165,7 +165,9 @@ func (o *Owner) unknown(files int) error {
 		"To recover a lost catalog, run \"herringbone catalog rebuild\". A new store needs an empty bucket or prefix", o.Place, human.Count(files, "file"))
 }
 
-const remedies = `To continue from the newest catalog copy in the bucket, run "herringbone catalog rebuild". To keep this catalog as it is, run "herringbone catalog claim"`
+// Remedies is the advice for an outdated catalog.
+const Remedies = `Stop all nodes. To continue from the newest catalog copy in the bucket, run "herringbone catalog rebuild" ` +
+	`(with PostgreSQL, first set catalog.url to an empty database). To keep this catalog as it is, run "herringbone catalog claim"`
 
 func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 	object, err := o.Bucket.Open(ctx, markName)

@@ -1,0 +1,67 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"herringbone/storage/storagetest"
+)
+
+// TestStaleCatalogAndOldDirectory: a node rejects a database that was reverted until it is rebuilt, and a
+// restored one until its data directory is empty.
+func TestStaleCatalogAndOldDirectory(t *testing.T) {
+	t.Parallel()
+	databases, objects, location := storagetest.StartPostgres(t), storagetest.StartS3(t).URL, t.TempDir()
+	url := databases.Database()
+	database := path.Base(strings.Split(url, "?")[0])
+	n := newNode(t, onPostgres(url, "a")+overS3(objects, "live"))
+	use := func(url, prefix string) {
+		n.configure(func(string) string { return onPostgres(url, "a") + overS3(objects, prefix) })
+	}
+	wantSamples := func(want []string) {
+		t.Helper()
+		n.startReady()
+		if got := n.exportedLines(); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		n.process.stop()
+	}
+	n.startReady()
+	n.importText("kept 1 1700000000000\ndeleted 1 1700000000000\n")
+	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
+	atBackup := n.exportedLines()
+	n.process.stop()
+	if err := databases.Exec("postgres", fmt.Sprintf("CREATE DATABASE dump TEMPLATE %s", database)); err != nil {
+		t.Fatal(err)
+	}
+	n.startReady()
+	n.mustDo(http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=deleted", "", "") // It leaves no gap in the WAL.
+	latest := n.exportedLines()
+	n.process.stop()
+
+	use(strings.Replace(url, "/"+database, "/dump", 1), "live")
+	n.refused("the catalog is stale")
+	rebuild := []string{"catalog", "rebuild", "--config.file=" + n.config, "--data.dir=" + n.dir}
+	if out := runCommand(t, false, rebuild...); !strings.Contains(out, "to an empty database") {
+		t.Errorf("rebuild over the dump: %s", out)
+	}
+	use(databases.Database(), "live")
+	runCommand(t, true, rebuild...)
+	wantSamples(latest)
+
+	use(databases.Database(), "restored")
+	if out := runCommand(t, true, "restore", "--from="+location, "--config.file="+n.config, "--to="+t.TempDir()); !strings.Contains(out, "revoked since then work again") {
+		t.Errorf("no notice about tokens: %s", out)
+	}
+	n.refused("start this node with an empty data directory")
+	if err := os.RemoveAll(n.dir); err != nil {
+		t.Fatal(err)
+	}
+	wantSamples(atBackup)
+	wantSamples(atBackup) // With the WAL that the restored store has written.
+}

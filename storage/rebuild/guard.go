@@ -1,0 +1,200 @@
+package rebuild
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
+	"herringbone/storage/series"
+	"herringbone/storage/wal"
+	background "herringbone/storage/work"
+)
+
+const (
+	// positionName is the file in a data directory that holds the latest catalog position that its node has seen.
+	positionName   = "catalog-position.json"
+	positionFormat = 1
+	// recordEvery is how often the catalog's snapshot, which is in memory, is checked for a new version.
+	recordEvery = time.Second
+)
+
+type positionFile struct {
+	Format int `json:"format"`
+	catalog.Position
+}
+
+// Guard keeps a node from using a shared catalog that does not belong with its data directory: one that
+// was reverted to an earlier state, or one that was restored from a backup after the WAL was written.
+// It is safe for concurrent use.
+type Guard struct {
+	dir string
+	now func() time.Time
+
+	mu    sync.Mutex
+	saved catalog.Position // The content of the file. Zero if there is none, as in directories of earlier releases.
+	// floor is the earliest acceptable position. A database that fails over may lose the commits in recent,
+	// because running nodes commit them again.
+	floor  catalog.Position
+	recent []sighting
+}
+
+type sighting struct {
+	catalog.Position
+	at time.Time
+}
+
+// OpenGuard reads the position that a data directory has recorded. The caller holds the directory's lock.
+func OpenGuard(dir string) (*Guard, error) {
+	name := filepath.Join(dir, positionName)
+	var f positionFile
+	text, err := os.ReadFile(name)
+	if err == nil {
+		if err = json.Unmarshal(text, &f); err == nil && f.Format != positionFormat {
+			err = fmt.Errorf("unsupported format %d", f.Format)
+		}
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read %s: %w. If the catalog is up to date, run \"herringbone catalog claim\" to replace the file", name, err)
+	}
+	return &Guard{dir: dir, now: time.Now, saved: f.Position, floor: f.Position}, nil
+}
+
+// Accept records in a data directory that it belongs with the catalog as it is now.
+func Accept(ctx context.Context, c *catalog.Catalog, dir string) error {
+	p, err := c.Position(ctx)
+	if err != nil {
+		return err
+	}
+	return writePosition(dir, p)
+}
+
+func writePosition(dir string, p catalog.Position) error {
+	text, err := json.Marshal(positionFile{positionFormat, p})
+	if err == nil {
+		err = fsys.Replace(filepath.Join(dir, positionName), append(text, '\n'))
+	}
+	if err != nil {
+		return fmt.Errorf("record the catalog's position in the data directory: %w", err)
+	}
+	return nil
+}
+
+// Stale reports whether a catalog at p has lost commits that running nodes do not commit again.
+func (g *Guard) Stale(p catalog.Position) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.staleLocked(p)
+}
+
+func (g *Guard) staleLocked(p catalog.Position) bool {
+	for len(g.recent) > 0 && g.now().Sub(g.recent[0].at) > catalog.RecommitWindow {
+		g.floor, g.recent = g.recent[0].Position, g.recent[1:]
+	}
+	return p.Before(g.floor)
+}
+
+// Verify implements catalog.Options.Verify.
+func (g *Guard) Verify(p catalog.Position) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if p.Restored != 0 && p.Restored != g.saved.Restored {
+		return g.enterRestoredLocked(p)
+	}
+	if g.staleLocked(p) {
+		return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: it has version %d (epoch %d), but this node has seen version %d (epoch %d). "+
+			"The database was probably restored from a dump, so samples would be missing and deleted samples would reappear. %s",
+			p.Version, p.Epoch, g.floor.Version, g.floor.Epoch, owner.Remedies)
+	}
+	return nil
+}
+
+// enterRestoredLocked accepts a restored catalog unless the directory has a WAL. It records that before the node creates one.
+func (g *Guard) enterRestoredLocked(p catalog.Position) error {
+	entries, err := os.ReadDir(g.dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.Name() != "wal" && !strings.HasPrefix(e.Name(), catalog.ShardDir(0)) {
+			continue
+		}
+		segments, err := wal.List(fsys.OS, filepath.Join(g.dir, e.Name()))
+		if err != nil {
+			return err
+		}
+		if len(segments) > 0 {
+			return series.Errorf(catalog.ErrWrongHistory, "the catalog was restored from a backup at %s, but the WAL in %s does not belong to the restored store. "+
+				"Replaying it would bring back writes made after the restore point: start this node with an empty data directory",
+				time.UnixMilli(p.Restored).UTC().Format(time.RFC3339), g.dir)
+		}
+	}
+	if err := writePosition(g.dir, p); err != nil {
+		return err
+	}
+	g.saved, g.floor, g.recent = p, p, nil
+	return nil
+}
+
+// Run records the catalog's position whenever its version changes, until ctx ends. It returns an error that
+// wraps catalog.ErrWrongHistory if the node must stop.
+func (g *Guard) Run(ctx context.Context, c *catalog.Catalog, own *owner.Owner, log *slog.Logger) error {
+	retry := background.Retry{What: "recording the catalog's position", First: time.Second, Most: time.Minute, Log: log}
+	for {
+		pause := recordEvery
+		switch err := g.Record(ctx, c, own); {
+		case errors.Is(err, catalog.ErrWrongHistory):
+			return err
+		case err == nil:
+			retry.Succeeded()
+		case ctx.Err() == nil && !errors.Is(err, catalog.ErrUnavailable): // An outage is reported elsewhere.
+			pause = retry.Failed(err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
+// Record verifies and records the catalog's position, unless its version has been recorded already.
+func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner) error {
+	g.mu.Lock()
+	saved := g.saved
+	g.mu.Unlock()
+	if !c.Known() || saved.Store != "" && saved.Version == c.Snapshot().Version() {
+		return nil
+	}
+	p, err := c.Position(ctx)
+	if err == nil {
+		err = g.Verify(p)
+	}
+	if err != nil {
+		return err
+	}
+	// A start on an empty or foreign database must not erase the record. The owner reports its own errors.
+	if p.Store != saved.Store && own.Check(ctx) != nil {
+		return nil
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if p == g.saved || p.Before(g.saved) {
+		return nil
+	}
+	if err := writePosition(g.dir, p); err != nil {
+		return err
+	}
+	g.saved, g.recent = p, append(g.recent, sighting{p, g.now()})
+	return nil
+}
