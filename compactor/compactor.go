@@ -151,6 +151,9 @@ type Options struct {
 	// catalog: retention, collection and scrub. It need not be right either; nil: it does.
 	Leads func() bool
 
+	// CleanNow reports whether a tenant's deleted samples must be removed without waiting for Levels.CleanAge. It may be nil.
+	CleanNow func(series.Tenant) bool
+
 	// MayDelete is that of Collector; nil: no other process has the bucket open.
 	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
 

@@ -131,7 +131,7 @@ func (c *Compactor) planned(ctx context.Context, r round) ([]plan.Job, *catalog.
 	err = guarded("plan", func() error {
 		jobs = c.plan(plan.State{
 			Files: s.All(), Mask: s.Mask, Quarantined: set, NoOps: c.noOps.set(), Now: now().UnixMilli(),
-			Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanAll: r.cleanAll,
+			Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanAll: r.cleanAll, CleanNow: c.opts.CleanNow,
 		})
 		return nil
 	})

@@ -226,6 +226,11 @@ func (r *router) appendHere(ctx context.Context, epoch uint64, t series.Tenant, 
 	return r.local.Append(ctx, t, b)
 }
 
+// KeepsSeries reports whether the series with a key belongs to this node's shard.
+func (r *Ring) KeepsSeries(t series.Tenant, key []byte) bool {
+	return !r.keeps() || shardOf(t, key, r.Shards()) == r.self.Shard
+}
+
 // shardOf returns the place of a series among so many shards. The order of its labels and how
 // they are encoded do not matter. A key that cannot be read has a place, too: there it is
 // refused.

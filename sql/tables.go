@@ -355,6 +355,14 @@ func (h *History) Add(r *queries.Running, state string, err error) {
 	}
 }
 
+// ForgetTenant drops a deleted tenant's query history.
+func (e *Engine) ForgetTenant(t series.Tenant) {
+	h := &e.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.ended = slices.DeleteFunc(h.ended, func(q endedQuery) bool { return q.tenant == t })
+}
+
 // of returns one tenant's queries: nobody sees another tenant's text.
 func (h *History) of(tenant series.Tenant) []historyRow {
 	h.mu.Lock()

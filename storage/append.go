@@ -348,6 +348,9 @@ func (w *appender) find(b *series.Batch) error {
 		}
 		before = a
 		s := a.Series()
+		if w.scratch.Exempt {
+			known.Exempt(s)
+		}
 		ms := w.memory.Series(s)
 		if ms == nil || !ms.Announced() {
 			w.missing = append(w.missing, s)

@@ -180,7 +180,10 @@ func (in *Ingester) newMemory(seq uint64) (*head.Generation, *head.RecordReader)
 	m := head.NewGeneration(in.known)
 	m.Number = seq
 	r := head.NewRecordReader(m, in.now().Unix())
-	r.Metadata = in.catalog.RememberMetadata
+	r.Metadata = func(t series.Tenant, list []series.Metadata, at int64) {
+		m.Grow(metadataRecordBytes)
+		in.catalog.RememberMetadata(t, list, at)
+	}
 	return m, r
 }
 
@@ -275,10 +278,10 @@ func (in *Ingester) KnownSeries() int64 { return in.known.Len() }
 // KnownSeriesOf is KnownSeries of each tenant that has written since the start.
 func (in *Ingester) KnownSeriesOf() map[series.Tenant]int { return in.known.Lengths() }
 
-// KnownSeriesIn is KnownSeries of one tenant.
+// KnownSeriesIn is KnownSeries of one tenant, without self-monitoring series.
 func (in *Ingester) KnownSeriesIn(t series.Tenant) int {
 	if known := in.known.Tenant(t); known != nil {
-		return known.Len()
+		return known.Limited()
 	}
 	return 0
 }

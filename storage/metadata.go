@@ -9,7 +9,11 @@ import (
 )
 
 // errMetadataDeclined does not fail a write, because clients send their metadata again and again.
-var errMetadataDeclined = errors.New("too much metadata is waiting for the catalog")
+var errMetadataDeclined = errors.New("too much metadata is waiting for the catalog, or the tenant has sent more than can be stored")
+
+// metadataRecordBytes is what a WAL record of metadata adds to the size of a generation. A generation that has only
+// metadata is then not empty, so a flush ends its segment, and no replay brings back the metadata of a deleted tenant.
+const metadataRecordBytes = 1
 
 // putMetadata makes metadata durable in the WAL, on a quorum of replicas in a cluster. It does not
 // wait for the catalog, so that samples are accepted during a catalog outage; Run stores it there soon.
@@ -43,6 +47,7 @@ func (in *Ingester) logMetadata(ctx context.Context, t series.Tenant, list []ser
 	w := head.NewRecordWriter()
 	w.Begin(t)
 	w.Metadata(now.UnixMilli(), changed)
+	g.Grow(metadataRecordBytes)
 	pos, number, err := g.log(w, 0)
 	if err == nil {
 		err = g.segment.Sync(pos)

@@ -136,14 +136,16 @@ func (in *Ingester) countUnflushed(of []series.Tenant) []*unflushedCounts {
 
 // Usage tells what tenants have used.
 type Usage struct {
+	// Registered reports whether a tenant was created explicitly. It may be nil.
+	Registered func(series.Tenant) bool
+
 	store *Store
 	meter *usage.Meter
 	leads func() bool
 	log   *slog.Logger
 
-	pending []usage.Day // Of the meter, until they are in the catalog; of Run alone.
-	token   string      // Of pending.
-	looked  int64       // The day on which the series of all days were looked at; of Run alone.
+	token  string // Of the meter's unsaved figures; of Run alone.
+	looked int64  // The day on which the series of all days were looked at; of Run alone.
 }
 
 // Usage returns what tells it. leads reports whether this node counts series for all.
@@ -156,10 +158,22 @@ func (s *Store) Usage(m *usage.Meter, leads func() bool) *Usage {
 // It has all samples of this node, and those that other shards have written to files: an hour later at the latest.
 // What nodes have counted of queries and refusals is a minute old.
 func (u *Usage) Each(ctx context.Context, of []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
+	return u.each(ctx, u.store.catalog.Usage, of, from, to, fn)
+}
+
+// EachWithDeleted is Each, including usage from before a tenant was deleted. It is for administrators only.
+func (u *Usage) EachWithDeleted(ctx context.Context, of []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
+	return u.each(ctx, u.store.catalog.UsageWithDeleted, of, from, to, fn)
+}
+
+// savedUsage reads one day from the catalog.
+type savedUsage func(ctx context.Context, of []series.Tenant, day int64, log string) ([]usage.Day, uint64, error)
+
+func (u *Usage) each(ctx context.Context, saved savedUsage, of []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
 	memory := u.store.ingester.countUnflushed(of) // First: what is flushed meanwhile is told by the catalog, too.
 	today := series.Day(u.store.ingester.now().UnixMilli())
 	for day := max(from, today-catalog.UsageDays); day <= to && day <= today+1; day++ {
-		list, err := u.of(ctx, of, day, memory)
+		list, err := u.of(ctx, saved, of, day, memory)
 		if err != nil {
 			return err
 		}
@@ -172,8 +186,8 @@ func (u *Usage) Each(ctx context.Context, of []series.Tenant, from, to int64, fn
 	return nil
 }
 
-func (u *Usage) of(ctx context.Context, of []series.Tenant, day int64, memory []*unflushedCounts) ([]usage.Day, error) {
-	list, flushed, err := u.store.catalog.Usage(ctx, of, day, u.store.ingester.logName())
+func (u *Usage) of(ctx context.Context, saved savedUsage, of []series.Tenant, day int64, memory []*unflushedCounts) ([]usage.Day, error) {
+	list, flushed, err := saved(ctx, of, day, u.store.ingester.logName())
 	if err != nil {
 		return nil, err
 	}
@@ -242,17 +256,27 @@ func (u *Usage) tell(err error) {
 
 // Store writes to the catalog what the meter has. It is not called while Run runs.
 func (u *Usage) Store(ctx context.Context) error {
-	if len(u.pending) == 0 {
-		u.pending, u.token = u.meter.Take(), ulid.Make().String()
+	list, retry := u.meter.Unsaved()
+	if !retry {
+		u.token = ulid.Make().String()
 	}
-	if len(u.pending) == 0 {
-		return nil
+	if list = slices.DeleteFunc(slices.Clone(list), u.ofUnknownTenant); len(list) > 0 {
+		if err := u.store.catalog.AddUsage(ctx, u.store.ingester.opts.Node, u.token, list); err != nil {
+			return err
+		}
 	}
-	err := u.store.catalog.AddUsage(ctx, u.store.ingester.opts.Node, u.token, u.pending)
-	if err == nil {
-		u.pending = nil
+	u.meter.Saved()
+	return nil
+}
+
+// ofUnknownTenant reports whether d has only queries that found nothing, for a tenant that does not exist. Saving those
+// would let any name in a request header add rows to the catalog.
+func (u *Usage) ofUnknownTenant(d usage.Day) bool {
+	if d.Deleted || d.All[usage.ReceivedBytes]+d.All[usage.Refused]+d.All[usage.ReadSamples] > 0 || d.Tenant == series.DefaultTenant {
+		return false
 	}
-	return err
+	return u.store.ingester.KnownSeriesIn(d.Tenant) == 0 && len(u.store.catalog.Snapshot().Tables(d.Tenant)) == 0 &&
+		(u.Registered == nil || !u.Registered(d.Tenant))
 }
 
 // CountSeries counts the series of today and yesterday, and once a day those of all days that have got samples since.
@@ -266,7 +290,7 @@ func (u *Usage) CountSeries(ctx context.Context) error {
 	stored := u.store.tenants.ofFiles()
 	memory := u.store.ingester.countUnflushed(nil)
 	for day := first; day <= today; day++ {
-		list, err := u.of(ctx, nil, day, memory)
+		list, err := u.of(ctx, u.store.catalog.Usage, nil, day, memory)
 		if err != nil {
 			return err
 		}

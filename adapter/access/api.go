@@ -23,9 +23,13 @@ type API struct {
 	Gate *Gate
 	// Check is an error if a tenant cannot have such settings.
 	Check func(settings json.RawMessage) error
-	// Stored are the tenants that have samples in files, whether anything is noted of them or not.
+	// Stored returns the tenants that have files or unflushed samples on this node, whether they were created or not.
 	Stored func() []series.Tenant
-	// Delete deletes all samples of a tenant and returns the id of the receipt.
+	// HasData, if not nil, is a slower lookup for a tenant that Stored does not return. It covers all nodes.
+	HasData func(ctx context.Context, t series.Tenant) (bool, error)
+	// WouldExpire, if not nil, reports whether settings would delete samples that the tenant already has.
+	WouldExpire func(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error)
+	// Delete erases a tenant's data and returns the ID of the delete request.
 	Delete func(ctx context.Context, t series.Tenant) (receipt string, err error)
 	// Settle is how long after it was revoked a token may still be good on another node.
 	Settle time.Duration
@@ -125,6 +129,23 @@ func view(list []TenantView, name series.Tenant) (TenantView, error) {
 	return TenantView{}, refuse(http.StatusNotFound, "tenant %.160q does not exist", name)
 }
 
+// find returns the tenant in the request's path, if i may see it.
+func (a *API) find(r *http.Request, i *identity) (TenantView, error) {
+	k, err := a.state(r.Context())
+	if err != nil {
+		return TenantView{}, err
+	}
+	name := series.Tenant(r.PathValue("name"))
+	v, missing := view(a.views(k, i), name)
+	if _, invalid := series.ParseTenant(string(name)); missing == nil || invalid != nil || a.HasData == nil || !i.owns(false, []series.Tenant{name}) {
+		return v, missing
+	}
+	if found, err := a.HasData(r.Context(), name); err != nil || !found {
+		return v, cmp.Or(err, missing)
+	}
+	return TenantView{Name: name, Settings: json.RawMessage("{}")}, nil
+}
+
 // Tenants lists them.
 func (a *API) Tenants() http.Handler {
 	return answer(func(r *http.Request, i *identity) (any, error) {
@@ -138,13 +159,7 @@ func (a *API) Tenants() http.Handler {
 
 // Tenant shows one.
 func (a *API) Tenant() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
-		k, err := a.state(r.Context())
-		if err != nil {
-			return nil, err
-		}
-		return view(a.views(k, i), series.Tenant(r.PathValue("name")))
-	})
+	return answer(func(r *http.Request, i *identity) (any, error) { return a.find(r, i) })
 }
 
 // CreateTenant makes one, with settings or without.
@@ -160,6 +175,9 @@ func (a *API) CreateTenant() http.Handler {
 		if string(t.Settings) == "null" {
 			t.Settings = nil
 		}
+		if err := a.keepsSamples(r.Context(), &t); err != nil {
+			return nil, err
+		}
 		t.Created, t.ID, t.Deleting = time.Now().Unix(), rand.Text(), false
 		return a.change(r.Context(), i, t.Name, func(old *Tenant) (*Tenant, error) {
 			if old != nil && old.ID != t.ID { // The same ID means that the transaction is being retried.
@@ -168,6 +186,20 @@ func (a *API) CreateTenant() http.Handler {
 			return &t, nil
 		})
 	})
+}
+
+// keepsSamples returns an error if creating t would delete samples that were written under its name, e.g. in header mode.
+func (a *API) keepsSamples(ctx context.Context, t *Tenant) error {
+	if a.WouldExpire == nil || len(t.Settings) == 0 || a.Gate.Registered(t.Name) {
+		return nil
+	}
+	if err := a.Check(t.Settings); err != nil {
+		return fmt.Errorf("settings of tenant %s: %w", t.Name, err)
+	}
+	if expires, err := a.WouldExpire(ctx, t.Name, t.Settings); err != nil || !expires {
+		return err
+	}
+	return refuse(http.StatusConflict, "tenant %s already has samples that are older than these settings would retain; if you intend to delete them, use herringbone tenant set", t.Name)
 }
 
 // SetTenant changes settings: those that the body has, as a JSON merge patch (RFC 7396). null takes one back.
@@ -179,15 +211,11 @@ func (a *API) SetTenant() http.Handler {
 		if err := body(r, &patch); err != nil {
 			return nil, err
 		}
-		name := series.Tenant(r.PathValue("name"))
-		k, err := a.state(r.Context())
-		if err == nil {
-			_, err = view(a.views(k, i), name)
-		}
+		v, err := a.find(r, i)
 		if err != nil {
 			return nil, err
 		}
-		return a.change(r.Context(), i, name, func(old *Tenant) (*Tenant, error) {
+		return a.change(r.Context(), i, v.Name, func(old *Tenant) (*Tenant, error) {
 			next := Tenant{Created: time.Now().Unix()}
 			var settings map[string]any
 			if old != nil {
@@ -277,15 +305,11 @@ func (a *API) update(ctx context.Context, name series.Tenant, f func(old *Tenant
 	})
 }
 
-// DeleteTenant shuts out a tenant's clients, deletes its samples and removes its settings.
+// DeleteTenant shuts out a tenant's clients, erases its data and removes its settings.
 func (a *API) DeleteTenant() http.Handler {
 	return answer(func(r *http.Request, i *identity) (any, error) {
 		ctx := r.Context()
-		k, err := a.state(ctx)
-		if err != nil {
-			return nil, err
-		}
-		v, err := view(a.views(k, i), series.Tenant(r.PathValue("name")))
+		v, err := a.find(r, i)
 		if err != nil {
 			return nil, err
 		}
@@ -293,6 +317,13 @@ func (a *API) DeleteTenant() http.Handler {
 			return nil, err
 		}
 		if v.Receipt, err = a.Delete(ctx, v.Name); err != nil {
+			return nil, err
+		}
+		err = (*a.Gate.notes.Load()).NoteAccess(ctx, deletedNotes+string(v.Name), func(string) (string, error) {
+			text, err := json.Marshal(deletion{Request: v.Receipt})
+			return string(text), err
+		})
+		if err != nil {
 			return nil, err
 		}
 		err = a.update(ctx, v.Name, func(old *Tenant) (*Tenant, error) {
@@ -437,6 +468,9 @@ func (n *NewToken) token(now time.Time) (*Token, error) {
 	return t, nil
 }
 
+// maxTokens bounds the tokens that a tenant can create for itself. Every node holds all tokens in memory.
+const maxTokens = 1000
+
 // CreateToken makes one and shows its text, once.
 func (a *API) CreateToken() http.Handler {
 	return answer(func(r *http.Request, i *identity) (any, error) {
@@ -460,8 +494,12 @@ func (a *API) CreateToken() http.Handler {
 		}
 		there := a.views(k, i)
 		for _, name := range t.Tenants {
-			if _, err := view(there, name); err != nil {
+			v, err := view(there, name)
+			if err != nil {
 				return nil, refuse(http.StatusBadRequest, "%v: create the tenant first", err)
+			}
+			if !i.operator && v.Tokens >= maxTokens {
+				return nil, refuse(http.StatusConflict, "tenant %s has reached the limit of %d tokens; revoke unused or expired tokens first", name, maxTokens)
 			}
 		}
 		v, err := Make(r.Context(), *a.Gate.notes.Load(), t)

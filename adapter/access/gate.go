@@ -21,6 +21,9 @@ import (
 const (
 	tokenNotes  = "token/"
 	tenantNotes = "tenant/"
+	// deletedNotes hold the ID of the delete request of the name's last deletion. They outlive the tenant, so that a node
+	// notices a deletion even if it never saw Tenant.Deleting.
+	deletedNotes = "deleted/"
 )
 
 const (
@@ -47,6 +50,11 @@ type Tenant struct {
 	Deleting bool   `json:"deleting,omitempty"` // DeleteTenant has started and not finished.
 }
 
+// deletion is the value of one of the deletedNotes.
+type deletion struct {
+	Request string `json:"request"`
+}
+
 // Notes is the part of a catalog that a Gate uses.
 type Notes interface {
 	Access(ctx context.Context, known int64) (catalog.Access, error)
@@ -67,6 +75,9 @@ type Gate struct {
 	Log *slog.Logger
 	// Changed is called by Follow when a tenant or a token has changed since the last time. nil: nobody is told.
 	Changed func()
+	// Forget, if not nil, is called when a tenant's deletion has started and again when it has finished, before the name's
+	// next owner is served. It must not read the catalog.
+	Forget func(series.Tenant)
 
 	notes          atomic.Pointer[Notes] // nil until Connect.
 	known          atomic.Pointer[known]
@@ -101,7 +112,8 @@ type known struct {
 	hasMode bool
 	tokens  map[string]*Token // By id.
 	tenants map[series.Tenant]*Tenant
-	read    time.Time // When it was still so.
+	deleted map[series.Tenant]string // See deletedNotes.
+	read    time.Time                // When it was still so.
 }
 
 // Connect gives g the catalog. Until then, and until it was read, no token is known.
@@ -122,10 +134,42 @@ func (g *Gate) Read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	g.forgetDeleted(g.known.Load(), k)
 	g.known.Store(k)
 	g.adopt(k)
 	g.running.recheck(k)
 	return nil
+}
+
+// forgetDeleted calls Forget for the deletions that have started or finished between two reads of the catalog.
+func (g *Gate) forgetDeleted(before, now *known) {
+	if g.Forget == nil || before == nil || before.version == now.version {
+		return
+	}
+	for name, t := range now.tenants {
+		if old := before.tenants[name]; t.Deleting && (old == nil || !old.Deleting) {
+			g.Forget(name)
+		}
+	}
+	for name, request := range now.deleted {
+		if before.deleted[name] != request {
+			g.Forget(name)
+		}
+	}
+}
+
+// Registered reports whether a tenant was created or has settings.
+func (g *Gate) Registered(name series.Tenant) bool {
+	k := g.known.Load()
+	return k != nil && k.tenants[name] != nil
+}
+
+// LastDeletion returns the ID of the delete request with which a previous owner of the name was deleted, or "".
+func (g *Gate) LastDeletion(name series.Tenant) string {
+	if k := g.known.Load(); k != nil {
+		return k.deleted[name]
+	}
+	return ""
 }
 
 // load returns the current contents of the catalog. before is the previous result, or nil.
@@ -144,7 +188,7 @@ func (g *Gate) load(ctx context.Context, before *known) (*known, error) {
 		same.read = at
 		return &same, nil
 	}
-	next := &known{version: a.Version, tokens: map[string]*Token{}, tenants: map[series.Tenant]*Tenant{}, read: at}
+	next := &known{version: a.Version, tokens: map[string]*Token{}, tenants: map[series.Tenant]*Tenant{}, deleted: map[series.Tenant]string{}, read: at}
 	for name, text := range a.Notes {
 		if err := next.add(name, text); err != nil {
 			return nil, series.Errorf(series.ErrCorrupt, "corrupt catalog entry %.200q: %w", name, err)
@@ -243,6 +287,12 @@ func (k *known) add(name, text string) (err error) {
 		k.tenants[series.Tenant(tenant)] = t
 		err := json.Unmarshal([]byte(text), t)
 		t.Name = series.Tenant(tenant)
+		return err
+	}
+	if tenant, found := strings.CutPrefix(name, deletedNotes); found {
+		var d deletion
+		err := json.Unmarshal([]byte(text), &d)
+		k.deleted[series.Tenant(tenant)] = d.Request
 		return err
 	}
 	return nil // A later version's.

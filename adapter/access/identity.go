@@ -162,3 +162,9 @@ func InTokenMode(ctx context.Context) bool {
 	i, err := of(ctx)
 	return err == nil && i.tokenMode
 }
+
+// IsOperator reports whether the caller is an administrator of all tenants.
+func IsOperator(ctx context.Context) bool {
+	i, err := of(ctx)
+	return err == nil && i.operator
+}

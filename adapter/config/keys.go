@@ -619,7 +619,7 @@ type DownsamplingRule struct {
 	// Required. Age at which samples are downsampled. Must be greater than 0.
 	After Duration `yaml:"after"`
 	// Keep the raw samples after downsampling. Defaults to true. If false, only the downsampled data
-	// remains.
+	// remains. An explicit true overrides false in every other rule that matches a series.
 	KeepSamples *bool `yaml:"keep_samples,omitempty"`
 }
 

@@ -415,7 +415,26 @@ func (c Config) downsampling() ([]plan.Rule, error) {
 		had[same] = i
 		rules = append(rules, rule)
 	}
+	for i, r := range c.Downsampling {
+		if r.KeepSamples != nil && *r.KeepSamples {
+			keepSamplesOf(rules, rules[i])
+		}
+	}
 	return rules, nil
+}
+
+// keepSamplesOf makes a rule with an explicit keep_samples: true override the tenant's rules at other resolutions.
+// A rule that omits the key does not, so that a coarser rule can drop the raw samples later.
+func keepSamplesOf(rules []plan.Rule, keep plan.Rule) {
+	for i := range rules {
+		switch r := &rules[i]; {
+		case r.KeepSamples || r.Tenant != keep.Tenant || r.Resolution == keep.Resolution:
+		case len(keep.Matchers) == 0:
+			r.KeepSamples = true
+		default:
+			r.KeepSamplesOf = append(r.KeepSamplesOf, keep.Matchers)
+		}
+	}
 }
 
 func (r DownsamplingRule) rule(key string) (plan.Rule, error) {

@@ -79,6 +79,26 @@ func CheckTenantSettings(text []byte) error {
 	return nil
 }
 
+// ShortestRetention returns the lowest age at which the settings delete raw samples, or 0 if they delete none.
+func (s TenantSettings) ShortestRetention() time.Duration {
+	var ages []Duration
+	if s.Retention != nil {
+		ages = append(ages, *s.Retention)
+	}
+	for _, r := range s.RetentionRules {
+		ages = append(ages, r.Keep)
+	}
+	for _, r := range s.Downsampling {
+		if r.KeepSamples != nil && !*r.KeepSamples {
+			ages = append(ages, r.After)
+		}
+	}
+	if ages = slices.DeleteFunc(ages, func(d Duration) bool { return d == 0 }); len(ages) == 0 {
+		return 0
+	}
+	return time.Duration(slices.Min(ages))
+}
+
 // LimitsOver returns the tenant's limits, where l has what is not set for it.
 func (s TenantSettings) LimitsOver(l LimitsConfig) (LimitsConfig, error) {
 	if s.Limits.IsZero() {

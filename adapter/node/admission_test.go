@@ -36,9 +36,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// waitUntil polls a condition. The timeout of the test binary bounds the wait.
-func waitUntil(done func() bool) {
-	for !done() {
+// waitUntil polls a condition, and fails the test if it is still false after two minutes.
+func waitUntil(t *testing.T, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); !done(); {
+		if time.Now().After(deadline) {
+			t.Fatal("timed out waiting for a condition")
+		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
@@ -65,7 +69,7 @@ func tenantNode(t *testing.T) *node {
 			t.Error(err)
 		}
 	})
-	waitUntil(func() bool { return len(stopped) > 0 || n.life.now() == phaseReady && !n.life.incomplete() })
+	waitUntil(t, func() bool { return len(stopped) > 0 || n.life.now() == phaseReady && !n.life.incomplete() })
 	if len(stopped) > 0 {
 		t.FailNow()
 	}
@@ -197,6 +201,9 @@ func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 			}
 			for limit := range tooLow {
 				if slices.Contains(r.exempt, string(limit)) || limit == "rows_per_query" && !isSQL {
+					if w := r.send(h, pattern, string(limit)); w.Code != http.StatusOK {
+						t.Errorf("%s #%d is documented as exempt from %s: %d %.300s", pattern, i, limit, w.Code, w.Body)
+					}
 					continue
 				}
 				for _, tenants := range []series.Tenant{limit, "generous|" + limit} {
@@ -228,7 +235,7 @@ func fillQueue(t *testing.T, n *node, tenant series.Tenant) {
 	var waiting sync.WaitGroup
 	t.Cleanup(waiting.Wait)
 	var full atomic.Bool
-	waitUntil(func() bool {
+	waitUntil(t, func() bool {
 		waiting.Go(func() {
 			if errors.Is(admit(t.Context()), series.ErrLimit) {
 				full.Store(true)

@@ -160,7 +160,7 @@ func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVa
 	n.tracer = telemetry.NewTracer(o.ListenAddress, n.registry, log)
 	n.metrics, n.selfMetrics = newMetrics(n.registry, n.life), telemetry.NewMetrics(n.registry)
 	n.routes = &routes{life: n.life, metrics: n.metrics, gatherer: n.gatherer, admin: o.AdminAPI, queries: n.queriesHTTP(), gate: gate, access: n.accessAPI()}
-	n.askedFor.Meter = &n.meter
+	n.askedFor.Meter, gate.Forget = &n.meter, n.forgetTenant
 	return n
 }
 

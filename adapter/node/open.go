@@ -89,12 +89,14 @@ func (n *node) open(ctx context.Context) error {
 		return fmt.Errorf("open store: %w", err)
 	}
 	n.store, n.usage = s, s.Usage(&n.meter, n.ring.Duty("usage").Held)
+	n.usage.Registered = n.gate.Registered
 	progress := s.Progress
 	n.life.progress.Store(&progress)
 	n.life.enter(phaseReplaying)
 	if err := n.replay(ctx); err != nil {
 		return err
 	}
+	n.restoreActiveSeries(ctx)
 	if err := n.openPipeline(n.ring.Serve(s)); err != nil {
 		return err
 	}
@@ -117,6 +119,7 @@ func (n *node) openLimits(o *storage.Options) {
 		Meter:  &n.meter, MeasureCPU: n.gate.Mode() != access.Off,
 		Registerer: n.registry, Logger: n.log,
 	})
+	n.dir.Catalog.LimitMetadata(func(t series.Tenant) int64 { return n.tenantLimits.Load().of(t).StoredBytes })
 	o.MayAdd = func(t series.Tenant, ls labels.Labels, has head.Counts) error { return n.limits.MayAdd(t, ls, has) }
 }
 
@@ -166,7 +169,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 		return nil, err
 	}
 	o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Log, o.Node = n.dir.Catalog, n.dir.Objects.Background, n.dir.Objects.Stored, n.registry, n.log, n.dir.Node
-	o.MayDelete = n.dir.Owner.MayDelete
+	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
 	k, err := compactor.New(o)
 	if err != nil {

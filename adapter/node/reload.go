@@ -110,14 +110,13 @@ func (r *reloader) applyMode() error {
 	return nil
 }
 
-// forgetDeletedTenants covers tenants that are being deleted through another node. It acts while they are marked and their
+// forgetDeletedTenants discards the forwarding queues of tenants that are being deleted through another node. It acts while they are marked and their
 // writes are rejected, because once the mark is gone, the name may have a new owner.
 func (r *reloader) forgetDeletedTenants() {
 	for _, t := range r.node.gate.Tenants() {
 		if !t.Deleting {
 			continue
 		}
-		r.node.forgetTenant(t.Name)
 		if err := r.node.forward.Discard(t.Name); err != nil {
 			r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "tenant", t.Name, "err", err)
 		}

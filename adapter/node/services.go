@@ -65,7 +65,7 @@ func (n *node) openServices() error {
 	if n.compactor != nil {
 		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
 	}
-	a.deletes = compactor.Deletes(n.dir.Catalog, access.One)
+	a.deletes = compactor.Deletes(ownDeletes{n.dir.Catalog, n.gate}, access.One)
 	n.routes.open(a)
 	return nil
 }

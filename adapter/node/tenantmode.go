@@ -34,21 +34,33 @@ func resetModeFile(dir string, shared bool) error {
 	return nil
 }
 
+// errNoCachedMode means that modeFile is missing or empty. After any other error of cachedMode, the mode may be token.
+var errNoCachedMode = errors.New("no tenant mode is cached")
+
 func cachedMode(dir string) (access.Mode, error) {
-	text, _ := os.ReadFile(filepath.Join(dir, modeFile)) // An unreadable file fails to parse.
+	text, err := os.ReadFile(filepath.Join(dir, modeFile))
+	switch {
+	case errors.Is(err, os.ErrNotExist) || err == nil && len(text) == 0:
+		return access.Off, errNoCachedMode
+	case err != nil:
+		return access.Off, err
+	}
 	return access.ParseMode(strings.TrimSpace(string(text)))
 }
 
 // recoverMode keeps a rebuild from turning authentication off. If the rebuilt catalog at path has no mode, it records the
-// configured mode, else the cached mode, else token mode if other tenants than default have data. It returns the mode
-// that it recorded, or Off.
+// configured mode, else the cached mode, else token mode if the cached mode is unreadable or tenants other than default have
+// data. It returns the mode that it recorded, or Off.
 func recoverMode(ctx context.Context, cfg config.Config, dir, path string) (_ access.Mode, err error) {
 	c, err := catalog.OpenSQLite(ctx, path, catalog.DefaultOptions(), nil)
 	if err != nil {
 		return access.Off, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	cached, _ := cachedMode(dir) // Off if there is none.
+	cached, err := cachedMode(dir)
+	if err != nil && !errors.Is(err, errNoCachedMode) {
+		cached = access.ByToken
+	}
 	m := cmp.Or(access.Mode(cfg.Tenants.Mode), cached)
 	if m == access.Off {
 		if !slices.ContainsFunc(c.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant }) {
@@ -100,7 +112,7 @@ func (n *node) assumeMode(ctx context.Context, unavailable error) error {
 	switch {
 	case err == nil && (configured == access.Off || configured == cached):
 		n.gate.Assume(cached)
-	case err != nil && configured != access.Off:
+	case configured == access.ByToken && err != nil, configured == access.ByHeader && errors.Is(err, errNoCachedMode):
 		n.gate.Assume(configured)
 	default:
 		n.log.Warn("waiting for the catalog to determine the tenant mode", "err", unavailable)

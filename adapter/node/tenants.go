@@ -15,11 +15,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/remote"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -31,28 +29,52 @@ const settleTime = 10 * time.Second
 // accessAPI makes tenants and tokens. It is not called before the store is open.
 func (n *node) accessAPI() *access.API {
 	return &access.API{
-		Gate:   n.gate,
-		Check:  func(settings json.RawMessage) error { return config.CheckTenantSettings(settings) },
-		Stored: func() []series.Tenant { return n.dir.Catalog.Snapshot().Tenants() },
-		Delete: func(ctx context.Context, t series.Tenant) (string, error) {
-			if err := n.dir.Catalog.ForgetElections(ctx, remote.ElectionPrefix(t)); err != nil {
-				return "", err
-			}
-			n.forgetTenant(t)
-			every := []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")}
-			request, err := n.deleteSeries(n.store)(ctx, t, math.MinInt64, math.MaxInt64, every)
-			if err != nil {
-				return "", err
-			}
-			return request, n.forward.Discard(t)
-		},
+		Gate:        n.gate,
+		Check:       func(settings json.RawMessage) error { return config.CheckTenantSettings(settings) },
+		Stored:      func() []series.Tenant { return n.store.Tenants() },
+		HasData:     func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
+		WouldExpire: n.wouldExpire,
+		Delete:      n.eraseTenant,
 	}
 }
 
-// forgetTenant drops what the write handler remembers about a deleted tenant.
-func (n *node) forgetTenant(t series.Tenant) {
-	if a := n.routes.api.Load(); a != nil {
-		remote.ForgetTenant(a.write, t)
+// wouldExpire reports whether a tenant has samples that are older than the shortest retention period in settings.
+func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error) {
+	s, err := config.ParseTenantSettings(settings)
+	if err != nil || s.ShortestRetention() == 0 {
+		return false, err
+	}
+	set, err := n.store.Select(ctx, t, series.Query{
+		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true,
+	})
+	if err != nil {
+		return false, err
+	}
+	defer set.Close()
+	found := set.Next()
+	return found, set.Err()
+}
+
+// restoreWithin bounds how long restoreActiveSeries delays a start.
+const restoreWithin = 15 * time.Second
+
+// restoreActiveSeries reloads the active series of tenants that have a limit on them.
+func (n *node) restoreActiveSeries(ctx context.Context) {
+	if !n.cfg.Roles.Has(config.Ingest) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, restoreWithin)
+	defer cancel()
+	for _, t := range n.dir.Catalog.Snapshot().Tenants() {
+		if !n.tenantLimits.Load().of(t).BoundsActiveSeries() {
+			continue
+		}
+		if err := n.store.RestoreActiveSeries(ctx, t, func(key []byte) bool { return n.ring.KeepsSeries(t, key) }); err != nil {
+			n.log.Warn("could not restore all active series, so new series may take their place in the tenant's limit", "tenant", t, "err", err)
+		}
+		if ctx.Err() != nil {
+			return
+		}
 	}
 }
 

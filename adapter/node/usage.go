@@ -23,6 +23,9 @@ func (n *node) usageOf(ctx context.Context, from, to int64, fn func(*usage.Day) 
 	if err != nil {
 		return err
 	}
+	if access.IsOperator(ctx) {
+		return n.usage.EachWithDeleted(ctx, tenants, from, to, fn)
+	}
 	return n.usage.Each(ctx, tenants, from, to, fn)
 }
 

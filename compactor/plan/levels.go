@@ -488,7 +488,7 @@ func (p *planner) deleted(f *catalog.File) bool {
 		return false
 	}
 	for _, t := range p.Mask(f) {
-		if t.Cause == catalog.Deleted && (p.CleanAll || p.aged(t.Created, p.Levels.CleanAge)) {
+		if t.Cause == catalog.Deleted && (p.CleanAll || p.aged(t.Created, p.Levels.CleanAge) || p.CleanNow != nil && p.CleanNow(f.Tenant)) {
 			return true
 		}
 	}

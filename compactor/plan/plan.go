@@ -98,6 +98,8 @@ type State struct {
 	Keep func(series.Tenant) time.Duration
 	// CleanAll carries out all deletes at once, whatever their age.
 	CleanAll bool
+	// CleanNow reports whether CleanAll applies to one tenant. It may be nil.
+	CleanNow func(series.Tenant) bool
 }
 
 // planner is a plan that is being made.
@@ -340,6 +342,8 @@ type Rule struct {
 	// KeepSamples: the samples stay as long as retention lets them. If it is false,
 	// they go once the aggregates are there and have settled.
 	KeepSamples bool
+	// KeepSamplesOf selects series whose samples stay even if KeepSamples is false.
+	KeepSamplesOf []Selector
 }
 
 // Validate names the first field that cannot be. The error wraps
@@ -362,6 +366,9 @@ func (r *Rule) String() string {
 	text := fmt.Sprintf("%s after %s of %s", r.Kind(), millis(r.After), r.Matchers)
 	if !r.KeepSamples {
 		text += ", samples dropped"
+		for _, s := range r.KeepSamplesOf {
+			text += " except " + s.String()
+		}
 	}
 	return text
 }
@@ -378,6 +385,9 @@ func (r *Rule) due(u Unit, now int64) bool { return u.End()+r.After <= now }
 func KeptInstead(rules []*Rule, ls labels.Labels) (finest int64) {
 	for _, r := range rules {
 		if r.KeepSamples || finest != 0 && r.Resolution >= finest || !r.Matchers.Matches(ls) {
+			continue
+		}
+		if slices.ContainsFunc(r.KeepSamplesOf, func(s Selector) bool { return s.Matches(ls) }) {
 			continue
 		}
 		if !slices.ContainsFunc(rules, func(o *Rule) bool {

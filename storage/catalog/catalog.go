@@ -41,6 +41,8 @@ type Catalog struct {
 	waiting  waitingMetadata
 	storing  sync.Mutex // Held throughout StoreMetadata.
 
+	metadataLimit atomic.Pointer[func(series.Tenant) int64] // See LimitMetadata.
+
 	current atomic.Pointer[Snapshot] // nil until the first refresh.
 	away    atomic.Pointer[error]    // See Away.
 

@@ -49,7 +49,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	settings := c.settings()
 	var done commitOutcome
 	err = c.db.Change(ctx, func(t *transaction) (err error) {
-		if len(e.Remove) > 0 {
+		if len(e.Remove) > 0 || e.Erase != nil {
 			if settings.Now, err = c.clock(ctx, t); err != nil {
 				return err
 			}
@@ -71,7 +71,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	if done.Repeated {
 		result = "repeated"
 	}
-	if s = c.Snapshot(); !done.Repeated && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
+	if s = c.Snapshot(); !done.Repeated && e.Erase == nil && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
 		c.publish(s.Apply(done.Change), nil) // Nobody else committed since: this is all that is new.
 	} else if err := c.refresh(ctx); err != nil {
 		return nil, "error", fmt.Errorf("read back commit: %w", err)
@@ -153,13 +153,18 @@ func (w *edition) write(ctx context.Context, t *transaction) error {
 		return err
 	}
 	w.Change = Change{Version: w.version(st), Flushed: w.edit.WAL != nil}
-	steps := []func(context.Context, *transaction) error{w.needs, w.remove, w.alone, w.add, w.tables, w.tombstones, w.usage, w.position, w.token}
+	steps := []func(context.Context, *transaction) error{
+		w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.tombstones, w.usage, w.erase, w.position, w.token,
+	}
 	for _, step := range steps {
 		if err := step(ctx, t); err != nil {
 			return err
 		}
 	}
 	st.Version = w.Change.Version
+	if w.edit.Erase != nil {
+		st.Purged = st.Version // Rows are gone, so older snapshots are read again from scratch.
+	}
 	for _, f := range w.Change.Add {
 		st.Live++
 		st.Digest += f.Checksum()
@@ -369,6 +374,9 @@ func (w *edition) tables(ctx context.Context, t *transaction) error {
 	var news []Table
 	for i := range w.edit.Tables {
 		known, _ := w.Known.Table(w.edit.Tables[i].Tenant, w.edit.Tables[i].Metric)
+		if w.Known.Version() < w.Before.Purged { // The table may have been erased since.
+			known = nil
+		}
 		if n, ok := w.edit.Tables[i].Beyond(known); ok {
 			news = append(news, n)
 		}

@@ -58,6 +58,8 @@ type Edit struct {
 	Usage []usage.Day
 	// WAL, if not nil, is recorded with the files.
 	WAL *WALPosition
+	// Erase, if not nil, is all that the edit does.
+	Erase *Erasure
 }
 
 // WALPosition says that everything in the segments up to and including Segment

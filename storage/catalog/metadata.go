@@ -35,8 +35,10 @@ func (c *Catalog) PutMetadata(ctx context.Context, tenant series.Tenant, list []
 func (c *Catalog) writeMetadata(ctx context.Context, list []saidMetadata) error {
 	var refused []error
 	err := c.db.Change(ctx, func(t *transaction) (err error) {
-		refused, err = writeMetadata(ctx, t, list)
-		return err
+		if refused, err = writeMetadata(ctx, t, list); err != nil {
+			return err
+		}
+		return c.trimMetadata(ctx, t, list)
 	})
 	if err == nil {
 		c.refused(refused)
@@ -46,12 +48,14 @@ func (c *Catalog) writeMetadata(ctx context.Context, list []saidMetadata) error 
 }
 
 // NewMetadata returns the entries of list that are neither stored nor waiting to be stored. ok is false while
-// Options.MetadataCacheBytes of metadata is waiting: no more is accepted until the database has caught up.
+// Options.MetadataCacheBytes of metadata is waiting: no more is accepted until the database has caught up. It is also false if
+// the entries alone exceed the bound on the tenant's metadata.
 func (c *Catalog) NewMetadata(tenant series.Tenant, list []series.Metadata, now time.Time) (changed []series.Metadata, ok bool) {
 	if c.waiting.Full(c.opts.MetadataCacheBytes) {
 		return nil, false
 	}
-	return c.metadata.News(tenant, list, now.UnixMilli()), true
+	changed = c.metadata.News(tenant, list, now.UnixMilli())
+	return changed, len(changed) == 0 || metadataSize(changed) <= c.maxMetadata(tenant)
 }
 
 // RememberMetadata lets metadata wait for StoreMetadata: the database may be away. The caller

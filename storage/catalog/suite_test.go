@@ -75,6 +75,8 @@ func runSuite(t *testing.T, place func(t *testing.T) Open) {
 		{"access", suiteAccess},
 		{"usage", suiteUsage},
 		{"rules", suiteRules},
+		{"erasing a tenant", suiteErasure},
+		{"metadata is bounded per tenant", suiteMetadataLimit},
 		{"totals", totals},
 		{"leases", leases},
 		{"elections", elections},

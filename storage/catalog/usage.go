@@ -17,6 +17,7 @@ const UsageDays = 45
 const (
 	usageOfFlushes = "flushes" // Samples, added by Edit.Usage.
 	usageOfFiles   = "files"   // See SetUsage.
+	usageOfDeleted = "deleted" // A deleted tenant's usage. It is also the prefix of what nodes add after the deletion.
 )
 
 // usageRow is one part of what a tenant has used on a day.
@@ -122,7 +123,20 @@ func writeUsage(ctx context.Context, t *transaction, rows []*usageRow) error {
 // AddUsage adds what a node has counted. Of two calls with one token, which is another one for each list, one has an
 // effect: who does not know how the first ended repeats it.
 func (c *Catalog) AddUsage(ctx context.Context, node, token string, list []usage.Day) error {
-	err := c.alone(ctx, func(t *transaction) error { return addUsage(ctx, t, "node/"+node, token, list) })
+	var current, deleted []usage.Day
+	for _, d := range list {
+		if d.Deleted {
+			deleted = append(deleted, d)
+		} else {
+			current = append(current, d)
+		}
+	}
+	err := c.alone(ctx, func(t *transaction) error {
+		if err := addUsage(ctx, t, "node/"+node, token, current); err != nil {
+			return err
+		}
+		return addUsage(ctx, t, usageOfDeleted+"/node/"+node, token, deleted)
+	})
 	if err != nil {
 		return fmt.Errorf("save tenant usage: %w", err)
 	}
@@ -148,8 +162,17 @@ func (c *Catalog) SetUsage(ctx context.Context, list []usage.Day, first int64) e
 }
 
 // Usage returns what tenants have used on a day, by tenant; nil are all. It has the samples of segments of the log of
-// a node up to and including flushed.
+// a node up to and including flushed. It omits usage from before a tenant was deleted.
 func (c *Catalog) Usage(ctx context.Context, of []series.Tenant, day int64, log string) (list []usage.Day, flushed uint64, err error) {
+	return c.usage(ctx, of, day, log, false)
+}
+
+// UsageWithDeleted is Usage, including usage from before a tenant was deleted. It is for administrators only.
+func (c *Catalog) UsageWithDeleted(ctx context.Context, of []series.Tenant, day int64, log string) (list []usage.Day, flushed uint64, err error) {
+	return c.usage(ctx, of, day, log, true)
+}
+
+func (c *Catalog) usage(ctx context.Context, of []series.Tenant, day int64, log string, deleted bool) (list []usage.Day, flushed uint64, err error) {
 	where, args := `WHERE day = ?`, []any{day}
 	if of != nil {
 		where += ` AND tenant IN (` + Placeholders(len(of)) + `)`
@@ -163,6 +186,9 @@ func (c *Catalog) Usage(ctx context.Context, of []series.Tenant, day int64, log 
 			return err
 		}
 		return eachUsage(ctx, t, func(r *usageRow) {
+			if r.ofDeletedTenant() && !deleted {
+				return
+			}
 			if n := len(list); n == 0 || list[n-1].Tenant != r.Tenant {
 				list = append(list, usage.Day{Tenant: r.Tenant, Day: day})
 			}

@@ -107,6 +107,9 @@ type Index struct {
 	count  *counters                      // Of the whole registry.
 	mayAdd func(promlabels.Labels) error  // See Registry.MayAdd; nil: it may. t.mu is held.
 	live   atomic.Int64
+	exempt atomic.Int64 // Of live; see Exempt.
+	// forgotten is the ID below which series leave as soon as nothing holds them; see Forget.
+	forgotten atomic.Uint64
 
 	shards [64]shard
 	others otherKeys
@@ -145,6 +148,27 @@ func newIndex(lim *atomic.Pointer[series.Limits], count *counters) *Index {
 
 // Len is about how many series there are.
 func (t *Index) Len() int { return int(t.live.Load()) }
+
+// Limited is about how many series count towards the tenant's limit on active series.
+func (t *Index) Limited() int { return t.Len() - int(t.exempt.Load()) }
+
+// Exempt excludes a series from Limited.
+func (t *Index) Exempt(s *Series) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !s.exempt && !s.Left() {
+		s.exempt = true
+		t.exempt.Add(1)
+	}
+}
+
+// Forget removes all series of a deleted tenant. Those that a generation still holds are removed by a later Purge.
+func (t *Index) Forget() {
+	t.mu.Lock()
+	t.forgotten.Store(t.nextID)
+	t.mu.Unlock()
+	t.purge(math.MinInt64)
+}
 
 func (t *Index) shard(id identity) *shard { return &t.shards[id.Second%uint64(len(t.shards))] }
 
@@ -344,7 +368,7 @@ func (c *matchingCounts) add(ls promlabels.Labels, n int) {
 
 type counts struct{ *Index }
 
-func (c counts) All() int { return c.Len() }
+func (c counts) All() int { return c.Limited() }
 
 // OfMetric counts all series when it is first asked: without a limit nobody needs it.
 func (c counts) OfMetric(name string) int {
@@ -464,8 +488,9 @@ type Series struct {
 
 	own Alias // That of the key which series.AppendKey makes of the labels.
 
-	group uint8         // Of its metric, see MetricGroup.
-	rank  atomic.Uint32 // Its place in Index.Ordered, from 1; 0: it has none yet.
+	group  uint8         // Of its metric, see MetricGroup.
+	exempt bool          // See Index.Exempt. Guarded by Index.mu.
+	rank   atomic.Uint32 // Its place in Index.Ordered, from 1; 0: it has none yet.
 
 	// holders is how many generations hold samples of the series, or left.
 	holders atomic.Int32
@@ -679,7 +704,7 @@ func (t *Index) leaveSilent(before int64) (deleted map[promstorage.SeriesRef]str
 	t.indexLocked() // What leaves from now on is not indexed any more.
 	deleted, affected = map[promstorage.SeriesRef]struct{}{}, map[promlabels.Label]struct{}{}
 	t.byID.All(func(_ uint64, s *Series) bool {
-		if s.leave(before) {
+		if s.leave(before) || s.ID < t.forgotten.Load() && s.leave(math.MaxInt64) {
 			t.remove(s)
 			deleted[posting(s.ID)] = struct{}{}
 			s.Labels.Range(func(l promlabels.Label) { affected[l] = struct{}{} })
@@ -701,6 +726,9 @@ func (t *Index) remove(s *Series) {
 	shrunk := t.byID.Remove(s.ID)
 	t.countSeries(s, -1)
 	t.live.Add(-1)
+	if s.exempt {
+		t.exempt.Add(-1)
+	}
 	t.mu.Unlock()
 	t.count.series.Add(-1)
 	t.count.removed.Add(1)

@@ -196,6 +196,19 @@ func (g *Gate) add(t series.Tenant, now time.Time) *account {
 	return a
 }
 
+// Forget resets the rate limits and the metrics of a deleted tenant.
+func (g *Gate) Forget(t series.Tenant) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.tenants, t)
+}
+
+// AtStorageLimit reports whether the tenant's writes are rejected because of the size of its files.
+func (g *Gate) AtStorageLimit(t series.Tenant) bool {
+	limit := g.opts.Of(t).StoredBytes
+	return limit > 0 && g.opts.Stored(t) >= limit
+}
+
 // use is how much of a limit is used.
 type use struct {
 	refused atomic.Int64

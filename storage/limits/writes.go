@@ -122,9 +122,14 @@ type Counts interface {
 	Matching(selectors [][]*labels.Matcher) []int
 }
 
+// BoundsActiveSeries reports whether any limit depends on the tenant's active series.
+func (l *Limits) BoundsActiveSeries() bool {
+	return l.ActiveSeries > 0 || l.ActiveSeriesPerMetric > 0 || len(l.Selectors) > 0
+}
+
 // ofSeries reports whether any limit is to be looked at for a new series.
 func (l *Limits) ofSeries() bool {
-	return l.ActiveSeries > 0 || l.ActiveSeriesPerMetric > 0 || len(l.Selectors) > 0 || l.LabelsPerSeries > 0 || l.LabelNameLength > 0 || l.LabelValueLength > 0
+	return l.BoundsActiveSeries() || l.LabelsPerSeries > 0 || l.LabelNameLength > 0 || l.LabelValueLength > 0
 }
 
 // MayAdd returns an *Error if a tenant may not have a new series, or no more of its kind: see head.Registry.

@@ -141,10 +141,9 @@ func (h *HTTP) Usage() http.Handler {
 			if err != nil {
 				return nil, err
 			}
-			if list, since, err = h.past(r.Context(), tenant, metrics, days); err != nil {
+			if list, since, pruned, err = h.past(r.Context(), tenant, metrics, days); err != nil {
 				return nil, err
 			}
-			pruned = false
 		}
 		if r.FormValue("le") != "" {
 			list = slices.DeleteFunc(list, func(u Usage) bool { return u.Reads > int64(most) })
@@ -153,8 +152,9 @@ func (h *HTTP) Usage() http.Handler {
 	})
 }
 
-// past tells how often metrics were read on the last days, on any node, and since when that is known.
-func (h *HTTP) past(ctx context.Context, t series.Tenant, metrics []string, days int) (list []Usage, since int64, err error) {
+// past tells how often metrics were read on the last days, on any node, and since when that is known. pruned is true if
+// some reads are missing.
+func (h *HTTP) past(ctx context.Context, t series.Tenant, metrics []string, days int) (list []Usage, since int64, pruned bool, err error) {
 	today := series.Day(time.Now().UnixMilli())
 	since = today * series.DayMillis / 1000
 	list, place := make([]Usage, len(metrics)), make(map[string]int, len(metrics))
@@ -163,7 +163,7 @@ func (h *HTTP) past(ctx context.Context, t series.Tenant, metrics []string, days
 	}
 	err = h.Past(ctx, t, today-int64(days)+1, func(d *usage.Day) error {
 		at := d.Day * series.DayMillis / 1000
-		since = min(since, at)
+		since, pruned = min(since, at), pruned || d.MissesReads()
 		read := func(i int, n int64) {
 			if n > 0 {
 				list[i].Reads, list[i].Last = list[i].Reads+n, max(list[i].Last, at)
@@ -188,7 +188,7 @@ func (h *HTTP) past(ctx context.Context, t series.Tenant, metrics []string, days
 		return nil
 	})
 	sortUsage(list)
-	return list, since, err
+	return list, since, pruned, err
 }
 
 // errNotRunning answers 404.

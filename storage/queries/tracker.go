@@ -156,6 +156,20 @@ func (t *Tracker) Top(tenant series.Tenant, by Order, window time.Duration, n in
 	return t.sums.top(tenant, by, window, n)
 }
 
+// Forget drops the finished queries of a deleted tenant, including cross-tenant queries.
+func (t *Tracker) Forget(tenant series.Tenant) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, slot := range t.sums.slots {
+		for k := range slot.sums {
+			if visible(tenant, k.tenant) {
+				slot.bytes -= len(k.text)
+				delete(slot.sums, k)
+			}
+		}
+	}
+}
+
 // Active returns the tenant's queries that run, the oldest first.
 func (t *Tracker) Active(tenant series.Tenant) []*Running {
 	t.mu.Lock()

@@ -3,6 +3,7 @@ package queries
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -293,6 +294,15 @@ func (n *Names) prune(from map[nameKey]*use) {
 	for _, k := range keys[:len(keys)/2] {
 		delete(from, k)
 	}
+}
+
+// Forget drops what a deleted tenant has queried.
+func (n *Names) Forget(tenant series.Tenant) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	ofTenant := func(k nameKey, _ *use) bool { return k.tenant == tenant }
+	maps.DeleteFunc(n.names, ofTenant)
+	maps.DeleteFunc(n.patterns, ofTenant)
 }
 
 // Usage is how often one metric was read.

@@ -86,6 +86,8 @@ type Day struct {
 	Counted int64 `json:"counted,omitempty"`
 	// Incomplete: something was damaged, and the figures are too low.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Deleted is set by Meter.Retire: the tenant was deleted before these figures were saved.
+	Deleted bool `json:"-"`
 }
 
 // Bounds of one Day. What is beyond them counts for the tenant only.
@@ -116,12 +118,22 @@ func (d *Day) Of(metric string, f *Figures) {
 
 func (d *Day) pattern(text string, n int64) {
 	if _, known := d.Patterns[text]; len(text) > longestName || !known && len(d.Patterns) >= mostPatterns {
+		d.All[MetricReads] += n // See MissesReads.
 		return
 	}
 	if d.Patterns == nil {
 		d.Patterns = map[string]int64{}
 	}
 	d.Patterns[text] += n
+}
+
+// MissesReads reports whether some metric reads were not recorded by name or pattern, because there were too many.
+func (d *Day) MissesReads() bool {
+	reads := d.All[MetricReads]
+	for _, f := range d.Metric {
+		reads -= f[MetricReads]
+	}
+	return reads > 0
 }
 
 // Add adds another part of the same day.
@@ -157,18 +169,21 @@ func (d *Day) Each(fn func(metric string, f *Figures)) {
 //
 // Concurrency: all methods may be called from any goroutine.
 type Meter struct {
-	mu   sync.Mutex // Guards days.
+	mu   sync.Mutex // Guards what follows.
 	days map[dayKey]*Day
+	// unsaved is what Unsaved has returned and Saved has not confirmed. It is replaced, never modified.
+	unsaved []Day
 }
 
 type dayKey struct {
-	tenant series.Tenant
-	day    int64
+	tenant  series.Tenant
+	day     int64
+	deleted bool
 }
 
 // at returns today's counts of a tenant. m.mu is held.
 func (m *Meter) at(t series.Tenant) *Day {
-	key := dayKey{t, series.Day(time.Now().UnixMilli())}
+	key := dayKey{tenant: t, day: series.Day(time.Now().UnixMilli())}
 	d := m.days[key]
 	if d == nil {
 		if m.days == nil {
@@ -240,10 +255,62 @@ func (m *Meter) AskedFor(t series.Tenant, name string, pattern bool) {
 	d.Of(name, &one)
 }
 
+// Retire marks everything that has been counted for a tenant and not saved yet as Deleted.
+func (m *Meter) Retire(t series.Tenant) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var retired []Day
+	current := func(d Day) bool { return d.Tenant == t && !d.Deleted }
+	for _, d := range m.unsaved {
+		if current(d) {
+			retired = append(retired, d)
+		}
+	}
+	m.unsaved = slices.DeleteFunc(slices.Clone(m.unsaved), current)
+	for key, d := range m.days {
+		if current(*d) {
+			retired = append(retired, *d)
+			delete(m.days, key)
+		}
+	}
+	for _, d := range retired {
+		key := dayKey{tenant: t, day: d.Day, deleted: true}
+		if m.days == nil {
+			m.days = map[dayKey]*Day{}
+		}
+		if m.days[key] == nil {
+			m.days[key] = &Day{Tenant: t, Day: d.Day, Deleted: true}
+		}
+		m.days[key].Add(&d)
+	}
+}
+
+// Unsaved returns figures to be saved, which the caller must not modify. Until Saved is called, it returns the same figures
+// again, and retry is true.
+func (m *Meter) Unsaved() (list []Day, retry bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if retry = len(m.unsaved) > 0; !retry {
+		m.unsaved = m.take()
+	}
+	return m.unsaved, retry
+}
+
+// Saved confirms that the result of Unsaved has been saved.
+func (m *Meter) Saved() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unsaved = nil
+}
+
 // Take returns what was counted since the last call, in no order.
 func (m *Meter) Take() []Day {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.take()
+}
+
+func (m *Meter) take() []Day {
 	list := make([]Day, 0, len(m.days))
 	for _, d := range m.days {
 		list = append(list, *d)

@@ -1,0 +1,94 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/head"
+	"herringbone/storage/series"
+)
+
+// Tenants returns the tenants that have files, or unflushed samples on this node, sorted.
+func (s *Store) Tenants() []series.Tenant {
+	var list []series.Tenant
+	if view, err := s.ingester.View(); err == nil { // Before the snapshot, so that a flush hides nothing.
+		for _, g := range view.Generations {
+			for _, m := range g.Tenants() {
+				list = append(list, m.ID)
+			}
+		}
+		view.Close()
+	}
+	list = append(list, s.catalog.Snapshot().Tenants()...)
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// HasTenant reports whether any node has samples, names or metadata of a tenant.
+func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {
+	if tables, err := s.Tables(t); err != nil || len(tables) > 0 {
+		return err == nil, err
+	}
+	metadata, err := s.catalog.Metadata(ctx, t, "")
+	return len(metadata) > 0, err
+}
+
+// EraseTenant removes a tenant's samples, names and metadata from the store, and returns the ID of the delete request.
+// The caller has stopped the tenant's writes, and afterwards calls ForgetTenant on every node. After an error it can be
+// called again.
+func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error) {
+	// Deleting flushes only samples, but a WAL replay would also bring metadata back.
+	if err := s.FlushAll(ctx); err != nil {
+		return "", fmt.Errorf("flush all nodes: %w", err)
+	}
+	all := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
+	request, err := s.Delete(ctx, t, math.MinInt64, math.MaxInt64, all)
+	if err != nil {
+		return "", err
+	}
+	_, err = s.catalog.Commit(ctx, catalog.Edit{Token: "erase/" + request.ID, Erase: &catalog.Erasure{Tenant: t, Request: request.ID}})
+	return request.ID, err
+}
+
+// ForgetTenant drops what this node remembers about a deleted tenant. It does no I/O.
+func (s *Store) ForgetTenant(t series.Tenant) {
+	s.catalog.ForgetMetadata(t)
+	s.ingester.metrics.ofTenant.DeleteLabelValues(string(t))
+	if known := s.ingester.known.Tenant(t); known != nil {
+		known.Forget()
+	}
+}
+
+// RestoreActiveSeries makes a tenant's series active again that have a sample in files within SeriesIdle, so that new series
+// cannot take their place in a limit after a restart. keeps reports whether the series with a key belongs to this node.
+func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps func(key []byte) bool) error {
+	in, snapshot := s.ingester, s.catalog.Snapshot()
+	now, o := in.now(), in.tuned()
+	q := series.Query{MinT: now.Add(-o.SeriesIdle).UnixMilli(), MaxT: math.MaxInt64}
+	scratch := head.NewScratch()
+	var key []byte
+	for _, f := range slices.Backward(snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT)) { // The newest sets the idle time.
+		file, err := s.files.Acquire(ctx, f)
+		if err != nil {
+			return err
+		}
+		known, mask := in.known.EnsureTenant(t), snapshot.Mask(f)
+		for _, r := range file.Find(&q) {
+			ls := r.Labels()
+			key = series.AppendKey(key[:0], ls)
+			if keeps(key) && !mask.Of(ls).Covers(r.MaxT, r.MaxT) && in.known.Bytes() < o.maxKnownBytes() {
+				known.Ensure(ls.Copy(), scratch, min(r.MaxT/1000, now.Unix()))
+			}
+		}
+		s.files.Release(file)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
