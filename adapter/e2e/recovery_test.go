@@ -8,9 +8,12 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -40,6 +43,7 @@ func runRecoveries(t *testing.T, count string, objects *storagetest.S3, database
 		t.Run(fmt.Sprintf("SEED=%d", n), func(t *testing.T) {
 			t.Parallel()
 			r := &recovery{location: t.TempDir(), objects: objects, databases: databases, seed: n, tenants: map[string]string{}}
+			t.Cleanup(func() { r.dropDatabases(t) }) // It runs after the node has stopped.
 			r.place(databases != nil)
 			r.history = newHistory(t, n, r.settings())
 			r.run()
@@ -56,6 +60,7 @@ type recovery struct {
 
 	objects         *storagetest.S3 // nil, like databases, if the store is always embedded.
 	databases       *storagetest.Postgres
+	used            []string // The databases of this history.
 	seed, buckets   uint64
 	catalog, bucket string // Configuration blocks; empty if embedded.
 }
@@ -75,11 +80,31 @@ func cloneModel(m *model) *model {
 	return c
 }
 
+// creatingDatabase serializes parallel histories, which share a server.
+var creatingDatabase sync.Mutex
+
+func (r *recovery) newDatabase() string {
+	creatingDatabase.Lock()
+	defer creatingDatabase.Unlock()
+	url := r.databases.Database()
+	r.used = append(r.used, path.Base(strings.Split(url, "?")[0]))
+	return url
+}
+
+// dropDatabases keeps long runs from filling the disk.
+func (r *recovery) dropDatabases(t *testing.T) {
+	for _, name := range r.used {
+		if err := r.databases.Exec("postgres", "DROP DATABASE "+name+" WITH (FORCE)"); err != nil {
+			t.Logf("drop database %s: %v", name, err)
+		}
+	}
+}
+
 // place selects a new, empty catalog and bucket.
 func (r *recovery) place(shared bool) {
 	if r.catalog, r.bucket = "", ""; shared {
 		r.buckets++
-		r.catalog, r.bucket = onPostgres(r.databases.Database(), "a"), overS3(r.objects.URL, fmt.Sprint(r.seed, "-", r.buckets))
+		r.catalog, r.bucket = onPostgres(r.newDatabase(), "a"), overS3(r.objects.URL, fmt.Sprint(r.seed, "-", r.buckets))
 	}
 }
 
@@ -277,7 +302,7 @@ func (r *recovery) rebuild() {
 	r.note("lose and rebuild the catalog")
 	r.process.stop()
 	if r.removeData("catalog.db"); r.catalog != "" {
-		r.catalog = onPostgres(r.databases.Database(), "a")
+		r.catalog = onPostgres(r.newDatabase(), "a")
 	}
 	r.writeConfig()
 	r.command("catalog", "rebuild")
