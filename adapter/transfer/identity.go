@@ -29,6 +29,16 @@ func (n *Node) Identify(ctx context.Context, write bool) Identity {
 	return id
 }
 
+// LacksIdentity reports whether the node has no identity endpoint, like version 0.3.0 and other stores.
+func (n *Node) LacksIdentity(ctx context.Context) bool {
+	response, err := n.once(ctx, request{method: http.MethodPost, path: identityPath})
+	if err == nil {
+		_ = response.Body.Close() // Only the status matters.
+	}
+	refused := new(answerError)
+	return errors.As(err, &refused) && (refused.status == http.StatusNotFound || refused.status == http.StatusMethodNotAllowed)
+}
+
 // decodeData decodes the data field of a Prometheus API response, and closes the response.
 func decodeData(response *http.Response, data any) error {
 	return errors.Join(json.NewDecoder(response.Body).Decode(&struct{ Data any }{data}), response.Body.Close())
