@@ -18,9 +18,9 @@ import (
 //
 // A replica discards the samples that are acknowledged, so all doubt is resolved by making the standby retry:
 //
-//   - A standby is acknowledged only while the entry is recent and its last write was stored, or for samples
-//     that are older than the elected replica's progress.
+//   - A standby is acknowledged only while the entry is recent and its last write was stored.
 //   - A standby takes over only after this node has been listening, and has reached the catalog, for a whole failover timeout.
+//   - A replica that has been replaced may only have been cut off. Its samples are stored up to the first one of its successor.
 //   - Without the catalog, a node may guess which replica to store. A guess never acknowledges a standby, because another
 //     node may have guessed differently.
 
@@ -30,6 +30,8 @@ type ElectFunc func(ctx context.Context, name string, c catalog.Candidate) (cata
 const (
 	// electTimeout is how long a write waits for the catalog before the node decides alone.
 	electTimeout = 2 * time.Second
+	// farBehind is the lag at which a standby is not made to wait for an elected replica that has gone silent.
+	farBehind = 10 * time.Minute
 	// never is a silence that no replica reaches.
 	never = 100 * 365 * 24 * time.Hour
 )
@@ -37,7 +39,8 @@ const (
 // Outcomes of the elected replica's last write, as the catalog records them.
 const (
 	outcomeStored   = ""
-	outcomePending  = "pending"  // It has not finished, or has failed and will be retried.
+	outcomePending  = "pending"  // It has not finished.
+	outcomeFailed   = "failed"   // It will be retried, or is stalled.
 	outcomeRejected = "rejected" // All its samples were invalid. Such writes are not retried, and count as silence.
 )
 
@@ -51,9 +54,10 @@ func maxSilence(timeout time.Duration) time.Duration { return timeout + syncInte
 type haRole uint8
 
 const (
-	roleElected haRole = iota // They are stored.
-	roleStandby               // They are acknowledged and dropped.
-	roleWaiting               // The replica has to send them again.
+	roleElected  haRole = iota // They are stored.
+	roleStandby                // They are acknowledged and dropped.
+	roleReplaced               // Those before a timestamp are stored, and the others are dropped.
+	roleWaiting                // The replica has to send them again.
 )
 
 // election is what a node knows about one cluster.
@@ -63,17 +67,19 @@ type election struct {
 	log   *slog.Logger
 	used  time.Time // Guarded by haTracker.mu.
 
-	mu      sync.Mutex // Guards what follows. It is held during calls to the catalog.
-	elected string     // Empty before the first vote.
-	renewed time.Time  // When its entry was renewed. Zero if the elected replica is a guess.
-	outcome string     // Of its last write on any node.
-	shared  string     // The outcome that the catalog has.
-	retryAt time.Time  // Retry-After has told it to be silent until then.
-	// The oldest timestamp of its last stored write. A replica sends in order, so it has no older samples left.
-	progress int64
+	mu       sync.Mutex // Guards what follows. It is held during calls to the catalog.
+	elected  string     // Empty before the first vote.
+	renewed  time.Time  // When its entry was renewed. Zero if the elected replica is a guess.
+	outcome  string     // Of its last write on any node.
+	shared   string     // The outcome that the catalog has.
+	retryAt  time.Time  // Retry-After has told it to be silent until then.
+	progress int64      // The oldest timestamp of its last stored write.
+	start    int64      // The oldest timestamp of its first stored write.
+	previous string     // The replica that it has replaced.
 
 	heard  time.Time // When this node last heard from the elected replica.
 	stored time.Time // When this node last stored a write from it.
+	failed time.Time // When this node last saw a write from it fail.
 
 	contact   time.Time // The last request from any replica.
 	overdue   bool      // That request found the entry expired.
@@ -87,12 +93,14 @@ type election struct {
 }
 
 // vote returns the role of a replica that has just sent samples. overloaded is when a request of the tenant was last
-// turned away unread, and newest is the latest timestamp of the request.
-func (e *election) vote(ctx context.Context, replica string, timeout time.Duration, overloaded time.Time, newest int64) haRole {
+// turned away unread; oldest and newest are the time range of the request.
+func (e *election) vote(ctx context.Context, replica string, timeout time.Duration, overloaded time.Time, oldest, newest int64) (role haRole, before int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := time.Now()
-	if now.Sub(e.contact) > timeout && !e.overdue { // No replica got through, so this node may have been the cause.
+	// If no replica got through, this node may have been the cause. A short gap is normal unless it has delayed samples.
+	gap, delay := now.Sub(e.contact), now.Sub(time.UnixMilli(oldest))
+	if !e.overdue && (gap > timeout || min(gap, delay) > syncInterval(timeout)) {
 		e.listening = later(e.listening, now)
 	}
 	e.contact, e.listening = now, later(e.listening, overloaded)
@@ -103,19 +111,21 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 	}
 	if replica == e.elected {
 		e.heard, e.overdue = time.Now(), false
-		return roleElected
+		return roleElected, 0
 	}
 	e.overdue = e.expired(timeout)
 	mayBeRejected := overloaded.After(e.stored) && now.Sub(overloaded) < syncInterval(timeout)
 	switch {
 	case e.outcome == outcomeRejected && e.vacant(timeout):
-		return roleElected // Its samples may be invalid too, so it takes over only when one is stored.
-	case e.overdue && !e.offline && newest < e.progress:
-		return roleStandby
+		return roleElected, 0 // Its samples may be invalid too, so it takes over only when one is stored.
+	case e.overdue && newest < e.progress-farBehind.Milliseconds():
+		return roleElected, 0 // It may catch up meanwhile. Shards progress separately, so the samples are not dropped.
 	case e.overdue || e.outcome != outcomeStored || mayBeRejected:
-		return roleWaiting
+		return roleWaiting, 0
+	case replica == e.previous && oldest < e.start:
+		return roleReplaced, e.start
 	}
-	return roleStandby
+	return roleStandby, 0
 }
 
 // renew keeps the elected replica's entry from expiring.
@@ -123,7 +133,7 @@ func (e *election) renew(ctx context.Context, timeout time.Duration) {
 	if e.outcome == outcomeRejected || time.Since(e.reported) < syncInterval(timeout) {
 		return
 	}
-	if e.expired(timeout) { // The standby may have a backlog, which it must keep until this write is stored.
+	if e.expired(timeout) && e.outcome == outcomeStored { // The standby may have a backlog, which it must keep until this write is stored.
 		e.outcome = outcomePending
 	}
 	e.report(ctx, timeout)
@@ -167,7 +177,7 @@ func (e *election) stall(ctx context.Context, replica string, timeout time.Durat
 	if replica != e.elected || ctx.Err() != nil {
 		return
 	}
-	e.outcome, e.heard = outcomePending, time.Now()
+	e.outcome, e.heard, e.failed = outcomeFailed, time.Now(), time.Now()
 	if e.shared != e.outcome && !e.offline || time.Since(e.reported) >= syncInterval(timeout)/2 { // Many writes can be waiting.
 		e.report(ctx, timeout)
 	}
@@ -175,10 +185,11 @@ func (e *election) stall(ctx context.Context, replica string, timeout time.Durat
 
 // haWrite is the result of a write that vote let through.
 type haWrite struct {
-	stored   bool  // A sample of this cluster was stored.
-	rejected bool  // The request had rejected samples.
-	oldest   int64 // The earliest timestamp of the request.
-	err      error
+	stored    bool  // A sample of this cluster was stored.
+	rejected  bool  // A sample of this cluster was rejected.
+	storedAny bool  // A sample of the request was stored.
+	oldest    int64 // The earliest timestamp of the request.
+	err       error
 }
 
 // finish records the outcome of a write, and tells the other nodes when it changes.
@@ -195,12 +206,14 @@ func (e *election) finish(ctx context.Context, replica string, timeout time.Dura
 	extended := false
 	switch limit := (*limits.Error)(nil); {
 	case w.err != nil:
-		e.outcome = outcomePending
+		e.outcome, e.failed = outcomeFailed, now
 		if errors.As(w.err, &limit) && now.Add(limit.After).Sub(later(e.retryAt, now)) >= syncInterval(timeout) {
 			e.retryAt, extended = now.Add(limit.After), true
 		}
 	case !w.stored && (w.rejected || e.outcome == outcomeRejected):
 		e.outcome = outcomeRejected
+	case !w.storedAny && e.outcome == outcomeFailed && now.Sub(later(e.failed, e.retryAt)) < timeout:
+		// Relabelling has dropped the whole request, which says nothing about the store.
 	default:
 		e.outcome, e.stored, e.retryAt, e.progress = outcomeStored, now, time.Time{}, min(w.oldest, now.UnixMilli())
 		if e.offline && !e.expired(timeout) { // The replica has not been silent, so it is still the elected one.
@@ -243,8 +256,12 @@ func (e *election) sync(ctx context.Context, c catalog.Candidate, timeout time.D
 	switch {
 	case err == nil:
 		e.replace(entry.Elected)
+		if entry.Report.Outcome == outcomeFailed && e.outcome != outcomeFailed { // On another node.
+			e.failed = now
+		}
 		e.renewed, e.outcome, e.shared = now.Add(-entry.Silent), entry.Report.Outcome, entry.Report.Outcome
 		e.retryAt, e.progress = e.renewed.Add(entry.Report.RetryAfter), entry.Report.Progress
+		e.previous, e.start = entry.Previous, entry.Start
 	case e.elected == "" || mayReplace && e.vacant(timeout):
 		e.replace(c.Name)
 		e.renewed, e.outcome, e.progress = time.Time{}, c.Report.Outcome, 0

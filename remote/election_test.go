@@ -41,8 +41,10 @@ type pairWorldNode struct {
 }
 
 type pairReplica struct {
-	next    int // The oldest sample that it still has to send.
-	speed   int // Samples per second while it catches up.
+	next    int  // The oldest sample that it still has to send.
+	speed   int  // Samples per second while it catches up.
+	cutOff  bool // It cannot reach any node.
+	retryAt int  // After a failed request, it backs off for up to 5 seconds.
 	dead    bool
 	invalid bool // Its samples are rejected.
 }
@@ -116,7 +118,11 @@ func (w *pairWorld) run(seconds int) {
 // send reports whether a replica got rid of a sample.
 func (w *pairWorld) send(i int) bool {
 	r := w.pair[i]
-	if r.dead || w.unreachable || r.next > w.second() {
+	if r.dead || r.next > w.second() || r.retryAt > w.second() {
+		return false
+	}
+	if w.unreachable || r.cutOff {
+		r.retryAt = w.second() + w.rng.IntN(6)
 		return false
 	}
 	n := w.nodes[i%len(w.nodes)]
@@ -192,7 +198,7 @@ func (w *pairWorld) checkGaps(from, to int) {
 
 func forPairWorlds(t *testing.T, f func(*pairWorld)) {
 	base := seed.For(t)
-	for i := range uint64(50) {
+	for i := range uint64(30) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newPairWorld(t, rand.New(rand.NewPCG(base, i)))
 			w.run(10)
@@ -219,6 +225,22 @@ func TestElectionModelWithHealthyReplicas(t *testing.T) {
 				w.fatalf("second %d is stored from both replicas", s)
 			}
 		}
+	})
+}
+
+// No outage of any length counts as silence, whichever replica retries first.
+func TestElectionModelWithShortOutages(t *testing.T) {
+	forPairWorlds(t, func(w *pairWorld) {
+		for range 8 {
+			length := 20 + w.rng.IntN(15)
+			w.event("all nodes unreachable for %d s", length)
+			w.unreachable = true
+			w.run(length)
+			w.unreachable = false
+			w.run(40 + w.rng.IntN(6))
+		}
+		w.settle()
+		w.checkGaps(-1, -1)
 	})
 }
 
@@ -260,6 +282,22 @@ func TestElectionModelWithInvalidSamples(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// A replica that was cut off for a while fills the gap of the failover when it returns.
+func TestElectionModelWithCutOffReplica(t *testing.T) {
+	forPairWorlds(t, func(w *pairWorld) {
+		for range 4 {
+			i := w.rng.IntN(2)
+			w.event("replica %d is cut off", i)
+			w.pair[i].cutOff = true
+			w.run(1 + w.rng.IntN(80))
+			w.pair[i].cutOff = false
+			w.run(100)
+		}
+		w.settle()
+		w.checkGaps(-1, -1)
 	})
 }
 

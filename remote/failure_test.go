@@ -78,8 +78,8 @@ func TestPairElectedReplicaRejected(t *testing.T) {
 				}
 				sendRejected := func() {
 					accept := first.stored.before
-					first.stored.before = func(*series.Batch) (*series.Written, error) {
-						return &series.Written{Rejected: []series.Rejection{{Reason: series.ReasonLimit, Count: 1}}}, nil
+					first.stored.before = func(b *series.Batch) (*series.Written, error) {
+						return &series.Written{Rejected: []series.Rejection{{Reason: series.ReasonLimit, Count: 1}}, RejectedKeys: []uint64{series.HashKey(b.Entries[0].Key)}}, nil
 					}
 					wantStatus(t, "rejected", first.send(t, "eu", "a"), 400)
 					first.stored.before = accept

@@ -127,6 +127,7 @@ type haDecision struct {
 	fate   fate
 	reason series.Reason // If rejected.
 	why    string
+	before int64 // If not 0, only samples before this timestamp are kept.
 }
 
 // deduplicate drops the series of standby replicas and removes the replica label from the rest. Series that lack one of
@@ -144,10 +145,11 @@ func (t *haTracker) deduplicate(ctx context.Context, w *pendingWrite) error {
 		decisions = map[haSource]haDecision{}
 		previous  haLabels // Nearly always those of the next series too.
 		decision  haDecision
+		before    int64 // Of the current series.
 		failed    error
 	)
 	err := w.filter(func(e *series.Entry) fate {
-		if failed != nil {
+		if before = 0; failed != nil {
 			return kept
 		}
 		from, to, same := previous.findIn(e.Key)
@@ -174,7 +176,7 @@ func (t *haTracker) deduplicate(ctx context.Context, w *pendingWrite) error {
 				}
 			}
 		}
-		switch decision.fate {
+		switch before = decision.before; decision.fate {
 		case dropped:
 			w.result.Deduplicated.AddEntry(e)
 		case rejected:
@@ -186,25 +188,42 @@ func (t *haTracker) deduplicate(ctx context.Context, w *pendingWrite) error {
 			}
 		}
 		return decision.fate
-	}, nil)
+	}, func(_ *series.Entry, it item) fate { return w.keepBefore(before, it) })
 	if err == nil && len(w.batch.Entries) == 0 {
 		w.batch.Metadata = nil // The elected replica sends the same.
 	}
 	return cmp.Or(err, failed)
 }
 
+// keepBefore applies haDecision.before.
+func (w *pendingWrite) keepBefore(before int64, it item) fate {
+	switch {
+	case before == 0 || it.t < before:
+		return kept
+	case it.kind == kindSample:
+		w.result.Deduplicated.Samples++
+	case it.kind == kindHistogram:
+		w.result.Deduplicated.Histograms++
+	default:
+		w.result.Deduplicated.Exemplars++
+	}
+	return dropped
+}
+
 func (t *haTracker) decide(ctx context.Context, w *pendingWrite, s haSource) haDecision {
 	o := &w.settings.HATracker
 	for _, l := range [...][2]string{{o.ClusterLabel, s.cluster}, {o.ReplicaLabel, s.replica}} {
 		if len(l[1]) > maxHAValue || !utf8.ValidString(l[1]) || strings.IndexByte(l[1], 0) >= 0 { // The catalog could not store it.
-			return haDecision{rejected, series.ReasonLabels, fmt.Sprintf("HA label %s=%.100q must be valid UTF-8 without NUL bytes, and at most %d bytes long", l[0], l[1], maxHAValue)}
+			return haDecision{fate: rejected, reason: series.ReasonLabels, why: fmt.Sprintf("HA label %s=%.100q must be valid UTF-8 without NUL bytes, and at most %d bytes long", l[0], l[1], maxHAValue)}
 		}
 	}
 	e, overloaded := t.election(w.Tenant, s.cluster, o.FailoverTimeout)
 	if e == nil {
-		return haDecision{rejected, series.ReasonLimit, fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", maxClusters, o.ClusterLabel)}
+		return haDecision{fate: rejected, reason: series.ReasonLimit, why: fmt.Sprintf("more than %d HA clusters are active for this tenant; check that all replicas of a cluster have the same value for the label %s", maxClusters, o.ClusterLabel)}
 	}
-	switch e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, w.newest) {
+	switch role, before := e.vote(ctx, s.replica, o.FailoverTimeout, overloaded, w.oldest, w.newest); role {
+	case roleReplaced:
+		return haDecision{fate: kept, before: before}
 	case roleElected:
 		w.elected = append(w.elected, candidacy{e, s})
 		return haDecision{fate: kept}
@@ -262,25 +281,35 @@ func (t *haTracker) finish(ctx context.Context, w *pendingWrite, err error) {
 	if len(w.elected) == 0 {
 		return
 	}
-	unstored := make(map[haSource]bool, len(w.elected))
-	for _, c := range w.elected {
-		unstored[c.haSource] = true
+	storedAny := err == nil && w.result.Samples+w.result.Histograms > 0
+	var stored, rejected map[haSource]bool
+	if storedAny {
+		stored = w.electedAmong(w.sampleIndex[:len(w.batch.Samples)], w.histogramIndex[:len(w.batch.Histograms)])
 	}
-	if err == nil && w.result.Samples+w.result.Histograms > 0 {
-		w.removeStoredSources(unstored)
+	if len(stored) < len(w.elected) {
+		slices.Sort(w.rejectedSamples)
+		slices.Sort(w.rejectedHistograms)
+		rejected = w.electedAmong(w.rejectedSamples, w.rejectedHistograms)
 	}
 	for _, c := range w.elected {
-		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, haWrite{!unstored[c.haSource], w.result.Partial(), w.oldest, err})
+		result := haWrite{stored: stored[c.haSource], rejected: rejected[c.haSource], storedAny: storedAny, oldest: w.oldest, err: err}
+		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, result)
 	}
 }
 
-// removeStoredSources removes the sources of which a sample or histogram was stored. It reads the labels of the caller's
-// batch, because the stored series may have lost theirs.
-func (w *pendingWrite) removeStoredSources(sources map[haSource]bool) {
+// electedAmong returns the elected sources that have any of the given samples and histograms, which are sorted indexes into
+// the caller's batch. The series of the filtered batch may have lost their HA labels.
+func (w *pendingWrite) electedAmong(samples, histograms []int32) map[haSource]bool {
 	o := &w.settings.HATracker
-	samples, histograms := w.sampleIndex[:len(w.batch.Samples)], w.histogramIndex[:len(w.batch.Histograms)]
+	missing, found := make(map[haSource]bool, len(w.elected)), map[haSource]bool{}
+	for _, c := range w.elected {
+		missing[c.haSource] = true
+	}
 	var sampleEnd, histogramEnd int32
 	for _, e := range w.Batch.Entries {
+		if len(missing) == 0 || len(samples)+len(histograms) == 0 {
+			break
+		}
 		sampleEnd, histogramEnd = sampleEnd+int32(e.Samples), histogramEnd+int32(e.Histograms)
 		s, _ := slices.BinarySearch(samples, sampleEnd)
 		h, _ := slices.BinarySearch(histograms, histogramEnd)
@@ -289,10 +318,12 @@ func (w *pendingWrite) removeStoredSources(sources map[haSource]bool) {
 		}
 		cluster, _, _ := series.FindLabel(e.Key, o.ClusterLabel)
 		replica, _, _ := series.FindLabel(e.Key, o.ReplicaLabel)
-		if delete(sources, haSource{string(cluster), string(replica)}); len(sources) == 0 {
-			return
+		if source := (haSource{string(cluster), string(replica)}); missing[source] {
+			delete(missing, source)
+			found[source] = true
 		}
 	}
+	return found
 }
 
 // election returns the election of a cluster, or nil if the tenant has too many, and when the tenant was last overloaded.

@@ -32,12 +32,12 @@ type ballot struct {
 	mu      sync.Mutex
 	asked   int
 	away    bool
-	elected map[string]catalog.Candidate
+	elected map[string]catalog.Election
 	heard   map[string]time.Time
 }
 
 func newBallot() *ballot {
-	return &ballot{elected: map[string]catalog.Candidate{}, heard: map[string]time.Time{}}
+	return &ballot{elected: map[string]catalog.Election{}, heard: map[string]time.Time{}}
 }
 
 func (b *ballot) elect(_ context.Context, name string, c catalog.Candidate) (catalog.Election, error) {
@@ -47,12 +47,12 @@ func (b *ballot) elect(_ context.Context, name string, c catalog.Candidate) (cat
 	if b.away {
 		return catalog.Election{}, errors.New("away")
 	}
-	holder, held := b.elected[name]
-	if ago := time.Since(b.heard[name]); held && holder.Name != c.Name && ago < c.Silence {
-		return catalog.Election{Elected: holder.Name, Silent: ago, Report: holder.Report}, nil
+	e, held := b.elected[name]
+	if e.Silent = time.Since(b.heard[name]); held && e.Elected != c.Name && e.Silent < c.Silence {
+		return e, nil
 	}
-	b.elected[name], b.heard[name] = c, time.Now()
-	return catalog.Election{Elected: c.Name, Report: c.Report}, nil
+	b.elected[name], b.heard[name] = e.After(c), time.Now()
+	return b.elected[name], nil
 }
 
 // pairNode is a handler with HA deduplication. Its store fails with *fail, and its tenants have *limits.
@@ -485,7 +485,7 @@ func TestPairWithRetryAfterOnAnotherNode(t *testing.T) {
 	})
 }
 
-// After an outage, a standby discards only the samples that are older than what the elected replica has stored.
+// After an outage, a standby keeps its backlog. Only if it is far behind are its samples stored, so that it can catch up.
 func TestPairBacklogAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, began := newBallot(), time.Now()
@@ -498,12 +498,56 @@ func TestPairBacklogAfterOutage(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		n = newPairNode(t, b)
-		for offset, want := range map[time.Duration]int{-time.Second: 202, time.Second: 503} {
+		for offset, want := range map[time.Duration]int{-time.Hour: 204, -time.Minute: 503, time.Second: 503} {
 			request := prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
 				Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "b"}, {Name: "cluster", Value: "eu"}},
 				Samples: []prompb.Sample{{Value: 1, Timestamp: began.Add(offset).UnixMilli()}},
 			}}}
 			wantStatus(t, fmt.Sprint("standby sample at ", offset), post(n.handler, typeOne, encode(t, &request)).Code, want)
+		}
+	})
+}
+
+// Series that relabelling drops are evidence neither for nor against the elected replica.
+func TestPairWithDroppedSeries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		drop := rules(t, "[{source_labels: [__name__], regex: noise, action: drop}]")
+		configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), RelabelRules: drop, Retention: func(series.Tenant) time.Duration { return time.Hour }})
+		sample := func(name, cluster string, age time.Duration) prompb.TimeSeries {
+			return prompb.TimeSeries{
+				Labels:  []prompb.Label{{Name: "__name__", Value: name}, {Name: "__replica__", Value: "a"}, {Name: "cluster", Value: cluster}},
+				Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().Add(-age).UnixMilli()}},
+			}
+		}
+		send := func(list ...prompb.TimeSeries) int {
+			return post(n.handler, typeOne, encode(t, &prompb.WriteRequest{Timeseries: list})).Code
+		}
+		wantStatus(t, "an unrelated invalid sample", send(sample("noise", "ceph", 0), sample("up", "eu", 0), sample("up", "", 2*time.Hour)), 400)
+		wantStatus(t, "the standby of the dropped cluster", n.send(t, "ceph", "b"), 202)
+		*n.fail = series.ErrOverload
+		wantStatus(t, "failing", send(sample("up", "eu", 0)), 503)
+		wantStatus(t, "dropped", send(sample("noise", "eu", 0)), 204)
+		wantStatus(t, "the standby of the failing cluster", n.send(t, "eu", "b"), 503)
+	})
+}
+
+// A replica that has been replaced fills the gap with its backlog, up to the first sample of its successor.
+func TestPairFillsFailoverGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBallot()
+		n, other := newPairNode(t, b), newPairNode(t, b)
+		wantStatus(t, "elected", n.send(t, "eu", "a"), 204)
+		n.untilElected(t, "eu", "b")
+		backlog := batchOf(labels.FromStrings("__name__", "up", "cluster", "eu", "__replica__", "a"))
+		at := time.Now().UnixMilli()
+		backlog.Samples, backlog.Entries[0].Samples = []series.Sample{{T: at - 2}, {T: at - 1}, {T: at}}, 3
+		w, err := other.opts.Pipeline.Append(t.Context(), series.DefaultTenant, backlog)
+		if err != nil || w.Samples != 2 || w.Deduplicated.Samples != 1 {
+			t.Errorf("result %+v, %v; want 2 samples stored and 1 deduplicated", w, err)
+		}
+		if got := storedSeries(other.stored); len(got) != 1 || strings.Contains(got[0], "__replica__") {
+			t.Errorf("stored %q", got)
 		}
 	})
 }
@@ -676,7 +720,8 @@ func TestPairWithSlowCatalogFailure(t *testing.T) {
 			return catalog.Election{}, ctx.Err()
 		}}
 		vote := func(replica string) haRole {
-			return e.vote(t.Context(), replica, timeout, time.Time{}, time.Now().UnixMilli())
+			role, _ := e.vote(t.Context(), replica, timeout, time.Time{}, time.Now().UnixMilli(), time.Now().UnixMilli())
+			return role
 		}
 		vote("a")
 		for range 20 {

@@ -137,6 +137,11 @@ func (d *influxDecoder) normalize(body []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
+	for line := range bytes.Lines(body) { // Blank lines and comments may be indented with tabs.
+		if rest := bytes.TrimLeft(line, " \t"); len(rest) == 0 || strings.IndexByte("#\r\n", rest[0]) >= 0 {
+			blankOut(line[:len(line)-len(rest)], ' ')
+		}
+	}
 	tabs := bytes.Count(body, tab)
 	if d.hiddenTabs = tabs > 0 && !bytes.Contains(body, hiddenTab); !d.hiddenTabs {
 		return body, nil

@@ -27,9 +27,12 @@ type pendingWrite struct {
 	keys                        arena   // Keys that stages have rewritten.
 	builder                     labels.ScratchBuilder
 
-	elected        []candidacy    // The elections that this write comes from the winner of.
-	oldest, newest int64          // The time range of the caller's batch, if it has HA labels.
-	uncached       []uncachedEdit // Relabelling results that are cached if the write succeeds.
+	elected        []candidacy // The elections that this write comes from the winner of.
+	oldest, newest int64       // The time range of the caller's batch, if it has HA labels.
+	// The indexes in Write.Batch of what was rejected, if it takes part in an election.
+	rejectedSamples, rejectedHistograms []int32
+
+	uncached []uncachedEdit // Relabelling results that are cached if the write succeeds.
 }
 
 // Memory that one element of a batch uses.
@@ -62,6 +65,7 @@ func (w *pendingWrite) reset() {
 	w.elected, w.uncached = w.elected[:0], w.uncached[:0]
 	w.Write, w.settings, w.batch, w.result, w.deferred = Write{}, nil, nil, series.Written{}, nil
 	w.bytes, w.failed, w.oldest, w.newest = 0, 0, 0, 0
+	w.rejectedSamples, w.rejectedHistograms = nil, nil
 }
 
 func (w *pendingWrite) size() int {
@@ -135,8 +139,8 @@ func (w *pendingWrite) filter(ofEntry func(*series.Entry) fate, ofItem func(*ser
 				w.sampleIndex[len(to.Samples)] = w.sampleIndex[s]
 				to.Samples = append(to.Samples, from.Samples[s])
 				out.Samples++
-			} else if f == rejected && w.OnReject != nil {
-				w.OnReject(false, int(w.sampleIndex[s]))
+			} else if f == rejected {
+				w.recordRejected(false, w.sampleIndex[s])
 			}
 		}
 		for end := h + int(e.Histograms); h < end; h++ {
@@ -148,8 +152,8 @@ func (w *pendingWrite) filter(ofEntry func(*series.Entry) fate, ofItem func(*ser
 				w.histogramIndex[len(to.Histograms)] = w.histogramIndex[h]
 				to.Histograms = append(to.Histograms, from.Histograms[h])
 				out.Histograms++
-			} else if f == rejected && w.OnReject != nil {
-				w.OnReject(true, int(w.histogramIndex[h]))
+			} else if f == rejected {
+				w.recordRejected(true, w.histogramIndex[h])
 			}
 		}
 		for end := x + int(e.Exemplars); x < end; x++ {
@@ -163,6 +167,19 @@ func (w *pendingWrite) filter(ofEntry func(*series.Entry) fate, ofItem func(*ser
 		}
 	}
 	return nil
+}
+
+func (w *pendingWrite) recordRejected(histogram bool, index int32) {
+	if w.OnReject != nil {
+		w.OnReject(histogram, int(index))
+	}
+	switch {
+	case len(w.elected) == 0:
+	case histogram:
+		w.rejectedHistograms = append(w.rejectedHistograms, index)
+	default:
+		w.rejectedSamples = append(w.rejectedSamples, index)
+	}
 }
 
 // prepareCopy makes room for a filtered copy of the caller's batch, unless there already is one.

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -26,7 +27,7 @@ type Candidate struct {
 	Report Report
 }
 
-// Report is what the elected candidate shows to the others. The catalog does not interpret it.
+// Report is what the elected candidate shows to the others.
 type Report struct {
 	Outcome    string        // Of its last write.
 	RetryAfter time.Duration // How long it was told to wait.
@@ -36,41 +37,48 @@ type Report struct {
 // Election is the state of an election after a candidate has asked.
 type Election struct {
 	Elected string
-	Silent  time.Duration // Since the elected candidate last asked.
+	Silent  time.Duration `json:"-"` // Since the elected candidate last asked.
 	Report  Report        // The elected candidate's last.
+
+	Previous string // The candidate that it has replaced, if any.
+	Start    int64  // Its first Progress other than 0.
+}
+
+// After returns the state after a candidate has been elected, or has renewed its election.
+func (e Election) After(c Candidate) Election {
+	if c.Name != e.Elected {
+		e = Election{Elected: c.Name, Previous: e.Elected}
+	}
+	e.Silent, e.Report, e.Start = 0, c.Report, cmp.Or(e.Start, c.Report.Progress)
+	return e
 }
 
 // Elect lets one of several candidates hold a name for as long as it keeps asking for it.
 //
 // A candidate is something that nodes know about, not a node. Its lease therefore expires immediately, so that it is not
-// mistaken for the lease of a running node. The lease's description is the candidate as JSON.
+// mistaken for the lease of a running node. The lease's description is the Election as JSON.
 func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (e Election, err error) {
 	if err := c.Away(); err != nil {
 		return e, fmt.Errorf("elect %s: %w", name, err)
 	}
-	about, err := json.Marshal(candidate)
-	if err != nil {
-		return e, fmt.Errorf("elect %s: %w", name, err)
-	}
 	err = c.db.Change(ctx, func(t *transaction) error {
+		before, err := readElection(ctx, t, name)
+		if e = before; err != nil || e.Elected != "" && e.Elected != candidate.Name && e.Silent < candidate.Silence {
+			return err
+		}
+		e = before.After(candidate)
+		about, err := json.Marshal(e)
+		if err != nil {
+			return err
+		}
 		var times int64
-		err := t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+`, ?)
+		err = t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+`, ?)
 			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about
 			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+` - ? RETURNING fence`,
 			electionPrefix+name, candidate.Name, string(about), candidate.Silence.Milliseconds()).Scan(&times)
-		if errors.Is(err, sql.ErrNoRows) {
-			var ago int64
-			var holder, described string
-			err = t.QueryRow(ctx, `SELECT holder, `+t.Now()+` - expires_at, about FROM leases WHERE name = ?`, electionPrefix+name).Scan(&holder, &ago, &described)
-			e = Election{Elected: holder, Silent: time.Duration(ago) * time.Millisecond}
-			// Nodes of version 0.3.0 change the holder but not the description.
-			if last := (Candidate{}); json.Unmarshal([]byte(described), &last) == nil && last.Name == holder {
-				e.Report = last.Report
-			}
-			return err
-		}
-		e = Election{Elected: candidate.Name, Report: candidate.Report}
-		if err == nil && times == 1 { // With each new name the old ones are cleared away.
+		if errors.Is(err, sql.ErrNoRows) { // Another node was faster.
+			e, err = readElection(ctx, t, name)
+		} else if err == nil && times == 1 { // With each new name the old ones are cleared away.
 			_, err = t.Exec(ctx, `DELETE FROM leases WHERE substr(name, 1, ?) = ? AND expires_at <= `+t.Now()+` - ?`,
 				len(electionPrefix), electionPrefix, electionKept.Milliseconds())
 		}
@@ -80,6 +88,21 @@ func (c *Catalog) Elect(ctx context.Context, name string, candidate Candidate) (
 		return Election{}, fmt.Errorf("elect %s: %w", name, err)
 	}
 	return e, nil
+}
+
+// readElection returns the zero value if there is no such election.
+func readElection(ctx context.Context, t *transaction, name string) (e Election, err error) {
+	var holder, about string
+	var ago int64
+	err = t.QueryRow(ctx, `SELECT holder, `+t.Now()+` - expires_at, about FROM leases WHERE name = ?`, electionPrefix+name).Scan(&holder, &ago, &about)
+	if errors.Is(err, sql.ErrNoRows) {
+		return e, nil
+	}
+	if json.Unmarshal([]byte(about), &e) != nil || e.Elected != holder { // Version 0.3.0 changes only the holder.
+		e = Election{Elected: holder}
+	}
+	e.Silent = max(0, time.Duration(ago)*time.Millisecond)
+	return e, err
 }
 
 // ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.

@@ -629,6 +629,9 @@ func elections(t *testing.T, open Open) {
 			t.Errorf("the elected candidate reported %+v, another node sees %+v, %v", report, got, err)
 		}
 	}
+	if got, err := a.Elect(t.Context(), "eu", Candidate{Name: "two", Report: Report{Progress: 5}}); err != nil || got.Previous != "one" || got.Start != 1<<60 {
+		t.Errorf("the previous candidate and the first progress: %+v, %v", got, err)
+	}
 	if list, err := a.Leases(t.Context(), ""); err != nil || len(list) != 0 {
 		t.Errorf("candidates are taken for running nodes: %v, %v", list, err)
 	}
