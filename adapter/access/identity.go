@@ -129,6 +129,24 @@ func Several(r *http.Request) (series.Tenant, error) {
 	return i.asked, nil
 }
 
+// Caller describes a request's own credentials and what they allow.
+type Caller struct {
+	Tenant      series.Tenant   `json:"tenant"`            // The tenants that the request uses, or "" if it has none.
+	Tenants     []series.Tenant `json:"tenants,omitempty"` // The tenants that the caller may select. Empty for an operator.
+	TokenName   string          `json:"tokenName,omitempty"`
+	Operator    bool            `json:"operator"`
+	Permissions []Right         `json:"permissions"`
+}
+
+// CallerOf describes the caller of an authenticated request.
+func CallerOf(ctx context.Context) (Caller, error) {
+	i, err := of(ctx)
+	if err != nil {
+		return Caller{}, err
+	}
+	return Caller{Tenant: i.asked, Tenants: i.tenants, TokenName: i.name, Operator: i.operator, Permissions: i.rights}, nil
+}
+
 // Whose returns the tenants that a request is about where an operator need not name one: nil are all.
 func Whose(ctx context.Context) ([]series.Tenant, error) {
 	i, err := of(ctx)

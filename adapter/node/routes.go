@@ -233,7 +233,7 @@ func (r *routes) tenants() []route {
 	}
 	identity := r.whenOpen(func(a *api) http.Handler { return a.identity })
 	return []route{
-		{"GET /api/v1/status/identity", forReaders, identity},
+		{"GET /api/v1/status/identity", forReadersOf, identity},
 		{"POST /api/v1/status/identity", forWriters, identity}, // A token may have only one of the permissions.
 		{"GET /api/v1/tenants/usage", forReadersOf, r.whenReady(func(a *api) http.Handler { return a.usage })},
 		{"GET /api/v1/admin/tenants", forAdminsOf, admin(r.access.Tenants())},

@@ -1,0 +1,38 @@
+package node
+
+import (
+	"encoding/json"
+	"net/http"
+	"reflect"
+	"testing"
+
+	"herringbone/adapter/access"
+	"herringbone/storage/series"
+)
+
+func TestIdentityDescribesOnlyTheCaller(t *testing.T) {
+	n := tenantNode(t)
+	fillTenant(t, n, "crimson")
+	fillTenant(t, n, "azure")
+	h := n.routes.handler()
+	for name, c := range map[string]struct {
+		header []string
+		want   access.Caller
+	}{
+		"tenant": {
+			[]string{access.TenantHeader, "crimson"},
+			access.Caller{Tenant: "crimson", Tenants: []series.Tenant{"crimson"}, Permissions: access.Rights},
+		},
+		"administrator": {nil, access.Caller{Operator: true, Permissions: access.Rights}},
+	} {
+		w := ask(h, http.MethodGet, "/api/v1/status/identity", c.header...)
+		var got struct{ Data identityStatus }
+		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != http.StatusOK {
+			t.Fatalf("%s: %d %s: %v", name, w.Code, w.Body, err)
+		}
+		want := identityStatus{Caller: c.want, Store: got.Data.Store, MultiTenancy: true, AnyTenant: c.want.Operator, AdminAPI: true}
+		if !reflect.DeepEqual(got.Data, want) {
+			t.Errorf("%s: got %+v, want %+v", name, got.Data, want)
+		}
+	}
+}
