@@ -110,6 +110,12 @@ func readFirst(next http.Handler) http.Handler {
 func TestPage(t *testing.T) {
 	t.Parallel()
 	pageDependencies(t)
+	pageTool(t, startPageNodes(t), "npm", "test")
+}
+
+// startPageNodes starts a node for each tenant mode, and returns the environment that describes them to the browser tests.
+func startPageNodes(t *testing.T) []string {
+	t.Helper()
 	address := freeAddress(t)
 	const prefix = "/metrics-store"
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: address})
@@ -128,7 +134,9 @@ func TestPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tenants := newNode(t, "tenants: {mode: token}\n")
+	byHeader := newNode(t, "tenants: {mode: header}\n")
+	byHeader.startReady()
+	tenants := newNode(t, "tenants: {mode: token}\nbackup: {to: "+strconv.Quote(filepath.Join(t.TempDir(), "backup"))+"}\n")
 	tenants.startReady()
 	printed, err := exec.CommandContext(t.Context(), adapterBinary, "token", "first", "--config.file="+tenants.config, "--data.dir="+tenants.dir).Output()
 	if err != nil {
@@ -141,9 +149,9 @@ func TestPage(t *testing.T) {
 		_, err := withToken.get("/api/v1/admin/tenants")
 		return err
 	})
-	pageTool(t, []string{
-		"PAGE_TENANTS=" + tenants.url("/"), "PAGE_OPERATOR=" + operator,
+	return []string{
+		"PAGE_TENANTS=" + tenants.url("/"), "PAGE_HEADER=" + byHeader.url("/"), "PAGE_OPERATOR=" + operator,
 		"PAGE_URL=" + proxy.URL + prefix + "/", "PAGE_DIRECT=" + s.url("/"), "PAGE_HOSTILE=" + hostileText, "PAGE_BROWSER=" + browser,
 		"PAGE_PID=" + strconv.Itoa(s.process.pid()), "PAGE_COMMAND=" + string(command),
-	}, "npm", "test")
+	}
 }

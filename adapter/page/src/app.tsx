@@ -1,11 +1,13 @@
-import { type ComponentType, type MouseEvent, Suspense, lazy, useEffect } from 'react';
+import { type MouseEvent, Suspense, lazy, useEffect } from 'react';
+import { ApiError } from './api/client';
 import { connectionLost, noConnection, reconnected, useConnection } from './api/connection';
-import { type View, address, go, useLocation } from './location';
-import { IdentityButton, IdentityForm } from './parts/identity';
+import { identity } from './api/identity';
+import { type Session, SessionContext, useSessionCheck } from './api/session';
+import { address, go, useLocation } from './location';
+import { Account, SignIn } from './parts/identity';
 import { Loading } from './parts/state';
 import { changeSettings, useSettings } from './settings';
-
-type Page = ComponentType<{ params: URLSearchParams }>;
+import { type Page, type View, viewNames, views } from './views';
 
 /**
  * page loads a view when it is first opened. A browser may remember that a script could not
@@ -18,20 +20,14 @@ const page = (load: () => Promise<{ default: Page }>) => lazy(() => load().catch
   return new Promise<never>(() => undefined);
 }));
 
-const pages: Record<View, Page> = {
-  explore: page(() => import('./explore/view')),
-  query: page(() => import('./query/view')),
-  sql: page(() => import('./sql/view')),
-  status: page(() => import('./status/view')),
-};
-
-const names: Record<View, string> = { explore: 'Explore', query: 'PromQL', sql: 'SQL', status: 'Status' };
+const pages = new Map(viewNames.map((v) => [v, page(views[v].load)]));
 
 export function App() {
-  const { view, params } = useLocation();
-  const Page = pages[view];
+  const { view } = useLocation();
+  const checked = useSessionCheck();
+  const session = checked instanceof ApiError ? undefined : checked;
   useEffect(() => {
-    document.title = `${names[view]} · Herringbone`;
+    document.title = `${views[view].title} · Herringbone`;
   }, [view]);
   return (
     <>
@@ -40,19 +36,29 @@ export function App() {
           <svg viewBox="0 0 32 20" aria-hidden="true"><path d="M2 8l7-6 7 6 7-6 7 6M2 17l7-6 7 6 7-6 7 6" /></svg>
           Herringbone
         </a>
-        <nav aria-label="Main">
-          {Object.entries(names).map(([v, name]) => (
-            <a key={v} href={address(v as View)} aria-current={v === view ? 'page' : undefined} onClick={follow(v as View)}>{name}</a>
-          ))}
-        </nav>
-        <Preferences />
+        {!(checked instanceof ApiError) && (
+          <nav aria-label="Main">
+            {viewNames.map((v) => <a key={v} href={address(v)} aria-current={v === view ? 'page' : undefined} onClick={follow(v)}>{views[v].title}</a>)}
+          </nav>
+        )}
+        <Preferences session={session} />
       </header>
       <Lost />
-      <IdentityForm />
-      <Suspense fallback={<main className="view"><Loading /></main>}>
-        <Page params={params} />
-      </Suspense>
+      {checked instanceof ApiError ? <SignIn needsToken={checked.needsToken || identity.token !== undefined} reason={checked} /> : session ? <Content session={session} /> : loading}
     </>
+  );
+}
+
+const loading = <main className="view"><Loading /></main>;
+
+function Content({ session }: { session: Session }) {
+  const { view, params } = useLocation();
+  const Page = pages.get(view)!;
+  if (session.tenant === '' && !views[view].withoutTenant) return <SignIn needsToken={false} />;
+  return (
+    <SessionContext value={session}>
+      <Suspense fallback={loading}><Page params={params} /></Suspense>
+    </SessionContext>
   );
 }
 
@@ -72,11 +78,11 @@ function Lost() {
 const nextTheme = { system: 'dark', dark: 'light', light: 'system' } as const;
 const themeIcons = { system: '◐', dark: '☾', light: '☼' } as const;
 
-function Preferences() {
+function Preferences({ session }: { session?: Session }) {
   const { theme, zone } = useSettings();
   return (
     <div className="preferences">
-      <IdentityButton />
+      {session && <Account session={session} />}
       <button type="button" title="Switch between local time and UTC" onClick={() => changeSettings({ zone: zone === 'UTC' ? 'local' : 'UTC' })}>
         {zone === 'UTC' ? 'UTC' : 'Local time'}
       </button>

@@ -1,7 +1,5 @@
 import { useMemo, useSyncExternalStore } from 'react';
-
-export const views = ['explore', 'query', 'sql', 'status'] as const;
-export type View = (typeof views)[number];
+import { type View, viewNames } from './views';
 
 /** Every view is one path segment, so relative addresses work under any prefix. */
 export function address(view: View, params?: URLSearchParams): string {
@@ -12,9 +10,27 @@ export function address(view: View, params?: URLSearchParams): string {
 export function go(view: View, params?: URLSearchParams, replace = false) {
   const to = address(view, params);
   if (new URL(to, location.href).href === location.href) return;
-  history[replace ? 'replaceState' : 'pushState'](null, '', to);
+  history[replace ? 'replaceState' : 'pushState']({ owner }, '', to);
   dispatchEvent(new PopStateEvent('popstate'));
 }
+
+/** The tenant that owns the browser history entries that this page creates. */
+let owner: string | undefined;
+
+/** claimLocation removes the parameters from history entries of other tenants, because they contain queries and metric names. */
+export function claimLocation(by: string) {
+  owner = by;
+  claimEntry();
+  dispatchEvent(new PopStateEvent('popstate'));
+}
+
+function claimEntry() {
+  if (owner === undefined) return;
+  const before = (history.state as { owner?: string } | null)?.owner ?? owner;
+  history.replaceState({ owner }, '', before === owner ? location.href : location.pathname);
+}
+
+addEventListener('popstate', claimEntry); // Runs before the listeners that render the entry.
 
 function listen(tell: () => void) {
   addEventListener('popstate', tell);
@@ -28,6 +44,6 @@ export function useLocation(): { view: View; params: URLSearchParams } {
   return useMemo(() => {
     const [path = '', search] = href.split(/\?(.*)/s);
     const name = path.slice(path.lastIndexOf('/') + 1) as View;
-    return { view: views.includes(name) ? name : 'explore', params: new URLSearchParams(search) };
+    return { view: viewNames.includes(name) ? name : 'explore', params: new URLSearchParams(search) };
   }, [href]);
 }

@@ -1,11 +1,24 @@
 import type { Range } from './api/prometheus';
+import { parseDuration } from './format/time';
 
 /** TimeWindow is what people look at, in seconds: without end until now, without step a fitting one. */
 export interface TimeWindow {
   range: number;
   end?: number;
   step?: number;
+  /** The auto-refresh interval. */
+  refresh?: number;
 }
+
+export const refreshIntervals = [5, 15, 30, 60, 300];
+
+/** parseRefresh reads an interval from a URL, and rounds it to one that the UI offers. */
+export function parseRefresh(text: string | null): number | undefined {
+  const seconds = parseDuration(text ?? '');
+  return seconds && (refreshIntervals.find((s) => s >= seconds) ?? refreshIntervals.at(-1));
+}
+
+export const refreshMillis = (w: TimeWindow) => (w.refresh ?? 0) * 1000;
 
 const steps = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 14400, 21600, 43200, 86400, 172800, 604800];
 const wantedPoints = 300;

@@ -3,5 +3,6 @@ import './explore.js';
 import './query.js';
 import './sql.js';
 import './status.js';
+import './tenants.js';
 import './budget.js';
 import './connection.js'; // The last one: it ends the node.

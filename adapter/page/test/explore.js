@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { accessible, hostile, visit } from './browser.js';
+import { accessible, base, hostile, visit } from './browser.js';
 
 visit('all metrics are listed and found', '', async (page) => {
   await page.getByText(/^50,\d{3} metrics/).first().waitFor();
@@ -53,6 +53,21 @@ visit('a native histogram is a heat map with exemplars', 'explore?metric=http_re
 
 visit('a classic histogram shows quantiles', 'explore?metric=db_query_duration_seconds_bucket', async (page) => {
   for (const name of ['p50', 'p90', 'p99']) await page.getByRole('button', { name: new RegExp(`^${name} `) }).waitFor();
+});
+
+visit('histograms are recognised without metadata', 'explore', async (page) => {
+  const lines = [0, 1, 2].flatMap((i) => ['0.1', '1', '+Inf'].map((le, n) => `bare_seconds_bucket{le="${le}"} ${(i + 1) * (n + 1)} ${Date.now() - (3 - i) * 60_000}\n`));
+  const written = await fetch(`${base}api/v1/import/prometheus`, { method: 'POST', body: `${lines.join('')}water_bucket 3 ${Date.now() - 60_000}\n` });
+  assert.ok(written.ok, await written.text());
+  await page.route('**/api/v1/metadata', (route) => route.fulfill({ json: { status: 'success', data: {} } }));
+  await page.goto(`${base}explore?metric=bare_seconds_bucket`);
+  await page.getByRole('button', { name: /^p99 / }).waitFor();
+  await page.getByRole('link', { name: 'Open in PromQL' }).click();
+  await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
+  await page.goto(`${base}explore?metric=http_request_duration_seconds`);
+  await page.getByRole('img', { name: 'Histogram heatmap' }).waitFor();
+  await page.goto(`${base}explore?metric=water_bucket&labels=%7B`); // No le label, and a malformed filter.
+  await page.getByRole('heading', { name: 'Value', exact: true }).waitFor();
 });
 
 visit('hostile names are text', 'explore', async (page) => {

@@ -46,6 +46,59 @@ visit('several queries, stacked, logarithmic, zoomed', `query?g0.expr=memory_use
   await page.waitForURL((url) => !url.searchParams.has('g1.expr'));
 });
 
+visit('several queries share one graph, even if one fails', 'query?g0.expr=memory_used_bytes&g1.expr=sum(memory_used_bytes)&g2.expr=rate(up)', async (page) => {
+  await page.getByRole('button', { name: 'Show in one graph' }).click();
+  await page.getByRole('img', { name: 'Graph of 5 series' }).waitFor();
+  await page.reload();
+  await page.getByRole('button', { name: /^A: shop-0/ }).waitFor();
+  await page.getByRole('button', { name: /^B: \{\}/ }).waitFor();
+  await page.getByRole('alert').getByText(/^Query C: .*expected type range vector/).waitFor();
+  await accessible(page);
+  await page.getByRole('button', { name: 'JSON' }).click();
+  await page.getByText('"instance": "shop-3"').waitFor();
+  await page.getByRole('heading', { name: 'Query B' }).waitFor();
+}, { allowed: ['400 (Bad Request)'] });
+
+visit('the editor formats an expression without running it', `query?g0.expr=${encode('sum(up)by(job)')}`, async (page) => {
+  await page.locator('.cm-content').waitFor();
+  await page.getByRole('button', { name: 'Format' }).click();
+  await page.locator('.cm-content').getByText('sum by (job) (up)').waitFor();
+  assert.equal(new URL(page.url()).searchParams.get('g0.expr'), 'sum(up)by(job)');
+  await page.locator('.cm-content').press('End');
+  await page.keyboard.insertText(')');
+  await page.getByRole('button', { name: 'Format' }).click();
+  await page.getByRole('alert').getByText(/parse error/).waitFor();
+  assert.equal(await page.locator('.cm-content').innerText(), 'sum by (job) (up))');
+}, { allowed: ['400 (Bad Request)'] });
+
+visit('auto-refresh shows new series and keeps the legend selection', 'query', async (page) => {
+  const add = async (name) => {
+    const response = await fetch(`${base}api/v1/import/prometheus`, { method: 'POST', body: `refreshed{name="${name}"} 1 ${Date.now() - 60_000}\n` });
+    assert.ok(response.ok, await response.text());
+  };
+  await add('b');
+  await add('c');
+  await page.clock.install();
+  await page.goto(`${base}query?g0.expr=refreshed`);
+  await page.getByLabel('Auto-refresh').selectOption('Every 5m');
+  await page.waitForURL(/refresh=5m/);
+  await page.reload();
+  await page.getByRole('button', { name: /^b / }).click();
+  await add('a');
+  await page.clock.fastForward('05:00');
+  await page.getByRole('img', { name: 'Graph of 3 series' }).waitFor();
+  await page.getByRole('button', { name: /^b /, pressed: true }).waitFor();
+});
+
+visit('the calendar sets the end time, and the time controls fit in two rows on a phone', 'query?g0.expr=up', async (page) => {
+  await page.locator('.calendar input').fill('2026-07-01T14:00');
+  await page.waitForURL((url) => url.searchParams.get('g0.end_input') === '2026-07-01 12:00:00');
+  const { height } = await page.locator('.timepicker').boundingBox();
+  assert.ok(height < 80, `the time controls are ${height} pixels high`);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+  await accessible(page);
+}, { viewport: { width: 390, height: 780 }, hasTouch: true });
+
 visit('the plan says what was read', `query?g0.expr=${encode('sum(rate(http_requests_total[5m]))')}&g0.tab=explain`, async (page) => {
   await page.getByText(/Reads samples: 24 series in memory/).waitFor();
   await accessible(page);

@@ -9,6 +9,16 @@ visit('the node shows its rates', 'status', async (page) => {
   await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
 });
 
+visit('rejected samples are listed by reason, and a missing backup is reported', 'status', async (page) => {
+  const tomorrow = Date.now() + 86_400_000;
+  await (await fetch(`${base}api/v1/import/prometheus`, { method: 'POST', body: `early{n="1"} 1 ${tomorrow}\nearly{n="2"} 1 ${tomorrow}\n` })).text();
+  await page.reload();
+  await page.getByRole('row', { name: /^too_far_in_future Incorrect client clock.* 2$/ }).waitFor();
+  await page.getByText('Continuous backup is not configured').waitFor();
+  await page.getByRole('heading', { name: '4xx errors' }).waitFor();
+  await accessible(page);
+});
+
 visit('queries that ended are listed and can be run again', 'status?show=queries', async (page) => {
   const query = 'memory_used_bytes / 1024';
   for (let i = 0; i < 40; i++) await (await fetch(`${base}api/v1/query?query=${encodeURIComponent(query)}`)).arrayBuffer();

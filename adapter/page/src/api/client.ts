@@ -1,5 +1,5 @@
 import { connectionLost, noConnection, unreadiness } from './connection';
-import { askIdentity, identityHeaders } from './identity';
+import { type Identity, identity, identityHeaders } from './identity';
 
 /** ApiError is an answer that is no success. status is 0 if the node gave none. */
 export class ApiError extends Error {
@@ -7,7 +7,8 @@ export class ApiError extends Error {
     message: string,
     readonly status: number,
     readonly position?: number,
-    readonly kind?: string,
+    /** The server requires a token. */
+    readonly needsToken = false,
   ) {
     super(message);
   }
@@ -20,7 +21,12 @@ export interface Request {
   /** Sent as JSON instead of a form. */
   json?: unknown;
   signal?: AbortSignal;
+  /** Replaces the stored credentials. */
+  as?: Identity;
 }
+
+/** Emits a request event when the server rejects the stored credentials. */
+export const unauthorized = new EventTarget();
 
 /** Answer is Prometheus' envelope of a success. */
 export interface Answer<T> {
@@ -38,12 +44,12 @@ function encode(params: Params): URLSearchParams {
 }
 
 /** send asks the node. path is relative to the page, so that the page works under any prefix. */
-export async function send(path: string, params: Params, { method = 'GET', signal, json }: Request = {}): Promise<Response> {
+export async function send(path: string, params: Params, { method = 'GET', signal, json, as }: Request = {}): Promise<Response> {
   const form = encode(params);
   const get = method === 'GET';
   let answer: Response;
   try {
-    answer = await fetch(get && form.size > 0 ? `${path}?${form}` : path, { method, signal, headers: identityHeaders(), body: json ? JSON.stringify(json) : get ? undefined : form });
+    answer = await fetch(get && form.size > 0 ? `${path}?${form}` : path, { method, signal, cache: 'no-store', headers: identityHeaders(as ?? identity), body: json ? JSON.stringify(json) : get ? undefined : form });
   } catch (e) {
     if (signal?.aborted) throw e;
     connectionLost(noConnection);
@@ -58,16 +64,15 @@ export async function send(path: string, params: Params, { method = 'GET', signa
       throw new ApiError(why, 0);
     }
   }
-  const error = await failure(answer);
-  if (error.kind === 'unauthorized') askIdentity({ token: answer.headers.has('WWW-Authenticate') });
-  throw error;
+  if (answer.status === 401 && !as) unauthorized.dispatchEvent(new Event('request'));
+  throw await failure(answer);
 }
 
 async function failure(answer: Response): Promise<ApiError> {
   const text = await answer.text().catch(() => '');
   try {
-    const body = JSON.parse(text) as { error?: string; errorType?: string; position?: number };
-    if (body.error) return new ApiError(body.error, answer.status, body.position, body.errorType);
+    const body = JSON.parse(text) as { error?: string; position?: number };
+    if (body.error) return new ApiError(body.error, answer.status, body.position, answer.headers.has('WWW-Authenticate'));
   } catch {
     // Not JSON: the text itself is the message.
   }

@@ -1,47 +1,32 @@
-import { useSyncExternalStore } from 'react';
 import { store, stored } from '../settings';
 
-/** Identity is what a request says of who asks. Most nodes want none. */
+/** Identity is the credentials that the browser sends. They are empty unless multi-tenancy is enabled. */
 export interface Identity {
   token?: string;
   tenant?: string;
 }
 
-/** Wanted is what the node wants to know: a token, or the name of a tenant alone. */
-export interface Wanted {
-  token: boolean;
-}
-
 const key = 'herringbone.identity';
-const listeners = new Set<() => void>();
-let wanted: Wanted | undefined;
+const read = () => stored<Identity>(key, {});
 
-export const identity = (): Identity => stored<Identity>(key, {});
+/** The credentials are fixed until the next page load, so nothing in memory can belong to another tenant. */
+export const identity = read();
 
-export function identityHeaders(): Record<string, string> {
-  const { token, tenant } = identity();
+export function identityHeaders({ token, tenant }: Identity): Record<string, string> {
   return { ...(token && { Authorization: `Bearer ${token}` }), ...(tenant && { 'X-Scope-OrgID': tenant }) };
 }
 
-/** askIdentity shows the form for it. */
-export function askIdentity(now?: Wanted) {
-  if (now && wanted) return; // One question is enough for all requests that were refused.
-  wanted = now;
-  listeners.forEach((tell) => tell());
-}
-
-/** changeIdentity loads the page anew: all that it shows may be another tenant's. */
+/** changeIdentity stores the credentials and reloads the UI. */
 export function changeIdentity(next: Identity) {
   store(key, next);
   location.reload();
 }
 
-export function useWanted(): Wanted | undefined {
-  return useSyncExternalStore(
-    (tell) => {
-      listeners.add(tell);
-      return () => listeners.delete(tell);
-    },
-    () => wanted,
-  );
+function reloadIfChanged() {
+  if (JSON.stringify(read()) === JSON.stringify(identity)) return;
+  document.body.hidden = true;
+  location.reload();
 }
+
+addEventListener('storage', reloadIfChanged); // Another tab signed in or out.
+addEventListener('pageshow', reloadIfChanged); // The back button restored this page from the browser's cache.

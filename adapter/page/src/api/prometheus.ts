@@ -42,14 +42,16 @@ export interface Range {
 
 const rangeParams = (r: Range) => ({ start: String(r.start), end: String(r.end), step: String(r.step) });
 
-export function queryRange(query: string, range: Range, signal?: AbortSignal): Promise<Answer<Matrix>> {
-  return call('api/v1/query_range', { query, ...rangeParams(range) }, { method: 'POST', signal });
+export function queryRange(query: string, range: Range, signal?: AbortSignal, request?: Request): Promise<Answer<Matrix>> {
+  return call('api/v1/query_range', { query, ...rangeParams(range) }, { ...request, method: 'POST', signal });
 }
 
 /** queryInstant answers with limit series at most, if that is given. */
 export function queryInstant(query: string, time: number, signal?: AbortSignal, limit?: number): Promise<Answer<Instant>> {
   return call('api/v1/query', { query, time: String(time), limit: limit?.toString() }, { method: 'POST', signal });
 }
+
+export const formatQuery = (query: string) => data<string>('api/v1/format_query', { query }, { method: 'POST' });
 
 export interface Exemplar {
   labels: Labels;

@@ -16,7 +16,7 @@ export interface Asked<T> extends State<T> {
 
 /**
  * useAnswer asks when deps change, when the connection is back, and every refresh
- * milliseconds if that is given. An older question that still runs is cancelled.
+ * milliseconds while the tab is visible. An older question that still runs is cancelled.
  */
 export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, deps: DependencyList, refresh = 0): Asked<T> {
   const { restored } = useConnection();
@@ -36,7 +36,11 @@ export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, deps: Dep
         const lost = e instanceof ApiError && e.status === 0;
         if (!abort.signal.aborted) setState((s) => ({ data: s.data, error: lost && s.data !== undefined ? undefined : (e as Error), loading: false }));
       }
-      if (refresh > 0 && !abort.signal.aborted) timer = window.setTimeout(run, refresh);
+      if (refresh > 0 && !abort.signal.aborted) timer = window.setTimeout(runIfVisible, refresh);
+    };
+    const runIfVisible = () => {
+      if (document.hidden) document.addEventListener('visibilitychange', runIfVisible, { once: true, signal: abort.signal });
+      else void run();
     };
     void run();
     return () => {

@@ -9,6 +9,10 @@ export interface Draft {
   shown: Text;
   /** change notes what was typed, without drawing anything anew. */
   change: (text: string) => void;
+  /** read returns the text in the editor. */
+  read: () => string;
+  /** replace changes the text in the editor without running it. */
+  replace: (text: string) => void;
   /** take returns what is to be run: the draft, or another text that takes its place. */
   take: (text?: string) => string;
 }
@@ -34,6 +38,8 @@ export function useDraft(committed: string): Draft {
   return {
     shown,
     change: (text) => (draft.current = text),
+    read: () => draft.current,
+    replace,
     take: (text) => {
       if (text !== undefined) replace(text);
       return (ran.current = draft.current);

@@ -1,5 +1,6 @@
 import { type CompleteStrategy, PromQLExtension, newCompleteStrategy } from '@prometheus-io/codemirror-promql';
 import { CachedPrometheusClient, HTTPPrometheusClient } from '@prometheus-io/codemirror-promql/dist/esm/client/prometheus';
+import { identity, identityHeaders } from '../api/identity';
 import { closest } from './closest';
 import type { Text } from './draft';
 import Editor from './editor';
@@ -21,7 +22,12 @@ class Names extends CachedPrometheusClient {
   }
 }
 
-const all = newCompleteStrategy({ remote: new Names(new HTTPPrometheusClient({ apiPrefix: 'api/v1' })) });
+const client = new HTTPPrometheusClient({
+  apiPrefix: 'api/v1',
+  requestHeaders: new Headers(identityHeaders(identity)),
+  fetchFn: (input, init) => fetch(input, { ...init, cache: 'no-store' }),
+});
+const all = newCompleteStrategy({ remote: new Names(client) });
 
 /** So many completions have room for all functions and keywords beside names and values. */
 const mostTogether = 1000;

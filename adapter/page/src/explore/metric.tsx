@@ -4,12 +4,12 @@ import { type Labels, type Sample, queryInstant } from '../api/prometheus';
 import { useAnswer } from '../api/use';
 import { count } from '../format/number';
 import { selector } from '../format/promql';
-import { ago, parseDuration } from '../format/time';
+import { ago, duration, parseDuration } from '../format/time';
 import { address, go } from '../location';
 import { Failure, Loading } from '../parts/state';
 import { TimePicker } from '../parts/timepicker';
 import { encode, newPanel } from '../query/state';
-import { type TimeWindow, autoStep } from '../timewindow';
+import { type TimeWindow, autoStep, parseRefresh, refreshMillis } from '../timewindow';
 import { LabelTable, valuesOf } from './labels';
 import { TypeBadge } from './list';
 import type { Metric } from './metrics';
@@ -21,29 +21,23 @@ import { measure, suggest } from './suggest';
 const mostSeries = 10_000;
 
 /** MetricView is all about one metric: what it is, a plot that suits it, its labels. */
-export function MetricView({ metric, params }: { metric: Metric; params: URLSearchParams }) {
-  const time: TimeWindow = { range: parseDuration(params.get('range') ?? '') ?? 3600, end: Number(params.get('end')) || undefined };
-  const filters: Labels = useMemo(() => JSON.parse(params.get('labels') ?? '{}') as Labels, [params]);
+export function MetricView({ metric: listed, params }: { metric: Metric; params: URLSearchParams }) {
+  const time: TimeWindow = { range: parseDuration(params.get('range') ?? '') ?? 3600, end: Number(params.get('end')) || undefined, refresh: parseRefresh(params.get('refresh')) };
+  const filters = useMemo(() => parseLabels(params.get('labels')), [params]);
   const [runs, setRuns] = useState(0);
   const wanted = params.get('by') ?? undefined;
   const show = (t: TimeWindow, labels: Labels, by = wanted) => {
-    const next = new URLSearchParams({ metric: metric.name, range: String(t.range) });
+    const next = new URLSearchParams({ metric: listed.name, range: String(t.range) });
     if (t.end) next.set('end', String(t.end));
+    if (t.refresh) next.set('refresh', duration(t.refresh));
     if (Object.keys(labels).length > 0) next.set('labels', JSON.stringify(labels));
     if (by !== undefined) next.set('by', by);
     go('explore', next);
   };
-  const from = selector(metric.name, filters);
-  const series = useAnswer(async (signal) => {
-    const end = time.end ?? Date.now() / 1000;
-    const found = await data<Labels[]>('api/v1/series', { 'match[]': from, start: String(end - time.range), end: String(end), limit: String(mostSeries) }, { method: 'POST', signal });
-    const values = valuesOf(found);
-    if (metric.type === 'histogram' || areFew(found.length)) return { count: found.length, values, split: eachSeries };
-    // Without samples of this moment the numbers of values decide.
-    const samples = await queryInstant(measure(metric, filters, autoStep(time.range)), end, signal, mostSeries).catch(() => undefined);
-    return { count: found.length, values, split: bestSplit(values, samples?.data.resultType === 'vector' ? samples.data.result : []) };
-  }, [from, time.range, time.end, runs]);
+  const from = selector(listed.name, filters);
+  const series = useAnswer((signal) => inspect(listed, filters, time, signal), [from, time.range, time.end, runs]);
   const found = series.data;
+  const metric = found?.metric ?? listed;
   const choices = found && metric.type !== 'histogram' ? splits(found.values, found.count) : [];
   const split = wanted !== undefined && choices.includes(wanted) ? wanted : found?.split;
   const suggestion = useMemo(() => (split === undefined ? undefined : suggest(metric, { labels: filters, split, step: autoStep(time.range) })), [metric, filters, split, time.range]);
@@ -76,10 +70,10 @@ export function MetricView({ metric, params }: { metric: Metric; params: URLSear
       {!series.error && !suggestion && <Loading />}
       {suggestion && found && (
         <>
-          <SuggestedPlot suggestion={suggestion} time={time} runs={runs} onZoom={(a, b) => show({ range: Math.max(1, Math.round(b - a)), end: Math.round(b) }, filters)} />
+          <SuggestedPlot suggestion={suggestion} time={time} runs={runs} onZoom={(a, b) => show({ ...time, range: Math.max(1, Math.round(b - a)), end: Math.round(b) }, filters)} />
           <p className="expression">
             {suggestion.queries.map((q) => <code key={q.expr}>{q.expr}</code>)}
-            <a href={address('query', encode({ time, panels: suggestion.queries.map((q) => newPanel(q.expr)) }))}>Open in PromQL</a>
+            <a href={address('query', encode({ time, combined: suggestion.queries.length > 1, panels: suggestion.queries.map((q) => newPanel(q.expr)) }))}>Open in PromQL</a>
           </p>
           <LabelTable values={found.values} filters={filters} onFilter={(labels) => show(time, labels)} />
         </>
@@ -88,9 +82,40 @@ export function MetricView({ metric, params }: { metric: Metric; params: URLSear
   );
 }
 
+/** parseLabels ignores a malformed parameter. */
+function parseLabels(text: string | null): Labels {
+  try {
+    return Object.fromEntries(Object.entries(JSON.parse(text ?? '{}') as Labels).filter(([, value]) => typeof value === 'string'));
+  } catch {
+    return {};
+  }
+}
+
+/** inspect loads the series of a metric, and chooses its type and how to group it. */
+async function inspect(listed: Metric, filters: Labels, time: TimeWindow, signal: AbortSignal) {
+  const from = selector(listed.name, filters);
+  const end = time.end ?? Date.now() / 1000;
+  const found = await data<Labels[]>('api/v1/series', { 'match[]': from, start: String(end - time.range), end: String(end), limit: String(mostSeries) }, { method: 'POST', signal });
+  const values = valuesOf(found);
+  const metric = { ...listed };
+  if (metric.type === 'histogram' && metric.name.endsWith('_bucket') && found.length > 0 && !values.has('le')) metric.type = 'unknown';
+  if (metric.type === 'unknown' && (await isNativeHistogram(from, end, time.range, signal))) metric.type = 'histogram';
+  if (metric.type === 'histogram' || areFew(found.length)) return { metric, count: found.length, values, split: eachSeries };
+  // Without current samples, the number of label values decides.
+  const samples = await queryInstant(measure(metric, filters, autoStep(time.range)), end, signal, mostSeries).catch(() => undefined);
+  return { metric, count: found.length, values, split: bestSplit(values, samples?.data.resultType === 'vector' ? samples.data.result : []) };
+}
+
+/** isNativeHistogram checks the latest sample of one series. */
+async function isNativeHistogram(from: string, end: number, range: number, signal: AbortSignal): Promise<boolean> {
+  const params = { query: from, time: String(end), lookback_delta: String(range), limit: '1' };
+  const found = await data<{ result: Sample[] }>('api/v1/query', params, { method: 'POST', signal }).catch(() => undefined);
+  return found?.result[0]?.histogram !== undefined;
+}
+
 /** LastSample looks back over the whole window, not only the usual five minutes. */
 function LastSample({ from, time, runs }: { from: string; time: TimeWindow; runs: number }) {
-  const asked = useAnswer((signal) => newestSample(from, time, signal), [from, time.range, time.end, runs]);
+  const asked = useAnswer((signal) => newestSample(from, time, signal), [from, time.range, time.end, runs], refreshMillis(time));
   if (!asked.data) return null;
   return <span>Last sample: {ago(asked.data)}</span>;
 }

@@ -1,4 +1,4 @@
-import { data } from '../api/client';
+import { ApiError, data } from '../api/client';
 import { type Metadata, labelValues, metadata } from '../api/prometheus';
 
 /** Metric is a row of the list. */
@@ -28,8 +28,12 @@ export interface Described {
 }
 
 export async function describeAll(signal: AbortSignal): Promise<Described> {
-  const [about, statistics] = await Promise.all([metadata(signal), data<SeriesStatistics>('api/v1/status/tsdb', { limit: String(mostCounted) }, { signal })]);
-  return { about, counted: statistics.seriesCountByMetricName };
+  const counts = data<SeriesStatistics>('api/v1/status/tsdb', { limit: String(mostCounted) }, { signal }).catch((e: unknown) => {
+    if (e instanceof ApiError && e.status === 422) return undefined; // Over a query limit: list the metrics without counts.
+    throw e;
+  });
+  const [about, statistics] = await Promise.all([metadata(signal), counts]);
+  return { about, counted: statistics?.seriesCountByMetricName ?? [] };
 }
 
 export function metricsOf(names: string[], { about, counted }: Described = { about: {}, counted: [] }): Metric[] {
@@ -42,13 +46,13 @@ export function metricsOf(names: string[], { about, counted }: Described = { abo
   });
 }
 
-/** describe finds the metadata of a metric; those of x_bucket, x_sum and x_count are x's. */
+/** describe finds the metadata of a metric; x_bucket, x_sum and x_count use that of x. Without a type, the name decides. */
 export function describe(name: string, about: Record<string, Metadata[]>): Metadata {
   const own = about[name]?.[0];
-  if (own) return own;
-  const family = about[name.replace(/_(bucket|sum|count)$/, '')]?.[0];
-  if (!family) return { type: /_(total|count|sum|bucket)$/.test(name) ? 'counter' : 'unknown', help: '', unit: '' };
-  return { ...family, type: name.endsWith('_bucket') ? 'histogram' : 'counter' };
+  if (own && own.type !== 'unknown') return own;
+  const { help = '', unit = '' } = own ?? about[name.replace(/_(bucket|sum|count)$/, '')]?.[0] ?? {};
+  // An untyped x_count is often a gauge, so metadata without a type rules out the counter suffixes.
+  return { help, unit, type: name.endsWith('_bucket') ? 'histogram' : !own && /_(total|count|sum)$/.test(name) ? 'counter' : 'unknown' };
 }
 
 /** search finds metrics that contain every word, in name or help: first the one called so, then names. */

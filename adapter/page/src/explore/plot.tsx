@@ -4,7 +4,7 @@ import { Answered, Empty, Notes } from '../parts/state';
 import { Graph } from '../plot/graph';
 import { HeatMap } from '../plot/heatmap';
 import { type Grid, gridOf } from '../plot/lines';
-import { type TimeWindow, evaluation } from '../timewindow';
+import { type TimeWindow, evaluation, refreshMillis } from '../timewindow';
 import type { Suggestion } from './suggest';
 
 interface Props {
@@ -22,7 +22,7 @@ export function SuggestedPlot({ suggestion, time, runs, onZoom }: Props) {
     const exemplars = heatmap ? await queryExemplars(queries[0]!.expr, range, signal) : [];
     const grids = answers.map((a) => gridOf(a.data.result, range));
     return { range, answers, exemplars, grid: grids.length === 1 ? grids[0]! : named(grids, queries) };
-  }, [queries.map((q) => q.expr).join('\n'), time.range, time.end, runs]);
+  }, [queries.map((q) => q.expr).join('\n'), time.range, time.end, runs], refreshMillis(time));
   return (
     <Answered asked={asked}>
       {({ range, answers, exemplars, grid }) => {

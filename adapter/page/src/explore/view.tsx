@@ -1,4 +1,5 @@
 import { useEffect, useMemo, useState } from 'react';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count } from '../format/number';
 import { address, go } from '../location';
@@ -37,6 +38,8 @@ const firstQueries = [
 ] as const;
 
 function Start({ metrics, missing }: { metrics: Metric[]; missing: string | null }) {
+  const { multiTenancy, tenant } = useSession();
+  const examples = firstQueries.filter(([, expr]) => tenant === 'default' || !expr.includes('herringbone'));
   if (metrics.length === 0) {
     return (
       <section className="start">
@@ -50,9 +53,9 @@ function Start({ metrics, missing }: { metrics: Metric[]; missing: string | null
     <section className="start">
       <h1>{missing === null ? 'Select a metric' : 'Metric not found'}</h1>
       {missing !== null && <p>No series found for <code>{missing}</code>.</p>}
-      <p>This node has {count(metrics.length, 'metric')}. Select a metric to see its graph and labels, or try an example query:</p>
+      <p>This {multiTenancy ? 'tenant' : 'node'} has {count(metrics.length, 'metric')}. Select a metric to see its graph and labels, or try an example query:</p>
       <ul className="links">
-        {firstQueries.map(([about, expr]) => {
+        {examples.map(([about, expr]) => {
           const panel = { ...newPanel(expr), tab: expr.startsWith('topk') ? ('table' as const) : ('graph' as const) };
           const to = encode({ time: { range: 3600 }, panels: [panel] });
           return (

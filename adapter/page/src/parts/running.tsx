@@ -1,6 +1,6 @@
 import { useState } from 'react';
 import { ApiError, data, send } from '../api/client';
-import { useAdmin } from '../api/features';
+import { mayAdminister, useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count, short } from '../format/number';
 import { Failure } from './state';
@@ -22,7 +22,7 @@ const refresh = 2000;
 
 /** RunningQueries lists what runs now, with its progress, and ends what is too much. */
 export function RunningQueries({ kind }: { kind?: Running['kind'] }) {
-  const admin = useAdmin();
+  const admin = mayAdminister(useSession());
   const [error, setError] = useState<Error>();
   const asked = useAnswer((signal) => data<{ queries: Running[] }>('api/v1/status/active_queries', {}, { signal }), [], refresh);
   const queries = asked.data?.queries.filter((q) => !kind || q.kind === kind) ?? [];

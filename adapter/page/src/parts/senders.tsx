@@ -1,5 +1,5 @@
 import { useState } from 'react';
-import { identity } from '../api/identity';
+import { useSession } from '../api/session';
 import { Choice } from './choice';
 
 /** What to copy into a sender's configuration, for a node whose address ends with a slash. */
@@ -29,6 +29,7 @@ const options = (Object.keys(senders) as Sender[]).map((s) => [s, senders[s][0]]
 
 /** Senders shows how each sender writes to this node, at the address that the browser has for it. */
 export function Senders() {
+  const { multiTenancy, tokenMode } = useSession();
   const [chosen, choose] = useState<Sender>('prometheus');
   const [copied, setCopied] = useState('');
   const text = senders[chosen][1](new URL('.', location.href).href);
@@ -41,7 +42,8 @@ export function Senders() {
       <Choice label="Client" options={options} value={chosen} onChange={choose} />
       <pre className="text" tabIndex={0}>{text}</pre>
       {navigator.clipboard && <button type="button" onClick={() => void copy()}>{copied === text ? 'Copied' : 'Copy'}</button>}
-      {identity().token !== undefined && <p className="quiet">The client needs a token with write permission. Send it as a bearer token or as the basic auth password.</p>}
+      {tokenMode && <p className="quiet">The client needs a token with write permission. Send it as a bearer token or as the basic auth password.</p>}
+      {multiTenancy && !tokenMode && <p className="quiet">The client or your proxy must send the tenant in the <code>X-Scope-OrgID</code> header.</p>}
     </div>
   );
 }

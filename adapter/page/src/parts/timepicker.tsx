@@ -1,7 +1,7 @@
-import { useEffect, useState } from 'react';
+import { useEffect, useRef, useState } from 'react';
 import { dateTime, duration, parseDateTime, parseDuration } from '../format/time';
 import { useSettings } from '../settings';
-import { type TimeWindow, autoStep } from '../timewindow';
+import { type TimeWindow, autoStep, refreshIntervals } from '../timewindow';
 
 const ranges = ['5m', '15m', '1h', '3h', '6h', '12h', '1d', '3d', '7d', '30d', '90d', '1y'];
 
@@ -22,27 +22,51 @@ export function TimePicker({ value, onChange, onRefresh, steps = true }: TimePic
   };
   return (
     <div className="timepicker">
-      <button type="button" className="icon" aria-label="Move time range back" title="Move time range back" onClick={() => move(-0.5)}>‹</button>
-      <Field label="Range" list="ranges" text={duration(range)} read={parseDuration} onRead={(r) => onChange({ ...value, range: r })} />
-      <datalist id="ranges">{ranges.map((r) => <option key={r} value={r} />)}</datalist>
-      <Field
-        label="End time"
-        wide
-        text={end === undefined ? 'now' : dateTime(end, zone)}
-        read={(t) => (t === '' || t === 'now' ? 0 : parseDateTime(t, zone))}
-        onRead={(e) => onChange({ ...value, end: e || undefined })}
-      />
-      <button type="button" className="icon" aria-label="Move time range forward" title="Move time range forward" disabled={end === undefined} onClick={() => move(0.5)}>›</button>
-      {steps && (
+      <div>
+        <button type="button" className="icon" aria-label="Move time range back" title="Move time range back" onClick={() => move(-0.5)}>‹</button>
+        <Field label="Range" list="ranges" text={duration(range)} read={parseDuration} onRead={(r) => onChange({ ...value, range: r })} />
+        <datalist id="ranges">{ranges.map((r) => <option key={r} value={r} />)}</datalist>
         <Field
-          label="Step"
-          text={step === undefined ? `auto (${duration(autoStep(range))})` : duration(step)}
-          read={(t) => (t === '' || t.startsWith('auto') ? 0 : parseDuration(t))}
-          onRead={(s) => onChange({ ...value, step: s || undefined })}
+          label="End time"
+          wide
+          text={end === undefined ? 'now' : dateTime(end, zone)}
+          read={(t) => (t === '' || t === 'now' ? 0 : parseDateTime(t, zone))}
+          onRead={(e) => onChange({ ...value, end: e || undefined })}
         />
-      )}
-      <button type="button" onClick={onRefresh}>Refresh</button>
+        <Calendar end={end} onChange={(e) => onChange({ ...value, end: e })} />
+        <button type="button" className="icon" aria-label="Move time range forward" title="Move time range forward" disabled={end === undefined} onClick={() => move(0.5)}>›</button>
+      </div>
+      <div>
+        {steps && (
+          <Field
+            label="Step"
+            text={step === undefined ? `auto (${duration(autoStep(range))})` : duration(step)}
+            read={(t) => (t === '' || t.startsWith('auto') ? 0 : parseDuration(t))}
+            onRead={(s) => onChange({ ...value, step: s || undefined })}
+          />
+        )}
+        <button type="button" onClick={onRefresh}>Refresh</button>
+        <select aria-label="Auto-refresh" title="Auto-refresh" value={value.refresh ?? 0} onChange={(e) => onChange({ ...value, refresh: Number(e.target.value) || undefined })}>
+          <option value={0}>Manually</option>
+          {refreshIntervals.map((s) => <option key={s} value={s}>Every {duration(s)}</option>)}
+        </select>
+      </div>
     </div>
+  );
+}
+
+/** Calendar opens the browser's date and time picker. Clearing the picker selects the current time. */
+function Calendar({ end, onChange }: { end?: number; onChange: (end?: number) => void }) {
+  const { zone } = useSettings();
+  const input = useRef<HTMLInputElement>(null);
+  const text = end === undefined ? '' : dateTime(end, zone).slice(0, 16).replace(' ', 'T');
+  return (
+    <span className="calendar">
+      <button type="button" className="icon" aria-label="Open calendar" title="Choose the end time" onClick={() => input.current?.showPicker()}>
+        <svg viewBox="0 0 16 16" aria-hidden="true"><path d="M2 3.5h12v10H2zM2 6.5h12M5 1.5v3M11 1.5v3" /></svg>
+      </button>
+      <input ref={input} type="datetime-local" tabIndex={-1} aria-hidden="true" value={text} onChange={(e) => onChange(parseDateTime(e.target.value, zone))} />
+    </span>
   );
 }
 

@@ -24,7 +24,10 @@ export interface GraphProps {
 /** Graph shows lines over time with their legend. */
 export function Graph({ grid, unit = '', stack = false, log = false, join = false, exemplars, height, onZoom }: GraphProps) {
   const { zone, dark } = useSettings();
-  const [only, setOnly] = useState<ReadonlySet<number>>(new Set());
+  // The selection is stored by name, because a refresh can add or remove series.
+  const [selected, select] = useState<ReadonlySet<string>>(new Set());
+  const only = useMemo(() => new Set(grid.lines.flatMap((l, i) => (selected.has(l.name) ? [i] : []))), [grid, selected]);
+  const setOnly = (lines: ReadonlySet<number>) => select(new Set([...lines].map((i) => grid.lines[i]!.name)));
   const [tip, setTip] = useState<TipText>();
   const shown = (i: number) => only.size === 0 || only.has(i);
 

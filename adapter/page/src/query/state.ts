@@ -1,7 +1,7 @@
 import { duration, parseDuration } from '../format/time';
-import type { TimeWindow } from '../timewindow';
+import { type TimeWindow, parseRefresh } from '../timewindow';
 
-export const tabs = ['graph', 'table', 'plan'] as const;
+export const tabs = ['graph', 'table', 'json', 'plan'] as const;
 export type Tab = (typeof tabs)[number];
 
 /** Panel is one expression and how it is shown. */
@@ -16,6 +16,14 @@ export interface Panel {
 export interface QueryState {
   time: TimeWindow;
   panels: Panel[];
+  /** All queries share one graph. */
+  combined?: boolean;
+}
+
+/** Query is an expression in a graph. Its name is empty if it has the graph to itself. */
+export interface Query {
+  name: string;
+  expr: string;
 }
 
 export const newPanel = (expr = ''): Panel => ({ expr, tab: 'graph', stack: false, log: false, exemplars: false });
@@ -34,7 +42,9 @@ export function decode(params: URLSearchParams): QueryState {
       range: parseDuration(get('range_input')) ?? 3600,
       end: Number.isNaN(end) ? undefined : end / 1000,
       step: parseDuration(get('res_type') === 'auto' ? '' : get('res_step') || get('step_input')),
+      refresh: parseRefresh(params.get('refresh')),
     },
+    combined: params.get('combine') === '1',
     panels: panels.length > 0 ? panels : [newPanel()],
   };
 }
@@ -44,14 +54,14 @@ function decodePanel(get: (name: string) => string | null): Panel {
   return {
     expr: get('expr') ?? '',
     // Version 2 of Prometheus had numbers: 0 was the graph.
-    tab: tab === 'table' || tab === '1' ? 'table' : tab === 'explain' || tab === 'plan' ? 'plan' : 'graph',
+    tab: tab === 'table' || tab === '1' ? 'table' : tab === 'explain' || tab === 'plan' ? 'plan' : tab === 'json' ? 'json' : 'graph',
     stack: get('display_mode') === 'stacked' || get('stacked') === '1',
     log: get('axis') === 'log',
     exemplars: get('show_exemplars') === '1',
   };
 }
 
-export function encode({ time, panels }: QueryState): URLSearchParams {
+export function encode({ time, panels, combined }: QueryState): URLSearchParams {
   const params = new URLSearchParams();
   panels.forEach((p, i) => {
     const set = (name: string, value: string) => params.set(`g${i}.${name}`, value);
@@ -67,5 +77,7 @@ export function encode({ time, panels }: QueryState): URLSearchParams {
     if (p.log) set('axis', 'log');
     if (p.exemplars) set('show_exemplars', '1');
   });
+  if (combined) params.set('combine', '1');
+  if (time.refresh) params.set('refresh', duration(time.refresh));
   return params;
 }

@@ -5,7 +5,7 @@ import { useAnswer } from '../api/use';
 import { type Column, DataGrid } from '../parts/grid';
 import { Answered, Empty, Notes } from '../parts/state';
 import { parse } from '../plot/lines';
-import type { TimeWindow } from '../timewindow';
+import { type TimeWindow, refreshMillis } from '../timewindow';
 import { StatisticsLine } from './statistics';
 
 interface Row {
@@ -20,7 +20,7 @@ export function TableTab({ expr, time, runs }: { expr: string; time: TimeWindow;
     const began = performance.now();
     const answer = await queryInstant(expr, time.end ?? Date.now() / 1000, signal);
     return { ...answer, milliseconds: performance.now() - began };
-  }, [expr, time.end, runs]);
+  }, [expr, time.end, runs], refreshMillis(time));
   return <Answered asked={asked}>{(answer) => <Rows {...answer} />}</Answered>;
 }
 

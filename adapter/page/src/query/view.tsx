@@ -2,42 +2,51 @@ import { useMemo, useState } from 'react';
 import { go } from '../location';
 import { TimePicker } from '../parts/timepicker';
 import { remember } from './history';
-import { PanelView } from './panel';
+import { QueryEditor, Results } from './panel';
 import { type Panel, decode, encode, newPanel } from './state';
 
-/** The PromQL view. The address is its whole state: who opens it sees the same. */
+const letter = (i: number) => (i < 26 ? String.fromCharCode(65 + i) : String(i + 1));
+
+/** The PromQL view. The URL holds all of its state, so a link shows the same view. */
 export default function QueryView({ params }: { params: URLSearchParams }) {
   const state = useMemo(() => decode(params), [params]);
   const [runs, setRuns] = useState(0);
   const { time, panels } = state;
+  const combined = Boolean(state.combined) && panels.length > 1;
   const show = (change: Partial<typeof state>) => go('query', encode({ ...state, ...change }));
-  const change = (i: number, panel: Panel) => {
-    if (panel.expr !== panels[i]!.expr) remember(panel.expr);
-    show({ panels: panels.with(i, panel) });
+  const change = (i: number, to: Partial<Panel>) => show({ panels: panels.with(i, { ...panels[i]!, ...to }) });
+  const run = (i: number, expr: string) => {
+    remember(expr);
+    if (expr === panels[i]!.expr) setRuns(runs + 1);
+    else change(i, { expr });
   };
   const zoom = (from: number, to: number) => show({ time: { ...time, range: Math.max(1, Math.round(to - from)), end: Math.round(to) } });
+  const queries = panels.map(({ expr }, i) => ({ name: combined ? letter(i) : '', expr }));
+  // Each group of queries shares a section, and uses the display options of its first query.
+  const groups = combined ? [panels.map((_, i) => i)] : panels.map((_, i) => [i]);
 
   return (
-    <main className="view">
+    <main className="view promql">
       <div className="toolbar">
         <h1>PromQL</h1>
         <TimePicker value={time} onChange={(t) => show({ time: t })} onRefresh={() => setRuns(runs + 1)} />
       </div>
-      {panels.map((panel, i) => (
-        <PanelView
-          key={i}
-          panel={panel}
-          time={time}
-          runs={runs}
-          onChange={(p) => change(i, p)}
-          onRun={() => setRuns(runs + 1)}
-          onZoom={zoom}
-          onRemove={panels.length > 1 ? () => show({ panels: panels.toSpliced(i, 1) }) : undefined}
-        />
+      {groups.map((group, first) => (
+        <section key={first} className="panel" aria-label="Query">
+          {group.map((i) => (
+            <QueryEditor key={i} {...queries[i]!} onRun={(expr) => run(i, expr)} onRemove={panels.length > 1 ? () => show({ panels: panels.toSpliced(i, 1) }) : undefined} />
+          ))}
+          <Results queries={group.map((i) => queries[i]!)} panel={panels[first]!} time={time} runs={runs} onChange={(to) => change(first, to)} onZoom={zoom} />
+        </section>
       ))}
-      <button type="button" className="add" onClick={() => show({ panels: [...panels, newPanel()] })}>
-        Add query
-      </button>
+      <div className="actions">
+        <button type="button" onClick={() => show({ panels: [...panels, newPanel()] })}>Add query</button>
+        {panels.length > 1 && (
+          <div className="choice">
+            <button type="button" aria-pressed={combined} onClick={() => show({ combined: !combined })}>Show in one graph</button>
+          </div>
+        )}
+      </div>
     </main>
   );
 }

@@ -3,12 +3,14 @@ import { ApiError, data } from '../api/client';
 import { queryInstant, queryRange } from '../api/prometheus';
 import { useAnswer } from '../api/use';
 import { count, whole } from '../format/number';
+import { selector } from '../format/promql';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure, Loading } from '../parts/state';
 import { Graph } from '../plot/graph';
 import { gridOf } from '../plot/lines';
 import { evaluation } from '../timewindow';
 import { metricLink } from './queries';
+import { type Used, figure, useUsage } from './usage';
 
 interface Counted {
   name: string;
@@ -37,8 +39,45 @@ export function Cardinality() {
   const asked = useAnswer((signal) => data<Statistics>('api/v1/status/tsdb', params, { signal }), [of]);
   return (
     <>
-      <SelectionForm of={of} choose={choose} />
-      {asked.error ? <Failure error={asked.error} /> : asked.data ? <Counts of={of} all={asked.data} choose={choose} /> : <Loading />}
+      <SelectionForm key={of.match} of={of} choose={choose} />
+      {asked.loading && (asked.error || !asked.data) ? <Loading />
+        : overLimit(asked.error) ? <OverLimit error={asked.error!} onMetric={(name) => choose({ ...of, match: selector(name) })} />
+        : asked.error ? <Failure error={asked.error} />
+        : asked.data && <Counts of={of} all={asked.data} choose={choose} />}
+    </>
+  );
+}
+
+const overLimit = (error?: Error) => error instanceof ApiError && error.status === 422;
+
+const usageColumns: Column<Used>[] = [
+  { name: 'Name', key: (u) => u.metric!, cell: (u) => <button type="button" className="link">{u.metric}</button> },
+  figure('Series', (u) => u.active_series),
+  figure('Samples', (u) => u.samples),
+];
+
+/** OverLimit lists metrics from the usage report, to which query limits do not apply. */
+function OverLimit({ error, onMetric }: { error: Error; onMetric: (name: string) => void }) {
+  const usage = useUsage({ by: 'metric', start: new Date(Date.now() - 86_400_000).toISOString().slice(0, 10) });
+  // Rows are ordered by day, so each metric keeps its most recent row.
+  const latest = new Map(usage.data?.filter((u) => u.metric).map((u) => [`${u.tenant}/${u.metric}`, u]));
+  const rows = [...latest.values()].sort((a, b) => b.active_series - a.active_series || b.samples - a.samples);
+  return (
+    <>
+      <div className="note warn" role="status">
+        <p>These series cannot be counted within the query limits. Enter a narrower selector{rows.length > 0 && ', or select a metric below'}.</p>
+        <p>{error.message}</p>
+      </div>
+      <div className="columns-wide">
+        {rows.length > 0 && (
+          <section className="panel">
+            <h2>Metrics by daily usage</h2>
+            <DataGrid label="Metrics by daily usage" columns={usageColumns} rows={rows} height={320} onRow={(u) => onMetric(u.metric!)} />
+            <p className="quiet">Series are counted every few minutes.</p>
+          </section>
+        )}
+        <Unread />
+      </div>
     </>
   );
 }
@@ -109,8 +148,8 @@ function Metrics({ rows, total }: { rows: Counted[]; total: number }) {
   });
   return (
     <>
-      {asked.error && <Failure error={asked.error} />}
-      <Table title="Metrics with the most series" rows={rows} total={total} name={metricLink} more={growth} />
+      {asked.error && !overLimit(asked.error) && <Failure error={asked.error} />}
+      <Table title="Metrics with the most series" rows={rows} total={total} name={metricLink} more={asked.error ? [] : growth} />
     </>
   );
 }

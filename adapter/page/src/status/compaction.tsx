@@ -1,5 +1,5 @@
 import { useAnswer } from '../api/use';
-import { useAdmin } from '../api/features';
+import { mayAdminister, useSession } from '../api/session';
 import { count, short, whole } from '../format/number';
 import { ago } from '../format/time';
 import { ActionButton } from '../parts/action';
@@ -47,7 +47,7 @@ export function Compaction() {
       </section>
       <section className="panel">
         <h2>Retention</h2>
-        <DataGrid label="Retention" columns={retention} rows={s.retention} />
+        {s.retention.length === 0 ? <Empty>No retention period applies to the stored files.</Empty> : <DataGrid label="Retention" columns={retention} rows={s.retention} />}
       </section>
     </>
   );
@@ -57,7 +57,7 @@ const steps = [['-/flush', 'Flush memory'], ['-/compact', 'Compact'], ['-/expire
 
 /** Maintenance does now what the node does in its own time. */
 function Maintenance() {
-  if (!useAdmin()) return null;
+  if (!mayAdminister(useSession())) return null;
   return <div className="actions">{steps.map(([path, name]) => <ActionButton key={path} path={path} name={name} />)}</div>;
 }
 

@@ -1,13 +1,16 @@
 import { data } from '../api/client';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { Failure, Loading } from '../parts/state';
+import { buildInfo } from './self';
 
 type Texts = Record<string, string>;
 
 export function Configuration() {
+  const session = useSession();
   const asked = useAnswer((signal) => {
     const get = <T,>(what: string) => data<T>(`api/v1/status/${what}`, {}, { signal });
-    return Promise.all([get<{ yaml: string }>('config'), get<Texts>('flags'), get<Texts>('buildinfo')]);
+    return Promise.all([get<{ yaml: string }>('config'), get<Texts>('flags'), buildInfo(session, signal)]);
   }, []);
   if (asked.error) return <Failure error={asked.error} />;
   if (!asked.data) return <Loading />;

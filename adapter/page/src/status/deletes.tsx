@@ -1,7 +1,7 @@
 import { useState } from 'react';
 import { data, send } from '../api/client';
-import { useAdmin } from '../api/features';
 import type { Labels } from '../api/prometheus';
+import { mayAdminister, useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count, whole } from '../format/number';
 import { seriesName } from '../format/promql';
@@ -15,7 +15,8 @@ import { type Receipt, compactorStatus } from './compactor';
 
 /** Deletes shows what deletes hide; with the admin API on, it makes new ones. */
 export function Deletes() {
-  const admin = useAdmin();
+  const session = useSession();
+  const admin = mayAdminister(session, 'delete') && session.tenant !== '';
   const [made, setMade] = useState(0);
   const asked = useAnswer(
     (signal) => (admin ? data<Receipt[]>('api/v1/admin/deletes', {}, { signal }) : compactorStatus(signal).then((s) => s.tombstones)),
@@ -24,11 +25,11 @@ export function Deletes() {
   );
   return (
     <>
-      {admin ? <DeleteForm onDone={() => setMade(made + 1)} /> : <p className="quiet">To delete series, start the node with <code>--web.enable-admin-api</code>.</p>}
+      {admin ? <DeleteForm onDone={() => setMade(made + 1)} /> : <p className="quiet">{session.adminAPI ? 'To delete series, select a tenant and sign in with the delete permission.' : <>To delete series, start the node with <code>--web.enable-admin-api</code>.</>}</p>}
       <section className="panel">
         <div className="toolbar">
           <h2>Delete requests</h2>
-          {admin && <ActionButton path="api/v1/admin/tsdb/clean_tombstones" name="Purge deleted data now" />}
+          {session.operator && mayAdminister(session) && <ActionButton path="api/v1/admin/tsdb/clean_tombstones" name="Purge deleted data now" />}
         </div>
         {asked.error && <Failure error={asked.error} />}
         {asked.data?.length === 0 && <Empty>No delete requests.</Empty>}

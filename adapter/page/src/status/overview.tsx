@@ -1,5 +1,6 @@
 import { data } from '../api/client';
 import { queryRange } from '../api/prometheus';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { short } from '../format/number';
 import { ago, dateTime } from '../format/time';
@@ -10,18 +11,25 @@ import { gridOf } from '../plot/lines';
 import { encode, newPanel } from '../query/state';
 import { useSettings } from '../settings';
 import { evaluation } from '../timewindow';
+import { Backup } from './backup';
+import { Rejected } from './rejected';
+import { buildInfo, inDefaultTenant } from './self';
 import { Spark } from './spark';
 
 const own = '{job="herringbone"}';
+/** Zero wherever self-monitoring has data. */
+const zero = `0 * sum(process_start_time_seconds${own})`;
 const range = 3600;
 const refresh = 15_000;
 
 /** What a node tells of itself, by its own metrics. */
 const charts = [
   ['Samples ingested', `sum(rate(herringbone_storage_samples_appended_total${own}[2m]))`, '/s'],
+  ['Samples rejected', `sum(rate(herringbone_remote_write_rejected_samples_total{job="herringbone", reason!="no_samples"}[2m]))`, '/s'],
   ['Queries', `sum(rate(herringbone_http_requests_total{job="herringbone", handler=~"query|query_range|sql"}[2m]))`, '/s'],
   ['Write latency (p99)', `histogram_quantile(0.99, sum by (le) (rate(herringbone_remote_write_request_duration_seconds_bucket${own}[5m])))`, 'seconds'],
-  ['5xx errors', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"5.."}[2m])) or vector(0)`, '/s'],
+  ['4xx errors', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"4.."}[2m])) or ${zero}`, '/s'],
+  ['5xx errors', `sum(rate(herringbone_http_requests_total{job="herringbone", code=~"5.."}[2m])) or ${zero}`, '/s'],
   ['CPU (% of one core)', `sum(rate(process_cpu_seconds_total${own}[2m]))`, 'ratio'],
   ['Memory', `sum(process_resident_memory_bytes${own})`, 'bytes'],
   ['Active series', `sum(herringbone_storage_known_series${own})`, ''],
@@ -37,19 +45,24 @@ export function Overview() {
         {charts.map(([title, expr, unit]) => <Chart key={title} title={title} expr={expr} unit={unit} />)}
       </div>
       <p className="quiet">Graphs show the last hour of self-monitoring metrics, which the node records every 15 seconds.</p>
+      <div className="columns-wide">
+        <Rejected />
+        <Backup />
+      </div>
     </>
   );
 }
 
 function Chart({ title, expr, unit }: { title: string; expr: string; unit: string }) {
+  const session = useSession();
   const asked = useAnswer(async (signal) => {
     const times = evaluation({ range, step: 30 });
-    return gridOf((await queryRange(expr, times, signal)).data.result, times).lines[0]?.values ?? [];
+    return gridOf((await queryRange(expr, times, signal, inDefaultTenant(session))).data.result, times).lines[0]?.values ?? [];
   }, [expr], refresh);
   const values = asked.data ?? [];
   const last = values.findLast((v) => v !== null);
   return (
-    <a className="card" href={address('query', encode({ time: { range }, panels: [newPanel(expr)] }))}>
+    <a className="card" href={session.tenant === 'default' ? address('query', encode({ time: { range }, panels: [newPanel(expr)] })) : undefined}>
       <h2>{title}</h2>
       {asked.error ? <Failure error={asked.error} /> : <strong>{last == null ? '–' : short(last, unit, 3)}</strong>}
       <Spark values={values} />
@@ -120,7 +133,8 @@ interface Runtime {
 
 function Node() {
   const { zone } = useSettings();
-  const asked = useAnswer((signal) => Promise.all([data<Runtime>('api/v1/status/runtimeinfo', {}, { signal }), data<{ version: string }>('api/v1/status/buildinfo', {}, { signal })]), []);
+  const session = useSession();
+  const asked = useAnswer((signal) => Promise.all([data<Runtime>('api/v1/status/runtimeinfo', {}, { signal }), buildInfo(session, signal)]), []);
   if (asked.error) return <Failure error={asked.error} />;
   if (!asked.data) return null;
   const [runtime, build] = asked.data;

@@ -1,12 +1,15 @@
 import { useState } from 'react';
 import { data, send } from '../api/client';
 import { changeIdentity, identity } from '../api/identity';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { short, whole } from '../format/number';
+import { go } from '../location';
 import { Choice } from '../parts/choice';
 import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure } from '../parts/state';
 import { Time } from '../parts/time';
+import type { Used } from './usage';
 
 interface Tenant {
   name: string;
@@ -22,17 +25,6 @@ type Settings = Record<string, unknown>;
 interface Changes {
   changes: number;
   changed: () => void;
-}
-
-/** Used is a tenant's row of one day. */
-interface Used {
-  day: string;
-  tenant: string;
-  samples: number;
-  active_series: number;
-  stored_bytes: number;
-  queries: number;
-  cpu_seconds: number;
 }
 
 /** Tenants shows those that the token may see, what they use, and their tokens. */
@@ -61,16 +53,21 @@ function sum(days: Used[]): Map<string, Used> {
 
 /** Usage lists tenants with what they have used. A click asks for another one. */
 function Usage({ changes, changed }: Changes) {
+  const { operator } = useSession();
+  const view = (tenant: string) => {
+    go('explore');
+    changeIdentity({ ...identity, tenant });
+  };
   const asked = useAnswer((signal) => data<Tenant[]>('api/v1/admin/tenants', {}, { signal }), [changes], 10_000);
   const used = useAnswer(async (signal) => sum(await data<Used[]>('api/v1/tenants/usage', {}, { signal })), [], 60_000);
   const rows = asked.data?.map((t): Row => ({ ...t, used: used.data?.get(t.name) }));
   return (
     <section className="panel">
       <h2>Tenants and usage (last 30 days)</h2>
-      {asked.data && <TenantForm tenants={asked.data} changed={changed} />}
+      {operator && asked.data && <TenantForm tenants={asked.data} changed={changed} />}
       {asked.error && <Failure error={asked.error} />}
       {used.error && <Failure error={used.error} />}
-      {rows && <DataGrid label="Tenants" columns={columns} rows={rows} onRow={(t) => changeIdentity({ ...identity(), tenant: t.name })} />}
+      {rows && <DataGrid label="Tenants" columns={columns} rows={rows} onRow={(t) => view(t.name)} />}
     </section>
   );
 }
@@ -215,7 +212,8 @@ function Tokens({ changes, changed }: Changes) {
 /** TokenForm makes a token and shows it, once. */
 function TokenForm({ attempt }: { attempt: (act: () => Promise<unknown>) => Promise<void> }) {
   const [name, setName] = useState('');
-  const [tenant, setTenant] = useState(identity().tenant ?? '');
+  const session = useSession();
+  const [tenant, setTenant] = useState(identity.tenant ?? session.tenants?.[0] ?? '');
   const [right, setRight] = useState<(typeof rights)[number][0]>('read');
   const [made, setMade] = useState<Token>();
   const make = () => attempt(async () => {

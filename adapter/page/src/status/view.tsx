@@ -1,5 +1,5 @@
-import type { ReactNode } from 'react';
-import { identity } from '../api/identity';
+import type { ComponentType } from 'react';
+import { type Session, mayAdminister, useSession } from '../api/session';
 import { go } from '../location';
 import { Choice } from '../parts/choice';
 import { Senders } from '../parts/senders';
@@ -10,34 +10,38 @@ import { Deletes } from './deletes';
 import { Overview } from './overview';
 import { Queries } from './queries';
 import { Tenants } from './tenants';
+import { Usage } from './usage';
 
-const sections = {
-  node: ['Node', () => <Overview />],
-  queries: ['Queries', () => <Queries />],
-  cardinality: ['Cardinality', () => <Cardinality />],
-  compaction: ['Compaction', () => <Compaction />],
-  deletes: ['Deletes', () => <Deletes />],
-  tenants: ['Tenants', () => <Tenants />],
-  senders: ['Clients', () => <Senders />],
-  configuration: ['Configuration', () => <Configuration />],
-} as const satisfies Record<string, readonly [string, () => ReactNode]>;
+const isOperator = (s: Session) => s.operator;
+const hasTenant = (s: Session) => s.tenant !== '';
 
-type Section = keyof typeof sections;
+/** The sections: the value of the show parameter, the title, the component, and who can use it. */
+const sections: [string, string, ComponentType, (s: Session) => boolean][] = [
+  ['node', 'Node', Overview, isOperator],
+  ['usage', 'Usage', Usage, (s) => s.multiTenancy && hasTenant(s)],
+  ['queries', 'Queries', Queries, hasTenant],
+  ['cardinality', 'Cardinality', Cardinality, hasTenant],
+  ['compaction', 'Compaction', Compaction, isOperator],
+  ['deletes', 'Deletes', Deletes, (s) => s.operator || mayAdminister(s, 'delete')],
+  ['tenants', 'Tenants', Tenants, (s) => s.multiTenancy && mayAdminister(s)],
+  ['senders', 'Clients', Senders, () => true],
+  ['configuration', 'Configuration', Configuration, isOperator],
+];
 
-/** The status view: what the node does and holds, a section at a time. */
+/** The status view shows one section at a time, of those that the user has access to. */
 export default function StatusView({ params }: { params: URLSearchParams }) {
-  const asked = params.get('show') ?? '';
-  const section = (asked in sections ? asked : 'node') as Section;
-  const { token, tenant } = identity();
-  const several = token !== undefined || tenant !== undefined;
-  const options = (Object.keys(sections) as Section[]).filter((s) => several || s !== 'tenants').map((s) => [s, sections[s][0]] as const);
+  const session = useSession();
+  const allowed = sections.filter(([, , , may]) => may(session));
+  const [name, , Section] = allowed.find(([n]) => n === params.get('show')) ?? allowed[0]!;
+  const denied = sections.find(([n]) => n === params.get('show') && n !== name);
   return (
     <main className="view">
       <div className="toolbar">
         <h1>Status</h1>
-        <Choice label="Section" options={options} value={section} onChange={(s) => go('status', new URLSearchParams({ show: s }))} />
+        <Choice label="Section" options={allowed.map(([n, title]) => [n, title] as const)} value={name} onChange={(s) => go('status', new URLSearchParams({ show: s }))} />
       </div>
-      {sections[section][1]()}
+      {denied && <p className="note warn">The {denied[1]} section is not available with your current access.</p>}
+      <Section />
     </main>
   );
 }

@@ -1,0 +1,77 @@
+import { createContext, useContext, useEffect, useState } from 'react';
+import { claimLocation } from '../location';
+import { claimHistory, clearHistory } from '../query/history';
+import { ApiError, data, unauthorized } from './client';
+import { type Identity, changeIdentity, identity } from './identity';
+import { useAnswer } from './use';
+
+export type Permission = 'read' | 'write' | 'delete' | 'admin';
+
+/** Session is the response of /api/v1/status/identity: who the server takes the user to be. */
+export interface Session {
+  /** Several tenants are separated by |. Empty for an administrator in header mode. */
+  tenant: string;
+  tenants?: string[];
+  tokenName?: string;
+  operator: boolean;
+  permissions: Permission[];
+  multiTenancy: boolean;
+  tokenMode: boolean;
+  adminAPI: boolean;
+}
+
+/** Used while the server cannot report the session, e.g. during a catalog outage. The server still checks every request. */
+const unknown: Session = { tenant: 'default', operator: true, permissions: ['read'], multiTenancy: false, tokenMode: false, adminAPI: false };
+
+export const SessionContext = createContext(unknown);
+export const useSession = () => useContext(SessionContext);
+
+/** mayAdminister reports whether the session can use the admin API endpoints that require a permission. */
+export const mayAdminister = (s: Session, permission: Permission = 'admin') => s.adminAPI && s.permissions.includes(permission);
+
+export const fetchSession = (as: Identity, signal?: AbortSignal) => data<Session>('api/v1/status/identity', {}, { as, signal });
+
+export function signOut() {
+  clearHistory();
+  history.replaceState(null, '', 'explore');
+  changeIdentity({});
+}
+
+/** The tenant whose data this page load has shown. A proxy can change the tenant at any time. */
+let shown: string | undefined;
+
+function adopt({ multiTenancy, tenant }: Session) {
+  const owner = multiTenancy ? `tenant:${tenant}` : '';
+  if (shown === undefined) {
+    shown = owner;
+    if (tenant === '') return; // The link must survive until the user has entered a tenant.
+    claimHistory(owner);
+    claimLocation(owner);
+  } else if (shown !== owner) {
+    document.body.hidden = true;
+    location.reload();
+  }
+}
+
+const checkEvery = 30_000;
+
+/** useSessionCheck returns the session, the reason why the user must sign in, or undefined until it is known. */
+export function useSessionCheck(): Session | ApiError | undefined {
+  const [rejections, setRejections] = useState(0);
+  useEffect(() => {
+    const recheck = () => setRejections((n) => n + 1);
+    unauthorized.addEventListener('request', recheck);
+    return () => unauthorized.removeEventListener('request', recheck);
+  }, []);
+  const asked = useAnswer(async (signal) => {
+    try {
+      const session = await fetchSession(identity, signal);
+      adopt(session);
+      return session;
+    } catch (e) {
+      if (e instanceof ApiError && [400, 401, 403].includes(e.status)) return e;
+      throw e;
+    }
+  }, [rejections], checkEvery);
+  return asked.data ?? (asked.error && unknown);
+}

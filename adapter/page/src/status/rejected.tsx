@@ -1,0 +1,61 @@
+import { data } from '../api/client';
+import type { Sample } from '../api/prometheus';
+import { useSession } from '../api/session';
+import { useAnswer } from '../api/use';
+import { whole } from '../format/number';
+import { Failure } from '../parts/state';
+import { inDefaultTenant, selfMetrics } from './self';
+
+const metric = 'herringbone_remote_write_rejected_samples_total';
+const refresh = 15_000;
+
+const causes: Record<string, string> = {
+  older_than_retention: 'Backfill beyond the retention period, or an incorrect clock',
+  too_far_in_future: 'Incorrect client clock, or timestamps in the wrong unit',
+  invalid_time: 'Timestamps in the wrong unit',
+  invalid_labels: 'Invalid or duplicate labels, or no metric name',
+  invalid_histogram: 'Inconsistent native histogram',
+  invalid_exemplar: 'Invalid exemplar labels or timestamp',
+  no_samples: 'Series sent without samples. No data is lost.',
+  limit: 'A tenant limit, or too many HA clusters',
+  exemplar_limit: 'A tenant limit on exemplars',
+  text: 'String fields in line protocol',
+  untranslated: 'Malformed lines, or OTLP data points that cannot be converted',
+  request_aborted: 'Valid samples in a failed request with accept_partial=false',
+};
+
+/** Rejected lists the samples that this node has rejected, by reason. */
+export function Rejected() {
+  const session = useSession();
+  const totals = useAnswer((signal) => selfMetrics(metric, signal), [], refresh);
+  const recent = useAnswer(async (signal) => {
+    const query = `sum by (reason) (increase(${metric}{job="herringbone"}[1h]))`;
+    const { result } = await data<{ result: Sample[] }>('api/v1/query', { query }, { ...inDefaultTenant(session), signal });
+    return new Map(result.map((s) => [s.metric.reason, Math.round(Number(s.value?.[1]))]));
+  }, [], refresh);
+  const rows = (totals.data ?? [])
+    .map(({ labels: { reason = '' }, value }) => ({ reason, total: value, hour: recent.data?.get(reason) }))
+    .filter((r) => r.total > 0 || r.hour)
+    .sort((a, b) => b.total - a.total);
+  return (
+    <section className="panel" aria-label="Rejected samples">
+      <h2>Rejected samples by reason</h2>
+      {totals.error && <Failure error={totals.error} />}
+      {totals.data && rows.length === 0 && <p className="quiet">This node has not rejected any samples since it started.</p>}
+      {rows.length > 0 && (
+        <table className="reasons">
+          <thead><tr><th>Reason</th><th title="Estimated from the self-monitoring metrics of all nodes">Last hour, all nodes</th><th>Since this node started</th></tr></thead>
+          <tbody>
+            {rows.map((r) => (
+              <tr key={r.reason}>
+                <td><code>{r.reason}</code> <small>{causes[r.reason]}</small></td>
+                <td>{r.hour === undefined ? '–' : whole(r.hour)}</td>
+                <td>{whole(r.total)}</td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
+      )}
+    </section>
+  );
+}

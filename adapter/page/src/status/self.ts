@@ -1,0 +1,23 @@
+import { type Request, data } from '../api/client';
+import { identity } from '../api/identity';
+import type { Labels } from '../api/prometheus';
+import type { Session } from '../api/session';
+
+/** Self-monitoring metrics are stored in the default tenant, whichever tenant an operator has selected. */
+export const inDefaultTenant = (s: Session): Request => (s.multiTenancy ? { as: { ...identity, tenant: 'default' } } : {});
+
+/** buildInfo is the same for all tenants, but the endpoint requires one. */
+export const buildInfo = (s: Session, signal: AbortSignal) => data<Record<string, string>>('api/v1/status/buildinfo', {}, { ...inDefaultTenant(s), signal });
+
+interface Family {
+  name: string;
+  metric?: { label?: { name: string; value: string }[]; counter?: { value?: number }; gauge?: { value?: number } }[];
+}
+
+/** selfMetrics returns the current values of the node's counters and gauges, even if self-monitoring is disabled. */
+export async function selfMetrics(pattern: string, signal: AbortSignal): Promise<{ name: string; labels: Labels; value: number }[]> {
+  const families = await data<Family[]>('api/v1/status/self_metrics', { metric_name_pattern: pattern }, { signal });
+  return families.flatMap(({ name, metric = [] }) =>
+    metric.map((m) => ({ name, labels: Object.fromEntries((m.label ?? []).map((l) => [l.name, l.value])), value: Number((m.counter ?? m.gauge)?.value ?? 0) })),
+  );
+}

@@ -1,0 +1,22 @@
+import type { ComponentType } from 'react';
+
+export type Page = ComponentType<{ params: URLSearchParams }>;
+
+interface Entry {
+  title: string;
+  load: () => Promise<{ default: Page }>;
+  /** The view also works for an administrator who has not selected a tenant. */
+  withoutTenant?: boolean;
+}
+
+export type View = 'explore' | 'query' | 'sql' | 'status';
+
+/** The main navigation, by URL path. A new view also needs its path in Register in page.go. */
+export const views: Record<View, Entry> = {
+  explore: { title: 'Explore', load: () => import('./explore/view') },
+  query: { title: 'PromQL', load: () => import('./query/view') },
+  sql: { title: 'SQL', load: () => import('./sql/view') },
+  status: { title: 'Status', load: () => import('./status/view'), withoutTenant: true },
+};
+
+export const viewNames = Object.keys(views) as View[];

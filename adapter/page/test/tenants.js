@@ -1,0 +1,173 @@
+import assert from 'node:assert/strict';
+import { accessible, complete, visit, write } from './browser.js';
+
+const { PAGE_TENANTS: byToken, PAGE_HEADER: byHeader, PAGE_OPERATOR: operator } = process.env;
+const asOperator = { Authorization: `Bearer ${operator}` };
+
+async function call(url, headers, body, method = 'POST') {
+  const response = await fetch(url, { method, headers, body: typeof body === 'object' ? JSON.stringify(body) : body });
+  const text = await response.text();
+  assert.ok(response.ok, `${url}: ${response.status} ${text}`);
+  return text && JSON.parse(text).data;
+}
+
+/** seed writes NAME_small with one series and NAME_large with five. */
+function seed(node, tenant, headers = {}) {
+  const lines = [`${tenant}_small`, ...[1, 2, 3, 4, 5].map((n) => `${tenant}_large{n="${n}"}`)].map((series) => `${series} 1 ${Date.now() - 60_000}\n`);
+  return call(`${node}api/v1/import/prometheus`, { ...headers, 'X-Scope-OrgID': tenant }, lines.join(''));
+}
+
+const newToken = (tenants, rights = ['read']) => call(`${byToken}api/v1/admin/tokens`, asOperator, { name: '<b>viewer</b>', tenants, rights });
+
+async function newTenant(name, settings = {}) {
+  await call(`${byToken}api/v1/admin/tenants`, asOperator, { name, settings });
+  await seed(byToken, name, asOperator);
+  return newToken([name]);
+}
+
+async function submit(page, label, text) {
+  const form = page.getByRole('form', { name: 'Sign in' });
+  await form.getByLabel(label).fill(text);
+  await form.getByRole('button', { name: 'Sign in' }).click();
+}
+
+const signedInAs = (page, tenant) => page.getByRole('button', { name: `Tenant: ${tenant}`, exact: true });
+
+async function signIn(page, token, tenant) {
+  await submit(page, 'Token', token);
+  await signedInAs(page, tenant).waitFor();
+}
+
+async function assertNoTrace(page, name) {
+  const everything = await page.evaluate(() => [location.href, document.body.textContent, JSON.stringify(localStorage)].join('\n'));
+  assert.doesNotMatch(`${everything}\n${await page.locator('.cm-content').allInnerTexts()}`, new RegExp(`${name}_`));
+}
+
+async function completes(page, typed, name) {
+  await page.locator('.cm-content').click();
+  await page.keyboard.type(typed);
+  await complete(page, name);
+}
+
+const sections = (page) => page.getByRole('group', { name: 'Section' }).getByRole('button');
+
+/** visitSections opens each status section, and waits for its heading. A failed request fails the test. */
+async function visitSections(page, headings) {
+  await sections(page).first().waitFor();
+  assert.deepEqual(await sections(page).allInnerTexts(), Object.keys(headings));
+  for (const [section, heading] of Object.entries(headings)) {
+    await sections(page).getByText(section, { exact: true }).click();
+    await page.getByText(heading).first().waitFor();
+    assert.deepEqual(await page.getByRole('alert').allInnerTexts(), [], section);
+  }
+}
+
+const ofTenant = { Usage: 'Rejected samples', Queries: 'Top queries', Cardinality: '6 active series' };
+
+visit('signing in checks the token and opens the link', 'query?g0.expr=amber_large', async (page) => {
+  const { token, id } = await newTenant('amber');
+  await page.getByRole('heading', { name: 'Sign in' }).waitFor();
+  assert.equal(await page.getByRole('alert').count(), 0);
+  await accessible(page);
+  const writer = await newToken(['amber'], ['write']);
+  for (const [wrong, message] of [['wrong', 'unknown or revoked token'], ['✓', 'only ASCII'], [writer.token, 'token "<b>viewer</b>" does not have the read permission']]) {
+    await submit(page, 'Token', wrong);
+    await page.getByRole('alert').getByText(message).waitFor();
+  }
+  await signIn(page, token, 'amber');
+  await page.getByRole('img', { name: 'Graph of 5 series' }).waitFor();
+  await page.getByRole('link', { name: 'Status' }).click();
+  await visitSections(page, { ...ofTenant, Clients: 'needs a token' });
+
+  await call(`${byToken}api/v1/admin/tokens/${id}`, asOperator, undefined, 'DELETE');
+  await page.getByRole('link', { name: 'Explore' }).click();
+  await page.getByRole('form', { name: 'Sign in' }).getByText('unknown or revoked token').waitFor();
+}, { node: byToken, allowed: ['401', '403'] });
+
+visit('nothing of a tenant remains after signing in as another', 'query', async (page) => {
+  const [crimson, azure] = [await newTenant('crimson'), await newTenant('azure')];
+  await signIn(page, crimson.token, 'crimson');
+  await completes(page, 'crimson_l', 'crimson_large');
+  for (const [expr, n] of [['crimson_large', 5], ['crimson_small', 1]]) {
+    await write(page, expr);
+    await page.getByRole('img', { name: `Graph of ${n} series` }).waitFor();
+  }
+  const other = await page.context().newPage();
+  await other.goto(page.url());
+  await other.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
+
+  await signedInAs(page, 'crimson').click();
+  await page.getByText('Signed in with token <b>viewer</b> (read).').waitFor();
+  await accessible(page);
+  await page.getByRole('button', { name: 'Sign out' }).click();
+  for (const p of [page, other]) await p.getByRole('heading', { name: 'Sign in' }).waitFor();
+  await assertNoTrace(page, 'crimson');
+  assert.ok(!(await page.evaluate(() => JSON.stringify(localStorage))).includes(crimson.token));
+
+  await signIn(page, azure.token, 'azure');
+  await page.getByRole('button', { name: /azure_large/ }).waitFor();
+  await page.goBack();
+  for (const p of [page, other]) {
+    await signedInAs(p, 'azure').waitFor();
+    await p.getByText('Type an expression').waitFor();
+    await assertNoTrace(p, 'crimson');
+  }
+  await page.locator('.cm-content').click();
+  await page.keyboard.type('_large');
+  await page.locator('.cm-tooltip-autocomplete').getByText('azure_large').waitFor();
+  assert.doesNotMatch(await page.locator('.cm-tooltip-autocomplete').innerText(), /crimson/);
+}, { node: byToken, allowed: ['401'] });
+
+visit('Explore and cardinality work under series_per_query', 'explore?metric=limited_small', async (page) => {
+  const { token } = await newTenant('limited', { limits: { series_per_query: 3 } });
+  const status = async () => (await fetch(`${byToken}api/v1/status/tsdb`, { headers: { Authorization: `Bearer ${token}` } })).status;
+  await signIn(page, token, 'limited');
+  while ((await status()) !== 422) await page.waitForTimeout(200); // Settings are applied in the background.
+  await page.reload();
+  await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
+  await page.goto(`${byToken}status?show=cardinality`);
+  await page.getByText('limits.series_per_query').waitFor();
+  await page.getByRole('region', { name: 'Metrics by daily usage' }).getByRole('button', { name: 'limited_small' }).click();
+  await page.getByRole('heading', { name: '1 matching series' }).waitFor();
+  await page.getByRole('columnheader', { name: 'Change (1h)' }).waitFor({ state: 'detached' });
+  assert.equal(await page.getByRole('alert').count(), 0);
+}, { node: byToken, allowed: ['401', '422'] });
+
+visit('an operator sees the backup, and switches tenants', 'status', async (page) => {
+  await newTenant('olive');
+  await signIn(page, operator, 'default');
+  await page.getByRole('region', { name: 'Backup' }).getByText(/^\d+[smh] ago$/).waitFor();
+  await signedInAs(page, 'default').click();
+  await page.getByLabel('Switch to tenant').fill('olive');
+  await page.getByRole('button', { name: 'Switch', exact: true }).click();
+  await signedInAs(page, 'olive').waitFor();
+  await sections(page).getByText('Usage').click();
+  await page.getByRole('row', { name: /olive 6 0/ }).waitFor();
+  assert.doesNotMatch(await page.getByRole('region', { name: 'Daily usage' }).innerText(), /crimson|default/);
+}, { node: byToken, allowed: ['401'] });
+
+visit('header mode asks for a tenant, and shows the node without one', 'status', async (page) => {
+  await seed(byHeader, 'indigo');
+  await visitSections(page, { Node: 'CPU cores', Compaction: 'Files by level', Deletes: 'No delete requests', Tenants: 'Query CPU time', Clients: 'X-Scope-OrgID', Configuration: 'Active configuration' });
+  await page.goto(`${byHeader}query?g0.expr=indigo_small`);
+  await submit(page, 'Tenant', 'indigo');
+  await page.getByRole('img', { name: 'Graph of 1 series' }).waitFor();
+  await completes(page, ' or indigo_l', 'indigo_large');
+  await page.getByRole('link', { name: 'Status' }).click();
+  await visitSections(page, { ...ofTenant, Deletes: 'No delete requests', Tenants: 'Query CPU time', Clients: 'X-Scope-OrgID' });
+}, { node: byHeader });
+
+visit('the history follows the tenant that a proxy selects', '-/healthy', async (page) => {
+  await seed(byHeader, 'violet');
+  await page.setExtraHTTPHeaders({ 'X-Scope-OrgID': 'violet' });
+  await page.goto(`${byHeader}query`);
+  await write(page, 'violet_large');
+  await page.getByRole('img', { name: 'Graph of 5 series' }).waitFor();
+  await page.reload();
+  await page.getByLabel('Query history').getByText('violet_large').waitFor({ state: 'attached' });
+  await page.setExtraHTTPHeaders({ 'X-Scope-OrgID': 'teal' });
+  await page.reload();
+  await signedInAs(page, 'teal').waitFor();
+  await page.getByText('Type an expression').waitFor();
+  await assertNoTrace(page, 'violet');
+}, { node: byHeader, allowed: ['404'] });
