@@ -47,7 +47,7 @@ export function Compaction() {
       </section>
       <section className="panel">
         <h2>Retention</h2>
-        {s.retention.length === 0 ? <Empty>No retention period applies to the stored files.</Empty> : <DataGrid label="Retention" columns={retention} rows={s.retention} />}
+        {s.retention.length === 0 ? <Empty>No files yet.</Empty> : <DataGrid label="Retention" columns={retention} rows={s.retention} />}
       </section>
     </>
   );
