@@ -23,6 +23,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/terminal"
+	"herringbone/promql"
 	"herringbone/storage/backup"
 	"herringbone/storage/human"
 )
@@ -68,7 +69,7 @@ func (b *backupCommands) register(app *kingpin.Application) {
 		cmd.Flag("from", location).PlaceHolder("LOCATION").StringVar(&b.from)
 	}
 	for _, cmd := range []*kingpin.CmdClause{b.verify, b.restore} {
-		cmd.Flag("at", "Use the last restore point at or before this time, e.g. 2026-01-31T12:00:00Z. Default: the newest restore point.").PlaceHolder("TIME").StringVar(&b.at)
+		cmd.Flag("at", "Use the last restore point at or before this time, e.g. 2026-01-31T12:00:00Z, 2026-01-31 (midnight UTC) or now-1h. Default: the newest restore point.").PlaceHolder("TIME").StringVar(&b.at)
 		cmd.Flag("ambiguous-wal", "For restore points written by version 0.3.0: whether to skip or replay WAL segments that may predate an earlier restore or migration. Default: fail.").
 			PlaceHolder("skip|replay").EnumVar(&b.ambiguousWAL, backup.SkipAmbiguous, backup.ReplayAmbiguous)
 	}
@@ -222,9 +223,11 @@ func (b *backupCommands) withSnapshot(ctx context.Context, cfg config.Config, st
 	}
 	sel := backup.Selection{AmbiguousWAL: b.ambiguousWAL, SkipDamaged: b.skipDamaged}
 	if b.at != "" {
-		if sel.At, err = time.Parse(time.RFC3339, b.at); err != nil {
-			return fmt.Errorf("invalid --at %q: expected a time such as 2026-01-31T12:00:00Z", b.at)
+		at, err := promql.ParseTime(b.at)
+		if err != nil {
+			return fmt.Errorf("--at: %w", err)
 		}
+		sel.At = time.UnixMilli(at).UTC()
 	}
 	from, closeBucket, err := node.BackupLocation(cfg).Read()
 	if err != nil {

@@ -29,9 +29,17 @@ import (
 // stays there.
 func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	return node.Offline(ctx, cfg, f.DataDir, func(d *node.Dir) error {
+		mismatch := node.CheckRetention(cfg, f.DataDir)
 		cfg, err := node.WithTenants(ctx, cfg, d.Catalog)
 		if err != nil {
 			return err
+		}
+		if mismatch != nil && !f.override && !cfg.RetainsEverything() {
+			mismatch = fmt.Errorf("%w\nPass the node's --config.file and --storage.retention, or confirm these settings with --override-retention", mismatch)
+			if !f.plan {
+				return fmt.Errorf("nothing was done, because samples could be deleted that the node would retain: %w", mismatch)
+			}
+			fmt.Fprintf(os.Stderr, "Warning: %v.\n\n", mismatch)
 		}
 		o, err := cfg.CompactorOptions(0)
 		if err != nil {

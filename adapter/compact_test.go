@@ -28,7 +28,7 @@ func TestCompactSaysWhatItDoes(t *testing.T) {
 
 	run := func(config string, args ...string) string {
 		t.Helper()
-		out, code := runAdapter(append([]string{"compact", "--data.dir=" + dir, "--config.file=" + config}, args...)...)
+		out, code := runAdapter(append([]string{"compact", "--data.dir=" + dir, "--config.file=" + config, "--override-retention"}, args...)...)
 		if code != 0 {
 			t.Fatalf("exit code %d, output %s", code, out)
 		}

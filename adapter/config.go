@@ -17,7 +17,7 @@ func configCommand(cli *commandLine, cfg config.Config, stdout io.Writer) error 
 		_, err = io.WriteString(stdout, text)
 		return err
 	}
-	cli.printed.File = cli.ConfigFile
+	cli.printed.File, cli.printed.Expand = cli.ConfigFile, cli.expandEnv
 	text, err := config.Print(cfg, cli.printed)
 	if err != nil {
 		return err

@@ -76,17 +76,17 @@ func TestCheckConfigCommand(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(prometheus, "chunks_head"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	const database = "catalog: {url: 'postgres://a@localhost/x', password_file: %s}\nbucket: {url: 's3://a'}\ncluster: {replicas: 3, listen: '%s'}\n"
+	const database = "catalog: {url: 'postgres://a@localhost/x', password_file: %s}\nbucket: {url: 's3://bucket'}\ncluster: {replicas: 3, listen: '%s'}\n"
 	writeFile(t, shared, fmt.Sprintf(database, good+"x", "127.0.0.1:1"))
 	exposed := filepath.Join(dir, "exposed.yml")
 	writeFile(t, exposed, fmt.Sprintf(database, good, "192.0.2.1:1"))
 	certificate, noTLS, noAccount := filepath.Join(dir, "certificate.yml"), filepath.Join(dir, "tls.yml"), filepath.Join(dir, "azure.yml")
 	writeFile(t, certificate, fmt.Sprintf(database, good, "192.0.2.1:1', cert_file: '"+good+"', key_file: '"+good+"', ca_file: '"+good))
-	writeFile(t, noTLS, "catalog: {url: 'postgres://a@localhost/x?sslmode=never', password_file: /nonexistent}\nbucket: {url: 's3://a'}\n")
+	writeFile(t, noTLS, "catalog: {url: 'postgres://a@localhost/x?sslmode=never', password_file: /nonexistent}\nbucket: {url: 's3://bucket'}\n")
 	writeFile(t, noAccount, "bucket: {url: 'azure://a'}\n")
 	noSecretKey, noCertificates, noBackup := filepath.Join(dir, "s3.yml"), filepath.Join(dir, "cluster.yml"), filepath.Join(dir, "backup.yml")
 	absent := filepath.Join(dir, "absent")
-	writeFile(t, noSecretKey, "bucket: {url: 's3://a', access_key: a, secret_key_file: "+absent+"}\n")
+	writeFile(t, noSecretKey, "bucket: {url: 's3://bucket', access_key: a, secret_key_file: "+absent+"}\n")
 	writeFile(t, noCertificates, fmt.Sprintf(database, good, "192.0.2.1:1', cert_file: '"+absent+"', key_file: '"+absent+"', ca_file: '"+absent))
 	writeFile(t, noBackup, "backup: {every: 5m}\n")
 	testCommand(t, "check-config", map[string]commandTest{

@@ -41,7 +41,7 @@ type selection struct {
 
 func (s *selection) register(command *kingpin.CmdClause) {
 	command.Flag("match", "Series selector, e.g. '{job=\"node\"}'. Repeat the flag to include series that match any of the selectors. Defaults to all series.").PlaceHolder("SELECTOR").StringsVar(&s.match)
-	command.Flag("start", "Start time, in RFC 3339 format (2026-01-31T12:00:00Z) or as a Unix timestamp in seconds. Defaults to the oldest sample.").PlaceHolder("TIME").StringVar(&s.start)
+	command.Flag("start", "Start time: RFC 3339 (2026-01-31T12:00:00Z), a date (2026-01-31, midnight UTC), a relative time (now-1h or -1h) or Unix seconds. Defaults to the oldest sample.").PlaceHolder("TIME").StringVar(&s.start)
 	command.Flag("end", "End time, in the same format as --start. Defaults to the newest sample.").PlaceHolder("TIME").StringVar(&s.end)
 }
 
@@ -118,6 +118,9 @@ func (c *exportCommands) runTSDB(ctx context.Context, stdout io.Writer) error {
 	}
 	c.node.announceTenant(ctx, e.Node, os.Stderr)
 	e.StartTimestamps = c.startTimestamps
+	if entries, _ := os.ReadDir(c.to); len(entries) > 0 {
+		fmt.Fprintf(os.Stderr, "Warning: %s is not empty. The new blocks are added to it, and may overlap existing blocks.\n", c.to)
+	}
 	var blocks, series, samples uint64
 	var newest int64
 	err = e.Blocks(ctx, c.to, c.block.Milliseconds(), func(m tsdb.BlockMeta) {
@@ -158,7 +161,7 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 		if n.Left > 0 {
 			fmt.Fprintf(os.Stderr, "Skipped %s: this format cannot represent native histograms or staleness markers. To include them, export as tsdb or parquet.\n", human.Count(n.Left, "sample"))
 		}
-		if c.to != "" && n.Samples > 0 {
+		if c.to != "" && c.to != "-" {
 			fmt.Fprintf(stdout, "Exported %s from %d series to %s.\n", human.Count(n.Samples, "sample"), n.Series, c.to)
 		}
 		return nil

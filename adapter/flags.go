@@ -2,7 +2,9 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -24,7 +26,9 @@ type flags struct {
 	migrateFrom string // migrate-storage: the configuration before.
 	orphans     bool   // fsck: also look for objects that no catalog row names.
 	plan        bool   // compact: only say what it would do.
-	docs        bool   // config: print the reference page instead.
+	override    bool   // compact: apply retention settings that differ from the node's.
+	expandEnv   bool
+	docs        bool // config: print the reference page instead.
 	printed     config.PrintOptions
 	connect     bool   // check-config: also reach the catalog and the bucket.
 	checkedFile string // check-config: the positional argument.
@@ -80,6 +84,7 @@ func newCommandLine() *commandLine {
 	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after a few days (see collection.orphan_age).").BoolVar(&c.orphans)
 	c.compact = c.app.Command("compact", "Compact the data of a stopped node. Runs retention, compaction and garbage collection until no work is left, then prints a summary.")
 	c.compact.Flag("plan", "Dry run: print the compaction jobs, the retention cutoffs with the files that they affect, and the objects due for deletion. Follow-up jobs and max_share limits are not evaluated.").BoolVar(&c.plan)
+	c.compact.Flag("override-retention", "Apply this command's retention and downsampling settings even if the node last ran with different ones. This can permanently delete samples that the node would retain.").BoolVar(&c.override)
 	c.migrate = c.app.Command("migrate-storage", "Copy a stopped node's data to another bucket or catalog. Copies the files and the catalog to the locations in --config.file and verifies them. The source is left in place. If the command is interrupted, run it again.")
 	c.migrate.Flag("from", "Configuration file that specifies the source bucket and catalog. By default, both are in the data directory.").PlaceHolder("FILE").StringVar(&c.migrateFrom)
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
@@ -101,6 +106,7 @@ func newCommandLine() *commandLine {
 
 func (f *flags) register(app *kingpin.Application) {
 	app.Flag("config.file", "Path to the YAML configuration file. If omitted, the built-in defaults apply.").PlaceHolder("FILE").IsSetByUser(&f.configFileGiven).StringVar(&f.ConfigFile)
+	app.Flag("config.expand-env", "Replace ${NAME} and ${NAME:-default} in the configuration file with the values of environment variables.").BoolVar(&f.expandEnv)
 	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
 	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").StringVar(&f.retention)
 	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
@@ -111,6 +117,8 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("web.config.file", "Path to a file that configures TLS and basic authentication, in the Prometheus format: https://prometheus.io/docs/prometheus/latest/configuration/https/").PlaceHolder("FILE").StringVar(&f.WebConfigFile)
 	app.Flag("web.insecure-allow-unauthenticated", "Allow listening on a non-loopback address without both TLS and authentication.").BoolVar(&f.Insecure)
 	app.Flag("web.enable-admin-api", "Enable the admin API: deletes (the Prometheus admin API, SQL DELETE, /api/v1/admin/deletes), tenant and token management, cluster membership and resharding, query cancellation, backups, POST /-/flush, /-/compact, /-/expire, /-/collect and /-/reload, and /debug/pprof/.").BoolVar(&f.AdminAPI)
+	app.Flag("web.enable-lifecycle", "Enable POST /-/reload without the rest of the admin API.").BoolVar(&f.Lifecycle)
+	app.Flag("web.enable-backup-api", "Enable on-demand backups without the rest of the admin API. A backup contains the data of all tenants.").BoolVar(&f.BackupAPI)
 	app.Flag("web.cors.origin", "Fully anchored regular expression for the allowed CORS origins. By default, no origin is allowed.").PlaceHolder("REGEX").StringVar(&f.CORSOrigin)
 	app.Flag("shutdown.timeout", "Maximum time to finish in-flight requests and flush on shutdown. Unflushed data is replayed from the WAL at the next start.").Default("30s").DurationVar(&f.ShutdownTimeout)
 	app.Flag("roles", "Comma-separated roles of this node: ingest (accept writes), query (serve PromQL and SQL), compact (run compaction and retention). Defaults to all three. Overrides the roles key.").
@@ -141,7 +149,7 @@ func variable(flag string) string {
 // config reads the file that the flags name, applies the flags that override
 // it, and checks the result.
 func (f *flags) config() (config.Config, error) {
-	cfg, err := config.Load(f.ConfigFile)
+	cfg, err := config.LoadFile(f.ConfigFile, f.expandEnv)
 	if err != nil {
 		return config.Config{}, err
 	}
@@ -173,6 +181,19 @@ func (f *flags) config() (config.Config, error) {
 		return config.Config{}, fmt.Errorf("--web.cors.origin: %w", err)
 	}
 	return cfg, cfg.Validate()
+}
+
+// orLegacyName returns the adapter.yml next to a herringbone.yml that does not exist, so that a new systemd
+// unit works with an existing installation. It returns any other name unchanged.
+func orLegacyName(name string) string {
+	if _, err := os.Lstat(name); filepath.Base(name) != "herringbone.yml" || !errors.Is(err, fs.ErrNotExist) {
+		return name
+	}
+	legacy := filepath.Join(filepath.Dir(name), "adapter.yml")
+	if _, err := os.Stat(legacy); err != nil {
+		return name
+	}
+	return legacy
 }
 
 // checkDataDir refuses a file, and the data directory of a Prometheus, whose default name is the
@@ -208,6 +229,7 @@ func (f *flags) node() node.Options {
 func (f flags) shown() map[string]string {
 	return map[string]string{
 		"config.file":                        f.ConfigFile,
+		"config.expand-env":                  fmt.Sprint(f.expandEnv),
 		"data.dir":                           f.DataDir,
 		"storage.retention":                  f.retention,
 		"web.listen-address":                 f.ListenAddress,
@@ -218,6 +240,8 @@ func (f flags) shown() map[string]string {
 		"web.config.file":                    f.WebConfigFile,
 		"web.insecure-allow-unauthenticated": fmt.Sprint(f.Insecure),
 		"web.enable-admin-api":               fmt.Sprint(f.AdminAPI),
+		"web.enable-lifecycle":               fmt.Sprint(f.Lifecycle),
+		"web.enable-backup-api":              fmt.Sprint(f.BackupAPI),
 		"web.cors.origin":                    f.CORSOrigin,
 		"roles":                              f.roles,
 		"cluster.advertise":                  f.advertise,

@@ -242,6 +242,9 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	if err := written(w, stdout, what); err != nil || run.Lost > 0 || run.Differences > 0 {
 		return errFindings
 	}
+	if c.compare {
+		fmt.Fprintln(stdout, "Verified: the samples were read back from the node, and no differences were found.")
+	}
 	return nil
 }
 

@@ -38,12 +38,13 @@ func execute(args []string, stdout, stderr io.Writer) int {
 	}
 	command, err := cli.app.Parse(args)
 	if err != nil {
-		fmt.Fprintf(stderr, "herringbone: %v (try --help)\n", err)
+		fmt.Fprintf(stderr, "herringbone: %v (%s)\n", err, cli.hint(args, err))
 		return 1
 	}
+	cli.ConfigFile = orLegacyName(cli.ConfigFile)
 	ctx, stop := untilSignal()
 	defer stop()
-	err = dispatch(ctx, cli, command, stdout)
+	err = withOutputFile(cli.tenants.outputFile, stdout, func(out io.Writer) error { return dispatch(ctx, cli, command, out) })
 	switch {
 	case err == nil:
 		return 0
@@ -97,6 +98,11 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 	cfg, err := cli.config()
 	if err != nil {
 		return err
+	}
+	if dir := cli.offlineDir(command); dir != "" {
+		if err := becomeOwner(dir, os.Stderr); err != nil {
+			return err
+		}
 	}
 	switch command {
 	case cli.printConfig.FullCommand():

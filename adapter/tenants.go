@@ -39,6 +39,7 @@ type tenantCommands struct {
 	rights     []string
 	id         string
 	newMode    string
+	outputFile string
 	yes        bool
 	expires    bool // Whether --expires-in was given.
 }
@@ -75,8 +76,11 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked. It never outlives the token that creates it.").PlaceHolder("DURATION").IsSetByUser(&c.expires).StringVar(&c.token.ExpiresIn)
 	add(token, "list", "List tokens.", c.listTokens)
 	add(token, "revoke", "Revoke a token. All nodes reject it within 10 seconds.", c.revokeToken).
-		Arg("id", "Token ID, as shown by herringbone token list.").Required().StringVar(&c.id)
+		Arg("id", "Token ID or unique name, as shown by herringbone token list.").Required().StringVar(&c.id)
 	c.first = token.Command("first", "Create an operator token by writing directly to the catalog. Use it for initial setup or to regain access. The server can be running.")
+	for _, command := range []*kingpin.CmdClause{create, c.first} {
+		command.Flag("output-file", "Write the token to this new file, which only its owner can read, instead of printing it.").PlaceHolder("FILE").StringVar(&c.outputFile)
+	}
 }
 
 // firstToken prints a new token of an operator.
@@ -286,11 +290,55 @@ func joined[T ~string](list []T) string {
 }
 
 func (c *tenantCommands) revokeToken(ctx context.Context, out io.Writer) error {
-	var t access.TokenView
-	if err := c.connection.call(ctx, http.MethodDelete, tokensPath+"/"+url.PathEscape(c.id), nil, &t); err != nil {
+	id, err := c.tokenID(ctx)
+	if err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "Revoked token %q.\n", t.Name)
+	var t access.TokenView
+	if err := c.connection.call(ctx, http.MethodDelete, tokensPath+"/"+url.PathEscape(id), nil, &t); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(out, "Revoked token %q.\n", t.Name)
+	return err
+}
+
+// tokenID resolves the argument of token revoke, which is an ID or a name.
+func (c *tenantCommands) tokenID(ctx context.Context) (string, error) {
+	var list []access.TokenView
+	if err := c.connection.call(ctx, http.MethodGet, tokensPath, nil, &list); err != nil {
+		return "", err
+	}
+	var named []string
+	for _, t := range list {
+		if t.ID == c.id {
+			return t.ID, nil
+		}
+		if t.Name == c.id {
+			named = append(named, t.ID)
+		}
+	}
+	switch len(named) {
+	case 0:
+		return c.id, nil // The node reports that it is unknown.
+	case 1:
+		return named[0], nil
+	}
+	return "", fmt.Errorf("several tokens are named %q: specify one of the IDs %s", c.id, strings.Join(named, ", "))
+}
+
+// withOutputFile runs a command with its output in a new private file, or on stdout if name is "". It creates the
+// file first, so that no token is issued that cannot be saved.
+func withOutputFile(name string, stdout io.Writer, run func(io.Writer) error) error {
+	if name == "" {
+		return run(stdout)
+	}
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return fmt.Errorf("--output-file: %w", err)
+	}
+	if err = errors.Join(run(f), f.Close()); err != nil {
+		_ = os.Remove(name) // It holds no token.
+	}
 	return err
 }
 

@@ -7,9 +7,11 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	jsoniter "github.com/json-iterator/go"
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
@@ -75,19 +77,31 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Histograms-Left-Out", strconv.Itoa(e.left))
 }
 
-// ParseTime reads a time in seconds or milliseconds since 1970, or as RFC 3339.
-func ParseTime(text string) (int64, error) {
+// ParseTime parses Unix seconds or milliseconds, an RFC 3339 timestamp, a date (midnight UTC), or a
+// relative time such as now, -1h or now-7d. It returns Unix milliseconds.
+func ParseTime(text string) (int64, error) { return parseTimeAt(text, time.Now()) }
+
+func parseTimeAt(text string, now time.Time) (int64, error) {
 	if n, err := strconv.ParseFloat(text, 64); err == nil && !math.IsNaN(n) && !math.IsInf(n, 0) {
 		if math.Abs(n) < 1e11 { // In seconds that is the year 5138, in milliseconds 1973.
 			n *= 1000
 		}
 		return int64(n), nil
 	}
-	t, err := time.Parse(time.RFC3339Nano, text)
-	if err != nil {
-		return 0, fmt.Errorf("invalid time %.40q: expected Unix seconds or an RFC 3339 timestamp such as 2026-01-31T12:00:00Z", text)
+	for _, layout := range []string{time.RFC3339Nano, time.DateOnly} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t.UnixMilli(), nil
+		}
 	}
-	return t.UnixMilli(), nil
+	if text == "now" {
+		return now.UnixMilli(), nil
+	}
+	if ago, ok := strings.CutPrefix(strings.TrimPrefix(text, "now"), "-"); ok {
+		if d, err := model.ParseDuration(ago); err == nil {
+			return now.Add(-time.Duration(d)).UnixMilli(), nil
+		}
+	}
+	return 0, fmt.Errorf("invalid time %.40q: expected Unix seconds, an RFC 3339 timestamp such as 2026-01-31T12:00:00Z, a date such as 2026-01-31, or a relative time such as now-1h", text)
 }
 
 // export writes the series of a query but for those that earlier selectors had.

@@ -126,7 +126,7 @@ func TestConfigMistakes(t *testing.T) {
 		"late share above all":    {"compaction: {late_share: 5}\n", []string{"compaction.late_share"}},
 		"late share is no number": {"compaction: {late_share: .nan}\n", []string{"compaction.late_share"}},
 		"no pause of retention":   {"retention: {interval: 0s}\n", []string{"retention.interval"}},
-		"backup in the bucket":    {"bucket: {url: 's3://b/p', endpoint: 'http://127.0.0.1:1'}\nbackup: {to: 's3://b/p', bucket: {endpoint: 'http://127.0.0.1:1/'}}\n", []string{"backup.to", "bucket.url"}},
+		"backup in the bucket":    {"bucket: {url: 's3://bucket/p', endpoint: 'http://127.0.0.1:1'}\nbackup: {to: 's3://bucket/p', bucket: {endpoint: 'http://127.0.0.1:1/'}}\n", []string{"backup.to", "bucket.url"}},
 		"all and a half":          {"retention: {max_share: 1.5}\n", []string{"retention.max_share is 1.5"}},
 		"share is no number":      {"retention: {max_share: .nan}\n", []string{"retention.max_share"}},
 		"no pause of collection":  {"collection: {interval: 0s}\n", []string{"collection.interval"}},

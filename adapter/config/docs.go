@@ -7,7 +7,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"os"
 	"reflect"
 	"regexp"
 	"strings"
@@ -226,6 +225,7 @@ func markdown(text string) string {
 // PrintOptions say how a configuration is written out.
 type PrintOptions struct {
 	File     string // That the configuration was loaded from; "" is none.
+	Expand   bool   // File was loaded with variable expansion.
 	All      bool   // Print also rare keys that File does not set and that have their defaults.
 	Comments bool   // Put the meaning of each key above it.
 }
@@ -242,9 +242,9 @@ func Print(c Config, o PrintOptions) (string, error) {
 	}
 	var set map[string]any
 	if o.File != "" {
-		text, err := os.ReadFile(o.File)
+		text, err := readFile(o.File, o.Expand)
 		if err != nil {
-			return "", fmt.Errorf("read configuration: %w", err)
+			return "", err
 		}
 		if err := yaml.Unmarshal(text, &set); err != nil {
 			return "", fmt.Errorf("parse configuration %s: %w", o.File, err)

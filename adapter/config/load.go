@@ -21,14 +21,17 @@ import (
 
 // Load returns the defaults overlaid with the file; name "" is no file.
 // It does not Validate. Errors name the file and the line.
-func Load(name string) (Config, error) {
+func Load(name string) (Config, error) { return LoadFile(name, false) }
+
+// LoadFile is Load that also replaces references to environment variables if expand is true.
+func LoadFile(name string, expand bool) (Config, error) {
 	cfg := Default()
 	if name == "" {
 		return cfg, nil
 	}
-	text, err := os.ReadFile(name)
+	text, err := readFile(name, expand)
 	if err != nil {
-		return Config{}, fmt.Errorf("read configuration: %w", err)
+		return Config{}, err
 	}
 	if err := parseConfig(text, &cfg); err != nil {
 		return Config{}, fmt.Errorf("parse configuration %s: %w", name, err)
@@ -39,6 +42,21 @@ func Load(name string) (Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+func readFile(name string, expand bool) ([]byte, error) {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+	if !expand {
+		return text, nil
+	}
+	expanded, err := expandEnv(string(text))
+	if err != nil {
+		return nil, fmt.Errorf("expand configuration %s: %w", name, err)
+	}
+	return []byte(expanded), nil
 }
 
 // parseConfig overlays cfg with one YAML document. Several mistakes are
@@ -57,7 +75,7 @@ func decode(text []byte, to any) error {
 		return nil // An empty file is all defaults.
 	}
 	if err != nil {
-		return cmp.Or(indentedByTab(text, err), plainYAMLError(err))
+		return cmp.Or(indentedByTab(text, err), plainYAMLError(err, reflect.TypeOf(to)))
 	}
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return errors.New("the file contains more than one YAML document")
@@ -95,8 +113,8 @@ func indentedByTab(text []byte, err error) error {
 	return nil
 }
 
-// plainYAMLError replaces the Go types in the YAML library's errors, and adds hints for two common mistakes.
-func plainYAMLError(err error) error {
+// plainYAMLError replaces the Go types in the YAML library's errors, and adds hints for common mistakes.
+func plainYAMLError(err error, root reflect.Type) error {
 	var te *yaml.TypeError
 	if !errors.As(err, &te) {
 		return err
@@ -108,8 +126,10 @@ func plainYAMLError(err error) error {
 			msg += "; to set the retention period, use storage.retention"
 		case strings.HasSuffix(msg, "!!seq into config.RemoteWriteConfig"):
 			msg += "; a remote_write list belongs in prometheus.yml, or under forward.remote_write to forward samples from Herringbone"
+		case strings.Contains(msg, "${"):
+			msg += "; to expand environment variables, pass --config.expand-env"
 		}
-		all = errors.Join(all, errors.New(human.YAML(msg)))
+		all = errors.Join(all, errors.New(human.YAML(msg)+keyHint(msg, root)))
 	}
 	return all
 }

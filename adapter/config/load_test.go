@@ -69,7 +69,7 @@ func TestJoin(t *testing.T) {
 	}
 	member := parse(`
 catalog: {url: "postgres://u@db/x?sslmode=require&sslpassword=open", password_file: ` + password + `, node: a}
-bucket: {url: "s3://b/p", region: r, access_key: k, secret_key: s}
+bucket: {url: "s3://bucket/p", region: r, access_key: k, secret_key: s}
 cluster: {replicas: 3, listen: "10.0.0.1:9295"}
 `)
 	const own = `{node: b}
@@ -98,7 +98,7 @@ cluster: {listen: "10.0.0.2:9295"}
 			if string(got.Catalog.URL) != c.catalog || string(got.Bucket.SecretKey) != c.secret || got.Catalog.Node != "b" {
 				t.Errorf("catalog %s, node %s, secret %s", string(got.Catalog.URL), got.Catalog.Node, string(got.Bucket.SecretKey))
 			}
-			if b := got.Bucket; b.URL != "s3://b/p" || b.Region != "r" || b.AccessKey != "k" || got.Cluster.Replicas != 3 {
+			if b := got.Bucket; b.URL != "s3://bucket/p" || b.Region != "r" || b.AccessKey != "k" || got.Cluster.Replicas != 3 {
 				t.Errorf("%+v, %+v", b, got.Cluster)
 			}
 		})

@@ -14,23 +14,23 @@ func TestBucketKeys(t *testing.T) {
 	for text, want := range map[string]string{
 		"{}":                  "",
 		"{url: s3://metrics}": "",
-		"{url: s3://metrics/a/b, endpoint: http://127.0.0.1:9000}":             "",
-		"{url: s3://metrics, access_key: a}":                                   "must be set together",
-		"{url: gs://metrics/a, secret_key_file: x}":                            "",
-		"{url: gs://metrics, access_key: a}":                                   "bucket.access_key",
-		"{url: gs://metrics, region: a}":                                       "bucket.region",
-		"{url: azure://metrics/a}":                                             "",
-		"{url: azure://metrics, access_key: a, secret_key_file: x}":            "",
-		"{url: azure://metrics, secret_key: canary}":                           "storage account",
-		"{url: azure://metrics, path_style: true}":                             "bucket.path_style",
-		"{url: ftp://metrics}":                                                 "bucket.url",
-		"{url: s3://key:canary@metrics}":                                       "bucket.url",
-		"{url: metrics}":                                                       "bucket.url",
-		"{url: s3://metrics, endpoint: minio:9000}":                            "endpoint",
-		"{url: s3://metrics, endpoint: 'http://k:canary@minio'}":               "endpoint",
-		"{url: s3://metrics, timeout: 10ms}":                                   "bucket.timeout",
-		"{url: s3://metrics, max_concurrency: 0}":                              "bucket.max_concurrency",
-		"{url: s3://m, access_key: a, secret_key: canary, secret_key_file: x}": "bucket.secret_key_file",
+		"{url: s3://metrics/a/b, endpoint: http://127.0.0.1:9000}":                   "",
+		"{url: s3://metrics, access_key: a}":                                         "must be set together",
+		"{url: gs://metrics/a, secret_key_file: x}":                                  "",
+		"{url: gs://metrics, access_key: a}":                                         "bucket.access_key",
+		"{url: gs://metrics, region: a}":                                             "bucket.region",
+		"{url: azure://metrics/a}":                                                   "",
+		"{url: azure://metrics, access_key: a, secret_key_file: x}":                  "",
+		"{url: azure://metrics, secret_key: canary}":                                 "storage account",
+		"{url: azure://metrics, path_style: true}":                                   "bucket.path_style",
+		"{url: ftp://metrics}":                                                       "bucket.url",
+		"{url: s3://key:canary@metrics}":                                             "bucket.url",
+		"{url: metrics}":                                                             "bucket.url",
+		"{url: s3://metrics, endpoint: minio:9000}":                                  "endpoint",
+		"{url: s3://metrics, endpoint: 'http://k:canary@minio'}":                     "endpoint",
+		"{url: s3://metrics, timeout: 10ms}":                                         "bucket.timeout",
+		"{url: s3://metrics, max_concurrency: 0}":                                    "bucket.max_concurrency",
+		"{url: s3://metrics, access_key: a, secret_key: canary, secret_key_file: x}": "bucket.secret_key_file",
 	} {
 		c := Default()
 		err := yaml.Unmarshal([]byte("bucket: "+text), &c)
@@ -50,8 +50,8 @@ func TestBucketSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, b := range []BucketConfig{
-		{URL: "s3://m", AccessKey: "a", SecretKey: "canary"},
-		{URL: "s3://m", AccessKey: "a", SecretKeyFile: file},
+		{URL: "s3://metrics", AccessKey: "a", SecretKey: "canary"},
+		{URL: "s3://metrics", AccessKey: "a", SecretKeyFile: file},
 		{URL: "azure://m", AccessKey: "a", SecretKey: "canary"},
 		{URL: "gs://m", SecretKeyFile: file},
 	} {

@@ -40,7 +40,7 @@ func (d *Duration) Set(text string) error {
 }
 
 // Size is a number of bytes, written as in Prometheus: 512KiB, 64MiB, 1GiB. As
-// there, KB and KiB are both 1024 bytes.
+// there, KB and KiB are both 1024 bytes. Kubernetes quantities such as 2Gi are accepted too.
 type Size int64
 
 // String is the form that UnmarshalYAML reads.
@@ -51,7 +51,11 @@ func (s Size) MarshalYAML() (any, error) { return s.String(), nil }
 
 // UnmarshalYAML implements yaml.Unmarshaler; its error names the line.
 func (s *Size) UnmarshalYAML(n *yaml.Node) error {
-	v, err := units.ParseBase2Bytes(n.Value)
+	text := n.Value
+	if strings.HasSuffix(text, "i") {
+		text += "B"
+	}
+	v, err := units.ParseBase2Bytes(text)
 	if err != nil {
 		return lineError(n, fmt.Errorf("invalid size %q: use a number with a unit, such as 512KiB, 64MiB or 1GiB", n.Value))
 	}
@@ -70,7 +74,7 @@ func (s Secret) String() string {
 	if s == "" {
 		return ""
 	}
-	return "<secret>"
+	return redacted
 }
 
 // URL is one that may have passwords, which are never shown.
@@ -86,7 +90,7 @@ func (u URL) String() string {
 	case u == "":
 		return ""
 	case err != nil || parsed.Host == "" || replacePassphrase(parsed, "xxxxx") != nil:
-		return "<secret>"
+		return redacted
 	}
 	return parsed.Redacted()
 }

@@ -47,12 +47,12 @@ func TestBalancerAsShipped(t *testing.T) {
 	balancer, stats := startShippedBalancer(t), newServer(t, "the statistics page", "", statsAddress)
 	awaitServers(t, stats, "writes,a:UP", "writes,b:NOLB", "writes,c:NOLB", "queries,a:NOLB", "queries,b:UP", "queries,c:UP")
 
-	for _, path := range append(remote.Paths(), "/api/v1/write") {
+	for _, path := range append(remote.Paths(), "/api/v1/write", "/api/v1/push", "/otlp/v1/metrics", "/prometheus/api/v1/write") {
 		if node := servedBy(t, balancer, path); node != "a." {
 			t.Errorf("%s was served by %q, not by the node that is ready for writes", path, node)
 		}
 	}
-	for _, path := range []string{"/api/v1/query", "/api/v1/read", "/api/v1/sql", "/api/v1/metadata", "/metrics"} {
+	for _, path := range []string{"/api/v1/query", "/api/v1/read", "/api/v1/sql", "/api/v1/metadata", "/metrics", "/prometheus/api/v1/query"} {
 		if node := servedBy(t, balancer, path); node != "b." && node != "c." {
 			t.Errorf("%s was served by %q, not by a node that is ready for queries", path, node)
 		}

@@ -170,7 +170,7 @@ var routesWithoutData = []string{
 // listed in routesWithoutData, or has a request in readRequests that every limit rejects.
 func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 	n := tenantNode(t)
-	h := n.routes.handler()
+	root := n.routes.handler()
 	// Each limit has a tenant of the same name, for which the limit is too low.
 	tooLow := map[series.Tenant]*limits.Limits{
 		"samples_per_query": {SamplesPerQuery: 1}, "series_per_query": {SeriesPerQuery: 2}, "memory_per_query": {MemoryPerQuery: 1},
@@ -187,7 +187,14 @@ func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 
 	requests := readRequests(t)
 	for _, route := range n.routes.table() {
-		pattern := route.pattern[strings.Index(route.pattern, "/"):]
+		routed := route.pattern[strings.Index(route.pattern, "/"):]
+		pattern, h := canonicalPath(routed), root
+		if pattern != routed { // An alias must enforce the limits of its route.
+			h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				r.URL.Path = mimirPrefix + r.URL.Path
+				root.ServeHTTP(w, r)
+			})
+		}
 		if route.need.Right != access.Read || route.need.Operator || slices.Contains(routesWithoutData, strings.TrimPrefix(pattern, "/api/v1/")) {
 			continue
 		}

@@ -56,6 +56,8 @@ type Options struct {
 	WebConfigFile   string // TLS and authentication; may be "".
 	Insecure        bool   // Serve beyond loopback without TLS and authentication.
 	AdminAPI        bool
+	Lifecycle       bool   // Serve /-/reload even without AdminAPI.
+	BackupAPI       bool   // Serve on-demand backups even without AdminAPI.
 	CORSOrigin      string // A regular expression, anchored by promql.
 	ShutdownTimeout time.Duration
 	Join            []string // Nodes whose cluster this one joins, as host:port.
@@ -124,7 +126,7 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	defer signal.Stop(hangups)
 	n := newNode(o, cfg, log, level)
 	r := newReloader(n)
-	n.routes.reload = http.HandlerFunc(r.serveHTTP)
+	n.routes.reload, n.routes.lifecycle, n.routes.backupAPI = http.HandlerFunc(r.serveHTTP), o.Lifecycle, o.BackupAPI
 	log.Info("starting", "version", version.Version, "revision", version.GetRevision(), "data", absolute(o.DataDir), "config", o.ConfigFile, "roles", cfg.Roles)
 	for _, warning := range cfg.Warnings() {
 		log.Warn(warning)
@@ -258,6 +260,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 	}
 	leaves := n.cfg.Cluster.LeaveOnStop // Later on, n.cfg belongs to reloads.
 	if openErr == nil {
+		n.recordRetention(n.cfg)
 		n.gate.Changed = r.tenantsChanged
 		n.loop(loops, g, n.store.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.dir.Catalog.Follow(ctx, n.log) })

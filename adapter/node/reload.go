@@ -208,6 +208,7 @@ func (n *node) apply(c config.Config) error {
 	}
 	n.cfg = c
 	replaced()
+	n.recordRetention(c)
 	return n.showConfig(c)
 }
 

@@ -61,6 +61,8 @@ type routes struct {
 	origins  http.CrossOriginProtection
 	api      atomic.Pointer[api]
 	calls    sync.RWMutex // Read-locked by each call of the store's handlers; see drain.
+
+	lifecycle, backupAPI bool // Enable reloads and backups even if admin is false.
 }
 
 // open sets the store's handlers. They are used once life says that the node is ready.
@@ -113,9 +115,9 @@ var (
 func (r *routes) handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range r.table() {
-		mux.Handle(route.pattern, r.gate.Guard(route.need, route.handler))
+		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.gate.Guard(route.need, route.handler))))
 	}
-	return r.instrument(secure(remote.WithOTLPErrors(mux)))
+	return r.instrument(secure(mux))
 }
 
 // table lists all that the node answers.
@@ -147,7 +149,7 @@ func (r *routes) table() []route {
 		}
 		list = append(list, route{pattern, forAll, h})
 	})
-	return slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants())
+	return withAliases(slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants()))
 }
 
 func (r *routes) serveInfluxHealth(w http.ResponseWriter, req *http.Request) {
@@ -196,10 +198,11 @@ func (r *routes) promql() []route {
 
 // acting are the calls that act on the store.
 func (r *routes) acting() []route {
-	reload := r.sameOrigin(r.onlyAdmin(r.reload))
+	reload := r.sameOrigin(r.onlyAdminOr(r.lifecycle, adminOff+", or with --web.enable-lifecycle to allow only reloads", r.reload))
+	backup := r.onlyAdminOr(r.backupAPI, adminOff+", or with --web.enable-backup-api to allow only backups", r.whenReady(func(a *api) http.Handler { return a.backup }))
 	deletes := r.whenAdmin(func(a *api) http.Handler { return a.deletes })
 	list := []route{
-		{"GET " + BackupPath, forOperators, r.whenAdmin(func(a *api) http.Handler { return a.backup })},
+		{"GET " + BackupPath, forOperators, backup},
 		{"POST /-/flush", forOperators, r.sameOrigin(r.whenAdmin(func(a *api) http.Handler { return flushHandler(a.flush) }))},
 		{"POST /-/replicas/forget", forOperators, r.sameOrigin(r.whenAdmin(func(a *api) http.Handler { return a.forget }))},
 		{"POST /-/shards", forOperators, r.sameOrigin(r.whenAdmin(func(a *api) http.Handler { return a.shards }))},
@@ -294,10 +297,15 @@ func (r *routes) adminEnabled(ctx context.Context) bool { return r.admin || acce
 
 // onlyAdmin answers 403 if the admin API is off.
 func (r *routes) onlyAdmin(next http.Handler) http.Handler {
+	return r.onlyAdminOr(false, adminOff, next)
+}
+
+// onlyAdminOr is onlyAdmin for an endpoint that can also be enabled separately.
+func (r *routes) onlyAdminOr(enabled bool, message string, next http.Handler) http.Handler {
 	next = http.MaxBytesHandler(next, maxForm)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		if !r.adminEnabled(req.Context()) {
-			http.Error(w, adminOff, http.StatusForbidden)
+		if !enabled && !r.adminEnabled(req.Context()) {
+			http.Error(w, message, http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, req)
@@ -380,10 +388,11 @@ var handlerLabels = map[string]string{
 
 // spanName is the name of a request in traces.
 func spanName(r *http.Request) string {
-	if _, known := handlerLabels[r.URL.Path]; known {
-		return r.Method + " " + r.URL.Path
+	path := canonicalPath(r.URL.Path)
+	if _, known := handlerLabels[path]; known {
+		return r.Method + " " + path
 	}
-	return r.Method + " " + handlerLabel(r.URL.Path)
+	return r.Method + " " + handlerLabel(path)
 }
 
 func handlerLabel(path string) string {
@@ -410,7 +419,7 @@ func (r *routes) instrument(next http.Handler) http.Handler {
 	}
 	return promhttp.InstrumentHandlerInFlight(r.metrics.inFlight,
 		http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			byLabel[handlerLabel(req.URL.Path)].ServeHTTP(w, req)
+			byLabel[handlerLabel(canonicalPath(req.URL.Path))].ServeHTTP(w, req)
 		}))
 }
 

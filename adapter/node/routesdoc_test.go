@@ -45,7 +45,8 @@ func TestHTTPAPIReference(t *testing.T) {
 		})
 	})
 	for pattern := range needs {
-		if !documented[pattern] {
+		method, path, _ := strings.Cut(pattern, "/")
+		if !documented[method+canonicalPath("/"+path)] {
 			t.Errorf("route %q is missing from docs/reference/http-api.md", pattern)
 		}
 	}

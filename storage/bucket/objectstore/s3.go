@@ -14,6 +14,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"herringbone/storage/bucket"
 )
@@ -281,6 +282,9 @@ func (o S3Options) Validate() error {
 		return errors.New("bucket name is required")
 	case (o.AccessKey == "") != (o.SecretKey == ""):
 		return errors.New("access key and secret key must be set together")
+	}
+	if err := s3utils.CheckValidBucketName(o.Bucket); err != nil {
+		return fmt.Errorf("invalid bucket name %q: %w", o.Bucket, err)
 	}
 	_, _, err := o.server()
 	return err

@@ -1,0 +1,101 @@
+package config
+
+import (
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// keyHints explain keys that users expect from Prometheus or Mimir.
+var keyHints = map[string]string{
+	"listen_address":   "use the --web.listen-address flag",
+	"http_listen_port": "use the --web.listen-address flag",
+	"data_dir":         "use the --data.dir flag",
+	"global":           "this block belongs in prometheus.yml",
+	"scrape_configs":   "this block belongs in prometheus.yml",
+	"remote_read":      "this block belongs in prometheus.yml",
+	"tsdb":             "use storage.retention and the --data.dir flag",
+	"retention_period": "did you mean storage.retention?",
+}
+
+var unknownField = regexp.MustCompile(`field (.+) not found in type (\S+)`)
+
+// keyHint returns a suggestion to append to an error of the YAML library about an unknown key below root, or "".
+func keyHint(message string, root reflect.Type) string {
+	m := unknownField.FindStringSubmatch(message)
+	if m == nil {
+		return ""
+	}
+	key, block := m[1], m[2]
+	var siblings, elsewhere []string
+	walkKeys(root, "", func(in reflect.Type, prefix, name string) {
+		switch {
+		case in.String() == block:
+			siblings = append(siblings, name)
+		case prefix+name == key || name == key:
+			elsewhere = append(elsewhere, prefix+name)
+		}
+	})
+	if name := Closest(key, siblings); name != "" {
+		return fmt.Sprintf("; did you mean %q?", name)
+	}
+	switch hint := keyHints[key]; {
+	case hint != "" && root == reflect.TypeFor[*Config]():
+		return "; " + hint
+	case slices.Contains(elsewhere, key) && strings.Contains(key, "."):
+		return "; write a dotted name as nested blocks"
+	case len(elsewhere) > 0 && len(elsewhere) <= 3:
+		return "; did you mean " + strings.Join(elsewhere, " or ") + "?"
+	}
+	return ""
+}
+
+// walkKeys visits the keys of t and of the blocks in it that this package defines.
+func walkKeys(t reflect.Type, prefix string, visit func(in reflect.Type, prefix, name string)) {
+	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
+		t = t.Elem()
+	}
+	if t.Kind() != reflect.Struct || t.PkgPath() != reflect.TypeFor[Config]().PkgPath() {
+		return
+	}
+	for i := range t.NumField() {
+		f := t.Field(i)
+		if name, _, _ := strings.Cut(f.Tag.Get("yaml"), ","); name != "" && !isUnused(f) {
+			visit(t, prefix, name)
+			walkKeys(f.Type, prefix+name+".", visit)
+		}
+	}
+}
+
+// Closest returns the name that word is most likely a misspelling of, or "" if none is similar.
+func Closest(word string, names []string) (closest string) {
+	normalize := strings.NewReplacer("-", "_", ".", "_").Replace
+	limit := min(3, 1+len(word)/5)
+	for _, name := range names {
+		if d := editDistance(normalize(strings.ToLower(word)), normalize(name)); d <= limit {
+			closest, limit = name, d-1
+		}
+	}
+	return closest
+}
+
+// editDistance returns the Levenshtein distance in bytes.
+func editDistance(a, b string) int {
+	row := make([]int, len(b)+1)
+	for j := range row {
+		row[j] = j
+	}
+	for i := range len(a) {
+		diagonal := row[0]
+		row[0] = i + 1
+		for j := range len(b) {
+			if a[i] != b[j] {
+				diagonal++
+			}
+			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
+		}
+	}
+	return row[len(b)]
+}

@@ -1,0 +1,108 @@
+package config
+
+import (
+	"strings"
+	"testing"
+
+	"gopkg.in/yaml.v3"
+)
+
+func TestKeySuggestions(t *testing.T) {
+	for text, want := range map[string]string{
+		"storage: {retension: 1d}":                       `unknown key "retension"; did you mean "retention"?`,
+		"query: {max-samples: 1}":                        `did you mean "max_samples"?`,
+		"storage: {retention_rules: [{mach: a}]}":        `did you mean "match"?`,
+		"flush_interval: 1m":                             "did you mean storage.flush_interval?",
+		"storage.retention: 1d":                          "nested blocks",
+		"web: {listen_address: ':1'}":                    "use the --web.listen-address flag",
+		"scrape_configs: []":                             "belongs in prometheus.yml",
+		"storage: {retention: '${RETENTION}'}":           "--config.expand-env",
+		"storage: {memory: 2Gii}":                        "invalid size",
+		"storage: {nothing_like_any_key: 1}\nquerry: {}": "\"nothing_like_any_key\"\n",
+	} {
+		if err := parseConfig([]byte(text), new(Default())); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", text, err, want)
+		}
+	}
+}
+
+func TestKubernetesSizes(t *testing.T) {
+	var c Config
+	if err := parseConfig([]byte("storage: {memory: 2Gi, max_log: 512Mi}"), &c); err != nil || c.Storage.Memory != 2<<30 || c.Storage.MaxLog != 512<<20 {
+		t.Errorf("%v and %v, %v", c.Storage.Memory, c.Storage.MaxLog, err)
+	}
+}
+
+func TestExpandEnv(t *testing.T) {
+	t.Setenv("SET", "a${SET}")
+	t.Setenv("EMPTY", "")
+	t.Setenv("LINES", "a\nb")
+	for text, want := range map[string]string{
+		"x: ${SET}-${EMPTY}":                "x: a${SET}-",
+		"x: ${EMPTY:-1} ${NOT_SET_HERE:-2}": "x: 1 2",
+		"x: ${1} $1 $SET $${SET} a$":        "x: ${1} $1 $SET ${SET} a$",
+		"  # ${NOT_SET_HERE}":               "  # ${NOT_SET_HERE}",
+	} {
+		if got, err := expandEnv(text); err != nil || got != want {
+			t.Errorf("%q: %q, %v, want %q", text, got, err, want)
+		}
+	}
+	for _, name := range []string{"NOT_SET_HERE", "LINES"} {
+		if _, err := expandEnv("\nx: ${" + name + "}"); err == nil || !strings.Contains(err.Error(), "line 2: environment variable "+name) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestNoSecretIsPrinted(t *testing.T) {
+	const text = `
+catalog: {url: 'postgres://u:hunter2@db/d?sslpassword=hunter2'}
+bucket: {url: 's3://metrics', access_key: id, secret_key: hunter2}
+backup: {to: 's3://backups', bucket: {access_key: id, secret_key: hunter2}}
+tracing: {endpoint: 'a:1', headers: {x: hunter2}, tls_config: {key: hunter2}}
+forward:
+  remote_write:
+    - url: https://u:hunter2@one.example/write?api_key=hunter2
+      headers: {X-Api-Key: hunter2}
+      http_headers: {X-Other: {values: [hunter2], secrets: [hunter2]}}
+      proxy_url: http://hunter2@proxy.example
+      proxy_connect_header: {X-Proxy: [hunter2]}
+      basic_auth: {username: u, password: hunter2}
+    - url: https://hunter2@two.example/write
+      oauth2: {client_id: id, client_secret: hunter2, token_url: 'https://u:hunter2@id.example', endpoint_params: {key: hunter2}}
+    - url: https://three.example/write
+      authorization: {credentials: hunter2}
+    - url: https://four.example/write
+      sigv4: {region: r, access_key: id, secret_key: hunter2}
+    - url: https://five.example/write
+      azuread: {oauth: {client_id: 00000000-0000-0000-0000-000000000000, client_secret: hunter2, tenant_id: t}}
+`
+	c := Default()
+	if err := parseConfig([]byte(text), &c); err != nil {
+		t.Fatal(err)
+	}
+	printed, err := Print(c, PrintOptions{All: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	served, err := yaml.Marshal(c) // As /api/v1/status/config does.
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, out := range []string{printed, string(served)} {
+		if strings.Contains(out, "hunter2") || !strings.Contains(out, "X-Api-Key: <secret>") || !strings.Contains(out, "one.example/write") {
+			t.Errorf("a secret is printed, or too much is hidden:\n%s", out)
+		}
+	}
+	if c.Forward.RemoteWrite[0].Headers["X-Api-Key"] != "hunter2" {
+		t.Error("printing changed the configuration")
+	}
+}
+
+func TestInvalidBucketName(t *testing.T) {
+	c := Default()
+	c.Bucket.URL = "s3://ab"
+	if err := c.Validate(); err == nil || !strings.Contains(err.Error(), `invalid bucket name "ab"`) {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"net/http"
+	"strings"
+)
+
+// mimirPrefix is where Mimir and Cortex serve the Prometheus API.
+const mimirPrefix = "/prometheus"
+
+// mimirWritePaths maps the ingestion paths of Mimir to Herringbone's.
+var mimirWritePaths = map[string]string{
+	"/api/v1/push":     "/api/v1/write",
+	"/otlp/v1/metrics": "/api/v1/otlp/v1/metrics",
+}
+
+// withAliases adds Mimir's paths to the routes. An alias shares the permission and the handler of its route.
+func withAliases(routes []route) []route {
+	for _, r := range routes {
+		method, path, _ := strings.Cut(r.pattern, "/")
+		path = "/" + path
+		if strings.HasPrefix(path, "/api/v1/") {
+			r.pattern = method + mimirPrefix + path
+			routes = append(routes, r)
+		}
+		for alias, target := range mimirWritePaths {
+			if target == path {
+				r.pattern = method + alias
+				routes = append(routes, r)
+			}
+		}
+	}
+	return routes
+}
+
+// canonicalPath returns the path that an alias stands for, and any other path unchanged.
+func canonicalPath(path string) string {
+	if target, ok := mimirWritePaths[path]; ok {
+		return target
+	}
+	if strings.HasPrefix(path, mimirPrefix+"/api/v1/") {
+		return path[len(mimirPrefix):]
+	}
+	return path
+}
+
+// resolveAlias passes requests on under their canonical path, so that nothing in next can treat an alias differently.
+func resolveAlias(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path := canonicalPath(r.URL.Path); path != r.URL.Path {
+			r = r.Clone(r.Context())
+			r.URL.Path, r.URL.RawPath = path, strings.TrimPrefix(r.URL.RawPath, mimirPrefix) // net/url ignores a RawPath that does not match.
+		}
+		next.ServeHTTP(w, r)
+	})
+}

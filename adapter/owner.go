@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+)
+
+// offlineDir returns the data directory that a command opens directly, or "" if it opens none.
+func (c *commandLine) offlineDir(command string) string {
+	switch command {
+	case c.fsck.FullCommand(), c.compact.FullCommand(), c.migrate.FullCommand(), c.rebuild.FullCommand(), c.claim.FullCommand(),
+		c.resumeRetention.FullCommand(), c.tenants.mode.FullCommand(), c.tenants.first.FullCommand():
+		return c.DataDir
+	case c.backup.restore.FullCommand():
+		if len(c.backup.match) == 0 && c.backup.tenant == "" {
+			return cmp.Or(c.backup.to, c.DataDir)
+		}
+	}
+	return ""
+}
+
+// becomeOwner makes sure that the node can read the files that this process creates in its data directory. As root,
+// it switches to the node's user. Other users are rejected.
+func becomeOwner(dir string, stderr io.Writer) error {
+	// The lock file identifies the node's user even if the directory belongs to root, as Kubernetes volumes do.
+	info, err := os.Stat(filepath.Join(dir, "LOCK"))
+	if err != nil && os.Geteuid() == 0 {
+		info, err = os.Stat(dir)
+	}
+	if err != nil {
+		return nil // The command creates the directory, or reports why it cannot open it.
+	}
+	stat := info.Sys().(*syscall.Stat_t)
+	uid := int(stat.Uid)
+	if uid == os.Geteuid() || uid == 0 {
+		return nil
+	}
+	name, groups := lookUpUser(uid, int(stat.Gid))
+	if os.Geteuid() != 0 {
+		return fmt.Errorf("the data directory %s belongs to user %s, who could not read the files that this command creates: run it with sudo -u '%[2]s'", dir, name)
+	}
+	fmt.Fprintf(stderr, "Running as user %s, who owns %s.\n", name, dir)
+	if err := errors.Join(syscall.Setgroups(groups), syscall.Setgid(groups[0]), syscall.Setuid(uid)); err != nil {
+		return fmt.Errorf("switch to user %s, who owns %s: %w", name, dir, err)
+	}
+	return nil
+}
+
+// lookUpUser returns a user's name as sudo expects it, and gid followed by the user's groups.
+func lookUpUser(uid, gid int) (name string, groups []int) {
+	groups = []int{gid}
+	u, err := user.LookupId(strconv.Itoa(uid))
+	if err != nil {
+		return "#" + strconv.Itoa(uid), groups
+	}
+	ids, _ := u.GroupIds() // Without them, the command reports any file that it cannot read.
+	for _, id := range ids {
+		if n, err := strconv.Atoi(id); err == nil {
+			groups = append(groups, n)
+		}
+	}
+	return u.Username, groups
+}

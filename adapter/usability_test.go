@@ -1,0 +1,60 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+func TestCommandLineSuggestions(t *testing.T) {
+	wantOutput(t, 1, "did you mean --data.dir?", "--storage.tsdb.path=x")
+	wantOutput(t, 1, "did you mean --storage.retention?", "--storage.retension=1d")
+	wantOutput(t, 1, "did you mean --web.listen-address?", "--web.listen_address=:1")
+	wantOutput(t, 1, "did you mean --orphans?", "fsck", "--orphan")
+	wantOutput(t, 1, "did you mean compact?", "compcat")
+	wantOutput(t, 1, "did you mean revoke?", "token", "revok")
+}
+
+func TestExpansionIsOptIn(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "herringbone.yml")
+	writeFile(t, file, "storage: {retention: ${NOT_SET_HERE:-90d}}")
+	wantOutput(t, 1, "parse configuration", "config", "--config.file="+file)
+	wantOutput(t, 0, "retention: 90d", "config", "--config.file="+file, "--config.expand-env")
+}
+
+func TestLegacyConfigurationName(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "herringbone.yml")
+	wantOutput(t, 1, "herringbone.yml: no such file", "config", "--config.file="+file)
+	writeFile(t, filepath.Join(dir, "adapter.yml"), "storage: {retention: 90d}")
+	wantOutput(t, 0, "retention: 90d", "config", "--config.file="+file)
+	writeFile(t, file, "storage: {retention: 30d}")
+	wantOutput(t, 0, "retention: 30d", "config", "--config.file="+file)
+}
+
+func TestTokenFilesAndNames(t *testing.T) {
+	dir, files := t.TempDir(), t.TempDir()
+	p := startNode(t, dir, "--self-monitoring=false", "--web.enable-admin-api")
+	defer p.stop(t)
+	create := func(name, file string) []string {
+		return []string{"token", "create", name, "--operator", "--right=read", "--url=" + p.url, "--output-file=" + filepath.Join(files, file)}
+	}
+	wantOutput(t, 0, "", create("grafana", "a")...)
+	if info, err := os.Stat(filepath.Join(files, "a")); err != nil || info.Mode().Perm() != 0o600 || info.Size() == 0 {
+		t.Errorf("token file: %v, %v", info, err)
+	}
+	wantOutput(t, 1, "file exists", create("grafana", "a")...)
+	wantOutput(t, 0, `Revoked token "grafana"`, "token", "revoke", "grafana", "--url="+p.url)
+	wantOutput(t, 0, "", create("twice", "b")...)
+	wantOutput(t, 0, "", create("twice", "c")...)
+	wantOutput(t, 1, "several tokens are named", "token", "revoke", "twice", "--url="+p.url)
+}
+
+func TestExportReportsSurprises(t *testing.T) {
+	p, out := startNode(t, t.TempDir(), "--self-monitoring=false"), t.TempDir()
+	defer p.stop(t)
+	push(t, p.url, 10, time.Now().Add(-48*time.Hour))
+	wantOutput(t, 0, "Exported 0 samples", "export", "csv", filepath.Join(out, "empty.csv"), "--start=-1h", "--url="+p.url)
+	wantOutput(t, 0, "is not empty", "export", "tsdb", out, "--start=now-3d", "--url="+p.url)
+}
