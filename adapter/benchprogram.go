@@ -37,12 +37,11 @@ func startBench(args []string) error {
 	if err != nil {
 		return fmt.Errorf("locate the herringbone binary: %w", err)
 	}
-	path, err := exec.LookPath(filepath.Join(filepath.Dir(self), benchProgram))
-	if err != nil {
-		path, err = exec.LookPath(benchProgram)
+	dir := filepath.Dir(self)
+	for _, name := range []string{filepath.Join(dir, benchProgram), filepath.Join(dir, "../lib/herringbone", benchProgram), benchProgram} {
+		if path, err := exec.LookPath(name); err == nil {
+			return fmt.Errorf("start %s: %w", path, syscall.Exec(path, append([]string{path}, args...), os.Environ()))
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("%s was not found next to %s or in PATH; in a source checkout, make build creates bin/%s", benchProgram, self, benchProgram)
-	}
-	return fmt.Errorf("start %s: %w", path, syscall.Exec(path, append([]string{path}, args...), os.Environ()))
+	return fmt.Errorf("%s was not found next to %s or in PATH: install the %[1]s package, or run make build in a source checkout", benchProgram, self)
 }

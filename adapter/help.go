@@ -82,7 +82,7 @@ Every server flag can also be set with an environment variable, such as HERRINGB
 Commands that connect to a node read HERRINGBONE_URL, HERRINGBONE_TOKEN, HERRINGBONE_CA_FILE, HERRINGBONE_CERT_FILE and HERRINGBONE_KEY_FILE.
 .SH FILES
 .TP
-\fI/etc/herringbone/adapter.yml\fR
+\fI/etc/herringbone/herringbone.yml\fR
 Configuration file of the packaged service.
 .TP
 \fI/var/lib/herringbone\fR

@@ -44,7 +44,9 @@ func TestPackages(t *testing.T) {
 	}
 	for _, kind := range []string{"deb", "rpm"} {
 		t.Run(kind, func(t *testing.T) { testPackage(t, dir, kind) })
+		t.Run("legacy-"+kind, func(t *testing.T) { testLegacyFiles(t, dir, kind) })
 	}
+	t.Run("checklist", func(t *testing.T) { testChecklist(t, dir) })
 	t.Run("image", func(t *testing.T) { testImage(t, dir) })
 }
 
@@ -102,7 +104,7 @@ func unitCommand(s system) (args []string, user string, environment []string) {
 		values[m[1]] = m[2]
 	}
 	if text, err := os.ReadFile(filepath.Join(s.root, values["EnvironmentFile"])); err == nil {
-		environment = strings.Fields(string(text))
+		environment = regexp.MustCompile(`(?m)^\w+=.*$`).FindAllString(string(text), -1)
 	}
 	return strings.Fields(values["ExecStart"]), s.user(values["User"]), environment
 }
@@ -140,28 +142,58 @@ func (n *runningNode) answers() error {
 	return nil
 }
 
+// newDebian returns a fresh copy of the minimal system.
+func newDebian(t *testing.T, dir, name string) system {
+	s := system{t, filepath.Join(t.TempDir(), name)}
+	run(t, "cp", "-a", filepath.Join(dir, "debian"), s.root)
+	return s
+}
+
+func packageFile(t *testing.T, dir, version, name, kind string) string {
+	t.Helper()
+	found, err := filepath.Glob(filepath.Join(dir, version, name+"?[0-9]*."+kind))
+	if err != nil || len(found) != 1 {
+		t.Fatalf("packages %v, %v", found, err)
+	}
+	return found[0]
+}
+
+// install installs or upgrades a .deb or an .rpm.
+func (s system) install(file string) {
+	s.t.Helper()
+	if filepath.Ext(file) == ".rpm" {
+		run(s.t, "rpm", "--root="+s.root, "--upgrade", "--nodeps", file)
+		return
+	}
+	run(s.t, "cp", file, filepath.Join(s.root, "package.deb"))
+	s.run("dpkg", "--install", "/package.deb")
+}
+
+// testLegacyFiles installs the package over the configuration file and the benchmark tool of 0.3.0.
+func testLegacyFiles(t *testing.T, dir, kind string) {
+	s := newDebian(t, dir, kind)
+	s.run("sh", "-euc", `mkdir /etc/herringbone; echo 'storage: {retention: 77d}' > /etc/herringbone/adapter.yml
+		printf '#!/bin/sh\necho old tool\n' > /usr/bin/herringbone-bench; chmod +x /usr/bin/herringbone-bench`)
+	s.install(packageFile(t, dir, "1.0.0", "herringbone", kind))
+	s.run("rm", "/usr/bin/herringbone-bench") // As the package manager does with a file of the old package.
+	if out := s.run("herringbone", "config", "--config.file=/etc/herringbone/herringbone.yml"); !strings.Contains(out, "retention: 77d") {
+		t.Errorf("adapter.yml is not used:\n%s", out)
+	}
+	if out := s.run("herringbone", "bench"); out != "old tool\n" {
+		t.Errorf("bench after the upgrade: %s", out)
+	}
+	s.install(packageFile(t, dir, "1.0.0", "herringbone-bench", kind))
+	if out := s.run("herringbone", "bench", "--help"); !strings.Contains(out, "compare") {
+		t.Errorf("bench from its own package: %s", out)
+	}
+}
+
 // testPackage installs, upgrades and removes packages. The ones for rpm are put beside those of a Debian,
 // whose programs their scripts find: no other system can be made of Debian's packages.
 func testPackage(t *testing.T, dir, kind string) {
-	s := system{t, filepath.Join(dir, kind)}
-	run(t, "cp", "-a", filepath.Join(dir, "debian"), s.root)
-	made := func(version string) string {
-		t.Helper()
-		found, err := filepath.Glob(filepath.Join(dir, version, "*."+kind))
-		if err != nil || len(found) != 1 {
-			t.Fatalf("packages %v, %v", found, err)
-		}
-		return found[0]
-	}
-	install := func(version string) {
-		t.Helper()
-		if kind == "rpm" {
-			run(t, "rpm", "--root="+s.root, "--upgrade", "--nodeps", made(version))
-			return
-		}
-		run(t, "cp", made(version), filepath.Join(s.root, "package.deb"))
-		s.run("dpkg", "--install", "/package.deb")
-	}
+	s := newDebian(t, dir, kind)
+	made := func(version string) string { return packageFile(t, dir, version, "herringbone", kind) }
+	install := func(version string) { s.install(made(version)) }
 	var n *runningNode
 	restart := func() {
 		t.Helper()
@@ -194,7 +226,7 @@ func testPackage(t *testing.T, dir, kind string) {
 		}
 	}
 
-	const config = "etc/herringbone/adapter.yml"
+	const config = "etc/herringbone/herringbone.yml"
 	name := filepath.Join(s.root, config)
 	text, err := os.ReadFile(name)
 	if err != nil {

@@ -60,13 +60,13 @@ func (e Exposure) WithTokens() (Exposure, error) {
 func (e Exposure) OnlyTLS() bool { return e.tls && !e.auth }
 
 // WarnReadable warns of a file with password hashes or keys that other users of
-// the machine can read.
+// the machine can read. Group access is allowed, because the service reads files in /etc through its group.
 func WarnReadable(name string, log *slog.Logger) {
 	if name == "" {
 		return
 	}
 	st, err := os.Stat(name)
-	if err == nil && st.Mode().Perm()&0o077 != 0 {
+	if err == nil && st.Mode().Perm()&0o007 != 0 {
 		log.Warn("the web configuration file is readable by other users", "file", name, "mode", st.Mode().Perm())
 	}
 }

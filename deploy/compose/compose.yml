@@ -8,7 +8,7 @@ services:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
     command:
-      - --config.file=/etc/herringbone/adapter.yml
+      - --config.file=/etc/herringbone/herringbone.yml
       # The port is published on loopback only. Before you expose it to other hosts, replace this flag
       # with a --web.config.file that enables TLS and authentication. Until then, HerringboneOpenToAll fires.
       - --web.insecure-allow-unauthenticated
@@ -16,7 +16,7 @@ services:
       - --self-monitoring=false # Prometheus already scrapes the node and writes its metrics back.
       - --shutdown.timeout=60s
     volumes:
-      - ../adapter.yml:/etc/herringbone/adapter.yml:ro
+      - ../adapter.yml:/etc/herringbone/herringbone.yml:ro
       - herringbone:/data
     ports: ["127.0.0.1:9201:9201"]
     stop_grace_period: 90s

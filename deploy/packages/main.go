@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -74,10 +75,16 @@ func (b build) make(kinds []string) error {
 	return nil
 }
 
-// system makes a package for a package manager, as nfpm.yaml describes it.
+// system builds the packages of the server and the benchmark tool for a package manager.
 func (b build) system(format string) error {
-	values := map[string]string{"TREE": b.tree, "ARCH": b.arch, "VERSION": b.version}
-	c, err := nfpm.ParseFileWithEnvMapping("nfpm.yaml", func(name string) string { return values[name] })
+	return errors.Join(b.pack("nfpm.yaml", format), b.pack("nfpm-bench.yaml", format))
+}
+
+// pack builds the package that a file describes.
+func (b build) pack(description, format string) error {
+	maintainer := cmp.Or(os.Getenv("MAINTAINER"), "The Herringbone authors <nobody@herringbone.invalid>")
+	values := map[string]string{"TREE": b.tree, "ARCH": b.arch, "VERSION": b.version, "MAINTAINER": maintainer}
+	c, err := nfpm.ParseFileWithEnvMapping(description, func(name string) string { return values[name] })
 	if err != nil {
 		return err
 	}

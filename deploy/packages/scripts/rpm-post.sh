@@ -1,4 +1,5 @@
 #!/bin/sh
+/usr/share/herringbone/configure
 # The systemd presets or the administrator decide whether the service starts at boot.
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload >/dev/null 2>&1 || true

@@ -1,6 +1,0 @@
-#!/bin/sh
-# Create the user and group before the files that they own are unpacked.
-set -e
-getent group herringbone >/dev/null || groupadd --system herringbone
-getent passwd herringbone >/dev/null ||
-	useradd --system --gid herringbone --home-dir /var/lib/herringbone --no-create-home --shell /usr/sbin/nologin herringbone
