@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/bucket/owner"
@@ -62,7 +64,11 @@ func (l *Location) createDirectory() (bucket.Bucket, error) {
 	if _, err := os.Stat(l.To); err != nil && l.opened {
 		return nil, fmt.Errorf("the backup directory is no longer available: %w. Mount its disk again, or create the directory to start a new backup", err)
 	}
-	if err := os.MkdirAll(l.To, 0o700); err != nil {
+	err := os.MkdirAll(l.To, 0o700)
+	if errors.Is(err, unix.EROFS) || errors.Is(unix.Access(l.To, unix.W_OK), unix.EROFS) {
+		return nil, fmt.Errorf("%w (under systemd, use /var/backups/herringbone or add the directory to ReadWritePaths=)", unix.EROFS)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return bucket.SharedDir(fsys.OS, l.To)
