@@ -140,6 +140,7 @@ func TestDocuments(t *testing.T) {
 	h.checkMetrics(t)
 	h.checkEndpoints(t)
 	h.process.stop()
+	run(t, "cp", h.config, filepath.Join(h.cwd, "herringbone.yml")) // Offline commands need the node's configuration.
 	for _, b := range later {
 		h.runShell(t, b)
 	}

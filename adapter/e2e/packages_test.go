@@ -172,11 +172,11 @@ func (s system) install(file string) {
 // testLegacyFiles installs the package over the configuration file and the benchmark tool of 0.3.0.
 func testLegacyFiles(t *testing.T, dir, kind string) {
 	s := newDebian(t, dir, kind)
-	s.run("sh", "-euc", `mkdir /etc/herringbone; echo 'storage: {retention: 77d}' > /etc/herringbone/adapter.yml
+	s.run("sh", "-euc", `mkdir /etc/herringbone; echo 'storage: {retention: 90d}' > /etc/herringbone/adapter.yml
 		printf '#!/bin/sh\necho old tool\n' > /usr/bin/herringbone-bench; chmod +x /usr/bin/herringbone-bench`)
 	s.install(packageFile(t, dir, "1.0.0", "herringbone", kind))
 	s.run("rm", "/usr/bin/herringbone-bench") // As the package manager does with a file of the old package.
-	if out := s.run("herringbone", "config", "--config.file=/etc/herringbone/herringbone.yml"); !strings.Contains(out, "retention: 77d") {
+	if out := s.run("herringbone", "config", "--config.file=/etc/herringbone/herringbone.yml"); !strings.Contains(out, "retention: 90d") {
 		t.Errorf("adapter.yml is not used:\n%s", out)
 	}
 	if out := s.run("herringbone", "bench"); out != "old tool\n" {
