@@ -14,6 +14,9 @@ import (
 // Cache keeps decoded pages of several files, the last used ones, so that a
 // query asked again, or its two halves evaluated at once, decompress a page
 // once. Its methods may be called from any goroutine.
+//
+// The cache starts small. It grows toward its limit only when a page is needed again after its eviction, so pages that are
+// read once do not fill the memory.
 type Cache struct {
 	// Guards what follows; held to look up and to count, not to read files.
 	mu      sync.Mutex
@@ -22,7 +25,32 @@ type Cache struct {
 	recent  *list.List // Of *cacheEntry, last used first.
 	stats   CacheStats
 	spare   []*decoded // Memory to be used again.
+
+	earned  int64 // The size that the cache may have, unless limit is smaller.
+	evicted evictions
 }
+
+// initialCacheBytes is the size of a cache that has not missed any evicted page.
+const initialCacheBytes = 16 << 20
+
+// evictions remembers the sizes of recently evicted pages, in two generations.
+type evictions struct {
+	current, previous map[cacheKey]int64
+	bytes             int64 // Of current.
+}
+
+// add starts a new generation when the current one covers the limit of the cache.
+func (v *evictions) add(e *cacheEntry, limit int64) {
+	const smallestPage = 16 << 10 // Bounds the number of keys.
+	if v.current == nil || v.bytes > limit {
+		v.previous, v.current, v.bytes = v.current, map[cacheKey]int64{}, 0
+	}
+	v.current[e.key] = e.bytes
+	v.bytes += max(e.bytes, smallestPage)
+}
+
+// size returns 0 unless the page was evicted recently.
+func (v *evictions) size(key cacheKey) int64 { return max(v.current[key], v.previous[key]) }
 
 // CacheStats are counters since the cache was made, and its size now.
 type CacheStats struct {
@@ -56,7 +84,7 @@ type cacheEntry struct {
 
 // NewCache makes a cache of at most limit bytes, not counting what scans are using.
 func NewCache(limit int64) *Cache {
-	return &Cache{limit: limit, entries: map[cacheKey]*cacheEntry{}, recent: list.New()}
+	return &Cache{limit: limit, earned: initialCacheBytes, entries: map[cacheKey]*cacheEntry{}, recent: list.New()}
 }
 
 // Stats returns the counters.
@@ -104,6 +132,7 @@ func (c *Cache) find(key cacheKey) (e *cacheEntry, mine bool) {
 		return e, false
 	}
 	c.stats.Misses++
+	c.earned = max(c.earned, min(c.earned+c.evicted.size(key), c.limit))
 	e = &cacheEntry{key: key, ready: make(chan struct{}), users: 1}
 	e.place = c.recent.PushFront(e)
 	c.entries[key] = e
@@ -136,8 +165,10 @@ func (c *Cache) Resize(limit int64) {
 
 // shrink drops the pages that were not used for longest until the rest fits.
 func (c *Cache) shrink() {
-	for c.stats.Bytes > c.limit && c.recent.Len() > 0 {
-		c.drop(c.recent.Back().Value.(*cacheEntry))
+	for c.stats.Bytes > min(c.earned, c.limit) && c.recent.Len() > 0 {
+		e := c.recent.Back().Value.(*cacheEntry)
+		c.evicted.add(e, c.limit)
+		c.drop(e)
 	}
 }
 
