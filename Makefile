@@ -32,6 +32,8 @@ PROMTOOL := $(CACHE)/promtool-$(PROMETHEUS_VERSION)
 # What make bench measures beside us, likewise.
 VICTORIAMETRICS_VERSION := v1.151.0
 VICTORIAMETRICS         := $(CACHE)/victoria-metrics-$(VICTORIAMETRICS_VERSION)
+NODE_EXPORTER_VERSION   := v1.13.1
+NODE_EXPORTER           := $(CACHE)/node-exporter-$(NODE_EXPORTER_VERSION)
 
 # The S3 server of the tests, likewise. storage/storagetest names the version too.
 VERSITYGW_VERSION := v1.8.0
@@ -76,7 +78,7 @@ endef
 FUZZTIME ?= 10000x
 CYCLES   ?= 10
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz crash long bench check lint types \
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz crash long bench bench-synthetic check lint types \
 	integration-packages postgres emulator prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
@@ -229,10 +231,25 @@ long: integration-tools emulator
 	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 $(INTEGRATIONENV) $(GOTEST) -count=1 -timeout 24h -run '^Test(Metamorphic.*|Network)$$' ./adapter/e2e
 	LONG=1 $(INTEGRATIONENV) $(GOTEST) -count=1 -v -timeout 3h -run '^Test(Upgrade|Arm64)$$' ./adapter/e2e
 
-# Side by side with Prometheus and VictoriaMetrics.
+# Side by side with VictoriaMetrics on real data (bench), and with Prometheus too on synthetic data (bench-synthetic).
 BENCHFLAGS ?=
 
-bench: build prometheus victoriametrics
+# The first run records real exporters for RECORD_TIME. Set RECORDING to use another recording.
+RECORD_TIME ?= 55m
+RECORDING   ?= $(CACHE)/recording-$(RECORD_TIME).jsonl
+
+bench: build victoriametrics $(RECORDING)
+	./bin/herringbone bench fleet $(RECORDING) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
+
+$(CACHE)/recording-%.jsonl: | build $(PROMETHEUS) $(NODE_EXPORTER)
+	./bin/herringbone bench record $@ --duration $* --prometheus $(PROMETHEUS) --node-exporter $(NODE_EXPORTER)
+
+$(NODE_EXPORTER):
+	@mkdir -p $(CACHE)
+	GOBIN=$@.new $(GO) install github.com/prometheus/node_exporter@$(NODE_EXPORTER_VERSION)
+	mv $@.new/node_exporter $@ && rmdir $@.new
+
+bench-synthetic: build prometheus victoriametrics
 	./bin/herringbone bench compare --prometheus $(PROMETHEUS) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
 
 # Formatting and go.mod. go vet runs as part of make lint.

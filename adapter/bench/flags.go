@@ -43,7 +43,7 @@ import (
 func register(app *kingpin.Application) map[string]func(ctx context.Context) error {
 	commands := simulate.Commands(app)
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
-		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand,
+		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand,
 	} {
 		clause, run := add(app)
 		commands[clause.FullCommand()] = run

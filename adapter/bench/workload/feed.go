@@ -61,6 +61,9 @@ func (s *shard) Next(until int) (Request, bool) {
 	for b.Samples < s.size && s.step < s.load.Steps() {
 		m := s.members[s.at]
 		t := s.load.Start.UnixMilli() + int64(s.step)*s.load.Step.Milliseconds() + m.offset.Milliseconds()
+		if m.jitter != nil {
+			t += m.jitter[s.step]
+		}
 		s.enc.Add(m, t, m.signal.Next())
 		b.Samples++
 		if s.at++; s.at == len(s.members) {
@@ -163,6 +166,8 @@ type Load struct {
 	Duration time.Duration `json:"duration_ns"`
 	Step     time.Duration `json:"step_ns"` // Between two samples of a series.
 	Seed     uint64        `json:"seed"`
+	// Recording, if set, provides the series of each host.
+	Recording *Recording `json:"-"`
 }
 
 // DefaultLoad is the load of the published figures: 10,000 series for 6 hours.

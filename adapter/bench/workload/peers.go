@@ -47,6 +47,7 @@ type Peer struct {
 	After   string   // Paths as in Target; empty is none.
 	disk    string
 	data    string // Directory to measure, below the data directory.
+	Size    string // The metric with the size of the live files, including indexes.
 	Sync    string // What an acknowledgement means for the disk.
 }
 
@@ -81,7 +82,7 @@ func All(prometheus, victoriaMetrics, adapter string) []Peer {
 			Args: func(dir, address string) ([]string, error) {
 				return []string{"-storageDataPath=" + dir, "-httpListenAddr=" + address, "-loggerLevel=WARN", "-retentionPeriod=100y"}, nil
 			},
-			Ready: "/health", Write: "/api/v1/write", After: "/internal/force_flush",
+			Ready: "/health", Write: "/api/v1/write", After: "/internal/force_flush", Size: "vm_data_size_bytes",
 			Sync: "no WAL: answers from memory, writes within seconds; disk: the data directory",
 		},
 		{
@@ -89,7 +90,7 @@ func All(prometheus, victoriaMetrics, adapter string) []Peer {
 			Args: func(dir, address string) ([]string, error) {
 				return []string{"--data.dir=" + dir, "--web.listen-address=" + address, "--web.enable-admin-api", "--self-monitoring=false"}, nil
 			},
-			Ready: "/-/ready", Write: "/api/v1/write", After: "/-/flush",
+			Ready: "/-/ready", Write: "/api/v1/write", After: "/-/flush", Size: "herringbone_compactor_level_bytes",
 			Sync: "answers after fdatasync of its WAL; disk: the data directory after a flush",
 		},
 	}

@@ -221,12 +221,16 @@ type Member struct {
 	kind   kind
 	help   string
 	offset time.Duration // Of its host's scrapes, after the start of a step.
+	jitter []int64       // For each step, in milliseconds. May be nil.
 	signal signal
 }
 
 // fleet lists the first n series of as many hosts as that takes, for shard
 // number shard of shards: every shards'th series.
 func fleet(l Load, shard, shards int) []*Member {
+	if l.Recording != nil {
+		return l.Recording.members(l, shard, shards)
+	}
 	shown := Exporter()
 	members := make([]*Member, 0, l.Series/shards+1)
 	for i := shard; i < l.Series; i += shards {
