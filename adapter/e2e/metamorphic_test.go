@@ -23,7 +23,8 @@ import (
 
 // TestMetamorphic: whatever is written over whichever protocol, and in whatever order memory is flushed,
 // files are compacted, samples deleted and expired, files collected and the node
-// killed, PromQL and SQL answer what a flat model of the writes and deletes says.
+// killed, PromQL and SQL answer what a flat model of the writes and deletes says. Every fourth history runs in token
+// mode, and also creates, changes, deletes and re-creates other tenants.
 //
 // SEEDS is how many histories there are, SEED the first of them.
 func TestMetamorphic(t *testing.T) {
@@ -32,7 +33,11 @@ func TestMetamorphic(t *testing.T) {
 	for seed := first; seed < first+envNumber(t, "SEEDS", 20); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
-			newHistory(t, seed, "").run()
+			h := newHistory(t, seed, "")
+			if seed%4 == 0 {
+				h.enableTenants()
+			}
+			h.run()
 		})
 	}
 }
@@ -76,6 +81,7 @@ type history struct {
 	log  []string
 
 	outcomes map[string]int // Of the samples sent since the node started: see predict.
+	tenants  *tenantModel   // nil without multi-tenancy.
 }
 
 // newHistory begins one; more is added to the configuration.
@@ -108,6 +114,9 @@ var historySteps = []func(*history){
 func (h *history) run() {
 	for range 20 + h.rng.IntN(20) {
 		historySteps[h.rng.IntN(len(historySteps))](h)
+		if h.tenants != nil && h.rng.IntN(2) == 0 {
+			h.tenants.step()
+		}
 		h.checkCounts()
 		h.checkSamples()
 		h.checkPanels()
@@ -117,6 +126,11 @@ func (h *history) run() {
 		case 1:
 			h.checkSQL()
 		}
+	}
+	if h.tenants != nil {
+		h.tenants.checkAll()
+		h.killAndStart()
+		h.tenants.checkAll()
 	}
 	h.flushNow()
 	h.compactAll()

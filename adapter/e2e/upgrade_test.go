@@ -46,6 +46,11 @@ func TestUpgrade(t *testing.T) {
 	if os.Getenv("LONG") == "" {
 		t.Skip("builds the program of the last release: make long does so")
 	}
+	t.Run("rollback", upgradeAndRollBack)
+	t.Run("tokens", upgradeWithTokens)
+}
+
+func upgradeAndRollBack(t *testing.T) {
 	r := prepareReplicas(t, 3, 3)
 	old := findReleased(t)
 	all := append(r.nodes[:3:3], r.reader)
