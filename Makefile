@@ -104,21 +104,21 @@ install: build
 	$(call install_files,bin/herringbone,$(DESTDIR)$(PREFIX),$(PREFIX))
 
 # What is installed beside the programs: by a program that runs here, below a directory, for a prefix.
-# The lines above [Unit] say how to install the unit by hand.
+# The lines above [Unit] say how to install the unit by hand. The unit cannot run programs in a home directory.
 define install_files
-	install -d $(foreach d,man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d doc/herringbone,'$(2)/share/$(d)') '$(2)/lib/systemd/system'
+	install -d $(foreach d,man/man1 bash-completion/completions zsh/site-functions fish/vendor_completions.d doc/herringbone,'$(2)/share/$(d)')
 	$(1) --help-man > '$(2)/share/man/man1/herringbone.1'
 	$(1) completion bash > '$(2)/share/bash-completion/completions/herringbone'
 	$(1) completion zsh > '$(2)/share/zsh/site-functions/_herringbone'
 	$(1) completion fish > '$(2)/share/fish/vendor_completions.d/herringbone.fish'
-	install -m 644 LICENSE CHANGELOG.md deploy/adapter.yml '$(2)/share/doc/herringbone'
-	sed -n -e 's|/usr/local/bin|$(3)/bin|' -e '/^\[Unit\]/,$$p' deploy/systemd/herringbone.service > '$(2)/lib/systemd/system/herringbone.service'
+	install -m 644 LICENSE CHANGELOG.md deploy/herringbone.yml '$(2)/share/doc/herringbone'
+	$(if $(filter /home/% /root/%,$(3)),,install -d '$(2)/lib/systemd/system' && sed -n -e 's|/usr/local/bin|$(3)/bin|' -e '/^\[Unit\]/,$$p' deploy/systemd/herringbone.service > '$(2)/lib/systemd/system/herringbone.service')
 endef
 
 # What users install, in dist: for each architecture an archive, a .deb, an .rpm, an image and a list of
 # what is in them. docs/getting-started/installation.md explains how to use them. Tests have it made of the programs that they
 # have built, which are in the folder PROGRAMS.
-ARCHITECTURES ?= amd64 arm64
+ARCHITECTURES ?= $(NATIVE)
 DIST          ?= dist
 KINDS         ?= archive,deb,rpm,image,sbom
 PROGRAMS      ?=
@@ -155,7 +155,7 @@ static:
 compiler-%:
 	@[ $* = $(NATIVE) ] || .ci/require $(CROSS_$*)-g++=g++-$(CROSS_$*)
 
-# Regenerates the reference pages and deploy/adapter.yml from the code.
+# Regenerates the reference pages and deploy/herringbone.yml from the code.
 docs:
 	UPDATE_DOCS=1 $(GOTEST) -count=1 -run 'Reference|TestAnnotatedDefaults' ./adapter ./adapter/config ./adapter/node
 

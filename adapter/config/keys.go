@@ -6,7 +6,7 @@ import (
 )
 
 // This file declares every configuration key. The comment on a field is the key's description in
-// docs/reference/configuration.md and deploy/adapter.yml, so write it for someone who edits the YAML file.
+// docs/reference/configuration.md and deploy/herringbone.yml, so write it for someone who edits the YAML file.
 // For a size or duration, say what 0 means or what the minimum is. To regenerate both files, run
 // UPDATE_DOCS=1 go test ./adapter/config.
 //

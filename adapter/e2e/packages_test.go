@@ -437,7 +437,7 @@ func TestInstallFromClone(t *testing.T) {
 	if err != nil || !strings.Contains(string(out), strings.TrimSpace(string(head))) {
 		t.Errorf("the version does not name the commit %s: %s, %v", head, out, err)
 	}
-	for _, name := range []string{"bin/herringbone-bench", "share/man/man1/herringbone.1", "share/bash-completion/completions/herringbone", "share/doc/herringbone/adapter.yml"} {
+	for _, name := range []string{"bin/herringbone-bench", "share/man/man1/herringbone.1", "share/bash-completion/completions/herringbone", "share/doc/herringbone/herringbone.yml"} {
 		if f, err := os.Stat(filepath.Join(to, "opt/herringbone", name)); err != nil || f.Size() == 0 {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -16,7 +16,7 @@ services:
       - --self-monitoring=false # Prometheus already scrapes the node and writes its metrics back.
       - --shutdown.timeout=60s
     volumes:
-      - ../adapter.yml:/etc/herringbone/herringbone.yml:ro
+      - ../herringbone.yml:/etc/herringbone/herringbone.yml:ro
       - herringbone:/data
     ports: ["127.0.0.1:9201:9201"]
     stop_grace_period: 90s
