@@ -191,7 +191,7 @@ integration-tools: integration-packages prometheus promtool versitygw gcs helm a
 
 integration-packages:
 	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
-	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 mmdebstrap rpm systemd-analyze=systemd
+	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 mmdebstrap prometheus-alertmanager rpm systemd-analyze=systemd
 
 POSTGRES = 'initdb /usr/lib/postgresql/*/bin/initdb=postgresql'
 
@@ -228,7 +228,7 @@ long: integration-tools emulator
 	$(MAKE) test-integration race
 	$(MAKE) fuzz FUZZTIME=1000000x
 	$(MAKE) crash CYCLES=300
-	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 $(INTEGRATIONENV) $(GOTEST) -count=1 -timeout 24h -run '^Test(Metamorphic.*|Network)$$' ./adapter/e2e
+	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 RULE_TAKEOVERS=20 $(INTEGRATIONENV) $(GOTEST) -count=1 -timeout 24h -run '^Test(Metamorphic.*|Network|RulesTakeover)$$' ./adapter/e2e
 	LONG=1 $(INTEGRATIONENV) $(GOTEST) -count=1 -v -timeout 3h -run '^Test(Upgrade|Arm64)$$' ./adapter/e2e
 
 # Side by side with VictoriaMetrics on real data (bench), and with Prometheus too on synthetic data (bench-synthetic).

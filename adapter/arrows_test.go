@@ -30,13 +30,14 @@ var order = []string{
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql",
 	"compactor/plan", "compactor/merge", "compactor",
 	"ring",
+	"rules",
 	// The program that users run, then the one for load.
 	"adapter/access", "adapter/page", "adapter/server", "adapter/terminal", "adapter/telemetry", "adapter/config", "adapter/transfer",
 	"adapter/node", "adapter",
 	"adapter/bench/workload", "adapter/simulate", "adapter/bench",
 }
 
-var services = []string{"remote", "promql", "sql", "compactor", "ring"}
+var services = []string{"remote", "promql", "sql", "compactor", "ring", "rules"}
 
 // service is the one that a package belongs to, or "".
 func service(folder string) string {
@@ -86,6 +87,11 @@ var doors = map[string]string{
 var twoDoors = map[string][]string{
 	"database/sql":           {"sql"},    // DuckDB's driver speaks it as well.
 	"google.golang.org/grpc": {"remote"}, // OTLP errors carry gRPC status codes.
+
+	// Rule files are YAML, and rules use the types of PromQL and of the Prometheus API.
+	"gopkg.in/yaml.v3":                        {"rules"},
+	"github.com/prometheus/prometheus/promql": {"rules"},
+	"github.com/prometheus/prometheus/web":    {"rules"},
 }
 
 // source is one Go file.

@@ -35,6 +35,9 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 	if err := checkDataDir(cli.DataDir, cfg); err != nil {
 		return err
 	}
+	if _, err := cfg.RuleSettings(); err != nil {
+		return err
+	}
 	warnings := cfg.Warnings()
 	for _, err := range checkOutside(ctx, cfg) {
 		// A configuration is often validated on a machine, or by a user, without access to the secrets.

@@ -60,6 +60,7 @@ type commandLine struct {
 	exports   exportCommands
 	tenants   tenantCommands
 	health    healthCommand
+	rules     ruleCommands
 	shellName string // completion: whose.
 }
 
@@ -95,6 +96,7 @@ func newCommandLine() *commandLine {
 	c.imports.register(c.app)
 	c.exports.register(c.app)
 	c.sql = c.shell.register(c.app)
+	c.rules.register(c.app)
 	c.tenants.register(c.app)
 	c.version = c.app.Command("version", "Print the version and exit.")
 	c.completion = c.app.Command("completion", "Print a shell completion script. To enable it in bash, run: source <(herringbone completion bash)")
@@ -116,7 +118,7 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("web.grpc-listen-address", "Address to listen on for OTLP metrics over gRPC, e.g. 127.0.0.1:4317. Disabled by default. Overrides web.grpc_listen_address.").PlaceHolder("HOST:PORT").StringVar(&f.grpcAddress)
 	app.Flag("web.config.file", "Path to a file that configures TLS and basic authentication, in the Prometheus format: https://prometheus.io/docs/prometheus/latest/configuration/https/").PlaceHolder("FILE").StringVar(&f.WebConfigFile)
 	app.Flag("web.insecure-allow-unauthenticated", "Allow listening on a non-loopback address without both TLS and authentication.").BoolVar(&f.Insecure)
-	app.Flag("web.enable-admin-api", "Enable the admin API: deletes (the Prometheus admin API, SQL DELETE, /api/v1/admin/deletes), tenant and token management, cluster membership and resharding, query cancellation, backups, POST /-/flush, /-/compact, /-/expire, /-/collect and /-/reload, and /debug/pprof/.").BoolVar(&f.AdminAPI)
+	app.Flag("web.enable-admin-api", "Enable the admin API: deletes (the Prometheus admin API, SQL DELETE, /api/v1/admin/deletes), tenant and token management, rule editing and backfill, cluster membership and resharding, query cancellation, backups, POST /-/flush, /-/compact, /-/expire, /-/collect and /-/reload, and /debug/pprof/.").BoolVar(&f.AdminAPI)
 	app.Flag("web.enable-lifecycle", "Enable POST /-/reload without the rest of the admin API.").BoolVar(&f.Lifecycle)
 	app.Flag("web.enable-backup-api", "Enable on-demand backups without the rest of the admin API. A backup contains the data of all tenants.").BoolVar(&f.BackupAPI)
 	app.Flag("web.cors.origin", "Fully anchored regular expression for the allowed CORS origins. By default, no origin is allowed.").PlaceHolder("REGEX").StringVar(&f.CORSOrigin)

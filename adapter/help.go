@@ -9,6 +9,8 @@ import (
 // nodeFlags lists the server flags that the help of each command shows. run shows all of them.
 var nodeFlags = map[string][]string{
 	"check-config":             {"config.file", "config.expand-env", "data.dir", "web.listen-address", "web.config.file"},
+	"check-rules":              {"config.file", "enable-feature"},
+	"rules backfill":           {"enable-feature"},
 	"check-health":             {"web.listen-address", "web.config.file", "web.external-url", "web.route-prefix"},
 	"config":                   {"config.file", "config.expand-env", "storage.retention", "roles", "self-monitoring", "enable-feature", "web.max-connections", "log.level"},
 	"fsck":                     {"config.file", "data.dir"},

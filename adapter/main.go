@@ -107,6 +107,10 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 	switch command {
 	case cli.printConfig.FullCommand():
 		return configCommand(cli, cfg, stdout)
+	case cli.rules.check.FullCommand():
+		return cli.rules.runCheck(cfg, stdout)
+	case cli.rules.backfill.FullCommand():
+		return cli.rules.runBackfill(ctx, cfg, stdout)
 	case cli.fsck.FullCommand():
 		return runFsck(ctx, cli.flags, cfg, stdout)
 	case cli.compact.FullCommand():

@@ -72,7 +72,7 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	create.Arg("name", "Token name.").Required().StringVar(&c.token.Name)
 	create.Flag("tenant", "Tenant that the token can access. Repeatable.").StringsVar(&c.tenants)
 	create.Flag("operator", "Create an operator token: an administrator token that can access every tenant.").BoolVar(&c.token.Operator)
-	create.Flag("right", "Permission to grant: write, read, delete or admin. Repeatable.").PlaceHolder("PERMISSION").Required().StringsVar(&c.rights)
+	create.Flag("right", "Permission to grant: write, read, delete, rules or admin. Repeatable.").PlaceHolder("PERMISSION").Required().StringsVar(&c.rights)
 	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked. It never outlives the token that creates it.").PlaceHolder("DURATION").IsSetByUser(&c.expires).StringVar(&c.token.ExpiresIn)
 	add(token, "list", "List tokens.", c.listTokens)
 	add(token, "revoke", "Revoke a token. All nodes reject it within 10 seconds.", c.revokeToken).

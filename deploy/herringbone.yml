@@ -175,6 +175,14 @@ limits:
     # Maximum time range of a query, and of a range selector such as `[30d]`. If set, SQL
     # queries must have a condition on time. 0s means no limit.
     range_per_query: 0s
+    # Maximum number of rule groups stored through the API. Creating another fails with 400. 0
+    # means no limit.
+    rule_groups: 0
+    # Maximum number of rules in a group stored through the API. 0 means no limit.
+    rules_per_group: 0
+    # Maximum number of series that an alerting rule can return. The evaluation of a rule that
+    # returns more fails, and its alerts stay as they were. 0 means no limit.
+    alerts_per_rule: 0
 
 # Translation of OpenTelemetry (OTLP) metrics into series. The keys are the same as in
 # Prometheus.
@@ -193,6 +201,23 @@ influx:
     # Label that stores the database or bucket of the request. An empty string disables the
     # label.
     database_label: db
+
+# Defaults for recording and alerting rules. The keys are the same as in Prometheus.
+global:
+    # How often to evaluate rule groups that do not set `interval`. Must be at least 1s.
+    evaluation_interval: 1m
+    # How far in the past to evaluate rule groups that do not set query_offset, so that
+    # remote-written samples have arrived. 0s, the default in Prometheus, evaluates them at the
+    # current time.
+    rule_query_offset: 1m
+
+# Further settings for recording and alerting rules.
+rules:
+    # Tenant that the rules in rule_files query and write to.
+    tenant: default
+    # How far back to catch up on evaluations that were missed during a restart or an outage. 0s
+    # skips all but the latest.
+    max_catch_up: 1h
 
 # HTTP server settings. The listen address is set with --web.listen-address, and TLS and basic
 # authentication with --web.config.file. Changes require a restart.

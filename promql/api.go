@@ -230,6 +230,14 @@ func (a *API) routes() http.Handler {
 		own("GET "+prefix+"/cardinality/"+path, h)
 		own("POST "+prefix+"/cardinality/"+path, h)
 	}
+	if a.opts.Rules != nil {
+		for _, path := range []string{"/rules", "/alerts", "/alertmanagers"} {
+			own("GET "+prefix+path, a.opts.Rules.ServeHTTP)
+		}
+	}
+	if a.opts.EditableRules {
+		own("GET "+prefix+"/status/buildinfo", a.serveBuildInfo)
+	}
 	own("GET "+prefix+"/status/config", a.serveConfig)
 	own("GET "+prefix+"/openapi.yaml", a.serveOpenAPI())
 	mux.Handle("GET "+prefix+"/explain", a.plain(a.readyFunc(a.serveExplain(router))))
@@ -324,6 +332,11 @@ type Options struct {
 	// CleanTombstones serves admin/tsdb/clean_tombstones, if the admin API is on.
 	// nil: there is nothing to do.
 	CleanTombstones func(ctx context.Context) error
+
+	// Rules serves the lists of rules, alerts and Alertmanagers. If it is nil, they are empty.
+	Rules http.Handler
+	// EditableRules tells Grafana that rules can be edited through the API.
+	EditableRules bool
 
 	// Ready is asked before each request; an error is answered 503. nil: always
 	// ready.
@@ -495,7 +508,7 @@ var permanentFeatures = []string{
 	"st-storage",
 }
 
-// foreignFeatures are Prometheus' other names: for scraping, rules, its TSDB, the
+// foreignFeatures are Prometheus' other names: for scraping, its rule manager, its TSDB, the
 // search API and its page, none of which is here.
 var foreignFeatures = []string{
 	"auto-reload-config",

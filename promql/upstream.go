@@ -79,8 +79,7 @@ func (a *API) serveOpenAPI() http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { builder().ServeOpenAPI(w, r) }
 }
 
-// nothing tells web/api/v1 that nothing is scraped and no rules are evaluated. Grafana gets
-// empty lists.
+// nothing tells web/api/v1 that nothing is scraped. It has no rules either: see Options.Rules.
 type nothing struct{}
 
 func (nothing) ScrapePools() []string                      { return []string{} }

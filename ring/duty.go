@@ -3,6 +3,7 @@ package ring
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -81,6 +82,17 @@ func (d *Duty) Held() bool {
 		d.renewal.Reset(dutyTerm / 3)
 	}
 	return true
+}
+
+// HeldByOther reports whether another node has the duty, without competing for it.
+func (d *Duty) HeldByOther() bool {
+	if d.catalog == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), dutyTimeout)
+	defer cancel()
+	held, _ := d.catalog.Leases(ctx, d.name) // Without the catalog, no lease can be acquired or renewed.
+	return slices.ContainsFunc(held, func(l catalog.Lease) bool { return l.Name == d.name && l.Holder != d.holder })
 }
 
 func (d *Duty) renew() {

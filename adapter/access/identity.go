@@ -19,6 +19,7 @@ const (
 	Write  Right = "write"  // Send samples.
 	Read   Right = "read"   // Query.
 	Delete Right = "delete" // Delete series, and read the receipts.
+	Rules  Right = "rules"  // Edit rules and backfill them.
 	Admin  Right = "admin"  // Make and revoke tokens, and cancel queries; of operators, everything that acts on a node.
 )
 
@@ -26,7 +27,7 @@ const (
 const Open Right = "open"
 
 // Rights are all that a token can have.
-var Rights = []Right{Write, Read, Delete, Admin}
+var Rights = []Right{Write, Read, Delete, Rules, Admin}
 
 // Need is what a route asks for.
 type Need struct {

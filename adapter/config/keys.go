@@ -53,6 +53,15 @@ type Config struct {
 	Influx InfluxConfig `yaml:"influx"`
 	// Forwarding of ingested samples to other remote-write receivers, for example during a migration.
 	Forward ForwardConfig `yaml:"forward,omitempty" reload:"no"`
+	// Prometheus rule files with recording and alerting rules. Each entry can be a glob pattern. Relative
+	// paths are resolved against the directory of the configuration file.
+	RuleFiles []string `yaml:"rule_files,omitempty"`
+	// Alertmanagers that receive alerts. The keys are the same as in Prometheus.
+	Alerting AlertingConfig `yaml:"alerting,omitempty"`
+	// Defaults for recording and alerting rules. The keys are the same as in Prometheus.
+	Global GlobalConfig `yaml:"global"`
+	// Further settings for recording and alerting rules.
+	Rules RulesConfig `yaml:"rules"`
 	// HTTP server settings. The listen address is set with --web.listen-address, and TLS and basic
 	// authentication with --web.config.file.
 	Web WebConfig `yaml:"web" reload:"no"`
@@ -279,6 +288,43 @@ type ForwardConfig struct {
 	ExcludeImports bool `yaml:"exclude_imports,omitempty"`
 }
 
+// AlertingConfig is the alerting block.
+type AlertingConfig struct {
+	// Relabelling rules that modify or drop alerts before they are sent.
+	AlertRelabelConfigs []*relabel.Config `yaml:"alert_relabel_configs,omitempty"`
+	// Alertmanagers, in the format of alertmanager_config in prometheus.yml. They can be listed in
+	// static_configs, or discovered with dns_sd_configs or file_sd_configs.
+	Alertmanagers []*promconfig.AlertmanagerConfig `yaml:"alertmanagers,omitempty"`
+}
+
+// GlobalConfig is the global block.
+type GlobalConfig struct {
+	// How often to evaluate rule groups that do not set `interval`. Must be at least 1s.
+	EvaluationInterval Duration `yaml:"evaluation_interval"`
+	// How far in the past to evaluate rule groups that do not set query_offset, so that remote-written
+	// samples have arrived. 0s, the default in Prometheus, evaluates them at the current time.
+	RuleQueryOffset Duration `yaml:"rule_query_offset"`
+	// Labels that are added to alerts sent to Alertmanagers, and that templates can use. They are not
+	// added to recorded series.
+	ExternalLabels map[string]string `yaml:"external_labels,omitempty"`
+}
+
+// RulesConfig is the rules block.
+type RulesConfig struct {
+	// Tenant that the rules in rule_files query and write to.
+	Tenant string `yaml:"tenant"`
+	// Label that identifies the tenant in alerts sent to Alertmanagers when multi-tenancy is enabled. It
+	// replaces any label of the same name.
+	TenantLabel string `yaml:"tenant_label" rare:"yes"`
+	// How far back to catch up on evaluations that were missed during a restart or an outage. 0s skips all
+	// but the latest.
+	MaxCatchUp Duration `yaml:"max_catch_up"`
+	// Minimum time before a firing alert is sent to Alertmanagers again. Must be at least 1s.
+	ResendDelay Duration `yaml:"resend_delay" rare:"yes"`
+	// Maximum number of rule groups that are evaluated concurrently. Must be at least 1.
+	MaxConcurrency int `yaml:"max_concurrency" rare:"yes" reload:"no"`
+}
+
 // WebConfig is the section web.
 type WebConfig struct {
 	// Maximum number of open connections, at least 16. At the limit, a new connection replaces the one
@@ -436,6 +482,14 @@ type LimitsConfig struct {
 	// Maximum time range of a query, and of a range selector such as `[30d]`. If set, SQL queries must
 	// have a condition on time. 0s means no limit.
 	RangePerQuery Duration `yaml:"range_per_query"`
+	// Maximum number of rule groups stored through the API. Creating another fails with 400. 0 means no
+	// limit.
+	RuleGroups int64 `yaml:"rule_groups"`
+	// Maximum number of rules in a group stored through the API. 0 means no limit.
+	RulesPerGroup int64 `yaml:"rules_per_group"`
+	// Maximum number of series that an alerting rule can return. The evaluation of a rule that returns more
+	// fails, and its alerts stay as they were. 0 means no limit.
+	AlertsPerRule int64 `yaml:"alerts_per_rule"`
 }
 
 // SelectorLimit is one of limits.selectors.

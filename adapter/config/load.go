@@ -36,6 +36,9 @@ func LoadFile(name string, expand bool) (Config, error) {
 	if err := parseConfig(text, &cfg); err != nil {
 		return Config{}, fmt.Errorf("parse configuration %s: %w", name, err)
 	}
+	if err := cfg.prepareRules(filepath.Dir(name)); err != nil {
+		return Config{}, fmt.Errorf("parse configuration %s: %w", name, err)
+	}
 	for _, r := range cfg.Forward.RemoteWrite {
 		if r != nil {
 			r.SetDirectory(filepath.Dir(name)) // As Prometheus finds the files that the section names.

@@ -177,6 +177,8 @@ func Default() Config {
 		RemoteWrite: defaultRemoteWriteConfig(),
 		OTLP:        defaultOTLPConfig(),
 		Influx:      InfluxConfig{Separator: "_", DatabaseLabel: "db"},
+		Global:      defaultGlobalConfig(),
+		Rules:       defaultRulesConfig(),
 		Query:       defaultQueryConfig(),
 		SQL:         defaultSQLConfig(),
 		Compaction:  defaultCompactionConfig(),

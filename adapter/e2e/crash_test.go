@@ -62,7 +62,7 @@ func TestCrash(t *testing.T) {
 	t.Logf("%d kills, %d samples acknowledged, %d read back and compared; seed %d", c.kills, c.acked(), c.verdict.samples, seed)
 }
 
-func envNumber(t *testing.T, name string, otherwise uint64) uint64 {
+func envNumber(t testing.TB, name string, otherwise uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {

@@ -164,6 +164,7 @@ var routesWithoutData = []string{
 	"status/active_queries", "status/top_queries", "status/metric_names_stats", "tenants/usage", "status/identity",
 	"rules", "alerts", "alertmanagers", "targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
 	"notifications", "notifications/live",
+	"/config/v1/rules", "/config/v1/rules/{namespace}", "/config/v1/rules/{namespace}/{group}",
 }
 
 // TestEveryReadRouteEnforcesEveryLimit is generated from the route table. A new route for readers fails it until it is

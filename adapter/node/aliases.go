@@ -19,7 +19,7 @@ func withAliases(routes []route) []route {
 	for _, r := range routes {
 		method, path, _ := strings.Cut(r.pattern, "/")
 		path = "/" + path
-		if strings.HasPrefix(path, "/api/v1/") {
+		if hasMimirAlias(path) {
 			r.pattern = method + mimirPrefix + path
 			routes = append(routes, r)
 		}
@@ -33,13 +33,18 @@ func withAliases(routes []route) []route {
 	return routes
 }
 
+// hasMimirAlias reports whether a path is also served below mimirPrefix.
+func hasMimirAlias(path string) bool {
+	return strings.HasPrefix(path, "/api/v1/") || strings.HasPrefix(path, "/config/v1/")
+}
+
 // canonicalPath returns the path that an alias stands for, and any other path unchanged.
 func canonicalPath(path string) string {
 	if target, ok := mimirWritePaths[path]; ok {
 		return target
 	}
-	if strings.HasPrefix(path, mimirPrefix+"/api/v1/") {
-		return path[len(mimirPrefix):]
+	if rest, ok := strings.CutPrefix(path, mimirPrefix); ok && hasMimirAlias(rest) {
+		return rest
 	}
 	return path
 }

@@ -13,6 +13,9 @@ import (
 // eraseTenant removes a tenant's durable state, after its requests have ended on all nodes. It can be repeated.
 // Per-tenant state in the catalog belongs here, and state in a node's memory belongs in forgetTenant.
 func (n *node) eraseTenant(ctx context.Context, t series.Tenant) (request string, err error) {
+	if err := n.rules.DeleteTenant(ctx, t); err != nil { // First, because rules write samples.
+		return "", err
+	}
 	if err := n.dir.Catalog.ForgetElections(ctx, remote.ElectionPrefix(t)); err != nil {
 		return "", err
 	}

@@ -34,8 +34,10 @@ import (
 	"herringbone/adapter/server"
 	"herringbone/adapter/telemetry"
 	"herringbone/compactor"
+	"herringbone/promql"
 	"herringbone/remote"
 	"herringbone/ring"
+	"herringbone/rules"
 	"herringbone/sql"
 	"herringbone/storage"
 	"herringbone/storage/bucket/objectstore"
@@ -110,7 +112,10 @@ type node struct {
 	children func(context.Context) error
 	// compactor is nil when it is switched off or not open.
 	compactor *compactor.Compactor
-	sql       *sql.Engine // nil: SQL is off, or not open.
+	sql       *sql.Engine                // nil: SQL is off, or not open.
+	promql    atomic.Pointer[promql.API] // The one in service. Reloads replace it.
+	rules     *rules.Manager             // nil until the store is open.
+	pageURL   string                     // The address of the web UI.
 	// shownConfig is the configuration in force, as YAML without secrets.
 	shownConfig atomic.Pointer[string]
 
@@ -212,7 +217,8 @@ func (n *node) listen(ctx context.Context) error {
 	if err := n.listenGRPC(ctx, e, handler); err != nil {
 		return err
 	}
-	n.log.Info("web UI address", "url", location.Page(n.server.Address(), e))
+	n.pageURL = location.Page(n.server.Address(), e)
+	n.log.Info("web UI address", "url", n.pageURL)
 	return nil
 }
 
@@ -258,6 +264,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 	if openErr == nil {
 		openErr = n.open(ctx)
 	}
+	endRules := func() {}
 	leaves := n.cfg.Cluster.LeaveOnStop // Later on, n.cfg belongs to reloads.
 	if openErr == nil {
 		n.recordRetention(n.cfg)
@@ -277,6 +284,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		if n.compactor != nil {
 			n.loop(loops, g, n.compact)
 		}
+		endRules = n.evaluateRules(ctx, g)
 		r.ready()
 		n.loop(loops, g, func(ctx context.Context) error { return n.gate.Follow(ctx, n.accessVersion) })
 		n.life.enter(phaseReady)
@@ -288,6 +296,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), n.options.ShutdownTimeout)
 	defer cancel()
 	err := n.finishRequests(bounded)
+	endRules()
 	endMonitoring(bounded) // While other nodes can still be written to.
 	if openErr == nil && leaves {
 		if err := n.ring.Leave(bounded); err != nil {

@@ -154,6 +154,9 @@ func (r *reloader) reload() (string, error) {
 	if len(changed) > 0 {
 		text = "Changed: " + strings.Join(changed, ", ") + "."
 	}
+	if r.opened && len(r.node.cfg.RuleFiles) > 0 {
+		text += " The rule files were reloaded."
+	}
 	if len(restart) > 0 {
 		log.Warn("some configuration changes require a restart", "keys", restart)
 		text += " Restart required: " + strings.Join(restart, ", ") + "."
@@ -198,11 +201,18 @@ func (n *node) applyProcess(c config.Config) error {
 // apply applies c, which differs from the node's configuration only in keys that can
 // change. If a part of it cannot be applied, the others are taken back.
 func (n *node) apply(c config.Config) error {
+	ruleSettings, err := n.ruleSettings(c) // Rule files are read again even if the configuration is the same.
+	if err != nil {
+		return err
+	}
 	replaced, err := n.replaceHandlers(c)
 	if err != nil {
 		return err
 	}
-	if err := n.applySettings(c); err != nil {
+	if err = n.applySettings(c); err == nil {
+		err = n.rules.Configure(ruleSettings)
+	}
+	if err != nil {
 		_ = n.applySettings(n.cfg) // It was taken before.
 		return err
 	}

@@ -34,6 +34,7 @@ type api struct {
 	usage http.Handler // /api/v1/tenants/usage.
 	flush func(context.Context) error
 
+	rules    http.Handler // /config/v1/rules, and backfill.
 	identity http.Handler // /api/v1/status/identity.
 
 	backup http.Handler // What is below BackupPath.
@@ -149,7 +150,7 @@ func (r *routes) table() []route {
 		}
 		list = append(list, route{pattern, forAll, h})
 	})
-	return withAliases(slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants()))
+	return withAliases(slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants(), r.rules()))
 }
 
 func (r *routes) serveInfluxHealth(w http.ResponseWriter, req *http.Request) {
@@ -187,8 +188,9 @@ func (r *routes) promql() []route {
 		"query", "query_range", "query_exemplars", "format_query", "parse_query", "explain", "read",
 		"labels", "label/{name}/values", "cardinality/{what}", "series", "metadata", "export", "status/tsdb", "status/tsdb/blocks", "status/buildinfo",
 		"features", "openapi.yaml", "search/{what}",
-		// Nothing is scraped here, and no rules are evaluated: Grafana gets empty lists.
-		"rules", "alerts", "alertmanagers", "targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
+		"rules", "alerts", "alertmanagers",
+		// Nothing is scraped here: Grafana gets empty lists.
+		"targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
 		"notifications", "notifications/live",
 	} {
 		list = append(list, route{"/api/v1/" + path, forReaders, query})

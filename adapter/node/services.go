@@ -42,6 +42,9 @@ func (n *node) openServices() error {
 	if err := n.showConfig(n.cfg); err != nil {
 		return err
 	}
+	if err := n.openRules(); err != nil {
+		return err
+	}
 	write, showWrite, err := n.openWrite(n.cfg)
 	if err != nil {
 		return err
@@ -59,6 +62,7 @@ func (n *node) openServices() error {
 	n.children = children
 	a := &api{
 		write: write, query: query, sql: sql, flush: n.store.Own().FlushAll, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
+		rules:    n.rules.Handler(access.Several),
 		identity: http.HandlerFunc(n.serveIdentity),
 		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
 	}
@@ -143,6 +147,7 @@ func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err erro
 	reg := prometheus.NewRegistry()
 	o := n.queryOptions(c)
 	o.Registerer, o.Changes = reg, n.store
+	o.Rules, o.EditableRules = n.rules.Handler(access.Several), n.options.AdminAPI || n.gate.Mode() == access.ByToken
 	if o.ResultsBytes, err = resultsMemory(c.Query); err != nil {
 		return nil, nil, err
 	}
@@ -150,7 +155,7 @@ func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err erro
 	if err != nil {
 		return nil, nil, fmt.Errorf("open query API: %w", err)
 	}
-	return n.onlyStatus(n.guardAdmin(api.Handler())), func() { n.gatherer.replace("query", reg) }, nil
+	return n.onlyStatus(n.guardAdmin(api.Handler())), func() { n.gatherer.replace("query", reg); n.promql.Store(api) }, nil
 }
 
 // showConfig makes c what status/config answers.

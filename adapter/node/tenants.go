@@ -31,7 +31,7 @@ func (n *node) accessAPI() *access.API {
 	return &access.API{
 		Gate:        n.gate,
 		Check:       func(settings json.RawMessage) error { return config.CheckTenantSettings(settings) },
-		Stored:      func() []series.Tenant { return n.store.Tenants() },
+		Stored:      func() []series.Tenant { return slices.Concat(n.store.Tenants(), n.rules.Tenants()) },
 		HasData:     func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
 		WouldExpire: n.wouldExpire,
 		Delete:      n.eraseTenant,

@@ -187,6 +187,20 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           runbook: docs/runbook.md#herringbonebackupbehind
+      - alert: HerringboneRulesStalled
+        expr: herringbone_rules_overdue_seconds > 180
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} reports that rule evaluation is {{ $value | humanizeDuration }} overdue."
+          runbook: docs/runbook.md#herringbonerulesstalled
+      - alert: HerringboneNotificationsFail
+        expr: increase(herringbone_rules_notification_failures_total[5m]) > 0
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} cannot send alerts to an Alertmanager."
+          runbook: docs/runbook.md#herringbonenotificationsfail
       - alert: HerringboneFilesDamaged
         expr: herringbone_catalog_quarantined_files > 0
         labels: { severity: page }

@@ -75,6 +75,10 @@ tests:
       - { alertname: HerringboneRemovalRefused, eval_time: 9h }
       - { alertname: HerringboneBackupBehind, eval_time: 1h50m }
       - { alertname: HerringboneBackupBehind, eval_time: 9h }
+      - { alertname: HerringboneRulesStalled, eval_time: 1h50m }
+      - { alertname: HerringboneRulesStalled, eval_time: 9h }
+      - { alertname: HerringboneNotificationsFail, eval_time: 1h50m }
+      - { alertname: HerringboneNotificationsFail, eval_time: 9h }
       - { alertname: HerringboneFilesDamaged, eval_time: 1h50m }
       - { alertname: HerringboneFilesDamaged, eval_time: 9h }
       - { alertname: HerringboneQueriesFail, eval_time: 1h50m }
@@ -343,6 +347,34 @@ tests:
             exp_annotations:
               summary: "The backup of a:9201 is 21m 0s behind."
               runbook: docs/runbook.md#herringbonebackupbehind
+
+  - name: HerringboneRulesStalled
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_rules_overdue_seconds{job="herringbone",instance="a:9201"}', values: '0x10 60+60x20' }
+    alert_rule_test:
+      - { alertname: HerringboneRulesStalled, eval_time: 15m }
+      - alertname: HerringboneRulesStalled
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 reports that rule evaluation is 6m 0s overdue."
+              runbook: docs/runbook.md#herringbonerulesstalled
+
+  - name: HerringboneNotificationsFail
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_rules_notification_failures_total{job="herringbone",instance="a:9201"}', values: '0x10 1+1x30' }
+    alert_rule_test:
+      - { alertname: HerringboneNotificationsFail, eval_time: 19m }
+      - alertname: HerringboneNotificationsFail
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 cannot send alerts to an Alertmanager."
+              runbook: docs/runbook.md#herringbonenotificationsfail
 
   - name: HerringboneFilesDamaged
     interval: 1m

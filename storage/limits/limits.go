@@ -36,6 +36,12 @@ type Limits struct {
 	LabelNameLength  int64 // Bytes.
 	LabelValueLength int64 // Bytes.
 
+	// Of rules. The first two apply to groups that are stored through the API.
+
+	RuleGroups    int64
+	RulesPerGroup int64
+	AlertsPerRule int64
+
 	// Of one node.
 
 	ConcurrentQueries int64 // That run at once.

@@ -1,0 +1,77 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/prometheus/common/model"
+	promconfig "github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/rules"
+	"herringbone/storage/series"
+)
+
+func defaultGlobalConfig() GlobalConfig {
+	return GlobalConfig{EvaluationInterval: Duration(time.Minute), RuleQueryOffset: Duration(time.Minute)}
+}
+
+func defaultRulesConfig() RulesConfig {
+	return RulesConfig{
+		Tenant: string(series.DefaultTenant), TenantLabel: "tenant", MaxCatchUp: Duration(time.Hour), ResendDelay: Duration(time.Minute), MaxConcurrency: 16,
+	}
+}
+
+func (c Config) ruleChecks() []check {
+	_, badTenant := series.ParseTenant(c.Rules.Tenant)
+	list := []check{
+		{c.Global.EvaluationInterval >= Duration(time.Second), "global.evaluation_interval", "at least 1s", c.Global.EvaluationInterval},
+		{c.Global.RuleQueryOffset >= 0, "global.rule_query_offset", "0s or more", c.Global.RuleQueryOffset},
+		{badTenant == nil, "rules.tenant", "a tenant name", c.Rules.Tenant},
+		{model.LegacyValidation.IsValidLabelName(c.Rules.TenantLabel), "rules.tenant_label", "a label name", c.Rules.TenantLabel},
+		{c.Rules.MaxCatchUp >= 0, "rules.max_catch_up", "0s or more", c.Rules.MaxCatchUp},
+		{c.Rules.ResendDelay >= Duration(time.Second), "rules.resend_delay", "at least 1s", c.Rules.ResendDelay},
+		{c.Rules.MaxConcurrency >= 1, "rules.max_concurrency", "at least 1", c.Rules.MaxConcurrency},
+	}
+	for name := range c.Global.ExternalLabels {
+		list = append(list, check{model.UTF8Validation.IsValidLabelName(name), "a name in global.external_labels", "a label name", name})
+	}
+	return list
+}
+
+func (a AlertingConfig) prometheus() *promconfig.AlertingConfig {
+	return &promconfig.AlertingConfig{AlertRelabelConfigs: a.AlertRelabelConfigs, AlertmanagerConfigs: a.Alertmanagers}
+}
+
+// prepareRules resolves paths relative to the configuration file, as Prometheus does. It also validates the alerting
+// block, because validation modifies the block, and a reload compares it with what has just been loaded.
+func (c *Config) prepareRules(dir string) error {
+	for i, pattern := range c.RuleFiles {
+		if !filepath.IsAbs(pattern) {
+			c.RuleFiles[i] = filepath.Join(dir, pattern)
+		}
+	}
+	if slices.Contains(c.Alerting.Alertmanagers, nil) || slices.Contains(c.Alerting.AlertRelabelConfigs, nil) {
+		return errors.New("alerting: a list has an empty entry")
+	}
+	a := c.Alerting.prometheus()
+	a.SetDirectory(dir)
+	if err := a.Validate(model.UTF8Validation); err != nil {
+		return fmt.Errorf("alerting: %w", err)
+	}
+	return nil
+}
+
+// RuleSettings reads the rule files, and returns all settings for rules except the external URL.
+func (c Config) RuleSettings() (s rules.Settings, err error) {
+	s = rules.Settings{
+		Parser: c.Query.Options().Parser(), Interval: time.Duration(c.Global.EvaluationInterval), QueryOffset: time.Duration(c.Global.RuleQueryOffset),
+		MaxCatchUp: time.Duration(c.Rules.MaxCatchUp), ResendDelay: time.Duration(c.Rules.ResendDelay),
+		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(),
+	}
+	s.Files, err = rules.LoadFiles(c.RuleFiles, series.Tenant(c.Rules.Tenant), s.Parser)
+	return s, err
+}

@@ -1,0 +1,100 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/config"
+	"herringbone/rules"
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+)
+
+// ruleSettings reads the rule files of c.
+func (n *node) ruleSettings(c config.Config) (rules.Settings, error) {
+	s, err := c.RuleSettings()
+	if err != nil {
+		return s, err
+	}
+	if s.ExternalURL, err = url.Parse(strings.TrimSuffix(n.pageURL, "/")); err != nil {
+		return s, fmt.Errorf("--web.external-url: %w", err)
+	}
+	return s, nil
+}
+
+// openRules creates the rule manager. Only nodes with the ingest role evaluate rules, with or without the query role.
+func (n *node) openRules() error {
+	s, err := n.ruleSettings(n.cfg)
+	if err != nil {
+		return err
+	}
+	o := rules.Options{
+		Catalog: n.dir.Catalog, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
+		Engine:      func() rules.QueryFunc { return n.promql.Load().Evaluate },
+		Duty:        func(name string) rules.Duty { return n.ring.Duty(name) },
+		Available:   n.canEvaluateRules,
+		Limits:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
+		Deleting:    n.deletingTenants,
+		MultiTenant: func() bool { return n.gate.Mode() != access.Off },
+	}
+	if n.pipeline != nil {
+		o.Sink = n.pipeline
+	}
+	n.rules, err = rules.New(o, s)
+	return err
+}
+
+// evaluateRules runs the rule manager until ctx ends. wait returns once it has handed over its groups.
+func (n *node) evaluateRules(ctx context.Context, g *errgroup.Group) (wait func()) {
+	ended := make(chan struct{})
+	g.Go(func() error {
+		defer close(ended)
+		return n.rules.Run(ctx)
+	})
+	return func() { <-ended }
+}
+
+func (n *node) canEvaluateRules(ctx context.Context) error {
+	if n.life.incomplete() || !n.gate.Known() {
+		return series.Errorf(series.ErrNotReady, "the catalog has not been read yet")
+	}
+	if err := n.life.alone(); err != nil {
+		return err
+	}
+	if err := n.canQuery(ctx); err != nil {
+		return err
+	}
+	return n.canWrite(ctx)
+}
+
+func (n *node) deletingTenants() (list []series.Tenant) {
+	for _, t := range n.gate.Tenants() {
+		if t.Deleting {
+			list = append(list, t.Name)
+		}
+	}
+	return list
+}
+
+// rules are the routes that manage rules. The query API serves their state.
+func (r *routes) rules() []route {
+	handler := func(a *api) http.Handler { return a.rules }
+	list, edit := r.whenReady(handler), r.sameOrigin(r.whenAdmin(handler))
+	forEditors := access.Need{Right: access.Rules}
+	return []route{
+		{"GET /config/v1/rules", forReaders, list},
+		{"GET /config/v1/rules/{namespace}", forReaders, list},
+		{"GET /config/v1/rules/{namespace}/{group}", forReaders, list},
+		{"POST /config/v1/rules/{namespace}", forEditors, edit},
+		{"DELETE /config/v1/rules/{namespace}", forEditors, edit},
+		{"DELETE /config/v1/rules/{namespace}/{group}", forEditors, edit},
+		{"POST " + rules.BackfillPath, forEditors, queries.WithClient(edit)},
+	}
+}

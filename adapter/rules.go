@@ -1,0 +1,135 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"herringbone/adapter/config"
+	"herringbone/adapter/terminal"
+	"herringbone/adapter/transfer"
+	"herringbone/rules"
+	"herringbone/storage/series"
+)
+
+// ruleCommands are check-rules and rules backfill.
+type ruleCommands struct {
+	check, backfill *kingpin.CmdClause
+
+	files, records []string
+	period         selection
+	node           connection
+}
+
+func (c *ruleCommands) register(app *kingpin.Application) {
+	c.check = app.Command("check-rules", "Validate Prometheus rule files. Exits with status 1 if a file is invalid.")
+	c.check.Arg("files", "Rule files to check. Defaults to the rule_files of --config.file.").StringsVar(&c.files)
+	c.backfill = app.Command("rules", "Work with recording rules.").
+		Command("backfill", "Compute the history of recording rules on a running node. If the command is interrupted, run it again to continue.")
+	c.backfill.Arg("files", "Rule files. Alerting rules are skipped.").Required().StringsVar(&c.files)
+	c.backfill.Flag("start", "Start time, in RFC 3339 format (2026-01-31T12:00:00Z) or as a Unix timestamp in seconds.").PlaceHolder("TIME").Required().StringVar(&c.period.start)
+	c.backfill.Flag("end", "End time, in the same format as --start. Defaults to one minute ago.").PlaceHolder("TIME").StringVar(&c.period.end)
+	c.backfill.Flag("record", "Only compute the rules that record this metric. Repeatable.").PlaceHolder("METRIC").StringsVar(&c.records)
+	c.node.register(c.backfill)
+}
+
+func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
+	patterns := c.files
+	if len(patterns) == 0 {
+		patterns = cfg.RuleFiles
+	}
+	paths, err := rules.MatchFiles(patterns)
+	if err != nil {
+		return err
+	}
+	if len(paths) == 0 {
+		return errors.New("no rule files to check: pass them as arguments, or use --config.file with rule_files")
+	}
+	var result error
+	for _, path := range paths {
+		groups, err := rules.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
+		if err != nil {
+			fmt.Fprintf(out, "FAILED: %v\n", err)
+			result = errFindings
+			continue
+		}
+		n := 0
+		for _, g := range groups {
+			n += len(g.Rules)
+		}
+		fmt.Fprintf(out, "SUCCESS: %s is a valid rule file (groups: %d, rules: %d)\n", path, len(groups), n)
+	}
+	return result
+}
+
+// selectRules returns the recording rules to backfill, in the order of the arguments.
+func (c *ruleCommands) selectRules(cfg config.Config) (list []transfer.BackfillRule, err error) {
+	found := map[string]bool{}
+	for _, path := range c.files {
+		groups, err := rules.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range groups {
+			for i, r := range g.Rules {
+				if r.Record != "" && (len(c.records) == 0 || slices.Contains(c.records, r.Record)) {
+					list, found[r.Record] = append(list, transfer.BackfillRule{Group: g, Index: i}), true
+				}
+			}
+		}
+	}
+	for _, name := range c.records {
+		if !found[name] {
+			return nil, fmt.Errorf("--record: no rule records %q", name)
+		}
+	}
+	if len(list) == 0 {
+		return nil, errors.New("the files contain no recording rules")
+	}
+	return list, nil
+}
+
+func (c *ruleCommands) runBackfill(ctx context.Context, cfg config.Config, out io.Writer) error {
+	period, err := c.period.parse()
+	if err != nil {
+		return err
+	}
+	b := &transfer.Backfill{MinT: period.MinT, MaxT: min(period.MaxT, time.Now().UnixMilli())}
+	if c.period.end == "" {
+		b.MaxT -= time.Minute.Milliseconds()
+	}
+	if b.MinT < 0 || b.MinT > b.MaxT {
+		return errors.New("--start must be between 1970 and the end time, which is not in the future")
+	}
+	if b.Rules, err = c.selectRules(cfg); err != nil {
+		return err
+	}
+	if b.Node, err = c.node.transferNode(); err != nil {
+		return err
+	}
+	c.node.warnIfTenantIgnored(ctx, b.Node, os.Stderr)
+	key := []any{"backfill", b.Node, b.Node.Identify(ctx, false).Tenant, c.period.start, c.period.end}
+	for _, r := range b.Rules {
+		key = append(key, r.Group.Namespace, r.Group.Definition(), r.Index)
+	}
+	b.ProgressFile = transfer.NotesFile(key...)
+	stop := terminal.Show(os.Stderr, "Backfilling", b.Progress)
+	p, err := b.Run(ctx)
+	stop()
+	if transfer.Temporary(err) {
+		return fmt.Errorf("%w (run the command again to continue)", err)
+	} else if err != nil {
+		return err
+	}
+	if p.Resumed {
+		fmt.Fprintln(out, "Continued an interrupted backfill.")
+	}
+	_, err = fmt.Fprintf(out, "Backfill complete (rules: %d, samples: %d).\n", len(b.Rules), p.Samples)
+	return err
+}

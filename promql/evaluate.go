@@ -1,0 +1,63 @@
+package promql
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	prom "github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+	apiv1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"herringbone/promql/engine"
+	"herringbone/promql/queryable"
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+)
+
+// Parser returns a parser with the features and limits that apply to queries.
+func (o Options) Parser() parser.Parser {
+	return &boundedParser{Parser: o.parser(), length: o.MaxLength, nodes: o.MaxNodes, refused: newMetrics(nil).refused}
+}
+
+// Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
+// start if step is 0. The result is only valid until use returns. A result that may be incomplete is an error.
+func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value) error) error {
+	ctx = engine.WithoutCache(series.WithLack(queryable.WithTenant(ctx, t)))
+	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
+	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL})
+	if err != nil {
+		return err
+	}
+	defer admitted.End(nil)
+	var q prom.Query
+	if step == 0 {
+		q, err = a.engine.NewInstantQuery(ctx, a.queryable, nil, expr, start)
+	} else {
+		q, err = a.engine.NewRangeQuery(ctx, a.queryable, nil, expr, start, end, step)
+	}
+	if err != nil {
+		return err
+	}
+	defer q.Close()
+	var res *prom.Result
+	admitted.Work(func() { res = q.Exec(ctx) })
+	if res.Err != nil {
+		return res.Err
+	}
+	if lack := series.PartialOf(ctx).Lack(); len(lack) > 0 {
+		return fmt.Errorf("the result may be incomplete: %s", strings.Join(lack, "; "))
+	}
+	return use(res.Value)
+}
+
+// serveBuildInfo adds the feature flag from which Grafana learns that it can edit rules.
+func (a *API) serveBuildInfo(w http.ResponseWriter, r *http.Request) {
+	a.respond(w, r, struct {
+		*apiv1.PrometheusVersion
+		Features map[string]string `json:"features"`
+	}{a.buildInfo(), map[string]string{"ruler_config_api": "true"}})
+}

@@ -1,0 +1,256 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
+	promrules "github.com/prometheus/prometheus/rules"
+	apiv1 "github.com/prometheus/prometheus/web/api/v1"
+
+	"herringbone/storage/series"
+	"herringbone/storage/status"
+)
+
+// Handler serves /api/v1/rules, /api/v1/alerts and /api/v1/alertmanagers as Prometheus does, /config/v1/rules as Mimir
+// does, and the backfill endpoint. The caller checks permissions. tenantOf returns the tenants of a request. Only
+// the endpoints of Prometheus support more than one.
+func (m *Manager) Handler(tenantOf func(*http.Request) (series.Tenant, error)) http.Handler {
+	mux := http.NewServeMux()
+	for pattern, serve := range map[string]func(http.ResponseWriter, *http.Request, series.Tenant) error{
+		"GET /api/v1/rules":                           m.serveRules,
+		"GET /api/v1/alerts":                          m.serveAlerts,
+		"GET /api/v1/alertmanagers":                   m.serveAlertmanagers,
+		"POST " + BackfillPath:                        m.serveBackfill,
+		"GET /config/v1/rules":                        m.serveDefinitions,
+		"GET /config/v1/rules/{namespace}":            m.serveDefinitions,
+		"GET /config/v1/rules/{namespace}/{group}":    m.serveDefinition,
+		"POST /config/v1/rules/{namespace}":           m.serveSet,
+		"DELETE /config/v1/rules/{namespace}":         m.serveDelete,
+		"DELETE /config/v1/rules/{namespace}/{group}": m.serveDelete,
+	} {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			t, err := tenantOf(r)
+			if err == nil && t.Several() && !strings.HasPrefix(pattern, "GET /api/") {
+				err = series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s", t)
+			}
+			if err == nil {
+				err = serve(w, r, t)
+			}
+			if err != nil {
+				code := status.Prepare(w, err)
+				writeJSON(w, code, apiv1.Response{Status: "error", ErrorType: status.Type(code), Error: err.Error()})
+			}
+		})
+	}
+	return mux
+}
+
+func respond(w http.ResponseWriter, code int, data any) error {
+	writeJSON(w, code, apiv1.Response{Status: "success", Data: data})
+	return nil
+}
+
+func writeJSON(w http.ResponseWriter, code int, body apiv1.Response) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(body) // It only fails if the client has disconnected.
+}
+
+// states returns the latest checkpoints of groups: from memory if this node evaluates them, or else from the catalog.
+func (m *Manager) states(ctx context.Context, groups []*Group) (map[string]*checkpoint, error) {
+	own := map[string]*checkpoint{}
+	var others []*Group
+	m.mu.Lock()
+	for _, g := range groups {
+		if r := m.runners[g.id]; r != nil {
+			own[g.id] = r.latest.Load()
+		} else {
+			others = append(others, g)
+		}
+	}
+	m.mu.Unlock()
+	saved, _, err := m.checkpoints.load(ctx, others)
+	for id, c := range saved {
+		own[id] = c
+	}
+	return own, err
+}
+
+// ruleFilter holds the parameters of /api/v1/rules.
+type ruleFilter struct {
+	url.Values
+	kind          string
+	selectors     [][]*labels.Matcher
+	excludeAlerts bool
+	limit         int
+}
+
+func (m *Manager) parseFilter(params url.Values) (f ruleFilter, err error) {
+	f = ruleFilter{Values: params, kind: strings.ToLower(params.Get("type"))}
+	if f.kind != "" && f.kind != "alert" && f.kind != "record" {
+		return f, series.Errorf(series.ErrInvalid, "invalid parameter \"type\": must be alert or record")
+	}
+	if f.selectors, err = m.settings.Load().Parser.ParseMetricSelectors(params["match[]"]); err != nil {
+		return f, series.Errorf(series.ErrInvalid, "invalid parameter \"match[]\": %w", err)
+	}
+	if f.excludeAlerts, err = strconv.ParseBool(cmp.Or(strings.ToLower(params.Get("exclude_alerts")), "false")); err != nil {
+		return f, series.Errorf(series.ErrInvalid, "invalid parameter \"exclude_alerts\": must be true or false")
+	}
+	if params.Get("group_limit")+params.Get("group_next_token") != "" {
+		if f.limit, err = strconv.Atoi(params.Get("group_limit")); err != nil || f.limit <= 0 {
+			return f, series.Errorf(series.ErrInvalid, "invalid parameter \"group_limit\": must be a positive integer")
+		}
+	}
+	return f, nil
+}
+
+func (f *ruleFilter) allows(param, value string) bool {
+	return len(f.Values[param]) == 0 || slices.Contains(f.Values[param], value)
+}
+
+func (f *ruleFilter) matches(d ruleDefinition) bool {
+	if !f.allows("rule_name[]", d.name()) || f.kind == "alert" && d.Alert == "" || f.kind == "record" && d.Record == "" {
+		return false
+	}
+	return len(f.selectors) == 0 || slices.ContainsFunc(f.selectors, func(selector []*labels.Matcher) bool {
+		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return !m.Matches(d.labels.Get(m.Name)) })
+	})
+}
+
+// page returns the groups to list, and the token for the next page.
+func (f *ruleFilter) page(groups []*Group) (page []*Group, next string, err error) {
+	if token := f.Get("group_next_token"); token != "" {
+		i := slices.IndexFunc(groups, func(g *Group) bool { return g.id == token })
+		if i < 0 {
+			return nil, "", series.Errorf(series.ErrInvalid, "invalid parameter \"group_next_token\": the rule groups may have changed")
+		}
+		groups = groups[i:]
+	}
+	groups = slices.DeleteFunc(groups, func(g *Group) bool {
+		return !f.allows("file[]", g.Namespace) || !f.allows("rule_group[]", g.Name) || !slices.ContainsFunc(g.rules, f.matches)
+	})
+	if f.limit > 0 && len(groups) > f.limit {
+		return groups[:f.limit], groups[f.limit].id, nil
+	}
+	return groups, "", nil
+}
+
+func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+	f, err := m.parseFilter(r.URL.Query())
+	if err != nil {
+		return err
+	}
+	groups, err := m.groupsOf(r.Context(), t)
+	if err != nil {
+		return err
+	}
+	res := apiv1.RuleDiscovery{RuleGroups: []*apiv1.RuleGroup{}}
+	if groups, res.GroupNextToken, err = f.page(groups); err != nil {
+		return err
+	}
+	states, err := m.states(r.Context(), groups)
+	if err != nil {
+		return err
+	}
+	for _, g := range groups {
+		c := cmp.Or(states[g.id], &checkpoint{})
+		out := &apiv1.RuleGroup{
+			Name: g.Name, File: g.Namespace, Interval: g.schedule(m.settings.Load()).interval.Seconds(), Limit: g.Limit,
+			EvaluationTime: c.Duration.Seconds(), LastEvaluation: c.Started,
+		}
+		saved := c.byKey()
+		for _, d := range g.rules {
+			if f.matches(d) {
+				out.Rules = append(out.Rules, describeRule(&d, saved[d.key], f.excludeAlerts))
+			}
+		}
+		res.RuleGroups = append(res.RuleGroups, out)
+	}
+	return respond(w, http.StatusOK, res)
+}
+
+func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule {
+	health, state := promrules.HealthGood, promrules.StateInactive
+	if s.Started.IsZero() {
+		health, state = promrules.HealthUnknown, promrules.StateUnknown
+	} else if s.Error != "" {
+		health = promrules.HealthBad
+	}
+	if d.Record != "" {
+		return apiv1.RecordingRule{
+			Type: "recording", Name: d.Record, Query: d.expr.String(), Labels: d.labels,
+			Health: health, LastError: s.Error, EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
+		}
+	}
+	for i := range s.Alerts {
+		state = max(state, s.Alerts[i].state())
+	}
+	out := apiv1.AlertingRule{
+		Type: "alerting", Name: d.Alert, Query: d.expr.String(), Labels: d.labels, Annotations: d.annotations, State: state.String(),
+		Duration: seconds(d.For), KeepFiringFor: seconds(d.KeepFiringFor),
+		Health: health, LastError: s.Error, EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
+	}
+	if !excludeAlerts {
+		out.Alerts = activeAlerts(s.Alerts)
+	}
+	return out
+}
+
+func seconds[D ~int64](d D) float64 { return float64(d) / 1e9 }
+
+func activeAlerts(saved []savedAlert) []*apiv1.Alert {
+	list := []*apiv1.Alert{}
+	for _, a := range saved {
+		if a.state() == promrules.StateInactive {
+			continue
+		}
+		out := &apiv1.Alert{Labels: a.Labels, Annotations: a.Annotations, State: a.state().String(), ActiveAt: &a.ActiveAt, Value: a.Value}
+		if !a.KeepFiringSince.IsZero() {
+			out.KeepFiringSince = &a.KeepFiringSince
+		}
+		list = append(list, out)
+	}
+	return list
+}
+
+func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+	groups, err := m.groupsOf(r.Context(), t)
+	if err != nil {
+		return err
+	}
+	states, err := m.states(r.Context(), groups)
+	if err != nil {
+		return err
+	}
+	res := apiv1.AlertDiscovery{Alerts: []*apiv1.Alert{}}
+	for _, g := range groups {
+		saved := states[g.id].byKey()
+		for _, d := range g.rules {
+			res.Alerts = append(res.Alerts, activeAlerts(saved[d.key].Alerts)...)
+		}
+	}
+	return respond(w, http.StatusOK, res)
+}
+
+// serveAlertmanagers does not show the destinations to tenants, because they are the administrator's configuration.
+func (m *Manager) serveAlertmanagers(w http.ResponseWriter, _ *http.Request, _ series.Tenant) error {
+	targets := func(urls []*url.URL) []*apiv1.AlertmanagerTarget {
+		list := []*apiv1.AlertmanagerTarget{}
+		for _, u := range urls {
+			if !m.opts.MultiTenant() {
+				list = append(list, &apiv1.AlertmanagerTarget{URL: u.Redacted()})
+			}
+		}
+		return list
+	}
+	return respond(w, http.StatusOK, apiv1.AlertmanagerDiscovery{
+		ActiveAlertmanagers: targets(m.notifier.sender.Alertmanagers()), DroppedAlertmanagers: targets(m.notifier.sender.DroppedAlertmanagers()),
+	})
+}

@@ -1,0 +1,185 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"herringbone/storage/series"
+	"herringbone/storage/status"
+)
+
+// BackfillPath is the endpoint that computes part of the history of a recording rule.
+const BackfillPath = "/api/v1/rules/backfill"
+
+// MaxBackfillSteps is the maximum number of evaluations per backfill request.
+const MaxBackfillSteps = 1000
+
+// Backfilled is the response to a backfill request.
+type Backfilled struct {
+	Next    int64 `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
+	Samples int   `json:"samples"` // Stored by this request, including staleness markers.
+}
+
+// backfill computes consecutive evaluations of one recording rule.
+type backfill struct {
+	*Manager
+	group *Group
+	rule  *rule
+	out   *output
+	total int
+}
+
+// serveBackfill evaluates a rule at the first timestamps between start and end at which its group would have written
+// samples. Repeating a request is harmless.
+func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+	if m.opts.Sink == nil {
+		return series.Errorf(series.ErrNotReady, "this node does not have the ingest role")
+	}
+	params, n := r.URL.Query(), map[string]int64{}
+	for name, most := range map[string]int64{"rule": maxGroupBytes, "steps": MaxBackfillSteps, "start": time.Now().UnixMilli(), "end": time.Now().Add(time.Hour).UnixMilli()} {
+		var err error
+		if n[name], err = strconv.ParseInt(params.Get(name), 10, 64); err != nil || n[name] < 0 || n[name] > most {
+			return series.Errorf(series.ErrInvalid, "invalid parameter %q: must be an integer between 0 and %d", name, most)
+		}
+	}
+	g, err := m.readGroup(w, r, t, params.Get("file"))
+	if err != nil {
+		return err
+	}
+	if n["rule"] >= int64(len(g.rules)) || g.rules[n["rule"]].Record == "" {
+		return series.Errorf(series.ErrInvalid, "invalid parameter \"rule\": must be the index of a recording rule in the group")
+	}
+	g.fromFile = true
+	b := &backfill{Manager: m, group: g, rule: newRule(&g.rules[n["rule"]]), out: newOutput()}
+	sc := g.schedule(m.settings.Load())
+	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
+	shift := (365*24*time.Hour/sc.interval + 1) * sc.interval
+	first := sc.after(time.UnixMilli(n["start"]).Add(sc.offset).Add(shift - 1)).Add(-shift).Add(-sc.offset).Truncate(time.Millisecond)
+	steps := int64(0)
+	if end := time.UnixMilli(n["end"]); !first.After(end) {
+		steps = min(max(n["steps"], 1), int64(end.Sub(first)/sc.interval)+1)
+		if err := b.run(r.Context(), first, int(steps), sc.interval); err != nil {
+			return err
+		}
+	}
+	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + steps*sc.interval.Milliseconds(), Samples: b.total})
+}
+
+// run also evaluates the step before first, to find the series that end at first.
+func (b *backfill) run(ctx context.Context, first time.Time, steps int, step time.Duration) error {
+	before := first.Add(-step)
+	record := func(i int, v promql.Vector) error {
+		at := before.Add(time.Duration(i) * step)
+		samples, err := b.rule.eval(ctx, &evaluation{slot: at, limit: b.group.Limit, query: constant(v)})
+		switch {
+		case err != nil && i > 0:
+			return series.Errorf(series.ErrInvalid, "evaluation at %s: %w", at.UTC().Format(time.RFC3339), err)
+		case i == 0:
+			b.rule.written = seriesOf(samples)
+			return nil
+		}
+		b.out.add(b.rule, samples, at.UnixMilli())
+		b.rule.written = b.out.results[len(b.out.results)-1].series
+		if i == steps || len(b.out.batch.Entries) >= maxBatchSeries {
+			return b.write(ctx)
+		}
+		return nil
+	}
+	if !b.needsInstantQueries() {
+		return b.queryRange(ctx, before, steps, step, record)
+	}
+	for i := range steps + 1 {
+		if b.out.blocks(b.rule) {
+			if err := b.write(ctx); err != nil {
+				return err
+			}
+		}
+		v, err := b.instantQuery(b.group.Tenant)(ctx, b.rule.text, before.Add(time.Duration(i)*step))
+		if err != nil {
+			return queryError(err)
+		}
+		if err := record(i, v); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// needsInstantQueries reports whether a range query could give other results, because the rule reads its own output or
+// refers to the range of the query.
+func (b *backfill) needsInstantQueries() bool {
+	needs := slices.Contains(b.rule.reads, b.rule.Record)
+	parser.Inspect(b.rule.expr, func(n parser.Node, _ []parser.Node) error {
+		switch n := n.(type) {
+		case *parser.VectorSelector:
+			needs = needs || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil
+		case *parser.MatrixSelector:
+			needs = needs || n.RangeExpr != nil
+		case *parser.SubqueryExpr:
+			needs = needs || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
+		case *parser.Call:
+			needs = needs || slices.Contains([]string{"start", "end", "range", "step"}, n.Func.Name)
+		}
+		return nil
+	})
+	return needs
+}
+
+// queryRange calls record for each step of a range query, while the query's memory is still reserved.
+func (b *backfill) queryRange(ctx context.Context, start time.Time, steps int, step time.Duration, record func(int, promql.Vector) error) error {
+	var failed error
+	err := b.opts.Engine()(ctx, b.group.Tenant, b.rule.text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value) error {
+		matrix, ok := v.(promql.Matrix)
+		if !ok {
+			return fmt.Errorf("range query returned a %s", v.Type())
+		}
+		rest := slices.Clone(matrix)
+		for i := 0; i <= steps && failed == nil; i++ {
+			failed = record(i, takeStep(rest, start.Add(time.Duration(i)*step).UnixMilli()))
+		}
+		return nil
+	})
+	return errors.Join(queryError(err), failed)
+}
+
+// takeStep removes the samples at t from the start of each series, and returns them.
+func takeStep(m promql.Matrix, t int64) (v promql.Vector) {
+	for i := range m {
+		switch s := &m[i]; {
+		case len(s.Floats) > 0 && s.Floats[0].T == t:
+			v, s.Floats = append(v, promql.Sample{Metric: s.Metric, T: t, F: s.Floats[0].F}), s.Floats[1:]
+		case len(s.Histograms) > 0 && s.Histograms[0].T == t:
+			v, s.Histograms = append(v, promql.Sample{Metric: s.Metric, T: t, H: s.Histograms[0].H.Copy()}), s.Histograms[1:]
+		}
+	}
+	return v
+}
+
+// queryError gives a failed query the status 422, unless it is worth retrying.
+func queryError(err error) error {
+	if code, _ := status.Of(err); err == nil || code == http.StatusServiceUnavailable || code == http.StatusTooManyRequests {
+		return err
+	}
+	return httpError{err, http.StatusUnprocessableEntity}
+}
+
+func (b *backfill) write(ctx context.Context) error {
+	out := b.out
+	if b.out = newOutput(); len(out.batch.Entries) == 0 {
+		return nil
+	}
+	written, err := b.opts.Sink.Append(ctx, b.group.Tenant, &out.batch)
+	if err == nil {
+		_, err = rejections(&written)
+	}
+	b.total += written.Samples + written.Histograms
+	return err
+}

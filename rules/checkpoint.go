@@ -1,0 +1,190 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	promrules "github.com/prometheus/prometheus/rules"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+const checkpointFormat = 1
+
+// checkpoint is the state of a group after a slot. It is immutable. The next owner of the group continues from it, and
+// the API reports it. storage/catalog/FORMAT.md describes the JSON.
+type checkpoint struct {
+	Format   int           `json:"format"`
+	Slot     time.Time     `json:"slot"`
+	Started  time.Time     `json:"started"`
+	Duration time.Duration `json:"duration"`
+	Rules    []savedRule   `json:"rules"`
+}
+
+type savedRule struct {
+	Key      string        `json:"key"`
+	Started  time.Time     `json:"started"`
+	Duration time.Duration `json:"duration"`
+	Error    string        `json:"error,omitempty"`
+	Alerts   []savedAlert  `json:"alerts,omitempty"`
+}
+
+type savedAlert struct {
+	Labels          labels.Labels `json:"labels"`
+	Annotations     labels.Labels `json:"annotations"`
+	Value           string        `json:"value"`
+	ActiveAt        time.Time     `json:"activeAt"`
+	FiredAt         time.Time     `json:"firedAt,omitzero"`
+	ResolvedAt      time.Time     `json:"resolvedAt,omitzero"`
+	KeepFiringSince time.Time     `json:"keepFiringSince,omitzero"`
+	ValidUntil      time.Time     `json:"validUntil,omitzero"`
+}
+
+func (a *savedAlert) state() promrules.AlertState {
+	switch {
+	case !a.ResolvedAt.IsZero():
+		return promrules.StateInactive
+	case !a.FiredAt.IsZero():
+		return promrules.StateFiring
+	}
+	return promrules.StatePending
+}
+
+// alert leaves LastSentAt unset: the previous owner may have stopped before the notification was delivered.
+func (a *savedAlert) alert() promrules.Alert {
+	value, _ := strconv.ParseFloat(a.Value, 64) // Only informational.
+	return promrules.Alert{
+		State: a.state(), Labels: a.Labels, Annotations: a.Annotations, Value: value,
+		ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince, ValidUntil: a.ValidUntil,
+	}
+}
+
+func (r *rule) save() savedRule {
+	s := savedRule{Key: r.key, Started: r.started, Duration: r.duration}
+	if r.err != nil {
+		s.Error = r.err.Error()
+	}
+	if r.alerting == nil {
+		return s
+	}
+	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
+		s.Alerts = append(s.Alerts, savedAlert{
+			Labels: a.Labels, Annotations: a.Annotations, Value: strconv.FormatFloat(a.Value, 'e', -1, 64),
+			ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince, ValidUntil: a.ValidUntil,
+		})
+	})
+	slices.SortFunc(s.Alerts, func(a, b savedAlert) int { return labels.Compare(a.Labels, b.Labels) })
+	return s
+}
+
+// byKey returns the rules of a checkpoint, which may be nil.
+func (c *checkpoint) byKey() map[string]savedRule {
+	rules := map[string]savedRule{}
+	if c != nil {
+		for _, r := range c.Rules {
+			rules[r.Key] = r
+		}
+	}
+	return rules
+}
+
+// checkpoints writes checkpoints to the catalog in batches. It is safe for concurrent use.
+type checkpoints struct {
+	catalog Catalog
+	saving  sync.Mutex // Held while the catalog is written.
+
+	mu      sync.Mutex
+	unsaved map[string]*unsavedCheckpoint // By group ID.
+}
+
+type unsavedCheckpoint struct {
+	tenant series.Tenant
+	state  *checkpoint // nil deletes the checkpoint.
+}
+
+func (s *checkpoints) put(g *Group, c *checkpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.unsaved[g.id] = &unsavedCheckpoint{g.Tenant, c}
+}
+
+// discard ensures that no checkpoint of a tenant that was put earlier is written later. The empty tenant stands for all.
+func (s *checkpoints) discard(t series.Tenant) {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.unsaved, func(_ string, u *unsavedCheckpoint) bool { return t == "" || u.tenant == t })
+}
+
+func (s *checkpoints) pending() map[string]*unsavedCheckpoint {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.unsaved)
+}
+
+func (s *checkpoints) save(ctx context.Context) error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	batch := s.pending()
+	if len(batch) == 0 {
+		return nil
+	}
+	rows := make([]catalog.RuleCheckpoint, 0, len(batch))
+	for id, u := range batch {
+		row := catalog.RuleCheckpoint{ID: id, Tenant: u.tenant}
+		if u.state != nil {
+			text, err := json.Marshal(u.state)
+			if err != nil {
+				return err
+			}
+			row.Slot, row.State = u.state.Slot.UnixMilli(), string(text)
+		}
+		rows = append(rows, row)
+	}
+	// Two nodes that lock the same rows in the same order cannot deadlock.
+	slices.SortFunc(rows, func(a, b catalog.RuleCheckpoint) int { return cmp.Compare(a.ID, b.ID) })
+	if err := s.catalog.SaveRuleCheckpoints(ctx, rows); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.unsaved, func(id string, u *unsavedCheckpoint) bool { return batch[id] == u })
+	return nil
+}
+
+// load returns the latest checkpoints of the groups that have one, and the groups whose checkpoint is unreadable.
+func (s *checkpoints) load(ctx context.Context, groups []*Group) (found map[string]*checkpoint, unreadable []*Group, err error) {
+	ids := make([]string, len(groups))
+	for i, g := range groups {
+		ids[i] = g.id
+	}
+	unsaved := s.pending()
+	rows, err := s.catalog.RuleCheckpoints(ctx, ids)
+	if err != nil {
+		return nil, nil, err
+	}
+	found = map[string]*checkpoint{}
+	for _, g := range groups {
+		row, exists := rows[g.id]
+		c := new(checkpoint)
+		switch u := unsaved[g.id]; {
+		case u != nil && (u.state == nil || u.state.Slot.UnixMilli() >= row.Slot):
+			found[g.id] = u.state
+		case !exists:
+		case json.Unmarshal([]byte(row.State), c) != nil || c.Format != checkpointFormat:
+			unreadable = append(unreadable, g)
+		default:
+			found[g.id] = c
+		}
+	}
+	return found, unreadable, nil
+}

@@ -1,0 +1,174 @@
+package rules
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/prometheus/prometheus/model/rulefmt"
+	"gopkg.in/yaml.v3"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// Limits for groups that arrive through the API.
+const (
+	maxGroupBytes = 1 << 20
+	maxNameBytes  = 255
+	minInterval   = time.Second
+)
+
+type httpError struct {
+	error
+	code int
+}
+
+// HTTPStatus is used by status.Of.
+func (e httpError) HTTPStatus() int { return e.code }
+
+func errorf(code int, format string, args ...any) error {
+	return httpError{fmt.Errorf(format, args...), code}
+}
+
+// Grafana recognizes these messages. After any other 404, it disables editing.
+var (
+	errNoGroups = errorf(http.StatusNotFound, "no rule groups found")
+	errNoGroup  = errorf(http.StatusNotFound, "group does not exist")
+)
+
+func writeYAML(w http.ResponseWriter, v any) error {
+	text, err := yaml.Marshal(v)
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/yaml")
+	_, _ = w.Write(text) // It only fails if the client has disconnected.
+	return nil
+}
+
+// serveDefinitions lists groups by namespace. A rule file appears as a namespace.
+func (m *Manager) serveDefinitions(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+	groups, err := m.groupsOf(r.Context(), t)
+	if err != nil {
+		return err
+	}
+	namespace, found := r.PathValue("namespace"), map[string][]rulefmt.RuleGroup{}
+	for _, g := range groups {
+		if namespace == "" || g.Namespace == namespace {
+			found[g.Namespace] = append(found[g.Namespace], g.RuleGroup)
+		}
+	}
+	if len(found) == 0 && namespace != "" {
+		return errNoGroups
+	}
+	return writeYAML(w, found)
+}
+
+func (m *Manager) serveDefinition(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+	groups, err := m.groupsOf(r.Context(), t)
+	if err != nil {
+		return err
+	}
+	for _, g := range groups {
+		if g.Namespace == r.PathValue("namespace") && g.Name == r.PathValue("group") {
+			return writeYAML(w, g.RuleGroup)
+		}
+	}
+	return errNoGroup
+}
+
+func (m *Manager) readGroup(w http.ResponseWriter, r *http.Request, t series.Tenant, namespace string) (*Group, error) {
+	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxGroupBytes))
+	if err != nil {
+		return nil, series.Errorf(series.ErrInvalid, "read the rule group (at most 1 MiB): %w", err)
+	}
+	g, err := parseGroup(text, t, namespace, m.settings.Load().Parser)
+	if err != nil {
+		return nil, err
+	}
+	if len(g.definition) > 2*maxGroupBytes {
+		return nil, errorf(http.StatusRequestEntityTooLarge, "the rule group is larger than 2 MiB after its YAML aliases are expanded")
+	}
+	return g, nil
+}
+
+// serveSet creates or replaces a group.
+func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+	g, err := m.readGroup(w, r, t, r.PathValue("namespace"))
+	if err != nil {
+		return err
+	}
+	if err := m.checkStorable(g); err != nil {
+		return err
+	}
+	row, most := catalog.RuleGroup{Tenant: t, Namespace: g.Namespace, Name: g.Name, Definition: g.definition}, m.opts.Limits(t).RuleGroups
+	return m.change(w, r, t, func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+		if i := slices.IndexFunc(rows, func(o catalog.RuleGroup) bool { return o.Namespace == g.Namespace && o.Name == g.Name }); i >= 0 {
+			rows[i] = row
+			return rows, nil
+		}
+		if most > 0 && int64(len(rows)) >= most {
+			return nil, series.Errorf(series.ErrInvalid, "tenant %s has reached its limit of %d rule groups (limits.rule_groups)", t, most)
+		}
+		return append(rows, row), nil
+	})
+}
+
+func (m *Manager) checkStorable(g *Group) error {
+	for _, name := range []string{g.Namespace, g.Name} {
+		if len(name) > maxNameBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) || name == "." || name == ".." {
+			return series.Errorf(series.ErrInvalid, "invalid name %.60q: namespaces and group names must be at most %d bytes of printable UTF-8, other than . and ..", name, maxNameBytes)
+		}
+	}
+	switch most := m.opts.Limits(g.Tenant).RulesPerGroup; {
+	case len(g.rules) == 0:
+		return series.Errorf(series.ErrInvalid, "group %q has no rules", g.Name)
+	case most > 0 && int64(len(g.rules)) > most:
+		return series.Errorf(series.ErrInvalid, "group %q has %d rules, exceeding the limit of %d (limits.rules_per_group)", g.Name, len(g.rules), most)
+	case g.Interval != 0 && time.Duration(g.Interval) < minInterval:
+		return series.Errorf(series.ErrInvalid, "group %q has an interval of %v, but the minimum is %v", g.Name, g.Interval, minInterval)
+	case m.isFile(g.Tenant, g.Namespace):
+		return errReadOnly(g.Namespace)
+	}
+	return nil
+}
+
+func (m *Manager) isFile(t series.Tenant, namespace string) bool {
+	return slices.ContainsFunc(m.settings.Load().Files, func(g *Group) bool { return g.Tenant == t && g.Namespace == namespace })
+}
+
+func errReadOnly(namespace string) error {
+	return errorf(http.StatusConflict, "namespace %q is a rule file, which cannot be changed through the API", namespace)
+}
+
+// serveDelete deletes a group, or all groups of a namespace.
+func (m *Manager) serveDelete(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+	namespace, name := r.PathValue("namespace"), r.PathValue("group")
+	found := false // The catalog may repeat a change that has already been committed.
+	return m.change(w, r, t, func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+		kept := slices.DeleteFunc(rows, func(g catalog.RuleGroup) bool { return g.Namespace == namespace && (name == "" || g.Name == name) })
+		switch found = found || len(kept) < len(rows); {
+		case found:
+			return kept, nil
+		case m.isFile(t, namespace):
+			return nil, errReadOnly(namespace)
+		case name == "":
+			return nil, errNoGroups
+		}
+		return nil, errNoGroup
+	})
+}
+
+func (m *Manager) change(w http.ResponseWriter, r *http.Request, t series.Tenant, f func([]catalog.RuleGroup) ([]catalog.RuleGroup, error)) error {
+	if err := m.opts.Catalog.ChangeRuleGroups(r.Context(), t, f); err != nil {
+		return err
+	}
+	_, _ = m.refresh(r.Context()) // If this fails, Run picks the change up later.
+	return respond(w, http.StatusAccepted, nil)
+}

@@ -1,0 +1,250 @@
+package rules
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/rulefmt"
+	"github.com/prometheus/prometheus/promql/parser"
+	promrules "github.com/prometheus/prometheus/rules"
+	"gopkg.in/yaml.v3"
+
+	"herringbone/storage/human"
+	"herringbone/storage/series"
+)
+
+// Group is a validated rule group. It is immutable.
+type Group struct {
+	rulefmt.RuleGroup
+	Tenant    series.Tenant
+	Namespace string // For a group from a file, the path.
+
+	fromFile   bool
+	id         string
+	definition string // RuleGroup as YAML.
+	rules      []ruleDefinition
+}
+
+// ruleDefinition is a parsed rule.
+type ruleDefinition struct {
+	rulefmt.Rule
+	key         string // Identifies the rule across edits of its group.
+	expr        parser.Expr
+	labels      labels.Labels // Including the group's.
+	annotations labels.Labels
+	metered     map[string]string // Replacements for the templates of a rule that is not from a file.
+}
+
+func (d *ruleDefinition) name() string { return d.Record + d.Alert }
+
+// MatchFiles returns the paths that match the patterns. A pattern without wildcards is returned even if there is no such file.
+func MatchFiles(patterns []string) ([]string, error) {
+	var paths []string
+	for _, pattern := range patterns {
+		found, err := filepath.Glob(pattern)
+		if err != nil {
+			return nil, series.Errorf(series.ErrInvalid, "rule file pattern %q: %w", pattern, err)
+		}
+		if len(found) == 0 && !strings.ContainsAny(pattern, "*?[") {
+			found = []string{pattern} // LoadFile reports why it cannot be read.
+		}
+		paths = append(paths, found...)
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths), nil
+}
+
+// LoadFiles reads the rule files that match the patterns.
+func LoadFiles(patterns []string, tenant series.Tenant, p parser.Parser) ([]*Group, error) {
+	paths, err := MatchFiles(patterns)
+	if err != nil {
+		return nil, err
+	}
+	var all []*Group
+	for _, path := range paths {
+		groups, err := LoadFile(path, tenant, p)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, groups...)
+	}
+	return all, nil
+}
+
+// LoadFile reads a Prometheus rule file. The error lists every invalid rule with its line.
+func LoadFile(path string, tenant series.Tenant, p parser.Parser) ([]*Group, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, series.Errorf(series.ErrInvalid, "read rule file: %w", err)
+	}
+	var file rulefmt.RuleGroups
+	var nodes struct{ Groups []yaml.Node }
+	if err := decode(text, &file, &nodes); err != nil {
+		return nil, series.Errorf(series.ErrInvalid, "%s: %w", path, err)
+	}
+	var groups []*Group
+	var errs []error
+	names := map[string]bool{}
+	for _, node := range nodes.Groups {
+		g := &Group{Tenant: tenant, Namespace: path, fromFile: true}
+		problems := g.parse(&node, p)
+		if names[g.Name] {
+			problems = append(problems, fmt.Errorf("line %d: group name %q is repeated", node.Line, g.Name))
+		}
+		for _, err := range problems {
+			errs = append(errs, fmt.Errorf("%s: %w", path, err))
+		}
+		names[g.Name], groups = true, append(groups, g)
+	}
+	if len(errs) > 0 {
+		return nil, series.Errorf(series.ErrInvalid, "%w", errors.Join(errs...))
+	}
+	return groups, nil
+}
+
+// parseGroup parses a single group, as the API receives it and the catalog stores it.
+func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Parser) (*Group, error) {
+	g := &Group{Tenant: tenant, Namespace: namespace}
+	var node yaml.Node
+	err := decode(text, new(rulefmt.RuleGroup), &node)
+	if err == nil {
+		err = errors.Join(g.parse(&node, p)...)
+	}
+	if err != nil {
+		return nil, series.Errorf(series.ErrInvalid, "invalid rule group: %w", err)
+	}
+	return g, nil
+}
+
+// decode checks text against the fields of schema, and decodes it into nodes, which retain line numbers.
+func decode(text []byte, schema, nodes any) error {
+	d := yaml.NewDecoder(bytes.NewReader(text))
+	d.KnownFields(true)
+	if err := d.Decode(schema); err != nil && !errors.Is(err, io.EOF) {
+		return errors.New(human.YAML(err.Error()))
+	}
+	var second any
+	if err := d.Decode(&second); second != nil || err != nil && !errors.Is(err, io.EOF) {
+		return errors.New("only one YAML document is allowed")
+	}
+	return yaml.Unmarshal(text, nodes)
+}
+
+// parse fills in g from its YAML, and returns everything that is wrong with it.
+func (g *Group) parse(node *yaml.Node, p parser.Parser) (errs []error) {
+	var nodes struct{ Rules []yaml.Node }
+	if err := errors.Join(node.Decode(&g.RuleGroup), node.Decode(&nodes)); err != nil {
+		return []error{err}
+	}
+	if g.Name == "" {
+		errs = append(errs, fmt.Errorf("line %d: the group has no name", max(node.Line, 1)))
+	}
+	for name, value := range g.Labels {
+		if !model.UTF8Validation.IsValidLabelName(name) || name == model.MetricNameLabel || !model.LabelValue(value).IsValid() {
+			errs = append(errs, fmt.Errorf("line %d: group %q: invalid label %q", node.Line, g.Name, name))
+		}
+	}
+	repeats := map[string]int{}
+	for _, node := range nodes.Rules {
+		d, problems := parseRule(&node, g.Labels, p)
+		if len(problems) == 0 && !g.fromFile {
+			if err := d.meterTemplates(); err != nil {
+				problems = append(problems, err)
+			}
+		}
+		for _, err := range problems {
+			errs = append(errs, fmt.Errorf("line %d: group %q, rule %q: %w", node.Line, g.Name, d.name(), err))
+		}
+		repeats[d.key]++
+		d.key = fmt.Sprint(d.key, repeats[d.key])
+		g.rules = append(g.rules, d)
+	}
+	text, err := yaml.Marshal(g.RuleGroup)
+	if err != nil {
+		errs = append(errs, err)
+	}
+	source := "api"
+	if g.fromFile {
+		source = "file"
+	}
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\x00%s\x00%s\x00%s\x00", source, g.Tenant, g.Namespace, g.Name))
+	g.id, g.definition = hex.EncodeToString(sum[:16]), string(text)
+	return errs
+}
+
+func parseRule(node *yaml.Node, groupLabels map[string]string, p parser.Parser) (d ruleDefinition, errs []error) {
+	err := node.Decode(&d.Rule)
+	if err != nil {
+		return d, []error{err}
+	}
+	for _, problem := range d.Validate(rulefmt.RuleNode{}, model.UTF8Validation, p) {
+		errs = append(errs, problem.Unwrap()) // Without the position, which Prometheus has only for some errors.
+	}
+	d.labels, d.annotations = promrules.FromMaps(groupLabels, d.Labels), labels.FromMap(d.Annotations)
+	d.key = d.name() + d.labels.String()
+	if len(errs) > 0 {
+		return d, errs
+	}
+	if d.expr, err = p.ParseExpr(d.Expr); err != nil {
+		return d, []error{err}
+	}
+	if t := d.expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
+		errs = append(errs, fmt.Errorf("the expression returns a %s, but must return an instant vector or a scalar", parser.DocumentedType(t)))
+	}
+	return d, errs
+}
+
+// Definition returns the group as YAML.
+func (g *Group) Definition() string { return g.definition }
+
+// lease is the name of the duty of evaluating the group. Only nodes that have a file compete for its groups.
+func (g *Group) lease() string {
+	if g.fromFile {
+		return fmt.Sprintf("rules/file/%s/%+q", g.Tenant, g.Namespace)
+	}
+	return storedLease
+}
+
+// schedule says when a group is evaluated.
+type schedule struct {
+	interval time.Duration
+	phase    time.Duration // Of the slots within the interval.
+	offset   time.Duration // Between a slot and the time that it queries.
+}
+
+// schedule returns the same slots that Prometheus uses for a group with this file and name.
+func (g *Group) schedule(s *Settings) schedule {
+	sc := schedule{interval: s.Interval, offset: s.QueryOffset}
+	if g.Interval != 0 {
+		sc.interval = time.Duration(g.Interval)
+	}
+	if g.QueryOffset != nil {
+		sc.offset = time.Duration(*g.QueryOffset)
+	}
+	file := g.Namespace
+	if !g.fromFile { // Tenants often have the same groups.
+		file = string(g.Tenant) + "/" + file
+	}
+	sc.phase = time.Duration(labels.FromStrings("name", g.Name, "file", file).Hash() % uint64(sc.interval))
+	return sc
+}
+
+// atOrBefore returns the last slot that is not after t.
+func (s schedule) atOrBefore(t time.Time) time.Time {
+	n := t.UnixNano() - int64(s.phase)
+	return time.Unix(0, n-n%int64(s.interval)+int64(s.phase)).UTC()
+}
+
+// after returns the first slot after t.
+func (s schedule) after(t time.Time) time.Time { return s.atOrBefore(t).Add(s.interval) }

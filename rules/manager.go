@@ -1,0 +1,234 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+	promrules "github.com/prometheus/prometheus/rules"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/limits"
+	"herringbone/storage/series"
+	"herringbone/storage/work"
+)
+
+// Catalog is the part of catalog.Catalog that holds rules.
+type Catalog interface {
+	RuleGroups(context.Context, catalog.RuleGroupsVersion) ([]catalog.RuleGroup, catalog.RuleGroupsVersion, error)
+	ChangeRuleGroups(context.Context, series.Tenant, func([]catalog.RuleGroup) ([]catalog.RuleGroup, error)) error
+	RuleCheckpoints(context.Context, []string) (map[string]catalog.RuleCheckpoint, error)
+	SaveRuleCheckpoints(context.Context, []catalog.RuleCheckpoint) error
+	ExpireRuleCheckpoints(context.Context) error
+	RuleSlots(context.Context) (map[string]int64, error)
+	DeleteRules(context.Context, series.Tenant) error
+}
+
+// Duty is a named lease. See ring.Duty.
+type Duty interface {
+	Held() bool
+	HeldByOther() bool
+	Release()
+}
+
+// QueryFunc evaluates PromQL for one tenant, as an instant query if step is 0. The result is complete, and is only valid
+// until use returns.
+type QueryFunc func(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value) error) error
+
+// Options connect a Manager to the rest of the node.
+type Options struct {
+	Catalog Catalog
+	Engine  func() QueryFunc // Returns the current query engine, which a reload can replace.
+	Sink    series.Sink      // If nil, the node serves the API but evaluates nothing.
+	Duty    func(name string) Duty
+	// Available returns an error if the node cannot query or cannot write.
+	Available func(context.Context) error
+	Limits    func(series.Tenant) *limits.Limits
+	// Deleting returns the tenants that are being deleted.
+	Deleting func() []series.Tenant
+	// MultiTenant reports whether notifications need a label that identifies the tenant.
+	MultiTenant    func() bool
+	MaxConcurrency int // The number of groups that are evaluated at the same time.
+	Registerer     prometheus.Registerer
+	Logger         *slog.Logger
+}
+
+// Settings are what a reload can change.
+type Settings struct {
+	Files          []*Group
+	Parser         parser.Parser // Validates rules that arrive through the API.
+	Interval       time.Duration // For groups that have none.
+	QueryOffset    time.Duration // For groups that have none.
+	MaxCatchUp     time.Duration
+	ResendDelay    time.Duration
+	ExternalLabels labels.Labels
+	ExternalURL    *url.URL
+	TenantLabel    string
+	Alerting       config.AlertingConfig
+}
+
+// validFor is how long an Alertmanager keeps an alert that is not sent again. The value is the same as in Prometheus.
+func (s *Settings) validFor(sc schedule) time.Duration { return 4 * max(sc.interval, s.ResendDelay) }
+
+// Manager knows all rule groups, and evaluates those whose lease this node holds. It is safe for concurrent use.
+type Manager struct {
+	opts        Options
+	settings    atomic.Pointer[Settings]
+	view        atomic.Pointer[view]
+	metrics     *metrics
+	notifier    *notifier
+	checkpoints *checkpoints
+	slots       *work.Fair
+
+	refreshing sync.Mutex // Held while view is replaced.
+	assigning  sync.Mutex // Held while runners are started and stopped.
+
+	mu         sync.Mutex
+	runners    map[string]*runner   // By group ID. Changed only with assigning held too.
+	savedSlots map[string]time.Time // By group ID: the checkpoint in the catalog, or when the group was first seen.
+}
+
+// view is the set of groups at one time. It is immutable.
+type view struct {
+	settings *Settings
+	version  catalog.RuleGroupsVersion
+	stored   map[catalog.RuleGroup]*Group // nil for a group that this version cannot parse.
+	deleting []series.Tenant
+	groups   []*Group // Sorted by namespace. Groups in files keep their order.
+}
+
+// New returns a Manager that does nothing until Run is called.
+func New(o Options, s Settings) (*Manager, error) {
+	m := &Manager{
+		opts: o, slots: work.NewFair(int64(o.MaxConcurrency), nil), runners: map[string]*runner{},
+		checkpoints: &checkpoints{catalog: o.Catalog, unsaved: map[string]*unsavedCheckpoint{}},
+	}
+	m.view.Store(&view{})
+	m.metrics = newMetrics(m)
+	var err error
+	if m.notifier, err = newNotifier(o.Registerer, o.Logger); err != nil {
+		return nil, err
+	}
+	return m, m.Configure(s)
+}
+
+// Configure applies new settings. Rules that keep their name and labels keep their state.
+func (m *Manager) Configure(s Settings) error {
+	if err := m.notifier.configure(&s); err != nil {
+		return err
+	}
+	m.settings.Store(&s)
+	return nil
+}
+
+// storedParser accepts everything that any node may have stored. A feature that is disabled here fails at evaluation.
+var storedParser = parser.NewParser(parser.Options{
+	EnableExperimentalFunctions: true, ExperimentalDurationExpr: true, EnableExtendedRangeSelectors: true, EnableBinopFillModifiers: true,
+})
+
+// refresh updates the view. If the catalog cannot be read, the view has the stored groups that were known before.
+func (m *Manager) refresh(ctx context.Context) (*view, error) {
+	m.refreshing.Lock()
+	defer m.refreshing.Unlock()
+	old := m.view.Load()
+	// A tenant's groups are deleted before its mark is, so the marks have to be read first.
+	v := &view{settings: m.settings.Load(), deleting: m.opts.Deleting(), version: old.version, stored: old.stored}
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	rows, version, err := m.opts.Catalog.RuleGroups(ctx, old.version)
+	switch {
+	case err == nil && version != old.version:
+		v.version, v.stored = version, m.parseStored(rows, old.stored)
+	case v.settings == old.settings && slices.Equal(v.deleting, old.deleting):
+		return old, err
+	}
+	stored := slices.DeleteFunc(slices.Collect(maps.Values(v.stored)), func(g *Group) bool { return g == nil })
+	slices.SortFunc(stored, func(a, b *Group) int { return cmp.Compare(a.Name, b.Name) })
+	v.groups = slices.DeleteFunc(slices.Concat(v.settings.Files, stored), func(g *Group) bool { return slices.Contains(v.deleting, g.Tenant) })
+	slices.SortStableFunc(v.groups, func(a, b *Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
+	m.view.Store(v)
+	return v, err
+}
+
+func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGroup]*Group) map[catalog.RuleGroup]*Group {
+	parsed := make(map[catalog.RuleGroup]*Group, len(rows))
+	for _, row := range rows {
+		g, found := known[row]
+		if !found {
+			var err error
+			if g, err = parseGroup([]byte(row.Definition), row.Tenant, row.Namespace, storedParser); err != nil {
+				m.opts.Logger.Error("ignoring a stored rule group that this version cannot parse", "tenant", row.Tenant, "file", row.Namespace, "group", row.Name, "err", err)
+			}
+		}
+		parsed[row] = g
+	}
+	return parsed
+}
+
+// groupsOf returns the current groups of one or more tenants.
+func (m *Manager) groupsOf(ctx context.Context, t series.Tenant) (groups []*Group, err error) {
+	v, err := m.refresh(ctx)
+	tenants := t.Each()
+	for _, g := range v.groups {
+		if slices.Contains(tenants, g.Tenant) {
+			groups = append(groups, g)
+		}
+	}
+	return groups, err
+}
+
+// Tenants returns the tenants that have stored rule groups.
+func (m *Manager) Tenants() (list []series.Tenant) {
+	for row := range m.view.Load().stored {
+		list = append(list, row.Tenant)
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// DeleteTenant stops a tenant's evaluations on this node, and deletes its stored groups and all of its alert state.
+// Options.Deleting must include the tenant, on all nodes.
+func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
+	m.assigning.Lock()
+	defer m.assigning.Unlock()
+	m.stop(func(r *runner) bool { return r.group.Tenant == t })
+	m.checkpoints.discard(t)
+	if err := m.opts.Catalog.DeleteRules(ctx, t); err != nil {
+		return err
+	}
+	_, err := m.refresh(ctx)
+	return err
+}
+
+func (m *Manager) instantQuery(t series.Tenant) promrules.QueryFunc {
+	return func(ctx context.Context, expr string, at time.Time) (result promql.Vector, err error) {
+		err = m.opts.Engine()(ctx, t, expr, at, at, 0, func(v parser.Value) error {
+			switch v := v.(type) {
+			case promql.Vector:
+				result = slices.Clone(v)
+				for i := range result {
+					if h := result[i].H; h != nil {
+						result[i].H = h.Copy()
+					}
+				}
+			case promql.Scalar:
+				result = promql.Vector{{T: v.T, F: v.V}}
+			default:
+				return series.Errorf(series.ErrInvalid, "rule result is not a vector or scalar")
+			}
+			return nil
+		})
+		return result, err
+	}
+}

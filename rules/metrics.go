@@ -1,0 +1,69 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/storage/instrument"
+)
+
+type metrics struct {
+	evaluations, failures, missed prometheus.Counter
+	duration                      prometheus.Histogram
+}
+
+func newMetrics(m *Manager) *metrics {
+	f := instrument.New(m.opts.Registerer, "herringbone_rules_")
+	f.GaugeFunc("groups", "Number of rule groups in this node's rule files and in the catalog.", func() float64 { return float64(len(m.view.Load().groups)) })
+	f.GaugeFunc("groups_owned", "Number of rule groups that this node evaluates.", func() float64 {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		return float64(len(m.runners))
+	})
+	f.GaugeFunc("overdue_seconds", "How long the most delayed rule group's next evaluation is overdue, whichever node evaluates it.", func() float64 {
+		return m.overdue(time.Now()).Seconds()
+	})
+	return &metrics{
+		evaluations: f.Counter("evaluations_total", "Total number of rule evaluations."),
+		failures:    f.Counter("evaluation_failures_total", "Total number of rule evaluations that failed, or whose samples were not all stored."),
+		missed:      f.Counter("group_evaluations_missed_total", "Total number of rule group evaluations that were skipped and will not be caught up on."),
+		duration:    f.Histogram("group_duration_seconds", "Duration of rule group evaluations.", []float64{.01, .1, 1, 10, 60}),
+	}
+}
+
+// readSlots notes how far each group has been evaluated, so that overdue also covers groups that no node evaluates.
+func (m *Manager) readSlots(ctx context.Context) (err error) {
+	var slots map[string]int64
+	groups := m.view.Load().groups
+	if len(groups) > 0 {
+		slots, err = m.opts.Catalog.RuleSlots(ctx)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	next := make(map[string]time.Time, len(groups))
+	for _, g := range groups {
+		next[g.id] = cmp.Or(m.savedSlots[g.id], time.Now())
+		if slot, found := slots[g.id]; found {
+			next[g.id] = time.UnixMilli(slot)
+		}
+	}
+	m.savedSlots = next
+	return err
+}
+
+func (m *Manager) overdue(now time.Time) (most time.Duration) {
+	v := m.view.Load()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, g := range v.groups {
+		last := cmp.Or(m.savedSlots[g.id], now)
+		if r := m.runners[g.id]; r != nil && r.latest.Load() != nil {
+			last = r.latest.Load().Slot
+		}
+		most = max(most, now.Sub(last)-g.schedule(v.settings).interval)
+	}
+	return most
+}

@@ -1,0 +1,345 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/limits"
+	"herringbone/storage/series"
+)
+
+// world is a store and a catalog for managers that run in simulated time. Every query returns a series for each letter
+// that script has for the minute in question.
+type world struct {
+	t      *testing.T
+	start  time.Time
+	script []string
+
+	mu          sync.Mutex
+	down        bool
+	queryTime   time.Duration
+	samples     map[string]uint64 // By series and time.
+	writes      int
+	checkpoints map[string]catalog.RuleCheckpoint
+}
+
+func newWorld(t *testing.T, script string) *world {
+	return &world{t: t, start: time.Now(), script: strings.Fields(script), samples: map[string]uint64{}, checkpoints: map[string]catalog.RuleCheckpoint{}}
+}
+
+func (w *world) locked(f func()) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.down {
+		return series.ErrNotReady
+	}
+	f()
+	return nil
+}
+
+func (w *world) setDown(down bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.down = down
+}
+
+func (w *world) query(ctx context.Context, _ series.Tenant, _ string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
+	if err := w.locked(func() {}); err != nil || !sleep(ctx, w.queryTime) {
+		return series.ErrNotReady
+	}
+	var v promql.Vector
+	for _, letter := range strings.Trim(w.script[min(max(int(at.Sub(w.start)/time.Minute), 0), len(w.script)-1)], "-") {
+		v = append(v, promql.Sample{Metric: labels.FromStrings("id", string(letter)), T: at.UnixMilli(), F: 1})
+	}
+	return use(v)
+}
+
+func (w *world) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	return series.Written{}, w.locked(func() {
+		w.writes++
+		for i, e := range b.Entries {
+			w.samples[fmt.Sprintf("%q %d", e.Key, b.Samples[i].T-w.start.UnixMilli())] = math.Float64bits(b.Samples[i].V)
+		}
+	})
+}
+
+// worldCatalog has checkpoints, and no stored groups.
+type worldCatalog struct {
+	Catalog
+	*world
+}
+
+func (worldCatalog) RuleGroups(_ context.Context, v catalog.RuleGroupsVersion) ([]catalog.RuleGroup, catalog.RuleGroupsVersion, error) {
+	return nil, v, nil
+}
+func (worldCatalog) ExpireRuleCheckpoints(context.Context) error         { return nil }
+func (worldCatalog) RuleSlots(context.Context) (map[string]int64, error) { return nil, nil }
+
+func (c worldCatalog) RuleCheckpoints(_ context.Context, ids []string) (map[string]catalog.RuleCheckpoint, error) {
+	found := map[string]catalog.RuleCheckpoint{}
+	return found, c.locked(func() {
+		for _, id := range ids {
+			if p := c.checkpoints[id]; p.State != "" {
+				found[id] = p
+			}
+		}
+	})
+}
+
+func (c worldCatalog) SaveRuleCheckpoints(_ context.Context, list []catalog.RuleCheckpoint) error {
+	return c.locked(func() {
+		for _, p := range list {
+			c.checkpoints[p.ID] = p
+		}
+	})
+}
+
+type fixedDuty struct{ heldByOther bool }
+
+func (fixedDuty) Held() bool          { return true }
+func (d fixedDuty) HeldByOther() bool { return d.heldByOther }
+func (fixedDuty) Release()            {}
+
+func settingsWith(t *testing.T, group string) Settings {
+	s := Settings{Parser: storedParser, Interval: time.Minute, QueryOffset: time.Minute, MaxCatchUp: time.Hour, ResendDelay: time.Minute, ExternalURL: &url.URL{}}
+	if group != "" {
+		g, err := parseGroup([]byte(group), "t", "n", storedParser)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Files = []*Group{g}
+	}
+	return s
+}
+
+// run starts a manager. After kill, nothing that it still had in memory is saved.
+func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
+	m, err := New(Options{
+		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, Duty: func(string) Duty { return duty },
+		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
+		Deleting: func() []series.Tenant { return nil }, MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),
+	}, settingsWith(w.t, group))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = m.Run(ctx) })
+	return m, func() {
+		w.setDown(true)
+		cancel()
+		running.Wait()
+		w.setDown(false)
+	}
+}
+
+const mixedGroup = `
+name: g
+rules:
+- {record: recorded, expr: input}
+- {alert: Held, expr: input, for: 2m, keep_firing_for: 3m, labels: {id: 'x{{ $labels.id }}'}}
+- {alert: Immediate, expr: input}
+`
+
+// TestInterruptions checks that the samples, staleness markers and alert states of an interrupted run are those of an
+// unbroken run, wherever the interruption starts.
+func TestInterruptions(t *testing.T) {
+	const length = 30 * time.Minute
+	record := func(at time.Duration, interrupt func(w *world, m *Manager, kill func()) func()) (samples map[string]uint64) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, "- a ab ab a - - ab b - - - - - a c c c c - c")
+			m, kill := w.run(mixedGroup, fixedDuty{})
+			time.Sleep(at)
+			kill = interrupt(w, m, kill)
+			time.Sleep(time.Until(w.start.Add(length)))
+			kill()
+			samples = w.samples
+		})
+		return samples
+	}
+	want := record(0, func(_ *world, _ *Manager, kill func()) func() { return kill })
+	if len(want) < 100 {
+		t.Fatalf("only %d samples", len(want))
+	}
+	for name, interrupt := range map[string]func(*world, *Manager, func()) func(){
+		"crash": func(w *world, _ *Manager, kill func()) func() {
+			kill()
+			time.Sleep(5 * time.Minute)
+			_, kill = w.run(mixedGroup, fixedDuty{})
+			return kill
+		},
+		"outage": func(w *world, _ *Manager, kill func()) func() {
+			w.setDown(true)
+			time.Sleep(5 * time.Minute)
+			w.setDown(false)
+			return kill
+		},
+		"edit": func(w *world, m *Manager, kill func()) func() {
+			if err := m.Configure(settingsWith(w.t, mixedGroup+"limit: 100\n")); err != nil {
+				w.t.Error(err)
+			}
+			return kill
+		},
+	} {
+		for at := 90 * time.Second; at < 22*time.Minute; at += 109 * time.Second {
+			if diff := cmp.Diff(want, record(at, interrupt)); diff != "" {
+				t.Fatalf("%s after %v (-want +got):\n%s", name, at, diff)
+			}
+		}
+	}
+}
+
+func TestCatchUpIsBounded(t *testing.T) {
+	const group = "{name: g, rules: [{record: r, expr: input}]}"
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		_, kill := w.run(group, fixedDuty{})
+		time.Sleep(5 * time.Minute)
+		kill()
+		time.Sleep(3 * time.Hour)
+		before := len(w.samples)
+		_, kill = w.run(group, fixedDuty{})
+		time.Sleep(30 * time.Second)
+		if _ = w.locked(func() {}); len(w.samples) != before {
+			t.Error("the node caught up before clients could send their backlog")
+		}
+		time.Sleep(90 * time.Second)
+		kill()
+		if n := len(w.samples) - before; n < 60 || n > 62 {
+			t.Errorf("caught up on %d evaluations, want those of one hour", n)
+		}
+	})
+}
+
+func TestSlowGroupStaysCurrent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		w.queryTime = 20 * time.Second
+		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}", fixedDuty{})
+		defer kill()
+		time.Sleep(30 * time.Minute)
+		if late := m.overdue(time.Now()); late <= 0 || late > 90*time.Second {
+			t.Errorf("the group is %v overdue", late)
+		}
+	})
+}
+
+func TestRemovedRulesAreMarkedStale(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		m, kill := w.run("{name: g, rules: [{record: one, expr: input}, {record: two, expr: input}]}", fixedDuty{})
+		for i, next := range []string{"{name: g, rules: [{record: one, expr: input}]}", ""} {
+			time.Sleep(3 * time.Minute)
+			if err := m.Configure(settingsWith(t, next)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * time.Minute)
+			markers := 0
+			_ = w.locked(func() {
+				for _, bits := range w.samples {
+					if bits == math.Float64bits(staleMarker) {
+						markers++
+					}
+				}
+			})
+			if markers != i+1 {
+				t.Errorf("%d staleness markers after removal %d", markers, i+1)
+			}
+		}
+		kill()
+		if w.writes > 9 {
+			t.Errorf("%d writes: independent rules should share one", w.writes)
+		}
+	})
+}
+
+func TestNodeWithoutAlertmanagersYields(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		m, kill := w.run(mixedGroup, fixedDuty{heldByOther: true})
+		time.Sleep(10 * time.Minute)
+		kill()
+		if late := m.overdue(time.Now()); len(w.samples) > 0 || late < 8*time.Minute {
+			t.Errorf("%d samples, %v overdue", len(w.samples), late)
+		}
+	})
+}
+
+func TestLoadFileErrors(t *testing.T) {
+	for text, want := range map[string]string{
+		"- name: g\n  rules:\n  - {record: a, expr: up}\n  - {record: b, expr: 'sum('}": `line 5: group "g", rule "b": could not parse`,
+		"- name: g\n  rules:\n  - {alert: a, expr: up, labels: {x: '{{ nope }}'}}":      `line 4: group "g", rule "a": label "x"`,
+		"- name: g\n  rules:\n  - {alert: a, expr: 'up[5m]'}":                           "line 4: group \"g\", rule \"a\": the expression returns a range vector",
+		"- name: g\n  rules:\n  - {alert: a, expression: up}":                           "line 4",
+		"- name: g\n  rules:\n  -":                                                      "line 4",
+		"- name: g\n- name: g":                                                          `line 3: group name "g" is repeated`,
+		"- name: g\n---\ngroups: []":                                                    "only one YAML document",
+	} {
+		path := filepath.Join(t.TempDir(), "rules.yml")
+		if err := os.WriteFile(path, []byte("groups:\n"+text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := LoadFiles([]string{path}, "t", storedParser); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+	if _, err := LoadFiles([]string{"missing.yml"}, "t", storedParser); err == nil {
+		t.Error("a missing file was accepted")
+	}
+}
+
+func TestMeteredTemplates(t *testing.T) {
+	expand := func(text string, meter bool) string {
+		d := &ruleDefinition{annotations: labels.FromStrings("a", text)}
+		if d.Alert = "A"; meter {
+			if err := d.meterTemplates(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s, sample := settingsWith(t, ""), promql.Sample{Metric: labels.FromStrings("instance", "host:80"), F: 1234.5}
+		_, notes, err := (&templates{evaluation: &evaluation{Settings: &s, query: constant(slices.Repeat(promql.Vector{sample}, 3))}}).apply(t.Context(), d, sample)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return notes.Get("a")
+	}
+	for _, text := range []string{
+		`{{ $labels.instance | stripPort }} "is" {{ $value | printf "%.2f" }}{{ $labels.missing }} { {{- humanize $value }} {{ $labels }}`,
+		`{{ range $i, $s := query "up" }}{{ if eq $i 1 }}{{ continue }}{{ else if gt $s.Value 2.0 }}{{ .Labels.instance }}{{ end }}{{ end }}`,
+		`{{ define "x" }}{{ .arg0 }}{{ end }}{{ template "x" (args (query "up" | first).Value) }}{{/* comment */}}`,
+		`{{ $a := "x" }}{{ with $labels.instance }}{{ $a = reReplaceAll "(.*):.*" "$1" . }}{{ end }}{{ $a }} {{ ($value | toTime).Format "2006" }}`,
+	} {
+		if want, got := expand(text, false), expand(text, true); got != want || strings.Contains(got, "error") {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+	for _, text := range []string{
+		`{{ range 1000000 }}{{ end }}`,
+		`{{ $a := "x" }}{{ range 24 }}{{ $a = print $a $a }}{{ end }}`,
+		`{{ $a := 1 }}{{ range 20 }}{{ $a = args $a $a }}{{ end }}`,
+		`{{ define "x" }}{{ template "x" . }}{{ end }}{{ template "x" 1 }}`,
+		`{{ printf "%900000d" 1 }}`,
+		`{{ $a := printf "%999d%999d%999d" 1 1 1 }}{{ reReplaceAll "" $a $a }}`,
+	} {
+		if got := expand(text, true); !strings.Contains(got, errTemplateBudget.Error()) {
+			t.Errorf("%s: got %.200q", text, got)
+		}
+	}
+}

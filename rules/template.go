@@ -1,0 +1,81 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/template"
+)
+
+// templateVariables precede every template.
+const templateVariables = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
+
+// meterTemplates limits the cost of an alerting rule's templates. See meterTemplate.
+func (d *ruleDefinition) meterTemplates() (err error) {
+	d.metered = map[string]string{}
+	meter := func(l labels.Label) {
+		if err == nil && d.Alert != "" && strings.Contains(l.Value, "{{") {
+			d.metered[l.Value], err = meterTemplate(templateVariables + l.Value)
+		}
+	}
+	d.labels.Range(meter)
+	d.annotations.Range(meter)
+	return err
+}
+
+// templates expands the labels and annotations of one alerting rule during one evaluation.
+type templates struct {
+	*evaluation
+	alert string
+	// failed is a temporary error of a template's query. It fails the evaluation, because the error message would
+	// otherwise become a label value, and the alert would resolve.
+	failed error
+}
+
+// apply returns the labels and annotations of the alert for a sample.
+func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sample) (ls, annotations labels.Labels, err error) {
+	var data any
+	expand := func(text string) string {
+		if !strings.Contains(text, "{{") {
+			return text
+		}
+		if data == nil {
+			data = template.AlertTemplateData(s.Metric.Map(), t.ExternalLabels.Map(), t.ExternalURL.String(), s)
+		}
+		result, err := t.expand(ctx, d.metered[text], text, data)
+		if err != nil {
+			return fmt.Sprintf("<error expanding template: %s>", err)
+		}
+		return result
+	}
+	b := labels.NewBuilder(s.Metric).Del(labels.MetricName)
+	d.labels.Range(func(l labels.Label) { b.Set(l.Name, expand(l.Value)) })
+	notes := labels.NewScratchBuilder(d.annotations.Len())
+	d.annotations.Range(func(l labels.Label) { notes.Add(l.Name, expand(l.Value)) })
+	if t.failed == nil {
+		t.failed = ctx.Err()
+	}
+	return b.Set(labels.AlertName, t.alert).Labels(), notes.Labels(), t.failed
+}
+
+// expand prefers the metered version of a template, if there is one.
+func (t *templates) expand(ctx context.Context, metered, text string, data any) (string, error) {
+	query := func(ctx context.Context, expr string, at time.Time) (promql.Vector, error) {
+		v, err := t.query(ctx, expr, at)
+		if temporary(err) {
+			t.failed = err
+		}
+		return v, err
+	}
+	e := template.NewTemplateExpander(ctx, cmp.Or(metered, templateVariables+text), "__alert_"+t.alert, data, model.Time(t.slot.UnixMilli()), query, t.ExternalURL, nil)
+	if metered != "" {
+		e.Funcs((&budget{templateBudget}).funcs())
+	}
+	return e.Expand()
+}

@@ -1,0 +1,175 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"regexp"
+	"strings"
+	"text/template"
+	"text/template/parse"
+)
+
+// A Go template can loop, recurse and double a string without bound, and cannot be cancelled. Templates from the API are
+// therefore rewritten, so that every value that they compute is charged to a budget.
+
+const (
+	templateBudget = 4 << 20 // Bytes per expansion.
+	valueCost      = 32      // In addition to the length of a string.
+)
+
+var errTemplateBudget = errors.New("the template exceeds its limit of 4 MiB of intermediate results")
+
+// meterTemplate returns an equivalent template that calls the functions of a budget.
+func meterTemplate(text string) (string, error) {
+	root, trees := parse.New(""), map[string]*parse.Tree{}
+	root.Mode = parse.SkipFuncCheck
+	if _, err := root.Parse(text, "", "", trees); err != nil {
+		return "", err
+	}
+	var b strings.Builder
+	for name, tree := range trees {
+		if name == "" {
+			b.WriteString(meterList(tree.Root))
+		} else {
+			fmt.Fprintf(&b, "{{define %q}}%s{{end}}", name, meterList(tree.Root))
+		}
+	}
+	return b.String(), nil
+}
+
+func meterList(list *parse.ListNode) string {
+	var b strings.Builder
+	b.WriteString(`{{charge ""}}`)
+	branch := func(keyword string, n *parse.BranchNode) {
+		fmt.Fprintf(&b, "{{%s %s}}%s", keyword, meterPipe(n.Pipe), meterList(n.List))
+		if n.ElseList != nil {
+			b.WriteString("{{else}}" + meterList(n.ElseList))
+		}
+		b.WriteString("{{end}}")
+	}
+	for _, n := range list.Nodes {
+		switch n := n.(type) {
+		case *parse.TextNode:
+			fmt.Fprintf(&b, "{{charge %q}}", n.Text)
+		case *parse.ActionNode:
+			b.WriteString("{{" + meterPipe(n.Pipe) + "}}")
+		case *parse.IfNode:
+			branch("if", &n.BranchNode)
+		case *parse.RangeNode:
+			branch("range", &n.BranchNode)
+		case *parse.WithNode:
+			branch("with", &n.BranchNode)
+		case *parse.TemplateNode:
+			fmt.Fprintf(&b, "{{template %q %s}}", n.Name, meterPipe(n.Pipe))
+		default: // break and continue.
+			b.WriteString(n.String())
+		}
+	}
+	return b.String()
+}
+
+func meterPipe(p *parse.PipeNode) string {
+	if p == nil {
+		return ""
+	}
+	var variables, commands []string
+	for _, v := range p.Decl {
+		variables = append(variables, v.String())
+	}
+	for _, c := range p.Cmds {
+		args := make([]string, len(c.Args))
+		for i, arg := range c.Args {
+			args[i] = meterArgument(arg, i > 0)
+		}
+		commands = append(commands, strings.Join(args, " "), "charge")
+	}
+	text := strings.Join(commands, " | ")
+	switch {
+	case p.IsAssign:
+		return strings.Join(variables, ", ") + " = " + text
+	case len(variables) > 0:
+		return strings.Join(variables, ", ") + " := " + text
+	}
+	return text
+}
+
+func meterArgument(n parse.Node, operand bool) string {
+	text := n.String()
+	switch n := n.(type) {
+	case *parse.PipeNode:
+		return "(" + meterPipe(n) + ")"
+	case *parse.ChainNode:
+		text = meterArgument(n.Node, false) + "." + strings.Join(n.Field, ".")
+	case *parse.VariableNode, *parse.FieldNode, *parse.DotNode:
+	default:
+		return text // A constant or a function.
+	}
+	if operand {
+		return "(charge " + text + ")"
+	}
+	return text
+}
+
+// budget is what one expansion may still spend.
+type budget struct{ left int }
+
+// charge subtracts the size of a value, including what it refers to.
+func (b *budget) charge(v reflect.Value) {
+	if b.left -= valueCost; b.left < 0 {
+		return
+	}
+	switch v.Kind() {
+	case reflect.String:
+		b.left -= v.Len()
+	case reflect.Interface, reflect.Pointer:
+		b.charge(v.Elem())
+	case reflect.Slice:
+		for i := range v.Len() {
+			b.charge(v.Index(i))
+		}
+	case reflect.Map:
+		for _, element := range v.Seq2() {
+			b.charge(element)
+		}
+	case reflect.Struct:
+		for i := range v.NumField() {
+			if v.Type().Field(i).IsExported() {
+				b.charge(v.Field(i))
+			}
+		}
+	}
+}
+
+// wideVerb matches a printf verb whose width or precision may be 1000 or more.
+var wideVerb = regexp.MustCompile(`%[^a-zA-Z]*(\*|\d{4})`)
+
+// funcs returns charge, and replacements for the functions whose result can be much larger than their arguments.
+func (b *budget) funcs() template.FuncMap {
+	return template.FuncMap{
+		"charge": func(v reflect.Value) (reflect.Value, error) {
+			if b.charge(v); b.left < 0 {
+				return v, errTemplateBudget
+			}
+			return v, nil
+		},
+		"printf": func(format string, args ...any) (string, error) {
+			size := budget{templateBudget}
+			size.charge(reflect.ValueOf(args))
+			if wideVerb.MatchString(format) || strings.Count(format, "%")*(1000+templateBudget-size.left) > b.left {
+				return "", errTemplateBudget
+			}
+			return fmt.Sprintf(format, args...), nil
+		},
+		"reReplaceAll": func(pattern, replacement, text string) (string, error) {
+			re, err := regexp.Compile(pattern)
+			if err != nil {
+				return "", err
+			}
+			if (len(text)+1)*(len(replacement)+1) > b.left {
+				return "", errTemplateBudget
+			}
+			return re.ReplaceAllString(text, replacement), nil
+		},
+	}
+}
