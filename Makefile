@@ -192,6 +192,7 @@ integration-tools: integration-packages prometheus promtool versitygw gcs helm a
 integration-packages:
 	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
 	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 mmdebstrap prometheus-alertmanager rpm systemd-analyze=systemd
+	@.ci/require influxd=influxdb vmctl=victoria-metrics
 
 POSTGRES = 'initdb /usr/lib/postgresql/*/bin/initdb=postgresql'
 

@@ -25,7 +25,7 @@ var order = []string{
 	"storage/block/encoding", "storage/block", "storage/catalog", "storage/wal",
 	"storage/head", "storage", "storage/backup", "storage/rebuild",
 	// Services.
-	"remote",
+	"remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql",
 	"compactor/plan", "compactor/merge", "compactor",

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
@@ -136,6 +138,7 @@ func (c *connection) authorize(r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	token = strings.TrimSpace(token)
 	for name, values := range headers {
 		if r.Header[name] == nil {
 			r.Header[name] = values
@@ -197,6 +200,9 @@ func secret(file string) (string, error) {
 		return "", nil
 	}
 	text, err := os.ReadFile(file)
+	if err == nil { // Windows tools write a byte order mark, or UTF-16.
+		text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+	}
 	if err != nil {
 		return "", fmt.Errorf("read credentials file: %w", err)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -99,6 +100,18 @@ func TestClientCredentials(t *testing.T) {
 		}
 		if got := (<-received).Get(tt.header); got != tt.want {
 			t.Errorf("%s: %s is %q, want %q", name, tt.header, got, tt.want)
+		}
+	}
+}
+
+func TestSecretFilesFromWindows(t *testing.T) {
+	for _, text := range []string{"\ufeffab\r\n", "\xff\xfea\x00b\x00\r\x00\n\x00"} {
+		file := filepath.Join(t.TempDir(), "token")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := secret(file); got != "ab" || err != nil {
+			t.Errorf("%q: got %q, %v", text, got, err)
 		}
 	}
 }

@@ -134,6 +134,7 @@ func (c *exportCommands) runTSDB(ctx context.Context, stdout io.Writer) error {
 	if e.OmittedStarts {
 		fmt.Fprintln(os.Stderr, "Start timestamps were omitted, because Prometheus before 3.11 cannot read them. To include them, use --start-timestamps.")
 	}
+	reportOmissions(ctx, e)
 	if time.Since(time.UnixMilli(newest)) < 3*time.Hour {
 		fmt.Fprintln(os.Stderr, "The blocks include the last 3 hours. Prometheus before 3.15 may discard its own recent samples when it loads or compacts such blocks. For those versions, set --end to at least 3 hours ago.")
 	}
@@ -161,10 +162,20 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 		if n.Left > 0 {
 			fmt.Fprintf(os.Stderr, "Skipped %s: this format cannot represent native histograms or staleness markers. To include them, export as tsdb or parquet.\n", human.Count(n.Left, "sample"))
 		}
+		if e.OmittedStarts {
+			fmt.Fprintln(os.Stderr, "Start timestamps were omitted, because this format cannot represent them. To include them, export as parquet.")
+		}
+		reportOmissions(ctx, e)
 		if c.to != "" && c.to != "-" {
 			fmt.Fprintf(stdout, "Exported %s from %d series to %s.\n", human.Count(n.Samples, "sample"), n.Series, c.to)
 		}
 		return nil
+	}
+}
+
+func reportOmissions(ctx context.Context, e *transfer.Export) {
+	for _, notice := range e.Omissions(ctx) {
+		fmt.Fprintln(os.Stderr, notice)
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 
 	"github.com/alecthomas/kingpin/v2"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
@@ -27,11 +26,10 @@ type importCommands struct {
 	tsdb     *kingpin.CmdClause
 	commands map[string]func(context.Context, io.Writer) error // The others, by their full names.
 
-	files   []string
-	labels  []string
-	metric  string
-	format  string
-	columns map[string]string
+	files  []string
+	labels []string
+	query  url.Values // The flags that are URL parameters.
+	dryRun bool
 
 	from     string
 	endpoint string
@@ -52,7 +50,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.selection.register(c.tsdb)
 	c.node.register(c.tsdb)
 
-	c.commands, c.columns = map[string]func(context.Context, io.Writer) error{}, map[string]string{}
+	c.commands, c.query = map[string]func(context.Context, io.Writer) error{}, url.Values{}
 	file := func(name, help string, run func(context.Context, io.Writer) error) *kingpin.CmdClause {
 		command := all.Command(name, help)
 		c.commands[command.FullCommand()] = run
@@ -64,13 +62,30 @@ func (c *importCommands) register(app *kingpin.Application) {
 	const packed = " Files can be compressed with gzip or zstd."
 	file("openmetrics", "Import OpenMetrics or Prometheus text format with timestamps."+packed, c.upload("api/v1/import/prometheus"))
 	file("jsonl", "Import JSON lines in the VictoriaMetrics export format."+packed, c.upload("api/v1/import"))
-	csv := file("csv", "Import CSV files."+packed, c.upload("api/v1/import/csv"))
-	csv.Flag("format", "Column mapping, e.g. 1:time:unix_s,2:label:host,3:metric:cpu. By default, columns are mapped from the header row.").PlaceHolder("COLUMNS").StringVar(&c.format)
-	parquet := file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet)
-	parquet.Flag("column", "Rename a column, e.g. ts=time. The names time, value and __name__ are special; other columns become labels or metrics. Repeatable.").PlaceHolder("COLUMN=NAME").StringMapVar(&c.columns)
-	for _, command := range []*kingpin.CmdClause{csv, parquet} {
-		command.Flag("metric", "Metric name for the value column, if no column contains the name.").PlaceHolder("NAME").StringVar(&c.metric)
+	influx := file("influx", "Import InfluxDB line protocol, such as the output of influx_inspect export."+packed, c.upload("api/v1/import/influx"))
+	c.parameterFlag(influx, "db", "NAME", "Database or bucket name for the database label, if the file does not specify it.")
+	c.parameterFlag(influx, "precision", "UNIT", "Timestamp unit: ns, us, ms or s. Detected by default.")
+	csv := file("csv", "Import CSV files."+packed, c.runCSV)
+	c.registerTable(csv)
+	c.parameterFlag(csv, "delimiter", "CHARACTER", "Field delimiter, or tab. Detected by default.")
+	c.parameterFlag(csv, "encoding", "NAME", "Character encoding of a file that is not UTF-8 or UTF-16, e.g. windows-1252.")
+	c.parameterFlag(csv, "format", "COLUMNS", "Column mapping for a file without a header, e.g. 1:time:unix_s,2:label:host,3:metric:cpu.")
+	c.registerTable(file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet))
+}
+
+// inputs returns the names of the files to import, where "-" is standard input.
+func (c *importCommands) inputs() []string {
+	if len(c.files) == 0 {
+		return []string{"-"}
 	}
+	return c.files
+}
+
+func openInput(name string) (*os.File, error) {
+	if name == "-" {
+		return os.Stdin, nil
+	}
+	return os.Open(name)
 }
 
 // upload sends files to a path that takes them as they are.
@@ -81,18 +96,10 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 			return err
 		}
 		c.node.warnIfTenantIgnored(ctx, to, stdout)
-		query := url.Values{"extra_label": c.labels}
-		for name, value := range map[string]string{"metric": c.metric, "format": c.format} {
-			if value != "" {
-				query.Set(name, value)
-			}
-		}
-		if len(c.files) == 0 {
-			c.files = []string{"-"}
-		}
+		c.query["extra_label"] = c.labels
 		var failed error
-		for _, name := range c.files {
-			written, err := uploadFile(ctx, to, path, query, name)
+		for _, name := range c.inputs() {
+			written, err := uploadFile(ctx, to, path, c.query, name)
 			fmt.Fprintf(stdout, "%s: %v\n", name, written)
 			if err != nil {
 				fmt.Fprintf(stdout, "%s: %v\n", name, err)
@@ -104,13 +111,11 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 }
 
 func uploadFile(ctx context.Context, to *transfer.Node, path string, query url.Values, name string) (written transfer.Counts, err error) {
-	f := os.Stdin
-	if name != "-" {
-		if f, err = os.Open(name); err != nil {
-			return written, err
-		}
-		defer f.Close() // Only read.
+	f, err := openInput(name)
+	if err != nil {
+		return written, err
 	}
+	defer f.Close() // Only read.
 	var size int64
 	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 		size = info.Size()
@@ -131,36 +136,6 @@ func (s *sentBytes) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
 	s.n.Add(int64(n))
 	return n, err
-}
-
-func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error {
-	to, err := c.node.transferNode()
-	if err != nil {
-		return err
-	}
-	if len(c.files) == 0 {
-		return errors.New("specify at least one file: Parquet cannot be read from standard input")
-	}
-	more, err := parseLabels(c.labels)
-	if err != nil {
-		return err
-	}
-	c.node.warnIfTenantIgnored(ctx, to, stdout)
-	w := &transfer.Writer{Node: to, Requests: 4}
-	for _, name := range c.files {
-		f, err := transfer.OpenParquet(ctx, name, c.columns, c.metric)
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		before := w.Read.Load()
-		shown := terminal.Show(os.Stderr, "import "+name, func() (int64, int64) { return w.Read.Load() - before, f.Rows() })
-		err = errors.Join(w.Write(ctx, f, transfer.Add(labels.FromMap(more))), f.Close())
-		shown()
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-	}
-	return written(w, stdout, human.Count(len(c.files), "file"))
 }
 
 func parseLabels(flags []string) (map[string]string, error) {

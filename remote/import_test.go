@@ -43,22 +43,29 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"Excel's Unicode text": {path: "csv", body: wide.String(), want: []string{lineOf(`__name__="CPU_load"`, noon, 0.5)}},
 		"our own table": {path: "csv?extra_label=dc=eu&extra_label=job=b", body: "time,__name__,job,path,value\n2023-01-31T12:00:00.5Z,up,a,\"x\n,y\",NaN\n2023-01-31T12:00:01Z,down,a,,+Inf",
 			want: []string{lineOf("__name__=\"up\", dc=\"eu\", job=\"b\", path=\"x\\n,y\"", noon+500, math.NaN()), lineOf(`__name__="down", dc="eu", job="b"`, noon+1000, math.Inf(1))}},
-		"times of all units": {path: "csv", body: "ts,v\n1675166400,1\n1675166400000,2\n1675166400000000,3\n1675166400000000000,4\n1675166400.25,5\n",
-			want: []string{`{__name__="v"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon, V: 2}) + sampleText(series.Sample{T: noon, V: 3}) + sampleText(series.Sample{T: noon, V: 4}) + sampleText(series.Sample{T: noon + 250, V: 5})}},
-		"a word among numbers":     {path: "csv", body: "ts,v\n1675166400,1\n1675166401,broken\n1675166402,3\n", says: `line 3: column 2: "broken" is not a number`, want: []string{`{__name__="v"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon + 2000, V: 3})}},
-		"a date of two readings":   {path: "csv", body: "date,v\n01/02/2026,1\n", says: "line 2: column 1: \"01/02/2026\" is not a time"},
+		"a word among numbers":     {path: "csv", body: "ts,v\n1675166400,1\n1675166401,broken\n1675166402,3\n", says: `line 3: column 2 ("v"): "broken" is not a number`, want: []string{`{__name__="v"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon + 2000, V: 3})}},
+		"a date of two readings":   {path: "csv", body: "date,v\n01/02/2026,1\n", says: "day or the month first"},
 		"no names":                 {path: "csv", body: "1675166400,1\n", says: "no header row found"},
 		"a format without a value": {path: "csv?format=1:time:unix_s", body: "1\n", says: "at least one metric column"},
 		"a format of nonsense":     {path: "csv?format=x:time:unix_s", body: "1\n", says: "column number"},
 
 		"seconds of promtool": {path: "prometheus", body: "up{job=\"a\"} 1 1675166400.5\n\nup{job=\"a\"} 0 1675166401\r\n# EOF\nup 1 1675166400\n# EOF\n",
 			want: []string{`{__name__="up", job="a"}` + sampleText(series.Sample{T: noon + 500, V: 1}) + sampleText(series.Sample{T: noon + 1000, V: 0}), lineOf(`__name__="up"`, noon, 1)}},
-		"two broken lines": {path: "prometheus?extra_label=job=b", body: "up 1 1675166400000\nup{ 2\nup 3 1675166400\n\nup x\nup 5 1675166400\n", says: "2 untranslated (for example line 2: ",
-			want: []string{`{__name__="up", job="b"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon, V: 3}) + sampleText(series.Sample{T: noon, V: 5})}},
+		"two broken lines": {path: "prometheus?extra_label=job=b", body: "up 1 1675166400000\nup{ 2\nup 3 1675166401\n\nup x\nup 5 1675166402\n", says: "2 untranslated (for example line 2: ",
+			want: []string{`{__name__="up", job="b"}` + sampleText(series.Sample{T: noon, V: 1}) + sampleText(series.Sample{T: noon + 1000, V: 3}) + sampleText(series.Sample{T: noon + 2000, V: 5})}},
+		"carriage returns":      {path: "prometheus", body: "# HELP a A.\ra 1 1675166400000\r", want: []string{lineOf(`__name__="a"`, noon, 1)}},
+		"truncated OpenMetrics": {path: "prometheus", body: "a 1 1675166400.000\na 2 16751664", says: "line 2: the file is truncated", want: []string{lineOf(`__name__="a"`, noon, 1)}},
+		"two values": {path: "prometheus?extra_label=i=", body: "a{i=\"1\"} 1 1675166400000\nb 1 1675166400000\na{i=\"2\"} 2 1675166400000\n", says: "1 untranslated (for example two values",
+			want: []string{lineOf(`__name__="b"`, noon, 1), lineOf(`__name__="a"`, noon, 2)}},
+		"influx_inspect": {path: "influx", body: "# DDL\nCREATE DATABASE a WITH NAME autogen\n# DML\n# CONTEXT-DATABASE:a\nm v=1 1675166400000000000\n# CONTEXT-DATABASE:b\nm v=2,s=\"x\" 1675166400000000000\n",
+			says: `1 untranslated (for example field "s"`, want: []string{lineOf(`__name__="m_v", db="a"`, noon, 1), lineOf(`__name__="m_v", db="b"`, noon, 2)}},
+		"bare special floats": {body: `{"metric":{"__name__":"\",NaN,"},"values":[+Inf, -Infinity,1e+2,NaN],"timestamps":[1,2,3,4]}`,
+			want: []string{lineOf(`__name__="\",NaN,"`, 1, math.Inf(1)) + sampleText(series.Sample{T: 2, V: math.Inf(-1)}) + sampleText(series.Sample{T: 3, V: 100}) + sampleText(series.Sample{T: 4, V: math.NaN()})}},
+		"JSON in seconds": {body: `{"metric":{"__name__":"a"},"values":[1,2],"timestamps":[1675166400,1675166401]}`, says: "2 untranslated (for example line 1: timestamp 1675166400 looks like seconds"},
 	} {
 		for _, coding := range []string{"", "gzip", "zstd"} { // Of files, of which the header says nothing.
 			h, sink := testProtocols(t)
-			w := sendTo(h, "/api/v1/import/"+c.path, "application/x-www-form-urlencoded", "", compressed(t, coding, []byte(c.body)))
+			w := sendTo(h, strings.TrimSuffix("/api/v1/import/"+c.path, "/"), "application/x-www-form-urlencoded", "", compressed(t, coding, []byte(c.body)))
 			if got := storedSeries(sink); !slices.Equal(got, c.want) {
 				t.Errorf("%s, %q: stored\n%s\nwant\n%s", name, coding, strings.Join(got, "\n"), strings.Join(c.want, "\n"))
 			}

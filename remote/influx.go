@@ -55,6 +55,9 @@ type influxDecoder struct {
 	database   string
 	extra      extraLabels
 	hiddenTabs bool // See hiddenTab.
+	inDDL      bool // See nextSection.
+
+	stringReason series.Reason // For string fields. Writes tolerate them, but an import reports them.
 
 	// Of the current line:
 	name    []byte // The measurement, or the value of the tag __name__.
@@ -73,7 +76,7 @@ type influxField struct {
 // decodeInflux turns line protocol into a batch. Bad lines are rejected one by one.
 func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 	ctx, query := r.Context(), r.URL.Query()
-	d := influxDecoder{decoder: &req.decoder, options: h.opts.Influx, now: h.opts.Now().UnixMilli()}
+	d := influxDecoder{decoder: &req.decoder, options: h.opts.Influx, now: h.opts.Now().UnixMilli(), stringReason: series.ReasonText}
 	var err error
 	if req.allOrNothing, err = d.readParameters(r.URL.Path, query); err != nil {
 		return err
@@ -82,22 +85,8 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 		return err
 	}
 	h.resetDecoder(ctx, req, l, h.expandedBounds())
-	body, err := d.normalize(req.decoded)
-	if err != nil {
+	if err := d.decodeLines(ctx, req.decoded, 1); err != nil {
 		return err
-	}
-	if err := d.rejectOpenQuotes(ctx, body); err != nil {
-		return err
-	}
-	for lines, n := lineprotocol.NewDecoderWithBytes(body), 0; lines.Next(); n++ {
-		if n%1024 == 0 && ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if t, err := d.readLine(lines); err != nil {
-			d.setAside.Reject(series.ReasonUntranslated, 1, err.Error)
-		} else if err := d.addLine(t); err != nil {
-			return err
-		}
 	}
 	h.databases.add(l.tenant, d.database)
 	return nil
@@ -162,7 +151,7 @@ func (d *influxDecoder) restoreTabs(text []byte) []byte {
 // rejectOpenQuotes rejects the lines with a string that is never closed, and overwrites them with spaces. A string may
 // contain newlines, so the library would skip all lines up to the next quote as part of the bad one. A record that spans
 // lines and has a syntax error counts as such a line, followed by others.
-func (d *influxDecoder) rejectOpenQuotes(ctx context.Context, body []byte) error {
+func (d *influxDecoder) rejectOpenQuotes(ctx context.Context, body []byte, first int) error {
 	if bytes.IndexByte(body, '"') < 0 {
 		return nil
 	}
@@ -182,7 +171,7 @@ func (d *influxDecoder) rejectOpenQuotes(ctx context.Context, body []byte) error
 		}
 		if !closed {
 			d.setAside.Reject(series.ReasonUntranslated, 1, func() string {
-				return fmt.Sprintf("at line %d: a string field has no closing quote, or spans lines in an invalid record", 1+bytes.Count(body[:from], []byte("\n")))
+				return fmt.Sprintf("at line %d: a string field has no closing quote, or spans lines in an invalid record", first+bytes.Count(body[:from], []byte("\n")))
 			})
 			blankOut(firstLine, ' ')
 		}
@@ -317,7 +306,7 @@ func numberOf(v lineprotocol.Value) (float64, bool) {
 // addLine adds the samples of the line that was just read. An error fails the request.
 func (d *influxDecoder) addLine(t int64) error {
 	if d.strings > 0 {
-		d.setAside.Reject(series.ReasonText, d.strings, func() string {
+		d.setAside.Reject(d.stringReason, d.strings, func() string {
 			return fmt.Sprintf("field %.100q of %.100q is a string; only numbers and booleans are stored", d.example, d.name)
 		})
 	}

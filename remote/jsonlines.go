@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 
 	jsoniter "github.com/json-iterator/go"
@@ -18,7 +19,7 @@ import (
 //
 //	{"metric":{"__name__":"up","job":"a"},"values":[1,0],"timestamps":[1700000000000,1700000015000]}
 //
-// Times are milliseconds. What stands for no number is a text; null is a staleness marker. Lines that cannot be
+// Times are milliseconds. NaN and infinities may be quoted or bare; null is a staleness marker. Lines that cannot be
 // read are set aside, each alone.
 type jsonLines struct {
 	more   extraLabels
@@ -42,7 +43,7 @@ func (j *jsonLines) decode(d *decoder, piece []byte, first int, _ bool) error {
 				return err
 			}
 			if err := j.parse(d, text); err != nil {
-				d.aside(first, err)
+				d.setAside.Reject(series.ReasonUntranslated, max(1, len(j.values), len(j.times)), func() string { return fmt.Sprintf("line %d: %v", first, err) })
 			} else if err := j.add(d); err != nil {
 				return err
 			}
@@ -63,7 +64,10 @@ func (j *jsonLines) grow(d *decoder, line []byte) error {
 // parse reads a line into j.values, j.times and the key in d.scratch.
 func (j *jsonLines) parse(d *decoder, line []byte) error {
 	d.scratch, j.values, j.times = d.scratch[:0], j.values[:0], j.times[:0]
-	it := j.text.ResetBytes(line)
+	if line[0] != '{' {
+		return errors.New("the line is not a JSON object; put each series on one line, without an enclosing array")
+	}
+	it := j.text.ResetBytes(quoteSpecialFloats(line))
 	it.Error = nil
 	var hasValues, hasTimes bool
 	it.ReadObjectCB(func(it *jsoniter.Iterator, field string) bool {
@@ -107,6 +111,9 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 	if !hasValues || !hasTimes {
 		return errors.New(`the object must have the arrays "values" and "timestamps"`)
 	}
+	if i := slices.IndexFunc(j.times, looksLikeSeconds); i >= 0 {
+		return fmt.Errorf("timestamp %d looks like seconds, but must be in milliseconds", j.times[i])
+	}
 	d.scratch = j.more.appendTo(d.scratch)
 	return nil
 }
@@ -133,6 +140,31 @@ func (j *jsonLines) add(d *decoder) error {
 		d.close(append(key, d.scratch...))
 	}
 	return nil
+}
+
+// quoteSpecialFloats puts quotes around NaN, +Inf and -Infinity. They are not JSON, but vmctl and Python write them.
+func quoteSpecialFloats(line []byte) []byte {
+	if !bytes.Contains(line, []byte("NaN")) && !bytes.Contains(line, []byte("Inf")) {
+		return line
+	}
+	out, inString := make([]byte, 0, len(line)+len(line)/2), false
+	for i := 0; i < len(line); {
+		n := 1
+		switch word := line[i:]; {
+		case inString && word[0] == '\\':
+			n = min(2, len(word))
+		case word[0] == '"':
+			inString = !inString
+		case !inString && (word[0] == 'N' || word[0] == 'I' || word[0] == '+' || bytes.HasPrefix(word, []byte("-I"))) && i > 0 && line[i-1]|0x20 != 'e':
+			if n = bytes.IndexAny(word, ",] \t"); n < 0 {
+				return append(out, word...)
+			}
+			out, i = append(append(append(out, '"'), word[:n]...), '"'), i+n
+			continue
+		}
+		out, i = append(out, line[i:i+n]...), i+n
+	}
+	return out
 }
 
 // readNumber reads a value of a sample.

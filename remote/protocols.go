@@ -35,6 +35,7 @@ var protocols = []*protocol{
 	importProtocol("json", "/api/v1/import", newJSONLines),
 	importProtocol("text", "/api/v1/import/prometheus", newTextLines),
 	importProtocol("csv", "/api/v1/import/csv", newCSVLines),
+	importProtocol("influx", "/api/v1/import/influx", newInfluxLines),
 }
 
 // Paths returns the paths of all protocols other than remote write.

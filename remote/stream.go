@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/text/encoding/unicode"
@@ -43,8 +45,9 @@ type importParams struct {
 	query       url.Values
 	contentType string
 	extra       extraLabels
-	now         int64        // The timestamp of samples that have none.
-	canceled    func() error // Returns an error once the client has disconnected.
+	now         int64 // The timestamp of samples that have none.
+	influx      InfluxOptions
+	ctx         context.Context // Ends when the client disconnects.
 }
 
 // importProtocol returns the protocol for a line format.
@@ -78,7 +81,8 @@ type stream struct {
 	req    *request
 	lease  *lease
 	format lineFormat
-	line   int // The first line that is not stored yet.
+	line   int  // The first line that is not stored yet.
+	onlyCR bool // See endsLinesWithCR.
 
 	bodyBytes int64 // Reserved for the whole request: a snappy body is decompressed at once.
 }
@@ -95,6 +99,9 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 		piece, err := readBody(ctx, io.LimitReader(io.MultiReader(bytes.NewReader(rest), plain), size), size, s.req.decoded, s.lease)
 		if err != nil {
 			return err
+		}
+		if s.onlyCR = s.onlyCR || s.line == 1 && endsLinesWithCR(piece); s.onlyCR {
+			replaceCR(piece)
 		}
 		n := len(piece)
 		if last = int64(n) < size; !last { // A full piece can be the last one too.
@@ -123,6 +130,44 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 	}
 	return nil
 }
+
+// endsLinesWithCR reports whether a file ends its lines with a carriage return alone, as Excel for Mac can.
+func endsLinesWithCR(start []byte) bool {
+	return bytes.IndexByte(start, '\n') < 0 && bytes.IndexByte(start[:max(0, len(start)-1)], '\r') >= 0
+}
+
+func replaceCR(text []byte) {
+	for i, b := range text {
+		if b == '\r' {
+			text[i] = '\n'
+		}
+	}
+}
+
+// FirstPiece returns the start of a file as an import endpoint decodes it, and whether that is the whole file.
+func FirstPiece(file io.Reader) (text []byte, whole bool, err error) {
+	packed := bufio.NewReader(file)
+	file = packed
+	switch begin, _ := packed.Peek(4); { // An error comes again.
+	case bytes.HasPrefix(begin, gzipMagic):
+		if file, err = gzip.NewReader(packed); err != nil {
+			return nil, false, err
+		}
+	case bytes.HasPrefix(begin, zstdMagic):
+		r, err := zstd.NewReader(packed)
+		if err != nil {
+			return nil, false, err
+		}
+		defer r.Close()
+		file = r
+	}
+	if text, err = io.ReadAll(io.LimitReader(plainReader(file), pieceBytes)); endsLinesWithCR(text) {
+		replaceCR(text)
+	}
+	return text, len(text) < pieceBytes, err
+}
+
+var gzipMagic, zstdMagic = []byte{0x1f, 0x8b}, []byte{0x28, 0xb5, 0x2f, 0xfd}
 
 // resumeTimeout is the read deadline after a piece has been stored. The server extends it as the body arrives.
 const resumeTimeout = time.Minute
@@ -166,6 +211,9 @@ func (s *stream) storePiece(ctx context.Context, last bool) error {
 	s.h.resetDecoder(ctx, s.req, s.lease, b)
 	withoutBatch, lines := s.lease.bytes, bytes.Count(piece, []byte("\n"))
 	d.spill = func() error {
+		if err := RejectConflicts(&d.batch, &d.setAside, d.reserve); err != nil {
+			return err
+		}
 		withBatch := s.lease.bytes
 		err := patiently(ctx, s.lease.patient, func() error {
 			s.lease.shrink(withBatch) // What the previous attempt reserved.
@@ -211,9 +259,9 @@ func (h *handler) plainText(r *http.Request, req *request, l *lease) (*bufio.Rea
 	}
 	if coding == "" || coding == "identity" {
 		switch {
-		case bytes.HasPrefix(begin, []byte{0x1f, 0x8b}):
+		case bytes.HasPrefix(begin, gzipMagic):
 			coding = "gzip"
-		case bytes.HasPrefix(begin, []byte{0x28, 0xb5, 0x2f, 0xfd}):
+		case bytes.HasPrefix(begin, zstdMagic):
 			coding = zstdCoding
 		default:
 			return plainReader(body), func() {}, nil
@@ -252,15 +300,18 @@ func (c *counted) Read(p []byte) (int, error) {
 }
 
 func (h *handler) importParams(r *http.Request) (p importParams, err error) {
-	p = importParams{query: r.URL.Query(), contentType: r.Header.Get("Content-Type"), now: h.opts.Now().UnixMilli(), canceled: r.Context().Err}
+	p = importParams{query: r.URL.Query(), contentType: r.Header.Get("Content-Type"), now: h.opts.Now().UnixMilli(), influx: h.opts.Influx, ctx: r.Context()}
 	if text := p.query.Get("timestamp"); text != "" {
-		if p.now, err = strconv.ParseInt(text, 10, 64); err != nil {
+		if p.now, err = strconv.ParseInt(text, 10, 64); err != nil || looksLikeSeconds(p.now) {
 			return p, refuse(http.StatusBadRequest, "timestamp %.40q must be an integer number of milliseconds", text)
 		}
 	}
 	p.extra, err = parseExtraLabels(p.query["extra_label"])
 	return p, err
 }
+
+// looksLikeSeconds reports whether a timestamp in milliseconds is a date in early 1970 that is a recent one in seconds.
+func looksLikeSeconds(ms int64) bool { return ms >= 1e9 && ms < wrongUnitBefore }
 
 // extraLabels are added to every series, and replace its own.
 type extraLabels []labels.Label

@@ -18,7 +18,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"herringbone/storage/limits"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -119,33 +118,6 @@ func TestImportsCountBeforeParsing(t *testing.T) {
 	}
 	if got := labelsBound([]byte("m{a=\"1\"} 1\nm{a=\"\n\",b=\"\n\",c=\"\n\"} 1\n")); got < 3 {
 		t.Errorf("a series with 3 labels on several lines is bounded by %d", got)
-	}
-}
-
-// csvLines.scan agrees with the CSV reader about where records end and how many fields they have.
-func TestCSVScan(t *testing.T) {
-	rng := seed.Rand(t)
-	for range 5000 {
-		text := []byte(repeatLines(rng.IntN(20), func(int) string { return []string{"a", ",", `"`, "\n", "\r\n"}[rng.IntN(5)] }))
-		c := &csvLines{comma: ','}
-		c.scan(text, func(from, to int) { blankOut(text[from:to], c.blank()) })
-		end, fields := c.scan(text, nil)
-		read := func(b []byte) [][]string {
-			r := c.reader(b)
-			r.ReuseRecord = false
-			all, err := r.ReadAll()
-			if err != nil {
-				t.Fatal(err)
-			}
-			return all
-		}
-		whole, most := read(text), 1
-		for _, record := range whole {
-			most = max(most, len(record))
-		}
-		if parts := append(read(text[:end]), read(text[end:])...); most != fields || !slices.EqualFunc(whole, parts, slices.Equal) {
-			t.Fatalf("%q: cut at %d with %d fields; whole %q, in parts %q", text, end, fields, whole, parts)
-		}
 	}
 }
 
@@ -318,14 +290,13 @@ func TestInvalidLinesCostOnlyThemselves(t *testing.T) {
 		"CSV open quote":      {table, "1,1,x\n2,1,\"y\n3,1,x\n4,1,x\n", 3, 1, "line 2: a quote"},
 		"CSV later quotes":    {table, "1,1,x\n2,1,\"y\n3,1,x\n4,1,\"a,b\"\n", 3, 1, "line 2: a quote"},
 		"CSV valid quotes":    {table, "1,1,\"a\n\"\"b\"\"\"\r\n2,1,\"a\"b\"", 2, 0, ""},
-		"CSV first values":    {table, "when,a\n1,n/a\n2,n/a\n3,1\n", 1, 2, "line 2: column 2"},
+		"CSV first values":    {table, "when,a\n1,bad\n2,bad\n3,1\n", 1, 2, "line 2: column 2"},
 		"CSV first time":      {table, "never,1\n3,1\n", 1, 1, "line 1: column 1"},
 		"CSV short rows":      {table, "1\n2,1\n3\n", 1, 2, "line 1: the row ends before column 2"},
 		"CSV wrong formats":   {table, "12:00,5%\n12:01,5%\n3,1\n", 1, 2, "line 1: column 1"},
-		"CSV extra cells":     {jsonPath + "/csv", "time,a\n1,1,\n2,1,234\n", 1, 1, "line 3: the row has 3 columns"},
+		"CSV extra cells":     {jsonPath + "/csv?time_format=unix_s", "time,a\n1,1,\n2,1,234\n", 1, 1, "line 3: the row has 3 columns"},
 		"CSV zone names":      {jsonPath + "/csv", "time,a\n2020-01-01 12:00:00 UTC,1\n2020-01-01 13:00:00 EST,1\n2020-01-01 14:00:00 -05:00,1\n", 2, 1, `"EST" is ambiguous`},
-		"CSV late column":     {jsonPath + "/csv", "time,a,b\n" + repeatLines(150, func(i int) string { return fmt.Sprintf("%d,1,\n", i+1) }) + "200,1,2\n", 150, 1, "line 152: column 3"},
-		"CSV numeric titles":  {jsonPath + "/csv", "Report,2026\ntime,99\n3,1\n", 1, 0, ""},
+		"CSV numeric titles":  {jsonPath + "/csv?time_format=unix_s", "Report,2026\ntime,99\n3,1\n", 1, 0, ""},
 		"JSON objects joined": {jsonPath, object + object + "\n" + object + " \r\n", 1, 1, "line 1: unexpected data"},
 		"JSON cut off":        {jsonPath, object + "\n" + object[:len(object)-5], 1, 1, "line 2:"},
 		"influx later string": {"/write", "b s=\"open\nm v=1\nn v=1\ne v=1,s=\" x\"\nf v=1\n", 4, 1, "line 1:"},

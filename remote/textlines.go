@@ -51,7 +51,7 @@ type metricPoint struct {
 const openMetrics = "application/openmetrics-text"
 
 func newTextLines(p importParams) (lineFormat, error) {
-	t := &textLines{more: p.extra, at: p.now, canceled: p.canceled}
+	t := &textLines{more: p.extra, at: p.now, canceled: p.ctx.Err}
 	switch media, _, _ := mime.ParseMediaType(p.contentType); media {
 	case openMetrics:
 		t.media = openMetrics
@@ -115,6 +115,10 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 			t.media = openMetrics
 		}
 	}
+	if last && t.media == openMetrics && !t.concludes(piece, first) {
+		piece = piece[:afterLastLine(piece)] // An unfinished line can look valid.
+		d.aside(first+bytes.Count(piece, []byte("\n")), errTruncated)
+	}
 	t.point.from, t.point.spills = 0, d.spills // Each piece has a new batch.
 	if err := t.parse(d, bytes.ReplaceAll(piece, []byte("\r\n"), []byte("\n")), first); err != nil {
 		return err
@@ -124,6 +128,14 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 		return t.beginFamily(d, nil)
 	}
 	return nil
+}
+
+var errTruncated = errors.New(`the file is truncated: OpenMetrics must end with "# EOF"`)
+
+// concludes reports whether the last piece ends an OpenMetrics text. A single line, as typed for curl, needs no "# EOF".
+func (*textLines) concludes(piece []byte, first int) bool {
+	text := bytes.TrimSpace(piece)
+	return len(text) == 0 || bytes.HasSuffix(text, endOfMetrics) || first == 1 && bytes.IndexByte(text, '\n') < 0
 }
 
 // close ends the open series.

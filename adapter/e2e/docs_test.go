@@ -160,6 +160,7 @@ func TestDocuments(t *testing.T) {
 func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]codeBlock) {
 	switch b.kind {
 	case "", "text", "json", "ini", "toml", "nginx", "python", "mermaid": // Not checked.
+	case "sh victoriametrics", "sh influxdb": // The tests in guides_test.go run these.
 	case "sh":
 		for i, e := range exceptions {
 			if !regexp.MustCompile(`(?m)^` + e.pattern).MatchString(b.text) {

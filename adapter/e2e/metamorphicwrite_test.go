@@ -225,11 +225,30 @@ func (h *history) predict(f writeFormat, list []sent) map[string]int {
 	return outcomes
 }
 
+// withoutConflicts keeps the first value of each series and timestamp, because an import reports further ones as an error.
+func withoutConflicts(list []sent) (out []sent) {
+	seen := map[string]bool{}
+	for _, s := range list {
+		s.points = slices.DeleteFunc(slices.Clone(s.points), func(p point) bool {
+			slot := fmt.Sprint(s.labels, p.t)
+			defer func() { seen[slot] = true }()
+			return seen[slot]
+		})
+		if len(s.points) > 0 {
+			out = append(out, s)
+		}
+	}
+	return out
+}
+
 // write sends a request and compares the response with the model's prediction.
 func (h *history) write(f writeFormat, list []sent) {
 	h.t.Helper()
 	if len(list) == 0 {
 		return
+	}
+	if f.imported {
+		list = withoutConflicts(list)
 	}
 	want := h.predict(f, list)
 	h.note("write %d series as %s: %v", len(list), f.name, want)

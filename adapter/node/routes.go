@@ -361,6 +361,7 @@ var handlerLabels = map[string]string{
 	"/api/v1/write":             "write",
 	"/api/v1/import":            "import",
 	"/api/v1/import/prometheus": "import",
+	"/api/v1/import/influx":     "import",
 	"/api/v1/import/csv":        "import",
 	"/api/v1/otlp/v1/metrics":   "otlp",
 	"/v1/metrics":               "otlp",

@@ -34,7 +34,7 @@ type Export struct {
 	StartTimestamps bool // Blocks keeps start timestamps, which need chunk encodings that older readers lack.
 	Spreadsheet     bool // CSV writes a byte order mark and escapes formulas.
 
-	OmittedStarts bool // Set by Blocks if it omitted any start timestamp.
+	OmittedStarts bool // Set by Blocks, OpenMetrics and CSV if they omitted any start timestamp.
 }
 
 // Bounds narrows the range to what there is, in steps of some milliseconds. It reports whether there is

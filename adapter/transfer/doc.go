@@ -17,5 +17,8 @@
 //	compare.go   whether a node has what a block has
 //	block.go     new blocks, made of what a node answers
 //	text.go      texts, likewise
-//	parquet.go   rows of Parquet files, both ways
+//	omitted.go   notices about data that exports do not include
+//	parquet.go   exporting Parquet
+//	parquetimport.go  Parquet as a source of the table importer
+//	table.go     sending and previewing the series of a table
 package transfer

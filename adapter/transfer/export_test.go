@@ -94,12 +94,12 @@ func importFile(t *testing.T, format string, file []byte) map[string]string {
 	if err := os.WriteFile(name, file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	f, err := OpenParquet(t.Context(), name, nil, "")
+	f, err := OpenParquet(t.Context(), name, tableOptions(t, ""))
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := &Writer{Node: newTestNode(t, m, nil), Requests: 2}
-	if err := errors.Join(w.Write(t.Context(), f, Add(labels.EmptyLabels())), f.Close()); err != nil {
+	if err := errors.Join(w.WriteParquet(t.Context(), f), f.Close()); err != nil {
 		t.Fatal(err)
 	}
 	return contents(t, m)

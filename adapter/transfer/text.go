@@ -59,6 +59,7 @@ func (e *Export) floats(ctx context.Context, begin func(labels.Labels) error, sa
 					continue
 				}
 				c.Samples++
+				e.OmittedStarts = e.OmittedStarts || it.AtST() != 0
 				if err := sample(t, v); err != nil {
 					return c, err
 				}

@@ -44,7 +44,7 @@ func newTestNode(t *testing.T, m *seriestest.Memory, before func(http.ResponseWr
 		t.Fatal(err)
 	}
 	asked := promql.DefaultOptions()
-	asked.Source = m
+	asked.Source, asked.Exemplars, asked.Metadata = m, m, m
 	api, err := promql.New(asked)
 	if err != nil {
 		t.Fatal(err)
@@ -376,14 +376,14 @@ func TestParquet(t *testing.T) {
 		_, err := (&Export{Node: a, MaxT: 2 * from, Selectors: [][]*labels.Matcher{all}}).Parquet(t.Context(), w)
 		return err
 	})
-	read := func(name string, called map[string]string, metric string) error {
-		f, err := OpenParquet(t.Context(), name, called, metric)
+	read := func(name, options string) error {
+		f, err := OpenParquet(t.Context(), name, tableOptions(t, options))
 		if err != nil {
 			return err
 		}
-		return errors.Join((&Writer{Node: b, Requests: 2}).Write(t.Context(), f, Add(labels.EmptyLabels())), f.Close())
+		return errors.Join((&Writer{Node: b, Requests: 2}).WriteParquet(t.Context(), f), f.Close())
 	}
-	if err := read(name, nil, ""); err != nil {
+	if err := read(name, ""); err != nil {
 		t.Fatal(err)
 	}
 	sent, err := a.Read(t.Context(), 0, 2*from, all)
@@ -396,7 +396,7 @@ func TestParquet(t *testing.T) {
 		t.Errorf("%+v: %v", c, err)
 	}
 
-	schema := arrow.NewSchema([]arrow.Field{{Name: "ts", Type: arrow.PrimitiveTypes.Int64}, {Name: "host", Type: arrow.BinaryTypes.String}, {Name: "cpu", Type: arrow.PrimitiveTypes.Float32}}, nil)
+	schema := arrow.NewSchema([]arrow.Field{{Name: "at", Type: arrow.PrimitiveTypes.Int64}, {Name: "host", Type: arrow.BinaryTypes.String}, {Name: "cpu", Type: arrow.PrimitiveTypes.Float32}}, nil)
 	others := write("others.parquet", func(w io.Writer) error {
 		rows := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 		defer rows.Release()
@@ -409,10 +409,10 @@ func TestParquet(t *testing.T) {
 		}
 		return errors.Join(out.Write(rows.NewRecordBatch()), out.Close())
 	})
-	if err := read(others, nil, ""); err == nil || !strings.Contains(err.Error(), "no time column") {
+	if err := read(others, ""); err == nil || !strings.Contains(err.Error(), "no time column") {
 		t.Errorf("without names: %v", err)
 	}
-	if err := read(others, map[string]string{"ts": "time"}, ""); err != nil {
+	if err := read(others, "column=at=time"); err != nil {
 		t.Fatal(err)
 	}
 	out := t.TempDir()

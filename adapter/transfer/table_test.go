@@ -1,0 +1,124 @@
+package transfer
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/apache/arrow-go/v18/arrow/memory"
+	"github.com/apache/arrow-go/v18/parquet/pqarrow"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/remote/table"
+	"herringbone/storage/series"
+	"herringbone/storage/series/seriestest"
+)
+
+func tableOptions(t *testing.T, query string) table.Options {
+	t.Helper()
+	q, err := url.ParseQuery(query)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o, err := table.ParseOptions(q)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return o
+}
+
+func writeParquet(t *testing.T, name string, fields []arrow.Field, rows string) {
+	t.Helper()
+	schema := arrow.NewSchema(fields, nil)
+	batch, _, err := array.RecordFromJSON(memory.DefaultAllocator, schema, strings.NewReader(rows))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var file bytes.Buffer
+	w, err := pqarrow.NewFileWriter(schema, &file, nil, pqarrow.DefaultWriterProps())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(w.Write(batch), w.Close(), os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, file.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestParquetTables(t *testing.T) {
+	str, float := arrow.BinaryTypes.String, arrow.PrimitiveTypes.Float64
+	field := func(name string, t arrow.DataType) arrow.Field {
+		return arrow.Field{Name: name, Type: t, Nullable: true}
+	}
+	at, v := field("time", str), field("v", float)
+	const one = `{"time":"1970-01-01T00:00:01Z",`
+	for name, tt := range map[string]struct {
+		dir, query       string
+		fields           []arrow.Field
+		rows, want, says string
+		rejected         int64
+	}{
+		"map and partition": {dir: "dc=eu%2F1/day=1", fields: []arrow.Field{at, v, field("tags", arrow.MapOf(str, str))},
+			rows: one + `"v":1,"tags":[{"key":"job","value":"a"}]}`, want: `{__name__="v", dc="eu/1", job="a"}:[1000] [1]`},
+		"local time": {query: "time_zone=Europe/Berlin", fields: []arrow.Field{field("at", &arrow.TimestampType{Unit: arrow.Microsecond}), v},
+			rows: `{"at":"1970-01-01 01:00:01","v":1},{"v":2}`, want: `{__name__="v"}:[1000] [1]`, rejected: 1, says: "row 2"},
+		"label option": {query: "label_column=cpu", fields: []arrow.Field{at, v, field("cpu", arrow.PrimitiveTypes.Int8)},
+			rows: one + `"v":1,"cpu":3}`, want: `{__name__="v", cpu="3"}:[1000] [1]`},
+		"text values": {query: "metric=m", fields: []arrow.Field{at, field("value", str)},
+			rows: one + `"value":"1.5"},` + one + `"value":"2 or 3"}`, want: `{__name__="m"}:[1000] [1.5]`, rejected: 1, says: "not a number"},
+		"two values":    {fields: []arrow.Field{at, v}, rows: one + `"v":1},` + one + `"v":2}`, want: `{__name__="v"}:[1000] [2]`, rejected: 1, says: "two values"},
+		"numeric label": {fields: []arrow.Field{at, v, field("cpu", float)}, rows: one + `"v":1,"cpu":0},` + one + `"v":2,"cpu":1}`, says: "--label-column"},
+		"list":          {fields: []arrow.Field{at, v, field("l", arrow.ListOf(str))}, rows: one + `"v":1}`, says: "--ignore-column"},
+		"not a time":    {fields: []arrow.Field{field("time", float), v}, rows: `{"time":1e300,"v":1}`, rejected: 1, says: "not a time"},
+	} {
+		file, m := filepath.Join(t.TempDir(), tt.dir, "a.parquet"), &seriestest.Memory{}
+		writeParquet(t, file, tt.fields, "["+tt.rows+"]")
+		w := &Writer{Node: newTestNode(t, m, nil)}
+		f, err := OpenParquet(t.Context(), file, tableOptions(t, tt.query))
+		if err == nil {
+			err = errors.Join(w.WriteParquet(t.Context(), f), f.Close())
+		}
+		got, said, rejected := fmt.Sprint(contents(t, m)), fmt.Sprint(err, w.Refused()), w.Read.Load()-w.Written.Load()
+		if got != "map["+tt.want+"]" || rejected != tt.rejected || !strings.Contains(said, tt.says) {
+			t.Errorf("%s: stored %s, rejected %d: %s", name, got, rejected, said)
+		}
+	}
+}
+
+func TestPreviewCSV(t *testing.T) {
+	var out strings.Builder
+	err := PreviewCSV(strings.NewReader("\ufefftime;host;a\r2026-01-31;x;1,5\r2026-02-01;x;oops\r"), tableOptions(t, ""), &out)
+	for _, want := range []string{`("host"): label host`, "metric a, decimal comma", `a{host="x"} 1.5 at 2026-01-31T00:00:00Z`, "rejected: 1 value (for example line 3"} {
+		if !errors.Is(err, ErrUnreadableValues) || !strings.Contains(out.String(), want) {
+			t.Errorf("%v; no %q in:\n%s", err, want, &out)
+		}
+	}
+}
+
+func TestOmissions(t *testing.T) {
+	m := &seriestest.Memory{}
+	store(t, m, labels.FromStrings("__name__", "m"), series.Sample{T: from, V: 1})
+	e := exportAll(newTestNode(t, m, nil))
+	if got := e.Omissions(t.Context()); got != nil {
+		t.Errorf("with only samples: %q", got)
+	}
+	if _, err := m.Append(t.Context(), series.DefaultTenant, &series.Batch{
+		Entries:   []series.Entry{{Key: series.AppendKeyLabel(nil, "__name__", "m"), Exemplars: 1}},
+		Exemplars: []series.Exemplar{{T: from, V: 1, Labels: labels.FromStrings("trace_id", "1")}},
+		Metadata:  []series.Metadata{{Metric: "m", Type: "gauge", Help: "A gauge."}},
+	}); err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(e.Omissions(t.Context())); !strings.Contains(got, "node has exemplars") || !strings.Contains(got, "node has metric metadata") {
+		t.Errorf("got %s", got)
+	}
+	if e.MinT = from + 1; len(e.Omissions(t.Context())) != 1 {
+		t.Error("an exemplar outside the range is reported")
+	}
+}

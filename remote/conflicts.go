@@ -1,0 +1,53 @@
+package remote
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/series"
+)
+
+// RejectConflicts finds the floats of an import for which the batch has a later, different value with the same series and
+// timestamp. That shows that the file was misread, so they are removed and counted in result. Repeated values stay.
+func RejectConflicts(b *series.Batch, result *series.Written, reserve func(int64) error) error {
+	const bytesPerKey = 64 // Of any of the maps.
+	if err := reserve(bytesPerKey * int64(len(b.Entries))); err != nil {
+		return err
+	}
+	ids, unordered := findUnordered(b)
+	if len(unordered) == 0 {
+		return nil
+	}
+	if err := reserve(bytesPerKey * int64(len(b.Samples))); err != nil {
+		return err
+	}
+	winners := findWinners(b, ids, unordered)
+	floats := make([]float64, len(b.Samples)) // The samples move as others are removed.
+	for i, s := range b.Samples {
+		floats[i] = s.V
+	}
+	rest, kept := b.Samples, b.Samples[:0]
+	for i := range b.Entries {
+		e := &b.Entries[i]
+		own := rest[:e.Samples]
+		rest = rest[e.Samples:]
+		for _, s := range own {
+			w, found := winners[sampleSlot{ids[i], s.T}]
+			if !found || w.kind != kindSample || value.IsStaleNaN(s.V) || math.Float64bits(s.V) == math.Float64bits(floats[w.index]) {
+				kept = append(kept, s)
+				continue
+			}
+			e.Samples--
+			result.Reject(series.ReasonUntranslated, 1, func() string {
+				return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. A label may be missing or replaced (--label-column, --label), or times may differ by less than 1 ms: %s",
+					s.V, floats[w.index], time.UnixMilli(s.T).UTC().Format(time.RFC3339Nano), describe(e.Key))
+			})
+		}
+	}
+	b.Samples, b.Entries = kept, slices.DeleteFunc(b.Entries, func(e series.Entry) bool { return e.Len() == 0 })
+	return nil
+}

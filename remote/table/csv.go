@@ -1,0 +1,340 @@
+package table
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
+)
+
+const (
+	maxTitleRows = 100
+	// sampleBytes limits the text whose rows decide the mapping. The first piece of a longer file must be at least this long.
+	sampleBytes = 1 << 20
+)
+
+// CSV imports a CSV file in pieces. Call Scan, and then Decode, for each.
+type CSV struct {
+	options  Options
+	importer Importer
+
+	header      []string // nil with the format option.
+	headerLine  int
+	firstData   int  // Earlier lines are titles, the header or units.
+	minCells    int  // A shorter row lacks its time, a label or all values.
+	influx      bool // The file can have annotations and several tables.
+	annotations struct{ types, defaults []string }
+}
+
+// NewCSV returns an importer for one file.
+func NewCSV(o Options) *CSV { return &CSV{options: o, importer: Importer{RowName: "line"}} }
+
+// Mapping returns the mapping of the current table, or nil before the first one.
+func (c *CSV) Mapping() *Mapping { return c.importer.Mapping }
+
+// Scan returns the length of the complete records in a piece, and the largest number of fields in one of them.
+// more says whether the file continues.
+func (c *CSV) Scan(piece []byte, more bool) (end, fields int) {
+	if c.options.delimiter == 0 {
+		c.options.delimiter = c.findDelimiter(piece[:min(len(piece), sampleBytes)])
+	}
+	r := records{text: piece, delimiter: c.options.delimiter, more: more}
+	for n := r.skip(); n > 0; n = r.skip() {
+		fields = max(fields, n)
+	}
+	return r.at, fields
+}
+
+var separatorLine = regexp.MustCompile(`^"?sep=([^"\r\n])"?\r?\n`) // Excel's.
+
+// findDelimiter prefers a delimiter that yields a time heading, and then the one that gives most rows the same number
+// of fields. A comma is the last choice, because it can be in every number.
+func (c *CSV) findDelimiter(text []byte) byte {
+	if m := separatorLine.FindSubmatch(text); m != nil {
+		return m[1][0]
+	}
+	best, bestScore := byte(','), 0
+	for _, delimiter := range []byte(";\t|,") {
+		r := records{text: text, delimiter: delimiter}
+		scores := map[int]int{} // By number of fields.
+		for range maxTitleRows + 50 {
+			fields, bonus := 0, 0
+			ok, _ := r.next(func(field []byte, _ bool) {
+				if fields++; len(field) < 100 && c.isTimeHeading(string(field)) {
+					bonus = 2
+				}
+			})
+			if !ok {
+				break
+			}
+			if scores[fields] += 1 + bonus; fields > 1 && scores[fields] > bestScore {
+				best, bestScore = delimiter, scores[fields]
+			}
+		}
+	}
+	if bytes.HasPrefix(text, []byte("time,")) { // Our own export, whatever its labels contain.
+		return ','
+	}
+	return best
+}
+
+func (c *CSV) isTimeHeading(text string) bool {
+	text = strings.TrimSpace(text)
+	return oneOf(text, timeNames...) || !isDigits(text) && slices.Contains(c.options.time, text)
+}
+
+func isDigits(text string) bool { return strings.Trim(text, "0123456789") == "" }
+
+// Decode imports a piece that consists of complete records. first is the number of its first line. An error ends the import.
+func (c *CSV) Decode(piece []byte, first, maxLabels int, sink Sink) error {
+	c.importer.Sink, c.options.MaxLabels = sink, maxLabels
+	r := records{text: piece, delimiter: c.options.delimiter, line: first}
+	if c.Mapping() == nil {
+		if err := c.begin(r); err != nil {
+			return err
+		}
+	}
+	for row := new(Row); r.read(row, &c.options); {
+		if row.Number < c.firstData {
+			continue
+		}
+		data, err := c.classify(row)
+		if err != nil {
+			return errors.Join(c.importer.Flush(), err)
+		}
+		if !data {
+			continue
+		}
+		c.checkWidth(row, r.at == len(piece) && piece[len(piece)-1] != '\n')
+		if err := c.importer.Add(row); err != nil {
+			return err
+		}
+	}
+	return c.importer.Flush()
+}
+
+// firstRows reads the rows that decide the mapping.
+func (c *CSV) firstRows(r records) (rows []Row) {
+	for start, cells := r.at, 0; len(rows) < SampleRows && (len(rows) < 2 || cells < SampleCells && r.at-start < sampleBytes); {
+		var row Row
+		if !r.read(&row, &c.options) {
+			break
+		}
+		rows, cells = append(rows, row), cells+len(row.Cells)
+	}
+	return rows
+}
+
+// begin finds the header and the first data row, and maps the columns.
+func (c *CSV) begin(r records) error {
+	rows := c.firstRows(r)
+	if len(rows) == 0 {
+		return nil
+	}
+	if c.options.format != nil {
+		start := slices.IndexFunc(rows, c.isFormattedData)
+		if start < 0 {
+			return invalid("line %d: neither this nor a later row has a time or a number in the columns that %s specifies", rows[0].Number, option("format"))
+		}
+		c.firstData = rows[start].Number
+		return c.setMapping(Header{}, rows[start:])
+	}
+	at := c.findHeader(rows)
+	if at < 0 {
+		return invalid("no header row found: none of the first %d lines has a column named time, timestamp or date, or is followed by dates; set %s, or %s for a file without a header, for example 1:time:rfc3339,2:label:host,3:metric:temperature",
+			maxTitleRows, option("time_column"), option("format"))
+	}
+	for i := range rows[:at] {
+		c.annotate(&rows[i])
+	}
+	header := c.setHeader(&rows[at])
+	c.firstData, rows = rows[at].Number+1, rows[at+1:]
+	const maxUnitRows = 2 // Data loggers write them below the header.
+	if n := slices.IndexFunc(rows, func(row Row) bool { return hasDigitCell(&row) }); n > 0 && n <= maxUnitRows && !c.influx {
+		c.firstData, rows = rows[n].Number, rows[n:]
+	}
+	if end := slices.IndexFunc(rows, func(row Row) bool { return c.isHeader(&row) }); c.influx && end >= 0 {
+		rows = rows[:end]
+	}
+	return c.setMapping(header, slices.DeleteFunc(rows, func(row Row) bool { return c.isHeader(&row) || isComment(&row) }))
+}
+
+// hasDigitCell reports whether a row has anything like a number or a time.
+func hasDigitCell(r *Row) bool {
+	return slices.ContainsFunc(r.Cells, func(cell Cell) bool {
+		text := strings.TrimSpace(cell.Text)
+		return startsWithDigit(text) || isNumber(text) || formatOf(text) != ""
+	})
+}
+
+func isComment(r *Row) bool {
+	first := r.textAt(0)
+	return strings.HasPrefix(first, "#") && len(r.Cells) == 1 || oneOf(first, "#datatype", "#group", "#default")
+}
+
+// isHeader reports whether a row among the data is a header instead.
+func (c *CSV) isHeader(r *Row) bool {
+	if c.header != nil && slices.EqualFunc(r.Cells, c.header, func(cell Cell, heading string) bool { return cell.Text == heading }) {
+		return true
+	}
+	return len(r.Cells) > 1 && slices.ContainsFunc(r.Cells, func(cell Cell) bool { return c.isTimeHeading(cell.Text) }) &&
+		!slices.ContainsFunc(r.Cells, func(cell Cell) bool { return formatOf(strings.TrimSpace(cell.Text)) != "" })
+}
+
+// isFormattedData reports whether a row has a time or a value where the format option expects one.
+func (c *CSV) isFormattedData(r Row) (data bool) {
+	for i, column := range c.options.format[:min(len(r.Cells), len(c.options.format))] {
+		switch text := r.textAt(i); {
+		case column.role == roleTime && c.isTimeHeading(text):
+			return false
+		case column.role == roleTime:
+			data = data || startsWithDigit(text)
+		case column.role == roleValue:
+			data = data || isNumber(text)
+		}
+	}
+	return data || r.Err != nil
+}
+
+// findHeader returns the last row with a time heading above the data, or else the row above the first date.
+func (c *CSV) findHeader(rows []Row) int {
+	rows = rows[:min(len(rows), maxTitleRows+1)]
+	found, column := -1, 0
+	for i := range rows {
+		row := &rows[i]
+		if len(row.Cells) < 2 {
+			continue
+		}
+		if found >= 0 && (startsWithDigit(row.textAt(column)) || formatOf(row.textAt(column)) != "") {
+			break
+		}
+		at := slices.IndexFunc(row.Cells, func(cell Cell) bool { return c.isTimeHeading(cell.Text) })
+		// "Date,2026-02-01" is a title.
+		if at >= 0 && !looksLikeDate(row.textAt(at+1)) {
+			found, column = i, at
+		}
+	}
+	for i := 1; found < 0 && i < len(rows); i++ {
+		hasDate := func(r Row) bool {
+			return slices.ContainsFunc(r.Cells, func(cell Cell) bool { return looksLikeDate(strings.TrimSpace(cell.Text)) })
+		}
+		switch above := rows[i-1]; {
+		case len(above.Cells) < 2 || len(above.Cells) != len(rows[i].Cells):
+		case hasDate(above) && hasDate(rows[i]):
+			return -1
+		case hasDate(rows[i]), c.options.time != nil && !hasDigitCell(&above) && hasDigitCell(&rows[i]):
+			found = i - 1
+		}
+	}
+	return found
+}
+
+// escapedHeading matches the headings to which herringbone export csv has added the prefix label_.
+var escapedHeading = regexp.MustCompile(`^(label_)+(time|value)$`)
+
+func (c *CSV) setHeader(r *Row) (h Header) {
+	c.header, c.headerLine = texts(r), r.Number
+	h.Verbatim = c.header[0] == "time" && c.header[len(c.header)-1] == "value" && slices.Contains(c.header, labels.MetricName)
+	c.influx = !h.Verbatim && slices.Contains(c.header, "_time")
+	for i, heading := range c.header {
+		column := Column{Heading: heading}
+		switch {
+		case !h.Verbatim:
+			column.Heading = strings.TrimSpace(heading)
+		case escapedHeading.MatchString(heading):
+			column.Label = strings.TrimPrefix(heading, "label_")
+		}
+		if types := c.annotations.types; i > 0 && i < len(types) && types[i] == "string" {
+			column.Type = String
+		}
+		h.Columns = append(h.Columns, column)
+	}
+	return h
+}
+
+func texts(r *Row) []string {
+	all := make([]string, len(r.Cells))
+	for i, cell := range r.Cells {
+		all[i] = cell.Text
+	}
+	return all
+}
+
+// annotate remembers an annotation row of InfluxDB.
+func (c *CSV) annotate(r *Row) {
+	switch r.textAt(0) {
+	case "#datatype":
+		c.annotations.types = texts(r)
+	case "#default":
+		c.annotations.defaults = texts(r)
+		c.annotations.defaults[0] = ""
+	}
+}
+
+func (c *CSV) setMapping(h Header, sample []Row) error {
+	for i := range sample {
+		if c.applyDefaults(&sample[i]); c.header != nil && c.tooWide(&sample[i]) {
+			sample[i].Err = errors.New("too many columns")
+		}
+	}
+	m, err := NewMapping(&c.options, h, sample)
+	if err != nil {
+		return err
+	}
+	c.importer.Mapping = m
+	c.minCells = 1 + slices.IndexFunc(m.columns, func(column column) bool { return column.role == roleValue })
+	for i, column := range m.columns {
+		if column.role == roleTime || column.role == roleName || column.role == roleLabel && m.long {
+			c.minCells = max(c.minCells, i+1)
+		}
+	}
+	return nil
+}
+
+// classify reports whether a row below the header is data. It handles comments and further headers.
+func (c *CSV) classify(row *Row) (data bool, err error) {
+	if isComment(row) {
+		c.annotate(row)
+		return false, nil
+	}
+	if c.header == nil || startsWithDigit(row.textAt(c.Mapping().times[0])) || !c.isHeader(row) {
+		c.applyDefaults(row)
+		return true, nil
+	}
+	switch {
+	case slices.Equal(texts(row), c.header):
+		return false, nil
+	case c.influx:
+		return false, c.setMapping(c.setHeader(row), nil)
+	}
+	return false, invalid("line %d is a header with other columns than line %d; import each table as a separate file", row.Number, c.headerLine)
+}
+
+func (c *CSV) applyDefaults(row *Row) {
+	for i, text := range c.annotations.defaults[:min(len(row.Cells), len(c.annotations.defaults))] {
+		if row.Cells[i].Text == "" {
+			row.Cells[i].Text = text
+		}
+	}
+}
+
+func (c *CSV) tooWide(row *Row) bool {
+	return len(row.Cells) > len(c.header) && slices.ContainsFunc(row.Cells[len(c.header):], func(cell Cell) bool { return strings.TrimSpace(cell.Text) != "" })
+}
+
+// checkWidth sets the error of a row whose cells do not line up with the columns.
+func (c *CSV) checkWidth(row *Row, unterminated bool) {
+	switch n := len(row.Cells); {
+	case row.Err != nil:
+	case n < c.minCells:
+		row.Err = fmt.Errorf("the row ends before column %d", c.minCells)
+	case n < len(c.header) && unterminated:
+		row.Err = fmt.Errorf("the file is truncated: its last row has %d of %d columns", n, len(c.header))
+	case c.header != nil && c.tooWide(row):
+		row.Err = fmt.Errorf("the row has %d columns, but the header has %d", n, len(c.header))
+	}
+}

@@ -1,0 +1,154 @@
+package table
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+// recorder is a Sink that describes each sample as "name{labels} value@seconds after noon".
+type recorder struct {
+	samples  []string
+	rejected int
+	examples []string
+}
+
+var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC).UnixMilli()
+
+func (r *recorder) Series(key string, samples []series.Sample, _ []series.Histogram) error {
+	ls, err := series.ParseKey([]byte(key), new(labels.ScratchBuilder), series.Limits{})
+	name := ls.Get(labels.MetricName)
+	if rest := labels.NewBuilder(ls).Del(labels.MetricName).Labels(); !rest.IsEmpty() {
+		name += strings.ReplaceAll(rest.StringNoSpace(), `"`, "")
+	}
+	for _, s := range samples {
+		r.samples = append(r.samples, fmt.Sprintf("%s %v@%v", name, s.V, float64(s.T-noon)/1000))
+	}
+	return err
+}
+
+func (r *recorder) Reject(_ series.Reason, n int, example func() string) {
+	r.rejected, r.examples = r.rejected+n, append(r.examples, example())
+}
+
+// importCSV imports text in which NOON and LATER stand for two times that are a minute apart.
+func importCSV(query, text string) (*recorder, error) {
+	r := &recorder{}
+	q, err := url.ParseQuery(query)
+	if err != nil {
+		return r, err
+	}
+	o, err := ParseOptions(q)
+	if err != nil {
+		return r, err
+	}
+	c, piece := NewCSV(o), []byte(strings.NewReplacer("NOON", "2026-01-31T12:00:00Z", "LATER", "2026-01-31T12:01:00Z").Replace(text))
+	c.Scan(piece, false)
+	return r, c.Decode(piece, 1, 0, r)
+}
+
+func TestCSV(t *testing.T) {
+	for name, tt := range map[string]struct {
+		query, text, want string
+		rejected          int
+		says              string
+	}{
+		"Grafana":         {text: "sep=,\r\n\"Time\",\"1m load\",\"15m load\"\r\n2026-01-31 12:00:00,1,undefined\r\n2026-01-31 12:01:00,,2\r\n", want: "_1m_load 1@0; _15m_load 2@60"},
+		"Grafana units":   {text: "Time,web,disk\nNOON,12.5%,3 GiB\n", want: "web 12.5@0; disk 3@0"},
+		"Home Assistant":  {text: "entity_id,state,last_changed\ns.a,unavailable,NOON\ns.a,21,LATER\ns.door,on,NOON\n", want: "state{entity_id=s.a} 21@60; state{entity_id=s.door} 1@0"},
+		"pandas":          {text: ",time,metric,value\n0,2026-01-31 13:00:00+01:00,m,1\n", want: "m 1@0"},
+		"pandas index":    {text: ",a\n2026-01-31 12:00:00,1\n", want: "a 1@0"},
+		"PostgreSQL":      {text: "created_at,up,a\n2026-01-31 14:00:00.25+02,t,1\n2026-01-31 06:31:00-05:30,f,\\N\n", want: "a{up=t} 1@0.25"},
+		"US Excel":        {text: "Date,a\n1/31/26 12:00 PM,\"1,234.5\"\n2/1/26 12:00 AM,\"1,000\"\n", want: "a 1234.5@0; a 1000@43200"},
+		"German Excel":    {query: "encoding=windows-1252&time_zone=Europe/Berlin", text: "Datum;Uhrzeit;Gr\xf6\xdfe\n31.01.2026;13:00;1.234\n31.01.2026;13:01;0,5\n", want: "Größe 1234@0; Größe 0.5@60"},
+		"serial date":     {query: "time_format=excel", text: "date,a\n46053.5,1\n", want: "a 1@0"},
+		"compact date":    {text: "date,a\n20260131,1\n", want: "a 1@-43200"},
+		"nanoseconds":     {text: "ts,a\n1769860800001000000,1\n", want: "a 1@0.001"},
+		"decimal comma":   {text: "time,a\nNOON,\"20,5\"\nLATER,\"−1 000,125\"\n", want: "a 20.5@0; a -1000.125@60"},
+		"decimal option":  {query: "decimal=,", text: "time,a\nNOON,\"1,234\"\n", want: "a 1.234@0"},
+		"titles, units":   {text: "Date,2026-02-01\nLogger 7\n\ntime,a\n,degC\nNOON,1\ntime,a\n# end\n", want: "a 1@0"},
+		"abbreviation":    {query: "time_zone=Europe/Berlin", text: "time,a\n2026-01-31 13:00:00 CET,1\n2026-01-31 14:01:00 GMT+2,2\n", want: "a 1@0; a 2@60"},
+		"column options":  {query: "time_column=2&label_column=cpu&ignore_column=id&column=5=busy", text: "id,at,cpu,idle,\n7,1769860800,0,1,2\n", want: "idle{cpu=0} 1@0; busy{cpu=0} 2@0"},
+		"value column":    {query: "value_column=usage&metric=m", text: "time,cpu,usage\nNOON,0,1\nNOON,1,2\n", want: "m{cpu=0} 1@0; m{cpu=1} 2@0"},
+		"late columns":    {text: "time,a,b,host\n" + strings.Repeat("NOON,,,\n", SampleRows) + "LATER,,\"2,5\",h\n", want: "b{host=h} 2.5@60"},
+		"missing first":   {text: "time,a\nNOON,NA\nLATER,1\n", want: "a 1@60"},
+		"InfluxDB tables": {text: influxTables, want: "room_temp{host=a} 20.5@0; door_open{floor=1} 1@0; disk_free{id=7} 5@0"},
+
+		"bad cell":        {text: "time,a,b\nNOON,#DIV/0!,1\nLATER,2,3\n", want: "b 1@0; b 3@60; a 2@60", rejected: 1, says: `line 2: column 2 ("a")`},
+		"bad time":        {text: "time,a,b,c\nNOON,1,,\n2026-02-30,1,,3\n", want: "a 1@0", rejected: 2, says: "line 3: column 1"},
+		"other decimal":   {text: "time,a\nNOON,1.5\nLATER,\"20,5\"\n", want: "a 1.5@0", rejected: 1, says: "--decimal"},
+		"other unit":      {text: "ts,a\n1769860800,1\n1769860860000,2\n", want: "a 1@0", rejected: 1, says: "unix_s"},
+		"open quote":      {text: "time,h,a,b\nNOON,\"x,1,2\nLATER,y,3,\n", want: "a{h=y} 3@60", rejected: 2, says: "line 2: a quote"},
+		"truncated":       {text: "time,a,b\nNOON,1,2\nLATER,3", want: "a 1@0; b 2@0", rejected: 1, says: "truncated"},
+		"repeated hour":   {query: "time_zone=Europe/Berlin", text: "time,a\n2025-10-26 02:30,1\n", rejected: 1, says: "occurs 2 times"},
+		"unknown zone":    {text: "time,a\n2026-01-31 12:00:00 PST,1\n", rejected: 1, says: "--time-zone"},
+		"second table":    {text: "time,a\nNOON,1\ntime,b\nLATER,2\n", want: "a 1@0", says: "line 3 is a header"},
+		"numeric label":   {text: "time,cpu,usage\nNOON,0,10\nNOON,1,90\n", says: "--label-column"},
+		"thousands":       {text: "time,a\nNOON,\"1,234\"\n", says: "--decimal"},
+		"day or month":    {text: "date,a\n01/02/2026,1\n", says: "dmy or mdy"},
+		"small number":    {text: "date,a\n46053.5,1\n", says: "excel"},
+		"same name":       {text: "time,a (%),a\nNOON,1,2\n", says: "--column"},
+		"two times":       {text: "time,date,a\nNOON,LATER,2\n", says: "--time-column"},
+		"scaled units":    {text: "time,a\nNOON,900 MiB\nLATER,1.2 GiB\n", says: "mixes the units"},
+		"no heading":      {text: "time,,a\nNOON,x,1\n", says: "column 2 has no heading"},
+		"no values":       {text: "time,a\nNOON,x\n", says: "--value-column"},
+		"not UTF-8":       {text: "time,\xe4\nNOON,1\n", says: "--encoding"},
+		"unknown column":  {query: "label_column=x", text: "time,a\nNOON,1\n", says: `column "x" not found`},
+		"no header, date": {text: "NOON,1\nLATER,2\n", says: "no header row"},
+	} {
+		r, err := importCSV(tt.query, tt.text)
+		if err != nil {
+			r.examples = append(r.examples, err.Error())
+		}
+		said := strings.Join(r.examples, "\n")
+		if got := strings.Join(r.samples, "; "); got != tt.want || r.rejected != tt.rejected || !strings.Contains(said, tt.says) || tt.says == "" && said != "" {
+			t.Errorf("%s: got %q with %d rejected, want %q with %d: %s", name, got, r.rejected, tt.want, tt.rejected, said)
+		}
+	}
+}
+
+const influxTables = `#group,false,false,true,true,false,false,true,true,true
+#datatype,string,long,dateTime:RFC3339,dateTime:RFC3339,dateTime:RFC3339,double,string,string,string
+#default,_result,,,,,,,,a
+,result,table,_start,_stop,_time,_value,_field,_measurement,host
+,,0,NOON,LATER,NOON,20.5,temp,room,
+
+#datatype,string,long,dateTime:RFC3339,boolean,string,string,string
+#default,_result,,,,,,
+,result,table,_time,_value,_field,_measurement,floor
+,,1,NOON,true,open,door,1
+
+#datatype,string,long,dateTime:RFC3339,string,string,long
+,result,table,_time,_measurement,id,free
+,,2,NOON,disk,7,5
+`
+
+// Wherever a file is cut into pieces, its records are the same.
+func TestRecordsInPieces(t *testing.T) {
+	read := func(text []byte) (all []string) {
+		r := records{text: text, delimiter: ','}
+		for row := new(Row); r.read(row, &Options{}); {
+			all = append(all, fmt.Sprintf("%q %v", texts(row), row.Err))
+		}
+		return all
+	}
+	rng := seed.Rand(t)
+	for range 20_000 {
+		var text []byte
+		for range rng.IntN(20) {
+			text = append(text, []string{"a", " ", ",", `"`, "\n", "\r\n"}[rng.IntN(6)]...)
+		}
+		end, _ := NewCSV(Options{delimiter: ','}).Scan(text[:rng.IntN(len(text)+1)], true)
+		if whole, parts := read(text), append(read(text[:end]), read(text[end:])...); !slices.Equal(whole, parts) {
+			t.Fatalf("%q cut at %d: whole %v, in parts %v", text, end, whole, parts)
+		}
+	}
+}
