@@ -109,6 +109,7 @@ func TestExportedFilesRoundTrip(t *testing.T) {
 	random := seed.Rand(t)
 	awkward := []string{
 		"time", "value", "Value", "Time", "_value", "label_time", "label_value", "label_label_value", "date", "Metric", "metric", "le", "quantile",
+		"entity_id", "state", "_time", "_measurement", "_field", "table", "__index_level_0__", "unknown", "12%",
 		"__replica__", "__unit__", "__type__", "__labels__", "__stale__", "a^b", "a.b", "a,b", "a;b;c;d", "a|b", " a", "a ", "a\tb", "a\nb", "a\rb", `"`, `a"b`, `\`, `\n`,
 		"null", `\N`, "NaN", "007", "1,5", "=1+1", "# EOF", "x_created", "{}", "größe", "\x1b", "\u2028", "\ufeff",
 	}
@@ -138,6 +139,18 @@ func TestExportedFilesRoundTrip(t *testing.T) {
 			}
 		})
 	}
+	t.Run("tsdb", func(t *testing.T) {
+		dir, to := t.TempDir(), &seriestest.Memory{}
+		if err := exportAll(n).Blocks(t.Context(), dir, 4000*day, func(tsdb.BlockMeta) {}); err != nil {
+			t.Fatal(err)
+		}
+		if err := newImport(t, dir, newTestNode(t, to, nil)).Run(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff(want, contents(t, to)); diff != "" {
+			t.Errorf("%.3000s", diff)
+		}
+	})
 }
 
 func TestExportRoundTripsOrFails(t *testing.T) {

@@ -53,7 +53,7 @@ func (m *Mapping) inferColumns(sample []Row) error {
 
 func (m *Mapping) roleOf(i int, s survey) role {
 	c := &m.columns[i]
-	rowNumbers := i == 0 && (c.name == "" || c.name == "Unnamed: 0") || c.name == "__index_level_0__" // Of pandas and R.
+	rowNumbers := i == 0 && (c.name == "" || c.name == "Unnamed: 0") || c.name == "__index_level_0__" && c.Type == Numeric // Of pandas and R.
 	switch {
 	case rowNumbers && s.texts == 0 && c.Type != String:
 		return roleIgnored

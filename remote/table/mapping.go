@@ -245,7 +245,7 @@ func (m *Mapping) applyLayout() {
 			return
 		}
 	}
-	if m.open("entity_id") >= 0 { // Home Assistant.
+	if m.open("entity_id") >= 0 && m.open("value") < 0 && m.count(roleValue) == 0 { // Home Assistant.
 		take(roleValue, "state")
 	}
 	nameColumns := []string{labels.MetricName, "metric", "metric_name", "_measurement"}
