@@ -207,8 +207,8 @@ global:
     # How often to evaluate rule groups that do not set `interval`. Must be at least 1s.
     evaluation_interval: 1m
     # How far in the past to evaluate rule groups that do not set query_offset, so that
-    # remote-written samples have arrived. 0s, the default in Prometheus, evaluates them at the
-    # current time.
+    # remote-written samples have arrived. 0s evaluates them at the current time, which is the
+    # default in Prometheus.
     rule_query_offset: 1m
 
 # Further settings for recording and alerting rules.

@@ -19,9 +19,11 @@ import (
 
 // Limits for groups that arrive through the API.
 const (
-	maxGroupBytes = 1 << 20
-	maxNameBytes  = 255
-	minInterval   = time.Second
+	maxGroupBytes    = 1 << 20
+	maxExpandedBytes = 2 << 20
+	maxTemplateBytes = 16 << 10
+	maxNameBytes     = 255
+	minInterval      = time.Second
 )
 
 type httpError struct {
@@ -88,14 +90,7 @@ func (m *Manager) readGroup(w http.ResponseWriter, r *http.Request, t series.Ten
 	if err != nil {
 		return nil, series.Errorf(series.ErrInvalid, "read the rule group (at most 1 MiB): %w", err)
 	}
-	g, err := parseGroup(text, t, namespace, m.settings.Load().Parser)
-	if err != nil {
-		return nil, err
-	}
-	if len(g.definition) > 2*maxGroupBytes {
-		return nil, errorf(http.StatusRequestEntityTooLarge, "the rule group is larger than 2 MiB after its YAML aliases are expanded")
-	}
-	return g, nil
+	return parseGroup(text, t, namespace, m.settings.Load().Parser)
 }
 
 // serveSet creates or replaces a group.

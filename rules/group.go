@@ -117,7 +117,11 @@ func LoadFile(path string, tenant series.Tenant, p parser.Parser) ([]*Group, err
 func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Parser) (*Group, error) {
 	g := &Group{Tenant: tenant, Namespace: namespace}
 	var node yaml.Node
-	err := decode(text, new(rulefmt.RuleGroup), &node)
+	var fields rulefmt.RuleGroup
+	err := decode(text, &fields, &node)
+	if err == nil && expandedSize(&fields) > maxExpandedBytes {
+		err = fmt.Errorf("it is larger than %s after YAML aliases and group labels are expanded", human.Bytes(maxExpandedBytes))
+	}
 	if err == nil {
 		err = errors.Join(g.parse(&node, p)...)
 	}
@@ -125,6 +129,21 @@ func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Pa
 		return nil, series.Errorf(series.ErrInvalid, "invalid rule group: %w", err)
 	}
 	return g, nil
+}
+
+// expandedSize is the size of a group's text if each rule is written out in full.
+func expandedSize(g *rulefmt.RuleGroup) int64 {
+	size := func(m map[string]string) (n int) {
+		for name, value := range m {
+			n += len(name) + len(value)
+		}
+		return n
+	}
+	total, shared := int64(0), len(g.Name)+size(g.Labels)
+	for _, r := range g.Rules {
+		total += int64(shared + len(r.Record) + len(r.Alert) + len(r.Expr) + size(r.Labels) + size(r.Annotations))
+	}
+	return total
 }
 
 // decode checks text against the fields of schema, and decodes it into nodes, which retain line numbers.

@@ -125,3 +125,17 @@ type warningsOnly struct{ slog.Handler }
 func (h warningsOnly) Enabled(ctx context.Context, l slog.Level) bool {
 	return l >= slog.LevelWarn && h.Handler.Enabled(ctx, l)
 }
+
+func (h warningsOnly) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return warningsOnly{h.Handler.WithAttrs(attrs)}
+}
+
+// Handle drops the warning that the notifier logs about each queue at shutdown, if the queue is empty.
+func (h warningsOnly) Handle(ctx context.Context, r slog.Record) error {
+	for a := range r.Attrs {
+		if a.Equal(slog.Int("count", 0)) {
+			return nil
+		}
+	}
+	return h.Handler.Handle(ctx, r)
+}

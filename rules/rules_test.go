@@ -305,6 +305,32 @@ func TestLoadFileErrors(t *testing.T) {
 	}
 }
 
+func TestOversizedGroups(t *testing.T) {
+	long := strings.Repeat("x", 100_000)
+	for _, text := range []string{
+		"name: g\nlabels: {a: " + long + "}\nrules:\n" + strings.Repeat("- {record: r, expr: up}\n", 30),
+		"name: g\nrules:\n- {record: r, expr: &e " + long + "}\n" + strings.Repeat("- {record: r, expr: *e}\n", 30),
+		"name: g\nrules:\n- {alert: a, expr: up, annotations: {a: '{{ 1 }}" + long + "'}}",
+	} {
+		if _, err := parseGroup([]byte(text), "t", "n", storedParser); err == nil || !strings.Contains(err.Error(), "er than") {
+			t.Errorf("%.60q: %.200v", text, err)
+		}
+	}
+}
+
+func TestPanicFailsOnlyTheRule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, kill := newWorld(t, "").run(mixedGroup, fixedDuty{}) // Every query panics without a script.
+		defer kill()
+		time.Sleep(3 * time.Minute)
+		g := m.settings.Load().Files[0]
+		states, err := m.states(t.Context(), []*Group{g})
+		if err != nil || !strings.HasPrefix(states[g.id].Rules[2].Error, "internal error") {
+			t.Errorf("%+v, %v", states[g.id], err)
+		}
+	})
+}
+
 func TestMeteredTemplates(t *testing.T) {
 	expand := func(text string, meter bool) string {
 		d := &ruleDefinition{annotations: labels.FromStrings("a", text)}

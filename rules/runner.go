@@ -3,7 +3,9 @@ package rules
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -189,6 +191,12 @@ func (r *runner) evaluate(ctx context.Context, s *Settings, sc schedule, slot ti
 func (r *runner) evaluateRule(ctx context.Context, rule *rule, e *evaluation) (samples promql.Vector) {
 	rule.started = time.Now()
 	rule.err = retry(ctx, rule.err == nil, func() (err error) {
+		defer func() { // A stored rule that triggers a bug would otherwise crash every node that takes it over.
+			if p := recover(); p != nil {
+				err = fmt.Errorf("internal error: %v", p)
+				r.log.Error("panic during rule evaluation", "rule", rule.name(), "err", err, "stack", string(debug.Stack()))
+			}
+		}()
 		if err := r.recall(ctx, rule, e); err != nil {
 			return err
 		}

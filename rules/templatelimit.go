@@ -22,6 +22,9 @@ var errTemplateBudget = errors.New("the template exceeds its limit of 4 MiB of i
 
 // meterTemplate returns an equivalent template that calls the functions of a budget.
 func meterTemplate(text string) (string, error) {
+	if len(text) > len(templateVariables)+maxTemplateBytes {
+		return "", fmt.Errorf("a template is longer than %d bytes", maxTemplateBytes)
+	}
 	root, trees := parse.New(""), map[string]*parse.Tree{}
 	root.Mode = parse.SkipFuncCheck
 	if _, err := root.Parse(text, "", "", trees); err != nil {

@@ -302,7 +302,7 @@ type GlobalConfig struct {
 	// How often to evaluate rule groups that do not set `interval`. Must be at least 1s.
 	EvaluationInterval Duration `yaml:"evaluation_interval"`
 	// How far in the past to evaluate rule groups that do not set query_offset, so that remote-written
-	// samples have arrived. 0s, the default in Prometheus, evaluates them at the current time.
+	// samples have arrived. 0s evaluates them at the current time, which is the default in Prometheus.
 	RuleQueryOffset Duration `yaml:"rule_query_offset"`
 	// Labels that are added to alerts sent to Alertmanagers, and that templates can use. They are not
 	// added to recorded series.

@@ -116,6 +116,9 @@ func indentedByTab(text []byte, err error) error {
 	return nil
 }
 
+// unnamedStruct matches the type that Prometheus generates to decode an Alertmanager.
+var unnamedStruct = regexp.MustCompile(`struct \{.*\}$`)
+
 // plainYAMLError replaces the Go types in the YAML library's errors, and adds hints for common mistakes.
 func plainYAMLError(err error, root reflect.Type) error {
 	var te *yaml.TypeError
@@ -124,6 +127,7 @@ func plainYAMLError(err error, root reflect.Type) error {
 	}
 	var all error
 	for _, msg := range te.Errors {
+		msg = unnamedStruct.ReplaceAllString(msg, "struct")
 		switch {
 		case strings.HasSuffix(msg, "into config.RetentionConfig"):
 			msg += "; to set the retention period, use storage.retention"

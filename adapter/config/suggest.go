@@ -13,7 +13,7 @@ var keyHints = map[string]string{
 	"listen_address":   "use the --web.listen-address flag",
 	"http_listen_port": "use the --web.listen-address flag",
 	"data_dir":         "use the --data.dir flag",
-	"global":           "this block belongs in prometheus.yml",
+	"scrape_interval":  "this setting belongs in prometheus.yml",
 	"scrape_configs":   "this block belongs in prometheus.yml",
 	"remote_read":      "this block belongs in prometheus.yml",
 	"tsdb":             "use storage.retention and the --data.dir flag",

@@ -364,6 +364,50 @@ func TestRulesReload(t *testing.T) {
 	await(t, "a series without gaps", time.Minute, func() error { return n.checkEverySecond("clock", time.Now().Add(-2*time.Second)) })
 }
 
+// TestRulesRecovery checks that stored groups and their alerts survive a restore and a catalog rebuild, and that
+// notifications identify the tenant.
+func TestRulesRecovery(t *testing.T) {
+	t.Parallel()
+	var notified alertLog
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if body, err := io.ReadAll(r.Body); err == nil {
+			_ = notified.record(body)
+		}
+	}))
+	defer receiver.Close()
+	config := fmt.Sprintf("tenants: {mode: header}\nrules: {resend_delay: 1s}\nalerting: {alertmanagers: [{static_configs: [{targets: [%q]}]}]}\n", receiver.Listener.Addr())
+	n, restored, location := newNode(t, config), newNode(t, config), t.TempDir()
+	n.startReady()
+	group := "{name: g, interval: 1s, query_offset: 0s, rules: [{alert: A, expr: vector(1), labels: {tenant: other}}]}"
+	if _, err := n.withHeader("X-Scope-OrgID", "team").do(http.MethodPost, "/config/v1/rules/n", "application/yaml", []byte(group)); err != nil {
+		t.Fatal(err)
+	}
+	want := n.withHeader("X-Scope-OrgID", "team").awaitEvaluation(time.Time{})
+	await(t, "a notification for the tenant", time.Minute, func() error {
+		if all := notified.all(); len(all) == 0 || all[0].Labels["tenant"] != "team" {
+			return fmt.Errorf("received %v", all)
+		}
+		return nil
+	})
+	n.process.stop() // Saves the checkpoint.
+	n.startReady()
+	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
+	n.process.stop()
+	runCommand(t, true, "restore", "--from="+location, "--config.file="+restored.config, "--to="+restored.dir)
+	for _, suffix := range []string{"", "-wal", "-shm"} {
+		if err := os.RemoveAll(filepath.Join(n.dir, "catalog.db"+suffix)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	runCommand(t, true, "catalog", "rebuild", "--config.file="+n.config, "--data.dir="+n.dir)
+	for name, n := range map[string]*runningNode{"restored": restored, "rebuilt": n} {
+		n.startReady()
+		if diff := cmp.Diff(want, n.withHeader("X-Scope-OrgID", "team").awaitEvaluation(time.Now())); diff != "" {
+			t.Errorf("%s (-before +after):\n%s", name, diff)
+		}
+	}
+}
+
 // checkEverySecond checks that a metric has a single series, with a sample per second from its start until a time.
 func (s *server) checkEverySecond(metric string, until time.Time, more ...*labels.Matcher) error {
 	got, err := s.readSamples(0, until.UnixMilli(), append(more, labels.MustNewMatcher(labels.MatchEqual, "__name__", metric))...)
