@@ -99,11 +99,10 @@ func checkWeb(f flags, cfg config.Config) error {
 	if _, err := e.Check(context.Background(), f.ListenAddress, f.Insecure); err != nil {
 		return fmt.Errorf("--web.listen-address: %w", err)
 	}
-	if cfg.Web.GRPCListenAddress == "" {
-		return nil
-	}
-	if _, err := e.Check(context.Background(), cfg.Web.GRPCListenAddress, f.Insecure); err != nil {
-		return fmt.Errorf("--web.grpc-listen-address: %w", err)
+	for _, l := range cfg.Listeners() {
+		if _, err := e.Check(context.Background(), l.Address, f.Insecure); err != nil {
+			return fmt.Errorf("%s: %w", l.Setting, err)
+		}
 	}
 	return nil
 }

@@ -92,6 +92,17 @@ sql:
     # Maximum number of rows in a result. 0 means no limit.
     max_rows: 0
 
+# Read-only SQL over the PostgreSQL wire protocol, for psql, Grafana and BI tools. It is
+# disabled unless postgres.listen is set. To store the catalog in PostgreSQL, use the `catalog`
+# block. Changes require a restart.
+postgres:
+    # Maximum number of PostgreSQL connections, at least 1. An idle connection holds no SQL
+    # worker.
+    max_connections: 100
+    # Maximum number of PostgreSQL connections per tenant. 0 means that only max_connections
+    # applies.
+    max_connections_per_tenant: 0
+
 # Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
 # prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
 remote_write:

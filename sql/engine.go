@@ -85,6 +85,10 @@ type Request struct {
 	Relay bool
 	// Writes says that the statement may be a DELETE.
 	Writes bool
+	// ReadOnly says that the protocol does not support DELETE at all.
+	ReadOnly bool
+
+	description *Description // Set by Describe.
 }
 
 // Prepare returns the statements that an instance of DuckDB must run before its first
@@ -326,6 +330,10 @@ func (q *query) parse() error {
 	q.statement, err = syntax.Parse(ast, q.command.Select, syntaxParams(q.request.Params))
 	if err != nil {
 		return q.placed(err)
+	}
+	if q.request.description != nil {
+		q.statement.Describe = true
+		return nil
 	}
 	return q.bounds()
 }

@@ -241,6 +241,9 @@ func (q *query) run() (*Answer, error) {
 	if q.command, err = syntax.Split(q.request.SQL); err != nil {
 		return nil, err
 	}
+	if q.command.Delete && q.request.ReadOnly {
+		return nil, series.Errorf(errReadOnly, "this connection is read-only: use the HTTP API for DELETE")
+	}
 	if q.command.Delete {
 		if err := q.mayDelete(); err != nil {
 			return nil, err
@@ -261,6 +264,9 @@ func (q *query) run() (*Answer, error) {
 	}
 	if err := q.relate(); err != nil {
 		return nil, err
+	}
+	if q.request.description != nil {
+		return q.describeOnly()
 	}
 	if q.command.Explain {
 		return q.explain()

@@ -422,29 +422,37 @@ func (g *Gate) Guard(need Need, next http.Handler) http.Handler {
 			next.ServeHTTP(w, r) // A browser asks what it may ask, without a token.
 			return
 		}
-		i, err := g.identify(r)
-		if err == nil {
-			err = i.may(need)
-		}
-		if err == nil && i.asked == "" && !need.Operator && !need.OfAll {
-			err = refuse(http.StatusUnauthorized, "the %s header is required to identify the tenant", TenantHeader)
-		}
+		admitted, end, err := g.admit(r, need)
 		if err != nil {
 			g.reject(w, r, need, err)
 			return
 		}
-		if i == anybody {
-			next.ServeHTTP(w, r.WithContext(with(r.Context(), i)))
-			return
-		}
-		r, tracked := g.running.begin(r, i, need)
-		defer g.running.end(tracked)
-		if err := g.known.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
-			g.reject(w, r, need, err)
-			return
-		}
-		next.ServeHTTP(w, r)
+		defer end()
+		next.ServeHTTP(w, admitted)
 	})
+}
+
+// admit returns r with its identity if it has what a route needs. The caller must call end.
+func (g *Gate) admit(r *http.Request, need Need) (_ *http.Request, end func(), err error) {
+	i, err := g.identify(r)
+	if err == nil {
+		err = i.may(need)
+	}
+	if err == nil && i.asked == "" && !need.Operator && !need.OfAll {
+		err = refuse(http.StatusUnauthorized, "the %s header is required to identify the tenant", TenantHeader)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if i == anybody {
+		return r.WithContext(with(r.Context(), i)), func() {}, nil
+	}
+	r, tracked := g.running.begin(r, i, need)
+	if err := g.known.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
+		g.running.end(tracked)
+		return nil, nil, err
+	}
+	return r, func() { g.running.end(tracked) }, nil
 }
 
 func (g *Gate) reject(w http.ResponseWriter, r *http.Request, need Need, err error) {

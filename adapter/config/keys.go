@@ -36,6 +36,9 @@ type Config struct {
 	Query QueryConfig `yaml:"query"`
 	// SQL settings and limits. Each query runs in a separate worker process.
 	SQL SQLConfig `yaml:"sql"`
+	// Read-only SQL over the PostgreSQL wire protocol, for psql, Grafana and BI tools. It is disabled
+	// unless postgres.listen is set. To store the catalog in PostgreSQL, use the `catalog` block.
+	Postgres PostgresConfig `yaml:"postgres" reload:"no"`
 	// Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
 	// prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
 	RemoteWrite RemoteWriteConfig `yaml:"remote_write"`
@@ -86,6 +89,17 @@ type Config struct {
 	// Export of traces for requests, queries, flushes and compactions over OTLP. The keys are the same as
 	// in Prometheus.
 	Tracing TracingConfig `yaml:"tracing"`
+}
+
+// PostgresConfig is the section postgres.
+type PostgresConfig struct {
+	// Address to listen on for PostgreSQL clients, such as 127.0.0.1:5433. The listener uses the same TLS
+	// and authentication settings as the HTTP server. If unset, it is disabled.
+	Listen string `yaml:"listen,omitempty"`
+	// Maximum number of PostgreSQL connections, at least 1. An idle connection holds no SQL worker.
+	MaxConnections int `yaml:"max_connections"`
+	// Maximum number of PostgreSQL connections per tenant. 0 means that only max_connections applies.
+	MaxConnectionsPerTenant int `yaml:"max_connections_per_tenant"`
 }
 
 // StorageConfig is the section storage.

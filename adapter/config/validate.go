@@ -29,7 +29,7 @@ func (c Config) validate() error {
 		return err
 	}
 	rules := [][]check{
-		c.Storage.checks(), c.bucketChecks(), c.RemoteWrite.checks(), c.Limits.checks(), c.Query.checks(), c.SQL.checks(),
+		c.Storage.checks(), c.bucketChecks(), c.RemoteWrite.checks(), c.Limits.checks(), c.Query.checks(), c.SQL.checks(), c.sqlClientChecks(),
 		c.Compaction.checks(), c.Retention.checks(), c.collectionChecks(), c.Scrub.checks(), c.Backup.checks(), c.processChecks(), c.ruleChecks(),
 	}
 	for _, section := range rules {

@@ -181,6 +181,7 @@ func Default() Config {
 		Rules:       defaultRulesConfig(),
 		Query:       defaultQueryConfig(),
 		SQL:         defaultSQLConfig(),
+		Postgres:    PostgresConfig{MaxConnections: 100},
 		Compaction:  defaultCompactionConfig(),
 		Retention:   defaultRetentionConfig(),
 		Collection:  defaultCollectionConfig(),

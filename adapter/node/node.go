@@ -88,6 +88,8 @@ type node struct {
 	server   *server.Server
 	grpc     *server.Server // OTLP over gRPC; nil: there is none.
 
+	sqlClients sqlClients
+
 	queryMemory *queries.Budget // What all queries share; nil until it is open.
 	tracker     *queries.Tracker
 	askedFor    *queries.Names
@@ -205,7 +207,7 @@ func (n *node) listen(ctx context.Context) error {
 	if n.lock, err = storage.Lock(n.options.DataDir); err != nil {
 		return err
 	}
-	n.gate.Allow = n.allowMode(n.cfg.Web.GRPCListenAddress)
+	n.gate.Allow = n.allowMode(n.cfg.Listeners())
 	n.gate.Suspend()
 	handler := n.tracer.Handler(n.routes.handler(), spanName)
 	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(handler), n.log)
@@ -215,6 +217,9 @@ func (n *node) listen(ctx context.Context) error {
 	n.server.AllowProbes(location)
 	showConnections(n.registry, n.server.Connections)
 	if err := n.listenGRPC(ctx, e, handler); err != nil {
+		return err
+	}
+	if err := n.listenSQL(ctx, e); err != nil {
 		return err
 	}
 	n.pageURL = location.Page(n.server.Address(), e)
@@ -247,6 +252,7 @@ func (n *node) run(ctx context.Context, r *reloader, hangups <-chan os.Signal) e
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.onSignal(ctx, hangups) })
 	g.Go(n.server.Serve)
+	n.sqlClients.serve(g)
 	if n.grpc != nil {
 		g.Go(n.grpc.Serve)
 	}
@@ -321,7 +327,7 @@ func (n *node) finishRequests(ctx context.Context) error {
 	half, cancel := context.WithTimeout(ctx, n.options.ShutdownTimeout/2)
 	defer cancel()
 	n.routes.drain(half)
-	err := n.server.Shutdown(half)
+	err := errors.Join(n.server.Shutdown(half), n.sqlClients.shutdown(half))
 	if n.grpc != nil {
 		err = errors.Join(err, n.grpc.Shutdown(half))
 	}

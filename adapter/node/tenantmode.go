@@ -136,7 +136,7 @@ func (n *node) cacheMode(m access.Mode) {
 }
 
 // allowMode returns a function that checks whether the node's listeners would be protected in a mode.
-func (n *node) allowMode(grpcAddress string) func(access.Mode) error {
+func (n *node) allowMode(listeners []config.Listener) func(access.Mode) error {
 	return func(m access.Mode) error {
 		e, err := server.ReadExposure(n.options.WebConfigFile)
 		if err == nil && m == access.ByToken {
@@ -149,9 +149,9 @@ func (n *node) allowMode(grpcAddress string) func(access.Mode) error {
 		if err != nil {
 			return fmt.Errorf("--web.listen-address: %w", err)
 		}
-		if grpcAddress != "" {
-			if _, err := e.Check(context.Background(), grpcAddress, n.options.Insecure); err != nil {
-				return fmt.Errorf("--web.grpc-listen-address: %w", err)
+		for _, l := range listeners {
+			if _, err := e.Check(context.Background(), l.Address, n.options.Insecure); err != nil {
+				return fmt.Errorf("%s: %w", l.Setting, err)
 			}
 		}
 		if open {

@@ -192,6 +192,12 @@ func (c *child) handle(r request) ([]byte, error) {
 		return nil, c.load(r)
 	case KindQuery:
 		return nil, c.query(r)
+	case KindParams:
+		types, err := c.instance.ParamTypes(r.ctx, string(r.payload))
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(types)
 	case KindReset:
 		return nil, c.reset()
 	case KindMemory:

@@ -26,7 +26,19 @@ type Params struct {
 }
 
 // prepare makes one statement ready to run. Nothing has run when it fails.
-func (i *Instance) prepare(sql string, params Params) (_ duckdb.PreparedStatement, err error) {
+func (i *Instance) prepare(sql string, params Params) (duckdb.PreparedStatement, error) {
+	st, err := i.prepareUnbound(sql)
+	if err != nil {
+		return st, err
+	}
+	if err := bind(st, params); err != nil {
+		duckdb.DestroyPrepare(&st)
+		return duckdb.PreparedStatement{}, err
+	}
+	return st, nil
+}
+
+func (i *Instance) prepareUnbound(sql string) (_ duckdb.PreparedStatement, err error) {
 	var none, st duckdb.PreparedStatement
 	if strings.ContainsRune(sql, 0) {
 		return none, &Error{Class: Parser, Message: "statement contains a NUL byte", Position: strings.IndexByte(sql, 0)}
@@ -48,9 +60,6 @@ func (i *Instance) prepare(sql string, params Params) (_ duckdb.PreparedStatemen
 	}()
 	if state != duckdb.StateSuccess {
 		return none, parse(duckdb.PrepareError(st))
-	}
-	if err := bind(st, params); err != nil {
-		return none, err
 	}
 	return st, nil
 }

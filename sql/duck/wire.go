@@ -33,6 +33,7 @@ import (
 //	load    table name, followed by rows (an Arrow IPC stream in pieces) and end
 //	        (empty, or why the stream is broken off)               → ok
 //	query   JSON statement, parameters   → (meta body)* ok
+//	params  SQL text                     → ok: JSON of the parameters' types
 //	reset   nothing; clears the instance, or makes a new one → ok
 //	cancel  nothing, and no answer of its own: ends the running request
 //
@@ -54,6 +55,7 @@ const (
 	KindRows   Kind = 'R'
 	KindEnd    Kind = 'Z'
 	KindQuery  Kind = 'Q'
+	KindParams Kind = 'P'
 	KindReset  Kind = 'N'
 	KindMemory Kind = 'M'
 	KindCancel Kind = 'C'
@@ -79,6 +81,8 @@ func (k Kind) Name() string {
 		return "prepare"
 	case KindLoad:
 		return "load unflushed rows"
+	case KindParams:
+		return "infer parameter types"
 	case KindQuery:
 		return "query"
 	}

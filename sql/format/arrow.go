@@ -67,16 +67,19 @@ func AsIs(schema *arrow.Schema) bool {
 // stream from a part of one.
 type arrowEncoder struct {
 	recaster
-	w *ipc.Writer
+	w BatchWriter
 }
 
 func newArrow(w io.Writer, schema *arrow.Schema) (Encoder, error) {
+	return NewArrow(ipc.NewWriter(w, ipc.WithSchema(ArrowSchema(schema))), schema), nil
+}
+
+func arrowRecaster(schema *arrow.Schema) recaster {
 	names := make([]string, schema.NumFields())
 	for i, f := range schema.Fields() {
 		names[i] = f.Name
 	}
-	r := newRecaster(schema, names, false)
-	return guard(&arrowEncoder{recaster: r, w: ipc.NewWriter(w, ipc.WithSchema(r.schema))}), nil
+	return newRecaster(schema, names, false)
 }
 
 func (e *arrowEncoder) Write(b arrow.RecordBatch) error {

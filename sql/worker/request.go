@@ -194,6 +194,15 @@ func (s *Session) SQL(ctx context.Context, ast []byte) (string, error) {
 	return string(text), err
 }
 
+// ParamTypes returns the types of a statement's parameters; see duck.Instance.ParamTypes.
+func (s *Session) ParamTypes(ctx context.Context, sql string) (types map[string]string, err error) {
+	text, err := s.call(ctx, duck.KindParams, []byte(sql))
+	if err == nil {
+		err = json.Unmarshal(text, &types)
+	}
+	return types, err
+}
+
 // Exec runs our own statements, one each, until one fails.
 func (s *Session) Exec(ctx context.Context, statements ...string) error {
 	text, err := json.Marshal(statements)

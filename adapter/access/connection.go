@@ -1,0 +1,30 @@
+package access
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"herringbone/storage/series"
+)
+
+// AdmitReader is Guard for protocols other than HTTP. tenant takes the place of the tenant header, and may be empty.
+// The returned context is cancelled when the token is revoked or the tenant is deleted. The caller must call end.
+func (g *Gate) AdmitReader(ctx context.Context, tenant, token string) (_ context.Context, _ series.Tenant, end func(), err error) {
+	r := (&http.Request{URL: &url.URL{}, Header: http.Header{}}).WithContext(ctx)
+	if tenant != "" {
+		r.Header.Set(TenantHeader, tenant)
+	}
+	if token != "" {
+		r.SetBasicAuth("", token)
+	}
+	if r, end, err = g.admit(r, Need{Right: Read}); err != nil {
+		return nil, "", nil, err
+	}
+	t, err := One(r)
+	if err != nil {
+		end()
+		return nil, "", nil, err
+	}
+	return r.Context(), t, end, nil
+}

@@ -1,0 +1,103 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/server"
+	"herringbone/sql"
+	"herringbone/sql/pgwire"
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+)
+
+// sqlClients are the listeners for database protocols. Each is nil unless it is configured.
+type sqlClients struct {
+	credentials server.Credentials
+	postgres    *pgwire.Server
+}
+
+// listenSQL opens the listeners for database protocols. They are protected like the HTTP server.
+func (n *node) listenSQL(ctx context.Context, e server.Exposure) error {
+	c := &n.sqlClients
+	c.credentials.File = n.options.WebConfigFile
+	p := n.cfg.Postgres
+	if p.Listen == "" {
+		return nil
+	}
+	if err := n.checkSQLAddress(ctx, e, "postgres.listen", p.Listen); err != nil {
+		return err
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", p.Listen)
+	if err != nil {
+		return fmt.Errorf("postgres.listen: %w", err)
+	}
+	c.postgres = pgwire.New(l, pgwire.Options{
+		Authorize: n.authorizeSQL, TLS: c.credentials.TLS,
+		NeedsPassword:  func() bool { return n.gate.Mode() == access.ByToken || c.credentials.HasUsers() },
+		MaxConnections: p.MaxConnections, MaxConnectionsPerTenant: p.MaxConnectionsPerTenant, Logger: n.log,
+	})
+	n.log.Info("listening for PostgreSQL clients", "address", l.Addr().String())
+	return nil
+}
+
+func (n *node) checkSQLAddress(ctx context.Context, e server.Exposure, setting, address string) error {
+	open, err := e.Check(ctx, address, n.options.Insecure)
+	if err != nil {
+		return fmt.Errorf("%s: %w", setting, err)
+	}
+	if open {
+		n.log.Warn("listening for SQL clients on a non-loopback address without TLS and authentication: anyone who can reach it can read data", "address", address)
+	}
+	return nil
+}
+
+// authorizeSQL implements sql.Authorize.
+func (n *node) authorizeSQL(ctx context.Context, c sql.Client) (*sql.Grant, error) {
+	if err := n.sqlClients.credentials.Verify(c.User, c.Password); err != nil {
+		return nil, err
+	}
+	ctx, tenant, end, err := n.gate.AdmitReader(withClient(ctx, c), c.Tenant, c.Password)
+	if err != nil {
+		return nil, err
+	}
+	switch now := n.life.now(); {
+	case now != phaseReady:
+		err = series.Errorf(series.ErrNotReady, "the node is %v", now)
+	case n.life.incomplete():
+		err = series.Errorf(series.ErrNotReady, "the node is waiting for the catalog")
+	case n.sql == nil:
+		err = series.Errorf(series.ErrNotReady, "SQL is not available on this node: it requires the query role, sql.enabled, and a kernel that can sandbox SQL workers")
+	default:
+		return &sql.Grant{Context: ctx, Tenant: tenant, Engine: n.sql, End: end}, nil
+	}
+	end()
+	return nil, err
+}
+
+// withClient records the client for the list of active queries.
+func withClient(ctx context.Context, c sql.Client) context.Context {
+	r := (&http.Request{RemoteAddr: c.Address, Header: http.Header{"User-Agent": {c.Agent}}}).WithContext(ctx)
+	queries.WithClient(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { ctx = r.Context() })).ServeHTTP(nil, r)
+	return ctx
+}
+
+func (c *sqlClients) serve(g *errgroup.Group) {
+	if c.postgres != nil {
+		g.Go(c.postgres.Serve)
+	}
+}
+
+// shutdown lets running statements finish until ctx ends.
+func (c *sqlClients) shutdown(ctx context.Context) error {
+	var g errgroup.Group
+	if c.postgres != nil {
+		g.Go(func() error { return c.postgres.Shutdown(ctx) })
+	}
+	return g.Wait()
+}

@@ -1,0 +1,78 @@
+package sql
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"herringbone/sql/duck"
+	"herringbone/sql/syntax"
+	"herringbone/storage/series"
+)
+
+// This file has what the database protocols (sql/pgwire and sql/flightsql) need in addition to Engine.Run.
+
+// Client is what the client of a database protocol says about itself.
+type Client struct {
+	Tenant         string // Empty if the client specified none.
+	User, Password string // In token mode, the password is the token.
+	Address, Agent string
+}
+
+// Failure describes an error for a client.
+type Failure struct {
+	Status   int // What the HTTP API would return.
+	Message  string
+	Position int // Byte offset in the statement, or -1.
+}
+
+// Explain classifies an error of the engine.
+func Explain(err error) Failure {
+	code, f := classify(err)
+	out := Failure{Status: code, Message: f.Error, Position: -1}
+	if f.Position != nil {
+		out.Position = *f.Position
+	}
+	if s := new(syntax.Error); errors.As(err, &s) {
+		out.Message = s.Message
+	}
+	return out
+}
+
+// Deadline returns the time at which the statement times out.
+func (a *Answer) Deadline() time.Time {
+	t, _ := a.query.ctx.Deadline()
+	return t
+}
+
+// Interrupted returns an error if the statement has timed out or was cancelled. Next notices that only between batches.
+func (a *Answer) Interrupted() error {
+	if err := a.query.ctx.Err(); err != nil && a.err == nil {
+		a.err = a.query.shown(err)
+	}
+	return a.err
+}
+
+// UsedParams returns the values of the numbered parameters that occur in text. The engine rejects any others.
+func UsedParams(text string, values []any) duck.Params {
+	p := duck.Params{Named: map[string]any{}}
+	for _, use := range syntax.Placeholders(text) {
+		if use.Number <= len(values) {
+			p.Named[use.Name()] = values[use.Number-1]
+		}
+	}
+	return p
+}
+
+// Grant is the permission to query a tenant.
+type Grant struct {
+	// Context is cancelled if the client loses access. context.Cause returns the reason.
+	Context context.Context
+	Tenant  series.Tenant
+	Engine  *Engine
+	// End must be called when the grant is no longer in use.
+	End func()
+}
+
+// Authorize authenticates a client and checks that it may read its tenant. The errors have a status.Of.
+type Authorize func(context.Context, Client) (*Grant, error)

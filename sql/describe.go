@@ -1,0 +1,126 @@
+package sql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+
+	"herringbone/sql/duck"
+	"herringbone/sql/syntax"
+	"herringbone/sql/worker"
+	"herringbone/storage/series"
+)
+
+// Description is what is known about a statement before it runs.
+type Description struct {
+	// Params has the type of each parameter without a value, by name. See duck.Instance.ParamTypes.
+	Params map[string]string
+	Schema *arrow.Schema
+}
+
+// Describe checks a statement and returns its parameters and columns without reading any samples. r.Params.Named must
+// list every parameter, with an example of its type, or with nil to have the type inferred.
+func (e *Engine) Describe(ctx context.Context, tenant series.Tenant, r Request) (*Description, error) {
+	r.description, r.ReadOnly = &Description{}, true
+	a, err := e.Run(ctx, tenant, r)
+	if err != nil {
+		return nil, err
+	}
+	for a.Next() { // Closing earlier would end the worker.
+	}
+	r.description.Schema = a.Schema
+	return r.description, a.Close()
+}
+
+// Example returns a parameter value of a type that Describe reports.
+func Example(typ string) any {
+	switch typ {
+	case "BOOLEAN":
+		return true
+	case "BIGINT":
+		return int64(1)
+	case "DOUBLE":
+		return 1.0
+	case "TIMESTAMPTZ":
+		return time.Unix(0, 0)
+	case "BLOB":
+		return []byte{}
+	case "VARCHAR":
+		return "1"
+	}
+	return nil
+}
+
+// describeOnly returns an answer that has the statement's columns and no rows.
+func (q *query) describeOnly() (_ *Answer, err error) {
+	if err := q.prepare(); err != nil {
+		return nil, err
+	}
+	examples := duck.Params{Named: maps.Clone(q.request.Params.Named)}
+	if len(examples.Named) > 0 {
+		if q.request.description.Params, err = q.session.ParamTypes(q.ctx, q.statement.Text); err != nil {
+			return nil, q.shown(err)
+		}
+	}
+	for name, value := range examples.Named {
+		if value == nil {
+			examples.Named[name] = Example(q.request.description.Params[name])
+		}
+	}
+	if q.command.Explain {
+		schema, empty := batch(nil)
+		empty.Release()
+		return &Answer{query: q, Schema: schema, Plan: true}, nil
+	}
+	columns, err := q.columns(examples)
+	if d := new(duck.Error); errors.As(err, &d) && d.User() && len(examples.Named) > 0 {
+		for name := range examples.Named { // An example may be invalid, for example as a unit of time.
+			if _, text := examples.Named[name].(string); text {
+				examples.Named[name] = nil
+			}
+		}
+		columns, err = q.columns(examples)
+	}
+	if err != nil {
+		return nil, q.shown(err)
+	}
+	q.request.Params = duck.Params{}
+	return q.start("SELECT " + strings.Join(columns, ", ") + " LIMIT 0")
+}
+
+// columns returns one expression per result column, with the column's name and type.
+func (q *query) columns(params duck.Params) (list []string, err error) {
+	prefix, suffix := "DESCRIBE ", ""
+	text := q.statement.Text
+	switch first := syntax.Tokens(text)[0]; syntax.Fold(text[first.Start:first.End]) {
+	case "show", "describe", "desc", "summarize":
+		prefix, suffix = "DESCRIBE FROM (", ")"
+	}
+	rows, err := q.session.Query(q.ctx, prefix+text+suffix, params, worker.QueryOptions{MaxBytes: duck.MaxMeta})
+	if err != nil {
+		if d := new(duck.Error); errors.As(err, &d) {
+			d.Position = max(d.Position-len(prefix), -1)
+		}
+		return nil, err
+	}
+	defer rows.Close()
+	defer func() { // The worker is not trusted to send valid arrays.
+		if p := recover(); p != nil {
+			err = series.Errorf(series.ErrCorrupt, "corrupt description: %v", p)
+		}
+	}()
+	for rows.Next() {
+		names, types := rows.Batch().Column(0).(*array.String), rows.Batch().Column(1).(*array.String)
+		for i := range names.Len() {
+			typ := strings.ReplaceAll(types.Value(i), `"NULL"`, "INTEGER")
+			list = append(list, fmt.Sprintf("CAST(NULL AS %s) AS %s", typ, syntax.QuoteName(names.Value(i))))
+		}
+	}
+	return list, rows.Err()
+}

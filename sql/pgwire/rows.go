@@ -1,0 +1,353 @@
+package pgwire
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow"
+	"github.com/apache/arrow-go/v18/arrow/array"
+	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"herringbone/sql/format"
+	"herringbone/storage/series"
+)
+
+// maxColumns is PostgreSQL's limit for the protocol.
+const maxColumns = math.MaxInt16
+
+// column is a result column as the client sees it.
+type column struct {
+	name string
+	oid  uint32
+}
+
+// scalarOIDs are PostgreSQL's types for DuckDB's. Nested types other than lists of these are json, and the rest is text.
+var scalarOIDs = map[string]uint32{
+	"BOOLEAN": pgtype.BoolOID, "TINYINT": pgtype.Int2OID, "UTINYINT": pgtype.Int2OID, "SMALLINT": pgtype.Int2OID,
+	"USMALLINT": pgtype.Int4OID, "INTEGER": pgtype.Int4OID, "UINTEGER": pgtype.Int8OID, "BIGINT": pgtype.Int8OID,
+	"UBIGINT": pgtype.NumericOID, "HUGEINT": pgtype.NumericOID, "UHUGEINT": pgtype.NumericOID, "BIGNUM": pgtype.NumericOID, "DECIMAL": pgtype.NumericOID,
+	"FLOAT": pgtype.Float4OID, "DOUBLE": pgtype.Float8OID, "VARCHAR": pgtype.TextOID, "BLOB": pgtype.ByteaOID, "UUID": pgtype.UUIDOID,
+	"DATE": pgtype.DateOID, "TIME": pgtype.TimeOID, "INTERVAL": pgtype.IntervalOID, "TIMESTAMPTZ": pgtype.TimestamptzOID,
+	"TIMESTAMP": pgtype.TimestampOID, "TIMESTAMP_S": pgtype.TimestampOID, "TIMESTAMP_MS": pgtype.TimestampOID, "TIMESTAMP_NS": pgtype.TimestampOID,
+	"JSON": pgtype.JSONOID, "MAP": pgtype.JSONOID, "STRUCT": pgtype.JSONOID, "UNION": pgtype.JSONOID,
+}
+
+var arrayOIDs = map[uint32]uint32{
+	pgtype.BoolOID: pgtype.BoolArrayOID, pgtype.Int2OID: pgtype.Int2ArrayOID, pgtype.Int4OID: pgtype.Int4ArrayOID, pgtype.Int8OID: pgtype.Int8ArrayOID,
+	pgtype.NumericOID: pgtype.NumericArrayOID, pgtype.Float4OID: pgtype.Float4ArrayOID, pgtype.Float8OID: pgtype.Float8ArrayOID,
+	pgtype.TextOID: pgtype.TextArrayOID, pgtype.TimestamptzOID: pgtype.TimestamptzArrayOID,
+}
+
+var typeSizes = map[uint32]int16{
+	pgtype.BoolOID: 1, pgtype.Int2OID: 2, pgtype.Int4OID: 4, pgtype.Int8OID: 8, pgtype.Float4OID: 4, pgtype.Float8OID: 8, pgtype.DateOID: 4,
+	pgtype.TimeOID: 8, pgtype.TimestampOID: 8, pgtype.TimestamptzOID: 8, pgtype.IntervalOID: 16, pgtype.UUIDOID: 16,
+}
+
+// typeOID returns PostgreSQL's type for the name of a DuckDB type.
+func typeOID(name string) uint32 {
+	if strings.HasSuffix(name, "]") {
+		if oid, ok := arrayOIDs[typeOID(name[:strings.LastIndexByte(name, '[')])]; ok {
+			return oid
+		}
+		return pgtype.JSONOID
+	}
+	name, _, _ = strings.Cut(name, "(")
+	if oid, ok := scalarOIDs[name]; ok {
+		return oid
+	}
+	return pgtype.TextOID
+}
+
+func fieldOID(f arrow.Field) (uint32, error) {
+	name, err := format.TypeName(f)
+	if err != nil {
+		return 0, err
+	}
+	return typeOID(name), nil
+}
+
+func columnsOf(schema *arrow.Schema) ([]column, error) {
+	if schema.NumFields() > maxColumns {
+		return nil, errorf(limitExceeded, "a result can have at most %d columns", maxColumns)
+	}
+	columns := make([]column, schema.NumFields())
+	for i, f := range schema.Fields() {
+		oid, err := fieldOID(f)
+		if err != nil {
+			return nil, err
+		}
+		columns[i] = column{cString(f.Name), oid}
+	}
+	return columns, nil
+}
+
+func rowDescription(columns []column, formats []int16) *pgproto3.RowDescription {
+	d := &pgproto3.RowDescription{}
+	for i, c := range columns {
+		size, ok := typeSizes[c.oid]
+		if !ok {
+			size = -1
+		}
+		d.Fields = append(d.Fields, pgproto3.FieldDescription{
+			Name: []byte(c.name), DataTypeOID: c.oid, DataTypeSize: size, TypeModifier: -1, Format: formatOf(formats, i),
+		})
+	}
+	return d
+}
+
+// encoder appends the values of one column of a batch.
+type encoder struct {
+	value func(dst []byte, row int) []byte
+	null  func(row int) bool
+}
+
+// batch is the position in the current Arrow batch.
+type batch struct {
+	encoders   []encoder
+	next, rows int
+	err        error // A value could not be converted.
+}
+
+// sendRows sends at most limit rows, or all if limit is 0, and reports whether there are more.
+func (c *conn) sendRows(p *portal, limit int64) (sent int64, more bool, err error) {
+	complete := len(c.out)                          // The end of the last complete message.
+	c.sendBy = p.answer.Deadline().Add(time.Second) // A client that still reads gets the timeout as an error.
+	defer func() {
+		c.sendBy = time.Time{}
+		if r := recover(); r != nil { // The worker is not trusted to send valid arrays.
+			err = series.Errorf(series.ErrCorrupt, "corrupt result batch: %v", r)
+		}
+		c.out = c.out[:min(complete, len(c.out))]
+	}()
+	if err := p.answer.Interrupted(); err != nil {
+		return 0, false, err
+	}
+	for {
+		for p.batch == nil || p.batch.next == p.batch.rows {
+			if !p.answer.Next() {
+				return sent, false, p.answer.Err()
+			}
+			if p.batch, err = c.newBatch(p); err != nil {
+				return sent, false, err
+			}
+		}
+		if sent == limit && limit > 0 {
+			return sent, true, nil
+		}
+		if c.out = p.batch.appendRow(c.out); p.batch.err != nil {
+			return sent, false, p.batch.err
+		}
+		sent++
+		if complete = len(c.out); complete < flushBytes {
+			continue
+		}
+		complete = 0
+		if err := c.flush(); err != nil {
+			return sent, false, err
+		}
+		if err := p.answer.Interrupted(); err != nil {
+			return sent, false, err
+		}
+	}
+}
+
+// appendRow appends the next row as a DataRow message.
+func (b *batch) appendRow(dst []byte) []byte {
+	start := len(dst)
+	dst = binary.BigEndian.AppendUint16(append(dst, 'D', 0, 0, 0, 0), uint16(len(b.encoders)))
+	for _, e := range b.encoders {
+		at := len(dst)
+		if dst = append(dst, 0xff, 0xff, 0xff, 0xff); !e.null(b.next) {
+			dst = e.value(dst, b.next)
+			binary.BigEndian.PutUint32(dst[at:], uint32(len(dst)-at-4))
+		}
+	}
+	binary.BigEndian.PutUint32(dst[start+1:], uint32(len(dst)-start-1))
+	b.next++
+	return dst
+}
+
+func (c *conn) newBatch(p *portal) (*batch, error) {
+	record := p.answer.Batch()
+	b := &batch{rows: int(record.NumRows())}
+	for i, col := range p.columns {
+		e, err := textEncoder(p.answer.Schema.Field(i), record.Column(i), c.settings.zone())
+		if err != nil {
+			return nil, err
+		}
+		if formatOf(p.formats, i) == pgproto3.BinaryFormat {
+			e.value = b.binaryEncoder(c.types, col, record.Column(i), e.value)
+		}
+		b.encoders = append(b.encoders, e)
+	}
+	return b, nil
+}
+
+// textEncoder encodes in PostgreSQL's text format, which for many types is the text of the CSV format.
+func textEncoder(f arrow.Field, arr arrow.Array, zone *time.Location) (encoder, error) {
+	oid, err := fieldOID(f)
+	if err != nil {
+		return encoder{}, err
+	}
+	csv, null, err := format.Text(f, arr)
+	e := encoder{csv, null}
+	if err != nil || oid == pgtype.JSONOID || oid == pgtype.TextOID {
+		return e, err
+	}
+	switch a := arr.(type) {
+	case *array.Float64:
+		e.value = func(dst []byte, i int) []byte { return appendFloat(dst, a.Value(i), csv, i) }
+	case *array.Float32:
+		e.value = func(dst []byte, i int) []byte { return appendFloat(dst, float64(a.Value(i)), csv, i) }
+	case *array.Timestamp:
+		e.value = timestampEncoder(a, zone)
+	case *array.Date32:
+		e.value = func(dst []byte, i int) []byte {
+			if v := a.Value(i); v != math.MaxInt32 && v != -math.MaxInt32 {
+				return appendTime(dst, v.ToTime(), "2006-01-02")
+			}
+			return csv(dst, i)
+		}
+	case *array.Binary:
+		if oid == pgtype.ByteaOID {
+			e.value = func(dst []byte, i int) []byte { return hex.AppendEncode(append(dst, `\x`...), a.Value(i)) }
+		}
+	case *array.MonthDayNanoInterval:
+		e.value = func(dst []byte, i int) []byte {
+			return append(dst, bytes.Replace(csv(nil, i), []byte("month"), []byte("mon"), 1)...)
+		}
+	case array.ListLike:
+		element, err := textEncoder(a.DataType().(arrow.ListLikeType).ElemField(), a.ListValues(), zone)
+		e.value = arrayEncoder(a, element, oid == pgtype.TextArrayOID || oid == pgtype.TimestamptzArrayOID)
+		return e, err
+	}
+	if oid == pgtype.BoolOID {
+		e.value = func(dst []byte, i int) []byte { return csv(dst, i)[:len(dst)+1] } // t or f.
+	}
+	return e, nil
+}
+
+func appendFloat(dst []byte, v float64, finite func([]byte, int) []byte, row int) []byte {
+	switch {
+	case math.IsInf(v, 1):
+		return append(dst, "Infinity"...)
+	case math.IsInf(v, -1):
+		return append(dst, "-Infinity"...)
+	}
+	return finite(dst, row)
+}
+
+func timestampEncoder(a *array.Timestamp, zone *time.Location) func([]byte, int) []byte {
+	t := a.DataType().(*arrow.TimestampType)
+	return func(dst []byte, i int) []byte {
+		switch a.Value(i) {
+		case math.MaxInt64:
+			return append(dst, "infinity"...)
+		case -math.MaxInt64:
+			return append(dst, "-infinity"...)
+		}
+		at := a.Value(i).ToTime(t.Unit)
+		if t.TimeZone == "" {
+			return appendTime(dst, at, "2006-01-02 15:04:05.999999")
+		}
+		at = at.In(zone)
+		switch _, offset := at.Zone(); {
+		case offset%3600 == 0:
+			return appendTime(dst, at, "2006-01-02 15:04:05.999999-07")
+		case offset%60 == 0:
+			return appendTime(dst, at, "2006-01-02 15:04:05.999999-07:00")
+		}
+		return appendTime(dst, at, "2006-01-02 15:04:05.999999-07:00:00")
+	}
+}
+
+// appendTime formats t with a layout that starts with the year.
+func appendTime(dst []byte, t time.Time, layout string) []byte {
+	if t.Year() > 0 {
+		return t.AppendFormat(dst, layout)
+	}
+	year := strconv.Itoa(1 - t.Year())
+	dst = append(append(dst, "000"[min(len(year)-1, 3):]...), year...)
+	return append(t.AppendFormat(dst, layout[len("2006"):]), " BC"...)
+}
+
+func arrayEncoder(a array.ListLike, element encoder, quote bool) func([]byte, int) []byte {
+	return func(dst []byte, i int) []byte {
+		dst = append(dst, '{')
+		from, to := a.ValueOffsets(i)
+		for k := int(from); k < int(to); k++ {
+			if k > int(from) {
+				dst = append(dst, ',')
+			}
+			switch {
+			case element.null(k):
+				dst = append(dst, "NULL"...)
+			case quote:
+				dst = appendQuoted(dst, element.value(nil, k))
+			default:
+				dst = element.value(dst, k)
+			}
+		}
+		return append(dst, '}')
+	}
+}
+
+func appendQuoted(dst, value []byte) []byte {
+	dst = append(dst, '"')
+	for _, c := range value {
+		if c == '"' || c == '\\' {
+			dst = append(dst, '\\')
+		}
+		dst = append(dst, c)
+	}
+	return append(dst, '"')
+}
+
+// epoch2000 is PostgreSQL's epoch in Unix microseconds.
+const epoch2000 = 946_684_800_000_000
+
+// binaryEncoder encodes the types of samples directly, and converts the others from their text. That also covers a
+// column whose type depends on a parameter's value and differs from the type that the client was told.
+func (b *batch) binaryEncoder(m *pgtype.Map, col column, arr arrow.Array, text func([]byte, int) []byte) func([]byte, int) []byte {
+	if col.oid == pgtype.TextOID || col.oid == pgtype.JSONOID {
+		return text
+	}
+	switch a := arr.(type) {
+	case *array.Float64:
+		if col.oid == pgtype.Float8OID {
+			return func(dst []byte, i int) []byte {
+				return binary.BigEndian.AppendUint64(dst, math.Float64bits(a.Value(i)))
+			}
+		}
+	case *array.Int64:
+		if col.oid == pgtype.Int8OID {
+			return func(dst []byte, i int) []byte { return binary.BigEndian.AppendUint64(dst, uint64(a.Value(i))) }
+		}
+	case *array.Timestamp:
+		if (col.oid == pgtype.TimestamptzOID || col.oid == pgtype.TimestampOID) && a.DataType().(*arrow.TimestampType).Unit == arrow.Microsecond {
+			return func(dst []byte, i int) []byte {
+				v := int64(a.Value(i))
+				if v != math.MaxInt64 {
+					v = max(v, math.MinInt64+epoch2000) - epoch2000 // Negative infinity becomes math.MinInt64.
+				}
+				return binary.BigEndian.AppendUint64(dst, uint64(v))
+			}
+		}
+	}
+	scratch := []byte{}
+	return func(dst []byte, i int) []byte {
+		scratch = text(scratch[:0], i)
+		out, err := convert(m, col.oid, pgproto3.TextFormat, scratch, dst)
+		if err != nil || out == nil {
+			b.err = errorf(dataException, "column %q: cannot send %.100q in binary format; cast the column to text", col.name, scratch)
+			return dst
+		}
+		return out
+	}
+}
