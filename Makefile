@@ -202,6 +202,23 @@ postgres:
 emulator:
 	@.ci/require qemu-aarch64-static=qemu-user-static
 
+# Real SQL clients against a node. The Python clients come from PyPI, and psql, Java and the JDBC driver from Debian.
+INTEROP_REQUIREMENTS := adapter/e2e/testdata/interop/requirements.txt
+INTEROP_PYTHON       := $(CACHE)/interop-python
+JDBC                 ?= /usr/share/java/postgresql.jar
+
+.PHONY: test-interop
+test-interop: $(INTEROP_PYTHON)/requirements.txt
+	@.ci/require psql=postgresql-client javac=default-jdk-headless
+	@[ -e $(JDBC) ] || { apt-get update -qq && apt-get install -y -qq --no-install-recommends libpostgresql-jdbc-java; }
+	$(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) $(GOTEST) -count=1 -run '^TestInterop$$' ./adapter/e2e
+
+$(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
+	@.ci/require python3=python3-venv
+	python3 -m venv $(INTEROP_PYTHON)
+	$(INTEROP_PYTHON)/bin/pip install --quiet --no-compile --requirement $<
+	cp $< $@
+
 # The race detector makes the simulations much slower, so it gets fewer schedules.
 race: versitygw gcs azurite postgres
 	SCHEDULES=$${SCHEDULES:-200} $(INTEGRATIONENV) $(GOTEST) -race $(RACE_PKG)

@@ -27,7 +27,7 @@ var order = []string{
 	// Services.
 	"remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
-	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgwire",
+	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire",
 	"compactor/plan", "compactor/merge", "compactor",
 	"ring",
 	"rules",

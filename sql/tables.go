@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -167,6 +168,7 @@ var systemTables = []Made{
 	{"partitions", "kind VARCHAR, partition VARCHAR, day DATE, days BIGINT, files BIGINT, max_level BIGINT, files_by_level MAP(VARCHAR, VARCHAR), bytes BIGINT, rows BIGINT, min_time TIMESTAMPTZ, max_time TIMESTAMPTZ", writePartitions},
 	{"usage", "day DATE, tenant VARCHAR, metric VARCHAR, samples BIGINT, refused_samples BIGINT, active_series BIGINT, created_series BIGINT, received_bytes BIGINT, stored_bytes BIGINT, queries BIGINT, read_samples BIGINT, cpu_seconds DOUBLE, metric_reads BIGINT", writeUsage},
 	{"queries", "id BIGINT, started TIMESTAMPTZ, seconds DOUBLE, state VARCHAR, sql VARCHAR, rows BIGINT, bytes BIGINT, error VARCHAR", writeQueries},
+	{"columns", "table_name VARCHAR, table_id BIGINT, position BIGINT, name VARCHAR, type VARCHAR", writeColumns},
 }
 
 var exemplars = Made{Exemplars, "__name__ VARCHAR, time TIMESTAMPTZ, value DOUBLE, labels MAP(VARCHAR, VARCHAR), exemplar_labels MAP(VARCHAR, VARCHAR)", writeExemplars}
@@ -224,22 +226,12 @@ func (ts *systemSchema) Stubs(read, made []string) ([]string, error) {
 		taken[name] = true
 	}
 	var statements []string
-	if !taken[Samples] {
-		taken[Samples] = true
-		samples := plan.SamplesTable(tables)
-		statements = append(statements, samples.Stub(Samples))
+	for name, t := range ts.listed(tables, taken) {
+		statements = append(statements, t.Stub(main+"."+syntax.QuoteName(name)))
 	}
 	if !slices.Contains(made, Exemplars) {
 		statements = append(statements, "CREATE TABLE "+Exemplars+" ("+exemplars.columns+")")
 	}
-	for _, t := range tables {
-		if low := syntax.Fold(plan.Visible(t.Metric)); !taken[low] {
-			taken[low] = true
-			table := plan.MetricTable(t)
-			statements = append(statements, table.Stub(main+"."+syntax.QuoteName(plan.Visible(t.Metric))))
-		}
-	}
-	statements = append(statements, ts.aggregateStubs(tables, taken)...)
 	for _, t := range systemTables {
 		if !slices.Contains(made, t.Name) {
 			statements = append(statements, "CREATE TABLE memory."+system+"."+t.Name+" ("+t.columns+")")
@@ -248,25 +240,37 @@ func (ts *systemSchema) Stubs(read, made []string) ([]string, error) {
 	return statements, nil
 }
 
-// aggregateStubs make the tables of aggregates visible that there may be rows of,
-// as far as the catalog tells.
-func (ts *systemSchema) aggregateStubs(tables []catalog.Table, taken map[string]bool) []string {
-	var statements []string
-	snapshot := ts.Store.Snapshot()
-	for _, resolution := range ts.resolutions() {
-		suffix := "@" + model.Duration(time.Duration(resolution)*time.Millisecond).String()
+// listed yields the tables that are read from files, by name: samples, the metrics, and the downsampled data that may
+// have rows according to the catalog. It skips the names in taken, which are in lower case, and adds those it yields.
+func (ts *systemSchema) listed(tables []catalog.Table, taken map[string]bool) iter.Seq2[string, plan.Table] {
+	take := func(name string) bool {
+		free := !taken[syntax.Fold(name)]
+		taken[syntax.Fold(name)] = true
+		return free
+	}
+	return func(yield func(string, plan.Table) bool) {
+		if take(Samples) && !yield(Samples, plan.SamplesTable(tables)) {
+			return
+		}
 		for _, t := range tables {
-			name := plan.Visible(t.Metric) + suffix
-			m := labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, t.Metric)
-			if taken[syntax.Fold(name)] || len(snapshot.Files(ts.Tenant, catalog.Aggregates(resolution), math.MinInt64, math.MaxInt64, m)) == 0 {
-				continue
+			if name := plan.Visible(t.Metric); take(name) && !yield(name, plan.MetricTable(t)) {
+				return
 			}
-			taken[syntax.Fold(name)] = true
-			table := plan.AggregateTable(t, resolution)
-			statements = append(statements, table.Stub(main+"."+syntax.QuoteName(name)))
+		}
+		snapshot := ts.Store.Snapshot()
+		for _, resolution := range ts.resolutions() {
+			suffix := "@" + model.Duration(time.Duration(resolution)*time.Millisecond).String()
+			for _, t := range tables {
+				m := labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, t.Metric)
+				if len(snapshot.Files(ts.Tenant, catalog.Aggregates(resolution), math.MinInt64, math.MaxInt64, m)) == 0 {
+					continue
+				}
+				if name := plan.Visible(t.Metric) + suffix; take(name) && !yield(name, plan.AggregateTable(t, resolution)) {
+					return
+				}
+			}
 		}
 	}
-	return statements
 }
 
 // exemplarRow is one row of exemplars.

@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"herringbone/sql"
+	"herringbone/sql/pgcatalog"
 	"herringbone/sql/syntax"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
@@ -209,8 +211,16 @@ func (c *conn) describe(m *pgproto3.Describe) error {
 
 // request makes the engine's request for a statement.
 func (c *conn) request(s *statement, values []any) (sql.Request, error) {
-	text := castParams(renameSchema(s.text), s.params)
-	return sql.Request{SQL: text, Params: sql.UsedParams(text, values), Timeout: c.settings.timeout(), ReadOnly: true}, nil
+	text, err := pgcatalog.Rewrite(castParams(renameSchema(s.text), s.params), c.session)
+	return sql.Request{SQL: text, Params: sql.UsedParams(text, values), Timeout: c.settings.timeout(), ReadOnly: true}, err
+}
+
+func (c *conn) session() pgcatalog.Session {
+	s := pgcatalog.Session{Database: cmp.Or(c.client.Tenant, string(c.tenant)), User: c.client.User, ProcessID: c.id, Settings: map[string]string{}}
+	for key, known := range knownSettings {
+		s.Settings[known.name] = c.settings.get(key)
+	}
+	return s
 }
 
 // failure converts an error of the engine. ctx is the statement's context, and text is what the engine was given.

@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// TestInterop runs real clients against a node. make test-interop installs them.
+func TestInterop(t *testing.T) {
+	python, jdbc := os.Getenv("HERRINGBONE_PYTHON"), os.Getenv("HERRINGBONE_JDBC")
+	if python == "" {
+		t.Skip("needs real SQL clients; run make test-interop")
+	}
+	n := newTokenNode(t, "")
+	writer := clientNode{runningNode: &runningNode{server: n.operator.withHeader("X-Scope-OrgID", "a")}}
+	writer.writeCPU()
+	run := func(t *testing.T, command ...string) string {
+		t.Helper()
+		out, err := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput()
+		if err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
+		return string(out)
+	}
+	token := n.tokens["a"]
+	for name, command := range map[string][]string{
+		"psycopg and SQLAlchemy": {python, "testdata/interop/postgres.py", n.postgres, "a", token},
+		"JDBC":                   {"java", "-cp", jdbc, "testdata/interop/Jdbc.java", n.postgres, "a", token},
+	} {
+		t.Run(name, func(t *testing.T) { t.Parallel(); run(t, command...) })
+	}
+	t.Run("psql", func(t *testing.T) {
+		for command, want := range map[string]string{
+			`\d`: "public|cpu|table|reader", `\dt+ c*`: "public|cpu|table|reader", `\d cpu`: "time|timestamp with time zone||not null|\nvalue|double precision|||",
+			`\d+ public.cpu`: "host|text||||extended", `\dn`: "public|reader", `\l`: "a|reader|UTF8", `\du`: "reader|", `\dv`: "Did not find", `\di`: "Did not find", `\df`: "", `\dx`: "",
+			"SELECT min(time), min(dc), 'nan'::double FROM cpu WHERE host = 'b'": "2026-01-02 03:00:00+00||NaN",
+		} {
+			if got := run(t, "psql", "-XAt", "-c", command, n.dsn("a", token)); !strings.Contains(got, want) || want == "" && got != "" {
+				t.Errorf("%s printed %q, want %q", command, got, want)
+			}
+		}
+	})
+}

@@ -1,0 +1,293 @@
+// Package pgcatalog answers the statements with which PostgreSQL clients explore a database.
+//
+// It translates such a statement into an ordinary one: the tables of pg_catalog and information_schema become common
+// table expressions over system.columns, and PostgreSQL's functions, casts and operators become DuckDB's. The engine then
+// checks and runs the result like any other statement, so nothing here is trusted.
+//
+// The translation works on tokens and covers what real clients send, not all of PostgreSQL's grammar.
+package pgcatalog
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"herringbone/sql/syntax"
+	"herringbone/storage/series"
+)
+
+// maxBytes bounds both the statement and the text that its rewriting generates, which can double with each level.
+const maxBytes = 256 << 10
+
+// Session is what statements can ask about their connection.
+type Session struct {
+	Database, User string
+	ProcessID      uint32
+	Settings       map[string]string // By name.
+}
+
+type rewriter struct {
+	session Session
+	tables  map[string]bool // The keys of tables that are used.
+	budget  int
+	err     error
+}
+
+// Rewrite translates a statement that uses PostgreSQL's catalog or its functions. It returns any other unchanged.
+func Rewrite(text string, session func() Session) (string, error) {
+	if len(text) > maxBytes {
+		return text, nil // The engine rejects it.
+	}
+	list, ok := parse(text)
+	if !ok || !usesCatalog(list) {
+		return text, nil
+	}
+	r := &rewriter{session: session(), tables: map[string]bool{}, budget: maxBytes}
+	list, _ = withoutEmpty(unqualify(list))
+	list = r.rewrite(list, true)
+	if r.err != nil {
+		return "", r.err
+	}
+	var definitions []string
+	for _, name := range slices.Sorted(maps.Keys(r.tables)) {
+		definitions = append(definitions, localName(name)+" AS ("+r.definition(name)+")")
+	}
+	with := strings.Join(definitions, ", ")
+	switch {
+	case with == "":
+		return list.String(), nil
+	case list.at(0).is("with") && list.at(1).is("recursive"):
+		return "WITH RECURSIVE " + with + "," + list[2:].String(), nil
+	case list.at(0).is("with"):
+		return "WITH " + with + "," + list[1:].String(), nil
+	}
+	return "WITH " + with + " " + list.String(), nil
+}
+
+func usesCatalog(l items) bool {
+	for i, it := range l {
+		switch {
+		case it.name == "pg_catalog" || it.name == "information_schema":
+			if l.at(i + 1).is(".") {
+				return true
+			}
+		case l.at(i - 1).is("."):
+		case isTable(it.name) && l.at(i-1).is("from", "join"),
+			functions[it.name] != "" && l.at(i+1).is("(") && !sharedFunctions[it.name],
+			it.is(sessionWords...),
+			it.is("regclass", "regtype") && l.at(i-1).is(":"),
+			usesCatalog(it.inner):
+			return true
+		}
+	}
+	return false
+}
+
+// unqualify removes pg_catalog from names, joins information_schema with the table's name, and unwraps OPERATOR(…).
+func unqualify(l items) (out items) {
+	for i := 0; i < len(l); i++ {
+		it := l[i]
+		if it.name == "pg_catalog" && l.at(i+1).is(".") && i+2 < len(l) {
+			i += 2
+			l[i].spaced = it.spaced
+			it = l[i]
+		} else if it.name == "information_schema" && l.at(i+1).is(".") && l.at(i+2).name != "" {
+			i += 2
+			it.name = "information_schema." + l[i].name
+			it.text = syntax.QuoteName(l[i].name)
+		}
+		if it.is("operator") && l.at(i+1).is("(") && len(l[i+1].inner) > 0 {
+			i++
+			operator := unqualify(l[i].inner)
+			operator[0].spaced = true
+			out = append(out, operator...)
+			continue
+		}
+		it.inner = unqualify(it.inner)
+		out = append(out, it)
+	}
+	return out
+}
+
+// localName is the name of a table's common table expression.
+func localName(table string) string {
+	return syntax.QuoteName(strings.TrimPrefix(table, "information_schema."))
+}
+
+// rewrite translates a list of tokens. query says that it can have a FROM clause, unlike the arguments of extract.
+func (r *rewriter) rewrite(l items, query bool) (out items) {
+	inFrom := false
+	for i := 0; i < len(l) && r.err == nil; i++ {
+		it, qualified := l[i], l.at(i-1).is(".", "as")
+		if !qualified && it.is("from", "select", "where", "group", "order", "having") {
+			inFrom = query && it.is("from") && !l.at(i-1).is("distinct")
+		}
+		switch {
+		case it.is("(", "["):
+			it.inner = r.rewrite(it.inner, it.inner.at(0).is("select", "with", "from", "(") || inFrom)
+			out = append(out, it)
+		case it.is(":") && l.at(i+1).is(":"):
+			out, i = r.cast(out, l, i+2)
+		case it.is("collate") && (l.at(i+1).name == "default" || l.at(i+1).name == "c"):
+			i++
+		case it.is("~") && !l.at(i-1).is("~") && !l.at(i+1).is("~"):
+			out, i = match(append(out, it), l, i)
+		case it.is("as") && len(l) == i+2 && !query && i > 0: // CAST(x AS type).
+			out = append(out, it, raw(typeName(l[i+1])))
+			i++
+		case qualified || it.name == "":
+			out = append(out, it)
+		case l.at(i+1).is("(") && inFrom && l.at(i-1).is("from", "join", ","):
+			out, i = r.tableFunction(out, l, i)
+		case l.at(i+1).is("(") && functions[it.name] != "":
+			out = append(out, r.call(it.name, l[i+1].inner))
+			out = named(out, l, i, i+1)
+			i++
+		case it.is(sessionWords...):
+			out = named(append(out, r.call(it.name, nil)), l, i, i)
+		default:
+			r.noteTable(it.name)
+			out = append(out, it)
+		}
+	}
+	return out
+}
+
+func (r *rewriter) noteTable(name string) {
+	if isTable(name) {
+		r.tables[name] = true
+	} else if strings.HasPrefix(name, "information_schema.") {
+		r.err = syntax.ErrorAt(-1, "table %s does not exist", name)
+	}
+}
+
+// named keeps the column name of a call l[first:last+1] that is a whole item of a select list.
+func named(out, l items, first, last int) items {
+	ends := last+1 == len(l) || l[last+1].is(",", "from")
+	if ends && l.at(0).is("select") && l.at(first-1).is("select", ",") && first < l.index("from") {
+		return append(out, raw("AS "+syntax.QuoteName(l[first].name)))
+	}
+	return out
+}
+
+// call expands one of the functions.
+func (r *rewriter) call(name string, arguments items) item {
+	var args []string
+	for _, a := range arguments.split(",") {
+		args = append(args, "("+r.rewrite(a, false).String()+")")
+	}
+	if name == "format" {
+		return r.format(arguments.at(0).text, args)
+	}
+	return r.expand(functions[name], args...)
+}
+
+// expand replaces #1, #2 and #3 in a template with arguments, and #name with a property of the session.
+func (r *rewriter) expand(template string, args ...string) item {
+	args = append(args, "NULL", "NULL", "NULL")
+	if r.budget -= len(template) + strings.Count(template, "#")*len(args[0]+args[1]+args[2]); r.budget < 0 {
+		r.err = series.Errorf(series.ErrInvalid, "the catalog query is too complex")
+		return raw("NULL")
+	}
+	for _, table := range []string{"pg_class", "pg_type", "pg_namespace", "pg_settings"} {
+		if strings.Contains(template, "FROM "+table) {
+			r.tables[table] = true
+		}
+	}
+	return raw("(" + r.fill(template, "#1", args[0], "#2", args[1], "#3", args[2]) + ")")
+}
+
+func (r *rewriter) fill(template string, pairs ...string) string {
+	s := r.session
+	return strings.NewReplacer(append(pairs,
+		"#database", syntax.QuoteText(s.Database), "#user", syntax.QuoteText(s.User), "#pid", strconv.Itoa(int(s.ProcessID)),
+	)...).Replace(template)
+}
+
+// format translates format('%I.%s', …). A layout without such directives is left to DuckDB's function.
+func (r *rewriter) format(layout string, args []string) item {
+	if !strings.HasPrefix(layout, "'") || !strings.Contains(layout, "%") {
+		return raw("format(" + strings.Join(args, ",") + ")")
+	}
+	pieces := strings.Split(strings.TrimSuffix(layout[1:], "'"), "%")
+	parts := []string{"'" + pieces[0] + "'"}
+	for i, piece := range pieces[1:] {
+		if piece == "" || i+1 >= len(args) || piece[0] != 'I' && piece[0] != 's' {
+			r.err = series.Errorf(series.ErrInvalid, "format supports only %%I and %%s, with one argument each")
+			break
+		}
+		value := args[i+1]
+		if piece[0] == 'I' {
+			value = r.expand(functions["quote_ident"], value).text
+		}
+		parts = append(parts, value, "'"+piece[1:]+"'")
+	}
+	return raw("concat(" + strings.Join(parts, ",") + ")")
+}
+
+// tableFunction translates the call at l[i] in a FROM clause, where an alias also names the only column.
+func (r *rewriter) tableFunction(out, l items, i int) (_ items, last int) {
+	name, alias := l[i].name, i+2
+	if l.at(alias).is("as") {
+		alias++
+	}
+	call := items{l[i], {text: "(", inner: r.rewrite(l[i+1].inner, false)}}
+	switch {
+	case name == "pg_get_keywords":
+		return append(out, raw("(SELECT unnest("+keywords+") AS word)")), i + 1
+	case l.at(alias).name == "" || l.at(alias).is(afterTable...) || l.at(alias+1).is("("):
+		return append(out, call...), i + 1
+	case name == "generate_series" || name == "unnest":
+		return append(append(out, call...), raw("AS "+l[alias].text+"("+l[alias].text+")")), alias
+	case name == "string_to_array":
+		return append(out, raw("(SELECT "+call.String()+" AS "+l[alias].text+") AS "+l[alias].text)), alias
+	}
+	return append(out, call...), i + 1
+}
+
+// cast translates the cast whose type is at l[i], and whose operand ends out.
+func (r *rewriter) cast(out, l items, i int) (_ items, last int) {
+	lookup, ok := objectCasts[l.at(i).name]
+	if operand := out.at(len(out) - 1).text; l.at(i+1).is("[") && strings.HasPrefix(operand, "'{") && strings.HasSuffix(operand, "}'") {
+		out[len(out)-1].text = "'[" + operand[2:len(operand)-2] + "]'" // An array literal.
+	}
+	if !ok {
+		return append(out, item{text: "::" + typeName(l.at(i))}), i
+	}
+	start := out.operandStart()
+	operand := out[start:].String()
+	template := lookup.name
+	if strings.HasPrefix(out.at(start).text, "'") || out.at(start).is("$") {
+		template = lookup.id
+	}
+	return append(out[:start], r.expand(template, "("+operand+")")), i
+}
+
+func typeName(it item) string {
+	if name, ok := typeNames[it.name]; ok {
+		return name
+	}
+	return it.text
+}
+
+// match turns the pattern after the ~ at l[i] into one for DuckDB, where it must match the whole string.
+func match(out, l items, i int) (_ items, last int) {
+	flags, next := "s", i+1
+	if l.at(next).is("*") {
+		flags, next = "is", next+1
+	}
+	end := next + 1
+	switch {
+	case l.at(next).is("$", "e"):
+		end++
+	case !strings.HasPrefix(l.at(next).text, "'"):
+		return out, i
+	}
+	end = min(end, len(l))
+	pattern := l[next:end].String()
+	if l.at(end).is(":") && l.at(end+1).is(":") { // A cast to text.
+		end += 3
+	}
+	return append(out, raw("('(?"+flags+").*(?:' || "+pattern+" || ').*')")), end - 1
+}

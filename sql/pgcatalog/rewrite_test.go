@@ -1,0 +1,56 @@
+package pgcatalog
+
+import (
+	"strings"
+	"testing"
+)
+
+func session() Session {
+	return Session{Database: "o'x", User: "u", Settings: map[string]string{"a": "b"}}
+}
+
+func TestOtherStatementsAreUnchanged(t *testing.T) {
+	for _, text := range []string{
+		"SELECT format('{}%', value) FROM pg_up WHERE pg_type ~ 'x' -- pg_catalog.pg_class",
+		"SELECT version, 'version()' FROM main.pg_class",
+		"SELECT (version()",
+	} {
+		if got, err := Rewrite(text, session); got != text || err != nil {
+			t.Errorf("%s became %s, %v", text, got, err)
+		}
+	}
+}
+
+func TestEmptyAnswers(t *testing.T) {
+	for text, empty := range map[string]bool{
+		"SELECT a.b, f(c) FROM pg_class a JOIN pg_catalog.pg_index i ON true":   true,
+		"SELECT x FROM (SELECT x FROM pg_policy) p UNION SELECT y FROM pg_enum": true,
+		"SELECT count(*) FROM pg_index GROUP BY indrelid":                       true,
+		"SELECT 1 + count(*) FROM pg_index":                                     false,
+		"SELECT 1 FROM pg_class LEFT OUTER JOIN pg_index ON true":               false,
+		"SELECT 1 FROM pg_index RIGHT JOIN pg_class ON true":                    false,
+		"SELECT 1 FROM pg_index UNION SELECT 1 FROM pg_class":                   false,
+	} {
+		if got, err := Rewrite(text, session); err != nil || strings.HasPrefix(got, "SELECT NULL AS") != empty {
+			t.Errorf("%s became %s, %v", text, got, err)
+		}
+	}
+}
+
+func TestExpansionIsBounded(t *testing.T) {
+	text := "SELECT " + strings.Repeat("quote_ident(", 60) + "'x'" + strings.Repeat(")", 60)
+	if got, err := Rewrite(text, session); err == nil {
+		t.Errorf("got %d bytes and no error", len(got))
+	}
+}
+
+func FuzzRewrite(f *testing.F) {
+	f.Add(`SELECT c.oid::regclass, format('%I.%s', a, b), current_user FROM pg_catalog.pg_class c, unnest(x) AS u WHERE a OPERATOR(pg_catalog.~) '^x$' COLLATE pg_catalog.default`)
+	f.Add(`WITH x AS (SELECT 1 FROM pg_index) SELECT CAST(a[1] AS name), 'x'::regtype FROM information_schema.columns WHERE b ~* $1::text`)
+	f.Add(`::regclass ~ e operator() pg_catalog.`)
+	f.Fuzz(func(t *testing.T, text string) {
+		if got, _ := Rewrite(text, session); len(got) > 20*len(text)+4*maxBytes {
+			t.Errorf("%d bytes became %d", len(text), len(got))
+		}
+	})
+}
