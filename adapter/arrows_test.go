@@ -27,7 +27,7 @@ var order = []string{
 	// Services.
 	"remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
-	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire",
+	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
 	"compactor/plan", "compactor/merge", "compactor",
 	"ring",
 	"rules",
@@ -85,9 +85,9 @@ var doors = map[string]string{
 
 // twoDoors are exceptions to doors, with their reason.
 var twoDoors = map[string][]string{
-	"github.com/jackc/pgx":   {"sql"},    // The server side of the wire protocol.
-	"database/sql":           {"sql"},    // DuckDB's driver speaks it as well.
-	"google.golang.org/grpc": {"remote"}, // OTLP errors carry gRPC status codes.
+	"github.com/jackc/pgx":   {"sql"},           // The server side of the wire protocol.
+	"database/sql":           {"sql"},           // DuckDB's driver speaks it as well.
+	"google.golang.org/grpc": {"remote", "sql"}, // OTLP errors carry gRPC status codes, and Flight SQL is a gRPC service.
 
 	// Rule files are YAML, and rules use the types of PromQL and of the Prometheus API.
 	"gopkg.in/yaml.v3":                        {"rules"},

@@ -227,7 +227,7 @@ func readRequest(w http.ResponseWriter, r *http.Request) (*request, format.Optio
 		return nil, o, series.Errorf(series.ErrInvalid, `parameter "query" is required`)
 	}
 	out.SQL, out.Writes = f.Query, r.Method == http.MethodPost
-	if out.Params, err = parseParams(f.Params); err != nil {
+	if out.Params, err = ParseParams(f.Params); err != nil {
 		return nil, o, err
 	}
 	if f.Timeout != "" {
@@ -322,8 +322,8 @@ func parseTimeout(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// parseParams reads an array or an object of parameters. Integers stay exact.
-func parseParams(raw json.RawMessage) (p duck.Params, err error) {
+// ParseParams reads an array or an object of parameters. Integers stay exact.
+func ParseParams(raw json.RawMessage) (p duck.Params, err error) {
 	if len(raw) == 0 || string(raw) == "null" {
 		return p, nil
 	}

@@ -39,6 +39,9 @@ type Config struct {
 	// Read-only SQL over the PostgreSQL wire protocol, for psql, Grafana and BI tools. It is disabled
 	// unless postgres.listen is set. To store the catalog in PostgreSQL, use the `catalog` block.
 	Postgres PostgresConfig `yaml:"postgres" reload:"no"`
+	// Read-only SQL over Arrow Flight SQL, for ADBC and InfluxDB 3 clients. It is disabled unless
+	// flight.listen is set.
+	Flight FlightConfig `yaml:"flight,omitempty" reload:"no"`
 	// Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
 	// prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
 	RemoteWrite RemoteWriteConfig `yaml:"remote_write"`
@@ -100,6 +103,13 @@ type PostgresConfig struct {
 	MaxConnections int `yaml:"max_connections"`
 	// Maximum number of PostgreSQL connections per tenant. 0 means that only max_connections applies.
 	MaxConnectionsPerTenant int `yaml:"max_connections_per_tenant"`
+}
+
+// FlightConfig is the section flight.
+type FlightConfig struct {
+	// Address to listen on for Flight SQL clients, such as 127.0.0.1:8815. The listener uses the same TLS,
+	// authentication and connection limit settings as the HTTP server. If unset, it is disabled.
+	Listen string `yaml:"listen,omitempty"`
 }
 
 // StorageConfig is the section storage.

@@ -27,6 +27,7 @@ func TestInterop(t *testing.T) {
 	token := n.tokens["a"]
 	for name, command := range map[string][]string{
 		"psycopg and SQLAlchemy": {python, "testdata/interop/postgres.py", n.postgres, "a", token},
+		"ADBC and InfluxDB 3":    {python, "testdata/interop/flight.py", n.flight, "a", token},
 		"JDBC":                   {"java", "-cp", jdbc, "testdata/interop/Jdbc.java", n.postgres, "a", token},
 	} {
 		t.Run(name, func(t *testing.T) { t.Parallel(); run(t, command...) })

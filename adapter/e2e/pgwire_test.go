@@ -31,7 +31,7 @@ import (
 // clientNode is a node that listens for the database protocols.
 type clientNode struct {
 	*runningNode
-	postgres string
+	postgres, flight string
 }
 
 // firstSample is the time of the samples that writeCPU writes first.
@@ -42,8 +42,8 @@ const slowQuery = "SELECT max(hash(a.range + b.range)) FROM range(9999999) a, ra
 
 // newClientNode starts a node. postgres is further keys of that block.
 func newClientNode(t testing.TB, postgres, config string, args ...string) *clientNode {
-	n := &clientNode{postgres: freeAddress(t)}
-	n.runningNode = newNode(t, fmt.Sprintf("postgres: {listen: %q, %s}\ninflux: {skip_single_field: true}\n%s", n.postgres, postgres, config))
+	n := &clientNode{postgres: freeAddress(t), flight: freeAddress(t)}
+	n.runningNode = newNode(t, fmt.Sprintf("postgres: {listen: %q, %s}\nflight: {listen: %q}\ninflux: {skip_single_field: true}\n%s", n.postgres, postgres, n.flight, config))
 	n.args = append(n.args, args...)
 	return n
 }

@@ -6,11 +6,13 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/prometheus/common/version"
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/server"
 	"herringbone/sql"
+	"herringbone/sql/flightsql"
 	"herringbone/sql/pgwire"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -20,13 +22,41 @@ import (
 type sqlClients struct {
 	credentials server.Credentials
 	postgres    *pgwire.Server
+	flight      *server.Server
 }
 
 // listenSQL opens the listeners for database protocols. They are protected like the HTTP server.
 func (n *node) listenSQL(ctx context.Context, e server.Exposure) error {
-	c := &n.sqlClients
-	c.credentials.File = n.options.WebConfigFile
-	p := n.cfg.Postgres
+	n.sqlClients.credentials.File = n.options.WebConfigFile
+	if err := n.listenPostgres(ctx, e); err != nil {
+		return err
+	}
+	return n.listenFlight(ctx, e)
+}
+
+func (n *node) listenFlight(ctx context.Context, e server.Exposure) error {
+	address := n.cfg.Flight.Listen
+	if address == "" {
+		return nil
+	}
+	if err := n.checkSQLAddress(ctx, e, "flight.listen", address); err != nil {
+		return err
+	}
+	handler, err := flightsql.New(flightsql.Options{
+		Authorize: n.authorizeSQL, Tokens: func() bool { return n.gate.Mode() == access.ByToken }, Version: version.Version, Logger: n.log,
+	})
+	if err == nil {
+		n.sqlClients.flight, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, handler, n.log)
+	}
+	if err != nil {
+		return fmt.Errorf("flight.listen: %w", err)
+	}
+	n.log.Info("listening for Flight SQL clients", "address", n.sqlClients.flight.Address())
+	return nil
+}
+
+func (n *node) listenPostgres(ctx context.Context, e server.Exposure) error {
+	c, p := &n.sqlClients, n.cfg.Postgres
 	if p.Listen == "" {
 		return nil
 	}
@@ -91,6 +121,9 @@ func (c *sqlClients) serve(g *errgroup.Group) {
 	if c.postgres != nil {
 		g.Go(c.postgres.Serve)
 	}
+	if c.flight != nil {
+		g.Go(c.flight.Serve)
+	}
 }
 
 // shutdown lets running statements finish until ctx ends.
@@ -98,6 +131,9 @@ func (c *sqlClients) shutdown(ctx context.Context) error {
 	var g errgroup.Group
 	if c.postgres != nil {
 		g.Go(func() error { return c.postgres.Shutdown(ctx) })
+	}
+	if c.flight != nil {
+		g.Go(func() error { return c.flight.Shutdown(ctx) })
 	}
 	return g.Wait()
 }
