@@ -64,6 +64,18 @@ func UsedParams(text string, values []any) duck.Params {
 	return p
 }
 
+// closeGaps names the parameters from UsedParams if the statement does not use all numbers up to its highest.
+func (r *Request) closeGaps() {
+	if n := len(r.Params.Named); n == 0 || len(r.Params.Positional) > 0 || syntax.CountParams(r.SQL) <= n {
+		return
+	}
+	named := map[string]any{}
+	for number, value := range r.Params.Named {
+		named[syntax.NamePrefix+number] = value
+	}
+	r.SQL, r.Params.Named = syntax.NameParams(r.SQL, 0, len(r.SQL)), named
+}
+
 // Grant is the permission to query a tenant.
 type Grant struct {
 	// Context is cancelled if the client loses access. context.Cause returns the reason.

@@ -1,10 +1,12 @@
 package sql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,9 +21,14 @@ import (
 
 // Description is what is known about a statement before it runs.
 type Description struct {
-	// Params has the type of each parameter without a value, by name. See duck.Instance.ParamTypes.
-	Params map[string]string
 	Schema *arrow.Schema
+	params map[string]string
+}
+
+// ParamType returns the inferred type of a numbered parameter, or "" if it is unused. See duck.Instance.ParamTypes.
+func (d *Description) ParamType(number int) string {
+	name := strconv.Itoa(number)
+	return cmp.Or(d.params[name], d.params[syntax.NamePrefix+name])
 }
 
 // Describe checks a statement and returns its parameters and columns without reading any samples. r.Params.Named must
@@ -64,13 +71,13 @@ func (q *query) describeOnly() (_ *Answer, err error) {
 	}
 	examples := duck.Params{Named: maps.Clone(q.request.Params.Named)}
 	if len(examples.Named) > 0 {
-		if q.request.description.Params, err = q.session.ParamTypes(q.ctx, q.statement.Text); err != nil {
+		if q.request.description.params, err = q.session.ParamTypes(q.ctx, q.statement.Text); err != nil {
 			return nil, q.shown(err)
 		}
 	}
 	for name, value := range examples.Named {
 		if value == nil {
-			examples.Named[name] = Example(q.request.description.Params[name])
+			examples.Named[name] = Example(q.request.description.params[name])
 		}
 	}
 	if q.command.Explain {

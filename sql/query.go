@@ -237,6 +237,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 
 // run takes a child and brings the statement to its first rows.
 func (q *query) run() (*Answer, error) {
+	q.request.closeGaps()
 	var err error
 	if q.command, err = syntax.Split(q.request.SQL); err != nil {
 		return nil, err

@@ -35,6 +35,7 @@ func TestPgwireCatalog(t *testing.T) {
 	}
 	wantRows(t, c, "float8|double precision|[a b]", "SELECT typname, oid::regtype::text, '{a,b}'::text[] FROM pg_type WHERE oid = to_regtype($1)", "double precision")
 	wantRows(t, c, "", "SELECT conname FROM pg_constraint WHERE contype = $1", "p")
+	wantRows(t, c, "<nil>|cpu", "SELECT obj_description(oid, $1), relname FROM pg_class WHERE relname = $2", "pg_class", "cpu") // $1 is dropped.
 	_, err := pgRows(t.Context(), c, "SELECT * FROM pg_catalog.pg_class, read_csv('x')")
 	wantState(t, err, "42883")
 }

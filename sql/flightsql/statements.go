@@ -107,8 +107,7 @@ func (*commands) CreatePreparedStatement(ctx context.Context, q arrowsql.ActionC
 	}
 	params := make([]arrow.Field, syntax.CountParams(r.SQL))
 	for i := range params {
-		name := strconv.Itoa(i + 1)
-		params[i] = field("$"+name, described.Params[name])
+		params[i] = field("$"+strconv.Itoa(i+1), described.ParamType(i+1))
 	}
 	out.DatasetSchema, out.ParameterSchema = described.Schema, arrow.NewSchema(params, nil)
 	out.Handle, err = encodeTicket(sql.Request{SQL: r.SQL})

@@ -269,7 +269,7 @@ func (c *conn) infer(s *statement) error {
 	before := castParams(s.text, s.params)
 	for i, oid := range s.params {
 		if oid == 0 {
-			s.params[i] = typeOID(d.Params[strconv.Itoa(i+1)])
+			s.params[i] = typeOID(d.ParamType(i + 1))
 		}
 	}
 	if castParams(s.text, s.params) != before { // Casts can change the names and types of columns.

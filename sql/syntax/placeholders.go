@@ -47,3 +47,19 @@ func CountParams(text string) int {
 	}
 	return n
 }
+
+// NamePrefix precedes the number in the names that NameParams gives.
+const NamePrefix = "p"
+
+// NameParams returns text[from:to] with named parameters instead of numbered ones, which DuckDB can bind only if no number
+// is missing.
+func NameParams(text string, from, to int) string {
+	var b strings.Builder
+	for _, p := range Placeholders(text) {
+		if p.Start >= from && p.End <= to {
+			b.WriteString(text[from:p.Start] + " $" + NamePrefix + p.Name() + " ")
+			from = p.End
+		}
+	}
+	return b.String() + text[from:to]
+}
