@@ -204,6 +204,8 @@ type EngineOptions struct {
 	// Memory is what all queries of the node share. What the child processes have is no
 	// part of it. nil: no bound.
 	Memory *queries.Budget
+	// PromQL evaluates the table function promql. If it is nil, the function is not available.
+	PromQL PromQL
 	// Gate is what a tenant may ask. nil: anything.
 	Gate *limits.Gate
 	// Usage calls fn with what was used on the days from … to, see series.Day, by whom the context's request may ask for.

@@ -263,6 +263,9 @@ func (q *query) run() (*Answer, error) {
 	if q.command.Delete {
 		return q.delete()
 	}
+	if err := q.loadPromQL(); err != nil {
+		return nil, err
+	}
 	if err := q.relate(); err != nil {
 		return nil, err
 	}

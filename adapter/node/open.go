@@ -204,7 +204,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	o := n.cfg.SQL.Options()
 	o.Store, o.Pool, o.Registerer, o.Memory = n.store, pool, prometheus.Registerer(n.registry), n.queryMemory
 	o.Tracker, o.Names, o.Gate, o.Usage = n.tracker, n.askedFor, n.limits, n.usageOf
-	o.Delete = n.store.Delete
+	o.Delete, o.PromQL = n.store.Delete, n.eachPoint
 	o.MayDelete = func(ctx context.Context) error {
 		if !n.routes.adminEnabled(ctx) {
 			return errors.New("DELETE is disabled: start the node with --web.enable-admin-api")

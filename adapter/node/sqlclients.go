@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/prometheus/common/version"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/access"
@@ -136,4 +139,11 @@ func (c *sqlClients) shutdown(ctx context.Context) error {
 		g.Go(func() error { return c.flight.Shutdown(ctx) })
 	}
 	return g.Wait()
+}
+
+// eachPoint implements sql.PromQL with the PromQL engine that is in service.
+func (n *node) eachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration,
+	each func(labels.Labels, int64, float64, *histogram.FloatHistogram) error,
+) error {
+	return n.promql.Load().EachPoint(ctx, t, expr, start, end, step, each)
 }

@@ -416,7 +416,13 @@ func (c *checker) tableFunction(n Node, s shape, p place) error {
 	if f.Str("class") != "FUNCTION" {
 		return ErrorAt(n.Position(), "unsupported table function syntax")
 	}
-	if err := c.function(f, true); err != nil {
+	var err error
+	if Fold(f.Str("function_name")) == "promql" {
+		err = c.promql(n, f)
+	} else {
+		err = c.function(f, true)
+	}
+	if err != nil {
 		return err
 	}
 	if err := c.fields(f, "a table function", expressions["FUNCTION"], expressionFields, p); err != nil {

@@ -372,6 +372,8 @@ type Statement struct {
 	// Tables are the tables it reads, except those of information_schema, in no
 	// particular order. Whether they exist is for the caller to check.
 	Tables []Table
+	// PromQL are its calls of promql.
+	PromQL []*PromQL
 	// Params are the parameters it uses, sorted, as DuckDB names them.
 	Params []string
 	// NeedsAll: it lists tables (SHOW TABLES, information_schema).

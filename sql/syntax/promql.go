@@ -1,0 +1,112 @@
+package syntax
+
+import (
+	"fmt"
+	"slices"
+)
+
+// maxPromQLCalls is the maximum number of promql calls in a statement.
+const maxPromQLCalls = 16
+
+// PromQL is a call of the table function promql. The statement's Text reads it from a table that the caller must create.
+type PromQL struct {
+	Expr     string
+	Table    string
+	Position int
+
+	start, end, step *boundValue
+}
+
+// Range returns the call's times and step in microseconds. They are known after SetBounds, unless an argument is invalid.
+func (p *PromQL) Range() (start, end, step int64, ok bool) {
+	if p.start.known == nil || p.end.known == nil || p.step.known == nil {
+		return 0, 0, 0, false
+	}
+	return *p.start.known, *p.end.known, *p.step.known, true
+}
+
+// promql checks the call f in the table reference n, and replaces it with a subquery.
+func (c *checker) promql(n, f Node) error {
+	const usage = "expected promql('expression', start, end, step) with arguments that do not refer to columns"
+	args := f.Nodes("children")
+	first := c.words.At(f.Position())
+	if first < 0 {
+		first = c.words.At(n.Position())
+	}
+	last := c.words.closing(first + 1)
+	if len(args) != 4 || !isString(args[0], c.params) && args[0].Str("class") != "PARAMETER" || c.words.Name(first) != "promql" || last < 0 || n["with_ordinality"] == "WITH_ORDINALITY" {
+		return ErrorAt(n.Position(), usage)
+	}
+	for _, a := range args {
+		if _, ok := closed(a); !ok || a.Str("alias") != "" {
+			return ErrorAt(a.Position(), usage)
+		}
+	}
+	at := c.words.Tokens[first].Start
+	if slices.ContainsFunc(c.st.PromQL, func(p *PromQL) bool { return p.Position == at }) { // DuckDB copies parts of some trees.
+		return nil
+	}
+	if len(c.st.PromQL) == maxPromQLCalls {
+		return ErrorAt(at, "a statement can have at most %d promql calls", maxPromQLCalls)
+	}
+	call := &PromQL{
+		Expr: stringOf(args[0], c.params), Table: fmt.Sprintf("__promql_%d", len(c.st.PromQL)), Position: at,
+		start: &boundValue{expr: args[1]}, end: &boundValue{expr: args[2]}, step: &boundValue{expr: afterEpoch(args[3])},
+	}
+	c.st.PromQL, c.st.values = append(c.st.PromQL, call), append(c.st.values, call.start, call.end, call.step)
+
+	texts := c.words.arguments(first+1, last)
+	if len(texts) != len(args) {
+		return ErrorAt(at, usage)
+	}
+	// The arguments stay in the statement, so that their parameters can be bound and have types.
+	insert := fmt.Sprintf("(FROM memory.main.%s WHERE true OR row((%s)::VARCHAR, (%s)::TIMESTAMPTZ, (%s)::TIMESTAMPTZ, (%s)::INTERVAL) IS NULL) ",
+		call.Table, texts[0], texts[1], texts[2], texts[3])
+	if n.Str("alias") == "" {
+		insert += "AS promql "
+	}
+	c.edits = append(c.edits, edit{at: at, remove: c.words.Tokens[last].End - at, insert: insert})
+	return nil
+}
+
+// arguments returns the texts between the commas in the parentheses at the tokens first and last.
+func (w words) arguments(first, last int) (texts []string) {
+	from, depth := w.Tokens[first].End, 0
+	for i := first + 1; i <= last; i++ {
+		switch {
+		case i == last || depth == 0 && w.Is(i, ','):
+			texts, from = append(texts, w.Text[from:w.Tokens[i].Start]), w.Tokens[i].End
+		case w.Is(i, '(') || w.Is(i, '[') || w.Is(i, '{'):
+			depth++
+		case w.Is(i, ')') || w.Is(i, ']') || w.Is(i, '}'):
+			depth--
+		}
+	}
+	return texts
+}
+
+// afterEpoch makes a time of an interval, so that BoundsQuery can evaluate it.
+func afterEpoch(interval Node) Node {
+	cast := func(n Node, to string) map[string]any {
+		return Node{"class": "CAST", "type": "OPERATOR_CAST", "child": map[string]any(n), "cast_type": Node{"id": to}, "try_cast": true}
+	}
+	epoch := Node{"class": "CONSTANT", "type": "VALUE_CONSTANT", "value": Node{"type": Node{"id": "VARCHAR"}, "is_null": false, "value": "1970-01-01"}}
+	return Node{"class": "FUNCTION", "type": "FUNCTION", "function_name": "add", "order_bys": Node{"type": "ORDER_MODIFIER"}, "children": []any{cast(epoch, "TIMESTAMP"), cast(interval, "INTERVAL")}}
+}
+
+// closing returns the token that closes the parenthesis at token i, or -1.
+func (w words) closing(i int) int {
+	if !w.Is(i, '(') {
+		return -1
+	}
+	for depth := 0; i < len(w.Tokens); i++ {
+		if w.Is(i, '(') {
+			depth++
+		} else if w.Is(i, ')') {
+			if depth--; depth == 0 {
+				return i
+			}
+		}
+	}
+	return -1
+}
