@@ -316,14 +316,9 @@ func result(err error) string {
 
 // parse makes the child parse the statement, and checks it.
 func (q *query) parse() error {
-	key := treeKey{q.tenant, q.command.Select}
-	ast := q.engine.trees.get(key)
-	var err error
-	if ast == nil {
-		if ast, err = q.session.AST(q.ctx, q.command.Select); err != nil {
-			return fmt.Errorf("parse: %w", err)
-		}
-		q.engine.trees.put(key, ast)
+	ast, err := q.ast(q.command.Select)
+	if err != nil {
+		return fmt.Errorf("parse: %w", err)
 	}
 	q.tree = ast
 	if q.command.Delete {
@@ -338,6 +333,19 @@ func (q *query) parse() error {
 		return nil
 	}
 	return q.bounds()
+}
+
+// ast returns the parse tree of text, from the cache or the worker.
+func (q *query) ast(text string) ([]byte, error) {
+	key := treeKey{q.tenant, text}
+	if ast := q.engine.trees.get(key); ast != nil {
+		return ast, nil
+	}
+	ast, err := q.session.AST(q.ctx, text)
+	if err == nil {
+		q.engine.trees.put(key, ast)
+	}
+	return ast, err
 }
 
 // placed turns the position of an error into one in the text that was sent.

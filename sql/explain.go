@@ -38,6 +38,9 @@ func (q *query) explain() (*Answer, error) {
 			return nil, err
 		}
 	default:
+		if _, err := q.windows(); err != nil {
+			return nil, err
+		}
 		if err := q.prepare(); err != nil {
 			return nil, err
 		}
@@ -74,6 +77,9 @@ type totals struct {
 func (q *query) runForPlan(how *progress) (*totals, error) {
 	began := time.Now()
 	a, err := q.runProgressively(how)
+	if how.statement != q.statement { // The totals are then those of DuckDB's run of the whole statement.
+		return nil, q.settleSubquery(how, a, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +191,9 @@ func (q *query) physical() (string, error) {
 			return "", err
 		}
 	}
-	if q.report.progress == nil {
+	if q.report.windows > 0 {
+		fmt.Fprintf(&b, "ProgressiveEvalExec: streaming, sorts %d time windows one after the other (ANALYZE sorts them together)\n", q.report.windows)
+	} else if q.report.progress == nil {
 		fmt.Fprintf(&b, "no progressive evaluation: %s\n", q.report.notProgressive)
 	}
 	return b.String(), nil

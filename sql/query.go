@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,6 +79,7 @@ type report struct {
 	hashed         int64    // Bytes.
 	progress       *progress
 	notProgressive string
+	windows        int // Of a result that is streamed; see query.windows.
 }
 
 // progress is how a statement is evaluated progressively: over the rows with time
@@ -85,11 +87,12 @@ type report struct {
 // ascending) cannot change the answer. The statement itself is never changed, so
 // whatever it computes of its rows is right when it is done.
 type progress struct {
-	kind    string
-	desc    bool
-	enough  func(batches []arrow.RecordBatch, rows int64) bool
-	ordered []*plan.Source // Files are not open yet; memory is loaded.
-	steps   []plan.Step
+	statement *syntax.Statement // The query's, or its subquery.
+	kind      string
+	desc      bool
+	enough    func(batches []arrow.RecordBatch, rows int64) bool
+	ordered   []*plan.Source // Files are not open yet; memory is loaded.
+	steps     []plan.Step
 
 	done  int // Steps that ran.
 	tried []string
@@ -110,7 +113,7 @@ func (m *metrics) ended(q *query, err error) {
 	m.rows.Add(float64(q.running.Rows()))
 	m.bytes.Add(float64(q.running.Bytes()))
 	m.hashed.Add(float64(q.report.hashed))
-	if q.report.progress != nil {
+	if q.report.progress != nil || q.report.windows > 0 {
 		m.progressive.Inc()
 	}
 	for _, r := range q.relations {
@@ -281,7 +284,14 @@ func (q *query) run() (*Answer, error) {
 // answer runs the statement, progressively if that is right and wanted.
 func (q *query) answer() (*Answer, error) {
 	if how := q.progressive(); how != nil {
-		return q.runProgressively(how)
+		return q.answerProgressively(how)
+	}
+	windows, err := q.windows()
+	if err != nil {
+		return nil, err
+	}
+	if windows != nil {
+		return q.stream(windows)
 	}
 	if err := q.prepare(); err != nil {
 		return nil, err
@@ -294,12 +304,13 @@ type Answer struct {
 	Schema *arrow.Schema
 	Plan   bool // The rows are the lines of a plan.
 
-	query *query
-	rows  *worker.Rows        // nil: all rows are in ready.
-	ready []arrow.RecordBatch // Owned.
-	batch arrow.RecordBatch
-	err   error
-	done  bool
+	query   *query
+	rows    *worker.Rows        // nil: all rows are in ready.
+	ready   []arrow.RecordBatch // Owned.
+	windows []window            // Those that follow rows.
+	batch   arrow.RecordBatch
+	err     error
+	done    bool
 }
 
 // Next moves to the next batch.
@@ -310,15 +321,14 @@ func (a *Answer) Next() bool {
 	if a.rows == nil {
 		return a.nextReady()
 	}
-	if !a.rows.Next() {
-		if err := a.rows.Err(); err != nil {
-			a.err = a.query.shown(err)
-		}
+	if !a.nextRows() {
 		return false
 	}
 	a.batch = a.rows.Batch()
 	a.query.running.Returned(a.batch.NumRows(), duck.BatchBytes(a.batch))
-	a.err = a.query.passes(duck.BatchBytes(a.batch))
+	if a.err = a.query.checkWindowed(); a.err == nil {
+		a.err = a.query.passes(duck.BatchBytes(a.batch))
+	}
 	return a.err == nil
 }
 
@@ -337,7 +347,7 @@ func (a *Answer) nextReady() bool {
 
 // CanRelay reports whether Relay may be called: the rows come from the child as
 // they are read.
-func (a *Answer) CanRelay() bool { return a.rows != nil && a.batch == nil }
+func (a *Answer) CanRelay() bool { return a.rows != nil && a.batch == nil && len(a.windows) == 0 }
 
 // Relay writes the rows as an Arrow IPC stream; see worker.Rows.Relay.
 func (a *Answer) Relay(w io.Writer) error {
@@ -404,7 +414,11 @@ const maxBuffered = 100_000
 // progressive decides whether the statement is evaluated progressively, and
 // leaves the reason if not.
 func (q *query) progressive() *progress {
-	p, why := q.whetherProgressive()
+	st := q.statement
+	if !q.request.Whole {
+		st = cmp.Or(q.subquery(), st)
+	}
+	p, why := q.whetherProgressive(st)
 	if p == nil {
 		q.report.notProgressive = why
 		return nil
@@ -421,14 +435,14 @@ func (q *query) progressive() *progress {
 		q.report.notProgressive = fmt.Sprintf("the query reads only %s", human.Count(len(sources), "source"))
 		return nil
 	}
+	p.statement = st
 	p.ordered = plan.Order(sources, p.desc)
 	p.steps = plan.Steps(p.ordered, p.desc)
 	q.report.progress = p
 	return p
 }
 
-func (q *query) whetherProgressive() (p *progress, why string) {
-	st := q.statement
+func (q *query) whetherProgressive(st *syntax.Statement) (p *progress, why string) {
 	switch {
 	case q.request.Whole:
 		return nil, "disabled by the request"
@@ -445,7 +459,7 @@ func (q *query) whetherProgressive() (p *progress, why string) {
 			enough: func(_ []arrow.RecordBatch, rows int64) bool { return rows >= want },
 		}, ""
 	case st.Last != nil:
-		return q.lastOfEach()
+		return q.lastOfEach(st.Last)
 	}
 	why = st.WhyNotTop
 	if st.WhyNotLast != "" && st.WhyNotLast != why {
@@ -457,8 +471,8 @@ func (q *query) whetherProgressive() (p *progress, why string) {
 // lastOfEach: the last value by label is found when every group that exists has
 // its row and no aggregate is null: see syntax.Last. Which groups exist is known
 // from the series indexes.
-func (q *query) lastOfEach() (*progress, string) {
-	r, last := q.relations[0], q.statement.Last
+func (q *query) lastOfEach(last *syntax.Last) (*progress, string) {
+	r := q.relations[0]
 	if err := q.open(r, r.files); err != nil {
 		return nil, err.Error()
 	}
@@ -533,7 +547,7 @@ func (q *query) runProgressively(p *progress) (*Answer, error) {
 		if !ready && !last {
 			continue
 		}
-		schema, batches, rows, err := q.collect()
+		schema, batches, rows, err := q.collect(p.statement)
 		if err != nil {
 			return nil, err
 		}
@@ -599,9 +613,13 @@ func (q *query) prepareStep(p *progress, i int) (ready bool, err error) {
 	return true, q.makeView(r, sources, minT, maxT)
 }
 
-// collect runs the statement and holds its rows.
-func (q *query) collect() (*arrow.Schema, []arrow.RecordBatch, int64, error) {
-	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes})
+// collect runs the statement or its subquery, and holds its rows.
+func (q *query) collect(st *syntax.Statement) (*arrow.Schema, []arrow.RecordBatch, int64, error) {
+	var o worker.QueryOptions
+	if st == q.statement { // The rows of a subquery are not the result.
+		o = worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes}
+	}
+	rows, err := q.session.Query(q.ctx, st.Text, q.paramsOf(st), o)
 	if err != nil {
 		return nil, nil, 0, q.shown(err)
 	}

@@ -265,13 +265,16 @@ func describes(n Node) bool {
 
 // early finds out whether the statement n can stop early.
 func (c *checker) early(n Node) {
+	c.st.moves = moves(n)
 	u, why := c.onlyTable(n)
 	if why != "" {
+		c.st.Subquery = c.subquery()
 		c.st.WhyNotTop, c.st.WhyNotLast = why, why
 		return
 	}
 	c.st.Top, c.st.WhyNotTop = c.top(n, u)
 	c.st.Last, c.st.WhyNotLast = c.last(n, u)
+	c.st.Stream = c.stream(n, u)
 }
 
 // BoundsQuery is a query for what the time bounds come to, as a tree for
@@ -389,7 +392,12 @@ type Statement struct {
 	WhyNotTop  string
 	Last       *Last
 	WhyNotLast string
+	// Stream is set if it can be answered one time range after the other.
+	Stream *Stream
+	// Subquery is the text of the subquery or CTE that has its only use of a table, or empty.
+	Subquery string
 
+	moves  bool // It uses the clock or random numbers.
 	values []*boundValue
 	edits  []edit
 }

@@ -1,0 +1,41 @@
+package syntax
+
+// Stream says that a statement is ORDER BY time without a limit, and that each row of its result is made of one row of
+// its only table. Its result is then the concatenation of its results for consecutive time ranges.
+type Stream struct{ Desc bool }
+
+func (c *checker) stream(n Node, u *use) *Stream {
+	order := modifier(n, "ORDER_MODIFIER").Nodes("orders")
+	if c.aggregates > 0 || grouped(n) || modifier(n, "LIMIT_MODIFIER") != nil || c.st.moves || len(order) == 0 || !c.isTimeKey(n, order[0].Node("expression"), u) {
+		return nil
+	}
+	return &Stream{Desc: order[0].Str("type") == "DESCENDING"}
+}
+
+// subquery returns the text in the innermost parentheses around the statement's only use of a table, or "".
+// Its parameters are named by NameParams.
+func (c *checker) subquery() string {
+	if len(c.uses) != 1 || c.shows > 0 {
+		return ""
+	}
+	depth := 0
+	for i := c.words.At(c.uses[0].ref.Position()); i >= 0; i-- {
+		if c.words.Is(i, ')') {
+			depth++
+		} else if c.words.Is(i, '(') {
+			depth--
+		}
+		if depth >= 0 {
+			continue
+		}
+		end := c.words.closing(i)
+		if end < 0 {
+			return ""
+		}
+		return NameParams(c.words.Text, c.words.Tokens[i].End, c.words.Tokens[end].Start)
+	}
+	return ""
+}
+
+// Repeatable reports whether rows that are enough for Top or Last in one run are also enough in a later run.
+func (s *Statement) Repeatable() bool { return !s.moves || s.Top != nil && s.Top.Desc && s.Top.Nearest }
