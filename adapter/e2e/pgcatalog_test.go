@@ -29,6 +29,7 @@ func TestPgwireCatalog(t *testing.T) {
 		// psql and drivers.
 		{"SELECT relname FROM pg_catalog.pg_class WHERE relname OPERATOR(pg_catalog.~) '^(c.*)$' COLLATE pg_catalog.default AND pg_catalog.pg_table_is_visible(oid)", "cpu"},
 		{"SELECT atttypid, format_type(atttypid, atttypmod), attrelid::regclass FROM pg_attribute WHERE attrelid = 'public.cpu'::regclass AND attnum = 2", "701|double precision|cpu"},
+		{"SELECT CAST(c.relname AS name) FROM pg_am JOIN pg_class c ON c.oid = CAST('cpu' AS REGCLASS)", "cpu"},
 		{"SELECT i.indkey[0], (information_schema._pg_expandarray(i.indkey)).n FROM pg_class c JOIN pg_index i ON c.oid = i.indrelid", ""},
 	} {
 		wantRows(t, c, test.want, test.text)

@@ -27,7 +27,7 @@ import (
 	"herringbone/storage/status"
 )
 
-// maxRequestBytes bounds all messages of one call together.
+// maxRequestBytes bounds a message from a client.
 const maxRequestBytes = 1 << 20
 
 // Options configure New.

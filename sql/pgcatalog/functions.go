@@ -36,7 +36,7 @@ var objectCasts = map[string]struct{ id, name string }{
 	"regproc":      {`#1`, `#1`},
 }
 
-var typeNames = map[string]string{"oid": "BIGINT", "name": "VARCHAR", "char": "VARCHAR", "regclass": "BIGINT", "regtype": "BIGINT", "jsonb": "JSON"}
+var typeNames = map[string]string{"oid": "BIGINT", "name": "VARCHAR", "char": "VARCHAR", "jsonb": "JSON"}
 
 // functions are templates for rewriter.expand.
 var functions = func() map[string]string {

@@ -117,11 +117,12 @@ func localName(table string) string {
 
 // rewrite translates a list of tokens. query says that it can have a FROM clause, unlike the arguments of extract.
 func (r *rewriter) rewrite(l items, query bool) (out items) {
-	inFrom := false
+	inFrom, inSelect := false, false
 	for i := 0; i < len(l) && r.err == nil; i++ {
 		it, qualified := l[i], l.at(i-1).is(".", "as")
 		if !qualified && it.is("from", "select", "where", "group", "order", "having") {
 			inFrom = query && it.is("from") && !l.at(i-1).is("distinct")
+			inSelect = it.is("select")
 		}
 		switch {
 		case it.is("(", "["):
@@ -133,8 +134,8 @@ func (r *rewriter) rewrite(l items, query bool) (out items) {
 			i++
 		case it.is("~") && !l.at(i-1).is("~") && !l.at(i+1).is("~"):
 			out, i = match(append(out, it), l, i)
-		case it.is("as") && len(l) == i+2 && !query && i > 0: // CAST(x AS type).
-			out = append(out, it, raw(typeName(l[i+1])))
+		case it.is("cast") && l.at(i+1).inner.at(len(l.at(i+1).inner)-2).is("as"):
+			out = append(out, r.castCall(l[i+1].inner))
 			i++
 		case qualified || it.name == "":
 			out = append(out, it)
@@ -142,10 +143,10 @@ func (r *rewriter) rewrite(l items, query bool) (out items) {
 			out, i = r.tableFunction(out, l, i)
 		case l.at(i+1).is("(") && functions[it.name] != "":
 			out = append(out, r.call(it.name, l[i+1].inner))
-			out = named(out, l, i, i+1)
+			out = named(out, l, i, i+1, inSelect)
 			i++
 		case it.is(sessionWords...):
-			out = named(append(out, r.call(it.name, nil)), l, i, i)
+			out = named(append(out, r.call(it.name, nil)), l, i, i, inSelect)
 		default:
 			r.noteTable(it.name)
 			out = append(out, it)
@@ -163,9 +164,9 @@ func (r *rewriter) noteTable(name string) {
 }
 
 // named keeps the column name of a call l[first:last+1] that is a whole item of a select list.
-func named(out, l items, first, last int) items {
+func named(out, l items, first, last int, inSelect bool) items {
 	ends := last+1 == len(l) || l[last+1].is(",", "from")
-	if ends && l.at(0).is("select") && l.at(first-1).is("select", ",") && first < l.index("from") {
+	if inSelect && ends && l.at(first-1).is("select", ",") {
 		return append(out, raw("AS "+syntax.QuoteName(l[first].name)))
 	}
 	return out
@@ -248,20 +249,32 @@ func (r *rewriter) tableFunction(out, l items, i int) (_ items, last int) {
 
 // cast translates the cast whose type is at l[i], and whose operand ends out.
 func (r *rewriter) cast(out, l items, i int) (_ items, last int) {
-	lookup, ok := objectCasts[l.at(i).name]
 	if operand := out.at(len(out) - 1).text; l.at(i+1).is("[") && strings.HasPrefix(operand, "'{") && strings.HasSuffix(operand, "}'") {
 		out[len(out)-1].text = "'[" + operand[2:len(operand)-2] + "]'" // An array literal.
 	}
-	if !ok {
+	if _, ok := objectCasts[l.at(i).name]; !ok {
 		return append(out, item{text: "::" + typeName(l.at(i))}), i
 	}
 	start := out.operandStart()
-	operand := out[start:].String()
-	template := lookup.name
-	if strings.HasPrefix(out.at(start).text, "'") || out.at(start).is("$") {
-		template = lookup.id
+	return append(out[:start], r.lookUp(out[start:], l[i].name)), i
+}
+
+// castCall translates the contents of CAST(x AS type).
+func (r *rewriter) castCall(l items) item {
+	operand, to := r.rewrite(l[:len(l)-2], false), l[len(l)-1]
+	if _, ok := objectCasts[to.name]; ok {
+		return r.lookUp(operand, to.name)
 	}
-	return append(out[:start], r.expand(template, "("+operand+")")), i
+	return raw("CAST(" + operand.String() + " AS " + typeName(to) + ")")
+}
+
+// lookUp translates a cast to one of objectCasts.
+func (r *rewriter) lookUp(operand items, to string) item {
+	template := objectCasts[to].name
+	if strings.HasPrefix(operand.at(0).text, "'") || operand.at(0).is("$") {
+		template = objectCasts[to].id
+	}
+	return r.expand(template, "("+operand.String()+")")
 }
 
 func typeName(it item) string {

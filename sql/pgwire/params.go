@@ -69,6 +69,9 @@ func decodeParam(m *pgtype.Map, oid uint32, format int16, raw []byte) (any, erro
 	case name == "BIGINT":
 		return scan[int64](m, oid, format, raw)
 	case oid == pgtype.NumericOID:
+		if format == pgproto3.BinaryFormat && !plausibleNumeric(raw) {
+			return nil, errors.New("the number is out of range for DOUBLE")
+		}
 		text, err := paramText(m, oid, format, raw)
 		if err != nil {
 			return nil, err
@@ -86,6 +89,15 @@ func decodeParam(m *pgtype.Map, oid uint32, format int16, raw []byte) (any, erro
 		} // The engine accepts more forms, such as RFC 3339 and infinity.
 	}
 	return paramText(m, oid, format, raw)
+}
+
+// plausibleNumeric bounds the digits that a binary numeric expands to: a few bytes can stand for 100,000 of them.
+func plausibleNumeric(raw []byte) bool {
+	if len(raw) < 8 || len(raw) > 256 {
+		return false
+	}
+	weight, scale := int16(binary.BigEndian.Uint16(raw[2:])), binary.BigEndian.Uint16(raw[6:])
+	return weight > -100 && weight < 100 && scale < 400
 }
 
 func scan[T any](m *pgtype.Map, oid uint32, format int16, raw []byte) (v T, err error) {

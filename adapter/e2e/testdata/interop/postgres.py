@@ -35,6 +35,7 @@ with psycopg.connect(f"postgresql://{target}") as c:
         values = (first.date(), datetime.timedelta(days=1, seconds=2), b"\x00\xff", True, "é'", [1, None], first.replace(tzinfo=None))
         row = c.execute("SELECT %s, %s, %s, %s, %s, %s, %s, sum(2), MAP {'a': 'b'}", values, binary=binary).fetchone()
         assert row == (*values, decimal.Decimal(2), {"a": "b"}), row
+        assert c.execute("SELECT %b", (decimal.Decimal("-1.25"),), binary=binary).fetchone() == (-1.25,)
     c.execute("SET TIME ZONE 'Asia/Tokyo'")
     time = c.execute("SELECT min(time) FROM cpu").fetchone()[0]
     assert time == first and time.hour == 12, time
