@@ -18,7 +18,7 @@ const module = "herringbone/"
 // Beside that, a service imports no other service; package tests may use anything.
 var order = []string{
 	// The words that all share, and what knows nothing of samples.
-	"storage/human", "storage/series", "storage/status", "storage/fsys", "storage/instrument", "storage/work", "storage/aggregate", "storage/usage", "storage/queries",
+	"storage/human", "storage/series", "storage/status", "storage/stall", "storage/fsys", "storage/instrument", "storage/work", "storage/aggregate", "storage/usage", "storage/queries",
 	"storage/limits",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",

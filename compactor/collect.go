@@ -61,6 +61,8 @@ type Collector struct {
 	orphans OrphanOptions
 	refused func(step string) // Counts a refusal.
 	metrics *collectMetrics
+
+	lastErasure func(series.Tenant) string // See Options.LastErasure.
 }
 
 // newCollector makes a Collector. refused is told of each step that refuses to
@@ -150,15 +152,19 @@ func (c *Collector) collect(ctx context.Context, due []catalog.DeletedFile) erro
 
 // check returns what of due may be deleted. It is an error if that would be too large a share
 // of all bytes. Files that others took the place of do not count, and may be deleted in any
-// case: of them, compaction alone makes any share.
+// case: of them, compaction alone makes any share. The same applies to the files of deleted tenants.
 func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]catalog.DeletedFile, error) {
 	s := c.catalog.Snapshot()
+	erased, err := c.erasures(ctx, due)
+	if err != nil {
+		return nil, fmt.Errorf("garbage collection: %w", err)
+	}
 	var taken []catalog.DeletedFile
 	bytes, looked := int64(0), int64(0)
 	for i := range due {
 		f := &due[i].File
 		looked += f.Size
-		if replaced(s, f) {
+		if f.Seq < erased[f.Tenant] || replaced(s, f) {
 			taken = append(taken, due[i])
 		} else {
 			bytes += f.Size
@@ -178,6 +184,23 @@ func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]cat
 		return taken, fmt.Errorf("garbage collection: %w", err)
 	}
 	return due, nil
+}
+
+// erasures returns, for the tenants of the files, the sequence number below which files belong to a deleted tenant.
+func (c *Collector) erasures(ctx context.Context, files []catalog.DeletedFile) (map[series.Tenant]int64, error) {
+	below := map[series.Tenant]int64{}
+	for i := range files {
+		t := files[i].Tenant
+		if _, seen := below[t]; seen || c.lastErasure == nil || c.lastErasure(t) == "" {
+			continue
+		}
+		request, err := c.catalog.Receipt(ctx, c.lastErasure(t))
+		if err != nil && !errors.Is(err, catalog.ErrUnknown) {
+			return nil, err
+		}
+		below[t] = request.Seq
+	}
+	return below, nil
 }
 
 // replaced reports whether a live file of the same partition, on the same days,

@@ -67,6 +67,7 @@ func New(o Options) (*Compactor, error) {
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
 	c.collector = newCollector(o.Catalog, o.Bucket, o.Collect, o.Orphans, refused, o.Registerer)
+	c.collector.lastErasure = o.LastErasure
 	if o.MayDelete != nil {
 		c.collector.MayDelete = o.MayDelete
 	}
@@ -154,6 +155,8 @@ type Options struct {
 	// CleanNow reports whether a tenant's deleted samples must be removed without waiting for Levels.CleanAge. It may be nil.
 	CleanNow func(series.Tenant) bool
 
+	// LastErasure returns the ID of the delete request with which a tenant of that name was last erased, or "". It may be nil.
+	LastErasure func(series.Tenant) string
 	// MayDelete is that of Collector; nil: no other process has the bucket open.
 	MayDelete func(ctx context.Context, removed time.Time) (bool, error)
 

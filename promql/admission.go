@@ -13,6 +13,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/stall"
 )
 
 // withAdmission passes each read through admission control, and holds its slots and memory until the response has been
@@ -36,6 +37,7 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 			return
 		}
 		defer admitted.End(nil)
+		defer stall.AbortWrites(ctx, w)()
 		admitted.Work(func() { next.ServeHTTP(w, r.WithContext(ctx)) })
 	})
 }

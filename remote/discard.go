@@ -1,9 +1,13 @@
 package remote
 
 import (
+	"encoding/json"
 	"errors"
+	"maps"
+	"os"
 	"path/filepath"
 
+	"herringbone/storage/fsys"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
@@ -12,18 +16,23 @@ import (
 func (f *Forwarder) Discard(t series.Tenant) error {
 	var errs []error
 	for _, q := range f.queues {
-		q.mu.Lock()
-		l := q.lanes[filepath.Join(q.dir, tenantLanesDir, string(t))]
-		q.mu.Unlock()
-		if l == nil {
-			continue
-		}
-		size, err := l.discard()
-		if errs = append(errs, err); size > 0 {
-			q.log.Info("discarded the forwarding queue of a deleted tenant", "tenant", t, "size", human.Bytes(size))
-		}
+		errs = append(errs, q.discard(t))
 	}
 	return errors.Join(errs...)
+}
+
+func (q *queue) discard(t series.Tenant) error {
+	q.mu.Lock()
+	l := q.lanes[filepath.Join(q.dir, tenantLanesDir, string(t))]
+	q.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+	size, err := l.discard()
+	if size > 0 {
+		q.log.Info("discarded the forwarding queue of a deleted tenant", "tenant", t, "size", human.Bytes(size))
+	}
+	return err
 }
 
 // discard removes all segments unsent, and returns their size.
@@ -39,4 +48,44 @@ func (l *lane) discard() (bytes int64, err error) {
 		bytes, err = bytes+size, errors.Join(err, removeErr)
 	}
 	return bytes, err
+}
+
+// Deleting is the value in the argument of DiscardDeleted for a tenant whose deletion has not finished.
+const Deleting = "deleting"
+
+// DiscardDeleted discards the samples of tenants that were deleted since the last call, also across restarts. deletions has
+// the ID of each name's last deletion, or Deleting. Calls must not overlap.
+func (f *Forwarder) DiscardDeleted(deletions map[series.Tenant]string) error {
+	var errs []error
+	for _, q := range f.queues {
+		errs = append(errs, q.discardDeleted(deletions))
+	}
+	return errors.Join(errs...)
+}
+
+func (q *queue) discardDeleted(deletions map[series.Tenant]string) error {
+	name := filepath.Join(q.dir, queueDeletionsFile)
+	text, err := os.ReadFile(name)
+	if series.Exhausted(err) {
+		return err
+	}
+	var seen map[series.Tenant]string
+	if json.Unmarshal(text, &seen) != nil {
+		seen = nil // Without a record, any deletion may be newer than the queued samples.
+	}
+	for t, id := range deletions {
+		// Writes are rejected during a deletion, so what was queued after that belongs to the name's next owner.
+		if id == Deleting || id != seen[t] && seen[t] != Deleting {
+			if err := q.discard(t); err != nil {
+				return err
+			}
+		}
+	}
+	if maps.Equal(seen, deletions) {
+		return nil
+	}
+	if text, err = json.Marshal(deletions); err != nil {
+		return err
+	}
+	return fsys.Replace(name, text)
 }

@@ -25,9 +25,10 @@ import (
 
 // FORMAT.md describes the files of a queue.
 const (
-	queueVersion     = "2"
-	queueVersionFile = "VERSION"
-	tenantLanesDir   = "tenants"
+	queueVersion       = "2"
+	queueVersionFile   = "VERSION"
+	queueDeletionsFile = "DELETIONS"
+	tenantLanesDir     = "tenants"
 
 	// maxSegmentBytes is the size at which a segment is closed. A segment is sent again in full after a restart.
 	maxSegmentBytes = 16 << 20

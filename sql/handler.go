@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"mime"
 	"net/http"
@@ -24,6 +23,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
+	"herringbone/storage/stall"
 	"herringbone/storage/status"
 )
 
@@ -105,7 +105,7 @@ func (h *handler) answer(ctx context.Context, w http.ResponseWriter, tenant seri
 	}
 }
 
-func (h *handler) stream(ctx context.Context, w io.Writer, tenant series.Tenant, req *request, o format.Options) (err error) {
+func (h *handler) stream(ctx context.Context, w *heldWriter, tenant series.Tenant, req *request, o format.Options) (err error) {
 	req.Relay = req.format == format.Arrow
 	a, err := h.opts.Engine.Run(ctx, tenant, req.Request)
 	if err != nil {
@@ -116,6 +116,7 @@ func (h *handler) stream(ctx context.Context, w io.Writer, tenant series.Tenant,
 			err = closeErr
 		}
 	}()
+	defer stall.AbortWrites(a.query.ctx, w.to)()
 	if req.Relay && a.CanRelay() && format.AsIs(a.Schema) {
 		return a.Relay(w)
 	}

@@ -23,6 +23,7 @@ type site struct {
 	t    *testing.T
 	gate *Gate
 	mux  *http.ServeMux
+	api  *API
 	gone []series.Tenant
 }
 
@@ -42,6 +43,7 @@ func newSite(t *testing.T, notes Notes) *site {
 			return "receipt", nil
 		},
 	}
+	s.api = a
 	for pattern, h := range map[string]http.Handler{
 		"GET /tenants": a.Tenants(), "POST /tenants": a.CreateTenant(), "GET /tenants/{name}": a.Tenant(), "PATCH /tenants/{name}": a.SetTenant(),
 		"DELETE /tenants/{name}": a.DeleteTenant(), "GET /tokens": a.Tokens(), "POST /tokens": a.CreateToken(), "DELETE /tokens/{id}": a.RevokeToken(),

@@ -33,6 +33,8 @@ type API struct {
 	Delete func(ctx context.Context, t series.Tenant) (receipt string, err error)
 	// Settle is how long after it was revoked a token may still be good on another node.
 	Settle time.Duration
+	// Behind, if not nil, returns the nodes that may still accept tokens from before a version. See Gate.Report.
+	Behind func(ctx context.Context, version int64) ([]string, error)
 }
 
 // TenantView is a tenant as the API shows it.
@@ -370,7 +372,12 @@ func (a *API) shutOut(ctx context.Context, name series.Tenant) error {
 		case <-time.After(a.Settle):
 		}
 	}
-	a.Gate.running.awaitCancelled(ctx)
+	if err := a.awaitNodes(ctx, name, k.version); err != nil {
+		return err
+	}
+	if err := a.Gate.running.awaitCancelled(ctx, name); err != nil {
+		return err
+	}
 	if k, err = a.state(ctx); err != nil {
 		return err
 	}
@@ -378,6 +385,31 @@ func (a *API) shutOut(ctx context.Context, name series.Tenant) error {
 		return refuse(http.StatusConflict, "tenant %s was deleted by a concurrent request", name)
 	}
 	return nil
+}
+
+// behindFor bounds how long a deletion waits for other nodes after Settle.
+const behindFor = 15 * time.Second
+
+// awaitNodes waits until every node that accepts writes has read the version in which the tenant is marked.
+func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64) error {
+	if a.Behind == nil || a.Gate.Mode() != ByToken {
+		return nil
+	}
+	for began := time.Now(); ; {
+		nodes, err := a.Behind(ctx, version)
+		if err != nil || len(nodes) == 0 {
+			return err
+		}
+		if time.Since(began) >= behindFor {
+			return refuse(http.StatusServiceUnavailable, "tenant %s was not deleted because these nodes may still accept its tokens: %s. Run the delete again when they are connected to the catalog, or one hour after they lost the connection",
+				name, strings.Join(nodes, ", "))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(time.Second):
+		}
+	}
 }
 
 // without returns a token's note without a tenant; "" if it has no other.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
+	"herringbone/storage/stall"
 	"herringbone/storage/status"
 )
 
@@ -36,6 +38,10 @@ const (
 	refreshEvery = 100 * time.Millisecond
 	// logRejectedEvery is the minimum interval between log lines about rejected writers.
 	logRejectedEvery = time.Minute
+	// reportEvery is how often Gate.Report is called while no tenant is being deleted.
+	reportEvery = time.Minute
+	// confirmedFor is how long after the last read of a shared catalog its mode is taken to be current.
+	confirmedFor = readEvery + 2*readWithin
 	// KnownFor is how long tokens are good for while the catalog does not answer.
 	KnownFor = time.Hour
 )
@@ -73,7 +79,13 @@ type Gate struct {
 	Adopted func(Mode)
 	// Log may be nil.
 	Log *slog.Logger
-	// Changed is called by Follow when a tenant or a token has changed since the last time. nil: nobody is told.
+	// Shared is set if other nodes can change the catalog while this node cannot read it.
+	Shared bool
+	// Report, if not nil, records in the catalog which Version this node uses in token mode. Tokens are accepted only
+	// within KnownFor of a successful call, so API.Behind can ignore older reports.
+	Report func(ctx context.Context, version int64) error
+	// Changed, if not nil, is called when a tenant or a token has changed, once Follow has started. The Read that finds
+	// the change waits for it. It must not read the catalog.
 	Changed func()
 	// Forget, if not nil, is called when a tenant's deletion has started and again when it has finished, before the name's
 	// next owner is served. It must not read the catalog.
@@ -85,7 +97,13 @@ type Gate struct {
 	reading        sync.Mutex                // Held throughout Read.
 	running        inFlight
 	warnUnrecorded sync.Once
+	reported       atomic.Pointer[report] // The last successful Report, or nil.
 
+	applied struct { // The Version for which Changed was last called.
+		sync.Mutex
+		following bool
+		version   int64
+	}
 	refreshed struct { // The last catalog read that an unknown token caused.
 		sync.Mutex
 		at  time.Time
@@ -121,6 +139,17 @@ func (g *Gate) Connect(n Notes) { g.notes.Store(&n) }
 
 // Read loads changes from the catalog, adopts its mode, and cancels requests that are no longer allowed.
 func (g *Gate) Read(ctx context.Context) error {
+	err := g.read(ctx)
+	g.applied.Lock()
+	defer g.applied.Unlock()
+	if version := g.Version(); g.applied.following && version != g.applied.version && g.Changed != nil {
+		g.applied.version = version
+		g.Changed()
+	}
+	return err
+}
+
+func (g *Gate) read(ctx context.Context) error {
 	g.reading.Lock()
 	defer g.reading.Unlock()
 	k, err := g.load(ctx, g.known.Load())
@@ -136,9 +165,57 @@ func (g *Gate) Read(ctx context.Context) error {
 	}
 	g.forgetDeleted(g.known.Load(), k)
 	g.known.Store(k)
-	g.adopt(k)
 	g.running.recheck(k)
+	g.report(ctx, k) // Before token mode is adopted, which needs a report.
+	g.adopt(k)
 	return nil
+}
+
+type report struct {
+	version int64
+	at      time.Time
+}
+
+// report calls Report if it is due. It requires g.reading.
+func (g *Gate) report(ctx context.Context, k *known) {
+	if g.Report == nil || k.mode != ByToken && g.Mode() != ByToken {
+		return
+	}
+	last, now := g.reported.Load(), time.Now()
+	if last != nil && now.Sub(last.at) < reportEvery && (last.version == k.version || !k.anyDeleting()) {
+		return
+	}
+	if err := g.Report(ctx, k.version); err != nil {
+		g.log().Warn("could not record in the catalog which tokens this node uses, retrying", "err", err)
+		return
+	}
+	g.reported.Store(&report{k.version, now})
+}
+
+// Reported reports whether Report has ever succeeded.
+func (g *Gate) Reported() bool { return g.reported.Load() != nil }
+
+func (k *known) anyDeleting() bool {
+	for _, t := range k.tenants {
+		if t.Deleting {
+			return true
+		}
+	}
+	return false
+}
+
+// Deletions returns LastDeletion for each name that has one, and inProgress for tenants that are being deleted.
+func (g *Gate) Deletions(inProgress string) map[series.Tenant]string {
+	all := map[series.Tenant]string{}
+	if k := g.known.Load(); k != nil {
+		maps.Copy(all, k.deleted)
+		for name, t := range k.tenants {
+			if t.Deleting {
+				all[name] = inProgress
+			}
+		}
+	}
+	return all
 }
 
 // forgetDeleted calls Forget for the deletions that have started or finished between two reads of the catalog.
@@ -226,14 +303,19 @@ func (g *Gate) Version() int64 {
 // Ready returns an error if every request would be rejected with 503.
 func (g *Gate) Ready() error {
 	s := g.modeState()
-	if s.err == nil && s.mode == ByToken && !g.known.Load().fresh() {
+	if s.err == nil && s.mode == ByToken && !g.fresh(g.known.Load()) {
 		return errUnknown
 	}
 	return s.err
 }
 
 // fresh reports whether the cached tokens may be used.
-func (k *known) fresh() bool { return k != nil && time.Since(k.read) <= KnownFor }
+func (g *Gate) fresh(k *known) bool {
+	if last := g.reported.Load(); g.Report != nil && g.Mode() == ByToken && (last == nil || time.Since(last.at) > KnownFor) {
+		return false
+	}
+	return k != nil && time.Since(k.read) <= KnownFor
+}
 
 // Known reports whether the catalog was ever read.
 func (g *Gate) Known() bool { return g.known.Load() != nil }
@@ -300,6 +382,9 @@ func (k *known) add(name, text string) (err error) {
 
 // Follow reads what other nodes change until ctx ends. told is the Version whose settings the caller has applied.
 func (g *Gate) Follow(ctx context.Context, told int64) error {
+	g.applied.Lock()
+	g.applied.following, g.applied.version = true, told
+	g.applied.Unlock()
 	tick := time.NewTicker(readEvery)
 	defer tick.Stop()
 	failed := false
@@ -310,12 +395,7 @@ func (g *Gate) Follow(ctx context.Context, told int64) error {
 		if err != nil && ctx.Err() == nil && !failed {
 			g.log().Warn("could not read tokens and tenants from the catalog, cached tokens remain valid for one hour", "err", err)
 		}
-		if failed = err != nil; !failed {
-			if version := g.known.Load().version; version != told && g.Changed != nil {
-				told = version
-				g.Changed()
-			}
-		}
+		failed = err != nil
 		select {
 		case <-ctx.Done():
 			return nil
@@ -334,6 +414,9 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 	s := g.modeState()
 	if s.err != nil {
 		return nil, s.err
+	}
+	if g.modeInDoubt(s.mode, r) {
+		return nil, errModeInDoubt
 	}
 	if s.mode == Off {
 		return anybody, nil
@@ -377,20 +460,26 @@ func (g *Gate) identifyByHeader(r *http.Request, name string) (*identity, error)
 	return &identity{name: t.Name, token: t, operator: true, all: true, rights: t.Rights}, nil
 }
 
+// tokenOf returns the text that a request presents as its token, or "".
+func tokenOf(r *http.Request) (string, error) {
+	text, err := credential(r.Header)
+	if err == nil && text == "" && (r.URL.Path == "/write" || r.URL.Path == "/query") { // Some clients of InfluxDB 1 have no other way.
+		text = r.URL.Query().Get("p")
+	}
+	return text, err
+}
+
 // authenticate returns the valid token that a request carries.
 func (g *Gate) authenticate(r *http.Request) (*Token, error) {
-	text, err := credential(r.Header)
+	text, err := tokenOf(r)
 	if err != nil {
 		return nil, err
-	}
-	if text == "" && (r.URL.Path == "/write" || r.URL.Path == "/query") { // Some clients of InfluxDB 1 have no other way.
-		text = r.URL.Query().Get("p")
 	}
 	if text == "" {
 		return nil, refuse(http.StatusUnauthorized, "authentication required: send a token in the Authorization: Bearer header, or as the basic authentication password")
 	}
 	now, known := time.Now(), g.known.Load()
-	if !known.fresh() {
+	if !g.fresh(known) {
 		return nil, errUnknown
 	}
 	t := find(known.tokens, text)
@@ -428,6 +517,7 @@ func (g *Gate) Guard(need Need, next http.Handler) http.Handler {
 			return
 		}
 		defer end()
+		defer stall.AbortWrites(admitted.Context(), w)()
 		next.ServeHTTP(w, admitted)
 	})
 }

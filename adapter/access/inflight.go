@@ -5,8 +5,11 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
+
+	"herringbone/storage/series"
 )
 
 // inFlight tracks running requests, so that they end when their token is revoked or their tenant is deleted.
@@ -59,27 +62,41 @@ func (f *inFlight) recheck(k *known) {
 	}
 }
 
-// cancelledWithin bounds the wait for cancelled requests. One that takes longer is blocked on its client.
-const cancelledWithin = 5 * time.Second
+const (
+	// cancelledWithin bounds the wait for cancelled requests other than queries. One that takes longer is waiting for a
+	// request body, which it will discard.
+	cancelledWithin  = 5 * time.Second
+	queriesEndWithin = 30 * time.Second
+)
 
-// awaitCancelled waits until the cancelled requests have returned.
-func (f *inFlight) awaitCancelled(ctx context.Context) {
+// awaitCancelled waits until a tenant's cancelled requests have returned. It fails if a query has not, because the
+// name's next owner would see it.
+func (f *inFlight) awaitCancelled(ctx context.Context, tenant series.Tenant) error {
 	var cancelled []*request
 	f.mu.Lock()
 	for q := range f.requests {
-		if q.ctx.Err() != nil {
+		if q.ctx.Err() != nil && slices.Contains(q.identity.asked.Each(), tenant) {
 			cancelled = append(cancelled, q)
 		}
 	}
 	f.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, cancelledWithin)
-	defer cancel()
+	began := time.Now()
 	for _, q := range cancelled {
+		within := cancelledWithin
+		if q.need.Right == Read {
+			within = queriesEndWithin
+		}
 		select {
 		case <-q.done:
 		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(max(within-time.Since(began), time.Millisecond)):
+			if q.need.Right == Read {
+				return refuse(http.StatusServiceUnavailable, "tenant %s was not deleted because one of its queries has not ended yet; run the delete again", tenant)
+			}
 		}
 	}
+	return nil
 }
 
 // cancellableBody discards data that arrives after the request was cancelled.

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
+	"time"
 
 	"herringbone/storage/series"
 )
@@ -77,6 +79,22 @@ func (g *Gate) modeState() modeState {
 		return *s
 	}
 	return modeState{mode: g.Configured}
+}
+
+var errModeInDoubt = &refusal{http.StatusServiceUnavailable, "the request has a token or a tenant header, but this node cannot check whether tenants have been enabled because the catalog is unavailable"}
+
+// modeInDoubt reports whether r names its tenant in a way that m ignores, while the store's mode may have changed unnoticed.
+func (g *Gate) modeInDoubt(m Mode, r *http.Request) bool {
+	if k := g.known.Load(); !g.Shared || m == ByToken || k != nil && time.Since(k.read) <= confirmedFor {
+		return false
+	}
+	hasHeader := r.Header.Get(TenantHeader) != ""
+	token, _ := tokenOf(r) // Other credentials may be meant for a proxy.
+	hasToken := strings.HasPrefix(token, tokenPrefix)
+	if m == ByHeader {
+		return hasToken && !hasHeader && !g.RequireHeader
+	}
+	return hasToken || hasHeader
 }
 
 // Mode returns the mode in effect.

@@ -18,7 +18,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// A tenant's queue is discarded while its deletion is in progress, and not afterwards.
+// A tenant's queue is discarded during its deletion, or when the node finds a deletion that it has missed.
 func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
@@ -33,16 +33,25 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 	n.gate.Connect(c)
 	receiver, registry := promconfig.DefaultRemoteWriteConfig, prometheus.NewRegistry()
 	receiver.URL = &commonconfig.URL{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}} // The forwarder does not run.
-	n.forward, err = remote.OpenForwarder(remote.ForwardOptions{
+	options := remote.ForwardOptions{
 		Receivers: []*promconfig.RemoteWriteConfig{&receiver}, Dir: t.TempDir(), MaxBytes: 1 << 20,
 		TenantHeader: access.TenantHeader, Registerer: registry, Logger: n.log,
-	})
-	must(err)
+	}
 	r := &reloader{node: n}
 	for _, step := range []struct {
-		record string
-		queued bool
-	}{{"{}", true}, {"", true}, {`{"deleting":true}`, false}} {
+		record, deletion string
+		queued           bool
+	}{{"{}", "", true}, {"", "", true}, {`{"deleting":true}`, "", false}, {"{}", "1", true}, {"{}", "1", true}, {"{}", "2", false}, {"{}", "2", true}} {
+		registry = prometheus.NewRegistry()
+		options.Registerer = registry
+		n.forward, err = remote.OpenForwarder(options) // Each step is a restart.
+		must(err)
+		must(c.NoteAccess(t.Context(), "deleted/acme", func(string) (string, error) {
+			if step.deletion == "" {
+				return "", nil
+			}
+			return `{"request":"` + step.deletion + `"}`, nil
+		}))
 		n.forward.Forward("acme", &series.Batch{
 			Entries: []series.Entry{{Key: series.AppendKeyLabel(nil, "__name__", "up"), Samples: 1}}, Samples: []series.Sample{{T: 1}},
 		})
@@ -55,7 +64,7 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 			return f.GetName() == "herringbone_forward_queue_bytes" && f.Metric[0].GetGauge().GetValue() > 0
 		})
 		if queued != step.queued {
-			t.Errorf("with the record %q, queued is %v", step.record, queued)
+			t.Errorf("step %+v: queued is %v", step, queued)
 		}
 	}
 }

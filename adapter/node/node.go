@@ -280,7 +280,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, n.guardCatalog)
 		n.loop(loops, g, n.ownBucket)
 		n.loop(loops, g, n.ring.Run)
-		n.loop(loops, g, n.forward.Run)
+		n.loop(loops, g, r.forward)
 		n.loop(loops, g, n.backUp)
 		n.loop(loops, g, n.usage.Run)
 		endMonitoring = n.monitor(loops, g)
@@ -292,7 +292,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		}
 		endRules = n.evaluateRules(ctx, g)
 		r.ready()
-		n.loop(loops, g, func(ctx context.Context) error { return n.gate.Follow(ctx, n.accessVersion) })
+		n.loop(loops, g, n.followAccess)
 		n.life.enter(phaseReady)
 		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started))
 		<-ctx.Done()

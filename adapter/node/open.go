@@ -170,6 +170,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	}
 	o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Log, o.Node = n.dir.Catalog, n.dir.Objects.Background, n.dir.Objects.Stored, n.registry, n.log, n.dir.Node
 	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
+	o.LastErasure = n.gate.LastDeletion
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
 	k, err := compactor.New(o)
 	if err != nil {

@@ -14,7 +14,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/remote"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -110,17 +112,29 @@ func (r *reloader) applyMode() error {
 	return nil
 }
 
-// forgetDeletedTenants discards the forwarding queues of tenants that are being deleted through another node. It acts while they are marked and their
-// writes are rejected, because once the mark is gone, the name may have a new owner.
+// forgetDeletedTenants discards the forwarding queues of deleted tenants. It requires r.mu.
 func (r *reloader) forgetDeletedTenants() {
-	for _, t := range r.node.gate.Tenants() {
-		if !t.Deleting {
-			continue
-		}
-		if err := r.node.forward.Discard(t.Name); err != nil {
-			r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "tenant", t.Name, "err", err)
+	gate := r.node.gate
+	if !gate.Known() {
+		return
+	}
+	if err := r.node.forward.DiscardDeleted(gate.Deletions(remote.Deleting)); err != nil {
+		r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "err", err)
+	}
+}
+
+// forward sends the forwarding queues, once it is known which tenants were deleted while the node was stopped.
+func (r *reloader) forward(ctx context.Context) error {
+	n := r.node
+	if n.gate.Mode() != access.Off {
+		if err := n.gate.Await(ctx); err != nil {
+			return err
 		}
 	}
+	r.mu.Lock()
+	r.forgetDeletedTenants()
+	r.mu.Unlock()
+	return n.forward.Run(ctx)
 }
 
 // ready is called once the services are open. It does the reload that was asked for

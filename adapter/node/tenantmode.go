@@ -78,6 +78,10 @@ func recoverMode(ctx context.Context, cfg config.Config, dir, path string) (_ ac
 func (n *node) openAccess(ctx context.Context) error {
 	if n.dir.Catalog.Shared() {
 		n.routes.access.Settle, n.gate.Adopted = settleTime, n.cacheMode
+		n.gate.Shared = true
+		if err := n.connectReports(); err != nil {
+			return err
+		}
 	} else if err := resetModeFile(n.options.DataDir, false); err != nil {
 		n.log.Warn("could not remove the cached tenant mode of a previous catalog", "err", err)
 	}

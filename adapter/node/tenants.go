@@ -86,6 +86,10 @@ func (n *node) tenantSettings() map[series.Tenant]config.TenantSettings {
 func settingsIn(g *access.Gate, log *slog.Logger) map[series.Tenant]config.TenantSettings {
 	all := map[series.Tenant]config.TenantSettings{}
 	for _, t := range g.Tenants() {
+		if t.Deleting { // Other nodes must have dropped its settings by the time that the name has a new owner.
+			all[t.Name] = config.TenantSettings{Retention: new(config.Duration)}
+			continue
+		}
 		if len(t.Settings) == 0 || string(t.Settings) == "{}" {
 			continue
 		}

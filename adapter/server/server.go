@@ -436,12 +436,51 @@ func (b *body) Read(p []byte) (int, error) {
 type answer struct {
 	http.ResponseWriter
 	control *http.ResponseController
-	time    time.Duration
+
+	mu      sync.Mutex
+	time    time.Duration // For each write, or for all remaining writes together if limited.
+	limited bool
+	since   time.Time // Start of the current write, or zero.
 }
 
-// Connections without deadlines, such as a test's recorder, stay without.
-func (a *answer) begin() { _ = a.control.SetWriteDeadline(time.Now().Add(a.time)) }
-func (a *answer) rest()  { _ = a.control.SetWriteDeadline(time.Time{}) }
+// begin starts the clock for a write. Connections without deadlines, such as a test's recorder, stay without.
+func (a *answer) begin() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.setClock(time.Now())
+}
+
+func (a *answer) rest() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.setClock(time.Time{})
+}
+
+// setClock requires a.mu.
+func (a *answer) setClock(start time.Time) {
+	if a.limited && !a.since.IsZero() {
+		a.time -= time.Since(a.since)
+	}
+	if a.since = start; !start.IsZero() {
+		start = start.Add(a.time)
+	}
+	_ = a.control.SetWriteDeadline(start)
+}
+
+// SetWriteDeadline is for http.ResponseController. It can only shorten the client's time, and only time spent in writes
+// counts, so that a handler which is slow to stop can still send its error.
+func (a *answer) SetWriteDeadline(t time.Time) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if left := time.Until(t); !t.IsZero() && left < a.time {
+		a.time, a.limited = left, true
+		if !a.since.IsZero() {
+			a.since = time.Now()
+			a.setClock(a.since)
+		}
+	}
+	return nil
+}
 
 func (a *answer) Write(p []byte) (n int, err error) {
 	defer a.rest()
