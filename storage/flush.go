@@ -357,7 +357,7 @@ func checkPosition(done, oldest uint64) error {
 	if oldest <= done+1 {
 		return nil
 	}
-	return series.Errorf(series.ErrCorrupt, "the catalog covers WAL segments up to %d, but the oldest remaining segment is %d: either segments are missing or the catalog is out of date. If the catalog was lost or restored from a backup, run `herringbone catalog rebuild`",
+	return series.Errorf(series.ErrCorrupt, "the catalog covers WAL segments up to %d, but the oldest remaining segment is %d: either segments are missing or the catalog is out of date. If this node uses PostgreSQL and its name (catalog.node, by default the hostname) has changed, restore the previous name. If the catalog was lost or restored from a backup, run `herringbone catalog rebuild`",
 		done, oldest)
 }
 

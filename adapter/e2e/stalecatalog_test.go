@@ -65,3 +65,34 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	wantSamples(atBackup)
 	wantSamples(atBackup) // With the WAL that the restored store has written.
 }
+
+// TestRebuildRestoredStoreIntoPostgres: a store that was restored to SQLite keeps its WAL when its catalog is rebuilt into PostgreSQL.
+func TestRebuildRestoredStoreIntoPostgres(t *testing.T) {
+	t.Parallel()
+	url, objects, location := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL, t.TempDir()
+	n := newNode(t, overS3(objects, "live"))
+	n.startReady()
+	n.importText("kept 1 1700000000000\n")
+	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
+	n.process.stop()
+	if err := os.RemoveAll(n.dir); err != nil {
+		t.Fatal(err)
+	}
+	n.configure(func(string) string { return overS3(objects, "restored") })
+	runCommand(t, true, "restore", "--from="+location, "--config.file="+n.config, "--to="+n.dir)
+	n.startReady()
+	n.importText("later 1 1700000000000\n")
+	want := n.exportedLines()
+	n.process.stop()
+
+	n.configure(func(string) string { return onPostgres(url, "a") + overS3(objects, "restored") })
+	runCommand(t, true, "catalog", "rebuild", "--config.file="+n.config, "--data.dir="+n.dir)
+	n.startReady()
+	if got := n.exportedLines(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	n.process.stop()
+
+	n.configure(func(string) string { return onPostgres(url, "renamed") + overS3(objects, "restored") })
+	n.refused("catalog.node")
+}

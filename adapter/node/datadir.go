@@ -119,7 +119,7 @@ func (d *Dir) Close() error {
 func openCatalog(ctx context.Context, cfg config.Config, dir string, guard *rebuild.Guard, reg prometheus.Registerer) (c *catalog.Catalog, node string, err error) {
 	o := catalog.DefaultOptions()
 	if guard != nil {
-		o.Later, o.Verify = checkExists(cfg, dir) == nil, guard.Verify
+		o.Later, o.Verify, o.Commits = checkExists(cfg, dir) == nil, guard.Verify, guard.Commits()
 	}
 	if cfg.Catalog.Embedded() {
 		c, err := catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), o, reg)
@@ -271,12 +271,7 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	if err != nil {
 		return 0, false, err
 	}
-	// The copy renames the node's WAL, so the backup must not go on using what it uploaded under the old name.
-	err = backup.EndTimeline(ctx, c)
-	if err == nil && from.Catalog.Embedded() { // Its WAL belongs with this catalog, even if that was restored.
-		err = rebuild.Accept(ctx, c, dir)
-	}
-	if err := errors.Join(err, c.Close()); err != nil {
+	if err := errors.Join(prepareMove(ctx, c, dir), c.Close()); err != nil {
 		return 0, false, err
 	}
 	source, err := openTransfer(ctx, from, dir)
@@ -293,6 +288,24 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 		return rows, done, err
 	}
 	return rows, done, resetModeFile(dir, !to.Catalog.Embedded())
+}
+
+// prepareMove updates a catalog and its data directory for a copy, which renames the node's WAL.
+func prepareMove(ctx context.Context, c *catalog.Catalog, dir string) error {
+	switch stale, err := isStale(ctx, c, dir); {
+	case err != nil:
+		return err
+	case stale:
+		return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: its database has lost commits. %s", owner.Remedies)
+	}
+	// The backup must not continue to use what it uploaded under the old name.
+	if err := backup.EndTimeline(ctx, c); err != nil {
+		return err
+	}
+	if c.Shared() {
+		return rebuild.ForgetCommits(dir)
+	}
+	return rebuild.Accept(ctx, c, dir) // The WAL belongs with this catalog, even if that was restored.
 }
 
 func openTransfer(ctx context.Context, cfg config.Config, dir string) (*catalog.CopyEnd, error) {
@@ -535,6 +548,9 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 	if err == nil {
 		r.Mode, err = recoverMode(ctx, cfg, dir, made)
 	}
+	if err == nil && !cfg.Catalog.Embedded() {
+		err = acceptIfEmbedded(ctx, dir, made)
+	}
 	if err != nil {
 		return r, errors.Join(err, moveCatalogFile(made, ""))
 	}
@@ -546,6 +562,19 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 		r.Before = name + ".before-" + time.Now().UTC().Format("20060102T150405")
 	}
 	return r, errors.Join(moveCatalogFile(name, r.Before), moveCatalogFile(made, name), resetModeFile(dir, false), fsys.OS.SyncDir(dir))
+}
+
+// acceptIfEmbedded records that the WAL in dir belongs with the rebuilt catalog at path, if the directory last used SQLite
+// and so has no position. A directory that used a shared catalog keeps its position: its WAL may predate a restore.
+func acceptIfEmbedded(ctx context.Context, dir, path string) error {
+	if _, err := os.Stat(filepath.Join(dir, modeFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	c, err := catalog.OpenSQLite(ctx, path, catalog.DefaultOptions(), nil)
+	if err != nil {
+		return err
+	}
+	return errors.Join(rebuild.Accept(ctx, c, dir), c.Close())
 }
 
 // condition is that of the catalog that there is.
@@ -597,8 +626,7 @@ func isStale(ctx context.Context, c *catalog.Catalog, dir string) (bool, error) 
 	if !c.Shared() || unreadable != nil { // The node reports an unreadable record. It must not prevent a rebuild.
 		return false, nil
 	}
-	p, err := c.Position(ctx)
-	return err == nil && guard.Stale(p), err
+	return guard.Stale(ctx, c)
 }
 
 // moveCatalogFile gives the file of a SQLite database, if there is one, another name, with those

@@ -135,6 +135,9 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if !c.lagKnown { // The location may take a long time to fail.
+		_ = c.updateLag(ctx, timeline) // The deferred call reports the error.
+	}
 	defer func() { err = errors.Join(err, c.updateLag(ctx, timeline)) }()
 	if c.backup.To == nil {
 		to, closeBucket, err := c.o.Open()

@@ -311,12 +311,6 @@ func (s *Snapshot) checkFiles(ctx context.Context) error {
 
 // fill marks the bucket, copies the files into it, and leaves the catalog in the stage's directory.
 func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, error) {
-	if err := s.checkRanges(ctx); err != nil {
-		return nil, err
-	}
-	if err := s.checkFiles(ctx); err != nil {
-		return nil, err
-	}
 	content, err := json.Marshal(marker{Format: format, ID: id})
 	if err != nil {
 		return nil, err
@@ -325,6 +319,12 @@ func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, e
 		return nil, err
 	}
 	if err := checkBucket(ctx, st.objects, "to restore into", id); err != nil { // Another restore may have been faster.
+		return nil, err
+	}
+	if err := s.checkRanges(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.checkFiles(ctx); err != nil {
 		return nil, err
 	}
 	there, err := s.removeLeftovers(ctx, st.objects)

@@ -273,4 +273,7 @@ func TestMissingRangeKeepsNodesOff(t *testing.T) {
 	if _, err := restoreInto(t.Context(), l, newest, target(dir)); !errors.Is(err, backup.ErrDamaged) || backup.CheckFinished(dir) == nil {
 		t.Errorf("restore returned %v, and a node may start: %v", err, backup.CheckFinished(dir) == nil)
 	}
+	if _, err := os.Stat(filepath.Join(dir, "objects", owner.RestoreMarker)); err != nil {
+		t.Errorf("another node may start on the bucket: %v", err)
+	}
 }

@@ -251,3 +251,21 @@ func TestOnDemandBackupOfDiskSnapshot(t *testing.T) {
 	must(t, l.onDemand(snapshot).Expire(t.Context(), 24*time.Hour))
 	l.wantRestored(backup.Selection{At: last.Time}, "x [1] [1]\n")
 }
+
+func TestLagIsKnownBeforeTheLocationResponds(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.now = time.Now().Add(-48 * time.Hour)
+	l.continuous(n).step()
+	restarted, covered := &continuous{t: t, registry: prometheus.NewRegistry()}, time.Time{}
+	_, name := n.Log()
+	_, err := backup.NewContinuous(backup.Options{
+		Catalog: n.catalog, Node: name, Metrics: backup.NewMetrics(restarted.registry),
+		Open: func() (bucket.Bucket, func() error, error) {
+			covered = restarted.covered()
+			return nil, nil, errKilled
+		},
+	}).Step(t.Context())
+	if !errors.Is(err, errKilled) || covered.After(l.now.Add(time.Hour)) {
+		t.Errorf("the lag counts from %v, want about %v (%v)", covered, l.now, err)
+	}
+}

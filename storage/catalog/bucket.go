@@ -77,10 +77,20 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 
 // Export writes the whole catalog, as it is at one time, for Import. It returns the version of
 // that. begin is called for something to write to, and again if the database has to be asked
-// anew: what was written before is then worth nothing.
+// anew: what was written before is then worth nothing. A stale catalog is not exported.
 func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error) {
-	h, err := writeDump(ctx, c.db, c.opts.now().UnixMilli(), begin)
-	return h.Version, err
+	at := c.opts.now().UnixMilli()
+	err = c.verified(ctx, c.db.Look, func(t *transaction, p Position) (err error) {
+		if p.stale != "" { // Commands may open a stale catalog, but must not back it up.
+			return staleError(p.stale)
+		}
+		version, err = writeDump(ctx, t, at, begin)
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("write catalog dump: %w", err)
+	}
+	return version, nil
 }
 
 // Import makes a catalog in a new SQLite database, whose file is not there yet, of what Export

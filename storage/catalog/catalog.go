@@ -57,10 +57,11 @@ type Catalog struct {
 	publishing sync.Mutex // Guards changes of current.
 
 	behind    atomic.Int64 // The version that the database went back from; 0: nothing is to be restored.
-	restoring sync.Mutex   // Guards recent, and is held throughout restore.
-	recent    []recentEdit
-	restored  chan restoration // For Follow, to be logged.
-	refusals  chan []error     // Likewise.
+	restoring sync.Mutex   // Held throughout restore.
+	own       ownHistory
+	rejected  atomic.Pointer[error] // Why this process no longer uses the catalog. See reject.
+	restored  chan restoration      // For Follow, to be logged.
+	refusals  chan []error          // Likewise.
 }
 
 // Close lets go of the database. Snapshots stay valid.
@@ -178,6 +179,7 @@ func newCatalog(db *database, o Options, reg prometheus.Registerer) *Catalog {
 		db.patience, db.silence = patience, mostSilence
 	}
 	c := &Catalog{db: db, opts: o, metrics: newMetrics(reg), restored: make(chan restoration, 1), refusals: make(chan []error, 1)}
+	c.own.settled = o.Commits
 	c.metadata = newMetadataCache(o.MetadataCacheBytes, o.MetadataSeenEvery)
 	return c
 }
@@ -260,9 +262,11 @@ type Options struct {
 	// Away, if not nil, is asked before and after each use of the database. While it returns an error, the
 	// database counts as away: simulations have outages with that.
 	Away func() error
-	// Verify, if not nil, is called before the catalog is first used, and when the database turns out to have
-	// lost commits. If it returns an error, that state is not used.
+	// Verify, if not nil, is called before a shared catalog is read, changed or exported. If it returns an error,
+	// that state is not used. Nodes set it. Without it, a catalog that is marked as stale can be opened for repair.
 	Verify func(Position) error
+	// Commits is the result of Catalog.OwnCommits when the node last ran. A catalog that lacks them is stale.
+	Commits OwnCommits
 	// TokenAge is how long the token of an edit is remembered.
 	TokenAge time.Duration
 	// ReceiptAge is how long a tombstone of the cause Deleted is remembered after

@@ -48,7 +48,9 @@ func (c *Catalog) Commit(ctx context.Context, e Edit) (_ *Snapshot, err error) {
 func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result string, err error) {
 	settings := c.settings()
 	var done commitOutcome
-	err = c.db.Change(ctx, func(t *transaction) (err error) {
+	var at Position
+	err = c.verified(ctx, c.db.Change, func(t *transaction, p Position) (err error) {
+		at, settings.Known = p, c.Snapshot()
 		if len(e.Remove) > 0 || e.Erase != nil {
 			if settings.Now, err = c.clock(ctx, t); err != nil {
 				return err
@@ -76,7 +78,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	} else if err := c.refresh(ctx); err != nil {
 		return nil, "error", fmt.Errorf("read back commit: %w", err)
 	}
-	c.remember(e, &done.Change)
+	c.remember(e, &done.Change, OwnCommit{Token: e.Token, At: done.At, Store: at.Store, Epoch: at.Epoch})
 	return c.current.Load(), result, nil
 }
 
@@ -193,6 +195,7 @@ type commitSettings struct {
 type commitOutcome struct {
 	Before    catalogState // What the edit was applied to.
 	Change    Change       // What it did.
+	At        int64        // When its token was stored, in milliseconds.
 	Acquitted int64        // Files it removed that were in quarantine.
 	Repeated  bool         // It did nothing: Change.Version has it already.
 	Refused   []error      // Each a table that the database cannot store: SQL does not find it.
@@ -208,7 +211,7 @@ type edition struct {
 // done reports whether the token was committed before.
 func (w *edition) done(ctx context.Context, t *transaction) (bool, error) {
 	var version int64
-	err := t.QueryRow(ctx, `SELECT version FROM commits WHERE token = ?`, w.edit.Token).Scan(&version)
+	err := t.QueryRow(ctx, `SELECT version, committed_at FROM commits WHERE token = ?`, w.edit.Token).Scan(&version, &w.At)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return false, nil
@@ -440,6 +443,7 @@ func (w *edition) position(ctx context.Context, t *transaction) error {
 // token remembers the edit, and forgets those that nobody repeats any more.
 // Should one be repeated after all, the ids of its files make it a conflict.
 func (w *edition) token(ctx context.Context, t *transaction) error {
+	w.At = w.Now
 	_, err := t.Exec(ctx, `INSERT INTO commits (token, version, committed_at) VALUES (?, ?, ?)`, w.edit.Token, w.Change.Version, w.Now)
 	if err != nil {
 		return fmt.Errorf("write commit token: %w", err)

@@ -157,42 +157,34 @@ func values(line json.RawMessage, n int) ([]any, error) {
 	return row, nil
 }
 
-// writeDump writes one state of a catalog. begin is called for something to write to: again if
-// the database has to be asked anew, and then what was written before is worth nothing.
-func writeDump(ctx context.Context, d *database, at int64, begin func() (io.Writer, error)) (dumpHeader, error) {
-	h := dumpHeader{Format: dumpFormat, At: at}
-	err := d.Look(ctx, func(t *transaction) error {
-		w, err := begin()
-		if err != nil {
-			return err
-		}
-		state, err := readState(ctx, t)
-		if err != nil {
-			return err
-		}
-		h.Version = state.Version
-		if err := t.QueryRow(ctx, `SELECT max(version_id) FROM goose_db_version`).Scan(&h.Schema); err != nil {
-			return fmt.Errorf("read schema version: %w", err)
-		}
-		lines := json.NewEncoder(w)
-		lines.SetEscapeHTML(false)
-		if err := lines.Encode(h); err != nil {
-			return err
-		}
-		total := int64(0)
-		for _, table := range dumpTables {
-			n, err := writeTable(ctx, t, table, lines)
-			if err != nil {
-				return fmt.Errorf("table %s: %w", table, err)
-			}
-			total += n
-		}
-		return lines.Encode(dumpSection{Rows: total})
-	})
+// writeDump writes the state that a transaction sees to the writer that begin returns. It returns the version.
+func writeDump(ctx context.Context, t *transaction, at int64, begin func() (io.Writer, error)) (int64, error) {
+	w, err := begin()
 	if err != nil {
-		return h, fmt.Errorf("write catalog dump: %w", err)
+		return 0, err
 	}
-	return h, nil
+	state, err := readState(ctx, t)
+	if err != nil {
+		return 0, err
+	}
+	h := dumpHeader{Format: dumpFormat, At: at, Version: state.Version}
+	if err := t.QueryRow(ctx, `SELECT max(version_id) FROM goose_db_version`).Scan(&h.Schema); err != nil {
+		return 0, fmt.Errorf("read schema version: %w", err)
+	}
+	lines := json.NewEncoder(w)
+	lines.SetEscapeHTML(false)
+	if err := lines.Encode(h); err != nil {
+		return 0, err
+	}
+	total := int64(0)
+	for _, table := range dumpTables {
+		n, err := writeTable(ctx, t, table, lines)
+		if err != nil {
+			return 0, fmt.Errorf("table %s: %w", table, err)
+		}
+		total += n
+	}
+	return h.Version, lines.Encode(dumpSection{Rows: total})
 }
 
 func writeTable(ctx context.Context, t *transaction, table string, lines *json.Encoder) (n int64, err error) {

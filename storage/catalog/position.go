@@ -3,6 +3,8 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -15,6 +17,7 @@ import (
 const (
 	epochNote    = "epoch"
 	restoredNote = "restored"
+	staleNote    = "stale"
 )
 
 // ErrWrongHistory means that a catalog is not the continuation of the one that a node has been using.
@@ -28,6 +31,8 @@ type Position struct {
 	// Epoch increases whenever an administrator's command makes the catalog continue from an earlier version.
 	Epoch   int64 `json:"epoch"`
 	Version int64 `json:"version"`
+
+	stale string // Why a node marked the catalog as stale. Empty if none did.
 }
 
 // Before reports whether p is an earlier state of the same store than q.
@@ -48,25 +53,26 @@ func (c *Catalog) Position(ctx context.Context) (p Position, err error) {
 }
 
 func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err error) {
-	st, err := readState(ctx, t)
+	const note = `coalesce((SELECT value FROM bucket WHERE name = ?), '')`
+	var epoch, restored string
+	err = t.QueryRow(ctx, `SELECT version, `+note+`, `+note+`, `+note+`, `+note+` FROM catalog_state WHERE id = 1`,
+		owner.IdentityNote, staleNote, epochNote, restoredNote).Scan(&p.Version, &p.Store, &p.stale, &epoch, &restored)
+	if errors.Is(err, sql.ErrNoRows) {
+		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: its state is missing")
+	}
 	if err != nil {
 		return p, err
 	}
-	p.Version = st.Version
-	for name, to := range map[string]*int64{epochNote: &p.Epoch, restoredNote: &p.Restored} {
-		text, err := bucketNote(ctx, t, name)
-		if err != nil {
-			return p, err
-		}
-		if *to, err = strconv.ParseInt(cmp.Or(text, "0"), 10, 64); err != nil {
-			return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", name, err)
-		}
+	if p.Epoch, err = strconv.ParseInt(cmp.Or(epoch, "0"), 10, 64); err == nil {
+		p.Restored, err = strconv.ParseInt(cmp.Or(restored, "0"), 10, 64)
 	}
-	p.Store, err = bucketNote(ctx, t, owner.IdentityNote)
-	return p, err
+	if err != nil {
+		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", epochNote, restoredNote, err)
+	}
+	return p, nil
 }
 
-// StartEpoch makes nodes accept the catalog even if they have seen a higher version. An epoch is a time in
+// StartEpoch makes nodes accept the catalog even if it is stale. An epoch is a time in
 // milliseconds, so that it also follows the epochs that an outdated catalog does not know.
 func (c *Catalog) StartEpoch(ctx context.Context) error {
 	_, err := c.startEpoch(ctx)
@@ -74,10 +80,14 @@ func (c *Catalog) StartEpoch(ctx context.Context) error {
 }
 
 func (c *Catalog) startEpoch(ctx context.Context) (string, error) {
-	return c.NoteBucket(ctx, epochNote, func(old string) string {
+	epoch, err := c.NoteBucket(ctx, epochNote, func(old string) string {
 		previous, _ := strconv.ParseInt(old, 10, 64) // A missing or corrupt value counts as 0.
 		return strconv.FormatInt(max(previous+1, time.Now().UnixMilli()), 10)
 	})
+	if err != nil {
+		return "", err
+	}
+	return epoch, c.DeleteBucketNotes(ctx, staleNote)
 }
 
 // MarkRestored starts an epoch in which no earlier WAL may be replayed.
@@ -87,16 +97,4 @@ func (c *Catalog) MarkRestored(ctx context.Context) error {
 		_, err = c.NoteBucket(ctx, restoredNote, func(string) string { return epoch })
 	}
 	return err
-}
-
-// verify calls Options.Verify.
-func (c *Catalog) verify(ctx context.Context, t *transaction) error {
-	if c.opts.Verify == nil {
-		return nil
-	}
-	p, err := readHistoryPosition(ctx, t)
-	if err != nil {
-		return err
-	}
-	return c.opts.Verify(p)
 }

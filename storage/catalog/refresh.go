@@ -26,7 +26,7 @@ func (c *Catalog) Refresh(ctx context.Context) error {
 }
 
 func (c *Catalog) refresh(ctx context.Context) error {
-	known := c.current.Load()
+	known, own := c.current.Load(), c.own.state()
 	var next, instead *Snapshot
 	var watched watched
 	err := c.db.Look(ctx, func(t *transaction) error {
@@ -35,14 +35,15 @@ func (c *Catalog) refresh(ctx context.Context) error {
 			return err
 		}
 		instead = nil
-		next, err = catchUp(ctx, t, known, st)
-		if known != nil && errors.Is(err, series.ErrCorrupt) {
+		if _, err = c.verify(ctx, t, own); err == nil {
+			next, err = catchUp(ctx, t, known, st)
+		} else if !errors.Is(err, errRecommit) {
+			return err
+		}
+		if known != nil && (errors.Is(err, series.ErrCorrupt) || errors.Is(err, errRecommit)) {
 			// Either rows are damaged, or the database is not where it was.
 			instead = known
 			next, err = catchUp(ctx, t, nil, st)
-		}
-		if err == nil && (known == nil || instead != nil) {
-			err = c.verify(ctx, t)
 		}
 		if err != nil {
 			return err
@@ -51,10 +52,10 @@ func (c *Catalog) refresh(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return err
+		return c.reject(ctx, err)
 	}
 	if instead != nil {
-		c.wentBack(instead.Version())
+		c.wentBack(max(instead.Version(), 1))
 	}
 	c.publish(next, instead)
 	c.metrics.watch(watched)
@@ -182,6 +183,9 @@ func (c *Catalog) Current(ctx context.Context) error {
 const askTime = 2 * time.Second
 
 func (c *Catalog) askVersion() error {
+	if err := c.rejected.Load(); err != nil {
+		return *err
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), askTime)
 	defer cancel()
 	c.metrics.versionChecks.Inc()
@@ -239,6 +243,7 @@ const (
 // Follow keeps the snapshot up to date with the commits of other nodes until ctx ends:
 // at once while the database announces them, and every few seconds in any case. While
 // the database is away the snapshot stays as it is; Current says so to who asks.
+// It returns an error that wraps ErrWrongHistory if the node must stop.
 func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 	if err := c.Await(ctx); err != nil {
 		return err
@@ -248,8 +253,10 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 	defer tick.Stop()
 	if c.db.listening != nil {
 		var listening sync.WaitGroup
+		ctx, stop := context.WithCancel(ctx)
 		listening.Go(func() { c.listen(ctx, news) })
 		defer listening.Wait()
+		defer stop()
 	} else {
 		tick.Stop()
 	}
@@ -265,7 +272,9 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 			log.Error("the catalog database rejected some rows because of their content; the samples are stored, but the SQL tables or HELP metadata for these metrics may be missing",
 				"rows", len(rows), "first", rows[0])
 		case <-tick.C:
-			err = c.Current(ctx)
+			if err = c.Current(ctx); err == nil { // Neither a stale mark nor every lost commit changes the version.
+				err = c.verified(ctx, c.db.Look, func(*transaction, Position) error { return nil })
+			}
 		case <-news: // Versions are asked for, not taken from it: it may have dropped one.
 			err = c.Current(ctx)
 		}

@@ -16,8 +16,9 @@ import (
 
 // recentEdit is an edit of this process that only it can commit again.
 type recentEdit struct {
-	edit Edit
-	at   time.Time
+	edit   Edit
+	commit OwnCommit
+	at     time.Time
 }
 
 // restoration is what Follow tells of a database that went back.
@@ -31,7 +32,7 @@ const RecommitWindow = 15 * time.Minute
 
 // remember keeps an edit that was committed as ch, with the numbers that it got: what was
 // written before a delete stays before it.
-func (c *Catalog) remember(e *Edit, ch *Change) {
+func (c *Catalog) remember(e *Edit, ch *Change, commit OwnCommit) {
 	if !c.db.Shared() || e.WAL == nil && !slices.ContainsFunc(e.Tombstones, func(t Tombstone) bool { return t.Cause == Deleted }) {
 		return
 	}
@@ -44,11 +45,7 @@ func (c *Catalog) remember(e *Edit, ch *Change) {
 	for i := range again.Tombstones {
 		again.Tombstones[i].Seq = ch.Version
 	}
-	now := time.Now()
-	c.restoring.Lock()
-	defer c.restoring.Unlock()
-	c.recent = slices.DeleteFunc(c.recent, func(r recentEdit) bool { return r.edit.Token == e.Token || now.Sub(r.at) > RecommitWindow })
-	c.recent = append(c.recent, recentEdit{edit: again, at: now})
+	c.own.add(recentEdit{edit: again, commit: commit, at: time.Now()})
 }
 
 // wentBack notes that the database has another history than the snapshot of a version.
@@ -75,10 +72,11 @@ func (c *Catalog) restore(ctx context.Context) error {
 		return err
 	}
 	lost := 0
-	for _, r := range c.recent {
+	for _, r := range c.own.edits() {
 		repeated, err := c.again(ctx, r.edit)
 		switch {
 		case errors.Is(err, ErrConflict): // Somebody else has done it, or its objects are not there any more.
+			c.own.forget(r.edit.Token)
 		case err != nil:
 			return fmt.Errorf("reapply lost commit %s: %w", r.edit.Token, err)
 		case !repeated:

@@ -32,6 +32,7 @@ const (
 type positionFile struct {
 	Format int `json:"format"`
 	catalog.Position
+	Commits catalog.OwnCommits `json:"commits,omitzero"`
 }
 
 // Guard keeps a node from using a shared catalog that does not belong with its data directory: one that
@@ -41,8 +42,9 @@ type Guard struct {
 	dir string
 	now func() time.Time
 
-	mu    sync.Mutex
-	saved catalog.Position // The content of the file. Zero if there is none, as in directories of earlier releases.
+	mu      sync.Mutex
+	saved   catalog.Position   // The content of the file. Zero if there is none, as in directories of earlier releases.
+	commits catalog.OwnCommits // Also in the file.
 	// floor is the earliest acceptable position. A database that fails over may lose the commits in recent,
 	// because running nodes commit them again.
 	floor  catalog.Position
@@ -67,7 +69,24 @@ func OpenGuard(dir string) (*Guard, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read %s: %w. If the catalog is up to date, run \"herringbone catalog claim\" to replace the file", name, err)
 	}
-	return &Guard{dir: dir, now: time.Now, saved: f.Position, floor: f.Position}, nil
+	return &Guard{dir: dir, now: time.Now, saved: f.Position, commits: f.Commits, floor: f.Position}, nil
+}
+
+// Commits returns the value for catalog.Options.Commits.
+func (g *Guard) Commits() catalog.OwnCommits {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.commits
+}
+
+// ForgetCommits removes the node's commits from the record in a data directory. A migration that renames
+// the node's WAL drops their tokens.
+func ForgetCommits(dir string) error {
+	g, err := OpenGuard(dir)
+	if err != nil || g.commits == (catalog.OwnCommits{}) {
+		return err
+	}
+	return writePosition(dir, g.saved, catalog.OwnCommits{})
 }
 
 // Accept records in a data directory that it belongs with the catalog as it is now.
@@ -76,11 +95,11 @@ func Accept(ctx context.Context, c *catalog.Catalog, dir string) error {
 	if err != nil {
 		return err
 	}
-	return writePosition(dir, p)
+	return writePosition(dir, p, catalog.OwnCommits{})
 }
 
-func writePosition(dir string, p catalog.Position) error {
-	text, err := json.Marshal(positionFile{positionFormat, p})
+func writePosition(dir string, p catalog.Position, commits catalog.OwnCommits) error {
+	text, err := json.Marshal(positionFile{positionFormat, p, commits})
 	if err == nil {
 		err = fsys.Replace(filepath.Join(dir, positionName), append(text, '\n'))
 	}
@@ -90,11 +109,15 @@ func writePosition(dir string, p catalog.Position) error {
 	return nil
 }
 
-// Stale reports whether a catalog at p has lost commits that running nodes do not commit again.
-func (g *Guard) Stale(p catalog.Position) bool {
+// Stale reports whether a catalog has lost commits that running nodes do not commit again.
+func (g *Guard) Stale(ctx context.Context, c *catalog.Catalog) (bool, error) {
+	if lacks, err := c.Lacks(ctx, g.Commits()); lacks || err != nil {
+		return lacks, err
+	}
+	p, err := c.Position(ctx)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.staleLocked(p)
+	return err == nil && g.staleLocked(p), err
 }
 
 func (g *Guard) staleLocked(p catalog.Position) bool {
@@ -139,7 +162,7 @@ func (g *Guard) enterRestoredLocked(p catalog.Position) error {
 				time.UnixMilli(p.Restored).UTC().Format(time.RFC3339), g.dir)
 		}
 	}
-	if err := writePosition(g.dir, p); err != nil {
+	if err := writePosition(g.dir, p, g.commits); err != nil {
 		return err
 	}
 	g.saved, g.floor, g.recent = p, p, nil
@@ -168,12 +191,13 @@ func (g *Guard) Run(ctx context.Context, c *catalog.Catalog, own *owner.Owner, l
 	}
 }
 
-// Record verifies and records the catalog's position, unless its version has been recorded already.
+// Record verifies and records the catalog's position and the node's latest commits, unless they have been recorded already.
 func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner) error {
 	g.mu.Lock()
-	saved := g.saved
+	saved, savedCommits := g.saved, g.commits
 	g.mu.Unlock()
-	if !c.Known() || saved.Store != "" && saved.Version == c.Snapshot().Version() {
+	commits := c.OwnCommits()
+	if !c.Known() || saved.Store != "" && saved.Version == c.Snapshot().Version() && commits == savedCommits {
 		return nil
 	}
 	p, err := c.Position(ctx)
@@ -189,12 +213,15 @@ func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if p == g.saved || p.Before(g.saved) {
+	if p.Before(g.saved) {
+		p = g.saved
+	}
+	if p == g.saved && commits == g.commits {
 		return nil
 	}
-	if err := writePosition(g.dir, p); err != nil {
+	if err := writePosition(g.dir, p, commits); err != nil {
 		return err
 	}
-	g.saved, g.recent = p, append(g.recent, sighting{p, g.now()})
+	g.saved, g.commits, g.recent = p, commits, append(g.recent, sighting{p, g.now()})
 	return nil
 }

@@ -43,7 +43,7 @@ func (g *guarded) start(path string) (err error) {
 	g.guard, err = OpenGuard(g.dir)
 	g.must(err)
 	o := catalog.DefaultOptions()
-	o.Shared, o.Verify = true, g.guard.Verify
+	o.Shared, o.Verify, o.Commits = true, g.guard.Verify, g.guard.Commits()
 	c, err := catalog.OpenSQLite(g.t.Context(), path, o, nil)
 	if err != nil {
 		return err
@@ -97,6 +97,27 @@ func TestGuardRefusesRevertedCatalog(t *testing.T) {
 	g.offline(old, func(c *catalog.Catalog) error { return Claim(t.Context(), c, fsys.OS, t.TempDir(), "another node") })
 	g.must(g.start(old))
 	g.wantRefused(current) // Its version is higher, but its epoch has ended.
+}
+
+func TestGuardRefusesLostCommitAtHigherVersion(t *testing.T) {
+	g := newGuarded(t)
+	g.commit()
+	old := g.dump()
+	g.commit()
+	g.offline(old, func(c *catalog.Catalog) error {
+		_, err := c.Commit(t.Context(), catalog.Edit{Token: "another node", Least: 100})
+		return err
+	})
+	g.offline(old, func(c *catalog.Catalog) error {
+		stale, err := g.guard.Stale(t.Context(), c)
+		if !stale {
+			t.Error("commands do not find the catalog stale")
+		}
+		return err
+	})
+	g.wantRefused(old)
+	g.must(os.Remove(filepath.Join(g.dir, positionName)))
+	g.wantRefused(old) // The mark also stops a node that has no record.
 }
 
 func TestGuardToleratesRecentLossOnlyWhileRunning(t *testing.T) {
