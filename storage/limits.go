@@ -87,8 +87,8 @@ func (in *Ingester) tooManySeries(samples int) error {
 	}
 	in.metrics.unknownRefused.Add(float64(samples))
 	o := in.tuned()
-	return series.Errorf(head.ErrFull, "no memory for new series: rejected %s because %d active series use %s of storage.memory (%s); samples of existing series were stored. Increase storage.memory, send fewer series, or wait for idle series to expire after %v (storage.series_idle)",
-		human.Count(samples, "sample"), in.known.Len(), human.Bytes(in.known.Bytes()), human.Bytes(o.MemoryBytes), o.SeriesIdle)
+	return series.Errorf(head.ErrFull, "no memory for new series: rejected their samples because %d active series use %s of storage.memory (%s); samples of existing series were stored. Increase storage.memory, send fewer series, or wait for idle series to expire after %v (storage.series_idle)",
+		in.known.Len(), human.Bytes(in.known.Bytes()), human.Bytes(o.MemoryBytes), o.SeriesIdle)
 }
 
 // share is what the budget leaves for one generation; it can be negative.

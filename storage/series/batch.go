@@ -117,14 +117,15 @@ func (b *Batch) Bytes() int {
 }
 
 // Parts calls yield with the batch in parts of about so many samples, none of a series of more
-// is cut. Metadata is in none of them.
+// is cut. A part also ends when its keys reach partKeyBytes per sample of that size. Metadata is in none of them.
 func (b *Batch) Parts(size int) iter.Seq[*Batch] {
 	return func(yield func(*Batch) bool) {
 		left := *b
 		for len(left.Entries) > 0 {
-			var entries, samples, histograms, exemplars int
-			for entries < len(left.Entries) && entries+samples+histograms < size {
+			var entries, samples, histograms, exemplars, keyBytes int
+			for entries < len(left.Entries) && entries+samples+histograms < size && keyBytes/partKeyBytes < size {
 				e := &left.Entries[entries]
+				keyBytes += len(e.Key)
 				entries, samples, histograms, exemplars = entries+1, samples+int(e.Samples), histograms+int(e.Histograms), exemplars+int(e.Exemplars)
 			}
 			part := &Batch{Entries: left.Entries[:entries], Samples: left.Samples[:samples], Histograms: left.Histograms[:histograms], Exemplars: left.Exemplars[:exemplars], Origin: b.Origin}
@@ -136,6 +137,9 @@ func (b *Batch) Parts(size int) iter.Seq[*Batch] {
 		}
 	}
 }
+
+// partKeyBytes bounds the copies of labels that a part of a batch causes on its way to the WAL.
+const partKeyBytes = 64
 
 // Sink takes writes.
 type Sink interface {

@@ -40,3 +40,20 @@ func TestParts(t *testing.T) {
 		}
 	}
 }
+
+func TestBatchPartsBoundKeyBytes(t *testing.T) {
+	const size, keyBytes = 1000, 16_000
+	b := &Batch{Samples: make([]Sample, 100)}
+	for range b.Samples {
+		b.Entries = append(b.Entries, Entry{Key: make([]byte, keyBytes), Samples: 1})
+	}
+	samples := 0
+	for part := range b.Parts(size) {
+		if samples += len(part.Samples); len(part.Entries)*keyBytes > size*partKeyBytes+keyBytes {
+			t.Errorf("a part has %d keys of %d bytes", len(part.Entries), keyBytes)
+		}
+	}
+	if samples != len(b.Samples) {
+		t.Errorf("the parts have %d samples", samples)
+	}
+}
