@@ -36,6 +36,7 @@ var redirects = map[string]string{
 	"/graph":       "query",
 	"/memberlist":  "status",
 	"/ring":        "status",
+	"/rules":       "alerts?show=recording",
 	"/tsdb-status": "status?show=cardinality",
 	"/config":      "status?show=configuration",
 	"/flags":       "status?show=configuration",
@@ -47,7 +48,7 @@ func Register(handle func(pattern string, h http.Handler)) {
 	serve := func(name string) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { files()[name].serve(w, r) })
 	}
-	for _, view := range []string{"{$}", "explore", "query", "sql", "status"} {
+	for _, view := range []string{"{$}", "explore", "query", "sql", "alerts", "status"} {
 		handle("GET /"+view, serve("index.html"))
 	}
 	handle("GET /assets/{name}", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

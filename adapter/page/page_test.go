@@ -24,7 +24,7 @@ func ask(t *testing.T, path string, header ...string) *httptest.ResponseRecorder
 }
 
 func TestViews(t *testing.T) {
-	for _, path := range []string{"/", "/explore", "/query?g0.expr=up", "/sql", "/status"} {
+	for _, path := range []string{"/", "/explore", "/query?g0.expr=up", "/sql", "/alerts", "/status"} {
 		w := ask(t, path)
 		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `<div id="page">`) {
 			t.Errorf("%s: %d %.200s", path, w.Code, w.Body)

@@ -9,13 +9,14 @@ interface Entry {
   withoutTenant?: boolean;
 }
 
-export type View = 'explore' | 'query' | 'sql' | 'status';
+export type View = 'explore' | 'query' | 'sql' | 'alerts' | 'status';
 
 /** The main navigation, by URL path. A new view also needs its path in Register in page.go. */
 export const views: Record<View, Entry> = {
   explore: { title: 'Explore', load: () => import('./explore/view') },
   query: { title: 'PromQL', load: () => import('./query/view') },
   sql: { title: 'SQL', load: () => import('./sql/view') },
+  alerts: { title: 'Alerts', load: () => import('./alerts/view') },
   status: { title: 'Status', load: () => import('./status/view'), withoutTenant: true },
 };
 

@@ -4,5 +4,6 @@ import './query.js';
 import './sql.js';
 import './status.js';
 import './tenants.js';
+import './alerts.js';
 import './budget.js';
 import './connection.js'; // The last one: it ends the node.

@@ -173,7 +173,7 @@ interface Token {
   token?: string;
 }
 
-const rights = [['read', 'Read'], ['write', 'Write'], ['delete', 'Delete'], ['admin', 'Admin']] as const;
+const rights = [['read', 'Read'], ['write', 'Write'], ['delete', 'Delete'], ['rules', 'Rules'], ['admin', 'Admin']] as const;
 
 /** Tokens lists those that may be revoked here, and makes new ones. */
 function Tokens({ changes, changed }: Changes) {

@@ -1,0 +1,1 @@
+import{j as r}from"./react.js";import{e as i}from"./promql.js";import{e as m}from"./page.js";function a({at:e}){const{zone:t}=m();return r.jsx("time",{dateTime:e,children:i(Date.parse(e)/1e3,t)})}export{a as T};

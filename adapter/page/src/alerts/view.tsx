@@ -1,0 +1,120 @@
+import { useState } from 'react';
+import { data } from '../api/client';
+import { useAnswer } from '../api/use';
+import { count, short } from '../format/number';
+import { seriesName } from '../format/promql';
+import { ago, duration } from '../format/time';
+import { address, go } from '../location';
+import { Choice } from '../parts/choice';
+import { type Column, DataGrid } from '../parts/grid';
+import { Empty, Failure, Loading } from '../parts/state';
+import { Time } from '../parts/time';
+import { encode, newPanel } from '../query/state';
+
+type Labels = Record<string, string>;
+
+interface Alert {
+  labels: Labels;
+  annotations: Labels;
+  state: string;
+  activeAt: string;
+  value: string;
+}
+
+interface Rule {
+  type: 'alerting' | 'recording';
+  name: string;
+  query: string;
+  state?: string;
+  duration?: number;
+  labels?: Labels;
+  alerts?: Alert[];
+  health: string;
+  lastError?: string;
+  lastEvaluation: string;
+  evaluationTime: number;
+}
+
+interface Group {
+  name: string;
+  file: string;
+  interval: number;
+  rules: Rule[];
+}
+
+const filters = [['alerting', 'Alerting rules'], ['firing', 'Firing'], ['pending', 'Pending'], ['failing', 'Failing'], ['recording', 'Recording rules']] as const;
+type Filter = (typeof filters)[number][0];
+
+/** The number of rules that are rendered. The search finds the others. */
+const maxRules = 200;
+
+/** Alerts lists the tenant's rules with their state, the most urgent first. */
+export default function Alerts({ params }: { params: URLSearchParams }) {
+  const filter = filters.find(([name]) => name === params.get('show'))?.[0] ?? 'alerting';
+  const [search, setSearch] = useState('');
+  const asked = useAnswer((signal) => data<{ groups: Group[] }>('api/v1/rules', {}, { signal }), [], 10_000);
+  const all = asked.data?.groups.flatMap((group) => group.rules.map((rule, index) => ({ group, rule, key: JSON.stringify([group.file, group.name, index]) })));
+  const shown = all?.filter(({ group, rule }) => matches(rule, filter) && searchText(group, rule).includes(search.toLowerCase())).sort((a, b) => urgency(b.rule) - urgency(a.rule));
+  return (
+    <main className="view alerts">
+      <div className="toolbar">
+        <h1>Alerts</h1>
+        <Choice label="Show" options={filters} value={filter} onChange={(show) => go('alerts', new URLSearchParams({ show }))} />
+        <input type="search" aria-label="Search rules" placeholder="Search names and labels" value={search} onChange={(e) => setSearch(e.target.value)} />
+      </div>
+      {asked.error && <Failure error={asked.error} />}
+      {!shown && !asked.error && <Loading />}
+      {shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : 'There are no rules. Add them with rule_files or the rules API.'}</Empty>}
+      {shown?.slice(0, maxRules).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} />)}
+      {shown && shown.length > maxRules && <Empty>Search to see the other {count(shown.length - maxRules, 'rule')}.</Empty>}
+    </main>
+  );
+}
+
+const matches = (rule: Rule, filter: Filter) => rule.type === filter || rule.state === filter || (filter === 'failing' && rule.health === 'err');
+
+const urgency = (rule: Rule) => (rule.health === 'err' ? 3 : ['pending', 'firing'].indexOf(rule.state ?? '') + 1);
+
+const searchText = (group: Group, rule: Rule) =>
+  [group.file, group.name, rule.name, ...[rule.labels ?? {}, ...(rule.alerts ?? []).map((a) => a.labels)].map(seriesName)].join('\n').toLowerCase();
+
+function RuleCard({ group, rule }: { group: Group; rule: Rule }) {
+  const evaluated = Date.parse(rule.lastEvaluation) / 1000;
+  return (
+    <section className="panel" aria-label={rule.name}>
+      <div className="toolbar">
+        <h2>{rule.name}</h2>
+        {rule.state && <span className={`alert-state ${rule.state}`}>{rule.state}</span>}
+      </div>
+      <a href={address('query', encode({ time: { range: 3600 }, panels: [newPanel(rule.query)] }))} title="Open in a graph">
+        <code>{rule.query}</code>
+      </a>
+      <dl className="facts-list">
+        <Fact name="Group" value={`${group.name} (${group.file})`} />
+        <Fact name="Interval" value={duration(group.interval)} />
+        {!!rule.duration && <Fact name="For" value={duration(rule.duration)} />}
+        {Object.keys(rule.labels ?? {}).length > 0 && <Fact name="Labels" value={seriesName(rule.labels ?? {})} />}
+        <Fact name="Last evaluation" value={evaluated > 0 ? `${ago(evaluated)}, took ${short(rule.evaluationTime, 'seconds', 2)}` : 'Not evaluated yet'} />
+      </dl>
+      {rule.lastError && <p className="note bad">{rule.lastError}</p>}
+      {!!rule.alerts?.length && <DataGrid label={`Alerts of ${rule.name}`} columns={columns} rows={rule.alerts} />}
+    </section>
+  );
+}
+
+const Fact = ({ name, value }: { name: string; value: string }) => (
+  <div>
+    <dt>{name}</dt>
+    <dd>{value}</dd>
+  </div>
+);
+
+const annotations = (a: Alert) => Object.entries(a.annotations).map(([name, text]) => `${name}: ${text}`).join('; ');
+
+const columns: Column<Alert>[] = [
+  { name: 'State', key: (a) => a.state, cell: (a) => a.state },
+  { name: 'Labels', cell: (a) => <code title={seriesName(a.labels)}>{seriesName(a.labels)}</code> },
+  { name: 'Annotations', cell: (a) => <span title={annotations(a)}>{annotations(a)}</span> },
+  { name: 'Active since', key: (a) => a.activeAt, cell: (a) => <Time at={a.activeAt} /> },
+  { name: 'Value', number: true, key: (a) => Number(a.value), cell: (a) => short(Number(a.value.replace('Inf', 'Infinity'))) },
+];
