@@ -31,6 +31,8 @@ func expandEnv(text string) (string, error) {
 				return fallback
 			case !set:
 				errs = append(errs, fmt.Errorf("line %d: environment variable %s is not set; for a literal %s, write $%[3]s", i+1, name, match))
+			case value == "":
+				errs = append(errs, fmt.Errorf("line %d: environment variable %s is empty; to allow that, write ${%[2]s:-}", i+1, name))
 			case strings.ContainsAny(value, "\r\n"):
 				errs = append(errs, fmt.Errorf("line %d: environment variable %s contains a line break", i+1, name))
 			}

@@ -83,7 +83,7 @@ func decode(text []byte, to any) error {
 	if err := dec.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
 		return errors.New("the file contains more than one YAML document")
 	}
-	return nil
+	return rejectEmpty(text)
 }
 
 // checkEncoding finds what editors of Windows write in a code page. UTF-16 begins with a mark of its

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"gopkg.in/yaml.v3"
@@ -69,12 +70,15 @@ func CheckTenantSettings(text []byte) error {
 	if err != nil {
 		return err
 	}
-	c := Default().WithTenants(map[series.Tenant]TenantSettings{"a": s})
+	const name = "placeholder"
+	c := Default().WithTenants(map[series.Tenant]TenantSettings{name: s})
 	if c.Limits, err = s.LimitsOver(c.Limits); err == nil {
 		err = c.Validate()
 	}
 	if err != nil {
-		return series.Errorf(series.ErrInvalid, "%w", err)
+		ownKeys := strings.NewReplacer("tenants.retention."+name, "retention", "storage.partition_tags."+name, "partition_tags",
+			"storage.retention_rules", "retention_rules")
+		return series.Errorf(series.ErrInvalid, "%s", ownKeys.Replace(err.Error()))
 	}
 	return nil
 }

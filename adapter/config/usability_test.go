@@ -38,7 +38,7 @@ func TestExpandEnv(t *testing.T) {
 	t.Setenv("EMPTY", "")
 	t.Setenv("LINES", "a\nb")
 	for text, want := range map[string]string{
-		"x: ${SET}-${EMPTY}":                "x: a${SET}-",
+		"x: ${SET}-${EMPTY:-}":              "x: a${SET}-",
 		"x: ${EMPTY:-1} ${NOT_SET_HERE:-2}": "x: 1 2",
 		"x: ${1} $1 $SET $${SET} a$":        "x: ${1} $1 $SET ${SET} a$",
 		"  # ${NOT_SET_HERE}":               "  # ${NOT_SET_HERE}",
@@ -47,7 +47,7 @@ func TestExpandEnv(t *testing.T) {
 			t.Errorf("%q: %q, %v, want %q", text, got, err, want)
 		}
 	}
-	for _, name := range []string{"NOT_SET_HERE", "LINES"} {
+	for _, name := range []string{"NOT_SET_HERE", "EMPTY", "LINES"} {
 		if _, err := expandEnv("\nx: ${" + name + "}"); err == nil || !strings.Contains(err.Error(), "line 2: environment variable "+name) {
 			t.Errorf("%s: %v", name, err)
 		}
