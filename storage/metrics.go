@@ -64,7 +64,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 }
 
 func (m *metrics) appended(t series.Tenant, w series.Written, d time.Duration) {
-	m.ofTenant.WithLabelValues(string(t)).Add(float64(w.Samples + w.Histograms))
+	if n := w.Samples + w.Histograms; n > 0 { // A tenant name that stores nothing must not create a series.
+		m.ofTenant.WithLabelValues(string(t)).Add(float64(n))
+	}
 	m.samples.Add(float64(w.Samples))
 	m.histograms.Add(float64(w.Histograms))
 	m.exemplars.Add(float64(w.Exemplars))

@@ -52,11 +52,12 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 	}
 	g.active.observe(r.Tenants[0])
 	q := &Query{gate: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, timed: g.opts.MeasureCPU}
-	for _, t := range r.Tenants { // In sorted order, so that two queries never wait for each other's slots.
-		if err := q.join(ctx, t); err != nil {
-			q.release()
-			return ctx, nil, err
-		}
+	for _, t := range r.Tenants {
+		q.join(t)
+	}
+	if err := q.takeSlots(ctx); err != nil {
+		q.release()
+		return ctx, nil, err
 	}
 	q.began, q.memory = time.Now(), a.Memory.Open()
 	if most := q.limits.MemoryPerQuery; most > 0 {
@@ -83,29 +84,57 @@ type member struct {
 	hasSlot bool
 }
 
-// join adds a tenant to the query and waits for one of its slots.
-func (q *Query) join(ctx context.Context, t series.Tenant) error {
-	g, now := q.gate, time.Now()
-	l := g.opts.Of(t)
-	if !l.ofQueries() && !q.timed {
-		return nil
+// join adds a tenant to the query.
+func (q *Query) join(t series.Tenant) {
+	if l := q.gate.opts.Of(t); l.ofQueries() || q.timed {
+		q.members = append(q.members, member{account: q.gate.account(t, time.Now()), limits: l})
+		q.limits.tighten(l)
 	}
-	a := g.account(t, now)
-	q.members = append(q.members, member{account: a, limits: l})
-	q.limits.tighten(l)
-	if l.ConcurrentQueries == 0 {
-		return nil
+}
+
+// takeSlots takes a slot of each tenant that limits concurrent queries. It holds no slot while it waits, so a busy
+// tenant does not block the others.
+func (q *Query) takeSlots(ctx context.Context) error {
+	slots := q.gate.queries
+	for m := q.tryTakeSlots(); m != nil; m = q.tryTakeSlots() {
+		q.releaseSlots()
+		if own, _ := slots.Waiting(m.tenant); own >= mostWaiting {
+			return m.refuse(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", m.limits.ConcurrentQueries, own)
+		}
+		if err := slots.Take(ctx, m.tenant, 1); err != nil {
+			return fmt.Errorf("wait for a tenant query slot (limits.%s): %w", concurrentQueries, err)
+		}
+		m.hasSlot = true
 	}
-	if own, _ := g.queries.Waiting(t); own >= mostWaiting {
-		return a.refuse(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", l.ConcurrentQueries, own)
+	for _, m := range q.members {
+		if m.hasSlot {
+			used, _ := slots.Used(m.tenant)
+			m.note(concurrentQueries, float64(used), float64(m.limits.ConcurrentQueries), time.Now())
+		}
 	}
-	if err := g.queries.Take(ctx, t, 1); err != nil {
-		return fmt.Errorf("wait for a tenant query slot (limits.%s): %w", concurrentQueries, err)
-	}
-	q.members[len(q.members)-1].hasSlot = true
-	used, _ := g.queries.Used(t)
-	a.note(concurrentQueries, float64(used), float64(l.ConcurrentQueries), now)
 	return nil
+}
+
+// tryTakeSlots takes the missing slots without waiting. It returns the first tenant that has no free slot, or nil.
+func (q *Query) tryTakeSlots() *member {
+	for i := range q.members {
+		if m := &q.members[i]; m.limits.ConcurrentQueries > 0 && !m.hasSlot {
+			if m.hasSlot = q.gate.queries.TryTake(m.tenant, 1); !m.hasSlot {
+				return m
+			}
+		}
+	}
+	return nil
+}
+
+// releaseSlots returns the slots of a query that has not been admitted yet.
+func (q *Query) releaseSlots() {
+	for i := range q.members {
+		if m := &q.members[i]; m.hasSlot {
+			m.hasSlot = false
+			q.gate.queries.Give(m.tenant, 1)
+		}
+	}
 }
 
 // tighten lowers each per-query limit to the value in other, if that is stricter.

@@ -1,9 +1,12 @@
 package limits
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -158,6 +161,8 @@ const (
 	idle = 10 * time.Minute
 	// peakOf is the time whose peak the metrics show.
 	peakOf = time.Minute
+	// maxAccounts bounds the accounts. In header mode, clients can make up any number of tenant names.
+	maxAccounts = 20_000
 )
 
 // account returns that of a tenant, which is not forgotten before done.
@@ -189,11 +194,23 @@ func (g *Gate) add(t series.Tenant, now time.Time) *account {
 	}
 	a := g.tenants[t]
 	if a == nil {
-		a = &account{tenant: t, log: g.opts.Logger}
-		g.tenants[t] = a
+		if len(g.tenants) >= maxAccounts {
+			g.evict()
+		}
+		a = &account{tenant: series.Tenant(strings.Clone(string(t))), log: g.opts.Logger}
+		g.tenants[a.tenant] = a
 	}
 	a.open.Add(1)
 	return a
+}
+
+// evict drops the least recently used half of the accounts that have no request in flight. g.mu is held.
+func (g *Gate) evict() {
+	unused := slices.DeleteFunc(slices.Collect(maps.Values(g.tenants)), func(a *account) bool { return a.open.Load() > 0 })
+	slices.SortFunc(unused, func(a, b *account) int { return cmp.Compare(a.last.Load(), b.last.Load()) })
+	for _, a := range unused[:len(unused)/2] {
+		delete(g.tenants, a.tenant)
+	}
 }
 
 // Forget resets the rate limits and the metrics of a deleted tenant.

@@ -3,6 +3,7 @@ package limits
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -100,4 +101,46 @@ func TestConcurrentQueries(t *testing.T) {
 			t.Errorf("%d slots are not given back", own)
 		}
 	})
+}
+
+func TestQueuedQueryHoldsNoSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{ConcurrentQueries: 1} }})
+		var admitted atomic.Bool
+		_, endB, _ := begin(t.Context(), g, "b")
+		go func() {
+			if _, end, err := begin(t.Context(), g, "a|b"); err == nil {
+				admitted.Store(true)
+				end()
+			}
+		}()
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, endA, err := begin(ctx, g, "a")
+		endB()
+		if err != nil {
+			t.Fatalf("tenant a is idle: %v", err)
+		}
+		synctest.Wait()
+		if _, used := g.queries.Used("a"); used != 1 || admitted.Load() {
+			t.Errorf("while a is busy: %d slots in use, admitted: %v", used, admitted.Load())
+		}
+		endA()
+		synctest.Wait()
+		if _, used := g.queries.Used("a"); used != 0 || !admitted.Load() {
+			t.Errorf("at the end: %d slots in use, admitted: %v", used, admitted.Load())
+		}
+	})
+}
+
+func TestAccountsAreBounded(t *testing.T) {
+	g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{} }})
+	busy := g.account("busy", time.Now())
+	for i := range 2 * maxAccounts {
+		g.account(series.Tenant(strconv.Itoa(i)), time.Now()).done()
+	}
+	if len(g.tenants) > maxAccounts || g.tenants["busy"] != busy {
+		t.Errorf("%d accounts; the one in use was kept: %v", len(g.tenants), g.tenants["busy"] == busy)
+	}
 }

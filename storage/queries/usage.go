@@ -3,6 +3,7 @@ package queries
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"maps"
 	"slices"
 	"strings"
@@ -143,7 +144,7 @@ func (s *slot) add(key sumKey, one *Sum) {
 		key.text = string(append([]byte(nil), key.text...)) // Not the rest of a long text.
 		sum = &Sum{Kind: key.kind, Query: key.text, Range: seconds(key.width), Step: seconds(key.step)}
 		s.sums[key] = sum
-		s.bytes += len(key.text)
+		s.bytes += len(key.text) + len(key.tenant)
 	}
 	sum.add(one)
 	if len(s.sums) > mostTexts || s.bytes > mostBytes {
@@ -160,7 +161,7 @@ func (s *slot) prune() {
 	}
 	slices.SortFunc(keys, func(a, b sumKey) int { return cmp.Compare(s.sums[a].Seconds, s.sums[b].Seconds) })
 	for _, k := range keys[:(len(keys)+1)/2] {
-		s.bytes -= len(k.text)
+		s.bytes -= len(k.text) + len(k.tenant)
 		delete(s.sums, k)
 	}
 }
@@ -210,6 +211,7 @@ func (s *sums) top(tenant series.Tenant, by Order, window time.Duration, n int) 
 const (
 	mostNames    = 50_000
 	mostPatterns = 100 // Each is compared with each name.
+	longestKey   = 200
 )
 
 // Names records which metrics were asked for since it was made: by name, by a pattern
@@ -230,7 +232,16 @@ type Names struct {
 
 type nameKey struct {
 	tenant series.Tenant
-	name   string // Or pattern.
+	name   string // Or pattern. See keyOf.
+}
+
+// keyOf replaces a long name with its hash, so that the size of a key is bounded.
+func keyOf(tenant series.Tenant, name string) nameKey {
+	if len(name) > longestKey {
+		sum := sha256.Sum256([]byte(name))
+		name = string(sum[:])
+	}
+	return nameKey{tenant, name}
 }
 
 // use is how often something was asked for, and when last.
@@ -271,12 +282,17 @@ func (n *Names) add(to map[nameKey]*use, most int, key nameKey, pattern *labels.
 	n.Meter.AskedFor(key.tenant, key.name, pattern != nil)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if pattern != nil && len(key.name) > maxText {
+		n.pruned = true
+		return
+	}
+	key = keyOf(key.tenant, key.name)
 	u := to[key]
 	if u == nil {
 		if len(to) >= most {
 			n.prune(to)
 		}
-		key.name = strings.Clone(key.name)
+		key = nameKey{series.Tenant(strings.Clone(string(key.tenant))), strings.Clone(key.name)}
 		u = &use{pattern: pattern}
 		to[key] = u
 	}
@@ -341,7 +357,7 @@ func (n *Names) named(tenant series.Tenant, metrics []string, list []Usage) (pat
 	defer n.mu.Unlock()
 	for i, name := range metrics {
 		list[i].Metric = name
-		if u := n.names[nameKey{tenant, name}]; u != nil {
+		if u := n.names[keyOf(tenant, name)]; u != nil {
 			list[i].add(u)
 		}
 	}

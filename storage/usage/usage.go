@@ -181,7 +181,10 @@ type dayKey struct {
 	deleted bool
 }
 
-// at returns today's counts of a tenant. m.mu is held.
+// maxDays bounds the unsaved days of a Meter. In header mode, clients can make up any number of tenant names.
+const maxDays = 50_000
+
+// at returns today's counts of a tenant. Beyond maxDays, they are discarded. m.mu is held.
 func (m *Meter) at(t series.Tenant) *Day {
 	key := dayKey{tenant: t, day: series.Day(time.Now().UnixMilli())}
 	d := m.days[key]
@@ -189,8 +192,11 @@ func (m *Meter) at(t series.Tenant) *Day {
 		if m.days == nil {
 			m.days = map[dayKey]*Day{}
 		}
-		d = &Day{Tenant: t, Day: key.day}
-		m.days[key] = d
+		key.tenant = series.Tenant(strings.Clone(string(t)))
+		d = &Day{Tenant: key.tenant, Day: key.day}
+		if len(m.days) < maxDays {
+			m.days[key] = d
+		}
 	}
 	return d
 }
@@ -245,6 +251,9 @@ func (m *Meter) AskedFor(t series.Tenant, name string, pattern bool) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if len(name) <= longestName {
+		name = strings.Clone(name) // It is part of a query's text, and each map assignment stores the key again.
+	}
 	d := m.at(t)
 	if pattern {
 		d.pattern(name, 1)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"herringbone/storage/series"
 )
 
 func TestDroppedReadsAreReported(t *testing.T) {
@@ -30,5 +32,15 @@ func TestDroppedReadsAreReported(t *testing.T) {
 		if got := sum.MissesReads(); got != c.want {
 			t.Errorf("%s: MissesReads is %v", name, got)
 		}
+	}
+}
+
+func TestMeterIsBounded(t *testing.T) {
+	var m Meter
+	for i := range maxDays + 10 {
+		m.Refused(series.Tenant(fmt.Sprint(i)), 1)
+	}
+	if n := len(m.Take()); n != maxDays {
+		t.Errorf("%d days, want %d", n, maxDays)
 	}
 }
