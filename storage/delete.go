@@ -16,6 +16,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -77,10 +78,15 @@ func newDeleter(memory Flusher, c *catalog.Catalog, f *FileCache, others OtherFl
 // retention hide is left: it would be seen again when they are relaxed.
 //
 // Errors: no matcher that some label must satisfy, or minT after maxT, wraps
-// series.ErrInvalid; series.ErrNotReady before Replay and after Close. After any
+// series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay and after Close. After any
 // other error the delete may have happened; repeating it is harmless.
 func (x *Deleter) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (catalog.Tombstone, error) {
-	d := deletion{Deleter: x, tombstone: catalog.Tombstone{
+	return x.delete(ctx, t, minT, maxT, matchers, false)
+}
+
+// delete is Delete. The erasure of a tenant is exempt from the limit on pending requests.
+func (x *Deleter) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (catalog.Tombstone, error) {
+	d := deletion{Deleter: x, erasure: erasure, tombstone: catalog.Tombstone{
 		ID: ulid.Make().String(), Tenant: t, Cause: catalog.Deleted, Matchers: matchers,
 		MinT: minT, MaxT: maxT, Created: x.now().UnixMilli(),
 	}}
@@ -96,6 +102,7 @@ func (x *Deleter) Delete(ctx context.Context, t series.Tenant, minT, maxT int64,
 type deletion struct {
 	*Deleter
 	tombstone catalog.Tombstone
+	erasure   bool
 
 	counted map[string]hidden // By file ID: what the delete hides there.
 }
@@ -176,6 +183,9 @@ func (d *deletion) commit(ctx context.Context) (receipt catalog.Tombstone, err e
 func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) {
 	none := catalog.Tombstone{}
 	before := d.catalog.Snapshot()
+	if err := d.checkPending(before); err != nil {
+		return none, err
+	}
 	sum, err := d.count(ctx, before)
 	if err != nil {
 		return none, err
@@ -194,6 +204,40 @@ func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) 
 		}
 	}
 	return d.catalog.Receipt(ctx, d.tombstone.ID)
+}
+
+// maxPendingBytes bounds a tenant's delete requests that compaction has not completed. Every node holds them in memory.
+const maxPendingBytes = 4 << 20
+
+// checkPending returns an error if the request would exceed maxPendingBytes.
+func (d *deletion) checkPending(s *catalog.Snapshot) error {
+	if d.erasure {
+		return nil
+	}
+	size := requestBytes(&d.tombstone)
+	if size > maxPendingBytes {
+		return series.Errorf(series.ErrInvalid, "the selector is larger than %s: split it into several requests", human.Bytes(maxPendingBytes))
+	}
+	for _, t := range s.Tombstones(d.tombstone.Tenant) {
+		if t.Cause == catalog.Deleted {
+			size += requestBytes(t)
+		}
+	}
+	if size > maxPendingBytes {
+		return series.Errorf(series.ErrLimit, "the pending delete requests of tenant %s would exceed %s: retry after compaction has completed them",
+			d.tombstone.Tenant, human.Bytes(maxPendingBytes))
+	}
+	return nil
+}
+
+// requestBytes estimates the size of a delete request.
+func requestBytes(t *catalog.Tombstone) int {
+	const perRequest, perMatcher = 256, 32
+	size := perRequest
+	for _, m := range t.Matchers {
+		size += perMatcher + len(m.Name) + len(m.Value)
+	}
+	return size
 }
 
 // count returns what the delete hides in the files of a snapshot.

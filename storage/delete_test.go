@@ -402,3 +402,23 @@ func TestDeletesOfNothing(t *testing.T) {
 	stop()
 	lifting.Wait()
 }
+
+func TestPendingDeletesAreBounded(t *testing.T) {
+	r := newRig(t, nil)
+	ofSize := func(n int) []*promlabels.Matcher { return []*promlabels.Matcher{equal("job", strings.Repeat("x", n))} }
+	if _, err := r.store.Delete(t.Context(), tenant, 0, 1, ofSize(maxPendingBytes)); !errors.Is(err, series.ErrInvalid) {
+		t.Errorf("oversized selector: %v", err)
+	}
+	pending := catalog.Tombstone{ID: "pending", Tenant: tenant, Cause: catalog.Deleted, Matchers: ofSize(maxPendingBytes - 300)}
+	if _, err := r.catalog.Commit(t.Context(), catalog.Edit{Token: "pending", Tombstones: []catalog.Tombstone{pending}}); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[series.Tenant]error{tenant: series.ErrLimit, "another": nil} {
+		if _, err := r.store.Delete(t.Context(), name, 0, 1, ofSize(1)); !errors.Is(err, want) {
+			t.Errorf("tenant %s: %v, want %v", name, err, want)
+		}
+	}
+	if _, err := r.store.EraseTenant(t.Context(), tenant); err != nil {
+		t.Errorf("erase a tenant at the limit: %v", err)
+	}
+}

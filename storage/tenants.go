@@ -47,7 +47,8 @@ func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error
 		return "", fmt.Errorf("flush all nodes: %w", err)
 	}
 	all := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
-	request, err := s.Delete(ctx, t, math.MinInt64, math.MaxInt64, all)
+	defer s.note.settle(ctx, s.flushed)
+	request, err := s.deleter.delete(ctx, t, math.MinInt64, math.MaxInt64, all, true)
 	if err != nil {
 		return "", err
 	}

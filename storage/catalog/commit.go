@@ -472,6 +472,9 @@ func (w *edition) tombstones(ctx context.Context, t *transaction) error {
 	if err := w.forget(ctx, t); err != nil {
 		return err
 	}
+	if err := w.trimReceipts(ctx, t); err != nil {
+		return err
+	}
 	return writeTombstonesState(ctx, t, st)
 }
 
@@ -564,6 +567,34 @@ const (
 	// forgetAtOnce bounds the work of one commit. It is more than an edit lifts.
 	forgetAtOnce = 1000
 )
+
+const (
+	// maxReceiptBytes bounds a tenant's completed delete requests. Those that matched nothing have a budget of their
+	// own, so that they do not displace the record of real deletions.
+	maxReceiptBytes = 2 << 20
+	// receiptRowBytes is the estimated size of a row without its matchers.
+	receiptRowBytes = 200
+)
+
+// trimReceipts drops the oldest completed delete requests of each tenant for which the edit completes one.
+func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
+	trimmed := map[series.Tenant]bool{}
+	for _, changed := range w.Change.Tombstones {
+		if changed.Cause != Deleted || changed.Done == 0 || trimmed[changed.Tenant] {
+			continue
+		}
+		trimmed[changed.Tenant] = true
+		_, err := t.Exec(ctx, `DELETE FROM tombstones WHERE id IN (SELECT id FROM (
+			SELECT id, SUM(LENGTH(matchers) + ?) OVER (
+				PARTITION BY hidden > 0 ORDER BY done DESC, seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
+			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0) AS completed WHERE newer > ?)`,
+			receiptRowBytes, string(changed.Tenant), string(Deleted), maxReceiptBytes)
+		if err != nil {
+			return fmt.Errorf("delete old tombstones: %w", err)
+		}
+	}
+	return nil
+}
 
 // forget drops tombstones that were lifted long ago.
 func (w *edition) forget(ctx context.Context, t *transaction) error {

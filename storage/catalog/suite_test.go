@@ -69,6 +69,7 @@ func runSuite(t *testing.T, place func(t *testing.T) Open) {
 		{"an impossible tombstone is refused", invalidTombstones},
 		{"any history of tombstones is that of a model", tombstoneHistory},
 		{"old receipts are forgotten", forgottenReceipts},
+		{"receipts are bounded", boundedReceipts},
 		{"which tombstones hide what", masks},
 		{"orphan candidates", orphanCandidates},
 		{"quarantine", suiteQuarantine},
@@ -1969,6 +1970,24 @@ func tombstoneHistory(t *testing.T, open Open) {
 	}
 	model.want(t, open(t, o))
 	wantSound(t, writers[0])
+}
+
+func boundedReceipts(t *testing.T, open Open) {
+	c := open(t, DefaultOptions())
+	effective, other := tombstone("effective", "m"), tombstone("other", "m")
+	effective.Hidden, other.Tenant = 1, "other"
+	commit(t, c, lay("first", effective, other, tombstone("pending", "m")))
+	commit(t, c, Edit{Token: "second", Lift: []string{"effective", "other"}})
+	for _, id := range []string{"1", "2", "3", "4"} {
+		commit(t, c, lay("add"+id, tombstone(id, strings.Repeat("x", maxReceiptBytes/2))))
+		commit(t, c, Edit{Token: "lift" + id, Lift: []string{id}})
+	}
+	for id, want := range map[string]error{"effective": nil, "other": nil, "pending": nil, "1": ErrUnknown, "2": ErrUnknown, "3": nil, "4": nil} {
+		if _, err := c.Receipt(t.Context(), id); !errors.Is(err, want) {
+			t.Errorf("request %s: %v, want %v", id, err, want)
+		}
+	}
+	wantSound(t, c)
 }
 
 func forgottenReceipts(t *testing.T, open Open) {
