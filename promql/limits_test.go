@@ -38,6 +38,7 @@ func TestLimitsOfQueries(t *testing.T) {
 		"memory":            {limits.Limits{MemoryPerQuery: 1 << 20}, limits.Limits{MemoryPerQuery: 100}, rangeQuery, "exceeding the limit of 100 B (limits.memory_per_query"},
 		"range":             {limits.Limits{RangePerQuery: 585 * time.Second}, limits.Limits{RangePerQuery: 584 * time.Second}, rangeQuery, "covers more than 9m44s (limits.range_per_query"},
 		"range in brackets": {limits.Limits{RangePerQuery: time.Hour}, limits.Limits{RangePerQuery: time.Hour - 1}, "/api/v1/query?time=600&query=rate(up[1h])", "limits.range_per_query"},
+		"lookback":          {limits.Limits{RangePerQuery: time.Hour}, limits.Limits{RangePerQuery: time.Hour - 1}, "/api/v1/query?time=600&query=up&lookback_delta=1h", "limits.range_per_query"},
 		"time":              {limits.Limits{TimePerQuery: time.Minute}, limits.Limits{TimePerQuery: 1}, rangeQuery, "ran longer than 1ns (limits.time_per_query"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -37,7 +37,7 @@ func (q *query) relate() error {
 	for _, r := range q.relations {
 		if !q.statement.Describe {
 			q.engine.opts.Names.Asked(q.tenant, r.matchers)
-			if err := q.admitted.Covers(r.covers(time.Now())); err != nil {
+			if err := q.admitted.Covers(covers(r.ref.Filter, time.Now())); err != nil {
 				return err
 			}
 		}
@@ -298,6 +298,13 @@ func (q *query) makeTable(ref syntax.Table) error {
 	if !ok || slices.Contains(q.made, t.Name) {
 		return err
 	}
+	if t.Name == Exemplars && q.statement.Describe {
+		ref.Filter.MinT, ref.Filter.MaxT = math.MaxInt64, math.MinInt64 // Only the columns are needed.
+	} else if t.Name == Exemplars {
+		if err := q.admitted.Covers(covers(ref.Filter, time.Now())); err != nil {
+			return err
+		}
+	}
 	name := fmt.Sprintf("__made_%d", len(q.report.loaded))
 	q.made = append(q.made, t.Name)
 	q.report.loaded = append(q.report.loaded, name)
@@ -402,8 +409,8 @@ func (r *relation) minT() int64 { return r.ref.Filter.MinT }
 func (r *relation) maxT() int64 { return r.ref.Filter.MaxT }
 
 // covers is the time of which rows are wanted; without a condition on its end, that is now.
-func (r *relation) covers(now time.Time) time.Duration {
-	millis := float64(min(r.maxT(), now.UnixMilli())) - float64(r.minT())
+func covers(f syntax.Filter, now time.Time) time.Duration {
+	millis := float64(min(f.MaxT, now.UnixMilli())) - float64(f.MinT)
 	return time.Duration(min(millis, math.MaxInt64/float64(time.Millisecond)/2)) * time.Millisecond
 }
 

@@ -279,6 +279,9 @@ type exemplarRow struct {
 	series.Exemplar
 }
 
+// exemplarRowBytes is the estimated memory of an exemplar and its row, without the labels of its series.
+const exemplarRowBytes = 192
+
 func writeExemplars(ctx context.Context, ts *systemSchema, w io.Writer, f syntax.Filter) error {
 	all := []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, labels.MetricName, ".*")}
 	for _, t := range f.Labels {
@@ -288,6 +291,13 @@ func writeExemplars(ctx context.Context, ts *systemSchema, w io.Writer, f syntax
 	}
 	found, err := ts.Store.SelectExemplars(ctx, ts.Tenant, f.MinT, f.MaxT, all)
 	if err != nil {
+		return fmt.Errorf("select exemplars: %w", err)
+	}
+	var size int64
+	for _, s := range found {
+		size += int64(s.Labels.ByteSize()) + int64(len(s.Exemplars))*(exemplarRowBytes+int64(s.Labels.ByteSize()))
+	}
+	if err := queries.Reserve(ctx, size); err != nil {
 		return fmt.Errorf("select exemplars: %w", err)
 	}
 	var list []exemplarRow

@@ -2,6 +2,7 @@ package sqlrows
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,6 +16,8 @@ import (
 
 	"herringbone/sql"
 	"herringbone/storage"
+	"herringbone/storage/limits"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -187,4 +190,34 @@ func TestSQLExemplars(t *testing.T) {
 			t.Errorf("%s, another tenant: %d %q", layout, code, text)
 		}
 	}
+}
+
+func TestSQLExemplarsObeyQueryLimits(t *testing.T) {
+	const count = 5000
+	limit := &limits.Limits{RangePerQuery: time.Hour, MemoryPerQuery: 512 << 10}
+	r := newRig(t, func(_ *rig, o *sql.EngineOptions) {
+		o.Gate = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return limit }})
+		var err error
+		if o.Memory, err = queries.NewBudget(queries.BudgetOptions{Size: 64 << 20, Wait: time.Second}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	b := &series.Batch{Entries: []series.Entry{{Key: series.AppendKey(nil, series1()), Samples: 1, Exemplars: count}}, Samples: []series.Sample{{T: start, V: 1}}}
+	for i := range int64(count) {
+		b.Exemplars = append(b.Exemplars, series.Exemplar{T: start + i, Labels: labels.FromStrings("trace_id", "a")})
+	}
+	if _, err := r.store.Append(t.Context(), tenant, b); err != nil {
+		t.Fatal(err)
+	}
+	first := func(n int64) string {
+		at := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano) }
+		return fmt.Sprintf("SELECT count(*) FROM exemplars WHERE time >= '%s' AND time < '%s'", at(start), at(start+n))
+	}
+	for statement, want := range map[string]string{"SELECT count(*) FROM exemplars": "range_per_query", first(count): "memory_per_query"} {
+		if _, err := r.ask(sql.Request{SQL: statement}); !errors.As(err, new(*queries.TooLargeError)) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", statement, err, want)
+		}
+	}
+	r.counts("within the limits", map[string]string{first(10): "10"})
+	r.mustAsk(sql.Request{SQL: "DESCRIBE exemplars"})
 }

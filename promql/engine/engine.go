@@ -271,6 +271,9 @@ func (q *query) description(ctx context.Context) queries.Query {
 func (q *query) covers(about queries.Query) time.Duration {
 	most := time.Duration(about.To-about.From) * time.Millisecond
 	if stmt, ok := q.Query.Statement().(*parser.EvalStmt); ok {
+		if stmt.LookbackDelta > q.engine.options.LookbackDelta { // The request has raised it.
+			most = max(most, stmt.LookbackDelta)
+		}
 		parser.Inspect(stmt.Expr, func(n parser.Node, _ []parser.Node) error {
 			switch n := n.(type) {
 			case *parser.MatrixSelector:
