@@ -79,7 +79,19 @@ func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
 	if isMade(ref) {
 		return plan.Table{}, syntax.ErrorAt(-1, "cannot delete from %s: DELETE supports only metric tables and the samples table", ref.Name)
 	}
-	table, err := q.describeTable(ref)
+	table, err := q.tables.Find(ref)
+	if err == nil && table.Alike {
+		// deleteLabel tells labels apart that differ only in case, so one column can stand for all of them.
+		seen := map[string]bool{}
+		err = table.Spell(slices.DeleteFunc(q.written(ref), func(name string) bool {
+			if !spellsLabel(table, name) {
+				return false
+			}
+			again := seen[syntax.Fold(name)]
+			seen[syntax.Fold(name)] = true
+			return again
+		}))
+	}
 	if err == nil && table.Resolution > 0 {
 		err = syntax.ErrorAt(-1, "cannot delete from downsampled table %s: use DELETE FROM %s, which also updates its downsampled data",
 			syntax.QuoteName(ref.Name), syntax.QuoteName(table.Metric))
@@ -91,6 +103,15 @@ func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
 // rows: columns that are not there and types that do not compare are its errors.
 func (q *query) bind(table plan.Table) error {
 	ref := q.statement.Tables[0]
+	columns := slices.Clone(table.Columns)
+	for _, c := range q.statement.Delete.Columns {
+		for i := range columns {
+			if syntax.Fold(columns[i].Name) == syntax.Fold(c.Column) && spellsLabel(table, c.Column) {
+				columns[i].Kind = plan.Label // For example, the label Value is text, unlike the column value.
+			}
+		}
+	}
+	table.Columns = columns
 	if err := q.session.Exec(q.ctx, table.Stub(view(ref))); err != nil {
 		return fmt.Errorf("create table for DELETE: %w", err)
 	}
@@ -117,16 +138,9 @@ func (q *query) deleteMatchers(table plan.Table) ([]*labels.Matcher, error) {
 		matchers[0] = labels.MustNewMatcher(labels.MatchRegexp, labels.MetricName, ".+")
 	}
 	for _, c := range d.Columns {
-		column, _ := table.Find(c.Column)
-		name := column.Label
-		switch {
-		case column.Kind == plan.Name && column.Name != "":
-			name = labels.MetricName
-		case column.Kind != plan.Label:
-			return nil, syntax.ErrorAt(c.Position, "DELETE supports only conditions on labels and time; %s is not a label", c.Column)
-		}
-		if candidates := table.Candidates(c.Column); len(candidates) > 1 {
-			return nil, syntax.ErrorAt(c.Position, "column %s is ambiguous, because it could refer to any of the labels %q: use the exact spelling of the label, or the column name that DESCRIBE shows", c.Column, candidates)
+		name, err := deleteLabel(table, c.Column, c.Position)
+		if err != nil {
+			return nil, err
 		}
 		m, err := labels.NewMatcher(c.Type, name, c.Value)
 		if err != nil {
@@ -136,7 +150,42 @@ func (q *query) deleteMatchers(table plan.Table) ([]*labels.Matcher, error) {
 			matchers = append(matchers, m)
 		}
 	}
+	for _, pair := range d.Joined {
+		first, errFirst := deleteLabel(table, pair[0], -1)
+		second, errSecond := deleteLabel(table, pair[1], -1)
+		if err := cmp.Or(errFirst, errSecond); err != nil {
+			return nil, err
+		}
+		if first != second {
+			return nil, syntax.ErrorAt(-1, "%s and %s are different labels, and DELETE supports OR only between conditions on one label", pair[0], pair[1])
+		}
+	}
 	return matchers, nil
+}
+
+// spellsLabel reports whether name is exactly a label of the table, and not the name of a built-in column.
+func spellsLabel(table plan.Table, name string) bool {
+	if column, ok := table.Find(name); ok && column.Kind != plan.Label && (column.Name == name || column.Kind == plan.Name) {
+		return false
+	}
+	return slices.ContainsFunc(table.Columns, func(c plan.Column) bool { return c.Kind == plan.Label && c.Label == name })
+}
+
+// deleteLabel returns the label that a column name in a DELETE refers to.
+func deleteLabel(table plan.Table, name string, position int) (string, error) {
+	column, _ := table.Find(name)
+	switch {
+	case spellsLabel(table, name):
+		return name, nil
+	case column.Kind == plan.Name && column.Name != "":
+		return labels.MetricName, nil
+	case column.Kind != plan.Label:
+		return "", syntax.ErrorAt(position, "DELETE supports only conditions on labels and time; %s is not a label", name)
+	}
+	if candidates := table.Candidates(name); len(candidates) > 1 {
+		return "", syntax.ErrorAt(position, "column %s is ambiguous, because it could refer to any of the labels %q: use the exact spelling of the label, or the column name that DESCRIBE shows", name, candidates)
+	}
+	return column.Label, nil
 }
 
 // receiptBatch is the one row that answers a DELETE. Without an ID nothing was

@@ -96,6 +96,20 @@ func TestSQLDeleteByAmbiguousName(t *testing.T) {
 	r.counts("after DELETE", map[string]string{"SELECT value, label_label_value FROM m_": "2|a"})
 }
 
+func TestSQLDeleteByExactLabels(t *testing.T) {
+	r := newRig(t, func(r *rig, o *sql.EngineOptions) { o.Delete = r.store.Delete })
+	r.write(point{series1("Pod", "a", "pod", "b"), start, 1}, point{series1("Pod", "b", "pod", "a"), start, 2},
+		point{series1("Value", "x"), start, 4}, point{series1("value", "8"), start, 8})
+	for _, where := range []string{"Pod = 'a' OR pod = 'a'", "pod = 'a' OR POD = 'b'", "Value = 'x' OR value = '8'", "value = '8'"} {
+		if _, err := r.ask(sql.Request{SQL: "DELETE FROM m_ WHERE " + where, Writes: true}); err == nil {
+			t.Errorf("%s was accepted", where)
+		}
+	}
+	r.mustAsk(sql.Request{SQL: "DELETE FROM m_ WHERE Pod = 'a' AND pod = 'b'", Writes: true})
+	r.mustAsk(sql.Request{SQL: "DELETE FROM m_ WHERE Value = 'x' OR Value = '8'", Writes: true})
+	r.counts("after DELETE", map[string]string{"SELECT sum(value) FROM m_": "10"})
+}
+
 // Metrics with a zero byte in their name are listed, and can be read.
 func TestSQLMetricWithZeroByte(t *testing.T) {
 	r := newRig(t, nil)

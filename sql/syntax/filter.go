@@ -344,6 +344,7 @@ func (d *deleter) either(parts []Node, not bool) (all labelSet, ok bool) {
 		if i == 0 {
 			all = s
 		} else {
+			d.out.Joined = append(d.out.Joined, [2]string{all.column, s.column})
 			all = all.or(s)
 		}
 	}

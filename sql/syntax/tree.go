@@ -474,6 +474,8 @@ type Last struct {
 // series does not have is NULL to SQL and empty to a matcher.
 type Deletion struct {
 	Columns []ColumnCondition
+	// Joined are pairs of spellings of a column that OR joins into one condition. Both must mean the same label.
+	Joined [][2]string
 	// MinT and MaxT enclose the times of the rows: milliseconds, both included;
 	// math.MinInt64 and MaxInt64 are open. They are set by SetBounds, as is Nothing
 	// where it depends on them.
