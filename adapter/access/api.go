@@ -29,6 +29,8 @@ type API struct {
 	HasData func(ctx context.Context, t series.Tenant) (bool, error)
 	// WouldExpire, if not nil, reports whether settings would delete samples that the tenant already has.
 	WouldExpire func(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error)
+	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data.
+	CheckChange func(t series.Tenant, old, next json.RawMessage) error
 	// Delete erases a tenant's data and returns the ID of the delete request.
 	Delete func(ctx context.Context, t series.Tenant) (receipt string, err error)
 	// Settle is how long after it was revoked a token may still be good on another node.
@@ -230,8 +232,11 @@ func (a *API) SetTenant() http.Handler {
 				settings = map[string]any{}
 			}
 			merge(settings, patch.Settings)
-			var err error
-			next.Settings, err = json.Marshal(settings)
+			changed, err := json.Marshal(settings)
+			if err == nil && a.CheckChange != nil {
+				err = a.CheckChange(v.Name, next.Settings, changed)
+			}
+			next.Settings = changed
 			return &next, err
 		})
 	})

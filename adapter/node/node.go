@@ -75,6 +75,7 @@ type Options struct {
 type node struct {
 	options  Options
 	cfg      config.Config
+	applied  atomic.Pointer[config.Config] // A copy of cfg for request handlers. It is nil until the services are open.
 	log      *slog.Logger
 	started  time.Time
 	life     *life

@@ -160,6 +160,7 @@ func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err erro
 
 // showConfig makes c what status/config answers.
 func (n *node) showConfig(c config.Config) error {
+	n.applied.Store(&c)
 	text, err := yaml.Marshal(c)
 	if err != nil {
 		return fmt.Errorf("encode configuration: %w", err)

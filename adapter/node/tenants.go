@@ -34,6 +34,7 @@ func (n *node) accessAPI() *access.API {
 		Stored:      func() []series.Tenant { return slices.Concat(n.store.Tenants(), n.rules.Tenants()) },
 		HasData:     func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
 		WouldExpire: n.wouldExpire,
+		CheckChange: n.checkRetentionChange,
 		Delete:      n.eraseTenant,
 	}
 }
