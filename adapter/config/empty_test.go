@@ -48,7 +48,7 @@ func TestTenantSettingErrorsNameTheSetting(t *testing.T) {
 		`{"partition_tags":[{"label":"x","buckets":5000}]}`:              "partition_tags[0]",
 		`{"downsampling":[{"match":"","resolution":"1h","after":"1d"}]}`: "downsampling[0].match has an empty value",
 	} {
-		if err := CheckTenantSettings([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
+		if err := CheckTenantSettings([]byte(text)); err == nil || !strings.HasPrefix(strings.TrimPrefix(err.Error(), "invalid configuration: "), want) {
 			t.Errorf("%s: %v, want %s", text, err, want)
 		}
 	}
