@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -43,6 +45,20 @@ func (s *selection) register(command *kingpin.CmdClause) {
 	command.Flag("match", "Series selector, e.g. '{job=\"node\"}'. Repeat the flag to include series that match any of the selectors. Defaults to all series.").PlaceHolder("SELECTOR").StringsVar(&s.match)
 	command.Flag("start", "Start time: RFC 3339 (2026-01-31T12:00:00Z), a date (2026-01-31, midnight UTC), a relative time (now-1h or -1h) or Unix seconds. Defaults to the oldest sample.").PlaceHolder("TIME").StringVar(&s.start)
 	command.Flag("end", "End time, in the same format as --start. Defaults to the newest sample.").PlaceHolder("TIME").StringVar(&s.end)
+}
+
+var negativeValue = regexp.MustCompile(`^-\d`)
+
+// joinNegativeValues turns "--start -1h" into "--start=-1h", because kingpin would read -1h as a flag.
+func joinNegativeValues(args []string) (joined []string) {
+	for i, arg := range args {
+		if i > 0 && negativeValue.MatchString(arg) && strings.HasPrefix(args[i-1], "--") && !strings.Contains(args[i-1], "=") && !slices.Contains(args[:i], "--") {
+			joined[len(joined)-1] += "=" + arg
+		} else {
+			joined = append(joined, arg)
+		}
+	}
+	return joined
 }
 
 func (c *exportCommands) register(app *kingpin.Application) {

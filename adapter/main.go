@@ -36,6 +36,7 @@ func execute(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintf(stderr, "herringbone: %v\n", startBench(rest))
 		return 1
 	}
+	args = joinNegativeValues(args)
 	command, err := cli.app.Parse(args)
 	if err != nil {
 		fmt.Fprintf(stderr, "herringbone: %v (%s)\n", err, cli.hint(args, err))

@@ -59,6 +59,9 @@ type influxDecoder struct {
 
 	stringReason series.Reason // For string fields. Writes tolerate them, but an import reports them.
 
+	oneUnit bool          // All guessed units must be the same, as in a file.
+	guessed time.Duration // The first of them.
+
 	// Of the current line:
 	name    []byte // The measurement, or the value of the tag __name__.
 	nameTag bool
@@ -239,7 +242,7 @@ func (d *influxDecoder) readLine(lines *lineprotocol.Decoder) (int64, error) {
 	if err != nil || text == nil {
 		return d.now, err
 	}
-	return influxTime(text, d.unit)
+	return d.timestamp(text)
 }
 
 func (d *influxDecoder) readTags(lines *lineprotocol.Decoder) error {
@@ -333,17 +336,23 @@ func (d *influxDecoder) addLine(t int64) error {
 	return nil
 }
 
-// influxTime converts a timestamp to milliseconds, rounding down. A unit of 0 is guessed.
-func influxTime(text []byte, unit time.Duration) (int64, error) {
+// timestamp converts a timestamp to milliseconds, rounding down. A unit of 0 is guessed.
+func (d *influxDecoder) timestamp(text []byte) (int64, error) {
 	n, err := strconv.ParseInt(string(text), 10, 64)
 	if err != nil {
 		return 0, fmt.Errorf("timestamp %.40q is not a 64-bit integer", text)
 	}
+	unit := d.unit
 	if unit == 0 { // The coarsest unit that gives a date within 200 years of 1970.
 		const maxHours = 200 * 365 * 24
 		for _, unit = range []time.Duration{time.Second, time.Millisecond, time.Microsecond, time.Nanosecond} {
 			if hours := n / int64(time.Hour/unit); hours < maxHours && hours > -maxHours {
 				break
+			}
+		}
+		if d.oneUnit && n != 0 {
+			if d.guessed = cmp.Or(d.guessed, unit); unit != d.guessed {
+				return 0, fmt.Errorf("timestamp %d does not look like the earlier ones, which are in units of %v; if it is correct, set --precision (precision)", n, d.guessed)
 			}
 		}
 	}

@@ -14,11 +14,12 @@ import (
 // influxLines imports files of line protocol, such as those of influx_inspect export.
 type influxLines struct {
 	influxDecoder
-	ctx context.Context
+	ctx    context.Context
+	ending truncationCheck
 }
 
 func newInfluxLines(p importParams) (lineFormat, error) {
-	f := &influxLines{influxDecoder{options: p.influx, now: p.now, stringReason: series.ReasonUntranslated}, p.ctx}
+	f := &influxLines{influxDecoder: influxDecoder{options: p.influx, now: p.now, stringReason: series.ReasonUntranslated, oneUnit: true}, ctx: p.ctx}
 	_, err := f.readParameters(influxV3Path, p.query) // As there, the default precision is auto.
 	return f, err
 }
@@ -37,9 +38,9 @@ func (*influxLines) cut(piece []byte) int {
 	return end
 }
 
-func (f *influxLines) decode(d *decoder, piece []byte, first int, _ bool) error {
+func (f *influxLines) decode(d *decoder, piece []byte, first int, last bool) error {
 	f.decoder = d
-	return f.decodeLines(f.ctx, piece, first)
+	return f.decodeLines(f.ctx, f.ending.trim(d, piece, first, last, influxTimestamp), first)
 }
 
 // Comments in the files of influx_inspect export.

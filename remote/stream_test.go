@@ -293,7 +293,7 @@ func TestInvalidLinesCostOnlyThemselves(t *testing.T) {
 		"CSV first values":    {table, "when,a\n1,bad\n2,bad\n3,1\n", 1, 2, "line 2: column 2"},
 		"CSV first time":      {table, "never,1\n3,1\n", 1, 1, "line 1: column 1"},
 		"CSV short rows":      {table, "1\n2,1\n3\n", 1, 2, "line 1: the row ends before column 2"},
-		"CSV wrong formats":   {table, "12:00,5%\n12:01,5%\n3,1\n", 1, 2, "line 1: column 1"},
+		"CSV wrong formats":   {table, "12:00,5%\n12:01,5%\n3,1%\n", 1, 2, "line 1: column 1"},
 		"CSV extra cells":     {jsonPath + "/csv?time_format=unix_s", "time,a\n1,1,\n2,1,234\n", 1, 1, "line 3: the row has 3 columns"},
 		"CSV zone names":      {jsonPath + "/csv", "time,a\n2020-01-01 12:00:00 UTC,1\n2020-01-01 13:00:00 EST,1\n2020-01-01 14:00:00 -05:00,1\n", 2, 1, `"EST" is ambiguous`},
 		"CSV numeric titles":  {jsonPath + "/csv?time_format=unix_s", "Report,2026\ntime,99\n3,1\n", 1, 0, ""},

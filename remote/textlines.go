@@ -36,6 +36,7 @@ type textLines struct {
 	key  []byte // The same as a key; nil: none is open.
 
 	point    metricPoint
+	ending   truncationCheck
 	canceled func() error
 }
 
@@ -118,6 +119,8 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 	if last && t.media == openMetrics && !t.concludes(piece, first) {
 		piece = piece[:afterLastLine(piece)] // An unfinished line can look valid.
 		d.aside(first+bytes.Count(piece, []byte("\n")), errTruncated)
+	} else if t.media != openMetrics {
+		piece = t.ending.trim(d, piece, first, last, textTimestamp)
 	}
 	t.point.from, t.point.spills = 0, d.spills // Each piece has a new batch.
 	if err := t.parse(d, bytes.ReplaceAll(piece, []byte("\r\n"), []byte("\n")), first); err != nil {

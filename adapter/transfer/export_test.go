@@ -131,8 +131,8 @@ func TestExportedFilesRoundTrip(t *testing.T) {
 	for name, format := range fileFormats {
 		t.Run(name, func(t *testing.T) {
 			var file bytes.Buffer
-			if _, err := format.export(exportAll(n), t.Context(), &file); err != nil {
-				t.Fatal(err)
+			if c, err := format.export(exportAll(n), t.Context(), &file); err != nil || c != (Count{Series: 301, Samples: 5600}) {
+				t.Fatalf("%+v, %v", c, err)
 			}
 			if diff := cmp.Diff(want, importFile(t, name, file.Bytes())); diff != "" {
 				t.Errorf("%.3000s", diff)

@@ -231,6 +231,14 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 		p.minT = until
 	}
 	return i.eachDay(p, func(q storage.Querier, _, maxT int64) error {
+		conflict, err := i.findConflict(ctx, q, p.external)
+		if err != nil {
+			return err
+		}
+		if conflict != "" {
+			i.Say("Two values for one timestamp in %s: --label or an external label merges %s. Only one value is stored. Keep the label, or exclude one of the series with --match.", p.name, conflict)
+			i.Lost++
+		}
 		if err := i.Writer.Write(ctx, i.series(ctx, q, p.external), i.rename(p.external)); err != nil || !resumable {
 			return err
 		}

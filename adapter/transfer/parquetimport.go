@@ -31,14 +31,18 @@ type ParquetFile struct {
 	Mapping *table.Mapping
 
 	file       *file.Reader
-	batches    pqarrow.RecordReader
-	batch      arrow.RecordBatch
+	open       func(fields []int) (pqarrow.RecordReader, error)
 	header     table.Header
-	partitions []string // The values of the columns that the file's path adds.
+	partitions []string      // The values of the columns that the file's path adds.
+	passes     [][]int       // The columns that each pass over the file reads.
+	batch      []arrow.Array // By column; nil for those that are not being read.
 
 	value, stale, start, histogram int          // Columns of Herringbone's own files, or -1.
-	rows                           atomic.Int64 // Before batch.
+	rows                           atomic.Int64 // Read so far, in all passes.
 }
+
+// columnsPerPass bounds memory, because the reader of each column holds several pages of about 1 MiB.
+const columnsPerPass = 48
 
 // OpenParquet opens a file and maps its columns.
 func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetFile, err error) {
@@ -58,34 +62,90 @@ func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetF
 	if err != nil {
 		return nil, err
 	}
-	if p.batches, err = r.GetRecordReader(ctx, nil, nil); err != nil {
+	p.open = func(fields []int) (pqarrow.RecordReader, error) {
+		var leaves []int
+		for _, n := range fields {
+			leaves = appendLeaves(leaves, r.Manifest.Fields[n])
+		}
+		return r.GetRecordReader(ctx, leaves, nil)
+	}
+	schema, err := r.Schema()
+	if err != nil {
 		return nil, err
 	}
-	p.readHeader(p.batches.Schema(), name)
-	if err := p.nextBatch(); err != nil {
+	p.readHeader(schema, name)
+	p.batch = make([]arrow.Array, schema.NumFields())
+	sample, err := p.readSample()
+	if err != nil {
 		return nil, err
 	}
-	var sample []table.Row
-	if p.batch != nil {
-		sample = make([]table.Row, p.batch.NumRows())
+	if p.Mapping, err = table.NewMapping(&o, p.header, sample); err != nil {
+		return nil, err
 	}
-	for i := range sample {
-		p.readRow(i, &sample[i])
-	}
-	p.Mapping, err = table.NewMapping(&o, p.header, sample)
-	return p, err
+	p.planPasses()
+	return p, nil
 }
 
-// Progress returns how many rows have been read, and how many there are. It may be called during Read.
-func (p *ParquetFile) Progress() (read, all int64) { return p.rows.Load(), p.file.NumRows() }
+func appendLeaves(leaves []int, f pqarrow.SchemaField) []int {
+	if len(f.Children) == 0 {
+		return append(leaves, f.ColIndex)
+	}
+	for _, child := range f.Children {
+		leaves = appendLeaves(leaves, child)
+	}
+	return leaves
+}
+
+// readSample reads the first batch of rows.
+func (p *ParquetFile) readSample() (sample []table.Row, err error) {
+	var fields []int
+	for n := range p.batch {
+		if kind := p.header.Columns[n].Type; kind != table.Nested {
+			fields = append(fields, n)
+		}
+	}
+	for some := range slices.Chunk(fields, columnsPerPass) {
+		err := p.scan(some, 1, func(i, number int) error {
+			if i == len(sample) {
+				sample = append(sample, table.Row{Number: number, Cells: make([]table.Cell, len(p.header.Columns))})
+			}
+			p.readRow(i, some, &sample[i])
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	p.rows.Store(0)
+	return sample, nil
+}
+
+// planPasses divides the value columns among passes. Each pass also reads the time and the labels.
+func (p *ParquetFile) planPasses() {
+	var shared, values []int
+	for n := range p.batch {
+		switch {
+		case p.Mapping.IsValue(n) && p.stale < 0 && p.histogram < 0: // Those columns replace values.
+			values = append(values, n)
+		case !p.Mapping.Ignores(n) || p.header.Columns[n].Type == table.Internal:
+			shared = append(shared, n)
+		}
+	}
+	for some := range slices.Chunk(values, columnsPerPass) {
+		p.passes = append(p.passes, slices.Sorted(slices.Values(slices.Concat(shared, some))))
+	}
+	if p.passes == nil {
+		p.passes = [][]int{shared}
+	}
+}
+
+// Progress returns how many rows have been read, and how many there are, counting each once per pass. It may be called during Read.
+func (p *ParquetFile) Progress() (read, all int64) {
+	return p.rows.Load(), p.file.NumRows() * int64(len(p.passes))
+}
 
 // Close closes the file.
-func (p *ParquetFile) Close() error {
-	if p.batches != nil {
-		p.batches.Release()
-	}
-	return p.file.Close()
-}
+func (p *ParquetFile) Close() error { return p.file.Close() }
 
 func (p *ParquetFile) readHeader(schema *arrow.Schema, path string) {
 	find := func(name string) int {
@@ -140,16 +200,32 @@ func columnType(t arrow.DataType) table.Type {
 	return table.String
 }
 
-// nextBatch leaves p.batch nil at the end of the file.
-func (p *ParquetFile) nextBatch() error {
-	if p.batch != nil {
-		p.rows.Add(p.batch.NumRows())
-	}
-	if p.batch = nil; p.batches.Next() {
-		p.batch = p.batches.RecordBatch()
-	} else if err := p.batches.Err(); err != nil && !errors.Is(err, io.EOF) {
+// scan reads some columns, and stops early after at least limit rows. It calls each with a row's index in p.batch and its number.
+func (p *ParquetFile) scan(fields []int, limit int64, each func(i, number int) error) error {
+	batches, err := p.open(fields)
+	if err != nil {
 		return err
-	} else if read, all := p.Progress(); read != all {
+	}
+	defer batches.Release()
+	defer clear(p.batch)
+	var read int64
+	for read < limit && batches.Next() {
+		batch := batches.RecordBatch()
+		for i, n := range fields {
+			p.batch[n] = batch.Column(i)
+		}
+		for i := range int(batch.NumRows()) {
+			if err := each(i, int(read)+i+1); err != nil {
+				return err
+			}
+		}
+		read += batch.NumRows()
+		p.rows.Add(batch.NumRows())
+	}
+	if err := batches.Err(); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if all := p.file.NumRows(); read < limit && read != all {
 		return fmt.Errorf("only %d of %d rows could be read", read, all)
 	}
 	return nil
@@ -157,27 +233,27 @@ func (p *ParquetFile) nextBatch() error {
 
 // Read imports the rows into a sink, and stops early after at least limit rows.
 func (p *ParquetFile) Read(sink table.Sink, limit int64) error {
-	importer, row := table.Importer{Mapping: p.Mapping, Sink: sink, RowName: "row"}, new(table.Row)
-	for p.batch != nil && p.rows.Load() < limit {
-		for i := range int(p.batch.NumRows()) {
-			p.readRow(i, row)
-			if err := importer.Add(row); err != nil {
-				return err
-			}
-		}
-		if err := p.nextBatch(); err != nil {
-			return errors.Join(importer.Flush(), err)
+	importer := table.Importer{Mapping: p.Mapping, Sink: sink, RowName: "row"}
+	for _, fields := range p.passes {
+		row := &table.Row{Cells: make([]table.Cell, len(p.header.Columns))}
+		err := p.scan(fields, limit, func(i, number int) error {
+			*row = table.Row{Number: number, Cells: row.Cells, Labels: row.Labels[:0]}
+			p.readRow(i, fields, row)
+			return importer.Add(row)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return importer.Flush()
 }
 
-func (p *ParquetFile) readRow(i int, row *table.Row) {
-	*row = table.Row{Number: int(p.rows.Load()) + i + 1, Cells: row.Cells[:0], Labels: row.Labels[:0]}
-	for n, a := range p.batch.Columns() {
+// readRow sets the cells of some columns, and leaves the others as they are.
+func (p *ParquetFile) readRow(i int, fields []int, row *table.Row) {
+	for _, n := range fields {
 		var cell table.Cell
-		switch kind := p.header.Columns[n].Type; {
-		case kind == table.Internal || kind == table.Nested || a.IsNull(i) || p.Mapping != nil && p.Mapping.Ignores(n):
+		switch a, kind := p.batch[n], p.header.Columns[n].Type; {
+		case kind == table.Internal || isNull(a, i):
 		case kind == table.LabelMap:
 			m := a.(*array.Map)
 			for from, to := m.ValueOffsets(i); from < to; from++ {
@@ -191,31 +267,37 @@ func (p *ParquetFile) readRow(i int, row *table.Row) {
 				cell.Text = text(a, i)
 			}
 		}
-		row.Cells = append(row.Cells, cell)
+		row.Cells[n] = cell
 	}
-	for _, text := range p.partitions {
-		row.Cells = append(row.Cells, table.Cell{Text: text})
+	for n, text := range p.partitions {
+		row.Cells[len(p.batch)+n] = table.Cell{Text: text}
 	}
 	p.readOwnColumns(i, row)
 }
 
 // readOwnColumns reads the start timestamp, staleness marker and histogram of a row.
 func (p *ParquetFile) readOwnColumns(i int, row *table.Row) {
-	has := func(column int) bool { return column >= 0 && !p.batch.Column(column).IsNull(i) }
+	has := func(column int) bool { return column >= 0 && p.batch[column] != nil && !isNull(p.batch[column], i) }
 	if has(p.start) {
-		start, _ := number(p.batch.Column(p.start), i)
+		start, _ := number(p.batch[p.start], i)
 		row.Start = int64(start)
 	}
 	if has(p.histogram) {
-		h, err := encoding.ParseHistogram([]byte(text(p.batch.Column(p.histogram), i)), 0, 0)
+		h, err := encoding.ParseHistogram([]byte(text(p.batch[p.histogram], i)), 0, 0)
 		row.Histogram, row.Err = &h, err
-	} else if has(p.stale) && p.value >= 0 && text(p.batch.Column(p.stale), i) == "true" {
+	} else if has(p.stale) && p.value >= 0 && text(p.batch[p.stale], i) == "true" {
 		row.Cells[p.value] = table.Cell{Number: math.Float64frombits(value.StaleNaN), IsNumber: true}
 	}
 }
 
+// isNull also covers arrays of the null type, which have no validity bitmap.
+func isNull(a arrow.Array, row int) bool {
+	_, null := a.(*array.Null)
+	return null || a.IsNull(row)
+}
+
 func text(a arrow.Array, row int) string {
-	if a.IsNull(row) {
+	if isNull(a, row) {
 		return ""
 	}
 	switch a := a.(type) {

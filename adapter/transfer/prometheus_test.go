@@ -192,3 +192,24 @@ func TestCompareFindsChangedSample(t *testing.T) {
 		t.Errorf("%d differences: %s", run.Differences, out)
 	}
 }
+
+func TestImportReportsMergedSeries(t *testing.T) {
+	for name, tt := range map[string]struct {
+		at    int64
+		value float64
+		lost  int
+	}{"other value": {from, 2, 1}, "same value": {from, 1, 0}, "other time": {from + 1, 2, 0}} {
+		dir := t.TempDir()
+		a := openPrometheus(t, dir).Appender(t.Context())
+		_, errA := a.Append(0, labels.FromStrings("__name__", "m", "replica", "a"), from, 1)
+		_, errB := a.Append(0, labels.FromStrings("__name__", "m", "replica", "b"), tt.at, tt.value)
+		if err := errors.Join(errA, errB, a.Commit()); err != nil {
+			t.Fatal(err)
+		}
+		run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+		run.Labels, run.Compare = map[string]string{"replica": ""}, false
+		if out := runImport(t, run); run.Lost != tt.lost || strings.Contains(out, "--match") != (tt.lost > 0) {
+			t.Errorf("%s: %d lost: %s", name, run.Lost, out)
+		}
+	}
+}

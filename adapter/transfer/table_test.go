@@ -57,6 +57,11 @@ func TestParquetTables(t *testing.T) {
 		return arrow.Field{Name: name, Type: t, Nullable: true}
 	}
 	at, v := field("time", str), field("v", float)
+	wide := []arrow.Field{field("l", arrow.ListOf(str)), field("tags", arrow.MapOf(str, str))}
+	for i := range 100 {
+		wide = append(wide, field(fmt.Sprint("c", i), float))
+	}
+	wide = append(wide, at, field("host", str))
 	const one = `{"time":"1970-01-01T00:00:01Z",`
 	for name, tt := range map[string]struct {
 		dir, query       string
@@ -72,6 +77,9 @@ func TestParquetTables(t *testing.T) {
 			rows: one + `"v":1,"cpu":3}`, want: `{__name__="v", cpu="3"}:[1000] [1]`},
 		"text values": {query: "metric=m", fields: []arrow.Field{at, field("value", str)},
 			rows: one + `"value":"1.5"},` + one + `"value":"2 or 3"}`, want: `{__name__="m"}:[1000] [1.5]`, rejected: 1, says: "not a number"},
+		"null type": {fields: []arrow.Field{at, field("rack", arrow.Null), v}, rows: one + `"v":1}`, want: `{__name__="v"}:[1000] [1]`},
+		"several passes": {query: "ignore_column=l", fields: wide, rows: one + `"c0":1,"c99":2,"host":"a","tags":[{"key":"job","value":"b"}]}`,
+			want: `{__name__="c0", host="a", job="b"}:[1000] [1] {__name__="c99", host="a", job="b"}:[1000] [2]`},
 		"two values":    {fields: []arrow.Field{at, v}, rows: one + `"v":1},` + one + `"v":2}`, want: `{__name__="v"}:[1000] [2]`, rejected: 1, says: "two values"},
 		"numeric label": {fields: []arrow.Field{at, v, field("cpu", float)}, rows: one + `"v":1,"cpu":0},` + one + `"v":2,"cpu":1}`, says: "--label-column"},
 		"list":          {fields: []arrow.Field{at, v, field("l", arrow.ListOf(str))}, rows: one + `"v":1}`, says: "--ignore-column"},

@@ -2,6 +2,7 @@ package transfer
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/csv"
 	"encoding/json"
@@ -248,15 +249,31 @@ func (e *Export) query() url.Values {
 	return q
 }
 
-// JSONLines writes what GET /api/v1/export answers. It does not count series and samples.
+// JSONLines writes what GET /api/v1/export answers.
 func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err error) {
 	got, err := e.Node.send(ctx, request{method: http.MethodGet, path: "api/v1/export", query: e.query()})
 	if err != nil {
 		return c, err
 	}
 	defer func() { err = errors.Join(err, got.Body.Close()) }()
-	if _, err := io.Copy(to, got.Body); err != nil {
-		return c, fmt.Errorf("the response was cut off: %w", err)
+	var previous []byte
+	for lines := bufio.NewReaderSize(got.Body, 64<<10); ; {
+		line, err := lines.ReadBytes('\n')
+		if errors.Is(err, io.EOF) && len(line) == 0 {
+			break
+		}
+		if err != nil {
+			return c, fmt.Errorf("the response was cut off: %w", err)
+		}
+		if _, err := to.Write(line); err != nil {
+			return c, err
+		}
+		// A long series continues on the next line. Each sample has one value and one timestamp.
+		at := max(0, bytes.LastIndex(line, []byte(`"values":[`)))
+		if !bytes.Equal(line[:at], previous) {
+			c.Series, previous = c.Series+1, line[:at]
+		}
+		c.Samples += int64(bytes.Count(line[at:], []byte(","))+1) / 2
 	}
 	c.Left, _ = strconv.ParseInt(got.Trailer.Get("X-Histograms-Left-Out"), 10, 64)
 	return c, nil

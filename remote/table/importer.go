@@ -40,7 +40,7 @@ type collected struct {
 func (im *Importer) Add(r *Row) error {
 	m := im.Mapping
 	cells := r.Cells[:min(len(r.Cells), len(m.columns))]
-	err := errors.Join(r.Err, m.decideOpen(cells))
+	err := errors.Join(r.Err, m.checkLateCells(r, cells))
 	var t int64
 	if err == nil {
 		t, err = m.timestamp(r)
@@ -77,7 +77,7 @@ func (im *Importer) Add(r *Row) error {
 		if !m.long {
 			name += c.metric
 		}
-		if im.collect(name, series.Sample{T: t, V: v, Start: r.Start}, r.Histogram); im.bytes >= flushBytes {
+		if im.collect(name, c.labels, series.Sample{T: t, V: v, Start: r.Start}, r.Histogram); im.bytes >= flushBytes {
 			if err := im.Flush(); err != nil {
 				return err
 			}
@@ -86,21 +86,50 @@ func (im *Importer) Add(r *Row) error {
 	return nil
 }
 
-// decideOpen gives a role to the columns that have their first cell in this row.
-func (m *Mapping) decideOpen(cells []Cell) error {
+// checkLateCells handles the columns about which the first rows said little or nothing.
+func (m *Mapping) checkLateCells(r *Row, cells []Cell) (first error) {
 	for i := range cells {
-		c := &m.columns[i]
-		if c.role != roleOpen {
-			continue
+		var err error
+		if c := &m.columns[i]; c.role == roleOpen {
+			err = m.decideOpen(r, i)
+		} else if c.provisional && r.Number > m.sampledUntil {
+			err = m.checkProvisional(r, i)
 		}
-		switch s := surveyColumn([]Row{{Cells: cells}}, i); {
-		case s.numbers+s.texts == 0:
-		case c.name == "":
-			return fmt.Errorf("column %d has no heading; name it with %s, or skip it with %s", i+1, option("column"), option("ignore_column"))
-		default:
-			c.role, c.number.unit = m.roleOf(i, s), strings.Join(s.units, "")
+		if first == nil {
+			first = err
 		}
 	}
+	return first
+}
+
+// decideOpen gives a role to a column if this row has its first cell.
+func (m *Mapping) decideOpen(r *Row, i int) error {
+	c := &m.columns[i]
+	switch s := surveyColumn([]Row{{Cells: r.Cells}}, i); {
+	case s.numbers+s.texts == 0:
+		if c.skipped == "" {
+			c.skipped = m.labelValue(r, i)
+		}
+	case c.name == "":
+		return fmt.Errorf("column %d has no heading; name it with %s, or skip it with %s", i+1, option("column"), option("ignore_column"))
+	case c.skipped != "" && m.roleOf(i, s) == roleLabel:
+		return fmt.Errorf("%s has the text %.40q, but %.40q was read as a missing value in earlier rows; set %s or %s",
+			m.describe(i), r.textAt(i), c.skipped, option("label_column"), option("value_column"))
+	default:
+		m.decide(i, s)
+		c.number.unit = strings.Join(s.units, "")
+	}
+	return nil
+}
+
+// checkProvisional fails for a number in a label column that would be a metric, had all its cells been in the first rows.
+func (m *Mapping) checkProvisional(r *Row, i int) error {
+	c, s := &m.columns[i], surveyColumn([]Row{{Cells: r.Cells}}, i)
+	c.seen.numbers, c.seen.texts = c.seen.numbers+s.numbers, c.seen.texts+s.texts
+	if s.numbers > 0 && m.roleOf(i, c.seen) == roleValue {
+		return fmt.Errorf("%s has numbers, but was read as a label because its first cells are text; set %s or %s", m.describe(i), option("label_column"), option("value_column"))
+	}
+	c.provisional = c.seen.texts < settledTexts
 	return nil
 }
 
@@ -137,7 +166,10 @@ func (m *Mapping) labelValue(r *Row, i int) string {
 	if m.verbatim && i < len(r.Cells) {
 		return r.Cells[i].Text
 	}
-	return r.textAt(i)
+	if text := r.textAt(i); text != `\N` { // The null of PostgreSQL and MySQL.
+		return text
+	}
+	return ""
 }
 
 // namePrefix returns the metric name of a row, or what precedes the name of each of its value columns.
@@ -191,13 +223,13 @@ func (im *Importer) readLabels(r *Row, cells []Cell) error {
 	return nil
 }
 
-func (im *Importer) collect(metric string, s series.Sample, h *series.Histogram) {
+func (im *Importer) collect(metric, columnLabels string, s series.Sample, h *series.Histogram) {
 	const seriesOverhead, sampleBytes, histogramBytes = 160, 24, 1024
 	im.key = im.key[:0]
 	if !im.Mapping.options.replaces(labels.MetricName) {
 		im.key = series.AppendKeyLabel(im.key, labels.MetricName, metric)
 	}
-	im.key = append(im.key, im.labels...)
+	im.key = append(append(im.key, im.labels...), columnLabels...)
 	n, known := im.index[string(im.key)]
 	if !known {
 		if im.index == nil {

@@ -7,18 +7,23 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/textparse"
+
+	"herringbone/storage/series"
 )
 
 // This file decides from the first rows what the options and headings leave open, and checks the result.
 
 // inferColumns decides the remaining roles and the number formats.
 func (m *Mapping) inferColumns(sample []Row) error {
-	var file survey
+	decimals := map[byte]bool{} // Of the value columns.
 	for i := range m.columns {
 		c := &m.columns[i]
 		c.metric = c.name
 		if !c.renamed && !m.verbatim && m.names == nil {
-			c.metric = metricName(c.name)
+			c.metric, c.labels = m.options.seriesOf(c.name)
 		}
 		if c.Type == Nested && c.role != roleIgnored {
 			return invalid("%s has a nested type, which cannot be imported; skip it with %s", m.describe(i), option("ignore_column"))
@@ -27,11 +32,11 @@ func (m *Mapping) inferColumns(sample []Row) error {
 			continue
 		}
 		var s survey
-		if c.Type != Numeric {
+		if c.Type != Numeric && !c.number.strings {
 			s = surveyColumn(sample, i)
 		}
 		if c.role == roleOpen {
-			c.role = m.roleOf(i, s)
+			m.decide(i, s)
 		}
 		switch {
 		case c.name == "" && (c.role == roleLabel || c.role == roleValue && !m.long):
@@ -42,13 +47,39 @@ func (m *Mapping) inferColumns(sample []Row) error {
 			return invalid("%s mixes the units %q and %q; export the values without formatting, or use %s or %s", m.describe(i), s.units[0], s.units[1], option("label_column"), option("ignore_column"))
 		}
 		c.number.decimal, c.number.unit, c.number.booleans = s.decimal(), strings.Join(s.units, ""), c.number.booleans || c.explicit
-		file.points, file.commas = file.points+s.points, file.commas+s.commas
+		decimals[s.decimal()] = true
+	}
+	m.shareDecimal(decimals['.'], decimals[','])
+	if len(sample) > 0 {
+		m.sampledUntil = sample[len(sample)-1].Number
+	}
+	return nil
+}
+
+// shareDecimal applies the decimal separator of some columns to those whose own cells do not show one. Only a
+// semicolon-separated file makes "1.234" a thousand: elsewhere, "0,1" in another column may be a list.
+func (m *Mapping) shareDecimal(point, comma bool) {
+	var shared byte
+	semicolons := m.options.delimiter == ';'
+	if point && !comma {
+		shared = '.'
+	} else if comma && !point && semicolons {
+		shared = ','
 	}
 	for i := range m.columns {
 		f := &m.columns[i].number
-		f.decimal, f.dotIsAny = cmp.Or(m.options.decimal, f.decimal, file.decimal()), m.options.delimiter == ';'
+		f.decimal, f.dotIsAny, f.comma = cmp.Or(m.options.decimal, f.decimal, shared), semicolons || comma, comma && !point
 	}
-	return nil
+}
+
+// settledTexts is how many cells with text make a column a label, whatever follows.
+const settledTexts = 100
+
+// decide sets the role of a column from the cells seen so far.
+func (m *Mapping) decide(i int, s survey) {
+	c := &m.columns[i]
+	c.role, c.seen = m.roleOf(i, s), s
+	c.provisional = c.role == roleLabel && c.Type == Untyped && !m.long && m.options.values == nil && s.texts < settledTexts
 }
 
 func (m *Mapping) roleOf(i int, s survey) role {
@@ -67,6 +98,37 @@ func (m *Mapping) roleOf(i int, s survey) role {
 		return roleLabel
 	}
 	return roleOpen
+}
+
+// seriesOf returns the metric name and the encoded labels of a value column. Its heading can be a series such as
+// up{job="a"}, as Grafana writes for Prometheus queries.
+func (o *Options) seriesOf(heading string) (metric, key string) {
+	const maxHeading = 64 << 10
+	if !strings.HasSuffix(heading, `"}`) || len(heading) > maxHeading || strings.Contains(heading, "\n") {
+		return metricName(heading), ""
+	}
+	text, metric := heading, o.metric
+	if heading[0] == '{' { // The parser requires a name.
+		text = "_" + heading
+	}
+	p := textparse.NewPromParser([]byte(text+" 0\n"), labels.NewSymbolTable(), false)
+	if entry, err := p.Next(); err != nil || entry != textparse.EntrySeries {
+		return metricName(heading), ""
+	}
+	var ls labels.Labels
+	var encoded []byte
+	p.Labels(&ls)
+	ls.Range(func(l labels.Label) {
+		if l.Name == labels.MetricName && l.Value != "_" {
+			metric = l.Value
+		} else if l.Name != labels.MetricName && l.Value != "" && !o.replaces(l.Name) {
+			encoded = series.AppendKeyLabel(encoded, l.Name, l.Value)
+		}
+	})
+	if metric == "" {
+		return metricName(heading), ""
+	}
+	return metric, string(encoded)
 }
 
 // metricName simplifies a heading such as "CPU load (%)".
@@ -90,13 +152,13 @@ func (c *column) labelName() string { return cmp.Or(c.Label, c.name) }
 // checkNames makes sure that there are values, and that no two columns become the same metric or label.
 func (m *Mapping) checkNames(sample []Row) error {
 	type use struct {
-		role role
-		name string
+		role         role
+		name, labels string
 	}
 	seen := map[use]int{}
 	for i := range m.columns {
 		c := &m.columns[i]
-		for _, u := range []use{{roleLabel, c.labelName()}, {roleValue, c.metric}} {
+		for _, u := range []use{{roleLabel, c.labelName(), ""}, {roleValue, c.metric, c.labels}} {
 			if u.name == "" || c.role != u.role && c.role != roleOpen || c.explicit && m.options.format != nil {
 				continue
 			}

@@ -28,9 +28,14 @@ type column struct {
 	role     role
 	name     string // The heading or its replacement, and so the label name.
 	metric   string // For values, unless the table has one sample per row.
+	labels   string // Encoded as in a series key. From the heading of a value column.
 	renamed  bool
 	explicit bool // An option has set the role.
 	number   numberFormat
+
+	provisional bool   // The column is a label because of a few cells, which later ones can contradict.
+	seen        survey // The cells of a provisional label.
+	skipped     string // A cell such as NA that was skipped while the role was open.
 }
 
 // Mapping is the role and format of each column of a table.
@@ -42,6 +47,8 @@ type Mapping struct {
 	times    []int // None, one, or date and time of day.
 	names    []int // The parts of the metric name.
 	format   timeFormat
+
+	sampledUntil int // The number of the last row that NewMapping saw.
 }
 
 var timeNames = []string{"time", "timestamp", "ts", "date", "datetime", "date time", "_time", "last_changed", "zeit", "uhrzeit", "datum", "zeitstempel"}
@@ -239,7 +246,8 @@ func (m *Mapping) applyLayout() {
 		}
 		if m.open("_field") >= 0 && m.open("_value") >= 0 {
 			m.names, m.long = append(m.names, take(roleName, "_field")), true
-			take(roleValue, "_value")
+			c := &m.columns[take(roleValue, "_value")]
+			c.number.strings = c.Type == String && !m.verbatim
 		}
 		if m.names != nil {
 			return
@@ -285,6 +293,11 @@ func (m *Mapping) timeText(r *Row) string {
 }
 
 func (m *Mapping) inferTimeFormat(sample []Row) error {
+	for _, i := range m.times {
+		if !m.options.zoneSet {
+			m.format.headingZone = cmp.Or(m.format.headingZone, zoneInHeading.FindString(m.columns[i].Heading))
+		}
+	}
 	if m.format.name != "" || m.times == nil || m.typedTime() {
 		return nil
 	}
@@ -306,6 +319,9 @@ func (m *Mapping) NeedsText(i int) bool {
 
 // Ignores reports whether a column is skipped.
 func (m *Mapping) Ignores(i int) bool { return m.columns[i].role == roleIgnored }
+
+// IsValue reports whether a column has values.
+func (m *Mapping) IsValue(i int) bool { return m.columns[i].role == roleValue }
 
 // String describes each column on one line.
 func (m *Mapping) String() string {

@@ -3,6 +3,8 @@ package table
 import (
 	"errors"
 	"fmt"
+	"math"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -26,7 +28,9 @@ func oneOf(text string, words ...string) bool {
 // numberFormat is how the numbers of one column are written.
 type numberFormat struct {
 	decimal  byte   // 0 until a cell or an option decides it.
-	dotIsAny bool   // "1.234" is ambiguous too, because the file's delimiter suggests a decimal comma.
+	dotIsAny bool   // "1.234" is ambiguous too, because the delimiter or another column suggests a decimal comma.
+	comma    bool   // "1,234" has a decimal comma, as other columns do.
+	strings  bool   // The file declares that the cells are not numbers.
 	unit     string // Such as "%". It is not part of the value.
 	booleans bool
 }
@@ -79,6 +83,18 @@ func splitUnit(text string) (number, unit string) {
 	return text, ""
 }
 
+// needsUnit reports whether a number depends on its unit, as zero, NaN and infinity do not.
+func needsUnit(number string) bool {
+	v, err := strconv.ParseFloat(strings.Replace(number, ",", ".", 1), 64)
+	return err != nil || v != 0 && !math.IsNaN(v) && !math.IsInf(v, 0)
+}
+
+// isIPv4 recognises addresses such as 192.168.100.101, which also look like numbers with thousands separators.
+func isIPv4(text string) bool {
+	_, err := netip.ParseAddr(text)
+	return err == nil
+}
+
 // separators returns which decimal separators make text a number.
 func separators(text string) (point, comma bool) {
 	_, point = parseNumber(text, '.')
@@ -98,10 +114,15 @@ var errAmbiguousNumber = fmt.Errorf("could have a decimal or a thousands separat
 
 // parse reads a cell that is not missing. The first cell with a separator decides a format that is still open.
 func (f *numberFormat) parse(cell string) (float64, error) {
+	if f.strings {
+		return 0, fmt.Errorf("%.40q is a string; only numbers and booleans are stored", cell)
+	}
 	text := cell
 	if f.unit != "" {
 		if number, unit := splitUnit(cell); unit == f.unit {
 			text = number
+		} else if isNumber(number) && (unit != "" || needsUnit(number)) {
+			return 0, fmt.Errorf("%.40q does not have the column's unit %q; export the values without formatting", cell, f.unit)
 		}
 	}
 	decimal := f.decimal
@@ -109,6 +130,8 @@ func (f *numberFormat) parse(cell string) (float64, error) {
 		decimal = '.'
 		if strings.ContainsAny(text, ".,") {
 			switch point, comma := separators(text); {
+			case point && comma && f.comma && strings.Contains(text, ","):
+				f.decimal, decimal = ',', ','
 			case point && comma && (f.dotIsAny || strings.Contains(text, ",")):
 				return 0, fmt.Errorf("%.40q %w", cell, errAmbiguousNumber)
 			case point:
@@ -136,7 +159,7 @@ func (f *numberFormat) parse(cell string) (float64, error) {
 type survey struct {
 	numbers, texts, missing int      // Null cells are not counted.
 	points, commas          int      // Numbers that have only one possible decimal separator.
-	units                   []string // The first two.
+	units                   []string // The first two. "" stands for numbers without a unit.
 }
 
 func surveyColumn(sample []Row, i int) (s survey) {
@@ -151,7 +174,7 @@ func surveyColumn(sample []Row, i int) (s survey) {
 		case isMissing(text) || text[0] == '#' && strings.HasSuffix(text, "!"): // A spreadsheet error such as #DIV/0!.
 			s.missing++
 			continue
-		case !point && !comma:
+		case !point && (!comma || isIPv4(text)):
 			s.texts++
 			continue
 		case !comma:
@@ -159,7 +182,7 @@ func surveyColumn(sample []Row, i int) (s survey) {
 		case !point:
 			s.commas++
 		}
-		if s.numbers++; unit != "" && len(s.units) < 2 && !slices.Contains(s.units, unit) {
+		if s.numbers++; len(s.units) < 2 && !slices.Contains(s.units, unit) && (unit != "" || needsUnit(number)) {
 			s.units = append(s.units, strings.Clone(unit))
 		}
 	}

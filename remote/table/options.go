@@ -25,6 +25,7 @@ type Options struct {
 	format                       []column // By position. It replaces the header.
 	metric, timeFormat           string
 	zone                         *time.Location
+	zoneSet                      bool
 	delimiter, decimal           byte
 	encoding                     *charmap.Charmap
 }
@@ -50,8 +51,12 @@ func ParseOptions(q url.Values) (o Options, err error) {
 	if err := checkTimeFormat(o.timeFormat); err != nil {
 		return o, invalid("%s %v", option("time_format"), err)
 	}
-	if o.zone, err = time.LoadLocation(q.Get("time_zone")); err != nil || o.zone == time.Local {
-		return o, invalid("%s must be a name such as Europe/Berlin or UTC, not %.40q", option("time_zone"), q.Get("time_zone"))
+	zone := q.Get("time_zone")
+	o.zoneSet = zone != ""
+	if seconds, ok := parseOffset(zone); ok {
+		o.zone = time.FixedZone(zone, seconds)
+	} else if o.zone, err = time.LoadLocation(zone); err != nil || o.zone == time.Local {
+		return o, invalid("%s must be a name such as Europe/Berlin or UTC, or an offset such as UTC-05:00, not %.40q", option("time_zone"), zone)
 	}
 	if err := o.parseCharacters(q); err != nil {
 		return o, err

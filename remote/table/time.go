@@ -27,6 +27,8 @@ type timeFormat struct {
 	name     string // "" until a cell decides it.
 	inferred bool
 	zone     *time.Location
+
+	headingZone string // A zone that the heading names. Times without an offset then require the time zone option.
 }
 
 const clockPattern = `(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?(?:[ \x{202f}]?([AaPp])[Mm])?`
@@ -35,6 +37,8 @@ var (
 	dateTime  = regexp.MustCompile(`^(\d{1,4})([-/.])(\d{1,2})[-/.](\d{1,4})(?:(?:[Tt]|,? +)` + clockPattern + ` ?(.*))?$`)
 	timeOfDay = regexp.MustCompile(`^` + clockPattern)
 	utcOffset = regexp.MustCompile(`^(?:UTC|GMT)?([-+])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]{3,5})?$`)
+
+	zoneInHeading = regexp.MustCompile(`\b((GMT|UTC) ?[-+][0:]*[1-9][\d:]*|([ECMP]|AK|A[ECW]|NZ)[SD]T|[CEW]ES?T|MES?Z|[BHIJK]ST|MSK|(Africa|America|Asia|Australia|Europe|Pacific)/[\w/]+)\b`)
 
 	compactLayouts = map[int]string{8: "20060102", 12: "200601021504", 14: "20060102150405", 15: "20060102T150405", 16: "20060102T150405Z07"}
 	namedLayouts   = []string{
@@ -216,8 +220,8 @@ func (f *timeFormat) withZone(wall time.Time, zone string) (int64, error) {
 	if oneOf(zone, "Z", "UTC", "GMT") {
 		return wall.UnixMilli(), nil
 	}
-	if m := utcOffset.FindStringSubmatch(zone); m != nil && atoi(m[2]) < 24 {
-		return wall.UnixMilli() - int64(atoi(m[1]+"1")*(atoi(m[2])*60+atoi(m[3])))*60_000, nil
+	if seconds, ok := parseOffset(zone); ok {
+		return wall.UnixMilli() - int64(seconds)*1000, nil
 	}
 	for _, t := range f.readings(wall) {
 		if name, _ := t.Zone(); name == zone {
@@ -227,8 +231,20 @@ func (f *timeFormat) withZone(wall time.Time, zone string) (int64, error) {
 	return 0, fmt.Errorf("the time zone %.20q is ambiguous; set %s to a zone that uses it, such as America/New_York for EST", zone, option("time_zone"))
 }
 
+// parseOffset reads a UTC offset such as +01 or GMT-05:00.
+func parseOffset(text string) (seconds int, ok bool) {
+	m := utcOffset.FindStringSubmatch(text)
+	if m == nil || atoi(m[2]) >= 24 {
+		return 0, false
+	}
+	return atoi(m[1]+"1") * (atoi(m[2])*60 + atoi(m[3])) * 60, true
+}
+
 // inZone converts a wall-clock time, given in UTC, from the zone of the file.
 func (f *timeFormat) inZone(wall time.Time) (int64, error) {
+	if f.headingZone != "" {
+		return 0, fmt.Errorf("the heading mentions the time zone %.40q; set %s to a name such as Europe/Berlin or an offset such as UTC-05:00", f.headingZone, option("time_zone"))
+	}
 	if f.zone == time.UTC {
 		return wall.UnixMilli(), nil
 	}
