@@ -182,7 +182,7 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 			fmt.Fprintln(os.Stderr, "Start timestamps were omitted, because this format cannot represent them. To include them, export as parquet.")
 		}
 		reportOmissions(ctx, e)
-		if c.to != "" && c.to != "-" {
+		if c.to != "" && c.to != "-" && !isSpecialFile(c.to) { // It may be /dev/stdout.
 			fmt.Fprintf(stdout, "Exported %s from %d series to %s.\n", human.Count(n.Samples, "sample"), n.Series, c.to)
 		}
 		return nil
@@ -195,20 +195,32 @@ func reportOmissions(ctx context.Context, e *transfer.Export) {
 	}
 }
 
+// isSpecialFile reports whether name is a pipe, a device or a symbolic link, which a rename would replace.
+func isSpecialFile(name string) bool {
+	info, err := os.Lstat(name)
+	return err == nil && !info.Mode().IsRegular()
+}
+
 // into calls write with a file, which gets its name when it is whole, or with stdout if name is "" or -.
 func into(name string, stdout io.Writer, write func(io.Writer) error) (err error) {
 	if name == "" || name == "-" {
 		return write(stdout)
 	}
-	f, err := os.Create(name + ".part")
+	path := name + ".part"
+	if isSpecialFile(name) {
+		path = name
+	}
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o666)
 	if err != nil {
 		return err
 	}
 	defer func() {
-		if err = errors.Join(err, f.Close()); err == nil {
-			err = os.Rename(f.Name(), name)
-		} else {
-			err = errors.Join(err, os.Remove(f.Name()))
+		switch err = errors.Join(err, f.Close()); {
+		case path == name:
+		case err == nil:
+			err = os.Rename(path, name)
+		default:
+			err = errors.Join(err, os.Remove(path))
 		}
 	}()
 	plain := bufio.NewWriterSize(f, 256<<10)

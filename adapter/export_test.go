@@ -1,6 +1,10 @@
 package main
 
 import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -9,5 +13,19 @@ func TestRelativeTimeAsSeparateArgument(t *testing.T) {
 	var out strings.Builder
 	if code := execute([]string{"export", "csv", "--start", "-1h", "--end", "-2h"}, &out, &out); code != 1 || !strings.Contains(out.String(), "--start is after --end") {
 		t.Errorf("exit code %d: %s", code, &out)
+	}
+}
+
+func TestExportKeepsSpecialFiles(t *testing.T) {
+	link, target := filepath.Join(t.TempDir(), "link"), filepath.Join(t.TempDir(), "target")
+	write := func(w io.Writer) error {
+		_, err := io.WriteString(w, "samples")
+		return err
+	}
+	if err := errors.Join(os.Symlink(target, link), into(link, nil, write)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile(target); string(got) != "samples" {
+		t.Errorf("the target of the link has %q, %v", got, err)
 	}
 }

@@ -2,11 +2,8 @@ package remote
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"time"
-
-	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/storage/series"
 )
@@ -26,10 +23,6 @@ func RejectConflicts(b *series.Batch, result *series.Written, reserve func(int64
 		return err
 	}
 	winners := findWinners(b, ids, unordered)
-	floats := make([]float64, len(b.Samples)) // The samples move as others are removed.
-	for i, s := range b.Samples {
-		floats[i] = s.V
-	}
 	rest, kept := b.Samples, b.Samples[:0]
 	for i := range b.Entries {
 		e := &b.Entries[i]
@@ -37,14 +30,14 @@ func RejectConflicts(b *series.Batch, result *series.Written, reserve func(int64
 		rest = rest[e.Samples:]
 		for _, s := range own {
 			w, found := winners[sampleSlot{ids[i], s.T}]
-			if !found || w.kind != kindSample || value.IsStaleNaN(s.V) || math.Float64bits(s.V) == math.Float64bits(floats[w.index]) {
+			if !found || !w.contradicts(s.V) {
 				kept = append(kept, s)
 				continue
 			}
 			e.Samples--
 			result.Reject(series.ReasonUntranslated, 1, func() string {
 				return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. A label may be missing or replaced (--label-column, --label), or times may differ by less than 1 ms: %s",
-					s.V, floats[w.index], time.UnixMilli(s.T).UTC().Format(time.RFC3339Nano), describe(e.Key))
+					s.V, w.value, time.UnixMilli(s.T).UTC().Format(time.RFC3339Nano), describe(e.Key))
 			})
 		}
 	}

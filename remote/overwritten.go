@@ -1,9 +1,11 @@
 package remote
 
 import (
+	"fmt"
 	"hash/maphash"
 	"math"
 	"math/bits"
+	"time"
 
 	"github.com/prometheus/prometheus/model/value"
 
@@ -35,12 +37,18 @@ func (w *pendingWrite) removeOverwritten() error {
 	if len(winners) == n {
 		return nil
 	}
-	entry := -1
-	return w.filter(func(*series.Entry) fate { entry++; return kept }, func(_ *series.Entry, it item) fate {
+	entry, samples := -1, b.Samples // filter resets b.
+	return w.filter(func(*series.Entry) fate { entry++; return kept }, func(e *series.Entry, it item) fate {
 		winner, found := winners[sampleSlot{ids[entry], it.t}]
 		switch {
 		case !found || it.kind == kindExemplar || winner.kind == it.kind && int(winner.index) == it.index:
 			return kept
+		case it.kind == kindSample && w.Batch.Origin == series.OriginImport && winner.contradicts(samples[it.index].V):
+			w.result.Samples--
+			return w.reject(e, series.ReasonUntranslated, 1, func() string {
+				return fmt.Sprintf("two values for one timestamp at %s; the last is stored. Relabelling (receive_relabel_configs) or --label may have merged series: %s",
+					time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano), describe(e.Key))
+			})
 		case it.kind == kindSample:
 			w.result.Samples--
 			w.result.Overwritten.Samples++
@@ -98,14 +106,20 @@ type winner struct {
 	index int32
 	kind  itemKind
 	rank  uint8 // Higher ranks replace lower ones; among equals the later sample wins.
+	value float64
+}
+
+// contradicts reports whether the winner replaces a float with a different one.
+func (w winner) contradicts(v float64) bool {
+	return w.kind == kindSample && !value.IsStaleNaN(v) && math.Float64bits(v) != math.Float64bits(w.value)
 }
 
 // findWinners applies the store's order: a value replaces a staleness marker, a float histogram replaces an integer
 // histogram, and a histogram replaces a float.
 func findWinners(b *series.Batch, ids []uint64, unordered map[uint64]bool) map[sampleSlot]winner {
 	winners := map[sampleSlot]winner{}
-	offer := func(slot sampleSlot, w winner, v float64) {
-		if value.IsStaleNaN(v) {
+	offer := func(slot sampleSlot, w winner) {
+		if value.IsStaleNaN(w.value) {
 			w.rank = 0
 		}
 		if w.rank >= winners[slot].rank {
@@ -116,13 +130,13 @@ func findWinners(b *series.Batch, ids []uint64, unordered map[uint64]bool) map[s
 	for i, e := range b.Entries {
 		if id := ids[i]; unordered[id] {
 			for k := s; k < s+e.Samples; k++ {
-				offer(sampleSlot{id, b.Samples[k].T}, winner{k, kindSample, 1}, b.Samples[k].V)
+				offer(sampleSlot{id, b.Samples[k].T}, winner{k, kindSample, 1, b.Samples[k].V})
 			}
 			for k := h; k < h+e.Histograms; k++ {
 				if x := &b.Histograms[k]; x.H != nil {
-					offer(sampleSlot{id, x.T}, winner{k, kindHistogram, 2}, x.H.Sum)
+					offer(sampleSlot{id, x.T}, winner{k, kindHistogram, 2, x.H.Sum})
 				} else {
-					offer(sampleSlot{id, x.T}, winner{k, kindHistogram, 3}, x.FH.Sum)
+					offer(sampleSlot{id, x.T}, winner{k, kindHistogram, 3, x.FH.Sum})
 				}
 			}
 		}

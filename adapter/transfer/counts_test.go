@@ -44,6 +44,14 @@ func TestDroppedAndOverwrittenAreCounted(t *testing.T) {
 			t.Errorf("got %q, %v; want %q", got, err, want)
 		}
 	}
+	drop := &relabel.Config{Action: relabel.LabelDrop, Regex: relabel.MustNewRegexp("host")}
+	if err := o.Pipeline.Configure(remote.PipelineSettings{RelabelRules: []*relabel.Config{keep, drop}}); err != nil {
+		t.Fatal(err)
+	}
+	merged := strings.NewReader("kept{host=\"a\"} 1\nkept{host=\"b\"} 2\n")
+	if got, err := n.Upload(t.Context(), "api/v1/import/prometheus", nil, merged); err == nil || !strings.Contains(err.Error(), "two values") || got.Written != 1 {
+		t.Errorf("series merged by relabelling: %v, %v", got, err)
+	}
 	dir := t.TempDir()
 	prometheusBlock(t, dir)
 	run := newImport(t, dir, n)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"net/url"
 )
 
 const identityPath = "api/v1/status/identity"
@@ -37,6 +38,13 @@ func (n *Node) LacksIdentity(ctx context.Context) bool {
 	}
 	refused := new(answerError)
 	return errors.As(err, &refused) && (refused.status == http.StatusNotFound || refused.status == http.StatusMethodNotAllowed)
+}
+
+// isEmpty reports whether the node confirms that it has no series in a range. A client that may only write cannot tell.
+func (n *Node) isEmpty(ctx context.Context, minT, maxT int64) bool {
+	var names []string
+	response, err := n.once(ctx, request{method: http.MethodGet, path: "api/v1/labels", query: url.Values{"start": {timeText(minT)}, "end": {timeText(maxT)}}})
+	return err == nil && decodeData(response, &names) == nil && len(names) == 0
 }
 
 // decodeData decodes the data field of a Prometheus API response, and closes the response.

@@ -52,6 +52,8 @@ type notes struct {
 	Until map[string]int64 // By block, milliseconds: what is older is there.
 	Read  int64
 	Counts
+	// LastStored is the range, in milliseconds, of the last day of which samples were stored.
+	LastStored [2]int64
 }
 
 // NotesFile returns the progress file of an import. key has everything that decides which samples go where.
@@ -69,7 +71,7 @@ var ErrNoBlocks = errors.New("no TSDB blocks found")
 
 // Run imports the source. It never writes to the source.
 func (i *Import) Run(ctx context.Context) error {
-	if err := i.resume(); err != nil {
+	if err := i.resume(ctx); err != nil {
 		return err
 	}
 	run := i.importBlocks
@@ -230,7 +232,7 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 	if until, begun := i.notes.Until[p.name]; begun {
 		p.minT = until
 	}
-	return i.eachDay(p, func(q storage.Querier, _, maxT int64) error {
+	return i.eachDay(p, func(q storage.Querier, minT, maxT int64) error {
 		conflict, err := i.findConflict(ctx, q, p.external)
 		if err != nil {
 			return err
@@ -242,11 +244,14 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 		if err := i.Writer.Write(ctx, i.series(ctx, q, p.external), i.rename(p.external)); err != nil || !resumable {
 			return err
 		}
+		if i.Writer.Counts().Stored() > i.notes.Stored() {
+			i.notes.LastStored = [2]int64{minT, maxT}
+		}
 		return i.note(p.name, maxT+1)
 	})
 }
 
-func (i *Import) resume() error {
+func (i *Import) resume(ctx context.Context) error {
 	i.notes.Until = map[string]int64{}
 	text, err := os.ReadFile(i.Notes)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -257,6 +262,11 @@ func (i *Import) resume() error {
 	}
 	if err != nil {
 		return fmt.Errorf("read the progress of the previous import (remove %s to start from scratch): %w", i.Notes, err)
+	}
+	if last := i.notes.LastStored; last != [2]int64{} && i.Writer.Node.isEmpty(ctx, last[0], last[1]) {
+		i.Say("The samples of the previous import have been deleted. Starting from the beginning.")
+		i.notes = notes{Until: map[string]int64{}}
+		return nil
 	}
 	i.Say("Resuming the previous import (%s already written). Remove %s to start from scratch.", human.Count(i.notes.Stored(), "sample"), i.Notes)
 	i.Writer.Read.Store(i.notes.Read)

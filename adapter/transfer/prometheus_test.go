@@ -171,7 +171,7 @@ func TestCompareChecksResumedBlocks(t *testing.T) {
 	dir := t.TempDir()
 	name := prometheusBlock(t, dir)
 	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
-	if err := errors.Join(run.resume(), run.note("block "+name, from+day)); err != nil { // The node does not have that day.
+	if err := errors.Join(run.resume(t.Context()), run.note("block "+name, from+day)); err != nil { // The node does not have that day.
 		t.Fatal(err)
 	}
 	if out := runImport(t, run); run.Differences != 7 {
@@ -211,5 +211,41 @@ func TestImportReportsMergedSeries(t *testing.T) {
 		if out := runImport(t, run); run.Lost != tt.lost || strings.Contains(out, "--match") != (tt.lost > 0) {
 			t.Errorf("%s: %d lost: %s", name, run.Lost, out)
 		}
+	}
+}
+
+func TestResumeAfterSamplesWereDeleted(t *testing.T) {
+	dir, m := t.TempDir(), &seriestest.Memory{}
+	prometheusBlock(t, dir)
+	writes := 0
+	first := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == "/api/v1/write" {
+			writes++
+		}
+		if writes > 1 {
+			http.Error(w, "denied", http.StatusForbidden)
+		}
+		return writes > 1
+	}))
+	if first.Writer.Requests = 1; first.Run(t.Context()) == nil {
+		t.Fatal("the import was not interrupted")
+	}
+	again := newImport(t, dir, newTestNode(t, m, nil))
+	again.Notes = first.Notes
+	if out := runImport(t, again); again.Differences != 0 || !strings.Contains(out, "from the beginning") {
+		t.Errorf("%d differences: %s", again.Differences, out)
+	}
+}
+
+func TestImportReportsSubdirectories(t *testing.T) {
+	dir := t.TempDir()
+	prometheusBlock(t, dir)
+	nested := prometheusBlock(t, dir)
+	if err := errors.Join(os.Mkdir(filepath.Join(dir, "team-a"), 0o700), os.Rename(filepath.Join(dir, nested), filepath.Join(dir, "team-a", nested))); err != nil {
+		t.Fatal(err)
+	}
+	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+	if out := runImport(t, run); run.Blocks != 1 || run.Lost != 1 || !strings.Contains(out, "team-a") {
+		t.Errorf("%d blocks, %d lost: %s", run.Blocks, run.Lost, out)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -97,7 +98,7 @@ func (s Source) list(ctx context.Context, fn func(bucket.Info) error) error {
 				return err
 			}
 		case e.IsDir() && !s.hasHead():
-			_ = s.Bucket.List(ctx, e.Name()+"/", fn) // It only serves to suggest a subdirectory.
+			_ = s.Bucket.List(ctx, e.Name()+"/", fn) // It only serves to report blocks in subdirectories.
 		}
 	}
 	return nil
@@ -137,14 +138,8 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(found) == 0 && len(tenants) > 0 {
-		folders := slices.Sorted(func(yield func(string) bool) {
-			for f := range tenants {
-				if !yield(f) {
-					return
-				}
-			}
-		})
+	folders := slices.Sorted(maps.Keys(tenants))
+	if len(found) == 0 && len(folders) > 0 {
 		return nil, fmt.Errorf("the blocks are in subdirectories, probably one per tenant (%s): import one subdirectory at a time, and set the target tenant with --header", strings.Join(folders[:min(len(folders), 20)], ", "))
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -155,6 +150,9 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 		g.Go(func() error { return s.describe(ctx, b) })
 	}
 	err = g.Wait()
+	for _, name := range folders {
+		all = append(all, &Block{Name: name + "/*", Left: "subdirectories are not imported; import each one separately"})
+	}
 	slices.SortFunc(all, func(a, b *Block) int {
 		return cmp.Or(cmp.Compare(a.Meta.MinTime, b.Meta.MinTime), cmp.Compare(a.Name, b.Name))
 	})

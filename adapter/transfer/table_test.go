@@ -77,6 +77,8 @@ func TestParquetTables(t *testing.T) {
 			rows: one + `"v":1,"cpu":3}`, want: `{__name__="v", cpu="3"}:[1000] [1]`},
 		"text values": {query: "metric=m", fields: []arrow.Field{at, field("value", str)},
 			rows: one + `"value":"1.5"},` + one + `"value":"2 or 3"}`, want: `{__name__="m"}:[1000] [1.5]`, rejected: 1, says: "not a number"},
+		"date and time": {fields: []arrow.Field{field("date", &arrow.TimestampType{Unit: arrow.Microsecond}), field("time", arrow.FixedWidthTypes.Time64us), v},
+			rows: `{"date":"1970-01-01 00:00:00","time":"00:00:01","v":1}`, want: `{__name__="v"}:[1000] [1]`},
 		"null type": {fields: []arrow.Field{at, field("rack", arrow.Null), v}, rows: one + `"v":1}`, want: `{__name__="v"}:[1000] [1]`},
 		"several passes": {query: "ignore_column=l", fields: wide, rows: one + `"c0":1,"c99":2,"host":"a","tags":[{"key":"job","value":"b"}]}`,
 			want: `{__name__="c0", host="a", job="b"}:[1000] [1] {__name__="c99", host="a", job="b"}:[1000] [2]`},

@@ -151,7 +151,7 @@ func (c *CSV) begin(r records) error {
 	for i := range rows[:at] {
 		c.annotate(&rows[i])
 	}
-	header := c.setHeader(&rows[at])
+	header, above := c.setHeader(&rows[at]), rows[:at]
 	c.firstData, rows = rows[at].Number+1, rows[at+1:]
 	const maxUnitRows = 2 // Data loggers write them below the header.
 	if n := slices.IndexFunc(rows, func(row Row) bool { return hasDigitCell(&row) }); n > 0 && n <= maxUnitRows && !c.influx {
@@ -160,7 +160,26 @@ func (c *CSV) begin(r records) error {
 	if end := slices.IndexFunc(rows, func(row Row) bool { return c.isHeader(&row) }); c.influx && end >= 0 {
 		rows = rows[:end]
 	}
-	return c.setMapping(header, slices.DeleteFunc(rows, func(row Row) bool { return c.isHeader(&row) || isComment(&row) }))
+	if err := c.setMapping(header, slices.DeleteFunc(rows, func(row Row) bool { return c.isHeader(&row) || isComment(&row) })); err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(above, c.Mapping().isData); i >= 0 {
+		return invalid("line %d looks like data, but is above the header in line %d; move the header to the top, or map the columns with %s", above[i].Number, c.headerLine, option("format"))
+	}
+	return nil
+}
+
+// isData reports whether a row has a valid time and a number.
+func (m *Mapping) isData(r Row) bool {
+	if _, err := m.timestamp(&r); err != nil {
+		return false
+	}
+	for i := range min(len(r.Cells), len(m.columns)) {
+		if number, _ := splitUnit(r.textAt(i)); (m.IsValue(i) || m.columns[i].role == roleOpen) && isNumber(number) {
+			return true
+		}
+	}
+	return false
 }
 
 // hasDigitCell reports whether a row has anything like a number or a time.
@@ -209,7 +228,7 @@ func (c *CSV) findHeader(rows []Row) int {
 		if len(row.Cells) < 2 {
 			continue
 		}
-		if found >= 0 && (startsWithDigit(row.textAt(column)) || formatOf(row.textAt(column)) != "") {
+		if found >= 0 && (startsWithDigit(row.textAt(column)) || formatOf(row.textAt(column)) != "" || slices.Equal(row.Cells, rows[found].Cells)) {
 			break
 		}
 		at := slices.IndexFunc(row.Cells, func(cell Cell) bool { return c.isTimeHeading(cell.Text) })
@@ -288,7 +307,7 @@ func (c *CSV) setMapping(h Header, sample []Row) error {
 	c.importer.Mapping = m
 	c.minCells = 1 + slices.IndexFunc(m.columns, func(column column) bool { return column.role == roleValue })
 	for i, column := range m.columns {
-		if column.role == roleTime || column.role == roleName || column.role == roleLabel && m.long {
+		if column.role == roleTime || column.role == roleName || column.role == roleLabel && c.header != nil {
 			c.minCells = max(c.minCells, i+1)
 		}
 	}
@@ -332,8 +351,8 @@ func (c *CSV) checkWidth(row *Row, unterminated bool) {
 	case row.Err != nil:
 	case n < c.minCells:
 		row.Err = fmt.Errorf("the row ends before column %d", c.minCells)
-	case n < len(c.header) && unterminated:
-		row.Err = fmt.Errorf("the file is truncated: its last row has %d of %d columns", n, len(c.header))
+	case n < len(c.Mapping().columns) && unterminated:
+		row.Err = fmt.Errorf("the file is truncated: its last row has %d of %d columns", n, len(c.Mapping().columns))
 	case c.header != nil && c.tooWide(row):
 		row.Err = fmt.Errorf("the row has %d columns, but the header has %d", n, len(c.header))
 	}

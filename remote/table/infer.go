@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -148,6 +149,21 @@ func metricName(heading string) string {
 }
 
 func (c *column) labelName() string { return cmp.Or(c.Label, c.name) }
+
+// applyMetric makes sure that the metric option has an effect if no column has metric names.
+func (m *Mapping) applyMetric([]Row) error {
+	name := m.options.metric
+	if name == "" || m.long || m.names != nil || m.options.format != nil || slices.ContainsFunc(m.columns, func(c column) bool { return c.role == roleValue && c.metric == name }) {
+		return nil
+	}
+	if n := m.count(roleValue); n > 1 {
+		return invalid("%s names one value column, but there are %d; choose one with %s, or rename them with %s", option("metric"), n, option("value_column"), option("column"))
+	}
+	if i := slices.IndexFunc(m.columns, func(c column) bool { return c.role == roleValue }); i >= 0 {
+		m.columns[i].metric = name
+	}
+	return nil
+}
 
 // checkNames makes sure that there are values, and that no two columns become the same metric or label.
 func (m *Mapping) checkNames(sample []Row) error {

@@ -76,7 +76,7 @@ func NewMapping(o *Options, h Header, sample []Row) (*Mapping, error) {
 		}
 		m.applyLayout()
 	}
-	for _, step := range []func([]Row) error{m.inferTimeFormat, m.inferColumns, m.checkNames, m.checkNumbers, m.checkRowsDiffer} {
+	for _, step := range []func([]Row) error{m.inferTimeFormat, m.inferColumns, m.applyMetric, m.checkNames, m.checkNumbers, m.checkRowsDiffer} {
 		if err := step(sample); err != nil {
 			return nil, err
 		}
@@ -182,18 +182,21 @@ func (m *Mapping) findTime(sample []Row) error {
 	if m.times != nil {
 		return nil
 	}
-	var named, dates, clocks []int
+	var named, dates, clocks, otherClocks []int
 	for i, c := range m.columns {
 		if c.role != roleOpen {
 			continue
 		}
 		if c.name == "_time" && !m.verbatim || c.name == "time" && m.verbatim && c.Type != String {
-			named, dates, clocks = []int{i}, nil, nil
+			named, dates, clocks, otherClocks = []int{i}, nil, nil, nil
 			break
 		}
+		firstWord, _, _ := strings.Cut(c.name, " ")
 		switch text := firstText(sample, i); {
-		case timeOfDay.MatchString(text) && oneOf(c.name, timeNames...):
+		case timeOfDay.MatchString(text) && oneOf(firstWord, timeNames...):
 			clocks = append(clocks, i)
+		case text != "" && timeOfDay.FindString(text) == text:
+			otherClocks = append(otherClocks, i)
 		case oneOf(c.name, timeNames...):
 			named = append(named, i)
 		case c.Type == Instant || c.Type == WallClock || looksLikeDate(text):
@@ -206,17 +209,20 @@ func (m *Mapping) findTime(sample []Row) error {
 	if len(named) == 0 {
 		named = dates
 	}
-	switch {
-	case len(named) == 0:
+	if len(named) == 0 {
 		return invalid("no time column with dates found; set %s to one of %s", option("time_column"), m.headings())
-	case len(named) > 1 || len(clocks) > 1:
+	}
+	first := withoutMidnight(firstText(sample, named[0]))
+	switch hasClock := strings.Contains(first, ":"); {
+	case len(named) > 1 || len(clocks) > 1 || len(clocks) == 1 && hasClock:
 		named = append(named, clocks...)
 		return invalid("both %s and %s could be the time; choose one with %s, and skip the other with %s",
 			m.describe(named[0]), m.describe(named[1]), option("time_column"), option("ignore_column"))
+	case len(clocks) == 0 && len(otherClocks) > 0 && !hasClock && looksLikeDate(first):
+		return invalid("%s could be the time of day for %s; if so, use %s for both, the date first, or else only for the date",
+			m.describe(otherClocks[0]), m.describe(named[0]), option("time_column"))
 	}
-	if m.times = named; !strings.Contains(firstText(sample, named[0]), ":") {
-		m.times = append(named, clocks...)
-	}
+	m.times = append(named, clocks...)
 	for _, i := range m.times {
 		m.columns[i].role = roleTime
 	}
@@ -287,7 +293,7 @@ func (m *Mapping) typedTime() bool {
 
 func (m *Mapping) timeText(r *Row) string {
 	if len(m.times) == 2 {
-		return r.textAt(m.times[0]) + " " + r.textAt(m.times[1])
+		return withoutMidnight(r.textAt(m.times[0])) + " " + r.textAt(m.times[1])
 	}
 	return r.textAt(m.times[0])
 }

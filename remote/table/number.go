@@ -13,7 +13,7 @@ import (
 
 // isNull reports whether a cell says that it is empty, whatever the role of its column.
 func isNull(text string) bool {
-	return text == "" || len(text) <= 4 && oneOf(text, "null", `\N`, "na", "n/a", "#n/a", "<na>")
+	return text == "" || text == "undefined" || len(text) <= 4 && oneOf(text, "null", `\N`, "na", "n/a", "#n/a", "<na>")
 }
 
 // isMissing reports whether a cell of a value column has no value.
@@ -39,7 +39,7 @@ var (
 	// Digit groups have three digits, or two in the Indian system.
 	withDecimalPoint = regexp.MustCompile(`^[-+]?[1-9]\d{0,2}((,\d{2})*(,\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(\.\d*)?$`)
 	withDecimalComma = regexp.MustCompile(`^[-+]?[1-9]\d{0,2}((\.\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(,\d*)?$`)
-	withUnit         = regexp.MustCompile(`^([-+−]?)([$€£¥]?) ?(\d(?:[\d.,'’ \x{a0}\x{202f}]*\d)?)(?:[ \x{a0}\x{202f}]?(%|°[CF]?|[$€£¥])|[ \x{a0}](\pL[\pL/]{0,4}))?$`)
+	withUnit         = regexp.MustCompile(`^([-+−]?)([$€£¥]?) ?(\d(?:[\d.,'’ \x{a0}\x{202f}]*\d)?)(?:[ \x{a0}\x{202f}]?(%|°[CF]?|[$€£¥])|[ \x{a0}](\pL[\pL/²³]{0,5}))?$`)
 )
 
 // parseNumber reads a number with the given decimal separator.

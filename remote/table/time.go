@@ -48,7 +48,12 @@ var (
 )
 
 // Formats of cells that do not decide how to read them.
-const eitherOrder, smallNumber = "either order", "small number"
+const eitherOrder, eitherEnd, smallNumber = "either order", "year at either end", "small number"
+
+var midnight = regexp.MustCompile(`[T ]00?:00(:00(\.0+)?)?Z?$`)
+
+// withoutMidnight returns the date of a cell that a spreadsheet or pandas has written with the time 00:00.
+func withoutMidnight(text string) string { return midnight.ReplaceAllLiteralString(text, "") }
 
 // formatOf returns the format that a single cell suggests, or "".
 func formatOf(text string) string {
@@ -56,6 +61,8 @@ func formatOf(text string) string {
 		switch {
 		case len(m[1]) == 4:
 			return "ymd"
+		case m[2] == "-" && len(m[1]) == 2 && len(m[4]) == 2 && atoi(m[3]) <= 12:
+			return eitherEnd
 		case m[2] == "." || atoi(m[1]) > 12:
 			return "dmy"
 		case atoi(m[3]) > 12:
@@ -117,10 +124,12 @@ func (f *timeFormat) infer(cells []string) error {
 		return fmt.Errorf("%.40q has the day first, but %.40q has the month first; set %s to dmy or mdy", examples["dmy"], examples["mdy"], option("time_format"))
 	case best == eitherOrder && votes["dmy"] > 0:
 		best = "dmy"
-	case best == eitherOrder && votes["mdy"] > 0:
+	case (best == eitherOrder || best == eitherEnd) && votes["mdy"] > 0:
 		best = "mdy"
 	case best == eitherOrder:
 		return fmt.Errorf("%.40q could have the day or the month first; set %s to dmy or mdy", examples[best], option("time_format"))
+	case best == eitherEnd:
+		return fmt.Errorf("%.40q could have the year first or last; set %s to ymd, dmy or mdy", examples[best], option("time_format"))
 	case best == smallNumber:
 		return fmt.Errorf("%.40q is too small for a current Unix timestamp; set %s to excel for spreadsheet serial dates, or to unix_s", examples[best], option("time_format"))
 	}
@@ -209,6 +218,9 @@ func (f *timeFormat) parseDate(text string) (int64, error) {
 	if len(yearText) != 4 && !shortYear || int(t.Month()) != month || t.Day() != day || minute > 59 || second > 59 {
 		return 0, f.mismatch(text)
 	}
+	if m[7] == "" && strings.HasPrefix(m[10], "-") && strings.Contains(m[10], ":") && !strings.Contains(text, "T") {
+		return 0, fmt.Errorf("%.40q could be an interval or have a UTC offset; keep only one time of an interval, or set %s to a layout such as custom:2006-01-02 15:04-07:00", text, option("time_format"))
+	}
 	return f.withZone(t, m[10])
 }
 
@@ -234,7 +246,7 @@ func (f *timeFormat) withZone(wall time.Time, zone string) (int64, error) {
 // parseOffset reads a UTC offset such as +01 or GMT-05:00.
 func parseOffset(text string) (seconds int, ok bool) {
 	m := utcOffset.FindStringSubmatch(text)
-	if m == nil || atoi(m[2]) >= 24 {
+	if m == nil || atoi(m[2]) > 14 {
 		return 0, false
 	}
 	return atoi(m[1]+"1") * (atoi(m[2])*60 + atoi(m[3])) * 60, true
