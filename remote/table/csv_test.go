@@ -94,7 +94,7 @@ func TestCSV(t *testing.T) {
 		"late Grafana series": {text: "Time,a,b\nNOON,1,undefined\n" + strings.Repeat("NOON,,undefined\n", SampleRows) + "LATER,,2\n", want: "a 1@0; b 2@60"},
 		"joined files":        {query: "time_format=custom:Jan 2 2006 15:04", text: "time,a\nJan 31 2026 12:00,1\ntime,a\nJan 31 2026 12:01,2\n", want: "a 1@0; a 2@60"},
 		"date at midnight":    {text: "Date,Time (UTC),a\n2026-01-31 00:00:00,12:00:00,1\n", want: "a 1@0"},
-		"compound unit":       {text: "time,a\nNOON,45 µg/m³\n", want: "a 45@0"},
+		"compound unit":       {text: "time,a,b\nNOON,45 µg/m³,12ms\n", want: "a 45@0; b 12@0"},
 		"metric option":       {query: "metric=m", text: "time,a\nNOON,1\n", want: "m 1@0"},
 		"year first":          {query: "time_format=ymd", text: "time,a\n26-01-31 12:00,1\n", want: "a 1@0"},
 

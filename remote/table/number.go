@@ -39,7 +39,7 @@ var (
 	// Digit groups have three digits, or two in the Indian system.
 	withDecimalPoint = regexp.MustCompile(`^[-+]?[1-9]\d{0,2}((,\d{2})*(,\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(\.\d*)?$`)
 	withDecimalComma = regexp.MustCompile(`^[-+]?[1-9]\d{0,2}((\.\d{3})+|([ '’\x{a0}\x{202f}]\d{3})+)(,\d*)?$`)
-	withUnit         = regexp.MustCompile(`^([-+−]?)([$€£¥]?) ?(\d(?:[\d.,'’ \x{a0}\x{202f}]*\d)?)(?:[ \x{a0}\x{202f}]?(%|°[CF]?|[$€£¥])|[ \x{a0}](\pL[\pL/²³]{0,5}))?$`)
+	withUnit         = regexp.MustCompile(`^([-+−]?)([$€£¥]?) ?(\d(?:[\d.,'’ \x{a0}\x{202f}]*\d)?)(?:[ \x{a0}\x{202f}]?(%|°[CF]?|[mµn]s|[$€£¥])|[ \x{a0}](\pL[\pL/²³]{0,5}))?$`)
 )
 
 // parseNumber reads a number with the given decimal separator.
