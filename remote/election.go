@@ -20,7 +20,7 @@ import (
 //
 //   - A standby is acknowledged only while the entry is recent and its last write was stored.
 //   - A standby takes over only after this node has been listening, and has reached the catalog, for a whole failover timeout.
-//   - A replica that has been replaced may only have been cut off. Its samples are stored up to the first one of its successor.
+//   - A replica that has been replaced may only have been cut off. Its samples are stored up to the first write of its successor.
 //   - Without the catalog, a node may guess which replica to store. A guess never acknowledges a standby, because another
 //     node may have guessed differently.
 
@@ -73,8 +73,8 @@ type election struct {
 	outcome  string     // Of its last write on any node.
 	shared   string     // The outcome that the catalog has.
 	retryAt  time.Time  // Retry-After has told it to be silent until then.
-	progress int64      // The oldest timestamp of its last stored write.
-	start    int64      // The oldest timestamp of its first stored write.
+	progress int64      // The latest timestamp of its last stored write.
+	start    int64      // The latest timestamp of its first stored write.
 	previous string     // The replica that it has replaced.
 
 	heard  time.Time // When this node last heard from the elected replica.
@@ -110,7 +110,7 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 		e.challenge(ctx, replica, timeout)
 	}
 	if replica == e.elected {
-		e.heard, e.overdue = time.Now(), false
+		e.heard, e.overdue = time.Now(), e.outcome == outcomeRejected && e.expired(timeout)
 		return roleElected, 0
 	}
 	e.overdue = e.expired(timeout)
@@ -188,7 +188,7 @@ type haWrite struct {
 	stored    bool  // A sample of this cluster was stored.
 	rejected  bool  // A sample of this cluster was rejected.
 	storedAny bool  // A sample of the request was stored.
-	oldest    int64 // The earliest timestamp of the request.
+	newest    int64 // The latest timestamp of the request.
 	err       error
 }
 
@@ -199,7 +199,7 @@ func (e *election) finish(ctx context.Context, replica string, timeout time.Dura
 	now := time.Now()
 	if replica != e.elected {
 		if w.stored && e.outcome == outcomeRejected {
-			e.sync(ctx, catalog.Candidate{Name: replica, Report: catalog.Report{Outcome: outcomeStored, Progress: w.oldest}}, timeout, true)
+			e.sync(ctx, catalog.Candidate{Name: replica, Report: catalog.Report{Outcome: outcomeStored, Progress: min(w.newest, now.UnixMilli())}}, timeout, true)
 		}
 		return
 	}
@@ -215,7 +215,7 @@ func (e *election) finish(ctx context.Context, replica string, timeout time.Dura
 	case !w.storedAny && e.outcome == outcomeFailed && now.Sub(later(e.failed, e.retryAt)) < timeout:
 		// Relabelling has dropped the whole request, which says nothing about the store.
 	default:
-		e.outcome, e.stored, e.retryAt, e.progress = outcomeStored, now, time.Time{}, min(w.oldest, now.UnixMilli())
+		e.outcome, e.stored, e.retryAt, e.progress = outcomeStored, now, time.Time{}, min(w.newest, now.UnixMilli())
 		if e.offline && !e.expired(timeout) { // The replica has not been silent, so it is still the elected one.
 			e.renewed = now
 		}

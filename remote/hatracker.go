@@ -292,7 +292,7 @@ func (t *haTracker) finish(ctx context.Context, w *pendingWrite, err error) {
 		rejected = w.electedAmong(w.rejectedSamples, w.rejectedHistograms)
 	}
 	for _, c := range w.elected {
-		result := haWrite{stored: stored[c.haSource], rejected: rejected[c.haSource], storedAny: storedAny, oldest: w.oldest, err: err}
+		result := haWrite{stored: stored[c.haSource], rejected: rejected[c.haSource], storedAny: storedAny, newest: w.newest, err: err}
 		c.election.finish(ctx, c.replica, w.settings.HATracker.FailoverTimeout, result)
 	}
 }

@@ -552,6 +552,31 @@ func TestPairFillsFailoverGap(t *testing.T) {
 	})
 }
 
+// Rejected writes count as silence however rarely the replicas send.
+func TestPairWithRareRejectedWrites(t *testing.T) {
+	for _, every := range []time.Duration{10 * time.Second, 40 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newPairNode(t, newBallot())
+			configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
+			began := time.Now()
+			send := func(replica string, at time.Time) int {
+				time.Sleep(every)
+				return post(n.handler, typeOne, encode(t, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+					Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: replica}, {Name: "cluster", Value: "eu"}},
+					Samples: []prompb.Sample{{Value: 1, Timestamp: at.UnixMilli()}},
+				}}})).Code
+			}
+			for range 6 {
+				wantStatus(t, "elected", send("a", began.Add(-2*time.Hour)), 400)
+				if send("b", began) == 204 {
+					return
+				}
+			}
+			t.Errorf("requests every %v: the standby did not take over", every)
+		})
+	}
+}
+
 // While the store holds a write of the elected replica, the standby keeps its samples and does not take over.
 func TestPairWithStalledWrite(t *testing.T) {
 	for _, nodes := range []int{1, 2} {

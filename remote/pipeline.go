@@ -196,6 +196,11 @@ func (p *Pipeline) store(ctx context.Context, w *pendingWrite) error {
 	if err != nil && !stored.StoredAny() {
 		return err
 	}
+	reserve := w.Reserve
+	w.Reserve = func(n int64) error { // What is stored must be counted and forwarded, even if the client has left.
+		_ = reserve(n)
+		return nil
+	}
 	if reduceErr := w.reduceTo(stored); reduceErr != nil {
 		return cmp.Or(err, reduceErr)
 	}

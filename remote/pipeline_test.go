@@ -285,3 +285,18 @@ func TestUsageComesFromTheResult(t *testing.T) {
 		t.Errorf("usage %+v", total)
 	}
 }
+
+// A client that disconnects while its write is being stored does not keep it from being forwarded.
+func TestPipelineForwardsAfterDisconnect(t *testing.T) {
+	var gone error
+	store := &recorder{before: func(b *series.Batch) (*series.Written, error) {
+		gone = context.Canceled
+		return &series.Written{Samples: 1, Rejected: []series.Rejection{{Reason: series.ReasonLimit, Count: 1}}, RejectedKeys: []uint64{series.HashKey(b.Entries[0].Key)}}, nil
+	}}
+	forwarded := 0
+	p := NewPipeline(PipelineOptions{Store: store, Forward: func(_ series.Tenant, b *series.Batch) { forwarded += len(b.Samples) }})
+	batch := batchOf(labels.FromStrings("__name__", "rejected"), labels.FromStrings("__name__", "stored"))
+	if _, err := p.Write(t.Context(), Write{Tenant: series.DefaultTenant, Batch: batch, Reserve: func(int64) error { return gone }}); err != nil || forwarded != 1 {
+		t.Errorf("%d samples were forwarded, want 1; error %v", forwarded, err)
+	}
+}
