@@ -82,7 +82,7 @@ func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, c *kingpin.
 		} else if value != "" {
 			value = "`" + value + "`"
 		}
-		fmt.Fprintf(b, "| %s | %s | %s |\n", name, value, markdownText(help))
+		fmt.Fprintf(b, "| %s | %s | %s |\n", strings.ReplaceAll(name, "|", `\|`), value, markdownText(help))
 	}
 	for _, a := range c.Args {
 		row("`<"+a.Name+">`", a.Required, a.Default, a.Help)

@@ -33,7 +33,7 @@ func (c *ruleCommands) register(app *kingpin.Application) {
 	c.backfill = app.Command("rules", "Work with recording rules.").
 		Command("backfill", "Compute the history of recording rules on a running node. If the command is interrupted, run it again to continue.")
 	c.backfill.Arg("files", "Rule files. Alerting rules are skipped.").Required().StringsVar(&c.files)
-	c.backfill.Flag("start", "Start time, in RFC 3339 format (2026-01-31T12:00:00Z) or as a Unix timestamp in seconds.").PlaceHolder("TIME").Required().StringVar(&c.period.start)
+	c.backfill.Flag("start", "Start time: RFC 3339 (2026-01-31T12:00:00Z), a date (2026-01-31, midnight UTC), a relative time (now-1h or -1h) or Unix seconds.").PlaceHolder("TIME").Required().StringVar(&c.period.start)
 	c.backfill.Flag("end", "End time, in the same format as --start. Defaults to one minute ago.").PlaceHolder("TIME").StringVar(&c.period.end)
 	c.backfill.Flag("record", "Only compute the rules that record this metric. Repeatable.").PlaceHolder("METRIC").StringsVar(&c.records)
 	c.node.register(c.backfill)

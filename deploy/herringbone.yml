@@ -7,7 +7,8 @@ storage:
     # Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go
     # memory limit (see runtime.memory_limit), or 70% without the query role. The more memory
     # the series use, the earlier samples are flushed. If the series do not fit, writes are
-    # delayed, a warning is logged and herringbone_storage_memory_pressure exceeds 1.
+    # delayed, a warning is logged and herringbone_storage_memory_pressure exceeds 1. Once the
+    # memory for series is full, samples of new series are rejected with 503.
     memory: 0B
     # Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL
     # reaches this size, writes fail with 503. A flush starts no later than at 25% of this size.

@@ -40,7 +40,7 @@ type notifier struct {
 func newNotifier(reg prometheus.Registerer, log *slog.Logger) (*notifier, error) {
 	f := instrument.New(reg, "herringbone_rules_")
 	n := &notifier{
-		requests: f.Counter("notification_requests_total", "Total number of batches of alerts that were to be sent to an Alertmanager."),
+		requests: f.Counter("notification_requests_total", "Total number of alert batches that the node attempted to send to an Alertmanager."),
 		failures: f.Counter("notification_failures_total", "Total number of batches of alerts that an Alertmanager rejected, or did not receive despite retries."),
 	}
 	log = slog.New(warningsOnly{log.Handler()})

@@ -123,7 +123,8 @@ type StorageConfig struct {
 	// Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go memory limit
 	// (see runtime.memory_limit), or 70% without the query role. The more memory the series use, the
 	// earlier samples are flushed. If the series do not fit, writes are delayed, a warning is logged and
-	// herringbone_storage_memory_pressure exceeds 1.
+	// herringbone_storage_memory_pressure exceeds 1. Once the memory for series is full, samples of new
+	// series are rejected with 503.
 	Memory Size `yaml:"memory"`
 	// Size at which the in-memory write buffer is flushed to Parquet, at least 1MiB. Two buffers can exist
 	// at a time: one accepts writes while the other is being flushed. 0B means 96MiB plus 256 bytes per

@@ -28,7 +28,7 @@ var metricSections = []struct {
 	{"Node and HTTP server", "", nil},
 	{"Ingestion", "The `remote_write` metrics cover all write protocols.", []string{"remote_write_", "relabel_"}},
 	{"Forwarding", "Exposed only when [forwarding](../sending/forwarding.md) is configured.", []string{"forward_"}},
-	{"Storage and WAL", "The *memtable* is the in-memory buffer of samples between two flushes.", []string{"storage_", "wal_", "bucket_"}},
+	{"Storage and WAL", "The *write buffer* holds samples in memory between two flushes.", []string{"storage_", "wal_", "bucket_"}},
 	{"Catalog", "", []string{"catalog_"}},
 	{"Object storage", "Apart from `herringbone_object_store_unavailable`, these are exposed only when [object storage](../operating/object-storage.md) is configured.", []string{"object_"}},
 	{"Compaction, retention and garbage collection", "Exposed only on nodes that run the compactor.", []string{"compactor_"}},
