@@ -230,7 +230,7 @@ func withoutConflicts(list []sent) (out []sent) {
 	seen := map[string]bool{}
 	for _, s := range list {
 		s.points = slices.DeleteFunc(slices.Clone(s.points), func(p point) bool {
-			slot := fmt.Sprint(s.labels, p.t)
+			slot := fmt.Sprint(labels.NewBuilder(s.labels).Del("pod").Labels(), p.t) // As after relabelling.
 			defer func() { seen[slot] = true }()
 			return seen[slot]
 		})
