@@ -26,6 +26,15 @@ import (
 // renderChart returns the objects of the release "hb" for values in YAML and for values files of the chart.
 func renderChart(t *testing.T, values string, files ...string) []any {
 	t.Helper()
+	text, err := helmTemplate(t, values, files...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return objects(t, "chart", text)
+}
+
+func helmTemplate(t *testing.T, values string, files ...string) (string, error) {
+	t.Helper()
 	integrationtest.Needs(t, "Helm")
 	helm, err := findHelm()
 	if err != nil {
@@ -39,9 +48,9 @@ func renderChart(t *testing.T, values string, files ...string) []any {
 	cmd.Args, cmd.Stdin, cmd.Stderr = append(cmd.Args, "--values=-"), strings.NewReader(values), &stderr
 	text, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("helm template: %v: %s", err, &stderr)
+		return "", fmt.Errorf("helm template: %w: %s", err, &stderr)
 	}
-	return objects(t, "chart", string(text))
+	return string(text), nil
 }
 
 // firstOf returns the first object of type T.
@@ -206,11 +215,15 @@ func TestHelmPodStarts(t *testing.T) {
 			prefix: "/store", scheme: "https", user: "ann:correct%20horse@", anonymous: 401,
 		},
 		"own web configuration": {
-			values: "insecure: false\nsecret: s\nargs: [--web.config.file=/etc/herringbone/secret/web.yml]",
+			values: "secret: s\nargs: [--web.config.file=/etc/herringbone/secret/web.yml]",
 			scheme: "https", user: "ann:correct%20horse@", anonymous: 401,
 		},
+		"route prefix in the environment": {
+			values: "extraEnv: [{name: HERRINGBONE_WEB_EXTERNAL_URL, value: 'https://example.org/store/'}]",
+			prefix: "/store", scheme: "http", anonymous: 200,
+		},
 		"client certificates": {
-			values: "tls: {secret: s}\nwebConfig: {tls_server_config: {client_auth_type: RequireAndVerifyClientCert, client_ca_file: /etc/herringbone/tls/ca.crt}}",
+			values: "extraEnv: [{name: HERRINGBONE_URL, value: 'not://used'}]\ntls: {secret: s}\nwebConfig: {tls_server_config: {client_auth_type: RequireAndVerifyClientCert, client_ca_file: /etc/herringbone/tls/ca.crt}}",
 			scheme: "https",
 		},
 	} {
@@ -246,6 +259,34 @@ func TestHelmFailsClosed(t *testing.T) {
 		out, err := p.exec(append([]string{"check-config", "--web.listen-address=0.0.0.0:9201"}, p.container.Args...)...)
 		if err == nil || !strings.Contains(out, "refusing to listen") {
 			t.Errorf("%s: %v: %s", values, err, out)
+		}
+	}
+}
+
+func TestHelmRejectsValues(t *testing.T) {
+	t.Parallel()
+	for values, want := range map[string]string{
+		"readers: 2": "readers require config.catalog",
+		"{insecure: false, config: {cluster: {insecure: true}}}":                                  "set clusterTLS.secret",
+		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}":                              "set probes.certFile",
+		"extraEnv: [{name: HERRINGBONE_WEB_ROUTE_PREFIX, valueFrom: {fieldRef: {fieldPath: a}}}]": "not valueFrom",
+	} {
+		if _, err := helmTemplate(t, values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", values, err, want)
+		}
+	}
+}
+
+func TestHelmClusterPortAndProbeCertificate(t *testing.T) {
+	t.Parallel()
+	text, err := helmTemplate(t, `
+config: {cluster: {listen: ""}}
+webConfig: {tls_server_config: {client_auth_type: RequireAndVerifyClientCert, client_allowed_sans: [a]}}
+probes: {certFile: /a.crt, keyFile: /a.key}
+`, "cluster.yaml", "secure.yaml")
+	for _, want := range []string{"listen: 0.0.0.0:9295", "--cert-file=/a.crt", "--key-file=/a.key"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the chart lacks %q: %v", want, err)
 		}
 	}
 }

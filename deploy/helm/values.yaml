@@ -32,10 +32,14 @@ tls:
   secret: ""
 # Contents of the web configuration file, such as basic_auth_users. The chart stores it in a Secret and
 # adds the certificate from tls.secret. To use your own file, pass --web.config.file in args instead.
-#
-# If client certificates are required (tls_server_config.client_auth_type), the probes present the
-# certificate from tls.secret, so it must also be valid for client authentication.
+# If that file enables TLS, also set insecure: false, so that the ServiceMonitor uses HTTPS.
 webConfig: {}
+# Paths in the container of the client certificate that the probes present if the web configuration
+# requires one. It must be valid for client authentication, be signed by client_ca_file and match
+# client_allowed_sans. Defaults to the server's certificate, except with client_allowed_sans or your own file.
+probes:
+  certFile: ""
+  keyFile: ""
 clusterTLS:
   # Name of an existing Secret with tls.crt, tls.key and ca.crt. Enables mutual TLS between nodes, and
   # overrides config.cluster.insecure. The certificate must be valid for server and client
@@ -43,7 +47,8 @@ clusterTLS:
   secret: ""
 
 # If true, nodes can run without TLS and authentication, so that anyone who can reach the Services can
-# read and write all data. If false, a node refuses to start unless it has both.
+# read and write all data. If false, a node refuses to start unless it has both. Setting it to
+# false also rejects config.cluster.insecure.
 # Defaults to false if tls.secret or webConfig.tls_server_config is set, and to true otherwise.
 insecure: null
 

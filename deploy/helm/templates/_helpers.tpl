@@ -2,12 +2,22 @@
 {{ .Values.image.repository }}{{ with .Values.image.tag }}:{{ . }}{{ end }}
 {{- end }}
 
-{{- /* The value of a flag in args. Takes a list of the root context and the flag's name. */}}
+{{- /* The value of a flag in args, or else of its variable in extraEnv. Takes a list of the root context and the flag's name. */}}
 {{- define "flag" -}}
+{{- $values := (index . 0).Values }}
 {{- $prefix := printf "--%s=" (index . 1) }}
-{{- range (index . 0).Values.args }}
-{{- if hasPrefix $prefix . }}{{ trimPrefix $prefix . }}{{ end }}
+{{- $variable := print "HERRINGBONE_" (index . 1 | replace "." "_" | replace "-" "_" | upper) }}
+{{- $value := "" }}
+{{- range $values.args }}
+{{- if hasPrefix $prefix . }}{{ $value = trimPrefix $prefix . }}{{ end }}
 {{- end }}
+{{- range $values.extraEnv }}
+{{- if and (not $value) (eq .name $variable) }}
+{{- if .valueFrom }}{{ fail (printf "the probes depend on %s, so set it in extraEnv with value, not valueFrom" $variable) }}{{ end }}
+{{- $value = .value | default "" }}
+{{- end }}
+{{- end }}
+{{- $value }}
 {{- end }}
 
 {{- /* The prefix of all HTTP paths, such as /metrics-store. Usually empty. */}}
@@ -42,6 +52,12 @@
 {{- $files := dict "cert_file" (print $dir "tls.crt") "key_file" (print $dir "tls.key") "ca_file" (print $dir "ca.crt") }}
 {{- $_ := set $config "cluster" (merge $files (omit ($config.cluster | default dict) "insecure")) }}
 {{- end }}
+{{- if and ($config.cluster).insecure (eq (toString .Values.insecure) "false") }}
+{{- fail "insecure is false, but config.cluster.insecure leaves the cluster port without TLS and authentication; set clusterTLS.secret" }}
+{{- end }}
+{{- if gt (int .Values.replicas) 1 }}
+{{- $_ := set $config "cluster" (merge (dict) ($config.cluster | default dict) (dict "listen" "0.0.0.0:9295")) }}
+{{- end }}
 {{- toYaml $config }}
 {{- end }}
 
@@ -73,15 +89,21 @@
 {{- $ready := index . 1 }}
 {{- $prefix := include "prefix" $root }}
 {{- $tls := (include "webConfig" $root | fromYaml).tls_server_config | default dict }}
-{{- if hasPrefix "Require" ($tls.client_auth_type | default "") -}}
-exec: # The kubelet cannot present a client certificate.
+{{- $ownFile := include "flag" (list $root "web.config.file") }}
+{{- $probes := $root.Values.probes | default dict }}
+{{- if and $tls.client_allowed_sans (not $probes.certFile) }}
+{{- fail "client_allowed_sans also applies to the probes; set probes.certFile and probes.keyFile to a certificate with one of those names" }}
+{{- end }}
+{{- if or $ownFile (hasPrefix "Require" ($tls.client_auth_type | default "")) -}}
+exec: # The kubelet can neither read the web configuration nor present a client certificate.
   command:
     - herringbone
     - check-health
-    - --web.config.file=/etc/herringbone/web/web.yml
+    - --url= # Overrides HERRINGBONE_URL.
+    - --web.config.file={{ $ownFile | default "/etc/herringbone/web/web.yml" }}
     - --web.route-prefix={{ $prefix | default "/" }}
-    - --cert-file={{ $tls.cert_file }}
-    - --key-file={{ $tls.key_file }}
+    - --cert-file={{ $probes.certFile | default $tls.cert_file }}
+    - --key-file={{ $probes.keyFile | default $tls.key_file }}
     {{- with $ready }}
     - --ready={{ . }}
     {{- end }}

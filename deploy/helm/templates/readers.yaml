@@ -1,4 +1,7 @@
 {{- if .Values.readers }}
+{{- if not (and .Values.config.catalog .Values.config.bucket) }}
+{{- fail "readers require config.catalog and config.bucket; see cluster.yaml in the chart for an example" }}
+{{- end }}
 {{- $name := .Release.Name }}
 {{- $reader := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: reader }" $name }}
 # Query-only nodes. They store no samples, so you can scale them to match the query load.
