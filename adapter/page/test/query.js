@@ -59,6 +59,10 @@ visit('several queries share one graph, even if one fails', 'query?g0.expr=memor
   await page.getByRole('heading', { name: 'Query B' }).waitFor();
 }, { allowed: ['400 (Bad Request)'] });
 
+visit('a heatmap in a shared graph names its query', `query?g0.expr=memory_used_bytes&g1.expr=${encode('rate(http_request_duration_seconds[5m])')}&combine=1`, async (page) => {
+  await page.getByText('B: histogram heatmap').waitFor();
+});
+
 visit('the editor formats an expression without running it', `query?g0.expr=${encode('sum(up)by(job)')}`, async (page) => {
   await page.locator('.cm-content').waitFor();
   await page.getByRole('button', { name: 'Format' }).click();
@@ -126,6 +130,15 @@ visit('a running query is stopped, on the page and in the node', `query?g0.expr=
   while (await runs());
   await write(page, 'memory_used_bytes');
   await page.getByRole('img', { name: 'Graph of 4 series' }).waitFor();
+});
+
+visit('auto-refresh continues after Stop', 'query?g0.expr=memory_used_bytes&refresh=5s', async (page) => {
+  await page.getByRole('img', { name: 'Graph of 4 series' }).waitFor();
+  await page.route('**/api/v1/query_range*', () => {}, { times: 1 }); // The next refresh gets no response.
+  await page.getByRole('button', { name: 'Stop' }).click();
+  const cancelled = page.getByRole('alert').getByText('Query cancelled.');
+  await cancelled.waitFor();
+  await cancelled.waitFor({ state: 'detached' });
 });
 
 visit('200 series of 2,000 points stay fluid', `query?g0.expr=${encode('sensor_celsius + 1')}&g0.res_type=fixed&g0.res_step=1&g0.range_input=2000s`, async (page) => {

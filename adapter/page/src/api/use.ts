@@ -24,17 +24,19 @@ export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, deps: Dep
   const running = useRef<AbortController>(undefined);
   useEffect(() => {
     const abort = new AbortController();
-    running.current = abort;
     let timer = 0;
     const run = async () => {
+      // Each request has its own controller, so that stopping it does not end auto-refresh.
+      const request = new AbortController();
+      running.current = request;
       setState((s) => ({ ...s, loading: true }));
       try {
-        const data = await ask(abort.signal);
-        if (!abort.signal.aborted) setState({ data, loading: false });
+        const data = await ask(request.signal);
+        if (!request.signal.aborted) setState({ data, loading: false });
       } catch (e) {
         // Without a connection what was there stays; the page says so at its top.
         const lost = e instanceof ApiError && e.status === 0;
-        if (!abort.signal.aborted) setState((s) => ({ data: s.data, error: lost && s.data !== undefined ? undefined : (e as Error), loading: false }));
+        if (!request.signal.aborted) setState((s) => ({ data: s.data, error: lost && s.data !== undefined ? undefined : (e as Error), loading: false }));
       }
       if (refresh > 0 && !abort.signal.aborted) timer = window.setTimeout(runIfVisible, refresh);
     };
@@ -45,6 +47,7 @@ export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, deps: Dep
     void run();
     return () => {
       abort.abort();
+      running.current?.abort();
       clearTimeout(timer);
     };
   }, [...deps, restored, refresh]);

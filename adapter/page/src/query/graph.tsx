@@ -65,7 +65,12 @@ export function GraphTab({ queries, panel, time, runs, onZoom }: Props) {
           {results.map((r) => r.error && <Failure key={r.name} error={r.error} />)}
           <Notes texts={results.flatMap((r) => r.notes)} />
           {results.map((r) => !r.error && r.series.length === 0 && <Empty key={r.name}>{r.name ? `Query ${r.name}` : 'The query'} returned no data in this time range.</Empty>)}
-          {results.map((r) => r.histograms.length > 0 && <HeatMap key={r.name} series={r.histograms} range={range} exemplars={dots.data} onZoom={onZoom} />)}
+          {results.map((r) => r.histograms.length > 0 && (
+            <div key={r.name}>
+              {r.name && <p className="quiet">{r.name}: histogram heatmap</p>}
+              <HeatMap series={r.histograms} range={range} exemplars={dots.data} onZoom={onZoom} />
+            </div>
+          ))}
           {grid.lines.length > 0 && <Graph grid={grid} stack={panel.stack} log={panel.log} exemplars={dots.data} onZoom={onZoom} height={320} />}
           <StatisticsLine series={results.reduce((n, r) => n + r.series.length, 0)} points={grid.times.length} step={range.step} milliseconds={milliseconds} />
         </>

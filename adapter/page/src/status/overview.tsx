@@ -44,7 +44,7 @@ export function Overview() {
       <div className="cards">
         {charts.map(([title, expr, unit]) => <Chart key={title} title={title} expr={expr} unit={unit} />)}
       </div>
-      <p className="quiet">Graphs show the last hour of self-monitoring metrics, which the node records every 15 seconds.</p>
+      <p className="quiet">Graphs show the last hour of self-monitoring metrics. They are empty if self-monitoring is disabled.</p>
       <div className="columns-wide">
         <Rejected />
         <Backup />
