@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -80,4 +81,34 @@ func TestOfflineCommandsRunAsOwner(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestBackupAndRestoreAsRoot(t *testing.T) {
+	integrationtest.Needs(t, "root")
+	if os.Geteuid() != 0 {
+		t.Skip("changing the owner of files requires root")
+	}
+	const nobody = 65534
+	service, backups := t.TempDir(), t.TempDir()
+	if err := errors.Join(os.Chown(service, nobody, nobody), os.Chmod(filepath.Dir(service), 0o711)); err != nil {
+		t.Fatal(err)
+	}
+	p := startNode(t, t.TempDir(), "--self-monitoring=false", "--web.enable-backup-api")
+	defer p.stop(t)
+	push(t, p.url, 10, time.Now().Add(-time.Hour))
+	for _, to := range []string{service, service + "/new/backup"} {
+		wantOutput(t, 1, service+" belongs to the user with ID 65534", "backup", "--to="+to, "--url="+p.url)
+	}
+	wantOutput(t, 0, "Created restore point", "backup", "--to="+backups, "--url="+p.url)
+	wantOutput(t, 0, "chown -R", "restore", "--from="+backups, "--to="+t.TempDir())
+
+	if err := filepath.WalkDir(backups, func(name string, _ fs.DirEntry, err error) error {
+		return errors.Join(err, os.Chown(name, nobody, nobody))
+	}); err != nil {
+		t.Fatal(err)
+	}
+	wantOutput(t, 0, "Running as user", "restore", "--from="+backups, "--to="+service+"/new/data")
+	if info, err := os.Stat(service + "/new/data/catalog.db"); err != nil || info.Sys().(*syscall.Stat_t).Uid != nobody {
+		t.Errorf("the restored catalog does not belong to the service: %v, %v", info, err)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -31,7 +32,12 @@ func (c *commandLine) offlineDir(command string) string {
 func becomeOwner(dir string, stderr io.Writer) error {
 	// The lock file identifies the node's user even if the directory belongs to root, as Kubernetes volumes do.
 	info, err := os.Stat(filepath.Join(dir, "LOCK"))
-	if err != nil && os.Geteuid() == 0 {
+	if err != nil && (os.Geteuid() == 0 || errors.Is(err, fs.ErrPermission)) {
+		info, err = os.Stat(dir)
+	}
+	// A new directory is meant for the owner of its nearest parent.
+	for os.Geteuid() == 0 && errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
 		info, err = os.Stat(dir)
 	}
 	if err != nil {

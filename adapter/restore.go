@@ -65,6 +65,9 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 		s.Time.Format(backup.TimeLayout), dir, human.Count(r.Files, "file"), human.Bytes(r.Bytes), human.Count(samples, "raw sample"))
 	fmt.Fprintln(stdout, "Tenants, tokens and the tenant mode are those of the restore point: tokens that were revoked since then work again, and newer tokens do not exist. "+
 		"Check them before you give clients access.")
+	if os.Geteuid() == 0 {
+		fmt.Fprintf(stdout, "The restored files belong to root. If the node runs as another user, run \"chown -R USER: %s\" before you start it.\n", dir)
+	}
 	if r.Shards > 1 {
 		fmt.Fprintf(stdout, "The source had %d shards, and the restored store has one. To add shards, start all nodes and send POST /-/shards?count=%[1]d.\n", r.Shards)
 	}

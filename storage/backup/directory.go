@@ -10,25 +10,33 @@ import (
 	"herringbone/storage/series"
 )
 
-// CheckUser returns an error if another user wrote the backup in a directory. Files are private to the
-// user who creates them, so that user's backups would fail from then on.
+// CheckUser returns an error if another user wrote the backup in a directory, or if root is about to start
+// one in another user's directory. Files are private to the user who creates them, so that user's backups
+// would fail from then on.
 func CheckUser(dir string) error {
+	owned, scratch := dir, filepath.Join(dir, ".tmp")
 	existing, err := os.Stat(filepath.Join(dir, directory))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	for next := dir; errors.Is(err, fs.ErrNotExist); next = filepath.Dir(next) {
+		if os.Geteuid() != 0 {
+			return nil
+		}
+		owned, scratch = next, next
+		if existing, err = os.Stat(next); next == filepath.Dir(next) {
+			break
+		}
 	}
 	if err != nil || userOf(existing) == os.Geteuid() {
 		return err
 	}
 	// Network file systems may map users, so what counts is who owns a new file.
-	if probe, err := os.CreateTemp(filepath.Join(dir, ".tmp"), "user"); err == nil {
+	if probe, err := os.CreateTemp(scratch, "user"); err == nil {
 		created, err := probe.Stat()
 		if err := errors.Join(err, probe.Close(), os.Remove(probe.Name())); err != nil || userOf(created) == userOf(existing) {
 			return err
 		}
 	}
-	return series.Errorf(series.ErrInvalid, "the backup in %s belongs to the user with ID %d, who could not read the files of this backup: "+
-		"run the command as that user, or use another directory", dir, userOf(existing))
+	return series.Errorf(series.ErrInvalid, "%s belongs to the user with ID %d, who could not read the files of this backup: "+
+		"run the command as that user, or use another directory", owned, userOf(existing))
 }
 
 func userOf(info fs.FileInfo) int {
