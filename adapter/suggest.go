@@ -1,13 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
+	"strings"
+
+	"github.com/alecthomas/kingpin/v2"
 
 	"herringbone/adapter/config"
 )
 
-// flagHints name the equivalents of Prometheus, Mimir and VictoriaMetrics flags.
+// flagHints name the equivalents of Prometheus, Mimir, VictoriaMetrics and curl flags.
 var flagHints = map[string]string{
 	"storage.tsdb.path":                "did you mean --data.dir?",
 	"storageDataPath":                  "did you mean --data.dir?",
@@ -17,6 +21,9 @@ var flagHints = map[string]string{
 	"storage.tsdb.retention.size":      "retention is based on time only: use --storage.retention",
 	"httpListenAddr":                   "did you mean --web.listen-address?",
 	"server.http-listen-port":          "did you mean --web.listen-address?",
+	"cacert":                           "did you mean --ca-file?",
+	"cert":                             "did you mean --cert-file?",
+	"key":                              "did you mean --key-file?",
 	"target":                           "did you mean --roles?",
 	"web.enable-remote-write-receiver": "remote write is always enabled",
 	"web.enable-otlp-receiver":         "OTLP is always enabled",
@@ -28,6 +35,7 @@ var flagHints = map[string]string{
 
 var (
 	unknownFlag    = regexp.MustCompile(`^unknown long flag '--(.*)'$`)
+	singleDashFlag = regexp.MustCompile(`^-([a-zA-Z][^=]{2,})`)
 	unknownCommand = regexp.MustCompile(`^(?:unexpected |expected command but got )["']?([^"']*)`)
 )
 
@@ -39,20 +47,19 @@ func (c *commandLine) hint(args []string, parseErr error) string {
 		selected := parsed.SelectedCommand.Model()
 		flags, commands = slices.Concat(selected.Flags, flags), selected.Commands
 	}
-	var names []string
 	if m := unknownFlag.FindStringSubmatch(parseErr.Error()); m != nil {
-		if hint := flagHints[m[1]]; hint != "" {
-			return hint
-		}
-		for _, f := range flags {
-			if !f.Hidden {
-				names = append(names, f.Name)
+		return cmp.Or(flagHint(m[1], flags), "try --help")
+	}
+	if strings.HasPrefix(parseErr.Error(), "unknown short flag") {
+		for _, arg := range args { // Mimir and VictoriaMetrics write long flags with one dash.
+			if m := singleDashFlag.FindStringSubmatch(arg); m != nil {
+				if hint := flagHint(m[1], flags); hint != "" {
+					return hint
+				}
 			}
 		}
-		if name := config.Closest(m[1], names); name != "" {
-			return "did you mean --" + name + "?"
-		}
 	} else if m := unknownCommand.FindStringSubmatch(parseErr.Error()); m != nil {
+		var names []string
 		for _, command := range commands {
 			names = append(names, command.Name)
 		}
@@ -61,4 +68,44 @@ func (c *commandLine) hint(args []string, parseErr error) string {
 		}
 	}
 	return "try --help"
+}
+
+// flagHint returns advice for an unknown flag name, or "" if there is none.
+func flagHint(unknown string, flags []*kingpin.FlagModel) string {
+	if hint := flagHints[unknown]; hint != "" {
+		return hint
+	}
+	var names []string
+	for _, f := range flags {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	}
+	if name := config.Closest(unknown, names); name != "" {
+		return "did you mean --" + name + "?"
+	}
+	return ""
+}
+
+// withoutBooleanValues rewrites --flag=true and --flag=false for the global boolean flags, because kingpin
+// would take the value for a positional argument.
+func (c *commandLine) withoutBooleanValues(args []string) []string {
+	args = slices.Clone(args)
+	for i, arg := range args {
+		if arg == "--" {
+			break
+		}
+		name, value, _ := strings.Cut(arg, "=")
+		name, long := strings.CutPrefix(name, "--")
+		if flag := c.app.GetFlag(name); !long || flag == nil || !flag.Model().IsBoolFlag() {
+			continue
+		}
+		switch value {
+		case "true":
+			args[i] = "--" + name
+		case "false":
+			args[i] = "--no-" + name
+		}
+	}
+	return args
 }

@@ -12,6 +12,9 @@ func TestCommandLineSuggestions(t *testing.T) {
 	wantOutput(t, 1, "did you mean --storage.retention?", "--storage.retension=1d")
 	wantOutput(t, 1, "did you mean --web.listen-address?", "--web.listen_address=:1")
 	wantOutput(t, 1, "did you mean --orphans?", "fsck", "--orphan")
+	wantOutput(t, 1, "did you mean --config.file?", "-config.file=x")
+	wantOutput(t, 1, "did you mean --web.listen-address?", "-httpListenAddr=:1")
+	wantOutput(t, 1, "did you mean --ca-file?", "sql", "--cacert=x")
 	wantOutput(t, 1, "did you mean compact?", "compcat")
 	wantOutput(t, 1, "did you mean revoke?", "token", "revok")
 }
@@ -21,6 +24,8 @@ func TestExpansionIsOptIn(t *testing.T) {
 	writeFile(t, file, "storage: {retention: ${NOT_SET_HERE:-90d}}")
 	wantOutput(t, 1, "parse configuration", "config", "--config.file="+file)
 	wantOutput(t, 0, "retention: 90d", "config", "--config.file="+file, "--config.expand-env")
+	wantOutput(t, 0, "retention: 90d", "config", "--config.file="+file, "--config.expand-env=true")
+	wantOutput(t, 1, "parse configuration", "config", "--config.file="+file, "--config.expand-env=false")
 }
 
 func TestLegacyConfigurationName(t *testing.T) {
