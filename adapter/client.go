@@ -5,10 +5,13 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/alecthomas/kingpin/v2"
 	"golang.org/x/text/encoding/unicode"
@@ -16,6 +19,7 @@ import (
 
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
+	"herringbone/storage/series"
 )
 
 // tokenVariable holds a bearer token. It has no flag, because other users can see a command line.
@@ -40,7 +44,11 @@ func (c *connection) register(command *kingpin.CmdClause) {
 
 func (c *connection) registerURL(command *kingpin.CmdClause, help string) *kingpin.FlagClause {
 	flag := clientFlag(command, "url", help)
-	flag.SetValue((*baseURL)(&c.url))
+	flag.StringVar(&c.url)
+	command.Action(func(*kingpin.ParseContext) error { // Runs when all flags are set.
+		c.addScheme(os.Stderr)
+		return nil
+	})
 	return flag
 }
 
@@ -59,17 +67,23 @@ func clientFlag(command *kingpin.CmdClause, name, help string) *kingpin.FlagClau
 	return command.Flag(name, help).Envar(variable(name))
 }
 
-// baseURL is a flag value that defaults to the scheme http.
-type baseURL string
-
-func (u *baseURL) String() string { return string(*u) }
-
-func (u *baseURL) Set(text string) error {
-	if text != "" && !strings.Contains(text, "://") {
-		text = "http://" + text
+// addScheme completes a URL without a scheme: with https if a TLS file is set, and with http otherwise.
+func (c *connection) addScheme(stderr io.Writer) {
+	if c.url == "" || strings.Contains(c.url, "://") {
+		return
 	}
-	*u = baseURL(text)
-	return nil
+	if c.caFile != "" || c.certFile != "" {
+		c.url = "https://" + c.url
+		return
+	}
+	c.url = "http://" + c.url
+	r, err := http.NewRequest(http.MethodGet, c.url, nil)
+	if err != nil || c.authorize(r) != nil {
+		return // client reports the error.
+	}
+	if host := r.URL.Hostname(); r.Header.Get("Authorization") != "" && host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		fmt.Fprintf(stderr, "Warning: the URL has no scheme, so credentials are sent to %s without TLS. Start it with https:// or http://.\n", r.URL.Host)
+	}
 }
 
 // client returns an HTTP client that adds the headers and credentials to each request to the node.
@@ -87,7 +101,19 @@ func (c *connection) client() (*http.Client, error) {
 	if transport.TLSClientConfig, err = c.tlsConfig(); err != nil {
 		return nil, err
 	}
-	return &http.Client{Transport: &authorizingTransport{next: transport, base: base, connection: c}}, nil
+	return &http.Client{Transport: &authorizingTransport{next: transport, base: base, connection: c}, CheckRedirect: checkRedirect}, nil
+}
+
+// checkRedirect rejects a redirect that turns a request into a GET, which could succeed without changing anything.
+func checkRedirect(next *http.Request, via []*http.Request) error {
+	if first := via[0]; next.Method != first.Method {
+		return series.Errorf(series.ErrInvalid, "the %s request was redirected to %s with status %d, which would change it to %s: set --url to the new address",
+			first.Method, next.URL.Redacted(), next.Response.StatusCode, next.Method)
+	}
+	if len(via) >= 10 {
+		return series.Errorf(series.ErrInvalid, "stopped after %d redirects", len(via))
+	}
+	return nil
 }
 
 // transferNode returns the node for an import or an export.
@@ -96,7 +122,15 @@ func (c *connection) transferNode() (*transfer.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	return transfer.NewNode(c.url, client)
+	node, err := transfer.NewNode(c.url, client)
+	if err != nil {
+		return nil, err
+	}
+	var once sync.Once
+	node.OnRetry = func(err error) {
+		once.Do(func() { fmt.Fprintf(os.Stderr, "Warning: retrying a failed request: %v\n", err) })
+	}
+	return node, nil
 }
 
 func (c *connection) tlsConfig() (*tls.Config, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -40,6 +41,7 @@ func TestClientCommandsUseMutualTLS(t *testing.T) {
 	url := "--url=https://" + n.address
 	testCommand(t, "check-health", map[string]commandTest{
 		"flags":          {[]string{url, "--ca-file=" + cert, "--cert-file=" + cert, "--key-file=" + key}, 0, "healthy"},
+		"no scheme":      {[]string{"--url=" + n.address, "--ca-file=" + cert, "--cert-file=" + cert, "--key-file=" + key}, 0, "healthy"},
 		"unknown CA":     {[]string{url}, 1, "use --ca-file"},
 		"no certificate": {[]string{url, "--ca-file=" + cert}, 1, n.address},
 		"no key":         {[]string{url, "--cert-file=" + cert}, 1, "must be used together"},
@@ -92,9 +94,7 @@ func TestClientCredentials(t *testing.T) {
 		"unverified server":     {connection{skipVerify: true}, "/", "Authorization", ""},
 		"redirect to elsewhere": {connection{tokenFile: file}, "/elsewhere", "Authorization", ""},
 	} {
-		if err := (*baseURL)(&tt.url).Set(server.Listener.Addr().String()); err != nil { // Without a scheme.
-			t.Fatal(err)
-		}
+		tt.url = server.URL
 		if _, err := tt.probe(t.Context(), tt.path); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -114,4 +114,40 @@ func TestSecretFilesFromWindows(t *testing.T) {
 			t.Errorf("%q: got %q, %v", text, got, err)
 		}
 	}
+}
+
+func TestURLWithoutScheme(t *testing.T) {
+	t.Setenv(tokenVariable, "secret")
+	for _, tt := range []struct {
+		connection
+		want  string
+		warns bool
+	}{
+		{connection{url: "127.0.0.1:1"}, "http://127.0.0.1:1", false},
+		{connection{url: "node:1"}, "http://node:1", true},
+		{connection{url: "http://node:1", caFile: "ca"}, "http://node:1", false},
+		{connection{url: "node:1", caFile: "ca"}, "https://node:1", false},
+		{connection{url: "node:1", certFile: "cert"}, "https://node:1", false},
+	} {
+		var stderr strings.Builder
+		if tt.addScheme(&stderr); tt.url != tt.want || (stderr.Len() > 0) != tt.warns {
+			t.Errorf("got %s and warning %q, want %s and a warning: %v", tt.url, &stderr, tt.want, tt.warns)
+		}
+	}
+}
+
+func TestRedirectKeepsMethod(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/new":
+			_, _ = io.WriteString(w, `{"status":"success","data":{}}`)
+		case strings.HasPrefix(r.URL.Path, "/308/"):
+			http.Redirect(w, r, "/new", http.StatusPermanentRedirect)
+		default:
+			http.Redirect(w, r, "/new", http.StatusMovedPermanently)
+		}
+	}))
+	defer server.Close()
+	wantOutput(t, 1, "redirected to "+server.URL+"/new", "tenant", "delete", "acme", "--yes", "--url="+server.Listener.Addr().String())
+	wantOutput(t, 0, "Deleted", "tenant", "delete", "acme", "--yes", "--url="+server.URL+"/308")
 }

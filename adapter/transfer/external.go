@@ -36,7 +36,7 @@ func (i *Import) checkLabels(ctx context.Context, p part) {
 		metrics[own.Get(labels.MetricName)] = true
 		twins, err := i.Writer.Node.twins(ctx, q, own, maxT-day)
 		if err != nil {
-			if !Temporary(err) && p.external.IsEmpty() && len(i.Labels) == 0 {
+			if !Temporary(err) && !misconfigured(err) && p.external.IsEmpty() && len(i.Labels) == 0 {
 				i.Say("Could not compare the labels with those of live series. If this Prometheus server has external labels, add them with --label.")
 			}
 			return

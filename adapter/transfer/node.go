@@ -3,6 +3,7 @@ package transfer
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +21,9 @@ import (
 // Node is a running node, or anything else that takes remote-write 2.0 and answers remote-read. It may
 // be used from any goroutine.
 type Node struct {
+	// OnRetry, if set, is called before each retry of a request that has failed several times.
+	OnRetry func(error)
+
 	base     *url.URL
 	client   *http.Client
 	tenant   string        // Set by PreferTenant.
@@ -64,6 +68,9 @@ func (e *answerError) temporary() bool {
 // Temporary reports whether retrying could succeed without the user changing anything: after an
 // interruption, a network failure, or an overloaded or unavailable server.
 func Temporary(err error) bool {
+	if misconfigured(err) {
+		return false
+	}
 	if response := new(answerError); errors.As(err, &response) {
 		return response.temporary()
 	}
@@ -72,6 +79,17 @@ func Temporary(err error) bool {
 	}
 	return errors.As(err, new(*net.OpError)) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
 		errors.Is(err, series.ErrOverload)
+}
+
+// misconfigured reports whether a request failed because of the URL or the TLS settings.
+func misconfigured(err error) bool {
+	if alert := new(net.OpError); errors.As(err, &alert) && alert.Op == "remote error" { // The server sent a TLS alert.
+		return alert.Err.Error() != "tls: internal error"
+	}
+	if request := new(url.Error); errors.As(err, &request) && errors.Is(request, series.ErrInvalid) { // A rejected redirect.
+		return true
+	}
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
 // once sends a request. The caller closes the answer, which is of a status below 300.
@@ -102,8 +120,11 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 	for {
 		answer, err := n.once(ctx, r)
 		var refused *answerError
-		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || time.Since(since) > n.patience {
+		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || misconfigured(err) || time.Since(since) > n.patience {
 			return answer, err
+		}
+		if n.OnRetry != nil && pause > time.Second {
+			n.OnRetry(err)
 		}
 		wait := pause
 		if answer != nil {
