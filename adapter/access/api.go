@@ -491,9 +491,9 @@ func (n *NewToken) token(now time.Time) (*Token, error) {
 	case t.Operator == (len(t.Tenants) > 0):
 		return nil, refuse(http.StatusBadRequest, "specify either tenants (--tenant) or an operator token (--operator)")
 	case unknown >= 0:
-		return nil, refuse(http.StatusBadRequest, "unknown permission %.40q: must be one of %v", n.Rights[unknown], Rights)
+		return nil, refuse(http.StatusBadRequest, "unknown permission %.40q: must be one of %s", n.Rights[unknown], rightNames())
 	case len(t.Rights) == 0:
-		return nil, refuse(http.StatusBadRequest, "a token requires at least one of the permissions %v", Rights)
+		return nil, refuse(http.StatusBadRequest, "a token requires at least one of the permissions %s", rightNames())
 	}
 	if n.ExpiresIn != "" {
 		d, err := model.ParseDuration(n.ExpiresIn)

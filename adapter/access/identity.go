@@ -29,6 +29,15 @@ const Open Right = "open"
 // Rights are all that a token can have.
 var Rights = []Right{Write, Read, Delete, Rules, Admin}
 
+// rightNames lists the permissions for a message.
+func rightNames() string {
+	names := make([]string, len(Rights))
+	for i, r := range Rights {
+		names[i] = string(r)
+	}
+	return strings.Join(names, ", ")
+}
+
 // Need is what a route asks for.
 type Need struct {
 	Right Right

@@ -141,7 +141,7 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	}
 	defer func() {
 		if err = errors.Join(err, n.close()); err == nil {
-			log.Info("stopped", "after", time.Since(n.started))
+			log.Info("stopped", "uptime", time.Since(n.started))
 		}
 	}()
 	if err := n.applyProcess(cfg); err != nil {
