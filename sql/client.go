@@ -88,3 +88,23 @@ type Grant struct {
 
 // Authorize authenticates a client and checks that it may read its tenant. The errors have a status.Of.
 type Authorize func(context.Context, Client) (*Grant, error)
+
+// maxParams is more parameters than a statement within syntax.CheckSize can use.
+const maxParams = 1 << 16
+
+// CountJSONValues returns the number of scalars and empty containers in a JSON text. It allocates nothing, whereas
+// decoding needs many times the size of a short value.
+func CountJSONValues(text []byte) int {
+	n, quoted := 1, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == ',' && !quoted:
+			n++
+		}
+	}
+	return n
+}

@@ -75,11 +75,11 @@ type totals struct {
 }
 
 func (q *query) runForPlan(how *progress) (*totals, error) {
+	if how.statement != q.statement { // The totals are then those of DuckDB's run of the whole statement.
+		return nil, q.settleSubquery(how)
+	}
 	began := time.Now()
 	a, err := q.runProgressively(how)
-	if how.statement != q.statement { // The totals are then those of DuckDB's run of the whole statement.
-		return nil, q.settleSubquery(how, a, err)
-	}
 	if err != nil {
 		return nil, err
 	}

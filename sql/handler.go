@@ -328,6 +328,9 @@ func ParseParams(raw json.RawMessage) (p duck.Params, err error) {
 	if len(raw) == 0 || string(raw) == "null" {
 		return p, nil
 	}
+	if CountJSONValues(raw) > maxParams {
+		return p, series.Errorf(series.ErrInvalid, "a statement can have at most %d parameters", maxParams)
+	}
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
 	var v any

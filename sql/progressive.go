@@ -2,6 +2,7 @@ package sql
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"herringbone/sql/duck"
@@ -26,7 +27,7 @@ func (q *query) subquery() *syntax.Statement {
 		return nil // If the worker has failed, the statement will report that.
 	}
 	st, err := syntax.Parse(ast, text, q.subqueryParams())
-	if err != nil || st.Top == nil && st.Last == nil || !st.Repeatable() {
+	if err != nil || st.Top == nil && st.Last == nil || !st.Repeatable() || !q.statement.SameClauses(st) {
 		return nil
 	}
 	return st
@@ -41,39 +42,51 @@ func (q *query) subqueryParams() syntax.Params {
 	return params
 }
 
-// paramsOf returns the values of the parameters that st uses.
-func (q *query) paramsOf(st *syntax.Statement) duck.Params {
-	if st == q.statement {
-		return q.request.Params
-	}
-	all, used := q.subqueryParams(), duck.Params{Named: map[string]any{}}
-	for _, name := range st.Params {
-		used.Named[name], _ = all.Value(name)
-	}
-	return used
-}
-
 // answerProgressively runs the statement over as few sources as it needs.
 func (q *query) answerProgressively(p *progress) (*Answer, error) {
-	a, err := q.runProgressively(p)
 	if p.statement == q.statement {
-		return a, err
+		return q.runProgressively(p)
 	}
-	if err := q.settleSubquery(p, a, err); err != nil {
+	if err := q.settleSubquery(p); err != nil {
 		return nil, err
 	}
 	return q.start(q.statement.Text)
 }
 
-// settleSubquery leaves the view that the whole statement needs, given the outcome of its subquery.
-func (q *query) settleSubquery(p *progress, a *Answer, err error) error {
-	if err == nil {
-		release(a.ready)
-	} else if d := new(duck.Error); errors.As(err, &d) && d.User() { // For example, a correlated subquery cannot run on its own.
+// settleSubquery leaves the view of the first step in which the subquery has enough rows.
+func (q *query) settleSubquery(p *progress) error {
+	err := q.eachStep(p, func(last bool) (bool, error) {
+		if last {
+			return true, nil
+		}
+		return q.probe(p)
+	})
+	if d := new(duck.Error); errors.As(err, &d) && d.User() { // For example, a correlated subquery cannot run on its own.
 		err = q.prepareWhole(q.relations[0])
 		p.tried = append(p.tried, "all sources, because the subquery cannot run on its own")
 	}
 	return err
+}
+
+// probe reports whether the subquery has enough rows. It only counts them, so DuckDB skips the columns that do not matter.
+func (q *query) probe(p *progress) (enough bool, err error) {
+	text := fmt.Sprintf("SELECT count(*) FROM (%s\n) HAVING count(*) >= %d", p.statement.Text, p.rows)
+	for _, column := range p.notNull {
+		text += fmt.Sprintf(" AND count(#%d) = count(*)", column+1)
+	}
+	all, used := q.subqueryParams(), duck.Params{Named: map[string]any{}}
+	for _, name := range p.statement.Params {
+		used.Named[name], _ = all.Value(name)
+	}
+	rows, err := q.session.Query(q.ctx, text, used, worker.QueryOptions{})
+	if err != nil {
+		return false, q.shown(err)
+	}
+	defer rows.Close()
+	for rows.Next() {
+		enough = enough || rows.Batch().NumRows() > 0
+	}
+	return enough, q.shown(rows.Err())
 }
 
 // The rows of the first time window, and of the largest. Each is twice the previous one.

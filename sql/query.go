@@ -83,14 +83,15 @@ type report struct {
 }
 
 // progress is how a statement is evaluated progressively: over the rows with time
-// from a cut on, then over more, until enough says that older rows (newer ones,
+// from a cut on, then over more, until it has enough rows and older rows (newer ones,
 // ascending) cannot change the answer. The statement itself is never changed, so
 // whatever it computes of its rows is right when it is done.
 type progress struct {
 	statement *syntax.Statement // The query's, or its subquery.
 	kind      string
 	desc      bool
-	enough    func(batches []arrow.RecordBatch, rows int64) bool
+	rows      int64          // A step is enough if it returns so many rows,
+	notNull   []int          // and no NULL in these columns.
 	ordered   []*plan.Source // Files are not open yet; memory is loaded.
 	steps     []plan.Step
 
@@ -240,8 +241,11 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 
 // run takes a child and brings the statement to its first rows.
 func (q *query) run() (*Answer, error) {
+	err := syntax.CheckSize(q.request.SQL)
+	if err != nil {
+		return nil, err
+	}
 	q.request.closeGaps()
-	var err error
 	if q.command, err = syntax.Split(q.request.SQL); err != nil {
 		return nil, err
 	}
@@ -453,11 +457,7 @@ func (q *query) whetherProgressive(st *syntax.Statement) (p *progress, why strin
 	case st.Top != nil && st.Top.Rows > maxBuffered:
 		return nil, fmt.Sprintf("LIMIT plus OFFSET exceeds %d", maxBuffered)
 	case st.Top != nil:
-		want := st.Top.Limit
-		return &progress{
-			kind: "top", desc: st.Top.Desc,
-			enough: func(_ []arrow.RecordBatch, rows int64) bool { return rows >= want },
-		}, ""
+		return &progress{kind: "top", desc: st.Top.Desc, rows: st.Top.Limit}, ""
 	case st.Last != nil:
 		return q.lastOfEach(st.Last)
 	}
@@ -480,12 +480,7 @@ func (q *query) lastOfEach(last *syntax.Last) (*progress, string) {
 	if !ok {
 		return nil, "it groups by a column that is not a label"
 	}
-	return &progress{
-		kind: "last value per series", desc: last.Desc,
-		enough: func(batches []arrow.RecordBatch, rows int64) bool {
-			return rows >= int64(groups) && !anyNull(batches, last.Aggregates)
-		},
-	}, ""
+	return &progress{kind: "last value per series", desc: last.Desc, rows: int64(groups), notNull: last.Aggregates}, ""
 }
 
 // countGroups counts the different values of the columns over all series that
@@ -534,11 +529,28 @@ func anyNull(batches []arrow.RecordBatch, columns []int) bool {
 
 // runProgressively runs step after step and returns the rows of the one that was
 // enough.
-func (q *query) runProgressively(p *progress) (*Answer, error) {
+func (q *query) runProgressively(p *progress) (a *Answer, err error) {
+	err = q.eachStep(p, func(last bool) (bool, error) {
+		schema, batches, rows, err := q.collect()
+		if err != nil {
+			return false, err
+		}
+		if last || rows >= p.rows && !anyNull(batches, p.notNull) {
+			a = &Answer{query: q, Schema: schema, ready: batches}
+			return true, nil
+		}
+		release(batches)
+		return false, nil
+	})
+	return a, err
+}
+
+// eachStep makes the view of one step after the other, until try reports that the step is enough.
+func (q *query) eachStep(p *progress, try func(last bool) (enough bool, err error)) error {
 	for i := range p.steps {
 		ready, err := q.prepareStep(p, i)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		last := i == len(p.steps)-1
 		if !last {
@@ -547,16 +559,11 @@ func (q *query) runProgressively(p *progress) (*Answer, error) {
 		if !ready && !last {
 			continue
 		}
-		schema, batches, rows, err := q.collect(p.statement)
-		if err != nil {
-			return nil, err
+		if enough, err := try(last); enough || err != nil {
+			return err
 		}
-		if last || p.enough(batches, rows) {
-			return &Answer{query: q, Schema: schema, ready: batches}, nil
-		}
-		release(batches)
 	}
-	return nil, fmt.Errorf("BUG: a progressive evaluation without a last step")
+	return errors.New("BUG: a progressive evaluation without a last step")
 }
 
 // adds are the sources that step i has and the step before does not have.
@@ -613,13 +620,10 @@ func (q *query) prepareStep(p *progress, i int) (ready bool, err error) {
 	return true, q.makeView(r, sources, minT, maxT)
 }
 
-// collect runs the statement or its subquery, and holds its rows.
-func (q *query) collect(st *syntax.Statement) (*arrow.Schema, []arrow.RecordBatch, int64, error) {
-	var o worker.QueryOptions
-	if st == q.statement { // The rows of a subquery are not the result.
-		o = worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes}
-	}
-	rows, err := q.session.Query(q.ctx, st.Text, q.paramsOf(st), o)
+// collect runs the statement and holds its rows.
+func (q *query) collect() (*arrow.Schema, []arrow.RecordBatch, int64, error) {
+	o := worker.QueryOptions{MaxRows: q.limits.MaxRows, RowsBy: q.limits.rowsBy, MaxBytes: q.limits.MaxBytes}
+	rows, err := q.session.Query(q.ctx, q.statement.Text, q.request.Params, o)
 	if err != nil {
 		return nil, nil, 0, q.shown(err)
 	}

@@ -178,6 +178,11 @@ func TestFlightTenants(t *testing.T) {
 		_, _, err = c.read(ctx, []byte(`{"sql_query":"SELECT 1"}`))
 		wantCode(t, err, code)
 	}
+	// The token is checked before the message is read. Otherwise the error would be about the message.
+	for _, ticket := range []string{"{", strings.Repeat(" ", 1<<20)} {
+		_, _, err := c.read(t.Context(), []byte(ticket))
+		wantCode(t, err, codes.Unauthenticated)
+	}
 	_, _, err := c.read(a, []byte(`{"database":"b","sql_query":"FROM only_b"}`))
 	wantCode(t, err, codes.PermissionDenied)
 

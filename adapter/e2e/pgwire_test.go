@@ -168,6 +168,10 @@ func pgParameters(t *testing.T, n *clientNode) {
 	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheStatement, pgx.QueryExecModeExec} {
 		wantRows(t, c, "2;3", "SELECT value FROM cpu WHERE host = $1 AND time >= $2 AND value > $3 ORDER BY time LIMIT $4", mode, "a", tokyo, 0.5, 2)
 		wantRows(t, c, "8", "SELECT count(*) FROM cpu WHERE host = ANY($1::text[])", mode, []string{"b", `x", "a`})
+		wantRows(t, c, "8", "SELECT count(*) FROM cpu WHERE host = ANY($1)", mode, []string{"b", "aa"})
+		if got, err := pgRows(t.Context(), c, "SELECT count(*) FROM cpu WHERE host IN $1", mode, []string{"b", "aa"}); err == nil && got != "8" {
+			t.Errorf("IN with a list matched %s rows", got)
+		}
 		wantRows(t, c, "[a'b c\\d e,f  g ]", "SELECT $1::text[]", mode, []string{"a'b", `c\d`, "e,f", " g "})
 		wantRows(t, c, "2026-01-02T03:01:30Z|<nil>|true", "SELECT $1::timestamptz + $2::interval, $3::int, $4::bool", mode, firstSample, 90*time.Second, nil, true)
 		wantRows(t, c, "2", "SELECT count(DISTINCT date_trunc($1, time)) FROM cpu", mode, "day")
@@ -374,6 +378,25 @@ func pgPortals(t *testing.T, n *clientNode) {
 	}
 	r.exchange(0, &pgproto3.Query{String: "ROLLBACK; " + endless})
 	timedOut(2)
+
+	// A portal also expires while its connection is busy with another statement.
+	r = rawPg(t, n)
+	await(t, "a suspended portal", time.Minute, func() error {
+		r.exchange(1, &pgproto3.Query{String: "ROLLBACK; SET statement_timeout = '2s'; BEGIN"})
+		got := r.exchange(1, &pgproto3.Parse{Query: "FROM range(7654321)"}, &pgproto3.Bind{DestinationPortal: "p"}, &pgproto3.Execute{Portal: "p", MaxRows: 1}, &pgproto3.Sync{})
+		if got != "0 suspended" {
+			return errors.New(got)
+		}
+		return nil
+	})
+	r.exchange(0, &pgproto3.Query{String: strings.Repeat("SHOW ALL;", 100_000)}) // The output is never read.
+	await(t, "the portal to expire", 25*time.Second, func() error {              // After 30 seconds, the connection is closed.
+		if text := n.mustDo(http.MethodGet, "/api/v1/status/active_queries", "", ""); strings.Contains(text, "7654321") {
+			return errors.New(text)
+		}
+		return nil
+	})
+	_ = r.conn.Close()
 }
 
 func pgLimits(t *testing.T, n *clientNode) {
@@ -394,7 +417,7 @@ func pgLimits(t *testing.T, n *clientNode) {
 	})
 	r.want("", portals[:16]...)
 	r.want("53400", portals...)
-	rawPg(t, n).want("53400", repeat(9, prepare("SELECT '"+strings.Repeat("x", 1_000_000)+"'"))...)
+	rawPg(t, n).want("53400", repeat(36, prepare("SELECT '"+strings.Repeat("x", 250_000)+"'"))...)
 	r.want("53400 closed", &pgproto3.Query{String: strings.Repeat(" ", 1<<20)})
 }
 

@@ -34,6 +34,10 @@ func TestSQLProgressiveSubqueriesAndStreams(t *testing.T) {
 		"SELECT count(*), min(value) FROM (FROM m WHERE value < 50 ORDER BY time DESC, host LIMIT 5)":                         stops,
 		"SELECT sum(v) FROM (SELECT host, last(value, time) AS v FROM m GROUP BY host)":                                       stops,
 		"SELECT (SELECT value FROM m WHERE host = h ORDER BY time DESC LIMIT 1) FROM (VALUES ('h0'), ('h3')) t(h) ORDER BY 1": "ProgressiveEvalExec",
+		"SELECT count(*), min(value) FROM ((FROM m ORDER BY time DESC, host LIMIT 3) OFFSET 30)":                              whole,
+		"WITH l AS (((FROM m ORDER BY time DESC, host LIMIT 3)) OFFSET 30) SELECT min(value) FROM l":                          whole,
+		"FROM ((SELECT host, last(value, time) FROM m GROUP BY host) ORDER BY count(*), host LIMIT 1)":                        whole,
+		"SELECT min(value) FROM (FROM m ORDER BY time DESC, host LIMIT 3 OFFSET 30) ORDER BY 1 LIMIT 1":                       stops,
 		"SELECT count(*) FROM m WHERE value > (SELECT value FROM m WHERE host = 'h1' ORDER BY time LIMIT 1)":                  whole,
 		"SELECT time, value FROM m WHERE value % 2 = 0 ORDER BY time, host":                                                   streams,
 		"SELECT time, value FROM m WHERE value % 2 = 1 ORDER BY time DESC, host":                                              streams,
@@ -47,6 +51,15 @@ func TestSQLProgressiveSubqueriesAndStreams(t *testing.T) {
 		}
 		if explained, err := n.sql("EXPLAIN "+text, "format", "csv"); err != nil || !strings.Contains(string(explained), plan) {
 			t.Errorf("the plan of %s does not contain %q: %v\n%s", text, plan, err, explained)
+		}
+	}
+	// The probe must not compute a column that the statement does not use. This one fails if it is computed.
+	for _, text := range []string{
+		"SELECT avg(value) FROM (SELECT value, host::INTEGER AS unused FROM m ORDER BY time DESC LIMIT 2)",
+		"SELECT sum(v) FROM (SELECT host, last(value, time) AS v FROM m GROUP BY host)",
+	} {
+		if plan, err := n.sql("EXPLAIN ANALYZE "+text, "format", "csv"); err != nil || !strings.Contains(string(plan), "ProgressiveEvalExec") || strings.Contains(string(plan), "files=3 of 3") {
+			t.Errorf("%s does not stop early: %v\n%s", text, err, plan)
 		}
 	}
 	if plan, err := n.sql("EXPLAIN SELECT avg(value) + ? FROM (FROM m WHERE host = ? ORDER BY time DESC LIMIT ?)", "params", `[1, "h1", 5]`); !strings.Contains(string(plan), stops) {

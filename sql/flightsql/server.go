@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"io"
 	"log/slog"
 	"net/http"
 	"runtime/debug"
@@ -59,8 +60,28 @@ func New(o Options) (http.Handler, error) {
 		defer abort()
 		r = r.WithContext(context.WithValue(ctx, abortKey{}, abort))
 		r.Body = http.MaxBytesReader(w, r.Body, 2*maxRequestBytes) // gRPC reads ahead without a bound, but has the better error.
+		if s.lacksToken(r) {                                       // gRPC would buffer the message first. Give it an empty one, and the call fails as usual.
+			r.Body = io.NopCloser(strings.NewReader(emptyMessage))
+		}
 		server.ServeHTTP(w, r)
 	}), nil
+}
+
+// emptyMessage is the gRPC frame of a message without fields.
+const emptyMessage = "\x00\x00\x00\x00\x00"
+
+// lacksToken reports whether a call will be rejected as unauthenticated, whichever tenant its message specifies.
+func (s *service) lacksToken(r *http.Request) bool {
+	if !s.opts.Tokens() { // The HTTP server has checked the password, if there is one.
+		return false
+	}
+	ctx := metadata.NewIncomingContext(r.Context(), metadata.MD{"authorization": r.Header.Values("Authorization")})
+	err := s.authorized(ctx, "", func(context.Context) error { return nil })
+	if err == nil {
+		return false
+	}
+	code, _ := status.Of(err)
+	return code == http.StatusUnauthorized
 }
 
 type (

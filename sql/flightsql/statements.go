@@ -53,6 +53,9 @@ func describe(ctx context.Context, r sql.Request) (*sql.Description, error) {
 
 // unbound returns the request for a statement whose parameters have no values yet.
 func unbound(text string) (sql.Request, error) {
+	if err := syntax.CheckSize(text); err != nil {
+		return sql.Request{}, err
+	}
 	n := syntax.CountParams(text)
 	if n > maxParams {
 		return sql.Request{}, series.Errorf(series.ErrLimit, "a statement can have at most %d parameters", maxParams)
@@ -119,7 +122,7 @@ func (*commands) ClosePreparedStatement(context.Context, arrowsql.ActionClosePre
 }
 
 func (*commands) GetFlightInfoPreparedStatement(ctx context.Context, q arrowsql.PreparedStatementQuery, d *flight.FlightDescriptor) (*flight.FlightInfo, error) {
-	r, _, err := decodeTicket(q.GetPreparedStatementHandle())
+	r, err := decodeTicket(q.GetPreparedStatementHandle())
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +130,7 @@ func (*commands) GetFlightInfoPreparedStatement(ctx context.Context, q arrowsql.
 }
 
 func (*commands) GetSchemaPreparedStatement(ctx context.Context, q arrowsql.PreparedStatementQuery, _ *flight.FlightDescriptor) (*flight.SchemaResult, error) {
-	r, _, err := decodeTicket(q.GetPreparedStatementHandle())
+	r, err := decodeTicket(q.GetPreparedStatementHandle())
 	if err != nil {
 		return nil, err
 	}
@@ -136,8 +139,11 @@ func (*commands) GetSchemaPreparedStatement(ctx context.Context, q arrowsql.Prep
 
 // DoPutPreparedStatementQuery binds parameters by returning a new handle that contains them.
 func (*commands) DoPutPreparedStatementQuery(_ context.Context, q arrowsql.PreparedStatementQuery, in flight.MessageReader, _ flight.MetadataWriter) ([]byte, error) {
-	r, _, err := decodeTicket(q.GetPreparedStatementHandle())
+	r, err := decodeTicket(q.GetPreparedStatementHandle())
 	if err != nil {
+		return nil, err
+	}
+	if err := syntax.CheckSize(r.SQL); err != nil {
 		return nil, err
 	}
 	values, err := readParams(in)

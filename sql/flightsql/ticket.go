@@ -21,13 +21,18 @@ import (
 // stallTimeout is how long a client may take to accept one batch while it holds an SQL worker.
 const stallTimeout = 30 * time.Second
 
+var (
+	errInvalidTicket = series.Errorf(series.ErrInvalid, "invalid ticket or handle: expected a JSON object with sql_query")
+	errTooManyParams = series.Errorf(series.ErrInvalid, "a ticket or handle can have at most %d parameters", maxParams)
+)
+
 // ticket is what InfluxDB 3's clients send to DoGet. Our own tickets and handles have the same form.
+// DoGet reads the key "database" separately.
 type ticket struct {
-	Database string          `json:"database,omitempty"`
-	SQL      string          `json:"sql_query"`
-	Type     string          `json:"query_type,omitempty"`
-	Params   json.RawMessage `json:"params,omitempty"`
-	Bound    *duck.Question  `json:"bound,omitempty"` // Our parameters, with their types.
+	SQL    string          `json:"sql_query"`
+	Type   string          `json:"query_type,omitempty"`
+	Params json.RawMessage `json:"params,omitempty"`
+	Bound  *duck.Question  `json:"bound,omitempty"` // Our parameters, with their types.
 }
 
 // encodeTicket returns the ticket for a request.
@@ -39,14 +44,17 @@ func encodeTicket(r sql.Request) ([]byte, error) {
 	return json.Marshal(ticket{SQL: r.SQL, Bound: &bound})
 }
 
-// decodeTicket returns a ticket's request and database.
-func decodeTicket(text []byte) (r sql.Request, database string, err error) {
+// decodeTicket returns a ticket's request.
+func decodeTicket(text []byte) (r sql.Request, err error) {
+	if sql.CountJSONValues(text) > 2*maxParams+16 { // Each of our parameters has a type and a text.
+		return r, errTooManyParams
+	}
 	var t ticket
 	if err := json.Unmarshal(text, &t); err != nil {
-		return r, "", series.Errorf(series.ErrInvalid, "invalid ticket or handle: expected a JSON object with sql_query")
+		return r, errInvalidTicket
 	}
 	if t.Type != "" && t.Type != "sql" {
-		return r, "", series.Errorf(series.ErrInvalid, "query type %.40q is not supported: use sql", t.Type)
+		return r, series.Errorf(series.ErrInvalid, "query type %.40q is not supported: use sql", t.Type)
 	}
 	r = sql.Request{SQL: t.SQL, ReadOnly: true}
 	if t.Bound == nil {
@@ -54,7 +62,10 @@ func decodeTicket(text []byte) (r sql.Request, database string, err error) {
 	} else if r.Params, err = t.Bound.Params(); err != nil {
 		err = series.Errorf(series.ErrInvalid, "invalid parameter in ticket or handle: %.100v", err)
 	}
-	return r, t.Database, err
+	if len(r.Params.Positional)+len(r.Params.Named) > maxParams {
+		return r, errTooManyParams
+	}
+	return r, err
 }
 
 // DoGet streams the result of a statement, and leaves metadata to arrow-go.
@@ -62,11 +73,17 @@ func (s *service) DoGet(t *flight.Ticket, stream flight.FlightService_DoGetServe
 	if !bytes.HasPrefix(bytes.TrimLeft(t.GetTicket(), " "), []byte("{")) {
 		return s.authorized(stream.Context(), "", func(ctx context.Context) error { return s.FlightServer.DoGet(t, getStream{stream, ctx}) })
 	}
-	r, database, err := decodeTicket(t.GetTicket())
-	if err != nil {
-		return err
+	var target struct{ Database string } // Nothing else is decoded before the caller is authorized.
+	if err := json.Unmarshal(t.GetTicket(), &target); err != nil {
+		return errInvalidTicket
 	}
-	return s.authorized(stream.Context(), database, func(ctx context.Context) error { return sendResult(ctx, r, stream) })
+	return s.authorized(stream.Context(), target.Database, func(ctx context.Context) error {
+		r, err := decodeTicket(t.GetTicket())
+		if err != nil {
+			return err
+		}
+		return sendResult(ctx, r, stream)
+	})
 }
 
 type getStream struct {

@@ -187,7 +187,8 @@ func (r *rewriter) call(name string, arguments items) item {
 // expand replaces #1, #2 and #3 in a template with arguments, and #name with a property of the session.
 func (r *rewriter) expand(template string, args ...string) item {
 	args = append(args, "NULL", "NULL", "NULL")
-	if r.budget -= len(template) + strings.Count(template, "#")*len(args[0]+args[1]+args[2]); r.budget < 0 {
+	r.budget -= len(r.fill(template)) // With the session's values, whose length the client chooses.
+	if r.budget -= strings.Count(template, "#") * len(args[0]+args[1]+args[2]); r.budget < 0 {
 		r.err = series.Errorf(series.ErrInvalid, "the catalog query is too complex")
 		return raw("NULL")
 	}

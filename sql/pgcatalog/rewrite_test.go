@@ -44,6 +44,16 @@ func TestExpansionIsBounded(t *testing.T) {
 	}
 }
 
+func TestSessionValuesCountTowardsTheBound(t *testing.T) {
+	long := strings.Repeat("x", 9000)
+	for _, word := range []string{"current_user", "current_database()"} {
+		got, err := Rewrite("SELECT "+strings.Repeat(word+",", 100)+"1", func() Session { return Session{User: long, Database: long} })
+		if err == nil {
+			t.Errorf("%s: got %d bytes and no error", word, len(got))
+		}
+	}
+}
+
 func FuzzRewrite(f *testing.F) {
 	f.Add(`SELECT c.oid::regclass, format('%I.%s', a, b), current_user FROM pg_catalog.pg_class c, unnest(x) AS u WHERE a OPERATOR(pg_catalog.~) '^x$' COLLATE pg_catalog.default`)
 	f.Add(`WITH x AS (SELECT 1 FROM pg_index) SELECT CAST(a[1] AS name), 'x'::regtype FROM information_schema.columns WHERE b ~* $1::text`)

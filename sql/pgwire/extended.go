@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"herringbone/sql"
 	"herringbone/sql/pgcatalog"
@@ -47,11 +48,16 @@ type portal struct {
 	cancel  context.CancelCauseFunc
 	release func()
 	batch   *batch
-	expires time.Time
-	err     error // Why it was stopped early.
+	expires time.Time             // When a parked portal loses its worker.
+	expiry  error                 // What the client gets after that.
+	unpark  func() (expired bool) // Set while it is parked. See park.
+	err     error                 // Why it was stopped early.
 }
 
 func (c *conn) newStatement(src source, declared []uint32) (*statement, error) {
+	if err := syntax.CheckSize(src.text); err != nil {
+		return nil, err
+	}
 	command, err := parseCommand(src.text)
 	if err != nil {
 		return nil, err
@@ -65,6 +71,9 @@ func (c *conn) newStatement(src source, declared []uint32) (*statement, error) {
 		if oid != unknownOID {
 			s.params[i] = oid
 		}
+	}
+	for _, number := range syntax.ListParams(src.text) {
+		s.params[number-1] = cmp.Or(s.params[number-1], pgtype.TextArrayOID)
 	}
 	return s, c.checkTransaction(s)
 }
@@ -319,6 +328,7 @@ func (c *conn) open(p *portal) error {
 		p.columns = p.command.columns()
 		return checkFormats(p.formats, len(p.columns))
 	}
+	c.expirePortals(time.Time{})
 	if c.running() >= maxRunning {
 		return errorf(limitExceeded, "a connection can have at most %d unfinished results: fetch or close one", maxRunning)
 	}
@@ -334,7 +344,7 @@ func (c *conn) open(p *portal) error {
 	if p.answer, err = grant.Engine.Run(grant.Context, grant.Tenant, r); err != nil {
 		return p.stop(p.failure(p.ctx, err, r.SQL))
 	}
-	p.expires = time.Now().Add(stallTimeout)
+	p.park()
 	if p.columns, err = columnsOf(p.answer.Schema); err != nil {
 		return p.stop(err)
 	}
@@ -350,11 +360,43 @@ func (c *conn) open(p *portal) error {
 	return nil
 }
 
+// park starts a timer that releases the portal's worker unless rows are fetched in time. The connection's goroutine
+// cannot do that, because it may be blocked in a write or in another statement. It must call resume before it uses the
+// rows again.
+func (p *portal) park() {
+	answer, closed := p.answer, make(chan struct{})
+	p.expires, p.expiry = time.Now().Add(stallTimeout), errorf(queryCancelled, "the result was closed because no rows were fetched for %v", stallTimeout)
+	if answer.Deadline().Before(p.expires) {
+		p.expires, p.expiry = answer.Deadline(), context.DeadlineExceeded
+	}
+	timer := time.AfterFunc(time.Until(p.expires), func() {
+		defer close(closed)
+		_ = answer.Close() // The client gets p.expiry instead.
+	})
+	p.unpark = func() bool {
+		if timer.Stop() {
+			return false
+		}
+		<-closed
+		return true
+	}
+}
+
+// resume undoes park. It returns an error if the portal has expired.
+func (p *portal) resume() error {
+	unpark := p.unpark
+	if p.unpark = nil; unpark != nil && unpark() {
+		return p.expiry
+	}
+	return nil
+}
+
 // stop releases the portal's worker and returns why, which is nil at the end of the rows.
 func (p *portal) stop(why error) error {
 	if p.release == nil {
 		return why
 	}
+	_ = p.resume() // It no longer matters whether it has expired.
 	if p.answer != nil {
 		_ = p.answer.Close() // The error was already returned by Err.
 	}
@@ -380,6 +422,9 @@ func (c *conn) fetch(p *portal, limit int64) error {
 	if p.command != nil {
 		return c.runCommand(p.command)
 	}
+	if err := p.resume(); err != nil {
+		return p.stop(err)
+	}
 	sent := int64(0)
 	if p.answer != nil {
 		c.interrupt.Store(&p.cancel)
@@ -390,7 +435,7 @@ func (c *conn) fetch(p *portal, limit int64) error {
 		}
 		if more {
 			c.interrupt.Store(nil)
-			p.expires = time.Now().Add(stallTimeout)
+			p.park()
 			c.send(&pgproto3.PortalSuspended{})
 			return nil
 		}
@@ -418,12 +463,10 @@ func (c *conn) expirePortals(next time.Time) time.Time {
 	for _, p := range c.portals {
 		switch {
 		case p.answer == nil:
-		case !now.Before(p.answer.Deadline()):
-			_ = p.stop(context.DeadlineExceeded)
 		case !now.Before(p.expires):
-			_ = p.stop(errorf(queryCancelled, "the result was closed because no rows were fetched for %v", stallTimeout))
-		default:
-			next = slices.MinFunc([]time.Time{next, p.expires, p.answer.Deadline()}, time.Time.Compare)
+			_ = p.stop(p.expiry)
+		case p.expires.Before(next):
+			next = p.expires
 		}
 	}
 	return next

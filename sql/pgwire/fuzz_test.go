@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -68,6 +69,31 @@ func TestNoPasswordWithoutTLSOrLoopback(t *testing.T) {
 	<-done
 }
 
+func TestLargeStatementIsRejectedBeforeItsTokensAreStored(t *testing.T) {
+	for _, terms := range []int{500_000, 100_000} { // Too long, and too many tokens.
+		text := "SELECT " + strings.Repeat("?,", terms) + "1"
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		err := new(conn).simpleQuery(text)
+		runtime.ReadMemStats(&after)
+		if used := after.TotalAlloc - before.TotalAlloc; err == nil || used > 4*uint64(len(text)) {
+			t.Errorf("%d bytes: got %v after allocating %d bytes", len(text), err, used)
+		}
+	}
+}
+
+func TestListParams(t *testing.T) {
+	for text, want := range map[string][]int{
+		"a = ANY($2) AND b <> all ( $1 ) AND c NOT IN $3 AND d = $4":                                      {2, 1, 3},
+		"a = ANY(?) AND f(b IN ?)":                                                                        {1, 2},
+		"a = ANY($1::int[]) AND b IN ($2) AND c IN $3::int[] AND position('a' IN $4) > (SELECT ALL ($5))": nil,
+	} {
+		if got := syntax.ListParams(text); !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", text, got, want)
+		}
+	}
+}
+
 // FuzzMessages sends bytes before and after the login. The server must neither panic nor hang.
 func FuzzMessages(f *testing.F) {
 	f.Add(encode(&pgproto3.SSLRequest{}), encode(&pgproto3.Query{String: "BEGIN; SET timezone = 'UTC'; SHOW ALL; SELECT 1"}))
@@ -104,7 +130,7 @@ func FuzzStatement(f *testing.F) {
 			if renamed := renameSchema(s.text); len(renamed) != len(s.text) {
 				t.Fatalf("%q moved to %q", s.text, renamed)
 			}
-			_, _ = parseCommand(s.text)
+			_, _ = new(conn).newStatement(s, nil)
 			_ = castParams(s.text, []uint32{pgtype.DateOID, 0})
 			for _, p := range syntax.Placeholders(s.text) {
 				if c := s.text[p.Start:p.End][0]; c != '$' && c != '?' {

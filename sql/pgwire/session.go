@@ -32,17 +32,22 @@ func (m *command) columns() []column {
 	return []column{{knownSettings[m.name].name, pgtype.TextOID}}
 }
 
-// words returns the tokens of a statement: keywords in lower case, and names and strings without their quotes.
+// maxCommandWords is more than any valid session statement has: each word of a value adds to maxSettingBytes.
+const maxCommandWords = 4 * maxSettingBytes
+
+// words returns the first tokens of a statement: keywords in lower case, and names and strings without their quotes.
 func words(text string) []string {
 	var list []string
-	for _, t := range syntax.Tokens(text) {
+	for t := range syntax.Scan(text) {
 		word := text[t.Start:t.End]
 		if q := word[:1]; len(word) > 1 && (q == `"` || q == "'") {
 			word = strings.ReplaceAll(word[1:len(word)-1], q+q, q)
 		} else {
 			word = syntax.Fold(word)
 		}
-		list = append(list, word)
+		if list = append(list, word); len(list) == maxCommandWords {
+			break
+		}
 	}
 	return list
 }

@@ -27,7 +27,7 @@ func split(text string) iter.Seq[source] {
 			counted, start = start, -1
 			return yield(s)
 		}
-		for _, t := range syntax.Tokens(text) {
+		for t := range syntax.Scan(text) {
 			if text[t.Start] == ';' {
 				if !emit() {
 					return
@@ -46,12 +46,12 @@ func split(text string) iter.Seq[source] {
 // renameSchema replaces the schema public with the engine's name for it, without moving the rest of the text.
 func renameSchema(text string) string {
 	out := []byte(text)
-	tokens := syntax.Tokens(text)
-	for i := 0; i+1 < len(tokens); i++ {
-		t := tokens[i]
-		if word := text[t.Start:t.End]; text[tokens[i+1].Start] == '.' && (syntax.Fold(word) == "public" || word == `"public"`) {
+	var t syntax.Token
+	for next := range syntax.Scan(text) {
+		if word := text[t.Start:t.End]; text[next.Start] == '.' && (syntax.Fold(word) == "public" || word == `"public"`) {
 			copy(out[t.Start:], strings.Repeat(" ", len(word)-len("main"))+"main")
 		}
+		t = next
 	}
 	return string(out)
 }

@@ -668,6 +668,21 @@ const maxLength = 256 << 10
 // memory grow with them, not with the length.
 const maxTokens = 64 << 10
 
+// CheckSize rejects a statement that is too long or has too many tokens. Call it before anything that allocates per token.
+func CheckSize(text string) error {
+	if len(text) > maxLength {
+		return ErrorAt(-1, "the statement is %d bytes long, exceeding the limit of %d", len(text), maxLength)
+	}
+	n := 0
+	for range Scan(text) {
+		n++
+	}
+	if n > maxTokens {
+		return ErrorAt(-1, "the statement is too complex: it has %d tokens, exceeding the limit of %d", n, maxTokens)
+	}
+	return nil
+}
+
 // Command is a statement without the words that this package understands itself.
 type Command struct {
 	Explain, Analyze, Verbose bool
@@ -686,8 +701,8 @@ type Command struct {
 // does not look at the rest. Spaces beyond ASCII that are outside quotes become
 // ASCII spaces of the same length, as DuckDB would shift positions over them.
 func Split(text string) (Command, error) {
-	if len(text) > maxLength {
-		return Command{}, ErrorAt(-1, "the statement is %d bytes long, exceeding the limit of %d", len(text), maxLength)
+	if err := CheckSize(text); err != nil {
+		return Command{}, err
 	}
 	if i := strings.IndexByte(text, 0); i >= 0 {
 		return Command{}, ErrorAt(i, "the statement contains a NUL byte")
@@ -696,9 +711,6 @@ func Split(text string) (Command, error) {
 		return Command{}, ErrorAt(-1, "the statement is not valid UTF-8")
 	}
 	w := wordsOf(text)
-	if len(w.Tokens) > maxTokens {
-		return Command{}, ErrorAt(-1, "the statement is too complex: it has %d tokens, exceeding the limit of %d", len(w.Tokens), maxTokens)
-	}
 	if n := len(w.Tokens); n > 0 && w.Is(n-1, ';') {
 		w.Tokens = w.Tokens[:n-1]
 	}

@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"iter"
 	"slices"
 	"strings"
 	"unicode"
@@ -31,8 +32,15 @@ type Token struct {
 // Tokens cuts a statement as DuckDB's lexer does, as far as this package needs it:
 // it knows what is inside quotes or comments and what is not. Text that ends
 // inside a quote gives a last token up to the end; DuckDB reports it.
-func Tokens(text string) []Token {
-	var tokens []Token
+func Tokens(text string) []Token { return slices.Collect(Scan(text)) }
+
+// Scan yields the same tokens as Tokens without holding them in memory.
+func Scan(text string) iter.Seq[Token] {
+	return func(yield func(Token) bool) { scan(text, yield) }
+}
+
+func scan(text string, yield func(Token) bool) {
+	last := Token{Kind: Other}
 	for i := 0; i < len(text); {
 		end, kind := i, Other
 		switch c := text[i]; {
@@ -46,7 +54,7 @@ func Tokens(text string) []Token {
 			i = commentEnd(text, i)
 			continue
 		case c == '\'':
-			end, kind = quoteEnd(text, i, '\'', escapes(tokens, text, i)), String
+			end, kind = quoteEnd(text, i, '\'', escapes(last, text, i)), String
 		case c == '"':
 			end, kind = quoteEnd(text, i, '"', false), quoted
 		case c == '$' && dollarTag(text, i) != "":
@@ -58,10 +66,11 @@ func Tokens(text string) []Token {
 		default:
 			end = i + 1
 		}
-		tokens = append(tokens, Token{kind, i, end})
+		if last = (Token{kind, i, end}); !yield(last) {
+			return
+		}
 		i = end
 	}
-	return tokens
 }
 
 // spaceAt is the number of bytes of white space at i: 0 or one character's.
@@ -138,11 +147,7 @@ func quoteEnd(text string, i int, quote byte, backslash bool) int {
 }
 
 // escapes reports whether the quote at i belongs to an E'...' string.
-func escapes(tokens []Token, text string, i int) bool {
-	if len(tokens) == 0 {
-		return false
-	}
-	last := tokens[len(tokens)-1]
+func escapes(last Token, text string, i int) bool {
 	return last.Kind == Word && last.End == i && strings.EqualFold(text[last.Start:last.End], "e")
 }
 

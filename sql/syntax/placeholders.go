@@ -20,16 +20,16 @@ func Placeholders(text string) []Placeholder {
 		return nil
 	}
 	var list []Placeholder
-	w, highest := wordsOf(text), 0
-	for i, t := range w.Tokens {
-		if !w.Is(i, '$') && !w.Is(i, '?') {
+	highest := 0
+	for t := range Scan(text) {
+		if t.Kind != Other || text[t.Start] != '$' && text[t.Start] != '?' {
 			continue
 		}
 		p := Placeholder{Start: t.Start, End: t.End}
 		if n := digits(text[t.End:]); n > 0 {
 			number, _ := strconv.ParseUint(text[t.End:t.End+n], 10, 30) // Saturates.
 			p.Number, p.End = int(number), t.End+n
-		} else if w.Is(i, '?') {
+		} else if text[t.Start] == '?' {
 			p.Number = highest + 1
 		}
 		if p.Number > 0 {
@@ -37,6 +37,38 @@ func Placeholders(text string) []Placeholder {
 		}
 	}
 	return list
+}
+
+// ListParams returns the numbers of the parameters that must be lists: those in x = ANY($1), x <> ALL($1) and x IN $1.
+// DuckDB does not infer that. A parameter with a cast is not included.
+func ListParams(text string) (numbers []int) {
+	list := Placeholders(text)
+	if len(list) == 0 {
+		return nil
+	}
+	w := wordsOf(text)
+	var calls []string // The name before each open parenthesis.
+	for i, t := range w.Tokens {
+		switch {
+		case w.Is(i, '('):
+			calls = append(calls, w.Name(i-1))
+		case w.Is(i, ')') && len(calls) > 0:
+			calls = calls[:len(calls)-1]
+		case len(list) > 0 && t.Start == list[0].Start:
+			p, next := list[0], i+1
+			if list = list[1:]; p.End > t.End {
+				next++ // The number is a token of its own.
+			}
+			name := w.Name(i - 2)
+			compared := w.Is(i-3, '=') || w.Is(i-3, '<') || w.Is(i-3, '>')
+			quantified := compared && (name == "any" || name == "all" || name == "some") && w.Is(i-1, '(') && w.Is(next, ')')
+			member := w.Name(i-1) == "in" && !w.Is(next, ':') && (len(calls) == 0 || calls[len(calls)-1] != "position")
+			if quantified || member {
+				numbers = append(numbers, p.Number)
+			}
+		}
+	}
+	return numbers
 }
 
 // CountParams returns the highest parameter number in a statement.

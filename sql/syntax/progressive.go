@@ -1,5 +1,10 @@
 package syntax
 
+import (
+	"maps"
+	"slices"
+)
+
 // Stream says that a statement is ORDER BY time without a limit, and that each row of its result is made of one row of
 // its only table. Its result is then the concatenation of its results for consecutive time ranges.
 type Stream struct{ Desc bool }
@@ -39,3 +44,19 @@ func (c *checker) subquery() string {
 
 // Repeatable reports whether rows that are enough for Top or Last in one run are also enough in a later run.
 func (s *Statement) Repeatable() bool { return !s.moves || s.Top != nil && s.Top.Desc && s.Top.Nearest }
+
+// clauses lists the ORDER BY, LIMIT and OFFSET clauses of the SELECT that has the statement's only use of a table.
+func (c *checker) clauses() (list []string) {
+	if len(c.uses) != 1 || c.uses[0].from == nil {
+		return nil
+	}
+	for _, m := range c.uses[0].from.node.Nodes("modifiers") {
+		list = append(append(list, m.Str("type")), slices.Sorted(maps.Keys(m))...)
+	}
+	return list
+}
+
+// SameClauses reports whether sub, which was parsed from s.Subquery, has all the clauses that apply to it in s.
+// A clause that follows the parentheses, as in (… LIMIT 3) OFFSET 30, becomes part of the same SELECT. It cannot
+// replace a clause inside them, so comparing which clauses exist is enough.
+func (s *Statement) SameClauses(sub *Statement) bool { return slices.Equal(s.clauses, sub.clauses) }

@@ -265,7 +265,7 @@ func describes(n Node) bool {
 
 // early finds out whether the statement n can stop early.
 func (c *checker) early(n Node) {
-	c.st.moves = moves(n)
+	c.st.moves, c.st.clauses = moves(n), c.clauses()
 	u, why := c.onlyTable(n)
 	if why != "" {
 		c.st.Subquery = c.subquery()
@@ -397,9 +397,10 @@ type Statement struct {
 	// Subquery is the text of the subquery or CTE that has its only use of a table, or empty.
 	Subquery string
 
-	moves  bool // It uses the clock or random numbers.
-	values []*boundValue
-	edits  []edit
+	moves   bool     // It uses the clock or random numbers.
+	clauses []string // See checker.clauses.
+	values  []*boundValue
+	edits   []edit
 }
 
 // Table is one table that a statement reads, under one name of one schema, in
