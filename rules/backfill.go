@@ -113,10 +113,10 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 	return nil
 }
 
-// needsInstantQueries reports whether a range query could give other results, because the rule reads its own output or
+// needsInstantQueries reports whether a range query could give other results, because the rule may read its own output or
 // refers to the range of the query.
 func (b *backfill) needsInstantQueries() bool {
-	needs := slices.Contains(b.rule.reads, b.rule.Record)
+	needs := b.rule.readsAny || slices.Contains(b.rule.reads, b.rule.Record)
 	parser.Inspect(b.rule.expr, func(n parser.Node, _ []parser.Node) error {
 		switch n := n.(type) {
 		case *parser.VectorSelector:

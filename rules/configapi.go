@@ -10,7 +10,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/prometheus/prometheus/model/rulefmt"
 	"gopkg.in/yaml.v3"
 
 	"herringbone/storage/catalog"
@@ -60,10 +59,11 @@ func (m *Manager) serveDefinitions(w http.ResponseWriter, r *http.Request, t ser
 	if err != nil {
 		return err
 	}
-	namespace, found := r.PathValue("namespace"), map[string][]rulefmt.RuleGroup{}
+	namespace, found := r.PathValue("namespace"), map[yamlString][]yamlGroup{}
 	for _, g := range groups {
 		if namespace == "" || g.Namespace == namespace {
-			found[g.Namespace] = append(found[g.Namespace], g.RuleGroup)
+			key := yamlString(g.Namespace)
+			found[key] = append(found[key], encodable(&g.RuleGroup))
 		}
 	}
 	if len(found) == 0 && namespace != "" {
@@ -79,7 +79,7 @@ func (m *Manager) serveDefinition(w http.ResponseWriter, r *http.Request, t seri
 	}
 	for _, g := range groups {
 		if g.Namespace == r.PathValue("namespace") && g.Name == r.PathValue("group") {
-			return writeYAML(w, g.RuleGroup)
+			return writeYAML(w, encodable(&g.RuleGroup))
 		}
 	}
 	return errNoGroup
@@ -130,6 +130,9 @@ func (m *Manager) checkStorable(g *Group) error {
 		return series.Errorf(series.ErrInvalid, "group %q has an interval of %v, but the minimum is %v", g.Name, g.Interval, minInterval)
 	case m.isFile(g.Tenant, g.Namespace):
 		return errReadOnly(g.Namespace)
+	}
+	if stored, err := parseGroup([]byte(g.definition), g.Tenant, g.Namespace, storedParser); err != nil || stored.definition != g.definition {
+		return series.Errorf(series.ErrInvalid, "group %q cannot be stored, because it changes when it is written as YAML: check its strings for unusual characters", g.Name)
 	}
 	return nil
 }

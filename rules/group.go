@@ -189,7 +189,7 @@ func (g *Group) parse(node *yaml.Node, p parser.Parser) (errs []error) {
 		d.key = fmt.Sprint(d.key, repeats[d.key])
 		g.rules = append(g.rules, d)
 	}
-	text, err := yaml.Marshal(g.RuleGroup)
+	text, err := yaml.Marshal(encodable(&g.RuleGroup))
 	if err != nil {
 		errs = append(errs, err)
 	}

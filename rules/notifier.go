@@ -43,7 +43,8 @@ func newNotifier(reg prometheus.Registerer, log *slog.Logger) (*notifier, error)
 		requests: f.Counter("notification_requests_total", "Total number of alert batches that the node attempted to send to an Alertmanager."),
 		failures: f.Counter("notification_failures_total", "Total number of batches of alerts that an Alertmanager rejected, or did not receive despite retries."),
 	}
-	log = slog.New(warningsOnly{log.Handler()})
+	dropped := f.Counter("notifications_dropped_total", "Total number of alerts that were dropped from the queue of an Alertmanager, usually because it was full.")
+	log = slog.New(warningsOnly{log.Handler(), dropped})
 	n.sender = promnotifier.NewManager(&promnotifier.Options{QueueCapacity: queueCapacity, Do: n.send}, model.UTF8Validation, log)
 	f.GaugeFunc("alertmanagers", "Number of Alertmanagers that have been discovered.", func() float64 { return float64(len(n.sender.Alertmanagers())) })
 	unexposed := prometheus.NewRegistry()
@@ -105,29 +106,43 @@ func (n *notifier) send(ctx context.Context, client *http.Client, req *http.Requ
 	}
 }
 
-// notify queues alerts, which it may modify. The tenant label replaces any label of that name, so that a tenant cannot
-// raise or resolve the alerts of another.
+// notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
+// resolve the alerts of another.
 func (r *runner) notify(s *Settings, rule *rule, alerts []*promrules.Alert) {
 	if len(alerts) == 0 {
 		return
 	}
 	if r.opts.MultiTenant() {
 		for _, a := range alerts {
-			a.Labels = labels.NewBuilder(a.Labels).Set(s.TenantLabel, string(r.group.Tenant)).Labels()
+			a.Labels = withTenant(a.Labels, s.TenantLabel, r.group.Tenant)
 		}
 	}
 	promrules.SendAlerts(r.notifier.sender, s.ExternalURL.String())(context.Background(), rule.text, alerts...)
 }
 
-// warningsOnly drops the routine messages of Prometheus' packages, which would appear even without any rules.
-type warningsOnly struct{ slog.Handler }
+// withTenant sets the tenant label. An existing value moves to a label with the prefix exported_, so that alerts stay distinct.
+func withTenant(ls labels.Labels, name string, t series.Tenant) labels.Labels {
+	b := labels.NewBuilder(ls).Set(name, string(t))
+	for ; ls.Has(name); name = model.ExportedLabelPrefix + name {
+		b.Set(model.ExportedLabelPrefix+name, ls.Get(name))
+	}
+	return b.Labels()
+}
 
-func (h warningsOnly) Enabled(ctx context.Context, l slog.Level) bool {
-	return l >= slog.LevelWarn && h.Handler.Enabled(ctx, l)
+// warningsOnly drops the routine messages of Prometheus' packages, which would appear even without any rules.
+// It also counts the alerts that the notifier reports as dropped. The notifier's own counter includes failed requests, and
+// disappears with its Alertmanager.
+type warningsOnly struct {
+	slog.Handler
+	dropped prometheus.Counter
+}
+
+func (h warningsOnly) Enabled(_ context.Context, l slog.Level) bool {
+	return l >= slog.LevelWarn
 }
 
 func (h warningsOnly) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return warningsOnly{h.Handler.WithAttrs(attrs)}
+	return warningsOnly{h.Handler.WithAttrs(attrs), h.dropped}
 }
 
 // Handle drops the warning that the notifier logs about each queue at shutdown, if the queue is empty.
@@ -136,6 +151,12 @@ func (h warningsOnly) Handle(ctx context.Context, r slog.Record) error {
 		if a.Equal(slog.Int("count", 0)) {
 			return nil
 		}
+		if a.Key == "count" && a.Value.Kind() == slog.KindInt64 && strings.HasSuffix(r.Message, "dropping alerts") {
+			h.dropped.Add(float64(a.Value.Int64()))
+		}
+	}
+	if !h.Handler.Enabled(ctx, r.Level) {
+		return nil
 	}
 	return h.Handler.Handle(ctx, r)
 }

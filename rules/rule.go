@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,7 +68,8 @@ func newRule(d *ruleDefinition) *rule {
 	parser.Inspect(d.expr, func(n parser.Node, _ []parser.Node) error {
 		switch n := n.(type) {
 		case *parser.VectorSelector:
-			r.reads, r.readsAny = append(r.reads, n.Name), r.readsAny || n.Name == ""
+			name := selectedMetric(n)
+			r.reads, r.readsAny = append(r.reads, name), r.readsAny || name == ""
 		case *parser.Call:
 			r.readsAny = r.readsAny || n.Func.Name == "info"
 		}
@@ -76,12 +78,22 @@ func newRule(d *ruleDefinition) *rule {
 	return r
 }
 
+// selectedMetric returns the only metric that a selector can match, or "" if there may be several.
+func selectedMetric(s *parser.VectorSelector) string {
+	for _, m := range s.LabelMatchers {
+		if m.Name == labels.MetricName && m.Type == labels.MatchEqual {
+			return m.Value
+		}
+	}
+	return ""
+}
+
 // metrics returns the names of the metrics that the rule writes.
-func (r *rule) metrics() []string {
-	if r.alerting != nil {
+func (d *ruleDefinition) metrics() []string {
+	if d.Alert != "" {
 		return []string{alertsMetric, forStateMetric}
 	}
-	return []string{r.Record}
+	return []string{d.Record}
 }
 
 // constant is a query function with a known result.
@@ -97,6 +109,7 @@ type evaluation struct {
 	limit     int   // The group's.
 	maxAlerts int64 // The tenant's, per rule.
 	query     promrules.QueryFunc
+	yield     func() // Lets other tenants evaluate their rules. See turn.yield.
 }
 
 // eval returns the samples that the rule produces. If a query fails, the rule's state does not change.
@@ -107,20 +120,27 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 		return nil, err
 	case r.recording != nil:
 		return r.recording.Eval(ctx, e.offset, e.slot, constant(result), nil, e.limit)
-	case e.maxAlerts > 0 && int64(len(result)) > e.maxAlerts:
-		return nil, fmt.Errorf("the rule has %d alerts, exceeding the limit of %d (limits.alerts_per_rule)", len(result), e.maxAlerts)
 	}
+	if err := e.checkAlerts(len(result), 0); err != nil {
+		return nil, err
+	}
+	expanding, cancel := context.WithTimeoutCause(ctx, templateTimeout, errTemplateTimeout)
+	defer cancel()
 	annotations := make(map[uint64]labels.Labels, len(result))
 	t, size := &templates{evaluation: e, alert: r.Alert}, uint64(0)
 	for i := range result {
-		ls, notes, err := t.apply(ctx, r.ruleDefinition, result[i])
+		ls, notes, err := t.apply(expanding, r.ruleDefinition, result[i])
 		if err != nil {
 			return nil, err
 		}
-		if size += ls.ByteSize() + notes.ByteSize(); size > maxAlertBytes {
-			return nil, fmt.Errorf("the labels and annotations of the rule's %d alerts exceed the limit of %s", len(result), human.Bytes(maxAlertBytes))
+		size += ls.ByteSize() + notes.ByteSize()
+		if err := e.checkAlerts(len(result), size); err != nil {
+			return nil, err
 		}
 		result[i].Metric, annotations[ls.Hash()] = ls, notes
+	}
+	if err := r.limitRetained(e, annotations, size); err != nil {
+		return nil, err
 	}
 	samples, err := r.alerting.Eval(ctx, e.offset, e.slot, constant(result), nil, e.limit)
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
@@ -129,6 +149,51 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 		}
 	})
 	return samples, err
+}
+
+// checkAlerts returns an error if a rule may not have n alerts whose labels and annotations have this total size.
+func (e *evaluation) checkAlerts(n int, size uint64) error {
+	switch {
+	case e.maxAlerts > 0 && int64(n) > e.maxAlerts:
+		return fmt.Errorf("the rule has %d alerts, exceeding the limit of %d (limits.alerts_per_rule)", n, e.maxAlerts)
+	case size > maxAlertBytes:
+		return fmt.Errorf("the labels and annotations of the rule's %d alerts exceed the limit of %s", n, human.Bytes(maxAlertBytes))
+	}
+	return nil
+}
+
+// limitRetained applies the limits to the alerts that are not in the current result, which is given by its label hashes and
+// its size. Alerts that keep firing count toward the limits. Resolved alerts have an equal allowance, beyond which the
+// oldest are forgotten.
+func (r *rule) limitRetained(e *evaluation, current map[uint64]labels.Labels, size uint64) error {
+	n, keepFor := len(current), time.Duration(r.KeepFiringFor)
+	var resolved []*promrules.Alert
+	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
+		switch _, found := current[a.Labels.Hash()]; {
+		case found:
+			a.KeepFiringSince = time.Time{}
+		case a.State == promrules.StateInactive:
+			resolved = append(resolved, a)
+		case a.State == promrules.StateFiring && keepFor > 0:
+			if a.KeepFiringSince.IsZero() { // Even if the evaluation fails, or the rule would never recover.
+				a.KeepFiringSince = e.slot
+			}
+			if e.slot.Sub(a.KeepFiringSince) < keepFor {
+				n, size = n+1, size+a.Labels.ByteSize()+a.Annotations.ByteSize()
+			}
+		}
+	})
+	if err := e.checkAlerts(n, size); err != nil {
+		return fmt.Errorf("including those that keep_firing_for retains, %w", err)
+	}
+	slices.SortFunc(resolved, func(a, b *promrules.Alert) int { return b.ResolvedAt.Compare(a.ResolvedAt) })
+	size = 0
+	for i, a := range resolved {
+		if size += a.Labels.ByteSize() + a.Annotations.ByteSize(); e.checkAlerts(i+1, size) != nil {
+			a.ResolvedAt = time.Unix(0, 0) // Eval removes alerts that were resolved long ago.
+		}
+	}
+	return nil
 }
 
 // restore puts back the alerts of a checkpoint, and notes the series that they had written.

@@ -31,6 +31,8 @@ type world struct {
 	t      *testing.T
 	start  time.Time
 	script []string
+	owned  string    // If set, the next manager gets the lease only for this group.
+	engine QueryFunc // Replaces the script if it is set.
 
 	mu          sync.Mutex
 	down        bool
@@ -60,7 +62,10 @@ func (w *world) setDown(down bool) {
 	w.down = down
 }
 
-func (w *world) query(ctx context.Context, _ series.Tenant, _ string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
+func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
+	if w.engine != nil {
+		return w.engine(ctx, t, expr, at, at, 0, use)
+	}
 	if err := w.locked(func() {}); err != nil || !sleep(ctx, w.queryTime) {
 		return series.ErrNotReady
 	}
@@ -111,31 +116,41 @@ func (c worldCatalog) SaveRuleCheckpoints(_ context.Context, list []catalog.Rule
 	})
 }
 
-type fixedDuty struct{ heldByOther bool }
+type fixedDuty struct{ heldByOther, lost bool }
 
-func (fixedDuty) Held() bool          { return true }
+func (d fixedDuty) Held() bool        { return !d.lost }
 func (d fixedDuty) HeldByOther() bool { return d.heldByOther }
 func (fixedDuty) Release()            {}
 
 func settingsWith(t *testing.T, group string) Settings {
 	s := Settings{Parser: storedParser, Interval: time.Minute, QueryOffset: time.Minute, MaxCatchUp: time.Hour, ResendDelay: time.Minute, ExternalURL: &url.URL{}}
-	if group != "" {
-		g, err := parseGroup([]byte(group), "t", "n", storedParser)
+	for text := range strings.SplitSeq(group, "\n---\n") {
+		if text == "" {
+			continue
+		}
+		g, err := parseGroup([]byte(text), "t", "n", storedParser)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Files = []*Group{g}
+		s.Files = append(s.Files, g)
 	}
 	return s
 }
 
 // run starts a manager. After kill, nothing that it still had in memory is saved.
 func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
+	s, dutyOf := settingsWith(w.t, group), func(string) Duty { return duty }
+	if owned := settingsWith(w.t, w.owned).Files; len(owned) == 1 {
+		for _, g := range s.Files { // Each file has a separate lease.
+			g.fromFile, g.Namespace = true, g.Name
+		}
+		dutyOf = func(lease string) Duty { return fixedDuty{lost: !strings.Contains(lease, owned[0].Name)} }
+	}
 	m, err := New(Options{
-		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, Duty: func(string) Duty { return duty },
+		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, Duty: dutyOf,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
 		Deleting: func() []series.Tenant { return nil }, MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),
-	}, settingsWith(w.t, group))
+	}, s)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -340,7 +355,7 @@ func TestMeteredTemplates(t *testing.T) {
 			}
 		}
 		s, sample := settingsWith(t, ""), promql.Sample{Metric: labels.FromStrings("instance", "host:80"), F: 1234.5}
-		_, notes, err := (&templates{evaluation: &evaluation{Settings: &s, query: constant(slices.Repeat(promql.Vector{sample}, 3))}}).apply(t.Context(), d, sample)
+		_, notes, err := (&templates{evaluation: &evaluation{Settings: &s, yield: func() {}, query: constant(slices.Repeat(promql.Vector{sample}, 3))}}).apply(t.Context(), d, sample)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -350,6 +365,7 @@ func TestMeteredTemplates(t *testing.T) {
 		`{{ $labels.instance | stripPort }} "is" {{ $value | printf "%.2f" }}{{ $labels.missing }} { {{- humanize $value }} {{ $labels }}`,
 		`{{ range $i, $s := query "up" }}{{ if eq $i 1 }}{{ continue }}{{ else if gt $s.Value 2.0 }}{{ .Labels.instance }}{{ end }}{{ end }}`,
 		`{{ define "x" }}{{ .arg0 }}{{ end }}{{ template "x" (args (query "up" | first).Value) }}{{/* comment */}}`,
+		`{{ match "^h.*:[0-9]{2}$" $labels.instance }} {{ match "x" $labels.instance }}`,
 		`{{ $a := "x" }}{{ with $labels.instance }}{{ $a = reReplaceAll "(.*):.*" "$1" . }}{{ end }}{{ $a }} {{ ($value | toTime).Format "2006" }}`,
 	} {
 		if want, got := expand(text, false), expand(text, true); got != want || strings.Contains(got, "error") {
@@ -362,6 +378,9 @@ func TestMeteredTemplates(t *testing.T) {
 		`{{ $a := 1 }}{{ range 20 }}{{ $a = args $a $a }}{{ end }}`,
 		`{{ define "x" }}{{ template "x" . }}{{ end }}{{ template "x" 1 }}`,
 		`{{ printf "%900000d" 1 }}`,
+		`{{ $a := printf "%999d" 1 }}{{ match "` + strings.Repeat(".{1000}", 100) + `" $a }}`,
+		`{{ $a := printf "%999d" 1 }}{{ reReplaceAll "` + strings.Repeat(".{1000}", 100) + `" "" $a }}`,
+		`{{ $a := printf "%999d%999d%999d%999d" 1 1 1 1 }}{{ reReplaceAll ".*x|." "" $a }}`,
 		`{{ $a := printf "%999d%999d%999d" 1 1 1 }}{{ reReplaceAll "" $a $a }}`,
 	} {
 		if got := expand(text, true); !strings.Contains(got, errTemplateBudget.Error()) {

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"runtime/debug"
 	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 
 	"herringbone/storage/series"
@@ -46,6 +48,9 @@ type runner struct {
 	// Slots that read samples after unavailableFrom wait until clients have had time to send those samples.
 	unavailableFrom, availableSince time.Time
 
+	inputs *inputs // Set while the group catches up after a restart or takeover.
+	turn   turn
+
 	behindSince time.Time // The start of the current progress window.
 	behindBy    time.Duration
 }
@@ -55,16 +60,20 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	r := &runner{
 		Manager: m, group: g, log: m.opts.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
 		done: make(chan struct{}), last: time.Now(), orphans: seriesSet{}, availableSince: availableSince,
+		turn: turn{slots: m.slots, tenant: g.Tenant},
 	}
 	if from != nil {
 		r.latest.Store(from)
 		r.last, r.unavailableFrom = from.Slot, from.Slot
 	}
-	saved, unused := from.byKey(), map[string]seriesSet{}
+	if from != nil && (previous == nil || previous.inputs != nil) {
+		r.inputs = &inputs{done: map[string]time.Time{}}
+	}
+	saved, unused := from.byKey(), map[string]*rule{}
 	if previous != nil {
 		r.last, r.orphans, r.unavailableFrom = previous.last, previous.orphans, previous.unavailableFrom
 		for _, old := range previous.rules {
-			unused[old.key] = old.written
+			unused[old.key] = old
 		}
 	}
 	for i := range g.rules {
@@ -74,21 +83,29 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 				r.log.Error("could not restore the state of alerts", "rule", rule.name(), "err", err)
 			}
 		}
-		if written, found := unused[rule.key]; found {
-			rule.written = written
+		if old, found := unused[rule.key]; found {
+			rule.written = old.written
 			delete(unused, rule.key)
 		}
 		r.rules = append(r.rules, rule)
 	}
-	for _, written := range unused {
-		r.orphan(written)
+	for _, old := range unused {
+		r.orphan(old)
 	}
 	return r
 }
 
-func (r *runner) orphan(written seriesSet) {
-	for key, ls := range written {
-		r.orphans[key] = ls
+// orphan notes that the series of a removed rule need staleness markers. A recording rule that has moved to another group
+// gets none, because its series would disappear until that group is evaluated.
+func (r *runner) orphan(removed *rule) {
+	same := func(d ruleDefinition) bool {
+		return d.Record == removed.Record && labels.Equal(d.labels, removed.labels)
+	}
+	moved := removed.recording != nil && slices.ContainsFunc(r.view.Load().groups, func(g *Group) bool {
+		return g.Tenant == r.group.Tenant && g.id != r.group.id && slices.ContainsFunc(g.rules, same)
+	})
+	if !moved {
+		maps.Copy(r.orphans, removed.written)
 	}
 }
 
@@ -107,16 +124,23 @@ func (r *runner) run(ctx context.Context) {
 		if resume := r.availableSince.Add(min(sc.offset, maxResumeDelay)); !r.unavailableFrom.IsZero() && slot.Add(-sc.offset).After(r.unavailableFrom) && resume.After(due) {
 			due = resume
 		}
-		if wait := time.Until(due); wait > 0 {
+		wait := time.Until(due)
+		if wait > 0 {
 			r.behindSince = time.Time{}
 			sleep(ctx, min(wait, time.Minute)) // The settings or the clock may change.
 			if time.Now().Before(due) {
 				continue
 			}
 		}
-		if r.slots.Take(ctx, r.group.Tenant, 1) == nil {
+		if r.inputs != nil {
+			caughtUp := wait > 0 && due.Equal(slot)
+			if !r.awaitInputs(ctx, s, sc, slot) || caughtUp {
+				r.inputs, r.behindSince = nil, time.Time{}
+			}
+		}
+		if r.turn.take(ctx) {
 			r.evaluate(ctx, r.settings.Load(), sc, slot)
-			r.slots.Give(r.group.Tenant, 1)
+			r.turn.give()
 		}
 	}
 }
@@ -138,7 +162,10 @@ func (r *runner) nextSlot(s *Settings, sc schedule, now time.Time) time.Time {
 	}
 	if r.behindSince.IsZero() || now.Sub(r.behindSince) >= progressWindow {
 		if !r.behindSince.IsZero() && now.Sub(next) >= r.behindBy {
-			slot = latest
+			if r.inputs == nil {
+				slot = latest
+			}
+			r.inputs = nil // If another group is the slow one, this group can still catch up alone.
 		}
 		r.behindSince, r.behindBy = now, now.Sub(slot)
 	}
@@ -159,6 +186,7 @@ func (r *runner) evaluate(ctx context.Context, s *Settings, sc schedule, slot ti
 	e := &evaluation{
 		Settings: s, slot: slot, offset: sc.offset, limit: r.group.Limit,
 		maxAlerts: r.opts.Limits(r.group.Tenant).AlertsPerRule, query: r.instantQuery(r.group.Tenant),
+		yield: func() { r.turn.yield(ctx) },
 	}
 	t, out, validFor := slot.Add(-sc.offset).UnixMilli(), newOutput(), s.validFor(sc)
 	for _, rule := range r.rules {
@@ -166,6 +194,7 @@ func (r *runner) evaluate(ctx context.Context, s *Settings, sc schedule, slot ti
 			r.write(ctx, out)
 			out = newOutput()
 		}
+		e.yield()
 		samples := r.evaluateRule(ctx, rule, e)
 		if ctx.Err() != nil {
 			return
@@ -257,7 +286,7 @@ func (r *runner) complete(slot, started time.Time) {
 // retire ends the series of a group that has been removed. The runner must have stopped.
 func (r *runner) retire(ctx context.Context) {
 	for _, rule := range r.rules {
-		r.orphan(rule.written)
+		r.orphan(rule)
 	}
 	out := newOutput()
 	out.markStale(r.orphans, nil, time.Now().Add(-r.group.schedule(r.settings.Load()).offset).UnixMilli())

@@ -3,6 +3,7 @@ package rules
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -15,6 +16,11 @@ import (
 
 // templateVariables precede every template.
 const templateVariables = "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := .ExternalURL}}{{$value := .Value}}"
+
+// templateTimeout bounds the expansion of the templates of all alerts of a rule.
+const templateTimeout = time.Minute
+
+var errTemplateTimeout = errors.New("expanding the templates of the rule's alerts took longer than 1 minute")
 
 // meterTemplates limits the cost of an alerting rule's templates. See meterTemplate.
 func (d *ruleDefinition) meterTemplates() (err error) {
@@ -58,8 +64,8 @@ func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sampl
 	d.labels.Range(func(l labels.Label) { b.Set(l.Name, expand(l.Value)) })
 	notes := labels.NewScratchBuilder(d.annotations.Len())
 	d.annotations.Range(func(l labels.Label) { notes.Add(l.Name, expand(l.Value)) })
-	if t.failed == nil {
-		t.failed = ctx.Err()
+	if ctx.Err() != nil {
+		t.failed = context.Cause(ctx)
 	}
 	return b.Set(labels.AlertName, t.alert).Labels(), notes.Labels(), t.failed
 }
@@ -67,15 +73,19 @@ func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sampl
 // expand prefers the metered version of a template, if there is one.
 func (t *templates) expand(ctx context.Context, metered, text string, data any) (string, error) {
 	query := func(ctx context.Context, expr string, at time.Time) (promql.Vector, error) {
+		t.yield()
 		v, err := t.query(ctx, expr, at)
 		if temporary(err) {
 			t.failed = err
 		}
 		return v, err
 	}
+	if t.yield(); ctx.Err() != nil {
+		return "", ctx.Err()
+	}
 	e := template.NewTemplateExpander(ctx, cmp.Or(metered, templateVariables+text), "__alert_"+t.alert, data, model.Time(t.slot.UnixMilli()), query, t.ExternalURL, nil)
 	if metered != "" {
-		e.Funcs((&budget{templateBudget}).funcs())
+		e.Funcs((&budget{templateBudget}).funcs(ctx))
 	}
 	return e.Expand()
 }

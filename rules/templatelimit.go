@@ -1,10 +1,12 @@
 package rules
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"reflect"
 	"regexp"
+	"regexp/syntax"
 	"strings"
 	"text/template"
 	"text/template/parse"
@@ -16,6 +18,9 @@ import (
 const (
 	templateBudget = 4 << 20 // Bytes per expansion.
 	valueCost      = 32      // In addition to the length of a string.
+
+	maxPatternBytes = 4 << 10
+	stepsPerByte    = 8 // The steps of a regular expression that cost as much as one byte.
 )
 
 var errTemplateBudget = errors.New("the template exceeds its limit of 4 MiB of intermediate results")
@@ -147,14 +152,44 @@ func (b *budget) charge(v reflect.Value) {
 // wideVerb matches a printf verb whose width or precision may be 1000 or more.
 var wideVerb = regexp.MustCompile(`%[^a-zA-Z]*(\*|\d{4})`)
 
-// funcs returns charge, and replacements for the functions whose result can be much larger than their arguments.
-func (b *budget) funcs() template.FuncMap {
+// programSize estimates the number of instructions that a regular expression compiles to.
+func programSize(re *syntax.Regexp) int {
+	n := 1 + len(re.Rune)
+	for _, sub := range re.Sub {
+		n += programSize(sub)
+	}
+	if re.Op == syntax.OpRepeat {
+		n *= max(re.Min, re.Max, 1)
+	}
+	return n
+}
+
+// compile charges for compiling a pattern and for one search of text, and returns the cost of each further search.
+func (b *budget) compile(pattern, text string) (re *regexp.Regexp, search int, err error) {
+	if len(pattern) > maxPatternBytes {
+		return nil, 0, fmt.Errorf("a regular expression is longer than %d bytes", maxPatternBytes)
+	}
+	tree, err := syntax.Parse(pattern, syntax.Perl)
+	if err != nil {
+		return nil, 0, err
+	}
+	size := programSize(tree)
+	search = 1 + size*(1+tree.MaxCap()/8)*len(text)/stepsPerByte // Each step may copy the positions of all groups.
+	if b.left -= size*valueCost + search; b.left < 0 {
+		return nil, 0, errTemplateBudget
+	}
+	re, err = regexp.Compile(pattern)
+	return re, search, err
+}
+
+// funcs returns charge, and replacements for the functions whose cost can be much larger than their arguments.
+func (b *budget) funcs(ctx context.Context) template.FuncMap {
 	return template.FuncMap{
 		"charge": func(v reflect.Value) (reflect.Value, error) {
 			if b.charge(v); b.left < 0 {
 				return v, errTemplateBudget
 			}
-			return v, nil
+			return v, ctx.Err()
 		},
 		"printf": func(format string, args ...any) (string, error) {
 			size := budget{templateBudget}
@@ -164,11 +199,17 @@ func (b *budget) funcs() template.FuncMap {
 			}
 			return fmt.Sprintf(format, args...), nil
 		},
+		"match": func(pattern, text string) (bool, error) {
+			re, _, err := b.compile(pattern, text)
+			return err == nil && re.MatchString(text), err
+		},
 		"reReplaceAll": func(pattern, replacement, text string) (string, error) {
-			re, err := regexp.Compile(pattern)
+			re, search, err := b.compile(pattern, text)
 			if err != nil {
 				return "", err
 			}
+			// The search for each match may read the rest of the text.
+			b.left -= search * len(re.FindAllStringIndex(text, b.left/search+1))
 			if (len(text)+1)*(len(replacement)+1) > b.left {
 				return "", errTemplateBudget
 			}

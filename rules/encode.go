@@ -1,0 +1,60 @@
+package rules
+
+import (
+	"strings"
+	"unicode"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/rulefmt"
+	"gopkg.in/yaml.v3"
+)
+
+// yamlString is quoted if it starts with white space. yaml.v3 would write such a multi-line string as a block scalar that
+// it cannot read back.
+type yamlString string
+
+// MarshalYAML implements yaml.Marshaler.
+func (s yamlString) MarshalYAML() (any, error) {
+	if strings.IndexFunc(string(s), unicode.IsSpace) == 0 {
+		return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: string(s)}, nil
+	}
+	return string(s), nil
+}
+
+// yamlGroup is rulefmt.RuleGroup with strings that are safe to encode.
+type yamlGroup struct {
+	Name        yamlString                `yaml:"name"`
+	Interval    model.Duration            `yaml:"interval,omitempty"`
+	QueryOffset *model.Duration           `yaml:"query_offset,omitempty"`
+	Limit       int                       `yaml:"limit,omitempty"`
+	Rules       []yamlRule                `yaml:"rules"`
+	Labels      map[yamlString]yamlString `yaml:"labels,omitempty"`
+}
+
+type yamlRule struct {
+	Record        yamlString                `yaml:"record,omitempty"`
+	Alert         yamlString                `yaml:"alert,omitempty"`
+	Expr          yamlString                `yaml:"expr"`
+	For           model.Duration            `yaml:"for,omitempty"`
+	KeepFiringFor model.Duration            `yaml:"keep_firing_for,omitempty"`
+	Labels        map[yamlString]yamlString `yaml:"labels,omitempty"`
+	Annotations   map[yamlString]yamlString `yaml:"annotations,omitempty"`
+}
+
+func encodable(g *rulefmt.RuleGroup) yamlGroup {
+	convert := func(m map[string]string) map[yamlString]yamlString {
+		converted := make(map[yamlString]yamlString, len(m))
+		for name, value := range m {
+			converted[yamlString(name)] = yamlString(value)
+		}
+		return converted
+	}
+	out := yamlGroup{Name: yamlString(g.Name), Interval: g.Interval, QueryOffset: g.QueryOffset, Limit: g.Limit, Labels: convert(g.Labels)}
+	for _, r := range g.Rules {
+		out.Rules = append(out.Rules, yamlRule{
+			Record: yamlString(r.Record), Alert: yamlString(r.Alert), Expr: yamlString(r.Expr), For: r.For, KeepFiringFor: r.KeepFiringFor,
+			Labels: convert(r.Labels), Annotations: convert(r.Annotations),
+		})
+	}
+	return out
+}

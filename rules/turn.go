@@ -1,0 +1,45 @@
+package rules
+
+import (
+	"context"
+	"time"
+
+	"herringbone/storage/series"
+	"herringbone/storage/work"
+)
+
+// turnLength is how long an evaluation may keep other tenants waiting before it yields.
+const turnLength = time.Second
+
+// turn is a runner's share of Options.MaxConcurrency.
+type turn struct {
+	slots  *work.Fair
+	tenant series.Tenant
+	held   bool
+	since  time.Time
+}
+
+// take waits for a turn, and reports whether it got one before ctx ended.
+func (t *turn) take(ctx context.Context) bool {
+	t.held = t.slots.Take(ctx, t.tenant, 1) == nil
+	t.since = time.Now()
+	return t.held
+}
+
+func (t *turn) give() {
+	if t.held {
+		t.held = false
+		t.slots.Give(t.tenant, 1)
+	}
+}
+
+// yield pauses a long evaluation if another tenant is waiting.
+func (t *turn) yield(ctx context.Context) {
+	if time.Since(t.since) < turnLength {
+		return
+	}
+	if own, all := t.slots.Waiting(t.tenant); own < all {
+		t.give()
+		t.take(ctx)
+	}
+}
