@@ -195,7 +195,7 @@ groups:
           summary: "{{ $labels.instance }} reports that rule evaluation is {{ $value | humanizeDuration }} overdue."
           runbook: docs/runbook.md#herringbonerulesstalled
       - alert: HerringboneNotificationsFail
-        expr: increase(herringbone_rules_notification_failures_total[5m]) > 0
+        expr: increase(herringbone_rules_notification_failures_total[5m]) > 0 or increase(herringbone_rules_notifications_dropped_total[5m]) > 0
         for: 10m
         labels: { severity: page }
         annotations:

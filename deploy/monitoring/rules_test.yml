@@ -376,6 +376,20 @@ tests:
               summary: "a:9201 cannot send alerts to an Alertmanager."
               runbook: docs/runbook.md#herringbonenotificationsfail
 
+  - name: HerringboneNotificationsFail with a full queue
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_rules_notifications_dropped_total{job="herringbone",instance="a:9201"}', values: '0x10 1+1x30' }
+    alert_rule_test:
+      - { alertname: HerringboneNotificationsFail, eval_time: 19m }
+      - alertname: HerringboneNotificationsFail
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "a:9201 cannot send alerts to an Alertmanager."
+              runbook: docs/runbook.md#herringbonenotificationsfail
+
   - name: HerringboneFilesDamaged
     interval: 1m
     input_series:
