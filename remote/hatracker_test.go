@@ -577,6 +577,22 @@ func TestPairWithRareRejectedWrites(t *testing.T) {
 	}
 }
 
+// A request that runs out of memory before it votes may be the elected replica's.
+func TestPairWithOverloadBeforeVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		wantStatus(t, "elected", n.send(t, "eu", "a"), 204)
+		batch := batchOf(labels.FromStrings("__name__", "up", "cluster", "eu", "__replica__", "a"))
+		for range 60 {
+			time.Sleep(time.Second)
+			if _, err := n.opts.Pipeline.Write(t.Context(), Write{Tenant: series.DefaultTenant, Batch: batch, Reserve: func(int64) error { return series.ErrOverload }}); err == nil {
+				t.Fatal("the write succeeded without memory")
+			}
+			wantStatus(t, "standby", n.send(t, "eu", "b"), 503)
+		}
+	})
+}
+
 // While the store holds a write of the elected replica, the standby keeps its samples and does not take over.
 func TestPairWithStalledWrite(t *testing.T) {
 	for _, nodes := range []int{1, 2} {

@@ -129,10 +129,8 @@ func (d *influxDecoder) normalize(body []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	for line := range bytes.Lines(body) { // Blank lines and comments may be indented with tabs.
-		if rest := bytes.TrimLeft(line, " \t"); len(rest) == 0 || strings.IndexByte("#\r\n", rest[0]) >= 0 {
-			blankOut(line[:len(line)-len(rest)], ' ')
-		}
+	for line := range bytes.Lines(body) { // Tabs in the indentation become spaces.
+		blankOut(line[:len(line)-len(bytes.TrimLeft(line, " \t"))], ' ')
 	}
 	tabs := bytes.Count(body, tab)
 	if d.hiddenTabs = tabs > 0 && !bytes.Contains(body, hiddenTab); !d.hiddenTabs {
@@ -231,7 +229,7 @@ func (d *influxDecoder) readLine(lines *lineprotocol.Decoder) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	d.name, d.nameTag = bytes.TrimLeft(d.restoreTabs(measurement), "\t"), false // Leading tabs are indentation.
+	d.name, d.nameTag = d.restoreTabs(measurement), false
 	if err := d.readTags(lines); err != nil {
 		return 0, err
 	}

@@ -32,6 +32,9 @@ type pendingWrite struct {
 	// The indexes in Write.Batch of what was rejected, if it takes part in an election.
 	rejectedSamples, rejectedHistograms []int32
 
+	rejectedKey  []byte // The key of the last rejection.
+	rejectedName string // Its metric name.
+
 	uncached []uncachedEdit // Relabelling results that are cached if the write succeeds.
 }
 
@@ -65,7 +68,7 @@ func (w *pendingWrite) reset() {
 	w.elected, w.uncached = w.elected[:0], w.uncached[:0]
 	w.Write, w.settings, w.batch, w.result, w.deferred = Write{}, nil, nil, series.Written{}, nil
 	w.bytes, w.failed, w.oldest, w.newest = 0, 0, 0, 0
-	w.rejectedSamples, w.rejectedHistograms = nil, nil
+	w.rejectedSamples, w.rejectedHistograms, w.rejectedKey, w.rejectedName = nil, nil, nil, ""
 }
 
 func (w *pendingWrite) size() int {
@@ -89,11 +92,18 @@ const (
 	rejected
 )
 
+// maxRejectedName is longer than any name that series.Written.RejectOf records.
+const maxRejectedName = 1025
+
 // reject counts n samples of a series as rejected.
 func (w *pendingWrite) reject(e *series.Entry, why series.Reason, n int, example func() string) fate {
 	w.result.Reject(why, n, example)
-	name, _, _ := series.FindLabel(e.Key, metricName)
-	w.result.RejectOf(string(name), n)
+	// The samples of one series can be rejected one by one, and its labels can be long.
+	if len(e.Key) != len(w.rejectedKey) || len(e.Key) > 0 && &e.Key[0] != &w.rejectedKey[0] {
+		name, _, _ := series.FindLabel(e.Key, metricName)
+		w.rejectedKey, w.rejectedName = e.Key, string(name[:min(len(name), maxRejectedName)])
+	}
+	w.result.RejectOf(w.rejectedName, n)
 	return rejected
 }
 

@@ -156,6 +156,9 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 	origin := w.Batch.Origin
 	if origin == series.OriginLive {
 		if err := p.tracker.deduplicate(ctx, w); err != nil {
+			if errors.Is(err, series.ErrOverload) { // Some series have not voted.
+				p.tracker.overloaded(w.Tenant)
+			}
 			return err
 		}
 		defer p.tracker.watch(ctx, w)()

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -298,5 +300,23 @@ func TestPipelineForwardsAfterDisconnect(t *testing.T) {
 	batch := batchOf(labels.FromStrings("__name__", "rejected"), labels.FromStrings("__name__", "stored"))
 	if _, err := p.Write(t.Context(), Write{Tenant: series.DefaultTenant, Batch: batch, Reserve: func(int64) error { return gone }}); err != nil || forwarded != 1 {
 		t.Errorf("%d samples were forwarded, want 1; error %v", forwarded, err)
+	}
+}
+
+// The metric name of a series is copied once, not for each rejected sample.
+func TestPipelineRejectsSamplesInLinearTime(t *testing.T) {
+	const samples = 1000
+	batch := batchOf(labels.FromStrings("__name__", strings.Repeat("m", 10_000)))
+	batch.Samples, batch.Entries[0].Samples = slices.Repeat([]series.Sample{{T: math.MaxInt64}}, samples), samples
+	p := NewPipeline(PipelineOptions{Store: discard{}})
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	w, err := p.Append(t.Context(), series.DefaultTenant, batch)
+	runtime.ReadMemStats(&after)
+	if err != nil || len(w.Rejected) != 1 || w.Rejected[0].Count != samples {
+		t.Fatalf("result %+v, %v", w, err)
+	}
+	if n := after.TotalAlloc - before.TotalAlloc; n > samples*10_000/4 {
+		t.Errorf("rejecting %d samples allocated %d bytes", samples, n)
 	}
 }

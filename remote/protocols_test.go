@@ -80,7 +80,7 @@ func TestInfluxLines(t *testing.T) {
 		{lines: fmt.Sprintf("cpu,host=a,cpu=0 usage_idle=99.5,usage_user=0.5 %d\n", at), want: []string{`cpu_usage_idle{cpu="0", host="a"} 99.5`, `cpu_usage_user{cpu="0", host="a"} 0.5`}, status: 204},
 		{lines: fmt.Sprintf("disk\\ io,path=/a\\ b\\,c reads=12i,ok=true,big=18446744073709551615u %d", at), want: []string{
 			`disk io_big{path="/a b,c"} 1.8446744073709552e+19`, `disk io_ok{path="/a b,c"} 1`, `disk io_reads{path="/a b,c"} 12`}, status: 204},
-		{lines: "a v=1\n\t\n \t# a comment\n\t\r\nb v=2\n\t", want: []string{"a_v 1", "b_v 2"}, status: 204},
+		{lines: "a v=1\n\t\n \t# a comment\n\t\r\n\t b v=2\n\t", want: []string{"a_v 1", "b_v 2"}, status: 204},
 		{lines: "a v=1\n\n# a comment\r\nb v=2\r\n", want: []string{"a_v 1", "b_v 2"}, status: 204},
 		{query: "?db=telegraf&precision=s", lines: fmt.Sprintf("m v=1 %d", now.Unix()), want: []string{`m_v{db="telegraf"} 1`}, status: 204},
 		{query: "?bucket=b&org=o&precision=ms", lines: fmt.Sprintf("m,db=own v=1 %d", now.UnixMilli()), want: []string{`m_v{db="own"} 1`}, status: 204},
