@@ -508,7 +508,7 @@ type wireHistogram interface {
 // histogramOne decodes a 1.0 Histogram of the open series.
 func (d *decoder) histogramOne(field []byte) error {
 	var m prompb.Histogram
-	if err := d.decodeHistogram(field, &m); err != nil {
+	if ok, err := d.decodeHistogram(field, &m); !ok {
 		return err
 	}
 	return d.histogram(histogramOf(&m, series.Histogram{T: m.Timestamp}))
@@ -517,21 +517,25 @@ func (d *decoder) histogramOne(field []byte) error {
 // histogramTwo decodes a 2.0 Histogram of the open series.
 func (d *decoder) histogramTwo(field []byte) error {
 	var m writev2.Histogram
-	if err := d.decodeHistogram(field, &m); err != nil {
+	if ok, err := d.decodeHistogram(field, &m); !ok {
 		return err
 	}
 	return d.histogram(histogramOf(&m, series.Histogram{T: m.Timestamp, Start: m.StartTimestamp}))
 }
 
-// decodeHistogram decodes field into m, within the limits of a request.
-func (d *decoder) decodeHistogram(field []byte, m wireHistogram) error {
-	if err := d.takeHistogram(field); err != nil {
-		return err
+// decodeHistogram decodes field into m, within the limits of a request. A histogram that is too large is rejected on its own.
+func (d *decoder) decodeHistogram(field []byte, m wireHistogram) (ok bool, err error) {
+	if err := d.take(&d.left.histograms, 0); err != nil {
+		return false, err
+	}
+	if len(field) > maxHistogramBytes {
+		d.spoil(series.ReasonHistogram, "histogram", fmt.Errorf("it has %d bytes, and the limit is %d", len(field), maxHistogramBytes))
+		return false, nil
 	}
 	if err := m.Unmarshal(field); err != nil {
-		return series.Errorf(series.ErrInvalid, "decode Histogram: %w", err)
+		return false, series.Errorf(series.ErrInvalid, "decode Histogram: %w", err)
 	}
-	return nil
+	return true, nil
 }
 
 // histogramOf gives h, which has times only, the buckets of m.
@@ -542,16 +546,6 @@ func histogramOf(m wireHistogram, h series.Histogram) series.Histogram {
 		h.H = m.ToIntHistogram()
 	}
 	return h
-}
-
-func (d *decoder) takeHistogram(field []byte) error {
-	if err := d.take(&d.left.histograms, 0); err != nil {
-		return err
-	}
-	if len(field) > maxHistogramBytes {
-		return series.Errorf(series.ErrInvalid, "a histogram is %d bytes, the limit is %d", len(field), maxHistogramBytes)
-	}
-	return nil
 }
 
 // histogram checks h, reduces a resolution that storage does not have, and adds

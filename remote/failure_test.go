@@ -12,6 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"go.opentelemetry.io/collector/pdata/pmetric"
 
+	"github.com/prometheus/prometheus/prompb"
+
 	"herringbone/storage/series"
 )
 
@@ -132,4 +134,17 @@ func TestDeletedTenantIsNotForwarded(t *testing.T) {
 			t.Errorf("delivered %s; %d bytes are queued", got, f.queues[0].bytes.Load())
 		}
 	})
+}
+
+// An oversized histogram does not take the other samples of its request with it.
+func TestOversizedHistogramIsRejectedAlone(t *testing.T) {
+	store := &recorder{}
+	name := func(name string) []prompb.Label { return []prompb.Label{{Name: "__name__", Value: name}} }
+	response := post(testHandler(t, testOptions(store)), typeOne, encode(t, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{
+		{Labels: name("large"), Histograms: []prompb.Histogram{{Timestamp: now.UnixMilli(), PositiveDeltas: make([]int64, maxHistogramBytes)}}},
+		{Labels: name("valid"), Samples: []prompb.Sample{{Timestamp: now.UnixMilli(), Value: 1}}},
+	}}))
+	if got := storedSeries(store); response.Code != 400 || !strings.Contains(response.Body.String(), "the limit is") || len(got) != 1 {
+		t.Errorf("status %d, %s; stored %q", response.Code, response.Body, got)
+	}
 }
