@@ -172,10 +172,12 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 			d.setAside.Reject(bad.reason, 1, func() string { return describe(key) + ": " + bad.message })
 			return nil
 		}
+		size := int64(deltaUndoBytes)
 		if len(c.undo) > undo { // A stale marker is not added to the sum.
 			source.undo = int32(undo)
+			size += c.undo[undo].after.size() - deltaSumBytes // Its histogram.
 		}
-		if err := d.charge(deltaUndoBytes); err != nil {
+		if err := d.charge(size); err != nil {
 			return err
 		}
 	}
@@ -205,8 +207,9 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 // openSeries starts a series in the decoder and returns its key.
 func (c *otlpConversion) openSeries(ls labels.Labels, m series.Metadata) ([]byte, error) {
 	d := c.decoder
-	if m != c.metadata {
-		c.metadata = m
+	changed := m != c.metadata
+	c.metadata = m // Comparing equal strings is only fast if they share their memory.
+	if changed {
 		m.Help, m.Unit = strings.ToValidUTF8(m.Help, "\uFFFD"), strings.ToValidUTF8(m.Unit, "\uFFFD")
 		if err := d.describe(m); err != nil {
 			return nil, err

@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -214,6 +215,7 @@ func integerHistogram(h *histogram.FloatHistogram) *histogram.Histogram {
 	}
 	differences := func(counts []float64) (out []int64) {
 		var previous int64
+		out = slices.Grow(out, len(counts))
 		for _, n := range counts {
 			out, previous = append(out, int64(n)-previous), int64(n)
 		}
