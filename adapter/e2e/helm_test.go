@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -35,15 +36,22 @@ func renderChart(t *testing.T, values string, files ...string) []any {
 
 func helmTemplate(t *testing.T, values string, files ...string) (string, error) {
 	t.Helper()
+	var flags []string
+	for _, file := range files {
+		flags = append(flags, "--values="+deploy+"helm/"+file)
+	}
+	return helmTemplateWith(t, values, flags...)
+}
+
+func helmTemplateWith(t *testing.T, values string, flags ...string) (string, error) {
+	t.Helper()
 	integrationtest.Needs(t, "Helm")
 	helm, err := findHelm()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), helm, "template", "hb", deploy+"helm", "--kube-version=1.30")
-	for _, file := range files {
-		cmd.Args = append(cmd.Args, "--values="+deploy+"helm/"+file)
-	}
+	cmd.Args = append(cmd.Args, flags...)
 	var stderr strings.Builder
 	cmd.Args, cmd.Stdin, cmd.Stderr = append(cmd.Args, "--values=-"), strings.NewReader(values), &stderr
 	text, err := cmd.Output()
@@ -267,8 +275,17 @@ func TestHelmRejectsValues(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
 		"readers: 2": "readers require config.catalog",
-		"{insecure: false, config: {cluster: {insecure: true}}}":                                  "set clusterTLS.secret",
-		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}":                              "set probes.certFile",
+		"{readers: 2, config: {catalog: {url: a}, bucket: {url: b}}}":                             "readers require a cluster",
+		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {insecure: true}}}": "config.cluster.replicas of at least 2",
+		"tls: {secretName: s}":                                       "secretName",
+		"replicaCount: 3":                                            "replicaCount",
+		"insecure: 'False'":                                          "want null or boolean",
+		"grpc: {enabled: 'false'}":                                   "want boolean",
+		"args: [--web.listen-address=0.0.0.0:8080]":                  "port 9201",
+		"args: [--web.listen-address=127.0.0.1:9201]":                "port 9201",
+		"args: [--web.route-prefix, /m]":                             "--web.route-prefix=VALUE",
+		"{insecure: false, config: {cluster: {insecure: true}}}":     "set clusterTLS.secret",
+		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}": "set probes.certFile",
 		"extraEnv: [{name: HERRINGBONE_WEB_ROUTE_PREFIX, valueFrom: {fieldRef: {fieldPath: a}}}]": "not valueFrom",
 	} {
 		if _, err := helmTemplate(t, values); err == nil || !strings.Contains(err.Error(), want) {
@@ -277,11 +294,53 @@ func TestHelmRejectsValues(t *testing.T) {
 	}
 }
 
+// A node whose name has changed cannot open its volume.
+func TestHelmKeepsNodeNames(t *testing.T) {
+	t.Parallel()
+	const cluster = "replicas: 3\nconfig: {catalog: {url: a}, bucket: {url: b}, cluster: {replicas: 3}}\n"
+	const dnsName = "--catalog.node=$(POD).hb-nodes.$(NAMESPACE).svc.cluster.local"
+	for _, tt := range []struct {
+		installedArg, values string
+		want                 bool
+	}{
+		{"--shutdown.timeout=60s", cluster, false},
+		{"--shutdown.timeout=60s", cluster + "nodeNames: dns", true},
+		{dnsName, "replicas: 1", true},
+		{dnsName, cluster, true},
+		{dnsName, cluster + "nodeNames: pod", false},
+	} {
+		text, err := helmTemplateWith(t, tt.values, "--dry-run=server", "--kubeconfig="+installedRelease(t, tt.installedArg))
+		if err != nil || strings.Contains(text, dnsName) != tt.want {
+			t.Errorf("installed with %s, upgraded to %q: want DNS names: %t, error: %v", tt.installedArg, tt.values, tt.want, err)
+		}
+	}
+}
+
+// installedRelease returns the kubeconfig of a fake API server with a StatefulSet whose container has one argument.
+func installedRelease(t *testing.T, arg string) string {
+	t.Helper()
+	responses := map[string]string{
+		"/apis/apps/v1": `{"kind": "APIResourceList", "groupVersion": "apps/v1", "resources": [{"name": "statefulsets", "kind": "StatefulSet", "namespaced": true}]}`,
+		"/apis/apps/v1/namespaces/default/statefulsets/hb": `{"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": {"template": {"spec": {"containers": [{"args": ["` + arg + `"]}]}}}}`,
+	}
+	api := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write([]byte(responses[r.URL.Path]))
+	}))
+	t.Cleanup(api.Close)
+	file := filepath.Join(t.TempDir(), "kubeconfig")
+	text := "current-context: c\ncontexts: [{name: c, context: {cluster: c}}]\nclusters: [{name: c, cluster: {server: '" + api.URL + "'}}]\n"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
 func TestHelmClusterPortAndProbeCertificate(t *testing.T) {
 	t.Parallel()
 	text, err := helmTemplate(t, `
 config: {cluster: {listen: ""}}
-webConfig: {tls_server_config: {client_auth_type: RequireAndVerifyClientCert, client_allowed_sans: [a]}}
+webConfig: {tls_server_config: {client_auth_type: VerifyClientCertIfGiven, client_allowed_sans: [a]}}
 probes: {certFile: /a.crt, keyFile: /a.key}
 `, "cluster.yaml", "secure.yaml")
 	for _, want := range []string{"listen: 0.0.0.0:9295", "--cert-file=/a.crt", "--key-file=/a.key"} {

@@ -11,10 +11,15 @@ image:
 config: {}
 
 # Number of nodes that accept writes and serve queries. More than one requires config.catalog,
-# config.bucket and config.cluster.
+# config.bucket and a replication factor (config.cluster.replicas) of at least 2.
 replicas: 1
-# Number of query-only nodes. They store no samples, and require a shared catalog and bucket.
+# Number of query-only nodes. They store no samples, and require a cluster.
 readers: 0
+# How nodes are named in a shared catalog: "pod" (RELEASE-0) or "dns" (the pod's full DNS name). A node whose
+# name has changed does not start. By default, helm upgrade keeps the names of the installed release, and a new
+# release uses "pod" for one replica and "dns" for more. helm template and tools that use it, such as Argo CD,
+# cannot see the installed release: set this to the current naming before you change replicas from or to 1.
+nodeNames: ""
 
 # Size of each node's persistent volume. Kubernetes does not allow changing these two values in an
 # existing StatefulSet. To grow a volume, edit its PersistentVolumeClaim instead.
@@ -53,7 +58,7 @@ clusterTLS:
 insecure: null
 
 # Additional command-line flags, such as --web.enable-admin-api. Write them as --flag=value. The probes,
-# the Ingress and the ServiceMonitor follow --web.external-url and --web.route-prefix.
+# the Ingress and the ServiceMonitor follow --web.external-url and --web.route-prefix. The HTTP port is always 9201.
 args: []
 
 # Accept OTLP metrics over gRPC on port 4317.

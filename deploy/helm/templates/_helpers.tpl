@@ -9,6 +9,7 @@
 {{- $variable := print "HERRINGBONE_" (index . 1 | replace "." "_" | replace "-" "_" | upper) }}
 {{- $value := "" }}
 {{- range $values.args }}
+{{- if eq (print . "=") $prefix }}{{ fail (printf "the probes depend on %s, so write it in args as %sVALUE" . $prefix) }}{{ end }}
 {{- if hasPrefix $prefix . }}{{ $value = trimPrefix $prefix . }}{{ end }}
 {{- end }}
 {{- range $values.extraEnv }}
@@ -61,7 +62,29 @@
 {{- toYaml $config }}
 {{- end }}
 
+{{- /* Not empty if the configuration makes the nodes form a cluster. A string is a variable that the node expands. */}}
+{{- define "replicated" -}}
+{{- $factor := ((.Values.config).cluster).replicas }}
+{{- if or (gt (int $factor) 1) (contains "$" (toString $factor)) }}true{{ end }}
+{{- end }}
+
+{{- /* "pod" or "dns". A renamed node cannot open its volume, so an upgrade keeps the names of the installed release. */}}
+{{- define "nodeNames" -}}
+{{- if .Values.nodeNames }}{{ .Values.nodeNames }}
+{{- else }}
+{{- $dns := gt (int .Values.replicas) 1 }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $dns = contains (printf "--catalog.node=$(POD).%s-nodes." $.Release.Name) (toJson .spec.template.spec.containers) }}
+{{- end }}
+{{- ternary "dns" "pod" $dns }}
+{{- end }}
+{{- end }}
+
 {{- define "args" -}}
+{{- $address := include "flag" (list . "web.listen-address") | default ":9201" }}
+{{- if or (not (hasSuffix ":9201" $address)) (regexMatch `^(127\.|localhost:|\[::1\])` $address) }}
+{{- fail (printf "--web.listen-address is %s, but the probes and Services connect to port 9201 of the pod's address" $address) }}
+{{- end -}}
 - --config.file=/etc/herringbone/config/adapter.yml
 {{- if include "webConfig" . }}
 - --web.config.file=/etc/herringbone/web/web.yml
@@ -94,7 +117,7 @@
 {{- if and $tls.client_allowed_sans (not $probes.certFile) }}
 {{- fail "client_allowed_sans also applies to the probes; set probes.certFile and probes.keyFile to a certificate with one of those names" }}
 {{- end }}
-{{- if or $ownFile (hasPrefix "Require" ($tls.client_auth_type | default "")) -}}
+{{- if or $ownFile $tls.client_allowed_sans (hasPrefix "Require" ($tls.client_auth_type | default "")) -}}
 exec: # The kubelet can neither read the web configuration nor present a client certificate.
   command:
     - herringbone

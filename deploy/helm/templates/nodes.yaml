@@ -1,8 +1,8 @@
 {{- $name := .Release.Name }}
 {{- $node := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: node }" $name }}
 {{- $cluster := gt (int .Values.replicas) 1 }}
-{{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket .Values.config.cluster)) }}
-{{- fail "more than one replica requires config.catalog, config.bucket and config.cluster; see cluster.yaml in the chart for an example" }}
+{{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket (include "replicated" .))) }}
+{{- fail "more than one replica requires config.catalog, config.bucket and config.cluster.replicas of at least 2; see cluster.yaml in the chart for an example" }}
 {{- end }}
 # Nodes that accept writes and serve queries. With six nodes, series can be split across two shards.
 # See docs/operating/high-availability.md.
@@ -44,9 +44,11 @@ spec:
             {{- if (.Values.grpc).enabled }}
             - --web.grpc-listen-address=0.0.0.0:4317
             {{- end }}
-            {{- if $cluster }}
+            {{- if eq (include "nodeNames" .) "dns" }}
             # Set the name explicitly because hostnames are limited to 64 characters.
             - --catalog.node=$(POD).{{ $name }}-nodes.$(NAMESPACE).svc.{{ .Values.clusterDomain }}
+            {{- end }}
+            {{- if $cluster }}
             - --cluster.advertise=$(POD).{{ $name }}-nodes.$(NAMESPACE).svc.{{ .Values.clusterDomain }}:9295
             {{- end }}
           env:
