@@ -91,7 +91,7 @@ func (c *connection) addScheme(stderr io.Writer) {
 func (c *connection) client() (*http.Client, error) {
 	base, err := url.Parse(c.url)
 	if err != nil || base.Host == "" {
-		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", c.url)
+		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", redactURL(c.url))
 	}
 	if err := c.authorize(&http.Request{Header: http.Header{}}); err != nil { // Fail before the first request.
 		return nil, err
@@ -102,6 +102,16 @@ func (c *connection) client() (*http.Client, error) {
 		return nil, err
 	}
 	return &http.Client{Transport: &authorizingTransport{next: transport, base: base, connection: c}, CheckRedirect: checkRedirect}, nil
+}
+
+// redactURL hides the credentials in a URL. Unlike url.URL.Redacted, it also works if the URL is invalid, for example
+// because the password contains a character that must be escaped.
+func redactURL(address string) string {
+	scheme, rest, _ := strings.Cut(address, "://")
+	if at := strings.LastIndex(rest, "@"); at >= 0 {
+		return scheme + "://xxxxx" + rest[at:]
+	}
+	return address
 }
 
 // checkRedirect rejects a redirect that turns a request into a GET, which could succeed without changing anything.

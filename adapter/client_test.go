@@ -151,3 +151,16 @@ func TestRedirectKeepsMethod(t *testing.T) {
 	wantOutput(t, 1, "redirected to "+server.URL+"/new", "tenant", "delete", "acme", "--yes", "--url="+server.Listener.Addr().String())
 	wantOutput(t, 0, "Deleted", "tenant", "delete", "acme", "--yes", "--url="+server.URL+"/308")
 }
+
+func TestErrorsHideURLPassword(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	for _, password := range []string{"hunter2", "hunter2%"} { // The second makes the URL invalid.
+		env := []string{"HERRINGBONE_URL=http://admin:" + password + "@" + server.Listener.Addr().String()}
+		for _, args := range [][]string{{"tenant", "list"}, {"token", "list"}, {"check-health"}} {
+			if out, code := runWithEnv(env, args...); code == 0 || strings.Contains(out, "hunter2") || !strings.Contains(out, server.Listener.Addr().String()) {
+				t.Errorf("%v: exit code %d, output %q", args, code, out)
+			}
+		}
+	}
+}

@@ -100,8 +100,8 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 	if err != nil {
 		return err
 	}
-	if dir := cli.offlineDir(command); dir != "" {
-		if err := becomeOwner(dir, os.Stderr); err != nil {
+	if dir, source := cli.offlineDir(command, cfg); dir != "" {
+		if err := becomeOwner(dir, source, os.Stderr); err != nil {
 			return err
 		}
 	}

@@ -75,6 +75,14 @@ func TestOfflineCommandsRunAsOwner(t *testing.T) {
 	for _, args := range [][]string{{"catalog", "rebuild"}, {"compact"}, {"fsck"}, {"token", "first", "--output-file=" + token}} {
 		wantOutput(t, 0, "Running as user", append(args, "--data.dir="+dir)...)
 	}
+	// On a Kubernetes volume, the directory itself belongs to root.
+	if err := errors.Join(os.Remove(filepath.Join(dir, "LOCK")), os.Chown(dir, 0, nobody), os.Chmod(dir, 0o775)); err != nil {
+		t.Fatal(err)
+	}
+	wantOutput(t, 0, "Running as user", "compact", "--data.dir="+dir)
+	if err := os.Chown(dir, nobody, nobody); err != nil {
+		t.Fatal(err)
+	}
 	each(func(name string, info fs.FileInfo) error {
 		if uid := info.Sys().(*syscall.Stat_t).Uid; uid != nobody {
 			t.Errorf("%s belongs to user %d", name, uid)
@@ -111,4 +119,12 @@ func TestBackupAndRestoreAsRoot(t *testing.T) {
 	if info, err := os.Stat(service + "/new/data/catalog.db"); err != nil || info.Sys().(*syscall.Stat_t).Uid != nobody {
 		t.Errorf("the restored catalog does not belong to the service: %v, %v", info, err)
 	}
+
+	// An administrator's home directory, whose owner cannot read the backup.
+	home := t.TempDir()
+	if err := errors.Join(os.Chown(home, 1234, 1234), os.Chmod(backups, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	wantOutput(t, 1, "choose another directory with --to", "restore", "--from="+backups, "--to="+home)
+	wantOutput(t, 0, "chown -R", "restore", "--from="+backups, "--to="+home+"/restored")
 }

@@ -11,35 +11,62 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+
+	"herringbone/adapter/config"
 )
 
-// offlineDir returns the data directory that a command opens directly, or "" if it opens none.
-func (c *commandLine) offlineDir(command string) string {
+// offlineDir returns the data directory that a command opens directly, or "" if it opens none. For a restore, it also
+// returns the location of the backup.
+func (c *commandLine) offlineDir(command string, cfg config.Config) (dir, source string) {
 	switch command {
 	case c.fsck.FullCommand(), c.compact.FullCommand(), c.migrate.FullCommand(), c.rebuild.FullCommand(), c.claim.FullCommand(),
 		c.resumeRetention.FullCommand(), c.tenants.mode.FullCommand(), c.tenants.first.FullCommand():
-		return c.DataDir
+		return c.DataDir, ""
 	case c.backup.restore.FullCommand():
 		if len(c.backup.match) == 0 && c.backup.tenant == "" {
-			return cmp.Or(c.backup.to, c.DataDir)
+			return cmp.Or(c.backup.to, c.DataDir), cmp.Or(c.backup.from, cfg.Backup.To)
 		}
 	}
-	return ""
+	return "", ""
 }
 
-// becomeOwner makes sure that the node can read the files that this process creates in its data directory. As root,
-// it switches to the node's user. Other users are rejected.
-func becomeOwner(dir string, stderr io.Writer) error {
-	// The lock file identifies the node's user even if the directory belongs to root, as Kubernetes volumes do.
-	info, err := os.Stat(filepath.Join(dir, "LOCK"))
-	if err != nil && (os.Geteuid() == 0 || errors.Is(err, fs.ErrPermission)) {
+// findOwner returns the file whose owner should own the files in a data directory. That is the directory or one of its
+// entries. For root and a directory that does not exist yet, it is the nearest parent, which is returned as ownedDir.
+func findOwner(dir string) (info fs.FileInfo, ownedDir string, err error) {
+	// The node's files identify its user even if the directory belongs to root, as Kubernetes volumes do.
+	for _, name := range []string{"LOCK", "catalog.db", "wal", "objects"} {
+		if info, err = os.Stat(filepath.Join(dir, name)); err == nil {
+			return info, dir, nil
+		}
+	}
+	if os.Geteuid() == 0 || errors.Is(err, fs.ErrPermission) {
 		info, err = os.Stat(dir)
 	}
-	// A new directory is meant for the owner of its nearest parent.
 	for os.Geteuid() == 0 && errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)
 		info, err = os.Stat(dir)
 	}
+	return info, dir, err
+}
+
+// belongsToAnotherUser reports whether a local file exists and belongs to neither uid nor root.
+func belongsToAnotherUser(name string, uid int) bool {
+	info, err := os.Stat(name)
+	if err != nil {
+		return false
+	}
+	owner := int(info.Sys().(*syscall.Stat_t).Uid)
+	return owner != uid && owner != 0
+}
+
+// becomeOwner makes sure that the node can read the files that this process creates in its data directory. As root,
+// it switches to the node's user. Other users are rejected. source is the backup that the command restores, or "".
+func becomeOwner(dataDir, source string, stderr io.Writer) error {
+	dataDir, err := filepath.Abs(dataDir)
+	if err != nil {
+		return err
+	}
+	info, dir, err := findOwner(dataDir)
 	if err != nil {
 		return nil // The command creates the directory, or reports why it cannot open it.
 	}
@@ -47,6 +74,9 @@ func becomeOwner(dir string, stderr io.Writer) error {
 	uid := int(stat.Uid)
 	if uid == os.Geteuid() || uid == 0 {
 		return nil
+	}
+	if dir != dataDir && belongsToAnotherUser(source, uid) {
+		return nil // The parent's owner is not the node's user. The restore runs as root and says so.
 	}
 	name, groups := lookUpUser(uid, int(stat.Gid))
 	if os.Geteuid() != 0 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"slices"
@@ -28,7 +29,7 @@ func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Con
 	if !partial && b.urlSet {
 		return errors.New("--url requires --match or --tenant: a full restore writes to an empty data directory, not to a running node")
 	}
-	return b.withSnapshot(ctx, cfg, stdout, func(s *backup.Snapshot) (err error) {
+	err := b.withSnapshot(ctx, cfg, stdout, func(s *backup.Snapshot) (err error) {
 		if partial {
 			err = b.restorePart(ctx, s, stdout)
 		} else {
@@ -39,6 +40,10 @@ func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Con
 		}
 		return err
 	})
+	if !partial && errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w\nA restore runs as the owner of the target directory, who must be able to read the backup. Grant that access, or choose another directory with --to", err)
+	}
+	return err
 }
 
 func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir string, s *backup.Snapshot, stdout io.Writer) error {

@@ -344,6 +344,10 @@ func withOutputFile(name string, stdout io.Writer, run func(io.Writer) error) er
 
 // call asks a node and reads the data of its answer.
 func (c *connection) call(ctx context.Context, method, path string, body, data any) error {
+	client, err := c.client() // Validates the URL.
+	if err != nil {
+		return err
+	}
 	address, err := url.JoinPath(c.url, "/")
 	if err != nil {
 		return fmt.Errorf("--url: %w", err)
@@ -356,10 +360,6 @@ func (c *connection) call(ctx context.Context, method, path string, body, data a
 	if err != nil {
 		return err
 	}
-	client, err := c.client()
-	if err != nil {
-		return err
-	}
 	req.Header.Set("Content-Type", "application/json")
 	answer, err := client.Do(req)
 	if err != nil {
@@ -368,7 +368,7 @@ func (c *connection) call(ctx context.Context, method, path string, body, data a
 	defer answer.Body.Close() // Only read.
 	text, err = io.ReadAll(answer.Body)
 	if err != nil {
-		return fmt.Errorf("read response from %s: %w", c.url, err)
+		return fmt.Errorf("read response from %s: %w", redactURL(c.url), err)
 	}
 	var envelope struct {
 		Error string
@@ -378,7 +378,7 @@ func (c *connection) call(ctx context.Context, method, path string, body, data a
 		if envelope.Error == "" {
 			envelope.Error = strings.TrimSpace(string(text[:min(len(text), 500)]))
 		}
-		return fmt.Errorf("%s returned %s: %s", c.url, answer.Status, envelope.Error)
+		return fmt.Errorf("%s returned %s: %s", redactURL(c.url), answer.Status, envelope.Error)
 	}
 	return json.Unmarshal(envelope.Data, data)
 }
