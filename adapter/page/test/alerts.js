@@ -5,6 +5,9 @@ const group = `name: browser
 interval: 1s
 rules:
   - { alert: Always, expr: vector(1), labels: { severity: page }, annotations: { summary: '<b>text</b>' } }
+  - alert: Many
+    expr: '${Array.from({ length: 12 }, (_, i) => `label_replace(vector(1), "instance", "${'long-name-'.repeat(8)}${i}", "", "")`).join(' or ')}'
+    labels: { severity: page, host: '{{ $labels.instance }}' }
   - { alert: Later, expr: vector(2), for: 1h }
   - { alert: Broken, expr: 'vector(1) + on () (label_replace(vector(1), "a", "1", "", "") or label_replace(vector(1), "a", "2", "", ""))' }
 `;
@@ -15,10 +18,20 @@ visit('alerts show their state, labels and errors, and link to the query', 'aler
   assert.equal(created.status, 202, await created.text());
   try {
     const always = page.getByRole('region', { name: 'Always', exact: true });
-    await always.getByRole('row', { name: /firing.*severity="page".*summary: <b>text<\/b>/ }).waitFor({ timeout: 45_000 });
-    await page.getByRole('region', { name: 'Later', exact: true }).getByRole('row', { name: /pending/ }).waitFor();
+    await always.getByRole('listitem').filter({ hasText: /firing.*summary: <b>text<\/b>/ }).waitFor({ timeout: 45_000 });
+    await page.getByRole('region', { name: 'Later', exact: true }).getByRole('listitem').filter({ hasText: /pending/ }).waitFor();
     await page.getByRole('region', { name: 'Broken', exact: true }).getByText(/duplicate series/).waitFor();
+    await page.getByRole('region', { name: 'Broken', exact: true }).getByText('failing', { exact: true }).waitFor();
     await accessible(page);
+
+    await page.setViewportSize({ width: 390, height: 800 });
+    const many = page.getByRole('region', { name: 'Many', exact: true });
+    await many.getByRole('button', { name: 'Show more (2 alerts hidden)' }).click();
+    const labels = many.getByRole('listitem').locator('code');
+    await labels.nth(11).waitFor();
+    assert.match(await labels.first().innerText(), /^\{host="[^"]+", instance="[^"]+"\}$/);
+    assert.ok(await labels.first().evaluate((e) => e.scrollWidth <= e.clientWidth && e.getBoundingClientRect().right <= innerWidth), 'the labels are cut off');
+
     await page.getByRole('button', { name: 'Firing' }).click();
     await page.getByRole('region', { name: 'Later', exact: true }).waitFor({ state: 'hidden' });
     await always.getByRole('link', { name: 'vector(1)' }).click();

@@ -6,7 +6,6 @@ import { seriesName } from '../format/promql';
 import { ago, duration } from '../format/time';
 import { address, go } from '../location';
 import { Choice } from '../parts/choice';
-import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure, Loading } from '../parts/state';
 import { Time } from '../parts/time';
 import { encode, newPanel } from '../query/state';
@@ -48,6 +47,9 @@ type Filter = (typeof filters)[number][0];
 /** The number of rules that are rendered. The search finds the others. */
 const maxRules = 200;
 
+/** The number of alerts that a rule shows until the user asks for more. */
+const firstAlerts = 10;
+
 /** Alerts lists the tenant's rules with their state, the most urgent first. */
 export default function Alerts({ params }: { params: URLSearchParams }) {
   const filter = filters.find(([name]) => name === params.get('show'))?.[0] ?? 'alerting';
@@ -80,11 +82,12 @@ const searchText = (group: Group, rule: Rule) =>
 
 function RuleCard({ group, rule }: { group: Group; rule: Rule }) {
   const evaluated = Date.parse(rule.lastEvaluation) / 1000;
+  const state = rule.health === 'err' ? 'failing' : rule.state;
   return (
     <section className="panel" aria-label={rule.name}>
       <div className="toolbar">
         <h2>{rule.name}</h2>
-        {rule.state && <span className={`alert-state ${rule.state}`}>{rule.state}</span>}
+        {state && <span className={`alert-state ${state}`}>{state}</span>}
       </div>
       <a href={address('query', encode({ time: { range: 3600 }, panels: [newPanel(rule.query)] }))} title="Open in a graph">
         <code>{rule.query}</code>
@@ -97,7 +100,7 @@ function RuleCard({ group, rule }: { group: Group; rule: Rule }) {
         <Fact name="Last evaluation" value={evaluated > 0 ? `${ago(evaluated)}, took ${short(rule.evaluationTime, 'seconds', 2)}` : 'Not evaluated yet'} />
       </dl>
       {rule.lastError && <p className="note bad">{rule.lastError}</p>}
-      {!!rule.alerts?.length && <DataGrid label={`Alerts of ${rule.name}`} columns={columns} rows={rule.alerts} />}
+      {!!rule.alerts?.length && <AlertList rule={rule} alerts={rule.alerts} />}
     </section>
   );
 }
@@ -109,12 +112,42 @@ const Fact = ({ name, value }: { name: string; value: string }) => (
   </div>
 );
 
-const annotations = (a: Alert) => Object.entries(a.annotations).map(([name, text]) => `${name}: ${text}`).join('; ');
+/** AlertList shows a rule's active alerts, the firing ones first. */
+function AlertList({ rule, alerts }: { rule: Rule; alerts: Alert[] }) {
+  const [limit, setLimit] = useState(firstAlerts);
+  const named = alerts.map((alert) => ({ alert, name: seriesName(alert.labels) }));
+  named.sort((a, b) => a.alert.state.localeCompare(b.alert.state) || a.name.localeCompare(b.name));
+  return (
+    <>
+      <ul className="alert-list" aria-label={`Alerts of ${rule.name}`}>
+        {named.slice(0, limit).map(({ alert, name }) => <AlertItem key={name} rule={rule} alert={alert} />)}
+      </ul>
+      {alerts.length > limit && (
+        <button type="button" onClick={() => setLimit(limit * 10)}>
+          Show more ({count(alerts.length - limit, 'alert')} hidden)
+        </button>
+      )}
+    </>
+  );
+}
 
-const columns: Column<Alert>[] = [
-  { name: 'State', key: (a) => a.state, cell: (a) => a.state },
-  { name: 'Labels', cell: (a) => <code title={seriesName(a.labels)}>{seriesName(a.labels)}</code> },
-  { name: 'Annotations', cell: (a) => <span title={annotations(a)}>{annotations(a)}</span> },
-  { name: 'Active since', key: (a) => a.activeAt, cell: (a) => <Time at={a.activeAt} /> },
-  { name: 'Value', number: true, key: (a) => Number(a.value), cell: (a) => short(Number(a.value.replace('Inf', 'Infinity'))) },
-];
+function AlertItem({ rule, alert }: { rule: Rule; alert: Alert }) {
+  // The card already shows the name and the rule's labels. A templated label differs from the rule's, so it stays.
+  const own = Object.entries(alert.labels).filter(([name, value]) => name !== 'alertname' && rule.labels?.[name] !== value);
+  return (
+    <li>
+      <div className="alert-head">
+        <span className={`alert-state ${alert.state}`}>{alert.state}</span>
+        {own.length > 0 && <code>{seriesName(Object.fromEntries(own))}</code>}
+        <span className="statistics">
+          Value {short(Number(alert.value.replace('Inf', 'Infinity')))} · active since <Time at={alert.activeAt} />
+        </span>
+      </div>
+      {Object.entries(alert.annotations).map(([name, text]) => (
+        <p key={name}>
+          <span className="statistics">{name}:</span> {text}
+        </p>
+      ))}
+    </li>
+  );
+}
