@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -87,23 +88,29 @@ func flagHint(unknown string, flags []*kingpin.FlagModel) string {
 	return ""
 }
 
-// withoutBooleanValues rewrites --flag=true and --flag=false for the global boolean flags, because kingpin
+// withoutBooleanValues rewrites --flag=true and --flag=false for boolean flags, because kingpin
 // would take the value for a positional argument.
 func (c *commandLine) withoutBooleanValues(args []string) []string {
 	args = slices.Clone(args)
+	model := c.app.Model()
+	flags, commands := model.Flags, model.Commands
 	for i, arg := range args {
 		if arg == "--" {
 			break
 		}
+		if n := slices.IndexFunc(commands, func(m *kingpin.CmdModel) bool { return m.Name == arg || slices.Contains(m.Aliases, arg) }); n >= 0 {
+			flags, commands = slices.Concat(flags, commands[n].Flags), commands[n].Commands
+		}
 		name, value, _ := strings.Cut(arg, "=")
 		name, long := strings.CutPrefix(name, "--")
-		if flag := c.app.GetFlag(name); !long || flag == nil || !flag.Model().IsBoolFlag() {
+		if !long || !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == name && f.IsBoolFlag() }) {
 			continue
 		}
-		switch value {
-		case "true":
+		switch on, err := strconv.ParseBool(value); {
+		case err != nil:
+		case on:
 			args[i] = "--" + name
-		case "false":
+		default:
 			args[i] = "--no-" + name
 		}
 	}

@@ -106,14 +106,14 @@ func (e *election) vote(ctx context.Context, replica string, timeout time.Durati
 	e.contact, e.listening = now, later(e.listening, overloaded)
 	if replica == e.elected {
 		e.renew(ctx, timeout)
+		e.overdue = e.expired(timeout) // The catalog may have named another replica.
 	} else {
-		e.challenge(ctx, replica, timeout)
+		e.overdue = e.challenge(ctx, replica, timeout)
 	}
 	if replica == e.elected {
 		e.heard, e.overdue = time.Now(), e.outcome == outcomeRejected && e.expired(timeout)
 		return roleElected, 0
 	}
-	e.overdue = e.expired(timeout)
 	mayBeRejected := overloaded.After(e.stored) && now.Sub(overloaded) < syncInterval(timeout)
 	switch {
 	case e.outcome == outcomeRejected && e.vacant(timeout):
@@ -139,18 +139,28 @@ func (e *election) renew(ctx context.Context, timeout time.Duration) {
 	e.report(ctx, timeout)
 }
 
-// challenge reads the entry on behalf of a standby, which takes over if the election is vacant.
-func (e *election) challenge(ctx context.Context, replica string, timeout time.Duration) {
+// challenge reads the entry on behalf of a standby, which takes over if the election is vacant. It reports whether the
+// entry has expired.
+func (e *election) challenge(ctx context.Context, replica string, timeout time.Duration) (expired bool) {
 	interval := syncInterval(timeout)
 	if time.Since(e.heard) < interval { // While the elected replica writes to this node, the catalog has no news.
-		return
+		return e.expired(timeout)
 	}
 	if e.expired(timeout) && e.outcome != outcomeRejected && !e.offline {
 		interval = min(interval, time.Second)
 	}
+	candidate := catalog.Candidate{Name: replica, Report: catalog.Report{Outcome: outcomePending}}
 	if time.Since(e.synced) >= interval {
-		e.sync(ctx, catalog.Candidate{Name: replica, Report: catalog.Report{Outcome: outcomePending}}, timeout, e.outcome != outcomeRejected)
+		e.sync(ctx, candidate, timeout, e.outcome != outcomeRejected)
 	}
+	if !e.expired(timeout) {
+		return false
+	}
+	// An ordinary failover does not wait for the next sync, so the standby sees no error.
+	if replica != e.elected && !e.offline && e.outcome != outcomeRejected && e.vacant(timeout) {
+		e.sync(ctx, candidate, timeout, true)
+	}
+	return e.expired(timeout)
 }
 
 func (e *election) expired(timeout time.Duration) bool {

@@ -593,6 +593,21 @@ func TestPairWithOverloadBeforeVote(t *testing.T) {
 	})
 }
 
+// In an ordinary failover the standby gets no error, however its requests are timed.
+func TestPairFailsOverWithoutErrors(t *testing.T) {
+	for _, every := range []time.Duration{70 * time.Millisecond, 700 * time.Millisecond, 1300 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newPairNode(t, newBallot())
+			wantStatus(t, "elected", n.send(t, "eu", "a"), 204)
+			status := 202
+			for began := time.Now(); status == 202 && time.Since(began) < time.Minute; time.Sleep(every) {
+				status = n.send(t, "eu", "b")
+			}
+			wantStatus(t, fmt.Sprint("a standby that sends every ", every), status, 204)
+		})
+	}
+}
+
 // While the store holds a write of the elected replica, the standby keeps its samples and does not take over.
 func TestPairWithStalledWrite(t *testing.T) {
 	for _, nodes := range []int{1, 2} {
