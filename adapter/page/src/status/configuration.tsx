@@ -29,12 +29,12 @@ export function Configuration() {
   );
 }
 
-function Pairs({ title, of }: { title: string; of: Texts }) {
+function Pairs({ title, of }: { title: string; of: Record<string, unknown> }) {
   return (
     <section className="panel">
       <h2>{title}</h2>
       <table className="pairs">
-        <tbody>{Object.entries(of).map(([name, value]) => <tr key={name}><th scope="row">{name}</th><td>{value || '–'}</td></tr>)}</tbody>
+        <tbody>{Object.entries(of).map(([name, value]) => <tr key={name}><th scope="row">{name}</th><td>{(typeof value === 'string' ? value : JSON.stringify(value)) || '–'}</td></tr>)}</tbody>
       </table>
     </section>
   );
