@@ -308,6 +308,7 @@ func (h *history) settle() {
 	h.whole()
 	for _, n := range h.nodes {
 		n.until("flushed", func() error {
+			h.startMoved() // A node can learn that it was forgotten after it has connected.
 			if err := n.store.Ingester().Freeze(); err != nil {
 				return err
 			}
@@ -316,6 +317,7 @@ func (h *history) settle() {
 	}
 	read := func(n *node) (got map[string]map[int64]float64) {
 		n.until("answering", func() (err error) { // Some may just have got their places.
+			h.startMoved()
 			got, err = n.read()
 			return err
 		})

@@ -177,7 +177,7 @@ func TestNewSeriesAreRefused(t *testing.T) {
 		b.Samples[i].T = 2000
 	}
 	result, err := in.Append(context.Background(), series.DefaultTenant, b)
-	if !errors.Is(err, series.ErrOverload) || !strings.Contains(err.Error(), "10 samples") {
+	if !errors.Is(err, series.ErrOverload) || !strings.Contains(err.Error(), "no memory for new series") {
 		t.Errorf("with ten new ones: %v", err)
 	}
 	if result.Samples != known || len(result.FailedKeys) != 10 {
