@@ -37,7 +37,11 @@ func execute(args []string, stdout, stderr io.Writer) int {
 		return 1
 	}
 	args = joinNegativeValues(args)
-	command, err := cli.app.Parse(cli.withoutBooleanValues(args))
+	var command string
+	rewritten, err := cli.withoutBooleanValues(args)
+	if err == nil {
+		command, err = cli.app.Parse(rewritten)
+	}
 	if err != nil {
 		fmt.Fprintf(stderr, "herringbone: %v (%s)\n", err, cli.hint(args, err))
 		return 1

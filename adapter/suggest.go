@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -90,7 +92,7 @@ func flagHint(unknown string, flags []*kingpin.FlagModel) string {
 
 // withoutBooleanValues rewrites --flag=true and --flag=false for boolean flags, because kingpin
 // would take the value for a positional argument.
-func (c *commandLine) withoutBooleanValues(args []string) []string {
+func (c *commandLine) withoutBooleanValues(args []string) ([]string, error) {
 	args = slices.Clone(args)
 	model := c.app.Model()
 	flags, commands := model.Flags, model.Commands
@@ -101,18 +103,21 @@ func (c *commandLine) withoutBooleanValues(args []string) []string {
 		if n := slices.IndexFunc(commands, func(m *kingpin.CmdModel) bool { return m.Name == arg || slices.Contains(m.Aliases, arg) }); n >= 0 {
 			flags, commands = slices.Concat(flags, commands[n].Flags), commands[n].Commands
 		}
-		name, value, _ := strings.Cut(arg, "=")
+		name, value, hasValue := strings.Cut(arg, "=")
 		name, long := strings.CutPrefix(name, "--")
-		if !long || !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == name && f.IsBoolFlag() }) {
+		if !long || !hasValue || !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == name && f.IsBoolFlag() }) {
 			continue
 		}
 		switch on, err := strconv.ParseBool(value); {
 		case err != nil:
+			return nil, fmt.Errorf("--%s must be true or false, not %q", name, value)
 		case on:
 			args[i] = "--" + name
+		case name == "yes": // Without a terminal, the command would run unconfirmed.
+			return nil, errors.New("--yes=false: the command was not confirmed")
 		default:
 			args[i] = "--no-" + name
 		}
 	}
-	return args
+	return args, nil
 }

@@ -25,6 +25,8 @@ func TestExpansionIsOptIn(t *testing.T) {
 	wantOutput(t, 1, "parse configuration", "config", "--config.file="+file)
 	wantOutput(t, 0, "retention: 90d", "config", "--config.file="+file, "--config.expand-env")
 	wantOutput(t, 0, "retention: 90d", "config", "--config.file="+file, "--config.expand-env=true")
+	wantOutput(t, 1, "--operator must be true or false", "token", "create", "--operator=no")
+	wantOutput(t, 1, "not confirmed", "tenant", "delete", "a", "--yes=false")
 	wantOutput(t, 0, "", "check-config", "--connect=false", "--config.file="+file, "--config.expand-env=1")
 	wantOutput(t, 1, "parse configuration", "config", "--config.file="+file, "--config.expand-env=false")
 }

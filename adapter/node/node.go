@@ -89,7 +89,8 @@ type node struct {
 	server   *server.Server
 	grpc     *server.Server // OTLP over gRPC; nil: there is none.
 
-	sqlClients sqlClients
+	credentials server.Credentials
+	sqlClients  sqlClients
 
 	queryMemory *queries.Budget // What all queries share; nil until it is open.
 	tracker     *queries.Tracker
@@ -210,7 +211,12 @@ func (n *node) listen(ctx context.Context) error {
 	}
 	n.gate.Allow = n.allowMode(n.cfg.Listeners())
 	n.gate.Suspend()
-	handler := n.tracer.Handler(n.routes.handler(), spanName)
+	addresses := []string{n.options.ListenAddress}
+	for _, l := range n.cfg.Listeners() {
+		addresses = append(addresses, l.Address)
+	}
+	n.credentials.File, n.credentials.Required = n.options.WebConfigFile, e.ReliesOnFile(ctx, n.options.Insecure, addresses...)
+	handler := n.credentials.Guard(n.tracer.Handler(n.routes.handler(), spanName))
 	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(handler), n.log)
 	if err != nil {
 		return err

@@ -23,14 +23,12 @@ import (
 
 // sqlClients are the listeners for database protocols. Each is nil unless it is configured.
 type sqlClients struct {
-	credentials server.Credentials
-	postgres    *pgwire.Server
-	flight      *server.Server
+	postgres *pgwire.Server
+	flight   *server.Server
 }
 
 // listenSQL opens the listeners for database protocols. They are protected like the HTTP server.
 func (n *node) listenSQL(ctx context.Context, e server.Exposure) error {
-	n.sqlClients.credentials.File = n.options.WebConfigFile
 	if err := n.listenPostgres(ctx, e); err != nil {
 		return err
 	}
@@ -71,8 +69,8 @@ func (n *node) listenPostgres(ctx context.Context, e server.Exposure) error {
 		return fmt.Errorf("postgres.listen: %w", err)
 	}
 	c.postgres = pgwire.New(l, pgwire.Options{
-		Authorize: n.authorizeSQL, TLS: c.credentials.TLS,
-		NeedsPassword:  func() bool { return n.gate.Mode() == access.ByToken || c.credentials.HasUsers() },
+		Authorize: n.authorizeSQL, TLS: n.credentials.TLS,
+		NeedsPassword:  func() bool { return n.gate.Mode() == access.ByToken || n.credentials.HasUsers() },
 		MaxConnections: p.MaxConnections, MaxConnectionsPerTenant: p.MaxConnectionsPerTenant, Logger: n.log,
 	})
 	n.log.Info("listening for PostgreSQL clients", "address", l.Addr().String())
@@ -92,7 +90,7 @@ func (n *node) checkSQLAddress(ctx context.Context, e server.Exposure, setting, 
 
 // authorizeSQL implements sql.Authorize.
 func (n *node) authorizeSQL(ctx context.Context, c sql.Client) (*sql.Grant, error) {
-	if err := n.sqlClients.credentials.Verify(c.User, c.Password); err != nil {
+	if err := n.credentials.Verify(c.User, c.Password); err != nil {
 		return nil, err
 	}
 	ctx, tenant, end, err := n.gate.AdmitReader(withClient(ctx, c), c.Tenant, c.Password)

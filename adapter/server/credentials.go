@@ -3,6 +3,7 @@ package server
 import (
 	"crypto/sha256"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -18,6 +19,8 @@ import (
 // each use, so that certificates and passwords can change without a restart.
 type Credentials struct {
 	File string // May be empty.
+	// Required makes it an error if the file no longer configures authentication.
+	Required bool
 
 	hashing  sync.Mutex // Limits bcrypt to one CPU.
 	verified sync.Map   // From a user's name to the digest of the last password and hash that matched.
@@ -35,8 +38,29 @@ func (c *Credentials) read() (*web.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read web configuration: %w", err)
 	}
+	if c.Required && !authenticates(config) {
+		return nil, errAuthenticationRemoved
+	}
 	config.TLSConfig.SetDirectory(filepath.Dir(c.File))
 	return config, nil
+}
+
+var errAuthenticationRemoved = errors.New("the web configuration no longer requires authentication, but the node listens on a non-loopback address: " +
+	"restore the file, or restart the node with the new settings")
+
+// Guard returns 503 while required authentication is missing from the file. web.Serve would let every request through.
+func (c *Credentials) Guard(next http.Handler) http.Handler {
+	if !c.Required {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := c.read(); errors.Is(err, errAuthenticationRemoved) {
+			w.Header().Set("Retry-After", "5")
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // TLS returns the TLS settings, or nil if TLS is not configured.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 
 	"github.com/prometheus/exporter-toolkit/web"
 	"gopkg.in/yaml.v3"
@@ -19,7 +20,8 @@ type Exposure struct {
 	tls  bool
 	auth bool // Passwords, tokens, or client certificates that are verified.
 
-	users bool // The file has passwords.
+	users  bool // The file has passwords.
+	tokens bool // The node requires tokens.
 }
 
 // ReadExposure checks the web configuration file and says how it protects the server.
@@ -41,8 +43,20 @@ func ReadExposure(name string) (Exposure, error) {
 	}
 	e := Exposure{tls: c.TLSConfig.IsEnabled()}
 	e.users = len(c.Users) > 0
-	e.auth = e.users || e.tls && c.TLSConfig.ClientAuth == "RequireAndVerifyClientCert"
+	e.auth = authenticates(&c)
 	return e, nil
+}
+
+func authenticates(c *web.Config) bool {
+	return len(c.Users) > 0 || c.TLSConfig.IsEnabled() && c.TLSConfig.ClientAuth == "RequireAndVerifyClientCert"
+}
+
+// ReliesOnFile reports whether any of the addresses is allowed only because the file configures authentication.
+func (e Exposure) ReliesOnFile(ctx context.Context, insecure bool, addresses ...string) bool {
+	return e.auth && !e.tokens && slices.ContainsFunc(addresses, func(address string) bool {
+		_, err := Exposure{}.Check(ctx, address, insecure)
+		return errors.Is(err, errExposed)
+	})
 }
 
 // WithTokens is e for a node that asks for tokens itself. It is an error if the file has passwords: a request
@@ -52,7 +66,7 @@ func (e Exposure) WithTokens() (Exposure, error) {
 		return e, errors.New("tenants.mode: token cannot be combined with basic_auth_users in --web.config.file, because both use the Authorization header: " +
 			"remove the users from that file and give each a token, which can be sent as the password")
 	}
-	e.auth = true
+	e.auth, e.tokens = true, true
 	return e, nil
 }
 
