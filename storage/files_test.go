@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 
 	"herringbone/storage/bucket"
@@ -58,7 +59,7 @@ func TestForgetClosesRemovedFiles(t *testing.T) {
 	if err := set.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if n := counted.open[removed.Name]; n != 0 {
+	if n := counted.add(removed.Name, 0); n != 0 {
 		t.Errorf("the removed file is still open %d times after its last reader", n)
 	}
 	if got := len(r.times("m")); got != 1 {
@@ -78,7 +79,15 @@ func TestForgetClosesRemovedFiles(t *testing.T) {
 // countingBucket knows how often each object is open.
 type countingBucket struct {
 	bucket.Bucket
+	mu   sync.Mutex // A query opens its files concurrently.
 	open map[string]int
+}
+
+func (b *countingBucket) add(name string, n int) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.open[name] += n
+	return b.open[name]
 }
 
 func (b *countingBucket) Open(ctx context.Context, name string) (bucket.Object, error) {
@@ -86,8 +95,8 @@ func (b *countingBucket) Open(ctx context.Context, name string) (bucket.Object, 
 	if err != nil {
 		return nil, err
 	}
-	b.open[name]++
-	return &countedObject{Object: o, closed: func() { b.open[name]-- }}, nil
+	b.add(name, 1)
+	return &countedObject{Object: o, closed: func() { b.add(name, -1) }}, nil
 }
 
 type countedObject struct {
