@@ -100,6 +100,12 @@ func (g *Gate) modeInDoubt(m Mode, r *http.Request) bool {
 // Mode returns the mode in effect.
 func (g *Gate) Mode() Mode { return g.modeState().mode }
 
+// Unprotected reports whether the gate admits requests without a token.
+func (g *Gate) Unprotected() bool {
+	s := g.modeState()
+	return s.err == nil && s.mode != ByToken
+}
+
 // Suspend rejects requests until Read or Assume has determined the mode.
 func (g *Gate) Suspend() { g.mode.Store(modeUnknown) }
 

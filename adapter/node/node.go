@@ -215,8 +215,10 @@ func (n *node) listen(ctx context.Context) error {
 	for _, l := range n.cfg.Listeners() {
 		addresses = append(addresses, l.Address)
 	}
-	n.credentials.File, n.credentials.Required = n.options.WebConfigFile, e.ReliesOnFile(ctx, n.options.Insecure, addresses...)
-	handler := n.credentials.Guard(n.tracer.Handler(n.routes.handler(), spanName))
+	exposed := server.NeedProtection(ctx, n.options.Insecure, addresses...)
+	n.credentials.File = n.options.WebConfigFile
+	n.credentials.Required = func() bool { return exposed && n.gate.Unprotected() }
+	handler := n.credentials.Guard(n.tracer.Handler(n.routes.handler(), spanName), n.log)
 	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(handler), n.log)
 	if err != nil {
 		return err

@@ -47,7 +47,7 @@ func (n *node) listenFlight(ctx context.Context, e server.Exposure) error {
 		Authorize: n.authorizeSQL, Tokens: func() bool { return n.gate.Mode() == access.ByToken }, Version: version.Version, Logger: n.log,
 	})
 	if err == nil {
-		n.sqlClients.flight, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, handler, n.log)
+		n.sqlClients.flight, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, n.credentials.Guard(handler, n.log), n.log)
 	}
 	if err != nil {
 		return fmt.Errorf("flight.listen: %w", err)

@@ -5,13 +5,16 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/prometheus/exporter-toolkit/web"
 	"golang.org/x/crypto/bcrypt"
+	"golang.org/x/time/rate"
 	"gopkg.in/yaml.v3"
 )
 
@@ -19,8 +22,8 @@ import (
 // each use, so that certificates and passwords can change without a restart.
 type Credentials struct {
 	File string // May be empty.
-	// Required makes it an error if the file no longer configures authentication.
-	Required bool
+	// Required, if set, reports whether the file is the node's only protection. It must then configure authentication.
+	Required func() bool
 
 	hashing  sync.Mutex // Limits bcrypt to one CPU.
 	verified sync.Map   // From a user's name to the digest of the last password and hash that matched.
@@ -38,7 +41,7 @@ func (c *Credentials) read() (*web.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read web configuration: %w", err)
 	}
-	if c.Required && !authenticates(config) {
+	if c.required() && !authenticates(config) {
 		return nil, errAuthenticationRemoved
 	}
 	config.TLSConfig.SetDirectory(filepath.Dir(c.File))
@@ -48,18 +51,28 @@ func (c *Credentials) read() (*web.Config, error) {
 var errAuthenticationRemoved = errors.New("the web configuration no longer requires authentication, but the node listens on a non-loopback address: " +
 	"restore the file, or restart the node with the new settings")
 
-// Guard returns 503 while required authentication is missing from the file. web.Serve would let every request through.
-func (c *Credentials) Guard(next http.Handler) http.Handler {
-	if !c.Required {
-		return next
-	}
+func (c *Credentials) required() bool { return c.Required != nil && c.Required() }
+
+// Guard returns 503 while required authentication is missing from the file, because web.Serve would let every request
+// through. It also rejects connections that were opened without a client certificate during that time. Probes are exempt.
+func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
+	warn := rate.Sometimes{Interval: time.Minute}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := c.read(); errors.Is(err, errAuthenticationRemoved) {
-			w.Header().Set("Retry-After", "5")
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		if r.URL.Path == "/-/healthy" || r.URL.Path == "/-/ready" || !c.required() {
+			next.ServeHTTP(w, r)
 			return
 		}
-		next.ServeHTTP(w, r)
+		switch config, err := c.read(); {
+		case err != nil:
+			warn.Do(func() { log.Error("rejecting all requests", "err", err) })
+			w.Header().Set("Retry-After", "5")
+			http.Error(w, errAuthenticationRemoved.Error(), http.StatusServiceUnavailable)
+		case len(config.Users) == 0 && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):
+			w.Header().Set("Connection", "close")
+			http.Error(w, "a client certificate is required; reconnect with one", http.StatusServiceUnavailable)
+		default:
+			next.ServeHTTP(w, r)
+		}
 	})
 }
 

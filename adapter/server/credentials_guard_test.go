@@ -1,6 +1,7 @@
 package server
 
 import (
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -10,20 +11,34 @@ import (
 
 // Removing the users from the file does not open a node that relies on them.
 func TestRequiredAuthenticationCannotBeRemoved(t *testing.T) {
-	e := Exposure{tls: true, auth: true, users: true}
-	if !e.ReliesOnFile(t.Context(), false, "127.0.0.1:1", ":1") || e.ReliesOnFile(t.Context(), false, "127.0.0.1:1") || e.ReliesOnFile(t.Context(), true, ":1") {
-		t.Error("only a non-loopback address without the insecure flag relies on the file")
+	if !NeedProtection(t.Context(), false, "127.0.0.1:1", ":1") || NeedProtection(t.Context(), false, "127.0.0.1:1") || NeedProtection(t.Context(), true, ":1") {
+		t.Error("only a non-loopback address without the insecure flag needs protection")
 	}
-	c := &Credentials{File: filepath.Join(t.TempDir(), "web.yml"), Required: true}
-	h := c.Guard(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	for text, want := range map[string]int{"basic_auth_users: {a: hash}": http.StatusOK, "{}": http.StatusServiceUnavailable} {
-		if err := os.WriteFile(c.File, []byte(text), 0o600); err != nil {
+	required := true
+	c := &Credentials{File: filepath.Join(t.TempDir(), "web.yml"), Required: func() bool { return required }}
+	h := c.Guard(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), slog.New(slog.DiscardHandler))
+	const certificates = "tls_server_config: {cert_file: c, key_file: k, client_auth_type: RequireAndVerifyClientCert}"
+	for _, step := range []struct {
+		file, path string
+		required   bool
+		want       int
+	}{
+		{"basic_auth_users: {a: hash}", "/", true, http.StatusOK},
+		{"{}", "/", true, http.StatusServiceUnavailable},
+		{"{}", "/-/healthy", true, http.StatusOK},
+		{certificates, "/", true, http.StatusServiceUnavailable}, // The connection has no certificate.
+		{"{}", "/", false, http.StatusOK},                        // The node has switched to tokens.
+	} {
+		if err := os.WriteFile(c.File, []byte(step.file), 0o600); err != nil {
 			t.Fatal(err)
 		}
+		required = step.required
 		w := httptest.NewRecorder()
-		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
-		if w.Code != want || !c.HasUsers() || c.Verify("", "") == nil {
-			t.Errorf("%s: status %d, want %d; a password must be required", text, w.Code, want)
+		if h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, step.path, nil)); w.Code != step.want {
+			t.Errorf("%+v: status %d", step, w.Code)
 		}
+	}
+	if required = true; !c.HasUsers() || c.Verify("", "") == nil {
+		t.Error("other protocols accept clients without a password")
 	}
 }

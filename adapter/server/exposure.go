@@ -20,8 +20,7 @@ type Exposure struct {
 	tls  bool
 	auth bool // Passwords, tokens, or client certificates that are verified.
 
-	users  bool // The file has passwords.
-	tokens bool // The node requires tokens.
+	users bool // The file has passwords.
 }
 
 // ReadExposure checks the web configuration file and says how it protects the server.
@@ -51,9 +50,9 @@ func authenticates(c *web.Config) bool {
 	return len(c.Users) > 0 || c.TLSConfig.IsEnabled() && c.TLSConfig.ClientAuth == "RequireAndVerifyClientCert"
 }
 
-// ReliesOnFile reports whether any of the addresses is allowed only because the file configures authentication.
-func (e Exposure) ReliesOnFile(ctx context.Context, insecure bool, addresses ...string) bool {
-	return e.auth && !e.tokens && slices.ContainsFunc(addresses, func(address string) bool {
+// NeedProtection reports whether any of the addresses is allowed only with TLS and authentication.
+func NeedProtection(ctx context.Context, insecure bool, addresses ...string) bool {
+	return slices.ContainsFunc(addresses, func(address string) bool {
 		_, err := Exposure{}.Check(ctx, address, insecure)
 		return errors.Is(err, errExposed)
 	})
@@ -66,7 +65,7 @@ func (e Exposure) WithTokens() (Exposure, error) {
 		return e, errors.New("tenants.mode: token cannot be combined with basic_auth_users in --web.config.file, because both use the Authorization header: " +
 			"remove the users from that file and give each a token, which can be sent as the password")
 	}
-	e.auth, e.tokens = true, true
+	e.auth = true
 	return e, nil
 }
 
