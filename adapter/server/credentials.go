@@ -62,6 +62,7 @@ func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
+		user, password, _ := r.BasicAuth()
 		switch config, err := c.read(); {
 		case err != nil:
 			warn.Do(func() { log.Error("rejecting all requests", "err", err) })
@@ -70,6 +71,9 @@ func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 		case len(config.Users) == 0 && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):
 			w.Header().Set("Connection", "close")
 			http.Error(w, "a client certificate is required; reconnect with one", http.StatusServiceUnavailable)
+		case len(config.Users) > 0 && c.verify(config, user, password) != nil: // web.Serve may have read the file while it was being saved.
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "the web configuration has just changed; try again", http.StatusServiceUnavailable)
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -102,6 +106,10 @@ func (c *Credentials) Verify(user, password string) error {
 	if err != nil || len(config.Users) == 0 {
 		return err
 	}
+	return c.verify(config, user, password)
+}
+
+func (c *Credentials) verify(config *web.Config, user, password string) error {
 	hash, known := config.Users[user]
 	if !known {
 		for _, hash = range config.Users { // Take as long as for a user who exists.

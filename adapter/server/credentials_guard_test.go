@@ -7,12 +7,18 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"golang.org/x/crypto/bcrypt"
 )
 
 // Removing the users from the file does not open a node that relies on them.
 func TestRequiredAuthenticationCannotBeRemoved(t *testing.T) {
 	if !NeedProtection(t.Context(), false, "127.0.0.1:1", ":1") || NeedProtection(t.Context(), false, "127.0.0.1:1") || NeedProtection(t.Context(), true, ":1") {
 		t.Error("only a non-loopback address without the insecure flag needs protection")
+	}
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
 	}
 	required := true
 	c := &Credentials{File: filepath.Join(t.TempDir(), "web.yml"), Required: func() bool { return required }}
@@ -23,7 +29,8 @@ func TestRequiredAuthenticationCannotBeRemoved(t *testing.T) {
 		required   bool
 		want       int
 	}{
-		{"basic_auth_users: {a: hash}", "/", true, http.StatusOK},
+		{"basic_auth_users: {a: " + string(hash) + "}", "/", true, http.StatusOK},
+		{"basic_auth_users: {b: " + string(hash) + "}", "/", true, http.StatusServiceUnavailable}, // web.Serve has missed the users.
 		{"{}", "/", true, http.StatusServiceUnavailable},
 		{"{}", "/-/healthy", true, http.StatusOK},
 		{certificates, "/", true, http.StatusServiceUnavailable}, // The connection has no certificate.
@@ -34,7 +41,9 @@ func TestRequiredAuthenticationCannotBeRemoved(t *testing.T) {
 		}
 		required = step.required
 		w := httptest.NewRecorder()
-		if h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, step.path, nil)); w.Code != step.want {
+		r := httptest.NewRequest(http.MethodGet, step.path, nil)
+		r.SetBasicAuth("a", "secret")
+		if h.ServeHTTP(w, r); w.Code != step.want {
 			t.Errorf("%+v: status %d", step, w.Code)
 		}
 	}
