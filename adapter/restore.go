@@ -68,7 +68,7 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 	}
 	fmt.Fprintf(stdout, "Restored %s into %s: %s, %s, %s.\n",
 		s.Time.Format(backup.TimeLayout), dir, human.Count(r.Files, "file"), human.Bytes(r.Bytes), human.Count(samples, "raw sample"))
-	fmt.Fprintln(stdout, "Tenants, tokens and the tenant mode are those of the restore point: tokens that were revoked since then work again, and newer tokens do not exist. "+
+	fmt.Fprintln(stdout, "Tenants, tokens and the tenant mode were reset to the restore point: tokens that were revoked since then work again, and newer tokens do not exist. "+
 		"Check them before you give clients access.")
 	if os.Geteuid() == 0 {
 		fmt.Fprintf(stdout, "The restored files belong to root. If the node runs as another user, run \"chown -R USER: %s\" before you start it.\n", dir)

@@ -173,7 +173,7 @@ rules:
 - {alert: Immediate, expr: input}
 `
 
-// TestInterruptions checks that the samples, staleness markers and alert states of an interrupted run are those of an
+// TestInterruptions checks that the samples, staleness markers and alert states of an interrupted run match an
 // unbroken run, wherever the interruption starts.
 func TestInterruptions(t *testing.T) {
 	const length = 30 * time.Minute
