@@ -84,9 +84,6 @@ type Gate struct {
 	// Report, if not nil, records in the catalog which Version this node uses in token mode. Tokens are accepted only
 	// within KnownFor of a successful call, so API.Behind can ignore older reports.
 	Report func(ctx context.Context, version int64) error
-	// Changed, if not nil, is called when a tenant or a token has changed, once Follow has started. The Read that finds
-	// the change waits for it. It must not read the catalog.
-	Changed func()
 	// Forget, if not nil, is called when a tenant's deletion has started and again when it has finished, before the name's
 	// next owner is served. It must not read the catalog.
 	Forget func(series.Tenant)
@@ -99,10 +96,10 @@ type Gate struct {
 	warnUnrecorded sync.Once
 	reported       atomic.Pointer[report] // The last successful Report, or nil.
 
-	applied struct { // The Version for which Changed was last called.
+	applied struct { // See OnChange.
 		sync.Mutex
-		following bool
-		version   int64
+		changed func()
+		version int64 // For which changed was last called.
 	}
 	refreshed struct { // The last catalog read that an unknown token caused.
 		sync.Mutex
@@ -142,11 +139,19 @@ func (g *Gate) Read(ctx context.Context) error {
 	err := g.read(ctx)
 	g.applied.Lock()
 	defer g.applied.Unlock()
-	if version := g.Version(); g.applied.following && version != g.applied.version && g.Changed != nil {
+	if version := g.Version(); g.applied.changed != nil && version != g.applied.version {
 		g.applied.version = version
-		g.Changed()
+		g.applied.changed()
 	}
 	return err
+}
+
+// OnChange makes each later Read call changed, and wait for it, if a tenant or a token has changed. applied is the Version
+// whose settings the caller has already applied. changed must not read the catalog.
+func (g *Gate) OnChange(applied int64, changed func()) {
+	g.applied.Lock()
+	defer g.applied.Unlock()
+	g.applied.changed, g.applied.version = changed, applied
 }
 
 func (g *Gate) read(ctx context.Context) error {
@@ -380,11 +385,8 @@ func (k *known) add(name, text string) (err error) {
 	return nil // A later version's.
 }
 
-// Follow reads what other nodes change until ctx ends. told is the Version whose settings the caller has applied.
-func (g *Gate) Follow(ctx context.Context, told int64) error {
-	g.applied.Lock()
-	g.applied.following, g.applied.version = true, told
-	g.applied.Unlock()
+// Follow reads what other nodes change until ctx ends.
+func (g *Gate) Follow(ctx context.Context) error {
 	tick := time.NewTicker(readEvery)
 	defer tick.Stop()
 	failed := false

@@ -56,7 +56,7 @@ func nodesBehind(ctx context.Context, c *catalog.Catalog, version int64) ([]stri
 
 // followAccess applies changes to tenants and tokens until ctx ends, which is after the last request.
 func (n *node) followAccess(ctx context.Context) error {
-	err := n.gate.Follow(ctx, n.accessVersion)
+	err := n.gate.Follow(ctx)
 	if n.gate.Reported() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		defer cancel()

@@ -283,7 +283,6 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 	leaves := n.cfg.Cluster.LeaveOnStop // Later on, n.cfg belongs to reloads.
 	if openErr == nil {
 		n.recordRetention(n.cfg)
-		n.gate.Changed = r.tenantsChanged
 		n.loop(loops, g, n.store.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.dir.Catalog.Follow(ctx, n.log) })
 		n.loop(loops, g, n.guardCatalog)
@@ -297,10 +296,11 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 			n.loop(loops, g, n.children)
 		}
 		if n.compactor != nil {
-			n.loop(loops, g, n.compact)
+			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}
 		endRules = n.evaluateRules(ctx, g)
 		r.ready()
+		n.gate.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request can change a tenant.
 		n.loop(loops, g, n.followAccess)
 		n.life.enter(phaseReady)
 		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started))

@@ -138,7 +138,7 @@ func (n *node) replay(ctx context.Context) error {
 }
 
 // compact runs the compactor, once it is known which files there are, and how long tenants keep theirs.
-func (n *node) compact(ctx context.Context) error {
+func (n *node) compact(ctx context.Context, r *reloader) error {
 	if err := n.dir.Catalog.Await(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -146,7 +146,7 @@ func (n *node) compact(ctx context.Context) error {
 		if err := n.gate.Await(ctx); err != nil || ctx.Err() != nil {
 			return err
 		}
-		n.gate.Changed()
+		r.tenantsChanged()
 	}
 	return n.compactor.Run(ctx)
 }
