@@ -16,6 +16,7 @@ import (
 type Client struct {
 	Tenant         string // Empty if the client specified none.
 	User, Password string // In token mode, the password is the token.
+	Certified      bool   // The client presented a TLS certificate, and it was verified.
 	Address, Agent string
 }
 

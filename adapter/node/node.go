@@ -165,7 +165,8 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVar) *node {
 	gate := &access.Gate{Configured: access.Mode(cfg.Tenants.Mode), RequireHeader: cfg.Tenants.RequireHeader, Log: log}
 	n := &node{gate: gate, options: o, cfg: cfg, log: log, level: level, started: time.Now(), life: &life{writes: cfg.Roles.Has(config.Ingest)}, registry: newRegistry(), tracker: queries.NewTracker(), askedFor: queries.NewNames()}
-	n.life.probes, n.life.admits = n.probes(), gate.Ready
+	n.life.probes = n.probes()
+	n.life.admits = func() error { return errors.Join(gate.Ready(), n.credentials.Ready()) }
 	n.gatherer = newGatherer(n.registry)
 	registerDisk(n.registry, o.DataDir)
 	n.tracer = telemetry.NewTracer(o.ListenAddress, n.registry, log)

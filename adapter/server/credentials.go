@@ -53,8 +53,19 @@ var errAuthenticationRemoved = errors.New("the web configuration no longer requi
 
 func (c *Credentials) required() bool { return c.Required != nil && c.Required() }
 
+// Ready returns an error while Guard rejects all requests.
+func (c *Credentials) Ready() error {
+	if !c.required() {
+		return nil
+	}
+	if _, err := c.read(); err != nil {
+		return errAuthenticationRemoved // Probes are anonymous, so they do not get the details.
+	}
+	return nil
+}
+
 // Guard returns 503 while required authentication is missing from the file, because web.Serve would let every request
-// through. It also rejects connections that were opened without a client certificate during that time. Probes are exempt.
+// through. It also rejects connections that were opened before the file required a client certificate. Probes are exempt.
 func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 	warn := rate.Sometimes{Interval: time.Minute}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -68,9 +79,9 @@ func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 			warn.Do(func() { log.Error("rejecting all requests", "err", err) })
 			w.Header().Set("Retry-After", "5")
 			http.Error(w, errAuthenticationRemoved.Error(), http.StatusServiceUnavailable)
-		case len(config.Users) == 0 && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):
+		case requiresCertificate(config) && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):
 			w.Header().Set("Connection", "close")
-			http.Error(w, "a client certificate is required; reconnect with one", http.StatusServiceUnavailable)
+			http.Error(w, errNoCertificate.Error(), http.StatusServiceUnavailable)
 		case len(config.Users) > 0 && c.verify(config, user, password) != nil: // web.Serve may have read the file while it was being saved.
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "the web configuration has just changed; try again", http.StatusServiceUnavailable)
@@ -95,18 +106,28 @@ func (c *Credentials) HasUsers() bool {
 	return err != nil || len(config.Users) > 0
 }
 
-type wrongPassword struct{}
+type unauthorized string
 
-func (wrongPassword) Error() string   { return "wrong user name or password" }
-func (wrongPassword) HTTPStatus() int { return http.StatusUnauthorized }
+func (e unauthorized) Error() string { return string(e) }
+func (unauthorized) HTTPStatus() int { return http.StatusUnauthorized }
 
-// Verify returns an error if the file has users and the password is not that user's.
-func (c *Credentials) Verify(user, password string) error {
-	config, err := c.read()
-	if err != nil || len(config.Users) == 0 {
+const (
+	errWrongPassword unauthorized = "wrong user name or password"
+	errNoCertificate unauthorized = "a client certificate is required; reconnect with one"
+)
+
+// Verify returns an error unless a client has everything that the file requires now, which can be more than it required
+// when the client connected. certified reports whether the client presented a verified certificate.
+func (c *Credentials) Verify(user, password string, certified bool) error {
+	switch config, err := c.read(); {
+	case err != nil:
 		return err
+	case requiresCertificate(config) && !certified:
+		return errNoCertificate
+	case len(config.Users) > 0:
+		return c.verify(config, user, password)
 	}
-	return c.verify(config, user, password)
+	return nil
 }
 
 func (c *Credentials) verify(config *web.Config, user, password string) error {
@@ -123,7 +144,7 @@ func (c *Credentials) verify(config *web.Config, user, password string) error {
 	c.hashing.Lock()
 	defer c.hashing.Unlock()
 	if bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) != nil || !known {
-		return wrongPassword{}
+		return errWrongPassword
 	}
 	c.verified.Store(user, digest)
 	return nil

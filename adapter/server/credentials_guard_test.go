@@ -47,7 +47,30 @@ func TestRequiredAuthenticationCannotBeRemoved(t *testing.T) {
 			t.Errorf("%+v: status %d", step, w.Code)
 		}
 	}
-	if required = true; !c.HasUsers() || c.Verify("", "") == nil {
+	if required = true; !c.HasUsers() || c.Verify("", "", false) == nil {
 		t.Error("other protocols accept clients without a password")
+	}
+	if c.Ready() == nil {
+		t.Error("the node is ready although it rejects all requests")
+	}
+}
+
+// The file can start to require certificates between a client's TLS handshake and its login, or while it is connected.
+func TestVerifyRequiresTheCertificate(t *testing.T) {
+	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const certificates = "tls_server_config: {cert_file: c, key_file: k, client_auth_type: RequireAndVerifyClientCert}\n"
+	for _, file := range []string{certificates, certificates + "basic_auth_users: {a: " + string(hash) + "}"} {
+		c := &Credentials{File: filepath.Join(t.TempDir(), "web.yml")}
+		if err := os.WriteFile(c.File, []byte(file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, certified := range []bool{false, true} {
+			if err := c.Verify("a", "secret", certified); (err == nil) != certified {
+				t.Errorf("%s, certificate %t: error %v", file, certified, err)
+			}
+		}
 	}
 }

@@ -47,7 +47,11 @@ func ReadExposure(name string) (Exposure, error) {
 }
 
 func authenticates(c *web.Config) bool {
-	return len(c.Users) > 0 || c.TLSConfig.IsEnabled() && c.TLSConfig.ClientAuth == "RequireAndVerifyClientCert"
+	return len(c.Users) > 0 || requiresCertificate(c)
+}
+
+func requiresCertificate(c *web.Config) bool {
+	return c.TLSConfig.IsEnabled() && c.TLSConfig.ClientAuth == "RequireAndVerifyClientCert"
 }
 
 // NeedProtection reports whether any of the addresses is allowed only with TLS and authentication.

@@ -19,6 +19,7 @@ import (
 	pb "github.com/apache/arrow-go/v18/arrow/flight/gen/flight"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	grpcstatus "google.golang.org/grpc/status"
@@ -104,7 +105,8 @@ func clientOf(ctx context.Context, database string) (c sql.Client, err error) {
 	}
 	c.Agent = strings.Join(md.Get("user-agent"), " ")
 	if p, ok := peer.FromContext(ctx); ok {
-		c.Address = p.Addr.String()
+		secure, _ := p.AuthInfo.(credentials.TLSInfo)
+		c.Address, c.Certified = p.Addr.String(), len(secure.State.VerifiedChains) > 0
 	}
 	scheme, secret, _ := strings.Cut(strings.Join(md.Get("authorization"), ","), " ")
 	if c.Password = secret; strings.EqualFold(scheme, "basic") {

@@ -24,6 +24,9 @@ func (c *conn) startup() (*sql.Grant, error) {
 	c.declineExtensions(hello)
 	p := hello.Parameters
 	c.client = sql.Client{Tenant: p["database"], User: p["user"], Address: c.socket.RemoteAddr().String(), Agent: cmp.Or(p["application_name"], "postgres")}
+	if secure, ok := c.socket.(*tls.Conn); ok {
+		c.client.Certified = len(secure.ConnectionState().VerifiedChains) > 0
+	}
 	if c.server.opts.NeedsPassword() {
 		if c.client.Password, err = c.readPassword(); err != nil {
 			return nil, err
