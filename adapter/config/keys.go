@@ -338,8 +338,8 @@ type GlobalConfig struct {
 type RulesConfig struct {
 	// Tenant that the rules in rule_files query and write to.
 	Tenant string `yaml:"tenant"`
-	// Label that identifies the tenant in alerts sent to Alertmanagers when multi-tenancy is enabled. It
-	// replaces any label of the same name.
+	// Label that identifies the tenant in alerts sent to Alertmanagers when multi-tenancy is enabled. An
+	// existing label of the same name gets the prefix exported_.
 	TenantLabel string `yaml:"tenant_label" rare:"yes"`
 	// How far back to catch up on evaluations that were missed during a restart or an outage. 0s skips all
 	// but the latest.
