@@ -54,7 +54,7 @@ func New(ctx context.Context, address, configFile string, most int, h http.Handl
 	return &Server{
 		connections: open,
 		http: &http.Server{
-			Handler:           patience{body: bodyTime, answer: answerTime}.serve(open.admit(h)),
+			Handler:           patience{body: bodyTime, answer: answerTime}.serve(open.admit(resetOnAbort(h))),
 			ConnContext:       remember,
 			ConnState:         changed,
 			ReadHeaderTimeout: readHeaderTimeout,
