@@ -151,13 +151,13 @@ func variable(flag string) string {
 // config reads the file that the flags name, applies the flags that override
 // it, and checks the result.
 func (f *flags) config() (config.Config, error) {
-	cfg, err := config.LoadFile(f.ConfigFile, f.expandEnv)
-	if err != nil {
-		return config.Config{}, err
-	}
+	return config.LoadFile(f.ConfigFile, f.expandEnv, f.apply)
+}
+
+func (f *flags) apply(cfg *config.Config) error {
 	if f.retention != "" {
 		if err := cfg.Storage.Retention.Set(f.retention); err != nil {
-			return config.Config{}, fmt.Errorf("--storage.retention: %w", err)
+			return fmt.Errorf("--storage.retention: %w", err)
 		}
 	}
 	if f.rolesGiven || f.roles != "" {
@@ -177,12 +177,12 @@ func (f *flags) config() (config.Config, error) {
 		cfg.Log.Level = f.logLevel
 	}
 	if f.ShutdownTimeout <= 0 {
-		return config.Config{}, fmt.Errorf("--shutdown.timeout is %v, but must be greater than 0", f.ShutdownTimeout)
+		return fmt.Errorf("--shutdown.timeout is %v, but must be greater than 0", f.ShutdownTimeout)
 	}
 	if _, err := regexp.Compile(f.CORSOrigin); err != nil {
-		return config.Config{}, fmt.Errorf("--web.cors.origin: %w", err)
+		return fmt.Errorf("--web.cors.origin: %w", err)
 	}
-	return cfg, cfg.Validate()
+	return cfg.Validate()
 }
 
 // orLegacyName returns the adapter.yml next to a herringbone.yml that does not exist, so that a new systemd

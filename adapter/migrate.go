@@ -37,10 +37,7 @@ const migrators = 4
 // so a run that was cut off goes on where it stopped. The catalog comes last: a node does
 // not start on a part of one.
 func migrateStorage(ctx context.Context, f flags, to config.Config, stdout io.Writer) error {
-	from, err := config.LoadFile(f.migrateFrom, f.expandEnv)
-	if err == nil {
-		err = from.Validate()
-	}
+	from, err := config.LoadFile(f.migrateFrom, f.expandEnv, func(c *config.Config) error { return c.Validate() })
 	if err != nil {
 		return fmt.Errorf("load the source configuration (--from): %w", err)
 	}

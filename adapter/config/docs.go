@@ -242,7 +242,7 @@ func Print(c Config, o PrintOptions) (string, error) {
 	}
 	var set map[string]any
 	if o.File != "" {
-		text, err := readFile(o.File, o.Expand)
+		text, _, err := readFile(o.File, o.Expand)
 		if err != nil {
 			return "", err
 		}

@@ -21,17 +21,31 @@ import (
 
 // Load returns the defaults overlaid with the file; name "" is no file.
 // It does not Validate. Errors name the file and the line.
-func Load(name string) (Config, error) { return LoadFile(name, false) }
+func Load(name string) (Config, error) {
+	return LoadFile(name, false, func(*Config) error { return nil })
+}
 
-// LoadFile is Load that also replaces references to environment variables if expand is true.
-func LoadFile(name string, expand bool) (Config, error) {
+// LoadFile is Load that also replaces references to environment variables if expand is true, and then calls finish to
+// adjust and validate the result. Errors, including those of finish, do not show the values of the variables.
+func LoadFile(name string, expand bool, finish func(*Config) error) (Config, error) {
+	text, used, err := readFile(name, expand)
+	if err != nil {
+		return Config{}, err
+	}
+	cfg, err := parseFile(name, text)
+	if err == nil {
+		err = finish(&cfg)
+	}
+	if err != nil {
+		return Config{}, hideValues(err, used)
+	}
+	return cfg, nil
+}
+
+func parseFile(name string, text []byte) (Config, error) {
 	cfg := Default()
 	if name == "" {
 		return cfg, nil
-	}
-	text, err := readFile(name, expand)
-	if err != nil {
-		return Config{}, err
 	}
 	if err := parseConfig(text, &cfg); err != nil {
 		return Config{}, fmt.Errorf("parse configuration %s: %w", name, err)
@@ -47,19 +61,22 @@ func LoadFile(name string, expand bool) (Config, error) {
 	return cfg, nil
 }
 
-func readFile(name string, expand bool) ([]byte, error) {
+func readFile(name string, expand bool) ([]byte, []variable, error) {
+	if name == "" {
+		return nil, nil, nil
+	}
 	text, err := os.ReadFile(name)
 	if err != nil {
-		return nil, fmt.Errorf("read configuration: %w", err)
+		return nil, nil, fmt.Errorf("read configuration: %w", err)
 	}
 	if !expand {
-		return text, nil
+		return text, nil, nil
 	}
-	expanded, err := expandEnv(string(text))
+	expanded, used, err := expandEnv(string(text))
 	if err != nil {
-		return nil, fmt.Errorf("expand configuration %s: %w", name, err)
+		return nil, nil, fmt.Errorf("expand configuration %s: %w", name, err)
 	}
-	return []byte(expanded), nil
+	return []byte(expanded), used, nil
 }
 
 // parseConfig overlays cfg with one YAML document. Several mistakes are

@@ -8,16 +8,21 @@ import (
 	"strings"
 )
 
+const webConfigHint = "this block belongs in a separate file: pass that file with --web.config.file"
+
 // keyHints explain keys that users expect from Prometheus or Mimir.
 var keyHints = map[string]string{
-	"listen_address":   "use the --web.listen-address flag",
-	"http_listen_port": "use the --web.listen-address flag",
-	"data_dir":         "use the --data.dir flag",
-	"scrape_interval":  "this setting belongs in prometheus.yml",
-	"scrape_configs":   "this block belongs in prometheus.yml",
-	"remote_read":      "this block belongs in prometheus.yml",
-	"tsdb":             "use storage.retention and the --data.dir flag",
-	"retention_period": "did you mean storage.retention?",
+	"listen_address":     "use the --web.listen-address flag",
+	"http_listen_port":   "use the --web.listen-address flag",
+	"tls_server_config":  webConfigHint,
+	"http_server_config": webConfigHint,
+	"basic_auth_users":   webConfigHint,
+	"data_dir":           "use the --data.dir flag",
+	"scrape_interval":    "this setting belongs in prometheus.yml",
+	"scrape_configs":     "this block belongs in prometheus.yml",
+	"remote_read":        "this block belongs in prometheus.yml",
+	"tsdb":               "use storage.retention and the --data.dir flag",
+	"retention_period":   "did you mean storage.retention?",
 }
 
 var unknownField = regexp.MustCompile(`field (.+) not found in type (\S+)`)

@@ -1,6 +1,8 @@
 package config
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -15,6 +17,8 @@ func TestKeySuggestions(t *testing.T) {
 		"flush_interval: 1m":                             "did you mean storage.flush_interval?",
 		"storage.retention: 1d":                          "nested blocks",
 		"web: {listen_address: ':1'}":                    "use the --web.listen-address flag",
+		"tls_server_config: {}":                          "--web.config.file",
+		"web: {basic_auth_users: {}}":                    "--web.config.file",
 		"scrape_configs: []":                             "belongs in prometheus.yml",
 		"storage: {retention: '${RETENTION}'}":           "--config.expand-env",
 		"storage: {memory: 2Gii}":                        "invalid size",
@@ -38,18 +42,45 @@ func TestExpandEnv(t *testing.T) {
 	t.Setenv("EMPTY", "")
 	t.Setenv("LINES", "a\nb")
 	for text, want := range map[string]string{
-		"x: ${SET}-${EMPTY:-}":              "x: a${SET}-",
-		"x: ${EMPTY:-1} ${NOT_SET_HERE:-2}": "x: 1 2",
-		"x: ${1} $1 $SET $${SET} a$":        "x: ${1} $1 $SET ${SET} a$",
-		"  # ${NOT_SET_HERE}":               "  # ${NOT_SET_HERE}",
+		"x: ${SET}-${EMPTY:-}":                      "x: a${SET}-",
+		"x: ${EMPTY:-1} ${NOT_SET_HERE:-2}":         "x: 1 2",
+		"x: ${1} $1 $SET $${SET} a$":                "x: ${1} $1 $SET ${SET} a$",
+		"  # ${NOT_SET_HERE}":                       "  # ${NOT_SET_HERE}",
+		"x: ${SET} # ${NOT_SET_HERE} ${SET}":        "x: a${SET} # ${NOT_SET_HERE} ${SET}",
+		"x: it's # ${NOT_SET_HERE}":                 "x: it's # ${NOT_SET_HERE}",
+		"x: ['a #${EMPTY:-1}', b#${EMPTY:-2}]":      "x: ['a #1', b#2]",
+		"x: | # ${NOT_SET_HERE}\n  a # ${EMPTY:-1}": "x: | # ${NOT_SET_HERE}\n  a # 1",
+		"x: 1\n${EMPTY:-y: 2}\n# ${NOT_SET_HERE}":   "x: 1\ny: 2\n# ${NOT_SET_HERE}",
 	} {
-		if got, err := expandEnv(text); err != nil || got != want {
+		if got, _, err := expandEnv(text); err != nil || got != want {
 			t.Errorf("%q: %q, %v, want %q", text, got, err, want)
 		}
 	}
 	for _, name := range []string{"NOT_SET_HERE", "EMPTY", "LINES"} {
-		if _, err := expandEnv("\nx: ${" + name + "}"); err == nil || !strings.Contains(err.Error(), "line 2: environment variable "+name) {
+		if _, _, err := expandEnv("\nx: ${" + name + "}"); err == nil || !strings.Contains(err.Error(), "line 2: environment variable "+name) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestErrorsHideExpandedValues(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "herringbone.yml")
+	for _, tt := range []struct{ text, value, want string }{
+		{"bucket:\n  secret_key: ${SECRET}", "*hunter2", "unknown anchor"},
+		{"bucket: {secret_key: ${SECRET}}", "abc,hunter2", "line 1: unknown key"},
+		{"bucket: ${SECRET}", "hunter2-is-truncated", "line 1: expected a block of keys"},
+		{"bucket: a-${SECRET}", "hunter2-is-truncated", "line 1: expected a block of keys"},
+		{"storage: {retention: '${SECRET}'}", `hunter2"\`, "line 1"},
+		{"postgres: {listen: '${SECRET}'}", "hunter2", "postgres.listen is ${SECRET}, but must be"},
+		{"forward: {remote_write: [{url: 'http://u:${SECRET}@example.org'}]}", "hunter2/abc", "invalid port"},
+	} {
+		t.Setenv("SECRET", tt.value)
+		if err := os.WriteFile(file, []byte(tt.text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := LoadFile(file, true, func(c *Config) error { return c.Validate() })
+		if err == nil || strings.Contains(err.Error(), "hunt") || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), "${SECRET}") {
+			t.Errorf("%s with %s: %v, want %q", tt.text, tt.value, err, tt.want)
 		}
 	}
 }

@@ -134,6 +134,15 @@ func ParseRoles(list string) Roles {
 	return r
 }
 
+// String returns the roles in the format of the --roles flag.
+func (r Roles) String() string {
+	names := make([]string, len(r))
+	for i, role := range r {
+		names[i] = string(role)
+	}
+	return strings.Join(names, ",")
+}
+
 // Has reports whether a role is among them.
 func (r Roles) Has(role Role) bool { return slices.Contains(r, role) }
 
