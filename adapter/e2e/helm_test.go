@@ -278,6 +278,10 @@ func TestHelmRejectsValues(t *testing.T) {
 		"{readers: 2, config: {catalog: {url: a}, bucket: {url: b}}}":                             "readers require a cluster",
 		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {insecure: true}}}": "config.cluster.replicas of at least 2",
 		"tls: {secretName: s}":                                       "secretName",
+		"podLabels: {app.kubernetes.io/name: a}":                     "remove it from podLabels",
+		"config: {cluster: {listen: '0.0.0.0:7946'}}":                "port 9295",
+		"config: {postgres: {listen: '${ADDRESS}'}}":                 "must end with a port number",
+		"args: [--config.file=/a.yml]":                               "remove it from args",
 		"replicaCount: 3":                                            "replicaCount",
 		"insecure: 'False'":                                          "want null or boolean",
 		"grpc: {enabled: 'false'}":                                   "want boolean",
@@ -346,6 +350,28 @@ probes: {certFile: /a.crt, keyFile: /a.key}
 	for _, want := range []string{"listen: 0.0.0.0:9295", "--cert-file=/a.crt", "--key-file=/a.key"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the chart lacks %q: %v", want, err)
+		}
+	}
+}
+
+func TestHelmTagTimeoutAndSQLPorts(t *testing.T) {
+	t.Parallel()
+	text, err := helmTemplate(t, `
+image: {tag: 20260131}
+args: [--shutdown.timeout=2m]
+config: {postgres: {listen: "0.0.0.0:5433"}, flight: {listen: ":8815"}}
+`, "cluster.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	objects(t, "chart", text)
+	for part, want := range map[string]int{
+		"image: herringbone:20260131": 2, "--shutdown.timeout": 2, "GracePeriodSeconds: 150": 1, "GracePeriodSeconds: 135": 1,
+		"name: postgres, containerPort: 5433": 2, "port: 5433, targetPort: postgres": 2, "{ port: postgres }": 1,
+		"name: flight, containerPort: 8815": 2, "port: 8815, targetPort: flight": 2, "{ port: flight }": 1,
+	} {
+		if got := strings.Count(text, part); got != want {
+			t.Errorf("%q occurs %d times, want %d", part, got, want)
 		}
 	}
 }

@@ -3,11 +3,13 @@
 
 image:
   repository: herringbone
-  tag: "" # Defaults to "latest".
+  tag: "" # Defaults to "latest". Quote a tag such as "1.0" or "0123456", which YAML would read as a number.
   pullPolicy: "" # Defaults to the Kubernetes pull policy for the tag.
   pullSecrets: [] # For example, [{name: registry}].
 
 # Herringbone configuration for all nodes. See docs/reference/configuration.md.
+# If postgres.listen or flight.listen is set to an address such as 0.0.0.0:5433, the Services expose that port.
+# The port of cluster.listen is always 9295.
 config: {}
 
 # Number of nodes that accept writes and serve queries. More than one requires config.catalog,
@@ -59,6 +61,7 @@ insecure: null
 
 # Additional command-line flags, such as --web.enable-admin-api. Write them as --flag=value. The probes,
 # the Ingress and the ServiceMonitor follow --web.external-url and --web.route-prefix. The HTTP port is always 9201.
+# The termination grace period follows --shutdown.timeout, which defaults to 60s for nodes and 30s for readers.
 args: []
 
 # Accept OTLP metrics over gRPC on port 4317.

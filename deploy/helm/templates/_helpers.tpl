@@ -1,5 +1,8 @@
 {{- define "image" -}}
-{{ .Values.image.repository }}{{ with .Values.image.tag }}:{{ . }}{{ end }}
+{{- $tag := .Values.image.tag }}
+{{- /* Helm reads a number in a values file as a float, which it would print with an exponent. */}}
+{{- if kindIs "float64" $tag }}{{ $tag = printf "%.0f" $tag }}{{ end -}}
+{{ .Values.image.repository }}{{ with $tag }}:{{ . }}{{ end }}
 {{- end }}
 
 {{- /* The value of a flag in args, or else of its variable in extraEnv. Takes a list of the root context and the flag's name. */}}
@@ -9,16 +12,46 @@
 {{- $variable := print "HERRINGBONE_" (index . 1 | replace "." "_" | replace "-" "_" | upper) }}
 {{- $value := "" }}
 {{- range $values.args }}
-{{- if eq (print . "=") $prefix }}{{ fail (printf "the probes depend on %s, so write it in args as %sVALUE" . $prefix) }}{{ end }}
+{{- if eq (print . "=") $prefix }}{{ fail (printf "the chart depends on %s, so write it in args as %sVALUE" . $prefix) }}{{ end }}
 {{- if hasPrefix $prefix . }}{{ $value = trimPrefix $prefix . }}{{ end }}
 {{- end }}
 {{- range $values.extraEnv }}
 {{- if and (not $value) (eq .name $variable) }}
-{{- if .valueFrom }}{{ fail (printf "the probes depend on %s, so set it in extraEnv with value, not valueFrom" $variable) }}{{ end }}
+{{- if .valueFrom }}{{ fail (printf "the chart depends on %s, so set it in extraEnv with value, not valueFrom" $variable) }}{{ end }}
 {{- $value = .value | default "" }}
 {{- end }}
 {{- end }}
 {{- $value }}
+{{- end }}
+
+{{- /* A flag that the chart sets. A node rejects a repeated flag. Takes a list of the root context, the name and the value. */}}
+{{- define "ownFlag" -}}
+{{- $flag := print "--" (index . 1) }}
+{{- range (index . 0).Values.args }}
+{{- if hasPrefix (print $flag "=") (print . "=") }}{{ fail (printf "the chart sets %s, so remove it from args" $flag) }}{{ end }}
+{{- end -}}
+- {{ $flag }}={{ index . 2 }}
+{{- end }}
+
+{{- /* The shutdown timeout in seconds. Takes a list of the root context and the default duration. */}}
+{{- define "shutdownSeconds" -}}
+{{- $timeout := include "flag" (list (index . 0) "shutdown.timeout") | default (index . 1) }}
+{{- toDate "2006-01-02T15Z07" "1970-01-01T00Z" | mustDateModify $timeout | unixEpoch }}
+{{- end }}
+
+{{- /* Not empty if an address is reachable only from within the pod. */}}
+{{- define "loopback" -}}
+{{- if regexMatch `^(127\.|localhost:|\[::1\])` . }}true{{ end }}
+{{- end }}
+
+{{- /* The ports for SQL clients that the configuration enables, by name. */}}
+{{- define "sqlPorts" -}}
+{{- range $name, $block := pick (.Values.config | default dict) "postgres" "flight" }}
+{{- $address := ($block).listen | default "" | toString }}
+{{- if and $address (not (include "loopback" $address)) }}
+{{ $name }}: {{ regexFind ":[0-9]+$" $address | trimPrefix ":" | required (printf "config.%s.listen must end with a port number, such as 0.0.0.0:5433" $name) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- /* The prefix of all HTTP paths, such as /metrics-store. Usually empty. */}}
@@ -56,6 +89,12 @@
 {{- if and ($config.cluster).insecure (eq (toString .Values.insecure) "false") }}
 {{- fail "insecure is false, but config.cluster.insecure leaves the cluster port without TLS and authentication; set clusterTLS.secret" }}
 {{- end }}
+{{- with ($config.cluster).listen }}
+{{- /* A closing brace ends a variable that the node expands. */}}
+{{- if or (not (regexMatch `(:9295|\})$` (toString .))) (include "loopback" (toString .)) }}
+{{- fail (printf "config.cluster.listen is %v, but other nodes connect to port 9295 of the pod's address" .) }}
+{{- end }}
+{{- end }}
 {{- if gt (int .Values.replicas) 1 }}
 {{- $_ := set $config "cluster" (merge (dict) ($config.cluster | default dict) (dict "listen" "0.0.0.0:9295")) }}
 {{- end }}
@@ -82,10 +121,10 @@
 
 {{- define "args" -}}
 {{- $address := include "flag" (list . "web.listen-address") | default ":9201" }}
-{{- if or (not (hasSuffix ":9201" $address)) (regexMatch `^(127\.|localhost:|\[::1\])` $address) }}
+{{- if or (not (hasSuffix ":9201" $address)) (include "loopback" $address) }}
 {{- fail (printf "--web.listen-address is %s, but the probes and Services connect to port 9201 of the pod's address" $address) }}
 {{- end -}}
-- --config.file=/etc/herringbone/config/adapter.yml
+{{ include "ownFlag" (list . "config.file" "/etc/herringbone/config/adapter.yml") }}
 {{- if include "webConfig" . }}
 - --web.config.file=/etc/herringbone/web/web.yml
 {{- end }}
@@ -142,6 +181,9 @@ labels:
   app.kubernetes.io/name: {{ $root.Release.Name }}
   app.kubernetes.io/component: {{ index . 1 }}
   {{- with $root.Values.podLabels }}
+  {{- range $label, $_ := pick . "app.kubernetes.io/name" "app.kubernetes.io/component" }}
+  {{- fail (printf "the chart selects pods by the label %s, so remove it from podLabels" $label) }}
+  {{- end }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
 annotations:

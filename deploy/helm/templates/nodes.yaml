@@ -1,5 +1,6 @@
 {{- $name := .Release.Name }}
 {{- $node := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: node }" $name }}
+{{- $host := printf "$(POD).%s-nodes.$(NAMESPACE).svc.%s" $name .Values.clusterDomain }}
 {{- $cluster := gt (int .Values.replicas) 1 }}
 {{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket (include "replicated" .))) }}
 {{- fail "more than one replica requires config.catalog, config.bucket and config.cluster.replicas of at least 2; see cluster.yaml in the chart for an example" }}
@@ -21,7 +22,7 @@ spec:
     metadata:
       {{- include "podMetadata" (list . "node") | nindent 6 }}
     spec:
-      terminationGracePeriodSeconds: 90
+      terminationGracePeriodSeconds: {{ include "shutdownSeconds" (list . "60s") | add 30 }}
       {{- include "pod" . | nindent 6 }}
       {{- if or $cluster .Values.affinity }}
       affinity:
@@ -40,16 +41,18 @@ spec:
         - name: adapter
           args:
             {{- include "args" . | nindent 12 }}
+            {{- if not (include "flag" (list . "shutdown.timeout")) }}
             - --shutdown.timeout=60s
+            {{- end }}
             {{- if (.Values.grpc).enabled }}
-            - --web.grpc-listen-address=0.0.0.0:4317
+            {{ include "ownFlag" (list . "web.grpc-listen-address" "0.0.0.0:4317") }}
             {{- end }}
             {{- if eq (include "nodeNames" .) "dns" }}
             # Set the name explicitly because hostnames are limited to 64 characters.
-            - --catalog.node=$(POD).{{ $name }}-nodes.$(NAMESPACE).svc.{{ .Values.clusterDomain }}
+            {{ include "ownFlag" (list . "catalog.node" $host) }}
             {{- end }}
             {{- if $cluster }}
-            - --cluster.advertise=$(POD).{{ $name }}-nodes.$(NAMESPACE).svc.{{ .Values.clusterDomain }}:9295
+            {{ include "ownFlag" (list . "cluster.advertise" (print $host ":9295")) }}
             {{- end }}
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
@@ -57,6 +60,9 @@ spec:
             {{- include "env" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
+            {{- range $port, $number := include "sqlPorts" . | fromYaml }}
+            - { name: {{ $port }}, containerPort: {{ $number }} }
+            {{- end }}
             - { name: cluster, containerPort: 9295 }
             {{- if (.Values.grpc).enabled }}
             - { name: grpc, containerPort: 4317 }
@@ -106,6 +112,9 @@ spec:
   selector: {{ $node }}
   ports:
     - { name: http, port: 9201, targetPort: http }
+    {{- range $port, $number := include "sqlPorts" . | fromYaml }}
+    - { name: {{ $port }}, port: {{ $number }}, targetPort: {{ $port }} }
+    {{- end }}
     {{- if (.Values.grpc).enabled }}
     - { name: grpc, port: 4317, targetPort: grpc }
     {{- end }}
@@ -131,6 +140,9 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{ port: http }]
+    {{- range $port, $_ := include "sqlPorts" . | fromYaml }}
+    - ports: [{ port: {{ $port }} }]
+    {{- end }}
     {{- if (.Values.grpc).enabled }}
     - ports: [{ port: grpc }]
     {{- end }}

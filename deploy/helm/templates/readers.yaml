@@ -21,7 +21,7 @@ spec:
     metadata:
       {{- include "podMetadata" (list . "reader") | nindent 6 }}
     spec:
-      terminationGracePeriodSeconds: 45
+      terminationGracePeriodSeconds: {{ include "shutdownSeconds" (list . "30s") | add 15 }}
       {{- include "pod" . | nindent 6 }}
       {{- with .Values.affinity }}
       affinity: {{- toYaml . | nindent 8 }}
@@ -30,11 +30,14 @@ spec:
         - name: adapter
           args:
             {{- include "args" . | nindent 12 }}
-            - --roles=query
+            {{ include "ownFlag" (list . "roles" "query") }}
           env:
             {{- include "env" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
+            {{- range $port, $number := include "sqlPorts" . | fromYaml }}
+            - { name: {{ $port }}, containerPort: {{ $number }} }
+            {{- end }}
           readinessProbe: # A single slow response does not mark the pod as unready.
             {{- include "probe" (list . "queries") | nindent 12 }}
             periodSeconds: 2
@@ -56,4 +59,7 @@ spec:
   selector: {{ $reader }}
   ports:
     - { name: http, port: 9201, targetPort: http }
+    {{- range $port, $number := include "sqlPorts" . | fromYaml }}
+    - { name: {{ $port }}, port: {{ $number }}, targetPort: {{ $port }} }
+    {{- end }}
 {{- end }}
