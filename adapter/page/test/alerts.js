@@ -26,6 +26,9 @@ visit('alerts show their state, labels and errors, and link to the query', 'aler
 
     await page.setViewportSize({ width: 390, height: 800 });
     const many = page.getByRole('region', { name: 'Many', exact: true });
+    await page.getByRole('searchbox', { name: 'Search rules' }).fill('name-9'); // This alert is sorted last.
+    await many.getByRole('listitem').first().filter({ hasText: 'name-9' }).waitFor();
+    await page.getByRole('searchbox', { name: 'Search rules' }).fill('');
     await many.getByRole('button', { name: 'Show more (2 alerts hidden)' }).click();
     const labels = many.getByRole('listitem').locator('code');
     await labels.nth(11).waitFor();

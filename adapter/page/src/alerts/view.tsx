@@ -67,7 +67,7 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
       {asked.error && <Failure error={asked.error} />}
       {!shown && !asked.error && <Loading />}
       {shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : 'There are no rules. Add them with rule_files or the rules API.'}</Empty>}
-      {shown?.slice(0, maxRules).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} />)}
+      {shown?.slice(0, maxRules).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} search={search} />)}
       {shown && shown.length > maxRules && <Empty>Search to see the other {count(shown.length - maxRules, 'rule')}.</Empty>}
     </main>
   );
@@ -80,7 +80,7 @@ const urgency = (rule: Rule) => (rule.health === 'err' ? 3 : ['pending', 'firing
 const searchText = (group: Group, rule: Rule) =>
   [group.file, group.name, rule.name, ...[rule.labels ?? {}, ...(rule.alerts ?? []).map((a) => a.labels)].map(seriesName)].join('\n').toLowerCase();
 
-function RuleCard({ group, rule }: { group: Group; rule: Rule }) {
+function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: string }) {
   const evaluated = Date.parse(rule.lastEvaluation) / 1000;
   const state = rule.health === 'err' ? 'failing' : rule.state;
   return (
@@ -100,7 +100,7 @@ function RuleCard({ group, rule }: { group: Group; rule: Rule }) {
         <Fact name="Last evaluation" value={evaluated > 0 ? `${ago(evaluated)}, took ${short(rule.evaluationTime, 'seconds', 2)}` : 'Not evaluated yet'} />
       </dl>
       {rule.lastError && <p className="note bad">{rule.lastError}</p>}
-      {!!rule.alerts?.length && <AlertList rule={rule} alerts={rule.alerts} />}
+      {!!rule.alerts?.length && <AlertList rule={rule} alerts={rule.alerts} search={search} />}
     </section>
   );
 }
@@ -112,11 +112,12 @@ const Fact = ({ name, value }: { name: string; value: string }) => (
   </div>
 );
 
-/** AlertList shows a rule's active alerts, the firing ones first. */
-function AlertList({ rule, alerts }: { rule: Rule; alerts: Alert[] }) {
+/** AlertList shows a rule's active alerts: first those that match the search, and within each part the firing ones first. */
+function AlertList({ rule, alerts, search }: { rule: Rule; alerts: Alert[]; search: string }) {
   const [limit, setLimit] = useState(firstAlerts);
   const named = alerts.map((alert) => ({ alert, name: seriesName(alert.labels) }));
-  named.sort((a, b) => a.alert.state.localeCompare(b.alert.state) || a.name.localeCompare(b.name));
+  const found = (name: string) => Number(name.toLowerCase().includes(search.toLowerCase()));
+  named.sort((a, b) => found(b.name) - found(a.name) || a.alert.state.localeCompare(b.alert.state) || a.name.localeCompare(b.name));
   return (
     <>
       <ul className="alert-list" aria-label={`Alerts of ${rule.name}`}>

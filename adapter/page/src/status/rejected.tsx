@@ -29,7 +29,9 @@ export function Rejected() {
   const session = useSession();
   const totals = useAnswer((signal) => selfMetrics(metric, signal), [], refresh);
   const recent = useAnswer(async (signal) => {
-    const query = `sum by (reason) (increase(${metric}{job="herringbone"}[1h]))`;
+    // increase() extrapolates, which overstates the count on a new node. It is only needed after a counter reset.
+    const hour = `${metric}{job="herringbone"}[1h]`;
+    const query = `sum by (reason) ((max_over_time(${hour}) - min_over_time(${hour}) and resets(${hour}) == 0) or increase(${hour}))`;
     const { result } = await data<{ result: Sample[] }>('api/v1/query', { query }, { ...inDefaultTenant(session), signal });
     return new Map(result.map((s) => [s.metric.reason, Math.round(Number(s.value?.[1]))]));
   }, [], refresh);
