@@ -8,10 +8,12 @@ import (
 // mimirPrefix is where Mimir and Cortex serve the Prometheus API.
 const mimirPrefix = "/prometheus"
 
-// mimirWritePaths maps the ingestion paths of Mimir to Herringbone's.
-var mimirWritePaths = map[string]string{
-	"/api/v1/push":     "/api/v1/write",
-	"/otlp/v1/metrics": "/api/v1/otlp/v1/metrics",
+// mimirPaths maps the ingestion and readiness paths of Mimir to Herringbone's.
+var mimirPaths = map[string]string{
+	"/api/v1/push":              "/api/v1/write",
+	"/api/v1/push/influx/write": "/write",
+	"/ready":                    "/-/ready",
+	"/otlp/v1/metrics":          "/api/v1/otlp/v1/metrics",
 }
 
 // withAliases adds Mimir's paths to the routes. An alias shares the permission and the handler of its route.
@@ -23,7 +25,7 @@ func withAliases(routes []route) []route {
 			r.pattern = method + mimirPrefix + path
 			routes = append(routes, r)
 		}
-		for alias, target := range mimirWritePaths {
+		for alias, target := range mimirPaths {
 			if target == path {
 				r.pattern = method + alias
 				routes = append(routes, r)
@@ -40,7 +42,7 @@ func hasMimirAlias(path string) bool {
 
 // canonicalPath returns the path that an alias stands for, and any other path unchanged.
 func canonicalPath(path string) string {
-	if target, ok := mimirWritePaths[path]; ok {
+	if target, ok := mimirPaths[path]; ok {
 		return target
 	}
 	if rest, ok := strings.CutPrefix(path, mimirPrefix); ok && hasMimirAlias(rest) {

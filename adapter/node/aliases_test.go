@@ -20,6 +20,7 @@ func TestMimirPaths(t *testing.T) {
 	h := r.handler()
 	for alias, path := range map[string]string{
 		"/api/v1/push":                                "/api/v1/write",
+		"/api/v1/push/influx/write?precision=s":       "/write?precision=s",
 		"/otlp/v1/metrics":                            "/api/v1/otlp/v1/metrics",
 		"/prometheus/api/v1/query?query=up":           "/api/v1/query?query=up",
 		"/prometheus/api/v1/read":                     "/api/v1/read",

@@ -80,6 +80,10 @@ func (s *Server) AllowProbes(l Location) {
 	s.http.BaseContext = func(net.Listener) context.Context {
 		protected := s.http.Handler
 		s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == l.prefix+"/ready" { // Mimir's path gets the same exemptions.
+				r = r.Clone(r.Context())
+				r.URL.Path = l.prefix + "/-/ready"
+			}
 			probe := r.URL.Path == l.prefix+"/-/healthy" || r.URL.Path == l.prefix+"/-/ready"
 			if probe && r.URL.RawPath == "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 				open.ServeHTTP(w, r)
