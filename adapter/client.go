@@ -38,7 +38,8 @@ type connection struct {
 }
 
 func (c *connection) register(command *kingpin.CmdClause) {
-	c.registerURL(command, "Base URL of the node.").Default(terminal.DefaultURL)
+	c.registerURL(command, "Base URL of the node. The scheme defaults to https with --ca-file or --cert-file, and to http otherwise.").
+		Default(strings.TrimPrefix(terminal.DefaultURL, "http://"))
 	c.registerCredentials(command)
 }
 

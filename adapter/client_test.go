@@ -60,7 +60,7 @@ func TestHealthCheckOfSecuredNode(t *testing.T) {
 	}
 	c := connection{url: "https://" + n.address, caFile: filepath.Join(filepath.Dir(f.Both), "cert.pem")}
 	for path, want := range map[string]int{
-		"/store/-/healthy": 200, "/store/-/ready?for=queries": 200,
+		"/store/-/healthy": 200, "/store/-/ready?for=queries": 200, "/store/ready": 200,
 		"/-/healthy": 401, "/store/-%2Fhealthy": 401, "/store/api/v1/label/-/healthy": 401, "/store/-/healthy/../../metrics": 401, "/store/metrics": 401,
 	} {
 		if got, err := c.probe(t.Context(), path); got != want {
@@ -160,6 +160,21 @@ func TestErrorsHideURLPassword(t *testing.T) {
 		for _, args := range [][]string{{"tenant", "list"}, {"token", "list"}, {"check-health"}} {
 			if out, code := runWithEnv(env, args...); code == 0 || strings.Contains(out, "hunter2") || !strings.Contains(out, server.Listener.Addr().String()) {
 				t.Errorf("%v: exit code %d, output %q", args, code, out)
+			}
+		}
+	}
+}
+
+func TestDefaultURLFollowsTLSFlags(t *testing.T) {
+	for flag, scheme := range map[string]string{"--username=a": "http", "--ca-file=a": "https", "--cert-file=a": "https"} {
+		for command, url := range map[string]func(*commandLine) string{
+			"sql":        func(c *commandLine) string { return c.shell.connection.url },
+			"backup":     func(c *commandLine) string { return c.backup.node.url },
+			"token list": func(c *commandLine) string { return c.tenants.connection.url },
+		} {
+			cli := newCommandLine()
+			if _, err := cli.app.Parse(append(strings.Fields(command), flag)); err != nil || url(cli) != scheme+"://127.0.0.1:9201" {
+				t.Errorf("%s %s: URL %q, error %v", command, flag, url(cli), err)
 			}
 		}
 	}

@@ -72,6 +72,8 @@ func TestOfflineCommandsRunAsOwner(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "catalog.db")); err != nil {
 		t.Fatal(err)
 	}
+	// This fails after the switch to a user who cannot remove the file. The file must not block the retry.
+	wantOutput(t, 1, "Running as user", "token", "first", "--output-file="+token, "--data.dir="+dir)
 	for _, args := range [][]string{{"catalog", "rebuild"}, {"compact"}, {"fsck"}, {"token", "first", "--output-file=" + token}} {
 		wantOutput(t, 0, "Running as user", append(args, "--data.dir="+dir)...)
 	}

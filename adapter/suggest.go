@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -90,7 +89,7 @@ func flagHint(unknown string, flags []*kingpin.FlagModel) string {
 	return ""
 }
 
-// withoutBooleanValues rewrites --flag=true and --flag=false for boolean flags, because kingpin
+// withoutBooleanValues rewrites --flag=BOOL and --no-flag=BOOL for boolean flags, because kingpin
 // would take the value for a positional argument.
 func (c *commandLine) withoutBooleanValues(args []string) ([]string, error) {
 	args = slices.Clone(args)
@@ -102,19 +101,23 @@ func (c *commandLine) withoutBooleanValues(args []string) ([]string, error) {
 		}
 		if n := slices.IndexFunc(commands, func(m *kingpin.CmdModel) bool { return m.Name == arg || slices.Contains(m.Aliases, arg) }); n >= 0 {
 			flags, commands = slices.Concat(flags, commands[n].Flags), commands[n].Commands
+			if n := slices.IndexFunc(commands, func(m *kingpin.CmdModel) bool { return m.Default }); n >= 0 {
+				flags = append(flags, commands[n].Flags...)
+			}
 		}
-		name, value, hasValue := strings.Cut(arg, "=")
-		name, long := strings.CutPrefix(name, "--")
+		given, value, hasValue := strings.Cut(arg, "=")
+		name, long := strings.CutPrefix(given, "--")
+		name, negated := strings.CutPrefix(name, "no-")
 		if !long || !hasValue || !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == name && f.IsBoolFlag() }) {
 			continue
 		}
 		switch on, err := strconv.ParseBool(value); {
 		case err != nil:
-			return nil, fmt.Errorf("--%s must be true or false, not %q", name, value)
-		case on:
+			return nil, fmt.Errorf("%s must be true or false, not %q", given, value)
+		case on != negated:
 			args[i] = "--" + name
 		case name == "yes": // Without a terminal, the command would run unconfirmed.
-			return nil, errors.New("--yes=false: the command was not confirmed")
+			return nil, fmt.Errorf("%s: the command was not confirmed", arg)
 		default:
 			args[i] = "--no-" + name
 		}

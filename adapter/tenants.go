@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"syscall"
 	"text/tabwriter"
 	"time"
 
@@ -332,7 +333,7 @@ func withOutputFile(name string, stdout io.Writer, run func(io.Writer) error) er
 	if name == "" {
 		return run(stdout)
 	}
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := createPrivateFile(name)
 	if err != nil {
 		return fmt.Errorf("--output-file: %w", err)
 	}
@@ -340,6 +341,25 @@ func withOutputFile(name string, stdout io.Writer, run func(io.Writer) error) er
 		_ = os.Remove(name) // It holds no token.
 	}
 	return err
+}
+
+// createPrivateFile creates a file that only this user can access. It also accepts such a file if it is empty: a command
+// cannot remove its output file if it is killed, or after it has switched to the owner of the data directory.
+func createPrivateFile(name string) (*os.File, error) {
+	f, exists := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if !errors.Is(exists, os.ErrExist) {
+		return f, exists
+	}
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_APPEND|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, exists
+	}
+	if info, err := f.Stat(); err == nil && info.Mode() == 0o600 && info.Size() == 0 {
+		if stat := info.Sys().(*syscall.Stat_t); int(stat.Uid) == os.Geteuid() && stat.Nlink == 1 {
+			return f, nil
+		}
+	}
+	return nil, errors.Join(exists, f.Close())
 }
 
 // call asks a node and reads the data of its answer.

@@ -31,6 +31,23 @@ func TestExpansionIsOptIn(t *testing.T) {
 	wantOutput(t, 1, "parse configuration", "config", "--config.file="+file, "--config.expand-env=false")
 }
 
+func TestBooleanFlagValues(t *testing.T) {
+	wantOutput(t, 1, "no backup location", "backup", "--checksum=false")
+	wantOutput(t, 1, "--checksum must be true or false", "backup", "--checksum=no")
+	wantOutput(t, 1, "not confirmed", "tenant", "delete", "a", "--no-yes=true")
+	for arg, want := range map[string]string{"--no-all=true": "--no-all", "--no-all=false": "--all"} {
+		if got, err := newCommandLine().withoutBooleanValues([]string{"config", arg}); err != nil || got[1] != want {
+			t.Errorf("%s became %v, %v, want %s", arg, got, err, want)
+		}
+	}
+}
+
+func TestPlainPasswordInWebConfiguration(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "web.yml")
+	writeFile(t, file, "basic_auth_users: {ann: secret}")
+	wantOutput(t, 1, `user "ann" in basic_auth_users is not a bcrypt hash`, "check-config", "--web.config.file="+file)
+}
+
 func TestLegacyConfigurationName(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "herringbone.yml")
@@ -54,6 +71,14 @@ func TestTokenFilesAndNames(t *testing.T) {
 	}
 	wantOutput(t, 1, "file exists", create("grafana", "a")...)
 	wantOutput(t, 0, `Revoked token "grafana"`, "token", "revoke", "grafana", "--url="+p.url)
+	writeFile(t, filepath.Join(files, "b"), "") // As a failed command can leave it.
+	if err := os.Chmod(filepath.Join(files, "b"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	wantOutput(t, 1, "file exists", create("twice", "b")...)
+	if err := os.Chmod(filepath.Join(files, "b"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	wantOutput(t, 0, "", create("twice", "b")...)
 	wantOutput(t, 0, "", create("twice", "c")...)
 	wantOutput(t, 1, "several tokens are named", "token", "revoke", "twice", "--url="+p.url)

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/prometheus/exporter-toolkit/web"
+	"golang.org/x/crypto/bcrypt"
 	"gopkg.in/yaml.v3"
 
 	"herringbone/storage/human"
@@ -29,16 +31,19 @@ func ReadExposure(name string) (Exposure, error) {
 	if name == "" {
 		return Exposure{}, nil
 	}
-	if err := web.Validate(name); err != nil {
-		return Exposure{}, fmt.Errorf("web configuration %s: %s", name, human.YAML(err.Error()))
-	}
 	text, err := os.ReadFile(name)
 	if err != nil {
 		return Exposure{}, fmt.Errorf("read web configuration: %w", err)
 	}
 	var c web.Config
-	if err := yaml.Unmarshal(text, &c); err != nil {
-		return Exposure{}, fmt.Errorf("web configuration %s: %w", name, err)
+	parseErr := yaml.Unmarshal(text, &c)
+	for user, hash := range c.Users {
+		if _, err := bcrypt.Cost([]byte(hash)); err != nil {
+			return Exposure{}, fmt.Errorf("web configuration %s: the password of user %q in basic_auth_users is not a bcrypt hash: generate one with htpasswd -nBC 10 USERNAME", name, user)
+		}
+	}
+	if err := cmp.Or(web.Validate(name), parseErr); err != nil {
+		return Exposure{}, fmt.Errorf("web configuration %s: %s", name, human.YAML(err.Error()))
 	}
 	e := Exposure{tls: c.TLSConfig.IsEnabled()}
 	e.users = len(c.Users) > 0

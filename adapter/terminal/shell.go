@@ -442,8 +442,7 @@ func plainError(err error) error {
 
 // Error is a node's refusal of a statement.
 type Error struct {
-	Status    int    // Of HTTP.
-	Type      string // Prometheus' errorType, or empty.
+	Status    int // Of HTTP.
 	Text      string
 	Statement string
 	Position  int // In bytes of Statement; -1 is unknown.
@@ -453,9 +452,6 @@ type Error struct {
 // if the position is known.
 func (e *Error) Error() string {
 	text := e.Text
-	if e.Type != "" {
-		text = e.Type + ": " + text
-	}
 	if place := caret(e.Statement, e.Position); place != "" {
 		text += "\n" + place
 	}
@@ -469,12 +465,11 @@ func readFailure(resp *http.Response, sql string) error {
 	e := &Error{Status: resp.StatusCode, Statement: sql, Position: -1}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxFailure))
 	var f struct {
-		ErrorType string `json:"errorType"`
-		Error     string `json:"error"`
-		Position  *int   `json:"position"`
+		Error    string `json:"error"`
+		Position *int   `json:"position"`
 	}
 	if err == nil && json.Unmarshal(body, &f) == nil && f.Error != "" {
-		e.Type, e.Text = f.ErrorType, f.Error
+		e.Text = f.Error
 		if f.Position != nil {
 			e.Position = *f.Position
 		}

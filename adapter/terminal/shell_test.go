@@ -211,7 +211,7 @@ func TestProgress(t *testing.T) {
 func TestErrorsHaveACaret(t *testing.T) {
 	n := newNode(t)
 	_, _, err := run(Options{URL: n.URL, Query: "SELECT 1;\nSELECT\t'日本', x,\n  y FRM t;\nSELECT 3"})
-	want := "statement at line 2: bad_data: syntax error at or near \"FRM\"\nLINE 2:   y FRM t\n            ^"
+	want := "statement at line 2: syntax error at or near \"FRM\"\nLINE 2:   y FRM t\n            ^"
 	if err == nil || err.Error() != want {
 		t.Errorf("%v, want\n%s", err, want)
 	}
@@ -312,7 +312,7 @@ func TestScriptCommands(t *testing.T) {
 		`\d`, `\d node:"x`, `\d a:b"`, `\d system.files`, `\d up`, `\df`, `\l`,
 		`\format jsonl`, `\o ` + result, "SELECT 1;", `\o`, `\i ` + included, "SELECT 'never';",
 	}, "\n"))})
-	if err == nil || !strings.Contains(err.Error(), included+":2: bad_data") {
+	if err == nil || !strings.Contains(err.Error(), included+":2: syntax error") {
 		t.Errorf("%v", err)
 	}
 	want := []string{"SHOW TABLES", `DESCRIBE node:"x`, `DESCRIBE a:b"`, `DESCRIBE system."files"`, `DESCRIBE "up"`,
@@ -466,7 +466,7 @@ func TestDialogue(t *testing.T) {
 	tm.expect("(2 rows)")
 	tm.expect("Time: ")
 	tm.typed("SELECT FRM;\n")
-	tm.expect("error: bad_data: syntax error")
+	tm.expect("error: syntax error")
 	tm.typed("\\x\nSELECT 3;\n")
 	tm.expect("name │ SELECT 3\n")
 	// Ctrl-C ends the query, not the shell.
