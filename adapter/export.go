@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -182,7 +183,7 @@ func (c *exportCommands) text(write func(*transfer.Export, context.Context, io.W
 			fmt.Fprintln(os.Stderr, "Start timestamps were omitted, because this format cannot represent them. To include them, export as parquet.")
 		}
 		reportOmissions(ctx, e)
-		if c.to != "" && c.to != "-" && !isSpecialFile(c.to) { // It may be /dev/stdout.
+		if c.to != "" && c.to != "-" && replacedFile(c.to) != "" { // It may be /dev/stdout.
 			fmt.Fprintf(stdout, "Exported %s from %d series to %s.\n", human.Count(n.Samples, "sample"), n.Series, c.to)
 		}
 		return nil
@@ -195,10 +196,27 @@ func reportOmissions(ctx context.Context, e *transfer.Export) {
 	}
 }
 
-// isSpecialFile reports whether name is a pipe, a device or a symbolic link, which a rename would replace.
-func isSpecialFile(name string) bool {
-	info, err := os.Lstat(name)
-	return err == nil && !info.Mode().IsRegular()
+// replacedFile follows symbolic links to the file that an export to name creates or replaces. It returns "" for a pipe,
+// a device or a file descriptor such as /dev/stdout, which must be written directly.
+func replacedFile(name string) string {
+	const maxLinks = 40
+	for range maxLinks {
+		parent, _ := filepath.Split(name)
+		if dir, _ := filepath.EvalSymlinks(parent); dir == "/dev/fd" || strings.HasPrefix(dir, "/proc/") { // Opening the file reports any error.
+			return ""
+		}
+		if info, err := os.Lstat(name); err != nil || info.Mode().IsRegular() {
+			return name
+		}
+		target, err := os.Readlink(name)
+		if err != nil {
+			return ""
+		}
+		if name = target; !filepath.IsAbs(target) {
+			name = parent + target // filepath.Join would resolve ".." without regard to links.
+		}
+	}
+	return ""
 }
 
 // into calls write with a file, which gets its name when it is whole, or with stdout if name is "" or -.
@@ -206,9 +224,9 @@ func into(name string, stdout io.Writer, write func(io.Writer) error) (err error
 	if name == "" || name == "-" {
 		return write(stdout)
 	}
-	path := name + ".part"
-	if isSpecialFile(name) {
-		path = name
+	path, final := name, replacedFile(name)
+	if final != "" {
+		path = final + ".part"
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o666)
 	if err != nil {
@@ -216,9 +234,9 @@ func into(name string, stdout io.Writer, write func(io.Writer) error) (err error
 	}
 	defer func() {
 		switch err = errors.Join(err, f.Close()); {
-		case path == name:
+		case final == "":
 		case err == nil:
-			err = os.Rename(path, name)
+			err = os.Rename(path, final)
 		default:
 			err = errors.Join(err, os.Remove(path))
 		}

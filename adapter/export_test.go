@@ -25,6 +25,9 @@ func TestExportKeepsSpecialFiles(t *testing.T) {
 	if err := errors.Join(os.Symlink(target, link), into(link, nil, write)); err != nil {
 		t.Fatal(err)
 	}
+	if err := into(link, nil, func(io.Writer) error { return io.ErrUnexpectedEOF }); err == nil {
+		t.Error("a failed export returned no error")
+	}
 	if got, err := os.ReadFile(target); string(got) != "samples" {
 		t.Errorf("the target of the link has %q, %v", got, err)
 	}

@@ -69,6 +69,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.registerTable(csv)
 	c.parameterFlag(csv, "delimiter", "CHARACTER", "Field delimiter, or tab. Detected by default.")
 	c.parameterFlag(csv, "encoding", "NAME", "Character encoding of a file that is not UTF-8 or UTF-16, e.g. windows-1252.")
+	c.parameterFlag(csv, "short-rows", "ACTION", "What to do with rows that have fewer cells than the header: reject (the default), or accept if only values are missing.")
 	c.parameterFlag(csv, "format", "COLUMNS", "Column mapping for a file without a header, e.g. 1:time:unix_s,2:label:host,3:metric:cpu.")
 	c.registerTable(file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet))
 }
@@ -216,6 +217,9 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	}
 	if err := written(w, stdout, what); err != nil || run.Lost > 0 || run.Differences > 0 {
 		return errFindings
+	}
+	if w.Counts().Stored() == 0 {
+		return fmt.Errorf("no samples were stored from %s; check the source, --match, --start, --end and the relabelling rules", c.from)
 	}
 	if c.compare {
 		fmt.Fprintln(stdout, "Verified: the samples were read back from the node, and no differences were found.")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,7 +129,9 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 	}
 	c.node.warnIfTenantIgnored(ctx, to, stdout)
 	w := &transfer.Writer{Node: to}
+	var failed error
 	for _, name := range c.files {
+		before := w.Counts().Stored()
 		err := with(name, func(f *transfer.ParquetFile) error {
 			defer terminal.Show(os.Stderr, "import "+name, f.Progress)()
 			return w.WriteParquet(ctx, f)
@@ -136,6 +139,10 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+		if w.Counts().Stored() == before {
+			fmt.Fprintf(stdout, "%s: no samples were stored; check the file with --dry-run\n", name)
+			failed = errFindings
+		}
 	}
-	return written(w, stdout, human.Count(len(c.files), "file"))
+	return cmp.Or(written(w, stdout, human.Count(len(c.files), "file")), failed)
 }

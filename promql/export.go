@@ -57,7 +57,7 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/stream+json")
-	w.Header().Set("Trailer", "X-Histograms-Left-Out")
+	w.Header().Set("Trailer", "X-Histograms-Left-Out, X-Start-Timestamps-Left-Out")
 	body := &startedWriter{Writer: w}
 	e := &exporter{out: bufio.NewWriterSize(body, exportBufferBytes)}
 	for i, matchers := range selectors {
@@ -75,6 +75,7 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 	w.Header().Set("X-Histograms-Left-Out", strconv.Itoa(e.left))
+	w.Header().Set("X-Start-Timestamps-Left-Out", strconv.Itoa(e.starts))
 }
 
 // ParseTime parses Unix seconds or milliseconds, an RFC 3339 timestamp, a date (midnight UTC), or a
@@ -122,9 +123,10 @@ func (a *API) export(r *http.Request, tenant series.Tenant, q series.Query, earl
 
 // exporter writes lines.
 type exporter struct {
-	out  *bufio.Writer
-	line *jsoniter.Stream
-	left int // Histograms.
+	out    *bufio.Writer
+	line   *jsoniter.Stream
+	left   int // Histograms.
+	starts int // Omitted start timestamps.
 
 	reserved int64 // Bytes of query memory.
 }
@@ -156,6 +158,9 @@ func (e *exporter) write(ls labels.Labels, s *series.Samples) error {
 			}
 			if len(at) > 0 {
 				line.WriteMore()
+			}
+			if i < len(s.Starts) && s.Starts[i] != 0 {
+				e.starts++
 			}
 			at = append(at, s.Times[i])
 			writeNumber(line, s.Values[i])

@@ -33,7 +33,7 @@ const (
 	csvCellBytes  = 64 // Of the rows that decide the mapping.
 )
 
-func (c *csvLines) decode(d *decoder, piece []byte, first int, _ bool) error {
+func (c *csvLines) decode(d *decoder, piece []byte, first int, last bool) error {
 	_, fields := c.file.Scan(piece, false)
 	if fields > maxCSVFields {
 		return refuse(http.StatusRequestEntityTooLarge, "a row at or after line %d has %d columns, the limit is %d", first, fields, maxCSVFields)
@@ -46,7 +46,11 @@ func (c *csvLines) decode(d *decoder, piece []byte, first int, _ bool) error {
 	if err := d.reserve(int64(memory)); err != nil {
 		return err
 	}
-	return c.file.Decode(piece, first, d.labelLimits.Labels, tableSink{d})
+	err := c.file.Decode(piece, first, d.labelLimits.Labels, tableSink{d})
+	if err == nil && last {
+		c.file.EndTable()
+	}
+	return err
 }
 
 // tableSink adds the series of a table to the decoder's batch.

@@ -49,6 +49,13 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"a format without a value": {path: "csv?format=1:time:unix_s", body: "1\n", says: "at least one metric column"},
 		"a format of nonsense":     {path: "csv?format=x:time:unix_s", body: "1\n", says: "column number"},
 
+		"empty input":      {path: "csv", body: "\n"},
+		"only a header":    {path: "csv", body: "time,a\n", says: "nothing was stored"},
+		"only empty cells": {path: "csv?value_column=a", body: "time,a\n1675166400,NA\n", says: "nothing was stored"},
+		"only labels":      {path: "csv", body: "time,a,\n1675166400,2W,\n", says: "no numeric column"},
+		"only a comment":   {path: "prometheus", body: "# A comment.\ra 1 1675166400000\r\n", says: "nothing was stored"},
+		"only DDL":         {path: "influx", body: "# DDL\nCREATE DATABASE a\n", says: "nothing was stored"},
+
 		"seconds of promtool": {path: "prometheus", body: "up{job=\"a\"} 1 1675166400.5\n\nup{job=\"a\"} 0 1675166401\r\n# EOF\nup 1 1675166400\n# EOF\n",
 			want: []string{`{__name__="up", job="a"}` + sampleText(series.Sample{T: noon + 500, V: 1}) + sampleText(series.Sample{T: noon + 1000, V: 0}), lineOf(`__name__="up"`, noon, 1)}},
 		"two broken lines": {path: "prometheus?extra_label=job=b", body: "up 1 1675166400000\nup{ 2\nup 3 1675166401\n\nup x\nup 5 1675166402\n", says: "2 untranslated (for example line 2: ",

@@ -5,8 +5,10 @@ import (
 	"hash/maphash"
 	"math"
 	"math/bits"
+	"slices"
 	"time"
 
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/storage/series"
@@ -37,14 +39,25 @@ func (w *pendingWrite) removeOverwritten() error {
 	if len(winners) == n {
 		return nil
 	}
-	entry, samples := -1, b.Samples // filter resets b.
+	entry, samples, histograms := -1, b.Samples, slices.Clone(b.Histograms) // filter resets b, and overwrites what it has passed.
+	conflicts := func(by winner, it item) bool {
+		if it.kind == kindSample {
+			return by.contradicts(samples[it.index].V) || by.kind == kindHistogram && !value.IsStaleNaN(samples[it.index].V)
+		}
+		h := asFloatHistogram(histograms[it.index])
+		return !value.IsStaleNaN(h.Sum) && (by.kind != kindHistogram || !h.Equals(asFloatHistogram(histograms[by.index])))
+	}
 	return w.filter(func(*series.Entry) fate { entry++; return kept }, func(e *series.Entry, it item) fate {
 		winner, found := winners[sampleSlot{ids[entry], it.t}]
 		switch {
 		case !found || it.kind == kindExemplar || winner.kind == it.kind && int(winner.index) == it.index:
 			return kept
-		case it.kind == kindSample && w.Batch.Origin == series.OriginImport && winner.contradicts(samples[it.index].V):
-			w.result.Samples--
+		case w.Batch.Origin == series.OriginImport && conflicts(winner, it):
+			if it.kind == kindSample {
+				w.result.Samples--
+			} else {
+				w.result.Histograms--
+			}
 			return w.reject(e, series.ReasonUntranslated, 1, func() string {
 				return fmt.Sprintf("two values for one timestamp at %s; the last is stored. Relabelling (receive_relabel_configs) or --label may have merged series: %s",
 					time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano), describe(e.Key))
@@ -58,6 +71,13 @@ func (w *pendingWrite) removeOverwritten() error {
 		}
 		return dropped
 	})
+}
+
+func asFloatHistogram(h series.Histogram) *histogram.FloatHistogram {
+	if h.H != nil {
+		return h.H.ToFloat(nil)
+	}
+	return h.FH
 }
 
 // findUnordered identifies the series of each entry, and returns those whose timestamps do not strictly increase

@@ -70,19 +70,36 @@ func importProtocol(name, path string, newFormat func(importParams) (lineFormat,
 		if err = s.read(r.Context(), plain); err != nil && s.line > 1 {
 			err = fmt.Errorf("lines 1 to %d were processed: %w", s.line-1, err)
 		}
+		if err == nil && s.hasText {
+			err = checkStored(&req.written)
+		}
 		return err
 	}
 	return &protocol{name: name, paths: []string{path}, origin: series.OriginImport, streamed: true, decode: decode, respond: (*handler).respondWithCounts}
 }
 
+// checkStored returns an error for an import that stored nothing, unless its rejections already make it fail.
+func checkStored(w *series.Written) error {
+	switch {
+	case w.StoredAny() || w.Partial():
+		return nil
+	case len(w.Rejected) > 0:
+		return partialWrite(*w)
+	case w.Dropped != series.Counts{}:
+		return series.Errorf(series.ErrInvalid, "nothing was stored, because relabelling dropped every sample; check receive_relabel_configs")
+	}
+	return series.Errorf(series.ErrInvalid, "nothing was stored, because the input has no samples; check its format and line endings")
+}
+
 // stream is one import in progress.
 type stream struct {
-	h      *handler
-	req    *request
-	lease  *lease
-	format lineFormat
-	line   int  // The first line that is not stored yet.
-	onlyCR bool // See endsLinesWithCR.
+	h       *handler
+	req     *request
+	lease   *lease
+	format  lineFormat
+	line    int  // The first line that is not stored yet.
+	onlyCR  bool // See endsLinesWithCR.
+	hasText bool // The input has more than whitespace.
 
 	bodyBytes int64 // Reserved for the whole request: a snappy body is decompressed at once.
 }
@@ -103,6 +120,7 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 		if s.onlyCR = s.onlyCR || s.line == 1 && endsLinesWithCR(piece); s.onlyCR {
 			replaceCR(piece)
 		}
+		s.hasText = s.hasText || len(bytes.TrimSpace(piece)) > 0
 		n := len(piece)
 		if last = int64(n) < size; !last { // A full piece can be the last one too.
 			_, err := plain.Peek(1)

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -54,6 +55,8 @@ type notes struct {
 	Counts
 	// LastStored is the range, in milliseconds, of the last day of which samples were stored.
 	LastStored [2]int64
+	// Conflicts and Refused are the reports of lost samples, which a resumed import repeats.
+	Conflicts, Refused []string
 }
 
 // NotesFile returns the progress file of an import. key has everything that decides which samples go where.
@@ -105,35 +108,65 @@ func (i *Import) importable(blocks []*Block) (todo []*Block) {
 	return todo
 }
 
-// importPrometheus imports the data directory of a server, which may be running.
-func (i *Import) importPrometheus(ctx context.Context) (err error) {
+// maxListings limits how often an import starts over or continues because the blocks of its source have changed.
+const maxListings = 5
+
+var errBlocksChanged = errors.New("the blocks of the source keep changing: run the command again, or import a snapshot")
+
+// openPrometheus opens the head and the blocks of a data directory. It returns errBlocksChanged if the server added or
+// removed a block in the meantime. Later changes do not affect the open blocks.
+func (i *Import) openPrometheus(ctx context.Context) (*prometheusDB, []*Block, error) {
 	// The head is copied first: whatever the server has removed from it by then is in the blocks that are listed next.
 	dir := filepath.Join(i.Scratch, "prometheus")
 	if err := i.Source.copyHead(ctx, dir); err != nil {
-		return fmt.Errorf("copy the WAL to the temporary directory: %w", err)
+		return nil, nil, fmt.Errorf("copy the WAL to the temporary directory: %w", err)
 	}
+	damage := errors.Join(checkLog(filepath.Join(dir, walDir)), checkLog(filepath.Join(dir, wlog.WblDirName)))
 	blocks, err := i.Source.Blocks(ctx)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	for _, name := range []string{walDir, wlog.WblDirName} {
-		if err := checkLog(filepath.Join(dir, name)); err != nil {
-			i.Say("Skipped the end of the WAL: %v", err)
-			i.Lost++
-		}
+	db, openErr := i.Source.openDB(dir, blocks)
+	after, err := i.Source.Blocks(ctx)
+	if err == nil && !slices.EqualFunc(blocks, after, func(a, b *Block) bool { return a.Name == b.Name && a.Left == b.Left }) {
+		err = errBlocksChanged
 	}
-	db, err := i.Source.openDB(dir, blocks)
+	switch {
+	case openErr != nil:
+		return nil, nil, cmp.Or(err, fmt.Errorf("open the data directory: %w", openErr))
+	case err != nil:
+		return nil, nil, errors.Join(err, db.Close())
+	case damage != nil:
+		i.Say("Skipped the end of the WAL: %v", damage)
+		i.Lost++
+	}
+	return db, blocks, nil
+}
+
+// compactedInto reports whether the samples of b are in the importable block other.
+func (b *Block) compactedInto(other *Block) bool {
+	return other.Left == "" && slices.ContainsFunc(other.Meta.Compaction.Parents, func(p tsdb.BlockDesc) bool { return p.ULID == b.Meta.ULID })
+}
+
+// importPrometheus imports the data directory of a server, which may be running.
+func (i *Import) importPrometheus(ctx context.Context) (err error) {
+	db, blocks, err := i.openPrometheus(ctx)
+	for n := 1; n < maxListings && errors.Is(err, errBlocksChanged); n++ {
+		db, blocks, err = i.openPrometheus(ctx)
+	}
 	if err != nil {
-		return fmt.Errorf("open the data directory: %w", err)
+		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	i.checkLabels(ctx, db.all())
 	var parts []part
 	external := false
 	for _, b := range i.importable(blocks) {
-		// A block is not loaded if it has been compacted into another one.
 		if n := slices.IndexFunc(db.Blocks(), func(loaded *tsdb.Block) bool { return filepath.Base(loaded.Dir()) == b.Name }); n >= 0 {
 			parts, external = append(parts, blockPart(b, db.Blocks()[n])), external || !b.Labels.IsEmpty()
+		} else if !slices.ContainsFunc(blocks, b.compactedInto) {
+			i.Say("Skipped block %s: it could not be loaded", b.Name)
+			i.Lost++
 		}
 	}
 	for _, p := range parts {
@@ -158,16 +191,37 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 	return nil
 }
 
-// importBlocks imports a source that has only blocks. While it sends one, it downloads the next.
+// importBlocks imports a source that has only blocks. It lists them again until no new ones appear, because a
+// compactor may have moved samples to a block that an earlier listing did not have.
 func (i *Import) importBlocks(ctx context.Context) error {
-	blocks, err := i.Source.Blocks(ctx)
-	if err != nil {
-		return err
+	seen := map[string]string{} // Block.Left by name.
+	for range maxListings {
+		blocks, err := i.Source.Blocks(ctx)
+		if err != nil {
+			return err
+		}
+		if len(blocks)+len(seen) == 0 {
+			return ErrNoBlocks
+		}
+		blocks = slices.DeleteFunc(blocks, func(b *Block) bool {
+			left, known := seen[b.Name]
+			return known && (left == "" || left == b.Left)
+		})
+		if len(blocks) == 0 {
+			return nil
+		}
+		for _, b := range blocks {
+			seen[b.Name] = b.Left
+		}
+		if err := i.sendBlocks(ctx, i.importable(blocks)); err != nil {
+			return err
+		}
 	}
-	if len(blocks) == 0 {
-		return ErrNoBlocks
-	}
-	blocks = i.importable(blocks)
+	return errBlocksChanged
+}
+
+// sendBlocks imports blocks. While it sends one, it downloads the next.
+func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
 	if n := len(blocks); n > 0 && i.Source.Dir != "" { // The newest block is the most likely to have live series.
 		if c, err := i.Source.local(ctx, blocks[n-1], i.Scratch); err == nil {
 			_ = c.read(func(p part) error { i.checkLabels(ctx, p); return nil }) // Importing the block reports any error.
@@ -238,7 +292,9 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 			return err
 		}
 		if conflict != "" {
-			i.Say("Two values for one timestamp in %s: --label or an external label merges %s. Only one value is stored. Keep the label, or exclude one of the series with --match.", p.name, conflict)
+			text := fmt.Sprintf("Two values for one timestamp in %s: --label or an external label merges %s. Only one value is stored. Keep the label, or exclude one of the series with --match.", p.name, conflict)
+			i.Say("%s", text)
+			i.notes.Conflicts = append(i.notes.Conflicts, text)
 			i.Lost++
 		}
 		if err := i.Writer.Write(ctx, i.series(ctx, q, p.external), i.rename(p.external)); err != nil || !resumable {
@@ -273,12 +329,20 @@ func (i *Import) resume(ctx context.Context) error {
 	i.Writer.Written.Store(i.notes.Written)
 	i.Writer.dropped.Store(i.notes.Dropped)
 	i.Writer.overwritten.Store(i.notes.Overwritten)
+	for _, text := range i.notes.Refused {
+		i.Writer.note(text)
+	}
+	for _, text := range i.notes.Conflicts {
+		i.Say("%s", text)
+		i.Lost++
+	}
 	return nil
 }
 
 // note remembers that the samples of a block before a time are there.
 func (i *Import) note(name string, until int64) error {
 	i.notes.Until[name], i.notes.Read, i.notes.Counts = until, i.Writer.Read.Load(), i.Writer.Counts()
+	i.notes.Refused = i.Writer.Refused()
 	text, err := json.Marshal(i.notes)
 	if err != nil {
 		return err

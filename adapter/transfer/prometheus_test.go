@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -11,11 +12,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/remote"
+	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -247,5 +252,93 @@ func TestImportReportsSubdirectories(t *testing.T) {
 	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
 	if out := runImport(t, run); run.Blocks != 1 || run.Lost != 1 || !strings.Contains(out, "team-a") {
 		t.Errorf("%d blocks, %d lost: %s", run.Blocks, run.Lost, out)
+	}
+}
+
+// listHook calls a function after each listing.
+type listHook struct {
+	bucket.Bucket
+	after func(prefix string) error
+}
+
+func (b listHook) List(ctx context.Context, prefix string, fn func(bucket.Info) error) error {
+	return errors.Join(b.Bucket.List(ctx, prefix, fn), b.after(prefix))
+}
+
+func TestImportWhileBlocksChange(t *testing.T) {
+	for _, head := range []bool{false, true} {
+		dir, other := t.TempDir(), t.TempDir()
+		old, compacted := prometheusBlock(t, dir), prometheusBlock(t, other)
+		if head {
+			if err := os.Mkdir(filepath.Join(dir, walDir), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+		run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+		compact := sync.OnceValue(func() error {
+			return errors.Join(os.Rename(filepath.Join(other, compacted), filepath.Join(dir, compacted)), os.RemoveAll(filepath.Join(dir, old)))
+		})
+		run.Source.Bucket = listHook{run.Source.Bucket, func(string) error { return compact() }}
+		if out := runImport(t, run); run.Writer.Written.Load() != 7*600 || head && run.Lost != 0 {
+			t.Errorf("with head %v: %d written, %d lost: %s", head, run.Writer.Written.Load(), run.Lost, out)
+		}
+	}
+}
+
+func TestImportReportsUnreadableSubdirectory(t *testing.T) {
+	dir := t.TempDir()
+	prometheusBlock(t, dir)
+	if err := errors.Join(os.Mkdir(filepath.Join(dir, "team-a"), 0o700), os.Mkdir(filepath.Join(dir, "lost+found"), 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+	run.Source.Bucket = listHook{run.Source.Bucket, func(prefix string) error {
+		return map[string]error{"team-a/": fs.ErrPermission, "lost+found/": fs.ErrPermission}[prefix]
+	}}
+	if out := runImport(t, run); run.Blocks != 1 || run.Lost != 1 || !strings.Contains(out, "team-a") {
+		t.Errorf("%d blocks, %d lost: %s", run.Blocks, run.Lost, out)
+	}
+}
+
+func TestResumeRepeatsLosses(t *testing.T) {
+	dir, node := t.TempDir(), newTestNode(t, &seriestest.Memory{}, nil)
+	a := openPrometheus(t, dir).Appender(t.Context())
+	_, errA := a.Append(0, labels.FromStrings("__name__", "m", "replica", "a"), from, 1)
+	_, errB := a.Append(0, labels.FromStrings("__name__", "m", "replica", "b"), from, 2)
+	if err := errors.Join(errA, errB, a.Commit()); err != nil {
+		t.Fatal(err)
+	}
+	first := newImport(t, dir, node)
+	first.Labels, first.Compare = map[string]string{"replica": ""}, false
+	runImport(t, first)
+	first.Writer.note("too old")
+	if err := first.note("block", 0); err != nil { // As if it had been interrupted.
+		t.Fatal(err)
+	}
+	again := newImport(t, dir, node)
+	again.Notes = first.Notes
+	if err := again.resume(t.Context()); err != nil || again.Lost != 1 || len(again.Writer.Refused()) != 1 {
+		t.Errorf("%d lost, rejections %q: %v", again.Lost, again.Writer.Refused(), err)
+	}
+}
+
+func TestImportRejectsConflictingHistograms(t *testing.T) {
+	o := remote.DefaultOptions()
+	o.Pipeline = remote.NewPipeline(remote.PipelineOptions{Store: repeatingSink{}})
+	write, err := remote.NewWriteHandler(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := newTestNode(t, &seriestest.Memory{}, func(w http.ResponseWriter, r *http.Request) bool {
+		write.ServeHTTP(w, r)
+		return true
+	})
+	for sum, want := range map[float64]int64{1: 2, 2: 1} {
+		w, m := &Writer{Node: node}, newMessage()
+		both := []series.Histogram{{T: from, H: &histogram.Histogram{Count: 1, ZeroCount: 1, Sum: 1}}, {T: from, H: &histogram.Histogram{Count: 1, ZeroCount: 1, Sum: sum}}}
+		err := errors.Join(w.series(t.Context(), m, labels.FromStrings("__name__", "h"), new(storedIterator).over(nil, both)), w.flush(t.Context(), m))
+		if err != nil || w.Written.Load() != want {
+			t.Errorf("sums 1 and %v: %d written, want %d: %v", sum, w.Written.Load(), want, err)
+		}
 	}
 }

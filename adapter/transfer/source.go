@@ -81,27 +81,35 @@ var blockDir = regexp.MustCompile(`^[0-7][0-9A-HJKMNP-TV-Z]{25}$`)
 // internalLabels are the external labels that Mimir and Cortex use for their own bookkeeping.
 var internalLabels = []string{"__org_id__", "__ingester_id__", "__shard_id__", "__compactor_shard_id__", "__out_of_order__"}
 
-// list calls fn for the objects of the source. In a directory it only enters blocks, because other
-// subdirectories, such as lost+found, may not be readable.
-func (s Source) list(ctx context.Context, fn func(bucket.Info) error) error {
+// list calls fn for the objects of the source. It returns a skipped block for each subdirectory that may
+// contain blocks, but cannot be read.
+func (s Source) list(ctx context.Context, fn func(bucket.Info) error) (unreadable []*Block, err error) {
 	if s.Dir == "" || exists(filepath.Join(s.Dir, metaFile)) {
-		return s.Bucket.List(ctx, "", fn)
+		return nil, s.Bucket.List(ctx, "", fn)
 	}
 	entries, err := os.ReadDir(s.Dir)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, e := range entries {
 		switch {
 		case blockDir.MatchString(e.Name()):
 			if err := s.Bucket.List(ctx, e.Name()+"/", fn); err != nil {
-				return err
+				return nil, err
 			}
-		case e.IsDir() && !s.hasHead():
-			_ = s.Bucket.List(ctx, e.Name()+"/", fn) // It only serves to report blocks in subdirectories.
+		case e.Name() != "lost+found" && mayBeDir(filepath.Join(s.Dir, e.Name())) && !s.hasHead():
+			if err := s.Bucket.List(ctx, e.Name()+"/", fn); err != nil {
+				unreadable = append(unreadable, &Block{Name: e.Name() + "/*", Left: fmt.Sprintf("cannot check the subdirectory for blocks: %v", err)})
+			}
 		}
 	}
-	return nil
+	return unreadable, ctx.Err()
+}
+
+// mayBeDir follows symbolic links, and is also true if name cannot be examined.
+func mayBeDir(name string) bool {
+	info, err := os.Stat(name)
+	return err != nil || info.IsDir()
 }
 
 func exists(name string) bool {
@@ -112,7 +120,7 @@ func exists(name string) bool {
 // Blocks finds the blocks of a source, in the order of their times.
 func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 	found, tenants := map[string]*Block{}, map[string]bool{}
-	err := s.list(ctx, func(o bucket.Info) error {
+	all, err := s.list(ctx, func(o bucket.Info) error {
 		name := o.Name
 		if name == metaFile || name == "index" || name == "tombstones" || strings.HasPrefix(name, "chunks/") {
 			name = "00000000000000000000000000/" + name // The source is a block.
@@ -144,7 +152,6 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
-	var all []*Block
 	for _, b := range found {
 		all = append(all, b)
 		g.Go(func() error { return s.describe(ctx, b) })

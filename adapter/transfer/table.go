@@ -126,6 +126,9 @@ func PreviewCSV(file io.Reader, o table.Options, out io.Writer) error {
 	if err := csv.Decode(text[:end], 1, 0, b); err != nil {
 		return err
 	}
+	if whole {
+		csv.EndTable()
+	}
 	mapping := ""
 	if m := csv.Mapping(); m != nil {
 		mapping = m.String()
@@ -156,6 +159,9 @@ func (b *tableBatch) preview(mapping string, whole bool, out io.Writer) error {
 	part := "The start of the file"
 	if whole {
 		part = "The file"
+		if err == nil && total == 0 && mapping != "" {
+			err = errors.New("the file has no samples")
+		}
 	}
 	_, printErr := fmt.Fprintf(out, "%s\n%s\n%s has %s in %d series. Nothing was imported.\n", mapping, &text, part, human.Count(total, "sample"), len(seen))
 	return errors.Join(err, printErr)

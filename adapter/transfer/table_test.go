@@ -85,7 +85,9 @@ func TestParquetTables(t *testing.T) {
 		"two values":    {fields: []arrow.Field{at, v}, rows: one + `"v":1},` + one + `"v":2}`, want: `{__name__="v"}:[1000] [2]`, rejected: 1, says: "two values"},
 		"numeric label": {fields: []arrow.Field{at, v, field("cpu", float)}, rows: one + `"v":1,"cpu":0},` + one + `"v":2,"cpu":1}`, says: "--label-column"},
 		"list":          {fields: []arrow.Field{at, v, field("l", arrow.ListOf(str))}, rows: one + `"v":1}`, says: "--ignore-column"},
-		"not a time":    {fields: []arrow.Field{field("time", float), v}, rows: `{"time":1e300,"v":1}`, rejected: 1, says: "not a time"},
+		"duration": {fields: []arrow.Field{field("time", arrow.PrimitiveTypes.Int64), field("at", arrow.FixedWidthTypes.Timestamp_ms), v},
+			rows: `{"time":150000000,"at":"2026-01-01 00:00:00","v":1}`, says: "--time-column"},
+		"not a time": {fields: []arrow.Field{field("time", float), v}, rows: `{"time":1e300,"v":1}`, rejected: 1, says: "not a time"},
 	} {
 		file, m := filepath.Join(t.TempDir(), tt.dir, "a.parquet"), &seriestest.Memory{}
 		writeParquet(t, file, tt.fields, "["+tt.rows+"]")

@@ -276,5 +276,7 @@ func (e *Export) JSONLines(ctx context.Context, to io.Writer) (c Count, err erro
 		c.Samples += int64(bytes.Count(line[at:], []byte(","))+1) / 2
 	}
 	c.Left, _ = strconv.ParseInt(got.Trailer.Get("X-Histograms-Left-Out"), 10, 64)
+	starts, _ := strconv.Atoi(got.Trailer.Get("X-Start-Timestamps-Left-Out")) // Older nodes do not send it.
+	e.OmittedStarts = starts > 0
 	return c, nil
 }

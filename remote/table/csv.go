@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/series"
 )
 
 const (
@@ -17,18 +19,23 @@ const (
 	sampleBytes = 1 << 20
 )
 
-// CSV imports a CSV file in pieces. Call Scan, and then Decode, for each.
+// CSV imports a CSV file in pieces. Call Scan, and then Decode, for each, and EndTable after the last one.
 type CSV struct {
 	options  Options
 	importer Importer
 
 	header      []string // nil with the format option.
 	headerLine  int
-	firstData   int  // Earlier lines are titles, the header or units.
-	minCells    int  // A shorter row lacks its time, a label or all values.
-	influx      bool // The file can have annotations and several tables.
-	annotations struct{ types, defaults []string }
+	firstData   int         // Earlier lines are titles, the header or units.
+	width       int         // The number of columns, without those that trailing delimiters add to the header.
+	minCells    int         // A shorter row lacks its time, a label or all values.
+	influx      bool        // The file can have annotations and several tables.
+	annotations annotations // Of the current table.
+	upcoming    annotations // Of the next table.
 }
+
+// annotations are the rows above a header in the annotated CSV of InfluxDB.
+type annotations struct{ types, defaults []string }
 
 // NewCSV returns an importer for one file.
 func NewCSV(o Options) *CSV { return &CSV{options: o, importer: Importer{RowName: "line"}} }
@@ -117,6 +124,14 @@ func (c *CSV) Decode(piece []byte, first, maxLabels int, sink Sink) error {
 	return c.importer.Flush()
 }
 
+// EndTable rejects the rows of the current table if none of its columns turned out to have values.
+func (c *CSV) EndTable() {
+	if m, rows := c.Mapping(), c.importer.rows; rows > 0 && m.count(roleValue) == 0 {
+		c.importer.Sink.Reject(series.ReasonUntranslated, rows, func() string { return fmt.Sprintf("line %d: %v", c.headerLine, m.errNoValues()) })
+	}
+	c.importer.rows = 0
+}
+
 // firstRows reads the rows that decide the mapping.
 func (c *CSV) firstRows(r records) (rows []Row) {
 	for start, cells := r.at, 0; len(rows) < SampleRows && (len(rows) < 2 || cells < SampleCells && r.at-start < sampleBytes); {
@@ -143,7 +158,14 @@ func (c *CSV) begin(r records) error {
 		c.firstData = rows[start].Number
 		return c.setMapping(Header{}, rows[start:])
 	}
-	at := c.findHeader(rows)
+	at, rival := c.findHeader(rows)
+	if i := slices.IndexFunc(rows, func(row Row) bool { return errors.Is(row.Err, errBareCR) }); i >= 0 && (at < 0 || i <= at) {
+		return invalid("line %d: %v", rows[i].Number, errBareCR)
+	}
+	if rival >= 0 {
+		return invalid("both line %d and line %d could be the header; set %s to the heading of the time column in the right one, or map the columns with %s",
+			rows[rival].Number, rows[at].Number, option("time_column"), option("format"))
+	}
 	if at < 0 {
 		return invalid("no header row found: none of the first %d lines has a column named time, timestamp or date, or is followed by dates; set %s, or %s for a file without a header, for example 1:time:rfc3339,2:label:host,3:metric:temperature",
 			maxTitleRows, option("time_column"), option("format"))
@@ -160,7 +182,7 @@ func (c *CSV) begin(r records) error {
 	if end := slices.IndexFunc(rows, func(row Row) bool { return c.isHeader(&row) }); c.influx && end >= 0 {
 		rows = rows[:end]
 	}
-	if err := c.setMapping(header, slices.DeleteFunc(rows, func(row Row) bool { return c.isHeader(&row) || isComment(&row) })); err != nil {
+	if err := c.setMapping(header, slices.DeleteFunc(rows, func(row Row) bool { return c.isHeader(&row) || c.isComment(&row) })); err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(above, c.Mapping().isData); i >= 0 {
@@ -190,10 +212,11 @@ func hasDigitCell(r *Row) bool {
 	})
 }
 
-func isComment(r *Row) bool {
-	first := r.textAt(0)
-	return strings.HasPrefix(first, "#") && len(r.Cells) == 1 || oneOf(first, "#datatype", "#group", "#default")
+func (c *CSV) isComment(r *Row) bool {
+	return strings.HasPrefix(r.textAt(0), "#") && len(r.Cells) == 1 || c.influx && isAnnotation(r)
 }
+
+func isAnnotation(r *Row) bool { return oneOf(r.textAt(0), "#datatype", "#group", "#default") }
 
 // isHeader reports whether a row among the data is a header instead.
 func (c *CSV) isHeader(r *Row) bool {
@@ -219,10 +242,14 @@ func (c *CSV) isFormattedData(r Row) (data bool) {
 	return data || r.Err != nil
 }
 
-// findHeader returns the last row with a time heading above the data, or else the row above the first date.
-func (c *CSV) findHeader(rows []Row) int {
+// findHeader returns the last row with a time heading above the data, or else the row above the first date. rival is an
+// earlier row that could be the header just as well. Either is -1 if there is none.
+func (c *CSV) findHeader(rows []Row) (found, rival int) {
 	rows = rows[:min(len(rows), maxTitleRows+1)]
-	found, column := -1, 0
+	found, rival, column := -1, -1, 0
+	chosen := func(r *Row) bool {
+		return slices.ContainsFunc(r.Cells, func(cell Cell) bool { return slices.Contains(c.options.time, strings.TrimSpace(cell.Text)) })
+	}
 	for i := range rows {
 		row := &rows[i]
 		if len(row.Cells) < 2 {
@@ -232,9 +259,15 @@ func (c *CSV) findHeader(rows []Row) int {
 			break
 		}
 		at := slices.IndexFunc(row.Cells, func(cell Cell) bool { return c.isTimeHeading(cell.Text) })
-		// "Date,2026-02-01" is a title.
-		if at >= 0 && !looksLikeDate(row.textAt(at+1)) {
-			found, column = i, at
+		switch {
+		case isAnnotation(row): // The header follows.
+			found, rival = -1, -1
+		case at < 0 || looksLikeDate(row.textAt(at+1)): // "Date,2026-02-01" is a title.
+		case found >= 0 && chosen(&rows[found]) && !chosen(row):
+		case found >= 0 && chosen(&rows[found]) == chosen(row) && filledCells(&rows[found]) >= filledCells(row):
+			found, rival, column = i, found, at
+		default:
+			found, rival, column = i, -1, at
 		}
 	}
 	for i := 1; found < 0 && i < len(rows); i++ {
@@ -244,12 +277,21 @@ func (c *CSV) findHeader(rows []Row) int {
 		switch above := rows[i-1]; {
 		case len(above.Cells) < 2 || len(above.Cells) != len(rows[i].Cells):
 		case hasDate(above) && hasDate(rows[i]):
-			return -1
+			return -1, -1
 		case hasDate(rows[i]), c.options.time != nil && !hasDigitCell(&above) && hasDigitCell(&rows[i]):
 			found = i - 1
 		}
 	}
-	return found
+	return found, rival
+}
+
+func filledCells(r *Row) (n int) {
+	for i := range r.Cells {
+		if r.textAt(i) != "" {
+			n++
+		}
+	}
+	return n
 }
 
 // escapedHeading matches the headings to which herringbone export csv has added the prefix label_.
@@ -258,7 +300,8 @@ var escapedHeading = regexp.MustCompile(`^(label_)+(time|value)$`)
 func (c *CSV) setHeader(r *Row) (h Header) {
 	c.header, c.headerLine = texts(r), r.Number
 	h.Verbatim = c.header[0] == "time" && c.header[len(c.header)-1] == "value" && slices.Contains(c.header, labels.MetricName)
-	c.influx = !h.Verbatim && slices.Contains(c.header, "_time")
+	c.annotations, c.upcoming = c.upcoming, annotations{}
+	c.influx = !h.Verbatim && (slices.Contains(c.header, "_time") || c.annotations.types != nil)
 	for i, heading := range c.header {
 		column := Column{Heading: heading}
 		switch {
@@ -287,10 +330,10 @@ func texts(r *Row) []string {
 func (c *CSV) annotate(r *Row) {
 	switch r.textAt(0) {
 	case "#datatype":
-		c.annotations.types = texts(r)
+		c.upcoming.types = texts(r)
 	case "#default":
-		c.annotations.defaults = texts(r)
-		c.annotations.defaults[0] = ""
+		c.upcoming.defaults = texts(r)
+		c.upcoming.defaults[0] = ""
 	}
 }
 
@@ -307,6 +350,9 @@ func (c *CSV) setMapping(h Header, sample []Row) error {
 	c.importer.Mapping = m
 	c.minCells = 1 + slices.IndexFunc(m.columns, func(column column) bool { return column.role == roleValue })
 	for i, column := range m.columns {
+		if column.role != roleOpen || column.name != "" {
+			c.width = i + 1
+		}
 		if column.role == roleTime || column.role == roleName || column.role == roleLabel && c.header != nil {
 			c.minCells = max(c.minCells, i+1)
 		}
@@ -316,7 +362,7 @@ func (c *CSV) setMapping(h Header, sample []Row) error {
 
 // classify reports whether a row below the header is data. It handles comments and further headers.
 func (c *CSV) classify(row *Row) (data bool, err error) {
-	if isComment(row) {
+	if c.isComment(row) {
 		c.annotate(row)
 		return false, nil
 	}
@@ -325,9 +371,10 @@ func (c *CSV) classify(row *Row) (data bool, err error) {
 		return true, nil
 	}
 	switch {
-	case slices.Equal(texts(row), c.header):
+	case slices.Equal(texts(row), c.header) && c.upcoming.types == nil && c.upcoming.defaults == nil:
 		return false, nil
 	case c.influx:
+		c.EndTable()
 		return false, c.setMapping(c.setHeader(row), nil)
 	}
 	return false, invalid("line %d is a header with other columns than line %d; import each table as a separate file", row.Number, c.headerLine)
@@ -351,8 +398,10 @@ func (c *CSV) checkWidth(row *Row, unterminated bool) {
 	case row.Err != nil:
 	case n < c.minCells:
 		row.Err = fmt.Errorf("the row ends before column %d", c.minCells)
-	case n < len(c.Mapping().columns) && unterminated:
-		row.Err = fmt.Errorf("the file is truncated: its last row has %d of %d columns", n, len(c.Mapping().columns))
+	case n < c.width && unterminated:
+		row.Err = fmt.Errorf("the file is truncated: its last row has %d of %d columns", n, c.width)
+	case n < c.width && !c.options.shortRows:
+		row.Err = fmt.Errorf("the row has %d of %d columns, so it may be truncated; if the file omits empty cells at the end of a row, set %s to accept", n, c.width, option("short_rows"))
 	case c.header != nil && c.tooWide(row):
 		row.Err = fmt.Errorf("the row has %d columns, but the header has %d", n, len(c.header))
 	}

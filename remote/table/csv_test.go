@@ -52,7 +52,10 @@ func importCSV(query, text string) (*recorder, error) {
 	}
 	c, piece := NewCSV(o), []byte(strings.NewReplacer("NOON", "2026-01-31T12:00:00Z", "LATER", "2026-01-31T12:01:00Z").Replace(text))
 	c.Scan(piece, false)
-	return r, c.Decode(piece, 1, 0, r)
+	if err = c.Decode(piece, 1, 0, r); err == nil {
+		c.EndTable()
+	}
+	return r, err
 }
 
 func TestCSV(t *testing.T) {
@@ -97,6 +100,20 @@ func TestCSV(t *testing.T) {
 		"compound unit":       {text: "time,a,b\nNOON,45 µg/m³,12ms\n", want: "a 45@0; b 12@0"},
 		"metric option":       {query: "metric=m", text: "time,a\nNOON,1\n", want: "m 1@0"},
 		"year first":          {query: "time_format=ymd", text: "time,a\n26-01-31 12:00,1\n", want: "a 1@0"},
+
+		"short row":          {text: "time,a,b\nNOON,1,2\nLATER,3\n", want: "a 1@0; b 2@0", rejected: 1, says: "--short-rows"},
+		"short row accepted": {query: "short_rows=accept", text: "time,a,b\nNOON,1,2\nLATER,3\n", want: "a 1@0; a 3@60; b 2@0"},
+		"longer header":      {text: "time,a,\nNOON,1\n", want: "a 1@0"},
+		"only empty column":  {text: "time,power,notes\nNOON,230W,\nLATER,231W,\n", rejected: 2, says: "--value-column"},
+		"mixed line endings": {text: "time,a\rNOON,1\rLATER,2\r\n", says: "line endings"},
+		"doubled CR":         {text: "time,a\r\r\nNOON,1\r\r\n", want: "a 1@0"},
+		"year and slashes":   {text: "date,a\n25/01/15,1\n", says: "ymd, dmy or mdy"},
+		"two headers":        {text: loggerFile, says: "line 2 and line 3 could be the header"},
+		"header chosen":      {query: "time_column=TIMESTAMP", text: loggerFile, want: "BattV 12.5@0"},
+		"not an annotation":  {text: "channel,time,n\n#default,NOON,3\n#x,NOON,\n", want: "n{channel=#default} 3@0"},
+		"string table first": {text: fieldTable("string", "x") + fieldTable("double", "2"), want: "m_f 2@0", rejected: 1, says: "is a string"},
+		"pivot, text first":  {text: pivotTable("string", "x") + pivotTable("double", "2"), want: "m_f 2@0", rejected: 1, says: "no numeric column"},
+		"pivot, text last":   {text: pivotTable("double", "2") + pivotTable("string", "x"), want: "m_f 2@0", rejected: 1, says: "no numeric column"},
 
 		"data above header": {text: "NOON,1\ntime,a\nLATER,2\n", says: "line 1 looks like data"},
 		"label cut off":     {text: "time,a,host\nNOON,20,x\nLATER,2\n", want: "a{host=x} 20@0", rejected: 1, says: "ends before column 3"},
@@ -145,6 +162,16 @@ func TestCSV(t *testing.T) {
 			t.Errorf("%s: got %q with %d rejected, want %q with %d: %s", name, got, r.rejected, tt.want, tt.rejected, said)
 		}
 	}
+}
+
+const loggerFile = "TOA5,station\nTIMESTAMP,BattV\nTS,Volts\n,Smp\nNOON,12.5\n"
+
+func fieldTable(kind, value string) string {
+	return "#datatype,dateTime:RFC3339," + kind + ",string,string\n,_time,_value,_field,_measurement\n,NOON," + value + ",f,m\n\n"
+}
+
+func pivotTable(kind, value string) string {
+	return "#datatype,dateTime:RFC3339,string," + kind + "\n,_time,_measurement,f\n,NOON,m," + value + "\n\n"
 }
 
 const influxTables = `#group,false,false,true,true,false,false,true,true,true

@@ -26,6 +26,7 @@ type Importer struct {
 	index map[string]int // Into list, by key.
 	list  []collected
 	bytes int
+	rows  int // Of the current table, without the rejected ones.
 
 	labels, key []byte // Of the current row and value.
 }
@@ -56,6 +57,7 @@ func (im *Importer) Add(r *Row) error {
 		im.Sink.Reject(reason, max(1, m.countValues(cells)), func() string { return fmt.Sprintf("%s %d: %v", im.RowName, r.Number, err) })
 		return nil
 	}
+	im.rows++
 	prefix := m.namePrefix(r)
 	for i := range cells {
 		c, cell := &m.columns[i], &cells[i]

@@ -184,10 +184,15 @@ func (m *Mapping) checkNames(sample []Row) error {
 			seen[u] = i
 		}
 	}
-	if m.count(roleValue) == 0 && m.count(roleOpen) == 0 && len(sample) > 0 {
-		return invalid("no numeric column to import as values; choose one of %s with %s", m.headings(), option("value_column"))
+	// Later cells or later InfluxDB tables may still have values. CSV.EndTable reports those cases.
+	if m.count(roleValue) == 0 && m.count(roleOpen) == 0 && len(sample) > 0 && m.names == nil {
+		return m.errNoValues()
 	}
 	return nil
+}
+
+func (m *Mapping) errNoValues() error {
+	return invalid("no numeric column to import as values; choose one of %s with %s", m.headings(), option("value_column"))
 }
 
 // checkNumbers fails if a number among the first rows has two readings.

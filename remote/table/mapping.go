@@ -187,7 +187,7 @@ func (m *Mapping) findTime(sample []Row) error {
 		if c.role != roleOpen {
 			continue
 		}
-		if c.name == "_time" && !m.verbatim || c.name == "time" && m.verbatim && c.Type != String {
+		if c.name == "_time" && !m.verbatim || c.name == "time" && m.verbatim && c.Type != String && c.Type != Numeric {
 			named, dates, clocks, otherClocks = []int{i}, nil, nil, nil
 			break
 		}
@@ -205,6 +205,9 @@ func (m *Mapping) findTime(sample []Row) error {
 	}
 	if len(named) > 1 { // A label can have such a name too.
 		named = slices.DeleteFunc(named, func(i int) bool { return formatOf(firstText(sample, i)) == "" })
+	}
+	if len(named) == 1 && m.columns[named[0]].Type == Numeric { // It may be a duration.
+		named = append(named, dates...)
 	}
 	if len(named) == 0 {
 		named = dates

@@ -25,7 +25,7 @@ type Options struct {
 	format                       []column // By position. It replaces the header.
 	metric, timeFormat           string
 	zone                         *time.Location
-	zoneSet                      bool
+	zoneSet, shortRows           bool
 	delimiter, decimal           byte
 	encoding                     *charmap.Charmap
 }
@@ -50,6 +50,10 @@ func ParseOptions(q url.Values) (o Options, err error) {
 	}
 	if err := checkTimeFormat(o.timeFormat); err != nil {
 		return o, invalid("%s %v", option("time_format"), err)
+	}
+	shortRows := q.Get("short_rows")
+	if o.shortRows = shortRows == "accept"; !o.shortRows && shortRows != "" && shortRows != "reject" {
+		return o, invalid("%s must be accept or reject, not %.20q", option("short_rows"), shortRows)
 	}
 	zone := q.Get("time_zone")
 	o.zoneSet = zone != ""

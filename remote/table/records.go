@@ -2,6 +2,7 @@ package table
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"strings"
 )
@@ -9,7 +10,10 @@ import (
 // maxMultilineField is the length at which a quoted field that spans lines counts as unclosed.
 const maxMultilineField = 4 << 20
 
-var errOpenQuote = errors.New("a quote is not closed")
+var (
+	errOpenQuote = errors.New("a quote is not closed")
+	errBareCR    = errors.New("a carriage return outside quotes shows that the file mixes line endings; convert them all to LF or CRLF")
+)
 
 // records splits CSV text. Unlike encoding/csv, it can stop at a record that may continue in the next piece of the
 // file, and an unclosed quote costs only its own line.
@@ -108,6 +112,9 @@ func (r *records) read(row *Row, o *Options) bool {
 	for blank := true; blank; {
 		*row = Row{Number: r.line, Cells: row.Cells[:0]}
 		ok, err := r.next(func(raw []byte, quoted bool) {
+			if !quoted && bytes.IndexByte(bytes.TrimRight(raw, "\r"), '\r') > 0 {
+				row.Err = errBareCR
+			}
 			if o.encoding != nil {
 				raw, _ = o.encoding.NewDecoder().Bytes(raw) // Every byte has a decoding.
 			}
@@ -117,7 +124,7 @@ func (r *records) read(row *Row, o *Options) bool {
 			}
 			row.Cells, blank = append(row.Cells, Cell{Text: text}), blank && strings.Trim(text, " \t\r\x1a") == ""
 		})
-		if row.Err = err; !ok {
+		if row.Err = cmp.Or(row.Err, err); !ok {
 			return false
 		}
 	}

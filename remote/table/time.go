@@ -61,7 +61,7 @@ func formatOf(text string) string {
 		switch {
 		case len(m[1]) == 4:
 			return "ymd"
-		case m[2] == "-" && len(m[1]) == 2 && len(m[4]) == 2 && atoi(m[3]) <= 12:
+		case m[2] != "." && len(m[1]) == 2 && len(m[4]) == 2 && atoi(m[3]) <= 12:
 			return eitherEnd
 		case m[2] == "." || atoi(m[1]) > 12:
 			return "dmy"
