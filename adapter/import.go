@@ -218,8 +218,8 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	if err := written(w, stdout, what); err != nil || run.Lost > 0 || run.Differences > 0 {
 		return errFindings
 	}
-	if w.Counts().Stored() == 0 {
-		return fmt.Errorf("no samples were stored from %s; check the source, --match, --start, --end and the relabelling rules", c.from)
+	if w.Read.Load() == 0 {
+		return fmt.Errorf("found no samples in %s; check the source, --match, --start and --end", c.from)
 	}
 	if c.compare {
 		fmt.Fprintln(stdout, "Verified: the samples were read back from the node, and no differences were found.")

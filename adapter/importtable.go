@@ -131,7 +131,7 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 	w := &transfer.Writer{Node: to}
 	var failed error
 	for _, name := range c.files {
-		before := w.Counts().Stored()
+		before := w.Read.Load()
 		err := with(name, func(f *transfer.ParquetFile) error {
 			defer terminal.Show(os.Stderr, "import "+name, f.Progress)()
 			return w.WriteParquet(ctx, f)
@@ -139,8 +139,8 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if w.Counts().Stored() == before {
-			fmt.Fprintf(stdout, "%s: no samples were stored; check the file with --dry-run\n", name)
+		if w.Read.Load() == before {
+			fmt.Fprintf(stdout, "%s: found no samples; check the file with --dry-run\n", name)
 			failed = errFindings
 		}
 	}

@@ -53,7 +53,8 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 		"only a header":    {path: "csv", body: "time,a\n", says: "nothing was stored"},
 		"only empty cells": {path: "csv?value_column=a", body: "time,a\n1675166400,NA\n", says: "nothing was stored"},
 		"only labels":      {path: "csv", body: "time,a,\n1675166400,2W,\n", says: "no numeric column"},
-		"only a comment":   {path: "prometheus", body: "# A comment.\ra 1 1675166400000\r\n", says: "nothing was stored"},
+		"only comments":    {path: "prometheus", body: "# TYPE a gauge\n# EOF\n"},
+		"CR in a comment":  {path: "prometheus", body: "# A comment.\ra 1 1675166400000\r\n", says: "nothing was stored"},
 		"only DDL":         {path: "influx", body: "# DDL\nCREATE DATABASE a\n", says: "nothing was stored"},
 
 		"seconds of promtool": {path: "prometheus", body: "up{job=\"a\"} 1 1675166400.5\n\nup{job=\"a\"} 0 1675166401\r\n# EOF\nup 1 1675166400\n# EOF\n",

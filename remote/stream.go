@@ -78,17 +78,27 @@ func importProtocol(name, path string, newFormat func(importParams) (lineFormat,
 	return &protocol{name: name, paths: []string{path}, origin: series.OriginImport, streamed: true, decode: decode, respond: (*handler).respondWithCounts}
 }
 
-// checkStored returns an error for an import that stored nothing, unless its rejections already make it fail.
+// checkStored returns an error for an import in which no sample was found.
 func checkStored(w *series.Written) error {
 	switch {
 	case w.StoredAny() || w.Partial():
 		return nil
 	case len(w.Rejected) > 0:
 		return partialWrite(*w)
-	case w.Dropped != series.Counts{}:
-		return series.Errorf(series.ErrInvalid, "nothing was stored, because relabelling dropped every sample; check receive_relabel_configs")
+	case w.Dropped != series.Counts{}: // On purpose, and the response reports it.
+		return nil
 	}
 	return series.Errorf(series.ErrInvalid, "nothing was stored, because the input has no samples; check its format and line endings")
+}
+
+// hasText reports whether a line is neither blank nor a comment. It accepts any mix of line endings, unlike the decoders.
+func hasText(piece []byte) bool {
+	for line := range bytes.FieldsFuncSeq(piece, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {
+			return true
+		}
+	}
+	return false
 }
 
 // stream is one import in progress.
@@ -99,7 +109,7 @@ type stream struct {
 	format  lineFormat
 	line    int  // The first line that is not stored yet.
 	onlyCR  bool // See endsLinesWithCR.
-	hasText bool // The input has more than whitespace.
+	hasText bool // The input has more than whitespace and comments.
 
 	bodyBytes int64 // Reserved for the whole request: a snappy body is decompressed at once.
 }
@@ -120,7 +130,7 @@ func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
 		if s.onlyCR = s.onlyCR || s.line == 1 && endsLinesWithCR(piece); s.onlyCR {
 			replaceCR(piece)
 		}
-		s.hasText = s.hasText || len(bytes.TrimSpace(piece)) > 0
+		s.hasText = s.hasText || hasText(piece)
 		n := len(piece)
 		if last = int64(n) < size; !last { // A full piece can be the last one too.
 			_, err := plain.Peek(1)

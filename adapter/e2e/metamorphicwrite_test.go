@@ -266,7 +266,7 @@ func (h *history) write(f writeFormat, list []sent) {
 		if err := res.UnmarshalProto(body); err != nil || res.PartialSuccess().RejectedDataPoints() != int64(rejected) {
 			h.t.Fatalf("OTLP reports %d rejected points, want %d: %q, %v", res.PartialSuccess().RejectedDataPoints(), rejected, body, err)
 		}
-	case rejected > 0, f.imported && !f.remoteWrite && want["stored"] == 0:
+	case rejected > 0:
 		wantStatus = http.StatusBadRequest
 	case f.remoteWrite && acknowledged == want["deduplicated"]:
 		wantStatus = http.StatusAccepted
