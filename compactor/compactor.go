@@ -155,6 +155,9 @@ type Options struct {
 	// CleanNow reports whether a tenant's deleted samples must be removed without waiting for Levels.CleanAge. It may be nil.
 	CleanNow func(series.Tenant) bool
 
+	// BeforeExpire, if not nil, is called before each retention run and may call Tune. If it fails, nothing expires.
+	BeforeExpire func(context.Context) error
+
 	// LastErasure returns the ID of the delete request with which a tenant of that name was last erased, or "". It may be nil.
 	LastErasure func(series.Tenant) string
 	// MayDelete is that of Collector; nil: no other process has the bucket open.

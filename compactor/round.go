@@ -282,6 +282,11 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		c.metrics.refused.WithLabelValues("expire").Inc()
 		return series.Errorf(plan.ErrRefused, `retention has been paused since the catalog was rebuilt at %s. Check the retention settings of all tenants, then run "herringbone catalog resume-retention"`, paused)
 	}
+	if c.opts.BeforeExpire != nil {
+		if err := c.opts.BeforeExpire(ctx); err != nil {
+			return fmt.Errorf("apply retention: %w", err)
+		}
+	}
 	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
 	var errs []error
 	guard := plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles, Matched: func(f *catalog.File, rules []plan.Selector, except ...plan.Selector) float64 {

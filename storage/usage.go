@@ -272,11 +272,13 @@ func (u *Usage) Store(ctx context.Context) error {
 // ofUnknownTenant reports whether d has only queries that found nothing, for a tenant that does not exist. Saving those
 // would let any name in a request header add rows to the catalog.
 func (u *Usage) ofUnknownTenant(d usage.Day) bool {
-	if d.Deleted || d.All[usage.ReceivedBytes]+d.All[usage.Refused]+d.All[usage.ReadSamples] > 0 || d.Tenant == series.DefaultTenant {
-		return false
-	}
-	return u.store.ingester.KnownSeriesIn(d.Tenant) == 0 && len(u.store.catalog.Snapshot().Tables(d.Tenant)) == 0 &&
-		(u.Registered == nil || !u.Registered(d.Tenant))
+	return !d.Deleted && d.All[usage.ReceivedBytes]+d.All[usage.Refused]+d.All[usage.ReadSamples] == 0 && !u.Exists(d.Tenant)
+}
+
+// Exists reports whether a tenant has data or was created explicitly.
+func (u *Usage) Exists(t series.Tenant) bool {
+	return t == series.DefaultTenant || u.store.ingester.KnownSeriesIn(t) > 0 || len(u.store.catalog.Snapshot().Tables(t)) > 0 ||
+		u.Registered != nil && u.Registered(t)
 }
 
 // CountSeries counts the series of today and yesterday, and once a day those of all days that have got samples since.
@@ -290,6 +292,10 @@ func (u *Usage) CountSeries(ctx context.Context) error {
 	stored := u.store.tenants.ofFiles()
 	memory := u.store.ingester.countUnflushed(nil)
 	for day := first; day <= today; day++ {
+		retired, err := u.store.catalog.RetiredUsage(ctx, day)
+		if err != nil {
+			return err
+		}
 		list, err := u.of(ctx, u.store.catalog.Usage, nil, day, memory)
 		if err != nil {
 			return err
@@ -320,7 +326,7 @@ func (u *Usage) CountSeries(ctx context.Context) error {
 			counted = append(counted, now)
 		}
 		if len(counted) > 0 || day == first {
-			if err := u.store.catalog.SetUsage(ctx, counted, today-catalog.UsageDays); err != nil {
+			if err := u.store.catalog.SetUsage(ctx, retired, counted, today-catalog.UsageDays); err != nil {
 				return err
 			}
 		}

@@ -30,7 +30,7 @@ type API struct {
 	// WouldExpire, if not nil, reports whether settings would delete samples that the tenant already has.
 	WouldExpire func(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error)
 	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data.
-	CheckChange func(t series.Tenant, old, next json.RawMessage) error
+	CheckChange func(ctx context.Context, t series.Tenant, old, next json.RawMessage) error
 	// Delete erases a tenant's data and returns the ID of the delete request.
 	Delete func(ctx context.Context, t series.Tenant) (receipt string, err error)
 	// Settle is how long after it was revoked a token may still be good on another node.
@@ -219,7 +219,18 @@ func (a *API) SetTenant() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return a.change(r.Context(), i, v.Name, func(old *Tenant) (*Tenant, error) {
+		return a.patchSettings(r.Context(), i, v.Name, patch.Settings)
+	})
+}
+
+var errUnchecked = errors.New("the change has not been checked")
+
+// patchSettings applies a merge patch. CheckChange can read files, so it runs outside the catalog transaction, and runs
+// again if the settings have changed in the meantime.
+func (a *API) patchSettings(ctx context.Context, i *identity, name series.Tenant, patch map[string]any) (any, error) {
+	var from, to json.RawMessage
+	for checked := false; ; checked = true {
+		result, err := a.change(ctx, i, name, func(old *Tenant) (*Tenant, error) {
 			next := Tenant{Created: time.Now().Unix()}
 			var settings map[string]any
 			if old != nil {
@@ -231,15 +242,22 @@ func (a *API) SetTenant() http.Handler {
 			if settings == nil { // Absent, or null as stored by 0.3.0.
 				settings = map[string]any{}
 			}
-			merge(settings, patch.Settings)
+			merge(settings, patch)
 			changed, err := json.Marshal(settings)
-			if err == nil && a.CheckChange != nil {
-				err = a.CheckChange(v.Name, next.Settings, changed)
+			if err == nil && a.CheckChange != nil && (!checked || string(from) != string(next.Settings)) {
+				from, to = next.Settings, changed
+				return nil, errUnchecked
 			}
 			next.Settings = changed
 			return &next, err
 		})
-	})
+		if !errors.Is(err, errUnchecked) {
+			return result, err
+		}
+		if err := a.CheckChange(ctx, name, from, to); err != nil {
+			return nil, err
+		}
+	}
 }
 
 func merge(to, patch map[string]any) {

@@ -89,7 +89,7 @@ func (n *node) open(ctx context.Context) error {
 		return fmt.Errorf("open store: %w", err)
 	}
 	n.store, n.usage = s, s.Usage(&n.meter, n.ring.Duty("usage").Held)
-	n.usage.Registered = n.gate.Registered
+	n.usage.Registered, n.meter.Exists = n.gate.Registered, n.usage.Exists
 	progress := s.Progress
 	n.life.progress.Store(&progress)
 	n.life.enter(phaseReplaying)
@@ -148,6 +148,7 @@ func (n *node) compact(ctx context.Context, r *reloader) error {
 		}
 		r.tenantsChanged()
 	}
+	n.publishRetention(ctx)
 	return n.compactor.Run(ctx)
 }
 
@@ -170,7 +171,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	}
 	o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Log, o.Node = n.dir.Catalog, n.dir.Objects.Background, n.dir.Objects.Stored, n.registry, n.log, n.dir.Node
 	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
-	o.LastErasure = n.gate.LastDeletion
+	o.LastErasure, o.BeforeExpire = n.gate.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
 	k, err := compactor.New(o)
 	if err != nil {

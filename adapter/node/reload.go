@@ -233,6 +233,7 @@ func (n *node) apply(c config.Config) error {
 	n.cfg = c
 	replaced()
 	n.recordRetention(c)
+	defer n.publishRetention(context.Background()) // After showConfig has stored c.
 	return n.showConfig(c)
 }
 

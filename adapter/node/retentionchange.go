@@ -1,54 +1,110 @@
 package node
 
 import (
+	"context"
 	"encoding/json"
-	"math"
+	"fmt"
 	"time"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/catalog"
+	"herringbone/compactor"
 	"herringbone/storage/series"
 )
 
-// checkRetentionChange rejects tenant settings whose retention period would expire more than retention.max_share of the
-// tenant's data. The compactor's own check exempts tenants with few files, because it cannot tell a changed setting from
-// files that expire in the normal course.
-func (n *node) checkRetentionChange(t series.Tenant, old, next json.RawMessage) error {
+// retentionNote is the catalog entry in which compacting nodes publish their retentionDefaults, as JSON.
+const retentionNote = "retention-defaults"
+
+// publishWithin bounds how long an unavailable catalog delays publishRetention.
+const publishWithin = 2 * time.Second
+
+// retentionDefaults are the retention settings in a node's configuration. Durations are in nanoseconds.
+type retentionDefaults struct {
+	Format    int                        `json:"format"` // 1.
+	Retention config.Duration            `json:"retention"`
+	Tenants   map[string]config.Duration `json:"tenants"`
+	Rules     []config.RetentionRule     `json:"rules"`
+	MaxShare  float64                    `json:"max_share"`
+}
+
+func compacts(c *config.Config) bool { return c.Roles.Has(config.Compact) && c.Compaction.Enabled }
+
+// publishRetention tells nodes that do not compact which retention settings apply. After a failure, the next retention run
+// tries again.
+func (n *node) publishRetention(ctx context.Context) {
 	c := n.applied.Load()
-	if c == nil {
+	if c == nil || !compacts(c) || !n.dir.Catalog.Shared() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, publishWithin)
+	defer cancel()
+	if err := n.writeRetentionNote(ctx, c); err != nil {
+		n.log.Warn("could not record the retention settings in the catalog", "err", err)
+	}
+}
+
+func (n *node) writeRetentionNote(ctx context.Context, c *config.Config) error {
+	text, err := json.Marshal(retentionDefaults{1, c.Storage.Retention, c.Tenants.Retention, c.Storage.RetentionRules, c.Retention.MaxShare})
+	if err == nil {
+		_, err = n.dir.Catalog.NoteBucket(ctx, retentionNote, func(string) string { return string(text) })
+	}
+	return err
+}
+
+// effectiveRetention returns c with the retention settings of the node that applies retention, if they are known.
+func (n *node) effectiveRetention(ctx context.Context, c config.Config) (config.Config, error) {
+	if compacts(&c) {
+		return c, nil
+	}
+	text, err := n.dir.Catalog.BucketNote(ctx, retentionNote)
+	if err != nil || text == "" {
+		return c, err
+	}
+	var d retentionDefaults
+	if err := json.Unmarshal([]byte(text), &d); err != nil || d.Format != 1 {
+		return c, series.Errorf(series.ErrNotReady, "this node cannot read the retention settings in the catalog; send the request to a node with the compact role")
+	}
+	c.Storage.Retention, c.Tenants.Retention, c.Storage.RetentionRules, c.Retention.MaxShare = d.Retention, d.Tenants, d.Rules, d.MaxShare
+	return c, nil
+}
+
+// beforeExpire applies the latest tenant settings, so that a retention run does not use a period that has been extended.
+func (n *node) beforeExpire(ctx context.Context) error {
+	n.publishRetention(ctx)
+	return n.gate.Read(ctx)
+}
+
+// checkRetentionChange rejects tenant settings whose retention period or rules would expire more than retention.max_share of
+// the tenant's data. The compactor's own check exempts tenants with few files, because it cannot tell a changed setting from
+// files that expire in the normal course.
+func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, next json.RawMessage) error {
+	own := n.applied.Load()
+	if own == nil {
 		return series.Errorf(series.ErrNotReady, "the node is still starting")
 	}
 	if err := config.CheckTenantSettings(next); err != nil {
 		return err
 	}
-	now := time.Now()
-	cutoff := func(settings json.RawMessage) int64 {
-		s, _ := config.StoredTenantSettings(settings) // Unreadable settings retain everything.
-		keep, ok := c.WithTenants(map[series.Tenant]config.TenantSettings{t: s}).Tenants.Retention[string(t)]
-		if !ok {
-			keep = c.Storage.Retention
-		}
-		if keep == 0 {
-			return math.MinInt64
-		}
-		return now.Add(-time.Duration(keep)).UnixMilli()
+	c, err := n.effectiveRetention(ctx, *own)
+	if err != nil || c.Retention.MaxShare >= 1 {
+		return err
 	}
-	snapshot := n.dir.Catalog.Snapshot()
-	before, after := bytesAfter(snapshot, t, cutoff(old)), bytesAfter(snapshot, t, cutoff(next))
-	if before-after <= c.Retention.MaxShare*before {
+	var options [2]compactor.Options
+	for i, settings := range []json.RawMessage{old, next} {
+		s, _ := config.StoredTenantSettings(settings) // Unreadable settings retain everything.
+		if options[i], err = c.WithTenants(map[series.Tenant]config.TenantSettings{t: s}).CompactorOptions(0); err != nil {
+			return err
+		}
+	}
+	if err := n.dir.Catalog.Refresh(ctx); err != nil {
+		return err
+	}
+	share, err := compactor.ExpiredByChange(ctx, n.dir.Objects.Background, n.dir.Catalog.Snapshot(), t, options[0], options[1], time.Now())
+	if err != nil {
+		return fmt.Errorf("check how much data the new retention settings would expire: %w", err)
+	}
+	if share <= c.Retention.MaxShare {
 		return nil
 	}
-	return series.Errorf(series.ErrInvalid, "the new retention period would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. If this is intended, raise retention.max_share temporarily",
-		100*(before-after)/before, t, 100*c.Retention.MaxShare)
-}
-
-// bytesAfter estimates the stored bytes of a tenant that are newer than cutoff, assuming that samples are spread evenly
-// over the time range of each file.
-func bytesAfter(s *catalog.Snapshot, t series.Tenant, cutoff int64) (sum float64) {
-	for _, kind := range s.Kinds(t) {
-		for _, f := range s.Files(t, kind, cutoff, math.MaxInt64) {
-			sum += float64(f.Size) * min(1, (float64(f.MaxT)-float64(cutoff)+1)/(float64(f.MaxT)-float64(f.MinT)+1))
-		}
-	}
-	return sum
+	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. If this is intended, raise retention.max_share temporarily on the nodes with the compact role",
+		100*share, t, 100*c.Retention.MaxShare)
 }

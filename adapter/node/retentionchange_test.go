@@ -6,6 +6,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"herringbone/adapter/config"
+	"herringbone/storage/catalog"
+	"herringbone/storage/usage"
 )
 
 func TestShorterRetentionOfASmallTenantIsGuarded(t *testing.T) {
@@ -33,4 +37,76 @@ func TestShorterRetentionOfASmallTenantIsGuarded(t *testing.T) {
 	c.Retention.MaxShare = 1
 	n.applied.Store(new(c))
 	set(http.StatusOK, `"1d"`)
+}
+
+// tenantWithHistory stores 30 days of one metric, and returns a function that changes the tenant's settings.
+func tenantWithHistory(t *testing.T, n *node) func(status int, settings string) {
+	do := requester(t, n)
+	for days := range time.Duration(30) {
+		do(http.StatusNoContent, "acme", http.MethodPost, "/write", fmt.Sprint("m,job=a value=1 ", time.Now().Add(-days*24*time.Hour).UnixNano()))
+	}
+	do(http.StatusNoContent, "", http.MethodPost, "/-/flush", "")
+	return func(status int, settings string) {
+		t.Helper()
+		do(status, "", http.MethodPatch, "/api/v1/admin/tenants/acme", `{"settings": {`+settings+`}}`)
+	}
+}
+
+func TestAdvanceRetentionCheckCoversRules(t *testing.T) {
+	set := tenantWithHistory(t, tenantNode(t))
+	set(http.StatusBadRequest, `"retention_rules": [{"match": "{job='a'}", "keep": "1d"}]`)
+	set(http.StatusOK, `"retention_rules": [{"match": "{job='b'}", "keep": "1d"}]`)
+	set(http.StatusOK, `"retention_rules": [{"match": "{job='a'}", "keep": "1y"}]`)
+	set(http.StatusOK, `"retention": "1d"`) // The rule retains everything.
+	set(http.StatusBadRequest, `"retention_rules": null`)
+}
+
+func TestAdvanceRetentionCheckUsesTheSettingsOfTheCompactingNode(t *testing.T) {
+	n := tenantNode(t)
+	set := tenantWithHistory(t, n)
+	set(http.StatusOK, `"retention": "1y"`)
+	own, other := *n.applied.Load(), config.Default()
+	own.Compaction.Enabled, own.Retention.MaxShare = false, 1
+	n.applied.Store(&own)
+	other.Storage.Retention = config.Duration(24 * time.Hour)
+	if err := n.writeRetentionNote(t.Context(), &other); err != nil {
+		t.Fatal(err)
+	}
+	set(http.StatusBadRequest, `"retention": null`)
+}
+
+func TestRetentionRunUsesTheLatestTenantSettings(t *testing.T) {
+	n := tenantNode(t)
+	tenantWithHistory(t, n)(http.StatusOK, `"retention": "60d"`)
+	// Another node extends the period.
+	if err := n.dir.Catalog.NoteAccess(t.Context(), "tenant/acme", func(old string) (string, error) {
+		return strings.Replace(old, "60d", "1y", 1), nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	files := func(s *catalog.Snapshot) int { return len(s.Files("acme", catalog.Samples, 0, 1<<62)) }
+	before := files(n.dir.Catalog.Snapshot())
+	if err := n.compactor.Expire(t.Context(), time.Now().Add(100*24*time.Hour)); err != nil || before == 0 || files(n.dir.Catalog.Snapshot()) == 0 {
+		t.Errorf("%d of %d files are left: %v", files(n.dir.Catalog.Snapshot()), before, err)
+	}
+}
+
+func TestSeriesCountedBeforeAnErasureAreNotSaved(t *testing.T) {
+	n := tenantNode(t)
+	do := requester(t, n)
+	const day = 24 * time.Hour
+	now := time.Now()
+	do(http.StatusNoContent, "acme", http.MethodPost, "/write", fmt.Sprint("secret value=1 ", now.UnixNano()))
+	counted := usage.Day{Tenant: "acme", Day: now.UnixNano() / int64(day), Metric: map[string]usage.Figures{"secret": {usage.ActiveSeries: 1}}}
+	retired, err := n.dir.Catalog.RetiredUsage(t.Context(), counted.Day)
+	if err != nil {
+		t.Fatal(err)
+	}
+	do(http.StatusOK, "", http.MethodDelete, "/api/v1/admin/tenants/acme", "")
+	if err := n.dir.Catalog.SetUsage(t.Context(), retired, []usage.Day{counted}, 0); err != nil {
+		t.Fatal(err)
+	}
+	if text := do(http.StatusOK, "acme", http.MethodGet, "/api/v1/tenants/usage?by=metric", ""); strings.Contains(text, "secret") {
+		t.Error(text)
+	}
 }

@@ -2117,7 +2117,7 @@ func suiteUsage(t *testing.T, open Open) {
 		t.Fatal(err)
 	}
 	want(true, 1, 2)
-	if err := a.SetUsage(ctx, nil, 8); err != nil {
+	if err := a.SetUsage(ctx, RetiredUsage{}, nil, 8); err != nil {
 		t.Fatal(err)
 	}
 	want(false)

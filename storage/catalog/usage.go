@@ -143,15 +143,46 @@ func (c *Catalog) AddUsage(ctx context.Context, node, token string, list []usage
 	return nil
 }
 
-// SetUsage replaces what files tell of some days, and forgets days before the first one that is kept.
-func (c *Catalog) SetUsage(ctx context.Context, list []usage.Day, first int64) error {
-	rows := make([]*usageRow, len(list))
-	for i := range list {
-		rows[i] = &usageRow{Day: list[i], part: usageOfFiles}
+// RetiredUsage is the usage of deleted tenants on one day. A tenant's entry changes when the tenant is erased.
+type RetiredUsage struct {
+	day int64
+	of  map[series.Tenant]usage.Figures
+}
+
+func readRetiredUsage(ctx context.Context, t *transaction, day int64) (RetiredUsage, error) {
+	retired := RetiredUsage{day, map[series.Tenant]usage.Figures{}}
+	err := eachUsage(ctx, t, func(r *usageRow) { retired.of[r.Tenant] = r.All }, `WHERE day = ? AND part = ?`, day, usageOfDeleted)
+	return retired, err
+}
+
+// RetiredUsage is called before the series of a day are counted for SetUsage.
+func (c *Catalog) RetiredUsage(ctx context.Context, day int64) (retired RetiredUsage, err error) {
+	err = c.db.Look(ctx, func(t *transaction) (err error) {
+		retired, err = readRetiredUsage(ctx, t, day)
+		return err
+	})
+	if err != nil {
+		return retired, fmt.Errorf("read tenant usage: %w", err)
 	}
+	return retired, nil
+}
+
+// SetUsage replaces what files tell of a day, and forgets days before the first one that is kept. It skips tenants that were
+// erased after before was read, because the name's next owner would see their metric names.
+func (c *Catalog) SetUsage(ctx context.Context, before RetiredUsage, list []usage.Day, first int64) error {
 	err := c.alone(ctx, func(t *transaction) error {
 		if _, err := t.Exec(ctx, `DELETE FROM usage WHERE day < ?`, first); err != nil {
 			return fmt.Errorf("delete old usage records: %w", err)
+		}
+		now, err := readRetiredUsage(ctx, t, before.day)
+		if err != nil {
+			return err
+		}
+		var rows []*usageRow
+		for _, d := range list {
+			if now.of[d.Tenant] == before.of[d.Tenant] {
+				rows = append(rows, &usageRow{Day: d, part: usageOfFiles})
+			}
 		}
 		return writeUsage(ctx, t, rows)
 	})

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"herringbone/storage/series"
@@ -169,6 +170,11 @@ func (d *Day) Each(fn func(metric string, f *Figures)) {
 //
 // Concurrency: all methods may be called from any goroutine.
 type Meter struct {
+	// Exists, if not nil, reports whether a tenant exists. It is set before the first query.
+	Exists func(series.Tenant) bool
+
+	crowded atomic.Bool // At least half of maxDays is in use.
+
 	mu   sync.Mutex // Guards what follows.
 	days map[dayKey]*Day
 	// unsaved is what Unsaved has returned and Saved has not confirmed. It is replaced, never modified.
@@ -197,8 +203,14 @@ func (m *Meter) at(t series.Tenant) *Day {
 		if len(m.days) < maxDays {
 			m.days[key] = d
 		}
+		m.crowded.Store(len(m.days) >= maxDays/2)
 	}
 	return d
+}
+
+// ignoresQueries reports whether t does not exist and the remaining room is reserved for tenants that do. m.mu is not held.
+func (m *Meter) ignoresQueries(t series.Tenant) bool {
+	return m.crowded.Load() && m.Exists != nil && !m.Exists(t)
 }
 
 // Wrote counts a write: its size, and what was set aside of it.
@@ -235,18 +247,21 @@ func (m *Meter) Asked(t series.Tenant, samples int64, cpu time.Duration) {
 	if m == nil {
 		return
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	all := t.Each()
+	n := int64(len(all))
 	for _, t := range all {
-		n := int64(len(all))
+		if m.ignoresQueries(t) {
+			continue
+		}
+		m.mu.Lock()
 		m.at(t).All.Add(&Figures{Queries: 1, ReadSamples: samples / n, CPU: cpu.Microseconds() / n}, 1)
+		m.mu.Unlock()
 	}
 }
 
 // AskedFor counts a question for a metric, or for all that match a regular expression.
 func (m *Meter) AskedFor(t series.Tenant, name string, pattern bool) {
-	if m == nil {
+	if m == nil || m.ignoresQueries(t) {
 		return
 	}
 	m.mu.Lock()
@@ -325,5 +340,6 @@ func (m *Meter) take() []Day {
 		list = append(list, *d)
 	}
 	m.days = nil
+	m.crowded.Store(false)
 	return list
 }

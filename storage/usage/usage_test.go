@@ -44,3 +44,18 @@ func TestMeterIsBounded(t *testing.T) {
 		t.Errorf("%d days, want %d", n, maxDays)
 	}
 }
+
+func TestUnknownTenantsLeaveRoomForRealOnes(t *testing.T) {
+	m := Meter{Exists: func(t series.Tenant) bool { return t == "real" }}
+	for i := range maxDays {
+		m.Asked(series.Tenant(fmt.Sprint("a", i)), 0, 0)
+		m.AskedFor(series.Tenant(fmt.Sprint("b", i)), "up", false)
+	}
+	m.Asked("real", 0, 0)
+	for _, d := range m.Take() {
+		if d.Tenant == "real" && d.All[Queries] == 1 {
+			return
+		}
+	}
+	t.Error("the query of the real tenant was not counted")
+}

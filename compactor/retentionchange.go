@@ -1,0 +1,119 @@
+package compactor
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// changeSampleSize bounds the files whose index ExpiredByChange reads.
+const changeSampleSize = 16
+
+// ExpiredByChange estimates the fraction of a tenant's retained bytes that would expire if the retention settings in next
+// replaced those in old. It assumes that samples are spread evenly over the time range of each file.
+func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, old, next Options, now time.Time) (float64, error) {
+	before, after := newTunable(old).policy.Horizons(t, now), newTunable(next).policy.Horizons(t, now)
+	if slices.EqualFunc(before, after, func(x, y plan.Horizon) bool { return x.Rule == y.Rule && x.Keep == y.Keep }) {
+		return 0, nil
+	}
+	var files []*catalog.File
+	var total float64
+	for _, kind := range s.Kinds(t) {
+		for _, f := range s.Files(t, kind, math.MinInt64, math.MaxInt64) {
+			if hasIndex(f) {
+				files, total = append(files, f), total+float64(f.Size)
+			}
+		}
+	}
+	sample := len(files) > changeSampleSize && (len(before) > 1 || len(after) > 1) // Without rules, no index is read.
+	var seen, sampled, retained, lost float64
+	for _, f := range files {
+		weight := float64(f.Size)
+		if sample { // In proportion to size.
+			seen += weight
+			weight = math.Round(changeSampleSize*seen/total) - sampled
+			sampled += weight
+		}
+		if weight == 0 {
+			continue
+		}
+		shares, err := sharesByCutoff(ctx, b, f, before, after)
+		if err != nil {
+			return 0, fmt.Errorf("read the index of %s: %w", f.Name, err)
+		}
+		for c, share := range shares {
+			was := shareAfter(f, c.before)
+			retained += weight * share * was
+			lost += weight * share * max(was-shareAfter(f, c.after), 0)
+		}
+	}
+	if lost == 0 {
+		return 0, nil
+	}
+	return min(lost/retained, 1), nil
+}
+
+// cutoffs are the last expired timestamps of a series before and after a change.
+type cutoffs struct{ before, after int64 }
+
+// sharesByCutoff returns the fraction of a file's rows that each pair of cutoffs applies to.
+func sharesByCutoff(ctx context.Context, b bucket.Bucket, f *catalog.File, before, after []plan.Horizon) (map[cutoffs]float64, error) {
+	defaults := cutoffs{before[len(before)-1].MaxT, after[len(after)-1].MaxT}
+	shares := map[cutoffs]float64{defaults: 1}
+	reachesFile := func(h plan.Horizon) bool { return h.MaxT >= f.MinT }
+	if len(before) == 1 && len(after) == 1 || !slices.ContainsFunc(slices.Concat(before, after), reachesFile) {
+		return shares, nil
+	}
+	index, closeIndex, err := openIndex(ctx, b, f)
+	if err != nil {
+		return nil, err
+	}
+	defer closeIndex()
+	ruledBefore, ruledAfter := ruleCutoffs(index, before), ruleCutoffs(index, after)
+	move := func(number int32, to cutoffs) {
+		share := float64(index.Ref(number).Rows) / float64(max(index.Rows(), 1))
+		shares[defaults] -= share
+		shares[to] += share
+	}
+	for number, cutoff := range ruledBefore {
+		next, ruled := ruledAfter[number]
+		if !ruled {
+			next = defaults.after
+		}
+		delete(ruledAfter, number)
+		move(number, cutoffs{cutoff, next})
+	}
+	for number, cutoff := range ruledAfter {
+		move(number, cutoffs{defaults.before, cutoff})
+	}
+	if shares[defaults] < 1e-9 { // A rounding error: rules match every series.
+		delete(shares, defaults)
+	}
+	return shares, nil
+}
+
+// ruleCutoffs returns the cutoff of the shortest matching rule for each series that a rule matches.
+func ruleCutoffs(index seriesIndex, horizons []plan.Horizon) map[int32]int64 {
+	of := map[int32]int64{}
+	for _, h := range horizons[:len(horizons)-1] {
+		index.Match(h.Matchers, math.MinInt64, math.MaxInt64, func(number int32) bool {
+			if other, found := of[number]; !found || h.MaxT > other {
+				of[number] = h.MaxT
+			}
+			return true
+		})
+	}
+	return of
+}
+
+// shareAfter returns the fraction of a file's time range that is later than cutoff.
+func shareAfter(f *catalog.File, cutoff int64) float64 {
+	return min(max((float64(f.MaxT)-float64(cutoff))/(float64(f.MaxT)-float64(f.MinT)+1), 0), 1)
+}
