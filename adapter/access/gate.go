@@ -536,9 +536,6 @@ func (g *Gate) admit(r *http.Request, need Need) (_ *http.Request, end func(), e
 	if err != nil {
 		return nil, nil, err
 	}
-	if i == anybody {
-		return r.WithContext(with(r.Context(), i)), func() {}, nil
-	}
 	r, tracked := g.running.begin(r, i, need)
 	if err := g.known.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
 		g.running.end(tracked)

@@ -12,7 +12,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// inFlight tracks running requests, so that they end when their token is revoked or their tenant is deleted.
+// inFlight tracks running requests, so that they end when their token is revoked, their tenant is deleted, or
+// the store starts to require tokens.
 type inFlight struct {
 	mu       sync.Mutex
 	requests map[*request]struct{}
@@ -125,10 +126,16 @@ func accessLost(ctx context.Context) error {
 	return nil
 }
 
-// stillAllows returns an error if the identity's token is no longer valid, or its tenant is being deleted.
+// errTokenRequired is a 503, so that a client that was admitted without its token being checked sends the request again.
+var errTokenRequired = &refusal{http.StatusServiceUnavailable, "the tenant mode changed to token while the request was running; send the request again with a token"}
+
+// stillAllows returns an error if the identity needs a token or its token is no longer valid, or its tenant is being deleted.
 func (k *known) stillAllows(i *identity, need Need) error {
 	if k == nil {
 		return nil
+	}
+	if k.mode == ByToken && i.token == nil {
+		return errTokenRequired
 	}
 	var token *Token
 	if i.token != nil {
@@ -140,6 +147,9 @@ func (k *known) stillAllows(i *identity, need Need) error {
 		}
 	}
 	if need.Operator || need.OfAll { // These routes manage tenants rather than access their data.
+		return nil
+	}
+	if i == anybody { // Tenants are disabled.
 		return nil
 	}
 	for _, name := range i.asked.Each() {

@@ -277,3 +277,18 @@ func TestRequestDoesNotOutliveItsAccess(t *testing.T) {
 		})
 	}
 }
+
+func TestTokenModeEndsRequestsWithoutAToken(t *testing.T) {
+	for _, from := range []Mode{Off, ByHeader} {
+		notes := &accesstest.Notes{}
+		g := start(t, &Gate{Configured: from}, notes)
+		r, end, err := g.admit(httptest.NewRequest(http.MethodPost, "/write", strings.NewReader("m value=1")), writing)
+		must(t, err)
+		must(t, SetMode(t.Context(), notes, ByToken))
+		must(t, g.Read(t.Context()))
+		if body, err := io.ReadAll(r.Body); len(body) > 0 || !errors.Is(err, errTokenRequired) {
+			t.Errorf("from mode %v: read %q, error %v", from, body, err)
+		}
+		end()
+	}
+}
