@@ -2,10 +2,14 @@ package promql
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/promql/queryable"
@@ -31,18 +35,46 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 			return
 		}
 		text := strings.Join(slices.Concat([]string{r.URL.Path}, r.Form["match[]"], r.Form["selector"]), " ")
-		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: series.NewTenantSet(tenant), Kind: kind, Text: text})
+		timeout, valid := a.timeoutOf(r, kind)
+		queued := time.Now()
+		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: series.NewTenantSet(tenant), Kind: kind, Text: text, MaxWait: timeout})
 		if err != nil {
 			a.respondLimit(w, r, err)
 			return
 		}
 		defer admitted.End(nil)
+		if waited := time.Since(queued); kind == queries.PromQL && valid && waited >= time.Millisecond {
+			// The evaluation gets the rest of the timeout. A deadline on ctx would also cut off the response.
+			r.Form.Set("timeout", strconv.FormatFloat(max(timeout-waited, 0).Seconds(), 'f', -1, 64))
+		}
 		defer stall.AbortWrites(ctx, w)()
 		admitted.Work(func() { next.ServeHTTP(w, r.WithContext(ctx)) })
 	})
 }
 
-// readKind reports whether a request for path needs admission, and the kind under which it is listed, if any.
+// timeoutOf returns how long a read may wait for a query slot, or 0 for no limit. valid is false if the handler will reject
+// the timeout parameter.
+func (a *API) timeoutOf(r *http.Request, kind queries.Kind) (timeout time.Duration, valid bool) {
+	if kind == queries.Export { // Node-wide query defaults do not apply.
+		return 0, true
+	}
+	text := r.Form.Get("timeout")
+	if kind != queries.PromQL || text == "" {
+		return a.opts.Timeout, true
+	}
+	seconds, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		var d model.Duration
+		d, err = model.ParseDuration(text)
+		seconds = time.Duration(d).Seconds()
+	}
+	if err != nil || math.IsNaN(seconds) || math.Abs(seconds) > time.Duration(math.MaxInt64).Seconds() {
+		return a.opts.Timeout, false
+	}
+	return max(time.Duration(min(seconds, a.opts.Timeout.Seconds())*float64(time.Second)), 1), true
+}
+
+// readKind reports whether a request for path reads stored data, and the kind under which it is listed.
 func readKind(path string) (kind queries.Kind, isRead bool) {
 	path = strings.TrimPrefix(path, "/api/v1")
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
@@ -55,14 +87,14 @@ func readKind(path string) (kind queries.Kind, isRead bool) {
 		return queries.Export, true
 	case "federate":
 		return queries.Federation, true
-	case "series", "labels", "label", "query_exemplars", "metadata":
+	case "series", "labels", "label", "query_exemplars", "metadata", "search":
 		return queries.Lookup, true
 	case "cardinality":
 		return queries.Cardinality, true
 	case "status":
 		return queries.Cardinality, path == "/status/tsdb"
 	}
-	return "", first != "admin"
+	return "", false
 }
 
 // requireAdmission puts admittedSource in front of every source of stored data.

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -51,5 +52,30 @@ func TestExportIsListedAndIgnoresQueryDefaults(t *testing.T) {
 	}
 	if len(active) != 1 || active[0].Kind != queries.Export || active[0].Samples() != 80 {
 		t.Errorf("active queries: %+v", active)
+	}
+}
+
+func TestQueueHonorsTheTimeout(t *testing.T) {
+	gate := limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{ConcurrentQueries: 1} }})
+	_, running, err := limits.Admitter{Limits: gate}.Admit(t.Context(), limits.Request{Tenants: series.NewTenantSet(series.DefaultTenant)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer running.End(nil)
+	for _, c := range []struct {
+		timeout time.Duration
+		target  string
+		want    int
+	}{
+		{time.Hour, "query?query=1&timeout=10ms", http.StatusServiceUnavailable},
+		{time.Hour, "query?query=1&timeout=0.01", http.StatusServiceUnavailable},
+		{time.Millisecond, "query?query=1&timeout=1h", http.StatusServiceUnavailable},
+		{time.Millisecond, "labels", http.StatusServiceUnavailable},
+		{time.Hour, "format_query?query=1", http.StatusOK}, // It is not a query, so it needs no slot.
+	} {
+		h := testAPI(t, filled(t), func(o *Options) { o.Limits, o.Timeout = gate, c.timeout }).Handler()
+		if w := get(h, "/api/v1/"+c.target); w.Code != c.want {
+			t.Errorf("%s: %d %s", c.target, w.Code, w.Body)
+		}
 	}
 }

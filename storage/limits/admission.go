@@ -26,6 +26,8 @@ type Request struct {
 	// listed by Query.Track once it has been parsed.
 	Kind queries.Kind
 	Text string
+	// MaxWait bounds the time in the queue. If it is 0, only the context does.
+	MaxWait time.Duration
 }
 
 // mostWaiting is how many queries of a tenant may wait for one of its query slots.
@@ -55,7 +57,7 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 	for _, t := range r.Tenants {
 		q.join(t)
 	}
-	if err := q.takeSlots(ctx); err != nil {
+	if err := q.takeSlots(ctx, r.MaxWait); err != nil {
 		q.release()
 		return ctx, nil, err
 	}
@@ -94,7 +96,12 @@ func (q *Query) join(t series.Tenant) {
 
 // takeSlots takes a slot of each tenant that limits concurrent queries. It holds no slot while it waits, so a busy
 // tenant does not block the others.
-func (q *Query) takeSlots(ctx context.Context) error {
+func (q *Query) takeSlots(ctx context.Context, maxWait time.Duration) error {
+	if maxWait > 0 && len(q.members) > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, maxWait)
+		defer cancel()
+	}
 	slots := q.gate.queries
 	for m := q.tryTakeSlots(); m != nil; m = q.tryTakeSlots() {
 		q.releaseSlots()
