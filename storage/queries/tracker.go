@@ -161,9 +161,10 @@ func (t *Tracker) Forget(tenant series.Tenant) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, slot := range t.sums.slots {
+		delete(slot.pruned.tenants, tenant)
 		for k := range slot.sums {
 			if visible(tenant, k.tenant) {
-				slot.bytes -= len(k.text)
+				slot.bytes -= len(k.text) + len(k.tenant)
 				delete(slot.sums, k)
 			}
 		}

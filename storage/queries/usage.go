@@ -95,7 +95,7 @@ type slot struct {
 	begins time.Time
 	sums   map[sumKey]*Sum
 	bytes  int
-	pruned bool // The cheapest ones are missing.
+	pruned prunedTenants // Their cheapest ones are missing.
 }
 
 type sumKey struct {
@@ -152,15 +152,14 @@ func (s *slot) add(key sumKey, one *Sum) {
 	}
 }
 
-// prune drops the half that took the least time.
+// prune frees half of the slot. Each tenant keeps the queries that took the most time.
 func (s *slot) prune() {
-	s.pruned = true
-	keys := make([]sumKey, 0, len(s.sums))
-	for k := range s.sums {
-		keys = append(keys, k)
+	keys := slices.SortedFunc(maps.Keys(s.sums), func(a, b sumKey) int { return cmp.Compare(s.sums[b].Seconds, s.sums[a].Seconds) })
+	describe := func(k sumKey) (series.Tenant, int) {
+		return k.tenant, max(len(k.text)+len(k.tenant), mostBytes/mostTexts)
 	}
-	slices.SortFunc(keys, func(a, b sumKey) int { return cmp.Compare(s.sums[a].Seconds, s.sums[b].Seconds) })
-	for _, k := range keys[:(len(keys)+1)/2] {
+	for _, k := range evictFairly(keys, mostBytes/2, describe) {
+		s.pruned.add(k.tenant)
 		s.bytes -= len(k.text) + len(k.tenant)
 		delete(s.sums, k)
 	}
@@ -187,7 +186,7 @@ func (s *sums) top(tenant series.Tenant, by Order, window time.Duration, n int) 
 			continue
 		}
 		top.Since = min(top.Since, slot.begins.Unix())
-		top.Pruned = top.Pruned || slot.pruned
+		top.Pruned = top.Pruned || slot.pruned.affects(tenant)
 		for k, one := range slot.sums {
 			if !visible(k.tenant, tenant) {
 				continue
@@ -206,8 +205,8 @@ func (s *sums) top(tenant series.Tenant, by Order, window time.Duration, n int) 
 	return top
 }
 
-// Bounds of what is kept, of all tenants. Beyond them the half that was asked for
-// longest ago is forgotten.
+// Bounds of what is kept, of all tenants. Beyond them, the tenants with the most entries
+// lose those that were asked for longest ago.
 const (
 	mostNames    = 50_000
 	mostPatterns = 100 // Each is compared with each name.
@@ -227,7 +226,7 @@ type Names struct {
 	mu       sync.Mutex // Guards what follows.
 	names    map[nameKey]*use
 	patterns map[nameKey]*use
-	pruned   bool
+	pruned   prunedTenants
 }
 
 type nameKey struct {
@@ -283,7 +282,7 @@ func (n *Names) add(to map[nameKey]*use, most int, key nameKey, pattern *labels.
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if pattern != nil && len(key.name) > maxText {
-		n.pruned = true
+		n.pruned.add(key.tenant)
 		return
 	}
 	key = keyOf(key.tenant, key.name)
@@ -301,13 +300,9 @@ func (n *Names) add(to map[nameKey]*use, most int, key nameKey, pattern *labels.
 }
 
 func (n *Names) prune(from map[nameKey]*use) {
-	n.pruned = true
-	keys := make([]nameKey, 0, len(from))
-	for k := range from {
-		keys = append(keys, k)
-	}
-	slices.SortFunc(keys, func(a, b nameKey) int { return from[a].last.Compare(from[b].last) })
-	for _, k := range keys[:len(keys)/2] {
+	keys := slices.SortedFunc(maps.Keys(from), func(a, b nameKey) int { return from[b].last.Compare(from[a].last) })
+	for _, k := range evictFairly(keys, len(keys)/2, func(k nameKey) (series.Tenant, int) { return k.tenant, 1 }) {
+		n.pruned.add(k.tenant)
 		delete(from, k)
 	}
 }
@@ -319,6 +314,7 @@ func (n *Names) Forget(tenant series.Tenant) {
 	ofTenant := func(k nameKey, _ *use) bool { return k.tenant == tenant }
 	maps.DeleteFunc(n.names, ofTenant)
 	maps.DeleteFunc(n.patterns, ofTenant)
+	delete(n.pruned.tenants, tenant)
 }
 
 // Usage is how often one metric was read.
@@ -366,7 +362,7 @@ func (n *Names) named(tenant series.Tenant, metrics []string, list []Usage) (pat
 			patterns = append(patterns, *u)
 		}
 	}
-	return patterns, n.pruned
+	return patterns, n.pruned.affects(tenant)
 }
 
 func (u *Usage) add(o *use) {
