@@ -282,7 +282,9 @@ func TestTokenModeEndsRequestsWithoutAToken(t *testing.T) {
 	for _, from := range []Mode{Off, ByHeader} {
 		notes := &accesstest.Notes{}
 		g := start(t, &Gate{Configured: from}, notes)
-		r, end, err := g.admit(httptest.NewRequest(http.MethodPost, "/write", strings.NewReader("m value=1")), writing)
+		r := httptest.NewRequest(http.MethodPost, "/write", strings.NewReader("m value=1"))
+		r.Header.Set(TenantHeader, "a")
+		r, end, err := g.admit(r, writing)
 		must(t, err)
 		must(t, SetMode(t.Context(), notes, ByToken))
 		must(t, g.Read(t.Context()))
