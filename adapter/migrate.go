@@ -131,6 +131,9 @@ var errSameBucket = errors.New("both configurations specify the same bucket")
 func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Config) error {
 	to.Catalog = from.Catalog
 	return node.Offline(ctx, to, f.DataDir, func(d *node.Dir) error {
+		if err := node.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
+			return err
+		}
 		if err := d.Owner.Check(ctx); err != nil {
 			return err
 		}

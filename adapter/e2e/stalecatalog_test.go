@@ -44,8 +44,22 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	latest := n.exportedLines()
 	n.process.stop()
 
-	use(strings.Replace(url, "/"+database, "/dump", 1), "live")
+	dump := strings.Replace(url, "/"+database, "/dump", 1)
+	use(dump, "live")
 	n.refused("the catalog is stale")
+	from := path.Join(t.TempDir(), "from.yml")
+	if err := os.Rename(n.config, from); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(n.config, []byte(onPostgres(dump, "a")+overS3(objects, "moved")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out := runCommand(t, false, "migrate-storage", "--from="+from, "--config.file="+n.config, "--data.dir="+n.dir); !strings.Contains(out, "the catalog is stale") {
+		t.Errorf("migration to another bucket: %s", out)
+	}
+	if err := os.Rename(from, n.config); err != nil {
+		t.Fatal(err)
+	}
 	rebuild := []string{"catalog", "rebuild", "--config.file=" + n.config, "--data.dir=" + n.dir}
 	if out := runCommand(t, false, rebuild...); !strings.Contains(out, "to an empty database") {
 		t.Errorf("rebuild over the dump: %s", out)

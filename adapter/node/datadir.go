@@ -290,13 +290,18 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 	return rows, done, resetModeFile(dir, !to.Catalog.Embedded())
 }
 
+// RejectStale returns an error if a catalog is marked as stale or has lost commits that the data directory records.
+func RejectStale(ctx context.Context, c *catalog.Catalog, dir string) error {
+	if stale, err := isStale(ctx, c, dir); !stale || err != nil {
+		return err
+	}
+	return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: its database has lost commits. %s", owner.Remedies)
+}
+
 // prepareMove updates a catalog and its data directory for a copy, which renames the node's WAL.
 func prepareMove(ctx context.Context, c *catalog.Catalog, dir string) error {
-	switch stale, err := isStale(ctx, c, dir); {
-	case err != nil:
+	if err := RejectStale(ctx, c, dir); err != nil {
 		return err
-	case stale:
-		return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: its database has lost commits. %s", owner.Remedies)
 	}
 	// The backup must not continue to use what it uploaded under the old name.
 	if err := backup.EndTimeline(ctx, c); err != nil {

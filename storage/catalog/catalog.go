@@ -393,8 +393,8 @@ func (c *Catalog) Deleted(ctx context.Context, t time.Time, limit int) ([]Delete
 	return files, nil
 }
 
-// clock returns the time in milliseconds by which removals are dated: that of a shared
-// database, because one node removes a file and another deletes its object.
+// clock returns the time in milliseconds by which commits are dated: that of a shared
+// database, because one node removes a file or writes a token, and another expires it.
 func (c *Catalog) clock(ctx context.Context, t *transaction) (now int64, err error) {
 	if !c.db.Shared() || c.opts.Now != nil {
 		return c.opts.now().UnixMilli(), nil

@@ -49,10 +49,14 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	settings := c.settings()
 	var done commitOutcome
 	var at Position
+	var ancestors commitLog
 	err = c.verified(ctx, c.db.Change, func(t *transaction, p Position) (err error) {
 		at, settings.Known = p, c.Snapshot()
-		if len(e.Remove) > 0 || e.Erase != nil {
-			if settings.Now, err = c.clock(ctx, t); err != nil {
+		if settings.Now, err = c.clock(ctx, t); err != nil {
+			return err
+		}
+		if c.tracks(e) {
+			if ancestors, err = readCommits(ctx, t, `ORDER BY committed_at DESC LIMIT ?`, maxAncestors); err != nil {
 				return err
 			}
 		}
@@ -78,8 +82,10 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	} else if err := c.refresh(ctx); err != nil {
 		return nil, "error", fmt.Errorf("read back commit: %w", err)
 	}
-	c.remember(e, &done.Change, OwnCommit{Token: e.Token, At: done.At, Store: at.Store, Epoch: at.Epoch})
-	return c.current.Load(), result, nil
+	if s = c.current.Load(); c.tracks(e) {
+		c.remember(e, &done, at, ancestors, s)
+	}
+	return s, result, nil
 }
 
 // refused counts rows that were left out of a commit, and lets Follow log them.
@@ -444,12 +450,18 @@ func (w *edition) position(ctx context.Context, t *transaction) error {
 // Should one be repeated after all, the ids of its files make it a conflict.
 func (w *edition) token(ctx context.Context, t *transaction) error {
 	w.At = w.Now
-	_, err := t.Exec(ctx, `INSERT INTO commits (token, version, committed_at) VALUES (?, ?, ?)`, w.edit.Token, w.Change.Version, w.Now)
-	if err != nil {
-		return fmt.Errorf("write commit token: %w", err)
+	if err := writeToken(ctx, t, w.edit.Token, w.Change.Version, w.Now); err != nil {
+		return err
 	}
 	if _, err := t.Exec(ctx, `DELETE FROM commits WHERE committed_at < ?`, w.Now-w.TokenAge.Milliseconds()); err != nil {
 		return fmt.Errorf("delete old commit tokens: %w", err)
+	}
+	return nil
+}
+
+func writeToken(ctx context.Context, t *transaction, token string, version, at int64) error {
+	if _, err := t.Exec(ctx, `INSERT INTO commits (token, version, committed_at) VALUES (?, ?, ?)`, token, version, at); err != nil {
+		return fmt.Errorf("write commit token: %w", err)
 	}
 	return nil
 }

@@ -227,7 +227,7 @@ func rename(ctx context.Context, t *transaction, from, to string) error {
 	if _, err := t.Exec(ctx, `DELETE FROM wal_positions WHERE node IN (?, ?)`, from, to); err != nil {
 		return err
 	}
-	flushes := "flush/" + to + "/" // As the store names them.
+	flushes := flushPrefix + to + "/"
 	if _, err := t.Exec(ctx, `DELETE FROM commits WHERE substr(token, 1, ?) = ?`, utf8.RuneCountInString(flushes), flushes); err != nil || segment == 0 {
 		return err
 	}

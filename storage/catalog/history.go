@@ -14,8 +14,8 @@ import (
 
 // This file detects that a shared database has lost commits. Versions cannot show that reliably, because
 // any node's next commit raises them again. Each node therefore looks up the tokens of its own flushes and
-// deletes. If it still has a missing edit, it commits the edit again. Otherwise it marks the catalog as
-// stale, which stops all nodes until an administrator starts a new epoch.
+// deletes. If it still has a missing edit and that is safe, it commits the edit again. Otherwise it marks
+// the catalog as stale, which stops all nodes until an administrator starts a new epoch.
 
 // OwnCommit identifies a commit that this node made.
 type OwnCommit struct {
@@ -23,6 +23,11 @@ type OwnCommit struct {
 	At    int64  `json:"at"` // Milliseconds.
 	Store string `json:"store"`
 	Epoch int64  `json:"epoch"`
+}
+
+// stale returns the error for a commit that the database lacks and that cannot be recommitted.
+func (o OwnCommit) stale(reason string) staleError {
+	return staleError(fmt.Sprintf("it has lost commit %s of %s, which cannot be recommitted (%s)", o.Token, time.UnixMilli(o.At).UTC().Format(time.RFC3339), reason))
 }
 
 // OwnCommits are a node's latest flush and delete. They stand for the earlier ones, because every commit first
@@ -65,16 +70,9 @@ func (h *ownHistory) state() ownState {
 }
 
 func (h *ownHistory) add(r recentEdit) {
-	h.forget(r.edit.Token)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.recent = append(h.recent, r)
-}
-
-func (h *ownHistory) forget(token string) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.recent = slices.DeleteFunc(h.recent, func(r recentEdit) bool { return r.edit.Token == token })
+	h.recent = append(slices.DeleteFunc(h.recent, func(old recentEdit) bool { return old.edit.Token == r.edit.Token }), r)
 }
 
 func (h *ownHistory) edits() []recentEdit {
@@ -106,10 +104,11 @@ func (c *Catalog) firstLost(ctx context.Context, t *transaction, p Position, com
 		if own.Token == "" || own.Store != p.Store || own.Epoch != p.Epoch || slices.Contains(commits[:i], own) {
 			continue
 		}
-		// A much later commit may have removed the token because of its age.
+		// A much later commit may have removed the token because of its age. The database's clock must confirm that age.
 		var found bool
-		err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ?) OR coalesce((SELECT max(committed_at) FROM commits), 0) > ?`,
-			own.Token, own.At+c.opts.TokenAge.Milliseconds()/2).Scan(&found)
+		expiry := own.At + c.opts.TokenAge.Milliseconds()/2
+		err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ?) OR (coalesce((SELECT max(committed_at) FROM commits), 0) > ? AND `+t.Now()+` > ?)`,
+			own.Token, expiry, expiry).Scan(&found)
 		if err != nil {
 			return OwnCommit{}, fmt.Errorf("look up commit token: %w", err)
 		}
@@ -120,8 +119,8 @@ func (c *Catalog) firstLost(ctx context.Context, t *transaction, p Position, com
 	return OwnCommit{}, nil
 }
 
-// errRecommit means that the database lacks commits that Refresh can repeat.
-var errRecommit = errors.New("the catalog database has lost recent commits of this node")
+// errRecommit means that the database lacks commits, which Refresh must deal with first.
+var errRecommit = errors.New("the catalog database has lost recent commits")
 
 // staleError means that the database lacks a commit that no node can repeat. Its value is the stale mark.
 type staleError string
@@ -150,7 +149,7 @@ func (c *Catalog) verify(ctx context.Context, t *transaction, own ownState) (p P
 		return p, err
 	}
 	if lost.Token != "" && (lost == own.settled.Delete || lost == own.settled.Flush) {
-		return p, staleError(fmt.Sprintf("it has lost commit %s of %s", lost.Token, time.UnixMilli(lost.At).UTC().Format(time.RFC3339)))
+		return p, lost.stale("it is too old, or the node has restarted since")
 	}
 	if c.opts.Verify != nil {
 		if p.stale != "" {
@@ -201,11 +200,14 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 // If necessary, it first repeats this node's lost commits.
 func (c *Catalog) verified(ctx context.Context, run func(context.Context, func(*transaction) error) error, do func(*transaction, Position) error) error {
 	attempt := func() error {
-		own := c.own.state()
+		own, seen := c.own.state(), c.Snapshot().Version()
 		return c.reject(ctx, run(ctx, func(t *transaction) error {
 			p, err := c.verify(ctx, t, own)
 			if err != nil {
 				return err
+			}
+			if c.db.Shared() && p.Version < seen { // A commit would be numbered before the lost ones of other nodes.
+				return errRecommit
 			}
 			return do(t, p)
 		}))

@@ -115,7 +115,7 @@ func TestDatabaseWentBack(t *testing.T) {
 			}
 			flush := func(node string, segment int) Edit {
 				name := fmt.Sprintf("%s-%d", node, segment)
-				return Edit{Token: name, Add: []File{sampleFile(name, 1)},
+				return Edit{Token: flushPrefix + name, Add: []File{sampleFile(name, 1)},
 					Tables: []Table{{Tenant: "t", Metric: name}}, WAL: &WALPosition{Node: node, Segment: uint64(segment)}}
 			}
 			hides := sampleTombstone("delete")
@@ -131,7 +131,9 @@ func TestDatabaseWentBack(t *testing.T) {
 			if overtaken { // Versions alone do not tell that something is missing.
 				fresh := connect(t, url)
 				for i := range 10 {
-					commit(fresh, flush("c", i+1))
+					e := flush("c", i+1)
+					e.Least = 7 // After the lost commits.
+					commit(fresh, e)
 				}
 			}
 			for _, c := range []*Catalog{a, b, a} {
@@ -200,6 +202,6 @@ func failover(t *testing.T, server *storagetest.Postgres, url string, lost func(
 	exec(`CREATE DATABASE behind TEMPLATE ` + name)
 	lost()
 	exec(end)
-	exec(`ALTER DATABASE ` + name + ` RENAME TO lost`)
+	exec(`ALTER DATABASE ` + name + ` RENAME TO lost_` + name)
 	exec(`ALTER DATABASE behind RENAME TO ` + name)
 }
