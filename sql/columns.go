@@ -27,7 +27,7 @@ const columnRowBytes = 200
 // firstTableID leaves the lower IDs to PostgreSQL's built-in objects.
 const firstTableID = 1 << 14
 
-// writeColumns lists the columns of the tables that SHOW TABLES lists.
+// writeColumns lists the columns of every table. Unlike SHOW TABLES, it includes metrics that differ only in case.
 func writeColumns(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.Filter) error {
 	tables, err := ts.Store.Tables(ts.Tenant)
 	if err != nil {
@@ -39,7 +39,13 @@ func writeColumns(ctx context.Context, ts *systemSchema, w io.Writer, _ syntax.F
 			{name: "labels", typ: "MAP(VARCHAR, VARCHAR)"}, {name: "exemplar_labels", typ: "MAP(VARCHAR, VARCHAR)"},
 		},
 	}
-	for name, t := range ts.listed(tables, map[string]bool{Exemplars: true}) {
+	key := func(name string) string {
+		if folded := syntax.Fold(name); folded == Samples || folded == Exemplars {
+			return folded
+		}
+		return name
+	}
+	for name, t := range ts.listed(tables, map[string]bool{Exemplars: true}, key) {
 		if err := queries.Reserve(ctx, int64(len(t.Columns))*columnRowBytes); err != nil {
 			return err
 		}

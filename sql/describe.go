@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -32,7 +33,7 @@ func (d *Description) ParamType(number int) string {
 }
 
 // Describe checks a statement and returns its parameters and columns without reading any samples. r.Params.Named must
-// list every parameter, with an example of its type, or with nil to have the type inferred.
+// list every parameter. Their types are reported only if r.Examples is set.
 func (e *Engine) Describe(ctx context.Context, tenant series.Tenant, r Request) (*Description, error) {
 	r.description, r.ReadOnly = &Description{}, true
 	a, err := e.Run(ctx, tenant, r)
@@ -50,6 +51,8 @@ func Example(typ string) any {
 	switch typ {
 	case "BOOLEAN":
 		return true
+	case "INTEGER":
+		return int32(1)
 	case "BIGINT":
 		return int64(1)
 	case "DOUBLE":
@@ -70,13 +73,14 @@ func (q *query) describeOnly() (_ *Answer, err error) {
 		return nil, err
 	}
 	examples := duck.Params{Named: maps.Clone(q.request.Params.Named)}
-	if len(examples.Named) > 0 {
+	infer := q.request.Examples && len(examples.Named) > 0
+	if infer {
 		if q.request.description.params, err = q.session.ParamTypes(q.ctx, q.statement.Text); err != nil {
 			return nil, q.shown(err)
 		}
 	}
 	for name, value := range examples.Named {
-		if value == nil {
+		if infer && value == nil {
 			examples.Named[name] = Example(q.request.description.params[name])
 		}
 	}
@@ -86,13 +90,15 @@ func (q *query) describeOnly() (_ *Answer, err error) {
 		return &Answer{query: q, Schema: schema, Plan: true}, nil
 	}
 	columns, err := q.columns(examples)
-	if d := new(duck.Error); errors.As(err, &d) && d.User() && len(examples.Named) > 0 {
+	if d := new(duck.Error); errors.As(err, &d) && d.User() && infer {
 		for name := range examples.Named { // An example may be invalid, for example as a unit of time.
 			if _, text := examples.Named[name].(string); text {
 				examples.Named[name] = nil
 			}
 		}
-		columns, err = q.columns(examples)
+		if columns, err = q.columns(examples); errors.As(err, &d) && d.User() {
+			d.Message += "\nIf the type of a parameter cannot be inferred, cast it, as in $1::double."
+		}
 	}
 	if err != nil {
 		return nil, q.shown(err)
@@ -100,6 +106,9 @@ func (q *query) describeOnly() (_ *Answer, err error) {
 	q.request.Params = duck.Params{}
 	return q.start("SELECT " + strings.Join(columns, ", ") + " LIMIT 0")
 }
+
+// quotedInType matches the quoted parts of a type. The match for a field's name includes the space before the field's type.
+var quotedInType = regexp.MustCompile(`(?:"[^"]*")+ ?|'[^']*'`)
 
 // columns returns one expression per result column, with the column's name and type.
 func (q *query) columns(params duck.Params) (list []string, err error) {
@@ -125,7 +134,12 @@ func (q *query) columns(params duck.Params) (list []string, err error) {
 	for rows.Next() {
 		names, types := rows.Batch().Column(0).(*array.String), rows.Batch().Column(1).(*array.String)
 		for i := range names.Len() {
-			typ := strings.ReplaceAll(types.Value(i), `"NULL"`, "INTEGER")
+			typ := quotedInType.ReplaceAllStringFunc(types.Value(i), func(quoted string) string {
+				if quoted == `"NULL"` { // The type of an untyped NULL, which a result has as INTEGER.
+					return "INTEGER"
+				}
+				return quoted
+			})
 			list = append(list, fmt.Sprintf("CAST(NULL AS %s) AS %s", typ, syntax.QuoteName(names.Value(i))))
 		}
 	}

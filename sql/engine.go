@@ -87,6 +87,9 @@ type Request struct {
 	Writes bool
 	// ReadOnly says that the protocol does not support DELETE at all.
 	ReadOnly bool
+	// Examples tells Describe that Params are not the real values. Each is an example of its type, or nil to have the
+	// type inferred.
+	Examples bool
 
 	description *Description // Set by Describe.
 }
@@ -324,7 +327,13 @@ func (q *query) parse() error {
 	if q.command.Delete {
 		return q.parseDelete(ast)
 	}
-	q.statement, err = syntax.Parse(ast, q.command.Select, syntaxParams(q.request.Params))
+	params := syntaxParams(q.request.Params)
+	for name, value := range params {
+		if value == nil && q.request.Examples {
+			params[name] = syntax.Unbound{}
+		}
+	}
+	q.statement, err = syntax.Parse(ast, q.command.Select, params)
 	if err != nil {
 		return q.placed(err)
 	}

@@ -63,15 +63,15 @@ func (q *query) evaluate(call *syntax.PromQL) (sets []labels.Labels, points []pr
 	invalid := func(format string, args ...any) error {
 		return q.placed(syntax.ErrorAt(call.Position, "promql: "+format, args...))
 	}
-	const limit = 1 << 58 // Microseconds, about 9,000 years. Infinite times are beyond it.
+	const limit = math.MaxInt64 / 1000 // In microseconds. The PromQL engine converts times to int64 nanoseconds.
 	switch {
 	case q.engine.opts.PromQL == nil:
 		return nil, nil, invalid("not available")
 	case !ok || start < -limit || end > limit:
-		return nil, nil, invalid("start and end must be finite timestamps, and step an interval such as '1m'")
+		return nil, nil, invalid("start and end must be finite timestamps in the years 1678 to 2261, and step an interval such as '1m'")
 	case end < start:
 		return nil, nil, invalid("end must not be before start")
-	case step < 1000 || step > math.MaxInt64/1000:
+	case step < 1000 || step > limit:
 		return nil, nil, invalid("step must be between 1 millisecond and 290 years")
 	case (end-start)/step > maxSteps:
 		return nil, nil, invalid("the range has more than %d steps; use a larger step", maxSteps)

@@ -226,7 +226,7 @@ func (ts *systemSchema) Stubs(read, made []string) ([]string, error) {
 		taken[name] = true
 	}
 	var statements []string
-	for name, t := range ts.listed(tables, taken) {
+	for name, t := range ts.listed(tables, taken, syntax.Fold) {
 		statements = append(statements, t.Stub(main+"."+syntax.QuoteName(name)))
 	}
 	if !slices.Contains(made, Exemplars) {
@@ -241,11 +241,11 @@ func (ts *systemSchema) Stubs(read, made []string) ([]string, error) {
 }
 
 // listed yields the tables that are read from files, by name: samples, the metrics, and the downsampled data that may
-// have rows according to the catalog. It skips the names in taken, which are in lower case, and adds those it yields.
-func (ts *systemSchema) listed(tables []catalog.Table, taken map[string]bool) iter.Seq2[string, plan.Table] {
+// have rows according to the catalog. It skips the names whose key is in taken, and adds the keys of those it yields.
+func (ts *systemSchema) listed(tables []catalog.Table, taken map[string]bool, key func(name string) string) iter.Seq2[string, plan.Table] {
 	take := func(name string) bool {
-		free := !taken[syntax.Fold(name)]
-		taken[syntax.Fold(name)] = true
+		free := !taken[key(name)]
+		taken[key(name)] = true
 		return free
 	}
 	return func(yield func(string, plan.Table) bool) {

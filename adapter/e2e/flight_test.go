@@ -123,6 +123,19 @@ func TestFlight(t *testing.T) {
 		t.Error(err)
 	}
 
+	c.want(`{"NULL":null}`)(c.Execute(ctx, "SELECT {'NULL': NULL}"))
+	if p, err = c.Prepare(ctx, "SELECT ?, lpad('a', ?, '-')"); err != nil {
+		t.Fatal(err)
+	}
+	row, _, err := array.RecordFromJSON(arrowmemory.DefaultAllocator, arrow.NewSchema([]arrow.Field{
+		{Name: "a", Type: arrow.Null, Nullable: true}, {Name: "b", Type: arrow.PrimitiveTypes.Int32},
+	}, nil), strings.NewReader(`[{"a":null,"b":3}]`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.SetParameters(row)
+	c.want("(null)|--a")(p.Execute(ctx))
+
 	influx := `{"database":"x","sql_query":"SELECT count(*) FROM cpu WHERE host = $h","query_type":"sql","params":{"h":"a"}}`
 	if got, _, err := c.read(ctx, []byte(influx)); err != nil || got != "8" {
 		t.Errorf("an InfluxDB 3 ticket returned %q, %v", got, err)
@@ -216,13 +229,15 @@ func TestFlightTLSAndPasswords(t *testing.T) {
 	t.Parallel()
 	n, secure := protectedNode(t)
 	c := connectFlight(t, n, credentials.NewTLS(secure))
-	as := func(password string) context.Context {
-		basic := "Basic " + base64.StdEncoding.EncodeToString([]byte("reader:"+password))
+	as := func(password string, e *base64.Encoding) context.Context {
+		basic := "Basic " + e.EncodeToString([]byte("reader:"+password))
 		return metadata.AppendToOutgoingContext(t.Context(), "authorization", basic, "database", "acme")
 	}
-	if got, err := c.query(as("secret"), "SELECT 1"); err != nil || got != "1" {
-		t.Errorf("got %q, %v", got, err)
+	for _, e := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding} {
+		if got, err := c.query(as("secret", e), "SELECT 1"); err != nil || got != "1" {
+			t.Errorf("got %q, %v", got, err)
+		}
+		_, err := c.query(as("wrong!", e), "SELECT 1")
+		wantCode(t, err, codes.Unauthenticated)
 	}
-	_, err := c.query(as("wrong"), "SELECT 1")
-	wantCode(t, err, codes.Unauthenticated)
 }

@@ -144,6 +144,17 @@ func TestPgwire(t *testing.T) {
 	wantState(t, err, "57P01")
 }
 
+func TestPgwireListsMetricsThatDifferInCase(t *testing.T) {
+	t.Parallel()
+	n := newClientNode(t, "", "")
+	n.startReady()
+	n.mustDo(http.MethodPost, "/write?precision=s", "text/plain", "A_b value=1 1767322800\na_b value=2 1767322800\naxb value=3 1767322800")
+	c := connectPgx(t, n.dsn("", ""))
+	wantRows(t, c, "A_b;a_b", "SELECT table_name FROM information_schema.tables WHERE table_name ILIKE $1 ORDER BY 1", `a\_b`)
+	wantRows(t, c, "1", `SELECT value FROM "A_b"`)
+	wantRows(t, c, "2", `SELECT value FROM "a_b"`)
+}
+
 func pgTypes(t *testing.T, n *clientNode) {
 	c := connectPgx(t, n.dsn("any", ""))
 	for text, want := range map[string]string{
@@ -175,6 +186,23 @@ func pgParameters(t *testing.T, n *clientNode) {
 		wantRows(t, c, "[a'b c\\d e,f  g ]", "SELECT $1::text[]", mode, []string{"a'b", `c\d`, "e,f", " g "})
 		wantRows(t, c, "2026-01-02T03:01:30Z|<nil>|true", "SELECT $1::timestamptz + $2::interval, $3::int, $4::bool", mode, firstSample, 90*time.Second, nil, true)
 		wantRows(t, c, "2", "SELECT count(DISTINCT date_trunc($1, time)) FROM cpu", mode, "day")
+	}
+	wantRows(t, c, "  a", "SELECT lpad(min(host), $1, ' ') FROM cpu", 3)
+	wantRows(t, c, " a", "SELECT lpad(min(host), $1::int, ' ') FROM cpu", 2)
+	wantRows(t, c, "53.5", "SELECT quantile_cont(value, $1::double) FROM cpu", 0.5)
+	raw := rawPg(t, n)
+	for _, p := range []struct {
+		text, value, want string
+		oid               uint32
+	}{
+		{"SELECT round(1.26::double, $1)", "1", "1.3", 21},
+		{"SELECT lpad('a', $1, '-')", "3", "--a", 23},
+		{"SELECT count(*) FROM cpu WHERE time >= $1", "2026-01-03 +00", "8", 0}, // As JDBC sends a date.
+		{"SELECT count(*) FROM cpu WHERE time >= $1", "2026-01-02 -03:01", "12", 0},
+		{"SELECT $1::date", "2026-01-03 +09", "2026-01-03", 0},
+		{"SELECT $1", "2026-01-03 +09", "2026-01-03 +09", 0},
+	} {
+		raw.want(p.want, &pgproto3.Parse{Query: p.text, ParameterOIDs: []uint32{p.oid}}, &pgproto3.Bind{Parameters: [][]byte{[]byte(p.value)}}, &pgproto3.Execute{})
 	}
 	// The statements that Grafana's macros expand to.
 	const where = " FROM cpu WHERE \"time\" BETWEEN '2026-01-02T03:00:00Z' AND '2026-01-02T04:00:00.5Z' AND host IN ('a') GROUP BY 1 ORDER BY 1"

@@ -52,6 +52,7 @@ func (n *node) listenFlight(ctx context.Context, e server.Exposure) error {
 	if err != nil {
 		return fmt.Errorf("flight.listen: %w", err)
 	}
+	n.sqlClients.flight.AllowUnpaddedCredentials()
 	n.log.Info("listening for Flight SQL clients", "address", n.sqlClients.flight.Address())
 	return nil
 }

@@ -75,22 +75,41 @@ func New(ctx context.Context, address, configFile string, most int, h http.Handl
 // container runtimes and load balancers probe them without credentials. Call it before Serve.
 func (s *Server) AllowProbes(l Location) {
 	open := s.http.Handler
+	s.beforeAuthentication(func(w http.ResponseWriter, r *http.Request, protected http.Handler) {
+		if r.URL.Path == l.prefix+"/ready" { // Mimir's path gets the same exemptions.
+			r = r.Clone(r.Context())
+			r.URL.Path = l.prefix + "/-/ready"
+		}
+		probe := r.URL.Path == l.prefix+"/-/healthy" || r.URL.Path == l.prefix+"/-/ready"
+		if probe && r.URL.RawPath == "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+			open.ServeHTTP(w, r)
+		} else {
+			protected.ServeHTTP(w, r)
+		}
+	})
+}
+
+// AllowUnpaddedCredentials accepts basic authentication without base64 padding, as Arrow's Flight clients send it.
+// Call it before Serve.
+func (s *Server) AllowUnpaddedCredentials() {
+	s.beforeAuthentication(func(w http.ResponseWriter, r *http.Request, protected http.Handler) {
+		values := r.Header["Authorization"]
+		for i, value := range values {
+			if scheme, secret, _ := strings.Cut(value, " "); strings.EqualFold(scheme, "basic") {
+				values[i] += strings.Repeat("=", (4-len(secret)%4)%4)
+			}
+		}
+		protected.ServeHTTP(w, r)
+	})
+}
+
+// beforeAuthentication makes f the outermost handler. A server can have only one.
+func (s *Server) beforeAuthentication(f func(w http.ResponseWriter, r *http.Request, protected http.Handler)) {
 	// web.Serve wraps the handler in its authentication and has no option for exceptions. BaseContext is
 	// called after that, and before the first connection is accepted.
 	s.http.BaseContext = func(net.Listener) context.Context {
 		protected := s.http.Handler
-		s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == l.prefix+"/ready" { // Mimir's path gets the same exemptions.
-				r = r.Clone(r.Context())
-				r.URL.Path = l.prefix + "/-/ready"
-			}
-			probe := r.URL.Path == l.prefix+"/-/healthy" || r.URL.Path == l.prefix+"/-/ready"
-			if probe && r.URL.RawPath == "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-				open.ServeHTTP(w, r)
-			} else {
-				protected.ServeHTTP(w, r)
-			}
-		})
+		s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f(w, r, protected) })
 		return context.Background()
 	}
 }

@@ -6,10 +6,11 @@ import (
 	duckdb "github.com/duckdb/duckdb-go-bindings"
 )
 
-// paramTypes maps the types that DuckDB infers to the widest type of their family.
+// paramTypes maps the types that DuckDB infers to the widest type of their family. INTEGER is not widened, because
+// functions such as round and lpad do not accept BIGINT.
 var paramTypes = map[duckdb.Type]string{
 	duckdb.TypeBoolean: "BOOLEAN", duckdb.TypeBlob: "BLOB",
-	duckdb.TypeTinyInt: "BIGINT", duckdb.TypeSmallInt: "BIGINT", duckdb.TypeInteger: "BIGINT", duckdb.TypeBigInt: "BIGINT", duckdb.TypeHugeInt: "BIGINT",
+	duckdb.TypeTinyInt: "INTEGER", duckdb.TypeSmallInt: "INTEGER", duckdb.TypeInteger: "INTEGER", duckdb.TypeBigInt: "BIGINT", duckdb.TypeHugeInt: "BIGINT",
 	duckdb.TypeUTinyInt: "BIGINT", duckdb.TypeUSmallInt: "BIGINT", duckdb.TypeUInteger: "BIGINT", duckdb.TypeUBigInt: "BIGINT",
 	duckdb.TypeFloat: "DOUBLE", duckdb.TypeDouble: "DOUBLE", duckdb.TypeDecimal: "DECIMAL",
 	duckdb.TypeTimestampTZ: "TIMESTAMPTZ", duckdb.TypeTimestamp: "TIMESTAMP", duckdb.TypeDate: "DATE", duckdb.TypeTime: "TIME",

@@ -18,7 +18,7 @@ import (
 
 // Params are the values of a statement's parameters. Positional ones are for $1,
 // $2 … and ?, in order; named ones for $name, whatever the case. A value is nil,
-// bool, int64, uint64, float64, string, []byte or time.Time (bound as TIMESTAMPTZ,
+// bool, int32, int64, uint64, float64, string, []byte or time.Time (bound as TIMESTAMPTZ,
 // microseconds).
 type Params struct {
 	Positional []any
@@ -103,6 +103,8 @@ func bindValue(st duckdb.PreparedStatement, n duckdb.IdxT, value any) bool {
 		state = duckdb.BindNull(st, n)
 	case bool:
 		state = duckdb.BindBoolean(st, n, v)
+	case int32:
+		state = duckdb.BindInt32(st, n, v)
 	case int64:
 		state = duckdb.BindInt64(st, n, v)
 	case uint64:

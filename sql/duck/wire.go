@@ -277,6 +277,8 @@ func encodeValue(v any) (value, error) {
 		return value{Type: "null"}, nil
 	case bool:
 		return value{"bool", strconv.FormatBool(v)}, nil
+	case int32:
+		return value{"int32", strconv.Itoa(int(v))}, nil
 	case int64:
 		return value{"int", strconv.FormatInt(v, 10)}, nil
 	case uint64:
@@ -299,6 +301,9 @@ func (v value) decode() (any, error) {
 		return nil, nil
 	case "bool":
 		return strconv.ParseBool(v.Text)
+	case "int32":
+		i, err := strconv.ParseInt(v.Text, 10, 32)
+		return int32(i), err
 	case "int":
 		return strconv.ParseInt(v.Text, 10, 64)
 	case "uint":

@@ -29,8 +29,8 @@ type commands struct{ arrowsql.BaseServer }
 
 // arrowTypes are the Arrow types of columns of tables, and of parameters. Any other parameter is a string.
 var arrowTypes = map[string]arrow.DataType{
-	"BOOLEAN": arrow.FixedWidthTypes.Boolean, "BIGINT": arrow.PrimitiveTypes.Int64, "DOUBLE": arrow.PrimitiveTypes.Float64,
-	"TIMESTAMPTZ": arrow.FixedWidthTypes.Timestamp_us, "BLOB": arrow.BinaryTypes.Binary,
+	"BOOLEAN": arrow.FixedWidthTypes.Boolean, "INTEGER": arrow.PrimitiveTypes.Int32, "BIGINT": arrow.PrimitiveTypes.Int64,
+	"DOUBLE": arrow.PrimitiveTypes.Float64, "TIMESTAMPTZ": arrow.FixedWidthTypes.Timestamp_us, "BLOB": arrow.BinaryTypes.Binary,
 	"MAP(VARCHAR, VARCHAR)": arrow.MapOf(arrow.BinaryTypes.String, arrow.BinaryTypes.String),
 }
 
@@ -60,7 +60,7 @@ func unbound(text string) (sql.Request, error) {
 	if n > maxParams {
 		return sql.Request{}, series.Errorf(series.ErrLimit, "a statement can have at most %d parameters", maxParams)
 	}
-	return sql.Request{SQL: text, Params: sql.UsedParams(text, make([]any, n))}, nil
+	return sql.Request{SQL: text, Params: sql.UsedParams(text, make([]any, n)), Examples: true}, nil
 }
 
 func info(d *flight.FlightDescriptor, schema *arrow.Schema, ticket []byte) *flight.FlightInfo {
@@ -197,6 +197,12 @@ func paramValue(column arrow.Array) (_ any, ok bool) {
 	case *array.Float32:
 		return float64(a.Value(0)), true
 	case *array.Float64:
+		return a.Value(0), true
+	case *array.Int8:
+		return int32(a.Value(0)), true
+	case *array.Int16:
+		return int32(a.Value(0)), true
+	case *array.Int32:
 		return a.Value(0), true
 	case *array.Uint64:
 		return a.Value(0), true

@@ -43,8 +43,14 @@ func Rewrite(text string, session func() Session) (string, error) {
 	if !ok || !usesCatalog(list) {
 		return text, nil
 	}
+	explain := ""
+	if c, err := syntax.Split(text); err == nil && c.Explain { // The WITH clause must follow EXPLAIN.
+		if rest, ok := parse(text[c.Offset:]); ok {
+			explain, list = text[:c.Offset]+" ", rest
+		}
+	}
 	r := &rewriter{session: session(), tables: map[string]bool{}, budget: maxBytes}
-	list, _ = withoutEmpty(unqualify(list))
+	list, _ = withoutEmpty(withEscapes(unqualify(list)))
 	list = r.rewrite(list, true)
 	if r.err != nil {
 		return "", r.err
@@ -56,13 +62,13 @@ func Rewrite(text string, session func() Session) (string, error) {
 	with := strings.Join(definitions, ", ")
 	switch {
 	case with == "":
-		return list.String(), nil
+		return explain + list.String(), nil
 	case list.at(0).is("with") && list.at(1).is("recursive"):
-		return "WITH RECURSIVE " + with + "," + list[2:].String(), nil
+		return explain + "WITH RECURSIVE " + with + "," + list[2:].String(), nil
 	case list.at(0).is("with"):
-		return "WITH " + with + "," + list[1:].String(), nil
+		return explain + "WITH " + with + "," + list[1:].String(), nil
 	}
-	return "WITH " + with + " " + list.String(), nil
+	return explain + "WITH " + with + " " + list.String(), nil
 }
 
 func usesCatalog(l items) bool {
@@ -109,6 +115,36 @@ func unqualify(l items) (out items) {
 	}
 	return out
 }
+
+// withEscapes makes the backslash the escape character of LIKE and ILIKE, as in PostgreSQL. DuckDB has no default.
+func withEscapes(l items) (out items) {
+	end := -1
+	for i, it := range l {
+		if it.is("like", "ilike") && !l.at(i-1).is(".", "as") {
+			end = l.patternEnd(i + 1)
+		}
+		it.inner = withEscapes(it.inner)
+		if out = append(out, it); i+1 == end {
+			out = append(out, raw(`ESCAPE '\'`))
+		}
+	}
+	return out
+}
+
+// patternEnd returns the end of the LIKE pattern that starts at l[i]. It returns -1 if the pattern has an ESCAPE clause or
+// is a CASE expression.
+func (l items) patternEnd(i int) int {
+	end := i + l[i:].index(afterPattern...)
+	if end == i || l.at(end).is("escape", "case") {
+		return -1
+	}
+	return end
+}
+
+var afterPattern = append([]string{
+	"escape", "case", ",", ";", "and", "or", "is", "as", "from", "when", "then", "else", "end", "asc", "desc", "nulls", "except", "intersect", "fetch",
+	"like", "ilike",
+}, afterTable...)
 
 // localName is the name of a table's common table expression.
 func localName(table string) string {

@@ -64,3 +64,24 @@ func FuzzRewrite(f *testing.F) {
 		}
 	})
 }
+
+func TestLikeHasAnEscapeCharacter(t *testing.T) {
+	for condition, want := range map[string]string{
+		`a LIKE 'x\_y' AND b NOT ILIKE $1 ORDER BY 1`: `a LIKE 'x\_y' ESCAPE '\' AND b NOT ILIKE $1 ESCAPE '\' ORDER BY 1`,
+		`(a LIKE lower(E'x') || '%'::text)`:           `(a LIKE lower(E'x') || '%'::text ESCAPE '\')`,
+		`a LIKE 'x' ESCAPE '!'`:                       `a LIKE 'x' ESCAPE '!'`,
+	} {
+		if got, err := Rewrite("SELECT 1 FROM pg_class WHERE "+condition, session); err != nil || !strings.HasSuffix(got, want) {
+			t.Errorf("%s became %s, %v", condition, got, err)
+		}
+	}
+}
+
+func TestExplainStaysFirst(t *testing.T) {
+	for _, prefix := range []string{"EXPLAIN ", "explain analyze ", "EXPLAIN (ANALYZE) "} {
+		got, err := Rewrite(prefix+"SELECT * FROM information_schema.tables", session)
+		if err != nil || !strings.HasPrefix(got, prefix+" WITH ") {
+			t.Errorf("got %s, %v", got, err)
+		}
+	}
+}

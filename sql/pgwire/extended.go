@@ -166,8 +166,8 @@ func (c *conn) bind(m *pgproto3.Bind) error {
 	p := &portal{statement: s, formats: m.ResultFormatCodes, bytes: len(m.DestinationPortal) + s.size() + 2*len(m.ResultFormatCodes)}
 	for i, raw := range m.Parameters {
 		format := formatOf(m.ParameterFormatCodes, i)
-		// The engine converts strings by itself, but neither binary values nor array literals.
-		if s.params[i] == 0 && raw != nil && (format == pgproto3.BinaryFormat || bytes.HasPrefix(raw, []byte("{"))) {
+		// The engine converts strings by itself, but not binary values, array literals or dates with an offset.
+		if s.params[i] == 0 && raw != nil && (format == pgproto3.BinaryFormat || bytes.HasPrefix(raw, []byte("{")) || dateWithOffset.Match(raw)) {
 			if err := c.infer(s); err != nil {
 				return err
 			}
@@ -312,6 +312,7 @@ func (c *conn) describeStatement(s *statement) (*sql.Description, error) {
 	}
 	defer cancel(nil)
 	defer grant.End()
+	r.Examples = true
 	d, err := grant.Engine.Describe(grant.Context, grant.Tenant, r)
 	if err != nil {
 		return nil, s.failure(grant.Context, err, r.SQL)

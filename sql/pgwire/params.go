@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -22,7 +23,7 @@ const (
 
 // paramTypes are the engine's types for the types of parameters. Any other parameter is passed as a string.
 var paramTypes = map[uint32]string{
-	pgtype.BoolOID: "BOOLEAN", pgtype.Int2OID: "BIGINT", pgtype.Int4OID: "BIGINT", pgtype.Int8OID: "BIGINT", pgtype.OIDOID: "BIGINT",
+	pgtype.BoolOID: "BOOLEAN", pgtype.Int2OID: "INTEGER", pgtype.Int4OID: "INTEGER", pgtype.Int8OID: "BIGINT", pgtype.OIDOID: "BIGINT",
 	pgtype.Float4OID: "DOUBLE", pgtype.Float8OID: "DOUBLE", pgtype.NumericOID: "DOUBLE", pgtype.ByteaOID: "BLOB",
 	pgtype.TimestamptzOID: "TIMESTAMPTZ", pgtype.TimestampOID: "TIMESTAMP", pgtype.DateOID: "DATE", pgtype.TimeOID: "TIME",
 	pgtype.IntervalOID: "INTERVAL", pgtype.UUIDOID: "UUID",
@@ -48,7 +49,7 @@ func castParams(text string, types []uint32) string {
 			continue
 		}
 		switch name := paramType(types[p.Number-1]); name {
-		case "", "BOOLEAN", "BIGINT", "DOUBLE", "BLOB", "TIMESTAMPTZ", "VARCHAR":
+		case "", "BOOLEAN", "INTEGER", "BIGINT", "DOUBLE", "BLOB", "TIMESTAMPTZ", "VARCHAR":
 		default:
 			fmt.Fprintf(&b, "%s($%d::%s)", text[done:p.Start], p.Number, name)
 			done = p.End
@@ -57,15 +58,28 @@ func castParams(text string, types []uint32) string {
 	return b.String() + text[done:]
 }
 
+// dateWithOffset matches a date as JDBC's setDate sends it, such as 2020-01-01 +02. The engine cannot parse that.
+var dateWithOffset = regexp.MustCompile(`^(\d{4}-\d\d-\d\d) ([+-]\d\d(?::\d\d){0,2})$`)
+
 // decodeParam returns a value for duck.Params.
 func decodeParam(m *pgtype.Map, oid uint32, format int16, raw []byte) (any, error) {
 	if raw == nil {
 		return nil, nil
 	}
 	name := paramType(oid)
+	if format == pgproto3.TextFormat {
+		switch name {
+		case "TIMESTAMPTZ":
+			raw = dateWithOffset.ReplaceAll(raw, []byte("$1 00:00:00$2"))
+		case "TIMESTAMP", "DATE":
+			raw = dateWithOffset.ReplaceAll(raw, []byte("$1"))
+		}
+	}
 	switch {
 	case name == "BOOLEAN":
 		return scan[bool](m, oid, format, raw)
+	case name == "INTEGER":
+		return scan[int32](m, oid, format, raw)
 	case name == "BIGINT":
 		return scan[int64](m, oid, format, raw)
 	case oid == pgtype.NumericOID:

@@ -307,7 +307,7 @@ func (c *checker) capped(name string, n Node, inFrom bool) error {
 	args := n.Nodes("children")
 	switch name {
 	case "repeat":
-		if len(args) < 1 || len(stringOf(args[0], c.params)) > maxRepeated || !isString(args[0], c.params) {
+		if len(args) < 1 || len(stringOf(args[0], c.params)) > maxRepeated || !isString(args[0], c.params) && !c.params.unbound(args[0]) {
 			return ErrorAt(n.Position(), "repeat requires a constant string of at most %d bytes", maxRepeated)
 		}
 		return c.size(name, n, args, 1, maxWidth)
@@ -338,7 +338,11 @@ func (c *checker) size(name string, n Node, args []Node, i int, limit int64) err
 	if i >= len(args) {
 		return nil
 	}
-	if v, ok := Int(args[i], c.params); !ok || v > limit {
+	arg := args[i]
+	if id := arg.Node("cast_type").Str("id"); id == "INTEGER" || id == "BIGINT" {
+		arg = arg.Node("child")
+	}
+	if v, ok := Int(arg, c.params); !ok && !c.params.unbound(arg) || v > limit {
 		return ErrorAt(n.Position(), "argument %d of %s must be a constant number no greater than %d", i+1, name, limit)
 	}
 	return nil
@@ -375,7 +379,7 @@ func (c *checker) rangeSize(name string, n Node, args []Node, inFrom bool) error
 // layout refuses formats that ask for a wide output: printf's %1000000d and
 // %*d, format's {:1000000} and {:{}}.
 func (c *checker) layout(name string, n Node, args []Node) error {
-	if len(args) == 0 || !isString(args[0], c.params) {
+	if len(args) == 0 || !isString(args[0], c.params) && !c.params.unbound(args[0]) {
 		return ErrorAt(n.Position(), "the format of %s must be a constant string", name)
 	}
 	digits, depth, inside := 0, 0, false // Inside: of a directive, where digits are widths.

@@ -790,9 +790,21 @@ func keyword(n Node) string {
 }
 
 // Params are the values of a statement's parameters, by name: "1", "2", … or the
-// name without the dollar sign. Integers are int, int64 or json.Number, strings
+// name without the dollar sign. Integers are int, int32, int64 or json.Number, strings
 // are string; other types have no meaning to this package.
 type Params map[string]any
+
+// Unbound is the value of a parameter in a statement that is only described. Checks of that value are left until the
+// statement runs.
+type Unbound struct{}
+
+func (p Params) unbound(n Node) bool {
+	if n.Str("class") != "PARAMETER" {
+		return false
+	}
+	v, _ := p.Value(n.Str("identifier"))
+	return v == Unbound{}
+}
 
 // Value finds a parameter as DuckDB does: without regard to case.
 func (p Params) Value(name string) (any, bool) {
@@ -849,6 +861,8 @@ func Int(n Node, params Params) (int64, bool) {
 		switch v := v.(type) {
 		case int64:
 			return v, true
+		case int32:
+			return int64(v), true
 		case int:
 			return int64(v), true
 		case json.Number:

@@ -92,7 +92,7 @@ var refused = []struct{ text, want string }{
 	// Much out of little.
 	{"select json_structure('[[[')", "json_structure"}, {"select length(repeat('x', 4000000000))", "argument 2 of repeat"},
 	{"select repeat(repeat('x', 1000), 1000)", "constant string"}, {"select levenshtein('a', 'b')", "levenshtein"}, {"select length(lpad('x', 2000000000, 'y'))", "argument 2 of lpad"},
-	{"select lpad('x', a::int) from t", "argument 2 of lpad"}, {"select printf('%1000000000d', 1)", "widths"}, {"select printf('%*d', 1, 2)", "widths"}, {"select format('{:1000000}', 1)", "widths"},
+	{"select lpad('x', 2000::int, 'y')", "argument 2 of lpad"}, {"select lpad('x', a::int) from t", "argument 2 of lpad"}, {"select printf('%1000000000d', 1)", "widths"}, {"select printf('%*d', 1, 2)", "widths"}, {"select format('{:1000000}', 1)", "widths"},
 	{"select format('{:{}}', 1, 2)", "widths"}, {"select printf(a, 1) from t", "constant string"}, {"select range(60000000)", "more than 1000000"}, {"select * from range(600000000)", "more than 10000000"},
 	{"select list_aggregate([1], 'bitstring_agg')", "argument 2"}, {"select json_transform('1', '1')", "json_transform"},
 	{"select 1 where " + strings.Repeat("a=0 or ", 3000) + "a=1", "use IN"}, {"select 1" + strings.Repeat(" union all select 1", 600), "more than 500"},
