@@ -185,7 +185,7 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 	}
 	if d.Record != "" {
 		return apiv1.RecordingRule{
-			Type: "recording", Name: d.Record, Query: d.expr.String(), Labels: d.labels,
+			Type: "recording", Name: d.Record, Query: d.text, Labels: d.labels,
 			Health: health, LastError: s.Error, EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
 		}
 	}
@@ -193,7 +193,7 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 		state = max(state, s.Alerts[i].state())
 	}
 	out := apiv1.AlertingRule{
-		Type: "alerting", Name: d.Alert, Query: d.expr.String(), Labels: d.labels, Annotations: d.annotations, State: state.String(),
+		Type: "alerting", Name: d.Alert, Query: d.text, Labels: d.labels, Annotations: d.annotations, State: state.String(),
 		Duration: seconds(d.For), KeepFiringFor: seconds(d.KeepFiringFor),
 		Health: health, LastError: s.Error, EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
 	}

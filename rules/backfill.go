@@ -22,6 +22,11 @@ const BackfillPath = "/api/v1/rules/backfill"
 // MaxBackfillSteps is the maximum number of evaluations per backfill request.
 const MaxBackfillSteps = 1000
 
+// maxBackfillPause is how long a request may wait for the tenant's rate limits before it returns what it has done.
+const maxBackfillPause = 10 * time.Second
+
+var errBackfillPaused = errors.New("the backfill continues with the next request")
+
 // Backfilled is the response to a backfill request.
 type Backfilled struct {
 	Next    int64 `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
@@ -35,6 +40,9 @@ type backfill struct {
 	rule  *rule
 	out   *output
 	total int
+
+	evaluated, stored int // Steps.
+	paused            time.Duration
 }
 
 // serveBackfill evaluates a rule at the first timestamps between start and end at which its group would have written
@@ -57,20 +65,24 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	if n["rule"] >= int64(len(g.rules)) || g.rules[n["rule"]].Record == "" {
 		return series.Errorf(series.ErrInvalid, "invalid parameter \"rule\": must be the index of a recording rule in the group")
 	}
-	g.fromFile = true
+	groups, err := m.groupsOf(r.Context(), t)
+	if err != nil {
+		return err
+	}
+	g.fromFile = !slices.ContainsFunc(groups, func(stored *Group) bool { return stored.id == g.id })
 	b := &backfill{Manager: m, group: g, rule: newRule(&g.rules[n["rule"]]), out: newOutput()}
 	sc := g.schedule(m.settings.Load())
 	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
 	shift := (365*24*time.Hour/sc.interval + 1) * sc.interval
 	first := sc.after(time.UnixMilli(n["start"]).Add(sc.offset).Add(shift - 1)).Add(-shift).Add(-sc.offset).Truncate(time.Millisecond)
-	steps := int64(0)
 	if end := time.UnixMilli(n["end"]); !first.After(end) {
-		steps = min(max(n["steps"], 1), int64(end.Sub(first)/sc.interval)+1)
-		if err := b.run(r.Context(), first, int(steps), sc.interval); err != nil {
+		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.interval)+1)
+		err := b.run(r.Context(), first, int(steps), sc.interval)
+		if partial := b.stored > 0 && (errors.Is(err, errBackfillPaused) || temporary(err)); err != nil && !partial {
 			return err
 		}
 	}
-	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + steps*sc.interval.Milliseconds(), Samples: b.total})
+	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.interval.Milliseconds(), Samples: b.total})
 }
 
 // run also evaluates the step before first, to find the series that end at first.
@@ -87,8 +99,8 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 			return nil
 		}
 		b.out.add(b.rule, samples, at.UnixMilli())
-		b.rule.written = b.out.results[len(b.out.results)-1].series
-		if i == steps || len(b.out.batch.Entries) >= maxBatchSeries {
+		b.rule.written, b.evaluated = b.out.results[len(b.out.results)-1].series, i
+		if i == steps || len(b.out.batch.Entries) >= maxBatchSeries || b.pace(&b.out.batch) >= time.Second {
 			return b.write(ctx)
 		}
 		return nil
@@ -116,21 +128,7 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 // needsInstantQueries reports whether a range query could give other results, because the rule may read its own output or
 // refers to the range of the query.
 func (b *backfill) needsInstantQueries() bool {
-	needs := b.rule.readsAny || slices.Contains(b.rule.reads, b.rule.Record)
-	parser.Inspect(b.rule.expr, func(n parser.Node, _ []parser.Node) error {
-		switch n := n.(type) {
-		case *parser.VectorSelector:
-			needs = needs || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil
-		case *parser.MatrixSelector:
-			needs = needs || n.RangeExpr != nil
-		case *parser.SubqueryExpr:
-			needs = needs || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
-		case *parser.Call:
-			needs = needs || slices.Contains([]string{"start", "end", "range", "step"}, n.Func.Name)
-		}
-		return nil
-	})
-	return needs
+	return b.rule.usesRange || b.rule.reads(func(metric string) bool { return metric == b.rule.Record })
 }
 
 // queryRange calls record for each step of a range query, while the query's memory is still reserved.
@@ -171,15 +169,35 @@ func queryError(err error) error {
 	return httpError{err, http.StatusUnprocessableEntity}
 }
 
+// pace returns how long a batch takes at half of the tenant's rate limits. The rest is left to clients and running rules.
+func (b *backfill) pace(batch *series.Batch) (d time.Duration) {
+	l := b.opts.Limits(b.group.Tenant)
+	if l.SamplesPerSecond > 0 {
+		d = 2 * time.Second * time.Duration(len(batch.Entries)) / time.Duration(l.SamplesPerSecond)
+	}
+	if l.BytesPerSecond > 0 {
+		d = max(d, 2*time.Second*time.Duration(batch.Bytes())/time.Duration(l.BytesPerSecond))
+	}
+	return d
+}
+
 func (b *backfill) write(ctx context.Context) error {
+	if b.paused >= maxBackfillPause {
+		return errBackfillPaused
+	}
 	out := b.out
-	if b.out = newOutput(); len(out.batch.Entries) == 0 {
-		return nil
+	if b.out = newOutput(); len(out.batch.Entries) > 0 {
+		pause := min(b.pace(&out.batch), maxBackfillPause)
+		written, err := b.opts.Sink.Append(ctx, b.group.Tenant, &out.batch)
+		if err == nil {
+			_, err = rejections(&written)
+		}
+		if b.total += written.Samples + written.Histograms; err != nil {
+			return err
+		}
+		b.paused += pause
+		sleep(ctx, pause)
 	}
-	written, err := b.opts.Sink.Append(ctx, b.group.Tenant, &out.batch)
-	if err == nil {
-		_, err = rejections(&written)
-	}
-	b.total += written.Samples + written.Histograms
-	return err
+	b.stored = b.evaluated
+	return nil
 }

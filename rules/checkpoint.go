@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"strconv"
@@ -19,11 +20,15 @@ import (
 
 const checkpointFormat = 1
 
+// maxSharedBytes is the size above which a checkpoint is saved in a transaction of its own, so that it cannot block others.
+const maxSharedBytes = 1 << 20
+
 // checkpoint is the state of a group after a slot. It is immutable. The next owner of the group continues from it, and
 // the API reports it. storage/catalog/FORMAT.md describes the JSON.
 type checkpoint struct {
 	Format   int           `json:"format"`
 	Slot     time.Time     `json:"slot"`
+	Offset   time.Duration `json:"offset,omitempty"`
 	Started  time.Time     `json:"started"`
 	Duration time.Duration `json:"duration"`
 	Rules    []savedRule   `json:"rules"`
@@ -139,6 +144,7 @@ func (s *checkpoints) save(ctx context.Context) error {
 		return nil
 	}
 	rows := make([]catalog.RuleCheckpoint, 0, len(batch))
+	var large [][]catalog.RuleCheckpoint
 	for id, u := range batch {
 		row := catalog.RuleCheckpoint{ID: id, Tenant: u.tenant}
 		if u.state != nil {
@@ -148,17 +154,29 @@ func (s *checkpoints) save(ctx context.Context) error {
 			}
 			row.Slot, row.State = u.state.Slot.UnixMilli(), string(text)
 		}
-		rows = append(rows, row)
+		if len(row.State) > maxSharedBytes {
+			large = append(large, []catalog.RuleCheckpoint{row})
+		} else {
+			rows = append(rows, row)
+		}
 	}
 	// Two nodes that lock the same rows in the same order cannot deadlock.
 	slices.SortFunc(rows, func(a, b catalog.RuleCheckpoint) int { return cmp.Compare(a.ID, b.ID) })
-	if err := s.catalog.SaveRuleCheckpoints(ctx, rows); err != nil {
-		return err
+	var errs []error
+	for _, rows := range slices.Insert(large, 0, rows) {
+		if err := s.catalog.SaveRuleCheckpoints(ctx, rows); err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		s.mu.Lock()
+		for _, row := range rows {
+			if s.unsaved[row.ID] == batch[row.ID] {
+				delete(s.unsaved, row.ID)
+			}
+		}
+		s.mu.Unlock()
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	maps.DeleteFunc(s.unsaved, func(id string, u *unsavedCheckpoint) bool { return batch[id] == u })
-	return nil
+	return errors.Join(errs...)
 }
 
 // load returns the latest checkpoints of the groups that have one, and the groups whose checkpoint is unreadable.

@@ -13,6 +13,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -20,9 +21,18 @@ import (
 const (
 	maxGroupBytes    = 1 << 20
 	maxExpandedBytes = 2 << 20
+	maxTenantBytes   = 32 << 20 // The sum of Group.size over the stored groups.
 	maxTemplateBytes = 16 << 10
 	maxNameBytes     = 255
 	minInterval      = time.Second
+)
+
+// What Group.size adds to the text.
+const (
+	groupOverhead   = 4 << 10
+	ruleOverhead    = 256
+	labelOverhead   = 16
+	matcherOverhead = 64
 )
 
 type httpError struct {
@@ -104,6 +114,9 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 	}
 	row, most := catalog.RuleGroup{Tenant: t, Namespace: g.Namespace, Name: g.Name, Definition: g.definition}, m.opts.Limits(t).RuleGroups
 	return m.change(w, r, t, func(rows []catalog.RuleGroup) ([]catalog.RuleGroup, error) {
+		if err := m.checkTotalSize(g, rows); err != nil {
+			return nil, err
+		}
 		if i := slices.IndexFunc(rows, func(o catalog.RuleGroup) bool { return o.Namespace == g.Namespace && o.Name == g.Name }); i >= 0 {
 			rows[i] = row
 			return rows, nil
@@ -113,6 +126,24 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 		}
 		return append(rows, row), nil
 	})
+}
+
+// checkTotalSize returns an error if a tenant's groups would be too large after g is stored.
+func (m *Manager) checkTotalSize(g *Group, rows []catalog.RuleGroup) error {
+	total := g.size
+	for row, other := range m.parseStored(rows, m.view.Load().stored) {
+		switch {
+		case row.Namespace == g.Namespace && row.Name == g.Name:
+		case other == nil:
+			total += int64(len(row.Definition))
+		default:
+			total += other.size
+		}
+	}
+	if total > maxTenantBytes {
+		return series.Errorf(series.ErrInvalid, "the rule groups of tenant %s would exceed the limit of %s in total: delete groups, or make them smaller", g.Tenant, human.Bytes(maxTenantBytes))
+	}
+	return nil
 }
 
 func (m *Manager) checkStorable(g *Group) error {

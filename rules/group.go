@@ -33,14 +33,15 @@ type Group struct {
 	fromFile   bool
 	id         string
 	definition string // RuleGroup as YAML.
+	size       int64  // expandedSize, plus selectors and metered templates. Zero for a group from a file.
 	rules      []ruleDefinition
 }
 
 // ruleDefinition is a parsed rule.
 type ruleDefinition struct {
 	rulefmt.Rule
-	key         string // Identifies the rule across edits of its group.
-	expr        parser.Expr
+	expression
+	key         string        // Identifies the rule across edits of its group.
 	labels      labels.Labels // Including the group's.
 	annotations labels.Labels
 	metered     map[string]string // Replacements for the templates of a rule that is not from a file.
@@ -119,8 +120,13 @@ func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Pa
 	var node yaml.Node
 	var fields rulefmt.RuleGroup
 	err := decode(text, &fields, &node)
-	if err == nil && expandedSize(&fields) > maxExpandedBytes {
-		err = fmt.Errorf("it is larger than %s after YAML aliases and group labels are expanded", human.Bytes(maxExpandedBytes))
+	g.size = expandedSize(&fields)
+	compiled := g.size
+	for i := 0; i < len(fields.Rules) && compiled <= maxExpandedBytes; i++ {
+		compiled += regexpGrowth(fields.Rules[i].Expr, maxExpandedBytes)
+	}
+	if err == nil && compiled > maxExpandedBytes {
+		err = fmt.Errorf("it is larger than %s after YAML aliases, group labels and repetitions in regular expressions are expanded: split it, or simplify its rules", human.Bytes(maxExpandedBytes))
 	}
 	if err == nil {
 		err = errors.Join(g.parse(&node, p)...)
@@ -128,18 +134,27 @@ func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Pa
 	if err != nil {
 		return nil, series.Errorf(series.ErrInvalid, "invalid rule group: %w", err)
 	}
+	for _, d := range g.rules {
+		for _, s := range d.selectors {
+			g.size += matcherOverhead * int64(1+len(s.matchers))
+		}
+		for _, template := range d.metered {
+			g.size += int64(len(template))
+		}
+	}
 	return g, nil
 }
 
-// expandedSize is the size of a group's text if each rule is written out in full.
+// expandedSize is the size of a group's text if each rule is written out in full, plus a fixed amount for the group and
+// for each rule and label.
 func expandedSize(g *rulefmt.RuleGroup) int64 {
 	size := func(m map[string]string) (n int) {
 		for name, value := range m {
-			n += len(name) + len(value)
+			n += labelOverhead + len(name) + len(value)
 		}
 		return n
 	}
-	total, shared := int64(0), len(g.Name)+size(g.Labels)
+	total, shared := int64(groupOverhead), ruleOverhead+len(g.Name)+size(g.Labels)
 	for _, r := range g.Rules {
 		total += int64(shared + len(r.Record) + len(r.Alert) + len(r.Expr) + size(r.Labels) + size(r.Annotations))
 	}
@@ -151,6 +166,10 @@ func decode(text []byte, schema, nodes any) error {
 	d := yaml.NewDecoder(bytes.NewReader(text))
 	d.KnownFields(true)
 	if err := d.Decode(schema); err != nil && !errors.Is(err, io.EOF) {
+		var root yaml.Node
+		if yaml.Unmarshal(text, &root) == nil {
+			err = locateDuration(&root, err)
+		}
 		return errors.New(human.YAML(err.Error()))
 	}
 	var second any
@@ -158,6 +177,26 @@ func decode(text []byte, schema, nodes any) error {
 		return errors.New("only one YAML document is allowed")
 	}
 	return yaml.Unmarshal(text, nodes)
+}
+
+// locateDuration adds the line and the field to err if it is the error for an invalid duration, which has neither.
+func locateDuration(n *yaml.Node, err error) error {
+	for i, child := range n.Content {
+		if n.Kind == yaml.MappingNode && i%2 == 1 {
+			switch field := n.Content[i-1].Value; field {
+			case "interval", "query_offset", "for", "keep_firing_for":
+				if problem := child.Decode(new(model.Duration)); problem != nil && problem.Error() == err.Error() {
+					return fmt.Errorf("line %d: %s: %w", child.Line, field, err)
+				}
+			case "labels", "annotations":
+				continue
+			}
+		}
+		if located := locateDuration(child, err); errors.Is(errors.Unwrap(located), err) {
+			return located
+		}
+	}
+	return err
 }
 
 // parse fills in g from its YAML, and returns everything that is wrong with it.
@@ -207,7 +246,8 @@ func parseRule(node *yaml.Node, groupLabels map[string]string, p parser.Parser) 
 	if err != nil {
 		return d, []error{err}
 	}
-	for _, problem := range d.Validate(rulefmt.RuleNode{}, model.UTF8Validation, p) {
+	parsed := &recordingParser{Parser: p}
+	for _, problem := range d.Validate(rulefmt.RuleNode{}, model.UTF8Validation, parsed) {
 		errs = append(errs, problem.Unwrap()) // Without the position, which Prometheus has only for some errors.
 	}
 	d.labels, d.annotations = promrules.FromMaps(groupLabels, d.Labels), labels.FromMap(d.Annotations)
@@ -215,10 +255,9 @@ func parseRule(node *yaml.Node, groupLabels map[string]string, p parser.Parser) 
 	if len(errs) > 0 {
 		return d, errs
 	}
-	if d.expr, err = p.ParseExpr(d.Expr); err != nil {
-		return d, []error{err}
-	}
-	if t := d.expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
+	d.expression = summarize(parsed.expr)
+	d.readsMore = d.readsMore || d.Alert != "" && strings.Contains(d.labels.String()+d.annotations.String(), "query")
+	if t := parsed.expr.Type(); t != parser.ValueTypeVector && t != parser.ValueTypeScalar {
 		errs = append(errs, fmt.Errorf("the expression returns a %s, but must return an instant vector or a scalar", parser.DocumentedType(t)))
 	}
 	return d, errs

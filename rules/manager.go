@@ -90,6 +90,8 @@ type Manager struct {
 	notifier    *notifier
 	checkpoints *checkpoints
 	slots       *work.Fair
+	memory      *stateMemory
+	heartbeat   heartbeat
 
 	refreshing sync.Mutex // Held while view is replaced.
 	assigning  sync.Mutex // Held while runners are started and stopped.
@@ -112,6 +114,7 @@ type view struct {
 func New(o Options, s Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, slots: work.NewFair(int64(o.MaxConcurrency), nil), runners: map[string]*runner{},
+		memory:      &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
 		checkpoints: &checkpoints{catalog: o.Catalog, unsaved: map[string]*unsavedCheckpoint{}},
 	}
 	m.view.Store(&view{})
@@ -133,9 +136,9 @@ func (m *Manager) Configure(s Settings) error {
 }
 
 // storedParser accepts everything that any node may have stored. A feature that is disabled here fails at evaluation.
-var storedParser = parser.NewParser(parser.Options{
+var storedParser = uncompiledParser{parser.NewParser(parser.Options{
 	EnableExperimentalFunctions: true, ExperimentalDurationExpr: true, EnableExtendedRangeSelectors: true, EnableBinopFillModifiers: true,
-})
+})}
 
 // refresh updates the view. If the catalog cannot be read, the view has the stored groups that were known before.
 func (m *Manager) refresh(ctx context.Context) (*view, error) {

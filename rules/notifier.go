@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	promnotifier "github.com/prometheus/prometheus/notifier"
 	promrules "github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/util/strutil"
 
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
@@ -117,7 +118,22 @@ func (r *runner) notify(s *Settings, rule *rule, alerts []*promrules.Alert) {
 			a.Labels = withTenant(a.Labels, s.TenantLabel, r.group.Tenant)
 		}
 	}
-	promrules.SendAlerts(r.notifier.sender, s.ExternalURL.String())(context.Background(), rule.text, alerts...)
+	link := s.ExternalURL.String() + strutil.TableLinkForExpression(rule.text)
+	promrules.SendAlerts(linkingSender{r.notifier.sender, link}, "")(context.Background(), "", alerts...)
+}
+
+// linkingSender makes alerts share their generator URL, which contains the whole expression.
+type linkingSender struct {
+	next promrules.Sender
+	link string
+}
+
+// Send implements promrules.Sender.
+func (s linkingSender) Send(alerts ...*promnotifier.Alert) {
+	for _, a := range alerts {
+		a.GeneratorURL = s.link
+	}
+	s.next.Send(alerts...)
 }
 
 // withTenant sets the tenant label. An existing value moves to a label with the prefix exported_, so that alerts stay distinct.

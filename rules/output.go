@@ -67,7 +67,7 @@ func (o *output) append(ls labels.Labels, t int64, s *promql.Sample) {
 // blocks reports whether the output has to be written before a rule is evaluated.
 func (o *output) blocks(r *rule) bool {
 	n := len(o.batch.Entries)
-	return n >= maxBatchSeries || n > 0 && (r.readsAny || slices.ContainsFunc(r.reads, func(name string) bool { return o.metrics[name] }))
+	return n >= maxBatchSeries || n > 0 && r.reads(func(name string) bool { return o.metrics[name] })
 }
 
 // settle tells the rules the outcome of the write.

@@ -36,6 +36,11 @@ func (m *Manager) Run(ctx context.Context) error {
 	if m.opts.Sink == nil {
 		return nil
 	}
+	loops.Go(func() {
+		for m.heartbeat.beat(); sleep(ctx, pollEvery); {
+			m.heartbeat.beat()
+		}
+	})
 	loops.Go(func() { m.every(ctx, saveEvery, "saving rule checkpoints", m.checkpoints.save) })
 	for sleep(ctx, pollEvery/4) {
 		if len(m.view.Load().groups) > 0 && m.available(ctx) == nil {

@@ -1,11 +1,11 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -14,6 +14,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 
 	"herringbone/storage/human"
+	"herringbone/storage/series"
 )
 
 // The series that alerting rules write.
@@ -41,51 +42,28 @@ func seriesOf(v promql.Vector) seriesSet {
 // rule is a rule with its state. It belongs to one goroutine.
 type rule struct {
 	*ruleDefinition
-	text string // The expression.
 
 	// One of these is set. The AlertingRule has no labels or annotations of its own. It receives the label sets that
 	// result from the templates, which is what allows restore to put saved alerts back.
 	recording *promrules.RecordingRule
 	alerting  *promrules.AlertingRule
 
-	reads    []string // The metrics that the rule selects.
-	readsAny bool     // It may select other metrics too.
-
 	written  seriesSet // By the last successful evaluation.
 	started  time.Time
 	duration time.Duration
 	err      error
+	gaveUp   bool  // See runner.retry.
+	reserved int64 // See stateMemory.
 }
 
 func newRule(d *ruleDefinition) *rule {
-	r := &rule{ruleDefinition: d, text: d.expr.String()}
+	r, unused := &rule{ruleDefinition: d}, &parser.NumberLiteral{} // eval runs the query itself.
 	if none := labels.EmptyLabels(); d.Alert != "" {
-		r.alerting = promrules.NewAlertingRule(d.Alert, d.expr, time.Duration(d.For), time.Duration(d.KeepFiringFor), none, none, none, "", true, slog.New(slog.DiscardHandler))
-		r.readsAny = strings.Contains(d.labels.String()+d.annotations.String(), "query")
+		r.alerting = promrules.NewAlertingRule(d.Alert, unused, time.Duration(d.For), time.Duration(d.KeepFiringFor), none, none, none, "", true, slog.New(slog.DiscardHandler))
 	} else {
-		r.recording = promrules.NewRecordingRule(d.Record, d.expr, d.labels)
+		r.recording = promrules.NewRecordingRule(d.Record, unused, d.labels)
 	}
-	parser.Inspect(d.expr, func(n parser.Node, _ []parser.Node) error {
-		switch n := n.(type) {
-		case *parser.VectorSelector:
-			name := selectedMetric(n)
-			r.reads, r.readsAny = append(r.reads, name), r.readsAny || name == ""
-		case *parser.Call:
-			r.readsAny = r.readsAny || n.Func.Name == "info"
-		}
-		return nil
-	})
 	return r
-}
-
-// selectedMetric returns the only metric that a selector can match, or "" if there may be several.
-func selectedMetric(s *parser.VectorSelector) string {
-	for _, m := range s.LabelMatchers {
-		if m.Name == labels.MetricName && m.Type == labels.MatchEqual {
-			return m.Value
-		}
-	}
-	return ""
 }
 
 // metrics returns the names of the metrics that the rule writes.
@@ -110,6 +88,8 @@ type evaluation struct {
 	maxAlerts int64 // The tenant's, per rule.
 	query     promrules.QueryFunc
 	yield     func() // Lets other tenants evaluate their rules. See turn.yield.
+	tenant    series.Tenant
+	memory    *stateMemory // nil for a group from a file.
 }
 
 // eval returns the samples that the rule produces. If a query fails, the rule's state does not change.
@@ -119,6 +99,13 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 	case err != nil:
 		return nil, err
 	case r.recording != nil:
+		var cost int64
+		for i := range result { // Before Eval gives each series a copy of the rule's labels.
+			cost += seriesCost(result[i].Metric) + 2*int64(len(r.Record)) + 2*int64(r.labels.ByteSize())
+		}
+		if err := e.admit(r, cost); err != nil {
+			return nil, err
+		}
 		return r.recording.Eval(ctx, e.offset, e.slot, constant(result), nil, e.limit)
 	}
 	if err := e.checkAlerts(len(result), 0); err != nil {
@@ -128,18 +115,28 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 	defer cancel()
 	annotations := make(map[uint64]labels.Labels, len(result))
 	t, size := &templates{evaluation: e, alert: r.Alert}, uint64(0)
+	var cost int64
 	for i := range result {
 		ls, notes, err := t.apply(expanding, r.ruleDefinition, result[i])
 		if err != nil {
 			return nil, err
 		}
 		size += ls.ByteSize() + notes.ByteSize()
-		if err := e.checkAlerts(len(result), size); err != nil {
+		cost += alertCost(ls, notes)
+		if err := cmp.Or(e.checkNotification(ls.ByteSize()+notes.ByteSize()), e.checkAlerts(len(result), size), e.admit(r, cost)); err != nil {
 			return nil, err
 		}
 		result[i].Metric, annotations[ls.Hash()] = ls, notes
 	}
 	if err := r.limitRetained(e, annotations, size); err != nil {
+		return nil, err
+	}
+	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
+		if _, found := annotations[a.Labels.Hash()]; !found {
+			cost += alertCost(a.Labels, a.Annotations)
+		}
+	})
+	if err := e.admit(r, cost); err != nil {
 		return nil, err
 	}
 	samples, err := r.alerting.Eval(ctx, e.offset, e.slot, constant(result), nil, e.limit)
@@ -221,6 +218,15 @@ func (r *rule) restore(ctx context.Context, saved []savedAlert) error {
 	return nil
 }
 
+// postpone keeps a period without evaluations from counting towards the for duration of pending alerts.
+func (r *rule) postpone(d time.Duration) {
+	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
+		if a.State == promrules.StatePending {
+			a.ActiveAt = a.ActiveAt.Add(d)
+		}
+	})
+}
+
 // due returns copies of the alerts that have to be sent at a slot, by the same rules as Prometheus.
 func (r *rule) due(slot time.Time, resendDelay, validFor time.Duration) (due []*promrules.Alert) {
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
@@ -237,8 +243,8 @@ func (r *rule) due(slot time.Time, resendDelay, validFor time.Duration) (due []*
 func (r *rule) extend(now time.Time, validFor time.Duration) (extended []*promrules.Alert) {
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
 		if a.State == promrules.StateFiring && a.ValidUntil.After(now) {
+			a.ValidUntil = now.Add(validFor)
 			sent := *a
-			sent.ValidUntil = now.Add(validFor)
 			extended = append(extended, &sent)
 		}
 	})

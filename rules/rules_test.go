@@ -34,12 +34,13 @@ type world struct {
 	owned  string    // If set, the next manager gets the lease only for this group.
 	engine QueryFunc // Replaces the script if it is set.
 
-	mu          sync.Mutex
-	down        bool
-	queryTime   time.Duration
-	samples     map[string]uint64 // By series and time.
-	writes      int
-	checkpoints map[string]catalog.RuleCheckpoint
+	mu                 sync.Mutex
+	down               bool
+	queryErr, writeErr error
+	queryTime          time.Duration
+	samples            map[string]uint64 // By series and time.
+	writes             int
+	checkpoints        map[string]catalog.RuleCheckpoint
 }
 
 func newWorld(t *testing.T, script string) *world {
@@ -69,6 +70,10 @@ func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ t
 	if err := w.locked(func() {}); err != nil || !sleep(ctx, w.queryTime) {
 		return series.ErrNotReady
 	}
+	var failure error
+	if _ = w.locked(func() { failure = w.queryErr }); failure != nil {
+		return failure
+	}
 	var v promql.Vector
 	for _, letter := range strings.Trim(w.script[min(max(int(at.Sub(w.start)/time.Minute), 0), len(w.script)-1)], "-") {
 		v = append(v, promql.Sample{Metric: labels.FromStrings("id", string(letter)), T: at.UnixMilli(), F: 1})
@@ -77,6 +82,10 @@ func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ t
 }
 
 func (w *world) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	var failure error
+	if _ = w.locked(func() { failure = w.writeErr }); failure != nil {
+		return series.Written{}, failure
+	}
 	return series.Written{}, w.locked(func() {
 		w.writes++
 		for i, e := range b.Entries {
@@ -193,7 +202,19 @@ func TestInterruptions(t *testing.T) {
 	if len(want) < 100 {
 		t.Fatalf("only %d samples", len(want))
 	}
+	failing := func(query, write error) func(*world, *Manager, func()) func() {
+		return func(w *world, _ *Manager, kill func()) func() {
+			_ = w.locked(func() { w.queryErr, w.writeErr = query, write })
+			time.Sleep(5 * time.Minute)
+			_ = w.locked(func() { w.queryErr, w.writeErr = nil, nil })
+			return kill
+		}
+	}
 	for name, interrupt := range map[string]func(*world, *Manager, func()) func(){
+		"rate limit":    failing(nil, &limits.Error{After: time.Second}),
+		"write error":   failing(nil, os.ErrClosed),
+		"overload":      failing(series.ErrOverload, nil),
+		"storage error": failing(promql.ErrStorage{Err: os.ErrClosed}, nil),
 		"crash": func(w *world, _ *Manager, kill func()) func() {
 			kill()
 			time.Sleep(5 * time.Minute)
@@ -304,6 +325,8 @@ func TestLoadFileErrors(t *testing.T) {
 		"- name: g\n  rules:\n  - {alert: a, expr: 'up[5m]'}":                           "line 4: group \"g\", rule \"a\": the expression returns a range vector",
 		"- name: g\n  rules:\n  - {alert: a, expression: up}":                           "line 4",
 		"- name: g\n  rules:\n  -":                                                      "line 4",
+		"- name: g\n  rules:\n  - {alert: a, expr: up, for: 5}":                         "line 4: for: ",
+		"- name: g\n  query_offset: -1m":                                                "line 3: query_offset: ",
 		"- name: g\n- name: g":                                                          `line 3: group name "g" is repeated`,
 		"- name: g\n---\ngroups: []":                                                    "only one YAML document",
 	} {
@@ -325,6 +348,7 @@ func TestOversizedGroups(t *testing.T) {
 	for _, text := range []string{
 		"name: g\nlabels: {a: " + long + "}\nrules:\n" + strings.Repeat("- {record: r, expr: up}\n", 30),
 		"name: g\nrules:\n- {record: r, expr: &e " + long + "}\n" + strings.Repeat("- {record: r, expr: *e}\n", 30),
+		"name: g\nrules:\n- &r {record: r, expr: 'up{a=~\"(" + long[:400] + ".){1000}\"}'}\n" + strings.Repeat("- *r\n", 15),
 		"name: g\nrules:\n- {alert: a, expr: up, annotations: {a: '{{ 1 }}" + long + "'}}",
 	} {
 		if _, err := parseGroup([]byte(text), "t", "n", storedParser); err == nil || !strings.Contains(err.Error(), "er than") {
@@ -365,6 +389,7 @@ func TestMeteredTemplates(t *testing.T) {
 		`{{ $labels.instance | stripPort }} "is" {{ $value | printf "%.2f" }}{{ $labels.missing }} { {{- humanize $value }} {{ $labels }}`,
 		`{{ range $i, $s := query "up" }}{{ if eq $i 1 }}{{ continue }}{{ else if gt $s.Value 2.0 }}{{ .Labels.instance }}{{ end }}{{ end }}`,
 		`{{ define "x" }}{{ .arg0 }}{{ end }}{{ template "x" (args (query "up" | first).Value) }}{{/* comment */}}`,
+		`{{ printf "*%.1f%%* %s%%3E%%201000" $value "a" }}{{ define "x" }}{{ end }}{{ range 5000 }}{{ template "x" }}{{ end }}`,
 		`{{ match "^h.*:[0-9]{2}$" $labels.instance }} {{ match "x" $labels.instance }}`,
 		`{{ $a := "x" }}{{ with $labels.instance }}{{ $a = reReplaceAll "(.*):.*" "$1" . }}{{ end }}{{ $a }} {{ ($value | toTime).Format "2006" }}`,
 	} {
@@ -378,6 +403,8 @@ func TestMeteredTemplates(t *testing.T) {
 		`{{ $a := 1 }}{{ range 20 }}{{ $a = args $a $a }}{{ end }}`,
 		`{{ define "x" }}{{ template "x" . }}{{ end }}{{ template "x" 1 }}`,
 		`{{ printf "%900000d" 1 }}`,
+		`{{ printf "%5%%900000d" 1 }}`,
+		`{{ define "x" }}{{ template "x" }}{{ end }}{{ template "x" }}`,
 		`{{ $a := printf "%999d" 1 }}{{ match "` + strings.Repeat(".{1000}", 100) + `" $a }}`,
 		`{{ $a := printf "%999d" 1 }}{{ reReplaceAll "` + strings.Repeat(".{1000}", 100) + `" "" $a }}`,
 		`{{ $a := printf "%999d%999d%999d%999d" 1 1 1 1 }}{{ reReplaceAll ".*x|." "" $a }}`,

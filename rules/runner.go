@@ -19,12 +19,10 @@ import (
 )
 
 const (
-	// retryFor is how long a temporary failure is retried. It is longer than it takes to notice that the node is
-	// unavailable, which stops the runner without completing the slot.
-	retryFor   = 20 * time.Second
-	retryPause = 500 * time.Millisecond
 	// progressWindow is how long a group may catch up without reducing its delay.
 	progressWindow = time.Minute
+	// maxExcused is the number of consecutive windows without progress that are put down to temporary failures.
+	maxExcused = 5
 	// maxResumeDelay bounds how long clients get to send their backlog after an outage.
 	maxResumeDelay = time.Minute
 )
@@ -35,43 +33,50 @@ type runner struct {
 	group *Group
 	log   *slog.Logger
 
-	cancel context.CancelFunc
-	done   chan struct{}
-	latest atomic.Pointer[checkpoint] // nil before the group's first evaluation.
+	cancel    context.CancelFunc
+	done      chan struct{}
+	latest    atomic.Pointer[checkpoint] // nil before the group's first evaluation.
+	completed chan struct{}              // Closed and replaced after each slot. Guarded by Manager.mu.
 
 	// The remaining fields belong to run until done is closed.
 	rules    []*rule
-	orphans  seriesSet // Written by rules that have been removed from the group.
-	last     time.Time // The slots up to this time are done.
+	orphans  seriesSet     // Written by rules that have been removed from the group.
+	last     time.Time     // The slots up to this time are done.
+	offset   time.Duration // The query offset that last refers to.
 	warnings work.Repeated
 
-	// Slots that read samples after unavailableFrom wait until clients have had time to send those samples.
-	unavailableFrom, availableSince time.Time
+	// Slots that read samples from after its start wait until clients have had time to send those samples.
+	outage outage
 
 	inputs *inputs // Set while the group catches up after a restart or takeover.
 	turn   turn
 
 	behindSince time.Time // The start of the current progress window.
 	behindBy    time.Duration
+	retried     bool // During the current progress window.
+	excused     int  // See maxExcused.
+
+	gaveUpWriting bool      // See retry.
+	renewed       time.Time // See renewAlerts.
 }
 
 // newRunner continues from a checkpoint, which may be nil, and from the stopped runner of the group's previous version.
 func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, previous *runner, availableSince time.Time) *runner {
 	r := &runner{
 		Manager: m, group: g, log: m.opts.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
-		done: make(chan struct{}), last: time.Now(), orphans: seriesSet{}, availableSince: availableSince,
-		turn: turn{slots: m.slots, tenant: g.Tenant},
+		done: make(chan struct{}), last: time.Now(), orphans: seriesSet{}, outage: outage{until: availableSince},
+		turn: turn{slots: m.slots, tenant: g.Tenant}, completed: make(chan struct{}),
 	}
 	if from != nil {
 		r.latest.Store(from)
-		r.last, r.unavailableFrom = from.Slot, from.Slot
+		r.last, r.offset, r.outage.from = from.Slot, from.Offset, from.Slot
 	}
 	if from != nil && (previous == nil || previous.inputs != nil) {
 		r.inputs = &inputs{done: map[string]time.Time{}}
 	}
 	saved, unused := from.byKey(), map[string]*rule{}
 	if previous != nil {
-		r.last, r.orphans, r.unavailableFrom = previous.last, previous.orphans, previous.unavailableFrom
+		r.last, r.offset, r.orphans, r.outage = previous.last, previous.offset, previous.orphans, previous.outage
 		for _, old := range previous.rules {
 			unused[old.key] = old
 		}
@@ -111,24 +116,23 @@ func (r *runner) orphan(removed *rule) {
 
 func (r *runner) run(ctx context.Context) {
 	defer close(r.done)
-	for _, rule := range r.rules {
-		if s := r.settings.Load(); rule.alerting != nil {
-			r.notify(s, rule, rule.extend(time.Now(), s.validFor(r.group.schedule(s))))
-		}
-	}
+	r.account((*rule).cost)
+	defer r.account(func(*rule) int64 { return 0 })
+	r.renewAlerts()
 	for ctx.Err() == nil {
+		r.noticePause()
 		s := r.settings.Load()
 		sc := r.group.schedule(s)
 		slot := r.nextSlot(s, sc, time.Now())
 		due := slot
-		if resume := r.availableSince.Add(min(sc.offset, maxResumeDelay)); !r.unavailableFrom.IsZero() && slot.Add(-sc.offset).After(r.unavailableFrom) && resume.After(due) {
+		if resume := r.outage.until.Add(min(sc.offset, maxResumeDelay)); !r.outage.from.IsZero() && slot.Add(-sc.offset).After(r.outage.from) && resume.After(due) {
 			due = resume
 		}
 		wait := time.Until(due)
 		if wait > 0 {
 			r.behindSince = time.Time{}
 			sleep(ctx, min(wait, time.Minute)) // The settings or the clock may change.
-			if time.Now().Before(due) {
+			if r.noticePause() || time.Now().Before(due) {
 				continue
 			}
 		}
@@ -145,29 +149,61 @@ func (r *runner) run(ctx context.Context) {
 	}
 }
 
+// noticePause reports whether the process has been paused since the last call. The group then catches up as after a restart.
+func (r *runner) noticePause() bool {
+	pause := r.heartbeat.beat()
+	if !pause.until.After(r.outage.until) {
+		return false
+	}
+	r.outage, r.inputs, r.behindSince = r.outage.then(pause), &inputs{done: map[string]time.Time{}}, time.Time{}
+	return true
+}
+
+// renewAlerts keeps firing alerts from expiring in the Alertmanager while the group's evaluations are delayed.
+func (r *runner) renewAlerts() {
+	s, now := r.settings.Load(), time.Now()
+	if now.Sub(r.renewed) < s.ResendDelay {
+		return
+	}
+	r.renewed = now
+	for _, rule := range r.rules {
+		if rule.alerting != nil {
+			r.notify(s, rule, rule.extend(now, s.validFor(r.group.schedule(s))))
+		}
+	}
+}
+
 // nextSlot returns the slot to evaluate next. It skips slots that are too old, and all overdue slots if the group is not
 // catching up, because alerts would otherwise be later and later.
 func (r *runner) nextSlot(s *Settings, sc schedule, now time.Time) time.Time {
 	if r.last.After(now.Add(time.Minute)) { // The clock was set back.
 		r.last = now
 	}
+	// With a shorter offset, the times between the old and the new offset have not been queried yet.
+	r.last, r.offset = r.last.Add(min(sc.offset-r.offset, 0)), sc.offset
 	next, latest := sc.after(r.last), sc.atOrBefore(now)
 	if !next.Before(latest) {
-		r.behindSince = time.Time{}
+		r.behindSince, r.retried, r.excused = time.Time{}, false, 0
 		return next
 	}
 	slot := next
 	if oldest := now.Add(-s.MaxCatchUp); slot.Before(oldest) {
 		slot = sc.after(oldest)
+		r.postponeAlerts(sc, min(slot.Sub(next), latest.Sub(next)))
 	}
 	if r.behindSince.IsZero() || now.Sub(r.behindSince) >= progressWindow {
-		if !r.behindSince.IsZero() && now.Sub(next) >= r.behindBy {
-			if r.inputs == nil {
-				slot = latest
-			}
-			r.inputs = nil // If another group is the slow one, this group can still catch up alone.
+		switch {
+		case r.behindSince.IsZero():
+		case now.Sub(next) < r.behindBy:
+			r.excused = 0
+		case r.retried && r.excused < maxExcused:
+			r.excused++
+		case r.inputs != nil: // If another group is the slow one, this group can still catch up alone.
+			r.inputs = nil
+		default:
+			slot = latest
 		}
-		r.behindSince, r.behindBy = now, now.Sub(slot)
+		r.behindSince, r.behindBy, r.retried = now, now.Sub(slot), false
 	}
 	if slot.After(latest) {
 		slot = latest
@@ -180,22 +216,38 @@ func (r *runner) nextSlot(s *Settings, sc schedule, now time.Time) time.Time {
 	return slot
 }
 
+// postponeAlerts discounts skipped time from pending alerts. A group that is merely slow keeps counting, as in Prometheus,
+// or its alerts would fire far too late.
+func (r *runner) postponeAlerts(sc schedule, skipped time.Duration) {
+	if c := r.latest.Load(); c != nil && !r.retried && c.Duration > sc.interval && skipped <= 2*c.Duration {
+		return
+	}
+	for _, rule := range r.rules {
+		if rule.alerting != nil {
+			rule.postpone(skipped)
+		}
+	}
+}
+
 // evaluate evaluates all rules for a slot. If ctx ends, the slot is not completed.
 func (r *runner) evaluate(ctx context.Context, s *Settings, sc schedule, slot time.Time) {
 	started := time.Now()
 	e := &evaluation{
 		Settings: s, slot: slot, offset: sc.offset, limit: r.group.Limit,
 		maxAlerts: r.opts.Limits(r.group.Tenant).AlertsPerRule, query: r.instantQuery(r.group.Tenant),
-		yield: func() { r.turn.yield(ctx) },
+		yield: func() { r.turn.yield(ctx) }, tenant: r.group.Tenant,
+	}
+	if !r.group.fromFile {
+		e.memory = r.memory
 	}
 	t, out, validFor := slot.Add(-sc.offset).UnixMilli(), newOutput(), s.validFor(sc)
-	for _, rule := range r.rules {
+	for i, rule := range r.rules {
 		if out.blocks(rule) {
-			r.write(ctx, out)
+			r.write(ctx, e, out)
 			out = newOutput()
 		}
 		e.yield()
-		samples := r.evaluateRule(ctx, rule, e)
+		samples := r.evaluateRule(ctx, i, e)
 		if ctx.Err() != nil {
 			return
 		}
@@ -209,17 +261,16 @@ func (r *runner) evaluate(ctx context.Context, s *Settings, sc schedule, slot ti
 		}
 	}
 	out.markStale(r.orphans, nil, t)
-	if r.write(ctx, out) {
-		clear(r.orphans)
-	}
-	if ctx.Err() == nil {
+	if r.write(ctx, e, out); ctx.Err() == nil {
+		r.orphans = seriesSet{}
 		r.complete(slot, started)
 	}
 }
 
-func (r *runner) evaluateRule(ctx context.Context, rule *rule, e *evaluation) (samples promql.Vector) {
+func (r *runner) evaluateRule(ctx context.Context, i int, e *evaluation) (samples promql.Vector) {
+	rule := r.rules[i]
 	rule.started = time.Now()
-	rule.err = retry(ctx, rule.err == nil, func() (err error) {
+	rule.err = r.retry(ctx, e, &rule.gaveUp, r.rules[i:i+1], func() (err error) {
 		defer func() { // A stored rule that triggers a bug would otherwise crash every node that takes it over.
 			if p := recover(); p != nil {
 				err = fmt.Errorf("internal error: %v", p)
@@ -253,23 +304,27 @@ func (r *runner) recall(ctx context.Context, rule *rule, e *evaluation) error {
 	return nil
 }
 
-// write stores an output, and reports whether that succeeded.
-func (r *runner) write(ctx context.Context, out *output) bool {
+// write stores an output, and tells its rules the outcome.
+func (r *runner) write(ctx context.Context, e *evaluation, out *output) {
 	var written series.Written
 	var err error
 	if len(out.batch.Entries) > 0 {
-		err = retry(ctx, true, func() (err error) {
+		affected := make([]*rule, len(out.results))
+		for i, res := range out.results {
+			affected[i] = res.rule
+		}
+		err = r.retry(ctx, e, &r.gaveUpWriting, affected, func() (err error) {
 			written, err = r.opts.Sink.Append(ctx, r.group.Tenant, &out.batch)
-			return err
+			return classifyWrite(err)
 		})
 	}
 	out.settle(&written, err)
-	return err == nil
 }
 
 func (r *runner) complete(slot, started time.Time) {
-	c := &checkpoint{Format: checkpointFormat, Slot: slot, Started: started, Duration: time.Since(started)}
+	c := &checkpoint{Format: checkpointFormat, Slot: slot, Offset: r.offset, Started: started, Duration: time.Since(started)}
 	for _, rule := range r.rules {
+		rule.err = shorten(rule.err)
 		c.Rules = append(c.Rules, rule.save())
 		if rule.err != nil {
 			r.metrics.failures.Inc()
@@ -281,6 +336,11 @@ func (r *runner) complete(slot, started time.Time) {
 	r.last = slot
 	r.latest.Store(c)
 	r.checkpoints.put(r.group, c)
+	r.account((*rule).cost)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	close(r.completed)
+	r.completed = make(chan struct{})
 }
 
 // retire ends the series of a group that has been removed. The runner must have stopped.
@@ -302,21 +362,6 @@ func (r *runner) warn(msg string, args ...any) {
 	if times, say := r.warnings.Again(time.Now()); say {
 		r.log.Warn(msg, append(args, "times", times)...)
 	}
-}
-
-func temporary(err error) bool {
-	return errors.Is(err, series.ErrNotReady) || errors.Is(err, series.ErrOverload)
-}
-
-// retry calls f, and again after a temporary error if patient is set. A rule that keeps failing is not retried, so that it
-// does not hold up the rest of its group at every slot.
-func retry(ctx context.Context, patient bool, f func() error) error {
-	for deadline := time.Now().Add(retryFor); ctx.Err() == nil; sleep(ctx, retryPause) {
-		if err := f(); !patient || !temporary(err) || time.Now().After(deadline) {
-			return err
-		}
-	}
-	return ctx.Err()
 }
 
 // sleep reports whether it slept for d before ctx ended.

@@ -18,6 +18,7 @@ import (
 const (
 	templateBudget = 4 << 20 // Bytes per expansion.
 	valueCost      = 32      // In addition to the length of a string.
+	frameCost      = 2 << 10 // The stack for a template call, and for each block around it.
 
 	maxPatternBytes = 4 << 10
 	stepsPerByte    = 8 // The steps of a regular expression that cost as much as one byte.
@@ -38,21 +39,21 @@ func meterTemplate(text string) (string, error) {
 	var b strings.Builder
 	for name, tree := range trees {
 		if name == "" {
-			b.WriteString(meterList(tree.Root))
+			b.WriteString(meterList(tree.Root, 1))
 		} else {
-			fmt.Fprintf(&b, "{{define %q}}%s{{end}}", name, meterList(tree.Root))
+			fmt.Fprintf(&b, "{{define %q}}%s{{end}}", name, meterList(tree.Root, 1))
 		}
 	}
 	return b.String(), nil
 }
 
-func meterList(list *parse.ListNode) string {
+func meterList(list *parse.ListNode, depth int) string {
 	var b strings.Builder
 	b.WriteString(`{{charge ""}}`)
 	branch := func(keyword string, n *parse.BranchNode) {
-		fmt.Fprintf(&b, "{{%s %s}}%s", keyword, meterPipe(n.Pipe), meterList(n.List))
+		fmt.Fprintf(&b, "{{%s %s}}%s", keyword, meterPipe(n.Pipe), meterList(n.List, depth+1))
 		if n.ElseList != nil {
-			b.WriteString("{{else}}" + meterList(n.ElseList))
+			b.WriteString("{{else}}" + meterList(n.ElseList, depth+1))
 		}
 		b.WriteString("{{end}}")
 	}
@@ -69,7 +70,7 @@ func meterList(list *parse.ListNode) string {
 		case *parse.WithNode:
 			branch("with", &n.BranchNode)
 		case *parse.TemplateNode:
-			fmt.Fprintf(&b, "{{template %q %s}}", n.Name, meterPipe(n.Pipe))
+			fmt.Fprintf(&b, "{{stack %d}}{{template %q %s}}{{stack -%[1]d}}", depth*frameCost, n.Name, meterPipe(n.Pipe))
 		default: // break and continue.
 			b.WriteString(n.String())
 		}
@@ -149,6 +150,9 @@ func (b *budget) charge(v reflect.Value) {
 	}
 }
 
+// plainFormat matches the start of a printf format, as long as it has only text and verbs that are certainly narrow.
+var plainFormat = regexp.MustCompile(`^(?:[^%]|%%|%[-+# 0]*\d{0,3}(?:\.\d{0,3})?[a-zA-Z])*`)
+
 // wideVerb matches a printf verb whose width or precision may be 1000 or more.
 var wideVerb = regexp.MustCompile(`%[^a-zA-Z]*(\*|\d{4})`)
 
@@ -191,10 +195,16 @@ func (b *budget) funcs(ctx context.Context) template.FuncMap {
 			}
 			return v, ctx.Err()
 		},
+		"stack": func(n int) (string, error) { // A negative n returns the stack after a template call.
+			if b.left -= n; b.left < 0 {
+				return "", errTemplateBudget
+			}
+			return "", nil
+		},
 		"printf": func(format string, args ...any) (string, error) {
 			size := budget{templateBudget}
 			size.charge(reflect.ValueOf(args))
-			if wideVerb.MatchString(format) || strings.Count(format, "%")*(1000+templateBudget-size.left) > b.left {
+			if wideVerb.MatchString(format[len(plainFormat.FindString(format)):]) || strings.Count(format, "%")*(1000+templateBudget-size.left) > b.left {
 				return "", errTemplateBudget
 			}
 			return fmt.Sprintf(format, args...), nil

@@ -1,0 +1,155 @@
+package rules
+
+import (
+	"regexp/syntax"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/strutil"
+)
+
+// expression is what a rule retains of its PromQL. The syntax tree is not retained, because its compiled regular
+// expressions can be thousands of times as large as their text.
+type expression struct {
+	text      string
+	selectors []selector
+	readsMore bool // It may read series that its selectors do not match.
+	usesRange bool // It refers to the start, end or step of the query.
+}
+
+// selector is a series selector without its regular expressions.
+type selector struct {
+	metric   string // Empty if it can match several metrics.
+	matchers []*labels.Matcher
+}
+
+func summarize(expr parser.Expr) expression {
+	e := expression{text: expr.String()}
+	parser.Inspect(expr, func(n parser.Node, _ []parser.Node) error {
+		switch n := n.(type) {
+		case *parser.VectorSelector:
+			var s selector
+			for _, m := range n.LabelMatchers {
+				if m.Name == labels.MetricName && m.Type == labels.MatchEqual {
+					s.metric = m.Value
+				} else if m.Name != labels.MetricName && !isRegexp(m) {
+					s.matchers = append(s.matchers, m)
+				}
+			}
+			e.selectors = append(e.selectors, s)
+			e.usesRange = e.usesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil
+		case *parser.MatrixSelector:
+			e.usesRange = e.usesRange || n.RangeExpr != nil
+		case *parser.SubqueryExpr:
+			e.usesRange = e.usesRange || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
+		case *parser.Call:
+			e.readsMore = e.readsMore || n.Func.Name == "info"
+			e.usesRange = e.usesRange || slices.Contains([]string{"start", "end", "range", "step"}, n.Func.Name)
+		}
+		return nil
+	})
+	return e
+}
+
+func isRegexp(m *labels.Matcher) bool {
+	return m.Type == labels.MatchRegexp || m.Type == labels.MatchNotRegexp
+}
+
+// reads reports whether the expression may read a metric for which is returns true.
+func (e *expression) reads(is func(metric string) bool) bool {
+	return e.readsMore || slices.ContainsFunc(e.selectors, func(s selector) bool { return s.metric == "" || is(s.metric) })
+}
+
+// mayWrite reports whether the constant labels of a rule allow its series to satisfy the matchers of a selector.
+func (d *ruleDefinition) mayWrite(s selector) bool {
+	return !slices.ContainsFunc(s.matchers, func(m *labels.Matcher) bool {
+		value := d.labels.Get(m.Name)
+		switch {
+		case d.Alert == "":
+		case m.Name == labels.AlertName:
+			value = d.Alert
+		case m.Name == "alertstate" || strings.Contains(value, "{{"):
+			return false
+		}
+		return value != "" && !m.Matches(value)
+	})
+}
+
+// eachRegexp calls f with the regular expression of each label matcher, and the position of its string literal.
+func eachRegexp(text string, f func(pattern string, from, to int)) {
+	lexer := parser.Lex(text)
+	var item parser.Item
+	for isPattern := false; ; {
+		switch lexer.NextItem(&item); {
+		case item.Typ == parser.EOF || item.Typ == parser.ERROR:
+			return
+		case item.Typ == parser.COMMENT:
+			continue
+		case item.Typ == parser.STRING && isPattern:
+			if pattern, err := strutil.Unquote(item.Val); err == nil {
+				f(pattern, int(item.Pos), int(item.Pos)+len(item.Val))
+			}
+		}
+		isPattern = item.Typ == parser.EQL_REGEX || item.Typ == parser.NEQ_REGEX
+	}
+}
+
+// classRanges is about the number of character ranges in a Unicode class such as \pL.
+const classRanges = 700
+
+// regexpGrowth estimates how much larger than their text the regular expressions of an expression are when they are
+// compiled. It stops counting above limit.
+func regexpGrowth(text string, limit int64) (n int64) {
+	eachRegexp(text, func(pattern string, _, _ int) {
+		n += classRanges * int64(strings.Count(pattern, `\p`)+strings.Count(pattern, `\P`))
+		if n > limit || !strings.Contains(pattern, "{") {
+			return
+		}
+		if re, err := syntax.Parse(pattern, syntax.Perl|syntax.DotNL); err == nil { // The PromQL parser reports an error.
+			n += int64(max(programSize(re)-len(pattern), 0))
+		}
+	})
+	return n
+}
+
+// uncompiledParser parses expressions that have been validated before, without compiling their regular expressions. The
+// resulting matchers can be printed, but not used.
+type uncompiledParser struct{ parser.Parser }
+
+// ParseExpr implements parser.Parser.
+func (p uncompiledParser) ParseExpr(text string) (parser.Expr, error) {
+	var masked strings.Builder
+	patterns, done := map[string]string{}, 0
+	eachRegexp(text, func(pattern string, from, to int) {
+		placeholder := strconv.Itoa(len(patterns))
+		masked.WriteString(text[done:from] + `"` + placeholder + `"`)
+		patterns[placeholder], done = pattern, to
+	})
+	expr, err := p.Parser.ParseExpr(masked.String() + text[done:])
+	if err != nil {
+		return nil, err
+	}
+	for _, matchers := range parser.ExtractSelectors(expr) {
+		for _, m := range matchers {
+			if isRegexp(m) {
+				m.Value = patterns[m.Value]
+			}
+		}
+	}
+	return expr, nil
+}
+
+// recordingParser remembers the last expression that it parsed.
+type recordingParser struct {
+	parser.Parser
+	expr parser.Expr
+}
+
+// ParseExpr implements parser.Parser.
+func (p *recordingParser) ParseExpr(text string) (_ parser.Expr, err error) {
+	p.expr, err = p.Parser.ParseExpr(text)
+	return p.expr, err
+}

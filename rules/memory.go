@@ -1,0 +1,106 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/prometheus/prometheus/model/labels"
+	promrules "github.com/prometheus/prometheus/rules"
+
+	"herringbone/storage/human"
+	"herringbone/storage/series"
+)
+
+const (
+	// maxStateBytes bounds the alerts and the lists of written series of all groups that a tenant has stored.
+	maxStateBytes = 256 << 20
+	// maxNotificationBytes bounds one alert of a stored group, and with that the queues of the Alertmanagers.
+	maxNotificationBytes = 64 << 10
+	maxErrorBytes        = 2 << 10
+)
+
+// seriesCost estimates the memory for an entry of a seriesSet.
+func seriesCost(ls labels.Labels) int64 { return 64 + 2*int64(ls.ByteSize()) }
+
+// alertCost estimates the memory for an alert, its copy in a checkpoint and its two series.
+func alertCost(ls, annotations labels.Labels) int64 {
+	return 768 + 6*int64(ls.ByteSize()) + 2*int64(annotations.ByteSize())
+}
+
+// cost estimates the memory for the state of a rule.
+func (r *rule) cost() (n int64) {
+	if r.alerting != nil {
+		r.alerting.ForEachActiveAlert(func(a *promrules.Alert) { n += alertCost(a.Labels, a.Annotations) })
+		return n
+	}
+	for _, ls := range r.written {
+		n += seriesCost(ls)
+	}
+	return n
+}
+
+// stateMemory accounts for the state of stored groups. It is safe for concurrent use.
+type stateMemory struct {
+	limit int64 // Per tenant.
+
+	mu   sync.Mutex
+	used map[series.Tenant]int64
+}
+
+// reserve raises the reservation of a rule to n, if the tenant's limit allows that.
+func (m *stateMemory) reserve(t series.Tenant, r *rule, n int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if n <= r.reserved {
+		return nil
+	}
+	if m.used[t]+n-r.reserved > m.limit {
+		return series.Errorf(series.ErrLimit, "the alerts and recorded series of the tenant's rules would exceed the limit of %s of memory: aggregate their results, or remove rules", human.Bytes(m.limit))
+	}
+	m.used[t], r.reserved = m.used[t]+n-r.reserved, n
+	return nil
+}
+
+// set replaces the reservation of a rule with the memory that it already uses.
+func (m *stateMemory) set(t series.Tenant, r *rule, n int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.used[t], r.reserved = m.used[t]+n-r.reserved, n; m.used[t] == 0 {
+		delete(m.used, t)
+	}
+}
+
+// account sets the reservations of a stored group's rules.
+func (r *runner) account(cost func(*rule) int64) {
+	if !r.group.fromFile {
+		for _, rule := range r.rules {
+			r.memory.set(r.group.Tenant, rule, cost(rule))
+		}
+	}
+}
+
+// admit reserves memory for the next state of a rule, unless the rule is from a file.
+func (e *evaluation) admit(r *rule, n int64) error {
+	if e.memory == nil {
+		return nil
+	}
+	return e.memory.reserve(e.tenant, r, n)
+}
+
+// checkNotification returns an error if an alert of a stored group is too large.
+func (e *evaluation) checkNotification(size uint64) error {
+	if e.memory != nil && size > maxNotificationBytes {
+		return fmt.Errorf("the labels and annotations of an alert exceed the limit of %s", human.Bytes(maxNotificationBytes))
+	}
+	return nil
+}
+
+// shorten bounds an error that is retained. Its message can quote labels and expressions of any length.
+func shorten(err error) error {
+	if err == nil || len(err.Error()) <= maxErrorBytes {
+		return err
+	}
+	return errors.New(strings.ToValidUTF8(err.Error()[:maxErrorBytes], "") + "…")
+}

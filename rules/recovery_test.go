@@ -1,0 +1,204 @@
+package rules
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/limits"
+	"herringbone/storage/series"
+)
+
+const oneRule = "{name: g, rules: [{record: r, expr: input}]}"
+
+func (w *world) count() (n int) {
+	_ = w.locked(func() { n = len(w.samples) })
+	return n
+}
+
+func (w *world) state(m *Manager) *checkpoint {
+	g := m.settings.Load().Files[0]
+	states, err := m.states(w.t.Context(), []*Group{g})
+	if err != nil || states[g.id] == nil {
+		w.t.Fatalf("no state: %v", err)
+	}
+	return states[g.id]
+}
+
+func TestLastingFailureIsReportedAndGivenUp(t *testing.T) {
+	for failure, after := range map[error]time.Duration{series.ErrOverload: 70 * time.Minute, promql.ErrQueryTimeout("test"): 0} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, "a")
+			w.queryErr = failure
+			m, kill := w.run(oneRule, fixedDuty{})
+			defer kill()
+			time.Sleep(3 * time.Minute)
+			if c := w.state(m); c.Rules[0].Error != failure.Error() {
+				t.Errorf("%v: the state is %+v", failure, c)
+			}
+			time.Sleep(after)
+			if late := m.overdue(time.Now()); late > time.Minute {
+				t.Errorf("%v: the group is %v overdue", failure, late)
+			}
+		})
+	}
+}
+
+func TestPauseDelaysEvaluation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}", fixedDuty{})
+		defer kill()
+		time.Sleep(5 * time.Minute)
+		synctest.Wait()
+		m.heartbeat.mu.Lock()
+		m.heartbeat.last = time.Now().Add(-2 * time.Minute)
+		m.heartbeat.mu.Unlock()
+		before := w.count()
+		if time.Sleep(55 * time.Second); w.count() != before {
+			t.Error("rules ran before clients could send their backlog")
+		}
+		if time.Sleep(65 * time.Second); w.count() != before+12 {
+			t.Errorf("%d evaluations in 2 minutes", w.count()-before)
+		}
+	})
+}
+
+func TestSkippedTimeDoesNotCountTowardsFor(t *testing.T) {
+	const group = "{name: g, rules: [{alert: A, expr: input, for: 2h}]}"
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		_, kill := w.run(group, fixedDuty{})
+		time.Sleep(5 * time.Minute)
+		kill()
+		time.Sleep(3 * time.Hour)
+		m, kill := w.run(group, fixedDuty{})
+		defer kill()
+		time.Sleep(5 * time.Minute)
+		if a := w.state(m).Rules[0].Alerts[0]; !a.FiredAt.IsZero() {
+			t.Errorf("the alert is firing: %+v", a)
+		}
+	})
+}
+
+func TestShorterOffsetLeavesNoGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		_, kill := w.run("{name: g, query_offset: 10m, rules: [{record: r, expr: input}]}", fixedDuty{})
+		time.Sleep(5 * time.Minute)
+		kill()
+		_, kill = w.run(oneRule, fixedDuty{})
+		defer kill()
+		if time.Sleep(5 * time.Minute); w.count() != 19 {
+			t.Errorf("%d samples for 19 minutes", w.count())
+		}
+	})
+}
+
+func TestInputsAreMatchedByLabels(t *testing.T) {
+	for expr, want := range map[string]int{
+		`r`: 1, `r{g="1"}`: 1, `r{g="2"}`: 0, `r{g!="1"}`: 0, `r{x="2"}`: 1, `r{g=~"1|2"}`: 1, `{g="1"}`: 1,
+		`ALERTS{alertname="A",t="x"}`: 1, `ALERTS{alertname="B"}`: 0,
+	} {
+		groups := settingsWith(t, "{name: a, rules: [{record: x, expr: '"+expr+"'}]}\n---\n"+
+			"{name: b, rules: [{record: r, expr: up, labels: {g: '1'}}, {alert: A, expr: up, labels: {t: '{{ 1 }}'}}]}").Files
+		r := &runner{group: groups[0], rules: []*rule{newRule(&groups[0].rules[0])}}
+		if got := len(r.inputGroups(&view{groups: groups})); got != want {
+			t.Errorf("%s: %d input groups", expr, got)
+		}
+	}
+}
+
+func TestStoredExpressionsKeepTheirRegexps(t *testing.T) {
+	const text = "sum(rate({a=~ # why\n '1', b!~`\\d\"+`, c=\"0\"}[5m])) / on() x{d=~\"\"} + info(up, {e=~\"é.+\"})"
+	want, err := storedParser.Parser.ParseExpr(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := storedParser.ParseExpr(text); err != nil || got.String() != want.String() {
+		t.Errorf("got %v, %v, want %v", got, err, want)
+	}
+}
+
+func TestTenantMemoryIsLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "abcdefghij")
+		m, kill := w.run("{name: g, rules: [{alert: A, expr: input}, {alert: B, expr: input}, {record: r, expr: input, labels: {a: "+strings.Repeat("x", 500)+"}}]}", fixedDuty{})
+		m.memory.mu.Lock()
+		m.memory.limit = 12_000
+		m.memory.mu.Unlock()
+		time.Sleep(3 * time.Minute)
+		for i, r := range w.state(m).Rules {
+			if strings.Contains(r.Error, "of memory") != (i > 0) {
+				t.Errorf("rule %d: error %q", i, r.Error)
+			}
+		}
+		if kill(); len(m.memory.used) > 0 {
+			t.Errorf("still reserved: %v", m.memory.used)
+		}
+
+		large, v := &Group{Namespace: "new", size: maxExpandedBytes}, &view{stored: map[catalog.RuleGroup]*Group{}}
+		m.view.Store(v)
+		var rows []catalog.RuleGroup
+		for i := range maxTenantBytes / maxExpandedBytes {
+			rows = append(rows, catalog.RuleGroup{Name: fmt.Sprint(i)})
+			v.stored[rows[i]] = large
+		}
+		if m.checkTotalSize(large, rows[1:]) != nil || m.checkTotalSize(large, rows) == nil {
+			t.Error("the total size of the groups is not limited correctly")
+		}
+	})
+}
+
+type smallCatalog struct{ worldCatalog }
+
+func (c smallCatalog) SaveRuleCheckpoints(ctx context.Context, list []catalog.RuleCheckpoint) error {
+	for _, p := range list {
+		if len(p.State) > maxSharedBytes {
+			return errors.New("too large")
+		}
+	}
+	return c.worldCatalog.SaveRuleCheckpoints(ctx, list)
+}
+
+func TestLargeCheckpointDoesNotBlockOthers(t *testing.T) {
+	w := newWorld(t, "")
+	s := &checkpoints{catalog: smallCatalog{worldCatalog{world: w}}, unsaved: map[string]*unsavedCheckpoint{}}
+	s.put(&Group{id: "large"}, &checkpoint{Rules: []savedRule{{Key: strings.Repeat("x", maxSharedBytes)}}})
+	s.put(&Group{id: "small"}, &checkpoint{})
+	if err := s.save(t.Context()); err == nil || len(w.checkpoints) != 1 || len(s.unsaved) != 1 {
+		t.Errorf("%d saved, %d unsaved, %v", len(w.checkpoints), len(s.unsaved), err)
+	}
+}
+
+// TestBackfillOfRateLimitedGroup backfills a running group that is not from a file.
+func TestBackfillOfRateLimitedGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "")
+		w.engine = func(_ context.Context, _ series.Tenant, _ string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
+			return use(promql.Scalar{T: at.UnixMilli(), V: 1})
+		}
+		const group = "{name: g, rules: [{record: r, expr: r}]}"
+		m, kill := w.run(group, fixedDuty{})
+		time.Sleep(30 * time.Minute)
+		kill()
+		m.opts.Limits = func(series.Tenant) *limits.Limits { return &limits.Limits{SamplesPerSecond: 1} }
+		samples, writes := w.count(), w.writes
+		url := fmt.Sprintf("/?file=n&rule=0&steps=20&start=%d&end=%d", w.start.UnixMilli(), time.Now().UnixMilli())
+		if err := m.serveBackfill(httptest.NewRecorder(), httptest.NewRequest("POST", url, strings.NewReader(group)), "t"); err != nil {
+			t.Fatal(err)
+		}
+		if w.count() != samples || w.writes != writes+5 {
+			t.Errorf("%d new samples in %d writes", w.count()-samples, w.writes-writes)
+		}
+	})
+}
