@@ -10,6 +10,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"runtime/debug"
 	"strings"
@@ -77,6 +78,9 @@ func (s *service) lacksToken(r *http.Request) bool {
 		return false
 	}
 	ctx := metadata.NewIncomingContext(r.Context(), metadata.MD{"authorization": r.Header.Values("Authorization")})
+	if r.TLS != nil { // gRPC has not added the peer yet.
+		ctx = peer.NewContext(ctx, &peer.Peer{Addr: &net.TCPAddr{}, AuthInfo: credentials.TLSInfo{State: *r.TLS}})
+	}
 	err := s.authorized(ctx, "", func(context.Context) error { return nil })
 	if err == nil {
 		return false

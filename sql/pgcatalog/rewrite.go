@@ -50,7 +50,10 @@ func Rewrite(text string, session func() Session) (string, error) {
 		}
 	}
 	r := &rewriter{session: session(), tables: map[string]bool{}, budget: maxBytes}
-	list, _ = withoutEmpty(withEscapes(unqualify(list)))
+	if list = unqualify(list); mentionsTable(list) {
+		list = withEscapes(list)
+	}
+	list, _ = withoutEmpty(list)
 	list = r.rewrite(list, true)
 	if r.err != nil {
 		return "", r.err
@@ -116,35 +119,28 @@ func unqualify(l items) (out items) {
 	return out
 }
 
-// withEscapes makes the backslash the escape character of LIKE and ILIKE, as in PostgreSQL. DuckDB has no default.
+func mentionsTable(l items) bool {
+	return slices.ContainsFunc(l, func(it item) bool { return isTable(it.name) || mentionsTable(it.inner) })
+}
+
+// withEscapes makes the backslash the escape character of LIKE and ILIKE, as in PostgreSQL, if the pattern is one string
+// or parameter. DuckDB has no default.
 func withEscapes(l items) (out items) {
-	end := -1
 	for i, it := range l {
-		if it.is("like", "ilike") && !l.at(i-1).is(".", "as") {
-			end = l.patternEnd(i + 1)
-		}
 		it.inner = withEscapes(it.inner)
-		if out = append(out, it); i+1 == end {
+		out = append(out, it)
+		before := l.at(i - 1)
+		if before.is("$", "e") && !it.spaced { // $1 and E'…' are two tokens each.
+			before = l.at(i - 2)
+		} else if !strings.HasSuffix(it.text, "'") {
+			continue
+		}
+		if next := l.at(i + 1); before.is("like", "ilike") && (next.text == "" || next.is(",", ";") || next.word && !next.is("escape", "collate")) {
 			out = append(out, raw(`ESCAPE '\'`))
 		}
 	}
 	return out
 }
-
-// patternEnd returns the end of the LIKE pattern that starts at l[i]. It returns -1 if the pattern has an ESCAPE clause or
-// is a CASE expression.
-func (l items) patternEnd(i int) int {
-	end := i + l[i:].index(afterPattern...)
-	if end == i || l.at(end).is("escape", "case") {
-		return -1
-	}
-	return end
-}
-
-var afterPattern = append([]string{
-	"escape", "case", ",", ";", "and", "or", "is", "as", "from", "when", "then", "else", "end", "asc", "desc", "nulls", "except", "intersect", "fetch",
-	"like", "ilike",
-}, afterTable...)
 
 // localName is the name of a table's common table expression.
 func localName(table string) string {

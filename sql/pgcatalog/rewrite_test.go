@@ -68,12 +68,20 @@ func FuzzRewrite(f *testing.F) {
 func TestLikeHasAnEscapeCharacter(t *testing.T) {
 	for condition, want := range map[string]string{
 		`a LIKE 'x\_y' AND b NOT ILIKE $1 ORDER BY 1`: `a LIKE 'x\_y' ESCAPE '\' AND b NOT ILIKE $1 ESCAPE '\' ORDER BY 1`,
-		`(a LIKE lower(E'x') || '%'::text)`:           `(a LIKE lower(E'x') || '%'::text ESCAPE '\')`,
+		`(a LIKE lower(E'x') || '%'::text)`:           `(a LIKE lower(E'x') || '%'::text)`,
+		`(a LIKE E'x') AND a LIKE '%' || right(b, 1)`: `(a LIKE E'x' ESCAPE '\') AND a LIKE '%' || right(b, 1)`,
 		`a LIKE 'x' ESCAPE '!'`:                       `a LIKE 'x' ESCAPE '!'`,
 	} {
 		if got, err := Rewrite("SELECT 1 FROM pg_class WHERE "+condition, session); err != nil || !strings.HasSuffix(got, want) {
 			t.Errorf("%s became %s, %v", condition, got, err)
 		}
+	}
+}
+
+func TestLikeOnSamplesIsUnchanged(t *testing.T) {
+	got, err := Rewrite(`SELECT current_user FROM m WHERE path LIKE 'C:\x'`, session)
+	if err != nil || strings.Contains(got, "ESCAPE") {
+		t.Errorf("got %s, %v", got, err)
 	}
 }
 
