@@ -1,21 +1,38 @@
 package server
 
-import "net/http"
+import (
+	"net"
+	"net/http"
+)
 
-// resetOnAbort resets the connection if next aborts an HTTP/1.0 response by panicking. In that version, which nginx uses
-// by default, a closed connection marks the normal end of a response, so a partial result would look complete.
-func resetOnAbort(next http.Handler) http.Handler {
+// resetUnlessComplete makes the connection end with a reset if an HTTP/1.0 response is cut short, whether by a panic,
+// the shutdown timeout or the death of the process. In that version, which nginx uses by default, a closed connection
+// marks the normal end of a response, so a partial result would look complete.
+func resetUnlessComplete(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		returned := false
-		if c, _ := r.Context().Value(connectionKey{}).(*connection); c != nil && !r.ProtoAtLeast(1, 1) {
-			defer func() {
-				if !returned {
-					_ = c.SetLinger(0) // It fails only if the connection is already closed.
-					_ = c.TCPConn.Close()
-				}
-			}()
+		c, _ := r.Context().Value(connectionKey{}).(*connection)
+		if c == nil || r.ProtoAtLeast(1, 1) {
+			next.ServeHTTP(w, r)
+			return
 		}
+		_ = c.SetLinger(0) // It fails only if the connection is already closed.
+		complete := false
+		defer func() {
+			if complete {
+				_ = c.SetLinger(-1)
+			} else {
+				_ = c.TCPConn.Close() // Before TLS can announce a normal end.
+			}
+		}()
 		next.ServeHTTP(w, r)
-		returned = true
+		complete = http.NewResponseController(w).Flush() == nil
 	})
+}
+
+// Write implements net.Conn. It keeps TLS from announcing a normal end when the shutdown timeout cuts connections.
+func (c *connection) Write(p []byte) (int, error) {
+	if c.all.cutting.Load() {
+		return 0, net.ErrClosed
+	}
+	return c.TCPConn.Write(p)
 }

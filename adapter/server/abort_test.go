@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -8,14 +9,17 @@ import (
 	"testing"
 )
 
-func TestAbortedHTTP10ResponseIsAnError(t *testing.T) {
+func TestIncompleteHTTP10ResponseIsAnError(t *testing.T) {
 	s := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write(make([]byte, 16<<10)) // More than the server buffers, so that there is no Content-Length.
-		if r.URL.Path == "/abort" {
+		switch r.URL.Path {
+		case "/abort":
 			panic(http.ErrAbortHandler)
+		case "/shutdown":
+			<-r.Context().Done()
 		}
 	}))
-	for path, wantError := range map[string]bool{"/abort": true, "/": false} {
+	for _, path := range []string{"/abort", "/complete", "/shutdown"} {
 		c, err := new(net.Dialer).DialContext(t.Context(), "tcp", s.Address())
 		if err != nil {
 			t.Fatal(err)
@@ -24,7 +28,17 @@ func TestAbortedHTTP10ResponseIsAnError(t *testing.T) {
 		if _, err := fmt.Fprintf(c, "GET %s HTTP/1.0\r\n\r\n", path); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := io.ReadAll(c); (err != nil) != wantError {
+		if path == "/shutdown" {
+			if _, err := c.Read(make([]byte, 1)); err != nil {
+				t.Fatal(err)
+			}
+			expired, cancel := context.WithCancel(t.Context())
+			cancel()
+			if s.Shutdown(expired) == nil {
+				t.Error("the shutdown did not cut the request")
+			}
+		}
+		if _, err := io.ReadAll(c); (err == nil) != (path == "/complete") {
 			t.Errorf("%s: error %v", path, err)
 		}
 	}

@@ -69,19 +69,21 @@ func (c *Credentials) Ready() error {
 func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 	warn := rate.Sometimes{Interval: time.Minute}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/-/healthy" || r.URL.Path == "/-/ready" || !c.required() {
+		if r.URL.Path == "/-/healthy" || r.URL.Path == "/-/ready" || !c.required() && r.TLS == nil {
 			next.ServeHTTP(w, r)
 			return
 		}
 		user, password, _ := r.BasicAuth()
 		switch config, err := c.read(); {
+		case err == nil && requiresCertificate(config) && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):
+			w.Header().Set("Connection", "close")
+			http.Error(w, errNoCertificate.Error(), http.StatusServiceUnavailable)
+		case !c.required():
+			next.ServeHTTP(w, r)
 		case err != nil:
 			warn.Do(func() { log.Error("rejecting all requests", "err", err) })
 			w.Header().Set("Retry-After", "5")
 			http.Error(w, errAuthenticationRemoved.Error(), http.StatusServiceUnavailable)
-		case requiresCertificate(config) && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):
-			w.Header().Set("Connection", "close")
-			http.Error(w, errNoCertificate.Error(), http.StatusServiceUnavailable)
 		case len(config.Users) > 0 && c.verify(config, user, password) != nil: // web.Serve may have read the file while it was being saved.
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "the web configuration has just changed; try again", http.StatusServiceUnavailable)

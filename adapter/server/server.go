@@ -54,7 +54,7 @@ func New(ctx context.Context, address, configFile string, most int, h http.Handl
 	return &Server{
 		connections: open,
 		http: &http.Server{
-			Handler:           patience{body: bodyTime, answer: answerTime}.serve(open.admit(resetOnAbort(h))),
+			Handler:           patience{body: bodyTime, answer: answerTime}.serve(open.admit(resetUnlessComplete(h))),
 			ConnContext:       remember,
 			ConnState:         changed,
 			ReadHeaderTimeout: readHeaderTimeout,
@@ -138,6 +138,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.connections.stopping.Store(true)
 	err := s.http.Shutdown(ctx)
 	if err != nil {
+		s.connections.cutting.Store(true)
 		err = errors.Join(fmt.Errorf("wait for in-flight HTTP requests: %w", err), s.http.Close())
 	}
 	if e := s.connections.Close(); e != nil && !errors.Is(e, net.ErrClosed) {
@@ -252,7 +253,7 @@ type connections struct {
 	quiet list.List // Of *connection: those without a request, the one of the oldest first.
 
 	displaced, refused atomic.Uint64
-	stopping           atomic.Bool
+	stopping, cutting  atomic.Bool
 }
 
 // connection is one of them. Its methods may be called from any goroutine.
