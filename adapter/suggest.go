@@ -106,9 +106,12 @@ func (c *commandLine) withoutBooleanValues(args []string) ([]string, error) {
 			}
 		}
 		given, value, hasValue := strings.Cut(arg, "=")
+		if !hasValue {
+			value = "true"
+		}
 		name, long := strings.CutPrefix(given, "--")
 		name, negated := strings.CutPrefix(name, "no-")
-		if !long || !hasValue || !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == name && f.IsBoolFlag() }) {
+		if !long || !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == name && f.IsBoolFlag() }) {
 			continue
 		}
 		switch on, err := strconv.ParseBool(value); {

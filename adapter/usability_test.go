@@ -35,6 +35,7 @@ func TestBooleanFlagValues(t *testing.T) {
 	wantOutput(t, 1, "no backup location", "backup", "--checksum=false")
 	wantOutput(t, 1, "--checksum must be true or false", "backup", "--checksum=no")
 	wantOutput(t, 1, "not confirmed", "tenant", "delete", "a", "--no-yes=true")
+	wantOutput(t, 1, "not confirmed", "tenant", "delete", "a", "--no-yes")
 	for arg, want := range map[string]string{"--no-all=true": "--no-all", "--no-all=false": "--all"} {
 		if got, err := newCommandLine().withoutBooleanValues([]string{"config", arg}); err != nil || got[1] != want {
 			t.Errorf("%s became %v, %v, want %s", arg, got, err, want)

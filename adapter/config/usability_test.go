@@ -73,6 +73,7 @@ func TestErrorsHideExpandedValues(t *testing.T) {
 		{"storage: {retention: '${SECRET}'}", `hunter2"\`, "line 1"},
 		{"postgres: {listen: '${SECRET}'}", "hunter2", "postgres.listen is ${SECRET}, but must be"},
 		{"forward: {remote_write: [{url: 'http://u:${SECRET}@example.org'}]}", "hunter2/abc", "invalid port"},
+		{"forward: {remote_write: [{url: 'http://u:${SECRET}@example.org'}]}", "p/hunt#Word99", "invalid port"},
 	} {
 		t.Setenv("SECRET", tt.value)
 		if err := os.WriteFile(file, []byte(tt.text), 0o600); err != nil {

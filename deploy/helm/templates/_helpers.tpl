@@ -44,11 +44,11 @@
 {{- if regexMatch `^(127\.|localhost:|\[::1\])` . }}true{{ end }}
 {{- end }}
 
-{{- /* The ports for SQL clients that the configuration enables, by name. */}}
+{{- /* The ports for SQL clients that the configuration enables, by name. A port in a variable is unknown to the chart. */}}
 {{- define "sqlPorts" -}}
 {{- range $name, $block := pick (.Values.config | default dict) "postgres" "flight" }}
 {{- $address := ($block).listen | default "" | toString }}
-{{- if and $address (not (include "loopback" $address)) }}
+{{- if and $address (not (hasSuffix "}" $address)) (not (include "loopback" $address)) }}
 {{ $name }}: {{ regexFind ":[0-9]+$" $address | trimPrefix ":" | required (printf "config.%s.listen must end with a port number, such as 0.0.0.0:5433" $name) }}
 {{- end }}
 {{- end }}
