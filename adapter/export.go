@@ -241,6 +241,11 @@ func into(name string, stdout io.Writer, write func(io.Writer) error) (err error
 			err = errors.Join(err, os.Remove(path))
 		}
 	}()
+	if old, err := os.Stat(final); err == nil {
+		if err := f.Chmod(old.Mode().Perm()); err != nil {
+			return err
+		}
+	}
 	plain := bufio.NewWriterSize(f, 256<<10)
 	var packed io.WriteCloser
 	switch {

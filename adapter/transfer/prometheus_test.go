@@ -342,3 +342,18 @@ func TestImportRejectsConflictingHistograms(t *testing.T) {
 		}
 	}
 }
+
+func TestImportReportsDanglingLinks(t *testing.T) {
+	for _, name := range []string{walDir, "01ARZ3NDEKTSV4RRFFQ69G5FAV"} {
+		dir := t.TempDir()
+		prometheusBlock(t, dir)
+		if err := os.Symlink(filepath.Join(t.TempDir(), "unmounted"), filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+		run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+		run.Say = t.Logf
+		if err := run.Run(t.Context()); err == nil && run.Lost == 0 {
+			t.Errorf("the import succeeded without %s", name)
+		}
+	}
+}

@@ -94,6 +94,10 @@ func (s Source) list(ctx context.Context, fn func(bucket.Info) error) (unreadabl
 	for _, e := range entries {
 		switch {
 		case blockDir.MatchString(e.Name()):
+			if _, err := os.Stat(filepath.Join(s.Dir, e.Name())); err != nil && e.Type() == fs.ModeSymlink {
+				unreadable = append(unreadable, &Block{Name: e.Name(), Left: fmt.Sprintf("cannot follow the symbolic link: %v", err)})
+				continue
+			}
 			if err := s.Bucket.List(ctx, e.Name()+"/", fn); err != nil {
 				return nil, err
 			}
@@ -112,8 +116,9 @@ func mayBeDir(name string) bool {
 	return err != nil || info.IsDir()
 }
 
+// exists is also true for a dangling symbolic link, such as one to a volume that is not mounted.
 func exists(name string) bool {
-	_, err := os.Stat(name)
+	_, err := os.Lstat(name)
 	return !errors.Is(err, fs.ErrNotExist)
 }
 

@@ -28,6 +28,7 @@ type CSV struct {
 	headerLine  int
 	firstData   int         // Earlier lines are titles, the header or units.
 	width       int         // The number of columns, without those that trailing delimiters add to the header.
+	maxCells    int         // The length of the header, or of the rows if they end with delimiters.
 	minCells    int         // A shorter row lacks its time, a label or all values.
 	influx      bool        // The file can have annotations and several tables.
 	annotations annotations // Of the current table.
@@ -156,7 +157,11 @@ func (c *CSV) begin(r records) error {
 			return invalid("line %d: neither this nor a later row has a time or a number in the columns that %s specifies", rows[0].Number, option("format"))
 		}
 		c.firstData = rows[start].Number
-		return c.setMapping(Header{}, rows[start:])
+		if err := c.setMapping(Header{}, rows[start:]); err != nil {
+			return err
+		}
+		c.keepData(rows[:start])
+		return nil
 	}
 	at, rival := c.findHeader(rows)
 	if i := slices.IndexFunc(rows, func(row Row) bool { return errors.Is(row.Err, errBareCR) }); i >= 0 && (at < 0 || i <= at) {
@@ -175,9 +180,10 @@ func (c *CSV) begin(r records) error {
 	}
 	header, above := c.setHeader(&rows[at]), rows[:at]
 	c.firstData, rows = rows[at].Number+1, rows[at+1:]
+	var units []Row
 	const maxUnitRows = 2 // Data loggers write them below the header.
 	if n := slices.IndexFunc(rows, func(row Row) bool { return hasDigitCell(&row) }); n > 0 && n <= maxUnitRows && !c.influx {
-		c.firstData, rows = rows[n].Number, rows[n:]
+		c.firstData, units, rows = rows[n].Number, rows[:n], rows[n:]
 	}
 	if end := slices.IndexFunc(rows, func(row Row) bool { return c.isHeader(&row) }); c.influx && end >= 0 {
 		rows = rows[:end]
@@ -188,7 +194,19 @@ func (c *CSV) begin(r records) error {
 	if i := slices.IndexFunc(above, c.Mapping().isData); i >= 0 {
 		return invalid("line %d looks like data, but is above the header in line %d; move the header to the top, or map the columns with %s", above[i].Number, c.headerLine, option("format"))
 	}
+	c.keepData(units)
 	return nil
+}
+
+// keepData moves the start of the data up to the first skipped row that the mapping can read.
+func (c *CSV) keepData(skipped []Row) {
+	m := c.Mapping()
+	for _, r := range skipped {
+		if _, err := m.timestamp(&r); err == nil && (m.times != nil || m.isData(r)) {
+			c.firstData = r.Number
+			return
+		}
+	}
 }
 
 // isData reports whether a row has a valid time and a number.
@@ -338,6 +356,7 @@ func (c *CSV) annotate(r *Row) {
 }
 
 func (c *CSV) setMapping(h Header, sample []Row) error {
+	c.maxCells = max(len(c.header), usualLength(sample))
 	for i := range sample {
 		if c.applyDefaults(&sample[i]); c.header != nil && c.tooWide(&sample[i]) {
 			sample[i].Err = errors.New("too many columns")
@@ -358,6 +377,18 @@ func (c *CSV) setMapping(h Header, sample []Row) error {
 		}
 	}
 	return nil
+}
+
+// usualLength returns the most common number of cells in rows, and the lowest one if there is a tie.
+func usualLength(rows []Row) (usual int) {
+	counts := map[int]int{}
+	for _, r := range rows {
+		n := len(r.Cells)
+		if counts[n]++; counts[n] > counts[usual] || counts[n] == counts[usual] && n < usual {
+			usual = n
+		}
+	}
+	return usual
 }
 
 // classify reports whether a row below the header is data. It handles comments and further headers.
@@ -389,7 +420,7 @@ func (c *CSV) applyDefaults(row *Row) {
 }
 
 func (c *CSV) tooWide(row *Row) bool {
-	return len(row.Cells) > len(c.header) && slices.ContainsFunc(row.Cells[len(c.header):], func(cell Cell) bool { return strings.TrimSpace(cell.Text) != "" })
+	return len(row.Cells) > c.maxCells || len(row.Cells) > len(c.header) && slices.ContainsFunc(row.Cells[len(c.header):], func(cell Cell) bool { return strings.TrimSpace(cell.Text) != "" })
 }
 
 // checkWidth sets the error of a row whose cells do not line up with the columns.
@@ -404,5 +435,7 @@ func (c *CSV) checkWidth(row *Row, unterminated bool) {
 		row.Err = fmt.Errorf("the row has %d of %d columns, so it may be truncated; if the file omits empty cells at the end of a row, set %s to accept", n, c.width, option("short_rows"))
 	case c.header != nil && c.tooWide(row):
 		row.Err = fmt.Errorf("the row has %d columns, but the header has %d", n, len(c.header))
+	case c.header != nil && c.maxCells > len(c.header) && n < c.maxCells && !c.options.shortRows: // The other rows may be shifted.
+		row.Err = fmt.Errorf("the row has %d columns, but most rows have %d; check for unquoted delimiters, or set %s to accept", n, c.maxCells, option("short_rows"))
 	}
 }
