@@ -20,7 +20,7 @@ const changeSampleSize = 16
 // replaced those in old. It assumes that samples are spread evenly over the time range of each file.
 func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, old, next Options, now time.Time) (float64, error) {
 	before, after := newTunable(old).policy.Horizons(t, now), newTunable(next).policy.Horizons(t, now)
-	if slices.EqualFunc(before, after, func(x, y plan.Horizon) bool { return x.Rule == y.Rule && x.Keep == y.Keep }) {
+	if slices.EqualFunc(before, after, func(x, y plan.Horizon) bool { return x.Rule == y.Rule && y.MaxT <= x.MaxT }) {
 		return 0, nil
 	}
 	var files []*catalog.File

@@ -296,13 +296,13 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		if n.children != nil {
 			n.loop(loops, g, n.children)
 		}
+		endRules = n.evaluateRules(ctx, g)
+		r.ready()
+		n.gate.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
+		n.loop(loops, g, n.followAccess)
 		if n.compactor != nil {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}
-		endRules = n.evaluateRules(ctx, g)
-		r.ready()
-		n.gate.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request can change a tenant.
-		n.loop(loops, g, n.followAccess)
 		n.life.enter(phaseReady)
 		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started))
 		<-ctx.Done()

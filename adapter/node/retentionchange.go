@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"time"
 
 	"herringbone/adapter/config"
@@ -50,8 +51,13 @@ func (n *node) writeRetentionNote(ctx context.Context, c *config.Config) error {
 	return err
 }
 
-// effectiveRetention returns c with the retention settings of the node that applies retention, if they are known.
-func (n *node) effectiveRetention(ctx context.Context, c config.Config) (config.Config, error) {
+// retentionConfig returns the node's configuration with the retention settings of the node that applies retention, if they are known.
+func (n *node) retentionConfig(ctx context.Context) (config.Config, error) {
+	own := n.applied.Load()
+	if own == nil {
+		return config.Config{}, series.Errorf(series.ErrNotReady, "the node is still starting")
+	}
+	c := *own
 	if compacts(&c) {
 		return c, nil
 	}
@@ -77,34 +83,61 @@ func (n *node) beforeExpire(ctx context.Context) error {
 // the tenant's data. The compactor's own check exempts tenants with few files, because it cannot tell a changed setting from
 // files that expire in the normal course.
 func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, next json.RawMessage) error {
-	own := n.applied.Load()
-	if own == nil {
-		return series.Errorf(series.ErrNotReady, "the node is still starting")
+	c, err := n.retentionConfig(ctx)
+	if err == nil {
+		err = config.CheckTenantSettings(next)
 	}
-	if err := config.CheckTenantSettings(next); err != nil {
-		return err
-	}
-	c, err := n.effectiveRetention(ctx, *own)
 	if err != nil || c.Retention.MaxShare >= 1 {
 		return err
 	}
+	share, err := n.expiredByChange(ctx, c, t, old, next)
+	if err != nil || share <= c.Retention.MaxShare {
+		return err
+	}
+	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. If this is intended, raise retention.max_share temporarily on the nodes with the compact role",
+		100*share, t, 100*c.Retention.MaxShare)
+}
+
+// expiredByChange estimates the fraction of a tenant's flushed data that a change of its settings would expire.
+func (n *node) expiredByChange(ctx context.Context, c config.Config, t series.Tenant, old, next json.RawMessage) (share float64, err error) {
 	var options [2]compactor.Options
 	for i, settings := range []json.RawMessage{old, next} {
 		s, _ := config.StoredTenantSettings(settings) // Unreadable settings retain everything.
 		if options[i], err = c.WithTenants(map[series.Tenant]config.TenantSettings{t: s}).CompactorOptions(0); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	if err := n.dir.Catalog.Refresh(ctx); err != nil {
-		return err
+		return 0, err
 	}
-	share, err := compactor.ExpiredByChange(ctx, n.dir.Objects.Background, n.dir.Catalog.Snapshot(), t, options[0], options[1], time.Now())
+	share, err = compactor.ExpiredByChange(ctx, n.dir.Objects.Background, n.dir.Catalog.Snapshot(), t, options[0], options[1], time.Now())
 	if err != nil {
-		return fmt.Errorf("check how much data the new retention settings would expire: %w", err)
+		return 0, fmt.Errorf("check how much data the new retention settings would expire: %w", err)
 	}
-	if share <= c.Retention.MaxShare {
-		return nil
+	return share, nil
+}
+
+// wouldExpire reports whether giving a tenant its first settings would delete any of its samples.
+func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error) {
+	s, err := config.ParseTenantSettings(settings)
+	if err != nil {
+		return false, err
 	}
-	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. If this is intended, raise retention.max_share temporarily on the nodes with the compact role",
-		100*share, t, 100*c.Retention.MaxShare)
+	c, err := n.retentionConfig(ctx)
+	if err != nil {
+		return false, err
+	}
+	// The settings can also replace longer rules from the configuration file.
+	if share, err := n.expiredByChange(ctx, c, t, nil, settings); err != nil || share > 0 || s.ShortestRetention() == 0 {
+		return share > 0, err
+	}
+	set, err := n.store.Select(ctx, t, series.Query{ // This includes unflushed samples.
+		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true,
+	})
+	if err != nil {
+		return false, err
+	}
+	defer set.Close()
+	found := set.Next()
+	return found, set.Err()
 }

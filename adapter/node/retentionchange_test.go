@@ -61,6 +61,18 @@ func TestAdvanceRetentionCheckCoversRules(t *testing.T) {
 	set(http.StatusBadRequest, `"retention_rules": null`)
 }
 
+func TestCreatingATenantCannotDropALongerRule(t *testing.T) {
+	n := tenantNode(t)
+	tenantWithHistory(t, n)
+	c := *n.applied.Load()
+	c.Storage.Retention = config.Duration(24 * time.Hour)
+	c.Storage.RetentionRules = []config.RetentionRule{{Tenant: "acme", Match: "{job='a'}", Keep: config.Duration(365 * 24 * time.Hour)}}
+	n.applied.Store(&c)
+	do := requester(t, n)
+	do(http.StatusConflict, "", http.MethodPost, "/api/v1/admin/tenants", `{"name": "acme", "settings": {"retention_rules": []}}`)
+	do(http.StatusOK, "", http.MethodPost, "/api/v1/admin/tenants", `{"name": "acme", "settings": {}}`)
+}
+
 func TestAdvanceRetentionCheckUsesTheSettingsOfTheCompactingNode(t *testing.T) {
 	n := tenantNode(t)
 	set := tenantWithHistory(t, n)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -37,23 +36,6 @@ func (n *node) accessAPI() *access.API {
 		CheckChange: n.checkRetentionChange,
 		Delete:      n.eraseTenant,
 	}
-}
-
-// wouldExpire reports whether a tenant has samples that are older than the shortest retention period in settings.
-func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error) {
-	s, err := config.ParseTenantSettings(settings)
-	if err != nil || s.ShortestRetention() == 0 {
-		return false, err
-	}
-	set, err := n.store.Select(ctx, t, series.Query{
-		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true,
-	})
-	if err != nil {
-		return false, err
-	}
-	defer set.Close()
-	found := set.Next()
-	return found, set.Err()
 }
 
 // restoreWithin bounds how long restoreActiveSeries delays a start.
