@@ -110,7 +110,11 @@ func (c *tenantCommands) runMode(ctx context.Context, f flags, cfg config.Config
 	if err := node.SetTenantMode(ctx, cfg, f.DataDir, mode); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(stdout, "The tenant mode is now %s. Running nodes adopt it within 10 seconds. Before they restart, set tenants.mode in their configuration files to match, or remove it for off.\n", mode)
+	next := fmt.Sprintf("Set tenants.mode to %s in", mode)
+	if mode == access.Off {
+		next = "Remove tenants.mode from"
+	}
+	_, err = fmt.Fprintf(stdout, "The tenant mode is now %s. Running nodes adopt it within 10 seconds. %s their configuration files before they restart.\n", mode, next)
 	return err
 }
 

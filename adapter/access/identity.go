@@ -81,7 +81,7 @@ func refuse(status int, format string, args ...any) error {
 func (i *identity) may(need Need) error {
 	switch {
 	case need.Operator && !i.operator:
-		return refuse(http.StatusForbidden, "this endpoint requires administrator access: use an operator token, or omit X-Scope-OrgID in header mode")
+		return refuse(http.StatusForbidden, "this endpoint requires administrator access: use an operator token, or, in header mode without tenants.require_header, omit X-Scope-OrgID")
 	case !slices.Contains(i.rights, need.Right):
 		return refuse(http.StatusForbidden, "token %q does not have the %s permission", i.name, need.Right)
 	}

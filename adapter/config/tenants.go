@@ -30,8 +30,8 @@ type TenantSettings struct {
 
 // ParseTenantSettings reads settings as JSON or YAML. Errors wrap series.ErrInvalid.
 func ParseTenantSettings(text []byte) (s TenantSettings, err error) {
-	if err := decode(text, &s); err != nil {
-		return s, series.Errorf(series.ErrInvalid, "%w", err)
+	if err := decode(text, &s); err != nil { // The text is usually JSON on one line, which the user has not seen.
+		return s, series.Errorf(series.ErrInvalid, "%s", strings.ReplaceAll(err.Error(), "line 1: ", ""))
 	}
 	var keys map[string]any
 	if err := yaml.Unmarshal(text, &keys); err != nil {

@@ -142,7 +142,7 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	}
 	defer func() {
 		if err = errors.Join(err, n.close()); err == nil {
-			log.Info("stopped", "uptime", time.Since(n.started))
+			log.Info("stopped", "uptime", time.Since(n.started).Round(time.Millisecond))
 		}
 	}()
 	if err := n.applyProcess(cfg); err != nil {
@@ -304,7 +304,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}
 		n.life.enter(phaseReady)
-		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started))
+		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started).Round(time.Millisecond))
 		<-ctx.Done()
 	}
 	n.life.enter(phaseStopping)
