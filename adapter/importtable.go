@@ -136,7 +136,10 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 			defer terminal.Show(os.Stderr, "import "+name, f.Progress)()
 			return w.WriteParquet(ctx, f)
 		})
-		if err != nil {
+		if errors.Is(err, transfer.ErrReplacedValues) {
+			fmt.Fprintf(stdout, "%s: %v\n", name, err)
+			failed = errFindings
+		} else if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 		if w.Read.Load() == before {

@@ -1,9 +1,7 @@
 package remote
 
 import (
-	"fmt"
 	"slices"
-	"time"
 
 	"herringbone/storage/series"
 )
@@ -35,10 +33,7 @@ func RejectConflicts(b *series.Batch, result *series.Written, reserve func(int64
 				continue
 			}
 			e.Samples--
-			result.Reject(series.ReasonUntranslated, 1, func() string {
-				return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. A label may be missing or replaced (--label-column, --label), or times may differ by less than 1 ms: %s",
-					s.V, w.value, time.UnixMilli(s.T).UTC().Format(time.RFC3339Nano), describe(e.Key))
-			})
+			result.Reject(series.ReasonUntranslated, 1, func() string { return describeConflict(e.Key, s.T, s.V, w.value) })
 		}
 	}
 	b.Samples, b.Entries = kept, slices.DeleteFunc(b.Entries, func(e series.Entry) bool { return e.Len() == 0 })

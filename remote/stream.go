@@ -73,6 +73,12 @@ func importProtocol(name, path string, newFormat func(importParams) (lineFormat,
 		if err == nil && s.hasText {
 			err = checkStored(&req.written)
 		}
+		if report := s.replaced.Report(); err == nil && report != "" {
+			if len(req.written.Rejected) > 0 {
+				return fmt.Errorf("%w; also, %s", partialWrite(req.written), report)
+			}
+			return series.Errorf(series.ErrInvalid, "%s", report)
+		}
 		return err
 	}
 	return &protocol{name: name, paths: []string{path}, origin: series.OriginImport, streamed: true, decode: decode, respond: (*handler).respondWithCounts}
@@ -112,6 +118,7 @@ type stream struct {
 	hasText bool // The input has more than whitespace and comments.
 
 	bodyBytes int64 // Reserved for the whole request: a snappy body is decompressed at once.
+	replaced  Replacements
 }
 
 func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
@@ -242,6 +249,7 @@ func (s *stream) storePiece(ctx context.Context, last bool) error {
 		if err := RejectConflicts(&d.batch, &d.setAside, d.reserve); err != nil {
 			return err
 		}
+		s.replaced.Observe(&d.batch)
 		withBatch := s.lease.bytes
 		err := patiently(ctx, s.lease.patient, func() error {
 			s.lease.shrink(withBatch) // What the previous attempt reserved.

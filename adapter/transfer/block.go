@@ -40,30 +40,37 @@ type Export struct {
 // Bounds narrows the range to what there is, in steps of some milliseconds. It reports whether there is
 // anything.
 func (e *Export) Bounds(ctx context.Context, step int64) (bool, error) {
-	has := func(minT, maxT int64) (bool, error) {
-		for _, matchers := range e.Selectors {
-			if found, err := e.Node.has(ctx, minT, maxT, matchers); found || err != nil {
-				return found, err
-			}
-		}
-		return false, nil
-	}
-	if found, err := has(e.MinT, e.MaxT); !found || err != nil {
+	if found, err := e.has(ctx, e.MinT, e.MaxT); !found || err != nil {
 		return false, err
 	}
-	first, err := search(stepOf(e.MinT, step), stepOf(e.MaxT, step), func(n int64) (bool, error) {
-		return has(e.MinT, min(e.MaxT, (n+1)*step-1))
-	})
+	first, err := e.firstStep(ctx, e.MinT, step)
 	if err != nil {
 		return false, err
 	}
 	e.MinT = max(e.MinT, first*step)
 	last, err := search(first, stepOf(e.MaxT, step), func(n int64) (bool, error) {
-		more, err := has((n+1)*step, e.MaxT)
+		more, err := e.has(ctx, (n+1)*step, e.MaxT)
 		return !more, err
 	})
 	e.MaxT = min(e.MaxT, (last+1)*step-1)
 	return true, err
+}
+
+// has reports whether any selected series has samples in a range.
+func (e *Export) has(ctx context.Context, minT, maxT int64) (bool, error) {
+	for _, matchers := range e.Selectors {
+		if found, err := e.Node.has(ctx, minT, maxT, matchers); found || err != nil {
+			return found, err
+		}
+	}
+	return false, nil
+}
+
+// firstStep returns the first step with samples at or after minT, or the last step of the export if there is none.
+func (e *Export) firstStep(ctx context.Context, minT, step int64) (int64, error) {
+	return search(stepOf(minT, step), stepOf(e.MaxT, step), func(n int64) (bool, error) {
+		return e.has(ctx, minT, min(e.MaxT, (n+1)*step-1))
+	})
 }
 
 // search returns the first of low … high for which is is true, as it is for high and stays once it is.
@@ -124,14 +131,21 @@ func (e *Export) Blocks(ctx context.Context, dir string, size int64, made func(t
 	if found, err := e.Bounds(ctx, size); !found || err != nil {
 		return err
 	}
-	for from := stepOf(e.MinT, size) * size; from <= e.MaxT; from += size {
+	for from := stepOf(e.MinT, size) * size; from <= e.MaxT; {
 		m, err := e.block(ctx, dir, from, from+size-1)
 		if err != nil {
 			return fmt.Errorf("block starting at %s: %w", time.UnixMilli(from).UTC().Format(time.RFC3339), err)
 		}
+		from += size
 		if m.Stats.NumSamples > 0 {
 			made(m)
+			continue
 		}
+		next, err := e.firstStep(ctx, from, size) // The gap may be decades long.
+		if err != nil {
+			return err
+		}
+		from = next * size
 	}
 	return nil
 }

@@ -144,12 +144,13 @@ func appendSample(b []byte, kind chunkenc.ValueType, it chunkenc.Iterator) ([]by
 }
 
 // plainHistograms takes away what depends on the chunk that a histogram is in: empty buckets, which others there
-// have not empty, and the hint whether there was a reset before it.
+// have not empty, and the hint whether there was a reset before it. It changes copies, because an iterator shares
+// the spans and buckets of its histograms.
 type plainHistograms struct{ chunkenc.Iterator }
 
 func (p plainHistograms) AtHistogram(*histogram.Histogram) (int64, *histogram.Histogram) {
 	t, h := p.Iterator.AtHistogram(nil)
-	if h = h.Compact(0); h.CounterResetHint != histogram.GaugeType {
+	if h = h.Copy().Compact(0); h.CounterResetHint != histogram.GaugeType {
 		h.CounterResetHint = histogram.UnknownCounterReset
 	}
 	return t, h
@@ -157,7 +158,7 @@ func (p plainHistograms) AtHistogram(*histogram.Histogram) (int64, *histogram.Hi
 
 func (p plainHistograms) AtFloatHistogram(*histogram.FloatHistogram) (int64, *histogram.FloatHistogram) {
 	t, h := p.Iterator.AtFloatHistogram(nil)
-	if h = h.Compact(0); h.CounterResetHint != histogram.GaugeType {
+	if h = h.Copy().Compact(0); h.CounterResetHint != histogram.GaugeType {
 		h.CounterResetHint = histogram.UnknownCounterReset
 	}
 	return t, h

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -303,5 +304,22 @@ func TestBlocksKeepPrometheusHead(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+	}
+}
+
+func TestBlocksSkipGaps(t *testing.T) {
+	m := &seriestest.Memory{}
+	store(t, m, labels.FromStrings("__name__", "m"), series.Sample{T: 1000, V: 1}, series.Sample{T: from / 2, V: 2}, series.Sample{T: from, V: 3})
+	var requests atomic.Int64
+	n := newTestNode(t, m, func(w http.ResponseWriter, _ *http.Request) bool {
+		if requests.Add(1) <= 200 {
+			return false
+		}
+		http.Error(w, "too many requests for three samples", http.StatusBadRequest)
+		return true
+	})
+	blocks := 0
+	if err := exportAll(n).Blocks(t.Context(), t.TempDir(), 2*hour, func(tsdb.BlockMeta) { blocks++ }); err != nil || blocks != 3 {
+		t.Errorf("%d blocks: %v", blocks, err)
 	}
 }

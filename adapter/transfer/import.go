@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -80,6 +81,8 @@ func (i *Import) Run(ctx context.Context) error {
 	run := i.importBlocks
 	if i.Source.hasHead() {
 		run = i.importPrometheus
+	} else if dir, err := filepath.Abs(i.Source.Dir); err == nil && i.Source.Dir != "" && filepath.Base(filepath.Dir(dir)) == "snapshots" {
+		i.Say("Note: Prometheus omits recent out-of-order samples from snapshots. If the server sets out_of_order_time_window, import its data directory instead.")
 	}
 	if err := run(ctx); err != nil {
 		return err
@@ -111,7 +114,7 @@ func (i *Import) importable(blocks []*Block) (todo []*Block) {
 // maxListings limits how often an import starts over or continues because the blocks of its source have changed.
 const maxListings = 5
 
-var errBlocksChanged = errors.New("the blocks of the source keep changing: run the command again, or import a snapshot")
+var errBlocksChanged = errors.New("the blocks of the source keep changing: run the command again, or stop the server or compactor that writes them")
 
 // openPrometheus opens the head and the blocks of a data directory. It returns errBlocksChanged if the server added or
 // removed a block in the meantime. Later changes do not affect the open blocks.
@@ -194,7 +197,7 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 // importBlocks imports a source that has only blocks. It lists them again until no new ones appear, because a
 // compactor may have moved samples to a block that an earlier listing did not have.
 func (i *Import) importBlocks(ctx context.Context) error {
-	seen := map[string]string{} // Block.Left by name.
+	seen := map[string]*Block{} // By name.
 	for range maxListings {
 		blocks, err := i.Source.Blocks(ctx)
 		if err != nil {
@@ -204,15 +207,19 @@ func (i *Import) importBlocks(ctx context.Context) error {
 			return ErrNoBlocks
 		}
 		blocks = slices.DeleteFunc(blocks, func(b *Block) bool {
-			left, known := seen[b.Name]
-			return known && (left == "" || left == b.Left)
+			old := seen[b.Name]
+			return old != nil && (old.Left == "" || old.Left == b.Left)
 		})
 		if len(blocks) == 0 {
+			// Skipped blocks are only reported now, because their upload might have completed during the import.
+			all := slices.SortedFunc(maps.Values(seen), func(a, b *Block) int { return cmp.Compare(a.Name, b.Name) })
+			i.importable(slices.DeleteFunc(all, func(b *Block) bool { return b.Left == "" }))
 			return nil
 		}
 		for _, b := range blocks {
-			seen[b.Name] = b.Left
+			seen[b.Name] = b
 		}
+		blocks = slices.DeleteFunc(blocks, func(b *Block) bool { return b.Left != "" })
 		if err := i.sendBlocks(ctx, i.importable(blocks)); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"net/url"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -46,6 +47,9 @@ const columnsPerPass = 48
 
 // OpenParquet opens a file and maps its columns.
 func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetFile, err error) {
+	if info, err := os.Stat(name); err == nil && info.IsDir() {
+		return nil, fmt.Errorf("this is a directory: specify the files in it, for example %s", filepath.Join(name, "*", "*.parquet"))
+	}
 	properties := parquet.NewReaderProperties(memory.DefaultAllocator)
 	properties.BufferedStreamEnabled = true // Otherwise a whole row group is read at once.
 	p := &ParquetFile{}
@@ -189,6 +193,10 @@ func columnType(t arrow.DataType) table.Type {
 	case *arrow.MapType:
 		if !arrow.IsNested(t.ItemType().ID()) {
 			return table.LabelMap
+		}
+	case *arrow.ListType:
+		if t.Elem().ID() == arrow.NULL { // It has no data. pandas writes this for a map that is empty in every row.
+			return table.Internal
 		}
 	}
 	switch id := t.ID(); {

@@ -357,3 +357,56 @@ func TestImportReportsDanglingLinks(t *testing.T) {
 		}
 	}
 }
+
+func TestImportWhileUploadCompletes(t *testing.T) {
+	dir := t.TempDir()
+	prometheusBlock(t, dir)
+	meta := filepath.Join(dir, prometheusBlock(t, dir), metaFile)
+	if err := os.Rename(meta, meta+".tmp"); err != nil {
+		t.Fatal(err)
+	}
+	complete := sync.OnceValue(func() error { return os.Rename(meta+".tmp", meta) })
+	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, func(http.ResponseWriter, *http.Request) bool {
+		if err := complete(); err != nil {
+			t.Error(err)
+		}
+		return false
+	}))
+	if out := runImport(t, run); run.Blocks != 2 || run.Lost != 0 {
+		t.Errorf("%d blocks, %d lost: %s", run.Blocks, run.Lost, out)
+	}
+}
+
+func TestImportOfSnapshotPrintsNote(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "snapshots", "a")
+	prometheusBlock(t, dir)
+	if out := runImport(t, newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))); !strings.Contains(out, "out-of-order") {
+		t.Errorf("got %q", out)
+	}
+}
+
+func TestCompareHistogramsWithEmptyBuckets(t *testing.T) {
+	dir := t.TempDir()
+	db := openPrometheus(t, dir)
+	app, counts := db.Appender(t.Context()), make([]int64, 30)
+	for i := range int64(200) {
+		counts[i/5*7%30]++
+		h, previous := &histogram.Histogram{Count: uint64(i + 1), PositiveSpans: []histogram.Span{{Length: 30}}}, int64(0)
+		for _, n := range counts {
+			h.PositiveBuckets, previous = append(h.PositiveBuckets, n-previous), n
+		}
+		h = h.Compact(0)
+		_, intErr := app.AppendHistogram(0, labels.FromStrings("__name__", "h"), from+i*5000, h, nil)
+		_, floatErr := app.AppendHistogram(0, labels.FromStrings("__name__", "fh"), from+i*5000, nil, h.ToFloat(nil))
+		if err := errors.Join(intErr, floatErr); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := app.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
+	if out := runImport(t, run); run.Differences != 0 || run.Writer.Written.Load() != 400 {
+		t.Errorf("%d written: %s", run.Writer.Written.Load(), out)
+	}
+}

@@ -22,11 +22,12 @@ type tableBatch struct {
 	series.Batch
 	series.Written // Only Rejected is used.
 
-	bytes int
-	full  func() error // If set, it is called to empty the batch when that has grown to tableBatchBytes.
+	replaced remote.Replacements
+	bytes    int
+	full     func() error // If set, it is called to empty the batch when that has grown to tableBatchBytes.
 }
 
-// tableBatchBytes is the window in which two values for one timestamp are detected.
+// tableBatchBytes is the window in which every conflict between two values for one timestamp is detected.
 const tableBatchBytes = 16 << 20
 
 func (b *tableBatch) Series(key string, samples []series.Sample, histograms []series.Histogram) error {
@@ -44,6 +45,7 @@ func (b *tableBatch) drain(to func(labels.Labels, []series.Sample, []series.Hist
 	if err := remote.RejectConflicts(&b.Batch, &b.Written, func(int64) error { return nil }); err != nil {
 		return err
 	}
+	b.replaced.Observe(&b.Batch)
 	var builder labels.ScratchBuilder
 	samples, histograms := b.Batch.Samples, b.Batch.Histograms
 	for _, e := range b.Entries {
@@ -62,6 +64,9 @@ func (b *tableBatch) drain(to func(labels.Labels, []series.Sample, []series.Hist
 func describeRejection(r series.Rejection) string {
 	return fmt.Sprintf("%s (for example %s)", human.Count(r.Count, "value"), r.Example)
 }
+
+// ErrReplacedValues means that a file was imported to its end, but that later rows replaced values of earlier ones.
+var ErrReplacedValues = errors.New("the file has conflicting rows")
 
 // WriteParquet imports a file. Values that cannot be read count as read, but not as written. The requests are sent one
 // after the other, so that the later of two rows wins.
@@ -82,6 +87,9 @@ func (w *Writer) WriteParquet(ctx context.Context, f *ParquetFile) error {
 	for _, r := range b.Rejected {
 		w.Read.Add(int64(r.Count))
 		w.note(describeRejection(r))
+	}
+	if report := b.replaced.Report(); err == nil && report != "" {
+		return fmt.Errorf("%w: %s", ErrReplacedValues, report)
 	}
 	return err
 }

@@ -85,6 +85,7 @@ func TestParquetTables(t *testing.T) {
 		"two values":    {fields: []arrow.Field{at, v}, rows: one + `"v":1},` + one + `"v":2}`, want: `{__name__="v"}:[1000] [2]`, rejected: 1, says: "two values"},
 		"numeric label": {fields: []arrow.Field{at, v, field("cpu", float)}, rows: one + `"v":1,"cpu":0},` + one + `"v":2,"cpu":1}`, says: "--label-column"},
 		"list":          {fields: []arrow.Field{at, v, field("l", arrow.ListOf(str))}, rows: one + `"v":1}`, says: "--ignore-column"},
+		"empty list":    {fields: []arrow.Field{at, v, field("__labels__", arrow.ListOf(arrow.Null))}, rows: one + `"v":1,"__labels__":[]}`, want: `{__name__="v"}:[1000] [1]`},
 		"duration": {fields: []arrow.Field{field("time", arrow.PrimitiveTypes.Int64), field("at", arrow.FixedWidthTypes.Timestamp_ms), v},
 			rows: `{"time":150000000,"at":"2026-01-01 00:00:00","v":1}`, says: "--time-column"},
 		"not a time": {fields: []arrow.Field{field("time", float), v}, rows: `{"time":1e300,"v":1}`, rejected: 1, says: "not a time"},
@@ -132,5 +133,50 @@ func TestOmissions(t *testing.T) {
 	}
 	if e.MinT = from + 1; len(e.Omissions(t.Context())) != 1 {
 		t.Error("an exemplar outside the range is reported")
+	}
+}
+
+func TestConflictsAcrossBatches(t *testing.T) {
+	// Long labels make batches short. Each series occurs once in each half of the file.
+	const count = 6000
+	padding := strings.Repeat("x", 1000)
+	fields := []arrow.Field{{Name: "time", Type: arrow.BinaryTypes.String}, {Name: "host", Type: arrow.BinaryTypes.String}}
+	for _, name := range []string{"a", "b", "c", "d"} {
+		fields = append(fields, arrow.Field{Name: name, Type: arrow.PrimitiveTypes.Float64})
+	}
+	for _, second := range []int{1, 2} {
+		csv, rows := []string{"time,host,a"}, []string{}
+		for _, v := range []int{1, second} {
+			for i := range count {
+				csv = append(csv, fmt.Sprintf("2026-01-01T00:00:00Z,%s%d,%d", padding, i, v))
+				rows = append(rows, fmt.Sprintf(`{"time":"2026-01-01T00:00:00Z","host":"%s%d","a":%d,"b":1,"c":1,"d":1}`, padding, i, v))
+			}
+		}
+		n, file := newTestNode(t, &seriestest.Memory{}, nil), filepath.Join(t.TempDir(), "a.parquet")
+		got, err := n.Upload(t.Context(), "api/v1/import/csv", nil, strings.NewReader(strings.Join(csv, "\n")))
+		if got.Written != 2*count || (err != nil) != (second == 2) || err != nil && !strings.Contains(err.Error(), "two values") {
+			t.Errorf("CSV with second value %d: %v, %.300v", second, got, err)
+		}
+		writeParquet(t, file, fields, "["+strings.Join(rows, ",")+"]")
+		f, err := OpenParquet(t.Context(), file, tableOptions(t, ""))
+		if err != nil {
+			t.Fatal(err)
+		}
+		w := &Writer{Node: n}
+		err = errors.Join(w.WriteParquet(t.Context(), f), f.Close())
+		if w.Written.Load() != 8*count || second == 1 && err != nil || second == 2 && !errors.Is(err, ErrReplacedValues) {
+			t.Errorf("Parquet with second value %d: %d written, %.300v", second, w.Written.Load(), err)
+		}
+	}
+}
+
+func TestInputsOfOtherKinds(t *testing.T) {
+	if _, err := OpenParquet(t.Context(), t.TempDir(), tableOptions(t, "")); !strings.Contains(fmt.Sprint(err), "specify the files") {
+		t.Errorf("directory: %v", err)
+	}
+	for want, text := range map[string]string{"zip": "PK\x03\x04\x14\x00", "xz": "\xfd7zXZ\x00\x00", "bzip2": "BZh91AY&SY\x01"} {
+		if err := PreviewCSV(strings.NewReader(text), tableOptions(t, ""), &strings.Builder{}); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v", want, err)
+		}
 	}
 }

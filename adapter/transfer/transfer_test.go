@@ -53,7 +53,7 @@ func newTestNode(t *testing.T, m *seriestest.Memory, before func(http.ResponseWr
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case before != nil && before(w, r):
-		case r.URL.Path == "/api/v1/write":
+		case r.URL.Path == "/api/v1/write", r.URL.Path == "/api/v1/import/csv":
 			write.ServeHTTP(w, r)
 		default:
 			query.ServeHTTP(w, r)

@@ -145,8 +145,21 @@ func (c *CSV) firstRows(r records) (rows []Row) {
 	return rows
 }
 
+// otherFormats are the signatures of files that may be mistaken for CSV.
+var otherFormats = []struct{ signature, advice string }{
+	{"PK\x03\x04", "a zip archive or an Excel workbook: extract it, or save it as CSV"},
+	{"\xfd7zXZ", "compressed with xz: decompress it, or use gzip or zstd"},
+	{"BZh91AY&SY", "compressed with bzip2: decompress it, or use gzip or zstd"},
+	{"PAR1\x15", "a Parquet file: use herringbone import parquet"},
+}
+
 // begin finds the header and the first data row, and maps the columns.
 func (c *CSV) begin(r records) error {
+	for _, f := range otherFormats {
+		if bytes.HasPrefix(r.text, []byte(f.signature)) {
+			return invalid("the input is %s", f.advice)
+		}
+	}
 	rows := c.firstRows(r)
 	if len(rows) == 0 {
 		return nil

@@ -41,7 +41,7 @@ func (m *Mapping) inferColumns(sample []Row) error {
 		}
 		switch {
 		case c.name == "" && (c.role == roleLabel || c.role == roleValue && !m.long):
-			return invalid("column %d has no heading; name it with %s, as in %d=host, or skip it with %s", i+1, option("column"), i+1, option("ignore_column"))
+			return invalid("column %d has no heading; name it with %s, as in %d=host, or skip it with %s; if the header has several rows, combine them into one", i+1, option("column"), i+1, option("ignore_column"))
 		case c.role != roleValue:
 			continue
 		case len(s.units) > 1:
