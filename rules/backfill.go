@@ -22,11 +22,6 @@ const BackfillPath = "/api/v1/rules/backfill"
 // MaxBackfillSteps is the maximum number of evaluations per backfill request.
 const MaxBackfillSteps = 1000
 
-// maxBackfillPause is how long a request may wait for the tenant's rate limits before it returns what it has done.
-const maxBackfillPause = 10 * time.Second
-
-var errBackfillPaused = errors.New("the backfill continues with the next request")
-
 // Backfilled is the response to a backfill request.
 type Backfilled struct {
 	Next    int64 `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
@@ -42,7 +37,6 @@ type backfill struct {
 	total int
 
 	evaluated, stored int // Steps.
-	paused            time.Duration
 }
 
 // serveBackfill evaluates a rule at the first timestamps between start and end at which its group would have written
@@ -78,7 +72,7 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	if end := time.UnixMilli(n["end"]); !first.After(end) {
 		steps := min(max(n["steps"], 1), int64(end.Sub(first)/sc.interval)+1)
 		err := b.run(r.Context(), first, int(steps), sc.interval)
-		if partial := b.stored > 0 && (errors.Is(err, errBackfillPaused) || temporary(err)); err != nil && !partial {
+		if partial := b.stored > 0 && temporary(err); err != nil && !partial {
 			return err
 		}
 	}
@@ -100,7 +94,7 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 		}
 		b.out.add(b.rule, samples, at.UnixMilli())
 		b.rule.written, b.evaluated = b.out.results[len(b.out.results)-1].series, i
-		if i == steps || len(b.out.batch.Entries) >= maxBatchSeries || b.pace(&b.out.batch) >= time.Second {
+		if i == steps || len(b.out.batch.Entries) >= maxBatchSeries {
 			return b.write(ctx)
 		}
 		return nil
@@ -169,25 +163,9 @@ func queryError(err error) error {
 	return httpError{err, http.StatusUnprocessableEntity}
 }
 
-// pace returns how long a batch takes at half of the tenant's rate limits. The rest is left to clients and running rules.
-func (b *backfill) pace(batch *series.Batch) (d time.Duration) {
-	l := b.opts.Limits(b.group.Tenant)
-	if l.SamplesPerSecond > 0 {
-		d = 2 * time.Second * time.Duration(len(batch.Entries)) / time.Duration(l.SamplesPerSecond)
-	}
-	if l.BytesPerSecond > 0 {
-		d = max(d, 2*time.Second*time.Duration(batch.Bytes())/time.Duration(l.BytesPerSecond))
-	}
-	return d
-}
-
 func (b *backfill) write(ctx context.Context) error {
-	if b.paused >= maxBackfillPause {
-		return errBackfillPaused
-	}
 	out := b.out
 	if b.out = newOutput(); len(out.batch.Entries) > 0 {
-		pause := min(b.pace(&out.batch), maxBackfillPause)
 		written, err := b.opts.Sink.Append(ctx, b.group.Tenant, &out.batch)
 		if err == nil {
 			_, err = rejections(&written)
@@ -195,8 +173,6 @@ func (b *backfill) write(ctx context.Context) error {
 		if b.total += written.Samples + written.Histograms; err != nil {
 			return err
 		}
-		b.paused += pause
-		sleep(ctx, pause)
 	}
 	b.stored = b.evaluated
 	return nil

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/prometheus/prometheus/promql/parser"
 	"gopkg.in/yaml.v3"
 
 	"herringbone/storage/catalog"
@@ -24,6 +26,11 @@ const (
 	maxTenantBytes   = 32 << 20 // The sum of Group.size over the stored groups.
 	maxTemplateBytes = 16 << 10
 	maxNameBytes     = 255
+	maxRuleNameBytes = 1 << 10
+	maxYAMLKeys      = 256 // Per mapping.
+	maxYAMLDepth     = 32
+	maxParsing       = 2  // The number of groups that are parsed at the same time.
+	maxProblems      = 20 // Validation stops after this many errors.
 	minInterval      = time.Second
 )
 
@@ -100,7 +107,16 @@ func (m *Manager) readGroup(w http.ResponseWriter, r *http.Request, t series.Ten
 	if err != nil {
 		return nil, series.Errorf(series.ErrInvalid, "read the rule group (at most 1 MiB): %w", err)
 	}
-	return parseGroup(text, t, namespace, m.settings.Load().Parser)
+	return m.parse(r.Context(), text, t, namespace, m.settings.Load().Parser)
+}
+
+// parse parses a group for a request. Requests take turns, because parsing needs far more memory than the text.
+func (m *Manager) parse(ctx context.Context, text []byte, t series.Tenant, namespace string, p parser.Parser) (*Group, error) {
+	if err := m.parsing.Take(ctx, t, 1); err != nil {
+		return nil, err
+	}
+	defer m.parsing.Give(t, 1)
+	return parseGroup(text, t, namespace, p)
 }
 
 // serveSet creates or replaces a group.
@@ -109,7 +125,7 @@ func (m *Manager) serveSet(w http.ResponseWriter, r *http.Request, t series.Tena
 	if err != nil {
 		return err
 	}
-	if err := m.checkStorable(g); err != nil {
+	if err := m.checkStorable(r.Context(), g); err != nil {
 		return err
 	}
 	row, most := catalog.RuleGroup{Tenant: t, Namespace: g.Namespace, Name: g.Name, Definition: g.definition}, m.opts.Limits(t).RuleGroups
@@ -146,7 +162,7 @@ func (m *Manager) checkTotalSize(g *Group, rows []catalog.RuleGroup) error {
 	return nil
 }
 
-func (m *Manager) checkStorable(g *Group) error {
+func (m *Manager) checkStorable(ctx context.Context, g *Group) error {
 	for _, name := range []string{g.Namespace, g.Name} {
 		if len(name) > maxNameBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) || name == "." || name == ".." {
 			return series.Errorf(series.ErrInvalid, "invalid name %.60q: namespaces and group names must be at most %d bytes of printable UTF-8, other than . and ..", name, maxNameBytes)
@@ -162,7 +178,9 @@ func (m *Manager) checkStorable(g *Group) error {
 	case m.isFile(g.Tenant, g.Namespace):
 		return errReadOnly(g.Namespace)
 	}
-	if stored, err := parseGroup([]byte(g.definition), g.Tenant, g.Namespace, storedParser); err != nil || stored.definition != g.definition {
+	if stored, err := m.parse(ctx, []byte(g.definition), g.Tenant, g.Namespace, storedParser); ctx.Err() != nil {
+		return ctx.Err()
+	} else if err != nil || stored.definition != g.definition {
 		return series.Errorf(series.ErrInvalid, "group %q cannot be stored, because it changes when it is written as YAML: check its strings for unusual characters", g.Name)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"regexp"
 	"regexp/syntax"
 	"slices"
 	"strconv"
@@ -78,33 +79,51 @@ func (d *ruleDefinition) mayWrite(s selector) bool {
 	})
 }
 
-// eachRegexp calls f with the regular expression of each label matcher, and the position of its string literal.
-func eachRegexp(text string, f func(pattern string, from, to int)) {
+// eachRegexp calls f with the regular expression of each label matcher, its operator, and the position of its string literal.
+func eachRegexp(text string, f func(pattern string, op parser.ItemType, from, to int)) {
 	lexer := parser.Lex(text)
 	var item parser.Item
-	for isPattern := false; ; {
+	for previous := parser.ItemType(0); ; {
 		switch lexer.NextItem(&item); {
 		case item.Typ == parser.EOF || item.Typ == parser.ERROR:
 			return
 		case item.Typ == parser.COMMENT:
 			continue
-		case item.Typ == parser.STRING && isPattern:
+		case item.Typ == parser.STRING && (previous == parser.EQL_REGEX || previous == parser.NEQ_REGEX):
 			if pattern, err := strutil.Unquote(item.Val); err == nil {
-				f(pattern, int(item.Pos), int(item.Pos)+len(item.Val))
+				f(pattern, previous, int(item.Pos), int(item.Pos)+len(item.Val))
 			}
 		}
-		isPattern = item.Typ == parser.EQL_REGEX || item.Typ == parser.NEQ_REGEX
+		previous = item.Typ
 	}
 }
 
-// classRanges is about the number of character ranges in a Unicode class such as \pL.
-const classRanges = 700
+const (
+	// classRanges is about the number of character ranges in a Unicode class such as \pL.
+	classRanges = 700
+	// foldCost is the length of text that takes about as long to compile as a wide range that ignores case.
+	foldCost = 16 << 10
+)
+
+var (
+	ignoresCase = regexp.MustCompile(`\(\?[a-zA-Z]*i`)
+	wideRange   = regexp.MustCompile(`-(?:\\x\{|[^\x00-\x{7ff}])`)
+)
+
+// classCost estimates the cost of the character classes of a regular expression, which parsing alone already incurs.
+func classCost(pattern string) int {
+	n := classRanges * (strings.Count(pattern, `\p`) + strings.Count(pattern, `\P`))
+	if ignoresCase.MatchString(pattern) { // The parser visits every character of a range.
+		n += foldCost * len(wideRange.FindAllStringIndex(pattern, templateBudget/foldCost+1))
+	}
+	return n
+}
 
 // regexpGrowth estimates how much larger than their text the regular expressions of an expression are when they are
 // compiled. It stops counting above limit.
 func regexpGrowth(text string, limit int64) (n int64) {
-	eachRegexp(text, func(pattern string, _, _ int) {
-		n += classRanges * int64(strings.Count(pattern, `\p`)+strings.Count(pattern, `\P`))
+	eachRegexp(text, func(pattern string, _ parser.ItemType, _, _ int) {
+		n += int64(classCost(pattern))
 		if n > limit || !strings.Contains(pattern, "{") {
 			return
 		}
@@ -123,8 +142,11 @@ type uncompiledParser struct{ parser.Parser }
 func (p uncompiledParser) ParseExpr(text string) (parser.Expr, error) {
 	var masked strings.Builder
 	patterns, done := map[string]string{}, 0
-	eachRegexp(text, func(pattern string, from, to int) {
+	eachRegexp(text, func(pattern string, op parser.ItemType, from, to int) {
 		placeholder := strconv.Itoa(len(patterns))
+		if op == parser.NEQ_REGEX { // A selector needs a matcher that rejects the empty string.
+			placeholder = "|" + placeholder
+		}
 		masked.WriteString(text[done:from] + `"` + placeholder + `"`)
 		patterns[placeholder], done = pattern, to
 	})

@@ -114,25 +114,68 @@ func LoadFile(path string, tenant series.Tenant, p parser.Parser) ([]*Group, err
 	return groups, nil
 }
 
+var errTooLarge = fmt.Errorf("it is larger than %s after YAML aliases, group labels and regular expressions are expanded: split it, or simplify its rules", human.Bytes(maxExpandedBytes))
+
+// checkYAML rejects text that would be too expensive to decode. yaml.v3 expands aliases, compares all pairs of keys in a
+// mapping, and formats an error for each pair that is equal.
+func checkYAML(text []byte) error {
+	var root yaml.Node
+	if err := yaml.Unmarshal(text, &root); err != nil {
+		return errors.New(human.YAML(err.Error()))
+	}
+	left := maxExpandedBytes
+	return checkNode(&root, 0, &left)
+}
+
+// checkNode checks n and its descendants, and subtracts their expanded size from left.
+func checkNode(n *yaml.Node, depth int, left *int) error {
+	switch *left -= labelOverhead/2 + len(n.Value); {
+	case *left < 0:
+		return errTooLarge
+	case depth > maxYAMLDepth:
+		return fmt.Errorf("line %d: the YAML is nested deeper than %d levels", n.Line, maxYAMLDepth)
+	case n.Kind == yaml.AliasNode:
+		return checkNode(n.Alias, depth+1, left)
+	case n.Kind == yaml.MappingNode && len(n.Content) > 2*maxYAMLKeys:
+		return fmt.Errorf("line %d: a block has more than %d keys", n.Line, maxYAMLKeys)
+	}
+	keys := map[string]bool{}
+	for i, child := range n.Content {
+		if n.Kind == yaml.MappingNode && i%2 == 0 {
+			if keys[child.Value] {
+				return fmt.Errorf("line %d: duplicate key %.60q", child.Line, child.Value)
+			}
+			keys[child.Value] = true
+		}
+		if err := checkNode(child, depth+1, left); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // parseGroup parses a single group, as the API receives it and the catalog stores it.
 func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Parser) (*Group, error) {
 	g := &Group{Tenant: tenant, Namespace: namespace}
 	var node yaml.Node
 	var fields rulefmt.RuleGroup
-	err := decode(text, &fields, &node)
+	err := checkYAML(text)
+	if err == nil {
+		err = decode(text, &fields, &node)
+	}
 	g.size = expandedSize(&fields)
 	compiled := g.size
 	for i := 0; i < len(fields.Rules) && compiled <= maxExpandedBytes; i++ {
 		compiled += regexpGrowth(fields.Rules[i].Expr, maxExpandedBytes)
 	}
 	if err == nil && compiled > maxExpandedBytes {
-		err = fmt.Errorf("it is larger than %s after YAML aliases, group labels and repetitions in regular expressions are expanded: split it, or simplify its rules", human.Bytes(maxExpandedBytes))
+		err = errTooLarge
 	}
 	if err == nil {
 		err = errors.Join(g.parse(&node, p)...)
 	}
 	if err != nil {
-		return nil, series.Errorf(series.ErrInvalid, "invalid rule group: %w", err)
+		return nil, series.Errorf(series.ErrInvalid, "invalid rule group: %w", shorten(err))
 	}
 	for _, d := range g.rules {
 		for _, s := range d.selectors {
@@ -172,8 +215,8 @@ func decode(text []byte, schema, nodes any) error {
 		}
 		return errors.New(human.YAML(err.Error()))
 	}
-	var second any
-	if err := d.Decode(&second); second != nil || err != nil && !errors.Is(err, io.EOF) {
+	var second yaml.Node
+	if err := d.Decode(&second); len(second.Content) > 0 && second.Content[0].ShortTag() != "!!null" || err != nil && !errors.Is(err, io.EOF) {
 		return errors.New("only one YAML document is allowed")
 	}
 	return yaml.Unmarshal(text, nodes)
@@ -210,19 +253,17 @@ func (g *Group) parse(node *yaml.Node, p parser.Parser) (errs []error) {
 	}
 	for name, value := range g.Labels {
 		if !model.UTF8Validation.IsValidLabelName(name) || name == model.MetricNameLabel || !model.LabelValue(value).IsValid() {
-			errs = append(errs, fmt.Errorf("line %d: group %q: invalid label %q", node.Line, g.Name, name))
+			errs = append(errs, fmt.Errorf("line %d: group %.255q: invalid label %q", node.Line, g.Name, name))
 		}
 	}
 	repeats := map[string]int{}
 	for _, node := range nodes.Rules {
-		d, problems := parseRule(&node, g.Labels, p)
-		if len(problems) == 0 && !g.fromFile {
-			if err := d.meterTemplates(); err != nil {
-				problems = append(problems, err)
-			}
-		}
+		d, problems := g.parseRule(&node, p)
 		for _, err := range problems {
-			errs = append(errs, fmt.Errorf("line %d: group %q, rule %q: %w", node.Line, g.Name, d.name(), err))
+			errs = append(errs, fmt.Errorf("line %d: group %.255q, rule %.255q: %w", node.Line, g.Name, d.name(), err))
+		}
+		if !g.fromFile && len(errs) >= maxProblems {
+			return errs
 		}
 		repeats[d.key]++
 		d.key = fmt.Sprint(d.key, repeats[d.key])
@@ -241,17 +282,25 @@ func (g *Group) parse(node *yaml.Node, p parser.Parser) (errs []error) {
 	return errs
 }
 
-func parseRule(node *yaml.Node, groupLabels map[string]string, p parser.Parser) (d ruleDefinition, errs []error) {
+func (g *Group) parseRule(node *yaml.Node, p parser.Parser) (d ruleDefinition, errs []error) {
 	err := node.Decode(&d.Rule)
 	if err != nil {
 		return d, []error{err}
+	}
+	d.labels, d.annotations = promrules.FromMaps(g.Labels, d.Labels), labels.FromMap(d.Annotations)
+	d.key = d.name() + d.labels.String()
+	if !g.fromFile { // These limits also bound the cost of Validate.
+		if len(d.name()) > maxRuleNameBytes {
+			return d, []error{fmt.Errorf("the name is longer than %d bytes", maxRuleNameBytes)}
+		}
+		if err := d.meterTemplates(); err != nil {
+			return d, []error{err}
+		}
 	}
 	parsed := &recordingParser{Parser: p}
 	for _, problem := range d.Validate(rulefmt.RuleNode{}, model.UTF8Validation, parsed) {
 		errs = append(errs, problem.Unwrap()) // Without the position, which Prometheus has only for some errors.
 	}
-	d.labels, d.annotations = promrules.FromMaps(groupLabels, d.Labels), labels.FromMap(d.Annotations)
-	d.key = d.name() + d.labels.String()
 	if len(errs) > 0 {
 		return d, errs
 	}

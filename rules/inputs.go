@@ -38,7 +38,7 @@ func (r *runner) inputGroups(v *view) (groups []*Group) {
 // waits only for earlier slots, so groups that read each other cannot deadlock. It returns false if it gives up.
 func (r *runner) awaitInputs(ctx context.Context, s *Settings, sc schedule, slot time.Time) bool {
 	// An input group with a longer offset resumes later, which is neither group's fault.
-	resuming := max(time.Until(r.outage.until.Add(maxResumeDelay)), 0)
+	resuming := max(time.Until(r.outage.until.Add(maxResumeDelay)), time.Until(resumeAt(r.outage, r.pauses, slot.Add(-sc.offset), maxResumeDelay)), 0)
 	waiting, cancel := context.WithTimeout(ctx, resuming+progressWindow)
 	defer cancel()
 	in := r.inputs

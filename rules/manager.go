@@ -90,6 +90,7 @@ type Manager struct {
 	notifier    *notifier
 	checkpoints *checkpoints
 	slots       *work.Fair
+	parsing     *work.Fair // See Manager.parse.
 	memory      *stateMemory
 	heartbeat   heartbeat
 
@@ -114,6 +115,7 @@ type view struct {
 func New(o Options, s Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, slots: work.NewFair(int64(o.MaxConcurrency), nil), runners: map[string]*runner{},
+		parsing: work.NewFair(maxParsing, nil), heartbeat: heartbeat{log: o.Logger},
 		memory:      &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
 		checkpoints: &checkpoints{catalog: o.Catalog, unsaved: map[string]*unsavedCheckpoint{}},
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 
 	"herringbone/storage/catalog"
-	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
 
@@ -73,6 +72,50 @@ func TestPauseDelaysEvaluation(t *testing.T) {
 	})
 }
 
+func TestRepeatedPausesDoNotStopEvaluation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}", fixedDuty{})
+		defer kill()
+		for range 200 {
+			time.Sleep(15 * time.Second)
+			synctest.Wait()
+			m.heartbeat.mu.Lock()
+			m.heartbeat.last = time.Now().Add(-4 * time.Second)
+			m.heartbeat.mu.Unlock()
+		}
+		if late := m.overdue(time.Now()); late > 90*time.Second {
+			t.Errorf("the group is %v overdue", late)
+		}
+	})
+}
+
+func TestPauseDoesNotCountAsTimeToSendBacklog(t *testing.T) {
+	at := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
+	if got := resumeAt(outage{at(0), at(100)}, []outage{{at(110), at(500)}}, at(50), time.Minute); !got.Equal(at(549)) {
+		t.Errorf("evaluation resumes at %d", got.Unix())
+	}
+}
+
+func TestShorterOffsetKeepsAlertsFiring(t *testing.T) {
+	const rules = "rules: [{alert: A, expr: input, for: 2m}]}"
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		_, kill := w.run("{name: g, query_offset: 10m, "+rules, fixedDuty{})
+		time.Sleep(5 * time.Minute)
+		kill()
+		clear(w.samples)
+		_, kill = w.run("{name: g, "+rules, fixedDuty{})
+		time.Sleep(5 * time.Minute)
+		kill()
+		for sample := range w.samples {
+			if strings.Contains(sample, "pending") {
+				t.Errorf("the alert is pending again: %s", sample)
+			}
+		}
+	})
+}
+
 func TestSkippedTimeDoesNotCountTowardsFor(t *testing.T) {
 	const group = "{name: g, rules: [{alert: A, expr: input, for: 2h}]}"
 	synctest.Test(t, func(t *testing.T) {
@@ -119,7 +162,7 @@ func TestInputsAreMatchedByLabels(t *testing.T) {
 }
 
 func TestStoredExpressionsKeepTheirRegexps(t *testing.T) {
-	const text = "sum(rate({a=~ # why\n '1', b!~`\\d\"+`, c=\"0\"}[5m])) / on() x{d=~\"\"} + info(up, {e=~\"é.+\"})"
+	const text = "sum(rate({a=~ # why\n '1', b!~`\\d\"+`, c=\"0\"}[5m])) / on() x{d=~\"\"} + info(up, {e=~\"é.+\"}) + {f!~''} + {g!~'|x'}"
 	want, err := storedParser.Parser.ParseExpr(text)
 	if err != nil {
 		t.Fatal(err)
@@ -180,8 +223,8 @@ func TestLargeCheckpointDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-// TestBackfillOfRateLimitedGroup backfills a running group that is not from a file.
-func TestBackfillOfRateLimitedGroup(t *testing.T) {
+// TestBackfillOfRunningGroup backfills a running group that is not from a file.
+func TestBackfillOfRunningGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
 		w.engine = func(_ context.Context, _ series.Tenant, _ string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
@@ -191,13 +234,12 @@ func TestBackfillOfRateLimitedGroup(t *testing.T) {
 		m, kill := w.run(group, fixedDuty{})
 		time.Sleep(30 * time.Minute)
 		kill()
-		m.opts.Limits = func(series.Tenant) *limits.Limits { return &limits.Limits{SamplesPerSecond: 1} }
 		samples, writes := w.count(), w.writes
 		url := fmt.Sprintf("/?file=n&rule=0&steps=20&start=%d&end=%d", w.start.UnixMilli(), time.Now().UnixMilli())
 		if err := m.serveBackfill(httptest.NewRecorder(), httptest.NewRequest("POST", url, strings.NewReader(group)), "t"); err != nil {
 			t.Fatal(err)
 		}
-		if w.count() != samples || w.writes != writes+5 {
+		if w.count() != samples || w.writes != writes+20 {
 			t.Errorf("%d new samples in %d writes", w.count()-samples, w.writes-writes)
 		}
 	})

@@ -3,7 +3,9 @@ package rules
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
+	"herringbone/storage/work"
 )
 
 const (
@@ -27,6 +30,8 @@ const (
 	pausedAfter = 3 * time.Second
 	// clientDelay is how long clients may have held samples back when a pause begins.
 	clientDelay = 10 * time.Second
+	// maxPauses is the number of pauses to remember. It covers maxResumeDelay however frequent they are.
+	maxPauses = 128
 )
 
 // temporary reports whether a retry could cure the error of a query or write.
@@ -36,7 +41,7 @@ func temporary(err error) bool {
 	case errors.Is(err, series.ErrNotReady), errors.Is(err, series.ErrOverload):
 		return true
 	case errors.As(err, &limit): // The storage quota also suggests a retry, after a minute, but waiting does not lift it.
-		return limit.After > 0 && (limit.IsRate() || limit.After < time.Minute)
+		return limit.After > 0 && limit.After < time.Minute
 	}
 	return timedOut(err) || errors.As(err, new(promql.ErrStorage)) && !errors.Is(err, series.ErrCorrupt)
 }
@@ -112,29 +117,45 @@ func (r *runner) report(affected []*rule, err error) {
 // outage is a period during which the node did not receive samples.
 type outage struct{ from, until time.Time }
 
-// then returns the outage to wait for if next follows o. They merge if clients may not have recovered from o yet.
-func (o outage) then(next outage) outage {
-	if !o.from.IsZero() && o.from.Before(next.from) && next.from.Before(o.until.Add(maxResumeDelay)) {
-		next.from = o.from
+// resumeAt returns when clients will have had a delay to send their samples up to t. The delay starts at the end of the last
+// outage that can have held those samples back. Later pauses suspend it, but do not restart it.
+func resumeAt(start outage, pauses []outage, t time.Time, delay time.Duration) (resume time.Time) {
+	if !start.from.IsZero() && t.After(start.from) {
+		resume = start.until.Add(delay)
 	}
-	return next
+	for _, p := range pauses {
+		switch {
+		case !p.until.After(start.until):
+		case t.After(p.from.Add(-clientDelay)):
+			resume = p.until.Add(delay)
+		case resume.After(p.from): // The process may have run for up to pollEvery after its last heartbeat.
+			resume = resume.Add(p.until.Sub(p.from) - pollEvery)
+		}
+	}
+	return resume
 }
 
 // heartbeat detects that the process or its machine was paused. It is safe for concurrent use.
 type heartbeat struct {
-	mu    sync.Mutex
-	last  time.Time
-	pause outage
+	log *slog.Logger
+
+	mu       sync.Mutex
+	last     time.Time
+	pauses   []outage
+	warnings work.Repeated
 }
 
-// beat notes that the process is running, and returns its latest pause.
-func (h *heartbeat) beat() outage {
+// beat notes that the process is running, and returns its latest pauses in order. The caller must not change them.
+func (h *heartbeat) beat() []outage {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := time.Now().Round(0) // The monotonic clock stops while a machine is suspended.
-	if !h.last.IsZero() && now.Sub(h.last) > pausedAfter {
-		h.pause = h.pause.then(outage{h.last.Add(-clientDelay), now})
+	if gap := now.Sub(h.last); !h.last.IsZero() && gap > pausedAfter {
+		h.pauses = slices.Concat(h.pauses[max(len(h.pauses)+1-maxPauses, 0):], []outage{{h.last, now}})
+		if times, say := h.warnings.Again(now); say {
+			h.log.Warn("the process was paused; rules wait for clients to send their backlog", "duration", gap.Round(time.Second), "times", times)
+		}
 	}
 	h.last = now
-	return h.pause
+	return h.pauses
 }

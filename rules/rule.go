@@ -227,6 +227,17 @@ func (r *rule) postpone(d time.Duration) {
 	})
 }
 
+// shift moves the history of the alerts by d, to follow a change in the slot at which a given time is queried.
+func (r *rule) shift(d time.Duration) {
+	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
+		for _, t := range []*time.Time{&a.ActiveAt, &a.FiredAt, &a.ResolvedAt, &a.KeepFiringSince, &a.LastSentAt} {
+			if !t.IsZero() {
+				*t = t.Add(d)
+			}
+		}
+	})
+}
+
 // due returns copies of the alerts that have to be sent at a slot, by the same rules as Prometheus.
 func (r *rule) due(slot time.Time, resendDelay, validFor time.Duration) (due []*promrules.Alert) {
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {

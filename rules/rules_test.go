@@ -211,7 +211,7 @@ func TestInterruptions(t *testing.T) {
 		}
 	}
 	for name, interrupt := range map[string]func(*world, *Manager, func()) func(){
-		"rate limit":    failing(nil, &limits.Error{After: time.Second}),
+		"query limit":   failing(nil, &limits.Error{After: time.Second}),
 		"write error":   failing(nil, os.ErrClosed),
 		"overload":      failing(series.ErrOverload, nil),
 		"storage error": failing(promql.ErrStorage{Err: os.ErrClosed}, nil),
@@ -353,6 +353,35 @@ func TestOversizedGroups(t *testing.T) {
 	} {
 		if _, err := parseGroup([]byte(text), "t", "n", storedParser); err == nil || !strings.Contains(err.Error(), "er than") {
 			t.Errorf("%.60q: %.200v", text, err)
+		}
+	}
+}
+
+func TestExpensiveGroupsAreRejected(t *testing.T) {
+	var keys strings.Builder
+	for i := range maxYAMLKeys + 1 {
+		fmt.Fprintf(&keys, "k%d: v, ", i)
+	}
+	withLabel := func(value string) string {
+		return "{name: g, labels: {a: '" + value + "'}, rules: [{alert: A, expr: up}]}"
+	}
+	repeated := "{" + strings.Repeat("a: b, ", maxYAMLKeys) + "}"
+	for _, c := range [][2]string{
+		{"labels: " + repeated, `line 1: duplicate key "a"`},
+		{"name: g\n---\n" + repeated, "only one YAML document"},
+		{"labels: {" + keys.String() + "}", "more than 256 keys"},
+		{"rules: &a [*a]", "nested deeper"},
+		{"rules: [&a [" + strings.Repeat("x,", 1000) + "], " + strings.Repeat("*a,", 1000) + "]", "larger than"},
+		{"rules: [" + strings.Repeat("{x: y},", 1000) + "]", "unknown key"},
+		{"{name: g, rules: [{expr: up, alert: " + strings.Repeat("x", 2000) + "}]}", "name is longer"},
+		{`{name: g, rules: [{record: r, expr: 'up{a=~"(?i)` + strings.Repeat("[B-\U0001e900]", 200) + `"}'}]}`, "larger than"},
+		{withLabel("{{ stack -9000000000 }}"), `"stack" is not defined`},
+		{withLabel("{{ print (-9 | stack).X }}"), `"stack" is not defined`},
+		{withLabel("{{" + strings.Repeat("(", 5000) + "1" + strings.Repeat(")", 5000) + "}}"), "nested deeper"},
+		{withLabel(strings.Repeat("{{if 1}}", 500) + strings.Repeat("{{end}}", 500)), "nested deeper"},
+	} {
+		if _, err := parseGroup([]byte(c[0]), "t", "n", storedParser); err == nil || !strings.Contains(err.Error(), c[1]) || len(err.Error()) > 2*maxErrorBytes {
+			t.Errorf("%.60q: got %.200v, want %q", c[0], err, c[1])
 		}
 	}
 }

@@ -45,8 +45,9 @@ type runner struct {
 	offset   time.Duration // The query offset that last refers to.
 	warnings work.Repeated
 
-	// Slots that read samples from after its start wait until clients have had time to send those samples.
+	// The outage before the group was started, and the pauses since. See resumeAt.
 	outage outage
+	pauses []outage
 
 	inputs *inputs // Set while the group catches up after a restart or takeover.
 	turn   turn
@@ -76,7 +77,8 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	}
 	saved, unused := from.byKey(), map[string]*rule{}
 	if previous != nil {
-		r.last, r.offset, r.orphans, r.outage = previous.last, previous.offset, previous.orphans, previous.outage
+		r.last, r.offset, r.orphans = previous.last, previous.offset, previous.orphans
+		r.outage, r.pauses = previous.outage, previous.pauses
 		for _, old := range previous.rules {
 			unused[old.key] = old
 		}
@@ -125,8 +127,11 @@ func (r *runner) run(ctx context.Context) {
 		sc := r.group.schedule(s)
 		slot := r.nextSlot(s, sc, time.Now())
 		due := slot
-		if resume := r.outage.until.Add(min(sc.offset, maxResumeDelay)); !r.outage.from.IsZero() && slot.Add(-sc.offset).After(r.outage.from) && resume.After(due) {
+		if resume := resumeAt(r.outage, r.pauses, slot.Add(-sc.offset), min(sc.offset, maxResumeDelay)); resume.After(due) {
 			due = resume
+			if time.Until(due) > 0 {
+				r.renewAlerts()
+			}
 		}
 		wait := time.Until(due)
 		if wait > 0 {
@@ -151,11 +156,15 @@ func (r *runner) run(ctx context.Context) {
 
 // noticePause reports whether the process has been paused since the last call. The group then catches up as after a restart.
 func (r *runner) noticePause() bool {
-	pause := r.heartbeat.beat()
-	if !pause.until.After(r.outage.until) {
+	known := r.outage.until
+	if n := len(r.pauses); n > 0 {
+		known = r.pauses[n-1].until
+	}
+	pauses := r.heartbeat.beat()
+	if len(pauses) == 0 || !pauses[len(pauses)-1].until.After(known) {
 		return false
 	}
-	r.outage, r.inputs, r.behindSince = r.outage.then(pause), &inputs{done: map[string]time.Time{}}, time.Time{}
+	r.pauses, r.inputs, r.behindSince = pauses, &inputs{done: map[string]time.Time{}}, time.Time{}
 	return true
 }
 
@@ -180,7 +189,15 @@ func (r *runner) nextSlot(s *Settings, sc schedule, now time.Time) time.Time {
 		r.last = now
 	}
 	// With a shorter offset, the times between the old and the new offset have not been queried yet.
-	r.last, r.offset = r.last.Add(min(sc.offset-r.offset, 0)), sc.offset
+	if d := sc.offset - r.offset; d < 0 {
+		r.last = r.last.Add(d)
+		for _, rule := range r.rules {
+			if rule.alerting != nil {
+				rule.shift(d)
+			}
+		}
+	}
+	r.offset = sc.offset
 	next, latest := sc.after(r.last), sc.atOrBefore(now)
 	if !next.Before(latest) {
 		r.behindSince, r.retried, r.excused = time.Time{}, false, 0

@@ -27,7 +27,9 @@ func (d *ruleDefinition) meterTemplates() (err error) {
 	d.metered = map[string]string{}
 	meter := func(l labels.Label) {
 		if err == nil && d.Alert != "" && strings.Contains(l.Value, "{{") {
-			d.metered[l.Value], err = meterTemplate(templateVariables + l.Value)
+			if d.metered[l.Value], err = meterTemplate(templateVariables + l.Value); err != nil {
+				err = fmt.Errorf("label or annotation %.60q: %w", l.Name, err)
+			}
 		}
 	}
 	d.labels.Range(meter)

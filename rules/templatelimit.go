@@ -20,6 +20,8 @@ const (
 	valueCost      = 32      // In addition to the length of a string.
 	frameCost      = 2 << 10 // The stack for a template call, and for each block around it.
 
+	maxTemplateDepth = 100 // Of blocks and parentheses.
+
 	maxPatternBytes = 4 << 10
 	stepsPerByte    = 8 // The steps of a regular expression that cost as much as one byte.
 )
@@ -37,23 +39,38 @@ func meterTemplate(text string) (string, error) {
 		return "", err
 	}
 	var b strings.Builder
+	var m meter
 	for name, tree := range trees {
 		if name == "" {
-			b.WriteString(meterList(tree.Root, 1))
+			b.WriteString(m.list(tree.Root, 1))
 		} else {
-			fmt.Fprintf(&b, "{{define %q}}%s{{end}}", name, meterList(tree.Root, 1))
+			fmt.Fprintf(&b, "{{define %q}}%s{{end}}", name, m.list(tree.Root, 1))
 		}
 	}
-	return b.String(), nil
+	return b.String(), m.err
 }
 
-func meterList(list *parse.ListNode, depth int) string {
+// meter rewrites the nodes of a template.
+type meter struct{ err error }
+
+// tooDeep bounds the nesting, because each level copies the text of those below it.
+func (m *meter) tooDeep(depth int) bool {
+	if depth > maxTemplateDepth {
+		m.err = fmt.Errorf("a template is nested deeper than %d levels", maxTemplateDepth)
+	}
+	return m.err != nil
+}
+
+func (m *meter) list(list *parse.ListNode, depth int) string {
+	if m.tooDeep(depth) {
+		return ""
+	}
 	var b strings.Builder
 	b.WriteString(`{{charge ""}}`)
 	branch := func(keyword string, n *parse.BranchNode) {
-		fmt.Fprintf(&b, "{{%s %s}}%s", keyword, meterPipe(n.Pipe), meterList(n.List, depth+1))
+		fmt.Fprintf(&b, "{{%s %s}}%s", keyword, m.pipe(n.Pipe, depth), m.list(n.List, depth+1))
 		if n.ElseList != nil {
-			b.WriteString("{{else}}" + meterList(n.ElseList, depth+1))
+			b.WriteString("{{else}}" + m.list(n.ElseList, depth+1))
 		}
 		b.WriteString("{{end}}")
 	}
@@ -62,7 +79,7 @@ func meterList(list *parse.ListNode, depth int) string {
 		case *parse.TextNode:
 			fmt.Fprintf(&b, "{{charge %q}}", n.Text)
 		case *parse.ActionNode:
-			b.WriteString("{{" + meterPipe(n.Pipe) + "}}")
+			b.WriteString("{{" + m.pipe(n.Pipe, depth) + "}}")
 		case *parse.IfNode:
 			branch("if", &n.BranchNode)
 		case *parse.RangeNode:
@@ -70,7 +87,7 @@ func meterList(list *parse.ListNode, depth int) string {
 		case *parse.WithNode:
 			branch("with", &n.BranchNode)
 		case *parse.TemplateNode:
-			fmt.Fprintf(&b, "{{stack %d}}{{template %q %s}}{{stack -%[1]d}}", depth*frameCost, n.Name, meterPipe(n.Pipe))
+			fmt.Fprintf(&b, "{{stack %d}}{{template %q %s}}{{stack -%[1]d}}", depth*frameCost, n.Name, m.pipe(n.Pipe, depth))
 		default: // break and continue.
 			b.WriteString(n.String())
 		}
@@ -78,8 +95,8 @@ func meterList(list *parse.ListNode, depth int) string {
 	return b.String()
 }
 
-func meterPipe(p *parse.PipeNode) string {
-	if p == nil {
+func (m *meter) pipe(p *parse.PipeNode, depth int) string {
+	if p == nil || m.tooDeep(depth) {
 		return ""
 	}
 	var variables, commands []string
@@ -89,7 +106,7 @@ func meterPipe(p *parse.PipeNode) string {
 	for _, c := range p.Cmds {
 		args := make([]string, len(c.Args))
 		for i, arg := range c.Args {
-			args[i] = meterArgument(arg, i > 0)
+			args[i] = m.argument(arg, i > 0, depth)
 		}
 		commands = append(commands, strings.Join(args, " "), "charge")
 	}
@@ -103,16 +120,21 @@ func meterPipe(p *parse.PipeNode) string {
 	return text
 }
 
-func meterArgument(n parse.Node, operand bool) string {
-	text := n.String()
+func (m *meter) argument(n parse.Node, operand bool, depth int) (text string) {
 	switch n := n.(type) {
 	case *parse.PipeNode:
-		return "(" + meterPipe(n) + ")"
+		return "(" + m.pipe(n, depth+1) + ")"
 	case *parse.ChainNode:
-		text = meterArgument(n.Node, false) + "." + strings.Join(n.Field, ".")
+		text = m.argument(n.Node, false, depth) + "." + strings.Join(n.Field, ".")
 	case *parse.VariableNode, *parse.FieldNode, *parse.DotNode:
+		text = n.String()
+	case *parse.IdentifierNode:
+		if n.Ident == "charge" || n.Ident == "stack" { // Only the rewritten template may call these.
+			m.err = fmt.Errorf("template function %q is not defined", n.Ident)
+		}
+		return n.Ident
 	default:
-		return text // A constant or a function.
+		return n.String() // A constant.
 	}
 	if operand {
 		return "(charge " + text + ")"
@@ -172,6 +194,9 @@ func programSize(re *syntax.Regexp) int {
 func (b *budget) compile(pattern, text string) (re *regexp.Regexp, search int, err error) {
 	if len(pattern) > maxPatternBytes {
 		return nil, 0, fmt.Errorf("a regular expression is longer than %d bytes", maxPatternBytes)
+	}
+	if b.left -= classCost(pattern); b.left < 0 {
+		return nil, 0, errTemplateBudget
 	}
 	tree, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {

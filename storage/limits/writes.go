@@ -87,6 +87,12 @@ func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (se
 	now := time.Now()
 	a := s.account(t, now)
 	defer a.done()
+	if b.Origin == series.OriginRule { // Rules do not compete with clients for rates or concurrent writes.
+		if err := s.mayWrite(&Limits{StoredBytes: l.StoredBytes}, a, 0, now); err != nil {
+			return series.Written{}, err
+		}
+		return s.next.Append(ctx, t, b)
+	}
 	writes := a.writes.Add(1)
 	defer a.writes.Add(-1)
 	if err := s.mayWrite(l, a, writes, now); err != nil {

@@ -222,3 +222,23 @@ func TestMayAdd(t *testing.T) {
 		refused(t, err, 0, c.want...)
 	}
 }
+
+func TestRuleResultsAreOnlySubjectToTheQuota(t *testing.T) {
+	most, stored := &Limits{SamplesPerSecond: 1, BytesPerSecond: 1, RequestsInFlight: 1, StoredBytes: 10}, int64(0)
+	g := New(Options{Of: func(series.Tenant) *Limits { return most }, Stored: func(series.Tenant) int64 { return stored }})
+	results := batch(5000)
+	results.Origin = series.OriginRule
+	client := func() {
+		if _, err := g.Sink(&kept{}).Append(t.Context(), "a", batch(5000)); err != nil {
+			t.Errorf("a client was rejected during a rule's write: %v", err)
+		}
+	}
+	for _, next := range []*kept{{meanwhile: client}, {}} {
+		if _, err := g.Sink(next).Append(t.Context(), "a", results); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stored = 10
+	_, err := g.Sink(&kept{}).Append(t.Context(), "a", results)
+	refused(t, err, time.Minute, "stored_bytes")
+}
