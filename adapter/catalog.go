@@ -17,7 +17,7 @@ import (
 )
 
 // rebuildCatalog rebuilds the catalog of a stopped node and reports what could not be recovered. It
-// returns errFindings if files are missing or corrupt.
+// returns errFindings if files are missing or corrupt, or if the snapshot had lost commits.
 func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	var p rebuild.Progress
 	shown := terminal.Show(os.Stderr, "catalog rebuild", p.Of)
@@ -37,9 +37,9 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 			"Not recovered: tenants, their settings and tokens; delete requests (deleted samples reappear unless compaction had removed them); metric metadata, "+
 			"until clients send it again; and the order of writes to the same sample just before a compaction.\n", human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
 	default:
-		fmt.Fprintf(stdout, "Rebuilt the catalog from the snapshot taken at %s (%s), and added %s (%s) flushed since then.\n"+
-			"Not recovered: delete requests, changes to tenants and tokens, and new metric metadata after that time.\n",
+		fmt.Fprintf(stdout, "Rebuilt the catalog from the snapshot taken at %s (%s), and added %s (%s) that it does not list.\n",
 			r.Copy.UTC().Format(time.RFC3339), human.Count(r.Copied, "file"), human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
+		printUnrecovered(stdout, &r.Report, !cfg.Catalog.Embedded())
 	}
 	if r.Mode != access.Off {
 		fmt.Fprintf(stdout, "The tenant mode was not recovered and has been set to %s. To change it, run \"herringbone tenant mode\". "+
@@ -57,13 +57,49 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	if r.Aggregates > 0 {
 		fmt.Fprintf(stdout, "This includes %s whose raw samples appear to exist.\n", human.Count(r.Aggregates, "downsampled file"))
 	}
+	if len(r.Unlisted) > 0 {
+		fmt.Fprintf(stdout, "Left out %s that the snapshot should list if they were committed. They come from interrupted flushes, "+
+			"or from commits that the database lost, in which case their samples are not recovered:\n", human.Count(len(r.Unlisted), "flushed file"))
+		for _, name := range r.Unlisted {
+			fmt.Fprintln(stdout, "left out: "+name)
+		}
+	}
 	if r.Kept {
-		fmt.Fprintln(stdout, "Corrupt files and downsampled files that were left out are not deleted until you set collection.max_share to 1.")
+		fmt.Fprintln(stdout, "Files that were left out are not deleted until you set collection.max_share to 1.")
 	}
 	if r.Before != "" {
 		fmt.Fprintf(stdout, "The previous catalog is in %s.\n", r.Before)
 	}
-	return errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing))
+	err = errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing), printFindings(stdout, "order unknown: ", r.Unordered))
+	if r.Incomplete() {
+		return errFindings
+	}
+	return err
+}
+
+// printUnrecovered says which changes a rebuild from a snapshot lacks.
+func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
+	lost := r.Lost.UTC().Format(time.RFC3339)
+	switch {
+	case r.Incomplete():
+		fmt.Fprintf(stdout, "Warning: the database lost commits before this snapshot was taken, including one made at %s, and no usable earlier snapshot is left. "+
+			"Samples of lost flushes are missing if garbage collection has already deleted their files.\n", lost)
+	case !r.Lost.IsZero():
+		fmt.Fprintf(stdout, "Later snapshots were not used, because they were taken after the database lost commits, including one made at %s.\n", lost)
+	}
+	const changes = "delete requests, changes to tenants, tokens and rules, and new metric metadata"
+	if r.Incomplete() {
+		fmt.Fprintf(stdout, "Not recovered: %s that the database lost or that followed the snapshot. Check all such changes made after %s.\n", changes, r.Complete.UTC().Format(time.RFC3339))
+	} else {
+		fmt.Fprintf(stdout, "Not recovered: %s after %s.\n", changes, r.Copy.UTC().Format(time.RFC3339))
+	}
+	if shared {
+		fmt.Fprintln(stdout, "Earlier changes that the database lost in a failover or restore before the snapshot was taken are not recovered either. This command cannot detect every such loss.")
+	}
+	if len(r.Unordered) > 0 {
+		fmt.Fprintf(stdout, "The order of writes is unknown for %s, listed below. Their samples were added, but where a sample was written twice, the earlier value may win. Repeat those overwrites.\n",
+			human.Count(len(r.Unordered), "file"))
+	}
 }
 
 // claimBucket makes the catalog of a stopped node the owner of its bucket, and starts a new backup timeline.

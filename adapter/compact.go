@@ -29,6 +29,9 @@ import (
 // stays there.
 func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	return node.Offline(ctx, cfg, f.DataDir, func(d *node.Dir) error {
+		if err := node.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
+			return err
+		}
 		mismatch := node.CheckRetention(cfg, f.DataDir)
 		cfg, err := node.WithTenants(ctx, cfg, d.Catalog)
 		if err != nil {

@@ -352,7 +352,7 @@ func (c *Compactor) LiftDone(ctx context.Context) error {
 
 // lift is LiftDone for some tenants.
 func (c *Compactor) lift(ctx context.Context, s *catalog.Snapshot, tenants []series.Tenant) error {
-	edit := catalog.Edit{Token: "lift/" + ulid.Make().String()}
+	edit := catalog.Edit{Token: "lift/" + ulid.Make().String(), Base: s.Version()}
 	for _, t := range tenants {
 		for _, ts := range s.Tombstones(t) {
 			if ts.Cause == catalog.Deleted && len(edit.Lift) < liftMost && len(hiddenBy(s, ts, 1)) == 0 {

@@ -198,8 +198,8 @@ func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) 
 	// Where somebody else committed in between, there may be a file that was not
 	// looked at: whoever lifts tombstones that hide nothing will see.
 	if !sum.needed && after.Version() == before.Version()+1 {
-		_, err := d.catalog.Commit(ctx, catalog.Edit{Token: "lift/" + d.tombstone.ID, Lift: []string{d.tombstone.ID}})
-		if err != nil && !errors.Is(err, catalog.ErrConflict) { // Somebody has lifted it by now.
+		_, err := d.catalog.Commit(ctx, catalog.Edit{Token: "lift/" + d.tombstone.ID, Base: after.Version(), Lift: []string{d.tombstone.ID}})
+		if err != nil && !errors.Is(err, catalog.ErrConflict) { // The compactor has lifted it, or will check it again.
 			return none, err
 		}
 	}

@@ -60,6 +60,9 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	if err := os.Rename(from, n.config); err != nil {
 		t.Fatal(err)
 	}
+	if out := runCommand(t, false, "compact", "--config.file="+n.config, "--data.dir="+n.dir); !strings.Contains(out, "the catalog is stale") {
+		t.Errorf("compact: %s", out)
+	}
 	rebuild := []string{"catalog", "rebuild", "--config.file=" + n.config, "--data.dir=" + n.dir}
 	if out := runCommand(t, false, rebuild...); !strings.Contains(out, "to an empty database") {
 		t.Errorf("rebuild over the dump: %s", out)

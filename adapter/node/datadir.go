@@ -120,6 +120,7 @@ func openCatalog(ctx context.Context, cfg config.Config, dir string, guard *rebu
 	o := catalog.DefaultOptions()
 	if guard != nil {
 		o.Later, o.Verify, o.Commits = checkExists(cfg, dir) == nil, guard.Verify, guard.Commits()
+		o.Lost = guard.RecordLoss
 	}
 	if cfg.Catalog.Embedded() {
 		c, err := catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), o, reg)
@@ -549,6 +550,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 	}
 	r.Report, err = rebuild.Run(ctx, made, rebuild.Options{
 		FS: fsys.OS, Owner: ownerOptions(cfg, dir, b), Dir: dir, Node: node, Templates: cfg.StorageOptions(dir, 0).Templates, Progress: p,
+		Shared: !cfg.Catalog.Embedded(),
 	})
 	if err == nil {
 		r.Mode, err = recoverMode(ctx, cfg, dir, made)
@@ -627,9 +629,12 @@ func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is co
 
 // isStale reports whether the node of a data directory has seen a later state of a shared catalog.
 func isStale(ctx context.Context, c *catalog.Catalog, dir string) (bool, error) {
-	guard, unreadable := rebuild.OpenGuard(dir)
-	if !c.Shared() || unreadable != nil { // The node reports an unreadable record. It must not prevent a rebuild.
+	if !c.Shared() {
 		return false, nil
+	}
+	guard, unreadable := rebuild.OpenGuard(dir)
+	if unreadable != nil { // The node reports an unreadable record. It must not prevent a rebuild.
+		return c.Lacks(ctx, catalog.OwnCommits{})
 	}
 	return guard.Stale(ctx, c)
 }

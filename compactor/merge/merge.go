@@ -227,9 +227,7 @@ func (w *task) commit() error {
 	e := catalog.Edit{
 		Token: "compact/" + ulid.Make().String(),
 		Add:   w.made, Remove: w.removed(), Needs: w.needed(), Purged: w.purges(),
-	}
-	if w.job.Kind != plan.Clean { // It adds nothing that was not there.
-		e.Base = w.snapshot.Version()
+		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean,
 	}
 	if w.idle || len(e.Add) == 0 && len(e.Remove) == 0 {
 		return nil

@@ -189,6 +189,7 @@ const ExpireBatch = 500
 
 // Expiry is what retention would change for one tenant.
 type Expiry struct {
+	base       int64 // The version of the snapshot.
 	tombstones []catalog.Tombstone
 	lift       []string
 	Remove     []*catalog.File
@@ -200,7 +201,7 @@ type Expiry struct {
 func (p *Policy) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g Guard) Expiry {
 	hs := p.Horizons(t, now)
 	live, superseded := ruleTombstones(s, t)
-	e := Expiry{lift: superseded}
+	e := Expiry{base: s.Version(), lift: superseded}
 	loss := p.loss(s, t, hs, live)
 	e.Refused = g.check(loss)
 	if e.Refused == nil {
@@ -474,7 +475,7 @@ func (e Expiry) Edits() []catalog.Edit {
 	}
 	edits := make([]catalog.Edit, len(batches))
 	for i, batch := range batches {
-		edits[i].Token = "expire/" + ulid.Make().String()
+		edits[i].Token, edits[i].Base = "expire/"+ulid.Make().String(), e.base
 		for _, f := range batch {
 			edits[i].Remove = append(edits[i].Remove, f.ID)
 		}

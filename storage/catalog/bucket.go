@@ -30,6 +30,11 @@ func bucketNote(ctx context.Context, t *transaction, name string) (value string,
 	return value, err
 }
 
+func writeBucketNote(ctx context.Context, t *transaction, name, value string) error {
+	_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, name, value)
+	return err
+}
+
 // NoteBucket changes what is noted of the bucket under a name: change gets what is there
 // and returns what is to be. It returns that. Of several callers at once, each sees what the
 // one before it has noted; change may be called several times.
@@ -47,8 +52,7 @@ func (c *Catalog) NoteBucket(ctx context.Context, name string, change func(old s
 		if value = change(old); value == old {
 			return nil
 		}
-		_, err = t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, name, value)
-		return err
+		return writeBucketNote(ctx, t, name, value)
 	})
 	if err != nil {
 		return "", fmt.Errorf("save bucket property %s: %w", name, err)
@@ -82,7 +86,7 @@ func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (
 	at := c.opts.now().UnixMilli()
 	err = c.verified(ctx, c.db.Look, func(t *transaction, p Position) (err error) {
 		if p.stale != "" { // Commands may open a stale catalog, but must not back it up.
-			return staleError(p.stale)
+			return p.staleError()
 		}
 		version, err = writeDump(ctx, t, at, begin)
 		return err

@@ -267,6 +267,8 @@ type Options struct {
 	Verify func(Position) error
 	// Commits is the result of Catalog.OwnCommits when the node last ran. A catalog that lacks them is stale.
 	Commits OwnCommits
+	// Lost, if not nil, is called with the missing commit when the catalog turns out to be stale.
+	Lost func(OwnCommit) error
 	// TokenAge is how long the token of an edit is remembered.
 	TokenAge time.Duration
 	// ReceiptAge is how long a tombstone of the cause Deleted is remembered after

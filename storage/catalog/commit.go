@@ -51,6 +51,9 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	var at Position
 	var ancestors commitLog
 	err = c.verified(ctx, c.db.Change, func(t *transaction, p Position) (err error) {
+		if p.stale != "" && e.Base > 0 { // Commands may open a stale catalog, but must not compact it.
+			return p.staleError()
+		}
 		at, settings.Known = p, c.Snapshot()
 		if settings.Now, err = c.clock(ctx, t); err != nil {
 			return err
@@ -162,7 +165,7 @@ func (w *edition) write(ctx context.Context, t *transaction) error {
 	}
 	w.Change = Change{Version: w.version(st), Flushed: w.edit.WAL != nil}
 	steps := []func(context.Context, *transaction) error{
-		w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.tombstones, w.usage, w.erase, w.position, w.token,
+		w.checkBase, w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.tombstones, w.usage, w.erase, w.position, w.token,
 	}
 	for _, step := range steps {
 		if err := step(ctx, t); err != nil {
@@ -306,7 +309,7 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 // alone refuses an edit if somebody else has added aggregates, since it was
 // planned, where it adds some. It runs after the removals.
 func (w *edition) alone(ctx context.Context, t *transaction) error {
-	if w.edit.Base <= 0 {
+	if w.edit.Base <= 0 || w.edit.Rewrite {
 		return nil
 	}
 	for i := range w.edit.Add {

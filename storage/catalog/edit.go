@@ -35,10 +35,12 @@ type Edit struct {
 	// them. If one was removed meanwhile, a tombstone may be lifted that hid rows of it,
 	// which would be seen again in what is added.
 	Needs []string
-	// Base, if not 0, is the version that the added files were planned on. If later
-	// edits added aggregates of the same partition key and kind in the same days, the
-	// edit is an ErrConflict: both would tell of the same samples.
+	// Base is the version of the snapshot that the edit was planned on. Every edit that depends on a
+	// snapshot must set it. The edit is an ErrConflict if the database has since lost or recommitted
+	// commits, or if later edits added aggregates of the same partition key and kind in the same days.
 	Base int64
+	// Rewrite means that the added files contain only rows of the removed ones, so they do not conflict with later aggregates.
+	Rewrite bool
 	// Least, if not 0, is the least number that the commit may get.
 	Least int64
 	// Tables is what the added files hold, by table. It is added to what is known

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,7 +28,7 @@ type OwnCommit struct {
 
 // stale returns the error for a commit that the database lacks and that cannot be recommitted.
 func (o OwnCommit) stale(reason string) staleError {
-	return staleError(fmt.Sprintf("it has lost commit %s of %s, which cannot be recommitted (%s)", o.Token, time.UnixMilli(o.At).UTC().Format(time.RFC3339), reason))
+	return staleError{lost: o, mark: fmt.Sprintf("it has lost commit %s of %s, which cannot be recommitted (%s)", o.Token, time.UnixMilli(o.At).UTC().Format(time.RFC3339), reason)}
 }
 
 // OwnCommits are a node's latest flush and delete. They stand for the earlier ones, because every commit first
@@ -119,14 +120,57 @@ func (c *Catalog) firstLost(ctx context.Context, t *transaction, p Position, com
 	return OwnCommit{}, nil
 }
 
+// Gap reports whether the catalog lacks a commit of its epoch. If it does, since is the time of its last commit
+// before the missing one: whatever else the database lost with that commit is later than since.
+func (c *Catalog) Gap(ctx context.Context, own OwnCommit) (since time.Time, lacks bool, err error) {
+	err = c.db.Look(ctx, func(t *transaction) error {
+		p, err := readHistoryPosition(ctx, t)
+		if err != nil {
+			return err
+		}
+		lost, err := c.firstLost(ctx, t, p, own)
+		if err != nil {
+			return err
+		}
+		log, err := readCommits(ctx, t, `WHERE version IN (SELECT version FROM commits WHERE token = ?)`, own.Token)
+		if err != nil {
+			return err
+		}
+		// A replica's flush has the same token, but another place in the order of writes.
+		found, present := log[own.Token]
+		lacks = lost.Token != "" || present && own.Epoch == p.Epoch && !found.recovery && found.at != own.At
+		var at int64
+		err = t.QueryRow(ctx, `SELECT coalesce(max(committed_at), 0) FROM commits WHERE committed_at < ?`, own.At).Scan(&at)
+		since = time.UnixMilli(at)
+		return err
+	})
+	if err != nil {
+		return since, false, fmt.Errorf("look up commit %s: %w", own.Token, err)
+	}
+	return since, lacks, nil
+}
+
+// PurgedVersion returns the latest version whose removed files the catalog may have forgotten.
+func (c *Catalog) PurgedVersion(ctx context.Context) (version int64, err error) {
+	err = c.db.Look(ctx, func(t *transaction) error {
+		st, err := readState(ctx, t)
+		version = st.Purged
+		return err
+	})
+	return version, err
+}
+
 // errRecommit means that the database lacks commits, which Refresh must deal with first.
 var errRecommit = errors.New("the catalog database has lost recent commits")
 
-// staleError means that the database lacks a commit that no node can repeat. Its value is the stale mark.
-type staleError string
+// staleError means that the database lacks a commit that no node can repeat.
+type staleError struct {
+	mark string // The value of staleNote.
+	lost OwnCommit
+}
 
 func (e staleError) Error() string {
-	return "the catalog is stale: " + string(e) + ". The database was restored from a dump or failed over to a lagging standby, " +
+	return "the catalog is stale: " + e.mark + ". The database was restored from a dump or failed over to a lagging standby, " +
 		"so samples would be missing or deleted samples would reappear. " + owner.Remedies
 }
 
@@ -153,7 +197,7 @@ func (c *Catalog) verify(ctx context.Context, t *transaction, own ownState) (p P
 	}
 	if c.opts.Verify != nil {
 		if p.stale != "" {
-			return p, staleError(p.stale)
+			return p, p.staleError()
 		}
 		if err := c.opts.Verify(p); err != nil {
 			return p, err
@@ -179,15 +223,24 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 		return *earlier
 	}
 	text := err.Error()
-	if stale := staleError(""); errors.As(err, &stale) {
+	if stale := (staleError{}); errors.As(err, &stale) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), markTimeout)
 		defer cancel()
 		err := c.db.Change(ctx, func(t *transaction) error {
-			_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING`, staleNote, string(stale))
+			lost, err := json.Marshal(stale.lost)
+			if err != nil {
+				return err
+			}
+			_, err = t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?), (?, ?) ON CONFLICT (name) DO NOTHING`, staleNote, stale.mark, lostNote, string(lost))
 			return err
 		})
 		if err != nil {
 			text += fmt.Sprintf(" (marking the catalog for other nodes failed: %v)", err)
+		}
+		if c.opts.Lost != nil && stale.lost.Token != "" {
+			if err := c.opts.Lost(stale.lost); err != nil {
+				text += fmt.Sprintf(" (%v)", err)
+			}
 		}
 	}
 	// It must not wrap ErrUnchanged: it is also returned after a commit whose outcome is unknown.

@@ -216,3 +216,54 @@ func TestWrongClockDoesNotHideLostCommit(t *testing.T) {
 		t.Errorf("got %v, want a stale catalog", err)
 	}
 }
+
+func TestPlanBeforeRecommitConflicts(t *testing.T) {
+	server := storagetest.StartPostgres(t)
+	url := server.Database()
+	a := connect(t, url)
+	commitAll(t, a, flushEdit("old", "old"), deleteEdit("pending"))
+	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
+	b := connect(t, url)
+	commitAll(t, b, Edit{Token: "flush/overtakes", Least: 100})
+	planned := b.Snapshot().Version()
+	if err := a.Refresh(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	merge := Edit{Token: "merge", Add: []File{sampleFile("merged", 1)}, Remove: []string{"old"}}
+	clean := merge
+	clean.Token, clean.Rewrite = "clean", true
+	for _, e := range []Edit{merge, clean, {Token: "expire", Remove: []string{"old"}}, {Token: "lift", Lift: []string{"pending"}}} {
+		e.Base = planned
+		if _, err := b.Commit(t.Context(), e); !errors.Is(err, ErrConflict) {
+			t.Errorf("%s: got %v, want a conflict", e.Token, err)
+		}
+	}
+	merge.Base = a.Snapshot().Version()
+	commitAll(t, b, merge)
+}
+
+func TestStaleMarkNamesLostCommit(t *testing.T) {
+	server := storagetest.StartPostgres(t)
+	url := server.Database()
+	a := connect(t, url)
+	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
+	command := connect(t, url)
+	commitAll(t, command, Edit{Token: "compact/1", Least: 100})
+	if err := a.Refresh(t.Context()); !errors.Is(err, ErrWrongHistory) {
+		t.Fatalf("got %v, want a stale catalog", err)
+	}
+	var lost OwnCommit
+	command.opts.Lost = func(o OwnCommit) error { lost = o; return nil }
+	if _, err := command.Commit(t.Context(), Edit{Token: "compact/2", Base: 100}); !errors.Is(err, ErrWrongHistory) {
+		t.Errorf("compaction: got %v, want a stale catalog", err)
+	}
+	if want := a.OwnCommits().Delete; lost != want {
+		t.Errorf("lost commit: got %+v, want %+v", lost, want)
+	}
+	if err := command.StartEpoch(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if p, err := command.Position(t.Context()); p.lost != "" || err != nil {
+		t.Errorf("in a new epoch: %+v, %v", p, err)
+	}
+}

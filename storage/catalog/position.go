@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -18,6 +19,10 @@ const (
 	epochNote    = "epoch"
 	restoredNote = "restored"
 	staleNote    = "stale"
+	// lostNote is the OwnCommit, as JSON, whose loss made the catalog stale.
+	lostNote = staleNote + "/commit"
+	// recoveredNote is the version of the latest recovery from lost commits.
+	recoveredNote = "recovered"
 )
 
 // ErrWrongHistory means that a catalog is not the continuation of the one that a node has been using.
@@ -33,6 +38,14 @@ type Position struct {
 	Version int64 `json:"version"`
 
 	stale string // Why a node marked the catalog as stale. Empty if none did.
+	lost  string // The value of lostNote.
+}
+
+// staleError returns the error for a catalog that is marked as stale.
+func (p Position) staleError() staleError {
+	e := staleError{mark: p.stale}
+	_ = json.Unmarshal([]byte(p.lost), &e.lost) // The mark applies even if the commit is unknown.
+	return e
 }
 
 // Before reports whether p is an earlier state of the same store than q.
@@ -55,8 +68,8 @@ func (c *Catalog) Position(ctx context.Context) (p Position, err error) {
 func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err error) {
 	const note = `coalesce((SELECT value FROM bucket WHERE name = ?), '')`
 	var epoch, restored string
-	err = t.QueryRow(ctx, `SELECT version, `+note+`, `+note+`, `+note+`, `+note+` FROM catalog_state WHERE id = 1`,
-		owner.IdentityNote, staleNote, epochNote, restoredNote).Scan(&p.Version, &p.Store, &p.stale, &epoch, &restored)
+	err = t.QueryRow(ctx, `SELECT version, `+note+`, `+note+`, `+note+`, `+note+`, `+note+` FROM catalog_state WHERE id = 1`,
+		owner.IdentityNote, staleNote, lostNote, epochNote, restoredNote).Scan(&p.Version, &p.Store, &p.stale, &p.lost, &epoch, &restored)
 	if errors.Is(err, sql.ErrNoRows) {
 		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: its state is missing")
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -135,7 +136,11 @@ func (c *Catalog) recommit(ctx context.Context, t *transaction, behind int64) (i
 	for i := range lost {
 		behind = max(behind, lost[i].version)
 	}
-	if _, err := writeEdit(ctx, t, &Edit{Token: recoveryPrefix + rand.Text(), Least: behind + 1}, settings); err != nil {
+	done, err := writeEdit(ctx, t, &Edit{Token: recoveryPrefix + rand.Text(), Least: behind + 1}, settings)
+	if err != nil {
+		return 0, err
+	}
+	if err := writeBucketNote(ctx, t, recoveredNote, strconv.FormatInt(done.Change.Version, 10)); err != nil {
 		return 0, err
 	}
 	for i := range lost {
@@ -147,6 +152,30 @@ func (c *Catalog) recommit(ctx context.Context, t *transaction, behind int64) (i
 		}
 	}
 	return len(lost), nil
+}
+
+// checkBase rejects an edit that was planned before the latest recovery from lost commits. Its outputs would
+// hide the recommitted edits, which have earlier sequence numbers than the plan.
+func (w *edition) checkBase(ctx context.Context, t *transaction) error {
+	if w.edit.Base <= 0 {
+		return nil
+	}
+	note, err := bucketNote(ctx, t, recoveredNote)
+	if err != nil || note == "" {
+		return err
+	}
+	recovered, err := strconv.ParseInt(note, 10, 64)
+	if err != nil {
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", recoveredNote, err)
+	}
+	if w.edit.Base < recovered || w.edit.Base > w.Before.Version {
+		return series.Errorf(ErrConflict, "the edit was planned on version %d, and the database has since lost commits", w.edit.Base)
+	}
+	// Versions of the lost history can be higher than that of the recovery, if this node has not noticed the loss yet.
+	if _, err = catchUp(ctx, t, w.Known, w.Before); errors.Is(err, series.ErrCorrupt) {
+		return errRecommit
+	}
+	return err
 }
 
 // writeAgain writes a lost edit, and marks its new version so that other nodes can tell it from a new commit.

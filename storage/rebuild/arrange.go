@@ -35,6 +35,7 @@ func (w *work) follow(ctx context.Context) error {
 		return err
 	}
 	flushed := slices.Collect(s.All())
+	compacted := slices.DeleteFunc(slices.Clone(flushed), func(f *catalog.File) bool { return f.Level == 0 })
 	for i := range removed {
 		flushed = append(flushed, &removed[i].File)
 	}
@@ -49,6 +50,12 @@ func (w *work) follow(ctx context.Context) error {
 			if later.ID > f.ID && later.Tenant == f.Tenant && later.MinT <= f.MaxT && later.MaxT >= f.MinT {
 				f.Seq = max(1, min(f.Seq, later.Seq-1))
 			}
+		}
+		// A compacted file can combine writes from before and after a lost flush.
+		if w.Incomplete() && slices.ContainsFunc(compacted, func(c *catalog.File) bool {
+			return c.Created > f.Created && c.Tenant == f.Tenant && c.MinT <= f.MaxT && c.MaxT >= f.MinT
+		}) {
+			w.Unordered = append(w.Unordered, f.Name)
 		}
 		for _, t := range s.Tombstones(f.Tenant) {
 			if t.Created > f.Created {

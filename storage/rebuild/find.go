@@ -49,9 +49,11 @@ func (w *work) find(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	orphaned := map[string]bool{}
 	for _, o := range orphans {
-		known[o.Name] = true
+		orphaned[o.Name] = true
 	}
+	var adopted []string
 	total := int64(0)
 	err = w.Owner.Bucket.List(ctx, "", func(i bucket.Info) error {
 		delete(missing, i.Name)
@@ -63,11 +65,21 @@ func (w *work) find(ctx context.Context) error {
 		if id, err := ulid.ParseStrict(parts.ID); err == nil {
 			written = ulid.Time(id.Time())
 		}
-		// What was merged since the copy is merged again, and what was flushed long before it
-		// and is not in it was never committed.
-		if !w.Copy.IsZero() && (parts.Level > 0 || written.Before(w.Copy.Add(-uncommitted))) {
-			w.Left++
+		// A flush was never committed if the snapshot omits it although the snapshot is complete until long after
+		// it. That does not hold if the database lost commits unnoticed, so a shared catalog keeps such files.
+		abandoned := written.Before(w.Complete.Add(-uncommitted)) || orphaned[i.Name] && !w.Incomplete()
+		switch {
+		case w.Copy.IsZero():
+		case parts.Level == 0 && abandoned && w.Shared:
+			w.Unlisted = append(w.Unlisted, i.Name)
 			return nil
+		case parts.Level > 0 || abandoned: // Compaction is repeated.
+			if !orphaned[i.Name] {
+				w.Left++
+			}
+			return nil
+		case orphaned[i.Name]:
+			adopted = append(adopted, i.Name)
 		}
 		w.found = append(w.found, &found{short: parts.Short, File: catalog.File{
 			ID: parts.ID, Tenant: parts.Tenant, Kind: catalog.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
@@ -76,12 +88,15 @@ func (w *work) find(ctx context.Context) error {
 		total += i.Size
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 	for name := range missing {
 		w.Missing = append(w.Missing, name)
 	}
 	slices.Sort(w.Missing)
 	w.Progress.total.Store(total)
-	return err
+	return w.catalog.ForgetOrphanCandidates(ctx, append(adopted, w.Unlisted...))
 }
 
 // readers is how many files are read at once.

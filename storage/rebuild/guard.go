@@ -33,6 +33,7 @@ type positionFile struct {
 	Format int `json:"format"`
 	catalog.Position
 	Commits catalog.OwnCommits `json:"commits,omitzero"`
+	Lost    catalog.OwnCommit  `json:"lost,omitzero"`
 }
 
 // Guard keeps a node from using a shared catalog that does not belong with its data directory: one that
@@ -45,6 +46,7 @@ type Guard struct {
 	mu      sync.Mutex
 	saved   catalog.Position   // The content of the file. Zero if there is none, as in directories of earlier releases.
 	commits catalog.OwnCommits // Also in the file.
+	lost    catalog.OwnCommit  // Also in the file. See RecordLoss.
 	// floor is the earliest acceptable position. A database that fails over may lose the commits in recent,
 	// because running nodes commit them again.
 	floor  catalog.Position
@@ -69,7 +71,7 @@ func OpenGuard(dir string) (*Guard, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read %s: %w. If the catalog is up to date, run \"herringbone catalog claim\" to replace the file", name, err)
 	}
-	return &Guard{dir: dir, now: time.Now, saved: f.Position, commits: f.Commits, floor: f.Position}, nil
+	return &Guard{dir: dir, now: time.Now, saved: f.Position, commits: f.Commits, lost: f.Lost, floor: f.Position}, nil
 }
 
 // Commits returns the value for catalog.Options.Commits.
@@ -79,6 +81,18 @@ func (g *Guard) Commits() catalog.OwnCommits {
 	return g.commits
 }
 
+// RecordLoss implements catalog.Options.Lost. A rebuild uses the record to recognize catalog snapshots that were
+// taken after the loss, because it has no access to the stale database.
+func (g *Guard) RecordLoss(lost catalog.OwnCommit) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.lost.Store == lost.Store && g.lost.Epoch == lost.Epoch && g.lost.Token != "" && g.lost.At <= lost.At {
+		return nil
+	}
+	g.lost = lost
+	return writePosition(g.dir, positionFile{Position: g.saved, Commits: g.commits, Lost: lost})
+}
+
 // ForgetCommits removes the node's commits from the record in a data directory. A migration that renames
 // the node's WAL drops their tokens.
 func ForgetCommits(dir string) error {
@@ -86,7 +100,7 @@ func ForgetCommits(dir string) error {
 	if err != nil || g.commits == (catalog.OwnCommits{}) {
 		return err
 	}
-	return writePosition(dir, g.saved, catalog.OwnCommits{})
+	return writePosition(dir, positionFile{Position: g.saved})
 }
 
 // Accept records in a data directory that it belongs with the catalog as it is now.
@@ -95,11 +109,12 @@ func Accept(ctx context.Context, c *catalog.Catalog, dir string) error {
 	if err != nil {
 		return err
 	}
-	return writePosition(dir, p, catalog.OwnCommits{})
+	return writePosition(dir, positionFile{Position: p})
 }
 
-func writePosition(dir string, p catalog.Position, commits catalog.OwnCommits) error {
-	text, err := json.Marshal(positionFile{positionFormat, p, commits})
+func writePosition(dir string, f positionFile) error {
+	f.Format = positionFormat
+	text, err := json.Marshal(f)
 	if err == nil {
 		err = fsys.Replace(filepath.Join(dir, positionName), append(text, '\n'))
 	}
@@ -162,7 +177,7 @@ func (g *Guard) enterRestoredLocked(p catalog.Position) error {
 				time.UnixMilli(p.Restored).UTC().Format(time.RFC3339), g.dir)
 		}
 	}
-	if err := writePosition(g.dir, p, g.commits); err != nil {
+	if err := writePosition(g.dir, positionFile{Position: p, Commits: g.commits, Lost: g.lost}); err != nil {
 		return err
 	}
 	g.saved, g.floor, g.recent = p, p, nil
@@ -219,7 +234,7 @@ func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner
 	if p == g.saved && commits == g.commits {
 		return nil
 	}
-	if err := writePosition(g.dir, p, commits); err != nil {
+	if err := writePosition(g.dir, positionFile{Position: p, Commits: commits, Lost: g.lost}); err != nil {
 		return err
 	}
 	g.saved, g.commits, g.recent = p, commits, append(g.recent, sighting{p, g.now()})

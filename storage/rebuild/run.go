@@ -28,6 +28,8 @@ type Options struct {
 	// Templates are the partition tags by tenant: see storage.WriteOptions.
 	Templates map[series.Tenant]series.Template
 	Progress  *Progress // nil: nobody asks.
+	// Shared means that the catalog was in a database server, which can lose commits.
+	Shared bool
 }
 
 // Progress is how far Run is. Its method may be called from any goroutine.
@@ -49,7 +51,19 @@ type Report struct {
 	RetentionPaused bool
 	Missing         []string // Objects of live files that are not there.
 	Damaged         []string // What could not be read, and why.
+	// Lost is the time of the earliest commit that the newest snapshot is known to have lost, or zero.
+	Lost time.Time
+	// Complete is the time up to which the snapshot has all commits, as far as is known. It is
+	// before Copy if no usable snapshot precedes the loss.
+	Complete time.Time
+	// Unordered are added files whose place in the order of writes is uncertain.
+	Unordered []string
+	// Unlisted are flushed files that were left out because the snapshot should list them if they were committed.
+	Unlisted []string
 }
+
+// Incomplete reports whether the rebuild had to start from a snapshot that has lost commits.
+func (r *Report) Incomplete() bool { return r.Complete.Before(r.Copy) }
 
 // work is one run.
 type work struct {
@@ -59,7 +73,7 @@ type work struct {
 	found   []*found
 	tables  tables
 	revived []catalog.Tombstone // See follow.
-	stale   bool                // The newest copy of the catalog could not be read.
+	stale   bool                // The newest copy of the catalog was not used.
 }
 
 // Run makes a catalog in a new SQLite database, whose file is not there yet. It changes
@@ -83,29 +97,6 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 		}
 	}
 	return w.Report, nil
-}
-
-// restore begins with the last copy that can be read.
-func (w *work) restore(ctx context.Context, path string) error {
-	list, err := owner.Copies(ctx, w.Owner.Bucket)
-	if err != nil {
-		return err
-	}
-	for i := len(list) - 1; i >= 0; i-- {
-		at, err := w.read(ctx, list[i].Name, path)
-		if err == nil {
-			w.Copy = time.UnixMilli(at)
-			return nil
-		}
-		if !errors.Is(err, series.ErrCorrupt) {
-			return err
-		}
-		w.Damaged, w.stale = append(w.Damaged, fmt.Sprintf("%s: %v", list[i].Name, err)), true
-		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
 }
 
 func (w *work) read(ctx context.Context, name, path string) (at int64, err error) {
@@ -175,7 +166,7 @@ func (w *work) pauseRetention(ctx context.Context) error {
 	}
 	tenants := slices.ContainsFunc(w.catalog.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant })
 	note, err := w.catalog.NoteBucket(ctx, owner.RetentionPausedNote, func(old string) string {
-		if w.Copy.IsZero() || w.stale || tenants || access.Version > 0 {
+		if w.Copy.IsZero() || w.stale || w.Incomplete() || tenants || access.Version > 0 {
 			return time.Now().UTC().Format(time.RFC3339)
 		}
 		return old
@@ -201,7 +192,7 @@ func (w *work) own(ctx context.Context) error {
 	if err := owner.New(o).Adopt(ctx); err != nil {
 		return err
 	}
-	w.Kept = w.Aggregates > 0 || len(w.Damaged) > 0
+	w.Kept = w.Aggregates > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0 || !w.Lost.IsZero()
 	if !w.Kept && !w.Copy.IsZero() {
 		return nil // What the copy says of it holds.
 	}

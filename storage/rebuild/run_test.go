@@ -33,6 +33,7 @@ type rig struct {
 	t      *testing.T
 	dir    string
 	bucket *bucket.Directory
+	shared bool
 }
 
 func newRig(t *testing.T) *rig {
@@ -114,7 +115,7 @@ func (r *rig) run() (Report, *catalog.Catalog, []catalog.File) {
 	r.t.Helper()
 	path := filepath.Join(r.t.TempDir(), "new.db")
 	report, err := Run(r.t.Context(), path, Options{
-		FS: fsys.OS, Dir: r.dir, Node: "node", Templates: map[series.Tenant]series.Template{"t": {{Label: "job"}, {Label: "__name__"}}},
+		FS: fsys.OS, Shared: r.shared, Dir: r.dir, Node: "node", Templates: map[series.Tenant]series.Template{"t": {{Label: "job"}, {Label: "__name__"}}},
 		Owner: owner.Options{Bucket: r.bucket, Place: "the bucket", Alone: true},
 	})
 	if err != nil {
