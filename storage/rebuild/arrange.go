@@ -52,7 +52,7 @@ func (w *work) follow(ctx context.Context) error {
 			}
 		}
 		// A compacted file can combine writes from before and after a lost flush.
-		if w.Incomplete() && slices.ContainsFunc(compacted, func(c *catalog.File) bool {
+		if (w.Incomplete() || f.omitted) && slices.ContainsFunc(compacted, func(c *catalog.File) bool {
 			return c.Created > f.Created && c.Tenant == f.Tenant && c.MinT <= f.MaxT && c.MaxT >= f.MinT
 		}) {
 			w.Unordered = append(w.Unordered, f.Name)

@@ -3,6 +3,7 @@ package rebuild
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 
 // TestSnapshotAfterLostCommit: the database loses a flush, and then compacts the file that the flush overwrote.
 func TestSnapshotAfterLostCommit(t *testing.T) {
-	for _, name := range []string{"earlier snapshot", "no earlier snapshot", "input collected", "own flush", "unknown loss"} {
+	for _, name := range []string{"earlier snapshot", "no earlier snapshot", "input collected", "own flush", "delayed commit", "unknown loss"} {
 		t.Run(name, func(t *testing.T) {
 			must := func(err error) {
 				t.Helper()
@@ -38,7 +39,11 @@ func TestSnapshotAfterLostCommit(t *testing.T) {
 				must(own.Save(ctx))
 			}
 
-			lost := r.samples("k=1", 0, -200, 0, 5, "a")
+			written := -200
+			if name == "delayed commit" {
+				written = -400
+			}
+			lost := r.samples("k=1", 0, written, 0, 5, "a")
 			p, err := c.Position(ctx)
 			must(err)
 			commit := catalog.OwnCommit{Token: "flush/lost", At: start.Add(-199 * time.Minute).UnixMilli(), Store: p.Store, Epoch: p.Epoch}
@@ -69,8 +74,13 @@ func TestSnapshotAfterLostCommit(t *testing.T) {
 			switch name {
 			case "no earlier snapshot", "input collected":
 				want, unordered = []string{merged.Name, lost}, []string{lost}
+			case "delayed commit":
+				want = []string{lost, old}
 			case "unknown loss":
 				want, unlisted = []string{merged.Name}, []string{lost}
+			}
+			if name == "delayed commit" { // Both files have the lowest sequence number.
+				slices.SortFunc(files, func(a, b catalog.File) int { return strings.Compare(a.ID, b.ID) })
 			}
 			if !slices.Equal(names(files), want) {
 				t.Errorf("files: %q, want %q", names(files), want)

@@ -25,6 +25,7 @@ import (
 type found struct {
 	catalog.File
 	short    bool  // Partition is only the beginning of the key.
+	omitted  bool  // The snapshot would list it if no commit had been lost.
 	sequence int64 // That it tells itself.
 	counted  int64 // Of aggregates: the samples that they tell of.
 }
@@ -65,9 +66,10 @@ func (w *work) find(ctx context.Context) error {
 		if id, err := ulid.ParseStrict(parts.ID); err == nil {
 			written = ulid.Time(id.Time())
 		}
-		// A flush was never committed if the snapshot omits it although the snapshot is complete until long after
-		// it. That does not hold if the database lost commits unnoticed, so a shared catalog keeps such files.
-		abandoned := written.Before(w.Complete.Add(-uncommitted)) || orphaned[i.Name] && !w.Incomplete()
+		// A flush that a much later snapshot omits was never committed, unless the database has lost commits.
+		// Such a file is added if a loss is known, and kept in the bucket if one is possible.
+		omitted := written.Before(w.Copy.Add(-uncommitted)) || orphaned[i.Name]
+		abandoned := omitted && w.Lost.IsZero()
 		switch {
 		case w.Copy.IsZero():
 		case parts.Level == 0 && abandoned && w.Shared:
@@ -81,7 +83,7 @@ func (w *work) find(ctx context.Context) error {
 		case orphaned[i.Name]:
 			adopted = append(adopted, i.Name)
 		}
-		w.found = append(w.found, &found{short: parts.Short, File: catalog.File{
+		w.found = append(w.found, &found{short: parts.Short, omitted: omitted, File: catalog.File{
 			ID: parts.ID, Tenant: parts.Tenant, Kind: catalog.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
 			Level: parts.Level, Name: i.Name, Size: i.Size, Created: written.UnixMilli(),
 		}})
