@@ -80,6 +80,12 @@ func (q *query) deletable(ref syntax.Table) (plan.Table, error) {
 		return plan.Table{}, syntax.ErrorAt(-1, "cannot delete from %s: DELETE supports only metric tables and the samples table", ref.Name)
 	}
 	table, err := q.tables.Find(ref)
+	for _, name := range q.written(ref) {
+		// The conditions were parsed without the table, so they treat every spelling of time as the timestamp.
+		if err == nil && syntax.Fold(name) == "time" && spellsLabel(table, name) {
+			err = syntax.ErrorAt(-1, "%s is ambiguous: write time for the timestamp, or the column name that DESCRIBE shows for the label %s", name, name)
+		}
+	}
 	if err == nil && table.Alike {
 		// deleteLabel tells labels apart that differ only in case, so one column can stand for all of them.
 		seen := map[string]bool{}
@@ -105,10 +111,9 @@ func (q *query) bind(table plan.Table) error {
 	ref := q.statement.Tables[0]
 	columns := slices.Clone(table.Columns)
 	for _, c := range q.statement.Delete.Columns {
-		for i := range columns {
-			if syntax.Fold(columns[i].Name) == syntax.Fold(c.Column) && spellsLabel(table, c.Column) {
-				columns[i].Kind = plan.Label // For example, the label Value is text, unlike the column value.
-			}
+		if spellsLabel(table, c.Column) { // For example, the label Value is text, unlike the column value.
+			columns = slices.DeleteFunc(columns, func(other plan.Column) bool { return syntax.Fold(other.Name) == syntax.Fold(c.Column) })
+			columns = append(columns, plan.Column{Kind: plan.Label, Name: c.Column, Label: c.Column})
 		}
 	}
 	table.Columns = columns

@@ -110,6 +110,17 @@ func TestSQLDeleteByExactLabels(t *testing.T) {
 	r.counts("after DELETE", map[string]string{"SELECT sum(value) FROM m_": "10"})
 }
 
+func TestSQLDeleteByLabelsNamedLikeOtherColumns(t *testing.T) {
+	r := newRig(t, func(r *rig, o *sql.EngineOptions) { o.Delete = r.store.Delete })
+	r.write(point{series1("Time", "2001-01-01"), start, 1}, point{series1("Count", "a"), start, 2}, point{series1("job", "b"), start, 4})
+	if _, err := r.ask(sql.Request{SQL: `DELETE FROM m_ WHERE "Time" >= '2001-01-01'`, Writes: true}); err == nil || !strings.Contains(err.Error(), "ambiguous") {
+		t.Errorf("DELETE by the label Time: %v", err)
+	}
+	r.mustAsk(sql.Request{SQL: "DELETE FROM m_ WHERE label_Time = '2001-01-01' AND time > '2001-01-01'", Writes: true})
+	r.mustAsk(sql.Request{SQL: "DELETE FROM m_ WHERE Count = 'a'", Writes: true})
+	r.counts("after DELETE", map[string]string{"SELECT sum(value) FROM m_": "4"})
+}
+
 // Metrics with a zero byte in their name are listed, and can be read.
 func TestSQLMetricWithZeroByte(t *testing.T) {
 	r := newRig(t, nil)
