@@ -126,20 +126,34 @@ func mentionsTable(l items) bool {
 // withEscapes makes the backslash the escape character of LIKE and ILIKE, as in PostgreSQL, if the pattern is one string
 // or parameter. DuckDB has no default.
 func withEscapes(l items) (out items) {
+	end := -1
 	for i, it := range l {
-		it.inner = withEscapes(it.inner)
-		out = append(out, it)
-		before := l.at(i - 1)
-		if before.is("$", "e") && !it.spaced { // $1 and E'…' are two tokens each.
-			before = l.at(i - 2)
-		} else if !strings.HasSuffix(it.text, "'") {
-			continue
+		if it.is("like", "ilike") {
+			end = l.patternEnd(i + 1)
 		}
-		if next := l.at(i + 1); before.is("like", "ilike") && (next.text == "" || next.is(",", ";") || next.word && !next.is("escape", "collate")) {
+		it.inner = withEscapes(it.inner)
+		if out = append(out, it); i == end {
 			out = append(out, raw(`ESCAPE '\'`))
 		}
 	}
 	return out
+}
+
+// patternEnd returns the last item of the pattern that starts at l[i]. It returns -1 if the pattern has an ESCAPE clause,
+// or is more than a string or parameter with an optional cast.
+func (l items) patternEnd(i int) int {
+	if l.at(i).is("$", "e") && !l.at(i+1).spaced { // $1 and E'…' are two tokens each.
+		i++
+	} else if !strings.HasSuffix(l.at(i).text, "'") {
+		return -1
+	}
+	if l.at(i+1).is(":") && l.at(i+2).is(":") && l.at(i+3).is("varchar", "text", "name") {
+		i += 3
+	}
+	if next := l.at(i + 1); next.text == "" || next.is(",", ";") || next.word && !next.is("escape", "collate") {
+		return i
+	}
+	return -1
 }
 
 // localName is the name of a table's common table expression.

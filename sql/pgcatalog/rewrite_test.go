@@ -70,6 +70,7 @@ func TestLikeHasAnEscapeCharacter(t *testing.T) {
 		`a LIKE 'x\_y' AND b NOT ILIKE $1 ORDER BY 1`: `a LIKE 'x\_y' ESCAPE '\' AND b NOT ILIKE $1 ESCAPE '\' ORDER BY 1`,
 		`(a LIKE lower(E'x') || '%'::text)`:           `(a LIKE lower(E'x') || '%'::text)`,
 		`(a LIKE E'x') AND a LIKE '%' || right(b, 1)`: `(a LIKE E'x' ESCAPE '\') AND a LIKE '%' || right(b, 1)`,
+		`a LIKE $1::VARCHAR`:                          `a LIKE $1::VARCHAR ESCAPE '\'`,
 		`a LIKE 'x' ESCAPE '!'`:                       `a LIKE 'x' ESCAPE '!'`,
 	} {
 		if got, err := Rewrite("SELECT 1 FROM pg_class WHERE "+condition, session); err != nil || !strings.HasSuffix(got, want) {

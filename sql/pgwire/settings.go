@@ -109,13 +109,16 @@ type settings struct {
 // encoding or timeout is an error. The client is told which values are in effect.
 func (s *settings) start(params map[string]string) error {
 	s.session, s.local, s.reported = map[string]string{}, map[string]string{}, map[string]string{}
+	all := map[string]string{}
 	for option := range strings.FieldsSeq(params["options"]) {
 		if name, value, ok := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(option, "-c"), "--"), "="); ok {
-			params[name] = value
+			all[syntax.Fold(strings.ReplaceAll(name, "-", "_"))] = value
 		}
 	}
-	for name, value := range params {
-		name = syntax.Fold(name)
+	for name, value := range params { // As in PostgreSQL, they override options.
+		all[syntax.Fold(name)] = value
+	}
+	for name, value := range all {
 		if err := s.set(name, value, false); err != nil && (name == "client_encoding" || name == "statement_timeout") {
 			return err
 		}
