@@ -27,7 +27,7 @@ type API struct {
 	Stored func() []series.Tenant
 	// HasData, if not nil, is a slower lookup for a tenant that Stored does not return. It covers all nodes.
 	HasData func(ctx context.Context, t series.Tenant) (bool, error)
-	// WouldExpire, if not nil, reports whether settings would delete samples that the tenant already has.
+	// WouldExpire, if not nil, reports whether settings could delete samples that the tenant already has.
 	WouldExpire func(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error)
 	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data.
 	CheckChange func(ctx context.Context, t series.Tenant, old, next json.RawMessage) error
@@ -203,7 +203,7 @@ func (a *API) keepsSamples(ctx context.Context, t *Tenant) error {
 	if expires, err := a.WouldExpire(ctx, t.Name, t.Settings); err != nil || !expires {
 		return err
 	}
-	return refuse(http.StatusConflict, "tenant %s already has samples that are older than these settings would retain; if you intend to delete them, use herringbone tenant set", t.Name)
+	return refuse(http.StatusConflict, "tenant %s already has samples that these settings might not retain; if you intend to apply them to those samples, use herringbone tenant set", t.Name)
 }
 
 // SetTenant changes settings: those that the body has, as a JSON merge patch (RFC 7396). null takes one back.

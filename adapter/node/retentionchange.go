@@ -1,10 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"herringbone/adapter/config"
@@ -117,7 +119,7 @@ func (n *node) expiredByChange(ctx context.Context, c config.Config, t series.Te
 	return share, nil
 }
 
-// wouldExpire reports whether giving a tenant its first settings would delete any of its samples.
+// wouldExpire reports whether giving a tenant its first settings could delete any of its samples.
 func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error) {
 	s, err := config.ParseTenantSettings(settings)
 	if err != nil {
@@ -127,11 +129,17 @@ func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.R
 	if err != nil {
 		return false, err
 	}
-	// The settings can also replace longer rules from the configuration file.
-	if share, err := n.expiredByChange(ctx, c, t, nil, settings); err != nil || share > 0 || s.ShortestRetention() == 0 {
-		return share > 0, err
+	replacesRules := s.RetentionRules != nil && slices.ContainsFunc(c.Storage.RetentionRules, func(r config.RetentionRule) bool { return r.Tenant == string(t) }) ||
+		s.Downsampling != nil && slices.ContainsFunc(c.Downsampling, func(r config.DownsamplingRule) bool {
+			return cmp.Or(r.Tenant, string(series.DefaultTenant)) == string(t)
+		})
+	if replacesRules { // They may retain more than the new ones.
+		return n.store.HasTenant(ctx, t)
 	}
-	set, err := n.store.Select(ctx, t, series.Query{ // This includes unflushed samples.
+	if s.ShortestRetention() == 0 {
+		return false, nil
+	}
+	set, err := n.store.Select(ctx, t, series.Query{
 		MinT: math.MinInt64, MaxT: time.Now().Add(-s.ShortestRetention()).UnixMilli(), NoSamples: true, Unsorted: true,
 	})
 	if err != nil {

@@ -63,12 +63,12 @@ func TestAdvanceRetentionCheckCoversRules(t *testing.T) {
 
 func TestCreatingATenantCannotDropALongerRule(t *testing.T) {
 	n := tenantNode(t)
-	tenantWithHistory(t, n)
+	do := requester(t, n)
+	do(http.StatusNoContent, "acme", http.MethodPost, "/write", fmt.Sprint("m,job=a value=1 ", time.Now().Add(-48*time.Hour).UnixNano())) // Not flushed.
 	c := *n.applied.Load()
 	c.Storage.Retention = config.Duration(24 * time.Hour)
 	c.Storage.RetentionRules = []config.RetentionRule{{Tenant: "acme", Match: "{job='a'}", Keep: config.Duration(365 * 24 * time.Hour)}}
 	n.applied.Store(&c)
-	do := requester(t, n)
 	do(http.StatusConflict, "", http.MethodPost, "/api/v1/admin/tenants", `{"name": "acme", "settings": {"retention_rules": []}}`)
 	do(http.StatusOK, "", http.MethodPost, "/api/v1/admin/tenants", `{"name": "acme", "settings": {}}`)
 }
