@@ -2,6 +2,7 @@ package sql
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"time"
 
@@ -16,8 +17,8 @@ import (
 type Client struct {
 	Tenant         string // Empty if the client specified none.
 	User, Password string // In token mode, the password is the token.
-	Certified      bool   // The client presented a TLS certificate, and it was verified.
 	Address, Agent string
+	Chains         [][]*x509.Certificate // The chains with which the TLS handshake verified the client's certificate.
 }
 
 // Failure describes an error for a client.

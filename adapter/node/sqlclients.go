@@ -91,7 +91,7 @@ func (n *node) checkSQLAddress(ctx context.Context, e server.Exposure, setting, 
 
 // authorizeSQL implements sql.Authorize.
 func (n *node) authorizeSQL(ctx context.Context, c sql.Client) (*sql.Grant, error) {
-	if err := n.credentials.Verify(c.User, c.Password, c.Certified); err != nil {
+	if err := n.credentials.Verify(c.User, c.Password, c.Chains); err != nil {
 		return nil, err
 	}
 	ctx, tenant, end, err := n.gate.AdmitReader(withClient(ctx, c), c.Tenant, c.Password)

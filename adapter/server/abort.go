@@ -16,7 +16,7 @@ func resetUnlessComplete(next http.Handler) http.Handler {
 			return
 		}
 		_ = c.SetLinger(0) // It fails only if the connection is already closed.
-		complete := false
+		complete, writes := false, c.writes.Load()
 		defer func() {
 			if complete {
 				_ = c.SetLinger(-1)
@@ -25,7 +25,8 @@ func resetUnlessComplete(next http.Handler) http.Handler {
 			}
 		}()
 		next.ServeHTTP(w, r)
-		complete = http.NewResponseController(w).Flush() == nil
+		// Flushing a short response that has not been started would remove its Content-Length.
+		complete = c.writes.Load() == writes || http.NewResponseController(w).Flush() == nil
 	})
 }
 
@@ -34,5 +35,6 @@ func (c *connection) Write(p []byte) (int, error) {
 	if c.all.cutting.Load() {
 		return 0, net.ErrClosed
 	}
+	c.writes.Add(1)
 	return c.TCPConn.Write(p)
 }

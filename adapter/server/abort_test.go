@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -41,5 +42,19 @@ func TestIncompleteHTTP10ResponseIsAnError(t *testing.T) {
 		if _, err := io.ReadAll(c); (err == nil) != (path == "/complete") {
 			t.Errorf("%s: error %v", path, err)
 		}
+	}
+}
+
+func TestShortHTTP10ResponseHasALength(t *testing.T) {
+	c, err := new(net.Dialer).DialContext(t.Context(), "tcp", startServer(t, says("ok")).Address())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	if _, err := io.WriteString(c, "GET / HTTP/1.0\r\n\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := io.ReadAll(c); err != nil || !bytes.Contains(got, []byte("Content-Length: ")) {
+		t.Errorf("got %q, error %v", got, err)
 	}
 }

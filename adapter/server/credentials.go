@@ -1,14 +1,18 @@
 package server
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -65,7 +69,7 @@ func (c *Credentials) Ready() error {
 }
 
 // Guard returns 503 while required authentication is missing from the file, because web.Serve would let every request
-// through. It also rejects connections that were opened before the file required a client certificate. Probes are exempt.
+// through. It also rejects connections whose client certificate the file would no longer accept. Probes are exempt.
 func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 	warn := rate.Sometimes{Interval: time.Minute}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -74,8 +78,12 @@ func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 			return
 		}
 		user, password, _ := r.BasicAuth()
+		var chains [][]*x509.Certificate
+		if r.TLS != nil {
+			chains = r.TLS.VerifiedChains
+		}
 		switch config, err := c.read(); {
-		case err == nil && requiresCertificate(config) && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0):
+		case err == nil && !acceptsCertificate(config, chains):
 			w.Header().Set("Connection", "close")
 			http.Error(w, errNoCertificate.Error(), http.StatusServiceUnavailable)
 		case !c.required():
@@ -115,21 +123,45 @@ func (unauthorized) HTTPStatus() int { return http.StatusUnauthorized }
 
 const (
 	errWrongPassword unauthorized = "wrong user name or password"
-	errNoCertificate unauthorized = "a client certificate is required; reconnect with one"
+	errNoCertificate unauthorized = "a valid client certificate is required; reconnect with one"
 )
 
 // Verify returns an error unless a client has everything that the file requires now, which can be more than it required
-// when the client connected. certified reports whether the client presented a verified certificate.
-func (c *Credentials) Verify(user, password string, certified bool) error {
+// when the client connected. chains are the verified chains of its TLS handshake.
+func (c *Credentials) Verify(user, password string, chains [][]*x509.Certificate) error {
 	switch config, err := c.read(); {
 	case err != nil:
 		return err
-	case requiresCertificate(config) && !certified:
+	case !acceptsCertificate(config, chains):
 		return errNoCertificate
 	case len(config.Users) > 0:
 		return c.verify(config, user, password)
 	}
 	return nil
+}
+
+// acceptsCertificate reports whether config requires no client certificate, or still trusts the CA and the name of one that
+// an earlier handshake verified. Open connections and resumed TLS sessions skip these checks.
+func acceptsCertificate(config *web.Config, chains [][]*x509.Certificate) bool {
+	if !requiresCertificate(config) {
+		return true
+	}
+	t := &config.TLSConfig
+	if len(chains) == 0 || t.ClientAllowedSans != nil && t.VerifyPeerCertificate([][]byte{chains[0][0].Raw}, chains) != nil {
+		return false
+	}
+	trusted := []byte(t.ClientCAsText)
+	if t.ClientCAs != "" {
+		trusted, _ = os.ReadFile(t.ClientCAs) // An unreadable file trusts nobody.
+	} else if len(trusted) == 0 { // The system's CAs.
+		return true
+	}
+	for block, rest := pem.Decode(trusted); block != nil; block, rest = pem.Decode(rest) {
+		if slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return bytes.Equal(chain[len(chain)-1].Raw, block.Bytes) }) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *Credentials) verify(config *web.Config, user, password string) error {

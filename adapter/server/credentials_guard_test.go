@@ -1,6 +1,8 @@
 package server
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -47,7 +49,7 @@ func TestRequiredAuthenticationCannotBeRemoved(t *testing.T) {
 			t.Errorf("%+v: status %d", step, w.Code)
 		}
 	}
-	if required = true; !c.HasUsers() || c.Verify("", "", false) == nil {
+	if required = true; !c.HasUsers() || c.Verify("", "", nil) == nil {
 		t.Error("other protocols accept clients without a password")
 	}
 	if c.Ready() == nil {
@@ -55,22 +57,39 @@ func TestRequiredAuthenticationCannotBeRemoved(t *testing.T) {
 	}
 }
 
-// The file can start to require certificates between a client's TLS handshake and its login, or while it is connected.
-func TestVerifyRequiresTheCertificate(t *testing.T) {
+// The file can change between a client's TLS handshake and its login, or while it is connected.
+func TestVerifyChecksTheCertificateAgain(t *testing.T) {
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const certificates = "tls_server_config: {cert_file: c, key_file: k, client_auth_type: RequireAndVerifyClientCert}\n"
-	for _, file := range []string{certificates, certificates + "basic_auth_users: {a: " + string(hash) + "}"} {
-		c := &Credentials{File: filepath.Join(t.TempDir(), "web.yml")}
-		if err := os.WriteFile(c.File, []byte(file), 0o600); err != nil {
+	s := httptest.NewTLSServer(nil) // For its self-signed certificate, which has the name example.com.
+	s.Close()
+	chains, dir := [][]*x509.Certificate{{s.Certificate()}}, t.TempDir()
+	write := func(name string, content []byte) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		for _, certified := range []bool{false, true} {
-			if err := c.Verify("a", "secret", certified); (err == nil) != certified {
-				t.Errorf("%s, certificate %t: error %v", file, certified, err)
-			}
+	}
+	other := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("other")})
+	write("other.crt", other)
+	write("both.crt", append(other, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.Certificate().Raw})...))
+	c := &Credentials{File: filepath.Join(dir, "web.yml")}
+	for settings, accepted := range map[string]bool{
+		"client_ca_file: both.crt}": true,
+		"client_ca_file: both.crt}\nbasic_auth_users: {a: " + string(hash) + "}": true,
+		"client_ca_file: both.crt, client_allowed_sans: [example.com]}":          true,
+		"client_ca_file: both.crt, client_allowed_sans: [other]}":                false,
+		"client_ca_file: other.crt}":                                             false,
+		"client_ca_file: missing.crt}":                                           false,
+	} {
+		write("web.yml", []byte("tls_server_config: {cert_file: c, key_file: k, client_auth_type: RequireAndVerifyClientCert, "+settings))
+		if err := c.Verify("a", "secret", chains); (err == nil) != accepted {
+			t.Errorf("%s: error %v", settings, err)
+		}
+		if c.Verify("a", "secret", nil) == nil {
+			t.Errorf("%s: accepted without a certificate", settings)
 		}
 	}
 }

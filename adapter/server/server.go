@@ -267,6 +267,7 @@ type connection struct {
 	place  *list.Element // In all.quiet, or nil.
 	since  time.Time     // When it came there.
 
+	writes atomic.Uint64
 	unread atomic.Bool // The client may still be sending the body of a request that was answered.
 }
 

@@ -110,7 +110,7 @@ func clientOf(ctx context.Context, database string) (c sql.Client, err error) {
 	c.Agent = strings.Join(md.Get("user-agent"), " ")
 	if p, ok := peer.FromContext(ctx); ok {
 		secure, _ := p.AuthInfo.(credentials.TLSInfo)
-		c.Address, c.Certified = p.Addr.String(), len(secure.State.VerifiedChains) > 0
+		c.Address, c.Chains = p.Addr.String(), secure.State.VerifiedChains
 	}
 	scheme, secret, _ := strings.Cut(strings.Join(md.Get("authorization"), ","), " ")
 	if c.Password = secret; strings.EqualFold(scheme, "basic") {

@@ -20,7 +20,7 @@ func TestTokenCheckSeesTheClientCertificate(t *testing.T) {
 	for _, chains := range [][][]*x509.Certificate{nil, {{{}}}} {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", nil)
 		r.TLS = &tls.ConnectionState{VerifiedChains: chains}
-		if s.lacksToken(r) || got.Certified != (chains != nil) {
+		if s.lacksToken(r) || len(got.Chains) != len(chains) {
 			t.Errorf("%d verified chains: authorized %+v", len(chains), got)
 		}
 	}

@@ -25,7 +25,7 @@ func (c *conn) startup() (*sql.Grant, error) {
 	p := hello.Parameters
 	c.client = sql.Client{Tenant: p["database"], User: p["user"], Address: c.socket.RemoteAddr().String(), Agent: cmp.Or(p["application_name"], "postgres")}
 	if secure, ok := c.socket.(*tls.Conn); ok {
-		c.client.Certified = len(secure.ConnectionState().VerifiedChains) > 0
+		c.client.Chains = secure.ConnectionState().VerifiedChains
 	}
 	if c.server.opts.NeedsPassword() {
 		if c.client.Password, err = c.readPassword(); err != nil {
