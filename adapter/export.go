@@ -227,6 +227,7 @@ func into(name string, stdout io.Writer, write func(io.Writer) error) (err error
 	path, final := name, replacedFile(name)
 	if final != "" {
 		path = final + ".part"
+		_ = os.Remove(path) // A killed export may have left a read-only one. Opening the file reports any problem.
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o666)
 	if err != nil {

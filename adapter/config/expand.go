@@ -92,8 +92,8 @@ func hideValues(err error, used []variable) error {
 	}
 	message := quotedText.ReplaceAllStringFunc(strings.NewReplacer(pairs...).Replace(err.Error()), func(quoted string) string {
 		text := quoted[1 : len(quoted)-1]
-		parts := append(longWord.FindAllString(text, -1), strings.TrimSuffix(text, "..."))
-		for i := range max(0, len(text)-minSecretLength+2) { // A value's punctuation can split it into short words.
+		parts := append(longWord.FindAllString(text, -1), strings.TrimPrefix(strings.TrimSuffix(text, "..."), ":")) // An invalid port starts with a colon.
+		for i := range max(0, len(text)-minSecretLength+2) {                                                        // A value's punctuation can split it into short words.
 			parts = append(parts, text[i:i+minSecretLength-1])
 		}
 		for _, v := range used {

@@ -9,6 +9,7 @@ image:
 
 # Herringbone configuration for all nodes. See docs/reference/configuration.md.
 # If postgres.listen or flight.listen is set to an address such as 0.0.0.0:5433, the Services expose that port.
+# They cannot expose a port that comes from an environment variable.
 # The port of cluster.listen is always 9295.
 config: {}
 
