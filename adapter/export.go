@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -243,7 +244,11 @@ func into(name string, stdout io.Writer, write func(io.Writer) error) (err error
 		}
 	}()
 	if old, err := os.Stat(final); err == nil {
-		if err := f.Chmod(old.Mode().Perm()); err != nil {
+		mode := old.Mode().Perm()
+		if owner, ok := old.Sys().(*syscall.Stat_t); ok && f.Chown(-1, int(owner.Gid)) != nil {
+			mode &^= 0o070 // They would apply to another group.
+		}
+		if err := f.Chmod(mode); err != nil {
 			return err
 		}
 	}

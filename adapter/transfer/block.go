@@ -139,6 +139,14 @@ func (e *Export) Blocks(ctx context.Context, dir string, size int64, made func(t
 		from += size
 		if m.Stats.NumSamples > 0 {
 			made(m)
+		}
+		if m.Stats.NumSamples > 0 || from > e.MaxT {
+			continue
+		}
+		// The node lists an unflushed series even within its gaps, and then a search cannot skip anything.
+		if found, err := e.has(ctx, from, min(e.MaxT, from+size-1)); err != nil {
+			return err
+		} else if found {
 			continue
 		}
 		next, err := e.firstStep(ctx, from, size) // The gap may be decades long.

@@ -214,21 +214,23 @@ func (c *CSV) begin(r records) error {
 // keepData moves the start of the data up to the first skipped row that the mapping can read.
 func (c *CSV) keepData(skipped []Row) {
 	m := c.Mapping()
-	for _, r := range skipped {
-		if _, err := m.timestamp(&r); err == nil && (m.times != nil || m.isData(r)) {
+	for i, r := range skipped {
+		// Without a time column, text cannot be told from unreadable values, so only the first row can be a header.
+		if _, err := m.timestamp(&r); err == nil && (m.times != nil || i > 0 || m.isData(r)) {
 			c.firstData = r.Number
 			return
 		}
 	}
 }
 
-// isData reports whether a row has a valid time and a number.
+// isData reports whether a row has a valid time and a number or a boolean.
 func (m *Mapping) isData(r Row) bool {
 	if _, err := m.timestamp(&r); err != nil {
 		return false
 	}
 	for i := range min(len(r.Cells), len(m.columns)) {
-		if number, _ := splitUnit(r.textAt(i)); (m.IsValue(i) || m.columns[i].role == roleOpen) && isNumber(number) {
+		if number, _ := splitUnit(r.textAt(i)); (m.IsValue(i) || m.columns[i].role == roleOpen) && isNumber(number) ||
+			m.IsValue(i) && oneOf(number, "true", "t", "on", "false", "f", "off") {
 			return true
 		}
 	}
