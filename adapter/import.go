@@ -227,7 +227,8 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	return nil
 }
 
-// notesFile returns the progress file. An import only resumes with the same source, selection, store and tenant.
+// notesFile returns the progress file. An import only resumes with the same source, selection, store and tenant,
+// and if nothing was deleted in the meantime.
 func (c *importCommands) notesFile(to *transfer.Node, target transfer.Identity, run *transfer.Import) (_ string, err error) {
 	source := c.from
 	if run.Source.Dir != "" {

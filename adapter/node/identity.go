@@ -1,10 +1,14 @@
 package node
 
 import (
+	"context"
+	"crypto/sha256"
+	"fmt"
 	"net/http"
 
 	"herringbone/adapter/access"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/series"
 )
 
 // identityStatus is the response of /api/v1/status/identity.
@@ -15,6 +19,8 @@ type identityStatus struct {
 	AnyTenant    bool   `json:"anyTenant"`
 	TokenMode    bool   `json:"tokenMode"`
 	AdminAPI     bool   `json:"adminAPI"`
+	// DeleteMarker changes when data of the tenant is deleted, so that an import does not resume after that. Only writers get it.
+	DeleteMarker string `json:"deleteMarker,omitempty"`
 }
 
 // serveIdentity tells a client which store and tenant its requests use, and what it may do. Imports, exports and the
@@ -27,12 +33,27 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	}
 	only, _ := access.Whose(r.Context()) // It fails only if CallerOf does.
 	store, err := n.dir.Catalog.BucketNote(r.Context(), owner.IdentityNote)
+	marker := ""
+	if err == nil && r.Method == http.MethodPost && caller.Tenant != "" {
+		marker, err = n.deleteMarker(r.Context(), caller.Tenant)
+	}
 	if err != nil {
 		refuse(err).ServeHTTP(w, r)
 		return
 	}
 	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": identityStatus{
 		Caller: caller, Store: store, MultiTenancy: n.routes.gate.Mode() != access.Off, AnyTenant: only == nil,
-		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()),
+		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()), DeleteMarker: marker,
 	}})
+}
+
+// deleteMarker is a hash of the tenant's newest delete request. The request's ID would show when a previous owner of the
+// name was deleted.
+func (n *node) deleteMarker(ctx context.Context, t series.Tenant) (string, error) {
+	newest, err := n.dir.Catalog.Receipts(ctx, t, 1)
+	id := string(t)
+	if len(newest) > 0 {
+		id = newest[0].ID
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(id))), err
 }

@@ -36,3 +36,21 @@ func TestIdentityDescribesOnlyTheCaller(t *testing.T) {
 		}
 	}
 }
+
+// An import resumes only while the identity for writes is the same.
+func TestDeletesChangeTheIdentity(t *testing.T) {
+	n := tenantNode(t)
+	do := requester(t, n)
+	fillTenant(t, n, "acme")
+	identity := func() string { return do(http.StatusOK, "acme", http.MethodPost, "/api/v1/status/identity", "") }
+	seen := map[string]bool{identity(): true}
+	if fillTenant(t, n, "acme"); !seen[identity()] {
+		t.Error("a write changed the identity")
+	}
+	do(http.StatusNoContent, "acme", http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=m", "")
+	seen[identity()] = true
+	do(http.StatusOK, "", http.MethodDelete, "/api/v1/admin/tenants/acme", "")
+	if seen[identity()] = true; len(seen) != 3 {
+		t.Errorf("identities: %v", seen)
+	}
+}

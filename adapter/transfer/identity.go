@@ -14,6 +14,7 @@ const identityPath = "api/v1/status/identity"
 type Identity struct {
 	Store, Tenant string
 	MultiTenancy  bool
+	DeleteMarker  string // Changes when data of the tenant is deleted.
 }
 
 // Identify returns the identity for writes, or for reads. It returns the zero Identity if the node does not report one,

@@ -316,9 +316,13 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 
 func (i *Import) resume(ctx context.Context) error {
 	i.notes.Until = map[string]int64{}
+	if err := os.MkdirAll(filepath.Dir(i.Notes), 0o700); err != nil {
+		i.Say("Warning: this import cannot be resumed if it is interrupted: %v. Set XDG_CACHE_HOME to a writable directory.", err)
+		i.Notes = filepath.Join(i.Scratch, "progress.json")
+	}
 	text, err := os.ReadFile(i.Notes)
 	if errors.Is(err, fs.ErrNotExist) {
-		return os.MkdirAll(filepath.Dir(i.Notes), 0o700)
+		return nil
 	}
 	if err == nil {
 		err = json.Unmarshal(text, &i.notes)
