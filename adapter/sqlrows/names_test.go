@@ -113,8 +113,10 @@ func TestSQLDeleteByExactLabels(t *testing.T) {
 func TestSQLDeleteByLabelsNamedLikeOtherColumns(t *testing.T) {
 	r := newRig(t, func(r *rig, o *sql.EngineOptions) { o.Delete = r.store.Delete })
 	r.write(point{series1("Time", "2001-01-01"), start, 1}, point{series1("Count", "a"), start, 2}, point{series1("job", "b"), start, 4})
-	if _, err := r.ask(sql.Request{SQL: `DELETE FROM m_ WHERE "Time" >= '2001-01-01'`, Writes: true}); err == nil || !strings.Contains(err.Error(), "ambiguous") {
-		t.Errorf("DELETE by the label Time: %v", err)
+	for _, rest := range []string{`WHERE "Time" >= '2001-01-01'`, `AS "Time" WHERE "Time" >= '2001-01-01' AND time < now()`} {
+		if _, err := r.ask(sql.Request{SQL: "DELETE FROM m_ " + rest, Writes: true}); err == nil || !strings.Contains(err.Error(), "ambiguous") {
+			t.Errorf("%s: %v", rest, err)
+		}
 	}
 	r.mustAsk(sql.Request{SQL: "DELETE FROM m_ WHERE label_Time = '2001-01-01' AND time > '2001-01-01'", Writes: true})
 	r.mustAsk(sql.Request{SQL: "DELETE FROM m_ WHERE Count = 'a'", Writes: true})

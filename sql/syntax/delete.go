@@ -110,10 +110,11 @@ func (d *deleter) boolean(n Node) (value, ok bool) {
 	return v.Flag("value"), n.Str("class") == "CONSTANT" && (v.Node("type").Str("id") == "BOOLEAN" || v.Flag("is_null"))
 }
 
-// readsTime reports whether n compares the column time.
+// readsTime reports whether n compares the column time, and records its spelling.
 func (d *deleter) readsTime(n Node) bool {
 	for _, field := range []string{"left", "right", "input"} {
 		if d.isTime(n.Node(field), d.use) {
+			d.out.TimeNames = append(d.out.TimeNames, d.column(n.Node(field), d.use))
 			return true
 		}
 	}

@@ -474,7 +474,9 @@ type Last struct {
 // They are exactly those of the WHERE, though in terms of matchers: a label that a
 // series does not have is NULL to SQL and empty to a matcher.
 type Deletion struct {
-	Columns []ColumnCondition
+	// TimeNames are the spellings with which the conditions refer to the column time.
+	TimeNames []string
+	Columns   []ColumnCondition
 	// Joined are pairs of spellings of a column that OR joins into one condition. Both must mean the same label.
 	Joined [][2]string
 	// MinT and MaxT enclose the times of the rows: milliseconds, both included;
