@@ -160,7 +160,7 @@ var rangeQueries = []string{
 	`up`,
 	`{job="demo"}`,
 	`demo_requests_total offset 2s`,
-	`last_over_time(demo_value_ratio[1m] @ end())`,
+	`last_over_time(demo_value_ratio[1h] @ end())`,
 	`sum by (job) (rate(demo_requests_total[5s]))`,
 	`irate(demo_requests_total{code!="404"}[10s])`,
 	`histogram_quantile(0.9, rate(demo_native_seconds[10s]))`,
