@@ -108,6 +108,9 @@ func (m *message) Read(p []byte) (int, error) {
 func (r *reply) sendGRPC(w http.ResponseWriter) {
 	h := w.Header()
 	h.Set("Content-Type", grpcType)
+	if r.header.Get("Connection") == "close" { // HTTP/2 then sends GOAWAY, and the client reconnects.
+		h.Set("Connection", "close")
+	}
 	if r.status == http.StatusOK {
 		h.Set(http.TrailerPrefix+"Grpc-Status", "0")
 		framed := binary.BigEndian.AppendUint32(make([]byte, 1, grpcPrefix+r.text.Len()), uint32(r.text.Len()))

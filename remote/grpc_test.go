@@ -119,3 +119,18 @@ func TestMessageOfGRPC(t *testing.T) {
 		t.Errorf("over HTTP/1.1: %d %s", w.Code, w.Body)
 	}
 }
+
+// A client must reconnect if the server no longer accepts its connection.
+func TestGRPCClosesTheConnectionOnRequest(t *testing.T) {
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, grpcMethod, strings.NewReader("\x00\x00\x00\x00\x00"))
+	r.ProtoMajor = 2
+	r.Header.Set("Content-Type", grpcType)
+	w := httptest.NewRecorder()
+	GRPC(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Connection", "close")
+		w.WriteHeader(http.StatusServiceUnavailable)
+	})).ServeHTTP(w, r)
+	if w.Header().Get("Connection") != "close" {
+		t.Errorf("headers: %v", w.Header())
+	}
+}

@@ -12,14 +12,13 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/exporter-toolkit/web"
+	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
 	"golang.org/x/time/rate"
-	"gopkg.in/yaml.v3"
 )
 
 // Credentials applies the web configuration file to protocols other than HTTP. Like the HTTP server, it reads the file on
@@ -157,8 +156,10 @@ func acceptsCertificate(config *web.Config, chains [][]*x509.Certificate) bool {
 		return true
 	}
 	for block, rest := pem.Decode(trusted); block != nil; block, rest = pem.Decode(rest) {
-		if slices.ContainsFunc(chains, func(chain []*x509.Certificate) bool { return bytes.Equal(chain[len(chain)-1].Raw, block.Bytes) }) {
-			return true
+		for _, chain := range chains { // A renewed CA certificate has the same key and subject.
+			if root := chain[len(chain)-1]; bytes.Contains(block.Bytes, root.RawSubjectPublicKeyInfo) && bytes.Contains(block.Bytes, root.RawSubject) {
+				return true
+			}
 		}
 	}
 	return false

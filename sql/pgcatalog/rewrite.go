@@ -142,7 +142,7 @@ func withEscapes(l items) (out items) {
 // patternEnd returns the last item of the pattern that starts at l[i]. It returns -1 if the pattern has an ESCAPE clause,
 // or is more than a string or parameter with an optional cast.
 func (l items) patternEnd(i int) int {
-	if l.at(i).is("$", "e") && !l.at(i+1).spaced { // $1 and E'…' are two tokens each.
+	if next := l.at(i + 1); !next.spaced && (l.at(i).is("$") || l.at(i).is("e") && strings.HasPrefix(next.text, "'")) { // $1 and E'…' are two tokens each.
 		i++
 	} else if !strings.HasSuffix(l.at(i).text, "'") {
 		return -1
