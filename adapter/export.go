@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -197,29 +195,6 @@ func reportOmissions(ctx context.Context, e *transfer.Export) {
 	}
 }
 
-// replacedFile follows symbolic links to the file that an export to name creates or replaces. It returns "" for a pipe,
-// a device or a file descriptor such as /dev/stdout, which must be written directly.
-func replacedFile(name string) string {
-	const maxLinks = 40
-	for range maxLinks {
-		parent, _ := filepath.Split(name)
-		if dir, _ := filepath.EvalSymlinks(parent); dir == "/dev/fd" || strings.HasPrefix(dir, "/proc/") { // Opening the file reports any error.
-			return ""
-		}
-		if info, err := os.Lstat(name); err != nil || info.Mode().IsRegular() {
-			return name
-		}
-		target, err := os.Readlink(name)
-		if err != nil {
-			return ""
-		}
-		if name = target; !filepath.IsAbs(target) {
-			name = parent + target // filepath.Join would resolve ".." without regard to links.
-		}
-	}
-	return ""
-}
-
 // into calls write with a file, which gets its name when it is whole, or with stdout if name is "" or -.
 func into(name string, stdout io.Writer, write func(io.Writer) error) (err error) {
 	if name == "" || name == "-" {
@@ -243,14 +218,8 @@ func into(name string, stdout io.Writer, write func(io.Writer) error) (err error
 			err = errors.Join(err, os.Remove(path))
 		}
 	}()
-	if old, err := os.Stat(final); err == nil {
-		mode := old.Mode().Perm()
-		if owner, ok := old.Sys().(*syscall.Stat_t); ok && f.Chown(-1, int(owner.Gid)) != nil {
-			mode &^= 0o070 // They would apply to another group.
-		}
-		if err := f.Chmod(mode); err != nil {
-			return err
-		}
+	if err := copyPermissions(f, final); err != nil {
+		return err
 	}
 	plain := bufio.NewWriterSize(f, 256<<10)
 	var packed io.WriteCloser

@@ -32,3 +32,16 @@ func TestExportKeepsSpecialFiles(t *testing.T) {
 		t.Errorf("the target of the link has %q, %v", got, err)
 	}
 }
+
+func TestExportKeepsPermissions(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "export.csv")
+	if err := errors.Join(os.WriteFile(name, nil, 0o600), os.WriteFile(name+".part", nil, 0o400)); err != nil {
+		t.Fatal(err)
+	}
+	if err := into(name, nil, func(io.Writer) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	if info, err := os.Stat(name); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("got %v, %v", info, err)
+	}
+}

@@ -214,7 +214,7 @@ func (c *CSV) begin(r records) error {
 // keepData moves the start of the data up to the first skipped row that the mapping can read.
 func (c *CSV) keepData(skipped []Row) {
 	m := c.Mapping()
-	for i, r := range skipped {
+	for i, r := range slices.DeleteFunc(skipped, func(r Row) bool { return c.isComment(&r) }) {
 		// Without a time column, text cannot be told from unreadable values, so only the first row can be a header.
 		if _, err := m.timestamp(&r); err == nil && (m.times != nil || i > 0 || m.isData(r)) {
 			c.firstData = r.Number
@@ -223,18 +223,22 @@ func (c *CSV) keepData(skipped []Row) {
 	}
 }
 
-// isData reports whether a row has a valid time and a number or a boolean.
+// isData reports whether a row has a valid time and a number.
 func (m *Mapping) isData(r Row) bool {
 	if _, err := m.timestamp(&r); err != nil {
 		return false
 	}
 	for i := range min(len(r.Cells), len(m.columns)) {
-		if number, _ := splitUnit(r.textAt(i)); (m.IsValue(i) || m.columns[i].role == roleOpen) && isNumber(number) ||
-			m.IsValue(i) && oneOf(number, "true", "t", "on", "false", "f", "off") {
+		if number, _ := splitUnit(r.textAt(i)); (m.IsValue(i) || m.columns[i].role == roleOpen) && isNumber(number) {
 			return true
 		}
 	}
 	return false
+}
+
+// isBoolean excludes T and F, which are more likely to be headings.
+func isBoolean(text string) bool {
+	return oneOf(text, "true", "on", "false", "off") || text == "t" || text == "f"
 }
 
 // hasDigitCell reports whether a row has anything like a number or a time.
@@ -269,7 +273,7 @@ func (c *CSV) isFormattedData(r Row) (data bool) {
 		case column.role == roleTime:
 			data = data || startsWithDigit(text)
 		case column.role == roleValue:
-			data = data || isNumber(text)
+			data = data || isNumber(text) || isBoolean(text)
 		}
 	}
 	return data || r.Err != nil

@@ -108,6 +108,7 @@ func TestCSV(t *testing.T) {
 		"most rows shifted":  {text: "time,a,b\nNOON,20,5,\nNOON,20,5,\nLATER,21,\n", want: "a 20@0; a 20@0; b 5@0; b 5@0", rejected: 1, says: "unquoted delimiters"},
 		"data, not units":    {query: "time_format=custom:Jan 2 2006 15:04", text: "time,a\nJan 31 2026 12:00,$5\nJan 31 2026 12:01,0\n", want: "a 0@60", rejected: 1, says: "line 2"},
 		"leading booleans":   {query: "format=1:label:h,2:metric:up", text: "a,true\nb,0\n", want: "up{h=a} 1@-1.7698608e+09; up{h=b} 0@-1.7698608e+09"},
+		"comment and header": {query: "format=1:label:h,2:metric:up", text: "# Comment\nhost,T\na,on\n", want: "up{h=a} 1@-1.7698608e+09"},
 		"longer header":      {text: "time,a,\nNOON,1\n", want: "a 1@0"},
 		"only empty column":  {text: "time,power,notes\nNOON,230W,\nLATER,231W,\n", rejected: 2, says: "--value-column"},
 		"mixed line endings": {text: "time,a\rNOON,1\rLATER,2\r\n", says: "line endings"},
