@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,11 +115,14 @@ func (c *ruleCommands) runBackfill(ctx context.Context, cfg config.Config, out i
 		return err
 	}
 	c.node.warnIfTenantIgnored(ctx, b.Node, os.Stderr)
-	key := []any{"backfill", b.Node, b.Node.Identify(ctx, false).Tenant, c.period.start, c.period.end}
+	target := cmp.Or(b.Node.Identify(ctx, false), b.Node.Identify(ctx, true))
+	key := []any{"backfill", b.Node, target, c.period.start, c.period.end}
 	for _, r := range b.Rules {
 		key = append(key, r.Group.Namespace, r.Group.Definition(), r.Index)
 	}
-	b.ProgressFile = transfer.NotesFile(key...)
+	if target.Store != "" { // Otherwise, the results of an earlier run may have been deleted.
+		b.ProgressFile = transfer.NotesFile(key...)
+	}
 	stop := terminal.Show(os.Stderr, "Backfilling", b.Progress)
 	p, err := b.Run(ctx)
 	stop()

@@ -19,7 +19,7 @@ type identityStatus struct {
 	AnyTenant    bool   `json:"anyTenant"`
 	TokenMode    bool   `json:"tokenMode"`
 	AdminAPI     bool   `json:"adminAPI"`
-	// DeleteMarker changes when data of the tenant is deleted, so that an import does not resume after that. Only writers get it.
+	// DeleteMarker changes when data of the tenant is deleted, so that an import does not resume after that.
 	DeleteMarker string `json:"deleteMarker,omitempty"`
 }
 
@@ -34,7 +34,7 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	only, _ := access.Whose(r.Context()) // It fails only if CallerOf does.
 	store, err := n.dir.Catalog.BucketNote(r.Context(), owner.IdentityNote)
 	marker := ""
-	if err == nil && r.Method == http.MethodPost && caller.Tenant != "" {
+	if err == nil && caller.Tenant != "" {
 		marker, err = n.deleteMarker(r.Context(), caller.Tenant)
 	}
 	if err != nil {

@@ -30,7 +30,7 @@ func TestIdentityDescribesOnlyTheCaller(t *testing.T) {
 		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != http.StatusOK {
 			t.Fatalf("%s: %d %s: %v", name, w.Code, w.Body, err)
 		}
-		want := identityStatus{Caller: c.want, Store: got.Data.Store, MultiTenancy: true, AnyTenant: c.want.Operator, AdminAPI: true}
+		want := identityStatus{Caller: c.want, Store: got.Data.Store, MultiTenancy: true, AnyTenant: c.want.Operator, AdminAPI: true, DeleteMarker: got.Data.DeleteMarker}
 		if !reflect.DeepEqual(got.Data, want) {
 			t.Errorf("%s: got %+v, want %+v", name, got.Data, want)
 		}

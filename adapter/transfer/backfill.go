@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -23,7 +22,7 @@ type Backfill struct {
 	Node       *Node
 	Rules      []BackfillRule
 	MinT, MaxT int64
-	// ProgressFile lets an interrupted run continue. It is removed after a complete run.
+	// ProgressFile, unless empty, lets an interrupted run continue. It is removed after a complete run.
 	ProgressFile string
 
 	done, total atomic.Int64
@@ -78,6 +77,9 @@ func (b *Backfill) Run(ctx context.Context) (BackfillProgress, error) {
 			return p, fmt.Errorf("save the progress: %w", err)
 		}
 	}
+	if b.ProgressFile == "" {
+		return p, nil
+	}
 	return p, os.Remove(b.ProgressFile)
 }
 
@@ -102,10 +104,7 @@ func (b *Backfill) request(ctx context.Context, rule BackfillRule, p BackfillPro
 
 func (b *Backfill) save(p BackfillProgress) error {
 	text, err := json.Marshal(p)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(b.ProgressFile), 0o700); err != nil {
+	if err != nil || b.ProgressFile == "" {
 		return err
 	}
 	if err := os.WriteFile(b.ProgressFile+".tmp", text, 0o600); err != nil {

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb"
 	"github.com/prometheus/prometheus/tsdb/wlog"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"herringbone/storage/human"
 )
@@ -61,13 +62,17 @@ type notes struct {
 }
 
 // NotesFile returns the progress file of an import. key has everything that decides which samples go where.
+// It returns "" if the cache directory is not writable.
 func NotesFile(key ...any) string {
 	dir, err := os.UserCacheDir()
 	if err != nil {
 		dir = os.TempDir()
 	}
+	if dir = filepath.Join(dir, "herringbone"); os.MkdirAll(dir, 0o700) != nil || unix.Access(dir, unix.W_OK) != nil {
+		return ""
+	}
 	sum := sha256.Sum256(fmt.Appendln(nil, key...))
-	return filepath.Join(dir, "herringbone", "import-"+hex.EncodeToString(sum[:8])+".json")
+	return filepath.Join(dir, "import-"+hex.EncodeToString(sum[:8])+".json")
 }
 
 // ErrNoBlocks means that a source has neither blocks nor a WAL.
@@ -316,9 +321,8 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 
 func (i *Import) resume(ctx context.Context) error {
 	i.notes.Until = map[string]int64{}
-	if err := os.MkdirAll(filepath.Dir(i.Notes), 0o700); err != nil {
-		i.Say("Warning: this import cannot be resumed if it is interrupted: %v. Set XDG_CACHE_HOME to a writable directory.", err)
-		i.Notes = filepath.Join(i.Scratch, "progress.json")
+	if i.Notes == "" {
+		i.Say("Warning: this import cannot be resumed if it is interrupted. To change that, set XDG_CACHE_HOME to a writable directory.")
 	}
 	text, err := os.ReadFile(i.Notes)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -355,7 +359,7 @@ func (i *Import) note(name string, until int64) error {
 	i.notes.Until[name], i.notes.Read, i.notes.Counts = until, i.Writer.Read.Load(), i.Writer.Counts()
 	i.notes.Refused = i.Writer.Refused()
 	text, err := json.Marshal(i.notes)
-	if err != nil {
+	if err != nil || i.Notes == "" {
 		return err
 	}
 	if err := os.WriteFile(i.Notes+".new", text, 0o600); err != nil {

@@ -189,7 +189,7 @@ func newImport(t *testing.T, dir string, n *Node) *Import {
 		t.Fatal(err)
 	}
 	return &Import{
-		Source: source, Writer: &Writer{Node: n, Requests: 3}, Scratch: t.TempDir(), Notes: filepath.Join(t.TempDir(), "a", "notes.json"),
+		Source: source, Writer: &Writer{Node: n, Requests: 3}, Scratch: t.TempDir(), Notes: filepath.Join(t.TempDir(), "notes.json"),
 		Selection: Selection{MinT: math.MinInt64, MaxT: math.MaxInt64}, Compare: true, Say: t.Logf,
 	}
 }
