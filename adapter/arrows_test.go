@@ -75,7 +75,7 @@ var doors = map[string]string{
 	"golang.org/x/oauth2":                     "storage/bucket/objectstore",
 	"github.com/prometheus/exporter-toolkit":  "adapter/server",
 	"github.com/alecthomas/kingpin":           "adapter",
-	"gopkg.in/yaml.v3":                        "adapter",
+	"go.yaml.in/yaml/v3":                      "adapter",
 	"github.com/KimMachineGun/automemlimit":   "adapter/node",
 	"go.opentelemetry.io/otel/sdk":            "adapter/telemetry",
 	"go.opentelemetry.io/otel/exporters":      "adapter/telemetry",
@@ -90,7 +90,7 @@ var twoDoors = map[string][]string{
 	"google.golang.org/grpc": {"remote", "sql"}, // OTLP errors carry gRPC status codes, and Flight SQL is a gRPC service.
 
 	// Rule files are YAML, and rules use the types of PromQL and of the Prometheus API.
-	"gopkg.in/yaml.v3":                        {"rules"},
+	"go.yaml.in/yaml/v3":                      {"rules"},
 	"github.com/prometheus/prometheus/promql": {"rules"},
 	"github.com/prometheus/prometheus/web":    {"rules"},
 }

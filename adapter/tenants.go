@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"

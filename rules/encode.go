@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/rulefmt"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // yamlString is quoted if it starts with white space. yaml.v3 would write such a multi-line string as a block scalar that

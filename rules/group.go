@@ -18,7 +18,7 @@ import (
 	"github.com/prometheus/prometheus/model/rulefmt"
 	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"herringbone/storage/human"
 	"herringbone/storage/series"
@@ -215,11 +215,15 @@ func decode(text []byte, schema, nodes any) error {
 		}
 		return errors.New(human.YAML(err.Error()))
 	}
-	var second yaml.Node
-	if err := d.Decode(&second); len(second.Content) > 0 && second.Content[0].ShortTag() != "!!null" || err != nil && !errors.Is(err, io.EOF) {
-		return errors.New("only one YAML document is allowed")
+	for {
+		var next yaml.Node
+		switch err := d.Decode(&next); {
+		case errors.Is(err, io.EOF):
+			return yaml.Unmarshal(text, nodes)
+		case err != nil || len(next.Content) > 0 && next.Content[0].ShortTag() != "!!null":
+			return errors.New("only one YAML document is allowed")
+		}
 	}
-	return yaml.Unmarshal(text, nodes)
 }
 
 // locateDuration adds the line and the field to err if it is the error for an invalid duration, which has neither.

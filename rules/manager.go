@@ -115,7 +115,7 @@ type view struct {
 func New(o Options, s Settings) (*Manager, error) {
 	m := &Manager{
 		opts: o, slots: work.NewFair(int64(o.MaxConcurrency), nil), runners: map[string]*runner{},
-		parsing: work.NewFair(maxParsing, nil), heartbeat: heartbeat{log: o.Logger},
+		parsing: work.NewFair(maxParsing, func(series.Tenant) int64 { return 1 }), heartbeat: heartbeat{log: o.Logger},
 		memory:      &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
 		checkpoints: &checkpoints{catalog: o.Catalog, unsaved: map[string]*unsavedCheckpoint{}},
 	}

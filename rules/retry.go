@@ -156,6 +156,9 @@ func (h *heartbeat) beat() []outage {
 			h.log.Warn("the process was paused; rules wait for clients to send their backlog", "duration", gap.Round(time.Second), "times", times)
 		}
 	}
+	if now.Before(h.last) { // The clock was set back, so a pause may end in the future.
+		h.pauses = nil
+	}
 	h.last = now
 	return h.pauses
 }

@@ -328,6 +328,8 @@ func TestLoadFileErrors(t *testing.T) {
 		"- name: g\n  rules:\n  - {alert: a, expr: up, for: 5}":                         "line 4: for: ",
 		"- name: g\n  query_offset: -1m":                                                "line 3: query_offset: ",
 		"- name: g\n- name: g":                                                          `line 3: group name "g" is repeated`,
+		"- name: g\n---\n---\ngroups: []":                                               "only one YAML document",
+		"- name: g\n  labels:\n    <<: {a: b}\n    {{ $labels.job }}: down":             "", // The parser must not panic.
 		"- name: g\n---\ngroups: []":                                                    "only one YAML document",
 	} {
 		path := filepath.Join(t.TempDir(), "rules.yml")

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // notEmpty lists the keys whose default can delete more data, or allow more access, than the value that was meant. An

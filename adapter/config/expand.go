@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // reference matches ${NAME} and ${NAME:-default}, and both with a second dollar sign, which escapes them.
@@ -91,7 +91,10 @@ func hideValues(err error, used []variable) error {
 		pairs = append(pairs, v.value, "${"+v.name+"}", escaped[1:len(escaped)-1], "${"+v.name+"}")
 	}
 	message := quotedText.ReplaceAllStringFunc(strings.NewReplacer(pairs...).Replace(err.Error()), func(quoted string) string {
-		text := quoted[1 : len(quoted)-1]
+		text, err := strconv.Unquote(quoted)
+		if err != nil {
+			text = quoted[1 : len(quoted)-1]
+		}
 		parts := append(longWord.FindAllString(text, -1), strings.TrimPrefix(strings.TrimSuffix(text, "..."), ":")) // An invalid port starts with a colon.
 		for i := range max(0, len(text)-minSecretLength+2) {                                                        // A value's punctuation can split it into short words.
 			parts = append(parts, text[i:i+minSecretLength-1])

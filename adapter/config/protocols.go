@@ -7,7 +7,7 @@ import (
 	"time"
 
 	promconfig "github.com/prometheus/prometheus/config"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"herringbone/adapter/access"
 	"herringbone/remote"

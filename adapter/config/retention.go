@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 )
 
 // RetentionSettings returns, as YAML, all settings that determine which samples are retained.

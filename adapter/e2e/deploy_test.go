@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	promconfig "github.com/prometheus/prometheus/config"
-	"gopkg.in/yaml.v3"
+	"go.yaml.in/yaml/v3"
 
 	"herringbone/storage/integrationtest"
 )

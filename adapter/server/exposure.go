@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/prometheus/exporter-toolkit/web"
+	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
-	"gopkg.in/yaml.v3"
 
 	"herringbone/storage/human"
 )
