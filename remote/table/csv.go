@@ -223,23 +223,20 @@ func (c *CSV) keepData(skipped []Row) {
 	}
 }
 
-// isData reports whether a row has a valid time and a number.
+// isData reports whether a row has a valid time and a number or a boolean.
 func (m *Mapping) isData(r Row) bool {
 	if _, err := m.timestamp(&r); err != nil {
 		return false
 	}
 	for i := range min(len(r.Cells), len(m.columns)) {
-		if number, _ := splitUnit(r.textAt(i)); (m.IsValue(i) || m.columns[i].role == roleOpen) && isNumber(number) {
+		if number, _ := splitUnit(r.textAt(i)); (m.IsValue(i) || m.columns[i].role == roleOpen) && isNumber(number) || m.IsValue(i) && isBoolean(number) {
 			return true
 		}
 	}
 	return false
 }
 
-// isBoolean excludes T and F, which are more likely to be headings.
-func isBoolean(text string) bool {
-	return oneOf(text, "true", "on", "false", "off") || text == "t" || text == "f"
-}
+func isBoolean(text string) bool { return oneOf(text, "true", "t", "on", "false", "f", "off") }
 
 // hasDigitCell reports whether a row has anything like a number or a time.
 func hasDigitCell(r *Row) bool {
@@ -266,6 +263,7 @@ func (c *CSV) isHeader(r *Row) bool {
 
 // isFormattedData reports whether a row has a time or a value where the format option expects one.
 func (c *CSV) isFormattedData(r Row) (data bool) {
+	hasTime := slices.ContainsFunc(c.options.format, func(c column) bool { return c.role == roleTime })
 	for i, column := range c.options.format[:min(len(r.Cells), len(c.options.format))] {
 		switch text := r.textAt(i); {
 		case column.role == roleTime && c.isTimeHeading(text):
@@ -273,7 +271,7 @@ func (c *CSV) isFormattedData(r Row) (data bool) {
 		case column.role == roleTime:
 			data = data || startsWithDigit(text)
 		case column.role == roleValue:
-			data = data || isNumber(text) || isBoolean(text)
+			data = data || isNumber(text) || !hasTime && isBoolean(text) // With a time column, the time decides.
 		}
 	}
 	return data || r.Err != nil
