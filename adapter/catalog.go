@@ -17,7 +17,7 @@ import (
 )
 
 // rebuildCatalog rebuilds the catalog of a stopped node and reports what could not be recovered. It
-// returns errFindings if files are missing or corrupt, or if the snapshot had lost commits.
+// returns errFindings if files are missing or corrupt, if the snapshot had lost commits, or if the order of writes is unknown.
 func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	var p rebuild.Progress
 	shown := terminal.Show(os.Stderr, "catalog rebuild", p.Of)
@@ -52,7 +52,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 			"\"herringbone token list\", and then run \"herringbone catalog resume-retention\".")
 	}
 	if r.Left > 0 {
-		fmt.Fprintf(stdout, "Skipped %s that compaction has replaced or will create again.\n", human.Count(r.Left, "object"))
+		fmt.Fprintf(stdout, "Skipped %s that compaction has replaced or will create again, or whose samples were all deleted.\n", human.Count(r.Left, "object"))
 	}
 	if r.Aggregates > 0 {
 		fmt.Fprintf(stdout, "This includes %s whose raw samples appear to exist.\n", human.Count(r.Aggregates, "downsampled file"))
@@ -84,14 +84,16 @@ func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
 	case r.Incomplete():
 		fmt.Fprintf(stdout, "Warning: the database lost commits before this snapshot was taken, including one made at %s, and no usable earlier snapshot is left. "+
 			"Samples of lost flushes are missing if garbage collection has already deleted their files.\n", lost)
-	case !r.Lost.IsZero():
+	case r.Skipped:
 		fmt.Fprintf(stdout, "Later snapshots were not used, because they were taken after the database lost commits, including one made at %s.\n", lost)
+	case !r.Lost.IsZero():
+		fmt.Fprintf(stdout, "The database lost commits, including one made at %s. The snapshot contains no later commits.\n", lost)
 	}
 	const changes = "delete requests, changes to tenants, tokens and rules, and new metric metadata"
 	if r.Incomplete() {
 		fmt.Fprintf(stdout, "Not recovered: %s that the database lost or that followed the snapshot. Check all such changes made after %s.\n", changes, r.Complete.UTC().Format(time.RFC3339))
 	} else {
-		fmt.Fprintf(stdout, "Not recovered: %s after %s.\n", changes, r.Copy.UTC().Format(time.RFC3339))
+		fmt.Fprintf(stdout, "Not recovered: %s after %s.\n", changes, r.Complete.UTC().Format(time.RFC3339))
 	}
 	if shared {
 		fmt.Fprintln(stdout, "Earlier changes that the database lost in a failover or restore before the snapshot was taken are not recovered either. This command cannot detect every such loss.")

@@ -34,32 +34,36 @@ func (w *work) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	flushed := slices.Collect(s.All())
-	compacted := slices.DeleteFunc(slices.Clone(flushed), func(f *catalog.File) bool { return f.Level == 0 })
+	known := slices.Collect(s.All())
 	for i := range removed {
-		flushed = append(flushed, &removed[i].File)
+		known = append(known, &removed[i].File)
 	}
-	flushed = slices.DeleteFunc(flushed, func(f *catalog.File) bool { return f.Level > 0 })
+	purged, err := w.catalog.PurgedVersion(ctx)
+	if err != nil {
+		return err
+	}
 	receipts, err := w.catalog.Receipts(ctx, "", math.MaxInt32)
 	if err != nil {
 		return err
 	}
 	for i, f := range w.found {
 		f.Seq = s.Version() + 1 + int64(i)
-		for _, later := range flushed {
-			if later.ID > f.ID && later.Tenant == f.Tenant && later.MinT <= f.MaxT && later.MaxT >= f.MinT {
-				f.Seq = max(1, min(f.Seq, later.Seq-1))
+		for _, g := range known {
+			if g.ID < f.ID {
+				f.after = max(f.after, g.Seq, g.Clean)
 			}
 		}
-		// A compacted file can combine writes from before and after a lost flush.
-		if (w.Incomplete() || f.omitted) && slices.ContainsFunc(compacted, func(c *catalog.File) bool {
-			return c.Created > f.Created && c.Tenant == f.Tenant && c.MinT <= f.MaxT && c.MaxT >= f.MinT
-		}) {
-			w.Unordered = append(w.Unordered, f.Name)
+		// Garbage collection drops the records of replaced files, and a later flush may be among them.
+		f.forgotten = purged > f.after+1
+		for _, g := range known {
+			// Unless commits were lost, a file that is so old is probably from an interrupted flush.
+			if f.precedes(g) && (g.Level == 0 || f.forgotten && w.Lost.IsZero() && s.Has(g)) {
+				f.placeBefore(g.Seq)
+			}
 		}
 		for _, t := range s.Tombstones(f.Tenant) {
 			if t.Created > f.Created {
-				f.Seq = max(1, min(f.Seq, t.Seq-1))
+				f.placeBefore(t.Seq)
 			}
 		}
 	}
@@ -68,7 +72,56 @@ func (w *work) follow(ctx context.Context) error {
 			w.revive(t)
 		}
 	}
+	// The added files keep their order. Files with equal sequence numbers are ordered by ID.
+	for i, later := range slices.Backward(w.found) {
+		if later.Seq > s.Version() {
+			continue
+		}
+		for _, f := range w.found[:i] {
+			if f.Seq > later.Seq && f.meets(&later.File) {
+				f.Seq = later.Seq
+			}
+		}
+	}
+	for _, f := range w.found {
+		for g := range s.All() {
+			if w.unordered(f, g) {
+				w.Unordered = append(w.Unordered, f.Name)
+				break
+			}
+		}
+	}
 	return nil
+}
+
+// meets reports whether two files may hold samples of the same series and time.
+func (f *found) meets(g *catalog.File) bool {
+	return g.Tenant == f.Tenant && g.MinT <= f.MaxT && g.MaxT >= f.MinT
+}
+
+// precedes reports whether g may hold overwrites of f's samples.
+func (f *found) precedes(g *catalog.File) bool {
+	return g.ID > f.ID && f.meets(g) && (g.Level == 0 || g.Seq > f.after)
+}
+
+func (f *found) placeBefore(seq int64) { f.Seq = max(1, min(f.Seq, seq-1)) }
+
+// unordered reports whether the place of f may be wrong relative to the live file g.
+func (w *work) unordered(f *found, g *catalog.File) bool {
+	if !f.meets(g) {
+		return false
+	}
+	under := cmp.Or(cmp.Compare(f.Seq, g.Seq), cmp.Compare(f.ID, g.ID)) < 0
+	switch {
+	case g.Level > 0 && g.ID > f.ID && (w.Incomplete() || f.forgotten && f.precedes(g)):
+		return true // Nothing shows which flushes g combines.
+	case g.Level == 0 && f.precedes(g):
+		return !under
+	default:
+		// g may hold earlier writes. With SQLite, a file that was followed by a committed flush or
+		// delete is from an interrupted flush, which was repeated. With a shared database, it may be the only copy.
+		return under && w.Shared
+	}
 }
 
 // revive repeats a completed delete, at its original place in the order of writes, if a file that was

@@ -15,7 +15,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// inFlight is how long after its timestamp a commit may become visible to a snapshot, including clock skew.
+// inFlight is how long a commit may wait for other commits after it has read the database's time.
 const inFlight = 5 * time.Second
 
 // candidate describes a catalog snapshot that a rebuild could start from.
@@ -23,6 +23,11 @@ type candidate struct {
 	name     string
 	at       time.Time
 	position catalog.Position
+	// lacks is the time of the earliest recorded commit that the snapshot does not have, or zero.
+	// The snapshot may simply predate that commit.
+	lacks time.Time
+	// diverged means that the snapshot was taken after the database lost a commit.
+	diverged bool
 	// lost and complete are as in Report.
 	lost, complete time.Time
 	live           []string // Object names.
@@ -37,40 +42,55 @@ func (w *work) restore(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	var newest *candidate
+	var newest, chosen *candidate
+	var loaded string
 	for _, object := range slices.Backward(list) {
 		c, err := w.load(ctx, object.Name, path)
+		loaded = object.Name
 		if errors.Is(err, series.ErrCorrupt) {
-			w.Damaged, w.stale = append(w.Damaged, fmt.Sprintf("%s: %v", object.Name, err)), true
+			if chosen == nil {
+				w.Damaged, w.stale = append(w.Damaged, fmt.Sprintf("%s: %v", object.Name, err)), true
+			}
 			continue
 		}
 		if err != nil {
 			return err
 		}
 		if newest == nil {
-			newest, w.Lost = c, c.lost
+			newest = c
 		}
-		if !c.lost.IsZero() {
-			continue
-		}
-		if c != newest {
-			usable, err := w.canReplace(ctx, c, newest)
-			if err != nil {
-				return err
+		if chosen != nil {
+			if c.position == chosen.position {
+				continue
 			}
-			if !usable {
+			if !chosen.position.Before(c.position) || chosen.position.Epoch != c.position.Epoch {
 				break
 			}
-			w.stale = true
+			// The database went back to a lower version between the two snapshots.
+			chosen.diverged, chosen.lost, chosen = true, chosen.lacks, nil
 		}
-		w.Copy, w.Complete = c.at, c.complete
-		return nil
+		if !c.diverged {
+			if chosen = c; c.lacks.IsZero() {
+				break
+			}
+		}
 	}
 	if newest == nil {
 		return removeDatabase(path)
 	}
-	w.Copy, w.Complete = newest.at, newest.complete
-	_, err = w.load(ctx, newest.name, path)
+	if chosen != nil && chosen != newest {
+		if w.Skipped, err = w.canReplace(ctx, chosen, newest); err != nil {
+			return err
+		}
+	}
+	if !w.Skipped {
+		chosen = newest
+	}
+	w.Copy, w.Complete, w.Lost = chosen.at, chosen.complete, newest.lost
+	w.diverged, w.behind = chosen.diverged, !chosen.lacks.IsZero()
+	if loaded != chosen.name {
+		_, err = w.load(ctx, chosen.name, path)
+	}
 	return err
 }
 
@@ -102,21 +122,11 @@ func (w *work) load(ctx context.Context, name, path string) (_ *candidate, err e
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	for _, own := range []catalog.OwnCommit{record.lost, record.commits.Flush, record.commits.Delete} {
-		committed, margin := time.UnixMilli(own.At), inFlight
-		if own == record.lost {
-			margin = 0
-		}
-		if own.Token == "" || !c.at.After(committed.Add(margin)) || !c.lost.IsZero() && c.lost.Before(committed) {
-			continue
-		}
-		since, lacks, err := db.Gap(ctx, own)
-		if err != nil {
-			return nil, err
-		}
-		if lacks {
-			c.lost, c.complete = committed, since
-		}
+	if c.position, err = db.Position(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.compare(ctx, db, record); err != nil {
+		return nil, err
 	}
 	for f := range db.Snapshot().All() {
 		c.live = append(c.live, f.Name)
@@ -128,11 +138,49 @@ func (w *work) load(ctx context.Context, name, path string) (_ *candidate, err e
 	for i := range removed {
 		c.removed = append(c.removed, &removed[i].File)
 	}
-	if c.position, err = db.Position(ctx); err != nil {
-		return nil, err
-	}
 	c.purged, err = db.PurgedVersion(ctx)
 	return c, err
+}
+
+// compare looks up the recorded commits in the snapshot db. A snapshot has diverged if it lacks a commit but has a later
+// one. Versions and the database's commit times show that. The time of the snapshot does not: it is from a node's clock.
+func (c *candidate) compare(ctx context.Context, db *catalog.Catalog, record *Guard) error {
+	latest, _, err := db.Gap(ctx, catalog.OwnCommit{At: everything.UnixMilli()}) // The time of the snapshot's last commit.
+	if err != nil {
+		return err
+	}
+	// The node recorded its position after its own commits.
+	caughtUp := c.position.Store == record.saved.Store && !c.position.Before(record.saved)
+	for _, own := range []catalog.OwnCommit{record.lost, record.commits.Flush, record.commits.Delete} {
+		since, lacks, err := db.Gap(ctx, own)
+		if err != nil {
+			return err
+		}
+		if !lacks {
+			continue
+		}
+		committed, known := time.UnixMilli(own.At), own == record.lost
+		diverged := caughtUp || latest.After(committed.Add(inFlight))
+		if known {
+			diverged = latest.After(committed) || caughtUp && (own == record.commits.Flush || own == record.commits.Delete)
+		}
+		c.lacks, c.diverged = earliest(c.lacks, committed), c.diverged || diverged
+		if known || diverged {
+			c.lost = earliest(c.lost, committed)
+		}
+		if known || diverged || committed.Before(c.at) { // Clock skew can only make the administrator check more.
+			c.complete = earliest(c.complete, since)
+		}
+	}
+	return nil
+}
+
+// earliest returns b if a is zero or later.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || b.Before(a) {
+		return b
+	}
+	return a
 }
 
 // canReplace reports whether the store's contents can still be derived from an older snapshot. They cannot

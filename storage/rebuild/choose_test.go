@@ -46,6 +46,7 @@ func TestSnapshotAfterLostCommit(t *testing.T) {
 			lost := r.samples("k=1", 0, written, 0, 5, "a")
 			p, err := c.Position(ctx)
 			must(err)
+			p.Version++
 			commit := catalog.OwnCommit{Token: "flush/lost", At: start.Add(-199 * time.Minute).UnixMilli(), Store: p.Store, Epoch: p.Epoch}
 			switch name {
 			case "own flush":

@@ -25,9 +25,12 @@ import (
 type found struct {
 	catalog.File
 	short    bool  // Partition is only the beginning of the key.
-	omitted  bool  // The snapshot would list it if no commit had been lost.
 	sequence int64 // That it tells itself.
 	counted  int64 // Of aggregates: the samples that they tell of.
+	// after is the highest catalog version that is known to precede the file.
+	after int64
+	// forgotten means that the snapshot may no longer list flushes that followed the file.
+	forgotten bool
 }
 
 // uncommitted is how long before its commit a file may be written.
@@ -36,7 +39,9 @@ const uncommitted = time.Hour
 // find lists the bucket and keeps what the catalog lacks.
 func (w *work) find(ctx context.Context) error {
 	known, missing := map[string]bool{}, map[string]bool{}
+	var last string // The highest ID that the snapshot lists.
 	for f := range w.catalog.Snapshot().All() {
+		last = max(last, f.ID)
 		known[f.Name], missing[f.Name] = true, true
 	}
 	removed, err := w.catalog.Deleted(ctx, everything, math.MaxInt32)
@@ -44,7 +49,7 @@ func (w *work) find(ctx context.Context) error {
 		return err
 	}
 	for i := range removed {
-		known[removed[i].Name] = true
+		known[removed[i].Name], last = true, max(last, removed[i].ID)
 	}
 	orphans, err := w.catalog.OrphanCandidates(ctx, everything, math.MaxInt32)
 	if err != nil {
@@ -67,9 +72,10 @@ func (w *work) find(ctx context.Context) error {
 			written = ulid.Time(id.Time())
 		}
 		// A flush that a much later snapshot omits was never committed, unless the database has lost commits.
-		// Such a file is added if a loss is known, and kept in the bucket if one is possible.
+		// Such a file is added if a loss is known, and kept in the bucket if one is possible. It is also added
+		// if the snapshot lacks a recorded commit and lists no later file: the store may have been idle since a loss.
 		omitted := written.Before(w.Copy.Add(-uncommitted)) || orphaned[i.Name]
-		abandoned := omitted && w.Lost.IsZero()
+		abandoned := omitted && w.Lost.IsZero() && (!w.behind || parts.ID < last)
 		switch {
 		case w.Copy.IsZero():
 		case parts.Level == 0 && abandoned && w.Shared:
@@ -83,7 +89,7 @@ func (w *work) find(ctx context.Context) error {
 		case orphaned[i.Name]:
 			adopted = append(adopted, i.Name)
 		}
-		w.found = append(w.found, &found{short: parts.Short, omitted: omitted, File: catalog.File{
+		w.found = append(w.found, &found{short: parts.Short, File: catalog.File{
 			ID: parts.ID, Tenant: parts.Tenant, Kind: catalog.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
 			Level: parts.Level, Name: i.Name, Size: i.Size, Created: written.UnixMilli(),
 		}})
@@ -106,6 +112,10 @@ const readers = 4
 
 // examine reads what was found. What is damaged is left where it is.
 func (w *work) examine(ctx context.Context) error {
+	receipts, err := w.catalog.Receipts(ctx, "", math.MaxInt32)
+	if err != nil {
+		return err
+	}
 	var mu sync.Mutex // Guards the report and the tables.
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
@@ -115,6 +125,11 @@ func (w *work) examine(ctx context.Context) error {
 			w.Progress.done.Add(f.Size)
 			mu.Lock()
 			defer mu.Unlock()
+			if err == nil && slices.ContainsFunc(receipts, f.erasedBy) {
+				w.Left++
+				f.Rows = 0
+				return nil
+			}
 			for _, t := range tables {
 				w.tables.add(t)
 			}
@@ -132,6 +147,15 @@ func (w *work) examine(ctx context.Context) error {
 	slices.Sort(w.Damaged)
 	w.found = slices.DeleteFunc(w.found, func(f *found) bool { return f.Rows == 0 })
 	return nil
+}
+
+// erasedBy reports whether a completed delete, such as that of a tenant's erasure, covers the whole file.
+// Adding the file would bring back its metric and label names.
+func (f *found) erasedBy(t catalog.Tombstone) bool {
+	return t.Done != 0 && t.Tenant == f.Tenant && t.Created > f.Created && t.MinT <= f.MinT && t.MaxT >= f.MaxT && len(t.Except) == 0 &&
+		!slices.ContainsFunc(t.Matchers, func(m *promlabels.Matcher) bool {
+			return m.Name != promlabels.MetricName || m.Type != promlabels.MatchNotEqual || m.Value != ""
+		})
 }
 
 func (w *work) examineFile(ctx context.Context, f *found) (_ []catalog.Table, err error) {

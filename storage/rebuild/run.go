@@ -53,17 +53,20 @@ type Report struct {
 	Damaged         []string // What could not be read, and why.
 	// Lost is the time of the earliest commit that the newest snapshot is known to have lost, or zero.
 	Lost time.Time
-	// Complete is the time up to which the snapshot has all commits, as far as is known. It is
-	// before Copy if no usable snapshot precedes the loss.
+	// Skipped means that later snapshots were not used because of that loss.
+	Skipped bool
+	// Complete is the time up to which the snapshot has all commits, as far as is known. It is at most Copy.
 	Complete time.Time
 	// Unordered are added files whose place in the order of writes is uncertain.
 	Unordered []string
 	// Unlisted are flushed files that were left out because the snapshot should list them if they were committed.
 	Unlisted []string
+
+	diverged bool
 }
 
 // Incomplete reports whether the rebuild had to start from a snapshot that has lost commits.
-func (r *Report) Incomplete() bool { return r.Complete.Before(r.Copy) }
+func (r *Report) Incomplete() bool { return r.diverged }
 
 // work is one run.
 type work struct {
@@ -73,7 +76,8 @@ type work struct {
 	found   []*found
 	tables  tables
 	revived []catalog.Tombstone // See follow.
-	stale   bool                // The newest copy of the catalog was not used.
+	stale   bool                // The newest copy of the catalog is unreadable.
+	behind  bool                // The snapshot lacks a commit that the data directory records.
 }
 
 // Run makes a catalog in a new SQLite database, whose file is not there yet. It changes
@@ -166,7 +170,7 @@ func (w *work) pauseRetention(ctx context.Context) error {
 	}
 	tenants := slices.ContainsFunc(w.catalog.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant })
 	note, err := w.catalog.NoteBucket(ctx, owner.RetentionPausedNote, func(old string) string {
-		if w.Copy.IsZero() || w.stale || w.Incomplete() || tenants || access.Version > 0 {
+		if w.Copy.IsZero() || w.stale || !w.Lost.IsZero() || tenants || access.Version > 0 {
 			return time.Now().UTC().Format(time.RFC3339)
 		}
 		return old

@@ -1,0 +1,131 @@
+package rebuild
+
+import (
+	"math"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
+)
+
+// history is a catalog whose commits and snapshots a test dates itself.
+type history struct {
+	guarded
+	now time.Time
+}
+
+// newHistory starts with one committed flush, which it returns.
+func newHistory(t *testing.T, shared bool) (*history, catalog.File) {
+	h := &history{guarded: guarded{rig: newRig(t)}, now: start}
+	h.shared = shared
+	h.samples("k=1", 0, 0, 0, 5, "a")
+	_, _, files := h.run()
+	o := catalog.DefaultOptions()
+	o.Now = func() time.Time { return h.now }
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "catalog.db"), o, nil)
+	h.must(err)
+	t.Cleanup(func() { _ = c.Close() })
+	h.catalog, h.owner = c, owner.New(owner.Options{Catalog: c, Bucket: h.bucket, Alone: true})
+	h.edit(catalog.Edit{Token: "flush/first", Add: files})
+	h.must(h.owner.Adopt(t.Context()))
+	return h, files[0]
+}
+
+func (h *history) edit(e catalog.Edit) {
+	h.t.Helper()
+	_, err := h.catalog.Commit(h.t.Context(), e)
+	h.must(err)
+}
+
+// add commits a file with the time range of like.
+func (h *history) add(like catalog.File, level, minute int, seq int64, remove ...string) catalog.File {
+	like.ID, like.Level, like.Seq, like.Name = id(minute), level, seq, h.samples("k=1", level, minute, seq, 5, "a")
+	like.Created = start.Add(time.Duration(minute) * time.Minute).UnixMilli()
+	h.edit(catalog.Edit{Token: like.ID, Add: []catalog.File{like}, Remove: remove})
+	return like
+}
+
+// recordNext records a flush that follows the catalog's current version.
+func (h *history) recordNext(at time.Time) {
+	p, err := h.catalog.Position(h.t.Context())
+	h.must(err)
+	p.Version++
+	flush := catalog.OwnCommit{Token: "flush/next", At: at.UnixMilli(), Store: p.Store, Epoch: p.Epoch}
+	h.must(writePosition(h.dir, positionFile{Position: p, Commits: catalog.OwnCommits{Flush: flush}}))
+}
+
+func TestInterruptedFlushAfterPurge(t *testing.T) {
+	h, first := newHistory(t, false)
+	interrupted := h.samples("k=1", 0, 1, 0, 5, "a")
+	overwrite := h.add(first, 0, 2, 0)
+	merged := h.add(first, 1, 3, h.catalog.Snapshot().Version(), first.ID, overwrite.ID)
+	for _, f := range []catalog.File{first, overwrite} {
+		h.must(h.bucket.Delete(t.Context(), f.Name))
+	}
+	h.must(h.catalog.Purge(t.Context(), []string{first.ID, overwrite.ID}))
+	h.must(h.owner.Save(t.Context()))
+	report, _, files := h.run()
+	if !slices.Equal(names(files), []string{interrupted, merged.Name}) || !slices.Equal(report.Unordered, []string{interrupted}) {
+		t.Errorf("files %q, report %+v", names(files), report)
+	}
+}
+
+func TestDatabaseClockBehind(t *testing.T) {
+	h, _ := newHistory(t, true)
+	h.must(h.owner.Save(t.Context()))
+	h.now = start.Add(time.Minute) // The node's clock, which dates the snapshot.
+	h.must(h.owner.Save(t.Context()))
+	h.recordNext(start.Add(30 * time.Second))
+	if report, _, _ := h.run(); !report.Lost.IsZero() || report.Copy.UnixMilli() != h.now.UnixMilli() {
+		t.Errorf("report: %+v", report)
+	}
+}
+
+func TestLossShownByVersion(t *testing.T) {
+	h, first := newHistory(t, true)
+	h.recordNext(start.Add(time.Hour)) // The old primary's clock was ahead.
+	h.add(first, 0, 2, 0)
+	h.must(h.owner.Save(t.Context()))
+	if report, _, _ := h.run(); !report.Incomplete() {
+		t.Errorf("report: %+v", report)
+	}
+}
+
+func TestUnlistedFlushesKeepTheirOrder(t *testing.T) {
+	h, first := newHistory(t, true)
+	want := []string{first.Name, h.samples("k=1", 0, 1, 0, 2, "a"), h.samples("k=1", 0, 2, 0, 5, "a")}
+	later := first
+	later.MinT = later.MaxT // It overlaps only with the second unlisted file.
+	h.add(later, 0, 3, 0)
+	h.must(h.owner.Save(t.Context()))
+	_, c, _ := h.run()
+	var order []string
+	for _, f := range c.Snapshot().Files("t", catalog.Samples, first.MinT, first.MinT) {
+		order = append(order, f.Name)
+	}
+	if !slices.Equal(order, want) {
+		t.Errorf("order of writes: %q, want %q", order, want)
+	}
+}
+
+func TestErasedTenantKeepsNoNames(t *testing.T) {
+	h, _ := newHistory(t, false)
+	h.samples("k=1", 0, 1, 0, 5, "secret")
+	request := catalog.Tombstone{
+		ID: id(2), Tenant: "t", Cause: catalog.Deleted, MinT: math.MinInt64, MaxT: math.MaxInt64, Created: start.Add(2 * time.Minute).UnixMilli(),
+		Matchers: []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotEqual, "__name__", "")},
+	}
+	h.edit(catalog.Edit{Token: "delete", Tombstones: []catalog.Tombstone{request}})
+	h.edit(catalog.Edit{Token: "erase", Erase: &catalog.Erasure{Tenant: "t", Request: request.ID}})
+	h.must(h.owner.Save(t.Context()))
+	recreated := h.samples("k=1", 0, 3, 0, 5, "b")
+	_, c, files := h.run()
+	if _, ok := c.Snapshot().Table("t", "secret"); ok || !slices.Equal(names(files), []string{recreated}) {
+		t.Errorf("files %q, erased table exists: %t", names(files), ok)
+	}
+}
