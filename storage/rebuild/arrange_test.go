@@ -114,7 +114,7 @@ func TestUnlistedFlushesKeepTheirOrder(t *testing.T) {
 }
 
 func TestErasedTenantKeepsNoNames(t *testing.T) {
-	h, _ := newHistory(t, false)
+	h, first := newHistory(t, false)
 	h.samples("k=1", 0, 1, 0, 5, "secret")
 	request := catalog.Tombstone{
 		ID: id(2), Tenant: "t", Cause: catalog.Deleted, MinT: math.MinInt64, MaxT: math.MaxInt64, Created: start.Add(2 * time.Minute).UnixMilli(),
@@ -122,7 +122,12 @@ func TestErasedTenantKeepsNoNames(t *testing.T) {
 	}
 	h.edit(catalog.Edit{Token: "delete", Tombstones: []catalog.Tombstone{request}})
 	h.edit(catalog.Edit{Token: "erase", Erase: &catalog.Erasure{Tenant: "t", Request: request.ID}})
+	h.must(h.bucket.Delete(t.Context(), first.Name))
+	h.must(h.catalog.Purge(t.Context(), []string{first.ID}))
 	h.must(h.owner.Save(t.Context()))
+	if _, _, files := h.run(); len(files) > 0 { // The bucket has only the erased tenant's object.
+		t.Errorf("files: %q", names(files))
+	}
 	recreated := h.samples("k=1", 0, 3, 0, 5, "b")
 	_, c, files := h.run()
 	if _, ok := c.Snapshot().Table("t", "secret"); ok || !slices.Equal(names(files), []string{recreated}) {

@@ -193,7 +193,12 @@ func ResumeRetention(ctx context.Context, c *catalog.Catalog) (paused bool, err 
 func (w *work) own(ctx context.Context) error {
 	o := w.Owner
 	o.Catalog = w.catalog
-	if err := owner.New(o).Adopt(ctx); err != nil {
+	claim := owner.New(o).Adopt
+	if w.Copied+w.Added == 0 && !w.Copy.IsZero() && !w.stale && !w.Skipped {
+		// Adopt rejects a catalog that lists none of the bucket's objects. The newest snapshot already owns the bucket.
+		claim = owner.New(o).Check
+	}
+	if err := claim(ctx); err != nil {
 		return err
 	}
 	w.Kept = w.Aggregates > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0 || !w.Lost.IsZero()
