@@ -89,11 +89,15 @@ func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
 	case !r.Lost.IsZero():
 		fmt.Fprintf(stdout, "The database lost commits, including one made at %s. The snapshot contains no later commits.\n", lost)
 	}
+	since := r.Complete.UTC().Format(time.RFC3339)
+	if r.Complete.UnixMilli() == 0 { // The snapshot has no commit from before the loss.
+		since = "the catalog was created"
+	}
 	const changes = "delete requests, changes to tenants, tokens and rules, and new metric metadata"
 	if r.Incomplete() {
-		fmt.Fprintf(stdout, "Not recovered: %s that the database lost or that followed the snapshot. Check all such changes made after %s.\n", changes, r.Complete.UTC().Format(time.RFC3339))
+		fmt.Fprintf(stdout, "Not recovered: %s that the database lost or that followed the snapshot. Check all such changes made after %s.\n", changes, since)
 	} else {
-		fmt.Fprintf(stdout, "Not recovered: %s after %s.\n", changes, r.Complete.UTC().Format(time.RFC3339))
+		fmt.Fprintf(stdout, "Not recovered: %s after %s.\n", changes, since)
 	}
 	if shared {
 		fmt.Fprintln(stdout, "Earlier changes that the database lost in a failover or restore before the snapshot was taken are not recovered either. This command cannot detect every such loss.")
