@@ -263,7 +263,6 @@ func (c *CSV) isHeader(r *Row) bool {
 
 // isFormattedData reports whether a row has a time or a value where the format option expects one.
 func (c *CSV) isFormattedData(r Row) (data bool) {
-	hasTime := slices.ContainsFunc(c.options.format, func(c column) bool { return c.role == roleTime })
 	for i, column := range c.options.format[:min(len(r.Cells), len(c.options.format))] {
 		switch text := r.textAt(i); {
 		case column.role == roleTime && c.isTimeHeading(text):
@@ -271,7 +270,8 @@ func (c *CSV) isFormattedData(r Row) (data bool) {
 		case column.role == roleTime:
 			data = data || startsWithDigit(text)
 		case column.role == roleValue:
-			data = data || isNumber(text) || !hasTime && isBoolean(text) // With a time column, the time decides.
+			number, _ := splitUnit(text)
+			data = data || isNumber(number) || isBoolean(text)
 		}
 	}
 	return data || r.Err != nil
