@@ -280,7 +280,7 @@ func TestHelmRejectsValues(t *testing.T) {
 		"tls: {secretName: s}":                                       "secretName",
 		"podLabels: {app.kubernetes.io/name: a}":                     "remove it from podLabels",
 		"config: {cluster: {listen: '0.0.0.0:7946'}}":                "port 9295",
-		"config: {postgres: {listen: '${ADDRESS}'}}":                 "must end with a port number",
+		"config: {postgres: {listen: '0.0.0.0'}}":                    "must end with a port number",
 		"args: [--config.file=/a.yml]":                               "remove it from args",
 		"replicaCount: 3":                                            "replicaCount",
 		"insecure: 'False'":                                          "want null or boolean",
@@ -351,6 +351,13 @@ probes: {certFile: /a.crt, keyFile: /a.key}
 		if !strings.Contains(text, want) {
 			t.Errorf("the chart lacks %q: %v", want, err)
 		}
+	}
+}
+
+func TestHelmAcceptsAVariableAsSQLAddress(t *testing.T) {
+	t.Parallel()
+	if text, err := helmTemplate(t, "config: {postgres: {listen: '${ADDRESS}'}}"); err != nil || strings.Contains(text, "targetPort: postgres") {
+		t.Errorf("error %v, chart:\n%s", err, text)
 	}
 }
 
