@@ -263,7 +263,7 @@ func TestInvalidLinesCostOnlyThemselves(t *testing.T) {
 	const (
 		jsonPath = "/api/v1/import"
 		text     = jsonPath + "/prometheus"
-		table    = jsonPath + "/csv?format=1:time:unix_s,2:metric:a,3:label:l&short_rows=accept"
+		table    = jsonPath + "/csv?format=1:time:unix_s,2:metric:a,3:label:l"
 		object   = `{"metric":{"__name__":"m"},"timestamps":[1],"values":[123456]}`
 	)
 	for name, tt := range map[string]struct {

@@ -448,7 +448,7 @@ func (c *CSV) checkWidth(row *Row, unterminated bool) {
 		row.Err = fmt.Errorf("the row ends before column %d", c.minCells)
 	case n < c.width && unterminated:
 		row.Err = fmt.Errorf("the file is truncated: its last row has %d of %d columns", n, c.width)
-	case n < c.width && !c.options.shortRows:
+	case n < c.width && c.header != nil && !c.options.shortRows: // Clients of the format option may omit trailing columns.
 		row.Err = fmt.Errorf("the row has %d of %d columns, so it may be truncated; if the file omits empty cells at the end of a row, set %s to accept", n, c.width, option("short_rows"))
 	case c.header != nil && c.tooWide(row):
 		row.Err = fmt.Errorf("the row has %d columns, but the header has %d", n, len(c.header))
