@@ -189,7 +189,7 @@ func TestOrigins(t *testing.T) {
 	}{
 		series.OriginLive:   {`{__name__="m", cluster="eu"}`, true, true},
 		series.OriginImport: {`{__name__="m", __replica__="a", cluster="eu"}`, true, true},
-		series.OriginRule:   {`{__name__="m", __replica__="a", cluster="eu", pod="1"}`, true, true},
+		series.OriginRule:   {`{__name__="m", __replica__="a", cluster="eu", pod="1"}`, false, true},
 		series.OriginSelf:   {`{__name__="m", __replica__="a", cluster="eu", pod="1"}`, false, false},
 	} {
 		var got stored
