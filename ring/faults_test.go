@@ -108,7 +108,7 @@ func (c *cluster) continueWithout(survivor, forgotten, wiped *node, running bool
 	survivor.ready()
 	for range flushes {
 		survivor.until("flushed", func() error {
-			in := survivor.store.Ingester()
+			in := survivor.store
 			g, err := in.Generation()
 			if err == nil {
 				err = in.Follow(g + 1)
@@ -120,8 +120,8 @@ func (c *cluster) continueWithout(survivor, forgotten, wiped *node, running bool
 		})
 	}
 	if running { // As its flush interval would. It must fail or do no harm.
-		_ = forgotten.store.Ingester().Freeze()
-		_ = forgotten.store.Ingester().FlushFrozen(c.t.Context())
+		_ = forgotten.store.Freeze()
+		_ = forgotten.store.FlushFrozen(c.t.Context())
 	}
 }
 

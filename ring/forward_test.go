@@ -72,7 +72,7 @@ func TestForwardToSilentReplica(t *testing.T) {
 				}
 				return fate{}
 			})
-			claimed, err := shard[0].store.Ingester().Generation()
+			claimed, err := shard[0].store.Generation()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -99,7 +99,7 @@ func TestForwardToSilentReplica(t *testing.T) {
 			}
 			forwarder.expect(map[string]map[int64]float64{"a": {1: 2}})
 			next := shard[(silent.Load()+1)%3]
-			if now, err := next.store.Ingester().Generation(); err != nil || (now > claimed) != claims {
+			if now, err := next.store.Generation(); err != nil || (now > claimed) != claims {
 				t.Errorf("the shard went from generation %d to %d, %v", claimed, now, err)
 			}
 		})
@@ -142,7 +142,7 @@ func TestClientAbandonsForwardedBatch(t *testing.T) {
 	for name, claims := range map[string]bool{"before the claim": false, "after the claim": true} {
 		t.Run(name, func(t *testing.T) {
 			shard, forwarder := newForwarder(t)
-			before, err := shard[0].store.Ingester().Generation()
+			before, err := shard[0].store.Generation()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -173,7 +173,7 @@ func TestClientAbandonsForwardedBatch(t *testing.T) {
 				t.Errorf("the write returned %v", err)
 			}
 			for _, n := range shard {
-				if now, err := n.store.Ingester().Generation(); err != nil || now != before {
+				if now, err := n.store.Generation(); err != nil || now != before {
 					t.Errorf("node %d went from generation %d to %d, %v", n.number, before, now, err)
 				}
 			}

@@ -53,7 +53,7 @@ func TestOutageOfTheCatalog(t *testing.T) {
 	a.until("refusing writes", func() error { // Some are repeated at first: a flush may be waiting for the catalog.
 		err := write(c.nodes[i%2], i)
 		for ; err == nil; err = write(c.nodes[i%2], i) {
-			if held := a.store.Ingester().MemoryBytes(); held > 1<<20 {
+			if held := a.store.MemoryBytes(); held > 1<<20 {
 				t.Fatalf("%d bytes of memory", held)
 			}
 			i++
@@ -104,7 +104,7 @@ func TestStartWhileTheCatalogIsAway(t *testing.T) {
 	late.kill()
 	for i := range int64(3) {
 		write(b, 2+i, 1)
-		b.until("flushed", func() error { return b.store.Own().FlushAll(t.Context()) })
+		b.until("flushed", func() error { return b.store.FlushLocal(t.Context()) })
 	}
 	write(a, 5, 1)
 	server.Stop()

@@ -110,7 +110,7 @@ func (h *history) step() {
 		h.disturb(n, dice < 86)
 	case dice < 96:
 		if n.store != nil {
-			_ = n.store.Ingester().Follow(1 + h.generation(n)) // Others do so, too, and it is flushed.
+			_ = n.store.Follow(1 + h.generation(n)) // Others do so, too, and it is flushed.
 		}
 	default:
 		h.remove(n)
@@ -224,7 +224,7 @@ func (h *history) heal() {
 }
 
 func (h *history) generation(n *node) uint64 {
-	g, err := n.store.Ingester().Generation()
+	g, err := n.store.Generation()
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -309,7 +309,7 @@ func (h *history) settle() {
 	for _, n := range h.nodes {
 		n.until("flushed", func() error {
 			h.startMoved() // A node can learn that it was forgotten after it has connected.
-			if err := n.store.Ingester().Freeze(); err != nil {
+			if err := n.store.Freeze(); err != nil {
 				return err
 			}
 			return n.store.Flush(h.t.Context())

@@ -63,7 +63,7 @@ func TestForgottenNodeHasTheOnlyCopy(t *testing.T) {
 			a.mustWrite("deleted before", 1, 1)
 			c.network.isolate(a.number, true)
 			b.until("past the segment of the lost node", func() error {
-				if g, _ := b.store.Ingester().Generation(); g <= begunAlone {
+				if g, _ := b.store.Generation(); g <= begunAlone {
 					return fmt.Errorf("it is in segment %d", g)
 				}
 				return nil
@@ -204,7 +204,7 @@ func TestRecoveryContinuesAfterRejection(t *testing.T) {
 	e, n, dir := oldWALWith(t, func(from *node) {
 		from.mustWrite("rejected", 1, 1)
 		from.mustWrite("other", 1, 1)
-		if err := from.store.Ingester().Freeze(); err != nil {
+		if err := from.store.Freeze(); err != nil {
 			t.Fatal(err)
 		}
 		from.mustWrite("rejected", 1, 9)

@@ -125,19 +125,19 @@ func TestRefusedWriteAndALaterOne(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.connected()
 	alone, b := c.nodes[0], c.nodes[1]
-	before, err := b.store.Ingester().Generation()
+	before, err := b.store.Generation()
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.network.decide(func(from, _ int) fate { return fate{lost: from == 0} })
-	if err := alone.store.Ingester().Follow(before + 1); err != nil {
+	if err := alone.store.Follow(before + 1); err != nil {
 		t.Fatal(err)
 	}
 	if err := alone.writeWithin(200*time.Millisecond, "a", series.Sample{T: 1, V: 9}); err == nil { // The greater value.
 		t.Fatal("a node alone acknowledges")
 	}
 	b.until("aware of the cut", func() error {
-		now, err := b.store.Ingester().Generation()
+		now, err := b.store.Generation()
 		if err == nil && now == before {
 			err = errors.New("it takes writes into the generation of the node that was cut off")
 		}
@@ -340,7 +340,7 @@ func TestAloneAgain(t *testing.T) {
 		t.Errorf("with unflushed samples: %v", err)
 	}
 	c.network.decide(nil)
-	b.until("flushed", func() error { return b.store.Own().FlushAll(t.Context()) })
+	b.until("flushed", func() error { return b.store.FlushLocal(t.Context()) })
 	if err := catalog.Refresh(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -477,7 +477,7 @@ func TestRepairUnderSteadyWrites(t *testing.T) {
 	a, b, busy := c.nodes[0], c.nodes[1], c.nodes[2]
 	c.network.decide(func(from, to int) fate { return fate{lost: from+to == 1} }) // Between a and b.
 	b.until("past the segment in which it lost a", func() error {
-		if g, _ := b.store.Ingester().Generation(); b.ring.Reached() == 3 || a.ring.Reached() == 3 || g <= begunAlone {
+		if g, _ := b.store.Generation(); b.ring.Reached() == 3 || a.ring.Reached() == 3 || g <= begunAlone {
 			return errors.New("they are still connected")
 		}
 		return nil

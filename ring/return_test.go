@@ -130,7 +130,7 @@ func TestDisksLost(t *testing.T) {
 	c.network.decide(nil)
 	b.start()
 	n.start()
-	if err := a.store.Ingester().Freeze(); err != nil {
+	if err := a.store.Freeze(); err != nil {
 		t.Fatal(err)
 	}
 	sees(2)
@@ -268,7 +268,7 @@ func TestNothingToFlushAfterLeaving(t *testing.T) {
 	n.mustWrite("a", 1, 1)
 	n.ring.shard(0).note(n.ring.self, false) // Another replica gets the request to flush.
 	n.until("out of the cluster", func() error { return n.ring.Leave(t.Context()) })
-	if err := n.store.Ingester().Flush(t.Context()); err != nil {
+	if err := n.store.Flush(t.Context()); err != nil {
 		t.Error(err)
 	}
 	c.nodes[0].expect(map[string]map[int64]float64{"a": {1: 1}})

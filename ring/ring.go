@@ -184,7 +184,7 @@ func (r *Ring) Connect(o *storage.Options) {
 		o.Neighbours = r.Member
 	}
 	if r.self.Size > 1 || r.keeps() {
-		o.Others = &storage.Asker{Groups: r.otherShards}
+		o.Others = r.otherShards
 	}
 	if o.Shard = r.self.Shard; r.keeps() {
 		o.Peers = r
@@ -194,22 +194,18 @@ func (r *Ring) Connect(o *storage.Options) {
 // Serve lets other nodes use this one's store, which has replayed its log. It returns what takes writes: it
 // gives each series to the shard that keeps it. It is called once, before Run.
 func (r *Ring) Serve(s *storage.Store) series.Sink {
-	own := s.Own()
-	ask := func(ctx context.Context, question []byte, emit func([]byte) error) error {
-		return storage.AnswerQuestion(ctx, own, question, emit)
-	}
 	if !r.keeps() {
-		r.calls.Store(&calls{ask: ask})
+		r.calls.Store(&calls{ask: s.AnswerQuestion})
 		return s
 	}
-	r.open(s.Ingester())
+	r.open(s)
 	r.router = newRouter(r, s)
 	r.earlier = &earlier{files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog, source: s, exemplars: s, sink: r.router, log: r.log}
-	r.calls.Store(&calls{ask: ask, append: r.router.take})
+	r.calls.Store(&calls{ask: s.AnswerQuestion, append: r.router.take})
 	return r.router
 }
 
-// localStore is this node's own copy of what is not in files yet: a storage.Ingester.
+// localStore is this node's own copy of what is not in files yet: a storage.Store.
 type localStore interface {
 	Generation() (uint64, error)
 	Follow(generation uint64) error

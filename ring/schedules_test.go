@@ -277,8 +277,8 @@ func (p *player) client(rnd *rand.Rand, number int, at int64) {
 				return err
 			})
 		default:
-			if g, err := n.store.Ingester().Generation(); err == nil {
-				_ = n.store.Ingester().Follow(g + 1)
+			if g, err := n.store.Generation(); err == nil {
+				_ = n.store.Follow(g + 1)
 			}
 		}
 	}

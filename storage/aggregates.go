@@ -17,8 +17,8 @@ import (
 
 // Resolutions implements aggregate.Source from the catalog and, where samples were dropped,
 // from the files that are left of them.
-func (r *Querier) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
-	snapshot := r.catalog.Snapshot()
+func (s *Store) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
+	snapshot := s.catalog.Snapshot()
 	var found []aggregate.Resolution
 	for _, kind := range snapshot.Kinds(t) {
 		if kind.Resolution() == 0 {
@@ -31,7 +31,7 @@ func (r *Querier) Resolutions(ctx context.Context, t series.Tenant, q series.Que
 				continue
 			}
 			var err error
-			if dropped, err = r.tells(ctx, snapshot, f, &q); err != nil {
+			if dropped, err = s.tells(ctx, snapshot, f, &q); err != nil {
 				return nil, fmt.Errorf("look up downsampled data: %w", err)
 			}
 			if dropped {
@@ -48,12 +48,12 @@ func (r *Querier) Resolutions(ctx context.Context, t series.Tenant, q series.Que
 
 // tells reports whether a file of aggregates has samples of a matching series in the
 // query's range. Mostly the first series tells.
-func (r *Querier) tells(ctx context.Context, snapshot *catalog.Snapshot, f *catalog.File, q *series.Query) (bool, error) {
-	open, err := r.files.Acquire(ctx, f)
+func (s *Store) tells(ctx context.Context, snapshot *catalog.Snapshot, f *catalog.File, q *series.Query) (bool, error) {
+	open, err := s.files.Acquire(ctx, f)
 	if err != nil {
 		return false, err
 	}
-	defer r.files.Release(open)
+	defer s.files.Release(open)
 	mask := snapshot.Mask(f)
 	lastEnd := min(q.MaxT, math.MaxInt64-f.Kind.Resolution()) + f.Kind.Resolution() // Of a bucket that MaxT is in.
 	scan := open.Aggregates.Scan(aggregate.First, q.MinT, lastEnd)
@@ -83,14 +83,14 @@ func (r *Querier) tells(ctx context.Context, snapshot *catalog.Snapshot, f *cata
 
 // SelectAggregates implements aggregate.Source. Which of a series'
 // samples are replaced by aggregates is decided at once, by indexes: see chooseRanges.
-func (r *Querier) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
+func (s *Store) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
 	if q.Resolution <= 0 {
 		return nil, series.Errorf(series.ErrInvalid, "select downsampled data: resolution must be positive, got %d ms", q.Resolution)
 	}
 	set := &aggregateSet{resolution: q.Resolution, columns: q.Columns}
-	set.seriesSet = &seriesSet{files: r.files, query: q.Query, trace: series.TraceOf(ctx).Begin(q.Query)}
+	set.seriesSet = &seriesSet{files: s.files, query: q.Query, trace: series.TraceOf(ctx).Begin(q.Query)}
 	set.minT, set.maxT = inner(q.MinT, q.MaxT, q.Resolution)
-	if err := r.find(ctx, t, q.Query, set.seriesSet, q.Uses); err != nil {
+	if err := s.findSeries(ctx, t, q.Query, set.seriesSet, q.Uses); err != nil {
 		return nil, errors.Join(fmt.Errorf("select downsampled data: %w", err), set.Close())
 	}
 	set.buckets = make([]bucketScan, len(set.scans))

@@ -199,7 +199,7 @@ func (r *rig) mergeFiles(day int64, days int) {
 	if _, err := r.catalog.Commit(context.Background(), edit); err != nil {
 		r.t.Fatal(err)
 	}
-	r.store.Forget()
+	r.store.files.Keep(r.catalog.Snapshot())
 }
 
 // firstDay is where the tests with aggregates have their samples.

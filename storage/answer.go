@@ -16,31 +16,12 @@ import (
 	"herringbone/storage/series"
 )
 
-// Memories is what this node has that is not in files. Its answers have everything that was
+// AnswerQuestion calls emit with the parts of the answer to a question that another node's Asker
+// asked. A part is emit's until that returns. The answer has everything in this node's memory that was
 // acknowledged before the call.
-type Memories interface {
-	Unflushed(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error)
-	UnflushedExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error)
-	// UnflushedLabels returns the values of a label, or the names of all if name is "".
-	UnflushedLabels(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error)
-	UnflushedTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error)
-	// WrittenNow returns a time for WrittenSince, which returns the times in minT … maxT to which
-	// samples of some groups of metrics were written since then. Process tells this Source from
-	// those that were there before.
-	WrittenNow(ctx context.Context, t series.Tenant) (uint64, error)
-	WrittenSince(ctx context.Context, t series.Tenant, then, groups uint64, minT, maxT int64) ([]series.TimeRange, error)
-	Process() uint64
-	// FlushMatching brings matching samples to files.
-	FlushMatching(ctx context.Context, t series.Tenant, q series.Query) error
-	// FlushAll brings everything to files.
-	FlushAll(ctx context.Context) error
-}
-
-// AnswerQuestion calls emit with the parts of the answer to a question that another node's Others
-// asked. A part is emit's until that returns.
 //
 // Errors: a question that cannot be understood wraps series.ErrInvalid.
-func AnswerQuestion(ctx context.Context, from Memories, text []byte, emit func(part []byte) error) error {
+func (s *Store) AnswerQuestion(ctx context.Context, text []byte, emit func(part []byte) error) error {
 	q, sets, err := parse(text)
 	if err != nil {
 		return err
@@ -48,62 +29,59 @@ func AnswerQuestion(ctx context.Context, from Memories, text []byte, emit func(p
 	query := q.query(sets[0])
 	switch q.Kind {
 	case askSeries:
-		return sendSeries(ctx, from, q.Tenant, query, emit)
+		return s.sendSeries(ctx, q.Tenant, query, emit)
 	case askExemplars:
-		found, err := from.UnflushedExemplars(ctx, q.Tenant, q.MinT, q.MaxT, sets...)
+		found, err := s.unflushedExemplars(ctx, q.Tenant, q.MinT, q.MaxT, sets...)
 		if err != nil {
 			return err
 		}
 		return sendExemplars(q.Tenant, found, emit)
 	case askLabels:
-		found, err := from.UnflushedLabels(ctx, q.Tenant, q.Label, query)
+		found, err := s.unflushedLabels(ctx, q.Tenant, q.Label, query)
 		if err != nil {
 			return err
 		}
 		return sendStrings(found, emit)
 	case askTables:
-		found, err := from.UnflushedTables(ctx, q.Tenant)
+		found, err := s.unflushedTables(ctx, q.Tenant)
 		if err != nil {
 			return err
 		}
 		return sendJSON(found, emit)
 	case askWritten:
-		return sendWritten(ctx, from, &q, emit)
+		return s.sendWritten(ctx, &q, emit)
 	case askFlush:
-		return from.FlushMatching(ctx, q.Tenant, query)
+		defer s.note.settle(ctx, s.allFlushed)
+		return s.flushMatching(ctx, q.Tenant, query)
 	case askFlushAll:
-		return from.FlushAll(ctx)
+		return s.FlushLocal(ctx)
 	}
 	return series.Errorf(series.ErrInvalid, "unknown peer request type %.20q", q.Kind)
 }
 
-func sendWritten(ctx context.Context, from Memories, q *question, emit func([]byte) error) error {
-	process := from.Process()
-	if q.Since == nil {
-		now, err := from.WrittenNow(ctx, q.Tenant)
-		if err != nil {
-			return err
-		}
-		return sendJSON(writes{Now: &clock{process, now}}, emit)
-	}
-	at := slices.IndexFunc(q.Since, func(c clock) bool { return c.Process == process })
-	if at < 0 { // It does not know what happened since then.
+// sendWritten sends the current write time or, with q.Since, the times to which samples were written since then.
+func (s *Store) sendWritten(ctx context.Context, q *question, emit func([]byte) error) error {
+	at := slices.IndexFunc(q.Since, func(c clock) bool { return c.Process == s.process })
+	if q.Since != nil && at < 0 { // It does not know what happened since then.
 		return sendJSON(writes{Changed: []series.TimeRange{{MinT: q.MinT, MaxT: q.MaxT}}}, emit)
 	}
-	changed, err := from.WrittenSince(ctx, q.Tenant, q.Since[at].Time, q.Groups, q.MinT, q.MaxT)
-	if err != nil {
+	if err := s.current(ctx); err != nil {
 		return err
 	}
-	return sendJSON(writes{Changed: changed}, emit)
+	log := s.written.Of(q.Tenant)
+	if q.Since == nil {
+		return sendJSON(writes{Now: &clock{s.process, log.Now()}}, emit)
+	}
+	return sendJSON(writes{Changed: log.Since(q.Since[at].Time, q.Groups, q.MinT, q.MaxT)}, emit)
 }
 
-func sendSeries(ctx context.Context, from Memories, t series.Tenant, q series.Query, emit func([]byte) error) (err error) {
-	set, err := from.Unflushed(ctx, t, q)
+func (s *Store) sendSeries(ctx context.Context, t series.Tenant, q series.Query, emit func([]byte) error) (err error) {
+	set, err := s.selectUnflushed(ctx, t, q, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, set.Close()) }()
-	s := newSender(t, emit)
+	out := newSender(t, emit)
 	var samples series.Samples
 	for set.Next() {
 		found := set.At()
@@ -116,11 +94,11 @@ func sendSeries(ctx context.Context, from Memories, t series.Tenant, q series.Qu
 		if q.Newest && samples.Len() > 1 {
 			series.Cut(&samples, samples.Times[0], samples.Times[samples.Len()-1]-1)
 		}
-		if err := s.series(found.Labels(), &samples); err != nil {
+		if err := out.series(found.Labels(), &samples); err != nil {
 			return err
 		}
 	}
-	return errors.Join(set.Err(), s.flush())
+	return errors.Join(set.Err(), out.flush())
 }
 
 func sendExemplars(t series.Tenant, found []series.ExemplarSeries, emit func([]byte) error) error {
@@ -245,50 +223,9 @@ func (s *sender) flush() error {
 	return s.emit(w.Payload())
 }
 
-// Unflushed returns the matching series in memory, and nothing of files: what a
-// reader of files must add to see every sample whose Append had returned. The
-// caller takes it before Snapshot; taken after, a flush between the two would hide
-// what it moves. Samples can then be both here and in a file: what is here was
-// written later, or is the same.
-//
-// Nothing in the set is hidden by a tombstone of a Snapshot, if no tombstone came
-// meanwhile: Snapshot.TombstonesVersion is then the same before Unflushed and
-// after it. Otherwise the caller asks again.
-//
-// The set is as that of Select. It holds on to the memory of what it found until
-// it is dropped.
-func (r *Querier) Unflushed(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	view, err := r.unflushed(ctx, func(o OtherMemories) ([]*head.Generation, error) { return o.Select(ctx, t, q) })
-	if err != nil {
-		return nil, fmt.Errorf("select unflushed series: %w", err)
-	}
-	defer view.Close()
-	hits, err := memoryHits(ctx, view, t, q)
-	if err != nil {
-		return nil, fmt.Errorf("select unflushed series: %w", err)
-	}
-	set := &seriesSet{files: r.files, query: q}
-	set.merge(nil, hits)
-	return set, nil
-}
-
-// unflushed returns what is in memory and not in files, for a caller who takes the snapshot
-// next. That is current then.
-func (r *Querier) unflushed(ctx context.Context, ask func(OtherMemories) ([]*head.Generation, error)) (*head.View, error) {
-	if err := r.current(ctx); err != nil {
-		return nil, err
-	}
-	view, err := r.view(ctx, ask)
-	if err != nil {
-		return nil, err
-	}
-	view.DropFlushed(r.memory.FlushedIn(r.catalog.Snapshot()))
-	return view, nil
-}
-
-// UnflushedExemplars is SelectExemplars for what is in the memory of this node.
-func (r *Querier) UnflushedExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	view, err := r.Alone().unflushed(ctx, nil)
+// unflushedExemplars is SelectExemplars for what is in the memory of this node.
+func (s *Store) unflushedExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
+	view, err := s.unflushedView(ctx, nil)
 	if err != nil {
 		return nil, fmt.Errorf("select unflushed exemplars: %w", err)
 	}
@@ -302,17 +239,17 @@ func (r *Querier) UnflushedExemplars(ctx context.Context, t series.Tenant, minT,
 	return found.sorted(), nil
 }
 
-// UnflushedLabels is LabelValues for what is in the memory of this node, or LabelNames if
+// unflushedLabels is LabelValues for what is in the memory of this node, or LabelNames if
 // name is "".
-func (r *Querier) UnflushedLabels(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	view, err := r.Alone().unflushed(ctx, nil)
+func (s *Store) unflushedLabels(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
+	view, err := s.unflushedView(ctx, nil)
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed labels: %w", err)
 	}
 	defer view.Close()
-	ask := r.labelValues(ctx, name, q)
+	ask := s.labelValues(ctx, name, q)
 	if name == "" {
-		ask = r.labelNames(ctx, q)
+		ask = s.labelNames(ctx, q)
 	}
 	lists, err := askAll(ask.ofView(ctx, view, t, q))
 	if err != nil {
@@ -321,9 +258,9 @@ func (r *Querier) UnflushedLabels(ctx context.Context, t series.Tenant, name str
 	return mergeStrings(lists), nil
 }
 
-// UnflushedTables is Tables for what is in the memory of this node.
-func (r *Querier) UnflushedTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error) {
-	view, err := r.Alone().unflushed(ctx, nil)
+// unflushedTables is Tables for what is in the memory of this node.
+func (s *Store) unflushedTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error) {
+	view, err := s.unflushedView(ctx, nil)
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed tables: %w", err)
 	}

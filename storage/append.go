@@ -22,37 +22,38 @@ import (
 )
 
 // Append implements series.Sink: resolve, log, sync, remember.
-func (in *Ingester) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+func (s *Store) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	defer s.note.begin(ctx)()
 	begin := time.Now()
 	ctx, span := instrument.Step(ctx, "append")
-	written, err := in.append(ctx, t, b)
+	written, err := s.append(ctx, t, b)
 	span.Number("samples", int64(written.Samples+written.Histograms))
 	span.End(err)
 	if err == nil || written.StoredAny() {
-		in.metrics.appended(t, written, time.Since(begin))
+		s.metrics.appended(t, written, time.Since(begin))
 	}
 	if err != nil {
-		in.metrics.appendFailures.Inc()
+		s.metrics.appendFailures.Inc()
 		return written, fmt.Errorf("append batch: %w", err)
 	}
 	return written, nil
 }
 
-func (in *Ingester) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+func (s *Store) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	var all series.Written
 	if len(b.Metadata) > 0 {
-		if err := in.putMetadata(ctx, t, b.Metadata); errors.Is(err, errMetadataDeclined) {
+		if err := s.putMetadata(ctx, t, b.Metadata); errors.Is(err, errMetadataDeclined) {
 			all.MetadataDeclined = true
 		} else if err != nil {
 			return series.Written{}, fmt.Errorf("store metadata: %w", err)
 		}
 	}
 	var full, failed error
-	for part := range b.Parts(maxAtOnce) {
+	for part := range b.Parts(maxAppendSamples) {
 		var written series.Written
 		err := failed
 		if err == nil {
-			written, err = in.appendPart(ctx, t, part)
+			written, err = s.appendPart(ctx, t, part)
 		}
 		if err != nil && !errors.Is(err, head.ErrFull) {
 			written, failed = series.Written{}, err
@@ -64,56 +65,56 @@ func (in *Ingester) append(ctx context.Context, t series.Tenant, b *series.Batch
 	return all, cmp.Or(failed, full)
 }
 
-// maxAtOnce is how many samples of a request are written at a time: a request can have
+// maxAppendSamples is how many samples of a request are written at a time: a request can have
 // millions, which would take several times its size on their way to the log, and a generation
 // far above its limit.
-const maxAtOnce = 100_000
+const maxAppendSamples = 100_000
 
-// maxWrites bounds how often a batch is written because others wrote to the same times.
-const maxWrites = 100
+// maxWriteAttempts bounds how often a batch is written because others wrote to the same times.
+const maxWriteAttempts = 100
 
 // appendPart writes a batch until it is on most nodes and seen as the latest one.
-func (in *Ingester) appendPart(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+func (s *Store) appendPart(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	var first series.Written
 	var unknown int
 	var layer uint16
 	var generation uint64 // Of the last try.
-	for n := range maxWrites {
+	for n := range maxWriteAttempts {
 		// Also before it is written again: where nobody is reached, it would only be in this node's log, and
 		// of a generation in which others acknowledge writes.
-		if err := in.opts.Peers.Ready(); err != nil {
+		if err := s.opts.Peers.Ready(); err != nil {
 			return series.Written{}, err
 		}
 		if layer > head.MaxLayer { // A later generation is above all layers.
-			if err := in.Follow(generation + 1); err != nil {
+			if err := s.Follow(generation + 1); err != nil {
 				return series.Written{}, err
 			}
 			layer = 0
 		}
-		written, at, err := in.write(ctx, t, b, layer)
+		written, at, err := s.write(ctx, t, b, layer)
 		generation = at.generation
 		if n == 0 {
 			first, unknown = written, at.unknown
 		}
 		if err != nil || at.number == 0 {
-			return first, cmp.Or(err, in.tooManySeries(unknown))
+			return first, cmp.Or(err, s.seriesMemoryError(unknown))
 		}
 		if layer = at.next; layer > 0 { // No need to wait: it is not seen.
 			continue
 		}
-		placed, err := in.opts.Peers.Wait(ctx, at.generation, at.number)
+		placed, err := s.opts.Peers.Wait(ctx, at.generation, at.number)
 		if err != nil {
 			return series.Written{}, err
 		}
 		if placed.Generation > at.generation {
-			if err := in.Follow(placed.Generation); err != nil {
+			if err := s.Follow(placed.Generation); err != nil {
 				return series.Written{}, err
 			}
 			layer = 0
 			continue
 		}
 		if len(placed.Rewrites) == 0 {
-			return first, in.tooManySeries(unknown)
+			return first, s.seriesMemoryError(unknown)
 		}
 		layer = placed.Rewrites[0].Layer
 	}
@@ -125,22 +126,22 @@ type logged struct {
 	generation uint64
 	number     uint64 // See head.FrameHeader; 0 if nothing was logged.
 	next       uint16 // See head.Chunks.MergeFloats.
-	unknown    int    // Samples that were left out: see Ingester.tooManySeries.
+	unknown    int    // Samples that were left out: see Store.seriesMemoryError.
 }
 
 // write puts a batch into this node's log and memory, in a layer: see head.Chunks.MergeFloats.
-func (in *Ingester) write(ctx context.Context, t series.Tenant, b *series.Batch, layer uint16) (series.Written, logged, error) {
-	g, err := in.begin(ctx)
+func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, layer uint16) (series.Written, logged, error) {
+	g, err := s.begin(ctx)
 	if err != nil {
 		return series.Written{}, logged{}, err
 	}
 	defer g.writers.Done()
-	if err := in.opts.Peers.Admit(ctx, g.seq); err != nil {
+	if err := s.opts.Peers.Admit(ctx, g.seq); err != nil {
 		return series.Written{}, logged{}, err
 	}
-	w := in.appenders.Get().(*appender)
-	defer in.appenders.Put(w)
-	w.reset(g, t, in.now().Unix())
+	w := s.appenders.Get().(*appender)
+	defer s.appenders.Put(w)
+	w.reset(g, t, s.now().Unix())
 	w.layer = layer
 	err = w.resolve(b)
 	if err == nil {
@@ -150,46 +151,46 @@ func (in *Ingester) write(ctx context.Context, t series.Tenant, b *series.Batch,
 		return series.Written{}, logged{}, series.Classify(err)
 	}
 	w.remember()
-	in.written.Add(t, &w.times) // Now that it is seen, answers without it are old.
-	in.grown(g)
+	s.written.Add(t, &w.times) // Now that it is seen, answers without it are old.
+	s.grown(g)
 	return w.written, logged{generation: g.seq, number: w.number, next: w.next, unknown: w.unknown}, nil
 }
 
 // begin returns the active generation, counted as having one more writer. It
 // waits while memory is full.
-func (in *Ingester) begin(ctx context.Context) (*generation, error) {
+func (s *Store) begin(ctx context.Context) (*generation, error) {
 	var deadline <-chan time.Time
 	for {
-		g, flushed, err := in.tryBegin()
+		g, flushed, err := s.tryBegin()
 		if g != nil || err != nil {
 			return g, err
 		}
-		if in.beginAnother() {
+		if s.beginAnother() {
 			continue
 		}
 		if deadline == nil {
-			timer := time.NewTimer(in.tuned().AppendWait)
+			timer := time.NewTimer(s.tuned().AppendWait)
 			defer timer.Stop()
 			deadline = timer.C
 		}
 		select {
 		case <-flushed:
 		case <-deadline:
-			return nil, in.notFlushed()
+			return nil, s.notFlushed()
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", ctx.Err(), in.notFlushed())
+			return nil, fmt.Errorf("%w: %w", ctx.Err(), s.notFlushed())
 		}
 	}
 }
 
 // notFlushed is the error of a write that waits no longer. It names what keeps memory from being
 // flushed, where something does.
-func (in *Ingester) notFlushed() error {
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	what, cause := "memory (storage.memory) is full and could not be flushed", in.failure.err
-	if in.active != nil && in.active.broken() != nil {
-		what, cause = "the WAL is not writable and a new segment could not be created", cmp.Or(cause, in.active.broken())
+func (s *Store) notFlushed() error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	what, cause := "memory (storage.memory) is full and could not be flushed", s.failure.err
+	if s.active != nil && s.active.broken() != nil {
+		what, cause = "the WAL is not writable and a new segment could not be created", cmp.Or(cause, s.active.broken())
 	}
 	err := series.Errorf(series.ErrOverload, "%s in time", what)
 	if cause != nil {
@@ -200,47 +201,47 @@ func (in *Ingester) notFlushed() error {
 
 // tryBegin returns no generation and no error if the write must wait for flushed
 // to be closed.
-func (in *Ingester) tryBegin() (g *generation, flushed <-chan struct{}, err error) {
-	in.mu.RLock()
-	defer in.mu.RUnlock()
+func (s *Store) tryBegin() (g *generation, flushed <-chan struct{}, err error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	switch {
-	case in.active == nil:
+	case s.active == nil:
 		return nil, nil, series.Errorf(series.ErrNotReady, "storage is starting or shutting down")
-	case in.opts.ReadOnly:
+	case s.opts.ReadOnly:
 		return nil, nil, series.Errorf(series.ErrNotReady, "this node does not accept writes")
-	case in.logFullLocked():
-		in.wake()
-		if in.failure.err != nil {
-			in.metrics.logRefused.Inc()
-			why := in.failure
-			in.refused.Store(&why)
-			return nil, nil, in.logFullErrorLocked()
+	case s.logFullLocked():
+		s.wake()
+		if s.failure.err != nil {
+			s.metrics.logRefused.Inc()
+			why := s.failure
+			s.refused.Store(&why)
+			return nil, nil, s.logFullErrorLocked()
 		}
-	case in.writableLocked():
-		in.active.writers.Add(1)
-		return in.active, nil, nil
+	case s.writableLocked():
+		s.active.writers.Add(1)
+		return s.active, nil, nil
 	}
-	in.wake() // It is full, or its log is broken: only a new one helps.
-	return nil, in.changed, nil
+	s.wake() // It is full, or its log is broken: only a new one helps.
+	return nil, s.changed, nil
 }
 
 // logFullErrorLocked is the error of writes while the log cannot be made shorter.
-func (in *Ingester) logFullErrorLocked() error {
+func (s *Store) logFullErrorLocked() error {
 	return series.Errorf(series.ErrOverload, "the WAL is full (storage.max_log is %s) because flushes have been failing since %s: %w",
-		human.Bytes(in.tuned().MaxLogBytes), in.failure.since.UTC().Format(time.RFC3339), in.failure.err)
+		human.Bytes(s.tuned().MaxLogBytes), s.failure.since.UTC().Format(time.RFC3339), s.failure.err)
 }
 
 // grown freezes the generation when it is full.
-func (in *Ingester) grown(g *generation) {
-	if g.size() < in.generationLimit() {
+func (s *Store) grown(g *generation) {
+	if g.size() < s.generationLimit() {
 		return
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.active == g && len(in.frozen) < in.opts.MaxFrozen {
-		_ = in.rotateLocked() // An error leaves it active; Run tries again and logs.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.active == g && len(s.frozen) < s.opts.MaxFrozen {
+		_ = s.rotateLocked() // An error leaves it active; Run tries again and logs.
 	}
-	in.wake()
+	s.wake()
 }
 
 func tooFar(t int64) bool { return !series.Storable(t) }

@@ -36,7 +36,7 @@ func TestDamagedDefinitionsCostNothing(t *testing.T) {
 			r.close()
 			damage(t, filepath.Join(r.dir, "wal"), damaged)
 			r.open()
-			if got := r.store.ingester.KnownSeries(); got != 10 {
+			if got := r.store.KnownSeries(); got != 10 {
 				t.Errorf("%d series are known", got)
 			}
 			for k := range 10 {
@@ -86,13 +86,13 @@ func TestSilentSeriesLeave(t *testing.T) {
 	r.flush()
 	r.append(floats("alive", 2000))
 	now = now.Add(r.opts.SeriesIdle)
-	if err := r.store.ingester.FlushDue(context.Background()); err != nil {
+	if err := r.store.FlushDue(context.Background()); err != nil {
 		t.Fatal(err)
 	}
 	r.append(floats("alive", 3000))
 	now = now.Add(r.opts.SeriesIdle / 2)
-	r.store.ingester.Maintain()
-	if got := r.store.ingester.KnownSeries(); got != 1 {
+	r.store.maintain()
+	if got := r.store.KnownSeries(); got != 1 {
 		t.Errorf("%d series are known, want the one that is alive", got)
 	}
 	if got := r.times("silent"); len(got) != 1 {

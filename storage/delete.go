@@ -4,62 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
-	"time"
 
 	"github.com/oklog/ulid/v2"
-	"github.com/prometheus/client_golang/prometheus"
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/head"
 	"herringbone/storage/human"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
-
-// Deleter hides rows by tombstones. All methods may be called from any goroutine.
-type Deleter struct {
-	memory  Flusher
-	others  OtherFlusher // nil: there are none.
-	catalog *catalog.Catalog
-	files   *FileCache
-	log     *slog.Logger
-	now     func() time.Time
-	metrics *deleteMetrics
-}
-
-// Flusher is what was written and is not in files yet: a tombstone does not reach
-// it, so it is flushed before.
-type Flusher interface {
-	// Current returns when View shows everything that was acknowledged before the call.
-	Current(ctx context.Context) error
-	// View returns what is in memory, oldest first; the last generation is active.
-	View() (*head.View, error)
-	// Flush writes everything that is in memory when it is called to files.
-	Flush(ctx context.Context) error
-	// FlushDue writes what is not active any more, or has a log that broke.
-	FlushDue(ctx context.Context) error
-	// WithoutFlush calls fn when nothing frozen is left; no flush begins before fn returns.
-	WithoutFlush(ctx context.Context, fn func() error) error
-}
-
-// OtherFlusher are nodes that have samples in their memory which this one has not.
-type OtherFlusher interface {
-	// Flush brings matching samples to files.
-	Flush(ctx context.Context, t series.Tenant, q series.Query) error
-	// FlushAll brings everything to files.
-	FlushAll(ctx context.Context) error
-}
-
-// newDeleter returns a Deleter for the files that c lists, for what memory has and for what others
-// have, if that is not nil. now is the clock.
-func newDeleter(memory Flusher, c *catalog.Catalog, f *FileCache, others OtherFlusher, now func() time.Time, reg prometheus.Registerer, log *slog.Logger) *Deleter {
-	return &Deleter{memory: memory, others: others, catalog: c, files: f, log: log, now: now, metrics: newDeleteMetrics(reg)}
-}
 
 // Delete hides the samples and exemplars of matching series in minT … maxT
 // (milliseconds, both included) from every read that begins after it returned.
@@ -80,27 +35,29 @@ func newDeleter(memory Flusher, c *catalog.Catalog, f *FileCache, others OtherFl
 // Errors: no matcher that some label must satisfy, or minT after maxT, wraps
 // series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay and after Close. After any
 // other error the delete may have happened; repeating it is harmless.
-func (x *Deleter) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (catalog.Tombstone, error) {
-	return x.delete(ctx, t, minT, maxT, matchers, false)
+func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (catalog.Tombstone, error) {
+	return s.delete(ctx, t, minT, maxT, matchers, false)
 }
 
 // delete is Delete. The erasure of a tenant is exempt from the limit on pending requests.
-func (x *Deleter) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (catalog.Tombstone, error) {
-	d := deletion{Deleter: x, erasure: erasure, tombstone: catalog.Tombstone{
+func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (catalog.Tombstone, error) {
+	defer s.note.settle(ctx, s.allFlushed)
+	d := deletion{Store: s, erasure: erasure, tombstone: catalog.Tombstone{
 		ID: ulid.Make().String(), Tenant: t, Cause: catalog.Deleted, Matchers: matchers,
-		MinT: minT, MaxT: maxT, Created: x.now().UnixMilli(),
+		MinT: minT, MaxT: maxT, Created: s.now().UnixMilli(),
 	}}
 	receipt, err := d.run(ctx)
 	if err != nil {
 		return catalog.Tombstone{}, fmt.Errorf("delete series: %w", err)
 	}
-	x.metrics.deleted(receipt)
+	s.metrics.deletes.Inc()
+	s.metrics.deletedRows.Add(float64(receipt.Hidden))
 	return receipt, nil
 }
 
 // deletion is one call of Delete.
 type deletion struct {
-	*Deleter
+	*Store
 	tombstone catalog.Tombstone
 	erasure   bool
 
@@ -113,12 +70,10 @@ func (d *deletion) run(ctx context.Context) (catalog.Tombstone, error) {
 	}
 	t := &d.tombstone
 	q := series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}
-	if d.others != nil {
-		if err := errors.Join(d.others.Flush(ctx, t.Tenant, q), d.catalog.Current(ctx)); err != nil {
-			return catalog.Tombstone{}, err
-		}
+	if err := errors.Join(d.flushOthers(ctx, ask(askFlush, t.Tenant, q)), d.catalog.Current(ctx)); err != nil {
+		return catalog.Tombstone{}, err
 	}
-	if err := d.FlushMatching(ctx, t.Tenant, q); err != nil {
+	if err := d.flushMatching(ctx, t.Tenant, q); err != nil {
 		return catalog.Tombstone{}, err
 	}
 	// Counting can take long: it is done while flushes go on, and again for what
@@ -142,17 +97,17 @@ func (d *deletion) validate() error {
 	return series.Errorf(series.ErrInvalid, "at least one matcher must not match the empty string")
 }
 
-// FlushMatching brings matching samples out of memory, which tombstones do not reach.
+// flushMatching brings matching samples out of memory, which tombstones do not reach.
 // An active generation without any of it stays: what comes to it from now on was
 // not acknowledged before the call, and its files will be newer than the
 // tombstone. Frozen ones, which it may have become one of by now, are flushed in
 // any case: at the latest by commit. So is an active one whose log broke: a write
 // that failed may be in the log alone, and a restart would bring it back.
-func (x *Deleter) FlushMatching(ctx context.Context, t series.Tenant, q series.Query) error {
-	if err := x.memory.Current(ctx); err != nil {
+func (s *Store) flushMatching(ctx context.Context, t series.Tenant, q series.Query) error {
+	if err := s.opts.Peers.Current(ctx); err != nil {
 		return err
 	}
-	view, err := x.memory.View()
+	view, err := s.View()
 	if err != nil {
 		return err
 	}
@@ -163,16 +118,16 @@ func (x *Deleter) FlushMatching(ctx context.Context, t series.Tenant, q series.Q
 	case err != nil:
 		return err
 	case holds:
-		return x.memory.Flush(ctx)
+		return s.Flush(ctx)
 	default:
-		return x.memory.FlushDue(ctx)
+		return s.FlushDue(ctx)
 	}
 }
 
 // commit adds the tombstone. Meanwhile no generation is between the commit of its files
 // and its removal: memory would show what the tombstone hides.
 func (d *deletion) commit(ctx context.Context) (receipt catalog.Tombstone, err error) {
-	err = d.memory.WithoutFlush(ctx, func() (err error) {
+	err = d.withoutFlush(ctx, func() (err error) {
 		receipt, err = d.commitLocked(ctx)
 		return err
 	})
@@ -390,21 +345,4 @@ func hiddenExemplars(ctx context.Context, opened *FileCache, f *catalog.File, t 
 		}
 	}
 	return n, nil
-}
-
-type deleteMetrics struct {
-	deletes, deletedRows prometheus.Counter
-}
-
-func newDeleteMetrics(reg prometheus.Registerer) *deleteMetrics {
-	f := instrument.New(reg, "herringbone_storage_")
-	return &deleteMetrics{
-		deletes:     f.Counter("deletes_total", "Total number of delete requests committed."),
-		deletedRows: f.Counter("deleted_rows_total", "Total number of rows in files that delete requests marked as deleted."),
-	}
-}
-
-func (m *deleteMetrics) deleted(t catalog.Tombstone) {
-	m.deletes.Inc()
-	m.deletedRows.Add(float64(t.Hidden))
 }

@@ -13,8 +13,8 @@ import (
 )
 
 // SelectExemplars implements series.ExemplarSource: memory first, then files.
-func (r *Querier) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	view, snapshot, err := r.readView(ctx, func(o OtherMemories) ([]*head.Generation, error) { return o.Exemplars(ctx, t, minT, maxT, sets...) })
+func (s *Store) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
+	view, snapshot, err := s.readView(ctx, func() ([]*head.Generation, error) { return s.opts.Others.Exemplars(ctx, t, minT, maxT, sets...) })
 	if err != nil {
 		return nil, fmt.Errorf("select exemplars: %w", err)
 	}
@@ -26,7 +26,7 @@ func (r *Querier) SelectExemplars(ctx context.Context, t series.Tenant, minT, ma
 		}
 	}
 	for _, f := range snapshot.Files(t, catalog.Exemplars, minT, maxT) {
-		x, err := r.files.Exemplars(ctx, f)
+		x, err := s.files.Exemplars(ctx, f)
 		if err != nil {
 			return nil, fmt.Errorf("select exemplars: %w", err)
 		}
@@ -81,7 +81,15 @@ func (u exemplarUnion) sorted() []series.ExemplarSeries {
 	return out
 }
 
-// Metadata implements series.MetadataSource.
-func (r *Querier) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
-	return r.catalog.Metadata(ctx, t, metric)
+// visibleExemplars returns the exemplars that the mask of their file does not
+// hide.
+func visibleExemplars(e *series.ExemplarSeries, mask catalog.Mask) []series.Exemplar {
+	if mask == nil {
+		return e.Exemplars
+	}
+	mask = mask.Of(e.Labels)
+	if mask == nil {
+		return e.Exemplars
+	}
+	return slices.DeleteFunc(slices.Clone(e.Exemplars), func(x series.Exemplar) bool { return mask.Meets(x.T, x.T) })
 }

@@ -25,7 +25,7 @@ import (
 // wrong; and when there is some again everything works without a restart, with nothing
 // left over of what failed.
 //
-// Leave out one of the removals in Ingester.writeObject, Ingester.flush or wal.create,
+// Leave out one of the removals in Store.writeObject, Store.flush or wal.create,
 // or a Classify, and this fails.
 func TestEveryShortageIsSurvived(t *testing.T) {
 	for _, s := range fsystest.Shortages {
@@ -107,7 +107,7 @@ func (x *short) live(n int) {
 			x.note(x.store.Flush(context.Background()))
 		}
 		x.query()
-		x.note(x.store.ingester.FlushDue(context.Background())) // As Run would.
+		x.note(x.store.FlushDue(context.Background())) // As Run would.
 	}
 }
 

@@ -4,19 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"runtime"
 	"slices"
-	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/head"
-	"herringbone/storage/human"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
@@ -30,14 +22,13 @@ const (
 	maxPause   = 8 * time.Second
 )
 
-// Run flushes full and old generations until ctx ends, then returns nil. It calls
-// after each time it has looked. It is where flush errors are logged; a failed
-// flush is tried again after a pause, whoever waits for it: each try writes to a disk
-// that may be full.
-func (in *Ingester) Run(ctx context.Context, after func()) error {
-	tries := work.Retry{What: "flush", First: firstPause, Most: maxPause, Log: in.log}
-	every := min(in.opts.FlushInterval, 10*time.Second)
-	pause, wake := every, in.woken
+// Run flushes full and old generations until ctx ends, then returns nil. It is
+// where flush errors are logged; a failed flush is tried again after a pause, whoever
+// waits for it: each try writes to a disk that may be full.
+func (s *Store) Run(ctx context.Context) error {
+	tries := work.Retry{What: "flush", First: firstPause, Most: maxPause, Log: s.log}
+	every := min(s.opts.FlushInterval, 10*time.Second)
+	pause, wake := every, s.woken
 	for {
 		timer := time.NewTimer(pause)
 		select {
@@ -48,105 +39,114 @@ func (in *Ingester) Run(ctx context.Context, after func()) error {
 		case <-timer.C:
 		}
 		timer.Stop()
-		pause, wake = every, in.woken
-		in.hold(ctx)
-		err := in.FlushDue(ctx)
+		pause, wake = every, s.woken
+		s.hold(ctx)
+		err := s.FlushDue(ctx)
 		if err != nil && ctx.Err() == nil {
-			in.metrics.flushFailures.Inc()
+			s.metrics.flushFailures.Inc()
 			pause, wake = tries.Failed(err), nil
 		} else {
 			tries.Succeeded()
 		}
-		in.Maintain()
-		after()
+		s.maintain()
+		s.note.settle(ctx, s.allFlushed)
 	}
 }
 
-// Maintain does what Run does now and then beside flushing: it is for Run, and for
-// those that have a clock of their own. It is not called twice at a time.
-func (in *Ingester) Maintain() {
-	in.repeatDefinitions()
-	in.purge()
-	in.warnOfPressure()
-	in.warnOfFullLog()
+// Maintain does once what Run does repeatedly. It is for callers with a clock of their
+// own, and is not called while Run runs.
+func (s *Store) Maintain(ctx context.Context) error {
+	err := s.FlushDue(ctx)
+	s.maintain()
+	return err
+}
+
+// maintain does what Run does now and then beside flushing. It is not called twice at a time.
+func (s *Store) maintain() {
+	s.repeatDefinitions()
+	s.purge()
+	s.warnOfPressure()
+	s.warnOfFullLog()
+	s.files.Keep(s.catalog.Snapshot())
 }
 
 // repeatDefinitions writes what waits for its repetition in the log.
-func (in *Ingester) repeatDefinitions() {
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	if g := in.active; g != nil {
+func (s *Store) repeatDefinitions() {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if g := s.active; g != nil {
 		_ = g.repeat(g.repeats.Take()) // An error ended the segment: its writers are told.
 	}
 }
 
 // FlushDue freezes the active generation if it is full, old or broken, and
 // flushes what is frozen, also if no new one can be begun: it gives space back.
-func (in *Ingester) FlushDue(ctx context.Context) error {
-	err := in.flushDue(ctx)
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.failedLocked(err)
+func (s *Store) FlushDue(ctx context.Context) error {
+	err := s.flushDue(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failedLocked(err)
 	return err
 }
 
-func (in *Ingester) flushDue(ctx context.Context) error {
-	if err := in.catalog.StoreMetadata(ctx); err != nil {
+func (s *Store) flushDue(ctx context.Context) error {
+	if err := s.catalog.StoreMetadata(ctx); err != nil {
 		return err
 	}
-	err := in.freeze(in.due)
-	if e := in.FlushFrozen(ctx); e != nil {
+	err := s.freeze(s.due)
+	if e := s.FlushFrozen(ctx); e != nil {
 		return errors.Join(err, e)
 	}
 	// Writers that waited may have found the active one full meanwhile.
-	return in.freeze(in.due)
+	return s.freeze(s.due)
 }
 
-func (in *Ingester) due(g *generation) bool {
-	return g.size() >= in.generationLimit() || g.broken() != nil ||
-		!g.Empty() && in.now().Sub(g.born) >= in.tuned().FlushInterval
+func (s *Store) due(g *generation) bool {
+	return g.size() >= s.generationLimit() || g.broken() != nil ||
+		!g.Empty() && s.now().Sub(g.born) >= s.tuned().FlushInterval
 }
 
 // freeze rotates if the active generation is due and another may wait.
-func (in *Ingester) freeze(due func(*generation) bool) error {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.active == nil || !due(in.active) || len(in.frozen) >= in.opts.MaxFrozen {
+func (s *Store) freeze(due func(*generation) bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.active == nil || !due(s.active) || len(s.frozen) >= s.opts.MaxFrozen {
 		return nil
 	}
-	if err := in.rotateLocked(); err != nil {
+	if err := s.rotateLocked(); err != nil {
 		return err
 	}
-	in.wake()
+	s.wake()
 	return nil
 }
 
 // Freeze ends the active generation, unless it is empty: what is written from now
 // on goes to a new one. Unlike the freezing of what is due it does not mind how
 // many generations wait already.
-func (in *Ingester) Freeze() error {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.active == nil || in.active.Empty() {
+func (s *Store) Freeze() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.active == nil || s.active.Empty() {
 		return nil
 	}
-	return in.rotateLocked()
+	return s.rotateLocked()
 }
 
 // Flush writes everything that is in memory when it is called to Parquet and
 // commits it.
-func (in *Ingester) Flush(ctx context.Context) error {
-	in.mu.RLock()
-	g := in.active
-	in.mu.RUnlock()
+func (s *Store) Flush(ctx context.Context) error {
+	defer s.note.settle(ctx, s.allFlushed)
+	s.mu.RLock()
+	g := s.active
+	s.mu.RUnlock()
 	for g != nil {
-		if err := in.FlushFrozen(ctx); err != nil { // Then g can be frozen.
+		if err := s.FlushFrozen(ctx); err != nil { // Then g can be frozen.
 			return err
 		}
-		if in.left(g) {
+		if s.left(g) {
 			return nil
 		}
-		if err := in.freeze(func(active *generation) bool { return active == g }); err != nil {
+		if err := s.freeze(func(active *generation) bool { return active == g }); err != nil {
 			return err
 		}
 	}
@@ -154,10 +154,32 @@ func (in *Ingester) Flush(ctx context.Context) error {
 }
 
 // left reports whether there is nothing of g in memory, or nothing in g.
-func (in *Ingester) left(g *generation) bool {
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	return g.Empty() && !g.logOnly.Load() || in.active != g && !in.waitsLocked(g)
+func (s *Store) left(g *generation) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return g.Empty() && !g.logOnly.Load() || s.active != g && !s.waitsLocked(g)
+}
+
+// FlushLocal is Flush including every write that another replica acknowledged before the call.
+func (s *Store) FlushLocal(ctx context.Context) error {
+	if err := s.opts.Peers.Current(ctx); err != nil {
+		return err
+	}
+	return s.Flush(ctx)
+}
+
+// FlushAll brings to files what this node and all others have in memory.
+func (s *Store) FlushAll(ctx context.Context) error {
+	return errors.Join(s.FlushLocal(ctx), s.flushOthers(ctx, flushAllQuestion))
+}
+
+// flushOthers sends a flush request to the other shards and then to the Neighbours.
+func (s *Store) flushOthers(ctx context.Context, q question) error {
+	ignore := func(int) func([]byte) error { return noAnswer() }
+	if err := each(ctx, s.opts.Others(), q, ignore); err != nil || s.opts.Neighbours == nil {
+		return err
+	}
+	return each(ctx, []AskedNodes{s.opts.Neighbours}, q, ignore)
 }
 
 const (
@@ -172,20 +194,20 @@ const (
 // or more that are not merged, each of which every query opens. Generations meanwhile
 // fill up and writes wait, so that senders slow down instead of files piling up. Files
 // that can never be merged cost each flush maxHold, and no write fails for them.
-func (in *Ingester) hold(ctx context.Context) {
-	most := in.opts.MaxLevel0Files
-	if most == 0 || !in.waits() {
+func (s *Store) hold(ctx context.Context) {
+	most := s.opts.MaxLevel0Files
+	if most == 0 || !s.waits() {
 		return
 	}
 	began := time.Now()
 	tick := time.NewTicker(holdLook)
 	defer tick.Stop()
 	for {
-		n := in.catalog.Snapshot().MostFlushed()
-		if n >= most/2 && in.opts.Behind != nil {
-			in.opts.Behind()
+		n := s.catalog.Snapshot().MostFlushed()
+		if n >= most/2 && s.opts.Behind != nil {
+			s.opts.Behind()
 		}
-		if n < most || time.Since(began) >= min(maxHold, in.tuned().AppendWait/2) {
+		if n < most || time.Since(began) >= min(maxHold, s.tuned().AppendWait/2) {
 			break
 		}
 		select {
@@ -195,58 +217,58 @@ func (in *Ingester) hold(ctx context.Context) {
 		}
 		break
 	}
-	in.metrics.held.Add(time.Since(began).Seconds())
+	s.metrics.held.Add(time.Since(began).Seconds())
 }
 
 // waits reports whether there is something to flush.
-func (in *Ingester) waits() bool {
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	return len(in.frozen) > 0 || in.active != nil && in.due(in.active)
+func (s *Store) waits() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.frozen) > 0 || s.active != nil && s.due(s.active)
 }
 
 // FlushFrozen flushes the generations that are frozen when it begins, oldest first.
-func (in *Ingester) FlushFrozen(ctx context.Context) error {
-	if err := in.flushing.take(ctx); err != nil {
+func (s *Store) FlushFrozen(ctx context.Context) error {
+	if err := s.flushing.take(ctx); err != nil {
 		return err
 	}
-	defer in.flushing.end()
-	return in.flushFrozenLocked(ctx)
+	defer s.flushing.end()
+	return s.flushFrozenLocked(ctx)
 }
 
-// WithoutFlush calls fn when all that was frozen is flushed, and lets no flush
+// withoutFlush calls fn when all that was frozen is flushed, and lets no flush
 // begin before fn returns: no generation is then between the commit of its files
 // and being forgotten. A flush that failed may have been committed; only flushing
 // it again tells, so its error is returned and fn is not called.
-func (in *Ingester) WithoutFlush(ctx context.Context, fn func() error) error {
-	if err := in.flushing.take(ctx); err != nil {
+func (s *Store) withoutFlush(ctx context.Context, fn func() error) error {
+	if err := s.flushing.take(ctx); err != nil {
 		return err
 	}
-	defer in.flushing.end()
-	if err := in.flushFrozenLocked(ctx); err != nil {
+	defer s.flushing.end()
+	if err := s.flushFrozenLocked(ctx); err != nil {
 		return err
 	}
 	return fn()
 }
 
-// flushFrozenLocked is FlushFrozen with Ingester.flushing held. What is frozen meanwhile
+// flushFrozenLocked is FlushFrozen with Store.flushing held. What is frozen meanwhile
 // is left to the next flush, before which Run holds: under steady writes there is always one.
-func (in *Ingester) flushFrozenLocked(ctx context.Context) error {
-	in.mu.RLock()
+func (s *Store) flushFrozenLocked(ctx context.Context) error {
+	s.mu.RLock()
 	var last uint64
-	if n := len(in.frozen); n > 0 {
-		last = in.frozen[n-1].seq
+	if n := len(s.frozen); n > 0 {
+		last = s.frozen[n-1].seq
 	}
-	in.mu.RUnlock()
+	s.mu.RUnlock()
 	for {
-		left := in.removeDone()
-		in.mu.RLock()
-		waiting := len(in.frozen) > 0 && in.frozen[0].seq <= last
-		in.mu.RUnlock()
+		left := s.removeDone()
+		s.mu.RLock()
+		waiting := len(s.frozen) > 0 && s.frozen[0].seq <= last
+		s.mu.RUnlock()
 		if !waiting {
 			return left
 		}
-		if err := in.flushOldest(ctx); err != nil {
+		if err := s.flushOldest(ctx); err != nil {
 			return err
 		}
 	}
@@ -254,24 +276,24 @@ func (in *Ingester) flushFrozenLocked(ctx context.Context) error {
 
 // flushOldest flushes the oldest frozen generation. The catalog is asked first: without
 // it, files would be written for nothing.
-func (in *Ingester) flushOldest(ctx context.Context) error {
-	if err := in.catalog.Current(ctx); err != nil {
+func (s *Store) flushOldest(ctx context.Context) error {
+	if err := s.catalog.Current(ctx); err != nil {
 		return err
 	}
-	if err := in.dropCommitted(ctx); err != nil {
+	if err := s.dropCommitted(ctx); err != nil {
 		return err
 	}
-	g := in.pin()
+	g := s.pin()
 	if g == nil {
 		return nil
 	}
-	defer in.unpin()
-	err := in.flushInTurn(ctx, g)
+	defer s.unpin()
+	err := s.flushInTurn(ctx, g)
 	if errors.Is(err, series.ErrEarlier) { // This node has it now, unless it is in files: it comes first.
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-time.After(earlierPause):
+		case <-time.After(earlierFlushPause):
 			return nil
 		}
 	}
@@ -281,207 +303,124 @@ func (in *Ingester) flushOldest(ctx context.Context) error {
 	return nil
 }
 
-// earlierPause is for the node that may be writing an earlier generation.
-const earlierPause = 100 * time.Millisecond
+// earlierFlushPause is for the node that may be writing an earlier generation.
+const earlierFlushPause = 100 * time.Millisecond
 
 // flushInTurn returns when a generation is in files and forgotten, whoever has written them.
-func (in *Ingester) flushInTurn(ctx context.Context, g *generation) error {
-	end, done, err := in.opts.Peers.Turn(ctx, g.seq)
+func (s *Store) flushInTurn(ctx context.Context, g *generation) error {
+	end, done, err := s.opts.Peers.Turn(ctx, g.seq)
 	if err != nil {
 		return err
 	}
 	if !done {
 		defer end()
 	}
-	if ctx, err = in.opts.Peers.Confirm(ctx); err != nil {
+	if ctx, err = s.opts.Peers.Confirm(ctx); err != nil {
 		return err
 	}
 	if done {
-		if err := in.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
+		if err := s.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
 			return err
 		}
 		g.writers.Wait()
-		in.forget(g)
+		s.forget(g)
 		return nil
 	}
 	if g.logOnly.Load() {
-		if err := in.readBack(ctx, g); err != nil {
+		if err := s.readBack(ctx, g); err != nil {
 			return err
 		}
 	}
-	if err := in.opts.Peers.Complete(ctx, g.seq); err != nil {
+	if err := s.opts.Peers.Complete(ctx, g.seq); err != nil {
 		return err
 	}
-	if in.oldestFrozen() != g { // A read has fetched an earlier one meanwhile, so Complete did not miss it.
+	if s.oldestFrozen() != g { // A read has fetched an earlier one meanwhile, so Complete did not miss it.
 		return series.ErrEarlier
 	}
-	return in.flush(ctx, g)
+	return s.flush(ctx, g)
 }
 
-func (in *Ingester) oldestFrozen() *generation {
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	return in.frozen[0]
-}
-
-// dropCommitted drops the segments that the catalog held already when the ingester was opened
-// without it.
-func (in *Ingester) dropCommitted(ctx context.Context) error {
-	if in.first == 0 {
-		return nil
-	}
-	done, err := in.catalog.WALPosition(ctx, in.opts.Node)
-	if err != nil {
-		return fmt.Errorf("read WAL position: %w", err)
-	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if err := checkPosition(done, in.frozen[0].seq); err != nil {
-		return err
-	}
-	if done >= in.first {
-		return series.Errorf(series.ErrCorrupt, "the WAL is older than the catalog: it ends at segment %d, but the catalog has flushes up to segment %d",
-			in.first-1, done)
-	}
-	for len(in.frozen) > 0 && in.frozen[0].seq <= done {
-		in.done = append(in.done, in.frozen[0].seq)
-		in.dropLocked(in.frozen[0])
-	}
-	in.first = 0
-	return nil
-}
-
-// checkPosition is an error if segments are missing between those that the catalog holds
-// and the oldest that is left.
-func checkPosition(done, oldest uint64) error {
-	if oldest <= done+1 {
-		return nil
-	}
-	return series.Errorf(series.ErrCorrupt, "the catalog covers WAL segments up to %d, but the oldest remaining segment is %d: either segments are missing or the catalog is out of date. If this node uses PostgreSQL and its name (catalog.node, by default the hostname) has changed, restore the previous name. If the catalog was lost or restored from a backup, run `herringbone catalog rebuild`",
-		done, oldest)
-}
-
-// readBack brings a generation that is only in the log into memory.
-func (in *Ingester) readBack(ctx context.Context, g *generation) error {
-	m, r := in.newMemory(g.seq)
-	if err := in.readSegment(ctx, g.seq, g.broken() != nil, r); err != nil {
-		m.Retire(in.now())
-		return fmt.Errorf("reload WAL segment %d: %w", g.seq, err)
-	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	g.hold(m, r)
-	g.logOnly.Store(false)
-	return nil
-}
-
-// readSegment adds what is in a segment to the generation of r.
-func (in *Ingester) readSegment(ctx context.Context, seq uint64, newest bool, r *head.RecordReader) error {
-	report, err := wal.Replay(in.fs, in.walDir(), seq, newest, r.Definitions)
-	if err != nil {
-		return err
-	}
-	if _, err := wal.Replay(in.fs, in.walDir(), seq, newest, r.Samples); err != nil {
-		return err
-	}
-	in.reportDamage(seq, report, r)
-	return ctx.Err()
-}
-
-func (in *Ingester) reportDamage(seq uint64, report wal.Report, r *head.RecordReader) {
-	if t := report.Torn; t != nil {
-		in.metrics.walTorn.Inc()
-		in.log.Warn("truncated a torn write at the end of the WAL; no acknowledged samples were lost unless the disk lost synced data",
-			"segment", t.Segment, "offset", t.Offset, "size", human.Bytes(t.Length), "saved_to", t.Aside)
-	}
-	for _, d := range report.Damaged {
-		in.metrics.walDamaged.Inc()
-		in.log.Error("skipped a corrupt WAL record and saved a copy; the remaining records were replayed",
-			"segment", d.Segment, "offset", d.Offset, "size", human.Bytes(d.Length), "cause", d.Cause, "saved_to", d.Aside)
-	}
-	samples, orphans := r.Counts()
-	if orphans > 0 {
-		in.metrics.walOrphans.Add(float64(orphans))
-		in.log.Error("samples were lost because their series were defined in a corrupt WAL record", "segment", seq, "samples", orphans)
-	}
-	in.log.Info("replayed WAL segment", "segment", seq, "records", report.Records, "samples", samples)
+func (s *Store) oldestFrozen() *generation {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.frozen[0]
 }
 
 // pin returns the oldest frozen generation, nil if there is none. Until unpin it is not
 // unloaded.
-func (in *Ingester) pin() *generation {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if len(in.frozen) > 0 {
-		in.flushed = in.frozen[0]
+func (s *Store) pin() *generation {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.frozen) > 0 {
+		s.flushed = s.frozen[0]
 	}
-	return in.flushed
+	return s.flushed
 }
 
-func (in *Ingester) unpin() {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.flushed = nil
+func (s *Store) unpin() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.flushed = nil
 }
 
 // flush writes one frozen generation, commits its files with the WAL position,
 // and forgets it: in this order, so that a crash between any two steps leaves
 // its samples in the catalog, in the WAL, or in both.
-func (in *Ingester) flush(ctx context.Context, g *generation) (err error) {
+func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 	begin := time.Now()
 	ctx, span := instrument.Trace(ctx, "flush")
 	g.writers.Wait()
-	redact := in.redactor(g)
+	redact := s.redactor(g)
 	defer func() {
 		span.End(err)
 		err = redact(err)
 	}()
-	if err := in.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
+	if err := s.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
 		return err
 	}
 	var counted samplesByDay
-	files, err := in.writeFiles(ctx, g, &counted)
+	files, err := s.writeFiles(ctx, g, &counted)
 	if err != nil {
-		return errors.Join(err, in.discard(files))
+		return errors.Join(err, s.discard(files))
 	}
 	edit := catalog.Edit{
-		Token: fmt.Sprintf("flush/%s/%d", in.logName(), g.seq),
+		Token: fmt.Sprintf("flush/%s/%d", s.logName(), g.seq),
 		Add:   files, Tables: g.Tables(), Usage: counted.list(),
-		WAL: &catalog.WALPosition{Node: in.logName(), Segment: in.segmentBefore(g)},
+		WAL: &catalog.WALPosition{Node: s.logName(), Segment: s.segmentBefore(g)},
 	}
 	// If the outcome of the commit is unknown, the files stay: the next attempt
 	// writes others, and what no commit names is garbage for the collector.
-	now, err := in.catalog.Commit(ctx, edit)
+	now, err := s.catalog.Commit(ctx, edit)
 	if err != nil {
 		err = fmt.Errorf("commit: %w", err)
 		if errors.Is(err, catalog.ErrUnchanged) {
-			err = errors.Join(err, in.discard(files))
+			err = errors.Join(err, s.discard(files))
 		}
 		return err
 	}
 	if len(files) > 0 && !now.Has(&files[0]) { // Another node had flushed the same, and was first.
-		err = in.discard(files)
+		err = s.discard(files)
 		files = nil
 	}
-	in.metrics.flushed(files, time.Since(begin))
+	s.metrics.flushed(files, time.Since(begin))
 	span.Number("files", int64(len(files)))
-	in.forget(g)
+	s.forget(g)
 	return err
 }
 
 // segmentBefore returns the last segment number before the generation that
 // follows g: with g committed, all up to there is in the catalog. It can be above
 // g's own where a segment could not be begun.
-func (in *Ingester) segmentBefore(g *generation) uint64 {
-	if !in.ownLog() { // Others may have generations that this node has not.
+func (s *Store) segmentBefore(g *generation) uint64 {
+	if !s.ownLog() { // Others may have generations that this node has not.
 		return g.seq
 	}
-	in.mu.RLock()
-	defer in.mu.RUnlock()
-	if i := slices.Index(in.frozen, g); i+1 < len(in.frozen) {
-		return in.frozen[i+1].seq - 1
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if i := slices.Index(s.frozen, g); i+1 < len(s.frozen) {
+		return s.frozen[i+1].seq - 1
 	}
-	return in.active.seq - 1
+	return s.active.seq - 1
 }
 
 // collectFrom is the size of a generation whose memory is worth a collection of its own.
@@ -492,16 +431,16 @@ const collectFrom = 32 << 20
 //
 // Its memory, often half of the heap, is collected at once: else the heap would grow by that
 // before Go does so by itself.
-func (in *Ingester) forget(g *generation) {
+func (s *Store) forget(g *generation) {
 	large := g.Bytes() >= collectFrom
-	in.mu.Lock()
-	in.dropLocked(g)
-	in.mu.Unlock()
-	g.Retire(in.now())
+	s.mu.Lock()
+	s.dropLocked(g)
+	s.mu.Unlock()
+	g.Retire(s.now())
 	if g.segment != nil {
 		_ = g.segment.Close() // What it could not write, its writers were told.
 	}
-	in.done = append(in.done, g.seq)
+	s.done = append(s.done, g.seq)
 	if large {
 		go runtime.GC() // It returns when all is done.
 	}
@@ -509,10 +448,10 @@ func (in *Ingester) forget(g *generation) {
 
 // removeDone removes the segments that are of no more use. One that cannot be
 // removed is tried again before the next flush, and keeps none from being done.
-func (in *Ingester) removeDone() error {
+func (s *Store) removeDone() error {
 	var errs []error
-	in.done = slices.DeleteFunc(in.done, func(seq uint64) bool {
-		err := wal.Remove(in.fs, in.walDir(), seq)
+	s.done = slices.DeleteFunc(s.done, func(seq uint64) bool {
+		err := wal.Remove(s.fs, s.walDir(), seq)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("remove flushed WAL segments: %w", series.Classify(err)))
 		}
@@ -521,132 +460,49 @@ func (in *Ingester) removeDone() error {
 	return errors.Join(errs...)
 }
 
-// discard removes the objects of a flush that was not committed. Their names are
-// new and known to nobody else.
-func (in *Ingester) discard(files []catalog.File) error {
-	var errs []error
-	for _, f := range files {
-		errs = append(errs, in.bucket.Delete(context.Background(), f.Name))
-	}
-	return errors.Join(errs...)
-}
-
-const (
-	// fewSeries is up to how many series of a tenant files are written side by side with those of others: each waits
-	// longer for the disk than it takes to fill.
-	fewSeries = 1000
-	// smallAtOnce is how many such tenants are.
-	smallAtOnce = 16
-)
-
-// writeFiles returns the files written so far also when it fails. It counts what is in them.
-func (in *Ingester) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []catalog.File, err error) {
-	var small []*head.Tenant
-	for _, m := range g.Tenants() {
-		if len(m.All()) <= fewSeries {
-			small = append(small, m)
-			continue
-		}
-		some, err := in.writeTenant(ctx, m, counted)
-		files = append(files, some...)
-		if err != nil {
-			return files, err
-		}
-	}
-	var mu sync.Mutex // Guards files and counted.
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(smallAtOnce)
-	for _, m := range small {
-		group.Go(func() error {
-			var own samplesByDay
-			some, err := in.writeTenant(ctx, m, &own)
-			mu.Lock()
-			defer mu.Unlock()
-			files = append(files, some...)
-			counted.take(&own)
-			return err
-		})
-	}
-	err = group.Wait() // Before files is read.
-	return files, err
-}
-
-// writeTenant is writeFiles for one tenant.
-func (in *Ingester) writeTenant(ctx context.Context, m *head.Tenant, counted *samplesByDay) (files []catalog.File, err error) {
-	spellings := in.catalog.Snapshot().Spellings(m.ID)
-	for _, p := range in.partitions(m) {
-		if err := ctx.Err(); err != nil {
-			return files, err
-		}
-		f, err := in.writePartition(ctx, m.ID, p, spellings, counted)
-		if err != nil {
-			return files, fmt.Errorf("write partition %s of %v: %w", p.key, p.unit, err)
-		}
-		if f != nil {
-			files = append(files, *f)
-		}
-	}
-	exemplars, err := in.writeExemplars(ctx, m)
-	files = append(files, exemplars...)
-	if err != nil {
-		return files, fmt.Errorf("write exemplars: %w", err)
-	}
-	return files, nil
-}
-
-// writeExemplars writes a memory's exemplars, one file a day, or a larger unit as
-// for samples. It returns the files written so far also when it fails.
-func (in *Ingester) writeExemplars(ctx context.Context, m *head.Tenant) ([]catalog.File, error) {
-	rows := map[int64]int64{}
-	all := m.All()
-	dated := make([]map[int64][]series.Exemplar, len(all)) // Read once: Restore may add to them.
-	for i, ms := range all {
-		dated[i] = ms.ExemplarsByDay()
-		for day, list := range dated[i] {
-			rows[day] += int64(len(list))
-		}
-	}
-	enough := int64(enoughRows)
-	if len(rows) <= fewDays {
-		enough = 0
-	}
-	units := series.Cover(rows, series.Day(in.now().UnixMilli()), enough, nil)
-	byUnit := make([][]series.ExemplarSeries, len(units))
-	for i, ms := range all {
-		byDay, last := dated[i], -1
-		for _, day := range slices.Sorted(maps.Keys(byDay)) {
-			n := unitAt(units, day)
-			if n != last {
-				byUnit[n] = append(byUnit[n], series.ExemplarSeries{Labels: ms.Labels()})
-				last = n
-			}
-			s := &byUnit[n][len(byUnit[n])-1]
-			s.Exemplars = append(s.Exemplars, byDay[day]...)
-		}
-	}
-	var files []catalog.File
-	for i, list := range byUnit {
-		slices.SortFunc(list, func(a, b series.ExemplarSeries) int { return series.Compare(a.Labels, b.Labels) })
-		f, err := in.writeObject(ctx, m.ID, partition{unit: units[i]}, catalog.Exemplars, func(w io.Writer) (block.Meta, error) {
-			return block.WriteExemplars(w, list)
-		})
-		if err != nil {
-			return files, err
-		}
-		if f != nil {
-			files = append(files, *f)
-		}
-	}
-	return files, nil
-}
-
-func (m *metrics) flushed(files []catalog.File, d time.Duration) {
-	m.flushes.Inc()
-	m.flushSeconds.Observe(d.Seconds())
-	for _, f := range files {
-		m.flushedBy.Add(float64(f.Size))
-		if f.Kind == catalog.Samples {
-			m.flushedSamples.Add(float64(f.Rows))
-		}
+// wake lets Run look what is to be flushed.
+func (s *Store) wake() {
+	select {
+	case s.woken <- struct{}{}:
+	default:
 	}
 }
+
+// failure is why flushes fail, and since when. The zero value: the last one went well.
+type failure struct {
+	err   error
+	since time.Time
+}
+
+// failedLocked notes how a flush ended. Store.mu is held.
+func (s *Store) failedLocked(err error) {
+	since := s.failure.since
+	if err == nil {
+		since = time.Time{}
+	} else if s.failure.err == nil {
+		since = s.now()
+		defer s.announceLocked() // Writers that wait may not have to: see beginAnother.
+	}
+	s.failure = failure{err, since}
+}
+
+// outageLocked reports whether flushes fail for a reason that more log and memory help
+// to sit out: the catalog or the object store is away. Where the disk is full, they would
+// only take more of it.
+func (s *Store) outageLocked() bool {
+	return s.failure.err != nil && !series.Exhausted(s.failure.err)
+}
+
+// flushLock is a lock that nobody waits for longer than a context lasts.
+type flushLock chan struct{}
+
+func (l flushLock) take(ctx context.Context) error {
+	select {
+	case l <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for a flush: %w", ctx.Err())
+	}
+}
+
+func (l flushLock) end() { <-l }

@@ -19,7 +19,7 @@ import (
 // exemplars of days that nothing was known of are not in its way.
 func TestExemplarsAreRestoredDuringAFlush(t *testing.T) {
 	var restore func()
-	in, _ := open(t, func(o *WriteOptions) {
+	in, _ := open(t, func(o *Options) {
 		o.Now = func() time.Time { // A flush asks for it between any two things that it does.
 			if restore != nil {
 				restore()
@@ -60,7 +60,7 @@ func TestExemplarsAreRestoredDuringAFlush(t *testing.T) {
 // it writes, which under steady writes never ends.
 func TestFlushLeavesWhatIsFrozenMeanwhile(t *testing.T) {
 	var freeze func()
-	in, _ := open(t, func(o *WriteOptions) {
+	in, _ := open(t, func(o *Options) {
 		o.Now = func() time.Time { // A flush asks for it between any two things that it does.
 			if f := freeze; f != nil {
 				freeze = nil
@@ -87,8 +87,8 @@ func TestFlushLeavesWhatIsFrozenMeanwhile(t *testing.T) {
 	}
 }
 
-// merged takes the place of all flushed files, as compaction does.
-func ingesterMerged(t *testing.T, in *Ingester, n int) {
+// mergeFlushed takes the place of all flushed files, as compaction does.
+func mergeFlushed(t *testing.T, in *Store, n int) {
 	t.Helper()
 	edit := catalog.Edit{Token: fmt.Sprintf("merged/%d", n)}
 	for f := range in.catalog.Snapshot().All() {
@@ -110,12 +110,15 @@ func ingesterMerged(t *testing.T, in *Ingester, n int) {
 func TestFlushesWaitForCompaction(t *testing.T) {
 	const most = 6
 	full := make(chan struct{}, 1)
-	var in *Ingester
-	in, _ = open(t, func(o *WriteOptions) {
+	var in *Store
+	greatest := 0 // Of Run alone until it has ended.
+	in, _ = open(t, func(o *Options) {
 		o.GenerationBytes, o.GenerationBytesPerSeries = 1<<16, 0
 		o.MaxLevel0Files, o.AppendWait = most, time.Minute
 		o.Behind = func() {
-			if in.catalog.Snapshot().MostFlushed() >= most {
+			n := in.catalog.Snapshot().MostFlushed()
+			greatest = max(greatest, n)
+			if n >= most {
 				select {
 				case full <- struct{}{}:
 				default:
@@ -130,20 +133,17 @@ func TestFlushesWaitForCompaction(t *testing.T) {
 			select {
 			case <-ctx.Done():
 			case <-full:
-				ingesterMerged(t, in, n)
+				mergeFlushed(t, in, n)
 			}
 		}
 	})
-	greatest := 0 // Of Run alone until it has ended.
-	loops.Go(func() {
-		_ = in.Run(ctx, func() { greatest = max(greatest, in.catalog.Snapshot().MostFlushed()) })
-	})
+	loops.Go(func() { _ = in.Run(ctx) })
 	for range 40 {
 		write(t, in, 300)
 	}
 	cancel()
 	loops.Wait()
-	if greatest != most {
+	if greatest = max(greatest, in.catalog.Snapshot().MostFlushed()); greatest != most {
 		t.Errorf("a partition had %d files, the limit is %d", greatest, most)
 	}
 	if flushes := testutil.ToFloat64(in.metrics.flushes); flushes < 3*most {
@@ -156,13 +156,13 @@ func TestFlushesWaitForCompaction(t *testing.T) {
 
 // Where nobody merges, flushes go on after a while: writes are not refused for it.
 func TestFlushesDoNotWaitForEver(t *testing.T) {
-	in, _ := open(t, func(o *WriteOptions) {
+	in, _ := open(t, func(o *Options) {
 		o.GenerationBytes, o.GenerationBytesPerSeries = 1<<16, 0
 		o.MaxLevel0Files, o.AppendWait = 2, 100*time.Millisecond
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- in.Run(ctx, func() {}) }()
+	go func() { ended <- in.Run(ctx) }()
 	for in.catalog.Snapshot().MostFlushed() < 5 {
 		if _, err := in.Append(t.Context(), series.DefaultTenant, samples(300)); err != nil && !errors.Is(err, series.ErrOverload) {
 			t.Fatal(err) // The disk may take longer for a flush than a write waits here.
@@ -174,7 +174,7 @@ func TestFlushesDoNotWaitForEver(t *testing.T) {
 	}
 }
 
-// closing is a bucket whose first new object is begun when the ingester is being closed.
+// closing is a bucket whose first new object is begun when the store is being closed.
 type closing struct {
 	bucket.Bucket
 	once  sync.Once
@@ -186,10 +186,10 @@ func (c *closing) Create(ctx context.Context, name string) (bucket.Writer, error
 	return c.Bucket.Create(ctx, name)
 }
 
-// A flush that is under way when the ingester is closed commits the log up to where it has
+// A flush that is under way when the store is closed commits the log up to where it has
 // flushed it, and not what came after.
 func TestCloseDuringAFlush(t *testing.T) {
-	in, _ := open(t, func(*WriteOptions) {})
+	in, _ := open(t, func(*Options) {})
 	write(t, in, 1)
 	if err := in.Freeze(); err != nil {
 		t.Fatal(err)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
@@ -17,8 +16,8 @@ import (
 )
 
 // LabelNames implements series.Source from indexes alone.
-func (r *Querier) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
-	lists, err := r.eachIndex(ctx, t, q, r.labelNames(ctx, q))
+func (s *Store) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
+	lists, err := s.eachIndex(ctx, t, q, s.labelNames(ctx, q))
 	if err != nil {
 		return nil, fmt.Errorf("label names: %w", err)
 	}
@@ -26,8 +25,8 @@ func (r *Querier) LabelNames(ctx context.Context, t series.Tenant, q series.Quer
 }
 
 // LabelValues implements series.Source from indexes alone.
-func (r *Querier) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	lists, err := r.eachIndex(ctx, t, q, r.labelValues(ctx, name, q))
+func (s *Store) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
+	lists, err := s.eachIndex(ctx, t, q, s.labelValues(ctx, name, q))
 	if err != nil {
 		return nil, fmt.Errorf("values of label %q: %w", name, err)
 	}
@@ -43,19 +42,19 @@ type labelQuestions struct {
 	series func(ls promlabels.Labels, add func(string))
 }
 
-func (r *Querier) labelNames(ctx context.Context, q series.Query) labelQuestions {
+func (s *Store) labelNames(ctx context.Context, q series.Query) labelQuestions {
 	return labelQuestions{
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelNames(ctx) },
-		file:   func(f *catalog.File) ([]string, error) { return r.files.LabelNames(ctx, f, q) },
+		file:   func(f *catalog.File) ([]string, error) { return s.files.LabelNames(ctx, f, q) },
 		series: func(ls promlabels.Labels, add func(string)) { ls.Range(func(l promlabels.Label) { add(l.Name) }) },
 	}
 }
 
-func (r *Querier) labelValues(ctx context.Context, name string, q series.Query) labelQuestions {
+func (s *Store) labelValues(ctx context.Context, name string, q series.Query) labelQuestions {
 	return labelQuestions{
 		name:   name,
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelValues(ctx, name) },
-		file:   func(f *catalog.File) ([]string, error) { return r.files.LabelValues(ctx, f, name, q) },
+		file:   func(f *catalog.File) ([]string, error) { return s.files.LabelValues(ctx, f, name, q) },
 		series: func(ls promlabels.Labels, add func(string)) {
 			if v := ls.Get(name); v != "" {
 				add(v)
@@ -73,10 +72,10 @@ func (a *labelQuestions) of(each func(yield func(promlabels.Labels))) []string {
 
 // eachIndex asks every generation that has samples in the range, then every file
 // that may have matching series, and returns their answers, each sorted.
-func (r *Querier) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
+func (s *Store) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
 	var theirs [][]string
-	view, snapshot, err := r.readView(ctx, func(o OtherMemories) (_ []*head.Generation, err error) {
-		theirs, err = o.Labels(ctx, t, ask.name, q)
+	view, snapshot, err := s.readView(ctx, func() (_ []*head.Generation, err error) {
+		theirs, err = s.opts.Others.Labels(ctx, t, ask.name, q)
 		return nil, err
 	})
 	if err != nil {
@@ -86,7 +85,7 @@ func (r *Querier) eachIndex(ctx context.Context, t series.Tenant, q series.Query
 	asked := ask.ofView(ctx, view, t, q)
 	found := snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT, q.Matchers...)
 	for _, f := range append(found, samplesDroppedFiles(snapshot, t, &q)...) {
-		asked = append(asked, func() ([]string, error) { return ask.inFile(ctx, r.files, f, snapshot.Mask(f), q) })
+		asked = append(asked, func() ([]string, error) { return ask.inFile(ctx, s.files, f, snapshot.Mask(f), q) })
 	}
 	lists, err := askAll(asked)
 	return append(lists, theirs...), err
@@ -248,95 +247,4 @@ func appendUnion(out, a, b []string) []string {
 		}
 	}
 	return append(append(out, a...), b...)
-}
-
-// tables are the union of several lists, by metric.
-type tables map[string]catalog.Table
-
-func (u tables) add(t *catalog.Table) {
-	if known, ok := u[t.Metric]; ok {
-		u[t.Metric] = known.Union(t)
-		return
-	}
-	u[t.Metric] = *t
-}
-
-func (u tables) addView(view *head.View, t series.Tenant) {
-	for _, g := range view.Generations {
-		if m := g.Tenant(t); m != nil {
-			list := m.Tables()
-			for i := range list {
-				u.add(&list[i])
-			}
-		}
-	}
-}
-
-func (u tables) sorted() []catalog.Table {
-	return slices.SortedFunc(maps.Values(u), func(a, b catalog.Table) int { return cmp.Compare(a.Metric, b.Metric) })
-}
-
-// tablesMost is how long other nodes are waited for.
-const tablesMost = 10 * time.Second
-
-// Tables returns the tenant's tables, sorted by metric: of memory and of files
-// together. A sample's table and columns are there from when its Append
-// returned, and stay when the sample is flushed. The slice is the caller's, the
-// label names in it are shared: do not modify them.
-//
-// Errors: series.ErrNotReady before Replay and after Close.
-func (r *Querier) Tables(t series.Tenant) ([]catalog.Table, error) {
-	union := tables{}
-	if r.asksOthers() {
-		ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
-		defer cancel()
-		theirs, err := r.others.Tables(ctx, t)
-		if err != nil {
-			return nil, err
-		}
-		for _, list := range theirs {
-			for i := range list {
-				union.add(&list[i])
-			}
-		}
-	}
-	view, err := r.memory.View()
-	if err != nil {
-		return nil, err
-	}
-	defer view.Close()
-	union.addView(view, t)
-	for _, table := range r.catalog.Snapshot().Tables(t) {
-		union.add(table)
-	}
-	return union.sorted(), nil
-}
-
-// Table returns the table of one metric, likewise; ok is false if there is none.
-func (r *Querier) Table(t series.Tenant, metric string) (_ catalog.Table, ok bool, err error) {
-	if r.asksOthers() {
-		all, err := r.Tables(t)
-		i, ok := slices.BinarySearchFunc(all, metric, func(t catalog.Table, m string) int { return cmp.Compare(t.Metric, m) })
-		if err != nil || !ok {
-			return catalog.Table{}, false, err
-		}
-		return all[i], true, nil
-	}
-	view, err := r.memory.View()
-	if err != nil {
-		return catalog.Table{}, false, err
-	}
-	defer view.Close()
-	union := catalog.Table{Tenant: t, Metric: metric}
-	for _, g := range view.Generations {
-		if m := g.Tenant(t); m != nil {
-			if table, found := m.Table(metric); found {
-				union, ok = union.Union(&table), true
-			}
-		}
-	}
-	if table, found := r.catalog.Snapshot().Table(t, metric); found {
-		union, ok = union.Union(table), true
-	}
-	return union, ok, nil
 }

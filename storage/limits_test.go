@@ -20,11 +20,11 @@ import (
 	"herringbone/storage/series"
 )
 
-// open returns an ingester that is ready, and its log.
-func open(t *testing.T, change func(*WriteOptions)) (*Ingester, *strings.Builder) {
+// open returns a store that is ready, and its log.
+func open(t *testing.T, change func(*Options)) (*Store, *strings.Builder) {
 	t.Helper()
 	dir := t.TempDir()
-	o := defaultWriteOptions()
+	o := DefaultOptions()
 	o.Dir = dir
 	change(&o)
 	b, err := bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
@@ -36,7 +36,7 @@ func open(t *testing.T, change func(*WriteOptions)) (*Ingester, *strings.Builder
 		t.Fatal(err)
 	}
 	var text strings.Builder
-	in, err := newIngester(fsys.OS, b, c, o, prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&text, nil)))
+	in, err := Open(t.Context(), fsys.OS, b, c, o, prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&text, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func samples(n int) *series.Batch {
 }
 
 // write appends one sample to each of n series.
-func write(t *testing.T, in *Ingester, n int) {
+func write(t *testing.T, in *Store, n int) {
 	t.Helper()
 	if _, err := in.Append(context.Background(), series.DefaultTenant, samples(n)); err != nil {
 		t.Fatal(err)
@@ -76,17 +76,17 @@ func write(t *testing.T, in *Ingester, n int) {
 func TestGenerationLimit(t *testing.T) {
 	const known = 5_000
 	for name, tt := range map[string]struct {
-		options WriteOptions
-		want    func(in *Ingester) int64
+		options Options
+		want    func(in *Store) int64
 	}{
-		"fixed":        {WriteOptions{GenerationBytes: 50 << 20}, func(*Ingester) int64 { return 50 << 20 }},
-		"by series":    {WriteOptions{GenerationBytes: 50 << 20, GenerationBytesPerSeries: 100}, func(*Ingester) int64 { return 50<<20 + 100*known }},
-		"the budget":   {WriteOptions{GenerationBytes: 50 << 20, MemoryBytes: 80 << 20}, func(in *Ingester) int64 { return (80<<20 - in.known.Bytes()) / 2 }},
-		"at the least": {WriteOptions{GenerationBytes: 50 << 20, MemoryBytes: 5 << 20}, func(*Ingester) int64 { return minGeneration }},
-		"a small one":  {WriteOptions{GenerationBytes: 2 << 20, MemoryBytes: 4 << 20}, func(*Ingester) int64 { return 2 << 20 }},
+		"fixed":        {Options{GenerationBytes: 50 << 20}, func(*Store) int64 { return 50 << 20 }},
+		"by series":    {Options{GenerationBytes: 50 << 20, GenerationBytesPerSeries: 100}, func(*Store) int64 { return 50<<20 + 100*known }},
+		"the budget":   {Options{GenerationBytes: 50 << 20, MemoryBytes: 80 << 20}, func(in *Store) int64 { return (80<<20 - in.known.Bytes()) / 2 }},
+		"at the least": {Options{GenerationBytes: 50 << 20, MemoryBytes: 5 << 20}, func(*Store) int64 { return minGeneration }},
+		"a small one":  {Options{GenerationBytes: 2 << 20, MemoryBytes: 4 << 20}, func(*Store) int64 { return 2 << 20 }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			in, _ := open(t, func(o *WriteOptions) {
+			in, _ := open(t, func(o *Options) {
 				o.GenerationBytes, o.GenerationBytesPerSeries, o.MemoryBytes = tt.options.GenerationBytes, tt.options.GenerationBytesPerSeries, tt.options.MemoryBytes
 				o.MaxFrozen = 1
 			})
@@ -100,21 +100,21 @@ func TestGenerationLimit(t *testing.T) {
 
 // A budget that is too small for the series is said once, and once when it is over.
 func TestPressureIsSaid(t *testing.T) {
-	in, log := open(t, func(o *WriteOptions) { o.GenerationBytes, o.GenerationBytesPerSeries = 1<<20, 0 })
+	in, log := open(t, func(o *Options) { o.GenerationBytes, o.GenerationBytesPerSeries = 1<<20, 0 })
 	write(t, in, 1000)
-	in.Maintain()
+	in.maintain()
 	if in.pressure() >= 1 || strings.Contains(log.String(), "too small") {
 		t.Errorf("pressure %v with 1000 series; log: %s", in.pressure(), log)
 	}
 	write(t, in, 5000)
-	in.Maintain()
-	in.Maintain()
+	in.maintain()
+	in.maintain()
 	if in.pressure() <= 1 || strings.Count(log.String(), "too many active series for storage.memory") != 1 {
 		t.Errorf("pressure %v with 5000 series; log: %s", in.pressure(), log)
 	}
 	in.tuned().GenerationBytes = 10 << 20
-	in.Maintain()
-	in.Maintain()
+	in.maintain()
+	in.maintain()
 	if strings.Count(log.String(), "memory pressure resolved") != 1 {
 		t.Errorf("log: %s", log)
 	}
@@ -133,7 +133,7 @@ func TestMemoryOfAnyOrder(t *testing.T) {
 	slices.Reverse(reversed)
 	rng.Shuffle(count, func(i, j int) { shuffled[i], shuffled[j] = shuffled[j], shuffled[i] })
 	taken := func(order []series.Sample, requests int) int64 {
-		in, _ := open(t, func(*WriteOptions) {})
+		in, _ := open(t, func(*Options) {})
 		for part := range slices.Chunk(order, count/requests) {
 			b := &series.Batch{Entries: []series.Entry{{Key: series.AppendKeyLabel(nil, "__name__", "m"), Samples: int32(len(part))}}, Samples: part}
 			if _, err := in.Append(context.Background(), series.DefaultTenant, b); err != nil {
@@ -153,7 +153,7 @@ func TestMemoryOfAnyOrder(t *testing.T) {
 // When memory is full of series, new ones are refused and the others are written, those of the
 // same request as well, until there is more of it.
 func TestNewSeriesAreRefused(t *testing.T) {
-	in, _ := open(t, func(o *WriteOptions) { o.GenerationBytes, o.MemoryBytes = 1<<20, 4<<20 })
+	in, _ := open(t, func(o *Options) { o.GenerationBytes, o.MemoryBytes = 1<<20, 4<<20 })
 	n := 0
 	for ; n < 100_000; n += 1000 {
 		if _, err := in.Append(context.Background(), series.DefaultTenant, samples(n)); errors.Is(err, series.ErrOverload) {
@@ -210,7 +210,7 @@ func TestNewSeriesAreRefused(t *testing.T) {
 
 // A write that waits for memory gets it when limits are raised, though nothing can be flushed.
 func TestRaisedLimitsWakeWriters(t *testing.T) {
-	in, _ := open(t, func(o *WriteOptions) {
+	in, _ := open(t, func(o *Options) {
 		o.GenerationBytes, o.GenerationBytesPerSeries, o.AppendWait = 1<<16, 0, time.Minute
 	})
 	for in.writable() {
@@ -236,7 +236,7 @@ func TestRaisedLimitsWakeWriters(t *testing.T) {
 	}
 }
 
-func (in *Ingester) writable() bool {
+func (in *Store) writable() bool {
 	in.mu.RLock()
 	defer in.mu.RUnlock()
 	return in.writableLocked()
@@ -245,8 +245,8 @@ func (in *Ingester) writable() bool {
 // A request with very many samples is written in parts: generations end in between, and none is far
 // above its limit.
 func TestOneLargeRequest(t *testing.T) {
-	const count, perSeries = 2*maxAtOnce + 10, 1000
-	in, _ := open(t, func(o *WriteOptions) { o.GenerationBytes, o.GenerationBytesPerSeries, o.MaxFrozen = 1<<16, 0, 3 })
+	const count, perSeries = 2*maxAppendSamples + 10, 1000
+	in, _ := open(t, func(o *Options) { o.GenerationBytes, o.GenerationBytesPerSeries, o.MaxFrozen = 1<<16, 0, 3 })
 	b := &series.Batch{}
 	for i := range count {
 		if i%perSeries == 0 {

@@ -17,12 +17,12 @@ const metadataRecordBytes = 1
 
 // putMetadata makes metadata durable in the WAL, on a quorum of replicas in a cluster. It does not
 // wait for the catalog, so that samples are accepted during a catalog outage; Run stores it there soon.
-func (in *Ingester) putMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) error {
-	for range maxWrites {
-		if err := in.opts.Peers.Ready(); err != nil {
+func (s *Store) putMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) error {
+	for range maxWriteAttempts {
+		if err := s.opts.Peers.Ready(); err != nil {
 			return err
 		}
-		if stored, err := in.logMetadata(ctx, t, list); stored || err != nil {
+		if stored, err := s.logMetadata(ctx, t, list); stored || err != nil {
 			return err
 		}
 	}
@@ -30,16 +30,16 @@ func (in *Ingester) putMetadata(ctx context.Context, t series.Tenant, list []ser
 }
 
 // logMetadata makes one attempt. It returns false if the other replicas have moved to a later generation.
-func (in *Ingester) logMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) (stored bool, err error) {
-	now := in.now()
-	changed, ok := in.catalog.NewMetadata(t, list, now)
+func (s *Store) logMetadata(ctx context.Context, t series.Tenant, list []series.Metadata) (stored bool, err error) {
+	now := s.now()
+	changed, ok := s.catalog.NewMetadata(t, list, now)
 	if !ok {
 		return false, errMetadataDeclined
 	}
 	if len(changed) == 0 {
 		return true, nil
 	}
-	g, err := in.begin(ctx)
+	g, err := s.begin(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -55,14 +55,19 @@ func (in *Ingester) logMetadata(ctx context.Context, t series.Tenant, list []ser
 	if err != nil {
 		return false, series.Classify(err)
 	}
-	placed, err := in.opts.Peers.Wait(ctx, g.seq, number)
+	placed, err := s.opts.Peers.Wait(ctx, g.seq, number)
 	if err != nil {
 		return false, err
 	}
 	if placed.Generation > g.seq {
-		return false, in.Follow(placed.Generation)
+		return false, s.Follow(placed.Generation)
 	}
-	in.catalog.RememberMetadata(t, changed, now.UnixMilli())
-	in.wake()
+	s.catalog.RememberMetadata(t, changed, now.UnixMilli())
+	s.wake()
 	return true, nil
+}
+
+// Metadata implements series.MetadataSource.
+func (s *Store) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
+	return s.catalog.Metadata(ctx, t, metric)
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestDeclinedMetadataIsReported(t *testing.T) {
-	in, _ := open(t, func(*WriteOptions) {})
+	in, _ := open(t, func(*Options) {})
 	for _, full := range []bool{false, true} {
 		if full {
 			help := strings.Repeat("x", int(catalog.DefaultOptions().MetadataCacheBytes))

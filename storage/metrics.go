@@ -25,10 +25,12 @@ type metrics struct {
 	flushedSamples, flushedBy prometheus.Counter
 	flushSeconds              prometheus.Histogram
 
+	deletes, deletedRows prometheus.Counter
+
 	held       prometheus.Counter
 	logRefused prometheus.Counter
 
-	unknownRefused prometheus.Counter
+	newSeriesRejected prometheus.Counter
 
 	spread *spreadMetrics
 
@@ -40,26 +42,69 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	f := instrument.New(reg, "herringbone_storage_")
 	seconds := func(start float64) []float64 { return prometheus.ExponentialBuckets(start, 2, 14) }
 	return &metrics{
-		samples:        f.Counter("samples_appended_total", "Total number of float samples durably stored."),
-		histograms:     f.Counter("histograms_appended_total", "Total number of native histogram samples durably stored."),
-		exemplars:      f.Counter("exemplars_appended_total", "Total number of exemplars durably stored."),
-		rejected:       f.CounterVec("rejected_total", "Total number of samples rejected by the storage engine, by reason.", "reason"),
-		appendSeconds:  f.Histogram("append_duration_seconds", "Duration of appends, including the WAL sync.", seconds(0.0005)),
-		appendFailures: f.Counter("append_failures_total", "Total number of failed appends."),
-		ofTenant:       instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably appended per tenant, including native histograms and samples overwritten within their own request.", "tenant"),
-		flushes:        f.Counter("flushes_total", "Total number of successful flushes."),
-		flushFailures:  f.Counter("flush_failures_total", "Total number of failed flushes. Failed flushes are retried."),
-		flushedSamples: f.Counter("flushed_samples_total", "Total number of samples written to level 0 files."),
-		flushedBy:      f.Counter("flushed_bytes_total", "Total bytes written to level 0 files."),
-		flushSeconds:   f.Histogram("flush_duration_seconds", "Duration of flushes.", seconds(0.01)),
-		held:           f.Counter("flush_held_seconds_total", "Total time that flushes waited for compaction to catch up. Writes can be delayed during this time."),
-		logRefused:     f.Counter("log_full_refusals_total", "Total number of writes rejected because the WAL reached storage.max_log while flushes were failing."),
-		unknownRefused: f.Counter("new_series_refused_samples_total", "Total number of samples rejected because storage.memory had no room for new series. Clients retry these samples."),
-		spread:         newSpreadMetrics(f),
-		wal:            wal.NewMetrics(reg),
-		walTorn:        f.Counter("wal_torn_total", "Total number of torn writes truncated from the end of the WAL at startup."),
-		walDamaged:     f.Counter("wal_damaged_records_total", "Total number of corrupt WAL records skipped at startup."),
-		walOrphans:     f.Counter("wal_orphan_samples_total", "Total number of samples lost because their series was defined in a corrupt WAL record."),
+		samples:           f.Counter("samples_appended_total", "Total number of float samples durably stored."),
+		histograms:        f.Counter("histograms_appended_total", "Total number of native histogram samples durably stored."),
+		exemplars:         f.Counter("exemplars_appended_total", "Total number of exemplars durably stored."),
+		rejected:          f.CounterVec("rejected_total", "Total number of samples rejected by the storage engine, by reason.", "reason"),
+		appendSeconds:     f.Histogram("append_duration_seconds", "Duration of appends, including the WAL sync.", seconds(0.0005)),
+		appendFailures:    f.Counter("append_failures_total", "Total number of failed appends."),
+		ofTenant:          instrument.New(reg, "herringbone_tenant_").CounterVec("appended_samples_total", "Total number of samples durably appended per tenant, including native histograms and samples overwritten within their own request.", "tenant"),
+		flushes:           f.Counter("flushes_total", "Total number of successful flushes."),
+		flushFailures:     f.Counter("flush_failures_total", "Total number of failed flushes. Failed flushes are retried."),
+		flushedSamples:    f.Counter("flushed_samples_total", "Total number of samples written to level 0 files."),
+		flushedBy:         f.Counter("flushed_bytes_total", "Total bytes written to level 0 files."),
+		flushSeconds:      f.Histogram("flush_duration_seconds", "Duration of flushes.", seconds(0.01)),
+		deletes:           f.Counter("deletes_total", "Total number of delete requests committed."),
+		deletedRows:       f.Counter("deleted_rows_total", "Total number of rows in files that delete requests marked as deleted."),
+		held:              f.Counter("flush_held_seconds_total", "Total time that flushes waited for compaction to catch up. Writes can be delayed during this time."),
+		logRefused:        f.Counter("log_full_refusals_total", "Total number of writes rejected because the WAL reached storage.max_log while flushes were failing."),
+		newSeriesRejected: f.Counter("new_series_refused_samples_total", "Total number of samples rejected because storage.memory had no room for new series. Clients retry these samples."),
+		spread:            newSpreadMetrics(f),
+		wal:               wal.NewMetrics(reg),
+		walTorn:           f.Counter("wal_torn_total", "Total number of torn writes truncated from the end of the WAL at startup."),
+		walDamaged:        f.Counter("wal_damaged_records_total", "Total number of corrupt WAL records skipped at startup."),
+		walOrphans:        f.Counter("wal_orphan_samples_total", "Total number of samples lost because their series was defined in a corrupt WAL record."),
+	}
+}
+
+// measure registers the metrics whose values are asked for at each scrape.
+func (s *Store) measure(reg prometheus.Registerer) {
+	f := instrument.New(reg, "herringbone_storage_")
+	f.GaugeFunc("memory_bytes", "Estimated memory used by samples and series that are unflushed or being flushed.", func() float64 { return float64(s.MemoryBytes()) })
+	f.GaugeFunc("memory_series", "Number of series in the current generation (the in-memory write buffer).", func() float64 { return float64(s.activeSeries()) })
+	f.GaugeFunc("known_series", "Number of active series: those written to within storage.series_idle or not yet flushed.", func() float64 { return float64(s.known.Len()) })
+	f.GaugeFunc("known_series_bytes", "Estimated memory used by the labels and label index of active series.", func() float64 { return float64(s.known.Bytes()) })
+	f.GaugeFunc("known_series_limit_bytes", "Memory limit for active series, derived from storage.memory. At this limit, samples of new series are rejected.", func() float64 { return float64(s.tuned().maxSeriesBytes()) })
+	f.CounterFunc("series_created_total", "Total number of series created in memory.", func() float64 { return float64(s.known.Created()) })
+	f.CounterFunc("series_removed_total", "Total number of idle series removed from memory.", func() float64 { return float64(s.known.Removed()) })
+	f.GaugeFunc("generation_limit_bytes", "Size of the in-memory write buffer that triggers a flush.", func() float64 { return float64(s.generationLimit()) })
+	f.GaugeFunc("memory_pressure", "Memory needed to buffer a few samples per active series, as a ratio of the write buffer size limit. Above 1, flushes happen early and produce small files.", func() float64 { return s.pressure() })
+	f.GaugeFunc("log_bytes", "Size of the WAL.", func() float64 { return float64(s.logBytes()) })
+	f.GaugeFunc("log_limit_bytes", "Maximum WAL size (storage.max_log). Writes are rejected if the WAL reaches this size while flushes are failing.", func() float64 { return float64(s.tuned().MaxLogBytes) })
+	f.GaugeFunc("level0_files", "Highest number of uncompacted level 0 files in any partition.", func() float64 { return float64(s.catalog.Snapshot().MostFlushed()) })
+}
+
+func (s *Store) activeSeries() (n int) {
+	s.mu.RLock()
+	g := s.active
+	s.mu.RUnlock()
+	if g == nil {
+		return 0
+	}
+	for _, m := range g.Tenants() {
+		n += len(m.All())
+	}
+	return n
+}
+
+func (m *metrics) flushed(files []catalog.File, d time.Duration) {
+	m.flushes.Inc()
+	m.flushSeconds.Observe(d.Seconds())
+	for _, f := range files {
+		m.flushedBy.Add(float64(f.Size))
+		if f.Kind == catalog.Samples {
+			m.flushedSamples.Add(float64(f.Rows))
+		}
 	}
 }
 

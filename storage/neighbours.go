@@ -2,54 +2,23 @@ package storage
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
-	"herringbone/storage/series"
+	"herringbone/storage/head"
 )
 
 // Neighbours are nodes that share only the catalog and the bucket with this one: none of them can ask
 // another for what it has in memory. All methods may be called from any goroutine.
 type Neighbours interface {
-	NamedNeighbours
+	// Unflushed names those that may have samples which are in no file of the catalog's snapshot.
+	Unflushed() []string
 	// NoteUnflushed tells them whether this node may have samples that are in no file. An error says that
 	// they may not know. It takes a second at most.
 	NoteUnflushed(ctx context.Context, unflushed bool) error
-	// Nodes lets them flush what a delete covers. They answer nothing else.
+	// AskedNodes lets them flush what a delete covers. They answer nothing else.
 	AskedNodes
-}
-
-// flushers are all that have samples which a delete covers and this node has not.
-type flushers []OtherFlusher
-
-func newFlushers(others Others, n Neighbours) (list flushers) {
-	if others != nil {
-		list = append(list, others)
-	}
-	if n != nil {
-		list = append(list, &Asker{Groups: func() []AskedNodes { return []AskedNodes{n} }})
-	}
-	return list
-}
-
-// Flush implements OtherFlusher.
-func (f flushers) Flush(ctx context.Context, t series.Tenant, q series.Query) error {
-	for _, others := range f {
-		if err := others.Flush(ctx, t, q); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// FlushAll implements OtherFlusher.
-func (f flushers) FlushAll(ctx context.Context) error {
-	for _, others := range f {
-		if err := others.FlushAll(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // note is what Neighbours know of this node: they are told before the first write after a flush is
@@ -101,4 +70,14 @@ func (n *note) settle(ctx context.Context, empty func() bool) {
 	if !n.told {
 		n.told = n.neighbours.NoteUnflushed(ctx, true) == nil
 	}
+}
+
+// allFlushed reports whether everything is in files.
+func (s *Store) allFlushed() bool {
+	view, err := s.View()
+	if err != nil {
+		return false
+	}
+	defer view.Close()
+	return !slices.ContainsFunc(view.Generations, func(g *head.Generation) bool { return !g.Empty() })
 }

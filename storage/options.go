@@ -11,47 +11,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// Options steer a Store: those of its Ingester, and the caches of its reads.
+// Options steer a Store.
 type Options struct {
-	WriteOptions
-
-	// IndexCacheBytes bounds the memory for the indexes of open files.
-	IndexCacheBytes int64
-	// PageCacheBytes bounds the memory for decoded pages; 0 turns the cache off.
-	PageCacheBytes int64
-	// MaxOpenFiles bounds the descriptors that reads have open; 0 is no bound. Reads of
-	// more files open them in turn.
-	MaxOpenFiles int
-	// Others are nodes with samples in their memory that this one has not; nil: there are none.
-	Others Others
-	// Neighbours have such samples, too, but cannot be asked; nil: there are none.
-	Neighbours Neighbours
-}
-
-// Others: see OtherMemories and OtherFlusher.
-type Others interface {
-	OtherMemories
-	OtherFlusher
-}
-
-// DefaultOptions are for one node with a few hundred megabytes to spend.
-func DefaultOptions() Options {
-	return Options{WriteOptions: defaultWriteOptions(), IndexCacheBytes: 64 << 20, PageCacheBytes: 64 << 20}
-}
-
-// Validate names the first option that cannot work.
-func (o Options) Validate() error {
-	if o.IndexCacheBytes < 0 || o.PageCacheBytes < 0 {
-		return errors.New("storage: cache sizes must not be negative")
-	}
-	if o.MaxOpenFiles < 0 {
-		return errors.New("storage: MaxOpenFiles is negative")
-	}
-	return o.WriteOptions.Validate()
-}
-
-// WriteOptions steer an Ingester.
-type WriteOptions struct {
 	// Dir holds the lock file and, in a folder each, the logs.
 	Dir string
 	// Node names this node in the catalog and in file metadata. WAL positions
@@ -92,6 +53,17 @@ type WriteOptions struct {
 	// Templates are the partition tags by tenant; the others have
 	// series.DefaultTemplate, or none as long as they have few series.
 	Templates map[series.Tenant]series.Template
+	// IndexCacheBytes bounds the memory for the indexes of open files.
+	IndexCacheBytes int64
+	// PageCacheBytes bounds the memory for decoded pages; 0 turns the cache off.
+	PageCacheBytes int64
+	// MaxOpenFiles bounds the descriptors that reads have open; 0 is no bound. Reads of
+	// more files open them in turn.
+	MaxOpenFiles int
+	// Others are nodes with samples in their memory that this one has not; nil: there are none.
+	Others Asker
+	// Neighbours have such samples, too, but cannot be queried; nil: there are none.
+	Neighbours Neighbours
 	// Peers are the other nodes that keep the same until it is in files.
 	Peers Peers
 	// Shard is the number of the shard of a cluster whose log this is, or NoShard: then no other
@@ -101,9 +73,9 @@ type WriteOptions struct {
 	Now func() time.Time
 }
 
-// defaultWriteOptions are for one node with a few hundred megabytes to spend.
-func defaultWriteOptions() WriteOptions {
-	return WriteOptions{
+// DefaultOptions are for one node with a few hundred megabytes to spend.
+func DefaultOptions() Options {
+	return Options{
 		Dir:                      "data",
 		Node:                     "node",
 		GenerationBytes:          96 << 20,
@@ -113,14 +85,20 @@ func defaultWriteOptions() WriteOptions {
 		FlushInterval:            time.Hour,
 		AppendWait:               10 * time.Second,
 		Limits:                   series.DefaultLimits(),
+		IndexCacheBytes:          64 << 20,
+		PageCacheBytes:           64 << 20,
 		Peers:                    Nobody{},
 		Shard:                    NoShard,
 	}
 }
 
 // Validate names the first option that cannot work.
-func (o WriteOptions) Validate() error {
+func (o Options) Validate() error {
 	switch {
+	case o.IndexCacheBytes < 0 || o.PageCacheBytes < 0:
+		return errors.New("storage: cache sizes must not be negative")
+	case o.MaxOpenFiles < 0:
+		return errors.New("storage: MaxOpenFiles is negative")
 	case o.Dir == "":
 		return errors.New("storage: Dir is empty")
 	case o.Node == "":
@@ -162,9 +140,12 @@ func validateTemplates(templates map[series.Tenant]series.Template) error {
 }
 
 // Clock is Now, or time.Now.
-func (o WriteOptions) Clock() func() time.Time {
+func (o Options) Clock() func() time.Time {
 	if o.Now != nil {
 		return o.Now
 	}
 	return time.Now
 }
+
+// NoShard is Options.Shard of a node that belongs to none.
+const NoShard = -1

@@ -23,7 +23,7 @@ import (
 type group struct{ store **Store }
 
 func (g group) Ask(ctx context.Context, question []byte, fn func(part []byte) error) error {
-	return AnswerQuestion(ctx, (*g.store).Own(), question, fn)
+	return (*g.store).AnswerQuestion(ctx, question, fn)
 }
 
 // answeredBy is counted up when another node is to have answered.
@@ -38,15 +38,14 @@ func apart(t *testing.T, r *rig, n int) []*Store {
 	for i := range stores {
 		o := r.opts
 		o.Dir, o.Node, o.ReadOnly = tempDir(t), fmt.Sprint("node-", i), i == n
-		others := &Asker{Groups: func() (list []AskedNodes) {
+		o.Others = func() (list []AskedNodes) {
 			for k := range n {
 				if k != i {
 					list = append(list, group{&stores[k]})
 				}
 			}
 			return list
-		}}
-		o.Others = others
+		}
 		s, err := Open(t.Context(), r.fs, r.bucket, r.catalog, o, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
@@ -229,7 +228,7 @@ func (lost) Ask(context.Context, []byte, func([]byte) error) error {
 // Whoever wants it gets an answer without what a lost node has, and is told so.
 func TestPartialAnswers(t *testing.T) {
 	r := newRig(t, func(o *Options) {
-		o.Others = &Asker{Groups: func() []AskedNodes { return []AskedNodes{lost{}} }}
+		o.Others = func() []AskedNodes { return []AskedNodes{lost{}} }
 	})
 	r.append(floats("here", 1000))
 	names := func(ctx context.Context) ([]string, error) {

@@ -23,9 +23,9 @@ import (
 	"herringbone/storage/wal"
 )
 
-// away is an ingester whose catalog is on a server that can be stopped.
+// away is a store whose catalog is on a server that can be stopped.
 type away struct {
-	*Ingester
+	*Store
 	t       *testing.T
 	server  *storagetest.Postgres
 	url     string
@@ -43,10 +43,10 @@ func newAway(t *testing.T) *away {
 	return a
 }
 
-// start opens the ingester and runs it until stop is called.
+// start opens the store and runs it until stop is called.
 func (a *away) start() {
 	a.t.Helper()
-	o := defaultWriteOptions()
+	o := DefaultOptions()
 	o.Dir, o.Node = a.dir, "a"
 	o.GenerationBytes, o.GenerationBytesPerSeries, o.MemoryBytes, o.MaxLogBytes = 1<<16, 0, 1<<19, 1<<20
 	b, err := bucket.Dir(fsys.OS, filepath.Join(a.dir, "objects"))
@@ -60,7 +60,7 @@ func (a *away) start() {
 		a.t.Fatal(err)
 	}
 	a.log.Reset()
-	a.Ingester, err = newIngester(fsys.OS, b, c, o, prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&a.log, nil)))
+	a.Store, err = Open(a.t.Context(), fsys.OS, b, c, o, prometheus.NewRegistry(), slog.New(slog.NewTextHandler(&a.log, nil)))
 	if err != nil {
 		a.t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func (a *away) start() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var loops errgroup.Group
-	loops.Go(func() error { return a.Run(ctx, func() {}) })
+	loops.Go(func() error { return a.Run(ctx) })
 	loops.Go(func() error { return c.Follow(ctx, slog.New(slog.DiscardHandler)) })
 	a.stop = func() {
 		cancel()
@@ -143,7 +143,7 @@ func TestLogIsBoundedWhileTheCatalogIsAway(t *testing.T) {
 	}
 }
 
-// An ingester is opened while the catalog is away, with a segment that the catalog holds
+// A store is opened while the catalog is away, with a segment that the catalog holds
 // already, because the process was killed before it was removed, and with one that it does
 // not. Neither is lost or doubled, and metadata comes with them.
 func TestOpenedWhileTheCatalogIsAway(t *testing.T) {

@@ -2,23 +2,12 @@ package storage
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"io"
 	"math"
 	"slices"
 
-	"github.com/oklog/ulid/v2"
-	promlabels "github.com/prometheus/prometheus/model/labels"
-
-	"herringbone/storage/block"
-	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
-	"herringbone/storage/instrument"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // partition is the part of a tenant's memory that goes to one file.
@@ -53,11 +42,11 @@ type keyed struct {
 // partitions splits a memory by tag bucket and by units of days: a day where a day
 // has enough rows or where there are few, more of the calendar elsewhere. A series
 // with samples of several units is in several partitions.
-func (in *Ingester) partitions(m *head.Tenant) []partition {
-	keys, s := in.byKey(m)
-	in.metrics.spread.scattered(in.log, in.now(), m.ID, s)
-	today := series.Day(in.now().UnixMilli())
-	dropped := droppedUnits(in.catalog.Snapshot(), m.ID)
+func (s *Store) partitions(m *head.Tenant) []partition {
+	keys, seen := s.byKey(m)
+	s.metrics.spread.scattered(s.log, s.now(), m.ID, seen)
+	today := series.Day(s.now().UnixMilli())
+	dropped := droppedUnits(s.catalog.Snapshot(), m.ID)
 	for enough := int64(enoughRows); ; enough *= 4 {
 		files := 0
 		for _, k := range keys {
@@ -80,8 +69,8 @@ func (in *Ingester) partitions(m *head.Tenant) []partition {
 
 // byKey sorts a memory's series by partition key, and says over how many days their
 // samples are spread.
-func (in *Ingester) byKey(m *head.Tenant) (keys []*keyed, s spread) {
-	template := in.template(m)
+func (s *Store) byKey(m *head.Tenant) (keys []*keyed, seen spread) {
+	template := s.template(m)
 	byKey := map[string]*keyed{}
 	all := map[int64]bool{}
 	for _, ms := range m.Ordered() {
@@ -98,27 +87,27 @@ func (in *Ingester) byKey(m *head.Tenant) (keys []*keyed, s spread) {
 			all[d] = true
 		}
 		k.series, k.days = append(k.series, ms), append(k.days, days)
-		s.see(ms, len(days))
+		seen.see(ms, len(days))
 	}
-	today := series.Day(in.now().UnixMilli())
+	today := series.Day(s.now().UnixMilli())
 	for _, k := range keys {
 		if len(k.rows) > fewDays {
 			k.count(today)
 		}
 	}
-	s.days = len(all)
-	return keys, s
+	seen.days = len(all)
+	return keys, seen
 }
 
 // template is how a memory's series are shared out. Unless a tenant has chosen tags, few series have one partition:
 // eight files cost eight times as much, and make no query faster. Who has had more stays with tags: only files of the
 // same ones are merged, and samples are dropped only where there are no others.
-func (in *Ingester) template(m *head.Tenant) series.Template {
-	if tags, chosen := in.tuned().Templates[m.ID]; chosen {
+func (s *Store) template(m *head.Tenant) series.Template {
+	if tags, chosen := s.tuned().Templates[m.ID]; chosen {
 		return tags
 	}
 	tagged := func(f *catalog.File) bool { return f.Partition != "" }
-	if len(m.All()) > fewSeries || slices.ContainsFunc(in.catalog.Snapshot().Files(m.ID, catalog.Samples, math.MinInt64, math.MaxInt64), tagged) {
+	if len(m.All()) > smallTenantSeries || slices.ContainsFunc(s.catalog.Snapshot().Files(m.ID, catalog.Samples, math.MinInt64, math.MaxInt64), tagged) {
 		return series.DefaultTemplate()
 	}
 	return nil
@@ -193,111 +182,4 @@ func droppedUnits(s *catalog.Snapshot, t series.Tenant) map[string][]series.Unit
 		}
 	}
 	return units
-}
-
-// flushShare is the share of a core that a flush has at least while requests wait for one.
-const flushShare = 0.25
-
-// flushUrgent reports whether writes may soon have to wait for a flush.
-func (in *Ingester) flushUrgent() bool {
-	in.mu.RLock()
-	g, waiting := in.active, len(in.frozen)
-	in.mu.RUnlock()
-	return g == nil || waiting > 1 || g.size() > in.generationLimit()/2
-}
-
-// writePartition writes one level-0 file. It returns nil if there was nothing to
-// write. For spellings see block.Options.
-func (in *Ingester) writePartition(ctx context.Context, t series.Tenant, p partition, spellings map[string]string, counted *samplesByDay) (*catalog.File, error) {
-	return in.writeObject(ctx, t, p, catalog.Samples, func(w io.Writer) (block.Meta, error) {
-		o := block.LevelOptions(0)
-		o.Labels, o.Spellings, o.Writer = labelNames(p.series), spellings, in.opts.Node
-		bw, err := block.NewWriter(w, o)
-		if err != nil {
-			return block.Meta{}, err
-		}
-		var samples series.Samples
-		way := work.NewPace(ctx, nil, nil, 1, flushShare)
-		for i, ms := range p.series {
-			if i%16 == 0 && !in.flushUrgent() {
-				if err := way.Step(); err != nil {
-					return block.Meta{}, err
-				}
-			}
-			ms.Read(&samples, p.unit.First(), p.unit.End()-1)
-			if samples.Len() == 0 {
-				continue
-			}
-			if err := bw.Append(ms.Labels(), &samples); err != nil {
-				return block.Meta{}, fmt.Errorf("append series %s: %w", ms.Labels(), err)
-			}
-			counted.add(t, ms.Labels().Get(promlabels.MetricName), p.unit, samples.Times)
-		}
-		return bw.Close()
-	})
-}
-
-// writeObject makes one object, filled by fill, and describes it.
-func (in *Ingester) writeObject(ctx context.Context, t series.Tenant, p partition, kind catalog.Kind, fill func(io.Writer) (block.Meta, error)) (_ *catalog.File, err error) {
-	id := ulid.Make().String()
-	name := series.ObjectName(t, kind, p.unit.Day, p.unit.Days, p.key, 0, id)
-	ctx, span := instrument.Step(ctx, "write file")
-	defer func() { span.End(err) }()
-	span.Text("file", name)
-	w, err := in.bucket.Create(ctx, name)
-	if err != nil {
-		return nil, fmt.Errorf("create object %s: %w", name, err)
-	}
-	defer func() { err = errors.Join(err, w.Abort()) }() // Harmless after Commit.
-	meta, err := fill(w)
-	if err != nil {
-		return nil, fmt.Errorf("write object %s: %w", name, err)
-	}
-	span.Number("rows", meta.Rows)
-	if meta.Rows == 0 {
-		return nil, nil
-	}
-	f := &catalog.File{
-		ID: id, Tenant: t, Kind: kind, Day: p.unit.Day, Days: p.unit.Days, Partition: p.key, Level: 0, Name: name,
-		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
-		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT,
-		MinName: meta.MinName, MaxName: meta.MaxName,
-		Writer: in.opts.Node, Created: in.now().UnixMilli(),
-	}
-	if err = w.Commit(); err == nil {
-		err = in.reopen(ctx, f)
-	}
-	if err != nil { // After a failed commit it may have its name already.
-		return nil, errors.Join(fmt.Errorf("commit object %s: %w", name, err), in.bucket.Delete(context.WithoutCancel(ctx), name))
-	}
-	return f, nil
-}
-
-// reopen is an error if queries could not open a file that was just written: its samples
-// then stay in memory and in the log. It reads the index and the footer.
-func (in *Ingester) reopen(ctx context.Context, f *catalog.File) error {
-	o, err := bucket.OpenSized(ctx, in.bucket, f.Name, f.Size)
-	if err != nil {
-		return err
-	}
-	if f.Kind == catalog.Exemplars {
-		err = block.CheckExemplars(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
-		return errors.Join(err, o.Close())
-	}
-	r, err := block.Open(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
-	if err == nil {
-		_, err = r.Layout()
-	}
-	return errors.Join(err, o.Close())
-}
-
-// labelNames returns the label names of the series, the most used first.
-func labelNames(list []*head.Chunks) []string {
-	return block.LabelsByUse(func(yield func(promlabels.Labels) bool) {
-		for _, ms := range list {
-			if !yield(ms.Labels()) {
-				return
-			}
-		}
-	})
 }

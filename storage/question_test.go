@@ -8,7 +8,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// AskedNodes of neighbouring versions ask each other: what a question has today it keeps.
+// Nodes of neighbouring versions ask each other: what a question has today it keeps.
 func TestWireFormat(t *testing.T) {
 	q := ask(askSeries, "tenant", series.Query{
 		Matchers: []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchRegexp, "a", "b.*")}, MinT: 1, MaxT: 2, Newest: true,

@@ -34,13 +34,13 @@ func (e redactedError) Error() string {
 // redactor returns a function that logs an error from flushing g and hides its text. One flush covers all tenants, and
 // its error reaches every client whose write, delete or readiness probe depends on it, also through other nodes. If g
 // has only the default tenant, there is nothing to hide.
-func (in *Ingester) redactor(g *generation) func(error) error {
+func (s *Store) redactor(g *generation) func(error) error {
 	shared := slices.ContainsFunc(g.Tenants(), func(m *head.Tenant) bool { return m.ID != series.DefaultTenant })
 	return func(err error) error {
 		if err == nil || !shared {
 			return err
 		}
-		in.log.Warn("could not flush a WAL segment", "segment", g.seq, "err", err)
+		s.log.Warn("could not flush a WAL segment", "segment", g.seq, "err", err)
 		return redactedError{err}
 	}
 }

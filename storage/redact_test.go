@@ -22,7 +22,7 @@ func TestFlushErrorsNameNoTenant(t *testing.T) {
 	}
 	r.append(floats("m", time.Now().UnixMilli()))
 	_, deleteErr := r.store.Delete(ctx, tenant, math.MinInt64, math.MaxInt64, all().Matchers)
-	in := r.store.ingester
+	in := r.store
 	flushErr := in.FlushDue(ctx)
 	for what, err := range map[string]error{"delete": deleteErr, "flush": flushErr, "write": in.notFlushed()} {
 		if err == nil || strings.Contains(err.Error(), "secret") || !strings.Contains(err.Error(), "see the server log") {

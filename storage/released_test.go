@@ -35,7 +35,7 @@ func TestLogsOfReleasedVersions(t *testing.T) {
 		}
 		for i := range 3 { // What is written since then counts as later, also in a log that is read again.
 			in := alone(t, fsys.OS, dir)
-			if got := ingesterSeen(t, in); !maps.Equal(got, want) {
+			if got := seenInMemory(t, in); !maps.Equal(got, want) {
 				t.Errorf("%s, start %d: %v, want %v", log, i, got, want)
 			}
 			want[first+3000] = float64(i)

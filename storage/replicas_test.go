@@ -34,18 +34,18 @@ func (p prompt) Origin() uint64 { return p.origin }
 
 // replica opens a node whose frames have an origin. A second one of the same directory is the
 // first after a crash.
-func replica(t *testing.T, fs fsys.FS, dir string, origin uint64) *Ingester {
+func replica(t *testing.T, fs fsys.FS, dir string, origin uint64) *Store {
 	t.Helper()
-	return reopened(t, fs, dir, func(o *WriteOptions) { o.Peers, o.Shard = prompt{origin: origin}, 0 })
+	return reopened(t, fs, dir, func(o *Options) { o.Peers, o.Shard = prompt{origin: origin}, 0 })
 }
 
 // alone is replica for a node without others.
-func alone(t *testing.T, fs fsys.FS, dir string) *Ingester {
+func alone(t *testing.T, fs fsys.FS, dir string) *Store {
 	t.Helper()
-	return reopened(t, fs, dir, func(*WriteOptions) {})
+	return reopened(t, fs, dir, func(*Options) {})
 }
 
-func reopened(t *testing.T, fs fsys.FS, dir string, change func(*WriteOptions)) *Ingester {
+func reopened(t *testing.T, fs fsys.FS, dir string, change func(*Options)) *Store {
 	t.Helper()
 	b, err := bucket.Dir(fsys.OS, filepath.Join(dir, "objects"))
 	if err != nil {
@@ -60,10 +60,10 @@ func reopened(t *testing.T, fs fsys.FS, dir string, change func(*WriteOptions)) 
 			t.Error(err)
 		}
 	})
-	o := defaultWriteOptions()
+	o := DefaultOptions()
 	o.Dir, o.AppendWait = dir, time.Second
 	change(&o)
-	in, err := newIngester(fs, b, c, o, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	in, err := Open(t.Context(), fs, b, c, o, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,8 +73,8 @@ func reopened(t *testing.T, fs fsys.FS, dir string, change func(*WriteOptions)) 
 	return in
 }
 
-// writeOne writes a sample of one series, of which seen returns what queries see.
-func writeOne(t *testing.T, in *Ingester, at int64, v float64) error {
+// writeOne writes a sample of one series, of which seenInMemory returns what queries see.
+func writeOne(t *testing.T, in *Store, at int64, v float64) error {
 	t.Helper()
 	b := samples(1)
 	b.Samples[0] = series.Sample{T: at, V: v}
@@ -82,7 +82,7 @@ func writeOne(t *testing.T, in *Ingester, at int64, v float64) error {
 	return err
 }
 
-func ingesterSeen(t *testing.T, in *Ingester) map[int64]float64 {
+func seenInMemory(t *testing.T, in *Store) map[int64]float64 {
 	t.Helper()
 	view, err := in.View()
 	if err != nil {
@@ -135,7 +135,7 @@ func (c *cutOff) Wait(_ context.Context, generation, _ uint64) (series.Placed, e
 // acknowledge writes of that generation, and nothing would tell which is later.
 func TestWriteIsNotRepeatedAlone(t *testing.T) {
 	others := &cutOff{prompt: prompt{origin: 7}}
-	in := reopened(t, fsys.OS, t.TempDir(), func(o *WriteOptions) { o.Peers, o.Shard = others, 0 })
+	in := reopened(t, fsys.OS, t.TempDir(), func(o *Options) { o.Peers, o.Shard = others, 0 })
 	if err := writeOne(t, in, 1000, 1); !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("write: %v", err)
 	}
@@ -164,7 +164,7 @@ func TestWriteAboveTheHighestLayer(t *testing.T) {
 			t.Fatal(err)
 		}
 		in = replica(t, fsys.OS, dir, 8)
-		if got := ingesterSeen(t, in)[1000]; got != 100 {
+		if got := seenInMemory(t, in)[1000]; got != 100 {
 			t.Errorf("layer %d: %v after a start", layer, got)
 		}
 		if g, err = in.Generation(); err != nil {
@@ -177,12 +177,12 @@ func TestWriteAboveTheHighestLayer(t *testing.T) {
 			if err := writeOne(t, in, 1000, float64(v)); err != nil {
 				t.Fatalf("layer %d: %v", layer, err)
 			}
-			if got := ingesterSeen(t, in)[1000]; got != float64(v) {
+			if got := seenInMemory(t, in)[1000]; got != float64(v) {
 				t.Errorf("layer %d: %v, written was %d", layer, got, v)
 			}
 		}
 		in = replica(t, fsys.OS, dir, 10)
-		if got := ingesterSeen(t, in)[1000]; got != 2 {
+		if got := seenInMemory(t, in)[1000]; got != 2 {
 			t.Errorf("layer %d: %v after another start", layer, got)
 		}
 		if err := in.Flush(t.Context()); err != nil {
@@ -226,7 +226,7 @@ func (f *fetching) Complete(_ context.Context, generation uint64) error {
 // counts as flushed.
 func TestFetchedGenerationIsFlushedFirst(t *testing.T) {
 	others := &fetching{prompt: prompt{origin: 7}}
-	in := reopened(t, fsys.OS, t.TempDir(), func(o *WriteOptions) { o.Peers, o.Shard = others, 0 })
+	in := reopened(t, fsys.OS, t.TempDir(), func(o *Options) { o.Peers, o.Shard = others, 0 })
 	first, err := in.Generation()
 	if err != nil {
 		t.Fatal(err)

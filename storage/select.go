@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/value"
 
 	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
@@ -24,82 +21,20 @@ import (
 	"herringbone/storage/work"
 )
 
-// maxLooks bounds how often a reader looks again because tombstones came or went
-// between its look at memory and its look at the catalog, which are a few
-// instructions apart.
-const maxLooks = 100
-
-// readView returns what a read looks at: memory, oldest first, and then the
-// catalog. In this order, so that a sample in motion is seen once or twice,
-// never zero times.
-//
-// No tombstone came between the two: a delete flushes what it hides before it
-// commits, so memory of before it together with files of after it would show some
-// of that and not the rest.
-//
-// What other nodes have committed is in it if it was committed before the read. ask puts the
-// read's question to Others, if there are any; what it returns is in the view.
-//
-// The caller closes the view of memory when it has found its series.
-func (r *Querier) readView(ctx context.Context, ask func(OtherMemories) ([]*head.Generation, error)) (*head.View, *catalog.Snapshot, error) {
-	if err := r.current(ctx); err != nil {
-		return nil, nil, err
-	}
-	before := r.catalog.Snapshot().TombstonesVersion()
-	for range maxLooks {
-		view, err := r.view(ctx, ask)
-		if err != nil {
-			return nil, nil, err
-		}
-		snapshot := r.catalog.Snapshot()
-		after := snapshot.TombstonesVersion()
-		if after == before {
-			view.DropFlushed(r.memory.FlushedIn(snapshot))
-			return view, snapshot, nil
-		}
-		view.Close()
-		before = after
-	}
-	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during all %d attempts to read them; try again", maxLooks)
-}
-
-func (r *Querier) asksOthers() bool { return r.others != nil && r.others.Any() }
-
-// view returns what is in memory, here and elsewhere. What was flushed elsewhere before that
-// was asked is in the catalog's snapshot when it returns.
-func (r *Querier) view(ctx context.Context, ask func(OtherMemories) ([]*head.Generation, error)) (*head.View, error) {
-	var theirs []*head.Generation
-	if r.asksOthers() {
-		var err error
-		if theirs, err = ask(r.others); err != nil {
-			return nil, err
-		}
-		if err := r.catalog.Current(ctx); err != nil {
-			return nil, err
-		}
-	}
-	view, err := r.memory.View()
-	if err != nil {
-		return nil, err
-	}
-	view.Add(theirs)
-	return view, nil
-}
-
 // Select implements series.Source. It finds series by indexes alone; samples are
 // read when Series.Read asks for them.
-func (r *Querier) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	set := &seriesSet{files: r.files, query: q, trace: series.TraceOf(ctx).Begin(q)}
-	if err := r.find(ctx, t, q, set, nil); err != nil {
+func (s *Store) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
+	set := &seriesSet{files: s.files, query: q, trace: series.TraceOf(ctx).Begin(q)}
+	if err := s.findSeries(ctx, t, q, set, nil); err != nil {
 		return nil, errors.Join(fmt.Errorf("select series: %w", err), set.Close())
 	}
 	return set, nil
 }
 
-// find fills set with samples and with aggregates of the resolutions that uses,
+// findSeries fills set with samples and with aggregates of the resolutions that uses,
 // which may be nil, says yes to.
-func (r *Querier) find(ctx context.Context, t series.Tenant, q series.Query, set *seriesSet, uses func(resolution int64) bool) error {
-	view, snapshot, err := r.readView(ctx, func(o OtherMemories) ([]*head.Generation, error) { return o.Select(ctx, t, q) })
+func (s *Store) findSeries(ctx context.Context, t series.Tenant, q series.Query, set *seriesSet, uses func(resolution int64) bool) error {
+	view, snapshot, err := s.readView(ctx, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
 	if err != nil {
 		return err
 	}
@@ -453,105 +388,6 @@ func (s *seriesSet) within(minT, maxT int64) (int64, int64) {
 	return max(minT, s.query.MinT), min(maxT, s.query.MaxT)
 }
 
-// readPresence is Read for a query to which only presence matters, see series.Query. It
-// reads no file. ok is false if indexes do not prove when the series has samples.
-//
-// The places of the series must follow each other in time: a staleness marker of one would
-// hide older samples of another.
-func (f *foundSeries) readPresence(dst *series.Samples) (ok bool) {
-	if first := f.hits[0].memory; first != nil {
-		if _, _, ok := first.Continuous(f.set.query.Presence); !ok {
-			return false // Files come first: there are none.
-		}
-	}
-	dst.Reset()
-	for i := range f.hits {
-		h, before := &f.hits[i], dst.Len()
-		if h.memory != nil {
-			f.set.appendMemory(h, dst)
-		} else if ref := h.ref(); f.set.proves(f.set.scans[h.order], &ref) {
-			f.set.appendPresence(&ref, dst)
-		} else {
-			return false
-		}
-		if before > 0 && before < dst.Len() && dst.Times[before] <= dst.Times[before-1] {
-			return false
-		}
-	}
-	return true
-}
-
-func (s *seriesSet) appendMemory(h *hit, dst *series.Samples) {
-	if minT, maxT, ok := h.memory.Continuous(s.query.Presence); ok {
-		first, last := s.within(minT, maxT)
-		s.appendCurrent(first, last, dst)
-		dst.AppendFloat(last, 0, 0)
-		return
-	}
-	part := samplesPool.Get().(*series.Samples)
-	defer samplesPool.Put(part)
-	h.memory.Read(part, s.query.MinT, s.query.MaxT)
-	dst.AppendRange(part, 0, part.Len())
-}
-
-// proves reports whether the index of a file tells when a series has current samples.
-func (s *seriesSet) proves(f *fileScan, ref *block.Ref) bool {
-	if f.open.Reader == nil {
-		return false // It is of aggregates.
-	}
-	if first, last := s.within(ref.MinT, ref.MaxT); f.mask != nil && f.mask.Of(ref.Labels()).Meets(first, last) {
-		return false
-	}
-	_, known := ref.Presence.EndsStale()
-	return known && s.asksForEnd(ref) || ref.Presence.Continuous(s.query.Presence)
-}
-
-// asksForEnd reports whether nothing but the last row of a series in a file matters: there is
-// one time to look at, which is not before it.
-func (s *seriesSet) asksForEnd(ref *block.Ref) bool {
-	return s.query.MaxT-s.query.MinT < s.query.Presence && s.query.MaxT >= ref.MaxT
-}
-
-// appendPresence adds samples to dst that stand for those of a series in a file, see
-// proves: each is current until the next one, and the last one is a staleness marker if that
-// of the series is.
-func (s *seriesSet) appendPresence(ref *block.Ref, dst *series.Samples) {
-	first, last := s.within(ref.MinT, ref.MaxT)
-	if s.asksForEnd(ref) {
-		first = last
-	}
-	s.appendCurrent(first, last, dst)
-	if stale, _ := ref.Presence.EndsStale(); stale && last == ref.MaxT {
-		dst.AppendFloat(last, staleValue, 0)
-		return
-	}
-	dst.AppendFloat(last, 0, 0)
-}
-
-// appendCurrent adds samples of which one is current at all times from first until before last.
-func (s *seriesSet) appendCurrent(first, last int64, dst *series.Samples) {
-	for t := first; t < last; t += s.query.Presence {
-		dst.AppendFloat(t, 0, 0)
-	}
-}
-
-var staleValue = math.Float64frombits(value.StaleNaN)
-
-// unproven returns the series of a file whose samples must be read, as far as the file
-// alone tells.
-func (s *seriesSet) unproven(f *fileScan) []int32 {
-	if s.query.Presence == 0 {
-		return f.found
-	}
-	var left []int32
-	for _, number := range f.found {
-		if ref := f.open.Ref(number); !s.proves(f, &ref) {
-			left = append(left, number)
-		}
-	}
-	return left
-}
-
 func (f *fileScan) refs(numbers []int32) iter.Seq[block.Ref] {
 	return func(yield func(block.Ref) bool) {
 		for _, number := range numbers {
@@ -560,101 +396,4 @@ func (f *fileScan) refs(numbers []int32) iter.Seq[block.Ref] {
 			}
 		}
 	}
-}
-
-// Querier answers reads from memory and files together. It is a series.Source,
-// ExemplarSource, MetadataSource and an aggregate.Source; all methods may be
-// called from any goroutine. It writes nothing and needs no log.
-type Querier struct {
-	memory  Memory
-	catalog *catalog.Catalog
-	files   *FileCache
-	others  OtherMemories // nil: there are none.
-
-	neighbours NamedNeighbours // nil: there are none.
-}
-
-// NamedNeighbours are nodes that cannot be asked for what they have in memory.
-type NamedNeighbours interface {
-	// Unflushed names those that may have samples which are in no file of the catalog's snapshot.
-	Unflushed() []string
-}
-
-// Memory is what was written and is not in files yet.
-type Memory interface {
-	// Current returns when View shows everything that was acknowledged before the call, by
-	// this node or by others that keep the same.
-	Current(ctx context.Context) error
-	// View returns what queries must look at. The caller closes it.
-	//
-	// Errors: series.ErrNotReady while not all of it is known.
-	View() (*head.View, error)
-	// FlushedIn is the number of the last generation that others have flushed and that is in
-	// the files of a snapshot; 0: there is none.
-	FlushedIn(s *catalog.Snapshot) uint64
-	// Written tells when a tenant's samples were written to memory.
-	Written(t series.Tenant) *head.Written
-}
-
-// OtherMemories are nodes that have samples in their memory which this one has not. What they
-// answer was acknowledged before the call, or later.
-type OtherMemories interface {
-	// Any reports whether there are some now.
-	Any() bool
-	// Select returns the matching series with samples in the query's range, as memories.
-	Select(ctx context.Context, t series.Tenant, q series.Query) ([]*head.Generation, error)
-	// Exemplars returns the series that match any of the sets, with exemplars.
-	Exemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]*head.Generation, error)
-	// Labels returns lists of sorted values of a label, or of names if name is "".
-	Labels(ctx context.Context, t series.Tenant, name string, q series.Query) ([][]string, error)
-	// Tables returns lists of the tables of their series.
-	Tables(ctx context.Context, t series.Tenant) ([][]catalog.Table, error)
-	// VersionOf and ChangedSince are as those of series.Changes, for what they have in memory.
-	VersionOf(ctx context.Context, t series.Tenant) (string, error)
-	ChangedSince(ctx context.Context, t series.Tenant, version string, groups uint64, minT, maxT int64) []series.TimeRange
-}
-
-// newQuerier returns a Querier of the files that c lists, which are opened through f, of
-// what is in memory and of what others have, if that is not nil. Of neighbours, which may be nil,
-// answers say what they lack: see series.Partial.
-func newQuerier(memory Memory, c *catalog.Catalog, f *FileCache, others OtherMemories, neighbours NamedNeighbours) *Querier {
-	return &Querier{memory: memory, catalog: c, files: f, others: others, neighbours: neighbours}
-}
-
-// Alone returns a Querier that asks no others.
-func (r *Querier) Alone() *Querier { return newQuerier(r.memory, r.catalog, r.files, nil, nil) }
-
-// current returns when this node knows of everything that was acknowledged or committed
-// before the call: of what is in memory first, because it may be flushed meanwhile.
-func (r *Querier) current(ctx context.Context) error {
-	if err := r.memory.Current(ctx); err != nil && !series.PartialOf(ctx).Accepts(err) {
-		return err
-	}
-	if err := r.catalog.Current(ctx); err != nil {
-		return err
-	}
-	if lack := series.PartialOf(ctx); lack != nil && r.neighbours != nil {
-		if names := r.neighbours.Unflushed(); len(names) > 0 {
-			lack.Lacks(fmt.Sprintf("recent samples on node %s are not flushed yet, and this node cannot query other nodes; add a cluster block to its configuration to include them",
-				strings.Join(names, ", ")))
-		}
-	}
-	return nil
-}
-
-// Snapshot returns the files that the catalog knows now, without I/O.
-func (r *Querier) Snapshot() *catalog.Snapshot { return r.catalog.Snapshot() }
-
-// OpenFile returns the reader of a file with samples, from the cache of open files
-// if it is there. The caller calls release once, after its last use of the reader.
-//
-// Errors: a file that is missing or not as the catalog says wraps
-// series.ErrCorrupt.
-func (r *Querier) OpenFile(ctx context.Context, f *catalog.File) (_ *block.Reader, release func(), err error) {
-	return r.files.Samples(ctx, f)
-}
-
-// OpenAggregates is OpenFile for a file of aggregates.
-func (r *Querier) OpenAggregates(ctx context.Context, f *catalog.File) (_ *block.AggregateReader, release func(), err error) {
-	return r.files.AggregatesOf(ctx, f)
 }

@@ -6,15 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
-	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	promlabels "github.com/prometheus/prometheus/model/labels"
-	"golang.org/x/sys/unix"
 
+	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
@@ -22,26 +21,55 @@ import (
 	"herringbone/storage/series"
 )
 
-// Store is one node's store: an Ingester, which takes writes, a Querier, whose
-// reads are the store's, and a Deleter, over one catalog and one bucket. It is a
-// series.Sink, Source, ExemplarSource and MetadataSource and an aggregate.Source;
-// all methods may be called from any goroutine.
+// Store is one node's store, over one catalog and one bucket. It is a series.Sink, Source,
+// ExemplarSource and MetadataSource and an aggregate.Source; all methods may be called from any goroutine.
 //
 // Its life: Open, Replay (until then appends and reads are refused with
 // series.ErrNotReady), Run until told to stop, Flush if memory should become
 // files, Close. A store that is killed at any time loses nothing that Append
 // acknowledged.
 type Store struct {
-	*Querier
+	opts    Options                 // As at the start.
+	latest  atomic.Pointer[Options] // See Tune.
+	fs      fsys.FS
+	bucket  bucket.Bucket
+	catalog *catalog.Catalog
+	files   *FileCache
+	log     *slog.Logger
+	metrics *metrics
+	tenants *tenantMetrics
+	known   *head.Registry // Outlives generations, as written does.
+	written head.WrittenByTenant
+	process uint64 // Random: the times of written mean something to this process only.
+	note    note
 
-	ingester *Ingester
-	deleter  *Deleter
-	files    *FileCache
-	catalog  *catalog.Catalog
-	tenants  *tenantMetrics
-	log      *slog.Logger
-	process  uint64 // Random: what a time of Querier.WrittenNow means ends with the store.
-	note     note
+	appenders *sync.Pool
+	woken     chan struct{}           // Asks Run for a flush; holds one.
+	refused   atomic.Pointer[failure] // Why a write was, for the length of the log.
+	replayed  struct{ done, total atomic.Int64 }
+	arrival   struct { // See Arrived.
+		mu   sync.Mutex
+		next chan struct{}
+	}
+
+	// Of Run alone: when series were last looked for that left, and whether it was
+	// said that memory is too small and that the log is full.
+	purged  time.Time
+	pressed bool
+	full    bool
+
+	flushing flushLock // Held throughout a flush: one at a time, oldest first. And throughout withoutFlush.
+	done     []uint64  // Segments that the catalog holds and that are to be removed. Guarded by flushing.
+	first    uint64    // That was begun since Replay, while it is not known which the catalog holds; else 0. Guarded by flushing.
+
+	mu      sync.RWMutex // Guards what follows; held only to look or swap.
+	active  *generation  // nil before Replay and after Close.
+	frozen  []*generation
+	flushed *generation // The one of frozen that is being flushed; it is not unloaded.
+	behind  int64       // Bytes of the log that frozen stands for.
+	nextSeq uint64
+	failure failure       // Of the last FlushDue.
+	changed chan struct{} // Closed and replaced when a generation began or ended.
 }
 
 // Open returns a store over b and c, which stay the caller's. It reads nothing
@@ -50,23 +78,27 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o 
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	in, err := newIngester(fs, b, c, o.WriteOptions, reg, log)
-	if err != nil {
-		return nil, err
+	if o.Others == nil {
+		o.Others = func() []AskedNodes { return nil }
 	}
-	tenants := newTenantMetrics(in.KnownSeriesOf, c.Snapshot)
-	if reg != nil {
-		reg.MustRegister(tenants)
-	}
-	f := newFileCache(readBucket(b, o.MaxOpenFiles, reg), o.IndexCacheBytes, o.PageCacheBytes)
 	s := &Store{
-		Querier:  newQuerier(in, c, f, o.Others, o.Neighbours),
-		ingester: in,
-		deleter:  newDeleter(in, c, f, newFlushers(o.Others, o.Neighbours), o.Clock(), reg, log),
-		files:    f, catalog: c, tenants: tenants, log: log, process: 1 + rand.Uint64N(1<<53),
-		note: note{neighbours: o.Neighbours},
+		opts: o, fs: fs, bucket: b, catalog: c, log: log, metrics: newMetrics(reg), known: head.NewRegistry(o.Limits),
+		files:   newFileCache(readBucket(b, o.MaxOpenFiles, reg), o.IndexCacheBytes, o.PageCacheBytes),
+		process: 1 + rand.Uint64N(1<<53), note: note{neighbours: o.Neighbours},
+		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
 	}
+	s.known.MayAdd = o.MayAdd
+	s.known.SetMost(o.maxSeriesBytes())
+	s.latest.Store(&o)
 	s.note.dirty.Store(true) // Until Replay has looked.
+	s.tenants = newTenantMetrics(s.known.Lengths, c.Snapshot)
+	if reg != nil {
+		reg.MustRegister(s.tenants)
+	}
+	s.measure(reg)
+	if err := fsys.MkdirAll(fs, s.walDir()); err != nil {
+		return nil, fmt.Errorf("create WAL directory: %w", err)
+	}
 	return s, nil
 }
 
@@ -80,172 +112,122 @@ func readBucket(b bucket.Bucket, most int, reg prometheus.Registerer) bucket.Buc
 	return l
 }
 
-// Replay puts the WAL segments that the catalog does not hold yet back into
-// memory and opens the store for reads and writes. Its memory is bounded
-// whatever there is to replay.
-//
-// Damaged records are set aside and logged with their place, the others are
-// replayed; only a segment that cannot be read at all is an error.
-func (s *Store) Replay(ctx context.Context) error {
-	if s.catalog.Known() { // Else the next start does it.
-		if err := backfillTables(ctx, s.catalog, s.files, s.log); err != nil {
-			return fmt.Errorf("replay: %w", err)
-		}
-	}
-	err := s.ingester.Replay(ctx)
-	if err == nil {
-		s.note.settle(ctx, s.flushed)
-	}
-	return err
-}
-
-// flushed reports whether everything is in files.
-func (s *Store) flushed() bool {
-	view, err := s.ingester.View()
-	if err != nil {
-		return false
-	}
-	defer view.Close()
-	return !slices.ContainsFunc(view.Generations, func(g *head.Generation) bool { return !g.Empty() })
-}
-
-// Progress tells how many bytes of WAL were replayed, and of how many.
-func (s *Store) Progress() (done, total int64) { return s.ingester.Progress() }
-
-// Log is where the segments of the write-ahead log are, and what the catalog calls it.
-func (s *Store) Log() (dir, name string) { return s.ingester.walDir(), s.ingester.logName() }
-
-// Ingester is what other nodes talk to.
-func (s *Store) Ingester() *Ingester { return s.ingester }
-
-// Append implements series.Sink.
-func (s *Store) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
-	defer s.note.begin(ctx)()
-	return s.ingester.Append(ctx, t, b)
-}
-
-// Tune applies the options that a running store can change: Limits, the
-// sizes of caches, and the Ingester's bounds of memory and time. It ignores the others.
-// Errors are those of o.Validate; then nothing has changed.
+// Tune applies the options that a running store can change: Limits, the sizes of caches, and the
+// bounds of memory and time. It ignores the others. Errors are those of o.Validate; then nothing has changed.
 func (s *Store) Tune(o Options) error {
 	if err := o.Validate(); err != nil {
 		return err
 	}
 	s.files.Resize(o.IndexCacheBytes, o.PageCacheBytes)
-	return s.ingester.Tune(o.WriteOptions)
+	s.known.SetLimits(o.Limits)
+	s.known.SetMost(o.maxSeriesBytes())
+	s.latest.Store(&o)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.announceLocked() // Writers that wait for memory may have it.
+	s.wake()
+	return nil
 }
 
-// Run flushes full and old generations until ctx ends, then returns nil. It is
-// where flush errors are logged; a failed flush is tried again.
-func (s *Store) Run(ctx context.Context) error {
-	return s.ingester.Run(ctx, func() {
-		s.note.settle(ctx, s.flushed)
-		s.Forget()
-	})
+// tuned are the options that Tune can change.
+func (s *Store) tuned() *Options { return s.latest.Load() }
+
+func (s *Store) now() time.Time {
+	return s.opts.Clock()()
 }
 
-// Maintain does once what Run does repeatedly. It is for callers with a clock of their
-// own, and is not called while Run runs.
-func (s *Store) Maintain(ctx context.Context) error {
-	err := s.ingester.FlushDue(ctx)
-	s.ingester.Maintain()
-	s.Forget()
-	return err
+// ownLog reports whether no other node has the log: nobody else can have flushed any of it, or know
+// what is missing there.
+func (s *Store) ownLog() bool { return s.opts.Shard == NoShard }
+
+// walDir is where the segments of the log are.
+func (s *Store) walDir() string {
+	if s.ownLog() {
+		return filepath.Join(s.opts.Dir, "wal")
+	}
+	return filepath.Join(s.opts.Dir, catalog.ShardDir(s.opts.Shard))
 }
 
-// KnownSeries is how many series memory knows, whether samples of them are in it or
-// not.
-func (s *Store) KnownSeries() int64 { return s.ingester.KnownSeries() }
+// logName is the name under which the catalog has how much of the log is in files.
+func (s *Store) logName() string {
+	if s.ownLog() {
+		return s.opts.Node
+	}
+	return catalog.ShardLog(s.opts.Shard)
+}
+
+// Log is where the segments of the write-ahead log are, and what the catalog calls it.
+func (s *Store) Log() (dir, name string) { return s.walDir(), s.logName() }
 
 // StoredBytes is the size of a tenant's files.
 func (s *Store) StoredBytes(t series.Tenant) int64 { return s.tenants.ofFiles()[t].bytes }
 
-// Forget closes open files that the catalog no longer lists, so that their disk space
-// is free when their objects are deleted. Running queries keep theirs until they are
-// closed. It does no I/O; Run calls it now and then.
-func (s *Store) Forget() { s.files.Keep(s.catalog.Snapshot()) }
+// KnownSeries is how many series the registry holds: those in memory, and those
+// that had a sample within SeriesIdle.
+func (s *Store) KnownSeries() int64 { return s.known.Len() }
 
-// Flush writes everything that is in memory when it is called to Parquet and
-// commits it.
-func (s *Store) Flush(ctx context.Context) error {
-	err := s.ingester.Flush(ctx)
-	s.note.settle(ctx, s.flushed)
-	return err
-}
-
-// FlushAll brings to files what this node and all others have in memory.
-func (s *Store) FlushAll(ctx context.Context) error {
-	return errors.Join(s.Own().FlushAll(ctx), s.deleter.others.FlushAll(ctx))
-}
-
-// Delete hides the samples and exemplars of matching series in minT … maxT
-// (milliseconds, both included) from every read that begins after it returned; see
-// Deleter.Delete.
-func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (catalog.Tombstone, error) {
-	defer s.note.settle(ctx, s.flushed)
-	return s.deleter.Delete(ctx, t, minT, maxT, matchers)
-}
-
-// Own answers Others of other nodes for what is in the memory of this one.
-func (s *Store) Own() Memories {
-	return own{s.Querier.Alone(), s.deleter, s}
-}
-
-type own struct {
-	*Querier
-	*Deleter
-	store *Store
-}
-
-func (o own) Process() uint64 { return o.store.process }
-
-func (o own) FlushMatching(ctx context.Context, t series.Tenant, q series.Query) error {
-	defer o.store.note.settle(ctx, o.store.flushed)
-	return o.Deleter.FlushMatching(ctx, t, q)
-}
-
-func (o own) FlushAll(ctx context.Context) error {
-	if err := o.store.ingester.Current(ctx); err != nil {
-		return err
+// KnownSeriesIn is KnownSeries of one tenant, without self-monitoring series.
+func (s *Store) KnownSeriesIn(t series.Tenant) int {
+	if known := s.known.Tenant(t); known != nil {
+		return known.Limited()
 	}
-	return o.store.Flush(ctx)
+	return 0
 }
+
+// MemoryBytes is an estimate of the memory of samples and series that are not
+// forgotten yet.
+func (s *Store) MemoryBytes() (n int64) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, g := range s.frozen {
+		n += g.Bytes()
+	}
+	if s.active != nil {
+		n += s.active.Bytes()
+	}
+	return n
+}
+
+// Snapshot returns the files that the catalog knows now, without I/O.
+func (s *Store) Snapshot() *catalog.Snapshot { return s.catalog.Snapshot() }
+
+// OpenFile returns the reader of a file with samples, from the cache of open files
+// if it is there. The caller calls release once, after its last use of the reader.
+//
+// Errors: a file that is missing or not as the catalog says wraps
+// series.ErrCorrupt.
+func (s *Store) OpenFile(ctx context.Context, f *catalog.File) (_ *block.Reader, release func(), err error) {
+	return s.files.Samples(ctx, f)
+}
+
+// OpenAggregates is OpenFile for a file of aggregates.
+func (s *Store) OpenAggregates(ctx context.Context, f *catalog.File) (_ *block.AggregateReader, release func(), err error) {
+	return s.files.AggregatesOf(ctx, f)
+}
+
+var errNotOpen = series.Errorf(series.ErrNotReady, "storage is starting or shutting down")
 
 // Close ends writing and releases everything. What is only in memory stays in the WAL,
 // for the next Replay.
-func (s *Store) Close() error { return errors.Join(s.ingester.Close(), s.files.Close()) }
-
-// errLocked: another process uses the data directory.
-var errLocked = errors.New("data directory is in use by another process")
-
-// lockPatience is how long Lock waits. If a process is killed while it starts another
-// program, the new process holds its lock until that program runs.
-const lockPatience = 2 * time.Second
-
-// Lock takes the data directory for this process, making it if need be, and waits
-// lockPatience if it is taken. The kernel lets go of it when the process ends,
-// however it ends. The file stays: removing it would let two processes lock two
-// files of one name.
-func Lock(dir string) (release func() error, err error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("create data directory: %w", err)
+func (s *Store) Close() error {
+	// A flush under way ends first: it must see which segment is the next.
+	if err := s.flushing.take(context.Background()); err != nil {
+		return err
 	}
-	name := filepath.Join(dir, "LOCK")
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("open lock file: %w", err)
+	defer s.flushing.end()
+	s.mu.Lock()
+	g, frozen := s.active, s.frozen
+	s.active, s.frozen = nil, nil
+	s.mu.Unlock()
+	var errs []error
+	if g != nil {
+		frozen = append(frozen, g)
 	}
-	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	for end := time.Now().Add(lockPatience); errors.Is(err, unix.EWOULDBLOCK) && time.Now().Before(end); {
-		time.Sleep(20 * time.Millisecond)
-		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	}
-	if err != nil {
-		err = errors.Join(err, f.Close())
-		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, fmt.Errorf("lock %s: %w", name, errLocked)
+	for _, g := range frozen {
+		g.writers.Wait()
+		if g.segment != nil {
+			errs = append(errs, g.repeat(g.repeats.Take()), g.segment.Close())
 		}
-		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
-	return f.Close, nil
+	return errors.Join(append(errs, s.files.Close())...)
 }

@@ -110,7 +110,7 @@ func (r *rig) append(b *series.Batch) series.Written {
 // freeze begins a new generation: what is in memory is then in two.
 func (r *rig) freeze() {
 	r.t.Helper()
-	if err := r.store.ingester.Freeze(); err != nil {
+	if err := r.store.Freeze(); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -368,7 +368,7 @@ func TestWritesWaitForMemoryThenAreRefused(t *testing.T) {
 	if !errors.Is(err, series.ErrOverload) {
 		t.Fatalf("nobody flushes, yet the error is %v", err)
 	}
-	if got, bound := r.store.ingester.MemoryBytes(), 3*r.opts.GenerationBytes; got > bound {
+	if got, bound := r.store.MemoryBytes(), 3*r.opts.GenerationBytes; got > bound {
 		t.Errorf("%d bytes in memory, the bound is %d", got, bound)
 	}
 }
@@ -401,7 +401,7 @@ func TestReplayIsBoundedInMemory(t *testing.T) {
 		b.Entries[0].Samples += 500
 		r.append(b)
 		m.acknowledged(b)
-		peak = max(peak, r.store.ingester.MemoryBytes())
+		peak = max(peak, r.store.MemoryBytes())
 	}
 	if peak < 3<<20 {
 		t.Fatalf("only %d bytes to replay", peak)
@@ -413,7 +413,7 @@ func TestReplayIsBoundedInMemory(t *testing.T) {
 	r.close()
 	r.opts.MaxFrozen = 1
 	r.open()
-	if got := r.store.ingester.MemoryBytes(); got > 5<<18+r.opts.GenerationBytes {
+	if got := r.store.MemoryBytes(); got > 5<<18+r.opts.GenerationBytes {
 		t.Errorf("%d bytes in memory after replay of %d", got, peak)
 	}
 	if _, err := r.store.Select(t.Context(), tenant, all()); !errors.Is(err, series.ErrNotReady) {

@@ -16,7 +16,7 @@ import (
 // Tenants returns the tenants that have files, or unflushed samples on this node, sorted.
 func (s *Store) Tenants() []series.Tenant {
 	var list []series.Tenant
-	if view, err := s.ingester.View(); err == nil { // Before the snapshot, so that a flush hides nothing.
+	if view, err := s.View(); err == nil { // Before the snapshot, so that a flush hides nothing.
 		for _, g := range view.Generations {
 			for _, m := range g.Tenants() {
 				list = append(list, m.ID)
@@ -47,8 +47,7 @@ func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error
 		return "", fmt.Errorf("flush all nodes: %w", err)
 	}
 	all := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
-	defer s.note.settle(ctx, s.flushed)
-	request, err := s.deleter.delete(ctx, t, math.MinInt64, math.MaxInt64, all, true)
+	request, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, all, true)
 	if err != nil {
 		return "", err
 	}
@@ -59,8 +58,8 @@ func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error
 // ForgetTenant drops what this node remembers about a deleted tenant. It does no I/O.
 func (s *Store) ForgetTenant(t series.Tenant) {
 	s.catalog.ForgetMetadata(t)
-	s.ingester.metrics.ofTenant.DeleteLabelValues(string(t))
-	if known := s.ingester.known.Tenant(t); known != nil {
+	s.metrics.ofTenant.DeleteLabelValues(string(t))
+	if known := s.known.Tenant(t); known != nil {
 		known.Forget()
 	}
 }
@@ -68,8 +67,8 @@ func (s *Store) ForgetTenant(t series.Tenant) {
 // RestoreActiveSeries makes a tenant's series active again that have a sample in files within SeriesIdle, so that new series
 // cannot take their place in a limit after a restart. keeps reports whether the series with a key belongs to this node.
 func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps func(key []byte) bool) error {
-	in, snapshot := s.ingester, s.catalog.Snapshot()
-	now, o := in.now(), in.tuned()
+	snapshot := s.catalog.Snapshot()
+	now, o := s.now(), s.tuned()
 	q := series.Query{MinT: now.Add(-o.SeriesIdle).UnixMilli(), MaxT: math.MaxInt64}
 	scratch := head.NewScratch()
 	var key []byte
@@ -78,11 +77,11 @@ func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps 
 		if err != nil {
 			return err
 		}
-		known, mask := in.known.EnsureTenant(t), snapshot.Mask(f)
+		known, mask := s.known.EnsureTenant(t), snapshot.Mask(f)
 		for _, r := range file.Find(&q) {
 			ls := r.Labels()
 			key = series.AppendKey(key[:0], ls)
-			if keeps(key) && !mask.Of(ls).Covers(r.MaxT, r.MaxT) && in.known.Bytes() < o.maxKnownBytes() {
+			if keeps(key) && !mask.Of(ls).Covers(r.MaxT, r.MaxT) && s.known.Bytes() < o.maxSeriesBytes() {
 				known.Ensure(ls.Copy(), scratch, min(r.MaxT/1000, now.Unix()))
 			}
 		}

@@ -38,14 +38,14 @@ func TestRestoreActiveSeries(t *testing.T) {
 	r.close()
 	r.open()
 	err := r.store.RestoreActiveSeries(t.Context(), tenant, func(key []byte) bool { return !slices.Equal(key, elsewhere.Entries[0].Key) })
-	if n := r.store.ingester.KnownSeriesIn(tenant); err != nil || n != 1 {
+	if n := r.store.KnownSeriesIn(tenant); err != nil || n != 1 {
 		t.Fatalf("%d active series, want 1: %v", n, err)
 	}
 	own := floats("self_monitoring", recent)
 	own.Origin = series.OriginSelf
 	r.append(own)
 	r.append(floats("active", recent+1))
-	if n := r.store.ingester.KnownSeriesIn(tenant); n != 1 {
+	if n := r.store.KnownSeriesIn(tenant); n != 1 {
 		t.Errorf("%d series count towards the limit, want 1", n)
 	}
 }

@@ -12,11 +12,53 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file is for readers that keep what is only in memory in a form of their own, and ask for
-// what has changed since.
+// Unflushed returns the matching series in memory, and nothing of files: what a
+// reader of files must add to see every sample whose Append had returned. The
+// caller takes it before Snapshot; taken after, a flush between the two would hide
+// what it moves. Samples can then be both here and in a file: what is here was
+// written later, or is the same.
+//
+// Nothing in the set is hidden by a tombstone of a Snapshot, if no tombstone came
+// meanwhile: Snapshot.TombstonesVersion is then the same before Unflushed and
+// after it. Otherwise the caller asks again.
+//
+// The set is as that of Select. It holds on to the memory of what it found until
+// it is dropped.
+func (s *Store) Unflushed(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
+	return s.selectUnflushed(ctx, t, q, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
+}
 
-// MemoryVersion is a state of what is only in memory. The zero value is none: everything has
-// changed since.
+func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Query, ask askOthers) (series.Set, error) {
+	view, err := s.unflushedView(ctx, ask)
+	if err != nil {
+		return nil, fmt.Errorf("select unflushed series: %w", err)
+	}
+	defer view.Close()
+	hits, err := memoryHits(ctx, view, t, q)
+	if err != nil {
+		return nil, fmt.Errorf("select unflushed series: %w", err)
+	}
+	set := &seriesSet{files: s.files, query: q}
+	set.merge(nil, hits)
+	return set, nil
+}
+
+// unflushedView returns what is in memory and not in files, for a caller who takes the snapshot
+// next. That is current then.
+func (s *Store) unflushedView(ctx context.Context, ask askOthers) (*head.View, error) {
+	if err := s.current(ctx); err != nil {
+		return nil, err
+	}
+	view, err := s.viewWithOthers(ctx, ask)
+	if err != nil {
+		return nil, err
+	}
+	view.DropFlushed(s.Flushed())
+	return view, nil
+}
+
+// MemoryVersion is a state of what is only in memory, for readers that keep that in a form of their
+// own and ask what has changed since. The zero value is none: everything has changed since.
 type MemoryVersion struct {
 	oldest uint64 // Generation.
 	clock  uint64 // Of head.Written.
@@ -35,16 +77,13 @@ type UnflushedChange struct {
 	Set series.Set
 }
 
-// AsksOthers reports whether other nodes are asked for what they have in memory: nothing can be kept then.
-func (r *Querier) AsksOthers() bool { return r.asksOthers() }
-
 // UnflushedSince returns what is only in memory of the matching series and was written after a
 // version, with everything that was acknowledged before the call. As to files and tombstones it is as
 // Unflushed.
-func (r *Querier) UnflushedSince(ctx context.Context, t series.Tenant, since MemoryVersion, matchers []*promlabels.Matcher) (c UnflushedChange, err error) {
+func (s *Store) UnflushedSince(ctx context.Context, t series.Tenant, since MemoryVersion, matchers []*promlabels.Matcher) (c UnflushedChange, err error) {
 	q := series.Query{Matchers: matchers, MinT: math.MinInt64, MaxT: math.MaxInt64}
-	clock := r.memory.Written(t).Now() // First: what is written while the samples are read is told of again.
-	view, err := r.unflushed(ctx, func(o OtherMemories) ([]*head.Generation, error) { return o.Select(ctx, t, q) })
+	clock := s.written.Of(t).Now() // First: what is written while the samples are read is told of again.
+	view, err := s.unflushedView(ctx, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
 	if err != nil {
 		return c, fmt.Errorf("select unflushed series: %w", err)
 	}
@@ -56,7 +95,7 @@ func (r *Querier) UnflushedSince(ctx context.Context, t series.Tenant, since Mem
 	c.All = c.Version.oldest == 0 || c.Version.oldest != since.oldest
 	c.Times = []series.TimeRange{{MinT: q.MinT, MaxT: q.MaxT}}
 	if !c.All {
-		c.Times = r.memory.Written(t).Since(since.clock, metricGroups(matchers), q.MinT, q.MaxT)
+		c.Times = s.written.Of(t).Since(since.clock, metricGroups(matchers), q.MinT, q.MaxT)
 	}
 	if len(c.Times) == 0 {
 		return c, nil
@@ -66,7 +105,7 @@ func (r *Querier) UnflushedSince(ctx context.Context, t series.Tenant, since Mem
 	if err != nil {
 		return c, fmt.Errorf("select unflushed series: %w", err)
 	}
-	set := &seriesSet{files: r.files, query: q}
+	set := &seriesSet{files: s.files, query: q}
 	set.merge(nil, hits)
 	c.Set = set
 	return c, nil

@@ -56,14 +56,14 @@ func (c *samplesByDay) add(t series.Tenant, metric string, u series.Unit, times 
 
 func (c *samplesByDay) count(t series.Tenant, metric string, day int64, n int) {
 	if at := (tenantDay{t, day}); c.run.tenantDay != at || c.run.metric != metric {
-		c.end()
+		c.endRun()
 		c.run.tenantDay, c.run.metric = at, metric
 	}
 	c.run.n += n
 }
 
-// end adds the run to the others.
-func (c *samplesByDay) end() {
+// endRun adds the run to the others.
+func (c *samplesByDay) endRun() {
 	if c.run.n == 0 {
 		return
 	}
@@ -81,9 +81,9 @@ func (c *samplesByDay) end() {
 	c.run.n = 0
 }
 
-// take adds what another one has counted, of other tenants.
-func (c *samplesByDay) take(o *samplesByDay) {
-	o.end()
+// merge adds what another one has counted, of other tenants.
+func (c *samplesByDay) merge(o *samplesByDay) {
+	o.endRun()
 	if c.days == nil {
 		c.days = map[tenantDay]*usage.Day{}
 	}
@@ -91,7 +91,7 @@ func (c *samplesByDay) take(o *samplesByDay) {
 }
 
 func (c *samplesByDay) list() []usage.Day {
-	c.end()
+	c.endRun()
 	list := make([]usage.Day, 0, len(c.days))
 	for _, d := range c.days {
 		list = append(list, *d)
@@ -107,29 +107,29 @@ type unflushedCounts struct {
 
 // countUnflushed counts the samples in memory, of some tenants or, with nil, of all. Those that are only in the log are
 // not among them.
-func (in *Ingester) countUnflushed(of []series.Tenant) []*unflushedCounts {
-	in.mu.RLock()
+func (s *Store) countUnflushed(tenants []series.Tenant) []*unflushedCounts {
+	s.mu.RLock()
 	var list []*unflushedCounts
 	var generations []*head.Generation
-	for _, g := range slices.Concat(in.frozen, []*generation{in.active}) {
+	for _, g := range slices.Concat(s.frozen, []*generation{s.active}) {
 		if g != nil && !g.logOnly.Load() {
 			list, generations = append(list, &unflushedCounts{segment: g.seq}), append(generations, g.Generation)
 		}
 	}
 	view := head.NewView(generations)
-	in.mu.RUnlock()
+	s.mu.RUnlock()
 	defer view.Close()
 	for i, g := range view.Generations {
 		for _, m := range g.Tenants() {
-			if of != nil && !slices.Contains(of, m.ID) {
+			if tenants != nil && !slices.Contains(tenants, m.ID) {
 				continue
 			}
-			for _, s := range m.All() {
-				metric := s.Labels().Get(promlabels.MetricName)
-				s.CountDays(func(day int64, n int) { list[i].count(m.ID, metric, day, n) })
+			for _, ms := range m.All() {
+				metric := ms.Labels().Get(promlabels.MetricName)
+				ms.CountDays(func(day int64, n int) { list[i].count(m.ID, metric, day, n) })
 			}
 		}
-		list[i].end()
+		list[i].endRun()
 	}
 	return list
 }
@@ -139,41 +139,41 @@ type Usage struct {
 	// Registered reports whether a tenant was created explicitly. It may be nil.
 	Registered func(series.Tenant) bool
 
-	store *Store
-	meter *usage.Meter
-	leads func() bool
-	log   *slog.Logger
+	store    *Store
+	meter    *usage.Meter
+	isLeader func() bool
+	log      *slog.Logger
 
-	token  string // Of the meter's unsaved figures; of Run alone.
-	looked int64  // The day on which the series of all days were looked at; of Run alone.
+	token     string // Of the meter's unsaved figures; of Run alone.
+	recounted int64  // The day on which the series of all days were looked at; of Run alone.
 }
 
-// Usage returns what tells it. leads reports whether this node counts series for all.
-func (s *Store) Usage(m *usage.Meter, leads func() bool) *Usage {
-	return &Usage{store: s, meter: m, leads: leads, log: s.log}
+// Usage returns what tells it. isLeader reports whether this node counts series for all.
+func (s *Store) Usage(m *usage.Meter, isLeader func() bool) *Usage {
+	return &Usage{store: s, meter: m, isLeader: isLeader, log: s.log}
 }
 
 // Each calls fn with what was used on the days from … to, by day and tenant: of some tenants or, with nil, of all.
 //
 // It has all samples of this node, and those that other shards have written to files: an hour later at the latest.
 // What nodes have counted of queries and refusals is a minute old.
-func (u *Usage) Each(ctx context.Context, of []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
-	return u.each(ctx, u.store.catalog.Usage, of, from, to, fn)
+func (u *Usage) Each(ctx context.Context, tenants []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
+	return u.each(ctx, u.store.catalog.Usage, tenants, from, to, fn)
 }
 
 // EachWithDeleted is Each, including usage from before a tenant was deleted. It is for administrators only.
-func (u *Usage) EachWithDeleted(ctx context.Context, of []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
-	return u.each(ctx, u.store.catalog.UsageWithDeleted, of, from, to, fn)
+func (u *Usage) EachWithDeleted(ctx context.Context, tenants []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
+	return u.each(ctx, u.store.catalog.UsageWithDeleted, tenants, from, to, fn)
 }
 
 // savedUsage reads one day from the catalog.
-type savedUsage func(ctx context.Context, of []series.Tenant, day int64, log string) ([]usage.Day, uint64, error)
+type savedUsage func(ctx context.Context, tenants []series.Tenant, day int64, log string) ([]usage.Day, uint64, error)
 
-func (u *Usage) each(ctx context.Context, saved savedUsage, of []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
-	memory := u.store.ingester.countUnflushed(of) // First: what is flushed meanwhile is told by the catalog, too.
-	today := series.Day(u.store.ingester.now().UnixMilli())
+func (u *Usage) each(ctx context.Context, saved savedUsage, tenants []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
+	memory := u.store.countUnflushed(tenants) // First: what is flushed meanwhile is told by the catalog, too.
+	today := series.Day(u.store.now().UnixMilli())
 	for day := max(from, today-catalog.UsageDays); day <= to && day <= today+1; day++ {
-		list, err := u.of(ctx, saved, of, day, memory)
+		list, err := u.dayUsage(ctx, saved, tenants, day, memory)
 		if err != nil {
 			return err
 		}
@@ -186,14 +186,14 @@ func (u *Usage) each(ctx context.Context, saved savedUsage, of []series.Tenant, 
 	return nil
 }
 
-func (u *Usage) of(ctx context.Context, saved savedUsage, of []series.Tenant, day int64, memory []*unflushedCounts) ([]usage.Day, error) {
-	list, flushed, err := saved(ctx, of, day, u.store.ingester.logName())
+func (u *Usage) dayUsage(ctx context.Context, saved savedUsage, tenants []series.Tenant, day int64, memory []*unflushedCounts) ([]usage.Day, error) {
+	list, flushed, err := saved(ctx, tenants, day, u.store.logName())
 	if err != nil {
 		return nil, err
 	}
-	place := make(map[series.Tenant]int, len(list))
+	index := make(map[series.Tenant]int, len(list))
 	for i := range list {
-		place[list[i].Tenant] = i
+		index[list[i].Tenant] = i
 	}
 	for _, g := range memory {
 		if g.segment <= flushed {
@@ -203,11 +203,11 @@ func (u *Usage) of(ctx context.Context, saved savedUsage, of []series.Tenant, da
 			if at.day != day {
 				continue
 			}
-			if i, known := place[at.tenant]; known {
+			if i, known := index[at.tenant]; known {
 				list[i].Add(d)
 				continue
 			}
-			place[at.tenant] = len(list)
+			index[at.tenant] = len(list)
 			list = append(list, usage.Day{Tenant: at.tenant, Day: day})
 			list[len(list)-1].Add(d)
 		}
@@ -217,15 +217,15 @@ func (u *Usage) of(ctx context.Context, saved savedUsage, of []series.Tenant, da
 }
 
 const (
-	// storeEvery is how often what was counted goes to the catalog: so much is lost of it when the node is killed.
-	storeEvery = time.Minute
-	// countShare is the part of the time for which series are counted, one of so many.
-	countShare = 500
+	// usageSaveInterval is how often what was counted goes to the catalog: so much is lost of it when the node is killed.
+	usageSaveInterval = time.Minute
+	// countPauseFactor is the pause after counting series, as a multiple of the time that counting took.
+	countPauseFactor = 500
 )
 
 // Run writes to the catalog what no file tells, and counts the series of each day, until ctx ends.
 func (u *Usage) Run(ctx context.Context) error {
-	tick := time.NewTicker(storeEvery)
+	tick := time.NewTicker(usageSaveInterval)
 	defer tick.Stop()
 	var next time.Time
 	for {
@@ -233,22 +233,22 @@ func (u *Usage) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 			defer cancel()
-			u.tell(u.Store(last))
+			u.logError(u.Store(last))
 			return nil
 		case <-tick.C:
 		}
 		err := u.Store(ctx)
-		if began := time.Now(); began.After(next) && u.leads() {
+		if began := time.Now(); began.After(next) && u.isLeader() {
 			err = errors.Join(err, u.CountSeries(ctx))
-			next = time.Now().Add(countShare * time.Since(began))
+			next = time.Now().Add(countPauseFactor * time.Since(began))
 		}
 		if ctx.Err() == nil {
-			u.tell(err)
+			u.logError(err)
 		}
 	}
 }
 
-func (u *Usage) tell(err error) {
+func (u *Usage) logError(err error) {
 	if err != nil {
 		u.log.Warn("failed to save tenant usage; will retry", "err", err)
 	}
@@ -261,7 +261,7 @@ func (u *Usage) Store(ctx context.Context) error {
 		u.token = ulid.Make().String()
 	}
 	if list = slices.DeleteFunc(slices.Clone(list), u.ofUnknownTenant); len(list) > 0 {
-		if err := u.store.catalog.AddUsage(ctx, u.store.ingester.opts.Node, u.token, list); err != nil {
+		if err := u.store.catalog.AddUsage(ctx, u.store.opts.Node, u.token, list); err != nil {
 			return err
 		}
 	}
@@ -277,26 +277,26 @@ func (u *Usage) ofUnknownTenant(d usage.Day) bool {
 
 // Exists reports whether a tenant has data or was created explicitly.
 func (u *Usage) Exists(t series.Tenant) bool {
-	return t == series.DefaultTenant || u.store.ingester.KnownSeriesIn(t) > 0 || len(u.store.catalog.Snapshot().Tables(t)) > 0 ||
+	return t == series.DefaultTenant || u.store.KnownSeriesIn(t) > 0 || len(u.store.catalog.Snapshot().Tables(t)) > 0 ||
 		u.Registered != nil && u.Registered(t)
 }
 
 // CountSeries counts the series of today and yesterday, and once a day those of all days that have got samples since.
 // It is not called while Run runs.
 func (u *Usage) CountSeries(ctx context.Context) error {
-	today := series.Day(u.store.ingester.now().UnixMilli())
+	today := series.Day(u.store.now().UnixMilli())
 	first := today - 1
-	if u.looked != today {
+	if u.recounted != today {
 		first = today - catalog.UsageDays
 	}
 	stored := u.store.tenants.ofFiles()
-	memory := u.store.ingester.countUnflushed(nil)
+	memory := u.store.countUnflushed(nil)
 	for day := first; day <= today; day++ {
 		retired, err := u.store.catalog.RetiredUsage(ctx, day)
 		if err != nil {
 			return err
 		}
-		list, err := u.of(ctx, u.store.catalog.Usage, nil, day, memory)
+		list, err := u.dayUsage(ctx, u.store.catalog.Usage, nil, day, memory)
 		if err != nil {
 			return err
 		}
@@ -331,12 +331,12 @@ func (u *Usage) CountSeries(ctx context.Context) error {
 			}
 		}
 	}
-	u.looked = today
+	u.recounted = today
 	return nil
 }
 
-// countedAtOnce is how many series are looked at together: it bounds the memory of that, but for metrics with more.
-const countedAtOnce = 100_000
+// maxCountedSeries is how many series are looked at together: it bounds the memory of that, but for metrics with more.
+const maxCountedSeries = 100_000
 
 // seriesOf counts the active and created series of a day.
 func (u *Usage) seriesOf(ctx context.Context, of *usage.Day) (usage.Day, error) {
@@ -344,28 +344,28 @@ func (u *Usage) seriesOf(ctx context.Context, of *usage.Day) (usage.Day, error) 
 	if d.Counted == 0 {
 		return d, nil
 	}
-	some := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
-	if max(int64(u.store.ingester.KnownSeriesIn(d.Tenant)), of.All[usage.ActiveSeries]) > countedAtOnce {
+	matchers := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
+	if max(int64(u.store.KnownSeriesIn(d.Tenant)), of.All[usage.ActiveSeries]) > maxCountedSeries {
 		tables, err := u.store.Tables(d.Tenant)
 		if err != nil {
 			return d, err
 		}
-		some = some[:0]
+		matchers = matchers[:0]
 		for _, t := range tables {
-			some = append(some, promlabels.MustNewMatcher(promlabels.MatchEqual, promlabels.MetricName, t.Metric))
+			matchers = append(matchers, promlabels.MustNewMatcher(promlabels.MatchEqual, promlabels.MetricName, t.Metric))
 		}
 	}
-	for _, m := range some {
+	for _, m := range matchers {
 		if err := u.countMatching(ctx, &d, m); err != nil {
 			return d, err
 		}
 	}
-	return d, u.size(ctx, &d, of)
+	return d, u.estimateBytes(ctx, &d, of)
 }
 
-// size finds how many bytes the samples of a day take in files: as many as there are, of the size that those of their
+// estimateBytes finds how many bytes the samples of a day take in files: as many as there are, of the size that those of their
 // metric have there. Those of metrics that are in memory only do not count as counted, so that this is done again.
-func (u *Usage) size(ctx context.Context, d, of *usage.Day) error {
+func (u *Usage) estimateBytes(ctx context.Context, d, of *usage.Day) error {
 	type size struct{ rows, bytes int64 }
 	sizes, all := map[string]size{}, size{}
 	for _, f := range u.store.catalog.Snapshot().Files(d.Tenant, catalog.Samples, d.Day*series.DayMillis, (d.Day+1)*series.DayMillis-1) {
@@ -414,18 +414,18 @@ func (u *Usage) countMatching(ctx context.Context, d *usage.Day, m *promlabels.M
 		return err
 	}
 	defer before.Close()
-	there := before.Next()
+	more := before.Next()
 	for now.Next() {
 		ls := now.At().Labels()
 		order := math.MaxInt
-		for there {
+		for more {
 			if order = series.Compare(before.At().Labels(), ls); order >= 0 {
 				break
 			}
-			there = before.Next()
+			more = before.Next()
 		}
 		f := usage.Figures{usage.ActiveSeries: 1}
-		if !there || order > 0 {
+		if !more || order > 0 {
 			f[usage.CreatedSeries] = 1
 		}
 		d.All.Add(&f, 1)

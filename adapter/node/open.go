@@ -115,7 +115,7 @@ func (n *node) openLimits(o *storage.Options) {
 	n.limits = limits.New(limits.Options{
 		Of:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Writers: n.ring.Writers, Shards: n.ring.Shards, Stored: func(t series.Tenant) int64 { return n.store.StoredBytes(t) },
-		Series: func(t series.Tenant) int { return n.store.Ingester().KnownSeriesIn(t) },
+		Series: func(t series.Tenant) int { return n.store.KnownSeriesIn(t) },
 		Meter:  &n.meter, MeasureCPU: n.gate.Mode() != access.Off,
 		Registerer: n.registry, Logger: n.log,
 	})

@@ -61,7 +61,7 @@ func (n *node) openServices() error {
 	}
 	n.children = children
 	a := &api{
-		write: write, query: query, sql: sql, flush: n.store.Own().FlushAll, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
+		write: write, query: query, sql: sql, flush: n.store.FlushLocal, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
 		rules:    n.rules.Handler(access.Several),
 		identity: http.HandlerFunc(n.serveIdentity),
 		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
@@ -323,7 +323,7 @@ func (n *node) probes() map[string]probe {
 
 // canQuery asks memory, the catalog and the other nodes what there is.
 func (n *node) canQuery(ctx context.Context) error {
-	view, err := n.store.Ingester().View() // Some samples may be only in the log.
+	view, err := n.store.View() // Some samples may be only in the log.
 	if err != nil {
 		return err
 	}
@@ -334,10 +334,9 @@ func (n *node) canQuery(ctx context.Context) error {
 
 // canWrite waits for the log as a write does, and adds nothing to it.
 func (n *node) canWrite(ctx context.Context) error {
-	in := n.store.Ingester()
-	generation, err := in.Generation()
+	generation, err := n.store.Generation()
 	if err == nil {
-		_, err = in.Place(ctx, generation, nil)
+		_, err = n.store.Place(ctx, generation, nil)
 	}
 	return err
 }

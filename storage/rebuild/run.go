@@ -25,7 +25,7 @@ type Options struct {
 	Owner owner.Options // As those of a node, but for the catalog.
 	Dir   string        // The data directory of a node that does not run, for its logs.
 	Node  string        // What the catalog calls it.
-	// Templates are the partition tags by tenant: see storage.WriteOptions.
+	// Templates are the partition tags by tenant: see storage.Options.
 	Templates map[series.Tenant]series.Template
 	Progress  *Progress // nil: nobody asks.
 	// Shared means that the catalog was in a database server, which can lose commits.

@@ -39,14 +39,14 @@ func TestForgetClosesRemovedFiles(t *testing.T) {
 		n, _ := r.store.files.Stats()
 		return n
 	}
-	r.store.Forget()
+	r.store.files.Keep(r.catalog.Snapshot())
 	if n := open(); n != 2 {
 		t.Fatalf("%d files open, both are live", n)
 	}
 	if _, err := r.catalog.Commit(ctx, catalog.Edit{Token: "remove", Remove: []string{removed.ID}}); err != nil {
 		t.Fatal(err)
 	}
-	r.store.Forget()
+	r.store.files.Keep(r.catalog.Snapshot())
 	if n := open(); n != 1 {
 		t.Errorf("%d files open, one is live", n)
 	}
@@ -70,7 +70,7 @@ func TestForgetClosesRemovedFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.store.Forget()
+	r.store.files.Keep(r.catalog.Snapshot())
 	if n, bytes := r.store.files.Stats(); n != 0 || bytes != 0 {
 		t.Errorf("the cache counts %d bytes in %d files, it should have none", bytes, n)
 	}

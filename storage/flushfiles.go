@@ -1,0 +1,249 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/oklog/ulid/v2"
+	promlabels "github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/storage/block"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
+	"herringbone/storage/head"
+	"herringbone/storage/instrument"
+	"herringbone/storage/series"
+	"herringbone/storage/work"
+)
+
+const (
+	// smallTenantSeries is up to how many series of a tenant files are written side by side with those of others: each waits
+	// longer for the disk than it takes to fill.
+	smallTenantSeries = 1000
+	// smallTenantConcurrency is how many such tenants are.
+	smallTenantConcurrency = 16
+)
+
+// writeFiles returns the files written so far also when it fails. It counts what is in them.
+func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []catalog.File, err error) {
+	var small []*head.Tenant
+	for _, m := range g.Tenants() {
+		if len(m.All()) <= smallTenantSeries {
+			small = append(small, m)
+			continue
+		}
+		some, err := s.writeTenant(ctx, m, counted)
+		files = append(files, some...)
+		if err != nil {
+			return files, err
+		}
+	}
+	var mu sync.Mutex // Guards files and counted.
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(smallTenantConcurrency)
+	for _, m := range small {
+		group.Go(func() error {
+			var own samplesByDay
+			some, err := s.writeTenant(ctx, m, &own)
+			mu.Lock()
+			defer mu.Unlock()
+			files = append(files, some...)
+			counted.merge(&own)
+			return err
+		})
+	}
+	err = group.Wait() // Before files is read.
+	return files, err
+}
+
+// writeTenant is writeFiles for one tenant.
+func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *samplesByDay) (files []catalog.File, err error) {
+	spellings := s.catalog.Snapshot().Spellings(m.ID)
+	for _, p := range s.partitions(m) {
+		if err := ctx.Err(); err != nil {
+			return files, err
+		}
+		f, err := s.writePartition(ctx, m.ID, p, spellings, counted)
+		if err != nil {
+			return files, fmt.Errorf("write partition %s of %v: %w", p.key, p.unit, err)
+		}
+		if f != nil {
+			files = append(files, *f)
+		}
+	}
+	exemplars, err := s.writeExemplars(ctx, m)
+	files = append(files, exemplars...)
+	if err != nil {
+		return files, fmt.Errorf("write exemplars: %w", err)
+	}
+	return files, nil
+}
+
+// writeExemplars writes a memory's exemplars, one file a day, or a larger unit as
+// for samples. It returns the files written so far also when it fails.
+func (s *Store) writeExemplars(ctx context.Context, m *head.Tenant) ([]catalog.File, error) {
+	rows := map[int64]int64{}
+	all := m.All()
+	dated := make([]map[int64][]series.Exemplar, len(all)) // Read once: Restore may add to them.
+	for i, ms := range all {
+		dated[i] = ms.ExemplarsByDay()
+		for day, list := range dated[i] {
+			rows[day] += int64(len(list))
+		}
+	}
+	enough := int64(enoughRows)
+	if len(rows) <= fewDays {
+		enough = 0
+	}
+	units := series.Cover(rows, series.Day(s.now().UnixMilli()), enough, nil)
+	byUnit := make([][]series.ExemplarSeries, len(units))
+	for i, ms := range all {
+		byDay, last := dated[i], -1
+		for _, day := range slices.Sorted(maps.Keys(byDay)) {
+			n := unitAt(units, day)
+			if n != last {
+				byUnit[n] = append(byUnit[n], series.ExemplarSeries{Labels: ms.Labels()})
+				last = n
+			}
+			e := &byUnit[n][len(byUnit[n])-1]
+			e.Exemplars = append(e.Exemplars, byDay[day]...)
+		}
+	}
+	var files []catalog.File
+	for i, list := range byUnit {
+		slices.SortFunc(list, func(a, b series.ExemplarSeries) int { return series.Compare(a.Labels, b.Labels) })
+		f, err := s.writeObject(ctx, m.ID, partition{unit: units[i]}, catalog.Exemplars, func(w io.Writer) (block.Meta, error) {
+			return block.WriteExemplars(w, list)
+		})
+		if err != nil {
+			return files, err
+		}
+		if f != nil {
+			files = append(files, *f)
+		}
+	}
+	return files, nil
+}
+
+// flushShare is the share of a core that a flush has at least while requests wait for one.
+const flushShare = 0.25
+
+// flushUrgent reports whether writes may soon have to wait for a flush.
+func (s *Store) flushUrgent() bool {
+	s.mu.RLock()
+	g, waiting := s.active, len(s.frozen)
+	s.mu.RUnlock()
+	return g == nil || waiting > 1 || g.size() > s.generationLimit()/2
+}
+
+// writePartition writes one level-0 file. It returns nil if there was nothing to
+// write. For spellings see block.Options.
+func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, spellings map[string]string, counted *samplesByDay) (*catalog.File, error) {
+	return s.writeObject(ctx, t, p, catalog.Samples, func(w io.Writer) (block.Meta, error) {
+		o := block.LevelOptions(0)
+		o.Labels, o.Spellings, o.Writer = labelNames(p.series), spellings, s.opts.Node
+		bw, err := block.NewWriter(w, o)
+		if err != nil {
+			return block.Meta{}, err
+		}
+		var samples series.Samples
+		way := work.NewPace(ctx, nil, nil, 1, flushShare)
+		for i, ms := range p.series {
+			if i%16 == 0 && !s.flushUrgent() {
+				if err := way.Step(); err != nil {
+					return block.Meta{}, err
+				}
+			}
+			ms.Read(&samples, p.unit.First(), p.unit.End()-1)
+			if samples.Len() == 0 {
+				continue
+			}
+			if err := bw.Append(ms.Labels(), &samples); err != nil {
+				return block.Meta{}, fmt.Errorf("append series %s: %w", ms.Labels(), err)
+			}
+			counted.add(t, ms.Labels().Get(promlabels.MetricName), p.unit, samples.Times)
+		}
+		return bw.Close()
+	})
+}
+
+// writeObject makes one object, filled by fill, and describes it.
+func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, kind catalog.Kind, fill func(io.Writer) (block.Meta, error)) (_ *catalog.File, err error) {
+	id := ulid.Make().String()
+	name := series.ObjectName(t, kind, p.unit.Day, p.unit.Days, p.key, 0, id)
+	ctx, span := instrument.Step(ctx, "write file")
+	defer func() { span.End(err) }()
+	span.Text("file", name)
+	w, err := s.bucket.Create(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("create object %s: %w", name, err)
+	}
+	defer func() { err = errors.Join(err, w.Abort()) }() // Harmless after Commit.
+	meta, err := fill(w)
+	if err != nil {
+		return nil, fmt.Errorf("write object %s: %w", name, err)
+	}
+	span.Number("rows", meta.Rows)
+	if meta.Rows == 0 {
+		return nil, nil
+	}
+	f := &catalog.File{
+		ID: id, Tenant: t, Kind: kind, Day: p.unit.Day, Days: p.unit.Days, Partition: p.key, Level: 0, Name: name,
+		Size: meta.Size, SHA256: meta.SHA256, Tail: meta.Size - meta.Tail, TailCRC: meta.TailCRC,
+		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT,
+		MinName: meta.MinName, MaxName: meta.MaxName,
+		Writer: s.opts.Node, Created: s.now().UnixMilli(),
+	}
+	if err = w.Commit(); err == nil {
+		err = s.reopen(ctx, f)
+	}
+	if err != nil { // After a failed commit it may have its name already.
+		return nil, errors.Join(fmt.Errorf("commit object %s: %w", name, err), s.bucket.Delete(context.WithoutCancel(ctx), name))
+	}
+	return f, nil
+}
+
+// reopen is an error if queries could not open a file that was just written: its samples
+// then stay in memory and in the log. It reads the index and the footer.
+func (s *Store) reopen(ctx context.Context, f *catalog.File) error {
+	o, err := bucket.OpenSized(ctx, s.bucket, f.Name, f.Size)
+	if err != nil {
+		return err
+	}
+	if f.Kind == catalog.Exemplars {
+		err = block.CheckExemplars(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
+		return errors.Join(err, o.Close())
+	}
+	r, err := block.Open(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
+	if err == nil {
+		_, err = r.Layout()
+	}
+	return errors.Join(err, o.Close())
+}
+
+// labelNames returns the label names of the series, the most used first.
+func labelNames(list []*head.Chunks) []string {
+	return block.LabelsByUse(func(yield func(promlabels.Labels) bool) {
+		for _, ms := range list {
+			if !yield(ms.Labels()) {
+				return
+			}
+		}
+	})
+}
+
+// discard removes the objects of a flush that was not committed. Their names are
+// new and known to nobody else.
+func (s *Store) discard(files []catalog.File) error {
+	var errs []error
+	for _, f := range files {
+		errs = append(errs, s.bucket.Delete(context.Background(), f.Name))
+	}
+	return errors.Join(errs...)
+}

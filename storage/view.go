@@ -1,0 +1,125 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/head"
+	"herringbone/storage/series"
+)
+
+// askOthers sends a read's request to Options.Others and returns their samples. With nil, only this node's memory is read.
+type askOthers func() ([]*head.Generation, error)
+
+// maxLooks bounds how often a reader looks again because tombstones came or went
+// between its look at memory and its look at the catalog, which are a few
+// instructions apart.
+const maxLooks = 100
+
+// readView returns what a read looks at: memory, oldest first, and then the
+// catalog. In this order, so that a sample in motion is seen once or twice,
+// never zero times.
+//
+// No tombstone came between the two: a delete flushes what it hides before it
+// commits, so memory of before it together with files of after it would show some
+// of that and not the rest.
+//
+// What other nodes have committed is in it if it was committed before the read. ask puts the
+// read's question to Others, if there are any; what it returns is in the view.
+//
+// The caller closes the view of memory when it has found its series.
+func (s *Store) readView(ctx context.Context, ask askOthers) (*head.View, *catalog.Snapshot, error) {
+	if err := s.current(ctx); err != nil {
+		return nil, nil, err
+	}
+	before := s.catalog.Snapshot().TombstonesVersion()
+	for range maxLooks {
+		view, err := s.viewWithOthers(ctx, ask)
+		if err != nil {
+			return nil, nil, err
+		}
+		snapshot := s.catalog.Snapshot()
+		after := snapshot.TombstonesVersion()
+		if after == before {
+			view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))
+			return view, snapshot, nil
+		}
+		view.Close()
+		before = after
+	}
+	return nil, nil, series.Errorf(series.ErrOverload, "tombstones changed during all %d attempts to read them; try again", maxLooks)
+}
+
+// current returns when this node knows of everything that was acknowledged or committed
+// before the call: of what is in memory first, because it may be flushed meanwhile.
+func (s *Store) current(ctx context.Context) error {
+	if err := s.opts.Peers.Current(ctx); err != nil && !series.PartialOf(ctx).Accepts(err) {
+		return err
+	}
+	if err := s.catalog.Current(ctx); err != nil {
+		return err
+	}
+	if lack := series.PartialOf(ctx); lack != nil && s.opts.Neighbours != nil {
+		if names := s.opts.Neighbours.Unflushed(); len(names) > 0 {
+			lack.Lacks(fmt.Sprintf("recent samples on node %s are not flushed yet, and this node cannot query other nodes; add a cluster block to its configuration to include them",
+				strings.Join(names, ", ")))
+		}
+	}
+	return nil
+}
+
+// viewWithOthers returns what is in memory, here and elsewhere. What was flushed elsewhere before
+// that was asked is in the catalog's snapshot when it returns.
+func (s *Store) viewWithOthers(ctx context.Context, ask askOthers) (*head.View, error) {
+	var theirs []*head.Generation
+	if ask != nil && s.AsksOthers() {
+		var err error
+		if theirs, err = ask(); err != nil {
+			return nil, err
+		}
+		if err := s.catalog.Current(ctx); err != nil {
+			return nil, err
+		}
+	}
+	view, err := s.View()
+	if err != nil {
+		return nil, err
+	}
+	view.Add(theirs)
+	return view, nil
+}
+
+// AsksOthers reports whether other nodes are asked for what they have in memory: nothing can be kept then.
+func (s *Store) AsksOthers() bool { return len(s.opts.Others()) > 0 }
+
+// View returns what queries must look at; the last generation is active. The
+// caller closes it when it has found what it looked for.
+//
+// Errors: series.ErrNotReady before Replay and after Close, and while there are samples
+// that are only in the log.
+func (s *Store) View() (*head.View, error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.active == nil {
+		return nil, errNotOpen
+	}
+	all := make([]*head.Generation, 0, len(s.frozen)+1)
+	for _, g := range s.frozen {
+		if g.logOnly.Load() {
+			return nil, s.notReadBackLocked()
+		}
+		all = append(all, g.Generation)
+	}
+	return head.NewView(append(all, s.active.Generation)), nil
+}
+
+func (s *Store) notReadBackLocked() error {
+	err := series.Errorf(series.ErrNotReady, "some samples are only in the WAL and cannot be queried until they are flushed")
+	if s.failure.err != nil {
+		return fmt.Errorf("%w; flushes have been failing since %s: %w", err, s.failure.since.UTC().Format(time.RFC3339), s.failure.err)
+	}
+	return err
+}
