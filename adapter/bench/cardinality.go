@@ -5,19 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
 	"os"
 	"runtime"
-	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
-	"text/tabwriter"
 	"time"
 
 	"github.com/golang/snappy"
-	"github.com/prometheus/common/expfmt"
-	"github.com/prometheus/common/model"
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/bench/workload"
@@ -28,25 +23,26 @@ import (
 // cardinality starts each store in turn on a free loopback port, scrapes very many
 // series into it, asks questions about all of them, kills and restarts it, and prints
 // what that took side by side. Stores that are not on this machine are left out.
-func cardinality(ctx context.Context, o cardinalityOptions, out io.Writer) (err error) {
+func cardinality(ctx context.Context, o cardinalityOptions, out io.Writer) error {
 	if err := o.Validate(); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	if o.Adapter, err = workload.Adapter(o.Adapter); err != nil {
+	peers, err := o.peers(out)
+	if err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "machine: %d CPUs; %d series × %d scrapes, one every %v, pace %v, churn %v; %d connections, %d samples a request\n",
 		runtime.NumCPU(), o.Series, o.Scrapes, o.Step, o.Pace, o.Churn, o.Connections, o.Request)
 	var results []cardinalityResult
 	var errs []error
-	for _, p := range workload.All(o.Prometheus, o.VictoriaMetrics, o.Adapter) {
-		r, err := o.measure(ctx, p)
-		if leftOut(out, p, o.Adapter, err) {
-			continue
+	for _, p := range peers {
+		if p.Name == "victoria-metrics" { // Its default limits would reject the queries.
+			p.Args = append(p.Args, "-search.maxUniqueTimeseries=20000000", "-search.maxSeries=20000000", "-search.maxTagValues=20000000")
 		}
-		if err != nil {
+		r := cardinalityResult{Target: p.Name}
+		if err := workload.WithServer(ctx, p, func(s *workload.Server) error { return o.measure(ctx, s, &r) }); err != nil {
 			r.Error = err.Error()
 			errs = append(errs, fmt.Errorf("measure %s: %w", p.Name, err))
 		}
@@ -56,46 +52,36 @@ func cardinality(ctx context.Context, o cardinalityOptions, out io.Writer) (err 
 	return errors.Join(append(errs, workload.WriteJSON(o.JSON, results))...)
 }
 
-// measure runs everything against one store, in a directory of its own.
-func (o cardinalityOptions) measure(ctx context.Context, p workload.Peer) (r cardinalityResult, err error) {
-	r.Target = p.Name
-	root, err := os.MkdirTemp("", "herringbone-bench-")
-	if err != nil {
-		return r, fmt.Errorf("create directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
-	p.Args = manySeries(p)
-	s, err := p.Start(ctx, root)
-	if err != nil {
-		return r, err
-	}
-	defer func() { err = errors.Join(err, s.Stop()) }()
+// measure runs everything against one store.
+func (o cardinalityOptions) measure(ctx context.Context, s *workload.Server, r *cardinalityResult) error {
 	r.Version = s.Version
-	begin := time.Now().Truncate(o.Step).Add(-time.Duration(o.Scrapes) * o.Step)
-	if err := o.scrape(ctx, s, begin, &r); err != nil {
-		return r, err
+	end := time.Now().Truncate(o.Step)
+	begin := end.Add(-time.Duration(o.Scrapes) * o.Step)
+	if err := o.scrape(ctx, s, begin, r); err != nil {
+		return err
 	}
-	if err := r.measureProcess(ctx, s); err != nil {
-		return r, err
+	m, memoryErr := workload.ReadMemory(s.PID())
+	flushes, flushesErr := s.Metric(ctx, "herringbone_storage_flushes_total")
+	files, filesErr := s.Metric(ctx, "herringbone_catalog_files")
+	if err := errors.Join(memoryErr, flushesErr, filesErr); err != nil {
+		return err
 	}
-	r.Answers = askWide(ctx, s, o, begin.Add(time.Duration(o.Scrapes)*o.Step))
+	r.Peak, r.Now, r.Flushes, r.Files = m.Peak, m.Resident, flushes, files
+	r.Answers = o.askWide(ctx, s, begin, end)
 	if m, err := workload.ReadMemory(s.PID()); err == nil {
 		r.Asked = m.Peak
 	}
 	if !o.Restart {
-		return r, nil
+		return nil
 	}
-	again, took, err := s.Restart(ctx, root)
-	if again != nil {
-		s = again
-	}
+	took, err := s.Restart(ctx)
 	r.Ready = took.Seconds()
-	return r, err
+	return err
 }
 
 // scrape sends all scrapes: the first, which has only new series, apart from the others.
 func (o cardinalityOptions) scrape(ctx context.Context, s *workload.Server, begin time.Time, r *cardinalityResult) (err error) {
-	l := newScrapeLoad(o, begin)
+	l := &scrapeLoad{options: o, begin: begin}
 	defer terminal.Show(os.Stderr, "scrape into "+s.Peer.Name, l.progress)()
 	if r.First, err = l.send(ctx, s, 0, 1); err == nil {
 		r.Later, err = l.send(ctx, s, 1, o.Scrapes)
@@ -103,50 +89,22 @@ func (o cardinalityOptions) scrape(ctx context.Context, s *workload.Server, begi
 	return err
 }
 
-// manySeries raises the limits that a store has on series by default.
-func manySeries(p workload.Peer) func(dir, address string) ([]string, error) {
-	if p.Name != "victoria-metrics" {
-		return p.Args
-	}
-	return func(dir, address string) ([]string, error) {
-		args, err := p.Args(dir, address)
-		return append(args, "-search.maxUniqueTimeseries=20000000", "-search.maxSeries=20000000", "-search.maxTagValues=20000000"), err
-	}
-}
-
-func (r *cardinalityResult) measureProcess(ctx context.Context, s *workload.Server) error {
-	m, err := workload.ReadMemory(s.PID())
-	if err != nil {
-		return err
-	}
-	r.Peak, r.Now = m.Peak, m.Resident
-	if s.Peer.Name == "herringbone" {
-		r.Flushes, err = readGauge(ctx, s.Base, "herringbone_storage_flushes_total")
-		var filesErr error
-		r.Files, filesErr = readGauge(ctx, s.Base, "herringbone_catalog_files")
-		err = errors.Join(err, filesErr)
-	}
-	return err
-}
-
 // printCardinality prints two tables: what writing took, and what asking took.
 func printCardinality(out io.Writer, results []cardinalityResult) {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "target\tfirst scrape/s\tCPU µs\tlater/s\tCPU µs\tcores\tack p50 ms\tp99\tpeak MB\tRSS MB\tpeak after questions\tflushes\tfiles\trestart s\t")
+	w := newTable(out, "target\tfirst scrape/s\tCPU µs\tlater/s\tCPU µs\tcores\tack p50 ms\tp99\tpeak MB\tRSS MB\tpeak after questions\tflushes\tfiles\trestart s\t")
 	for _, r := range results {
 		fmt.Fprintf(w, "%s\t%.0f\t%.2f\t%.0f\t%.2f\t%.3f\t%.1f\t%.1f\t%s\t%s\t%s\t%.0f\t%.0f\t%s\t\n", r.Target,
 			r.First.PerSecond, r.First.CPU, r.Later.PerSecond, r.Later.CPU, r.Later.Core, r.Later.Ack.P50, r.Later.Ack.P99,
 			megabytes(r.Peak), megabytes(r.Now), megabytes(r.Asked), r.Flushes, r.Files, known("%.1f", r.Ready))
 	}
 	_ = w.Flush() // Of a report.
-	w = tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "question\ttarget\tfirst ms\twarm ms\tanswer\t")
+	w = newTable(out, "question\ttarget\tfirst ms\twarm ms\tanswer\twarm CPU ms\t")
 	if len(results) > 0 {
 		for i := range results[0].Answers {
 			for _, r := range results {
 				if i < len(r.Answers) {
 					a := r.Answers[i]
-					fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f\t%s\t\n", a.Question, r.Target, a.First, a.Warm, a.Answer+a.Error)
+					fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f\t%s\t%.0f\t\n", a.Question, r.Target, a.First, a.Warm, a.Answer+a.Error, a.CPU)
 				}
 			}
 		}
@@ -159,147 +117,46 @@ func printCardinality(out io.Writer, results []cardinalityResult) {
 	}
 }
 
-// wideQuestion is one about all series.
-type wideQuestion struct {
-	name, path string
-	values     url.Values
-}
-
-func wideQuestions(o cardinalityOptions, end time.Time) []wideQuestion {
-	at := fmt.Sprint(end.Add(-o.Step).Unix())
-	span := url.Values{"start": {fmt.Sprint(end.Add(-time.Duration(o.Scrapes) * o.Step).Unix())}, "end": {fmt.Sprint(end.Unix())}}
-	matching := func(selector string) url.Values {
-		v := url.Values{"match[]": {selector}}
-		for k, list := range span {
-			v[k] = list
-		}
-		return v
-	}
+// askWide asks each question about all series once and then in rounds.
+func (o cardinalityOptions) askWide(ctx context.Context, s *workload.Server, begin, end time.Time) (all []cardinalityAnswers) {
 	// As many metrics as have 100,000 series together.
-	metrics := max(1, min(cardinalityMetrics, 100_000*cardinalityMetrics/o.Series))
-	some := fmt.Sprintf(`{__name__=~"app_metric_(%s)_total"}`, numbersBelow(metrics))
-	return []wideQuestion{
-		{"count of all", "/api/v1/query", url.Values{"query": {`count({__name__=~".+"})`}, "time": {at}}},
-		{"count by name", "/api/v1/query", url.Values{"query": {`count by (__name__) ({__name__=~".+"})`}, "time": {at}}},
-		{"values of id", "/api/v1/label/id/values", span},
-		{"100,000 series", "/api/v1/series", matching(some)},
-		{"one metric's sum", "/api/v1/query", url.Values{"query": {`sum(app_metric_007_total)`}, "time": {at}}},
-		{"one host", "/api/v1/query", url.Values{"query": {`count({instance="host-00003.example.org:9100"})`}, "time": {at}}},
+	var metrics []string
+	for i := range max(1, min(cardinalityMetrics, 100_000*cardinalityMetrics/o.Series)) {
+		metrics = append(metrics, fmt.Sprintf("%03d", i))
 	}
-}
-
-func numbersBelow(n int) (alternatives string) {
-	for i := range n {
-		if i > 0 {
-			alternatives += "|"
-		}
-		alternatives += fmt.Sprintf("%03d", i)
-	}
-	return alternatives
-}
-
-// askWide asks each question once and then in rounds.
-func askWide(ctx context.Context, s *workload.Server, o cardinalityOptions, end time.Time) (all []cardinalityAnswers) {
 	client := workload.NewClient(1, 5*time.Minute)
 	defer client.CloseIdleConnections()
-	for _, q := range wideQuestions(o, end) {
-		a := cardinalityAnswers{Question: q.name}
-		var warm []time.Duration
-		for round := range o.Rounds + 1 {
-			answer, took, err := q.ask(ctx, client, s.Base)
-			if err != nil {
-				a.Error = err.Error()
-				break
-			}
-			if a.Answer = answer; round == 0 {
-				a.First = workload.Millis(took)
-			} else {
-				warm = append(warm, took)
-			}
+	ask := func(name string, q question) {
+		t := trial{client: client, target: s.QueryTarget(), question: q}
+		a := t.warm(ctx).summary()
+		runtime.GC() // Parsing leaves garbage, which must not be collected during the timed runs.
+		for range o.Rounds {
+			t.round(ctx)
 		}
-		slices.Sort(warm)
-		if len(warm) > 0 {
-			a.Warm = workload.Millis(workload.Quantile(warm, 0.5))
-		}
-		all = append(all, a)
+		row := t.row()
+		all = append(all, cardinalityAnswers{Question: name, First: workload.Millis(t.warmed), Warm: row.Median, CPU: row.CPU, Answer: a, Error: row.Error})
 	}
+	at := end.Add(-o.Step)
+	ask("count of all", instantQuery(`count({__name__=~".+"})`, at))
+	ask("count by name", instantQuery(`count by (__name__) ({__name__=~".+"})`, at))
+	ask("values of id", listQuery("/api/v1/label/id/values", "", begin, end))
+	ask("100,000 series", listQuery("/api/v1/series", `{__name__=~"app_metric_(`+strings.Join(metrics, "|")+`)_total"}`, begin, end))
+	ask("one metric's sum", instantQuery(`sum(app_metric_007_total)`, at))
+	ask("one host", instantQuery(`count({instance="host-00003.example.org:9100"})`, at))
 	return all
 }
 
-// ask returns the answer in short, and how long it took to its last byte: what the
-// client makes of it is not the server's time.
-func (q wideQuestion) ask(ctx context.Context, c *http.Client, base string) (answer string, took time.Duration, err error) {
-	begin := time.Now()
-	text, err := q.read(ctx, c, base)
-	took = time.Since(begin)
-	if err != nil {
-		return "", took, err
-	}
-	answer, err = summary(text)
-	return answer, took, err
-}
-
-func (q wideQuestion) read(ctx context.Context, c *http.Client, base string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+q.path+"?"+q.values.Encode(), nil)
-	if err != nil {
-		return nil, fmt.Errorf("query: %w", err)
-	}
-	resp, err := c.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("server returned %s: %s", resp.Status, workload.Excerpt(resp.Body))
-	}
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return nil, fmt.Errorf("read response: %w", err)
-	}
-	return text, nil
-}
-
 // summary says how many elements an answer has, and which value if it is one.
-func summary(text []byte) (string, error) {
-	a, err := parseAnswer(text)
-	if err != nil {
-		return "", err
+func (a answer) summary() string {
+	if a == nil {
+		return ""
 	}
-	if len(a) == 1 {
-		for _, points := range a {
-			if len(points) == 1 {
-				return fmt.Sprint(points[0].v), nil
-			}
+	for _, points := range a {
+		if len(a) == 1 && len(points) == 1 {
+			return fmt.Sprint(points[0].v)
 		}
 	}
-	return fmt.Sprintf("%d elements", len(a)), nil
-}
-
-// readGauge reads one metric without labels.
-func readGauge(ctx context.Context, base, name string) (float64, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/metrics", nil)
-	if err != nil {
-		return 0, fmt.Errorf("read metrics: %w", err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return 0, err
-	}
-	defer resp.Body.Close()
-	parser := expfmt.NewTextParser(model.UTF8Validation)
-	families, err := parser.TextToMetricFamilies(resp.Body)
-	if err != nil {
-		return 0, fmt.Errorf("read metrics: %w", err)
-	}
-	f := families[name]
-	if f == nil || len(f.Metric) == 0 {
-		return 0, fmt.Errorf("read metrics: %s not found", name)
-	}
-	sum := 0.0
-	for _, m := range f.Metric {
-		sum += m.GetGauge().GetValue() + m.GetCounter().GetValue()
-	}
-	return sum, nil
+	return fmt.Sprintf("%d elements", len(a))
 }
 
 // scrapeLoad makes the requests of very many series, a scrape at a time.
@@ -310,10 +167,6 @@ type scrapeLoad struct {
 	sent    atomic.Int64       // Samples.
 }
 
-func newScrapeLoad(o cardinalityOptions, begin time.Time) *scrapeLoad {
-	return &scrapeLoad{options: o, begin: begin}
-}
-
 // send delivers scrapes from up to, not including, to. Each is encoded before the
 // clock runs or, with a pace, while the one before is sent: then the requests of a
 // scrape are spread over the pace, as servers do with their targets.
@@ -322,36 +175,14 @@ func (l *scrapeLoad) send(ctx context.Context, s *workload.Server, from, to int)
 	defer client.CloseIdleConnections()
 	l.senders = nil
 	for range l.options.Connections {
-		l.senders = append(l.senders, workload.NewSender(client, s.Base+s.Peer.Write, workload.Shape{Protocol: workload.Protocol1, Retries: 20}))
+		l.senders = append(l.senders, workload.NewSender(client, s.WriteTarget().URL, workload.Shape{Protocol: workload.Protocol1, Retries: 20}))
 	}
-	cpu0, err := workload.CPUTime(s.PID())
-	if err != nil {
-		return r, err
-	}
-	start := time.Now()
+	var c workload.Cost
 	var sending time.Duration
-	if from == 0 {
-		if sending, err = l.sendFlushed(ctx, client, s); err != nil {
-			return r, err
-		}
-	}
-	due := time.Now()
-	next := l.encodeAhead(from, to)
-	for scrape := from; scrape < to; scrape++ {
-		bodies := next()
-		if err := workload.Pause(ctx, time.Until(due)); err != nil {
-			return r, err
-		}
-		next = l.encodeAhead(scrape+1, to)
-		begin := time.Now()
-		if err := l.sendAll(ctx, bodies, due); err != nil {
-			return r, err
-		}
-		sending += time.Since(begin)
-		due = due.Add(l.options.Pace)
-	}
-	cpu1, err := workload.CPUTime(s.PID())
-	if err != nil {
+	if err := c.Measure(workload.CPUTime, s.PID(), func() (err error) {
+		sending, err = l.sendScrapes(ctx, s, from, to)
+		return err
+	}); err != nil {
 		return r, err
 	}
 	var latencies []time.Duration
@@ -359,9 +190,34 @@ func (l *scrapeLoad) send(ctx context.Context, s *workload.Server, from, to int)
 		r.Samples += s.Samples
 		latencies = append(latencies, s.Latencies...)
 	}
-	r.PerSecond, r.CPU, r.Ack = float64(r.Samples)/sending.Seconds(), micros(cpu1-cpu0, r.Samples), workload.Summarise(latencies)
-	r.Core = (cpu1 - cpu0).Seconds() / time.Since(start).Seconds()
+	r.PerSecond, r.CPU, r.Ack = float64(r.Samples)/sending.Seconds(), micros(c.CPU, r.Samples), workload.Summarise(latencies)
+	r.Core = c.CPU.Seconds() / c.Wall.Seconds()
 	return r, nil
+}
+
+// sendScrapes returns the time spent sending, without encoding and pauses.
+func (l *scrapeLoad) sendScrapes(ctx context.Context, s *workload.Server, from, to int) (sending time.Duration, err error) {
+	if from == 0 {
+		if sending, err = l.sendFlushed(ctx, s); err != nil {
+			return 0, err
+		}
+	}
+	due := time.Now()
+	next := l.encodeAhead(from, to)
+	for scrape := from; scrape < to; scrape++ {
+		bodies := next()
+		if err := workload.Pause(ctx, time.Until(due)); err != nil {
+			return 0, err
+		}
+		next = l.encodeAhead(scrape+1, to)
+		begin := time.Now()
+		if err := l.sendAll(ctx, bodies, due); err != nil {
+			return 0, err
+		}
+		sending += time.Since(begin)
+		due = due.Add(l.options.Pace)
+	}
+	return sending, nil
 }
 
 // progress is how many samples were sent, of how many in all scrapes.
@@ -371,7 +227,7 @@ func (l *scrapeLoad) progress() (done, total int64) {
 }
 
 // sendFlushed sends the half of the series that become files.
-func (l *scrapeLoad) sendFlushed(ctx context.Context, c *http.Client, s *workload.Server) (sending time.Duration, err error) {
+func (l *scrapeLoad) sendFlushed(ctx context.Context, s *workload.Server) (sending time.Duration, err error) {
 	o := l.options
 	for n := range o.Flushed {
 		bodies := l.encode(0, l.unflushed()*n/o.Flushed, l.unflushed()*(n+1)/o.Flushed)
@@ -380,7 +236,7 @@ func (l *scrapeLoad) sendFlushed(ctx context.Context, c *http.Client, s *workloa
 			return sending, err
 		}
 		sending += time.Since(begin)
-		if err := flush(ctx, c, s); err != nil {
+		if err := s.Flush(ctx); err != nil {
 			return sending, err
 		}
 	}
@@ -393,14 +249,6 @@ func (l *scrapeLoad) unflushed() int {
 		return 0
 	}
 	return l.options.Series / 2
-}
-
-// flush makes a store write its memory to files, if it can be told to.
-func flush(ctx context.Context, c *http.Client, s *workload.Server) error {
-	if s.Peer.After == "" {
-		return nil
-	}
-	return workload.Post(ctx, c, s.Base+s.Peer.After)
 }
 
 // encodeAhead returns what waits for the requests of a scrape. With a pace they are
@@ -513,17 +361,15 @@ type cardinalityOptions struct {
 	Rounds      int // Of each question, after the first time.
 	// Restart kills the store and measures how long it takes until it is ready again.
 	Restart bool
-	// Binaries, as for Compare.
-	Prometheus, VictoriaMetrics, Adapter string
-	Timeout                              time.Duration
-	JSON                                 string // File for the results; empty is none.
+	serverOptions
+	Timeout time.Duration
+	JSON    string // File for the results; empty is none.
 }
 
 // defaultCardinalityOptions are a million series, scraped five times.
 func defaultCardinalityOptions() cardinalityOptions {
 	return cardinalityOptions{
-		Series: 1_000_000, Scrapes: 5, Step: 15 * time.Second, Connections: 4, Request: 2000, Rounds: 3, Restart: true,
-		Prometheus: "prometheus", VictoriaMetrics: "victoria-metrics", Timeout: 2 * time.Hour,
+		Series: 1_000_000, Scrapes: 5, Step: 15 * time.Second, Connections: 4, Request: 2000, Rounds: 3, Restart: true, Timeout: 2 * time.Hour,
 	}
 }
 
@@ -578,6 +424,7 @@ type cardinalityAnswers struct {
 	Question string  `json:"question"`
 	First    float64 `json:"first_ms"`
 	Warm     float64 `json:"warm_ms"` // Median.
+	CPU      float64 `json:"cpu_ms"`  // Mean of the warm runs.
 	Answer   string  `json:"answer"`
 	Error    string  `json:"error,omitempty"`
 }

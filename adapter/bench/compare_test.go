@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 	"os"
@@ -112,21 +113,33 @@ func TestCompare(t *testing.T) {
 
 func TestCompareStopsWhatItStarted(t *testing.T) {
 	o := testCompare(t, "good")
-	servers, err := startAll(context.Background(), o, o.Root, &bytes.Buffer{})
-	if err != nil {
-		t.Fatal(err)
+	var pids []int
+	err := o.withServers(t.Context(), o.Root, false, io.Discard, func(servers []*workload.Server) error {
+		for _, s := range servers {
+			pids = append(pids, s.PID())
+		}
+		return io.EOF
+	})
+	if !errors.Is(err, io.EOF) || len(pids) != 2 {
+		t.Fatalf("processes %v, error %v", pids, err)
 	}
-	for _, s := range servers {
-		pid := s.PID()
-		if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); err != nil {
-			t.Errorf("%s does not run: %v", s.Peer.Name, err)
-		}
-		if err := s.Stop(); err != nil {
-			t.Error(err)
-		}
+	for _, pid := range pids {
 		if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s still runs: %v", s.Peer.Name, err)
+			t.Errorf("process %d still runs: %v", pid, err)
 		}
+	}
+}
+
+func TestCompareWithBaselineAndWithoutPrometheus(t *testing.T) {
+	o := testCompare(t, "good")
+	o.Prometheus, o.Baseline, o.Query.Only = "", o.Adapter, "wide"
+	var out bytes.Buffer
+	if err := compare(t.Context(), o, &out); err != nil || strings.Contains(out.String(), "prometheus") || !strings.Contains(out.String(), "herringbone against baseline") {
+		t.Errorf("error %v, report:\n%s", err, &out)
+	}
+	o.Baseline = "no-such-baseline-anywhere"
+	if err := compare(t.Context(), o, io.Discard); !errors.Is(err, workload.ErrAbsent) {
+		t.Errorf("a missing baseline: %v", err)
 	}
 }
 

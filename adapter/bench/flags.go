@@ -3,17 +3,11 @@
 // with another store. It is a program of its own, because no node needs it; herringbone bench
 // starts it.
 //
-// Life story: a workload.Load describes the samples. Write sends them to each target in
-// turn, every series in time order, reads the server's CPU time and memory from the
-// operating system, waits until flushes and compactions had their time, and measures the
-// directory. Query asks all targets the same questions about the same Load in
-// alternation, compares the answers and reports times. Compare starts the peers it finds
-// on PATH and our own binary, runs both, and stops what it started. Cardinality writes
-// very many series to each of them. Package simulate runs weeks in minutes. The flags of all
-// commands are in flags.go.
+// A workload.Load describes the samples. The write and query commands use servers that are already running. The compare,
+// cardinality and fleet commands start the servers that serverOptions selects. The beside, sql and unflushed commands start
+// one node, and package simulate runs weeks in minutes.
 //
-// What is written is made by package workload, stores are started and reached by peers,
-// and what they cost is read by measure.
+// Package workload generates the samples, starts the servers, sends requests and measures their cost.
 //
 // Units: latencies are milliseconds of wall time, CPU is microseconds a sample
 // or milliseconds a query, sizes are bytes. Nothing here retries or waits without
@@ -24,10 +18,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"os"
-	"slices"
-	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -35,7 +26,6 @@ import (
 
 	"herringbone/adapter/bench/workload"
 	"herringbone/adapter/simulate"
-	"herringbone/storage/series"
 )
 
 // register adds the commands to app and returns what to run for each, by name. Tables go
@@ -51,58 +41,55 @@ func register(app *kingpin.Application) map[string]func(ctx context.Context) err
 	return commands
 }
 
-// targetFlags are what the commands that ask running servers have in common.
-type targetFlags struct {
-	targets []string
-	start   *string
+// parsedFlag is a flag that is set by a function.
+type parsedFlag struct {
+	set        func(text string) error
+	repeatable bool
 }
 
-// afterFlags adds the flags that come last in the help.
-func (t *targetFlags) afterFlags(c *kingpin.CmdClause, allowRemote *bool, json *string) {
-	c.Flag("allow-remote", "Allow targets that are not on this machine.").BoolVar(allowRemote)
-	c.Flag("json", "Write the results to this file as JSON.").StringVar(json)
-}
+func (f parsedFlag) Set(text string) error { return f.set(text) }
+func (f parsedFlag) String() string        { return "" }
+func (f parsedFlag) IsCumulative() bool    { return f.repeatable }
 
-// parse reads the flags' texts.
-func (t *targetFlags) parse(l *workload.Load, targets *[]workload.Target) (err error) {
-	if l.Start, err = parseStart(*t.start); err != nil {
+func targetFlags(c *kingpin.CmdClause, help string, targets *[]workload.Target, allowRemote *bool) {
+	c.Flag("target", help).Required().SetValue(parsedFlag{repeatable: true, set: func(text string) error {
+		t, err := workload.ParseTarget(text)
+		*targets = append(*targets, t)
 		return err
-	}
-	*targets, err = parseTargets(t.targets)
-	return err
+	}})
+	c.Flag("allow-remote", "Allow targets that are not on this machine.").BoolVar(allowRemote)
+}
+
+func adapterFlag(c *kingpin.CmdClause, path *string) {
+	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(path)
+}
+
+// runFlags adds the flags that all measuring commands have.
+func runFlags(c *kingpin.CmdClause, timeout *time.Duration, json *string) {
+	c.Flag("timeout", "Timeout for the whole run.").Default(timeout.String()).DurationVar(timeout)
+	c.Flag("json", "Write the results to this file as JSON.").StringVar(json)
 }
 
 func writeCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
 	c := app.Command("write", "Send remote-write requests and report throughput, CPU, memory, latency and disk usage.")
 	o := defaultWriteOptions()
-	var t targetFlags
-	c.Flag("target", "Remote-write endpoint as name=URL, optionally followed by ,pid=N ,data=DIR ,after=URL (receives a POST after the load, included in the measurements) ,disk-after=URL (receives a POST before DIR is measured, not included). Repeatable.").
-		Required().StringsVar(&t.targets)
-	t.start = loadFlags(c, &o.Load)
+	targetFlags(c, "Remote-write endpoint as name=URL, optionally followed by ,pid=N ,data=DIR ,after=URL (receives a POST after the load, included in the measurements) ,disk-after=URL (receives a POST before DIR is measured, not included). Repeatable.",
+		&o.Targets, &o.AllowRemote)
+	loadFlags(c, &o.Load)
 	writeFlags(c, &o)
-	t.afterFlags(c, &o.AllowRemote, &o.JSON)
-	return c, func(ctx context.Context) error {
-		if err := t.parse(&o.Load, &o.Targets); err != nil {
-			return err
-		}
-		return write(ctx, o, os.Stdout)
-	}
+	runFlags(c, &o.Timeout, &o.JSON)
+	return c, func(ctx context.Context) error { return write(ctx, o, os.Stdout) }
 }
 
 func queryCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
 	c := app.Command("query", "Query the data generated by the write command, and compare results and latencies.")
 	o := defaultQueryOptions()
-	var t targetFlags
-	c.Flag("target", "Base URL of a query API as name=URL, optionally followed by ,pid=N. Repeatable; the first target is the reference.").
-		Required().StringsVar(&t.targets)
-	t.start = loadFlags(c, &o.Load)
+	targetFlags(c, "Base URL of a query API as name=URL, optionally followed by ,pid=N. Repeatable; the first target is the reference.",
+		&o.Targets, &o.AllowRemote)
+	loadFlags(c, &o.Load)
 	queryFlags(c, &o)
-	c.Flag("timeout", "Timeout for the whole run.").Default(o.Timeout.String()).DurationVar(&o.Timeout)
-	t.afterFlags(c, &o.AllowRemote, &o.JSON)
+	runFlags(c, &o.Timeout, &o.JSON)
 	return c, func(ctx context.Context) error {
-		if err := t.parse(&o.Load, &o.Targets); err != nil {
-			return err
-		}
 		if o.Dashboards.Enabled {
 			return dashboards(ctx, o, os.Stdout)
 		}
@@ -115,19 +102,14 @@ func compareCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.
 	o := defaultCompareOptions()
 	c.Flag("write", "Report write performance.").Default("true").BoolVar(&o.ShowWrite)
 	c.Flag("query", "Run queries and report their performance.").Default("true").BoolVar(&o.ShowQuery)
-	c.Flag("prometheus", "Path to the Prometheus binary. Skipped if not found.").Default(o.Prometheus).StringVar(&o.Prometheus)
-	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if not found.").Default(o.VictoriaMetrics).StringVar(&o.VictoriaMetrics)
-	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(&o.Adapter)
+	o.serverOptions.flags(c, true)
 	c.Flag("root", "Directory for data and logs. Defaults to a temporary directory.").StringVar(&o.Root)
 	c.Flag("keep", "Keep data and logs after the run.").BoolVar(&o.Keep)
-	start := loadFlags(c, &o.Write.Load)
+	loadFlags(c, &o.Write.Load)
 	writeFlags(c, &o.Write)
 	queryFlags(c, &o.Query)
-	c.Flag("json", "Write the results to this file as JSON.").StringVar(&o.JSON)
-	return c, func(ctx context.Context) (err error) {
-		if o.Write.Load.Start, err = parseStart(*start); err != nil {
-			return err
-		}
+	runFlags(c, &o.Write.Timeout, &o.JSON)
+	return c, func(ctx context.Context) error {
 		o.Query.Timeout = o.Write.Timeout
 		return compare(ctx, o, os.Stdout)
 	}
@@ -144,34 +126,27 @@ func sqlCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Cont
 	c.Flag("year-days", "Number of days that the long-range series span.").Default(fmt.Sprint(l.YearDays)).IntVar(&l.YearDays)
 	c.Flag("seed", "Seed for the random values.").Default(fmt.Sprint(l.Seed)).Uint64Var(&l.Seed)
 	c.Flag("data", "Persistent data directory. Data from an earlier run is reused. Defaults to a temporary directory.").StringVar(&o.Data)
-	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(&o.Adapter)
+	adapterFlag(c, &o.Adapter)
 	c.Flag("memory", "Size of the node's write buffer, in MiB. A larger buffer produces fewer files.").Default(fmt.Sprint(o.MemoryMiB)).IntVar(&o.MemoryMiB)
 	c.Flag("only", "Run only the queries whose name contains this string.").StringVar(&o.Only)
 	c.Flag("runs", "Number of timed runs per query.").Default(fmt.Sprint(o.Runs)).IntVar(&o.Runs)
 	c.Flag("last-runs", "Number of timed runs per last-value query.").Default(fmt.Sprint(o.LastRuns)).IntVar(&o.LastRuns)
 	c.Flag("answer-bytes", "Size in bytes of the large response used to measure the node's memory. 0 skips the measurement.").Default(fmt.Sprint(o.AnswerBytes)).Int64Var(&o.AnswerBytes)
 	c.Flag("read-rate", "Rate at which the large response is read, in bytes per second.").Default(fmt.Sprint(o.ReadRate)).Int64Var(&o.ReadRate)
-	c.Flag("timeout", "Timeout for the whole run.").Default(o.Timeout.String()).DurationVar(&o.Timeout)
-	c.Flag("json", "Write the results to this file as JSON.").StringVar(&o.JSON)
+	runFlags(c, &o.Timeout, &o.JSON)
 	return c, func(ctx context.Context) error { return runSQL(ctx, o, os.Stdout) }
 }
 
 func unflushedCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
 	c := app.Command("unflushed", "Load data into a dedicated node, and compare the CPU time of SQL or dashboard queries before and after flushing.")
 	o := defaultUnflushedOptions()
-	start := loadFlags(c, &o.Write.Load)
-	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(&o.Adapter)
+	loadFlags(c, &o.Write.Load)
+	adapterFlag(c, &o.Adapter)
 	c.Flag("runs", "Number of runs per query.").Default(fmt.Sprint(o.Runs)).IntVar(&o.Runs)
 	c.Flag("dashboards", "Run dashboard queries instead of SQL: first with the latest hour in memory, then with all data in files.").BoolVar(&o.Dashboards.Enabled)
 	viewerFlags(c, &o.Dashboards)
-	c.Flag("timeout", "Timeout for the whole run.").Default(o.Write.Timeout.String()).DurationVar(&o.Write.Timeout)
-	c.Flag("json", "Write the results to this file as JSON.").StringVar(&o.JSON)
-	return c, func(ctx context.Context) (err error) {
-		if o.Write.Load.Start, err = parseStart(*start); err != nil {
-			return err
-		}
-		return runUnflushed(ctx, o, os.Stdout)
-	}
+	runFlags(c, &o.Write.Timeout, &o.JSON)
+	return c, func(ctx context.Context) error { return runUnflushed(ctx, o, os.Stdout) }
 }
 
 func besideCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Context) error) {
@@ -186,9 +161,8 @@ func besideCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.C
 	c.Flag("window", "Length of each period with compaction off or on.").Default(o.Window.String()).DurationVar(&o.Window)
 	c.Flag("windows", "Number of periods of each kind.").Default(fmt.Sprint(o.Windows)).IntVar(&o.Windows)
 	c.Flag("compaction", "Line to add to the compaction block of the node's configuration, e.g. 'duty: 0.5'. Repeatable.").StringsVar(&o.Compaction)
-	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(&o.Adapter)
-	c.Flag("timeout", "Timeout for the whole run.").Default(o.Timeout.String()).DurationVar(&o.Timeout)
-	c.Flag("json", "Write the results to this file as JSON.").StringVar(&o.JSON)
+	adapterFlag(c, &o.Adapter)
+	runFlags(c, &o.Timeout, &o.JSON)
 	return c, func(ctx context.Context) error { return runBeside(ctx, o, os.Stdout) }
 }
 
@@ -205,22 +179,22 @@ func cardinalityCommand(app *kingpin.Application) (*kingpin.CmdClause, func(cont
 	c.Flag("samples-per-request", "Number of samples per request.").Default(fmt.Sprint(o.Request)).IntVar(&o.Request)
 	c.Flag("rounds", "Number of timed runs per query, after the first run.").Default(fmt.Sprint(o.Rounds)).IntVar(&o.Rounds)
 	c.Flag("restart", "Kill and restart each server.").Default(fmt.Sprint(o.Restart)).BoolVar(&o.Restart)
-	c.Flag("prometheus", "Path to the Prometheus binary. Skipped if not found.").Default(o.Prometheus).StringVar(&o.Prometheus)
-	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if not found.").Default(o.VictoriaMetrics).StringVar(&o.VictoriaMetrics)
-	c.Flag("adapter", "Path to the herringbone binary. By default, it is looked up next to this binary and then in PATH.").StringVar(&o.Adapter)
-	c.Flag("timeout", "Timeout for the whole run.").Default(o.Timeout.String()).DurationVar(&o.Timeout)
-	c.Flag("json", "Write the results to this file as JSON.").StringVar(&o.JSON)
+	o.serverOptions.flags(c, true)
+	runFlags(c, &o.Timeout, &o.JSON)
 	return c, func(ctx context.Context) error { return cardinality(ctx, o, os.Stdout) }
 }
 
-// loadFlags returns the start as text; it has two forms and a default that
-// depends on the time of day.
-func loadFlags(c *kingpin.CmdClause, l *workload.Load) *string {
+func loadFlags(c *kingpin.CmdClause, l *workload.Load) {
 	c.Flag("series", "Number of series.").Default(fmt.Sprint(l.Series)).IntVar(&l.Series)
 	c.Flag("duration", "Time range of the samples.").Default(l.Duration.String()).DurationVar(&l.Duration)
 	c.Flag("step", "Interval between the samples of a series.").Default(l.Step.String()).DurationVar(&l.Step)
 	c.Flag("seed", "Seed for the random values.").Default(fmt.Sprint(l.Seed)).Uint64Var(&l.Seed)
-	return c.Flag("start", "Timestamp of the first samples, e.g. 2026-01-31T12:00:00Z. Defaults to now minus --duration.").String()
+	c.Flag("start", "Timestamp of the first samples, e.g. 2026-01-31T12:00:00Z. Defaults to now minus --duration.").SetValue(parsedFlag{set: func(text string) (err error) {
+		if text != "" {
+			l.Start, err = time.Parse(time.RFC3339, text)
+		}
+		return err
+	}})
 }
 
 func writeFlags(c *kingpin.CmdClause, o *writeOptions) {
@@ -234,7 +208,6 @@ func writeFlags(c *kingpin.CmdClause, o *writeOptions) {
 	c.Flag("retries", "Maximum retries per request after a 429, a 5xx or a connection error.").Default(fmt.Sprint(s.Retries)).IntVar(&s.Retries)
 	c.Flag("interleave", "Split the load into this many slices and alternate between the targets. 1 runs the targets one after another.").Default(fmt.Sprint(o.Slices)).IntVar(&o.Slices)
 	c.Flag("settle", "Time allowed for flushes and compactions after the load, included in the measurements.").Default(o.Settle.String()).DurationVar(&o.Settle)
-	c.Flag("timeout", "Timeout for the whole run.").Default(o.Timeout.String()).DurationVar(&o.Timeout)
 }
 
 func queryFlags(c *kingpin.CmdClause, o *QueryOptions) {
@@ -254,48 +227,11 @@ func viewerFlags(c *kingpin.CmdClause, d *DashboardOptions) {
 	c.Flag("dashboard-time", "Duration of the dashboard test per target.").Default(d.Time.String()).DurationVar(&d.Time)
 }
 
-func parseStart(text string) (time.Time, error) {
-	if text == "" {
-		return time.Time{}, nil
-	}
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return time.Time{}, series.Errorf(series.ErrInvalid, "--start: %w", err)
-	}
-	return t, nil
-}
-
-func parseTargets(texts []string) ([]workload.Target, error) {
-	targets := make([]workload.Target, len(texts))
-	for i, text := range texts {
-		t, err := workload.ParseTarget(text)
-		if err != nil {
-			return nil, err
-		}
-		targets[i] = t
-	}
-	return targets, nil
-}
-
-func printWrites(out io.Writer, o writeOptions, results []writeResult) {
-	s := o.Shape
-	fmt.Fprintf(out, "\nwrite: remote-write %s, %d connections, %d samples a request, prepared before: %t, slices: %d\n",
-		s.Protocol, s.Connections, s.SamplesPerRequest, s.Pregenerate, o.Slices)
+// newTable returns a table with right-aligned columns, each of which ends with a tab.
+func newTable(out io.Writer, header string) *tabwriter.Writer {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "target\tsamples/s\tCPU µs/sample\tof it under load\tclient CPU\tpeak MB\tanon MB\tack p50 ms\tp90\tp99\tmax\tdisk MB\tbytes/sample\t answers\t")
-	for _, r := range results {
-		fmt.Fprintf(t, "%s\t%.0f\t%s\t%s\t%.2f\t%s\t%s\t%.1f\t%.1f\t%.1f\t%.1f\t%s\t%s\t%s\t\n", r.Target, r.SamplesPerSecond,
-			known("%.2f", r.TotalCPU), known("%.2f", r.LoadCPU), r.ClientCPU, megabytes(r.PeakBytes), megabytes(r.AnonBytes),
-			r.Ack.P50, r.Ack.P90, r.Ack.P99, r.Ack.Max, megabytes(r.DiskBytes), known("%.2f", r.BytesPerSample), counted(r.Statuses))
-	}
-	t.Flush()
-	fmt.Fprintf(out, "CPU: user and system time of the server process from the first request to the end of the settle time (%v after load and flush).\n", o.Settle)
-	fmt.Fprintln(out, "samples/s: wall time from first request to last answer, client on the same cores. peak: VmHWM since the process began. disk: lengths of the files.")
-	for _, r := range results {
-		if r.Error != "" {
-			fmt.Fprintf(out, "%s: after %d samples: %s\n", r.Target, r.Samples, r.Error)
-		}
-	}
+	fmt.Fprintln(t, header)
+	return t
 }
 
 // known shows a dash for what could not be measured.
@@ -307,12 +243,3 @@ func known(format string, v float64) string {
 }
 
 func megabytes(n int64) string { return known("%.1f", float64(n)/1e6) }
-
-// counted lists answers by status, as "204:7200 503:3".
-func counted(statuses map[string]int) string {
-	var parts []string
-	for _, s := range slices.Sorted(maps.Keys(statuses)) {
-		parts = append(parts, fmt.Sprintf("%s:%d", s, statuses[s]))
-	}
-	return strings.Join(parts, " ")
-}

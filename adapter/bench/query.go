@@ -17,11 +17,9 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"text/tabwriter"
 	"time"
 
 	"herringbone/adapter/bench/workload"
-	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
@@ -212,14 +210,13 @@ type trial struct {
 // warm asks once, notes the size of the answer and returns it; nil on an error.
 func (t *trial) warm(ctx context.Context) answer {
 	begin := time.Now()
-	text, err := t.ask(ctx)
+	t.err = t.ask(ctx)
 	t.warmed = time.Since(begin)
 	var a answer
-	if err == nil {
-		a, err = parseAnswer(text)
+	if t.err == nil {
+		a, t.err = parseAnswer(t.text.Bytes())
 	}
-	t.err = err
-	t.result.Series, t.result.Points, t.result.Bytes = len(a), a.points(), len(text)
+	t.result.Series, t.result.Points, t.result.Bytes = len(a), a.points(), t.text.Len()
 	return a
 }
 
@@ -228,50 +225,18 @@ func (t *trial) round(ctx context.Context) {
 	if t.err != nil {
 		return
 	}
-	before, cpuErr := t.cpuTime()
-	begin := time.Now()
-	text, err := t.ask(ctx)
-	took := time.Since(begin)
-	after, cpuErr2 := t.cpuTime()
-	t.err = errors.Join(err, cpuErr, cpuErr2)
-	if t.err == nil && len(text) == 0 {
-		t.err = fmt.Errorf("empty result")
+	var c workload.Cost
+	t.err = c.Measure(workload.CPUTime, t.target.PID, func() error { return t.ask(ctx) })
+	if t.err == nil && t.text.Len() == 0 {
+		t.err = errors.New("empty result")
 	}
-	t.times = append(t.times, took)
-	t.cpu += after - before
+	t.times, t.cpu = append(t.times, c.Wall), t.cpu+c.CPU
 }
 
-func (t *trial) cpuTime() (time.Duration, error) {
-	if t.target.PID == 0 {
-		return 0, nil
-	}
-	return workload.CPUTime(t.target.PID)
-}
-
-// ask returns the answer's bytes, which the next ask overwrites: growing a new
-// buffer every time would be timed as the server's work.
-func (t *trial) ask(ctx context.Context) ([]byte, error) {
-	address := strings.TrimSuffix(t.target.URL, "/") + t.question.path + "?" + t.question.params.Encode()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := t.client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", resp.Status, workload.Excerpt(resp.Body))
-	}
+// ask reads the response into t.text. The buffer is reused, because growing a new one would be timed as the server's work.
+func (t *trial) ask(ctx context.Context) error {
 	t.text.Reset()
-	if _, err := t.text.ReadFrom(io.LimitReader(resp.Body, workload.MaxAnswer+1)); err != nil {
-		return nil, fmt.Errorf("read response: %w", err)
-	}
-	if t.text.Len() > workload.MaxAnswer {
-		return nil, fmt.Errorf("response is larger than %s", human.Bytes(workload.MaxAnswer))
-	}
-	return t.text.Bytes(), nil
+	return workload.Fetch(ctx, t.client, http.MethodGet, t.question.address(t.target.URL), nil, &t.text)
 }
 
 func (t *trial) row() queryResult {
@@ -290,8 +255,7 @@ func (t *trial) row() queryResult {
 func printQueries(out io.Writer, o QueryOptions, results []queryResult) {
 	first := o.Targets[0].Name
 	fmt.Fprintf(out, "\nquery: %d rounds (%d where answers take less than %v) after one to warm up, targets in turn; ratio: median over that of %s\n", o.Rounds, quickFactor*o.Rounds, quick, first)
-	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "query\ttarget\tmedian ms\tp90 ms\tCPU ms\tratio\tseries\tpoints\t answer\t")
+	t := newTable(out, "query\ttarget\tmedian ms\tp90 ms\tCPU ms\tratio\tseries\tpoints\t answer\t")
 	for _, r := range results {
 		if r.Error != "" {
 			fmt.Fprintf(t, "%s\t%s\t-\t-\t-\t-\t%d\t%d\terror\t\n", r.Query, r.Target, r.Series, r.Points)
@@ -357,73 +321,69 @@ type question struct {
 	params url.Values
 }
 
-// questions returns the built-in set, with times derived from the load.
-func questions(l workload.Load) []question {
-	a := asker{load: l}
-	span := fmt.Sprintf("%ds", int(l.Duration.Seconds()))
-	host := strconv.Quote(workload.HostName(0))
-	return []question{
-		a.instant("instant_one_series", `node_load1{instance=`+host+`}`),
-		a.instant("instant_sum_by", `sum by (zone) (node_memory_MemAvailable_bytes)`),
-		a.instant("instant_rate_sum_by", `sum by (mode) (rate(node_cpu_seconds_total[5m]))`),
-		a.instant("instant_count_by_name", `count by (__name__) ({__name__!=""})`),
-		a.instant("instant_max_over_time_all", `max_over_time(node_load1[`+span+`])`),
-		a.over("range_one_series", l.Step, `node_memory_MemAvailable_bytes{instance=`+host+`}`),
-		a.over("range_rate_one_metric", time.Minute, `rate(node_network_receive_bytes_total[5m])`),
-		a.over("range_max_over_time_1h", time.Minute, `max by (zone) (max_over_time(node_memory_MemFree_bytes[1h]))`),
-		a.over("range_regex_rate", time.Minute, `sum by (mode) (rate(node_cpu_seconds_total{mode=~"user|system",instance=~"node-000.*"}[5m]))`),
-		a.over("range_topk", time.Minute, `topk(5, sum by (instance, device) (rate(node_disk_written_bytes_total[5m])))`),
-		a.broad("wide_sum_by_instance_rate", time.Minute, `sum by (instance) (rate(node_cpu_seconds_total[5m]))`),
-		a.broad("wide_sum_by_mode", time.Minute, `sum by (mode) (node_cpu_seconds_total)`),
-		a.broad("wide_histogram_quantile", time.Minute, `histogram_quantile(0.99, sum by (le) (rate(http_request_duration_seconds_bucket[5m])))`),
-		a.broad("wide_count_everything", 5*time.Minute, `count({job="node-exporter"})`),
-		a.list("label_names", "/api/v1/labels", nil),
-		a.list("label_values_instance", "/api/v1/label/instance/values", nil),
-		a.list("label_values_name_matched", "/api/v1/label/__name__/values", url.Values{"match[]": {`{instance=` + host + `}`}}),
-		a.list("series_one_metric", "/api/v1/series", url.Values{"match[]": {`node_filesystem_avail_bytes`}}),
-		a.list("series_one_host", "/api/v1/series", url.Values{"match[]": {`{instance=` + host + `}`}}),
-	}
+func (q question) address(base string) string {
+	return strings.TrimSuffix(base, "/") + q.path + "?" + q.params.Encode()
 }
 
-// asker builds questions about one load.
-type asker struct {
-	load workload.Load
+func instantQuery(query string, at time.Time) question {
+	return question{path: "/api/v1/query", params: url.Values{"query": {query}, "time": {workload.UnixSeconds(at)}}}
 }
 
-func (a asker) instant(name, query string) question {
-	return question{name: name, path: "/api/v1/query", params: a.params(url.Values{"query": {query}, "time": {workload.UnixSeconds(a.load.End())}})}
-}
-
-func (a asker) over(name string, step time.Duration, query string) question {
-	v := a.span()
-	v.Set("query", query)
-	v.Set("step", strconv.FormatFloat(step.Seconds(), 'f', -1, 64))
-	return question{name: name, path: "/api/v1/query_range", params: a.params(v)}
-}
-
-func (a asker) broad(name string, step time.Duration, query string) question {
-	q := a.over(name, step, query)
-	q.wide = true
+func rangeQuery(query string, from, to time.Time, step time.Duration) question {
+	q := listQuery("/api/v1/query_range", "", from, to)
+	q.params.Set("query", query)
+	q.params.Set("step", strconv.FormatFloat(step.Seconds(), 'f', -1, 64))
 	return q
 }
 
-func (a asker) list(name, path string, more url.Values) question {
-	v := a.span()
-	for key, values := range more {
-		v[key] = values
+// listQuery requests labels or series. The selector may be empty.
+func listQuery(path, selector string, from, to time.Time) question {
+	q := question{path: path, params: url.Values{"start": {workload.UnixSeconds(from)}, "end": {workload.UnixSeconds(to)}}}
+	if selector != "" {
+		q.params.Set("match[]", selector)
 	}
-	return question{name: name, path: path, params: a.params(v)}
+	return q
 }
 
-func (a asker) span() url.Values {
-	return url.Values{"start": {workload.UnixSeconds(a.load.Start)}, "end": {workload.UnixSeconds(a.load.End())}}
+// uncached disables the results cache of VictoriaMetrics and Herringbone.
+func (q question) uncached() question {
+	q.params.Set("nocache", "1")
+	return q
 }
 
-// params adds what every question has: nocache keeps VictoriaMetrics from
-// answering out of its result cache and is unknown to the others.
-func (a asker) params(v url.Values) url.Values {
-	v.Set("nocache", "1")
-	return v
+// questions returns the built-in set, with times derived from the load.
+func questions(l workload.Load) (all []question) {
+	add := func(name string, q question) {
+		q.name, q.wide = name, strings.HasPrefix(name, "wide_")
+		all = append(all, q.uncached())
+	}
+	instant := func(name, query string) { add(name, instantQuery(query, l.End())) }
+	over := func(name string, step time.Duration, query string) {
+		add(name, rangeQuery(query, l.Start, l.End(), step))
+	}
+	list := func(name, path, selector string) { add(name, listQuery(path, selector, l.Start, l.End())) }
+	span := fmt.Sprintf("%ds", int(l.Duration.Seconds()))
+	host := strconv.Quote(workload.HostName(0))
+	instant("instant_one_series", `node_load1{instance=`+host+`}`)
+	instant("instant_sum_by", `sum by (zone) (node_memory_MemAvailable_bytes)`)
+	instant("instant_rate_sum_by", `sum by (mode) (rate(node_cpu_seconds_total[5m]))`)
+	instant("instant_count_by_name", `count by (__name__) ({__name__!=""})`)
+	instant("instant_max_over_time_all", `max_over_time(node_load1[`+span+`])`)
+	over("range_one_series", l.Step, `node_memory_MemAvailable_bytes{instance=`+host+`}`)
+	over("range_rate_one_metric", time.Minute, `rate(node_network_receive_bytes_total[5m])`)
+	over("range_max_over_time_1h", time.Minute, `max by (zone) (max_over_time(node_memory_MemFree_bytes[1h]))`)
+	over("range_regex_rate", time.Minute, `sum by (mode) (rate(node_cpu_seconds_total{mode=~"user|system",instance=~"node-000.*"}[5m]))`)
+	over("range_topk", time.Minute, `topk(5, sum by (instance, device) (rate(node_disk_written_bytes_total[5m])))`)
+	over("wide_sum_by_instance_rate", time.Minute, `sum by (instance) (rate(node_cpu_seconds_total[5m]))`)
+	over("wide_sum_by_mode", time.Minute, `sum by (mode) (node_cpu_seconds_total)`)
+	over("wide_histogram_quantile", time.Minute, `histogram_quantile(0.99, sum by (le) (rate(http_request_duration_seconds_bucket[5m])))`)
+	over("wide_count_everything", 5*time.Minute, `count({job="node-exporter"})`)
+	list("label_names", "/api/v1/labels", "")
+	list("label_values_instance", "/api/v1/label/instance/values", "")
+	list("label_values_name_matched", "/api/v1/label/__name__/values", `{instance=`+host+`}`)
+	list("series_one_metric", "/api/v1/series", `node_filesystem_avail_bytes`)
+	list("series_one_host", "/api/v1/series", `{instance=`+host+`}`)
+	return all
 }
 
 // answer is a result in a form that does not depend on the order in which a
@@ -630,40 +590,24 @@ func askDashboards(ctx context.Context, o *QueryOptions, out io.Writer) ([]dashb
 	o.Load = o.Load.Aligned(o.Load.Start)
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	results, err := measureDashboards(ctx, *o, out)
-	printDashboards(out, o.Dashboards, results)
-	return results, err
-}
-
-// measureDashboards lets the clients look at each target in turn.
-func measureDashboards(ctx context.Context, o QueryOptions, out io.Writer) ([]dashboardResult, error) {
 	var results []dashboardResult
 	var errs []error
 	for _, t := range o.Targets {
 		fmt.Fprintf(out, "dashboards of %s\n", t.Name)
-		r, err := lookAt(ctx, o, t)
+		r, err := lookAt(ctx, *o, t)
 		if err != nil {
 			r.Error = err.Error()
 			errs = append(errs, fmt.Errorf("dashboard queries against %s: %w", t.Name, err))
 		}
 		results = append(results, r)
 	}
+	printDashboards(out, o.Dashboards, results)
 	return results, errors.Join(errs...)
 }
 
 // lookAt runs all clients against one target.
 func lookAt(ctx context.Context, o QueryOptions, t workload.Target) (r dashboardResult, err error) {
 	r.Target = t.Name
-	watching, stop := context.WithCancel(ctx)
-	defer stop()
-	peak := make(chan int64, 1)
-	before := time.Duration(0)
-	if t.PID != 0 {
-		go func() { peak <- workload.WatchMost(watching, t.PID, 100*time.Millisecond).Resident }()
-		if before, err = workload.CPUTime(t.PID); err != nil {
-			return r, err
-		}
-	}
 	v := viewers{QueryOptions: o, target: t, client: workload.NewClient(o.Dashboards.Clients, o.Deadline)}
 	defer v.client.CloseIdleConnections()
 	if o.Dashboards.Writes > 0 {
@@ -671,23 +615,21 @@ func lookAt(ctx context.Context, o QueryOptions, t workload.Target) (r dashboard
 			return r, err
 		}
 	}
-	begin := time.Now()
-	v.until = begin.Add(o.Dashboards.Time)
-	times, written, err := v.lookAndWrite(ctx)
-	took := time.Since(begin)
-	r.Written = written
+	var times []time.Duration
+	var c workload.Cost
+	v.until = time.Now().Add(o.Dashboards.Time)
+	memory, err := workload.WatchMemory(t.PID, 100*time.Millisecond, func() error {
+		return c.Measure(workload.CPUTime, t.PID, func() (err error) {
+			times, r.Written, err = v.lookAndWrite(ctx)
+			return err
+		})
+	})
 	if r.Queries = len(times); r.Queries == 0 {
 		return r, errors.Join(err, errors.New("no query succeeded"))
 	}
-	r.PerSecond, r.Latency = float64(len(times))/took.Seconds(), workload.Summarise(times)
-	if t.PID == 0 {
-		return r, err
-	}
-	after, cpuErr := workload.CPUTime(t.PID)
-	r.CPU = workload.Millis(after-before) / float64(len(times))
-	stop()
-	r.Peak = <-peak
-	return r, errors.Join(err, cpuErr)
+	r.PerSecond, r.Latency = float64(r.Queries)/c.Wall.Seconds(), workload.Summarise(times)
+	r.CPU, r.Peak = workload.Millis(c.CPU)/float64(r.Queries), memory.Resident
+	return r, err
 }
 
 // lookAndWrite returns how long each query took and, if samples arrive, each write.
@@ -717,19 +659,8 @@ type viewers struct {
 }
 
 // look returns how long each query took. The first error ends a client.
-func (v *viewers) look(ctx context.Context) (times []time.Duration, err error) {
-	var mu sync.Mutex
-	var all sync.WaitGroup
-	for n := range v.Dashboards.Clients {
-		all.Go(func() {
-			own, failed := v.lookAlone(ctx, n)
-			mu.Lock()
-			defer mu.Unlock()
-			times, err = append(times, own...), errors.Join(err, failed)
-		})
-	}
-	all.Wait()
-	return times, err
+func (v *viewers) look(ctx context.Context) ([]time.Duration, error) {
+	return concurrently(v.Dashboards.Clients, func(n int) ([]time.Duration, error) { return v.lookAlone(ctx, n) })
 }
 
 // lookAlone is client n: it asks queries of the mix in an order of its own.
@@ -745,7 +676,7 @@ func (v *viewers) lookAlone(ctx context.Context, n int) (times []time.Duration, 
 			span := dashboardRanges[(n+i)%len(dashboardRanges)]
 			tr := trial{client: v.client, target: v.target, question: v.panel(mix[i], span, v.end(span/dashboardSteps, round))}
 			begin := time.Now()
-			if _, err := tr.ask(ctx); err != nil {
+			if err := tr.ask(ctx); err != nil {
 				return times, fmt.Errorf("%s: %w", mix[i], err)
 			}
 			times = append(times, time.Since(begin))
@@ -768,15 +699,11 @@ func (v *viewers) end(step time.Duration, round int) time.Time {
 
 // panel is a query over a range up to end.
 func (v *viewers) panel(query string, span time.Duration, end time.Time) question {
-	a := asker{load: v.Load}
-	a.load.Start, a.load.Duration = end.Add(-span), span
-	q := a.over("dashboard", span/dashboardSteps, query)
-	q.params.Set("start", workload.UnixSeconds(end.Add(-span)))
-	q.params.Set("end", workload.UnixSeconds(end))
+	q := rangeQuery(query, end.Add(-span), end, span/dashboardSteps)
 	if v.Dashboards.Refresh {
-		q.params.Del("nocache") // Answers that are kept are what a refresh is about.
+		return q
 	}
-	return q
+	return q.uncached()
 }
 
 func printDashboards(out io.Writer, o DashboardOptions, results []dashboardResult) {
@@ -788,8 +715,7 @@ func printDashboards(out io.Writer, o DashboardOptions, results []dashboardResul
 		how = "each range a step later than the one before"
 	}
 	fmt.Fprintf(out, "\ndashboards: %d clients for %v a target, eight queries of %d steps over 1, 3 or 6 hours; %s\n", o.Clients, o.Time, dashboardSteps, how)
-	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "target\tqueries/s\tCPU ms\tp50 ms\tp99 ms\tpeak RSS MB\t")
+	t := newTable(out, "target\tqueries/s\tCPU ms\tp50 ms\tp99 ms\tpeak RSS MB\t")
 	for _, r := range results {
 		fmt.Fprintf(t, "%s\t%.1f\t%s\t%.0f\t%.0f\t%s\t\n", r.Target, r.PerSecond, known("%.1f", r.CPU), r.Latency.P50, r.Latency.P99, known("%.0f", float64(r.Peak)/1e6))
 	}

@@ -239,8 +239,9 @@ func TestQueryAsksAllTheSame(t *testing.T) {
 	if diff := cmp.Diff(a.asked, b.asked); diff != "" {
 		t.Errorf("targets were asked different things (-first +second):\n%s", diff)
 	}
-	if want := len(questions(o.Load)) * (1 + quickFactor*o.Rounds); len(a.asked) != want {
-		t.Errorf("%d requests, want %d", len(a.asked), want)
+	// A query gets more rounds if its first response is quick, which depends on the machine's load.
+	if n := len(questions(o.Load)); len(a.asked) < n*(1+o.Rounds) || len(a.asked) > n*(1+quickFactor*o.Rounds) {
+		t.Errorf("%d requests for %d queries", len(a.asked), n)
 	}
 	text, err := os.ReadFile(o.JSON)
 	if err != nil {

@@ -15,16 +15,13 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/cespare/xxhash/v2"
-	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/bench/workload"
-	"herringbone/adapter/terminal"
 	"herringbone/sql/duck"
 	"herringbone/storage/series"
 )
@@ -43,7 +40,7 @@ type sqlOptions struct {
 	// Data is a directory that is kept. A load that is in it already, wholly, is
 	// used instead of Load. Empty: a temporary directory, removed in the end.
 	Data    string
-	Adapter string // Our binary; empty is the one that workload.Adapter finds.
+	Adapter string // Our binary; empty is the one that workload.Herringbone finds.
 	// MemoryMiB is the node's memory of a generation, and so the size of files.
 	MemoryMiB int
 	Only      string // Ask only questions with this text in their name; empty: all.
@@ -136,9 +133,6 @@ func runSQL(ctx context.Context, o sqlOptions, out io.Writer) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 	b := &sqlBench{sqlOptions: o, root: o.Data}
-	if b.Adapter, err = workload.Adapter(b.Adapter); err != nil {
-		return err
-	}
 	if b.root == "" {
 		if b.root, err = os.MkdirTemp("", "herringbone-bench-"); err != nil {
 			return fmt.Errorf("create directory: %w", err)
@@ -227,20 +221,7 @@ sql:
 
 // sqlPeer is our own binary as bench sql starts it.
 func sqlPeer(binary string, memoryMiB int) workload.Peer {
-	return workload.Peer{
-		Name: "herringbone", Binary: binary, Version: []string{"version"},
-		Ready: "/-/ready", Write: "/api/v1/write", After: "/-/flush",
-		Args: func(dir, address string) ([]string, error) {
-			config := filepath.Join(filepath.Dir(dir), "config.yml")
-			if err := os.WriteFile(config, fmt.Appendf(nil, sqlConfig, memoryMiB), 0o644); err != nil {
-				return nil, fmt.Errorf("write configuration: %w", err)
-			}
-			return []string{
-				"--config.file=" + config, "--data.dir=" + dir, "--web.listen-address=" + address,
-				"--web.enable-admin-api", "--self-monitoring=false",
-			}, nil
-		},
-	}
+	return workload.Herringbone(binary, fmt.Sprintf(sqlConfig, memoryMiB))
 }
 
 // sqlWritten is what making the data took.
@@ -255,8 +236,6 @@ type sqlWritten struct {
 const (
 	sqlConnections = 8
 	sqlRequest     = 5000 // Samples.
-	// sqlLead is how many minutes of the data's time a connection may be ahead.
-	sqlLead = 60
 )
 
 // fill makes a node write the load into a fresh directory, in time order, flushes
@@ -267,16 +246,17 @@ func (b *sqlBench) fill(ctx context.Context) (w sqlWritten, err error) {
 		return w, err
 	}
 	defer func() { err = errors.Join(err, s.Stop()) }()
-	begin := time.Now()
-	if w.Rows, err = b.send(ctx, s); err != nil {
+	shape := workload.Shape{Protocol: workload.Protocol1, Retries: 200, MaxSkew: time.Hour}
+	var feeds []workload.Feed
+	for i := range sqlConnections {
+		feeds = append(feeds, workload.NewSQLShard(b.Load, sqlRequest, i, sqlConnections))
+	}
+	run, begin := newWriteRun(s.WriteTarget(), shape, time.Minute, feeds), time.Now()
+	defer run.client.CloseIdleConnections()
+	if err := cmp.Or(run.load(ctx, 0, b.Load.Ticks()), s.Flush(ctx)); err != nil {
 		return w, fmt.Errorf("write load: %w", err)
 	}
-	client := workload.NewClient(1, 30*time.Minute)
-	defer client.CloseIdleConnections()
-	if err := workload.Post(ctx, client, s.Base+s.Peer.After); err != nil {
-		return w, err
-	}
-	w.Seconds = time.Since(begin).Seconds()
+	w.Rows, w.Seconds = run.result().Samples, time.Since(begin).Seconds()
 	if err := workload.WriteJSON(filepath.Join(b.root, writtenFile), w); err != nil {
 		return w, err
 	}
@@ -284,48 +264,6 @@ func (b *sqlBench) fill(ctx context.Context) (w sqlWritten, err error) {
 }
 
 const writtenFile = "written.json"
-
-// send writes the load through as many connections as sqlConnections, each with
-// series of its own, and returns the number of acknowledged samples.
-func (b *sqlBench) send(ctx context.Context, to *workload.Server) (samples int64, err error) {
-	shape := workload.DefaultShape()
-	shape.Retries = 200
-	client := workload.NewClient(sqlConnections, 5*time.Minute)
-	defer client.CloseIdleConnections()
-	p := workload.NewPace(sqlConnections, sqlLead, 0)
-	senders := make([]*workload.Sender, sqlConnections)
-	var sent atomic.Int64 // Rows.
-	defer terminal.Show(os.Stderr, "write load", func() (int64, int64) { return sent.Load(), b.Load.Rows })()
-	g, ctx := errgroup.WithContext(ctx)
-	for i := range senders {
-		senders[i] = workload.NewSender(client, to.Base+to.Peer.Write, shape)
-		g.Go(func() error {
-			defer p.Done(i)
-			return sendShard(ctx, workload.NewSQLShard(b.Load, sqlRequest, i, sqlConnections), senders[i], p, i, &sent)
-		})
-	}
-	err = g.Wait()
-	for _, s := range senders {
-		samples += s.Samples
-	}
-	return samples, err
-}
-
-func sendShard(ctx context.Context, f workload.Feed, s *workload.Sender, p *workload.Pace, connection int, sent *atomic.Int64) error {
-	for {
-		b, ok := f.Next(int(^uint(0) >> 1))
-		if !ok {
-			return nil
-		}
-		if err := p.Wait(ctx, connection, b.Step); err != nil {
-			return err
-		}
-		if err := s.Send(ctx, b); err != nil {
-			return err
-		}
-		sent.Add(int64(b.Samples))
-	}
-}
 
 // objects is where a node keeps its files, below the directory of the run.
 func (b *sqlBench) objects() string {
@@ -381,7 +319,7 @@ func (b *sqlBench) prepare(ctx context.Context, out io.Writer) (w sqlWritten, er
 }
 
 func printSQLLoad(out io.Writer, l workload.SQLLoad, w sqlWritten) {
-	fmt.Fprintf(out, "machine: %d CPUs, %s/%s\n", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
+	fmt.Fprintln(out, machine())
 	fmt.Fprintf(out, "load: %d rows: %d series over %d days, one sample every %v, and %d series over %d days, one a minute; seed %d, end %s\n",
 		w.Rows, l.Series, l.Days, l.Step(), l.YearSeries, l.YearDays, l.Seed, l.End.Format(time.RFC3339))
 	how := fmt.Sprintf("written in %.1f s, %.0f rows/s with flush", w.Seconds, float64(w.Rows)/w.Seconds)
@@ -491,11 +429,6 @@ type answerMemory struct {
 	Peak   int64 `json:"peak_bytes"`
 }
 
-// mostGrowth is the bound of the promise.
-const mostGrowth = 64 << 20
-
-func (m *answerMemory) growth() int64 { return m.Most - m.Before }
-
 // watchAnswer asks for about AnswerBytes of CSV and reads it slowly.
 func (b *sqlBench) watchAnswer(ctx context.Context) (*answerMemory, error) {
 	const columns = "time, value, dc, instance, job, cpu, mode"
@@ -503,7 +436,7 @@ func (b *sqlBench) watchAnswer(ctx context.Context) (*answerMemory, error) {
 		return fmt.Sprintf("SELECT %s FROM %s LIMIT %d", columns, workload.MetricCPU, rows)
 	}
 	const few = 10_000
-	n, _, err := b.readSlowly(ctx, ask(few))
+	n, err := b.readSlowly(ctx, ask(few))
 	if err != nil {
 		return nil, err
 	}
@@ -515,24 +448,21 @@ func (b *sqlBench) watchAnswer(ctx context.Context) (*answerMemory, error) {
 		return nil, err
 	}
 	m.Before = before.Resident
-	watchCtx, stop := context.WithCancel(ctx)
-	seen := make(chan workload.Memory)
-	go func() { seen <- workload.WatchMost(watchCtx, pid, 20*time.Millisecond) }()
 	begin := time.Now()
-	m.Bytes, _, err = b.readSlowly(ctx, m.Query)
-	m.Seconds = time.Since(begin).Seconds()
-	stop()
-	most := <-seen
-	m.Most, m.Peak = most.Resident, most.Peak
+	most, err := workload.WatchMemory(pid, 20*time.Millisecond, func() (err error) {
+		m.Bytes, err = b.readSlowly(ctx, m.Query)
+		return err
+	})
+	m.Seconds, m.Most, m.Peak = time.Since(begin).Seconds(), most.Resident, most.Peak
 	return m, err
 }
 
 // readSlowly reads an answer at no more than ReadRate.
-func (b *sqlBench) readSlowly(ctx context.Context, statement string) (n int64, took time.Duration, err error) {
+func (b *sqlBench) readSlowly(ctx context.Context, statement string) (n int64, err error) {
 	begin := time.Now()
 	body, err := b.client.open(ctx, statement, "csv", false)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	defer body.Close()
 	const piece = 1 << 20
@@ -540,82 +470,38 @@ func (b *sqlBench) readSlowly(ctx context.Context, statement string) (n int64, t
 		got, err := io.CopyN(io.Discard, body, piece)
 		n += got
 		if errors.Is(err, io.EOF) {
-			return n, time.Since(begin), nil
+			return n, nil
 		}
 		if err != nil {
-			return n, 0, fmt.Errorf("read response after %d bytes: %w", n, err)
+			return n, fmt.Errorf("read response after %d bytes: %w", n, err)
 		}
 		ahead := time.Duration(float64(n)/float64(b.ReadRate)*float64(time.Second)) - time.Since(begin)
 		if err := workload.Pause(ctx, max(0, ahead)); err != nil {
-			return n, 0, err
+			return n, err
 		}
 	}
 }
 
 func printSQLTimes(out io.Writer, o sqlOptions, results []sqlTimes) {
-	fmt.Fprintf(out, "\nMedians of %d runs in alternation, milliseconds; answers are Arrow over HTTP, read to their end, and equal to DuckDB's.\n", o.Runs)
-	fmt.Fprintf(out, "DuckDB: alone, in a process that is warm, with the same threads and settings, on the files that the question needs; all: on all files.\n")
-	fmt.Fprintf(out, "over: what is above %.1f × DuckDB; up to %d is the promise.\n\n", mostRatio, mostOverhead)
-	fmt.Fprintln(out, "| query | rows | files | Herringbone | DuckDB | ratio | over | all | promise |")
-	fmt.Fprintln(out, "|---|--:|--:|--:|--:|--:|--:|--:|---|")
+	fmt.Fprintf(out, "\nMedians of %d alternating runs, in milliseconds. Herringbone returns Arrow over HTTP, and its results equal DuckDB's.\n", o.Runs)
+	fmt.Fprint(out, "DuckDB is embedded, warm and has the same settings. It reads the files that the query needs, all files, or a copy with or without time zones.\n\n")
+	fmt.Fprintln(out, "| query | rows | files | Herringbone | DuckDB | ratio | all files | copy, TIMESTAMPTZ | copy, TIMESTAMP |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|")
 	for _, t := range results {
 		if t.Error != "" {
-			fmt.Fprintf(out, "| %s | | | | | | | | error |\n", t.Query)
+			fmt.Fprintf(out, "| %s | error: %s |\n", t.Query, t.Error)
 			continue
 		}
-		fmt.Fprintf(out, "| %s | %d | %d | %.1f | %.1f | %.2f | %.1f | %.1f | %s |\n",
-			t.Query, t.Rows, t.Files, t.Ours, t.Plain, t.ratio(), t.overhead(), t.All, kept(t.overhead() <= mostOverhead))
+		fmt.Fprintf(out, "| %s | %d | %d | %.1f | %.1f | %.2f | %.1f | %s | %s |\n",
+			t.Query, t.Rows, t.Files, t.Ours, t.Plain, t.Ours/t.Plain, t.All, known("%.1f", t.Zoned), known("%.1f", t.Zoneless))
 	}
-	printBuckets(out, results)
-	for _, t := range results {
-		if t.Error != "" {
-			fmt.Fprintf(out, "\n%s: %s\n", t.Query, t.Error)
-		}
-	}
-}
-
-func printBuckets(out io.Writer, results []sqlTimes) {
-	begun := false
-	for _, t := range results {
-		if t.Zoneless == 0 {
-			continue
-		}
-		if !begun {
-			fmt.Fprintln(out, "\n| rounding times | Herringbone | DuckDB | DuckDB, copy, TIMESTAMPTZ | DuckDB, copy, TIMESTAMP | ratio to that | over |")
-			fmt.Fprintln(out, "|---|--:|--:|--:|--:|--:|--:|")
-			begun = true
-		}
-		fmt.Fprintf(out, "| %s | %.1f | %.1f | %.1f | %.1f | %.2f | %.1f |\n",
-			t.Query, t.Ours, t.Plain, t.Zoned, t.Zoneless, t.Ours/t.Zoneless, t.Ours-mostRatio*t.Zoneless)
-	}
-}
-
-func kept(ok bool) string {
-	if ok {
-		return "kept"
-	}
-	return "**not kept**"
 }
 
 func printLast(out io.Writer, o sqlOptions, results []lastTimes) {
 	fmt.Fprintf(out, "\n%s: one sample a minute, %d series, %d days; in alternation.\n\n", workload.MetricYear, o.Load.YearSeries, o.Load.YearDays)
-	fmt.Fprintln(out, "| query | runs | median ms | p90 ms | files opened | of |")
-	fmt.Fprintln(out, "|---|--:|--:|--:|--:|--:|")
-	medians := map[string]float64{}
+	fmt.Fprintln(out, "| query | runs | median ms | p90 ms | files opened | of |\n|---|--:|--:|--:|--:|--:|")
 	for _, r := range results {
-		opened, of := "", ""
-		if r.Progressive {
-			opened, of = fmt.Sprint(r.Opened), fmt.Sprint(r.Files)
-		}
-		fmt.Fprintf(out, "| %s | %d | %.2f | %.2f | %s | %s |\n", r.Query, r.Runs, r.Median, r.P90, opened, of)
-		medians[r.Query] = r.Median
+		fmt.Fprintf(out, "| %s | %d | %.2f | %.2f | %s | %s |\n", r.Query, r.Runs, r.Median, r.P90, known("%.0f", float64(r.Opened)), known("%.0f", float64(r.Files)))
 	}
-	if len(results) == 0 {
-		return
-	}
-	flat, gain := medians[lastYear]/medians[lastHour], medians[lastYearWhole]/medians[lastYear]
-	fmt.Fprintf(out, "\na year's range takes %.2f × an hour's (promise: up to 2): %s; without progressive evaluation %.0f × as long (promise: 100 or more): %s\n",
-		flat, kept(flat <= 2), gain, kept(gain >= 100))
 }
 
 func printAnswerMemory(out io.Writer, m *answerMemory) {
@@ -623,7 +509,6 @@ func printAnswerMemory(out io.Writer, m *answerMemory) {
 		return
 	}
 	const mib = 1 << 20
-	fmt.Fprintf(out, "\nan answer of %.0f MB of CSV, read in %.1f s: resident memory of the node before %.1f MiB, at most %.1f MiB, growth %.1f MiB (promise: up to %d): %s; the most in its life %.1f MiB\n",
-		float64(m.Bytes)/1e6, m.Seconds, float64(m.Before)/mib, float64(m.Most)/mib, float64(m.growth())/mib, mostGrowth/mib,
-		kept(m.growth() <= mostGrowth), float64(m.Peak)/mib)
+	fmt.Fprintf(out, "\n%.0f MB of CSV, read in %.1f s: the node's resident memory was %.1f MiB before and grew by %.1f MiB; its peak since startup is %.1f MiB\n",
+		float64(m.Bytes)/1e6, m.Seconds, float64(m.Before)/mib, float64(m.Most-m.Before)/mib, float64(m.Peak)/mib)
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -106,16 +105,5 @@ func TestReadPlans(t *testing.T) {
 	const verbose = "table \"m\": view\n  default/samples/2026-01-01/__name__~8=2/L0-A.parquet: level=0, rows=1\n  memory: rows=3\n  b.parquet: level=1\n"
 	if got := plannedNames(verbose); strings.Join(got, " ") != "default/samples/2026-01-01/__name__~8=2/L0-A.parquet b.parquet" {
 		t.Errorf("files %q", got)
-	}
-}
-
-func TestPromises(t *testing.T) {
-	if !math.IsInf(sqlTimes{Ours: 1}.ratio(), 1) {
-		t.Error("a time of nothing is a measure")
-	}
-	for ours, want := range map[float64]bool{150: true, 150.1: false} {
-		if ok := (sqlTimes{Ours: ours, Plain: 100}).overhead() <= mostOverhead; ok != want {
-			t.Errorf("%v ms beside 100 ms: %v", ours, ok)
-		}
 	}
 }

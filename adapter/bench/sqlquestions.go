@@ -122,20 +122,11 @@ func (c *sqlClient) open(ctx context.Context, statement, format string, whole bo
 	if whole {
 		form.Set("progressive", "false")
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.base+"/api/v1/sql", strings.NewReader(form.Encode()))
+	body, err := workload.Open(ctx, c.http, http.MethodPost, c.base+"/api/v1/sql", "application/x-www-form-urlencoded", strings.NewReader(form.Encode()))
 	if err != nil {
-		return nil, fmt.Errorf("query: %w", err)
+		return nil, fmt.Errorf("query %.200s: %w", statement, err)
 	}
-	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		defer resp.Body.Close()
-		return nil, fmt.Errorf("query %.200s: %s: %s", statement, resp.Status, workload.Excerpt(resp.Body))
-	}
-	return resp.Body, nil
+	return body, nil
 }
 
 // time asks, reads the answer to its end and returns how long that took and how
@@ -298,13 +289,6 @@ type lastQuestion struct {
 	whole     bool // Without progressive evaluation.
 }
 
-// The names of the questions that the promise is about.
-const (
-	lastHour      = "last value, range of an hour"
-	lastYear      = "last value, range of a year"
-	lastYearWhole = "last value, range of a year, progressive=false"
-)
-
 // lastQuestions look back from now, and so that much further than the end of the
 // data, which may be of an earlier run.
 func lastQuestions(l workload.SQLLoad, now time.Time) []lastQuestion {
@@ -316,11 +300,11 @@ func lastQuestions(l workload.SQLLoad, now time.Time) []lastQuestion {
 	year := last(time.Duration(l.YearDays) * workload.Day)
 	each := fmt.Sprintf("SELECT instance, arg_max(value, time) AS value FROM %s GROUP BY instance", workload.MetricYear)
 	return []lastQuestion{
-		{lastHour, last(time.Hour), false},
+		{"last value, range of an hour", last(time.Hour), false},
 		{"last value, range of a day", last(workload.Day), false},
 		{"last value, range of 30 days", last(min(30, time.Duration(l.YearDays)) * workload.Day), false},
-		{lastYear, year, false},
-		{lastYearWhole, year, true},
+		{"last value, range of a year", year, false},
+		{"last value, range of a year, progressive=false", year, true},
 		{"last value of each series", each, false},
 		{"last value of each series, progressive=false", each, true},
 	}
@@ -405,15 +389,6 @@ type sqlTimes struct {
 	Zoneless float64 `json:"copy_zoneless_ms,omitempty"`
 	Error    string  `json:"error,omitempty"`
 }
-
-// The bound of the promise: the ratio and what may come on top, in milliseconds.
-const (
-	mostRatio    = 1.3
-	mostOverhead = 20
-)
-
-func (t sqlTimes) ratio() float64    { return t.Ours / t.Plain }
-func (t sqlTimes) overhead() float64 { return t.Ours - mostRatio*t.Plain }
 
 // askAll asks all questions and goes on after one that fails.
 func (b *sqlBench) askAll(ctx context.Context, out io.Writer) (results []sqlTimes, err error) {

@@ -1,13 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"runtime"
-	"text/tabwriter"
 	"time"
 
 	"herringbone/adapter/bench/workload"
@@ -25,7 +23,7 @@ import (
 // unflushedOptions say what bench unflushed measures.
 type unflushedOptions struct {
 	Write   writeOptions // Without targets.
-	Adapter string       // Our binary; empty is the one that workload.Adapter finds.
+	Adapter string       // Our binary; empty is the one that workload.Herringbone finds.
 	Runs    int
 	JSON    string
 	// Dashboards are looked at instead of the questions, if they are enabled.
@@ -56,7 +54,6 @@ type unflushedResult struct {
 	Memory   float64 `json:"memory_ms"`       // Asked again.
 	Scraped  float64 `json:"after_scrape_ms"` // Asked again after another scrape.
 	Files    float64 `json:"files_ms"`        // After a flush.
-	answer   *sqlAnswer
 }
 
 // unflushedBench is one run.
@@ -66,84 +63,52 @@ type unflushedBench struct {
 	client *sqlClient
 }
 
-func runUnflushed(ctx context.Context, o unflushedOptions, out io.Writer) (err error) {
+func runUnflushed(ctx context.Context, o unflushedOptions, out io.Writer) error {
 	if o.Runs < 1 || o.Write.Load.Steps() <= o.Runs {
 		return series.Errorf(series.ErrInvalid, "--runs (%d) must be at least 1 and less than the number of scrapes in the load (%d)", o.Runs, o.Write.Load.Steps())
 	}
-	if err := o.Dashboards.validate(); err != nil {
+	o.Write.Load = o.Write.Load.Aligned(time.Now())
+	if err := errors.Join(o.Write.Load.Validate(), o.Dashboards.validate()); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Write.Timeout)
 	defer cancel()
-	binary, err := workload.Adapter(o.Adapter)
-	if err != nil {
-		return err
-	}
-	root, err := os.MkdirTemp("", "herringbone-bench-")
-	if err != nil {
-		return fmt.Errorf("create directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(root)) }()
-	b := &unflushedBench{unflushedOptions: o}
-	if b.node, err = sqlPeer(binary, 512).Start(ctx, root); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, b.node.Stop()) }()
-	b.client = &sqlClient{http: workload.NewClient(2, 0), base: b.node.Base}
-	defer b.client.http.CloseIdleConnections()
-	w, err := b.writer(ctx, out)
-	if err != nil {
-		return err
-	}
-	defer w.client.CloseIdleConnections()
-	if o.Dashboards.Enabled {
-		results, err := b.lookAtDashboards(ctx, w)
-		printDashboards(out, o.Dashboards, results)
-		return errors.Join(err, workload.WriteJSON(o.JSON, results))
-	}
-	results, err := b.measure(ctx, w)
-	if err != nil {
-		return err
-	}
-	printUnflushed(out, results)
-	return workload.WriteJSON(o.JSON, results)
-}
-
-// writer returns what writes the load to the node.
-func (b *unflushedBench) writer(ctx context.Context, out io.Writer) (*writeRun, error) {
-	o := &b.Write
-	o.Targets = []workload.Target{{Name: "herringbone", URL: b.node.Base + b.node.Peer.Write}}
-	o.Load = o.Load.Aligned(time.Now())
-	if err := o.Validate(); err != nil {
-		return nil, err
-	}
-	fmt.Fprintf(out, "machine: %d CPUs\n", runtime.NumCPU())
-	o.Load.Print(out)
-	feeds, err := workload.NewFeeds(ctx, o.Load, o.Shape)
-	if err != nil {
-		return nil, err
-	}
-	return newWriteRun(*o, o.Targets[0], feeds)
+	fmt.Fprintln(out, machine())
+	o.Write.Load.Print(out)
+	return workload.WithServer(ctx, sqlPeer(o.Adapter, 512), func(node *workload.Server) error {
+		b := &unflushedBench{unflushedOptions: o, node: node, client: &sqlClient{http: workload.NewClient(2, 0), base: node.Base}}
+		defer b.client.http.CloseIdleConnections()
+		w, err := newServerWriteRun(ctx, node, o.Write.Load, o.Write.Shape)
+		if err != nil {
+			return err
+		}
+		defer w.client.CloseIdleConnections()
+		if o.Dashboards.Enabled {
+			results, err := b.lookAtDashboards(ctx, w)
+			printDashboards(out, o.Dashboards, results)
+			return errors.Join(err, workload.WriteJSON(o.JSON, results))
+		}
+		results, err := b.measure(ctx, w)
+		if err != nil {
+			return err
+		}
+		printUnflushed(out, results)
+		return workload.WriteJSON(o.JSON, results)
+	})
 }
 
 // lookAtDashboards measures with the newest hour in memory, and with the same in files.
 func (b *unflushedBench) lookAtDashboards(ctx context.Context, w *writeRun) (results []dashboardResult, err error) {
 	load := b.Write.Load
 	o := QueryOptions{Load: load, Deadline: defaultQueryOptions().Deadline, Dashboards: b.Dashboards}
-	flush := func() error { return workload.Post(ctx, w.client, b.node.Base+b.node.Peer.After) }
 	older := max(0, load.Steps()-int(time.Hour/load.Step))
-	w.load(ctx, 0, older)
-	if err := errors.Join(w.err, flush()); err != nil {
+	if err := cmp.Or(w.load(ctx, 0, older), b.node.Flush(ctx), w.load(ctx, older, load.Steps())); err != nil {
 		return nil, fmt.Errorf("write load: %w", err)
-	}
-	w.load(ctx, older, load.Steps())
-	if w.err != nil {
-		return nil, fmt.Errorf("write load: %w", w.err)
 	}
 	for _, place := range []string{"newest hour in memory", "all in files"} {
 		r, err := lookAt(ctx, o, workload.Target{Name: place, URL: b.node.Base, PID: b.node.PID()})
 		if err == nil {
-			err = flush()
+			err = b.node.Flush(ctx)
 		}
 		if err != nil {
 			return results, fmt.Errorf("dashboards, %s: %w", place, err)
@@ -155,81 +120,55 @@ func (b *unflushedBench) lookAtDashboards(ctx context.Context, w *writeRun) (res
 
 func (b *unflushedBench) measure(ctx context.Context, w *writeRun) ([]unflushedResult, error) {
 	written := b.Write.Load.Steps() - b.Runs
-	w.load(ctx, 0, written)
-	if w.err != nil {
-		return nil, fmt.Errorf("write load: %w", w.err)
+	if err := w.load(ctx, 0, written); err != nil {
+		return nil, fmt.Errorf("write load: %w", err)
 	}
 	results := make([]unflushedResult, len(unflushedQuestions))
-	for i, question := range unflushedQuestions {
-		results[i].Question = question
-	}
-	ask := func(times int, to func(*unflushedResult) *float64) error {
-		for range times {
-			for i := range results {
-				spent, err := b.ask(ctx, &results[i])
-				if err != nil {
-					return err
-				}
-				*to(&results[i]) += spent / float64(times)
-			}
+	cpu := map[string][]workload.Cost{} // By phase and question.
+	answers := make([]*sqlAnswer, len(results))
+	var err error
+	ask := func(phase string, times int) {
+		if cpu[phase] == nil {
+			cpu[phase] = make([]workload.Cost, len(results))
 		}
-		return nil
+		for n := 0; n < times*len(results) && err == nil; n++ {
+			i := n % len(results)
+			answers[i], err = b.ask(ctx, unflushedQuestions[i], answers[i], &cpu[phase][i])
+		}
 	}
-	err := ask(1, func(r *unflushedResult) *float64 { return &r.First })
-	if err == nil {
-		err = ask(b.Runs, func(r *unflushedResult) *float64 { return &r.Memory })
-	}
+	ask("first", 1)
+	ask("memory", b.Runs)
 	for i := range b.Runs {
-		w.load(ctx, written+i, written+i+1)
-		for k := range results {
-			results[k].answer = nil // There are more samples now.
-		}
-		if err = errors.Join(err, w.err); err == nil {
-			err = ask(1, func(r *unflushedResult) *float64 { return &r.Scraped })
-		}
+		err = cmp.Or(err, w.load(ctx, written+i, written+i+1))
+		clear(answers) // There are more samples now.
+		ask("scraped", 1)
 	}
-	if err == nil {
-		err = workload.Post(ctx, w.client, b.node.Base+b.node.Peer.After)
-	}
-	if err == nil {
-		var warm float64
-		err = ask(1, func(*unflushedResult) *float64 { return &warm }) // Checksums of files are verified once.
-	}
-	if err == nil {
-		err = ask(b.Runs, func(r *unflushedResult) *float64 { return &r.Files })
-	}
-	for i := range results {
-		results[i].Scraped /= float64(b.Runs)
+	err = cmp.Or(err, b.node.Flush(ctx))
+	ask("warm-up", 1) // Checksums of files are verified once.
+	ask("files", b.Runs)
+	for i, q := range unflushedQuestions {
+		mean := func(phase string, n int) float64 { return workload.Millis(cpu[phase][i].CPU) / float64(n) }
+		results[i] = unflushedResult{q, mean("first", 1), mean("memory", b.Runs), mean("scraped", b.Runs), mean("files", b.Runs)}
 	}
 	return results, err
 }
 
-// ask returns the CPU time of one question, in ms. Its answer must be that of the last time.
-func (b *unflushedBench) ask(ctx context.Context, r *unflushedResult) (float64, error) {
-	before, err := workload.CPUTimeWithChildren(b.node.PID())
-	if err != nil {
-		return 0, err
-	}
-	a, err := b.client.answer(ctx, r.Question, true, false)
-	if err != nil {
-		return 0, err
-	}
-	after, err := workload.CPUTimeWithChildren(b.node.PID())
-	if err != nil {
-		return 0, err
-	}
-	if r.answer != nil {
-		if d := sqlDifference(r.answer, a); d != "" {
-			return 0, fmt.Errorf("results for query %s differ: %s", r.Question, d)
+// ask adds the cost of one query to c. The result must equal the previous result, if there is one.
+func (b *unflushedBench) ask(ctx context.Context, query string, previous *sqlAnswer, c *workload.Cost) (a *sqlAnswer, err error) {
+	err = c.Measure(workload.CPUTimeWithChildren, b.node.PID(), func() (err error) {
+		a, err = b.client.answer(ctx, query, true, false)
+		return err
+	})
+	if err == nil && previous != nil {
+		if d := sqlDifference(previous, a); d != "" {
+			err = fmt.Errorf("results for query %s differ: %s", query, d)
 		}
 	}
-	r.answer = a
-	return workload.Millis(after - before), nil
+	return a, err
 }
 
 func printUnflushed(out io.Writer, results []unflushedResult) {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "CPU ms\tfirst\tagain\tafter a scrape\tin files\tagain/files\t")
+	w := newTable(out, "CPU ms\tfirst\tagain\tafter a scrape\tin files\tagain/files\t")
 	for _, r := range results {
 		fmt.Fprintf(w, "%s\t%.1f\t%.1f\t%.1f\t%.1f\t%.2f\t\n", r.Question, r.First, r.Memory, r.Scraped, r.Files, workload.Ratio(r.Memory, r.Files))
 	}

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net/http"
 	"os"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,20 +51,22 @@ func measureWrites(ctx context.Context, o *writeOptions, out io.Writer) ([]write
 	}
 	runs := make([]*writeRun, len(o.Targets))
 	for i, t := range o.Targets {
-		if runs[i], err = newWriteRun(*o, t, k); err != nil {
+		feeds, err := k.Open()
+		if err != nil {
 			return nil, err
 		}
+		runs[i] = newWriteRun(t, o.Shape, o.Load.Step, feeds)
 	}
 	return takeTurns(ctx, *o, runs, out)
 }
 
 // takeTurns loads the targets and lets them settle. In one slice each target
-// settles before the next begins, so that no two are ever busy at once.
+// settles before the next begins, so that no two are ever busy at once. finish reports the errors of load.
 func takeTurns(ctx context.Context, o writeOptions, runs []*writeRun, out io.Writer) ([]writeResult, error) {
 	if o.Slices > 1 {
 		for i := range o.Slices {
 			for _, r := range runs {
-				r.load(ctx, i*o.Load.Steps()/o.Slices, (i+1)*o.Load.Steps()/o.Slices)
+				_ = r.load(ctx, i*o.Load.Steps()/o.Slices, (i+1)*o.Load.Steps()/o.Slices)
 			}
 		}
 	}
@@ -70,7 +75,7 @@ func takeTurns(ctx context.Context, o writeOptions, runs []*writeRun, out io.Wri
 	for _, r := range runs {
 		fmt.Fprintf(out, "write %s\n", r.target.Name)
 		if o.Slices == 1 {
-			r.load(ctx, 0, o.Load.Steps())
+			_ = r.load(ctx, 0, o.Load.Steps())
 		}
 		result, err := r.finish(ctx, o.Settle)
 		results = append(results, result)
@@ -84,77 +89,68 @@ func takeTurns(ctx context.Context, o writeOptions, runs []*writeRun, out io.Wri
 // writeRun is the state of one target.
 type writeRun struct {
 	target  workload.Target
-	shape   workload.Shape
 	lead    int // Steps a connection may be ahead.
 	client  *http.Client
 	feeds   []workload.Feed
 	senders []*workload.Sender
 	steps   atomic.Int64 // That connections have sent, together.
 
-	begun   bool
-	err     error // The first; nothing is sent after it.
-	elapsed time.Duration
-	cpu0    time.Duration // Of the server, before the load.
-	cpu1    time.Duration // … after the load.
-	own     time.Duration // Our own CPU time in the load.
-	anon    int64
+	err    error         // The first; nothing is sent after it.
+	own    workload.Cost // Of this process, during the load.
+	server workload.Cost // Of the server, during the load.
+	cpu0   time.Duration // Of the server, before the load.
+	anon   int64
 }
 
-func newWriteRun(o writeOptions, t workload.Target, k *workload.Feeds) (*writeRun, error) {
-	feeds, err := k.Open()
+// newWriteRun sends feeds whose steps are step apart.
+func newWriteRun(t workload.Target, shape workload.Shape, step time.Duration, feeds []workload.Feed) *writeRun {
+	r := &writeRun{target: t, feeds: feeds, lead: max(1, int(shape.MaxSkew/step)), client: workload.NewClient(len(feeds), 5*time.Minute)}
+	for range feeds {
+		r.senders = append(r.senders, workload.NewSender(r.client, t.URL, shape))
+	}
+	return r
+}
+
+// newServerWriteRun prepares to write a load to one server.
+func newServerWriteRun(ctx context.Context, s *workload.Server, l workload.Load, shape workload.Shape) (*writeRun, error) {
+	k, err := workload.NewFeeds(ctx, l, shape)
 	if err != nil {
 		return nil, err
 	}
-	r := &writeRun{
-		target: t, shape: o.Shape, feeds: feeds,
-		lead:   max(1, int(o.Shape.MaxSkew/o.Load.Step)),
-		client: workload.NewClient(o.Shape.Connections, 5*time.Minute),
-	}
-	for range feeds {
-		r.senders = append(r.senders, workload.NewSender(r.client, t.URL, o.Shape))
-	}
-	return r, nil
+	feeds, err := k.Open()
+	return newWriteRun(s.WriteTarget(), shape, l.Step, feeds), err
 }
 
-// load sends what begins in steps from up to, not including, to.
-func (r *writeRun) load(ctx context.Context, from, to int) {
-	if r.err != nil {
-		return
+// load sends what begins in steps from up to, not including, to. It returns the first error of the run.
+func (r *writeRun) load(ctx context.Context, from, to int) error {
+	if r.own.Wall == 0 && r.target.PID != 0 && r.err == nil {
+		r.cpu0, r.err = workload.CPUTime(r.target.PID)
 	}
-	r.err = r.begin()
+	return r.watched(func() error {
+		return r.server.Measure(workload.CPUTime, r.target.PID, func() error {
+			return r.own.Measure(optionalCPUTime, os.Getpid(), func() error { return r.sendAll(ctx, from, to) })
+		})
+	})
+}
+
+// optionalCPUTime is 0 on systems where CPU time cannot be read.
+func optionalCPUTime(pid int) (time.Duration, error) {
+	cpu, _ := workload.CPUTime(pid)
+	return cpu, nil
+}
+
+// watched runs f while the server's memory is watched, unless the run has failed.
+func (r *writeRun) watched(f func() error) error {
 	if r.err == nil {
-		r.err = r.watched(ctx, func(ctx context.Context) error { return r.sendAll(ctx, from, to) })
+		var m workload.Memory
+		m, r.err = workload.WatchMemory(r.target.PID, 200*time.Millisecond, f)
+		r.anon = max(r.anon, m.Anon)
 	}
+	return r.err
 }
 
-// begin reads the clocks before the first request.
-func (r *writeRun) begin() (err error) {
-	if r.begun || r.target.PID == 0 {
-		return nil
-	}
-	r.begun = true
-	r.cpu0, err = workload.CPUTime(r.target.PID)
-	return err
-}
-
-// watched runs f while the server's memory is watched.
-func (r *writeRun) watched(ctx context.Context, f func(context.Context) error) error {
-	if r.target.PID == 0 {
-		return f(ctx)
-	}
-	watchCtx, stop := context.WithCancel(ctx)
-	seen := make(chan int64)
-	go func() { seen <- workload.Watch(watchCtx, r.target.PID) }()
-	err := f(ctx)
-	stop()
-	r.anon = max(r.anon, <-seen)
-	return err
-}
-
-func (r *writeRun) sendAll(ctx context.Context, from, to int) (err error) {
-	own, ownErr := workload.CPUTime(os.Getpid())
+func (r *writeRun) sendAll(ctx context.Context, from, to int) error {
 	p := workload.NewPace(len(r.feeds), r.lead, from)
-	begin := time.Now()
 	g, ctx := errgroup.WithContext(ctx)
 	r.steps.Store(0)
 	defer terminal.Show(os.Stderr, "write "+r.target.Name, func() (int64, int64) { return r.steps.Load(), int64((to - from) * len(r.feeds)) })()
@@ -164,17 +160,7 @@ func (r *writeRun) sendAll(ctx context.Context, from, to int) (err error) {
 			return r.sendOne(ctx, p, i, from, to)
 		})
 	}
-	err = g.Wait()
-	r.elapsed += time.Since(begin)
-	if now, nowErr := workload.CPUTime(os.Getpid()); ownErr == nil && nowErr == nil {
-		r.own += now - own
-	}
-	if r.target.PID != 0 {
-		var cpuErr error
-		r.cpu1, cpuErr = workload.CPUTime(r.target.PID)
-		err = errors.Join(err, cpuErr)
-	}
-	return err
+	return g.Wait()
 }
 
 func (r *writeRun) sendOne(ctx context.Context, p *workload.Pace, connection, from, to int) error {
@@ -197,11 +183,9 @@ func (r *writeRun) sendOne(ctx context.Context, p *workload.Pace, connection, fr
 // finish lets the server flush and settle, and measures.
 func (r *writeRun) finish(ctx context.Context, settle time.Duration) (writeResult, error) {
 	defer r.client.CloseIdleConnections()
-	if r.err == nil {
-		r.err = r.watched(ctx, func(ctx context.Context) error { return r.settle(ctx, settle) })
-	}
+	err := r.watched(func() error { return r.settle(ctx, settle) })
 	result := r.result()
-	if r.err == nil {
+	if err == nil {
 		r.err = errors.Join(r.measureProcess(&result), r.measureDisk(ctx, &result))
 	}
 	if r.err != nil {
@@ -220,7 +204,7 @@ func (r *writeRun) settle(ctx context.Context, d time.Duration) error {
 }
 
 func (r *writeRun) result() writeResult {
-	w := writeResult{Target: r.target.Name, Seconds: r.elapsed.Seconds(), Statuses: map[string]int{}, AnonBytes: r.anon}
+	w := writeResult{Target: r.target.Name, Seconds: r.own.Wall.Seconds(), Statuses: map[string]int{}, AnonBytes: r.anon}
 	var latencies []time.Duration
 	for _, s := range r.senders {
 		w.Samples += s.Samples
@@ -232,7 +216,7 @@ func (r *writeRun) result() writeResult {
 	w.Ack = workload.Summarise(latencies)
 	if w.Samples > 0 {
 		w.SamplesPerSecond = float64(w.Samples) / w.Seconds
-		w.ClientCPU = micros(r.own, w.Samples)
+		w.ClientCPU = micros(r.own.CPU, w.Samples)
 	}
 	return w
 }
@@ -249,7 +233,7 @@ func (r *writeRun) measureProcess(w *writeResult) error {
 	if err != nil {
 		return err
 	}
-	w.LoadCPU = micros(r.cpu1-r.cpu0, w.Samples)
+	w.LoadCPU = micros(r.server.CPU, w.Samples)
 	w.TotalCPU = micros(cpu-r.cpu0, w.Samples)
 	w.PeakBytes = m.Peak
 	return nil
@@ -332,6 +316,35 @@ type writeResult struct {
 	Error          string           `json:"error,omitempty"`
 }
 
+func printWrites(out io.Writer, o writeOptions, results []writeResult) {
+	s := o.Shape
+	fmt.Fprintf(out, "\nwrite: remote-write %s, %d connections, %d samples a request, prepared before: %t, slices: %d\n",
+		s.Protocol, s.Connections, s.SamplesPerRequest, s.Pregenerate, o.Slices)
+	t := newTable(out, "target\tsamples/s\tCPU µs/sample\tof it under load\tclient CPU\tpeak MB\tanon MB\tack p50 ms\tp90\tp99\tmax\tdisk MB\tbytes/sample\t answers\t")
+	for _, r := range results {
+		fmt.Fprintf(t, "%s\t%.0f\t%s\t%s\t%.2f\t%s\t%s\t%.1f\t%.1f\t%.1f\t%.1f\t%s\t%s\t%s\t\n", r.Target, r.SamplesPerSecond,
+			known("%.2f", r.TotalCPU), known("%.2f", r.LoadCPU), r.ClientCPU, megabytes(r.PeakBytes), megabytes(r.AnonBytes),
+			r.Ack.P50, r.Ack.P90, r.Ack.P99, r.Ack.Max, megabytes(r.DiskBytes), known("%.2f", r.BytesPerSample), counted(r.Statuses))
+	}
+	t.Flush()
+	fmt.Fprintf(out, "CPU: user and system time of the server process from the first request to the end of the settle time (%v after load and flush).\n", o.Settle)
+	fmt.Fprintln(out, "samples/s: wall time from first request to last answer, client on the same cores. peak: VmHWM since the process began. disk: lengths of the files.")
+	for _, r := range results {
+		if r.Error != "" {
+			fmt.Fprintf(out, "%s: after %d samples: %s\n", r.Target, r.Samples, r.Error)
+		}
+	}
+}
+
+// counted lists answers by status, as "204:7200 503:3".
+func counted(statuses map[string]int) string {
+	var parts []string
+	for _, s := range slices.Sorted(maps.Keys(statuses)) {
+		parts = append(parts, fmt.Sprintf("%s:%d", s, statuses[s]))
+	}
+	return strings.Join(parts, " ")
+}
+
 // arriving writes samples at a steady rate while dashboards are looked at: those that follow
 // the load, with the same time between two of a series, but faster than in life.
 type arriving struct {
@@ -378,20 +391,21 @@ func (a *arriving) newest() time.Time {
 func (a *arriving) write(ctx context.Context, t workload.Target) (workload.Latency, error) {
 	client := workload.NewClient(arrivingConnections, time.Minute)
 	defer client.CloseIdleConnections()
-	var mu sync.Mutex
-	var times []time.Duration
-	var errs []error
+	times, err := concurrently(arrivingConnections, func(i int) ([]time.Duration, error) {
+		return a.connection(ctx, i, workload.NewSender(client, t.URL+"/api/v1/write", a.shape))
+	})
+	return workload.Summarise(times), err
+}
+
+// concurrently runs n clients and collects their latencies and errors.
+func concurrently(n int, client func(i int) ([]time.Duration, error)) ([]time.Duration, error) {
+	times, errs := make([][]time.Duration, n), make([]error, n)
 	var all sync.WaitGroup
-	for i := range arrivingConnections {
-		all.Go(func() {
-			own, err := a.connection(ctx, i, workload.NewSender(client, t.URL+"/api/v1/write", a.shape))
-			mu.Lock()
-			defer mu.Unlock()
-			times, errs = append(times, own...), append(errs, err)
-		})
+	for i := range n {
+		all.Go(func() { times[i], errs[i] = client(i) })
 	}
 	all.Wait()
-	return workload.Summarise(times), errors.Join(errs...)
+	return slices.Concat(times...), errors.Join(errs...)
 }
 
 // connection sends its share of the series by the clock.

@@ -2,9 +2,7 @@ package e2e
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
-	"net/http"
 	"os/exec"
 	"slices"
 	"sync"
@@ -25,28 +23,42 @@ func BenchmarkBackup(b *testing.B) {
 	n.start()
 	n.ready()
 	fill(b, n)
-	w := newSteadyWrites(b, n)
-	defer w.stop()
-	var ratios, without, with []float64
-	backups := 0
-	for b.Loop() {
-		flushes := 0
-		beside := w.p99(func() {
-			for began := time.Now(); time.Since(began) < window; flushes++ {
-				if out, err := exec.Command(adapterBinary, "backup", "--url="+n.url(""), "--to="+b.TempDir()).CombinedOutput(); err != nil {
-					b.Fatalf("%v\n%s", err, out)
-				}
-			}
-		})
-		alone := w.p99(func() {
-			for range flushes {
-				n.flush()
-				time.Sleep(window / time.Duration(flushes)) // What is measured is the time between.
-			}
-		})
-		backups += flushes
-		ratios, without, with = append(ratios, beside/alone), append(without, alone), append(with, beside)
+	steady, client := workload.NewSteady(), workload.NewClient(0, time.Minute)
+	defer client.CloseIdleConnections()
+	stop := sync.OnceValue(steady.Stop)
+	defer stop()
+	must := func(err error) {
+		if err != nil {
+			b.Fatal(err)
+		}
 	}
+	must(steady.StartWrites(b.Context(), "write", client, n.url("/api/v1/write"), workload.Load{Series: 50_000, Duration: time.Hour, Seed: 1}, 500))
+	time.Sleep(3 * time.Second) // All series are made in the first one.
+	backups := 0
+	for pair := 0; b.Loop(); pair++ {
+		flushes := 0
+		must(steady.Enter(fmt.Sprint("with", pair)))
+		for began := time.Now(); time.Since(began) < window; flushes++ {
+			if out, err := exec.Command(adapterBinary, "backup", "--url="+n.url(""), "--to="+b.TempDir()).CombinedOutput(); err != nil {
+				b.Fatalf("%v\n%s", err, out)
+			}
+		}
+		must(steady.Enter(fmt.Sprint("without", pair)))
+		for range flushes {
+			n.flush()
+			time.Sleep(window / time.Duration(flushes)) // What is measured is the time between.
+		}
+		backups += flushes
+	}
+	must(stop())
+	var ratios, without, with []float64
+	for pair := range b.N {
+		p99 := func(phase string) float64 {
+			return workload.Summarise(steady.Latencies(fmt.Sprint(phase, pair), "write")).P99
+		}
+		ratios, without, with = append(ratios, p99("with")/p99("without")), append(without, p99("without")), append(with, p99("with"))
+	}
+	b.Logf("p99 ratio of each pair: %.2f", ratios)
 	b.ReportMetric(median(ratios), "p99-ratio")
 	b.ReportMetric(median(without), "ms-p99-without")
 	b.ReportMetric(median(with), "ms-p99-with")
@@ -72,76 +84,4 @@ func fill(b *testing.B, n *runningNode) {
 		}
 	}
 	n.flush()
-}
-
-// steadyWrites are 100 requests a second with 500 samples each, whether or not the ones before have been answered.
-type steadyWrites struct {
-	b       *testing.B
-	ended   chan struct{}
-	running sync.WaitGroup
-
-	mu    sync.Mutex // Guards took.
-	took  []time.Duration
-	noted bool
-}
-
-func newSteadyWrites(b *testing.B, n *runningNode) *steadyWrites {
-	b.Helper()
-	l := workload.Load{Series: 50_000, Start: time.Now().Truncate(time.Second), Duration: time.Hour, Step: time.Second, Seed: 1}
-	feed, err := workload.NewRequests(l, 500)
-	if err != nil {
-		b.Fatal(err)
-	}
-	w := &steadyWrites{b: b, ended: make(chan struct{})}
-	w.running.Go(func() {
-		tick := time.NewTicker(10 * time.Millisecond)
-		defer tick.Stop()
-		for {
-			select {
-			case <-w.ended:
-				return
-			case <-tick.C:
-			}
-			body, _, _ := feed.Next(l.Steps()) // An hour is longer than this runs.
-			body = slices.Clone(body)
-			w.running.Go(func() { w.write(n, body) })
-		}
-	})
-	time.Sleep(3 * time.Second) // All series are made in the first one.
-	return w
-}
-
-func (w *steadyWrites) write(n *runningNode, body []byte) {
-	began := time.Now()
-	status, _, text, err := n.write(protocolOne, body)
-	if err != nil || status != http.StatusNoContent {
-		w.b.Errorf("a write failed: %d %s %v", status, text, err)
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.noted {
-		w.took = append(w.took, time.Since(began))
-	}
-}
-
-// p99 is how long writes take, in milliseconds, that are answered while fn runs.
-func (w *steadyWrites) p99(fn func()) float64 {
-	note := func(on bool) (took []time.Duration) {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		took, w.took, w.noted = w.took, nil, on
-		return took
-	}
-	note(true)
-	fn()
-	took := note(false)
-	if len(took) == 0 {
-		return math.NaN()
-	}
-	return workload.Summarise(took).P99
-}
-
-func (w *steadyWrites) stop() {
-	close(w.ended)
-	w.running.Wait()
 }

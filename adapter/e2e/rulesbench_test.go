@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/adapter/bench/workload"
 )
 
 // benchmarkRules returns groups of 10 rules, each about the 100 series of one job. About 10% of the series raise an alert.
@@ -58,14 +60,11 @@ func writeBenchmarkInput(s *server, groups int, from, to time.Time) {
 // sumMetric adds up all series of one of the server's own metrics.
 func sumMetric(b *testing.B, s *server, name string) (sum float64) {
 	text, err := s.get("/metrics")
+	if err == nil {
+		sum, err = workload.SumMetrics(text, name)
+	}
 	if err != nil {
 		b.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
-		if strings.HasPrefix(line, name+" ") || strings.HasPrefix(line, name+"{") {
-			v, _ := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]), 64)
-			sum += v
-		}
 	}
 	return sum
 }

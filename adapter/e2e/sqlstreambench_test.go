@@ -4,12 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/flight"
@@ -18,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"herringbone/adapter/bench/workload"
 	"herringbone/storage/storagetest"
 )
 
@@ -57,9 +53,9 @@ func BenchmarkSQLStreaming(b *testing.B) {
 		n.startReady()
 		n.mustSQL("SELECT count(*) FROM m")
 		b.Run(client.name, func(b *testing.B) {
-			before := statusBytes(b, n.process.pid(), "VmRSS")
+			before := processMemory(b, n.process.pid()).Resident
 			measureStream(b, n.process.pid(), func() int64 { return client.read(b) })
-			b.ReportMetric((statusBytes(b, n.process.pid(), "VmHWM")-before)/1e6, "added-MB")
+			b.ReportMetric(float64(processMemory(b, n.process.pid()).Peak-before)/1e6, "added-MB")
 		})
 	}
 
@@ -78,51 +74,23 @@ func BenchmarkSQLStreaming(b *testing.B) {
 }
 
 func measureStream(b *testing.B, pid int, read func() int64) {
-	began, cpu := time.Now(), treeCPU(b, strconv.Itoa(pid))
+	var c workload.Cost
 	for range b.N {
-		if rows := read(); rows != streamedRows {
-			b.Fatalf("got %d rows", rows)
+		var rows int64
+		if err := c.Measure(workload.CPUTimeWithChildren, pid, func() error { rows = read(); return nil }); err != nil || rows != streamedRows {
+			b.Fatalf("got %d rows, error %v", rows, err)
 		}
 	}
-	rows := float64(b.N) * streamedRows
-	b.ReportMetric(rows/time.Since(began).Seconds(), "rows/s")
-	b.ReportMetric(rows/(treeCPU(b, strconv.Itoa(pid))-cpu), "rows/cpu-s")
+	b.ReportMetric(float64(b.N)*streamedRows/c.Wall.Seconds(), "rows/s")
+	b.ReportMetric(float64(b.N)*streamedRows/c.CPU.Seconds(), "rows/cpu-s")
 }
 
-// treeCPU returns the CPU seconds of a process and its children.
-func treeCPU(b *testing.B, pid string) (seconds float64) {
-	files, err := filepath.Glob("/proc/[0-9]*/stat")
+func processMemory(b *testing.B, pid int) workload.Memory {
+	m, err := workload.ReadMemory(pid)
 	if err != nil {
 		b.Fatal(err)
 	}
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			continue // The process has ended.
-		}
-		fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-		if file != "/proc/"+pid+"/stat" && fields[1] != pid {
-			continue
-		}
-		for _, field := range fields[11:15] { // utime, stime, cutime and cstime.
-			ticks, _ := strconv.ParseFloat(field, 64)
-			seconds += ticks / 100
-		}
-	}
-	return seconds
-}
-
-func statusBytes(b *testing.B, pid int, key string) float64 {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		b.Fatal(err)
-	}
-	var kib float64
-	_, rest, _ := strings.Cut(string(text), key+":")
-	if _, err := fmt.Sscan(rest, &kib); err != nil {
-		b.Fatal(err)
-	}
-	return kib * 1024
+	return m
 }
 
 func countPgRows(b *testing.B, c *pgconn.PgConn, format int16) (rows int64) {

@@ -8,13 +8,14 @@ import (
 	"net/http"
 	"net/url"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/adapter/bench/workload"
 )
 
 // BenchmarkNoisyNeighbour measures what a tenant feels of another one that does 20 times what it may: how long the
@@ -46,7 +47,7 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 			}
 			writes, queries := quiet.behave(b, bodies, span)
 			end()
-			now["write-"+kind], now["query-"+kind] = slowest(writes), slowest(queries)
+			now["write-"+kind], now["query-"+kind] = workload.Summarise(writes).P99, workload.Summarise(queries).P99
 		}
 		for _, what := range []string{"write", "query"} {
 			alone, beside := now[what+"-alone"], now[what+"-beside"]
@@ -56,15 +57,8 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 		}
 	}
 	for what, list := range took {
-		slices.Sort(list)
-		b.ReportMetric(list[len(list)/2], what)
+		b.ReportMetric(median(list), what)
 	}
-}
-
-// slowest is the time that one of a hundred takes longer than, in milliseconds.
-func slowest(list []time.Duration) float64 {
-	slices.Sort(list)
-	return float64(list[len(list)*99/100].Microseconds()) / 1000
 }
 
 // neighbour is a tenant of a node.

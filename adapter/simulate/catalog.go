@@ -1,18 +1,15 @@
 package simulate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -53,7 +50,7 @@ func sharedCatalog(ctx context.Context, o SharedOptions, server, dir string, out
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "commit of 8 files to %d, ms: %.2f\n", n, millis(took))
+		fmt.Fprintf(out, "commit of 8 files to %d, ms: %.2f\n", n, took)
 	}
 	fmt.Fprintf(out, "memory of the snapshot, MB: %.0f\n", float64(heap()-before)/1e6)
 	for _, readers := range []int{1, 50} {
@@ -115,7 +112,7 @@ func likeness(real []catalog.File, i int) catalog.File {
 	return f
 }
 
-func commits(ctx context.Context, c *catalog.Catalog, real []catalog.File) (median time.Duration, err error) {
+func commits(ctx context.Context, c *catalog.Catalog, real []catalog.File) (medianMillis float64, err error) {
 	var all []time.Duration
 	for range 200 {
 		have := c.Snapshot().Len()
@@ -129,8 +126,7 @@ func commits(ctx context.Context, c *catalog.Catalog, real []catalog.File) (medi
 		}
 		all = append(all, time.Since(begin))
 	}
-	slices.Sort(all)
-	return all[len(all)/2], nil
+	return workload.Summarise(all).P50, nil
 }
 
 // checks lets readers ask for the version, as each query does, again and again.
@@ -154,8 +150,7 @@ func checks(ctx context.Context, c *catalog.Catalog, reg *prometheus.Registry, r
 	}
 	all.Wait()
 	after, err := counter(reg, versionChecks)
-	slices.Sort(took)
-	fmt.Fprintf(out, "check of the version, %d readers at once, ms: %.2f; statements a check: %.2f\n", readers, millis(took[len(took)/2]), (after-before)/float64(len(took)))
+	fmt.Fprintf(out, "check of the version, %d readers at once, ms: %.2f; statements a check: %.2f\n", readers, workload.Summarise(took).P50, (after-before)/float64(len(took)))
 	return errors.Join(append(failed, err)...)
 }
 
@@ -173,91 +168,51 @@ func counter(reg *prometheus.Registry, name string) (float64, error) {
 
 // startOver starts our binary in an empty directory and asks it for one series.
 func startOver(ctx context.Context, o SharedOptions, server, dir string, out io.Writer) error {
-	binary, err := workload.Adapter(o.Adapter)
-	if err != nil {
-		return err
-	}
-	p := workload.Peer{Name: "added", Binary: binary, Version: []string{"version"}, Ready: "/-/ready", Args: func(dir, address string) ([]string, error) {
-		file := filepath.Join(filepath.Dir(dir), "adapter.yml")
-		text := fmt.Sprintf("catalog: {url: %q, node: added}\nbucket: {url: s3://%s/%s, endpoint: %q, region: %s, path_style: true, access_key: %s, secret_key: %s}\n",
-			o.Postgres, s3Bucket, comparedPrefix, server, s3Region, s3Access, s3Secret)
-		args := []string{"--config.file=" + file, "--data.dir=" + dir, "--web.listen-address=" + address, "--roles=ingest,query"}
-		return args, os.WriteFile(file, []byte(text), 0o600)
-	}}
+	p := workload.Herringbone(o.Adapter, fmt.Sprintf(
+		"catalog: {url: %q, node: added}\nbucket: {url: s3://%s/%s, endpoint: %q, region: %s, path_style: true, access_key: %s, secret_key: %s}\n",
+		o.Postgres, s3Bucket, comparedPrefix, server, s3Region, s3Access, s3Secret))
+	p.Args = append(p.Args, "--roles=ingest,query")
 	begin := time.Now()
 	s, err := p.Start(ctx, dir)
 	if err != nil {
 		return err
 	}
 	q := sharedQuestions(o.Load)[1]
-	text, err := get(ctx, s.Base+"/api/v1/query_range?"+url.Values{"query": {q.expr}, "start": {stamp(q.from)}, "end": {stamp(q.to)}, "step": {"3600"}}.Encode())
-	if err == nil {
-		err = took{answer: text}.check()
-	}
+	text, err := s.Get(ctx, q.path())
+	err = cmp.Or(err, checkNotEmpty(text))
 	fmt.Fprintf(out, "a new node's start to the answer to %q, %d files, s: %.2f\n", q.name, o.Files, time.Since(begin).Seconds())
 	if err == nil {
-		err = countSQL(ctx, s.Base, q, filepath.Join(dir, p.Name, "data", "cache", "objects"), out)
+		err = countSQL(ctx, s, q, out)
 	}
 	return errors.Join(err, s.Stop())
 }
 
 // countSQL says what statements fetch from the store when there are no copies.
-func countSQL(ctx context.Context, base string, q question, copies string, out io.Writer) error {
+func countSQL(ctx context.Context, node *workload.Server, q question, out io.Writer) error {
+	const fetched = `herringbone_object_store_bytes_total{kind="get"}`
 	times := fmt.Sprintf(" WHERE time >= '%s' AND time < '%s'", q.from.Format(time.RFC3339), q.to.Format(time.RFC3339))
 	const one = ` AND instance = 'node-0000:9100' AND cpu = '0' AND mode = 'user'`
 	for _, s := range []struct{ name, where, indexed string }{
 		{"one series, by index", one, "true"}, {"one series, by a scan", one, "false"}, {"a metric", "", "true"},
 	} {
-		if err := os.RemoveAll(copies); err != nil {
+		if err := os.RemoveAll(filepath.Join(node.Dir, "data", "cache", "objects")); err != nil {
 			return err
 		}
-		before, err := fetched(ctx, base)
+		before, err := node.Metric(ctx, fetched)
 		if err != nil {
 			return err
 		}
 		begin := time.Now()
 		form := url.Values{"query": {"SELECT count(*), sum(value) FROM node_cpu_seconds_total" + times + s.where}, "indexed": {s.indexed}, "format": {"csv"}}
-		if _, err := get(ctx, base+"/api/v1/sql?"+form.Encode()); err != nil {
+		if _, err := node.Get(ctx, "/api/v1/sql?"+form.Encode()); err != nil {
 			return err
 		}
 		took := time.Since(begin)
-		after, err := fetched(ctx, base)
+		after, err := node.Metric(ctx, fetched)
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(out, "SQL, sum over a month, %s: %.2f MB fetched, %.0f ms\n", s.name, (after-before)/1e6, millis(took))
+		fmt.Fprintf(out, "SQL, sum over a month, %s: %.2f MB fetched, %.0f ms\n", s.name, (after-before)/1e6, workload.Millis(took))
 	}
 	return nil
-}
-
-// fetched is how many bytes a node has fetched from its object store.
-func fetched(ctx context.Context, base string) (float64, error) {
-	text, err := get(ctx, base+"/metrics")
-	if err != nil {
-		return 0, err
-	}
-	const name = `herringbone_object_store_bytes_total{kind="get"} `
-	for line := range strings.Lines(text) {
-		if value, ok := strings.CutPrefix(line, name); ok {
-			return strconv.ParseFloat(strings.TrimSpace(value), 64)
-		}
-	}
-	return 0, fmt.Errorf("no metric %s", name)
-}
-
-func get(ctx context.Context, address string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return "", err
-	}
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return "", err
-	}
-	defer res.Body.Close()
-	text, err := io.ReadAll(res.Body)
-	if err == nil && res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("status %d: %s", res.StatusCode, text)
-	}
-	return string(text), err
 }

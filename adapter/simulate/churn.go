@@ -7,30 +7,18 @@ import (
 	"runtime"
 	"time"
 
-	"herringbone/adapter/bench/workload"
 	"herringbone/storage/series"
 )
 
 // ChurnOptions are the options of Churn.
 type ChurnOptions struct {
-	Dir string // For the data; "" is a temporary one.
-	// Load has the number of steady series, when it begins, for how long and how often
-	// each series is written.
-	Load workload.Load
+	Options // Load describes the steady series.
 	// Fresh is how many more series there are beside the steady ones, all of which are
-	// replaced by new ones every Life.
+	// replaced by new ones every churnLife.
 	Fresh int
-	Life  time.Duration
 }
 
-// DefaultChurnOptions are a day of 30,000 steady series and 20,000 new ones every ten
-// minutes.
-func DefaultChurnOptions() ChurnOptions {
-	return ChurnOptions{
-		Load:  workload.Load{Series: 30_000, Start: time.Date(2026, 9, 28, 0, 0, 0, 0, time.UTC), Duration: 24 * time.Hour, Step: time.Minute},
-		Fresh: 20_000, Life: 10 * time.Minute,
-	}
-}
+const churnLife = 10 * time.Minute
 
 // churnHour is the state after an hour.
 type churnHour struct {
@@ -42,21 +30,21 @@ type churnHour struct {
 // Churn writes steady and short-lived series for a simulated day, and says after each
 // hour what is left of the latter in memory.
 func Churn(ctx context.Context, o ChurnOptions, out io.Writer) error {
-	return onNode(ctx, o.Dir, o.Load.Start, nil, func(n *node, c *clock) error {
+	return onNode(ctx, o.Dir, o.Load.Start, nil, func(n *node) error {
 		fmt.Fprintf(out, "%5s %12s %12s %8s\n", "hour", "known series", "live MB", "files")
-		return churnOn(ctx, o, n, c, func(hour int, h churnHour) {
+		return churnOn(ctx, o, n, func(hour int, h churnHour) {
 			fmt.Fprintf(out, "%5d %12d %12.1f %8d\n", hour, h.known, float64(h.heap)/1e6, h.files)
 		})
 	})
 }
 
 // churnOn calls after with the state after each hour.
-func churnOn(ctx context.Context, o ChurnOptions, n *node, c *clock, after func(hour int, h churnHour)) error {
+func churnOn(ctx context.Context, o ChurnOptions, n *node, after func(hour int, h churnHour)) error {
 	perHour := int(time.Hour / o.Load.Step)
 	for step := range int(o.Load.Duration / o.Load.Step) {
 		now := o.Load.Start.Add(time.Duration(step+1) * o.Load.Step)
-		c.set(now)
-		life := int(now.Sub(o.Load.Start) / o.Life)
+		n.clock.set(now)
+		life := int(now.Sub(o.Load.Start) / churnLife)
 		for from := 0; from < o.Load.Series+o.Fresh; from += weekRequest {
 			if _, err := n.store.Append(ctx, series.DefaultTenant, o.batch(from, life, now)); err != nil {
 				return err

@@ -19,9 +19,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -143,9 +141,9 @@ func (n *node) close() error {
 }
 
 // send gives one request to the remote-write handler.
-func (n *node) send(ctx context.Context, r *workload.Requests, body []byte) error {
+func (n *node) send(ctx context.Context, body []byte) error {
 	req := httptest.NewRequestWithContext(ctx, http.MethodPost, "/api/v1/write", bytes.NewReader(body))
-	for name, value := range r.Headers() {
+	for name, value := range workload.Protocol1.Headers() {
 		req.Header.Set(name, value)
 	}
 	res := httptest.NewRecorder()
@@ -157,14 +155,8 @@ func (n *node) send(ctx context.Context, r *workload.Requests, body []byte) erro
 }
 
 // ask evaluates a range query and returns the answer's text.
-func (n *node) ask(ctx context.Context, expr string, from, to time.Time, step time.Duration, more url.Values) (string, error) {
-	form := url.Values{
-		"query": {expr}, "start": {stamp(from)}, "end": {stamp(to)}, "step": {strconv.FormatFloat(step.Seconds(), 'f', -1, 64)},
-	}
-	for name, values := range more {
-		form[name] = values
-	}
-	req := httptest.NewRequestWithContext(ctx, http.MethodGet, "/api/v1/query_range?"+form.Encode(), nil)
+func (n *node) ask(ctx context.Context, q question, more url.Values) (string, error) {
+	req := httptest.NewRequestWithContext(ctx, http.MethodGet, q.path()+"&"+more.Encode(), nil)
 	api, err := n.query()
 	if err != nil {
 		return "", err
@@ -172,9 +164,9 @@ func (n *node) ask(ctx context.Context, expr string, from, to time.Time, step ti
 	res := httptest.NewRecorder()
 	api.ServeHTTP(res, req)
 	if res.Code != http.StatusOK {
-		return "", fmt.Errorf("%s: status %d: %s", expr, res.Code, res.Body)
+		return "", fmt.Errorf("%s: status %d: %s", q.expr, res.Code, res.Body)
 	}
-	return res.Body.String(), nil
+	return res.Body.String(), checkNotEmpty(res.Body.Bytes())
 }
 
 func stamp(t time.Time) string { return strconv.FormatFloat(float64(t.UnixMilli())/1000, 'f', 3, 64) }
@@ -219,19 +211,18 @@ func (n *node) mostFiles() (most int) {
 // onNode calls do with a node in dir (a temporary directory if that is empty) whose
 // clock begins at start, and closes the node after it. change, which may be nil,
 // changes the compactor's options.
-func onNode(ctx context.Context, dir string, start time.Time, change func(*compactor.Options), do func(n *node, c *clock) error) (err error) {
+func onNode(ctx context.Context, dir string, start time.Time, change func(*compactor.Options), do func(*node) error) (err error) {
 	dir, remove, err := directory(dir)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, remove()) }()
-	c := newClock(start)
-	n, err := openNode(ctx, dir, c, change)
+	n, err := openNode(ctx, dir, newClock(start), change)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, n.close()) }()
-	return do(n, c)
+	return do(n)
 }
 
 // directory is dir or a new one, and what removes the latter.
@@ -302,34 +293,14 @@ func (s *side) reopen(ctx context.Context, copies bool) error {
 	return errors.Join(err, s.open(ctx, c))
 }
 
-// write brings a load to both sides, a day each in turn, with flushes and merges.
-func write(ctx context.Context, l workload.Load, sides []*side) error {
-	var requests []*workload.Requests
-	for range sides {
-		r, err := workload.NewRequests(l, weekRequest)
-		if err != nil {
-			return err
-		}
-		requests = append(requests, r)
-	}
-	hour := int(time.Hour / l.Step)
-	for day := 0; day < l.Steps(); day += 24 * hour {
-		for i, s := range sides {
-			for until := day + hour; until <= min(day+24*hour, l.Steps()); until += hour {
-				if err := s.tick(ctx, l, requests[i], until); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// times asks q again and again on both sides in turn and returns the medians. Each cold
-// time finds a new node without copies of files.
-func (q question) times(ctx context.Context, sides []*side, asks int, cold bool) (medians []time.Duration, err error) {
+// times asks q again and again on both sides in turn and returns the medians in milliseconds. Each cold
+// time finds a new node without copies of files. Otherwise, one more request warms up a new node.
+func (q question) times(ctx context.Context, sides []*side, asks int, cold bool) (medians []float64, err error) {
 	all := make([][]time.Duration, len(sides))
 	answers := map[string]bool{}
+	if !cold {
+		asks++
+	}
 	for i := range asks {
 		for k, s := range sides {
 			if cold || i == 0 {
@@ -337,20 +308,14 @@ func (q question) times(ctx context.Context, sides []*side, asks int, cold bool)
 					return nil, err
 				}
 			}
-			if !cold && i == 0 { // This one warms up.
-				if _, err := s.ask(ctx, q.expr, q.from, q.to, q.step, nil); err != nil {
-					return nil, err
-				}
-			}
 			begin := time.Now()
-			answer, err := s.ask(ctx, q.expr, q.from, q.to, q.step, nil)
-			if err == nil {
-				err = took{answer: answer}.check()
-			}
+			answer, err := s.ask(ctx, q, nil)
 			if err != nil {
 				return nil, err
 			}
-			all[k] = append(all[k], time.Since(begin))
+			if cold || i > 0 {
+				all[k] = append(all[k], time.Since(begin))
+			}
 			answers[answer] = true
 		}
 	}
@@ -358,8 +323,7 @@ func (q question) times(ctx context.Context, sides []*side, asks int, cold bool)
 		return nil, errors.New(q.expr + ": the answers differ")
 	}
 	for _, list := range all {
-		slices.Sort(list)
-		medians = append(medians, list[len(list)/2])
+		medians = append(medians, workload.Summarise(list).P50)
 	}
 	return medians, nil
 }
@@ -372,16 +336,16 @@ const (
 	s3Region = "us-east-1"
 )
 
-// s3Server is versitygw over a directory.
-func s3Server(binary string) workload.Peer {
-	const health = "/health"
-	return workload.Peer{
-		Name: "versitygw", Binary: binary, Version: []string{"--version"}, Ready: health,
-		Args: func(dir, address string) ([]string, error) {
-			args := []string{"--port", address, "--access", s3Access, "--secret", s3Secret, "--region", s3Region, "--health", health, "--quiet", "posix", dir}
-			return args, os.MkdirAll(filepath.Join(dir, s3Bucket), 0o755)
-		},
+// startS3 starts versitygw over a directory below root.
+func startS3(ctx context.Context, binary, root string) (*workload.Server, error) {
+	p := workload.Peer{
+		Name: "versitygw", Binary: binary, Version: "--version", Ready: "/health",
+		Args: []string{"--port", "$ADDRESS", "--access", s3Access, "--secret", s3Secret, "--region", s3Region, "--health", "/health", "--quiet", "posix", "$DIR"},
 	}
+	if err := os.MkdirAll(filepath.Join(root, p.Name, "data", s3Bucket), 0o755); err != nil {
+		return nil, err
+	}
+	return p.Start(ctx, root)
 }
 
 // objects are those of an S3 server below a prefix, with what was asked for.
@@ -448,9 +412,13 @@ type question struct {
 	step       time.Duration
 }
 
-// took is what a question took: the median of several times, and its answer.
+func (q question) path() string {
+	return "/api/v1/query_range?" + url.Values{"query": {q.expr}, "start": {stamp(q.from)}, "end": {stamp(q.to)}, "step": {fmt.Sprint(q.step.Seconds())}}.Encode()
+}
+
+// took is what a question took: the median of several times in milliseconds, and its answer.
 type took struct {
-	wall, cpu time.Duration
+	wall, cpu float64
 	answer    string
 }
 
@@ -464,7 +432,7 @@ func (n *node) measure(ctx context.Context, q question, more url.Values) (t took
 		var u usage
 		begin := time.Now()
 		err := measure(&u, func() (err error) {
-			t.answer, err = n.ask(ctx, q.expr, q.from, q.to, q.step, more)
+			t.answer, err = n.ask(ctx, q, more)
 			return err
 		})
 		if err != nil {
@@ -474,26 +442,18 @@ func (n *node) measure(ctx context.Context, q question, more url.Values) (t took
 			walls, cpus = append(walls, time.Since(begin)), append(cpus, u.cpu)
 		}
 	}
-	slices.Sort(walls)
-	slices.Sort(cpus)
-	t.wall, t.cpu = walls[len(walls)/2], cpus[len(cpus)/2]
+	t.wall, t.cpu = workload.Summarise(walls).P50, workload.Summarise(cpus).P50
 	return t, nil
 }
 
 // line compares two ways to answer a question.
 func (q question) line(before, after took) string {
-	return fmt.Sprintf("%-44s %10.1f %10.1f %7.1fx wall %7.1fx CPU", q.name, millis(before.wall), millis(after.wall),
-		float64(before.wall)/float64(after.wall), float64(before.cpu)/float64(after.cpu))
+	return fmt.Sprintf("%-44s %10.1f %10.1f %7.1fx wall %7.1fx CPU", q.name, before.wall, after.wall, before.wall/after.wall, before.cpu/after.cpu)
 }
 
-func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-
-var errEmpty = errors.New("the query result is empty, so its timing is meaningless")
-
-// check refuses answers without samples.
-func (t took) check() error {
-	if !strings.Contains(t.answer, `"values"`) {
-		return errEmpty
+func checkNotEmpty(response []byte) error {
+	if !bytes.Contains(response, []byte(`"values"`)) {
+		return errors.New("the query result is empty, so its timing is meaningless")
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func Shared(ctx context.Context, o SharedOptions, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, remove()) }()
-	server, err := s3Server(o.S3).Start(ctx, dir)
+	server, err := startS3(ctx, o.S3, dir)
 	if err != nil {
 		return err
 	}
@@ -50,13 +50,13 @@ func compareSides(ctx context.Context, o SharedOptions, server, dir string, out 
 			return err
 		}
 		defer func() { err = errors.Join(err, s.close()) }()
-	}
-	if err := write(ctx, o.Load, sides); err != nil {
-		return err
+		if err := s.pour(ctx, o.Load, time.Hour, s.tick); err != nil {
+			return err
+		}
 	}
 	fmt.Fprintf(out, "%d samples of %d series over %v\n\n%-52s %10s %10s %7s\n", local.samples, o.Load.Series, o.Load.Duration, "", "directory", "S3", "ratio")
 	line := func(name string, a, b float64) { fmt.Fprintf(out, "%-52s %10.2f %10.2f %7.2f\n", name, a, b, b/a) }
-	line("CPU a sample written, flushed and merged, µs", local.micros(), s3.micros())
+	line("CPU a sample written, flushed and merged, µs", local.micros(local.write, local.flush, local.compact), s3.micros(s3.write, s3.flush, s3.compact))
 	questions := sharedQuestions(o.Load)
 	for _, q := range questions {
 		for _, cold := range []bool{true, false} {
@@ -64,7 +64,7 @@ func compareSides(ctx context.Context, o SharedOptions, server, dir string, out 
 			if err != nil {
 				return err
 			}
-			line(q.name+map[bool]string{true: ", no local copies, ms", false: ", with copies, ms"}[cold], millis(t[0]), millis(t[1]))
+			line(q.name+map[bool]string{true: ", no local copies, ms", false: ", with copies, ms"}[cold], t[0], t[1])
 		}
 	}
 	if err := s3.countAll(ctx, questions, out); err != nil {
@@ -88,11 +88,6 @@ func (s *side) countAll(ctx context.Context, questions []question, out io.Writer
 	return nil
 }
 
-// micros is the CPU time of a sample.
-func (w *week) micros() float64 {
-	return float64((w.write.cpu + w.flush.cpu + w.compact.cpu).Nanoseconds()) / 1000 / float64(w.samples)
-}
-
 // count says what q asks the store for when there are no copies.
 func (s *side) count(ctx context.Context, q question, out io.Writer) error {
 	if err := s.reopen(ctx, false); err != nil {
@@ -102,7 +97,7 @@ func (s *side) count(ctx context.Context, q question, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.ask(ctx, q.expr, q.from, q.to, q.step, nil); err != nil {
+	if _, err := s.ask(ctx, q, nil); err != nil {
 		return err
 	}
 	after, err := s.objects.traffic()
@@ -137,43 +132,33 @@ func countSteady(ctx context.Context, l workload.Load, server, dir string, out i
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	r, err := workload.NewRequests(l, weekRequest)
-	if err != nil {
+	if err := s.pour(ctx, l, tickInterval, func(ctx context.Context) error {
+		return errors.Join(s.tick(ctx), s.compactor.RunOnce(ctx, compactor.OnceOptions{Expire: true, Collect: true}))
+	}); err != nil {
 		return err
-	}
-	steps := int(10 * time.Minute / l.Step)
-	for until := steps; until <= l.Steps(); until += steps {
-		if err := s.tick(ctx, l, r, until); err != nil {
-			return err
-		}
-		if err := s.compactor.RunOnce(ctx, compactor.OnceOptions{Expire: true, Collect: true}); err != nil {
-			return err
-		}
 	}
 	fmt.Fprintf(out, "\n%d series every %v for %v, files in S3: requests\n%-52s %8s %8s %8s %8s %8s\n", l.Series, l.Step, l.Duration, "", "put", "get", "head", "list", "delete")
-	worked, err := s.objects.traffic()
-	if err != nil {
-		return err
+	var before traffic
+	var all float64
+	for _, step := range []struct {
+		name           string
+		run            compactor.OnceOptions
+		share, monthly float64 // What the line shows, and how often that occurs in a month.
+	}{
+		{"an hour", compactor.OnceOptions{}, 1 / l.Duration.Hours(), month.Hours()},
+		{"each search for orphans, daily", compactor.OnceOptions{Orphans: true}, 1, month.Hours() / 24},
+		{"each check of the files of this time, monthly", compactor.OnceOptions{Scrub: true}, 1, month.Hours() / l.Duration.Hours()},
+	} {
+		if err := s.compactor.RunOnce(ctx, step.run); err != nil {
+			return err
+		}
+		after, err := s.objects.traffic()
+		if err != nil {
+			return err
+		}
+		all += step.monthly * after.since(before).print(out, step.name, step.share)
+		before = after
 	}
-	hourly := worked.print(out, "an hour", 1/l.Duration.Hours())
-	// A day's orphans are looked for daily, and all files are read again monthly.
-	if err := s.compactor.RunOnce(ctx, compactor.OnceOptions{Orphans: true}); err != nil {
-		return err
-	}
-	searched, err := s.objects.traffic()
-	if err != nil {
-		return err
-	}
-	search := searched.since(worked).print(out, "each search for orphans, daily", 1)
-	if err := s.compactor.RunOnce(ctx, compactor.OnceOptions{Scrub: true}); err != nil {
-		return err
-	}
-	scrubbed, err := s.objects.traffic()
-	if err != nil {
-		return err
-	}
-	scrub := scrubbed.since(searched).print(out, "each check of the files of this time, monthly", 1)
-	all := month.Hours()*(hourly+search/24) + scrub*month.Hours()/l.Duration.Hours()
 	var bytes int64
 	for _, level := range s.levels() {
 		bytes += level.bytes
@@ -195,25 +180,13 @@ func (t traffic) print(out io.Writer, name string, share float64) float64 {
 
 // SharedOptions are the options of Shared.
 type SharedOptions struct {
-	Dir    string        // For the data; "" is a temporary one.
-	Load   workload.Load // Of the comparison.
-	Steady workload.Load // Whose requests to the store are counted.
-	S3     string        // The binary of versitygw.
+	Options               // Load is that of the comparison.
+	Steady  workload.Load // Whose requests to the store are counted.
+	S3      string        // The binary of versitygw.
 	// Postgres is the URL of an empty database. Without one no catalog is measured.
 	Postgres string
 	Files    int    // Of the catalog, in the end.
-	Adapter  string // Our binary; "" is the one that workload.Adapter finds.
-}
-
-// DefaultSharedOptions are those of the published figures: a calendar month of 2,000
-// series, and a day of 10,000.
-func DefaultSharedOptions() SharedOptions {
-	start := time.Date(2026, 9, 1, 0, 0, 0, 0, time.UTC)
-	return SharedOptions{
-		Load:   workload.Load{Series: 2000, Start: start, Duration: 30 * 24 * time.Hour, Step: 5 * time.Minute, Seed: 1},
-		Steady: workload.Load{Series: 10_000, Start: start, Duration: 24 * time.Hour, Step: 15 * time.Second, Seed: 1},
-		S3:     "versitygw", Files: 100_000,
-	}
+	Adapter  string // Our binary; "" is the one that workload.Herringbone finds.
 }
 
 // comparedPrefix is where the files of the comparison are.

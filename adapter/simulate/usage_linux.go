@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"herringbone/adapter/bench/workload"
 )
 
 // usage is what the process has used so far.
@@ -17,11 +17,9 @@ type usage struct {
 }
 
 func readUsage() (u usage, err error) {
-	var r unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &r); err != nil {
-		return u, fmt.Errorf("read CPU time: %w", err)
+	if u.cpu, err = workload.CPUTime(os.Getpid()); err != nil {
+		return u, err
 	}
-	u.cpu = time.Duration(r.Utime.Nano() + r.Stime.Nano())
 	text, err := os.ReadFile("/proc/self/io")
 	if err != nil {
 		return u, fmt.Errorf("read bytes written: %w", err)

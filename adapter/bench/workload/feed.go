@@ -388,6 +388,3 @@ func (r *Requests) Next(until int) (body []byte, samples int, ok bool) {
 	b, ok := r.shard.Next(until)
 	return b.Bytes, b.Samples, ok
 }
-
-// Headers are what a sender puts on each of them.
-func (r *Requests) Headers() map[string]string { return Protocol1.Headers() }

@@ -2,7 +2,7 @@ package workload
 
 import (
 	"bufio"
-	"context"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -24,11 +24,56 @@ import (
 // CPU time and memory can be read on Linux; elsewhere they are errors that wrap
 // errors.ErrUnsupported. Sizes are bytes.
 
-// CPUTimeWithChildren is CPUTime of a process and of those that it has started and that run.
+// Cost is the wall-clock time of an operation and the CPU time that a server used during it.
+type Cost struct{ Wall, CPU time.Duration }
+
+// Measure runs f and adds its cost to c. clock is CPUTime or CPUTimeWithChildren, and is not read if pid is 0.
+func (c *Cost) Measure(clock func(pid int) (time.Duration, error), pid int, f func() error) error {
+	if pid == 0 {
+		clock = func(int) (time.Duration, error) { return 0, nil }
+	}
+	before, err := clock(pid)
+	if err != nil {
+		return err
+	}
+	begin := time.Now()
+	err = f()
+	c.Wall += time.Since(begin)
+	after, cpuErr := clock(pid)
+	if cpuErr == nil {
+		c.CPU += after - before
+	}
+	return errors.Join(err, cpuErr)
+}
+
+// SumMetrics adds up series in the Prometheus text format. A name selects all series of a metric, or one series if it
+// includes the labels.
+func SumMetrics(page []byte, names ...string) (sum float64, err error) {
+	for line := range strings.Lines(string(page)) {
+		if slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(line, n+" ") || strings.HasPrefix(line, n+"{") }) {
+			v, err := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' ')+1:]), 64)
+			if err != nil {
+				return 0, fmt.Errorf("parse metrics: %w", err)
+			}
+			sum += v
+		}
+	}
+	return sum, nil
+}
+
+// CPUTimeWithChildren is CPUTime of a process and of its children. Children that have exited count in ticks of 10 ms.
 func CPUTimeWithChildren(pid int) (time.Duration, error) {
 	sum, err := CPUTime(pid)
 	if err != nil {
 		return 0, err
+	}
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return 0, err
+	}
+	for _, field := range strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))[13:15] { // cutime and cstime.
+		ticks, _ := strconv.Atoi(field)
+		sum += time.Duration(ticks) * 10 * time.Millisecond
 	}
 	lists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	if err != nil {
@@ -101,27 +146,18 @@ func parseMemory(r io.Reader) (Memory, error) {
 	return m, nil
 }
 
-// Watch samples the memory of a process until ctx ends and returns the greatest
-// RssAnon it saw. A process that ends ends the watch.
-func Watch(ctx context.Context, pid int) int64 {
-	return WatchMost(ctx, pid, 200*time.Millisecond).Anon
-}
-
-// WatchMost samples the memory of a process until ctx ends and returns the
-// greatest of each figure. A process that ends ends the watch.
-func WatchMost(ctx context.Context, pid int, every time.Duration) (most Memory) {
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+// WatchMemory runs f, samples the memory of a process during that time, and returns the maximum of each figure.
+// The figures are 0 if there is no such process.
+func WatchMemory(pid int, every time.Duration, f func() error) (most Memory, err error) {
+	done := make(chan error)
+	go func() { done <- f() }()
 	for {
-		m, err := ReadMemory(pid)
-		if err != nil {
-			return most
-		}
+		m, _ := ReadMemory(pid)
 		most = Memory{Peak: max(most.Peak, m.Peak), Resident: max(most.Resident, m.Resident), Anon: max(most.Anon, m.Anon)}
 		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return most
+		case <-time.After(every):
+		case err := <-done:
+			return most, err
 		}
 	}
 }

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"debug/buildinfo"
 	"errors"
@@ -39,81 +40,98 @@ import (
 type Peer struct {
 	Name   string
 	Binary string // Path, or name to look for on PATH.
-	// Args may write files (a configuration) into dir.
-	Args    func(dir, address string) ([]string, error)
-	Version []string // Arguments that print it.
-	Ready   string   // Path that answers 200 when ready.
-	Write   string   // Path of remote-write 1.0.
-	After   string   // Paths as in Target; empty is none.
+	// In Args and Config, $DIR stands for the data directory and $ADDRESS for the listen address.
+	Args    []string
+	Config  string // If set, it is written to a file and passed with --config.file.
+	Version string // The argument that prints the version.
+	Ready   string // Path that answers 200 when ready.
+	After   string // Paths as in Target; empty is none.
 	disk    string
-	data    string // Directory to measure, below the data directory.
-	Size    string // The metric with the size of the live files, including indexes.
-	Sync    string // What an acknowledgement means for the disk.
+	data    string   // Directory to measure, below the data directory.
+	compact string   // Path that runs the merges that are due and waits for them.
+	busy    []string // Metrics that are 0 when no flush or merge is pending.
+	Size    []string // Metrics that add up to the size of the live files, including indexes.
+	Sync    string   // What an acknowledgement means for the disk.
 }
 
-// Adapter is our binary: the one that is given, or the one beside this program, or a name to
-// look for on PATH.
-func Adapter(path string) (string, error) {
-	if path != "" {
-		return path, nil
+// Prometheus returns a Prometheus server that accepts remote write.
+func Prometheus(binary string) Peer {
+	return Peer{
+		Name: "prometheus", Binary: binary, Version: "--version", Config: "global: {}\n",
+		Args: []string{
+			"--storage.tsdb.path=$DIR", "--web.listen-address=$ADDRESS",
+			"--web.enable-remote-write-receiver", "--web.enable-admin-api", "--storage.tsdb.retention.time=100y", "--log.level=warn",
+		},
+		Ready: "/-/ready", disk: "/api/v1/admin/tsdb/snapshot", data: "snapshots",
+		Sync: "answers after a write to its WAL, which is synced only when a segment of 128 MB is full; disk: a snapshot, all samples in blocks",
 	}
-	self, err := os.Executable()
-	if err != nil {
-		return "", fmt.Errorf("locate the running binary: %w", err)
+}
+
+// VictoriaMetrics returns a single-node VictoriaMetrics server.
+func VictoriaMetrics(binary string) Peer {
+	return Peer{
+		Name: "victoria-metrics", Binary: binary, Version: "--version",
+		Args:  []string{"-storageDataPath=$DIR", "-httpListenAddr=$ADDRESS", "-loggerLevel=WARN", "-retentionPeriod=100y"},
+		Ready: "/health", After: "/internal/force_flush",
+		busy: []string{"vm_pending_rows", "vm_active_merges", `vm_rows{type="storage/inmemory"}`, `vm_rows{type="indexdb/inmemory"}`},
+		// The other types of this metric describe memory.
+		Size: []string{`vm_data_size_bytes{type="storage/small"}`, `vm_data_size_bytes{type="storage/big"}`, `vm_data_size_bytes{type="indexdb/file"}`},
+		Sync: "no WAL: answers from memory, writes within seconds; disk: the data directory",
 	}
+}
+
+// Herringbone returns a node with an optional configuration. An empty binary is looked up next to this program and then in PATH.
+func Herringbone(binary, config string) Peer {
 	const name = "herringbone"
-	if beside, err := exec.LookPath(filepath.Join(filepath.Dir(self), name)); err == nil {
-		return beside, nil
+	if self, err := os.Executable(); err == nil && binary == "" {
+		binary, _ = exec.LookPath(filepath.Join(filepath.Dir(self), name))
 	}
-	return name, nil
-}
-
-// All lists the stores that are compared, in the order of the report. The first is the
-// reference for answers and ratios. Binaries are paths, or names to look for on PATH.
-func All(prometheus, victoriaMetrics, adapter string) []Peer {
-	return []Peer{
-		{
-			Name: "prometheus", Binary: prometheus, Args: prometheusArgs, Version: []string{"--version"},
-			Ready: "/-/ready", Write: "/api/v1/write", disk: "/api/v1/admin/tsdb/snapshot", data: "snapshots",
-			Sync: "answers after a write to its WAL, which is synced only when a segment of 128 MB is full; disk: a snapshot, all samples in blocks",
-		},
-		{
-			Name: "victoria-metrics", Binary: victoriaMetrics, Version: []string{"--version"},
-			Args: func(dir, address string) ([]string, error) {
-				return []string{"-storageDataPath=" + dir, "-httpListenAddr=" + address, "-loggerLevel=WARN", "-retentionPeriod=100y"}, nil
-			},
-			Ready: "/health", Write: "/api/v1/write", After: "/internal/force_flush", Size: "vm_data_size_bytes",
-			Sync: "no WAL: answers from memory, writes within seconds; disk: the data directory",
-		},
-		{
-			Name: "herringbone", Binary: adapter, Version: []string{"version"},
-			Args: func(dir, address string) ([]string, error) {
-				return []string{"--data.dir=" + dir, "--web.listen-address=" + address, "--web.enable-admin-api", "--self-monitoring=false"}, nil
-			},
-			Ready: "/-/ready", Write: "/api/v1/write", After: "/-/flush", Size: "herringbone_compactor_level_bytes",
-			Sync: "answers after fdatasync of its WAL; disk: the data directory after a flush",
-		},
+	return Peer{
+		Name: name, Binary: cmp.Or(binary, name), Version: "version", Config: config,
+		Args:  []string{"--data.dir=$DIR", "--web.listen-address=$ADDRESS", "--web.enable-admin-api", "--self-monitoring=false"},
+		Ready: "/-/ready", After: "/-/flush", compact: "/-/compact", Size: []string{"herringbone_compactor_level_bytes"},
+		Sync: "answers after fdatasync of its WAL; disk: the data directory after a flush",
 	}
 }
 
-func prometheusArgs(dir, address string) ([]string, error) {
-	config := filepath.Join(filepath.Dir(dir), "prometheus.yml")
-	if err := os.WriteFile(config, []byte("global: {}\n"), 0o644); err != nil {
-		return nil, fmt.Errorf("write configuration: %w", err)
+// WithServers starts the peers in a new directory below parent, calls f and stops them. An empty parent is the system's
+// temporary directory. The new directory is removed unless keep is set.
+func WithServers(ctx context.Context, parent string, keep bool, peers []Peer, f func([]*Server) error) (err error) {
+	root, err := os.MkdirTemp(parent, "herringbone-bench-")
+	if err != nil {
+		return fmt.Errorf("create directory: %w", err)
 	}
-	return []string{
-		"--config.file=" + config, "--storage.tsdb.path=" + dir, "--web.listen-address=" + address,
-		"--web.enable-remote-write-receiver", "--web.enable-admin-api", "--storage.tsdb.retention.time=100y", "--log.level=warn",
-	}, nil
+	var servers []*Server
+	defer func() {
+		for _, s := range servers {
+			err = errors.Join(err, s.Stop())
+		}
+		if !keep {
+			err = errors.Join(err, os.RemoveAll(root))
+		}
+	}()
+	for _, p := range peers {
+		s, err := p.Start(ctx, root)
+		if err != nil {
+			return err
+		}
+		servers = append(servers, s)
+	}
+	return f(servers)
 }
 
-// Server is a peer that runs. Stop must be called once.
+// WithServer is WithServers for one peer in a temporary directory.
+func WithServer(ctx context.Context, p Peer, f func(*Server) error) error {
+	return WithServers(ctx, "", false, []Peer{p}, func(s []*Server) error { return f(s[0]) })
+}
+
+// Server is a peer that runs. Stop must be called.
 type Server struct {
 	Peer    Peer
 	Version string
-	Base    string // http://address
-	dir     string
-	log     string
+	Base    string       // http://address
+	Dir     string       // Holds the data directory, the log and the configuration.
+	client  *http.Client // For requests that are not timed.
 	cmd     *exec.Cmd
 	ended   chan struct{} // Closed when the process has ended.
 }
@@ -127,43 +145,51 @@ func (p Peer) Start(ctx context.Context, root string) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %s %w", p.Name, p.Binary, ErrAbsent)
 	}
-	s := &Server{Peer: p, Version: readVersion(ctx, path, p.Version), ended: make(chan struct{})}
-	if err := s.launch(ctx, path, root); err != nil {
-		return nil, fmt.Errorf("start %s: %w", p.Name, err)
-	}
-	if err := s.waitReady(ctx); err != nil {
-		err = fmt.Errorf("start %s: %w; last log lines: %s", p.Name, err, s.logEnd())
-		return nil, errors.Join(err, s.Stop())
-	}
-	return s, nil
+	s := &Server{Peer: p, Version: readVersion(ctx, path, p.Version), Dir: filepath.Join(root, p.Name), client: NewClient(2, 30*time.Minute)}
+	return s, s.start(ctx)
 }
 
-func (s *Server) launch(ctx context.Context, path, root string) error {
-	s.dir = filepath.Join(root, s.Peer.Name, "data")
-	s.log = filepath.Join(root, s.Peer.Name, "log")
-	if err := os.MkdirAll(s.dir, 0o755); err != nil {
-		return err
+func (s *Server) start(ctx context.Context) error {
+	if err := s.launch(); err != nil {
+		return fmt.Errorf("start %s: %w", s.Peer.Name, err)
 	}
+	if err := s.waitReady(ctx); err != nil {
+		return errors.Join(fmt.Errorf("start %s: %w; last log lines: %s", s.Peer.Name, err, s.logEnd()), s.Stop())
+	}
+	return nil
+}
+
+func (s *Server) launch() error {
+	data := filepath.Join(s.Dir, "data")
 	address, err := freeAddress()
-	if err != nil {
+	if err := errors.Join(err, os.MkdirAll(data, 0o755)); err != nil {
 		return err
 	}
-	args, err := s.Peer.Args(s.dir, address)
-	if err != nil {
-		return err
+	expand := strings.NewReplacer("$DIR", data, "$ADDRESS", address).Replace
+	var args []string
+	if s.Peer.Config != "" {
+		file := filepath.Join(s.Dir, "config.yml")
+		if err := os.WriteFile(file, []byte(expand(s.Peer.Config)), 0o600); err != nil {
+			return err
+		}
+		args = append(args, "--config.file="+file)
 	}
-	log, err := os.Create(s.log)
+	for _, arg := range s.Peer.Args {
+		args = append(args, expand(arg))
+	}
+	log, err := os.Create(filepath.Join(s.Dir, "log"))
 	if err != nil {
 		return err
 	}
 	defer log.Close() // The process has its own copy.
 	s.Base = "http://" + address
 	// Not bound to ctx: stop ends it, gently first.
-	s.cmd = exec.Command(path, args...)
-	s.cmd.Stdout, s.cmd.Stderr = log, log
-	if err := s.cmd.Start(); err != nil {
+	cmd := exec.Command(s.Peer.Binary, args...)
+	cmd.Stdout, cmd.Stderr = log, log
+	if err := cmd.Start(); err != nil {
 		return err
 	}
+	s.cmd, s.ended = cmd, make(chan struct{})
 	go func() {
 		defer close(s.ended)
 		_ = s.cmd.Wait() // How it ended is in cmd.ProcessState.
@@ -194,7 +220,7 @@ func (s *Server) waitReady(ctx context.Context) error {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if answers(ctx, client, s.Base+s.Peer.Ready) {
+		if _, err := Get(ctx, client, s.Base+s.Peer.Ready); err == nil {
 			return nil
 		}
 		select {
@@ -207,22 +233,10 @@ func (s *Server) waitReady(ctx context.Context) error {
 	}
 }
 
-func answers(ctx context.Context, c *http.Client, address string) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return false
-	}
-	resp, err := c.Do(req)
-	if err != nil {
-		return false
-	}
-	resp.Body.Close()
-	return resp.StatusCode == http.StatusOK
-}
-
 // Stop ends the process that Start began, and no other: an interrupt, and after
 // stopTimeout a kill. It returns when the process has ended.
 func (s *Server) Stop() error {
+	s.client.CloseIdleConnections()
 	err := s.cmd.Process.Signal(os.Interrupt)
 	if errors.Is(err, os.ErrProcessDone) {
 		err = nil
@@ -241,22 +255,62 @@ func (s *Server) Stop() error {
 	return nil
 }
 
-// Restart kills the process, starts it again over the same data and waits until it
-// is ready. The server that it returns, if there is one, takes the place of s.
-func (s *Server) Restart(ctx context.Context, root string) (*Server, time.Duration, error) {
-	err := s.cmd.Process.Kill()
-	<-s.ended
-	if err != nil {
-		return nil, 0, fmt.Errorf("kill %s: %w", s.Peer.Name, err)
+// Restart kills the process, starts it again over the same data and returns how long it took to become ready.
+func (s *Server) Restart(ctx context.Context) (time.Duration, error) {
+	if err := s.cmd.Process.Kill(); err != nil {
+		return 0, fmt.Errorf("kill %s: %w", s.Peer.Name, err)
 	}
+	<-s.ended
 	begin := time.Now()
-	again, err := s.Peer.Start(ctx, root)
-	return again, time.Since(begin), err
+	err := s.start(ctx)
+	return time.Since(begin), err
+}
+
+// Get returns the response to a request that is not timed.
+func (s *Server) Get(ctx context.Context, path string) ([]byte, error) {
+	return Get(ctx, s.client, s.Base+path)
+}
+
+// Post sends an empty request. It does nothing if path is empty.
+func (s *Server) Post(ctx context.Context, path string) error {
+	if path == "" {
+		return nil
+	}
+	return Post(ctx, s.client, s.Base+path)
+}
+
+// Flush makes the server write its in-memory samples to files, if it supports that.
+func (s *Server) Flush(ctx context.Context) error { return s.Post(ctx, s.Peer.After) }
+
+// Metric returns SumMetrics of the server's own metrics.
+func (s *Server) Metric(ctx context.Context, names ...string) (float64, error) {
+	page, err := s.Get(ctx, "/metrics")
+	if err != nil {
+		return 0, fmt.Errorf("read the metrics of %s: %w", s.Peer.Name, err)
+	}
+	return SumMetrics(page, names...)
+}
+
+// WaitIdle flushes the server and waits for the merges that are due. It does not force any other merges.
+func (s *Server) WaitIdle(ctx context.Context) error {
+	if err := errors.Join(s.Flush(ctx), s.Post(ctx, s.Peer.compact)); err != nil {
+		return err
+	}
+	for len(s.Peer.busy) > 0 {
+		// VictoriaMetrics caches its metrics for one second.
+		if err := Pause(ctx, 2*time.Second); err != nil {
+			return fmt.Errorf("wait for %s to finish merging: %w", s.Peer.Name, err)
+		}
+		if busy, err := s.Metric(ctx, s.Peer.busy...); err != nil || busy == 0 {
+			return err
+		}
+	}
+	return nil
 }
 
 // logEnd is the end of the server's log.
 func (s *Server) logEnd() string {
-	text, err := os.ReadFile(s.log)
+	text, err := os.ReadFile(filepath.Join(s.Dir, "log"))
 	if err != nil {
 		return err.Error()
 	}
@@ -268,7 +322,7 @@ func (s *Server) PID() int { return s.cmd.Process.Pid }
 
 // WriteTarget is the server as bench write sees it.
 func (s *Server) WriteTarget() Target {
-	t := Target{Name: s.Peer.Name, URL: s.Base + s.Peer.Write, PID: s.PID(), Dir: filepath.Join(s.dir, s.Peer.data)}
+	t := Target{Name: s.Peer.Name, URL: s.Base + "/api/v1/write", PID: s.PID(), Dir: filepath.Join(s.Dir, "data", s.Peer.data)}
 	if s.Peer.After != "" {
 		t.After = s.Base + s.Peer.After
 	}
@@ -285,10 +339,10 @@ func (s *Server) QueryTarget() Target {
 
 // readVersion returns the first line that the binary prints about itself or, if that is empty, the version of
 // the module that it was installed from.
-func readVersion(ctx context.Context, path string, args []string) string {
+func readVersion(ctx context.Context, path, arg string) string {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	if out, err := exec.CommandContext(ctx, path, args...).CombinedOutput(); err == nil {
+	if out, err := exec.CommandContext(ctx, path, arg).CombinedOutput(); err == nil {
 		first, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
 		if first != "" {
 			return first
@@ -424,7 +478,7 @@ func (s *Sender) Send(ctx context.Context, b Request) error {
 	backoff := firstBackoff
 	for attempt := 0; ; attempt++ {
 		begin := time.Now()
-		ans, err := s.attempt(ctx, b, attempt)
+		wait, err := s.attempt(ctx, b, attempt)
 		if err == nil {
 			s.Latencies = append(s.Latencies, time.Since(begin))
 			s.Samples += int64(b.Samples)
@@ -436,21 +490,18 @@ func (s *Sender) Send(ctx context.Context, b Request) error {
 		if attempt == s.retries {
 			return fmt.Errorf("gave up after %d retries: %w", attempt, err)
 		}
-		if err := Pause(ctx, min(max(backoff, ans.retryAfter), maxBackoff)); err != nil {
+		if err := Pause(ctx, min(max(backoff, wait), maxBackoff)); err != nil {
 			return err
 		}
 		backoff = min(2*backoff, maxBackoff)
 	}
 }
 
-type answered struct {
-	retryAfter time.Duration
-}
-
-func (s *Sender) attempt(ctx context.Context, b Request, attempt int) (answered, error) {
+// attempt returns the Retry-After time of the response.
+func (s *Sender) attempt(ctx context.Context, b Request, attempt int) (time.Duration, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, s.url, bytes.NewReader(b.Bytes))
 	if err != nil {
-		return answered{}, series.Errorf(series.ErrInvalid, "%w", err)
+		return 0, series.Errorf(series.ErrInvalid, "%w", err)
 	}
 	for k, v := range s.protocol.Headers() {
 		req.Header.Set(k, v)
@@ -461,16 +512,16 @@ func (s *Sender) attempt(ctx context.Context, b Request, attempt int) (answered,
 	resp, err := s.client.Do(req)
 	if err != nil {
 		s.Statuses["connection"]++
-		return answered{}, err
+		return 0, err
 	}
 	defer resp.Body.Close()
 	s.Statuses[strconv.Itoa(resp.StatusCode)]++
-	return answered{retryAfter: retryAfter(resp.Header, time.Now())}, s.judge(resp, b)
+	return retryAfter(resp.Header, time.Now()), s.judge(resp, b)
 }
 
 func (s *Sender) judge(resp *http.Response, b Request) error {
 	if resp.StatusCode/100 != 2 {
-		err := fmt.Errorf("%s: %s", resp.Status, Excerpt(resp.Body))
+		err := fmt.Errorf("%s: %s", resp.Status, excerpt(resp.Body))
 		if resp.StatusCode/100 == 5 || resp.StatusCode == http.StatusTooManyRequests {
 			return err
 		}
@@ -583,33 +634,60 @@ func NewClient(connections int, timeout time.Duration) *http.Client {
 	}
 }
 
-// Post posts nothing to an address and wants a 2xx.
-func Post(ctx context.Context, c *http.Client, address string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(nil))
+// Open sends a request and returns the body of the response, which the caller closes. A status other than 2xx is an error.
+func Open(ctx context.Context, c *http.Client, method, address, contentType string, body io.Reader) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, method, address, body)
 	if err != nil {
-		return fmt.Errorf("post %s: %w", address, err)
+		return nil, err
+	}
+	if contentType != "" {
+		req.Header.Set("Content-Type", contentType)
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		return err // Names method and address already.
+		return nil, err // Names method and address already.
 	}
-	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("post %s: %s: %s", address, resp.Status, Excerpt(resp.Body))
+		defer resp.Body.Close()
+		return nil, fmt.Errorf("%s %s: %s: %s", method, req.URL.Path, resp.Status, excerpt(resp.Body))
 	}
-	return nil
+	return resp.Body, nil
 }
 
-// MaxAnswer bounds what is read of an answer, in bytes.
-const MaxAnswer = 1 << 30
+// Fetch is Open that copies the response to w.
+func Fetch(ctx context.Context, c *http.Client, method, address string, body io.Reader, w io.Writer) error {
+	response, err := Open(ctx, c, method, address, "", body)
+	if err != nil {
+		return err
+	}
+	defer response.Close()
+	const limit = 1 << 30
+	n, err := io.Copy(w, io.LimitReader(response, limit+1))
+	if n > limit {
+		return errors.New("response is larger than 1 GiB")
+	}
+	return err
+}
+
+// Get returns the body of a successful response.
+func Get(ctx context.Context, c *http.Client, address string) ([]byte, error) {
+	var b bytes.Buffer
+	err := Fetch(ctx, c, http.MethodGet, address, nil, &b)
+	return b.Bytes(), err
+}
+
+// Post posts nothing to an address and wants a 2xx.
+func Post(ctx context.Context, c *http.Client, address string) error {
+	return Fetch(ctx, c, http.MethodPost, address, nil, io.Discard)
+}
 
 // UnixSeconds is a time as the query API reads it.
 func UnixSeconds(t time.Time) string {
 	return strconv.FormatFloat(float64(t.UnixMilli())/1000, 'f', -1, 64)
 }
 
-// Excerpt reads the beginning of an error answer.
-func Excerpt(r io.Reader) string {
+// excerpt reads the beginning of an error answer.
+func excerpt(r io.Reader) string {
 	text, err := io.ReadAll(io.LimitReader(r, 1<<10))
 	if err != nil {
 		return err.Error()

@@ -120,13 +120,13 @@ func NewSQLShard(l SQLLoad, size, index, shards int) *sqlShard {
 }
 
 func (s *sqlShard) Next(until int) (Request, bool) {
-	until = min(until, s.load.ticks())
+	until = min(until, s.load.Ticks())
 	s.skip()
 	if s.tick >= until || len(s.members) == 0 {
 		return Request{}, false
 	}
 	b := Request{Step: s.tick}
-	for b.Samples < s.size && s.tick < s.load.ticks() {
+	for b.Samples < s.size && s.tick < s.load.Ticks() {
 		b.Samples += s.minute(s.members[s.at])
 		s.at++
 		s.skip()
@@ -227,8 +227,8 @@ func (l SQLLoad) Aligned(now time.Time) SQLLoad {
 
 func (l SQLLoad) start() time.Time { return l.End.Add(-time.Duration(l.YearDays) * Day) }
 
-// ticks are the whole minutes of the load, in which samples are sent.
-func (l SQLLoad) ticks() int { return l.YearDays * int(Day/yearGap) }
+// Ticks are the whole minutes of the load, in which samples are sent.
+func (l SQLLoad) Ticks() int { return l.YearDays * int(Day/yearGap) }
 
 // firstTick is the tick in which the series begin that are not the year's.
 func (l SQLLoad) firstTick() int { return (l.YearDays - l.Days) * int(Day/yearGap) }

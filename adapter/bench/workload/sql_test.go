@@ -25,7 +25,7 @@ func drainSQL(t *testing.T, l SQLLoad, shards int) map[string][]workloadtest.Sta
 	for i := range shards {
 		s, last := NewSQLShard(l, 50, i, shards), 0
 		for {
-			b, ok := s.Next(l.ticks())
+			b, ok := s.Next(l.Ticks())
 			if !ok {
 				break
 			}
@@ -80,7 +80,7 @@ func TestSQLLoadIsWhatItSays(t *testing.T) {
 func TestSQLShardStops(t *testing.T) {
 	l := testSQLLoad()
 	s := NewSQLShard(l, 50, 0, 1)
-	for until := range l.ticks() + 1 {
+	for until := range l.Ticks() + 1 {
 		for {
 			b, ok := s.Next(until)
 			if !ok {

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+
+	"github.com/alecthomas/kingpin/v2"
+
+	"herringbone/adapter/bench/workload"
+)
+
+// serverOptions select the servers of a comparison. Each field is a path, or a name to look up in PATH.
+type serverOptions struct {
+	Prometheus, VictoriaMetrics string // Skipped if empty or not found.
+	Baseline                    string // Skipped if empty.
+	Adapter                     string
+}
+
+func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
+	if prometheus {
+		c.Flag("prometheus", "Path to the Prometheus binary. Skipped if empty or not found.").Default("prometheus").StringVar(&o.Prometheus)
+	}
+	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if empty or not found.").Default("victoria-metrics").StringVar(&o.VictoriaMetrics)
+	c.Flag("baseline", "Path to another herringbone binary to include, such as the previous release.").StringVar(&o.Baseline)
+	adapterFlag(c, &o.Adapter)
+}
+
+// peers returns the servers in the order of the reports. The first is the reference for results, and the last is Adapter.
+func (o serverOptions) peers(out io.Writer) (peers []workload.Peer, err error) {
+	for _, p := range []workload.Peer{workload.Prometheus(o.Prometheus), workload.VictoriaMetrics(o.VictoriaMetrics)} {
+		if _, err := exec.LookPath(p.Binary); err == nil {
+			peers = append(peers, p)
+		} else if p.Binary != "" {
+			fmt.Fprintf(out, "%s: skipped: %s %v\n", p.Name, p.Binary, workload.ErrAbsent)
+		}
+	}
+	if o.Baseline != "" {
+		p := workload.Herringbone(o.Baseline, "")
+		p.Name = "baseline"
+		peers = append(peers, p)
+	}
+	peers = append(peers, workload.Herringbone(o.Adapter, ""))
+	for _, p := range peers {
+		if _, err := exec.LookPath(p.Binary); err != nil {
+			return nil, fmt.Errorf("start %s: %s %w", p.Name, p.Binary, workload.ErrAbsent)
+		}
+	}
+	return peers, nil
+}
+
+// withServers runs f with all selected servers, as workload.WithServers does.
+func (o serverOptions) withServers(ctx context.Context, parent string, keep bool, out io.Writer, f func([]*workload.Server) error) error {
+	peers, err := o.peers(out)
+	if err != nil {
+		return err
+	}
+	return workload.WithServers(ctx, parent, keep, peers, func(servers []*workload.Server) error {
+		for _, s := range servers {
+			fmt.Fprintf(out, "%s: %s; %s\n", s.Peer.Name, s.Version, s.Peer.Sync)
+		}
+		if keep {
+			fmt.Fprintf(out, "files are in %s\n", filepath.Dir(servers[0].Dir))
+		}
+		return f(servers)
+	})
+}
+
+func machine() string {
+	return fmt.Sprintf("machine: %d CPUs, %s/%s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH)
+}
