@@ -83,9 +83,9 @@ type otherKeys struct {
 	of map[*Series][]identity
 }
 
-// mostKeys is how many other keys of a series are remembered. Senders keep to one order;
+// maxOtherKeys is how many other keys of a series are remembered. Senders keep to one order;
 // of those that do not, each write is parsed.
-const mostKeys = 4
+const maxOtherKeys = 4
 
 // add remembers a key of a series, and returns the oldest one if it is to be forgotten for
 // that. ok is false if the series has left: then nobody would take the key out.
@@ -99,10 +99,10 @@ func (o *otherKeys) add(s *Series, id identity) (oldest identity, forget, ok boo
 		o.of = map[*Series][]identity{}
 	}
 	ids := o.of[s]
-	if len(ids) == mostKeys {
+	if len(ids) == maxOtherKeys {
 		oldest, forget = ids[0], true
 		copy(ids, ids[1:])
-		ids = ids[:mostKeys-1]
+		ids = ids[:maxOtherKeys-1]
 	}
 	o.of[s] = append(ids, id)
 	return oldest, forget, true

@@ -50,7 +50,7 @@ type Origin struct {
 }
 
 // refTable finds the series of a segment by their references, which are given in order.
-type refTable = hashTable[Chunks]
+type refTable = idTable[Chunks]
 
 // silent is for decoders, which warn of histograms that they leave out.
 var silent = slog.New(slog.DiscardHandler)
@@ -331,7 +331,7 @@ type RecordReader struct {
 	origins map[uint64]*Origin
 }
 
-// NewRecordReader returns a Reader that has read nothing.
+// NewRecordReader returns a RecordReader that has read nothing.
 func NewRecordReader(g *Generation, now int64) *RecordReader {
 	return &RecordReader{target: target{gen: g, now: now, Metadata: func(series.Tenant, []series.Metadata, int64) {}}, origins: map[uint64]*Origin{}}
 }

@@ -31,7 +31,7 @@ type chunk struct {
 	starts    uint32 // Where the arena keeps its start timestamps, 0 while there are none.
 	room      uint8  // For how many floats; 0: it is a list of histograms.
 	n         uint8  // Floats.
-	behind    bool   // Its first sample was not the newest of the series: see Series.at.
+	late      bool   // Its first sample was not the newest of the series: see arena.startsBefore.
 	sorted    bool   // Times strictly increase.
 }
 
@@ -85,17 +85,18 @@ func (c *chunk) first() int64 {
 	return c.base
 }
 
-// begins is the time of a chunk's first float in the order of arrival.
-func (a *arena) begins(c *chunk) int64 {
+// firstTime is the time of a chunk's first float in the order of arrival.
+func (a *arena) firstTime(c *chunk) int64 {
 	if c.offsets == 0 {
 		return c.first()
 	}
 	return c.base + int64(a.offsets.get(c.offsets)[0])
 }
 
-// isFirst reports whether no chunk before c has samples at minT or later. See Chunks.search.
-func (a *arena) isFirst(c *chunk, minT int64) bool {
-	return !c.behind && !c.isList() && a.begins(c) < minT
+// startsBefore reports whether c was started before minT with the newest sample of its series. If so, no earlier chunk
+// has samples at minT or later.
+func (a *arena) startsBefore(c *chunk, minT int64) bool {
+	return !c.late && !c.isList() && a.firstTime(c) < minT
 }
 
 // arena hands out chunks by number, from 1. It is the memory of one generation and
@@ -133,7 +134,7 @@ func (a *arena) appendFloat(c *chunk, s record.RefSample) (grown int64) {
 		grown = offsetsBytes
 	}
 	if s.T < c.base {
-		a.begin(c, s.T)
+		a.rebase(c, s.T)
 	}
 	offset := uint32(s.T - c.base)
 	c.maxOffset = max(c.maxOffset, offset)
@@ -145,8 +146,8 @@ func (a *arena) appendFloat(c *chunk, s record.RefSample) (grown int64) {
 	return grown
 }
 
-// begin makes t, which is before all floats of a chunk, its earliest time.
-func (a *arena) begin(c *chunk, t int64) {
+// rebase makes t, which is before all floats of a chunk, its earliest time.
+func (a *arena) rebase(c *chunk, t int64) {
 	earlier := uint32(c.base - t)
 	if c.offsets != 0 {
 		for i := range a.offsets.get(c.offsets)[:c.n] {

@@ -105,7 +105,7 @@ func TestKeysOfOneSeriesAreFew(t *testing.T) {
 			t.Fatal("another series")
 		}
 	}
-	if grown := r.Bytes() - alone; grown > mostKeys*aliasBytes {
+	if grown := r.Bytes() - alone; grown > maxOtherKeys*aliasBytes {
 		t.Errorf("other orders take %d bytes", grown)
 	}
 	if first := write(nil); write(nil) != first {
@@ -113,7 +113,7 @@ func TestKeysOfOneSeriesAreFew(t *testing.T) {
 	}
 	chain := 0
 	for a := &one.own; a != nil; a = a.follower.Load() {
-		if chain++; chain > 2*mostKeys {
+		if chain++; chain > 2*maxOtherKeys {
 			t.Fatal("keys that were forgotten are held on to")
 		}
 	}

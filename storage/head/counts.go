@@ -36,14 +36,14 @@ func (c counts) All() int { return c.Limited() }
 
 // OfMetric counts all series when it is first asked: without a limit nobody needs it.
 func (c counts) OfMetric(name string) int {
-	if c.ofMetric == nil {
-		c.ofMetric = map[string]int{}
+	if c.byMetric == nil {
+		c.byMetric = map[string]int{}
 		c.byID.All(func(_ uint64, s *Series) bool {
 			c.countMetric(s, 1)
 			return true
 		})
 	}
-	return c.ofMetric[name]
+	return c.byMetric[name]
 }
 
 // Matching implements Counts.
@@ -66,18 +66,18 @@ func (t *Index) countSeries(s *Series, n int) {
 
 // countMetric is for those that hold t.mu.
 func (t *Index) countMetric(s *Series, n int) {
-	if t.ofMetric == nil {
+	if t.byMetric == nil {
 		return
 	}
 	name := s.Labels.Get(promlabels.MetricName)
-	before, known := t.ofMetric[name]
+	before, known := t.byMetric[name]
 	switch {
 	case before+n == 0:
-		delete(t.ofMetric, name)
+		delete(t.byMetric, name)
 	case known:
-		t.ofMetric[name] = before + n
+		t.byMetric[name] = before + n
 	default:
-		t.ofMetric[strings.Clone(name)] = n // Else it would hold on to the series.
+		t.byMetric[strings.Clone(name)] = n // Else it would hold on to the series.
 	}
 }
 

@@ -188,7 +188,7 @@ type Tenant struct {
 	shared shared
 
 	times timeRange
-	byID  hashTable[Chunks]
+	byID  idTable[Chunks]
 
 	mu     sync.RWMutex         // Guards series and seen; held while new ones are defined.
 	series []*Chunks            // By ref.
@@ -207,7 +207,7 @@ func newTenant(t series.Tenant, known *Index, a *arena, bytes *atomic.Int64) *Te
 // Known returns the registry of the tenant's series.
 func (m *Tenant) Known() *Index { return m.known }
 
-// Chunks returns what the generation holds of a series, nil if nothing.
+// Series returns what the generation holds of a series, nil if nothing.
 func (m *Tenant) Series(s *Series) *Chunks { return m.byID.Get(s.ID) }
 
 // ErrLeft: a series has left the registry since it was resolved.

@@ -9,9 +9,9 @@ import (
 // series that one sender writes share pages.
 const pageSize = 4096
 
-// hashTable finds entries by the ID of a series. Get needs no lock. IDs that are not
+// idTable finds entries by the ID of a series. Get needs no lock. IDs that are not
 // used take no memory but where others of their page are.
-type hashTable[T any] struct {
+type idTable[T any] struct {
 	mu    sync.Mutex // Held by who changes something. Guards live.
 	live  []int32    // Entries of each page.
 	pages atomic.Pointer[[][]atomic.Pointer[T]]
@@ -21,14 +21,14 @@ type hashTable[T any] struct {
 const firstEntries = 32
 
 // Get returns the entry of id, nil if there is none.
-func (t *hashTable[T]) Get(id uint64) *T {
+func (t *idTable[T]) Get(id uint64) *T {
 	if p, i := t.page(id), id%pageSize; i < uint64(len(p)) {
 		return p[i].Load()
 	}
 	return nil
 }
 
-func (t *hashTable[T]) page(id uint64) []atomic.Pointer[T] {
+func (t *idTable[T]) page(id uint64) []atomic.Pointer[T] {
 	pages := t.pages.Load()
 	if pages == nil || id/pageSize >= uint64(len(*pages)) {
 		return nil
@@ -38,7 +38,7 @@ func (t *hashTable[T]) page(id uint64) []atomic.Pointer[T] {
 
 // Set puts the entry of an ID that has none, and returns the bytes of memory that
 // it took.
-func (t *hashTable[T]) Set(id uint64, entry *T) (bytes int64) {
+func (t *idTable[T]) Set(id uint64, entry *T) (bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n, i, p := int(id/pageSize), int(id%pageSize), t.page(id)
@@ -63,7 +63,7 @@ func (t *hashTable[T]) Set(id uint64, entry *T) (bytes int64) {
 
 // Remove takes the entry of an ID away, and returns the bytes of memory that this
 // gives back.
-func (t *hashTable[T]) Remove(id uint64) (bytes int64) {
+func (t *idTable[T]) Remove(id uint64) (bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n, i, p := int(id/pageSize), int(id%pageSize), t.page(id)
@@ -79,7 +79,7 @@ func (t *hashTable[T]) Remove(id uint64) (bytes int64) {
 
 // putPage is for those that hold t.mu. Readers keep the list that they have: it is
 // copied, which is 24 bytes for every 4,096 IDs.
-func (t *hashTable[T]) putPage(n int, p []atomic.Pointer[T]) {
+func (t *idTable[T]) putPage(n int, p []atomic.Pointer[T]) {
 	var list [][]atomic.Pointer[T]
 	if old := t.pages.Load(); old != nil {
 		list = *old
@@ -91,11 +91,11 @@ func (t *hashTable[T]) putPage(n int, p []atomic.Pointer[T]) {
 	t.pages.Store(&copied)
 }
 
-// matchesAll calls yield with the entries in the order of their IDs.
-func (t *hashTable[T]) All(yield func(id uint64, entry *T) bool) { t.From(0)(yield) }
+// All calls yield with the entries in the order of their IDs.
+func (t *idTable[T]) All(yield func(id uint64, entry *T) bool) { t.From(0)(yield) }
 
 // From is All without the entries of IDs below first.
-func (t *hashTable[T]) From(first uint64) func(yield func(id uint64, entry *T) bool) {
+func (t *idTable[T]) From(first uint64) func(yield func(id uint64, entry *T) bool) {
 	return func(yield func(id uint64, entry *T) bool) {
 		pages := t.pages.Load()
 		if pages == nil {

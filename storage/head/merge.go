@@ -106,19 +106,19 @@ func (m *Chunks) MergeFloats(samples []record.RefSample, layer uint16) (grown in
 			continue
 		}
 		repeated = repeated || c != nil
-		if layer == 0 && m.repeats(c, at, s) {
+		if layer == 0 && m.isDuplicate(c, at, s) {
 			continue
 		}
 		more, above := m.merge(layered{series.Histogram{T: s.T, Start: s.ST}, s.V, layer}, c, at)
 		grown, next = grown+more, max(next, above)
 	}
-	return grown, next, repeated
+	return grown + m.indexGrowth(), next, repeated
 }
 
-// repeats reports whether a sample is the one that a chunk has at a place, and no other was ever there.
-// Series.mu is held.
-func (m *Chunks) repeats(c *chunk, at int, s *record.RefSample) bool {
-	return !c.isList() && c.starts == 0 && s.ST == 0 && (m.rare == nil || len(m.rare.latest) == 0) && math.Float64bits(c.floats()[at]) == math.Float64bits(s.V)
+// isDuplicate reports whether a sample is the one that a chunk has at a place, and no other was ever there.
+// Chunks.mu is held.
+func (m *Chunks) isDuplicate(c *chunk, at int, s *record.RefSample) bool {
+	return !c.isList() && c.starts == 0 && s.ST == 0 && (m.rare == nil || len(m.rare.overwrites) == 0) && math.Float64bits(c.floats()[at]) == math.Float64bits(s.V)
 }
 
 // Above returns the layer in which all of the samples are seen instead of others, 0 if there is none:
@@ -131,7 +131,7 @@ func (m *Chunks) Above(samples []record.RefSample) (layer uint16) {
 		if c == nil {
 			return 0
 		}
-		there, new := m.seen(c, at, s.T), layered{value: s.V}
+		there, new := m.visible(c, at, s.T), layered{value: s.V}
 		if there.layer >= MaxLayer || there.isStale() || new.isStale() || there.sameValue(&new) {
 			return 0
 		}
@@ -150,7 +150,7 @@ func (m *Chunks) MergeHistograms(histograms []series.Histogram, layer uint16) (g
 		more, above := m.merge(layered{h, 0, layer}, c, at)
 		grown, next = grown+more, max(next, above)
 	}
-	return grown, next, repeated
+	return grown + m.indexGrowth(), next, repeated
 }
 
 // MergeLast adds a sample that was written after all that are there, and returns the bytes of memory
@@ -162,16 +162,16 @@ func (m *Chunks) MergeLast(h series.Histogram, value float64) (grown int64) {
 	s := layered{h, value, 0}
 	c, at := m.search(s.T)
 	if c == nil {
-		return m.add(&s)
+		return m.add(&s) + m.indexGrowth()
 	}
-	there := m.seen(c, at, s.T)
+	there := m.visible(c, at, s.T)
 	if !series.Replaces(there.isStale(), s.isStale()) || s.Start == there.Start && s.sameValue(&there) {
-		return 0
+		return m.indexGrowth()
 	}
-	return m.replace(s)
+	return m.replace(s) + m.indexGrowth()
 }
 
-// add puts a sample into the chunks, which have one of each time. Series.mu is held.
+// add puts a sample into the chunks, which have one of each time. Chunks.mu is held.
 func (m *Chunks) add(s *layered) (grown int64) {
 	if s.isFloat() {
 		return m.appendFloat(record.RefSample{T: s.T, V: s.value, ST: s.Start})
@@ -180,7 +180,7 @@ func (m *Chunks) add(s *layered) (grown int64) {
 }
 
 // merge adds one sample, where search found one of its time or none. For next see MergeFloats.
-// Series.mu is held.
+// Chunks.mu is held.
 func (m *Chunks) merge(s layered, c *chunk, at int) (grown int64, next uint16) {
 	if c == nil {
 		if grown = m.add(&s); s.layer > 0 {
@@ -188,7 +188,7 @@ func (m *Chunks) merge(s layered, c *chunk, at int) (grown int64, next uint16) {
 		}
 		return grown, 0
 	}
-	there := m.seen(c, at, s.T)
+	there := m.visible(c, at, s.T)
 	if !s.isStale() && !there.isStale() && s.layer <= there.layer && !s.sameValue(&there) {
 		next = min(there.layer, MaxLayer) + 1
 	}
@@ -198,7 +198,7 @@ func (m *Chunks) merge(s layered, c *chunk, at int) (grown int64, next uint16) {
 	return grown, next
 }
 
-// replace lets a sample be seen instead of the one in the chunks. Series.mu is held.
+// replace lets a sample be seen instead of the one in the chunks. Chunks.mu is held.
 func (m *Chunks) replace(s layered) (grown int64) {
 	if s.isStale() {
 		m.flags.Or(flagStale)
@@ -210,12 +210,12 @@ func (m *Chunks) replace(s layered) (grown int64) {
 		m.note(kindStart)
 	}
 	r := m.ensureRare()
-	if before, again := r.latest[s.T]; again {
+	if before, again := r.overwrites[s.T]; again {
 		grown = -before.bytes()
-	} else if r.latest == nil {
-		r.latest = map[int64]layered{}
+	} else if r.overwrites == nil {
+		r.overwrites = map[int64]layered{}
 	}
-	r.latest[s.T] = s
+	r.overwrites[s.T] = s
 	return grown + s.bytes()
 }
 
@@ -226,17 +226,17 @@ func (s *layered) bytes() int64 {
 	return layeredBytes + histogramBytes(s.Histogram)
 }
 
-// seen returns the sample that is seen at a time, where one is in a chunk. Series.mu is held.
-func (m *Chunks) seen(c *chunk, at int, t int64) layered {
-	if m.rare != nil && len(m.rare.latest) > 0 {
-		if s, found := m.rare.latest[t]; found {
+// visible returns the sample that is seen at a time, where one is in a chunk. Chunks.mu is held.
+func (m *Chunks) visible(c *chunk, at int, t int64) layered {
+	if m.rare != nil && len(m.rare.overwrites) > 0 {
+		if s, found := m.rare.overwrites[t]; found {
 			return s
 		}
 	}
 	return m.sample(c, at, t)
 }
 
-// sample returns one of a chunk. Series.mu is held.
+// sample returns one of a chunk. Chunks.mu is held.
 func (m *Chunks) sample(c *chunk, at int, t int64) layered {
 	if c.isList() {
 		return layered{Histogram: m.rare.histograms[c.base].list[at]}
@@ -248,12 +248,12 @@ func (m *Chunks) sample(c *chunk, at int, t int64) layered {
 	return s
 }
 
-// replaceIn puts those of the latest samples into dst that others of their times are in.
+// replaceIn applies the overwrites to the samples in dst.
 func (r *rare) replaceIn(dst *series.Samples) {
 	var out series.Samples
 	from := 0
 	for i, t := range dst.Times {
-		s, ok := r.latest[t]
+		s, ok := r.overwrites[t]
 		if !ok {
 			continue
 		}

@@ -31,7 +31,7 @@ type postings struct {
 	before []*labelPostings // Of the labels of the series that was added last: the next one mostly has the same names.
 }
 
-// labelValues are the values of one label.
+// labelPostings are the values of one label.
 type labelPostings struct {
 	name   string
 	lists  map[string]*valueList
@@ -622,14 +622,14 @@ func mergeOrdered(old, added []*Series) []*Series {
 	return out
 }
 
-// worthOrder is how many times as many series there can be as those that are to be sorted, for it to be
+// maxOrderRatio is how many times as many series there can be as those that are to be sorted, for it to be
 // worth while to bring the order of all up to date.
-const worthOrder = 4
+const maxOrderRatio = 4
 
 // Sort puts series into the order of Ordered, if that is known of them: it sorts numbers and not labels. If not,
 // it leaves them as they are: some have come since.
 func (t *Index) Sort(list []*Series) (sorted bool) {
-	if t.Len() <= worthOrder*len(list) {
+	if t.Len() <= maxOrderRatio*len(list) {
 		t.Ordered()
 	}
 	keys := make([]uint64, len(list))

@@ -24,7 +24,7 @@ func (m *Chunks) Read(dst *series.Samples, minT, maxT int64) {
 		last = max(last, to)
 		m.appendTo(dst, c, minT, maxT)
 	}
-	if m.rare != nil && len(m.rare.latest) > 0 {
+	if m.rare != nil && len(m.rare.overwrites) > 0 {
 		m.rare.replaceIn(dst)
 	}
 	m.mu.Unlock()
@@ -83,7 +83,7 @@ func Prefetch(list []*Chunks, minT int64) (sum uint64) {
 			for values := c.floats(); len(values) > 0; values = values[min(cacheLine/8, len(values)):] {
 				sum += math.Float64bits(values[0])
 			}
-			if w.after, w.at = w.at, c.link^w.after; a.isFirst(c, minT) {
+			if w.after, w.at = w.at, c.link^w.after; a.startsBefore(c, minT) {
 				w.at = 0
 			}
 			more = more || w.at != 0
@@ -96,7 +96,7 @@ func Prefetch(list []*Chunks, minT int64) (sum uint64) {
 }
 
 // span returns the times of a chunk's samples, and whether they strictly increase;
-// minT is above maxT if it has none. Series.mu is held.
+// minT is above maxT if it has none. Chunks.mu is held.
 func (m *Chunks) span(c *chunk) (minT, maxT int64, sorted bool) {
 	switch {
 	case c.isList():
@@ -156,7 +156,7 @@ func (m *Chunks) Holds(minT, maxT int64) bool {
 	return false
 }
 
-// times appends the times of a chunk's samples. Series.mu is held.
+// times appends the times of a chunk's samples. Chunks.mu is held.
 func (m *Chunks) times(times []int64, c *chunk) []int64 {
 	if c.isList() {
 		for _, h := range m.rare.histograms[c.base].list {
@@ -235,15 +235,15 @@ func sortSamples(s *series.Samples) {
 	*s = out
 }
 
-// mostMoves is by how many places sortNearly moves a sample, on average: more take longer than
+// maxMoves is by how many places sortNearly moves a sample, on average: more take longer than
 // to sort them in another way.
-const mostMoves = 8
+const maxMoves = 8
 
 // sortNearly sorts samples of which some came a little late, as those of senders that write at the same
 // time do. done is false if that takes too long.
 func sortNearly(times []int64, values []float64) (done bool) {
 	values = values[:len(times)]
-	left := mostMoves * len(times)
+	left := maxMoves * len(times)
 	for i := 1; i < len(times); i++ {
 		t, v, at := times[i], values[i], i
 		for ; at > 0 && times[at-1] > t; at-- {

@@ -26,7 +26,7 @@ import (
 //
 // A batch is one frame, so it is replayed whole or not at all.
 //
-// A Header comes before the payload: each frame is in the logs of all nodes that keep the
+// A FrameHeader comes before the payload: each frame is in the logs of all nodes that keep the
 // generation, and its references are those of the process that wrote it first, its origin. Its
 // layer decides which of two samples at one time was written later. Where there is no header,
 // the order of the log does.
@@ -35,10 +35,10 @@ import (
 type RecordWriter struct {
 	plain  record.Encoder
 	starts record.Encoder
-	buf    []byte // Space for a Header, then the payload.
+	buf    []byte // Space for a FrameHeader, then the payload.
 }
 
-// NewRecordWriter returns a Writer, on which Begin is to be called first.
+// NewRecordWriter returns a RecordWriter, on which Begin is to be called first.
 func NewRecordWriter() *RecordWriter {
 	return &RecordWriter{starts: record.Encoder{EnableSTStorage: true}}
 }
@@ -120,7 +120,7 @@ func (w *RecordWriter) Metadata(at int64, list []series.Metadata) {
 // only if the catalog is on a server, which may be away.
 const typeMetadata = 0xC6
 
-// readMetadata is the inverse of Writer.Metadata.
+// readMetadata is the inverse of RecordWriter.Metadata.
 func readMetadata(rec []byte) (at int64, list []series.Metadata, err error) {
 	at, size := binary.Varint(rec[1:])
 	if size <= 0 {

@@ -36,10 +36,10 @@ func NewRegistry(lim series.Limits) *Registry {
 // SetLimits changes the bounds of labels. Series that are known stay so.
 func (r *Registry) SetLimits(lim series.Limits) { r.limits.Store(&lim) }
 
-// SetMost bounds the memory of all series: from so many bytes on, Tenant.Resolve makes no more.
-func (r *Registry) SetMost(bytes int64) { r.count.most.Store(bytes) }
+// SetMost bounds the memory of all series: from so many bytes on, Index.Resolve makes no more.
+func (r *Registry) SetMost(bytes int64) { r.count.maxBytes.Store(bytes) }
 
-// Index returns the series of a tenant, nil if there are none.
+// Tenant returns the series of a tenant, nil if there are none.
 func (r *Registry) Tenant(t series.Tenant) *Index {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -110,14 +110,14 @@ type Index struct {
 
 	shards [64]shard
 	others otherKeys
-	byID   hashTable[Series]
+	byID   idTable[Series]
 	order  order
 
 	mu     sync.Mutex // Guards what follows; of other locks only byID's is taken while it is held.
 	nextID uint64
 	fresh  []*Series // Not in the label index yet, in the order of their IDs.
-	// ofMetric is how many series each metric has; nil until somebody asks.
-	ofMetric map[string]int
+	// byMetric is how many series each metric has; nil until somebody asks.
+	byMetric map[string]int
 	matching matchingCounts
 
 	indexing sync.Mutex // Held while the label index is changed.
@@ -132,11 +132,11 @@ type shard struct {
 
 // counters are sums over all tenants.
 type counters struct {
-	most    atomic.Int64 // Not a sum: see Registry.SetMost.
-	bytes   atomic.Int64
-	series  atomic.Int64
-	created atomic.Int64
-	removed atomic.Int64
+	maxBytes atomic.Int64 // Not a sum: see Registry.SetMost.
+	bytes    atomic.Int64
+	series   atomic.Int64
+	created  atomic.Int64
+	removed  atomic.Int64
 }
 
 func newIndex(lim *atomic.Pointer[series.Limits], count *counters) *Index {
@@ -197,9 +197,9 @@ func (t *Index) lookup(id identity, key []byte, scratch *Scratch, now int64) (*A
 		scratch.key = canonical(scratch.key, ls)
 		ownID = series.IdentityOf(scratch.key)
 	}
-	within := ofTenant
+	within := tenantLimits
 	if scratch.Exempt {
-		within = ofMemory
+		within = memoryLimit
 	}
 	known, err := t.ensure(ls, ownID, now, within)
 	switch {
@@ -226,9 +226,9 @@ func (t *Index) Ensure(ls promlabels.Labels, scratch *Scratch, now int64) *Serie
 type bounds int
 
 const (
-	unbounded bounds = iota
-	ofMemory         // See Registry.SetMost.
-	ofTenant         // See Registry.MayAdd; also for those of memory.
+	unbounded    bounds = iota
+	memoryLimit         // See Registry.SetMost.
+	tenantLimits        // See Registry.MayAdd; also for those of memory.
 )
 
 // ensure is Ensure for the labels whose own key has the identity id. Errors are those of Resolve.
@@ -251,7 +251,7 @@ func (t *Index) put(ls promlabels.Labels, id identity, now int64, within bounds)
 		}
 		s.aliases.remove(id) // Purge is about to.
 	}
-	if within >= ofMemory && t.count.bytes.Load() >= t.count.most.Load() {
+	if within >= memoryLimit && t.count.bytes.Load() >= t.count.maxBytes.Load() {
 		return nil, 0, ErrFull
 	}
 	if known, waiting, err = t.register(ls, id, now, within); err != nil {
@@ -295,7 +295,7 @@ func (t *Index) putAlias(id identity, of *Series) (a *Alias, oldest identity, fo
 // label index.
 func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bounds) (s *Series, waiting int, err error) {
 	t.mu.Lock()
-	if within == ofTenant && t.mayAdd != nil {
+	if within == tenantLimits && t.mayAdd != nil {
 		if err := t.mayAdd(ls); err != nil {
 			t.mu.Unlock()
 			return nil, 0, err

@@ -287,7 +287,7 @@ func writeAndLook(t *testing.T, tenant *Index, writer int) {
 }
 
 func TestTable(t *testing.T) {
-	var table hashTable[int]
+	var table idTable[int]
 	seed := seed.For(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	want := map[uint64]*int{}
@@ -346,12 +346,12 @@ func TestOrdered(t *testing.T) {
 // A tenant at its limit gets no new series, and what it has goes on. Counts are right whatever came and went before.
 func TestMayAdd(t *testing.T) {
 	r := NewRegistry(series.DefaultLimits())
-	var all, ofMetric, matching int
+	var all, byMetric, matching int
 	selectors := [][]*promlabels.Matcher{{promlabels.MustNewMatcher(promlabels.MatchEqual, "id", "1")}}
 	allowed := true
 	r.MayAdd = func(_ series.Tenant, ls promlabels.Labels, has Counts) error {
 		if metric := ls.Get("__name__"); metric == "counted" {
-			all, ofMetric, matching = has.All(), has.OfMetric(metric), has.Matching(selectors)[0]
+			all, byMetric, matching = has.All(), has.OfMetric(metric), has.Matching(selectors)[0]
 		}
 		if !allowed {
 			return series.ErrLimit
@@ -368,12 +368,12 @@ func TestMayAdd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if all != 4 || ofMetric != 2 {
-		t.Errorf("%d series, %d of the metric before the last", all, ofMetric)
+	if all != 4 || byMetric != 2 {
+		t.Errorf("%d series, %d of the metric before the last", all, byMetric)
 	}
 	allowed = false
-	if err := resolve("counted", "new"); !errors.Is(err, series.ErrLimit) || r.Len() != 6 || all != 6 || ofMetric != 3 || matching != 2 {
-		t.Errorf("%v, %d series: %d, %d of the metric, %d that match", err, r.Len(), all, ofMetric, matching)
+	if err := resolve("counted", "new"); !errors.Is(err, series.ErrLimit) || r.Len() != 6 || all != 6 || byMetric != 3 || matching != 2 {
+		t.Errorf("%v, %d series: %d, %d of the metric, %d that match", err, r.Len(), all, byMetric, matching)
 	}
 	scratch.Exempt = true
 	if err := errors.Join(resolve("counted", "1"), resolve("own", "new")); err != nil {
@@ -383,7 +383,7 @@ func TestMayAdd(t *testing.T) {
 	if n := r.Purge(time.Unix(100, 0), time.Second); n != 7 {
 		t.Fatalf("%d series left", n)
 	}
-	if err := resolve("counted", "1"); err != nil || all != 0 || ofMetric != 0 || matching != 0 {
-		t.Errorf("%v: %d series, %d of the metric after all had left", err, all, ofMetric)
+	if err := resolve("counted", "1"); err != nil || all != 0 || byMetric != 0 || matching != 0 {
+		t.Errorf("%v: %d series, %d of the metric after all had left", err, all, byMetric)
 	}
 }

@@ -50,16 +50,12 @@ type shared struct {
 type rare struct {
 	histograms []histogramList
 	exemplars  []series.Exemplar
-	filter     timeFilter
-	free       struct{ after, before int64 } // No sample is after the one time and before the other.
-	before     int64                         // If the last chunk is behind: the newest time of those before it.
-	latest     map[int64]layered             // By time: what is seen instead of the sample in the chunks.
-	index      *chunkIndex
-	found      chunkPlace // Of the chunk in which the last long search found a sample; see near.
+	overwrites map[int64]layered // By timestamp: samples that replace those in the chunks.
+	index      timeIndex         // Empty until a sample arrives late.
 }
 
-// chunkPlace is a chunk and the one before it, by number.
-type chunkPlace struct{ before, chunk uint32 }
+// rareBytes is the memory of a rare.
+const rareBytes = 96
 
 // histogramList is a run of histograms with no float between. It has at most longChunk, because it is searched linearly.
 type histogramList struct {
@@ -74,7 +70,7 @@ func (m *Chunks) MetricGroup() uint64 { return 1 << m.group }
 // Labels are those of the series.
 func (m *Chunks) Labels() promlabels.Labels { return m.Known.Labels }
 
-// note tells the tables, once, of a kind of sample. Series.mu is held.
+// note tells the tables, once, of a kind of sample. Chunks.mu is held.
 func (m *Chunks) note(kind sampleKind) {
 	if m.flags.Or(uint32(kind))&uint32(kind) == 0 {
 		m.shared.kinds.note(m.Known.Labels.Get(promlabels.MetricName), kind)
@@ -82,7 +78,7 @@ func (m *Chunks) note(kind sampleKind) {
 }
 
 // chunks calls yield with the series' chunks in the order of arrival, but for the first ones if all
-// their samples are before minT. Series.mu is held.
+// their samples are before minT. Chunks.mu is held.
 func (m *Chunks) chunks(minT int64) func(yield func(*chunk) bool) {
 	return func(yield func(*chunk) bool) {
 		a, before, n := m.shared.arena, uint32(0), m.first
@@ -104,7 +100,7 @@ func (m *Chunks) since(minT int64) (before, n uint32) {
 	a, after := m.shared.arena, uint32(0)
 	for n = m.last; n != 0; after, n = n, before {
 		c := a.chunks.get(n)
-		if before = c.link ^ after; before == 0 || a.isFirst(c, minT) {
+		if before = c.link ^ after; before == 0 || a.startsBefore(c, minT) {
 			break
 		}
 	}
@@ -126,7 +122,8 @@ func (m *Chunks) appendFloat(s record.RefSample) (grown int64) {
 		}
 		grown = chunkBytes(c.room)
 	}
-	grown += a.appendFloat(c, s) + m.noteTime(s.T)
+	grown += a.appendFloat(c, s)
+	m.recordTime(s.T)
 	if value.IsStaleNaN(s.V) {
 		m.flags.Or(flagStale)
 	}
@@ -155,9 +152,7 @@ func (m *Chunks) grow(a *arena, t int64, room uint8) *chunk {
 	} else {
 		last := a.chunks.get(m.last)
 		last.link, c.link = last.link^n, m.last
-		if c.behind = t < m.newest; c.behind {
-			m.ensureRare().before = m.newest
-		}
+		c.late = t < m.newest
 	}
 	m.last = n
 	return c
@@ -190,7 +185,8 @@ func (m *Chunks) appendHistogram(h series.Histogram) (grown int64) {
 	if h.Start != 0 {
 		m.note(kindStart)
 	}
-	return grown + histogramBytes(h) + m.noteTime(h.T)
+	m.recordTime(h.T)
+	return grown + histogramBytes(h)
 }
 
 // histogramList returns the list that the next histogram, of a time, belongs to.
@@ -211,35 +207,22 @@ func (m *Chunks) ensureRare() *rare {
 	return m.rare
 }
 
-// noteTime is called when a sample was put into the last chunk. It returns the bytes of memory that
-// filter and index take for it, if there are any. Series.mu is held.
-func (m *Chunks) noteTime(t int64) (grown int64) {
+// recordTime is called when a sample has been added to the last chunk. Chunks.mu is held.
+func (m *Chunks) recordTime(t int64) {
 	switch {
 	case t > m.newest:
-		m.noteGap(t - m.newest)
+		m.recordGap(t - m.newest)
 		m.newest = t
 	case t < m.oldest:
-		m.noteGap(m.oldest - t)
-		r := m.ensureRare()
-		r.free.after, r.free.before = t, m.oldest
+		m.recordGap(m.oldest - t)
 		m.oldest = t
-	case m.rare != nil && t > m.rare.free.after && t < m.rare.free.before:
-		m.rare.free.after = t
 	}
-	if m.rare == nil {
-		return 0
+	if m.rare != nil && m.rare.index.leaves != nil {
+		m.addToIndex(t, m.last)
 	}
-	if grown = m.filterTime(t); !m.rare.index.made() {
-		return grown
-	}
-	x := m.rare.index
-	x.chunks[t] = m.last
-	grown += int64(len(x.chunks)-x.counted) * chunkIndexBytes
-	x.counted = len(x.chunks)
-	return grown
 }
 
-func (m *Chunks) noteGap(millis int64) {
+func (m *Chunks) recordGap(millis int64) {
 	gap := uint32(min(millis, maxGap))
 	for old := m.flags.Load(); old>>gapShift < gap; old = m.flags.Load() {
 		if m.flags.CompareAndSwap(old, old&(1<<gapShift-1)|gap<<gapShift) {
@@ -248,7 +231,7 @@ func (m *Chunks) noteGap(millis int64) {
 	}
 }
 
-// seriesBytes is the memory of a Series without chunks, with its places in the lists.
+// seriesBytes is the memory of a Chunks without chunks, with its places in the lists.
 const seriesBytes = 96
 
 // BytesPerSeries is the memory of one series with up to 16 samples.

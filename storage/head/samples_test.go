@@ -77,6 +77,9 @@ func TestPace(t *testing.T) {
 				case "any", "twice":
 					most += most/chunkBytes(shortChunk)*offsetsBytes + int64(count-len(want))*layeredBytes
 				}
+				if m.Series(known).rare != nil {
+					most += rareBytes + int64(count)*rangeBytes
+				}
 				if name != "gaps" && name != "back" && grown > most { // Those can be too far apart for one chunk.
 					t.Fatalf("%d samples take %d bytes, want at most %d", count, grown, most)
 				}
@@ -191,98 +194,70 @@ func TestMergedInAnyOrder(t *testing.T) {
 	}
 }
 
-// Runs of samples forwards, backwards and in no order, before, behind and within each other: whether
-// there is one at a time is always known.
-func TestRunsInAnyOrder(t *testing.T) {
+// Runs of samples arrive forwards, backwards and shuffled, and overlap, repeat and overwrite each other. The series must
+// agree with a map about which timestamps it has, and must store each of them once.
+func TestSearchAgainstModel(t *testing.T) {
 	rng := seed.Rand(t)
-	for range 400 {
-		m, want := oneSeries(t), map[int64]bool{}
-		unit := []int64{1, 1000}[rng.IntN(2)] // Some are late enough for a filter.
+	for range 300 {
+		m, model := oneSeries(t), map[int64]write{}
+		unit := []int64{1, 15_000, math.MaxUint32 / 40}[rng.IntN(3)] // With the last one, chunks end early.
 		for range 1 + rng.IntN(12) {
-			at, step := rng.Int64N(5000), 1+rng.Int64N(3)
-			if rng.IntN(2) == 0 {
-				step = -step
-			}
-			shuffled, histograms := rng.IntN(4) == 0, rng.IntN(5) == 0
-			for range rng.IntN(100) {
+			at, step := rng.Int64N(1000)-500, (1+rng.Int64N(3))*[]int64{1, 1, -1}[rng.IntN(3)]
+			shuffled, histograms, values := rng.IntN(4) == 0, rng.IntN(5) == 0, []int{1, 2, 1 << 30}[rng.IntN(3)]
+			for range rng.IntN(300) {
 				if at += step; shuffled {
-					at = rng.Int64N(5000)
+					at = rng.Int64N(1000) - 500
 				}
-				w := write{sample: record.RefSample{T: unit * at, V: float64(rng.IntN(1 << 30))}}
+				w := write{sample: record.RefSample{T: unit * at, V: float64(rng.IntN(values))}}
 				if histograms {
-					w.h = &histogram.Histogram{Count: rng.Uint64()}
+					w.h = &histogram.Histogram{Count: uint64(w.sample.V)}
 				}
-				if next := w.mergeInto(m); next > 0 != want[at] {
-					t.Fatalf("at %d: layer %d, written before: %v", at, next, want[at])
+				old, exists := model[w.sample.T]
+				replaces := exists && (old.sample.V != w.sample.V || (old.h == nil) != (w.h == nil))
+				if w.layer = w.mergeInto(m); w.layer > 0 != replaces {
+					t.Fatalf("writing %+v returned layer %d; the model has %+v (%v)", w, w.layer, old, exists)
 				}
-				want[at] = true
+				if replaces {
+					w.mergeInto(m)
+				}
+				model[w.sample.T] = w
+			}
+		}
+		var got series.Samples
+		m.Read(&got, math.MinInt64, math.MaxInt64)
+		if want := slices.Sorted(maps.Keys(model)); !slices.Equal(got.Times, want) {
+			t.Fatalf("timestamps are %v, want %v", got.Times, want)
+		}
+		for i, at := range got.Times {
+			if !model[at].isAt(&got, i) {
+				t.Fatalf("got %v at %d, want %+v", got.Values[i], at, model[at])
 			}
 		}
 	}
 }
 
-// Very many samples in no order are found to be new, or to be there, without a search through all.
-func TestManyInNoOrder(t *testing.T) {
-	t.Run("within a minute", func(t *testing.T) { manyInNoOrder(t, 1) })
-	t.Run("over hours", func(t *testing.T) { manyInNoOrder(t, 1000) })
-}
-
-func manyInNoOrder(t *testing.T, unit int64) {
-	rng := seed.Rand(t)
-	m, want := oneSeries(t), map[int64]float64{}
-	for i := range 40_000 {
-		s := record.RefSample{T: unit * rng.Int64N(60_000), V: float64(i)}
-		grown, next, _ := m.MergeFloats([]record.RefSample{s}, 0)
-		if _, again := want[s.T]; again != (next > 0) {
-			t.Fatalf("sample %d at %d: layer %d, written before: %v", i, s.T, next, again)
-		}
-		if next > 0 {
-			grown, _, _ = m.MergeFloats([]record.RefSample{s}, next)
-		}
-		if grown > 5000+int64(len(want))*2*chunkIndexBytes {
-			t.Fatalf("sample %d takes %d bytes", i, grown)
-		}
-		want[s.T] = s.V
-	}
-	if !m.rare.index.made() {
-		t.Error("every sample is searched for")
-	}
-	var got series.Samples
-	m.Read(&got, math.MinInt64, math.MaxInt64)
-	for i, at := range got.Times {
-		if v, there := want[at]; !there || got.Values[i] != v {
-			t.Fatalf("%v at %d, not %v", got.Values[i], at, v)
-		}
-	}
-	if got.Len() != len(want) {
-		t.Errorf("%d samples of %d", got.Len(), len(want))
-	}
-}
-
-// The second Prometheus of a pair catches up: hardly any of its samples is searched for, and all are found afterwards.
-func TestSamplesBetweenOlderOnes(t *testing.T) {
-	const begin, step, count = 1_700_000_000_000, 15_000, 1000
-	m, searched := oneSeries(t), 0
-	offsets := []int64{0, 4321, 9000}
-	for _, offset := range offsets {
-		for i := range int64(count) {
-			at := begin + i*step + offset
-			if !m.isNew(at) && !m.ensureRare().filter.lacks(at) {
-				searched++
+// In any order of arrival, every sample is found again, and the index stays small and cheap to insert into.
+func TestIndexIsBounded(t *testing.T) {
+	const count = 50_000
+	for name, times := range arrivalOrders(count) {
+		m, written := oneSeries(t), map[int64]bool{}
+		for _, at := range slices.Concat(times, times) {
+			if _, _, repeated := m.MergeFloats([]record.RefSample{{T: at, V: float64(at)}}, 0); repeated != written[at] {
+				t.Fatalf("%s: repeated is %v at %d", name, repeated, at)
 			}
-			if _, next, _ := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
-				t.Fatalf("the first sample at %d replaces another", at)
+			written[at] = true
+		}
+		limit, ranges, leaves := count/4, 0, m.rare.index.leaves
+		if name == "random" || name == "interleaved" {
+			limit = count
+		}
+		for _, leaf := range leaves {
+			if ranges += len(leaf); len(leaf) > 512 {
+				t.Errorf("%s: a leaf has %d ranges", name, len(leaf))
 			}
 		}
-	}
-	if searched > count/50 {
-		t.Errorf("%d samples were searched for", searched)
-	}
-	for _, offset := range offsets {
-		for i := range int64(count) {
-			if _, next, _ := m.MergeFloats([]record.RefSample{{T: begin + i*step + offset, V: 2}}, 0); next == 0 {
-				t.Fatalf("sample %d at offset %d was not found", i, offset)
-			}
+		if ranges > limit || len(leaves) > 2000 {
+			t.Errorf("%s: the index has %d ranges in %d leaves", name, ranges, len(leaves))
 		}
 	}
 }
@@ -298,7 +273,7 @@ func plainly(s *series.Samples) (all [][3]uint64) {
 	return all
 }
 
-// Samples that come in order are told apart from others without a search.
+// Samples that arrive in order need no index, and neither does a retry of the last one.
 func TestMergeInOrder(t *testing.T) {
 	m := oneSeries(t)
 	for at := range int64(100) {
@@ -306,23 +281,11 @@ func TestMergeInOrder(t *testing.T) {
 			t.Fatalf("at %d: layer %d", at, next)
 		}
 	}
-	if grown, next, _ := m.MergeFloats([]record.RefSample{{T: 7, V: 1}}, 0); grown != 0 || next != 0 {
+	if grown, next, _ := m.MergeFloats([]record.RefSample{{T: 99, V: 1}}, 0); grown != 0 || next != 0 || m.rare != nil {
 		t.Errorf("a sample written twice takes %d bytes, layer %d", grown, next)
 	}
-	if m.shared.arena.chunks.get(m.last).behind {
-		t.Error("out of order")
-	}
-	// So are old ones, behind those that share a chunk with newer ones.
-	for at := int64(-1000); at < -100; at++ {
-		if _, next, _ := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
-			t.Fatalf("at %d: layer %d", at, next)
-		}
-		if at >= -1000+shortChunk && !m.isNew(at+1) {
-			t.Fatalf("after %d every sample is searched for", at)
-		}
-	}
-	if m.isNew(0) {
-		t.Error("a sample at 0 is not seen")
+	if grown, _, _ := m.MergeFloats([]record.RefSample{{T: 7, V: 1}}, 0); grown == 0 {
+		t.Error("the memory of the index is not counted")
 	}
 }
 

@@ -2,100 +2,136 @@ package head
 
 import (
 	"math"
-	"math/bits"
 	"slices"
+	"sort"
 
 	"herringbone/storage/series"
 )
 
-// isNew reports whether there is no sample at t; false if that is not known at once.
+// search returns the chunk that holds the sample at t and the sample's position in it, or nil if there is no such sample.
 // Chunks.mu is held.
-func (m *Chunks) isNew(t int64) bool {
-	return m.last == 0 || t > m.newest || t < m.oldest || m.rare != nil && t > m.rare.free.after && t < m.rare.free.before
-}
-
-// search returns where the sample at a time is in the chunks, nil if it is in none. Then one is added
-// next.
-//
-// It begins with the last chunk. All before one that is not behind end before its first sample, so of
-// samples that are a little late it is soon known whether they are new. For others all chunks may be
-// looked through, and then it is known up to which time those that follow are new. Series.mu is held.
 func (m *Chunks) search(t int64) (c *chunk, at int) {
-	if m.isNew(t) || m.rare != nil && m.rare.filter.lacks(t) {
+	if m.last == 0 || t > m.newest || t < m.oldest {
 		return nil, 0
 	}
-	if m.rare != nil && m.rare.index.made() {
-		return m.lookUp(t)
+	a := m.shared.arena
+	if c = a.chunks.get(m.last); !a.startsBefore(c, t) { // Retries usually need only the last chunk, and so no index.
+		x := m.ensureIndex()
+		leaf, i := x.locate(t)
+		c = a.chunks.get(x.leaves[leaf][i].chunk)
 	}
-	if c, at = m.near(t); c != nil {
-		return c, at
-	}
-	a, before, looked := m.shared.arena, int64(math.MaxInt64), 0
-	last := a.chunks.get(m.last)
-	for after, n := uint32(0), m.last; n != 0; after, n = n, c.link^after {
-		c = a.chunks.get(n)
-		looked++
-		from, to, _ := m.span(c)
-		if from <= t && t <= to {
-			if at := m.find(c, t); at >= 0 {
-				if looked > 1 {
-					m.ensureRare().found = chunkPlace{c.link ^ after, n}
-					if m.rare.filter.words != nil { // Then hardly any search is in vain, and these must lead to an index.
-						m.searched(looked)
-					}
-				}
-				return c, at
-			}
-		}
-		if !c.behind && (t > to || !c.isList() && t > a.begins(c)) || c.behind && c == last && t > m.rare.before {
-			break
-		}
-		if to > t {
-			before = min(before, m.after(c, t))
-		}
-	}
-	if looked > 1 {
-		r := m.ensureRare()
-		r.free.after, r.free.before = t, min(before, m.after(c, t))
-		if m.newest-t > littleLate {
-			r.filter.missed = int32(min(int(r.filter.missed)+looked, manyMissed))
-		}
-	}
-	m.searched(looked)
-	return nil, 0
-}
-
-// near is search in the chunk where the last one ended, and beside it: what is sent again comes in an order.
-// Series.mu is held.
-func (m *Chunks) near(t int64) (c *chunk, at int) {
-	if m.rare == nil || m.rare.found.chunk == 0 {
+	if at = m.find(c, t); at < 0 {
 		return nil, 0
 	}
-	a, here := m.shared.arena, m.rare.found
-	c = a.chunks.get(here.chunk)
-	next := chunkPlace{here.chunk, c.link ^ here.before}
-	var last chunkPlace
-	if here.before != 0 {
-		last = chunkPlace{a.chunks.get(here.before).link ^ here.chunk, here.before}
-	}
-	for _, p := range [...]chunkPlace{here, next, last} {
-		if p.chunk == 0 {
-			continue
-		}
-		c = a.chunks.get(p.chunk)
-		if from, to, _ := m.span(c); from <= t && t <= to {
-			if at = m.find(c, t); at >= 0 {
-				m.rare.found = p
-				return c, at
-			}
-		}
-	}
-	return nil, 0
+	return c, at
 }
 
-// find returns where in a chunk, whose times meet t, the sample at t is; -1 if there is none. Series.mu
-// is held.
+// timeIndex is a sorted list of disjoint time ranges. All samples in a range are in the same chunk. A chunk has one range,
+// or several if samples of other chunks lie between its own. A series gets an index when a sample arrives late.
+//
+// The list is stored in leaves, so that an insertion moves only a small part of it.
+type timeIndex struct {
+	leaves    [][]chunkRange // None is empty.
+	uncounted int64          // Bytes that indexGrowth has not reported yet.
+}
+
+// chunkRange starts at the timestamp of a sample and ends where the next range starts.
+type chunkRange struct {
+	minT  int64
+	chunk uint32
+}
+
+const (
+	// rangeBytes is the memory of a chunkRange, including the average spare capacity of a leaf.
+	rangeBytes = 24
+	// leafRanges is the size above which a leaf is split. The limit rises with the number of leaves.
+	leafRanges = 64
+)
+
+// locate returns the position of the range that contains t. It returns 0, -1 if t is before all ranges.
+func (x *timeIndex) locate(t int64) (leaf, i int) {
+	leaf = sort.Search(len(x.leaves)-1, func(i int) bool { return x.leaves[i+1][0].minT > t })
+	ranges := x.leaves[leaf]
+	return leaf, sort.Search(len(ranges), func(i int) bool { return ranges[i].minT > t }) - 1
+}
+
+// ensureIndex returns the index of a series that has samples, and builds it on first use. Chunks.mu is held.
+func (m *Chunks) ensureIndex() *timeIndex {
+	x := &m.ensureRare().index
+	if x.leaves != nil {
+		return x
+	}
+	var buf [longChunk]int64
+	newest := int64(math.MinInt64)
+	for before, n := uint32(0), m.first; n != 0; {
+		c := m.shared.arena.chunks.get(n)
+		minT, maxT, _ := m.span(c)
+		switch {
+		case before == 0:
+			x.leaves, x.uncounted = [][]chunkRange{{{minT, n}}}, rareBytes+rangeBytes
+		case minT > newest:
+			m.addToIndex(minT, n)
+		default:
+			for _, t := range m.times(buf[:0], c) {
+				m.addToIndex(t, n)
+			}
+		}
+		before, n, newest = n, c.link^before, max(newest, maxT)
+	}
+	return x
+}
+
+// addToIndex records that chunk n has a sample at t. All chunks before n are in the index. Chunks.mu is held.
+func (m *Chunks) addToIndex(t int64, n uint32) {
+	x := &m.rare.index
+	leaf, i := x.locate(t)
+	ranges := x.leaves[leaf]
+	if i >= 0 && ranges[i].chunk == n {
+		return
+	}
+	end := int64(math.MaxInt64) // Of the range that contains t.
+	if i+1 < len(ranges) {
+		end = ranges[i+1].minT
+	} else if leaf+1 < len(x.leaves) {
+		end = x.leaves[leaf+1][0].minT
+	}
+	next := end // The timestamp of the sample that follows t.
+	if i >= 0 {
+		next = min(end, m.nextTime(m.shared.arena.chunks.get(ranges[i].chunk), t))
+	}
+	switch {
+	case next < end:
+		x.insert(leaf, i+1, chunkRange{t, n}, chunkRange{next, ranges[i].chunk})
+	case i+1 < len(ranges) && ranges[i+1].chunk == n:
+		ranges[i+1].minT = t
+	default:
+		x.insert(leaf, i+1, chunkRange{t, n})
+	}
+}
+
+func (x *timeIndex) insert(leaf, i int, added ...chunkRange) {
+	ranges := slices.Insert(x.leaves[leaf], i, added...)
+	x.leaves[leaf] = ranges
+	x.uncounted += int64(len(added)) * rangeBytes
+	if half := len(ranges) / 2; len(ranges) > max(leafRanges, len(x.leaves)/8) {
+		x.leaves[leaf] = slices.Clone(ranges[:half])
+		x.leaves = slices.Insert(x.leaves, leaf+1, slices.Clone(ranges[half:]))
+	}
+}
+
+// indexGrowth returns the bytes that the index has grown by since the last call. Chunks.mu is held.
+func (m *Chunks) indexGrowth() (grown int64) {
+	if m.rare != nil {
+		grown, m.rare.index.uncounted = m.rare.index.uncounted, 0
+	}
+	return grown
+}
+
+// find returns the position of the sample at t in a chunk, or -1 if there is none. Chunks.mu is held.
 func (m *Chunks) find(c *chunk, t int64) (at int) {
+	if minT, maxT, _ := m.span(c); t < minT || t > maxT {
+		return -1
+	}
 	if c.isList() {
 		return slices.IndexFunc(m.rare.histograms[c.base].list, func(h series.Histogram) bool { return h.T == t })
 	}
@@ -116,145 +152,17 @@ func (m *Chunks) find(c *chunk, t int64) (at int) {
 	return at
 }
 
-// after returns the earliest time of a chunk that is after t, the greatest there is if none is. Series.mu
-// is held.
-func (m *Chunks) after(c *chunk, t int64) int64 {
-	from, to, _ := m.span(c)
+// nextTime returns the chunk's earliest timestamp after t, or math.MaxInt64 if there is none. Chunks.mu is held.
+func (m *Chunks) nextTime(c *chunk, t int64) int64 {
 	next := int64(math.MaxInt64)
-	switch {
-	case t < from:
-		return from
-	case t >= to:
-		return next
-	case c.isList():
-		for _, h := range m.rare.histograms[c.base].list {
-			if h.T > t {
-				next = min(next, h.T)
-			}
-		}
+	if _, maxT, _ := m.span(c); maxT <= t {
 		return next
 	}
-	var times [longChunk]int64
-	for _, other := range m.shared.arena.appendTimes(times[:0], c) {
+	var buf [longChunk]int64
+	for _, other := range m.times(buf[:0], c) {
 		if other > t {
 			next = min(next, other)
 		}
 	}
 	return next
-}
-
-// timeFilter is a Bloom filter of the times of a series' samples. Only series have one that get samples between older
-// ones, as from the second Prometheus of a pair when it catches up: each would else be searched for in all later chunks.
-type timeFilter struct {
-	words  []uint64 // None, or a power of two. A time sets bits in one.
-	count  int32    // Of times in them.
-	missed int32    // Chunks that were searched in vain before it was made.
-}
-
-const (
-	// timesOfWord is how many times a word has at most, on average: then about one in 200 new ones is searched for.
-	timesOfWord = 4
-	// Samples that are at most littleLate milliseconds late are not worth the memory. A filter is made when
-	// searches for others have looked through manyMissed chunks.
-	littleLate, manyMissed = 4 * 60_000, 16
-)
-
-func (f *timeFilter) place(t int64) (word *uint64, mask uint64) {
-	const golden = 0x9E3779B97F4A7C15
-	h := uint64(t) * golden
-	h = (h ^ h>>32) * golden
-	return &f.words[(h>>16)&uint64(len(f.words)-1)], 1<<(h>>58) | 1<<(h>>52&63) | 1<<(h>>46&63) | 1<<(h>>40&63)
-}
-
-func (f *timeFilter) add(t int64) {
-	word, mask := f.place(t)
-	*word |= mask
-	f.count++
-}
-
-// lacks reports whether there is surely no sample at t.
-func (f *timeFilter) lacks(t int64) bool {
-	if f.words == nil {
-		return false
-	}
-	word, mask := f.place(t)
-	return *word&mask != mask
-}
-
-// filterTime puts the time of the last sample into the filter, if the series needs one, and returns the bytes of memory
-// that it took. Chunks.mu is held.
-func (m *Chunks) filterTime(t int64) (grown int64) {
-	f := &m.rare.filter
-	switch {
-	case f.missed < manyMissed:
-		return 0
-	case int(f.count) < timesOfWord*len(f.words):
-		f.add(t)
-		return 0
-	}
-	samples, before := 0, len(f.words)
-	m.eachTime(func(int64) { samples++ })
-	f.words, f.count = make([]uint64, 1<<bits.Len(uint(samples*3/2/timesOfWord))), 0
-	m.eachTime(f.add)
-	return 8 * int64(len(f.words)-before)
-}
-
-// eachTime calls fn with the times of all samples. Chunks.mu is held.
-func (m *Chunks) eachTime(fn func(t int64)) {
-	var room [longChunk]int64
-	for c := range m.chunks(math.MinInt64) {
-		for _, t := range m.times(room[:0], c) {
-			fn(t)
-		}
-	}
-}
-
-// index finds samples of a series by their times. Only series with very many samples in no order have
-// one: it takes more memory than they do.
-type chunkIndex struct {
-	searched int              // Chunks that were looked through, by long searches.
-	chunks   map[int64]uint32 // By time; nil: it is not made yet.
-	counted  int              // Of chunks, as memory.
-}
-
-const (
-	// indexBytes is the memory of one time.
-	chunkIndexBytes = 24
-	// longSearch is of how many chunks a search is that counts, manySearches after how many the index is
-	// made, which takes about as long.
-	longSearch, manySearches = 64, 64
-)
-
-func (x *chunkIndex) made() bool { return x != nil && x.chunks != nil }
-
-// searched is called after a search through some chunks. Series.mu is held.
-func (m *Chunks) searched(looked int) {
-	if looked < longSearch {
-		return
-	}
-	r := m.ensureRare()
-	if r.index == nil {
-		r.index = &chunkIndex{}
-	}
-	if r.index.searched += looked; r.index.searched < manySearches*looked {
-		return
-	}
-	r.index.chunks = make(map[int64]uint32, looked*shortChunk)
-	for before, n := uint32(0), m.first; n != 0; {
-		c := m.shared.arena.chunks.get(n)
-		for _, t := range m.times(nil, c) {
-			r.index.chunks[t] = n
-		}
-		before, n = n, c.link^before
-	}
-}
-
-// lookUp is search by the index. Series.mu is held.
-func (m *Chunks) lookUp(t int64) (c *chunk, at int) {
-	n, found := m.rare.index.chunks[t]
-	if !found {
-		return nil, 0
-	}
-	c = m.shared.arena.chunks.get(n)
-	return c, m.find(c, t)
 }

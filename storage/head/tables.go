@@ -17,7 +17,7 @@ import (
 // that the series has a histogram or a start timestamp.
 type tableIndex struct {
 	mu      sync.Mutex // Guards what follows.
-	seen    int        // Chunks that were looked at.
+	seen    int        // Series that were looked at.
 	waiting []*Chunks
 	tables  map[string]*catalog.Table
 	sorted  []catalog.Table // The tables by metric; nil: to be made again.
