@@ -29,7 +29,7 @@ func TestOutageOfTheCatalog(t *testing.T) {
 		const many = 1000
 		name, samples := fmt.Sprint(i%7), make([]series.Sample, many)
 		for k := range samples {
-			samples[k] = series.Sample{T: i*many/2 + int64(k), V: float64(i)} // Half of them are written twice.
+			samples[k] = series.Sample{T: i*many/2 + int64(k), V: float64(i*many + int64(k))} // Half of them are written twice.
 		}
 		err := n.write(name, samples...)
 		if err == nil && want[name] == nil {

@@ -396,7 +396,7 @@ func TestReplayIsBoundedInMemory(t *testing.T) {
 	for i := range 800 {
 		b := floats(fmt.Sprintf("m%d", i%50), int64(i)*1000)
 		for k := range 500 {
-			b.Samples = append(b.Samples, series.Sample{T: int64(i)*1000 + int64(k) + 1, V: 1})
+			b.Samples = append(b.Samples, series.Sample{T: int64(i)*1000 + int64(k) + 1, V: float64(k)})
 		}
 		b.Entries[0].Samples += 500
 		r.append(b)

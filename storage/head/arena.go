@@ -10,24 +10,28 @@ import (
 	"github.com/prometheus/prometheus/tsdb/record"
 )
 
-// Series of a minute's samples and those of hours both waste little: a sample takes 10 bytes in a full short
-// chunk, and 8.5 in a long one.
+// A series starts with short chunks and moves on to longer ones while its samples arrive in order, so that little
+// memory is wasted however many samples it gets. The capacity of every chunk is a multiple of shortChunk.
 const (
-	shortChunk = 16 // Floats. Every chunk has room for a multiple of it.
-	longChunk  = 64
+	shortChunk    = 16 // Floats in any order.
+	longChunk     = 64 // Floats in time order.
+	constantChunk = 80 // Floats in time order that have the same value, which is stored once.
+
+	// maxInterval is the longest time between two floats of a long or constant chunk whose pace is not steady.
+	maxInterval = math.MaxUint16
 )
 
-// chunk is the head of a piece of one series, in the order of arrival. Its floats follow it in memory; or it
-// is a list of histograms that the series keeps beside it. Floats mostly come at a
-// steady pace, forwards or backwards in time, so their times are the first one and
-// multiples of step; others are offsets from base that the arena keeps, of short chunks only. There is no
-// pointer in it, so the collector has nothing to follow.
+// chunk is the header of a part of one series, in the order of arrival. Its floats follow it in memory, or it refers to
+// a list of histograms in the series. It has no pointers, so the garbage collector does not scan it.
+//
+// While floats arrive at a steady pace, forwards or backwards in time, their timestamps follow from the first one and
+// step. Otherwise the arena stores them: as offsets from base for short chunks, and as intervals for the others.
 type chunk struct {
 	base      int64  // The earliest time. Of a list: its number in the series.
 	maxOffset uint32 // From there to the latest one.
 	step      int32
 	link      uint32 // The numbers of the series' chunks before and behind it, XORed; 0 is none.
-	offsets   uint32 // Where the arena keeps the offsets, 0 while the pace is steady.
+	offsets   uint32 // Where the arena keeps the offsets or intervals, 0 while the pace is steady.
 	starts    uint32 // Where the arena keeps its start timestamps, 0 while there are none.
 	room      uint8  // For how many floats; 0: it is a list of histograms.
 	n         uint8  // Floats.
@@ -41,16 +45,58 @@ const (
 	startsBytes  = shortChunk * 8
 )
 
-func chunkBytes(room uint8) int64 { return headBytes + 8*int64(room) }
+func chunkBytes(room uint8) int64 {
+	if room == constantChunk {
+		return 2 * headBytes // Chunks are allocated in units of headBytes.
+	}
+	return headBytes + 8*int64(room)
+}
 
-func (c *chunk) isList() bool { return c.room == 0 }
+func (c *chunk) isList() bool     { return c.room == 0 }
+func (c *chunk) isShort() bool    { return c.room == shortChunk }
+func (c *chunk) isConstant() bool { return c.room == constantChunk }
 
-// floats are those of the chunk.
+// floats returns the stored values: a single one for a constant chunk.
 func (c *chunk) floats() []float64 {
 	if c.isList() {
 		return nil // What follows is not its own, if there is anything.
 	}
-	return unsafe.Slice((*float64)(unsafe.Add(unsafe.Pointer(c), headBytes)), c.room)[:c.n]
+	n := c.n
+	if c.isConstant() {
+		n = 1
+	}
+	return unsafe.Slice((*float64)(unsafe.Add(unsafe.Pointer(c), headBytes)), n)
+}
+
+// value returns the value of float i.
+func (c *chunk) value(i int) float64 {
+	if c.isConstant() {
+		i = 0
+	}
+	return c.floats()[i]
+}
+
+// appendValues adds the values of all floats to dst.
+func (c *chunk) appendValues(dst []float64) []float64 {
+	if !c.isConstant() {
+		return append(dst, c.floats()...)
+	}
+	from, v := len(dst), c.value(0)
+	dst = slices.Grow(dst, int(c.n))[:from+int(c.n)]
+	for i := from; i < len(dst); i++ {
+		dst[i] = v
+	}
+	return dst
+}
+
+// allEqual reports whether every float has the same bits as v.
+func (c *chunk) allEqual(v float64) bool {
+	for _, other := range c.floats() {
+		if math.Float64bits(other) != math.Float64bits(v) {
+			return false
+		}
+	}
+	return true
 }
 
 func (c *chunk) minT() int64 { return c.base }
@@ -61,20 +107,22 @@ func (c *chunk) fits(s *record.RefSample) bool {
 	switch {
 	case c.n == c.room: // Also of a list.
 		return false
-	case c.room > shortChunk:
-		return c.keepsPace(s)
+	case c.isShort():
+		return max(s.T, c.maxT())-min(s.T, c.base) <= math.MaxUint32
 	}
-	return max(s.T, c.maxT())-min(s.T, c.base) <= math.MaxUint32
+	return c.keepsPace(s) && (!c.isConstant() || c.allEqual(s.V))
 }
 
-// keepsPace reports whether a float comes as long after the last one of a chunk as that after the one before.
+// keepsPace reports whether a long or constant chunk can store the timestamp of s after those of c.
 func (c *chunk) keepsPace(s *record.RefSample) bool {
-	return c.offsets == 0 && c.starts == 0 && s.ST == 0 && c.step > 0 && s.T == c.maxT()+int64(c.step)
-}
-
-// continues reports whether all floats of a full chunk came at a steady pace, which s keeps.
-func (c *chunk) continues(s *record.RefSample) bool {
-	return !c.isList() && c.n == c.room && c.keepsPace(s) && int64(c.step)*longChunk <= math.MaxUint32
+	switch interval := s.T - c.maxT(); {
+	case interval <= 0 || !c.sorted || c.starts != 0 || s.ST != 0:
+		return false
+	case c.offsets == 0 && interval == int64(c.step):
+		return interval*constantChunk <= math.MaxUint32
+	default:
+		return interval <= maxInterval && c.step <= maxInterval
+	}
 }
 
 // first is the time of the first float while the pace is steady.
@@ -87,7 +135,7 @@ func (c *chunk) first() int64 {
 
 // firstTime is the time of a chunk's first float in the order of arrival.
 func (a *arena) firstTime(c *chunk) int64 {
-	if c.offsets == 0 {
+	if c.offsets == 0 || !c.isShort() {
 		return c.first()
 	}
 	return c.base + int64(a.offsets.get(c.offsets)[0])
@@ -102,10 +150,11 @@ func (a *arena) startsBefore(c *chunk, minT int64) bool {
 // arena hands out chunks by number, from 1. It is the memory of one generation and
 // is freed with it.
 type arena struct {
-	mu      sync.Mutex // Guards the taking of more.
-	chunks  pages[chunk]
-	offsets pages[[shortChunk]uint32]
-	starts  pages[[shortChunk]int64]
+	mu        sync.Mutex // Guards the taking of more.
+	chunks    pages[chunk]
+	offsets   pages[[shortChunk]uint32]
+	intervals pages[[shortChunk]uint16]
+	starts    pages[[shortChunk]int64]
 }
 
 func (a *arena) newChunk(t int64, room uint8) (n uint32, c *chunk) {
@@ -130,20 +179,29 @@ func (a *arena) appendFloat(c *chunk, s record.RefSample) (grown int64) {
 		c.step = int32(step)
 	}
 	if c.offsets == 0 && s.T != c.first()+int64(c.n)*int64(c.step) {
-		a.keepOffsets(c)
-		grown = offsetsBytes
+		grown = a.keepOffsets(c)
 	}
 	if s.T < c.base {
 		a.rebase(c, s.T)
 	}
 	offset := uint32(s.T - c.base)
-	c.maxOffset = max(c.maxOffset, offset)
-	if c.offsets != 0 {
+	switch {
+	case c.offsets == 0:
+	case c.isShort():
 		a.offsets.get(c.offsets)[c.n] = offset
+	default:
+		a.intervalsOf(c)[c.n] = uint16(offset - c.maxOffset)
 	}
+	c.maxOffset = max(c.maxOffset, offset)
 	c.n++
-	c.floats()[c.n-1] = s.V
+	values := c.floats()
+	values[len(values)-1] = s.V
 	return grown
+}
+
+// intervalsOf returns the time before each float of a long or constant chunk whose pace is not steady. The first is 0.
+func (a *arena) intervalsOf(c *chunk) []uint16 {
+	return unsafe.Slice((*uint16)(unsafe.Pointer(a.intervals.get(c.offsets))), c.room)
 }
 
 // rebase makes t, which is before all floats of a chunk, its earliest time.
@@ -157,15 +215,24 @@ func (a *arena) rebase(c *chunk, t int64) {
 	c.base, c.maxOffset = t, c.maxOffset+earlier
 }
 
-// keepOffsets writes down the offsets of a chunk's floats.
-func (a *arena) keepOffsets(c *chunk) {
+// keepOffsets writes down the offsets or intervals of a chunk's floats, and returns the bytes of memory that it took.
+func (a *arena) keepOffsets(c *chunk) (grown int64) {
 	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !c.isShort() {
+		c.offsets, _ = a.intervals.take(uint32(c.room / shortChunk))
+		intervals := a.intervalsOf(c)[1:c.n]
+		for i := range intervals {
+			intervals[i] = uint16(c.step)
+		}
+		return 2 * int64(c.room)
+	}
 	n, offsets := a.offsets.take(1)
-	a.mu.Unlock()
 	for i := range int64(c.n) {
 		offsets[i] = uint32(c.first() + i*int64(c.step) - c.base)
 	}
 	c.offsets = n
+	return offsetsBytes
 }
 
 // appendTimes adds the times of a chunk's floats to dst.
@@ -173,16 +240,23 @@ func (a *arena) appendTimes(dst []int64, c *chunk) []int64 {
 	from, n := len(dst), int(c.n)
 	dst = slices.Grow(dst, n)[:from+n]
 	times := dst[from:]
-	if c.offsets == 0 {
+	switch {
+	case c.offsets == 0:
 		t, step := c.first(), int64(c.step)
 		for i := range times {
 			times[i] = t
 			t += step
 		}
-		return dst
-	}
-	for i, o := range a.offsets.get(c.offsets)[:n] {
-		times[i] = c.base + int64(o)
+	case c.isShort():
+		for i, o := range a.offsets.get(c.offsets)[:n] {
+			times[i] = c.base + int64(o)
+		}
+	default:
+		t := c.base
+		for i, interval := range a.intervalsOf(c)[:n] {
+			t += int64(interval)
+			times[i] = t
+		}
 	}
 	return dst
 }

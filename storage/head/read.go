@@ -126,11 +126,10 @@ func (m *Chunks) appendTo(dst *series.Samples, c *chunk, minT, maxT int64) {
 	plain := c.starts == 0 && dst.Starts == nil && dst.Histograms == nil
 	if plain && c.minT() >= minT && c.maxT() <= maxT {
 		dst.Times = a.appendTimes(dst.Times, c)
-		dst.Values = append(dst.Values, c.floats()...)
+		dst.Values = c.appendValues(dst.Values)
 		return
 	}
-	var times [longChunk]int64
-	values := c.floats()
+	var times [constantChunk]int64
 	for i, t := range a.appendTimes(times[:0], c) {
 		if t < minT || t > maxT {
 			continue
@@ -139,7 +138,7 @@ func (m *Chunks) appendTo(dst *series.Samples, c *chunk, minT, maxT int64) {
 		if c.starts != 0 {
 			start = a.starts.get(c.starts)[i]
 		}
-		dst.AppendFloat(t, values[i], start)
+		dst.AppendFloat(t, c.value(i), start)
 	}
 }
 

@@ -118,7 +118,7 @@ func (m *Chunks) appendFloat(s record.RefSample) (grown int64) {
 	if c == nil || !c.fits(&s) {
 		last := c
 		if c = m.grow(a, s.T, m.roomFor(last, &s)); c.room > shortChunk {
-			c.step = last.step // Only such floats fit.
+			c.step = int32(s.T - last.maxT()) // The pace that keepsPace expects of the second float.
 		}
 		grown = chunkBytes(c.room)
 	}
@@ -133,12 +133,16 @@ func (m *Chunks) appendFloat(s record.RefSample) (grown int64) {
 	return grown
 }
 
-// roomFor is for how many floats the chunk after c, which may be nil, has room: for as many as came at the
-// same pace as s before, so that little is wasted by short series, and long ones lie in few places.
+// roomFor returns the capacity of the chunk that follows c, which may be nil, and starts with s. It grows with the number
+// of floats that have arrived in order, so that short series waste little and long series lie in few places.
 func (m *Chunks) roomFor(c *chunk, s *record.RefSample) uint8 {
-	if c == nil || !c.continues(s) {
+	switch {
+	case c == nil || c.isList() || c.n < c.room || !c.keepsPace(s):
 		m.paced = 0
 		return shortChunk
+	case c.allEqual(s.V):
+		m.paced = 0
+		return constantChunk
 	}
 	m.paced = min(m.paced+c.room/shortChunk, longChunk/shortChunk)
 	return m.paced * shortChunk

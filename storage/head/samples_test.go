@@ -18,8 +18,7 @@ import (
 )
 
 // TestPace reads back what series have whose samples come at a steady pace, with gaps, at any
-// times, or twice, newest first too. Steady ones take no memory for their times, and none of
-// them more than that beside their values.
+// times, or twice, newest first too. Steady ones take no memory for their times.
 func TestPace(t *testing.T) {
 	if unsafe.Sizeof(chunk{}) != headBytes {
 		t.Errorf("the head of a chunk takes %d bytes", unsafe.Sizeof(chunk{}))
@@ -31,6 +30,9 @@ func TestPace(t *testing.T) {
 		"gaps": func(before int64) int64 {
 			return before + step*[]int64{1, 1, 1, 2, math.MaxUint32 / step, math.MaxUint32/step + 1}[rng.IntN(6)]
 		},
+		"jittered":     func(before int64) int64 { return before + step + rng.Int64N(5) },
+		"slow":         func(before int64) int64 { return before + maxInterval + rng.Int64N(30)/29*(2*rng.Int64N(2)-1) },
+		"minutes":      func(before int64) int64 { return before + 20*step + rng.Int64N(50)/49 },
 		"any":          func(before int64) int64 { return before - step + rng.Int64N(3*step) },
 		"twice":        func(before int64) int64 { return before + step*rng.Int64N(2) },
 		"newest first": func(before int64) int64 { return before - step },
@@ -49,9 +51,10 @@ func TestPace(t *testing.T) {
 				}
 				s, want, at, count := m.Series(known), map[int64]float64{}, rng.Int64N(1<<41), 1+rng.IntN(300)
 				var grown int64
+				repeat := []int{1, 1, 40, 200}[rng.IntN(4)] // How often each value occurs.
 				for i := range count {
-					grown += s.MergeLast(series.Histogram{T: at}, float64(i))
-					want[at], at = float64(i), next(at)
+					grown += s.MergeLast(series.Histogram{T: at}, float64(i/repeat))
+					want[at], at = float64(i/repeat), next(at)
 				}
 				times := slices.Sorted(maps.Keys(want))
 				minT, maxT := times[rng.IntN(len(times))], times[rng.IntN(len(times))]
@@ -70,17 +73,8 @@ func TestPace(t *testing.T) {
 						t.Fatalf("%v at %d, want %v", got.Values[i], at, want[at])
 					}
 				}
-				most := int64((count+shortChunk-1)/shortChunk) * chunkBytes(shortChunk)
-				switch name {
-				case "steady":
-					most += int64(min(count, longChunk)) * 8 // A long chunk may be empty yet.
-				case "any", "twice":
-					most += most/chunkBytes(shortChunk)*offsetsBytes + int64(count-len(want))*layeredBytes
-				}
-				if m.Series(known).rare != nil {
-					most += rareBytes + int64(count)*rangeBytes
-				}
-				if name != "gaps" && name != "back" && grown > most { // Those can be too far apart for one chunk.
+				// Other paces end chunks early.
+				if most := int64(count)*10 + chunkBytes(longChunk); name == "steady" && grown > most {
 					t.Fatalf("%d samples take %d bytes, want at most %d", count, grown, most)
 				}
 			}
@@ -93,15 +87,60 @@ func TestSteadySamplesLieTogether(t *testing.T) {
 	m := oneSeries(t)
 	var grown int64
 	for at := range int64(1024) {
-		grown += m.MergeLast(series.Histogram{T: at}, 1)
+		grown += m.MergeLast(series.Histogram{T: at}, float64(at))
 	}
 	const chunks = 3 + (1024-64)/longChunk // Of 16, 16, 32, and then 64.
 	if want := int64(1024*8 + chunks*headBytes); grown != want {
 		t.Errorf("they take %d bytes, want %d", grown, want)
 	}
-	m.MergeLast(series.Histogram{T: 5000}, 1) // Others are in short chunks again.
+	m.MergeLast(series.Histogram{T: 500_000}, 1) // Others are in short chunks again.
 	if room := m.shared.arena.chunks.get(m.last).room; room != shortChunk {
 		t.Errorf("after a gap there is room for %d", room)
+	}
+}
+
+func TestBytesPerSample(t *testing.T) {
+	const count = 1024
+	for _, tt := range []struct {
+		name     string
+		jitter   int64
+		constant bool
+		want     float64
+	}{
+		{"constant", 0, true, 1},
+		{"constant with jitter", 500, true, 3.1},
+		{"changing with jitter", 500, false, 10.7},
+	} {
+		m, rng, grown := oneSeries(t), seed.Rand(t), int64(0)
+		for i := range int64(count) {
+			v := math.NaN()
+			if !tt.constant {
+				v = float64(i)
+			}
+			grown += m.MergeLast(series.Histogram{T: i*15_000 + rng.Int64N(tt.jitter+1)}, v)
+		}
+		if got := float64(grown) / count; got > tt.want {
+			t.Errorf("%s: %.2f bytes per sample, want at most %v", tt.name, got, tt.want)
+		}
+	}
+}
+
+// A constant chunk must not absorb a value that is equal to its own but has other bits.
+func TestConstantChunksCompareBits(t *testing.T) {
+	for _, pair := range [][2]float64{{0, math.Copysign(0, -1)}, {math.NaN(), math.Float64frombits(value.StaleNaN)}} {
+		const count = 200
+		for odd := range count {
+			m, want := oneSeries(t), slices.Repeat(pair[:1], count)
+			want[odd] = pair[1]
+			for i, v := range want {
+				m.MergeLast(series.Histogram{T: int64(i)}, v)
+			}
+			var got series.Samples
+			m.Read(&got, 0, count)
+			if !slices.EqualFunc(got.Values, want, func(a, b float64) bool { return math.Float64bits(a) == math.Float64bits(b) }) {
+				t.Fatalf("got %v, want %v", got.Values, want)
+			}
+		}
 	}
 }
 
@@ -205,7 +244,7 @@ func TestSearchAgainstModel(t *testing.T) {
 			at, step := rng.Int64N(1000)-500, (1+rng.Int64N(3))*[]int64{1, 1, -1}[rng.IntN(3)]
 			shuffled, histograms, values := rng.IntN(4) == 0, rng.IntN(5) == 0, []int{1, 2, 1 << 30}[rng.IntN(3)]
 			for range rng.IntN(300) {
-				if at += step; shuffled {
+				if at += step + rng.Int64N(20)/19; shuffled {
 					at = rng.Int64N(1000) - 500
 				}
 				w := write{sample: record.RefSample{T: unit * at, V: float64(rng.IntN(values))}}

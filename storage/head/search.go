@@ -61,7 +61,7 @@ func (m *Chunks) ensureIndex() *timeIndex {
 	if x.leaves != nil {
 		return x
 	}
-	var buf [longChunk]int64
+	var buf [constantChunk]int64
 	newest := int64(math.MinInt64)
 	for before, n := uint32(0), m.first; n != 0; {
 		c := m.shared.arena.chunks.get(n)
@@ -137,7 +137,8 @@ func (m *Chunks) find(c *chunk, t int64) (at int) {
 	}
 	offset := uint32(t - c.base)
 	if c.offsets != 0 {
-		return slices.Index(m.shared.arena.offsets.get(c.offsets)[:c.n], offset)
+		var buf [constantChunk]int64
+		return slices.Index(m.shared.arena.appendTimes(buf[:0], c), t)
 	}
 	if c.step == 0 {
 		return 0 // There is one sample.
@@ -158,7 +159,7 @@ func (m *Chunks) nextTime(c *chunk, t int64) int64 {
 	if _, maxT, _ := m.span(c); maxT <= t {
 		return next
 	}
-	var buf [longChunk]int64
+	var buf [constantChunk]int64
 	for _, other := range m.times(buf[:0], c) {
 		if other > t {
 			next = min(next, other)
