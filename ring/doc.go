@@ -26,7 +26,7 @@
 // labels, and all have the same memory: a read moves no samples, and files are written once, in
 // the order of the catalog. The price is that each node of a shard keeps all of its series.
 //
-// What orders two writes to one series and time is in storage/head/samples.go. No clock
+// What orders two writes to one series and time is in storage/head/merge.go. No clock
 // takes part in any of this.
 //
 // # Nodes with other series
