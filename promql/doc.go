@@ -14,7 +14,7 @@
 // ranges must be its multiples (engine/resolution.go), and buckets must tell the function
 // enough (Columns in queryable/buckets.go). The selector gets a substitution, and
 // the call above it may be replaced by one that understands buckets
-// (engine/resolution.go, queryable/buckets.go); the rest of the expression
+// (engine/resolution.go, queryable/rows.go); the rest of the expression
 // stays as it is. Such a Select reads buckets and samples as one series of points.
 //
 // The request parameter max_source_resolution is "raw" or "0s" (samples only), a
@@ -34,7 +34,7 @@
 // metadata, cardinality, configuration text, federation) has a handler of its
 // own with the same JSON.
 //
-// The packages: this one is the HTTP API (api.go has its routes, upstream.go what
+// The packages: this one is the HTTP API (routes.go has its routes, upstream.go what
 // web/api/v1 gets from us); engine decides how a query is evaluated, keeps answers, and
 // chooses what a selector is answered from; columnar evaluates by columns; queryable
 // presents a Source as the storage that Prometheus' engine reads.

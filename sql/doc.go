@@ -50,7 +50,7 @@
 //	  ── views ── run ── stream ── remove the links ── give the child back
 //
 // A statement of the kind "the newest n rows" takes the last four steps several
-// times, with ever more files, until it has its answer: see progress in query.go. The statement itself
+// times, with ever more files, until it has its answer: see progressive.go. The statement itself
 // is run each time, over the rows from some time on: if it has n rows then, no older row can be
 // among them, so a wrong guess costs time and never rows.
 //

@@ -4,16 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"sort"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/storage"
@@ -130,7 +125,7 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 	waited := time.Since(begin)
 	held, again := memory.Held(), limits.QueryOf(ctx).Again()
 	res := q.evaluate(ctx, running)
-	if hasSameLabels(res.Err) {
+	if isDuplicateSeriesError(res.Err) {
 		memory.Settle(held)
 		again()
 		res = q.evaluateUntyped(ctx, res)
@@ -238,10 +233,10 @@ func (e *Engine) newQuery(ctx context.Context, q storage.Queryable, opts prom.Qu
 	if err != nil {
 		return nil, err
 	}
-	made := madeLabels(whole.Statement())
+	made := createdLabelLength(whole.Statement())
 	if made.unusual() {
 		whole.Close()
-		q = growing{q, made}
+		q = reservingQueryable{q, made}
 		if whole, err = prepare(q); err != nil {
 			return nil, err
 		}
@@ -460,249 +455,4 @@ func checkSubqueriesBelow(node parser.Node, length, step time.Duration) error {
 		}
 	}
 	return nil
-}
-
-// length bounds the length of a label: so many bytes, and so many times the longest label of
-// a series that was read. Nested calls of label_replace and label_join multiply it.
-type length struct{ bytes, times float64 }
-
-func (l length) plus(o length) length {
-	return length{min(l.bytes+o.bytes, endless), min(l.times+o.times, endless)}
-}
-
-func (l length) by(times float64) length {
-	return length{min(l.bytes*times, endless), min(l.times*times, endless)}
-}
-
-func (l length) or(o length) length {
-	return length{max(l.bytes, o.bytes), max(l.times, o.times)}
-}
-
-// endless is more than there is memory, so that products stay numbers.
-const endless = 1 << 50
-
-// Labels of a query that are no longer than that are within the estimates for series.
-const (
-	usualBytes = 1 << 10
-	usualTimes = 20
-)
-
-func (l length) unusual() bool { return l.bytes > usualBytes || l.times > usualTimes }
-
-// reserve reserves memory for the labels that are made of one series, before they are made.
-func (l length) reserve(ctx context.Context, longest int) error {
-	const copies = 3 // The text, the labels that it gets into, those before.
-	return queryable.SourceError(queries.Reserve(ctx, int64(min(copies*(l.bytes+l.times*float64(longest)), endless))))
-}
-
-// madeLabels returns the length of all labels together that functions make of one series.
-func madeLabels(s parser.Statement) (sum length) {
-	if stmt, ok := s.(*parser.EvalStmt); ok {
-		labelLengths(stmt.Expr, &sum)
-	}
-	return sum
-}
-
-// labelLengths returns the lengths of the labels that functions made in the series of a node.
-// Others are as they were read.
-func labelLengths(node parser.Node, sum *length) map[string]length {
-	of := map[string]length{}
-	for child := range parser.ChildrenIter(node) {
-		for name, l := range labelLengths(child, sum) {
-			of[name] = l.or(of[name])
-		}
-	}
-	call, ok := node.(*parser.Call)
-	if !ok {
-		return of
-	}
-	made := map[string]length{}
-	get := func(source parser.Expr) length {
-		if l, ok := of[literal(source)]; ok {
-			return l.or(length{times: 1}) // Not all series have the one that was made.
-		}
-		return length{times: 1}
-	}
-	switch call.Func.Name {
-	case "label_replace":
-		replacement := literal(call.Args[2])
-		source := get(call.Args[3]).by(float64(strings.Count(replacement, "$")))
-		made[literal(call.Args[1])] = source.plus(length{bytes: float64(len(replacement))})
-	case "label_join":
-		var all length
-		for _, source := range call.Args[3:] {
-			all = all.plus(get(source)).plus(length{bytes: float64(len(literal(call.Args[2])))})
-		}
-		made[literal(call.Args[1])] = all
-	case "absent", "absent_over_time": // They take labels from the text of the selector.
-		parser.Inspect(call, func(n parser.Node, _ []parser.Node) error {
-			if s, ok := n.(*parser.VectorSelector); ok {
-				for _, m := range s.LabelMatchers {
-					made[m.Name] = length{bytes: float64(len(m.Value))}
-				}
-			}
-			return nil
-		})
-	}
-	for _, l := range made {
-		*sum = sum.plus(l)
-	}
-	maps.Copy(of, made)
-	return of
-}
-
-func literal(e parser.Expr) string {
-	if s, ok := e.(*parser.StringLiteral); ok {
-		return s.Val
-	}
-	return ""
-}
-
-// growing is a Queryable for a query that makes unusually long labels of the series found.
-type growing struct {
-	storage.Queryable
-	made length
-}
-
-// Querier implements storage.Queryable.
-func (g growing) Querier(minT, maxT int64) (storage.Querier, error) {
-	q, err := g.Queryable.Querier(minT, maxT)
-	return growingQuerier{q, g.made}, err
-}
-
-type growingQuerier struct {
-	storage.Querier
-	made length
-}
-
-func (q growingQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-	return &growingSet{SeriesSet: q.Querier.Select(ctx, sorted, hints, matchers...), ctx: ctx, made: q.made}
-}
-
-// growingSet reserves memory for what is made of its series.
-type growingSet struct {
-	storage.SeriesSet
-	ctx  context.Context
-	made length
-	err  error
-}
-
-func (s *growingSet) Next() bool {
-	if s.err != nil || !s.SeriesSet.Next() {
-		return false
-	}
-	longest := 0
-	s.At().Labels().Range(func(l labels.Label) { longest = max(longest, len(l.Value)) })
-	s.err = s.made.reserve(s.ctx, longest)
-	return s.err == nil
-}
-
-func (s *growingSet) Err() error {
-	if s.err != nil {
-		return s.err
-	}
-	return s.SeriesSet.Err()
-}
-
-// sameLabels are what Prometheus' engine says of series that are the same without some labels.
-var sameLabels = []string{
-	"vector cannot contain metrics with the same labelset", "found duplicate series for the match group", "multiple matches for labels",
-}
-
-func hasSameLabels(err error) bool {
-	return err != nil && slices.ContainsFunc(sameLabels, func(part string) bool { return strings.Contains(err.Error(), part) })
-}
-
-// evaluateUntyped evaluates a query again whose series have the same labels, which is res. The
-// feature type-and-unit-labels gives series other labels from when it is switched on, and the
-// old ones from when it is off. A range across that moment has both, of which one function makes
-// series with the same labels. Here series that differ only in these labels are one, as without
-// the feature. If there are none, res is the answer.
-func (q *query) evaluateUntyped(ctx context.Context, res *prom.Result) *prom.Result {
-	whole, err := q.prepare(untyped{q.queryable})
-	if err != nil {
-		return res
-	}
-	if stmt, ok := whole.Statement().(*parser.EvalStmt); !ok || !hasTypes(ctx, q.queryable, stmt) {
-		whole.Close()
-		return res
-	}
-	p, err := newPlan(fromSamples(ctx), whole.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
-	if err != nil {
-		whole.Close()
-		return &prom.Result{Err: err}
-	}
-	q.Close()
-	q.Query = whole
-	return p.Finish(ctx, whole.Exec(ctx))
-}
-
-// fromSamples returns a context whose query is answered from samples alone.
-func fromSamples(ctx context.Context) context.Context {
-	raw, _ := ParseLimit("raw") // There is no error for this text.
-	return WithLimit(ctx, raw)
-}
-
-// hasTypes reports whether any series in the time of a statement has a type or a unit.
-func hasTypes(ctx context.Context, source storage.Queryable, s *parser.EvalStmt) bool {
-	querier, err := source.Querier(prom.FindMinMaxTime(s))
-	if err != nil {
-		return false
-	}
-	defer querier.Close()
-	return slices.ContainsFunc([]string{model.MetricTypeLabel, model.MetricUnitLabel}, func(name string) bool {
-		values, _, err := querier.LabelValues(ctx, name, &storage.LabelHints{Limit: 1})
-		return err == nil && len(values) > 0
-	})
-}
-
-// untyped makes one series of those that differ only in their type and unit.
-type untyped struct{ storage.Queryable }
-
-// Querier implements storage.Queryable.
-func (u untyped) Querier(minT, maxT int64) (storage.Querier, error) {
-	q, err := u.Queryable.Querier(minT, maxT)
-	return untypedQuerier{q}, err
-}
-
-type untypedQuerier struct{ storage.Querier }
-
-func (q untypedQuerier) Select(ctx context.Context, sorted bool, hints *storage.SelectHints, matchers ...*labels.Matcher) storage.SeriesSet {
-	return &untypedSet{SeriesSet: q.Querier.Select(ctx, sorted, hints, matchers...), at: -1}
-}
-
-// untypedSet has the series in the order of the first of each.
-type untypedSet struct {
-	storage.SeriesSet
-	series [][]storage.Series // nil: not read yet.
-	at     int
-}
-
-func (s *untypedSet) Next() bool {
-	if s.series == nil {
-		s.series = [][]storage.Series{}
-		places := map[string]int{}
-		var key []byte
-		for s.SeriesSet.Next() {
-			one := s.SeriesSet.At()
-			key = one.Labels().BytesWithoutLabels(key, model.MetricTypeLabel, model.MetricUnitLabel)
-			place, ok := places[string(key)]
-			if !ok {
-				place = len(s.series)
-				places[string(key)], s.series = place, append(s.series, nil)
-			}
-			s.series[place] = append(s.series[place], one)
-		}
-	}
-	s.at++
-	return s.at < len(s.series) && s.SeriesSet.Err() == nil
-}
-
-func (s *untypedSet) At() storage.Series {
-	same := s.series[s.at]
-	if len(same) == 1 {
-		return same[0]
-	}
-	slices.SortFunc(same, func(a, b storage.Series) int { return b.Labels().Len() - a.Labels().Len() }) // The first one's labels are those of all.
-	return storage.ChainedSeriesMerge(same...)
 }

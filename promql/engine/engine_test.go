@@ -114,7 +114,7 @@ func TestMadeLabels(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := madeLabels(&parser.EvalStmt{Expr: expr}); got != want {
+		if got := createdLabelLength(&parser.EvalStmt{Expr: expr}); got != want {
 			t.Errorf("%s: %+v, want %+v", text, got, want)
 		}
 	}

@@ -113,8 +113,8 @@ type Explanation struct {
 	evaluator string
 	because   string // Why it is not columnar.
 
-	unkept  string     // Why the answer is not kept; "": it can be.
-	results keptReport // Where its steps came from.
+	unkept  string      // Why the answer is not kept; "": it can be.
+	results cacheReport // Where its steps came from.
 
 	waited  time.Duration
 	took    time.Duration
@@ -409,4 +409,37 @@ func (n *PlanNode) writeText(b *strings.Builder, depth int) {
 	for _, c := range n.Children {
 		c.writeText(b, depth+1)
 	}
+}
+
+// keeps says why the answer is not kept; nil: it can be.
+func (x *Explanation) keeps(err error) {
+	if x == nil {
+		return
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.unkept = ""; err != nil {
+		x.unkept = err.Error()
+	}
+}
+
+// kept says how many steps came from where.
+func (x *Explanation) kept(r cacheReport) {
+	if x == nil {
+		return
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.results = r
+}
+
+// keptText says in one line what became of the steps. Explanation.mu is held.
+func (x *Explanation) keptText() string {
+	switch {
+	case x.unkept != "":
+		return "not cached: " + x.unkept
+	case x.results == cacheReport{}:
+		return "not cached: evaluated by the Prometheus engine"
+	}
+	return fmt.Sprintf("%s from cache, %d evaluated", human.Count(x.results.Kept, "step"), x.results.Evaluated)
 }

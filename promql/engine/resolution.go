@@ -536,3 +536,9 @@ func (r *rewriter) window(s *parser.VectorSelector, c *queryable.Choice) *parser
 	length := r.lookback + time.Duration(c.Resolution)*time.Millisecond
 	return &parser.MatrixSelector{VectorSelector: s, Range: length, EndPos: s.PosRange.End}
 }
+
+// fromSamples returns a context whose query is answered from samples alone.
+func fromSamples(ctx context.Context) context.Context {
+	raw, _ := ParseLimit("raw") // There is no error for this text.
+	return WithLimit(ctx, raw)
+}

@@ -224,14 +224,14 @@ func (s *script) write(from, to int64) {
 }
 
 // answers is an evaluation whose values tell at which version they were made.
-func (s *script) answers(spans *[]string, more func(*keptAnswer)) func(first, last int64) (keptAnswer, error) {
-	return func(first, last int64) (keptAnswer, error) {
+func (s *script) answers(spans *[]string, more func(*cacheResult)) func(first, last int64) (cacheResult, error) {
+	return func(first, last int64) (cacheResult, error) {
 		*spans = append(*spans, fmt.Sprintf("%d..%d", first, last))
 		one := prom.Series{Metric: labels.FromStrings("a", "b")}
 		for t := first; t <= last; t += 10 {
 			one.Floats = append(one.Floats, prom.FPoint{T: t, F: float64(s.version)})
 		}
-		a := keptAnswer{Matrix: prom.Matrix{one}}
+		a := cacheResult{Matrix: prom.Matrix{one}}
 		if more != nil {
 			more(&a)
 		}
@@ -240,13 +240,13 @@ func (s *script) answers(spans *[]string, more func(*keptAnswer)) func(first, la
 }
 
 func TestAnswer(t *testing.T) {
-	ask := func(start, end int64) *keptQuery {
-		return &keptQuery{Tenant: "t", Expr: parse(t, "up"), Start: start, End: end, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
+	ask := func(start, end int64) *cacheQuery {
+		return &cacheQuery{Tenant: "t", Expr: parse(t, "up"), Start: start, End: end, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
 	}
 	tests := map[string]struct {
 		change func(*script)
-		next   *keptQuery
-		more   func(*keptAnswer)
+		next   *cacheQuery
+		more   func(*cacheResult)
 		want   string // Spans that are evaluated.
 	}{
 		"again":                         {next: ask(100, 300), want: ""},
@@ -257,16 +257,16 @@ func TestAnswer(t *testing.T) {
 		"an end between steps":          {next: ask(110, 315), want: "310..310"},
 		"other times of steps":          {next: ask(105, 305), want: "105..305"},
 		"another time":                  {next: ask(400, 600), want: "400..600"},
-		"another tenant":                {next: func() *keptQuery { q := ask(100, 300); q.Tenant = "u"; return q }(), want: "100..300"},
-		"another lookback":              {next: func() *keptQuery { q := ask(100, 300); q.Lookback = 5; return q }(), want: "100..300"},
-		"another step":                  {next: func() *keptQuery { q := ask(100, 300); q.Step = 20; return q }(), want: "100..300"},
+		"another tenant":                {next: func() *cacheQuery { q := ask(100, 300); q.Tenant = "u"; return q }(), want: "100..300"},
+		"another lookback":              {next: func() *cacheQuery { q := ask(100, 300); q.Lookback = 5; return q }(), want: "100..300"},
+		"another step":                  {next: func() *cacheQuery { q := ask(100, 300); q.Step = 20; return q }(), want: "100..300"},
 		"a late sample":                 {change: func(s *script) { s.write(155, 155) }, next: ask(110, 310), want: "160..170 310..310"},
 		"a sample that no step reads":   {change: func(s *script) { s.write(301, 400) }, next: ask(100, 300), want: ""},
 		"one that the first steps read": {change: func(s *script) { s.write(85, 85) }, next: ask(100, 300), want: "100..100"},
 		"changes side by side are one":  {change: func(s *script) { s.write(155, 155); s.write(195, 195) }, next: ask(100, 300), want: "160..210"},
 		"everything has changed":        {change: func(s *script) { s.write(0, 1000) }, next: ask(110, 310), want: "110..310"},
-		"warnings are not put together": {next: ask(110, 310), more: func(a *keptAnswer) { a.Warnings.Add(annotations.PromQLInfo) }, want: "310..310 110..310"},
-		"nor is what holds too much":    {next: func() *keptQuery { q := ask(110, 310); q.MaxSamples = 20; return q }(), want: "310..310 110..310"},
+		"warnings are not put together": {next: ask(110, 310), more: func(a *cacheResult) { a.Warnings.Add(annotations.PromQLInfo) }, want: "310..310 110..310"},
+		"nor is what holds too much":    {next: func() *cacheQuery { q := ask(110, 310); q.MaxSamples = 20; return q }(), want: "310..310 110..310"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -305,10 +305,10 @@ func TestAnswer(t *testing.T) {
 func TestVersions(t *testing.T) {
 	s := &script{version: 1}
 	c := NewResults(s, 1<<20, nil)
-	q := &keptQuery{Tenant: "t", Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
+	q := &cacheQuery{Tenant: "t", Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
 	var spans []string
 	evaluate := s.answers(&spans, nil)
-	during := func(first, last int64) (keptAnswer, error) {
+	during := func(first, last int64) (cacheResult, error) {
 		a, err := evaluate(first, last)
 		s.write(200, 200)
 		return a, err
@@ -334,7 +334,7 @@ func TestCacheIsBounded(t *testing.T) {
 	c := NewResults(s, size, nil)
 	var spans []string
 	ask := func(metric string, end int64) (evaluated bool) {
-		q := &keptQuery{Tenant: "t", Expr: parse(t, metric), Start: 100, End: end, Step: 10, Lookback: time.Minute, MaxSamples: 1e6}
+		q := &cacheQuery{Tenant: "t", Expr: parse(t, metric), Start: 100, End: end, Step: 10, Lookback: time.Minute, MaxSamples: 1e6}
 		before := len(spans)
 		if _, _, err := c.Answer(context.Background(), q, s.answers(&spans, nil)); err != nil {
 			t.Fatal(err)
@@ -361,7 +361,7 @@ func TestCacheIsBounded(t *testing.T) {
 func TestNothingKeptWithoutProof(t *testing.T) {
 	s := &script{version: 1}
 	c := NewResults(s, 1<<20, nil)
-	q := &keptQuery{Tenant: "t", Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: time.Minute, MaxSamples: 1000}
+	q := &cacheQuery{Tenant: "t", Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: time.Minute, MaxSamples: 1000}
 	var spans []string
 	if _, _, err := c.Answer(context.Background(), q, s.answers(&spans, nil)); err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@
 //
 //	tracker.go  queries that run; ending one
 //	memory.go   the memory that all queries may take together
+//	heap.go     whether the process is close to its memory limit
 //	usage.go    what ended queries took, by text, over the last hour, and which
 //	            metrics were asked for since the start
 //	http.go     all of it as JSON

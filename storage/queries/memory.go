@@ -5,11 +5,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"runtime"
-	gometrics "runtime/metrics"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -48,8 +45,8 @@ type Budget struct {
 
 	mu      sync.Mutex // Guards what follows and all accounts.
 	opts    BudgetOptions
-	small   pool      // ReservationOf queries that are small so far.
-	large   pool      // ReservationOf the others.
+	small   pool      // For queries that are small so far.
+	large   pool      // For the others.
 	first   int64     // Bytes up to which a query is small.
 	opened  uint64    // Reservations so far.
 	holders int       // Reservations with bytes of large.
@@ -87,7 +84,7 @@ func NewBudget(o BudgetOptions) (*Budget, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	b := &Budget{opts: o, heap: ofProcess}
+	b := &Budget{opts: o, heap: processHeap}
 	b.divide()
 	f := instrument.New(o.Registerer, "herringbone_query_memory_")
 	b.metrics = newMetrics(f)
@@ -104,7 +101,7 @@ func (b *Budget) divide() {
 	b.large.size = b.opts.Size - b.small.size
 }
 
-// Resize changes Options.Size and Options.Wait. What queries hold stays theirs until
+// Resize changes BudgetOptions.Size and BudgetOptions.Wait. What queries hold stays theirs until
 // they end. Those that wait for more than there will be are refused. Errors wrap
 // series.ErrInvalid; nothing has changed then.
 func (b *Budget) Resize(size int64, wait time.Duration) error {
@@ -336,10 +333,10 @@ func (r *Reservation) OnWait(pause func(), resume func(context.Context) error) {
 	r.pause, r.resume = pause, resume
 }
 
-// Reserve adds n bytes. It waits if there are none; when it returns an error nothing
+// Grow adds n bytes. It waits if there are none; when it returns an error nothing
 // was added, and the query must end.
 //
-// Errors: ErrBusy after Options.Wait, because this query made way for others, because
+// Errors: ErrBusy after BudgetOptions.Wait, because this query made way for others, because
 // too many wait already, or because the process is short of memory, whatever of the budget
 // is free; a *TooLargeError at once; that of ctx. After one of
 // the budget's all calls that follow return it.
@@ -422,7 +419,7 @@ func (r *Reservation) take(n int64) (w *waiter, grown bool, err error) {
 	return w, false, nil
 }
 
-// wait waits for w within the bounds of ctx and of Options.Wait.
+// wait waits for w within the bounds of ctx and of BudgetOptions.Wait.
 func (r *Reservation) wait(ctx context.Context, w *waiter) error {
 	b := r.budget
 	b.metrics.waits.Inc()
@@ -558,7 +555,7 @@ func ReservationOf(ctx context.Context) *Reservation {
 // Reserve adds n bytes to the reservation that ctx carries, if there is one.
 func Reserve(ctx context.Context, n int64) error { return ReservationOf(ctx).Grow(ctx, n) }
 
-// BudgetOptions steer New.
+// BudgetOptions steer NewBudget.
 type BudgetOptions struct {
 	Size       int64                 // Bytes of all queries together, at least MinMemory.
 	Wait       time.Duration         // How long one query waits at a time; 0: not at all.
@@ -582,7 +579,7 @@ const (
 	maxSmall     = 8 << 20 // Bytes of one query.
 )
 
-// Validate checks what New needs. Errors wrap series.ErrInvalid.
+// Validate checks what NewBudget needs. Errors wrap series.ErrInvalid.
 func (o *BudgetOptions) Validate() error {
 	switch {
 	case o.Size < MinMemory:
@@ -653,54 +650,4 @@ func newMetrics(f instrument.Factory) *metrics {
 		m.refused.WithLabelValues(reason)
 	}
 	return m
-}
-
-// heap watches how near all that the process holds comes to Go's memory limit. Its parts
-// are bounded one by one, by estimates, and where there is little memory their sum is more
-// than there is. Its zero value is not ready; isFull may be called from any goroutine.
-type heap struct {
-	measure func() (live, limit, collections uint64) // Bytes as of the last collection.
-	collect func()
-
-	full   atomic.Bool
-	looked atomic.Int64 // When, in Unix nanoseconds.
-
-	mu          sync.Mutex // Held by the one who looks; guards collections.
-	collections uint64     // As of the last look.
-}
-
-const (
-	lookEvery = 500 * time.Millisecond
-	// fullShare of the limit is live when the heap is full: the collector needs the rest.
-	fullShare = 0.9
-)
-
-// ofProcess is the heap of this process.
-var ofProcess = &heap{measure: measure, collect: runtime.GC}
-
-// MemoryFull reports whether the process holds nearly all the memory that it may, so that large work
-// has to make way for small. It may be called from any goroutine, and costs little.
-func MemoryFull() bool { return ofProcess.isFull() }
-
-func measure() (live, limit, collections uint64) {
-	m := []gometrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gomemlimit:bytes"}, {Name: "/gc/cycles/total:gc-cycles"}}
-	gometrics.Read(m)
-	return m[0].Value.Uint64(), m[1].Value.Uint64(), m[2].Value.Uint64()
-}
-
-// isFull is Full.
-func (h *heap) isFull() bool {
-	if time.Now().UnixNano()-h.looked.Load() < int64(lookEvery) || !h.mu.TryLock() {
-		return h.full.Load()
-	}
-	defer h.mu.Unlock()
-	live, limit, collections := h.measure()
-	if h.full.Load() && collections == h.collections { // What was refused allocates nothing that would start one.
-		h.collect()
-		live, limit, collections = h.measure()
-	}
-	h.collections = collections
-	h.full.Store(float64(live) > fullShare*float64(limit))
-	h.looked.Store(time.Now().UnixNano())
-	return h.full.Load()
 }

@@ -287,7 +287,7 @@ func TestLargeQueriesMakeWay(t *testing.T) {
 	if err := small.Grow(context.Background(), 1<<10); err != nil {
 		t.Errorf("a small query: %v", err)
 	}
-	b.heap.looked.Store(time.Now().Add(-lookEvery).UnixNano())
+	b.heap.checkedAt.Store(time.Now().Add(-heapCheckInterval).UnixNano())
 	if err := small.Grow(context.Background(), 100<<20); err != nil {
 		t.Errorf("when there is memory again: %v", err)
 	}

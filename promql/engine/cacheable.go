@@ -1,0 +1,273 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql/parser"
+)
+
+// This file decides from the expression whether a result may be cached, and which samples each step reads.
+
+type withoutCacheKey struct{}
+
+// WithoutCache returns a context whose queries are evaluated whole, whatever is kept of them;
+// nor are their answers kept.
+func WithoutCache(ctx context.Context) context.Context {
+	return context.WithValue(ctx, withoutCacheKey{}, true)
+}
+
+var (
+	errNothingKept  = errors.New("the results cache is disabled")
+	errWithoutCache = errors.New("the request sets nocache or partial_response")
+)
+
+// keepable decides whether the answer of a range query may be kept and put together from
+// parts. expr is as it was parsed.
+func (q *query) keepable(ctx context.Context, expr parser.Expr) {
+	err := q.engine.keeps(ctx, expr)
+	if err == nil {
+		q.kept = expr
+	}
+	q.explain.keeps(err)
+}
+
+func (e *Engine) keeps(ctx context.Context, expr parser.Expr) error {
+	switch {
+	case e.Results == nil:
+		return errNothingKept
+	case ctx.Value(withoutCacheKey{}) != nil:
+		return errWithoutCache
+	}
+	if err := dependence(expr, e.options.LateNames); err != nil {
+		return err
+	}
+	return checkOrder(expr)
+}
+
+// dependentError says that evaluating a part of the range may not give the same
+// as cutting that part out of the whole, because of a node.
+type dependentError struct{ node parser.Node }
+
+func (e *dependentError) Error() string {
+	const maxLength = 100
+	text := e.node.String()
+	if len(text) > maxLength {
+		text = strings.ToValidUTF8(text[:maxLength], "") + "…"
+	}
+	return "steps may depend on the range because of " + text
+}
+
+// dependence returns an error if a step of expr may not be evaluated without the others.
+// lateNames: metric names are dropped at the end of the evaluation.
+//
+// Three things prevent it: values that are taken from the query's start or end, or are
+// evaluated there; results that depend on the order of series, if that depends on which
+// series have samples anywhere in the range; and two series with the same labels, which
+// are an error in the whole range although they have no step in common. In doubt there is an
+// error. Whether topk or bottomk chose between equal values shows in the evaluation.
+func dependence(expr parser.Expr, lateNames bool) error {
+	return inspect(expr, lateNames, false)
+}
+
+// inspect walks the tree below node. nested: a subquery is around it.
+func inspect(node parser.Node, lateNames, nested bool) error {
+	if err := nodeIndependent(node); err != nil {
+		return err
+	}
+	if b, ok := node.(*parser.BinaryExpr); ok && b.Op == parser.LOR && (nested || lateNames) {
+		// Two metrics below one function of a subquery; or one series that
+		// shall lose its name at some steps and keep it at others.
+		return &dependentError{node}
+	}
+	if _, ok := node.(*parser.SubqueryExpr); ok {
+		nested = true
+	}
+	for child := range parser.ChildrenIter(node) {
+		if err := inspect(child, lateNames, nested); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func nodeIndependent(node parser.Node) error {
+	dependent := false
+	switch n := node.(type) {
+	case *parser.VectorSelector:
+		dependent = n.Timestamp != nil || n.StartOrEnd != 0 || n.OriginalOffsetExpr != nil ||
+			n.Anchored || n.Smoothed || !oneMetric(n)
+	case *parser.MatrixSelector:
+		dependent = n.RangeExpr != nil
+	case *parser.SubqueryExpr:
+		dependent = n.Timestamp != nil || n.StartOrEnd != 0 ||
+			n.OriginalOffsetExpr != nil || n.RangeExpr != nil || n.StepExpr != nil
+	case *parser.BinaryExpr:
+		m := n.VectorMatching
+		dependent = m != nil && (m.FillValues.LHS != nil || m.FillValues.RHS != nil ||
+			slices.Contains(m.MatchingLabels, labels.MetricName) || slices.Contains(m.Include, labels.MetricName))
+	case *parser.Call:
+		dependent = dependentFunction(n.Func.Name)
+	case *parser.AggregateExpr:
+		dependent = slices.Contains(n.Grouping, labels.MetricName) || n.Op == parser.LIMITK || n.Op == parser.LIMIT_RATIO
+	case *parser.ParenExpr, *parser.UnaryExpr, *parser.NumberLiteral, *parser.StringLiteral:
+	default:
+		dependent = true
+	}
+	if dependent {
+		return &dependentError{node}
+	}
+	return nil
+}
+
+// oneMetric reports whether dropping the metric name keeps series apart.
+func oneMetric(n *parser.VectorSelector) bool {
+	for _, m := range n.LabelMatchers {
+		if m.Name == labels.MetricName && m.Type == labels.MatchEqual && m.Value != "" {
+			return true
+		}
+	}
+	return false
+}
+
+func dependentFunction(name string) bool {
+	switch name {
+	case "start", "end", "range", "step": // Of the query.
+		return true
+	case "info": // Selects series for the whole range.
+		return true
+	case "sort", "sort_desc", "sort_by_label", "sort_by_label_desc": // Sort one step, and warn of several.
+		return true
+	case "label_replace", "label_join": // May make labels equal.
+		return true
+	}
+	return false
+}
+
+// orderError says that an aggregation adds or compares series in an order that depends on
+// which of them have samples anywhere in the query's range: with another range, the last
+// bits of a sum or the choice between equal values may differ.
+type orderError struct{ node parser.Node }
+
+func (e *orderError) Error() string {
+	const most = 100
+	text := e.node.String()
+	if len(text) > most {
+		text = strings.ToValidUTF8(text[:most], "") + "…"
+	}
+	return fmt.Sprintf("the order of series may depend on the range in %s", text)
+}
+
+// checkOrder returns an *orderError if there is such an aggregation.
+func checkOrder(expr parser.Expr) error {
+	var err error
+	parser.Inspect(expr, func(node parser.Node, _ []parser.Node) error {
+		if a, ok := node.(*parser.AggregateExpr); ok && err == nil && ordered(a.Op) && !steady(a.Expr) {
+			err = &orderError{a}
+		}
+		return nil
+	})
+	return err
+}
+
+// ordered reports whether the order of the values matters to an aggregation. To min and
+// max, it is that of zeros with different signs. topk and bottomk say themselves when it
+// does, see cacheResult.Tied.
+func ordered(op parser.ItemType) bool {
+	switch op {
+	case parser.COUNT, parser.GROUP, parser.TOPK, parser.BOTTOMK:
+		return false
+	}
+	return true
+}
+
+// steady reports whether of any two series of expr the same one comes first, whatever the
+// range is. Those of a selector are sorted by labels. Groups come in the order of their
+// first series, and so do results of matches that several series may have in turn.
+func steady(expr parser.Expr) bool {
+	switch n := expr.(type) {
+	case *parser.VectorSelector, *parser.MatrixSelector:
+		return true
+	case *parser.ParenExpr:
+		return steady(n.Expr)
+	case *parser.UnaryExpr:
+		return steady(n.Expr)
+	case *parser.SubqueryExpr:
+		return steady(n.Expr)
+	case *parser.AggregateExpr:
+		switch n.Op {
+		case parser.TOPK, parser.BOTTOMK, parser.LIMITK, parser.LIMIT_RATIO, parser.COUNT_VALUES:
+			return false // For one time, and so for the last step alone, series come in the order of values.
+		}
+		return len(n.Grouping) == 0 && !n.Without // One group.
+	case *parser.Call:
+		return steadyCall(n)
+	case *parser.BinaryExpr:
+		return steadyBinary(n)
+	}
+	return false
+}
+
+func steadyCall(n *parser.Call) bool {
+	if n.Func.Name == "histogram_quantile" {
+		return false
+	}
+	for _, arg := range n.Args {
+		if t := arg.Type(); (t == parser.ValueTypeVector || t == parser.ValueTypeMatrix) && !steady(arg) {
+			return false
+		}
+	}
+	return true
+}
+
+func steadyBinary(n *parser.BinaryExpr) bool {
+	left, right := n.LHS.Type() == parser.ValueTypeVector, n.RHS.Type() == parser.ValueTypeVector
+	switch {
+	case !left:
+		return steady(n.RHS)
+	case !right:
+		return steady(n.LHS)
+	case n.Op == parser.LAND || n.Op == parser.LUNLESS:
+		return steady(n.LHS)
+	}
+	m := n.VectorMatching
+	return n.Op != parser.LOR && m.Card == parser.CardOneToOne && !m.On && len(m.MatchingLabels) == 0 && steady(n.LHS)
+}
+
+// window is what a selector reads for a step: samples of matching series that are at least
+// front and at most back milliseconds older than the step. Both can be negative.
+type window struct {
+	matchers    []*labels.Matcher
+	back, front int64
+}
+
+// windowsOf returns one window a selector. Times that an expression names itself, such as
+// those after @, are not provided for: the caller keeps no answers of such expressions.
+func windowsOf(expr parser.Expr, lookback time.Duration) []window {
+	var found []window
+	parser.Inspect(expr, func(node parser.Node, path []parser.Node) error {
+		s, ok := node.(*parser.VectorSelector)
+		if !ok {
+			return nil
+		}
+		back, front := s.OriginalOffset, s.OriginalOffset
+		reach := lookback
+		for _, above := range path {
+			switch n := above.(type) {
+			case *parser.MatrixSelector:
+				reach = n.Range
+			case *parser.SubqueryExpr:
+				back += n.OriginalOffset + n.Range
+				front += n.OriginalOffset
+			}
+		}
+		found = append(found, window{s.LabelMatchers, (back + reach).Milliseconds(), front.Milliseconds()})
+		return nil
+	})
+	return found
+}

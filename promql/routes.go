@@ -1,0 +1,183 @@
+package promql
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"github.com/golang/snappy"
+	"github.com/klauspost/compress/gzhttp"
+	"github.com/klauspost/compress/gzip"
+	"github.com/prometheus/common/route"
+	"github.com/prometheus/prometheus/util/httputil"
+
+	"herringbone/promql/queryable"
+	"herringbone/storage/human"
+)
+
+// This file has the routes and the middleware in front of them.
+
+// routes puts our handlers before those of Prometheus.
+func (a *API) routes() http.Handler {
+	const prefix = "/api/v1"
+	router := route.New()
+	a.v1.Register(router)
+	mux := http.NewServeMux()
+	own := func(pattern string, h http.HandlerFunc) { mux.Handle(pattern, a.plain(a.readyFunc(h))) }
+	own("GET "+prefix+"/metadata", a.serveMetadata)
+	own("GET "+prefix+"/export", a.serveExport)
+	own("POST "+prefix+"/export", a.serveExport)
+	own("GET "+prefix+"/status/tsdb", a.serveCardinality)
+	for path, h := range map[string]http.HandlerFunc{"label_names": a.serveLabelNames, "label_values": a.serveLabelValues, "active_series": a.serveActiveSeries} {
+		own("GET "+prefix+"/cardinality/"+path, h)
+		own("POST "+prefix+"/cardinality/"+path, h)
+	}
+	if a.opts.Rules != nil {
+		for _, path := range []string{"/rules", "/alerts", "/alertmanagers"} {
+			own("GET "+prefix+path, a.opts.Rules.ServeHTTP)
+		}
+	}
+	if a.opts.EditableRules {
+		own("GET "+prefix+"/status/buildinfo", a.serveBuildInfo)
+	}
+	own("GET "+prefix+"/status/config", a.serveConfig)
+	own("GET "+prefix+"/openapi.yaml", a.serveOpenAPI())
+	mux.Handle("GET "+prefix+"/explain", a.plain(a.readyFunc(a.serveExplain(router))))
+	mux.Handle("POST "+prefix+"/explain", a.plain(a.readyFunc(a.serveExplain(router))))
+	if a.opts.Delete != nil {
+		for _, method := range []string{"POST ", "PUT "} {
+			own(method+prefix+"/admin/tsdb/delete_series", a.serveDelete)
+			own(method+prefix+"/admin/tsdb/clean_tombstones", a.serveCleanTombstones)
+			own(method+prefix+"/admin/tsdb/snapshot", a.serveNoSnapshot)
+		}
+	}
+	mux.Handle("GET /federate", a.readyFunc(a.serveFederation))
+	mux.Handle("POST "+prefix+"/read", abortBroken(http.StripPrefix(prefix, router)))
+	mux.Handle(prefix+"/", a.streamed(http.StripPrefix(prefix, router)))
+	return a.withTenant(a.boundBody(a.withAdmission(a.withResolution(mux))))
+}
+
+// withTenant puts the request's tenant into its context. A browser's preflight
+// names none and is told nothing.
+func (a *API) withTenant(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodOptions {
+			next.ServeHTTP(w, r)
+			return
+		}
+		t, err := a.opts.Tenant(r)
+		if err != nil {
+			a.respondTenantError(w, r, err)
+			return
+		}
+		next.ServeHTTP(w, r.WithContext(queryable.WithTenant(r.Context(), t)))
+	})
+}
+
+// streamed compresses in the place of web/api/v1, above which it stands: below, bytes would
+// not be those that the codec has returned.
+func (a *API) streamed(next http.Handler) http.Handler {
+	return compressed(func(w http.ResponseWriter, r *http.Request) {
+		in := r.Clone(r.Context())
+		in.Header.Del("Accept-Encoding")
+		next.ServeHTTP(&streamWriter{ResponseWriter: w, streams: a.streams}, in)
+	})
+}
+
+// plain wraps a handler of ours in what web/api/v1 does for its own: CORS and
+// compression.
+func (a *API) plain(next http.HandlerFunc) http.Handler {
+	return compressed(func(w http.ResponseWriter, r *http.Request) {
+		httputil.SetCORS(w, a.origins, r)
+		next(w, r)
+	})
+}
+
+// compressed compresses answers for clients that accept it. It keeps what that takes: web/api/v1
+// makes it anew for each answer, which takes longer than most queries.
+var compressed = func() func(http.HandlerFunc) http.Handler {
+	wrap, err := gzhttp.NewWrapper(gzhttp.MinSize(1<<10), gzhttp.CompressionLevel(gzip.BestSpeed), gzhttp.EnableZstd(true))
+	if err != nil {
+		panic(fmt.Sprintf("BUG: compression: %v", err))
+	}
+	return func(next http.HandlerFunc) http.Handler { return wrap(next) }
+}()
+
+// readyFunc answers 503 while the node is not ready.
+func (a *API) readyFunc(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if err := a.opts.Ready(); err != nil {
+			w.Header().Set("Retry-After", "5")
+			a.respondError(w, r, http.StatusServiceUnavailable, unavailable, err)
+			return
+		}
+		next(w, r)
+	}
+}
+
+// Bounds of a request's body. Prometheus' handlers read up to 10 MiB of form or
+// 32 MiB of remote read before anything else is asked, however many do so at once.
+const (
+	maxForm        = 1 << 20
+	maxRead        = 256 << 10 // As sent.
+	maxReadDecoded = 1 << 20   // As declared. A remote-read request is only matchers.
+)
+
+// boundBody refuses bodies that are too large before they cost memory. It also refuses
+// forms that cannot be read: a handler would ignore their parameters. Later handlers find
+// the form parsed. They would write parts of a multipart one to files, whatever the method.
+func (a *API) boundBody(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var err error
+		switch {
+		case r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/read"):
+			err = boundRead(w, r)
+		default:
+			err = boundForm(w, r)
+		}
+		if err != nil {
+			code := http.StatusBadRequest
+			var large *http.MaxBytesError
+			if errors.As(err, &large) {
+				code, err = http.StatusRequestEntityTooLarge, fmt.Errorf("request body exceeds the limit of %s", human.Bytes(large.Limit))
+			}
+			a.respondError(w, r, code, badData, err)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// boundForm parses the parameters of the URL and of the body.
+func boundForm(w http.ResponseWriter, r *http.Request) error {
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	if err := r.ParseForm(); err != nil {
+		return err
+	}
+	const inMemory = 32 << 20 // More than parts of such a body take, so none becomes a file.
+	if err := r.ParseMultipartForm(inMemory); err != nil && !errors.Is(err, http.ErrNotMultipart) {
+		return err
+	}
+	return nil
+}
+
+// boundRead reads the body of a remote-read request and puts it back.
+func boundRead(w http.ResponseWriter, r *http.Request) error {
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRead))
+	if err != nil {
+		return fmt.Errorf("read body: %w", err)
+	}
+	n, err := snappy.DecodedLen(body)
+	if err != nil {
+		return fmt.Errorf("request body is not valid Snappy block data: %w", err)
+	}
+	if n > maxReadDecoded {
+		return fmt.Errorf("decompressed request body exceeds the limit of %s", human.Bytes(maxReadDecoded))
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	r.Form = r.URL.Query() // Whatever type the body has been given, it is no form.
+	return nil
+}
