@@ -2,8 +2,10 @@ package promql
 
 import (
 	"io"
+	"math"
 	"net/http"
 	"slices"
+	"strconv"
 	"sync"
 
 	jsoniter "github.com/json-iterator/go"
@@ -13,12 +15,11 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 )
 
-// web/api/v1 encodes an answer into one slice and then writes that. For large
-// answers our codec returns a slice that only stands for the answer, and the writer
+// web/api/v1 encodes an answer into one slice and then writes that. For matrices
+// and other large answers our codec returns a slice that only stands for the answer, and the writer
 // that gets it encodes the answer itself, piece by piece. The text is the same.
 
-// streamFrom is the number of points, samples, label sets or strings from which an
-// answer is streamed.
+// streamFrom is the number of samples, label sets or strings from which a list is streamed.
 const streamFrom = 1000
 
 // pieceBytes is about the size of a piece.
@@ -37,7 +38,7 @@ func (s *streams) take(b []byte) *apiv1.Response {
 	return r
 }
 
-// codec is web/api/v1's JSON codec, for which large answers are streamed.
+// codec is web/api/v1's JSON codec, with streaming.
 type codec struct {
 	apiv1.JSONCodec
 	streams *streams
@@ -46,7 +47,7 @@ type codec struct {
 // Encode implements apiv1.Codec. The slice is written, or the process has a bug:
 // web/api/v1 does nothing in between that could fail.
 func (c codec) Encode(resp *apiv1.Response) ([]byte, error) {
-	if !large(resp.Data) {
+	if !streamable(resp.Data) {
 		return c.JSONCodec.Encode(resp)
 	}
 	b := make([]byte, 1)
@@ -54,9 +55,8 @@ func (c codec) Encode(resp *apiv1.Response) ([]byte, error) {
 	return b, nil
 }
 
-// large reports whether data is of a kind that is streamed and so large that it is
-// worth it.
-func large(data any) bool {
+// streamable reports whether data is streamed. An empty matrix is not, which serveExplain relies on.
+func streamable(data any) bool {
 	switch data := data.(type) {
 	case []labels.Labels:
 		return len(data) >= streamFrom
@@ -65,7 +65,7 @@ func large(data any) bool {
 	case *apiv1.QueryData:
 		switch v := data.Result.(type) {
 		case prom.Matrix:
-			return v.TotalSamples() >= streamFrom
+			return len(v) > 0
 		case prom.Vector:
 			return v.TotalSamples() >= streamFrom
 		}
@@ -116,7 +116,8 @@ func (s jsonStream) piece() {
 
 // writeResponse writes what jsoniter makes of resp.
 func writeResponse(w io.Writer, resp *apiv1.Response) error {
-	s := jsonStream{jsoniter.NewStream(jsoniter.ConfigCompatibleWithStandardLibrary, w, pieceBytes+pieceBytes/4)}
+	s := jsonStream{jsoniter.ConfigCompatibleWithStandardLibrary.BorrowStream(w)}
+	defer s.Pool().ReturnStream(s.Stream)
 	s.WriteObjectStart()
 	s.field("status", resp.Status)
 	s.WriteMore()
@@ -212,17 +213,12 @@ func (s jsonStream) queryData(d *apiv1.QueryData) {
 // series writes one series of a matrix, which may itself be large.
 func (s jsonStream) series(one *prom.Series) {
 	s.WriteObjectStart()
-	s.field("metric", one.Metric)
+	s.WriteObjectField("metric")
+	s.labels(&one.Metric)
 	if len(one.Floats) > 0 {
 		s.WriteMore()
 		s.WriteObjectField("values")
-		array(s, one.Floats, func(p *prom.FPoint) {
-			s.WriteArrayStart()
-			jsonutil.MarshalTimestamp(p.T, s.Stream)
-			s.WriteMore()
-			jsonutil.MarshalFloat(p.F, s.Stream)
-			s.WriteArrayEnd()
-		})
+		s.floats(one.Floats)
 	}
 	if len(one.Histograms) > 0 {
 		s.WriteMore()
@@ -230,6 +226,38 @@ func (s jsonStream) series(one *prom.Series) {
 		array(s, one.Histograms, func(p *prom.HPoint) { s.WriteVal(*p) })
 	}
 	s.WriteObjectEnd()
+}
+
+// floats writes the points of a series. A value that repeats is formatted once.
+func (s jsonStream) floats(points []prom.FPoint) {
+	value := make([]byte, 0, 32)
+	s.WriteArrayStart()
+	for i, p := range points {
+		if i == 0 || math.Float64bits(p.F) != math.Float64bits(points[i-1].F) {
+			value = appendValue(value[:0], p.F)
+		}
+		if i > 0 {
+			s.WriteMore()
+		}
+		s.SetBuffer(append(s.Buffer(), '['))
+		jsonutil.MarshalTimestamp(p.T, s.Stream)
+		s.SetBuffer(append(append(append(s.Buffer(), ',', '"'), value...), '"', ']'))
+		if s.piece(); s.Error != nil {
+			return
+		}
+	}
+	s.WriteArrayEnd()
+}
+
+// appendValue appends the text of jsonutil.MarshalFloat, without the quotes.
+func appendValue(b []byte, f float64) []byte {
+	switch abs := math.Abs(f); {
+	case abs >= 1 && abs < 1<<53 && f == math.Trunc(f):
+		return strconv.AppendInt(b, int64(f), 10)
+	case abs != 0 && (abs < 1e-6 || abs >= 1e21):
+		return strconv.AppendFloat(b, f, 'e', -1, 64)
+	}
+	return strconv.AppendFloat(b, f, 'f', -1, 64)
 }
 
 func array[T any](s jsonStream, list []T, write func(*T)) {

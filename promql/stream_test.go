@@ -2,10 +2,12 @@ package promql
 
 import (
 	"bytes"
+	"math"
 	"testing"
 
 	jsoniter "github.com/json-iterator/go"
 	"github.com/prometheus/prometheus/model/labels"
+	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/storage/seed"
 )
@@ -38,4 +40,33 @@ func written(write func(jsonStream)) string {
 	write(s)
 	_ = s.Flush() // Into memory.
 	return b.String()
+}
+
+// TestStreamedSeries compares the text of a series with what the encoder of Prometheus' API writes.
+func TestStreamedSeries(t *testing.T) {
+	rng := seed.Rand(t)
+	edges := []float64{0, 0.5, 1, 1e-6, 1e15, 1 << 53, 1 << 63, 1e21, math.MaxFloat64, math.SmallestNonzeroFloat64, math.Inf(1), math.NaN()}
+	for range 500 {
+		one := prom.Series{Metric: labels.FromStrings("job", "a")}
+		var v float64
+		for range rng.IntN(40) {
+			switch edge := edges[rng.IntN(len(edges))]; rng.IntN(7) {
+			case 0:
+				v = edge
+			case 1:
+				v = math.Nextafter(edge, math.Inf(rng.IntN(2)-1))
+			case 2:
+				v = math.Float64frombits(rng.Uint64())
+			case 3:
+				v = float64(rng.Int64() >> rng.IntN(64))
+			case 4:
+				v = -v
+			} // Otherwise the value repeats.
+			times := []int64{rng.Int64N(4e9) * 1000, rng.Int64() >> rng.IntN(64), -rng.Int64N(5000)}
+			one.Floats = append(one.Floats, prom.FPoint{T: times[rng.IntN(len(times))], F: v})
+		}
+		if got, want := written(func(s jsonStream) { s.series(&one) }), written(func(s jsonStream) { s.WriteVal(one) }); got != want {
+			t.Fatalf("got %s, want %s", got, want)
+		}
+	}
 }

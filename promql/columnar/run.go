@@ -134,7 +134,8 @@ func (r *result) add(one Row) error {
 // points returns an empty slice for n points.
 func (r *result) points(n int) ([]prom.FPoint, error) {
 	if n > len(r.arena) {
-		size := n * max(arenaPoints/n, 1) // Of equal series, nothing is left over.
+		// The arena doubles up to arenaPoints. With series of equal length, nothing is left over.
+		size := n * max(min(arenaPoints/n, len(r.matrix)), 1)
 		if err := r.evaluator.Grow(int64(size)*pointBytes + seriesBytes*int64(size/n)); err != nil {
 			return nil, err
 		}
@@ -447,7 +448,7 @@ func visitNode(e *Evaluator, node parser.Expr, out Sink) error {
 		}
 		return out(Row{Values: values})
 	}
-	if e.repeated == nil { // It is the whole of what is evaluated at these steps.
+	if e.repeated == nil && len(e.numbers) > 1 { // It is the whole of what is evaluated at these steps.
 		e.repeated = findRepeated(node)
 	}
 	if r := e.repeated[node]; r != nil {
