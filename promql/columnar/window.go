@@ -14,8 +14,7 @@ import (
 )
 
 // This file computes a row of values of one series after the other: what a function
-// of range vectors makes of the samples in each step's window (window.go; the functions:
-// window.go, window.go, window.go), or the sample that is current at each step.
+// of range vectors makes of the samples in each step's window, or the sample that is current at each step.
 //
 // Series of one metric mostly have their samples at the same times, so where windows begin
 // and end is kept from one series to the next. It knows no expression but the call that a
@@ -53,13 +52,13 @@ type Places struct {
 // stay absent. It must not set those of empty windows.
 type windowFunction func(w *Windows, metric labels.Labels, values []float64) error
 
-// windowReader applies a Function to each series that it is given. It is used by one goroutine.
+// windowReader applies a windowFunction to each series that it is given. It is used by one goroutine.
 type windowReader struct {
 	Windows
 	function windowFunction
 }
 
-// newWindowReader makes a Reader.
+// newWindowReader makes a windowReader.
 func newWindowReader(p Places, f windowFunction) *windowReader {
 	return &windowReader{Windows{from: make([]int32, p.Steps), to: make([]int32, p.Steps), Places: p}, f}
 }
@@ -126,7 +125,7 @@ type Lookups struct {
 	Times bool  // Their times are the values, in seconds.
 }
 
-// newCurrentReader makes a Current.
+// newCurrentReader makes a currentReader.
 func newCurrentReader(m Lookups) *currentReader {
 	return &currentReader{Lookups: m, at: make([]int32, m.Steps)}
 }
