@@ -27,7 +27,7 @@ import (
 
 // This file speaks to Azure Blob Storage.
 
-// Azure is an Azure and Multipart.
+// Azure is a Client for Azure Blob Storage. It supports multipart uploads.
 type Azure struct {
 	container *container.Client
 	account   string // The URL of all its containers.
@@ -234,7 +234,7 @@ func value[T any](p *T) (v T) {
 // request may not get again: a machine's identity takes a while to be there after its start.
 var notYet = []int{http.StatusNotFound, http.StatusRequestTimeout, http.StatusGone, http.StatusTooManyRequests}
 
-// classify turns the answers of a server into the errors of objectstore.
+// classifyAzure turns the answers of a server into the errors of objectstore.
 func classifyAzure(err error) error {
 	if err == nil {
 		return nil

@@ -24,7 +24,7 @@ import (
 
 // This file speaks to Google Cloud Storage, in its JSON interface.
 
-// GCS is an GCS. An object is sent in one request whatever its size:
+// GCS is a Client for Google Cloud Storage. An object is sent in one request whatever its size:
 // the parts of a resumable upload have no checksums.
 type GCS struct {
 	http   *http.Client
@@ -295,7 +295,7 @@ func (o GCSOptions) tokens(t *http.Transport) func() (oauth2.TokenSource, error)
 	}
 }
 
-// classify turns an answer that is no success into one of the errors of objectstore.
+// classifyGCS turns an answer that is no success into one of the errors of objectstore.
 func classifyGCS(a *http.Response) error {
 	text, _ := io.ReadAll(io.LimitReader(a.Body, 4096)) // It only says more of the status.
 	err := fmt.Errorf("%s: %s", a.Status, strings.Join(strings.Fields(string(text)), " "))

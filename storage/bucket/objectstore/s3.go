@@ -21,7 +21,7 @@ import (
 
 // This file speaks to S3 and to the many servers that speak like it.
 
-// S3 is an S3 and Multipart.
+// S3 is a Client for Amazon S3 and compatible servers. It supports multipart uploads.
 type S3 struct {
 	core   *minio.Core
 	bucket string
@@ -68,7 +68,7 @@ func NewS3(o S3Options, requests int) (*S3, error) {
 
 func (c *S3) key(name string) string { return c.prefix + name }
 
-// writerKey is the metadata of an object that tells its upload.
+// s3WriterKey is the metadata of an object that tells its upload.
 const s3WriterKey = "Herringbone-Writer"
 
 func putOptions(writer string) minio.PutObjectOptions {
@@ -232,7 +232,7 @@ func (c *S3) Cancel(ctx context.Context, name, upload string) error {
 	return classifyS3(c.core.AbortMultipartUpload(ctx, c.bucket, c.key(name), upload))
 }
 
-// classify turns the answers of a server into the errors of objectstore.
+// classifyS3 turns the answers of a server into the errors of objectstore.
 func classifyS3(err error) error {
 	if err == nil {
 		return nil
