@@ -146,7 +146,7 @@ func (s *Store) flushUrgent() bool {
 // write. For spellings see block.Options.
 func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, spellings map[string]string, counted *samplesByDay) (*catalog.File, error) {
 	return s.writeObject(ctx, t, p, catalog.Samples, func(w io.Writer) (block.Meta, error) {
-		o := block.LevelOptions(0)
+		o := block.LevelOptions(0).ForSeries(len(p.series))
 		o.Labels, o.Spellings, o.Writer = labelNames(p.series), spellings, s.opts.Node
 		bw, err := block.NewWriter(w, o)
 		if err != nil {

@@ -126,7 +126,7 @@ const mostFileSpans = 100
 
 // prefetchFrom is the number of series from which pages are decoded ahead: fewer
 // are mostly in a page or two.
-const prefetchFrom = 64
+const prefetchFrom = 8
 
 // openFiles opens files for the set and returns each one's matching series. All cores take
 // part.

@@ -240,7 +240,11 @@ func (o *outputs) create() (*output, error) {
 }
 
 func (o *outputs) options() block.Options {
-	b := block.LevelOptions(o.level)
+	var seriesCount int64
+	for _, in := range o.w.job.Inputs {
+		seriesCount = max(seriesCount, in.File.Series)
+	}
+	b := block.LevelOptions(o.level).ForSeries(int(seriesCount))
 	b.Labels, b.Spellings, b.Writer, b.Sequence = o.labels, o.spellings, o.w.x.opts.Node, o.seq
 	most := o.w.x.rowGroupRows(writers(o.w.job))
 	if b.RowGroupRows == 0 {
@@ -253,7 +257,7 @@ func (o *outputs) options() block.Options {
 // aggregateOptions: a row is many times as long as one of a sample.
 func (o *outputs) aggregateOptions() block.AggregateOptions {
 	b := o.options()
-	b.PageRows, b.RowGroupRows = 0, max(b.RowGroupRows/8, block.DefaultAggregatePageRows)
+	b.MinPageRows, b.PageRows, b.RowGroupRows = 0, 0, max(b.RowGroupRows/8, block.DefaultAggregatePageRows)
 	return block.AggregateOptions{Options: b, Resolution: o.kind.Resolution()}
 }
 

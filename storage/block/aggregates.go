@@ -274,17 +274,14 @@ func (w *AggregateWriter) Close() (Meta, error) { return w.close() }
 const bucketBytes = 11 * 8
 
 // aggregatePages reads pages of aggregates.
-type aggregatePages struct {
-	pageReader
-	ints   []int64
-	floats []float64
-}
+type aggregatePages struct{ pageReader }
 
 // readColumn decodes one column of a page group into d, whose memory it may reuse.
 func (p *aggregatePages) readColumn(group *Group, kind int, d *decoded) error {
 	if err := p.open(); err != nil {
 		return err
 	}
+	defer p.close()
 	times, values := d.times, d.values
 	*d = decoded{group: -1}
 	if kind == pageEnd {
@@ -552,10 +549,7 @@ func aggregateKinds(columns aggregate.Columns) []int {
 func (r *aggregatePageReader) Count(reads *series.Reads) { r.pages.reads = reads }
 
 // Close lets go of memory.
-func (r *aggregatePageReader) Close() {
-	r.release()
-	r.pages.close()
-}
+func (r *aggregatePageReader) Close() { r.release() }
 
 // Load returns group g with the columns asked for. It is shared: it must not be
 // changed, and is valid until the next call.
@@ -564,7 +558,6 @@ func (r *aggregatePageReader) Load(g int) (*aggregate.Buckets, error) {
 		return &r.rows, nil
 	}
 	r.release()
-	defer r.pages.close()
 	ints, floats := intColumns(&r.rows), floatColumns(&r.rows)
 	for _, kind := range r.kinds {
 		d, err := r.column(g, kind)
@@ -604,7 +597,7 @@ func (r *aggregatePageReader) column(g, kind int) (*decoded, error) {
 		return r.own[kind], r.pages.readColumn(group, kind, r.own[kind])
 	}
 	missed := false
-	e, err := r.cache.take(cacheKey{r.pages.file.Name, g, kind}, func(d *decoded) error {
+	e, err := r.cache.take(cacheKey{file: r.pages.file.Name, group: g, column: kind}, func(d *decoded) error {
 		missed = true
 		return r.pages.readColumn(group, kind, d)
 	})

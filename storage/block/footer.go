@@ -49,7 +49,14 @@ func (w *fileWriter) writeTail() error {
 	return nil
 }
 
+// maxUnindexedGroups is the number of page groups up to which a file has no page index. In such a file the index would skip
+// little, and could be a tenth of the size.
+const maxUnindexedGroups = 16
+
 func (w *fileWriter) writePageIndexes() error {
+	if len(w.index.Groups) <= maxUnindexedGroups {
+		return nil
+	}
 	for g, indexes := range w.pages {
 		for i, x := range indexes {
 			if x.Column == nil {

@@ -259,7 +259,7 @@ const (
 
 var errIndex = errors.New("is malformed")
 
-// parse undoes Builder.AppendBlob and AppendPresence. tail begins with the blobs; pages
+// parse undoes builder.AppendBlob and AppendPresence. tail begins with the blobs; pages
 // must end before offset end of the file. It is safe for any bytes, and takes memory in
 // proportion to them.
 func parse(f *form, tail []byte, end int64, z *encoding.Inflater) (*Index, error) {

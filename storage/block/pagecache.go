@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"herringbone/storage/block/encoding"
@@ -15,23 +16,45 @@ import (
 // query asked again, or its two halves evaluated at once, decompress a page
 // once. Its methods may be called from any goroutine.
 //
-// The cache starts small. It grows toward its limit only when a page is needed again after its eviction, so pages that are
-// read once do not fill the memory.
+// Pages that a scan reads in full are cached decoded. That part of the cache starts small. It grows toward the limit only
+// when a page is needed again after its eviction, so pages that are read once do not fill the memory.
+//
+// Pages of which a scan needs only a few series are cached decompressed but still encoded, in a separate part that does not
+// grow. Such reads use little of what they load, and dashboards of single hosts would otherwise cache the whole fleet.
 type Cache struct {
 	// Guards what follows; held to look up and to count, not to read files.
-	mu      sync.Mutex
-	limit   int64
-	entries map[cacheKey]*cacheEntry
-	recent  *list.List // Of *cacheEntry, last used first.
-	stats   CacheStats
-	spare   []*decoded // Memory to be used again.
+	mu             sync.Mutex
+	limit          int64
+	entries        map[cacheKey]*cacheEntry
+	whole, partial cachePart
+	hits, misses   int64
 
-	earned  int64 // The size that the cache may have, unless limit is smaller.
-	evicted evictions
+	earned  int64     // The size that whole may have, unless limit is smaller.
+	evicted evictions // From whole.
 }
 
-// initialCacheBytes is the size of a cache that has not missed any evicted page.
-const initialCacheBytes = 16 << 20
+// cachePart is a set of entries that are evicted in LRU order.
+type cachePart struct {
+	recent list.List // Of *cacheEntry, last used first.
+	bytes  int64
+	spare  []*decoded // Memory to be used again.
+}
+
+func (p *cachePart) oldest() *cacheEntry { return p.recent.Back().Value.(*cacheEntry) }
+
+func (c *Cache) partOf(key cacheKey) *cachePart {
+	if key.partial {
+		return &c.partial
+	}
+	return &c.whole
+}
+
+const (
+	// initialCacheBytes is the size of Cache.whole until it misses an evicted page.
+	initialCacheBytes = 16 << 20
+	// partialCacheBytes is the size of Cache.partial, unless that is more than a quarter of the limit.
+	partialCacheBytes = 16 << 20
+)
 
 // evictions remembers the sizes of recently evicted pages, in two generations.
 type evictions struct {
@@ -66,7 +89,8 @@ const maxSpare = 16
 // aggregates: files never change, so their name is enough.
 type cacheKey struct {
 	file          string
-	group, column int // column is 0 for samples.
+	group, column int  // column is 0 for samples.
+	partial       bool // Only a few series of the group are needed.
 }
 
 // cacheEntry is what a key names, perhaps still being read.
@@ -84,14 +108,22 @@ type cacheEntry struct {
 
 // NewCache makes a cache of at most limit bytes, not counting what scans are using.
 func NewCache(limit int64) *Cache {
-	return &Cache{limit: limit, earned: initialCacheBytes, entries: map[cacheKey]*cacheEntry{}, recent: list.New()}
+	return &Cache{limit: limit, earned: initialCacheBytes, entries: map[cacheKey]*cacheEntry{}}
 }
 
 // Stats returns the counters.
 func (c *Cache) Stats() CacheStats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.stats
+	return CacheStats{Hits: c.hits, Misses: c.misses, Bytes: c.whole.bytes + c.partial.bytes}
+}
+
+// missing removes from groups those page groups of samples that are cached in full. Finding one in the cache costs less than
+// receiving it from another goroutine.
+func (c *Cache) missing(file string, groups []int) []int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(groups, func(g int) bool { return c.entries[cacheKey{file: file, group: g}] != nil })
 }
 
 // take returns the entry of key, calling load if nobody has. The caller must
@@ -116,25 +148,28 @@ func (c *Cache) load(e *cacheEntry, load func(*decoded) error) {
 	e.err = errNotLoaded
 	defer close(e.ready)
 	defer c.settle(e)
-	e.page = c.takeSpare()
+	e.page = c.takeSpare(c.partOf(e.key))
 	e.err = load(e.page)
 }
 
 // find returns the entry of key; mine says that it is new and the caller must
-// load it.
+// load it. An entry of the whole group also serves a partial key.
 func (c *Cache) find(key cacheKey) (e *cacheEntry, mine bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if e := c.entries[key]; e != nil {
-		c.stats.Hits++
+	if e = c.entries[cacheKey{file: key.file, group: key.group, column: key.column}]; e == nil && key.partial {
+		e = c.entries[key]
+	}
+	if e != nil {
+		c.hits++
 		e.users++
-		c.recent.MoveToFront(e.place)
+		c.partOf(e.key).recent.MoveToFront(e.place)
 		return e, false
 	}
-	c.stats.Misses++
+	c.misses++
 	c.earned = max(c.earned, min(c.earned+c.evicted.size(key), c.limit))
 	e = &cacheEntry{key: key, ready: make(chan struct{}), users: 1}
-	e.place = c.recent.PushFront(e)
+	e.place = c.partOf(key).recent.PushFront(e)
 	c.entries[key] = e
 	return e, true
 }
@@ -150,7 +185,7 @@ func (c *Cache) settle(e *cacheEntry) {
 		c.drop(e)
 	default:
 		e.bytes = e.page.sizeBytes()
-		c.stats.Bytes += e.bytes
+		c.partOf(e.key).bytes += e.bytes
 	}
 	c.shrink()
 }
@@ -165,8 +200,11 @@ func (c *Cache) Resize(limit int64) {
 
 // shrink drops the pages that were not used for longest until the rest fits.
 func (c *Cache) shrink() {
-	for c.stats.Bytes > min(c.earned, c.limit) && c.recent.Len() > 0 {
-		e := c.recent.Back().Value.(*cacheEntry)
+	for c.partial.bytes > min(partialCacheBytes, c.limit/4) {
+		c.drop(c.partial.oldest())
+	}
+	for c.whole.bytes > min(c.earned, c.limit-c.partial.bytes) {
+		e := c.whole.oldest()
 		c.evicted.add(e, c.limit)
 		c.drop(e)
 	}
@@ -174,10 +212,11 @@ func (c *Cache) shrink() {
 
 // drop takes e out of the cache. Its memory is used again when nobody uses it.
 func (c *Cache) drop(e *cacheEntry) {
-	c.recent.Remove(e.place)
+	part := c.partOf(e.key)
+	part.recent.Remove(e.place)
 	delete(c.entries, e.key)
 	e.place = nil
-	c.stats.Bytes -= e.bytes
+	part.bytes -= e.bytes
 	c.recycle(e)
 }
 
@@ -190,18 +229,18 @@ func (c *Cache) give(e *cacheEntry) {
 }
 
 func (c *Cache) recycle(e *cacheEntry) {
-	if e.users == 0 && e.place == nil && e.page != nil && len(c.spare) < maxSpare {
-		c.spare = append(c.spare, e.page)
+	if part := c.partOf(e.key); e.users == 0 && e.place == nil && e.page != nil && len(part.spare) < maxSpare {
+		part.spare = append(part.spare, e.page)
 		e.page = nil
 	}
 }
 
-func (c *Cache) takeSpare() *decoded {
+func (c *Cache) takeSpare(part *cachePart) *decoded {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if n := len(c.spare); n > 0 {
-		d := c.spare[n-1]
-		c.spare = c.spare[:n-1]
+	if n := len(part.spare); n > 0 {
+		d := part.spare[n-1]
+		part.spare = part.spare[:n-1]
 		return d
 	}
 	return &decoded{}
@@ -215,14 +254,18 @@ type held struct {
 
 // decoded is one page group as arrays, one element a row.
 type decoded struct {
-	group int // Number in Source.Groups; -1 is none.
+	group int // Number in source.Groups; -1 is none.
 	times []int64
 	// packed are the times instead of the array, in pages of samples that are cached.
 	packed pageTimes
+	// deltas is the body of the time page, instead of times and packed, if the group is still encoded. All rows are then floats
+	// without start timestamps.
+	deltas []byte
 	// raw is the values as bytes if all rows are floats: they are turned into
 	// numbers when they are copied to who asked. Otherwise raw is nil and values
 	// is set.
 	raw    []byte
+	split  bool // raw is in BYTE_STREAM_SPLIT. Only if the group is still encoded.
 	values []float64
 	// nil if no row has one.
 	starts     []int64
@@ -233,7 +276,7 @@ type decoded struct {
 
 // sizeBytes is the memory that d holds.
 func (d *decoded) sizeBytes() int64 {
-	n := int64(8*cap(d.times) + sequenceBytes*cap(d.packed) + cap(d.body) + 8*cap(d.values) + 8*cap(d.starts))
+	n := int64(8*cap(d.times) + sequenceBytes*cap(d.packed) + cap(d.deltas) + cap(d.body) + 8*cap(d.values) + 8*cap(d.starts))
 	for i := range d.histograms {
 		n += encoding.HistogramBytes(&d.histograms[i])
 	}
@@ -282,6 +325,32 @@ func (d *decoded) appendRows(dst *series.Samples, from, to int, minT, maxT int64
 	dst.AppendRange(&part, 0, part.Len())
 }
 
+// appendEncoded is appendRows for a group of the given number of rows that is still encoded. first is the time of row from,
+// and is ignored if that is row 0.
+func (d *decoded) appendEncoded(dst *series.Samples, rows, from, to int, first, minT, maxT int64) error {
+	out := dst
+	if dst.Starts != nil || dst.Histograms != nil {
+		out = &series.Samples{}
+	}
+	at := len(out.Times)
+	out.Times = slices.Grow(out.Times, to-from)
+	times := out.Times[at : at+to-from]
+	if err := encoding.DecodeDeltaRange(times, d.deltas, rows, from, first); err != nil {
+		return err
+	}
+	i, j := series.Between(times, minT, maxT)
+	out.Times = append(out.Times, times[i:j]...)
+	if d.split {
+		out.Values = encoding.AppendFromPlanes(out.Values, d.raw, from+i, from+j)
+	} else {
+		out.Values = encoding.AppendFromBytes(out.Values, d.raw[8*(from+i):8*(from+j)])
+	}
+	if out != dst {
+		dst.AppendRange(out, 0, out.Len())
+	}
+	return nil
+}
+
 // aheadPages is how many page groups wait, decoded, for the scan to come by.
 const aheadPages = 2
 
@@ -304,7 +373,6 @@ type fetched struct {
 // run fetches the plan until its end, an error or close.
 func (a *ahead) run() {
 	defer close(a.ready)
-	defer a.pages.close()
 	for _, g := range a.plan {
 		var spare *decoded
 		select {
@@ -313,7 +381,7 @@ func (a *ahead) run() {
 		case spare = <-a.spare:
 		default:
 		}
-		h, err := a.pages.fetch(g, spare)
+		h, err := a.pages.fetch(g, false, spare)
 		select {
 		case a.ready <- fetched{h, err}:
 		case <-a.stop:
@@ -389,33 +457,39 @@ type source struct {
 
 // pageReader reads and decompresses pages. It is used by one goroutine.
 type pageReader struct {
-	file     *source
-	reads    *series.Reads // nil: nobody counts.
-	inflater *encoding.Inflater
-	stored   []byte
-	body     []byte // Scratch; its capacity is what is kept.
-	joined   []byte
-	runs     []encoding.Run
+	file         *source
+	reads        *series.Reads // nil: nobody counts.
+	*pageScratch               // Set between open and close.
 }
 
-// open takes a decompressor, unless there is one.
+// pageScratch is the working memory for reading a page. It is pooled, because most scans read only a page or two.
+type pageScratch struct {
+	inflater             *encoding.Inflater
+	stored, body, joined []byte
+	runs                 []encoding.Run
+	ints                 []int64
+	floats               []float64
+}
+
+var scratchPool = sync.Pool{New: func() any { return new(pageScratch) }}
+
+// open takes a decompressor and working memory. Unless it fails, the caller must call close.
 func (p *pageReader) open() error {
-	if p.inflater == nil {
-		z, err := encoding.TakeInflater()
-		if err != nil {
-			return err
-		}
-		p.inflater = z
+	z, err := encoding.TakeInflater()
+	if err != nil {
+		return err
 	}
+	p.pageScratch = scratchPool.Get().(*pageScratch)
+	p.inflater = z
 	return nil
 }
 
-// close lets go of the decompressor.
+// close returns what open took.
 func (p *pageReader) close() {
-	if p.inflater != nil {
-		p.inflater.Release()
-		p.inflater = nil
-	}
+	p.inflater.Release()
+	p.inflater = nil
+	scratchPool.Put(p.pageScratch)
+	p.pageScratch = nil
 }
 
 // load reads, checks and decompresses the body of a page into the memory of

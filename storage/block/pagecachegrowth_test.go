@@ -32,3 +32,30 @@ func TestCacheGrowsWithReuse(t *testing.T) {
 		t.Errorf("the fourth scan of a file has %d misses", misses)
 	}
 }
+
+// Pages of which only a few series are read neither grow the cache nor evict pages that were read in full.
+func TestPartialReadsDoNotGrowCache(t *testing.T) {
+	const pageBytes, pages = 1 << 20, 3 * partialCacheBytes >> 20
+	c := NewCache(1 << 30)
+	read := func(key cacheKey) (missed bool) {
+		e, err := c.take(key, func(d *decoded) error {
+			missed, d.body = true, resize(d.body, pageBytes)
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.give(e)
+		return missed
+	}
+	read(cacheKey{file: "wide"})
+	for i := range 3 * pages {
+		read(cacheKey{file: "narrow", group: i % pages, partial: true})
+	}
+	if got := c.Stats().Bytes; got > partialCacheBytes+pageBytes {
+		t.Errorf("the cache has grown to %d bytes", got)
+	}
+	if read(cacheKey{file: "wide", partial: true}) {
+		t.Error("a partial read did not find the page that was read in full")
+	}
+}

@@ -15,12 +15,12 @@ import (
 // This file turns the rows of a block file into pages and back.
 //
 // A row group's rows are cut into page groups: stretches that are one page of
-// each column. A Form says which columns there are. sampleColumns and
+// each column. A form says which columns there are. sampleColumns and
 // aggregateColumns collect rows and make pages of them; a sampleReader and an
-// aggregatePageReader read a Source, group by group, and keep what they decoded in a
+// aggregatePageReader read a source, group by group, and keep what they decoded in a
 // Cache if there is one.
 //
-// The package knows no labels and no series: who reads says which rows.
+// This file knows no labels and no series: who reads says which rows.
 
 // form is a sort of block file: one of samples or one of aggregates.
 type form struct {
@@ -134,12 +134,18 @@ type Group struct {
 	FirstRow   int64
 	Rows       int
 	MinT, MaxT int64
-	Pages      []encoding.Page // By column; see Form.
+	Pages      []encoding.Page // By column; see form.
 }
 
 // Kinds reports whether a group of samples has any histogram, any start timestamp.
 func (g *Group) Kinds() (histograms, starts bool) {
 	return g.Pages[pageHistogram].Size > 0, g.Pages[pageStart].Size > 0
+}
+
+// onlyFloats reports whether all rows of a group of samples are floats without start timestamps.
+func (g *Group) onlyFloats() bool {
+	histograms, starts := g.Kinds()
+	return !histograms && !starts && g.Pages[pageValue].Size > 0
 }
 
 // count is the number of pages that have a value.
@@ -179,26 +185,19 @@ func (g *openGroup) Place(f *form, chunks []*encoding.Chunk) Group {
 }
 
 // samplePages reads and decodes groups of samples. It is used by one goroutine.
-type samplePages struct {
-	pageReader
-	times []int64 // Memory of an array that was packed.
-}
+type samplePages struct{ pageReader }
 
 // fetch returns group g from the cache or else decoded, in the memory of spare
-// if that is not nil and there is no cache.
-func (p *samplePages) fetch(g int, spare *decoded) (held, error) {
+// if that is not nil and there is no cache. partial means that only a few of its series are needed.
+func (p *samplePages) fetch(g int, partial bool, spare *decoded) (held, error) {
 	if c := p.file.Cache; c != nil {
 		missed := false
-		e, err := c.take(cacheKey{file: p.file.Name, group: g}, func(d *decoded) error {
+		e, err := c.take(cacheKey{file: p.file.Name, group: g, partial: partial}, func(d *decoded) error {
 			missed = true
-			if d.times == nil {
-				d.times, p.times = p.times, nil
+			if partial && p.file.Groups[g].onlyFloats() {
+				return p.read(g, d, p.decompress)
 			}
-			err := p.read(g, d)
-			if packed, ok := packTimes(d.times, d.packed); ok && err == nil {
-				d.packed, d.times, p.times = packed, nil, d.times
-			}
-			return err
+			return p.read(g, d, p.decodePacked)
 		})
 		if err != nil {
 			return held{}, err
@@ -211,28 +210,72 @@ func (p *samplePages) fetch(g int, spare *decoded) (held, error) {
 	if spare == nil {
 		spare = &decoded{}
 	}
-	if err := p.read(g, spare); err != nil {
+	if err := p.read(g, spare, p.decode); err != nil {
 		return held{}, err
 	}
 	return held{page: spare}, nil
 }
 
-// read decodes group g into d, whose memory it reuses.
-func (p *samplePages) read(g int, d *decoded) error {
+// read loads group g into d with fill, and reuses the memory of d.
+func (p *samplePages) read(g int, d *decoded, fill func(*Group, *decoded) error) error {
 	if err := p.open(); err != nil {
 		return err
 	}
+	defer p.close()
 	group := &p.file.Groups[g]
-	d.group = -1 // Until all is well.
-	d.times, d.packed = resize(d.times, group.Rows), d.packed[:0]
-	d.raw, d.values, d.starts, d.histograms = nil, nil, nil, nil
+	// The group is -1 until all is well.
+	*d = decoded{group: -1, times: d.times[:0], packed: d.packed[:0], deltas: d.deltas[:0], body: d.body}
+	if err := fill(group, d); err != nil {
+		return err
+	}
+	d.group = g
+	p.reads.Decoded(group.Rows)
+	return nil
+}
+
+// decompress loads a group that has only floats, and leaves it encoded.
+func (p *samplePages) decompress(group *Group, d *decoded) (err error) {
+	if d.deltas, err = p.load(&group.Pages[pageTime], pageTime, &d.deltas); err != nil {
+		return err
+	}
+	if len(d.deltas) == 0 {
+		return p.corrupt(&group.Pages[pageTime], pageTime, errPage)
+	}
+	at := &group.Pages[pageValue]
+	body, err := p.load(at, pageValue, &d.body)
+	if err != nil {
+		return err
+	}
+	rest, ok := p.levels(body, group.Rows)
+	if !ok || encoding.CountPresent(p.runs) != group.Rows || len(rest) != 8*group.Rows {
+		return p.corrupt(at, pageValue, errPage)
+	}
+	d.raw, d.split = rest, at.Split
+	return nil
+}
+
+// decode decodes all rows of a group.
+func (p *samplePages) decode(group *Group, d *decoded) error {
+	d.times = resize(d.times, group.Rows)
 	for kind := range group.Pages {
 		if err := p.readPage(group, kind, d); err != nil {
 			return err
 		}
 	}
-	d.group = g
-	p.reads.Decoded(group.Rows)
+	return nil
+}
+
+// decodePacked is decode for the cache: it packs the times if they are regular.
+func (p *samplePages) decodePacked(group *Group, d *decoded) error {
+	if d.times == nil {
+		d.times, p.ints = p.ints, nil
+	}
+	if err := p.decode(group, d); err != nil {
+		return err
+	}
+	if packed, ok := packTimes(d.times, d.packed); ok {
+		d.packed, d.times, p.ints = packed, nil, d.times
+	}
 	return nil
 }
 
@@ -587,6 +630,7 @@ type sampleReader struct {
 	current held
 	spare   *decoded // Memory of the page before, if there is no cache.
 	ahead   *ahead
+	wide    bool // Prefetch was called, so many series will be read.
 }
 
 // newSampleReader begins to read from a file.
@@ -604,22 +648,26 @@ func (r *sampleReader) Close() {
 		r.ahead.close()
 	}
 	r.release()
-	r.pages.close()
 }
 
 // Append appends those of rows [from, to) of group g that are in minT … maxT. They
-// are of one series.
-func (r *sampleReader) Append(dst *series.Samples, g, from, to int, minT, maxT int64) error {
-	d, err := r.group(g)
+// are of one series, whose first sample in the file is at time first.
+func (r *sampleReader) Append(dst *series.Samples, g, from, to int, first, minT, maxT int64) error {
+	group := &r.pages.file.Groups[g]
+	d, err := r.group(g, !r.wide && 4*(to-from) < 3*group.Rows)
 	if err != nil {
 		return err
 	}
-	d.appendRows(dst, from, to, minT, maxT)
+	if len(d.deltas) == 0 {
+		d.appendRows(dst, from, to, minT, maxT)
+	} else if err := d.appendEncoded(dst, group.Rows, from, to, first, minT, maxT); err != nil {
+		return r.pages.corrupt(&group.Pages[pageTime], pageTime, err)
+	}
 	return nil
 }
 
-// group returns page group g, decoded. It is valid until the next call.
-func (r *sampleReader) group(g int) (*decoded, error) {
+// group returns page group g, which may be still encoded if partial is set. It is valid until the next call.
+func (r *sampleReader) group(g int, partial bool) (*decoded, error) {
 	if r.current.page != nil && r.current.page.group == g {
 		return r.current.page, nil
 	}
@@ -628,7 +676,7 @@ func (r *sampleReader) group(g int) (*decoded, error) {
 	if !ok {
 		spare := r.spare
 		r.spare = nil
-		h, err = r.pages.fetch(g, spare)
+		h, err = r.pages.fetch(g, partial, spare)
 	}
 	if err != nil {
 		return nil, err
@@ -650,9 +698,13 @@ func (r *sampleReader) release() {
 }
 
 // Prefetch says which groups will be read, in rising order, and begins to decode
-// them on another processor. Groups may be left out. It does nothing if it was
+// them on another processor. Groups may be left out. It starts nothing if it was
 // called before or if there is little to read.
 func (r *sampleReader) Prefetch(plan []int) {
+	r.wide = true
+	if c := r.pages.file.Cache; c != nil {
+		plan = c.missing(r.pages.file.Name, plan)
+	}
 	if r.ahead != nil || len(plan) < 2 {
 		return
 	}

@@ -278,7 +278,7 @@ func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 		group := &s.reader.index.Groups[g]
 		from := max(ref.FirstRow-group.FirstRow, 0)
 		to := min(end-group.FirstRow, int64(group.Rows))
-		if err := s.pages.Append(dst, g, int(from), int(to), s.minT, s.maxT); err != nil {
+		if err := s.pages.Append(dst, g, int(from), int(to), ref.MinT, s.minT, s.maxT); err != nil {
 			return fmt.Errorf("read samples: %w", err)
 		}
 	}
@@ -287,22 +287,26 @@ func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 
 // Prefetch says that the given series will be read, in the order of Select, and
 // begins to decode their pages on another processor. Series may be left out.
-// It does nothing if it was called before or if there is little to read.
+// It starts nothing if it was called before or if there is little to read.
+//
+// If the series are many, or fill at least half of their pages, the scan decodes whole pages from then on.
 func (s *Scan) Prefetch(refs iter.Seq[Ref]) {
-	s.pages.Prefetch(s.plan(refs))
-}
-
-// plan lists the page groups of refs, each once.
-func (s *Scan) plan(refs iter.Seq[Ref]) []int {
-	var plan []int
+	const manySeries = 64
+	var plan []int // The page groups of refs, each once.
+	var count, needed, planned int64
 	for ref := range refs {
+		count++
 		for g := range s.reader.groups(ref, s.minT, s.maxT) {
+			group := &s.reader.index.Groups[g]
+			needed += min(ref.FirstRow+ref.Rows, group.FirstRow+int64(group.Rows)) - max(ref.FirstRow, group.FirstRow)
 			if n := len(plan); n == 0 || plan[n-1] < g {
-				plan = append(plan, g)
+				plan, planned = append(plan, g), planned+int64(group.Rows)
 			}
 		}
 	}
-	return plan
+	if count >= manySeries || 2*needed >= planned {
+		s.pages.Prefetch(plan)
+	}
 }
 
 // Each calls fn for every series in file order with all of its samples, which

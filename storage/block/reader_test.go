@@ -166,18 +166,23 @@ func TestPrefetchHandsOnTheError(t *testing.T) {
 }
 
 func TestCacheReadsOnceForAll(t *testing.T) {
+	t.Run("whole pages", func(t *testing.T) { checkCacheReadsOnce(t, true) })
+	t.Run("partial pages", func(t *testing.T) { checkCacheReadsOnce(t, false) })
+}
+
+func checkCacheReadsOnce(t *testing.T, prefetch bool) {
 	all := nodeSeries(100, 100, 1)
 	f := write(t, Options{PageRows: 500}, all)
 	r, c := openCounting(t, f)
 	cache := NewCache(1 << 30)
 	r.UseCache(cache)
 	var wg sync.WaitGroup
-	for i := range 8 {
+	for range 8 {
 		wg.Go(func() {
 			s := r.Scan(minTime, maxTime)
 			defer s.Close()
 			refs := r.Select(nil, minTime, maxTime, 0)
-			if i%2 == 0 {
+			if prefetch {
 				s.Prefetch(slices.Values(refs))
 			}
 			for k, ref := range refs {
@@ -194,7 +199,7 @@ func TestCacheReadsOnceForAll(t *testing.T) {
 	if got := c.reads.Load(); got != 2*20 {
 		t.Errorf("%d reads, want one of each of two columns of 20 pages", got)
 	}
-	if s := cache.Stats(); s.Misses != 20 || s.Hits == 0 || s.Bytes < 100*100*8 || s.Bytes > 100*100*12 {
+	if s := cache.Stats(); s.Misses != 20 || s.Hits == 0 || s.Bytes < 100*100*8 || prefetch && s.Bytes > 100*100*12 {
 		t.Errorf("statistics %+v do not fit 20 pages, whose times are even", s)
 	}
 }

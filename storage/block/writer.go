@@ -103,6 +103,8 @@ type fileWriter struct {
 	groups []format.RowGroup
 	pages  [][]encoding.ChunkIndex // By row group and leaf, for Parquet's page index.
 
+	firstTimes map[int64]bool // Of the series that start in the page being filled, if Options.MinPageRows is set.
+
 	last  labels.Labels
 	lastT int64 // Time of the last thing in the last series.
 	extra []labels.Label
@@ -140,6 +142,7 @@ func (w *fileWriter) labelBytes() int {
 }
 
 func (w *fileWriter) flushPage() error {
+	clear(w.firstTimes)
 	g, ok, err := w.columns.Flush(w.press)
 	if ok {
 		w.open = append(w.open, g)
@@ -229,6 +232,7 @@ func (w *fileWriter) start(out io.Writer, f *form, o Options, c rowColumns) erro
 		return err
 	}
 	w.form, w.out, w.opts, w.press, w.columns = f, newOutput(out), o, p, c
+	w.firstTimes = map[int64]bool{}
 	w.labelNames, w.columnNames = columnNames(f, o)
 	w.columnOf = map[string]int{labels.MetricName: 0}
 	w.labels = []*encoding.LabelColumn{encoding.NewLabelColumn(encoding.StringLeaf(false, labels.MetricName))}
@@ -262,6 +266,9 @@ func (w *fileWriter) append(p part) error {
 	}
 	if err := w.endShared(p, more); err != nil {
 		return err
+	}
+	if !more && w.opts.MinPageRows > 0 {
+		w.firstTimes[p.first] = true
 	}
 	for from := 0; from < p.rows; {
 		take := min(p.rows-from, int(int64(w.opts.RowGroupRows)-w.rows))
@@ -304,7 +311,8 @@ func (w *fileWriter) follows(p part) (more bool, err error) {
 
 // endShared ends what p should not share: the row group in front of a new
 // metric, if it is at least half full, or in any case if it is large in bytes;
-// the page in front of a series that fills half a page, if it is half full.
+// the page in front of a series that fills half a page, if it is half full, and in front of a series of another scrape
+// target, if it has Options.MinPageRows.
 func (w *fileWriter) endShared(p part, more bool) error {
 	half := w.rows >= int64(w.opts.RowGroupRows)/2
 	switch {
@@ -313,6 +321,8 @@ func (w *fileWriter) endShared(p part, more bool) error {
 	case w.pageBytes() > rowGroupBytes || w.labelBytes() > rowGroupBytes:
 		return w.flushRowGroup()
 	case !more && min(p.rows, w.columns.PageLen()) >= w.opts.PageRows/2:
+		return w.flushPage()
+	case !more && w.opts.MinPageRows > 0 && w.columns.PageLen() >= w.opts.MinPageRows && !w.firstTimes[p.first]:
 		return w.flushPage()
 	default:
 		return nil
@@ -520,8 +530,8 @@ const maxLabelColumns = 200
 // Effort is how much CPU time is spent to make a file smaller.
 type Effort int
 
-// The efforts. Compared to Balanced, Quick takes four fifths of the time for
-// hardly any more bytes, Densest about six times the time for a few per cent
+// The efforts. Compared to balanced, quick takes four fifths of the time for
+// up to 5% more bytes, densest about six times the time for a few per cent
 // less.
 const (
 	balanced Effort = iota
@@ -546,9 +556,14 @@ type Options struct {
 	Writer   string // Who writes: program and node, for people.
 	Sequence int64  // Commit sequence if already known, for people.
 
+	// MinPageRows, unless it is 0, is the size from which a page accepts only series that start at the same time as one that it
+	// already has. Those are usually from the same scrape target, so they compress well together and are queried together.
+	MinPageRows  int
 	PageRows     int // Samples a page at most; default defaultPageRows.
 	RowGroupRows int // Rows a row group at most; default DefaultRowGroupRows.
 	Effort       Effort
+
+	small bool // See ForSeries.
 }
 
 // Defaults and bounds. A page is read as a whole, also for one series of it:
@@ -588,7 +603,11 @@ func (o Options) press() (*encoding.Press, error) {
 	if o.Effort == Uncompressed {
 		return encoding.NewPlainPress(), nil
 	}
-	return encoding.TakePress(o.zstdLevel())
+	p, err := encoding.TakePress(o.zstdLevel())
+	if err == nil {
+		p.TryBothFloatEncodings(o.small)
+	}
+	return p, err
 }
 
 func (o Options) zstdLevel() zstd.EncoderLevel {
@@ -668,19 +687,31 @@ func columnNames(f *form, o Options) (chosen, names []string) {
 // LevelOptions are what a file of a level is written with: flushed (0), a part of
 // a day (1), a day (2), a week (3), a month (4), a year (5).
 //
-// Measured on series of hosts 15 s apart: Effort hardly matters any more since
-// pages choose their encoding, so it is Quick. Row groups of 256,000 rows instead
+// Levels 0 and 1 are written during ingestion, read by most dashboards and soon replaced. They are compressed quickly and have
+// small pages: with 4,000 rows instead of 8,000, a read of one series takes about half the time, for a few percent more bytes.
+//
+// Row groups of 256,000 rows instead
 // of 1,000,000 cost 1 % of size and a scan of everything 3 %, but one series is
 // found by DuckDB in half the time or less; what is read mostly whole and soon
 // replaced does without. Pages of 16,000 rows suit files in which a series has more
 // than that.
 func LevelOptions(level int) Options {
-	o := Options{Level: level, PageRows: defaultPageRows, RowGroupRows: DefaultRowGroupRows, Effort: quick}
+	o := Options{Level: level, MinPageRows: 4_000, PageRows: defaultPageRows, RowGroupRows: DefaultRowGroupRows, Effort: quick}
 	if level >= 2 {
-		o.RowGroupRows = 1 << 18
+		o.MinPageRows, o.RowGroupRows, o.Effort = 0, 1<<18, balanced
 	}
 	if level >= 3 {
 		o.PageRows = 16_000
+	}
+	return o
+}
+
+// ForSeries adapts o to a file with about n series. Small files favour size over the CPU time of writes and reads, which is
+// low in total.
+func (o Options) ForSeries(n int) Options {
+	const fewSeries = 1_000
+	if n <= fewSeries && o.Level < 2 {
+		o.MinPageRows, o.Effort, o.small = 0, balanced, true
 	}
 	return o
 }

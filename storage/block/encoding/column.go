@@ -37,12 +37,12 @@ type Chunk struct {
 	Uncompressed int64 // Bytes of pages before compression, with headers.
 	split        bool  // Some page is in BYTE_STREAM_SPLIT.
 	dictionary   *dictionary
-	Base         int64 // Where buf will stand in the file, once that is known.
+	Base         int64 // Where Buf will stand in the file, once that is known.
 }
 
 // pageRecord is what the indexes say of one page.
 type pageRecord struct {
-	offset   int // In buf.
+	offset   int // In Buf.
 	size     int // With header.
 	header   int // Bytes of the header.
 	raw      int // Bytes of the uncompressed body.
@@ -78,8 +78,12 @@ func (c *Chunk) AddFloats(p *Press, present []Run, values []float64, rows int) e
 // AddInts adds a data page of 64-bit integers, at least one. present says which
 // rows have one.
 func (c *Chunk) AddInts(p *Press, present []Run, values []int64, rows int) error {
-	packed := AppendDelta(p.ints[:0], values)
-	p.ints = packed
+	if _, times := c.logical.(*format.TimestampType); times && p.zstd != nil && repeatsJitter(values, p.firstTimes) {
+		p.ints = appendAlignedDelta(p.ints[:0], values)
+	} else {
+		p.ints = AppendDelta(p.ints[:0], values)
+	}
+	packed := p.ints
 	p.levels = p.levels[:0]
 	if c.Optional {
 		p.levels = append(AppendLevels(p.levels, present), packed...)
@@ -311,7 +315,7 @@ func (c *Chunk) PageIndex(base int64) ChunkIndex {
 const maxBound = 256
 
 // Bounds are a page's least and greatest value as Parquet encodes them, and its
-// nulls. nil min and max: no bounds are known, or there is no value.
+// nulls. nil Min and Max: no bounds are known, or there is no value.
 type Bounds struct {
 	Min, Max []byte
 	Nulls    int64
@@ -418,10 +422,16 @@ type Press struct {
 	ints    []byte
 	head    bytes.Buffer
 	encoder *thrift.Encoder
+
+	firstTimes map[int64]struct{} // For repeatsJitter.
 }
 
 // presses keeps those that were released, by level. To make one takes longer than to write a small file.
 var presses [zstd.SpeedBestCompression + 1]sync.Pool
+
+// pressWindow is how far back, in bytes, matches may be. It covers a page. The encoder keeps twice the window in memory, which
+// is 16 MiB with the default window.
+const pressWindow = 1 << 19
 
 // TakePress returns a Press of a level of zstd: a released one, or a new one.
 func TakePress(level zstd.EncoderLevel) (*Press, error) {
@@ -429,7 +439,7 @@ func TakePress(level zstd.EncoderLevel) (*Press, error) {
 		return p, nil
 	}
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(level), zstd.WithEncoderConcurrency(1),
-		zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true))
+		zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true), zstd.WithWindowSize(pressWindow))
 	if err != nil {
 		return nil, fmt.Errorf("create compressor: %w", err)
 	}
@@ -442,6 +452,9 @@ func TakePress(level zstd.EncoderLevel) (*Press, error) {
 	return p, nil
 }
 
+// TryBothFloatEncodings sets whether every page of doubles is compressed in both encodings, to keep the smaller one.
+func (p *Press) TryBothFloatEncodings(on bool) { p.floats.tryBoth = on }
+
 // Release gives p, and what it has returned, to the next Writer.
 func (p *Press) Release() {
 	if p.zstd != nil {
@@ -453,7 +466,7 @@ func (p *Press) Release() {
 func NewPlainPress() *Press { return newPress(nil, floatPages{}) }
 
 func newPress(z *zstd.Encoder, floats floatPages) *Press {
-	p := &Press{zstd: z, floats: floats}
+	p := &Press{zstd: z, floats: floats, firstTimes: map[int64]struct{}{}}
 	p.encoder = thrift.NewEncoder(new(thrift.CompactProtocol).NewWriter(&p.head))
 	return p
 }

@@ -23,7 +23,7 @@ import (
 // while: with one code for all planes it is worse than PLAIN nearly always.
 
 // A page is compressed in PLAIN, and once more in BYTE_STREAM_SPLIT if the entropy
-// of the planes promises less.
+// of the planes promises less. That estimate overlooks runs, so small files always try both.
 
 // sampled is of how many numbers of a page the entropy is computed.
 const sampled = 1024
@@ -38,6 +38,7 @@ type floatPages struct {
 	planar       *zstd.Encoder // For planes: finds no matches there, so need not look long.
 	plain, split []byte
 	packed       packed
+	tryBoth      bool // Compress in both encodings even if the estimate favours PLAIN.
 
 	bits   []float64      // n log2 n.
 	counts [8][256]uint16 // Of each byte in each plane.
@@ -82,7 +83,7 @@ func (f *floatPages) Pack(levels []byte, values []float64, spare []byte) (packed
 		return packedPage{f.plain, len(f.plain), format.Plain}, nil
 	}
 	page := packedPage{f.zstd.EncodeAll(f.plain, spare[:0]), len(f.plain), format.Plain}
-	if f.splitSize(values) >= len(page.Bytes) {
+	if !f.tryBoth && f.splitSize(values) >= len(page.Bytes) {
 		return page, nil
 	}
 	if err := f.packSplit(levels, f.plain[len(levels):]); err != nil {
@@ -169,6 +170,21 @@ func JoinBytes(dst, src []byte) {
 		high := uint64(p4[i]) | uint64(p5[i])<<8 | uint64(p6[i])<<16 | uint64(p7[i])<<24
 		binary.LittleEndian.PutUint64(dst[8*i:], low|high<<32)
 	}
+}
+
+// AppendFromPlanes appends the doubles at indexes [from, to) of src, which is in BYTE_STREAM_SPLIT.
+func AppendFromPlanes(dst []float64, src []byte, from, to int) []float64 {
+	n, at := len(src)/8, len(dst)
+	dst = slices.Grow(dst, to-from)[:at+to-from]
+	out := dst[at:]
+	plane := func(i int) []byte { return src[i*n+from:][:len(out)] }
+	p0, p1, p2, p3, p4, p5, p6, p7 := plane(0), plane(1), plane(2), plane(3), plane(4), plane(5), plane(6), plane(7)
+	for i := range out {
+		low := uint64(p0[i]) | uint64(p1[i])<<8 | uint64(p2[i])<<16 | uint64(p3[i])<<24
+		high := uint64(p4[i]) | uint64(p5[i])<<8 | uint64(p6[i])<<16 | uint64(p7[i])<<24
+		out[i] = math.Float64frombits(low | high<<32)
+	}
+	return dst
 }
 
 // AppendFloats adds values in PLAIN encoding.

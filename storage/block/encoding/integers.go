@@ -5,11 +5,12 @@ import (
 	"errors"
 	"math"
 	"math/bits"
+	"slices"
 )
 
 // This file turns the contents of a Parquet page into numbers and back:
-// runs of levels and dictionary indexes, deltas, doubles in PLAIN and in
-// BYTE_STREAM_SPLIT, native histograms, zstd.
+// runs of levels and dictionary indexes, and deltas. Doubles are in floats.go,
+// native histograms in histogram.go, and decompression in inflate.go.
 //
 // Life story: the columns of a file that is written append encoded values to a page's
 // body and compress it (floatPages). A scan inflates the body, reads its levels
@@ -18,8 +19,7 @@ import (
 // bytes: what does not parse is an error or false, never a panic. CopyFloats and
 // JoinBytes rely on lengths that their callers have checked.
 //
-// The package knows no file, no column and no series index. It does no I/O and
-// starts no goroutine.
+// This code does no I/O and starts no goroutine.
 
 var errDelta = errors.New("malformed timestamps")
 
@@ -122,21 +122,90 @@ func packDeltas(b []byte, mini []int64, base int64, width int) []byte {
 	return b
 }
 
+// Blocks of DELTA_BINARY_PACKED as appendAlignedDelta writes them, in values. DuckDB writes the same sizes.
+const (
+	alignedBlock = 2048
+	alignedMini  = 256
+)
+
+// appendAlignedDelta is AppendDelta with one base and one width in whole bytes for all values. The result is longer, but equal
+// stretches of values become equal bytes wherever they start, so that zstd stores them once.
+func appendAlignedDelta(b []byte, values []int64) []byte {
+	b = binary.AppendUvarint(b, alignedBlock)
+	b = binary.AppendUvarint(b, alignedBlock/alignedMini)
+	b = binary.AppendUvarint(b, uint64(len(values)))
+	b = binary.AppendVarint(b, values[0])
+	least, greatest := int64(math.MaxInt64), int64(math.MinInt64)
+	for i := 1; i < len(values); i++ {
+		d := values[i] - values[i-1]
+		least, greatest = min(least, d), max(greatest, d)
+	}
+	size := (bits.Len64(uint64(greatest-least)) + 7) / 8
+	last := values[0]
+	for block := range slices.Chunk(values[1:], alignedBlock) {
+		b = binary.AppendVarint(b, least)
+		minis := (len(block) + alignedMini - 1) / alignedMini
+		for range minis {
+			b = append(b, byte(8*size))
+		}
+		b = append(b, make([]byte, alignedBlock/alignedMini-minis)...)
+		for _, v := range block {
+			b, last = binary.LittleEndian.AppendUint64(b, uint64(v-last-least))[:len(b)+size], v
+		}
+		b = append(b, make([]byte, size*(minis*alignedMini-len(block)))...)
+	}
+	return b
+}
+
+// repeatsJitter reports whether the timestamps of a page are unevenly spaced, and at least half of them are in series that
+// start at the same time as an earlier one. That is the case for series of one scrape target. seen is working memory.
+func repeatsJitter(times []int64, seen map[int64]struct{}) bool {
+	jitter := false
+	for i := 2; i < len(times) && !jitter; i++ {
+		a, b := times[i-1]-times[i-2], times[i]-times[i-1]
+		jitter = a != b && a > 0 && b > 0
+	}
+	if !jitter {
+		return false
+	}
+	clear(seen)
+	repeated, again := 0, false
+	for i, t := range times {
+		if i == 0 || t <= times[i-1] {
+			_, again = seen[t]
+			seen[t] = struct{}{}
+		}
+		if again {
+			repeated++
+		}
+	}
+	return 2*repeated >= len(times)
+}
+
 // DecodeDelta decodes exactly len(dst) integers in DELTA_BINARY_PACKED encoding
 // with any block size. It is safe for any src.
 func DecodeDelta(dst []int64, src []byte) error {
+	return DecodeDeltaRange(dst, src, len(dst), 0, 0)
+}
+
+// DecodeDeltaRange decodes len(dst) of the n integers in src, starting at index from. It skips the earlier deltas without
+// adding them up, so unless from is 0, the caller must supply the integer at that index as first.
+func DecodeDeltaRange(dst []int64, src []byte, n, from int, first int64) error {
 	c := Cursor{Rest: src}
-	block, minis, n := c.Uvarint(), c.Uvarint(), c.Uvarint()
+	block, minis, count := c.Uvarint(), c.Uvarint(), c.Uvarint()
 	value := c.Varint()
-	if c.Bad || n != uint64(len(dst)) || block == 0 || block > 1<<16 || minis == 0 || block%minis != 0 || block/minis%32 != 0 {
+	if c.Bad || count != uint64(n) || block == 0 || block > 1<<16 || minis == 0 || block%minis != 0 || block/minis%32 != 0 {
 		return errDelta
 	}
 	if len(dst) == 0 {
 		return nil
 	}
+	if from > 0 {
+		value = first
+	}
 	dst[0] = value
 	dst = dst[1:]
-	mini := int(block / minis)
+	mini, skip := int(block/minis), from
 	for len(dst) > 0 {
 		least := c.Varint()
 		widths := c.Bytes(int(minis))
@@ -151,9 +220,12 @@ func DecodeDelta(dst []int64, src []byte) error {
 			if width > 64 || size > len(c.Rest) {
 				return errDelta
 			}
-			take := min(mini, len(dst))
-			value = unpackDeltas(dst[:take], c.Rest, size, uint(width), value, least)
-			dst, c.Rest = dst[take:], c.Rest[size:]
+			if skip < mini {
+				take := min(mini-skip, len(dst))
+				value = unpackDeltas(dst[:take], c.Rest, size, uint(skip)*uint(width), uint(width), value, least)
+				dst = dst[take:]
+			}
+			skip, c.Rest = max(skip-mini, 0), c.Rest[size:]
 		}
 	}
 	return nil
@@ -164,8 +236,8 @@ func DecodeDelta(dst []int64, src []byte) error {
 const maxQuadWidth = 14
 
 // unpackDeltas adds up deltas of width bits, which are the first size bytes of
-// src (more bytes may follow and may be looked at), onto value.
-func unpackDeltas(dst []int64, src []byte, size int, width uint, value, least int64) int64 {
+// src (more bytes may follow and may be looked at), onto value. It starts at the given bit.
+func unpackDeltas(dst []int64, src []byte, size int, bit, width uint, value, least int64) int64 {
 	switch {
 	case width == 0:
 		for i := range dst {
@@ -174,16 +246,17 @@ func unpackDeltas(dst []int64, src []byte, size int, width uint, value, least in
 		}
 		return value
 	case width == 64: // Where series meet: see AppendDelta.
+		src = src[bit>>3:]
 		for i := range dst {
 			value += least + int64(binary.LittleEndian.Uint64(src[8*i:]))
 			dst[i] = value
 		}
 		return value
 	case width > 56 || size+8 > len(src):
-		return unpackSlowly(dst, src[:size], width, value, least)
+		return unpackSlowly(dst, src[:size], bit, width, value, least)
 	}
 	mask := uint64(1)<<width - 1
-	i, bit := 0, uint(0)
+	i := 0
 	if width <= maxQuadWidth {
 		for ; i+4 <= len(dst); i += 4 {
 			// One load holds four deltas, whatever bit they begin at.
@@ -207,8 +280,7 @@ func unpackDeltas(dst []int64, src []byte, size int, width uint, value, least in
 }
 
 // unpackSlowly is unpackDeltas for wide deltas and for the end of the input.
-func unpackSlowly(dst []int64, src []byte, width uint, value, least int64) int64 {
-	bit := uint(0)
+func unpackSlowly(dst []int64, src []byte, bit, width uint, value, least int64) int64 {
 	for i := range dst {
 		delta := uint64(0)
 		for k := uint(0); k < width; {

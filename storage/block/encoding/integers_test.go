@@ -64,6 +64,37 @@ func TestAppendDelta(t *testing.T) {
 	}
 }
 
+// Both writers' output can be read by parquet-go, and from any index.
+func TestDecodeDeltaRange(t *testing.T) {
+	rnd := seed.Rand(t)
+	for width := range 65 {
+		for _, n := range []int{1, 2, 33, 257, 258, 2049, 2050, 5000} {
+			values := make([]int64, n)
+			v := rnd.Int64()
+			for i := range values {
+				values[i] = v
+				v += 1000 + int64(rnd.Uint64()&(math.MaxUint64>>(64-width)))
+				if width%2 == 1 && rnd.IntN(100) == 0 {
+					v -= 1_000_000
+				}
+			}
+			for name, b := range map[string][]byte{"packed": AppendDelta(nil, values), "aligned": appendAlignedDelta(nil, values)} {
+				theirs, err := new(delta.BinaryPackedEncoding).DecodeInt64(nil, b)
+				if err != nil || !slices.Equal(theirs, values) {
+					t.Fatalf("%s, width %d, %d values, parquet-go: %v", name, width, n, err)
+				}
+				for _, from := range []int{0, n - 1, rnd.IntN(n), rnd.IntN(n)} {
+					got := make([]int64, 1+rnd.IntN(n-from))
+					err := DecodeDeltaRange(got, slices.Clip(b), n, from, values[from])
+					if err != nil || !slices.Equal(got, values[from:][:len(got)]) {
+						t.Fatalf("%s, width %d, %d of %d values from %d: %v", name, width, len(got), n, from, err)
+					}
+				}
+			}
+		}
+	}
+}
+
 func TestDeltaBase(t *testing.T) {
 	for name, tt := range map[string]struct {
 		deltas []int64
@@ -90,6 +121,7 @@ func FuzzDecodeDelta(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte, n int) {
 		if n >= 0 && n <= 1<<16 {
 			_ = DecodeDelta(make([]int64, n), b) // Must not panic.
+			_ = DecodeDeltaRange(make([]int64, n/3), b, n, n/2, 0)
 		}
 	})
 }
