@@ -147,7 +147,7 @@ type StorageConfig struct {
 	// the Go memory limit (8% without the ingest role), but at least 64MiB.
 	IndexCache Size `yaml:"index_cache" rare:"yes"`
 	// Maximum memory for caching decoded Parquet pages. The cache grows only if evicted pages are needed again. Pages of which
-	// a query reads only a few series use at most 16MiB of it. 0B means
+	// a query reads only a few series use at most 25% of it, up to 64MiB. 0B means
 	// 3% of the Go memory limit (8% without the ingest role), but at least 64MiB. Use 1B to disable the cache.
 	PageCache Size `yaml:"page_cache" rare:"yes"`
 	// Maximum number of data files open for queries, compaction and checks combined, at least 16. The

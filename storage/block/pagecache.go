@@ -52,8 +52,9 @@ func (c *Cache) partOf(key cacheKey) *cachePart {
 const (
 	// initialCacheBytes is the size of Cache.whole until it misses an evicted page.
 	initialCacheBytes = 16 << 20
-	// partialCacheBytes is the size of Cache.partial, unless that is more than a quarter of the limit.
-	partialCacheBytes = 16 << 20
+	// partialCacheBytes is the size of Cache.partial, unless that is more than a quarter of the limit. It holds the pages of
+	// one host dashboard over several hours.
+	partialCacheBytes = 64 << 20
 )
 
 // evictions remembers the sizes of recently evicted pages, in two generations.
