@@ -137,7 +137,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 			return fmt.Errorf("remove expired restore points: %w", err)
 		}
 	}
-	return printFindings(stdout, "left out of the backup: ", slices.Sorted(maps.Values(p.Left)))
+	return printFindings(stdout, "left out of the backup: ", slices.Sorted(maps.Values(p.Skipped)))
 }
 
 // checkOutsideDataDir returns an error if a backup directory is in the data directory of any node.
@@ -208,7 +208,7 @@ func printPoints(stdout io.Writer, all []backup.Point) error {
 		case p.Legacy():
 			wal, timeline = "unknown", "none"
 		}
-		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%s\t%s\n", p.Time.Format(backup.TimeLayout), p.Files, p.Bytes, p.Rows, len(p.Left), wal, timeline)
+		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%s\t%s\n", p.Time.Format(backup.TimeLayout), p.Files, p.Bytes, p.Rows, len(p.Skipped), wal, timeline)
 	}
 	if err := table.Flush(); err != nil {
 		return err

@@ -53,7 +53,7 @@ func checkConfig(ctx context.Context, cli *commandLine, stdout io.Writer) error 
 		}
 	}
 	if cli.connect {
-		if err := node.Reach(ctx, cfg, stdout); err != nil {
+		if err := node.CheckConnectivity(ctx, cfg, stdout); err != nil {
 			return err
 		}
 	}

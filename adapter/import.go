@@ -153,7 +153,7 @@ func parseLabels(flags []string) (map[string]string, error) {
 
 // written says what became of the samples. It returns errFindings if some were refused.
 func written(w *transfer.Writer, stdout io.Writer, what string) error {
-	for _, text := range w.Refused() {
+	for _, text := range w.Rejections() {
 		fmt.Fprintf(stdout, "rejected: %s\n", text)
 	}
 	read, counts := w.Read.Load(), w.Counts()
@@ -184,7 +184,7 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	w := &transfer.Writer{Node: to, Requests: c.requests}
 	run := &transfer.Import{
 		Source: from, Writer: w, Compare: c.compare,
-		Say: func(format string, args ...any) { fmt.Fprintf(stdout, format+"\n", args...) },
+		Logf: func(format string, args ...any) { fmt.Fprintf(stdout, format+"\n", args...) },
 	}
 	if run.Selection, err = c.selection.parse(); err != nil {
 		return err
@@ -193,7 +193,7 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 		return err
 	}
 	c.node.warnIfTenantIgnored(ctx, to, stdout)
-	if run.Notes, err = c.notesFile(to, to.Identify(ctx, true), run); err != nil {
+	if run.CheckpointFile, err = c.checkpointPath(to, to.Identify(ctx, true), run); err != nil {
 		return err
 	}
 	if run.Scratch, err = os.MkdirTemp("", "herringbone-import"); err != nil {
@@ -227,9 +227,9 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	return nil
 }
 
-// notesFile returns the progress file. An import only resumes with the same source, selection, store and tenant,
+// checkpointPath returns the progress file. An import only resumes with the same source, selection, store and tenant,
 // and if nothing was deleted in the meantime.
-func (c *importCommands) notesFile(to *transfer.Node, target transfer.Identity, run *transfer.Import) (_ string, err error) {
+func (c *importCommands) checkpointPath(to *transfer.Node, target transfer.Identity, run *transfer.Import) (_ string, err error) {
 	source := c.from
 	if run.Source.Dir != "" {
 		if source, err = filepath.Abs(source); err != nil {
@@ -240,7 +240,7 @@ func (c *importCommands) notesFile(to *transfer.Node, target transfer.Identity, 
 	if target.Store == "" { // The node does not identify itself, so assume that other credentials select another tenant.
 		credentials = c.node.requestHeaders()
 	}
-	return transfer.NotesFile(source, c.endpoint, to, target, credentials, run.Selection), nil
+	return transfer.CheckpointPath(source, c.endpoint, to, target, credentials, run.Selection), nil
 }
 
 // source opens the place that the blocks are in.
@@ -253,6 +253,6 @@ func (c *importCommands) source(cfg config.Config) (s transfer.Source, closed fu
 	if c.endpoint != "" {
 		with.Endpoint, with.PathStyle = c.endpoint, strings.HasPrefix(c.from, "s3://")
 	}
-	s.Bucket, closed, err = node.OpenOther(with, "")
+	s.Bucket, closed, err = node.OpenExternalBucket(with, "")
 	return s, closed, err
 }

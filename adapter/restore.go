@@ -140,7 +140,7 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	if counts.Dropped > 0 {
 		findings = append(findings, "Not restored: the node's relabelling rules dropped "+human.Count(counts.Dropped, "sample")+".")
 	}
-	for _, text := range w.Refused() {
+	for _, text := range w.Rejections() {
 		findings = append(findings, "rejected: "+text)
 	}
 	if err := printFindings(stdout, "", findings); err != nil || stored < read || w.ExemplarsWritten < w.Exemplars {

@@ -121,7 +121,7 @@ func (c *ruleCommands) runBackfill(ctx context.Context, cfg config.Config, out i
 		key = append(key, r.Group.Namespace, r.Group.Definition(), r.Index)
 	}
 	if target.Store != "" { // Otherwise, the results of an earlier run may have been deleted.
-		b.ProgressFile = transfer.NotesFile(key...)
+		b.ProgressFile = transfer.CheckpointPath(key...)
 	}
 	stop := terminal.Show(os.Stderr, "Backfilling", b.Progress)
 	p, err := b.Run(ctx)

@@ -86,7 +86,7 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 
 // firstToken prints a new token of an operator.
 func firstToken(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	text, err := node.FirstToken(ctx, cfg, f.DataDir, "first")
+	text, err := node.CreateOperatorToken(ctx, cfg, f.DataDir, "first")
 	if err != nil {
 		return err
 	}
@@ -258,7 +258,7 @@ func (c *tenantCommands) createToken(ctx context.Context, out io.Writer) error {
 	}
 	for _, list := range c.rights {
 		for right := range strings.SplitSeq(list, ",") {
-			c.token.Rights = append(c.token.Rights, access.Right(strings.TrimSpace(right)))
+			c.token.Permissions = append(c.token.Permissions, access.Permission(strings.TrimSpace(right)))
 		}
 	}
 	var t access.TokenView
@@ -281,7 +281,7 @@ func (c *tenantCommands) listTokens(ctx context.Context, out io.Writer) error {
 		if !t.Operator {
 			of = joined(t.Tenants)
 		}
-		fmt.Fprintf(w, "%s\t%q\t%s\t%s\t%s\t%s\n", t.ID, t.Name, of, joined(t.Rights), date(t.Created), date(t.Expires))
+		fmt.Fprintf(w, "%s\t%q\t%s\t%s\t%s\t%s\n", t.ID, t.Name, of, joined(t.Permissions), date(t.Created), date(t.Expires))
 	}
 	return w.Flush()
 }

@@ -326,7 +326,7 @@ func (c *Collector) guard(ctx context.Context, step string, count int, share flo
 	} else {
 		share = 0
 	}
-	note, err := c.catalog.NoteBucket(ctx, owner.RefusedNote(step), func(old string) string {
+	note, err := c.catalog.UpdateBucketProperty(ctx, owner.BlockedDeletionProperty(step), func(old string) string {
 		refused, _ := strconv.ParseFloat(old, 64)
 		if refused = max(refused, share); refused <= c.objects.MaxShare {
 			return ""

@@ -67,7 +67,7 @@ func TestOneBucketTwoCatalogs(t *testing.T) {
 	for range 10 {
 		for _, n := range []*testNode{other, y} {
 			n.now = n.now.Add(24 * time.Hour)
-			if err := errors.Join(n.Collect(t.Context(), n.now), n.CollectOrphans(t.Context(), n.now)); err != nil && !errors.Is(err, owner.ErrNotLast) {
+			if err := errors.Join(n.Collect(t.Context(), n.now), n.CollectOrphans(t.Context(), n.now)); err != nil && !errors.Is(err, owner.ErrNewerCopy) {
 				t.Fatal(err)
 			}
 		}

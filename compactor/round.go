@@ -276,7 +276,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
 	}
-	if paused, err := c.opts.Catalog.BucketNote(ctx, owner.RetentionPausedNote); err != nil {
+	if paused, err := c.opts.Catalog.BucketProperty(ctx, owner.RetentionPausedProperty); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
 	} else if paused != "" {
 		c.metrics.refused.WithLabelValues("expire").Inc()

@@ -128,7 +128,7 @@ func ifAdmitted[T any](ctx context.Context, t series.Tenant, read func(*limits.Q
 		return result, err
 	}
 	result, err = read(admitted)
-	return result, limits.Ended(ctx, err)
+	return result, limits.WrapTimeout(ctx, err)
 }
 
 func (s *admittedSource) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
@@ -145,7 +145,7 @@ func (s *admittedSource) Resolutions(ctx context.Context, t series.Tenant, q ser
 
 func (s *admittedSource) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
 	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]string, error) {
-		if err := admitted.Selects(q); err != nil {
+		if err := admitted.CheckSelection(q); err != nil {
 			return nil, err
 		}
 		return s.source.LabelNames(ctx, t, q)
@@ -154,7 +154,7 @@ func (s *admittedSource) LabelNames(ctx context.Context, t series.Tenant, q seri
 
 func (s *admittedSource) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
 	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]string, error) {
-		if err := admitted.Selects(q); err != nil {
+		if err := admitted.CheckSelection(q); err != nil {
 			return nil, err
 		}
 		return s.source.LabelValues(ctx, t, name, q)
@@ -166,7 +166,7 @@ const exemplarBytes, metadataBytes = 128, 128
 
 func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
 	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]series.ExemplarSeries, error) {
-		if err := admitted.Selects(series.Query{MinT: minT, MaxT: maxT}); err != nil {
+		if err := admitted.CheckSelection(series.Query{MinT: minT, MaxT: maxT}); err != nil {
 			return nil, err
 		}
 		found, err := s.exemplars.SelectExemplars(ctx, t, minT, maxT, sets...)
@@ -177,7 +177,7 @@ func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, m
 		for _, one := range found {
 			size += int64(one.Labels.ByteSize()) + int64(len(one.Exemplars))*exemplarBytes
 		}
-		if err := admitted.Found(len(found)); err != nil {
+		if err := admitted.AddSeries(len(found)); err != nil {
 			return nil, err
 		}
 		return found, queries.Reserve(ctx, size)

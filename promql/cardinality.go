@@ -69,7 +69,7 @@ func (a *API) eachSeries(ctx context.Context, s *selection, fn func(labels.Label
 	for i, matchers := range s.selectors {
 		q := series.Query{Matchers: matchers, MinT: s.minT, MaxT: s.maxT, NoSamples: true, Unsorted: true}
 		if err := a.eachSeriesOf(ctx, tenant, q, s.selectors[:i], fn); err != nil {
-			return limits.Ended(ctx, err)
+			return limits.WrapTimeout(ctx, err)
 		}
 	}
 	return nil
@@ -78,7 +78,7 @@ func (a *API) eachSeries(ctx context.Context, s *selection, fn func(labels.Label
 // eachSeriesOf leaves out the series that earlier selectors had.
 func (a *API) eachSeriesOf(ctx context.Context, tenant series.Tenant, q series.Query, earlier [][]*labels.Matcher, fn func(labels.Labels) error) (err error) {
 	admitted := limits.QueryOf(ctx)
-	if err := admitted.Selects(q); err != nil {
+	if err := admitted.CheckSelection(q); err != nil {
 		return err
 	}
 	set, err := a.opts.Source.Select(ctx, tenant, q)
@@ -94,7 +94,7 @@ func (a *API) eachSeriesOf(ctx context.Context, tenant series.Tenant, q series.Q
 		if slices.ContainsFunc(earlier, func(matchers []*labels.Matcher) bool { return series.Matches(ls, matchers) }) {
 			continue
 		}
-		if err := admitted.Found(1); err != nil {
+		if err := admitted.AddSeries(1); err != nil {
 			return err
 		}
 		if err := fn(ls); err != nil {

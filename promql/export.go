@@ -107,7 +107,7 @@ func parseTimeAt(text string, now time.Time) (int64, error) {
 
 // export writes the series of a query but for those that earlier selectors had.
 func (a *API) export(r *http.Request, tenant series.Tenant, q series.Query, earlier [][]*labels.Matcher, e *exporter) (err error) {
-	if err := limits.QueryOf(r.Context()).Selects(q); err != nil {
+	if err := limits.QueryOf(r.Context()).CheckSelection(q); err != nil {
 		return err
 	}
 	set, err := a.opts.Source.Select(r.Context(), tenant, q)

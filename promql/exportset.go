@@ -35,14 +35,14 @@ func (e *exporter) writeSet(ctx context.Context, set series.Set, earlier [][]*la
 	if err := set.Err(); err != nil {
 		return err
 	}
-	if err := limits.QueryOf(ctx).Found(len(found)); err != nil {
+	if err := limits.QueryOf(ctx).AddSeries(len(found)); err != nil {
 		return err
 	}
 	var samples series.Samples
 	for _, s := range found {
 		for _, part := range series.Parts(s, exportPartSamples) {
 			if err := e.read(ctx, part, &samples); err != nil {
-				return limits.Ended(ctx, err)
+				return limits.WrapTimeout(ctx, err)
 			}
 			if err := e.write(s.Labels(), &samples); err != nil {
 				return err
@@ -66,7 +66,7 @@ func (e *exporter) read(ctx context.Context, part series.Part, dst *series.Sampl
 		return err
 	}
 	queries.Of(ctx).Read(dst.Len())
-	if err := limits.QueryOf(ctx).Read(dst.Len()); err != nil {
+	if err := limits.QueryOf(ctx).AddSamples(dst.Len()); err != nil {
 		return err
 	}
 	return e.reserve(ctx, int64(dst.Len())*exportSampleBytes+int64(len(dst.Histograms))*exportHistogramBytes)

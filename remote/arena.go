@@ -8,7 +8,7 @@ import (
 // This file has memory that serves one request after the other: for keys that are put
 // together and for texts that come with every request.
 //
-// Concurrency: an Arena and an Interner are used by one goroutine at a time.
+// Concurrency: an arena and an interner are used by one goroutine at a time.
 
 // arena hands out byte slices that stay where they are until reset. Its blocks
 // are kept for the next request.

@@ -100,12 +100,12 @@ func (h *handler) decompressUpload(ctx context.Context, t series.Tenant, coding 
 	}
 	r, err := decompressor(coding, body, window)
 	if err != nil {
-		h.windows.Give(t, reserved)
+		h.windows.Release(t, reserved)
 		return nil, nil, err
 	}
 	return r, func() {
 		_ = r.Close() // It has only been read.
-		h.windows.Give(t, reserved)
+		h.windows.Release(t, reserved)
 	}, nil
 }
 

@@ -145,7 +145,7 @@ func TestForwardEncodingIsBounded(t *testing.T) {
 		{true, 2000, 2 * n, 2 * maxRequestBytes},
 		{false, 2, n, n * len(key)},
 	} {
-		to := mustForward(t, forwardTo(t, noAddress, "")).queues[0].receiver
+		to := mustForward(t, forwardTo(t, noAddress, "")).queues[0].endpoint
 		to.histograms, to.maxSamples = tt.histograms, tt.perRecord
 		samples, size := 0, 0
 		to.encode("a", b, func(records [][]byte) {

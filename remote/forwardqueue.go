@@ -37,7 +37,7 @@ const (
 // queue holds what one receiver has not acknowledged yet. Each tenant has a separate lane, so that a tenant which the
 // receiver throttles does not hold up the others. A node without tenants has only the shared lane.
 type queue struct {
-	*receiver
+	*endpoint
 	dir       string
 	maxBytes  int64
 	perTenant bool
@@ -52,12 +52,12 @@ type queue struct {
 }
 
 func openQueue(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetrics) (*queue, error) {
-	to, err := newReceiver(r, o, m)
+	to, err := newEndpoint(r, o, m)
 	if err != nil {
 		return nil, err
 	}
 	q := &queue{
-		receiver: to, dir: dirOf(o, r), maxBytes: o.MaxBytes, perTenant: o.TenantHeader != "" && !o.SingleTenant,
+		endpoint: to, dir: dirOf(o, r), maxBytes: o.MaxBytes, perTenant: o.TenantHeader != "" && !o.SingleTenant,
 		lanes: map[string]*lane{}, newLane: make(chan struct{}, 1),
 	}
 	if err := prepareQueueDir(q.dir); err != nil {
@@ -345,7 +345,7 @@ func (l *lane) dropOldest() {
 
 // run sends segments, oldest first, until ctx is done.
 func (l *lane) run(ctx context.Context) {
-	s := &sender{receiver: l.queue.receiver}
+	s := &sender{endpoint: l.queue.endpoint}
 	for {
 		if sent, err := l.sendOldest(ctx, s); err != nil {
 			l.queue.log.Error("cannot read the forwarding queue; retrying", "err", err)

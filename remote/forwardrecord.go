@@ -61,7 +61,7 @@ const (
 
 // recordEncoder cuts one batch into records, each of which fits in one request.
 type recordEncoder struct {
-	*receiver
+	*endpoint
 	tenant  series.Tenant
 	minTime int64
 	current payload
@@ -78,8 +78,8 @@ type recordEncoder struct {
 }
 
 // encode passes the queue records for a batch to enqueue, a few megabytes at a time.
-func (to *receiver) encode(t series.Tenant, b *series.Batch, enqueue func(records [][]byte)) {
-	e := recordEncoder{receiver: to, tenant: t, minTime: to.oldestAllowed(), enqueue: enqueue, repeatBytes: maxRequestBytes}
+func (to *endpoint) encode(t series.Tenant, b *series.Batch, enqueue func(records [][]byte)) {
+	e := recordEncoder{endpoint: to, tenant: t, minTime: to.oldestAllowed(), enqueue: enqueue, repeatBytes: maxRequestBytes}
 	var postponed []forwardedSeries
 	for _, s := range inTimeOrder(b, e.keyOf) {
 		if rest := e.addSeries(s); len(rest) > 0 {

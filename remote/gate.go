@@ -16,8 +16,8 @@ import (
 // gate bounds the requests at work and the bytes they hold, of which tenants have
 // fair parts. It may be used from any goroutine.
 type gate struct {
-	slots    *work.Fair
-	memory   *work.Fair
+	slots    *work.FairSemaphore
+	memory   *work.FairSemaphore
 	maxSlots int
 	maxBytes int64
 	wait     time.Duration
@@ -31,8 +31,8 @@ const largeRequest = 4 << 20
 
 func newGate(o Options, m *metrics) *gate {
 	return &gate{
-		slots:    work.NewFair(int64(o.MaxInFlightRequests), nil),
-		memory:   work.NewFair(o.MaxInFlightBytes, nil),
+		slots:    work.NewFairSemaphore(int64(o.MaxInFlightRequests), nil),
+		memory:   work.NewFairSemaphore(o.MaxInFlightBytes, nil),
 		maxSlots: o.MaxInFlightRequests,
 		maxBytes: o.MaxInFlightBytes,
 		wait:     o.MaxWait,
@@ -43,16 +43,16 @@ func newGate(o Options, m *metrics) *gate {
 
 // lease is one request's share of the gate. It belongs to one goroutine, which must call release.
 type lease struct {
-	gate    *gate
-	tenant  series.Tenant
-	patient bool // See patiently.
-	slot    bool
-	bytes   int64
+	gate   *gate
+	tenant series.Tenant
+	retry  bool // See patiently.
+	slot   bool
+	bytes  int64
 }
 
 // enter takes a slot. Errors wrap series.ErrOverload, or are ctx's.
 func (l *lease) enter(ctx context.Context) error {
-	err := patiently(ctx, l.patient, func() error { return l.gate.acquire(ctx, l.gate.slots, l.tenant, 1) })
+	err := retryOnOverload(ctx, l.retry, func() error { return l.gate.acquire(ctx, l.gate.slots, l.tenant, 1) })
 	if err != nil {
 		return fmt.Errorf("too many write requests in progress (remote_write.max_requests_in_flight is %d): %w", l.gate.maxSlots, err)
 	}
@@ -63,13 +63,13 @@ func (l *lease) enter(ctx context.Context) error {
 
 // reserve takes n more bytes. Errors are as for enter, so reserving also stops a request whose client has disconnected.
 //
-// A request only waits for the first three quarters of the gate, the most that work.Fair gives one of several tenants.
+// A request only waits for the first three quarters of the gate, the most that work.FairSemaphore gives one of several tenants.
 // Beyond that it takes what is free and continues: no second request of that size can run at the same time.
 func (l *lease) reserve(ctx context.Context, n int64) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return patiently(ctx, l.patient, func() error {
+	return retryOnOverload(ctx, l.retry, func() error {
 		if l.bytes+n > largeRequest && l.gate.full() {
 			return series.Errorf(series.ErrOverload, "the node is close to runtime.memory_limit and temporarily rejects large requests")
 		}
@@ -80,7 +80,7 @@ func (l *lease) reserve(ctx context.Context, n int64) error {
 				return fmt.Errorf("write requests in progress use too much memory (remote_write.max_bytes_in_flight is %s): %w", human.Bytes(most), err)
 			}
 		}
-		if rest := min(n, most-l.bytes) - got; rest > 0 && l.gate.memory.TryTake(l.tenant, rest) {
+		if rest := min(n, most-l.bytes) - got; rest > 0 && l.gate.memory.TryAcquire(l.tenant, rest) {
 			got += rest
 		}
 		l.bytes += got
@@ -91,7 +91,7 @@ func (l *lease) reserve(ctx context.Context, n int64) error {
 
 // shrink gives back all but n bytes.
 func (l *lease) shrink(n int64) {
-	l.gate.memory.Give(l.tenant, l.bytes-n)
+	l.gate.memory.Release(l.tenant, l.bytes-n)
 	l.gate.metrics.inFlightBytes.Sub(float64(l.bytes - n))
 	l.bytes = n
 }
@@ -99,7 +99,7 @@ func (l *lease) shrink(n int64) {
 // leave gives the slot back.
 func (l *lease) leave() {
 	if l.slot {
-		l.gate.slots.Give(l.tenant, 1)
+		l.gate.slots.Release(l.tenant, 1)
 		l.gate.metrics.inFlightRequests.Dec()
 		l.slot = false
 	}
@@ -111,8 +111,8 @@ func (l *lease) release() {
 	l.shrink(0)
 }
 
-func (g *gate) acquire(ctx context.Context, f *work.Fair, t series.Tenant, n int64) error {
-	if f.TryTake(t, n) {
+func (g *gate) acquire(ctx context.Context, f *work.FairSemaphore, t series.Tenant, n int64) error {
+	if f.TryAcquire(t, n) {
 		return nil
 	}
 	if g.wait == 0 {
@@ -120,7 +120,7 @@ func (g *gate) acquire(ctx context.Context, f *work.Fair, t series.Tenant, n int
 	}
 	waiting, cancel := context.WithTimeout(ctx, g.wait)
 	defer cancel()
-	if err := f.Take(waiting, t, n); err != nil {
+	if err := f.Acquire(waiting, t, n); err != nil {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -133,10 +133,10 @@ func (g *gate) acquire(ctx context.Context, f *work.Fair, t series.Tenant, n int
 // client start again from the first line.
 const patience = time.Minute
 
-// patiently calls f, and if patient is set, calls it again while that may help. A rate limit always passes, so the time
-// spent waiting for it is not limited.
-func patiently(ctx context.Context, patient bool, f func() error) error {
-	if !patient {
+// retryOnOverload calls f and, if retry is set, calls it again for as long as that may help. A rate limit always
+// passes, so the time spent waiting for it is not limited.
+func retryOnOverload(ctx context.Context, retry bool, f func() error) error {
+	if !retry {
 		return f()
 	}
 	for pause, since := 100*time.Millisecond, time.Now(); ; pause = min(2*pause, 5*time.Second) {

@@ -18,7 +18,7 @@ type handler struct {
 	opts      Options
 	gate      *gate
 	metrics   *metrics
-	windows   *work.Fair // See streamWindowBytes.
+	windows   *work.FairSemaphore // See streamWindowBytes.
 	deltas    *deltaSums
 	databases *influxDatabases
 	pool      sync.Pool // of *request
@@ -92,7 +92,7 @@ func newHandler(o Options) (*handler, error) {
 		opts:      o,
 		gate:      newGate(o, m),
 		metrics:   m,
-		windows:   work.NewFair(streamWindowBytes, nil),
+		windows:   work.NewFairSemaphore(streamWindowBytes, nil),
 		deltas:    newDeltaSums(o),
 		databases: newInfluxDatabases(o),
 		pool:      sync.Pool{New: func() any { return new(request) }},

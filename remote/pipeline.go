@@ -24,7 +24,7 @@ import (
 type PipelineOptions struct {
 	Store series.Sink
 	// Limits enforces tenant limits.
-	Limits *limits.Gate
+	Limits *limits.Limiter
 	// Meter records tenant usage.
 	Meter *usage.Meter
 	// Elect is the catalog's election. HA deduplication requires it.
@@ -245,13 +245,13 @@ func (p *Pipeline) account(w *pendingWrite, err error) {
 			w.result.Deduplicated = series.Counts{} // They were not acknowledged.
 		}
 		p.metrics.observe(&w.result)
-		p.opts.Meter.Wrote(w.Tenant, w.bytes, &w.result)
+		p.opts.Meter.RecordWrite(w.Tenant, w.bytes, &w.result)
 		refused = w.failed
 	}
 	switch {
 	case w.deferred != nil: // A standby replica that has to wait has lost nothing.
 	case errors.Is(err, series.ErrLimit), errors.Is(err, series.ErrOverload), errors.Is(err, series.ErrInvalid):
-		p.opts.Meter.Refused(w.Tenant, refused)
+		p.opts.Meter.RecordRejected(w.Tenant, refused)
 	}
 }
 
@@ -261,7 +261,7 @@ func (p *Pipeline) MayWrite(t series.Tenant, origin series.Origin) error {
 	if origin == series.OriginLive && p.settings.Load().HATracker.Enabled && p.tracker.tracks(t) {
 		return nil
 	}
-	return p.opts.Limits.MayWrite(t)
+	return p.opts.Limits.CheckWrite(t)
 }
 
 // Overloaded reports that a write was turned away before it reached the pipeline. It may have come from an elected
@@ -319,7 +319,7 @@ func timesWithin(b *series.Batch, oldest int64) bool {
 
 // checkAll implements Write.AllOrNothing. It checks labels as the store would, and rejects the whole batch if any sample
 // has been rejected.
-func (w *pendingWrite) checkAll(gate *limits.Gate) error {
+func (w *pendingWrite) checkAll(gate *limits.Limiter) error {
 	err := w.filter(func(e *series.Entry) fate {
 		ls, err := series.ParseKey(e.Key, &w.builder, w.settings.LabelLimits)
 		if err != nil {

@@ -280,7 +280,7 @@ func TestUsageComesFromTheResult(t *testing.T) {
 		t.Fatal(err)
 	}
 	var total usage.Figures
-	for _, day := range meter.Take() {
+	for _, day := range meter.Drain() {
 		total.Add(&day.All, 1)
 	}
 	if total[usage.Refused] != 10+1+2 || total[usage.ReceivedBytes] != int64(write.Batch.Bytes()) {

@@ -179,7 +179,7 @@ func BenchmarkLimits(b *testing.B) {
 			gate := limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return l }})
 			sink := NewPipeline(PipelineOptions{Store: discard{}, Limits: gate})
 			for b.Loop() {
-				if err := gate.MayWrite("a"); err != nil {
+				if err := gate.CheckWrite("a"); err != nil {
 					b.Fatal(err)
 				}
 				if _, err := sink.Append(b.Context(), "a", batch); err != nil {

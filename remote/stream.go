@@ -218,7 +218,7 @@ func (s *stream) process(ctx context.Context, last bool) error {
 	if err != nil || last {
 		return err
 	}
-	return patiently(ctx, true, s.mayWrite)
+	return retryOnOverload(ctx, true, s.mayWrite)
 }
 
 func (s *stream) releasePiece() {
@@ -251,7 +251,7 @@ func (s *stream) storePiece(ctx context.Context, last bool) error {
 		}
 		s.replaced.Observe(&d.batch)
 		withBatch := s.lease.bytes
-		err := patiently(ctx, s.lease.patient, func() error {
+		err := retryOnOverload(ctx, s.lease.retry, func() error {
 			s.lease.shrink(withBatch) // What the previous attempt reserved.
 			if err := s.mayWrite(); err != nil {
 				return err
@@ -259,7 +259,7 @@ func (s *stream) storePiece(ctx context.Context, last bool) error {
 			return s.h.submit(ctx, s.req, s.lease)
 		})
 		s.lease.shrink(withoutBatch)
-		s.lease.patient = true
+		s.lease.retry = true
 		return err
 	}
 	if err := s.format.decode(d, piece, s.line, last); err != nil {
@@ -402,7 +402,7 @@ func lineEnd(text []byte, from int) int {
 	return len(text)
 }
 
-// aside sets a line aside that cannot be read.
-func (d *decoder) aside(line int, err error) {
+// rejectLine rejects a line that cannot be parsed.
+func (d *decoder) rejectLine(line int, err error) {
 	d.setAside.Reject(series.ReasonUntranslated, 1, func() string { return fmt.Sprintf("line %d: %v", line, err) })
 }

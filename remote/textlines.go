@@ -28,9 +28,10 @@ type textLines struct {
 	at      int64
 	media   string // The format to try first; "" until it is known.
 	parsing string // The format of the running parser.
-	unsure  bool   // media is a guess, because a later piece may end with "# EOF".
-	told    series.Metadata
-	kind    model.MetricType // From the last TYPE line. A restarted parser has forgotten it.
+	// mediaGuessed is set while media is a guess, because a later piece may end with "# EOF".
+	mediaGuessed bool
+	metadata     series.Metadata
+	kind         model.MetricType // From the last TYPE line. A restarted parser has forgotten it.
 
 	part []byte // The open series as the text has it: in exports one has many lines.
 	key  []byte // The same as a key; nil: none is open.
@@ -110,7 +111,7 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 		return err
 	}
 	if t.media == "" {
-		t.media, t.unsure = "text/plain", !last
+		t.media, t.mediaGuessed = "text/plain", !last
 		hasEOF := bytes.HasPrefix(piece, endOfMetrics) || bytes.Contains(piece, []byte("\n# EOF"))
 		if hasEOF || withFraction.Match(piece[:min(len(piece), 64<<10)]) {
 			t.media = openMetrics
@@ -118,7 +119,7 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 	}
 	if last && t.media == openMetrics && !t.concludes(piece, first) {
 		piece = piece[:afterLastLine(piece)] // An unfinished line can look valid.
-		d.aside(first+bytes.Count(piece, []byte("\n")), errTruncated)
+		d.rejectLine(first+bytes.Count(piece, []byte("\n")), errTruncated)
 	} else if t.media != openMetrics {
 		piece = t.ending.trim(d, piece, first, last, textTimestamp)
 	}
@@ -151,11 +152,11 @@ func (t *textLines) close(d *decoder) {
 
 // beginFamily adds the metadata of the previous metric family to the batch, unless metric is the same family.
 func (t *textLines) beginFamily(d *decoder, metric []byte) error {
-	previous := t.told
+	previous := t.metadata
 	if previous.Metric == string(metric) {
 		return nil
 	}
-	t.told, t.point = series.Metadata{Metric: string(metric), Type: metricTypes[0]}, metricPoint{}
+	t.metadata, t.point = series.Metadata{Metric: string(metric), Type: metricTypes[0]}, metricPoint{}
 	if previous.Metric == "" {
 		return nil
 	}
@@ -191,7 +192,7 @@ func (t *textLines) parse(d *decoder, piece []byte, first int) error {
 		if n, lines := ignoredLines(body[from:end]); n > 0 {
 			from, first = from+n, first+lines
 		} else {
-			d.aside(first, syntax)
+			d.rejectLine(first, syntax)
 			from, first = lineEnd(body, from)+1, first+1
 		}
 	}
@@ -251,15 +252,15 @@ func (t *textLines) parseSome(d *decoder, body []byte, media string) (read int, 
 		case textparse.EntryHelp:
 			name, help := text.Help()
 			err = t.beginFamily(d, seen(name))
-			t.told.Help = string(help)
+			t.metadata.Help = string(help)
 		case textparse.EntryType:
 			name, kind := text.Type()
 			err = t.beginFamily(d, seen(name))
-			t.told.Type, t.kind = string(kind), kind
+			t.metadata.Type, t.kind = string(kind), kind
 		case textparse.EntryUnit:
 			name, unit := text.Unit()
 			err = t.beginFamily(d, seen(name))
-			t.told.Unit = string(unit)
+			t.metadata.Unit = string(unit)
 		case textparse.EntryComment:
 			err = t.comment(d, seen(text.Comment()))
 		case textparse.EntrySeries:
@@ -283,21 +284,21 @@ func (t *textLines) comment(d *decoder, line []byte) error {
 		return nil
 	}
 	err := t.beginFamily(d, name)
-	t.told.Unit = string(unit)
+	t.metadata.Unit = string(unit)
 	return err
 }
 
 // sample adds one to the series that a part of the text names.
-func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, told *int64, v float64) error {
+func (t *textLines) sample(d *decoder, text textparse.Parser, part []byte, timestamp *int64, v float64) error {
 	at, inSeconds := t.at, false
-	if told != nil {
-		at, inSeconds = t.millis(*told)
+	if timestamp != nil {
+		at, inSeconds = t.millis(*timestamp)
 	}
 	if t.key == nil || !bytes.Equal(part, t.part) {
 		var ls labels.Labels
 		text.Labels(&ls)
 		ls = normalizeBound(ls, t.kind)
-		if t.media != openMetrics && (!t.unsure || !inSeconds) {
+		if t.media != openMetrics && (!t.mediaGuessed || !inSeconds) {
 			t.point = metricPoint{} // In Prometheus' format, _created is an ordinary series.
 		} else if t.trackPoint(d, ls, v) {
 			return nil
@@ -349,8 +350,8 @@ var familySuffixes = []string{"", "_total", "_bucket", "_count", "_sum", "_creat
 // whose value then becomes the start timestamp of the samples before it.
 func (t *textLines) trackPoint(d *decoder, ls labels.Labels, v float64) (created bool) {
 	var ignored []string
-	suffix, inFamily := strings.CutPrefix(ls.Get(metricName), t.told.Metric)
-	switch kind := model.MetricType(t.told.Type); {
+	suffix, inFamily := strings.CutPrefix(ls.Get(metricName), t.metadata.Metric)
+	switch kind := model.MetricType(t.metadata.Type); {
 	case !inFamily || !slices.Contains(familySuffixes, suffix):
 		t.point = metricPoint{}
 		return false

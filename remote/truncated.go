@@ -36,6 +36,6 @@ func (c *truncationCheck) trim(d *decoder, piece []byte, first int, last bool, t
 	if rest := bytes.TrimSpace(piece[end:]); !last || len(rest) == 0 || rest[0] == '#' || digits(rest) >= c.digits {
 		return piece
 	}
-	d.aside(first+bytes.Count(piece, []byte("\n")), errCutLine)
+	d.rejectLine(first+bytes.Count(piece, []byte("\n")), errCutLine)
 	return piece[:end]
 }

@@ -154,13 +154,13 @@ func testQuestions(t *testing.T, start starts) {
 		t.Errorf("a node is away: %v", err)
 	}
 	const report = "backup/wal/b"
-	if _, err := c.catalog.NoteBucket(t.Context(), report, func(string) string { return `{"format":2,"expires":"2999-01-01T00:00:00Z"}` }); err != nil {
+	if _, err := c.catalog.UpdateBucketProperty(t.Context(), report, func(string) string { return `{"format":2,"expires":"2999-01-01T00:00:00Z"}` }); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.forgetUnflushed(t.Context(), "b"); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := c.catalog.BucketNote(t.Context(), report); err != nil || strings.Contains(text, "2999") {
+	if text, err := c.catalog.BucketProperty(t.Context(), report); err != nil || strings.Contains(text, "2999") {
 		t.Errorf("restore points still include the WAL of a forgotten node: %s, %v", text, err)
 	}
 	if err := c.Ask(t.Context(), []byte("flush"), nil); err != nil {

@@ -284,7 +284,7 @@ func leavePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, placePrefix)
 }
 
-// forgetNode is LeaveReplicas for a node that will not come back: its name is free as well.
+// forgetNode is leavePlace for a node that will not come back: its name is released as well.
 func forgetNode(ctx context.Context, c *catalog.Catalog, id string) error {
 	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, namePrefix, compactorPrefix, dutyPrefix, placePrefix)
 }

@@ -112,10 +112,10 @@ func (m *Manager) readGroup(w http.ResponseWriter, r *http.Request, t series.Ten
 
 // parse parses a group for a request. Requests take turns, because parsing needs far more memory than the text.
 func (m *Manager) parse(ctx context.Context, text []byte, t series.Tenant, namespace string, p parser.Parser) (*Group, error) {
-	if err := m.parsing.Take(ctx, t, 1); err != nil {
+	if err := m.parsing.Acquire(ctx, t, 1); err != nil {
 		return nil, err
 	}
-	defer m.parsing.Give(t, 1)
+	defer m.parsing.Release(t, 1)
 	return parseGroup(text, t, namespace, p)
 }
 

@@ -89,8 +89,8 @@ type Manager struct {
 	metrics     *metrics
 	notifier    *notifier
 	checkpoints *checkpoints
-	slots       *work.Fair
-	parsing     *work.Fair // See Manager.parse.
+	slots       *work.FairSemaphore
+	parsing     *work.FairSemaphore // See Manager.parse.
 	memory      *stateMemory
 	heartbeat   heartbeat
 
@@ -114,8 +114,8 @@ type view struct {
 // New returns a Manager that does nothing until Run is called.
 func New(o Options, s Settings) (*Manager, error) {
 	m := &Manager{
-		opts: o, slots: work.NewFair(int64(o.MaxConcurrency), nil), runners: map[string]*runner{},
-		parsing: work.NewFair(maxParsing, func(series.Tenant) int64 { return 1 }), heartbeat: heartbeat{log: o.Logger},
+		opts: o, slots: work.NewFairSemaphore(int64(o.MaxConcurrency), nil), runners: map[string]*runner{},
+		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), heartbeat: heartbeat{log: o.Logger},
 		memory:      &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
 		checkpoints: &checkpoints{catalog: o.Catalog, unsaved: map[string]*unsavedCheckpoint{}},
 	}

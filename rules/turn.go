@@ -13,7 +13,7 @@ const turnLength = time.Second
 
 // turn is a runner's share of Options.MaxConcurrency.
 type turn struct {
-	slots  *work.Fair
+	slots  *work.FairSemaphore
 	tenant series.Tenant
 	held   bool
 	since  time.Time
@@ -21,7 +21,7 @@ type turn struct {
 
 // take waits for a turn, and reports whether it got one before ctx ended.
 func (t *turn) take(ctx context.Context) bool {
-	t.held = t.slots.Take(ctx, t.tenant, 1) == nil
+	t.held = t.slots.Acquire(ctx, t.tenant, 1) == nil
 	t.since = time.Now()
 	return t.held
 }
@@ -29,7 +29,7 @@ func (t *turn) take(ctx context.Context) bool {
 func (t *turn) give() {
 	if t.held {
 		t.held = false
-		t.slots.Give(t.tenant, 1)
+		t.slots.Release(t.tenant, 1)
 	}
 }
 

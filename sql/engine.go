@@ -210,7 +210,7 @@ type EngineOptions struct {
 	// PromQL evaluates the table function promql. If it is nil, the function is not available.
 	PromQL PromQL
 	// Gate is what a tenant may ask. nil: anything.
-	Gate *limits.Gate
+	Gate *limits.Limiter
 	// Usage calls fn with what was used on the days from … to, see series.Day, by whom the context's request may ask for.
 	// nil: nothing was.
 	Usage func(ctx context.Context, from, to int64, fn func(*usage.Day) error) error

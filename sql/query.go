@@ -55,7 +55,7 @@ type query struct {
 func (q *query) end(err error) {
 	q.closeSets()
 	if q.session != nil {
-		q.admitted.Took(q.session.CPU())
+		q.admitted.AddCPU(q.session.CPU())
 		q.session.Close() // Which removes the links.
 	}
 	for _, release := range q.releases {
@@ -131,7 +131,7 @@ func (q *query) shown(err error) error {
 // cancelled makes err a queries.ErrCancelled if an administrator ended the query, and names the limit of the tenant
 // that did.
 func (q *query) cancelled(err error) error {
-	err = limits.Ended(q.ctx, err)
+	err = limits.WrapTimeout(q.ctx, err)
 	if errors.Is(err, queries.ErrCancelled) || !errors.Is(context.Cause(q.ctx), queries.ErrCancelled) {
 		return err
 	}
@@ -205,7 +205,7 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 		span.End(err)
 		return nil, err
 	}
-	most.MaxRows, most.rowsBy = admitted.Rows(most.MaxRows, "sql.max_rows")
+	most.MaxRows, most.rowsBy = admitted.RowLimit(most.MaxRows, "sql.max_rows")
 	q := &query{
 		engine: e, limits: &most, tenant: tenant, request: r, ctx: ctx, cancel: cancel, span: span,
 		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(),

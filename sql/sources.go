@@ -37,7 +37,7 @@ func (q *query) relate() error {
 	for _, r := range q.relations {
 		if !q.statement.Describe {
 			q.engine.opts.Names.Asked(q.tenant, r.matchers)
-			if err := q.admitted.Covers(covers(r.ref.Filter, time.Now())); err != nil {
+			if err := q.admitted.CheckRange(covers(r.ref.Filter, time.Now())); err != nil {
 				return err
 			}
 		}
@@ -301,7 +301,7 @@ func (q *query) makeTable(ref syntax.Table) error {
 	if t.Name == Exemplars && q.statement.Describe {
 		ref.Filter.MinT, ref.Filter.MaxT = math.MaxInt64, math.MinInt64 // Only the columns are needed.
 	} else if t.Name == Exemplars {
-		if err := q.admitted.Covers(covers(ref.Filter, time.Now())); err != nil {
+		if err := q.admitted.CheckRange(covers(ref.Filter, time.Now())); err != nil {
 			return err
 		}
 	}

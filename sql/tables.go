@@ -199,7 +199,7 @@ func findMade(ref syntax.Table) (t Made, ok bool, err error) {
 	return t, false, nil
 }
 
-// view is the name of t in DuckDB, quoted.
+// View returns the quoted name of t in DuckDB.
 func (t *Made) View() string {
 	if t.Name == Exemplars {
 		return main + "." + syntax.QuoteName(t.Name)
@@ -338,7 +338,7 @@ type endedQuery struct {
 	historyRow
 }
 
-// query is one row of system.queries.
+// historyRow is one row of system.queries.
 type historyRow struct {
 	ID                  int64
 	Began               int64 // Milliseconds.
@@ -357,9 +357,9 @@ func shown(r *queries.Running, state string) historyRow {
 // Add adds a query that ended with err, and its state.
 func (h *History) Add(r *queries.Running, state string, err error) {
 	q := endedQuery{r.Tenant, shown(r, state)}
-	q.SQL = queries.Shortened(q.SQL)
+	q.SQL = queries.TruncateText(q.SQL)
 	if err != nil {
-		q.Message = queries.Shortened(err.Error())
+		q.Message = queries.TruncateText(err.Error())
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -77,7 +77,7 @@ func (c *samplesByDay) endRun() {
 	}
 	f := usage.Figures{usage.Samples: int64(c.run.n)}
 	d.All.Add(&f, 1)
-	d.Of(c.run.metric, &f)
+	d.AddMetric(c.run.metric, &f)
 	c.run.n = 0
 }
 
@@ -385,7 +385,7 @@ func (u *Usage) estimateBytes(ctx context.Context, d, of *usage.Day) error {
 		if s := sizes[metric]; s.rows > 0 {
 			bytes := usage.Figures{usage.DayBytes: f[usage.Samples] * s.bytes / s.rows}
 			d.All.Add(&bytes, 1)
-			d.Of(metric, &bytes)
+			d.AddMetric(metric, &bytes)
 		} else {
 			d.Counted -= f[usage.Samples]
 		}
@@ -429,7 +429,7 @@ func (u *Usage) countMatching(ctx context.Context, d *usage.Day, m *promlabels.M
 			f[usage.CreatedSeries] = 1
 		}
 		d.All.Add(&f, 1)
-		d.Of(ls.Get(promlabels.MetricName), &f)
+		d.AddMetric(ls.Get(promlabels.MetricName), &f)
 	}
 	return cmp.Or(now.Err(), before.Err())
 }

@@ -108,7 +108,7 @@ func TestUsageInBytes(t *testing.T) {
 	r.append(constant)
 	r.append(random)
 	var meter usage.Meter
-	meter.Wrote(tenant, 1000, &series.Written{})
+	meter.RecordWrite(tenant, 1000, &series.Written{})
 	u := r.store.Usage(&meter, nil)
 	for _, flushed := range []bool{false, true} {
 		if flushed {

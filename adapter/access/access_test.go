@@ -21,14 +21,14 @@ import (
 // site is a node's API over notes that it may share with others.
 type site struct {
 	t    *testing.T
-	gate *Gate
+	gate *Authenticator
 	mux  *http.ServeMux
 	api  *API
 	gone []series.Tenant
 }
 
-func newSite(t *testing.T, notes Notes) *site {
-	s := &site{t: t, gate: &Gate{Configured: ByToken}, mux: http.NewServeMux()}
+func newSite(t *testing.T, notes Store) *site {
+	s := &site{t: t, gate: &Authenticator{Configured: ByToken}, mux: http.NewServeMux()}
 	s.gate.Connect(notes)
 	a := &API{
 		Gate: s.gate, Stored: func() []series.Tenant { return []series.Tenant{"old"} },
@@ -48,7 +48,7 @@ func newSite(t *testing.T, notes Notes) *site {
 		"GET /tenants": a.Tenants(), "POST /tenants": a.CreateTenant(), "GET /tenants/{name}": a.Tenant(), "PATCH /tenants/{name}": a.SetTenant(),
 		"DELETE /tenants/{name}": a.DeleteTenant(), "GET /tokens": a.Tokens(), "POST /tokens": a.CreateToken(), "DELETE /tokens/{id}": a.RevokeToken(),
 	} {
-		s.mux.Handle(pattern, s.gate.Guard(Need{Right: Admin}, h))
+		s.mux.Handle(pattern, s.gate.Guard(Requirement{Right: Admin}, h))
 	}
 	return s
 }
@@ -78,9 +78,9 @@ func (s *site) create(token, body string) (v TokenView) {
 
 // TestLifeOfTenants: from the first token to the end of a tenant, on two nodes.
 func TestLifeOfTenants(t *testing.T) {
-	notes := &accesstest.Notes{}
+	notes := &accesstest.Store{}
 	a, b := newSite(t, notes), newSite(t, notes)
-	first, err := MakeFirst(t.Context(), notes, "first")
+	first, err := IssueOperatorToken(t.Context(), notes, "first")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,9 +141,9 @@ func TestLifeOfTenants(t *testing.T) {
 // refused on time. A node that has never heard of the catalog asks senders to come back.
 func TestWithoutCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		notes := &accesstest.Notes{}
+		notes := &accesstest.Store{}
 		s := newSite(t, notes)
-		first, err := MakeFirst(t.Context(), notes, "first")
+		first, err := IssueOperatorToken(t.Context(), notes, "first")
 		if err == nil {
 			err = s.gate.Read(t.Context())
 		}
@@ -169,8 +169,8 @@ func TestWithoutCatalog(t *testing.T) {
 		if err := identify(first.Text); err != nil {
 			t.Error(err)
 		}
-		time.Sleep(KnownFor)
-		if err := identify(first.Text); !errors.Is(err, errUnknown) {
+		time.Sleep(MaxStaleness)
+		if err := identify(first.Text); !errors.Is(err, errCatalogUnavailable) {
 			t.Errorf("after so long: %v", err)
 		}
 	})
@@ -178,12 +178,12 @@ func TestWithoutCatalog(t *testing.T) {
 
 // FuzzIdentify: whatever the headers say, only who has the token is let in, and only to its tenants.
 func FuzzIdentify(f *testing.F) {
-	notes := &accesstest.Notes{}
-	made, err := Make(f.Context(), notes, &Token{Name: "x", Tenants: []series.Tenant{"a", "b"}, Rights: []Right{Read}})
+	notes := &accesstest.Store{}
+	made, err := IssueToken(f.Context(), notes, &Token{Name: "x", Tenants: []series.Tenant{"a", "b"}, Permissions: []Permission{Read}})
 	if err != nil {
 		f.Fatal(err)
 	}
-	g := &Gate{Configured: ByToken}
+	g := &Authenticator{Configured: ByToken}
 	g.Connect(notes)
 	if err := g.Read(f.Context()); err != nil {
 		f.Fatal(err)
@@ -200,7 +200,7 @@ func FuzzIdentify(f *testing.F) {
 		r := &http.Request{URL: &url.URL{}, Header: http.Header{"Authorization": {authorization}, http.CanonicalHeaderKey(TenantHeader): {tenant}}}
 		i, err := g.identify(r)
 		if err != nil {
-			var own *refusal
+			var own *httpError
 			if !errors.As(err, &own) || own.status < 400 || own.status > 403 {
 				t.Fatalf("%q for %q: %v", authorization, tenant, err)
 			}
@@ -211,7 +211,7 @@ func FuzzIdentify(f *testing.F) {
 		if !strings.Contains(authorization, made.Text) && !strings.Contains(string(basic), made.Text) {
 			t.Fatalf("%q is let in", authorization)
 		}
-		for _, one := range i.asked.Each() {
+		for _, one := range i.requested.Each() {
 			if one != "a" && one != "b" {
 				t.Fatalf("%q may ask for %q", tenant, one)
 			}
@@ -221,16 +221,16 @@ func FuzzIdentify(f *testing.F) {
 
 // TestTokenInURL: clients of InfluxDB 1 send it as the parameter p. Other paths do not take it from there.
 func TestTokenInURL(t *testing.T) {
-	notes := &accesstest.Notes{}
+	notes := &accesstest.Store{}
 	s := newSite(t, notes)
-	first, err := MakeFirst(t.Context(), notes, "first")
+	first, err := IssueOperatorToken(t.Context(), notes, "first")
 	if err == nil {
 		err = s.gate.Read(t.Context())
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	done := s.gate.Guard(Need{Right: Write}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
+	done := s.gate.Guard(Requirement{Right: Write}, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }))
 	for target, want := range map[string]int{"/write?u=a&p=" + first.Text: 204, "/write?u=a&p=other": 401, "/api/v1/write?p=" + first.Text: 401} {
 		w := httptest.NewRecorder()
 		done.ServeHTTP(w, httptest.NewRequest(http.MethodPost, target, nil))

@@ -20,7 +20,7 @@ import (
 // API makes, shows and removes tenants and tokens. An operator sees all of them; who has the right admin of a
 // tenant sees that one, and its tokens.
 type API struct {
-	Gate *Gate
+	Gate *Authenticator
 	// Check is an error if a tenant cannot have such settings.
 	Check func(settings json.RawMessage) error
 	// Stored returns the tenants that have files or unflushed samples on this node, whether they were created or not.
@@ -35,7 +35,7 @@ type API struct {
 	Delete func(ctx context.Context, t series.Tenant) (receipt string, err error)
 	// Settle is how long after it was revoked a token may still be good on another node.
 	Settle time.Duration
-	// Behind, if not nil, returns the nodes that may still accept tokens from before a version. See Gate.Report.
+	// Behind, if not nil, returns the nodes that may still accept tokens from before a version. See Authenticator.Report.
 	Behind func(ctx context.Context, version int64) ([]string, error)
 }
 
@@ -55,10 +55,10 @@ type TokenView struct {
 	Text string `json:"token,omitempty"`
 }
 
-// answer makes a handler of a function whose result is the answer's data.
-func answer(f func(*http.Request, *identity) (any, error)) http.Handler {
+// jsonHandler returns a handler that sends the result of f as the data of a JSON response.
+func jsonHandler(f func(*http.Request, *identity) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		i, err := of(r.Context())
+		i, err := identityFrom(r.Context())
 		var data any
 		if err == nil {
 			data, err = f(r, i)
@@ -71,32 +71,32 @@ func answer(f func(*http.Request, *identity) (any, error)) http.Handler {
 	})
 }
 
-// body reads a JSON object without keys that are not known.
-func body(r *http.Request, to any) error {
+// decodeBody decodes a JSON object from the request body, and rejects unknown keys.
+func decodeBody(r *http.Request, to any) error {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {
 		if wrong := new(json.UnmarshalTypeError); errors.As(err, &wrong) { // Its message contains Go types.
 			err = fmt.Errorf("unexpected %s for %s", wrong.Value, cmp.Or(wrong.Field, "the body"))
 		}
-		return refuse(http.StatusBadRequest, "the request body must be a valid JSON object: %v", err)
+		return httpErrorf(http.StatusBadRequest, "the request body must be a valid JSON object: %v", err)
 	}
 	return nil
 }
 
 // state is what the catalog has now: who changes something sees what others have.
-func (a *API) state(ctx context.Context) (*known, error) {
-	if a.Gate.notes.Load() == nil {
-		return nil, errUnknown
+func (a *API) state(ctx context.Context) (*snapshot, error) {
+	if a.Gate.store.Load() == nil {
+		return nil, errCatalogUnavailable
 	}
 	if err := a.Gate.Read(ctx); err != nil {
 		return nil, err
 	}
-	return a.Gate.known.Load(), nil
+	return a.Gate.snapshot.Load(), nil
 }
 
 // views returns what i may see.
-func (a *API) views(k *known, i *identity) []TenantView {
+func (a *API) views(k *snapshot, i *identity) []TenantView {
 	names := append([]series.Tenant{series.DefaultTenant}, a.Stored()...)
 	for name := range k.tenants {
 		names = append(names, name)
@@ -130,7 +130,7 @@ func view(list []TenantView, name series.Tenant) (TenantView, error) {
 			return v, nil
 		}
 	}
-	return TenantView{}, refuse(http.StatusNotFound, "tenant %.160q does not exist", name)
+	return TenantView{}, httpErrorf(http.StatusNotFound, "tenant %.160q does not exist", name)
 }
 
 // find returns the tenant in the request's path, if i may see it.
@@ -152,7 +152,7 @@ func (a *API) find(r *http.Request, i *identity) (TenantView, error) {
 
 // Tenants lists them.
 func (a *API) Tenants() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		k, err := a.state(r.Context())
 		if err != nil {
 			return nil, err
@@ -163,14 +163,14 @@ func (a *API) Tenants() http.Handler {
 
 // Tenant shows one.
 func (a *API) Tenant() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) { return a.find(r, i) })
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) { return a.find(r, i) })
 }
 
 // CreateTenant makes one, with settings or without.
 func (a *API) CreateTenant() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		var t Tenant
-		if err := body(r, &t); err != nil {
+		if err := decodeBody(r, &t); err != nil {
 			return nil, err
 		}
 		if _, err := series.ParseTenant(string(t.Name)); err != nil {
@@ -185,7 +185,7 @@ func (a *API) CreateTenant() http.Handler {
 		t.Created, t.ID, t.Deleting = time.Now().Unix(), rand.Text(), false
 		return a.change(r.Context(), i, t.Name, func(old *Tenant) (*Tenant, error) {
 			if old != nil && old.ID != t.ID { // The same ID means that the transaction is being retried.
-				return nil, refuse(http.StatusConflict, "tenant %s already exists", t.Name)
+				return nil, httpErrorf(http.StatusConflict, "tenant %s already exists", t.Name)
 			}
 			return &t, nil
 		})
@@ -203,16 +203,16 @@ func (a *API) keepsSamples(ctx context.Context, t *Tenant) error {
 	if expires, err := a.WouldExpire(ctx, t.Name, t.Settings); err != nil || !expires {
 		return err
 	}
-	return refuse(http.StatusConflict, "tenant %s already has samples that these settings might not retain; if you intend to apply them to those samples, use herringbone tenant set", t.Name)
+	return httpErrorf(http.StatusConflict, "tenant %s already has samples that these settings might not retain; if you intend to apply them to those samples, use herringbone tenant set", t.Name)
 }
 
 // SetTenant changes settings: those that the body has, as a JSON merge patch (RFC 7396). null takes one back.
 func (a *API) SetTenant() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		var patch struct {
 			Settings map[string]any `json:"settings"`
 		}
-		if err := body(r, &patch); err != nil {
+		if err := decodeBody(r, &patch); err != nil {
 			return nil, err
 		}
 		v, err := a.find(r, i)
@@ -304,15 +304,15 @@ func (a *API) change(ctx context.Context, i *identity, name series.Tenant, f fun
 }
 
 func errDeleting(name series.Tenant) error {
-	return refuse(http.StatusConflict, "tenant %s is being deleted; if the delete was interrupted, run it again", name)
+	return httpErrorf(http.StatusConflict, "tenant %s is being deleted; if the delete was interrupted, run it again", name)
 }
 
 // update replaces a tenant's catalog entry with the result of f. nil stands for no entry.
 func (a *API) update(ctx context.Context, name series.Tenant, f func(old *Tenant) (*Tenant, error)) error {
-	if a.Gate.notes.Load() == nil {
-		return errUnknown
+	if a.Gate.store.Load() == nil {
+		return errCatalogUnavailable
 	}
-	return (*a.Gate.notes.Load()).NoteAccess(ctx, tenantNotes+string(name), func(text string) (string, error) {
+	return (*a.Gate.store.Load()).UpdateAccess(ctx, tenantKeyPrefix+string(name), func(text string) (string, error) {
 		var old *Tenant
 		if text != "" {
 			old = &Tenant{}
@@ -332,19 +332,19 @@ func (a *API) update(ctx context.Context, name series.Tenant, f func(old *Tenant
 
 // DeleteTenant shuts out a tenant's clients, erases its data and removes its settings.
 func (a *API) DeleteTenant() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		ctx := r.Context()
 		v, err := a.find(r, i)
 		if err != nil {
 			return nil, err
 		}
-		if err := a.shutOut(ctx, v.Name); err != nil {
+		if err := a.revokeAccess(ctx, v.Name); err != nil {
 			return nil, err
 		}
 		if v.Receipt, err = a.Delete(ctx, v.Name); err != nil {
 			return nil, err
 		}
-		err = (*a.Gate.notes.Load()).NoteAccess(ctx, deletedNotes+string(v.Name), func(string) (string, error) {
+		err = (*a.Gate.store.Load()).UpdateAccess(ctx, deletedKeyPrefix+string(v.Name), func(string) (string, error) {
 			text, err := json.Marshal(deletion{Request: v.Receipt})
 			return string(text), err
 		})
@@ -365,9 +365,10 @@ func (a *API) DeleteTenant() http.Handler {
 	})
 }
 
-// shutOut marks a tenant as being deleted, revokes its tokens, and waits for its requests to end on all nodes.
-// It lists the tokens after writing the mark, and CreateToken checks for the mark after writing a token, so no token is missed.
-func (a *API) shutOut(ctx context.Context, name series.Tenant) error {
+// revokeAccess marks a tenant as being deleted, revokes its tokens, and waits for its requests to end on all
+// nodes. It lists the tokens after writing the mark, and CreateToken checks for the mark after writing a token,
+// so no token is missed.
+func (a *API) revokeAccess(ctx context.Context, name series.Tenant) error {
 	err := a.update(ctx, name, func(old *Tenant) (*Tenant, error) {
 		next := cmp.Or(old, &Tenant{})
 		next.Deleting = true
@@ -384,7 +385,7 @@ func (a *API) shutOut(ctx context.Context, name series.Tenant) error {
 		if !slices.Contains(t.Tenants, name) {
 			continue
 		}
-		if err := (*a.Gate.notes.Load()).NoteAccess(ctx, tokenNotes+id, func(text string) (string, error) { return without(text, name) }); err != nil {
+		if err := (*a.Gate.store.Load()).UpdateAccess(ctx, tokenKeyPrefix+id, func(text string) (string, error) { return removeTenantFromToken(text, name) }); err != nil {
 			return err
 		}
 	}
@@ -405,13 +406,13 @@ func (a *API) shutOut(ctx context.Context, name series.Tenant) error {
 		return err
 	}
 	if t := k.tenants[name]; t == nil || !t.Deleting {
-		return refuse(http.StatusConflict, "tenant %s was deleted by a concurrent request", name)
+		return httpErrorf(http.StatusConflict, "tenant %s was deleted by a concurrent request", name)
 	}
 	return nil
 }
 
-// behindFor bounds how long a deletion waits for other nodes after Settle.
-const behindFor = 15 * time.Second
+// laggingNodeTimeout limits how long a deletion waits for other nodes after Settle.
+const laggingNodeTimeout = 15 * time.Second
 
 // awaitNodes waits until every node that accepts writes has read the version in which the tenant is marked.
 func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64) error {
@@ -423,8 +424,8 @@ func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64)
 		if err != nil || len(nodes) == 0 {
 			return err
 		}
-		if time.Since(began) >= behindFor {
-			return refuse(http.StatusServiceUnavailable, "tenant %s was not deleted because these nodes may still accept its tokens: %s. Run the delete again when they are connected to the catalog, or one hour after they lost the connection",
+		if time.Since(began) >= laggingNodeTimeout {
+			return httpErrorf(http.StatusServiceUnavailable, "tenant %s was not deleted because these nodes may still accept its tokens: %s. Run the delete again when they are connected to the catalog, or one hour after they lost the connection",
 				name, strings.Join(nodes, ", "))
 		}
 		select {
@@ -435,8 +436,8 @@ func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64)
 	}
 }
 
-// without returns a token's note without a tenant; "" if it has no other.
-func without(text string, tenant series.Tenant) (string, error) {
+// removeTenantFromToken returns a token record without the given tenant, or "" if the token has no other tenant.
+func removeTenantFromToken(text string, tenant series.Tenant) (string, error) {
 	if text == "" {
 		return "", nil
 	}
@@ -454,7 +455,7 @@ func without(text string, tenant series.Tenant) (string, error) {
 
 // Tokens lists those that who asks may revoke.
 func (a *API) Tokens() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		k, err := a.state(r.Context())
 		if err != nil {
 			return nil, err
@@ -479,11 +480,11 @@ func (i *identity) owns(operator bool, tenants []series.Tenant) bool {
 
 // NewToken is what a token is made of.
 type NewToken struct {
-	Name      string          `json:"name"`
-	Tenants   []series.Tenant `json:"tenants"`
-	Operator  bool            `json:"operator"`
-	Rights    []Right         `json:"rights"`
-	ExpiresIn string          `json:"expires_in"` // As 90d; "": never.
+	Name        string          `json:"name"`
+	Tenants     []series.Tenant `json:"tenants"`
+	Operator    bool            `json:"operator"`
+	Permissions []Permission    `json:"rights"`
+	ExpiresIn   string          `json:"expires_in"` // As 90d; "": never.
 }
 
 // token checks n.
@@ -497,26 +498,26 @@ func (n *NewToken) token(now time.Time) (*Token, error) {
 	}
 	slices.Sort(t.Tenants)
 	t.Tenants = slices.Compact(t.Tenants)
-	for _, r := range Rights {
-		if slices.Contains(n.Rights, r) {
-			t.Rights = append(t.Rights, r)
+	for _, r := range AllPermissions {
+		if slices.Contains(n.Permissions, r) {
+			t.Permissions = append(t.Permissions, r)
 		}
 	}
-	unknown := slices.IndexFunc(n.Rights, func(r Right) bool { return !slices.Contains(Rights, r) })
+	unknown := slices.IndexFunc(n.Permissions, func(r Permission) bool { return !slices.Contains(AllPermissions, r) })
 	switch {
 	case t.Name == "" || len(t.Name) > 200:
-		return nil, refuse(http.StatusBadRequest, "token name is required (at most 200 bytes)")
+		return nil, httpErrorf(http.StatusBadRequest, "token name is required (at most 200 bytes)")
 	case t.Operator == (len(t.Tenants) > 0):
-		return nil, refuse(http.StatusBadRequest, "specify either tenants (--tenant) or an operator token (--operator)")
+		return nil, httpErrorf(http.StatusBadRequest, "specify either tenants (--tenant) or an operator token (--operator)")
 	case unknown >= 0:
-		return nil, refuse(http.StatusBadRequest, "unknown permission %.40q: must be one of %s", n.Rights[unknown], rightNames())
-	case len(t.Rights) == 0:
-		return nil, refuse(http.StatusBadRequest, "a token requires at least one of the permissions %s", rightNames())
+		return nil, httpErrorf(http.StatusBadRequest, "unknown permission %.40q: must be one of %s", n.Permissions[unknown], permissionNames())
+	case len(t.Permissions) == 0:
+		return nil, httpErrorf(http.StatusBadRequest, "a token requires at least one of the permissions %s", permissionNames())
 	}
 	if n.ExpiresIn != "" {
 		d, err := model.ParseDuration(n.ExpiresIn)
 		if err != nil || d <= 0 {
-			return nil, refuse(http.StatusBadRequest, "invalid expires_in %.40q: must be a positive duration such as 90d", n.ExpiresIn)
+			return nil, httpErrorf(http.StatusBadRequest, "invalid expires_in %.40q: must be a positive duration such as 90d", n.ExpiresIn)
 		}
 		t.Expires = now.Add(time.Duration(d)).Unix()
 	}
@@ -528,9 +529,9 @@ const maxTokens = 1000
 
 // CreateToken makes one and shows its text, once.
 func (a *API) CreateToken() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		var n NewToken
-		if err := body(r, &n); err != nil {
+		if err := decodeBody(r, &n); err != nil {
 			return nil, err
 		}
 		t, err := n.token(time.Now())
@@ -538,7 +539,7 @@ func (a *API) CreateToken() http.Handler {
 			return nil, err
 		}
 		if !i.owns(t.Operator, t.Tenants) {
-			return nil, refuse(http.StatusForbidden, "token %q can only create tokens for its own tenants", i.name)
+			return nil, httpErrorf(http.StatusForbidden, "token %q can only create tokens for its own tenants", i.name)
 		}
 		if i.token != nil && i.token.Expires != 0 && (t.Expires == 0 || t.Expires > i.token.Expires) {
 			t.Expires = i.token.Expires
@@ -551,13 +552,13 @@ func (a *API) CreateToken() http.Handler {
 		for _, name := range t.Tenants {
 			v, err := view(there, name)
 			if err != nil {
-				return nil, refuse(http.StatusBadRequest, "%v: create the tenant first", err)
+				return nil, httpErrorf(http.StatusBadRequest, "%v: create the tenant first", err)
 			}
 			if !i.operator && v.Tokens >= maxTokens {
-				return nil, refuse(http.StatusConflict, "tenant %s has reached the limit of %d tokens; revoke unused or expired tokens first", name, maxTokens)
+				return nil, httpErrorf(http.StatusConflict, "tenant %s has reached the limit of %d tokens; revoke unused or expired tokens first", name, maxTokens)
 			}
 		}
-		v, err := Make(r.Context(), *a.Gate.notes.Load(), t)
+		v, err := IssueToken(r.Context(), *a.Gate.store.Load(), t)
 		if err != nil {
 			return nil, err
 		}
@@ -571,12 +572,12 @@ func (a *API) CreateToken() http.Handler {
 }
 
 // confirmToken returns an error if, since before was read, the creator of t has lost its access or a tenant of t was deleted.
-func (a *API) confirmToken(ctx context.Context, creator *identity, t *Token, before *known) error {
+func (a *API) confirmToken(ctx context.Context, creator *identity, t *Token, before *snapshot) error {
 	k, err := a.state(ctx)
 	if err != nil {
 		return err
 	}
-	if err := k.stillAllows(creator, Need{OfAll: true}); err != nil {
+	if err := k.stillAllows(creator, Requirement{OfAll: true}); err != nil {
 		return err
 	}
 	for _, name := range t.Tenants {
@@ -590,21 +591,21 @@ func (a *API) confirmToken(ctx context.Context, creator *identity, t *Token, bef
 }
 
 func (a *API) revoke(ctx context.Context, id string) error {
-	return (*a.Gate.notes.Load()).NoteAccess(ctx, tokenNotes+id, func(string) (string, error) { return "", nil })
+	return (*a.Gate.store.Load()).UpdateAccess(ctx, tokenKeyPrefix+id, func(string) (string, error) { return "", nil })
 }
 
-// Make notes a new token in a catalog and returns its text. The command that makes the first one does it without
-// a node.
-func Make(ctx context.Context, notes Notes, t *Token) (TokenView, error) {
+// IssueToken stores a new token in the catalog and returns it with its secret text. It does not need a running
+// node.
+func IssueToken(ctx context.Context, store Store, t *Token) (TokenView, error) {
 	text, id := newToken()
-	t.ID, t.Secret = "", hash(text) // The id is in the note's name.
+	t.ID, t.Secret = "", hash(text) // The ID is part of the record's key.
 	written, err := json.Marshal(t)
 	if err != nil {
 		return TokenView{}, err
 	}
-	err = notes.NoteAccess(ctx, tokenNotes+id, func(old string) (string, error) {
+	err = store.UpdateAccess(ctx, tokenKeyPrefix+id, func(old string) (string, error) {
 		if old != "" && old != string(written) {
-			return "", refuse(http.StatusServiceUnavailable, "the generated token ID is already in use; try again")
+			return "", httpErrorf(http.StatusServiceUnavailable, "the generated token ID is already in use; try again")
 		}
 		return string(written), nil
 	})
@@ -613,19 +614,19 @@ func Make(ctx context.Context, notes Notes, t *Token) (TokenView, error) {
 	return TokenView{shown, text}, err
 }
 
-// MakeFirst makes a token with all rights for an operator, without a node.
-func MakeFirst(ctx context.Context, notes Notes, name string) (TokenView, error) {
-	n := NewToken{Name: name, Operator: true, Rights: Rights}
+// IssueOperatorToken creates an operator token with all permissions. It does not need a running node.
+func IssueOperatorToken(ctx context.Context, store Store, name string) (TokenView, error) {
+	n := NewToken{Name: name, Operator: true, Permissions: AllPermissions}
 	t, err := n.token(time.Now())
 	if err != nil {
 		return TokenView{}, err
 	}
-	return Make(ctx, notes, t)
+	return IssueToken(ctx, store, t)
 }
 
 // RevokeToken ends one, on all nodes within ten seconds.
 func (a *API) RevokeToken() http.Handler {
-	return answer(func(r *http.Request, i *identity) (any, error) {
+	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		k, err := a.state(r.Context())
 		if err != nil {
 			return nil, err
@@ -633,7 +634,7 @@ func (a *API) RevokeToken() http.Handler {
 		id := r.PathValue("id")
 		t := k.tokens[id]
 		if t == nil || !i.owns(t.Operator, t.Tenants) {
-			return nil, refuse(http.StatusNotFound, "token with ID %.40q does not exist", id)
+			return nil, httpErrorf(http.StatusNotFound, "token with ID %.40q does not exist", id)
 		}
 		if err := a.revoke(r.Context(), id); err != nil {
 			return nil, err

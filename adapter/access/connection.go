@@ -10,7 +10,7 @@ import (
 
 // AdmitReader is Guard for protocols other than HTTP. tenant takes the place of the tenant header, and may be empty.
 // The returned context is cancelled when the token is revoked or the tenant is deleted. The caller must call end.
-func (g *Gate) AdmitReader(ctx context.Context, tenant, token string) (_ context.Context, _ series.Tenant, end func(), err error) {
+func (g *Authenticator) AdmitReader(ctx context.Context, tenant, token string) (_ context.Context, _ series.Tenant, end func(), err error) {
 	r := (&http.Request{URL: &url.URL{}, Header: http.Header{}}).WithContext(ctx)
 	if tenant != "" {
 		r.Header.Set(TenantHeader, tenant)
@@ -18,10 +18,10 @@ func (g *Gate) AdmitReader(ctx context.Context, tenant, token string) (_ context
 	if token != "" {
 		r.SetBasicAuth("", token)
 	}
-	if r, end, err = g.admit(r, Need{Right: Read}); err != nil {
+	if r, end, err = g.admit(r, Requirement{Right: Read}); err != nil {
 		return nil, "", nil, err
 	}
-	t, err := One(r)
+	t, err := TenantID(r)
 	if err != nil {
 		end()
 		return nil, "", nil, err

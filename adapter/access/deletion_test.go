@@ -14,10 +14,10 @@ import (
 
 func TestDeletionWaitsForOtherNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		notes := &accesstest.Notes{}
+		notes := &accesstest.Store{}
 		s, op := withTenant(t, notes)
 		var reported int64
-		other := start(t, &Gate{Report: func(_ context.Context, version int64) error { reported = version; return nil }}, notes)
+		other := start(t, &Authenticator{Report: func(_ context.Context, version int64) error { reported = version; return nil }}, notes)
 		connected := false
 		s.api.Behind = func(ctx context.Context, version int64) ([]string, error) {
 			if connected {
@@ -37,28 +37,28 @@ func TestDeletionWaitsForOtherNodes(t *testing.T) {
 
 func TestTokensNeedARecentReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		notes := &accesstest.Notes{}
+		notes := &accesstest.Store{}
 		_, op := withTenant(t, notes)
 		var failure error
-		g := start(t, &Gate{Report: func(context.Context, int64) error { return failure }}, notes)
+		g := start(t, &Authenticator{Report: func(context.Context, int64) error { return failure }}, notes)
 		failure = errors.New("read-only")
 		for _, want := range []int{200, 503} {
 			must(t, g.Read(t.Context()))
 			if got := statusOf(g, writing, "Authorization", "Bearer "+op); got != want {
 				t.Errorf("status %d, want %d", got, want)
 			}
-			time.Sleep(KnownFor + time.Second)
+			time.Sleep(MaxStaleness + time.Second)
 		}
 	})
 }
 
 func TestDeletionFailsWhileAQueryRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, op := withTenant(t, &accesstest.Notes{})
+		s, op := withTenant(t, &accesstest.Store{})
 		r, release := httptest.NewRequest(http.MethodGet, "/", nil), make(chan struct{})
 		r.Header.Set("Authorization", "Bearer "+op)
 		r.Header.Set(TenantHeader, "a")
-		go s.gate.Guard(Need{Right: Read}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release })).ServeHTTP(httptest.NewRecorder(), r)
+		go s.gate.Guard(Requirement{Right: Read}, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release })).ServeHTTP(httptest.NewRecorder(), r)
 		synctest.Wait()
 		s.do(op, "DELETE", "/tenants/a", "", 503, "has not ended")
 		close(release)
@@ -68,7 +68,7 @@ func TestDeletionFailsWhileAQueryRuns(t *testing.T) {
 
 func TestUnconfirmedModeRejectsTenantCredentials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := &Gate{Shared: true}
+		g := &Authenticator{Shared: true}
 		check := func(when string, want int) {
 			token, header := statusOf(g, writing, "Authorization", "Bearer "+tokenPrefix+"X"), statusOf(g, writing, TenantHeader, "a")
 			if plain := statusOf(g, writing); token != want || header != want || plain != 200 {
@@ -77,9 +77,9 @@ func TestUnconfirmedModeRejectsTenantCredentials(t *testing.T) {
 		}
 		g.Assume(Off)
 		check("started during an outage", 503)
-		start(t, g, &accesstest.Notes{})
+		start(t, g, &accesstest.Store{})
 		check("confirmed", 200)
-		time.Sleep(confirmedFor + time.Second)
+		time.Sleep(modeValidity + time.Second)
 		check("cut off", 503)
 	})
 }

@@ -1,7 +1,7 @@
-// Package access says who is asking: which tenants a request is for, and what it may do.
+// Package access authenticates requests, and determines their tenants and permissions.
 //
-// A Gate stands before the routes of a node. It makes an identity of a request, as the mode says, and puts it
-// into the request's context; One and Several read the tenant from there for the services. What tokens and
-// tenants there are is noted in the catalog, so that it is the same on all nodes: each reads it again
-// every few seconds (Gate.Follow), and API changes it.
+// An Authenticator guards the routes of a node. It derives an identity from each request according to the tenant
+// mode, and stores it in the request's context, where TenantID and TenantIDs read it. Tokens and tenants are stored
+// in the catalog, so all nodes share them. Each node reloads them every few seconds (Authenticator.Follow), and API
+// changes them.
 package access

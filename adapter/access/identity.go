@@ -11,36 +11,36 @@ import (
 	"herringbone/storage/series"
 )
 
-// Right is what a request needs, and what a token has.
-type Right string
+// Permission is something that a token allows.
+type Permission string
 
 // The rights of a token.
 const (
-	Write  Right = "write"  // Send samples.
-	Read   Right = "read"   // Query.
-	Delete Right = "delete" // Delete series, and read the receipts.
-	Rules  Right = "rules"  // Edit rules and backfill them.
-	Admin  Right = "admin"  // Make and revoke tokens, and cancel queries; of operators, everything that acts on a node.
+	Write  Permission = "write"  // Send samples.
+	Read   Permission = "read"   // Query.
+	Delete Permission = "delete" // Delete series, and read the receipts.
+	Rules  Permission = "rules"  // Edit rules and backfill them.
+	Admin  Permission = "admin"  // Make and revoke tokens, and cancel queries; of operators, everything that acts on a node.
 )
 
 // Open is for routes that anybody may use. No token has it.
-const Open Right = "open"
+const Open Permission = "open"
 
-// Rights are all that a token can have.
-var Rights = []Right{Write, Read, Delete, Rules, Admin}
+// AllPermissions lists the permissions that a token can have.
+var AllPermissions = []Permission{Write, Read, Delete, Rules, Admin}
 
-// rightNames lists the permissions for a message.
-func rightNames() string {
-	names := make([]string, len(Rights))
-	for i, r := range Rights {
+// permissionNames lists the permissions for a message.
+func permissionNames() string {
+	names := make([]string, len(AllPermissions))
+	for i, r := range AllPermissions {
 		names[i] = string(r)
 	}
 	return strings.Join(names, ", ")
 }
 
-// Need is what a route asks for.
-type Need struct {
-	Right Right
+// Requirement describes the access that a route requires.
+type Requirement struct {
+	Right Permission
 	// Operator: the route shows or changes more than one tenant's, or the node itself.
 	Operator bool
 	// OfAll: an operator who names no tenant means all of them.
@@ -49,94 +49,97 @@ type Need struct {
 
 // identity is who asks.
 type identity struct {
-	name      string // Of the token, for messages.
-	token     *Token // nil if the request was not authenticated with a token.
-	tokenMode bool
-	operator  bool            // All tenants, and the nodes.
-	tenants   []series.Tenant // The tenants that the caller may access. Unused for operators.
-	rights    []Right
-	asked     series.Tenant // The tenant of this request, or several; "": none was named.
-	all       bool          // An operator, who has named none.
+	name        string // Of the token, for messages.
+	token       *Token // nil if the request was not authenticated with a token.
+	tokenMode   bool
+	operator    bool            // All tenants, and the nodes.
+	tenants     []series.Tenant // The tenants that the caller may access. Unused for operators.
+	permissions []Permission
+	// requested holds the tenants of this request, or "" if none was specified.
+	requested series.Tenant
+	all       bool // An operator, who has named none.
 }
 
-// anybody is who asks where nobody has to say it.
-var anybody = &identity{operator: true, rights: Rights, asked: series.DefaultTenant}
+// anonymous is the identity of every caller when multi-tenancy is off.
+var anonymous = &identity{operator: true, permissions: AllPermissions, requested: series.DefaultTenant}
 
-// refusal is an error for the client.
-type refusal struct {
+// httpError is an error with the HTTP status to return to the client.
+type httpError struct {
 	status int
 	text   string
 }
 
-func (r *refusal) Error() string { return r.text }
+func (r *httpError) Error() string { return r.text }
 
 // HTTPStatus is used by status.Of.
-func (r *refusal) HTTPStatus() int { return r.status }
+func (r *httpError) HTTPStatus() int { return r.status }
 
-func refuse(status int, format string, args ...any) error {
-	return &refusal{status, fmt.Sprintf(format, args...)}
+func httpErrorf(status int, format string, args ...any) error {
+	return &httpError{status, fmt.Sprintf(format, args...)}
 }
 
-// may returns why the identity may not use a route, or nil.
-func (i *identity) may(need Need) error {
+// authorize returns an error unless the identity meets a route's requirement.
+func (i *identity) authorize(need Requirement) error {
 	switch {
 	case need.Operator && !i.operator:
-		return refuse(http.StatusForbidden, "this endpoint requires administrator access: use an operator token, or, in header mode without tenants.require_header, omit X-Scope-OrgID")
-	case !slices.Contains(i.rights, need.Right):
-		return refuse(http.StatusForbidden, "token %q does not have the %s permission", i.name, need.Right)
+		return httpErrorf(http.StatusForbidden, "this endpoint requires administrator access: use an operator token, or, in header mode without tenants.require_header, omit X-Scope-OrgID")
+	case !slices.Contains(i.permissions, need.Right):
+		return httpErrorf(http.StatusForbidden, "token %q does not have the %s permission", i.name, need.Right)
 	}
 	return nil
 }
 
-// ask chooses the tenants of the request. text is that of the header; "" if there is none.
-func (i *identity) ask(text string) error {
+// selectTenants sets the tenants of the request from the value of the tenant header, which is "" if the header
+// is absent.
+func (i *identity) selectTenants(text string) error {
 	if text == "" {
-		if i.asked, i.all = series.DefaultTenant, i.operator; !i.operator {
+		if i.requested, i.all = series.DefaultTenant, i.operator; !i.operator {
 			names := make([]string, len(i.tenants))
 			for n, t := range i.tenants {
 				names[n] = string(t)
 			}
-			i.asked, _ = series.ParseTenants(strings.Join(names, "|")) // They were checked when the token was made.
+			i.requested, _ = series.ParseTenants(strings.Join(names, "|")) // They were checked when the token was made.
 		}
 		return nil
 	}
 	asked, err := series.ParseTenants(text)
 	if err != nil {
-		return refuse(http.StatusBadRequest, "%s: %v", TenantHeader, err)
+		return httpErrorf(http.StatusBadRequest, "%s: %v", TenantHeader, err)
 	}
 	for _, t := range asked.Each() {
 		if !i.operator && !slices.Contains(i.tenants, t) {
-			return refuse(http.StatusForbidden, "token %q does not have access to tenant %s", i.name, t) // Whether there is one or not.
+			return httpErrorf(http.StatusForbidden, "token %q does not have access to tenant %s", i.name, t) // Whether there is one or not.
 		}
 	}
-	i.asked = asked
+	i.requested = asked
 	return nil
 }
 
 type identityKey struct{}
 
-func with(ctx context.Context, i *identity) context.Context {
+func withIdentity(ctx context.Context, i *identity) context.Context {
 	return context.WithValue(ctx, identityKey{}, i)
 }
 
-var errNobody = errors.New("the request has not been authenticated")
+var errUnauthenticated = errors.New("the request has not been authenticated")
 
-// of returns who asks. A route without a Guard is an error, not somebody's data.
-func of(ctx context.Context) (*identity, error) {
+// identityFrom returns the caller's identity. It fails for a route without a Guard, so that such a route cannot
+// expose a tenant's data.
+func identityFrom(ctx context.Context) (*identity, error) {
 	i, ok := ctx.Value(identityKey{}).(*identity)
 	if !ok {
-		return nil, errNobody
+		return nil, errUnauthenticated
 	}
 	return i, nil
 }
 
-// Several returns the tenants that a request reads, as series.ParseTenants does.
-func Several(r *http.Request) (series.Tenant, error) {
-	i, err := of(r.Context())
+// TenantIDs returns the tenants that a request reads, in the form that series.ParseTenants returns.
+func TenantIDs(r *http.Request) (series.Tenant, error) {
+	i, err := identityFrom(r.Context())
 	if err != nil {
 		return "", err
 	}
-	return i.asked, nil
+	return i.requested, nil
 }
 
 // Caller describes a request's own credentials and what they allow.
@@ -145,54 +148,56 @@ type Caller struct {
 	Tenants     []series.Tenant `json:"tenants,omitempty"` // The tenants that the caller may select. Empty for an operator.
 	TokenName   string          `json:"tokenName,omitempty"`
 	Operator    bool            `json:"operator"`
-	Permissions []Right         `json:"permissions"`
+	Permissions []Permission    `json:"permissions"`
 }
 
 // CallerOf describes the caller of an authenticated request.
 func CallerOf(ctx context.Context) (Caller, error) {
-	i, err := of(ctx)
+	i, err := identityFrom(ctx)
 	if err != nil {
 		return Caller{}, err
 	}
-	return Caller{Tenant: i.asked, Tenants: i.tenants, TokenName: i.name, Operator: i.operator, Permissions: i.rights}, nil
+	return Caller{Tenant: i.requested, Tenants: i.tenants, TokenName: i.name, Operator: i.operator, Permissions: i.permissions}, nil
 }
 
-// Whose returns the tenants that a request is about where an operator need not name one: nil are all.
-func Whose(ctx context.Context) ([]series.Tenant, error) {
-	i, err := of(ctx)
+// TenantFilter returns the tenants to which a request is restricted. It returns nil, meaning all tenants, for an
+// operator who specified none.
+func TenantFilter(ctx context.Context) ([]series.Tenant, error) {
+	i, err := identityFrom(ctx)
 	if err != nil || i.all {
 		return nil, err
 	}
-	return i.asked.Each(), nil
+	return i.requested.Each(), nil
 }
 
-// One returns the tenant of a request. That it names several wraps series.ErrInvalid.
-func One(r *http.Request) (series.Tenant, error) {
-	t, err := Several(r)
+// TenantID returns the single tenant of a request. If the request specifies several, the error wraps
+// series.ErrInvalid.
+func TenantID(r *http.Request) (series.Tenant, error) {
+	t, err := TenantIDs(r)
 	if err == nil && t.Several() {
 		return "", series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s: specify one in the %s header", t, TenantHeader)
 	}
 	return t, err
 }
 
-// May returns nil if who asks has a right. It is for what is known of a request only later, as that a statement
-// deletes.
-func May(ctx context.Context, right Right) error {
-	i, err := of(ctx)
+// CheckPermission returns an error unless the caller has a permission. It is for requirements that are only
+// known after routing, such as that of an SQL statement that deletes.
+func CheckPermission(ctx context.Context, permission Permission) error {
+	i, err := identityFrom(ctx)
 	if err != nil {
 		return err
 	}
-	return i.may(Need{Right: right})
+	return i.authorize(Requirement{Right: permission})
 }
 
 // InTokenMode reports whether the request was authenticated in token mode, where permissions control the admin API.
 func InTokenMode(ctx context.Context) bool {
-	i, err := of(ctx)
+	i, err := identityFrom(ctx)
 	return err == nil && i.tokenMode
 }
 
 // IsOperator reports whether the caller is an administrator of all tenants.
 func IsOperator(ctx context.Context) bool {
-	i, err := of(ctx)
+	i, err := identityFrom(ctx)
 	return err == nil && i.operator
 }

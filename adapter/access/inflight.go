@@ -21,16 +21,16 @@ type inFlight struct {
 
 type request struct {
 	identity *identity
-	need     Need
+	need     Requirement
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	done     chan struct{}
 }
 
 // begin returns r with the identity and with a context that recheck can cancel. The caller must call end.
-func (f *inFlight) begin(r *http.Request, i *identity, need Need) (*http.Request, *request) {
+func (f *inFlight) begin(r *http.Request, i *identity, need Requirement) (*http.Request, *request) {
 	q := &request{identity: i, need: need, done: make(chan struct{})}
-	q.ctx, q.cancel = context.WithCancelCause(with(r.Context(), i))
+	q.ctx, q.cancel = context.WithCancelCause(withIdentity(r.Context(), i))
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.requests == nil {
@@ -53,7 +53,7 @@ func (f *inFlight) end(q *request) {
 }
 
 // recheck cancels the requests that k no longer allows.
-func (f *inFlight) recheck(k *known) {
+func (f *inFlight) recheck(k *snapshot) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for q := range f.requests {
@@ -76,7 +76,7 @@ func (f *inFlight) awaitCancelled(ctx context.Context, tenant series.Tenant) err
 	var cancelled []*request
 	f.mu.Lock()
 	for q := range f.requests {
-		if q.ctx.Err() != nil && slices.Contains(q.identity.asked.Each(), tenant) {
+		if q.ctx.Err() != nil && slices.Contains(q.identity.requested.Each(), tenant) {
 			cancelled = append(cancelled, q)
 		}
 	}
@@ -93,7 +93,7 @@ func (f *inFlight) awaitCancelled(ctx context.Context, tenant series.Tenant) err
 			return ctx.Err()
 		case <-time.After(max(within-time.Since(began), time.Millisecond)):
 			if q.need.Right == Read {
-				return refuse(http.StatusServiceUnavailable, "tenant %s was not deleted because one of its queries has not ended yet; run the delete again", tenant)
+				return httpErrorf(http.StatusServiceUnavailable, "tenant %s was not deleted because one of its queries has not ended yet; run the delete again", tenant)
 			}
 		}
 	}
@@ -119,7 +119,7 @@ func accessLost(ctx context.Context) error {
 	if ctx.Err() == nil {
 		return nil
 	}
-	var reason *refusal
+	var reason *httpError
 	if errors.As(context.Cause(ctx), &reason) {
 		return reason
 	}
@@ -127,10 +127,10 @@ func accessLost(ctx context.Context) error {
 }
 
 // errTokenRequired is a 503, so that a client that was admitted without its token being checked sends the request again.
-var errTokenRequired = &refusal{http.StatusServiceUnavailable, "the tenant mode changed to token while the request was running; send the request again with a token"}
+var errTokenRequired = &httpError{http.StatusServiceUnavailable, "the tenant mode changed to token while the request was running; send the request again with a token"}
 
 // stillAllows returns an error if the identity needs a token or its token is no longer valid, or its tenant is being deleted.
-func (k *known) stillAllows(i *identity, need Need) error {
+func (k *snapshot) stillAllows(i *identity, need Requirement) error {
 	if k == nil {
 		return nil
 	}
@@ -143,21 +143,21 @@ func (k *known) stillAllows(i *identity, need Need) error {
 			return errRevoked
 		}
 		if token.expired(time.Now()) {
-			return refuse(http.StatusUnauthorized, "token %q has expired", token.Name)
+			return httpErrorf(http.StatusUnauthorized, "token %q has expired", token.Name)
 		}
 	}
 	if need.Operator || need.OfAll { // These routes manage tenants rather than access their data.
 		return nil
 	}
-	if i == anybody { // Tenants are disabled.
+	if i == anonymous { // Tenants are disabled.
 		return nil
 	}
-	for _, name := range i.asked.Each() {
+	for _, name := range i.requested.Each() {
 		if t := k.tenants[name]; t != nil && t.Deleting {
-			return refuse(http.StatusForbidden, "tenant %s is being deleted", name)
+			return httpErrorf(http.StatusForbidden, "tenant %s is being deleted", name)
 		}
 		if token != nil && !token.covers(name) {
-			return refuse(http.StatusForbidden, "token %q does not have access to tenant %s", token.Name, name)
+			return httpErrorf(http.StatusForbidden, "token %q does not have access to tenant %s", token.Name, name)
 		}
 	}
 	return nil

@@ -35,8 +35,8 @@ func ParseMode(name string) (Mode, error) {
 	return Off, series.Errorf(series.ErrInvalid, "unknown tenant mode %.40q: must be off, header or token", name)
 }
 
-// modeNote is the name of the mode's catalog entry. Release 0.3.0 ignores it.
-const modeNote = "mode"
+// modeKey is the key of the mode's catalog record. Release 0.3.0 ignores it.
+const modeKey = "mode"
 
 type modeRecord struct {
 	Mode string `json:"mode"`
@@ -53,13 +53,13 @@ func parseModeRecord(text string) (Mode, error) {
 }
 
 // SetMode records the mode in the catalog. Running nodes adopt it when they next read the catalog.
-func SetMode(ctx context.Context, notes Notes, m Mode) error {
-	return notes.NoteAccess(ctx, modeNote, func(string) (string, error) { return m.record(), nil })
+func SetMode(ctx context.Context, store Store, m Mode) error {
+	return store.UpdateAccess(ctx, modeKey, func(string) (string, error) { return m.record(), nil })
 }
 
 // InitMode records the mode unless the catalog already has one, and reports whether it did.
-func InitMode(ctx context.Context, notes Notes, m Mode) (recorded bool, err error) {
-	err = notes.NoteAccess(ctx, modeNote, func(old string) (string, error) {
+func InitMode(ctx context.Context, store Store, m Mode) (recorded bool, err error) {
+	err = store.UpdateAccess(ctx, modeKey, func(old string) (string, error) {
 		recorded = old == ""
 		return cmp.Or(old, m.record()), nil
 	})
@@ -72,20 +72,20 @@ type modeState struct {
 	err  error // If not nil, the node rejects all requests that need an identity with this error.
 }
 
-var modeUnknown = &modeState{err: refuse(http.StatusServiceUnavailable, "the node is opening and has not read the tenant mode from the catalog yet")}
+var modeUnknown = &modeState{err: httpErrorf(http.StatusServiceUnavailable, "the node is opening and has not read the tenant mode from the catalog yet")}
 
-func (g *Gate) modeState() modeState {
+func (g *Authenticator) modeState() modeState {
 	if s := g.mode.Load(); s != nil {
 		return *s
 	}
 	return modeState{mode: g.Configured}
 }
 
-var errModeInDoubt = &refusal{http.StatusServiceUnavailable, "the request has a token or a tenant header, but this node cannot check whether tenants have been enabled because the catalog is unavailable"}
+var errModeInDoubt = &httpError{http.StatusServiceUnavailable, "the request has a token or a tenant header, but this node cannot check whether tenants have been enabled because the catalog is unavailable"}
 
 // modeInDoubt reports whether r names its tenant in a way that m ignores, while the store's mode may have changed unnoticed.
-func (g *Gate) modeInDoubt(m Mode, r *http.Request) bool {
-	if k := g.known.Load(); !g.Shared || m == ByToken || k != nil && time.Since(k.read) <= confirmedFor {
+func (g *Authenticator) modeInDoubt(m Mode, r *http.Request) bool {
+	if k := g.snapshot.Load(); !g.Shared || m == ByToken || k != nil && time.Since(k.readAt) <= modeValidity {
 		return false
 	}
 	hasHeader := r.Header.Get(TenantHeader) != ""
@@ -98,28 +98,28 @@ func (g *Gate) modeInDoubt(m Mode, r *http.Request) bool {
 }
 
 // Mode returns the mode in effect.
-func (g *Gate) Mode() Mode { return g.modeState().mode }
+func (g *Authenticator) Mode() Mode { return g.modeState().mode }
 
 // Unprotected reports whether the gate admits requests without a token.
-func (g *Gate) Unprotected() bool {
+func (g *Authenticator) Unprotected() bool {
 	s := g.modeState()
 	return s.err == nil && s.mode != ByToken
 }
 
 // Suspend rejects requests until Read or Assume has determined the mode.
-func (g *Gate) Suspend() { g.mode.Store(modeUnknown) }
+func (g *Authenticator) Suspend() { g.mode.Store(modeUnknown) }
 
 // Assume uses m until the catalog can be read.
-func (g *Gate) Assume(m Mode) {
+func (g *Authenticator) Assume(m Mode) {
 	g.reading.Lock()
 	defer g.reading.Unlock()
-	if !g.Known() {
+	if !g.Loaded() {
 		g.use(m)
 	}
 }
 
 // CheckMode returns an error if the node must not start: its setting conflicts with the catalog, or Allow rejects the mode.
-func (g *Gate) CheckMode() error {
+func (g *Authenticator) CheckMode() error {
 	s := g.modeState()
 	if g.conflicts(s.mode) {
 		return series.Errorf(series.ErrInvalid, `tenants.mode is %[1]s, but the tenant mode of this store is %[2]s: remove the setting to use the store's mode, or change the mode for all nodes with "herringbone tenant mode %[1]s"`,
@@ -128,16 +128,16 @@ func (g *Gate) CheckMode() error {
 	return s.err
 }
 
-func (g *Gate) conflicts(m Mode) bool { return g.Configured != Off && g.Configured != m }
+func (g *Authenticator) conflicts(m Mode) bool { return g.Configured != Off && g.Configured != m }
 
 // recordMode records the configured mode, unless another node has recorded a mode first.
-func (g *Gate) recordMode(ctx context.Context) error {
-	_, err := InitMode(ctx, *g.notes.Load(), g.Configured)
+func (g *Authenticator) recordMode(ctx context.Context) error {
+	_, err := InitMode(ctx, *g.store.Load(), g.Configured)
 	return err
 }
 
 // adopt switches to the mode in the catalog. A missing entry never turns tenants off. It requires g.reading.
-func (g *Gate) adopt(k *known) {
+func (g *Authenticator) adopt(k *snapshot) {
 	switch {
 	case k.hasMode:
 		g.use(k.mode)
@@ -149,7 +149,7 @@ func (g *Gate) adopt(k *known) {
 }
 
 // use requires g.reading.
-func (g *Gate) use(m Mode) {
+func (g *Authenticator) use(m Mode) {
 	before := g.mode.Load()
 	changed := before == nil || before == modeUnknown || before.mode != m
 	if !changed && before.err == nil {
@@ -158,7 +158,7 @@ func (g *Gate) use(m Mode) {
 	next := &modeState{mode: m}
 	if g.Allow != nil {
 		if err := g.Allow(m); err != nil {
-			next.err = &refusal{http.StatusServiceUnavailable, fmt.Sprintf("this node cannot serve requests in the store's tenant mode (%s): %v", m, err)}
+			next.err = &httpError{http.StatusServiceUnavailable, fmt.Sprintf("this node cannot serve requests in the store's tenant mode (%s): %v", m, err)}
 		}
 	}
 	g.mode.Store(next)

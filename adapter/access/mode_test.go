@@ -27,7 +27,7 @@ func must(t *testing.T, err error) {
 }
 
 // start connects a gate as a starting node does.
-func start(t *testing.T, g *Gate, notes Notes) *Gate {
+func start(t *testing.T, g *Authenticator, notes Store) *Authenticator {
 	t.Helper()
 	g.Suspend()
 	g.Connect(notes)
@@ -36,7 +36,7 @@ func start(t *testing.T, g *Gate, notes Notes) *Gate {
 }
 
 // statusOf returns the status of a request with the given header names and values.
-func statusOf(g *Gate, need Need, header ...string) int {
+func statusOf(g *Authenticator, need Requirement, header ...string) int {
 	r, w := httptest.NewRequest(http.MethodPost, "/write?p=secret", nil), httptest.NewRecorder()
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
@@ -45,11 +45,11 @@ func statusOf(g *Gate, need Need, header ...string) int {
 	return w.Code
 }
 
-var writing, operating = Need{Right: Write}, Need{Right: Admin, Operator: true}
+var writing, operating = Requirement{Right: Write}, Requirement{Right: Admin, Operator: true}
 
 func TestModeIsAPropertyOfTheStore(t *testing.T) {
-	notes := &accesstest.Notes{}
-	plain := &Gate{}
+	notes := &accesstest.Store{}
+	plain := &Authenticator{}
 	plain.Suspend()
 	if got := statusOf(plain, writing); got != 503 {
 		t.Errorf("before the catalog was read: %d", got)
@@ -58,19 +58,19 @@ func TestModeIsAPropertyOfTheStore(t *testing.T) {
 	if got := statusOf(plain, writing); got != 200 || plain.Version() != 0 {
 		t.Errorf("without a mode: status %d, catalog version %d", got, plain.Version())
 	}
-	configured := start(t, &Gate{Configured: ByToken}, notes)
+	configured := start(t, &Authenticator{Configured: ByToken}, notes)
 	must(t, configured.CheckMode())
 	must(t, plain.Read(t.Context()))
-	for name, g := range map[string]*Gate{"running": plain, "new": start(t, &Gate{}, notes)} {
+	for name, g := range map[string]*Authenticator{"running": plain, "new": start(t, &Authenticator{}, notes)} {
 		if got := statusOf(g, writing); got != 401 || g.CheckMode() != nil {
 			t.Errorf("%s node without the setting: status %d, error %v", name, got, g.CheckMode())
 		}
 	}
-	if err := start(t, &Gate{Configured: ByHeader}, notes).CheckMode(); err == nil || !strings.Contains(err.Error(), "store is token") {
+	if err := start(t, &Authenticator{Configured: ByHeader}, notes).CheckMode(); err == nil || !strings.Contains(err.Error(), "store is token") {
 		t.Errorf("conflicting node: %v", err)
 	}
 
-	must(t, notes.NoteAccess(t.Context(), modeNote, func(string) (string, error) { return "", nil }))
+	must(t, notes.UpdateAccess(t.Context(), modeKey, func(string) (string, error) { return "", nil }))
 	must(t, plain.Read(t.Context()))
 	if plain.Mode() != ByToken {
 		t.Error("losing the catalog entry turned tenants off")
@@ -81,14 +81,14 @@ func TestModeIsAPropertyOfTheStore(t *testing.T) {
 	if got := statusOf(configured, writing); got != 200 {
 		t.Errorf("after turning tenants off: %d", got)
 	}
-	if start(t, &Gate{Configured: ByToken}, notes).CheckMode() == nil {
+	if start(t, &Authenticator{Configured: ByToken}, notes).CheckMode() == nil {
 		t.Error("an outdated setting turned tenants on again")
 	}
 }
 
 func TestUnsafeModeRejectsRequests(t *testing.T) {
-	notes, protected := &accesstest.Notes{}, false
-	g := start(t, &Gate{Configured: ByToken, Allow: func(m Mode) error {
+	notes, protected := &accesstest.Store{}, false
+	g := start(t, &Authenticator{Configured: ByToken, Allow: func(m Mode) error {
 		if m != ByToken && !protected {
 			return errors.New("no authentication")
 		}
@@ -107,12 +107,12 @@ func TestUnsafeModeRejectsRequests(t *testing.T) {
 }
 
 func TestEmptyAndMissingHeader(t *testing.T) {
-	notes := &accesstest.Notes{}
-	operator, err := MakeFirst(t.Context(), notes, "first")
+	notes := &accesstest.Store{}
+	operator, err := IssueOperatorToken(t.Context(), notes, "first")
 	must(t, err)
-	tenant, err := Make(t.Context(), notes, &Token{Name: "x", Rights: Rights})
+	tenant, err := IssueToken(t.Context(), notes, &Token{Name: "x", Permissions: AllPermissions})
 	must(t, err)
-	lax, strict := start(t, &Gate{Configured: ByHeader}, notes), start(t, &Gate{RequireHeader: true}, notes)
+	lax, strict := start(t, &Authenticator{Configured: ByHeader}, notes), start(t, &Authenticator{RequireHeader: true}, notes)
 	for name, c := range map[string][2]int{
 		"empty":                     {statusOf(lax, operating, TenantHeader, ""), 401},
 		"missing":                   {statusOf(lax, operating), 200},
@@ -127,29 +127,29 @@ func TestEmptyAndMissingHeader(t *testing.T) {
 	}
 }
 
-// hookedNotes counts reads, and calls beforeWrite before each write.
-type hookedNotes struct {
-	accesstest.Notes
+// hookedStore counts reads, and calls beforeWrite before each write.
+type hookedStore struct {
+	accesstest.Store
 	reads       atomic.Int64
 	beforeWrite func(name string)
 }
 
-func (n *hookedNotes) Access(ctx context.Context, known int64) (catalog.Access, error) {
+func (n *hookedStore) Access(ctx context.Context, known int64) (catalog.Access, error) {
 	n.reads.Add(1)
-	return n.Notes.Access(ctx, known)
+	return n.Store.Access(ctx, known)
 }
 
-func (n *hookedNotes) NoteAccess(ctx context.Context, name string, change func(string) (string, error)) error {
+func (n *hookedStore) UpdateAccess(ctx context.Context, name string, change func(string) (string, error)) error {
 	if n.beforeWrite != nil {
 		n.beforeWrite(name)
 	}
-	return n.Notes.NoteAccess(ctx, name, change)
+	return n.Store.UpdateAccess(ctx, name, change)
 }
 
 func TestNewTokenWorksImmediately(t *testing.T) {
-	notes := &hookedNotes{}
-	g := start(t, &Gate{Configured: ByToken}, notes)
-	made, err := MakeFirst(t.Context(), notes, "first")
+	notes := &hookedStore{}
+	g := start(t, &Authenticator{Configured: ByToken}, notes)
+	made, err := IssueOperatorToken(t.Context(), notes, "first")
 	must(t, err)
 	if got := statusOf(g, writing, "Authorization", "Bearer "+made.Text); got != 200 {
 		t.Errorf("new token: %d", got)
@@ -166,7 +166,7 @@ func TestNewTokenWorksImmediately(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if reads, most := notes.reads.Load(), int64(time.Since(began)/refreshEvery)+1; reads > most {
+	if reads, most := notes.reads.Load(), int64(time.Since(began)/minRefreshInterval)+1; reads > most {
 		t.Errorf("unknown tokens caused %d catalog reads, want at most %d", reads, most)
 	}
 
@@ -179,13 +179,13 @@ func TestNewTokenWorksImmediately(t *testing.T) {
 func TestRejectedWritersAreLogged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		g := start(t, &Gate{Configured: ByToken, Log: slog.New(slog.NewTextHandler(&log, nil))}, &accesstest.Notes{})
+		g := start(t, &Authenticator{Configured: ByToken, Log: slog.New(slog.NewTextHandler(&log, nil))}, &accesstest.Store{})
 		for range 2 {
-			statusOf(g, Need{Right: Read})
+			statusOf(g, Requirement{Right: Read})
 			for range 5 {
 				statusOf(g, writing)
 			}
-			time.Sleep(logRejectedEvery)
+			time.Sleep(rejectionLogInterval)
 		}
 		if text := log.String(); strings.Count(text, "\n") != 2 || !strings.Contains(text, "requests=5") || strings.Contains(text, "secret") {
 			t.Errorf("log:\n%s", text)
@@ -194,10 +194,10 @@ func TestRejectedWritersAreLogged(t *testing.T) {
 }
 
 // withTenant returns a node with the tenant a, and an operator token.
-func withTenant(t *testing.T, notes Notes) (*site, string) {
+func withTenant(t *testing.T, notes Store) (*site, string) {
 	t.Helper()
 	s := newSite(t, notes)
-	first, err := MakeFirst(t.Context(), notes, "first")
+	first, err := IssueOperatorToken(t.Context(), notes, "first")
 	must(t, err)
 	must(t, s.gate.Read(t.Context()))
 	s.do(first.Text, "POST", "/tenants", `{"name":"a","settings":null}`, 200, `"settings":{}`)
@@ -205,17 +205,17 @@ func withTenant(t *testing.T, notes Notes) (*site, string) {
 }
 
 func TestSettingsSurviveMistakes(t *testing.T) {
-	notes := &accesstest.Notes{}
+	notes := &accesstest.Store{}
 	s, op := withTenant(t, notes)
 	s.do(op, "PATCH", "/tenants/a", `{"settings":{"retention":"10y"}}`, 200, "10y")
 	s.do(op, "POST", "/tenants", `{"name":"a"}`, 409, "already exists")
 	s.do(op, "GET", "/tenants/a", "", 200, "10y")
-	must(t, notes.NoteAccess(t.Context(), tenantNotes+"b", func(string) (string, error) { return `{"created":1,"settings":null}`, nil }))
+	must(t, notes.UpdateAccess(t.Context(), tenantKeyPrefix+"b", func(string) (string, error) { return `{"created":1,"settings":null}`, nil }))
 	s.do(op, "PATCH", "/tenants/b", `{"settings":{"retention":"1y"}}`, 200, "1y")
 }
 
 func TestTokenDoesNotOutliveItsCreator(t *testing.T) {
-	s, op := withTenant(t, &accesstest.Notes{})
+	s, op := withTenant(t, &accesstest.Store{})
 	admin := s.create(op, `{"name":"admin","tenants":["a"],"rights":["admin"],"expires_in":"1d"}`)
 	for lifetime, capped := range map[string]bool{"": true, "1y": true, "1h": false} {
 		made := s.create(admin.Text, `{"name":"x","tenants":["a"],"rights":["read"],"expires_in":"`+lifetime+`"}`)
@@ -228,7 +228,7 @@ func TestTokenDoesNotOutliveItsCreator(t *testing.T) {
 // Another node deletes and re-creates the tenant between CreateToken's checks and its write.
 func TestTokenDoesNotOutliveItsTenant(t *testing.T) {
 	for _, byOperator := range []bool{false, true} {
-		notes := &hookedNotes{}
+		notes := &hookedStore{}
 		s, op := withTenant(t, notes)
 		other := newSite(t, notes)
 		must(t, other.gate.Read(t.Context()))
@@ -249,7 +249,7 @@ func TestTokenDoesNotOutliveItsTenant(t *testing.T) {
 func TestRequestDoesNotOutliveItsAccess(t *testing.T) {
 	for _, action := range []string{"delete tenant", "revoke token"} {
 		synctest.Test(t, func(t *testing.T) {
-			s, op := withTenant(t, &accesstest.Notes{})
+			s, op := withTenant(t, &accesstest.Store{})
 			token := s.create(op, `{"name":"w","tenants":["a"],"rights":["write"]}`)
 			text, path := token.Text, "/tokens/"+token.ID
 			if action == "delete tenant" {
@@ -280,8 +280,8 @@ func TestRequestDoesNotOutliveItsAccess(t *testing.T) {
 
 func TestTokenModeEndsRequestsWithoutAToken(t *testing.T) {
 	for _, from := range []Mode{Off, ByHeader} {
-		notes := &accesstest.Notes{}
-		g := start(t, &Gate{Configured: from}, notes)
+		notes := &accesstest.Store{}
+		g := start(t, &Authenticator{Configured: from}, notes)
 		r := httptest.NewRequest(http.MethodPost, "/write", strings.NewReader("m value=1"))
 		r.Header.Set(TenantHeader, "a")
 		r, end, err := g.admit(r, writing)

@@ -24,16 +24,16 @@ const (
 	idLength    = 10
 )
 
-// Token is what is noted of one. Times are seconds since the Unix epoch.
+// Token is the catalog record of a token. Times are seconds since the Unix epoch.
 type Token struct {
-	ID       string          `json:"id,omitempty"`
-	Name     string          `json:"name"`
-	Tenants  []series.Tenant `json:"tenants,omitempty"`
-	Operator bool            `json:"operator,omitempty"`
-	Rights   []Right         `json:"rights"`
-	Created  int64           `json:"created"`
-	Expires  int64           `json:"expires,omitempty"` // 0: never.
-	Secret   string          `json:"secret,omitempty"`  // SHA-256 of the token; never shown.
+	ID          string          `json:"id,omitempty"`
+	Name        string          `json:"name"`
+	Tenants     []series.Tenant `json:"tenants,omitempty"`
+	Operator    bool            `json:"operator,omitempty"`
+	Permissions []Permission    `json:"rights"`
+	Created     int64           `json:"created"`
+	Expires     int64           `json:"expires,omitempty"` // 0: never.
+	Secret      string          `json:"secret,omitempty"`  // SHA-256 of the token; never shown.
 }
 
 // newToken returns the text of a new token, which is not kept, and its id.
@@ -75,15 +75,15 @@ func credential(h http.Header) (string, error) {
 	text = strings.TrimSpace(text)
 	switch {
 	case len(values) > 1:
-		return "", refuse(http.StatusBadRequest, "the request has more than one Authorization header")
+		return "", httpErrorf(http.StatusBadRequest, "the request has more than one Authorization header")
 	case strings.EqualFold(scheme, "Bearer"), strings.EqualFold(scheme, "Token"):
 		return text, nil
 	case !strings.EqualFold(scheme, "Basic"):
-		return "", refuse(http.StatusUnauthorized, "unsupported Authorization scheme: use Bearer, Token, or Basic with the token as the password")
+		return "", httpErrorf(http.StatusUnauthorized, "unsupported Authorization scheme: use Bearer, Token, or Basic with the token as the password")
 	}
 	pair, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
-		return "", refuse(http.StatusBadRequest, "invalid Authorization header: Basic requires a base64-encoded username:password")
+		return "", httpErrorf(http.StatusBadRequest, "invalid Authorization header: Basic requires a base64-encoded username:password")
 	}
 	_, password, _ := strings.Cut(string(pair), ":")
 	return password, nil

@@ -8,11 +8,11 @@ import (
 )
 
 func TestTenantCannotCreateUnlimitedTokens(t *testing.T) {
-	notes := &accesstest.Notes{}
+	notes := &accesstest.Store{}
 	var last TokenView
 	for range maxTokens - 1 {
 		var err error
-		if last, err = Make(t.Context(), notes, &Token{Name: "admin", Tenants: []series.Tenant{"old"}, Rights: Rights}); err != nil {
+		if last, err = IssueToken(t.Context(), notes, &Token{Name: "admin", Tenants: []series.Tenant{"old"}, Permissions: AllPermissions}); err != nil {
 			t.Fatal(err)
 		}
 	}

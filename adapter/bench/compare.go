@@ -14,7 +14,7 @@ import (
 
 // compareOptions say what to run against all peers of this machine.
 type compareOptions struct {
-	// write and Query hold what the two programs need; their targets are filled in.
+	// Write and Query hold what the two programs need; their targets are filled in.
 	Write writeOptions
 	Query QueryOptions
 	// ShowWrite and ShowQuery choose what is reported. Without ShowWrite the load
@@ -40,7 +40,7 @@ type comparison struct {
 	Sync     map[string]string `json:"sync"`
 	Writes   []writeResult     `json:"writes"`
 	Queries  []queryResult     `json:"queries,omitempty"`
-	// dashboards are there if they were asked for.
+	// Dashboards are there if they were asked for.
 	Dashboards []dashboardResult `json:"dashboards,omitempty"`
 }
 

@@ -186,7 +186,7 @@ func (l LimitsConfig) Limits() *limits.Limits {
 	}
 	for _, s := range l.Selectors {
 		if matchers, err := promql.ParseSelector(s.Match); err == nil { // It was checked.
-			out.Bound(matchers, limits.Selector{Text: s.Match, ActiveSeries: s.ActiveSeries})
+			out.AddSelector(matchers, limits.Selector{Text: s.Match, ActiveSeries: s.ActiveSeries})
 		}
 	}
 	return out

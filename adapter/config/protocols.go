@@ -37,7 +37,7 @@ func (o OTLPConfig) prometheus() (c promconfig.OTLPConfig, err error) {
 // memory; 0 is no limit.
 func (c Config) WriteOptions(limit int64) (remote.Options, error) {
 	o := c.RemoteWrite.Options(limit)
-	o.MaySkipRelabel = func(r *http.Request) error { return access.May(r.Context(), access.Admin) }
+	o.MaySkipRelabel = func(r *http.Request) error { return access.CheckPermission(r.Context(), access.Admin) }
 	o.TypeAndUnitLabels = slices.Contains(c.Query.Features, "type-and-unit-labels")
 	o.Influx = remote.InfluxOptions{Separator: c.Influx.Separator, SkipSingleField: c.Influx.SkipSingleField, DatabaseLabel: c.Influx.DatabaseLabel, Databases: c.Influx.Databases}
 	otlp, err := c.OTLP.prometheus()

@@ -19,22 +19,22 @@ import (
 
 // guarded are the routes of a ready node with the tenants crimson and azure, and tokens for each right: of
 // crimson, of crimson and azure, and of an operator.
-func guarded(t *testing.T, mode access.Mode) (r *routes, token func(who string, right access.Right) string) {
+func guarded(t *testing.T, mode access.Mode) (r *routes, token func(who string, right access.Permission) string) {
 	t.Helper()
 	r = newRoutes(true)
-	notes := &accesstest.Notes{}
-	r.gate = &access.Gate{Configured: mode}
-	r.gate.Connect(notes)
-	r.access = &access.API{Gate: r.gate, Stored: func() []series.Tenant { return []series.Tenant{"azure", "crimson"} }}
+	notes := &accesstest.Store{}
+	r.auth = &access.Authenticator{Configured: mode}
+	r.auth.Connect(notes)
+	r.access = &access.API{Gate: r.auth, Stored: func() []series.Tenant { return []series.Tenant{"azure", "crimson"} }}
 	r.queries = &queries.HTTP{
-		Tracker: queries.NewTracker(), Names: queries.NewNames(), Tenant: access.One,
+		Tracker: queries.NewTracker(), Names: queries.NewNames(), Tenant: access.TenantID,
 		Metrics: func(_ context.Context, t series.Tenant) ([]string, error) { return []string{"of_" + string(t)}, nil },
 	}
 	g := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "samples"}, []string{"tenant"})
 	g.WithLabelValues("azure").Set(1)
 	r.gatherer.(*prometheus.Registry).MustRegister(g)
 	whose := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		t, err := access.Several(req)
+		t, err := access.TenantIDs(req)
 		fmt.Fprint(w, "of ", t, " ", err)
 	})
 	all := says("azure and crimson")
@@ -45,19 +45,19 @@ func guarded(t *testing.T, mode access.Mode) (r *routes, token func(who string, 
 	})
 	r.life.enter(phaseReady)
 	made := map[string]string{}
-	for _, right := range access.Rights {
+	for _, right := range access.AllPermissions {
 		for who, tenants := range map[string][]series.Tenant{"crimson": {"crimson"}, "both": {"crimson", "azure"}, "operator": nil} {
-			v, err := access.Make(t.Context(), notes, &access.Token{Name: who, Tenants: tenants, Operator: tenants == nil, Rights: []access.Right{right}})
+			v, err := access.IssueToken(t.Context(), notes, &access.Token{Name: who, Tenants: tenants, Operator: tenants == nil, Permissions: []access.Permission{right}})
 			if err != nil {
 				t.Fatal(err)
 			}
 			made[who+string(right)] = v.Text
 		}
 	}
-	if err := r.gate.Read(t.Context()); err != nil {
+	if err := r.auth.Read(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return r, func(who string, right access.Right) string { return "Bearer " + made[who+string(right)] }
+	return r, func(who string, right access.Permission) string { return "Bearer " + made[who+string(right)] }
 }
 
 var wildcard = regexp.MustCompile(`\{[a-z]+\}`)
@@ -98,7 +98,7 @@ func TestAccessMatrix(t *testing.T) {
 		if w := ask(h, method, path, "Authorization", token("crimson", access.Read)+"x"); w.Code != 401 {
 			t.Errorf("%s %s with a wrong token: %d", method, path, w.Code)
 		}
-		for _, right := range access.Rights {
+		for _, right := range access.AllPermissions {
 			wanted := map[bool]int{true: 200, false: 403}
 			own := ask(h, method, path, "Authorization", token("crimson", right))
 			want("crimson with "+string(right), own.Code, wanted[right == route.need.Right && !route.need.Operator], own.Body.String())
@@ -169,7 +169,7 @@ func TestAccessOff(t *testing.T) {
 }
 
 func BenchmarkAccess(b *testing.B) {
-	g := &access.Gate{}
+	g := &access.Authenticator{}
 	next := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	for name, h := range map[string]http.Handler{"without": next, "off": g.Guard(forReaders, next)} {
 		b.Run(name, func(b *testing.B) {

@@ -25,7 +25,7 @@ func (n *node) connectReports() error {
 		return nil
 	}
 	name, err := n.cfg.Catalog.Name()
-	n.gate.Report = func(ctx context.Context, version int64) error {
+	n.auth.Report = func(ctx context.Context, version int64) error {
 		return reportVersion(ctx, n.dir.Catalog, name, version)
 	}
 	return err
@@ -44,7 +44,7 @@ func reportVersion(ctx context.Context, c *catalog.Catalog, node string, version
 
 // nodesBehind returns the nodes that may still accept tokens from before the given version.
 func nodesBehind(ctx context.Context, c *catalog.Catalog, version int64) ([]string, error) {
-	reports, err := c.Descriptions(ctx, reportPrefix, access.KnownFor)
+	reports, err := c.Descriptions(ctx, reportPrefix, access.MaxStaleness)
 	var names []string
 	for _, r := range reports {
 		if seen, err := strconv.ParseInt(r.About, 10, 64); err != nil || seen != stoppedVersion && seen < version {
@@ -56,11 +56,11 @@ func nodesBehind(ctx context.Context, c *catalog.Catalog, version int64) ([]stri
 
 // followAccess applies changes to tenants and tokens until ctx ends, which is after the last request.
 func (n *node) followAccess(ctx context.Context) error {
-	err := n.gate.Follow(ctx)
-	if n.gate.Reported() {
+	err := n.auth.Follow(ctx)
+	if n.auth.Reported() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		defer cancel()
-		if err := n.gate.Report(ctx, stoppedVersion); err != nil && !errors.Is(err, catalog.ErrUnavailable) {
+		if err := n.auth.Report(ctx, stoppedVersion); err != nil && !errors.Is(err, catalog.ErrUnavailable) {
 			n.log.Warn("could not record the shutdown in the catalog; tenants cannot be deleted for one hour, or until this node is back", "err", err)
 		}
 	}

@@ -179,7 +179,7 @@ func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 		"concurrent_queries": {ConcurrentQueries: 1},
 	}
 	generous := &limits.Limits{SamplesPerQuery: 100, SeriesPerQuery: 100, MemoryPerQuery: 1 << 30, TimePerQuery: time.Hour, ConcurrentQueries: 5}
-	n.tenantLimits.Store(&tenantLimits{own: tooLow, others: generous})
+	n.tenantLimits.Store(&tenantLimits{overrides: tooLow, defaults: generous})
 	for tenant := range tooLow {
 		fillTenant(t, n, tenant)
 	}

@@ -13,7 +13,7 @@ import (
 func TestMimirPaths(t *testing.T) {
 	r, token := guarded(t, access.ByToken)
 	echo := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		tenant, err := access.Several(req)
+		tenant, err := access.TenantIDs(req)
 		fmt.Fprint(w, req.URL.RequestURI(), " ", tenant, " ", err)
 	})
 	r.change(func(a *api) { a.write, a.query, a.sql = echo, echo, echo })
@@ -31,7 +31,7 @@ func TestMimirPaths(t *testing.T) {
 		"/prometheus/api/v1/unknown":                  "/api/v1/unknown",
 	} {
 		headers := [][]string{nil}
-		for _, right := range access.Rights {
+		for _, right := range access.AllPermissions {
 			for _, who := range []string{"crimson", "operator"} {
 				auth := []string{"Authorization", token(who, right)}
 				headers = append(headers, auth, append(auth, access.TenantHeader, "azure"), append(auth, "Sec-Fetch-Site", "cross-site"))

@@ -30,15 +30,15 @@ func BackupLocation(cfg config.Config) *backup.Location {
 		l.OpenURL = func(url, scratch string) (bucket.Bucket, func() error, error) {
 			with := cfg.BackupBucket()
 			with.URL = url
-			return OpenOther(with, scratch)
+			return OpenExternalBucket(with, scratch)
 		}
 	}
 	return l
 }
 
-// OpenOther opens an object store other than the node's bucket. Uploads are buffered in a new directory
+// OpenExternalBucket opens an object store other than the node's bucket. Uploads are buffered in a new directory
 // under scratch, or under the system's temporary directory if scratch is "".
-func OpenOther(with config.BucketConfig, scratch string) (bucket.Bucket, func() error, error) {
+func OpenExternalBucket(with config.BucketConfig, scratch string) (bucket.Bucket, func() error, error) {
 	store, err := OpenObjectStore(config.Config{Bucket: with}, prometheus.NewRegistry()) // The node's metrics are about its own bucket.
 	if err != nil {
 		return nil, nil, err
@@ -96,7 +96,7 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 		t.Inspect = bucket.ReadDir(fsys.OS, t.Place)
 	} else {
 		var closeBucket func() error
-		if t.Inspect, closeBucket, err = OpenOther(cfg.Bucket, ""); err != nil {
+		if t.Inspect, closeBucket, err = OpenExternalBucket(cfg.Bucket, ""); err != nil {
 			return r, err
 		}
 		defer func() { err = errors.Join(err, closeBucket()) }()

@@ -21,29 +21,31 @@ import (
 	"herringbone/storage/instrument"
 )
 
-// trusted are the certificates of both sides of a connection. What renews them changes the files
-// while the node runs, so each handshake takes what they hold then. It is safe for concurrent use.
-type trusted struct {
+// certReloader holds the TLS certificates for both ends of a connection between nodes. It checks the files at
+// each handshake, so certificates can be renewed while the node runs. It is safe for concurrent use.
+type certReloader struct {
 	config config.ClusterConfig
 	log    *slog.Logger
 
-	mu    sync.Mutex // Guards what follows.
-	texts [3][]byte  // What the files held when valid was made.
-	valid *tls.Config
-	wrong string // The last error, which is told once.
+	mu sync.Mutex // Guards what follows.
+	// contents holds the file contents from which valid was built.
+	contents [3][]byte
+	valid    *tls.Config
+	// lastErr is the most recent error, kept so that it is logged only once.
+	lastErr string
 }
 
 // certificates returns nil if there are none.
-func certificates(c config.ClusterConfig) (*trusted, error) {
+func certificates(c config.ClusterConfig) (*certReloader, error) {
 	if c.CertFile == "" {
 		return nil, nil
 	}
-	t := &trusted{config: c, log: slog.New(slog.DiscardHandler)}
+	t := &certReloader{config: c, log: slog.New(slog.DiscardHandler)}
 	return t, t.read()
 }
 
 // read changes nothing if it returns an error.
-func (t *trusted) read() error {
+func (t *certReloader) read() error {
 	var texts [3][]byte
 	for i, file := range []struct{ key, name string }{
 		{"cert_file", t.config.CertFile}, {"key_file", t.config.KeyFile}, {"ca_file", t.config.CAFile},
@@ -57,7 +59,7 @@ func (t *trusted) read() error {
 		}
 		texts[i] = text
 	}
-	if t.valid != nil && slices.EqualFunc(texts[:], t.texts[:], bytes.Equal) {
+	if t.valid != nil && slices.EqualFunc(texts[:], t.contents[:], bytes.Equal) {
 		return nil
 	}
 	own, err := tls.X509KeyPair(texts[0], texts[1])
@@ -68,7 +70,7 @@ func (t *trusted) read() error {
 	if !roots.AppendCertsFromPEM(texts[2]) {
 		return fmt.Errorf("cluster.ca_file %s contains no PEM certificate", t.config.CAFile)
 	}
-	t.texts, t.valid = texts, &tls.Config{
+	t.contents, t.valid = texts, &tls.Config{
 		Certificates: []tls.Certificate{own}, RootCAs: roots, ClientCAs: roots,
 		ClientAuth: tls.RequireAndVerifyClientCert, MinVersion: tls.VersionTLS12,
 	}
@@ -88,24 +90,24 @@ func cutOff(text []byte) bool {
 
 // current is for one handshake. Files that cannot be used, as one that is half written, leave it
 // as it is.
-func (t *trusted) current() *tls.Config {
+func (t *certReloader) current() *tls.Config {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	before, wrong := t.valid, ""
 	if err := t.read(); err != nil {
 		wrong = err.Error()
 	}
-	if wrong != "" && wrong != t.wrong {
+	if wrong != "" && wrong != t.lastErr {
 		t.log.Warn("could not load new certificates, keeping the previous ones", "err", wrong)
 	}
-	if t.wrong = wrong; t.valid != before {
+	if t.lastErr = wrong; t.valid != before {
 		t.log.Info("certificates reloaded", "expires", t.valid.Certificates[0].Leaf.NotAfter)
 	}
 	return t.valid
 }
 
 // server is for those who connect to this node.
-func (t *trusted) server() *tls.Config {
+func (t *certReloader) server() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return t.current(), nil },
@@ -114,7 +116,7 @@ func (t *trusted) server() *tls.Config {
 
 // registerCertificate tells when the certificate ends with which this node answers others; t is
 // nil if there is none.
-func registerCertificate(reg prometheus.Registerer, t *trusted) {
+func registerCertificate(reg prometheus.Registerer, t *certReloader) {
 	instrument.New(reg, "herringbone_replicas_").GaugeFunc("certificate_remaining_seconds",
 		"Seconds until this node's cluster certificate expires, or NaN if no certificate is configured.", func() float64 {
 			if t == nil {
@@ -125,7 +127,7 @@ func registerCertificate(reg prometheus.Registerer, t *trusted) {
 }
 
 // dialer connects to other nodes, with TLS if t is not nil.
-func dialer(t *trusted) func(ctx context.Context, address string) (net.Conn, error) {
+func dialer(t *certReloader) func(ctx context.Context, address string) (net.Conn, error) {
 	plain := &net.Dialer{Timeout: 2 * time.Second} // The handshake included.
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		if t == nil {

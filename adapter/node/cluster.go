@@ -35,7 +35,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 			return err
 		}
 	}
-	var trust *trusted
+	var trust *certReloader
 	if c.Replicas > 1 {
 		if trust, err = certificates(c); err != nil {
 			return err
@@ -62,7 +62,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 }
 
 // listenFor opens the address for other nodes.
-func listenFor(ctx context.Context, address string, trust *trusted) (net.Listener, error) {
+func listenFor(ctx context.Context, address string, trust *certReloader) (net.Listener, error) {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("cluster.listen: %w", err)

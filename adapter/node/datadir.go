@@ -469,8 +469,8 @@ func tenthOfDisk(dir string) (int64, error) {
 // leastLog is the least that the log may take by default.
 const leastLog = 1 << 30
 
-// logSize is the most that the log in the data directory dir may take by default.
-func logSize(dir string) (int64, error) {
+// defaultWALLimit returns the default size limit of the WAL in the data directory dir.
+func defaultWALLimit(dir string) (int64, error) {
 	size, err := tenthOfDisk(dir)
 	return max(size, leastLog), err
 }
@@ -533,11 +533,11 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 		return r, err
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
-	old, err := look(ctx, cfg, dir, b)
-	if err != nil || old == sound || old == advanced {
-		return Rebuilt{Sound: old == sound || old == advanced, Advanced: old == advanced}, err
+	old, err := inspectCatalog(ctx, cfg, dir, b)
+	if err != nil || old == catalogIntact || old == catalogAdvanced {
+		return Rebuilt{Sound: old == catalogIntact || old == catalogAdvanced, Advanced: old == catalogAdvanced}, err
 	}
-	if old == other && !cfg.Catalog.Embedded() {
+	if old == catalogUnusable && !cfg.Catalog.Embedded() {
 		return r, errOccupied
 	}
 	node, err := catalogNode(cfg, dir)
@@ -565,7 +565,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 		return r, errors.Join(copyToServer(ctx, cfg, made, node), moveCatalogFile(made, ""))
 	}
 	name := filepath.Join(dir, catalogName)
-	if old == other {
+	if old == catalogUnusable {
 		r.Before = name + ".before-" + time.Now().UTC().Format("20060102T150405")
 	}
 	return r, errors.Join(moveCatalogFile(name, r.Before), moveCatalogFile(made, name), resetModeFile(dir, false), fsys.OS.SyncDir(dir))
@@ -584,47 +584,52 @@ func acceptIfEmbedded(ctx context.Context, dir, path string) error {
 	return errors.Join(rebuild.Accept(ctx, c, dir), c.Close())
 }
 
-// condition is that of the catalog that there is.
-type condition int
+// catalogCondition describes the existing catalog before a rebuild.
+type catalogCondition int
 
 const (
-	none     condition = iota // Or an empty one.
-	sound                     // It is its bucket's, and the last one.
-	advanced                  // It is sound, and has just learned this node's WAL position.
-	other                     // It is another bucket's, older than the last one, or damaged.
+	// catalogMissing means that there is no catalog, or that it is empty.
+	catalogMissing catalogCondition = iota
+	// catalogIntact means that the catalog owns the bucket and is up to date.
+	catalogIntact
+	// catalogAdvanced means that the catalog is intact, and has just been updated with this node's WAL position.
+	catalogAdvanced
+	// catalogUnusable means that the catalog belongs to another bucket, is outdated or is corrupt.
+	catalogUnusable
 )
 
-// look opens the existing catalog. If it is sound, it may have been rebuilt on another node, which could
-// not know how much of this node's WAL was flushed; look records that.
-func look(ctx context.Context, cfg config.Config, dir string, b *Objects) (is condition, err error) {
+// inspectCatalog opens the existing catalog and returns its condition. An intact catalog may have been rebuilt
+// on another node, which could not know how much of this node's WAL was flushed; inspectCatalog records that
+// position.
+func inspectCatalog(ctx context.Context, cfg config.Config, dir string, b *Objects) (is catalogCondition, err error) {
 	if cfg.Catalog.Embedded() && checkExists(cfg, dir) != nil {
-		return none, nil
+		return catalogMissing, nil
 	}
 	c, node, err := openCatalog(ctx, cfg, dir, nil, prometheus.NewRegistry())
 	if cfg.Catalog.Embedded() && errors.Is(err, series.ErrCorrupt) {
-		return other, nil
+		return catalogUnusable, nil
 	}
 	if err != nil {
-		return none, err
+		return catalogMissing, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if stale, err := isStale(ctx, c, dir); stale || err != nil {
-		return other, err
+		return catalogUnusable, err
 	}
 	o := ownerOptions(cfg, dir, b)
 	o.Catalog = c
 	switch err := owner.New(o).Save(ctx); {
 	case err == nil:
-		if changed, err := rebuild.PrivateLog(ctx, c, fsys.OS, dir, node); changed || err != nil {
-			return advanced, err
+		if changed, err := rebuild.RecordPrivateWALPosition(ctx, c, fsys.OS, dir, node); changed || err != nil {
+			return catalogAdvanced, err
 		}
-		return sound, nil
-	case !owner.Refused(err) && !errors.Is(err, owner.ErrNotLast):
-		return none, err
+		return catalogIntact, nil
+	case !owner.IsOwnershipError(err) && !errors.Is(err, owner.ErrNewerCopy):
+		return catalogMissing, err
 	case c.Snapshot().Version() > 0:
-		return other, nil
+		return catalogUnusable, nil
 	}
-	return none, nil
+	return catalogMissing, nil
 }
 
 // isStale reports whether the node of a data directory has seen a later state of a shared catalog.

@@ -29,8 +29,8 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), catalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
 	must(err)
 	defer func() { must(c.Close()) }()
-	n := &node{gate: &access.Gate{}, routes: &routes{}, log: slog.New(slog.DiscardHandler)}
-	n.gate.Connect(c)
+	n := &node{auth: &access.Authenticator{}, routes: &routes{}, log: slog.New(slog.DiscardHandler)}
+	n.auth.Connect(c)
 	receiver, registry := promconfig.DefaultRemoteWriteConfig, prometheus.NewRegistry()
 	receiver.URL = &commonconfig.URL{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}} // The forwarder does not run.
 	options := remote.ForwardOptions{
@@ -46,7 +46,7 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 		options.Registerer = registry
 		n.forward, err = remote.OpenForwarder(options) // Each step is a restart.
 		must(err)
-		must(c.NoteAccess(t.Context(), "deleted/acme", func(string) (string, error) {
+		must(c.UpdateAccess(t.Context(), "deleted/acme", func(string) (string, error) {
 			if step.deletion == "" {
 				return "", nil
 			}
@@ -55,8 +55,8 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 		n.forward.Forward("acme", &series.Batch{
 			Entries: []series.Entry{{Key: series.AppendKeyLabel(nil, "__name__", "up"), Samples: 1}}, Samples: []series.Sample{{T: 1}},
 		})
-		must(c.NoteAccess(t.Context(), "tenant/acme", func(string) (string, error) { return step.record, nil }))
-		must(n.gate.Read(t.Context()))
+		must(c.UpdateAccess(t.Context(), "tenant/acme", func(string) (string, error) { return step.record, nil }))
+		must(n.auth.Read(t.Context()))
 		r.forgetDeletedTenants()
 		families, err := registry.Gather()
 		must(err)

@@ -48,7 +48,7 @@ func (n *node) forgetTenant(t series.Tenant) {
 // has its ID can still look it up.
 type ownDeletes struct {
 	*catalog.Catalog
-	gate *access.Gate
+	auth *access.Authenticator
 }
 
 // Receipts implements compactor.Receipts.
@@ -57,5 +57,5 @@ func (d ownDeletes) Receipts(ctx context.Context, t series.Tenant, limit int) ([
 	if access.IsOperator(ctx) {
 		return list, err
 	}
-	return slices.DeleteFunc(list, func(r catalog.Tombstone) bool { return r.ID == d.gate.LastDeletion(t) }), err
+	return slices.DeleteFunc(list, func(r catalog.Tombstone) bool { return r.ID == d.auth.LastDeletion(t) }), err
 }

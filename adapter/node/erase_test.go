@@ -30,7 +30,7 @@ func requester(t *testing.T, n *node) func(status int, tenant, method, target, b
 func TestDeletingAnUnflushedTenantResetsItsLimits(t *testing.T) {
 	n := tenantNode(t)
 	do := requester(t, n)
-	strict := &tenantLimits{others: &limits.Limits{ActiveSeries: 1, SamplesPerSecond: 1}}
+	strict := &tenantLimits{defaults: &limits.Limits{ActiveSeries: 1, SamplesPerSecond: 1}}
 	n.tenantLimits.Store(strict)
 	var lines strings.Builder
 	for i := range 5000 { // Uses up the rate limit for more than an hour.
@@ -54,7 +54,7 @@ func TestTenantAtItsStorageLimitCanFreeItself(t *testing.T) {
 	do := requester(t, n)
 	do(http.StatusNoContent, "acme", http.MethodPost, "/write", "m value=1")
 	do(http.StatusNoContent, "", http.MethodPost, "/-/flush", "")
-	n.tenantLimits.Store(&tenantLimits{others: &limits.Limits{StoredBytes: 1}})
+	n.tenantLimits.Store(&tenantLimits{defaults: &limits.Limits{StoredBytes: 1}})
 	do(http.StatusTooManyRequests, "acme", http.MethodPost, "/write", "m value=1")
 	do(http.StatusNoContent, "acme", http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=m&match[]=m_value", "")
 	send(n.routes.handler(), http.MethodPost, "/-/compact", "", nil)

@@ -31,8 +31,8 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 		refuse(err).ServeHTTP(w, r)
 		return
 	}
-	only, _ := access.Whose(r.Context()) // It fails only if CallerOf does.
-	store, err := n.dir.Catalog.BucketNote(r.Context(), owner.IdentityNote)
+	only, _ := access.TenantFilter(r.Context()) // It fails only if CallerOf does.
+	store, err := n.dir.Catalog.BucketProperty(r.Context(), owner.IdentityProperty)
 	marker := ""
 	if err == nil && caller.Tenant != "" {
 		marker, err = n.deleteMarker(r.Context(), caller.Tenant)
@@ -42,7 +42,7 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": identityStatus{
-		Caller: caller, Store: store, MultiTenancy: n.routes.gate.Mode() != access.Off, AnyTenant: only == nil,
+		Caller: caller, Store: store, MultiTenancy: n.routes.auth.Mode() != access.Off, AnyTenant: only == nil,
 		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()), DeleteMarker: marker,
 	}})
 }

@@ -21,9 +21,9 @@ func TestIdentityDescribesOnlyTheCaller(t *testing.T) {
 	}{
 		"tenant": {
 			[]string{access.TenantHeader, "crimson"},
-			access.Caller{Tenant: "crimson", Tenants: []series.Tenant{"crimson"}, Permissions: access.Rights},
+			access.Caller{Tenant: "crimson", Tenants: []series.Tenant{"crimson"}, Permissions: access.AllPermissions},
 		},
-		"administrator": {nil, access.Caller{Operator: true, Permissions: access.Rights}},
+		"administrator": {nil, access.Caller{Operator: true, Permissions: access.AllPermissions}},
 	} {
 		w := ask(h, http.MethodGet, "/api/v1/status/identity", c.header...)
 		var got struct{ Data identityStatus }

@@ -85,7 +85,7 @@ type node struct {
 	metrics  *metrics
 	tracer   *telemetry.Tracer
 	routes   *routes
-	gate     *access.Gate // Who asks.
+	auth     *access.Authenticator // Who asks.
 	server   *server.Server
 	grpc     *server.Server // OTLP over gRPC; nil: there is none.
 
@@ -104,7 +104,7 @@ type node struct {
 	forward  *remote.Forwarder  // nil until it is open.
 	pipeline *remote.Pipeline   // nil until the store is open, and without the ingest role.
 	self     *telemetry.Monitor // nil when switched off or not open.
-	limits   *limits.Gate       // What tenants may do; nil until the store is open.
+	limits   *limits.Limiter    // What tenants may do; nil until the store is open.
 	usage    *storage.Usage     // What they use, likewise.
 	// accessVersion is the gate's version from before the tenants' settings were first applied; -1 if the catalog was unavailable.
 	accessVersion int64
@@ -163,15 +163,15 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 }
 
 func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVar) *node {
-	gate := &access.Gate{Configured: access.Mode(cfg.Tenants.Mode), RequireHeader: cfg.Tenants.RequireHeader, Log: log}
-	n := &node{gate: gate, options: o, cfg: cfg, log: log, level: level, started: time.Now(), life: &life{writes: cfg.Roles.Has(config.Ingest)}, registry: newRegistry(), tracker: queries.NewTracker(), askedFor: queries.NewNames()}
+	gate := &access.Authenticator{Configured: access.Mode(cfg.Tenants.Mode), RequireHeader: cfg.Tenants.RequireHeader, Log: log}
+	n := &node{auth: gate, options: o, cfg: cfg, log: log, level: level, started: time.Now(), life: &life{writes: cfg.Roles.Has(config.Ingest)}, registry: newRegistry(), tracker: queries.NewTracker(), askedFor: queries.NewNames()}
 	n.life.probes = n.probes()
 	n.life.admits = func() error { return errors.Join(gate.Ready(), n.credentials.Ready()) }
 	n.gatherer = newGatherer(n.registry)
 	registerDisk(n.registry, o.DataDir)
 	n.tracer = telemetry.NewTracer(o.ListenAddress, n.registry, log)
 	n.metrics, n.selfMetrics = newMetrics(n.registry, n.life), telemetry.NewMetrics(n.registry)
-	n.routes = &routes{life: n.life, metrics: n.metrics, gatherer: n.gatherer, admin: o.AdminAPI, queries: n.queriesHTTP(), gate: gate, access: n.accessAPI()}
+	n.routes = &routes{life: n.life, metrics: n.metrics, gatherer: n.gatherer, admin: o.AdminAPI, queries: n.queriesHTTP(), auth: gate, access: n.accessAPI()}
 	n.askedFor.Meter, gate.Forget = &n.meter, n.forgetTenant
 	return n
 }
@@ -185,7 +185,7 @@ func (n *node) listen(ctx context.Context) error {
 	}
 	// A node without the setting may adopt token mode. If it does not, allowMode stops it before it serves any data.
 	_, unprotected := e.Check(ctx, n.options.ListenAddress, n.options.Insecure)
-	if n.gate.Configured == access.ByToken || n.gate.Configured == access.Off && unprotected != nil && e.OnlyTLS() {
+	if n.auth.Configured == access.ByToken || n.auth.Configured == access.Off && unprotected != nil && e.OnlyTLS() {
 		if e, err = e.WithTokens(); err != nil {
 			return err
 		}
@@ -210,15 +210,15 @@ func (n *node) listen(ctx context.Context) error {
 	if n.lock, err = storage.Lock(n.options.DataDir); err != nil {
 		return err
 	}
-	n.gate.Allow = n.allowMode(n.cfg.Listeners())
-	n.gate.Suspend()
+	n.auth.Allow = n.allowMode(n.cfg.Listeners())
+	n.auth.Suspend()
 	addresses := []string{n.options.ListenAddress}
 	for _, l := range n.cfg.Listeners() {
 		addresses = append(addresses, l.Address)
 	}
 	exposed := server.NeedProtection(ctx, n.options.Insecure, addresses...)
 	n.credentials.File = n.options.WebConfigFile
-	n.credentials.Required = func() bool { return exposed && n.gate.Unprotected() }
+	n.credentials.Required = func() bool { return exposed && n.auth.Unprotected() }
 	handler := n.credentials.Guard(n.tracer.Handler(n.routes.handler(), spanName), n.log)
 	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(handler), n.log)
 	if err != nil {
@@ -298,7 +298,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		}
 		endRules = n.evaluateRules(ctx, g)
 		r.ready()
-		n.gate.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
+		n.auth.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
 		n.loop(loops, g, n.followAccess)
 		if n.compactor != nil {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })

@@ -38,7 +38,7 @@ func (n *node) storageOptions(c config.Config) (storage.Options, error) {
 	}
 	o := n.withTenants(c).StorageOptions(n.options.DataDir, limit)
 	if o.MaxLogBytes == 0 {
-		o.MaxLogBytes, err = logSize(n.options.DataDir)
+		o.MaxLogBytes, err = defaultWALLimit(n.options.DataDir)
 	}
 	return o, err
 }
@@ -89,7 +89,7 @@ func (n *node) open(ctx context.Context) error {
 		return fmt.Errorf("open store: %w", err)
 	}
 	n.store, n.usage = s, s.Usage(&n.meter, n.ring.Duty("usage").Held)
-	n.usage.Registered, n.meter.Exists = n.gate.Registered, n.usage.Exists
+	n.usage.Registered, n.meter.Exists = n.auth.Registered, n.usage.Exists
 	progress := s.Progress
 	n.life.progress.Store(&progress)
 	n.life.enter(phaseReplaying)
@@ -102,7 +102,7 @@ func (n *node) open(ctx context.Context) error {
 	}
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
 		n.self = telemetry.NewScraper(telemetry.ScrapeOptions{
-			Gatherer: ownTenant{n.gatherer, n.gate}, Sink: n.pipeline, Instance: n.server.Address(),
+			Gatherer: selfMetrics{n.gatherer, n.auth}, Sink: n.pipeline, Instance: n.server.Address(),
 			Interval: time.Duration(n.cfg.SelfMonitoring.Interval), Logger: n.log, Metrics: n.selfMetrics,
 		})
 	}
@@ -116,11 +116,13 @@ func (n *node) openLimits(o *storage.Options) {
 		Of:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Writers: n.ring.Writers, Shards: n.ring.Shards, Stored: func(t series.Tenant) int64 { return n.store.StoredBytes(t) },
 		Series: func(t series.Tenant) int { return n.store.KnownSeriesIn(t) },
-		Meter:  &n.meter, MeasureCPU: n.gate.Mode() != access.Off,
+		Meter:  &n.meter, MeasureCPU: n.auth.Mode() != access.Off,
 		Registerer: n.registry, Logger: n.log,
 	})
 	n.dir.Catalog.LimitMetadata(func(t series.Tenant) int64 { return n.tenantLimits.Load().of(t).StoredBytes })
-	o.MayAdd = func(t series.Tenant, ls labels.Labels, has head.Counts) error { return n.limits.MayAdd(t, ls, has) }
+	o.MayAdd = func(t series.Tenant, ls labels.Labels, has head.Counts) error {
+		return n.limits.CheckNewSeries(t, ls, has)
+	}
 }
 
 // replay waits for the catalog where nothing can be done without: a node without a log
@@ -143,7 +145,7 @@ func (n *node) compact(ctx context.Context, r *reloader) error {
 		return err
 	}
 	if n.accessVersion < 0 {
-		if err := n.gate.Await(ctx); err != nil || ctx.Err() != nil {
+		if err := n.auth.Await(ctx); err != nil || ctx.Err() != nil {
 			return err
 		}
 		r.tenantsChanged()
@@ -171,7 +173,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	}
 	o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Log, o.Node = n.dir.Catalog, n.dir.Objects.Background, n.dir.Objects.Stored, n.registry, n.log, n.dir.Node
 	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
-	o.LastErasure, o.BeforeExpire = n.gate.LastDeletion, n.beforeExpire
+	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
 	k, err := compactor.New(o)
 	if err != nil {
@@ -211,7 +213,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		if !n.routes.adminEnabled(ctx) {
 			return errors.New("DELETE is disabled: start the node with --web.enable-admin-api")
 		}
-		return access.May(ctx, access.Delete)
+		return access.CheckPermission(ctx, access.Delete)
 	}
 	o.Path, o.Drop = n.dir.Objects.Path, n.dir.Objects.Drop
 	e, err := sql.NewEngine(o)
@@ -219,7 +221,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}
 	n.sql = e
-	h, err := sql.New(sql.Options{Engine: e, Tenant: access.One, Logger: n.log})
+	h, err := sql.New(sql.Options{Engine: e, Tenant: access.TenantID, Logger: n.log})
 	if err != nil {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}
@@ -279,18 +281,18 @@ func (n *node) serveNodes(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": nodes})
 }
 
-// ownerPatience is how long a start waits to know whose the bucket is: an object store may be
-// away, and writes are taken all the same.
-const ownerPatience = 5 * time.Second
+// ownerCheckTimeout limits how long startup waits for the bucket ownership check. The node accepts writes even
+// if the object store is unavailable.
+const ownerCheckTimeout = 5 * time.Second
 
 // checkOwner is an error if the bucket is another catalog's. If that is not known yet,
 // ownBucket will find out.
 func (n *node) checkOwner(ctx context.Context) error {
 	n.dir.Owner.Log = n.log
-	ctx, cancel := context.WithTimeout(ctx, ownerPatience)
+	ctx, cancel := context.WithTimeout(ctx, ownerCheckTimeout)
 	defer cancel()
 	err := n.dir.Owner.Check(ctx)
-	if owner.Refused(err) {
+	if owner.IsOwnershipError(err) {
 		return err
 	}
 	if err != nil {

@@ -13,13 +13,13 @@ import (
 	"herringbone/storage/catalog"
 )
 
-// Reach connects to the catalog's database and to the object store of a configuration, says so on out,
-// and changes nothing there. What is in the data directory is not looked at.
-func Reach(ctx context.Context, cfg config.Config, out io.Writer) error {
-	return errors.Join(reachCatalog(ctx, cfg, out), reachBucket(ctx, cfg, out))
+// CheckConnectivity connects to the configured catalog database and object store, and reports the results to
+// out. It changes nothing and does not read the data directory.
+func CheckConnectivity(ctx context.Context, cfg config.Config, out io.Writer) error {
+	return errors.Join(checkCatalogConnectivity(ctx, cfg, out), checkBucketConnectivity(ctx, cfg, out))
 }
 
-func reachCatalog(ctx context.Context, cfg config.Config, out io.Writer) error {
+func checkCatalogConnectivity(ctx context.Context, cfg config.Config, out io.Writer) error {
 	if cfg.Catalog.Embedded() {
 		return nil
 	}
@@ -38,7 +38,7 @@ func reachCatalog(ctx context.Context, cfg config.Config, out io.Writer) error {
 // errFound ends a list at its first object.
 var errFound = errors.New("found")
 
-func reachBucket(ctx context.Context, cfg config.Config, out io.Writer) error {
+func checkBucketConnectivity(ctx context.Context, cfg config.Config, out io.Writer) error {
 	if cfg.Bucket.Directory() {
 		return nil
 	}

@@ -98,7 +98,7 @@ func (r *reloader) tenantsChanged() {
 // applyMode replaces the query handler after a change of the tenant mode, which decides whether it has the admin API.
 // It requires r.mu.
 func (r *reloader) applyMode() error {
-	n, mode := r.node, r.node.gate.Mode()
+	n, mode := r.node, r.node.auth.Mode()
 	if mode == n.openedMode {
 		return nil
 	}
@@ -114,8 +114,8 @@ func (r *reloader) applyMode() error {
 
 // forgetDeletedTenants discards the forwarding queues of deleted tenants. It requires r.mu.
 func (r *reloader) forgetDeletedTenants() {
-	gate := r.node.gate
-	if !gate.Known() {
+	gate := r.node.auth
+	if !gate.Loaded() {
 		return
 	}
 	if err := r.node.forward.DiscardDeleted(gate.Deletions(remote.Deleting)); err != nil {
@@ -126,8 +126,8 @@ func (r *reloader) forgetDeletedTenants() {
 // forward sends the forwarding queues, once it is known which tenants were deleted while the node was stopped.
 func (r *reloader) forward(ctx context.Context) error {
 	n := r.node
-	if n.gate.Mode() != access.Off {
-		if err := n.gate.Await(ctx); err != nil {
+	if n.auth.Mode() != access.Off {
+		if err := n.auth.Await(ctx); err != nil {
 			return err
 		}
 	}
@@ -203,7 +203,7 @@ func (n *node) applyProcess(c config.Config) error {
 	if err := n.tracer.Apply(c.Tracing.Options()); err != nil {
 		return err
 	}
-	c.Tenants.Mode = string(n.gate.Mode())
+	c.Tenants.Mode = string(n.auth.Mode())
 	if err := TuneRuntime(c); err != nil {
 		n.log.Warn("could not set the soft memory limit", "err", err)
 	}

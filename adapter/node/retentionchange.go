@@ -14,8 +14,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// retentionNote is the catalog entry in which compacting nodes publish their retentionDefaults, as JSON.
-const retentionNote = "retention-defaults"
+// retentionProperty is the catalog property in which compacting nodes publish their retentionDefaults, as JSON.
+const retentionProperty = "retention-defaults"
 
 // publishWithin bounds how long an unavailable catalog delays publishRetention.
 const publishWithin = 2 * time.Second
@@ -40,15 +40,15 @@ func (n *node) publishRetention(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishWithin)
 	defer cancel()
-	if err := n.writeRetentionNote(ctx, c); err != nil {
+	if err := n.writeRetentionProperty(ctx, c); err != nil {
 		n.log.Warn("could not record the retention settings in the catalog", "err", err)
 	}
 }
 
-func (n *node) writeRetentionNote(ctx context.Context, c *config.Config) error {
+func (n *node) writeRetentionProperty(ctx context.Context, c *config.Config) error {
 	text, err := json.Marshal(retentionDefaults{1, c.Storage.Retention, c.Tenants.Retention, c.Storage.RetentionRules, c.Retention.MaxShare})
 	if err == nil {
-		_, err = n.dir.Catalog.NoteBucket(ctx, retentionNote, func(string) string { return string(text) })
+		_, err = n.dir.Catalog.UpdateBucketProperty(ctx, retentionProperty, func(string) string { return string(text) })
 	}
 	return err
 }
@@ -63,7 +63,7 @@ func (n *node) retentionConfig(ctx context.Context) (config.Config, error) {
 	if compacts(&c) {
 		return c, nil
 	}
-	text, err := n.dir.Catalog.BucketNote(ctx, retentionNote)
+	text, err := n.dir.Catalog.BucketProperty(ctx, retentionProperty)
 	if err != nil || text == "" {
 		return c, err
 	}
@@ -78,7 +78,7 @@ func (n *node) retentionConfig(ctx context.Context) (config.Config, error) {
 // beforeExpire applies the latest tenant settings, so that a retention run does not use a period that has been extended.
 func (n *node) beforeExpire(ctx context.Context) error {
 	n.publishRetention(ctx)
-	return n.gate.Read(ctx)
+	return n.auth.Read(ctx)
 }
 
 // checkRetentionChange rejects tenant settings whose retention period or rules would expire more than retention.max_share of

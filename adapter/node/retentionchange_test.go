@@ -81,7 +81,7 @@ func TestAdvanceRetentionCheckUsesTheSettingsOfTheCompactingNode(t *testing.T) {
 	own.Compaction.Enabled, own.Retention.MaxShare = false, 1
 	n.applied.Store(&own)
 	other.Storage.Retention = config.Duration(24 * time.Hour)
-	if err := n.writeRetentionNote(t.Context(), &other); err != nil {
+	if err := n.writeRetentionProperty(t.Context(), &other); err != nil {
 		t.Fatal(err)
 	}
 	set(http.StatusBadRequest, `"retention": null`)
@@ -91,7 +91,7 @@ func TestRetentionRunUsesTheLatestTenantSettings(t *testing.T) {
 	n := tenantNode(t)
 	tenantWithHistory(t, n)(http.StatusOK, `"retention": "60d"`)
 	// Another node extends the period.
-	if err := n.dir.Catalog.NoteAccess(t.Context(), "tenant/acme", func(old string) (string, error) {
+	if err := n.dir.Catalog.UpdateAccess(t.Context(), "tenant/acme", func(old string) (string, error) {
 		return strings.Replace(old, "60d", "1y", 1), nil
 	}); err != nil {
 		t.Fatal(err)

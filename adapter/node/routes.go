@@ -57,7 +57,7 @@ type routes struct {
 	profiles atomic.Bool  // Served also when admin is false.
 	reload   http.Handler // POST /-/reload.
 	queries  *queries.HTTP
-	gate     *access.Gate
+	auth     *access.Authenticator
 	access   *access.API
 	origins  http.CrossOriginProtection
 	api      atomic.Pointer[api]
@@ -94,29 +94,29 @@ func (r *routes) change(f func(*api)) {
 
 // route is one path, or all below it, of a node's HTTP surface.
 type route struct {
-	pattern string      // As http.ServeMux has it.
-	need    access.Need // Who may use it.
+	pattern string             // As http.ServeMux has it.
+	need    access.Requirement // Who may use it.
 	handler http.Handler
 }
 
 // What routes need. What belongs to more than one tenant, or to the node itself, is for operators.
 var (
-	forAll       = access.Need{Right: access.Open}
-	forWriters   = access.Need{Right: access.Write}
-	forReaders   = access.Need{Right: access.Read}
-	forDeleters  = access.Need{Right: access.Delete}
-	forAdmins    = access.Need{Right: access.Admin}
-	forReadersOf = access.Need{Right: access.Read, OfAll: true} // Of one tenant, or of all.
-	forAdminsOf  = access.Need{Right: access.Admin, OfAll: true}
-	forWatchers  = access.Need{Right: access.Read, Operator: true}
-	forOperators = access.Need{Right: access.Admin, Operator: true}
+	forAll       = access.Requirement{Right: access.Open}
+	forWriters   = access.Requirement{Right: access.Write}
+	forReaders   = access.Requirement{Right: access.Read}
+	forDeleters  = access.Requirement{Right: access.Delete}
+	forAdmins    = access.Requirement{Right: access.Admin}
+	forReadersOf = access.Requirement{Right: access.Read, OfAll: true} // Of one tenant, or of all.
+	forAdminsOf  = access.Requirement{Right: access.Admin, OfAll: true}
+	forWatchers  = access.Requirement{Right: access.Read, Operator: true}
+	forOperators = access.Requirement{Right: access.Admin, Operator: true}
 )
 
 // handler returns the root handler.
 func (r *routes) handler() http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range r.table() {
-		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.gate.Guard(route.need, route.handler))))
+		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.auth.Guard(route.need, route.handler))))
 	}
 	return r.instrument(secure(mux))
 }
@@ -131,7 +131,7 @@ func (r *routes) table() []route {
 		{"GET /-/ready", forAll, http.HandlerFunc(r.life.serveReady)},
 		{"GET /metrics", forWatchers, promhttp.HandlerFor(r.gatherer, promhttp.HandlerOpts{EnableOpenMetrics: true})},
 		{"GET /version", forAll, http.HandlerFunc(serveVersion)},
-		{profilesPath, forOperators, serveProfiles(func() bool { return r.admin || r.profiles.Load() || r.gate.Mode() == access.ByToken })},
+		{profilesPath, forOperators, serveProfiles(func() bool { return r.admin || r.profiles.Load() || r.auth.Mode() == access.ByToken })},
 		{"/api/v1/write", forWriters, write},
 		{"/api/v1/sql", forReaders, sql}, // Whether it may delete is asked when it does.
 		{"GET /api/v1/status/nodes", forWatchers, r.whenReady(func(a *api) http.Handler { return a.nodes })},
@@ -146,7 +146,7 @@ func (r *routes) table() []route {
 	list = append(list, route{"POST " + remote.InfluxQueryPath, forWriters, write})
 	page.Register(func(pattern string, h http.Handler) {
 		if pattern == "GET /query" { // InfluxDB has that path, too.
-			h = influxQueryOr(r.gate.Guard(forWriters, write), h)
+			h = influxQueryOr(r.auth.Guard(forWriters, write), h)
 		}
 		list = append(list, route{pattern, forAll, h})
 	})

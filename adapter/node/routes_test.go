@@ -71,7 +71,7 @@ func TestProfileOutlastsTimeouts(t *testing.T) {
 // own name.
 func newRoutes(admin bool) *routes {
 	l, reg := new(life), newRegistry()
-	return &routes{life: l, metrics: newMetrics(reg, l), gatherer: reg, admin: admin, gate: &access.Gate{}, access: &access.API{}, queries: &queries.HTTP{}}
+	return &routes{life: l, metrics: newMetrics(reg, l), gatherer: reg, admin: admin, auth: &access.Authenticator{}, access: &access.API{}, queries: &queries.HTTP{}}
 }
 
 func says(text string) http.Handler {

@@ -19,7 +19,7 @@ var (
 // TestHTTPAPIReference checks that the HTTP API reference has a row for every route and a route for every
 // row. The permission column is generated.
 func TestHTTPAPIReference(t *testing.T) {
-	mux, needs := http.NewServeMux(), map[string]access.Need{}
+	mux, needs := http.NewServeMux(), map[string]access.Requirement{}
 	for _, route := range newRoutes(true).table() {
 		mux.Handle(route.pattern, route.handler)
 		needs[route.pattern] = route.need
@@ -52,7 +52,7 @@ func TestHTTPAPIReference(t *testing.T) {
 	}
 }
 
-func permissionText(need access.Need) string {
+func permissionText(need access.Requirement) string {
 	switch {
 	case need.Right == access.Open:
 		return "none"

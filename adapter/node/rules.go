@@ -42,7 +42,7 @@ func (n *node) openRules() error {
 		Available:   n.canEvaluateRules,
 		Limits:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
 		Deleting:    n.deletingTenants,
-		MultiTenant: func() bool { return n.gate.Mode() != access.Off },
+		MultiTenant: func() bool { return n.auth.Mode() != access.Off },
 	}
 	if n.pipeline != nil {
 		o.Sink = n.pipeline
@@ -62,7 +62,7 @@ func (n *node) evaluateRules(ctx context.Context, g *errgroup.Group) (wait func(
 }
 
 func (n *node) canEvaluateRules(ctx context.Context) error {
-	if n.life.incomplete() || !n.gate.Known() {
+	if n.life.incomplete() || !n.auth.Loaded() {
 		return series.Errorf(series.ErrNotReady, "the catalog has not been read yet")
 	}
 	if err := n.life.alone(); err != nil {
@@ -75,7 +75,7 @@ func (n *node) canEvaluateRules(ctx context.Context) error {
 }
 
 func (n *node) deletingTenants() (list []series.Tenant) {
-	for _, t := range n.gate.Tenants() {
+	for _, t := range n.auth.Tenants() {
 		if t.Deleting {
 			list = append(list, t.Name)
 		}
@@ -87,7 +87,7 @@ func (n *node) deletingTenants() (list []series.Tenant) {
 func (r *routes) rules() []route {
 	handler := func(a *api) http.Handler { return a.rules }
 	list, edit := r.whenReady(handler), r.sameOrigin(r.whenAdmin(handler))
-	forEditors := access.Need{Right: access.Rules}
+	forEditors := access.Requirement{Right: access.Rules}
 	return []route{
 		{"GET /config/v1/rules", forReaders, list},
 		{"GET /config/v1/rules/{namespace}", forReaders, list},

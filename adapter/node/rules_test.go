@@ -22,7 +22,7 @@ rules:
 func TestRulesAPI(t *testing.T) {
 	n := tenantNode(t)
 	h := n.routes.handler()
-	n.tenantLimits.Store(&tenantLimits{others: &limits.Limits{RuleGroups: 1, RulesPerGroup: 2}})
+	n.tenantLimits.Store(&tenantLimits{defaults: &limits.Limits{RuleGroups: 1, RulesPerGroup: 2}})
 	fillTenant(t, n, "b")
 	expect := func(request, tenant, body string, code int, want string) {
 		t.Helper()

@@ -20,7 +20,7 @@ func TestSelfMonitoringNamesNoOtherTenant(t *testing.T) {
 		reg.MustRegister(g)
 	}
 	r, _ := guarded(t, access.ByToken)
-	families, err := ownTenant{reg, r.gate}.Gather()
+	families, err := selfMetrics{reg, r.auth}.Gather()
 	if text := fmt.Sprint(families); err != nil || strings.Contains(text, "secret") || strings.Count(text, "default") != 2 {
 		t.Errorf("%s, %v", text, err)
 	}

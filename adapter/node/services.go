@@ -62,14 +62,14 @@ func (n *node) openServices() error {
 	n.children = children
 	a := &api{
 		write: write, query: query, sql: sql, flush: n.store.FlushLocal, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
-		rules:    n.rules.Handler(access.Several),
+		rules:    n.rules.Handler(access.TenantIDs),
 		identity: http.HandlerFunc(n.serveIdentity),
 		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
 	}
 	if n.compactor != nil {
 		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
 	}
-	a.deletes = compactor.Deletes(ownDeletes{n.dir.Catalog, n.gate}, access.One)
+	a.deletes = compactor.Deletes(ownDeletes{n.dir.Catalog, n.auth}, access.TenantID)
 	n.routes.open(a)
 	return nil
 }
@@ -107,10 +107,10 @@ func (n *node) openForwarder() (*remote.Forwarder, error) {
 		Receivers: n.cfg.Forward.RemoteWrite, Dir: filepath.Join(n.options.DataDir, "forward"), MaxBytes: int64(n.cfg.Forward.MaxQueue),
 		ExcludeImports: n.cfg.Forward.ExcludeImports, Registerer: n.registry, Logger: n.log,
 	}
-	o.TenantHeader, o.SingleTenant = access.TenantHeader, n.gate.Mode() == access.Off
+	o.TenantHeader, o.SingleTenant = access.TenantHeader, n.auth.Mode() == access.Off
 	if o.MaxBytes == 0 {
 		var err error
-		if o.MaxBytes, err = logSize(n.options.DataDir); err != nil {
+		if o.MaxBytes, err = defaultWALLimit(n.options.DataDir); err != nil {
 			return nil, err
 		}
 	}
@@ -132,7 +132,7 @@ func (n *node) openWrite(c config.Config) (h http.Handler, show func(), err erro
 	if err != nil {
 		return nil, nil, err
 	}
-	o.Pipeline, o.Tenant, o.Registerer, o.Logger = n.pipeline, access.One, reg, n.log
+	o.Pipeline, o.Tenant, o.Registerer, o.Logger = n.pipeline, access.TenantID, reg, n.log
 	if a := n.routes.api.Load(); a != nil {
 		o.Previous = a.write
 	}
@@ -147,7 +147,7 @@ func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err erro
 	reg := prometheus.NewRegistry()
 	o := n.queryOptions(c)
 	o.Registerer, o.Changes = reg, n.store
-	o.Rules, o.EditableRules = n.rules.Handler(access.Several), n.options.AdminAPI || n.gate.Mode() == access.ByToken
+	o.Rules, o.EditableRules = n.rules.Handler(access.TenantIDs), n.options.AdminAPI || n.auth.Mode() == access.ByToken
 	if o.ResultsBytes, err = resultsMemory(c.Query); err != nil {
 		return nil, nil, err
 	}
@@ -197,7 +197,7 @@ func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenan
 func (n *node) queriesHTTP() *queries.HTTP {
 	return &queries.HTTP{
 		Tracker: n.tracker, Names: n.askedFor,
-		Tenant: access.One, Viewer: queryViewer,
+		Tenant: access.TenantID, Viewer: queryViewer,
 		Past: func(ctx context.Context, t series.Tenant, from int64, fn func(*usage.Day) error) error {
 			return n.usage.Each(ctx, []series.Tenant{t}, from, series.Day(time.Now().UnixMilli()), fn)
 		},
@@ -218,9 +218,9 @@ const noOrigin = `[^\s\S]`
 func (n *node) queryOptions(c config.Config) promql.Options {
 	s := n.store
 	o := c.Query.Options()
-	o.Tenant = access.Several
+	o.Tenant = access.TenantIDs
 	o.Source, o.Exemplars, o.Metadata, o.Aggregates = n.askedFor.Source(s), s, s, n.askedFor.Aggregates(s)
-	if n.options.AdminAPI || n.gate.Mode() == access.ByToken {
+	if n.options.AdminAPI || n.auth.Mode() == access.ByToken {
 		o.Delete = n.deleteSeries(s)
 		o.CleanTombstones = func(context.Context) error { return errCompactorOff }
 		if n.compactor != nil {

@@ -44,7 +44,7 @@ func (n *node) listenFlight(ctx context.Context, e server.Exposure) error {
 		return err
 	}
 	handler, err := flightsql.New(flightsql.Options{
-		Authorize: n.authorizeSQL, Tokens: func() bool { return n.gate.Mode() == access.ByToken }, Version: version.Version, Logger: n.log,
+		Authorize: n.authorizeSQL, Tokens: func() bool { return n.auth.Mode() == access.ByToken }, Version: version.Version, Logger: n.log,
 	})
 	if err == nil {
 		n.sqlClients.flight, err = server.New(ctx, address, n.options.WebConfigFile, n.descriptors.Connections, n.credentials.Guard(handler, n.log), n.log)
@@ -71,7 +71,7 @@ func (n *node) listenPostgres(ctx context.Context, e server.Exposure) error {
 	}
 	c.postgres = pgwire.New(l, pgwire.Options{
 		Authorize: n.authorizeSQL, TLS: n.credentials.TLS,
-		NeedsPassword:  func() bool { return n.gate.Mode() == access.ByToken || n.credentials.HasUsers() },
+		NeedsPassword:  func() bool { return n.auth.Mode() == access.ByToken || n.credentials.HasUsers() },
 		MaxConnections: p.MaxConnections, MaxConnectionsPerTenant: p.MaxConnectionsPerTenant, Logger: n.log,
 	})
 	n.log.Info("listening for PostgreSQL clients", "address", l.Addr().String())
@@ -94,7 +94,7 @@ func (n *node) authorizeSQL(ctx context.Context, c sql.Client) (*sql.Grant, erro
 	if err := n.credentials.Verify(c.User, c.Password, c.Chains); err != nil {
 		return nil, err
 	}
-	ctx, tenant, end, err := n.gate.AdmitReader(withClient(ctx, c), c.Tenant, c.Password)
+	ctx, tenant, end, err := n.auth.AdmitReader(withClient(ctx, c), c.Tenant, c.Password)
 	if err != nil {
 		return nil, err
 	}

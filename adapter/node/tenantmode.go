@@ -77,27 +77,27 @@ func recoverMode(ctx context.Context, cfg config.Config, dir, path string) (_ ac
 // openAccess determines the tenant mode, and loads tenants and tokens if the catalog is available.
 func (n *node) openAccess(ctx context.Context) error {
 	if n.dir.Catalog.Shared() {
-		n.routes.access.Settle, n.gate.Adopted = settleTime, n.cacheMode
-		n.gate.Shared = true
+		n.routes.access.Settle, n.auth.Adopted = revocationDelay, n.cacheMode
+		n.auth.Shared = true
 		if err := n.connectReports(); err != nil {
 			return err
 		}
 	} else if err := resetModeFile(n.options.DataDir, false); err != nil {
 		n.log.Warn("could not remove the cached tenant mode of a previous catalog", "err", err)
 	}
-	n.gate.Connect(n.dir.Catalog)
-	err := n.gate.Read(ctx)
+	n.auth.Connect(n.dir.Catalog)
+	err := n.auth.Read(ctx)
 	if errors.Is(err, series.ErrOverload) {
 		err = n.assumeMode(ctx, err)
 	}
 	if err == nil {
-		err = n.gate.CheckMode()
+		err = n.auth.CheckMode()
 	}
 	if err != nil {
 		return err
 	}
-	n.accessVersion, n.openedMode = n.gate.Version(), n.gate.Mode()
-	if n.openedMode == n.gate.Configured {
+	n.accessVersion, n.openedMode = n.auth.Version(), n.auth.Mode()
+	if n.openedMode == n.auth.Configured {
 		return nil
 	}
 	n.log.Info("using the tenant mode of the store", "mode", n.openedMode.String())
@@ -111,19 +111,19 @@ func (n *node) openAccess(ctx context.Context) error {
 
 // assumeMode uses the last known mode while the catalog is unavailable. If the mode is in doubt, it waits for the catalog.
 func (n *node) assumeMode(ctx context.Context, unavailable error) error {
-	configured := n.gate.Configured
+	configured := n.auth.Configured
 	cached, err := cachedMode(n.options.DataDir)
 	switch {
 	case err == nil && (configured == access.Off || configured == cached):
-		n.gate.Assume(cached)
+		n.auth.Assume(cached)
 	case configured == access.ByToken && err != nil, configured == access.ByHeader && errors.Is(err, errNoCachedMode):
-		n.gate.Assume(configured)
+		n.auth.Assume(configured)
 	default:
 		n.log.Warn("waiting for the catalog to determine the tenant mode", "err", unavailable)
 		if err := n.dir.Catalog.Await(ctx); err != nil {
 			return err
 		}
-		return errors.Join(n.gate.Await(ctx), ctx.Err())
+		return errors.Join(n.auth.Await(ctx), ctx.Err())
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (n *node) allowMode(listeners []config.Listener) func(access.Mode) error {
 
 // TenantMode returns the mode recorded in the catalog of a data directory, whose node may be running.
 func TenantMode(ctx context.Context, cfg config.Config, dir string) (access.Mode, error) {
-	g := &access.Gate{}
+	g := &access.Authenticator{}
 	err := withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
 		g.Connect(c)
 		return g.Read(ctx)

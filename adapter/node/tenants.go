@@ -22,13 +22,13 @@ import (
 	"herringbone/storage/series"
 )
 
-// settleTime is after how long no node takes a token any more that was revoked on another one.
-const settleTime = 10 * time.Second
+// revocationDelay is the time after which every node rejects a token that was revoked on another node.
+const revocationDelay = 10 * time.Second
 
 // accessAPI makes tenants and tokens. It is not called before the store is open.
 func (n *node) accessAPI() *access.API {
 	return &access.API{
-		Gate:        n.gate,
+		Gate:        n.auth,
 		Check:       func(settings json.RawMessage) error { return config.CheckTenantSettings(settings) },
 		Stored:      func() []series.Tenant { return slices.Concat(n.store.Tenants(), n.rules.Tenants()) },
 		HasData:     func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
@@ -38,15 +38,15 @@ func (n *node) accessAPI() *access.API {
 	}
 }
 
-// restoreWithin bounds how long restoreActiveSeries delays a start.
-const restoreWithin = 15 * time.Second
+// activeSeriesLoadTimeout limits how long restoreActiveSeries delays startup.
+const activeSeriesLoadTimeout = 15 * time.Second
 
 // restoreActiveSeries reloads the active series of tenants that have a limit on them.
 func (n *node) restoreActiveSeries(ctx context.Context) {
 	if !n.cfg.Roles.Has(config.Ingest) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, restoreWithin)
+	ctx, cancel := context.WithTimeout(ctx, activeSeriesLoadTimeout)
 	defer cancel()
 	for _, t := range n.dir.Catalog.Snapshot().Tenants() {
 		if !n.tenantLimits.Load().of(t).BoundsActiveSeries() {
@@ -63,10 +63,10 @@ func (n *node) restoreActiveSeries(ctx context.Context) {
 
 // tenantSettings are what is set for tenants in the catalog.
 func (n *node) tenantSettings() map[series.Tenant]config.TenantSettings {
-	return settingsIn(n.gate, n.log)
+	return settingsIn(n.auth, n.log)
 }
 
-func settingsIn(g *access.Gate, log *slog.Logger) map[series.Tenant]config.TenantSettings {
+func settingsIn(g *access.Authenticator, log *slog.Logger) map[series.Tenant]config.TenantSettings {
 	all := map[series.Tenant]config.TenantSettings{}
 	for _, t := range g.Tenants() {
 		if t.Deleting { // Other nodes must have dropped its settings by the time that the name has a new owner.
@@ -86,8 +86,8 @@ func settingsIn(g *access.Gate, log *slog.Logger) map[series.Tenant]config.Tenan
 }
 
 // WithTenants returns c with what is set for tenants in a catalog whose node does not run.
-func WithTenants(ctx context.Context, c config.Config, in access.Notes) (config.Config, error) {
-	g := &access.Gate{}
+func WithTenants(ctx context.Context, c config.Config, in access.Store) (config.Config, error) {
+	g := &access.Authenticator{}
 	g.Connect(in)
 	if err := g.Read(ctx); err != nil {
 		return c, err
@@ -100,41 +100,41 @@ func (n *node) withTenants(c config.Config) config.Config { return c.WithTenants
 
 // tenantLimits are what tenants may do.
 type tenantLimits struct {
-	own    map[series.Tenant]*limits.Limits
-	others *limits.Limits
+	overrides map[series.Tenant]*limits.Limits
+	defaults  *limits.Limits
 }
 
 func (l *tenantLimits) of(t series.Tenant) *limits.Limits {
-	if own := l.own[t]; own != nil {
+	if own := l.overrides[t]; own != nil {
 		return own
 	}
-	return l.others
+	return l.defaults
 }
 
 // limitsOf returns the limits of c with those that are set for tenants in the catalog.
 func (n *node) limitsOf(c config.Config) *tenantLimits {
-	all := &tenantLimits{own: map[series.Tenant]*limits.Limits{}, others: c.Limits.Limits()}
+	all := &tenantLimits{overrides: map[series.Tenant]*limits.Limits{}, defaults: c.Limits.Limits()}
 	for t, s := range n.tenantSettings() {
 		if own, err := s.LimitsOver(c.Limits); err != nil {
 			n.log.Error("could not apply tenant limits, using the default limits", "tenant", t, "err", err)
 		} else if !reflect.DeepEqual(own, c.Limits) {
-			all.own[t] = own.Limits()
+			all.overrides[t] = own.Limits()
 		}
 	}
 	return all
 }
 
-// ownTenant are the node's metrics as it writes them into the tenant default. Where there are others, those
-// that name one are left out: only operators may know of them, and find them at /metrics.
-type ownTenant struct {
+// selfMetrics gathers the metrics that the node writes to the default tenant. With multi-tenancy, it omits
+// metrics that mention another tenant: only operators may see those, at /metrics.
+type selfMetrics struct {
 	all  prometheus.Gatherer
-	gate *access.Gate
+	auth *access.Authenticator
 }
 
 // Gather implements prometheus.Gatherer.
-func (o ownTenant) Gather() ([]*dto.MetricFamily, error) {
+func (o selfMetrics) Gather() ([]*dto.MetricFamily, error) {
 	families, err := o.all.Gather()
-	if o.gate.Mode() == access.Off {
+	if o.auth.Mode() == access.Off {
 		return families, err
 	}
 	for _, f := range families {
@@ -155,11 +155,11 @@ func namesOtherTenant(l *dto.LabelPair) bool {
 	return tenant != string(series.DefaultTenant)
 }
 
-// FirstToken makes a token for an operator in the catalog of a data directory, whose node may run. The token
-// is valid immediately.
-func FirstToken(ctx context.Context, cfg config.Config, dir, name string) (text string, err error) {
+// CreateOperatorToken creates an operator token in the catalog of a data directory, whose node may be running.
+// The token is valid immediately.
+func CreateOperatorToken(ctx context.Context, cfg config.Config, dir, name string) (text string, err error) {
 	err = withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
-		t, err := access.MakeFirst(ctx, c, name)
+		t, err := access.IssueOperatorToken(ctx, c, name)
 		text = t.Text
 		return err
 	})

@@ -19,7 +19,7 @@ import (
 // usageOf tells what was used of the days from … to: by the tenants of a request or, where an operator names none, by
 // all.
 func (n *node) usageOf(ctx context.Context, from, to int64, fn func(*usage.Day) error) error {
-	tenants, err := access.Whose(ctx)
+	tenants, err := access.TenantFilter(ctx)
 	if err != nil {
 		return err
 	}

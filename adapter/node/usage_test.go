@@ -15,7 +15,7 @@ import (
 func TestUsageAnswer(t *testing.T) {
 	now := time.Date(2026, 3, 31, 23, 0, 0, 0, time.UTC)
 	d := usage.Day{Tenant: "-a", Day: series.Day(now.UnixMilli()), All: usage.Figures{usage.Samples: 5, usage.CPU: 1500}}
-	d.Of("=m", &usage.Figures{usage.Samples: 3})
+	d.AddMetric("=m", &usage.Figures{usage.Samples: 3})
 	for query, want := range map[string]string{
 		"": `{"status":"success","data":[{"day":"2026-03-31","tenant":"-a","samples":5,"refused_samples":0,"active_series":0,"created_series":0,"received_bytes":0,"stored_bytes":0,"queries":0,"read_samples":0,"cpu_seconds":0.0015,"metric_reads":0,"day_bytes":0}]}`,
 		"?format=csv&by=metric&spreadsheet=true": "day,tenant,metric,samples,refused_samples,active_series,created_series,received_bytes,stored_bytes,queries,read_samples,cpu_seconds,metric_reads,day_bytes,incomplete\n" +

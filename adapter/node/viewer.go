@@ -11,7 +11,7 @@ import (
 // queryViewer returns the tenants whose queries a request may list and cancel. An operator who specifies no tenant sees
 // the queries of all tenants.
 func queryViewer(r *http.Request) (series.Tenant, error) {
-	tenants, err := access.Whose(r.Context())
+	tenants, err := access.TenantFilter(r.Context())
 	if err != nil {
 		return "", err
 	}

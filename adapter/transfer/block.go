@@ -105,7 +105,7 @@ func (e *Export) read(ctx context.Context, minT, maxT int64) (set storage.ChunkS
 	closed = func() error {
 		var errs []error
 		for _, s := range sets {
-			errs = append(errs, s.(*answer).Close())
+			errs = append(errs, s.(*readResponse).Close())
 		}
 		return errors.Join(errs...)
 	}
@@ -158,8 +158,8 @@ func (e *Export) Blocks(ctx context.Context, dir string, size int64, made func(t
 	return nil
 }
 
-// written is a series whose chunks are in their file.
-type written struct {
+// writtenSeries is a series whose chunks have been written to a chunk file.
+type writtenSeries struct {
 	labels labels.Labels
 	chunks []chunks.Meta // Without their bytes.
 }
@@ -208,7 +208,7 @@ func (e *Export) block(ctx context.Context, dir string, minT, maxT int64) (m tsd
 	return m, fsys.OS.SyncDir(dir)
 }
 
-func (e *Export) writeChunks(out *chunks.Writer, set storage.ChunkSeriesSet, m *tsdb.BlockMeta) (all []written, err error) {
+func (e *Export) writeChunks(out *chunks.Writer, set storage.ChunkSeriesSet, m *tsdb.BlockMeta) (all []writtenSeries, err error) {
 	var it chunks.Iterator
 	for set.Next() {
 		s := set.At()
@@ -240,7 +240,7 @@ func (e *Export) writeChunks(out *chunks.Writer, set storage.ChunkSeriesSet, m *
 			}
 			list[i].Chunk = nil
 		}
-		all = append(all, written{s.Labels(), list})
+		all = append(all, writtenSeries{s.Labels(), list})
 	}
 	return all, set.Err()
 }
@@ -263,7 +263,7 @@ type withoutStarts struct{ chunkenc.Iterator }
 
 func (withoutStarts) AtST() int64 { return 0 }
 
-func writeIndex(ctx context.Context, file string, list []written) (err error) {
+func writeIndex(ctx context.Context, file string, list []writtenSeries) (err error) {
 	w, err := index.NewWriter(ctx, file)
 	if err != nil {
 		return err

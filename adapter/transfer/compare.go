@@ -44,10 +44,10 @@ func (i *Import) verify(ctx context.Context, p part) error {
 	case err != nil:
 	case c.missing+c.different > 0:
 		i.Differences += c.missing + c.different
-		i.Say("Verification of %s failed: %d series missing, %d with missing or different samples, for example %s", p.name, c.missing, c.different, c.example)
+		i.Logf("Verification of %s failed: %d series missing, %d with missing or different samples, for example %s", p.name, c.missing, c.different, c.example)
 	case whole && c.samples < p.samples:
 		i.Differences++
-		i.Say("Verification of %s failed: its meta.json lists %d samples, but only %d could be read", p.name, p.samples, c.samples)
+		i.Logf("Verification of %s failed: its meta.json lists %d samples, but only %d could be read", p.name, p.samples, c.samples)
 	}
 	return err
 }

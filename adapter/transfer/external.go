@@ -37,7 +37,7 @@ func (i *Import) checkLabels(ctx context.Context, p part) {
 		twins, err := i.Writer.Node.twins(ctx, q, own, maxT-day)
 		if err != nil {
 			if !Temporary(err) && !misconfigured(err) && p.external.IsEmpty() && len(i.Labels) == 0 {
-				i.Say("Could not compare the labels with those of live series. If this Prometheus server has external labels, add them with --label.")
+				i.Logf("Could not compare the labels with those of live series. If this Prometheus server has external labels, add them with --label.")
 			}
 			return
 		}
@@ -49,7 +49,7 @@ func (i *Import) checkLabels(ctx context.Context, p part) {
 		}
 	}
 	if differing > same {
-		i.Say("Warning: the imported series differ from live series only by external labels, so sums count both where they overlap. "+
+		i.Logf("Warning: the imported series differ from live series only by external labels, so sums count both where they overlap. "+
 			"For example, %v is imported, and the node has %v. If they come from the same server, stop the import and make them equal with --label.", imported, live)
 	}
 }
@@ -61,8 +61,8 @@ func (n *Node) twins(ctx context.Context, source storage.Querier, own labels.Lab
 		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
 	})
 	var found []labels.Labels
-	query := url.Values{"match[]": {selector(matchers)}, "start": {timeText(minT)}, "limit": {"100"}}
-	response, err := n.once(ctx, request{method: http.MethodGet, path: "api/v1/series", query: query})
+	query := url.Values{"match[]": {selector(matchers)}, "start": {formatTime(minT)}, "limit": {"100"}}
+	response, err := n.sendOnce(ctx, request{method: http.MethodGet, path: "api/v1/series", query: query})
 	if err == nil {
 		err = decodeData(response, &found)
 	}

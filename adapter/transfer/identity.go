@@ -25,7 +25,7 @@ func (n *Node) Identify(ctx context.Context, write bool) Identity {
 		r.method = http.MethodPost
 	}
 	var id Identity
-	if response, err := n.once(ctx, r); err != nil || decodeData(response, &id) != nil {
+	if response, err := n.sendOnce(ctx, r); err != nil || decodeData(response, &id) != nil {
 		return Identity{}
 	}
 	return id
@@ -33,18 +33,18 @@ func (n *Node) Identify(ctx context.Context, write bool) Identity {
 
 // LacksIdentity reports whether the node has no identity endpoint, like version 0.3.0 and other stores.
 func (n *Node) LacksIdentity(ctx context.Context) bool {
-	response, err := n.once(ctx, request{method: http.MethodPost, path: identityPath})
+	response, err := n.sendOnce(ctx, request{method: http.MethodPost, path: identityPath})
 	if err == nil {
 		_ = response.Body.Close() // Only the status matters.
 	}
-	refused := new(answerError)
+	refused := new(responseError)
 	return errors.As(err, &refused) && (refused.status == http.StatusNotFound || refused.status == http.StatusMethodNotAllowed)
 }
 
 // isEmpty reports whether the node confirms that it has no series in a range. A client that may only write cannot tell.
 func (n *Node) isEmpty(ctx context.Context, minT, maxT int64) bool {
 	var names []string
-	response, err := n.once(ctx, request{method: http.MethodGet, path: "api/v1/labels", query: url.Values{"start": {timeText(minT)}, "end": {timeText(maxT)}}})
+	response, err := n.sendOnce(ctx, request{method: http.MethodGet, path: "api/v1/labels", query: url.Values{"start": {formatTime(minT)}, "end": {formatTime(maxT)}}})
 	return err == nil && decodeData(response, &names) == nil && len(names) == 0
 }
 

@@ -34,9 +34,10 @@ type Import struct {
 	Writer *Writer
 	Selection
 	Scratch string // A directory for copies of two blocks, or of the WAL of a Prometheus server.
-	Notes   string // The file that records the progress; see NotesFile.
-	Compare bool   // Read back all selected samples, including those that an earlier run wrote.
-	Say     func(format string, args ...any)
+	// CheckpointFile is the file that records the progress; see CheckpointPath.
+	CheckpointFile string
+	Compare        bool // Read back all selected samples, including those that an earlier run wrote.
+	Logf           func(format string, args ...any)
 
 	Total atomic.Int64 // The number of samples in the blocks, for showing progress.
 
@@ -46,12 +47,13 @@ type Import struct {
 	Lost        int  // Blocks and WALs with samples that could not be imported.
 	Differences int  // Found by Compare.
 
-	notes         notes
+	checkpoint    checkpoint
 	labelsChecked bool
 }
 
-// notes are what an interrupted import knows of itself.
-type notes struct {
+// checkpoint is the progress from which an interrupted import resumes. It is stored as JSON under these field
+// names.
+type checkpoint struct {
 	Until map[string]int64 // By block, milliseconds: what is older is there.
 	Read  int64
 	Counts
@@ -61,9 +63,9 @@ type notes struct {
 	Conflicts, Refused []string
 }
 
-// NotesFile returns the progress file of an import. key has everything that decides which samples go where.
-// It returns "" if the cache directory is not writable.
-func NotesFile(key ...any) string {
+// CheckpointPath returns the path of an import's checkpoint file. key has everything that decides which samples
+// go where. It returns "" if the cache directory is not writable.
+func CheckpointPath(key ...any) string {
 	dir, err := os.UserCacheDir()
 	if err != nil {
 		dir = os.TempDir()
@@ -87,12 +89,12 @@ func (i *Import) Run(ctx context.Context) error {
 	if i.Source.hasHead() {
 		run = i.importPrometheus
 	} else if dir, err := filepath.Abs(i.Source.Dir); err == nil && i.Source.Dir != "" && filepath.Base(filepath.Dir(dir)) == "snapshots" {
-		i.Say("Note: Prometheus omits recent out-of-order samples from snapshots. If the server sets out_of_order_time_window, import its data directory instead.")
+		i.Logf("Note: Prometheus omits recent out-of-order samples from snapshots. If the server sets out_of_order_time_window, import its data directory instead.")
 	}
 	if err := run(ctx); err != nil {
 		return err
 	}
-	if err := os.Remove(i.Notes); !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(i.CheckpointFile); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -103,11 +105,11 @@ func (i *Import) importable(blocks []*Block) (todo []*Block) {
 	for _, b := range blocks {
 		switch {
 		case b.Meta.Version != 0 && (b.Meta.MaxTime <= i.MinT || b.Meta.MinTime > i.MaxT):
-		case b.Left == "":
+		case b.SkipReason == "":
 			todo = append(todo, b)
 			i.Total.Add(int64(b.Meta.Stats.NumSamples))
 		default:
-			i.Say("Skipped block %s: %s", b.Name, b.Left)
+			i.Logf("Skipped block %s: %s", b.Name, b.SkipReason)
 			if !b.Redundant {
 				i.Lost++
 			}
@@ -136,7 +138,7 @@ func (i *Import) openPrometheus(ctx context.Context) (*prometheusDB, []*Block, e
 	}
 	db, openErr := i.Source.openDB(dir, blocks)
 	after, err := i.Source.Blocks(ctx)
-	if err == nil && !slices.EqualFunc(blocks, after, func(a, b *Block) bool { return a.Name == b.Name && a.Left == b.Left }) {
+	if err == nil && !slices.EqualFunc(blocks, after, func(a, b *Block) bool { return a.Name == b.Name && a.SkipReason == b.SkipReason }) {
 		err = errBlocksChanged
 	}
 	switch {
@@ -145,7 +147,7 @@ func (i *Import) openPrometheus(ctx context.Context) (*prometheusDB, []*Block, e
 	case err != nil:
 		return nil, nil, errors.Join(err, db.Close())
 	case damage != nil:
-		i.Say("Skipped the end of the WAL: %v", damage)
+		i.Logf("Skipped the end of the WAL: %v", damage)
 		i.Lost++
 	}
 	return db, blocks, nil
@@ -153,7 +155,7 @@ func (i *Import) openPrometheus(ctx context.Context) (*prometheusDB, []*Block, e
 
 // compactedInto reports whether the samples of b are in the importable block other.
 func (b *Block) compactedInto(other *Block) bool {
-	return other.Left == "" && slices.ContainsFunc(other.Meta.Compaction.Parents, func(p tsdb.BlockDesc) bool { return p.ULID == b.Meta.ULID })
+	return other.SkipReason == "" && slices.ContainsFunc(other.Meta.Compaction.Parents, func(p tsdb.BlockDesc) bool { return p.ULID == b.Meta.ULID })
 }
 
 // importPrometheus imports the data directory of a server, which may be running.
@@ -173,7 +175,7 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 		if n := slices.IndexFunc(db.Blocks(), func(loaded *tsdb.Block) bool { return filepath.Base(loaded.Dir()) == b.Name }); n >= 0 {
 			parts, external = append(parts, blockPart(b, db.Blocks()[n])), external || !b.Labels.IsEmpty()
 		} else if !slices.ContainsFunc(blocks, b.compactedInto) {
-			i.Say("Skipped block %s: it could not be loaded", b.Name)
+			i.Logf("Skipped block %s: it could not be loaded", b.Name)
 			i.Lost++
 		}
 	}
@@ -213,18 +215,18 @@ func (i *Import) importBlocks(ctx context.Context) error {
 		}
 		blocks = slices.DeleteFunc(blocks, func(b *Block) bool {
 			old := seen[b.Name]
-			return old != nil && (old.Left == "" || old.Left == b.Left)
+			return old != nil && (old.SkipReason == "" || old.SkipReason == b.SkipReason)
 		})
 		if len(blocks) == 0 {
 			// Skipped blocks are only reported now, because their upload might have completed during the import.
 			all := slices.SortedFunc(maps.Values(seen), func(a, b *Block) int { return cmp.Compare(a.Name, b.Name) })
-			i.importable(slices.DeleteFunc(all, func(b *Block) bool { return b.Left == "" }))
+			i.importable(slices.DeleteFunc(all, func(b *Block) bool { return b.SkipReason == "" }))
 			return nil
 		}
 		for _, b := range blocks {
 			seen[b.Name] = b
 		}
-		blocks = slices.DeleteFunc(blocks, func(b *Block) bool { return b.Left != "" })
+		blocks = slices.DeleteFunc(blocks, func(b *Block) bool { return b.SkipReason != "" })
 		if err := i.sendBlocks(ctx, i.importable(blocks)); err != nil {
 			return err
 		}
@@ -240,7 +242,7 @@ func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
 		}
 	}
 	todo := slices.DeleteFunc(blocks, func(b *Block) bool {
-		until, begun := i.notes.Until["block "+b.Name]
+		until, begun := i.checkpoint.Until["block "+b.Name]
 		done := begun && until > min(b.Meta.MaxTime-1, i.MaxT) && !i.Compare
 		if done {
 			i.Blocks++
@@ -248,7 +250,7 @@ func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
 		return done
 	})
 	g, ctx := errgroup.WithContext(ctx)
-	ready := make(chan *copied)
+	ready := make(chan *localBlock)
 	g.Go(func() error {
 		defer close(ready)
 		for _, b := range todo {
@@ -285,7 +287,7 @@ func (i *Import) importBlock(ctx context.Context, p part) error {
 }
 
 // read calls f with the opened block.
-func (c *copied) read(f func(part) error) error {
+func (c *localBlock) read(f func(part) error) error {
 	block, err := tsdb.OpenBlock(slog.New(slog.DiscardHandler), c.dir, nil, nil)
 	if err != nil {
 		return fmt.Errorf("block %s: %w", c.Name, err)
@@ -295,7 +297,7 @@ func (c *copied) read(f func(part) error) error {
 
 // write sends the selected samples of a part.
 func (i *Import) write(ctx context.Context, p part, resumable bool) error {
-	if until, begun := i.notes.Until[p.name]; begun {
+	if until, begun := i.checkpoint.Until[p.name]; begun {
 		p.minT = until
 	}
 	return i.eachDay(p, func(q storage.Querier, minT, maxT int64) error {
@@ -305,73 +307,73 @@ func (i *Import) write(ctx context.Context, p part, resumable bool) error {
 		}
 		if conflict != "" {
 			text := fmt.Sprintf("Two values for one timestamp in %s: --label or an external label merges %s. Only one value is stored. Keep the label, or exclude one of the series with --match.", p.name, conflict)
-			i.Say("%s", text)
-			i.notes.Conflicts = append(i.notes.Conflicts, text)
+			i.Logf("%s", text)
+			i.checkpoint.Conflicts = append(i.checkpoint.Conflicts, text)
 			i.Lost++
 		}
 		if err := i.Writer.Write(ctx, i.series(ctx, q, p.external), i.rename(p.external)); err != nil || !resumable {
 			return err
 		}
-		if i.Writer.Counts().Stored() > i.notes.Stored() {
-			i.notes.LastStored = [2]int64{minT, maxT}
+		if i.Writer.Counts().Stored() > i.checkpoint.Stored() {
+			i.checkpoint.LastStored = [2]int64{minT, maxT}
 		}
-		return i.note(p.name, maxT+1)
+		return i.saveCheckpoint(p.name, maxT+1)
 	})
 }
 
 func (i *Import) resume(ctx context.Context) error {
-	i.notes.Until = map[string]int64{}
-	if i.Notes == "" {
-		i.Say("Warning: this import cannot be resumed if it is interrupted. To change that, set XDG_CACHE_HOME to a writable directory.")
+	i.checkpoint.Until = map[string]int64{}
+	if i.CheckpointFile == "" {
+		i.Logf("Warning: this import cannot be resumed if it is interrupted. To change that, set XDG_CACHE_HOME to a writable directory.")
 	}
-	text, err := os.ReadFile(i.Notes)
+	text, err := os.ReadFile(i.CheckpointFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err == nil {
-		err = json.Unmarshal(text, &i.notes)
+		err = json.Unmarshal(text, &i.checkpoint)
 	}
 	if err != nil {
-		return fmt.Errorf("read the progress of the previous import (remove %s to start from scratch): %w", i.Notes, err)
+		return fmt.Errorf("read the progress of the previous import (remove %s to start from scratch): %w", i.CheckpointFile, err)
 	}
-	if last := i.notes.LastStored; last != [2]int64{} && i.Writer.Node.isEmpty(ctx, last[0], last[1]) {
-		i.Say("The samples of the previous import have been deleted. Starting from the beginning.")
-		i.notes = notes{Until: map[string]int64{}}
+	if last := i.checkpoint.LastStored; last != [2]int64{} && i.Writer.Node.isEmpty(ctx, last[0], last[1]) {
+		i.Logf("The samples of the previous import have been deleted. Starting from the beginning.")
+		i.checkpoint = checkpoint{Until: map[string]int64{}}
 		return nil
 	}
-	i.Say("Resuming the previous import (%s already written). Remove %s to start from scratch.", human.Count(i.notes.Stored(), "sample"), i.Notes)
-	i.Writer.Read.Store(i.notes.Read)
-	i.Writer.Written.Store(i.notes.Written)
-	i.Writer.dropped.Store(i.notes.Dropped)
-	i.Writer.overwritten.Store(i.notes.Overwritten)
-	for _, text := range i.notes.Refused {
-		i.Writer.note(text)
+	i.Logf("Resuming the previous import (%s already written). Remove %s to start from scratch.", human.Count(i.checkpoint.Stored(), "sample"), i.CheckpointFile)
+	i.Writer.Read.Store(i.checkpoint.Read)
+	i.Writer.Written.Store(i.checkpoint.Written)
+	i.Writer.dropped.Store(i.checkpoint.Dropped)
+	i.Writer.overwritten.Store(i.checkpoint.Overwritten)
+	for _, text := range i.checkpoint.Refused {
+		i.Writer.recordRejection(text)
 	}
-	for _, text := range i.notes.Conflicts {
-		i.Say("%s", text)
+	for _, text := range i.checkpoint.Conflicts {
+		i.Logf("%s", text)
 		i.Lost++
 	}
 	return nil
 }
 
-// note remembers that the samples of a block before a time are there.
-func (i *Import) note(name string, until int64) error {
-	i.notes.Until[name], i.notes.Read, i.notes.Counts = until, i.Writer.Read.Load(), i.Writer.Counts()
-	i.notes.Refused = i.Writer.Refused()
-	text, err := json.Marshal(i.notes)
-	if err != nil || i.Notes == "" {
+// saveCheckpoint records that the samples of a block before the given time have been imported.
+func (i *Import) saveCheckpoint(name string, until int64) error {
+	i.checkpoint.Until[name], i.checkpoint.Read, i.checkpoint.Counts = until, i.Writer.Read.Load(), i.Writer.Counts()
+	i.checkpoint.Refused = i.Writer.Rejections()
+	text, err := json.Marshal(i.checkpoint)
+	if err != nil || i.CheckpointFile == "" {
 		return err
 	}
-	if err := os.WriteFile(i.Notes+".new", text, 0o600); err != nil {
+	if err := os.WriteFile(i.CheckpointFile+".new", text, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(i.Notes+".new", i.Notes)
+	return os.Rename(i.CheckpointFile+".new", i.CheckpointFile)
 }
 
 const day = 24 * int64(time.Hour/time.Millisecond)
 
-// Add returns a function that adds labels to those of a series, or replaces them.
-func Add(more labels.Labels) func(labels.Labels) labels.Labels {
+// AddLabels returns a function that adds labels to a series, replacing any that have the same name.
+func AddLabels(more labels.Labels) func(labels.Labels) labels.Labels {
 	return func(ls labels.Labels) labels.Labels {
 		if more.IsEmpty() {
 			return ls

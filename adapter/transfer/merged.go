@@ -73,7 +73,7 @@ func conflictIn(group []storage.Series) (string, error) {
 				return "", err
 			}
 			if other, found := seen[it.AtT()]; found && other.sample != string(sample) {
-				return fmt.Sprintf("%v and %v at %s", group[other.series].Labels(), s.Labels(), timeText(it.AtT())), nil
+				return fmt.Sprintf("%v and %v at %s", group[other.series].Labels(), s.Labels(), formatTime(it.AtT())), nil
 			}
 			seen[it.AtT()] = origin{n, string(sample)}
 		}

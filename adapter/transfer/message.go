@@ -29,7 +29,7 @@ type message struct {
 	content []byte        // Its samples.
 	scratch []byte
 
-	whole, packed []byte
+	uncompressed, compressed []byte
 }
 
 func newMessage() *message { return &message{refs: map[string]uint32{}} }
@@ -124,9 +124,9 @@ func (m *message) ref(text string) uint32 {
 
 // body returns the request. It is valid until reset.
 func (m *message) body() []byte {
-	m.whole = append(append(m.whole[:0], m.symbols...), m.series...)
-	m.packed = snappy.Encode(m.packed[:cap(m.packed)], m.whole)
-	return m.packed
+	m.uncompressed = append(append(m.uncompressed[:0], m.symbols...), m.series...)
+	m.compressed = snappy.Encode(m.compressed[:cap(m.compressed)], m.uncompressed)
+	return m.compressed
 }
 
 func (m *message) reset() {

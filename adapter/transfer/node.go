@@ -24,10 +24,11 @@ type Node struct {
 	// OnRetry, if set, is called before each retry of a request that has failed several times.
 	OnRetry func(error)
 
-	base     *url.URL
-	client   *http.Client
-	tenant   string        // Set by PreferTenant.
-	patience time.Duration // How long a request is repeated.
+	base   *url.URL
+	client *http.Client
+	tenant string // Set by PreferTenant.
+	// retryTimeout is how long a failed request is retried.
+	retryTimeout time.Duration
 }
 
 // NewNode returns the node at a URL. The client adds the credentials and the tenant to each request.
@@ -36,7 +37,7 @@ func NewNode(address string, client *http.Client) (*Node, error) {
 	if err != nil || base.Host == "" {
 		return nil, fmt.Errorf("invalid --url %q: expected a URL such as http://127.0.0.1:9201", address)
 	}
-	return &Node{base: base, client: client, patience: 5 * time.Minute}, nil
+	return &Node{base: base, client: client, retryTimeout: 5 * time.Minute}, nil
 }
 
 // String is the node's URL without a password.
@@ -50,18 +51,18 @@ type request struct {
 	body         []byte
 }
 
-// answerError is an answer that is not the one asked for.
-type answerError struct {
+// responseError is an unexpected HTTP response.
+type responseError struct {
 	node   string
 	status int
 	text   string
 }
 
-func (e *answerError) Error() string {
+func (e *responseError) Error() string {
 	return fmt.Sprintf("%s returned %d %s: %s", e.node, e.status, http.StatusText(e.status), e.text)
 }
 
-func (e *answerError) temporary() bool {
+func (e *responseError) temporary() bool {
 	return e.status >= http.StatusInternalServerError || e.status == http.StatusTooManyRequests
 }
 
@@ -71,7 +72,7 @@ func Temporary(err error) bool {
 	if misconfigured(err) {
 		return false
 	}
-	if response := new(answerError); errors.As(err, &response) {
+	if response := new(responseError); errors.As(err, &response) {
 		return response.temporary()
 	}
 	if request := new(url.Error); errors.As(err, &request) && errors.Is(request, io.EOF) {
@@ -92,8 +93,9 @@ func misconfigured(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
-// once sends a request. The caller closes the answer, which is of a status below 300.
-func (n *Node) once(ctx context.Context, r request) (*http.Response, error) {
+// sendOnce sends a request without retrying. On success, the status is below 300 and the caller closes the
+// response body.
+func (n *Node) sendOnce(ctx context.Context, r request) (*http.Response, error) {
 	address := n.base.JoinPath(r.path)
 	address.RawQuery = r.query.Encode()
 	req, err := http.NewRequestWithContext(ctx, r.method, address.String(), bytes.NewReader(r.body))
@@ -109,7 +111,7 @@ func (n *Node) once(ctx context.Context, r request) (*http.Response, error) {
 	}
 	defer answer.Body.Close() // Only read.
 	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
-	return answer, &answerError{node: n.String(), status: answer.StatusCode, text: strings.TrimSpace(string(text))}
+	return answer, &responseError{node: n.String(), status: answer.StatusCode, text: strings.TrimSpace(string(text))}
 }
 
 // send sends a request until it gets an answer that stays the same: while a node restarts, is overloaded
@@ -118,9 +120,9 @@ func (n *Node) once(ctx context.Context, r request) (*http.Response, error) {
 func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 	pause, since := 100*time.Millisecond, time.Now()
 	for {
-		answer, err := n.once(ctx, r)
-		var refused *answerError
-		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || misconfigured(err) || time.Since(since) > n.patience {
+		answer, err := n.sendOnce(ctx, r)
+		var refused *responseError
+		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || misconfigured(err) || time.Since(since) > n.retryTimeout {
 			return answer, err
 		}
 		if n.OnRetry != nil && pause > time.Second {
@@ -201,5 +203,5 @@ func (n *Node) Upload(ctx context.Context, path string, query url.Values, body i
 		return written, nil
 	}
 	text, _ := io.ReadAll(io.LimitReader(answer.Body, 4096))
-	return written, &answerError{node: n.String(), status: answer.StatusCode, text: strings.TrimSpace(string(text))}
+	return written, &responseError{node: n.String(), status: answer.StatusCode, text: strings.TrimSpace(string(text))}
 }

@@ -25,7 +25,7 @@ func (e *Export) Omissions(ctx context.Context) (notices []string) {
 	}
 	var selections []url.Values
 	for _, matchers := range e.Selectors {
-		selections = append(selections, url.Values{"query": {selector(matchers)}, "start": {timeText(e.MinT)}, "end": {timeText(e.MaxT)}})
+		selections = append(selections, url.Values{"query": {selector(matchers)}, "start": {formatTime(e.MinT)}, "end": {formatTime(e.MaxT)}})
 	}
 	check("exemplars for these series", "api/v1/query_exemplars", selections...)
 	check("metric metadata (type, unit and HELP text)", "api/v1/metadata", url.Values{"limit": {"1"}})
@@ -34,7 +34,7 @@ func (e *Export) Omissions(ctx context.Context) (notices []string) {
 
 // hasData reports whether the data array or object of an API response has an element. It reads no further.
 func (n *Node) hasData(ctx context.Context, path string, query url.Values) (bool, error) {
-	got, err := n.once(ctx, request{method: http.MethodGet, path: path, query: query})
+	got, err := n.sendOnce(ctx, request{method: http.MethodGet, path: path, query: query})
 	if err != nil {
 		return false, err
 	}

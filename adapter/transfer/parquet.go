@@ -27,8 +27,8 @@ const (
 	histogramColumn  = "__histogram__"
 )
 
-// rowsAtOnce is how many rows are written at a time.
-const rowsAtOnce = 32 << 10
+// rowsPerBatch is the number of rows written at a time.
+const rowsPerBatch = 32 << 10
 
 // Parquet writes a row a sample, with the columns of the node's own files.
 func (e *Export) Parquet(ctx context.Context, to io.Writer) (c Count, err error) {
@@ -67,7 +67,7 @@ func (e *Export) Parquet(ctx context.Context, to io.Writer) (c Count, err error)
 			if err := rows.add(texts, more, kind, it); err != nil {
 				return c, err
 			}
-			if c.Samples++; c.Samples%rowsAtOnce == 0 {
+			if c.Samples++; c.Samples%rowsPerBatch == 0 {
 				if err := flush(); err != nil {
 					return c, err
 				}

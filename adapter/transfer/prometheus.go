@@ -119,7 +119,7 @@ func (s Source) openDB(dir string, blocks []*Block) (*prometheusDB, error) {
 		return nil, err
 	}
 	for _, b := range blocks {
-		if b.Left != "" {
+		if b.SkipReason != "" {
 			continue
 		}
 		for _, f := range b.files {

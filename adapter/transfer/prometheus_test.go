@@ -51,7 +51,7 @@ func files(t *testing.T, dir string) map[string]string {
 func runImport(t *testing.T, run *Import) string {
 	t.Helper()
 	var out strings.Builder
-	run.Say = func(format string, args ...any) { fmt.Fprintf(&out, format+"\n", args...) }
+	run.Logf = func(format string, args ...any) { fmt.Fprintf(&out, format+"\n", args...) }
 	if err := run.Run(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -176,7 +176,7 @@ func TestCompareChecksResumedBlocks(t *testing.T) {
 	dir := t.TempDir()
 	name := prometheusBlock(t, dir)
 	run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
-	if err := errors.Join(run.resume(t.Context()), run.note("block "+name, from+day)); err != nil { // The node does not have that day.
+	if err := errors.Join(run.resume(t.Context()), run.saveCheckpoint("block "+name, from+day)); err != nil { // The node does not have that day.
 		t.Fatal(err)
 	}
 	if out := runImport(t, run); run.Differences != 7 {
@@ -236,7 +236,7 @@ func TestResumeAfterSamplesWereDeleted(t *testing.T) {
 		t.Fatal("the import was not interrupted")
 	}
 	again := newImport(t, dir, newTestNode(t, m, nil))
-	again.Notes = first.Notes
+	again.CheckpointFile = first.CheckpointFile
 	if out := runImport(t, again); again.Differences != 0 || !strings.Contains(out, "from the beginning") {
 		t.Errorf("%d differences: %s", again.Differences, out)
 	}
@@ -311,14 +311,14 @@ func TestResumeRepeatsLosses(t *testing.T) {
 	first := newImport(t, dir, node)
 	first.Labels, first.Compare = map[string]string{"replica": ""}, false
 	runImport(t, first)
-	first.Writer.note("too old")
-	if err := first.note("block", 0); err != nil { // As if it had been interrupted.
+	first.Writer.recordRejection("too old")
+	if err := first.saveCheckpoint("block", 0); err != nil { // As if it had been interrupted.
 		t.Fatal(err)
 	}
 	again := newImport(t, dir, node)
-	again.Notes = first.Notes
-	if err := again.resume(t.Context()); err != nil || again.Lost != 1 || len(again.Writer.Refused()) != 1 {
-		t.Errorf("%d lost, rejections %q: %v", again.Lost, again.Writer.Refused(), err)
+	again.CheckpointFile = first.CheckpointFile
+	if err := again.resume(t.Context()); err != nil || again.Lost != 1 || len(again.Writer.Rejections()) != 1 {
+		t.Errorf("%d lost, rejections %q: %v", again.Lost, again.Writer.Rejections(), err)
 	}
 }
 
@@ -351,7 +351,7 @@ func TestImportReportsDanglingLinks(t *testing.T) {
 			t.Fatal(err)
 		}
 		run := newImport(t, dir, newTestNode(t, &seriestest.Memory{}, nil))
-		run.Say = t.Logf
+		run.Logf = t.Logf
 		if err := run.Run(t.Context()); err == nil && run.Lost == 0 {
 			t.Errorf("the import succeeded without %s", name)
 		}

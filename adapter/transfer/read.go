@@ -28,19 +28,19 @@ import (
 // maxFrame is more than a frame of an answer has, in bytes: a node cuts them at about 1 MiB.
 const maxFrame = 256 << 20
 
-// answer is the streamed answer to a remote-read: series in the order of their labels, each once.
-type answer struct {
-	body   io.ReadCloser
-	frames *remote.ChunkedReader
-	next   *prompb.ChunkedSeries // Of the frame that was read ahead.
-	now    *storage.ChunkSeriesEntry
-	labels labels.ScratchBuilder
-	err    error
+// readResponse is a streamed remote-read response. It yields each series once, sorted by labels.
+type readResponse struct {
+	body    io.ReadCloser
+	frames  *remote.ChunkedReader
+	next    *prompb.ChunkedSeries // Of the frame that was read ahead.
+	current *storage.ChunkSeriesEntry
+	labels  labels.ScratchBuilder
+	err     error
 }
 
 // Read asks for the samples in minT … maxT, in milliseconds, as chunks: floats, histograms and start times
 // come as they are stored. The set must be closed.
-func (n *Node) Read(ctx context.Context, minT, maxT int64, matchers []*labels.Matcher) (*answer, error) {
+func (n *Node) Read(ctx context.Context, minT, maxT int64, matchers []*labels.Matcher) (*readResponse, error) {
 	query, err := remote.ToQuery(minT, maxT, matchers, &storage.SelectHints{Start: minT, End: maxT, Func: queryable.StartTimes})
 	if err != nil {
 		return nil, err
@@ -58,13 +58,13 @@ func (n *Node) Read(ctx context.Context, minT, maxT int64, matchers []*labels.Ma
 	if kind := got.Header.Get("Content-Type"); !strings.HasPrefix(kind, "application/x-streamed-protobuf") {
 		return nil, errors.Join(fmt.Errorf("%v returned content type %.100q for a remote-read request, expected streamed chunks", n, kind), got.Body.Close())
 	}
-	a := &answer{body: got.Body, frames: remote.NewChunkedReader(got.Body, maxFrame, nil)}
-	a.ahead()
+	a := &readResponse{body: got.Body, frames: remote.NewChunkedReader(got.Body, maxFrame, nil)}
+	a.readFrame()
 	return a, nil
 }
 
-// ahead reads the next frame.
-func (a *answer) ahead() {
+// readFrame reads the next frame of the response.
+func (a *readResponse) readFrame() {
 	a.next = nil
 	var frame prompb.ChunkedReadResponse
 	switch err := a.frames.NextProto(&frame); {
@@ -79,7 +79,7 @@ func (a *answer) ahead() {
 }
 
 // Next implements storage.ChunkSeriesSet.
-func (a *answer) Next() bool {
+func (a *readResponse) Next() bool {
 	if a.next == nil || a.err != nil {
 		return false
 	}
@@ -98,30 +98,30 @@ func (a *answer) Next() bool {
 			}
 			list = append(list, chunks.Meta{MinTime: c.MinTimeMs, MaxTime: c.MaxTimeMs, Chunk: chunk})
 		}
-		a.ahead()
+		a.readFrame()
 	}
-	a.now = &storage.ChunkSeriesEntry{Lset: a.labels.Labels(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
+	a.current = &storage.ChunkSeriesEntry{Lset: a.labels.Labels(), ChunkIteratorFn: func(chunks.Iterator) chunks.Iterator {
 		return storage.NewListChunkSeriesIterator(list...)
 	}}
 	return a.err == nil
 }
 
 // At implements storage.ChunkSeriesSet.
-func (a *answer) At() storage.ChunkSeries { return a.now }
+func (a *readResponse) At() storage.ChunkSeries { return a.current }
 
 // Err implements storage.ChunkSeriesSet.
-func (a *answer) Err() error { return a.err }
+func (a *readResponse) Err() error { return a.err }
 
 // Warnings implements storage.ChunkSeriesSet.
-func (a *answer) Warnings() annotations.Annotations { return nil }
+func (a *readResponse) Warnings() annotations.Annotations { return nil }
 
 // Close lets go of the connection.
-func (a *answer) Close() error { return a.body.Close() }
+func (a *readResponse) Close() error { return a.body.Close() }
 
 // has reports whether there are series in minT … maxT, as far as indexes tell.
 func (n *Node) has(ctx context.Context, minT, maxT int64, matchers []*labels.Matcher) (bool, error) {
 	got, err := n.send(ctx, request{method: http.MethodGet, path: "api/v1/series", query: url.Values{
-		"match[]": {selector(matchers)}, "limit": {"1"}, "start": {timeText(minT)}, "end": {timeText(maxT)},
+		"match[]": {selector(matchers)}, "limit": {"1"}, "start": {formatTime(minT)}, "end": {formatTime(maxT)},
 	}})
 	if err != nil {
 		return false, err
@@ -139,7 +139,7 @@ func selector(matchers []*labels.Matcher) string {
 	return "{" + strings.Join(texts, ",") + "}"
 }
 
-// timeText is a time in milliseconds as everybody reads it.
-func timeText(millis int64) string {
+// formatTime formats a timestamp in milliseconds for an API request or a message.
+func formatTime(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02T15:04:05.999Z07:00")
 }

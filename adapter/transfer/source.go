@@ -48,8 +48,8 @@ type Block struct {
 	Meta tsdb.BlockMeta
 	// Labels are external ones, which Thanos keeps beside the series and answers with them.
 	Labels labels.Labels
-	// Left says why the block is not to be imported; "" if it is.
-	Left string
+	// SkipReason explains why the block is not imported. It is "" if the block is imported.
+	SkipReason string
 	// Redundant is set if skipping the block loses nothing.
 	Redundant bool
 
@@ -95,7 +95,7 @@ func (s Source) list(ctx context.Context, fn func(bucket.Info) error) (unreadabl
 		switch {
 		case blockDir.MatchString(e.Name()):
 			if _, err := os.Stat(filepath.Join(s.Dir, e.Name())); err != nil && e.Type() == fs.ModeSymlink {
-				unreadable = append(unreadable, &Block{Name: e.Name(), Left: fmt.Sprintf("cannot follow the symbolic link: %v", err)})
+				unreadable = append(unreadable, &Block{Name: e.Name(), SkipReason: fmt.Sprintf("cannot follow the symbolic link: %v", err)})
 				continue
 			}
 			if err := s.Bucket.List(ctx, e.Name()+"/", fn); err != nil {
@@ -103,7 +103,7 @@ func (s Source) list(ctx context.Context, fn func(bucket.Info) error) (unreadabl
 			}
 		case e.Name() != "lost+found" && mayBeDir(filepath.Join(s.Dir, e.Name())) && !s.hasHead():
 			if err := s.Bucket.List(ctx, e.Name()+"/", fn); err != nil {
-				unreadable = append(unreadable, &Block{Name: e.Name() + "/*", Left: fmt.Sprintf("cannot check the subdirectory for blocks: %v", err)})
+				unreadable = append(unreadable, &Block{Name: e.Name() + "/*", SkipReason: fmt.Sprintf("cannot check the subdirectory for blocks: %v", err)})
 			}
 		}
 	}
@@ -163,7 +163,7 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 	}
 	err = g.Wait()
 	for _, name := range folders {
-		all = append(all, &Block{Name: name + "/*", Left: "subdirectories are not imported; import each one separately"})
+		all = append(all, &Block{Name: name + "/*", SkipReason: "subdirectories are not imported; import each one separately"})
 	}
 	slices.SortFunc(all, func(a, b *Block) int {
 		return cmp.Or(cmp.Compare(a.Meta.MinTime, b.Meta.MinTime), cmp.Compare(a.Name, b.Name))
@@ -173,7 +173,7 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 			continue
 		}
 		if b.Redundant = covered(b, all); b.Redundant {
-			b.Left += "; raw blocks cover the same period"
+			b.SkipReason += "; raw blocks cover the same period"
 		}
 	}
 	return all, err
@@ -183,7 +183,7 @@ func (s Source) Blocks(ctx context.Context) ([]*Block, error) {
 func covered(b *Block, all []*Block) bool {
 	until := b.Meta.MinTime
 	for _, raw := range all {
-		if raw.Left == "" && raw.Meta.MinTime <= until && labels.Equal(raw.Labels, b.Labels) {
+		if raw.SkipReason == "" && raw.Meta.MinTime <= until && labels.Equal(raw.Labels, b.Labels) {
 			until = max(until, raw.Meta.MaxTime)
 		}
 	}
@@ -196,12 +196,12 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 		return slices.ContainsFunc(b.files, func(f bucket.Info) bool { return path.Base(f.Name) == name })
 	}
 	if !has(metaFile) {
-		b.Left = "meta.json is missing, so the block was not completely written or uploaded"
+		b.SkipReason = "meta.json is missing, so the block was not completely written or uploaded"
 		return nil
 	}
 	o, err := s.Bucket.Open(ctx, path.Join(b.Name, metaFile))
 	if errors.Is(err, bucket.ErrNotFound) {
-		b.Left = "it was deleted during the import"
+		b.SkipReason = "it was deleted during the import"
 		return nil
 	}
 	if err != nil {
@@ -216,7 +216,7 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 	}
 	var m meta
 	if err := json.Unmarshal(text, &m); err != nil {
-		b.Left = fmt.Sprintf("cannot read meta.json: %v", err)
+		b.SkipReason = fmt.Sprintf("cannot read meta.json: %v", err)
 		return nil
 	}
 	b.Meta = m.BlockMeta
@@ -230,27 +230,27 @@ func (s Source) describe(ctx context.Context, b *Block) error {
 	b.Labels = builder.Labels()
 	switch {
 	case has(deletionMark):
-		b.Left, b.Redundant = "it is marked for deletion", true
+		b.SkipReason, b.Redundant = "it is marked for deletion", true
 	case m.Version != 1:
-		b.Left = fmt.Sprintf("unsupported block version %d, expected 1", m.Version)
+		b.SkipReason = fmt.Sprintf("unsupported block version %d, expected 1", m.Version)
 	case m.Thanos.Downsample.Resolution != 0:
-		b.Left = fmt.Sprintf("it is downsampled (%ds resolution), and only blocks of raw samples can be imported", m.Thanos.Downsample.Resolution/1000)
+		b.SkipReason = fmt.Sprintf("it is downsampled (%ds resolution), and only blocks of raw samples can be imported", m.Thanos.Downsample.Resolution/1000)
 		b.downsampled = true
 	}
 	return nil
 }
 
-// copied is a block on this machine.
-type copied struct {
+// localBlock is a block in a local directory.
+type localBlock struct {
 	*Block
 	dir    string
 	remove func() error
 }
 
 // local copies a block below scratch, unless it is on this machine.
-func (s Source) local(ctx context.Context, b *Block, scratch string) (*copied, error) {
+func (s Source) local(ctx context.Context, b *Block, scratch string) (*localBlock, error) {
 	if s.Dir != "" {
-		return &copied{b, filepath.Join(s.Dir, b.Name), func() error { return nil }}, nil
+		return &localBlock{b, filepath.Join(s.Dir, b.Name), func() error { return nil }}, nil
 	}
 	dir := filepath.Join(scratch, b.Meta.ULID.String())
 	remove := func() error { return os.RemoveAll(dir) }
@@ -267,7 +267,7 @@ func (s Source) local(ctx context.Context, b *Block, scratch string) (*copied, e
 	if err := g.Wait(); err != nil {
 		return nil, errors.Join(fmt.Errorf("download: %w", err), remove())
 	}
-	return &copied{b, dir, remove}, nil
+	return &localBlock{b, dir, remove}, nil
 }
 
 func (s Source) copyFile(ctx context.Context, f bucket.Info, to string) (err error) {

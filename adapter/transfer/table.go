@@ -86,7 +86,7 @@ func (w *Writer) WriteParquet(ctx context.Context, f *ParquetFile) error {
 	}
 	for _, r := range b.Rejected {
 		w.Read.Add(int64(r.Count))
-		w.note(describeRejection(r))
+		w.recordRejection(describeRejection(r))
 	}
 	if report := b.replaced.Report(); err == nil && report != "" {
 		return fmt.Errorf("%w: %s", ErrReplacedValues, report)
@@ -154,9 +154,9 @@ func (b *tableBatch) preview(mapping string, whole bool, out io.Writer) error {
 		switch {
 		case known || len(seen) > shownSeries:
 		case len(samples) > 0:
-			fmt.Fprintf(&text, "%s %v at %s\n", appendSeries(nil, ls), samples[0].V, timeText(samples[0].T))
+			fmt.Fprintf(&text, "%s %v at %s\n", appendSeries(nil, ls), samples[0].V, formatTime(samples[0].T))
 		default:
-			fmt.Fprintf(&text, "%s histogram at %s\n", appendSeries(nil, ls), timeText(histograms[0].T))
+			fmt.Fprintf(&text, "%s histogram at %s\n", appendSeries(nil, ls), formatTime(histograms[0].T))
 		}
 		return nil
 	})

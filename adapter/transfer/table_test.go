@@ -97,7 +97,7 @@ func TestParquetTables(t *testing.T) {
 		if err == nil {
 			err = errors.Join(w.WriteParquet(t.Context(), f), f.Close())
 		}
-		got, said, rejected := fmt.Sprint(contents(t, m)), fmt.Sprint(err, w.Refused()), w.Read.Load()-w.Written.Load()
+		got, said, rejected := fmt.Sprint(contents(t, m)), fmt.Sprint(err, w.Rejections()), w.Read.Load()-w.Written.Load()
 		if got != "map["+tt.want+"]" || rejected != tt.rejected || !strings.Contains(said, tt.says) {
 			t.Errorf("%s: stored %s, rejected %d: %s", name, got, rejected, said)
 		}

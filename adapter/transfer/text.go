@@ -221,7 +221,7 @@ func (e *Export) CSV(ctx context.Context, to io.Writer) (Count, error) {
 		if math.IsInf(v, 0) { // A spreadsheet takes the sign for the start of a formula.
 			text = cell(text)
 		}
-		fields[0], fields[len(fields)-1] = timeText(t), text
+		fields[0], fields[len(fields)-1] = formatTime(t), text
 		return w.Write(fields)
 	})
 	w.Flush()
@@ -242,7 +242,7 @@ func (e *Export) labelNames(ctx context.Context) ([]string, error) {
 }
 
 func (e *Export) query() url.Values {
-	q := url.Values{"start": {timeText(e.MinT)}, "end": {timeText(e.MaxT)}}
+	q := url.Values{"start": {formatTime(e.MinT)}, "end": {formatTime(e.MaxT)}}
 	for _, matchers := range e.Selectors {
 		q.Add("match[]", selector(matchers))
 	}

@@ -189,8 +189,8 @@ func newImport(t *testing.T, dir string, n *Node) *Import {
 		t.Fatal(err)
 	}
 	return &Import{
-		Source: source, Writer: &Writer{Node: n, Requests: 3}, Scratch: t.TempDir(), Notes: filepath.Join(t.TempDir(), "notes.json"),
-		Selection: Selection{MinT: math.MinInt64, MaxT: math.MaxInt64}, Compare: true, Say: t.Logf,
+		Source: source, Writer: &Writer{Node: n, Requests: 3}, Scratch: t.TempDir(), CheckpointFile: filepath.Join(t.TempDir(), "notes.json"),
+		Selection: Selection{MinT: math.MinInt64, MaxT: math.MaxInt64}, Compare: true, Logf: t.Logf,
 	}
 }
 
@@ -282,14 +282,14 @@ func TestInterrupted(t *testing.T) {
 	if err := run.Run(ctx); err == nil {
 		t.Fatal("the import was not interrupted")
 	}
-	again := &Import{Source: run.Source, Writer: &Writer{Node: n, Requests: 1}, Selection: run.Selection, Notes: run.Notes, Say: t.Logf}
+	again := &Import{Source: run.Source, Writer: &Writer{Node: n, Requests: 1}, Selection: run.Selection, CheckpointFile: run.CheckpointFile, Logf: t.Logf}
 	if err := again.Run(t.Context()); again.Blocks != 1 || err != nil {
 		t.Fatal(again.Blocks, err)
 	}
 	if writes != 3 || again.Writer.Read.Load() != 7*600 || again.Writer.Written.Load() != 7*600 {
 		t.Errorf("%d requests, %d samples read and %d written", writes, again.Writer.Read.Load(), again.Writer.Written.Load())
 	}
-	if _, err := os.Stat(run.Notes); !os.IsNotExist(err) {
+	if _, err := os.Stat(run.CheckpointFile); !os.IsNotExist(err) {
 		t.Errorf("notes are left: %v", err)
 	}
 }
@@ -329,8 +329,8 @@ func TestBlocksOfOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, b := range blocks {
-		if says := map[string]string{raw: "", coarse: "300s", marked: "deletion", half: "meta.json is missing"}[b.Name]; !strings.Contains(b.Left, says) || (says == "") != (b.Left == "") {
-			t.Errorf("%s: left out because %q, want %q", b.Name, b.Left, says)
+		if says := map[string]string{raw: "", coarse: "300s", marked: "deletion", half: "meta.json is missing"}[b.Name]; !strings.Contains(b.SkipReason, says) || (says == "") != (b.SkipReason == "") {
+			t.Errorf("%s: left out because %q, want %q", b.Name, b.SkipReason, says)
 		}
 	}
 	if err := run.Run(t.Context()); run.Blocks != 1 || run.Lost != 1 || err != nil || run.Differences != 0 { // Only the incomplete block is lost.
@@ -391,7 +391,7 @@ func TestParquet(t *testing.T) {
 		t.Fatal(err)
 	}
 	var c comparison
-	err = c.compare(t.Context(), b, storage.NewSeriesSetFromChunkSeriesSet(sent), Add(labels.EmptyLabels()), 0, 2*from)
+	err = c.compare(t.Context(), b, storage.NewSeriesSetFromChunkSeriesSet(sent), AddLabels(labels.EmptyLabels()), 0, 2*from)
 	if c.missing+c.different > 0 || c.samples != 7*600 || errors.Join(err, sent.Close()) != nil {
 		t.Errorf("%+v: %v", c, err)
 	}

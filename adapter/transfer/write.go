@@ -31,8 +31,8 @@ type Writer struct {
 
 	dropped, overwritten atomic.Int64 // Parts of Written.
 
-	mu      sync.Mutex // Guards refused.
-	refused []string
+	mu         sync.Mutex // Guards refused.
+	rejections []string
 }
 
 // Counts returns what became of the samples that the node accepted.
@@ -40,15 +40,15 @@ func (w *Writer) Counts() Counts {
 	return Counts{Written: w.Written.Load(), Dropped: w.dropped.Load(), Overwritten: w.overwritten.Load()}
 }
 
-// Refused are answers to samples that the node does not take, some of each kind.
-func (w *Writer) Refused() []string {
+// Rejections returns examples of each kind of error with which the node rejected samples.
+func (w *Writer) Rejections() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return slices.Clone(w.refused)
+	return slices.Clone(w.rejections)
 }
 
-// maxRefused is how many answers are kept.
-const maxRefused = 10
+// maxRejections limits the number of errors that Rejections returns.
+const maxRejections = 10
 
 // Write writes a set, each series with the labels that rename makes of its own. When it returns nil, all
 // that the node takes can be read there.
@@ -146,7 +146,7 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 		header["X-Herringbone-Relabel"] = "skip" // remote.RelabelHeader.
 	}
 	answer, err := w.Node.send(ctx, request{method: http.MethodPost, path: "api/v1/write", body: m.body(), header: header})
-	var refused *answerError
+	var refused *responseError
 	if err != nil && (!errors.As(err, &refused) || refused.status != http.StatusBadRequest) {
 		return 0, err
 	}
@@ -169,7 +169,7 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 		written += count
 	}
 	if refused != nil {
-		w.note(refused.text)
+		w.recordRejection(refused.text)
 	}
 	counts := countsOf(answer.Header)
 	w.dropped.Add(counts.Dropped)
@@ -178,10 +178,10 @@ func (w *Writer) post(ctx context.Context, m *message, kinds ...string) (int64, 
 	return int64(written), nil
 }
 
-func (w *Writer) note(text string) {
+func (w *Writer) recordRejection(text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.refused) < maxRefused {
-		w.refused = append(w.refused, text)
+	if len(w.rejections) < maxRejections {
+		w.rejections = append(w.rejections, text)
 	}
 }

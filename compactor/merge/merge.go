@@ -332,7 +332,7 @@ func (w *task) kinds() map[string]catalog.Kind {
 	return kinds
 }
 
-// work is one job being run.
+// task is one job being run.
 type task struct {
 	x        *Executor
 	ctx      context.Context

@@ -79,7 +79,7 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 	r := &reading{Evaluator: e, out: out, unlabelled: e.Unlabelled(n)}
 	r.turn = sync.NewCond(&r.mu)
 	for set.Next() {
-		if err := e.Limits.Found(1); err != nil {
+		if err := e.Limits.AddSeries(1); err != nil {
 			return err
 		}
 		if len(r.found) == cap(r.found) {
@@ -185,7 +185,7 @@ func (w *worker) load(s series.Series) error {
 		return err
 	}
 	w.Running.Read(w.samples.Len())
-	if err := w.Limits.Read(w.samples.Len()); err != nil {
+	if err := w.Limits.AddSamples(w.samples.Len()); err != nil {
 		return err
 	}
 	switch {

@@ -99,10 +99,10 @@ func (q *query) Exec(ctx context.Context) *prom.Result {
 
 	about := q.description(ctx)
 	ctx, running := limits.QueryOf(ctx).Track(ctx, about)
-	res := &prom.Result{Err: limits.QueryOf(ctx).Covers(q.covers(about))}
+	res := &prom.Result{Err: limits.QueryOf(ctx).CheckRange(q.covers(about))}
 	if res.Err == nil {
 		res = q.admit(ctx, about.Tenant.Each()[0]) // A set of tenants gets no fair share of its own.
-		res.Err = limits.Ended(ctx, res.Err)
+		res.Err = limits.WrapTimeout(ctx, res.Err)
 	}
 	running.End(res.Err)
 	queryable.AddPartialWarnings(ctx, &res.Warnings)
@@ -123,7 +123,7 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 	memory.OnWait(func() { endTurn(); slot.leave() }, slot.enter)
 	defer memory.OnWait(nil, nil)
 	waited := time.Since(begin)
-	held, again := memory.Held(), limits.QueryOf(ctx).Again()
+	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	res := q.evaluate(ctx, running)
 	if isDuplicateSeriesError(res.Err) {
 		memory.Settle(held)
@@ -322,7 +322,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 		return nil, err
 	}
 	memory := queries.ReservationOf(ctx)
-	held, again := memory.Held(), limits.QueryOf(ctx).Again()
+	held, again := memory.Held(), limits.QueryOf(ctx).Checkpoint()
 	answer, err := q.fromResults(ctx, stmt, func(s *parser.EvalStmt) (columnar.Answer, error) {
 		part := c
 		part.Statement = s

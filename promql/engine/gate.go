@@ -14,8 +14,8 @@ import (
 // those that had to wait for memory, get only some of its slots: however many there are,
 // small queries go on. Tenants share both fairly.
 type gate struct {
-	slots   *work.Fair
-	large   *work.Fair
+	slots   *work.FairSemaphore
+	large   *work.FairSemaphore
 	running atomic.Int64
 }
 
@@ -23,13 +23,13 @@ type gate struct {
 const largeShare = 3
 
 func newGate(n int) *gate {
-	return &gate{slots: work.NewFair(int64(n), nil), large: work.NewFair(int64(max(n*largeShare/4, 1)), nil)}
+	return &gate{slots: work.NewFairSemaphore(int64(n), nil), large: work.NewFairSemaphore(int64(max(n*largeShare/4, 1)), nil)}
 }
 
 // enter waits for a slot and returns how many are then in use. The error is
 // that of ctx.
 func (g *gate) enter(ctx context.Context, t series.Tenant) (running int, err error) {
-	if err := g.slots.Take(ctx, t, 1); err != nil {
+	if err := g.slots.Acquire(ctx, t, 1); err != nil {
 		return 0, err
 	}
 	return int(g.running.Add(1)), nil
@@ -37,7 +37,7 @@ func (g *gate) enter(ctx context.Context, t series.Tenant) (running int, err err
 
 func (g *gate) leave(t series.Tenant) {
 	g.running.Add(-1)
-	g.slots.Give(t, 1)
+	g.slots.Release(t, 1)
 }
 
 // slot is one query's slot in a gate. It may have several goroutines, of which
@@ -72,7 +72,7 @@ func (s *slot) end() {
 // free gives up what it has.
 func (s *slot) free() {
 	if s.large {
-		s.gate.large.Give(s.tenant, 1)
+		s.gate.large.Release(s.tenant, 1)
 	}
 	if s.held {
 		s.gate.leave(s.tenant)
@@ -90,18 +90,18 @@ func (s *slot) enter(ctx context.Context) error {
 	if others {
 		return nil
 	}
-	if err := s.gate.large.Take(ctx, s.tenant, 1); err != nil {
+	if err := s.gate.large.Acquire(ctx, s.tenant, 1); err != nil {
 		return err
 	}
 	if _, err := s.gate.enter(ctx, s.tenant); err != nil {
-		s.gate.large.Give(s.tenant, 1)
+		s.gate.large.Release(s.tenant, 1)
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	needless := s.held || s.waiting > 0 || s.ended
 	if needless { // Another goroutine got one, or waits again.
-		s.gate.large.Give(s.tenant, 1)
+		s.gate.large.Release(s.tenant, 1)
 		s.gate.leave(s.tenant)
 		return nil
 	}
@@ -113,18 +113,18 @@ func (s *slot) enter(ctx context.Context) error {
 // came: if many short queries ran at once, all would end late, and would hold more memory
 // until then. After turnTime the next query begins although this one still runs, so long
 // queries and slow disks delay no others.
-type turns struct{ *work.Fair }
+type turns struct{ *work.FairSemaphore }
 
 const turnTime = 100 * time.Millisecond
 
-func newTurns() turns { return turns{work.NewFair(int64(work.Cores()), nil)} }
+func newTurns() turns { return turns{work.NewFairSemaphore(int64(work.Cores()), nil)} }
 
 // take waits for a turn. end gives it back; it may be called several times.
 func (f turns) take(ctx context.Context, t series.Tenant) (end func(), err error) {
-	if err := f.Take(ctx, t, 1); err != nil {
+	if err := f.Acquire(ctx, t, 1); err != nil {
 		return nil, err
 	}
-	free := sync.OnceFunc(func() { f.Give(t, 1) })
+	free := sync.OnceFunc(func() { f.Release(t, 1) })
 	timer := time.AfterFunc(turnTime, free)
 	return func() { timer.Stop(); free() }, nil
 }

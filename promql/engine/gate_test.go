@@ -16,7 +16,7 @@ import (
 
 func TestTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns := turns{work.NewFair(1, nil)}
+		turns := turns{work.NewFairSemaphore(1, nil)}
 		begin := time.Now()
 		take := func() func() {
 			t.Helper()

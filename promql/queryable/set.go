@@ -86,7 +86,7 @@ func (q *querier) checkSamplesKept(ctx context.Context, t series.Tenant, query s
 
 // sourceError is SourceError, and notes the status of an error that a retry may cure.
 func (s *seriesSet) sourceError(err error) error {
-	err = SourceError(limits.Ended(s.ctx, err))
+	err = SourceError(limits.WrapTimeout(s.ctx, err))
 	if errors.Is(err, tsdb.ErrNotReady) {
 		noteStatus(s.ctx, http.StatusServiceUnavailable)
 	}
@@ -126,7 +126,7 @@ func (s *seriesSet) added(found series.Series) bool {
 }
 
 func (s *seriesSet) start() error {
-	if err := limits.QueryOf(s.ctx).Selects(s.query); err != nil {
+	if err := limits.QueryOf(s.ctx).CheckSelection(s.query); err != nil {
 		return err
 	}
 	set, err := s.open(s.query)
@@ -208,7 +208,7 @@ func (it *iterator) read(s *promSeries) {
 		err = s.set.account.read(it.samples)
 	}
 	if err != nil {
-		it.fail(limits.Ended(s.set.ctx, err))
+		it.fail(limits.WrapTimeout(s.set.ctx, err))
 		return
 	}
 	if s.set.wide != nil {
@@ -593,7 +593,7 @@ func (a *account) series(ls labels.Labels) error {
 	if a == nil {
 		return nil
 	}
-	if err := a.limits.Found(1); err != nil {
+	if err := a.limits.AddSeries(1); err != nil {
 		return err
 	}
 	a.found++
@@ -628,7 +628,7 @@ func (a *account) read(s *series.Samples) error {
 		return err
 	}
 	a.running.Read(s.Len())
-	if err := a.limits.Read(s.Len()); err != nil {
+	if err := a.limits.AddSamples(s.Len()); err != nil {
 		return err
 	}
 	var n int64

@@ -583,7 +583,7 @@ func (p *Pool) Take(ctx context.Context, tenant series.Tenant) (*Session, error)
 	}
 	proc, err := p.pick(ctx, tenant)
 	if err != nil {
-		p.slots.Give(tenant, 1)
+		p.slots.Release(tenant, 1)
 		p.m.refused.Inc()
 		return nil, fmt.Errorf("wait for an SQL process: %w", err)
 	}
@@ -594,7 +594,7 @@ func (p *Pool) Take(ctx context.Context, tenant series.Tenant) (*Session, error)
 // slot waits for the right to a child. A tenant of which nobody waits may always do so: others may have filled the
 // queue.
 func (p *Pool) slot(ctx context.Context, tenant series.Tenant) error {
-	if p.slots.TryTake(tenant, 1) {
+	if p.slots.TryAcquire(tenant, 1) {
 		return nil
 	}
 	own, _ := p.slots.Waiting(tenant)
@@ -603,7 +603,7 @@ func (p *Pool) slot(ctx context.Context, tenant series.Tenant) error {
 		return series.Errorf(series.ErrOverload, "the SQL queue is full (%d running, %d waiting); try again later", p.opts.Children, n-1)
 	}
 	defer p.queue(-1)
-	if err := p.slots.Take(ctx, tenant, 1); err != nil {
+	if err := p.slots.Acquire(ctx, tenant, 1); err != nil {
 		return series.Errorf(series.ErrOverload, "%w", err)
 	}
 	return nil

@@ -71,7 +71,7 @@ func (b *Backup) now() time.Time {
 }
 
 // Run copies what is missing or corrupt in the location, and adds a restore point. A file that is
-// missing or corrupt in the store is recorded in Point.Left. After an error there is no new restore
+// missing or corrupt in the store is recorded in Point.Skipped. After an error there is no new restore
 // point, and the next run reuses the files that were copied.
 func (b *Backup) Run(ctx context.Context) (Point, error) {
 	names, err := pointNames(ctx, b.To)
@@ -93,21 +93,21 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 		if err != nil {
 			return Point{}, err
 		}
-		there, err := list(ctx, b.To, "")
+		existing, err := list(ctx, b.To, "")
 		if err != nil {
 			return Point{}, fmt.Errorf("list the backup location: %w", err)
 		}
-		p.dropMissingRanges(there)
+		p.dropMissingRanges(existing)
 		// The previous run uploaded its catalog before it listed the location, so it saw every earlier change.
-		checked := there[previous.Catalog.Name].Modified
+		checked := existing[previous.Catalog.Name].Modified
 		suspect := func(i bucket.Info) bool {
-			return b.Checksum || previous.Left[i.Name] != "" || !i.Modified.Before(checked)
+			return b.Checksum || previous.Skipped[i.Name] != "" || !i.Modified.Before(checked)
 		}
-		gone, err := b.copyFiles(ctx, e.Files, there, suspect, &p)
+		gone, err := b.copyFiles(ctx, e.Files, existing, suspect, &p)
 		if err != nil {
 			return Point{}, err
 		}
-		if attempt < attempts && slices.ContainsFunc(gone, func(name string) bool { return previous.Left[name] == "" }) {
+		if attempt < attempts && slices.ContainsFunc(gone, func(name string) bool { return previous.Skipped[name] == "" }) {
 			continue
 		}
 		p.setName(sequence + 1)
@@ -130,8 +130,8 @@ func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *expo
 		return p, nil, fmt.Errorf("export the catalog: %w", err)
 	}
 	p = Point{
-		Format: format, Store: e.store(), Timeline: cmp.Or(e.Notes[timelineNote], noTimeline), Time: b.now().Truncate(time.Millisecond),
-		Files: len(e.Files), Left: map[string]string{},
+		Format: format, Store: e.store(), Timeline: cmp.Or(e.Notes[timelineProperty], noTimeline), Time: b.now().Truncate(time.Millisecond),
+		Files: len(e.Files), Skipped: map[string]string{},
 	}
 	for _, f := range e.Files {
 		p.Bytes += f.Size
@@ -163,12 +163,12 @@ func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *expo
 
 // dropMissingRanges cuts each segment at the first range that is not in the location. Only the node
 // that owns the segment can upload that range again.
-func (p *Point) dropMissingRanges(there inventory) {
+func (p *Point) dropMissingRanges(existing inventory) {
 	for i := range p.WAL {
 		s := &p.WAL[i]
 		for n, r := range s.Ranges {
-			if err := there.check(r.Name, r.Size); err != nil {
-				p.Left[r.Name] = fmt.Sprintf("%v, so %s ends at offset %d instead of %d", err, s.name(), r.From, s.size())
+			if err := existing.check(r.Name, r.Size); err != nil {
+				p.Skipped[r.Name] = fmt.Sprintf("%v, so %s ends at offset %d instead of %d", err, s.name(), r.From, s.size())
 				s.Ranges = s.Ranges[:n]
 				break
 			}
@@ -178,16 +178,16 @@ func (p *Point) dropMissingRanges(there inventory) {
 
 // copyFiles makes sure that the location has an intact copy of each file. It returns the names of
 // files that were missing in the store.
-func (b *Backup) copyFiles(ctx context.Context, files []catalog.ExportedFile, there inventory, suspect func(bucket.Info) bool, p *Point) (gone []string, err error) {
+func (b *Backup) copyFiles(ctx context.Context, files []catalog.ExportedFile, existing inventory, suspect func(bucket.Info) bool, p *Point) (gone []string, err error) {
 	files = slices.DeleteFunc(slices.Clone(files), func(f catalog.ExportedFile) bool {
-		return there.check(f.Name, f.Size) == nil && !suspect(there[f.Name])
+		return existing.check(f.Name, f.Size) == nil && !suspect(existing[f.Name])
 	})
 	b.done.Store(0)
 	b.total.Store(0)
 	for _, f := range files {
 		b.total.Add(f.Size)
 	}
-	var mu sync.Mutex // Guards p.Left and gone.
+	var mu sync.Mutex // Guards p.Skipped and gone.
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(copiers)
 	if _, disk := b.To.(*bucket.Directory); disk {
@@ -200,13 +200,13 @@ func (b *Backup) copyFiles(ctx context.Context, files []catalog.ExportedFile, th
 			if b.interval > 0 { // This process also serves requests.
 				pace = work.NewPace(ctx, nil, nil, 1, dutyUnderLoad)
 			}
-			err := b.ensure(ctx, b.From.Files, b.To, f, there, pace)
+			err := b.ensure(ctx, b.From.Files, b.To, f, existing, pace)
 			if !errors.Is(err, ErrDamaged) {
 				return err
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			p.Left[f.Name] = "in the store, " + err.Error()
+			p.Skipped[f.Name] = "in the store, " + err.Error()
 			if errors.Is(err, bucket.ErrNotFound) {
 				gone = append(gone, f.Name)
 			}
@@ -217,10 +217,10 @@ func (b *Backup) copyFiles(ctx context.Context, files []catalog.ExportedFile, th
 	return gone, err
 }
 
-// ensure copies a file unless the destination, whose listing is there, has an intact copy.
-func (p *Progress) ensure(ctx context.Context, from Opener, to bucket.Bucket, f catalog.ExportedFile, there inventory, pace *work.Pace) error {
+// ensure copies a file unless the destination has an intact copy. existing is the listing of the destination.
+func (p *Progress) ensure(ctx context.Context, from Opener, to bucket.Bucket, f catalog.ExportedFile, existing inventory, pace *work.Pace) error {
 	transfer := CopyFile
-	if _, exists := there[f.Name]; exists {
+	if _, exists := existing[f.Name]; exists {
 		if err := CheckFile(ctx, to, f); !errors.Is(err, ErrDamaged) {
 			return err
 		}

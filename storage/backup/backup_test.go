@@ -85,7 +85,7 @@ func TestRestorePointHasCurrentAccess(t *testing.T) {
 	n, l := open(t, t.TempDir()), newLocation(t)
 	c := l.continuous(n)
 	c.step()
-	must(t, n.catalog.NoteAccess(t.Context(), "tenant/a", func(string) (string, error) { return "5y", nil }))
+	must(t, n.catalog.UpdateAccess(t.Context(), "tenant/a", func(string) (string, error) { return "5y", nil }))
 	c.step()
 	access, err := l.restore(newest).catalog.Access(t.Context(), -1)
 	if err != nil || access.Notes["tenant/a"] != "5y" {
@@ -234,7 +234,7 @@ func TestFileDamagedInTheStore(t *testing.T) {
 	name, objects := onlyFile(n).Name, filepath.Join(n.dir, "objects")
 	harms["flipped"](t, objects, name, contents(t, objects)[name])
 	l.now = l.now.Add(time.Hour)
-	if p, err := c.Step(t.Context()); err == nil || p.Left[name] == "" || c.covered().After(complete.Time.Add(time.Minute)) {
+	if p, err := c.Step(t.Context()); err == nil || p.Skipped[name] == "" || c.covered().After(complete.Time.Add(time.Minute)) {
 		t.Errorf("restore point %+v, error %v, covered until %v", p, err, c.covered())
 	}
 	r, err := restoreInto(t.Context(), l, newest, target(t.TempDir()))
@@ -311,7 +311,7 @@ func TestRemote(t *testing.T) {
 		must(t, err)
 		p, err := (&backup.Backup{From: backup.Remote(base, http.DefaultClient), To: l.Bucket}).Run(t.Context())
 		all, _ := backup.Points(t.Context(), l)
-		if broken && (err == nil || errors.Is(err, backup.ErrDamaged) || len(all) > 0) || !broken && (err != nil || p.Files != 2 || len(p.Left) > 0) {
+		if broken && (err == nil || errors.Is(err, backup.ErrDamaged) || len(all) > 0) || !broken && (err != nil || p.Files != 2 || len(p.Skipped) > 0) {
 			t.Errorf("broken connection %v: restore points %+v, error %v", broken, all, err)
 		}
 	}

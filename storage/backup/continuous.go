@@ -150,7 +150,7 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 		return nil, err
 	}
 	if !c.o.Leads() {
-		c.o.Metrics.left.Set(0)
+		c.o.Metrics.skipped.Set(0)
 		return nil, nil
 	}
 	point, err := c.backup.Run(ctx)
@@ -163,11 +163,11 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 		c.o.Log.Warn(point.unreportedWarning())
 	}
 	c.o.Metrics.last.Set(float64(point.Time.UnixMilli()) / 1000)
-	c.o.Metrics.left.Set(float64(len(point.Left)))
-	for _, why := range point.Left {
+	c.o.Metrics.skipped.Set(float64(len(point.Skipped)))
+	for _, why := range point.Skipped {
 		return &point, fmt.Errorf("the restore point is incomplete: %s", why)
 	}
-	return &point, writeNote(ctx, c.o.Catalog, newestNote, coverage{Time: point.Time, Nodes: point.Nodes, Shards: point.shardsThrough})
+	return &point, writeProperty(ctx, c.o.Catalog, newestProperty, coverage{Time: point.Time, Nodes: point.Nodes, Shards: point.shardsThrough})
 }
 
 // reportLife is how long restore points keep including the WAL of a node that has stopped reporting.
@@ -175,7 +175,7 @@ const reportLife = time.Hour
 
 func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 	began := c.backup.now()
-	store, err := c.o.Catalog.BucketNote(ctx, owner.IdentityNote)
+	store, err := c.o.Catalog.BucketProperty(ctx, owner.IdentityProperty)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 		return err
 	}
 	if c.wal == nil || c.wal.timeline != timeline {
-		if _, err := c.o.Catalog.NoteBucket(ctx, directoryPrefix+c.o.Directory, func(string) string { return c.o.Node }); err != nil {
+		if _, err := c.o.Catalog.UpdateBucketProperty(ctx, directoryPrefix+c.o.Directory, func(string) string { return c.o.Node }); err != nil {
 			return err
 		}
 		c.wal = &uploader{timeline: timeline, node: c.o.Node, dir: c.o.WALDir, log: c.o.WALName, progress: &c.backup.Progress}
@@ -192,7 +192,7 @@ func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 	if err := c.wal.upload(ctx, began); err != nil {
 		return fmt.Errorf("upload the WAL: %w", err)
 	}
-	return writeNote(ctx, c.o.Catalog, reportPrefix+c.o.Node, report{
+	return writeProperty(ctx, c.o.Catalog, reportPrefix+c.o.Node, report{
 		Format: format, Timeline: timeline, Directory: c.o.Directory, Log: c.o.WALName,
 		Through: began, Expires: c.backup.now().Add(reportLife + 2*c.o.Every), Segments: c.wal.segments,
 	})
@@ -202,7 +202,7 @@ func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 // every shard. Until a restore point includes the node, the lag counts from the newest restore point or
 // from the start of the timeline, so that a restart does not reset it.
 func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
-	text, err := c.o.Catalog.BucketNote(ctx, newestNote)
+	text, err := c.o.Catalog.BucketProperty(ctx, newestProperty)
 	if err != nil {
 		return err
 	}
@@ -236,7 +236,7 @@ func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
 // Metrics are the metrics of continuous backup.
 type Metrics struct {
 	through         atomic.Int64 // Unix milliseconds; 0 if backup is disabled.
-	last, left      prometheus.Gauge
+	last, skipped   prometheus.Gauge
 	failures, bytes prometheus.Counter
 }
 
@@ -245,7 +245,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_backup_")
 	m := &Metrics{
 		last:     f.Gauge("last_point_timestamp_seconds", "Time of the last restore point that this node created, or 0 if it has created none."),
-		left:     f.Gauge("files_left_out", "Number of files and WAL ranges omitted from the last restore point because they are missing or corrupt at the source."),
+		skipped:  f.Gauge("files_left_out", "Number of files and WAL ranges omitted from the last restore point because they are missing or corrupt at the source."),
 		failures: f.Counter("failures_total", "Total number of backup attempts that failed or produced an incomplete restore point."),
 		bytes:    f.Counter("copied_bytes_total", "Total bytes of files and WAL copied to the backup location."),
 	}

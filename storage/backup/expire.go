@@ -35,7 +35,7 @@ func expired(all []Point, now time.Time, keep time.Duration) map[string]bool {
 			gap = age - newer
 		}
 		newer = age
-		complete := p.Damage == nil && len(p.Left) == 0
+		complete := p.Damage == nil && len(p.Skipped) == 0
 		slot := p.name
 		switch {
 		case age.Abs() > keepHourly:

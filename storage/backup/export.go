@@ -13,14 +13,14 @@ import (
 	"herringbone/storage/series"
 )
 
-// export is a catalog export: its compressed bytes, and what it says about files, WALs and notes.
+// export is a catalog export: its compressed bytes, and what it says about files, WALs and bucket properties.
 type export struct {
 	catalog.Exported
 	compressed []byte
 }
 
 // store returns the identity of the store that the catalog belongs to.
-func (e *export) store() string { return e.Notes[owner.IdentityNote] }
+func (e *export) store() string { return e.Notes[owner.IdentityProperty] }
 
 // takeExport exports the catalog of a store.
 func takeExport(ctx context.Context, from Source) (*export, error) {

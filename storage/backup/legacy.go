@@ -38,7 +38,7 @@ func readLegacyPoint(ctx context.Context, b bucket.Bucket, n pointName) (Point, 
 	}
 	return Point{
 		Format: 1, Timeline: noTimeline, Time: n.time, Catalog: unchecked(old.Catalog), Files: old.Files, Bytes: old.Bytes, Rows: old.Rows,
-		Left: old.Left, name: n.name, version: old.Version,
+		Skipped: old.Left, name: n.name, version: old.Version,
 	}, nil
 }
 

@@ -76,13 +76,13 @@ func (s *Snapshot) dropUnreadable(ctx context.Context, p Part, st *stage, c *cat
 		all := damage{found: s.Findings()}
 		return all.err()
 	}
-	there, err := list(ctx, st.objects, "")
+	existing, err := list(ctx, st.objects, "")
 	if err != nil {
 		return err
 	}
 	edit := catalog.Edit{Token: "restore/unreadable"}
 	for id, f := range p.files(c.Snapshot()) {
-		if _, ok := there[f.Name]; !ok {
+		if _, ok := existing[f.Name]; !ok {
 			edit.Remove = append(edit.Remove, id)
 		}
 	}

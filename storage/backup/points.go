@@ -40,8 +40,8 @@ type Point struct {
 	Bytes   int64                `json:"bytes"` // Of files.
 	Rows    int64                `json:"rows"`  // Of files.
 	WAL     []Segment            `json:"wal,omitempty"`
-	// Left explains, by object name, what could not be backed up because it was missing or corrupt.
-	Left map[string]string `json:"left_out,omitempty"`
+	// Skipped explains, by object name, what could not be backed up because it was missing or corrupt.
+	Skipped map[string]string `json:"left_out,omitempty"`
 	// Started is when the writing process began its continuous backup. It is zero for an on-demand backup.
 	Started time.Time `json:"started,omitzero"`
 	// Unreported lists the WALs of shards that no node was uploading.

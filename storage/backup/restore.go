@@ -283,13 +283,13 @@ func checkBucket(ctx context.Context, b bucket.Bucket, place, id string) error {
 
 // checkRanges finds missing and truncated WAL ranges without reading them.
 func (s *Snapshot) checkRanges(ctx context.Context) error {
-	there, err := list(ctx, s.from, logs)
+	existing, err := list(ctx, s.from, logs)
 	if err != nil {
 		return fmt.Errorf("list WAL ranges: %w", err)
 	}
 	for _, segment := range s.WAL {
 		for _, r := range segment.Ranges {
-			_ = s.damage.collect(there.check(r.Name, r.Size))
+			_ = s.damage.collect(existing.check(r.Name, r.Size))
 		}
 	}
 	return s.checkDamage()
@@ -297,13 +297,13 @@ func (s *Snapshot) checkRanges(ctx context.Context) error {
 
 // checkFiles finds missing and truncated files before a long copy starts.
 func (s *Snapshot) checkFiles(ctx context.Context) error {
-	there, err := list(ctx, s.from, "")
+	existing, err := list(ctx, s.from, "")
 	if err != nil {
 		return fmt.Errorf("list the backup location: %w", err)
 	}
 	for _, f := range s.export.Files {
-		if s.Left[f.Name] == "" {
-			_ = s.damage.collect(there.check(f.Name, f.Size))
+		if s.Skipped[f.Name] == "" {
+			_ = s.damage.collect(existing.check(f.Name, f.Size))
 		}
 	}
 	return s.checkDamage()
@@ -327,7 +327,7 @@ func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, e
 	if err := s.checkFiles(ctx); err != nil {
 		return nil, err
 	}
-	there, err := s.removeLeftovers(ctx, st.objects)
+	existing, err := s.removeLeftovers(ctx, st.objects)
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +336,7 @@ func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, e
 	}
 	r := &Restored{Days: map[int64]int64{}}
 	err = st.run(ctx, nil, func(ctx context.Context, f catalog.ExportedFile) error {
-		return s.ensure(ctx, s.from, st.objects, f, there, nil)
+		return s.ensure(ctx, s.from, st.objects, f, existing, nil)
 	}, func(_ *storage.Store, c *catalog.Catalog) error {
 		for f := range c.Snapshot().All() {
 			r.Files++
@@ -357,7 +357,7 @@ func (s *Snapshot) fill(ctx context.Context, id string, st *stage) (*Restored, e
 // removeLeftovers deletes files of an earlier attempt that this restore point does not have, and
 // returns the listing of the bucket.
 func (s *Snapshot) removeLeftovers(ctx context.Context, objects bucket.Bucket) (inventory, error) {
-	there, err := list(ctx, objects, "")
+	existing, err := list(ctx, objects, "")
 	if err != nil {
 		return nil, err
 	}
@@ -365,12 +365,12 @@ func (s *Snapshot) removeLeftovers(ctx context.Context, objects bucket.Bucket) (
 	for _, f := range s.export.Files {
 		wanted[f.Name] = true
 	}
-	for name := range there {
+	for name := range existing {
 		if series.IsObjectName(name) && !wanted[name] {
 			if err := objects.Delete(ctx, name); err != nil {
 				return nil, err
 			}
 		}
 	}
-	return there, nil
+	return existing, nil
 }

@@ -174,7 +174,7 @@ func TestInterruptedRestore(t *testing.T) {
 		if writes > 0 { // Another node of the cluster sees only the bucket.
 			c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "other.db"), catalog.DefaultOptions(), nil)
 			must(t, err)
-			if err := owner.New(owner.Options{Catalog: c, Bucket: f.Bucket}).Check(t.Context()); !owner.Refused(err) || !strings.Contains(err.Error(), "has not finished") {
+			if err := owner.New(owner.Options{Catalog: c, Bucket: f.Bucket}).Check(t.Context()); !owner.IsOwnershipError(err) || !strings.Contains(err.Error(), "has not finished") {
 				t.Errorf("after %d writes, another node: %v", writes, err)
 			}
 			must(t, c.Close())

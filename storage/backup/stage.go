@@ -85,8 +85,8 @@ func Load(ctx context.Context, from bucket.Bucket, sel Selection) (s *Snapshot, 
 // damaged objects that have been found since.
 func (s *Snapshot) Findings() []string {
 	found := s.damage.list()
-	for _, name := range slices.Sorted(maps.Keys(s.Left)) {
-		found = append(found, "left out of the backup: "+s.Left[name])
+	for _, name := range slices.Sorted(maps.Keys(s.Skipped)) {
+		found = append(found, "left out of the backup: "+s.Skipped[name])
 	}
 	return found
 }
@@ -161,7 +161,7 @@ func (st *stage) run(ctx context.Context, pick func(*catalog.Snapshot) map[strin
 	if pick != nil {
 		picked := pick(c.Snapshot())
 		files = slices.DeleteFunc(slices.Clone(files), func(f catalog.ExportedFile) bool { return !picked[f.Name] })
-		maps.DeleteFunc(st.Left, func(name, _ string) bool { return series.IsObjectName(name) && !picked[name] })
+		maps.DeleteFunc(st.Skipped, func(name, _ string) bool { return series.IsObjectName(name) && !picked[name] })
 	}
 	if err := errors.Join(st.assembleWAL(ctx), st.transferFiles(ctx, files, transfer)); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (st *stage) transferFiles(ctx context.Context, files []catalog.ExportedFile
 	for _, f := range files {
 		g.Go(func() error {
 			defer st.done.Add(f.Size)
-			if st.Left[f.Name] != "" { // Queries that need it fail, as they did in the source.
+			if st.Skipped[f.Name] != "" { // Queries that need it fail, as they did in the source.
 				return nil
 			}
 			return st.damage.collect(transfer(ctx, f))

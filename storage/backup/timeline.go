@@ -18,16 +18,16 @@ import (
 	"herringbone/storage/series"
 )
 
-// The nodes of a store coordinate their backup through notes in the catalog, so one catalog export is
+// The nodes of a store coordinate their backup through bucket properties in the catalog, so one catalog export is
 // a consistent view of the files, the WAL positions and the uploaded WAL ranges.
 const (
-	notePrefix   = "backup/"
-	timelineNote = notePrefix + "timeline" // The ID of the current timeline.
-	newestNote   = notePrefix + "newest"   // The coverage of the newest complete restore point.
-	reportPrefix = notePrefix + "wal/"     // Followed by a node name: that node's report.
+	propertyPrefix   = "backup/"
+	timelineProperty = propertyPrefix + "timeline" // The ID of the current timeline.
+	newestProperty   = propertyPrefix + "newest"   // The coverage of the newest complete restore point.
+	reportPrefix     = propertyPrefix + "wal/"     // Followed by a node name: that node's report.
 	// directoryPrefix is followed by the ID of a data directory: the node name under which it last reported.
-	directoryPrefix = notePrefix + "directory/"
-	writtenNote     = notePrefix + "written" // The names of the latest manifests of continuous backup, one per line.
+	directoryPrefix = propertyPrefix + "directory/"
+	writtenProperty = propertyPrefix + "written" // The names of the latest manifests of continuous backup, one per line.
 )
 
 // noTimeline is the timeline of a store that has none because it still runs version 0.3.0.
@@ -36,10 +36,10 @@ var noTimeline = strings.Repeat("0", ulid.EncodedSize)
 // Timeline returns the ID of the catalog's current timeline, and starts one if there is none.
 // IDs sort by the time at which their timelines started.
 func Timeline(ctx context.Context, c *catalog.Catalog) (string, error) {
-	if id, err := c.BucketNote(ctx, timelineNote); id != "" || err != nil {
+	if id, err := c.BucketProperty(ctx, timelineProperty); id != "" || err != nil {
 		return id, err
 	}
-	return c.NoteBucket(ctx, timelineNote, func(id string) string {
+	return c.UpdateBucketProperty(ctx, timelineProperty, func(id string) string {
 		if id == "" {
 			return strings.ToLower(ulid.Make().String())
 		}
@@ -51,7 +51,7 @@ func Timeline(ctx context.Context, c *catalog.Catalog) (string, error) {
 // far. Call it whenever WAL names or positions may change their meaning: on restore, migration and
 // rebuild. It is idempotent.
 func EndTimeline(ctx context.Context, c *catalog.Catalog) error {
-	return c.DeleteBucketNotes(ctx, notePrefix)
+	return c.DeleteBucketProperties(ctx, propertyPrefix)
 }
 
 // report is what one node has uploaded of its WAL.
@@ -76,12 +76,12 @@ type coverage struct {
 	Shards time.Time `json:"shards,omitzero"`
 }
 
-func writeNote(ctx context.Context, c *catalog.Catalog, name string, value any) error {
+func writeProperty(ctx context.Context, c *catalog.Catalog, name string, value any) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	_, err = c.NoteBucket(ctx, name, func(string) string { return string(text) })
+	_, err = c.UpdateBucketProperty(ctx, name, func(string) string { return string(text) })
 	return err
 }
 
@@ -92,13 +92,13 @@ func writeNote(ctx context.Context, c *catalog.Catalog, name string, value any) 
 func (p *Point) addReports(e *export, shards int, replicated bool) error {
 	p.Nodes = map[string]time.Time{}
 	reported, through := map[string]bool{}, map[string]time.Time{} // By WAL name.
-	for _, note := range slices.Sorted(maps.Keys(e.Notes)) {
-		node, ok := strings.CutPrefix(note, reportPrefix)
+	for _, property := range slices.Sorted(maps.Keys(e.Notes)) {
+		node, ok := strings.CutPrefix(property, reportPrefix)
 		if !ok {
 			continue
 		}
 		var r report
-		if err := json.Unmarshal([]byte(e.Notes[note]), &r); err != nil {
+		if err := json.Unmarshal([]byte(e.Notes[property]), &r); err != nil {
 			return fmt.Errorf("read the WAL report of node %s: %w", node, err)
 		}
 		if r.Format > format {
@@ -165,7 +165,7 @@ func Forget(ctx context.Context, c *catalog.Catalog, node string) error {
 // WAL will be flushed under the reported name, so replaying it would undo later deletes and overwrites.
 // Every node that shares a catalog must call it before it serves, even if it has no backup configured.
 func TakeName(ctx context.Context, c *catalog.Catalog, node, directory string) error {
-	previous, err := c.BucketNote(ctx, directoryPrefix+directory)
+	previous, err := c.BucketProperty(ctx, directoryPrefix+directory)
 	if err == nil && previous != "" && previous != node {
 		err = expireReport(ctx, c, previous, func(r report) bool { return r.Directory == directory })
 	}
@@ -177,7 +177,7 @@ func TakeName(ctx context.Context, c *catalog.Catalog, node, directory string) e
 
 func expireReport(ctx context.Context, c *catalog.Catalog, node string, obsolete func(report) bool) error {
 	var invalid error
-	_, err := c.NoteBucket(ctx, reportPrefix+node, func(text string) string {
+	_, err := c.UpdateBucketProperty(ctx, reportPrefix+node, func(text string) string {
 		if text == "" {
 			return text
 		}
@@ -206,12 +206,12 @@ func continuousOnly(all []pointName) []pointName {
 	return slices.DeleteFunc(slices.Clone(all), func(n pointName) bool { return n.onDemand })
 }
 
-// recordedPoints is the number of names in writtenNote. Some may belong to manifests that failed to upload.
+// recordedPoints is the number of names in writtenProperty. Some may belong to manifests that failed to upload.
 const recordedPoints = 32
 
-// recordPoint notes the name of a manifest before it is written, so that checkFork recognizes it.
+// recordPoint records the name of a manifest before it is written, so that checkFork recognizes it.
 func recordPoint(ctx context.Context, c *catalog.Catalog, name string) error {
-	_, err := c.NoteBucket(ctx, writtenNote, func(text string) string {
+	_, err := c.UpdateBucketProperty(ctx, writtenProperty, func(text string) string {
 		names := append(strings.Fields(text), name)
 		return strings.Join(names[max(0, len(names)-recordedPoints):], "\n")
 	})
@@ -223,7 +223,7 @@ var errForked = errors.New("the timeline has a restore point that this catalog d
 // checkFork returns errForked if another copy of the catalog, such as the original of a disk snapshot, has
 // continued the timeline of p. Both copies may notice, and the one that started first keeps the timeline.
 func checkFork(ctx context.Context, b bucket.Bucket, all []pointName, p *Point, e *export) error {
-	written, known := strings.Fields(e.Notes[writtenNote]), int64(0)
+	written, known := strings.Fields(e.Notes[writtenProperty]), int64(0)
 	for _, n := range slices.Backward(all) {
 		switch {
 		case n.timeline != p.Timeline || n.sequence < known:
@@ -294,7 +294,7 @@ func outdatedCopy(all []pointName) (current pointName, ok bool) {
 // missedPoint returns the time of the timeline's last continuous restore point if the exported catalog did not
 // write it, which makes the catalog an outdated copy. Otherwise it returns the zero time.
 func missedPoint(all []pointName, timeline string, e *export) time.Time {
-	written := strings.Fields(e.Notes[writtenNote])
+	written := strings.Fields(e.Notes[writtenProperty])
 	var oldest pointName // The catalog has no record of restore points before this one.
 	if len(written) > 0 {
 		oldest, _ = parsePointName(written[0])

@@ -104,13 +104,13 @@ func (u *uploader) uploadSegment(ctx context.Context, s *Segment, now time.Time,
 		}
 		s.Ranges = append(s.Ranges, r)
 	}
-	there, err := list(ctx, u.to, prefix)
+	existing, err := list(ctx, u.to, prefix)
 	if err != nil {
 		return err
 	}
 	for i, r := range s.Ranges {
-		if seen, ok := u.modified[r.Name]; there.check(r.Name, r.Size) == nil && (!ok || seen.Equal(there[r.Name].Modified)) {
-			modified[r.Name] = there[r.Name].Modified
+		if seen, ok := u.modified[r.Name]; existing.check(r.Name, r.Size) == nil && (!ok || seen.Equal(existing[r.Name].Modified)) {
+			modified[r.Name] = existing[r.Name].Modified
 			continue
 		}
 		// The same bytes under the same name also repair earlier restore points.

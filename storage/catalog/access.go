@@ -9,7 +9,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// Access is what is noted of tenants and tokens: texts by name, of which the catalog knows nothing.
+// Access holds the tenant and token records, by key. The catalog does not interpret them.
 type Access struct {
 	Version int64 // Grows with each change.
 	Notes   map[string]string
@@ -72,7 +72,8 @@ func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err
 	return a, err
 }
 
-// Access returns what is noted. Its Notes are nil if that is of the version known still; -1 is none.
+// Access returns the tenant and token records. Notes is nil if the version is still known; pass -1 to always
+// read them.
 func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error) {
 	err = c.db.Look(ctx, func(t *transaction) error {
 		a, err = readAccess(ctx, t, known)
@@ -84,10 +85,10 @@ func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error)
 	return a, nil
 }
 
-// NoteAccess changes what is noted under a name: change gets what is there and returns what is to be; "" is
-// nothing. Of several callers at once, each sees what the one before it has noted. change may be called
-// several times, also when it has succeeded before. Its error is returned, and then nothing has changed.
-func (c *Catalog) NoteAccess(ctx context.Context, name string, change func(old string) (string, error)) error {
+// UpdateAccess atomically replaces the record with the given name. change receives the current value and returns
+// the new one; "" means no record. change may be called several times, even after it has succeeded. If it fails,
+// its error is returned and nothing changes.
+func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old string) (string, error)) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	var refused error

@@ -10,10 +10,10 @@ import (
 	"herringbone/storage/human"
 )
 
-// BucketNote returns what is noted of the bucket under a name, "" if nothing is.
-func (c *Catalog) BucketNote(ctx context.Context, name string) (value string, err error) {
+// BucketProperty returns the value of a bucket property, or "" if it is not set.
+func (c *Catalog) BucketProperty(ctx context.Context, name string) (value string, err error) {
 	err = c.db.Look(ctx, func(t *transaction) error {
-		value, err = bucketNote(ctx, t, name)
+		value, err = readBucketProperty(ctx, t, name)
 		return err
 	})
 	if err != nil {
@@ -22,7 +22,7 @@ func (c *Catalog) BucketNote(ctx context.Context, name string) (value string, er
 	return value, nil
 }
 
-func bucketNote(ctx context.Context, t *transaction, name string) (value string, err error) {
+func readBucketProperty(ctx context.Context, t *transaction, name string) (value string, err error) {
 	err = t.QueryRow(ctx, `SELECT value FROM bucket WHERE name = ?`, name).Scan(&value)
 	if errors.Is(err, sql.ErrNoRows) {
 		return "", nil
@@ -30,29 +30,28 @@ func bucketNote(ctx context.Context, t *transaction, name string) (value string,
 	return value, err
 }
 
-func writeBucketNote(ctx context.Context, t *transaction, name, value string) error {
+func writeBucketProperty(ctx context.Context, t *transaction, name, value string) error {
 	_, err := t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?) ON CONFLICT (name) DO UPDATE SET value = excluded.value`, name, value)
 	return err
 }
 
-// NoteBucket changes what is noted of the bucket under a name: change gets what is there
-// and returns what is to be. It returns that. Of several callers at once, each sees what the
-// one before it has noted; change may be called several times.
-func (c *Catalog) NoteBucket(ctx context.Context, name string, change func(old string) string) (value string, err error) {
+// UpdateBucketProperty atomically replaces a bucket property and returns its new value. change receives the
+// current value and returns the new one. It may be called several times.
+func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	err = c.db.Change(ctx, func(t *transaction) error {
 		if _, err := lockState(ctx, t); err != nil {
 			return err
 		}
-		old, err := bucketNote(ctx, t, name)
+		old, err := readBucketProperty(ctx, t, name)
 		if err != nil {
 			return err
 		}
 		if value = change(old); value == old {
 			return nil
 		}
-		return writeBucketNote(ctx, t, name, value)
+		return writeBucketProperty(ctx, t, name, value)
 	})
 	if err != nil {
 		return "", fmt.Errorf("save bucket property %s: %w", name, err)

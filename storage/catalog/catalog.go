@@ -46,9 +46,9 @@ type Catalog struct {
 	current atomic.Pointer[Snapshot] // nil until the first refresh.
 	away    atomic.Pointer[error]    // See Away.
 
-	noted   sync.Mutex    // Guards holders and changed.
-	holders []Holder      // See Holders.
-	changed chan struct{} // See Changed; nil: nobody waits.
+	holdersMu sync.Mutex    // Guards holders and changed.
+	holders   []Holder      // See Holders.
+	changed   chan struct{} // See Changed; nil: nobody waits.
 
 	starting sync.Mutex // Held throughout Await.
 
@@ -57,10 +57,10 @@ type Catalog struct {
 	publishing sync.Mutex // Guards changes of current.
 
 	behind    atomic.Int64 // The version that the database went back from; 0: nothing is to be restored.
-	restoring sync.Mutex   // Held throughout restore.
+	restoring sync.Mutex   // Held throughout recoverLostCommits.
 	own       ownHistory
 	rejected  atomic.Pointer[error] // Why this process no longer uses the catalog. See reject.
-	restored  chan restoration      // For Follow, to be logged.
+	restored  chan failoverReport   // For Follow, to be logged.
 	refusals  chan []error          // Likewise.
 }
 
@@ -164,7 +164,7 @@ func ReachPostgres(ctx context.Context, url string) (place string, err error) {
 	return db.Place, errors.Join(db.Reach(ctx), db.Close())
 }
 
-// open closes db after an error.
+// openDatabase opens the catalog in db. It closes db after an error.
 func openDatabase(ctx context.Context, db *database, o Options, reg prometheus.Registerer) (*Catalog, error) {
 	c := newCatalog(db, o, reg)
 	if err := c.start(ctx); err != nil && !(o.Later && errors.Is(err, ErrUnavailable)) {
@@ -176,9 +176,9 @@ func openDatabase(ctx context.Context, db *database, o Options, reg prometheus.R
 func newCatalog(db *database, o Options, reg prometheus.Registerer) *Catalog {
 	db.shared, db.away = db.shared || o.Shared, o.Away
 	if o.Away != nil {
-		db.patience, db.silence = patience, mostSilence
+		db.patience, db.silence = patience, responseTimeout
 	}
-	c := &Catalog{db: db, opts: o, metrics: newMetrics(reg), restored: make(chan restoration, 1), refusals: make(chan []error, 1)}
+	c := &Catalog{db: db, opts: o, metrics: newMetrics(reg), restored: make(chan failoverReport, 1), refusals: make(chan []error, 1)}
 	c.own.settled = o.Commits
 	c.metadata = newMetadataCache(o.MetadataCacheBytes, o.MetadataSeenEvery)
 	return c

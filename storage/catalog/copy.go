@@ -163,7 +163,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 	var columns []string
 	var places [][]any
 	err := from.db.Look(ctx, func(t *transaction) (err error) {
-		if columns, places, err = read(ctx, t, &sum{}, `SELECT * FROM leases WHERE `+ofPlaces); err != nil {
+		if columns, places, err = read(ctx, t, &sum{}, `SELECT * FROM leases WHERE `+replicaLeases); err != nil {
 			return err
 		}
 		for _, name := range states {
@@ -361,8 +361,8 @@ const begun = "transfer"
 // Places in a cluster are leases that nodes have for good, also while they are stopped: they are
 // copied. The others end with the nodes that have them.
 const (
-	ofPlaces = `name LIKE 'replica/%'`
-	ofNodes  = `name NOT LIKE 'replica/%'`
+	replicaLeases = `name LIKE 'replica/%'`
+	nodeLeases    = `name NOT LIKE 'replica/%'`
 )
 
 // leases returns the sum of all leases but that of Copy, which changes whenever a node
@@ -371,7 +371,7 @@ func (d *CopyEnd) leases(ctx context.Context) (sum, error) {
 	var s sum
 	err := d.db.Look(ctx, func(t *transaction) error {
 		var running int
-		if err := t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE expires_at > `+t.Now()+` AND `+ofNodes).Scan(&running); err != nil {
+		if err := t.QueryRow(ctx, `SELECT count(*) FROM leases WHERE expires_at > `+t.Now()+` AND `+nodeLeases).Scan(&running); err != nil {
 			return err
 		}
 		if running > 0 {

@@ -34,7 +34,7 @@ var migrations embed.FS
 // outside the file that makes one is understood by SQLite and PostgreSQL.
 type database struct {
 	Place string  // For people, without secrets.
-	Write *sql.DB // Transactions begun here exclude each other, or wait in rows.LockState.
+	Write *sql.DB // Transactions begun here exclude each other, or wait in lockState.
 	Read  *sql.DB
 	// migrator is goose's name of the dialect.
 	migrator goose.Dialect
@@ -53,11 +53,10 @@ type database struct {
 	// silence is how long nothing may be heard of a server in a transaction.
 	silence time.Duration
 	away    func() error // See Options.Away.
-	// valuesAtOnce is how many values Tx.Insert gives to a statement, if they are more than a
-	// row's.
-	valuesAtOnce int
-	now          string      // See Tx.Now.
-	migrated     atomic.Bool // By Migrate: before, there is no transaction.
+	// maxInsertValues is how many values transaction.Insert passes to one statement, unless a single row has more.
+	maxInsertValues int
+	now             string      // See transaction.Now.
+	migrated        atomic.Bool // By Migrate: before, there is no transaction.
 	// classify gives an error of the driver its class.
 	classify func(error) error
 	// Damage asks the database to check itself, quickly or thoroughly, and returns what
@@ -98,7 +97,7 @@ func (d *database) MigrateTo(ctx context.Context, version int64) error {
 		return fmt.Errorf("migrate schema from version %d to %d: %w", current, version, d.classify(classifyScan(err)))
 	}
 	if len(done) > 0 {
-		d.notePrograms(ctx, current)
+		d.recordReleases(ctx, current)
 	}
 	d.migrated.Store(true)
 	return nil
@@ -120,9 +119,9 @@ func (d *database) migrations() (*goose.Provider, error) {
 	return p, nil
 }
 
-// notePrograms writes beside each migration after the version from which program has applied it. It
-// is only for the text of tooNew, so the catalog is as good without it.
-func (d *database) notePrograms(ctx context.Context, from int64) {
+// recordReleases records which release applied each migration after version from. Only the message of tooNew
+// uses this, so failures are harmless.
+func (d *database) recordReleases(ctx context.Context, from int64) {
 	_, _ = d.Write.ExecContext(ctx, `ALTER TABLE goose_db_version ADD COLUMN program TEXT`) // It may be there.
 	_, _ = d.Write.ExecContext(ctx, d.placeholders(`UPDATE goose_db_version SET program = ? WHERE version_id > ?`), version.Version, from)
 }
@@ -472,7 +471,7 @@ func (t *transaction) Insert(ctx context.Context, in Insertion) error {
 	if in.Rows == 0 {
 		return nil
 	}
-	in.page = max(1, t.db.valuesAtOnce/len(in.Row(0)))
+	in.page = max(1, t.db.maxInsertValues/len(in.Row(0)))
 	for from := 0; from < in.Rows; from += in.page {
 		if err := t.insert(ctx, &in, from, min(from+in.page, in.Rows)); err != nil {
 			return err

@@ -16,7 +16,7 @@ import (
 
 // This file writes a whole catalog as text, and makes a database of that again.
 //
-// It is lines of JSON: a Header; for each table its name and columns, then an array a row;
+// It is lines of JSON: a dumpHeader; for each table its name and columns, then an array a row;
 // in the end the number of rows. FORMAT.md has it in full.
 
 // dumpHeader is the first line.
@@ -27,27 +27,27 @@ type dumpHeader struct {
 	At      int64 `json:"at"`      // Time in milliseconds.
 }
 
-// format is the version of these lines.
+// dumpFormat is the version of the export format.
 const dumpFormat = 1
 
-// section begins a table. The last one has no table, and the number of all rows.
+// dumpSection starts a table. The last section has no table, and holds the total number of rows.
 type dumpSection struct {
 	Table   string   `json:"table,omitempty"`
 	Columns []string `json:"columns,omitempty"`
 	Rows    int64    `json:"rows,omitempty"`
 }
 
-// tables are all of a catalog. Of leases only places in a cluster are written.
+// dumpTables lists all tables of a catalog. Of the leases, only replica slots are exported.
 var dumpTables = []string{
 	"catalog_state", "tables_state", "tombstones_state", "access_state", "bucket", "leases", "access",
 	"files", "tables", "tombstones", "wal_positions", "commits", "suspects", "quarantine", "metadata", "usage",
 	"rule_groups_state", "rule_groups", "rule_checkpoints",
 }
 
-var errCut = errors.New("unexpected end of file")
+var errTruncatedDump = errors.New("unexpected end of file")
 
-// readDump makes a new SQLite database, in a file that is not there yet, of what Write wrote.
-// Damage wraps series.ErrCorrupt.
+// readDump creates a SQLite database at path, which must not exist, from the output of writeDump. Errors for
+// corrupt input wrap series.ErrCorrupt.
 func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err error) {
 	defer func() {
 		if err != nil {
@@ -80,9 +80,9 @@ func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err 
 func next(lines *json.Decoder, to any) error {
 	err := lines.Decode(to)
 	if errors.Is(err, io.EOF) {
-		err = errCut
+		err = errTruncatedDump
 	}
-	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) || errors.Is(err, errCut) || errors.Is(err, io.ErrUnexpectedEOF) {
+	if syntax := (*json.SyntaxError)(nil); errors.As(err, &syntax) || errors.Is(err, errTruncatedDump) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return series.Errorf(series.ErrCorrupt, "dump is corrupt: %w", err)
 	}
 	return err
@@ -224,7 +224,7 @@ type Exported struct {
 	Version int64 // Of the last commit.
 	Files   []ExportedFile
 	Logs    map[string]uint64 // The last segment that is in files, by the name of the log.
-	Notes   map[string]string // See Catalog.BucketNote.
+	Notes   map[string]string // See Catalog.BucketProperty.
 }
 
 // ExportedFile is a live file.

@@ -165,7 +165,7 @@ var errRecommit = errors.New("the catalog database has lost recent commits")
 
 // staleError means that the database lacks a commit that no node can repeat.
 type staleError struct {
-	mark string // The value of staleNote.
+	mark string // The value of staleProperty.
 	lost OwnCommit
 }
 
@@ -231,7 +231,7 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 			if err != nil {
 				return err
 			}
-			_, err = t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?), (?, ?) ON CONFLICT (name) DO NOTHING`, staleNote, stale.mark, lostNote, string(lost))
+			_, err = t.Exec(ctx, `INSERT INTO bucket (name, value) VALUES (?, ?), (?, ?) ON CONFLICT (name) DO NOTHING`, staleProperty, stale.mark, lostProperty, string(lost))
 			return err
 		})
 		if err != nil {

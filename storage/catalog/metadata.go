@@ -24,7 +24,7 @@ func (c *Catalog) PutMetadata(ctx context.Context, tenant series.Tenant, list []
 	if len(news) == 0 {
 		return nil
 	}
-	if err := c.writeMetadata(ctx, saidAt(tenant, news, now.UnixMilli())); err != nil {
+	if err := c.writeMetadata(ctx, observedAt(tenant, news, now.UnixMilli())); err != nil {
 		return fmt.Errorf("store metadata for %s: %w", human.Count(len(news), "metric"), err)
 	}
 	c.metrics.metadataBytes.Set(float64(c.metadata.Stored(tenant, news, now.UnixMilli())))
@@ -32,7 +32,7 @@ func (c *Catalog) PutMetadata(ctx context.Context, tenant series.Tenant, list []
 }
 
 // writeMetadata leaves out what the database refuses.
-func (c *Catalog) writeMetadata(ctx context.Context, list []saidMetadata) error {
+func (c *Catalog) writeMetadata(ctx context.Context, list []observedMetadata) error {
 	var refused []error
 	err := c.db.Change(ctx, func(t *transaction) (err error) {
 		if refused, err = writeMetadata(ctx, t, list); err != nil {
@@ -215,7 +215,7 @@ func (c *metadataCache) shrink() {
 	}
 }
 
-// overlaySightings puts the times that are newer than those on disk.
+// Overlay updates sightings with the cached times that are newer than the stored ones.
 func (c *metadataCache) Overlay(tenant series.Tenant, sightings []Sighting) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -239,31 +239,31 @@ func (k metadataKey) clone() metadataKey {
 // waitingMetadata is what was said of metrics and is not in the database yet. All methods may be
 // called from any goroutine.
 type waitingMetadata struct {
-	mu    sync.Mutex     // Guards what follows.
-	list  []saidMetadata // In the order of Add.
+	mu    sync.Mutex         // Guards what follows.
+	list  []observedMetadata // In the order of Add.
 	bytes int64
 }
 
-// saidMetadata is something that was said of a metric.
-type saidMetadata struct {
+// observedMetadata is metadata that was received for a metric, with the times of its first and last receipt.
+type observedMetadata struct {
 	key         metadataKey
 	first, last int64 // Milliseconds.
 }
 
-// saidAt is a list as it was said at one time. The texts are the caller's.
-func saidAt(tenant series.Tenant, list []series.Metadata, at int64) []saidMetadata {
-	out := make([]saidMetadata, len(list))
+// observedAt returns a list of metadata as received at one time. The strings still belong to the caller.
+func observedAt(tenant series.Tenant, list []series.Metadata, at int64) []observedMetadata {
+	out := make([]observedMetadata, len(list))
 	for i := range list {
-		out[i] = saidMetadata{key: metadataKey{tenant: tenant, Metadata: list[i]}, first: at, last: at}
+		out[i] = observedMetadata{key: metadataKey{tenant: tenant, Metadata: list[i]}, first: at, last: at}
 	}
 	return out
 }
 
 // merge returns what is in a list once each, sorted: a statement cannot write a row twice, and
 // nodes that write the same ones do so in one order, so that none waits for another in a circle.
-func merge(list []saidMetadata) []saidMetadata {
+func merge(list []observedMetadata) []observedMetadata {
 	list = slices.Clone(list)
-	slices.SortFunc(list, func(a, b saidMetadata) int {
+	slices.SortFunc(list, func(a, b observedMetadata) int {
 		return cmp.Or(cmp.Compare(a.key.tenant, b.key.tenant), cmp.Compare(a.key.Metric, b.key.Metric),
 			cmp.Compare(a.key.Type, b.key.Type), cmp.Compare(a.key.Help, b.key.Help), cmp.Compare(a.key.Unit, b.key.Unit))
 	})
@@ -289,7 +289,7 @@ func (w *waitingMetadata) Full(most int64) bool {
 func (w *waitingMetadata) Add(tenant series.Tenant, list []series.Metadata, at int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, s := range saidAt(tenant, list, at) {
+	for _, s := range observedAt(tenant, list, at) {
 		s.key = s.key.clone()
 		w.list = append(w.list, s)
 		w.bytes += s.key.bytes()
@@ -297,7 +297,7 @@ func (w *waitingMetadata) Add(tenant series.Tenant, list []series.Metadata, at i
 }
 
 // All returns what waits. It is not to be changed.
-func (w *waitingMetadata) All() []saidMetadata {
+func (w *waitingMetadata) All() []observedMetadata {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clip(w.list)
@@ -315,7 +315,7 @@ func (w *waitingMetadata) Done(n int) {
 
 // overlaySightings adds what waited, which All returned before sightings were read: only of one
 // metric unless metric is "".
-func overlaySightings(list []saidMetadata, tenant series.Tenant, metric string, sightings []Sighting) []Sighting {
+func overlaySightings(list []observedMetadata, tenant series.Tenant, metric string, sightings []Sighting) []Sighting {
 	if len(list) == 0 {
 		return sightings
 	}
@@ -340,7 +340,7 @@ func overlaySightings(list []saidMetadata, tenant series.Tenant, metric string, 
 
 // writeMetadata writes what was said of metrics, which it sorts. Rows that the database refuses are
 // left out and returned as errors.
-func writeMetadata(ctx context.Context, t *transaction, list []saidMetadata) (refused []error, err error) {
+func writeMetadata(ctx context.Context, t *transaction, list []observedMetadata) (refused []error, err error) {
 	list = merge(list)
 	err = t.Insert(ctx, Insertion{
 		Into: `metadata (tenant, metric, variant, type, help, unit, first_seen, last_seen, long_metric)`,

@@ -35,7 +35,7 @@ func metadataSize(list []series.Metadata) (size int64) {
 }
 
 // trimMetadata removes the least recently sent metadata of the tenants in list that are over their bound.
-func (c *Catalog) trimMetadata(ctx context.Context, t *transaction, list []saidMetadata) error {
+func (c *Catalog) trimMetadata(ctx context.Context, t *transaction, list []observedMetadata) error {
 	done := map[series.Tenant]bool{}
 	for _, s := range list {
 		tenant := s.key.tenant

@@ -16,13 +16,13 @@ import (
 
 // Names of rows in the bucket table.
 const (
-	epochNote    = "epoch"
-	restoredNote = "restored"
-	staleNote    = "stale"
-	// lostNote is the OwnCommit, as JSON, whose loss made the catalog stale.
-	lostNote = staleNote + "/commit"
-	// recoveredNote is the version of the latest recovery from lost commits.
-	recoveredNote = "recovered"
+	epochProperty    = "epoch"
+	restoredProperty = "restored"
+	staleProperty    = "stale"
+	// lostProperty is the OwnCommit, as JSON, whose loss made the catalog stale.
+	lostProperty = staleProperty + "/commit"
+	// recoveredProperty is the version of the latest recovery from lost commits.
+	recoveredProperty = "recovered"
 )
 
 // ErrWrongHistory means that a catalog is not the continuation of the one that a node has been using.
@@ -38,7 +38,7 @@ type Position struct {
 	Version int64 `json:"version"`
 
 	stale string // Why a node marked the catalog as stale. Empty if none did.
-	lost  string // The value of lostNote.
+	lost  string // The value of lostProperty.
 }
 
 // staleError returns the error for a catalog that is marked as stale.
@@ -69,7 +69,7 @@ func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err e
 	const note = `coalesce((SELECT value FROM bucket WHERE name = ?), '')`
 	var epoch, restored string
 	err = t.QueryRow(ctx, `SELECT version, `+note+`, `+note+`, `+note+`, `+note+`, `+note+` FROM catalog_state WHERE id = 1`,
-		owner.IdentityNote, staleNote, lostNote, epochNote, restoredNote).Scan(&p.Version, &p.Store, &p.stale, &p.lost, &epoch, &restored)
+		owner.IdentityProperty, staleProperty, lostProperty, epochProperty, restoredProperty).Scan(&p.Version, &p.Store, &p.stale, &p.lost, &epoch, &restored)
 	if errors.Is(err, sql.ErrNoRows) {
 		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: its state is missing")
 	}
@@ -80,7 +80,7 @@ func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err e
 		p.Restored, err = strconv.ParseInt(cmp.Or(restored, "0"), 10, 64)
 	}
 	if err != nil {
-		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", epochNote, restoredNote, err)
+		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", epochProperty, restoredProperty, err)
 	}
 	return p, nil
 }
@@ -93,21 +93,21 @@ func (c *Catalog) StartEpoch(ctx context.Context) error {
 }
 
 func (c *Catalog) startEpoch(ctx context.Context) (string, error) {
-	epoch, err := c.NoteBucket(ctx, epochNote, func(old string) string {
+	epoch, err := c.UpdateBucketProperty(ctx, epochProperty, func(old string) string {
 		previous, _ := strconv.ParseInt(old, 10, 64) // A missing or corrupt value counts as 0.
 		return strconv.FormatInt(max(previous+1, time.Now().UnixMilli()), 10)
 	})
 	if err != nil {
 		return "", err
 	}
-	return epoch, c.DeleteBucketNotes(ctx, staleNote)
+	return epoch, c.DeleteBucketProperties(ctx, staleProperty)
 }
 
 // MarkRestored starts an epoch in which no earlier WAL may be replayed.
 func (c *Catalog) MarkRestored(ctx context.Context) error {
 	epoch, err := c.startEpoch(ctx)
 	if err == nil {
-		_, err = c.NoteBucket(ctx, restoredNote, func(string) string { return epoch })
+		_, err = c.UpdateBucketProperty(ctx, restoredProperty, func(string) string { return epoch })
 	}
 	return err
 }

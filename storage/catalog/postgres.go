@@ -31,10 +31,10 @@ const (
 	connectTimeout      = 5 * time.Second
 	// patience is as long as SQLite waits for other writers.
 	patience = 10 * time.Second
-	// mostSilence is longer than any statement takes.
-	mostSilence = time.Minute
-	// valuesAtOnce is below 65,535, the most parameters that a statement has.
-	valuesAtOnce = 16_000
+	// responseTimeout is longer than any statement takes.
+	responseTimeout = time.Minute
+	// maxInsertValues is below 65,535, the maximum number of parameters of a statement.
+	maxInsertValues = 16_000
 )
 
 // sessionSettings hold for every connection. Commits wait for one another as long as
@@ -74,7 +74,7 @@ func connectPostgres(url string) (*database, error) {
 		Place:     fmt.Sprintf("%s on PostgreSQL at %s:%d", config.Database, config.Host, config.Port),
 		shared:    true,
 		listening: config,
-		Write:     db, Read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: mostSilence, valuesAtOnce: valuesAtOnce, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
+		Write:     db, Read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: responseTimeout, maxInsertValues: maxInsertValues, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
 		// The transactions of the catalog lock its state row first, and then must see what
 		// was committed while they waited.
 		writing: &sql.TxOptions{Isolation: sql.LevelReadCommitted},

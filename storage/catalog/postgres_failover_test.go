@@ -174,14 +174,14 @@ func TestDatabaseWentBack(t *testing.T) {
 	}
 }
 
-// TestWentBackDuringRestore: restore looks at the database, too, and may find that it has gone
+// TestWentBackDuringRestore: recovery looks at the database, too, and may find that it has gone
 // back once more.
 func TestWentBackDuringRestore(t *testing.T) {
 	c := &Catalog{}
 	c.restoring.Lock()
 	defer c.restoring.Unlock()
-	c.wentBack(7)
-	c.wentBack(5)
+	c.markDiverged(7)
+	c.markDiverged(5)
 	if got := c.behind.Load(); got != 7 {
 		t.Errorf("back from version %d, want 7", got)
 	}

@@ -11,8 +11,8 @@ import (
 // IsShardLog reports whether a WAL is shared by the replicas of a shard, rather than private to one node.
 func IsShardLog(log string) bool { return ofCluster(log) }
 
-// DeleteBucketNotes deletes the notes whose names start with prefix.
-func (c *Catalog) DeleteBucketNotes(ctx context.Context, prefix string) error {
+// DeleteBucketProperties deletes the bucket properties whose names start with prefix.
+func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) error {
 	err := c.db.Change(ctx, func(t *transaction) error {
 		_, err := t.Exec(ctx, `DELETE FROM bucket WHERE substr(name, 1, ?) = ?`, len(prefix), prefix)
 		return err

@@ -17,7 +17,7 @@ import (
 func (c *Catalog) Refresh(ctx context.Context) error {
 	err := c.refresh(ctx)
 	if err == nil {
-		err = c.restore(ctx)
+		err = c.recoverLostCommits(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("refresh catalog: %w", err)
@@ -55,7 +55,7 @@ func (c *Catalog) refresh(ctx context.Context) error {
 		return c.reject(ctx, err)
 	}
 	if instead != nil {
-		c.wentBack(max(instead.Version(), 1))
+		c.markDiverged(max(instead.Version(), 1))
 	}
 	c.publish(next, instead)
 	c.metrics.watch(watched)
@@ -194,19 +194,19 @@ func (c *Catalog) askVersion() error {
 		return fmt.Errorf("read catalog version: %w", err)
 	}
 	if s := c.current.Load(); s != nil && s.Version() == now.version && s.Digest() == now.digest {
-		err = c.restore(ctx)
+		err = c.recoverLostCommits(ctx)
 	} else {
 		err = c.Refresh(ctx)
 	}
 	if err == nil { // Last: who reads Holders before Snapshot misses no sample in both.
-		c.note(now.holders)
+		c.setHolders(now.holders)
 	}
 	return err
 }
 
-func (c *Catalog) note(holders []Holder) {
-	c.noted.Lock()
-	defer c.noted.Unlock()
+func (c *Catalog) setHolders(holders []Holder) {
+	c.holdersMu.Lock()
+	defer c.holdersMu.Unlock()
 	if c.changed != nil && !slices.Equal(c.holders, holders) {
 		close(c.changed)
 		c.changed = nil
@@ -219,15 +219,15 @@ func (c *Catalog) note(holders []Holder) {
 // cluster), and of questions to such nodes. What such a node had and has no more is in a Snapshot
 // taken after the call. There are none where no other process can commit.
 func (c *Catalog) Holders() []Holder {
-	c.noted.Lock()
-	defer c.noted.Unlock()
+	c.holdersMu.Lock()
+	defer c.holdersMu.Unlock()
 	return c.holders
 }
 
 // Changed returns a channel that is closed when Holders changes.
 func (c *Catalog) Changed() <-chan struct{} {
-	c.noted.Lock()
-	defer c.noted.Unlock()
+	c.holdersMu.Lock()
+	defer c.holdersMu.Unlock()
 	if c.changed == nil {
 		c.changed = make(chan struct{})
 	}

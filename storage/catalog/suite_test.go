@@ -188,7 +188,7 @@ func bucketNotes(t *testing.T, open Open) {
 	for _, c := range catalogs {
 		writers.Go(func() {
 			for range 10 {
-				if _, err := c.NoteBucket(t.Context(), "x", func(old string) string { return old + "'" }); err != nil {
+				if _, err := c.UpdateBucketProperty(t.Context(), "x", func(old string) string { return old + "'" }); err != nil {
 					t.Error(err)
 				}
 			}
@@ -196,7 +196,7 @@ func bucketNotes(t *testing.T, open Open) {
 	}
 	writers.Wait()
 	for name, want := range map[string]string{"x": "''''''''''''''''''''", "y": ""} {
-		if got, err := catalogs[0].BucketNote(t.Context(), name); err != nil || got != want {
+		if got, err := catalogs[0].BucketProperty(t.Context(), name); err != nil || got != want {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
@@ -229,7 +229,7 @@ func exported(t *testing.T, open Open) {
 		}
 	}
 	err := c.PutMetadata(t.Context(), "t", []series.Metadata{{Metric: "m", Help: "<help>\n"}}, now)
-	_, noteErr := c.NoteBucket(t.Context(), "x", func(string) string { return "noted" })
+	_, noteErr := c.UpdateBucketProperty(t.Context(), "x", func(string) string { return "noted" })
 	if err := errors.Join(err, noteErr); err != nil {
 		t.Fatal(err)
 	}
@@ -256,7 +256,7 @@ func exported(t *testing.T, open Open) {
 		"removed":  func(c *Catalog) (any, error) { return c.Deleted(t.Context(), now.Add(time.Hour), 10) },
 		"metadata": func(c *Catalog) (any, error) { return c.MetadataHistory(t.Context(), "t", "") },
 		"places":   func(c *Catalog) (any, error) { return c.Leases(t.Context(), "replica/") },
-		"note":     func(c *Catalog) (any, error) { return c.BucketNote(t.Context(), "x") },
+		"note":     func(c *Catalog) (any, error) { return c.BucketProperty(t.Context(), "x") },
 	} {
 		want, err := ask(c)
 		got, readErr := ask(read)
@@ -2023,7 +2023,7 @@ func suiteAccess(t *testing.T, open Open) {
 	ctx := t.Context()
 	note := func(c *Catalog, name, value string) {
 		t.Helper()
-		if err := c.NoteAccess(ctx, name, func(string) (string, error) { return value, nil }); err != nil {
+		if err := c.UpdateAccess(ctx, name, func(string) (string, error) { return value, nil }); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -2046,7 +2046,7 @@ func suiteAccess(t *testing.T, open Open) {
 		t.Errorf("what is known is read again: %v, %v", same, err)
 	}
 	refusal := errors.New("no")
-	if err := a.NoteAccess(ctx, "tenant/x", func(old string) (string, error) { return old + "4", refusal }); !errors.Is(err, refusal) {
+	if err := a.UpdateAccess(ctx, "tenant/x", func(old string) (string, error) { return old + "4", refusal }); !errors.Is(err, refusal) {
 		t.Errorf("got %v", err)
 	}
 	want(b, 4, map[string]string{"tenant/x": "3"})
@@ -2072,7 +2072,7 @@ func suiteUsage(t *testing.T, open Open) {
 		d := usage.Day{Tenant: tenant, Day: 7}
 		f := usage.Figures{usage.Samples: n}
 		d.All.Add(&f, 1)
-		d.Of("m\x00", &f)
+		d.AddMetric("m\x00", &f)
 		return d
 	}
 	want := func(incomplete bool, samples ...int64) {

@@ -14,7 +14,7 @@ import (
 
 // Admitter is the step that every read passes before it touches stored data, whatever its protocol.
 type Admitter struct {
-	Limits  *Gate            // If nil, tenants have no limits.
+	Limits  *Limiter         // If nil, tenants have no limits.
 	Memory  *queries.Budget  // If nil, memory is not accounted for.
 	Tracker *queries.Tracker // If nil, queries are not listed.
 }
@@ -30,11 +30,11 @@ type Request struct {
 	MaxWait time.Duration
 }
 
-// mostWaiting is how many queries of a tenant may wait for one of its query slots.
-const mostWaiting = 100
+// maxQueuedQueries is how many queries of a tenant may wait for one of its query slots.
+const maxQueuedQueries = 100
 
-// noLimits is the Gate of an Admitter that has none.
-var noLimits = func() *Gate {
+// noLimits is the Limiter of an Admitter that has none.
+var noLimits = func() *Limiter {
 	none := &Limits{}
 	return New(Options{Of: func(series.Tenant) *Limits { return none }})
 }()
@@ -53,7 +53,7 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 		g = noLimits
 	}
 	g.active.observe(r.Tenants[0])
-	q := &Query{gate: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, timed: g.opts.MeasureCPU}
+	q := &Query{limiter: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, timed: g.opts.MeasureCPU}
 	for _, t := range r.Tenants {
 		q.join(t)
 	}
@@ -62,14 +62,14 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 		return ctx, nil, err
 	}
 	q.began, q.memory = time.Now(), a.Memory.Open()
-	if most := q.limits.MemoryPerQuery; most > 0 {
-		q.memory.Bound(most, func(needs int64) error {
-			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(most))
+	if allowed := q.limits.MemoryPerQuery; allowed > 0 {
+		q.memory.SetLimit(allowed, func(needs int64) error {
+			return q.tooLarge(memoryPerQuery, "needs at least %s of memory, exceeding the limit of %s", human.Bytes(needs), human.Bytes(allowed))
 		})
 	}
 	ctx = context.WithValue(queries.WithReservation(ctx, q.memory), queryKey{}, q)
 	if q.limits.TimePerQuery > 0 {
-		ctx, q.cancel = context.WithTimeoutCause(ctx, q.limits.TimePerQuery, &overtime{q})
+		ctx, q.cancel = context.WithTimeoutCause(ctx, q.limits.TimePerQuery, &timeLimitError{q})
 	} else {
 		ctx, q.cancel = context.WithCancel(ctx)
 	}
@@ -88,8 +88,8 @@ type member struct {
 
 // join adds a tenant to the query.
 func (q *Query) join(t series.Tenant) {
-	if l := q.gate.opts.Of(t); l.ofQueries() || q.timed {
-		q.members = append(q.members, member{account: q.gate.account(t, time.Now()), limits: l})
+	if l := q.limiter.opts.Of(t); l.hasQueryLimits() || q.timed {
+		q.members = append(q.members, member{account: q.limiter.account(t, time.Now()), limits: l})
 		q.limits.tighten(l)
 	}
 }
@@ -102,13 +102,13 @@ func (q *Query) takeSlots(ctx context.Context, maxWait time.Duration) error {
 		ctx, cancel = context.WithTimeout(ctx, maxWait)
 		defer cancel()
 	}
-	slots := q.gate.queries
+	slots := q.limiter.queries
 	for m := q.tryTakeSlots(); m != nil; m = q.tryTakeSlots() {
 		q.releaseSlots()
-		if own, _ := slots.Waiting(m.tenant); own >= mostWaiting {
-			return m.refuse(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", m.limits.ConcurrentQueries, own)
+		if own, _ := slots.Waiting(m.tenant); own >= maxQueuedQueries {
+			return m.reject(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", m.limits.ConcurrentQueries, own)
 		}
-		if err := slots.Take(ctx, m.tenant, 1); err != nil {
+		if err := slots.Acquire(ctx, m.tenant, 1); err != nil {
 			return fmt.Errorf("wait for a tenant query slot (limits.%s): %w", concurrentQueries, err)
 		}
 		m.hasSlot = true
@@ -116,7 +116,7 @@ func (q *Query) takeSlots(ctx context.Context, maxWait time.Duration) error {
 	for _, m := range q.members {
 		if m.hasSlot {
 			used, _ := slots.Used(m.tenant)
-			m.note(concurrentQueries, float64(used), float64(m.limits.ConcurrentQueries), time.Now())
+			m.recordUsage(concurrentQueries, float64(used), float64(m.limits.ConcurrentQueries), time.Now())
 		}
 	}
 	return nil
@@ -126,7 +126,7 @@ func (q *Query) takeSlots(ctx context.Context, maxWait time.Duration) error {
 func (q *Query) tryTakeSlots() *member {
 	for i := range q.members {
 		if m := &q.members[i]; m.limits.ConcurrentQueries > 0 && !m.hasSlot {
-			if m.hasSlot = q.gate.queries.TryTake(m.tenant, 1); !m.hasSlot {
+			if m.hasSlot = q.limiter.queries.TryAcquire(m.tenant, 1); !m.hasSlot {
 				return m
 			}
 		}
@@ -139,7 +139,7 @@ func (q *Query) releaseSlots() {
 	for i := range q.members {
 		if m := &q.members[i]; m.hasSlot {
 			m.hasSlot = false
-			q.gate.queries.Give(m.tenant, 1)
+			q.limiter.queries.Release(m.tenant, 1)
 		}
 	}
 }
@@ -183,10 +183,10 @@ func (q *Query) End(err error) {
 		q.memory.Close()
 		q.running.End(err)
 		q.cancel()
-		q.gate.opts.Meter.Asked(q.tenants.Join(), q.samples.Load(), time.Duration(q.cpu.Load()))
-		q.note(samplesPerQuery, q.samples.Load())
-		q.note(seriesPerQuery, q.series.Load())
-		q.note(timePerQuery, int64(time.Since(q.began)))
+		q.limiter.opts.Meter.RecordQuery(q.tenants.Join(), q.samples.Load(), time.Duration(q.cpu.Load()))
+		q.recordUsage(samplesPerQuery, q.samples.Load())
+		q.recordUsage(seriesPerQuery, q.series.Load())
+		q.recordUsage(timePerQuery, int64(time.Since(q.began)))
 		q.release()
 	})
 }
@@ -194,7 +194,7 @@ func (q *Query) End(err error) {
 func (q *Query) release() {
 	for _, m := range q.members {
 		if m.hasSlot {
-			q.gate.queries.Give(m.tenant, 1)
+			q.limiter.queries.Release(m.tenant, 1)
 		}
 		m.done()
 	}
@@ -210,5 +210,5 @@ func Admitted(ctx context.Context, t series.Tenant) (*Query, error) {
 	if q == nil || !q.tenants.Contains(t) {
 		return nil, ErrNotAdmitted
 	}
-	return q, Ended(ctx, ctx.Err())
+	return q, WrapTimeout(ctx, ctx.Err())
 }

@@ -43,7 +43,7 @@ func (a *activeTenants) contended() bool {
 // a quarter of the cores is left to them.
 func (q *Query) Cores() int {
 	n := work.Cores()
-	if q != nil && q.timed && q.gate.active.contended() {
+	if q != nil && q.timed && q.limiter.active.contended() {
 		return max(n-(n+3)/4, 1)
 	}
 	return n
@@ -75,7 +75,7 @@ func (q *Query) enter(thread int) bool {
 }
 
 func (q *Query) leave(thread int, before time.Duration) {
-	q.Took(work.ThreadCPU() - before)
+	q.AddCPU(work.ThreadCPU() - before)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.threads = slices.DeleteFunc(q.threads, func(id int) bool { return id == thread })

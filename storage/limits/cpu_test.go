@@ -10,7 +10,7 @@ import (
 )
 
 // timedQuery begins one that ends with the test.
-func timedQuery(t *testing.T, g *Gate, tenant series.Tenant) *Query {
+func timedQuery(t *testing.T, g *Limiter, tenant series.Tenant) *Query {
 	t.Helper()
 	ctx, end, err := begin(t.Context(), g, tenant)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Package limits keeps one tenant from taking the part of others: how much it may write, keep and ask for.
 //
-// Life story: a node makes one Gate (gate.go), which knows what each tenant may do (Limits) and what it does. Writes
-// pass Gate.Sink before they reach the store (writes.go), reads pass Admitter.Admit (admission.go). What a tenant may do can change at any time: it is asked
+// Life story: a node makes one Limiter (limiter.go), which knows what each tenant may do (Limits) and what it does. Writes
+// pass Limiter.Sink before they reach the store (writes.go), reads pass Admitter.Admit (admission.go). What a tenant may do can change at any time: it is asked
 // for again at each request. What it does is remembered from its first request with a limit on, and forgotten some
 // minutes after its last one.
 //
@@ -27,7 +27,7 @@ type Limits struct {
 	ActiveSeries          int64 // That are written to: see storage.Options.SeriesIdle.
 	ActiveSeriesPerMetric int64
 	// Selectors bound the active series that match some labels.
-	Selectors   []Selector          // See Bound.
+	Selectors   []Selector          // See AddSelector.
 	matchers    [][]*labels.Matcher // Of each.
 	StoredBytes int64               // Of files.
 
@@ -64,7 +64,7 @@ type Selector struct {
 	ActiveSeries int64
 }
 
-// Bound adds a Selector. It is for who makes the limits: later they are not changed.
-func (l *Limits) Bound(matchers []*labels.Matcher, s Selector) {
+// AddSelector adds a limit on the active series that match. It must be called before the limits are in use.
+func (l *Limits) AddSelector(matchers []*labels.Matcher, s Selector) {
 	l.Selectors, l.matchers = append(l.Selectors, s), append(l.matchers, matchers)
 }

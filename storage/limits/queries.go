@@ -13,8 +13,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// ofQueries reports whether any limit is to be looked at when a tenant asks.
-func (l *Limits) ofQueries() bool {
+// hasQueryLimits reports whether any limit applies to queries.
+func (l *Limits) hasQueryLimits() bool {
 	return l.ConcurrentQueries > 0 || l.SamplesPerQuery > 0 || l.SeriesPerQuery > 0 || l.MemoryPerQuery > 0 ||
 		l.RowsPerQuery > 0 || l.SQLMemoryPerQuery > 0 || l.TimePerQuery > 0 || l.RangePerQuery > 0
 }
@@ -25,7 +25,7 @@ func (l *Limits) ofQueries() bool {
 // The counting methods do nothing on a nil Query, so that an evaluator can run on its own. They are not what keeps a
 // read without admission from running: the data source does that, by calling Admitted.
 type Query struct {
-	gate    *Gate
+	limiter *Limiter
 	tracker *queries.Tracker
 	tenants series.TenantSet
 	members []member // The tenants that have query limits, or all of them if CPU time is measured.
@@ -48,8 +48,8 @@ type Query struct {
 	threads []int      // That are in Work.
 }
 
-// Took adds CPU time that was measured elsewhere.
-func (q *Query) Took(d time.Duration) {
+// AddCPU adds CPU time that was measured elsewhere.
+func (q *Query) AddCPU(d time.Duration) {
 	if q != nil {
 		q.cpu.Add(int64(d))
 	}
@@ -77,25 +77,26 @@ func (q *Query) Err() error {
 	return q.memory.Err()
 }
 
-// overtime is the cause of the end of a query's context.
-type overtime struct{ query *Query }
+// timeLimitError is the cancellation cause of a query that exceeded its time limit.
+type timeLimitError struct{ query *Query }
 
-func (*overtime) Error() string { return "limits.time_per_query" }
+func (*timeLimitError) Error() string { return "limits.time_per_query" }
 
-// Ended returns why a query failed with err: its own time was over, or else err.
-func Ended(ctx context.Context, err error) error {
-	var o *overtime
+// WrapTimeout returns the error for limits.time_per_query if the query failed because it exceeded that limit,
+// and err otherwise.
+func WrapTimeout(ctx context.Context, err error) error {
+	var o *timeLimitError
 	if err == nil || !errors.As(context.Cause(ctx), &o) {
 		return err
 	}
 	return o.query.tooLarge(timePerQuery, "ran longer than %v", o.query.limits.TimePerQuery)
 }
 
-// note records how much of a limit the query used, for each tenant that has the limit.
-func (q *Query) note(k kind, used int64) {
+// recordUsage records how much of a limit the query used, for each tenant that has the limit.
+func (q *Query) recordUsage(k kind, used int64) {
 	for _, m := range q.members {
-		if most := m.limits.of(k); most > 0 {
-			m.note(k, float64(used), float64(most), time.Now())
+		if allowed := m.limits.of(k); allowed > 0 {
+			m.recordUsage(k, float64(used), float64(allowed), time.Now())
 		}
 	}
 }
@@ -105,21 +106,21 @@ func (q *Query) tooLarge(k kind, format string, args ...any) error {
 	a := q.strictest(func(l *Limits) int64 { return l.of(k) })
 	err := &queries.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s for tenant %s): narrow the time range or use more specific selectors", append(args, k, a.tenant)...)}
 	if q.exceeded.CompareAndSwap(nil, err) {
-		a.uses[k].refused.Add(1)
+		a.uses[k].rejected.Add(1)
 	}
 	return err
 }
 
-// Found counts series that a selector has found.
-func (q *Query) Found(n int) error {
+// AddSeries counts series that a selector matched. It fails if the query exceeds its series limit.
+func (q *Query) AddSeries(n int) error {
 	if q == nil || q.limits.SeriesPerQuery == 0 || q.series.Add(int64(n)) <= q.limits.SeriesPerQuery {
 		return nil
 	}
 	return q.tooLarge(seriesPerQuery, "matches more than %d series", q.limits.SeriesPerQuery)
 }
 
-// Read counts samples that were read.
-func (q *Query) Read(n int) error {
+// AddSamples counts samples that were read. It fails if the query exceeds its sample limit.
+func (q *Query) AddSamples(n int) error {
 	if q == nil {
 		return nil
 	}
@@ -129,8 +130,9 @@ func (q *Query) Read(n int) error {
 	return q.tooLarge(samplesPerQuery, "reads more than %d samples", q.limits.SamplesPerQuery)
 }
 
-// Again returns a function for queries that are read again from the beginning: what was counted since does not count.
-func (q *Query) Again() (forget func()) {
+// Checkpoint returns a function that resets the sample and series counts to their current values. A query calls
+// it before it starts reading again.
+func (q *Query) Checkpoint() (forget func()) {
 	if q == nil {
 		return func() {}
 	}
@@ -138,33 +140,35 @@ func (q *Query) Again() (forget func()) {
 	return func() { q.samples.Store(samples); q.series.Store(found) }
 }
 
-// Covers is told the time between the ends of what is asked for.
-func (q *Query) Covers(d time.Duration) error {
+// CheckRange returns an error if a time range of length d exceeds the query's range limit.
+func (q *Query) CheckRange(d time.Duration) error {
 	if q == nil || q.limits.RangePerQuery == 0 || d == 0 {
 		return nil
 	}
 	if d > q.limits.RangePerQuery {
 		return q.tooLarge(rangePerQuery, "covers more than %v", q.limits.RangePerQuery)
 	}
-	q.note(rangePerQuery, int64(d))
+	q.recordUsage(rangePerQuery, int64(d))
 	return nil
 }
 
-// Selects checks the time range of a selection, up to the current time. It skips PromQL, whose engine calls Covers
-// with the ranges in the expression, and label lookups without a start time, which only read indexes.
-func (q *Query) Selects(s series.Query) error {
+// CheckSelection checks the time range of a selection, up to the current time. It skips PromQL, whose engine
+// calls CheckRange with the ranges in the expression, and label lookups without a start time, which only read
+// indexes.
+func (q *Query) CheckSelection(s series.Query) error {
 	if q == nil || q.limits.RangePerQuery == 0 || q.kind == queries.PromQL || s.NoSamples && s.MinT < -series.MaxStoredTime {
 		return nil
 	}
 	const longest = math.MaxInt64 / int64(time.Millisecond)
 	millis := max(min(s.MaxT, time.Now().UnixMilli()), -series.MaxStoredTime) - max(s.MinT, -series.MaxStoredTime)
-	return q.Covers(time.Duration(min(max(millis, 0), longest)) * time.Millisecond)
+	return q.CheckRange(time.Duration(min(max(millis, 0), longest)) * time.Millisecond)
 }
 
-// Rows is how many rows an answer may have: most, which may be 0 for no limit, or fewer. by names what bounds them.
-func (q *Query) Rows(most int64, otherwise string) (rows int64, by string) {
-	if q == nil || q.limits.RowsPerQuery == 0 || most > 0 && most < q.limits.RowsPerQuery {
-		return most, otherwise
+// RowLimit returns the maximum number of rows in a result, and the name of the setting that imposes it. That is
+// the stricter of the tenant's limit and the given limit, where 0 means unlimited.
+func (q *Query) RowLimit(allowed int64, otherwise string) (rows int64, by string) {
+	if q == nil || q.limits.RowsPerQuery == 0 || allowed > 0 && allowed < q.limits.RowsPerQuery {
+		return allowed, otherwise
 	}
 	return q.limits.RowsPerQuery, "limits.rows_per_query for tenant " + string(q.strictest(func(l *Limits) int64 { return l.RowsPerQuery }).tenant)
 }

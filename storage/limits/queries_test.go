@@ -13,7 +13,7 @@ import (
 	"herringbone/storage/series"
 )
 
-func begin(ctx context.Context, g *Gate, tenants series.Tenant) (_ context.Context, end func(), err error) {
+func begin(ctx context.Context, g *Limiter, tenants series.Tenant) (_ context.Context, end func(), err error) {
 	ctx, q, err := Admitter{Limits: g}.Admit(ctx, Request{Tenants: series.NewTenantSet(tenants)})
 	return ctx, func() { q.End(nil) }, err
 }
@@ -26,15 +26,15 @@ func TestStrictestLimitApplies(t *testing.T) {
 	}
 	defer end()
 	q := QueryOf(ctx)
-	if err := errors.Join(q.Found(5), q.Read(3)); err != nil {
+	if err := errors.Join(q.AddSeries(5), q.AddSamples(3)); err != nil {
 		t.Errorf("within the limits: %v", err)
 	}
-	for want, err := range map[string]error{"series_per_query for tenant b": q.Found(1), "samples_per_query for tenant a": q.Read(1)} {
+	for want, err := range map[string]error{"series_per_query for tenant b": q.AddSeries(1), "samples_per_query for tenant a": q.AddSamples(1)} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
-	if rows, by := q.Rows(0, ""); rows != 7 || !strings.HasSuffix(by, "tenant b") {
+	if rows, by := q.RowLimit(0, ""); rows != 7 || !strings.HasSuffix(by, "tenant b") {
 		t.Errorf("%d rows, limited by %s", rows, by)
 	}
 	for tenant, want := range map[series.Tenant]error{"a": nil, "a|c": nil, "d": ErrNotAdmitted, "a|d": ErrNotAdmitted} {
@@ -70,7 +70,7 @@ func TestConcurrentQueries(t *testing.T) {
 		g := New(Options{Of: func(series.Tenant) *Limits { return &Limits{ConcurrentQueries: 2} }})
 		ctx, giveUp := context.WithCancel(t.Context())
 		var answered atomic.Int64
-		for range 2 + mostWaiting {
+		for range 2 + maxQueuedQueries {
 			go func() {
 				_, end, err := begin(ctx, g, "a")
 				if err != nil {

@@ -13,53 +13,56 @@ import (
 	"herringbone/storage/series"
 )
 
-// ofWrites reports whether any limit is to be looked at when a tenant writes.
-func (l *Limits) ofWrites() bool {
+// hasWriteLimits reports whether any limit applies to writes.
+func (l *Limits) hasWriteLimits() bool {
 	return l.SamplesPerSecond > 0 || l.BytesPerSecond > 0 || l.ExemplarsPerSecond > 0 || l.RequestsInFlight > 0 || l.StoredBytes > 0
 }
 
-// MayWrite returns an *Error if whatever the tenant writes now would be refused, so that nobody need read it.
-func (g *Gate) MayWrite(t series.Tenant) error {
+// CheckWrite returns an *Error if any write of the tenant would be rejected now, so that the caller can skip
+// reading the request.
+func (g *Limiter) CheckWrite(t series.Tenant) error {
 	l := g.opts.Of(t)
-	if !l.ofWrites() {
+	if !l.hasWriteLimits() {
 		return nil
 	}
 	now := time.Now()
 	a := g.account(t, now)
 	defer a.done()
-	return g.mayWrite(l, a, a.writes.Load()+1, now)
+	return g.checkWrite(l, a, a.writes.Load()+1, now)
 }
 
-// mayWrite judges the last of so many writes.
-func (g *Gate) mayWrite(l *Limits, a *account, writes int64, now time.Time) error {
+// checkWrite checks the limits for a write. writes is the number of writes in flight, including this one.
+func (g *Limiter) checkWrite(l *Limits, a *account, writes int64, now time.Time) error {
 	if l.RequestsInFlight > 0 {
 		if writes > l.RequestsInFlight {
-			return a.refuse(requestsInFlight, time.Second, "has reached its limit of %s", human.Count(l.RequestsInFlight, "concurrent write request"))
+			return a.reject(requestsInFlight, time.Second, "has reached its limit of %s", human.Count(l.RequestsInFlight, "concurrent write request"))
 		}
-		a.note(requestsInFlight, float64(writes), float64(l.RequestsInFlight), now)
+		a.recordUsage(requestsInFlight, float64(writes), float64(l.RequestsInFlight), now)
 	}
 	if l.StoredBytes > 0 {
 		stored := g.opts.Stored(a.tenant)
 		if stored >= l.StoredBytes {
-			return a.refuse(storedBytes, time.Minute, "stores %s and has reached its limit of %s", human.Bytes(stored), human.Bytes(l.StoredBytes))
+			return a.reject(storedBytes, time.Minute, "stores %s and has reached its limit of %s", human.Bytes(stored), human.Bytes(l.StoredBytes))
 		}
-		a.note(storedBytes, float64(stored), float64(l.StoredBytes), now)
+		a.recordUsage(storedBytes, float64(stored), float64(l.StoredBytes), now)
 	}
-	for k, most := range [...]int64{samplesPerSecond: l.SamplesPerSecond, bytesPerSecond: l.BytesPerSecond} {
-		if most == 0 {
+	for k, allowed := range [...]int64{samplesPerSecond: l.SamplesPerSecond, bytesPerSecond: l.BytesPerSecond} {
+		if allowed == 0 {
 			continue
 		}
-		if after := a.rates[k].full(g.part(most), now); after > 0 {
-			return a.refuse(kind(k), after, "exceeded its rate limit of %s per second%s", [...]string{human.Count(most, "sample"), human.Bytes(most)}[k], g.shared())
+		if after := a.rates[k].retryAfter(g.nodeShare(allowed), now); after > 0 {
+			return a.reject(kind(k), after, "exceeded its rate limit of %s per second%s", [...]string{human.Count(allowed, "sample"), human.Bytes(allowed)}[k], g.sharingSuffix())
 		}
 	}
 	return nil
 }
 
-// part is what this node allows of a limit that all nodes share.
-func (g *Gate) part(most int64) float64 { return float64(most) / float64(max(1, g.opts.Writers())) }
+// nodeShare returns this node's share of a limit that is divided among all nodes.
+func (g *Limiter) nodeShare(allowed int64) float64 {
+	return float64(allowed) / float64(max(1, g.opts.Writers()))
+}
 
-func (g *Gate) shared() string {
+func (g *Limiter) sharingSuffix() string {
 	if n := g.opts.Writers(); n > 1 {
 		return fmt.Sprintf(", divided evenly among %d nodes", n)
 	}
@@ -70,10 +73,10 @@ func (g *Gate) shared() string {
 // metrics, do not pass it.
 //
 // Errors are those of next, or an *Error: then nothing was written.
-func (g *Gate) Sink(next series.Sink) series.Sink { return &sink{g, next} }
+func (g *Limiter) Sink(next series.Sink) series.Sink { return &sink{g, next} }
 
 type sink struct {
-	*Gate
+	*Limiter
 	next series.Sink
 }
 
@@ -81,41 +84,41 @@ type sink struct {
 func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	s.active.observe(t)
 	l := s.opts.Of(t)
-	if !l.ofWrites() {
+	if !l.hasWriteLimits() {
 		return s.next.Append(ctx, t, b)
 	}
 	now := time.Now()
 	a := s.account(t, now)
 	defer a.done()
 	if b.Origin == series.OriginRule { // Rules do not compete with clients for rates or concurrent writes.
-		if err := s.mayWrite(&Limits{StoredBytes: l.StoredBytes}, a, 0, now); err != nil {
+		if err := s.checkWrite(&Limits{StoredBytes: l.StoredBytes}, a, 0, now); err != nil {
 			return series.Written{}, err
 		}
 		return s.next.Append(ctx, t, b)
 	}
 	writes := a.writes.Add(1)
 	defer a.writes.Add(-1)
-	if err := s.mayWrite(l, a, writes, now); err != nil {
+	if err := s.checkWrite(l, a, writes, now); err != nil {
 		return series.Written{}, err
 	}
 	if l.SamplesPerSecond > 0 {
-		a.take(samplesPerSecond, len(b.Samples)+len(b.Histograms), s.part(l.SamplesPerSecond), now)
+		a.consume(samplesPerSecond, len(b.Samples)+len(b.Histograms), s.nodeShare(l.SamplesPerSecond), now)
 	}
 	if l.BytesPerSecond > 0 {
-		a.take(bytesPerSecond, b.Bytes(), s.part(l.BytesPerSecond), now)
+		a.consume(bytesPerSecond, b.Bytes(), s.nodeShare(l.BytesPerSecond), now)
 	}
 	if l.ExemplarsPerSecond == 0 || len(b.Exemplars) == 0 {
 		return s.next.Append(ctx, t, b)
 	}
-	if most := s.part(l.ExemplarsPerSecond); a.rates[exemplarsPerSecond].full(most, now) <= 0 {
-		a.take(exemplarsPerSecond, len(b.Exemplars), most, now)
+	if allowed := s.nodeShare(l.ExemplarsPerSecond); a.rates[exemplarsPerSecond].retryAfter(allowed, now) <= 0 {
+		a.consume(exemplarsPerSecond, len(b.Exemplars), allowed, now)
 		return s.next.Append(ctx, t, b)
 	}
 	w, err := s.next.Append(ctx, t, withoutExemplars(b))
 	if err == nil || w.StoredAny() {
-		a.uses[exemplarsPerSecond].refused.Add(int64(len(b.Exemplars)))
+		a.uses[exemplarsPerSecond].rejected.Add(int64(len(b.Exemplars)))
 		w.Reject(series.ReasonExemplarLimit, len(b.Exemplars), func() string {
-			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.shared(), exemplarsPerSecond)
+			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.sharingSuffix(), exemplarsPerSecond)
 		})
 	}
 	return w, err
@@ -133,31 +136,31 @@ func (l *Limits) BoundsActiveSeries() bool {
 	return l.ActiveSeries > 0 || l.ActiveSeriesPerMetric > 0 || len(l.Selectors) > 0
 }
 
-// ofSeries reports whether any limit is to be looked at for a new series.
-func (l *Limits) ofSeries() bool {
+// hasSeriesLimits reports whether any limit applies to new series.
+func (l *Limits) hasSeriesLimits() bool {
 	return l.BoundsActiveSeries() || l.LabelsPerSeries > 0 || l.LabelNameLength > 0 || l.LabelValueLength > 0
 }
 
-// MayAdd returns an *Error if a tenant may not have a new series, or no more of its kind: see head.Registry.
-func (g *Gate) MayAdd(t series.Tenant, ls labels.Labels, has Counts) error {
+// CheckNewSeries returns an *Error if a new series would exceed the tenant's limits; see head.Registry.
+func (g *Limiter) CheckNewSeries(t series.Tenant, ls labels.Labels, has Counts) error {
 	l := g.opts.Of(t)
-	if !l.ofSeries() {
+	if !l.hasSeriesLimits() {
 		return nil
 	}
 	now := time.Now()
 	a := g.account(t, now)
 	defer a.done()
-	if err := a.mayHave(l, ls); err != nil {
+	if err := a.checkLabels(l, ls); err != nil {
 		return err
 	}
 	metric, shards := ls.Get(labels.MetricName), g.shards()
 	// one judges a limit of which so many are used; what they are of is for people.
 	one := func(k kind, has int, limit int64, of string) error {
-		n, most := float64(has), float64(limit)/shards
-		if n >= most {
-			return a.refuse(k, 0, "has reached its limit of %d active series%s; rejected a new series of metric %s", limit, of, metric)
+		n, allowed := float64(has), float64(limit)/shards
+		if n >= allowed {
+			return a.reject(k, 0, "has reached its limit of %d active series%s; rejected a new series of metric %s", limit, of, metric)
 		}
-		a.note(k, n+1, most, now)
+		a.recordUsage(k, n+1, allowed, now)
 		return nil
 	}
 	if l.ActiveSeries > 0 {
@@ -182,30 +185,30 @@ func (g *Gate) MayAdd(t series.Tenant, ls labels.Labels, has Counts) error {
 }
 
 // CheckLabels returns an *Error if the labels of a series exceed the tenant's limits.
-func (g *Gate) CheckLabels(t series.Tenant, ls labels.Labels) error {
+func (g *Limiter) CheckLabels(t series.Tenant, ls labels.Labels) error {
 	l := g.opts.Of(t)
-	if !l.ofSeries() {
+	if !l.hasSeriesLimits() {
 		return nil
 	}
 	a := g.account(t, time.Now())
 	defer a.done()
-	return a.mayHave(l, ls)
+	return a.checkLabels(l, ls)
 }
 
-// mayHave judges the labels of a series.
-func (a *account) mayHave(l *Limits, ls labels.Labels) error {
+// checkLabels returns an *Error if the labels of a series exceed the limits.
+func (a *account) checkLabels(l *Limits, ls labels.Labels) error {
 	if n := int64(ls.Len()); l.LabelsPerSeries > 0 && n > l.LabelsPerSeries {
-		return a.refuse(labelsPerSeries, 0, "sent a series of metric %s with %d labels, exceeding the limit of %d", ls.Get(labels.MetricName), n, l.LabelsPerSeries)
+		return a.reject(labelsPerSeries, 0, "sent a series of metric %s with %d labels, exceeding the limit of %d", ls.Get(labels.MetricName), n, l.LabelsPerSeries)
 	}
 	if l.LabelNameLength == 0 && l.LabelValueLength == 0 {
 		return nil
 	}
 	return ls.Validate(func(one labels.Label) error {
 		if n := int64(len(one.Name)); l.LabelNameLength > 0 && n > l.LabelNameLength {
-			return a.refuse(labelNameLength, 0, "sent label name %.60q…, which is %d bytes long, exceeding the limit of %d", one.Name, n, l.LabelNameLength)
+			return a.reject(labelNameLength, 0, "sent label name %.60q…, which is %d bytes long, exceeding the limit of %d", one.Name, n, l.LabelNameLength)
 		}
 		if n := int64(len(one.Value)); l.LabelValueLength > 0 && n > l.LabelValueLength {
-			return a.refuse(labelValueLength, 0, "sent a value for label %.60q that is %d bytes long, exceeding the limit of %d", one.Name, n, l.LabelValueLength)
+			return a.reject(labelValueLength, 0, "sent a value for label %.60q that is %d bytes long, exceeding the limit of %d", one.Name, n, l.LabelValueLength)
 		}
 		return nil
 	})
@@ -224,9 +227,9 @@ func withoutExemplars(b *series.Batch) *series.Batch {
 // IsRate reports whether the limit is a rate, which waiting always satisfies.
 func (e *Error) IsRate() bool { return e.limit == samplesPerSecond || e.limit == bytesPerSecond }
 
-// rate bounds how much is taken a second: as from a bucket that leaks. It may be filled beyond its brim, so one request
-// can have any size; then there is no more until it has leaked.
-type rate struct {
+// leakyBucket enforces a per-second limit. It may be overfilled, so a single request can have any size; later
+// requests are then rejected until it has drained.
+type leakyBucket struct {
 	mu    sync.Mutex // Guards what follows.
 	level float64    // At the time of at.
 	at    time.Time
@@ -236,30 +239,30 @@ type rate struct {
 }
 
 const (
-	// burst is for how many seconds somebody may take at once what there is a second. Senders repeat what they could not
-	// send, and some send rarely.
-	burst = 10
-	// longest bounds what a sender is told to wait: the limit may be another one by then.
-	longest = time.Minute
+	// burstSeconds is how many seconds' worth of a rate a client may use in one burst. Clients retry what they could
+	// not send, and some send infrequently.
+	burstSeconds = 10
+	// maxRetryAfter limits how long a client is told to wait, because the limit may change in the meantime.
+	maxRetryAfter = time.Minute
 )
 
-// full returns how long nothing can be taken.
-func (r *rate) full(perSecond float64, now time.Time) time.Duration {
+// retryAfter returns how long it takes until the bucket has room. It has room now if the result is not positive.
+func (r *leakyBucket) retryAfter(perSecond float64, now time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leak(perSecond, now)
-	return time.Duration(min((r.level/perSecond-burst)*float64(time.Second), float64(longest)))
+	return time.Duration(min((r.level/perSecond-burstSeconds)*float64(time.Second), float64(maxRetryAfter)))
 }
 
 // leak is for those that hold r.mu.
-func (r *rate) leak(perSecond float64, now time.Time) {
+func (r *leakyBucket) leak(perSecond float64, now time.Time) {
 	if now.After(r.at) { // Another request may have looked at the clock later.
 		r.level, r.at = max(0, r.level-perSecond*now.Sub(r.at).Seconds()), now
 	}
 }
 
-// take takes n of something of which there is so much a second.
-func (a *account) take(k kind, n int, perSecond float64, now time.Time) {
+// consume charges n units to a rate limit of perSecond.
+func (a *account) consume(k kind, n int, perSecond float64, now time.Time) {
 	r := &a.rates[k]
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -269,8 +272,8 @@ func (a *account) take(k kind, n int, perSecond float64, now time.Time) {
 	if r.since.IsZero() {
 		r.since = now
 	}
-	if elapsed := now.Sub(r.since).Seconds(); elapsed >= burst {
-		a.note(k, r.taken/elapsed, perSecond, now)
+	if elapsed := now.Sub(r.since).Seconds(); elapsed >= burstSeconds {
+		a.recordUsage(k, r.taken/elapsed, perSecond, now)
 		r.since, r.taken = now, 0
 	}
 }

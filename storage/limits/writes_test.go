@@ -76,8 +76,8 @@ func TestSamplesPerSecond(t *testing.T) {
 			t.Fatal(err)
 		}
 		refused(t, write("a", 1), 40*time.Second+100*time.Millisecond, "tenant a ", "100 samples per second", "limits.samples_per_second")
-		refused(t, g.MayWrite("a"), 40*time.Second+100*time.Millisecond)
-		if err := errors.Join(write("b", 1), write("free", 1), g.MayWrite("b"), g.MayWrite("free")); err != nil {
+		refused(t, g.CheckWrite("a"), 40*time.Second+100*time.Millisecond)
+		if err := errors.Join(write("b", 1), write("free", 1), g.CheckWrite("b"), g.CheckWrite("free")); err != nil {
 			t.Error(err)
 		}
 		most = &Limits{SamplesPerSecond: 1000} // As by a reload.
@@ -177,7 +177,7 @@ func TestNearLimit(t *testing.T) {
 		if n := testutil.CollectAndCount(g, "herringbone_tenant_limit_used_ratio"); n != 2 {
 			t.Errorf("%d tenants", n)
 		}
-		time.Sleep(idle)
+		time.Sleep(idleTimeout)
 		write("next", 1)
 		if n := len(g.tenants); n != 1 {
 			t.Errorf("%d tenants after a while", n)
@@ -195,7 +195,7 @@ func (h had) Matching(s [][]*labels.Matcher) []int { return slices.Repeat([]int{
 // A series that is new must be within the limits of its labels, and of each selector that it matches.
 func TestMayAdd(t *testing.T) {
 	l := &Limits{LabelsPerSeries: 3, LabelNameLength: 8, LabelValueLength: 5, ActiveSeries: 10, ActiveSeriesPerMetric: 5}
-	l.Bound([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "ns", "dev")}, Selector{`{ns="dev"}`, 2})
+	l.AddSelector([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "ns", "dev")}, Selector{`{ns="dev"}`, 2})
 	g := New(Options{Of: func(series.Tenant) *Limits { return l }})
 	dev := labels.FromStrings("__name__", "up", "ns", "dev")
 	for _, c := range []struct {
@@ -212,7 +212,7 @@ func TestMayAdd(t *testing.T) {
 		{labels.FromStrings("__name__", "up", "nineBytes", "1"), had{}, []string{"nineBytes", "limits.label_name_length"}},
 		{labels.FromStrings("__name__", "up", "a", "123456"), had{}, []string{`label "a"`, "limits.label_value_length"}},
 	} {
-		err := g.MayAdd("a", c.ls, c.has)
+		err := g.CheckNewSeries("a", c.ls, c.has)
 		if c.want == nil {
 			if err != nil {
 				t.Errorf("%s: %v", c.ls, err)

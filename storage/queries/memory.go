@@ -296,15 +296,16 @@ type Reservation struct {
 	account
 	pause  func()
 	resume func(context.Context) error
-	most   int64 // See Bound; 0: none.
-	beyond func(needs int64) error
+	// limit is set by SetLimit; 0 means no limit.
+	limit      int64
+	limitError func(needs int64) error
 }
 
-// Bound makes a Grow fail by which the query would have more than so many bytes. beyond makes the error, a
-// *TooLargeError. It is called before the others.
-func (r *Reservation) Bound(most int64, beyond func(needs int64) error) {
+// SetLimit makes Grow fail if the query would hold more than limit bytes. limitError creates the error, a
+// *TooLargeError. SetLimit must be called before the other methods.
+func (r *Reservation) SetLimit(most int64, limitError func(needs int64) error) {
 	if r != nil {
-		r.most, r.beyond = most, beyond
+		r.limit, r.limitError = most, limitError
 	}
 }
 
@@ -382,9 +383,9 @@ func (r *Reservation) take(n int64) (w *waiter, grown bool, err error) {
 		return nil, false, r.refused
 	}
 	held := r.small + r.large
-	if r.most > 0 && held+n > r.most {
+	if r.limit > 0 && held+n > r.limit {
 		b.metrics.refused.WithLabelValues(reasonTooLarge).Inc()
-		r.refused = r.beyond(held + n)
+		r.refused = r.limitError(held + n)
 		return nil, false, r.refused
 	}
 	if r.large == 0 && held+n <= b.first && n <= b.small.free() {
@@ -519,8 +520,8 @@ func (r *Reservation) Left() int64 {
 		return 0
 	}
 	most := r.budget.Most()
-	if r.most > 0 {
-		most = min(most, r.most)
+	if r.limit > 0 {
+		most = min(most, r.limit)
 	}
 	return most - r.Held()
 }

@@ -138,7 +138,7 @@ func server(t *testing.T, tracker *Tracker) func(method, tenant, path string) (i
 	meter := &usage.Meter{}
 	h.Names.Meter = meter
 	h.Past = func(_ context.Context, t series.Tenant, _ int64, fn func(*usage.Day) error) error {
-		for _, d := range meter.Take() {
+		for _, d := range meter.Drain() {
 			if d.Tenant == t {
 				return fn(&d)
 			}
@@ -146,7 +146,7 @@ func server(t *testing.T, tracker *Tracker) func(method, tenant, path string) (i
 		return nil
 	}
 	h.Names.AskedFor("a", "up")
-	meter.AskedFor("a", "u.*", true)
+	meter.RecordMetricRead("a", "u.*", true)
 	mux := http.NewServeMux()
 	mux.Handle("GET /active", h.Active())
 	mux.Handle("GET /top", h.Top())
@@ -217,10 +217,10 @@ func TestBadParameters(t *testing.T) {
 
 func TestShortened(t *testing.T) {
 	short, long := "SELECT 'ö'", "x"+strings.Repeat("ö", maxText)
-	if got := Shortened(short); got != short {
+	if got := TruncateText(short); got != short {
 		t.Errorf("%q is %q", short, got)
 	}
-	if got := Shortened(long); len(got) != maxText-1 || !utf8.ValidString(got) || !strings.HasPrefix(long, got) {
+	if got := TruncateText(long); len(got) != maxText-1 || !utf8.ValidString(got) || !strings.HasPrefix(long, got) {
 		t.Errorf("%d bytes are left, the last ones %q", len(got), got[len(got)-3:])
 	}
 }

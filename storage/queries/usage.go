@@ -107,16 +107,16 @@ type sumKey struct {
 
 // add counts what a query took that has ended.
 func (s *sums) add(now time.Time, q *Query, took *Sum) {
-	key := sumKey{tenant: q.Tenant, kind: q.Kind, text: Shortened(q.Text)}
+	key := sumKey{tenant: q.Tenant, kind: q.Kind, text: TruncateText(q.Text)}
 	if q.Step > 0 {
 		key.width, key.step = q.To-q.From, q.Step
 	}
 	s.at(now).add(key, took)
 }
 
-// Shortened returns as much of a query's text as is kept once it has ended. It holds on to no
-// more than that.
-func Shortened(text string) string {
+// TruncateText returns the part of a query's text that is retained after the query has ended. The result does
+// not reference the rest of the text.
+func TruncateText(text string) string {
 	if len(text) <= maxText {
 		return text
 	}
@@ -278,7 +278,7 @@ func (n *Names) AskedFor(tenant series.Tenant, names ...string) {
 }
 
 func (n *Names) add(to map[nameKey]*use, most int, key nameKey, pattern *labels.Matcher) {
-	n.Meter.AskedFor(key.tenant, key.name, pattern != nil)
+	n.Meter.RecordMetricRead(key.tenant, key.name, pattern != nil)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if pattern != nil && len(key.name) > maxText {

@@ -14,13 +14,13 @@ import (
 )
 
 // arrange chooses files and says in which order they were written. Their IDs rise with time.
-func (w *work) arrange(ctx context.Context) error {
-	slices.SortFunc(w.found, func(a, b *found) int { return cmp.Compare(a.ID, b.ID) })
+func (w *rebuilder) arrange(ctx context.Context) error {
+	slices.SortFunc(w.found, func(a, b *foundFile) int { return cmp.Compare(a.ID, b.ID) })
 	if !w.Copy.IsZero() {
 		return w.follow(ctx)
 	}
-	w.leaveReplaced()
-	w.leaveAggregates()
+	w.discardReplaced()
+	w.discardAggregates()
 	w.guessOrder()
 	return nil
 }
@@ -28,9 +28,9 @@ func (w *work) arrange(ctx context.Context) error {
 // follow orders the files that the copy does not list. Such a file was either committed after the copy,
 // or left behind by a flush that was never committed and was repeated. So each file goes after
 // everything in the copy, except for flushes and deletes that happened after it was written.
-func (w *work) follow(ctx context.Context) error {
+func (w *rebuilder) follow(ctx context.Context) error {
 	s := w.catalog.Snapshot()
-	removed, err := w.catalog.Deleted(ctx, everything, math.MaxInt32)
+	removed, err := w.catalog.Deleted(ctx, endOfTime, math.MaxInt32)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (w *work) follow(ctx context.Context) error {
 			continue
 		}
 		for _, f := range w.found[:i] {
-			if f.Seq > later.Seq && f.meets(&later.File) {
+			if f.Seq > later.Seq && f.mayOverlap(&later.File) {
 				f.Seq = later.Seq
 			}
 		}
@@ -94,21 +94,21 @@ func (w *work) follow(ctx context.Context) error {
 	return nil
 }
 
-// meets reports whether two files may hold samples of the same series and time.
-func (f *found) meets(g *catalog.File) bool {
+// mayOverlap reports whether two files may hold samples of the same series and time.
+func (f *foundFile) mayOverlap(g *catalog.File) bool {
 	return g.Tenant == f.Tenant && g.MinT <= f.MaxT && g.MaxT >= f.MinT
 }
 
 // precedes reports whether g may hold overwrites of f's samples.
-func (f *found) precedes(g *catalog.File) bool {
-	return g.ID > f.ID && f.meets(g) && (g.Level == 0 || g.Seq > f.after)
+func (f *foundFile) precedes(g *catalog.File) bool {
+	return g.ID > f.ID && f.mayOverlap(g) && (g.Level == 0 || g.Seq > f.after)
 }
 
-func (f *found) placeBefore(seq int64) { f.Seq = max(1, min(f.Seq, seq-1)) }
+func (f *foundFile) placeBefore(seq int64) { f.Seq = max(1, min(f.Seq, seq-1)) }
 
 // unordered reports whether the place of f may be wrong relative to the live file g.
-func (w *work) unordered(f *found, g *catalog.File) bool {
-	if !f.meets(g) {
+func (w *rebuilder) unordered(f *foundFile, g *catalog.File) bool {
+	if !f.mayOverlap(g) {
 		return false
 	}
 	under := cmp.Or(cmp.Compare(f.Seq, g.Seq), cmp.Compare(f.ID, g.ID)) < 0
@@ -126,7 +126,7 @@ func (w *work) unordered(f *found, g *catalog.File) bool {
 
 // revive repeats a completed delete, at its original place in the order of writes, if a file that was
 // written before it may hold matching samples.
-func (w *work) revive(t catalog.Tombstone) {
+func (w *rebuilder) revive(t catalog.Tombstone) {
 	needed := false
 	for _, f := range w.found {
 		before := f.File
@@ -140,43 +140,43 @@ func (w *work) revive(t catalog.Tombstone) {
 	}
 }
 
-// leave drops files that are not needed.
-func (w *work) leave(not func(*found) bool) {
+// discard drops files that are not needed.
+func (w *rebuilder) discard(not func(*foundFile) bool) {
 	before := len(w.found)
 	w.found = slices.DeleteFunc(w.found, not)
 	w.Left += before - len(w.found)
 }
 
-// leaveReplaced drops compacted files that a later one replaced: those of one partition and
-// level have no series and time in common, unless one was made of the other.
-func (w *work) leaveReplaced() {
-	later := map[catalog.File][]*found{}
+// discardReplaced drops compacted files that a later file replaced. Files of one partition and level have no
+// series and time in common, unless one was compacted into the other.
+func (w *rebuilder) discardReplaced() {
+	later := map[catalog.File][]*foundFile{}
 	replaced := map[string]bool{}
 	for _, f := range slices.Backward(w.found) {
 		if f.Level == 0 {
 			continue
 		}
 		place := catalog.File{Tenant: f.Tenant, Kind: f.Kind, Day: f.Day, Days: f.Days, Partition: f.Partition, Level: f.Level}
-		if slices.ContainsFunc(later[place], func(l *found) bool { return overlap(f, l) }) {
+		if slices.ContainsFunc(later[place], func(l *foundFile) bool { return overlap(f, l) }) {
 			replaced[f.ID] = true
 		}
 		later[place] = append(later[place], f)
 	}
-	w.leave(func(f *found) bool { return replaced[f.ID] })
+	w.discard(func(f *foundFile) bool { return replaced[f.ID] })
 }
 
 // overlap reports whether files have series and times in common, as far as their ranges tell.
 // Where a metric was cut, the last name of one file is the first of the next.
-func overlap(a, b *found) bool {
+func overlap(a, b *foundFile) bool {
 	return a.MinT <= b.MaxT && b.MinT <= a.MaxT && a.MaxName > b.MinName && b.MaxName > a.MinName
 }
 
-// leaveAggregates keeps aggregates only where most of the samples that they tell of are gone:
-// others are made again. Of several for one time it keeps the finest, and the last of these.
-func (w *work) leaveAggregates() {
+// discardAggregates keeps downsampled files only where most of their raw samples are gone; the others are
+// generated again. Of several files for one period, it keeps the newest with the finest resolution.
+func (w *rebuilder) discardAggregates() {
 	type place struct{ tenant, partition string }
-	samples, kept := map[place][]*found{}, map[place][]*found{}
-	var aggregates []*found
+	samples, kept := map[place][]*foundFile{}, map[place][]*foundFile{}
+	var aggregates []*foundFile
 	for _, f := range w.found {
 		if f.Kind == catalog.Samples {
 			p := place{string(f.Tenant), f.Partition}
@@ -185,7 +185,7 @@ func (w *work) leaveAggregates() {
 			aggregates = append(aggregates, f)
 		}
 	}
-	slices.SortFunc(aggregates, func(a, b *found) int {
+	slices.SortFunc(aggregates, func(a, b *foundFile) int {
 		return cmp.Or(cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()), cmp.Compare(b.ID, a.ID))
 	})
 	for _, f := range aggregates {
@@ -196,46 +196,46 @@ func (w *work) leaveAggregates() {
 				there += s.Rows
 			}
 		}
-		f.SamplesDropped = 2*there < f.counted && !slices.ContainsFunc(kept[p], func(k *found) bool { return overlap(f, k) })
+		f.SamplesDropped = 2*there < f.counted && !slices.ContainsFunc(kept[p], func(k *foundFile) bool { return overlap(f, k) })
 		if f.SamplesDropped {
 			kept[p] = append(kept[p], f)
 		} else {
 			w.Aggregates++
 		}
 	}
-	w.leave(func(f *found) bool { return f.Kind.Resolution() > 0 && !f.SamplesDropped })
+	w.discard(func(f *foundFile) bool { return f.Kind.Resolution() > 0 && !f.SamplesDropped })
 }
 
-// between is how many flushed files can have an order between two numbers of compacted ones.
-const between = 1 << 12
+// sequenceGap is how many flushed files can be ordered between the sequence numbers of two compacted files.
+const sequenceGap = 1 << 12
 
 // guessOrder numbers files of which only the compacted ones tell when they were written: a
 // flushed one is later than those that were compacted before it.
-func (w *work) guessOrder() {
+func (w *rebuilder) guessOrder() {
 	compacted, flushed := int64(0), int64(0)
 	for _, f := range w.found {
 		if f.Level > 0 {
-			f.Seq = max(1, f.sequence*between)
+			f.Seq = max(1, f.sequence*sequenceGap)
 			if f.sequence > compacted {
 				compacted, flushed = f.sequence, 0
 			}
 			continue
 		}
-		flushed = min(flushed+1, between-1)
-		f.Seq = compacted*between + flushed
+		flushed = min(flushed+1, sequenceGap-1)
+		f.Seq = compacted*sequenceGap + flushed
 	}
 }
 
-// atOnce is how many files one commit adds.
-const atOnce = 500
+// filesPerCommit is how many files one commit adds.
+const filesPerCommit = 500
 
 // add commits the files, with all tables first.
-func (w *work) add(ctx context.Context) error {
+func (w *rebuilder) add(ctx context.Context) error {
 	known := slices.SortedFunc(maps.Values(w.tables), func(a, b catalog.Table) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Metric, b.Metric))
 	})
 	for n := 0; len(w.found) > 0; n++ {
-		part := w.found[:min(len(w.found), atOnce)]
+		part := w.found[:min(len(w.found), filesPerCommit)]
 		w.found = w.found[len(part):]
 		e := catalog.Edit{Token: fmt.Sprintf("rebuild/%s/%d", part[0].ID, n), Tables: known, Tombstones: w.revived}
 		for _, f := range part {

@@ -37,7 +37,7 @@ type candidate struct {
 
 // restore imports the newest readable snapshot that has not lost a known commit. If that snapshot is gone or no longer
 // usable, it imports the newest readable one, and the report says from when that one is incomplete.
-func (w *work) restore(ctx context.Context, path string) error {
+func (w *rebuilder) restore(ctx context.Context, path string) error {
 	list, err := owner.Copies(ctx, w.Owner.Bucket)
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func removeDatabase(path string) error {
 }
 
 // load replaces the database at path with a snapshot, and compares it with the commits that the data directory records.
-func (w *work) load(ctx context.Context, name, path string) (_ *candidate, err error) {
+func (w *rebuilder) load(ctx context.Context, name, path string) (_ *candidate, err error) {
 	if err := removeDatabase(path); err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (w *work) load(ctx context.Context, name, path string) (_ *candidate, err e
 	for f := range db.Snapshot().All() {
 		c.live = append(c.live, f.Name)
 	}
-	removed, err := db.Deleted(ctx, everything, math.MaxInt32)
+	removed, err := db.Deleted(ctx, endOfTime, math.MaxInt32)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func (w *work) load(ctx context.Context, name, path string) (_ *candidate, err e
 // compare looks up the recorded commits in the snapshot db. A snapshot has diverged if it lacks a commit but has a later
 // one. Versions and the database's commit times show that. The time of the snapshot does not: it is from a node's clock.
 func (c *candidate) compare(ctx context.Context, db *catalog.Catalog, record *Guard) error {
-	latest, _, err := db.Gap(ctx, catalog.OwnCommit{At: everything.UnixMilli()}) // The time of the snapshot's last commit.
+	latest, _, err := db.Gap(ctx, catalog.OwnCommit{At: endOfTime.UnixMilli()}) // The time of the snapshot's last commit.
 	if err != nil {
 		return err
 	}
@@ -185,7 +185,7 @@ func earliest(a, b time.Time) time.Time {
 
 // canReplace reports whether the store's contents can still be derived from an older snapshot. They cannot
 // if garbage collection has deleted one of its files, or a file that was flushed after it.
-func (w *work) canReplace(ctx context.Context, older, newest *candidate) (bool, error) {
+func (w *rebuilder) canReplace(ctx context.Context, older, newest *candidate) (bool, error) {
 	if older.position.Store != newest.position.Store || older.position.Epoch != newest.position.Epoch || newest.purged > older.position.Version {
 		return false, nil
 	}

@@ -21,8 +21,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// found is an object that may be a file.
-type found struct {
+// foundFile is an object in the bucket that may be a data file.
+type foundFile struct {
 	catalog.File
 	short    bool  // Partition is only the beginning of the key.
 	sequence int64 // That it tells itself.
@@ -33,25 +33,25 @@ type found struct {
 	forgotten bool
 }
 
-// uncommitted is how long before its commit a file may be written.
-const uncommitted = time.Hour
+// maxCommitDelay is how long before its commit a file may be written.
+const maxCommitDelay = time.Hour
 
 // find lists the bucket and keeps what the catalog lacks.
-func (w *work) find(ctx context.Context) error {
+func (w *rebuilder) find(ctx context.Context) error {
 	known, missing := map[string]bool{}, map[string]bool{}
 	var last string // The highest ID that the snapshot lists.
 	for f := range w.catalog.Snapshot().All() {
 		last = max(last, f.ID)
 		known[f.Name], missing[f.Name] = true, true
 	}
-	removed, err := w.catalog.Deleted(ctx, everything, math.MaxInt32)
+	removed, err := w.catalog.Deleted(ctx, endOfTime, math.MaxInt32)
 	if err != nil {
 		return err
 	}
 	for i := range removed {
 		known[removed[i].Name], last = true, max(last, removed[i].ID)
 	}
-	orphans, err := w.catalog.OrphanCandidates(ctx, everything, math.MaxInt32)
+	orphans, err := w.catalog.OrphanCandidates(ctx, endOfTime, math.MaxInt32)
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (w *work) find(ctx context.Context) error {
 		// A flush that a much later snapshot omits was never committed, unless the database has lost commits.
 		// Such a file is added if a loss is known, and kept in the bucket if one is possible. It is also added
 		// if the snapshot lacks a recorded commit and lists no later file: the store may have been idle since a loss.
-		omitted := written.Before(w.Copy.Add(-uncommitted)) || orphaned[i.Name]
+		omitted := written.Before(w.Copy.Add(-maxCommitDelay)) || orphaned[i.Name]
 		abandoned := omitted && w.Lost.IsZero() && (!w.behind || parts.ID < last)
 		switch {
 		case w.Copy.IsZero():
@@ -89,7 +89,7 @@ func (w *work) find(ctx context.Context) error {
 		case orphaned[i.Name]:
 			adopted = append(adopted, i.Name)
 		}
-		w.found = append(w.found, &found{short: parts.Short, File: catalog.File{
+		w.found = append(w.found, &foundFile{short: parts.Short, File: catalog.File{
 			ID: parts.ID, Tenant: parts.Tenant, Kind: catalog.Kind(parts.Kind), Day: parts.Day, Days: parts.Days, Partition: parts.Key,
 			Level: parts.Level, Name: i.Name, Size: i.Size, Created: written.UnixMilli(),
 		}})
@@ -111,7 +111,7 @@ func (w *work) find(ctx context.Context) error {
 const readers = 4
 
 // examine reads what was found. What is damaged is left where it is.
-func (w *work) examine(ctx context.Context) error {
+func (w *rebuilder) examine(ctx context.Context) error {
 	receipts, err := w.catalog.Receipts(ctx, "", math.MaxInt32)
 	if err != nil {
 		return err
@@ -145,20 +145,20 @@ func (w *work) examine(ctx context.Context) error {
 		return err
 	}
 	slices.Sort(w.Damaged)
-	w.found = slices.DeleteFunc(w.found, func(f *found) bool { return f.Rows == 0 })
+	w.found = slices.DeleteFunc(w.found, func(f *foundFile) bool { return f.Rows == 0 })
 	return nil
 }
 
 // erasedBy reports whether a completed delete, such as that of a tenant's erasure, covers the whole file.
 // Adding the file would bring back its metric and label names.
-func (f *found) erasedBy(t catalog.Tombstone) bool {
+func (f *foundFile) erasedBy(t catalog.Tombstone) bool {
 	return t.Done != 0 && t.Tenant == f.Tenant && t.Created > f.Created && t.MinT <= f.MinT && t.MaxT >= f.MaxT && len(t.Except) == 0 &&
 		!slices.ContainsFunc(t.Matchers, func(m *promlabels.Matcher) bool {
 			return m.Name != promlabels.MetricName || m.Type != promlabels.MatchNotEqual || m.Value != ""
 		})
 }
 
-func (w *work) examineFile(ctx context.Context, f *found) (_ []catalog.Table, err error) {
+func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (_ []catalog.Table, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -210,7 +210,7 @@ func (w *work) examineFile(ctx context.Context, f *found) (_ []catalog.Table, er
 
 // complete finds the partition key of a file whose name has only its beginning: that of any of
 // its series.
-func (w *work) complete(f *found, opened *storage.OpenFile) error {
+func (w *rebuilder) complete(f *foundFile, opened *storage.OpenFile) error {
 	template, ok := w.Templates[f.Tenant]
 	if !ok {
 		template = series.DefaultTemplate()

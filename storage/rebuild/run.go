@@ -68,12 +68,12 @@ type Report struct {
 // Incomplete reports whether the rebuild had to start from a snapshot that has lost commits.
 func (r *Report) Incomplete() bool { return r.diverged }
 
-// work is one run.
-type work struct {
+// rebuilder holds the state of one rebuild.
+type rebuilder struct {
 	Options
 	Report
 	catalog *catalog.Catalog
-	found   []*found
+	found   []*foundFile
 	tables  tables
 	revived []catalog.Tombstone // See follow.
 	stale   bool                // The newest copy of the catalog is unreadable.
@@ -86,7 +86,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	if o.Progress == nil {
 		o.Progress = &Progress{}
 	}
-	w := &work{Options: o, tables: tables{}}
+	w := &rebuilder{Options: o, tables: tables{}}
 	if err := w.restore(ctx, path); err != nil {
 		return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 	}
@@ -95,7 +95,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	}
 	defer func() { err = errors.Join(err, w.catalog.Close()) }()
 	w.Copied = w.catalog.Snapshot().Len()
-	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.add, w.positions, w.pauseRetention, w.own} {
+	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.add, w.positions, w.pauseRetention, w.claimBucket} {
 		if err := step(ctx); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}
@@ -103,7 +103,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	return w.Report, nil
 }
 
-func (w *work) read(ctx context.Context, name, path string) (at int64, err error) {
+func (w *rebuilder) read(ctx context.Context, name, path string) (at int64, err error) {
 	r, err := owner.ReadCopy(ctx, w.Owner.Bucket, name)
 	if err != nil {
 		return 0, err
@@ -112,22 +112,22 @@ func (w *work) read(ctx context.Context, name, path string) (at int64, err error
 	return catalog.Import(ctx, r, path)
 }
 
-func (w *work) positions(ctx context.Context) error {
-	return errors.Join(Logs(ctx, w.catalog, w.FS, w.Dir, w.Node), backup.EndTimeline(ctx, w.catalog), w.catalog.StartEpoch(ctx))
+func (w *rebuilder) positions(ctx context.Context) error {
+	return errors.Join(RecordWALPositions(ctx, w.catalog, w.FS, w.Dir, w.Node), backup.EndTimeline(ctx, w.catalog), w.catalog.StartEpoch(ctx))
 }
 
-// Claim makes the store continue from an outdated catalog as it is. For dir and node, see Logs.
+// Claim makes the store continue from an outdated catalog as it is. For dir and node, see RecordWALPositions.
 func Claim(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) error {
-	if err := errors.Join(Logs(ctx, c, files, dir, node), backup.EndTimeline(ctx, c), c.StartEpoch(ctx)); err != nil || !c.Shared() {
+	if err := errors.Join(RecordWALPositions(ctx, c, files, dir, node), backup.EndTimeline(ctx, c), c.StartEpoch(ctx)); err != nil || !c.Shared() {
 		return err
 	}
 	return Accept(ctx, c, dir)
 }
 
-// Logs records in a catalog, which may be older than a data directory, that the WAL segments which are no
-// longer in that directory were flushed. node is the catalog's name for the node, which is not running.
-func Logs(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) error {
-	if _, err := PrivateLog(ctx, c, files, dir, node); err != nil {
+// RecordWALPositions records in a catalog, which may be older than a data directory, that the WAL segments which
+// are no longer in that directory were flushed. node is the catalog's name for the node, which is not running.
+func RecordWALPositions(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) error {
+	if _, err := RecordPrivateWALPosition(ctx, c, files, dir, node); err != nil {
 		return err
 	}
 	for shard := range catalog.MostShards {
@@ -138,9 +138,9 @@ func Logs(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node stri
 	return nil
 }
 
-// PrivateLog is Logs for only the WAL that no other node shares, so other nodes may be running. It reports
-// whether the position changed.
-func PrivateLog(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) (bool, error) {
+// RecordPrivateWALPosition is RecordWALPositions for only the WAL that no other node shares, so other nodes may
+// be running. It reports whether the position changed.
+func RecordPrivateWALPosition(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) (bool, error) {
 	return advance(ctx, c, files, filepath.Join(dir, "wal"), node)
 }
 
@@ -163,13 +163,13 @@ func advance(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, log st
 
 // pauseRetention pauses retention unless the newest copy of the catalog shows a store that has never
 // had tenants. Otherwise a tenant's retention may have been extended after the copy was written.
-func (w *work) pauseRetention(ctx context.Context) error {
+func (w *rebuilder) pauseRetention(ctx context.Context) error {
 	access, err := w.catalog.Access(ctx, -1)
 	if err != nil {
 		return err
 	}
 	tenants := slices.ContainsFunc(w.catalog.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant })
-	note, err := w.catalog.NoteBucket(ctx, owner.RetentionPausedNote, func(old string) string {
+	note, err := w.catalog.UpdateBucketProperty(ctx, owner.RetentionPausedProperty, func(old string) string {
 		if w.Copy.IsZero() || w.stale || !w.Lost.IsZero() || tenants || access.Version > 0 {
 			return time.Now().UTC().Format(time.RFC3339)
 		}
@@ -181,16 +181,16 @@ func (w *work) pauseRetention(ctx context.Context) error {
 
 // ResumeRetention ends the pause of retention after a rebuild, and reports whether there was one.
 func ResumeRetention(ctx context.Context, c *catalog.Catalog) (paused bool, err error) {
-	_, err = c.NoteBucket(ctx, owner.RetentionPausedNote, func(old string) string {
+	_, err = c.UpdateBucketProperty(ctx, owner.RetentionPausedProperty, func(old string) string {
 		paused = paused || old != ""
 		return ""
 	})
 	return paused, err
 }
 
-// own gives the bucket to the new catalog. Damaged files, and aggregates that were perhaps wrongly
-// left out, are not deleted from it until somebody allows that.
-func (w *work) own(ctx context.Context) error {
+// claimBucket makes the new catalog the owner of the bucket. Corrupt files, and downsampled files that may have
+// been discarded wrongly, are not deleted until an administrator allows it.
+func (w *rebuilder) claimBucket(ctx context.Context) error {
 	o := w.Owner
 	o.Catalog = w.catalog
 	claim := owner.New(o).Adopt
@@ -205,7 +205,7 @@ func (w *work) own(ctx context.Context) error {
 	if !w.Kept && !w.Copy.IsZero() {
 		return nil // What the copy says of it holds.
 	}
-	_, err := w.catalog.NoteBucket(ctx, owner.RefusedNote("orphans"), func(string) string {
+	_, err := w.catalog.UpdateBucketProperty(ctx, owner.BlockedDeletionProperty("orphans"), func(string) string {
 		if w.Kept {
 			return "1"
 		}
@@ -214,5 +214,5 @@ func (w *work) own(ctx context.Context) error {
 	return err
 }
 
-// everything is a time after all others.
-var everything = time.UnixMilli(math.MaxInt64)
+// endOfTime is later than any other time.
+var endOfTime = time.UnixMilli(math.MaxInt64)

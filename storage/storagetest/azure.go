@@ -20,7 +20,7 @@ import (
 
 // This file runs Azurite for tests, Microsoft's own server of Azure's interface.
 
-// version of Azurite, which the Makefile and azurite/package.json name as well.
+// azureVersion is the version of Azurite, which the Makefile and azurite/package.json name as well.
 const azureVersion = "3.35.0"
 
 // account and container of every server, which exist from the start.

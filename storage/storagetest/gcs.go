@@ -21,7 +21,7 @@ import (
 // This file runs a server of Google Cloud Storage's interface for tests,
 // fake-gcs-server, and one that gives out access tokens.
 
-// version of fake-gcs-server; the Makefile names it as well.
+// gcsVersion is the version of fake-gcs-server; the Makefile names it as well.
 const gcsVersion = "v1.56.1"
 
 var findGCS = sync.OnceValues(func() (string, error) {

@@ -12,7 +12,7 @@ import (
 
 // This file runs a real S3 server for tests: versitygw over a directory.
 
-// version of versitygw; the Makefile names it as well.
+// s3Version is the version of versitygw; the Makefile names it as well.
 const s3Version = "v1.8.0"
 
 var findS3 = sync.OnceValues(func() (string, error) {

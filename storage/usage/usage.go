@@ -93,19 +93,19 @@ type Day struct {
 
 // Bounds of one Day. What is beyond them counts for the tenant only.
 const (
-	mostMetrics  = 10_000
-	mostPatterns = 100
-	longestName  = 200
+	maxMetrics    = 10_000
+	maxPatterns   = 100
+	maxNameLength = 200
 )
 
-// Of adds figures of a metric. They are in d.All, or are added there as well.
-func (d *Day) Of(metric string, f *Figures) {
-	if metric == "" || len(metric) > longestName {
+// AddMetric adds the usage of one metric. The caller must also include it in d.All.
+func (d *Day) AddMetric(metric string, f *Figures) {
+	if metric == "" || len(metric) > maxNameLength {
 		return
 	}
 	now, known := d.Metric[metric]
 	if !known {
-		if len(d.Metric) >= mostMetrics {
+		if len(d.Metric) >= maxMetrics {
 			return
 		}
 		if d.Metric == nil {
@@ -118,7 +118,7 @@ func (d *Day) Of(metric string, f *Figures) {
 }
 
 func (d *Day) pattern(text string, n int64) {
-	if _, known := d.Patterns[text]; len(text) > longestName || !known && len(d.Patterns) >= mostPatterns {
+	if _, known := d.Patterns[text]; len(text) > maxNameLength || !known && len(d.Patterns) >= maxPatterns {
 		d.All[MetricReads] += n // See MissesReads.
 		return
 	}
@@ -141,7 +141,7 @@ func (d *Day) MissesReads() bool {
 func (d *Day) Add(o *Day) {
 	d.All.Add(&o.All, 1)
 	for name, f := range o.Metric {
-		d.Of(name, &f)
+		d.AddMetric(name, &f)
 	}
 	for text, n := range o.Patterns {
 		d.pattern(text, n)
@@ -190,8 +190,8 @@ type dayKey struct {
 // maxDays bounds the unsaved days of a Meter. In header mode, clients can make up any number of tenant names.
 const maxDays = 50_000
 
-// at returns today's counts of a tenant. Beyond maxDays, they are discarded. m.mu is held.
-func (m *Meter) at(t series.Tenant) *Day {
+// today returns today's counts of a tenant. Beyond maxDays, they are discarded. m.mu is held.
+func (m *Meter) today(t series.Tenant) *Day {
 	key := dayKey{tenant: t, day: series.Day(time.Now().UnixMilli())}
 	d := m.days[key]
 	if d == nil {
@@ -213,14 +213,14 @@ func (m *Meter) ignoresQueries(t series.Tenant) bool {
 	return m.crowded.Load() && m.Exists != nil && !m.Exists(t)
 }
 
-// Wrote counts a write: its size, and what was set aside of it.
-func (m *Meter) Wrote(t series.Tenant, bytes int, w *series.Written) {
+// RecordWrite counts the size of a write and its rejected samples.
+func (m *Meter) RecordWrite(t series.Tenant, bytes int, w *series.Written) {
 	if m == nil {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	d := m.at(t)
+	d := m.today(t)
 	d.All[ReceivedBytes] += int64(bytes)
 	for _, r := range w.Rejected {
 		if !r.Reason.Tolerated() {
@@ -228,22 +228,23 @@ func (m *Meter) Wrote(t series.Tenant, bytes int, w *series.Written) {
 		}
 	}
 	for name, n := range w.RejectedOf {
-		d.Of(name, &Figures{Refused: int64(n)})
+		d.AddMetric(name, &Figures{Refused: int64(n)})
 	}
 }
 
-// Refused counts samples of a write that was refused as a whole.
-func (m *Meter) Refused(t series.Tenant, samples int) {
+// RecordRejected counts the samples of a write that was rejected entirely.
+func (m *Meter) RecordRejected(t series.Tenant, samples int) {
 	if m == nil {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.at(t).All[Refused] += int64(samples)
+	m.today(t).All[Refused] += int64(samples)
 }
 
-// Asked counts a query that has ended. One of several tenants is of each of them, with an equal part of what it took.
-func (m *Meter) Asked(t series.Tenant, samples int64, cpu time.Duration) {
+// RecordQuery counts a finished query. A query across several tenants counts for each of them, with its cost
+// divided equally.
+func (m *Meter) RecordQuery(t series.Tenant, samples int64, cpu time.Duration) {
 	if m == nil {
 		return
 	}
@@ -254,29 +255,29 @@ func (m *Meter) Asked(t series.Tenant, samples int64, cpu time.Duration) {
 			continue
 		}
 		m.mu.Lock()
-		m.at(t).All.Add(&Figures{Queries: 1, ReadSamples: samples / n, CPU: cpu.Microseconds() / n}, 1)
+		m.today(t).All.Add(&Figures{Queries: 1, ReadSamples: samples / n, CPU: cpu.Microseconds() / n}, 1)
 		m.mu.Unlock()
 	}
 }
 
-// AskedFor counts a question for a metric, or for all that match a regular expression.
-func (m *Meter) AskedFor(t series.Tenant, name string, pattern bool) {
+// RecordMetricRead counts a read of a metric, or of all metrics that match a regular expression.
+func (m *Meter) RecordMetricRead(t series.Tenant, name string, pattern bool) {
 	if m == nil || m.ignoresQueries(t) {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(name) <= longestName {
+	if len(name) <= maxNameLength {
 		name = strings.Clone(name) // It is part of a query's text, and each map assignment stores the key again.
 	}
-	d := m.at(t)
+	d := m.today(t)
 	if pattern {
 		d.pattern(name, 1)
 		return
 	}
 	one := Figures{MetricReads: 1}
 	d.All.Add(&one, 1)
-	d.Of(name, &one)
+	d.AddMetric(name, &one)
 }
 
 // Retire marks everything that has been counted for a tenant and not saved yet as Deleted.
@@ -315,7 +316,7 @@ func (m *Meter) Unsaved() (list []Day, retry bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if retry = len(m.unsaved) > 0; !retry {
-		m.unsaved = m.take()
+		m.unsaved = m.drainLocked()
 	}
 	return m.unsaved, retry
 }
@@ -327,14 +328,14 @@ func (m *Meter) Saved() {
 	m.unsaved = nil
 }
 
-// Take returns what was counted since the last call, in no order.
-func (m *Meter) Take() []Day {
+// Drain returns and resets what was counted since the last call, in no particular order.
+func (m *Meter) Drain() []Day {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.take()
+	return m.drainLocked()
 }
 
-func (m *Meter) take() []Day {
+func (m *Meter) drainLocked() []Day {
 	list := make([]Day, 0, len(m.days))
 	for _, d := range m.days {
 		list = append(list, *d)

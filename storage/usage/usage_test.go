@@ -17,16 +17,16 @@ func TestDroppedReadsAreReported(t *testing.T) {
 	}{
 		"names":             {reads: 10},
 		"patterns":          {reads: 10, pattern: true},
-		"too many names":    {reads: 3 * mostMetrics, want: true},
-		"too many patterns": {reads: 3 * mostPatterns, pattern: true, want: true},
-		"long pattern":      {reads: 1, prefix: strings.Repeat("x", longestName), pattern: true, want: true},
+		"too many names":    {reads: 3 * maxMetrics, want: true},
+		"too many patterns": {reads: 3 * maxPatterns, pattern: true, want: true},
+		"long pattern":      {reads: 1, prefix: strings.Repeat("x", maxNameLength), pattern: true, want: true},
 	} {
 		var m Meter
 		for i := range c.reads {
-			m.AskedFor("t", fmt.Sprint(c.prefix, i), c.pattern)
+			m.RecordMetricRead("t", fmt.Sprint(c.prefix, i), c.pattern)
 		}
 		var sum Day
-		for _, d := range m.Take() {
+		for _, d := range m.Drain() {
 			sum.Add(&d)
 		}
 		if got := sum.MissesReads(); got != c.want {
@@ -38,9 +38,9 @@ func TestDroppedReadsAreReported(t *testing.T) {
 func TestMeterIsBounded(t *testing.T) {
 	var m Meter
 	for i := range maxDays + 10 {
-		m.Refused(series.Tenant(fmt.Sprint(i)), 1)
+		m.RecordRejected(series.Tenant(fmt.Sprint(i)), 1)
 	}
-	if n := len(m.Take()); n != maxDays {
+	if n := len(m.Drain()); n != maxDays {
 		t.Errorf("%d days, want %d", n, maxDays)
 	}
 }
@@ -48,11 +48,11 @@ func TestMeterIsBounded(t *testing.T) {
 func TestUnknownTenantsLeaveRoomForRealOnes(t *testing.T) {
 	m := Meter{Exists: func(t series.Tenant) bool { return t == "real" }}
 	for i := range maxDays {
-		m.Asked(series.Tenant(fmt.Sprint("a", i)), 0, 0)
-		m.AskedFor(series.Tenant(fmt.Sprint("b", i)), "up", false)
+		m.RecordQuery(series.Tenant(fmt.Sprint("a", i)), 0, 0)
+		m.RecordMetricRead(series.Tenant(fmt.Sprint("b", i)), "up", false)
 	}
-	m.Asked("real", 0, 0)
-	for _, d := range m.Take() {
+	m.RecordQuery("real", 0, 0)
+	for _, d := range m.Drain() {
 		if d.Tenant == "real" && d.All[Queries] == 1 {
 			return
 		}

@@ -16,20 +16,20 @@ import (
 // What gets free is for who has the least, and a tenant alone finds one queue.
 func TestFairTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := NewFair(2, nil)
+		f := NewFairSemaphore(2, nil)
 		var order string
 		var mu sync.Mutex
 		release := make(chan struct{})
 		ask := func(tenant series.Tenant) {
 			go func() {
-				if err := f.Take(t.Context(), tenant, 1); err != nil {
+				if err := f.Acquire(t.Context(), tenant, 1); err != nil {
 					t.Error(err)
 				}
 				mu.Lock()
 				order += string(tenant)
 				mu.Unlock()
 				<-release
-				f.Give(tenant, 1)
+				f.Release(tenant, 1)
 			}()
 			synctest.Wait()
 		}
@@ -39,15 +39,15 @@ func TestFairTurns(t *testing.T) {
 		if own, all := f.Waiting("a"); order != "aa" || own != 3 || all != 6 {
 			t.Fatalf("%q have slots, %d and %d wait", order, own, all)
 		}
-		for range 8 { // One slot at a time, oldest holder first, so that only Fair decides the order.
+		for range 8 { // One slot at a time, oldest holder first, so that only FairSemaphore decides the order.
 			release <- struct{}{}
 			synctest.Wait()
 		}
 		if order != "aabcabaa" {
 			t.Errorf("order %q", order)
 		}
-		if _, used := f.Used("a"); used != 0 || len(f.parts) != 0 {
-			t.Errorf("%d are in use, %d tenants are remembered", used, len(f.parts))
+		if _, used := f.Used("a"); used != 0 || len(f.tenants) != 0 {
+			t.Errorf("%d are in use, %d tenants are remembered", used, len(f.tenants))
 		}
 	})
 }
@@ -55,12 +55,12 @@ func TestFairTurns(t *testing.T) {
 // Of several tenants none can take all, so that the others need not wait until it gives something back. One alone can.
 func TestFairKeepsSomeFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := NewFair(8, func(t series.Tenant) int64 { return map[series.Tenant]int64{"bound": 3}[t] })
+		f := NewFairSemaphore(8, func(t series.Tenant) int64 { return map[series.Tenant]int64{"bound": 3}[t] })
 		takeAll := func(tenant series.Tenant) (n int64) {
-			for f.TryTake(tenant, 1) {
+			for f.TryAcquire(tenant, 1) {
 				n++
 			}
-			f.Give(tenant, n)
+			f.Release(tenant, n)
 			return n
 		}
 		if n := takeAll("a"); n != 8 {
@@ -72,7 +72,7 @@ func TestFairKeepsSomeFree(t *testing.T) {
 		if n := takeAll("a"); n != 6 {
 			t.Errorf("one of two tenants gets %d of 8", n)
 		}
-		time.Sleep(2 * together)
+		time.Sleep(2 * contentionWindow)
 		if n := takeAll("a"); n != 8 {
 			t.Errorf("alone again it gets %d of 8", n)
 		}
@@ -82,7 +82,7 @@ func TestFairKeepsSomeFree(t *testing.T) {
 // Whatever tenants take, give back and give up, there is never more than there is, and all get something in the end.
 func TestFairRandomly(t *testing.T) {
 	seed := seed.For(t)
-	f := NewFair(100, nil)
+	f := NewFairSemaphore(100, nil)
 	var wg sync.WaitGroup
 	for i := range 30 {
 		r := rand.New(rand.NewPCG(seed, uint64(i)))
@@ -94,13 +94,13 @@ func TestFairRandomly(t *testing.T) {
 				if r.IntN(4) == 0 {
 					ctx, cancel = context.WithTimeout(t.Context(), time.Duration(r.IntN(200))*time.Microsecond)
 				}
-				err := f.Take(ctx, tenant, n)
+				err := f.Acquire(ctx, tenant, n)
 				cancel()
 				if err == nil {
 					if own, used := f.Used(tenant); used > 100 || own < n {
 						t.Errorf("%d of %d are in use, of 100", own, used)
 					}
-					f.Give(tenant, n)
+					f.Release(tenant, n)
 				} else if !errors.Is(err, context.DeadlineExceeded) {
 					t.Error(err)
 				}
@@ -108,7 +108,7 @@ func TestFairRandomly(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if _, all := f.Waiting("a"); all != 0 || f.used != 0 || len(f.parts) != 0 {
+	if _, all := f.Waiting("a"); all != 0 || f.used != 0 || len(f.tenants) != 0 {
 		t.Errorf("%d wait, %d are in use", all, f.used)
 	}
 }

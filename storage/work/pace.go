@@ -54,7 +54,7 @@ func (p *Pace) Paused() time.Duration { return p.paused }
 // Reader is r at this pace.
 func (p *Pace) Reader(r io.ReaderAt) io.ReaderAt { return &pacedReader{r, p} }
 
-// PacedWriter is w at this pace.
+// Writer returns a writer that writes to w at this pace.
 func (p *Pace) Writer(w io.Writer) *PacedWriter { return &PacedWriter{Writer: w, pace: p} }
 
 const (

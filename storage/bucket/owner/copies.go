@@ -19,17 +19,16 @@ import (
 )
 
 const (
-	// settled is how long the copies of a process must have been the last ones before it
-	// deletes anything.
-	settled = 30 * time.Minute
-	// every is the time between two copies of a process that may delete.
-	every = 10 * time.Minute
-	// remembered is how many of its copies a catalog knows.
-	remembered = 50
+	// ownershipDelay is how long a process must have written the newest copies before it deletes anything.
+	ownershipDelay = 30 * time.Minute
+	// copyInterval is the interval between catalog copies of a process that may delete.
+	copyInterval = 10 * time.Minute
+	// maxRecordedCopies is how many of its own copies a catalog records.
+	maxRecordedCopies = 50
 )
 
-// ErrNotLast: another catalog with the same identity has written to the bucket later.
-var ErrNotLast = series.Errorf(series.ErrInvalid, "the bucket has a newer copy of the catalog")
+// ErrNewerCopy means that another catalog with the same identity has written to the bucket more recently.
+var ErrNewerCopy = series.Errorf(series.ErrInvalid, "the bucket has a newer copy of the catalog")
 
 // copyName is that of a copy: its number and a random text.
 var copyName = regexp.MustCompile(`^` + Directory + `copy-(\d{10})-[a-z0-9]+\.jsonl\.zst$`)
@@ -83,28 +82,28 @@ func (r copyReader) Close() error {
 // MayDelete reports whether the objects of files that were removed from the catalog before
 // some time may be deleted: the last copy in the bucket knows of all these removals, and is
 // written if it does not, and it is certain that no other catalog has the same identity. If one
-// has, the error wraps ErrNotLast.
+// has, the error wraps ErrNewerCopy.
 func (o *Owner) MayDelete(ctx context.Context, removed time.Time) (bool, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	there, err := Copies(ctx, o.Bucket)
+	existing, err := Copies(ctx, o.Bucket)
 	if err != nil {
 		return false, err
 	}
-	if n := len(there); n == 0 || there[n-1].Name != o.last || !o.saved.After(removed) {
+	if n := len(existing); n == 0 || existing[n-1].Name != o.last || !o.saved.After(removed) {
 		if err := o.save(ctx); err != nil {
 			return false, err
 		}
 	}
-	return o.holds(), nil
+	return o.ownershipSettled(), nil
 }
 
-// holds reports whether this process' copies have been the last ones for long enough.
-func (o *Owner) holds() bool {
-	return !o.since.IsZero() && (o.Alone || o.Now().Sub(o.since) >= settled)
+// ownershipSettled reports whether this process has written the newest copies for at least ownershipDelay.
+func (o *Owner) ownershipSettled() bool {
+	return !o.since.IsZero() && (o.Alone || o.Now().Sub(o.since) >= ownershipDelay)
 }
 
-// Save writes a copy of the catalog to the bucket. The error wraps ErrNotLast if another one
+// Save writes a copy of the catalog to the bucket. The error wraps ErrNewerCopy if another one
 // has a right to it.
 func (o *Owner) Save(ctx context.Context) error {
 	o.mu.Lock()
@@ -116,22 +115,22 @@ func (o *Owner) save(ctx context.Context) error {
 	if err := o.check(ctx); err != nil {
 		return err
 	}
-	there, err := Copies(ctx, o.Bucket)
+	existing, err := Copies(ctx, o.Bucket)
 	if err != nil {
 		return err
 	}
-	if err := o.compare(ctx, there); err != nil {
+	if err := o.compare(ctx, existing); err != nil {
 		return err
 	}
 	number := 1
-	if n := len(there); n > 0 {
-		if number, err = strconv.Atoi(copyName.FindStringSubmatch(there[n-1].Name)[1]); err != nil {
+	if n := len(existing); n > 0 {
+		if number, err = strconv.Atoi(copyName.FindStringSubmatch(existing[n-1].Name)[1]); err != nil {
 			return err
 		}
 		number++
 	}
 	name := fmt.Sprintf("%scopy-%010d-%s.jsonl.zst", Directory, number, strings.ToLower(rand.Text()[:10]))
-	if err := o.know(ctx, name); err != nil {
+	if err := o.recordCopy(ctx, name); err != nil {
 		return err
 	}
 	began := o.Now()
@@ -141,10 +140,10 @@ func (o *Owner) save(ctx context.Context) error {
 	if o.last, o.saved = name, began; o.since.IsZero() {
 		o.since = began
 	}
-	if !o.holds() || len(there) == 0 {
+	if !o.ownershipSettled() || len(existing) == 0 {
 		return nil
 	}
-	for _, old := range there[:len(there)-1] { // The one before stays, should the last be damaged.
+	for _, old := range existing[:len(existing)-1] { // The one before stays, should the last be damaged.
 		if err := o.Bucket.Delete(ctx, old.Name); err != nil {
 			return err
 		}
@@ -152,33 +151,33 @@ func (o *Owner) save(ctx context.Context) error {
 	return nil
 }
 
-// know notes in the catalog that a copy is its own.
-func (o *Owner) know(ctx context.Context, name string) error {
-	_, err := o.Catalog.NoteBucket(ctx, copiesNote, func(old string) string {
+// recordCopy records in the catalog that it wrote a copy.
+func (o *Owner) recordCopy(ctx context.Context, name string) error {
+	_, err := o.Catalog.UpdateBucketProperty(ctx, copiesProperty, func(old string) string {
 		list := append(strings.Fields(old), name)
-		return strings.Join(list[max(0, len(list)-remembered):], " ")
+		return strings.Join(list[max(0, len(list)-maxRecordedCopies):], " ")
 	})
 	return err
 }
 
 // compare is an error if the last copy in the bucket is another catalog's. But who has used
 // the bucket until now goes on: the other one has just been started.
-func (o *Owner) compare(ctx context.Context, there []bucket.Info) error {
-	if len(there) == 0 {
+func (o *Owner) compare(ctx context.Context, existing []bucket.Info) error {
+	if len(existing) == 0 {
 		return nil
 	}
-	newest := there[len(there)-1]
-	known, err := o.Catalog.BucketNote(ctx, copiesNote)
+	newest := existing[len(existing)-1]
+	known, err := o.Catalog.BucketProperty(ctx, copiesProperty)
 	if err != nil || newest.Name == o.last || slices.Contains(strings.Fields(known), newest.Name) {
 		return err
 	}
-	own := slices.IndexFunc(there, func(i bucket.Info) bool { return i.Name == o.last })
-	if o.holds() && own >= 0 && newest.Modified.Sub(there[own].Modified) < settled {
+	own := slices.IndexFunc(existing, func(i bucket.Info) bool { return i.Name == o.last })
+	if o.ownershipSettled() && own >= 0 && newest.Modified.Sub(existing[own].Modified) < ownershipDelay {
 		o.Log.Warn("another node is using this bucket with a copy of this catalog; it will not delete anything, but it should be stopped", "bucket", o.Place, "wrote", newest.Name)
 		return nil
 	}
 	o.since = time.Time{}
-	return series.Errorf(ErrNotLast, "garbage collection in %s is suspended: another node has been using the bucket with a copy of this catalog since %s, or this catalog was restored from a backup. "+
+	return series.Errorf(ErrNewerCopy, "garbage collection in %s is suspended: another node has been using the bucket with a copy of this catalog since %s, or this catalog was restored from a backup. "+
 		Remedies, o.Place, newest.Modified.UTC().Format(time.RFC3339))
 }
 
@@ -218,7 +217,7 @@ func WriteCopy(ctx context.Context, b bucket.Bucket, name string, export func(ct
 func (o *Owner) Adopt(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	all, known, err := o.look(ctx)
+	all, known, err := o.countFiles(ctx)
 	if err != nil {
 		return err
 	}
@@ -236,15 +235,15 @@ func (o *Owner) Adopt(ctx context.Context) error {
 }
 
 func (o *Owner) adopt(ctx context.Context, m mark) error {
-	there, err := Copies(ctx, o.Bucket)
+	existing, err := Copies(ctx, o.Bucket)
 	if err != nil {
 		return err
 	}
-	if _, err := o.Catalog.NoteBucket(ctx, IdentityNote, func(string) string { return m.Catalog }); err != nil {
+	if _, err := o.Catalog.UpdateBucketProperty(ctx, IdentityProperty, func(string) string { return m.Catalog }); err != nil {
 		return err
 	}
-	if n := len(there); n > 0 {
-		return o.know(ctx, there[n-1].Name)
+	if n := len(existing); n > 0 {
+		return o.recordCopy(ctx, existing[n-1].Name)
 	}
 	return nil
 }

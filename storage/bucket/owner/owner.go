@@ -29,27 +29,29 @@ const (
 
 // Catalog is what is asked of the catalog whose files are in the bucket.
 type Catalog interface {
-	// BucketNote returns what the catalog has noted of the bucket under a name.
-	BucketNote(ctx context.Context, name string) (string, error)
-	// NoteBucket changes that, one caller at a time.
-	NoteBucket(ctx context.Context, name string, change func(old string) string) (string, error)
+	// BucketProperty returns the value of a bucket property in the catalog.
+	BucketProperty(ctx context.Context, name string) (string, error)
+	// UpdateBucketProperty changes a bucket property atomically.
+	UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (string, error)
 	// CountObjects returns how many of the names are objects of files, live or removed.
 	CountObjects(ctx context.Context, names []string) (int, error)
 	// Export writes the whole catalog to what begin returns last.
 	Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error)
 }
 
-// Names of notes in the catalog.
+// Names of bucket properties in the catalog.
 const (
-	IdentityNote = "catalog" // The catalog's identity.
-	// RetentionPausedNote is not empty while retention waits for an administrator after a rebuild.
-	RetentionPausedNote = "retention-paused"
-	copiesNote          = "copies" // The last copies, with spaces between.
+	// IdentityProperty holds the catalog's identity.
+	IdentityProperty = "catalog"
+	// RetentionPausedProperty is not empty while retention waits for an administrator after a rebuild.
+	RetentionPausedProperty = "retention-paused"
+	// copiesProperty lists the latest catalog copies, separated by spaces.
+	copiesProperty = "copies"
 )
 
-// RefusedNote is the name of the note with the share of all that a step of the collector
-// refused to delete at once; "" if it did not.
-func RefusedNote(step string) string { return "refused/" + step }
+// BlockedDeletionProperty returns the name of the property with the fraction of data that a garbage collection
+// step declined to delete in one run. Its value is "" if the step was not blocked.
+func BlockedDeletionProperty(step string) string { return "refused/" + step }
 
 // Options are what an Owner works with.
 type Options struct {
@@ -102,9 +104,11 @@ var (
 	ErrUnknownFiles = series.Errorf(series.ErrInvalid, "the bucket contains files that are not in the catalog")
 )
 
-// Refused reports whether an error says that a node may not use the bucket with its catalog.
-// Other errors say that it is not known yet.
-func Refused(err error) bool { return errors.Is(err, ErrForeign) || errors.Is(err, ErrUnknownFiles) }
+// IsOwnershipError reports whether err means that the bucket must not be used with this catalog. After any other
+// error, ownership is still unknown.
+func IsOwnershipError(err error) bool {
+	return errors.Is(err, ErrForeign) || errors.Is(err, ErrUnknownFiles)
+}
 
 // Check is an error unless the bucket is the catalog's. One that is nobody's is so from now
 // on, if it is empty or the catalog knows files of it.
@@ -122,13 +126,13 @@ func (o *Owner) check(ctx context.Context) error {
 	if errors.Is(err, bucket.ErrNotFound) {
 		m, err = o.claim(ctx)
 	}
-	if Refused(err) {
+	if IsOwnershipError(err) {
 		return err
 	}
 	if err != nil {
 		return fmt.Errorf("check the owner of the bucket: %w", err)
 	}
-	id, err := o.Catalog.BucketNote(ctx, IdentityNote)
+	id, err := o.Catalog.BucketProperty(ctx, IdentityProperty)
 	if err != nil {
 		return err
 	}
@@ -148,7 +152,7 @@ func (o *Owner) foreign(ctx context.Context, m mark) error {
 		return series.Errorf(ErrForeign, "%s belongs to another catalog (claimed by %s at %s). Two catalogs would delete each other's files, so use a separate bucket or prefix for this node. "+
 			"If the other catalog was lost and this node replaces it, run \"herringbone catalog rebuild\"", o.Place, m.Node, m.Since.UTC().Format(time.RFC3339))
 	}
-	switch all, known, err := o.look(ctx); {
+	switch all, known, err := o.countFiles(ctx); {
 	case err != nil:
 		return err
 	case all == 0:
@@ -187,19 +191,19 @@ func (o *Owner) readMark(ctx context.Context) (m mark, err error) {
 // claim makes a bucket without a mark the catalog's, unless another was faster: it returns the
 // mark that is there then. A store without conditional writes may have taken a second one.
 func (o *Owner) claim(ctx context.Context) (mark, error) {
-	all, known, err := o.look(ctx)
+	all, known, err := o.countFiles(ctx)
 	if err != nil {
 		return mark{}, err
 	}
 	if all > 0 && known == 0 {
 		return mark{}, o.unknown(all)
 	}
-	if all-known > mostUnknown { // They may be another catalog's from before there were marks.
-		if _, err := o.Catalog.NoteBucket(ctx, RefusedNote("orphans"), func(string) string { return "1" }); err != nil {
+	if all-known > maxUnknownObjects { // They may be another catalog's from before there were marks.
+		if _, err := o.Catalog.UpdateBucketProperty(ctx, BlockedDeletionProperty("orphans"), func(string) string { return "1" }); err != nil {
 			return mark{}, err
 		}
 	}
-	id, err := o.Catalog.NoteBucket(ctx, IdentityNote, func(old string) string {
+	id, err := o.Catalog.UpdateBucketProperty(ctx, IdentityProperty, func(old string) string {
 		if old != "" {
 			return old
 		}
@@ -220,7 +224,7 @@ func (o *Owner) claim(ctx context.Context) (mark, error) {
 		return mark{}, err
 	}
 	if err == nil { // Nobody else has ever used it.
-		o.since = o.Now().Add(-settled)
+		o.since = o.Now().Add(-ownershipDelay)
 	}
 	return o.readMark(ctx)
 }
@@ -237,13 +241,13 @@ func (o *Owner) write(ctx context.Context, name string, fill func(io.Writer) err
 }
 
 const (
-	lookAtOnce = 500
-	// mostUnknown is how many objects may be left of work that was cut off.
-	mostUnknown = 10
+	lookupBatchSize = 500
+	// maxUnknownObjects is how many objects interrupted work may have left behind.
+	maxUnknownObjects = 10
 )
 
-// look returns how many files a bucket has, and how many of them the catalog knows.
-func (o *Owner) look(ctx context.Context) (all, known int, err error) {
+// countFiles returns how many files the bucket has, and how many of them are in the catalog.
+func (o *Owner) countFiles(ctx context.Context) (all, known int, err error) {
 	var names []string
 	ask := func() error {
 		n, err := o.Catalog.CountObjects(ctx, names)
@@ -259,7 +263,7 @@ func (o *Owner) look(ctx context.Context) (all, known int, err error) {
 		case !series.IsObjectName(i.Name):
 			return nil
 		}
-		if names = append(names, i.Name); len(names) < lookAtOnce {
+		if names = append(names, i.Name); len(names) < lookupBatchSize {
 			return nil
 		}
 		return ask()
@@ -267,7 +271,7 @@ func (o *Owner) look(ctx context.Context) (all, known int, err error) {
 	if err == nil {
 		err = ask()
 	}
-	if err != nil && !Refused(err) {
+	if err != nil && !IsOwnershipError(err) {
 		err = fmt.Errorf("list the files in %s: %w", o.Place, err)
 	}
 	return all, known, err

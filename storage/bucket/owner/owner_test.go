@@ -38,13 +38,13 @@ func (n *notes) copied() *notes {
 	return &notes{noted: maps.Clone(n.noted), files: maps.Clone(n.files)}
 }
 
-func (n *notes) BucketNote(_ context.Context, name string) (string, error) {
+func (n *notes) BucketProperty(_ context.Context, name string) (string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.noted[name], nil
 }
 
-func (n *notes) NoteBucket(_ context.Context, name string, change func(string) string) (string, error) {
+func (n *notes) UpdateBucketProperty(_ context.Context, name string, change func(string) string) (string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.noted[name] = change(n.noted[name])
@@ -106,8 +106,8 @@ func (r *rig) node(n *notes, alone bool) *Owner {
 
 // pass lets time pass, in which the nodes write copies as they do.
 func (r *rig) pass(d time.Duration, running ...*Owner) {
-	for ; d > 0; d -= every {
-		r.now = r.now.Add(every)
+	for ; d > 0; d -= copyInterval {
+		r.now = r.now.Add(copyInterval)
 		for _, o := range running {
 			_ = o.Save(r.t.Context()) // What became of it shows later.
 			r.date(o.last)
@@ -160,7 +160,7 @@ func TestWhoseBucket(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, tt.objects...)
 			for range 2 { // A second start finds the same.
-				if err := r.node(tt.catalog, false).Check(t.Context()); !errors.Is(err, tt.want) || Refused(err) != (tt.want != nil) {
+				if err := r.node(tt.catalog, false).Check(t.Context()); !errors.Is(err, tt.want) || IsOwnershipError(err) != (tt.want != nil) {
 					t.Fatal(err)
 				}
 			}
@@ -209,7 +209,7 @@ func TestManyUnknownFiles(t *testing.T) {
 		if err := newRig(t, objects...).node(n, false).Check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if got := n.noted[RefusedNote("orphans")]; got != want {
+		if got := n.noted[BlockedDeletionProperty("orphans")]; got != want {
 			t.Errorf("%d of 20 files are known: refused is %q, want %q", known, got, want)
 		}
 	}
@@ -250,15 +250,15 @@ func TestCopiedCatalog(t *testing.T) {
 	r.pass(time.Hour, original)
 
 	old := n.copied()
-	r.pass(every, original)
-	r.may(r.node(old, false), false, ErrNotLast)
+	r.pass(copyInterval, original)
+	r.may(r.node(old, false), false, ErrNewerCopy)
 
 	fresh := r.node(n.copied(), false)
 	r.may(fresh, false, nil) // It could be the original after a restart.
 	r.may(original, true, nil)
-	r.may(fresh, false, ErrNotLast)
+	r.may(fresh, false, ErrNewerCopy)
 	r.pass(2*time.Hour, fresh, original)
-	r.may(fresh, false, ErrNotLast)
+	r.may(fresh, false, ErrNewerCopy)
 	r.may(original, true, nil)
 }
 
@@ -273,16 +273,16 @@ func TestRestart(t *testing.T) {
 
 	second := r.node(n, false)
 	r.may(second, false, nil)
-	r.pass(settled-every, second)
+	r.pass(ownershipDelay-copyInterval, second)
 	r.may(second, false, nil)
-	r.pass(every, second)
+	r.pass(copyInterval, second)
 	r.may(second, true, nil)
 
 	moved := r.node(n.copied(), false)
 	r.pass(2*time.Hour, moved) // While the second stands still.
 	r.may(moved, true, nil)
-	r.may(second, false, ErrNotLast)
-	r.may(r.node(n, false), false, ErrNotLast)
+	r.may(second, false, ErrNewerCopy)
+	r.may(r.node(n, false), false, ErrNewerCopy)
 	if err := r.node(n, false).Adopt(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -297,7 +297,7 @@ func TestOlderCatalog(t *testing.T) {
 	r.may(r.node(n, true), true, nil)
 	backup := n.copied()
 	r.may(r.node(n, true), true, nil)
-	r.may(r.node(backup, true), false, ErrNotLast)
+	r.may(r.node(backup, true), false, ErrNewerCopy)
 	r.may(r.node(n, true), true, nil)
 }
 
@@ -305,7 +305,7 @@ func TestOlderCatalog(t *testing.T) {
 func TestCopies(t *testing.T) {
 	r := newRig(t)
 	o := r.node(newNotes(object(1)), true)
-	r.pass(5*every, o)
+	r.pass(5*copyInterval, o)
 	list, err := Copies(t.Context(), r.bucket)
 	if err != nil || len(list) != 2 || list[1].Name != o.last {
 		t.Fatalf("%v, %v", list, err)

@@ -8,8 +8,10 @@ import (
 )
 
 const (
-	looks    = time.Second     // Between two checks for changes.
-	lastTime = 5 * time.Second // What the copy at a stop may take.
+	// pollInterval is the interval between checks for changes.
+	pollInterval = time.Second
+	// finalCopyTimeout limits the copy that is written at shutdown.
+	finalCopyTimeout = 5 * time.Second
 )
 
 // Run copies the catalog to the bucket until ctx ends: every few minutes, and soon after each change
@@ -27,15 +29,15 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 			if began, count := time.Now(), changes(); began.After(latest) || count != saved && began.After(soonest) {
 				if err = o.Save(ctx); err == nil {
 					saved = count
-					soonest, latest = began.Add(10*time.Since(began)), began.Add(every)
+					soonest, latest = began.Add(10*time.Since(began)), began.Add(copyInterval)
 					tries.Succeeded()
 				}
 			}
 		}
-		if Refused(err) {
+		if IsOwnershipError(err) {
 			return err
 		}
-		pause := looks
+		pause := pollInterval
 		if err != nil && ctx.Err() == nil {
 			pause = tries.Failed(err)
 		}
@@ -44,7 +46,7 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 			if !leads() || changes() == saved {
 				return nil
 			}
-			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTime)
+			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCopyTimeout)
 			defer cancel()
 			if err := o.Save(bounded); err != nil {
 				o.Log.Warn("failed to copy the catalog to the bucket; a rebuilt catalog would lack the latest deletes and changes to tenants and tokens", "err", err)

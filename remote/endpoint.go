@@ -36,8 +36,8 @@ const (
 	minSplitDepth, maxFruitlessSplits = 4, 32
 )
 
-// receiver is a remote-write 1.0 endpoint, reached through Prometheus' client.
-type receiver struct {
+// endpoint is a remote-write 1.0 destination, reached through Prometheus' client.
+type endpoint struct {
 	name                   string
 	client                 *promremote.Client
 	slots                  chan struct{}
@@ -69,7 +69,7 @@ func splitTenantHeader(configured map[string]string, tenantHeader string) (other
 	return others, tenant
 }
 
-func newReceiver(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetrics) (*receiver, error) {
+func newEndpoint(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetrics) (*endpoint, error) {
 	name := nameOf(r)
 	headers, defaultTenant := splitTenantHeader(r.Headers, o.TenantHeader)
 	if !o.SingleTenant {
@@ -85,7 +85,7 @@ func newReceiver(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMe
 	client := made.(*promremote.Client)
 	client.Client.Transport = &transport{next: client.Client.Transport, tenantHeader: o.TenantHeader, defaultTenant: defaultTenant}
 	c := r.QueueConfig
-	to := &receiver{
+	to := &endpoint{
 		name: name, client: client, slots: make(chan struct{}, maxConcurrentRequests), log: o.Logger.With("receiver", name),
 		rules: r.WriteRelabelConfigs, exemplars: r.SendExemplars, histograms: r.SendNativeHistograms,
 		maxSamples: c.MaxSamplesPerSend, ageLimit: time.Duration(c.SampleAgeLimit), batchDeadline: max(time.Duration(c.BatchSendDeadline), time.Millisecond),
@@ -100,7 +100,7 @@ func newReceiver(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMe
 }
 
 // oldestAllowed is the oldest timestamp that sample_age_limit lets through now.
-func (to *receiver) oldestAllowed() int64 {
+func (to *endpoint) oldestAllowed() int64 {
 	if to.ageLimit == 0 {
 		return math.MinInt64
 	}
@@ -163,7 +163,7 @@ func parseRetryAfter(header string, now time.Time) time.Duration {
 
 // sender sends the requests of one lane. Its methods return only the context's error.
 type sender struct {
-	*receiver
+	*endpoint
 	notBefore time.Time // Of the next attempt.
 	fruitless int       // Splits of the current record since a part of it was accepted.
 }

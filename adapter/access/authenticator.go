@@ -19,34 +19,34 @@ import (
 	"herringbone/storage/status"
 )
 
-// What the names of notes in the catalog begin with.
+// Key prefixes of the access records in the catalog.
 const (
-	tokenNotes  = "token/"
-	tenantNotes = "tenant/"
-	// deletedNotes hold the ID of the delete request of the name's last deletion. They outlive the tenant, so that a node
-	// notices a deletion even if it never saw Tenant.Deleting.
-	deletedNotes = "deleted/"
+	tokenKeyPrefix  = "token/"
+	tenantKeyPrefix = "tenant/"
+	// deletedKeyPrefix starts the key of a record with the ID of the delete request of a name's last deletion. The
+	// record outlives the tenant, so that a node notices a deletion even if it never saw Tenant.Deleting.
+	deletedKeyPrefix = "deleted/"
 )
 
 const (
-	// readEvery is how often the catalog is asked for changes. A token that was revoked on another node is
-	// refused after that time, and that of a question.
-	readEvery = 4 * time.Second
-	// readWithin bounds one question.
-	readWithin = 5 * time.Second
-	// refreshEvery is the minimum interval between the catalog reads that unknown tokens cause.
-	refreshEvery = 100 * time.Millisecond
-	// logRejectedEvery is the minimum interval between log lines about rejected writers.
-	logRejectedEvery = time.Minute
-	// reportEvery is how often Gate.Report is called while no tenant is being deleted.
-	reportEvery = time.Minute
-	// confirmedFor is how long after the last read of a shared catalog its mode is taken to be current.
-	confirmedFor = readEvery + 2*readWithin
-	// KnownFor is how long tokens are good for while the catalog does not answer.
-	KnownFor = time.Hour
+	// pollInterval is how often the catalog is checked for changes. A token that was revoked on another node is
+	// rejected after this interval plus the duration of one read.
+	pollInterval = 4 * time.Second
+	// readTimeout limits one read of the catalog.
+	readTimeout = 5 * time.Second
+	// minRefreshInterval is the minimum interval between the catalog reads that unknown tokens cause.
+	minRefreshInterval = 100 * time.Millisecond
+	// rejectionLogInterval is the minimum interval between log lines about rejected writers.
+	rejectionLogInterval = time.Minute
+	// reportInterval is how often Authenticator.Report is called while no tenant is being deleted.
+	reportInterval = time.Minute
+	// modeValidity is how long the mode counts as current after the last read of a shared catalog.
+	modeValidity = pollInterval + 2*readTimeout
+	// MaxStaleness is how long cached tokens remain valid while the catalog is unavailable.
+	MaxStaleness = time.Hour
 )
 
-// Tenant is what is noted of one.
+// Tenant is the catalog record of a tenant.
 type Tenant struct {
 	Name     series.Tenant   `json:"name,omitempty"`
 	Created  int64           `json:"created,omitempty"` // Seconds since the Unix epoch.
@@ -56,19 +56,20 @@ type Tenant struct {
 	Deleting bool   `json:"deleting,omitempty"` // DeleteTenant has started and not finished.
 }
 
-// deletion is the value of one of the deletedNotes.
+// deletion is the value of a record under deletedKeyPrefix.
 type deletion struct {
 	Request string `json:"request"`
 }
 
-// Notes is the part of a catalog that a Gate uses.
-type Notes interface {
+// Store is the part of the catalog that holds token and tenant records.
+type Store interface {
 	Access(ctx context.Context, known int64) (catalog.Access, error)
-	NoteAccess(ctx context.Context, name string, change func(old string) (string, error)) error
+	UpdateAccess(ctx context.Context, name string, change func(old string) (string, error)) error
 }
 
-// Gate knows tokens and tenants. Its methods may be called from any goroutine.
-type Gate struct {
+// Authenticator authenticates and authorizes requests, using a cache of the catalog's tokens and tenants. It is
+// safe for concurrent use.
+type Authenticator struct {
 	// Configured is the node's tenants.mode. It is recorded in a catalog that has no mode yet, unless it is Off.
 	Configured Mode
 	// RequireHeader makes requests without the tenant header in header mode present an operator token.
@@ -82,14 +83,14 @@ type Gate struct {
 	// Shared is set if other nodes can change the catalog while this node cannot read it.
 	Shared bool
 	// Report, if not nil, records in the catalog which Version this node uses in token mode. Tokens are accepted only
-	// within KnownFor of a successful call, so API.Behind can ignore older reports.
+	// within MaxStaleness of a successful call, so API.Behind can ignore older reports.
 	Report func(ctx context.Context, version int64) error
 	// Forget, if not nil, is called when a tenant's deletion has started and again when it has finished, before the name's
 	// next owner is served. It must not read the catalog.
 	Forget func(series.Tenant)
 
-	notes          atomic.Pointer[Notes] // nil until Connect.
-	known          atomic.Pointer[known]
+	store          atomic.Pointer[Store] // nil until Connect.
+	snapshot       atomic.Pointer[snapshot]
 	mode           atomic.Pointer[modeState] // nil: Configured.
 	reading        sync.Mutex                // Held throughout Read.
 	running        inFlight
@@ -113,29 +114,30 @@ type Gate struct {
 	}
 }
 
-func (g *Gate) log() *slog.Logger {
+func (g *Authenticator) log() *slog.Logger {
 	if g.Log == nil {
 		return slog.New(slog.DiscardHandler)
 	}
 	return g.Log
 }
 
-// known is what the catalog had.
-type known struct {
+// snapshot is the state of the tokens and tenants at one catalog version.
+type snapshot struct {
 	version int64
 	mode    Mode
 	hasMode bool
 	tokens  map[string]*Token // By id.
 	tenants map[series.Tenant]*Tenant
-	deleted map[series.Tenant]string // See deletedNotes.
-	read    time.Time                // When it was still so.
+	deleted map[series.Tenant]string // See deletedKeyPrefix.
+	// readAt is when the snapshot was last confirmed to be current.
+	readAt time.Time
 }
 
 // Connect gives g the catalog. Until then, and until it was read, no token is known.
-func (g *Gate) Connect(n Notes) { g.notes.Store(&n) }
+func (g *Authenticator) Connect(n Store) { g.store.Store(&n) }
 
 // Read loads changes from the catalog, adopts its mode, and cancels requests that are no longer allowed.
-func (g *Gate) Read(ctx context.Context) error {
+func (g *Authenticator) Read(ctx context.Context) error {
 	err := g.read(ctx)
 	g.applied.Lock()
 	defer g.applied.Unlock()
@@ -148,16 +150,16 @@ func (g *Gate) Read(ctx context.Context) error {
 
 // OnChange makes each later Read call changed, and wait for it, if a tenant or a token has changed. applied is the Version
 // whose settings the caller has already applied. changed must not read the catalog.
-func (g *Gate) OnChange(applied int64, changed func()) {
+func (g *Authenticator) OnChange(applied int64, changed func()) {
 	g.applied.Lock()
 	defer g.applied.Unlock()
 	g.applied.changed, g.applied.version = changed, applied
 }
 
-func (g *Gate) read(ctx context.Context) error {
+func (g *Authenticator) read(ctx context.Context) error {
 	g.reading.Lock()
 	defer g.reading.Unlock()
-	k, err := g.load(ctx, g.known.Load())
+	k, err := g.load(ctx, g.snapshot.Load())
 	if err == nil && !k.hasMode && g.Configured != Off {
 		if failed := g.recordMode(ctx); failed == nil {
 			k, err = g.load(ctx, k)
@@ -168,8 +170,8 @@ func (g *Gate) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	g.forgetDeleted(g.known.Load(), k)
-	g.known.Store(k)
+	g.forgetDeleted(g.snapshot.Load(), k)
+	g.snapshot.Store(k)
 	g.running.recheck(k)
 	g.report(ctx, k) // Before token mode is adopted, which needs a report.
 	g.adopt(k)
@@ -182,12 +184,12 @@ type report struct {
 }
 
 // report calls Report if it is due. It requires g.reading.
-func (g *Gate) report(ctx context.Context, k *known) {
+func (g *Authenticator) report(ctx context.Context, k *snapshot) {
 	if g.Report == nil || k.mode != ByToken && g.Mode() != ByToken {
 		return
 	}
 	last, now := g.reported.Load(), time.Now()
-	if last != nil && now.Sub(last.at) < reportEvery && (last.version == k.version || !k.anyDeleting()) {
+	if last != nil && now.Sub(last.at) < reportInterval && (last.version == k.version || !k.anyDeleting()) {
 		return
 	}
 	if err := g.Report(ctx, k.version); err != nil {
@@ -198,9 +200,9 @@ func (g *Gate) report(ctx context.Context, k *known) {
 }
 
 // Reported reports whether Report has ever succeeded.
-func (g *Gate) Reported() bool { return g.reported.Load() != nil }
+func (g *Authenticator) Reported() bool { return g.reported.Load() != nil }
 
-func (k *known) anyDeleting() bool {
+func (k *snapshot) anyDeleting() bool {
 	for _, t := range k.tenants {
 		if t.Deleting {
 			return true
@@ -210,9 +212,9 @@ func (k *known) anyDeleting() bool {
 }
 
 // Deletions returns LastDeletion for each name that has one, and inProgress for tenants that are being deleted.
-func (g *Gate) Deletions(inProgress string) map[series.Tenant]string {
+func (g *Authenticator) Deletions(inProgress string) map[series.Tenant]string {
 	all := map[series.Tenant]string{}
-	if k := g.known.Load(); k != nil {
+	if k := g.snapshot.Load(); k != nil {
 		maps.Copy(all, k.deleted)
 		for name, t := range k.tenants {
 			if t.Deleting {
@@ -224,7 +226,7 @@ func (g *Gate) Deletions(inProgress string) map[series.Tenant]string {
 }
 
 // forgetDeleted calls Forget for the deletions that have started or finished between two reads of the catalog.
-func (g *Gate) forgetDeleted(before, now *known) {
+func (g *Authenticator) forgetDeleted(before, now *snapshot) {
 	if g.Forget == nil || before == nil || before.version == now.version {
 		return
 	}
@@ -241,36 +243,36 @@ func (g *Gate) forgetDeleted(before, now *known) {
 }
 
 // Registered reports whether a tenant was created or has settings.
-func (g *Gate) Registered(name series.Tenant) bool {
-	k := g.known.Load()
+func (g *Authenticator) Registered(name series.Tenant) bool {
+	k := g.snapshot.Load()
 	return k != nil && k.tenants[name] != nil
 }
 
 // LastDeletion returns the ID of the delete request with which a previous owner of the name was deleted, or "".
-func (g *Gate) LastDeletion(name series.Tenant) string {
-	if k := g.known.Load(); k != nil {
+func (g *Authenticator) LastDeletion(name series.Tenant) string {
+	if k := g.snapshot.Load(); k != nil {
 		return k.deleted[name]
 	}
 	return ""
 }
 
 // load returns the current contents of the catalog. before is the previous result, or nil.
-func (g *Gate) load(ctx context.Context, before *known) (*known, error) {
+func (g *Authenticator) load(ctx context.Context, before *snapshot) (*snapshot, error) {
 	version := int64(-1)
 	if before != nil {
 		version = before.version
 	}
 	at := time.Now()
-	a, err := (*g.notes.Load()).Access(ctx, version)
+	a, err := (*g.store.Load()).Access(ctx, version)
 	if err != nil {
 		return nil, err
 	}
 	if a.Notes == nil {
 		same := *before
-		same.read = at
+		same.readAt = at
 		return &same, nil
 	}
-	next := &known{version: a.Version, tokens: map[string]*Token{}, tenants: map[series.Tenant]*Tenant{}, deleted: map[series.Tenant]string{}, read: at}
+	next := &snapshot{version: a.Version, tokens: map[string]*Token{}, tenants: map[series.Tenant]*Tenant{}, deleted: map[series.Tenant]string{}, readAt: at}
 	for name, text := range a.Notes {
 		if err := next.add(name, text); err != nil {
 			return nil, series.Errorf(series.ErrCorrupt, "corrupt catalog entry %.200q: %w", name, err)
@@ -280,15 +282,15 @@ func (g *Gate) load(ctx context.Context, before *known) (*known, error) {
 }
 
 // refresh makes sure that the catalog has been read since the given time. Concurrent callers share one read.
-func (g *Gate) refresh(ctx context.Context, since time.Time) error {
+func (g *Authenticator) refresh(ctx context.Context, since time.Time) error {
 	last := &g.refreshed
 	last.Lock()
 	defer last.Unlock()
 	if last.at.After(since) || last.err != nil && time.Since(last.at) < time.Second {
 		return last.err
 	}
-	time.Sleep(refreshEvery - min(time.Since(last.at), refreshEvery))
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readWithin)
+	time.Sleep(minRefreshInterval - min(time.Since(last.at), minRefreshInterval))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readTimeout)
 	defer cancel()
 	last.at = time.Now()
 	if last.err = g.Read(ctx); last.err != nil {
@@ -298,36 +300,36 @@ func (g *Gate) refresh(ctx context.Context, since time.Time) error {
 }
 
 // Version returns the version of the catalog's entries as last read, or -1.
-func (g *Gate) Version() int64 {
-	if k := g.known.Load(); k != nil {
+func (g *Authenticator) Version() int64 {
+	if k := g.snapshot.Load(); k != nil {
 		return k.version
 	}
 	return -1
 }
 
 // Ready returns an error if every request would be rejected with 503.
-func (g *Gate) Ready() error {
+func (g *Authenticator) Ready() error {
 	s := g.modeState()
-	if s.err == nil && s.mode == ByToken && !g.fresh(g.known.Load()) {
-		return errUnknown
+	if s.err == nil && s.mode == ByToken && !g.fresh(g.snapshot.Load()) {
+		return errCatalogUnavailable
 	}
 	return s.err
 }
 
 // fresh reports whether the cached tokens may be used.
-func (g *Gate) fresh(k *known) bool {
-	if last := g.reported.Load(); g.Report != nil && g.Mode() == ByToken && (last == nil || time.Since(last.at) > KnownFor) {
+func (g *Authenticator) fresh(k *snapshot) bool {
+	if last := g.reported.Load(); g.Report != nil && g.Mode() == ByToken && (last == nil || time.Since(last.at) > MaxStaleness) {
 		return false
 	}
-	return k != nil && time.Since(k.read) <= KnownFor
+	return k != nil && time.Since(k.readAt) <= MaxStaleness
 }
 
-// Known reports whether the catalog was ever read.
-func (g *Gate) Known() bool { return g.known.Load() != nil }
+// Loaded reports whether the catalog has been read at least once.
+func (g *Authenticator) Loaded() bool { return g.snapshot.Load() != nil }
 
 // Await returns nil when the catalog was read, or when ctx ends.
-func (g *Gate) Await(ctx context.Context) error {
-	for !g.Known() && ctx.Err() == nil {
+func (g *Authenticator) Await(ctx context.Context) error {
+	for !g.Loaded() && ctx.Err() == nil {
 		err := g.Read(ctx)
 		if errors.Is(err, series.ErrCorrupt) {
 			return err
@@ -342,9 +344,9 @@ func (g *Gate) Await(ctx context.Context) error {
 	return nil
 }
 
-// Tenants returns what is noted of each, by name.
-func (g *Gate) Tenants() []Tenant {
-	k := g.known.Load()
+// Tenants returns the tenant records, sorted by name.
+func (g *Authenticator) Tenants() []Tenant {
+	k := g.snapshot.Load()
 	if k == nil {
 		return nil
 	}
@@ -356,27 +358,27 @@ func (g *Gate) Tenants() []Tenant {
 	return list
 }
 
-func (k *known) add(name, text string) (err error) {
-	if name == modeNote {
+func (k *snapshot) add(name, text string) (err error) {
+	if name == modeKey {
 		k.hasMode = true
 		k.mode, err = parseModeRecord(text)
 		return err
 	}
-	if id, found := strings.CutPrefix(name, tokenNotes); found {
+	if id, found := strings.CutPrefix(name, tokenKeyPrefix); found {
 		t := &Token{}
 		k.tokens[id] = t
 		err := json.Unmarshal([]byte(text), t)
 		t.ID = id
 		return err
 	}
-	if tenant, found := strings.CutPrefix(name, tenantNotes); found {
+	if tenant, found := strings.CutPrefix(name, tenantKeyPrefix); found {
 		t := &Tenant{}
 		k.tenants[series.Tenant(tenant)] = t
 		err := json.Unmarshal([]byte(text), t)
 		t.Name = series.Tenant(tenant)
 		return err
 	}
-	if tenant, found := strings.CutPrefix(name, deletedNotes); found {
+	if tenant, found := strings.CutPrefix(name, deletedKeyPrefix); found {
 		var d deletion
 		err := json.Unmarshal([]byte(text), &d)
 		k.deleted[series.Tenant(tenant)] = d.Request
@@ -386,12 +388,12 @@ func (k *known) add(name, text string) (err error) {
 }
 
 // Follow reads what other nodes change until ctx ends.
-func (g *Gate) Follow(ctx context.Context) error {
-	tick := time.NewTicker(readEvery)
+func (g *Authenticator) Follow(ctx context.Context) error {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	failed := false
 	for {
-		question, cancel := context.WithTimeout(ctx, readWithin)
+		question, cancel := context.WithTimeout(ctx, readTimeout)
 		err := g.Read(question)
 		cancel()
 		if err != nil && ctx.Err() == nil && !failed {
@@ -406,13 +408,13 @@ func (g *Gate) Follow(ctx context.Context) error {
 	}
 }
 
-// errUnknown is answered with 503: senders repeat what they have.
-var errUnknown = &refusal{http.StatusServiceUnavailable, "cannot verify the token because the catalog is unavailable"}
+// errCatalogUnavailable has status 503, so that clients retry.
+var errCatalogUnavailable = &httpError{http.StatusServiceUnavailable, "cannot verify the token because the catalog is unavailable"}
 
-var errRevoked = &refusal{http.StatusUnauthorized, "unknown or revoked token"}
+var errRevoked = &httpError{http.StatusUnauthorized, "unknown or revoked token"}
 
 // identify authenticates a request.
-func (g *Gate) identify(r *http.Request) (*identity, error) {
+func (g *Authenticator) identify(r *http.Request) (*identity, error) {
 	s := g.modeState()
 	if s.err != nil {
 		return nil, s.err
@@ -421,15 +423,15 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 		return nil, errModeInDoubt
 	}
 	if s.mode == Off {
-		return anybody, nil
+		return anonymous, nil
 	}
 	names := r.Header.Values(TenantHeader)
 	name := strings.Join(names, "")
 	switch {
 	case len(names) > 1:
-		return nil, refuse(http.StatusBadRequest, "the request has more than one %s header", TenantHeader)
+		return nil, httpErrorf(http.StatusBadRequest, "the request has more than one %s header", TenantHeader)
 	case len(names) == 1 && name == "":
-		return nil, refuse(http.StatusUnauthorized, "the %s header is empty", TenantHeader)
+		return nil, httpErrorf(http.StatusUnauthorized, "the %s header is empty", TenantHeader)
 	case s.mode == ByHeader:
 		return g.identifyByHeader(r, name)
 	}
@@ -437,29 +439,29 @@ func (g *Gate) identify(r *http.Request) (*identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	i := &identity{name: t.Name, token: t, tokenMode: true, operator: t.Operator, tenants: t.Tenants, rights: t.Rights}
-	return i, i.ask(name)
+	i := &identity{name: t.Name, token: t, tokenMode: true, operator: t.Operator, tenants: t.Tenants, permissions: t.Permissions}
+	return i, i.selectTenants(name)
 }
 
-func (g *Gate) identifyByHeader(r *http.Request, name string) (*identity, error) {
+func (g *Authenticator) identifyByHeader(r *http.Request, name string) (*identity, error) {
 	if name != "" {
 		asked, err := series.ParseTenants(name)
 		if err != nil {
-			return nil, refuse(http.StatusBadRequest, "%s: %v", TenantHeader, err)
+			return nil, httpErrorf(http.StatusBadRequest, "%s: %v", TenantHeader, err)
 		}
-		return &identity{rights: Rights, asked: asked, tenants: asked.Each()}, nil
+		return &identity{permissions: AllPermissions, requested: asked, tenants: asked.Each()}, nil
 	}
 	if !g.RequireHeader {
-		return &identity{operator: true, all: true, rights: Rights}, nil
+		return &identity{operator: true, all: true, permissions: AllPermissions}, nil
 	}
 	t, err := g.authenticate(r)
-	if errors.Is(err, errUnknown) {
+	if errors.Is(err, errCatalogUnavailable) {
 		return nil, err
 	}
 	if err != nil || !t.Operator {
-		return nil, refuse(http.StatusUnauthorized, "the %s header or a valid operator token is required", TenantHeader)
+		return nil, httpErrorf(http.StatusUnauthorized, "the %s header or a valid operator token is required", TenantHeader)
 	}
-	return &identity{name: t.Name, token: t, operator: true, all: true, rights: t.Rights}, nil
+	return &identity{name: t.Name, token: t, operator: true, all: true, permissions: t.Permissions}, nil
 }
 
 // tokenOf returns the text that a request presents as its token, or "".
@@ -472,36 +474,36 @@ func tokenOf(r *http.Request) (string, error) {
 }
 
 // authenticate returns the valid token that a request carries.
-func (g *Gate) authenticate(r *http.Request) (*Token, error) {
+func (g *Authenticator) authenticate(r *http.Request) (*Token, error) {
 	text, err := tokenOf(r)
 	if err != nil {
 		return nil, err
 	}
 	if text == "" {
-		return nil, refuse(http.StatusUnauthorized, "authentication required: send a token in the Authorization: Bearer header, or as the basic authentication password")
+		return nil, httpErrorf(http.StatusUnauthorized, "authentication required: send a token in the Authorization: Bearer header, or as the basic authentication password")
 	}
-	now, known := time.Now(), g.known.Load()
+	now, known := time.Now(), g.snapshot.Load()
 	if !g.fresh(known) {
-		return nil, errUnknown
+		return nil, errCatalogUnavailable
 	}
 	t := find(known.tokens, text)
 	if t == nil && strings.HasPrefix(text, tokenPrefix) { // It may be new, and Prometheus does not retry after a 401.
 		if g.refresh(r.Context(), now) != nil {
-			return nil, errUnknown
+			return nil, errCatalogUnavailable
 		}
-		t = find(g.known.Load().tokens, text)
+		t = find(g.snapshot.Load().tokens, text)
 	}
 	switch {
 	case t == nil:
 		return nil, errRevoked
 	case t.expired(now):
-		return nil, refuse(http.StatusUnauthorized, "token %q has expired", t.Name)
+		return nil, httpErrorf(http.StatusUnauthorized, "token %q has expired", t.Name)
 	}
 	return t, nil
 }
 
 // Guard lets requests pass that have what a route needs. It panics if need is none.
-func (g *Gate) Guard(need Need, next http.Handler) http.Handler {
+func (g *Authenticator) Guard(need Requirement, next http.Handler) http.Handler {
 	if need.Right == "" {
 		panic("BUG: route has no access rule")
 	}
@@ -525,27 +527,27 @@ func (g *Gate) Guard(need Need, next http.Handler) http.Handler {
 }
 
 // admit returns r with its identity if it has what a route needs. The caller must call end.
-func (g *Gate) admit(r *http.Request, need Need) (_ *http.Request, end func(), err error) {
+func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Request, end func(), err error) {
 	i, err := g.identify(r)
 	if err == nil {
-		err = i.may(need)
+		err = i.authorize(need)
 	}
-	if err == nil && i.asked == "" && !need.Operator && !need.OfAll {
-		err = refuse(http.StatusUnauthorized, "the %s header is required to identify the tenant", TenantHeader)
+	if err == nil && i.requested == "" && !need.Operator && !need.OfAll {
+		err = httpErrorf(http.StatusUnauthorized, "the %s header is required to identify the tenant", TenantHeader)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	r, tracked := g.running.begin(r, i, need)
-	if err := g.known.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
+	if err := g.snapshot.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
 		g.running.end(tracked)
 		return nil, nil, err
 	}
 	return r, func() { g.running.end(tracked) }, nil
 }
 
-func (g *Gate) reject(w http.ResponseWriter, r *http.Request, need Need, err error) {
-	if own := new(refusal); errors.As(err, &own) {
+func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requirement, err error) {
+	if own := new(httpError); errors.As(err, &own) {
 		if g.Mode() == ByToken && own.status == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="herringbone"`) // Not Basic: browsers would ask before the page can.
 		}
@@ -557,10 +559,10 @@ func (g *Gate) reject(w http.ResponseWriter, r *http.Request, need Need, err err
 }
 
 // logRejectedWrite is rate-limited. It omits the query string, which can contain a token.
-func (g *Gate) logRejectedWrite(r *http.Request, why *refusal) {
+func (g *Authenticator) logRejectedWrite(r *http.Request, why *httpError) {
 	g.rejected.Lock()
 	defer g.rejected.Unlock()
-	if g.rejected.count++; time.Since(g.rejected.logged) < logRejectedEvery {
+	if g.rejected.count++; time.Since(g.rejected.logged) < rejectionLogInterval {
 		return
 	}
 	g.log().Warn("rejected a write because the client is not authorized; most clients drop the samples",

@@ -41,10 +41,10 @@ type Options struct {
 	Logger     *slog.Logger          // nil: no warnings.
 }
 
-// Gate is where limits are enforced. All methods may be called from any goroutine.
-type Gate struct {
+// Limiter enforces tenant limits. It is safe for concurrent use.
+type Limiter struct {
 	opts    Options
-	queries *work.Fair // One slot each.
+	queries *work.FairSemaphore // One slot each.
 	active  activeTenants
 
 	mu      sync.RWMutex // Guards what follows.
@@ -52,8 +52,8 @@ type Gate struct {
 	swept   time.Time // When idle accounts were looked for last.
 }
 
-// New makes a Gate; it starts nothing.
-func New(o Options) *Gate {
+// New makes a Limiter; it starts nothing.
+func New(o Options) *Limiter {
 	if o.Writers == nil {
 		o.Writers = func() int { return 1 }
 	}
@@ -69,8 +69,8 @@ func New(o Options) *Gate {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	g := &Gate{opts: o, tenants: map[series.Tenant]*account{}}
-	g.queries = work.NewFair(work.Unbounded, func(t series.Tenant) int64 { return o.Of(t).ConcurrentQueries })
+	g := &Limiter{opts: o, tenants: map[series.Tenant]*account{}}
+	g.queries = work.NewFairSemaphore(work.Unbounded, func(t series.Tenant) int64 { return o.Of(t).ConcurrentQueries })
 	if o.Registerer != nil {
 		o.Registerer.MustRegister(g)
 	}
@@ -147,26 +147,26 @@ type account struct {
 	open   atomic.Int64 // Requests that hold on to it.
 	last   atomic.Int64 // When one did last, in Unix seconds.
 
-	rates  [exemplarsPerSecond + 1]rate
+	rates  [exemplarsPerSecond + 1]leakyBucket
 	writes atomic.Int64 // In flight.
-	uses   [kinds]use
+	uses   [kinds]limitUsage
 }
 
 const (
-	// nearly all of a limit is worth a warning.
-	nearly = 0.8
-	// warnAgain is the least time between two warnings of one limit of a tenant.
-	warnAgain = time.Hour
-	// idle is after which time a tenant that does nothing is forgotten.
-	idle = 10 * time.Minute
-	// peakOf is the time whose peak the metrics show.
-	peakOf = time.Minute
+	// warnRatio is the fraction of a limit at which a warning is logged.
+	warnRatio = 0.8
+	// warnInterval is the minimum interval between warnings about the same limit of a tenant.
+	warnInterval = time.Hour
+	// idleTimeout is how long the account of an inactive tenant is retained.
+	idleTimeout = 10 * time.Minute
+	// peakWindow is the period over which the metrics report peak usage.
+	peakWindow = time.Minute
 	// maxAccounts bounds the accounts. In header mode, clients can make up any number of tenant names.
 	maxAccounts = 20_000
 )
 
 // account returns that of a tenant, which is not forgotten before done.
-func (g *Gate) account(t series.Tenant, now time.Time) *account {
+func (g *Limiter) account(t series.Tenant, now time.Time) *account {
 	g.mu.RLock()
 	a := g.tenants[t]
 	if a != nil {
@@ -183,13 +183,13 @@ func (g *Gate) account(t series.Tenant, now time.Time) *account {
 func (a *account) done() { a.open.Add(-1) }
 
 // add makes an account, and forgets those that are idle.
-func (g *Gate) add(t series.Tenant, now time.Time) *account {
+func (g *Limiter) add(t series.Tenant, now time.Time) *account {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if now.Sub(g.swept) > peakOf {
+	if now.Sub(g.swept) > peakWindow {
 		g.swept = now
 		maps.DeleteFunc(g.tenants, func(_ series.Tenant, a *account) bool {
-			return a.open.Load() == 0 && now.Sub(time.Unix(a.last.Load(), 0)) > idle
+			return a.open.Load() == 0 && now.Sub(time.Unix(a.last.Load(), 0)) > idleTimeout
 		})
 	}
 	a := g.tenants[t]
@@ -205,7 +205,7 @@ func (g *Gate) add(t series.Tenant, now time.Time) *account {
 }
 
 // evict drops the least recently used half of the accounts that have no request in flight. g.mu is held.
-func (g *Gate) evict() {
+func (g *Limiter) evict() {
 	unused := slices.DeleteFunc(slices.Collect(maps.Values(g.tenants)), func(a *account) bool { return a.open.Load() > 0 })
 	slices.SortFunc(unused, func(a, b *account) int { return cmp.Compare(a.last.Load(), b.last.Load()) })
 	for _, a := range unused[:len(unused)/2] {
@@ -214,21 +214,21 @@ func (g *Gate) evict() {
 }
 
 // Forget resets the rate limits and the metrics of a deleted tenant.
-func (g *Gate) Forget(t series.Tenant) {
+func (g *Limiter) Forget(t series.Tenant) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.tenants, t)
 }
 
 // AtStorageLimit reports whether the tenant's writes are rejected because of the size of its files.
-func (g *Gate) AtStorageLimit(t series.Tenant) bool {
+func (g *Limiter) AtStorageLimit(t series.Tenant) bool {
 	limit := g.opts.Of(t).StoredBytes
 	return limit > 0 && g.opts.Stored(t) >= limit
 }
 
-// use is how much of a limit is used.
-type use struct {
-	refused atomic.Int64
+// limitUsage tracks a tenant's usage of one limit.
+type limitUsage struct {
+	rejected atomic.Int64
 
 	mu     sync.Mutex // Guards what follows.
 	peak   float64    // 1 is the whole limit.
@@ -236,16 +236,16 @@ type use struct {
 	warned time.Time
 }
 
-// note notes how much of a limit is in use, and warns before it is reached.
-func (a *account) note(k kind, used, most float64, now time.Time) {
-	u, share := &a.uses[k], used/most
+// recordUsage records how much of a limit is in use, and warns before the limit is reached.
+func (a *account) recordUsage(k kind, used, allowed float64, now time.Time) {
+	u, share := &a.uses[k], used/allowed
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if now.Sub(u.since) > peakOf {
+	if now.Sub(u.since) > peakWindow {
 		u.peak, u.since = 0, now
 	}
 	u.peak = max(u.peak, share)
-	if share < nearly || now.Sub(u.warned) < warnAgain {
+	if share < warnRatio || now.Sub(u.warned) < warnInterval {
 		return
 	}
 	u.warned = now
@@ -253,22 +253,22 @@ func (a *account) note(k kind, used, most float64, now time.Time) {
 		"tenant", a.tenant, "limit", "limits."+k.String(), "used_percent", int(100*share))
 }
 
-// refuse counts a refusal and returns its error.
-func (a *account) refuse(k kind, after time.Duration, format string, args ...any) error {
-	a.uses[k].refused.Add(1)
+// reject counts a rejection and returns its error.
+func (a *account) reject(k kind, after time.Duration, format string, args ...any) error {
+	a.uses[k].rejected.Add(1)
 	return &Error{After: after, tenant: a.tenant, limit: k, format: format, args: args}
 }
 
 var (
-	usedDesc    = prometheus.NewDesc("herringbone_tenant_limit_used_ratio", "Peak usage of a tenant limit within the last minute, as a ratio of the limit. Reported only for limits that are set.", []string{"tenant", "limit"}, nil)
-	refusedDesc = prometheus.NewDesc("herringbone_tenant_limit_refused_total", "Total number of requests, series, exemplars and queries rejected because a tenant reached a limit.", []string{"tenant", "limit"}, nil)
+	usedDesc     = prometheus.NewDesc("herringbone_tenant_limit_used_ratio", "Peak usage of a tenant limit within the last minute, as a ratio of the limit. Reported only for limits that are set.", []string{"tenant", "limit"}, nil)
+	rejectedDesc = prometheus.NewDesc("herringbone_tenant_limit_refused_total", "Total number of requests, series, exemplars and queries rejected because a tenant reached a limit.", []string{"tenant", "limit"}, nil)
 )
 
 // Describe implements prometheus.Collector.
-func (g *Gate) Describe(out chan<- *prometheus.Desc) { out <- usedDesc; out <- refusedDesc }
+func (g *Limiter) Describe(out chan<- *prometheus.Desc) { out <- usedDesc; out <- rejectedDesc }
 
 // Collect implements prometheus.Collector.
-func (g *Gate) Collect(out chan<- prometheus.Metric) {
+func (g *Limiter) Collect(out chan<- prometheus.Metric) {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	now := time.Now()
@@ -279,7 +279,7 @@ func (g *Gate) Collect(out chan<- prometheus.Metric) {
 				continue
 			}
 			u := &a.uses[k]
-			share := u.lately(now)
+			share := u.recentPeak(now)
 			switch k { // These last although nothing happens.
 			case activeSeries:
 				share = float64(g.opts.Series(t)) * g.shards() / float64(l.ActiveSeries)
@@ -287,20 +287,20 @@ func (g *Gate) Collect(out chan<- prometheus.Metric) {
 				share = float64(g.opts.Stored(t)) / float64(l.StoredBytes)
 			}
 			out <- prometheus.MustNewConstMetric(usedDesc, prometheus.GaugeValue, share, string(t), k.String())
-			out <- prometheus.MustNewConstMetric(refusedDesc, prometheus.CounterValue, float64(u.refused.Load()), string(t), k.String())
+			out <- prometheus.MustNewConstMetric(rejectedDesc, prometheus.CounterValue, float64(u.rejected.Load()), string(t), k.String())
 		}
 	}
 }
 
-// lately is the peak of about the last minute.
-func (u *use) lately(now time.Time) float64 {
+// recentPeak returns the peak usage of about the last minute.
+func (u *limitUsage) recentPeak(now time.Time) float64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if now.Sub(u.since) > 2*peakOf {
+	if now.Sub(u.since) > 2*peakWindow {
 		return 0
 	}
 	return u.peak
 }
 
 // shards is over how many shards series are spread.
-func (g *Gate) shards() float64 { return float64(max(1, g.opts.Shards())) }
+func (g *Limiter) shards() float64 { return float64(max(1, g.opts.Shards())) }

@@ -26,7 +26,7 @@ import (
 const (
 	// flushPrefix starts the token of a flush, as the store names it.
 	flushPrefix = "flush/"
-	// recoveryPrefix starts the token that marks a version as written by restore.
+	// recoveryPrefix starts the token that marks a version as written by recoverLostCommits.
 	recoveryPrefix = "went-back/"
 	// maxAncestors is how many preceding commits are remembered with an edit.
 	maxAncestors = 100
@@ -45,8 +45,8 @@ type recentEdit struct {
 	repeatable bool
 }
 
-// restoration is what Follow tells of a database that went back.
-type restoration struct {
+// failoverReport describes a database that lost commits. Follow logs it.
+type failoverReport struct {
 	version int64 // From which it went back.
 	lost    int   // Commits of this node.
 }
@@ -80,16 +80,16 @@ func (c *Catalog) remember(e *Edit, done *commitOutcome, at Position, ancestors 
 	})
 }
 
-// wentBack notes that the database has another history than the snapshot of a version.
-// It takes no lock: restore refreshes, too, and the database may have gone back again.
-func (c *Catalog) wentBack(version int64) {
+// markDiverged records that the history of the database differs from that of the snapshot at a version. It takes
+// no lock: recoverLostCommits also refreshes, and the database may have lost commits again.
+func (c *Catalog) markDiverged(version int64) {
 	for old := c.behind.Load(); old < version && !c.behind.CompareAndSwap(old, version); old = c.behind.Load() {
 	}
 }
 
-// restore commits again what a database that went back has lost of this process' own
-// edits, either all or none. It costs nothing if it did not. After an error the next call retries.
-func (c *Catalog) restore(ctx context.Context) error {
+// recoverLostCommits recommits the edits of this process that the database has lost, either all or none. It
+// costs nothing if none were lost. After an error the next call retries.
+func (c *Catalog) recoverLostCommits(ctx context.Context) error {
 	if c.behind.Load() == 0 {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (c *Catalog) restore(ctx context.Context) error {
 	c.metrics.wentBack.Inc()
 	c.metrics.restored.Add(float64(lost))
 	select {
-	case c.restored <- restoration{version: behind, lost: lost}:
+	case c.restored <- failoverReport{version: behind, lost: lost}:
 	default:
 	}
 	c.behind.CompareAndSwap(behind, 0)
@@ -140,7 +140,7 @@ func (c *Catalog) recommit(ctx context.Context, t *transaction, behind int64) (i
 	if err != nil {
 		return 0, err
 	}
-	if err := writeBucketNote(ctx, t, recoveredNote, strconv.FormatInt(done.Change.Version, 10)); err != nil {
+	if err := writeBucketProperty(ctx, t, recoveredProperty, strconv.FormatInt(done.Change.Version, 10)); err != nil {
 		return 0, err
 	}
 	for i := range lost {
@@ -160,13 +160,13 @@ func (w *edition) checkBase(ctx context.Context, t *transaction) error {
 	if w.edit.Base <= 0 {
 		return nil
 	}
-	note, err := bucketNote(ctx, t, recoveredNote)
+	note, err := readBucketProperty(ctx, t, recoveredProperty)
 	if err != nil || note == "" {
 		return err
 	}
 	recovered, err := strconv.ParseInt(note, 10, 64)
 	if err != nil {
-		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", recoveredNote, err)
+		return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", recoveredProperty, err)
 	}
 	if w.edit.Base < recovered || w.edit.Base > w.Before.Version {
 		return series.Errorf(ErrConflict, "the edit was planned on version %d, and the database has since lost commits", w.edit.Base)
@@ -229,7 +229,7 @@ type commitLog map[string]commitRow
 
 type commitRow struct {
 	version, at int64
-	recovery    bool // restore wrote it.
+	recovery    bool // recoverLostCommits wrote it.
 }
 
 func readCommits(ctx context.Context, t *transaction, where string, args ...any) (commitLog, error) {
