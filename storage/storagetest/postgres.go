@@ -138,6 +138,9 @@ func (s *Postgres) Restart() {
 	_, port, _ := net.SplitHostPort(s.Address)
 	args := []string{"-D", s.data(), "-p", port, "-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=",
 		"-c", "log_line_prefix=%m [%p] ", "-c", "log_lock_waits=on", "-c", "log_min_duration_statement=2000"} // For logged.
+	if _, benchmark := s.t.(*testing.B); !benchmark {
+		args = append(args, "-c", "fsync=off") // Tests kill the server, which loses nothing that it has written.
+	}
 	for _, setting := range s.settings {
 		args = append(args, "-c", setting)
 	}
