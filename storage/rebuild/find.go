@@ -189,15 +189,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (_ []catalog.
 	if err := f.Validate(); err != nil {
 		return nil, err
 	}
-	if opened.Aggregates != nil {
-		return nil, opened.Aggregates.Each(func(_ promlabels.Labels, b *aggregate.Buckets) error {
-			for _, n := range b.Counts {
-				f.counted += n
-			}
-			return nil
-		})
-	}
-	metrics, err := opened.Reader.Metrics()
+	metrics, err := f.readMetrics(opened)
 	if err != nil {
 		return nil, err
 	}
@@ -206,6 +198,23 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (_ []catalog.
 		tables[i] = catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts}
 	}
 	return tables, nil
+}
+
+// readMetrics returns the metrics in a file. For an aggregate file, it also counts the samples that the file summarises.
+func (f *foundFile) readMetrics(opened *storage.OpenFile) ([]block.Metric, error) {
+	if opened.Aggregates == nil {
+		return opened.Reader.Metrics()
+	}
+	err := opened.Aggregates.Each(func(_ promlabels.Labels, b *aggregate.Buckets) error {
+		for _, n := range b.Counts {
+			f.counted += n
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return opened.Aggregates.Metrics()
 }
 
 // complete finds the partition key of a file whose name has only its beginning: that of any of

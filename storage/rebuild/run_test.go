@@ -200,6 +200,16 @@ func TestAggregatesAlone(t *testing.T) {
 	}
 }
 
+// A metric whose raw samples were dropped keeps its SQL table.
+func TestTableOfDownsampledMetric(t *testing.T) {
+	r := newRig(t)
+	r.aggregates("k=1", 1, 1000)
+	_, c, _ := r.run()
+	if table, ok := c.Snapshot().Table("t", "a"); !ok || !slices.Equal(table.Labels, []string{"job"}) {
+		t.Errorf("table of a: %+v, want the label job", table)
+	}
+}
+
 // TestDeletedStaysSo: a flush that was cut off left a file, and was repeated before a delete.
 // What is written after the delete is seen.
 func TestDeletedStaysSo(t *testing.T) {
