@@ -234,10 +234,12 @@ func (p *samplePages) read(g int, d *decoded, fill func(*Group, *decoded) error)
 }
 
 // decompress loads a group that has only floats, and leaves it encoded.
-func (p *samplePages) decompress(group *Group, d *decoded) (err error) {
-	if d.deltas, err = p.load(&group.Pages[pageTime], pageTime, &d.deltas); err != nil {
+func (p *samplePages) decompress(group *Group, d *decoded) error {
+	deltas, err := p.load(&group.Pages[pageTime], pageTime, &d.deltas)
+	if err != nil {
 		return err
 	}
+	d.deltas = d.deltas[:len(deltas)] // Unlike deltas, it has the buffer's full capacity, which the cache counts.
 	if len(d.deltas) == 0 {
 		return p.corrupt(&group.Pages[pageTime], pageTime, errPage)
 	}
