@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -116,12 +115,12 @@ func (w *rebuilder) examine(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var mu sync.Mutex // Guards the report and the tables.
+	var mu sync.Mutex // Guards the report.
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
 	for _, f := range w.found {
 		g.Go(func() error {
-			tables, err := w.examineFile(ctx, f)
+			err := w.examineFile(ctx, f)
 			w.Progress.done.Add(f.Size)
 			mu.Lock()
 			defer mu.Unlock()
@@ -129,9 +128,6 @@ func (w *rebuilder) examine(ctx context.Context) error {
 				w.Left++
 				f.Rows = 0
 				return nil
-			}
-			for _, t := range tables {
-				w.tables.add(t)
 			}
 			if errors.Is(err, series.ErrCorrupt) || errors.Is(err, series.ErrInvalid) {
 				w.Damaged = append(w.Damaged, err.Error())
@@ -158,63 +154,47 @@ func (f *foundFile) erasedBy(t catalog.Tombstone) bool {
 		})
 }
 
-func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (_ []catalog.Table, err error) {
+func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 	if err := ctx.Err(); err != nil {
-		return nil, err
+		return err
 	}
 	o, err := w.Owner.Bucket.Open(ctx, f.Name)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, o.Close()) }()
 	e, err := block.Examine(o, o.Size(), f.Name)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	f.Size, f.SHA256, f.Tail, f.TailCRC = e.Size, e.SHA256, e.Size-e.Tail, e.TailCRC
 	f.Rows, f.Series, f.MinT, f.MaxT, f.MinName, f.MaxName = e.Rows, e.Series, e.MinT, e.MaxT, e.MinName, e.MaxName
 	f.Writer, f.sequence = e.Writer, e.Sequence
 	if f.Kind == catalog.Exemplars {
-		return nil, f.Validate()
+		return f.Validate()
 	}
 	opened, err := storage.OpenObject(o, &f.File)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if f.short {
 		if err := w.complete(f, opened); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if err := f.Validate(); err != nil {
-		return nil, err
+		return err
 	}
-	metrics, err := f.readMetrics(opened)
-	if err != nil {
-		return nil, err
-	}
-	tables := make([]catalog.Table, len(metrics))
-	for i, m := range metrics {
-		tables[i] = catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts}
-	}
-	return tables, nil
-}
-
-// readMetrics returns the metrics in a file. For an aggregate file, it also counts the samples that the file summarises.
-func (f *foundFile) readMetrics(opened *storage.OpenFile) ([]block.Metric, error) {
 	if opened.Aggregates == nil {
-		return opened.Reader.Metrics()
+		_, err := opened.Reader.Metrics() // A file that would fail in readTables is damaged.
+		return err
 	}
-	err := opened.Aggregates.Each(func(_ promlabels.Labels, b *aggregate.Buckets) error {
+	return opened.Aggregates.Each(func(_ promlabels.Labels, b *aggregate.Buckets) error {
 		for _, n := range b.Counts {
 			f.counted += n
 		}
 		return nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	return opened.Aggregates.Metrics()
 }
 
 // complete finds the partition key of a file whose name has only its beginning: that of any of
@@ -231,15 +211,4 @@ func (w *rebuilder) complete(f *foundFile, opened *storage.OpenFile) error {
 		}
 	}
 	return series.Errorf(series.ErrInvalid, "file %s: cannot recover its partition key, which is truncated in the file name, because storage.partition_tags has changed", f.Name)
-}
-
-// tables is what files hold, by tenant and metric.
-type tables map[string]catalog.Table
-
-func (u tables) add(t catalog.Table) {
-	key := string(t.Tenant) + "/" + t.Metric
-	if known, ok := u[key]; ok {
-		t = known.Union(&t)
-	}
-	u[strings.Clone(key)] = t.Shared()
 }

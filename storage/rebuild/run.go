@@ -95,7 +95,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	}
 	defer func() { err = errors.Join(err, w.catalog.Close()) }()
 	w.Copied = w.catalog.Snapshot().Len()
-	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.add, w.positions, w.pauseRetention, w.claimBucket} {
+	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.readTables, w.add, w.positions, w.pauseRetention, w.claimBucket} {
 		if err := step(ctx); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}

@@ -210,6 +210,19 @@ func TestTableOfDownsampledMetric(t *testing.T) {
 	}
 }
 
+// The metric names in a discarded file do not return.
+func TestNoTableOfDiscardedFile(t *testing.T) {
+	r := newRig(t)
+	r.aggregates("k=1", 1, 1000)
+	r.samples("k=1", 2, 2, 1, 1000, "b")
+	_, c, _ := r.run()
+	for metric, want := range map[string]bool{"a": false, "b": true} {
+		if _, ok := c.Snapshot().Table("t", metric); ok != want {
+			t.Errorf("table of %s exists: %v, want %v", metric, ok, want)
+		}
+	}
+}
+
 // TestDeletedStaysSo: a flush that was cut off left a file, and was repeated before a delete.
 // What is written after the delete is seen.
 func TestDeletedStaysSo(t *testing.T) {

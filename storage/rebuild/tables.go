@@ -1,0 +1,66 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/storage"
+	"herringbone/storage/block"
+	"herringbone/storage/catalog"
+)
+
+// tables is what files hold, by tenant and metric.
+type tables map[string]catalog.Table
+
+func (u tables) add(t catalog.Table) {
+	key := string(t.Tenant) + "/" + t.Metric
+	if known, ok := u[key]; ok {
+		t = known.Union(&t)
+	}
+	u[strings.Clone(key)] = t.Shared()
+}
+
+// readTables derives the SQL tables from the files that were chosen. Discarded files may hold the names of deleted data.
+func (w *rebuilder) readTables(ctx context.Context) error {
+	var mu sync.Mutex // Guards the tables.
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(readers)
+	for _, f := range w.found {
+		if f.Kind == catalog.Exemplars {
+			continue
+		}
+		g.Go(func() error {
+			metrics, err := w.readMetrics(ctx, &f.File)
+			mu.Lock()
+			defer mu.Unlock()
+			for _, m := range metrics {
+				w.tables.add(catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+func (w *rebuilder) readMetrics(ctx context.Context, f *catalog.File) (_ []block.Metric, err error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	o, err := w.Owner.Bucket.Open(ctx, f.Name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, o.Close()) }()
+	opened, err := storage.OpenObject(o, f)
+	if err != nil {
+		return nil, err
+	}
+	if opened.Aggregates != nil {
+		return opened.Aggregates.Metrics()
+	}
+	return opened.Reader.Metrics()
+}
