@@ -10,7 +10,9 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"herringbone/storage"
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 )
 
 // arrange chooses files and says in which order they were written. Their IDs rise with time.
@@ -20,7 +22,9 @@ func (w *rebuilder) arrange(ctx context.Context) error {
 		return w.follow(ctx)
 	}
 	w.discardReplaced()
-	w.discardAggregates()
+	if err := w.discardAggregates(ctx); err != nil {
+		return err
+	}
 	w.guessOrder()
 	return nil
 }
@@ -172,8 +176,8 @@ func overlap(a, b *foundFile) bool {
 }
 
 // discardAggregates keeps downsampled files only where most of their raw samples are gone; the others are
-// generated again. Of several files for one period, it keeps the newest with the finest resolution.
-func (w *rebuilder) discardAggregates() {
+// generated again. Of several files for the same series and period, it keeps the newest with the finest resolution.
+func (w *rebuilder) discardAggregates(ctx context.Context) error {
 	type place struct{ tenant, partition string }
 	samples, kept := map[place][]*foundFile{}, map[place][]*foundFile{}
 	var aggregates []*foundFile
@@ -190,13 +194,17 @@ func (w *rebuilder) discardAggregates() {
 	})
 	for _, f := range aggregates {
 		p := place{string(f.Tenant), f.Partition}
-		there := int64(0)
-		for _, s := range samples[p] {
-			if s.MinT <= f.MaxT && f.MinT <= s.MaxT {
-				there += s.Rows
-			}
+		raw, err := w.sharedRows(ctx, f, samples[p])
+		if err != nil {
+			return err
 		}
-		f.SamplesDropped = 2*there < f.counted && !slices.ContainsFunc(kept[p], func(k *foundFile) bool { return overlap(f, k) })
+		if 2*raw < f.counted {
+			finer, err := w.sharedRows(ctx, f, kept[p])
+			if err != nil {
+				return err
+			}
+			f.SamplesDropped = finer == 0
+		}
 		if f.SamplesDropped {
 			kept[p] = append(kept[p], f)
 		} else {
@@ -204,6 +212,34 @@ func (w *rebuilder) discardAggregates() {
 		}
 	}
 	w.discard(func(f *foundFile) bool { return f.Kind.Resolution() > 0 && !f.SamplesDropped })
+	return nil
+}
+
+// sharedRows counts the rows in others that belong to a series of f and overlap its time range. Other series, such as native
+// histograms or those that no downsampling rule matches, say nothing about whether f is the only copy of its data.
+func (w *rebuilder) sharedRows(ctx context.Context, f *foundFile, others []*foundFile) (rows int64, err error) {
+	period := &series.Query{MinT: f.MinT, MaxT: f.MaxT}
+	own := map[series.Identity]bool{}
+	err = w.withFile(ctx, f, func(opened *storage.OpenFile) error {
+		for _, ref := range opened.Find(period) {
+			own[opened.Identity(ref.Number)] = true
+		}
+		return nil
+	})
+	for _, other := range others {
+		if err != nil || !f.mayOverlap(&other.File) {
+			continue
+		}
+		err = w.withFile(ctx, other, func(opened *storage.OpenFile) error {
+			for _, ref := range opened.Find(period) {
+				if own[opened.Identity(ref.Number)] {
+					rows += ref.Rows
+				}
+			}
+			return nil
+		})
+	}
+	return rows, err
 }
 
 // sequenceGap is how many flushed files can be ordered between the sequence numbers of two compacted files.

@@ -197,6 +197,23 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 	})
 }
 
+// withFile calls use with the index of a file that has been examined.
+func (w *rebuilder) withFile(ctx context.Context, f *foundFile, use func(*storage.OpenFile) error) (err error) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	o, err := w.Owner.Bucket.Open(ctx, f.Name)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, o.Close()) }()
+	opened, err := storage.OpenObject(o, &f.File)
+	if err != nil {
+		return err
+	}
+	return use(opened)
+}
+
 // complete finds the partition key of a file whose name has only its beginning: that of any of
 // its series.
 func (w *rebuilder) complete(f *foundFile, opened *storage.OpenFile) error {

@@ -200,6 +200,17 @@ func TestAggregatesAlone(t *testing.T) {
 	}
 }
 
+// The raw samples of other series in the partition do not make a downsampled file redundant.
+func TestAggregatesNextToOtherSeries(t *testing.T) {
+	r := newRig(t)
+	r.samples("k=1", 2, 1, 1, 1000, "b", "c")
+	want := r.aggregates("k=1", 2, 1000)
+	_, _, files := r.run()
+	if !slices.ContainsFunc(files, func(f catalog.File) bool { return f.Name == want && f.SamplesDropped }) {
+		t.Errorf("%s is not among %v", want, names(files))
+	}
+}
+
 // A metric whose raw samples were dropped keeps its SQL table.
 func TestTableOfDownsampledMetric(t *testing.T) {
 	r := newRig(t)
@@ -213,10 +224,10 @@ func TestTableOfDownsampledMetric(t *testing.T) {
 // The metric names in a discarded file do not return.
 func TestNoTableOfDiscardedFile(t *testing.T) {
 	r := newRig(t)
-	r.aggregates("k=1", 1, 1000)
-	r.samples("k=1", 2, 2, 1, 1000, "b")
+	r.samples("k=1", 2, 1, 1, 5, "a", "b")
+	r.samples("k=1", 2, 2, 2, 5, "a", "c")
 	_, c, _ := r.run()
-	for metric, want := range map[string]bool{"a": false, "b": true} {
+	for metric, want := range map[string]bool{"a": true, "b": false, "c": true} {
 		if _, ok := c.Snapshot().Table("t", metric); ok != want {
 			t.Errorf("table of %s exists: %v, want %v", metric, ok, want)
 		}

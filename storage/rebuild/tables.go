@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"sync"
 
@@ -34,31 +33,21 @@ func (w *rebuilder) readTables(ctx context.Context) error {
 			continue
 		}
 		g.Go(func() error {
-			metrics, err := w.readMetrics(ctx, &f.File)
-			mu.Lock()
-			defer mu.Unlock()
-			for _, m := range metrics {
-				w.tables.add(catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})
-			}
-			return err
+			return w.withFile(ctx, f, func(opened *storage.OpenFile) error {
+				metrics, err := metricsOf(opened)
+				mu.Lock()
+				defer mu.Unlock()
+				for _, m := range metrics {
+					w.tables.add(catalog.Table{Tenant: f.Tenant, Metric: m.Name, Labels: m.Labels, Histograms: m.Histograms, Starts: m.Starts})
+				}
+				return err
+			})
 		})
 	}
 	return g.Wait()
 }
 
-func (w *rebuilder) readMetrics(ctx context.Context, f *catalog.File) (_ []block.Metric, err error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	o, err := w.Owner.Bucket.Open(ctx, f.Name)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, o.Close()) }()
-	opened, err := storage.OpenObject(o, f)
-	if err != nil {
-		return nil, err
-	}
+func metricsOf(opened *storage.OpenFile) ([]block.Metric, error) {
 	if opened.Aggregates != nil {
 		return opened.Aggregates.Metrics()
 	}
