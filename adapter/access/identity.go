@@ -181,7 +181,7 @@ func TenantID(r *http.Request) (series.Tenant, error) {
 }
 
 // CheckPermission returns an error unless the caller has a permission. It is for requirements that are only
-// known after routing, such as that of an SQL statement that deletes.
+// known after routing, such as the permission for an SQL DELETE.
 func CheckPermission(ctx context.Context, permission Permission) error {
 	i, err := identityFrom(ctx)
 	if err != nil {

@@ -182,7 +182,7 @@ type week struct {
 
 func (w *week) print(out io.Writer, when string, o Options) {
 	each := func(n int64) float64 { return float64(n) / float64(w.samples) }
-	fmt.Fprintf(out, "\n%s: %d samples of %d series, %.2f bytes a sample received (snappy)\n", when, w.samples, o.Load.Series, each(w.received))
+	fmt.Fprintf(out, "\n%s: %d samples of %d series, %.2f bytes per sample received (snappy)\n", when, w.samples, o.Load.Series, each(w.received))
 	fmt.Fprintf(out, "%-22s %12s %14s\n", "", "written B/s.", "CPU µs/sample")
 	var all usage
 	for _, part := range []struct {
@@ -207,7 +207,7 @@ func (w *week) printLevels(out io.Writer) {
 		bytes += l.bytes
 		fmt.Fprintf(out, "%-22s %6d files %12d rows %8.2f bytes a row\n", key, l.files, l.rows, float64(l.bytes)/float64(l.rows))
 	}
-	fmt.Fprintf(out, "size: %.2f bytes a sample; at most %d files a bucket and month\n", float64(bytes)/float64(w.samples), w.mostFiles())
+	fmt.Fprintf(out, "size: %.2f bytes per sample; at most %d files per partition and month\n", float64(bytes)/float64(w.samples), w.mostFiles())
 }
 
 // yearRules are what docs/operating/downsampling.md shows: 5m after 30 days, 1h after 180 days.

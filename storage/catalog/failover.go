@@ -80,7 +80,7 @@ func (c *Catalog) remember(e *Edit, done *commitOutcome, at Position, ancestors 
 	})
 }
 
-// markDiverged records that the history of the database differs from that of the snapshot at a version. It takes
+// markDiverged records that the database and the snapshot have different histories at a version. It takes
 // no lock: recoverLostCommits also refreshes, and the database may have lost commits again.
 func (c *Catalog) markDiverged(version int64) {
 	for old := c.behind.Load(); old < version && !c.behind.CompareAndSwap(old, version); old = c.behind.Load() {

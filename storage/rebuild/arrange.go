@@ -151,8 +151,8 @@ func (w *rebuilder) discard(not func(*foundFile) bool) {
 	w.Left += before - len(w.found)
 }
 
-// discardReplaced drops compacted files that a later file replaced. Files of one partition and level have no
-// series and time in common, unless one was compacted into the other.
+// discardReplaced drops compacted files that a later file replaced. It assumes that files of one partition and level
+// with overlapping ranges replace each other, which is not always true of downsampled files.
 func (w *rebuilder) discardReplaced() {
 	later := map[catalog.File][]*foundFile{}
 	replaced := map[string]bool{}
