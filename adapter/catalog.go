@@ -47,6 +47,9 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	} else if r.Copy.IsZero() {
 		fmt.Fprintln(stdout, "The tenant mode is off, so requests need no token. If the store required tokens, run \"herringbone tenant mode token\" before you start the node.")
 	}
+	if len(r.Iceberg) > 0 {
+		fmt.Fprintf(stdout, "The iceberg setting is enabled for these tenants, because their newest file is Iceberg-compatible: %s.\n", joined(r.Iceberg))
+	}
 	if r.RetentionPaused {
 		fmt.Fprintln(stdout, "Retention is paused, because tenant retention settings may have been lost. Start the node, check \"herringbone tenant list\" and "+
 			"\"herringbone token list\", and then run \"herringbone catalog resume-retention\".")

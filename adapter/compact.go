@@ -33,10 +33,11 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 			return err
 		}
 		mismatch := node.CheckRetention(cfg, f.DataDir)
-		cfg, err := node.WithTenants(ctx, cfg, d.Catalog)
+		settings, err := node.TenantSettings(ctx, d.Catalog)
 		if err != nil {
 			return err
 		}
+		cfg := cfg.WithTenants(settings)
 		if mismatch != nil && !f.override && !cfg.RetainsEverything() {
 			mismatch = fmt.Errorf("%w\nPass the node's --config.file and --storage.retention, or confirm these settings with --override-retention", mismatch)
 			if !f.plan {
@@ -50,7 +51,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		}
 		counted := prometheus.NewRegistry()
 		o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Node = d.Catalog, d.Objects.Background, d.Objects.Stored, counted, d.Node
-		o.MayDelete = d.Owner.MayDelete
+		o.MayDelete, o.Iceberg = d.Owner.MayDelete, config.IcebergTenants(settings)
 		k, err := compactor.New(o)
 		if err != nil {
 			return err

@@ -65,6 +65,7 @@ func New(o Options) (*Compactor, error) {
 	})
 	c.executor = c.merger
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)
+	c.registerConversionMetrics()
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
 	c.collector = newCollector(o.Catalog, o.Bucket, o.Collect, o.Orphans, refused, o.Registerer)
 	c.collector.lastErasure = o.LastErasure
@@ -171,6 +172,9 @@ type Options struct {
 	Concurrency int           // Jobs side by side.
 	Levels      plan.Levels
 	Rules       []plan.Rule
+
+	// Iceberg has the tenants whose files are written in, and converted to, the Iceberg-compatible format.
+	Iceberg map[series.Tenant]bool
 
 	MemoryBytes         int64   // Of all jobs together.
 	ReadBytesPerSecond  int64   // Of all jobs together; 0: as fast as it goes.
@@ -496,7 +500,7 @@ func (c *Compactor) Planned(ctx context.Context) ([]plan.Job, error) {
 func (c *Compactor) tuned() *tunable { return c.current.Load() }
 
 // Tune changes options of a running compactor, from the next round on: Interval,
-// Concurrency, Levels except MaxFileBytes, Rules, the limits of bytes a second, Duty,
+// Concurrency, Levels except MaxFileBytes, Rules, Iceberg, the limits of bytes a second, Duty,
 // DutyUnderLoad, and how long data is kept. Other differences are ignored. Errors
 // are those of o.Validate; nothing has changed then.
 func (c *Compactor) Tune(o Options) error {

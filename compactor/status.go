@@ -42,6 +42,7 @@ type Status struct {
 	Retention   []RetentionRecord    `json:"retention"`
 	Tombstones  []ReceiptRecord      `json:"tombstones"` // Deletes that still hide rows.
 	Quarantined []QuarantineRecord   `json:"quarantined"`
+	Iceberg     []ConversionRecord   `json:"iceberg"`
 	LastSuccess map[string]time.Time `json:"last_success"` // By step, since the start.
 	// Amplification is how many bytes of Parquet were written for a flushed one since
 	// the start, the flush included; 0: nothing was compacted yet.
@@ -473,7 +474,7 @@ func (c *Compactor) Status() Status {
 	snapshot := c.opts.Catalog.Snapshot()
 	s := Status{
 		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot),
-		Retention: []RetentionRecord{}, Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{},
+		Retention: []RetentionRecord{}, Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{}, Iceberg: c.conversions(snapshot),
 	}
 	c.journal.Show(&s)
 	for _, t := range snapshot.Tenants() {

@@ -296,6 +296,8 @@ type About struct {
 	Roles   []string `json:"roles"`
 	Version string   `json:"version"`
 	URL     string   `json:"url,omitempty"` // Where its page is.
+	// FileFormat is the highest version of the data file format that it reads. Releases up to 0.3.0 omit it.
+	FileFormat int `json:"file_format,omitempty"`
 	// Unflushed: it may have samples that are in no file, and is in no cluster whose nodes could ask for
 	// them. The catalog looks for this field: see catalog.Unflushed.
 	Unflushed bool `json:"unflushed,omitempty"`

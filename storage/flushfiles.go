@@ -145,9 +145,17 @@ func (s *Store) flushUrgent() bool {
 // writePartition writes one level-0 file. It returns nil if there was nothing to
 // write. For spellings see block.Options.
 func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, spellings map[string]string, counted *samplesByDay) (*catalog.File, error) {
-	return s.writeObject(ctx, t, p, catalog.Samples, func(w io.Writer) (block.Meta, error) {
-		o := block.LevelOptions(0).ForSeries(len(p.series))
-		o.Labels, o.Spellings, o.Writer = labelNames(p.series), spellings, s.opts.Node
+	o := block.LevelOptions(0).ForSeries(len(p.series))
+	o.Labels, o.Spellings, o.Writer = labelNames(p.series), spellings, s.opts.Node
+	var fieldSet int64
+	if s.Iceberg(t) {
+		fields, err := s.catalog.Snapshot().Fields(t).Register(ctx, s.catalog, t, o.Labels)
+		if err != nil {
+			return nil, err
+		}
+		o.Iceberg, o.Fields, fieldSet = true, fields.List(), fields.Set()
+	}
+	f, err := s.writeObject(ctx, t, p, catalog.Samples, func(w io.Writer) (block.Meta, error) {
 		bw, err := block.NewWriter(w, o)
 		if err != nil {
 			return block.Meta{}, err
@@ -171,6 +179,10 @@ func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition
 		}
 		return bw.Close()
 	})
+	if f != nil {
+		f.FieldSet = fieldSet
+	}
+	return f, err
 }
 
 // writeObject makes one object, filled by fill, and describes it.

@@ -53,6 +53,8 @@ type Options struct {
 	// Templates are the partition tags by tenant; the others have
 	// series.DefaultTemplate, or none as long as they have few series.
 	Templates map[series.Tenant]series.Template
+	// Iceberg has the tenants whose files are written in the Iceberg-compatible format.
+	Iceberg map[series.Tenant]bool
 	// IndexCacheBytes bounds the memory for the indexes of open files.
 	IndexCacheBytes int64
 	// PageCacheBytes bounds the memory for decoded pages; 0 turns the cache off.

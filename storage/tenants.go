@@ -3,6 +3,7 @@ package storage
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -28,6 +29,12 @@ func (s *Store) Tenants() []series.Tenant {
 	slices.Sort(list)
 	return slices.Compact(list)
 }
+
+// Iceberg reports whether a tenant has the iceberg setting. It does no I/O.
+func (s *Store) Iceberg(t series.Tenant) bool { return s.tuned().Iceberg[t] }
+
+// IcebergTenants returns the tenants that have the iceberg setting, sorted. It does no I/O.
+func (s *Store) IcebergTenants() []series.Tenant { return slices.Sorted(maps.Keys(s.tuned().Iceberg)) }
 
 // HasTenant reports whether any node has samples, names or metadata of a tenant.
 func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {

@@ -31,6 +31,8 @@ type API struct {
 	WouldExpire func(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error)
 	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data.
 	CheckChange func(ctx context.Context, t series.Tenant, old, next json.RawMessage) error
+	// Outdated, if not nil, returns the nodes that must be upgraded before a tenant can have these settings.
+	Outdated func(ctx context.Context, settings json.RawMessage) ([]string, error)
 	// Delete erases a tenant's data and returns the ID of the delete request.
 	Delete func(ctx context.Context, t series.Tenant) (receipt string, err error)
 	// Settle is how long after it was revoked a token may still be good on another node.
@@ -179,6 +181,9 @@ func (a *API) CreateTenant() http.Handler {
 		if string(t.Settings) == "null" {
 			t.Settings = nil
 		}
+		if err := a.checkNodes(r.Context(), t.Settings); err != nil {
+			return nil, err
+		}
 		if err := a.keepsSamples(r.Context(), &t); err != nil {
 			return nil, err
 		}
@@ -190,6 +195,19 @@ func (a *API) CreateTenant() http.Handler {
 			return &t, nil
 		})
 	})
+}
+
+// checkNodes returns an error unless all running nodes support the settings.
+func (a *API) checkNodes(ctx context.Context, settings any) error {
+	text, err := json.Marshal(settings)
+	if err != nil || a.Outdated == nil {
+		return err
+	}
+	nodes, err := a.Outdated(ctx, text)
+	if err != nil || len(nodes) == 0 {
+		return err
+	}
+	return httpErrorf(http.StatusConflict, "these nodes run an older version that does not support the settings: %s. Upgrade or stop them first; nothing was changed", strings.Join(nodes, ", "))
 }
 
 // keepsSamples returns an error if creating t would delete samples that were written under its name, e.g. in header mode.
@@ -219,6 +237,9 @@ func (a *API) SetTenant() http.Handler {
 		if err != nil {
 			return nil, err
 		}
+		if err := a.checkNodes(r.Context(), patch.Settings); err != nil {
+			return nil, err
+		}
 		return a.patchSettings(r.Context(), i, v.Name, patch.Settings)
 	})
 }
@@ -231,25 +252,12 @@ func (a *API) patchSettings(ctx context.Context, i *identity, name series.Tenant
 	var from, to json.RawMessage
 	for checked := false; ; checked = true {
 		result, err := a.change(ctx, i, name, func(old *Tenant) (*Tenant, error) {
-			next := Tenant{Created: time.Now().Unix()}
-			var settings map[string]any
-			if old != nil {
-				next = *old
-				if err := json.Unmarshal(old.Settings, &settings); err != nil && len(old.Settings) > 0 {
-					return nil, err
-				}
-			}
-			if settings == nil { // Absent, or null as stored by 0.3.0.
-				settings = map[string]any{}
-			}
-			merge(settings, patch)
-			changed, err := json.Marshal(settings)
-			if err == nil && a.CheckChange != nil && (!checked || string(from) != string(next.Settings)) {
-				from, to = next.Settings, changed
+			next, err := patched(old, patch)
+			if current := cmp.Or(old, &Tenant{}).Settings; err == nil && a.CheckChange != nil && (!checked || string(from) != string(current)) {
+				from, to = current, next.Settings
 				return nil, errUnchecked
 			}
-			next.Settings = changed
-			return &next, err
+			return next, err
 		})
 		if !errors.Is(err, errUnchecked) {
 			return result, err
@@ -258,6 +266,29 @@ func (a *API) patchSettings(ctx context.Context, i *identity, name series.Tenant
 			return nil, err
 		}
 	}
+}
+
+// patched returns a tenant, which may be nil, with a merge patch applied to its settings.
+func patched(old *Tenant, patch map[string]any) (_ *Tenant, err error) {
+	next := Tenant{Created: time.Now().Unix()}
+	var settings map[string]any
+	if old != nil {
+		next = *old
+		if err := json.Unmarshal(old.Settings, &settings); err != nil && len(old.Settings) > 0 {
+			return nil, err
+		}
+	}
+	if settings == nil { // Absent, or null as stored by 0.3.0.
+		settings = map[string]any{}
+	}
+	merge(settings, patch)
+	next.Settings, err = json.Marshal(settings)
+	return &next, err
+}
+
+// PatchTenant applies a merge patch to a tenant's settings without checking them. It does not need a running node.
+func PatchTenant(ctx context.Context, store Store, name series.Tenant, patch map[string]any) error {
+	return updateTenant(ctx, store, name, func(old *Tenant) (*Tenant, error) { return patched(old, patch) })
 }
 
 func merge(to, patch map[string]any) {
@@ -312,7 +343,11 @@ func (a *API) update(ctx context.Context, name series.Tenant, f func(old *Tenant
 	if a.Gate.store.Load() == nil {
 		return errCatalogUnavailable
 	}
-	return (*a.Gate.store.Load()).UpdateAccess(ctx, tenantKeyPrefix+string(name), func(text string) (string, error) {
+	return updateTenant(ctx, *a.Gate.store.Load(), name, f)
+}
+
+func updateTenant(ctx context.Context, store Store, name series.Tenant, f func(old *Tenant) (*Tenant, error)) error {
+	return store.UpdateAccess(ctx, tenantKeyPrefix+string(name), func(text string) (string, error) {
 		var old *Tenant
 		if text != "" {
 			old = &Tenant{}

@@ -26,6 +26,19 @@ type TenantSettings struct {
 	Limits yaml.Node `yaml:"limits,omitempty"`
 	// As in storage.partition_tags. They are for what is flushed from then on.
 	PartitionTags []PartitionTag `yaml:"partition_tags,omitempty"`
+	// Store the tenant's data in Iceberg-compatible files.
+	Iceberg bool `yaml:"iceberg,omitempty"`
+}
+
+// IcebergTenants returns the tenants that have the iceberg setting.
+func IcebergTenants(all map[series.Tenant]TenantSettings) map[series.Tenant]bool {
+	enabled := map[series.Tenant]bool{}
+	for t, s := range all {
+		if s.Iceberg {
+			enabled[t] = true
+		}
+	}
+	return enabled
 }
 
 // ParseTenantSettings reads settings as JSON or YAML. Errors wrap series.ErrInvalid.

@@ -22,7 +22,7 @@ import (
 )
 
 // TestMetamorphic: whatever is written over whichever protocol, and in whatever order memory is flushed,
-// files are compacted, samples deleted and expired, files collected and the node
+// files are compacted or converted, samples deleted and expired, files collected and the node
 // killed, PromQL and SQL answer what a flat model of the writes and deletes says. Every fourth history runs in token
 // mode, and also creates, changes, deletes and re-creates other tenants.
 //
@@ -109,6 +109,7 @@ var historySteps = []func(*history){
 	(*history).compactSome, (*history).compactSome, (*history).compactAll,
 	(*history).deleteSeries, (*history).deleteRows,
 	(*history).expire, (*history).collect, (*history).killAndStart, (*history).cleanTombstones,
+	(*history).toggleIceberg,
 }
 
 func (h *history) run() {
@@ -226,6 +227,7 @@ func (h *history) compactSome() {
 func (h *history) compactAll() {
 	h.note("compact")
 	h.post("/-/compact")
+	h.checkConverted()
 }
 
 func (h *history) cleanTombstones() {

@@ -121,7 +121,7 @@ func (m *tenantModel) create(name string) *tenantOwner {
 	o := &tenantOwner{name: name, marker: fmt.Sprintf("marker%dx", m.created)}
 	m.note("create %s as %s", name, o.marker)
 	// The limit has no room for a previous owner's series.
-	m.administer(http.MethodPost, "tenants", fmt.Sprintf(`{"name": %q, "settings": {"limits": {"active_series": 2}}}`, name))
+	m.administer(http.MethodPost, "tenants", fmt.Sprintf(`{"name": %q, "settings": {"limits": {"active_series": 2}, "iceberg": %v}}`, name, m.created%2 == 1))
 	var response struct{ Data struct{ Token string } }
 	text := m.administer(http.MethodPost, "tokens", fmt.Sprintf(`{"name": %q, "tenants": [%q], "rights": ["read", "write", "delete", "admin"]}`, o.marker, name))
 	if err := json.Unmarshal([]byte(text), &response); err != nil {

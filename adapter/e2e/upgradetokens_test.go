@@ -88,7 +88,13 @@ func upgradeWithTokens(t *testing.T) {
 		if i == 0 { // The old nodes must cope with the rows that this removes from the catalog.
 			retry("the deletion", operator, http.MethodDelete, "/api/v1/admin/tenants/deleted", "")
 			writeAndCount()
+			if err := operator.setIceberg("stays", true); err == nil || !strings.Contains(err.Error(), "status 409") {
+				t.Fatalf("enabling Iceberg while old nodes are running: %v", err)
+			}
 		}
+	}
+	if err := operator.setIceberg("stays", true); err != nil {
+		t.Fatal(err)
 	}
 	for _, n := range r.nodes {
 		if err := wantStatus(n.withToken(tokens["deleted"]), http.MethodGet, "/api/v1/labels", http.StatusUnauthorized); err != nil {

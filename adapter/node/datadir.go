@@ -555,6 +555,9 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Prog
 	if err == nil {
 		r.Mode, err = recoverMode(ctx, cfg, dir, made)
 	}
+	if err == nil {
+		err = recoverIceberg(ctx, made, r.Iceberg)
+	}
 	if err == nil && !cfg.Catalog.Embedded() {
 		err = acceptIfEmbedded(ctx, dir, made)
 	}

@@ -36,7 +36,9 @@ func (n *node) storageOptions(c config.Config) (storage.Options, error) {
 	if err != nil {
 		return storage.Options{}, err
 	}
-	o := n.withTenants(c).StorageOptions(n.options.DataDir, limit)
+	settings := n.tenantSettings()
+	o := c.WithTenants(settings).StorageOptions(n.options.DataDir, limit)
+	o.Iceberg = config.IcebergTenants(settings)
 	if o.MaxLogBytes == 0 {
 		o.MaxLogBytes, err = defaultWALLimit(n.options.DataDir)
 	}
@@ -167,7 +169,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	if err != nil {
 		return nil, err
 	}
-	o, err := n.withTenants(n.cfg).CompactorOptions(limit)
+	o, err := n.compactorOptions(n.cfg, limit)
 	if err != nil {
 		return nil, err
 	}

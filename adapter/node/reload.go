@@ -255,7 +255,7 @@ func (n *node) tune(c config.Config) error {
 	if err != nil {
 		return err
 	}
-	compaction, err := n.withTenants(c).CompactorOptions(0) // Its memory stays as it is.
+	compaction, err := n.compactorOptions(c, 0) // Its memory stays as it is.
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/compactor"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -34,6 +35,7 @@ func (n *node) accessAPI() *access.API {
 		HasData:     func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
 		WouldExpire: n.wouldExpire,
 		CheckChange: n.checkRetentionChange,
+		Outdated:    n.outdatedNodes,
 		Delete:      n.eraseTenant,
 	}
 }
@@ -85,18 +87,26 @@ func settingsIn(g *access.Authenticator, log *slog.Logger) map[series.Tenant]con
 	return all
 }
 
-// WithTenants returns c with what is set for tenants in a catalog whose node does not run.
-func WithTenants(ctx context.Context, c config.Config, in access.Store) (config.Config, error) {
+// TenantSettings returns what is set for tenants in a catalog whose node does not run.
+func TenantSettings(ctx context.Context, in access.Store) (map[series.Tenant]config.TenantSettings, error) {
 	g := &access.Authenticator{}
 	g.Connect(in)
 	if err := g.Read(ctx); err != nil {
-		return c, err
+		return nil, err
 	}
-	return c.WithTenants(settingsIn(g, slog.Default())), nil
+	return settingsIn(g, slog.Default()), nil
 }
 
 // withTenants returns c with what is set for tenants in the catalog.
 func (n *node) withTenants(c config.Config) config.Config { return c.WithTenants(n.tenantSettings()) }
+
+// compactorOptions returns the options of c with the tenant settings in the catalog.
+func (n *node) compactorOptions(c config.Config, limit int64) (compactor.Options, error) {
+	settings := n.tenantSettings()
+	o, err := c.WithTenants(settings).CompactorOptions(limit)
+	o.Iceberg = config.IcebergTenants(settings)
+	return o, err
+}
 
 // tenantLimits are what tenants may do.
 type tenantLimits struct {

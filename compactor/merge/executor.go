@@ -1,7 +1,6 @@
 package merge
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"time"
@@ -25,7 +24,7 @@ const (
 // Options steer an Executor. Zero fields take the default.
 type Options struct {
 	Bucket  bucket.Bucket
-	Catalog committer
+	Catalog catalog.Committer
 	Node    string // Who writes, for the catalog and for people.
 
 	// MemoryBytes is what the jobs that run at once may take together; default
@@ -44,11 +43,6 @@ type Options struct {
 	// core. Default, and at most, Duty: a job makes no way for them.
 	DutyUnderLoad float64
 	Now           func() time.Time // Default time.Now.
-}
-
-// committer is what an Executor needs of a catalog.Catalog.
-type committer interface {
-	Commit(context.Context, catalog.Edit) (*catalog.Snapshot, error)
 }
 
 func (o Options) withDefaults() Options {

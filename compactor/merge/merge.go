@@ -108,6 +108,11 @@ func (w *task) cleanSamples(in plan.Input, t target) error {
 	if err != nil {
 		return err
 	}
+	return w.rewriteSamples(s, t)
+}
+
+// rewriteSamples writes the samples of s that its mask does not hide to one output.
+func (w *task) rewriteSamples(s *source, t target) error {
 	sources := []*source{s}
 	m := newMerger(w)
 	to := w.newOutputs(t, sources)
@@ -188,6 +193,8 @@ func (w *task) run() error {
 	switch {
 	case w.job.Kind == plan.Clean:
 		err = w.clean()
+	case w.job.Kind == plan.Convert:
+		err = w.convert()
 	case w.job.Rows == catalog.Exemplars:
 		err = w.mergeExemplars(w.inputs(), w.target(w.job.Rows, w.inputs()))
 	case w.job.Kind == plan.DropSamples:
@@ -227,7 +234,7 @@ func (w *task) commit() error {
 	e := catalog.Edit{
 		Token: "compact/" + ulid.Make().String(),
 		Add:   w.made, Remove: w.removed(), Needs: w.needed(), Purged: w.purges(),
-		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean,
+		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert,
 	}
 	if w.idle || len(e.Add) == 0 && len(e.Remove) == 0 {
 		return nil
@@ -339,6 +346,7 @@ type task struct {
 	snapshot *catalog.Snapshot
 	job      *plan.Job
 	pace     *work.Pace
+	fields   catalog.Fields // Of the tenant, including those that the job has registered.
 
 	sources []*source       // To be closed.
 	writing []bucket.Writer // To be aborted unless they are finished.
@@ -355,7 +363,7 @@ func newWork(ctx context.Context, x *Executor, s *catalog.Snapshot, j *plan.Job)
 	x.pacing.Lock()
 	defer x.pacing.Unlock()
 	p := work.NewPace(ctx, x.reads, x.writes, x.opts.Duty, x.opts.DutyUnderLoad)
-	return &task{x: x, ctx: ctx, snapshot: s, job: j, pace: p}
+	return &task{x: x, ctx: ctx, snapshot: s, job: j, pace: p, fields: s.Fields(j.Tenant)}
 }
 
 // close lets go of everything. Outputs go unless they are, or may be, live:

@@ -307,7 +307,7 @@ func TestALostRaceIsHarmless(t *testing.T) {
 // forgetful is a catalog that does not say how a commit ended: before it, or
 // after.
 type forgetful struct {
-	committer
+	catalog.Committer
 	done  bool
 	calls int
 	lasts int // Calls that end so.
@@ -318,10 +318,10 @@ var errForgot = errors.New("connection lost")
 func (f *forgetful) Commit(ctx context.Context, e catalog.Edit) (*catalog.Snapshot, error) {
 	f.calls++
 	if f.calls > f.lasts {
-		return f.committer.Commit(ctx, e)
+		return f.Committer.Commit(ctx, e)
 	}
 	if f.done {
-		if _, err := f.committer.Commit(ctx, e); err != nil {
+		if _, err := f.Committer.Commit(ctx, e); err != nil {
 			return nil, err
 		}
 	}
@@ -345,7 +345,7 @@ func TestACommitWithUnknownOutcome(t *testing.T) {
 			r := newRig(t, Options{})
 			files := threeFiles(t, r)
 			want := r.Visible()
-			r.x.opts.Catalog = &forgetful{committer: r.Catalog, done: tt.done, lasts: tt.lasts}
+			r.x.opts.Catalog = &forgetful{Committer: r.Catalog, done: tt.done, lasts: tt.lasts}
 			_, err := r.x.Run(t.Context(), r.Catalog.Snapshot(), r.job(plan.Merge, catalog.Samples, 2, day(compacttest.Day), files...))
 			if !errors.Is(err, tt.err) {
 				t.Errorf("error is %v", err)

@@ -30,6 +30,7 @@ type target struct {
 	window         int64 // Milliseconds; 0 does not cut.
 	seq, clean     int64
 	samplesDropped bool
+	created        int64 // Milliseconds; 0 is the time of writing.
 }
 
 // target is that of a job which makes files of a kind out of inputs that are
@@ -65,6 +66,7 @@ type output struct {
 	paced    *work.PacedWriter
 	samples  *block.Writer // Either this or buckets.
 	buckets  *block.AggregateWriter
+	fieldSet int64 // See catalog.File.
 
 	digest Digest
 	last   labels.Labels // The series in the making, if there is one.
@@ -223,6 +225,12 @@ func (o *outputs) file(window int64) (*output, error) {
 func (o *outputs) create() (*output, error) {
 	j := o.w.job
 	f := &output{id: ulid.Make().String()}
+	if j.Iceberg {
+		if err := o.w.register(o.labels); err != nil {
+			return nil, err
+		}
+		f.fieldSet = o.w.fields.Set()
+	}
 	f.name = series.ObjectName(j.Tenant, o.kind, o.unit.Day, o.unit.Days, j.Partition, o.level, f.id)
 	object, err := o.w.x.opts.Bucket.Create(o.w.ctx, f.name)
 	if err != nil {
@@ -246,6 +254,7 @@ func (o *outputs) options() block.Options {
 	}
 	b := block.LevelOptions(o.level).ForSeries(int(seriesCount))
 	b.Labels, b.Spellings, b.Writer, b.Sequence = o.labels, o.spellings, o.w.x.opts.Node, o.seq
+	b.Iceberg, b.Fields = o.w.job.Iceberg, o.w.fields.List()
 	most := o.w.x.rowGroupRows(writers(o.w.job))
 	if b.RowGroupRows == 0 {
 		b.RowGroupRows = block.DefaultRowGroupRows
@@ -312,7 +321,7 @@ func (w *task) file(f *output, t target, meta block.Meta) catalog.File {
 		Rows: meta.Rows, Series: meta.Series, MinT: meta.MinT, MaxT: meta.MaxT,
 		MinName: meta.MinName, MaxName: meta.MaxName,
 		Seq: t.seq, Clean: t.clean, SamplesDropped: t.samplesDropped,
-		Writer: w.x.opts.Node, Created: w.x.opts.Now().UnixMilli(),
+		Writer: w.x.opts.Node, Created: cmp.Or(t.created, w.x.opts.Now().UnixMilli()), FieldSet: f.fieldSet,
 	}
 }
 

@@ -48,11 +48,20 @@ func Make(in State) []Job {
 		p.downsample(sh)
 		p.coarsen(sh)
 	}
+	for _, sh := range p.partitions {
+		p.convert(sh)
+	}
 	slices.SortFunc(p.jobs, compareJobs)
 	return p.jobs
 }
 
 func compareJobs(a, b Job) int {
+	if (a.Kind == Convert) != (b.Kind == Convert) { // Conversion has the lowest priority.
+		if a.Kind == Convert {
+			return 1
+		}
+		return -1
+	}
 	return cmp.Or(
 		-cmp.Compare(a.flushed(), b.flushed()),
 		cmp.Compare(a.Unit.Day, b.Unit.Day),
@@ -100,6 +109,10 @@ type State struct {
 	CleanAll bool
 	// CleanNow reports whether CleanAll applies to one tenant. It may be nil.
 	CleanNow func(series.Tenant) bool
+	// Iceberg has the tenants whose files are written in the Iceberg-compatible format. Their other
+	// files are converted: those for which IcebergReady returns false.
+	Iceberg      map[series.Tenant]bool
+	IcebergReady func(*catalog.File) bool
 }
 
 // planner is a plan that is being made.
@@ -179,6 +192,7 @@ func (p *planner) add(j Job) {
 	for _, f := range j.Inputs {
 		p.taken[f.ID] = true
 	}
+	j.Iceberg = p.Iceberg[j.Tenant]
 	p.jobs = append(p.jobs, j)
 }
 
@@ -244,6 +258,8 @@ const (
 	// DropSamples removes samples of which there are aggregates, and tells these
 	// that they are all that is left.
 	DropSamples Kind = "drop_samples"
+	// Convert copies each input to a file in the Iceberg-compatible format. It keeps all rows, even hidden ones.
+	Convert Kind = "convert"
 )
 
 // Job is one piece of work: its inputs are read, its outputs take their place in
@@ -271,6 +287,8 @@ type Job struct {
 	// seem older than the samples they were made of. Coarsen has one rule.
 	Rules []*Rule
 	Why   string // For people: what made the planner want it.
+	// Iceberg selects the Iceberg-compatible format for outputs other than exemplars.
+	Iceberg bool
 }
 
 // Input is one file of a job.
@@ -308,7 +326,7 @@ func (j *Job) Check() error {
 // Reads reports whether a job reads a file of its inputs, or only replaces it.
 func (j *Job) Reads(f *catalog.File) bool {
 	switch j.Kind {
-	case Clean, DropSamples:
+	case Clean, Convert, DropSamples:
 		return true
 	case Downsample:
 		return f.Kind == catalog.Samples

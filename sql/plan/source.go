@@ -123,29 +123,30 @@ func labelFrom(label string, files []*Source) (expression string, everywhere boo
 
 // lists cuts sources into those that one scan can read, in their order: memory
 // alone, in a table or a file, files that must be read apart, and files whose columns do not differ by
-// letter case alone, which DuckDB would take for one column.
+// letter case alone, which DuckDB would take for one column. Nor may one column name stand for different
+// labels, as it can if only some of the files are Iceberg-compatible.
 func (v *View) lists(sources []*Source) [][]*Source {
 	var out [][]*Source
-	spelling := map[string]string{}
-	alone := true // Nothing can be added to the last list.
+	known := map[string]series.Field{} // By folded column name.
+	alone := true                      // Nothing can be added to the last list.
 	for _, s := range sources {
 		n, own := len(out), s.Memory() || s.Unflushed || s.apart()
-		if alone || own || !agrees(spelling, s.Names) {
+		if alone || own || !agrees(known, s) {
 			out = append(out, nil)
-			n, spelling = n+1, map[string]string{}
+			n, known = n+1, map[string]series.Field{}
 		}
 		alone = own
-		for _, c := range s.Names {
-			spelling[syntax.Fold(c)] = c
+		for i, c := range s.Names {
+			known[syntax.Fold(c)] = series.Field{Label: s.Columns[i], Column: c}
 		}
 		out[n-1] = append(out[n-1], s)
 	}
 	return out
 }
 
-func agrees(spelling map[string]string, columns []string) bool {
-	for _, c := range columns {
-		if known, ok := spelling[syntax.Fold(c)]; ok && known != c {
+func agrees(known map[string]series.Field, s *Source) bool {
+	for i, c := range s.Names {
+		if f, ok := known[syntax.Fold(c)]; ok && (f.Column != c || f.Label != s.Columns[i]) {
 			return false
 		}
 	}

@@ -302,13 +302,15 @@ func (p *aggregatePages) readInts(at *encoding.Page, kind int, dst []int64) erro
 	if err != nil {
 		return err
 	}
-	if !p.file.Form.Leaves[kind].Optional {
+	if kind == pageCount {
 		err = encoding.DecodeDelta(dst, body)
+	} else if !p.file.Form.Leaves[kind].Optional {
+		err = p.file.decodeTimes(dst, body)
 	} else if rest, ok := p.levels(body, len(dst)); !ok {
 		err = errPage
 	} else {
 		p.ints = resize(p.ints, encoding.CountPresent(p.runs))
-		if err = encoding.DecodeDelta(p.ints, rest); err == nil {
+		if err = p.file.decodeTimes(p.ints, rest); err == nil {
 			encoding.Scatter(dst, p.ints, p.runs)
 		}
 	}

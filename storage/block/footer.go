@@ -8,14 +8,11 @@ import (
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
-	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage/block/encoding"
 	"herringbone/storage/series"
 )
 
-// formatVersion is the version of the file format that this package writes. It
-// reads all versions up to this one.
+// formatVersion is the version of the file format that this package writes, unless Options.Iceberg is set.
 const formatVersion = 2
 
 // labelOfColumn and the name of a column is the key of the label, where the names differ.
@@ -98,7 +95,7 @@ func (w *fileWriter) fileMetaData(indexSize int) *format.FileMetaData {
 	leaves := len(w.chunks())
 	m := &format.FileMetaData{
 		Version:   1,
-		Schema:    schema(w.form, w.columnNames),
+		Schema:    w.schema(),
 		NumRows:   w.meta.Rows,
 		RowGroups: thrift.Slice[format.RowGroup](w.groups),
 		CreatedBy: createdBy,
@@ -109,7 +106,11 @@ func (w *fileWriter) fileMetaData(indexSize int) *format.FileMetaData {
 	number := func(key string, v int64) {
 		m.KeyValueMetadata = append(m.KeyValueMetadata, format.KeyValue{Key: "herringbone." + key, Value: strconv.FormatInt(v, 10)})
 	}
-	number("format", formatVersion)
+	if w.opts.Iceberg {
+		number("format", IcebergFormat)
+	} else {
+		number("format", formatVersion)
+	}
 	m.KeyValueMetadata = append(m.KeyValueMetadata, format.KeyValue{Key: "herringbone.writer", Value: w.opts.Writer})
 	number("level", int64(w.opts.Level))
 	number("sequence", w.opts.Sequence)
@@ -123,30 +124,32 @@ func (w *fileWriter) fileMetaData(indexSize int) *format.FileMetaData {
 		number("resolution", w.resolution)
 	}
 	for i, label := range w.labelNames {
-		if name := w.columnNames[i]; name != label {
+		if name := w.labels[1+i].Path[0]; name != label {
 			m.KeyValueMetadata = append(m.KeyValueMetadata, format.KeyValue{Key: labelOfColumn + name, Value: label})
 		}
 	}
 	return m
 }
 
-// schema is the flat list of elements of a file with these label columns, as
-// Parquet writes a tree: parents first.
-func schema(f *form, names []string) []format.SchemaElement {
-	top := int32(len(names) + 2 + len(f.Leaves)) // __name__ and __labels__.
-	elements := []format.SchemaElement{{Name: f.Root, NumChildren: thrift.New(top)}}
-	elements = append(elements, encoding.StringLeaf(false, labels.MetricName).Element())
-	for _, name := range names {
-		elements = append(elements, encoding.StringLeaf(true, name).Element())
+// schema is the flat list of elements of the file, as Parquet writes a tree: parents first.
+func (w *fileWriter) schema() []format.SchemaElement {
+	top := int32(len(w.labels) + 1 + len(w.form.Leaves)) // 1 is __labels__.
+	elements := []format.SchemaElement{{Name: w.form.Root, NumChildren: thrift.New(top)}}
+	for _, c := range w.labels {
+		elements = append(elements, c.Element())
+	}
+	rest := group(labelsColumn, format.Required, 1, new(format.MapType), thrift.New(deprecated.Map))
+	if w.opts.Iceberg {
+		rest.FieldID = labelsID
 	}
 	elements = append(elements,
-		group(labelsColumn, format.Required, 1, new(format.MapType), thrift.New(deprecated.Map)),
+		rest,
 		group("key_value", format.Repeated, 2, nil, thrift.Null[deprecated.ConvertedType]{}),
-		encoding.StringLeaf(false, "key").Element(),
-		encoding.StringLeaf(false, "value").Element(),
+		w.rest.Key.Element(),
+		w.rest.Value.Element(),
 	)
-	for _, l := range f.Leaves {
-		elements = append(elements, l.Element())
+	for _, c := range w.columns.Chunks() {
+		elements = append(elements, c.Element())
 	}
 	return elements
 }

@@ -86,6 +86,16 @@ func TestGolden(t *testing.T) {
 		f := writeAggregates(t, o, all)
 		checkAggregates(t, golden(t, "aggregates-v2-resets", &f), all)
 	})
+	t.Run("samples, version 3", func(t *testing.T) {
+		all := oddSeries(rand.New(rand.NewPCG(4, 2)), 5)
+		f := write(t, icebergOptions(), all)
+		checkAll(t, golden(t, "v3", &f), all)
+	})
+	t.Run("aggregates, version 3", func(t *testing.T) {
+		all := aggregated(rand.New(rand.NewPCG(4, 2)), 2)
+		f := writeAggregates(t, icebergOptions(), all)
+		checkAggregates(t, golden(t, "aggregates-v3", &f), all)
+	})
 }
 
 // TestWriterIsDeterministic: a flush that is repeated gives the same bytes.

@@ -38,13 +38,16 @@ type table struct {
 	values []uint32 // Label values of all series, as symbols.
 	Groups []Group
 	form   *form
+	micros bool // The file is Iceberg-compatible, so its pages store timestamps in microseconds.
 }
 
 // Versions of the series index. Version 1 says nothing of the encoding of pages,
-// which is the column's usual one; it is read but not written any more.
+// which is the column's usual one; it is read but not written any more. Version 3 has the layout of
+// version 2, and marks a file with microsecond timestamps, which older readers must reject.
 const (
-	indexVersion    = 2
-	oldIndexVersion = 1
+	oldIndexVersion     = 1
+	indexVersion        = 2
+	icebergIndexVersion = 3
 )
 
 // The presence index stands behind the series index, where older readers do not look.
@@ -270,7 +273,7 @@ func parse(f *form, tail []byte, end int64, z *encoding.Inflater) (*Index, error
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("series index %w", err)
-	case version != indexVersion && version != oldIndexVersion:
+	case version < oldIndexVersion || version > icebergIndexVersion:
 		return nil, errors.New("series index has an unknown version")
 	}
 	x, err := parseBody(f, version, body, end)
@@ -326,7 +329,7 @@ func inflateIndex(codec byte, stored []byte, raw uint64, z *encoding.Inflater) (
 
 func parseBody(f *form, version byte, body []byte, end int64) (*Index, error) {
 	c := &encoding.Cursor{Rest: body}
-	x := table{form: f}
+	x := table{form: f, micros: version == icebergIndexVersion}
 	x.parseSymbols(c)
 	x.parseShapes(c)
 	x.parseSeries(c)

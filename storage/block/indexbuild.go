@@ -86,7 +86,11 @@ func (x *builder) shapeNumber() uint32 {
 // AppendBlob adds the whole index as it stands in the file: magic, version,
 // codec, lengths, body, checksum.
 func (x *builder) AppendBlob(b []byte, p *encoding.Press) []byte {
-	return appendBlob(b, x.form.Magic, indexVersion, x.appendBody(nil), p)
+	version := byte(indexVersion)
+	if x.micros {
+		version = icebergIndexVersion
+	}
+	return appendBlob(b, x.form.Magic, version, x.appendBody(nil), p)
 }
 
 // AppendPresence adds the presence index, as it stands behind the other one. There is none

@@ -33,11 +33,13 @@ func scrapedSeries(rnd *rand.Rand, targets, metrics, scrapes int) (all []one) {
 // Reads that decode only part of a page return the same samples as reads that decode all of it.
 func TestPartialReads(t *testing.T) {
 	rnd := seed.Rand(t)
-	for _, all := range [][]one{scrapedSeries(rnd, 1, 40, 170), scrapedSeries(rnd, 20, 2, 170), oddSeries(rnd, 60)} {
+	inputs := [][]one{scrapedSeries(rnd, 1, 40, 170), scrapedSeries(rnd, 20, 2, 170), oddSeries(rnd, 60)}
+	for i, all := range slices.Concat(inputs, inputs) {
 		f := write(t, Options{PageRows: 500 + rnd.IntN(3000)}, all)
-		whole, partial, cache := f.open(t), f.open(t), NewCache(1<<30)
+		other := write(t, Options{PageRows: 500 + rnd.IntN(3000), Iceberg: i%2 == 0}, all)
+		whole, partial, cache := f.open(t), other.open(t), NewCache(1<<30)
 		partial.UseCache(cache)
-		for _, ref := range whole.Select(nil, minTime, maxTime, 0) {
+		for _, ref := range whole.Select(nil, minTime, maxTime, 0) { // Both files have the same rows.
 			times := all[ref.Number].s.Times
 			a, b := times[rnd.IntN(len(times))], times[rnd.IntN(len(times))]
 			withStarts := rnd.IntN(4) == 0

@@ -262,6 +262,7 @@ type decoded struct {
 	// deltas is the body of the time page, instead of times and packed, if the group is still encoded. All rows are then floats
 	// without start timestamps.
 	deltas []byte
+	micros bool // deltas is in microseconds.
 	// raw is the values as bytes if all rows are floats: they are turned into
 	// numbers when they are copied to who asked. Otherwise raw is nil and values
 	// is set.
@@ -336,8 +337,14 @@ func (d *decoded) appendEncoded(dst *series.Samples, rows, from, to int, first, 
 	at := len(out.Times)
 	out.Times = slices.Grow(out.Times, to-from)
 	times := out.Times[at : at+to-from]
+	if d.micros {
+		first *= encoding.MicrosPerMilli
+	}
 	if err := encoding.DecodeDeltaRange(times, d.deltas, rows, from, first); err != nil {
 		return err
+	}
+	if d.micros {
+		encoding.ToMillis(times)
 	}
 	i, j := series.Between(times, minT, maxT)
 	out.Times = append(out.Times, times[i:j]...)
@@ -453,6 +460,7 @@ type source struct {
 	Name   string // For errors; also what the file is called in Cache.
 	Form   *form
 	Groups []Group
+	Micros bool   // The pages store timestamps in microseconds.
 	Cache  *Cache // nil: there is none.
 }
 

@@ -27,6 +27,7 @@ type form struct {
 	Magic  string          // Of the series index, so that one is never taken for the other.
 	Root   string          // Of the Parquet schema.
 	Leaves []encoding.Leaf // Columns after the labels, in file order.
+	IDs    []int32         // Their field IDs in Iceberg-compatible files, which must never change.
 	Read   []int           // Those of them that reads need: their positions in Group.Pages.
 }
 
@@ -43,6 +44,7 @@ var samples = form{
 		encoding.PlainLeaf(columnHistCount, format.Double, true),
 		encoding.PlainLeaf(columnHistSum, format.Double, true),
 	},
+	IDs:  []int32{5, 6, 7, 8, 9, 10, 11},
 	Read: []int{pageTime: 0, pageValue: 1, pageStart: 3, pageHistogram: 4},
 }
 
@@ -71,6 +73,7 @@ var Aggregates = form{
 		encoding.PlainLeaf(columnIncrease, format.Double, true),
 		encoding.TimeLeaf(columnStaleTime, true),
 	},
+	IDs:  []int32{5, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21},
 	Read: []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10}, // All of them.
 }
 
@@ -252,7 +255,7 @@ func (p *samplePages) decompress(group *Group, d *decoded) error {
 	if !ok || encoding.CountPresent(p.runs) != group.Rows || len(rest) != 8*group.Rows {
 		return p.corrupt(at, pageValue, errPage)
 	}
-	d.raw, d.split = rest, at.Split
+	d.raw, d.split, d.micros = rest, at.Split, p.file.Micros
 	return nil
 }
 
@@ -299,7 +302,7 @@ func (p *samplePages) readPage(group *Group, kind int, d *decoded) error {
 	}
 	switch kind {
 	case pageTime:
-		err = encoding.DecodeDelta(d.times, body)
+		err = p.file.decodeTimes(d.times, body)
 	case pageValue:
 		err = p.decodeValues(d, body, at.Split)
 	case pageStart:
@@ -347,7 +350,7 @@ func (p *samplePages) decodeStarts(d *decoded, body []byte) error {
 		return errPage
 	}
 	present := make([]int64, encoding.CountPresent(p.runs))
-	if err := encoding.DecodeDelta(present, rest); err != nil {
+	if err := p.file.decodeTimes(present, rest); err != nil {
 		return err
 	}
 	d.starts = make([]int64, len(d.times))

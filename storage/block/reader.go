@@ -85,7 +85,7 @@ func open(f *form, r io.ReaderAt, size int64, name string, tail int64, tailCRC u
 }
 
 func newReader(f *form, r io.ReaderAt, name string, x *Index) *Reader {
-	return &Reader{file: source{File: r, Name: name, Form: f, Groups: x.Groups}, index: x}
+	return &Reader{file: source{File: r, Name: name, Form: f, Groups: x.Groups, Micros: x.micros}, index: x}
 }
 
 // UseCache makes scans keep and look for decoded pages in c. It must be called
@@ -334,6 +334,7 @@ type Examined struct {
 	Level    int
 	Sequence int64  // Commit sequence; 0 where it was not known yet, as in flushed files.
 	Writer   string // "" for exemplars.
+	Iceberg  bool   // The file is Iceberg-compatible.
 }
 
 // Examine reads a whole file of which no catalog knows anything: of samples, aggregates or
@@ -358,8 +359,8 @@ func Examine(r io.ReaderAt, size int64, name string) (Examined, error) {
 		}
 		return n
 	}
-	if number("format") > formatVersion {
-		return e, series.Errorf(series.ErrInvalid, "file %s has format version %s, but this binary supports only up to %d; upgrade Herringbone", name, says["format"], formatVersion)
+	if number("format") > IcebergFormat {
+		return e, series.Errorf(series.ErrInvalid, "file %s has format version %s, but this binary supports only up to %d; upgrade Herringbone", name, says["format"], IcebergFormat)
 	}
 	_, samples := says["index_offset"] // Or aggregates.
 	if samples {
@@ -437,7 +438,7 @@ func (e *Examined) readIndex(r io.ReaderAt, name string, aggregates bool) error 
 	if err != nil {
 		return err
 	}
-	e.Rows, e.Series = opened.Rows(), int64(opened.Series())
+	e.Rows, e.Series, e.Iceberg = opened.Rows(), int64(opened.Series()), opened.index.micros
 	if metrics := opened.index.Metrics(); len(metrics) > 0 {
 		e.MinName, e.MaxName = metrics[0].Name, metrics[len(metrics)-1].Name
 	}

@@ -89,13 +89,12 @@ type fileWriter struct {
 	opts  Options
 	press *encoding.Press
 
-	labelNames  []string                // Of labels with a column, without __name__.
-	columnNames []string                // Of their columns.
-	columnOf    map[string]int          // Label name → position in labels.
-	labels      []*encoding.LabelColumn // The first is __name__.
-	rest        *encoding.MapColumn
-	columns     rowColumns
-	resolution  int64 // Milliseconds, of aggregates.
+	labelNames []string                // Of labels with a column, without __name__.
+	columnOf   map[string]int          // Label name → position in labels.
+	labels     []*encoding.LabelColumn // The first is __name__.
+	rest       *encoding.MapColumn
+	columns    rowColumns
+	resolution int64 // Milliseconds, of aggregates.
 
 	index  *builder
 	open   []openGroup // Page groups of the row group being written.
@@ -233,13 +232,17 @@ func (w *fileWriter) start(out io.Writer, f *form, o Options, c rowColumns) erro
 	}
 	w.form, w.out, w.opts, w.press, w.columns = f, newOutput(out), o, p, c
 	w.firstTimes = map[int64]bool{}
-	w.labelNames, w.columnNames = columnNames(f, o)
 	w.columnOf = map[string]int{labels.MetricName: 0}
 	w.labels = []*encoding.LabelColumn{encoding.NewLabelColumn(encoding.StringLeaf(false, labels.MetricName))}
 	w.rest, w.index = encoding.NewMapColumn(labelsColumn), newBuilder(f)
-	for i, label := range w.labelNames {
-		w.columnOf[label] = len(w.labels)
-		w.labels = append(w.labels, encoding.NewLabelColumn(encoding.StringLeaf(true, w.columnNames[i])))
+	fields := labelFields(f, o)
+	for _, field := range fields {
+		w.columnOf[field.Label] = len(w.labels)
+		w.labelNames = append(w.labelNames, field.Label)
+		w.labels = append(w.labels, encoding.NewLabelColumn(encoding.StringLeaf(true, field.Column)))
+	}
+	if o.Iceberg {
+		w.useIceberg(fields)
 	}
 	if _, err := w.out.Write([]byte(parquetMagic)); err != nil {
 		return fmt.Errorf("write file header: %w", err)
@@ -406,8 +409,11 @@ func (w *fileWriter) close() (Meta, error) {
 type Layout struct {
 	Labels []string // Labels with a column, in the file's order; without __name__.
 	// Columns are the names of these columns. Where they are not the labels' own, a ^
-	// stands before each capital letter, to keep them apart from other labels.
+	// stands before each capital letter, to keep them apart from other labels. In an
+	// Iceberg-compatible file, they are the names from Options.Fields.
 	Columns []string
+	Iceberg bool    // The file is Iceberg-compatible.
+	IDs     []int32 // The field IDs of Columns, if Iceberg is set.
 	// MapLabels are the labels that series of the file have only in __labels__,
 	// sorted.
 	MapLabels []string
@@ -432,12 +438,17 @@ type RowGroup struct {
 var errLayout = errors.New("metadata does not match the columns or rows of the file")
 
 func makeLayout(x *Index, m *format.FileMetaData) (*Layout, error) {
-	l := &Layout{}
+	l := &Layout{Iceberg: x.micros}
 	var err error
 	if l.Columns, err = labelColumns(m.Schema); err != nil {
 		return nil, err
 	}
 	l.Labels = slices.Clone(l.Columns)
+	if l.Iceberg {
+		for i := range l.Columns {
+			l.IDs = append(l.IDs, m.Schema[2+i].FieldID) // They follow the root and __name__.
+		}
+	}
 	for _, kv := range m.KeyValueMetadata {
 		if name, ok := strings.CutPrefix(kv.Key, labelOfColumn); ok && slices.Contains(l.Columns, name) {
 			l.Labels[slices.Index(l.Columns, name)] = kv.Value
@@ -453,6 +464,9 @@ func makeLayout(x *Index, m *format.FileMetaData) (*Layout, error) {
 		}
 		if err := nameRowGroup(x, &g); err != nil {
 			return nil, err
+		}
+		if x.micros {
+			g.MinT, g.MaxT = g.MinT/encoding.MicrosPerMilli, g.MaxT/encoding.MicrosPerMilli
 		}
 		l.Stale = l.Stale || stale
 		row += g.Rows
@@ -551,6 +565,11 @@ type Options struct {
 	// written, or "" if in several ways. It keeps columns apart that differ by letter case
 	// alone. It may be nil, and is only read.
 	Spellings map[string]string
+
+	// Iceberg selects the Iceberg-compatible format. Exactly those of Labels that are in Fields then get a column, so
+	// Labels must list every label in the file. Fields must have distinct IDs and column names, and is only read.
+	Iceberg bool
+	Fields  []series.Field
 
 	Level    int    // Level of compaction, for people.
 	Writer   string // Who writes: program and node, for people.

@@ -80,7 +80,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	if done.Repeated {
 		result = "repeated"
 	}
-	if s = c.Snapshot(); !done.Repeated && e.Erase == nil && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
+	if s = c.Snapshot(); !done.Repeated && e.Erase == nil && e.Register == nil && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
 		c.publish(s.Apply(done.Change), nil) // Nobody else committed since: this is all that is new.
 	} else if err := c.refresh(ctx); err != nil {
 		return nil, "error", fmt.Errorf("read back commit: %w", err)
@@ -165,7 +165,7 @@ func (w *edition) write(ctx context.Context, t *transaction) error {
 	}
 	w.Change = Change{Version: w.version(st), Flushed: w.edit.WAL != nil}
 	steps := []func(context.Context, *transaction) error{
-		w.checkBase, w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.tombstones, w.usage, w.erase, w.position, w.token,
+		w.checkBase, w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.register, w.tombstones, w.usage, w.erase, w.position, w.token,
 	}
 	for _, step := range steps {
 		if err := step(ctx, t); err != nil {

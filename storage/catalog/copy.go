@@ -460,10 +460,11 @@ var tables = []table{
 	{"files", "id"}, {"tables", "tenant, metric, changed"}, {"tombstones", "id"}, {"wal_positions", "node"}, {"commits", "token"},
 	{"suspects", "name"}, {"quarantine", "file_id"}, {"metadata", "tenant, metric, variant"}, {"bucket", "name"}, {"access", "name"},
 	{"usage", "day, tenant, part"}, {"rule_groups", "tenant, namespace, name"}, {"rule_checkpoints", "id"},
+	{"label_fields", "tenant, field_id"},
 }
 
 // states are the tables of one row each.
-var states = []string{"catalog_state", "tables_state", "tombstones_state", "access_state", "rule_groups_state"}
+var states = []string{"catalog_state", "tables_state", "tombstones_state", "access_state", "rule_groups_state", "label_fields_state"}
 
 // pageRows times the columns of the widest table is below 32,766, the most parameters that
 // a statement of SQLite has.

@@ -41,7 +41,7 @@ type dumpSection struct {
 var dumpTables = []string{
 	"catalog_state", "tables_state", "tombstones_state", "access_state", "bucket", "leases", "access",
 	"files", "tables", "tombstones", "wal_positions", "commits", "suspects", "quarantine", "metadata", "usage",
-	"rule_groups_state", "rule_groups", "rule_checkpoints",
+	"rule_groups_state", "rule_groups", "rule_checkpoints", "label_fields_state", "label_fields",
 }
 
 var errTruncatedDump = errors.New("unexpected end of file")

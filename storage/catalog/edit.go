@@ -60,6 +60,8 @@ type Edit struct {
 	Usage []usage.Day
 	// WAL, if not nil, is recorded with the files.
 	WAL *WALPosition
+	// Register, if not nil, adds label fields.
+	Register *Registration
 	// Erase, if not nil, is all that the edit does.
 	Erase *Erasure
 }
@@ -166,7 +168,8 @@ var ErrUnknown = series.Errorf(series.ErrInvalid, "not found in the catalog")
 // and, of the sets they are in, the list of parts.
 func (s *Snapshot) Apply(ch Change) *Snapshot {
 	next := &Snapshot{version: ch.Version, live: s.live, digest: s.digest, sets: maps.Clone(s.sets),
-		tables: s.tables, tablesState: s.tablesState, tombstones: s.tombstones, tombstonesState: s.tombstonesState, logs: s.logs}
+		tables: s.tables, tablesState: s.tablesState, tombstones: s.tombstones, tombstonesState: s.tombstonesState, logs: s.logs,
+		fields: s.fields, fieldsState: s.fieldsState}
 	if len(ch.Logs) > 0 {
 		if next.logs = maps.Clone(s.logs); next.logs == nil {
 			next.logs = map[string]uint64{}

@@ -9,7 +9,7 @@ import (
 )
 
 // Erasure removes a deleted tenant from the catalog, as part of an Edit that does nothing else. Its files are removed and
-// later garbage-collected. Its tables, metadata and delete requests are dropped, and only UsageWithDeleted returns its usage.
+// later garbage-collected. Its tables, label fields, metadata and delete requests are dropped, and only UsageWithDeleted returns its usage.
 type Erasure struct {
 	Tenant series.Tenant
 	// Request is the ID of the delete request that covers all of the tenant's samples. It is the only one that is kept,
@@ -57,6 +57,9 @@ func (w *edition) erase(ctx context.Context, t *transaction) error {
 	}
 	if err := eraseTables(ctx, t, e.Tenant); err != nil {
 		return fmt.Errorf("erase tables: %w", err)
+	}
+	if err := eraseFields(ctx, t, e.Tenant); err != nil {
+		return fmt.Errorf("erase label fields: %w", err)
 	}
 	if err := retireUsage(ctx, t, e.Tenant); err != nil {
 		return fmt.Errorf("retire usage records: %w", err)

@@ -266,7 +266,7 @@ func (l commitLog) start() int64 {
 }
 
 // check returns a staleError unless a lost edit can be added to the history l. Since the last commit that
-// the two histories share, l may contain only recommits, and new flushes that are numbered after the edit.
+// the two histories share, l may contain only recommits, label registrations, and new flushes that are numbered after the edit.
 func (l commitLog) check(r *recentEdit) error {
 	if !r.repeatable {
 		return r.commit.stale("this node does not have the committed files")
@@ -281,7 +281,7 @@ func (l commitLog) check(r *recentEdit) error {
 		return r.commit.stale("too many earlier commits were lost too")
 	}
 	for token, later := range l {
-		if later.version <= shared || later.recovery {
+		if later.version <= shared || later.recovery || strings.HasPrefix(token, fieldsPrefix) {
 			continue
 		}
 		// A replica can flush the samples of a lost ancestor again, which moves them after the edit.

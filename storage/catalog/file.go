@@ -89,6 +89,8 @@ type File struct {
 	SamplesDropped bool
 	Writer         string // The node that wrote the file.
 	Created        int64  // Milliseconds.
+	// FieldSet is the Fields.Set that an Iceberg-compatible file was written with, and 0 for other files.
+	FieldSet int64
 }
 
 // Validate names the first field that cannot be right. It is what lets pruning trust
@@ -120,6 +122,8 @@ func (f *File) fault() string {
 		return fmt.Sprintf("invalid level %d, sequence %d or tombstone version %d", f.Level, f.Seq, f.Clean)
 	case f.SamplesDropped && f.Kind.Resolution() == 0:
 		return fmt.Sprintf("files of kind %q cannot replace raw samples", f.Kind)
+	case f.FieldSet < 0 || f.FieldSet > 0 && f.Kind == Exemplars:
+		return fmt.Sprintf("invalid field set %d for kind %q", f.FieldSet, f.Kind)
 	case f.MinT > f.MaxT:
 		return fmt.Sprintf("time range %d to %d is empty", f.MinT, f.MaxT)
 	case f.Days < 1 || series.Day(f.MinT) < f.Day || series.Day(f.MaxT)-f.Day >= int64(f.Days):
@@ -138,13 +142,16 @@ func compareFiles(a, b *File) int {
 	return cmp.Compare(a.ID, b.ID)
 }
 
-// collect adds every field of f. Clean and SamplesDropped are younger than the others: a
+// collect adds every field of f. Clean, SamplesDropped and FieldSet are younger than the others: a
 // file without them has the checksum it had before there were any.
 func (f *File) collect(c *checksumFields) {
 	c.Text(f.ID, string(f.Tenant), string(f.Kind), f.Partition, f.Name, string(f.SHA256[:]), f.MinName, f.MaxName, f.Writer)
 	c.Numbers(f.Day, int64(f.Days), int64(f.Level), f.Size, f.Tail, int64(f.TailCRC), f.Rows, f.Series, f.MinT, f.MaxT, f.Seq, f.Created)
 	if f.Clean != 0 || f.SamplesDropped {
 		c.Numbers(f.Clean, flagNumber(f.SamplesDropped))
+	}
+	if f.FieldSet != 0 { // This also makes older nodes reject the row, and so never open the file.
+		c.Numbers(f.FieldSet)
 	}
 }
 

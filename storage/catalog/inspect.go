@@ -58,7 +58,7 @@ func (in *inspection) read(ctx context.Context, t *transaction) (err error) {
 	if err := eachFile(ctx, t, in.row, ``); err != nil {
 		return err
 	}
-	for _, look := range []func(context.Context, *transaction) error{in.tables, in.tombstones, in.orphanCandidates, in.quarantine, in.access, in.usage, in.ruleGroups} {
+	for _, look := range []func(context.Context, *transaction) error{in.tables, in.tombstones, in.orphanCandidates, in.quarantine, in.access, in.usage, in.ruleGroups, in.fields} {
 		if err := look(ctx, t); err != nil {
 			return err
 		}

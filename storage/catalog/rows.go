@@ -62,9 +62,7 @@ type fileRow struct {
 
 // fileColumns are the columns in the order of fileRow.Values and scanFile.
 const fileColumns = `id, tenant, kind, day, days, partition_key, level, name, size, sha256, tail, tail_crc,
-	row_count, series_count, min_t, max_t, min_name, max_name, seq, writer, created, clean, sole, changed, deleted_at, checksum`
-
-const fileColumnCount = 26
+	row_count, series_count, min_t, max_t, min_name, max_name, seq, writer, created, clean, sole, changed, deleted_at, checksum, field_set`
 
 func (r *fileRow) Values() []any {
 	f := &r.File
@@ -72,6 +70,7 @@ func (r *fileRow) Values() []any {
 		f.ID, string(f.Tenant), string(f.Kind), f.Day, f.Days, f.Partition, f.Level, f.Name, f.Size,
 		hex.EncodeToString(f.SHA256[:]), f.Tail, int64(f.TailCRC), f.Rows, f.Series, f.MinT, f.MaxT,
 		encodeText(f.MinName), encodeText(f.MaxName), f.Seq, f.Writer, f.Created, f.Clean, flagNumber(f.SamplesDropped), r.Changed, r.DeletedAt, int64(r.Sum()),
+		f.FieldSet,
 	}
 }
 
@@ -87,7 +86,7 @@ func scanFile(from scanner) (fileRow, error) {
 	f := &r.File
 	err := from.Scan(&f.ID, &tenant, &kind, &f.Day, &f.Days, &f.Partition, &f.Level, &f.Name, &f.Size,
 		&sum256, &f.Tail, &tailCRC, &f.Rows, &f.Series, &f.MinT, &f.MaxT,
-		&f.MinName, &f.MaxName, &f.Seq, &f.Writer, &f.Created, &f.Clean, &dropped, &r.Changed, &r.DeletedAt, &sum)
+		&f.MinName, &f.MaxName, &f.Seq, &f.Writer, &f.Created, &f.Clean, &dropped, &r.Changed, &r.DeletedAt, &sum, &f.FieldSet)
 	if err != nil {
 		return r, err
 	}

@@ -48,7 +48,8 @@ func fillOld(t *testing.T, db *database, err error, schema int64) {
 	write := func(ctx context.Context, tx *transaction) error {
 		f := fileRow{File: sampleFile("a", 1), Changed: 1}
 		f.Seq = 1
-		if _, err := tx.Exec(ctx, `INSERT INTO files (`+fileColumns+`) VALUES (`+Placeholders(fileColumnCount)+`)`, f.Values()...); err != nil {
+		columns, values := strings.TrimSuffix(fileColumns, ", field_set"), f.Values()[:26]
+		if _, err := tx.Exec(ctx, `INSERT INTO files (`+columns+`) VALUES (`+Placeholders(len(values))+`)`, values...); err != nil {
 			return err
 		}
 		tables := TablesState{Complete: true}

@@ -32,6 +32,9 @@ type Snapshot struct {
 	tombstones      map[series.Tenant][]*Tombstone // Live ones, by Seq.
 	tombstonesState TombstonesState
 
+	fields      map[series.Tenant]Fields
+	fieldsState accessState
+
 	logs    map[string]uint64 // Those of ofCluster: the last segment that files hold.
 	history history
 }

@@ -77,6 +77,8 @@ func runSuite(t *testing.T, place func(t *testing.T) Open) {
 		{"usage", suiteUsage},
 		{"rules", suiteRules},
 		{"erasing a tenant", suiteErasure},
+		{"label fields", suiteFields},
+		{"label fields are registered concurrently", suiteConcurrentFields},
 		{"metadata is bounded per tenant", suiteMetadataLimit},
 		{"totals", totals},
 		{"leases", leases},

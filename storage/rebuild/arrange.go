@@ -250,7 +250,7 @@ const sequenceGap = 1 << 12
 func (w *rebuilder) guessOrder() {
 	compacted, flushed := int64(0), int64(0)
 	for _, f := range w.found {
-		if f.Level > 0 {
+		if f.compacted() {
 			f.Seq = max(1, f.sequence*sequenceGap)
 			if f.sequence > compacted {
 				compacted, flushed = f.sequence, 0

@@ -30,6 +30,7 @@ type foundFile struct {
 	after int64
 	// forgotten means that the snapshot may no longer list flushes that followed the file.
 	forgotten bool
+	iceberg   bool // It is Iceberg-compatible.
 }
 
 // maxCommitDelay is how long before its commit a file may be written.
@@ -124,7 +125,8 @@ func (w *rebuilder) examine(ctx context.Context) error {
 			w.Progress.done.Add(f.Size)
 			mu.Lock()
 			defer mu.Unlock()
-			if err == nil && slices.ContainsFunc(receipts, f.erasedBy) {
+			// Like other compaction, the rewrite of a flushed file is repeated. Its ID is later than its samples were written.
+			if err == nil && (f.compacted() && !w.Copy.IsZero() || slices.ContainsFunc(receipts, f.erasedBy)) {
 				w.Left++
 				f.Rows = 0
 				return nil
@@ -144,6 +146,9 @@ func (w *rebuilder) examine(ctx context.Context) error {
 	w.found = slices.DeleteFunc(w.found, func(f *foundFile) bool { return f.Rows == 0 })
 	return nil
 }
+
+// compacted reports whether the compactor wrote the file. It keeps the level when it cleans or converts a flushed file.
+func (f *foundFile) compacted() bool { return f.Level > 0 || f.sequence > 0 }
 
 // erasedBy reports whether a completed delete, such as that of a tenant's erasure, covers the whole file.
 // Adding the file would bring back its metric and label names.
@@ -169,7 +174,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 	}
 	f.Size, f.SHA256, f.Tail, f.TailCRC = e.Size, e.SHA256, e.Size-e.Tail, e.TailCRC
 	f.Rows, f.Series, f.MinT, f.MaxT, f.MinName, f.MaxName = e.Rows, e.Series, e.MinT, e.MaxT, e.MinName, e.MaxName
-	f.Writer, f.sequence = e.Writer, e.Sequence
+	f.Writer, f.sequence, f.iceberg = e.Writer, e.Sequence, e.Iceberg
 	if f.Kind == catalog.Exemplars {
 		return f.Validate()
 	}

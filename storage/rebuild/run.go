@@ -61,6 +61,8 @@ type Report struct {
 	Unordered []string
 	// Unlisted are flushed files that were left out because the snapshot should list them if they were committed.
 	Unlisted []string
+	// Iceberg are the tenants whose newest file is Iceberg-compatible and later than the snapshot. The caller enables their setting.
+	Iceberg []series.Tenant
 
 	diverged bool
 }
@@ -95,7 +97,7 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	}
 	defer func() { err = errors.Join(err, w.catalog.Close()) }()
 	w.Copied = w.catalog.Snapshot().Len()
-	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.readTables, w.add, w.positions, w.pauseRetention, w.claimBucket} {
+	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.readTables, w.recoverFields, w.add, w.positions, w.pauseRetention, w.claimBucket} {
 		if err := step(ctx); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}

@@ -46,7 +46,7 @@ type pageRecord struct {
 	size     int // With header.
 	header   int // Bytes of the header.
 	raw      int // Bytes of the uncompressed body.
-	split    bool
+	encoding format.Encoding
 	firstRow int64
 	crc      uint32 // CRC-32C of header and body.
 	Bounds
@@ -76,9 +76,17 @@ func (c *Chunk) AddFloats(p *Press, present []Run, values []float64, rows int) e
 }
 
 // AddInts adds a data page of 64-bit integers, at least one. present says which
-// rows have one.
+// rows have one. Timestamps are passed in milliseconds, whatever the unit of the column.
 func (c *Chunk) AddInts(p *Press, present []Run, values []int64, rows int) error {
-	if _, times := c.logical.(*format.TimestampType); times && p.zstd != nil && repeatsJitter(values, p.firstTimes) {
+	_, times := c.logical.(*format.TimestampType)
+	if times && c.ID != 0 {
+		var err error
+		if p.micros, err = appendMicros(p.micros[:0], values); err != nil {
+			return fmt.Errorf("column %s: %w", c.Path[0], err)
+		}
+		values = p.micros
+	}
+	if times && p.zstd != nil && repeatsJitter(values, p.firstTimes) {
 		p.ints = appendAlignedDelta(p.ints[:0], values)
 	} else {
 		p.ints = AppendDelta(p.ints[:0], values)
@@ -113,8 +121,8 @@ func (c *Chunk) addPacked(p *Press, page packedPage, rows, entries int, b Bounds
 		return err
 	}
 	record.firstRow, record.Bounds = c.Rows, b
-	record.split = page.Encoding == format.ByteStreamSplit
-	c.split = c.split || record.split
+	record.encoding = page.Encoding
+	c.split = c.split || page.Encoding == format.ByteStreamSplit
 	c.pages = append(c.pages, record)
 	c.Rows += int64(rows)
 	c.entries += int64(entries)
@@ -263,7 +271,7 @@ type Page struct {
 // Place is where page number at of c is in the file.
 func (c *Chunk) Place(at int) Page {
 	r := c.pages[at]
-	return Page{c.Base + int64(r.offset), int32(r.size), int32(r.raw), r.crc, uint16(r.header), r.split}
+	return Page{c.Base + int64(r.offset), int32(r.size), int32(r.raw), r.crc, uint16(r.header), r.encoding == format.ByteStreamSplit}
 }
 
 // ColumnChunk describes c, which will stand at offset base.
@@ -287,6 +295,9 @@ func (c *Chunk) ColumnChunk(p *Press, base int64) format.ColumnChunk {
 	}
 	if c.dictionarySize() > 0 {
 		m.DictionaryPageOffset = base
+	}
+	if c.ID != 0 {
+		m.EncodingStats = c.encodingStats()
 	}
 	return format.ColumnChunk{FileOffset: base, MetaData: m}
 }
@@ -368,27 +379,28 @@ type Leaf struct {
 	Optional bool
 	logical  format.LogicalTypeValue
 	encoding format.Encoding // Of data pages with at least one value.
+	ID       int32           // The Iceberg field ID, or 0. See ForIceberg.
 }
 
 // StringLeaf is a column of strings.
 func StringLeaf(optional bool, path ...string) Leaf {
-	return Leaf{path, format.ByteArray, optional, new(format.StringType), format.RLEDictionary}
+	return Leaf{path, format.ByteArray, optional, new(format.StringType), format.RLEDictionary, 0}
 }
 
 // TimeLeaf is a column of times in milliseconds.
 func TimeLeaf(name string, optional bool) Leaf {
 	millis := &format.TimestampType{IsAdjustedToUTC: true, Unit: format.TimeUnit{Value: new(format.MilliSeconds)}}
-	return Leaf{[]string{name}, format.Int64, optional, millis, format.DeltaBinaryPacked}
+	return Leaf{[]string{name}, format.Int64, optional, millis, format.DeltaBinaryPacked, 0}
 }
 
 // DeltaLeaf is a column of integers that are packed as differences.
 func DeltaLeaf(name string, optional bool) Leaf {
-	return Leaf{[]string{name}, format.Int64, optional, nil, format.DeltaBinaryPacked}
+	return Leaf{[]string{name}, format.Int64, optional, nil, format.DeltaBinaryPacked, 0}
 }
 
 // PlainLeaf is a column of values as they are.
 func PlainLeaf(name string, kind format.Type, optional bool) Leaf {
-	return Leaf{[]string{name}, kind, optional, nil, format.Plain}
+	return Leaf{[]string{name}, kind, optional, nil, format.Plain, 0}
 }
 
 // Element describes l in a schema.
@@ -398,6 +410,7 @@ func (l Leaf) Element() format.SchemaElement {
 		Type:           thrift.New(l.kind),
 		RepetitionType: thrift.New(format.Required),
 		LogicalType:    format.LogicalType{Value: l.logical},
+		FieldID:        l.ID,
 	}
 	if l.Optional {
 		e.RepetitionType = thrift.New(format.Optional)
@@ -407,6 +420,9 @@ func (l Leaf) Element() format.SchemaElement {
 		e.ConvertedType = thrift.New(deprecated.UTF8)
 	case *format.TimestampType:
 		e.ConvertedType = thrift.New(deprecated.TimestampMillis)
+		if l.ID != 0 {
+			e.ConvertedType = thrift.New(deprecated.TimestampMicros)
+		}
 	}
 	return e
 }
@@ -420,6 +436,7 @@ type Press struct {
 	floats  floatPages
 	levels  []byte
 	ints    []byte
+	micros  []int64
 	head    bytes.Buffer
 	encoder *thrift.Encoder
 
