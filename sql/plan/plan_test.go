@@ -201,16 +201,20 @@ func TestQuoting(t *testing.T) {
 	}
 }
 
-// TestLists: columns that differ by letter case alone are never in one scan.
+// TestLists: columns that differ by letter case alone are never in one scan, nor are different labels with one column name.
 func TestLists(t *testing.T) {
-	a, b := sources("a:0-1 a:2-3 a:4-5 a:6-7"), &View{}
+	a, b := sources("a:0-1 a:2-3 a:4-5 a:6-7 a:8-9"), &View{}
 	a[0].Names, a[1].Names, a[2].Names, a[3].Names = []string{"host"}, []string{"host", "job"}, []string{"Host"}, []string{"job"}
+	for _, s := range a {
+		s.Columns = s.Names
+	}
+	a[4].Names, a[4].Columns = []string{"job"}, []string{"Job"}
 	got := b.lists(append(a, &Source{Path: "memory"}))
 	var sizes []int
 	for _, l := range got {
 		sizes = append(sizes, len(l))
 	}
-	if diff := cmp.Diff([]int{2, 2, 1}, sizes); diff != "" {
+	if diff := cmp.Diff([]int{2, 2, 1, 1}, sizes); diff != "" {
 		t.Errorf("wrong scans (-want +got):\n%s", diff)
 	}
 }

@@ -28,7 +28,7 @@ func TestTampered(t *testing.T) {
 		"a removal":         `UPDATE files SET deleted_at = 5 WHERE id = 'file-5-1'`,
 		"a removal undone":  `UPDATE files SET deleted_at = 0 WHERE id = 'file-5-0'`,
 		"a row is lost":     `DELETE FROM files WHERE id = 'file-5-1'`,
-		"a row is doubled":  `INSERT INTO files SELECT 'y', tenant, kind, day, days, partition_key, level, 'y', size, sha256, tail, tail_crc, row_count, series_count, min_t, max_t, min_name, max_name, seq, writer, created, changed, deleted_at, checksum, clean, sole FROM files WHERE id = 'file-5-1'`,
+		"a row is doubled":  `INSERT INTO files SELECT 'y', tenant, kind, day, days, partition_key, level, 'y', size, sha256, tail, tail_crc, row_count, series_count, min_t, max_t, min_name, max_name, seq, writer, created, changed, deleted_at, checksum, clean, sole, field_set FROM files WHERE id = 'file-5-1'`,
 		"the version":       `UPDATE catalog_state SET version = 3`,
 		"the count":         `UPDATE catalog_state SET live = live - 1`,
 		"the state is lost": `DELETE FROM catalog_state`,
