@@ -17,7 +17,7 @@ import (
 )
 
 // rebuildCatalog rebuilds the catalog of a stopped node and reports what could not be recovered. It
-// returns errFindings if files are missing or corrupt, if the snapshot had lost commits, or if the order of writes is unknown.
+// returns errFindings if files are missing or corrupt, if the snapshot had lost commits, or if the order of writes or the choice of files is uncertain.
 func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	var p rebuild.Progress
 	shown := terminal.Show(os.Stderr, "catalog rebuild", p.Of)
@@ -57,8 +57,8 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	if r.Left > 0 {
 		fmt.Fprintf(stdout, "Skipped %s that compaction has replaced or will create again, or whose samples were all deleted.\n", human.Count(r.Left, "object"))
 	}
-	if r.Aggregates > 0 {
-		fmt.Fprintf(stdout, "This includes %s whose raw samples appear to exist.\n", human.Count(r.Aggregates, "downsampled file"))
+	if len(r.Uncertain) > 0 {
+		fmt.Fprintln(stdout, "Check the uncertain files below before you start the node. See \"Uncertain files\" in docs/operating/catalog.md.")
 	}
 	if len(r.Unlisted) > 0 {
 		fmt.Fprintf(stdout, "Left out %s that the snapshot should list if they were committed. They come from interrupted flushes, "+
@@ -73,7 +73,8 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	if r.Before != "" {
 		fmt.Fprintf(stdout, "The previous catalog is in %s.\n", r.Before)
 	}
-	err = errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing), printFindings(stdout, "order unknown: ", r.Unordered))
+	err = errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing), printFindings(stdout, "order unknown: ", r.Unordered),
+		printFindings(stdout, "uncertain: ", r.Uncertain))
 	if r.Incomplete() {
 		return errFindings
 	}

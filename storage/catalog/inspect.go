@@ -174,7 +174,7 @@ func (in *inspection) overlaps() {
 	})
 	var open []*File // Files of b's place that end at or after its start.
 	for _, b := range in.live {
-		if b.Level == 0 {
+		if b.Level == 0 || b.Kind.Resolution() > 0 { // Downsampled files of one level can hold interleaved series.
 			continue
 		}
 		open = slices.DeleteFunc(open, func(a *File) bool { return place(a, b) != 0 || a.MaxT < b.MinT })

@@ -10,9 +10,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"herringbone/storage"
 	"herringbone/storage/catalog"
-	"herringbone/storage/series"
 )
 
 // arrange chooses files and says in which order they were written. Their IDs rise with time.
@@ -21,12 +19,7 @@ func (w *rebuilder) arrange(ctx context.Context) error {
 	if !w.Copy.IsZero() {
 		return w.follow(ctx)
 	}
-	w.discardReplaced()
-	if err := w.discardAggregates(ctx); err != nil {
-		return err
-	}
-	w.guessOrder()
-	return nil
+	return w.infer(ctx)
 }
 
 // follow orders the files that the copy does not list. Such a file was either committed after the copy,
@@ -149,117 +142,6 @@ func (w *rebuilder) discard(not func(*foundFile) bool) {
 	before := len(w.found)
 	w.found = slices.DeleteFunc(w.found, not)
 	w.Left += before - len(w.found)
-}
-
-// discardReplaced drops compacted files that a later file replaced. It assumes that files of one partition and level
-// with overlapping ranges replace each other, which is not always true of downsampled files.
-func (w *rebuilder) discardReplaced() {
-	later := map[catalog.File][]*foundFile{}
-	replaced := map[string]bool{}
-	for _, f := range slices.Backward(w.found) {
-		if f.Level == 0 {
-			continue
-		}
-		place := catalog.File{Tenant: f.Tenant, Kind: f.Kind, Day: f.Day, Days: f.Days, Partition: f.Partition, Level: f.Level}
-		if slices.ContainsFunc(later[place], func(l *foundFile) bool { return overlap(f, l) }) {
-			replaced[f.ID] = true
-		}
-		later[place] = append(later[place], f)
-	}
-	w.discard(func(f *foundFile) bool { return replaced[f.ID] })
-}
-
-// overlap reports whether files have series and times in common, as far as their ranges tell.
-// Where a metric was cut, the last name of one file is the first of the next.
-func overlap(a, b *foundFile) bool {
-	return a.MinT <= b.MaxT && b.MinT <= a.MaxT && a.MaxName > b.MinName && b.MaxName > a.MinName
-}
-
-// discardAggregates keeps downsampled files only where most of their raw samples are gone; the others are
-// generated again. Of several files for the same series and period, it keeps the newest with the finest resolution.
-func (w *rebuilder) discardAggregates(ctx context.Context) error {
-	type place struct{ tenant, partition string }
-	samples, kept := map[place][]*foundFile{}, map[place][]*foundFile{}
-	var aggregates []*foundFile
-	for _, f := range w.found {
-		if f.Kind == catalog.Samples {
-			p := place{string(f.Tenant), f.Partition}
-			samples[p] = append(samples[p], f)
-		} else if f.Kind.Resolution() > 0 {
-			aggregates = append(aggregates, f)
-		}
-	}
-	slices.SortFunc(aggregates, func(a, b *foundFile) int {
-		return cmp.Or(cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()), cmp.Compare(b.ID, a.ID))
-	})
-	for _, f := range aggregates {
-		p := place{string(f.Tenant), f.Partition}
-		raw, err := w.sharedRows(ctx, f, samples[p])
-		if err != nil {
-			return err
-		}
-		if 2*raw < f.counted {
-			finer, err := w.sharedRows(ctx, f, kept[p])
-			if err != nil {
-				return err
-			}
-			f.SamplesDropped = finer == 0
-		}
-		if f.SamplesDropped {
-			kept[p] = append(kept[p], f)
-		} else {
-			w.Aggregates++
-		}
-	}
-	w.discard(func(f *foundFile) bool { return f.Kind.Resolution() > 0 && !f.SamplesDropped })
-	return nil
-}
-
-// sharedRows counts the rows in others that belong to a series of f and overlap its time range. Other series, such as native
-// histograms or those that no downsampling rule matches, say nothing about whether f is the only copy of its data.
-func (w *rebuilder) sharedRows(ctx context.Context, f *foundFile, others []*foundFile) (rows int64, err error) {
-	period := &series.Query{MinT: f.MinT, MaxT: f.MaxT}
-	own := map[series.Identity]bool{}
-	err = w.withFile(ctx, f, func(opened *storage.OpenFile) error {
-		for _, ref := range opened.Find(period) {
-			own[opened.Identity(ref.Number)] = true
-		}
-		return nil
-	})
-	for _, other := range others {
-		if err != nil || !f.mayOverlap(&other.File) {
-			continue
-		}
-		err = w.withFile(ctx, other, func(opened *storage.OpenFile) error {
-			for _, ref := range opened.Find(period) {
-				if own[opened.Identity(ref.Number)] {
-					rows += ref.Rows
-				}
-			}
-			return nil
-		})
-	}
-	return rows, err
-}
-
-// sequenceGap is how many flushed files can be ordered between the sequence numbers of two compacted files.
-const sequenceGap = 1 << 12
-
-// guessOrder numbers files of which only the compacted ones tell when they were written: a
-// flushed one is later than those that were compacted before it.
-func (w *rebuilder) guessOrder() {
-	compacted, flushed := int64(0), int64(0)
-	for _, f := range w.found {
-		if f.compacted() {
-			f.Seq = max(1, f.sequence*sequenceGap)
-			if f.sequence > compacted {
-				compacted, flushed = f.sequence, 0
-			}
-			continue
-		}
-		flushed = min(flushed+1, sequenceGap-1)
-		f.Seq = compacted*sequenceGap + flushed
-	}
 }
 
 // filesPerCommit is how many files one commit adds.

@@ -25,7 +25,7 @@ type foundFile struct {
 	catalog.File
 	short    bool  // Partition is only the beginning of the key.
 	sequence int64 // That it tells itself.
-	counted  int64 // Of aggregates: the samples that they tell of.
+	replaced bool  // A later file is taken to have replaced it.
 	// after is the highest catalog version that is known to precede the file.
 	after int64
 	// forgotten means that the snapshot may no longer list flushes that followed the file.
@@ -194,12 +194,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 		_, err := opened.Reader.Metrics() // A file that would fail in readTables is damaged.
 		return err
 	}
-	return opened.Aggregates.Each(func(_ promlabels.Labels, b *aggregate.Buckets) error {
-		for _, n := range b.Counts {
-			f.counted += n
-		}
-		return nil
-	})
+	return opened.Aggregates.Each(func(promlabels.Labels, *aggregate.Buckets) error { return nil }) // Checks the pages.
 }
 
 // withFile calls use with the index of a file that has been examined.

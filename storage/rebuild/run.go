@@ -45,7 +45,6 @@ type Report struct {
 	Added      int       // Files that it does not know, or all if there was none.
 	AddedBytes int64
 	Left       int  // Objects that are not needed.
-	Aggregates int  // Of them, aggregates of samples that seem to be there.
 	Kept       bool // Objects that are not needed are not deleted until somebody allows it.
 	// RetentionPaused: tenant settings may have been lost, so retention waits for an administrator.
 	RetentionPaused bool
@@ -63,6 +62,8 @@ type Report struct {
 	Unlisted []string
 	// Iceberg are the tenants whose newest file is Iceberg-compatible and later than the snapshot. The caller enables their setting.
 	Iceberg []series.Tenant
+	// Uncertain describes the files that a rebuild without a snapshot may have added or left out wrongly.
+	Uncertain []string
 
 	diverged bool
 }
@@ -190,7 +191,7 @@ func ResumeRetention(ctx context.Context, c *catalog.Catalog) (paused bool, err 
 	return paused, err
 }
 
-// claimBucket makes the new catalog the owner of the bucket. Corrupt files, and downsampled files that may have
+// claimBucket makes the new catalog the owner of the bucket. Corrupt files, and files that may have
 // been discarded wrongly, are not deleted until an administrator allows it.
 func (w *rebuilder) claimBucket(ctx context.Context) error {
 	o := w.Owner
@@ -203,7 +204,7 @@ func (w *rebuilder) claimBucket(ctx context.Context) error {
 	if err := claim(ctx); err != nil {
 		return err
 	}
-	w.Kept = w.Aggregates > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0 || !w.Lost.IsZero()
+	w.Kept = len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0 || !w.Lost.IsZero()
 	if !w.Kept && !w.Copy.IsZero() {
 		return nil // What the copy says of it holds.
 	}

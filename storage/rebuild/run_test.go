@@ -94,7 +94,11 @@ func some(rows int) *series.Samples {
 
 func (r *rig) aggregates(key string, minute, rows int) string {
 	r.t.Helper()
-	const resolution = 300_000
+	return r.downsampled(key, 300_000, minute, rows, "a")
+}
+
+func (r *rig) downsampled(key string, resolution int64, minute, rows int, metrics ...string) string {
+	r.t.Helper()
 	return r.put(catalog.Aggregates(resolution), key, 2, minute, func(w io.Writer) error {
 		b, err := block.NewAggregateWriter(w, block.AggregateOptions{Resolution: resolution, Options: block.Options{Level: 2, Sequence: 1}})
 		if err != nil {
@@ -102,8 +106,10 @@ func (r *rig) aggregates(key string, minute, rows int) string {
 		}
 		var buckets aggregate.Buckets
 		aggregate.Append(&buckets, some(rows), resolution)
-		if err := b.Append(labels.FromStrings("__name__", "a", "job", "x"), &buckets); err != nil {
-			return err
+		for _, m := range metrics {
+			if err := b.Append(labels.FromStrings("__name__", m, "job", "x"), &buckets); err != nil {
+				return err
+			}
 		}
 		_, err = b.Close()
 		return err
@@ -195,7 +201,7 @@ func TestAggregatesAlone(t *testing.T) {
 			got = append(got, f.Name)
 		}
 	}
-	if !slices.Equal(got, []string{kept}) || report.Aggregates != 1 || !report.Kept || report.Added != 3 {
+	if !slices.Equal(got, []string{kept}) || len(report.Uncertain) != 1 || report.Added != 4 {
 		t.Errorf("%v, %+v", got, report)
 	}
 }

@@ -1,0 +1,149 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage"
+	"herringbone/storage/aggregate"
+	"herringbone/storage/block"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// span is a raw sample or a downsampled interval: count samples between two times.
+type span struct{ first, last, count int64 }
+
+// coverage says which of a file's samples other files hold as well.
+type coverage struct {
+	raw    bool // Some exist as raw samples.
+	unique bool // Some exist in no other file.
+}
+
+// part is one series in one open file.
+type part struct {
+	file *openedFile
+	ref  block.Ref
+}
+
+// openedFile keeps the page that was read last, because series are read in file order.
+type openedFile struct {
+	*storage.OpenFile
+	samples *block.Scan // nil for downsampled data.
+}
+
+// withParts calls use for each series of f, with the parts of that series in others that overlap its time range.
+func (w *rebuilder) withParts(ctx context.Context, f *foundFile, others []*foundFile, use func(own part, others []part) error) error {
+	files := []*foundFile{f}
+	for _, other := range others {
+		if other != f && f.mayOverlap(&other.File) && f.MinName <= other.MaxName && other.MinName <= f.MaxName {
+			files = append(files, other)
+		}
+	}
+	var all [][]part // By series, starting with the part in f.
+	numbers := map[series.Identity]int{}
+	var open func(next int) error
+	open = func(next int) error {
+		if next == len(files) {
+			for _, parts := range all {
+				if err := use(parts[0], parts[1:]); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		return w.withFile(ctx, files[next], func(o *storage.OpenFile) error {
+			file := &openedFile{OpenFile: o}
+			if o.Reader != nil {
+				file.samples = o.Reader.Scan(f.MinT, f.MaxT)
+				defer file.samples.Close()
+			}
+			for _, ref := range o.Find(&series.Query{MinT: f.MinT, MaxT: f.MaxT}) {
+				id := o.Identity(ref.Number)
+				if next == 0 {
+					numbers[id], all = len(all), append(all, []part{{file, ref}})
+				} else if n, ok := numbers[id]; ok && ref.MinT <= all[n][0].ref.MaxT && ref.MaxT >= all[n][0].ref.MinT {
+					all[n] = append(all[n], part{file, ref})
+				}
+			}
+			return open(next + 1)
+		})
+	}
+	return open(0)
+}
+
+// sharesSeries reports whether one of others holds a series of f for an overlapping time.
+func (w *rebuilder) sharesSeries(ctx context.Context, f *foundFile, others []*foundFile) (shared bool, err error) {
+	err = w.withParts(ctx, f, others, func(_ part, parts []part) error {
+		shared = shared || len(parts) > 0
+		return nil
+	})
+	return shared, err
+}
+
+// coverageOf compares every sample or interval of f with others.
+func (w *rebuilder) coverageOf(ctx context.Context, f *foundFile, others []*foundFile) (c coverage, err error) {
+	err = w.withParts(ctx, f, others, func(own part, parts []part) error {
+		// Each resolution is counted separately, because several can describe the same samples.
+		byKind := map[catalog.Kind][]span{}
+		for _, p := range parts {
+			spans, err := p.spans()
+			if err != nil {
+				return err
+			}
+			byKind[p.file.Entry.Kind] = append(byKind[p.file.Entry.Kind], spans...)
+		}
+		for kind, spans := range byKind {
+			slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+			byKind[kind] = slices.Compact(spans)
+		}
+		kinds := slices.Collect(maps.Values(byKind))
+		spans, err := own.spans()
+		for _, s := range spans {
+			if s.coveredBy(byKind[catalog.Samples]) {
+				c.raw = true
+			} else if !slices.ContainsFunc(kinds, s.coveredBy) {
+				c.unique = true
+			}
+		}
+		return errors.Join(err, ctx.Err())
+	})
+	return c, err
+}
+
+// coveredBy reports whether others, which are sorted, hold at least as many samples in the time range of s.
+func (s span) coveredBy(others []span) bool {
+	i, _ := slices.BinarySearchFunc(others, s.first, func(o span, t int64) int { return cmp.Compare(o.last, t) })
+	for ; i < len(others) && others[i].first <= s.last; i++ {
+		s.count -= others[i].count
+	}
+	return s.count <= 0
+}
+
+// spans reads the samples or intervals of the series, without staleness markers.
+func (p part) spans() (spans []span, err error) {
+	if p.file.samples == nil {
+		var b aggregate.Buckets
+		err = p.file.Aggregates.Read(p.ref, math.MinInt64, math.MaxInt64, &b)
+		for i, n := range b.Counts {
+			if n > 0 {
+				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n})
+			}
+		}
+		return spans, err
+	}
+	var s series.Samples
+	err = p.file.samples.Read(p.ref, &s)
+	for i, t := range s.Times {
+		if !value.IsStaleNaN(s.Values[i]) {
+			spans = append(spans, span{t, t, 1})
+		}
+	}
+	return spans, err
+}

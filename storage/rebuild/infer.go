@@ -1,0 +1,129 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"herringbone/storage/catalog"
+)
+
+// infer chooses and orders the files of a bucket that has no catalog snapshot. Where the files do not show
+// whether a choice is right, it reports the file as uncertain.
+func (w *rebuilder) infer(ctx context.Context) error {
+	type partition struct{ tenant, key string }
+	partitions := map[partition][]*foundFile{}
+	for _, f := range w.found {
+		if f.Kind != catalog.Exemplars {
+			p := partition{string(f.Tenant), f.Partition}
+			partitions[p] = append(partitions[p], f)
+		}
+	}
+	w.markReplacedByRange()
+	for _, files := range partitions {
+		if err := w.inferPartition(ctx, files); err != nil {
+			return err
+		}
+	}
+	slices.Sort(w.Uncertain)
+	w.discard(func(f *foundFile) bool { return f.replaced })
+	w.guessOrder()
+	return nil
+}
+
+// markReplacedByRange marks compacted files of raw samples or exemplars that overlap a later file of the same partition and level.
+func (w *rebuilder) markReplacedByRange() {
+	later := map[catalog.File][]*foundFile{}
+	for _, f := range slices.Backward(w.found) {
+		if f.Level == 0 || f.Kind.Resolution() > 0 {
+			continue
+		}
+		place := catalog.File{Tenant: f.Tenant, Kind: f.Kind, Day: f.Day, Days: f.Days, Partition: f.Partition, Level: f.Level}
+		f.replaced = slices.ContainsFunc(later[place], func(l *foundFile) bool { return overlap(f, l) })
+		later[place] = append(later[place], f)
+	}
+}
+
+// overlap reports whether files have series and times in common, as far as their ranges tell.
+// Where a metric was cut, the last name of one file is the first of the next.
+func overlap(a, b *foundFile) bool {
+	return a.MinT <= b.MaxT && b.MinT <= a.MaxT && a.MaxName > b.MinName && b.MaxName > a.MinName
+}
+
+// inferPartition decides which downsampled files were replaced, and which are the only copy of their samples.
+// It then checks that no replaced file has samples that would be lost.
+func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) error {
+	var originals, aggregates []*foundFile // The originals are raw samples and only copies.
+	for _, f := range files {
+		if f.Kind.Resolution() > 0 {
+			aggregates = append(aggregates, f)
+		} else if !f.replaced {
+			originals = append(originals, f)
+		}
+	}
+	slices.SortFunc(aggregates, func(a, b *foundFile) int { // The finest resolution first, then the newest file.
+		return cmp.Or(cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()), cmp.Compare(b.ID, a.ID))
+	})
+	later := map[catalog.Kind][]*foundFile{}
+	for _, f := range aggregates {
+		var err error
+		// Name ranges are not enough here: one compaction writes files whose series are interleaved.
+		if f.replaced, err = w.sharesSeries(ctx, f, later[f.Kind]); err != nil {
+			return err
+		}
+		later[f.Kind] = append(later[f.Kind], f)
+		if f.replaced {
+			continue
+		}
+		c, err := w.coverageOf(ctx, f, originals)
+		if err != nil {
+			return err
+		}
+		if f.SamplesDropped = c.unique; c.unique {
+			originals = append(originals, f)
+		}
+		if c.unique && c.raw {
+			w.Uncertain = append(w.Uncertain, f.Name+" was added as the only copy of its data, but some of its raw samples exist")
+		}
+	}
+	for _, f := range files {
+		if !f.replaced {
+			continue
+		}
+		c, err := w.coverageOf(ctx, f, originals)
+		if err != nil {
+			return err
+		}
+		if c.unique {
+			w.Uncertain = append(w.Uncertain, f.Name+" was left out because a later file replaces it, but it has samples that no other file has")
+		}
+	}
+	return nil
+}
+
+// sequenceGap is how many flushed files can be ordered between the sequence numbers of two compacted files.
+const sequenceGap = 1 << 12
+
+// guessOrder numbers files of which only the compacted ones tell when they were written: a
+// flushed one is later than those that were compacted before it.
+func (w *rebuilder) guessOrder() {
+	compacted, flushed := int64(0), int64(0)
+	for _, f := range w.found {
+		if f.compacted() {
+			f.Seq = max(1, f.sequence*sequenceGap)
+			if f.sequence > compacted {
+				compacted, flushed = f.sequence, 0
+			}
+			continue
+		}
+		flushed = min(flushed+1, sequenceGap-1)
+		f.Seq = compacted*sequenceGap + flushed
+	}
+	// Nothing shows that these downsampled files are up to date. As the oldest files, they give way to
+	// their raw samples in PromQL, and the compactor generates them again.
+	for _, f := range w.found {
+		if f.Kind.Resolution() > 0 && !f.SamplesDropped {
+			f.Seq = 1
+		}
+	}
+}
