@@ -478,6 +478,7 @@ type pageScratch struct {
 	runs                 []encoding.Run
 	ints                 []int64
 	floats               []float64
+	packed               pageTimes
 }
 
 var scratchPool = sync.Pool{New: func() any { return new(pageScratch) }}

@@ -278,8 +278,9 @@ func (p *samplePages) decodePacked(group *Group, d *decoded) error {
 	if err := p.decode(group, d); err != nil {
 		return err
 	}
-	if packed, ok := packTimes(d.times, d.packed); ok {
-		d.packed, d.times, p.ints = packed, nil, d.times
+	var regular bool
+	if p.packed, regular = packTimes(d.times, p.packed); regular {
+		d.packed, d.times, p.ints = append(d.packed, p.packed...), nil, d.times
 	}
 	return nil
 }
