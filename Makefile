@@ -202,16 +202,23 @@ postgres:
 emulator:
 	@.ci/require qemu-aarch64-static=qemu-user-static
 
-# Real SQL clients against a node. The Python clients come from PyPI, and psql, Java and the JDBC driver from Debian.
+# Real SQL clients and Iceberg engines against a node. The Python packages come from PyPI, and psql, Java and the JDBC
+# driver from Debian. Spark downloads Iceberg's runtime from Maven Central.
 INTEROP_REQUIREMENTS := adapter/e2e/testdata/interop/requirements.txt
 INTEROP_PYTHON       := $(CACHE)/interop-python
 JDBC                 ?= /usr/share/java/postgresql.jar
 
-.PHONY: test-interop
-test-interop: $(INTEROP_PYTHON)/requirements.txt
+.PHONY: test-interop bench-iceberg
+test-interop: $(INTEROP_PYTHON)/requirements.txt versitygw
 	@.ci/require psql=postgresql-client javac=default-jdk-headless
 	@[ -e $(JDBC) ] || { apt-get update -qq && apt-get install -y -qq --no-install-recommends libpostgresql-jdbc-java; }
-	$(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) $(GOTEST) -count=1 -run '^TestInterop$$' ./adapter/e2e
+	$(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) HERRINGBONE_INTEGRATION=1 HERRINGBONE_VERSITYGW=$(VERSITYGW) \
+		$(GOTEST) -count=1 -run '^TestInterop' ./adapter/e2e
+
+# Spark and our own SQL on ICEBERG_ROWS rows, 200 million by default.
+bench-iceberg: $(INTEROP_PYTHON)/requirements.txt
+	@.ci/require javac=default-jdk-headless
+	$(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python $(GOTEST) -v -run '^$$' -bench '^BenchmarkIcebergSpark$$' -benchtime 1x ./adapter/e2e
 
 $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 	@.ci/require python3=python3-venv

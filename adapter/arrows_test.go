@@ -23,7 +23,7 @@ var order = []string{
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
 	"storage/block/encoding", "storage/block", "storage/catalog", "storage/wal",
-	"storage/head", "storage", "storage/backup", "storage/rebuild",
+	"storage/head", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
 	"remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
@@ -62,6 +62,7 @@ var doors = map[string]string{
 	"github.com/prometheus/prometheus/promql": "promql",
 	"github.com/prometheus/prometheus/web":    "promql",
 	"github.com/parquet-go/parquet-go":        "storage/block",
+	"github.com/apache/iceberg-go":            "storage/iceberg",
 	"github.com/duckdb":                       "sql/duck",
 	"github.com/landlock-lsm":                 "sql/duck",
 	"github.com/chzyer/readline":              "adapter/terminal",

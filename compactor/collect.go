@@ -31,6 +31,9 @@ import (
 type CollectorOptions struct {
 	Interval time.Duration
 	Grace    time.Duration // Between a removal and the deletion; longer than LongestQuery.
+	// IcebergHold is how long an Iceberg snapshot stays readable after the table has changed. If it is longer than
+	// Grace, it applies to all Iceberg-compatible files, so that disabling Iceberg does not break running jobs.
+	IcebergHold time.Duration
 	// MaxShare, 0 … 1: nothing is deleted if it would be more than this share of all
 	// bytes and more than MinFiles files, files that others took the place of not
 	// counted. That stays so, however much is written since, until MaxShare is at least
@@ -105,8 +108,17 @@ func (c *Collector) Collect(ctx context.Context, now time.Time) error {
 	if err := c.catalog.Refresh(ctx); err != nil {
 		return fmt.Errorf("garbage collection: %w", err)
 	}
-	before := now.Add(-c.objects.Grace)
-	due, err := c.catalog.Deleted(ctx, before, collectMost)
+	held := now.Add(-c.objects.IcebergHold)
+	err := c.collectFiles(ctx, now.Add(-c.objects.Grace), held)
+	if failed := c.collectIceberg(ctx, held); failed != nil {
+		return errors.Join(err, fmt.Errorf("garbage collection of Iceberg snapshots: %w", failed))
+	}
+	return err
+}
+
+// collectFiles deletes the files that catalog.Collectable returns.
+func (c *Collector) collectFiles(ctx context.Context, before, held time.Time) error {
+	due, err := c.catalog.Collectable(ctx, before, held, collectMost)
 	if err != nil {
 		return fmt.Errorf("garbage collection: %w", err)
 	}
@@ -246,13 +258,26 @@ func (c *Collector) findOrphans(ctx context.Context, before time.Time) error {
 	var names []string
 	found := 0
 	ask := func() error {
-		n, err := c.catalog.AddOrphanCandidates(ctx, names)
-		found += n
+		var files, iceberg []string
+		for _, name := range names {
+			if series.IsIcebergName(name) {
+				iceberg = append(iceberg, name)
+			} else {
+				files = append(files, name)
+			}
+		}
 		names = names[:0]
+		if len(iceberg) > 0 { // Collect deletes those that belong to no snapshot.
+			if err := c.catalog.AdoptIcebergObjects(ctx, iceberg); err != nil {
+				return err
+			}
+		}
+		n, err := c.catalog.AddOrphanCandidates(ctx, files)
+		found += n
 		return err
 	}
 	err := c.bucket.List(ctx, "", func(o bucket.Info) error {
-		if _, ok := live[o.Name]; ok || !series.IsObjectName(o.Name) || !o.Modified.Before(before) {
+		if _, ok := live[o.Name]; ok || !series.IsObjectName(o.Name) && !series.IsIcebergName(o.Name) || !o.Modified.Before(before) {
 			return nil
 		}
 		if names = append(names, o.Name); len(names) < orphanBatch {

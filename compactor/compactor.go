@@ -218,7 +218,7 @@ func DefaultOptions() Options {
 		RetentionInterval: 10 * time.Minute,
 		MaxExpireShare:    0.5,
 		LongestQuery:      30 * time.Minute,
-		Collect:           CollectorOptions{Interval: 10 * time.Minute, Grace: time.Hour, MaxShare: 0.5, MinFiles: 10},
+		Collect:           CollectorOptions{Interval: 10 * time.Minute, Grace: time.Hour, IcebergHold: 6 * time.Hour, MaxShare: 0.5, MinFiles: 10},
 		Orphans:           OrphanOptions{Interval: 24 * time.Hour, Age: 48 * time.Hour},
 		Scrub:             ScrubOptions{BytesPerSecond: 8 << 20, Interval: 30 * 24 * time.Hour},
 	}

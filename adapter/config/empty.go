@@ -20,6 +20,7 @@ var notEmpty = []string{
 	"retention.max_share",
 	"collection.max_share",
 	"collection.grace",
+	"iceberg.hold",
 	"backup.keep",
 	"rules.tenant",
 }

@@ -42,6 +42,9 @@ type Config struct {
 	// Read-only SQL over Arrow Flight SQL, for ADBC and InfluxDB 3 clients. It is disabled unless
 	// flight.listen is set.
 	Flight FlightConfig `yaml:"flight,omitempty" reload:"no"`
+	// Iceberg tables, for Spark, Trino and other query engines. They are enabled per tenant, with the
+	// tenant setting `iceberg`.
+	Iceberg IcebergConfig `yaml:"iceberg" reload:"no"`
 	// Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
 	// prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
 	RemoteWrite RemoteWriteConfig `yaml:"remote_write"`
@@ -110,6 +113,14 @@ type FlightConfig struct {
 	// Address to listen on for Flight SQL clients, such as 127.0.0.1:8815. The listener uses the same TLS,
 	// authentication and connection limit settings as the HTTP server. If unset, it is disabled.
 	Listen string `yaml:"listen,omitempty"`
+}
+
+// IcebergConfig is the section iceberg.
+type IcebergConfig struct {
+	// How long the files of a snapshot are protected from garbage collection after the table has changed.
+	// Set it longer than your longest job, and to the same value on all nodes. A longer hold needs more
+	// storage. Must be at least 1m.
+	Hold Duration `yaml:"hold"`
 }
 
 // StorageConfig is the section storage.

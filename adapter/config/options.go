@@ -321,7 +321,7 @@ func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 	o.LongestQuery = time.Duration(max(c.Query.Timeout, c.SQL.MaxTimeout))
 	o.Collect = compactor.CollectorOptions{
 		Interval: time.Duration(c.Collection.Interval), Grace: time.Duration(c.Collection.Grace),
-		MaxShare: c.Collection.MaxShare, MinFiles: c.Collection.MinFiles,
+		MaxShare: c.Collection.MaxShare, MinFiles: c.Collection.MinFiles, IcebergHold: time.Duration(c.Iceberg.Hold),
 	}
 	o.Orphans = compactor.OrphanOptions{Interval: time.Duration(c.Collection.OrphanInterval), Age: time.Duration(c.Collection.OrphanAge)}
 	o.Scrub = compactor.ScrubOptions{BytesPerSecond: int64(c.Scrub.Rate), Interval: time.Duration(c.Scrub.Interval)}

@@ -31,6 +31,7 @@ func (c Config) validate() error {
 	rules := [][]check{
 		c.Storage.checks(), c.bucketChecks(), c.RemoteWrite.checks(), c.Limits.checks(), c.Query.checks(), c.SQL.checks(), c.sqlClientChecks(),
 		c.Compaction.checks(), c.Retention.checks(), c.collectionChecks(), c.Scrub.checks(), c.Backup.checks(), c.processChecks(), c.ruleChecks(),
+		c.Iceberg.checks(),
 	}
 	for _, section := range rules {
 		for _, r := range section {

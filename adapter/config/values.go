@@ -191,6 +191,7 @@ func Default() Config {
 		Query:       defaultQueryConfig(),
 		SQL:         defaultSQLConfig(),
 		Postgres:    PostgresConfig{MaxConnections: 100},
+		Iceberg:     defaultIcebergConfig(),
 		Compaction:  defaultCompactionConfig(),
 		Retention:   defaultRetentionConfig(),
 		Collection:  defaultCollectionConfig(),

@@ -58,7 +58,7 @@ func docFiles(t testing.TB) []string {
 }
 
 // docBlocks returns the code blocks of docFiles in order, including those indented in lists.
-func docBlocks(t *testing.T) []codeBlock {
+func docBlocks(t testing.TB) []codeBlock {
 	t.Helper()
 	var all []codeBlock
 	for _, file := range docFiles(t) {
@@ -161,6 +161,7 @@ func (h *handbook) runBlock(t *testing.T, b codeBlock, used []bool, later *[]cod
 	switch b.kind {
 	case "", "text", "json", "ini", "toml", "nginx", "python", "mermaid": // Not checked.
 	case "sh victoriametrics", "sh influxdb": // The tests in guides_test.go run these.
+	case "sql iceberg", "sql iceberg-duckdb": // TestInteropIceberg runs these.
 	case "sh":
 		for i, e := range exceptions {
 			if !regexp.MustCompile(`(?m)^` + e.pattern).MatchString(b.text) {

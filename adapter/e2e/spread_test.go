@@ -35,7 +35,7 @@ func limited(n *runningNode, descriptors int) *runningNode {
 }
 
 // fromEnvironment is a size that is larger where there is time for it.
-func fromEnvironment(t *testing.T, name string, small int) int {
+func fromEnvironment(t testing.TB, name string, small int) int {
 	text := os.Getenv(name)
 	if text == "" {
 		return small

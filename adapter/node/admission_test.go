@@ -165,6 +165,8 @@ var routesWithoutData = []string{
 	"rules", "alerts", "alertmanagers", "targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
 	"notifications", "notifications/live",
 	"/config/v1/rules", "/config/v1/rules/{namespace}", "/config/v1/rules/{namespace}/{group}",
+	"/v1/iceberg/v1/config", "/v1/iceberg/v1/namespaces", "/v1/iceberg/v1/namespaces/{namespace}",
+	"/v1/iceberg/v1/namespaces/{namespace}/tables", "/v1/iceberg/v1/namespaces/{namespace}/tables/{table}",
 }
 
 // TestEveryReadRouteEnforcesEveryLimit is generated from the route table. A new route for readers fails it until it is

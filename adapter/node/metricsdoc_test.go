@@ -34,6 +34,7 @@ var metricSections = []struct {
 	{"Compaction, retention and garbage collection", "Exposed only on nodes that run the compactor.", []string{"compactor_"}},
 	{"PromQL and query memory", "", []string{"promql_", "query_"}},
 	{"SQL", "Exposed only on nodes that serve SQL.", []string{"sql_"}},
+	{"Iceberg", "These are meaningful only when a tenant has [Iceberg](../querying/iceberg.md) enabled.", []string{"iceberg_"}},
 	{"Recording and alerting rules", "", []string{"rules_"}},
 	{"Tenants", "", []string{"tenant_"}},
 	{"Cluster", "These are meaningful only in a [cluster](../operating/high-availability.md).", []string{"replicas_", "gossip_"}},

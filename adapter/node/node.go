@@ -43,6 +43,8 @@ import (
 	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
 	"herringbone/storage/human"
+	"herringbone/storage/iceberg"
+	"herringbone/storage/iceberg/rest"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/usage"
@@ -119,6 +121,8 @@ type node struct {
 	sql       *sql.Engine                // nil: SQL is off, or not open.
 	promql    atomic.Pointer[promql.API] // The one in service. Reloads replace it.
 	rules     *rules.Manager             // nil until the store is open.
+	iceberg   *iceberg.Service           // nil until the store is open.
+	location  server.Location            // Where clients find the node.
 	pageURL   string                     // The address of the web UI.
 	// shownConfig is the configuration in force, as YAML without secrets.
 	shownConfig atomic.Pointer[string]
@@ -217,14 +221,15 @@ func (n *node) listen(ctx context.Context) error {
 		addresses = append(addresses, l.Address)
 	}
 	exposed := server.NeedProtection(ctx, n.options.Insecure, addresses...)
-	n.credentials.File = n.options.WebConfigFile
+	n.credentials.File, n.credentials.Signed = n.options.WebConfigFile, rest.ObjectPath+"/"
 	n.credentials.Required = func() bool { return exposed && n.auth.Unprotected() }
 	handler := n.credentials.Guard(n.tracer.Handler(n.routes.handler(), spanName), n.log)
 	n.server, err = server.New(ctx, n.options.ListenAddress, n.options.WebConfigFile, n.descriptors.Connections, location.Route(handler), n.log)
 	if err != nil {
 		return err
 	}
-	n.server.AllowProbes(location)
+	n.location = location
+	n.server.ExemptFromPasswords(location, n.credentials.Signed)
 	showConnections(n.registry, n.server.Connections)
 	if err := n.listenGRPC(ctx, e, handler); err != nil {
 		return err
@@ -300,6 +305,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		r.ready()
 		n.auth.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
 		n.loop(loops, g, n.followAccess)
+		n.loop(loops, g, n.publishIceberg)
 		if n.compactor != nil {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}

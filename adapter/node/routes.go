@@ -20,6 +20,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/page"
 	"herringbone/remote"
+	"herringbone/storage/iceberg/rest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -36,6 +37,7 @@ type api struct {
 
 	rules    http.Handler // /config/v1/rules, and backfill.
 	identity http.Handler // /api/v1/status/identity.
+	iceberg  http.Handler // What is below /v1/iceberg.
 
 	backup http.Handler // What is below BackupPath.
 	forget http.Handler // POST /-/replicas/forget.
@@ -150,7 +152,7 @@ func (r *routes) table() []route {
 		}
 		list = append(list, route{pattern, forAll, h})
 	})
-	return withAliases(slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants(), r.rules()))
+	return withAliases(slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants(), r.rules(), r.iceberg()))
 }
 
 func (r *routes) serveInfluxHealth(w http.ResponseWriter, req *http.Request) {
@@ -405,6 +407,9 @@ func handlerLabel(path string) string {
 	if strings.HasPrefix(path, "/api/v1/label/") {
 		return "label_values"
 	}
+	if strings.HasPrefix(path, rest.Path+"/") {
+		return "iceberg"
+	}
 	if isProfile(path) {
 		return "pprof"
 	}
@@ -414,7 +419,7 @@ func handlerLabel(path string) string {
 // instrument counts and times every request.
 func (r *routes) instrument(next http.Handler) http.Handler {
 	byLabel := make(map[string]http.Handler)
-	for _, l := range []string{"label_values", "pprof", "other"} {
+	for _, l := range []string{"label_values", "iceberg", "pprof", "other"} {
 		byLabel[l] = r.instrumentAs(l, next)
 	}
 	for _, l := range handlerLabels {

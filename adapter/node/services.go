@@ -69,6 +69,9 @@ func (n *node) openServices() error {
 	if n.compactor != nil {
 		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
 	}
+	if a.iceberg, err = n.openIceberg(); err != nil {
+		return err
+	}
 	a.deletes = compactor.Deletes(ownDeletes{n.dir.Catalog, n.auth}, access.TenantID)
 	n.routes.open(a)
 	return nil

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +28,9 @@ type Credentials struct {
 	File string // May be empty.
 	// Required, if set, reports whether the file is the node's only protection. It must then configure authentication.
 	Required func() bool
+	// Signed, if set, is a path prefix whose handler verifies a signature in the Authorization header, which leaves no
+	// room for a password.
+	Signed string
 
 	hashing  sync.Mutex // Limits bcrypt to one CPU.
 	verified sync.Map   // From a user's name to the digest of the last password and hash that matched.
@@ -91,6 +95,8 @@ func (c *Credentials) Guard(next http.Handler, log *slog.Logger) http.Handler {
 			warn.Do(func() { log.Error("rejecting all requests", "err", err) })
 			w.Header().Set("Retry-After", "5")
 			http.Error(w, errAuthenticationRemoved.Error(), http.StatusServiceUnavailable)
+		case c.Signed != "" && strings.HasPrefix(r.URL.EscapedPath(), c.Signed):
+			next.ServeHTTP(w, r)
 		case len(config.Users) > 0 && c.verify(config, user, password) != nil: // web.Serve may have read the file while it was being saved.
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, "the web configuration has just changed; try again", http.StatusServiceUnavailable)

@@ -71,9 +71,10 @@ func New(ctx context.Context, address, configFile string, most int, h http.Handl
 	}, nil
 }
 
-// AllowProbes exempts the liveness and readiness endpoints below l from basic authentication, because
-// container runtimes and load balancers probe them without credentials. Call it before Serve.
-func (s *Server) AllowProbes(l Location) {
+// ExemptFromPasswords exempts some endpoints below l from basic authentication: liveness and readiness, which container
+// runtimes and load balancers probe without credentials, and the paths below signed (see Credentials.Signed). Call it
+// before Serve.
+func (s *Server) ExemptFromPasswords(l Location, signed string) {
 	open := s.http.Handler
 	s.beforeAuthentication(func(w http.ResponseWriter, r *http.Request, protected http.Handler) {
 		if r.URL.Path == l.prefix+"/ready" { // Mimir's path gets the same exemptions.
@@ -81,7 +82,8 @@ func (s *Server) AllowProbes(l Location) {
 			r.URL.Path = l.prefix + "/-/ready"
 		}
 		probe := r.URL.Path == l.prefix+"/-/healthy" || r.URL.Path == l.prefix+"/-/ready"
-		if probe && r.URL.RawPath == "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		exempt := probe && r.URL.RawPath == "" || strings.HasPrefix(r.URL.EscapedPath(), l.prefix+signed)
+		if exempt && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 			open.ServeHTTP(w, r)
 		} else {
 			protected.ServeHTTP(w, r)
@@ -196,6 +198,17 @@ func (l Location) Page(address string, e Exposure) string {
 		return l.external.String() + "/"
 	}
 	return l.LocalURL(address, e) + "/"
+}
+
+// URLFor returns the base URL for the client of a request: the external URL if there is one, else the one that it used.
+func (l Location) URLFor(r *http.Request) string {
+	switch {
+	case l.external != nil:
+		return l.external.String()
+	case r.TLS != nil:
+		return "https://" + r.Host + l.prefix
+	}
+	return "http://" + r.Host + l.prefix
 }
 
 // LocalURL is the base URL at which this machine reaches a server that listens on address.

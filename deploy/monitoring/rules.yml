@@ -187,6 +187,13 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           runbook: docs/runbook.md#herringbonebackupbehind
+      - alert: HerringboneIcebergBehind
+        expr: max by (job, tenant, table) (herringbone_iceberg_snapshot_age_seconds) > 900
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The Iceberg table {{ $labels.tenant }}.{{ $labels.table }} is {{ $value | humanizeDuration }} behind and cannot be loaded."
+          runbook: docs/runbook.md#herringboneicebergbehind
       - alert: HerringboneRulesStalled
         expr: herringbone_rules_overdue_seconds > 180
         for: 2m

@@ -38,6 +38,7 @@ tests:
       - { series: 'herringbone_sql_process_start_failures_total{job="herringbone",instance="a:9201"}', values: '0x100 1x500' }
       - { series: 'herringbone_config_last_reload_successful{job="herringbone",instance="a:9201"}', values: '1x600' }
       - { series: 'herringbone_web_unauthenticated{job="herringbone",instance="a:9201"}', values: '0x600' }
+      - { series: 'herringbone_iceberg_snapshot_age_seconds{job="herringbone",instance="a:9201",tenant="a",table="samples"}', values: '120x600' }
     alert_rule_test:
       - { alertname: HerringboneDown, eval_time: 1h50m }
       - { alertname: HerringboneDown, eval_time: 9h }
@@ -75,6 +76,8 @@ tests:
       - { alertname: HerringboneRemovalRefused, eval_time: 9h }
       - { alertname: HerringboneBackupBehind, eval_time: 1h50m }
       - { alertname: HerringboneBackupBehind, eval_time: 9h }
+      - { alertname: HerringboneIcebergBehind, eval_time: 1h50m }
+      - { alertname: HerringboneIcebergBehind, eval_time: 9h }
       - { alertname: HerringboneRulesStalled, eval_time: 1h50m }
       - { alertname: HerringboneRulesStalled, eval_time: 9h }
       - { alertname: HerringboneNotificationsFail, eval_time: 1h50m }
@@ -347,6 +350,21 @@ tests:
             exp_annotations:
               summary: "The backup of a:9201 is 21m 0s behind."
               runbook: docs/runbook.md#herringbonebackupbehind
+
+  - name: HerringboneIcebergBehind
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_iceberg_snapshot_age_seconds{job="herringbone",instance="a:9201",tenant="a",table="samples"}', values: '60x10 960+60x20' }
+      - { series: 'herringbone_iceberg_snapshot_age_seconds{job="herringbone",instance="b:9201",tenant="a",table="samples"}', values: '60x10 930+60x20' }
+    alert_rule_test:
+      - { alertname: HerringboneIcebergBehind, eval_time: 14m }
+      - alertname: HerringboneIcebergBehind
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, tenant: a, table: samples }
+            exp_annotations:
+              summary: "The Iceberg table a.samples is 21m 0s behind and cannot be loaded."
+              runbook: docs/runbook.md#herringboneicebergbehind
 
   - name: HerringboneRulesStalled
     interval: 1m

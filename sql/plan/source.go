@@ -59,19 +59,7 @@ func (s *Source) maySharePartition(o *Source) bool {
 	if s.Unflushed && o.Unflushed {
 		return false
 	}
-	if s.Memory() || o.Memory() || s.File.Partition == o.File.Partition {
-		return true
-	}
-	a, b := tags(s.File.Partition), tags(o.File.Partition)
-	return a == "" || a != b
-}
-
-// tags is the template of a partition key with one tag, "" for any other.
-func tags(key string) string {
-	if left, right, ok := strings.Cut(key, "="); ok && !strings.Contains(right, "=") {
-		return left
-	}
-	return ""
+	return s.Memory() || o.Memory() || s.File.MayShareSeries(o.File)
 }
 
 // literal is a time in SQL. Years that have no four digits are clamped: no

@@ -375,6 +375,11 @@ func (m *metrics) watch(w watched) {
 // longest removed first. Their objects may be deleted once no query can still hold a
 // snapshot that names them.
 func (c *Catalog) Deleted(ctx context.Context, t time.Time, limit int) ([]DeletedFile, error) {
+	return c.Collectable(ctx, t, t, limit)
+}
+
+// Collectable is Deleted, except that Iceberg-compatible files must also have been removed before held.
+func (c *Catalog) Collectable(ctx context.Context, t, held time.Time, limit int) ([]DeletedFile, error) {
 	var files []DeletedFile
 	collect := func(r *fileRow, err error) error {
 		files = append(files, DeletedFile{File: r.File, At: r.DeletedAt})
@@ -386,8 +391,9 @@ func (c *Catalog) Deleted(ctx context.Context, t time.Time, limit int) ([]Delete
 		if err != nil {
 			return err
 		}
-		before := t.UnixMilli() + now - c.opts.now().UnixMilli()
-		return eachFile(ctx, tx, collect, `WHERE deleted_at > 0 AND deleted_at < ? ORDER BY deleted_at, changed LIMIT ?`, before, limit)
+		skew := now - c.opts.now().UnixMilli()
+		return eachFile(ctx, tx, collect, `WHERE deleted_at > 0 AND deleted_at < ? AND (field_set = 0 OR deleted_at < ?) ORDER BY deleted_at, changed LIMIT ?`,
+			t.UnixMilli()+skew, held.UnixMilli()+skew, limit)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list deleted files: %w", err)

@@ -12,6 +12,7 @@ import { encode, newPanel } from '../query/state';
 import { useSettings } from '../settings';
 import { evaluation } from '../timewindow';
 import { Backup } from './backup';
+import { Iceberg } from './iceberg';
 import { Rejected } from './rejected';
 import { buildInfo, inDefaultTenant } from './self';
 import { Spark } from './spark';
@@ -48,6 +49,7 @@ export function Overview() {
       <div className="columns-wide">
         <Rejected />
         <Backup />
+        <Iceberg />
       </div>
     </>
   );

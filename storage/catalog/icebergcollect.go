@@ -1,0 +1,55 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// AdoptIcebergObjects records those of the named objects that the catalog does not know as retired now.
+func (c *Catalog) AdoptIcebergObjects(ctx context.Context, names []string) error {
+	err := c.alone(ctx, func(t *transaction) error {
+		now, err := c.clock(ctx, t)
+		if err != nil {
+			return err
+		}
+		return t.Insert(ctx, Insertion{
+			Into: `iceberg_objects (name, table_id, note, published, retired_at)`, Then: `ON CONFLICT DO NOTHING`, Rows: len(names),
+			Row: func(i int) []any { return []any{names[i], "", "", int64(0), now} },
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("record orphaned Iceberg objects: %w", err)
+	}
+	return nil
+}
+
+// RetiredIcebergObjects returns up to limit objects that were retired before a time, by this node's clock. They include
+// the store's own data files, which only Collectable can release.
+func (c *Catalog) RetiredIcebergObjects(ctx context.Context, before time.Time, limit int) (names []string, err error) {
+	err = c.db.Look(ctx, func(t *transaction) error {
+		names = nil
+		now, err := c.clock(ctx, t)
+		if err != nil {
+			return err
+		}
+		return each(ctx, t, "retired Iceberg objects", func(row scanner) error {
+			names = append(names, "")
+			return row.Scan(&names[len(names)-1])
+		}, `SELECT name FROM iceberg_objects WHERE retired_at > 0 AND retired_at < ? ORDER BY retired_at LIMIT ?`,
+			before.UnixMilli()+now-c.opts.now().UnixMilli(), limit)
+	})
+	return names, err
+}
+
+// ForgetIcebergObjects drops the rows of those of the named objects that are retired.
+func (c *Catalog) ForgetIcebergObjects(ctx context.Context, names []string) error {
+	for page := range slices.Chunk(names, rowsAtOnce) {
+		err := c.changeIceberg(ctx, `DELETE FROM iceberg_objects WHERE retired_at > 0 AND name IN (`+Placeholders(len(page))+`)`, anyList(page)...)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,190 @@
+package iceberg
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"time"
+
+	"github.com/oklog/ulid/v2"
+
+	"herringbone/storage/block"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// object is an object that a snapshot adds to the store's own files.
+type object struct {
+	Name string `json:"name"`
+	Size int64  `json:"size"`
+	Rows int64  `json:"rows"`
+}
+
+// prepared is what a snapshot needs for one data file. It is stored as the file's note in the catalog.
+type prepared struct {
+	// Inputs is the digest of the file and of those that decide which of its rows are hidden.
+	Inputs string `json:"inputs"`
+	// Omitted is set if all rows are hidden.
+	Omitted bool    `json:"omitted,omitempty"`
+	Deletes *object `json:"deletes,omitempty"`
+	// Positions is the digest of the rows in Deletes.
+	Positions string  `json:"positions,omitempty"`
+	Merged    *object `json:"merged,omitempty"` // See writeMerged.
+}
+
+// unfinished is the error of a build that has used up its turn. The next build continues its work.
+type unfinished struct{ done, total int }
+
+func (u unfinished) Error() string { return fmt.Sprintf("%d of %d files are prepared", u.done, u.total) }
+
+// builder builds one snapshot.
+type builder struct {
+	*Service
+	*contents
+	known  map[string]string // The notes of the table's objects in the catalog.
+	staged map[string]string // The objects and notes that this build adds.
+	names  []string          // The objects of the snapshot.
+}
+
+// build publishes a snapshot and returns the name of its metadata object. Even after an error, the catalog records the
+// objects that were written, so that they are either reused or deleted.
+func (s *Service) build(ctx context.Context, c *contents) (metadata string, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	b := &builder{Service: s, contents: c, staged: map[string]string{}}
+	if b.known, err = s.opts.Catalog.IcebergObjects(ctx, c.id()); err != nil {
+		return "", err
+	}
+	metadata, err = b.write(ctx)
+	if failed := s.opts.Catalog.StageIcebergObjects(ctx, c.id(), b.staged); failed != nil {
+		return "", failed
+	}
+	if err != nil {
+		return "", err
+	}
+	row := catalog.IcebergTable{ID: c.id(), Metadata: metadata, Fingerprint: c.fingerprint, Version: c.catalog.Version()}
+	return metadata, s.opts.Catalog.PublishIcebergSnapshot(ctx, row, b.names)
+}
+
+func (b *builder) write(ctx context.Context) (metadata string, err error) {
+	var data, deletes []entry
+	deadline := time.Now().Add(b.turn)
+	for i, f := range b.files {
+		related := b.related(f)
+		inputs := b.digest(append([]*catalog.File{f}, related...))
+		p := b.earlier(f)
+		if p.Inputs != inputs {
+			if len(b.staged) > 0 && time.Now().After(deadline) {
+				return "", unfinished{i, len(b.files)}
+			}
+			if p, err = b.prepare(ctx, f, related, p); err != nil {
+				return "", err
+			}
+			p.Inputs = inputs
+			note, err := json.Marshal(p)
+			if err != nil {
+				return "", err
+			}
+			b.staged[f.Name] = string(note)
+		}
+		if !p.Omitted {
+			data = append(data, dataEntry(f, object{f.Name, f.Size, f.Rows}, f.MinT, f.MaxT))
+		}
+		if p.Merged != nil {
+			data = append(data, dataEntry(f, *p.Merged, midnight(f), midnight(f)))
+		}
+		if p.Deletes != nil {
+			deletes = append(deletes, deleteEntry(*p.Deletes, b.url(f.Name)))
+		}
+	}
+	return b.writeSnapshot(ctx, data, deletes)
+}
+
+// related returns the other files that decide which rows of f are hidden.
+func (c *contents) related(f *catalog.File) []*catalog.File {
+	if f.Kind == catalog.Samples {
+		return c.catalog.Overwriting(f)
+	}
+	return c.adjacent(f)
+}
+
+// earlier returns what an earlier build prepared for f, or the zero value if that cannot be reused.
+func (b *builder) earlier(f *catalog.File) (p prepared) {
+	if json.Unmarshal([]byte(b.known[f.Name]), &p) != nil {
+		return prepared{}
+	}
+	for _, o := range []*object{p.Deletes, p.Merged} {
+		if o == nil {
+			continue
+		}
+		if _, ok := b.known[o.Name]; !ok {
+			return prepared{}
+		}
+	}
+	return p
+}
+
+// prepare finds the hidden rows of f. It keeps the earlier delete file if they are the same.
+func (b *builder) prepare(ctx context.Context, f *catalog.File, related []*catalog.File, earlier prepared) (p prepared, err error) {
+	var hidden *rowSet
+	var merges bool
+	if f.Kind == catalog.Samples {
+		hidden, err = b.hiddenSamples(ctx, f, related)
+	} else {
+		hidden, merges, err = b.hiddenIntervals(ctx, f, related)
+	}
+	if err == nil && merges {
+		p.Merged, err = b.create(ctx, "merged.parquet", func(w io.Writer) (int64, error) { return b.writeMerged(ctx, w, f, related) })
+	}
+	if err != nil {
+		return p, err
+	}
+	if p.Omitted = hidden.count == f.Rows; p.Omitted || hidden.count == 0 {
+		return p, nil
+	}
+	h := b.newHash()
+	hidden.hash(h)
+	if p.Positions = sum(h); p.Positions == earlier.Positions {
+		p.Deletes = earlier.Deletes
+		return p, nil
+	}
+	p.Deletes, err = b.create(ctx, "deletes.parquet", func(w io.Writer) (int64, error) {
+		return hidden.count, block.WritePositionDeletes(w, b.url(f.Name), hidden.all)
+	})
+	return p, err
+}
+
+// create writes and stages a new object. series.IsIcebergName must know the suffix.
+func (b *builder) create(ctx context.Context, suffix string, fill func(io.Writer) (rows int64, err error)) (*object, error) {
+	o := &object{Name: series.IcebergName(b.Tenant, ulid.Make().String(), suffix)}
+	w, err := b.opts.Bucket.Create(ctx, o.Name)
+	if err != nil {
+		return nil, err
+	}
+	if o.Rows, err = fill(counter{w, &o.Size}); err != nil {
+		return nil, errors.Join(err, w.Abort())
+	}
+	if err := w.Commit(); err != nil {
+		return nil, err
+	}
+	b.staged[o.Name] = ""
+	return o, nil
+}
+
+// counter counts the bytes that are written.
+type counter struct {
+	w     io.Writer
+	bytes *int64
+}
+
+func (c counter) Write(p []byte) (int, error) {
+	n, err := c.w.Write(p)
+	*c.bytes += int64(n)
+	return n, err
+}

@@ -1,0 +1,101 @@
+package iceberg
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"herringbone/storage/bucket"
+	"herringbone/storage/series"
+)
+
+const (
+	// loadTimeout is shorter than the HTTP timeouts of clients. DuckDB's is 30 seconds.
+	loadTimeout = 20 * time.Second
+	longestPoll = 250 * time.Millisecond
+)
+
+// Snapshot is the table metadata of one snapshot.
+type Snapshot struct {
+	Location string // The URL of the metadata object.
+	Metadata json.RawMessage
+}
+
+// Load returns a snapshot that includes every flush and delete that was committed before the call. If there is none
+// within loadTimeout, or files must be converted first, the error wraps series.ErrNotReady.
+func (s *Service) Load(ctx context.Context, t Table) (Snapshot, error) {
+	salt, err := s.salt(ctx)
+	if err != nil {
+		return Snapshot{}, err
+	}
+	var now *contents
+	var first string  // The snapshot at the start. Its version proves nothing if the database has lost commits.
+	var version int64 // Of the catalog at the start.
+	deadline := time.Now().Add(loadTimeout)
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, longestPoll) {
+		row, err := s.opts.Catalog.IcebergTable(ctx, t.id())
+		if err == nil {
+			err = s.opts.Catalog.Current(ctx)
+		}
+		if err != nil {
+			return Snapshot{}, err
+		}
+		at := s.opts.Catalog.Snapshot()
+		if now == nil {
+			first, version = row.Metadata, at.Version()
+		}
+		if now == nil || now.catalog != at {
+			now = newContents(t, at, salt)
+		}
+		if row.Fingerprint == now.fingerprint || row.Metadata != "" && row.Metadata != first && row.Version >= version {
+			snapshot, err := s.read(ctx, row.Metadata)
+			if !errors.Is(err, bucket.ErrNotFound) {
+				return snapshot, err
+			}
+			// The data files were moved to another bucket, or someone has deleted the directory.
+			if err := s.opts.Catalog.DropIcebergTable(ctx, t.id()); err != nil {
+				return Snapshot{}, err
+			}
+		}
+		if err := now.checkConverted(); err != nil {
+			return Snapshot{}, err
+		}
+		if time.Now().After(deadline) {
+			return Snapshot{}, series.Errorf(series.ErrNotReady, "table %s has no up-to-date snapshot yet (%s); try again later",
+				t.Name, cmp.Or(row.Status, "check that a node with the compact role is running"))
+		}
+		if !row.Requested {
+			if err := s.opts.Catalog.RequestIcebergSnapshot(ctx, t.id()); err != nil {
+				return Snapshot{}, err
+			}
+			s.poke()
+		}
+		select {
+		case <-ctx.Done():
+			return Snapshot{}, context.Cause(ctx)
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (s *Service) read(ctx context.Context, name string) (Snapshot, error) {
+	o, err := s.opts.Bucket.Open(ctx, name)
+	if err != nil {
+		return Snapshot{}, err
+	}
+	defer o.Close()
+	text, err := io.ReadAll(io.NewSectionReader(o, 0, o.Size()))
+	if err != nil {
+		return Snapshot{}, fmt.Errorf("read %s: %w", name, err)
+	}
+	if !json.Valid(text) {
+		return Snapshot{}, series.Errorf(series.ErrCorrupt, "%s is corrupt: delete it to have the table published again", name)
+	}
+	return Snapshot{s.url(name), text}, nil
+}
+
+func (s *Service) url(name string) string { return s.opts.Location + "/" + name }

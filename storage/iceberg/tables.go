@@ -1,0 +1,176 @@
+package iceberg
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"hash"
+	"log/slog"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/model"
+
+	"herringbone/storage/block"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
+	"herringbone/storage/human"
+	"herringbone/storage/series"
+)
+
+// Store is the part of storage.Store that tables need.
+type Store interface {
+	Iceberg(series.Tenant) bool
+	IcebergTenants() []series.Tenant
+	OpenFile(context.Context, *catalog.File) (_ *block.Reader, release func(), err error)
+	OpenAggregates(context.Context, *catalog.File) (_ *block.AggregateReader, release func(), err error)
+}
+
+// Options configure a Service.
+type Options struct {
+	Catalog *catalog.Catalog
+	Bucket  bucket.Bucket
+	Store   Store
+	// Location is the URL of the bucket as engines know it, without a trailing slash.
+	Location string
+	// Incarnation distinguishes the tenants that have had the same name.
+	Incarnation func(series.Tenant) string
+	// Publishes reports whether this node publishes snapshots now. Two nodes may do so for a short time.
+	Publishes func(context.Context) bool
+
+	Registerer prometheus.Registerer // May be nil.
+	Log        *slog.Logger
+}
+
+// Service publishes and loads the tables of all tenants. It is safe for concurrent use.
+type Service struct {
+	opts    Options
+	metrics *metrics
+	wake    chan struct{}
+	// turn is how long the publisher works on one table before it attends to the others.
+	turn time.Duration
+}
+
+// New returns a Service. Tables can be loaded only while Run is running on a node that publishes.
+func New(o Options) *Service {
+	return &Service{opts: o, metrics: newMetrics(o.Registerer), wake: make(chan struct{}, 1), turn: 3 * time.Second}
+}
+
+// Namespace is a tenant that has Iceberg enabled.
+type Namespace struct {
+	Tenant series.Tenant
+	ID     string // Differs from the ID of an earlier tenant of the same name.
+}
+
+// Tenants returns the tenants that have Iceberg enabled, sorted.
+func (s *Service) Tenants() []series.Tenant { return s.opts.Store.IcebergTenants() }
+
+// Namespace returns a tenant's namespace, and whether the tenant has Iceberg enabled.
+func (s *Service) Namespace(t series.Tenant) (Namespace, bool) {
+	return Namespace{t, string(t) + "/" + s.opts.Incarnation(t)}, s.opts.Store.Iceberg(t)
+}
+
+// Table is a tenant's samples, or its downsampled data of one resolution.
+type Table struct {
+	Namespace
+	Name string
+	kind catalog.Kind
+}
+
+func (t Table) id() string { return t.ID + "/" + t.Name }
+
+// Tables returns the tables of a namespace.
+func (s *Service) Tables(ctx context.Context, n Namespace) ([]Table, error) {
+	if err := s.opts.Catalog.Current(ctx); err != nil {
+		return nil, err
+	}
+	list := []Table{{n, "samples", catalog.Samples}}
+	for _, kind := range s.opts.Catalog.Snapshot().Kinds(n.Tenant) {
+		if r := kind.Resolution(); r > 0 {
+			list = append(list, Table{n, "samples_" + model.Duration(time.Duration(r)*time.Millisecond).String(), kind})
+		}
+	}
+	slices.SortFunc(list, func(a, b Table) int { return cmp.Compare(a.Name, b.Name) })
+	return list, nil
+}
+
+// Open opens an object of a namespace's current or held snapshots. For any other name it returns bucket.ErrNotFound.
+func (s *Service) Open(ctx context.Context, n Namespace, name string) (bucket.Object, error) {
+	if bucket.CheckName(name) != nil {
+		return nil, bucket.ErrNotFound
+	}
+	id, err := s.opts.Catalog.IcebergTableOf(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if !strings.HasPrefix(id, n.ID+"/") {
+		return nil, bucket.ErrNotFound
+	}
+	return s.opts.Bucket.Open(ctx, name)
+}
+
+// contents is what a table consists of at one catalog version.
+type contents struct {
+	Table
+	catalog *catalog.Snapshot
+	files   []*catalog.File
+	// salt is part of every digest. It changes when earlier objects may be missing or contain wrong paths.
+	salt        string
+	fingerprint string
+}
+
+// salt returns contents.salt. A catalog that was claimed may be an old copy, whose objects have been deleted since.
+func (s *Service) salt(ctx context.Context) (string, error) {
+	p, err := s.opts.Catalog.Position(ctx)
+	return fmt.Sprint(formatVersion, " ", p.Epoch, " ", s.opts.Location), err
+}
+
+func newContents(t Table, at *catalog.Snapshot, salt string) *contents {
+	c := &contents{Table: t, catalog: at, files: at.Files(t.Tenant, t.kind, math.MinInt64, math.MaxInt64), salt: salt}
+	c.fingerprint = c.digest(c.files) + fmt.Sprint("-", at.Fields(t.Tenant).Set())
+	return c
+}
+
+// digest identifies a list of files together with their tombstones.
+func (c *contents) digest(files []*catalog.File) string {
+	h := c.newHash()
+	for _, f := range files {
+		fmt.Fprintln(h, "file", f.ID)
+		for _, t := range c.catalog.Mask(f) {
+			fmt.Fprintln(h, "tombstone", t.ID, t.MinT, t.MaxT)
+		}
+	}
+	return sum(h)
+}
+
+func (c *contents) newHash() hash.Hash {
+	h := sha256.New()
+	fmt.Fprintln(h, c.salt)
+	return h
+}
+
+func sum(h hash.Hash) string { return hex.EncodeToString(h.Sum(nil)[:16]) }
+
+// checkConverted returns an error that wraps series.ErrNotReady if engines cannot read all files yet.
+func (c *contents) checkConverted() error {
+	var pending int
+	var total, done int64
+	for _, f := range c.files {
+		total += f.Size
+		if c.catalog.IcebergReady(f) {
+			done += f.Size
+		} else {
+			pending++
+		}
+	}
+	if pending == 0 {
+		return nil
+	}
+	return series.Errorf(series.ErrNotReady, "table %s is unavailable until the compactor has converted its files for Iceberg: %d%% done, %s left; try again later",
+		c.Name, 100*done/total, human.Count(pending, "file"))
+}
