@@ -269,6 +269,7 @@ func (r *rig) forgetTables() {
 		`DROP TABLE tables`, `DROP TABLE tables_state`, `DROP TABLE rule_groups`, `DROP TABLE rule_groups_state`, `DROP TABLE rule_checkpoints`,
 		`DROP TABLE leases`, `DROP TABLE bucket`, `DROP TABLE tombstones`, `DROP TABLE tombstones_state`, `DROP TABLE suspects`, `DROP TABLE quarantine`, `DROP TABLE access`, `DROP TABLE access_state`, `DROP TABLE usage`,
 		`DROP TABLE label_fields`, `DROP TABLE label_fields_state`, `ALTER TABLE files DROP COLUMN field_set`,
+		`DROP TABLE iceberg_tables`, `DROP TABLE iceberg_objects`,
 		`ALTER TABLE files DROP COLUMN clean`, `ALTER TABLE files DROP COLUMN sole`, `ALTER TABLE metadata DROP COLUMN long_metric`,
 		`DELETE FROM goose_db_version WHERE version_id > 1`,
 	} {

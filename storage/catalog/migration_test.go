@@ -18,6 +18,7 @@ var withoutCompactor = []string{
 	`DROP TABLE leases`, `DROP TABLE bucket`, `DROP TABLE access`, `DROP TABLE access_state`, `DROP TABLE usage`,
 	`DROP TABLE rule_groups`, `DROP TABLE rule_groups_state`, `DROP TABLE rule_checkpoints`,
 	`DROP TABLE label_fields`, `DROP TABLE label_fields_state`, `ALTER TABLE files DROP COLUMN field_set`,
+	`DROP TABLE iceberg_tables`, `DROP TABLE iceberg_objects`,
 	`ALTER TABLE tables DROP COLUMN long_metric`, `ALTER TABLE metadata DROP COLUMN long_metric`,
 	`DELETE FROM goose_db_version WHERE version_id > 2`,
 }

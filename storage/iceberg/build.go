@@ -38,7 +38,9 @@ type prepared struct {
 // unfinished is the error of a build that has used up its turn. The next build continues its work.
 type unfinished struct{ done, total int }
 
-func (u unfinished) Error() string { return fmt.Sprintf("%d of %d files are prepared", u.done, u.total) }
+func (u unfinished) Error() string {
+	return fmt.Sprintf("%d of %d files are prepared", u.done, u.total)
+}
 
 // builder builds one snapshot.
 type builder struct {

@@ -148,11 +148,11 @@ func readData(t testing.TB, f iceberg.DataFile, content []byte, schema *iceberg.
 		t.Errorf("%s has times from %d to %d, but its manifest says %d to %d", f.FilePath(), minT, maxT, lower, upper)
 	}
 	for _, column := range file.Root().Columns() {
-		name, logical := column.Name(), column.Type().LogicalType()
+		name, kind := column.Name(), column.Type().String()
 		if field, ok := fields[column.ID()]; !strings.HasPrefix(name, "__") && (!ok || field.Name != name) {
 			t.Errorf("%s: column %s with ID %d is not in the schema", f.FilePath(), name, column.ID())
 		}
-		if logical != nil && logical.Timestamp != nil && (logical.Timestamp.Unit.Micros == nil || !logical.Timestamp.IsAdjustedToUTC) {
+		if strings.HasPrefix(kind, "TIMESTAMP") && kind != parquet.Timestamp(parquet.Microsecond).Type().String() {
 			t.Errorf("%s: column %s is not in microseconds and UTC", f.FilePath(), name)
 		}
 	}
