@@ -202,14 +202,29 @@ func TestInteropIceberg(t *testing.T) {
 				n.operator.mustDo("POST", "/api/v1/admin/tenants", "application/json", `{"name": "`+tenant+`", "settings": {"iceberg": true}}`)
 			}
 		}
-		n.operator.withHeader("X-Scope-OrgID", "a.b").mustDo("POST", "/write", "text/plain", "up value=1")
+		var lines strings.Builder // 1,100 label names, of which 100 get no column.
+		for i := range 44 {
+			lines.WriteString("wide")
+			for j := range 25 {
+				fmt.Fprintf(&lines, ",l%d=v", 25*i+j)
+			}
+			lines.WriteString(" value=1\n")
+		}
+		n.operator.withHeader("X-Scope-OrgID", "a.b").mustDo("POST", "/write", "text/plain", lines.String())
 		n.operator.mustDo("POST", "/-/flush", "", "")
 		token, _ := n.newToken(`default","a.b`, `"read"`)
 		e.connect(t, n.address, token, "")
+		for engine, table := range map[string]string{"spark": "herringbone.`a.b`.samples", "duckdb": `herringbone."a.b".samples`} {
+			if rows := e.call(t, engine, "SELECT * FROM "+table); len(rows) != 44 {
+				t.Errorf("%s returns %d rows with all columns", engine, len(rows))
+			}
+		}
 		for want, results := range map[string][][][]any{
 			"0 ; ": {e.call(t, "spark", "SELECT count(*) FROM samples"), e.call(t, "duckdb", "SELECT count(*) FROM samples")},
-			"1 ; ": {
-				e.call(t, "spark", "SELECT sum(value) FROM herringbone.`a.b`.samples"), e.call(t, "duckdb", `SELECT sum(value) FROM herringbone."a.b".samples`),
+			"100 ; ": {
+				e.call(t, "spark", "SELECT sum(cardinality(__labels__)) FROM herringbone.`a.b`.samples"),
+				e.call(t, "duckdb", `SELECT sum(cardinality(__labels__)) FROM herringbone."a.b".samples`),
+				e.call(t, "pyiceberg_mapped", "a.b", "samples"),
 			},
 			"samples ; ": {e.call(t, "duckdb", "SELECT DISTINCT name FROM (SHOW ALL TABLES)")},
 		} {
@@ -218,9 +233,6 @@ func TestInteropIceberg(t *testing.T) {
 					t.Errorf("got %s, want %s", got, want)
 				}
 			}
-		}
-		if got := rowsText(e.call(t, "pyiceberg", "a.b", "samples", "true", "value")); !strings.HasPrefix(got, "1 1 ") {
-			t.Errorf("PyIceberg returns %s", got)
 		}
 	})
 }

@@ -148,7 +148,6 @@ func TestIcebergTables(t *testing.T) {
 		}
 		runCommand(t, true, append(recovery.command, "--config.file="+h.config)...)
 		h.startReady()
-		h.post("/-/expire")
 		h.post("/-/compact")
 		h.compareSamples(h.loadTable("default", "samples").read(t))
 		h.process.stop()

@@ -10,7 +10,7 @@ import (
 )
 
 // windowRows is about how many samples of one series are read at a time.
-const windowRows = 1 << 20
+const windowRows = 1 << 18
 
 // hiddenSamples returns the rows of a sample file that SQL does not show: staleness markers, rows under tombstones, and
 // rows that one of the later files overwrites. An earlier file can win only against a marker, which is hidden anyway.

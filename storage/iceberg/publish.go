@@ -36,10 +36,15 @@ func (s *Service) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		pause, wake := requestInterval, s.wake
 		all := time.Since(checked) >= checkInterval
-		if err := p.round(ctx, all); err != nil && ctx.Err() == nil {
+		switch err := p.round(ctx, all); {
+		case err == nil:
+			if retry.Succeeded(); all {
+				checked = time.Now()
+			}
+		case ctx.Err() != nil, errors.Is(err, catalog.ErrUnavailable): // The catalog reports its own outages.
+			wake = nil
+		default:
 			pause, wake = retry.Failed(err), nil
-		} else if retry.Succeeded(); all {
-			checked = time.Now()
 		}
 		select {
 		case <-ctx.Done():

@@ -69,6 +69,10 @@ class Engines:
         sums = [sum(v for v in rows[c].to_pylist() if v is not None) for c in columns]
         return [[rows.num_rows, *sums, sum(t // 1000 % 86_400_000 for t in rows["time"].cast("int64").to_pylist())]]
 
+    def pyiceberg_mapped(self, namespace, table):
+        """Reads all columns, and returns the number of labels in the map."""
+        return [[sum(len(labels) for labels in self.catalog.load_table((namespace, table)).scan().to_arrow()["__labels__"].to_pylist())]]
+
 
 def encode(value):
     return int(value.timestamp() * 1000) if isinstance(value, datetime.datetime) else float(value)
