@@ -104,6 +104,14 @@ postgres:
     # applies.
     max_connections_per_tenant: 0
 
+# Iceberg tables, for Spark, Trino and other query engines. They are enabled per tenant, with
+# the tenant setting `iceberg`. Changes require a restart.
+iceberg:
+    # How long the files of a snapshot are protected from garbage collection after the table has
+    # changed. Set it longer than your longest job, and to the same value on all nodes. A longer
+    # hold needs more storage. Must be at least 1m.
+    hold: 6h
+
 # Limits for incoming write requests, and HA deduplication. Unlike the block of the same name in
 # prometheus.yml, this block configures receiving. To send samples, use the `forward` block.
 remote_write:
