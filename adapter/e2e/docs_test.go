@@ -517,7 +517,7 @@ const (
 func (h *handbook) checkMetrics(t *testing.T) {
 	t.Helper()
 	h.checkDocumented(func(name string) bool {
-		return !strings.HasPrefix(name, objectMetrics) && !strings.HasPrefix(name, forwardMetrics)
+		return !strings.HasPrefix(name, objectMetrics) && !strings.HasPrefix(name, forwardMetrics) && name != snapshotAge
 	})
 }
 

@@ -21,7 +21,11 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-const icebergNamespaces = "/v1/iceberg/v1/namespaces"
+const (
+	icebergNamespaces = "/v1/iceberg/v1/namespaces"
+	// snapshotAge exists only while there is an Iceberg table.
+	snapshotAge = "herringbone_iceberg_snapshot_age_seconds"
+)
 
 // loadedTable is the response to loading an Iceberg table.
 type loadedTable struct {
@@ -118,14 +122,14 @@ func (n *runningNode) compareTables() {
 // TestIcebergTables reads the catalog, the manifests and all files as an engine does, and compares the rows with SQL.
 func TestIcebergTables(t *testing.T) {
 	t.Parallel()
-	h := newIcebergHistory(t, "sql: {timeout: 2m}\n")
+	h := newIcebergHistory(t, "")
 	first := h.loadTable("default", "samples")
 	rows := first.read(t).Rows
 	h.run(h.compareTables)
 	if again := first.read(t).Rows; !cmp.Equal(rows, again) {
 		t.Errorf("a replaced snapshot has changed from %d rows to %d", len(rows), len(again))
 	}
-	if _, err := h.metricValue(`herringbone_iceberg_snapshot_age_seconds{table="samples",tenant="default"}`); err != nil {
+	if _, err := h.metricValue(snapshotAge + `{table="samples",tenant="default"}`); err != nil {
 		t.Error(err)
 	}
 

@@ -211,6 +211,7 @@ func (h *handbook) checkRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	names = append(names, snapshotAge)
 	rules := alertRules(t)
 	for _, r := range rules {
 		names = append(names, r.Record)

@@ -226,6 +226,7 @@ func TestAllTables(t *testing.T) {
 	for _, table := range tables {
 		want = append(want, table.name)
 	}
+	want = append(want, "iceberg_tables", "iceberg_objects") // They are derived data, and not copied.
 	slices.Sort(want)
 	d := place{path: filepath.Join(t.TempDir(), "catalog.db")}.open(t)
 	var got []string

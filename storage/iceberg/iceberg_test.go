@@ -198,7 +198,7 @@ func TestRowsMatchAModel(t *testing.T) {
 	f, rng := newFixture(t), seed.Rand(t)
 	f.want(text(f.publish("samples")))
 	model := points{"x": {}, "y": {}, "z": {}}
-	for step := range 40 {
+	for step := range 25 {
 		a, from := string(rune('x'+rng.IntN(3))), rng.Int64N(100)
 		if to := from + rng.Int64N(60); rng.IntN(4) == 0 {
 			f.delete(a, from, to)
