@@ -147,6 +147,7 @@ func (s *Store) flushUrgent() bool {
 func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, spellings map[string]string, counted *samplesByDay) (*catalog.File, error) {
 	o := block.LevelOptions(0).ForSeries(len(p.series))
 	o.Labels, o.Spellings, o.Writer = labelNames(p.series), spellings, s.opts.Node
+	o.CatalogVersion = s.catalog.Snapshot().Version()
 	var fieldSet int64
 	if s.Iceberg(t) {
 		fields, err := s.catalog.Snapshot().Fields(t).Register(ctx, s.catalog, t, o.Labels)

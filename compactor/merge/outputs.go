@@ -114,7 +114,7 @@ func spellings(from []*source) map[string]string {
 			continue // Its rows can be read all the same.
 		}
 		for i, label := range layout.Labels {
-			if layout.Columns[i] != label {
+			if layout.Columns[i] != label && !layout.Iceberg { // Iceberg-compatible files rename columns for other reasons too.
 				found[strings.ToLower(label)] = ""
 			}
 		}

@@ -120,6 +120,9 @@ func (w *fileWriter) fileMetaData(indexSize int) *format.FileMetaData {
 	number("series", w.meta.Series)
 	number("index_offset", w.meta.Tail)
 	number("index_length", int64(indexSize))
+	if w.opts.CatalogVersion > 0 {
+		number("catalog_version", w.opts.CatalogVersion)
+	}
 	if w.resolution > 0 {
 		number("resolution", w.resolution)
 	}

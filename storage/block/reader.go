@@ -335,6 +335,8 @@ type Examined struct {
 	Sequence int64  // Commit sequence; 0 where it was not known yet, as in flushed files.
 	Writer   string // "" for exemplars.
 	Iceberg  bool   // The file is Iceberg-compatible.
+	// CatalogVersion is Options.CatalogVersion.
+	CatalogVersion int64
 }
 
 // Examine reads a whole file of which no catalog knows anything: of samples, aggregates or
@@ -366,6 +368,9 @@ func Examine(r io.ReaderAt, size int64, name string) (Examined, error) {
 	if samples {
 		e.Writer, e.Level, e.Sequence = says["writer"], int(number("level")), number("sequence")
 		e.Tail, e.MinT, e.MaxT = number("index_offset"), number("min_time"), number("max_time")
+	}
+	if _, ok := says["catalog_version"]; ok {
+		e.CatalogVersion = number("catalog_version")
 	}
 	if err == nil && (e.Tail < 0 || e.Tail > size) {
 		err = encoding.Corrupt(name, size, fmt.Sprintf("footer: invalid series index offset %d", e.Tail))

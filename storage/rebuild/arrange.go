@@ -54,7 +54,7 @@ func (w *rebuilder) follow(ctx context.Context) error {
 		f.forgotten = purged > f.after+1
 		for _, g := range known {
 			// Unless commits were lost, a file that is so old is probably from an interrupted flush.
-			if f.precedes(g) && (g.Level == 0 || f.forgotten && w.Lost.IsZero() && s.Has(g)) {
+			if f.precedes(g) && (flushed(g) || f.forgotten && w.Lost.IsZero() && s.Has(g)) {
 				f.placeBefore(g.Seq)
 			}
 		}
@@ -91,6 +91,13 @@ func (w *rebuilder) follow(ctx context.Context) error {
 	return nil
 }
 
+// flushed reports whether a flush wrote g, so that its ID shows when its samples were written. The compactor also writes
+// level-0 files, with new IDs: it cleans them, which sets Clean, and converts them, which keeps Created.
+func flushed(g *catalog.File) bool {
+	id, err := ulid.ParseStrict(g.ID)
+	return g.Level == 0 && g.Clean == 0 && (err != nil || g.Created >= ulid.Time(id.Time()).UnixMilli())
+}
+
 // mayOverlap reports whether two files may hold samples of the same series and time.
 func (f *foundFile) mayOverlap(g *catalog.File) bool {
 	return g.Tenant == f.Tenant && g.MinT <= f.MaxT && g.MaxT >= f.MinT
@@ -98,7 +105,7 @@ func (f *foundFile) mayOverlap(g *catalog.File) bool {
 
 // precedes reports whether g may hold overwrites of f's samples.
 func (f *foundFile) precedes(g *catalog.File) bool {
-	return g.ID > f.ID && f.mayOverlap(g) && (g.Level == 0 || g.Seq > f.after)
+	return g.ID > f.ID && f.mayOverlap(g) && (flushed(g) || g.Seq > f.after)
 }
 
 func (f *foundFile) placeBefore(seq int64) { f.Seq = max(1, min(f.Seq, seq-1)) }
@@ -110,9 +117,9 @@ func (w *rebuilder) unordered(f *foundFile, g *catalog.File) bool {
 	}
 	under := cmp.Or(cmp.Compare(f.Seq, g.Seq), cmp.Compare(f.ID, g.ID)) < 0
 	switch {
-	case g.Level > 0 && g.ID > f.ID && (w.Incomplete() || f.forgotten && f.precedes(g)):
+	case !flushed(g) && g.ID > f.ID && (w.Incomplete() || f.forgotten && f.precedes(g)):
 		return true // Nothing shows which flushes g combines.
-	case g.Level == 0 && f.precedes(g):
+	case flushed(g) && f.precedes(g):
 		return !under
 	default:
 		// g may hold earlier writes. With SQLite, a file that was followed by a committed flush or

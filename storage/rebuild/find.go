@@ -25,6 +25,7 @@ type foundFile struct {
 	catalog.File
 	short    bool  // Partition is only the beginning of the key.
 	sequence int64 // That it tells itself.
+	version  int64 // Of the catalog when it was flushed, or 0.
 	replaced bool  // A later file is taken to have replaced it.
 	// after is the highest catalog version that is known to precede the file.
 	after int64
@@ -174,7 +175,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 	}
 	f.Size, f.SHA256, f.Tail, f.TailCRC = e.Size, e.SHA256, e.Size-e.Tail, e.TailCRC
 	f.Rows, f.Series, f.MinT, f.MaxT, f.MinName, f.MaxName = e.Rows, e.Series, e.MinT, e.MaxT, e.MinName, e.MaxName
-	f.Writer, f.sequence, f.iceberg = e.Writer, e.Sequence, e.Iceberg
+	f.Writer, f.sequence, f.version, f.iceberg = e.Writer, e.Sequence, e.CatalogVersion, e.Iceberg
 	if f.Kind == catalog.Exemplars {
 		return f.Validate()
 	}

@@ -104,20 +104,20 @@ func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) erro
 // sequenceGap is how many flushed files can be ordered between the sequence numbers of two compacted files.
 const sequenceGap = 1 << 12
 
-// guessOrder numbers files of which only the compacted ones tell when they were written: a
-// flushed one is later than those that were compacted before it.
+// guessOrder assigns sequence numbers. Only compacted files record theirs. A flushed file follows the catalog version
+// that it records, and all files that were written before it.
 func (w *rebuilder) guessOrder() {
-	compacted, flushed := int64(0), int64(0)
+	var latest, flushes int64
 	for _, f := range w.found {
+		if known := max(f.sequence, f.version); known > latest {
+			latest, flushes = known, 0
+		}
 		if f.compacted() {
 			f.Seq = max(1, f.sequence*sequenceGap)
-			if f.sequence > compacted {
-				compacted, flushed = f.sequence, 0
-			}
 			continue
 		}
-		flushed = min(flushed+1, sequenceGap-1)
-		f.Seq = compacted*sequenceGap + flushed
+		flushes = min(flushes+1, sequenceGap-1)
+		f.Seq = latest*sequenceGap + flushes
 	}
 	// Nothing shows that these downsampled files are up to date. As the oldest files, they give way to
 	// their raw samples in PromQL, and the compactor generates them again.

@@ -1,9 +1,15 @@
 package rebuild
 
 import (
+	"io"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/block"
+	"herringbone/storage/catalog"
 )
 
 func TestInferOnlyCopies(t *testing.T) {
@@ -73,5 +79,44 @@ func TestInferOnlyCopies(t *testing.T) {
 				t.Errorf("only copies %q, want %q; uncertain files %q, want %q; kept: %t", only, wantOnly, uncertain, wantUncertain, report.Kept)
 			}
 		})
+	}
+}
+
+// flush writes a level-0 file that records a catalog version.
+func (r *rig) flush(minute int, version int64) string {
+	r.t.Helper()
+	return r.put(catalog.Samples, "k=1", 0, minute, func(w io.Writer) error {
+		b, err := block.NewWriter(w, block.Options{CatalogVersion: version})
+		if err != nil {
+			return err
+		}
+		if err := b.Append(labels.FromStrings("__name__", "a", "job", "x"), some(5)); err != nil {
+			return err
+		}
+		_, err = b.Close()
+		return err
+	})
+}
+
+// A file that was converted after a flush keeps its place before that flush.
+func TestFlushFollowsConvertedFile(t *testing.T) {
+	r := newRig(t)
+	overwrite, converted := r.flush(1, 7), r.samples("k=1", 0, 2, 7, 5, "a")
+	if _, _, files := r.run(); !slices.Equal(names(files), []string{converted, overwrite}) {
+		t.Errorf("order of writes: %q", names(files))
+	}
+}
+
+// The same applies to a flush that was committed after the conversion and the snapshot.
+func TestUnlistedFlushFollowsConvertedFile(t *testing.T) {
+	h, first := newHistory(t, false)
+	h.must(h.bucket.Delete(t.Context(), first.Name))
+	overwrite, converted := h.flush(1, 1), first
+	converted.ID, converted.Name = id(2), h.samples("k=1", 0, 2, first.Seq, 5, "a")
+	h.edit(catalog.Edit{Token: "convert", Add: []catalog.File{converted}, Remove: []string{first.ID}})
+	h.must(h.owner.Save(t.Context()))
+	_, c, _ := h.run()
+	if files := c.Snapshot().Files("t", catalog.Samples, first.MinT, first.MaxT); len(files) != 2 || files[1].Name != overwrite {
+		t.Errorf("order of writes: %v", files)
 	}
 }
