@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"math"
 	"slices"
 
@@ -18,12 +17,17 @@ import (
 )
 
 // span is a raw sample or a downsampled interval: count samples between two times.
-type span struct{ first, last, count int64 }
+type span struct {
+	first, last, count int64
+	sum                float64
+}
 
 // coverage says which of a file's samples other files hold as well.
 type coverage struct {
 	raw    bool // Some exist as raw samples.
 	unique bool // Some exist in no other file.
+	// differs is set if a finer resolution has other values for an interval. That interval counts as unique.
+	differs bool
 }
 
 // part is one series in one open file.
@@ -101,29 +105,54 @@ func (w *rebuilder) coverageOf(ctx context.Context, f *foundFile, others []*foun
 		}
 		for kind, spans := range byKind {
 			slices.SortFunc(spans, func(a, b span) int { return cmp.Compare(a.first, b.first) })
-			byKind[kind] = slices.Compact(spans)
+			byKind[kind] = slices.CompactFunc(spans, func(a, b span) bool { return a.first == b.first })
 		}
-		kinds := slices.Collect(maps.Values(byKind))
 		spans, err := own.spans()
 		for _, s := range spans {
-			if s.coveredBy(byKind[catalog.Samples]) {
-				c.raw = true
-			} else if !slices.ContainsFunc(kinds, s.coveredBy) {
-				c.unique = true
-			}
+			c.add(s, f.Kind.Resolution(), byKind)
 		}
 		return errors.Join(err, ctx.Err())
 	})
 	return c, err
 }
 
-// coveredBy reports whether others, which are sorted, hold at least as many samples in the time range of s.
-func (s span) coveredBy(others []span) bool {
+// add looks for a span of the given resolution among sorted spans.
+func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span) {
+	// Raw samples with other values, or more of them, were written later.
+	if raw := s.total(byKind[catalog.Samples]); raw.count >= s.count && raw.first == s.first && raw.last == s.last {
+		c.raw = true
+		return
+	}
+	differs := false
+	for kind, spans := range byKind {
+		other, t := kind.Resolution(), s.total(spans)
+		switch {
+		case other == 0 || t.count == 0:
+		case resolution == 0 || resolution < other:
+			return // A replaced file, whose samples have been downsampled.
+		case resolution%other != 0:
+		case t.first != s.first || t.last != s.last || t.count != s.count || math.Abs(t.sum-s.sum) > sumTolerance*max(math.Abs(s.sum), 1):
+			differs = true
+		default:
+			return
+		}
+	}
+	c.unique, c.differs = true, c.differs || differs
+}
+
+// sumTolerance allows for adding the same values in another order.
+const sumTolerance = 1e-6
+
+// total combines those of others, which are sorted, that overlap the time range of s.
+func (s span) total(others []span) (t span) {
 	i, _ := slices.BinarySearchFunc(others, s.first, func(o span, t int64) int { return cmp.Compare(o.last, t) })
 	for ; i < len(others) && others[i].first <= s.last; i++ {
-		s.count -= others[i].count
+		if t.count == 0 {
+			t.first = others[i].first
+		}
+		t.last, t.count, t.sum = others[i].last, t.count+others[i].count, t.sum+others[i].sum
 	}
-	return s.count <= 0
+	return t
 }
 
 // spans reads the samples or intervals of the series, without staleness markers.
@@ -133,7 +162,7 @@ func (p part) spans() (spans []span, err error) {
 		err = p.file.Aggregates.Read(p.ref, math.MinInt64, math.MaxInt64, &b)
 		for i, n := range b.Counts {
 			if n > 0 {
-				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n})
+				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n, b.Sums[i]})
 			}
 		}
 		return spans, err
@@ -142,7 +171,7 @@ func (p part) spans() (spans []span, err error) {
 	err = p.file.samples.Read(p.ref, &s)
 	for i, t := range s.Times {
 		if !value.IsStaleNaN(s.Values[i]) {
-			spans = append(spans, span{t, t, 1})
+			spans = append(spans, span{t, t, 1, s.Values[i]})
 		}
 	}
 	return spans, err

@@ -79,10 +79,15 @@ func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) erro
 		if err != nil {
 			return err
 		}
-		if f.SamplesDropped = c.unique; c.unique {
-			originals = append(originals, f)
+		if !c.unique {
+			// The compactor updates a downsampled file only if its originals cover the same period. Otherwise it would add a second one.
+			f.replaced = !slices.ContainsFunc(originals, func(o *foundFile) bool { return o.Day <= f.Day && o.Day+int64(o.Days) >= f.Day+int64(f.Days) })
+			continue
 		}
-		if c.unique && c.raw {
+		f.SamplesDropped, originals = true, append(originals, f)
+		if c.differs {
+			w.Uncertain = append(w.Uncertain, f.Name+" was added as the only copy of its data, but a file with a finer resolution has other values")
+		} else if c.raw {
 			w.Uncertain = append(w.Uncertain, f.Name+" was added as the only copy of its data, but some of its raw samples exist")
 		}
 	}

@@ -29,6 +29,13 @@ func TestInferOnlyCopies(t *testing.T) {
 			r.downsampled("k=1", coarse, 2, 1000, "a", "b")
 			return []string{r.downsampled("k=1", fine, 1, 1000, "a", "b")}, nil
 		},
+		"a finer file is outdated": func(r *rig) (_, _ []string) {
+			outdated, newer := r.downsampled("k=1", fine, 1, 1001, "a"), r.downsampled("k=1", coarse, 2, 1000, "a")
+			return []string{outdated, newer}, []string{newer}
+		},
+		"a finer resolution does not divide the coarser": func(r *rig) (_, _ []string) {
+			return []string{r.downsampled("k=1", 2*fine, 1, 2000, "a"), r.downsampled("k=1", 3*fine, 2, 2000, "a")}, nil
+		},
 		"most series were sent again": func(r *rig) (_, _ []string) {
 			only := []string{r.downsampled("k=1", fine, 1, 1000, "a", "b", "c")}
 			r.samples("k=1", 0, 2, 0, 1000, "a", "b")
@@ -118,5 +125,14 @@ func TestUnlistedFlushFollowsConvertedFile(t *testing.T) {
 	_, c, _ := h.run()
 	if files := c.Snapshot().Files("t", catalog.Samples, first.MinT, first.MaxT); len(files) != 2 || files[1].Name != overwrite {
 		t.Errorf("order of writes: %v", files)
+	}
+}
+
+// Raw samples at other timestamps do not make an interval redundant, however many there are.
+func TestCoverageNeedsTheSameTimestamps(t *testing.T) {
+	var c coverage
+	c.add(span{10, 20, 2, 2}, 300_000, map[catalog.Kind][]span{catalog.Samples: {{11, 11, 1, 1}, {12, 12, 1, 1}, {13, 13, 1, 1}}})
+	if want := (coverage{unique: true}); c != want {
+		t.Errorf("coverage %+v, want %+v", c, want)
 	}
 }
