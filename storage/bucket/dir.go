@@ -65,7 +65,9 @@ func (d *Directory) path(name string) string { return filepath.Join(d.root, file
 func (d *Directory) makeParent(name string) error {
 	dir := d.path(path.Dir(name))
 	if _, ok := d.made.Load(dir); ok {
-		return nil
+		if _, err := d.files.Stat(dir); !missing(err) { // An administrator may have removed it.
+			return nil
+		}
 	}
 	if err := fsys.MkdirAll(d.files, dir); err != nil {
 		return err

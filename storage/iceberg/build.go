@@ -53,12 +53,15 @@ type builder struct {
 
 // build publishes a snapshot and returns the name of its metadata object. Even after an error, the catalog records the
 // objects that were written, so that they are either reused or deleted.
-func (s *Service) build(ctx context.Context, c *contents) (metadata string, err error) {
+func (s *Service) build(ctx context.Context, c *contents, previous catalog.IcebergTable) (metadata string, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
+	if err := s.dropIfLost(ctx, previous); err != nil {
+		return "", err
+	}
 	b := &builder{Service: s, contents: c, staged: map[string]string{}}
 	if b.known, err = s.opts.Catalog.IcebergObjects(ctx, c.id()); err != nil {
 		return "", err

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -43,6 +44,7 @@ var marker = math.Float64frombits(value.StaleNaN)
 type fixture struct {
 	*compacttest.Rig
 	t           *testing.T
+	dir         string
 	service     *Service
 	publisher   *publisher
 	disabled    bool
@@ -51,7 +53,8 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{t: t, Rig: compacttest.New(t, fsys.OS, filepath.Join(compacttest.Scratch(t), "objects"))}
+	dir := filepath.Join(compacttest.Scratch(t), "objects")
+	f := &fixture{t: t, dir: dir, Rig: compacttest.New(t, fsys.OS, dir)}
 	f.start()
 	return f
 }
@@ -322,6 +325,25 @@ func TestCorruptFileIsReported(t *testing.T) {
 	if row, err := f.Catalog.IcebergTable(t.Context(), f.table("samples").id()); err != nil || row.Metadata != "" || !strings.Contains(row.Status, file.Name) {
 		t.Errorf("%+v, %v", row, err)
 	}
+}
+
+func TestQuarantinedFileFailsTheLoad(t *testing.T) {
+	f := newFixture(t)
+	file := f.add(points{"x": {1: 1}}, 0)
+	f.publish("samples")
+	f.must(f.Catalog.Quarantine(t.Context(), file.ID, "checksum mismatch"))
+	if _, err := f.service.Load(t.Context(), f.table("samples")); !errors.Is(err, series.ErrCorrupt) || !strings.Contains(err.Error(), file.Name) {
+		t.Errorf("got %v, want an error that names %s", err, file.Name)
+	}
+}
+
+func TestRemovedDirectoryIsPublishedAgain(t *testing.T) {
+	f := newFixture(t)
+	f.add(points{"x": {1: 1, 2: marker}}, 0)
+	f.publish("samples")
+	f.must(os.RemoveAll(filepath.Join(f.dir, "default", "iceberg")))
+	f.add(points{"x": {100: 1}}, 0)
+	f.want(text(f.publish("samples")), "x 1", "x 100")
 }
 
 func TestOnlyObjectsOfSnapshotsAreOpened(t *testing.T) {

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -51,6 +53,9 @@ func (s *Service) Load(ctx context.Context, t Table) (Snapshot, error) {
 		if now == nil || now.catalog != at {
 			now = newContents(t, at, salt)
 		}
+		if err := s.checkIntact(ctx, now); err != nil {
+			return Snapshot{}, err
+		}
 		if row.Fingerprint == now.fingerprint || row.Metadata != "" && row.Metadata != first && row.Version >= version {
 			snapshot, err := s.read(ctx, row.Metadata)
 			if !errors.Is(err, bucket.ErrNotFound) {
@@ -80,6 +85,32 @@ func (s *Service) Load(ctx context.Context, t Table) (Snapshot, error) {
 		case <-time.After(pause):
 		}
 	}
+}
+
+// checkIntact fails if a file of the table is quarantined. Engines need not verify checksums, and would return wrong values.
+func (s *Service) checkIntact(ctx context.Context, c *contents) error {
+	quarantined, err := s.opts.Catalog.Quarantined(ctx)
+	for _, q := range quarantined {
+		if slices.ContainsFunc(c.files, func(f *catalog.File) bool { return f.ID == q.ID }) {
+			return series.Errorf(series.ErrCorrupt, "table %s is unavailable because file %s is corrupt; restore the file from a backup, or delete its data", c.Name, q.Name)
+		}
+	}
+	return err
+}
+
+// dropIfLost drops a table whose metadata object is missing, so that its other objects are not reused.
+func (s *Service) dropIfLost(ctx context.Context, row catalog.IcebergTable) error {
+	if row.Metadata == "" {
+		return nil
+	}
+	o, err := s.opts.Bucket.Open(ctx, row.Metadata)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return s.opts.Catalog.DropIcebergTable(ctx, row.ID)
+	}
+	if err != nil {
+		return err
+	}
+	return o.Close()
 }
 
 func (s *Service) read(ctx context.Context, name string) (Snapshot, error) {

@@ -145,7 +145,7 @@ func (p *publisher) update(ctx context.Context, t Table, row catalog.IcebergTabl
 	if began.Before(a.next) {
 		return nil
 	}
-	metadata, err := p.build(ctx, c)
+	metadata, err := p.build(ctx, c, row)
 	switch {
 	case err == nil:
 		a.retry.Succeeded()
