@@ -128,8 +128,8 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 		other, t := kind.Resolution(), s.total(spans)
 		switch {
 		case other == 0 || t.count == 0:
-		case resolution == 0 || resolution < other:
-			return // A replaced file, whose samples have been downsampled.
+		case resolution <= other:
+			return // A replaced file, whose samples have been downsampled or merged.
 		case resolution%other != 0:
 		case t.first != s.first || t.last != s.last || t.count != s.count || math.Abs(t.sum-s.sum) > sumTolerance*max(math.Abs(s.sum), 1):
 			differs = true
