@@ -43,6 +43,7 @@ func fleetCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Co
 	c.Flag("rounds", "Number of timed dashboard loads and alert evaluations. Each load is for a different host.").Default("15").IntVar(&o.Rounds)
 	c.Flag("settle", "Time allowed for flushes and compactions after the load, included in the measurements.").Default("60s").DurationVar(&o.Settle)
 	o.flags(c, false)
+	c.Flag("iceberg", "Also measure Herringbone with Iceberg-compatible files.").BoolVar(&o.Iceberg)
 	c.Flag("root", "Directory in which to keep data and logs. By default, they are temporary.").StringVar(&o.Root)
 	runFlags(c, &o.Timeout, &o.JSON)
 	return c, func(ctx context.Context) error { return runFleet(ctx, o, os.Stdout) }

@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
+	"time"
 
 	"github.com/alecthomas/kingpin/v2"
 
@@ -18,7 +21,10 @@ type serverOptions struct {
 	Prometheus, VictoriaMetrics string // Skipped if empty or not found.
 	Baseline                    string // Skipped if empty.
 	Adapter                     string
+	Iceberg                     bool // Adds a second Adapter, with Iceberg enabled.
 }
+
+const icebergServer = "iceberg"
 
 func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
 	if prometheus {
@@ -43,6 +49,11 @@ func (o serverOptions) peers(out io.Writer) (peers []workload.Peer, err error) {
 		p.Name = "baseline"
 		peers = append(peers, p)
 	}
+	if o.Iceberg {
+		p := workload.Herringbone(o.Adapter, "")
+		p.Name = icebergServer
+		peers = append(peers, p)
+	}
 	peers = append(peers, workload.Herringbone(o.Adapter, ""))
 	for _, p := range peers {
 		if _, err := exec.LookPath(p.Binary); err != nil {
@@ -61,6 +72,13 @@ func (o serverOptions) withServers(ctx context.Context, parent string, keep bool
 	return workload.WithServers(ctx, parent, keep, peers, func(servers []*workload.Server) error {
 		for _, s := range servers {
 			fmt.Fprintf(out, "%s: %s; %s\n", s.Peer.Name, s.Version, s.Peer.Sync)
+			if s.Peer.Name != icebergServer {
+				continue
+			}
+			setting := strings.NewReader(`{"settings": {"iceberg": true}}`)
+			if err := workload.Fetch(ctx, workload.NewClient(1, time.Minute), http.MethodPatch, s.Base+"/api/v1/admin/tenants/default", setting, io.Discard); err != nil {
+				return fmt.Errorf("enable Iceberg: %w", err)
+			}
 		}
 		if keep {
 			fmt.Fprintf(out, "files are in %s\n", filepath.Dir(servers[0].Dir))
