@@ -16,10 +16,11 @@ import (
 	"herringbone/storage/series"
 )
 
-// span is a raw sample or a downsampled interval: count samples between two times.
+// span is a raw sample or a downsampled interval: count samples between two times. Only intervals have values.
 type span struct {
 	first, last, count int64
-	sum                float64
+	sum, lastValue     float64
+	largest            float64 // Absolute value.
 }
 
 // coverage says which of a file's samples other files hold as well.
@@ -130,8 +131,7 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 		case other == 0 || t.count == 0:
 		case resolution <= other:
 			return // A replaced file, whose samples have been downsampled or merged.
-		case resolution%other != 0:
-		case t.first != s.first || t.last != s.last || t.count != s.count || math.Abs(t.sum-s.sum) > sumTolerance*max(math.Abs(s.sum), 1):
+		case !s.equals(t):
 			differs = true
 		default:
 			return
@@ -140,8 +140,12 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 	c.unique, c.differs = true, c.differs || differs
 }
 
-// sumTolerance allows for adding the same values in another order.
-const sumTolerance = 1e-6
+// equals allows for the rounding errors of adding the same values in another order.
+func (s span) equals(t span) bool {
+	const tolerance = 1e-12
+	return s.first == t.first && s.last == t.last && s.count == t.count && cmp.Compare(s.lastValue, t.lastValue) == 0 &&
+		(cmp.Compare(s.sum, t.sum) == 0 || math.Abs(s.sum-t.sum) <= tolerance*s.largest*float64(s.count))
+}
 
 // total combines those of others, which are sorted, that overlap the time range of s.
 func (s span) total(others []span) (t span) {
@@ -151,6 +155,7 @@ func (s span) total(others []span) (t span) {
 			t.first = others[i].first
 		}
 		t.last, t.count, t.sum = others[i].last, t.count+others[i].count, t.sum+others[i].sum
+		t.lastValue = others[i].lastValue
 	}
 	return t
 }
@@ -162,7 +167,7 @@ func (p part) spans() (spans []span, err error) {
 		err = p.file.Aggregates.Read(p.ref, math.MinInt64, math.MaxInt64, &b)
 		for i, n := range b.Counts {
 			if n > 0 {
-				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n, b.Sums[i]})
+				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n, b.Sums[i], b.Lasts[i], max(math.Abs(b.Mins[i]), math.Abs(b.Maxs[i]))})
 			}
 		}
 		return spans, err
@@ -171,7 +176,7 @@ func (p part) spans() (spans []span, err error) {
 	err = p.file.samples.Read(p.ref, &s)
 	for i, t := range s.Times {
 		if !value.IsStaleNaN(s.Values[i]) {
-			spans = append(spans, span{t, t, 1, s.Values[i]})
+			spans = append(spans, span{first: t, last: t, count: 1})
 		}
 	}
 	return spans, err

@@ -2,6 +2,7 @@ package rebuild
 
 import (
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -34,7 +35,8 @@ func TestInferOnlyCopies(t *testing.T) {
 			return []string{outdated, newer}, []string{newer}
 		},
 		"a finer resolution does not divide the coarser": func(r *rig) (_, _ []string) {
-			return []string{r.downsampled("k=1", 2*fine, 1, 2000, "a"), r.downsampled("k=1", 3*fine, 2, 2000, "a")}, nil
+			only := []string{r.downsampled("k=1", 2*fine, 1, 2000, "a"), r.downsampled("k=1", 3*fine, 2, 2000, "a")}
+			return only, only[1:]
 		},
 		"most series were sent again": func(r *rig) (_, _ []string) {
 			only := []string{r.downsampled("k=1", fine, 1, 1000, "a", "b", "c")}
@@ -131,8 +133,19 @@ func TestUnlistedFlushFollowsConvertedFile(t *testing.T) {
 // Raw samples at other timestamps do not make an interval redundant, however many there are.
 func TestCoverageNeedsTheSameTimestamps(t *testing.T) {
 	var c coverage
-	c.add(span{10, 20, 2, 2}, 300_000, map[catalog.Kind][]span{catalog.Samples: {{11, 11, 1, 1}, {12, 12, 1, 1}, {13, 13, 1, 1}}})
+	raw := []span{{first: 11, last: 11, count: 1}, {first: 12, last: 12, count: 1}, {first: 13, last: 13, count: 1}}
+	c.add(span{first: 10, last: 20, count: 2}, 300_000, map[catalog.Kind][]span{catalog.Samples: raw})
 	if want := (coverage{unique: true}); c != want {
 		t.Errorf("coverage %+v, want %+v", c, want)
+	}
+}
+
+func TestIntervalsDifferByTheirSums(t *testing.T) {
+	const sum = 17e9
+	s := span{count: 10, sum: sum, largest: sum / 10}
+	for other, want := range map[float64]bool{sum: true, math.Nextafter(sum, 0): true, sum + 1: false, math.NaN(): false} {
+		if got := s.equals(span{count: 10, sum: other}); got != want {
+			t.Errorf("sums %v and %v are equal: %t, want %t", sum, other, got, want)
+		}
 	}
 }
