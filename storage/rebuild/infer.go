@@ -106,23 +106,25 @@ func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) erro
 	return nil
 }
 
-// sequenceGap is how many flushed files can be ordered between the sequence numbers of two compacted files.
-const sequenceGap = 1 << 12
-
-// guessOrder assigns sequence numbers. Only compacted files record theirs. A flushed file follows the catalog version
-// that it records, and all files that were written before it.
+// guessOrder assigns sequence numbers. Only compacted files record theirs. A flushed file gets the lowest number that it
+// can have had. Higher numbers would be recorded by later compactions, and would mislead the next rebuild.
 func (w *rebuilder) guessOrder() {
-	var latest, flushes int64
+	var latest int64         // The highest catalog version that the files so far record.
+	var flushes []*foundFile // The flushed files so far whose numbers are higher.
 	for _, f := range w.found {
-		if known := max(f.sequence, f.version); known > latest {
-			latest, flushes = known, 0
-		}
+		latest = max(latest, f.sequence, f.version)
 		if f.compacted() {
-			f.Seq = max(1, f.sequence*sequenceGap)
+			f.Seq = max(1, f.sequence)
 			continue
 		}
-		flushes = min(flushes+1, sequenceGap-1)
-		f.Seq = latest*sequenceGap + flushes
+		f.Seq = latest + 1
+		flushes = slices.DeleteFunc(flushes, func(g *foundFile) bool { return g.Seq <= latest })
+		for _, g := range flushes {
+			if g.Kind == f.Kind && f.mayOverlap(&g.File) && f.MayShareSeries(&g.File) {
+				f.Seq = max(f.Seq, g.Seq+1)
+			}
+		}
+		flushes = append(flushes, f)
 	}
 	// Nothing shows that these downsampled files are up to date. As the oldest files, they give way to
 	// their raw samples in PromQL, and the compactor generates them again.

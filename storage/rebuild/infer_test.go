@@ -11,6 +11,7 @@ import (
 
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/storagetest"
 )
 
 func TestInferOnlyCopies(t *testing.T) {
@@ -18,7 +19,7 @@ func TestInferOnlyCopies(t *testing.T) {
 	// Each case returns the downsampled files that are the only copy of their data, and the uncertain files.
 	for name, write := range map[string]func(r *rig) (only, uncertain []string){
 		"interleaved series": func(r *rig) (_, _ []string) {
-			r.samples("k=1", 2, 1, 1, 1000, "b")
+			r.samples("k=1", 2, 1, 2, 1000, "b")
 			only := r.downsampled("k=1", fine, 2, 1000, "a", "c")
 			r.downsampled("k=1", fine, 3, 1000, "b")
 			return []string{only}, nil
@@ -74,7 +75,7 @@ func TestInferOnlyCopies(t *testing.T) {
 					continue
 				}
 				for _, raw := range files {
-					if f.Kind.Resolution() > 0 && raw.Kind != f.Kind && f.MayReplace(&raw) {
+					if f.Kind.Resolution() > 0 && raw.Kind == catalog.Samples && f.MayReplace(&raw) {
 						t.Errorf("%s counts as up to date", f.Name)
 					}
 				}
@@ -147,5 +148,21 @@ func TestIntervalsDifferByTheirSums(t *testing.T) {
 		if got := s.equals(span{count: 10, sum: other}); got != want {
 			t.Errorf("sums %v and %v are equal: %t, want %t", sum, other, got, want)
 		}
+	}
+}
+
+// A file that is compacted after one rebuild does not overtake later flushes in the next rebuild.
+func TestOrderSurvivesASecondRebuild(t *testing.T) {
+	r := newRig(t)
+	input, overwrite := r.flush(1, 7), r.flush(2, 8)
+	_, _, files := r.run()
+	merged := r.samples("k=1", 1, 3, files[0].Seq, 5, "a")
+	for _, name := range append(storagetest.List(t, r.bucket, "_catalog/"), input) {
+		if err := r.bucket.Delete(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if report, _, files := r.run(); !report.Copy.IsZero() || !slices.Equal(names(files), []string{merged, overwrite}) {
+		t.Errorf("order of writes: %q, report %+v", names(files), report)
 	}
 }

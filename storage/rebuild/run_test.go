@@ -173,11 +173,9 @@ func TestFilesAlone(t *testing.T) {
 
 	report, c, files := r.run()
 	want := append([]string{input, beside, merged}, late...)
-	if diff := cmp.Diff(want, names(files[:len(files)-1])); diff != "" {
+	ordinary := slices.DeleteFunc(slices.Clone(files), func(f catalog.File) bool { return f.Partition == "job=x,__name__="+long })
+	if diff := cmp.Diff(want, names(ordinary)); diff != "" {
 		t.Errorf("files in the order of writing (-want +got):\n%s", diff)
-	}
-	if last := files[len(files)-1]; last.Partition != "job=x,__name__="+long {
-		t.Errorf("a long partition key: %q", last.Partition)
 	}
 	if report.Added != 6 || report.Left != 1 || len(report.Damaged) != 1 || !report.Kept || !report.Copy.IsZero() {
 		t.Errorf("%+v", report)
