@@ -18,16 +18,15 @@ import (
 
 // span is a raw sample or a downsampled interval: count samples between two times. Only intervals have values.
 type span struct {
-	first, last, count int64
-	sum, lastValue     float64
-	largest            float64 // Absolute value.
+	first, last, count                   int64
+	firstValue, lastValue, min, max, sum float64
 }
 
 // coverage says which of a file's samples other files hold as well.
 type coverage struct {
 	raw    bool // Some exist as raw samples.
 	unique bool // Some exist in no other file.
-	// differs is set if a finer resolution has other values for an interval. That interval counts as unique.
+	// differs is set if a finer resolution has other values or boundaries for an interval. That interval counts as unique.
 	differs bool
 }
 
@@ -131,7 +130,7 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 		case other == 0 || t.count == 0:
 		case resolution <= other:
 			return // A replaced file, whose samples have been downsampled or merged.
-		case !s.equals(t):
+		case resolution%other != 0 || !s.equals(t):
 			differs = true
 		default:
 			return
@@ -142,20 +141,29 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 
 // equals allows for the rounding errors of adding the same values in another order.
 func (s span) equals(t span) bool {
-	const tolerance = 1e-12
-	return s.first == t.first && s.last == t.last && s.count == t.count && cmp.Compare(s.lastValue, t.lastValue) == 0 &&
-		(cmp.Compare(s.sum, t.sum) == 0 || math.Abs(s.sum-t.sum) <= tolerance*s.largest*float64(s.count))
+	same := func(a, b float64) bool { return cmp.Compare(a, b) == 0 } // NaN equals NaN.
+	rounding := 1e-12 * max(math.Abs(s.min), math.Abs(s.max)) * float64(s.count)
+	return s.first == t.first && s.last == t.last && s.count == t.count &&
+		same(s.firstValue, t.firstValue) && same(s.lastValue, t.lastValue) && same(s.min, t.min) && same(s.max, t.max) &&
+		(same(s.sum, t.sum) || math.Abs(s.sum-t.sum) <= rounding && !math.IsInf(rounding, 0))
 }
 
 // total combines those of others, which are sorted, that overlap the time range of s.
 func (s span) total(others []span) (t span) {
 	i, _ := slices.BinarySearchFunc(others, s.first, func(o span, t int64) int { return cmp.Compare(o.last, t) })
 	for ; i < len(others) && others[i].first <= s.last; i++ {
+		o := others[i]
 		if t.count == 0 {
-			t.first = others[i].first
+			t = o
+			continue
 		}
-		t.last, t.count, t.sum = others[i].last, t.count+others[i].count, t.sum+others[i].sum
-		t.lastValue = others[i].lastValue
+		t.last, t.lastValue, t.count, t.sum = o.last, o.lastValue, t.count+o.count, t.sum+o.sum
+		if o.min < t.min || math.IsNaN(t.min) { // Like PromQL, aggregates ignore NaN unless all values are NaN.
+			t.min = o.min
+		}
+		if o.max > t.max || math.IsNaN(t.max) {
+			t.max = o.max
+		}
 	}
 	return t
 }
@@ -167,7 +175,7 @@ func (p part) spans() (spans []span, err error) {
 		err = p.file.Aggregates.Read(p.ref, math.MinInt64, math.MaxInt64, &b)
 		for i, n := range b.Counts {
 			if n > 0 {
-				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n, b.Sums[i], b.Lasts[i], max(math.Abs(b.Mins[i]), math.Abs(b.Maxs[i]))})
+				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n, b.Firsts[i], b.Lasts[i], b.Mins[i], b.Maxs[i], b.Sums[i]})
 			}
 		}
 		return spans, err

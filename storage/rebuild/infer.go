@@ -120,7 +120,8 @@ func (w *rebuilder) guessOrder() {
 		f.Seq = latest + 1
 		flushes = slices.DeleteFunc(flushes, func(g *foundFile) bool { return g.Seq <= latest })
 		for _, g := range flushes {
-			if g.Kind == f.Kind && f.mayOverlap(&g.File) && f.MayShareSeries(&g.File) {
+			sameFlush := f.version > 0 && g.version > 0 && g.Partition != f.Partition // A commit would have raised the version.
+			if !sameFlush && g.Kind == f.Kind && f.mayOverlap(&g.File) && f.MayShareSeries(&g.File) {
 				f.Seq = max(f.Seq, g.Seq+1)
 			}
 		}

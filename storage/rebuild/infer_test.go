@@ -39,6 +39,10 @@ func TestInferOnlyCopies(t *testing.T) {
 			only := []string{r.downsampled("k=1", 2*fine, 1, 2000, "a"), r.downsampled("k=1", 3*fine, 2, 2000, "a")}
 			return only, only[1:]
 		},
+		"resolutions that do not divide have equal intervals": func(r *rig) (_, _ []string) {
+			only := []string{r.downsampled("k=1", 2*fine, 1, 1, "a"), r.downsampled("k=1", 3*fine, 2, 1, "a")}
+			return only, only[1:]
+		},
 		"most series were sent again": func(r *rig) (_, _ []string) {
 			only := []string{r.downsampled("k=1", fine, 1, 1000, "a", "b", "c")}
 			r.samples("k=1", 0, 2, 0, 1000, "a", "b")
@@ -143,9 +147,9 @@ func TestCoverageNeedsTheSameTimestamps(t *testing.T) {
 
 func TestIntervalsDifferByTheirSums(t *testing.T) {
 	const sum = 17e9
-	s := span{count: 10, sum: sum, largest: sum / 10}
+	s := span{count: 10, sum: sum, max: sum / 10}
 	for other, want := range map[float64]bool{sum: true, math.Nextafter(sum, 0): true, sum + 1: false, math.NaN(): false} {
-		if got := s.equals(span{count: 10, sum: other}); got != want {
+		if got := s.equals(span{count: 10, sum: other, max: s.max}); got != want {
 			t.Errorf("sums %v and %v are equal: %t, want %t", sum, other, got, want)
 		}
 	}
@@ -164,5 +168,12 @@ func TestOrderSurvivesASecondRebuild(t *testing.T) {
 	}
 	if report, _, files := r.run(); !report.Copy.IsZero() || !slices.Equal(names(files), []string{merged, overwrite}) {
 		t.Errorf("order of writes: %q, report %+v", names(files), report)
+	}
+}
+
+func TestInfinityDoesNotHideADifference(t *testing.T) {
+	finite, infinite := span{count: 2, max: 1, sum: 2}, span{count: 2, max: math.Inf(1), sum: math.Inf(1)}
+	if finite.equals(infinite) || infinite.equals(finite) || !infinite.equals(infinite) {
+		t.Error("an interval with +Inf must equal only itself")
 	}
 }
