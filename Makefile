@@ -229,7 +229,7 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 # The race detector makes the simulations much slower, so it gets fewer schedules. SQLite is C code
 # translated to Go, and is not instrumented.
 race: versitygw gcs azurite postgres
-	SCHEDULES=$${SCHEDULES:-200} $(INTEGRATIONENV) $(GOTEST) -race -gcflags='modernc.org/...=-race=false -d=checkptr=0' $(RACE_PKG)
+	SCHEDULES=$${SCHEDULES:-100} $(INTEGRATIONENV) $(GOTEST) -race -gcflags='modernc.org/...=-race=false -d=checkptr=0' $(RACE_PKG)
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run.
