@@ -16,17 +16,17 @@ import (
 	"herringbone/storage/series"
 )
 
-// span is a raw sample or a downsampled interval: count samples between two times. Only intervals have values.
+// span is a raw sample or a downsampled interval: count samples between two times.
 type span struct {
-	first, last, count                   int64
-	firstValue, lastValue, min, max, sum float64
+	first, last, count int64
+	sequence           int64 // Of an interval's file: that of the newest file that it was made from.
 }
 
 // coverage says which of a file's samples other files hold as well.
 type coverage struct {
 	raw    bool // Some exist as raw samples.
 	unique bool // Some exist in no other file.
-	// differs is set if a finer resolution has other values or boundaries for an interval. That interval counts as unique.
+	// differs is set if a finer resolution is older, or has other samples or boundaries for an interval. That interval counts as unique.
 	differs bool
 }
 
@@ -39,7 +39,8 @@ type part struct {
 // openedFile keeps the page that was read last, because series are read in file order.
 type openedFile struct {
 	*storage.OpenFile
-	samples *block.Scan // nil for downsampled data.
+	samples  *block.Scan // nil for downsampled data.
+	sequence int64
 }
 
 // withParts calls use for each series of f, with the parts of that series in others that overlap its time range.
@@ -63,7 +64,7 @@ func (w *rebuilder) withParts(ctx context.Context, f *foundFile, others []*found
 			return nil
 		}
 		return w.withFile(ctx, files[next], func(o *storage.OpenFile) error {
-			file := &openedFile{OpenFile: o}
+			file := &openedFile{OpenFile: o, sequence: files[next].sequence}
 			if o.Reader != nil {
 				file.samples = o.Reader.Scan(f.MinT, f.MaxT)
 				defer file.samples.Close()
@@ -130,7 +131,7 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 		case other == 0 || t.count == 0:
 		case resolution <= other:
 			return // A replaced file, whose samples have been downsampled or merged.
-		case resolution%other != 0 || !s.equals(t):
+		case resolution%other != 0 || !t.includes(s):
 			differs = true
 		default:
 			return
@@ -139,30 +140,19 @@ func (c *coverage) add(s span, resolution int64, byKind map[catalog.Kind][]span)
 	c.unique, c.differs = true, c.differs || differs
 }
 
-// equals allows for the rounding errors of adding the same values in another order.
-func (s span) equals(t span) bool {
-	same := func(a, b float64) bool { return cmp.Compare(a, b) == 0 } // NaN equals NaN.
-	rounding := 1e-12 * max(math.Abs(s.min), math.Abs(s.max)) * float64(s.count)
-	return s.first == t.first && s.last == t.last && s.count == t.count &&
-		same(s.firstValue, t.firstValue) && same(s.lastValue, t.lastValue) && same(s.min, t.min) && same(s.max, t.max) &&
-		(same(s.sum, t.sum) || math.Abs(s.sum-t.sum) <= rounding && !math.IsInf(rounding, 0))
+// includes reports whether s has all writes that t has. Values cannot show that, because different samples can have the same statistics.
+func (s span) includes(t span) bool {
+	return s.first == t.first && s.last == t.last && s.count == t.count && s.sequence >= t.sequence
 }
 
 // total combines those of others, which are sorted, that overlap the time range of s.
 func (s span) total(others []span) (t span) {
 	i, _ := slices.BinarySearchFunc(others, s.first, func(o span, t int64) int { return cmp.Compare(o.last, t) })
 	for ; i < len(others) && others[i].first <= s.last; i++ {
-		o := others[i]
-		if t.count == 0 {
+		if o := others[i]; t.count == 0 {
 			t = o
-			continue
-		}
-		t.last, t.lastValue, t.count, t.sum = o.last, o.lastValue, t.count+o.count, t.sum+o.sum
-		if o.min < t.min || math.IsNaN(t.min) { // Like PromQL, aggregates ignore NaN unless all values are NaN.
-			t.min = o.min
-		}
-		if o.max > t.max || math.IsNaN(t.max) {
-			t.max = o.max
+		} else {
+			t.last, t.count, t.sequence = o.last, t.count+o.count, max(t.sequence, o.sequence)
 		}
 	}
 	return t
@@ -175,7 +165,7 @@ func (p part) spans() (spans []span, err error) {
 		err = p.file.Aggregates.Read(p.ref, math.MinInt64, math.MaxInt64, &b)
 		for i, n := range b.Counts {
 			if n > 0 {
-				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n, b.Firsts[i], b.Lasts[i], b.Mins[i], b.Maxs[i], b.Sums[i]})
+				spans = append(spans, span{b.FirstTimes[i], b.LastTimes[i], n, p.file.sequence})
 			}
 		}
 		return spans, err

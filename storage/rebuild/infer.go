@@ -86,7 +86,7 @@ func (w *rebuilder) inferPartition(ctx context.Context, files []*foundFile) erro
 		}
 		f.SamplesDropped, originals = true, append(originals, f)
 		if c.differs {
-			w.Uncertain = append(w.Uncertain, f.Name+" was added as the only copy of its data, but a file with a finer resolution has other values")
+			w.Uncertain = append(w.Uncertain, f.Name+" was added as the only copy of its data, but a file with a finer resolution does not match it")
 		} else if c.raw {
 			w.Uncertain = append(w.Uncertain, f.Name+" was added as the only copy of its data, but some of its raw samples exist")
 		}

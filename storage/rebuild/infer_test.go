@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"io"
-	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +32,12 @@ func TestInferOnlyCopies(t *testing.T) {
 		},
 		"a finer file is outdated": func(r *rig) (_, _ []string) {
 			outdated, newer := r.downsampled("k=1", fine, 1, 1001, "a"), r.downsampled("k=1", coarse, 2, 1000, "a")
+			return []string{outdated, newer}, []string{newer}
+		},
+		"samples were overwritten after a finer file was made": func(r *rig) (_, _ []string) {
+			outdated := r.downsampled("k=1", fine, 1, 1000, "a")
+			r.flushes++
+			newer := r.downsampled("k=1", coarse, 2, 1000, "a")
 			return []string{outdated, newer}, []string{newer}
 		},
 		"a finer resolution does not divide the coarser": func(r *rig) (_, _ []string) {
@@ -145,16 +150,6 @@ func TestCoverageNeedsTheSameTimestamps(t *testing.T) {
 	}
 }
 
-func TestIntervalsDifferByTheirSums(t *testing.T) {
-	const sum = 17e9
-	s := span{count: 10, sum: sum, max: sum / 10}
-	for other, want := range map[float64]bool{sum: true, math.Nextafter(sum, 0): true, sum + 1: false, math.NaN(): false} {
-		if got := s.equals(span{count: 10, sum: other, max: s.max}); got != want {
-			t.Errorf("sums %v and %v are equal: %t, want %t", sum, other, got, want)
-		}
-	}
-}
-
 // A file that is compacted after one rebuild does not overtake later flushes in the next rebuild.
 func TestOrderSurvivesASecondRebuild(t *testing.T) {
 	r := newRig(t)
@@ -168,12 +163,5 @@ func TestOrderSurvivesASecondRebuild(t *testing.T) {
 	}
 	if report, _, files := r.run(); !report.Copy.IsZero() || !slices.Equal(names(files), []string{merged, overwrite}) {
 		t.Errorf("order of writes: %q, report %+v", names(files), report)
-	}
-}
-
-func TestInfinityDoesNotHideADifference(t *testing.T) {
-	finite, infinite := span{count: 2, max: 1, sum: 2}, span{count: 2, max: math.Inf(1), sum: math.Inf(1)}
-	if finite.equals(infinite) || infinite.equals(finite) || !infinite.equals(infinite) {
-		t.Error("an interval with +Inf must equal only itself")
 	}
 }

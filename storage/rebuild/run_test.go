@@ -34,6 +34,8 @@ type rig struct {
 	dir    string
 	bucket *bucket.Directory
 	shared bool
+	// flushes raises the sequence number of downsampled files.
+	flushes int64
 }
 
 func newRig(t *testing.T) *rig {
@@ -100,7 +102,7 @@ func (r *rig) aggregates(key string, minute, rows int) string {
 func (r *rig) downsampled(key string, resolution int64, minute, rows int, metrics ...string) string {
 	r.t.Helper()
 	return r.put(catalog.Aggregates(resolution), key, 2, minute, func(w io.Writer) error {
-		b, err := block.NewAggregateWriter(w, block.AggregateOptions{Resolution: resolution, Options: block.Options{Level: 2, Sequence: 1}})
+		b, err := block.NewAggregateWriter(w, block.AggregateOptions{Resolution: resolution, Options: block.Options{Level: 2, Sequence: 1 + r.flushes}})
 		if err != nil {
 			return err
 		}
