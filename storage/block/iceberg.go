@@ -10,7 +10,7 @@ import (
 // IcebergFormat is the format version of Iceberg-compatible files, and the highest that this package reads.
 const IcebergFormat = 3
 
-// Field IDs of the columns that precede those of a form. They are stored in files and must never change.
+// Field IDs of the columns that sample and aggregate files share. They are stored in files and must never change.
 const (
 	nameID   = 1
 	labelsID = 2

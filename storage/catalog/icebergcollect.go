@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// AdoptIcebergObjects records those of the named objects that the catalog does not know as retired now.
+// AdoptIcebergObjects marks the named objects as retired now, unless the catalog already lists them.
 func (c *Catalog) AdoptIcebergObjects(ctx context.Context, names []string) error {
 	err := c.alone(ctx, func(t *transaction) error {
 		now, err := c.clock(ctx, t)
@@ -43,7 +43,7 @@ func (c *Catalog) RetiredIcebergObjects(ctx context.Context, before time.Time, l
 	return names, err
 }
 
-// ForgetIcebergObjects drops the rows of those of the named objects that are retired.
+// ForgetIcebergObjects deletes the rows of the named objects, if they are retired.
 func (c *Catalog) ForgetIcebergObjects(ctx context.Context, names []string) error {
 	for page := range slices.Chunk(names, rowsAtOnce) {
 		err := c.changeIceberg(ctx, `DELETE FROM iceberg_objects WHERE retired_at > 0 AND name IN (`+Placeholders(len(page))+`)`, anyList(page)...)

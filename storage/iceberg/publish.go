@@ -89,7 +89,7 @@ func (p *publisher) round(ctx context.Context, all bool) error {
 		if !all && !busy[string(tenant)] {
 			continue
 		}
-		n, _ := p.Namespace(tenant) // Before the files are listed, so that they cannot be those of an earlier tenant.
+		n, _ := p.Namespace(tenant) // Before the files are listed, so that they cannot belong to an earlier tenant.
 		tables, err := p.Tables(ctx, n)
 		if err != nil {
 			return err

@@ -19,7 +19,7 @@ import (
 // span is a raw sample or a downsampled interval: count samples between two times.
 type span struct {
 	first, last, count int64
-	sequence           int64 // Of an interval's file: that of the newest file that it was made from.
+	sequence           int64 // For an interval, the highest sequence number among its file's inputs.
 }
 
 // coverage says which of a file's samples other files hold as well.
