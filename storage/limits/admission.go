@@ -28,6 +28,9 @@ type Request struct {
 	Text string
 	// MaxWait bounds the time in the queue. If it is 0, only the context does.
 	MaxWait time.Duration
+	// Part marks a part of a query that another node coordinates. It fails with series.ErrOverload instead of waiting for
+	// a slot, and leaves usage accounting to that node.
+	Part bool
 }
 
 // maxQueuedQueries is how many queries of a tenant may wait for one of its query slots.
@@ -53,7 +56,7 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 		g = noLimits
 	}
 	g.active.observe(r.Tenants[0])
-	q := &Query{limiter: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, timed: g.opts.MeasureCPU}
+	q := &Query{limiter: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, part: r.Part, timed: g.opts.MeasureCPU}
 	for _, t := range r.Tenants {
 		q.join(t)
 	}
@@ -105,6 +108,9 @@ func (q *Query) takeSlots(ctx context.Context, maxWait time.Duration) error {
 	slots := q.limiter.queries
 	for m := q.tryTakeSlots(); m != nil; m = q.tryTakeSlots() {
 		q.releaseSlots()
+		if q.part {
+			return series.Errorf(series.ErrOverload, "the tenant has no free query slot (limits.%s)", concurrentQueries)
+		}
 		if own, _ := slots.Waiting(m.tenant); own >= maxQueuedQueries {
 			return m.reject(concurrentQueries, time.Second, "has reached its limit on concurrent queries: %d running, %d queued", m.limits.ConcurrentQueries, own)
 		}
@@ -183,7 +189,9 @@ func (q *Query) End(err error) {
 		q.memory.Close()
 		q.running.End(err)
 		q.cancel()
-		q.limiter.opts.Meter.RecordQuery(q.tenants.Join(), q.samples.Load(), time.Duration(q.cpu.Load()))
+		if !q.part {
+			q.limiter.opts.Meter.RecordQuery(q.tenants.Join(), q.samples.Load(), q.CPU())
+		}
 		q.recordUsage(samplesPerQuery, q.samples.Load())
 		q.recordUsage(seriesPerQuery, q.series.Load())
 		q.recordUsage(timePerQuery, int64(time.Since(q.began)))

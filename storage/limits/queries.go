@@ -31,6 +31,7 @@ type Query struct {
 	members []member // The tenants that have query limits, or all of them if CPU time is measured.
 	limits  Limits   // The strictest per-query limits of the members.
 	kind    queries.Kind
+	part    bool // See Request.Part.
 	began   time.Time
 	memory  *queries.Reservation
 	running *queries.Running
@@ -53,6 +54,20 @@ func (q *Query) AddCPU(d time.Duration) {
 	if q != nil {
 		q.cpu.Add(int64(d))
 	}
+}
+
+// CPU returns the CPU time of the query so far, or 0 if it is not measured.
+func (q *Query) CPU() time.Duration {
+	if q == nil {
+		return 0
+	}
+	return time.Duration(q.cpu.Load())
+}
+
+// Fits reports whether the query can match so many more series and read so many more samples within its limits.
+func (q *Query) Fits(series, samples int64) bool {
+	within := func(n, limit int64) bool { return limit == 0 || n <= limit }
+	return q == nil || within(q.series.Load()+series, q.limits.SeriesPerQuery) && within(q.samples.Load()+samples, q.limits.SamplesPerQuery)
 }
 
 type queryKey struct{}
@@ -105,7 +120,7 @@ func (q *Query) recordUsage(k kind, used int64) {
 func (q *Query) tooLarge(k kind, format string, args ...any) error {
 	a := q.strictest(func(l *Limits) int64 { return l.of(k) })
 	err := &queries.TooLargeError{Text: fmt.Sprintf("the query "+format+" (limits.%s for tenant %s): narrow the time range or use more specific selectors", append(args, k, a.tenant)...)}
-	if q.exceeded.CompareAndSwap(nil, err) {
+	if q.exceeded.CompareAndSwap(nil, err) && !q.part {
 		a.uses[k].rejected.Add(1)
 	}
 	return err
