@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/golang/snappy"
+	"github.com/klauspost/compress/snappy"
 
 	"herringbone/storage/human"
 	"herringbone/storage/series"
@@ -107,7 +107,7 @@ func decodedLen(body []byte, limit int64) (int64, error) {
 }
 
 // decompress decodes body, whose decodedLen is n, into buf if that is large
-// enough.
+// enough. The decoder also accepts S2, a superset of Snappy.
 func decompress(body, buf []byte, n int64) ([]byte, error) {
 	if int64(cap(buf)) < n {
 		buf = make([]byte, n, n+n/4) // Space for the next, slightly larger, body.

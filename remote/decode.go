@@ -278,6 +278,11 @@ const (
 
 // decodeSample decodes a Sample of either version.
 func decodeSample(m []byte) (s series.Sample, ok bool) {
+	if len(m) == 16 && m[0] == tagSampleValue && m[9] == tagSampleTime {
+		if t, ok := sixByteUvarint(binary.LittleEndian.Uint64(m[8:]) >> 16); ok {
+			return series.Sample{T: int64(t), V: math.Float64frombits(binary.LittleEndian.Uint64(m[1:]))}, true
+		}
+	}
 	for i := 0; i < len(m); {
 		switch m[i] {
 		case tagSampleValue:

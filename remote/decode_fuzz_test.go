@@ -103,7 +103,7 @@ func FuzzSnappyGuard(f *testing.F) {
 			return
 		}
 		got, err := decompress(body, nil, n)
-		if (err == nil) != (decodeErr == nil) || err == nil && string(got) != string(want) {
+		if decodeErr == nil && (err != nil || string(got) != string(want)) || err == nil && int64(len(got)) != n {
 			t.Fatalf("decoded %d bytes, %v; want %d, %v", len(got), err, len(want), decodeErr)
 		}
 	})

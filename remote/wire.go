@@ -49,6 +49,13 @@ func uvarintLong(b []byte, i int) (v uint64, next int) {
 	return v, i + n
 }
 
+// sixByteUvarint decodes the low six bytes of x, and reports whether they are exactly one varint. Millisecond timestamps
+// from 1971 to 2109 have that length.
+func sixByteUvarint(x uint64) (v uint64, ok bool) {
+	v = x&0x7f | x>>1&(0x7f<<7) | x>>2&(0x7f<<14) | x>>3&(0x7f<<21) | x>>4&(0x7f<<28) | x>>5&(0x7f<<35)
+	return v, x&0x808080808080 == 0x008080808080
+}
+
 // shortUvarint is Uvarint for numbers that have one or two bytes, as a rule, and
 // 32 bits of meaning.
 func shortUvarint(b []byte, i int) (v uint32, next int) {
