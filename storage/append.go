@@ -427,7 +427,9 @@ func (w *appender) keep(ms *head.Chunks, samples []series.Sample, histograms []s
 		w.floats = append(w.floats, record.RefSample{Ref: ref, T: s.T, ST: s.Start, V: s.V})
 		w.withStarts = w.withStarts || s.Start != 0
 	}
-	w.sort(from)
+	if len(samples) > 1 {
+		w.sort(from)
+	}
 	for i := range histograms {
 		h := histograms[i]
 		if tooFar(h.T) || tooFar(h.Start) {

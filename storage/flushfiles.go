@@ -65,11 +65,18 @@ func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesB
 // writeTenant is writeFiles for one tenant.
 func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *samplesByDay) (files []catalog.File, err error) {
 	spellings := s.catalog.Snapshot().Spellings(m.ID)
-	for _, p := range s.partitions(m) {
+	partitions, total := s.partitions(m), 0
+	for _, p := range partitions {
+		total += len(p.series)
+	}
+	for _, p := range partitions {
 		if err := ctx.Err(); err != nil {
 			return files, err
 		}
-		f, err := s.writePartition(ctx, m.ID, p, spellings, counted)
+		// The small partitions of a large tenant add little to its size, so they are not worth extra CPU time.
+		o := block.LevelOptions(0).ForSeries(max(len(p.series), total/len(partitions)))
+		o.Spellings = spellings
+		f, err := s.writePartition(ctx, m.ID, p, o, counted)
 		if err != nil {
 			return files, fmt.Errorf("write partition %s of %v: %w", p.key, p.unit, err)
 		}
@@ -143,10 +150,9 @@ func (s *Store) flushUrgent() bool {
 }
 
 // writePartition writes one level-0 file. It returns nil if there was nothing to
-// write. For spellings see block.Options.
-func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, spellings map[string]string, counted *samplesByDay) (*catalog.File, error) {
-	o := block.LevelOptions(0).ForSeries(len(p.series))
-	o.Labels, o.Spellings, o.Writer = labelNames(p.series), spellings, s.opts.Node
+// write.
+func (s *Store) writePartition(ctx context.Context, t series.Tenant, p partition, o block.Options, counted *samplesByDay) (*catalog.File, error) {
+	o.Labels, o.Writer = labelNames(p.series), s.opts.Node
 	o.CatalogVersion = s.catalog.Snapshot().Version()
 	var fieldSet int64
 	if s.Iceberg(t) {
