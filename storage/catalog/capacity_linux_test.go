@@ -1,0 +1,474 @@
+package catalog_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/adapter/bench/workload"
+	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+	"herringbone/storage/storagetest"
+	"herringbone/storage/usage"
+)
+
+// The assumptions of docs/operating/capacity-planning.md, which also explains where the costs come from.
+const (
+	scrapeInterval      = 15 * time.Second
+	flushInterval       = 4 * time.Minute
+	retentionDays       = 30
+	shardSeries         = 5_000_000
+	shardNodes          = 3
+	tenantSeries        = 1_000_000
+	tenantPartitions    = 8
+	flushedSampleSize   = 2.23
+	compactedSampleSize = 1.76
+	sampleMergeTime     = 500 * time.Nanosecond
+
+	compactionMemory   = 256 << 20
+	level0Files        = 4
+	compactionInterval = 30 * time.Second
+	uploadPartSize     = 16 << 20
+	collectionBatch    = 200
+	startDay           = 20454 // 2026-01-01.
+)
+
+func shardsFor(activeSeries int) int { return (activeSeries + shardSeries - 1) / shardSeries }
+
+// BenchmarkCapacityTenant shows the cost of compacting one tenant, and the size at which compaction stalls.
+func BenchmarkCapacityTenant(b *testing.B) {
+	for _, c := range []struct{ series, memory, level0Files int }{
+		{1_000_000, compactionMemory, level0Files}, {1_500_000, compactionMemory, level0Files},
+		{2_000_000, compactionMemory, level0Files}, {5_000_000, compactionMemory, level0Files},
+		{1_000_000, 2 << 30, 16}, {5_000_000, 2 << 30, level0Files},
+	} {
+		b.Run(fmt.Sprintf("series=%d/memory=%dMiB/level0_files=%d", c.series, c.memory>>20, c.level0Files), func(b *testing.B) {
+			var p *partitionModel
+			for b.Loop() {
+				p = simulatePartition(c.series/tenantPartitions, shardsFor(c.series), c.memory, c.level0Files)
+			}
+			b.ReportMetric(float64(p.closedFiles*tenantPartitions), "files/closed-day")
+			b.ReportMetric(p.rewrites(), "rewrites/sample")
+		})
+	}
+}
+
+// BenchmarkCapacityCluster estimates the files, object store requests and catalog load of a cluster. It takes the
+// rates from simulatePartition, and measures each kind of catalog operation on PostgreSQL.
+func BenchmarkCapacityCluster(b *testing.B) {
+	server := storagetest.StartPostgres(b)
+	r := &catalogReplay{server: server}
+	url := server.Database()
+	for i := range r.clients {
+		c, err := catalog.OpenPostgres(b.Context(), url, catalog.DefaultOptions(), nil)
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(func() { c.Close() })
+		r.clients[i] = c
+	}
+	// The clusters share one database, which grows from each size to the next.
+	for _, millions := range []int{1, 10, 100, 1000} {
+		b.Run(fmt.Sprintf("series=%dM", millions), func(b *testing.B) {
+			for b.Loop() {
+				r.estimate(b, millions*1_000_000)
+			}
+		})
+	}
+}
+
+// partitionModel is one partition whose files exist only as catalog entries.
+type partitionModel struct {
+	series  int
+	files   []*catalog.File
+	created int64 // Number of files so far.
+	partitionCounts
+
+	closedFiles int // The files that the first day ends up with.
+	openFiles   int // The most level 0 files of the current day.
+}
+
+// partitionCounts are totals for one day.
+type partitionCounts struct {
+	flushed, compacted, jobs, uploads int
+	flushedRows, compactedRows        int64
+}
+
+func (p *partitionModel) rewrites() float64 { return float64(p.compactedRows) / float64(p.flushedRows) }
+
+// simulatePartition runs the compaction planner, with a core for this partition alone, and counts the last 24 hours.
+func simulatePartition(activeSeries, shards, memory, batch int) *partitionModel {
+	p := &partitionModel{series: activeSeries}
+	levels := plan.DefaultLevels()
+	levels.Level0Files = batch
+	levels.MemoryBytes = int64(memory) / 4 * 3 // As in the compactor, which reserves the rest for outputs.
+	const start = startDay * series.DayMillis
+	end := start + series.DayMillis + (levels.LateAge + time.Hour).Milliseconds() // The last files of the first day wait for LateAge.
+	interval, flushes, planned := flushInterval.Milliseconds(), int64(0), int64(-1)
+	for now, counting := int64(start), false; now < end; {
+		if !counting && now >= end-series.DayMillis {
+			counting, p.partitionCounts = true, partitionCounts{}
+		}
+		for ; ; flushes++ { // The shards flush at evenly spaced times.
+			from := start + flushes*interval/int64(shards)
+			if from+interval > now {
+				break
+			}
+			p.flush(activeSeries/shards, from, from+interval, now)
+		}
+		var jobs []plan.Job
+		if planned != p.created { // Plans are slow for a large backlog, and the next flush is at most minutes away.
+			planned = p.created
+			jobs = plan.Make(plan.State{
+				Files: slices.Values(p.files), Now: now, Levels: levels,
+				Keep: func(series.Tenant) time.Duration { return retentionDays * plan.WholeDay },
+			})
+		}
+		if len(jobs) == 0 {
+			now += compactionInterval.Milliseconds()
+			continue
+		}
+		p.openFiles = max(p.openFiles, p.count(func(f *catalog.File) bool { return f.Level == plan.LevelFlushed && f.Day == series.Day(now) }))
+		now += p.compact(&jobs[0], levels.MaxFileBytes, now).Milliseconds()
+	}
+	p.closedFiles = p.count(func(f *catalog.File) bool { return f.Day == startDay })
+	return p
+}
+
+func (p *partitionModel) count(match func(*catalog.File) bool) (n int) {
+	for _, f := range p.files {
+		if match(f) {
+			n++
+		}
+	}
+	return n
+}
+
+func (p *partitionModel) add(f catalog.File) {
+	p.created++
+	f.ID, f.Tenant, f.Kind, f.Day, f.Days = fmt.Sprintf("%09d", p.created), series.DefaultTenant, catalog.Samples, series.Day(f.MinT), 1
+	p.files = append(p.files, &f)
+	p.uploads++
+	if f.Size > uploadPartSize { // A multipart upload also has a first and a last request.
+		p.uploads += 1 + int((f.Size+uploadPartSize-1)/uploadPartSize)
+	}
+}
+
+// flush adds the samples from one time up to, but excluding, another. It writes one file per day.
+func (p *partitionModel) flush(activeSeries int, from, to, now int64) {
+	for from < to {
+		end := min(to, (series.Day(from)+1)*series.DayMillis)
+		rows := int64(activeSeries) * (end - from) / scrapeInterval.Milliseconds()
+		p.add(catalog.File{
+			MinT: from, MaxT: end - 1, Series: int64(activeSeries), Rows: rows, Size: int64(float64(rows) * flushedSampleSize),
+			Seq: p.created + 1, Created: now,
+		})
+		p.flushed, p.flushedRows, from = p.flushed+1, p.flushedRows+rows, end
+	}
+}
+
+// compact replaces the inputs of a job with outputs that are split by window and size, and returns how long that takes.
+func (p *partitionModel) compact(j *plan.Job, maxFileSize, now int64) time.Duration {
+	width := j.Window
+	if width == 0 {
+		width = series.DayMillis
+	}
+	var seq, total int64
+	for _, in := range j.Inputs {
+		seq, total = max(seq, in.Seq), total+in.Rows
+		p.files = slices.DeleteFunc(p.files, func(f *catalog.File) bool { return f == in.File })
+	}
+	for from := j.Unit.First(); from < j.Unit.End(); from += width {
+		out := catalog.File{Level: j.Level, MinT: from + width, MaxT: from, Seq: seq, Created: now}
+		var rows, inputSeries int64
+		for _, in := range j.Inputs {
+			if minT, maxT := max(in.MinT, from), min(in.MaxT, from+width-1); minT <= maxT {
+				out.MinT, out.MaxT = min(out.MinT, minT), max(out.MaxT, maxT)
+				rows, inputSeries = rows+in.Rows*(maxT-minT+1)/(in.MaxT-in.MinT+1), inputSeries+in.Series
+			}
+		}
+		size := int64(float64(rows) * compactedSampleSize)
+		for left := size; left > 0; left -= out.Size {
+			out.Size = min(left, maxFileSize)
+			share := float64(out.Size) / float64(size)
+			out.Rows, out.Series = int64(share*float64(rows)), int64(share*float64(min(inputSeries, int64(p.series))))
+			p.add(out)
+			p.compacted++
+		}
+	}
+	p.jobs, p.compactedRows = p.jobs+1, p.compactedRows+total
+	return time.Duration(total) * sampleMergeTime
+}
+
+// catalogReplay makes the catalog calls of a cluster's nodes. The first client writes, and the second follows its commits.
+type catalogReplay struct {
+	server  *storagetest.Postgres
+	clients [4]*catalog.Catalog
+	leases  []catalog.Lease // The name and compactor leases of the first node.
+	nodes   int
+	serial  int // For unique IDs and tokens.
+	tenants int
+}
+
+// maxReplayedFiles limits the catalog, because loading a million files takes minutes.
+const maxReplayedFiles = 110_000
+
+// operationCost is the CPU time of one operation in seconds.
+type operationCost struct{ database, node float64 }
+
+func (r *catalogReplay) estimate(b *testing.B, activeSeries int) {
+	ctx, shards := b.Context(), shardsFor(activeSeries)
+	r.tenants = activeSeries / tenantSeries
+	nodes, partitions := shards*shardNodes, r.tenants*tenantPartitions
+	p := simulatePartition(tenantSeries/tenantPartitions, shards, compactionMemory, level0Files)
+	hourly := func(perDay int) float64 { return float64(perDay*partitions) / 24 }
+	live := (p.closedFiles*retentionDays + p.openFiles) * partitions
+	b.ReportMetric(float64(nodes), "nodes")
+	b.ReportMetric(hourly(p.flushed), "flushed-files/h")
+	b.ReportMetric(hourly(p.compacted), "compacted-files/h")
+	b.ReportMetric(hourly(p.uploads), "upload-requests/h")
+	b.ReportMetric(float64(live), "live-files")
+	b.ReportMetric(p.rewrites(), "rewrites/sample")
+	b.ReportMetric(p.rewrites()*sampleMergeTime.Seconds()*float64(activeSeries)/scrapeInterval.Seconds(), "compaction-cores")
+
+	if err := errors.Join(r.join(ctx, nodes), r.fill(ctx, min(live, maxReplayedFiles))); err != nil {
+		b.Fatal(err)
+	}
+	b.ReportMetric(float64(r.clients[0].Snapshot().Len()), "replayed-files")
+	var flush, followFlush, job, followJob, purge, poll operationCost
+	// Each round is one flush, the jobs that compact some of its files, and 20 seconds of one node's polling.
+	rounds, jobsPerRound := max(2, min(12, 4000/partitions)), 8
+	inputs := p.flushed / p.jobs
+	for range rounds {
+		flushed := r.newFiles(partitions, partitions)
+		r.measure(b, &flush, rounds, func() error { return r.flush(ctx, shards, flushed) })
+		r.measure(b, &followFlush, rounds, func() error { return r.clients[1].Current(ctx) })
+		removed := r.newFiles((inputs+1)*jobsPerRound, 1) // Each job also replaces the file of its window.
+		if err := r.load(ctx, removed); err != nil {
+			b.Fatal(err)
+		}
+		for files := range slices.Chunk(removed, inputs+1) {
+			edit := r.compaction(files)
+			r.measure(b, &job, rounds*jobsPerRound, func() error { return r.compact(ctx, edit) })
+			r.measure(b, &followJob, rounds*jobsPerRound, func() error { return r.clients[1].Current(ctx) })
+		}
+		r.measure(b, &purge, rounds*len(removed), func() error { return r.clients[0].Purge(ctx, fileIDs(removed)) })
+		r.measure(b, &poll, rounds*pollSeconds, func() error { return r.poll(ctx) })
+	}
+
+	// These are rates per second. Every node is assumed to refresh after every commit.
+	flushes, jobs, purged := float64(shards)/flushInterval.Seconds(), hourly(p.jobs)/3600, hourly(p.flushed+p.compacted)/3600
+	others := float64(nodes - 1)
+	b.ReportMetric((flushes+jobs)*3600, "commits/h")
+	b.ReportMetric(float64(nodes)*pollTransactions/pollSeconds+flushes*flushTransactions+jobs*jobTransactions+
+		(flushes+jobs)*others*followTransactions+purged/collectionBatch, "transactions/s")
+	following := flushes*followFlush.database + jobs*followJob.database
+	cores := float64(nodes)*poll.database + flushes*flush.database + jobs*job.database + purged*purge.database + others*following
+	b.ReportMetric(cores, "postgres-cores")
+	b.ReportMetric(100*others*following/cores, "postgres-%-refresh")
+	b.ReportMetric(poll.node+flushes*followFlush.node+jobs*followJob.node, "cores/node")
+	b.ReportMetric(1000*flush.database, "postgres-ms/flush")
+	b.ReportMetric(1000*job.database, "postgres-ms/job")
+	b.ReportMetric(1000*followFlush.database, "postgres-ms/flush-refresh")
+	b.ReportMetric(1000*followJob.database, "postgres-ms/job-refresh")
+	b.ReportMetric(1000*poll.database, "postgres-ms/poll-second")
+	b.ReportMetric(r.throughput(b, inputs+1), "max-commits/s")
+}
+
+// measure adds 1/n of the CPU time of an operation to cost.
+func (r *catalogReplay) measure(b *testing.B, cost *operationCost, n int, operation func() error) {
+	var database, node workload.Cost
+	if err := database.Measure(workload.CPUTimeWithChildren, r.server.PID(), func() error {
+		return node.Measure(workload.CPUTime, os.Getpid(), operation)
+	}); err != nil {
+		b.Fatal(err)
+	}
+	cost.database += database.CPU.Seconds() / float64(n)
+	cost.node += node.CPU.Seconds() / float64(n)
+}
+
+// throughput returns how many compaction jobs all clients together commit per second.
+func (r *catalogReplay) throughput(b *testing.B, inputs int) float64 {
+	const jobsPerClient = 12
+	ctx := b.Context()
+	files := r.newFiles(len(r.clients)*jobsPerClient*inputs, 1)
+	var edits []catalog.Edit
+	err := r.load(ctx, files)
+	for _, c := range r.clients {
+		err = errors.Join(err, c.Refresh(ctx))
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	for some := range slices.Chunk(files, inputs) {
+		edits = append(edits, r.compaction(some))
+	}
+	var g errgroup.Group
+	began := time.Now()
+	for i, c := range r.clients {
+		g.Go(func() error {
+			for _, e := range edits[i*jobsPerClient:][:jobsPerClient] {
+				if _, err := c.Commit(ctx, e); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	if err := g.Wait(); err != nil {
+		b.Fatal(err)
+	}
+	return float64(len(edits)) / time.Since(began).Seconds()
+}
+
+// join adds the leases of more nodes, which every membership query and version check then returns.
+func (r *catalogReplay) join(ctx context.Context, nodes int) error {
+	c := r.clients[0]
+	for ; r.nodes < nodes; r.nodes++ {
+		name := fmt.Sprint("herringbone-", r.nodes)
+		id := fmt.Sprintf("%s-%026d", name, r.nodes)
+		for _, l := range []struct{ name, about string }{
+			{"node/" + name, fmt.Sprintf(`{"roles":["ingest","query","compact"],"version":"0.4.0","url":"http://%s:9201","file_format":2}`, name)},
+			{"compactor/" + name, ""},
+			{fmt.Sprint("replica/", r.nodes), fmt.Sprintf(`{"id":%q,"name":%q,"address":"%[2]s:9295","size":3}`, id, name)},
+		} {
+			lease, err := c.Acquire(ctx, l.name, id, time.Hour)
+			if err == nil && l.about != "" {
+				err = c.Describe(ctx, lease, l.about)
+			}
+			if err != nil {
+				return err
+			}
+			if len(r.leases) < 2 {
+				r.leases = append(r.leases, lease)
+			}
+		}
+	}
+	return nil
+}
+
+// newFiles returns files of the current day that are spread over the given number of partitions.
+func (r *catalogReplay) newFiles(n, partitions int) []catalog.File {
+	files := make([]catalog.File, n)
+	for i := range files {
+		r.serial++
+		f, partition := &files[i], i%partitions
+		*f = catalog.File{
+			ID: fmt.Sprintf("%026d", r.serial), Tenant: series.Tenant(fmt.Sprint("tenant-", partition/tenantPartitions)), Kind: catalog.Samples,
+			Day: startDay, Days: 1, Partition: fmt.Sprint("__name__~8=", partition%tenantPartitions), Size: 1 << 20, Tail: 1 << 10, Rows: 1000, Series: 100,
+			MinT: startDay * series.DayMillis, MaxT: startDay * series.DayMillis, MinName: "go_goroutines", MaxName: "up", Writer: "herringbone-0", Created: 1,
+		}
+		f.Name = series.ObjectName(f.Tenant, f.Kind, f.Day, f.Days, f.Partition, f.Level, f.ID)
+	}
+	return files
+}
+
+func fileIDs(files []catalog.File) (ids []string) {
+	for i := range files {
+		ids = append(ids, files[i].ID)
+	}
+	return ids
+}
+
+// load commits files and refreshes the follower, outside of any measurement.
+func (r *catalogReplay) load(ctx context.Context, files []catalog.File) error {
+	for some := range slices.Chunk(files, 5000) {
+		if _, err := r.clients[0].Commit(ctx, catalog.Edit{Token: "load/" + some[0].ID, Add: some}); err != nil {
+			return err
+		}
+	}
+	return r.clients[1].Refresh(ctx)
+}
+
+// fill adds files of earlier days until the catalog has at least n.
+func (r *catalogReplay) fill(ctx context.Context, n int) error {
+	if err := r.clients[0].Refresh(ctx); err != nil {
+		return err
+	}
+	partitions := r.tenants * tenantPartitions
+	files := r.newFiles(max(0, n-r.clients[0].Snapshot().Len()), partitions)
+	for i := range files {
+		f := &files[i]
+		f.Day -= int64(1 + i/partitions%retentionDays)
+		f.MinT, f.MaxT = f.Day*series.DayMillis, f.Day*series.DayMillis
+	}
+	if err := r.load(ctx, files); err != nil {
+		return err
+	}
+	return r.server.Exec("catalog1", "VACUUM ANALYZE") // Otherwise autovacuum would run during the measurements.
+}
+
+// The numbers of transactions in catalogReplay.flush, compact and poll, and in a Current that finds a new version.
+const (
+	flushTransactions  = 7
+	jobTransactions    = 3
+	pollTransactions   = 71
+	followTransactions = 2
+
+	pollSeconds = 20
+)
+
+// flush makes the calls of the replica that flushes a shard.
+func (r *catalogReplay) flush(ctx context.Context, shards int, files []catalog.File) error {
+	c, own := r.clients[0], r.leases[0]
+	edit := catalog.Edit{
+		Token: "flush/" + files[0].ID, Add: files,
+		WAL: &catalog.WALPosition{Node: catalog.ShardLog(r.serial % shards), Segment: uint64(r.serial)},
+	}
+	for some := range slices.Chunk(files, tenantPartitions) {
+		edit.Usage = append(edit.Usage, usage.Day{Tenant: some[0].Tenant, Day: startDay, All: usage.Figures{usage.Samples: 1000}})
+	}
+	if err := errors.Join(c.Current(ctx), c.Refresh(ctx)); err != nil {
+		return err
+	}
+	lease, err := c.Acquire(ctx, "flush", own.Holder, time.Hour)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(c.Refresh(ctx), errorOf(c.Leases(ctx, "replica/")))
+	return errors.Join(err, errorOf(c.Commit(catalog.UnderLease(ctx, own), edit)), c.Release(ctx, lease))
+}
+
+func (r *catalogReplay) compaction(inputs []catalog.File) catalog.Edit {
+	output := r.newFiles(1, 1)
+	return catalog.Edit{Token: "merge/" + output[0].ID, Base: r.clients[0].Snapshot().Version(), Add: output, Remove: fileIDs(inputs)}
+}
+
+// compact makes the calls of a compactor for one job.
+func (r *catalogReplay) compact(ctx context.Context, e catalog.Edit) error {
+	c := r.clients[0]
+	return errors.Join(c.Refresh(ctx), errorOf(c.Quarantined(ctx)), errorOf(c.Commit(catalog.UnderLease(ctx, r.leases[1]), e)))
+}
+
+// poll makes the calls that an idle node without duties makes in pollSeconds.
+func (r *catalogReplay) poll(ctx context.Context) (err error) {
+	c := r.clients[1]
+	for second := range pollSeconds {
+		_, _, failed := c.RuleGroups(ctx, catalog.RuleGroupsVersion{})
+		err = errors.Join(err, failed)
+		if second%2 == 0 { // Membership, and whether another node still has the duty to copy the catalog.
+			err = errors.Join(err, errorOf(c.Leases(ctx, "replica/")), errorOf(c.Descriptions(ctx, "replica/", time.Hour)))
+			err = errors.Join(err, errorOf(c.Leases(ctx, "duty/catalog-copy")))
+		}
+		if second%4 == 0 { // Tenants and tokens.
+			err = errors.Join(err, errorOf(c.Access(ctx, 0)))
+		}
+		if second%5 == 0 { // Catalog.Follow.
+			err = errors.Join(err, c.Current(ctx), errorOf(c.Position(ctx)))
+		}
+		if second%10 == 0 { // The heartbeat.
+			err = errors.Join(err, errorOf(c.Renew(ctx, r.leases[0], time.Hour)), errorOf(c.Renew(ctx, r.leases[1], time.Hour)),
+				errorOf(c.Leases(ctx, "compactor/")), errorOf(c.Descriptions(ctx, "node/", 0)))
+		}
+	}
+	return err
+}
+
+func errorOf[T any](_ T, err error) error { return err }
