@@ -46,7 +46,9 @@ cluster:
     # even with a shared catalog. Higher values require a shared catalog and bucket, and at
     # least that many nodes with the ingest role.
     replicas: 1
-    # Address to listen on for connections from other nodes.
+    # Address to listen on for connections from other nodes. A node without the ingest role
+    # listens only if this differs from the default, and only to evaluate parts of split
+    # queries.
     listen: 127.0.0.1:9295
 
 # Roles of this node: ingest (accept writes), query (serve PromQL and SQL) and compact (run
@@ -72,6 +74,10 @@ query:
     max_concurrency: 20
     # How far back an instant selector looks for the latest sample. Must be greater than 0.
     lookback_delta: 5m
+    # In a cluster, split a range query by time across nodes if it is expected to read at least
+    # this many samples. The results are identical. With 0, this node neither splits queries nor
+    # evaluates parts for other nodes.
+    split_min_samples: 10000000
 
 # SQL settings and limits. Each query runs in a separate worker process.
 sql:

@@ -76,6 +76,9 @@ func New(opts Options) (*API, error) {
 	if opts.Changes != nil && opts.ResultsBytes > 0 {
 		a.engine.Results = engine.NewResults(opts.Changes, opts.ResultsBytes, opts.Registerer)
 	}
+	if opts.Peers != nil && opts.SplitMinSamples > 0 {
+		a.engine.Splitter = engine.NewSplitter(opts.Peers, opts.Build.Version+" "+opts.Build.Revision, opts.SplitMinSamples)
+	}
 	a.v1 = a.upstream(registry)
 	a.v1.ClearCodecs()
 	a.v1.InstallCodec(codec{streams: a.streams})

@@ -217,6 +217,7 @@ func (a *API) withResolution(next http.Handler) http.Handler {
 		}
 		if r.FormValue("partial_response") == "true" {
 			ctx = engine.WithoutCache(series.WithPartial(ctx)) // It is nothing to be kept.
+			ctx = engine.WithoutSplit(ctx)                     // Other nodes may be missing other samples.
 		}
 		next.ServeHTTP(w, r.WithContext(ctx))
 	})

@@ -62,7 +62,7 @@ func TestExplainInstant(t *testing.T) {
 	got.Seconds, got.QueuedSeconds, got.Samples, got.PeakSamples = 0, 0, 0, 0
 	wantTotals := engine.ExplainTotals{
 		PlanReads: engine.PlanReads{Selects: 2, SeriesInMemory: 3, SamplesReturned: 15},
-		Series:    1, Points: 1, Evaluator: "columnar", Parts: 1, Whole: "ranges are not split",
+		Series:    1, Points: 1, Evaluator: "columnar", Parts: 1, Whole: "instant queries are not split",
 	}
 	if diff := cmp.Diff(wantTotals, got, cmp.AllowUnexported(engine.ExplainTotals{})); diff != "" {
 		t.Errorf("totals (-want +got):\n%s", diff)

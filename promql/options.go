@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/util/features"
 
+	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
@@ -57,6 +58,11 @@ type Options struct {
 	Changes series.Changes
 	// ResultsBytes is the memory of kept answers. 0: none are kept.
 	ResultsBytes int64
+
+	// Peers evaluate parts of range queries that are expected to read at least SplitMinSamples samples. If either is
+	// unset, this node neither sends nor accepts parts.
+	Peers           engine.Peers
+	SplitMinSamples int64
 
 	ReadSampleLimit int // Samples of a remote-read answer of type SAMPLES; 0: no limit.
 	ReadConcurrency int // Remote-read requests that run at once.
@@ -106,6 +112,7 @@ func DefaultOptions() Options {
 		LookbackDelta:    5 * time.Minute,
 		SubqueryInterval: time.Minute,
 		Columnar:         true,
+		SplitMinSamples:  10_000_000,
 		ReadSampleLimit:  50_000_000,
 		ReadConcurrency:  10,
 		ReadFrameBytes:   1 << 20,

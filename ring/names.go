@@ -43,6 +43,8 @@ type Member struct {
 	others    atomic.Pointer[[]string]      // Leases of compactors; nil before it is one of them.
 	writers   atomic.Int64                  // Other nodes that take writes.
 
+	queryNodes atomic.Pointer[queryNodes] // nil before it has joined.
+
 	duties sync.Map // *Duty by name.
 
 	inCluster bool // It asks other nodes of its cluster for what they have in memory.
@@ -169,13 +171,18 @@ func (m *Member) findOthers(ctx context.Context) error {
 		return err
 	}
 	var writers int64
+	var peers queryNodes
 	for _, d := range nodes {
 		var told About
 		_ = json.Unmarshal([]byte(d.About), &told) // Another version may tell other things.
 		if d.Name != namePrefix+m.name && slices.Contains(told.Roles, "ingest") {
 			writers++
 		}
+		if d.Name != namePrefix+m.name && told.QueryParts != nil {
+			peers.names, peers.endpoints = append(peers.names, strings.TrimPrefix(d.Name, namePrefix)), append(peers.endpoints, *told.QueryParts)
+		}
 	}
+	m.queryNodes.Store(&peers)
 	m.writers.Store(writers)
 	return nil
 }
@@ -298,6 +305,8 @@ type About struct {
 	URL     string   `json:"url,omitempty"` // Where its page is.
 	// FileFormat is the highest version of the data file format that it reads. Releases up to 0.3.0 omit it.
 	FileFormat int `json:"file_format,omitempty"`
+	// QueryParts is set if the node accepts parts of split queries.
+	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
 	// Unflushed: it may have samples that are in no file, and is in no cluster whose nodes could ask for
 	// them. The catalog looks for this field: see catalog.Unflushed.
 	Unflushed bool `json:"unflushed,omitempty"`

@@ -226,7 +226,8 @@ type ClusterConfig struct {
 	// catalog. Higher values require a shared catalog and bucket, and at least that many nodes with the
 	// ingest role.
 	Replicas int `yaml:"replicas"`
-	// Address to listen on for connections from other nodes.
+	// Address to listen on for connections from other nodes. A node without the ingest role listens only
+	// if this differs from the default, and only to evaluate parts of split queries.
 	Listen string `yaml:"listen"`
 	// Address that other nodes use to reach this node, as host:port. Defaults to cluster.listen, with the
 	// hostname substituted if it listens on all interfaces.
@@ -560,7 +561,11 @@ type QueryConfig struct {
 	MaxConcurrency int `yaml:"max_concurrency"`
 	// How far back an instant selector looks for the latest sample. Must be greater than 0.
 	LookbackDelta Duration `yaml:"lookback_delta"`
-	// Deprecated: range queries are no longer split.
+	// In a cluster, split a range query by time across nodes if it is expected to read at least this many
+	// samples. The results are identical. With 0, this node neither splits queries nor evaluates parts for
+	// other nodes.
+	SplitMinSamples int64 `yaml:"split_min_samples"`
+	// Deprecated: has no effect. See split_min_samples.
 	SplitRange *bool `yaml:"split_range,omitempty" unused:"yes"`
 	// Use the columnar engine, which needs less CPU, for the queries that it supports. Other queries use
 	// the Prometheus engine. The results are identical.

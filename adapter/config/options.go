@@ -238,6 +238,7 @@ func defaultQueryConfig() QueryConfig {
 		LookbackDelta:     Duration(o.LookbackDelta),
 		Columnar:          o.Columnar,
 		KeepResults:       true,
+		SplitMinSamples:   o.SplitMinSamples,
 		ReadMaxSamples:    o.ReadSampleLimit,
 		ReadMaxConcurrent: o.ReadConcurrency,
 	}
@@ -264,6 +265,7 @@ func (q QueryConfig) Options() promql.Options {
 	o.MaxConcurrency = q.MaxConcurrency
 	o.LookbackDelta = time.Duration(q.LookbackDelta)
 	o.Columnar = q.Columnar
+	o.SplitMinSamples = q.SplitMinSamples
 	o.ReadSampleLimit = q.ReadMaxSamples
 	o.ReadConcurrency = q.ReadMaxConcurrent
 	o.Features = q.Features

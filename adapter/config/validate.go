@@ -128,6 +128,7 @@ func (q QueryConfig) checks() []check {
 		{q.MaxSamples > 0, "query.max_samples", "greater than 0", q.MaxSamples},
 		{q.MaxLength >= 0, "query.max_length", "0 or more", q.MaxLength},
 		{q.MaxNodes >= 0, "query.max_nodes", "0 or more", q.MaxNodes},
+		{q.SplitMinSamples >= 0, "query.split_min_samples", "0 or more", q.SplitMinSamples},
 		{q.Timeout > 0, "query.timeout", "greater than 0", q.Timeout},
 		{q.MaxConcurrency > 0, "query.max_concurrency", "greater than 0", q.MaxConcurrency},
 		{q.LookbackDelta > 0, "query.lookback_delta", "greater than 0", q.LookbackDelta},

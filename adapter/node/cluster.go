@@ -54,8 +54,14 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		o.Listen = func(ctx context.Context) (net.Listener, error) { return listenFor(ctx, c.Listen, trust) }
 		o.Handler = serveShared(n.cfg, trust != nil)
 	}
+	if c.Replicas > 1 {
+		o.Handler = n.prepareQueryParts(ctx, trust, o.Handler)
+	}
 	if n.ring, err = ring.Open(ctx, o); err != nil {
 		return err
+	}
+	if c.Replicas > 1 { // Nodes that only share a catalog do not see the same samples.
+		n.parts.peers = n.ring.QueryPeers()
 	}
 	ready := n.ring.Ready
 	n.life.replicas.Store(&ready)

@@ -93,6 +93,7 @@ type node struct {
 
 	credentials server.Credentials
 	sqlClients  sqlClients
+	parts       queryParts
 
 	queryMemory *queries.Budget // What all queries share; nil until it is open.
 	tracker     *queries.Tracker
@@ -310,6 +311,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}
 		n.life.enter(phaseReady)
+		n.loop(loops, g, n.acceptQueryParts)
 		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started).Round(time.Millisecond))
 		<-ctx.Done()
 	}

@@ -231,6 +231,9 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 		}
 	}
 	o.Memory, o.Tracker, o.Limits = n.queryMemory, n.tracker, n.limits
+	if n.parts.peers != nil {
+		o.Peers = n.parts.peers
+	}
 	o.Gatherer, o.Logger = n.gatherer, n.log
 	o.Config = func() string { return *n.shownConfig.Load() }
 	o.Flags, o.ExternalURL = n.options.Flags, n.options.ExternalURL

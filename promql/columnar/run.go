@@ -282,6 +282,9 @@ type Query struct {
 	Statement *parser.EvalStmt
 	Options   Options
 	Cores     int // That may work on it; at least 1.
+	// Progress, if not nil, is called concurrently after each series that is read. It gets the samples of that series, and
+	// an estimate of those in the selector's remaining series. An error ends the evaluation.
+	Progress func(samples int, remaining int64) error
 }
 
 // Options are those of the Prometheus engine whose answers are given.

@@ -51,6 +51,8 @@ type reading struct {
 	next   atomic.Int64 // Portion that nobody has taken.
 	failed atomic.Bool
 
+	seriesRead, samplesRead atomic.Int64 // Counted only for Query.Progress.
+
 	mu       sync.Mutex // Guards what follows, and all calls of out.
 	turn     *sync.Cond
 	finished int64 // Portions that were put out.
@@ -193,6 +195,12 @@ func (w *worker) load(s series.Series) error {
 		return fallback("the data contains native histograms")
 	case w.samples.Len() > w.Options.MaxSamples:
 		return fallback("a series exceeds the query's sample limit")
+	}
+	if progress := w.Query.Progress; progress != nil {
+		done, samples := w.seriesRead.Add(1), w.samplesRead.Add(int64(w.samples.Len()))
+		if err := progress(w.samples.Len(), samples*(int64(len(w.found))-done)/done); err != nil {
+			return err
+		}
 	}
 	if more := int64(cap(w.samples.Times)+cap(w.samples.Values))*8 - w.reserved; more > 0 {
 		w.reserved += more

@@ -44,6 +44,11 @@ func (e *Engine) keeps(ctx context.Context, expr parser.Expr) error {
 	case ctx.Value(withoutCacheKey{}) != nil:
 		return errWithoutCache
 	}
+	return e.divisible(expr)
+}
+
+// divisible returns an error unless the result of expr can be put together from results for parts of its range.
+func (e *Engine) divisible(expr parser.Expr) error {
 	if err := dependence(expr, e.options.LateNames); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@
 // Life story of a query: New…Query parses it and prepares its explanation. Exec waits for a
 // slot (gate.go), chooses aggregates (resolution.go) and evaluates (engine.go). Columns take
 // the whole query or leave it whole; steps whose answers are kept are not evaluated again, if
-// no step depends on the others (results.go, cacheable.go). What was done is answered by /api/v1/explain
+// no step depends on the others (results.go, cacheable.go). Under the same condition, an expensive
+// range is split across nodes (split.go, splitpart.go). What was done is answered by /api/v1/explain
 // (explain.go).
 package engine

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sort"
 	"sync"
 	"time"
 
@@ -34,6 +33,8 @@ type Engine struct {
 
 	// Results keeps answers of queries that are evaluated by columns; nil: none is kept.
 	Results *Results
+	// Splitter spreads expensive range queries over several nodes. If it is nil, the engine neither sends nor accepts parts.
+	Splitter *Splitter
 
 	Columnar bool             // Queries are evaluated by columns where that is possible.
 	options  columnar.Options // Of both evaluators. A query may have a lookback of its own.
@@ -186,6 +187,7 @@ type query struct {
 	queryable     storage.Queryable        // What Prometheus' engine reads.
 	// prepare makes the query of Prometheus' engine, of any Queryable.
 	prepare prepare
+	parsed  parser.Expr // Of a range query, before preprocessing.
 	kept    parser.Expr // As parsed, if its answer may be kept and put together; else nil.
 	made    length      // Of the labels that functions make of one series.
 
@@ -219,6 +221,7 @@ func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts pr
 		return nil, err
 	}
 	if expr, err := e.parser.ParseExpr(qs); err == nil { // The engine has changed its own.
+		query.parsed = expr
 		query.keepable(ctx, expr)
 	}
 	return query, nil
@@ -326,11 +329,7 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 	answer, err := q.fromResults(ctx, stmt, func(s *parser.EvalStmt) (columnar.Answer, error) {
 		part := c
 		part.Statement = s
-		answer, err := columnar.Run(ctx, part)
-		if matrix, ok := answer.Value.(prom.Matrix); ok {
-			sort.Sort(matrix)
-		}
-		return answer, err
+		return q.runOrSplit(ctx, part)
 	})
 	var left *columnar.FallbackError
 	if errors.As(err, &left) {
@@ -390,7 +389,16 @@ type Metrics struct {
 	limit     prometheus.Gauge
 	selectors *prometheus.CounterVec
 	evaluated *prometheus.CounterVec
+
+	split, undone, partsServed prometheus.Counter
+	parts                      *prometheus.CounterVec
 }
+
+// The outcomes of a part that was sent to a peer.
+const (
+	partRemote = "remote"
+	partFailed = "failed"
+)
 
 // The evaluators, as values of a metric's label and in explanations.
 const (
@@ -401,10 +409,15 @@ const (
 // NewMetrics registers with reg, or nowhere if it is nil.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_promql_")
-	// These two remain for existing dashboards.
-	f.Counter("queries_split_total", "Always 0. Range queries are no longer split.")
-	f.Counter("queries_split_undone_total", "Always 0. Range queries are no longer split.")
+	parts := f.CounterVec("parts_sent_total", "Total number of query parts sent to other nodes, by outcome: remote (the other node's result was used) or failed (refused, lost or too slow, and evaluated locally).", "outcome")
+	parts.WithLabelValues(partRemote)
+	parts.WithLabelValues(partFailed)
 	return &Metrics{
+		split:       f.Counter("queries_split_total", "Total number of range queries that were split by time across nodes."),
+		undone:      f.Counter("queries_split_undone_total", "Total number of split queries that had to be evaluated again as a whole, for example because of warnings or limits."),
+		partsServed: f.Counter("parts_served_total", "Total number of query parts that this node accepted from other nodes."),
+		parts:       parts,
+
 		waiting:   f.Gauge("queries_waiting", "Number of PromQL queries waiting for a slot."),
 		limit:     f.Gauge("queries_concurrent_max", "Maximum number of concurrent PromQL queries."),
 		selectors: f.CounterVec("selectors_total", "Total number of selectors evaluated, by data source: raw samples, or exact or approximate downsampled data. Counted only when downsampled data can be queried.", "from"),

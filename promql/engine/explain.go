@@ -27,20 +27,21 @@ type Explained struct {
 // its selectors.
 type ExplainTotals struct {
 	PlanReads
-	Seconds       float64  `json:"seconds"`                     // Of the evaluation.
-	QueuedSeconds float64  `json:"queued_seconds"`              // Before it, waiting for a slot.
-	Samples       int64    `json:"engine_samples"`              // That were evaluated.
-	PeakSamples   int64    `json:"engine_peak"`                 // That were held at once.
-	Series        int      `json:"result_series"`               // Of the answer, which is not sent.
-	Points        int      `json:"result_points"`               // Likewise.
-	Evaluator     string   `json:"evaluator"`                   // columnar or prometheus.
-	Because       string   `json:"evaluator_because,omitempty"` // Why not columnar.
-	Results       string   `json:"results,omitempty"`           // Of a range query: what was kept of earlier answers.
-	KeptSteps     int64    `json:"kept_steps"`                  // Likewise.
-	Parts         int      `json:"parts"`                       // Always 1, as Whole says; clients may read them.
-	Whole         string   `json:"whole"`
-	Warnings      []string `json:"warnings,omitempty"`
-	Infos         []string `json:"infos,omitempty"`
+	Seconds       float64       `json:"seconds"`                     // Of the evaluation.
+	QueuedSeconds float64       `json:"queued_seconds"`              // Before it, waiting for a slot.
+	Samples       int64         `json:"engine_samples"`              // That were evaluated.
+	PeakSamples   int64         `json:"engine_peak"`                 // That were held at once.
+	Series        int           `json:"result_series"`               // Of the answer, which is not sent.
+	Points        int           `json:"result_points"`               // Likewise.
+	Evaluator     string        `json:"evaluator"`                   // columnar or prometheus.
+	Because       string        `json:"evaluator_because,omitempty"` // Why not columnar.
+	Results       string        `json:"results,omitempty"`           // Of a range query: what was kept of earlier answers.
+	KeptSteps     int64         `json:"kept_steps"`                  // Likewise.
+	Parts         int           `json:"parts"`                       // 1 unless the query was split across nodes.
+	Whole         string        `json:"whole"`                       // Why it was not split.
+	Split         []ExplainPart `json:"split,omitempty"`
+	Warnings      []string      `json:"warnings,omitempty"`
+	Infos         []string      `json:"infos,omitempty"`
 }
 
 // Answer puts together what was gathered; verbose names every file.
@@ -52,12 +53,13 @@ func (x *Explanation) Answer(verbose bool) *Explained {
 		Seconds:   x.took.Seconds(), QueuedSeconds: x.waited.Seconds(),
 		Samples: x.samples, PeakSamples: x.peak, Series: x.resultSeries, Points: x.resultPoints,
 		Evaluator: x.evaluator, Because: x.because,
-		KeptSteps: x.results.Kept, Parts: 1, Whole: "ranges are not split", Warnings: x.warnings, Infos: x.infos,
+		KeptSteps: x.results.Kept, Warnings: x.warnings, Infos: x.infos,
 	}}
+	x.explainParts(&e.Totals)
 	if x.step > 0 {
 		e.Totals.Results = x.keptText()
 	}
-	p := planner{rest: x.selectors, choices: x.choices, verbose: verbose}
+	p := planner{rest: x.selectors, choices: x.choices, remote: x.remote, verbose: verbose}
 	e.Plan = p.node(x.expr)
 	if len(x.others.Selections()) > 0 {
 		other := &PlanNode{Type: "selector", Expr: "series read by functions"}
@@ -75,6 +77,7 @@ func (x *Explanation) sum() series.Figures {
 	sum := x.others.Figures()
 	for _, t := range x.selectors {
 		sum.Add(t.Figures())
+		sum.Add(x.remote[t])
 	}
 	return sum
 }
@@ -89,6 +92,12 @@ func (x *Explanation) writeTotals(b *strings.Builder, t *ExplainTotals) {
 	fmt.Fprintf(b, "evaluator: %s%s\n", x.evaluator, because(x.because))
 	if t.Results != "" {
 		fmt.Fprintf(b, "results: %s\n", t.Results)
+	}
+	if x.step > 0 && t.Whole != "" {
+		fmt.Fprintf(b, "not split: %s\n", t.Whole)
+	}
+	for i, p := range t.Split {
+		fmt.Fprintf(b, "part %d: %s\n", i+1, p)
 	}
 	fmt.Fprintf(b, "total: %.6f s (plus %.6f s queued), %s opened, %s read (%s), %s from cache, %s decoded, %d returned\n",
 		t.Seconds, t.QueuedSeconds, human.Count(t.FilesOpened, "file"), human.Count(t.PagesRead, "page"), human.Bytes(t.BytesRead), human.Count(t.PagesCached, "page"), human.Count(t.SamplesDecoded, "sample"), t.SamplesReturned)
@@ -115,6 +124,10 @@ type Explanation struct {
 
 	unkept  string      // Why the answer is not kept; "": it can be.
 	results cacheReport // Where its steps came from.
+
+	parts  []ExplainPart
+	whole  error                            // Why the last range was not split.
+	remote map[*series.Trace]series.Figures // What peers read for each selector.
 
 	waited  time.Duration
 	took    time.Duration
@@ -281,6 +294,7 @@ func newPlanReads(f series.Figures) *PlanReads { r := PlanReads(f); return &r }
 type planner struct {
 	rest    []*series.Trace     // Of selectors that were not met yet.
 	choices []*queryable.Choice // Likewise, or nil.
+	remote  map[*series.Trace]series.Figures
 	verbose bool
 }
 
@@ -320,7 +334,9 @@ func (p *planner) reads(out *PlanNode, trace *series.Trace) {
 	if len(selections) == 0 {
 		return
 	}
-	out.Storage = newPlanReads(trace.Figures())
+	figures := trace.Figures()
+	figures.Add(p.remote[trace])
+	out.Storage = newPlanReads(figures)
 	minT, maxT := selections[0].Query().MinT, selections[0].Query().MaxT
 	seen := map[string]bool{}
 	for _, s := range selections {

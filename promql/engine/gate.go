@@ -35,6 +35,18 @@ func (g *gate) enter(ctx context.Context, t series.Tenant) (running int, err err
 	return int(g.running.Add(1)), nil
 }
 
+// tryEnterLarge is enter for a large query that must not wait.
+func (g *gate) tryEnterLarge(t series.Tenant) (running int, ok bool) {
+	if !g.large.TryAcquire(t, 1) {
+		return 0, false
+	}
+	if !g.slots.TryAcquire(t, 1) {
+		g.large.Release(t, 1)
+		return 0, false
+	}
+	return int(g.running.Add(1)), true
+}
+
 func (g *gate) leave(t series.Tenant) {
 	g.running.Add(-1)
 	g.slots.Release(t, 1)

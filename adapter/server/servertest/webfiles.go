@@ -59,7 +59,7 @@ func MakeWebFiles(t *testing.T) WebFiles {
 
 // MakeCertificate writes a certificate for 127.0.0.1, signed by itself, and its key. It
 // returns what a client has to trust.
-func MakeCertificate(t *testing.T, certFile, keyFile string) *x509.CertPool {
+func MakeCertificate(t testing.TB, certFile, keyFile string) *x509.CertPool {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -87,7 +87,7 @@ func MakeCertificate(t *testing.T, certFile, keyFile string) *x509.CertPool {
 	return roots
 }
 
-func writeFile(t *testing.T, name, text string) {
+func writeFile(t testing.TB, name, text string) {
 	t.Helper()
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 		t.Fatal(err)

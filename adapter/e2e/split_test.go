@@ -1,0 +1,128 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/adapter/server/servertest"
+	"herringbone/storage/seed"
+	"herringbone/storage/storagetest"
+)
+
+// splitCluster is a cluster with a replication factor of 2 and mutual TLS, whose nodes split even small queries.
+type splitCluster struct {
+	t                 testing.TB
+	database, objects string
+	cert, key         string
+	start             time.Time // Of 30 days of samples.
+}
+
+func newSplitCluster(t testing.TB) *splitCluster {
+	c := &splitCluster{t: t, database: storagetest.StartPostgres(t).Database(), objects: storagetest.StartS3(t).URL, start: daysAgo(30)}
+	c.cert, c.key = filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
+	servertest.MakeCertificate(t, c.cert, c.key)
+	return c
+}
+
+// node prepares a node without starting it.
+func (c *splitCluster) node(name, roles, listen string) *runningNode {
+	return newNode(c.t, onPostgres(c.database, name)+overS3(c.objects, "split")+
+		fmt.Sprintf("roles: [%s]\nsql: {enabled: false}\nquery: {split_min_samples: 100}\n", roles)+
+		fmt.Sprintf("cluster: {replicas: 2, listen: %q, cert_file: %q, key_file: %q, ca_file: %q}\n", listen, c.cert, c.key, c.cert))
+}
+
+// awaitPeers waits until so many nodes accept parts. A node that starts afterwards knows them at once.
+func (c *splitCluster) awaitPeers(n *runningNode, want int) {
+	await(c.t, "nodes to accept parts", time.Minute, func() error {
+		text, err := n.get("/api/v1/status/nodes")
+		if err == nil && strings.Count(string(text), `"query_parts"`) != want {
+			err = fmt.Errorf("nodes: %s", text)
+		}
+		return err
+	})
+}
+
+// write sends the given days of some counters.
+func (c *splitCluster) write(to *runningNode, rng *rand.Rand, series, fromDay, toDay int, interval time.Duration) {
+	const day, samplesPerRequest = 24 * time.Hour, 100_000
+	var list []sent
+	for i := range series {
+		s := sent{labels: labels.FromStrings("__name__", "requests_total", "job", strconv.Itoa(i%4), "instance", strconv.Itoa(i))}
+		for at := time.Duration(fromDay) * day; at < time.Duration(toDay)*day; at += interval {
+			s.points = append(s.points, floatPoint(c.start.Add(at).UnixMilli(), float64(100*int(at/interval)+rng.IntN(100))))
+		}
+		if list = append(list, s); len(list)*len(s.points) >= samplesPerRequest || i == series-1 {
+			to.mustSend(protocolTwo, list)
+			list = nil
+		}
+	}
+}
+
+// query sends a query over all 30 days to an endpoint, bypassing the results cache.
+func (c *splitCluster) query(n *runningNode, endpoint, expr string, split bool) []byte {
+	c.t.Helper()
+	form := url.Values{"query": {expr}, "start": {seconds(c.start)}, "end": {seconds(c.start.AddDate(0, 0, 30))}, "step": {"1h"}, "nocache": {"1"}}
+	if !split {
+		form.Set("partial_response", "true") // Such queries stay on one node.
+	}
+	data, err := n.call(endpoint, form)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return data
+}
+
+// TestSplitQueries: a replica and a query-only node evaluate parts over flushed and unflushed samples, and the query
+// survives the loss of one of them.
+func TestSplitQueries(t *testing.T) {
+	t.Parallel()
+	c, rng, replicaAddress := newSplitCluster(t), seed.Rand(t), freeAddress(t)
+	replica, writer := c.node("replica", "ingest, query", replicaAddress), c.node("writer", "ingest", freeAddress(t))
+	reader := c.node("reader", "query", freeAddress(t))
+	for _, n := range []*runningNode{replica, writer, reader} {
+		n.start()
+	}
+	for _, n := range []*runningNode{replica, writer, reader} {
+		n.ready()
+	}
+	c.awaitPeers(writer, 2)
+	coordinator := c.node("coordinator", "query", replicaAddress) // It cannot listen there, which must not stop it.
+	coordinator.start()
+	c.write(writer, rng, 12, 9, 12, 10*time.Minute)
+	writer.flush()
+	c.write(writer, rng, 12, 0, 9, 10*time.Minute)
+	c.write(writer, rng, 12, 12, 30, 10*time.Minute)
+	coordinator.ready()
+
+	const expr = "avg by (job) (rate(requests_total[1h]))"
+	want := c.query(coordinator, "query_range", expr, false)
+	compare := func() {
+		if got := c.query(coordinator, "query_range", expr, true); !bytes.Equal(got, want) || len(got) < 10_000 {
+			t.Fatalf("split:\n%.500s\nwhole:\n%.500s", got, want)
+		}
+	}
+	await(t, "both peers to evaluate a part", 2*time.Minute, func() error { // On a busy machine, a peer can be too slow.
+		compare()
+		if plan := string(c.query(coordinator, "explain", expr, true)); !strings.Contains(plan, `"node":"replica"`) || !strings.Contains(plan, `"node":"reader"`) {
+			return fmt.Errorf("plan: %s", plan)
+		}
+		return nil
+	})
+	if nodes, err := writer.get("/api/v1/status/nodes"); err != nil || strings.Count(string(nodes), `"shard":`) != 2 {
+		t.Errorf("only two nodes must be replicas: %s %v", nodes, err)
+	}
+	reader.process.kill()
+	compare()
+	if failed, err := coordinator.metricValue(`herringbone_promql_parts_sent_total{outcome="failed"}`); err != nil || failed == 0 {
+		t.Errorf("%v parts failed: %v", failed, err)
+	}
+}

@@ -1,0 +1,106 @@
+package ring
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// Nodes of a cluster evaluate parts of each other's range queries. A node that accepts parts announces an endpoint in its
+// About, so it needs no replica slot and takes no part in gossip. The content of the calls is up to package promql.
+
+// QueryPartPath is where a node accepts parts of queries.
+const QueryPartPath = "/cluster/v1/query-part"
+
+// partStartTimeout is how long a node may take to start a part.
+const partStartTimeout = 2 * time.Second
+
+// QueryEndpoint is where a node accepts parts of queries.
+type QueryEndpoint struct {
+	ID      string `json:"id"` // See Node.ID.
+	Address string `json:"address"`
+}
+
+// queryNodes are the other running nodes that accept parts.
+type queryNodes struct {
+	names     []string // Sorted.
+	endpoints []QueryEndpoint
+}
+
+// AnnounceQueryParts tells the other nodes that this node accepts parts of queries at its cluster address. They notice
+// within one heartbeat.
+func (r *Ring) AnnounceQueryParts(ctx context.Context) error {
+	r.telling.Lock()
+	defer r.telling.Unlock()
+	r.about.QueryParts = &QueryEndpoint{ID: r.opts.Self.ID, Address: r.opts.Self.Address}
+	return r.tellLocked(ctx)
+}
+
+// AddressOfReplica reports whether this node's cluster address belongs to a replica, which may be down at the moment.
+func (r *Ring) AddressOfReplica(ctx context.Context) (bool, error) {
+	all, err := r.read(ctx)
+	return slices.ContainsFunc(all, func(n Node) bool { return n.Address == r.opts.Self.Address }), err
+}
+
+// QueryPartHandler serves QueryPartPath on the node with the given ID. It rejects calls that are meant for an earlier owner
+// of the address, which may have belonged to another cluster.
+func QueryPartHandler(id string, serve http.HandlerFunc) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.Header.Get(headerTo) != id {
+			http.Error(w, "this address now belongs to a different node", http.StatusMisdirectedRequest)
+			return
+		}
+		serve(w, req)
+	})
+}
+
+// QueryPeers sends parts of queries to other nodes. It implements engine.Peers.
+type QueryPeers struct {
+	member *Member
+	http   *http.Client
+}
+
+// QueryPeers returns the peers of a node that belongs to a cluster. Each result has its own connections.
+func (r *Ring) QueryPeers() *QueryPeers {
+	return &QueryPeers{r.Member, NewClient(r.opts.Dial, partStartTimeout)}
+}
+
+// Names returns the nodes that accepted parts at the last heartbeat.
+func (p *QueryPeers) Names() []string {
+	if nodes := p.member.queryNodes.Load(); nodes != nil {
+		return nodes.names
+	}
+	return nil
+}
+
+// Send returns the response of a node once it has started the part. The error wraps series.ErrOverload if the node is busy.
+func (p *QueryPeers) Send(ctx context.Context, name string, request []byte) (io.ReadCloser, error) {
+	nodes := p.member.queryNodes.Load()
+	at := slices.Index(nodes.names, name)
+	if at < 0 {
+		return nil, series.Errorf(series.ErrNotReady, "the node no longer accepts parts of queries")
+	}
+	to := nodes.endpoints[at]
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Address+QueryPartPath, bytes.NewReader(request))
+	if err != nil {
+		return nil, fmt.Errorf("invalid address: %w", err)
+	}
+	req.Header.Set(headerTo, to.ID)
+	resp, err := p.http.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return resp.Body, nil
+	case http.StatusServiceUnavailable:
+		return nil, series.Errorf(series.ErrOverload, "%w", refusal(resp))
+	}
+	return nil, refusal(resp)
+}
