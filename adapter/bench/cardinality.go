@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -38,13 +39,18 @@ func cardinality(ctx context.Context, o cardinalityOptions, out io.Writer) error
 	var results []cardinalityResult
 	var errs []error
 	for _, p := range peers {
-		if p.Name == "victoria-metrics" { // Its default limits would reject the queries.
-			p.Args = append(p.Args, "-search.maxUniqueTimeseries=20000000", "-search.maxSeries=20000000", "-search.maxTagValues=20000000")
+		if p.Name == victoriaServer { // By default, it would reject the queries or evaluate them at an earlier time.
+			p.Args = append(p.Args, "-search.maxUniqueTimeseries=20000000", "-search.maxSeries=20000000", "-search.maxTagValues=20000000", "-search.latencyOffset=0s")
 		}
 		r := cardinalityResult{Target: p.Name}
 		if err := workload.WithServer(ctx, p, func(s *workload.Server) error { return o.measure(ctx, s, &r) }); err != nil {
 			r.Error = err.Error()
 			errs = append(errs, fmt.Errorf("measure %s: %w", p.Name, err))
+		}
+		for _, a := range r.Answers {
+			if a.Error != "" && p.Name != victoriaServer && p.Name != "prometheus" {
+				errs = append(errs, fmt.Errorf("%s, query %s: %s", p.Name, a.Question, a.Error))
+			}
 		}
 		results = append(results, r)
 	}
@@ -54,6 +60,7 @@ func cardinality(ctx context.Context, o cardinalityOptions, out io.Writer) error
 
 // measure runs everything against one store.
 func (o cardinalityOptions) measure(ctx context.Context, s *workload.Server, r *cardinalityResult) error {
+	defer s.Kill() // A graceful shutdown would flush data that is about to be deleted.
 	r.Version = s.Version
 	end := time.Now().Truncate(o.Step)
 	begin := end.Add(-time.Duration(o.Scrapes) * o.Step)
@@ -67,7 +74,15 @@ func (o cardinalityOptions) measure(ctx context.Context, s *workload.Server, r *
 		return err
 	}
 	r.Peak, r.Now, r.Flushes, r.Files = m.Peak, m.Resident, flushes, files
-	r.Answers = o.askWide(ctx, s, begin, end)
+	if s.Peer.Name == victoriaServer { // Its newest samples are not searchable until they are flushed.
+		if err := s.Flush(ctx); err != nil {
+			return err
+		}
+	}
+	queries := o.queries(begin, end)
+	for _, q := range queries {
+		r.Answers = append(r.Answers, q.run(ctx, s, o.Rounds))
+	}
 	if m, err := workload.ReadMemory(s.PID()); err == nil {
 		r.Asked = m.Peak
 	}
@@ -75,7 +90,10 @@ func (o cardinalityOptions) measure(ctx context.Context, s *workload.Server, r *
 		return nil
 	}
 	took, err := s.Restart(ctx)
-	r.Ready = took.Seconds()
+	if r.Ready = took.Seconds(); err == nil {
+		queries[0].name = "count after restart"
+		r.Answers = append(r.Answers, queries[0].run(ctx, s, 1))
+	}
 	return err
 }
 
@@ -99,13 +117,16 @@ func printCardinality(out io.Writer, results []cardinalityResult) {
 	}
 	_ = w.Flush() // Of a report.
 	w = newTable(out, "question\ttarget\tfirst ms\twarm ms\tanswer\twarm CPU ms\t")
-	if len(results) > 0 {
-		for i := range results[0].Answers {
-			for _, r := range results {
-				if i < len(r.Answers) {
-					a := r.Answers[i]
-					fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f\t%s\t%.0f\t\n", a.Question, r.Target, a.First, a.Warm, a.Answer+a.Error, a.CPU)
+	for i, more := 0, true; more; i++ {
+		more = false
+		for _, r := range results {
+			if i < len(r.Answers) {
+				a := r.Answers[i]
+				fmt.Fprintf(w, "%s\t%s\t%.0f\t%.0f\t%s\t%.0f\t", a.Question, r.Target, a.First, a.Warm, a.Answer, a.CPU)
+				if more = true; a.Error != "" {
+					fmt.Fprint(w, "  FAILED: ", a.Error)
 				}
+				fmt.Fprintln(w)
 			}
 		}
 	}
@@ -117,46 +138,84 @@ func printCardinality(out io.Writer, results []cardinalityResult) {
 	}
 }
 
-// askWide asks each question about all series once and then in rounds.
-func (o cardinalityOptions) askWide(ctx context.Context, s *workload.Server, begin, end time.Time) (all []cardinalityAnswers) {
+// cardinalityQuery is a query and the summary of its correct result.
+type cardinalityQuery struct {
+	name     string
+	question question
+	expected string
+}
+
+// queries returns the queries about all series. The first one counts them.
+func (o cardinalityOptions) queries(begin, end time.Time) []cardinalityQuery {
 	// As many metrics as have 100,000 series together.
 	var metrics []string
 	for i := range max(1, min(cardinalityMetrics, 100_000*cardinalityMetrics/o.Series)) {
 		metrics = append(metrics, fmt.Sprintf("%03d", i))
 	}
-	client := workload.NewClient(1, 5*time.Minute)
-	defer client.CloseIdleConnections()
-	ask := func(name string, q question) {
-		t := trial{client: client, target: s.QueryTarget(), question: q}
-		a := t.warm(ctx).summary()
-		runtime.GC() // Parsing leaves garbage, which must not be collected during the timed runs.
-		for range o.Rounds {
-			t.round(ctx)
+	const lookback = 5 * time.Minute
+	var all, listed, sum, host int
+	byMetric := map[int]int{} // Series that an instant query finds.
+	unflushed := (&scrapeLoad{options: o}).unflushed()
+	for i := range o.Series {
+		metric, last := i%cardinalityMetrics, o.Scrapes-1
+		if i < unflushed {
+			last = 0
 		}
-		row := t.row()
-		all = append(all, cardinalityAnswers{Question: name, First: workload.Millis(t.warmed), Warm: row.Median, CPU: row.CPU, Answer: a, Error: row.Error})
+		if metric < len(metrics) {
+			listed += o.version(i, last) - o.version(i, 0) + 1
+		}
+		for scrape := last; scrape >= 0 && time.Duration(o.Scrapes-1-scrape)*o.Step < lookback; scrape-- {
+			if scrape < last && o.version(i, scrape) == o.version(i, scrape+1) {
+				continue // Not the latest sample of its series.
+			}
+			all++
+			byMetric[metric]++
+			if metric == 7 {
+				sum += cardinalityValue(i, scrape)
+			}
+			if i/cardinalityMetrics == 3 {
+				host++
+			}
+		}
 	}
 	at := end.Add(-o.Step)
-	ask("count of all", instantQuery(`count({__name__=~".+"})`, at))
-	ask("count by name", instantQuery(`count by (__name__) ({__name__=~".+"})`, at))
-	ask("values of id", listQuery("/api/v1/label/id/values", "", begin, end))
-	ask("100,000 series", listQuery("/api/v1/series", `{__name__=~"app_metric_(`+strings.Join(metrics, "|")+`)_total"}`, begin, end))
-	ask("one metric's sum", instantQuery(`sum(app_metric_007_total)`, at))
-	ask("one host", instantQuery(`count({instance="host-00003.example.org:9100"})`, at))
-	return all
+	return []cardinalityQuery{
+		{"count of all", instantQuery(`count({__name__=~".+"})`, at), summary(1, float64(all))},
+		{"count by name", instantQuery(`count by (__name__) ({__name__=~".+"})`, at), summary(len(byMetric), float64(all))},
+		{"values of id", listQuery("/api/v1/label/id/values", "", begin, end), summary((o.Series+4)/5, 0)},
+		{"100,000 series", listQuery("/api/v1/series", `{__name__=~"app_metric_(`+strings.Join(metrics, "|")+`)_total"}`, begin, end), summary(listed, 0)},
+		{"one metric's sum", instantQuery(`sum(app_metric_007_total)`, at), summary(min(1, byMetric[7]), float64(sum))},
+		{"one host", instantQuery(`count({instance="host-00003.example.org:9100"})`, at), summary(min(1, host), float64(host))},
+	}
 }
 
-// summary says how many elements an answer has, and which value if it is one.
-func (a answer) summary() string {
-	if a == nil {
-		return ""
+// run sends the query once to check its result, and then in timed rounds.
+func (q cardinalityQuery) run(ctx context.Context, s *workload.Server, rounds int) cardinalityAnswers {
+	t := trial{client: workload.NewClient(1, 5*time.Minute), target: s.QueryTarget(), question: q.question}
+	defer t.client.CloseIdleConnections()
+	a := t.warm(ctx)
+	got := summary(len(a), a.sum())
+	runtime.GC() // Parsing leaves garbage, which must not be collected during the timed runs.
+	for range rounds {
+		t.round(ctx)
 	}
-	for _, points := range a {
-		if len(a) == 1 && len(points) == 1 {
-			return fmt.Sprint(points[0].v)
-		}
+	row := t.row()
+	if row.Error == "" && got != q.expected {
+		row.Error = fmt.Sprintf("got %s, expected %s", got, q.expected)
 	}
-	return fmt.Sprintf("%d elements", len(a))
+	return cardinalityAnswers{Question: q.name, First: workload.Millis(t.warmed), Warm: row.Median, CPU: row.CPU, Answer: got, Error: row.Error}
+}
+
+// summary describes a result by its number of elements and the sum of its values.
+func summary(elements int, sum float64) string {
+	switch total := strconv.FormatFloat(sum, 'f', -1, 64); {
+	case sum == 0:
+		return fmt.Sprintf("%d elements", elements)
+	case elements == 1:
+		return total
+	default:
+		return fmt.Sprintf("%d elements, sum %s", elements, total)
+	}
 }
 
 // scrapeLoad makes the requests of very many series, a scrape at a time.
@@ -303,7 +362,7 @@ func (l *scrapeLoad) encode(scrape, from, to int) [][]workload.Request {
 			at := l.begin.Add(time.Duration(scrape) * o.Step).UnixMilli()
 			for i := from + c; i < to; i += o.Connections {
 				m.Key = o.key(m.Key[:0], i, scrape)
-				e.Add(m, at, float64(scrape*(i%97+1)))
+				e.Add(m, at, float64(cardinalityValue(i, scrape)))
 				if n++; n == o.Request {
 					cut()
 				}
@@ -325,7 +384,6 @@ const cardinalityMetrics = 200
 // other: what is replaced has another value of the label version.
 func (o cardinalityOptions) key(b []byte, i, scrape int) []byte {
 	host := i / cardinalityMetrics
-	version := int(float64(scrape)*o.Churn + 1 - float64(i)/float64(o.Series))
 	for _, p := range [...][2]string{
 		{"__name__", fmt.Sprintf("app_metric_%03d_total", i%cardinalityMetrics)},
 		{"cluster", "prod-eu-west-1"},
@@ -335,12 +393,18 @@ func (o cardinalityOptions) key(b []byte, i, scrape int) []byte {
 		{"job", "application"},
 		{"namespace", fmt.Sprintf("team-%02d", host%40)},
 		{"pod", fmt.Sprintf("application-7d9f8c6b5-%05d", host)},
-		{"version", fmt.Sprint(version)},
+		{"version", fmt.Sprint(o.version(i, scrape))},
 	} {
 		b = series.AppendKeyLabel(b, p[0], p[1])
 	}
 	return b
 }
+
+func (o cardinalityOptions) version(i, scrape int) int {
+	return int(float64(scrape)*o.Churn + 1 - float64(i)/float64(o.Series))
+}
+
+func cardinalityValue(i, scrape int) int { return scrape * (i%97 + 1) }
 
 // cardinalityOptions say how many series are scraped how often, by whom.
 type cardinalityOptions struct {

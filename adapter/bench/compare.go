@@ -61,6 +61,9 @@ func (o compareOptions) run(ctx context.Context, servers []*workload.Server, out
 		found.Versions[s.Peer.Name], found.Sync[s.Peer.Name] = s.Version, s.Peer.Sync
 		o.Write.Targets = append(o.Write.Targets, s.WriteTarget())
 		o.Query.Targets = append(o.Query.Targets, s.QueryTarget())
+		if s.Peer.Name != victoriaServer { // It extrapolates rates differently.
+			o.Query.MustMatch = append(o.Query.MustMatch, s.Peer.Name)
+		}
 	}
 	var errs []error
 	var err error
@@ -80,6 +83,9 @@ func (o compareOptions) run(ctx context.Context, servers []*workload.Server, out
 	if o.Query.Dashboards.Enabled && ctx.Err() == nil {
 		found.Dashboards, err = askDashboards(ctx, &o.Query, out)
 		errs = append(errs, err)
+	}
+	if len(found.Writes) > 0 && ctx.Err() == nil {
+		errs = append(errs, checkStored(ctx, servers, found.Load, out))
 	}
 	return errors.Join(append(errs, workload.WriteJSON(o.JSON, found))...)
 }

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"herringbone/adapter/bench/workload"
 	"herringbone/adapter/bench/workloadtest"
@@ -48,10 +49,20 @@ func playPeer(role string) {
 		os.Exit(3)
 	}
 	o := &oracle{value: "1"}
+	if name, ok := strings.CutPrefix(role, "wrong "); ok && strings.Contains(strings.Join(os.Args[1:], " "), "/"+name+"/data") {
+		o.value = "2"
+	}
 	rc := &receiver{protocol: workload.Protocol1, got: map[string][]workloadtest.Stamp{}}
 	mux := http.NewServeMux()
 	mux.Handle("/api/v1/write", rc)
 	mux.Handle("/api/v1/", o)
+	mux.HandleFunc("/api/v1/query", func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.FormValue("query"), "count_over_time") || role == "lossy" {
+			o.ServeHTTP(w, r)
+			return
+		}
+		io.WriteString(w, matrix(fmt.Sprintf(`[1,"%d"]`, testLoad().Samples())))
+	})
 	mux.HandleFunc("/", func(http.ResponseWriter, *http.Request) {})
 	// What Prometheus does for the snapshot that is then measured.
 	for _, arg := range os.Args {
@@ -72,6 +83,7 @@ func playPeer(role string) {
 func testCompare(t *testing.T, role string) compareOptions {
 	t.Helper()
 	t.Setenv(peerEnv, role)
+	t.Setenv("PATH", t.TempDir())
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -79,7 +91,7 @@ func testCompare(t *testing.T, role string) compareOptions {
 	o := defaultCompareOptions()
 	o.Write.Load, o.Write.Settle, o.Write.Shape.Connections = testLoad(), 0, 2
 	o.Query.Rounds = 1
-	o.Prometheus, o.VictoriaMetrics, o.Adapter = self, "no-such-binary-anywhere", self
+	o.Prometheus, o.VictoriaMetrics, o.Adapter = self, victoriaServer, self
 	o.Root, o.JSON = t.TempDir(), filepath.Join(t.TempDir(), "results.json")
 	return o
 }
@@ -140,6 +152,66 @@ func TestCompareWithBaselineAndWithoutPrometheus(t *testing.T) {
 	o.Baseline = "no-such-baseline-anywhere"
 	if err := compare(t.Context(), o, io.Discard); !errors.Is(err, workload.ErrAbsent) {
 		t.Errorf("a missing baseline: %v", err)
+	}
+}
+
+func TestCompareChecks(t *testing.T) {
+	for _, tt := range []struct {
+		role       string
+		prometheus bool
+		want       string
+	}{
+		{"wrong victoria-metrics", true, ""},
+		{"wrong victoria-metrics", false, ""},
+		{"wrong herringbone", true, "differs from prometheus"},
+		{"wrong herringbone", false, "differs from baseline"},
+		{"lossy", false, "herringbone: found 1 samples, expected 4600"},
+	} {
+		o := testCompare(t, tt.role)
+		o.VictoriaMetrics, o.Query.Only = o.Adapter, "instant_one_series"
+		if !tt.prometheus {
+			o.Prometheus, o.Baseline = "", o.Adapter
+		}
+		var out bytes.Buffer
+		err := compare(t.Context(), o, &out)
+		if (err == nil) != (tt.want == "") || !strings.Contains(fmt.Sprint(err), tt.want) || !strings.Contains(out.String(), "herringbone against") {
+			t.Errorf("%+v: error %v, report:\n%s", tt, err, &out)
+		}
+	}
+}
+
+func TestMissingCompetitorIsAnError(t *testing.T) {
+	o := testCompare(t, "good")
+	o.VictoriaMetrics = filepath.Join(t.TempDir(), victoriaServer)
+	if _, err := o.peers(io.Discard); !errors.Is(err, workload.ErrAbsent) {
+		t.Errorf("error %v", err)
+	}
+}
+
+func TestCardinalityFailsOnlyForHerringbone(t *testing.T) {
+	o := defaultCardinalityOptions()
+	o.serverOptions, o.Series, o.Rounds = testCompare(t, "good").serverOptions, 1000, 1
+	var out bytes.Buffer
+	err := fmt.Sprint(cardinality(t.Context(), o, &out))
+	if !strings.Contains(err, "herringbone, query count after restart: got 1, expected 1000") || strings.Contains(err, "prometheus") {
+		t.Errorf("error %s", err)
+	}
+	if n := strings.Count(out.String(), "FAILED"); n != 14 {
+		t.Errorf("%d failed queries, want 14:\n%s", n, &out)
+	}
+}
+
+func TestCardinalityExpectedCount(t *testing.T) {
+	for want, o := range map[string]cardinalityOptions{
+		"1000":  {Scrapes: 20, Flushed: 1},
+		"500":   {Scrapes: 21, Flushed: 1}, // The flushed half is outside the lookback window.
+		"2000":  {Scrapes: 5, Churn: 0.25},
+		"20000": {Scrapes: 30, Churn: 1},
+	} {
+		o.Series, o.Step = 1000, 15*time.Second
+		if got := o.queries(time.Time{}, time.Time{})[0].expected; got != want {
+			t.Errorf("%+v: %s series, want %s", o, got, want)
+		}
 	}
 }
 

@@ -214,7 +214,7 @@ func queryFlags(c *kingpin.CmdClause, o *QueryOptions) {
 	c.Flag("only", "Run only the queries whose name contains this string.").StringVar(&o.Only)
 	c.Flag("rounds", "Number of timed runs per query.").Default(fmt.Sprint(o.Rounds)).IntVar(&o.Rounds)
 	c.Flag("deadline", "Timeout per query.").Default(o.Deadline.String()).DurationVar(&o.Deadline)
-	c.Flag("strict", "Fail if the results differ between targets.").BoolVar(&o.Strict)
+	c.Flag("strict", "Fail if the results differ between any targets. Without this flag, compare allows only VictoriaMetrics to differ.").BoolVar(&o.Strict)
 	d := &o.Dashboards
 	c.Flag("dashboards", "Simulate dashboards with a mix of eight range queries. With the query command, this replaces the standard queries.").BoolVar(&d.Enabled)
 	viewerFlags(c, d)

@@ -62,6 +62,7 @@ type fleetRun struct {
 	client     *http.Client
 	servers    []*workload.Server
 	rows       []fleetRow
+	out        io.Writer
 	mismatches []error // They fail the run after the table is printed.
 }
 
@@ -71,21 +72,24 @@ func runFleet(ctx context.Context, o fleetOptions, out io.Writer) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	r := &fleetRun{fleetOptions: o, client: workload.NewClient(dashboardConnections, time.Minute)}
+	r := &fleetRun{fleetOptions: o, out: out, client: workload.NewClient(dashboardConnections, time.Minute)}
 	if r.recording, err = workload.ReadRecording(o.Recording); err != nil {
 		return err
 	}
 	fmt.Fprintf(out, "%s\nrecording: %v\n", machine(), r.recording)
 	for _, phase := range []func(context.Context) error{r.storeRecording, r.loadAndQuery} {
-		if err := o.withServers(ctx, o.Root, o.Root != "", out, func(servers []*workload.Server) error {
+		if err = o.withServers(ctx, o.Root, o.Root != "", out, func(servers []*workload.Server) error {
 			r.servers = servers
 			return phase(ctx)
 		}); err != nil {
-			return err
+			break
 		}
 	}
+	if len(r.rows) == 0 {
+		return err
+	}
 	r.print(out)
-	return errors.Join(append(r.mismatches, workload.WriteJSON(o.JSON, r.rows))...)
+	return errors.Join(append(r.mismatches, err, workload.WriteJSON(o.JSON, r.rows))...)
 }
 
 // addRow adds a row with one value for each server.
@@ -154,11 +158,12 @@ func (r *fleetRun) loadAndQuery(ctx context.Context) error {
 		m, err := workload.ReadMemory(s.PID())
 		return float64(m.Peak) / 1e6, err
 	}
-	return cmp.Or(
+	return errors.Join(
 		r.addRow(fmt.Sprintf("Ingest CPU, %d hosts × %d series × %v (s)", r.Hosts, r.recording.SeriesPerHost(), r.Duration), 0.4, cpu),
 		r.addRow("Peak memory after ingest (MB)", 1, peak),
 		r.query(ctx, w.Load.End()),
 		r.addRow("Peak memory after the queries (MB)", 1.3, peak),
+		checkStored(ctx, r.servers, w.Load, r.out),
 	)
 }
 

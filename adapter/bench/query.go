@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -32,6 +33,7 @@ type QueryOptions struct {
 	Timeout     time.Duration
 	Deadline    time.Duration // For one question.
 	Strict      bool          // Different answers are an error.
+	MustMatch   []string      // Targets whose results must match each other even without Strict.
 	AllowRemote bool
 	JSON        string // File for the results; empty is none.
 	Dashboards  DashboardOptions
@@ -145,19 +147,7 @@ func measureQueries(ctx context.Context, o *QueryOptions, out io.Writer) ([]quer
 // askAll asks one question of all targets: once to warm up and to compare, then
 // in rounds by the clock.
 func askAll(ctx context.Context, client *http.Client, o QueryOptions, q question) ([]queryResult, error) {
-	trials := make([]trial, len(o.Targets))
-	var errs []error
-	var reference answer
-	for i, t := range o.Targets {
-		trials[i] = trial{client: client, target: t, question: q}
-		a := trials[i].warm(ctx)
-		switch {
-		case i == 0:
-			reference = a
-		case reference != nil && a != nil:
-			trials[i].result.Differs = difference(reference, a)
-		}
-	}
+	trials, mismatch := checkResults(ctx, client, o, q)
 	runtime.GC() // What parsing left behind is not collected while a clock runs.
 	for range o.rounds(trials) {
 		for i := range trials {
@@ -168,14 +158,43 @@ func askAll(ctx context.Context, client *http.Client, o QueryOptions, q question
 	for i := range trials {
 		rows[i] = trials[i].row()
 		rows[i].Ratio = workload.Ratio(rows[i].Median, rows[0].Median)
-		if err := trials[i].err; err != nil {
-			errs = append(errs, fmt.Errorf("%s, query %s: %w", rows[i].Target, q.name, err))
-		}
-		if d := rows[i].Differs; d != "" && o.Strict {
-			errs = append(errs, fmt.Errorf("result from %s for query %s differs: %s", rows[i].Target, q.name, d))
+	}
+	return rows, errors.Join(mismatch, trialErrors(trials))
+}
+
+func trialErrors(trials []trial) (err error) {
+	for _, t := range trials {
+		if t.err != nil {
+			err = errors.Join(err, fmt.Errorf("%s, query %s: %w", t.target.Name, t.question.name, t.err))
 		}
 	}
-	return rows, errors.Join(errs...)
+	return err
+}
+
+// checkResults sends q to each target once, and returns an error if results that must match differ. A failed query or an
+// empty result is recorded in the target's trial.
+func checkResults(ctx context.Context, client *http.Client, o QueryOptions, q question) (trials []trial, mismatch error) {
+	trials, answers := make([]trial, len(o.Targets)), make([]answer, len(o.Targets))
+	reference := -1 // The first target that must match and has a result.
+	for i, t := range o.Targets {
+		trials[i] = trial{client: client, target: t, question: q}
+		if answers[i] = trials[i].warm(ctx); len(answers[i]) == 0 {
+			trials[i].err = cmp.Or(trials[i].err, errors.New("empty result"))
+			continue
+		}
+		if answers[0] != nil {
+			trials[i].result.Differs = difference(answers[0], answers[i])
+		}
+		if !o.Strict && !slices.Contains(o.MustMatch, t.Name) {
+			continue
+		}
+		if reference < 0 {
+			reference = i
+		} else if d := difference(answers[reference], answers[i]); d != "" {
+			mismatch = errors.Join(mismatch, fmt.Errorf("result from %s for query %s differs from %s: %s", t.Name, q.name, o.Targets[reference].Name, d))
+		}
+	}
+	return trials, mismatch
 }
 
 // rounds is the number of timed rounds. One answer in a millisecond says little,
@@ -227,9 +246,6 @@ func (t *trial) round(ctx context.Context) {
 	}
 	var c workload.Cost
 	t.err = c.Measure(workload.CPUTime, t.target.PID, func() error { return t.ask(ctx) })
-	if t.err == nil && t.text.Len() == 0 {
-		t.err = errors.New("empty result")
-	}
 	t.times, t.cpu = append(t.times, c.Wall), t.cpu+c.CPU
 }
 
@@ -499,6 +515,16 @@ func (a answer) points() int {
 	return n
 }
 
+// sum adds up all values.
+func (a answer) sum() (sum float64) {
+	for _, points := range a {
+		for _, p := range points {
+			sum += p.v
+		}
+	}
+	return sum
+}
+
 // difference says in a few words how b differs from a; empty if it does not.
 func difference(a, b answer) string {
 	var missing, extra int
@@ -602,7 +628,22 @@ func askDashboards(ctx context.Context, o *QueryOptions, out io.Writer) ([]dashb
 		results = append(results, r)
 	}
 	printDashboards(out, o.Dashboards, results)
-	return results, errors.Join(errs...)
+	return results, errors.Join(append(errs, checkDashboards(ctx, *o))...)
+}
+
+// checkDashboards checks each dashboard query once for each range. Call it after the timed part, so that it warms no cache.
+func checkDashboards(ctx context.Context, o QueryOptions) (err error) {
+	v := viewers{QueryOptions: o, client: workload.NewClient(1, o.Deadline)}
+	defer v.client.CloseIdleConnections()
+	for _, query := range dashboardMix(workload.HostName(0)) {
+		for _, span := range dashboardRanges {
+			q := v.panel(query, span, o.Load.End())
+			q.name = fmt.Sprintf("%s over %v", query, span)
+			trials, mismatch := checkResults(ctx, v.client, o, q)
+			err = errors.Join(err, mismatch, trialErrors(trials))
+		}
+	}
+	return err
 }
 
 // lookAt runs all clients against one target.

@@ -53,6 +53,7 @@ func TestDashboards(t *testing.T) {
 				t.Errorf("the report is\n%s", out.String())
 			}
 			for _, o := range []*oracle{a, b} {
+				o.asked = o.asked[:len(o.asked)-8*len(dashboardRanges)] // Without the final check.
 				ends := o.rangeEnds(t)
 				if len(ends) != 8 {
 					t.Fatalf("%d queries were asked, want 8", len(ends))
@@ -309,6 +310,22 @@ func TestRefusalInARoundIsNoAnswer(t *testing.T) {
 	var out bytes.Buffer
 	if err := query(context.Background(), o, &out); err == nil || !strings.Contains(out.String(), "too many queries") {
 		t.Errorf("error %v, report\n%s", err, out.String())
+	}
+}
+
+func TestEmptyResultIsAnError(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"status":"success","data":{"resultType":"matrix","result":[]}}`)
+	}))
+	defer s.Close()
+	o := testQuery(t)
+	o.Targets = []workload.Target{{Name: "x", URL: s.URL}}
+	o.Dashboards = DashboardOptions{Enabled: true, Clients: 1, Time: time.Second}
+	for _, run := range []func(context.Context, QueryOptions, io.Writer) error{query, dashboards} {
+		var out bytes.Buffer
+		if err := run(t.Context(), o, &out); err == nil || !strings.Contains(err.Error(), "empty result") || !strings.Contains(out.String(), "CPU ms") {
+			t.Errorf("error %v, report\n%s", err, &out)
+		}
 	}
 }
 

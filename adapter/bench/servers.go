@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -18,19 +19,19 @@ import (
 
 // serverOptions select the servers of a comparison. Each field is a path, or a name to look up in PATH.
 type serverOptions struct {
-	Prometheus, VictoriaMetrics string // Skipped if empty or not found.
+	Prometheus, VictoriaMetrics string // Skipped if empty, or if the default name is not in PATH.
 	Baseline                    string // Skipped if empty.
 	Adapter                     string
 	Iceberg                     bool // Adds a second Adapter, with Iceberg enabled.
 }
 
-const icebergServer = "iceberg"
+const icebergServer, victoriaServer = "iceberg", "victoria-metrics"
 
 func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
 	if prometheus {
-		c.Flag("prometheus", "Path to the Prometheus binary. Skipped if empty or not found.").Default("prometheus").StringVar(&o.Prometheus)
+		c.Flag("prometheus", "Path to the Prometheus binary. Skipped if empty, or if the default is not in PATH.").Default("prometheus").StringVar(&o.Prometheus)
 	}
-	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if empty or not found.").Default("victoria-metrics").StringVar(&o.VictoriaMetrics)
+	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if empty, or if the default is not in PATH.").Default("victoria-metrics").StringVar(&o.VictoriaMetrics)
 	c.Flag("baseline", "Path to another herringbone binary to include, such as the previous release.").StringVar(&o.Baseline)
 	adapterFlag(c, &o.Adapter)
 }
@@ -38,10 +39,10 @@ func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
 // peers returns the servers in the order of the reports. The first is the reference for results, and the last is Adapter.
 func (o serverOptions) peers(out io.Writer) (peers []workload.Peer, err error) {
 	for _, p := range []workload.Peer{workload.Prometheus(o.Prometheus), workload.VictoriaMetrics(o.VictoriaMetrics)} {
-		if _, err := exec.LookPath(p.Binary); err == nil {
-			peers = append(peers, p)
-		} else if p.Binary != "" {
+		if _, err := exec.LookPath(p.Binary); err != nil && p.Binary == p.Name {
 			fmt.Fprintf(out, "%s: skipped: %s %v\n", p.Name, p.Binary, workload.ErrAbsent)
+		} else if p.Binary != "" {
+			peers = append(peers, p)
 		}
 	}
 	if o.Baseline != "" {
@@ -85,6 +86,41 @@ func (o serverOptions) withServers(ctx context.Context, parent string, keep bool
 		}
 		return f(servers)
 	})
+}
+
+// checkStored returns an error unless every server has as many samples as the load. It reads all samples, so call it
+// after the measurements.
+func checkStored(ctx context.Context, servers []*workload.Server, l workload.Load, out io.Writer) (failed error) {
+	for _, s := range servers {
+		n, err := countSamples(ctx, s, l)
+		if err == nil && n != l.Samples() {
+			err = fmt.Errorf("found %d samples, expected %d", n, l.Samples())
+		}
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("check the samples in %s: %w", s.Peer.Name, err))
+		} else {
+			fmt.Fprintf(out, "%s: stored all %d samples\n", s.Peer.Name, n)
+		}
+	}
+	return failed
+}
+
+// countSamples queries one metric at a time, because count_over_time drops the name that distinguishes the series.
+func countSamples(ctx context.Context, s *workload.Server, l workload.Load) (n int64, err error) {
+	from, to := l.Start, l.End() // --dashboard-writes adds samples from l.End() on.
+	if l.Recording != nil {
+		from, to = from.Add(-l.Step), to.Add(l.Step) // Recorded timestamps have jitter.
+	}
+	t := trial{client: workload.NewClient(1, 5*time.Minute), target: s.QueryTarget(), question: listQuery("/api/v1/label/__name__/values", "", from, to)}
+	defer t.client.CloseIdleConnections()
+	for name := range t.warm(ctx) {
+		query := fmt.Sprintf("sum(count_over_time({__name__=%q}[%dms]))", name, to.Sub(from).Milliseconds())
+		t.question = instantQuery(query, to.Add(-time.Millisecond)).uncached()
+		if n += int64(t.warm(ctx).sum()); t.err != nil {
+			break
+		}
+	}
+	return n, t.err
 }
 
 func machine() string {

@@ -106,16 +106,14 @@ func (b *unflushedBench) lookAtDashboards(ctx context.Context, w *writeRun) (res
 		return nil, fmt.Errorf("write load: %w", err)
 	}
 	for _, place := range []string{"newest hour in memory", "all in files"} {
-		r, err := lookAt(ctx, o, workload.Target{Name: place, URL: b.node.Base, PID: b.node.PID()})
-		if err == nil {
-			err = b.node.Flush(ctx)
+		o.Targets = []workload.Target{{Name: place, URL: b.node.Base, PID: b.node.PID()}}
+		r, lookErr := lookAt(ctx, o, o.Targets[0])
+		if lookErr != nil {
+			return results, errors.Join(err, fmt.Errorf("dashboards, %s: %w", place, lookErr))
 		}
-		if err != nil {
-			return results, fmt.Errorf("dashboards, %s: %w", place, err)
-		}
-		results = append(results, r)
+		results, err = append(results, r), errors.Join(err, checkDashboards(ctx, o), b.node.Flush(ctx))
 	}
-	return results, nil
+	return results, err
 }
 
 func (b *unflushedBench) measure(ctx context.Context, w *writeRun) ([]unflushedResult, error) {

@@ -208,7 +208,7 @@ func freeAddress() (string, error) {
 
 const (
 	readyTimeout = 5 * time.Minute // After a kill a long log is replayed.
-	stopTimeout  = 30 * time.Second
+	stopTimeout  = 3 * time.Minute // A server may flush a million series.
 )
 
 // waitReady polls until the server answers 200, ends, or time is up.
@@ -255,12 +255,15 @@ func (s *Server) Stop() error {
 	return nil
 }
 
+// Kill ends the process without a graceful shutdown and waits for it to exit.
+func (s *Server) Kill() {
+	_ = s.cmd.Process.Kill() // It fails only if the process has already exited.
+	<-s.ended
+}
+
 // Restart kills the process, starts it again over the same data and returns how long it took to become ready.
 func (s *Server) Restart(ctx context.Context) (time.Duration, error) {
-	if err := s.cmd.Process.Kill(); err != nil {
-		return 0, fmt.Errorf("kill %s: %w", s.Peer.Name, err)
-	}
-	<-s.ended
+	s.Kill()
 	begin := time.Now()
 	err := s.start(ctx)
 	return time.Since(begin), err
