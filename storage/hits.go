@@ -154,6 +154,11 @@ func joinHits(lists [][]hit, unsorted bool) []hit {
 	if unsorted && (n > sortUpTo || slices.ContainsFunc(lists, func(l []hit) bool { return len(l) == n })) {
 		return groupHits(lists)
 	}
+	if n > sortUpTo && len(lists) > hitsPerSeries {
+		if sorted, ok := sortGroups(groupHits(lists)); ok {
+			return sorted
+		}
+	}
 	for _, list := range lists {
 		// series.Compare differs where labels sort before the metric name.
 		if !slices.IsSortedFunc(list, compareHits) {
@@ -161,6 +166,31 @@ func joinHits(lists [][]hit, unsorted bool) []hit {
 		}
 	}
 	return mergeHits(lists)
+}
+
+// hitsPerSeries is the average number of hits from which sorting the series is cheaper than merging their hits.
+const hitsPerSeries = 4
+
+// sortGroups sorts the result of groupHits by labels. It returns false if merging would be cheaper.
+func sortGroups(hits []hit) ([]hit, bool) {
+	type group struct {
+		labels promlabels.Labels
+		hits   []hit
+	}
+	var groups []group
+	for rest := hits; len(rest) > 0; {
+		if len(groups)*hitsPerSeries >= len(hits) {
+			return nil, false
+		}
+		same := sameSeries(rest)
+		groups, rest = append(groups, group{same[0].labels(), same}), rest[len(same):]
+	}
+	slices.SortFunc(groups, func(a, b group) int { return promlabels.Compare(a.labels, b.labels) })
+	sorted := make([]hit, 0, len(hits))
+	for _, g := range groups {
+		sorted = append(sorted, g.hits...)
+	}
+	return sorted, true
 }
 
 // mergeHits puts lists in label order into one, equal series side by side in the

@@ -128,3 +128,25 @@ func BenchmarkGroupHits(b *testing.B) {
 		}
 	}
 }
+
+// Above sortUpTo, series that are in many files are sorted after grouping, with the same result as merging.
+func TestManyHitsAreSorted(t *testing.T) {
+	rng := seed.Rand(t)
+	var lists [][]hit
+	for order := range int32(30) {
+		var all []promlabels.Labels
+		for n := range 1000 {
+			if rng.IntN(4) > 0 {
+				all = append(all, promlabels.FromStrings("__name__", "m", "n", fmt.Sprintf("%03d", n)))
+			}
+		}
+		lists = append(lists, hitsInFile(t, order, all))
+	}
+	merged := mergeHits(lists)
+	if _, ok := sortGroups(groupHits(lists)); !ok || len(merged) <= sortUpTo {
+		t.Fatalf("%d hits were not sorted as groups", len(merged))
+	}
+	if !slices.Equal(described(joinHits(lists, false)), described(merged)) {
+		t.Error("sorting and merging give different orders")
+	}
+}

@@ -72,7 +72,10 @@ type worker struct {
 // read selects series and puts out a row for each. q says which
 // samples the rows are made of. newComputer is called once a core, by this goroutine.
 func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer func() computer, out func(labels.Labels, []float64) error) error {
-	q.Matchers, q.Unsorted = n.LabelMatchers, true
+	// The last bits of an aggregate depend on the order of its series. A range query needs the same order for every part of
+	// its range, because parts are cached, and evaluated on other nodes.
+	instant := e.Query.Statement.Interval == 0 && e.Grid.Steps <= 1
+	q.Matchers, q.Unsorted = n.LabelMatchers, instant || q.Presence != 0
 	set, err := e.Find(n, q)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"math/rand/v2"
 	"regexp"
 	"strings"
 	"testing"
@@ -163,6 +164,50 @@ func (c *testCluster) wantCounts(want splitCounts) {
 	}
 }
 
+// shuffledSource returns series in an order that depends on the time range whenever a query allows it, as the store does
+// for many series.
+type shuffledSource struct{ *seriestest.Memory }
+
+func (s shuffledSource) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
+	set, err := s.Memory.Select(ctx, t, q)
+	if err != nil || !q.Unsorted {
+		return set, err
+	}
+	shuffled := &listedSet{Set: set, at: -1}
+	for set.Next() {
+		shuffled.list = append(shuffled.list, set.At())
+	}
+	list := shuffled.list
+	rand.New(rand.NewPCG(uint64(q.MinT), uint64(q.MaxT))).Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return shuffled, nil
+}
+
+type listedSet struct {
+	series.Set
+	list []series.Series
+	at   int
+}
+
+func (s *listedSet) Next() bool        { s.at++; return s.at < len(s.list) }
+func (s *listedSet) At() series.Series { return s.list[s.at] }
+
+func TestSplitKeepsTheOrderOfSeries(t *testing.T) {
+	rng, m := seed.Rand(t), &seriestest.Memory{}
+	for ls := range someSeries(100, 3, "g") {
+		b := &series.Batch{Entries: []series.Entry{{Key: series.AppendKey(nil, ls), Samples: 60}}}
+		for k := range int64(60) {
+			b.Samples = append(b.Samples, series.Sample{T: k * 60_000, V: rng.Float64()})
+		}
+		if _, err := m.Append(t.Context(), series.DefaultTenant, b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := newTestCluster(t, queryable.New(shuffledSource{m}, "", 0), false, "peer")
+	c.compare(hourOf("stddev(g)"))
+	c.compare(hourOf("stddev(max_over_time(g[5m]))"))
+	c.wantCounts(splitCounts{Split: 2, Remote: 2})
+}
+
 func TestSplitRandomQueries(t *testing.T) {
 	rng := seed.Rand(t)
 	joined, withHistograms := 0.0, regexp.MustCompile(`\b[hi]\b`)
@@ -173,7 +218,7 @@ func TestSplitRandomQueries(t *testing.T) {
 				appendRandom(m, ls, rng)
 			}
 		}
-		c := newTestCluster(t, queryable.New(m, "", 0), round%2 == 1, []string{"a", "b", "c"}[:1+round%3]...)
+		c := newTestCluster(t, queryable.New(shuffledSource{m}, "", 0), round%2 == 1, []string{"a", "b", "c"}[:1+round%3]...)
 		for range 120 {
 			r := rangeQuery{expr: randomExpr(rng, 3), start: time.UnixMilli(rng.Int64N(3 * 3600_000))}
 			if rng.IntN(4) > 0 {
@@ -255,7 +300,7 @@ func TestFailedPartsAreEvaluatedLocally(t *testing.T) {
 		"no tenant slot": {func(c *testCluster) { c.limits.ConcurrentQueries = 1 }, false},
 		"error":          {func(c *testCluster) { c.peers["peer"].options.MaxSamples = 200 }, false},
 		"truncated":      {respond(func(_ context.Context, r []byte) io.Reader { return bytes.NewReader(r[:len(r)-1]) }), false},
-		"silent":         {respond(func(ctx context.Context, _ []byte) io.Reader { return silentPeer{ctx} }), false},
+		"silent":         {respond(func(ctx context.Context, _ []byte) io.Reader { return silentPeer{ctx} }), true},
 		"stalled": {respond(func(ctx context.Context, r []byte) io.Reader {
 			return io.MultiReader(bytes.NewReader(r[:len(r)-1]), silentPeer{ctx})
 		}), false},

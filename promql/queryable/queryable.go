@@ -120,7 +120,7 @@ func (q *querier) Select(ctx context.Context, sorted bool, hints *storage.Select
 	if c := q.substitutions.of(matchers); c != nil {
 		return newBucketSet(ctx, q, q.substitutions, c, query, account)
 	}
-	query.Unsorted = !sorted
+	query.Unsorted = !sorted && (hints == nil || hints.Step == 0) // Range queries use the order of the columnar engine.
 	return &seriesSet{querier: q, ctx: ctx, query: query, sorted: sorted, account: account}
 }
 
