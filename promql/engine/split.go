@@ -62,7 +62,7 @@ const (
 	// A query is abandoned for a split only while the remaining work is this many times the work that would be lost.
 	minGain = 4
 
-	avoidPeerFor  = 30 * time.Second // After it could not be reached or was incompatible.
+	avoidPeerFor  = 30 * time.Second // After it was unreachable, incompatible or too slow.
 	avoidQueryFor = 10 * time.Minute // After its split was undone.
 )
 
@@ -270,6 +270,9 @@ func (q *query) split(ctx context.Context, c columnar.Query, peers []string) (co
 			return columnar.Answer{}, ctx.Err()
 		default:
 			call.cancel()
+			if errors.Is(failure, errPeerTooSlow) {
+				q.engine.Splitter.avoid(peers[i], avoidPeerFor)
+			}
 			q.engine.Metrics.parts.WithLabelValues(partFailed).Inc()
 			explained[i].Node, explained[i].Failure = "", fmt.Sprintf("node %s: %v", peers[i], failure)
 			if err := local(i); err != nil {
