@@ -59,6 +59,7 @@ type commandLine struct {
 	imports   importCommands
 	exports   exportCommands
 	tenants   tenantCommands
+	cluster   clusterCommands
 	health    healthCommand
 	rules     ruleCommands
 	shellName string // completion: whose.
@@ -98,6 +99,7 @@ func newCommandLine() *commandLine {
 	c.sql = c.shell.register(c.app)
 	c.rules.register(c.app)
 	c.tenants.register(c.app)
+	c.cluster.register(c.app)
 	c.version = c.app.Command("version", "Print the version and exit.")
 	c.completion = c.app.Command("completion", "Print a shell completion script. To enable it in bash, run: source <(herringbone completion bash)")
 	c.completion.Arg("shell", "Shell: bash, zsh or fish.").Required().EnumVar(&c.shellName, slices.Sorted(maps.Keys(completions))...)

@@ -74,7 +74,8 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 		fmt.Fprintf(stdout, "The restored files belong to root. If the node runs as another user, run \"chown -R USER: %s\" before you start it.\n", dir)
 	}
 	if r.Shards > 1 {
-		fmt.Fprintf(stdout, "The source had %d shards, and the restored store has one. To add shards, start all nodes and send POST /-/shards?count=%[1]d.\n", r.Shards)
+		fmt.Fprintf(stdout, "The source had %d shards, and the restored store has one. To add shards, start all nodes and send POST /-/shards?count=%[1]d. "+
+			"Then repeat any \"herringbone cluster pin\" and \"herringbone cluster set-default\" commands.\n", r.Shards)
 	}
 	if b.days {
 		for _, day := range slices.Sorted(maps.Keys(r.Days)) {

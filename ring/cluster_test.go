@@ -40,6 +40,8 @@ type cluster struct {
 	silent  bool // Nothing announces commits to the nodes: they ask.
 	tune    func(*storage.Options)
 	away    func() error // See catalog.Options.
+
+	addAfter time.Duration // See Options.AddShardsAfter.
 }
 
 // node is one of them; store is nil while it is stopped.
@@ -57,9 +59,10 @@ type node struct {
 	ring    *Ring
 	stop    func()
 	kept    kept
-	asked   atomic.Pointer[func()]         // Called before another shard's question is answered.
-	alone   bool                           // From its next start on, it hears of commits only when it asks, and flushes nothing by itself.
-	missed  atomic.Pointer[catalog.Shards] // Where series belonged when it last heard of that.
+	asked   atomic.Pointer[func()]            // Called before another shard's question is answered.
+	alone   bool                              // From its next start on, it hears of commits only when it asks, and flushes nothing by itself.
+	logged  atomic.Pointer[func(line string)] // Called with each line of its server log.
+	missed  atomic.Pointer[catalog.Layout]    // Where series belonged when it last heard of that.
 	log     seriestest.Log
 }
 
@@ -120,7 +123,7 @@ func (n *node) announce() { n.ring.client.announce(n.t.Context(), n.ring.members
 
 func (n *node) start() {
 	n.t.Helper()
-	log := slog.New(slog.NewTextHandler(&n.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	log := slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	with := catalog.DefaultOptions()
 	with.Later = true
 	open := catalog.OpenPostgres
@@ -137,7 +140,7 @@ func (n *node) start() {
 	o.Dir, o.Node = n.dir, n.id
 	r := newRing(Options{
 		Catalog: c, Self: Node{ID: n.id, Name: fmt.Sprint(n.number), Address: n.address, Size: n.size}, Dial: n.network.dial(n.number),
-		Files: quick, Dir: n.dir, Limits: o.Limits, Registerer: prometheus.NewRegistry(), Logger: log,
+		Files: quick, Dir: n.dir, Limits: o.Limits, Registerer: prometheus.NewRegistry(), Logger: log, AddShardsAfter: n.addAfter,
 	})
 	readNow, mapNow := r.read, r.shardMap
 	r.read = func(ctx context.Context) ([]Node, error) {
@@ -146,9 +149,9 @@ func (n *node) start() {
 		}
 		return readNow(ctx)
 	}
-	r.shardMap = func() catalog.Shards {
+	r.shardMap = func() *catalog.Layout {
 		if before := n.missed.Load(); before != nil {
-			return *before
+			return before
 		}
 		return mapNow()
 	}
@@ -181,7 +184,7 @@ func (n *node) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var loops sync.WaitGroup
 	loops.Go(func() { server.Serve(n.network.listen(n.address)) })
-	running := []func(context.Context) error{r.keepLinks, r.router.run, r.earlier.run, r.keepCheckpoint}
+	running := []func(context.Context) error{r.keepLinks, r.router.run, r.addStableShards, r.earlier.run, r.keepCheckpoint}
 	if !n.alone {
 		running = append(running, n.store.Run)
 	}
@@ -258,10 +261,10 @@ func (c *cluster) connected() {
 	}
 }
 
-// startMoved starts nodes again that have another place: their processes have ended.
+// startMoved starts nodes again that have another place: their processes have ended. It also restarts those of a removed shard.
 func (c *cluster) startMoved() {
 	for _, n := range c.nodes {
-		if n.moved.Load() {
+		if n.moved.Load() || n.store != nil && n.ring.released.Load() {
 			n.kill()
 			n.start()
 		}

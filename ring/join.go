@@ -52,7 +52,7 @@ func (r *Ring) join(ctx context.Context) (err error) {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	r.fresh.Store(r.self.New)
-	if err := r.notes.change(func(m *memo) { *m = memo{Shards: r.shardMap()} }); err != nil { // It may be another place than before.
+	if err := r.notes.change(func(m *memo) { *m = memo{Layout: r.shardMap()} }); err != nil { // It may be another place than before.
 		return err
 	}
 	return setAside(r.opts.Files, r.opts.Dir, r.self.Shard, r.self.New)
@@ -215,7 +215,7 @@ func (r *Ring) checkRemaining(ctx context.Context) error {
 	}
 	others := r.members.Load().others
 	if need := 1 + r.quorum.need; len(others) < need {
-		return series.Errorf(series.ErrInvalid, "shard %d would lose its quorum: %d of %d replicas would remain, %d required; add a replica or reduce the number of shards first",
+		return series.Errorf(series.ErrInvalid, "shard %d would lose its quorum: %d of %d replicas would remain, %d required; add a replica or remove the whole shard",
 			r.self.Shard, len(others), r.self.Size, need)
 	}
 	for _, n := range others {

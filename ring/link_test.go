@@ -29,7 +29,7 @@ func ringOf(t *testing.T, self Node, others ...Node) *Ring {
 	r := newRing(Options{Self: self, Dir: t.TempDir(), Dial: dial, Logger: slog.New(slog.DiscardHandler)})
 	r.self.Shard = 0
 	r.read = func(context.Context) ([]Node, error) { return append(others, self), nil }
-	r.shardMap = func() catalog.Shards { return catalog.Shards{From: 1, Count: 1} }
+	r.shardMap = catalog.Shards{Count: 1}.Layout
 	return r
 }
 

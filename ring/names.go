@@ -307,6 +307,8 @@ type About struct {
 	FileFormat int `json:"file_format,omitempty"`
 	// QueryParts is set if the node accepts parts of split queries.
 	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
+	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
+	LayoutFormat int `json:"layout_format,omitempty"`
 	// Unflushed: it may have samples that are in no file, and is in no cluster whose nodes could ask for
 	// them. The catalog looks for this field: see catalog.Unflushed.
 	Unflushed bool `json:"unflushed,omitempty"`

@@ -68,7 +68,7 @@ func (r *Ring) lookNow() error {
 	all, err := r.read(ctx)
 	if err == nil && r.keeps() {
 		if all, err = r.keepPlace(ctx, all); err == nil {
-			err = r.notes.change(func(m *memo) { m.Nodes, m.Shards = all, r.shardMap() })
+			err = r.notes.change(func(m *memo) { m.Nodes, m.Layout = all, r.shardMap() })
 		}
 	}
 	if err != nil {

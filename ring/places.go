@@ -112,7 +112,7 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 		if err != nil {
 			return self, err
 		}
-		p, err := placeFor(self, all, up, c.Snapshot().Shards().InUse())
+		p, err := placeFor(self, all, up, c.Snapshot().Layout().InUse())
 		if err != nil {
 			return self, err
 		}
@@ -215,8 +215,8 @@ func settlePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 }
 
 // placeFor returns a node's place, or one that it can have. up are the names of nodes that live;
-// the first shards have series.
-func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, error) {
+// inUse are the shards that have series.
+func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, error) {
 	lives := func(name string) bool {
 		return slices.ContainsFunc(up, func(l catalog.Lease) bool { return l.Name == namePrefix+name && l.Holder != self.ID })
 	}
@@ -233,20 +233,22 @@ func placeFor(self Node, all []place, up []catalog.Lease, shards int) (place, er
 		}
 		beside[p.Shard] = beside[p.Shard] || self.Zone != "" && p.Zone == self.Zone
 	}
-	for _, most := range []int{shards, catalog.MostShards} { // Where series are, nodes are needed first.
+	for _, shards := range [][]int{inUse, catalog.FirstShards(catalog.MostShards)} { // Where series are, nodes are needed first.
 		for _, its := range []func(p place) bool{
 			func(p place) bool { return p.lease.Holder == self.ID },
 			func(p place) bool { return p.free() && p.ID == self.ID },
 			func(p place) bool { return p.Name == self.Name },
 			func(p place) bool { return !p.free() && p.Address == self.Address && !lives(p.Name) },
 		} {
-			if at := slices.IndexFunc(all, func(p place) bool { return p.Shard < most && its(p) }); at >= 0 {
+			if at := slices.IndexFunc(all, func(p place) bool { return slices.Contains(shards, p.Shard) && its(p) }); at >= 0 {
 				return all[at], nil
 			}
 		}
-		for n := range self.Size * most {
-			if p := placeNamed(all, fmt.Sprint(placePrefix, n)); p.free() && !beside[n/self.Size] {
-				return p, nil
+		for _, shard := range shards {
+			for n := range self.Size {
+				if p := placeNamed(all, fmt.Sprint(placePrefix, shard*self.Size+n)); p.free() && !beside[shard] {
+					return p, nil
+				}
 			}
 		}
 	}

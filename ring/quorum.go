@@ -74,6 +74,15 @@ func (q *quorum) forget(id string) {
 	q.announceLocked()
 }
 
+// disconnect marks all nodes as disconnected. Their links must be about to reconnect.
+func (q *quorum) disconnect() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, n := range q.nodes {
+		n.connected = false
+	}
+}
+
 // keep ignores the nodes that are not among these, whatever is heard of them.
 func (q *quorum) keep(others []Node) {
 	q.mu.Lock()
@@ -250,7 +259,7 @@ func (r *Ring) Ready() error {
 }
 
 // idle reports whether no series have their place in this node's shard, as far as it knows.
-func (r *Ring) idle() bool { return r.self.Shard >= r.shardMap().InUse() }
+func (r *Ring) idle() bool { return !slices.Contains(r.shardMap().InUse(), r.self.Shard) }
 
 // Reached is how many nodes this one has connections to, itself included.
 func (r *Ring) Reached() int { return 1 + len(r.quorum.reached()) }

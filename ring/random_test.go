@@ -40,7 +40,7 @@ type history struct {
 	reads int
 
 	parted  [3]int // Nodes that were forgotten, have left, have lost their disks.
-	changes int    // Of the number of shards.
+	changes int    // Of the layout.
 	proved  int    // Answers of which storage said that they are the same as before.
 }
 
@@ -99,7 +99,7 @@ func (h *history) step() {
 	}
 	switch dice := h.rnd.IntN(100); {
 	case shards > 1 && dice < 8:
-		h.spread(n, 1+h.rnd.IntN(shards))
+		h.spread(n)
 	case dice < 55:
 		h.write(n)
 	case dice < 80:
@@ -119,14 +119,15 @@ func (h *history) step() {
 
 // spread gives series other places. It may fail while nodes are lost, and is then finished by
 // others, or never begun.
-func (h *history) spread(n *node, count int) {
+func (h *history) spread(n *node) {
 	if n.store == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(h.t.Context(), 3*time.Second)
 	defer cancel()
+	change := n.randomChange(h.rnd)
 	if h.rnd.IntN(3) > 0 {
-		if n.router.Change(ctx, count) == nil {
+		if change(ctx) == nil {
 			h.changes++
 		}
 		return
@@ -134,7 +135,7 @@ func (h *history) spread(n *node, count int) {
 	changed := make(chan struct{}) // Something happens meanwhile.
 	go func() {
 		defer close(changed)
-		_ = n.router.Change(ctx, count)
+		_ = change(ctx)
 	}()
 	time.Sleep(time.Duration(h.rnd.IntN(60)) * time.Millisecond)
 	for _, other := range h.nodes {

@@ -20,7 +20,9 @@ import (
 
 // memo is what a node remembers of the catalog.
 type memo struct {
-	Nodes  []Node         `json:"nodes"`
+	Nodes  []Node          `json:"nodes"`
+	Layout *catalog.Layout `json:"layout,omitempty"`
+	// Shards is what version 0.3.0 has instead of Layout. It is zero if that version would misread the layout.
 	Shards catalog.Shards `json:"shards"`
 }
 
@@ -41,8 +43,12 @@ func (n *notes) change(do func(*memo)) error {
 	defer n.mu.Unlock()
 	next := n.last
 	do(&next)
-	if slices.Equal(next.Nodes, n.last.Nodes) && next.Shards == n.last.Shards {
+	if slices.Equal(next.Nodes, n.last.Nodes) && next.Layout == n.last.Layout {
 		return nil
+	}
+	next.Shards = catalog.Shards{}
+	if l := next.Layout; l != nil && l.Legacy() && (l.Next == nil || l.Next.Legacy()) {
+		next.Shards = l.Summary()
 	}
 	text, err := json.Marshal(next)
 	if err == nil {
@@ -59,14 +65,17 @@ func (n *notes) change(do func(*memo)) error {
 func (r *Ring) recall() bool {
 	var m memo
 	text, err := os.ReadFile(filepath.Join(r.opts.Dir, memoName))
-	if err != nil || json.Unmarshal(text, &m) != nil || m.Shards.Count == 0 {
+	if err != nil || json.Unmarshal(text, &m) != nil || m.Layout == nil && m.Shards.Count == 0 {
 		return false
+	}
+	if m.Layout == nil {
+		m.Layout = m.Shards.Layout()
 	}
 	at := slices.IndexFunc(m.Nodes, func(n Node) bool { return n.ID == r.self.ID && n.Size == r.self.Size && !n.New })
 	if at < 0 {
 		return false
 	}
-	r.self.Shard, r.recalledMap, r.notes.last = m.Nodes[at].Shard, m.Shards, m
+	r.self.Shard, r.recalledMap, r.notes.last = m.Nodes[at].Shard, m.Layout, m
 	r.recalled.Store(true)
 	r.adopt(m.Nodes, time.Time{})
 	return true

@@ -353,7 +353,7 @@ func TestAloneAgain(t *testing.T) {
 func TestFlushWhileANodeAsks(t *testing.T) {
 	c := newShards(t, 1, 2, nil)
 	a, b := c.nodes[0], c.nodes[1]
-	if err := a.router.Change(t.Context(), 2); err != nil {
+	if err := a.ring.SetShardCount(t.Context(), 2); err != nil {
 		t.Fatal(err)
 	}
 	flush := func() {

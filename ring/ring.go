@@ -44,6 +44,8 @@ type Options struct {
 	// Cluster is a text that all nodes of a cluster have in common, and no others. It has at most
 	// 255 bytes.
 	Cluster string
+	// AddShardsAfter is how long a complete new shard must be stable before this node adds it to the layout. 0 is never.
+	AddShardsAfter time.Duration
 	// Files has the node's data directory, Dir. Limits are those of its store.
 	Files  fsys.FS
 	Dir    string
@@ -66,14 +68,17 @@ type Ring struct {
 	log     *slog.Logger
 	metrics *metrics
 
+	rollbacks prometheus.Counter
+
 	read    func(context.Context) ([]Node, error) // Who has a place; see readNodes.
 	looks   work.SharedCall
 	members atomic.Pointer[members]
 	changed chan struct{} // See lookSoon.
 	gossip  *gossip
 
-	shardMap func() catalog.Shards // Where series belong, as the catalog's last snapshot says.
-	shards   struct {              // See shard.
+	changing chan struct{}          // Full while this node coordinates a layout change: a node is one holder of one lease.
+	shardMap func() *catalog.Layout // Where series belong, as the catalog's last snapshot says.
+	shards   struct {               // See shard.
 		sync.Mutex
 		list []*shardNodes
 	}
@@ -95,6 +100,8 @@ type Ring struct {
 	forwards forwards
 	catchUps work.SharedCall
 
+	adoptedAt atomic.Pointer[time.Time] // See reconnecting.
+
 	fresh    atomic.Bool // See Node.New.
 	joining  atomic.Bool // It has been without a place, and may have missed something.
 	left     atomic.Bool // See Leave.
@@ -105,8 +112,8 @@ type Ring struct {
 	leaving sync.Mutex // Held throughout Leave.
 
 	notes       notes
-	recalled    atomic.Bool    // This node has its place from memory, and not from the catalog yet.
-	recalledMap catalog.Shards // What shardMap was then.
+	recalled    atomic.Bool     // This node has its place from memory, and not from the catalog yet.
+	recalledMap *catalog.Layout // What shardMap was then.
 }
 
 const (
@@ -119,17 +126,19 @@ const (
 // newRing returns a Ring that knows no other node yet.
 func newRing(o Options) *Ring {
 	r := &Ring{
-		Member: alone(), client: &client{o.Self.ID, NewClient(o.Dial, callMost)}, asker: &client{o.Self.ID, NewClient(o.Dial, answerMost)}, opts: o, self: o.Self, log: o.Logger,
+		Member: alone(), changing: make(chan struct{}, 1), opts: o, self: o.Self, log: o.Logger,
 		changed: make(chan struct{}, 1), origin: 1 + rand.Uint64N(1<<63),
 		outbox: newOutbox(), quorum: newQuorum(o.Self.Size / 2), streams: newStreams(), lost: newLost(), notes: notes{dir: o.Dir},
 	}
+	epoch := func() uint64 { return r.shardMap().Epoch }
+	r.client, r.asker = &client{o.Self.ID, NewClient(o.Dial, callMost), epoch}, &client{o.Self.ID, NewClient(o.Dial, answerMost), epoch}
 	r.self.Shard = storage.NoShard
 	r.read = func(ctx context.Context) ([]Node, error) { return readNodes(ctx, o.Catalog) }
-	r.shardMap = func() catalog.Shards {
-		if r.recalledMap.Count > 0 && !o.Catalog.Known() {
+	r.shardMap = func() *catalog.Layout {
+		if r.recalledMap != nil && !o.Catalog.Known() {
 			return r.recalledMap
 		}
-		return o.Catalog.Snapshot().Shards()
+		return o.Catalog.Snapshot().Layout()
 	}
 	r.members.Store(&members{})
 	wanted := 1
@@ -137,6 +146,7 @@ func newRing(o Options) *Ring {
 		wanted = o.Self.Size
 	}
 	r.metrics = newMetrics(o.Registerer, wanted, r.Reached)
+	r.rollbacks = r.layoutMetrics()
 	r.gossip = newGossip(o, r.seeds, r.lookSoon)
 	return r
 }
@@ -150,6 +160,7 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 			return nil, err
 		}
 		r.inCluster, r.isReplica = o.Self.Size > 1, o.Listen != nil
+		o.About.LayoutFormat = catalog.LayoutFormat
 		o.About.Unflushed = !r.isReplica
 		o.About.Writable = !r.isReplica && slices.Contains(o.About.Roles, "ingest")
 		if err := r.tellAbout(ctx, o.About); err != nil {
@@ -175,6 +186,9 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 // keeps reports whether this node keeps samples of a cluster.
 func (r *Ring) keeps() bool { return r.self.Shard != storage.NoShard }
 
+// clustered reports whether this node belongs to a cluster, as a replica or without the ingest role.
+func (r *Ring) clustered() bool { return r.self.Size > 1 || r.keeps() }
+
 // Alone reports whether no other node has what is in this one's memory.
 func (r *Ring) Alone() bool { return !r.keeps() }
 
@@ -183,8 +197,8 @@ func (r *Ring) Connect(o *storage.Options) {
 	if r.Member.catalog != nil {
 		o.Neighbours = r.Member
 	}
-	if r.self.Size > 1 || r.keeps() {
-		o.Others = r.otherShards
+	if r.clustered() {
+		o.Others, o.Holds = r.otherShards, r.holds
 	}
 	if o.Shard = r.self.Shard; r.keeps() {
 		o.Peers = r
@@ -248,6 +262,7 @@ func (r *Ring) Run(ctx context.Context) error {
 		run(r.answerOthers)
 		run(r.gossip.run)
 		run(r.router.run)
+		run(r.addStableShards)
 		run(r.earlier.run)
 		run(r.keepCheckpoint)
 	case r.Member.catalog != nil: // The nodes of a cluster ask each other.

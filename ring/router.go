@@ -1,11 +1,13 @@
 package ring
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,7 +21,7 @@ import (
 
 // A shard is as many nodes as a sample has copies; they keep the same series. Any node takes writes: its
 // router splits each batch by series, appends what belongs to its own shard, and gives the rest to a node
-// of each other one. How many shards there are stands in the catalog, and can change (shardmap.go).
+// of each other one. The layout in the catalog says which shards each tenant uses, and can change (shardmap.go).
 //
 // Series are given to whole shards, and not to the next nodes on a ring of tokens: so files need
 // no order among writers, and a node that missed a change cannot write to old places, because it
@@ -37,10 +39,8 @@ type router struct {
 	// patience is after which time a change is finished by others than who began it.
 	patience time.Duration
 
-	changing sync.Mutex // Held by who changes the number of shards: for that, a node is one holder of one lease.
-
 	mu      sync.Mutex      // Guards what follows.
-	places  catalog.Shards  // That this node has adopted.
+	places  *catalog.Layout // That this node has adopted. nil while it switches to another epoch.
 	running *sync.WaitGroup // Writes under way.
 	changed chan struct{}   // Closed and replaced when places were adopted.
 }
@@ -50,7 +50,7 @@ func newRouter(r *Ring, local series.Sink) *router {
 	places := r.shardMap()
 	r.streams.adopt(places.Epoch)
 	return &router{
-		ring: r, local: local, cache: sync.OnceValue(newCache), adopt: r.streams.adopt, patience: 15 * time.Second,
+		ring: r, local: local, cache: sync.OnceValue(newCache), adopt: r.adoptEpoch, patience: 15 * time.Second,
 		places: places, running: &sync.WaitGroup{}, changed: make(chan struct{}),
 	}
 }
@@ -65,12 +65,12 @@ const (
 // errPlaces: the other node knows of other places of series.
 var errPlaces = series.Errorf(series.ErrOverload, "resharding is in progress")
 
-// Shards is over how many shards the series of a tenant are spread; 1 of a node alone.
-func (r *Ring) Shards() int {
+// Shards returns the number of shards that a tenant uses, or 1 outside a cluster.
+func (r *Ring) Shards(t series.Tenant) int {
 	if !r.keeps() {
 		return 1
 	}
-	return max(1, r.shardMap().Count)
+	return r.shardMap().CountOf(t)
 }
 
 // Append implements series.Sink. It returns when each shard has what belongs to it.
@@ -78,7 +78,7 @@ func (r *router) Append(ctx context.Context, t series.Tenant, b *series.Batch) (
 	deadline := time.NewTimer(reshardMost)
 	defer deadline.Stop()
 	for {
-		places, end, changed := r.begin()
+		places, end, changed := r.begin(t)
 		if end != nil {
 			w, err := r.appendTo(ctx, places, t, b)
 			end()
@@ -97,11 +97,11 @@ func (r *router) Append(ctx context.Context, t series.Tenant, b *series.Batch) (
 	}
 }
 
-// begin counts a write until end is called. end is nil while no writes are taken.
-func (r *router) begin() (places catalog.Shards, end func(), changed <-chan struct{}) {
+// begin counts a write until end is called. end is nil while the tenant's writes are paused.
+func (r *router) begin(t series.Tenant) (places *catalog.Layout, end func(), changed <-chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.places.Closed {
+	if r.places == nil || r.places.Moves(t) {
 		return r.places, nil, r.changed
 	}
 	r.running.Add(1)
@@ -109,22 +109,25 @@ func (r *router) begin() (places catalog.Shards, end func(), changed <-chan stru
 }
 
 // appendTo writes to all shards at once.
-func (r *router) appendTo(ctx context.Context, places catalog.Shards, t series.Tenant, b *series.Batch) (series.Written, error) {
-	own := r.ring.self.Shard
-	if places.Count == 1 && own == 0 {
-		return r.local.Append(ctx, t, b)
-	}
-	home := own
-	if own >= places.Count {
-		home = 0
+func (r *router) appendTo(ctx context.Context, places *catalog.Layout, t series.Tenant, b *series.Batch) (series.Written, error) {
+	own, shards := r.ring.self.Shard, places.ShardsOf(t)
+	home := shards[0]
+	if slices.Contains(shards, own) {
+		if r.ring.reconnecting() {
+			return series.Written{}, errPlaces
+		}
+		if len(shards) == 1 {
+			return r.local.Append(ctx, t, b)
+		}
+		home = own
 	}
 	type result struct {
 		part *series.Batch
 		series.Written
 		error
 	}
-	results, n := make(chan result, places.Count), 0
-	for shard, part := range r.cache().split(t, b, places.Count, home) {
+	results, n := make(chan result, len(shards)), 0
+	for shard, part := range r.cache().split(t, b, shards, home) {
 		if part == nil {
 			continue
 		}
@@ -215,12 +218,12 @@ func (r *router) take(ctx context.Context, message []byte, emit func(part []byte
 }
 
 func (r *router) appendHere(ctx context.Context, epoch uint64, t series.Tenant, b *series.Batch) (series.Written, error) {
-	places, end, _ := r.begin()
+	places, end, _ := r.begin(t)
 	if end == nil {
 		return series.Written{}, errPlaces
 	}
 	defer end()
-	if places.Epoch != epoch || r.ring.self.Shard >= places.Count {
+	if places.Epoch != epoch || !slices.Contains(places.ShardsOf(t), r.ring.self.Shard) || r.ring.reconnecting() {
 		return series.Written{}, errPlaces
 	}
 	return r.local.Append(ctx, t, b)
@@ -228,27 +231,38 @@ func (r *router) appendHere(ctx context.Context, epoch uint64, t series.Tenant, 
 
 // KeepsSeries reports whether the series with a key belongs to this node's shard.
 func (r *Ring) KeepsSeries(t series.Tenant, key []byte) bool {
-	return !r.keeps() || shardOf(t, key, r.Shards()) == r.self.Shard
+	return !r.keeps() || shardOf(t, key, r.shardMap().ShardsOf(t)) == r.self.Shard
 }
 
-// shardOf returns the place of a series among so many shards. The order of its labels and how
-// they are encoded do not matter. A key that cannot be read has a place, too: there it is
+// shardOf returns the shard of a series, among the sorted shards of its tenant. The order of its labels and how
+// they are encoded do not matter. A key that cannot be read has a shard, too: there it is
 // refused.
 //
 // It is the jump hash of Lamping and Veach: with one shard more, a series stays or moves to
-// the new one.
-func shardOf(t series.Tenant, key []byte, shards int) int {
-	h := xxhash.Sum64String(string(t)) + series.HashLabels(key, hashLabel)
-	h ^= h >> 29 // The sum of hashes is mixed again.
-	h *= 0xbf58476d1ce4e5b9
-	h ^= h >> 32
+// the new one. If that selects a gap in the list, rendezvous hashing decides. Draining a shard
+// therefore leaves most other series where they already count as active.
+func shardOf(t series.Tenant, key []byte, shards []int) int {
+	sum := xxhash.Sum64String(string(t)) + series.HashLabels(key, hashLabel)
 	at, next := int64(-1), int64(0)
-	for next < int64(shards) {
+	for h := mix(sum); next <= int64(shards[len(shards)-1]); {
 		at = next
 		h = h*2862933555777941757 + 1
 		next = int64(float64(at+1) * (float64(int64(1)<<31) / float64(h>>33+1)))
 	}
-	return int(at)
+	if _, found := slices.BinarySearch(shards, int(at)); found {
+		return int(at)
+	}
+	score := func(shard int) uint64 { return mix(mix(sum + uint64(shard+1)*goldenRatio)) }
+	return slices.MaxFunc(shards, func(a, b int) int { return cmp.Compare(score(a), score(b)) })
+}
+
+const goldenRatio = 0x9e3779b97f4a7c15
+
+// mix spreads the bits of a sum of hashes.
+func mix(h uint64) uint64 {
+	h ^= h >> 29
+	h *= 0xbf58476d1ce4e5b9
+	return h ^ h>>32
 }
 
 func hashLabel(name, value []byte) uint64 {
@@ -264,8 +278,8 @@ type cache []atomic.Uint64
 
 func newCache() cache { return make(cache, cacheSlots) }
 
-// shardOf is as the function; salt differs with the tenant and the number of shards.
-func (c cache) shardOf(t series.Tenant, key []byte, shards int, salt uint64) int {
+// shardOf is as the function; salt differs with the tenant and its shards.
+func (c cache) shardOf(t series.Tenant, key []byte, shards []int, salt uint64) int {
 	h := series.FirstOf(key) ^ salt
 	slot := &c[h>>44]
 	if known := slot.Load(); known != 0 && known>>8 == h<<8>>8 {
@@ -278,8 +292,11 @@ func (c cache) shardOf(t series.Tenant, key []byte, shards int, salt uint64) int
 
 // split returns the part of each shard, nil where there is none. Metadata goes with the part
 // of the shard home.
-func (c cache) split(t series.Tenant, b *series.Batch, shards, home int) []*series.Batch {
-	parts, salt := make([]*series.Batch, shards), xxhash.Sum64String(string(t))+uint64(shards)*0x9e3779b97f4a7c15
+func (c cache) split(t series.Tenant, b *series.Batch, shards []int, home int) []*series.Batch {
+	parts, salt := make([]*series.Batch, shards[len(shards)-1]+1), xxhash.Sum64String(string(t))
+	for _, shard := range shards {
+		salt = mix(salt + uint64(shard+1)*goldenRatio)
+	}
 	of := func(shard int) *series.Batch {
 		if parts[shard] == nil {
 			parts[shard] = &series.Batch{Origin: b.Origin}

@@ -45,12 +45,12 @@ func (s *slow) Append(context.Context, series.Tenant, *series.Batch) (series.Wri
 
 // A node says that it knows of a change when the writes have ended that it began before.
 func TestWritesEndBeforeAChangeIsAdopted(t *testing.T) {
-	var places atomic.Pointer[catalog.Shards]
-	places.Store(&catalog.Shards{From: 1, Count: 1})
+	var places atomic.Pointer[catalog.Layout]
+	places.Store(catalog.Shards{Count: 1}.Layout())
 	seen, adopted := &events{}, make(chan struct{}, 2)
 	store := &slow{events: seen, begun: make(chan struct{}), end: make(chan struct{})}
 	node := ringOf(t, Node{ID: "a", Size: 1})
-	node.shardMap = func() catalog.Shards { return *places.Load() }
+	node.shardMap = places.Load
 	r := newRouter(node, store)
 	r.adopt = func(uint64) {
 		seen.add("adopted")
@@ -67,9 +67,9 @@ func TestWritesEndBeforeAChangeIsAdopted(t *testing.T) {
 		written <- err
 	}()
 	<-store.begun
-	places.Store(&catalog.Shards{Epoch: 1, From: 1, Count: 2, Closed: true})
+	places.Store(catalog.Shards{Epoch: 1, From: 1, Count: 2, Closed: true}.Layout())
 	for closed := false; !closed; time.Sleep(time.Millisecond) {
-		_, end, _ := r.begin()
+		_, end, _ := r.begin("t")
 		if closed = end == nil; !closed {
 			end()
 		}
@@ -88,7 +88,7 @@ func TestWritesEndBeforeAChangeIsAdopted(t *testing.T) {
 // by nobody.
 func TestBatchesOfOtherPlacesAreRefused(t *testing.T) {
 	node := ringOf(t, Node{ID: "a", Size: 1})
-	node.shardMap = func() catalog.Shards { return catalog.Shards{Epoch: 5, From: 2, Count: 2} }
+	node.shardMap = catalog.Shards{Epoch: 5, From: 2, Count: 2}.Layout
 	r := newRouter(node, nil)
 	for _, epoch := range []uint64{4, 6} {
 		if _, err := r.appendHere(t.Context(), epoch, "t", &series.Batch{}); !errors.Is(err, errPlaces) {
@@ -125,9 +125,9 @@ func TestPlaceDependsOnLabelsAlone(t *testing.T) {
 	for range 1000 {
 		pairs := [][2]string{{"__name__", "up"}, {"a", fmt.Sprint(rng.IntN(1000))}, {"b", "x"}, {"c", "y"}}
 		shards := 1 + rng.IntN(9)
-		want := shardOf("t", key(pairs...), shards)
+		want := shardOf("t", key(pairs...), catalog.FirstShards(shards))
 		rng.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
-		if got := shardOf("t", key(append(pairs, [2]string{"empty", ""})...), shards); got != want || got >= shards {
+		if got := shardOf("t", key(append(pairs, [2]string{"empty", ""})...), catalog.FirstShards(shards)); got != want || got >= shards {
 			t.Fatalf("shard %d, not %d of %d, for %v", got, want, shards, pairs)
 		}
 	}
@@ -140,7 +140,7 @@ func TestPlacesAreEven(t *testing.T) {
 	for shards := 1; shards <= 10; shards++ {
 		count := make([]int, shards)
 		for i := range n {
-			at := shardOf("default", key([2]string{"__name__", fmt.Sprint("metric_", i%100)}, [2]string{"instance", fmt.Sprint("host-", i/100)}), shards)
+			at := shardOf("default", key([2]string{"__name__", fmt.Sprint("metric_", i%100)}, [2]string{"instance", fmt.Sprint("host-", i/100)}), catalog.FirstShards(shards))
 			if at != before[i] && at != shards-1 {
 				t.Fatalf("series %d moved from shard %d to %d of %d", i, before[i], at, shards)
 			}
@@ -169,10 +169,10 @@ func TestSplitKeepsEverything(t *testing.T) {
 		b.Entries = append(b.Entries, e)
 	}
 	entries, samples, exemplars, metadata, c := 0, 0, 0, 0, newCache()
-	for shard, p := range c.split("t", b, 3, 2) {
+	for shard, p := range c.split("t", b, []int{0, 1, 2}, 2) {
 		at := 0
 		for _, e := range p.Entries {
-			if shardOf("t", e.Key, 3) != shard {
+			if shardOf("t", e.Key, []int{0, 1, 2}) != shard {
 				t.Errorf("shard %d got a series of another", shard)
 			}
 			for _, s := range p.Samples[at : at+int(e.Samples)] {
@@ -199,7 +199,7 @@ func BenchmarkSplit(b *testing.B) {
 	b.ReportAllocs()
 	c := newCache()
 	for b.Loop() {
-		c.split("default", batch, 3, 0)
+		c.split("default", batch, []int{0, 1, 2}, 0)
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2000, "ns/sample")
 }
@@ -214,13 +214,13 @@ func (countingSink) Append(_ context.Context, _ series.Tenant, b *series.Batch) 
 // If one shard fails, the result still says what the others have stored.
 func TestResultOfPartlyFailedWrite(t *testing.T) {
 	node := ringOf(t, Node{ID: "a", Size: 1})
-	node.shardMap = func() catalog.Shards { return catalog.Shards{From: 2, Count: 2} }
+	node.shardMap = catalog.Shards{From: 2, Count: 2}.Layout
 	b := &series.Batch{}
 	var failed []uint64
 	for i := range 20 {
 		k := key([2]string{"__name__", fmt.Sprint("m", i)})
 		b.Entries, b.Samples = append(b.Entries, series.Entry{Key: k, Samples: 1}), append(b.Samples, series.Sample{T: 1})
-		if shardOf("t", k, 2) == 1 {
+		if shardOf("t", k, []int{0, 1}) == 1 {
 			failed = append(failed, series.HashKey(k))
 		}
 	}

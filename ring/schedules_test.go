@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -79,8 +80,8 @@ func TestScheduledCluster(t *testing.T) {
 				t.Fatalf("in schedule %d", i)
 			}
 		}
-		t.Logf("%d schedules: %d of %d writes and deletes acknowledged, %d of %d reads answered, %d messages disturbed, %d nodes killed, %d cut off, %d of them silently, %d forgotten, %d changes of places",
-			n, p.acked, p.changes, p.answered, p.reads, p.disturbed, p.killed, p.isolated+p.silenced, p.silenced, p.forgotten, p.spread)
+		t.Logf("%d schedules: %d of %d writes and deletes acknowledged, %d of %d reads answered, %d messages disturbed, %d nodes killed, %d cut off, %d of them silently, %d forgotten, %d layout changes, %d of them interrupted",
+			n, p.acked, p.changes, p.answered, p.reads, p.disturbed, p.killed, p.isolated+p.silenced, p.silenced, p.forgotten, p.spread, p.interrupted)
 		t.Logf("%d schedules with slow streams, %d with held forwards, %d in which the cluster continued without a quorum", p.slowed, p.held, p.forked)
 		if p.acked*2 < p.changes || p.answered*2 < p.reads {
 			t.Error("less than half was answered")
@@ -122,7 +123,7 @@ type player struct {
 	calls []*clientCall
 
 	acked, changes, answered, reads, disturbed, killed, isolated, silenced, forgotten, spread int
-	slowed, held, forked                                                                      int
+	slowed, held, forked, interrupted                                                         int
 }
 
 // clientCall is one of a client. Its value is what it wrote, 0 for a delete, or what it read.
@@ -239,14 +240,25 @@ func (p *player) trouble() (end func()) {
 		return func() { <-forgotten }
 	case dice < 48 && len(p.nodes) > p.size:
 		p.spread++
-		count := 1 + p.rnd.IntN(len(p.nodes)/p.size)
-		changed := make(chan struct{})
+		change, step, died := n.randomChange(p.rnd), "none", make(chan bool)
+		if p.rnd.IntN(2) == 0 {
+			step = changeSteps[p.rnd.IntN(len(changeSteps))]
+		}
 		go func() {
-			defer close(changed)
 			time.Sleep(after)
-			_ = n.router.Change(n.t.Context(), count) // It may fail, and is finished later.
+			died <- n.dieAt(step, change) // It may fail, and is finished later.
 		}()
-		return func() { <-changed }
+		return func() {
+			if <-died {
+				p.interrupted++
+				n.kill()
+				n.start()
+			}
+			p.network.decide(nil)
+			if l := n.ring.shardMap(); len(cmp.Or(l.Next, &l.Assignment).Removing) > 0 {
+				n.settledLayout() // The nodes that leave must be restarted before the next schedule.
+			}
+		}
 	}
 	return func() {}
 }

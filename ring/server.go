@@ -35,6 +35,7 @@ func (r *Ring) handler() http.Handler {
 	mux.HandleFunc("POST "+pathPrefix+"claim", r.serveAnyone(r.serveClaim))
 	mux.HandleFunc("POST "+pathPrefix+"fence", r.serveAnyone(r.serveFence))
 	mux.HandleFunc("GET "+pathPrefix+"epoch", r.serveAnyone(r.serveEpoch))
+	mux.HandleFunc("POST "+pathPrefix+"leave", r.serveAnyone(r.serveLeave))
 	mux.Handle("/gossip/", r.gossip.handler())
 	if r.opts.Handler != nil {
 		mux.Handle("/", r.opts.Handler)
@@ -58,7 +59,7 @@ func (r *Ring) settled(h call) call {
 // able refuses a call while this node takes no writes: another one can then.
 func (r *Ring) able(h call) call {
 	return func(own localStore, w http.ResponseWriter, req *http.Request) error {
-		if err := r.Ready(); err != nil {
+		if err := r.Ready(); err != nil && !r.reconnecting() { // The router then tells the caller to retry.
 			return err
 		}
 		return h(own, w, req)
@@ -90,6 +91,7 @@ func (r *Ring) serveAnyone(h call) http.HandlerFunc {
 		}
 		own, err := r.localStore()
 		if err == nil {
+			r.learnEpoch(own, req)
 			err = h(own, w, req)
 		}
 		switch {
@@ -100,6 +102,21 @@ func (r *Ring) serveAnyone(h call) http.HandlerFunc {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	}
+}
+
+// learnEpoch refreshes the layout if the caller has a later one. It only saves time: streams and forwarded
+// batches are rejected unless the epochs are equal, and reads refresh the layout anyway.
+func (r *Ring) learnEpoch(own localStore, req *http.Request) {
+	if epoch, err := strconv.ParseUint(req.Header.Get(headerEpoch), 10, 64); err == nil && epoch > r.shardMap().Epoch {
+		ctx, cancel := context.WithTimeout(req.Context(), hedge/2)
+		defer cancel()
+		_ = own.Refresh(ctx)
+	}
+}
+
+// serveLeave is called when this node's shard has been drained for removal.
+func (r *Ring) serveLeave(_ localStore, _ http.ResponseWriter, req *http.Request) error {
+	return r.Leave(req.Context())
 }
 
 // knows reports whether a node belongs to this one's shard. One that has just come there is looked up.

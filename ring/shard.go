@@ -46,14 +46,24 @@ func (r *Ring) shard(number int) *shardNodes {
 	return r.shards.list[number]
 }
 
-// otherShards returns those that have samples and are not this node's.
-func (r *Ring) otherShards() (list []storage.AskedNodes) {
-	for number := range r.shardMap().InUse() {
+// otherShards returns the shards of a tenant, or of storage.AllTenants, apart from this node's.
+func (r *Ring) otherShards(t series.Tenant) (list []storage.AskedNodes) {
+	layout := r.shardMap()
+	shards := layout.Shards
+	if t != storage.AllTenants {
+		shards = layout.ShardsOf(t)
+	}
+	for _, number := range shards {
 		if number != r.self.Shard {
 			list = append(list, r.shard(number))
 		}
 	}
 	return list
+}
+
+// holds is storage.Options.Holds.
+func (r *Ring) holds(t series.Tenant) bool {
+	return !r.keeps() || slices.Contains(r.shardMap().ShardsOf(t), r.self.Shard)
 }
 
 func (s *shardNodes) nodes(ctx context.Context) ([]Node, error) {
@@ -89,35 +99,66 @@ func (s *shardNodes) answered(m Node) {
 	}
 }
 
-// epochs returns which places of series the nodes know of, as far as they answer, and how many there are.
-func (s *shardNodes) epochs(ctx context.Context) (list []uint64, nodes int, err error) {
+// responding returns the IDs of the nodes that respond and have adopted at least the given epoch. It returns as
+// soon as it has found enough of them.
+func (s *shardNodes) responding(ctx context.Context, epoch uint64, enough int) (ids []string, err error) {
 	all, err := s.nodes(ctx)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
-	found := make(chan *uint64, len(all))
-	for _, m := range all {
+	found := make(chan string, len(all))
+	for _, n := range all {
 		go func() {
-			body, err := s.ring.asker.call(ctx, http.MethodGet, m, "epoch", nil)
-			if err != nil {
-				found <- nil
-				return
+			if adopted, err := s.epochOf(ctx, n); err == nil && adopted >= epoch {
+				found <- n.ID
+			} else {
+				found <- ""
 			}
-			defer body.Close()
-			var epoch uint64
-			if err := json.NewDecoder(body).Decode(&epoch); err != nil {
-				found <- nil
-				return
-			}
-			found <- &epoch
 		}()
 	}
-	for range all {
-		if epoch := <-found; epoch != nil {
-			list = append(list, *epoch)
+	for i := 0; i < len(all) && len(ids) < enough; i++ {
+		if id := <-found; id != "" {
+			ids = append(ids, id)
 		}
 	}
-	return list, len(all), nil
+	return ids, nil
+}
+
+func (s *shardNodes) epochOf(ctx context.Context, n Node) (epoch uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, callMost)
+	defer cancel()
+	body, err := s.ring.asker.call(ctx, http.MethodGet, n, "epoch", nil)
+	if err != nil {
+		return 0, err
+	}
+	defer body.Close()
+	err = json.NewDecoder(body).Decode(&epoch)
+	return epoch, err
+}
+
+// checkQuorum returns an error unless a majority of the nodes responds and has adopted at least the given epoch.
+func (s *shardNodes) checkQuorum(ctx context.Context, epoch uint64) error {
+	need := 1 + s.ring.quorum.need
+	ids, err := s.responding(ctx, epoch, need)
+	if err == nil && len(ids) < need {
+		err = series.Errorf(series.ErrNotReady, "shard %d has no quorum: %d of %d replicas responded, %d required", s.number, len(ids), s.ring.self.Size, need)
+	}
+	return err
+}
+
+// checkComplete returns an error unless the shard has all of its replicas, and all of them respond.
+func (s *shardNodes) checkComplete(ctx context.Context) error {
+	size := s.ring.self.Size
+	ids, err := s.responding(ctx, 0, size)
+	if err == nil && len(ids) < size {
+		err = series.Errorf(series.ErrInvalid, "shard %d is incomplete: %d registered, %d responding, %d replicas required", s.number, len(s.ring.nodesOf(s.number)), len(ids), size)
+	}
+	return err
+}
+
+// nodesOf returns the nodes of a shard as of the last look.
+func (r *Ring) nodesOf(shard int) []Node {
+	return slices.DeleteFunc(slices.Clone(r.members.Load().all), func(n Node) bool { return n.Shard != shard })
 }
 
 func (s *shardNodes) call(ctx context.Context, what string, question []byte, fn func(part []byte) error) error {

@@ -1,12 +1,13 @@
 package ring
 
 import (
-	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -15,22 +16,48 @@ import (
 	"herringbone/storage/work"
 )
 
-// The number of shards can change: writes wait, everything in memory is brought to files, and then
-// series have their new places. So a series is in the memory of one shard at a time, and the order of its
-// files is that of its writes.
+// A layout change has these steps. The node that holds changeLease coordinates them.
+//
+//  1. prepared: the affected shards, which hold samples of the tenants that move, have flushed once. Little is
+//     then left to flush while writes are paused.
+//  2. closed: the catalog has a new epoch with the old and the new assignment. A node that adopts the epoch pauses
+//     the writes of the tenants that move.
+//  3. adopted: a majority of each affected shard has adopted it. Replicas stream only within one epoch, so no
+//     write of an earlier epoch can be acknowledged there any more.
+//  4. flushed: the affected shards have flushed again.
+//  5. opened: the new assignment has replaced the old one, and writes resume.
+//  6. released: the nodes of a removed shard have given up their replica slots.
+//
+// So a series is in the memory of one shard at a time, and the order of its files is the order of its writes.
+// If step 3 or 4 fails, the old assignment is restored under yet another epoch. That is safe because nothing has been
+// written under the new one. If the coordinator dies after step 2, another node continues.
 
-// followEvery is how often the catalog's snapshot is looked at. That costs nothing.
-const followEvery = 20 * time.Millisecond
+const (
+	// followEvery is how often the catalog's snapshot is looked at. That costs nothing.
+	followEvery = 20 * time.Millisecond
+	// adoptTimeout bounds step 3, and pauseTimeout steps 3 and 4 together.
+	adoptTimeout = 15 * time.Second
+	pauseTimeout = 45 * time.Second
+	// reconnectGrace is how long after adopting an epoch writes wait for the replicas to reconnect, instead of failing.
+	reconnectGrace = 3 * time.Second
+	// maxDrained bounds Assignment.Drained.
+	maxDrained = 2000
 
-// run adopts changes until ctx ends, and finishes those that a node began which was lost.
+	changeLease = "shards"
+	changeTerm  = 10 * time.Second
+)
+
+// run adopts layouts until ctx ends, and completes changes whose coordinator has died.
 func (r *router) run(ctx context.Context) error {
 	tick := time.NewTicker(followEvery)
 	defer tick.Stop()
+	var resuming sync.WaitGroup
+	defer resuming.Wait()
 	tries := work.Retry{What: "resharding", First: followEvery, Most: time.Second, Log: r.ring.log}
-	closed := time.Time{}
+	settled := time.Now()
 	for {
 		now := r.ring.shardMap()
-		if err := r.ring.notes.change(func(m *memo) { m.Shards = now }); err != nil {
+		if err := r.ring.notes.change(func(m *memo) { m.Layout = now }); err != nil {
 			select {
 			case <-ctx.Done():
 				return nil
@@ -40,16 +67,11 @@ func (r *router) run(ctx context.Context) error {
 		}
 		tries.Succeeded()
 		r.follow(now)
-		switch {
-		case !now.Closed:
-			closed = time.Time{}
-		case closed.IsZero():
-			closed = time.Now()
-		case time.Since(closed) > r.patience:
-			if err := r.resume(ctx); err != nil && ctx.Err() == nil {
-				r.ring.log.Warn("failed to resume an interrupted resharding", "err", err)
-			}
-			closed = time.Now()
+		if !unfinished(now) {
+			settled = time.Now()
+		} else if time.Since(settled) > r.patience {
+			settled = time.Now()
+			resuming.Go(func() { r.ring.resume(ctx) })
 		}
 		select {
 		case <-ctx.Done():
@@ -59,178 +81,290 @@ func (r *router) run(ctx context.Context) error {
 	}
 }
 
-// follow makes places those of this node's writes. Writes under way end first.
-func (r *router) follow(now catalog.Shards) {
-	r.mu.Lock()
-	if r.places == now {
-		r.mu.Unlock()
-		return
-	}
-	before := r.running
-	r.places.Closed, r.running = true, &sync.WaitGroup{}
-	r.mu.Unlock()
-	before.Wait()
-	r.adopt(now.Epoch)
+func unfinished(l *catalog.Layout) bool { return l.Next != nil || len(l.Removing) > 0 }
+
+// follow makes this node's writes use a layout. If its epoch is new, the writes in progress end first.
+func (r *router) follow(now *catalog.Layout) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.places == now {
+		return
+	}
+	if r.places.Epoch != now.Epoch {
+		before := r.running
+		r.places, r.running = nil, &sync.WaitGroup{}
+		r.mu.Unlock()
+		before.Wait()
+		r.adopt(now.Epoch)
+		r.mu.Lock()
+	}
 	r.places = now
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-// Change spreads the series over so many shards. Writes wait meanwhile, mostly for a second or
-// two. All nodes of the shards must answer when it begins.
+// adoptEpoch ends the replication streams of earlier epochs.
+func (r *Ring) adoptEpoch(epoch uint64) {
+	if current, _ := r.streams.current(); epoch <= current {
+		return
+	}
+	now := time.Now()
+	r.adoptedAt.Store(&now)
+	r.quorum.disconnect() // The links notice only after writes have resumed.
+	r.streams.adopt(epoch)
+}
+
+// reconnecting reports whether this node lacks a quorum, probably only because of a new epoch.
+func (r *Ring) reconnecting() bool {
+	at := r.adoptedAt.Load()
+	return at != nil && time.Since(*at) < reconnectGrace && !r.left.Load() && r.Ready() != nil
+}
+
+// changeLayout applies edit to a copy of the current assignment, and makes the result the layout.
 //
-// Errors: series.ErrInvalid if there are not enough nodes. After others the change may have
-// begun; then it is finished by itself.
-func (r *router) Change(ctx context.Context, count int) error {
-	if count < 1 || count > catalog.MostShards {
-		return series.Errorf(series.ErrInvalid, "count must be between 1 and %d, got %d", catalog.MostShards, count)
+// An error that wraps series.ErrInvalid means that the change was rejected. After any other error it may have
+// started, and then completes or rolls back automatically.
+func (r *Ring) changeLayout(ctx context.Context, edit func(next *catalog.Assignment) error) error {
+	if !r.clustered() {
+		return series.Errorf(series.ErrInvalid, "this node is not part of a cluster: cluster.replicas is 1")
 	}
-	if err := r.ring.look(ctx); err != nil { // The last node may have come just now.
-		return err
+	select {
+	case r.changing <- struct{}{}:
+		defer func() { <-r.changing }()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	for shard := range count {
-		epochs, nodes, err := r.ring.shard(shard).epochs(ctx)
-		if err != nil {
+	return r.coordinate(ctx, func(ctx context.Context) error {
+		if err := r.complete(ctx); err != nil {
+			return fmt.Errorf("complete the previous layout change: %w", err)
+		}
+		now := r.opts.Catalog.Snapshot().Layout()
+		next := now.Clone()
+		if err := edit(next); err != nil || next.Equal(&now.Assignment) {
 			return err
 		}
-		if len(epochs) < r.ring.self.Size {
-			return series.Errorf(series.ErrInvalid, "shard %d is incomplete: %d registered, %d responding, %d replicas required", shard, nodes, len(epochs), r.ring.self.Size)
-		}
-	}
-	if err := r.flush(ctx, r.ring.shardMap().InUse()); err != nil { // Then there is little to flush while writes wait.
-		return err
-	}
-	r.changing.Lock()
-	defer r.changing.Unlock()
-	return r.change(ctx, func(now catalog.Shards, set func(catalog.Shards) error) error {
-		if now.Closed {
-			return r.finish(ctx, now, set)
-		}
-		if now.Count == count {
-			return nil
-		}
-		next := catalog.Shards{Epoch: now.Epoch + 1, From: now.Count, Count: count, Closed: true}
-		if err := set(next); err != nil {
+		change := &catalog.Layout{Epoch: now.Epoch + 1, Assignment: now.Assignment, Next: next}
+		if err := r.checkChange(ctx, change); err != nil {
 			return err
 		}
-		r.ring.log.Info("resharding started", "from_shards", now.Count, "to_shards", count)
-		return r.finish(ctx, next, set)
+		r.recordDrained(change)
+		if err := r.flushShards(ctx, change.Affected()); err != nil {
+			return fmt.Errorf("the layout was not changed: %w", err)
+		}
+		r.logStep("prepared", change)
+		if err := r.setLayout(ctx, change); err != nil {
+			return err
+		}
+		r.logStep("closed", change)
+		return r.complete(ctx)
 	})
 }
 
-// resume finishes a change, unless this node is about it.
-func (r *router) resume(ctx context.Context) error {
-	if !r.changing.TryLock() {
-		return nil
+// resume completes an interrupted change, unless a node is still coordinating it.
+func (r *Ring) resume(ctx context.Context) {
+	select {
+	case r.changing <- struct{}{}:
+		defer func() { <-r.changing }()
+	default:
+		return
 	}
-	defer r.changing.Unlock()
-	return r.change(ctx, func(now catalog.Shards, set func(catalog.Shards) error) error {
-		if !now.Closed {
-			return nil
-		}
-		return r.finish(ctx, now, set)
-	})
+	if err := r.coordinate(ctx, r.complete); err != nil && ctx.Err() == nil && !errors.Is(err, catalog.ErrHeld) {
+		r.log.Warn("failed to complete an interrupted layout change", "err", err)
+	}
 }
 
-// finish opens the shards after a change. No write of before can be acknowledged any more when
-// so many nodes of each shard know of the change that the others are too few; only then
-// everything is flushed.
-func (r *router) finish(ctx context.Context, change catalog.Shards, set func(catalog.Shards) error) error {
-	for shard := range change.From {
-		if err := r.adopted(ctx, shard, change.Epoch); err != nil {
-			return err
-		}
+// coordinate calls fn with changeLease held, and with the current layout and members.
+func (r *Ring) coordinate(ctx context.Context, fn func(context.Context) error) error {
+	lease, err := r.opts.Catalog.Acquire(ctx, changeLease, r.self.ID, changeTerm)
+	if err != nil {
+		return fmt.Errorf("cannot start resharding; another node may be resharding already: %w", err)
 	}
-	if err := r.flush(ctx, change.From); err != nil {
+	defer r.keepLease(ctx, lease, changeTerm)()
+	if err := errors.Join(r.opts.Catalog.Current(ctx), r.look(ctx)); err != nil {
 		return err
 	}
-	change.From, change.Closed = change.Count, false
-	if err := set(change); err != nil {
-		return err
+	return fn(catalog.UnderLease(ctx, lease))
+}
+
+// setLayout does not wrap the cause: a lost lease is a catalog conflict, which would pass for an invalid request.
+func (r *Ring) setLayout(ctx context.Context, l *catalog.Layout) error {
+	if err := r.opts.Catalog.SetLayout(ctx, l); err != nil {
+		return series.Errorf(series.ErrNotReady, "the layout change was interrupted, and completes or rolls back automatically: %s", err.Error())
 	}
-	r.ring.log.Info("resharding done", "shards", change.Count)
 	return nil
 }
 
-// adoptMost is how long the nodes of a shard are waited for.
-const adoptMost = 30 * time.Second
+func (r *Ring) logStep(step string, l *catalog.Layout) {
+	r.log.Info("changing the shard layout", "step", step, "epoch", l.Epoch)
+}
 
-func (r *router) adopted(ctx context.Context, shard int, epoch uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, adoptMost)
-	defer cancel()
-	for {
-		known, _, err := r.ring.shard(shard).epochs(ctx)
-		n := 0
-		for _, e := range known {
-			if e >= epoch {
-				n++
+// checkChange returns an error if a change must not start.
+func (r *Ring) checkChange(ctx context.Context, change *catalog.Layout) error {
+	next := change.Next
+	for t, p := range next.Tenants {
+		for _, shard := range p.Shards {
+			if !slices.Contains(next.Shards, shard) {
+				return series.Errorf(series.ErrInvalid, "cannot drain shard %d: tenant %s is pinned to it; unpin the tenant or pin it to other shards first", shard, t)
 			}
 		}
-		if err == nil && n >= r.ring.self.Size-r.ring.self.Size/2 {
+	}
+	for _, shard := range without(next.Shards, change.Shards) {
+		if err := r.shard(shard).checkComplete(ctx); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(r.nodesOf(shard), func(n Node) bool { return n.New }) {
+			return series.Errorf(series.ErrNotReady, "the replicas of shard %d are not in sync yet; try again in a few seconds", shard)
+		}
+	}
+	if next.Legacy() {
+		return nil
+	}
+	outdated, err := r.outdatedNodes(ctx)
+	if err == nil && len(outdated) > 0 {
+		err = series.Errorf(series.ErrInvalid, "this layout requires a newer version of Herringbone on %s: upgrade or remove these nodes first", strings.Join(outdated, ", "))
+	}
+	return err
+}
+
+// outdatedNodes returns the nodes that understand only a shard count, and are running or hold a replica slot. Other
+// stopped nodes do not matter, because their version cannot open the catalog again.
+func (r *Ring) outdatedNodes(ctx context.Context) (names []string, err error) {
+	nodes, err := r.opts.Catalog.Descriptions(ctx, namePrefix, forGood)
+	for _, d := range nodes {
+		name := strings.TrimPrefix(d.Name, namePrefix)
+		registered := d.Left > 0 || slices.ContainsFunc(r.members.Load().all, func(n Node) bool { return n.Name == name })
+		var about About
+		if registered && json.Unmarshal([]byte(d.About), &about) == nil && about.LayoutFormat < catalog.LayoutFormat {
+			names = append(names, name)
+		}
+	}
+	return names, err
+}
+
+// recordDrained updates the drained nodes in the target of a change.
+func (r *Ring) recordDrained(change *catalog.Layout) {
+	next := change.Next
+	drained := append(without(change.Shards, next.Shards), next.Removing...)
+	for _, n := range r.members.Load().all {
+		switch {
+		case slices.Contains(next.Shards, n.Shard):
+			next.Drained = without(next.Drained, []string{n.ID})
+		case slices.Contains(drained, n.Shard) && !slices.Contains(next.Drained, n.ID):
+			next.Drained = append(next.Drained, n.ID)
+		}
+	}
+	next.Drained = next.Drained[max(0, len(next.Drained)-maxDrained):]
+}
+
+// without returns a copy of list that has no element of others.
+func without[T comparable](list, others []T) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(v T) bool { return slices.Contains(others, v) })
+}
+
+// complete runs the steps after step 2 that the layout in the catalog still needs.
+func (r *Ring) complete(ctx context.Context) error {
+	l := r.opts.Catalog.Snapshot().Layout()
+	if l.Next != nil {
+		if err := r.emptyAffected(ctx, l); err != nil {
+			return r.rollBack(ctx, l, err)
+		}
+		l = &catalog.Layout{Epoch: l.Epoch, Assignment: *l.Next}
+		if err := r.setLayout(ctx, l); err != nil {
+			return err
+		}
+		r.logStep("opened", l)
+	}
+	if len(l.Removing) == 0 {
+		return nil
+	}
+	for _, shard := range l.Removing {
+		if err := r.releaseSlots(ctx, shard); err != nil {
+			return err
+		}
+	}
+	r.logStep("released", l)
+	done := &catalog.Layout{Epoch: l.Epoch + 1, Assignment: l.Assignment}
+	done.Removing = nil
+	return r.setLayout(ctx, done)
+}
+
+// emptyAffected runs steps 3 and 4.
+func (r *Ring) emptyAffected(ctx context.Context, change *catalog.Layout) error {
+	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
+	defer cancel()
+	affected := change.Affected()
+	if err := eachShard(affected, func(shard int) error { return r.awaitAdoption(ctx, shard, change.Epoch) }); err != nil {
+		return err
+	}
+	r.logStep("adopted", change)
+	if err := r.flushShards(ctx, affected); err != nil {
+		return err
+	}
+	r.logStep("flushed", change)
+	return nil
+}
+
+func (r *Ring) rollBack(ctx context.Context, change *catalog.Layout, cause error) error {
+	if err := r.setLayout(ctx, &catalog.Layout{Epoch: change.Epoch + 1, Assignment: change.Assignment}); err != nil {
+		return errors.Join(cause, err)
+	}
+	r.rollbacks.Inc()
+	r.log.Warn("rolled back a shard layout change", "epoch", change.Epoch, "err", cause)
+	return fmt.Errorf("the layout change was rolled back: %w", cause)
+}
+
+func (r *Ring) awaitAdoption(ctx context.Context, shard int, epoch uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, adoptTimeout)
+	defer cancel()
+	for {
+		// A short timeout, so that a node that hangs does not delay the next poll of the others.
+		poll, stop := context.WithTimeout(ctx, probeTimeout)
+		err := r.shard(shard).checkQuorum(poll, epoch)
+		stop()
+		if err == nil {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return series.Errorf(series.ErrNotReady, "only %d of %d replicas of shard %d have paused writes: %w", n, r.ring.self.Size, shard, cmp.Or(err, ctx.Err()))
+			return series.Errorf(series.ErrNotReady, "a majority of shard %d did not confirm within %v that it has paused writes", shard, adoptTimeout)
 		case <-time.After(followEvery):
 		}
 	}
 }
 
-// flush brings what the first shards have in memory to files.
-func (r *router) flush(ctx context.Context, shards int) error {
-	errs := make([]error, shards)
-	var wg sync.WaitGroup
-	for shard := range shards {
-		wg.Go(func() { errs[shard] = r.ring.shard(shard).flush(ctx) })
-	}
-	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("flush before resharding: %w", err)
-	}
-	return nil
-}
-
-const (
-	// changeLease is held by the node that changes the number of shards.
-	changeLease = "shards"
-	changeTerm  = 10 * time.Second
-)
-
-// change lets fn replace what the catalog says by the next state. Nobody else does so before fn returns.
-func (r *router) change(ctx context.Context, fn func(now catalog.Shards, set func(catalog.Shards) error) error) error {
-	lease, err := r.ring.opts.Catalog.Acquire(ctx, changeLease, r.ring.self.ID, changeTerm)
-	if err != nil {
-		return fmt.Errorf("cannot start resharding; another node may be resharding already: %w", err)
-	}
-	ctx = catalog.UnderLease(ctx, lease)
-	defer r.ring.keepLease(ctx, lease, changeTerm)()
-	if err := r.ring.opts.Catalog.Current(ctx); err != nil {
-		return err
-	}
-	return fn(r.ring.opts.Catalog.Snapshot().Shards(), func(next catalog.Shards) error {
-		_, err := r.ring.opts.Catalog.Commit(ctx, catalog.Edit{
-			Token: fmt.Sprint("shards/", next.Segment()),
-			WAL:   &catalog.WALPosition{Node: catalog.ShardsLog, Segment: next.Segment()},
-		})
-		return err
+func (r *Ring) flushShards(ctx context.Context, shards []int) error {
+	return eachShard(shards, func(shard int) error {
+		if err := r.shard(shard).flush(ctx); err != nil {
+			return fmt.Errorf("flush shard %d: %w", shard, err)
+		}
+		return nil
 	})
 }
 
-// ServeShards answers POST with a number, as count: over so many shards series are spread
-// from then on.
-func (r *Ring) ServeShards(w http.ResponseWriter, req *http.Request) {
-	if !r.keeps() {
-		http.Error(w, noCluster, http.StatusBadRequest)
-		return
+// eachShard calls fn for all shards concurrently.
+func eachShard(shards []int, fn func(shard int) error) error {
+	errs := make([]error, len(shards))
+	var wg sync.WaitGroup
+	for i, shard := range shards {
+		wg.Go(func() { errs[i] = fn(shard) })
 	}
-	count, err := strconv.Atoi(req.FormValue("count"))
-	if err != nil {
-		err = series.Errorf(series.ErrInvalid, "count must be an integer, got %.30q", req.FormValue("count"))
-	} else {
-		err = r.router.Change(req.Context(), count)
+	wg.Wait()
+	return errors.Join(errs...)
+}
+
+// releaseSlots makes the nodes of a drained shard leave the cluster. A running node has to do that itself,
+// or it would reclaim its slot.
+func (r *Ring) releaseSlots(ctx context.Context, shard int) error {
+	for _, n := range r.nodesOf(shard) {
+		call, cancel := context.WithTimeout(ctx, callMost)
+		err := r.asker.notify(call, http.MethodPost, n, "leave")
+		cancel()
+		if status := statusOf(err); err != nil && (status == 0 || status == http.StatusMisdirectedRequest) { // It is not running.
+			err = leavePlace(ctx, r.opts.Catalog, n.ID)
+		}
+		if err != nil {
+			return series.Errorf(series.ErrNotReady, "shard %d is drained, but node %s has not left the cluster yet; this is retried automatically: %w", shard, n.Name, err)
+		}
 	}
-	respond(w, err)
+	return r.look(ctx)
 }

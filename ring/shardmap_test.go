@@ -19,11 +19,11 @@ func TestWriteToAnEarlierPlace(t *testing.T) {
 	c := newShards(t, 3, 2, nil)
 	c.connected()
 	a, late := c.nodes[0], c.nodes[3]
-	a.until("aware of all nodes", func() error { return a.router.Change(t.Context(), 2) })
+	a.until("aware of all nodes", func() error { return a.ring.SetShardCount(t.Context(), 2) })
 	late.until("aware of two shards", func() error { return late.write("first", series.Sample{T: 1, V: 1}) })
 	before := late.ring.shardMap()
-	late.missed.Store(&before)
-	if err := a.router.Change(t.Context(), 1); err != nil {
+	late.missed.Store(before)
+	if err := a.ring.SetShardCount(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
@@ -71,7 +71,7 @@ func TestReadFromANewPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.knows.Store(nil)
-	if err := a.router.Change(t.Context(), 2); err != nil {
+	if err := a.ring.SetShardCount(t.Context(), 2); err != nil {
 		t.Fatal(err)
 	}
 	for i := range several {

@@ -21,8 +21,9 @@ import (
 
 // client puts questions to other nodes.
 type client struct {
-	id   string // Of this node.
-	http *http.Client
+	id    string // Of this node.
+	http  *http.Client
+	epoch func() uint64 // Of the shard layout that this node knows.
 }
 
 // NewClient asks other nodes, which may take so long before an answer begins. It follows no redirect.
@@ -48,7 +49,7 @@ const (
 	headerOrigin     = "Herringbone-Origin"
 	headerGeneration = "Herringbone-Generation"
 	headerNumber     = "Herringbone-Number"
-	headerEpoch      = "Herringbone-Epoch"
+	headerEpoch      = "Herringbone-Epoch" // Of the caller's shard layout. Version 0.3.0 sends it only for streams.
 )
 
 // request makes one to another node, which refuses it if it is not the one that is meant:
@@ -61,6 +62,7 @@ func (c *client) request(ctx context.Context, method string, to Node, call strin
 	req.Header.Set(headerTo, to.ID)
 	req.Header.Set(headerFrom, c.id)
 	req.Header.Set(headerShard, strconv.Itoa(to.Shard))
+	req.Header.Set(headerEpoch, strconv.FormatUint(c.epoch(), 10))
 	return req, nil
 }
 

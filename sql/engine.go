@@ -167,7 +167,7 @@ type Files interface {
 	// UnflushedSince returns what of it came after a version.
 	UnflushedSince(ctx context.Context, tenant series.Tenant, since storage.MemoryVersion, matchers []*labels.Matcher) (storage.UnflushedChange, error)
 	// AsksOthers reports whether that is all of it each time.
-	AsksOthers() bool
+	AsksOthers(tenant series.Tenant) bool
 	// Snapshot returns the files. Taken after Unflushed, the two hold every sample.
 	Snapshot() *catalog.Snapshot
 	// OpenFile returns the index of a file; release ends its use.

@@ -121,7 +121,7 @@ func (q *query) findUnflushed(r *relation) (err error) {
 		return nil
 	}
 	key := unflushedKey{q.tenant, r.metric()}
-	others := q.engine.opts.Store.AsksOthers()
+	others := q.engine.opts.Store.AsksOthers(q.tenant)
 	// A statement that selects only some series may have few rows, and then must not pay for the files of the whole metric.
 	narrow := slices.ContainsFunc(r.tests, func(t plan.Test) bool { return t.Label != labels.MetricName || key.metric == "" })
 	if others || narrow || !q.engine.unflushed.Known(key) {

@@ -65,7 +65,7 @@ func (s *Store) sendWritten(ctx context.Context, q *question, emit func([]byte) 
 	if q.Since != nil && at < 0 { // It does not know what happened since then.
 		return sendJSON(writes{Changed: []series.TimeRange{{MinT: q.MinT, MaxT: q.MaxT}}}, emit)
 	}
-	if err := s.current(ctx); err != nil {
+	if err := s.current(ctx, AllTenants); err != nil {
 		return err
 	}
 	log := s.written.Of(q.Tenant)
@@ -225,7 +225,7 @@ func (s *sender) flush() error {
 
 // unflushedExemplars is SelectExemplars for what is in the memory of this node.
 func (s *Store) unflushedExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	view, err := s.unflushedView(ctx, nil)
+	view, err := s.unflushedView(ctx, t, nil)
 	if err != nil {
 		return nil, fmt.Errorf("select unflushed exemplars: %w", err)
 	}
@@ -242,7 +242,7 @@ func (s *Store) unflushedExemplars(ctx context.Context, t series.Tenant, minT, m
 // unflushedLabels is LabelValues for what is in the memory of this node, or LabelNames if
 // name is "".
 func (s *Store) unflushedLabels(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	view, err := s.unflushedView(ctx, nil)
+	view, err := s.unflushedView(ctx, t, nil)
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed labels: %w", err)
 	}
@@ -260,7 +260,7 @@ func (s *Store) unflushedLabels(ctx context.Context, t series.Tenant, name strin
 
 // unflushedTables is Tables for what is in the memory of this node.
 func (s *Store) unflushedTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error) {
-	view, err := s.unflushedView(ctx, nil)
+	view, err := s.unflushedView(ctx, t, nil)
 	if err != nil {
 		return nil, fmt.Errorf("read unflushed tables: %w", err)
 	}

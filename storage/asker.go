@@ -16,9 +16,12 @@ import (
 	"herringbone/storage/series"
 )
 
-// Asker returns the nodes that have samples which this one has not, those that keep the same together.
+// AllTenants stands for every tenant in calls of an Asker.
+const AllTenants series.Tenant = ""
+
+// Asker returns the nodes that have samples of a tenant which this one has not, those that keep the same together.
 // What they answer was acknowledged before the call, or later. All methods may be called from any goroutine.
-type Asker func() []AskedNodes
+type Asker func(series.Tenant) []AskedNodes
 
 // AskedNodes are some that keep the same samples: one of them answers for all. Ask calls fn with
 // the parts of an answer of AnswerQuestion, each fn's until that returns. After an error there may
@@ -110,7 +113,7 @@ type received struct {
 }
 
 func (o Asker) generations(ctx context.Context, q question) ([]*head.Generation, error) {
-	all, err := collect(ctx, o(), q, func() received {
+	all, err := collect(ctx, o(q.Tenant), q, func() received {
 		known := head.NewRegistry(series.Limits{})
 		g := head.NewGeneration(known)
 		return received{Generation: g, known: known, reader: head.NewRecordReader(g, time.Now().Unix())}
@@ -152,7 +155,7 @@ func (o Asker) Exemplars(ctx context.Context, t series.Tenant, minT, maxT int64,
 func (o Asker) Labels(ctx context.Context, t series.Tenant, name string, q series.Query) ([][]string, error) {
 	asked := ask(askLabels, t, q)
 	asked.Label = name
-	return collect(ctx, o(), asked, func() []string { return nil }, func(list *[]string, part []byte) error {
+	return collect(ctx, o(t), asked, func() []string { return nil }, func(list *[]string, part []byte) error {
 		var read [][]byte
 		if err := json.Unmarshal(part, &read); err != nil {
 			return fmt.Errorf("read labels from peer: %w", err)
@@ -166,7 +169,7 @@ func (o Asker) Labels(ctx context.Context, t series.Tenant, name string, q serie
 
 // Tables returns the tables of each group, by metric.
 func (o Asker) Tables(ctx context.Context, t series.Tenant) ([][]catalog.Table, error) {
-	return collect(ctx, o(), question{Kind: askTables, Tenant: t}, func() []catalog.Table { return nil }, func(list *[]catalog.Table, part []byte) error {
+	return collect(ctx, o(t), question{Kind: askTables, Tenant: t}, func() []catalog.Table { return nil }, func(list *[]catalog.Table, part []byte) error {
 		if err := json.Unmarshal(part, list); err != nil {
 			return fmt.Errorf("read tables from peer: %w", err)
 		}
@@ -191,7 +194,7 @@ func turns(groups []AskedNodes) []uint64 {
 
 // VersionOf returns what the others have seen, for ChangedSince.
 func (o Asker) VersionOf(ctx context.Context, t series.Tenant) (string, error) {
-	groups := o()
+	groups := o(t)
 	before := turns(groups) // If another node answers this, or a read after it, the version is of no use.
 	answers, err := collect(ctx, groups, question{Kind: askWritten, Tenant: t}, func() writes { return writes{} }, readWritten)
 	if err != nil {
@@ -215,7 +218,7 @@ func (o Asker) VersionOf(ctx context.Context, t series.Tenant) (string, error) {
 // have been written since a version: all, if that cannot be known.
 func (o Asker) ChangedSince(ctx context.Context, t series.Tenant, version string, metrics uint64, minT, maxT int64) []series.TimeRange {
 	all := []series.TimeRange{{MinT: minT, MaxT: maxT}}
-	groups := o()
+	groups := o(t)
 	var then []seen
 	if json.Unmarshal([]byte(version), &then) != nil || len(then) != len(groups) {
 		return all

@@ -12,11 +12,11 @@ import (
 
 // VersionOf implements series.Changes. It asks the catalog what every read asks it.
 func (s *Store) VersionOf(ctx context.Context, t series.Tenant) (series.Version, error) {
-	if err := s.current(ctx); err != nil {
+	if err := s.current(ctx, t); err != nil {
 		return series.Version{}, err
 	}
 	v := series.Version{Writes: s.written.Of(t).Now(), Catalog: s.catalog.Snapshot().Version()}
-	if !s.AsksOthers() {
+	if !s.AsksOthers(t) {
 		return v, nil
 	}
 	var err error
@@ -29,10 +29,12 @@ func (s *Store) VersionOf(ctx context.Context, t series.Tenant) (series.Version,
 func (s *Store) ChangedSince(ctx context.Context, t series.Tenant, v series.Version, q series.Query) []series.TimeRange {
 	groups := metricGroups(q.Matchers)
 	changed := s.written.Of(t).Since(v.Writes, groups, q.MinT, q.MaxT)
-	committed := s.catalog.Snapshot().ChangedSince(v.Catalog, t, q.MinT, q.MaxT)
-	if s.AsksOthers() { // What those wrote that are not asked any more is in files, and so in committed.
-		committed = append(committed, s.opts.Others.ChangedSince(ctx, t, v.Others, groups, q.MinT, q.MaxT)...)
+	var committed []series.TimeRange
+	if s.AsksOthers(t) {
+		committed = s.opts.Others.ChangedSince(ctx, t, v.Others, groups, q.MinT, q.MaxT)
 	}
+	// Last, so that the snapshot has the files of any shard that the tenant has just left.
+	committed = append(committed, s.catalog.Snapshot().ChangedSince(v.Catalog, t, q.MinT, q.MaxT)...)
 	if len(committed) == 0 {
 		return changed
 	}

@@ -70,8 +70,14 @@ func (d *deletion) run(ctx context.Context) (catalog.Tombstone, error) {
 	}
 	t := &d.tombstone
 	q := series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}
-	if err := errors.Join(d.flushOthers(ctx, ask(askFlush, t.Tenant, q)), d.catalog.Current(ctx)); err != nil {
+	if err := d.refreshLayout(ctx); err != nil {
 		return catalog.Tombstone{}, err
+	}
+	if err := errors.Join(d.flushOthers(ctx, t.Tenant, ask(askFlush, t.Tenant, q)), d.catalog.Current(ctx)); err != nil {
+		return catalog.Tombstone{}, err
+	}
+	if !d.holds(t.Tenant) { // This node's flushes do not concern the tenant, and may be failing.
+		return d.commitLocked(ctx)
 	}
 	if err := d.flushMatching(ctx, t.Tenant, q); err != nil {
 		return catalog.Tombstone{}, err

@@ -14,7 +14,7 @@ import (
 
 // SelectExemplars implements series.ExemplarSource: memory first, then files.
 func (s *Store) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*promlabels.Matcher) ([]series.ExemplarSeries, error) {
-	view, snapshot, err := s.readView(ctx, func() ([]*head.Generation, error) { return s.opts.Others.Exemplars(ctx, t, minT, maxT, sets...) })
+	view, snapshot, err := s.readView(ctx, t, func() ([]*head.Generation, error) { return s.opts.Others.Exemplars(ctx, t, minT, maxT, sets...) })
 	if err != nil {
 		return nil, fmt.Errorf("select exemplars: %w", err)
 	}

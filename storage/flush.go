@@ -169,14 +169,24 @@ func (s *Store) FlushLocal(ctx context.Context) error {
 }
 
 // FlushAll brings to files what this node and all others have in memory.
-func (s *Store) FlushAll(ctx context.Context) error {
-	return errors.Join(s.FlushLocal(ctx), s.flushOthers(ctx, flushAllQuestion))
+func (s *Store) FlushAll(ctx context.Context) error { return s.flushShardsOf(ctx, AllTenants) }
+
+// flushShardsOf is FlushAll for the shards that a tenant uses.
+func (s *Store) flushShardsOf(ctx context.Context, t series.Tenant) error {
+	if err := s.refreshLayout(ctx); err != nil {
+		return err
+	}
+	var local error
+	if s.holds(t) {
+		local = s.FlushLocal(ctx)
+	}
+	return errors.Join(local, s.flushOthers(ctx, t, flushAllQuestion))
 }
 
-// flushOthers sends a flush request to the other shards and then to the Neighbours.
-func (s *Store) flushOthers(ctx context.Context, q question) error {
+// flushOthers sends a flush request to the tenant's other shards and then to the Neighbours.
+func (s *Store) flushOthers(ctx context.Context, t series.Tenant, q question) error {
 	ignore := func(int) func([]byte) error { return noAnswer() }
-	if err := each(ctx, s.opts.Others(), q, ignore); err != nil || s.opts.Neighbours == nil {
+	if err := each(ctx, s.opts.Others(t), q, ignore); err != nil || s.opts.Neighbours == nil {
 		return err
 	}
 	return each(ctx, []AskedNodes{s.opts.Neighbours}, q, ignore)

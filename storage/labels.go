@@ -74,7 +74,7 @@ func (a *labelQuestions) of(each func(yield func(promlabels.Labels))) []string {
 // that may have matching series, and returns their answers, each sorted.
 func (s *Store) eachIndex(ctx context.Context, t series.Tenant, q series.Query, ask labelQuestions) ([][]string, error) {
 	var theirs [][]string
-	view, snapshot, err := s.readView(ctx, func() (_ []*head.Generation, err error) {
+	view, snapshot, err := s.readView(ctx, t, func() (_ []*head.Generation, err error) {
 		theirs, err = s.opts.Others.Labels(ctx, t, ask.name, q)
 		return nil, err
 	})

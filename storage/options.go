@@ -64,6 +64,9 @@ type Options struct {
 	MaxOpenFiles int
 	// Others are nodes with samples in their memory that this one has not; nil: there are none.
 	Others Asker
+	// Holds reports whether this node's memory is among those that hold a tenant's unflushed samples. It is nil outside a
+	// cluster. Holds and Others follow the shard layout in the catalog's snapshot.
+	Holds func(series.Tenant) bool
 	// Neighbours have such samples, too, but cannot be queried; nil: there are none.
 	Neighbours Neighbours
 	// Peers are the other nodes that keep the same until it is in files.

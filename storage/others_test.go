@@ -38,7 +38,7 @@ func apart(t *testing.T, r *rig, n int) []*Store {
 	for i := range stores {
 		o := r.opts
 		o.Dir, o.Node, o.ReadOnly = tempDir(t), fmt.Sprint("node-", i), i == n
-		o.Others = func() (list []AskedNodes) {
+		o.Others = func(series.Tenant) (list []AskedNodes) {
 			for k := range n {
 				if k != i {
 					list = append(list, group{&stores[k]})
@@ -228,7 +228,7 @@ func (lost) Ask(context.Context, []byte, func([]byte) error) error {
 // Whoever wants it gets an answer without what a lost node has, and is told so.
 func TestPartialAnswers(t *testing.T) {
 	r := newRig(t, func(o *Options) {
-		o.Others = func() []AskedNodes { return []AskedNodes{lost{}} }
+		o.Others = func(series.Tenant) []AskedNodes { return []AskedNodes{lost{}} }
 	})
 	r.append(floats("here", 1000))
 	names := func(ctx context.Context) ([]string, error) {

@@ -34,7 +34,7 @@ func (s *Store) Select(ctx context.Context, t series.Tenant, q series.Query) (se
 // findSeries fills set with samples and with aggregates of the resolutions that uses,
 // which may be nil, says yes to.
 func (s *Store) findSeries(ctx context.Context, t series.Tenant, q series.Query, set *seriesSet, uses func(resolution int64) bool) error {
-	view, snapshot, err := s.readView(ctx, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
+	view, snapshot, err := s.readView(ctx, t, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
 	if err != nil {
 		return err
 	}

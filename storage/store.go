@@ -79,7 +79,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o 
 		return nil, err
 	}
 	if o.Others == nil {
-		o.Others = func() []AskedNodes { return nil }
+		o.Others = func(series.Tenant) []AskedNodes { return nil }
 	}
 	s := &Store{
 		opts: o, fs: fs, bucket: b, catalog: c, log: log, metrics: newMetrics(reg), known: head.NewRegistry(o.Limits),

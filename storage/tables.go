@@ -52,20 +52,20 @@ const tablesMost = 10 * time.Second
 // Errors: series.ErrNotReady before Replay and after Close.
 func (s *Store) Tables(t series.Tenant) ([]catalog.Table, error) {
 	union := tables{}
-	if s.AsksOthers() {
-		ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
-		defer cancel()
+	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
+	defer cancel()
+	if err := s.refreshLayout(ctx); err != nil {
+		return nil, err
+	}
+	view, err := s.viewWithOthers(ctx, t, func() ([]*head.Generation, error) {
 		theirs, err := s.opts.Others.Tables(ctx, t)
-		if err != nil {
-			return nil, err
-		}
 		for _, list := range theirs {
 			for i := range list {
 				union.add(&list[i])
 			}
 		}
-	}
-	view, err := s.View()
+		return nil, err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -79,14 +79,22 @@ func (s *Store) Tables(t series.Tenant) ([]catalog.Table, error) {
 
 // Table returns the table of one metric, likewise; ok is false if there is none.
 func (s *Store) Table(t series.Tenant, metric string) (_ catalog.Table, ok bool, err error) {
-	if s.AsksOthers() {
-		all, err := s.Tables(t)
-		i, ok := slices.BinarySearchFunc(all, metric, func(t catalog.Table, m string) int { return cmp.Compare(t.Metric, m) })
-		if err != nil || !ok {
-			return catalog.Table{}, false, err
+	if !s.AsksOthers(t) {
+		// In a cluster, a table can seem to be missing because the shard layout is stale.
+		if table, ok, err := s.localTable(t, metric); ok || err != nil || s.opts.Holds == nil {
+			return table, ok, err
 		}
-		return all[i], true, nil
 	}
+	all, err := s.Tables(t)
+	i, ok := slices.BinarySearchFunc(all, metric, func(t catalog.Table, m string) int { return cmp.Compare(t.Metric, m) })
+	if err != nil || !ok {
+		return catalog.Table{}, false, err
+	}
+	return all[i], true, nil
+}
+
+// localTable is Table for this node's memory and snapshot.
+func (s *Store) localTable(t series.Tenant, metric string) (_ catalog.Table, ok bool, err error) {
 	view, err := s.View()
 	if err != nil {
 		return catalog.Table{}, false, err

@@ -50,8 +50,8 @@ func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {
 // called again.
 func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error) {
 	// Deleting flushes only samples, but a WAL replay would also bring metadata back.
-	if err := s.FlushAll(ctx); err != nil {
-		return "", fmt.Errorf("flush all nodes: %w", err)
+	if err := s.flushShardsOf(ctx, t); err != nil {
+		return "", fmt.Errorf("flush the tenant's nodes: %w", err)
 	}
 	all := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
 	request, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, all, true)

@@ -29,7 +29,7 @@ func (s *Store) Unflushed(ctx context.Context, t series.Tenant, q series.Query) 
 }
 
 func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Query, ask askOthers) (series.Set, error) {
-	view, err := s.unflushedView(ctx, ask)
+	view, err := s.unflushedView(ctx, t, ask)
 	if err != nil {
 		return nil, fmt.Errorf("select unflushed series: %w", err)
 	}
@@ -45,11 +45,14 @@ func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Q
 
 // unflushedView returns what is in memory and not in files, for a caller who takes the snapshot
 // next. That is current then.
-func (s *Store) unflushedView(ctx context.Context, ask askOthers) (*head.View, error) {
-	if err := s.current(ctx); err != nil {
+func (s *Store) unflushedView(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, error) {
+	if ask == nil { // Another node is asking, and its layout decides which shards to read.
+		t = AllTenants
+	}
+	if err := s.current(ctx, t); err != nil {
 		return nil, err
 	}
-	view, err := s.viewWithOthers(ctx, ask)
+	view, err := s.viewWithOthers(ctx, t, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +86,7 @@ type UnflushedChange struct {
 func (s *Store) UnflushedSince(ctx context.Context, t series.Tenant, since MemoryVersion, matchers []*promlabels.Matcher) (c UnflushedChange, err error) {
 	q := series.Query{Matchers: matchers, MinT: math.MinInt64, MaxT: math.MaxInt64}
 	clock := s.written.Of(t).Now() // First: what is written while the samples are read is told of again.
-	view, err := s.unflushedView(ctx, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
+	view, err := s.unflushedView(ctx, t, func() ([]*head.Generation, error) { return s.opts.Others.Select(ctx, t, q) })
 	if err != nil {
 		return c, fmt.Errorf("select unflushed series: %w", err)
 	}

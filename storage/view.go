@@ -31,13 +31,13 @@ const maxLooks = 100
 // read's question to Others, if there are any; what it returns is in the view.
 //
 // The caller closes the view of memory when it has found its series.
-func (s *Store) readView(ctx context.Context, ask askOthers) (*head.View, *catalog.Snapshot, error) {
-	if err := s.current(ctx); err != nil {
+func (s *Store) readView(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, *catalog.Snapshot, error) {
+	if err := s.current(ctx, t); err != nil {
 		return nil, nil, err
 	}
 	before := s.catalog.Snapshot().TombstonesVersion()
 	for range maxLooks {
-		view, err := s.viewWithOthers(ctx, ask)
+		view, err := s.viewWithOthers(ctx, t, ask)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -55,12 +55,24 @@ func (s *Store) readView(ctx context.Context, ask askOthers) (*head.View, *catal
 
 // current returns when this node knows of everything that was acknowledged or committed
 // before the call: of what is in memory first, because it may be flushed meanwhile.
-func (s *Store) current(ctx context.Context) error {
-	if err := s.opts.Peers.Current(ctx); err != nil && !series.PartialOf(ctx).Accepts(err) {
-		return err
+//
+// The shard layout is then at least as new as the call. It may change again during the read, which is harmless:
+// a snapshot that gives the tenant other shards also has the files with all that its previous shards held.
+func (s *Store) current(ctx context.Context, t series.Tenant) error {
+	local := s.holds(t)
+	if !local {
+		if err := s.catalog.Current(ctx); err != nil {
+			return err
+		}
+		local = s.holds(t) // The snapshot may have been stale.
 	}
-	if err := s.catalog.Current(ctx); err != nil {
-		return err
+	if local {
+		if err := s.opts.Peers.Current(ctx); err != nil && !series.PartialOf(ctx).Accepts(err) {
+			return err
+		}
+		if err := s.catalog.Current(ctx); err != nil {
+			return err
+		}
 	}
 	if lack := series.PartialOf(ctx); lack != nil && s.opts.Neighbours != nil {
 		if names := s.opts.Neighbours.Unflushed(); len(names) > 0 {
@@ -73,9 +85,9 @@ func (s *Store) current(ctx context.Context) error {
 
 // viewWithOthers returns what is in memory, here and elsewhere. What was flushed elsewhere before
 // that was asked is in the catalog's snapshot when it returns.
-func (s *Store) viewWithOthers(ctx context.Context, ask askOthers) (*head.View, error) {
+func (s *Store) viewWithOthers(ctx context.Context, t series.Tenant, ask askOthers) (*head.View, error) {
 	var theirs []*head.Generation
-	if ask != nil && s.AsksOthers() {
+	if ask != nil && s.AsksOthers(t) {
 		var err error
 		if theirs, err = ask(); err != nil {
 			return nil, err
@@ -84,7 +96,7 @@ func (s *Store) viewWithOthers(ctx context.Context, ask askOthers) (*head.View, 
 			return nil, err
 		}
 	}
-	view, err := s.View()
+	view, err := s.viewOf(t)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +105,28 @@ func (s *Store) viewWithOthers(ctx context.Context, ask askOthers) (*head.View, 
 }
 
 // AsksOthers reports whether other nodes are asked for what they have in memory: nothing can be kept then.
-func (s *Store) AsksOthers() bool { return len(s.opts.Others()) > 0 }
+func (s *Store) AsksOthers(t series.Tenant) bool { return len(s.opts.Others(t)) > 0 }
+
+// holds is Options.Holds. If it is false, the tenant must not depend on this node's shard, which may have no quorum.
+func (s *Store) holds(t series.Tenant) bool {
+	return t == AllTenants || s.opts.Holds == nil || s.opts.Holds(t)
+}
+
+// refreshLayout makes the catalog's snapshot, and with it the shard layout, current. Outside a cluster it does nothing.
+func (s *Store) refreshLayout(ctx context.Context) error {
+	if s.opts.Holds == nil {
+		return nil
+	}
+	return s.catalog.Current(ctx)
+}
+
+// viewOf is View, or an empty view if the tenant does not use this node's shard.
+func (s *Store) viewOf(t series.Tenant) (*head.View, error) {
+	if !s.holds(t) {
+		return head.NewView(nil), nil
+	}
+	return s.View()
+}
 
 // View returns what queries must look at; the last generation is active. The
 // caller closes it when it has found what it looked for.

@@ -238,6 +238,10 @@ type ClusterConfig struct {
 	// Leave the cluster on shutdown, so that another node can take over the replica slot. Use this for
 	// nodes that will not return: a node that does return has to catch up first.
 	LeaveOnStop bool `yaml:"leave_on_stop,omitempty"`
+	// Add a complete new shard to the cluster automatically once all of its nodes have been up for this
+	// long, e.g. 5m. Drained shards are not added back. With 0s, shards are added only on request. Use the
+	// same value on all nodes: any node with the ingest role that has this setting adds shards.
+	AddShardsAfter Duration `yaml:"add_shards_after,omitempty"`
 	// Certificate for mutual TLS between nodes. Nodes then communicate only with peers whose certificates
 	// they trust. You can replace cert_file, key_file and ca_file while the node runs; new connections use
 	// the new files.

@@ -50,7 +50,7 @@ func TestBalancerLosesMachine(t *testing.T) {
 	if !withNetwork(t) {
 		return
 	}
-	n := newNetworkTest(t, 3)
+	n := newNetworkTest(t, 3, 1)
 	b := newBalanced(t, n.nodes)
 	for i := range n.nodes {
 		n.site.unplug(i, true)

@@ -34,7 +34,8 @@ func TestNetwork(t *testing.T) {
 	}
 	for size, cycles := range map[int]uint64{3: 9, 5: 3} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
-			n := newNetworkTest(t, size)
+			n := newNetworkTest(t, size, 1)
+			defer run(t, "ip", "link", "delete", "switch")
 			troubles := []func(){n.killEach, n.loseDisk, n.part, n.partOneWay, n.unplug, n.loseDisk, n.pause, n.stopCatalog, n.killAll}
 			n.rng.Shuffle(len(troubles), func(i, j int) { troubles[i], troubles[j] = troubles[j], troubles[i] })
 			for cycle := range int(envNumber(t, "NETWORK_CYCLES", cycles)) {
@@ -48,18 +49,24 @@ func TestNetwork(t *testing.T) {
 			t.Logf("%d kills, %d partitions, %d disks lost, %d pauses, %d outages of the catalog; %d samples acknowledged, %d read back and compared",
 				n.kills, n.partitions, n.disks, n.pauses, n.outages, n.acked(), n.verdict.samples)
 		})
-		run(t, "ip", "link", "delete", "switch")
 	}
+	t.Run("layout changes", func(t *testing.T) {
+		n := newNetworkTest(t, 2, 2)
+		defer run(t, "ip", "link", "delete", "switch")
+		n.cycle(0, n.changeLayout)
+		n.verifyAll()
+	})
 }
 
-func newNetworkTest(t *testing.T, size int) *networkTest {
+func newNetworkTest(t *testing.T, size, shards int) *networkTest {
 	seed := seed.For(t)
-	n := &networkTest{site: newSite(t, size), catalog: storagetest.StartPostgres(t)}
+	n := &networkTest{site: newSite(t, size*shards), catalog: storagetest.StartPostgres(t)}
 	n.crashTest = crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), cohorts: []string{foreverCohort}}
 	database := strings.Replace(n.catalog.Database(), n.catalog.Address, relay(t, n.catalog.Address), 1)
 	objects := storagetest.StartS3(t).URL
 	objects = "http://" + relay(t, strings.TrimPrefix(objects, "http://"))
-	for i := range size {
+	n.replicas = size
+	for i := range size * shards {
 		n.nodes = append(n.nodes, n.site.node(i, crashConfig+onPostgres(database, fmt.Sprint("node-", i))+overS3(objects, "replicas")+
 			fmt.Sprintf("cluster: {replicas: %d, listen: %q, insecure: true}\n", size, n.site.address(i)+":9295")))
 	}

@@ -23,6 +23,7 @@ import (
 type replicasTest struct {
 	crashTest
 	nodes    []*runningNode
+	replicas int          // Nodes of a shard.
 	reader   *runningNode // It keeps no samples, and answers with those of the others.
 	database string       // URL of their catalog.
 	// loseCatalog empties it.
@@ -46,7 +47,7 @@ func prepareReplicas(t *testing.T, replicas, size int) *replicasTest {
 	r := &replicasTest{crashTest: crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), cohorts: []string{foreverCohort}}}
 	databases, objects := storagetest.StartPostgres(t), storagetest.StartS3(t).URL
 	url := databases.Database()
-	r.database = url
+	r.database, r.replicas = url, replicas
 	r.loseCatalog = func() {
 		for _, statement := range []string{`DROP SCHEMA public CASCADE`, `CREATE SCHEMA public`} {
 			if err := databases.Exec(path.Base(strings.Split(url, "?")[0]), statement); err != nil {
@@ -85,7 +86,7 @@ func (r *replicasTest) whole() {
 	for _, n := range r.nodes {
 		await(r.t, "all nodes to reach each other", 30*time.Second, func() error {
 			text, err := n.get("/api/v1/status/nodes")
-			if reached := strings.Count(string(text), `"replica":true`); err == nil && reached < len(r.nodes)-1 {
+			if reached := strings.Count(string(text), `"replica":true`); err == nil && reached < r.replicas-1 {
 				err = fmt.Errorf("it reaches %d others: %s", reached, text)
 			}
 			return err

@@ -48,6 +48,7 @@ func TestUpgrade(t *testing.T) {
 	}
 	t.Run("rollback", upgradeAndRollBack)
 	t.Run("tokens", upgradeWithTokens)
+	t.Run("shards", upgradeTwoShards)
 }
 
 func upgradeAndRollBack(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net"
+	"time"
 
 	"github.com/prometheus/common/version"
 
@@ -26,7 +27,8 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.compacts(),
 		About: ring.About{Version: version.Version, FileFormat: block.IcebergFormat, URL: n.options.ExternalURL},
 		Self:  ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone}, Cluster: hex.EncodeToString(bucket[:]),
-		Files: n.dir.FS, Dir: n.options.DataDir, Limits: limits, Registerer: n.registry, Logger: n.log,
+		AddShardsAfter: time.Duration(c.AddShardsAfter),
+		Files:          n.dir.FS, Dir: n.options.DataDir, Limits: limits, Registerer: n.registry, Logger: n.log,
 	}
 	for _, r := range n.cfg.Roles {
 		o.About.Roles = append(o.About.Roles, string(r))
@@ -63,7 +65,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	if c.Replicas > 1 { // Nodes that only share a catalog do not see the same samples.
 		n.parts.peers = n.ring.QueryPeers()
 	}
-	ready := n.ring.Ready
+	ready := n.ring.Serving
 	n.life.replicas.Store(&ready)
 	return nil
 }

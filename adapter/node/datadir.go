@@ -221,7 +221,7 @@ func IsDataDir(dir string) bool {
 }
 
 // unrecoverableChanges returns a function for owner.Owner.Run. Its value grows with each change to the
-// catalog that a rebuild cannot infer from the files: deletes, tenants, tokens, rules and shard WAL positions.
+// catalog that a rebuild cannot infer from the files: deletes, tenants, tokens, rules, the shard layout and shard WAL positions.
 func unrecoverableChanges(c *catalog.Catalog) func() int64 {
 	access, rules := int64(0), catalog.RuleGroupsVersion{}
 	return func() int64 {
@@ -234,8 +234,8 @@ func unrecoverableChanges(c *catalog.Catalog) func() int64 {
 			rules = version
 		}
 		s := c.Snapshot()
-		sum := access + rules.Number + s.TombstonesVersion()
-		for shard := range s.Shards().InUse() {
+		sum := access + rules.Number + s.TombstonesVersion() + int64(s.Layout().Summary().Segment())
+		for shard := range catalog.MostShards {
 			sum += int64(s.ShardFlushed(shard))
 		}
 		return sum

@@ -23,6 +23,9 @@ func (n *node) eraseTenant(ctx context.Context, t series.Tenant) (request string
 	if request, err = n.store.EraseTenant(ctx, t); err != nil {
 		return "", err
 	}
+	if err := n.ring.EraseTenant(ctx, t); err != nil {
+		return "", err
+	}
 	return request, n.forward.Discard(t)
 }
 

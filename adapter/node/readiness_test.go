@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"herringbone/ring"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
@@ -56,6 +57,9 @@ func TestNotReadyForQueriesWhileSamplesAreOnlyInTheLog(t *testing.T) {
 	s = open()
 	defer s.Close()
 	n := &node{store: s}
+	if n.ring, err = ring.Open(t.Context(), ring.Options{Catalog: c}); err != nil {
+		t.Fatal(err)
+	}
 	if err := n.canQuery(t.Context()); !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("before a flush: %v", err)
 	}

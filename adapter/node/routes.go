@@ -20,6 +20,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/page"
 	"herringbone/remote"
+	"herringbone/ring"
 	"herringbone/storage/iceberg/rest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -42,6 +43,7 @@ type api struct {
 	backup http.Handler // What is below BackupPath.
 	forget http.Handler // POST /-/replicas/forget.
 	shards http.Handler // POST /-/shards.
+	ring   *ring.Ring   // The shard layout API.
 
 	// nil: there is no compactor, or no admin API.
 	compactor   http.Handler            // /api/v1/status/compactor.
@@ -152,7 +154,7 @@ func (r *routes) table() []route {
 		}
 		list = append(list, route{pattern, forAll, h})
 	})
-	return withAliases(slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants(), r.rules(), r.iceberg()))
+	return withAliases(slices.Concat(list, r.promql(), r.acting(), r.running(), r.tenants(), r.rules(), r.iceberg(), r.layout()))
 }
 
 func (r *routes) serveInfluxHealth(w http.ResponseWriter, req *http.Request) {

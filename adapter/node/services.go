@@ -62,6 +62,7 @@ func (n *node) openServices() error {
 	n.children = children
 	a := &api{
 		write: write, query: query, sql: sql, flush: n.store.FlushLocal, nodes: http.HandlerFunc(n.serveNodes), usage: http.HandlerFunc(n.serveUsage),
+		ring:     n.ring,
 		rules:    n.rules.Handler(access.TenantIDs),
 		identity: http.HandlerFunc(n.serveIdentity),
 		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
@@ -334,8 +335,10 @@ func (n *node) canQuery(ctx context.Context) error {
 		return err
 	}
 	view.Close()
-	_, err = n.store.VersionOf(ctx, series.DefaultTenant)
-	return err
+	if err := n.store.Refresh(ctx); err != nil {
+		return err
+	}
+	return n.ring.CanQuery(ctx)
 }
 
 // canWrite waits for the log as a write does, and adds nothing to it.

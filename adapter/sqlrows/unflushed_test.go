@@ -208,7 +208,7 @@ func TestUnflushedRows(t *testing.T) {
 // withOthers is a store that asks other nodes for what they have in memory.
 type withOthers struct{ sql.Store }
 
-func (withOthers) AsksOthers() bool { return true }
+func (withOthers) AsksOthers(series.Tenant) bool { return true }
 
 // TestUnflushedRowsOfOthers: what other nodes send is not kept for the next statement.
 func TestUnflushedRowsOfOthers(t *testing.T) {

@@ -151,7 +151,7 @@ func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *expo
 		if err := checkTimeline(names, p.Timeline, p.Time, takeoverPause+2*b.interval); err != nil {
 			return p, nil, err
 		}
-		if err := errors.Join(checkFork(ctx, b.To, names, &p, e), p.addReports(e, b.catalog.Snapshot().Shards().InUse(), b.replicated)); err != nil {
+		if err := errors.Join(checkFork(ctx, b.To, names, &p, e), p.addReports(e, b.catalog.Snapshot().Layout().InUse(), b.replicated)); err != nil {
 			return p, nil, err
 		}
 	} else {

@@ -210,11 +210,10 @@ func TestFailedRestoreContinuesWithAnotherPoint(t *testing.T) {
 
 func TestRestoreHasOneShard(t *testing.T) {
 	n, l := open(t, t.TempDir()), newLocation(t)
-	two := catalog.Shards{Epoch: 1, From: 1, Count: 2}
-	_, err := n.catalog.Commit(t.Context(), catalog.Edit{Token: "shards", WAL: &catalog.WALPosition{Node: catalog.ShardsLog, Segment: two.Segment()}})
-	must(t, err)
+	pinned := catalog.Assignment{Shards: []int{1}, Tenants: map[series.Tenant]catalog.Placement{"a": {Shards: []int{1}}}}
+	must(t, n.catalog.SetLayout(t.Context(), &catalog.Layout{Epoch: 1, Assignment: pinned, Next: &pinned}))
 	l.backUp(n)
-	if got := l.restore(newest).catalog.Snapshot().Shards(); got.InUse() != 1 || got.Closed {
+	if got := l.restore(newest).catalog.Snapshot().Layout(); !got.Equal(&catalog.Assignment{Shards: []int{0}}) || got.Next != nil {
 		t.Errorf("restored shards: %+v", got)
 	}
 }

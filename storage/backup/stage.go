@@ -153,7 +153,7 @@ func (st *stage) run(ctx context.Context, pick func(*catalog.Snapshot) map[strin
 		return fmt.Errorf("open %s: %w", st.Catalog.Name, err)
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	st.shards = c.Snapshot().Shards().Count
+	st.shards = len(c.Snapshot().Layout().Shards)
 	if err := detach(ctx, c); err != nil {
 		return err
 	}
@@ -234,10 +234,8 @@ func detach(ctx context.Context, c *catalog.Catalog) error {
 	for i := range orphans {
 		names[i] = orphans[i].Name
 	}
-	if shards := c.Snapshot().Shards(); shards.InUse() > 1 {
-		one := catalog.Shards{Epoch: shards.Epoch + 1, From: 1, Count: 1}
-		edit := catalog.Edit{Token: "restore/" + rand.Text(), WAL: &catalog.WALPosition{Node: catalog.ShardsLog, Segment: one.Segment()}}
-		if _, err := c.Commit(ctx, edit); err != nil {
+	if epoch := c.Snapshot().Layout().Epoch; epoch > 0 {
+		if err := c.SetLayout(ctx, catalog.Shards{Epoch: epoch + 1, Count: 1}.Layout()); err != nil {
 			return err
 		}
 	}

@@ -89,7 +89,7 @@ func writeProperty(ctx context.Context, c *catalog.Catalog, name string, value a
 //
 // The private WAL of a node that is gone is dropped. The running store does not have those samples
 // either, and replaying them indefinitely would undo later deletes and overwrites.
-func (p *Point) addReports(e *export, shards int, replicated bool) error {
+func (p *Point) addReports(e *export, shards []int, replicated bool) error {
 	p.Nodes = map[string]time.Time{}
 	reported, through := map[string]bool{}, map[string]time.Time{} // By WAL name.
 	for _, property := range slices.Sorted(maps.Keys(e.Notes)) {
@@ -120,7 +120,7 @@ func (p *Point) addReports(e *export, shards int, replicated bool) error {
 			}
 		}
 	}
-	if !replicated && shards <= 1 {
+	if !replicated && len(shards) <= 1 {
 		return nil
 	}
 	began, err := timelineStart(p.Timeline)
@@ -128,7 +128,7 @@ func (p *Point) addReports(e *export, shards int, replicated bool) error {
 		return err
 	}
 	p.shardsThrough = p.Time
-	for shard := range shards {
+	for _, shard := range shards {
 		log := catalog.ShardLog(shard)
 		if !reported[log] {
 			p.Unreported = append(p.Unreported, log)

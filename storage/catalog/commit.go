@@ -446,6 +446,11 @@ func (w *edition) position(ctx context.Context, t *transaction) error {
 	if ofCluster(p.Node) {
 		w.Change.Logs = []WALPosition{*p}
 	}
+	if p.Node == ShardsLog {
+		if err := w.writeLayout(ctx, t); err != nil {
+			return err
+		}
+	}
 	return writePosition(ctx, t, *p, w.Change.Version)
 }
 

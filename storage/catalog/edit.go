@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"math"
@@ -64,6 +65,8 @@ type Edit struct {
 	Register *Registration
 	// Erase, if not nil, is all that the edit does.
 	Erase *Erasure
+
+	layout *Layout // See SetLayout.
 }
 
 // WALPosition says that everything in the segments up to and including Segment
@@ -169,7 +172,7 @@ var ErrUnknown = series.Errorf(series.ErrInvalid, "not found in the catalog")
 func (s *Snapshot) Apply(ch Change) *Snapshot {
 	next := &Snapshot{version: ch.Version, live: s.live, digest: s.digest, sets: maps.Clone(s.sets),
 		tables: s.tables, tablesState: s.tablesState, tombstones: s.tombstones, tombstonesState: s.tombstonesState, logs: s.logs,
-		fields: s.fields, fieldsState: s.fieldsState}
+		fields: s.fields, fieldsState: s.fieldsState, layout: cmp.Or(ch.Layout, s.layout)}
 	if len(ch.Logs) > 0 {
 		if next.logs = maps.Clone(s.logs); next.logs == nil {
 			next.logs = map[string]uint64{}
@@ -276,6 +279,7 @@ type Change struct {
 	Add, Remove []*File
 	Flushed     bool          // What is added was in the memory of this process, where reads found it.
 	Logs        []WALPosition // Of ofCluster: those that may have changed.
+	Layout      *Layout       // nil: unchanged.
 	Facts       []TableEdit
 	Complete    bool         // Tables became complete.
 	Tombstones  []*Tombstone // As they are now: added, with more purged, or lifted. In this order.

@@ -63,7 +63,7 @@ func (c *Catalog) tracks(e *Edit) bool {
 // delete stays before it. s is the snapshot that Commit returns.
 func (c *Catalog) remember(e *Edit, done *commitOutcome, at Position, ancestors commitLog, s *Snapshot) {
 	ch := &done.Change
-	again := Edit{Token: e.Token, Add: slices.Clone(e.Add), Tables: e.Tables, Tombstones: slices.Clone(e.Tombstones), Usage: e.Usage, WAL: e.WAL}
+	again := Edit{Token: e.Token, Add: slices.Clone(e.Add), Tables: e.Tables, Tombstones: slices.Clone(e.Tombstones), Usage: e.Usage, WAL: e.WAL, layout: e.layout}
 	for i := range again.Add {
 		if again.Add[i].Seq == 0 {
 			again.Add[i].Seq = ch.Version

@@ -108,6 +108,9 @@ func catchUp(ctx context.Context, t *transaction, s *Snapshot, st catalogState) 
 	if ch.Logs, err = clusterPositions(ctx, t); err != nil {
 		return nil, err
 	}
+	if ch.Layout, err = readLayout(ctx, t, s, ch.Logs); err != nil {
+		return nil, err
+	}
 	next, err := readTombstones(ctx, t, s.Apply(ch), s.Version() <= 0)
 	if err != nil {
 		return nil, err

@@ -36,6 +36,7 @@ type Snapshot struct {
 	fieldsState accessState
 
 	logs    map[string]uint64 // Those of ofCluster: the last segment that files hold.
+	layout  *Layout           // nil: it was never changed.
 	history history
 }
 
@@ -371,9 +372,7 @@ func ofCluster(log string) bool { return log == replicas || strings.HasPrefix(lo
 // MostShards is how many there may be.
 const MostShards = 255
 
-// Shards says over how many shards series are spread. Their number changes in two steps:
-// first no writes are taken while what is in memory is brought to files, then series have
-// their new places.
+// Shards is the part of a Layout that is stored as the position of ShardsLog. Version 0.3.0 knows nothing else.
 type Shards struct {
 	Epoch  uint64 // Counts the changes.
 	From   int    // The number before the change.
@@ -390,18 +389,12 @@ func (s Shards) Segment() uint64 {
 	return n
 }
 
-// InUse is how many shards may have samples that are not in files.
-func (s Shards) InUse() int { return max(s.From, s.Count) }
-
 func shardsOf(segment uint64) Shards {
 	if segment == 0 { // It was never changed.
 		return Shards{From: 1, Count: 1}
 	}
 	return Shards{Epoch: segment >> 17, From: int(segment >> 8 & 0xff), Count: int(segment & 0xff), Closed: segment>>16&1 == 0}
 }
-
-// Shards tells over how many shards series are spread.
-func (s *Snapshot) Shards() Shards { return shardsOf(s.logs[ShardsLog]) }
 
 // ShardFlushed is the last segment of a shard's log that files hold, with all before it; 0
 // if there is none.

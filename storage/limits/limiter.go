@@ -28,7 +28,7 @@ type Options struct {
 	Writers func() int
 	// Shards is over how many groups of nodes the series of a tenant are spread, which share out its active
 	// series. nil: this node has all of them.
-	Shards func() int
+	Shards func(series.Tenant) int
 	// Stored is how many bytes the files of a tenant have, Series how many series of it this node knows. They are asked
 	// where there is a limit. nil: none.
 	Stored func(series.Tenant) int64
@@ -58,7 +58,7 @@ func New(o Options) *Limiter {
 		o.Writers = func() int { return 1 }
 	}
 	if o.Shards == nil {
-		o.Shards = func() int { return 1 }
+		o.Shards = func(series.Tenant) int { return 1 }
 	}
 	if o.Stored == nil {
 		o.Stored = func(series.Tenant) int64 { return 0 }
@@ -282,7 +282,7 @@ func (g *Limiter) Collect(out chan<- prometheus.Metric) {
 			share := u.recentPeak(now)
 			switch k { // These last although nothing happens.
 			case activeSeries:
-				share = float64(g.opts.Series(t)) * g.shards() / float64(l.ActiveSeries)
+				share = float64(g.opts.Series(t)) * g.shards(t) / float64(l.ActiveSeries)
 			case storedBytes:
 				share = float64(g.opts.Stored(t)) / float64(l.StoredBytes)
 			}
@@ -302,5 +302,5 @@ func (u *limitUsage) recentPeak(now time.Time) float64 {
 	return u.peak
 }
 
-// shards is over how many shards series are spread.
-func (g *Limiter) shards() float64 { return float64(max(1, g.opts.Shards())) }
+// shards is the number of shards that a tenant uses.
+func (g *Limiter) shards(t series.Tenant) float64 { return float64(max(1, g.opts.Shards(t))) }

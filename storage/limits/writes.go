@@ -153,7 +153,7 @@ func (g *Limiter) CheckNewSeries(t series.Tenant, ls labels.Labels, has Counts) 
 	if err := a.checkLabels(l, ls); err != nil {
 		return err
 	}
-	metric, shards := ls.Get(labels.MetricName), g.shards()
+	metric, shards := ls.Get(labels.MetricName), g.shards(t)
 	// one judges a limit of which so many are used; what they are of is for people.
 	one := func(k kind, has int, limit int64, of string) error {
 		n, allowed := float64(has), float64(limit)/shards

@@ -13,6 +13,7 @@ import { useSettings } from '../settings';
 import { evaluation } from '../timewindow';
 import { Backup } from './backup';
 import { Iceberg } from './iceberg';
+import { ShardLayout } from './layout';
 import { Rejected } from './rejected';
 import { buildInfo, inDefaultTenant } from './self';
 import { Spark } from './spark';
@@ -118,11 +119,15 @@ function Nodes() {
   const asked = useAnswer((signal) => data<Member[]>('api/v1/status/nodes', {}, { signal }), [], refresh);
   if (asked.error) return <Failure error={asked.error} />;
   if (!asked.data?.length) return null;
+  const cluster = asked.data.some((n) => n.shard !== undefined);
   return (
-    <section className="panel">
-      <h2>Nodes</h2>
-      <DataGrid label="Nodes" columns={asked.data.some((n) => n.shard !== undefined) ? [...memberColumns, ...replicaColumns] : memberColumns} rows={asked.data} />
-    </section>
+    <>
+      <section className="panel">
+        <h2>Nodes</h2>
+        <DataGrid label="Nodes" columns={cluster ? [...memberColumns, ...replicaColumns] : memberColumns} rows={asked.data} />
+      </section>
+      {cluster && <ShardLayout refresh={refresh} />}
+    </>
   );
 }
 
