@@ -87,6 +87,7 @@ func TestShardOutage(t *testing.T) {
 	dead, alive := shards[0], shards[1]
 	admin.mustCluster("pin", "safe", "--shards=1")
 	admin.mustCluster("pin", "hit", "--shards=0")
+	admin.mustCluster("pin", "gone", "--shards=1")
 	admin.wantClusterError("tenant hit is pinned", "remove-shard", "0")
 	admin.wantClusterError("shard 2 is not active", "pin", "safe", "--shards=1,2")
 	as := func(n *runningNode, tenant string) *server { return n.withHeader("X-Scope-OrgID", tenant) }
@@ -131,6 +132,7 @@ func TestShardOutage(t *testing.T) {
 		}
 	}
 	as(alive[0], "hit").mustSend(protocolTwo, sample("before"))
+	as(alive[0], "gone").mustSend(protocolTwo, sample("before"))
 	dead[0].process.kill()
 	dead[1].process.kill()
 	await(t, "the last node of the shard to notice", time.Minute, func() error {
@@ -140,10 +142,18 @@ func TestShardOutage(t *testing.T) {
 		_, err := dead[2].get("/-/ready")
 		return err
 	})
+	deleted := make(chan error, 1)
+	go func() { // This also changes the layout.
+		_, err := alive[0].do(http.MethodDelete, "/api/v1/admin/tenants/gone", "", nil)
+		deleted <- err
+	}()
 	use(append(alive[:3:3], dead[2])...)
 	dead[2].process.kill()
 	use(alive...)
 	alive[0].flush()
+	if err := <-deleted; err != nil || len(admin.mustCluster("status").Tenants) != 2 {
+		t.Fatalf("deleting a tenant must remove its pin: %v", err)
+	}
 	if err := wantStatus(as(alive[0], "hit"), http.MethodGet, "/api/v1/query?query=m", http.StatusServiceUnavailable); err != nil {
 		t.Errorf("a tenant of the dead shard: %v", err)
 	}
@@ -162,6 +172,7 @@ func TestShardOutage(t *testing.T) {
 	}
 	use(alive[0])
 	check(as(alive[1], "hit"), 1)
+	check(as(alive[0], "gone"), 0)
 	admin.wantClusterError("last active shard", "remove-shard", "1")
 }
 
