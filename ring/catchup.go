@@ -228,7 +228,9 @@ func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
 		r.lookSoon()
 		return nil, err
 	}
-	r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
+	if !r.idle() { // A shard that is not in use has no samples to lose.
+		r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
+	}
 	return answers, nil
 }
 

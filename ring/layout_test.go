@@ -189,6 +189,18 @@ func TestCoordinatorDies(t *testing.T) {
 func TestShardDiesDuringChange(t *testing.T) {
 	withTwoShards(t, 0, func(c *cluster) {
 		ctx, n, survivor := c.t.Context(), c.nodes[0], c.nodes[3]
+		isolateShard := func(isolated bool) {
+			for _, dead := range c.nodes[4:] {
+				dead.network.isolate(dead.number, isolated)
+			}
+		}
+		stop := n.atStep("prepared", func() { isolateShard(true) })
+		if err := n.ring.AddShard(ctx, 1); err == nil || len(n.settledLayout().Shards) != 1 {
+			c.t.Fatalf("a shard that died while it was added is in use: %v", err)
+		}
+		stop()
+		isolateShard(false)
+		c.connected()
 		c.must(n.ring.SetShardCount(ctx, 2))
 		for _, name := range []series.Tenant{series.DefaultTenant, "deleted"} {
 			c.must(n.ring.Pin(ctx, name, catalog.Placement{Shards: []int{0}}))
@@ -197,16 +209,10 @@ func TestShardDiesDuringChange(t *testing.T) {
 			c.t.Fatalf("removing the shard of a pinned tenant: %v", err)
 		}
 		for i, step := range []string{"closed", "adopted"} {
-			for _, dead := range c.nodes[4:] {
-				dead.network.isolate(dead.number, false)
-			}
+			isolateShard(false)
 			c.connected()
 			before := n.settledLayout()
-			stop := n.atStep(step, func() {
-				for _, dead := range c.nodes[4:] {
-					dead.network.isolate(dead.number, true)
-				}
-			})
+			stop := n.atStep(step, func() { isolateShard(true) })
 			err := n.ring.Pin(ctx, "moves", catalog.Placement{Shards: []int{0}})
 			stop()
 			if after := n.settledLayout(); err == nil || after.Epoch != before.Epoch+2 || !after.Equal(&before.Assignment) {

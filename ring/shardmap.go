@@ -24,7 +24,7 @@ import (
 //     the writes of the tenants that move.
 //  3. adopted: a majority of each affected shard has adopted it. Replicas stream only within one epoch, so no
 //     write of an earlier epoch can be acknowledged there any more.
-//  4. flushed: the affected shards have flushed again.
+//  4. flushed: the affected shards have flushed again. The shards that gain tenants must then still have a quorum.
 //  5. opened: the new assignment has replaced the old one, and writes resume.
 //  6. released: the nodes of a removed shard have given up their replica slots.
 //
@@ -301,7 +301,17 @@ func (r *Ring) emptyAffected(ctx context.Context, change *catalog.Layout) error 
 		return err
 	}
 	r.logStep("flushed", change)
-	return nil
+	// Tenants cannot leave a shard that is down, so they must not be moved to one that has died since checkChange.
+	return eachShard(gainedShards(change), func(shard int) error { return r.awaitAdoption(ctx, shard, change.Epoch) })
+}
+
+// gainedShards returns the shards that a change adds, or to which it pins a tenant.
+func gainedShards(change *catalog.Layout) []int {
+	gained := without(change.Next.Shards, change.Shards)
+	for t := range change.Next.Tenants {
+		gained = append(gained, without(change.Next.ShardsOf(t), change.ShardsOf(t))...)
+	}
+	return normalized(gained)
 }
 
 func (r *Ring) rollBack(ctx context.Context, change *catalog.Layout, cause error) error {
