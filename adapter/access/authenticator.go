@@ -538,6 +538,10 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 	if err != nil {
 		return nil, nil, err
 	}
+	if g.snapshot.Load().deleting(i.requested) {
+		// The tenant may have been created again, and clients do not retry a 403. After an error, the snapshot decides.
+		_ = g.refresh(r.Context(), time.Now())
+	}
 	r, tracked := g.running.begin(r, i, need)
 	if err := g.snapshot.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
 		g.running.end(tracked)

@@ -32,6 +32,10 @@ func TestDeletionWaitsForOtherNodes(t *testing.T) {
 		s.do(op, "POST", "/tenants", `{"name":"a"}`, 409, "being deleted")
 		connected = true
 		s.do(op, "DELETE", "/tenants/a", "", 200, "receipt")
+		s.do(op, "POST", "/tenants", `{"name":"a"}`, 200, "")
+		if got := statusOf(other, writing, "Authorization", "Bearer "+op, TenantHeader, "a"); got != 200 {
+			t.Errorf("the other node returns %d for the new tenant", got)
+		}
 	})
 }
 

@@ -129,6 +129,14 @@ func accessLost(ctx context.Context) error {
 // errTokenRequired is a 503, so that a client that was admitted without its token being checked sends the request again.
 var errTokenRequired = &httpError{http.StatusServiceUnavailable, "the tenant mode changed to token while the request was running; send the request again with a token"}
 
+// deleting reports whether any of the requested tenants is being deleted.
+func (k *snapshot) deleting(requested series.Tenant) bool {
+	return k != nil && slices.ContainsFunc(requested.Each(), func(name series.Tenant) bool {
+		t := k.tenants[name]
+		return t != nil && t.Deleting
+	})
+}
+
 // stillAllows returns an error if the identity needs a token or its token is no longer valid, or its tenant is being deleted.
 func (k *snapshot) stillAllows(i *identity, need Requirement) error {
 	if k == nil {
