@@ -180,14 +180,6 @@ func TestCompareChecks(t *testing.T) {
 	}
 }
 
-func TestMissingCompetitorIsAnError(t *testing.T) {
-	o := testCompare(t, "good")
-	o.VictoriaMetrics = filepath.Join(t.TempDir(), victoriaServer)
-	if _, err := o.peers(io.Discard); !errors.Is(err, workload.ErrAbsent) {
-		t.Errorf("error %v", err)
-	}
-}
-
 func TestCardinalityFailsOnlyForHerringbone(t *testing.T) {
 	o := defaultCardinalityOptions()
 	o.serverOptions, o.Series, o.Rounds = testCompare(t, "good").serverOptions, 1000, 1

@@ -19,7 +19,7 @@ import (
 
 // serverOptions select the servers of a comparison. Each field is a path, or a name to look up in PATH.
 type serverOptions struct {
-	Prometheus, VictoriaMetrics string // Skipped if empty, or if the default name is not in PATH.
+	Prometheus, VictoriaMetrics string // Skipped if empty or not found.
 	Baseline                    string // Skipped if empty.
 	Adapter                     string
 	Iceberg                     bool // Adds a second Adapter, with Iceberg enabled.
@@ -29,9 +29,9 @@ const icebergServer, victoriaServer = "iceberg", "victoria-metrics"
 
 func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
 	if prometheus {
-		c.Flag("prometheus", "Path to the Prometheus binary. Skipped if empty, or if the default is not in PATH.").Default("prometheus").StringVar(&o.Prometheus)
+		c.Flag("prometheus", "Path to the Prometheus binary. Skipped if empty or not found.").Default("prometheus").StringVar(&o.Prometheus)
 	}
-	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if empty, or if the default is not in PATH.").Default("victoria-metrics").StringVar(&o.VictoriaMetrics)
+	c.Flag("victoria-metrics", "Path to the VictoriaMetrics binary. Skipped if empty or not found.").Default("victoria-metrics").StringVar(&o.VictoriaMetrics)
 	c.Flag("baseline", "Path to another herringbone binary to include, such as the previous release.").StringVar(&o.Baseline)
 	adapterFlag(c, &o.Adapter)
 }
@@ -39,10 +39,10 @@ func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
 // peers returns the servers in the order of the reports. The first is the reference for results, and the last is Adapter.
 func (o serverOptions) peers(out io.Writer) (peers []workload.Peer, err error) {
 	for _, p := range []workload.Peer{workload.Prometheus(o.Prometheus), workload.VictoriaMetrics(o.VictoriaMetrics)} {
-		if _, err := exec.LookPath(p.Binary); err != nil && p.Binary == p.Name {
-			fmt.Fprintf(out, "%s: skipped: %s %v\n", p.Name, p.Binary, workload.ErrAbsent)
-		} else if p.Binary != "" {
+		if _, err := exec.LookPath(p.Binary); err == nil {
 			peers = append(peers, p)
+		} else if p.Binary != "" {
+			fmt.Fprintf(out, "%s: skipped: %s %v\n", p.Name, p.Binary, workload.ErrAbsent)
 		}
 	}
 	if o.Baseline != "" {
