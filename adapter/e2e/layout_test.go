@@ -41,6 +41,9 @@ func (s *server) mustCluster(args ...string) (status layoutStatus) {
 	s.t.Helper()
 	await(s.t, "a cluster command to succeed", time.Minute, func() error {
 		out, err := s.cluster(append(args[:len(args):len(args)], "--format=json")...)
+		if err != nil && strings.Contains(out, "has already been removed") { // An earlier attempt has succeeded after all.
+			out, err = s.cluster("status", "--format=json")
+		}
 		if err != nil {
 			return err
 		}
