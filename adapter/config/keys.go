@@ -239,7 +239,7 @@ type ClusterConfig struct {
 	// nodes that will not return: a node that does return has to catch up first.
 	LeaveOnStop bool `yaml:"leave_on_stop,omitempty"`
 	// Add a complete new shard to the cluster automatically once all of its nodes have been up for this
-	// long, e.g. 5m. Drained shards are not added back. With 0s, shards are added only on request. Use the
+	// long, e.g. 5m. Drained shards are not added back. 0s adds shards only on request. Use the
 	// same value on all nodes: any node with the ingest role that has this setting adds shards.
 	AddShardsAfter Duration `yaml:"add_shards_after,omitempty"`
 	// Certificate for mutual TLS between nodes. Nodes then communicate only with peers whose certificates
