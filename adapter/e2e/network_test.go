@@ -35,7 +35,6 @@ func TestNetwork(t *testing.T) {
 	for size, cycles := range map[int]uint64{3: 9, 5: 3} {
 		t.Run(fmt.Sprint(size, " nodes"), func(t *testing.T) {
 			n := newNetworkTest(t, size, 1)
-			defer run(t, "ip", "link", "delete", "switch")
 			troubles := []func(){n.killEach, n.loseDisk, n.part, n.partOneWay, n.unplug, n.loseDisk, n.pause, n.stopCatalog, n.killAll}
 			n.rng.Shuffle(len(troubles), func(i, j int) { troubles[i], troubles[j] = troubles[j], troubles[i] })
 			for cycle := range int(envNumber(t, "NETWORK_CYCLES", cycles)) {
@@ -52,7 +51,6 @@ func TestNetwork(t *testing.T) {
 	}
 	t.Run("layout changes", func(t *testing.T) {
 		n := newNetworkTest(t, 2, 2)
-		defer run(t, "ip", "link", "delete", "switch")
 		n.cycle(0, n.changeLayout)
 		n.verifyAll()
 	})

@@ -68,6 +68,7 @@ func newSite(t *testing.T, nodes int) *site {
 	if out, err := exec.Command("ip", "link", "add", "switch", "type", "bridge").CombinedOutput(); err != nil {
 		t.Fatalf("cannot create a network bridge: %v: %s", err, out)
 	}
+	t.Cleanup(func() { run(t, "ip", "link", "delete", "switch") })
 	run(t, "ip", "address", "add", outside+"/24", "dev", "switch")
 	run(t, "ip", "link", "set", "switch", "up")
 	own, err := os.Readlink("/proc/self/ns/net")
@@ -84,6 +85,8 @@ func newSite(t *testing.T, nodes int) *site {
 		})
 		s.holders = append(s.holders, h)
 		run(t, "ip", "link", "add", s.port(i), "type", "veth", "peer", "name", "eth0", "netns", strconv.Itoa(h.pid()))
+		// The kernel removes the links of a namespace asynchronously, which may be too late for the next site.
+		t.Cleanup(func() { run(t, "ip", "link", "delete", s.port(i)) })
 		run(t, "ip", "link", "set", s.port(i), "master", "switch", "up")
 		s.in(i, "ip", "link", "set", "lo", "up")
 		s.in(i, "ip", "address", "add", s.address(i)+"/24", "dev", "eth0")
