@@ -38,7 +38,7 @@ func TestBenchCardinality(t *testing.T) {
 	}
 	// With churn, 5,000 series had a sample in the last scrape, and those that they
 	// replaced are still within the look-back.
-	want := map[string]string{"count of all": "6500", "count by name": "200 elements", "values of id": "1000 elements", "100,000 series": "6500 elements"}
+	want := map[string]string{"count of all": "6500", "count by name": "200 elements, sum 6500", "values of id": "1000 elements", "100,000 series": "6500 elements"}
 	for _, q := range r.Questions {
 		if q.Error != "" || want[q.Question] != "" && q.Answer != want[q.Question] {
 			t.Errorf("%s: %s%s, want %s", q.Question, q.Answer, q.Error, want[q.Question])
