@@ -216,6 +216,10 @@ func (s *seriesSet) merge(inFiles, inMemory [][]hit) {
 		}
 	}
 	s.trace.InMemory(n)
+	if s.query.Unsorted && s.query.AnyOrder {
+		s.hits = groupHits(inFiles)
+		return
+	}
 	s.hits = joinHits(inFiles, s.query.Unsorted)
 }
 

@@ -76,6 +76,7 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 	// its range, because parts are cached, and evaluated on other nodes.
 	instant := e.Query.Statement.Interval == 0 && e.Grid.Steps <= 1
 	q.Matchers, q.Unsorted = n.LabelMatchers, instant || q.Presence != 0
+	q.AnyOrder = q.Presence != 0 && e.Unlabelled(n) // The series are only counted.
 	set, err := e.Find(n, q)
 	if err != nil {
 		return err

@@ -21,6 +21,8 @@ type Query struct {
 	// Unsorted: series may come in any order, which is cheaper where they are very
 	// many.
 	Unsorted bool
+	// AnyOrder extends Unsorted to small results, which a Source otherwise sorts anyway so that their order is predictable.
+	AnyOrder bool
 	// Newest: only the newest sample of each series in the range is wanted. Older ones may
 	// be left out.
 	Newest bool
