@@ -261,7 +261,7 @@ func (c *cluster) connected() {
 	}
 }
 
-// startMoved starts nodes again that have another place: their processes have ended. It also restarts those of a removed shard.
+// startMoved restarts the nodes that exited because their replica slot changed, and the nodes of a removed shard.
 func (c *cluster) startMoved() {
 	for _, n := range c.nodes {
 		if n.moved.Load() || n.store != nil && n.ring.released.Load() {

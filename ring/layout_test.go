@@ -313,7 +313,7 @@ func TestStaleLayout(t *testing.T) {
 	}
 }
 
-// Series stay evenly spread over any list of shards, and only those of a drained shard move.
+// Series stay evenly spread over any list of shards, and only a drained shard's series move.
 func TestPlacesWithGaps(t *testing.T) {
 	const n = 30_000
 	count := map[int]int{}
