@@ -351,8 +351,8 @@ type slot struct {
 func tagOf(id series.Identity) uint32 { return uint32(id.First >> 32) }
 
 // firstSlots is the size of a table before it grows: for a quarter of all hits, which
-// many series are in four places.
-func firstSlots(hits int) int { return 1 << bits.Len(uint(hits/2)) }
+// many series are in four places. It is at least 2, because find needs a free slot.
+func firstSlots(hits int) int { return 1 << bits.Len(uint(max(hits/2, 1))) }
 
 func groupPart(ids []series.Identity, part, parts int) grouping {
 	g := grouping{slots: make([]slot, firstSlots(len(ids)/parts)), in: make([]uint32, 0, len(ids)/parts*9/8)}

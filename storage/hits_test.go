@@ -96,6 +96,21 @@ func TestGroupedIsMerged(t *testing.T) {
 	}
 }
 
+// The smallest results have the smallest hash tables, which must never be full.
+func TestGroupFewHits(t *testing.T) {
+	for hits := 2; hits <= 8; hits++ {
+		ids := make([]series.Identity, hits)
+		for i := range ids {
+			ids[i].First = uint64(i) << 32
+		}
+		for _, cores := range []int{1, 2, 64} {
+			if g := groupPart(ids, 0, cores); len(g.ids) != hits {
+				t.Errorf("%d series on %d cores are in %d groups", hits, cores, len(g.ids))
+			}
+		}
+	}
+}
+
 // Few hits are sorted also where no order is wanted; so are lists that were not.
 func TestFewHitsAreSorted(t *testing.T) {
 	lists := randomLists(t, rand.New(rand.NewPCG(1, 2)))
