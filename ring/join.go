@@ -48,7 +48,12 @@ func (r *Ring) enter(ctx context.Context) error {
 
 // join takes this node's place. Logs of places that others have now are set aside.
 func (r *Ring) join(ctx context.Context) (err error) {
-	if r.self, err = takePlace(ctx, r.opts.Catalog, r.opts.Self); err != nil {
+	m, self := readMemo(r.opts.Dir), r.opts.Self
+	if err := r.recoverLayout(ctx, &m); err != nil {
+		return fmt.Errorf("join the cluster: %w", err)
+	}
+	self.Shard = m.shardOf(self.ID) // A rebuilt catalog may have lost the slots.
+	if r.self, err = takePlace(ctx, r.opts.Catalog, self); err != nil {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	r.fresh.Store(r.self.New)

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -177,6 +178,82 @@ func TestShardOutage(t *testing.T) {
 	check(as(alive[1], "hit"), 1)
 	check(as(alive[0], "gone"), 0)
 	admin.wantClusterError("last active shard", "remove-shard", "1")
+}
+
+// TestRebuildRecoversLayout loses the catalog after a tenant has moved: first with a snapshot from before the move, and then
+// with no snapshot. The rebuild runs on a node that knows nothing about the layout.
+func TestRebuildRecoversLayout(t *testing.T) {
+	t.Parallel()
+	r := prepareReplicas(t, 2, 4)
+	first, second := r.nodes[:2], r.nodes[2:]
+	startAll := func(nodes []*runningNode) {
+		for _, n := range nodes {
+			n.start()
+		}
+		for _, n := range nodes {
+			await(t, "a node to start", time.Minute, func() error { _, err := n.cluster("status"); return err })
+		}
+	}
+	startAll(first)
+	startAll(second)
+	r.reader.startReady()
+	older := filepath.Join(t.TempDir(), "older")
+	await(t, "a catalog snapshot", time.Minute, func() error { // Links keep the attributes that the S3 server needs.
+		if err := errors.Join(os.RemoveAll(older), exec.Command("cp", "-al", r.snapshots, older).Run()); err != nil {
+			return err
+		}
+		if files, _ := os.ReadDir(older); len(files) < 2 {
+			return errors.New("there is only the ownership marker")
+		}
+		return nil
+	})
+	first[0].mustCluster("add-shard", "1")
+	first[0].mustCluster("pin", "default", "--shards=1")
+
+	at, written := r.began.Add(-time.Hour).UnixMilli(), 0
+	loseCatalog := func(snapshots string) {
+		written++
+		second[0].ready()
+		second[0].mustSend(protocolTwo, []sent{{labels: labels.FromStrings("__name__", "m", "id", fmt.Sprint(written)), points: []point{floatPoint(at, 1)}}})
+		for _, n := range append(r.nodes[:4:4], r.reader) {
+			n.process.kill()
+		}
+		r.loseCatalog()
+		err := os.RemoveAll(r.snapshots)
+		if err == nil && snapshots != "" {
+			err = os.Rename(snapshots, r.snapshots)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		runCommand(t, true, "catalog", "rebuild", "--config.file="+r.reader.config, "--data.dir="+r.reader.dir)
+	}
+	wantAll := func(n *runningNode) {
+		t.Helper()
+		await(t, "a query to succeed", time.Minute, func() error {
+			got, err := n.readSamples(at, at, everything)
+			if err == nil && len(got) != written {
+				t.Fatalf("the query returns %d of %d series", len(got), written)
+			}
+			return err
+		})
+		if status := n.mustCluster("status"); len(status.Tenants) != 1 {
+			t.Errorf("the pin was not recovered: %+v", status)
+		}
+	}
+
+	loseCatalog(older)
+	startAll(first)
+	if err := wantStatus(first[0].server, http.MethodGet, fmt.Sprint("/api/v1/query?query=m&time=", at/1000+1), http.StatusServiceUnavailable); err != nil {
+		t.Errorf("while the tenant's shard is down: %v", err)
+	}
+	startAll(second)
+	wantAll(first[0])
+
+	r.reader.startReady()
+	loseCatalog("")
+	startAll(second) // They must not take the free slots of shard 0.
+	wantAll(second[0])
 }
 
 // changeLayout makes one change after another, and kills the coordinator as soon as it logs the next step of the
