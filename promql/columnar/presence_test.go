@@ -16,6 +16,8 @@ func TestCountedSelectors(t *testing.T) {
 		"count(g)", "count by (a) ((g))", "group by (a) (g)", "absent(g)", "count(g offset 1m)", "count(g @ 3000)",
 		"count(g) + sum(g)", "sum(g) / count(g)", "count(g) + count(g) + max(g)", "g and g", "c_total and on (a, b) g", "g unless on (a) g",
 		"count(timestamp(g))", "timestamp(g) + count(g)", "count(sum by (a) (g)) * sum(count by (a) (g))", "sum_over_time(count(g)[5m:30s])",
+		"(c_total and on (a, b) (g)) or (g)", "(g unless on (a) ((g))) or (g)", "(g and (g offset 1m)) - (g offset 1m)", "(g and g @ 3000) / g @ 3000",
+		"count(g @ 3000) + on () group_right () g @ 3000", "sum((g)) + on () group_right () (g)", "absent((g)) or (g)",
 	} {
 		for _, step := range []time.Duration{0, 40 * time.Second} {
 			j.compare(question{text: text, start: time.Unix(3000, 0), end: time.Unix(6000, 0), step: step})

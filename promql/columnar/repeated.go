@@ -74,6 +74,10 @@ func nodes(n parser.Node, most int) int {
 // runRepeated is run for one place of an expression.
 func (e *Evaluator) runRepeated(node parser.Expr, r *repeated, out Sink) error {
 	r.places--
+	if s, ok := unwrapped(node).(*parser.VectorSelector); ok { // Another place may need its values and labels.
+		delete(e.valueless, s)
+		delete(e.unlabelled, s)
+	}
 	switch {
 	case r.kept:
 		return e.replay(r, out)

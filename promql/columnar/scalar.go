@@ -117,15 +117,11 @@ func negate(v float64) float64 { return -v }
 
 // OnlyPresence reports whether nothing depends on the values of a selector, only on whether
 // there are any.
-func (e *Evaluator) OnlyPresence(n *parser.VectorSelector) bool {
-	return e.valueless[n] && e.repeated[n] == nil // Where it stands again, values may count.
-}
+func (e *Evaluator) OnlyPresence(n *parser.VectorSelector) bool { return e.valueless[n] }
 
 // Unlabelled reports whether nothing depends on the labels of a selector's series: all go
 // into one group.
-func (e *Evaluator) Unlabelled(n *parser.VectorSelector) bool {
-	return e.unlabelled[n] && e.repeated[n] == nil
-}
+func (e *Evaluator) Unlabelled(n *parser.VectorSelector) bool { return e.unlabelled[n] }
 
 // oneGroup are the aggregations that add up all series of a group.
 var oneGroup = []parser.ItemType{parser.SUM, parser.AVG, parser.MIN, parser.MAX, parser.COUNT, parser.GROUP, parser.STDDEV, parser.STDVAR}
