@@ -163,13 +163,13 @@ func (a *API) serveCardinality(w http.ResponseWriter, r *http.Request) {
 }
 
 // Mimir's bounds of limit.
-const usualMimirLimit, mostMimirLimit = 20, 500
+const defaultMimirLimit, maxMimirLimit = 20, 500
 
 // mimirCensus counts for an endpoint of Mimir. It returns nil if the request was answered.
 func (a *API) mimirCensus(w http.ResponseWriter, r *http.Request) (*census, *selection) {
-	s, err := a.selection(r, "selector", "limit", usualMimirLimit)
-	if err == nil && s.limit > mostMimirLimit {
-		err = fmt.Errorf("limit must not exceed %d", mostMimirLimit)
+	s, err := a.selection(r, "selector", "limit", defaultMimirLimit)
+	if err == nil && s.limit > maxMimirLimit {
+		err = fmt.Errorf("limit must not exceed %d", maxMimirLimit)
 	}
 	if method := r.FormValue("count_method"); method != "" && method != "inmemory" && method != "active" && err == nil {
 		err = fmt.Errorf("invalid count_method %.40q: must be inmemory or active", method) // Both are the series of the last hour.

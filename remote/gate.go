@@ -45,7 +45,7 @@ func newGate(o Options, m *metrics) *gate {
 type lease struct {
 	gate   *gate
 	tenant series.Tenant
-	retry  bool // See patiently.
+	retry  bool // See retryOnOverload.
 	slot   bool
 	bytes  int64
 }
@@ -129,9 +129,9 @@ func (g *gate) acquire(ctx context.Context, f *work.FairSemaphore, t series.Tena
 	return nil
 }
 
-// patience is how long an import that is partly stored waits for an overload or a limit to pass. Failing would make the
+// maxRetryWait is how long an import that is partly stored waits for an overload or a limit to pass. Failing would make the
 // client start again from the first line.
-const patience = time.Minute
+const maxRetryWait = time.Minute
 
 // retryOnOverload calls f and, if retry is set, calls it again for as long as that may help. A rate limit always
 // passes, so the time spent waiting for it is not limited.
@@ -145,7 +145,7 @@ func retryOnOverload(ctx context.Context, retry bool, f func() error) error {
 		switch isLimit := errors.As(err, &limit); {
 		case isLimit && limit.IsRate():
 			pause, since = limit.After, time.Now().Add(limit.After)
-		case err == nil || time.Since(since) > patience:
+		case err == nil || time.Since(since) > maxRetryWait:
 			return err
 		case isLimit && limit.After > 0:
 			pause = max(pause, limit.After)

@@ -155,7 +155,7 @@ func TestImportWaits(t *testing.T) {
 		h.gate.full = func() bool { refusals++; return store.batches == 1 && refusals%2 == 0 }
 		began := time.Now()
 		w := &slowConnection{ResponseRecorder: httptest.NewRecorder(), body: strings.NewReader(body), deadline: began.Add(time.Minute)}
-		if h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/v1/import", w)); w.Code != 204 || store.samples != lines*1000 || time.Since(began) < 5*patience {
+		if h.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/api/v1/import", w)); w.Code != 204 || store.samples != lines*1000 || time.Since(began) < 5*maxRetryWait {
 			t.Errorf("status %d, %d samples after %v of simulated time: %s", w.Code, store.samples, time.Since(began), w.Body)
 		}
 	})

@@ -170,7 +170,7 @@ func (n *node) start() {
 		n.t.Fatal(err)
 	}
 	n.router = r.Serve(n.store).(*router)
-	n.router.patience = time.Second
+	n.router.takeOverAfter = time.Second
 	answers := *r.calls.Load()
 	ask := answers.ask
 	answers.ask = func(ctx context.Context, question []byte, emit func([]byte) error) error {

@@ -23,16 +23,16 @@ import (
 // the question stands beside a lease of who asks, and who has done what it says notes the question's
 // ID in its About.
 
-// noteMost bounds how long a write or a flush waits for NoteUnflushed.
-const noteMost = time.Second
+// reportTimeout bounds how long a write or a flush waits for ReportUnflushed.
+const reportTimeout = time.Second
 
-// NoteUnflushed implements storage.Neighbours. It tells nothing of samples that a cluster keeps: its nodes
+// ReportUnflushed implements storage.Neighbours. It tells nothing of samples that a cluster keeps: its nodes
 // can be asked for them.
-func (m *Member) NoteUnflushed(ctx context.Context, unflushed bool) error {
+func (m *Member) ReportUnflushed(ctx context.Context, unflushed bool) error {
 	if m.isReplica {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, noteMost)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	m.telling.Lock()
 	defer m.telling.Unlock()

@@ -59,11 +59,11 @@ func testUnflushed(t *testing.T, start starts) {
 	}
 	check(a, false)
 	check(b, false, "a")
-	if err := a.NoteUnflushed(t.Context(), false); err != nil {
+	if err := a.ReportUnflushed(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
 	check(b, false)
-	if err := a.NoteUnflushed(t.Context(), true); err != nil {
+	if err := a.ReportUnflushed(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
 	join(t, a.catalog, "a", "1") // Killed and started again: until it has replayed its log, nothing has changed.
@@ -84,7 +84,7 @@ func testWritable(t *testing.T, url string) {
 	start := func() *Member {
 		r, err := Open(t.Context(), Options{Catalog: a.catalog, Shared: true, Self: Node{ID: "2", Name: "b", Size: 1}, About: About{Roles: []string{"ingest"}}})
 		if err == nil {
-			err = r.NoteUnflushed(t.Context(), false)
+			err = r.ReportUnflushed(t.Context(), false)
 		}
 		if err != nil {
 			t.Fatal(err)

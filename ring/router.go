@@ -36,8 +36,8 @@ type router struct {
 	// adopt is called when places have changed. When it returns, this node takes nothing any more that was
 	// sent by a node which does not know that.
 	adopt func(epoch uint64)
-	// patience is after which time a change is finished by others than who began it.
-	patience time.Duration
+	// takeOverAfter is how long a layout change may be unfinished before this node tries to complete it.
+	takeOverAfter time.Duration
 
 	mu      sync.Mutex      // Guards what follows.
 	places  *catalog.Layout // That this node has adopted. nil while it switches to another epoch.
@@ -50,7 +50,7 @@ func newRouter(r *Ring, local series.Sink) *router {
 	places := r.shardMap()
 	r.streams.adopt(places.Epoch)
 	return &router{
-		ring: r, local: local, cache: sync.OnceValue(newCache), adopt: r.adoptEpoch, patience: 15 * time.Second,
+		ring: r, local: local, cache: sync.OnceValue(newCache), adopt: r.adoptEpoch, takeOverAfter: 15 * time.Second,
 		places: places, running: &sync.WaitGroup{}, changed: make(chan struct{}),
 	}
 }

@@ -69,7 +69,7 @@ func (r *router) run(ctx context.Context) error {
 		r.follow(now)
 		if !unfinished(now) {
 			settled = time.Now()
-		} else if time.Since(settled) > r.patience {
+		} else if time.Since(settled) > r.takeOverAfter {
 			settled = time.Now()
 			resuming.Go(func() { r.ring.resume(ctx) })
 		}

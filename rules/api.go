@@ -37,7 +37,7 @@ func (m *Manager) Handler(tenantOf func(*http.Request) (series.Tenant, error)) h
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			t, err := tenantOf(r)
-			if err == nil && t.Several() && !strings.HasPrefix(pattern, "GET /api/") {
+			if err == nil && t.IsMulti() && !strings.HasPrefix(pattern, "GET /api/") {
 				err = series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s", t)
 			}
 			if err == nil {

@@ -109,9 +109,9 @@ func (q *query) current() error {
 
 // Few rows in memory are handed over, more are read from files that the next statements find.
 const (
-	mostHandedOver = 20_000
-	// mostCells bounds rows times columns: a column that no row has costs as much as others.
-	mostCells = 1 << 20
+	maxInlineRows = 20_000
+	// maxCells bounds rows times columns: a column that no row has costs as much as others.
+	maxCells = 1 << 20
 )
 
 // findUnflushed finds what is in memory of r: aggregates never are. Who only asks for columns needs
@@ -156,7 +156,7 @@ func (q *query) findUnflushed(r *relation) (err error) {
 
 // few reports whether r.list has so few rows that they are handed over.
 func (r *relation) few() (bool, error) {
-	most := min(mostHandedOver, mostCells/len(r.table.Columns))
+	most := min(maxInlineRows, maxCells/len(r.table.Columns))
 	var samples series.Samples
 	for _, s := range r.list {
 		if err := s.Read(&samples); err != nil {
@@ -701,7 +701,7 @@ const (
 // fewRows estimates what sources hold of a table with so many columns in minT … maxT, and whether
 // that is little enough to be read by index.
 func fewRows(sources []*plan.Source, minT, maxT, columns int64) bool {
-	most := min(mostIndexed, mostCells/columns)
+	most := min(mostIndexed, maxCells/columns)
 	var wanted, all int64
 	for _, s := range sources {
 		if s.Memory() {

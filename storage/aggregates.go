@@ -182,7 +182,7 @@ func (s *aggregateSet) chooseRanges(hits []hit) (aggregateRanges, error) {
 		}
 	}
 	for i, d := range dropped {
-		s.noteSamplesIn(hits, d)
+		s.checkRawSamplesIn(hits, d)
 		runs, err := s.withoutGaps(hits[d.hit], d, dropped[i+1:])
 		if err != nil {
 			return nil, err
@@ -257,9 +257,9 @@ func (s *aggregateSet) replaces(hits []hit, c *aggregateRange) (ok bool) {
 	return ok
 }
 
-// noteSamplesIn makes the scan of aggregates read the times of its rows if there may be
+// checkRawSamplesIn makes the scan of aggregates read the times of its rows if there may be
 // samples between those of c.
-func (s *aggregateSet) noteSamplesIn(hits []hit, c aggregateRange) {
+func (s *aggregateSet) checkRawSamplesIn(hits []hit, c aggregateRange) {
 	for _, h := range hits {
 		if h.memory != nil && h.memory.Holds(c.minT, c.maxT) || h.memory == nil && s.aggregatesOf(h) == nil && h.meets(c.minT, c.maxT) {
 			s.buckets[hits[c.hit].order].between = true

@@ -14,9 +14,9 @@ import (
 type Neighbours interface {
 	// Unflushed names those that may have samples which are in no file of the catalog's snapshot.
 	Unflushed() []string
-	// NoteUnflushed tells them whether this node may have samples that are in no file. An error says that
+	// ReportUnflushed tells them whether this node may have samples that are in no file. An error says that
 	// they may not know. It takes a second at most.
-	NoteUnflushed(ctx context.Context, unflushed bool) error
+	ReportUnflushed(ctx context.Context, unflushed bool) error
 	// AskedNodes lets them flush what a delete covers. They answer nothing else.
 	AskedNodes
 }
@@ -45,7 +45,7 @@ func (n *note) begin(ctx context.Context) (end func()) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if !n.dirty.Load() {
-			n.told = n.neighbours.NoteUnflushed(ctx, true) == nil
+			n.told = n.neighbours.ReportUnflushed(ctx, true) == nil
 			n.dirty.Store(true)
 		}
 	}
@@ -62,13 +62,13 @@ func (n *note) settle(ctx context.Context, empty func() bool) {
 	n.dirty.Store(false) // Before the look: a write that begins now waits for mu, others are counted.
 	if n.writers.Load() == 0 && empty() {
 		n.told = false
-		if n.neighbours.NoteUnflushed(ctx, false) == nil {
+		if n.neighbours.ReportUnflushed(ctx, false) == nil {
 			return
 		}
 	}
 	n.dirty.Store(true)
 	if !n.told {
-		n.told = n.neighbours.NoteUnflushed(ctx, true) == nil
+		n.told = n.neighbours.ReportUnflushed(ctx, true) == nil
 	}
 }
 

@@ -17,7 +17,7 @@ type told struct {
 
 var errLost, errAway = errors.New("the answer was lost"), errors.New("the catalog is away")
 
-func (n *told) NoteUnflushed(_ context.Context, unflushed bool) error {
+func (n *told) ReportUnflushed(_ context.Context, unflushed bool) error {
 	err := n.fail
 	n.fail = nil
 	if !errors.Is(err, errAway) {

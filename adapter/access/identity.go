@@ -174,7 +174,7 @@ func TenantFilter(ctx context.Context) ([]series.Tenant, error) {
 // series.ErrInvalid.
 func TenantID(r *http.Request) (series.Tenant, error) {
 	t, err := TenantIDs(r)
-	if err == nil && t.Several() {
+	if err == nil && t.IsMulti() {
 		return "", series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s: specify one in the %s header", t, TenantHeader)
 	}
 	return t, err

@@ -45,7 +45,7 @@ type Splitter struct {
 	build      string
 	minSamples int64
 	minLength  time.Duration // Of a part. Shorter parts would mostly decode the same pages.
-	patience   time.Duration // How long a peer may lag behind, in addition to twice the time of the local part.
+	maxLag     time.Duration // How long a peer may lag behind, in addition to twice the time of the local part.
 
 	avoided [1024]atomic.Pointer[avoidance] // Indexed by hash. A collision only ends an avoidance early.
 	seed    maphash.Seed
@@ -54,7 +54,7 @@ type Splitter struct {
 // NewSplitter returns a Splitter for queries that are expected to read at least minSamples samples, which must be positive.
 // build identifies this program: only nodes with the same build evaluate each other's parts.
 func NewSplitter(peers Peers, build string, minSamples int64) *Splitter {
-	return &Splitter{peers: peers, build: build, minSamples: minSamples, minLength: 24 * time.Hour, patience: 3 * time.Second, seed: maphash.MakeSeed()}
+	return &Splitter{peers: peers, build: build, minSamples: minSamples, minLength: 24 * time.Hour, maxLag: 3 * time.Second, seed: maphash.MakeSeed()}
 }
 
 const (
@@ -247,8 +247,8 @@ func (q *query) split(ctx context.Context, c columnar.Query, peers []string) (co
 	if err := local(last); err != nil {
 		return columnar.Answer{}, err
 	}
-	patience := q.engine.Splitter.patience
-	deadline := time.Now().Add(patience + 2*summaries[last].Took)
+	maxLag := q.engine.Splitter.maxLag
+	deadline := time.Now().Add(maxLag + 2*summaries[last].Took)
 	for i, call := range calls {
 		explained[i].Node = peers[i]
 		var failure, err error
@@ -259,7 +259,7 @@ func (q *query) split(ctx context.Context, c columnar.Query, peers []string) (co
 			if err = total.add(summaries[i]); err != nil {
 				return columnar.Answer{}, err
 			}
-			if matrices[i], failure = call.receive(ctx, patience); failure != nil {
+			if matrices[i], failure = call.receive(ctx, maxLag); failure != nil {
 				total = before
 			}
 		}

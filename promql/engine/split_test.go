@@ -70,7 +70,7 @@ func newTestCluster(t *testing.T, source *queryable.Queryable, lateNames bool, p
 // newSplitter splits whatever can be split.
 func (c *testCluster) newSplitter() *Splitter {
 	s := NewSplitter(c, "test", 1)
-	s.minLength, s.patience = time.Millisecond, time.Hour
+	s.minLength, s.maxLag = time.Millisecond, time.Hour
 	return s
 }
 
@@ -205,7 +205,8 @@ func TestSplitKeepsTheOrderOfSeries(t *testing.T) {
 	c := newTestCluster(t, queryable.New(shuffledSource{m}, "", 0), false, "peer")
 	c.compare(hourOf("stddev(g)"))
 	c.compare(hourOf("stddev(max_over_time(g[5m]))"))
-	c.wantCounts(splitCounts{Split: 2, Remote: 2})
+	c.compare(hourOf("stddev(group without () (g) * g offset 1m)"))
+	c.wantCounts(splitCounts{Split: 3, Remote: 3})
 }
 
 func TestSplitRandomQueries(t *testing.T) {
@@ -281,7 +282,7 @@ func TestFailedPartsAreEvaluatedLocally(t *testing.T) {
 	source := counters(t, 20, 240)
 	respond := func(with func(ctx context.Context, response []byte) io.Reader) func(*testCluster) {
 		return func(c *testCluster) {
-			c.coordinator.Splitter.patience = time.Millisecond
+			c.coordinator.Splitter.maxLag = time.Millisecond
 			c.intercept = func(ctx context.Context, response []byte) (io.Reader, error) { return with(ctx, response), nil }
 		}
 	}

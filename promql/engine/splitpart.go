@@ -255,12 +255,12 @@ func (c *partCall) wait(deadline time.Time) (*partSummary, error) {
 	return &c.summary, nil
 }
 
-// receive reserves memory for the result and reads it. It gives up if a series takes longer than patience to arrive.
-func (c *partCall) receive(ctx context.Context, patience time.Duration) (prom.Matrix, error) {
+// receive reserves memory for the result and reads it. It gives up if a series takes longer than maxLag to arrive.
+func (c *partCall) receive(ctx context.Context, maxLag time.Duration) (prom.Matrix, error) {
 	if err := queries.Reserve(ctx, c.summary.ResultBytes); err != nil {
 		return nil, err
 	}
-	stalled := time.AfterFunc(patience, c.cancel)
+	stalled := time.AfterFunc(maxLag, c.cancel)
 	defer stalled.Stop()
 	matrix := make(prom.Matrix, c.summary.ResultSeries)
 	var wire partSeries
@@ -270,7 +270,7 @@ func (c *partCall) receive(ctx context.Context, patience time.Duration) (prom.Ma
 			queries.ReservationOf(ctx).Shrink(c.summary.ResultBytes)
 			return nil, fmt.Errorf("read the result: %w", err)
 		}
-		stalled.Reset(patience)
+		stalled.Reset(maxLag)
 		points, t := make([]prom.FPoint, len(wire.Bits)), int64(0)
 		for k, bits := range wire.Bits {
 			t += wire.Deltas[k]

@@ -76,7 +76,7 @@ func (q *querier) checkSamplesKept(ctx context.Context, t series.Tenant, query s
 	if kept == 0 {
 		return nil
 	}
-	noteStatus(ctx, http.StatusUnprocessableEntity)
+	recordStatus(ctx, http.StatusUnprocessableEntity)
 	var texts []string
 	for _, m := range query.Matchers {
 		texts = append(texts, m.String())
@@ -88,12 +88,12 @@ func (q *querier) checkSamplesKept(ctx context.Context, t series.Tenant, query s
 func (s *seriesSet) sourceError(err error) error {
 	err = SourceError(limits.WrapTimeout(s.ctx, err))
 	if errors.Is(err, tsdb.ErrNotReady) {
-		noteStatus(s.ctx, http.StatusServiceUnavailable)
+		recordStatus(s.ctx, http.StatusServiceUnavailable)
 	}
 	return err
 }
 
-func noteStatus(ctx context.Context, status int32) {
+func recordStatus(ctx context.Context, status int32) {
 	if noted, ok := ctx.Value(StatusKey{}).(*atomic.Int32); ok {
 		noted.Store(status)
 	}

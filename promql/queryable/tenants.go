@@ -63,7 +63,7 @@ func shares(t series.Tenant, matchers []*labels.Matcher) []share {
 
 // Select implements series.Source.
 func (x *Tenants) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Of.Select(ctx, t, q)
 	}
 	all := &tenantSets[series.Series]{}
@@ -83,7 +83,7 @@ func (x *Tenants) Select(ctx context.Context, t series.Tenant, q series.Query) (
 
 // SelectAggregates implements aggregate.Source.
 func (x *Tenants) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Aggregates.SelectAggregates(ctx, t, q)
 	}
 	all := &tenantSets[aggregate.Series]{}
@@ -103,7 +103,7 @@ func (x *Tenants) SelectAggregates(ctx context.Context, t series.Tenant, q aggre
 
 // Resolutions implements aggregate.Source: several tenants are like one with a rule for each of them.
 func (x *Tenants) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Aggregates.Resolutions(ctx, t, q)
 	}
 	var all []aggregate.Resolution
@@ -127,7 +127,7 @@ func (x *Tenants) Resolutions(ctx context.Context, t series.Tenant, q series.Que
 
 // LabelNames implements series.Source.
 func (x *Tenants) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Of.LabelNames(ctx, t, q)
 	}
 	names, err := x.strings(t, q, func(one series.Tenant, q series.Query) ([]string, error) { return x.Of.LabelNames(ctx, one, q) })
@@ -144,7 +144,7 @@ func (x *Tenants) LabelNames(ctx context.Context, t series.Tenant, q series.Quer
 // LabelValues implements series.Source.
 func (x *Tenants) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
 	switch {
-	case !t.Several():
+	case !t.IsMulti():
 		return x.Of.LabelValues(ctx, t, name, q)
 	case name == tenantLabel:
 		var names []string
@@ -174,7 +174,7 @@ func (x *Tenants) strings(t series.Tenant, q series.Query, ask func(series.Tenan
 
 // SelectExemplars implements series.ExemplarSource.
 func (x *Tenants) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Exemplars.SelectExemplars(ctx, t, minT, maxT, sets...)
 	}
 	var all []series.ExemplarSeries
@@ -203,7 +203,7 @@ func (x *Tenants) SelectExemplars(ctx context.Context, t series.Tenant, minT, ma
 
 // Metadata implements series.MetadataSource.
 func (x *Tenants) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Metadatas.Metadata(ctx, t, metric)
 	}
 	var all []series.Metadata
@@ -223,7 +223,7 @@ func (x *Tenants) Metadata(ctx context.Context, t series.Tenant, metric string) 
 
 // VersionOf implements series.Changes: the versions of several tenants are one text.
 func (x *Tenants) VersionOf(ctx context.Context, t series.Tenant) (series.Version, error) {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Changes.VersionOf(ctx, t)
 	}
 	var each []series.Version
@@ -243,7 +243,7 @@ func (x *Tenants) VersionOf(ctx context.Context, t series.Tenant) (series.Versio
 
 // ChangedSince implements series.Changes.
 func (x *Tenants) ChangedSince(ctx context.Context, t series.Tenant, v series.Version, q series.Query) []series.TimeRange {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return x.Changes.ChangedSince(ctx, t, v, q)
 	}
 	var each []series.Version

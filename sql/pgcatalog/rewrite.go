@@ -194,14 +194,14 @@ func (r *rewriter) rewrite(l items, query bool) (out items) {
 		case it.is(sessionWords...):
 			out = named(append(out, r.call(it.name, nil)), l, i, i, inSelect)
 		default:
-			r.noteTable(it.name)
+			r.recordTable(it.name)
 			out = append(out, it)
 		}
 	}
 	return out
 }
 
-func (r *rewriter) noteTable(name string) {
+func (r *rewriter) recordTable(name string) {
 	if isTable(name) {
 		r.tables[name] = true
 	} else if strings.HasPrefix(name, "information_schema.") {

@@ -145,7 +145,7 @@ const AllTenants series.Tenant = "|"
 // visible reports whether a caller with access to the tenants of viewer may see a query. A query over several tenants
 // requires access to all of them, because its text may refer to any of them.
 func visible(query, viewer series.Tenant) bool {
-	return query == viewer || viewer == AllTenants || viewer.Several() && series.NewTenantSet(viewer).Contains(query)
+	return query == viewer || viewer == AllTenants || viewer.IsMulti() && series.NewTenantSet(viewer).Contains(query)
 }
 
 // Top returns the tenant's n greatest sums of the queries that ended within the window,

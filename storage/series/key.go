@@ -298,12 +298,12 @@ func ParseTenants(s string) (Tenant, error) {
 	return Tenant(strings.Join(slices.Compact(list), tenantSeparator)), nil
 }
 
-// Several reports whether t is more than one tenant.
-func (t Tenant) Several() bool { return strings.Contains(string(t), tenantSeparator) }
+// IsMulti reports whether t is more than one tenant.
+func (t Tenant) IsMulti() bool { return strings.Contains(string(t), tenantSeparator) }
 
 // Each returns the tenants that t is.
 func (t Tenant) Each() []Tenant {
-	if !t.Several() {
+	if !t.IsMulti() {
 		return []Tenant{t}
 	}
 	list := strings.Split(string(t), tenantSeparator)

@@ -72,7 +72,7 @@ type Written struct {
 	Dropped      Counts `json:"-"` // Dropped by relabelling.
 
 	Rejected []Rejection
-	// RejectedOf breaks the rejected count down by metric, for up to mostRejectedOf metrics.
+	// RejectedOf breaks the rejected count down by metric, for up to maxRejectedMetrics metrics.
 	RejectedOf map[string]int `json:",omitempty"`
 
 	// The store uses these fields to tell the pipeline which parts of the batch were stored.
@@ -113,11 +113,11 @@ func (w *Written) Partial() bool {
 }
 
 // RejectedOf outlives the request in usage records, so both the number and the length of its names are bounded.
-const mostRejectedOf, longestRejectedOf = 1000, 1024
+const maxRejectedMetrics, maxRejectedNameLength = 1000, 1024
 
 // RejectOf says of which metric n samples are that Reject was told of.
 func (w *Written) RejectOf(metric string, n int) {
-	if _, known := w.RejectedOf[metric]; !known && (len(w.RejectedOf) >= mostRejectedOf || len(metric) > longestRejectedOf) {
+	if _, known := w.RejectedOf[metric]; !known && (len(w.RejectedOf) >= maxRejectedMetrics || len(metric) > maxRejectedNameLength) {
 		return
 	}
 	if w.RejectedOf == nil {
