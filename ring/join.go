@@ -17,7 +17,7 @@ import (
 // How this node comes to its shard and leaves it. places.go has what the catalog says of that.
 
 // ErrMoved ends Run: the node takes part in another place from its next start on.
-var ErrMoved = errors.New("this node was forgotten while it was running and the cluster has continued without it: restart this node")
+var ErrMoved = errors.New("this node was forgotten while it was running, or the catalog has lost a layout change, and the cluster has continued without it: restart this node")
 
 // enter gives this node its place, from the catalog or, while that is away, from memory.
 func (r *Ring) enter(ctx context.Context) error {
@@ -48,12 +48,7 @@ func (r *Ring) enter(ctx context.Context) error {
 
 // join takes this node's place. Logs of places that others have now are set aside.
 func (r *Ring) join(ctx context.Context) (err error) {
-	m, self := readMemo(r.opts.Dir), r.opts.Self
-	if err := r.recoverLayout(ctx, &m); err != nil {
-		return fmt.Errorf("join the cluster: %w", err)
-	}
-	self.Shard = m.shardOf(self.ID) // A rebuilt catalog may have lost the slots.
-	if r.self, err = takePlace(ctx, r.opts.Catalog, self); err != nil {
+	if r.self, err = r.register(ctx); err != nil {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	r.fresh.Store(r.self.New)
@@ -74,11 +69,11 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		r.joining.Store(true)
 	}
 	if !r.left.Load() && (r.joining.Load() || r.recalled.Load()) { // Since the latter, it may have another address.
-		again, err := takePlace(ctx, r.opts.Catalog, r.opts.Self)
+		again, err := r.register(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if r.moved = again.Shard != r.self.Shard || again.New; r.moved {
+		if r.moved = again.Shard != r.self.Shard || again.New || r.laterLayout() != nil; r.moved {
 			return nil, ErrMoved
 		}
 		r.recalled.Store(false)

@@ -330,30 +330,3 @@ func TestPlacesWithGaps(t *testing.T) {
 		}
 	}
 }
-
-// A node that returns late does not bring back its layout once new nodes may have used the catalog's.
-func TestLayoutIsNotRecoveredOverReplacements(t *testing.T) {
-	c := newShards(t, 1, 2, nil)
-	replaced, late := c.nodes[0], c.nodes[1]
-	replaced.kill()
-	late.kill()
-	remember := func(epoch uint64) {
-		saved := notes{dir: late.dir}
-		c.must(saved.change(func(m *memo) {
-			m.Nodes = []Node{{ID: "node-0", Size: 1}, {ID: "node-1", Size: 1, Shard: 1}}
-			m.Layout = &catalog.Layout{Epoch: epoch, Assignment: catalog.Assignment{Shards: []int{0, 1}}}
-		}))
-	}
-	for i, id := range []string{"node-0", "replacement"} {
-		replaced.id, replaced.dir = id, t.TempDir()
-		replaced.start()
-		c.must(replaced.catalog.StartEpoch(t.Context()))
-		remember(uint64(5 + i))
-		late.start()
-		if got := late.settledLayout().Epoch; got != 5 {
-			t.Errorf("with %s in shard 0, the epoch is %d, want 5", id, got)
-		}
-		replaced.kill()
-		late.kill()
-	}
-}

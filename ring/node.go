@@ -24,6 +24,9 @@ type Node struct {
 	New   bool `json:"new,omitempty"`
 	Shard int  `json:"shard,omitempty"` // From 0; storage.NoShard if it keeps no samples. As many nodes as Size are one.
 
+	// CatalogEpoch is the catalog.Position.Epoch in which the node last took its slot.
+	CatalogEpoch int64 `json:"catalog_epoch,omitempty"`
+
 	// What gossip says, which may be wrong for a time.
 	Up    bool          `json:"-"` // It answers, or has left a question open for some seconds only.
 	Ahead time.Duration `json:"-"` // How far its clock is before that of this node.

@@ -98,12 +98,12 @@ func shardOfPlace(place string, size int) int {
 }
 
 // takePlace gives a node a place, and returns it with Shard and New: the one that it has or had
-// last, that of a node with its name or address which is gone, or the first that is free. Among the shards in use,
-// it prefers a free place in self.Shard.
+// last, that of a node with its name or address which is gone, or the first that is free. If the catalog has
+// never heard of the node, it tries the shards in previous first.
 //
 // Errors: series.ErrInvalid if others know of another size of shards, or have all places;
 // catalog.ErrHeld if another node has the name.
-func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error) {
+func takePlace(ctx context.Context, c *catalog.Catalog, self Node, previous ...int) (Node, error) {
 	for {
 		all, err := places(ctx, c)
 		if err != nil {
@@ -113,7 +113,11 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 		if err != nil {
 			return self, err
 		}
-		p, err := placeFor(self, all, up, c.Snapshot().Layout().InUse())
+		shards := c.Snapshot().Layout().InUse()
+		if !slices.ContainsFunc(all, func(p place) bool { return p.ID == self.ID }) {
+			shards = slices.Concat(previous, shards)
+		}
+		p, err := placeFor(self, all, up, shards)
 		if err != nil {
 			return self, err
 		}
@@ -233,9 +237,6 @@ func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, e
 			return place{}, series.Errorf(series.ErrInvalid, "cluster.replicas must be the same on all nodes: node %s has %d, this node has %d", p.Name, p.Size, self.Size)
 		}
 		beside[p.Shard] = beside[p.Shard] || self.Zone != "" && p.Zone == self.Zone
-	}
-	if slices.Contains(inUse, self.Shard) {
-		inUse = append([]int{self.Shard}, inUse...)
 	}
 	for _, shards := range [][]int{inUse, catalog.FirstShards(catalog.MostShards)} { // Where series are, nodes are needed first.
 		for _, its := range []func(p place) bool{

@@ -1,16 +1,15 @@
 package ring
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"herringbone/storage"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 )
@@ -33,7 +32,8 @@ const memoName = "cluster-nodes.json"
 
 // notes writes a memo when it changes.
 type notes struct {
-	dir string
+	dir    string
+	layout atomic.Pointer[catalog.Layout] // last.Layout, for readers that must not wait for the disk.
 
 	mu   sync.Mutex // Guards last, and is held while it is written.
 	last memo
@@ -60,6 +60,7 @@ func (n *notes) change(do func(*memo)) error {
 		return fmt.Errorf("save cluster membership to disk: %w", err)
 	}
 	n.last = next
+	n.layout.Store(next.Layout)
 	return nil
 }
 
@@ -72,48 +73,10 @@ func readMemo(dir string) (m memo) {
 	if m.Layout == nil {
 		m.Layout = m.Shards.Layout()
 	}
+	if len(m.Layout.Shards) == 0 {
+		return memo{}
+	}
 	return m
-}
-
-// shardOf returns the shard of the node with the given ID, or storage.NoShard.
-func (m *memo) shardOf(id string) int {
-	if at := slices.IndexFunc(m.Nodes, func(n Node) bool { return n.ID == id }); at >= 0 {
-		return m.Nodes[at].Shard
-	}
-	return storage.NoShard
-}
-
-// recoverLayout gives a rebuilt or claimed catalog the layout in m, if the catalog's own is older. Unflushed samples
-// are where the lost layout put them, and the older one would hide them from queries and deletes.
-//
-// Before a tenant moves, a majority of each of its shards saves the change in its memo. Those shards therefore cannot
-// serve the tenant under the older layout, unless most of their nodes were replaced. In that case, the older layout
-// may have been used again, and it stays.
-func (r *Ring) recoverLayout(ctx context.Context, m *memo) error {
-	current := r.shardMap()
-	if m.Layout == nil || m.Layout.Summary().Segment() <= current.Summary().Segment() {
-		return nil
-	}
-	nodes, err := readNodes(ctx, r.opts.Catalog)
-	if err != nil {
-		return err
-	}
-	replaced := map[int]int{}
-	for _, n := range nodes {
-		if m.shardOf(n.ID) == storage.NoShard {
-			replaced[n.Shard]++
-		}
-	}
-	if slices.ContainsFunc(current.InUse(), func(shard int) bool { return replaced[shard] > r.self.Size/2 }) {
-		r.log.Warn("this node remembers a later shard layout than the catalog's, but cannot recover it because most replicas of a shard were replaced; check `herringbone cluster status`",
-			"epoch", m.Layout.Epoch, "catalog_epoch", current.Epoch)
-		return nil
-	}
-	recovered, err := r.opts.Catalog.RecoverLayout(ctx, m.Layout)
-	if recovered {
-		r.log.Info("recovered the shard layout from the data directory", "epoch", m.Layout.Epoch, "catalog_epoch", current.Epoch)
-	}
-	return err
 }
 
 // recall lets this node begin with what it remembers. It returns false if that has no place for it which counts.
@@ -123,7 +86,8 @@ func (r *Ring) recall() bool {
 	if at < 0 {
 		return false
 	}
-	r.self.Shard, r.recalledMap, r.notes.last = m.Nodes[at].Shard, m.Layout, m
+	r.self.Shard, r.notes.last = m.Nodes[at].Shard, m
+	r.notes.layout.Store(m.Layout)
 	r.recalled.Store(true)
 	r.adopt(m.Nodes, time.Time{})
 	return true

@@ -77,7 +77,7 @@ type Ring struct {
 	gossip  *gossip
 
 	changing chan struct{}          // Full while this node coordinates a layout change: a node is one holder of one lease.
-	shardMap func() *catalog.Layout // Where series belong, as the catalog's last snapshot says.
+	shardMap func() *catalog.Layout // Where series belong, as the catalog's last snapshot says. It never goes back: see laterLayout.
 	shards   struct {               // See shard.
 		sync.Mutex
 		list []*shardNodes
@@ -111,9 +111,8 @@ type Ring struct {
 
 	leaving sync.Mutex // Held throughout Leave.
 
-	notes       notes
-	recalled    atomic.Bool     // This node has its place from memory, and not from the catalog yet.
-	recalledMap *catalog.Layout // What shardMap was then.
+	notes    notes
+	recalled atomic.Bool // This node has its place from memory, and not from the catalog yet.
 }
 
 const (
@@ -135,8 +134,8 @@ func newRing(o Options) *Ring {
 	r.self.Shard = storage.NoShard
 	r.read = func(ctx context.Context) ([]Node, error) { return readNodes(ctx, o.Catalog) }
 	r.shardMap = func() *catalog.Layout {
-		if r.recalledMap != nil && !o.Catalog.Known() {
-			return r.recalledMap
+		if saved := r.laterLayout(); saved != nil {
+			return saved
 		}
 		return o.Catalog.Snapshot().Layout()
 	}

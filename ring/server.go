@@ -28,7 +28,7 @@ func (r *Ring) handler() http.Handler {
 	mux.HandleFunc("POST "+pathPrefix+"look", r.serveAnyone(r.serveLook))
 	mux.HandleFunc("POST "+pathPrefix+"drop", r.serveAnyone(r.serveLook)) // Of earlier versions, before a node has lost its place.
 	mux.HandleFunc("POST "+pathPrefix+"frames", r.serveReplica(r.serveFrames))
-	mux.HandleFunc("POST "+pathPrefix+"ask", r.serveAnyone(r.settled(r.serveCall(func(calls *calls) answerer { return calls.ask }))))
+	mux.HandleFunc("POST "+pathPrefix+"ask", r.serveAnyone(r.settled(r.agreesWithCatalog(r.serveCall(func(calls *calls) answerer { return calls.ask })))))
 	appendBatch := r.serveCall(func(calls *calls) answerer { return calls.append })
 	mux.HandleFunc("POST "+pathPrefix+"forward", r.serveAnyone(r.able(r.claiming(appendBatch))))
 	mux.HandleFunc("POST "+pathPrefix+"append", r.serveAnyone(r.able(appendBatch))) // How version 0.3.0 forwards.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -111,6 +110,11 @@ func (a *Assignment) ServesAny(available []int) bool {
 	return false
 }
 
+// Before reports whether l is an earlier step in the history of layouts than other.
+func (l *Layout) Before(other *Layout) bool {
+	return l != other && l.Summary().Segment() < other.Summary().Segment()
+}
+
 // Moves reports whether a change in progress gives the tenant other shards.
 func (l *Layout) Moves(t series.Tenant) bool {
 	return l.Next != nil && !slices.Equal(l.ShardsOf(t), l.Next.ShardsOf(t))
@@ -175,52 +179,7 @@ func (c *Catalog) SetLayout(ctx context.Context, l *Layout) error {
 	return err
 }
 
-// RecoverLayout commits a layout that the catalog lost when it was rebuilt or claimed, and reports whether it did.
-// It does nothing if the catalog has a later layout, or if a new change has started since: samples may then have been
-// written under another assignment.
-func (c *Catalog) RecoverLayout(ctx context.Context, l *Layout) (recovered bool, err error) {
-	c.writing.Lock()
-	err = c.db.Change(ctx, func(t *transaction) error {
-		recovered, err = allowRecovery(ctx, t, l)
-		return err
-	})
-	c.writing.Unlock()
-	if err == nil && recovered {
-		err = c.SetLayout(ctx, l)
-	}
-	if errors.Is(err, ErrConflict) { // Another node has recovered a later layout.
-		recovered, err = false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("recover the shard layout: %w", err)
-	}
-	return recovered, c.Current(ctx)
-}
-
-// allowRecovery reports whether l may be recovered. If so, it extends recoverableProperty to the epoch of l.
-func allowRecovery(ctx context.Context, t *transaction, l *Layout) (bool, error) {
-	if _, err := lockState(ctx, t); err != nil {
-		return false, err
-	}
-	segment, err := readPosition(ctx, t, ShardsLog)
-	if err != nil {
-		return false, err
-	}
-	text, err := readBucketProperty(ctx, t, recoverableProperty)
-	if err != nil {
-		return false, err
-	}
-	current := shardsOf(segment)
-	last, unset := strconv.ParseUint(text, 10, 64)
-	if unset != nil || current.Epoch > last || l.Summary().Segment() <= current.Segment() {
-		return false, nil
-	}
-	return true, writeBucketProperty(ctx, t, recoverableProperty, strconv.FormatUint(max(last, l.Epoch), 10))
-}
-
 const (
-	// recoverableProperty is the bucket property that holds the last layout epoch from before a rebuild or claim.
-	recoverableProperty = "recoverable-layout"
 	// layoutProperty is the bucket property that holds a storedLayout, as JSON.
 	layoutProperty = "shard-layout"
 	// LayoutFormat is the version of that JSON.

@@ -84,30 +84,3 @@ func TestLayoutIsStored(t *testing.T) {
 	_, err := nodes[0].Commit(t.Context(), Edit{Token: "0.3.0", WAL: &WALPosition{Node: ShardsLog, Segment: 2<<17 | 1<<16 | 2<<8 | 2}})
 	check(err, &Layout{Epoch: 2, Assignment: Assignment{Shards: []int{0, 1}}})
 }
-
-// A layout is recovered only after a rebuild or claim, and only until the layout changes again.
-func TestRecoverLayout(t *testing.T) {
-	c, err := OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "catalog.db"), DefaultOptions(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	layout := func(epoch uint64) *Layout { return &Layout{Epoch: epoch, Assignment: Assignment{Shards: []int{1}}} }
-	try := func(err error, epoch, want uint64) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		recovered, err := c.RecoverLayout(t.Context(), layout(epoch))
-		if got := c.Snapshot().Layout().Epoch; err != nil || got != want || recovered != (epoch == want) {
-			t.Fatalf("recovering epoch %d: %v, %v; the epoch is %d, want %d", epoch, recovered, err, got, want)
-		}
-	}
-	try(nil, 3, 0)
-	try(c.StartEpoch(t.Context()), 3, 3)
-	try(nil, 2, 3)
-	try(nil, 5, 5)
-	try(c.SetLayout(t.Context(), layout(6)), 9, 6)
-	try(c.StartEpoch(t.Context()), 7, 7)
-	try(c.MarkRestored(t.Context()), 9, 7)
-}

@@ -87,12 +87,8 @@ func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err e
 
 // StartEpoch makes nodes accept the catalog even if it is stale. An epoch is a time in
 // milliseconds, so that it also follows the epochs that an outdated catalog does not know.
-// It also allows RecoverLayout.
 func (c *Catalog) StartEpoch(ctx context.Context) error {
-	if _, err := c.startEpoch(ctx); err != nil {
-		return err
-	}
-	_, err := c.UpdateBucketProperty(ctx, recoverableProperty, func(string) string { return strconv.FormatUint(c.Snapshot().Layout().Epoch, 10) })
+	_, err := c.startEpoch(ctx)
 	return err
 }
 
@@ -104,7 +100,7 @@ func (c *Catalog) startEpoch(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return epoch, errors.Join(c.DeleteBucketProperties(ctx, recoverableProperty), c.DeleteBucketProperties(ctx, staleProperty))
+	return epoch, c.DeleteBucketProperties(ctx, staleProperty)
 }
 
 // MarkRestored starts an epoch in which no earlier WAL may be replayed.

@@ -1,0 +1,97 @@
+package ring
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// A catalog that was rebuilt, restored from a dump or failed over can have an earlier layout than the one under which
+// samples were written. That layout would hide the unflushed samples of the tenants that have moved since.
+//
+// Before a tenant moves, a majority of each of its shards saves the change in its memo. A replica never uses an earlier
+// layout than the one that it has saved, and after a rebuild or claim it commits that layout again before it takes its slot.
+
+// laterLayout returns the saved layout if the catalog has an earlier one or has not been read yet, and otherwise nil.
+func (r *Ring) laterLayout() *catalog.Layout {
+	saved := r.notes.layout.Load() // First, because it is saved from the catalog's snapshot.
+	if saved != nil && (!r.opts.Catalog.Known() || r.opts.Catalog.Snapshot().Layout().Before(saved)) {
+		return saved
+	}
+	return nil
+}
+
+// agreesWithCatalog rejects a call while the catalog's layout is outdated, because the caller may have used it to choose shards.
+func (r *Ring) agreesWithCatalog(h call) call {
+	return func(own localStore, w http.ResponseWriter, req *http.Request) error {
+		if r.laterLayout() == nil {
+			return h(own, w, req)
+		}
+		if !r.opts.Catalog.Known() {
+			return series.Errorf(series.ErrNotReady, "this replica has not read the catalog yet")
+		}
+		return series.Errorf(series.ErrNotReady, "the catalog has lost a change of the shard layout; if this persists, stop all nodes and rebuild or claim the catalog")
+	}
+}
+
+// register takes this node's slot. A catalog that has been rebuilt or claimed first gets the saved layout.
+func (r *Ring) register(ctx context.Context) (Node, error) {
+	c, self := r.opts.Catalog, r.opts.Self
+	position, err := c.Position(ctx)
+	if err != nil {
+		return self, err
+	}
+	self.CatalogEpoch = position.Epoch
+	var previous []int
+	if m := readMemo(r.opts.Dir); m.Layout != nil && position.Epoch != position.Restored {
+		if err := r.recoverLayout(ctx, m.Layout, position.Epoch); err != nil {
+			return self, fmt.Errorf("recover the shard layout: %w", err)
+		}
+		if at := slices.IndexFunc(m.Nodes, func(n Node) bool { return n.ID == self.ID }); at >= 0 {
+			previous = []int{m.Nodes[at].Shard} // The catalog may have lost the slots, too.
+		}
+	}
+	if err := c.Current(ctx); err != nil {
+		return self, err
+	}
+	return takePlace(ctx, c, self, previous...)
+}
+
+// recoverLayout commits saved if the catalog has an earlier layout. It does not if the tenants that would move may have
+// been written to under that layout, which is possible once most replicas of one of their shards have joined in this catalog epoch.
+func (r *Ring) recoverLayout(ctx context.Context, saved *catalog.Layout, epoch int64) error {
+	nodes, err := readNodes(ctx, r.opts.Catalog)
+	if err == nil {
+		err = r.opts.Catalog.Current(ctx) // Second, so that it has what those nodes have recovered.
+	}
+	current := r.opts.Catalog.Snapshot().Layout()
+	if err != nil || !current.Before(saved) {
+		return err
+	}
+	joined := map[int]int{}
+	for _, n := range nodes {
+		if n.CatalogEpoch == epoch {
+			joined[n.Shard]++
+		}
+	}
+	// A change in progress has paused the writes of the tenants that it moves.
+	change := catalog.Layout{Assignment: *cmp.Or(current.Next, &current.Assignment), Next: &saved.Assignment}
+	if slices.ContainsFunc(change.Affected(), func(shard int) bool { return joined[shard] > r.opts.Self.Size/2 }) {
+		r.log.Warn("this node has saved a later shard layout than the catalog's, but the cluster has continued without it; check `herringbone cluster status`",
+			"epoch", saved.Epoch, "catalog_epoch", current.Epoch)
+		return nil
+	}
+	if err := r.opts.Catalog.SetLayout(ctx, saved); errors.Is(err, catalog.ErrConflict) { // Another node has recovered a later one.
+		return nil
+	} else if err != nil {
+		return err
+	}
+	r.log.Info("recovered the shard layout from the data directory", "epoch", saved.Epoch, "catalog_epoch", current.Epoch)
+	return nil
+}
