@@ -75,8 +75,8 @@ func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer fu
 	// The last bits of an aggregate depend on the order of its series. A range query needs the same order for every part of
 	// its range, because parts are cached, and evaluated on other nodes.
 	instant := e.Query.Statement.Interval == 0 && e.Grid.Steps <= 1
+	q.Matchers, q.Unsorted = n.LabelMatchers, instant || q.Presence != 0
 	q.AnyOrder = q.Presence != 0 && e.Unlabelled(n) // The series are only counted.
-	q.Matchers, q.Unsorted = n.LabelMatchers, instant || q.AnyOrder
 	set, err := e.Find(n, q)
 	if err != nil {
 		return err
