@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -282,7 +283,6 @@ func TestFailedPartsAreEvaluatedLocally(t *testing.T) {
 	source := counters(t, 20, 240)
 	respond := func(with func(ctx context.Context, response []byte) io.Reader) func(*testCluster) {
 		return func(c *testCluster) {
-			c.coordinator.Splitter.maxLag = time.Millisecond
 			c.intercept = func(ctx context.Context, response []byte) (io.Reader, error) { return with(ctx, response), nil }
 		}
 	}
@@ -306,7 +306,7 @@ func TestFailedPartsAreEvaluatedLocally(t *testing.T) {
 			return io.MultiReader(bytes.NewReader(r[:len(r)-1]), silentPeer{ctx})
 		}), false},
 	} {
-		t.Run(name, func(t *testing.T) {
+		test := func(t *testing.T) {
 			c := newTestCluster(t, source, false, "peer")
 			tt.prepare(c)
 			c.compare(hourOf("rate(x_total[5m])"))
@@ -315,7 +315,8 @@ func TestFailedPartsAreEvaluatedLocally(t *testing.T) {
 			if tt.avoided && e.Totals.Whole != errNoPeers.Error() || !tt.avoided && !strings.Contains(e.Text, "on this node (node peer: ") {
 				t.Error(e.Text)
 			}
-		})
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, test) }) // In simulated time, only a peer that hangs is too slow.
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/fsys/fsystest"
@@ -216,7 +217,9 @@ func TestBound(t *testing.T) {
 }
 
 // TestFetchedOnce: many readers of a part make one request.
-func TestFetchedOnce(t *testing.T) {
+func TestFetchedOnce(t *testing.T) { synctest.Test(t, testFetchedOnce) }
+
+func testFetchedOnce(t *testing.T) {
 	rng := newRand(t)
 	m := newMemory(rng, map[string]int{"a": 50_000})
 	m.wait = make(chan struct{})
@@ -234,6 +237,7 @@ func TestFetchedOnce(t *testing.T) {
 			}
 		})
 	}
+	synctest.Wait() // A reader that overlaps the creation of the cache file fetches its part again.
 	close(m.wait)
 	all.Wait()
 	if n := m.gets.Load(); n != 1 {
