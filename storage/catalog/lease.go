@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"herringbone/storage/series"
@@ -17,6 +18,9 @@ type Lease struct {
 	Holder string
 	Fence  int64 // Higher with each holder: of an earlier one, Renew says that it is lost.
 }
+
+// IsSlot reports whether the lease is a replica slot, which a node also holds while it is stopped.
+func (l Lease) IsSlot() bool { return strings.HasPrefix(l.Name, "replica/") }
 
 var (
 	// ErrHeld: another holder has the lease, and it has not expired.
@@ -162,6 +166,32 @@ func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
 	})
 	if err != nil {
 		return fmt.Errorf("update holder details for lease %s: %w", l.Name, err)
+	}
+	return nil
+}
+
+// Reinstate sets the holder and description of a lease that the catalog may have lost, if replace returns true. replace
+// gets the current holder, or "" if the lease has expired or does not exist, and the current description.
+func (c *Catalog) Reinstate(ctx context.Context, name, holder, about string, term time.Duration, replace func(holder, about string) bool) error {
+	err := c.db.Change(ctx, func(t *transaction) error {
+		if _, err := lockState(ctx, t); err != nil {
+			return err
+		}
+		var oldHolder, oldAbout string
+		err := t.QueryRow(ctx, `SELECT CASE WHEN expires_at > `+t.Now()+` THEN holder ELSE '' END, about FROM leases WHERE name = ?`, name).Scan(&oldHolder, &oldAbout)
+		if err != nil && !errors.Is(err, sql.ErrNoRows) {
+			return err
+		}
+		if !replace(oldHolder, oldAbout) {
+			return nil
+		}
+		_, err = t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+` + ?, ?)
+			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about`,
+			name, holder, term.Milliseconds(), about)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("reinstate lease %s: %w", name, err)
 	}
 	return nil
 }
