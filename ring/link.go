@@ -57,7 +57,7 @@ func (r *Ring) keepLinks(ctx context.Context) error {
 		}
 		others := slices.Clone(r.members.Load().others) // After another error those that were there are good enough.
 		for i := range others {
-			others[i].New = false // It is the same link.
+			others[i].New, others[i].CatalogEpoch, others[i].Tenure = false, 0, 0 // It is the same link.
 		}
 		for n, stop := range links {
 			if !slices.Contains(others, n) {

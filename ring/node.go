@@ -24,8 +24,11 @@ type Node struct {
 	New   bool `json:"new,omitempty"`
 	Shard int  `json:"shard,omitempty"` // From 0; storage.NoShard if it keeps no samples. As many nodes as Size are one.
 
-	// CatalogEpoch is the catalog.Position.Epoch in which the node last took its slot.
-	CatalogEpoch int64 `json:"catalog_epoch,omitempty"`
+	// Slot is the name of the node's lease. CatalogEpoch is the catalog.Position.Epoch in which the node last started, and
+	// Tenure counts how often the slot has changed hands. Together, these two order the holders of a slot.
+	Slot         string `json:"slot,omitempty"`
+	CatalogEpoch int64  `json:"catalog_epoch,omitempty"`
+	Tenure       int64  `json:"tenure,omitempty"`
 
 	// What gossip says, which may be wrong for a time.
 	Up    bool          `json:"-"` // It answers, or has left a question open for some seconds only.

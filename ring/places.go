@@ -65,7 +65,7 @@ func places(ctx context.Context, c *catalog.Catalog) ([]place, error) {
 		size = max(size, p.Size)
 	}
 	for i := range list {
-		list[i].Shard = shardOfPlace(list[i].lease.Name, size)
+		list[i].Slot, list[i].Shard = list[i].lease.Name, shardOfPlace(list[i].lease.Name, size)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("decode cluster membership: %w", err)
@@ -98,12 +98,11 @@ func shardOfPlace(place string, size int) int {
 }
 
 // takePlace gives a node a place, and returns it with Shard and New: the one that it has or had
-// last, that of a node with its name or address which is gone, or the first that is free. If the catalog has
-// never heard of the node, it tries the shards in previous first.
+// last, that of a node with its name or address which is gone, or the first that is free.
 //
 // Errors: series.ErrInvalid if others know of another size of shards, or have all places;
 // catalog.ErrHeld if another node has the name.
-func takePlace(ctx context.Context, c *catalog.Catalog, self Node, previous ...int) (Node, error) {
+func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error) {
 	for {
 		all, err := places(ctx, c)
 		if err != nil {
@@ -113,11 +112,7 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node, previous ...i
 		if err != nil {
 			return self, err
 		}
-		shards := c.Snapshot().Layout().InUse()
-		if !slices.ContainsFunc(all, func(p place) bool { return p.ID == self.ID }) {
-			shards = slices.Concat(previous, shards)
-		}
-		p, err := placeFor(self, all, up, shards)
+		p, err := placeFor(self, all, up, c.Snapshot().Layout().InUse())
 		if err != nil {
 			return self, err
 		}
@@ -139,6 +134,9 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node, previous ...i
 		}
 		self.Shard = shardOfPlace(l.Name, self.Size)
 		self.New = l.Fence > 1 && (p.ID != self.ID || p.New || placeNamed(now, l.Name).New) // Else nobody else took part in its place.
+		if self.Tenure = p.Tenure; p.free() || p.ID != self.ID {
+			self.Tenure++
+		}
 		if err := describe(ctx, c, l, self); err != nil {
 			return self, err
 		}
@@ -196,12 +194,21 @@ func markVacantPlaces(ctx context.Context, c *catalog.Catalog, self Node, presen
 var errNotReplica = series.Errorf(series.ErrNotReady, "this node is no longer a replica")
 
 func describe(ctx context.Context, c *catalog.Catalog, l catalog.Lease, self Node) error {
-	self.Shard = 0 // The name of the lease says it.
-	about, err := json.Marshal(self)
+	about, err := self.description()
 	if err != nil {
-		return fmt.Errorf("encode the node description: %w", err)
+		return err
 	}
-	return c.Describe(ctx, l, string(about))
+	return c.Describe(ctx, l, about)
+}
+
+// description returns what is stored with the lease of a node's slot.
+func (n Node) description() (string, error) {
+	n.Slot, n.Shard = "", 0 // The name of the lease says both.
+	about, err := json.Marshal(n)
+	if err != nil {
+		return "", fmt.Errorf("encode the node description: %w", err)
+	}
+	return string(about), nil
 }
 
 // settlePlace notes that a node is not New any more.

@@ -254,6 +254,18 @@ func TestRebuildRecoversLayout(t *testing.T) {
 	loseCatalog("")
 	startAll(second) // They must not take the free slots of shard 0.
 	wantAll(second[0])
+
+	for _, n := range second { // The slots of stopped nodes do not prevent a move to another bucket.
+		n.process.stop()
+	}
+	from := filepath.Join(t.TempDir(), "from.yml")
+	if err := exec.Command("cp", second[0].config, from).Run(); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range second {
+		n.configure(func(text string) string { return strings.Replace(text, "/replicas,", "/moved,", 1) })
+	}
+	runCommand(t, true, "migrate-storage", "--from="+from, "--config.file="+second[0].config, "--data.dir="+second[0].dir)
 }
 
 // changeLayout makes one change after another, and kills the coordinator as soon as it logs the next step of the

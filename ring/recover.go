@@ -3,6 +3,7 @@ package ring
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 //
 // Before a tenant moves, a majority of each of its shards saves the change in its memo. A replica never uses an earlier
 // layout than the one that it has saved, and after a rebuild or claim it commits that layout again before it takes its slot.
+// It also restores the holders of all slots, which decide whose WAL belongs to which shard.
 
 // laterLayout returns the saved layout if the catalog has an earlier one or has not been read yet, and otherwise nil.
 func (r *Ring) laterLayout() *catalog.Layout {
@@ -40,7 +42,7 @@ func (r *Ring) agreesWithCatalog(h call) call {
 	}
 }
 
-// register takes this node's slot. A catalog that has been rebuilt or claimed first gets the saved layout.
+// register takes this node's slot. A catalog that has been rebuilt or claimed first gets the saved layout and slots.
 func (r *Ring) register(ctx context.Context) (Node, error) {
 	c, self := r.opts.Catalog, r.opts.Self
 	position, err := c.Position(ctx)
@@ -48,19 +50,43 @@ func (r *Ring) register(ctx context.Context) (Node, error) {
 		return self, err
 	}
 	self.CatalogEpoch = position.Epoch
-	var previous []int
 	if m := readMemo(r.opts.Dir); m.Layout != nil && position.Epoch != position.Restored {
 		if err := r.recoverLayout(ctx, m.Layout, position.Epoch); err != nil {
 			return self, fmt.Errorf("recover the shard layout: %w", err)
 		}
-		if at := slices.IndexFunc(m.Nodes, func(n Node) bool { return n.ID == self.ID }); at >= 0 {
-			previous = []int{m.Nodes[at].Shard} // The catalog may have lost the slots, too.
+		for _, n := range m.Nodes {
+			if n.Slot == "" || n.Size != self.Size || n.CatalogEpoch >= position.Epoch { // Version 0.3.0 saves no Slot.
+				continue
+			}
+			if err := recoverSlot(ctx, c, n); err != nil {
+				return self, err
+			}
 		}
 	}
 	if err := c.Current(ctx); err != nil {
 		return self, err
 	}
-	return takePlace(ctx, c, self, previous...)
+	return takePlace(ctx, c, self)
+}
+
+// recoverSlot gives a slot back to a saved holder, unless the catalog knows of that holder or a later one. Without it, a standby
+// node could take the slot and count as in sync, or the holder would count as new and set its WAL aside.
+func recoverSlot(ctx context.Context, c *catalog.Catalog, saved Node) error {
+	about, err := saved.description()
+	if err != nil {
+		return err
+	}
+	return c.Reinstate(ctx, saved.Slot, saved.ID, about, forGood, func(holder, about string) bool {
+		if holder == "" && about == "" {
+			return true
+		}
+		var known Node
+		if json.Unmarshal([]byte(about), &known) != nil || holder != "" && holder != known.ID { // A node is taking the slot right now.
+			return false
+		}
+		order := cmp.Or(cmp.Compare(saved.CatalogEpoch, known.CatalogEpoch), cmp.Compare(saved.Tenure, known.Tenure))
+		return order > 0 || order == 0 && holder == saved.ID && known.New && !saved.New
+	})
 }
 
 // recoverLayout commits saved if the catalog has an earlier layout. It does not if the tenants that would move may have

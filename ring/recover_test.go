@@ -30,15 +30,52 @@ func newLostLayout(t *testing.T, down *atomic.Bool) (c *cluster, first, second *
 			if l := readMemo(n.dir).Layout; len(l.Tenants) == 0 {
 				return errors.New("it has no pin")
 			}
-			return nil
+			return n.ring.look(t.Context())
 		})
 		n.kill()
 	}
 	c.url = filepath.Join(t.TempDir(), "catalog")
-	rebuilt, err := catalog.OpenSQLite(t.Context(), c.url, catalog.DefaultOptions(), nil)
-	c.must(err)
-	c.must(errors.Join(rebuilt.StartEpoch(t.Context()), rebuilt.Close()))
+	c.claim(nil)
 	return c, first, second
+}
+
+// claim starts a new epoch in the catalog of a stopped cluster, after calling edit if that is not nil.
+func (c *cluster) claim(edit func(*catalog.Catalog) error) {
+	claimed, err := catalog.OpenSQLite(c.t.Context(), c.url, catalog.DefaultOptions(), nil)
+	c.must(err)
+	if edit != nil {
+		c.must(edit(claimed))
+	}
+	c.must(errors.Join(claimed.StartEpoch(c.t.Context()), claimed.Close()))
+}
+
+// A node keeps its WAL if the catalog has an earlier holder of its slot, or an earlier state. It is new if the catalog has a later holder.
+func TestSlotIsRecovered(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		known   Node
+		wantNew bool
+	}{
+		"earlier holder":  {Node{ID: "other"}, false},
+		"not yet in sync": {Node{ID: "node-0", Tenure: 1, New: true}, false},
+		"later holder":    {Node{ID: "other", Tenure: 2}, true},
+		"later epoch":     {Node{ID: "other", CatalogEpoch: 1}, true},
+	} {
+		c := &cluster{t: t, size: 1, url: filepath.Join(t.TempDir(), "catalog"), silent: true}
+		c.begin(1)
+		n := c.nodes[0]
+		c.must(n.ring.look(t.Context()))
+		n.kill()
+		tt.known.Name, tt.known.Address, tt.known.Size = "0", n.address, 1
+		about, err := tt.known.description()
+		c.must(err)
+		c.claim(func(claimed *catalog.Catalog) error {
+			return claimed.Reinstate(t.Context(), "replica/0", tt.known.ID, about, forGood, func(string, string) bool { return true })
+		})
+		if n.start(); n.ring.self.New != tt.wantNew || n.ring.self.Shard != 0 {
+			t.Errorf("%s: the node has joined as %+v", name, n.ring.self)
+		}
+	}
 }
 
 // A node that starts before the database neither uses nor saves the catalog's earlier layout.
