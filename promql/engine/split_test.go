@@ -308,6 +308,7 @@ func TestFailedPartsAreEvaluatedLocally(t *testing.T) {
 	} {
 		test := func(t *testing.T) {
 			c := newTestCluster(t, source, false, "peer")
+			c.coordinator.Splitter.maxLag = time.Second
 			tt.prepare(c)
 			c.compare(hourOf("rate(x_total[5m])"))
 			c.wantCounts(splitCounts{Split: 1, Failed: 1})
