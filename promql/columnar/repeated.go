@@ -2,6 +2,7 @@ package columnar
 
 import (
 	"slices"
+	"strconv"
 
 	"github.com/prometheus/prometheus/promql/parser"
 )
@@ -30,7 +31,7 @@ func findRepeated(expr parser.Expr) map[parser.Node]*repeated {
 	var walk func(n parser.Node)
 	walk = func(n parser.Node) {
 		if e, ok := n.(parser.Expr); ok && e.Type() == parser.ValueTypeVector && nodes(n, maxRepeatedNodes) >= 0 {
-			text := e.String()
+			text := Key(e)
 			r := byText[text]
 			if r == nil {
 				r = &repeated{}
@@ -56,6 +57,18 @@ func findRepeated(expr parser.Expr) map[parser.Node]*repeated {
 		}
 	}
 	return found
+}
+
+// Key returns a text that identifies an expression. String alone does not, because it prints a literal such as 1001ms as 1s.
+func Key(expr parser.Expr) string {
+	key := []byte(expr.String())
+	parser.Inspect(expr, func(n parser.Node, _ []parser.Node) error {
+		if literal, ok := n.(*parser.NumberLiteral); ok && literal.Duration {
+			key = strconv.AppendFloat(append(key, 0), literal.Val, 'g', -1, 64)
+		}
+		return nil
+	})
+	return string(key)
 }
 
 // nodes returns what is left of most when the nodes of a tree are taken off; less than 0 if

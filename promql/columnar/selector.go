@@ -73,7 +73,8 @@ type worker struct {
 // samples the rows are made of. newComputer is called once a core, by this goroutine.
 func read(e *Evaluator, n *parser.VectorSelector, q series.Query, newComputer func() computer, out func(labels.Labels, []float64) error) error {
 	// The last bits of an aggregate depend on the order of its series. A range query needs the same order for every part of
-	// its range, because parts are cached, and evaluated on other nodes.
+	// its range, because parts are cached, and evaluated on other nodes. Counts do not depend on it, and a query that depends on
+	// the order of their groups is never divided.
 	instant := e.Query.Statement.Interval == 0 && e.Grid.Steps <= 1
 	q.Matchers, q.Unsorted = n.LabelMatchers, instant || q.Presence != 0
 	q.AnyOrder = q.Presence != 0 && e.Unlabelled(n) // The series are only counted.

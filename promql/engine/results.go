@@ -419,7 +419,7 @@ type cacheQuery struct {
 
 // key is equal for queries that may share steps.
 func (q *cacheQuery) key() string {
-	return fmt.Sprintf("%s\x00%d %d %d\x00%s", q.Tenant, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, q.Expr)
+	return fmt.Sprintf("%s\x00%d %d %d\x00%s", q.Tenant, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, columnar.Key(q.Expr))
 }
 
 // stepRange is consecutive steps, both included: their times in milliseconds.

@@ -300,6 +300,13 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
+func TestKeysOfSimilarDurationsDiffer(t *testing.T) {
+	a, b := cacheQuery{Expr: parse(t, "up * 1s"), Step: 1}, cacheQuery{Expr: parse(t, "up * 1001ms"), Step: 1}
+	if a.key() == b.key() {
+		t.Errorf("both have the key %q", a.key())
+	}
+}
+
 // What was proved to hold is proved from then on; what changes while it is evaluated is
 // evaluated again.
 func TestVersions(t *testing.T) {
