@@ -27,7 +27,7 @@ import (
 type Recording struct {
 	Series, Samples int           // Of all exporters.
 	Interval        time.Duration // The scrape interval of the node exporter.
-	host            []recorded    // The node exporter's series that have a finite value in every scrape.
+	host            []recorded    // The node exporter's series that have a finite value in every successful scrape.
 	jitter          []int64       // For each scrape, in milliseconds.
 }
 
@@ -47,6 +47,17 @@ type exportedSeries struct {
 	Timestamps []int64
 }
 
+// keep replaces the samples with those for which wanted returns true.
+func (s *exportedSeries) keep(wanted func(t int64, v any) bool) {
+	all := *s
+	s.Values, s.Timestamps = nil, nil
+	for i, v := range all.Values[:min(len(all.Values), len(all.Timestamps))] {
+		if t := all.Timestamps[i]; wanted(t, v) {
+			s.Values, s.Timestamps = append(s.Values, v), append(s.Timestamps, t)
+		}
+	}
+}
+
 // ReadRecording reads a file in the JSON lines format of /api/v1/export. The node exporter is the target that has node_load1.
 func ReadRecording(path string) (*Recording, error) {
 	f, err := os.Open(path)
@@ -63,21 +74,29 @@ func ReadRecording(path string) (*Recording, error) {
 		} else if err != nil {
 			return nil, series.Errorf(series.ErrInvalid, "%s: series %d: %w", path, r.Series+1, err)
 		}
-		all, r.Samples = append(all, s), r.Samples+len(s.Values)
+		r.Samples += len(s.Values)
+		s.keep(func(_ int64, v any) bool { _, finite := v.(float64); return finite }) // A failed scrape leaves staleness markers.
+		all = append(all, s)
 	}
 	i := slices.IndexFunc(all, func(s exportedSeries) bool { return s.Metric["__name__"] == "node_load1" })
 	if i < 0 || len(all[i].Timestamps) < 3 {
 		return nil, series.Errorf(series.ErrInvalid, "%s: the recording needs at least 3 scrapes of a node exporter", path)
 	}
 	target, times := all[i].Metric, all[i].Timestamps
-	r.Interval = (time.Duration((times[len(times)-1]-times[0])/int64(len(times)-1)) * time.Millisecond).Round(time.Second)
+	var gaps []int64
+	for n, t := range times[1:] {
+		gaps = append(gaps, t-times[n])
+	}
+	slices.Sort(gaps)
+	r.Interval = (time.Duration(gaps[(len(gaps)-1)/2]) * time.Millisecond).Round(time.Second)
 	for n, t := range times {
 		r.jitter = append(r.jitter, (t-times[0]-int64(n)*r.Interval.Milliseconds())%max(r.Interval.Milliseconds()/2, 1))
 	}
 	for _, s := range all {
 		if s.Metric["job"] == target["job"] && s.Metric["instance"] == target["instance"] {
-			if values := finite(s.Values); len(values) == len(times) {
-				r.host = append(r.host, newRecorded(s.Metric, values))
+			s.keep(func(t int64, _ any) bool { _, scraped := slices.BinarySearch(times, t); return scraped })
+			if len(s.Values) == len(times) {
+				r.host = append(r.host, newRecorded(s.Metric, finite(s.Values)))
 			}
 		}
 	}

@@ -66,6 +66,17 @@ func TestFleetFromRecording(t *testing.T) {
 	}
 }
 
+func TestFailedScrapesAreSkipped(t *testing.T) {
+	r, err := ReadRecording(writeRecording(t,
+		recordedLine("node_load1", "host", "1,2,null,4,5"), recordedLine("bytes_total", "host", "1,2,null,4,5"), recordedLine("up", "host", "1,1,0,1,1")))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.SeriesPerHost() != 3 || r.Interval != 15*time.Second || len(r.jitter) != 4 {
+		t.Errorf("%d series per host, interval %v, %d scrapes", r.SeriesPerHost(), r.Interval, len(r.jitter))
+	}
+}
+
 func TestRecordingNeedsNodeExporter(t *testing.T) {
 	if _, err := ReadRecording(writeRecording(t, recordedLine("up", "host", "1,1,1,1,1"))); err == nil || !strings.Contains(err.Error(), "node exporter") {
 		t.Errorf("error %v", err)
