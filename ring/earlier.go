@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -50,6 +51,38 @@ func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
 		}
 	}
 	return nil
+}
+
+// setAsideUpTo is setAside for the segments of one WAL directory up to last. They get a copy of its checkpoint.
+func setAsideUpTo(files fsys.FS, log string, last uint64) error {
+	segments, err := wal.List(files, log)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if segments = slices.DeleteFunc(segments, func(n uint64) bool { return n > last }); err != nil || len(segments) == 0 {
+		return err
+	}
+	var aside string
+	for i := 0; i == 0 || errors.Is(err, fs.ErrExist); i++ {
+		aside = fmt.Sprint(log, earlierSuffix, i)
+		err = files.Mkdir(aside)
+	}
+	if err = errors.Join(err, files.SyncDir(filepath.Dir(log))); err != nil {
+		return err
+	}
+	text, err := os.ReadFile(filepath.Join(log, checkpointName))
+	if err == nil {
+		err = fsys.Replace(filepath.Join(aside, checkpointName), text)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, n := range segments {
+		if err := files.Rename(filepath.Join(log, wal.Name(n)), filepath.Join(aside, wal.Name(n))); err != nil {
+			return err
+		}
+	}
+	return errors.Join(files.SyncDir(aside), files.SyncDir(log))
 }
 
 // earlier gives a cluster what a node has in the logs that were set aside. Mostly the cluster has all

@@ -52,6 +52,9 @@ func (r *Ring) join(ctx context.Context) (err error) {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	r.fresh.Store(r.self.New)
+	if err := r.keepFlushedSegments(); err != nil {
+		return fmt.Errorf("set aside old WAL segments for recovery: %w", err)
+	}
 	if err := r.notes.change(func(m *memo) { *m = memo{Layout: r.shardMap()} }); err != nil { // It may be another place than before.
 		return err
 	}

@@ -50,6 +50,9 @@ func TestPlacesOfReplicas(t *testing.T) {
 	for i, want := range []Node{
 		{ID: "d", Shard: 0, Name: "name of d", Address: "d:1", Size: 3, New: true}, {ID: "b", Shard: 0, Name: "name of b", Address: "b:2", Size: 3, New: false}, {ID: "c", Shard: 0, Name: "name of c", Address: "c:1", Size: 3, New: false}, {ID: "e", Shard: 1, Name: "name of e", Address: "e:1", Size: 3, New: false},
 	} {
+		if want.Slot, want.Tenure = fmt.Sprint(placePrefix, i), 1; want.ID == "d" { // It has replaced another node.
+			want.Tenure = 2
+		}
 		if list[i] != want {
 			t.Errorf("place %d has %+v, not %+v", i, list[i], want)
 		}

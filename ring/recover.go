@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 
 	"herringbone/storage/catalog"
@@ -32,14 +33,22 @@ func (r *Ring) laterLayout() *catalog.Layout {
 // agreesWithCatalog rejects a call while the catalog's layout is outdated, because the caller may have used it to choose shards.
 func (r *Ring) agreesWithCatalog(h call) call {
 	return func(own localStore, w http.ResponseWriter, req *http.Request) error {
-		if r.laterLayout() == nil {
-			return h(own, w, req)
+		if err := r.checkCatalogLayout(); err != nil {
+			return err
 		}
-		if !r.opts.Catalog.Known() {
-			return series.Errorf(series.ErrNotReady, "this replica has not read the catalog yet")
-		}
-		return series.Errorf(series.ErrNotReady, "the catalog has lost a change of the shard layout; if this persists, stop all nodes and rebuild or claim the catalog")
+		return h(own, w, req)
 	}
+}
+
+// checkCatalogLayout returns an error while laterLayout returns a layout.
+func (r *Ring) checkCatalogLayout() error {
+	switch {
+	case r.laterLayout() == nil:
+		return nil
+	case !r.opts.Catalog.Known():
+		return series.Errorf(series.ErrNotReady, "this replica has not read the catalog yet")
+	}
+	return series.Errorf(series.ErrNotReady, "the catalog has lost a change of the shard layout; if this persists, stop all nodes and rebuild or claim the catalog")
 }
 
 // register takes this node's slot. A catalog that has been rebuilt or claimed first gets the saved layout and slots.
@@ -49,7 +58,10 @@ func (r *Ring) register(ctx context.Context) (Node, error) {
 	if err != nil {
 		return self, err
 	}
-	self.CatalogEpoch = position.Epoch
+	if r.storeID != "" && position.Store != r.storeID { // Its slots must not replace the saved ones.
+		return self, series.Errorf(series.ErrNotReady, "the catalog database is empty or belongs to another store")
+	}
+	r.storeID, self.CatalogEpoch = position.Store, position.Epoch
 	if m := readMemo(r.opts.Dir); m.Layout != nil && position.Epoch != position.Restored {
 		if err := r.recoverLayout(ctx, m.Layout, position.Epoch); err != nil {
 			return self, fmt.Errorf("recover the shard layout: %w", err)
@@ -67,6 +79,17 @@ func (r *Ring) register(ctx context.Context) (Node, error) {
 		return self, err
 	}
 	return takePlace(ctx, c, self)
+}
+
+// keepFlushedSegments sets aside the WAL segments that count as flushed, at this node's first start after a rebuild or claim.
+// Replay would delete them, but the catalog may have lost the mark of markVacantPlaces, so they may hold the only copy of some samples.
+func (r *Ring) keepFlushedSegments() error {
+	startedBefore := func(n Node) bool { return n.ID == r.self.ID && n.CatalogEpoch == r.self.CatalogEpoch }
+	if r.self.New || r.self.CatalogEpoch == 0 || slices.ContainsFunc(readMemo(r.opts.Dir).Nodes, startedBefore) {
+		return nil
+	}
+	dir := filepath.Join(r.opts.Dir, catalog.ShardDir(r.self.Shard))
+	return setAsideUpTo(r.opts.Files, dir, r.opts.Catalog.Snapshot().ShardFlushed(r.self.Shard))
 }
 
 // recoverSlot gives a slot back to a saved holder, unless the catalog knows of that holder or a later one. Without it, a standby

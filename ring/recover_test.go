@@ -105,6 +105,24 @@ func TestLayoutIsRecoveredAfterAnOutage(t *testing.T) {
 	})
 }
 
+// A rebuilt catalog cannot say whether a flush had the samples of a node that was away, so the node does not rely on it.
+func TestFlushedSegmentsAreRecoveredAfterARebuild(t *testing.T) {
+	t.Parallel()
+	c, _, second := newLostLayout(t, new(atomic.Bool))
+	c.claim(func(claimed *catalog.Catalog) error {
+		_, err := claimed.Commit(t.Context(), catalog.Edit{Token: "flush", WAL: &catalog.WALPosition{Node: catalog.ShardLog(1), Segment: 100}})
+		return err
+	})
+	second.start()
+	second.until("recovering its sample", func() error {
+		got, err := second.read()
+		if err == nil && got["x"] == nil {
+			err = errors.New("it is missing")
+		}
+		return err
+	})
+}
+
 // A layout is not recovered once new nodes may have written under the catalog's.
 func TestLayoutIsNotRecoveredOverReplacements(t *testing.T) {
 	t.Parallel()
@@ -139,5 +157,8 @@ func TestSavedShardAndLayoutAreKept(t *testing.T) {
 	})
 	if err := storage.FlushNodes(t.Context(), first.ring.shard(1)); !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("a node with a later layout than the catalog's answered: %v", err)
+	}
+	if err := second.ring.Pin(t.Context(), "other", catalog.Placement{Count: 2}); !errors.Is(err, series.ErrNotReady) {
+		t.Errorf("it changed the catalog's layout: %v", err)
 	}
 }

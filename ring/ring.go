@@ -108,6 +108,7 @@ type Ring struct {
 	released atomic.Bool // Leave has succeeded: this node no longer holds a place.
 	met      uint64      // Of lookNow alone: the first generation in which all others knew this node, while it is fresh; 0: none yet.
 	moved    bool        // Of lookNow alone: ErrMoved.
+	storeID  string      // Used only by register: the catalog.Position.Store in which this node took its slot.
 
 	leaving sync.Mutex // Held throughout Leave.
 

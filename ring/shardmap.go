@@ -180,7 +180,7 @@ func (r *Ring) coordinate(ctx context.Context, fn func(context.Context) error) e
 		return fmt.Errorf("cannot start resharding; another node may be resharding already: %w", err)
 	}
 	defer r.keepLease(ctx, lease, changeTerm)()
-	if err := errors.Join(r.opts.Catalog.Current(ctx), r.look(ctx)); err != nil {
+	if err := errors.Join(r.opts.Catalog.Current(ctx), r.look(ctx), r.checkCatalogLayout()); err != nil {
 		return err
 	}
 	return fn(catalog.UnderLease(ctx, lease))

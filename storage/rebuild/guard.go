@@ -223,7 +223,7 @@ func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner
 		return err
 	}
 	// A start on an empty or foreign database must not erase the record. The owner reports its own errors.
-	if p.Store != saved.Store && own.Check(ctx) != nil {
+	if p.Store != saved.Store && (p.Store == "" || own.Check(ctx) != nil) { // Check remembers an earlier success.
 		return nil
 	}
 	g.mu.Lock()

@@ -99,6 +99,19 @@ func TestGuardRefusesRevertedCatalog(t *testing.T) {
 	g.wantRefused(current) // Its version is higher, but its epoch has ended.
 }
 
+// The owner's check has succeeded before the database was emptied under a running node.
+func TestGuardDoesNotRecordAnEmptiedCatalog(t *testing.T) {
+	g := newGuarded(t)
+	g.commit()
+	want := g.guard.saved
+	empty, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "empty.db"), catalog.DefaultOptions(), nil)
+	g.must(err)
+	g.must(errors.Join(g.guard.Record(t.Context(), empty, g.owner), empty.Close()))
+	if g.guard.saved != want {
+		t.Errorf("the record is %+v, want %+v", g.guard.saved, want)
+	}
+}
+
 func TestGuardRefusesLostCommitAtHigherVersion(t *testing.T) {
 	g := newGuarded(t)
 	g.commit()
