@@ -18,7 +18,8 @@ func TestCountedSelectors(t *testing.T) {
 		"count(timestamp(g))", "timestamp(g) + count(g)", "count(sum by (a) (g)) * sum(count by (a) (g))", "sum_over_time(count(g)[5m:30s])",
 		"(c_total and on (a, b) (g)) or (g)", "(g unless on (a) ((g))) or (g)", "(g and (g offset 1m)) - (g offset 1m)", "(g and g @ 3000) / g @ 3000",
 		"count(g @ 3000) + on () group_right () g @ 3000", "sum((g)) + on () group_right () (g)", "absent((g)) or (g)",
-		"(g * 1s) - (g * 1001ms)",
+		"(g * 1s) - (g * 1001ms)", "(g offset (1s * 2000)) - (g offset (1001ms * 2000))",
+		"count_over_time(g[1s * 2000]) - count_over_time(g[1001ms * 2000])", "count_over_time(g[1s * 2000:1s]) - count_over_time(g[1001ms * 2000:1s])",
 	} {
 		for _, step := range []time.Duration{0, 40 * time.Second} {
 			j.compare(question{text: text, start: time.Unix(3000, 0), end: time.Unix(6000, 0), step: step})

@@ -1,6 +1,7 @@
 package columnar
 
 import (
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -63,8 +64,18 @@ func findRepeated(expr parser.Expr) map[parser.Node]*repeated {
 func Key(expr parser.Expr) string {
 	key := []byte(expr.String())
 	parser.Inspect(expr, func(n parser.Node, _ []parser.Node) error {
-		if literal, ok := n.(*parser.NumberLiteral); ok && literal.Duration {
-			key = strconv.AppendFloat(append(key, 0), literal.Val, 'g', -1, 64)
+		switch n := n.(type) {
+		case *parser.NumberLiteral:
+			if n.Duration {
+				key = strconv.AppendFloat(append(key, 0), n.Val, 'g', -1, 64)
+			}
+		// Inspect does not visit the literals of a duration expression, so its result is used.
+		case *parser.VectorSelector:
+			key = fmt.Appendf(key, "\x00%d", n.OriginalOffset)
+		case *parser.MatrixSelector:
+			key = fmt.Appendf(key, "\x00%d", n.Range)
+		case *parser.SubqueryExpr:
+			key = fmt.Appendf(key, "\x00%d %d %d", n.OriginalOffset, n.Range, n.Step)
 		}
 		return nil
 	})
