@@ -89,8 +89,9 @@ func ReadRecording(path string) (*Recording, error) {
 	}
 	slices.Sort(gaps)
 	r.Interval = (time.Duration(gaps[(len(gaps)-1)/2]) * time.Millisecond).Round(time.Second)
-	for n, t := range times {
-		r.jitter = append(r.jitter, (t-times[0]-int64(n)*r.Interval.Milliseconds())%max(r.Interval.Milliseconds()/2, 1))
+	for _, t := range times {
+		since := time.Duration(t-times[0]) * time.Millisecond
+		r.jitter = append(r.jitter, (since - since.Round(r.Interval)).Milliseconds())
 	}
 	for _, s := range all {
 		if s.Metric["job"] == target["job"] && s.Metric["instance"] == target["instance"] {

@@ -20,7 +20,7 @@ func writeRecording(t *testing.T, lines ...string) string {
 }
 
 func recordedLine(name, job, values string) string {
-	return `{"metric":{"__name__":"` + name + `","job":"` + job + `"},"values":[` + values + `],"timestamps":[0,15000,30004,45000,60000]}`
+	return `{"metric":{"__name__":"` + name + `","job":"` + job + `"},"values":[` + values + `],"timestamps":[0,15000,30004,44997,60000]}`
 }
 
 // Hosts keep the character of the recorded series without repeating each other.
@@ -72,8 +72,8 @@ func TestFailedScrapesAreSkipped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r.SeriesPerHost() != 3 || r.Interval != 15*time.Second || len(r.jitter) != 4 {
-		t.Errorf("%d series per host, interval %v, %d scrapes", r.SeriesPerHost(), r.Interval, len(r.jitter))
+	if r.SeriesPerHost() != 3 || r.Interval != 15*time.Second || !slices.Equal(r.jitter, []int64{0, 0, -3, 0}) {
+		t.Errorf("%d series per host, interval %v, jitter %v", r.SeriesPerHost(), r.Interval, r.jitter)
 	}
 }
 
