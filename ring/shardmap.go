@@ -56,8 +56,8 @@ func (r *router) run(ctx context.Context) error {
 	tries := work.Retry{What: "resharding", First: followEvery, Most: time.Second, Log: r.ring.log}
 	settled := time.Now()
 	for {
-		now := r.ring.shardMap()
-		if err := r.ring.notes.change(func(m *memo) { m.Layout = now }); err != nil {
+		var now *catalog.Layout // Read under the lock, so that it cannot replace a later one that was saved in between.
+		if err := r.ring.notes.change(func(m *memo) { now = r.ring.shardMap(); m.Layout = now }); err != nil {
 			select {
 			case <-ctx.Done():
 				return nil
