@@ -53,15 +53,8 @@ func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
 	return nil
 }
 
-// setAsideUpTo is setAside for the segments of one WAL directory up to last. They get a copy of its checkpoint.
-func setAsideUpTo(files fsys.FS, log string, last uint64) error {
-	segments, err := wal.List(files, log)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if segments = slices.DeleteFunc(segments, func(n uint64) bool { return n > last }); err != nil || len(segments) == 0 {
-		return err
-	}
+// setAsideSegments is setAside for some segments of one WAL directory. They get a copy of its checkpoint.
+func setAsideSegments(files fsys.FS, log string, segments []uint64) (err error) {
 	var aside string
 	for i := 0; i == 0 || errors.Is(err, fs.ErrExist); i++ {
 		aside = fmt.Sprint(log, earlierSuffix, i)
@@ -77,7 +70,7 @@ func setAsideUpTo(files fsys.FS, log string, last uint64) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, n := range segments {
+	for _, n := range slices.Backward(segments) { // After a crash, the rest go to a directory that is recovered later.
 		if err := files.Rename(filepath.Join(log, wal.Name(n)), filepath.Join(aside, wal.Name(n))); err != nil {
 			return err
 		}

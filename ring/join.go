@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -17,7 +18,7 @@ import (
 // How this node comes to its shard and leaves it. places.go has what the catalog says of that.
 
 // ErrMoved ends Run: the node takes part in another place from its next start on.
-var ErrMoved = errors.New("this node was forgotten while it was running, or the catalog has lost a layout change, and the cluster has continued without it: restart this node")
+var ErrMoved = errors.New("this node was forgotten while it was running, or the catalog was rebuilt, claimed or failed over, and the cluster has continued without it: restart this node")
 
 // enter gives this node its place, from the catalog or, while that is away, from memory.
 func (r *Ring) enter(ctx context.Context) error {
@@ -52,7 +53,11 @@ func (r *Ring) join(ctx context.Context) (err error) {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	r.fresh.Store(r.self.New)
-	if err := r.keepFlushedSegments(); err != nil {
+	doubtful, err := r.doubtfulSegments(r.self)
+	if err == nil && len(doubtful) > 0 {
+		err = setAsideSegments(r.opts.Files, filepath.Join(r.opts.Dir, catalog.ShardDir(r.self.Shard)), doubtful)
+	}
+	if err != nil {
 		return fmt.Errorf("set aside old WAL segments for recovery: %w", err)
 	}
 	if err := r.notes.change(func(m *memo) { *m = memo{Layout: r.shardMap()} }); err != nil { // It may be another place than before.
@@ -76,7 +81,11 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		if err != nil {
 			return nil, err
 		}
-		if r.moved = again.Shard != r.self.Shard || again.New || r.laterLayout() != nil; r.moved {
+		doubtful, err := r.doubtfulSegments(again) // Only join can set them aside.
+		if err != nil {
+			return nil, err
+		}
+		if r.moved = again.Shard != r.self.Shard || again.New || r.laterLayout() != nil || len(doubtful) > 0; r.moved {
 			return nil, ErrMoved
 		}
 		r.recalled.Store(false)

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"path/filepath"
 	"slices"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
+	"herringbone/storage/wal"
 )
 
 // A catalog that was rebuilt, restored from a dump or failed over can have an earlier layout than the one under which
@@ -81,15 +83,19 @@ func (r *Ring) register(ctx context.Context) (Node, error) {
 	return takePlace(ctx, c, self)
 }
 
-// keepFlushedSegments sets aside the WAL segments that count as flushed, at this node's first start after a rebuild or claim.
+// doubtfulSegments returns the WAL segments that count as flushed, if this node has just registered for the first time after a rebuild or claim.
 // Replay would delete them, but the catalog may have lost the mark of markVacantPlaces, so they may hold the only copy of some samples.
-func (r *Ring) keepFlushedSegments() error {
-	startedBefore := func(n Node) bool { return n.ID == r.self.ID && n.CatalogEpoch == r.self.CatalogEpoch }
-	if r.self.New || r.self.CatalogEpoch == 0 || slices.ContainsFunc(readMemo(r.opts.Dir).Nodes, startedBefore) {
-		return nil
+func (r *Ring) doubtfulSegments(self Node) ([]uint64, error) {
+	startedBefore := func(n Node) bool { return n.ID == self.ID && n.CatalogEpoch == self.CatalogEpoch }
+	if self.New || self.CatalogEpoch == 0 || slices.ContainsFunc(readMemo(r.opts.Dir).Nodes, startedBefore) {
+		return nil, nil
 	}
-	dir := filepath.Join(r.opts.Dir, catalog.ShardDir(r.self.Shard))
-	return setAsideUpTo(r.opts.Files, dir, r.opts.Catalog.Snapshot().ShardFlushed(r.self.Shard))
+	segments, err := wal.List(r.opts.Files, filepath.Join(r.opts.Dir, catalog.ShardDir(self.Shard)))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	flushed := r.opts.Catalog.Snapshot().ShardFlushed(self.Shard)
+	return slices.DeleteFunc(segments, func(n uint64) bool { return n > flushed }), err
 }
 
 // recoverSlot gives a slot back to a saved holder, unless the catalog knows of that holder or a later one. Without it, a standby

@@ -108,19 +108,28 @@ func TestLayoutIsRecoveredAfterAnOutage(t *testing.T) {
 // A rebuilt catalog cannot say whether a flush had the samples of a node that was away, so the node does not rely on it.
 func TestFlushedSegmentsAreRecoveredAfterARebuild(t *testing.T) {
 	t.Parallel()
-	c, _, second := newLostLayout(t, new(atomic.Bool))
-	c.claim(func(claimed *catalog.Catalog) error {
-		_, err := claimed.Commit(t.Context(), catalog.Edit{Token: "flush", WAL: &catalog.WALPosition{Node: catalog.ShardLog(1), Segment: 100}})
-		return err
-	})
-	second.start()
-	second.until("recovering its sample", func() error {
-		got, err := second.read()
-		if err == nil && got["x"] == nil {
-			err = errors.New("it is missing")
-		}
-		return err
-	})
+	for _, outage := range []bool{false, true} {
+		var down atomic.Bool
+		c, _, second := newLostLayout(t, &down)
+		c.claim(func(claimed *catalog.Catalog) error {
+			_, err := claimed.Commit(t.Context(), catalog.Edit{Token: "flush", WAL: &catalog.WALPosition{Node: catalog.ShardLog(1), Segment: 100}})
+			return err
+		})
+		down.Store(outage)
+		second.start()
+		down.Store(false)
+		second.until("recovering its sample", func() error {
+			if second.moved.Load() {
+				second.kill()
+				second.start()
+			}
+			got, err := second.read()
+			if err == nil && got["x"] == nil {
+				err = errors.New("it is missing")
+			}
+			return err
+		})
+	}
 }
 
 // A layout is not recovered once new nodes may have written under the catalog's.
@@ -148,13 +157,11 @@ func TestSavedShardAndLayoutAreKept(t *testing.T) {
 	}
 	first.start()
 	later := catalog.Shards{Epoch: 9, Count: 2}.Layout()
-	second.until("keeping a later layout", func() error { // A save that is in progress can overtake this one.
-		c.must(second.ring.notes.change(func(m *memo) { m.Layout = later }))
-		if second.ring.look(t.Context()) != nil || readMemo(second.dir).Layout.Epoch != later.Epoch {
-			return errors.New("it has saved an earlier one")
-		}
-		return nil
-	})
+	c.must(second.ring.notes.change(func(m *memo) { m.Layout = later }))
+	c.must(second.ring.look(t.Context()))
+	if got := readMemo(second.dir).Layout; got.Epoch != later.Epoch {
+		t.Fatalf("the node has saved the earlier layout %+v", got)
+	}
 	if err := storage.FlushNodes(t.Context(), first.ring.shard(1)); !errors.Is(err, series.ErrNotReady) {
 		t.Errorf("a node with a later layout than the catalog's answered: %v", err)
 	}
