@@ -74,7 +74,8 @@ func (r *Ring) lookNow() error {
 	all, err := r.read(ctx)
 	if err == nil && r.keeps() {
 		if all, err = r.keepPlace(ctx, all); err == nil {
-			err = r.notes.change(func(m *memo) { m.Nodes, m.Layout = all, r.shardMap() })
+			flushed := r.opts.Catalog.Snapshot().ShardFlushed(r.self.Shard)
+			err = r.notes.change(func(m *memo) { m.Nodes, m.Layout, m.Flushed = all, r.shardMap(), flushed })
 		}
 	}
 	if err != nil {

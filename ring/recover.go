@@ -53,7 +53,7 @@ func (r *Ring) checkCatalogLayout() error {
 	return series.Errorf(series.ErrNotReady, "the catalog has lost a change of the shard layout; if this persists, stop all nodes and rebuild or claim the catalog")
 }
 
-// register takes this node's slot. A catalog that has been rebuilt or claimed first gets the saved layout and slots.
+// register takes this node's slot. A catalog that has been rebuilt or claimed first gets the saved layout, slots and WAL position.
 func (r *Ring) register(ctx context.Context) (Node, error) {
 	c, self := r.opts.Catalog, r.opts.Self
 	position, err := c.Position(ctx)
@@ -74,6 +74,12 @@ func (r *Ring) register(ctx context.Context) (Node, error) {
 			}
 			if err := recoverSlot(ctx, c, n); err != nil {
 				return self, err
+			}
+			if n.ID != self.ID {
+				continue
+			}
+			if err := recoverWALPosition(ctx, c, n.Shard, m.Flushed, position.Epoch); err != nil {
+				return self, fmt.Errorf("recover the WAL position: %w", err)
 			}
 		}
 	}
@@ -96,6 +102,25 @@ func (r *Ring) doubtfulSegments(self Node) ([]uint64, error) {
 	}
 	flushed := r.opts.Catalog.Snapshot().ShardFlushed(self.Shard)
 	return slices.DeleteFunc(segments, func(n uint64) bool { return n > flushed }), err
+}
+
+// recoverWALPosition records that a shard was flushed up to a segment. Otherwise a replica that had been down would flush its old
+// segments again, and undo later overwrites. Only the shard's first replica in this catalog epoch does so, because a replica
+// that has already joined would delete those segments without checking them (doubtfulSegments).
+func recoverWALPosition(ctx context.Context, c *catalog.Catalog, shard int, flushed uint64, epoch int64) error {
+	nodes, err := readNodes(ctx, c)
+	if err != nil || slices.ContainsFunc(nodes, func(n Node) bool { return n.Shard == shard && n.CatalogEpoch == epoch }) {
+		return err
+	}
+	at := catalog.WALPosition{Node: catalog.ShardLog(shard), Segment: flushed}
+	if known, err := c.WALPosition(ctx, at.Node); err != nil || known >= flushed {
+		return err
+	}
+	_, err = c.Commit(ctx, catalog.Edit{Token: fmt.Sprintf("log/%s/%d", at.Node, flushed), WAL: &at})
+	if errors.Is(err, catalog.ErrConflict) { // Another replica has recovered a later one.
+		return nil
+	}
+	return err
 }
 
 // recoverSlot gives a slot back to a saved holder, unless the catalog knows of that holder or a later one. Without it, a standby

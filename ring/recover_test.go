@@ -132,6 +132,40 @@ func TestFlushedSegmentsAreRecoveredAfterARebuild(t *testing.T) {
 	}
 }
 
+// The rebuild may have run on a node of another shard, which knows nothing of this shard's flushes.
+func TestWALPositionIsRecovered(t *testing.T) {
+	t.Parallel()
+	for _, first := range []bool{true, false} {
+		c := &cluster{t: t, size: 3, url: filepath.Join(t.TempDir(), "catalog"), silent: true}
+		c.begin(3)
+		c.connected()
+		current, behind := c.nodes[0], c.nodes[2]
+		c.must(behind.ring.look(t.Context()))
+		behind.kill()
+		current.until("flushing", func() error {
+			return errors.Join(current.write("x", series.Sample{T: 1, V: 1}), storage.FlushNodes(t.Context(), current.ring.shard(0)))
+		})
+		c.must(errors.Join(current.catalog.Current(t.Context()), current.ring.look(t.Context())))
+		want := current.catalog.Snapshot().ShardFlushed(0)
+		if want == 0 {
+			t.Fatal("nothing was flushed")
+		}
+		c.nodes[1].kill()
+		current.kill()
+		c.url = filepath.Join(t.TempDir(), "catalog")
+		c.claim(nil)
+		if !first {
+			behind.start()
+			behind.kill()
+			want = 0
+		}
+		current.start()
+		if got := current.catalog.Snapshot().ShardFlushed(0); got != want {
+			t.Errorf("first to start: %v; the shard is flushed up to segment %d, want %d", first, got, want)
+		}
+	}
+}
+
 // A layout is not recovered once new nodes may have written under the catalog's.
 func TestLayoutIsNotRecoveredOverReplacements(t *testing.T) {
 	t.Parallel()
