@@ -74,8 +74,9 @@ func (r *Ring) lookNow() error {
 	all, err := r.read(ctx)
 	if err == nil && r.keeps() {
 		if all, err = r.keepPlace(ctx, all); err == nil {
-			flushed := r.opts.Catalog.Snapshot().ShardFlushed(r.self.Shard)
-			err = r.notes.change(func(m *memo) { m.Nodes, m.Layout, m.Flushed = all, r.shardMap(), flushed })
+			err = r.notes.change(func(m *memo) { m.Nodes, m.Layout = all, r.shardMap() })
+			// An earlier position is still correct, so a full disk does not have to fail the call.
+			_ = r.notes.change(func(m *memo) { m.Flushed = r.opts.Catalog.Snapshot().ShardFlushed(r.self.Shard) })
 		}
 	}
 	if err != nil {
