@@ -75,8 +75,7 @@ func (r *Ring) lookNow() error {
 	if err == nil && r.keeps() {
 		if all, err = r.keepPlace(ctx, all); err == nil {
 			err = r.notes.change(func(m *memo) { m.Nodes, m.Layout = all, r.shardMap() })
-			// An earlier position is still correct, so a full disk does not have to fail the call.
-			_ = r.notes.change(func(m *memo) { m.Flushed = r.opts.Catalog.Snapshot().ShardFlushed(r.self.Shard) })
+			r.SavePosition()
 		}
 	}
 	if err != nil {

@@ -104,6 +104,12 @@ func (r *Ring) doubtfulSegments(self Node) ([]uint64, error) {
 	return slices.DeleteFunc(segments, func(n uint64) bool { return n > flushed }), err
 }
 
+// SavePosition implements storage.Peers. It ignores errors: an earlier position is still correct, and a full disk
+// must not keep segments from being removed.
+func (r *Ring) SavePosition() {
+	_ = r.notes.change(func(m *memo) { m.Flushed = r.opts.Catalog.Snapshot().ShardFlushed(r.self.Shard) })
+}
+
 // recoverWALPosition records that a shard was flushed up to a segment. Otherwise a replica that had been down would flush its old
 // segments again, and undo later overwrites. Only the shard's first replica in this catalog epoch does so, because a replica
 // that has already joined would delete those segments without checking them (doubtfulSegments).

@@ -145,7 +145,7 @@ func TestWALPositionIsRecovered(t *testing.T) {
 		current.until("flushing", func() error {
 			return errors.Join(current.write("x", series.Sample{T: 1, V: 1}), storage.FlushNodes(t.Context(), current.ring.shard(0)))
 		})
-		c.must(errors.Join(current.catalog.Current(t.Context()), current.ring.look(t.Context())))
+		c.must(current.ring.dropFlushed(t.Context()))
 		want := current.catalog.Snapshot().ShardFlushed(0)
 		if want == 0 {
 			t.Fatal("nothing was flushed")

@@ -459,6 +459,9 @@ func (s *Store) forget(g *generation) {
 // removeDone removes the segments that are of no more use. One that cannot be
 // removed is tried again before the next flush, and keeps none from being done.
 func (s *Store) removeDone() error {
+	if len(s.done) > 0 {
+		s.opts.Peers.SavePosition()
+	}
 	var errs []error
 	s.done = slices.DeleteFunc(s.done, func(seq uint64) bool {
 		err := wal.Remove(s.fs, s.walDir(), seq)
