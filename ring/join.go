@@ -60,7 +60,11 @@ func (r *Ring) join(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("set aside old WAL segments for recovery: %w", err)
 	}
-	if err := r.notes.change(func(m *memo) { *m = memo{Layout: r.shardMap()} }); err != nil { // It may be another place than before.
+	saved := readMemo(r.opts.Dir) // Kept until the first look, in case this node stops before that and the catalog is lost.
+	if r.self.New || !slices.ContainsFunc(saved.Nodes, func(n Node) bool { return n.ID == r.self.ID && n.Shard == r.self.Shard }) {
+		saved = memo{}
+	}
+	if err := r.notes.change(func(m *memo) { *m = memo{Nodes: saved.Nodes, Layout: r.shardMap(), Flushed: saved.Flushed} }); err != nil {
 		return err
 	}
 	return setAside(r.opts.Files, r.opts.Dir, r.self.Shard, r.self.New)

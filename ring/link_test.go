@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,13 +21,14 @@ import (
 	"herringbone/storage/series"
 )
 
-// ringOf returns the ring of a node of a shard without a catalog, whose other nodes are these.
+// ringOf returns the ring of a node of a shard with an empty catalog, whose other nodes are these.
 func ringOf(t *testing.T, self Node, others ...Node) *Ring {
 	t.Helper()
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	}
-	r := newRing(Options{Self: self, Dir: t.TempDir(), Dial: dial, Logger: slog.New(slog.DiscardHandler)})
+	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
+	r := newRing(Options{Catalog: c, Self: self, Dir: t.TempDir(), Dial: dial, Logger: slog.New(slog.DiscardHandler)})
 	r.self.Shard = 0
 	r.read = func(context.Context) ([]Node, error) { return append(others, self), nil }
 	r.shardMap = catalog.Shards{Count: 1}.Layout

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"herringbone/storage"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -152,6 +154,11 @@ func TestWALPositionIsRecovered(t *testing.T) {
 		}
 		c.nodes[1].kill()
 		current.kill()
+		c.claim(func(old *catalog.Catalog) error { // A start that ends right after joining keeps what was saved.
+			o := current.ring.opts
+			o.Catalog, o.Registerer = old, prometheus.NewRegistry()
+			return newRing(o).enter(t.Context())
+		})
 		c.url = filepath.Join(t.TempDir(), "catalog")
 		c.claim(nil)
 		if !first {
