@@ -57,9 +57,14 @@ func (s *Store) replay(ctx context.Context) error {
 		}
 	}
 	if len(segments) > 0 && segments[0] <= done { // Some are removed below.
-		if _, err := s.opts.Peers.Confirm(ctx); err != nil {
+		_, err := s.opts.Peers.Confirm(ctx)
+		if err == nil && !s.ownLog() {
+			err = s.catalog.Current(ctx) // SavePosition reads the snapshot.
+		}
+		if err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
+		s.opts.Peers.SavePosition()
 	}
 	s.measureReplay(segments)
 	next := done + 1
