@@ -58,8 +58,8 @@ func (s *Store) replay(ctx context.Context) error {
 	}
 	if len(segments) > 0 && segments[0] <= done { // Some are removed below.
 		_, err := s.opts.Peers.Confirm(ctx)
-		if err == nil && !s.ownLog() {
-			err = s.catalog.Current(ctx) // SavePosition reads the snapshot.
+		if err == nil && !s.ownLog() && s.Flushed() < done {
+			err = s.catalog.Refresh(ctx) // SavePosition reads the snapshot.
 		}
 		if err != nil {
 			return fmt.Errorf("replay: %w", err)
