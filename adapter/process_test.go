@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"herringbone/sql/worker"
+	"herringbone/storage/packagetest"
 )
 
 // asAdapter makes the test binary behave as the adapter: tests that need real
@@ -28,7 +29,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asAdapter) != "" {
 		os.Exit(execute(os.Args[1:], os.Stdout, os.Stderr))
 	}
-	os.Exit(m.Run())
+	packagetest.Main(m)
 }
 
 // adapterCommand is the command line `adapter args…`, not started.

@@ -74,7 +74,7 @@ func newCluster(t *testing.T, size int, tune func(*storage.Options)) *cluster {
 // newShards makes so many shards of a size. Series are in the first one.
 func newShards(t *testing.T, size, shards int, tune func(*storage.Options)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, size: size, url: storagetest.StartPostgres(t).Database(), tune: tune}
+	c := &cluster{t: t, size: size, url: storagetest.Database(t), tune: tune}
 	c.begin(size * shards)
 	return c
 }

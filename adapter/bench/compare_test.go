@@ -18,6 +18,7 @@ import (
 
 	"herringbone/adapter/bench/workload"
 	"herringbone/adapter/bench/workloadtest"
+	"herringbone/storage/packagetest"
 )
 
 // peerEnv makes this test binary play a store: it serves both APIs on the
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 		playPeer(role)
 		return
 	}
-	os.Exit(m.Run())
+	packagetest.Main(m)
 }
 
 func playPeer(role string) {

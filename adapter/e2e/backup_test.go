@@ -54,7 +54,7 @@ func TestDisastersOfACluster(t *testing.T) {
 func TestRestoreIntoUsedDatabase(t *testing.T) {
 	t.Parallel()
 	objects, location := storagetest.StartS3(t), t.TempDir()
-	n := newNode(t, onPostgres(storagetest.StartPostgres(t).Database(), "a")+overS3(objects.URL, "live"))
+	n := newNode(t, onPostgres(storagetest.Database(t), "a")+overS3(objects.URL, "live"))
 	n.startReady()
 	n.importText("m 1 1700000000000\n")
 	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)

@@ -19,7 +19,7 @@ import (
 func TestNodesShareCatalogAndBucket(t *testing.T) {
 	t.Parallel()
 	rng := seed.Rand(t)
-	url, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
+	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	var nodes []*runningNode
 	for _, name := range []string{"a", "b", "c"} {
 		n := newNode(t, "compaction: {level0_files: 2, level0_age: 0s, settle: 0s, lateness: 0s, interval: 1s}\n"+onPostgres(url, name)+overS3(objects, "shared"))

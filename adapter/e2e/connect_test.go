@@ -12,7 +12,7 @@ import (
 // bucket, and changes neither.
 func TestCheckConfigConnects(t *testing.T) {
 	t.Parallel()
-	database, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
+	database, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	check := func(config string) (string, error) {
 		n := newNode(t, config)
 		out, err := exec.CommandContext(t.Context(), adapterBinary, "check-config", "--connect", "--config.file="+n.config, "--data.dir="+n.dir).CombinedOutput()

@@ -161,7 +161,7 @@ func TestIcebergTables(t *testing.T) {
 // TestIcebergShared loads tables from a node that does not publish them, with the catalog in PostgreSQL.
 func TestIcebergShared(t *testing.T) {
 	t.Parallel()
-	database, s3 := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t)
+	database, s3 := storagetest.Database(t), storagetest.StartS3(t)
 	h := newIcebergHistory(t, onPostgres(database, "a")+overS3(s3.URL, "x/y"))
 	reader := newNode(t, "roles: [query]\n"+onPostgres(database, "b")+overS3(s3.URL, "x/y"))
 	reader.startReady()

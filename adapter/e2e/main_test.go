@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"herringbone/storage/packagetest"
 )
 
 // adapterBinary is set by TestMain before any test runs.

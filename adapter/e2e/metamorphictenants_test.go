@@ -248,7 +248,7 @@ func (m *tenantModel) checkAll() {
 // deletion waits 10 seconds for the other node.
 func TestMetamorphicTenantsOnTwoNodes(t *testing.T) {
 	t.Parallel()
-	catalog, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
+	catalog, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	var nodes []*runningNode
 	for _, name := range []string{"one", "two"} {
 		n := newNode(t, "tenants: {mode: token}\n"+onPostgres(catalog, name)+overS3(objects, "shared"))

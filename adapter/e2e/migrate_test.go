@@ -101,7 +101,7 @@ func TestMigrateStorage(t *testing.T) {
 // copied, as a supervisor may do, and stops again. Its files are copied, too.
 func TestMigrateWhileFilesCome(t *testing.T) {
 	t.Parallel()
-	db, store := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t)
+	db, store := storagetest.Database(t), storagetest.StartS3(t)
 	d := newSQLDataOn(t, onPostgres(db, "a")+overS3(store.URL, "old"))
 	d.write()
 	d.flush()
@@ -170,7 +170,7 @@ func TestMigrateCatalog(t *testing.T) {
 	d.process.kill()
 
 	local, remote := d.config, filepath.Join(t.TempDir(), "shared.yml")
-	text := onPostgres(storagetest.StartPostgres(t).Database(), "a") + overS3(storagetest.StartS3(t).URL, "moved")
+	text := onPostgres(storagetest.Database(t), "a") + overS3(storagetest.StartS3(t).URL, "moved")
 	if err := os.WriteFile(remote, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 
 // neighbours are nodes that share a catalog and a bucket, and are no cluster.
 func neighbours(t *testing.T, names ...string) (nodes []*runningNode) {
-	database, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
+	database, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	for _, name := range names {
 		n := newNode(t, "compaction: {interval: 1h}\n"+onPostgres(database, name)+overS3(objects, "shared"))
 		n.startReady()

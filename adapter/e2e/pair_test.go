@@ -115,7 +115,7 @@ remote_write: [{url: %[3]q, protobuf_message: %[4]s, queue_config: {batch_send_d
 // writes to.
 func TestPairOnSharedCatalog(t *testing.T) {
 	t.Parallel()
-	url, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
+	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	config := func(node, failover string) string {
 		return "remote_write: {ha_tracker: {enabled: true, failover_timeout: " + failover + "}}\n" + onPostgres(url, node) + overS3(objects, "shared")
 	}

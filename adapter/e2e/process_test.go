@@ -1,9 +1,6 @@
 package e2e
 
 import (
-	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"herringbone/storage/storagetest"
 )
 
 // process is one running program. Its methods are used by one goroutine.
@@ -139,34 +138,7 @@ func (p *process) tail(lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
-// freeAddress returns a loopback address that nobody else in this process gets.
-// It lies below the ports that the kernel gives to outgoing connections, so it
-// stays free while a process is being restarted on it.
-var freeAddress = func() func(t testing.TB) string {
-	var mu sync.Mutex
-	taken := map[int]bool{}
-	return func(t testing.TB) string {
-		t.Helper()
-		mu.Lock()
-		defer mu.Unlock()
-		for range 1000 {
-			port := 20000 + rand.IntN(12000)
-			address := fmt.Sprintf("127.0.0.1:%d", port)
-			if taken[port] {
-				continue
-			}
-			l, err := net.Listen("tcp", address)
-			if err != nil {
-				continue
-			}
-			l.Close()
-			taken[port] = true
-			return address
-		}
-		t.Fatal("no free port")
-		return ""
-	}
-}()
+var freeAddress = storagetest.FreeAddress
 
 // await polls until cond is true, and fails the test after a bounded time with
 // what cond last complained of.

@@ -18,7 +18,7 @@ import (
 // and one compacts. Each refuses the others' work by name.
 func TestRoles(t *testing.T) {
 	t.Parallel()
-	url, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
+	url, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	with := map[string]*runningNode{}
 	for _, role := range []string{"ingest", "query", "compact"} {
 		n := newNode(t, "compaction: {level0_files: 2, level0_age: 0s, settle: 0s, lateness: 0s, interval: 1s}\n"+

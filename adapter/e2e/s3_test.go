@@ -31,7 +31,7 @@ func (n *runningNode) loseCopies() {
 // a catalog in PostgreSQL; after its kill -9 the node has no local copies.
 func TestSQLAgreesWithPromQLShared(t *testing.T) {
 	t.Parallel()
-	d := newSQLDataOn(t, onPostgres(storagetest.StartPostgres(t).Database(), "a")+overS3(storagetest.StartS3(t).URL, "a/b"))
+	d := newSQLDataOn(t, onPostgres(storagetest.Database(t), "a")+overS3(storagetest.StartS3(t).URL, "a/b"))
 	d.agrees()
 	d.checkDocumented(func(name string) bool { return strings.HasPrefix(name, objectMetrics) })
 	if _, err := os.Stat(filepath.Join(d.dir, "objects")); !errors.Is(err, fs.ErrNotExist) {

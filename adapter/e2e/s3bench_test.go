@@ -12,7 +12,7 @@ import (
 func TestBenchShared(t *testing.T) {
 	t.Parallel()
 	out, err := benchCommand(t, "shared", "--series=100", "--duration=24h", "--steady=1h", "--files=1100",
-		"--versitygw="+storagetest.Binary(t), "--postgres="+storagetest.StartPostgres(t).Database()).CombinedOutput()
+		"--versitygw="+storagetest.Binary(t), "--postgres="+storagetest.Database(t)).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

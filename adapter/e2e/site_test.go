@@ -1,8 +1,6 @@
 package e2e
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"herringbone/storage/integrationtest"
+	"herringbone/storage/packagetest"
 )
 
 // withNetwork runs the test again in a process that has a network of its own, with nothing in
@@ -22,28 +21,17 @@ import (
 func withNetwork(t *testing.T) bool {
 	t.Helper()
 	integrationtest.Needs(t, "network namespaces")
-	const here = "E2E_NETWORK"
-	if os.Getenv(here) != "" {
-		run(t, "ip", "link", "set", "lo", "up")
-		return true
-	}
-	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=0")
-	c.Env = append(os.Environ(), here+"=1", adapterVariable+"="+adapterBinary)
-	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	var out bytes.Buffer
-	c.Stdout, c.Stderr = &out, &out
-	err := startOnLastingThread(c)
-	if err == nil {
-		err = c.Wait()
-	}
-	t.Logf("%s", &out)
-	if errors.Is(err, syscall.EPERM) {
+	if os.Geteuid() != 0 {
 		t.Fatal("creating a network namespace requires root")
 	}
-	if err != nil {
-		t.Fatal(err)
+	inside := packagetest.InChild(t, func(c *exec.Cmd) {
+		c.Env = append(c.Env, adapterVariable+"="+adapterBinary)
+		c.SysProcAttr.Cloneflags = syscall.CLONE_NEWNET
+	})
+	if inside {
+		run(t, "ip", "link", "set", "lo", "up")
 	}
-	return false
+	return inside
 }
 
 func run(t *testing.T, program string, args ...string) {

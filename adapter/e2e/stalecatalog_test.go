@@ -86,7 +86,7 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 // TestRebuildRestoredStoreIntoPostgres: a store that was restored to SQLite keeps its WAL when its catalog is rebuilt into PostgreSQL.
 func TestRebuildRestoredStoreIntoPostgres(t *testing.T) {
 	t.Parallel()
-	url, objects, location := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL, t.TempDir()
+	url, objects, location := storagetest.Database(t), storagetest.StartS3(t).URL, t.TempDir()
 	n := newNode(t, overS3(objects, "live"))
 	n.startReady()
 	n.importText("kept 1 1700000000000\n")

@@ -20,7 +20,7 @@ import (
 // other within ten seconds.
 func TestTenants(t *testing.T) {
 	t.Parallel()
-	catalog, objects := storagetest.StartPostgres(t).Database(), storagetest.StartS3(t).URL
+	catalog, objects := storagetest.Database(t), storagetest.StartS3(t).URL
 	config := func(node string) string {
 		return "tenants: {mode: token}\n" + onPostgres(catalog, node) + overS3(objects, "shared")
 	}

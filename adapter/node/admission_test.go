@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +24,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/sql/worker"
 	"herringbone/storage/limits"
+	"herringbone/storage/packagetest"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	if worker.IsChild() {
 		worker.Main()
 	}
-	os.Exit(m.Run())
+	packagetest.Main(m)
 }
 
 // waitUntil polls a condition, and fails the test if it is still false after two minutes.

@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/packagetest"
 	"herringbone/storage/series"
 )
 
@@ -27,7 +28,7 @@ func TestMain(m *testing.M) {
 	if worker.IsChild() {
 		worker.Main()
 	}
-	os.Exit(m.Run())
+	packagetest.Main(m)
 }
 
 const tenant = series.DefaultTenant

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"testing"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"herringbone/sql/duck"
 	"herringbone/sql/duck/ducktest"
 	"herringbone/sql/worker"
+	"herringbone/storage/packagetest"
 	"herringbone/storage/series"
 )
 
@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 	if worker.IsChild() {
 		worker.Main()
 	}
-	os.Exit(m.Run())
+	packagetest.Main(m)
 }
 
 const acme = series.Tenant("acme")

@@ -134,7 +134,7 @@ func mustCopy(t *testing.T, from, to place) (done bool) {
 func TestThereAndBack(t *testing.T) {
 	dir := t.TempDir()
 	first := place{path: filepath.Join(dir, "catalog.db"), node: "local"}
-	server := place{url: storagetest.StartPostgres(t).Database(), node: "a-1234"}
+	server := place{url: storagetest.Database(t), node: "a-1234"}
 	back := place{path: filepath.Join(dir, "back.db"), node: "local"}
 	fill(t, first)
 	want := files(t, first)
@@ -186,7 +186,7 @@ func TestGoesOn(t *testing.T) {
 
 // TestSameDatabase: two addresses of one database are no place to move to.
 func TestSameDatabase(t *testing.T) {
-	url := storagetest.StartPostgres(t).Database()
+	url := storagetest.Database(t)
 	from := place{url: url, node: "a"}
 	from.mustCatalog(t)
 	to := place{url: strings.Replace(url, "127.0.0.1", "localhost", 1), node: "b"}

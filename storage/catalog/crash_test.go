@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/storage/packagetest"
 	"herringbone/storage/seed"
 )
 
@@ -23,7 +24,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, commitForEver(path))
 		os.Exit(1)
 	}
-	os.Exit(m.Run())
+	packagetest.Main(m)
 }
 
 // step is the n-th edit of a history in which every edit adds two files and a

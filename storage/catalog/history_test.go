@@ -101,7 +101,7 @@ func TestUnrepeatableLossStopsAllNodes(t *testing.T) {
 }
 
 func TestExpiredTokenIsNotLost(t *testing.T) {
-	url := storagetest.StartPostgres(t).Database()
+	url := storagetest.Database(t)
 	commitAll(t, connect(t, url), addition("recent"))
 	old := OwnCommit{Token: "expired", At: time.Now().Add(-DefaultOptions().TokenAge).UnixMilli()}
 	if _, err := openAsNode(t, url, OwnCommits{Delete: old}); err != nil {
@@ -202,7 +202,7 @@ func TestFlushAfterFailoverFollowsLostCommits(t *testing.T) {
 }
 
 func TestWrongClockDoesNotHideLostCommit(t *testing.T) {
-	url := storagetest.StartPostgres(t).Database()
+	url := storagetest.Database(t)
 	o := DefaultOptions()
 	o.Now = func() time.Time { return time.Now().Add(o.TokenAge) }
 	ahead, err := OpenPostgres(t.Context(), url, o, nil)

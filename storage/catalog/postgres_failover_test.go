@@ -15,7 +15,7 @@ import (
 // TestCurrentDuringCommit: queries see what others have committed while this node's own
 // commit waits for another one.
 func TestCurrentDuringCommit(t *testing.T) {
-	url := storagetest.StartPostgres(t).Database()
+	url := storagetest.Database(t)
 	c, other := connect(t, url), connect(t, url)
 	if _, err := other.Commit(t.Context(), addition("other")); err != nil {
 		t.Fatal(err)

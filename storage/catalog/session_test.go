@@ -10,7 +10,7 @@ import (
 )
 
 func TestSessionSettings(t *testing.T) {
-	d, err := connectPostgres(storagetest.StartPostgres(t).Database())
+	d, err := connectPostgres(storagetest.Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestSessionSettings(t *testing.T) {
 // A node that stands still in a transaction fails no commit of others, and goes on when it wakes.
 func TestStandstillInTransaction(t *testing.T) {
 	t.Parallel() // It waits for a time-out of the server.
-	url := storagetest.StartPostgres(t).Database()
+	url := storagetest.Database(t)
 	still, other := connect(t, url), connect(t, url)
 	locked, wake, done := make(chan struct{}), make(chan struct{}), make(chan error)
 	tries := 0

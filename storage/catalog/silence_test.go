@@ -12,7 +12,7 @@ import (
 // TestSilence: a server that says nothing for long is lost, but a transaction of many
 // statements may take longer than that.
 func TestSilence(t *testing.T) {
-	d, err := connectPostgres(storagetest.StartPostgres(t).Database())
+	d, err := connectPostgres(storagetest.Database(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ func StartAzure(t testing.TB) objectstore.AzureOptions {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := address(t)
+	address := FreeAddress(t)
 	to := url.URL{Host: address}
 	o := objectstore.AzureOptions{Container: Container, Endpoint: "http://" + address + "/" + account, Account: account, Key: Key}
 	start(t, o.Endpoint, "env", "AZURITE_ACCOUNTS="+account+":"+Key, "node", filepath.Join(dir, "node_modules/azurite/dist/src/blob/main.js"),

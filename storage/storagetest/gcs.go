@@ -40,7 +40,7 @@ func StartGCS(t testing.TB) objectstore.GCSOptions {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := address(t)
+	address := FreeAddress(t)
 	to := url.URL{Host: address}
 	o := objectstore.GCSOptions{Bucket: gcsBucket, Endpoint: "http://" + address, Credentials: Credentials(t, Tokens(t, http.StatusOK))}
 	start(t, o.Endpoint+"/storage/v1/b", binary, "-backend=memory", "-scheme=http", "-host="+to.Hostname(), "-port="+to.Port(),

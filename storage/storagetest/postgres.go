@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -20,6 +22,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"herringbone/storage/integrationtest"
+	"herringbone/storage/packagetest"
 )
 
 // This file runs a real PostgreSQL server for tests.
@@ -36,16 +39,60 @@ type Postgres struct {
 	as       *syscall.Credential // nil: who runs the test.
 	process  *exec.Cmd
 	ended    chan struct{}
+	port     net.Listener // Reserves Address.
 	settings []string
-	bases    int
+	bases    atomic.Int64
 }
 
-// StartPostgres starts a server of its own, on a free port and in a directory of its own,
-// which ends with the test. Settings are lines of postgresql.conf.
+var shared struct {
+	sync.Mutex
+	server *Postgres
+}
+
+// Database returns the URL of a new, empty database on a server that all tests of the package share.
+// The package's TestMain must call packagetest.Main.
+func Database(t testing.TB) string {
+	t.Helper()
+	integrationtest.Needs(t, "PostgreSQL")
+	s := sharedPostgres(t)
+	s.logOnFailure(t)
+	return s.createDatabase(t)
+}
+
+func sharedPostgres(t testing.TB) *Postgres {
+	t.Helper()
+	shared.Lock()
+	defer shared.Unlock()
+	if shared.server == nil {
+		s := &Postgres{t: t, settings: []string{"max_connections=1000"}}
+		packagetest.Cleanup(t, s.remove)
+		s.create()
+		s.t, shared.server = nil, s // It outlives this test.
+	}
+	return shared.server
+}
+
+// StartPostgres starts a server that ends with the test. Settings are lines of postgresql.conf.
+// Use Database instead, unless the test stops the server, configures it or measures it.
 func StartPostgres(t testing.TB, settings ...string) *Postgres {
 	t.Helper()
 	integrationtest.Needs(t, "PostgreSQL")
-	s := &Postgres{t: t, bin: programs(t), settings: settings}
+	s := &Postgres{t: t, settings: settings}
+	t.Cleanup(func() {
+		if err := s.remove(); err != nil {
+			t.Error(err)
+		}
+	})
+	s.logOnFailure(t)
+	s.create()
+	return s
+}
+
+// create initializes a new directory and starts the server on a free port.
+func (s *Postgres) create() {
+	t := s.t
+	t.Helper()
+	s.bin = programs(t)
 	s.directory()
 	password := filepath.Join(s.dir, "password")
 	if err := os.WriteFile(password, []byte(PostgresPassword), 0o644); err != nil {
@@ -56,24 +103,27 @@ func StartPostgres(t testing.TB, settings ...string) *Postgres {
 	if out, err := init.CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	s.Address, s.port = reserveAddress(t)
+	s.Restart()
+}
+
+// remove stops the server and deletes its directory.
+func (s *Postgres) remove() error {
+	if s.process != nil {
+		s.end(syscall.SIGQUIT) // Unlike SIGKILL, this releases its shared memory.
 	}
-	s.Address = l.Addr().String()
-	if err := l.Close(); err != nil {
-		t.Fatal(err)
+	if s.port != nil {
+		_ = s.port.Close()
 	}
+	return os.RemoveAll(s.dir)
+}
+
+func (s *Postgres) logOnFailure(t testing.TB) {
 	t.Cleanup(func() {
-		if s.process != nil {
-			s.Kill()
-		}
 		if t.Failed() {
 			t.Logf("end of PostgreSQL's log:\n%s", s.logged())
 		}
 	})
-	s.Restart()
-	return s
 }
 
 // programs finds the directory of initdb and postgres.
@@ -101,7 +151,6 @@ func (s *Postgres) directory() {
 		s.t.Fatal(err)
 	}
 	s.dir = dir
-	s.t.Cleanup(func() { os.RemoveAll(dir) })
 	if os.Getuid() != 0 {
 		return
 	}
@@ -162,6 +211,7 @@ func (s *Postgres) Restart() {
 		}
 	}(s.process, s.ended)
 	if err := <-started; err != nil {
+		s.process = nil
 		s.t.Fatalf("start postgres: %v", err)
 	}
 	s.await()
@@ -199,7 +249,6 @@ func (s *Postgres) Kill() { s.end(syscall.SIGKILL) }
 func (s *Postgres) Stop() { s.end(syscall.SIGINT) }
 
 func (s *Postgres) end(with syscall.Signal) {
-	s.t.Helper()
 	var children []string
 	if with == syscall.SIGKILL { // They would notice late, and hold the data directory.
 		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", s.process.Process.Pid))
@@ -239,17 +288,21 @@ func (s *Postgres) URL(address, database string) string {
 // Database makes a new, empty database and returns its URL.
 func (s *Postgres) Database() string {
 	s.t.Helper()
-	s.bases++
-	name := fmt.Sprintf("catalog%d", s.bases)
+	return s.createDatabase(s.t)
+}
+
+func (s *Postgres) createDatabase(t testing.TB) string {
+	t.Helper()
+	name := fmt.Sprintf("catalog%d", s.bases.Add(1))
 	if err := s.Exec("postgres", `CREATE DATABASE `+name); err != nil {
-		s.t.Fatal(err)
+		t.Fatal(err)
 	}
 	return s.URL(s.Address, name)
 }
 
 // Exec runs a statement in a database.
 func (s *Postgres) Exec(database, statement string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	c, err := pgx.Connect(ctx, s.URL(s.Address, database))
 	if err != nil {

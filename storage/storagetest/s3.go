@@ -40,7 +40,7 @@ type S3 struct {
 // StartS3 starts a server that ends with the test at the latest.
 func StartS3(t testing.TB) *S3 {
 	t.Helper()
-	address := address(t)
+	address := FreeAddress(t)
 	s := &S3{URL: "http://" + address, Root: t.TempDir(), t: t, address: address}
 	if err := os.Mkdir(filepath.Join(s.Root, S3Bucket), 0o755); err != nil {
 		t.Fatal(err)

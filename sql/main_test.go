@@ -1,0 +1,9 @@
+package sql
+
+import (
+	"testing"
+
+	"herringbone/storage/packagetest"
+)
+
+func TestMain(m *testing.M) { packagetest.Main(m) }

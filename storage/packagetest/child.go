@@ -1,0 +1,71 @@
+package packagetest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// The name of the test that a child process runs, and the file that it creates once that test has passed.
+const (
+	childVariable  = "HERRINGBONE_CHILD_TEST"
+	passedVariable = "HERRINGBONE_CHILD_PASSED"
+)
+
+// InChild runs the calling test again in a child process, and returns true only there:
+//
+//	if !packagetest.InChild(t, nil) {
+//		return
+//	}
+//
+// The test fails unless the child reaches the same call and passes without skipping. Its name must
+// therefore be the same in every run. If configure is not nil, it can change the command before it starts.
+func InChild(t *testing.T, configure func(*exec.Cmd)) bool {
+	t.Helper()
+	switch name := os.Getenv(childVariable); name {
+	case "":
+		runChild(t, configure)
+		return false
+	case t.Name():
+		passed := os.Getenv(passedVariable)
+		t.Cleanup(func() {
+			if t.Failed() || t.Skipped() {
+				return
+			}
+			if err := os.WriteFile(passed, nil, 0o600); err != nil {
+				t.Error(err)
+			}
+		})
+		return true
+	default:
+		t.Fatalf("the child process for %s cannot start another one", name)
+		return false
+	}
+}
+
+func runChild(t *testing.T, configure func(*exec.Cmd)) {
+	t.Helper()
+	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
+	passed := filepath.Join(t.TempDir(), "passed")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+pattern, "-test.v", "-test.timeout=0")
+	cmd.Env = append(os.Environ(), childVariable+"="+t.Name(), passedVariable+"="+passed)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if configure != nil {
+		configure(cmd)
+	}
+	runtime.LockOSThread() // The kernel sends Pdeathsig when this thread ends.
+	defer runtime.UnlockOSThread()
+	out, err := cmd.CombinedOutput()
+	t.Logf("output of the child process:\n%s", out)
+	if err != nil {
+		t.Fatalf("child process: %v", err)
+	}
+	if _, err := os.Stat(passed); err != nil {
+		t.Fatal("the child process did not run this test to its end")
+	}
+}
