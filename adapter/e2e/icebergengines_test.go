@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"herringbone/storage/integrationtest"
 	"herringbone/storage/storagetest"
 )
 
@@ -20,10 +21,8 @@ type engines struct {
 }
 
 func startEngines(t testing.TB, sparkMaster string) *engines {
-	python := os.Getenv("HERRINGBONE_PYTHON")
-	if python == "" {
-		t.Skip("needs Spark, DuckDB and PyIceberg; run make test-interop or make bench-iceberg")
-	}
+	integrationtest.Long(t, "test-interop")
+	python := interopPython(t)
 	dir := t.TempDir()
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {

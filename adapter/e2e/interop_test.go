@@ -5,14 +5,14 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"herringbone/storage/integrationtest"
 )
 
 // TestInterop runs real clients against a node. make test-interop installs them.
 func TestInterop(t *testing.T) {
-	python, jdbc := os.Getenv("HERRINGBONE_PYTHON"), os.Getenv("HERRINGBONE_JDBC")
-	if python == "" {
-		t.Skip("needs real SQL clients; run make test-interop")
-	}
+	integrationtest.Long(t, "test-interop")
+	python, jdbc := interopPython(t), os.Getenv("HERRINGBONE_JDBC")
 	n := newTokenNode(t, "")
 	writer := clientNode{runningNode: &runningNode{server: n.operator.withHeader("X-Scope-OrgID", "a")}}
 	writer.writeCPU()
@@ -43,4 +43,13 @@ func TestInterop(t *testing.T) {
 			}
 		}
 	})
+}
+
+func interopPython(t testing.TB) string {
+	t.Helper()
+	python := os.Getenv("HERRINGBONE_PYTHON")
+	if python == "" {
+		t.Fatal("HERRINGBONE_PYTHON is not set; run make test-interop or make bench-iceberg")
+	}
+	return python
 }

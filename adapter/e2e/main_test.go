@@ -22,32 +22,30 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "e2e:", enter())
 		os.Exit(1)
 	}
-	code, err := buildAndRun(m)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "e2e:", err)
-		code = 1
+	if adapterBinary = os.Getenv(adapterVariable); adapterBinary == "" {
+		if err := buildAdapter(); err != nil {
+			fmt.Fprintln(os.Stderr, "e2e:", err)
+			os.Exit(1)
+		}
 	}
-	os.Exit(code)
+	packagetest.Main(m)
 }
 
 // adapterVariable names the binary where a test runs itself again.
 const adapterVariable = "E2E_ADAPTER"
 
-func buildAndRun(m *testing.M) (int, error) {
-	if adapterBinary = os.Getenv(adapterVariable); adapterBinary != "" {
-		return m.Run(), nil
-	}
+// buildAdapter builds the binary in a directory that is removed after the last test.
+func buildAdapter() error {
 	dir, err := os.MkdirTemp("", "herringbone-e2e-")
 	if err != nil {
-		return 1, err
+		return err
 	}
 	adapterBinary = filepath.Join(dir, "herringbone")
-	err = buildOurs(adapterBinary, "herringbone/adapter")
-	code := 1
-	if err == nil {
-		code = m.Run()
+	if err := buildOurs(adapterBinary, "herringbone/adapter"); err != nil {
+		return errors.Join(err, os.RemoveAll(dir))
 	}
-	return code, errors.Join(err, os.RemoveAll(dir))
+	packagetest.Cleanup(func() error { return os.RemoveAll(dir) })
+	return nil
 }
 
 // findBench builds the program for load beside the binary, which starts it.
@@ -70,7 +68,7 @@ func benchCommand(t *testing.T, args ...string) *exec.Cmd {
 
 // buildOurs builds a program as the Makefile says: for packages, or for this machine alone.
 func buildOurs(out, pkg string) error {
-	return goBuild(out, os.Getenv("HERRINGBONE_TAGS"), pkg, "-ldflags", os.Getenv("HERRINGBONE_LDFLAGS"))
+	return goBuild(out, os.Getenv("HERRINGBONE_TAGS"), pkg, "-ldflags", "-w "+os.Getenv("HERRINGBONE_LDFLAGS")) // Links faster without DWARF.
 }
 
 func goBuild(out, tags, pkg string, flags ...string) error {

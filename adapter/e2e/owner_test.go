@@ -26,7 +26,7 @@ func (n *runningNode) refused(says string) {
 // left alone.
 func TestOneBucket(t *testing.T) {
 	t.Parallel()
-	databases, store := storagetest.StartPostgres(t), overS3(storagetest.StartS3(t).URL, "one")
+	databases, store := storagetest.SharedPostgres(t), overS3(storagetest.StartS3(t).URL, "one")
 	lost := databases.Database()
 	d := newSQLDataOn(t, onPostgres(lost, "a")+store)
 	for range 3 {

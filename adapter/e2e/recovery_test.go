@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -34,10 +33,10 @@ func TestMetamorphicRecovery(t *testing.T) {
 // TestMetamorphicRecoveryShared also migrates and restores between SQLite with local files and PostgreSQL with S3.
 func TestMetamorphicRecoveryShared(t *testing.T) {
 	t.Parallel()
-	runRecoveries(t, "SHARED_SEEDS", storagetest.StartS3(t), storagetest.StartPostgres(t))
+	runRecoveries(t, "SHARED_SEEDS", storagetest.StartS3(t), storagetest.SharedPostgres(t))
 }
 
-func runRecoveries(t *testing.T, count string, objects *storagetest.S3, databases *storagetest.Postgres) {
+func runRecoveries(t *testing.T, count string, objects *storagetest.S3, databases *storagetest.Databases) {
 	first := seed.For(t)
 	for n := first; n < first+envNumber(t, count, 2); n++ {
 		t.Run(fmt.Sprintf("SEED=%d", n), func(t *testing.T) {
@@ -59,7 +58,7 @@ type recovery struct {
 	points   []savedState
 
 	objects         *storagetest.S3 // nil, like databases, if the store is always embedded.
-	databases       *storagetest.Postgres
+	databases       *storagetest.Databases
 	used            []string // The databases of this history.
 	seed, buckets   uint64
 	catalog, bucket string // Configuration blocks; empty if embedded.
@@ -80,12 +79,7 @@ func cloneModel(m *model) *model {
 	return c
 }
 
-// creatingDatabase serializes parallel histories, which share a server.
-var creatingDatabase sync.Mutex
-
 func (r *recovery) newDatabase() string {
-	creatingDatabase.Lock()
-	defer creatingDatabase.Unlock()
 	url := r.databases.Database()
 	r.used = append(r.used, path.Base(strings.Split(url, "?")[0]))
 	return url

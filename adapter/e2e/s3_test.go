@@ -84,7 +84,7 @@ func (d *sqlData) survivesLoss(secret string) {
 // PostgreSQL.
 func TestMetamorphicShared(t *testing.T) {
 	t.Parallel()
-	objects, databases := storagetest.StartS3(t), storagetest.StartPostgres(t)
+	objects, databases := storagetest.StartS3(t), storagetest.SharedPostgres(t)
 	first := seed.For(t)
 	for seed := first; seed < first+envNumber(t, "SHARED_SEEDS", 20); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {

@@ -18,14 +18,12 @@ import (
 
 // withNetwork runs the test again in a process that has a network of its own, with nothing in
 // it, and returns false. There it returns true. What happens in that network ends with it.
-func withNetwork(t *testing.T) bool {
+// The child's environment also has the given variables.
+func withNetwork(t *testing.T, variables ...string) bool {
 	t.Helper()
-	integrationtest.Needs(t, "network namespaces")
-	if os.Geteuid() != 0 {
-		t.Fatal("creating a network namespace requires root")
-	}
+	integrationtest.NeedsRoot(t, "create network namespaces")
 	inside := packagetest.InChild(t, func(c *exec.Cmd) {
-		c.Env = append(c.Env, adapterVariable+"="+adapterBinary)
+		c.Env = append(append(c.Env, variables...), adapterVariable+"="+adapterBinary)
 		c.SysProcAttr.Cloneflags = syscall.CLONE_NEWNET
 	})
 	if inside {
@@ -65,7 +63,7 @@ func newSite(t *testing.T, nodes int) *site {
 	}
 	for i := range nodes {
 		h := start(t, "network", "unshare", "--net", "sleep", "infinity")
-		await(t, "a network namespace", 10*time.Second, func() error {
+		await(t, "a network namespace", time.Minute, func() error {
 			if ns, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", h.pid())); err != nil || ns == own {
 				return fmt.Errorf("it has %s, %v", ns, err)
 			}

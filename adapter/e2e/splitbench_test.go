@@ -19,7 +19,7 @@ import (
 func BenchmarkSplitQuery(b *testing.B) {
 	var allowed unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &allowed); err != nil || allowed.Count() < 2 {
-		b.Skip("needs two cores", err)
+		b.Fatal("needs two cores", err)
 	}
 	c, series := newSplitCluster(b), int(envNumber(b, "SPLIT_SERIES", 160))
 	nodes := []*runningNode{c.node("writer-0", "ingest", freeAddress(b)), c.node("writer-1", "ingest", freeAddress(b))}

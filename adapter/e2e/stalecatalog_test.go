@@ -16,7 +16,7 @@ import (
 // restored one until its data directory is empty.
 func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	t.Parallel()
-	databases, objects, location := storagetest.StartPostgres(t), storagetest.StartS3(t).URL, t.TempDir()
+	databases, objects, location := storagetest.SharedPostgres(t), storagetest.StartS3(t).URL, t.TempDir()
 	url := databases.Database()
 	database := path.Base(strings.Split(url, "?")[0])
 	n := newNode(t, onPostgres(url, "a")+overS3(objects, "live"))
@@ -36,7 +36,7 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	runCommand(t, true, "backup", "--url="+n.url(""), "--to="+location)
 	atBackup := n.exportedLines()
 	n.process.stop()
-	if err := databases.Exec("postgres", fmt.Sprintf("CREATE DATABASE dump TEMPLATE %s", database)); err != nil {
+	if err := databases.Exec("postgres", fmt.Sprintf("CREATE DATABASE %[1]s_dump TEMPLATE %[1]s", database)); err != nil {
 		t.Fatal(err)
 	}
 	n.startReady()
@@ -44,7 +44,7 @@ func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	latest := n.exportedLines()
 	n.process.stop()
 
-	dump := strings.Replace(url, "/"+database, "/dump", 1)
+	dump := strings.Replace(url, "/"+database, "/"+database+"_dump", 1)
 	use(dump, "live")
 	n.refused("the catalog is stale")
 	from := path.Join(t.TempDir(), "from.yml")

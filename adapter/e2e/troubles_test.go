@@ -23,7 +23,7 @@ import (
 func TestBalancerTroubles(t *testing.T) {
 	t.Parallel()
 	fsystest.SmallDisk(t, 256<<20, func(disk string) {
-		database, objects := storagetest.StartPostgres(t), storagetest.StartS3(t).URL
+		database, objects := storagetest.SharedPostgres(t), storagetest.StartS3(t).URL
 		url := database.Database()
 		way := newWay(t, database.Address)
 		var nodes []*runningNode

@@ -15,7 +15,7 @@ import (
 
 // TestCatalogPasswordFile: an open catalog connects with what its password's file holds by then.
 func TestCatalogPasswordFile(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	u, err := url.Parse(server.Database())
 	if err != nil {
 		t.Fatal(err)

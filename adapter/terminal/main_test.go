@@ -3,7 +3,16 @@ package terminal
 import (
 	"testing"
 
+	"go.uber.org/goleak"
+
 	"herringbone/storage/packagetest"
 )
 
-func TestMain(m *testing.M) { packagetest.Main(m) }
+func TestMain(m *testing.M) {
+	// These libraries leave their goroutines running until the command exits.
+	packagetest.Main(m,
+		goleak.IgnoreAnyFunction("github.com/schollz/progressbar/v3.NewOptions64.func1"),
+		goleak.IgnoreAnyFunction("github.com/chzyer/readline.(*CancelableStdin).ioloop"),
+		goleak.IgnoreAnyFunction("github.com/chzyer/readline.(*Operation).ioloop"),
+		goleak.IgnoreAnyFunction("github.com/chzyer/readline.DefaultOnWidthChanged.func1.1"))
+}

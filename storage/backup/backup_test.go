@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/integrationtest"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -372,13 +373,12 @@ func TestForgottenNode(t *testing.T) {
 }
 
 func TestDirectoryOfAnotherUser(t *testing.T) {
+	integrationtest.NeedsRoot(t, "change the owner of a directory")
 	l := newLocation(t)
 	must(t, backup.CheckUser(l.dir))
 	l.backUp(open(t, t.TempDir()))
 	must(t, backup.CheckUser(l.dir))
-	if err := os.Chown(filepath.Join(l.dir, "_backup"), os.Geteuid()+1, -1); err != nil {
-		t.Skipf("changing the owner requires root: %v", err)
-	}
+	must(t, os.Chown(filepath.Join(l.dir, "_backup"), os.Geteuid()+1, -1))
 	before := contents(t, l.dir)
 	if err := backup.CheckUser(l.dir); !errors.Is(err, series.ErrInvalid) || !maps.Equal(before, contents(t, l.dir)) {
 		t.Errorf("the backup of another user: %v", err)

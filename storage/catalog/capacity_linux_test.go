@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,8 +66,8 @@ func BenchmarkCapacityTenant(b *testing.B) {
 // rates from simulatePartition, and measures each kind of catalog operation on PostgreSQL.
 func BenchmarkCapacityCluster(b *testing.B) {
 	server := storagetest.StartPostgres(b)
-	r := &catalogReplay{server: server}
 	url := server.Database()
+	r := &catalogReplay{server: server, database: path.Base(strings.Split(url, "?")[0])}
 	for i := range r.clients {
 		c, err := catalog.OpenPostgres(b.Context(), url, catalog.DefaultOptions(), nil)
 		if err != nil {
@@ -209,12 +211,13 @@ func (p *partitionModel) compact(j *plan.Job, maxFileSize, now int64) time.Durat
 
 // catalogReplay makes the catalog calls of a cluster's nodes. The first client writes, and the second follows its commits.
 type catalogReplay struct {
-	server  *storagetest.Postgres
-	clients [4]*catalog.Catalog
-	leases  []catalog.Lease // The name and compactor leases of the first node.
-	nodes   int
-	serial  int // For unique IDs and tokens.
-	tenants int
+	server   *storagetest.Postgres
+	database string
+	clients  [4]*catalog.Catalog
+	leases   []catalog.Lease // The name and compactor leases of the first node.
+	nodes    int
+	serial   int // For unique IDs and tokens.
+	tenants  int
 }
 
 // maxReplayedFiles limits the catalog, because loading a million files takes minutes.
@@ -402,7 +405,7 @@ func (r *catalogReplay) fill(ctx context.Context, n int) error {
 	if err := r.load(ctx, files); err != nil {
 		return err
 	}
-	return r.server.Exec("catalog1", "VACUUM ANALYZE") // Otherwise autovacuum would run during the measurements.
+	return r.server.Exec(r.database, "VACUUM ANALYZE") // Otherwise autovacuum would run during the measurements.
 }
 
 // The numbers of transactions in catalogReplay.flush, compact and poll, and in a Current that finds a new version.

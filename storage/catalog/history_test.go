@@ -49,7 +49,7 @@ var historyUses = map[string]func(*testing.T, *Catalog) error{
 func TestLostDeleteIsRecommittedWhateverTheVersion(t *testing.T) {
 	for name, use := range historyUses {
 		t.Run(name, func(t *testing.T) {
-			server := storagetest.StartPostgres(t)
+			server := storagetest.SharedPostgres(t)
 			url := server.Database()
 			a, b := connect(t, url), connect(t, url)
 			commitAll(t, a, addition("first"))
@@ -66,7 +66,7 @@ func TestLostDeleteIsRecommittedWhateverTheVersion(t *testing.T) {
 }
 
 func TestUnrepeatableLossStopsAllNodes(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	a, command := connect(t, url), connect(t, url)
 	peers := map[string]*Catalog{}
@@ -144,7 +144,7 @@ func TestRecommitFailsClosed(t *testing.T) {
 		"conflict":                 {lost: flush, orphan: "objects/lost"},
 		"no shared ancestor":       {before: many, lost: flush},
 	}
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			url := server.Database()
@@ -176,7 +176,7 @@ func TestRecommitFailsClosed(t *testing.T) {
 }
 
 func TestRecommitIgnoresCallersLease(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	a := connect(t, url)
 	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
@@ -190,7 +190,7 @@ func TestRecommitIgnoresCallersLease(t *testing.T) {
 
 // A node that has seen the lost commits numbers its next flush after them, so they can still be recommitted.
 func TestFlushAfterFailoverFollowsLostCommits(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	a, b := connect(t, url), connect(t, url)
 	failover(t, server, url, func() {
@@ -218,7 +218,7 @@ func TestWrongClockDoesNotHideLostCommit(t *testing.T) {
 }
 
 func TestPlanBeforeRecommitConflicts(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	a := connect(t, url)
 	commitAll(t, a, flushEdit("old", "old"), deleteEdit("pending"))
@@ -243,7 +243,7 @@ func TestPlanBeforeRecommitConflicts(t *testing.T) {
 }
 
 func TestStaleMarkNamesLostCommit(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	a := connect(t, url)
 	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })

@@ -39,7 +39,7 @@ func TestCurrentDuringCommit(t *testing.T) {
 		committed <- err
 	}()
 	for waiting := 0; waiting == 0; time.Sleep(time.Millisecond) {
-		if err := db.QueryRowContext(t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'`).Scan(&waiting); err != nil {
+		if err := db.QueryRowContext(t.Context(), `SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`).Scan(&waiting); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,7 +63,7 @@ func TestCurrentDuringCommit(t *testing.T) {
 // TestReadOnlySessions: who connects while a name still leads to the server that has been
 // taken over from gets sessions that can only read. They are left for ones that can write.
 func TestReadOnlySessions(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	c := connect(t, url)
 	if _, err := c.Commit(t.Context(), addition("before")); err != nil {
@@ -104,7 +104,7 @@ const postgresSessions = 8
 func TestDatabaseWentBack(t *testing.T) {
 	for _, overtaken := range []bool{false, true} {
 		t.Run(fmt.Sprint("overtaken ", overtaken), func(t *testing.T) {
-			server := storagetest.StartPostgres(t)
+			server := storagetest.SharedPostgres(t)
 			url := server.Database()
 			a, b := connect(t, url), connect(t, url)
 			commit := func(c *Catalog, e Edit) {
@@ -188,7 +188,7 @@ func TestWentBackDuringRestore(t *testing.T) {
 }
 
 // failover makes the database what it was before lost ran.
-func failover(t *testing.T, server *storagetest.Postgres, url string, lost func()) {
+func failover(t *testing.T, server *storagetest.Databases, url string, lost func()) {
 	t.Helper()
 	exec := func(statement string) {
 		t.Helper()
@@ -199,9 +199,9 @@ func failover(t *testing.T, server *storagetest.Postgres, url string, lost func(
 	name := nameOf(url)
 	end := `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '` + name + `'`
 	exec(end)
-	exec(`CREATE DATABASE behind TEMPLATE ` + name)
+	exec(`CREATE DATABASE behind_` + name + ` TEMPLATE ` + name)
 	lost()
 	exec(end)
 	exec(`ALTER DATABASE ` + name + ` RENAME TO lost_` + name)
-	exec(`ALTER DATABASE behind RENAME TO ` + name)
+	exec(`ALTER DATABASE behind_` + name + ` RENAME TO ` + name)
 }

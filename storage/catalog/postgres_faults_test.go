@@ -47,7 +47,7 @@ func wantFiles(t *testing.T, c *Catalog, want int) {
 
 // A commit that the server has made, but whose reply was lost, is found by its token.
 func TestLostReplies(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	proxy := storagetest.NewProxy(t, server.Address)
 	c := connect(t, server.URL(proxy.Address, nameOf(url)))
@@ -69,7 +69,7 @@ func TestLostReplies(t *testing.T) {
 // Whichever statement of a commit fails because of another transaction, the commit is
 // made all the same, once.
 func TestSerialisationFailureAtEachStatement(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	c := connect(t, url)
 	run := func(statement string) {
@@ -198,7 +198,7 @@ func TestNoMoreConnections(t *testing.T) {
 // A catalog that follows has the commits of others; one that does not has them when it
 // asks.
 func TestCommitsOfOthers(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	writer, follower, asker := connect(t, url), connect(t, url), connect(t, url)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -231,7 +231,7 @@ func TestCommitsOfOthers(t *testing.T) {
 // TestRemovalsByOneClock: one node removes a file and another deletes its object after a
 // grace period, so both go by the database's clock. Here it is a day ahead.
 func TestRemovalsByOneClock(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	for _, statement := range []string{
 		`CREATE SCHEMA ahead`,

@@ -14,7 +14,7 @@ import (
 // TestPasswordChanges: while a catalog is open, its password is changed at the server, then in its
 // file. What was begun between the two succeeds, and other nodes go on being heard.
 func TestPasswordChanges(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	address := server.Database()
 	run := func(statement string) {
 		t.Helper()

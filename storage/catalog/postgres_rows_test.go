@@ -13,7 +13,7 @@ import (
 // TestManyRowsInFewStatements: each statement is a round trip, and there may be a hundred
 // thousand new metrics in a commit.
 func TestManyRowsInFewStatements(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	c := connect(t, url)
 	for _, statement := range []string{
@@ -58,7 +58,7 @@ func metadataOf(tables []Table) []series.Metadata {
 // TestRefusedRows: what the database does not store of one metric keeps no other from being
 // stored, nor the file that has its samples.
 func TestRefusedRows(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	c := connect(t, url)
 	for _, table := range []string{"tables", "metadata"} {

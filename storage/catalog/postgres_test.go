@@ -7,7 +7,7 @@ import (
 )
 
 func TestPostgres(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	runSuite(t, func(t *testing.T) Open {
 		url := server.Database()
 		return func(t *testing.T, o Options) *Catalog {

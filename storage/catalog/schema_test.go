@@ -15,7 +15,7 @@ import (
 
 // TestReleasedSchemas: what released versions have stored is there in this one.
 func TestReleasedSchemas(t *testing.T) {
-	server := storagetest.StartPostgres(t)
+	server := storagetest.SharedPostgres(t)
 	for _, schema := range []int64{3, 5} {
 		t.Run(fmt.Sprint("SQLite ", schema), func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "catalog.db")

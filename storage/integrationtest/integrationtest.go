@@ -1,13 +1,15 @@
 // Package integrationtest separates the tests of make test, which need only Go
-// and a C++ compiler, from those that need more. See CONTRIBUTING.md.
+// and a C++ compiler, from those that need more. It is the only place that skips
+// tests. See CONTRIBUTING.md.
 package integrationtest
 
 import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"testing"
+
+	"herringbone/storage/packagetest"
 )
 
 // Needs marks t as an integration test and names what it depends on. The test is
@@ -18,16 +20,34 @@ import (
 func Needs(t testing.TB, what string) {
 	t.Helper()
 	if _, benchmark := t.(*testing.B); !benchmark && os.Getenv("HERRINGBONE_INTEGRATION") == "" {
-		if err := recordSkipped(t.Name()); err != nil {
+		if err := recordSkipped(t); err != nil {
 			t.Fatalf("record the skipped test: %v", err)
 		}
 		t.Skipf("needs %s; run make test-integration", what)
 	}
 }
 
-// recordSkipped appends the top-level test's name and its package directory to the file in
+// NeedsRoot is Needs for a test that requires root for the given purpose.
+func NeedsRoot(t testing.TB, purpose string) {
+	t.Helper()
+	Needs(t, "root, to "+purpose)
+	if os.Geteuid() != 0 {
+		t.Fatalf("this test needs root, to %s", purpose)
+	}
+}
+
+// Long marks a test that is too slow for CI, and names the make target that runs it. The test is
+// skipped unless LONG is set.
+func Long(t testing.TB, target string) {
+	t.Helper()
+	if _, benchmark := t.(*testing.B); !benchmark && os.Getenv("LONG") == "" {
+		t.Skipf("too slow for CI; run make %s", target)
+	}
+}
+
+// recordSkipped appends the package directory and a pattern for the test to the file in
 // HERRINGBONE_SKIPPED, if that is set. CI then runs only those tests with make test-integration.
-func recordSkipped(name string) error {
+func recordSkipped(t testing.TB) error {
 	path := os.Getenv("HERRINGBONE_SKIPPED")
 	if path == "" {
 		return nil
@@ -36,8 +56,7 @@ func recordSkipped(name string) error {
 	if err != nil {
 		return err
 	}
-	top, _, _ := strings.Cut(name, "/")
-	_, err = fmt.Fprintln(f, top, packageDir)
+	_, err = fmt.Fprintln(f, packagetest.Pattern(t), packageDir)
 	return errors.Join(err, f.Close())
 }
 

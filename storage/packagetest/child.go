@@ -48,11 +48,15 @@ func InChild(t *testing.T, configure func(*exec.Cmd)) bool {
 	}
 }
 
+// Pattern returns the value of -test.run that selects t and its subtests.
+func Pattern(t testing.TB) string {
+	return "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
+}
+
 func runChild(t *testing.T, configure func(*exec.Cmd)) {
 	t.Helper()
-	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^") + "$"
 	passed := filepath.Join(t.TempDir(), "passed")
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+pattern, "-test.v", "-test.timeout=0")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+Pattern(t), "-test.v", "-test.timeout=0")
 	cmd.Env = append(os.Environ(), childVariable+"="+t.Name(), passedVariable+"="+passed)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if configure != nil {

@@ -40,12 +40,16 @@ func Main(m *testing.M, ignore ...goleak.Option) {
 }
 
 // Cleanup registers a function that Main calls after the last test, to release something that tests share.
-func Cleanup(t testing.TB, cleanup func() error) {
-	t.Helper()
+func Cleanup(cleanup func() error) {
 	state.Lock()
 	defer state.Unlock()
+	state.cleanups = append(state.cleanups, cleanup)
+}
+
+// RequireMain fails t unless Main is running it, because cleanups would not be called.
+func RequireMain(t testing.TB) {
+	t.Helper()
 	if !state.running {
 		t.Fatal("this test shares a resource with others, so the package's TestMain must call packagetest.Main")
 	}
-	state.cleanups = append(state.cleanups, cleanup)
 }

@@ -21,7 +21,7 @@ func TestScenarios(t *testing.T) {
 	}{
 		"passes":  {func(t *testing.T) { t.Run("a (b)", func(t *testing.T) { InChild(t, nil) }) }, ""},
 		"leak":    {func(*testing.T) { go func() { select {} }() }, "found unexpected goroutines"},
-		"cleanup": {func(t *testing.T) { Cleanup(t, func() error { return errors.New("still in use") }) }, "still in use"},
+		"cleanup": {func(*testing.T) { Cleanup(func() error { return errors.New("still in use") }) }, "still in use"},
 		"child fails": {func(t *testing.T) {
 			if InChild(t, nil) {
 				t.Error("wrong result")

@@ -1,10 +1,8 @@
 package storagetest
 
 import (
-	"context"
 	"fmt"
 	"net"
-	"net/url"
 	"os"
 	"os/exec"
 	"os/user"
@@ -14,12 +12,9 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"herringbone/storage/integrationtest"
 	"herringbone/storage/packagetest"
@@ -30,18 +25,16 @@ import (
 // PostgresPassword of every server's user.
 const PostgresPassword = "not-a-secret-of-anybody"
 
-// Postgres is a running server.
+// Postgres is a server that one test controls.
 type Postgres struct {
-	Address string // Host and port.
+	Databases
 
-	t        testing.TB
 	bin, dir string
 	as       *syscall.Credential // nil: who runs the test.
 	process  *exec.Cmd
 	ended    chan struct{}
 	port     net.Listener // Reserves Address.
 	settings []string
-	bases    atomic.Int64
 }
 
 var shared struct {
@@ -49,35 +42,30 @@ var shared struct {
 	server *Postgres
 }
 
-// Database returns the URL of a new, empty database on a server that all tests of the package share.
-// The package's TestMain must call packagetest.Main.
-func Database(t testing.TB) string {
+// SharedPostgres returns the server that all tests of the package share. The package's TestMain
+// must call packagetest.Main.
+func SharedPostgres(t testing.TB) *Databases {
 	t.Helper()
 	integrationtest.Needs(t, "PostgreSQL")
-	s := sharedPostgres(t)
-	s.logOnFailure(t)
-	return s.createDatabase(t)
-}
-
-func sharedPostgres(t testing.TB) *Postgres {
-	t.Helper()
+	packagetest.RequireMain(t)
 	shared.Lock()
 	defer shared.Unlock()
 	if shared.server == nil {
-		s := &Postgres{t: t, settings: []string{"max_connections=1000"}}
-		packagetest.Cleanup(t, s.remove)
+		s := &Postgres{Databases: Databases{t: t}, settings: []string{"max_connections=1000"}}
+		packagetest.Cleanup(s.remove)
 		s.create()
-		s.t, shared.server = nil, s // It outlives this test.
+		shared.server = s
 	}
-	return shared.server
+	shared.server.logOnFailure(t)
+	return &Databases{Address: shared.server.Address, t: t}
 }
 
 // StartPostgres starts a server that ends with the test. Settings are lines of postgresql.conf.
-// Use Database instead, unless the test stops the server, configures it or measures it.
+// Use SharedPostgres instead, unless the test stops the server, configures it or measures it.
 func StartPostgres(t testing.TB, settings ...string) *Postgres {
 	t.Helper()
 	integrationtest.Needs(t, "PostgreSQL")
-	s := &Postgres{t: t, settings: settings}
+	s := &Postgres{Databases: Databases{t: t}, settings: settings}
 	t.Cleanup(func() {
 		if err := s.remove(); err != nil {
 			t.Error(err)
@@ -277,38 +265,4 @@ func runs(pid string) bool {
 	}
 	_, state, _ := strings.Cut(string(text), ") ")
 	return !strings.HasPrefix(state, "Z") && !strings.HasPrefix(state, "X")
-}
-
-// URL leads to a database at an address, which may be a proxy's.
-func (s *Postgres) URL(address, database string) string {
-	u := url.URL{Scheme: "postgres", User: url.UserPassword("herringbone", PostgresPassword), Host: address, Path: database, RawQuery: "sslmode=disable"}
-	return u.String()
-}
-
-// Database makes a new, empty database and returns its URL.
-func (s *Postgres) Database() string {
-	s.t.Helper()
-	return s.createDatabase(s.t)
-}
-
-func (s *Postgres) createDatabase(t testing.TB) string {
-	t.Helper()
-	name := fmt.Sprintf("catalog%d", s.bases.Add(1))
-	if err := s.Exec("postgres", `CREATE DATABASE `+name); err != nil {
-		t.Fatal(err)
-	}
-	return s.URL(s.Address, name)
-}
-
-// Exec runs a statement in a database.
-func (s *Postgres) Exec(database, statement string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	c, err := pgx.Connect(ctx, s.URL(s.Address, database))
-	if err != nil {
-		return err
-	}
-	defer c.Close(ctx)
-	_, err = c.Exec(ctx, statement)
-	return err
 }

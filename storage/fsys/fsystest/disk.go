@@ -1,16 +1,15 @@
 package fsystest
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"syscall"
 	"testing"
 
 	"herringbone/storage/integrationtest"
+	"herringbone/storage/packagetest"
 )
 
 // SmallDisk calls test with the directory of a file system of its own, in memory,
@@ -19,13 +18,13 @@ import (
 func SmallDisk(t *testing.T, bytes int, test func(dir string)) {
 	t.Helper()
 	integrationtest.Needs(t, "permission to mount a file system")
+	if os.Geteuid() != 0 || os.Getenv(namespaceVariable) != "" {
+		if !packagetest.InChild(t, inOwnNamespace) {
+			return
+		}
+	}
 	dir := t.TempDir()
-	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", bytes))
-	switch {
-	case errors.Is(err, syscall.EPERM) && os.Geteuid() != 0:
-		inOwnNamespace(t)
-		return
-	case err != nil:
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, fmt.Sprintf("size=%d", bytes)); err != nil {
 		t.Fatalf("mount a small file system: %v", err)
 	}
 	t.Cleanup(func() {
@@ -36,21 +35,14 @@ func SmallDisk(t *testing.T, bytes int, test func(dir string)) {
 	test(dir)
 }
 
-// inOwnNamespace runs the test in a process that is root in namespaces of its own.
-func inOwnNamespace(t *testing.T) {
-	cmd := exec.Command(os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
-		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		Pdeathsig:   syscall.SIGKILL,
-	}
-	runtime.LockOSThread() // Pdeathsig is sent when the thread that started the child exits.
-	defer runtime.UnlockOSThread()
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Errorf("in namespaces of its own: %v\n%s", err, out)
-	}
+const namespaceVariable = "HERRINGBONE_USER_NAMESPACE"
+
+// inOwnNamespace makes a process root in namespaces of its own.
+func inOwnNamespace(cmd *exec.Cmd) {
+	cmd.Env = append(cmd.Env, namespaceVariable+"=1")
+	cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS
+	cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+	cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 }
 
 // Fill takes all space that is left in dir, and returns what gives it back.
