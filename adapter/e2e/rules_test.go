@@ -160,6 +160,7 @@ func (s *server) awaitEvaluation(after time.Time) (status ruleStatus) {
 	return status
 }
 
+// comparedRules is a format string. Its arguments are two and three evaluation intervals.
 const comparedRules = `
 groups:
 - name: recording
@@ -172,7 +173,7 @@ groups:
   - {record: "out:conflict", expr: input > 0, labels: {instance: same}}
 - name: limited
   limit: 1
-  query_offset: 2s
+  query_offset: %[1]s
   rules:
   - {record: "out:limited", expr: input > 0}
   - {alert: Limited, expr: input > 0}
@@ -181,19 +182,19 @@ groups:
   - {alert: Immediate, expr: input > 0, labels: {severity: 'on-{{ $labels.instance }}', secret: x}}
   - alert: Held
     expr: input > 0
-    for: 3s
-    keep_firing_for: 2s
+    for: %[2]s
+    keep_firing_for: %[1]s
     annotations: {summary: '{{ $value | humanize }} in {{ $externalLabels.region }}, {{ query "count(input)" | first | value }} in all'}
   - {alert: Conflict, expr: input > 0, labels: {instance: same}}
   - {record: "out:firing", expr: 'count(ALERTS{alertname="Held", alertstate="firing"})'}
 `
 
-// ruleInput has one sample every 2 seconds. The two series overlap for a while, during which some rules fail.
-func ruleInput(start time.Time) (list []sent, end time.Time) {
+// ruleInput has one sample every two intervals. The two series overlap for a while, during which some rules fail.
+func ruleInput(start time.Time, interval time.Duration) (list []sent, end time.Time) {
 	for instance, values := range map[string][]float64{"a": {0, 1, 2, 3, 0, 0, 0, 0, 0}, "b": {0, 0, 0, 4, 5, 6, 0, 7, 7}} {
 		s := sent{labels: labels.FromStrings("__name__", "input", "instance", instance, "job", "j")}
 		for i, v := range values {
-			end = start.Add(time.Duration(2*i) * time.Second)
+			end = start.Add(time.Duration(2*i) * interval)
 			s.points = append(s.points, floatPoint(end.UnixMilli(), v))
 		}
 		list = append(list, s)
@@ -202,28 +203,33 @@ func ruleInput(start time.Time) (list []sent, end time.Time) {
 	return append(list, sent{labels: labels.FromStrings("__name__", "latency"), points: []point{{t: start.UnixMilli(), h: h}}}), end
 }
 
-// TestRulesLikePrometheus gives Prometheus and Herringbone the same configuration and samples.
+// TestRulesLikePrometheus gives Prometheus and Herringbone the same configuration and samples. On a busy
+// machine Prometheus misses evaluations, so the comparison is repeated with longer intervals.
 func TestRulesLikePrometheus(t *testing.T) {
+	t.Parallel()
 	integrationtest.Needs(t, "Prometheus and Alertmanager")
-	for attempt := 1; !compareRules(t); attempt++ {
-		if attempt == 3 {
-			t.Skip("the machine is too busy: Prometheus keeps missing evaluations")
+	for _, interval := range []time.Duration{time.Second, 2 * time.Second, 4 * time.Second} {
+		if compareRules(t, interval) {
+			return
 		}
+		t.Logf("Prometheus did not keep up with an evaluation interval of %v", interval)
 	}
+	t.Fatal("nothing was compared, because Prometheus missed evaluations at every interval")
 }
 
 // compareRules returns false if there is nothing to compare with, because Prometheus has missed an evaluation.
-func compareRules(t *testing.T) bool {
-	file, theirs, ours := tempRuleFile(t, comparedRules), startAlertmanager(t, 0), startAlertmanager(t, 2)
+func compareRules(t *testing.T, interval time.Duration) bool {
+	file := tempRuleFile(t, fmt.Sprintf(comparedRules, 2*interval, 3*interval))
+	theirs, ours := startAlertmanager(t, 0), startAlertmanager(t, 2)
 	config := func(a *alertmanager) string {
 		return fmt.Sprintf(`
-global: {evaluation_interval: 1s, rule_query_offset: 1s, external_labels: {region: eu}}
+global: {evaluation_interval: %s, rule_query_offset: %s, external_labels: {region: eu}}
 rule_files: [%q]
 alerting:
   alert_relabel_configs: [{action: labeldrop, regex: secret}]
   alertmanagers:
   - {scheme: https, timeout: 1m, tls_config: {insecure_skip_verify: true}, basic_auth: {username: u, password: hunter2}, static_configs: [{targets: [%q]}]}
-`, file, a.proxy.Listener.Addr())
+`, interval, interval, file, a.proxy.Listener.Addr())
 	}
 	prometheus, _ := newPrometheus(t, "prometheus", config(theirs), "--web.enable-remote-write-receiver")
 	n := newNode(t, config(ours))
@@ -236,19 +242,22 @@ alerting:
 			}
 			return nil
 		})
-		s.awaitEvaluation(time.Now().Add(time.Second)) // Prometheus writes ALERTS from its third evaluation.
+		s.awaitEvaluation(time.Now().Add(interval)) // Prometheus writes ALERTS from its third evaluation.
 	}
-	start := time.Now().Add(2 * time.Second)
-	input, end := ruleInput(start)
+	start := time.Now().Add(2 * interval)
+	input, end := ruleInput(start, interval)
 	prometheus.mustSend(protocolOne, input)
 	n.mustSend(protocolOne, input)
 	late := time.Now().After(start)
-	want, got := prometheus.awaitEvaluation(end.Add(5*time.Second)), n.awaitEvaluation(end.Add(5*time.Second))
+	want, got := prometheus.awaitEvaluation(end.Add(5*interval)), n.awaitEvaluation(end.Add(5*interval))
 	metrics, err := prometheus.get("/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for line := range strings.Lines(string(metrics)) {
 		late = late || strings.HasPrefix(line, "prometheus_rule_group_iterations_missed_total") && !strings.HasSuffix(line, " 0\n")
 	}
-	if err != nil || late {
+	if late {
 		return false
 	}
 	slices.SortFunc(got.Groups, func(a, b ruleGroupStatus) int { return strings.Compare(a.Name, b.Name) })
@@ -294,7 +303,7 @@ func compareRuleOutput(t *testing.T, prometheus, node *server, start, end time.T
 
 // TestRulesBackfill computes two chained rules over more than one request, with a query limit that forces smaller ones.
 func TestRulesBackfill(t *testing.T) {
-	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	t.Parallel()
 	n := newNode(t, "limits: {range_per_query: 10h}\n")
 	n.startReady()
 	start := daysAgo(3)
@@ -305,7 +314,9 @@ func TestRulesBackfill(t *testing.T) {
 	n.mustSend(protocolOne, []sent{s})
 	file := tempRuleFile(t, `groups: [{name: g, rules: [{record: first, expr: input < 1200}, {alert: A, expr: input}, {record: second, expr: first * 2}]}]`)
 	end := start.Add(1500 * time.Minute)
-	out, err := exec.Command(adapterBinary, "rules", "backfill", file, "--url="+n.url(""), "--start="+seconds(start), "--end="+seconds(end)).CombinedOutput()
+	backfill := exec.Command(adapterBinary, "rules", "backfill", file, "--url="+n.url(""), "--start="+seconds(start), "--end="+seconds(end))
+	backfill.Env = append(os.Environ(), "XDG_CACHE_HOME="+t.TempDir())
+	out, err := backfill.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "rules: 2, samples: 2402") {
 		t.Fatalf("%v: %s", err, out)
 	}
