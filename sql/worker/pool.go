@@ -495,7 +495,7 @@ func Default() Options {
 	return Options{
 		Children: 2, Queue: 64, Threads: 2,
 		MemoryBytes: 512 << 20, TempBytes: 2 << 30, CPUSeconds: 600,
-		KillAfter: time.Second, StartAfter: 10 * time.Second, MaxUses: 500,
+		KillAfter: time.Second, StartAfter: 30 * time.Second, MaxUses: 500,
 	}
 }
 
