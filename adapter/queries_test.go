@@ -78,7 +78,7 @@ func TestCancelQueries(t *testing.T) {
 // awaitAnswer asks until the answer has this part.
 func awaitAnswer(t *testing.T, p *process, path, part string) {
 	t.Helper()
-	for range 1000 {
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		if _, body := get(t, p.url+path); strings.Contains(body, part) {
 			return
 		}

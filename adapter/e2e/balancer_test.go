@@ -130,7 +130,7 @@ func (b *balanced) sendsTo(nodes int) { sendsTo(b.t, b.state, nodes, nodes) }
 
 func sendsTo(t *testing.T, state *server, writes, queries int) {
 	t.Helper()
-	await(t, "the balancer to see which nodes are ready", 30*time.Second, func() error {
+	await(t, "the balancer to see which nodes are ready", time.Minute, func() error {
 		got, err := state.get("/")
 		if want := fmt.Sprintf("%d,%d", writes, queries); err == nil && string(got) != want {
 			err = fmt.Errorf("%s instead of %s", got, want)
@@ -144,7 +144,7 @@ func (b *balanced) goesOn() {
 	b.t.Helper()
 	for i := range b.done {
 		before := b.done[i].Load()
-		await(b.t, "the clients to go on", 30*time.Second, func() error {
+		await(b.t, "the clients to go on", time.Minute, func() error {
 			if now := b.done[i].Load(); now < before+2 {
 				return fmt.Errorf("client %d had %d answers", i, now-before)
 			}

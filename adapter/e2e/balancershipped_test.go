@@ -146,7 +146,7 @@ func serveDNS(t *testing.T, hosts map[string][4]byte) {
 // awaitServers waits until the statistics page shows each "backend,server:status".
 func awaitServers(t *testing.T, stats *server, want ...string) {
 	t.Helper()
-	await(t, "HAProxy to see the state of the nodes", 30*time.Second, func() error {
+	await(t, "HAProxy to see the state of the nodes", time.Minute, func() error {
 		page, err := stats.get("/;csv")
 		if err != nil {
 			return err

@@ -211,7 +211,7 @@ func TestBalancerAsksSeparately(t *testing.T) {
 	m.refuse("queries", m.nodes[2])
 	m.refuse("writes", m.nodes[:2]...)
 	for _, path := range []string{"/api/v1/query", "/api/v1/write"} {
-		await(t, path+" to be answered by all", 30*time.Second, func() error {
+		await(t, path+" to be answered by all", time.Minute, func() error {
 			if got := who(path); len(got) != len(m.nodes) {
 				return fmt.Errorf("it is by %v", got)
 			}
@@ -229,6 +229,7 @@ func TestBalancerAsksSeparately(t *testing.T) {
 // TestBalancerBounds: the balancer waits longer than the longest query and statement take, and its
 // buffers have a bound.
 func TestBalancerBounds(t *testing.T) {
+	t.Parallel()
 	text := balancerConfig(t)
 	value := func(pattern string) string {
 		m := regexp.MustCompile(`(?ms)` + pattern + ` (\S+)`).FindStringSubmatch(text)

@@ -12,6 +12,7 @@ import (
 
 // The program's answers are right, and its figures are there.
 func TestBenchCardinality(t *testing.T) {
+	t.Parallel()
 	results := filepath.Join(t.TempDir(), "results.json")
 	out, err := benchCommand(t, "cardinality", "--series=5000", "--scrapes=4", "--churn=0.1", "--rounds=1",
 		"--prometheus=none-of-that-name", "--victoria-metrics=none-of-that-name", "--json="+results).CombinedOutput()

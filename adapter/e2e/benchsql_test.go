@@ -11,6 +11,7 @@ import (
 // TestBenchSQL runs herringbone bench sql at a small size: it writes, asks, and fails
 // by itself if an answer is not DuckDB's. The times are not judged.
 func TestBenchSQL(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	first := benchSQL(t, dir, "--rows=600000", "--series=100", "--days=2", "--year-series=6", "--year-days=45", "--only=")
 	if first.Written.Reused || first.Written.Rows < 599_000 || first.Written.Files < 40 {

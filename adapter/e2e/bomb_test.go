@@ -74,6 +74,7 @@ remote_write: {max_body: 8MiB, max_decoded_body: 8MiB, max_bytes_in_flight: 40Mi
 // TestBombs: bodies that are large, or declare that they are, are refused and cost no
 // memory, also when many come at once.
 func TestBombs(t *testing.T) {
+	t.Parallel()
 	n := newNode(t, bombConfig)
 	n.startReady()
 	for _, s := range shots() {

@@ -118,6 +118,7 @@ func (n *runningNode) wantReceipt(id, state string, hidden, purged int) {
 
 // TestAdminIsOff: without --web.enable-admin-api nothing deletes.
 func TestAdminIsOff(t *testing.T) {
+	t.Parallel()
 	n := newNode(t, calmConfig)
 	for i, a := range n.args {
 		if a == "--web.enable-admin-api" {

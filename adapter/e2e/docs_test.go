@@ -127,6 +127,7 @@ var exceptions = []struct {
 // TestDocuments runs every command, configuration and SQL statement that README
 // and docs show.
 func TestDocuments(t *testing.T) {
+	t.Parallel()
 	integrationtest.Needs(t, "curl and the other programs that the manual uses")
 	blocks := docBlocks(t)
 	h := newHandbook(t)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"herringbone/storage/fsys/fsystest"
+	"herringbone/storage/integrationtest"
 )
 
 // worn is a node that goes on being used while something is used up.
@@ -108,6 +109,7 @@ func newWorn(n *runningNode) *worn {
 // On a full disk writes and flushes are refused with the cause, queries answer, also
 // after the node was killed there, and with space everything goes on without a restart.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	fsystest.SmallDisk(t, 64<<20, func(dir string) {
 		n := newNode(t, "storage: {memory_per_generation: 1MiB}\n"+calmConfig)
 		n.dir = filepath.Join(dir, "data")
@@ -148,6 +150,7 @@ func TestFullDisk(t *testing.T) {
 // Without a descriptor left, whoever needs one is refused with the cause. With some
 // again everything works, and no more are in use than before.
 func TestNoDescriptorIsLeft(t *testing.T) {
+	t.Parallel()
 	n := newNode(t, calmConfig)
 	n.client.Transport.(*http.Transport).MaxConnsPerHost = 1 // It stays open: no other would be accepted.
 	w := newWorn(n)
@@ -183,6 +186,8 @@ func TestNoDescriptorIsLeft(t *testing.T) {
 // else goes on, and answers again when there can be some. Threads count as processes:
 // the node has made those that it needs before.
 func TestNoProcessIsLeft(t *testing.T) {
+	t.Parallel()
+	integrationtest.NeedsRoot(t, "run the node as a user who has no other processes")
 	n := newNode(t, calmConfig)
 	as := n.asSomebody()
 	w := newWorn(n)
@@ -246,12 +251,9 @@ func (n *runningNode) limit(name string, most int, as ...string) (restore func()
 	}
 }
 
-// asSomebody lets a node run as a user of its own if the test is root, whom the limit
-// of processes does not hold. It returns the beginning of a command of that user's.
+// asSomebody lets a node run as a user of its own, because the limit of processes does not
+// apply to root. It returns the beginning of a command of that user's.
 func (n *runningNode) asSomebody() (as []string) {
-	if os.Geteuid() != 0 {
-		return nil
-	}
 	const somebody = 61_234
 	for dir := filepath.Dir(n.dir); dir != os.TempDir() && dir != "/"; dir = filepath.Dir(dir) {
 		if err := os.Chmod(dir, 0o755); err != nil {

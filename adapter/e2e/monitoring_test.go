@@ -82,6 +82,7 @@ func alertRules(t *testing.T) (rules []struct{ Alert, Record, Expr string }) {
 
 // TestRunbook: every alert has its heading, and every heading its alert.
 func TestRunbook(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("../../docs/runbook.md")
 	if err != nil {
 		t.Fatal(err)
@@ -114,6 +115,7 @@ func promtool(t *testing.T, stdin []byte, args ...string) {
 }
 
 func TestRules(t *testing.T) {
+	t.Parallel()
 	promtool(t, nil, "check", "rules", monitoring+"rules.yml")
 	promtool(t, nil, "test", "rules", monitoring+"rules_test.yml")
 }
@@ -121,6 +123,7 @@ func TestRules(t *testing.T) {
 // TestMonitoring: on a node under load every query of the dashboards has an answer, and
 // every metric of the rules exists. (TestDocuments looks at those of the runbook.)
 func TestMonitoring(t *testing.T) {
+	t.Parallel()
 	h := newHandbook(t)
 	stop := make(chan struct{})
 	loaded := make(chan error, 1)

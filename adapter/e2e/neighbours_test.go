@@ -53,6 +53,7 @@ func (n *runningNode) deleteHost(host string) error {
 // answer, which says so, also one that is put together from earlier ones. When that node has flushed,
 // the answer is whole.
 func TestAnswersNameNodesWithUnflushedSamples(t *testing.T) {
+	t.Parallel()
 	nodes := neighbours(t, "a", "b")
 	a, b := nodes[0], nodes[1]
 	from := time.Now().Add(-time.Hour).Truncate(time.Minute)
@@ -112,6 +113,7 @@ func TestAnswersNameNodesWithUnflushedSamples(t *testing.T) {
 // TestDeletesReachNodesThatShareTheCatalog: what only another node has in memory is deleted, also if
 // that node is killed afterwards or has only just been, and what it takes after the delete stays.
 func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
+	t.Parallel()
 	nodes := neighbours(t, "a", "b")
 	a, b := nodes[0], nodes[1]
 	at := time.Now().Add(-time.Hour).Truncate(time.Minute)

@@ -101,6 +101,7 @@ func (o *outageTest) wantAway(path string) {
 // meanwhile. It starts without it, takes writes until the log is full, and goes on by itself
 // when the server is back. OUTAGE is how many seconds that takes at least.
 func TestOutageOfPostgres(t *testing.T) {
+	t.Parallel()
 	o := newOutageTest(t)
 	stopped := time.Now()
 	o.loadUntil(func() {
@@ -133,8 +134,7 @@ func TestOutageOfPostgres(t *testing.T) {
 // the replicas. It waits for that and does not end.
 func TestClusterStartsWhileTheCatalogIsBusy(t *testing.T) {
 	t.Parallel()
-	database := storagetest.StartPostgres(t)
-	url := database.Database()
+	url := storagetest.Database(t)
 	first := newNode(t, onPostgres(url, "a")) // It makes the tables.
 	first.startReady()
 	first.process.stop()
@@ -172,6 +172,7 @@ func TestClusterStartsWhileTheCatalogIsBusy(t *testing.T) {
 // TestPostgresWithoutConnections: the catalog's server is killed under load, and when it is
 // back others have all its connections for a while.
 func TestPostgresWithoutConnections(t *testing.T) {
+	t.Parallel()
 	const connections = 10
 	o := newOutageTest(t, fmt.Sprint("max_connections=", connections))
 	o.loadUntil(func() {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -47,6 +48,7 @@ func start(t testing.TB, name, binary string, args ...string) *process {
 	}()
 	t.Cleanup(func() {
 		p.kill()
+		p.checkRaces()
 		if t.Failed() {
 			t.Logf("log of %s (pid %d):\n%s", name, p.pid(), p.tail(80))
 		}
@@ -125,6 +127,18 @@ func (p *process) ended() bool {
 		return true
 	default:
 		return false
+	}
+}
+
+// checkRaces fails the test if the race detector has reported anything. The exit code would not
+// show that for a process that was killed.
+func (p *process) checkRaces() {
+	text, err := os.ReadFile(p.log)
+	if err != nil {
+		p.t.Errorf("read the log of %s: %v", p.name, err)
+	}
+	if at := bytes.Index(text, []byte("WARNING: DATA RACE")); at >= 0 {
+		p.t.Errorf("%s:\n%.16000s", p.name, text[at:])
 	}
 }
 

@@ -23,6 +23,7 @@ type twins struct {
 // TestPrometheus: whatever a real Prometheus holds, the node returns identically:
 // from memory, from files, after a restart, after kill -9.
 func TestPrometheus(t *testing.T) {
+	t.Parallel()
 	if _, err := findPrometheus(); err != nil {
 		t.Fatal(err)
 	}
@@ -269,7 +270,7 @@ func (w *twins) noteMetadata() {
 // apart, so it may be a little behind.
 func (w *twins) compareMetadata() {
 	w.t.Helper()
-	await(w.t, "metadata", 30*time.Second, func() error {
+	await(w.t, "metadata", time.Minute, func() error {
 		got, err := w.node.metadata()
 		if err != nil {
 			return err

@@ -46,7 +46,7 @@ func newReplicasTest(t *testing.T, replicas, size int) *replicasTest {
 func prepareReplicas(t *testing.T, replicas, size int) *replicasTest {
 	seed := seed.For(t)
 	r := &replicasTest{crashTest: crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), cohorts: []string{foreverCohort}}}
-	databases, s3 := storagetest.StartPostgres(t), storagetest.StartS3(t)
+	databases, s3 := storagetest.SharedPostgres(t), storagetest.StartS3(t)
 	objects := s3.URL
 	r.snapshots = filepath.Join(s3.Root, storagetest.S3Bucket, "replicas", "_catalog")
 	url := databases.Database()
@@ -87,7 +87,7 @@ func prepareReplicas(t *testing.T, replicas, size int) *replicasTest {
 func (r *replicasTest) whole() {
 	r.t.Helper()
 	for _, n := range r.nodes {
-		await(r.t, "all nodes to reach each other", 30*time.Second, func() error {
+		await(r.t, "all nodes to reach each other", time.Minute, func() error {
 			text, err := n.get("/api/v1/status/nodes")
 			if reached := strings.Count(string(text), `"replica":true`); err == nil && reached < r.replicas-1 {
 				err = fmt.Errorf("it reaches %d others: %s", reached, text)
@@ -149,7 +149,7 @@ func TestReplicasCrash(t *testing.T) {
 		began := time.Now()
 		if len(killed) == 1 {
 			r.node = r.nodes[order[1]]
-			await(t, "an answer of the others", 10*time.Second, func() error { _, err := r.node.get("/-/ready"); return err })
+			await(t, "an answer of the others", time.Minute, func() error { _, err := r.node.get("/-/ready"); return err })
 			r.verify(cohort, whole)
 			r.node = r.reader
 			r.verify(cohort, whole)
@@ -186,7 +186,7 @@ func TestReplicasCrash(t *testing.T) {
 		n.process.kill()
 	}
 	const question = "/api/v1/query?query=count(%7B__name__%3D~%22.%2B%22%7D)"
-	await(t, "a refusal", 30*time.Second, func() error {
+	await(t, "a refusal", time.Minute, func() error {
 		if text, err := r.node.get(question); err == nil {
 			return fmt.Errorf("one of three answers %s", text)
 		}
@@ -241,7 +241,7 @@ func TestShards(t *testing.T) {
 			spread(count)
 			<-paused
 			if count == 2 {
-				await(t, "series on the second shard", 30*time.Second, func() error {
+				await(t, "series on the second shard", time.Minute, func() error {
 					known, err := all[3].metricValue("herringbone_storage_known_series")
 					if err == nil && known == 0 {
 						err = errors.New("it has none")

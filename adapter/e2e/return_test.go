@@ -16,6 +16,7 @@ import (
 // forgotten while it lives, and one loses its disk. Each has its place again by itself, or another one
 // if that was given away, and no write and no query fails.
 func TestReturn(t *testing.T) {
+	t.Parallel()
 	r := newReplicasTest(t, 3, 4)
 	all := r.nodes
 	r.nodes = all[:3]
@@ -66,7 +67,7 @@ func TestReturn(t *testing.T) {
 	}
 	all[3].startReady()
 	signal(syscall.SIGCONT)
-	await(t, "notice that another node has its place", 30*time.Second, func() error {
+	await(t, "notice that another node has its place", time.Minute, func() error {
 		if !all[2].process.ended() {
 			return errors.New("it goes on")
 		}

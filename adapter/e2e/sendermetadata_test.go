@@ -10,6 +10,7 @@ import (
 // TestMetadataBesideTwo: Prometheus 3.15 sends no types and help texts by remote-write 2.0, so the
 // documents have a second entry, by 1.0, that sends nothing else.
 func TestMetadataBesideTwo(t *testing.T) {
+	t.Parallel()
 	n := newNode(t, "")
 	n.startReady()
 	p, config := newPrometheus(t, "prometheus", "")

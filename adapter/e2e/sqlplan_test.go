@@ -106,6 +106,7 @@ func TestSQLPlans(t *testing.T) {
 
 // TestSQLLimits: each limit has its own error, and the next query answers.
 func TestSQLLimits(t *testing.T) {
+	t.Parallel()
 	n := newNode(t, "sql: { max_concurrency: 1, max_queue: 1, max_rows: 1000, max_bytes: 1MiB, max_memory: 64MiB, max_temp: 0B, max_timeout: 1m }\n")
 	n.startReady()
 	slow := "SELECT sum(a.range * b.range) FROM range(1000000) a, range(1000000) b"

@@ -148,8 +148,8 @@ func (d *sqlData) checkClientThatHangsUp() {
 			return err
 		}
 	}
-	await(d.t, "the query to run", 10*time.Second, running(1))
+	await(d.t, "the query to run", time.Minute, running(1))
 	cancel()
 	<-ended
-	await(d.t, "the query to end", 10*time.Second, running(0))
+	await(d.t, "the query to end", time.Minute, running(0))
 }

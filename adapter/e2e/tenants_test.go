@@ -58,7 +58,7 @@ func TestTenants(t *testing.T) {
 		}
 		return answer.StatusCode, string(text)
 	}
-	await(t, "the first token to be taken", 10*time.Second, func() error {
+	await(t, "the first token to be taken", time.Minute, func() error {
 		if status, text := ask(one, first, "/metrics"); status != http.StatusOK {
 			return fmt.Errorf("status %d: %s", status, text)
 		}
@@ -100,7 +100,7 @@ remote_write: [{url: %q, authorization: {credentials: %s}, queue_config: {batch_
 	if status, text := ask(one, writer, query); status != http.StatusForbidden {
 		t.Errorf("a token that may only write reads: %d %s", status, text)
 	}
-	await(t, "the other node to take the token", 10*time.Second, func() error {
+	await(t, "the other node to take the token", time.Minute, func() error {
 		if status, text := ask(two, reader, query); status != http.StatusOK {
 			return fmt.Errorf("status %d: %s", status, text)
 		}
@@ -111,7 +111,7 @@ remote_write: [{url: %q, authorization: {credentials: %s}, queue_config: {batch_
 			at("token", "revoke", id)
 		}
 	}
-	await(t, "the other node to refuse the token", 10*time.Second, func() error {
+	await(t, "the other node to refuse the token", time.Minute, func() error {
 		if status, text := ask(two, reader, query); status != http.StatusUnauthorized {
 			return fmt.Errorf("status %d: %s", status, text)
 		}
