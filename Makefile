@@ -58,21 +58,21 @@ INTEGRATIONENV := $(TESTENV) HERRINGBONE_INTEGRATION=1 HERRINGBONE_LDFLAGS='$(ST
 GOLANGCI_VERSION := v2.15.0
 GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
 
+# Prints the results of tests, and records them in REPORT.
+GOTESTSUM_VERSION := v1.13.0
+GOTESTSUM         := $(CACHE)/gotestsum-$(GOTESTSUM_VERSION)
+
 # Example: make test PKG=./storage/wal TESTFLAGS='-run TestReplay -v'
 PKG       ?= ./...
-RACE_PKG  ?= ./storage/... ./ring/... ./remote/...
 TESTFLAGS ?=
-GOTEST     = $(GO) test -tags '$(tags)' -vet=off -timeout 60m $(if $(SEED),-count=1) $(TESTFLAGS)
+REPORT    ?=
 
-# Runs the tests of PKG in the given environment. Go's test cache cannot see the binary that the
-# end-to-end tests build, so they always run.
-define run_tests
-	@packages=$$($(GO) list -tags '$(tags)' $(PKG)) || exit 1; status=0; \
-	others=$$(echo "$$packages" | grep -v /adapter/e2e$$); \
-	[ -z "$$others" ] || $(1) $(GOTEST) $$others || status=1; \
-	[ "$$others" = "$$packages" ] || CYCLES=$(CYCLES) $(1) $(GOTEST) -count=1 ./adapter/e2e || status=1; \
-	exit $$status
-endef
+# Many tests wait for servers, so more of them run at once than there are cores. Results are never
+# cached, because Go cannot see the binary that the end-to-end tests build.
+CORES    := $(shell nproc)
+PARALLEL ?= $(shell echo $$(($(CORES) + 6)))
+RUNNER    = $(if $(REPORT),$(GOTESTSUM) --format=pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile='$(REPORT)' --,$(GO) test)
+GOTEST    = $(RUNNER) -tags '$(tags)' -vet=off -count=1 -timeout 60m -p $(shell echo $$(($(CORES) + 2))) -parallel $(PARALLEL) $(TESTFLAGS)
 
 # Inputs per fuzz target, and cycles of the crash test. make long uses more.
 FUZZTIME ?= 10000x
@@ -157,7 +157,7 @@ compiler-%:
 
 # Regenerates the reference pages and deploy/herringbone.yml from the code.
 docs:
-	UPDATE_DOCS=1 $(GOTEST) -count=1 -run 'Reference|TestAnnotatedDefaults' ./adapter ./adapter/config ./adapter/node
+	UPDATE_DOCS=1 $(GOTEST) -run 'Reference|TestAnnotatedDefaults' ./adapter ./adapter/config ./adapter/node
 
 # The manifests for kubectl, which the chart makes. Their configuration is in files of its own.
 MANIFESTS ?= deploy/kubernetes
@@ -178,14 +178,13 @@ adapter/page/node_modules/.package-lock.json: adapter/page/package-lock.json
 
 # Unit tests, and end-to-end tests with the real binary and a real Prometheus. Needs no root and installs nothing system-wide.
 test unit: prometheus promtool
-	$(call run_tests,$(TESTENV))
+	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) $(PKG)
 	@echo "Tests that need PostgreSQL, an object store, a browser or root were skipped. Run them with make test-integration."
 
-# Every test, including those that make test skips. Packages without such tests reuse the cached result of make test.
+# Every test, including those that make test skips, except those of make long.
 test-integration: export PATH := $(PATH):/usr/sbin:/sbin
 test-integration: integration-tools
-	$(call run_tests,$(INTEGRATIONENV))
-	@echo "TestUpgrade and TestArm64 were skipped. Run them with make long."
+	CYCLES=$(CYCLES) $(INTEGRATIONENV) $(GOTEST) $(PKG)
 
 integration-tools: integration-packages prometheus promtool versitygw gcs helm azurite
 
@@ -212,8 +211,8 @@ JDBC                 ?= /usr/share/java/postgresql.jar
 test-interop: $(INTEROP_PYTHON)/requirements.txt versitygw
 	@.ci/require psql=postgresql-client javac=default-jdk-headless
 	@[ -e $(JDBC) ] || { apt-get update -qq && apt-get install -y -qq --no-install-recommends libpostgresql-jdbc-java; }
-	$(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) HERRINGBONE_INTEGRATION=1 HERRINGBONE_VERSITYGW=$(VERSITYGW) \
-		$(GOTEST) -count=1 -run '^TestInterop' ./adapter/e2e
+	LONG=1 $(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) HERRINGBONE_INTEGRATION=1 HERRINGBONE_VERSITYGW=$(VERSITYGW) \
+		$(GOTEST) -run '^TestInterop' ./adapter/e2e
 
 # Spark and our own SQL on ICEBERG_ROWS rows, 200 million by default.
 bench-iceberg: $(INTEROP_PYTHON)/requirements.txt
@@ -246,7 +245,7 @@ fuzz:
 
 # Kills a node at random moments, CYCLES times, and checks that no acknowledged sample is lost. make test includes it.
 crash: prometheus
-	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) -count=1 -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
+	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
 
 # For a nightly run or before a release: fresh seeds, long random histories, fuzzing, a rolling upgrade and arm64 packages.
 long: export SEED ?= random
@@ -254,8 +253,8 @@ long: integration-tools emulator
 	$(MAKE) test-integration race
 	$(MAKE) fuzz FUZZTIME=1000000x
 	$(MAKE) crash CYCLES=300
-	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 RULE_TAKEOVERS=20 $(INTEGRATIONENV) $(GOTEST) -count=1 -timeout 24h -run '^Test(Metamorphic.*|Network|RulesTakeover)$$' ./adapter/e2e
-	LONG=1 $(INTEGRATIONENV) $(GOTEST) -count=1 -v -timeout 3h -run '^Test(Upgrade|Arm64)$$' ./adapter/e2e
+	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 RULE_TAKEOVERS=20 $(INTEGRATIONENV) $(GOTEST) -timeout 24h -run '^Test(Metamorphic.*|Network|RulesTakeover)$$' ./adapter/e2e
+	LONG=1 $(INTEGRATIONENV) $(GOTEST) -v -timeout 3h -run '^Test(Upgrade|Arm64)$$' ./adapter/e2e
 
 # Side by side with VictoriaMetrics on real data (bench), and with Prometheus too on synthetic data (bench-synthetic).
 BENCHFLAGS ?=
@@ -291,6 +290,13 @@ $(GOLANGCI):
 	@mkdir -p $(CACHE)
 	GOBIN=$@.new $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 	mv $@.new/golangci-lint $@ && rmdir $@.new
+
+gotestsum: $(GOTESTSUM)
+
+$(GOTESTSUM):
+	@mkdir -p $(CACHE)
+	GOBIN=$@.new $(GO) install gotest.tools/gotestsum@$(GOTESTSUM_VERSION)
+	mv $@.new/gotestsum $@ && rmdir $@.new
 
 # Type-checks the web UI.
 types: adapter/page/node_modules/.package-lock.json
