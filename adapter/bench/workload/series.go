@@ -8,6 +8,7 @@
 // connections and encodes them as remote-write 1.0 or 2.0, on the fly or before the
 // clock starts; a connection takes its requests from a Feed in the order of time.
 // SQLLoad is the load of the SQL benchmark: days of many series and a year of few.
+// Cluster is the load of the Kubernetes benchmark: pods that come and go.
 //
 // Nothing here reads a clock or opens a connection.
 package workload
