@@ -39,8 +39,8 @@ func cardinality(ctx context.Context, o cardinalityOptions, out io.Writer) error
 	var results []cardinalityResult
 	var errs []error
 	for _, p := range peers {
-		if p.Name == victoriaServer { // By default, it would reject the queries or evaluate them at an earlier time.
-			p.Args = append(p.Args, "-search.maxUniqueTimeseries=20000000", "-search.maxSeries=20000000", "-search.maxTagValues=20000000", "-search.latencyOffset=0s")
+		if p.Name == victoriaServer {
+			p.Args = append(p.Args, victoriaLimits...)
 		}
 		r := cardinalityResult{Target: p.Name}
 		if err := workload.WithServer(ctx, p, func(s *workload.Server) error { return o.measure(ctx, s, &r) }); err != nil {

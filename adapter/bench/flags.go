@@ -4,8 +4,8 @@
 // starts it.
 //
 // A workload.Load describes the samples. The write and query commands use servers that are already running. The compare,
-// cardinality and fleet commands start the servers that serverOptions selects. The beside, sql and unflushed commands start
-// one node, and package simulate runs weeks in minutes.
+// cardinality, fleet and kubernetes commands start the servers that serverOptions selects. The beside, sql and unflushed
+// commands start one node, and package simulate runs weeks in minutes.
 //
 // Package workload generates the samples, starts the servers, sends requests and measures their cost.
 //
@@ -34,6 +34,7 @@ func register(app *kingpin.Application) map[string]func(ctx context.Context) err
 	commands := simulate.Commands(app)
 	for _, add := range []func(*kingpin.Application) (*kingpin.CmdClause, func(context.Context) error){
 		writeCommand, queryCommand, compareCommand, sqlCommand, besideCommand, cardinalityCommand, unflushedCommand, recordCommand, fleetCommand,
+		kubernetesHistoryCommand, kubernetesSteadyCommand,
 	} {
 		clause, run := add(app)
 		commands[clause.FullCommand()] = run

@@ -15,11 +15,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
-	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/bench/workload"
 	"herringbone/storage/series"
@@ -49,19 +47,11 @@ func fleetCommand(app *kingpin.Application) (*kingpin.CmdClause, func(context.Co
 	return c, func(ctx context.Context) error { return runFleet(ctx, o, os.Stdout) }
 }
 
-// fleetRow is one measurement of all servers.
-type fleetRow struct {
-	Name   string             `json:"name"`
-	Values map[string]float64 `json:"values"`           // By server.
-	Target float64            `json:"target,omitempty"` // The highest ratio to VictoriaMetrics that the project aims for.
-}
-
 type fleetRun struct {
 	fleetOptions
+	serverTable
 	recording  *workload.Recording
 	client     *http.Client
-	servers    []*workload.Server
-	rows       []fleetRow
 	out        io.Writer
 	mismatches []error // They fail the run after the table is printed.
 }
@@ -92,18 +82,6 @@ func runFleet(ctx context.Context, o fleetOptions, out io.Writer) (err error) {
 	return errors.Join(append(r.mismatches, err, workload.WriteJSON(o.JSON, r.rows))...)
 }
 
-// addRow adds a row with one value for each server.
-func (r *fleetRun) addRow(name string, target float64, value func(i int, s *workload.Server) (float64, error)) (err error) {
-	row := fleetRow{Name: name, Values: map[string]float64{}, Target: target}
-	for i, s := range r.servers {
-		if row.Values[s.Peer.Name], err = value(i, s); err != nil {
-			return fmt.Errorf("%s: %s: %w", name, s.Peer.Name, err)
-		}
-	}
-	r.rows = append(r.rows, row)
-	return nil
-}
-
 // storeRecording measures the disk usage of the recording itself.
 func (r *fleetRun) storeRecording(ctx context.Context) error {
 	text, err := os.ReadFile(r.Recording)
@@ -121,21 +99,6 @@ func (r *fleetRun) storeRecording(ctx context.Context) error {
 	return r.addDiskUse(ctx, "Bytes per sample, recording", 1.5, int64(r.recording.Samples))
 }
 
-// addDiskUse waits until each server has finished flushing and merging, and measures its live files with samples and
-// indexes. The directories also hold files that compaction has replaced, so the sizes come from the servers' metrics.
-func (r *fleetRun) addDiskUse(ctx context.Context, name string, target float64, samples int64) error {
-	return r.addRow(name, target, func(_ int, s *workload.Server) (float64, error) {
-		if err := s.WaitIdle(ctx); err != nil {
-			return 0, err
-		}
-		size, err := s.Metric(ctx, s.Peer.Size...)
-		if err == nil && size == 0 {
-			err = fmt.Errorf("the metrics %v are missing or 0", s.Peer.Size)
-		}
-		return size / float64(samples), err
-	})
-}
-
 func (r *fleetRun) loadAndQuery(ctx context.Context) error {
 	w := defaultWriteOptions()
 	w.Load = workload.Load{Series: r.Hosts * r.recording.SeriesPerHost(), Duration: r.Duration, Step: r.recording.Interval, Seed: 1, Recording: r.recording}
@@ -151,19 +114,11 @@ func (r *fleetRun) loadAndQuery(ctx context.Context) error {
 		return err
 	}
 	// CPU time counts from startup until now, so that it includes every merge that contributed to the sizes.
-	cpu := func(_ int, s *workload.Server) (float64, error) {
-		d, err := workload.CPUTime(s.PID())
-		return d.Seconds(), err
-	}
-	peak := func(_ int, s *workload.Server) (float64, error) {
-		m, err := workload.ReadMemory(s.PID())
-		return float64(m.Peak) / 1e6, err
-	}
 	return errors.Join(
-		r.addRow(fmt.Sprintf("Ingest CPU, %d hosts × %d series × %v (s)", r.Hosts, r.recording.SeriesPerHost(), r.Duration), 0.4, cpu),
-		r.addRow("Peak memory after ingest (MB)", 1, peak),
+		r.addRow(fmt.Sprintf("Ingest CPU, %d hosts × %d series × %v (s)", r.Hosts, r.recording.SeriesPerHost(), r.Duration), 0.4, cpuSeconds),
+		r.addRow("Peak memory after ingest (MB)", 1, peakMegabytes),
 		r.query(ctx, w.Load.End()),
-		r.addRow("Peak memory after the queries (MB)", 1.3, peak),
+		r.addRow("Peak memory after the queries (MB)", 1.3, peakMegabytes),
 		checkStored(ctx, r.servers, w.Load, r.out),
 	)
 }
@@ -192,9 +147,6 @@ func (r *fleetRun) query(ctx context.Context, end time.Time) error {
 		return queries
 	})
 }
-
-// dashboardConnections is the number of connections that a browser opens to one server.
-const dashboardConnections = 6
 
 // addQueries adds the mean CPU time of a round of queries. A median would omit garbage collections and cache misses that
 // occur in few rounds. The servers take turns, and round 0 is not timed.
@@ -228,20 +180,7 @@ func (r *fleetRun) addQueries(ctx context.Context, name string, target float64, 
 
 // send adds the cost of the queries to c and returns the number of series in each result.
 func (r *fleetRun) send(ctx context.Context, s *workload.Server, queries []question, c *workload.Cost) ([]int, error) {
-	bodies := make([][]byte, len(queries))
-	err := c.Measure(workload.CPUTime, s.PID(), func() error {
-		g, ctx := errgroup.WithContext(ctx)
-		g.SetLimit(dashboardConnections)
-		for i, q := range queries {
-			g.Go(func() (err error) {
-				if bodies[i], err = workload.Get(ctx, r.client, q.address(s.Base)); err != nil {
-					return fmt.Errorf("%s: %w", q.params.Get("query"), err)
-				}
-				return nil
-			})
-		}
-		return g.Wait()
-	})
+	bodies, err := sendQueries(ctx, r.client, s, queries, c)
 	counts := make([]int, len(queries))
 	for i, body := range bodies {
 		counts[i] = countSeries(body)
@@ -283,25 +222,4 @@ func compareSeriesCounts(queries []question, counts map[string][]int, tolerance 
 		}
 	}
 	return err
-}
-
-func (r *fleetRun) print(out io.Writer) {
-	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprint(t, "\nWorkload")
-	for _, s := range slices.Backward(r.servers) {
-		fmt.Fprint(t, "\t", s.Peer.Name)
-	}
-	fmt.Fprintln(t, "\therringbone / victoria-metrics\ttarget")
-	for _, row := range r.rows {
-		fmt.Fprint(t, row.Name)
-		for _, s := range slices.Backward(r.servers) {
-			fmt.Fprintf(t, "\t%.4g", row.Values[s.Peer.Name])
-		}
-		ratio, verdict := workload.Ratio(row.Values["herringbone"], row.Values["victoria-metrics"]), ""
-		if row.Target > 0 && ratio > row.Target {
-			verdict = " (missed)"
-		}
-		fmt.Fprintf(t, "\t%s\t%s%s\n", known("%.2f", ratio), known("%.2f", row.Target), verdict)
-	}
-	_ = t.Flush()
 }

@@ -341,6 +341,11 @@ func (q question) address(base string) string {
 	return strings.TrimSuffix(base, "/") + q.path + "?" + q.params.Encode()
 }
 
+// String describes the request for an error message.
+func (q question) String() string {
+	return cmp.Or(q.params.Get("query"), strings.TrimSpace(q.path+" "+q.params.Get("match[]")))
+}
+
 func instantQuery(query string, at time.Time) question {
 	return question{path: "/api/v1/query", params: url.Values{"query": {query}, "time": {workload.UnixSeconds(at)}}}
 }
@@ -448,6 +453,9 @@ func parseList(text []byte) (answer, error) {
 		default:
 			return nil, fmt.Errorf("parse list: %.100s is neither a string nor a label set", item)
 		}
+	}
+	if len(a) != len(items) {
+		return nil, fmt.Errorf("parse list: %d of %d items are duplicates", len(items)-len(a), len(items))
 	}
 	return a, nil
 }

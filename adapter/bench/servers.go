@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/bench/workload"
 )
@@ -23,9 +24,14 @@ type serverOptions struct {
 	Baseline                    string // Skipped if empty.
 	Adapter                     string
 	Iceberg                     bool // Adds a second Adapter, with Iceberg enabled.
+
+	configure func(*workload.Peer) // If set, it changes the settings of each server.
 }
 
-const icebergServer, victoriaServer = "iceberg", "victoria-metrics"
+const baselineServer, icebergServer, victoriaServer = "baseline", "iceberg", "victoria-metrics"
+
+// victoriaLimits keep VictoriaMetrics from rejecting queries over many series, and from evaluating queries at an earlier time.
+var victoriaLimits = []string{"-search.maxUniqueTimeseries=20000000", "-search.maxSeries=20000000", "-search.maxTagValues=20000000", "-search.latencyOffset=0s"}
 
 func (o *serverOptions) flags(c *kingpin.CmdClause, prometheus bool) {
 	if prometheus {
@@ -47,7 +53,7 @@ func (o serverOptions) peers(out io.Writer) (peers []workload.Peer, err error) {
 	}
 	if o.Baseline != "" {
 		p := workload.Herringbone(o.Baseline, "")
-		p.Name = "baseline"
+		p.Name = baselineServer
 		peers = append(peers, p)
 	}
 	if o.Iceberg {
@@ -56,9 +62,12 @@ func (o serverOptions) peers(out io.Writer) (peers []workload.Peer, err error) {
 		peers = append(peers, p)
 	}
 	peers = append(peers, workload.Herringbone(o.Adapter, ""))
-	for _, p := range peers {
+	for i, p := range peers {
 		if _, err := exec.LookPath(p.Binary); err != nil {
 			return nil, fmt.Errorf("start %s: %s %w", p.Name, p.Binary, workload.ErrAbsent)
+		}
+		if o.configure != nil {
+			o.configure(&peers[i])
 		}
 	}
 	return peers, nil
@@ -88,13 +97,43 @@ func (o serverOptions) withServers(ctx context.Context, parent string, keep bool
 	})
 }
 
+// dashboardConnections is the number of connections that a browser opens to one server.
+const dashboardConnections = 6
+
+// sendQueries sends queries concurrently, as a dashboard does. It adds their cost to c and returns the responses.
+func sendQueries(ctx context.Context, client *http.Client, s *workload.Server, queries []question, c *workload.Cost) ([][]byte, error) {
+	bodies := make([][]byte, len(queries))
+	return bodies, c.Measure(workload.CPUTime, s.PID(), func() error {
+		g, ctx := errgroup.WithContext(ctx)
+		g.SetLimit(dashboardConnections)
+		for i, q := range queries {
+			g.Go(func() (err error) {
+				if bodies[i], err = workload.Get(ctx, client, q.address(s.Base)); err != nil {
+					return fmt.Errorf("%v: %w", q, err)
+				}
+				return nil
+			})
+		}
+		return g.Wait()
+	})
+}
+
 // checkStored returns an error unless every server has as many samples as the load. It reads all samples, so call it
 // after the measurements.
-func checkStored(ctx context.Context, servers []*workload.Server, l workload.Load, out io.Writer) (failed error) {
+func checkStored(ctx context.Context, servers []*workload.Server, l workload.Load, out io.Writer) error {
+	from, to := l.Start, l.End() // --dashboard-writes adds samples from l.End() on.
+	if l.Recording != nil {
+		from, to = from.Add(-l.Step), to.Add(l.Step) // Recorded timestamps have jitter.
+	}
+	return checkSampleCount(ctx, servers, from, to, l.Samples(), out)
+}
+
+// checkSampleCount is checkStored for a time range. Staleness markers do not count.
+func checkSampleCount(ctx context.Context, servers []*workload.Server, from, to time.Time, expected int64, out io.Writer) (failed error) {
 	for _, s := range servers {
-		n, err := countSamples(ctx, s, l)
-		if err == nil && n != l.Samples() {
-			err = fmt.Errorf("found %d samples, expected %d", n, l.Samples())
+		n, err := countSamples(ctx, s, from, to)
+		if err == nil && n != expected {
+			err = fmt.Errorf("found %d samples, expected %d", n, expected)
 		}
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("check the samples in %s: %w", s.Peer.Name, err))
@@ -106,11 +145,7 @@ func checkStored(ctx context.Context, servers []*workload.Server, l workload.Loa
 }
 
 // countSamples queries one metric at a time, because count_over_time drops the name that distinguishes the series.
-func countSamples(ctx context.Context, s *workload.Server, l workload.Load) (n int64, err error) {
-	from, to := l.Start, l.End() // --dashboard-writes adds samples from l.End() on.
-	if l.Recording != nil {
-		from, to = from.Add(-l.Step), to.Add(l.Step) // Recorded timestamps have jitter.
-	}
+func countSamples(ctx context.Context, s *workload.Server, from, to time.Time) (n int64, err error) {
 	t := trial{client: workload.NewClient(1, 5*time.Minute), target: s.QueryTarget(), question: listQuery("/api/v1/label/__name__/values", "", from, to)}
 	defer t.client.CloseIdleConnections()
 	for name := range t.warm(ctx) {

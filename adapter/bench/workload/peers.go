@@ -168,7 +168,7 @@ func (s *Server) launch() error {
 	expand := strings.NewReplacer("$DIR", data, "$ADDRESS", address).Replace
 	var args []string
 	if s.Peer.Config != "" {
-		file := filepath.Join(s.Dir, "config.yml")
+		file := s.configFile()
 		if err := os.WriteFile(file, []byte(expand(s.Peer.Config)), 0o600); err != nil {
 			return err
 		}
@@ -285,6 +285,20 @@ func (s *Server) Post(ctx context.Context, path string) error {
 // Flush makes the server write its in-memory samples to files, if it supports that.
 func (s *Server) Flush(ctx context.Context) error { return s.Post(ctx, s.Peer.After) }
 
+// Compact runs the merges that are due and waits for them, if the server supports that.
+func (s *Server) Compact(ctx context.Context) error { return s.Post(ctx, s.Peer.compact) }
+
+// Reload replaces the configuration of a Herringbone node that was started with one.
+func (s *Server) Reload(ctx context.Context, config string) error {
+	s.Peer.Config = config
+	if err := os.WriteFile(s.configFile(), []byte(config), 0o600); err != nil {
+		return err
+	}
+	return s.Post(ctx, "/-/reload")
+}
+
+func (s *Server) configFile() string { return filepath.Join(s.Dir, "config.yml") }
+
 // Metric returns SumMetrics of the server's own metrics.
 func (s *Server) Metric(ctx context.Context, names ...string) (float64, error) {
 	page, err := s.Get(ctx, "/metrics")
@@ -296,7 +310,7 @@ func (s *Server) Metric(ctx context.Context, names ...string) (float64, error) {
 
 // WaitIdle flushes the server and waits for the merges that are due. It does not force any other merges.
 func (s *Server) WaitIdle(ctx context.Context) error {
-	if err := errors.Join(s.Flush(ctx), s.Post(ctx, s.Peer.compact)); err != nil {
+	if err := errors.Join(s.Flush(ctx), s.Compact(ctx)); err != nil {
 		return err
 	}
 	for len(s.Peer.busy) > 0 {
