@@ -78,7 +78,7 @@ GOTEST    = $(RUNNER) -tags '$(tags)' -vet=off -count=1 -timeout 60m -p $(shell 
 FUZZTIME ?= 10000x
 CYCLES   ?= 10
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz crash long bench bench-synthetic check lint types \
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz crash long bench bench-kubernetes bench-synthetic check lint types \
 	integration-packages postgres emulator prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
@@ -265,6 +265,10 @@ RECORDING   ?= $(CACHE)/recording-$(RECORD_TIME).jsonl
 
 bench: build victoriametrics $(RECORDING)
 	./bin/herringbone bench fleet $(RECORDING) --victoria-metrics $(VICTORIAMETRICS) $(BENCHFLAGS)
+
+# Ten days of a Kubernetes cluster with churn. BENCHFLAGS=steady measures the ingestion of a million series instead.
+bench-kubernetes: build victoriametrics
+	./bin/herringbone bench kubernetes $(BENCHFLAGS) --victoria-metrics $(VICTORIAMETRICS)
 
 $(CACHE)/recording-%.jsonl: | build $(PROMETHEUS) $(NODE_EXPORTER)
 	./bin/herringbone bench record $@ --duration $* --prometheus $(PROMETHEUS) --node-exporter $(NODE_EXPORTER)
