@@ -522,13 +522,14 @@ func peaks(tb testing.TB, b *queries.Budget, f func()) (heap, reserved int64) {
 	before := read()
 	done := make(chan struct{})
 	go func() { defer close(done); f() }()
+	poll := time.NewTicker(200 * time.Microsecond)
+	defer poll.Stop()
 	for {
 		heap, reserved = max(heap, read()-before), max(reserved, b.Reserved())
 		select {
 		case <-done:
 			return heap, reserved
-		default:
-			runtime.Gosched()
+		case <-poll.C:
 		}
 	}
 }

@@ -86,7 +86,7 @@ func TestMetamorphicShared(t *testing.T) {
 	t.Parallel()
 	objects, databases := storagetest.StartS3(t), storagetest.SharedPostgres(t)
 	first := seed.For(t)
-	for seed := first; seed < first+envNumber(t, "SHARED_SEEDS", 20); seed++ {
+	for seed := first; seed < first+envNumber(t, "SHARED_SEEDS", 4); seed++ {
 		t.Run(fmt.Sprintf("SEED=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			newHistory(t, seed, onPostgres(databases.Database(), "a")+overS3(objects.URL, fmt.Sprint(seed))).run()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/prometheus/client_golang/prometheus"
 	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/promql/engine"
@@ -18,6 +19,8 @@ import (
 // no known gap.
 func TestPrometheusSuite(t *testing.T) {
 	t.Parallel()
+	registry := prometheus.NewRegistry()
+	columnar := engine.NewMetrics(registry)
 	querytest.Run(t, func(tb testing.TB) []querytest.Store {
 		memory, files, split := newLocalStore(tb), newLocalStore(tb), newLocalStore(tb)
 		return []querytest.Store{
@@ -25,7 +28,22 @@ func TestPrometheusSuite(t *testing.T) {
 			{Name: "files", Sink: files.store, Queries: files.queries(), Flush: func() { files.flush(tb) }},
 			{Name: "both", Sink: &splitSink{store: split.store, between: func() { split.flush(tb) }}, Queries: split.queries()},
 		}
-	}, localEngine(true), localEngine(false))
+	}, localEngine(true, columnar), localEngine(false, engine.NewMetrics(nil)))
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	evaluated := map[string]float64{}
+	for _, f := range families {
+		if f.GetName() == "herringbone_promql_queries_evaluated_total" {
+			for _, m := range f.Metric {
+				evaluated[m.Label[0].GetValue()] = m.Counter.GetValue()
+			}
+		}
+	}
+	if evaluated["columnar"] <= evaluated["prometheus"]/4 {
+		t.Errorf("too few queries were evaluated by columns: %v", evaluated)
+	}
 }
 
 func (c *localStore) queries() *queryable.Queryable {
@@ -33,9 +51,9 @@ func (c *localStore) queries() *queryable.Queryable {
 }
 
 // localEngine evaluates by columns where that is possible, or never.
-func localEngine(columnar bool) func(prom.EngineOpts) prom.QueryEngine {
+func localEngine(columnar bool, metrics *engine.Metrics) func(prom.EngineOpts) prom.QueryEngine {
 	return func(o prom.EngineOpts) prom.QueryEngine {
-		e := engine.New(o, 10, engine.NewMetrics(nil))
+		e := engine.New(o, 10, metrics)
 		e.Columnar = columnar
 		return e
 	}

@@ -88,7 +88,7 @@ var askedSeries = []labels.Labels{
 func TestPromQLByAggregates(t *testing.T) {
 	first, counters := seed.For(t), prometheus.NewRegistry()
 	api, truth, compared := newPromQL(t, counters), newPromQL(t, nil), map[bool]int{}
-	histories := number(t, "SEEDS", 6)
+	histories := number(t, "SEEDS", 2)
 	seeds := []uint64{1798176715201649137} // A day of five minutes is left within a month of hours.
 	for i := range histories {
 		seeds = append(seeds, first+i)

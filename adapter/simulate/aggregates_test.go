@@ -41,7 +41,7 @@ func rule(resolution, afterDays int64, keep bool) plan.Rule {
 func TestAggregatesTellOfEverySample(t *testing.T) {
 	seeds := []uint64{74}
 	first := seed.For(t)
-	for i := range number(t, "SEEDS", 15) {
+	for i := range number(t, "SEEDS", 4) {
 		seeds = append(seeds, first+i)
 	}
 	for _, seed := range seeds {

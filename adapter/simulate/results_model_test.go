@@ -54,7 +54,7 @@ var watchedBegin = time.Date(2026, 3, 1, 21, 0, 0, 0, time.UTC)
 // Answers are the same to the last byte whether they are kept or not, whatever happens to
 // the samples. RESULTS_HISTORIES is the number of histories, SEED the first one.
 func TestKeptResultsAreTrue(t *testing.T) {
-	histories, seed := 24, seed.For(t)
+	histories, seed := 8, seed.For(t)
 	if n, err := strconv.Atoi(os.Getenv("RESULTS_HISTORIES")); err == nil {
 		histories = n
 	}

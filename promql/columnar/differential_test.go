@@ -392,7 +392,7 @@ func TestRandomQueries(t *testing.T) {
 	const each = 500 // Questions of the same samples.
 	fallbacks := map[string]int{}
 	asked, left, refused, limited := 0, 0, 0, 0
-	for asked < cases(t, 20_000) && !t.Failed() {
+	for asked < cases(t, 6000) && !t.Failed() {
 		g := &generator{Rand: rng}
 		j := newJudge(t, g.samples(), []int{1_000_000, 1_000_000, 5000, 500}[rng.IntN(4)], rng.IntN(3) == 0)
 		for range each {

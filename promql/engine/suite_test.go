@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 
@@ -50,29 +49,4 @@ func ask(t *testing.T, q *queryable.Queryable, text string, columnar bool, maxSa
 	}
 	t.Cleanup(query.Close)
 	return e, query.Exec(t.Context())
-}
-
-// TestPrometheusSuite runs Prometheus' own PromQL tests over a Source, with the evaluator by
-// columns on and off.
-func TestPrometheusSuite(t *testing.T) {
-	var engines []*Engine
-	newColumnar := func(o prom.EngineOpts) prom.QueryEngine {
-		e := New(o, 10, NewMetrics(nil))
-		e.Columnar = true
-		engines = append(engines, e)
-		return e
-	}
-	querytest.Run(t, func(testing.TB) []querytest.Store {
-		m := &seriestest.Memory{}
-		return []querytest.Store{{Name: "memory", Sink: m, Queries: queryable.New(m, series.DefaultTenant, 0)}}
-	}, newColumnar, func(o prom.EngineOpts) prom.QueryEngine { return New(o, 10, NewMetrics(nil)) })
-	var columns, engine float64
-	for _, e := range engines {
-		columns += testutil.ToFloat64(e.Metrics.evaluated.WithLabelValues(byColumns))
-		engine += testutil.ToFloat64(e.Metrics.evaluated.WithLabelValues(byPrometheus))
-	}
-	t.Logf("%v queries were evaluated by columns, %v by Prometheus' engine", columns, engine)
-	if columns < engine/4 {
-		t.Error("that is too few")
-	}
 }
