@@ -25,6 +25,8 @@ import (
 	"herringbone/adapter/terminal"
 	"herringbone/promql"
 	"herringbone/storage/backup"
+	"herringbone/storage/bucket"
+	"herringbone/storage/fsys"
 	"herringbone/storage/human"
 )
 
@@ -37,6 +39,8 @@ type backupCommands struct {
 	endpoint string
 	node     connection
 	urlSet   bool // Whether restore was given --url.
+
+	files fsys.FS // If not nil, it reads a backup directory.
 
 	keep     string
 	checksum bool
@@ -113,7 +117,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 		if err := checkOutsideDataDir(cfg.Backup.To); err != nil {
 			return err
 		}
-		if err := backup.CheckUser(cfg.Backup.To); err != nil {
+		if err := b.becomeBackupOwner(cfg.Backup.To); err != nil {
 			return err
 		}
 	}
@@ -229,7 +233,14 @@ func (b *backupCommands) withSnapshot(ctx context.Context, cfg config.Config, st
 		}
 		sel.At = time.UnixMilli(at).UTC()
 	}
-	from, closeBucket, err := node.BackupLocation(cfg).Read()
+	location := node.BackupLocation(cfg)
+	if b.files != nil {
+		location.OpenURL = func(dir, _ string) (bucket.Bucket, func() error, error) {
+			_, err := b.files.Stat(dir)
+			return bucket.ReadDir(b.files, dir), func() error { return nil }, err
+		}
+	}
+	from, closeBucket, err := location.Read()
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/sql/worker"
 )
@@ -100,14 +101,12 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 			return run(ctx, stdout)
 		}
 	}
-	cfg, err := cli.config()
+	cfg, source, err := cli.configs(command)
 	if err != nil {
 		return err
 	}
-	if dir, source := cli.offlineDir(command, cfg); dir != "" {
-		if err := becomeOwner(dir, source, os.Stderr); err != nil {
-			return err
-		}
+	if err := cli.switchUser(command, &cfg, &source); err != nil {
+		return err
 	}
 	switch command {
 	case cli.printConfig.FullCommand():
@@ -121,7 +120,7 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 	case cli.compact.FullCommand():
 		return compact(ctx, cli.flags, cfg, stdout)
 	case cli.migrate.FullCommand():
-		return migrateStorage(ctx, cli.flags, cfg, stdout)
+		return migrateStorage(ctx, cli.flags, source, cfg, stdout)
 	case cli.rebuild.FullCommand():
 		return rebuildCatalog(ctx, cli.flags, cfg, stdout)
 	case cli.claim.FullCommand():
@@ -153,6 +152,17 @@ func dispatch(ctx context.Context, cli *commandLine, command string, stdout io.W
 		return err
 	}
 	return node.Run(ctx, cli.node(), cfg, log, level)
+}
+
+// configs loads the configuration, and for migrate-storage also that of the source.
+func (c *commandLine) configs(command string) (cfg, source config.Config, err error) {
+	if cfg, err = c.config(); err != nil || command != c.migrate.FullCommand() {
+		return cfg, source, err
+	}
+	if source, err = config.LoadFile(c.migrateFrom, c.expandEnv, func(c *config.Config) error { return c.Validate() }); err != nil {
+		err = fmt.Errorf("load the source configuration (--from): %w", err)
+	}
+	return cfg, source, err
 }
 
 // newLogger writes lines of level and above to w, as "logfmt" or "json".

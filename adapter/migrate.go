@@ -36,11 +36,7 @@ const migrators = 4
 // one configuration has them to where another does. What is there already is left alone,
 // so a run that was cut off goes on where it stopped. The catalog comes last: a node does
 // not start on a part of one.
-func migrateStorage(ctx context.Context, f flags, to config.Config, stdout io.Writer) error {
-	from, err := config.LoadFile(f.migrateFrom, f.expandEnv, func(c *config.Config) error { return c.Validate() })
-	if err != nil {
-		return fmt.Errorf("load the source configuration (--from): %w", err)
-	}
+func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout io.Writer) error {
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
 	var old []string // Places that nothing is needed of any more.
 	if from.Bucket != to.Bucket {

@@ -3,9 +3,12 @@ package main
 import (
 	"errors"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -93,40 +96,146 @@ func TestOfflineCommandsRunAsOwner(t *testing.T) {
 	})
 }
 
-func TestBackupAndRestoreAsRoot(t *testing.T) {
+const serviceUser = 65534
+
+// serviceDir returns an empty directory of serviceUser.
+func serviceDir(t *testing.T) string {
+	t.Helper()
 	integrationtest.Needs(t, "root")
 	if os.Geteuid() != 0 {
 		t.Skip("changing the owner of files requires root")
 	}
-	const nobody = 65534
-	service, backups := t.TempDir(), t.TempDir()
-	if err := errors.Join(os.Chown(service, nobody, nobody), os.Chmod(filepath.Dir(service), 0o711)); err != nil {
+	dir := t.TempDir()
+	if err := errors.Join(os.Chown(dir, serviceUser, serviceUser), os.Chmod(filepath.Dir(dir), 0o711)); err != nil {
 		t.Fatal(err)
 	}
-	p := startNode(t, t.TempDir(), "--self-monitoring=false", "--web.enable-backup-api")
-	defer p.stop(t)
-	push(t, p.url, 10, time.Now().Add(-time.Hour))
-	for _, to := range []string{service, service + "/new/backup"} {
-		wantOutput(t, 1, service+" belongs to the user with ID 65534", "backup", "--to="+to, "--url="+p.url)
-	}
-	wantOutput(t, 0, "Created restore point", "backup", "--to="+backups, "--url="+p.url)
-	wantOutput(t, 0, "chown -R", "restore", "--from="+backups, "--to="+t.TempDir())
+	return dir
+}
 
-	if err := filepath.WalkDir(backups, func(name string, _ fs.DirEntry, err error) error {
-		return errors.Join(err, os.Chown(name, nobody, nobody))
+// privateDir returns a directory that only root can enter.
+func privateDir(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.Chmod(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func wantServiceFiles(t *testing.T, dir string) {
+	t.Helper()
+	if err := filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
+		if err == nil && ownerOf(info) != serviceUser {
+			t.Errorf("%s belongs to user %d", name, ownerOf(info))
+		}
+		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
-	wantOutput(t, 0, "Running as user", "restore", "--from="+backups, "--to="+service+"/new/data")
-	if info, err := os.Stat(service + "/new/data/catalog.db"); err != nil || info.Sys().(*syscall.Stat_t).Uid != nobody {
-		t.Errorf("the restored catalog does not belong to the service: %v, %v", info, err)
-	}
+}
 
-	// An administrator's home directory, whose owner cannot read the backup.
-	home := t.TempDir()
-	if err := errors.Join(os.Chown(home, 1234, 1234), os.Chmod(backups, 0o700)); err != nil {
+// serviceLink creates a symbolic link that belongs to serviceUser.
+func serviceLink(t *testing.T, target, name string) string {
+	t.Helper()
+	if err := errors.Join(os.Symlink(target, name), os.Lchown(name, serviceUser, serviceUser)); err != nil {
 		t.Fatal(err)
 	}
-	wantOutput(t, 1, "choose another directory with --to", "restore", "--from="+backups, "--to="+home)
-	wantOutput(t, 0, "chown -R", "restore", "--from="+backups, "--to="+home+"/restored")
+	return name
+}
+
+func TestBackupAndRestoreAsRoot(t *testing.T) {
+	t.Parallel()
+	service, private := serviceDir(t), privateDir(t)
+	backups := private + "/backups"
+	p := startNode(t, t.TempDir(), "--self-monitoring=false", "--web.enable-backup-api")
+	defer p.stop(t)
+	push(t, p.url, 10, time.Now().Add(-time.Hour))
+	wantOutput(t, 0, "Created restore point", "backup", "--to="+backups, "--url="+p.url)
+	wantOutput(t, 0, "chown -R", "restore", "--from="+backups, "--to="+t.TempDir())
+
+	t.Run("root's backup", func(t *testing.T) {
+		if err := os.Symlink("backups", private+"/latest"); err != nil {
+			t.Fatal(err)
+		}
+		writeFile(t, private+"/config.yml", "backup: {to: "+private+"/latest}")
+		for source, below := range map[string]string{"--from=" + backups: "", "--config.file=" + private + "/config.yml": "/new/data"} {
+			to := serviceDir(t)
+			wantOutput(t, 0, "10 raw samples", "restore", source, "--to="+to+below)
+			wantServiceFiles(t, to)
+			wantOutput(t, 0, "Running as user", "fsck", "--data.dir="+to+below)
+		}
+	})
+
+	t.Run("the service's backup directory", func(t *testing.T) {
+		writeFile(t, private+"/token", "ignored")
+		for range 2 {
+			wantOutput(t, 0, "Created restore point", "backup", "--to="+service+"/new/backup", "--url="+p.url, "--bearer-token-file="+private+"/token")
+		}
+		wantServiceFiles(t, service)
+		wantOutput(t, 0, "is intact", "backup", "verify", "--from="+service+"/new/backup")
+		wantOutput(t, 0, "10 raw samples", "restore", "--from="+service+"/new/backup", "--to="+serviceDir(t))
+	})
+
+	t.Run("the service cannot make root read", func(t *testing.T) {
+		dir := serviceDir(t)
+		wantOutput(t, 1, "root does not follow it", "restore", "--from="+serviceLink(t, backups, dir+"/link"), "--to="+serviceDir(t))
+		serviceLink(t, backups+"/_backup", dir+"/_backup")
+		wantOutput(t, 1, "root does not follow it", "restore", "--from="+dir, "--to="+serviceDir(t))
+		writeFile(t, dir+"/config.yml", "backup: {to: "+backups+"}")
+		wantOutput(t, 1, "permission denied", "restore", "--config.file="+dir+"/config.yml", "--to="+serviceDir(t))
+	})
+
+	t.Run("the service cannot make root write", func(t *testing.T) {
+		elsewhere := privateDir(t)
+		writeFile(t, elsewhere+"/file", "unchanged")
+		link := serviceLink(t, elsewhere, serviceDir(t)+"/link")
+		wantOutput(t, 1, "does not write through", "restore", "--from="+backups, "--to="+link+"/data")
+		wantOutput(t, 1, "does not write through", "backup", "--to="+link+"/backup", "--url="+p.url)
+		linkedLock, rootLock := serviceDir(t), serviceDir(t)
+		serviceLink(t, elsewhere+"/file", linkedLock+"/LOCK")
+		writeFile(t, rootLock+"/LOCK", "")
+		for dir, want := range map[string]string{linkedLock: "permission denied", rootLock: "does not write through"} {
+			serviceLink(t, elsewhere+"/file", dir+"/restoring.new")
+			wantOutput(t, 1, want, "restore", "--from="+backups, "--to="+dir)
+		}
+		entries, _ := os.ReadDir(elsewhere)
+		if text, err := os.ReadFile(elsewhere + "/file"); string(text) != "unchanged" || len(entries) != 1 {
+			t.Errorf("root's directory has %v, and the file %q: %v", entries, text, err)
+		}
+	})
+}
+
+func TestOfflineCommandsReadRootsCredentials(t *testing.T) {
+	service, private := serviceDir(t), privateDir(t)
+	var signature atomic.Value
+	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		signature.Store(r.Header.Get("Authorization"))
+		w.WriteHeader(http.StatusForbidden)
+	}))
+	defer store.Close()
+	t.Setenv("HOME", private)
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", store.URL) // Instead of the instance metadata service.
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"} {
+		t.Setenv(name, "")
+	}
+	if err := os.Mkdir(private+"/.aws", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, private+"/.aws/credentials", "[default]\naws_access_key_id = HOME\naws_secret_access_key = secret\n")
+	writeFile(t, private+"/secret", "secret")
+	configure := func(dir, credentials string) string {
+		writeFile(t, dir+"/config.yml", "backup: {to: 's3://backups/a', bucket: {endpoint: '"+store.URL+"', region: r, path_style: true, "+credentials+"}}")
+		return dir + "/config.yml"
+	}
+	inFile := "access_key: FILE, secret_key_file: " + private + "/secret"
+	for credentials, want := range map[string]string{"": "Credential=HOME/", inFile: "Credential=FILE/"} {
+		signature.Store("")
+		out, _ := runAdapter("restore", "--config.file="+configure(private, credentials), "--to="+service)
+		if got := signature.Load().(string); !strings.Contains(got, want) {
+			t.Errorf("the request was signed with %q, want %q: %s", got, want, out)
+		}
+	}
+	wantOutput(t, 1, "secret: permission denied", "restore", "--config.file="+configure(serviceDir(t), inFile), "--to="+service)
+	writeFile(t, private+"/old.yml", "{}")
+	wantOutput(t, 1, "specify the same bucket and catalog", "migrate-storage", "--from="+private+"/old.yml", "--data.dir="+service)
 }

@@ -40,8 +40,8 @@ func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Con
 		}
 		return err
 	})
-	if !partial && errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w\nA restore runs as the owner of the target directory, who must be able to read the backup. Grant that access, or choose another directory with --to", err)
+	if !partial && b.files == nil && errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w\nA restore runs as the owner of the target directory. If that user cannot read the backup, run the command as root and set --from", err)
 	}
 	return err
 }
