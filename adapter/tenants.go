@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/alecthomas/kingpin/v2"
+	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
 
 	"herringbone/adapter/access"
@@ -264,6 +265,12 @@ func (c *tenantCommands) createToken(ctx context.Context, out io.Writer) error {
 	var t access.TokenView
 	if err := c.connection.call(ctx, http.MethodPost, tokensPath, c.token, &t); err != nil {
 		return err
+	}
+	// Both times come from the node's clock. Without --expires-in, any expiry differs from the request.
+	requested, unset := model.ParseDuration(c.token.ExpiresIn)
+	if t.Expires != 0 && (unset != nil || t.Expires-t.Created < int64(time.Duration(requested)/time.Second)) {
+		fmt.Fprintf(os.Stderr, "Warning: the token expires at %s, because it cannot outlive the token that created it.\n",
+			time.Unix(t.Expires, 0).UTC().Format(time.RFC3339))
 	}
 	_, err := fmt.Fprintln(out, t.Text)
 	return err

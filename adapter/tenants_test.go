@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -38,5 +39,35 @@ func TestEmptyExpiryIsAnError(t *testing.T) {
 	out, code := runAdapter("token", "create", "x", "--operator", "--right=read", "--expires-in=", "--url=http://127.0.0.1:0")
 	if code == 0 || !strings.Contains(out, "--expires-in has an empty value") {
 		t.Errorf("exit code %d, output %s", code, out)
+	}
+}
+
+func TestTokenCreateReportsAnImposedExpiry(t *testing.T) {
+	t.Parallel()
+	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "herringbone.yml")
+	writeFile(t, file, "tenants: {mode: token}")
+	p := startNode(t, dir, "--self-monitoring=false", "--config.file="+file)
+	defer p.stop(t)
+	run := func(creator string, args ...string) (token, warning string) {
+		t.Helper()
+		var stderr strings.Builder
+		cmd := adapterCommand(args...)
+		cmd.Env, cmd.Stderr = append(cmd.Env, tokenVariable+"="+creator), &stderr
+		out, err := cmd.Output()
+		if err != nil || len(strings.Fields(string(out))) != 1 {
+			t.Fatalf("%v: %v, output %q, errors %q", args, err, out, &stderr)
+		}
+		return string(out), stderr.String()
+	}
+	create := []string{"token", "create", "x", "--operator", "--right=admin", "--url=" + p.url}
+	first, _ := run("", "token", "first", "--data.dir="+dir)
+	if _, warning := run(first, create...); warning != "" {
+		t.Errorf("a token that does not expire: %s", warning)
+	}
+	limited, _ := run(first, append(create, "--expires-in=8h")...)
+	for flag, capped := range map[string]bool{"--expires-in=1y": true, "--right=read": true, "--expires-in=1h": false} {
+		if _, warning := run(limited, append(create, flag)...); strings.Contains(warning, "the token expires at 2") != capped {
+			t.Errorf("%s: standard error is %q", flag, warning)
+		}
 	}
 }

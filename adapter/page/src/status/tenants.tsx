@@ -228,6 +228,7 @@ function TokenForm({ attempt }: { attempt: (act: () => Promise<unknown>) => Prom
       <Choice label="Permission" options={rights} value={right} onChange={setRight} />
       <button type="submit">Create token</button>
       {made?.token && <p className="note" role="status">Token {made.name} created. Copy it now, because it will not be shown again: <code>{made.token}</code></p>}
+      {made?.expires && <p className="note" role="status">It expires at <Time at={new Date(made.expires * 1000).toISOString()} />, because it cannot outlive the token that you signed in with.</p>}
     </form>
   );
 }
