@@ -91,7 +91,7 @@ func checkWeb(f flags, cfg config.Config) error {
 	if err != nil {
 		return err
 	}
-	if access.Mode(cfg.Tenants.Mode) == access.ByToken {
+	if cfg.Tenants.ConfiguredMode() == access.ByToken {
 		if e, err = e.WithTokens(); err != nil {
 			return err
 		}

@@ -156,7 +156,7 @@ func TestWithoutCatalog(t *testing.T) {
 		identify := func(text string) error {
 			r := httptest.NewRequest("GET", "/", nil)
 			r.SetBasicAuth("anybody", text)
-			_, err := s.gate.identify(r)
+			_, err := s.gate.identify(r, Requirement{})
 			return err
 		}
 		if err := identify(short.Text); err != nil {
@@ -198,7 +198,7 @@ func FuzzIdentify(f *testing.F) {
 	f.Fuzz(func(t *testing.T, authorization, tenant string) {
 		authorization = strings.ReplaceAll(authorization, here, made.Text)
 		r := &http.Request{URL: &url.URL{}, Header: http.Header{"Authorization": {authorization}, http.CanonicalHeaderKey(TenantHeader): {tenant}}}
-		i, err := g.identify(r)
+		i, err := g.identify(r, Requirement{})
 		if err != nil {
 			var own *httpError
 			if !errors.As(err, &own) || own.status < 400 || own.status > 403 {

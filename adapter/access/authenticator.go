@@ -72,6 +72,9 @@ type Store interface {
 type Authenticator struct {
 	// Configured is the node's tenants.mode. It is recorded in a catalog that has no mode yet, unless it is Off.
 	Configured Mode
+	// ExplicitOff is set if tenants.mode is off, rather than unset. The node then refuses to start in another mode, and
+	// accepts all writes while it cannot confirm that tenants are still off.
+	ExplicitOff bool
 	// RequireHeader makes requests without the tenant header in header mode present an operator token.
 	RequireHeader bool
 	// Allow, if not nil, returns an error if the node cannot safely serve requests in a mode.
@@ -414,12 +417,12 @@ var errCatalogUnavailable = &httpError{http.StatusServiceUnavailable, "cannot ve
 var errRevoked = &httpError{http.StatusUnauthorized, "unknown or revoked token"}
 
 // identify authenticates a request.
-func (g *Authenticator) identify(r *http.Request) (*identity, error) {
+func (g *Authenticator) identify(r *http.Request, need Requirement) (*identity, error) {
 	s := g.modeState()
 	if s.err != nil {
 		return nil, s.err
 	}
-	if g.modeInDoubt(s.mode, r) {
+	if g.modeInDoubt(s.mode, r, need) {
 		return nil, errModeInDoubt
 	}
 	if s.mode == Off {
@@ -528,7 +531,7 @@ func (g *Authenticator) Guard(need Requirement, next http.Handler) http.Handler 
 
 // admit returns r with its identity if it has what a route needs. The caller must call end.
 func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Request, end func(), err error) {
-	i, err := g.identify(r)
+	i, err := g.identify(r, need)
 	if err == nil {
 		err = i.authorize(need)
 	}

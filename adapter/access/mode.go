@@ -84,7 +84,10 @@ func (g *Authenticator) modeState() modeState {
 var errModeInDoubt = &httpError{http.StatusServiceUnavailable, "the request has a token or a tenant header, but this node cannot check whether tenants have been enabled because the catalog is unavailable"}
 
 // modeInDoubt reports whether r names its tenant in a way that m ignores, while the store's mode may have changed unnoticed.
-func (g *Authenticator) modeInDoubt(m Mode, r *http.Request) bool {
+func (g *Authenticator) modeInDoubt(m Mode, r *http.Request, need Requirement) bool {
+	if g.ExplicitOff && m == Off && need.Right == Write {
+		return false
+	}
 	if k := g.snapshot.Load(); !g.Shared || m == ByToken || k != nil && time.Since(k.readAt) <= modeValidity {
 		return false
 	}
@@ -128,7 +131,9 @@ func (g *Authenticator) CheckMode() error {
 	return s.err
 }
 
-func (g *Authenticator) conflicts(m Mode) bool { return g.Configured != Off && g.Configured != m }
+func (g *Authenticator) conflicts(m Mode) bool {
+	return (g.Configured != Off || g.ExplicitOff) && g.Configured != m
+}
 
 // recordMode records the configured mode, unless another node has recorded a mode first.
 func (g *Authenticator) recordMode(ctx context.Context) error {

@@ -294,3 +294,34 @@ func TestTokenModeEndsRequestsWithoutAToken(t *testing.T) {
 		end()
 	}
 }
+
+func TestExplicitOffAcceptsWritesDuringAnOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		store := &accesstest.Store{}
+		g := &Authenticator{Shared: true, ExplicitOff: true}
+		check := func(when string, need Requirement, wantToken, wantHeader int) {
+			token, header := statusOf(g, need, "Authorization", "Bearer "+tokenPrefix+"X"), statusOf(g, need, TenantHeader, "a")
+			if token != wantToken || header != wantHeader {
+				t.Errorf("%s: status %d with a token and %d with the header", when, token, header)
+			}
+		}
+		g.Assume(Off)
+		check("started during an outage", writing, 200, 200)
+		must(t, start(t, g, store).CheckMode())
+		time.Sleep(modeValidity + time.Second)
+		check("cut off", writing, 200, 200)
+		check("reading while cut off", Requirement{Right: Read}, 503, 503)
+
+		must(t, SetMode(t.Context(), store, ByHeader))
+		must(t, g.Read(t.Context()))
+		time.Sleep(modeValidity + time.Second)
+		check("cut off in header mode", writing, 503, 200)
+		must(t, SetMode(t.Context(), store, ByToken))
+		must(t, g.Read(t.Context()))
+		check("token mode", writing, 401, 401)
+		if start(t, &Authenticator{ExplicitOff: true}, store).CheckMode() == nil {
+			t.Error("a node with the setting starts in token mode")
+		}
+	})
+}

@@ -382,8 +382,9 @@ type WebConfig struct {
 // TenantsConfig is the section tenants.
 type TenantsConfig struct {
 	// How the tenant of a request is determined. `header` trusts the X-Scope-OrgID header, which an
-	// authenticating proxy must set. `token` requires a token issued by Herringbone. The first
-	// node that sets a mode records it in the catalog. If unset, the node uses the recorded mode, and
+	// authenticating proxy must set. `token` requires a token issued by Herringbone. `off` ignores both,
+	// and also accepts writes that have them during a catalog outage. The first node that sets `header`
+	// or `token` records it in the catalog. If unset, the node uses the recorded mode, and
 	// multi-tenancy is disabled if there is none. A node with a different mode refuses to start.
 	Mode string `yaml:"mode,omitempty" reload:"no"`
 	// In header mode, reject requests without the X-Scope-OrgID header unless they carry an operator

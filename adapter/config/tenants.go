@@ -181,9 +181,18 @@ func (t TenantsConfig) keep() map[series.Tenant]time.Duration {
 	return out
 }
 
+// ConfiguredMode returns tenants.mode, which is access.Off if it is unset or invalid.
+func (t TenantsConfig) ConfiguredMode() access.Mode {
+	m, _ := access.ParseMode(t.Mode)
+	return m
+}
+
+// ExplicitOff reports whether tenants.mode is off, rather than unset.
+func (t TenantsConfig) ExplicitOff() bool { return t.Mode == access.Off.String() }
+
 func (t TenantsConfig) validate() error {
-	if m := access.Mode(t.Mode); m != access.Off && m != access.ByHeader && m != access.ByToken {
-		return fmt.Errorf("tenants.mode is %q, but must be header, token or unset", t.Mode)
+	if _, err := access.ParseMode(t.Mode); err != nil && t.Mode != "" {
+		return fmt.Errorf("tenants.mode is %q, but must be header, token, off or unset", t.Mode)
 	}
 	for name, d := range t.Retention {
 		if _, err := series.ParseTenant(name); err != nil {

@@ -16,6 +16,9 @@ func (c Config) Warnings() (warnings []string) {
 	if c.Tenants.RequireHeader && c.Tenants.Mode == "" {
 		warnings = append(warnings, "tenants.require_header is set without tenants.mode, so it has no effect unless the store is already in header mode: set tenants.mode")
 	}
+	if c.Tenants.RequireHeader && c.Tenants.ExplicitOff() {
+		warnings = append(warnings, "tenants.require_header has no effect, because tenants.mode is off")
+	}
 	return warnings
 }
 

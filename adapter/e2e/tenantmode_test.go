@@ -52,9 +52,11 @@ func TestTenantMode(t *testing.T) {
 	})
 	configured.process.stop()
 
-	conflicting := node("conflicting", "tenants: {mode: header}\n")
-	if out := runCommand(t, false, conflicting.args...); !strings.Contains(out, "the tenant mode of this store is token") {
-		t.Errorf("conflicting node: %s", out)
+	for _, mode := range []string{"header", "off"} {
+		conflicting := node(mode, "tenants: {mode: "+mode+"}\n")
+		if out := runCommand(t, false, conflicting.args...); !strings.Contains(out, "the tenant mode of this store is token") {
+			t.Errorf("node in mode %s: %s", mode, out)
+		}
 	}
 
 	plain.process.stop()
@@ -77,4 +79,26 @@ func TestTenantMode(t *testing.T) {
 		wantStatus(operator, http.MethodGet, "/api/v1/admin/tenants", http.StatusForbidden),
 		wantStatus(operator, http.MethodPost, "/api/v1/admin/tsdb/delete_series?match[]=none", http.StatusForbidden),
 	)
+}
+
+// TestTenantsOffDuringOutage restarts two nodes without their catalog, so that they cannot confirm the mode.
+func TestTenantsOffDuringOutage(t *testing.T) {
+	t.Parallel()
+	postgres := storagetest.StartPostgres(t)
+	nodes := map[int]*runningNode{
+		http.StatusOK:                 newNode(t, "tenants: {mode: off}\n"+onPostgres(postgres.Database(), "explicit")),
+		http.StatusServiceUnavailable: newNode(t, onPostgres(postgres.Database(), "unset")),
+	}
+	for _, n := range nodes {
+		n.startReady()
+		n.process.stop()
+	}
+	postgres.Stop()
+	for want, n := range nodes {
+		n.start()
+		await(t, "writes to be accepted", time.Minute, func() error { return wantStatus(n.server, http.MethodGet, "/-/ready?for=writes", http.StatusOK) })
+		if err := wantStatus(n.withHeader("X-Scope-OrgID", "anonymous"), http.MethodPost, "/api/v1/import/prometheus", want); err != nil {
+			t.Error(err)
+		}
+	}
 }

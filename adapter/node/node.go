@@ -168,7 +168,7 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 }
 
 func newNode(o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVar) *node {
-	gate := &access.Authenticator{Configured: access.Mode(cfg.Tenants.Mode), RequireHeader: cfg.Tenants.RequireHeader, Log: log}
+	gate := &access.Authenticator{Configured: cfg.Tenants.ConfiguredMode(), ExplicitOff: cfg.Tenants.ExplicitOff(), RequireHeader: cfg.Tenants.RequireHeader, Log: log}
 	n := &node{auth: gate, options: o, cfg: cfg, log: log, level: level, started: time.Now(), life: &life{writes: cfg.Roles.Has(config.Ingest)}, registry: newRegistry(), tracker: queries.NewTracker(), askedFor: queries.NewNames()}
 	n.life.probes = n.probes()
 	n.life.admits = func() error { return errors.Join(gate.Ready(), n.credentials.Ready()) }

@@ -61,7 +61,7 @@ func recoverMode(ctx context.Context, cfg config.Config, dir, path string) (_ ac
 	if err != nil && !errors.Is(err, errNoCachedMode) {
 		cached = access.ByToken
 	}
-	m := cmp.Or(access.Mode(cfg.Tenants.Mode), cached)
+	m := cmp.Or(cfg.Tenants.ConfiguredMode(), cached)
 	if m == access.Off {
 		if !slices.ContainsFunc(c.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant }) {
 			return access.Off, nil
@@ -114,7 +114,7 @@ func (n *node) assumeMode(ctx context.Context, unavailable error) error {
 	configured := n.auth.Configured
 	cached, err := cachedMode(n.options.DataDir)
 	switch {
-	case err == nil && (configured == access.Off || configured == cached):
+	case err == nil && (configured == access.Off && !n.auth.ExplicitOff || configured == cached):
 		n.auth.Assume(cached)
 	case configured == access.ByToken && err != nil, configured == access.ByHeader && errors.Is(err, errNoCachedMode):
 		n.auth.Assume(configured)
