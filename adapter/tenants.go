@@ -203,6 +203,10 @@ func (c *tenantCommands) show(ctx context.Context, out io.Writer, method, path s
 	if err := c.connection.call(ctx, method, path, body, &t); err != nil {
 		return err
 	}
+	settings, _ := config.StoredTenantSettings(t.Settings) // The node reports settings that it cannot read.
+	for _, warning := range settings.Warnings() {
+		fmt.Fprintf(os.Stderr, "Warning: %s.\n", warning)
+	}
 	shown := struct {
 		Tenant, Created string
 		Tokens          int

@@ -4,6 +4,7 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"herringbone/adapter/config"
@@ -68,6 +69,36 @@ func TestTokenCreateReportsAnImposedExpiry(t *testing.T) {
 	for flag, capped := range map[string]bool{"--expires-in=1y": true, "--right=read": true, "--expires-in=1h": false} {
 		if _, warning := run(limited, append(create, flag)...); strings.Contains(warning, "the token expires at 2") != capped {
 			t.Errorf("%s: standard error is %q", flag, warning)
+		}
+	}
+}
+
+func TestOverriddenKeepSamplesIsReported(t *testing.T) {
+	t.Parallel()
+	const (
+		rules = "[{resolution: 5m, after: 1d, keep_samples: true}, {resolution: 1h, after: 9d, keep_samples: false}]"
+		want  = "keep_samples: true in downsampling[0] overrides keep_samples: false in downsampling[1]"
+	)
+	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "herringbone.yml")
+	writeFile(t, file, "{}")
+	flags := []string{"--self-monitoring=false", "--web.enable-admin-api", "--config.file=" + file}
+	p := startNode(t, dir, flags...)
+	wantOutput(t, 0, "Warning: "+want, "tenant", "create", "a", "downsampling="+rules, "--url="+p.url)
+	if line := p.await(t, want); line["tenant"] != "a" {
+		t.Errorf("log line: %v", line)
+	}
+	writeFile(t, file, "downsampling: "+rules)
+	wantOutput(t, 0, "WARNING: "+want, "check-config", file)
+	if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	p.await(t, "configuration reloaded")
+	p.stop(t)
+	restarted := startNode(t, dir, flags...)
+	restarted.stop(t)
+	for _, log := range []string{p.log(), restarted.log()} {
+		if strings.Count(log, want) != 2 {
+			t.Errorf("want one warning for the file and one for the tenant:\n%s", log)
 		}
 	}
 }

@@ -31,3 +31,25 @@ func TestExplicitKeepSamplesWinsAtAnyResolution(t *testing.T) {
 		}
 	}
 }
+
+func TestOverriddenKeepSamplesWarns(t *testing.T) {
+	t.Parallel()
+	const drop = `{resolution: 1h, after: 9d, keep_samples: false, match: '{__name__=~"node_.*"}'}`
+	for other, want := range map[string]int{
+		"{resolution: 5m, after: 1d, keep_samples: true}":                    1,
+		"{resolution: 1d, after: 99d, keep_samples: true, match: node_load}": 1,
+		"{resolution: 5m, after: 1d, keep_samples: true, match: billing}":    0,
+		"{resolution: 5m, after: 1d, keep_samples: true, tenant: elsewhere}": 0,
+		"{resolution: 1h, after: 9d, keep_samples: true, match: node_load}":  0,
+		"{resolution: 5m, after: 1d, keep_samples: false}":                   0,
+		"{resolution: 5m, after: 1d}":                                        0,
+	} {
+		c := Default()
+		if err := decode([]byte("downsampling: ["+drop+", "+other+"]"), &c); err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Warnings(); len(got) != want {
+			t.Errorf("with %s, the warnings are %q", other, got)
+		}
+	}
+}

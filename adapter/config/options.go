@@ -431,13 +431,18 @@ func (c Config) downsampling() ([]plan.Rule, error) {
 func keepSamplesOf(rules []plan.Rule, keep plan.Rule) {
 	for i := range rules {
 		switch r := &rules[i]; {
-		case r.KeepSamples || r.Tenant != keep.Tenant || r.Resolution == keep.Resolution:
+		case !overridable(*r, keep):
 		case len(keep.Matchers) == 0:
 			r.KeepSamples = true
 		default:
 			r.KeepSamplesOf = append(r.KeepSamplesOf, keep.Matchers)
 		}
 	}
+}
+
+// overridable reports whether r drops raw samples of keep's tenant at another resolution.
+func overridable(r, keep plan.Rule) bool {
+	return !r.KeepSamples && r.Tenant == keep.Tenant && r.Resolution != keep.Resolution
 }
 
 func (r DownsamplingRule) rule(key string) (plan.Rule, error) {

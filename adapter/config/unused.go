@@ -1,8 +1,14 @@
 package config
 
 import (
+	"fmt"
 	"reflect"
+	"slices"
 	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/compactor/plan"
 )
 
 // Warnings describes settings that are valid but have no effect.
@@ -19,7 +25,40 @@ func (c Config) Warnings() (warnings []string) {
 	if c.Tenants.RequireHeader && c.Tenants.ExplicitOff() {
 		warnings = append(warnings, "tenants.require_header has no effect, because tenants.mode is off")
 	}
+	return append(warnings, keepSamplesWarnings(c.Downsampling)...)
+}
+
+// Warnings describes settings that are valid but have no effect.
+func (s TenantSettings) Warnings() []string { return keepSamplesWarnings(s.Downsampling) }
+
+// keepSamplesWarnings describes the rules whose keep_samples: false is overridden by keepSamplesOf.
+func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {
+	rules := make([]plan.Rule, len(list))
+	for i, r := range list {
+		var err error
+		if rules[i], err = r.rule(""); err != nil {
+			return nil // Validation reports it.
+		}
+	}
+	for i, drop := range rules {
+		for j, keep := range rules {
+			if list[j].KeepSamples == nil || !keep.KeepSamples || !overridable(drop, keep) ||
+				excludes(drop.Matchers, keep.Matchers) || excludes(keep.Matchers, drop.Matchers) {
+				continue
+			}
+			warnings = append(warnings, fmt.Sprintf("keep_samples: true in downsampling[%d] overrides keep_samples: false in downsampling[%d], so the raw samples "+
+				"of series that match both rules are not dropped: to drop them, remove keep_samples from downsampling[%[1]d]", j, i))
+			break
+		}
+	}
 	return warnings
+}
+
+// excludes reports whether a requires a label value that b rejects, so that no series matches both.
+func excludes(a, b plan.Selector) bool {
+	return slices.ContainsFunc(a, func(x *labels.Matcher) bool {
+		return x.Type == labels.MatchEqual && slices.ContainsFunc(b, func(y *labels.Matcher) bool { return y.Name == x.Name && !y.Matches(x.Value) })
+	})
 }
 
 // Unused names the keys that the file has although they have no effect.

@@ -142,9 +142,7 @@ func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, le
 	r := newReloader(n)
 	n.routes.reload, n.routes.lifecycle, n.routes.backupAPI = http.HandlerFunc(r.serveHTTP), o.Lifecycle, o.BackupAPI
 	log.Info("starting", "version", version.Version, "revision", version.GetRevision(), "data", absolute(o.DataDir), "config", o.ConfigFile, "roles", cfg.Roles.String())
-	for _, warning := range cfg.Warnings() {
-		log.Warn(warning)
-	}
+	r.warn()
 	defer func() {
 		if err = errors.Join(err, n.close()); err == nil {
 			log.Info("stopped", "uptime", time.Since(n.started).Round(time.Millisecond))

@@ -35,6 +35,31 @@ type reloader struct {
 	mu     sync.Mutex // Held throughout a reload. Guards node.cfg, to which only join and reloads write, and what follows.
 	opened bool       // The services are open.
 	missed bool       // A reload was asked for before that.
+
+	warned map[warning]bool // The warnings that still apply and have been logged.
+}
+
+// warning is about the settings of a tenant, or about the configuration file if tenant is "".
+type warning struct {
+	tenant series.Tenant
+	text   string
+}
+
+// warn logs the warnings that have appeared since its last call. It requires r.mu, unless the node is starting.
+func (r *reloader) warn() {
+	n, current := r.node, map[warning]bool{}
+	report := func(t series.Tenant, texts []string, attributes ...any) {
+		for _, text := range texts {
+			if current[warning{t, text}] = true; !r.warned[warning{t, text}] {
+				n.log.Warn(text, attributes...)
+			}
+		}
+	}
+	report("", n.cfg.Warnings())
+	for t, s := range n.tenantSettings() {
+		report(t, s.Warnings(), "tenant", t)
+	}
+	r.warned = current
 }
 
 func newReloader(n *node) *reloader {
@@ -87,6 +112,7 @@ func (r *reloader) tenantsChanged() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.forgetDeletedTenants()
+	r.warn()
 	if err := r.node.tune(r.node.cfg); err != nil {
 		r.node.log.Error("could not apply tenant settings, keeping the previous ones", "err", err)
 	}
@@ -142,6 +168,7 @@ func (r *reloader) forward(ctx context.Context) error {
 func (r *reloader) ready() {
 	r.mu.Lock()
 	r.opened = true
+	r.warn()
 	r.forgetDeletedTenants()
 	missed := r.missed
 	r.mu.Unlock()
@@ -163,6 +190,7 @@ func (r *reloader) reload() (string, error) {
 		log.Error("could not reload the configuration, keeping the previous one", "err", err)
 		return "", err
 	}
+	r.warn()
 	log.Info("configuration reloaded", "changed", changed, "needs_restart", restart)
 	text := "No settings changed."
 	if len(changed) > 0 {
