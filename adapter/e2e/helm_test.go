@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -45,12 +46,17 @@ func helmTemplate(t *testing.T, values string, files ...string) (string, error) 
 
 func helmTemplateWith(t *testing.T, values string, flags ...string) (string, error) {
 	t.Helper()
+	return helmTemplateOf(t, deploy+"helm", values, flags...)
+}
+
+func helmTemplateOf(t *testing.T, chart, values string, flags ...string) (string, error) {
+	t.Helper()
 	integrationtest.Needs(t, "Helm")
 	helm, err := findHelm()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), helm, "template", "hb", deploy+"helm", "--kube-version=1.30")
+	cmd := exec.CommandContext(t.Context(), helm, "template", "hb", chart, "--kube-version=1.30")
 	cmd.Args = append(cmd.Args, flags...)
 	var stderr strings.Builder
 	cmd.Args, cmd.Stdin, cmd.Stderr = append(cmd.Args, "--values=-"), strings.NewReader(values), &stderr
@@ -275,25 +281,65 @@ func TestHelmRejectsValues(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
 		"readers: 2": "readers require config.catalog",
-		"{readers: 2, config: {catalog: {url: a}, bucket: {url: b}}}":                             "readers require a cluster",
-		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {insecure: true}}}": "config.cluster.replicas of at least 2",
+		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}}}": "config.cluster.replicas of at least 2",
+		"replicas: three":                                            "does not match pattern",
 		"tls: {secretName: s}":                                       "secretName",
 		"podLabels: {app.kubernetes.io/name: a}":                     "remove it from podLabels",
-		"config: {cluster: {listen: '0.0.0.0:7946'}}":                "port 9295",
+		"config: {cluster: {replicas: 3, listen: '0.0.0.0:7946'}}":   "port 9295",
 		"config: {postgres: {listen: '0.0.0.0'}}":                    "must end with a port number",
 		"args: [--config.file=/a.yml]":                               "remove it from args",
 		"replicaCount: 3":                                            "replicaCount",
-		"insecure: 'False'":                                          "want null or boolean",
+		"insecure: 'False'":                                          "does not match pattern",
 		"grpc: {enabled: 'false'}":                                   "want boolean",
 		"args: [--web.listen-address=0.0.0.0:8080]":                  "port 9201",
 		"args: [--web.listen-address=127.0.0.1:9201]":                "port 9201",
-		"args: [--web.route-prefix, /m]":                             "--web.route-prefix=VALUE",
+		"args: [--web.listen-address, '0.0.0.0:8080']":               "port 9201",
 		"{insecure: false, config: {cluster: {insecure: true}}}":     "set clusterTLS.secret",
 		"webConfig: {tls_server_config: {client_allowed_sans: [a]}}": "set probes.certFile",
 		"extraEnv: [{name: HERRINGBONE_WEB_ROUTE_PREFIX, valueFrom: {fieldRef: {fieldPath: a}}}]": "not valueFrom",
 	} {
 		if _, err := helmTemplate(t, values); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", values, err, want)
+		}
+	}
+}
+
+// TestHelmAcceptsValues renders the chart and its notes as a conditional subchart, with unusual but correct values.
+func TestHelmAcceptsValues(t *testing.T) {
+	t.Parallel()
+	parent := t.TempDir()
+	if err := errors.Join(
+		os.CopyFS(parent+"/charts/herringbone", os.DirFS(deploy+"helm")),
+		os.WriteFile(parent+"/Chart.yaml", []byte("{apiVersion: v2, name: stack, version: 1.0.0, dependencies: [{name: herringbone, version: '>=0.1.0-0', condition: herringbone.enabled}]}"), 0o600),
+		os.Mkdir(parent+"/templates", 0o700),
+		os.WriteFile(parent+"/templates/notes.yaml", []byte(`notes: {{ include "stack/charts/herringbone/templates/NOTES.txt" .Subcharts.herringbone | quote }}`), 0o600),
+	); err != nil {
+		t.Fatal(err)
+	}
+	const shared, noCluster = "catalog: {url: a}, bucket: {url: b}", "do not form a cluster"
+	for values, want := range map[string][]string{
+		"x-memory: &m {memory: 3Gi}, resources: {limits: *m}":                           {"memory: 3Gi"},
+		"readers: 2, config: {" + shared + "}":                                          {"name: hb-readers", noCluster},
+		"replicas: 3, config: {" + shared + ", cluster: {insecure: true}}":              {"replicas: 3", noCluster},
+		"replicas: '3', readers: '2', config: {" + shared + ", cluster: {replicas: 3}}": {"--cluster.advertise", "name: hb-readers"},
+		"readers: '0', insecure: 'true', storageClass: null":                            {`UNAUTHENTICATED, value: "true"`},
+		"args: [--web.external-url, 'https://example.org/m', --web.max-connections, 9]": {`path: "/m/-/healthy"`, `- "9"`},
+		"image: {tag: 0.3}":                           {"image: herringbone:0.3\n", "Quote the tag"},
+		"config: {cluster: {listen: '0.0.0.0:7946'}}": {"0.0.0.0:7946"},
+		"config: {tenants: {mode: off}}":              {`mode: "off"`},
+	} {
+		text, err := helmTemplateOf(t, parent, "herringbone: {enabled: true, "+values+"}")
+		if err != nil {
+			t.Errorf("%s: %v", values, err)
+			continue
+		}
+		for _, part := range want {
+			if !strings.Contains(text, part) {
+				t.Errorf("%s: the output lacks %q", values, part)
+			}
+		}
+		if strings.Contains(text, noCluster) && !slices.Contains(want, noCluster) {
+			t.Errorf("%s: the notes warn about a missing cluster", values)
 		}
 	}
 }

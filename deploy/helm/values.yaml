@@ -1,5 +1,7 @@
 # The defaults run a single node that stores all data on a persistent volume.
 # For a replicated cluster, see cluster.yaml. To add TLS and authentication, see secure.yaml.
+# The chart ignores "enabled", which a parent chart can use as its condition, and keys for YAML anchors that
+# start with "x-", "_" or ".". It rejects other unknown keys.
 
 image:
   repository: herringbone
@@ -14,9 +16,10 @@ image:
 config: {}
 
 # Number of nodes that accept writes and serve queries. More than one requires config.catalog,
-# config.bucket and a replication factor (config.cluster.replicas) of at least 2.
+# config.bucket and config.cluster, with a replication factor (config.cluster.replicas) of at least 2.
 replicas: 1
-# Number of query-only nodes. They store no samples, and require a cluster.
+# Number of query-only nodes. They store no samples, and require config.catalog and config.bucket.
+# Without a cluster, they see only the samples that have been flushed.
 readers: 0
 # How nodes are named in a shared catalog: "pod" (RELEASE-0) or "dns" (the pod's full DNS name). A node whose
 # name has changed does not start. By default, helm upgrade keeps the names of the installed release, and a new
@@ -60,7 +63,7 @@ clusterTLS:
 # Defaults to false if tls.secret or webConfig.tls_server_config is set, and to true otherwise.
 insecure: null
 
-# Additional command-line flags, such as --web.enable-admin-api. Write them as --flag=value. The probes,
+# Additional command-line flags, such as --web.enable-admin-api. The probes,
 # the Ingress and the ServiceMonitor follow --web.external-url and --web.route-prefix. The HTTP port is always 9201.
 # The termination grace period follows --shutdown.timeout, which defaults to 60s for nodes and 30s for readers.
 args: []

@@ -1,7 +1,7 @@
 {{- define "image" -}}
 {{- $tag := .Values.image.tag }}
 {{- /* Helm reads a number in a values file as a float, which it would print with an exponent. */}}
-{{- if kindIs "float64" $tag }}{{ $tag = printf "%.0f" $tag }}{{ end -}}
+{{- if and (kindIs "float64" $tag) (eq $tag (floor $tag)) }}{{ $tag = printf "%.0f" $tag }}{{ end -}}
 {{ .Values.image.repository }}{{ with $tag }}:{{ . }}{{ end }}
 {{- end }}
 
@@ -11,9 +11,11 @@
 {{- $prefix := printf "--%s=" (index . 1) }}
 {{- $variable := print "HERRINGBONE_" (index . 1 | replace "." "_" | replace "-" "_" | upper) }}
 {{- $value := "" }}
-{{- range $values.args }}
-{{- if eq (print . "=") $prefix }}{{ fail (printf "the chart depends on %s, so write it in args as %sVALUE" . $prefix) }}{{ end }}
+{{- $previous := "" }}
+{{- range $values.args | default list | toStrings }}
+{{- if eq (print $previous "=") $prefix }}{{ $value = . }}{{ end }}
 {{- if hasPrefix $prefix . }}{{ $value = trimPrefix $prefix . }}{{ end }}
+{{- $previous = . }}
 {{- end }}
 {{- range $values.extraEnv }}
 {{- if and (not $value) (eq .name $variable) }}
@@ -89,7 +91,11 @@
 {{- if and ($config.cluster).insecure (eq (toString .Values.insecure) "false") }}
 {{- fail "insecure is false, but config.cluster.insecure leaves the cluster port without TLS and authentication; set clusterTLS.secret" }}
 {{- end }}
-{{- with ($config.cluster).listen }}
+{{- if eq (toString ($config.tenants).mode) "false" }}
+{{- /* Helm reads an unquoted off as false. */}}
+{{- $_ := set $config.tenants "mode" "off" }}
+{{- end }}
+{{- with and (include "replicated" .) ($config.cluster).listen }}
 {{- /* A closing brace ends a variable that the node expands. */}}
 {{- if or (not (regexMatch `(:9295|\})$` (toString .))) (include "loopback" (toString .)) }}
 {{- fail (printf "config.cluster.listen is %v, but other nodes connect to port 9295 of the pod's address" .) }}

@@ -1,9 +1,6 @@
-{{- if .Values.readers }}
+{{- if int .Values.readers }}
 {{- if not (and .Values.config.catalog .Values.config.bucket) }}
 {{- fail "readers require config.catalog and config.bucket; see cluster.yaml in the chart for an example" }}
-{{- end }}
-{{- if not (include "replicated" .) }}
-{{- fail "readers require a cluster (config.cluster.replicas of at least 2), because they cannot see the recent samples of a single node" }}
 {{- end }}
 {{- $name := .Release.Name }}
 {{- $reader := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: reader }" $name }}
