@@ -82,11 +82,12 @@ func (r *rootFiles) walk(name string) (_ int, trusted bool, err error) {
 		if err := unix.Fstat(fd, &entry); err != nil {
 			return 0, false, err
 		}
-		if r.canWrite(&parent) && entry.Mode&unix.S_IFMT != unix.S_IFDIR && entry.Nlink > 1 {
+		isDir := entry.Mode&unix.S_IFMT == unix.S_IFDIR
+		if r.canWrite(&parent) && !isDir && entry.Nlink > 1 {
 			return 0, false, errUntrustedLink(element)
 		}
 		// In a sticky directory such as /tmp, users cannot replace each other's entries.
-		trusted = trusted && int(entry.Uid) != r.uid && (!r.canWrite(&entry) || entry.Mode&unix.S_ISVTX != 0)
+		trusted = trusted && int(entry.Uid) != r.uid && (!r.canWrite(&entry) || isDir && entry.Mode&unix.S_ISVTX != 0)
 		parent = entry
 	}
 	return dir, trusted, nil
