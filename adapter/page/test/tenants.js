@@ -133,6 +133,18 @@ visit('Explore and cardinality work under series_per_query', 'explore?metric=lim
   assert.equal(await page.getByRole('alert').count(), 0);
 }, { node: byToken, allowed: ['401', '422'] });
 
+visit('a new token shows the expiry that it inherits', 'status', async (page) => {
+  await newTenant('sienna');
+  const admin = await call(`${byToken}api/v1/admin/tokens`, asOperator, { name: 'admin', tenants: ['sienna'], rights: ['read', 'admin'], expires_in: '8h' });
+  await signIn(page, admin.token, 'sienna');
+  await sections(page).getByText('Tenants').click();
+  await page.getByPlaceholder('grafana').fill('inherited');
+  await page.getByRole('button', { name: 'Create token' }).click();
+  for (const place of [page.getByRole('status').filter({ hasText: 'It expires at' }), page.getByRole('row', { name: /inherited/ })]) {
+    assert.equal(await place.locator('time').getAttribute('datetime'), new Date(admin.expires * 1000).toISOString());
+  }
+}, { node: byToken, allowed: ['401'] });
+
 visit('an operator sees the backup, and switches tenants', 'status', async (page) => {
   await newTenant('olive');
   await signIn(page, operator, 'default');
