@@ -44,10 +44,7 @@ func TestCompactChecksRetention(t *testing.T) {
 }
 
 func TestOfflineCommandsRunAsOwner(t *testing.T) {
-	integrationtest.Needs(t, "root")
-	if os.Geteuid() != 0 {
-		t.Skip("changing the owner of files requires root")
-	}
+	integrationtest.NeedsRoot(t, "change the owner of files")
 	const nobody = 65534
 	top := t.TempDir()
 	dir, token := filepath.Join(top, "data"), filepath.Join(t.TempDir(), "token")
@@ -101,10 +98,7 @@ const serviceUser = 65534
 // serviceDir returns an empty directory of serviceUser.
 func serviceDir(t *testing.T) string {
 	t.Helper()
-	integrationtest.Needs(t, "root")
-	if os.Geteuid() != 0 {
-		t.Skip("changing the owner of files requires root")
-	}
+	integrationtest.NeedsRoot(t, "change the owner of files")
 	dir := t.TempDir()
 	if err := errors.Join(os.Chown(dir, serviceUser, serviceUser), os.Chmod(filepath.Dir(dir), 0o711)); err != nil {
 		t.Fatal(err)
@@ -188,16 +182,10 @@ func TestBackupAndRestoreAsRoot(t *testing.T) {
 	t.Run("the service cannot make root write", func(t *testing.T) {
 		elsewhere := privateDir(t)
 		writeFile(t, elsewhere+"/file", "unchanged")
-		link := serviceLink(t, elsewhere, serviceDir(t)+"/link")
-		wantOutput(t, 1, "does not write through", "restore", "--from="+backups, "--to="+link+"/data")
-		wantOutput(t, 1, "does not write through", "backup", "--to="+link+"/backup", "--url="+p.url)
-		linkedLock, rootLock := serviceDir(t), serviceDir(t)
-		serviceLink(t, elsewhere+"/file", linkedLock+"/LOCK")
-		writeFile(t, rootLock+"/LOCK", "")
-		for dir, want := range map[string]string{linkedLock: "permission denied", rootLock: "does not write through"} {
-			serviceLink(t, elsewhere+"/file", dir+"/restoring.new")
-			wantOutput(t, 1, want, "restore", "--from="+backups, "--to="+dir)
-		}
+		dir := serviceDir(t)
+		serviceLink(t, elsewhere+"/file", dir+"/LOCK")
+		serviceLink(t, elsewhere+"/file", dir+"/restoring.new")
+		wantOutput(t, 1, "permission denied", "restore", "--from="+backups, "--to="+dir)
 		entries, _ := os.ReadDir(elsewhere)
 		if text, err := os.ReadFile(elsewhere + "/file"); string(text) != "unchanged" || len(entries) != 1 {
 			t.Errorf("root's directory has %v, and the file %q: %v", entries, text, err)

@@ -103,10 +103,10 @@ func keepReadable(root *rootFiles, names ...*string) (err error) {
 
 // becomeBackupOwner makes sure that the owner of a backup directory can read the files that this process adds to it.
 func (b *backupCommands) becomeBackupOwner(dir string) error {
-	if os.Geteuid() == 0 && (rejectUserLinks(dir) != nil || backup.CheckUser(dir) != nil) {
+	if os.Geteuid() == 0 && backup.CheckUser(dir) != nil {
 		root, err := becomeOwner(dir, "_backup")
 		if root != nil {
-			err = errors.Join(keepReadable(root, &b.node.tokenFile, &b.node.passwordFile), root.dropRoot())
+			err = errors.Join(keepReadable(root, &b.node.tokenFile, &b.node.passwordFile, &b.node.caFile, &b.node.certFile, &b.node.keyFile), root.dropRoot())
 		}
 		if err != nil {
 			return err
@@ -139,37 +139,6 @@ func findOwner(dir string, entries []string) (info fs.FileInfo, ownedDir string,
 	return info, dir, err
 }
 
-// rejectUserLinks returns an error if another user's symbolic link leads to a directory, or is in it.
-func rejectUserLinks(dir string) error {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return err
-	}
-	check := func(name string) (rootOwns bool, err error) {
-		info, _ := os.Lstat(name) // The command reports files that it cannot open.
-		if info != nil && ownerOf(info) != 0 && info.Mode()&fs.ModeSymlink != 0 {
-			return false, fmt.Errorf("root does not write through the symbolic link %s, which belongs to the user with ID %d: use the link's target, "+
-				"or change its owner with chown -h if you trust it", name, ownerOf(info))
-		}
-		return info != nil && ownerOf(info) == 0, nil
-	}
-	for name := dir; name != filepath.Dir(name); name = filepath.Dir(name) {
-		if _, err := check(name); err != nil {
-			return err
-		}
-	}
-	return fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, unreadable error) error {
-		if name == "." || unreadable != nil {
-			return nil
-		}
-		rootOwns, err := check(filepath.Join(dir, name))
-		if rootOwns && e.IsDir() {
-			return fs.SkipDir
-		}
-		return err
-	})
-}
-
 // becomeOwner makes sure that the owner of a directory can read the files that this process creates in it. As root, it switches
 // to that user. Other users are rejected. entries are the files that identify the owner. The result is nil unless it has switched.
 func becomeOwner(target string, entries ...string) (*rootFiles, error) {
@@ -179,9 +148,6 @@ func becomeOwner(target string, entries ...string) (*rootFiles, error) {
 	}
 	info, dir, _ := findOwner(target, entries) // Without an owner, the command creates the directory or reports why it cannot.
 	if info == nil || ownerOf(info) == os.Geteuid() || ownerOf(info) == 0 {
-		if os.Geteuid() == 0 {
-			return nil, rejectUserLinks(target)
-		}
 		return nil, nil
 	}
 	uid := ownerOf(info)
