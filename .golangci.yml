@@ -15,6 +15,7 @@ linters:
   enable:
     - bodyclose
     - errorlint
+    - forbidigo
     - misspell
     - nolintlint
     - rowserrcheck
@@ -27,6 +28,12 @@ linters:
         - fmt.Fprintln
         - (io.ReadCloser).Close
         - (*text/tabwriter.Writer).Flush
+    forbidigo:
+      analyze-types: true
+      forbid:
+        - pattern: \.Skip(f|Now)?$
+          pkg: ^testing$
+          msg: CI would not notice that the test never runs; use package integrationtest
     staticcheck:
       # SA1019: labels.MetricName, which Prometheus itself goes on using.
       checks: ["all", "-SA1019", "-ST*", "-QF*"]
@@ -39,3 +46,5 @@ linters:
       # A test may close what it is done with, or not.
       - path: _test\.go
         linters: [errcheck, bodyclose]
+      - path: storage/(integrationtest|packagetest)/
+        linters: [forbidigo]

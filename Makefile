@@ -62,7 +62,7 @@ GOLANGCI         := $(CACHE)/golangci-lint-$(GOLANGCI_VERSION)
 GOTESTSUM_VERSION := v1.13.0
 GOTESTSUM         := $(CACHE)/gotestsum-$(GOTESTSUM_VERSION)
 
-# Example: make test PKG=./storage/wal TESTFLAGS='-run TestReplay -v'
+# Example: make test PKG=./storage/wal TESTFLAGS='-run Replay -v'
 PKG       ?= ./...
 TESTFLAGS ?=
 REPORT    ?=
@@ -74,12 +74,16 @@ PARALLEL ?= $(shell echo $$(($(CORES) + 6)))
 RUNNER    = $(if $(REPORT),$(GOTESTSUM) --format=pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile='$(REPORT)' --,$(GO) test)
 GOTEST    = $(RUNNER) -tags '$(tags)' -vet=off -count=1 -timeout 60m -p $(shell echo $$(($(CORES) + 2))) -parallel $(PARALLEL) $(TESTFLAGS)
 
-# Inputs per fuzz target, and cycles of the crash test. make long uses more.
-FUZZTIME ?= 10000x
-CYCLES   ?= 10
+# The argument of -run or -skip for a list of tests.
+pattern = '^($(subst $() ,|,$(strip $(1))))$$'
 
-.PHONY: run server build install dist docs page test unit test-integration integration-tools race fuzz crash long bench bench-kubernetes bench-synthetic check lint types \
-	integration-packages postgres emulator prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
+# Inputs per fuzz target, and cycles of the crash test. make long uses more.
+FUZZTIME  ?= 10000x
+FUZZ_DIRS ?= .
+CYCLES    ?= 10
+
+.PHONY: run server build install dist docs page test unit test-integration integration-tools race race-packages race-e2e fuzz crash long bench bench-kubernetes bench-synthetic check lint types \
+	integration-packages postgres emulator gotestsum prometheus promtool victoriametrics versitygw gcs helm manifests azurite clean
 
 run: server
 	./bin/herringbone
@@ -190,7 +194,7 @@ integration-tools: integration-packages prometheus promtool versitygw gcs helm a
 
 integration-packages:
 	@[ "$$(id -u)" = 0 ] || [ '$(PKG)' != ./... ] || { echo "make test-integration needs root, to create network namespaces and install packages." >&2; exit 1; }
-	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 mmdebstrap prometheus-alertmanager rpm systemd-analyze=systemd
+	@.ci/require $(POSTGRES) node=nodejs npm chromium curl git groff=groff-base haproxy ip=iproute2 prometheus-alertmanager systemd-analyze=systemd
 	@.ci/require influxd=influxdb vmctl=victoria-metrics
 
 POSTGRES = 'initdb /usr/lib/postgresql/*/bin/initdb=postgresql'
@@ -225,17 +229,33 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 	$(INTEROP_PYTHON)/bin/pip install --quiet --no-compile --requirement $<
 	cp $< $@
 
-# The race detector makes the simulations much slower, so it gets fewer schedules. SQLite is C code
-# translated to Go, and is not instrumented.
-race: versitygw gcs azurite postgres
-	SCHEDULES=$${SCHEDULES:-100} $(INTEGRATIONENV) $(GOTEST) -race -gcflags='modernc.org/...=-race=false -d=checkptr=0' $(RACE_PKG)
+# The race detector runs the packages that share state between goroutines, and the end-to-end tests of code that
+# has few other tests. GOFLAGS also applies to the binary that those build. SQLite is C code translated to Go, and
+# is not instrumented.
+RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./ring ./rules ./sql/pgwire ./storage ./storage/backup \
+	./storage/block ./storage/bucket/cache ./storage/catalog ./storage/head ./storage/limits ./storage/queries ./storage/wal ./storage/work
+RACE_E2E := TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
+
+# Slow tests that run on one goroutine, or that measure memory.
+RACE_SKIP := TestKeptStepsOfSuite
+
+race: race-packages race-e2e
+race-packages race-e2e: export GOFLAGS += -race '-gcflags=modernc.org/...=-race=false -d=checkptr=0'
+race-packages race-e2e: export GORACE := atexit_sleep_ms=0
+
+race-packages: versitygw postgres
+	SCHEDULES=40 OUTAGES=4 $(INTEGRATIONENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP)) $(RACE_PKG)
+
+race-e2e: versitygw postgres
+	$(INTEGRATIONENV) HERRINGBONE_LDFLAGS= $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter/e2e
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
-# limit as a failure. Minimization is capped, or it would use up most of a short run.
+# limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages
+# are instrumented: the fuzzer scans all coverage counters after every input, and the dependencies have far more.
 fuzz:
 	@out=$$(mktemp -d) && trap 'rm -rf "$$out"' EXIT && cache=$$($(GO) env GOCACHE)/fuzz && \
-	for dir in $$(grep -rlE --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u); do \
-		$(GO) test -tags '$(tags)' -vet=off -c -fuzz . -o "$$out/fuzz.test" "$$dir" || exit 1; \
+	for dir in $$(grep -rlE --include='*_test.go' '^func Fuzz' $(FUZZ_DIRS) | xargs -n 1 dirname | sort -u); do \
+		$(GO) test -tags '$(tags)' -vet=off -gcflags='herringbone/...=-d=libfuzzer' -c -o "$$out/fuzz.test" "$$dir" || exit 1; \
 		for name in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' "$$dir"/*_test.go | cut -c 6-); do \
 			echo "fuzz $$name in $$dir ($(FUZZTIME))"; \
 			(cd "$$dir" && "$$out/fuzz.test" -test.run '^$$' -test.fuzz "^$$name\$$" -test.fuzztime $(FUZZTIME) \
@@ -247,14 +267,37 @@ fuzz:
 crash: prometheus
 	CYCLES=$(CYCLES) $(TESTENV) $(GOTEST) -v -timeout 120m -run '^TestCrash$$' ./adapter/e2e
 
-# For a nightly run or before a release: fresh seeds, long random histories, fuzzing, a rolling upgrade and arm64 packages.
-long: export SEED ?= random
-long: integration-tools emulator
-	$(MAKE) test-integration race
-	$(MAKE) fuzz FUZZTIME=1000000x
-	$(MAKE) crash CYCLES=300
-	SEEDS=500 SHARED_SEEDS=500 NETWORK_CYCLES=150 RULE_TAKEOVERS=20 $(INTEGRATIONENV) $(GOTEST) -timeout 24h -run '^Test(Metamorphic.*|Network|RulesTakeover)$$' ./adapter/e2e
-	LONG=1 $(INTEGRATIONENV) $(GOTEST) -v -timeout 3h -run '^Test(Upgrade|Arm64)$$' ./adapter/e2e
+# For a nightly run or before a release. Each part must stay under an hour on 2 cores, and all of them under three.
+LONG_TARGETS := long-unit long-model long-cluster long-fuzz long-release long-arm64
+
+.PHONY: $(LONG_TARGETS)
+long: $(LONG_TARGETS)
+$(LONG_TARGETS): export SEED ?= random
+$(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
+
+long-unit: integration-tools
+	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=20000 SCHEDULES=2000 OUTAGES=40 $(INTEGRATIONENV) $(GOTEST) \
+		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
+
+LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared
+
+long-model: integration-tools
+	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e
+
+LONG_CLUSTER := TestNetwork TestRulesTakeover TestReplicasCrash TestShards
+
+long-cluster: integration-tools
+	NETWORK_CYCLES=18 RULE_TAKEOVERS=9 CLUSTER_CYCLES=12 SHARD_CYCLES=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_CLUSTER)) ./adapter/e2e
+
+long-fuzz:
+	$(MAKE) fuzz FUZZTIME=50000x
+
+long-release: integration-tools
+	@.ci/require mmdebstrap rpm
+	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestUpgrade TestPackages TestInstallFromClone) ./adapter/e2e
+
+long-arm64: integration-packages emulator
+	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestArm64) ./adapter/e2e
 
 # Side by side with VictoriaMetrics on real data (bench), and with Prometheus too on synthetic data (bench-synthetic).
 BENCHFLAGS ?=
@@ -296,6 +339,7 @@ $(GOLANGCI):
 	mv $@.new/golangci-lint $@ && rmdir $@.new
 
 gotestsum: $(GOTESTSUM)
+	@echo $(GOTESTSUM)
 
 $(GOTESTSUM):
 	@mkdir -p $(CACHE)

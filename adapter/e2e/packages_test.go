@@ -20,26 +20,40 @@ import (
 	"herringbone/storage/integrationtest"
 )
 
-// packagesVariable names the folder with what TestPackages installs. It is made while there is a
-// network with others in it.
+// packagesVariable passes the directory with the packages to a test's child process.
 const packagesVariable = "E2E_PACKAGES"
 
-// TestPackages: on a system with nothing else, and in an empty container, the program runs as a package
-// or image starts it, takes what a real Prometheus sends, and answers. Upgrades, and the way back that
-// docs/operating/upgrading.md shows, keep all of that.
-func TestPackages(t *testing.T) {
-	integrationtest.Needs(t, "root, mmdebstrap and rpm")
-	t.Parallel()
-	if os.Getuid() != 0 {
-		t.Fatal("installing packages requires root")
-	}
-	dir := os.Getenv(packagesVariable)
-	if dir == "" {
+// withPackages calls build, which can download what it needs, and then continues like withNetwork, where the default
+// ports are free. It returns the directory that build has filled.
+func withPackages(t *testing.T, build func(dir string)) (dir string, inside bool) {
+	t.Helper()
+	integrationtest.NeedsRoot(t, "install packages")
+	if dir = os.Getenv(packagesVariable); dir == "" {
 		dir = t.TempDir()
-		makePackages(t, dir)
-		os.Setenv(packagesVariable, dir)
+		build(dir)
 	}
-	if !withNetwork(t) { // There, the ports that everybody has are free.
+	return dir, withNetwork(t, packagesVariable+"="+dir)
+}
+
+// TestImage runs the container image with a real Prometheus.
+func TestImage(t *testing.T) {
+	t.Parallel()
+	if dir, inside := withPackages(t, func(dir string) { makePackages(t, dir, "1.0.0", "image") }); inside {
+		testImage(t, dir)
+	}
+}
+
+// TestPackages: on a system with nothing else, the program runs as a package starts it, takes what a real
+// Prometheus sends, and answers. Upgrades, and the way back that docs/operating/upgrading.md shows, keep all of that.
+func TestPackages(t *testing.T) {
+	integrationtest.Long(t, "long-release")
+	t.Parallel()
+	dir, inside := withPackages(t, func(dir string) {
+		makePackages(t, dir, "1.0.0", "deb,rpm")
+		makePackages(t, dir, "1.1.0~rc1", "deb,rpm")
+		makeDebian(t, dir)
+	})
+	if !inside {
 		return
 	}
 	for _, kind := range []string{"deb", "rpm"} {
@@ -47,26 +61,25 @@ func TestPackages(t *testing.T) {
 		t.Run("legacy-"+kind, func(t *testing.T) { testLegacyFiles(t, dir, kind) })
 	}
 	t.Run("checklist", func(t *testing.T) { testChecklist(t, dir) })
-	t.Run("image", func(t *testing.T) { testImage(t, dir) })
 }
 
-// makePackages makes two versions of the packages, an image, and a Debian. The programs are those that the
-// tests have built, if they are linked as packages have them; make test does so.
-func makePackages(t *testing.T, dir string) {
+// makePackages makes one version of the packages. The programs are those that the tests have built, if they
+// are linked statically, as they are by make test-integration.
+func makePackages(t *testing.T, dir, version, kinds string) {
 	t.Helper()
 	if err := findBench(); err != nil {
 		t.Fatal(err)
 	}
-	programs := filepath.Dir(adapterBinary)
-	if !static(t, adapterBinary) {
-		programs = filepath.Join(dir, "programs")
-		for name, source := range map[string]string{"herringbone": "./adapter", "herringbone-bench": "./adapter/bench"} {
-			run(t, "make", "-C", "../..", "static", "PROGRAM="+source, "OUT="+filepath.Join(programs, name))
-		}
+	programs := ""
+	if static(t, adapterBinary) {
+		programs = filepath.Dir(adapterBinary)
 	}
-	for version, kinds := range map[string]string{"1.0.0": "deb,rpm,image", "1.1.0~rc1": "deb,rpm"} {
-		run(t, "make", "-C", "../..", "dist", "ARCHITECTURES="+runtime.GOARCH, "PROGRAMS="+programs, "DIST="+filepath.Join(dir, version), "VERSION="+version, "KINDS="+kinds)
-	}
+	run(t, "make", "-C", "../..", "dist", "ARCHITECTURES="+runtime.GOARCH, "PROGRAMS="+programs, "DIST="+filepath.Join(dir, version), "VERSION="+version, "KINDS="+kinds)
+}
+
+// makeDebian installs a minimal Debian of this machine's release.
+func makeDebian(t *testing.T, dir string) {
+	t.Helper()
 	text, err := os.ReadFile("/etc/os-release")
 	if err != nil {
 		t.Fatal(err)
@@ -356,16 +369,11 @@ func testImage(t *testing.T, dir string) {
 // TestArm64: what make dist makes for arm64 takes writes and answers PromQL on an emulated processor. SQL
 // cannot confine its processes there, and says so.
 func TestArm64(t *testing.T) {
-	if os.Getenv("LONG") == "" {
-		t.Skip("builds everything for another processor: make long does so")
-	}
-	dir := os.Getenv(packagesVariable)
-	if dir == "" {
-		dir = t.TempDir()
+	integrationtest.Long(t, "long-arm64")
+	dir, inside := withPackages(t, func(dir string) {
 		run(t, "make", "-C", "../..", "dist", "ARCHITECTURES=arm64", "DIST="+filepath.Join(dir, "1.0.0"), "VERSION=1.0.0", "KINDS=image")
-		os.Setenv(packagesVariable, dir)
-	}
-	if !withNetwork(t) {
+	})
+	if !inside {
 		return
 	}
 	s, i := unpackImage(t, dir)
@@ -393,7 +401,7 @@ func TestArm64(t *testing.T) {
 // TestInstallFromClone: make install in a clone of any URL gives programs that somebody else runs, who
 // may not read the clone.
 func TestInstallFromClone(t *testing.T) {
-	integrationtest.Needs(t, "git and a second build")
+	integrationtest.Long(t, "long-release")
 	t.Parallel()
 	top, err := filepath.Abs("../..")
 	if err != nil {
