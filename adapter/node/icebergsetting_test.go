@@ -1,0 +1,60 @@
+package node
+
+import (
+	"encoding/json"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/adapter/access"
+	"herringbone/ring"
+	"herringbone/storage/block"
+	"herringbone/storage/catalog"
+)
+
+// A node of release 0.3.0 cannot read Iceberg-compatible files, so the setting is rejected until it has been upgraded.
+func TestIcebergNeedsUpgradedNodes(t *testing.T) {
+	t.Parallel()
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), catalogName), catalog.DefaultOptions(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	join := func(name string, fileFormat int) *ring.Ring {
+		r, err := ring.Open(t.Context(), ring.Options{
+			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: ring.About{FileFormat: fileFormat},
+			Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	n := &node{ring: join("node-a", block.IcebergFormat)}
+	r, token := guarded(t, access.ByToken)
+	r.access.Outdated, r.access.Check = n.accessAPI().Outdated, func(json.RawMessage) error { return nil }
+	handler := r.handler()
+	request := func(method, path, body string, status int, text string) {
+		t.Helper()
+		w, req := httptest.NewRecorder(), httptest.NewRequest(method, "/api/v1/admin/tenants"+path, strings.NewReader(body))
+		req.Header.Set("Authorization", token("operator", access.Admin))
+		if handler.ServeHTTP(w, req); w.Code != status || !strings.Contains(w.Body.String(), text) {
+			t.Errorf("%s %s returns %d %s, want %d with %q", method, body, w.Code, w.Body, status, text)
+		}
+	}
+	enable := func(status int, text string) {
+		t.Helper()
+		request(http.MethodPost, "", `{"name": "new", "settings": {"iceberg": true}}`, status, text)
+		request(http.MethodPatch, "/crimson", `{"settings": {"iceberg": true}}`, status, text)
+	}
+	join("node-b", 0)
+	enable(http.StatusConflict, "settings: node-b.")
+	request(http.MethodPatch, "/crimson", `{"settings": {"retention": "1y"}}`, http.StatusOK, `{"retention":"1y"}`)
+	join("node-b", block.IcebergFormat)
+	enable(http.StatusOK, `"iceberg":true`)
+}
