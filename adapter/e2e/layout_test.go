@@ -317,8 +317,8 @@ func (n *networkTest) changeLayout() {
 	<-done
 }
 
-// upgradeTwoShards upgrades a cluster that the previous release has split into two shards. Tenants can be
-// pinned only when its last node, which has just the query role, has been upgraded.
+// upgradeTwoShards upgrades a cluster that the previous release has split into two shards. During the
+// upgrade, nodes of both versions change the layout.
 func upgradeTwoShards(t *testing.T) {
 	r, old := prepareReplicas(t, 2, 4), findReleased(t)
 	all := append(r.nodes[:4:4], r.reader)
@@ -350,8 +350,8 @@ func upgradeTwoShards(t *testing.T) {
 	cycle("before", func() { reshard(all[0], 2) })
 	for i, n := range all {
 		cycle(fmt.Sprint("node-", i), func() {
-			if i > 0 {
-				all[0].wantClusterError("requires a newer version", "pin", "default", "--shards=1")
+			if n == r.reader { // The last old node removes the pin that a new node has made.
+				n.mustCluster("unpin", "default")
 			}
 			n.process.stop()
 			n.binary = adapterBinary
@@ -359,9 +359,12 @@ func upgradeTwoShards(t *testing.T) {
 			if status := n.mustCluster("status"); len(status.Shards) != 2 || status.Shards[1].State != "active" {
 				t.Fatalf("the layout after upgrading node %d: %+v", i, status)
 			}
-			if i == 1 { // Both versions can still coordinate a change of the shard count.
+			switch i {
+			case 1:
 				reshard(all[0], 1)
 				reshard(all[3], 2)
+			case 2:
+				all[0].mustCluster("pin", "default", "--shards=1")
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,7 +14,7 @@ import (
 )
 
 // released is the last release, whose nodes are upgraded here.
-const released = "fdbc527"
+const released = "a7d01331"
 
 // findReleased returns its program, which is built once and kept outside the repository.
 func findReleased(t *testing.T) string {
@@ -32,7 +33,8 @@ func findReleased(t *testing.T) string {
 	source := t.TempDir()
 	run(t, "sh", "-euc", `git -C ../.. archive "$1" | tar -x -C "$2"`, "sh", released, source)
 	beside := fmt.Sprintf("%s.%d", name, os.Getpid())
-	run(t, "go", "-C", source, "build", "-tags", os.Getenv("HERRINGBONE_TAGS"), "-o", beside, "./adapter")
+	// These are the Makefile's flags, so the packages that have not changed since the release come from the build cache.
+	run(t, "go", "-C", source, "build", "-trimpath", "-tags", cmp.Or(os.Getenv("HERRINGBONE_TAGS"), "osusergo"), "-o", beside, "./adapter")
 	if err := os.Rename(beside, name); err != nil {
 		t.Fatal(err)
 	}
@@ -107,6 +109,8 @@ func upgradeAndRollBack(t *testing.T) {
 	}
 	n := r.nodes[0]
 	documented(restore)
+	// The nodes have recorded commits that the dump lacks, so they would reject the catalog as stale.
+	run(t, old, "catalog", "claim", "--config.file="+n.config, "--data.dir="+n.dir)
 	restart(old)
 	write("again")
 	for _, n := range all {
