@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -39,13 +38,19 @@ func start(t testing.TB, name, binary string, args ...string) *process {
 	p.cmd.Dir = filepath.Dir(out.Name())
 	// Also a test binary that is killed leaves nothing running.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := startOnLastingThread(p.cmd); err != nil {
+	started := make(chan error)
+	go func() {
+		runtime.LockOSThread() // The kernel sends Pdeathsig when this thread ends.
+		defer runtime.UnlockOSThread()
+		err := p.cmd.Start()
+		if started <- err; err == nil {
+			p.err = p.cmd.Wait()
+			close(p.done)
+		}
+	}()
+	if err := <-started; err != nil {
 		t.Fatalf("start %s: %v", name, err)
 	}
-	go func() {
-		p.err = p.cmd.Wait()
-		close(p.done)
-	}()
 	t.Cleanup(func() {
 		p.kill()
 		p.checkRaces()
@@ -55,30 +60,6 @@ func start(t testing.TB, name, binary string, args ...string) *process {
 	})
 	return p
 }
-
-// startOnLastingThread exists because the kernel sends Pdeathsig when the thread
-// that started the child ends, not when the process does.
-var startOnLastingThread = func() func(*exec.Cmd) error {
-	type request struct {
-		cmd *exec.Cmd
-		err chan error
-	}
-	var once sync.Once
-	requests := make(chan request)
-	return func(cmd *exec.Cmd) error {
-		once.Do(func() {
-			go func() {
-				runtime.LockOSThread()
-				for r := range requests {
-					r.err <- r.cmd.Start()
-				}
-			}()
-		})
-		r := request{cmd, make(chan error, 1)}
-		requests <- r
-		return <-r.err
-	}
-}()
 
 func (p *process) pid() int { return p.cmd.Process.Pid }
 

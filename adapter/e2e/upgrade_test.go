@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"herringbone/storage/integrationtest"
 )
 
 // released is the last release, whose nodes are upgraded here.
@@ -45,9 +47,8 @@ func findReleased(t *testing.T) string {
 // to and asked through the balancer of deploy. No request fails, and nothing that was acknowledged is
 // lost. Then all go back as docs/operating/upgrading.md says, and have what they had.
 func TestUpgrade(t *testing.T) {
-	if os.Getenv("LONG") == "" {
-		t.Skip("builds the program of the last release: make long does so")
-	}
+	integrationtest.Long(t, "long-release")
+	t.Parallel()
 	t.Run("rollback", upgradeAndRollBack)
 	t.Run("tokens", upgradeWithTokens)
 	t.Run("shards", upgradeTwoShards)
