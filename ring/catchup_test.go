@@ -35,6 +35,7 @@ func (full) Place(ctx context.Context, _ uint64, _ [][]byte) (series.Placed, err
 // A read on a node that cannot take what others have is refused, with the reason, long before it
 // would be given up: another node can answer it.
 func TestReadOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "frames") {
 			out := bufio.NewWriter(w)

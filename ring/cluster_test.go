@@ -23,7 +23,6 @@ import (
 	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
-	"herringbone/storage/storagetest"
 )
 
 // quick is for tests in which no power is lost.
@@ -66,16 +65,39 @@ type node struct {
 	log     seriestest.Log
 }
 
-func newCluster(t *testing.T, size int, tune func(*storage.Options)) *cluster {
+// newCluster starts one shard on SQLite.
+func newCluster(t *testing.T, size int) *cluster {
 	t.Helper()
-	return newShards(t, size, 1, tune)
+	return newShards(t, size, 1)
 }
 
-// newShards makes so many shards of a size. Series are in the first one.
-func newShards(t *testing.T, size, shards int, tune func(*storage.Options)) *cluster {
+// newShards makes so many shards of a size, on SQLite. Series are in the first one.
+func newShards(t *testing.T, size, shards int) *cluster {
 	t.Helper()
-	c := &cluster{t: t, size: size, url: storagetest.Database(t), tune: tune}
+	return newShardsAt(t, sqlitePath(t), size, shards)
+}
+
+// newShardsAt is newShards on a given catalog.
+func newShardsAt(t *testing.T, url string, size, shards int) *cluster {
+	t.Helper()
+	c := &cluster{t: t, size: size, url: url, silent: isSQLite(url)}
 	c.begin(size * shards)
+	return c
+}
+
+func isSQLite(url string) bool { return filepath.IsAbs(url) }
+
+// openShared opens a catalog that other nodes use too.
+func openShared(t *testing.T, url string, o catalog.Options) *catalog.Catalog {
+	t.Helper()
+	open := catalog.OpenPostgres
+	if isSQLite(url) {
+		open, o.Shared = catalog.OpenSQLite, true
+	}
+	c, err := open(t.Context(), url, o, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return c
 }
 
@@ -125,15 +147,8 @@ func (n *node) start() {
 	n.t.Helper()
 	log := slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	with := catalog.DefaultOptions()
-	with.Later = true
-	open := catalog.OpenPostgres
-	if filepath.IsAbs(n.url) {
-		open, with.Shared, with.Away = catalog.OpenSQLite, true, n.away
-	}
-	c, err := open(n.t.Context(), n.url, with, nil)
-	if err != nil {
-		n.t.Fatal(err)
-	}
+	with.Later, with.Away = true, n.away
+	c := openShared(n.t, n.url, with)
 	n.catalog = c
 	n.moved.Store(false)
 	o := storage.DefaultOptions()
@@ -162,6 +177,7 @@ func (n *node) start() {
 	if n.tune != nil {
 		n.tune(&o)
 	}
+	var err error
 	n.store, err = storage.Open(n.t.Context(), quick, n.objects, c, o, prometheus.NewRegistry(), log)
 	if err != nil {
 		n.t.Fatal(err)
@@ -185,14 +201,12 @@ func (n *node) start() {
 	var loops sync.WaitGroup
 	loops.Go(func() { server.Serve(n.network.listen(n.address)) })
 	running := []func(context.Context) error{r.keepLinks, r.router.run, r.addStableShards, r.earlier.run, r.keepCheckpoint}
-	if !n.alone {
-		running = append(running, n.store.Run)
-	}
 	switch {
+	case n.alone:
 	case n.silent:
-		running = append(running, func(ctx context.Context) error { look(ctx, c); return nil })
-	case !n.alone:
-		running = append(running, func(ctx context.Context) error { return c.Follow(ctx, slog.New(slog.DiscardHandler)) })
+		running = append(running, n.store.Run, func(ctx context.Context) error { look(ctx, c); return nil })
+	default:
+		running = append(running, n.store.Run, func(ctx context.Context) error { return c.Follow(ctx, slog.New(slog.DiscardHandler)) })
 	}
 	for _, loop := range running {
 		loops.Go(func() {

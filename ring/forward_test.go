@@ -17,7 +17,7 @@ import (
 // newForwarder returns a shard of three nodes, and a node of an idle shard that forwards every write to them.
 func newForwarder(t *testing.T) (shard []*node, forwarder *node) {
 	t.Helper()
-	c := newShards(t, 3, 2, nil)
+	c := newShards(t, 3, 2)
 	c.connected()
 	forwarder = c.nodes[3]
 	forwarder.mustWrite("a", 1, 1)
@@ -26,82 +26,87 @@ func newForwarder(t *testing.T) (shard []*node, forwarder *node) {
 
 // A batch that reaches its shard after the client has given up does not undo a later write or delete.
 func TestLateForwardedBatch(t *testing.T) {
-	shard, forwarder := newForwarder(t)
-	ctx, giveUp := context.WithCancel(t.Context())
-	defer giveUp()
-	arrive, done := make(chan struct{}), make(chan struct{})
-	var first atomic.Bool
-	for _, n := range shard {
-		actual := *n.ring.calls.Load()
-		n.ring.calls.Store(&calls{ask: actual.ask, append: func(ctx context.Context, batch []byte, emit func([]byte) error) error {
-			if !first.Swap(true) {
-				defer close(done)
-				giveUp()
-				<-arrive
-			}
-			return actual.append(context.WithoutCancel(ctx), batch, emit) // It has not noticed the closed connection.
-		}})
-	}
-	batch := &series.Batch{Samples: []series.Sample{{T: 1, V: 9}, {T: 1, V: 9}}}
-	for _, name := range []string{"a", "deleted"} {
-		batch.Entries = append(batch.Entries, series.Entry{Key: key([2]string{"__name__", "m"}, [2]string{"series", name}), Samples: 1})
-	}
-	if _, err := forwarder.router.Append(ctx, series.DefaultTenant, batch); err == nil {
-		t.Fatal("a batch that was held up was acknowledged")
-	}
-	forwarder.mustWrite("a", 1, 2)
-	forwarder.deleteSeries("deleted")
-	close(arrive)
-	<-done
-	forwarder.expect(map[string]map[int64]float64{"a": {1: 2}})
+	simulate(t, func(t *testing.T) {
+		shard, forwarder := newForwarder(t)
+		ctx, giveUp := context.WithCancel(t.Context())
+		defer giveUp()
+		arrive, done := make(chan struct{}), make(chan struct{})
+		var first atomic.Bool
+		for _, n := range shard {
+			actual := *n.ring.calls.Load()
+			n.ring.calls.Store(&calls{ask: actual.ask, append: func(ctx context.Context, batch []byte, emit func([]byte) error) error {
+				if !first.Swap(true) {
+					defer close(done)
+					giveUp()
+					<-arrive
+				}
+				return actual.append(context.WithoutCancel(ctx), batch, emit) // It has not noticed the closed connection.
+			}})
+		}
+		batch := &series.Batch{Samples: []series.Sample{{T: 1, V: 9}, {T: 1, V: 9}}}
+		for _, name := range []string{"a", "deleted"} {
+			batch.Entries = append(batch.Entries, series.Entry{Key: key([2]string{"__name__", "m"}, [2]string{"series", name}), Samples: 1})
+		}
+		if _, err := forwarder.router.Append(ctx, series.DefaultTenant, batch); err == nil {
+			t.Fatal("a batch that was held up was acknowledged")
+		}
+		forwarder.mustWrite("a", 1, 2)
+		forwarder.deleteSeries("deleted")
+		close(arrive)
+		<-done
+		forwarder.expect(map[string]map[int64]float64{"a": {1: 2}})
+	})
 }
 
 // A replica that falls silent does not fail writes, before or after it has claimed the batch. In the latter
 // case the generation that it claimed is ended first.
 func TestForwardToSilentReplica(t *testing.T) {
+	t.Parallel()
 	for name, claims := range map[string]bool{"before its claim": false, "after its claim": true} {
 		t.Run(name, func(t *testing.T) {
-			shard, forwarder := newForwarder(t)
-			var once sync.Once
-			var silent atomic.Int64
-			silent.Store(-1)
-			// Only the forwarder loses the replica. Its peers would end the generation by themselves.
-			forwarder.network.decide(func(from, to int) fate {
-				if from == forwarder.number && to == int(silent.Load()) {
-					return fate{late: time.Hour}
-				}
-				return fate{}
-			})
-			claimed, err := shard[0].store.Generation()
-			if err != nil {
-				t.Fatal(err)
-			}
-			for _, n := range shard {
-				actual := *n.ring.calls.Load()
-				n.ring.calls.Store(&calls{ask: actual.ask, append: func(ctx context.Context, batch []byte, emit func([]byte) error) error {
-					once.Do(func() {
-						if claims {
-							if err := n.ring.Admit(ctx, claimed); err != nil {
-								t.Error(err)
-							}
-						}
-						silent.Store(int64(n.number))
-					})
-					if silent.Load() == int64(n.number) {
-						<-ctx.Done()
-						return ctx.Err()
+			simulate(t, func(t *testing.T) {
+				shard, forwarder := newForwarder(t)
+				var once sync.Once
+				var silent atomic.Int64
+				silent.Store(-1)
+				// Only the forwarder loses the replica. Its peers would end the generation by themselves.
+				forwarder.network.decide(func(from, to int) fate {
+					if from == forwarder.number && to == int(silent.Load()) {
+						return fate{late: time.Hour}
 					}
-					return actual.append(ctx, batch, emit)
-				}})
-			}
-			if err := forwarder.writeWithin(answerMost/2, "a", series.Sample{T: 1, V: 2}); err != nil {
-				t.Fatal(err)
-			}
-			forwarder.expect(map[string]map[int64]float64{"a": {1: 2}})
-			next := shard[(silent.Load()+1)%3]
-			if now, err := next.store.Generation(); err != nil || (now > claimed) != claims {
-				t.Errorf("the shard went from generation %d to %d, %v", claimed, now, err)
-			}
+					return fate{}
+				})
+				claimed, err := shard[0].store.Generation()
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, n := range shard {
+					actual := *n.ring.calls.Load()
+					n.ring.calls.Store(&calls{ask: actual.ask, append: func(ctx context.Context, batch []byte, emit func([]byte) error) error {
+						once.Do(func() {
+							if claims {
+								if err := n.ring.Admit(ctx, claimed); err != nil {
+									t.Error(err)
+								}
+							}
+							silent.Store(int64(n.number))
+						})
+						if silent.Load() == int64(n.number) {
+							<-ctx.Done()
+							return ctx.Err()
+						}
+						return actual.append(ctx, batch, emit)
+					}})
+				}
+				if err := forwarder.writeWithin(answerMost/2, "a", series.Sample{T: 1, V: 2}); err != nil {
+					t.Fatal(err)
+				}
+				forwarder.expect(map[string]map[int64]float64{"a": {1: 2}})
+				next := shard[(silent.Load()+1)%3]
+				if now, err := next.store.Generation(); err != nil || (now > claimed) != claims {
+					t.Errorf("the shard went from generation %d to %d, %v", claimed, now, err)
+				}
+			})
 		})
 	}
 }
@@ -127,61 +132,66 @@ func TestForwardToPreviousVersion(t *testing.T) {
 
 // A node that has moved to another shard keeps its ID and address, but does not serve its old shard's callers.
 func TestCallForAnotherShardIsRejected(t *testing.T) {
-	shard, forwarder := newForwarder(t)
-	moved := shard[0].ring.self
-	moved.Shard = 1
-	for _, call := range []string{"ask", "forward", "append"} {
-		if err := forwarder.ring.asker.notify(t.Context(), http.MethodPost, moved, call); statusOf(err) != http.StatusMisdirectedRequest {
-			t.Errorf("%s: %v", call, err)
+	simulate(t, func(t *testing.T) {
+		shard, forwarder := newForwarder(t)
+		moved := shard[0].ring.self
+		moved.Shard = 1
+		for _, call := range []string{"ask", "forward", "append"} {
+			if err := forwarder.ring.asker.notify(t.Context(), http.MethodPost, moved, call); statusOf(err) != http.StatusMisdirectedRequest {
+				t.Errorf("%s: %v", call, err)
+			}
 		}
-	}
+	})
 }
 
 // A client that disconnects neither forces a flush of the other shard nor marks its replica as failed.
 func TestClientAbandonsForwardedBatch(t *testing.T) {
+	t.Parallel()
 	for name, claims := range map[string]bool{"before the claim": false, "after the claim": true} {
 		t.Run(name, func(t *testing.T) {
-			shard, forwarder := newForwarder(t)
-			before, err := shard[0].store.Generation()
-			if err != nil {
-				t.Fatal(err)
-			}
-			client, disconnect := context.WithCancel(t.Context())
-			defer disconnect()
-			for _, n := range shard {
-				actual := *n.ring.calls.Load()
-				n.ring.calls.Store(&calls{ask: actual.ask, append: func(ctx context.Context, batch []byte, emit func([]byte) error) error {
-					if claims {
-						if err := n.ring.Admit(ctx, before); err != nil {
-							t.Error(err)
-						}
-					}
-					disconnect()
-					select {
-					case <-ctx.Done():
-					case <-time.After(probeEvery): // The forwarder is still waiting.
-					}
-					return actual.append(ctx, batch, emit)
-				}})
-			}
-			others := forwarder.ring.shard(0)
-			others.mu.Lock()
-			clear(others.failed)
-			others.mu.Unlock()
-			batch := &series.Batch{Entries: []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 1}}, Samples: []series.Sample{{T: 1, V: 1}}}
-			if _, err := forwarder.router.Append(client, series.DefaultTenant, batch); (err == nil) != claims {
-				t.Errorf("the write returned %v", err)
-			}
-			for _, n := range shard {
-				if now, err := n.store.Generation(); err != nil || now != before {
-					t.Errorf("node %d went from generation %d to %d, %v", n.number, before, now, err)
+			simulate(t, func(t *testing.T) {
+				shard, forwarder := newForwarder(t)
+				before, err := shard[0].store.Generation()
+				if err != nil {
+					t.Fatal(err)
 				}
-			}
-			others.mu.Lock()
-			defer others.mu.Unlock()
-			if len(others.failed) > 0 {
-				t.Errorf("marked as failed: %v", others.failed)
-			}
+				client, disconnect := context.WithCancel(t.Context())
+				defer disconnect()
+				for _, n := range shard {
+					actual := *n.ring.calls.Load()
+					n.ring.calls.Store(&calls{ask: actual.ask, append: func(ctx context.Context, batch []byte, emit func([]byte) error) error {
+						if claims {
+							if err := n.ring.Admit(ctx, before); err != nil {
+								t.Error(err)
+							}
+						}
+						disconnect()
+						select {
+						case <-ctx.Done():
+						case <-time.After(probeEvery): // The forwarder is still waiting.
+						}
+						return actual.append(ctx, batch, emit)
+					}})
+				}
+				others := forwarder.ring.shard(0)
+				others.mu.Lock()
+				clear(others.failed)
+				others.mu.Unlock()
+				batch := &series.Batch{Entries: []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 1}}, Samples: []series.Sample{{T: 1, V: 1}}}
+				if _, err := forwarder.router.Append(client, series.DefaultTenant, batch); (err == nil) != claims {
+					t.Errorf("the write returned %v", err)
+				}
+				for _, n := range shard {
+					if now, err := n.store.Generation(); err != nil || now != before {
+						t.Errorf("node %d went from generation %d to %d, %v", n.number, before, now, err)
+					}
+				}
+				others.mu.Lock()
+				defer others.mu.Unlock()
+				if len(others.failed) > 0 {
+					t.Errorf("marked as failed: %v", others.failed)
+				}
+			})
 		})
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -17,42 +16,40 @@ import (
 // member is a node of a test, which can be cut off.
 type member struct {
 	*gossip
-	server  *httptest.Server
 	changed chan struct{}
 	cut     atomic.Bool
 	stop    func()
 	ended   chan error
 }
 
-// start begins one that knows the addresses of seeds.
-func start(t *testing.T, id, cluster string, seeds ...*member) *member {
+// startMember begins one that knows the addresses of seeds.
+func (n *network) startMember(t *testing.T, id, cluster string, seeds ...*member) *member {
 	t.Helper()
 	m := &member{changed: make(chan struct{}, 100), ended: make(chan error, 1)}
-	handler := atomic.Pointer[http.Handler]{}
-	m.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if m.cut.Load() {
-			panic(http.ErrAbortHandler)
-		}
-		(*handler.Load()).ServeHTTP(w, r)
-	}))
-	t.Cleanup(m.server.Close)
 	m.gossip = newGossip(Options{
-		Self: Node{ID: id, Name: "node " + id, Address: m.server.Listener.Addr().String()}, Cluster: cluster,
+		Self: Node{ID: id, Name: "node " + id, Address: id + ":1"}, Cluster: cluster,
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			if m.cut.Load() {
 				return nil, fmt.Errorf("%s is cut off", id)
 			}
-			return (&net.Dialer{}).DialContext(ctx, "tcp", address)
+			return n.dial(0)(ctx, address)
 		},
 		Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 	}, func(context.Context) (list []string) {
 		for _, s := range seeds {
-			list = append(list, s.server.Listener.Addr().String())
+			list = append(list, s.self.Address)
 		}
 		return list
 	}, func() { m.changed <- struct{}{} })
-	h := m.handler()
-	handler.Store(&h)
+	handler := m.handler()
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if m.cut.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		handler.ServeHTTP(w, r)
+	})}
+	go server.Serve(n.listen(m.self.Address))
+	t.Cleanup(func() { server.Close() })
 	var ctx context.Context
 	ctx, m.stop = context.WithCancel(context.Background())
 	go func() { m.ended <- m.run(ctx) }()
@@ -81,47 +78,53 @@ func (m *member) await(t *testing.T, known, up int) {
 // Nodes that know one of the others find all; who stops and who does not answer is noticed by
 // all, and who answers again as well.
 func TestGossip(t *testing.T) {
-	a := start(t, "a", "x")
-	b, c := start(t, "b", "x", a), start(t, "c", "x", a)
-	other := start(t, "other", "y", a)
-	all := []*member{a, b, c}
-	for _, m := range all {
-		m.await(t, 2, 2)
-	}
-	if s := b.all()[1]; s.Name != "node c" || s.Address != c.server.Listener.Addr().String() || b.down("c") || b.down("unknown") {
-		t.Errorf("b sees %+v", s)
-	}
-	c.cut.Store(true)
-	a.await(t, 2, 1)
-	b.await(t, 2, 1)
-	c.await(t, 2, 0)
-	if !b.down("c") || b.down("a") {
-		t.Errorf("b sees %+v", b.all())
-	}
-	c.cut.Store(false)
-	for _, m := range all {
-		m.await(t, 2, 2)
-	}
-	b.stop()
-	a.await(t, 2, 1)
-	c.await(t, 2, 1)
-	if len(other.all()) != 0 {
-		t.Errorf("a node of another cluster sees %+v", other.all())
-	}
+	simulate(t, func(t *testing.T) {
+		n := newNetwork()
+		a := n.startMember(t, "a", "x")
+		b, c := n.startMember(t, "b", "x", a), n.startMember(t, "c", "x", a)
+		other := n.startMember(t, "other", "y", a)
+		all := []*member{a, b, c}
+		for _, m := range all {
+			m.await(t, 2, 2)
+		}
+		if s := b.all()[1]; s.Name != "node c" || s.Address != "c:1" || b.down("c") || b.down("unknown") {
+			t.Errorf("b sees %+v", s)
+		}
+		c.cut.Store(true)
+		a.await(t, 2, 1)
+		b.await(t, 2, 1)
+		c.await(t, 2, 0)
+		if !b.down("c") || b.down("a") {
+			t.Errorf("b sees %+v", b.all())
+		}
+		c.cut.Store(false)
+		for _, m := range all {
+			m.await(t, 2, 2)
+		}
+		b.stop()
+		a.await(t, 2, 1)
+		c.await(t, 2, 1)
+		if len(other.all()) != 0 {
+			t.Errorf("a node of another cluster sees %+v", other.all())
+		}
+	})
 }
 
 // Clocks that differ are noticed by packets alone.
 func TestClocks(t *testing.T) {
-	a := start(t, "a", "x")
-	b := start(t, "b", "x", a)
-	b.await(t, 1, 1)
-	b.noteClock("a", -time.Minute)
-	if d := b.clockDifference(); d != time.Minute {
-		t.Errorf("the difference is %v", d)
-	}
-	for late := time.Now().Add(time.Minute); b.clockDifference() > time.Second; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatal("no packet has corrected the difference")
+	simulate(t, func(t *testing.T) {
+		n := newNetwork()
+		a := n.startMember(t, "a", "x")
+		b := n.startMember(t, "b", "x", a)
+		b.await(t, 1, 1)
+		b.noteClock("a", -time.Minute)
+		if d := b.clockDifference(); d != time.Minute {
+			t.Errorf("the difference is %v", d)
 		}
-	}
+		for late := time.Now().Add(time.Minute); b.clockDifference() > time.Second; time.Sleep(10 * time.Millisecond) {
+			if time.Now().After(late) {
+				t.Fatal("no packet has corrected the difference")
+			}
+		}
+	})
 }

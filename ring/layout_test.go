@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -85,22 +82,10 @@ func (n *node) settledLayout() (l *catalog.Layout) {
 	}
 }
 
-// TestLayoutChanges runs the tests below in simulated time.
-func TestLayoutChanges(t *testing.T) {
-	t.Parallel()
-	for _, test := range []string{"TestCoordinatorDies", "TestShardDiesDuringChange", "TestAutomaticGrowth"} {
-		simulate(t, test, "temporary", 0, 0, 2)
-	}
-}
-
-// withTwoShards runs test on two shards of three nodes, of which the first is active.
+// withTwoShards simulates test on two shards of three nodes, of which the first is active.
 func withTwoShards(t *testing.T, addAfter time.Duration, test func(c *cluster)) {
-	if os.Getenv("SCHEDULES_CATALOG") == "" {
-		return
-	}
-	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) })
-		c := &cluster{t: t, size: 3, url: filepath.Join(t.TempDir(), "catalog"), silent: true, addAfter: addAfter}
+	simulate(t, func(t *testing.T) {
+		c := &cluster{t: t, size: 3, url: sqlitePath(t), silent: true, addAfter: addAfter}
 		c.begin(6)
 		c.connected()
 		test(c)
@@ -279,38 +264,40 @@ func TestAutomaticGrowth(t *testing.T) {
 
 // A node that has not heard of a change neither misses samples in a read nor skips them in a delete.
 func TestStaleLayout(t *testing.T) {
-	c := newShards(t, 1, 2, nil)
-	stale, n := c.nodes[0], c.nodes[1]
-	stale.kill()
-	stale.alone = true
-	stale.start()
-	c.must(n.ring.SetShardCount(t.Context(), 2))
-	for i, use := range []func() (found bool, err error){
-		func() (bool, error) {
-			_, ok, err := stale.store.Table(series.DefaultTenant, "m")
-			return ok, err
-		},
-		func() (bool, error) {
-			got, err := stale.read()
-			return got["1"] != nil, err
-		},
-		func() (bool, error) {
-			receipt, err := stale.store.Delete(t.Context(), series.DefaultTenant, 0, 1, []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "series", "2")})
-			return receipt.Hidden == 1, err
-		},
-	} {
-		c.must(n.ring.Pin(t.Context(), series.DefaultTenant, catalog.Placement{Shards: []int{0}}))
-		c.must(stale.catalog.Current(t.Context()))
-		moved := n.settledLayout() // Memory is empty, so the layout can be replaced without telling the stale node.
-		moved = &catalog.Layout{Epoch: moved.Epoch + 1, Assignment: catalog.Assignment{Shards: []int{1}}}
-		c.must(n.catalog.SetLayout(t.Context(), moved))
-		n.until("aware of the layout", func() error { return n.ring.streams.check(moved.Epoch) })
-		c.must(n.write(fmt.Sprint(i), series.Sample{T: 1, V: 1}))
-		if found, err := use(); err != nil || !found {
-			t.Errorf("request %d missed a sample: %v", i, err)
-		}
+	simulate(t, func(t *testing.T) {
+		c := newShards(t, 1, 2)
+		stale, n := c.nodes[0], c.nodes[1]
+		stale.kill()
+		stale.alone = true
+		stale.start()
 		c.must(n.ring.SetShardCount(t.Context(), 2))
-	}
+		for i, use := range []func() (found bool, err error){
+			func() (bool, error) {
+				_, ok, err := stale.store.Table(series.DefaultTenant, "m")
+				return ok, err
+			},
+			func() (bool, error) {
+				got, err := stale.read()
+				return got["1"] != nil, err
+			},
+			func() (bool, error) {
+				receipt, err := stale.store.Delete(t.Context(), series.DefaultTenant, 0, 1, []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "series", "2")})
+				return receipt.Hidden == 1, err
+			},
+		} {
+			c.must(n.ring.Pin(t.Context(), series.DefaultTenant, catalog.Placement{Shards: []int{0}}))
+			c.must(stale.catalog.Current(t.Context()))
+			moved := n.settledLayout() // Memory is empty, so the layout can be replaced without telling the stale node.
+			moved = &catalog.Layout{Epoch: moved.Epoch + 1, Assignment: catalog.Assignment{Shards: []int{1}}}
+			c.must(n.catalog.SetLayout(t.Context(), moved))
+			n.until("aware of the layout", func() error { return n.ring.streams.check(moved.Epoch) })
+			c.must(n.write(fmt.Sprint(i), series.Sample{T: 1, V: 1}))
+			if found, err := use(); err != nil || !found {
+				t.Errorf("request %d missed a sample: %v", i, err)
+			}
+			c.must(n.ring.SetShardCount(t.Context(), 2))
+		}
+	})
 }
 
 // Series stay evenly spread over any list of shards, and only a drained shard's series move.

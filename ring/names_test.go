@@ -36,6 +36,7 @@ func join(t *testing.T, c *catalog.Catalog, name, identity string) *Member {
 // A name is one node's; who is told to stop frees it, and who was killed is followed by
 // a process on the same directory.
 func TestNames(t *testing.T) {
+	t.Parallel()
 	c := catalogAt(t, filepath.Join(t.TempDir(), "catalog.db"))
 	killed := join(t, c, "a", "a-1")
 	waiting, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)

@@ -19,10 +19,15 @@ import (
 
 // Nodes that are no cluster tell and ask each other through the catalog.
 func TestNeighbours(t *testing.T) {
-	server := storagetest.StartPostgres(t)
-	t.Run("unflushed", func(t *testing.T) { testUnflushed(t, nodesOf(t, server.Database())) })
-	t.Run("writable", func(t *testing.T) { testWritable(t, server.Database()) })
-	t.Run("questions", func(t *testing.T) { testQuestions(t, nodesOf(t, server.Database())) })
+	t.Parallel()
+	t.Run("unflushed", func(t *testing.T) {
+		onBothCatalogs(t, func(t *testing.T, url string) { testUnflushed(t, nodesOf(t, url)) })
+	})
+	t.Run("writable", func(t *testing.T) { onBothCatalogs(t, testWritable) })
+	t.Run("questions", func(t *testing.T) { // They arrive as PostgreSQL notifications.
+		t.Parallel()
+		testQuestions(t, nodesOf(t, storagetest.Database(t)))
+	})
 }
 
 type starts func(name, id string, unflushed bool) *Member
@@ -30,10 +35,7 @@ type starts func(name, id string, unflushed bool) *Member
 func nodesOf(t *testing.T, url string) starts {
 	return func(name, id string, unflushed bool) *Member {
 		t.Helper()
-		c, err := catalog.OpenPostgres(t.Context(), url, catalog.DefaultOptions(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := openShared(t, url, catalog.DefaultOptions())
 		t.Cleanup(func() { c.Close() })
 		m := join(t, c, name, id)
 		if err := m.tellAbout(t.Context(), About{Unflushed: unflushed}); err != nil {

@@ -18,6 +18,7 @@ import (
 // TestMembersOfHangingCatalog: who asks for the members waits no longer than it wants to,
 // also behind others that wait.
 func TestMembersOfHangingCatalog(t *testing.T) {
+	t.Parallel()
 	url := storagetest.Database(t)
 	c, err := catalog.OpenPostgres(t.Context(), url, catalog.DefaultOptions(), nil)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 // greatest size, far more than memory holds. When it is back, all of that is in files, also if one
 // node has missed the whole outage and another one was killed in it, and nothing has changed its value.
 func TestOutageOfTheCatalog(t *testing.T) {
+	t.Parallel()
 	server := storagetest.StartPostgres(t)
 	c := &cluster{t: t, size: 3, url: server.Database(), tune: func(o *storage.Options) {
 		o.GenerationBytes, o.GenerationBytesPerSeries, o.MemoryBytes, o.MaxLogBytes, o.AppendWait = 1<<16, 0, 1<<20, 2<<20, 200*time.Millisecond
@@ -89,6 +90,7 @@ func TestOutageOfTheCatalog(t *testing.T) {
 // While the catalog is away, nodes of a cluster that were killed start again and take writes, also one that
 // has missed a flush and with it the end of its generation. Nothing that was acknowledged is lost.
 func TestStartWhileTheCatalogIsAway(t *testing.T) {
+	t.Parallel()
 	server := storagetest.StartPostgres(t)
 	c := &cluster{t: t, size: 3, url: server.Database()}
 	c.begin(3)

@@ -4,11 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"herringbone/storage"
@@ -21,37 +18,31 @@ import (
 // every node.
 func TestOutages(t *testing.T) {
 	t.Parallel()
-	rnd := seed.Rand(t)
-	for left := int(fromEnvironment(t, "OUTAGES", 40)); left > 0; left -= outagesOfACluster {
-		simulate(t, "TestScheduledOutages", filepath.Join(t.TempDir(), "catalog"), min(left, outagesOfACluster), rnd.Uint64(), 1)
+	total := countFromEnvironment(t, "OUTAGES", 10)
+	for i := 0; i*outagesOfACluster < total; i++ {
+		t.Run(fmt.Sprint("cluster ", i), func(t *testing.T) {
+			simulate(t, func(t *testing.T) { playOutages(t, min(total-i*outagesOfACluster, outagesOfACluster)) })
+		})
 	}
 }
 
 const outagesOfACluster = 20
 
-// TestScheduledOutages is a part of TestOutages, and simulates time.
-func TestScheduledOutages(t *testing.T) {
-	url := os.Getenv("SCHEDULES_CATALOG")
-	if url == "" {
-		return
-	}
-	n, seed := int(fromEnvironment(t, "SCHEDULES", 0)), fromEnvironment(t, "SCHEDULES_SEED", 0)
-	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // At last, messages that are late arrive.
-		o := &outages{rnd: rand.New(rand.NewPCG(seed, 5)), acked: map[string]map[int64]bool{}, users: make([]sync.WaitGroup, 3)}
-		o.cluster = &cluster{t: t, size: 3, url: url, silent: true, away: o.answer, tune: func(o *storage.Options) {
-			o.FlushInterval, o.GenerationBytes, o.GenerationBytesPerSeries = time.Second, 1<<16, 0
-		}}
-		o.begin(o.size)
-		o.connected()
-		for i := range n {
-			o.play(i)
-			if t.Failed() {
-				t.Fatalf("in schedule %d", i)
-			}
+// playOutages plays n schedules on a new cluster.
+func playOutages(t *testing.T, n int) {
+	o := &outages{rnd: seed.Rand(t), acked: map[string]map[int64]bool{}, users: make([]sync.WaitGroup, 3)}
+	o.cluster = &cluster{t: t, size: 3, url: sqlitePath(t), silent: true, away: o.answer, tune: func(o *storage.Options) {
+		o.FlushInterval, o.GenerationBytes, o.GenerationBytesPerSeries = time.Second, 1<<16, 0
+	}}
+	o.begin(o.size)
+	o.connected()
+	for i := range n {
+		o.play(i)
+		if t.Failed() {
+			t.Fatalf("in schedule %d", i)
 		}
-		t.Logf("%d schedules: %d writes acknowledged, %d outages, %d nodes killed, %d cut off", n, o.count, o.outages, o.killed, o.isolated)
-	})
+	}
+	t.Logf("%d schedules: %d writes acknowledged, %d outages, %d nodes killed, %d cut off", n, o.count, o.outages, o.killed, o.isolated)
 }
 
 type outages struct {

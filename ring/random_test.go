@@ -4,10 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"reflect"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -50,18 +48,24 @@ const times = 5
 
 // TestRandomHistories: whatever is killed or cut off, every node that answers tells of each
 // series and time the last value that was acknowledged, or one of unknown outcome.
-func TestRandomHistories(t *testing.T) { randomHistory(t, 3, 1) }
+func TestRandomHistories(t *testing.T) {
+	simulate(t, func(t *testing.T) { randomHistory(t, 3, 1) })
+}
 
 // TestRandomHistoriesOfShards is the same while series change their shards.
 func TestRandomHistoriesOfShards(t *testing.T) {
+	t.Parallel()
 	for _, size := range []int{2, 3} {
-		t.Run(fmt.Sprint(size, " nodes a shard"), func(t *testing.T) { randomHistory(t, size, 2) })
+		t.Run(fmt.Sprint(size, " nodes a shard"), func(t *testing.T) {
+			simulate(t, func(t *testing.T) { randomHistory(t, size, 2) })
+		})
 	}
 }
 
 func randomHistory(t *testing.T, size, shards int) {
 	rnd := seed.Rand(t)
-	c := newShards(t, size, shards, func(o *storage.Options) { o.FlushInterval = 2 * time.Second })
+	c := &cluster{t: t, size: size, url: sqlitePath(t), silent: true, tune: func(o *storage.Options) { o.FlushInterval = 2 * time.Second }}
+	c.begin(size * shards)
 	c.connected()
 	h := &history{cluster: c, rnd: rnd, cells: map[string]map[int64]*cell{}, cut: -1}
 	for _, name := range names {
@@ -70,11 +74,7 @@ func randomHistory(t *testing.T, size, shards int) {
 			h.cells[name][at] = &cell{}
 		}
 	}
-	steps := 200
-	if n, err := strconv.Atoi(os.Getenv("REPLICAS_STEPS")); err == nil {
-		steps = n
-	}
-	for i := range steps {
+	for i := range countFromEnvironment(t, "REPLICAS_STEPS", 200) {
 		h.step()
 		if i%50 == 49 {
 			h.settle()

@@ -52,58 +52,63 @@ func (n *node) expect(want map[string]map[int64]float64) {
 // to its own place, whether its segment numbers are ahead of the cluster's or behind them. Deletes apply
 // only if they were made after the samples were written.
 func TestForgottenNodeHasTheOnlyCopy(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		running bool
 		flushes int
 	}{{false, 0}, {false, 12}, {true, 0}, {true, 12}} {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
-			c := newCluster(t, 3, nil)
-			c.connected()
-			a, b, wiped := c.nodes[0], c.nodes[1], c.nodes[2]
-			a.mustWrite("deleted before", 1, 1)
-			c.network.isolate(a.number, true)
-			b.until("past the segment of the lost node", func() error {
-				if g, _ := b.store.Generation(); g <= begunAlone {
-					return fmt.Errorf("it is in segment %d", g)
+			simulate(t, func(t *testing.T) {
+				c := newCluster(t, 3)
+				c.connected()
+				a, b, wiped := c.nodes[0], c.nodes[1], c.nodes[2]
+				a.mustWrite("deleted before", 1, 1)
+				c.network.isolate(a.number, true)
+				b.until("past the segment of the lost node", func() error {
+					if g, _ := b.store.Generation(); g <= begunAlone {
+						return fmt.Errorf("it is in segment %d", g)
+					}
+					return nil
+				})
+				b.deleteSeries("deleted before")
+				b.mustWrite("deleted before", 2, 2)
+				b.mustWrite("deleted after", 2, 2)
+				b.until("aware of the delete", func() error {
+					known, err := readCheckpoint(filepath.Join(b.dir, catalog.ShardDir(0)))
+					if err == nil && known.CatalogVersion == 0 {
+						err = errors.New("there is no checkpoint")
+					}
+					return err
+				})
+				c.continueWithout(a, b, wiped, test.running, test.flushes)
+				a.mustWrite("meanwhile", 3, 3)
+				a.deleteSeries("deleted after")
+				a.expect(map[string]map[int64]float64{"meanwhile": {3: 3}})
+				c.readmit(b)
+				for _, n := range c.nodes {
+					n.expect(map[string]map[int64]float64{"deleted before": {2: 2}, "meanwhile": {3: 3}})
 				}
-				return nil
 			})
-			b.deleteSeries("deleted before")
-			b.mustWrite("deleted before", 2, 2)
-			b.mustWrite("deleted after", 2, 2)
-			b.until("aware of the delete", func() error {
-				known, err := readCheckpoint(filepath.Join(b.dir, catalog.ShardDir(0)))
-				if err == nil && known.CatalogVersion == 0 {
-					err = errors.New("there is no checkpoint")
-				}
-				return err
-			})
-			c.continueWithout(a, b, wiped, test.running, test.flushes)
-			a.mustWrite("meanwhile", 3, 3)
-			a.deleteSeries("deleted after")
-			a.expect(map[string]map[int64]float64{"meanwhile": {3: 3}})
-			c.readmit(b)
-			for _, n := range c.nodes {
-				n.expect(map[string]map[int64]float64{"deleted before": {2: 2}, "meanwhile": {3: 3}})
-			}
 		})
 	}
 }
 
 // A flush that began before its node was forgotten cannot move the WAL position of the shard.
 func TestFlushOfForgottenNodeIsRejected(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	c.connected()
-	a, b := c.nodes[0], c.nodes[1]
-	ctx, err := b.ring.Confirm(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.forget(b)
-	_, err = b.catalog.Commit(ctx, catalog.Edit{Token: "late", WAL: &catalog.WALPosition{Node: catalog.ShardLog(0), Segment: 99}})
-	if !errors.Is(err, catalog.ErrLost) {
-		t.Errorf("commit: %v", err)
-	}
+	onBothCatalogs(t, func(t *testing.T, url string) {
+		c := newShardsAt(t, url, 3, 1)
+		c.connected()
+		a, b := c.nodes[0], c.nodes[1]
+		ctx, err := b.ring.Confirm(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.forget(b)
+		_, err = b.catalog.Commit(ctx, catalog.Edit{Token: "late", WAL: &catalog.WALPosition{Node: catalog.ShardLog(0), Segment: 99}})
+		if !errors.Is(err, catalog.ErrLost) {
+			t.Errorf("commit: %v", err)
+		}
+	})
 }
 
 // deletingSource deletes a series just before each query.
@@ -134,41 +139,45 @@ func oldWAL(t *testing.T) (e *earlier, into *node, dir string) {
 // oldWALWith is oldWAL for whatever fill writes.
 func oldWALWith(t *testing.T, fill func(*node)) (e *earlier, into *node, dir string) {
 	t.Helper()
-	from := newCluster(t, 1, nil).nodes[0]
+	from := newCluster(t, 1).nodes[0]
 	from.restartWithoutFlushes()
 	fill(from)
 	from.kill()
-	into = newCluster(t, 1, nil).nodes[0]
+	into = newCluster(t, 1).nodes[0]
 	return &earlier{files: quick, catalog: into.catalog, source: into.store, exemplars: into.store, sink: into.router, log: into.ring.log},
 		into, filepath.Join(from.dir, catalog.ShardDir(0))
 }
 
 // Samples that are deleted while an old WAL is compared with the cluster do not count as missing.
 func TestDeleteDuringRecovery(t *testing.T) {
-	e, n, dir := oldWAL(t)
-	n.mustWrite("a", 1, 1)
-	e.source = deletingSource{n.store, func() { n.deleteSeries("a") }}
-	if err := e.recoverWAL(t.Context(), dir); err != nil {
-		t.Fatal(err)
-	}
-	n.expect(map[string]map[int64]float64{})
+	simulate(t, func(t *testing.T) {
+		e, n, dir := oldWAL(t)
+		n.mustWrite("a", 1, 1)
+		e.source = deletingSource{n.store, func() { n.deleteSeries("a") }}
+		if err := e.recoverWAL(t.Context(), dir); err != nil {
+			t.Fatal(err)
+		}
+		n.expect(map[string]map[int64]float64{})
+	})
 }
 
 // A segment is kept for as long as a limit rejects its samples.
 func TestRecoveryKeepsRejectedSamples(t *testing.T) {
-	e, n, dir := oldWAL(t)
-	e.sink = limitedSink{}
-	if err := e.recoverWAL(t.Context(), dir); err == nil {
-		t.Error("recovery succeeded although its samples were rejected")
-	}
-	if left, err := wal.List(quick, dir); err != nil || len(left) != 1 {
-		t.Fatalf("segments left: %v, %v", left, err)
-	}
-	e.sink = n.router
-	if err := e.recoverWAL(t.Context(), dir); err != nil {
-		t.Fatal(err)
-	}
-	n.expect(map[string]map[int64]float64{"a": {1: 1}})
+	simulate(t, func(t *testing.T) {
+		e, n, dir := oldWAL(t)
+		e.sink = limitedSink{}
+		if err := e.recoverWAL(t.Context(), dir); err == nil {
+			t.Error("recovery succeeded although its samples were rejected")
+		}
+		if left, err := wal.List(quick, dir); err != nil || len(left) != 1 {
+			t.Fatalf("segments left: %v, %v", left, err)
+		}
+		e.sink = n.router
+		if err := e.recoverWAL(t.Context(), dir); err != nil {
+			t.Fatal(err)
+		}
+		n.expect(map[string]map[int64]float64{"a": {1: 1}})
+	})
 }
 
 // restartWithoutFlushes restarts a node so that it flushes only on request.
@@ -201,32 +210,35 @@ func (s pickySink) Append(ctx context.Context, t series.Tenant, b *series.Batch)
 // A rejected series does not hold up other series, and its older value does not take the place of the
 // rejected one.
 func TestRecoveryContinuesAfterRejection(t *testing.T) {
-	e, n, dir := oldWALWith(t, func(from *node) {
-		from.mustWrite("rejected", 1, 1)
-		from.mustWrite("other", 1, 1)
-		if err := from.store.Freeze(); err != nil {
+	simulate(t, func(t *testing.T) {
+		e, n, dir := oldWALWith(t, func(from *node) {
+			from.mustWrite("rejected", 1, 1)
+			from.mustWrite("other", 1, 1)
+			if err := from.store.Freeze(); err != nil {
+				t.Fatal(err)
+			}
+			from.mustWrite("rejected", 1, 9)
+			from.mustWrite("other", 2, 2)
+		})
+		e.sink = pickySink{n.router, 9}
+		if err := e.recoverWAL(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "too many series") {
+			t.Errorf("recovery returned %v", err)
+		}
+		n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}})
+		if left, err := wal.List(quick, dir); err != nil || len(left) != 2 {
+			t.Errorf("segments left: %v, %v", left, err)
+		}
+		e.sink = n.router
+		if err := e.recoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
-		from.mustWrite("rejected", 1, 9)
-		from.mustWrite("other", 2, 2)
+		n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}, "rejected": {1: 9}})
 	})
-	e.sink = pickySink{n.router, 9}
-	if err := e.recoverWAL(t.Context(), dir); err == nil || !strings.Contains(err.Error(), "too many series") {
-		t.Errorf("recovery returned %v", err)
-	}
-	n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}})
-	if left, err := wal.List(quick, dir); err != nil || len(left) != 2 {
-		t.Errorf("segments left: %v, %v", left, err)
-	}
-	e.sink = n.router
-	if err := e.recoverWAL(t.Context(), dir); err != nil {
-		t.Fatal(err)
-	}
-	n.expect(map[string]map[int64]float64{"other": {1: 1, 2: 2}, "rejected": {1: 9}})
 }
 
 // A segment is kept, with a warning, only if it has a value or an exemplar that the cluster lacks.
 func TestRecoveryKeepsWhatItDoesNotRestore(t *testing.T) {
+	t.Parallel()
 	write := func(n *node, value float64, count uint64, exemplars int32) {
 		b := &series.Batch{
 			Entries:    []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 2, Histograms: 1, Exemplars: exemplars}},
@@ -251,41 +263,45 @@ func TestRecoveryKeepsWhatItDoesNotRestore(t *testing.T) {
 		{"exemplar", 1, 1, 0, "conflicting_samples=0 exemplars=1"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			e, n, dir := oldWALWith(t, func(from *node) { write(from, 1, 1, 1) })
-			write(n, test.value, test.count, test.exemplars)
-			if err := n.store.Flush(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			for range 2 { // The next start must leave a kept segment alone.
-				if err := e.recoverWAL(t.Context(), dir); err != nil && !errors.Is(err, os.ErrNotExist) {
+			simulate(t, func(t *testing.T) {
+				e, n, dir := oldWALWith(t, func(from *node) { write(from, 1, 1, 1) })
+				write(n, test.value, test.count, test.exemplars)
+				if err := n.store.Flush(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-			}
-			kept, err := filepath.Glob(filepath.Join(dir, "*"+keptSuffix))
-			if err != nil || (len(kept) == 1) != (test.warning != "") {
-				t.Errorf("kept segments: %v, %v", kept, err)
-			}
-			if test.warning != "" && strings.Count(n.log.String(), test.warning) != 1 {
-				t.Errorf("want one warning with %q", test.warning)
-			}
+				for range 2 { // The next start must leave a kept segment alone.
+					if err := e.recoverWAL(t.Context(), dir); err != nil && !errors.Is(err, os.ErrNotExist) {
+						t.Fatal(err)
+					}
+				}
+				kept, err := filepath.Glob(filepath.Join(dir, "*"+keptSuffix))
+				if err != nil || (len(kept) == 1) != (test.warning != "") {
+					t.Errorf("kept segments: %v, %v", kept, err)
+				}
+				if test.warning != "" && strings.Count(n.log.String(), test.warning) != 1 {
+					t.Errorf("want one warning with %q", test.warning)
+				}
+			})
 		})
 	}
 }
 
 // A catalog that was restored uses version numbers again. Its new deletes still apply to an old WAL.
 func TestCheckpointAheadOfRestoredCatalog(t *testing.T) {
-	e, n, dir := oldWAL(t)
-	text, err := json.Marshal(map[string]int{"format": checkpointFormat, "catalog_version": 1000, "last_delete": 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, checkpointName), text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	n.mustWrite("a", 1, 1)
-	n.deleteSeries("a")
-	if err := e.recoverWAL(t.Context(), dir); err != nil {
-		t.Fatal(err)
-	}
-	n.expect(map[string]map[int64]float64{})
+	simulate(t, func(t *testing.T) {
+		e, n, dir := oldWAL(t)
+		text, err := json.Marshal(map[string]int{"format": checkpointFormat, "catalog_version": 1000, "last_delete": 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, checkpointName), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n.mustWrite("a", 1, 1)
+		n.deleteSeries("a")
+		if err := e.recoverWAL(t.Context(), dir); err != nil {
+			t.Fatal(err)
+		}
+		n.expect(map[string]map[int64]float64{})
+	})
 }

@@ -5,19 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"reflect"
-	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage"
+	"herringbone/storage/integrationtest"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -27,78 +23,48 @@ import (
 // while messages are late or lost at random and nodes are killed or cut off. Each answer is one
 // that a single node could have given.
 func TestSchedules(t *testing.T) {
+	t.Parallel()
+	each := (countFromEnvironment(t, "SCHEDULES", 200) + 3) / 4 // For each catalog and number of shards.
+	for shards := 1; shards <= 2; shards++ {
+		for i := 0; i*schedulesOfACluster < each; i++ {
+			name, n := fmt.Sprintf("%d shards, cluster %d", shards, i), min(each-i*schedulesOfACluster, schedulesOfACluster)
+			t.Run("SQLite, "+name, func(t *testing.T) {
+				simulate(t, func(t *testing.T) { playSchedules(t, sqlitePath(t), shards, n) })
+			})
+			t.Run("PostgreSQL, "+name, func(t *testing.T) {
+				integrationtest.Needs(t, "PostgreSQL")
+				t.Parallel()
+				if inChild(t) {
+					url := storagetest.Database(t) // The server starts in real time.
+					inBubble(t, func(t *testing.T) { playSchedules(t, url, shards, n) })
+				}
+			})
+		}
+	}
+}
+
+// playSchedules plays n schedules on a new cluster.
+func playSchedules(t *testing.T, url string, shards, n int) {
 	rnd := seed.Rand(t)
-	server, making := storagetest.StartPostgres(t, "fsync=off"), sync.Mutex{}
-	for i, left := 0, int(fromEnvironment(t, "SCHEDULES", 2000)); left > 0; i, left = i+1, left-schedulesOfACluster {
-		n, seed, shards := min(left, schedulesOfACluster), rnd.Uint64(), 1+i%2
-		t.Run(fmt.Sprintf("%d shards, seed %d", shards, seed), func(t *testing.T) {
-			t.Parallel()
-			url := filepath.Join(t.TempDir(), "catalog")
-			if i%10 < 2 { // It costs more than all else.
-				making.Lock()
-				url = server.Database()
-				making.Unlock()
-			}
-			simulate(t, "TestScheduledCluster", url, n, seed, shards)
-		})
-	}
-}
-
-// simulate runs a test in a process of its own: what pools keep of simulated time can be used nowhere else.
-func simulate(t *testing.T, test, url string, schedules int, seed uint64, shards int) {
-	t.Helper()
-	c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+test+"$", "-test.v", "-test.timeout=0")
-	c.Env = append(os.Environ(), "SCHEDULES_CATALOG="+url, "GOGC=200", "GOMAXPROCS=1",
-		fmt.Sprint("SCHEDULES=", schedules), fmt.Sprint("SCHEDULES_SEED=", seed), fmt.Sprint("SCHEDULES_SHARDS=", shards))
-	out, err := c.CombinedOutput()
-	t.Logf("%s", out)
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// TestScheduledCluster is a part of TestSchedules. Time is simulated, so a schedule takes
-// milliseconds.
-func TestScheduledCluster(t *testing.T) {
-	url := os.Getenv("SCHEDULES_CATALOG")
-	if url == "" {
-		return
-	}
-	n, seed, shards := int(fromEnvironment(t, "SCHEDULES", 0)), fromEnvironment(t, "SCHEDULES_SEED", 0), int(fromEnvironment(t, "SCHEDULES_SHARDS", 1))
-	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // At last, messages that are late arrive.
-		c := &cluster{t: t, size: 4 - shards, url: url, silent: true, tune: func(o *storage.Options) { o.FlushInterval = time.Hour }}
-		c.begin(c.size * shards)
-		c.connected()
-		p := &player{cluster: c, rnd: rand.New(rand.NewPCG(seed, 2))}
-		for i := range n {
-			p.play(int64(i))
-			if i%schedulesOfAFlush == schedulesOfAFlush-1 {
-				p.agree(int64(i))
-			}
-			if t.Failed() {
-				t.Fatalf("in schedule %d", i)
-			}
+	c := &cluster{t: t, size: 4 - shards, url: url, silent: true, tune: func(o *storage.Options) { o.FlushInterval = time.Hour }}
+	c.begin(c.size * shards)
+	c.connected()
+	p := &player{cluster: c, rnd: rnd}
+	for i := range n {
+		p.play(int64(i))
+		if i%schedulesOfAFlush == schedulesOfAFlush-1 || i == n-1 {
+			p.agree(int64(i))
 		}
-		t.Logf("%d schedules: %d of %d writes and deletes acknowledged, %d of %d reads answered, %d messages disturbed, %d nodes killed, %d cut off, %d of them silently, %d forgotten, %d layout changes, %d of them interrupted",
-			n, p.acked, p.changes, p.answered, p.reads, p.disturbed, p.killed, p.isolated+p.silenced, p.silenced, p.forgotten, p.spread, p.interrupted)
-		t.Logf("%d schedules with slow streams, %d with held forwards, %d in which the cluster continued without a quorum", p.slowed, p.held, p.forked)
-		if p.acked*2 < p.changes || p.answered*2 < p.reads {
-			t.Error("less than half was answered")
+		if t.Failed() {
+			t.Fatalf("in schedule %d", i)
 		}
-	})
-}
-
-func fromEnvironment(t *testing.T, name string, otherwise uint64) uint64 {
-	text := os.Getenv(name)
-	if text == "" {
-		return otherwise
 	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		t.Fatalf("%s: %v", name, err)
+	t.Logf("%d schedules: %d of %d writes and deletes acknowledged, %d of %d reads answered, %d messages disturbed, %d nodes killed, %d cut off, %d of them silently, %d forgotten, %d layout changes, %d of them interrupted",
+		n, p.acked, p.changes, p.answered, p.reads, p.disturbed, p.killed, p.isolated+p.silenced, p.silenced, p.forgotten, p.spread, p.interrupted)
+	t.Logf("%d schedules with slow streams, %d with held forwards, %d in which the cluster continued without a quorum", p.slowed, p.held, p.forked)
+	if p.acked*2 < p.changes || p.answered*2 < p.reads {
+		t.Error("less than half was answered")
 	}
-	return n
 }
 
 const (

@@ -1,0 +1,76 @@
+package ring
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"herringbone/storage/packagetest"
+	"herringbone/storage/storagetest"
+)
+
+// simulate runs test in simulated time, in parallel with other tests. The database keeps its real clock,
+// so simulated time does not make leases expire.
+func simulate(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	t.Parallel()
+	if inChild(t) {
+		inBubble(t, test)
+	}
+}
+
+// inChild gives a simulation a process of its own. The zstd encoders and decoders that storage/block/encoding
+// pools contain channels, and using a channel outside the synctest bubble that created it is a fatal error.
+func inChild(t *testing.T) bool {
+	t.Helper()
+	return packagetest.InChild(t, func(cmd *exec.Cmd) {
+		cmd.Env = append(cmd.Env, "GOGC=200", "GOMAXPROCS=1")
+		cmd.Env = append(cmd.Env, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE")) // The default adds a second to each test.
+		// A child that hangs must time out first, or its seed and stacks are lost.
+		if deadline, ok := t.Deadline(); ok {
+			cmd.Args = append(cmd.Args, "-test.timeout="+(time.Until(deadline)*9/10).String())
+		}
+	})
+}
+
+func inBubble(t *testing.T, test func(t *testing.T)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // Lets delayed messages arrive.
+		test(t)
+	})
+}
+
+// onBothCatalogs runs test on SQLite in simulated time, and as an integration test on PostgreSQL in real time.
+func onBothCatalogs(t *testing.T, test func(t *testing.T, url string)) {
+	t.Helper()
+	t.Parallel()
+	t.Run("SQLite", func(t *testing.T) {
+		simulate(t, func(t *testing.T) { test(t, sqlitePath(t)) })
+	})
+	t.Run("PostgreSQL", func(t *testing.T) {
+		t.Parallel()
+		test(t, storagetest.Database(t))
+	})
+}
+
+// sqlitePath returns the path for a new SQLite catalog.
+func sqlitePath(t *testing.T) string { return filepath.Join(t.TempDir(), "catalog") }
+
+// countFromEnvironment returns the positive number in an environment variable, or a default if it is not set.
+func countFromEnvironment(t *testing.T, name string, otherwise int) int {
+	t.Helper()
+	text := os.Getenv(name)
+	if text == "" {
+		return otherwise
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 {
+		t.Fatalf("%s must be a positive integer, not %q", name, text)
+	}
+	return n
+}
