@@ -240,7 +240,7 @@ RACE_E2E := TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestF
 RACE_SKIP := TestKeptStepsOfSuite
 
 race: race-packages race-e2e
-race-packages race-e2e: export GOFLAGS += -race '-gcflags=modernc.org/...=-race=false -d=checkptr=0'
+race-packages race-e2e: export GOFLAGS += -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'
 race-packages race-e2e: export GORACE := atexit_sleep_ms=0
 
 race-packages: versitygw postgres
