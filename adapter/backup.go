@@ -117,7 +117,7 @@ func (b *backupCommands) runCreate(ctx context.Context, cfg config.Config, stdou
 		if err := checkOutsideDataDir(cfg.Backup.To); err != nil {
 			return err
 		}
-		if err := b.becomeBackupOwner(cfg.Backup.To); err != nil {
+		if err := backup.CheckUser(cfg.Backup.To); err != nil {
 			return err
 		}
 	}

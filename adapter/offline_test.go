@@ -160,14 +160,30 @@ func TestBackupAndRestoreAsRoot(t *testing.T) {
 		}
 	})
 
-	t.Run("the service's backup directory", func(t *testing.T) {
-		writeFile(t, private+"/token", "ignored")
-		for range 2 {
-			wantOutput(t, 0, "Created restore point", "backup", "--to="+service+"/new/backup", "--url="+p.url, "--bearer-token-file="+private+"/token")
+	t.Run("relative paths", func(t *testing.T) {
+		writeFile(t, private+"/relative.yml", "backup: {to: backups}")
+		for _, source := range []string{"--from=backups", "--config.file=relative.yml"} {
+			cmd := adapterCommand("restore", source, "--to="+serviceDir(t))
+			cmd.Dir = private
+			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "10 raw samples") {
+				t.Errorf("%s: %v\n%s", source, err, out)
+			}
 		}
-		wantServiceFiles(t, service)
-		wantOutput(t, 0, "is intact", "backup", "verify", "--from="+service+"/new/backup")
-		wantOutput(t, 0, "10 raw samples", "restore", "--from="+service+"/new/backup", "--to="+serviceDir(t))
+	})
+
+	t.Run("the service's backup", func(t *testing.T) {
+		for _, to := range []string{service, service + "/new/backup"} {
+			wantOutput(t, 1, service+" belongs to the user with ID 65534", "backup", "--to="+to, "--url="+p.url)
+		}
+		if err := os.CopyFS(service, os.DirFS(backups)); err != nil {
+			t.Fatal(err)
+		}
+		wantOutput(t, 0, "Running as user", "restore", "--from="+service, "--to="+serviceDir(t)+"/new/data")
+		home := t.TempDir() // Of an administrator, who is not the node's user.
+		if err := os.Chown(home, 1234, 1234); err != nil {
+			t.Fatal(err)
+		}
+		wantOutput(t, 0, "chown -R", "restore", "--from="+service, "--to="+home+"/restored")
 	})
 
 	t.Run("the service cannot make root read", func(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 	"syscall"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/backup"
 	"herringbone/storage/fsys"
 )
 
@@ -40,23 +39,22 @@ func (c *commandLine) switchUser(command string, cfg, source *config.Config) err
 	if dir == "" {
 		return nil
 	}
-	// The node's files identify its user even if the directory belongs to root, as Kubernetes volumes do.
-	root, err := becomeOwner(dir, "LOCK", "catalog.db", "wal", "objects")
-	if root == nil {
-		return err
-	}
-	trusted := !slices.ContainsFunc([]string{c.ConfigFile, c.migrateFrom}, func(file string) bool { return file != "" && !root.trusts(file) })
 	location := ""
 	if command == c.backup.restore.FullCommand() {
 		location = cmp.Or(c.backup.from, cfg.Backup.To)
 	}
+	root, err := becomeOwner(dir, location)
+	if root == nil {
+		return err
+	}
+	trusted := !slices.ContainsFunc([]string{c.ConfigFile, c.migrateFrom}, func(file string) bool { return file != "" && !root.trusts(file) })
 	if trusted {
 		if err := errors.Join(keepCredentials(root, cfg, location), keepCredentials(root, source, "")); err != nil {
 			return err
 		}
 	}
 	if location != "" && (config.BackupConfig{To: location}).Directory() && (trusted || c.backup.from != "") {
-		c.backup.files = root
+		c.backup.files, c.backup.from = root, root.absolute(location)
 		return nil
 	}
 	return root.dropRoot()
@@ -70,7 +68,7 @@ var credentialFiles = []struct{ scheme, variable, byDefault string }{
 }
 
 // keepCredentials keeps the credentials for the catalog, the bucket and a backup location readable. location can be "".
-func keepCredentials(root *rootFiles, cfg *config.Config, location string) error {
+func keepCredentials(root *rootFiles, cfg *config.Config, location string) (err error) {
 	files := []*string{&cfg.Catalog.PasswordFile, &cfg.Bucket.SecretKeyFile, &cfg.Bucket.CAFile}
 	if b := cfg.Backup.Bucket; b != nil && location != "" {
 		files = append(files, &b.SecretKeyFile, &b.CAFile)
@@ -88,12 +86,7 @@ func keepCredentials(root *rootFiles, cfg *config.Config, location string) error
 			}
 		}
 	}
-	return keepReadable(root, files...)
-}
-
-// keepReadable replaces the names of files that only root can read.
-func keepReadable(root *rootFiles, names ...*string) (err error) {
-	for _, name := range names {
+	for _, name := range files {
 		if *name, err = root.readable(*name); err != nil {
 			return err
 		}
@@ -101,26 +94,13 @@ func keepReadable(root *rootFiles, names ...*string) (err error) {
 	return nil
 }
 
-// becomeBackupOwner makes sure that the owner of a backup directory can read the files that this process adds to it.
-func (b *backupCommands) becomeBackupOwner(dir string) error {
-	if os.Geteuid() == 0 && backup.CheckUser(dir) != nil {
-		root, err := becomeOwner(dir, "_backup")
-		if root != nil {
-			err = errors.Join(keepReadable(root, &b.node.tokenFile, &b.node.passwordFile, &b.node.caFile, &b.node.certFile, &b.node.keyFile), root.dropRoot())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return backup.CheckUser(dir)
-}
-
 func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }
 
-// findOwner returns the file whose owner should own the files in a directory. That is the first of the entries that exists,
-// or the directory. For root and a directory that does not exist yet, it is the nearest parent, which is returned as ownedDir.
-func findOwner(dir string, entries []string) (info fs.FileInfo, ownedDir string, err error) {
-	for _, name := range entries {
+// findOwner returns the file whose owner should own the files in a data directory. That is the directory or one of its
+// entries. For root and a directory that does not exist yet, it is the nearest parent, which is returned as ownedDir.
+func findOwner(dir string) (info fs.FileInfo, ownedDir string, err error) {
+	// The node's files identify its user even if the directory belongs to root, as Kubernetes volumes do.
+	for _, name := range []string{"LOCK", "catalog.db", "wal", "objects"} {
 		// A user's link counts as that user's file, wherever it points.
 		if info, err = os.Lstat(filepath.Join(dir, name)); err == nil && ownerOf(info) == 0 {
 			info, err = os.Stat(filepath.Join(dir, name))
@@ -139,28 +119,42 @@ func findOwner(dir string, entries []string) (info fs.FileInfo, ownedDir string,
 	return info, dir, err
 }
 
-// becomeOwner makes sure that the owner of a directory can read the files that this process creates in it. As root, it switches
-// to that user. Other users are rejected. entries are the files that identify the owner. The result is nil unless it has switched.
-func becomeOwner(target string, entries ...string) (*rootFiles, error) {
-	target, err := filepath.Abs(target)
+// belongsToAnotherUser reports whether a local file exists and belongs to neither uid nor root.
+func belongsToAnotherUser(name string, uid int) bool {
+	info, err := os.Stat(name)
+	return err == nil && ownerOf(info) != uid && ownerOf(info) != 0
+}
+
+// becomeOwner makes sure that the node can read the files that this process creates in its data directory. As root,
+// it switches to the node's user, and the result is nil unless it has. Other users are rejected. source is the backup
+// that the command restores, or "".
+func becomeOwner(dataDir, source string) (*rootFiles, error) {
+	dataDir, err := filepath.Abs(dataDir)
 	if err != nil {
 		return nil, err
 	}
-	info, dir, _ := findOwner(target, entries) // Without an owner, the command creates the directory or reports why it cannot.
-	if info == nil || ownerOf(info) == os.Geteuid() || ownerOf(info) == 0 {
-		return nil, nil
+	info, dir, err := findOwner(dataDir)
+	if err != nil {
+		return nil, nil // The command creates the directory, or reports why it cannot open it.
 	}
 	uid := ownerOf(info)
+	if uid == os.Geteuid() || uid == 0 {
+		return nil, nil
+	}
+	if dir != dataDir && belongsToAnotherUser(source, uid) {
+		return nil, nil // The parent's owner is not the node's user. The restore runs as root and says so.
+	}
 	name, groups := lookUpUser(uid, int(info.Sys().(*syscall.Stat_t).Gid))
 	if os.Geteuid() != 0 {
 		return nil, fmt.Errorf("the data directory %s belongs to user %s, who could not read the files that this command creates: run it with sudo -u '%[2]s'", dir, name)
 	}
 	fmt.Fprintf(os.Stderr, "Running as user %s, who owns %s.\n", name, dir)
+	workDir, _ := os.Getwd() // If it has been removed, relative paths fail when they are opened.
 	// Root stays the saved user ID until rootFiles.dropRoot.
 	if err := errors.Join(syscall.Setgroups(groups), syscall.Setgid(groups[0]), syscall.Setresuid(uid, uid, 0)); err != nil {
 		return nil, fmt.Errorf("switch to user %s, who owns %s: %w", name, dir, err)
 	}
-	return &rootFiles{FS: fsys.OS, uid: uid}, nil
+	return &rootFiles{FS: fsys.OS, uid: uid, workDir: workDir}, nil
 }
 
 // lookUpUser returns a user's name as sudo expects it, and gid followed by the user's groups.

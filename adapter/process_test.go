@@ -34,7 +34,8 @@ func TestMain(m *testing.M) {
 
 // adapterCommand is the command line `adapter args…`, not started.
 func adapterCommand(args ...string) *exec.Cmd {
-	cmd := exec.Command(os.Args[0], args...)
+	self, _ := os.Executable() // An absolute path, for tests that set cmd.Dir. Starting the command reports a failure.
+	cmd := exec.Command(self, args...)
 	cmd.Env = append(os.Environ(), asAdapter+"=1")
 	return cmd
 }

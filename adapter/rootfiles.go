@@ -21,7 +21,15 @@ import (
 // that user. It reads as root what the user cannot read, but never through a link that the user could have created.
 type rootFiles struct {
 	fsys.FS
-	uid int
+	uid     int
+	workDir string // The user may be unable to look it up.
+}
+
+func (r *rootFiles) absolute(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(r.workDir, name)
 }
 
 // dropRoot makes the switch to the user permanent.
@@ -32,9 +40,7 @@ const maxLinks = 40
 
 // openAsRoot opens a file for reading. trusted reports that the user can neither change nor replace it.
 func (r *rootFiles) openAsRoot(name string) (f *os.File, trusted bool, err error) {
-	if name, err = filepath.Abs(name); err != nil {
-		return nil, false, err
-	}
+	name = r.absolute(name)
 	runtime.LockOSThread() // The file system user ID belongs to the thread.
 	defer runtime.UnlockOSThread()
 	if err := unix.Setfsuid(0); err != nil {
