@@ -318,12 +318,12 @@ func TestHelmAcceptsValues(t *testing.T) {
 	}
 	const shared, noCluster = "catalog: {url: a}, bucket: {url: b}", "do not form a cluster"
 	for values, want := range map[string][]string{
-		"x-memory: &m {memory: 3Gi}, resources: {limits: *m}":                           {"memory: 3Gi"},
-		"readers: 2, config: {" + shared + "}":                                          {"name: hb-readers", noCluster},
-		"replicas: 3, config: {" + shared + ", cluster: {insecure: true}}":              {"replicas: 3", noCluster},
-		"replicas: '3', readers: '2', config: {" + shared + ", cluster: {replicas: 3}}": {"--cluster.advertise", "name: hb-readers"},
-		"readers: '0', insecure: 'true', storageClass: null":                            {`UNAUTHENTICATED, value: "true"`},
-		"args: [--web.external-url, 'https://example.org/m', --web.max-connections, 9]": {`path: "/m/-/healthy"`, `- "9"`},
+		"x-memory: &m {memory: 3Gi}, resources: {limits: *m}":                                  {"memory: 3Gi"},
+		"readers: 2, config: {" + shared + "}":                                                 {"name: hb-readers", noCluster},
+		"replicas: 3, config: {" + shared + ", cluster: {insecure: true}}":                     {"replicas: 3", noCluster},
+		"replicas: '3', readers: '2', config: {" + shared + ", cluster: {replicas: 3}}":        {"--cluster.advertise", "name: hb-readers"},
+		"readers: '0', insecure: 'true', storageClass: null":                                   {`UNAUTHENTICATED, value: "true"`},
+		"args: [--web.external-url, 'https://example.org/m', --web.max-connections, 50000000]": {`path: "/m/-/healthy"`, `- "50000000"`},
 		"image: {tag: 0.3}":                           {"image: herringbone:0.3\n", "Quote the tag"},
 		"config: {cluster: {listen: '0.0.0.0:7946'}}": {"0.0.0.0:7946"},
 		"config: {tenants: {mode: off}}":              {`mode: "off"`},

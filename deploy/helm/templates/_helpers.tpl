@@ -135,7 +135,9 @@
 - --web.config.file=/etc/herringbone/web/web.yml
 {{- end }}
 {{- range .Values.args }}
-- {{ . | quote }}
+{{- $arg := . }}
+{{- if and (kindIs "float64" .) (eq . (floor .)) }}{{ $arg = printf "%.0f" . }}{{ end }}
+- {{ $arg | quote }}
 {{- end }}
 {{- end }}
 
