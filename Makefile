@@ -233,21 +233,25 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 # has few other tests. GOFLAGS also applies to the binary that those build. SQLite is C code translated to Go, and
 # is not instrumented.
 RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./ring ./rules ./sql/pgwire ./storage ./storage/backup \
-	./storage/block ./storage/bucket/cache ./storage/catalog ./storage/head ./storage/limits ./storage/queries ./storage/wal ./storage/work
+	./storage/block ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner ./storage/catalog ./storage/head ./storage/limits \
+	./storage/queries ./storage/rebuild ./storage/wal ./storage/work
 RACE_E2E := TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
 
-# Slow tests that run on one goroutine, or that measure memory.
-RACE_SKIP := TestKeptStepsOfSuite
+# Tests that need an emulator, and slow tests with one client at a time.
+RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries TestAggregatesAnswerAsSamplesDo TestImportOfAnySize \
+	TestImportsScaleLinearly TestBombsOfOtherProtocols TestSamplesOfManyYearsMakeFewFiles TestFlippedBytes TestForeignReadersReadTheSame \
+	TestMisplacedBlocks TestEveryNeededObject TestAggregatesTellWhatSamplesTell
+
+RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
+	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
 
 race: race-packages race-e2e
-race-packages race-e2e: export GOFLAGS += -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'
-race-packages race-e2e: export GORACE := atexit_sleep_ms=0
 
 race-packages: versitygw postgres
-	SCHEDULES=40 OUTAGES=4 $(INTEGRATIONENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP)) $(RACE_PKG)
+	SCHEDULES=40 OUTAGES=4 $(RACEENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP)) $(RACE_PKG)
 
 race-e2e: versitygw postgres
-	$(INTEGRATIONENV) HERRINGBONE_LDFLAGS= $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter/e2e
+	$(RACEENV) $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter/e2e
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages
@@ -279,7 +283,9 @@ long-unit: integration-tools
 	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=20000 SCHEDULES=2000 OUTAGES=40 $(INTEGRATIONENV) $(GOTEST) \
 		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
 
-LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared
+LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \
+	TestMetamorphicTenantsOnTwoNodes TestNodesShareCatalogAndBucket TestSQLAgreesWithPromQL TestOTLPAgreesWithPrometheus \
+	TestSplitQueries TestIcebergTables TestIcebergShared
 
 long-model: integration-tools
 	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e

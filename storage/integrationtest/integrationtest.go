@@ -4,6 +4,7 @@
 package integrationtest
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -45,8 +46,8 @@ func Long(t testing.TB, target string) {
 	}
 }
 
-// recordSkipped appends the package directory and a pattern for the test to the file in
-// HERRINGBONE_SKIPPED, if that is set. CI then runs only those tests with make test-integration.
+// recordSkipped appends the test's pattern, name and package directory to the file in HERRINGBONE_SKIPPED, if
+// that is set. CI then runs only those tests with make test-integration, and checks that each has passed.
 func recordSkipped(t testing.TB) error {
 	path := os.Getenv("HERRINGBONE_SKIPPED")
 	if path == "" {
@@ -56,7 +57,8 @@ func recordSkipped(t testing.TB) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintln(f, packagetest.Pattern(t), packageDir)
+	name, _ := json.Marshal(t.Name()) // As in the output of go test -json. A string cannot fail.
+	_, err = fmt.Fprintln(f, packagetest.Pattern(t), string(name), packageDir)
 	return errors.Join(err, f.Close())
 }
 
