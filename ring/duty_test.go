@@ -1,17 +1,14 @@
 package ring
 
 import (
-	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
 // Each duty has one holder among the nodes that want it, whichever node leads compaction.
 func TestDuties(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "catalog.db")
-	synctest.Test(t, func(t *testing.T) {
-		c := catalogAt(t, path)
+	simulate(t, func(t *testing.T) {
+		c := catalogAt(t, sqlitePath(t))
 		a, b := join(t, c, "a", "1"), join(t, c, "b", "2")
 		defer a.releaseDuties()
 		defer b.releaseDuties()

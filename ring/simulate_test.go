@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"database/sql/driver"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,18 +10,26 @@ import (
 	"testing/synctest"
 	"time"
 
+	"modernc.org/sqlite"
+
 	"herringbone/storage/packagetest"
 	"herringbone/storage/storagetest"
 )
 
-// simulate runs test in simulated time, in parallel with other tests. The database keeps its real clock,
-// so simulated time does not make leases expire.
+// simulate runs test in simulated time, in parallel with other tests.
 func simulate(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	t.Parallel()
 	if inChild(t) {
+		sqlite.MustRegisterScalarFunction("unixepoch", 1, unixEpoch)
 		inBubble(t, test)
 	}
+}
+
+// unixEpoch replaces SQLite's unixepoch('subsec'), the clock of the catalog. Leases are renewed in simulated
+// time, so with the real clock they would expire on a busy machine.
+func unixEpoch(*sqlite.FunctionContext, []driver.Value) (driver.Value, error) {
+	return float64(time.Now().UnixMicro()) / 1e6, nil
 }
 
 // inChild gives a simulation a process of its own. The zstd encoders and decoders that storage/block/encoding
@@ -29,11 +38,6 @@ func inChild(t *testing.T) bool {
 	t.Helper()
 	return packagetest.InChild(t, func(cmd *exec.Cmd) {
 		cmd.Env = append(cmd.Env, "GOGC=200", "GOMAXPROCS=1")
-		cmd.Env = append(cmd.Env, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE")) // The default adds a second to each test.
-		// A child that hangs must time out first, or its seed and stacks are lost.
-		if deadline, ok := t.Deadline(); ok {
-			cmd.Args = append(cmd.Args, "-test.timeout="+(time.Until(deadline)*9/10).String())
-		}
 	})
 }
 
@@ -73,4 +77,17 @@ func countFromEnvironment(t *testing.T, name string, otherwise int) int {
 		t.Fatalf("%s must be a positive integer, not %q", name, text)
 	}
 	return n
+}
+
+// The catalog's clock follows simulated time.
+func TestLeaseExpiresInSimulatedTime(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := catalogAt(t, sqlitePath(t))
+		for _, holder := range []string{"a", "b"} {
+			if _, err := c.Acquire(t.Context(), "lease", holder, time.Hour); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * time.Hour)
+		}
+	})
 }

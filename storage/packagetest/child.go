@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // The name of the test that a child process runs, and the file that it creates once that test has passed.
@@ -56,7 +57,11 @@ func Pattern(t testing.TB) string {
 func runChild(t *testing.T, configure func(*exec.Cmd)) {
 	t.Helper()
 	passed := filepath.Join(t.TempDir(), "passed")
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+Pattern(t), "-test.v", "-test.timeout=0")
+	var timeout time.Duration
+	if deadline, ok := t.Deadline(); ok {
+		timeout = time.Until(deadline) * 9 / 10 // A child that hangs must time out first, or its stacks are lost.
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run="+Pattern(t), "-test.v", "-test.timeout="+timeout.String())
 	cmd.Env = append(os.Environ(), childVariable+"="+t.Name(), passedVariable+"="+passed)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if configure != nil {
