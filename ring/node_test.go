@@ -46,7 +46,7 @@ func TestMembersOfHangingCatalog(t *testing.T) {
 		patient <- err
 	}()
 	for asks := 0; asks == 0; {
-		if err := db.QueryRow(`SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'`).Scan(&asks); err != nil {
+		if err := db.QueryRow(`SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'`).Scan(&asks); err != nil {
 			t.Fatal(err)
 		}
 	}

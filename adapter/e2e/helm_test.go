@@ -287,6 +287,7 @@ func TestHelmRejectsValues(t *testing.T) {
 		"podLabels: {app.kubernetes.io/name: a}":                     "remove it from podLabels",
 		"config: {cluster: {replicas: 3, listen: '0.0.0.0:7946'}}":   "port 9295",
 		"config: {postgres: {listen: '0.0.0.0'}}":                    "must end with a port number",
+		"args: [--web.external-url]":                                 "needs a value",
 		"args: [--config.file=/a.yml]":                               "remove it from args",
 		"replicaCount: 3":                                            "replicaCount",
 		"insecure: 'False'":                                          "does not match pattern",

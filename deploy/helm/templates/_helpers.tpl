@@ -17,6 +17,7 @@
 {{- if hasPrefix $prefix . }}{{ $value = trimPrefix $prefix . }}{{ end }}
 {{- $previous = . }}
 {{- end }}
+{{- if eq (print $previous "=") $prefix }}{{ fail (printf "%s in args needs a value" $previous) }}{{ end }}
 {{- range $values.extraEnv }}
 {{- if and (not $value) (eq .name $variable) }}
 {{- if .valueFrom }}{{ fail (printf "the chart depends on %s, so set it in extraEnv with value, not valueFrom" $variable) }}{{ end }}
