@@ -71,9 +71,9 @@ REPORT    ?=
 # cached, because Go cannot see the binary that the end-to-end tests build. SQL workers have a nice
 # value of 10, so tests at normal priority would starve each other's workers.
 CORES    := $(shell nproc)
-PARALLEL ?= $(shell echo $$(($(CORES) + 6)))
+PARALLEL ?= $(shell echo $$(($(CORES) + 4)))
 RUNNER    = $(if $(REPORT),$(GOTESTSUM) --format=pkgname --format-hide-empty-pkg --hide-summary=skipped --jsonfile='$(REPORT)' --,$(GO) test)
-GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -vet=off -count=1 -timeout 60m -p $(shell echo $$(($(CORES) + 2))) -parallel $(PARALLEL) $(TESTFLAGS)
+GOTEST    = nice -n 9 $(RUNNER) -tags '$(tags)' -vet=off -count=1 -timeout 60m -p $(shell echo $$(($(CORES) + 1))) -parallel $(PARALLEL) $(TESTFLAGS)
 
 # The argument of -run or -skip for a list of tests.
 pattern = '^($(subst $() ,|,$(strip $(1))))$$'

@@ -51,7 +51,7 @@ func TestQueryMemory(t *testing.T) {
 		size = fullQueryMemory
 	}
 	n := newNode(t, size.config+fmt.Sprintf("runtime: {memory_limit: %dB}\n", node.LimitOf(size.machine)))
-	n.client.Timeout = 2 * size.duration // A large answer waits for its turn with the others.
+	n.client.Timeout = 10 * time.Minute // A large answer waits for its turn with the others.
 	n.startReady()
 	end := time.Now().Add(-time.Hour).Truncate(time.Minute)
 	fillQueryMemory(t, n, end, size.series)

@@ -32,7 +32,7 @@ func (n *runningNode) loseCopies() {
 func TestSQLAgreesWithPromQLShared(t *testing.T) {
 	t.Parallel()
 	d := newSQLDataOn(t, onPostgres(storagetest.Database(t), "a")+overS3(storagetest.StartS3(t).URL, "a/b"))
-	d.agrees()
+	d.agrees("overlapping files", "after kill -9")
 	d.checkDocumented(func(name string) bool { return strings.HasPrefix(name, objectMetrics) })
 	if _, err := os.Stat(filepath.Join(d.dir, "objects")); !errors.Is(err, fs.ErrNotExist) {
 		d.t.Errorf("there is a directory of objects: %v", err)

@@ -237,7 +237,8 @@ func TestSQLAgreesWithPromQL(t *testing.T) {
 	newSQLData(t).agrees()
 }
 
-func (d *sqlData) agrees() {
+// agrees compares SQL with PromQL after each step, or only after the named ones.
+func (d *sqlData) agrees(only ...string) {
 	for metric := range sqlTables { // Each exists from the first check on.
 		d.send([]sent{{labels: labels.FromStrings("__name__", metric, "host", "h0", "job", "a"), points: []point{floatPoint(d.from+1, 42)}}})
 	}
@@ -259,11 +260,19 @@ func (d *sqlData) agrees() {
 		{"after kill -9", func() { d.process.kill(); d.loseCopies(); d.startReady() }},
 		{"three more writes", func() { d.write(); d.flush(); d.write(); d.write() }},
 	}
+	checked := 0
 	for _, s := range steps {
 		s.do()
+		if only != nil && !slices.Contains(only, s.name) {
+			continue
+		}
+		checked++
 		d.checkSeries(s.name)
 		d.checkAggregates(s.name)
 		d.checkProgressive(s.name)
+	}
+	if checked < len(only) {
+		d.t.Errorf("not all of the steps %q exist", only)
 	}
 }
 

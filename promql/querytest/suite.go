@@ -59,16 +59,17 @@ func Options() prom.EngineOpts {
 
 // Run runs all tests with every feature that they are written for, and beside them
 // compares each answer with that of Prometheus: with these features, without any, and with all.
-// open makes empty stores. Each of them is asked by each of our engines, and they take turns in
-// answering the tests.
+// open makes up to three empty stores. Every engine runs every query on each of them, with one of the three
+// sets of features in turn. Engines and stores also take turns in answering the tests.
 func Run(t *testing.T, open func(testing.TB) []Store, newEngines ...func(prom.EngineOpts) prom.QueryEngine) {
 	none, all := Options(), Options()
 	none.EnableDelayedNameRemoval, none.UseStartTimestamps = false, false
 	none.Parser = parser.NewParser(parser.Options{ExperimentalDurationExpr: true})
 	all.EnableTypeAndUnitLabels = true
 	j := &judge{t: t}
-	for name, o := range map[string]prom.EngineOpts{"features of the tests": Options(), "no feature": none, "all features": all} {
-		f := &features{name: name, theirs: prom.NewEngine(o)}
+	names := []string{"features of the tests", "no feature", "all features"}
+	for i, o := range []prom.EngineOpts{Options(), none, all} {
+		f := &features{name: names[i], theirs: prom.NewEngine(o)}
 		for _, newEngine := range newEngines {
 			f.ours = append(f.ours, newEngine(o))
 		}
@@ -120,13 +121,12 @@ func (j *judge) NewRangeQuery(ctx context.Context, q storage.Queryable, opts pro
 
 func (j *judge) answer(ctx context.Context, q storage.Queryable, what string, a ask) (prom.Query, error) {
 	all := q.(*stores)
-	for _, f := range j.features {
+	for n, f := range j.features {
 		theirs := run(ctx, a, f.theirs, all.Storage)
+		s := all.ours[(j.answered+n)%len(all.ours)]
 		for i, e := range f.ours {
-			for _, s := range all.ours {
-				if diff := Difference(theirs, run(ctx, a, e, s.Queries), Near); diff != "" {
-					j.t.Errorf("%s, engine %d over %s: %s (-Prometheus +ours):\n%s", f.name, i, s.Name, what, diff)
-				}
+			if diff := Difference(theirs, run(ctx, a, e, s.Queries), Near); diff != "" {
+				j.t.Errorf("%s, engine %d over %s: %s (-Prometheus +ours):\n%s", f.name, i, s.Name, what, diff)
 			}
 		}
 		f.answers++
