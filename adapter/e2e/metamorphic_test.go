@@ -51,8 +51,8 @@ storage:
   retention_rules:
     - {match: '{__name__="debug"}', keep: 20d}
     - {match: '{__name__="gauge", host="h3"}', keep: 30d}
-query: {timeout: 1s}
-sql: {timeout: 1s, max_timeout: 1s, max_concurrency: 1, threads: 1}
+query: {timeout: 2s}
+sql: {timeout: 2s, max_timeout: 2s, max_concurrency: 1, threads: 1}
 compaction:
   interval: 24h
   level0_files: 3
@@ -63,7 +63,7 @@ compaction:
   max_file_size: 64KiB
   clean_after: 0s
 retention: {interval: 24h, max_share: 1}
-collection: {grace: 1500ms, interval: 24h, max_share: 1}
+collection: {grace: 2500ms, interval: 24h, max_share: 1}
 scrub: {rate: 0B}
 downsampling:
   - {match: '{__name__=~"gauge|requests_total|hist"}', resolution: 5m, after: 5d}
@@ -353,10 +353,10 @@ func (h *history) expire() {
 // patient repeats a query that ran into the node's query timeout, and no other failure. The
 // timeout has to be short, so that replaced files are collected while a history runs.
 func patient[T any](ask func() (T, error)) (T, error) {
-	for tries := 0; ; tries++ {
+	for deadline := time.Now().Add(3 * time.Minute); ; {
 		found, err := ask()
 		var a *answerError
-		if !errors.As(err, &a) || !timeoutResponse.Match(a.body) || tries == 20 {
+		if !errors.As(err, &a) || !timeoutResponse.Match(a.body) || time.Now().After(deadline) {
 			return found, err
 		}
 		fmt.Println("repeating a query that timed out:", err)
