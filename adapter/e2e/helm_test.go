@@ -281,7 +281,7 @@ func TestHelmRejectsValues(t *testing.T) {
 	t.Parallel()
 	for values, want := range map[string]string{
 		"readers: 2": "readers require config.catalog",
-		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}}}": "config.cluster.replicas of at least 2",
+		"{replicas: 3, config: {catalog: {url: a}, bucket: {url: b}, cluster: {insecure: true}}}": "config.cluster.replicas of at least 2",
 		"replicas: three":                                            "does not match pattern",
 		"tls: {secretName: s}":                                       "secretName",
 		"podLabels: {app.kubernetes.io/name: a}":                     "remove it from podLabels",
@@ -321,7 +321,6 @@ func TestHelmAcceptsValues(t *testing.T) {
 	for values, want := range map[string][]string{
 		"x-memory: &m {memory: 3Gi}, resources: {limits: *m}":                                  {"memory: 3Gi"},
 		"readers: 2, config: {" + shared + "}":                                                 {"name: hb-readers", noCluster},
-		"replicas: 3, config: {" + shared + ", cluster: {insecure: true}}":                     {"replicas: 3", noCluster},
 		"replicas: '3', readers: '2', config: {" + shared + ", cluster: {replicas: 3}}":        {"--cluster.advertise", "name: hb-readers"},
 		"readers: '0', insecure: 'true', storageClass: null":                                   {`UNAUTHENTICATED, value: "true"`},
 		"args: [--web.external-url, 'https://example.org/m', --web.max-connections, 50000000]": {`path: "/m/-/healthy"`, `- "50000000"`},

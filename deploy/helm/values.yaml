@@ -16,7 +16,7 @@ image:
 config: {}
 
 # Number of nodes that accept writes and serve queries. More than one requires config.catalog,
-# config.bucket and config.cluster, with a replication factor (config.cluster.replicas) of at least 2.
+# config.bucket and a replication factor (config.cluster.replicas) of at least 2.
 replicas: 1
 # Number of query-only nodes. They store no samples, and require config.catalog and config.bucket.
 # Without a cluster, they see only the samples that have been flushed.

@@ -2,7 +2,7 @@
 {{- $node := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: node }" $name }}
 {{- $host := printf "$(POD).%s-nodes.$(NAMESPACE).svc.%s" $name .Values.clusterDomain }}
 {{- $cluster := gt (int .Values.replicas) 1 }}
-{{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket .Values.config.cluster)) }}
+{{- if and $cluster (not (and .Values.config.catalog .Values.config.bucket (include "replicated" .))) }}
 {{- fail "more than one replica requires config.catalog, config.bucket and config.cluster.replicas of at least 2; see cluster.yaml in the chart for an example" }}
 {{- end }}
 # Nodes that accept writes and serve queries. With six nodes, series can be split across two shards.
