@@ -236,7 +236,7 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./ring ./rules ./sql/pgwire ./storage ./storage/backup \
 	./storage/block ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner ./storage/catalog ./storage/head ./storage/limits \
 	./storage/queries ./storage/rebuild ./storage/wal ./storage/work
-RACE_E2E := TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
+RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
 
 # Tests that need an emulator, and slow tests with one client at a time.
 RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries TestAggregatesAnswerAsSamplesDo TestImportOfAnySize \
@@ -252,7 +252,7 @@ race-packages: versitygw postgres
 	SCHEDULES=40 OUTAGES=4 $(RACEENV) $(GOTEST) -skip $(call pattern,$(RACE_SKIP)) $(RACE_PKG)
 
 race-e2e: versitygw postgres
-	$(RACEENV) $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter/e2e
+	$(RACEENV) $(GOTEST) -run $(call pattern,$(RACE_E2E)) ./adapter ./adapter/e2e
 
 # Runs each fuzz target in turn. FUZZTIME counts inputs, because Go's fuzzer can report its own time
 # limit as a failure. Minimization is capped, or it would use up most of a short run. Only our own packages

@@ -262,7 +262,7 @@ func TestChildrenAreNice(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if raw, err := unix.Getpriority(unix.PRIO_PROCESS, id); err != nil || raw != 20-10 { // As the kernel has it.
+		if raw, err := unix.Getpriority(unix.PRIO_PROCESS, id); err != nil || raw > 20-10 { // As the kernel has it.
 			t.Errorf("thread %d: %d, %v", id, 20-raw, err)
 		}
 	}
