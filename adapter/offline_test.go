@@ -152,12 +152,13 @@ func TestBackupAndRestoreAsRoot(t *testing.T) {
 			t.Fatal(err)
 		}
 		writeFile(t, private+"/config.yml", "backup: {to: "+private+"/latest}")
-		for source, below := range map[string]string{"--from=" + backups: "", "--config.file=" + private + "/config.yml": "/new/data"} {
+		for _, source := range []string{"--from=" + backups, "--config.file=" + private + "/config.yml"} {
 			to := serviceDir(t)
-			wantOutput(t, 0, "10 raw samples", "restore", source, "--to="+to+below)
+			wantOutput(t, 0, "10 raw samples", "restore", source, "--to="+to)
 			wantServiceFiles(t, to)
-			wantOutput(t, 0, "Running as user", "fsck", "--data.dir="+to+below)
+			wantOutput(t, 0, "Running as user", "fsck", "--data.dir="+to)
 		}
+		wantOutput(t, 0, "chown -R", "restore", "--from="+backups, "--to="+serviceDir(t)+"/new")
 	})
 
 	t.Run("relative paths", func(t *testing.T) {
@@ -175,7 +176,7 @@ func TestBackupAndRestoreAsRoot(t *testing.T) {
 		for _, to := range []string{service, service + "/new/backup"} {
 			wantOutput(t, 1, service+" belongs to the user with ID 65534", "backup", "--to="+to, "--url="+p.url)
 		}
-		if err := os.CopyFS(service, os.DirFS(backups)); err != nil {
+		if err := errors.Join(os.CopyFS(service, os.DirFS(backups)), os.Chown(service+"/_backup", serviceUser, serviceUser)); err != nil {
 			t.Fatal(err)
 		}
 		wantOutput(t, 0, "Running as user", "restore", "--from="+service, "--to="+serviceDir(t)+"/new/data")
@@ -240,6 +241,11 @@ func TestOfflineCommandsReadRootsCredentials(t *testing.T) {
 		}
 	}
 	wantOutput(t, 1, "secret: permission denied", "restore", "--config.file="+configure(serviceDir(t), inFile), "--to="+service)
+	signature.Store("")
+	runAdapter("restore", "--config.file="+configure(private, inFile), "--to="+service+"/new")
+	if got := signature.Load().(string); got != "" {
+		t.Errorf("root's credentials were used for the owner of a parent directory: %s", got)
+	}
 	writeFile(t, private+"/old.yml", "{}")
 	wantOutput(t, 1, "specify the same bucket and catalog", "migrate-storage", "--from="+private+"/old.yml", "--data.dir="+service)
 }

@@ -64,7 +64,7 @@ func (c *commandLine) switchUser(command string, cfg, source *config.Config) err
 var credentialFiles = []struct{ scheme, variable, byDefault string }{
 	{"s3://", "AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"},
 	{"gs://", "GOOGLE_APPLICATION_CREDENTIALS", ".config/gcloud/application_default_credentials.json"},
-	{"postgres", "PGPASSFILE", ".pgpass"},
+	{"postgres", "PGPASSFILE", ""},
 }
 
 // keepCredentials keeps the credentials for the catalog, the bucket and a backup location readable. location can be "".
@@ -78,7 +78,11 @@ func keepCredentials(root *rootFiles, cfg *config.Config, location string) (err 
 		if !slices.ContainsFunc(urls, func(url string) bool { return strings.HasPrefix(url, f.scheme) }) {
 			continue
 		}
-		name := cmp.Or(os.Getenv(f.variable), filepath.Join(os.Getenv("HOME"), f.byDefault))
+		name := os.Getenv(f.variable)
+		// Root took the backup with its own credentials. For other commands, they must not override the node's.
+		if name == "" && strings.HasPrefix(location, f.scheme) {
+			name = filepath.Join(os.Getenv("HOME"), f.byDefault)
+		}
 		// These files are optional, so the library decides what to do without one.
 		if copied, err := root.readable(name); err == nil && copied != name {
 			if err := os.Setenv(f.variable, copied); err != nil {
@@ -119,15 +123,15 @@ func findOwner(dir string) (info fs.FileInfo, ownedDir string, err error) {
 	return info, dir, err
 }
 
-// belongsToAnotherUser reports whether a local file exists and belongs to neither uid nor root.
-func belongsToAnotherUser(name string, uid int) bool {
-	info, err := os.Stat(name)
-	return err == nil && ownerOf(info) != uid && ownerOf(info) != 0
+// isAnotherUsersBackup reports whether a local backup exists and does not belong to uid.
+func isAnotherUsersBackup(location string, uid int) bool {
+	info, err := os.Stat(filepath.Join(location, "_backup"))
+	return location != "" && err == nil && ownerOf(info) != uid
 }
 
 // becomeOwner makes sure that the node can read the files that this process creates in its data directory. As root,
-// it switches to the node's user, and the result is nil unless it has. Other users are rejected. source is the backup
-// that the command restores, or "".
+// it switches to the node's user. Other users are rejected. source is the backup that the command restores, or "".
+// The result is nil unless the process can still read as root.
 func becomeOwner(dataDir, source string) (*rootFiles, error) {
 	dataDir, err := filepath.Abs(dataDir)
 	if err != nil {
@@ -141,7 +145,7 @@ func becomeOwner(dataDir, source string) (*rootFiles, error) {
 	if uid == os.Geteuid() || uid == 0 {
 		return nil, nil
 	}
-	if dir != dataDir && belongsToAnotherUser(source, uid) {
+	if dir != dataDir && isAnotherUsersBackup(source, uid) {
 		return nil, nil // The parent's owner is not the node's user. The restore runs as root and says so.
 	}
 	name, groups := lookUpUser(uid, int(info.Sys().(*syscall.Stat_t).Gid))
@@ -149,12 +153,16 @@ func becomeOwner(dataDir, source string) (*rootFiles, error) {
 		return nil, fmt.Errorf("the data directory %s belongs to user %s, who could not read the files that this command creates: run it with sudo -u '%[2]s'", dir, name)
 	}
 	fmt.Fprintf(os.Stderr, "Running as user %s, who owns %s.\n", name, dir)
-	workDir, _ := os.Getwd() // If it has been removed, relative paths fail when they are opened.
+	workDir, _ := syscall.Getwd() // If it has been removed, relative paths fail when they are opened.
 	// Root stays the saved user ID until rootFiles.dropRoot.
 	if err := errors.Join(syscall.Setgroups(groups), syscall.Setgid(groups[0]), syscall.Setresuid(uid, uid, 0)); err != nil {
 		return nil, fmt.Errorf("switch to user %s, who owns %s: %w", name, dir, err)
 	}
-	return &rootFiles{FS: fsys.OS, uid: uid, workDir: workDir}, nil
+	root := &rootFiles{FS: fsys.OS, uid: uid, workDir: workDir}
+	if dir != dataDir { // Owning a parent directory does not entitle a user to root's files.
+		return nil, root.dropRoot()
+	}
+	return root, nil
 }
 
 // lookUpUser returns a user's name as sudo expects it, and gid followed by the user's groups.
