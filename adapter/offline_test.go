@@ -176,7 +176,9 @@ func TestBackupAndRestoreAsRoot(t *testing.T) {
 		for _, to := range []string{service, service + "/new/backup"} {
 			wantOutput(t, 1, service+" belongs to the user with ID 65534", "backup", "--to="+to, "--url="+p.url)
 		}
-		if err := errors.Join(os.CopyFS(service, os.DirFS(backups)), os.Chown(service+"/_backup", serviceUser, serviceUser)); err != nil {
+		if err := errors.Join(os.CopyFS(service, os.DirFS(backups)), filepath.WalkDir(service, func(name string, _ fs.DirEntry, err error) error {
+			return errors.Join(err, os.Chown(name, serviceUser, serviceUser))
+		})); err != nil {
 			t.Fatal(err)
 		}
 		wantOutput(t, 0, "Running as user", "restore", "--from="+service, "--to="+serviceDir(t)+"/new/data")
@@ -218,22 +220,19 @@ func TestOfflineCommandsReadRootsCredentials(t *testing.T) {
 		w.WriteHeader(http.StatusForbidden)
 	}))
 	defer store.Close()
-	t.Setenv("HOME", private)
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", private+"/credentials")
 	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", store.URL) // Instead of the instance metadata service.
-	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"} {
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_PROFILE"} {
 		t.Setenv(name, "")
 	}
-	if err := os.Mkdir(private+"/.aws", 0o700); err != nil {
-		t.Fatal(err)
-	}
-	writeFile(t, private+"/.aws/credentials", "[default]\naws_access_key_id = HOME\naws_secret_access_key = secret\n")
+	writeFile(t, private+"/credentials", "[default]\naws_access_key_id = SHARED\naws_secret_access_key = secret\n")
 	writeFile(t, private+"/secret", "secret")
 	configure := func(dir, credentials string) string {
 		writeFile(t, dir+"/config.yml", "backup: {to: 's3://backups/a', bucket: {endpoint: '"+store.URL+"', region: r, path_style: true, "+credentials+"}}")
 		return dir + "/config.yml"
 	}
 	inFile := "access_key: FILE, secret_key_file: " + private + "/secret"
-	for credentials, want := range map[string]string{"": "Credential=HOME/", inFile: "Credential=FILE/"} {
+	for credentials, want := range map[string]string{"": "Credential=SHARED/", inFile: "Credential=FILE/"} {
 		signature.Store("")
 		out, _ := runAdapter("restore", "--config.file="+configure(private, credentials), "--to="+service)
 		if got := signature.Load().(string); !strings.Contains(got, want) {

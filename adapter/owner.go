@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"herringbone/adapter/config"
@@ -60,12 +59,9 @@ func (c *commandLine) switchUser(command string, cfg, source *config.Config) err
 	return root.dropRoot()
 }
 
-// credentialFiles lists the files that client libraries read by themselves. The default is in the home directory.
-var credentialFiles = []struct{ scheme, variable, byDefault string }{
-	{"s3://", "AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"},
-	{"gs://", "GOOGLE_APPLICATION_CREDENTIALS", ".config/gcloud/application_default_credentials.json"},
-	{"postgres", "PGPASSFILE", ""},
-}
+// credentialVariables name files that client libraries read by themselves. Their defaults in root's home directory
+// stay unreadable, because they would override the node's instance role.
+var credentialVariables = []string{"AWS_SHARED_CREDENTIALS_FILE", "GOOGLE_APPLICATION_CREDENTIALS", "PGPASSFILE"}
 
 // keepCredentials keeps the credentials for the catalog, the bucket and a backup location readable. location can be "".
 func keepCredentials(root *rootFiles, cfg *config.Config, location string) (err error) {
@@ -73,19 +69,11 @@ func keepCredentials(root *rootFiles, cfg *config.Config, location string) (err 
 	if b := cfg.Backup.Bucket; b != nil && location != "" {
 		files = append(files, &b.SecretKeyFile, &b.CAFile)
 	}
-	urls := []string{string(cfg.Catalog.URL), cfg.Bucket.URL, location}
-	for _, f := range credentialFiles {
-		if !slices.ContainsFunc(urls, func(url string) bool { return strings.HasPrefix(url, f.scheme) }) {
-			continue
-		}
-		name := os.Getenv(f.variable)
-		// Root took the backup with its own credentials. For other commands, they must not override the node's.
-		if name == "" && strings.HasPrefix(location, f.scheme) {
-			name = filepath.Join(os.Getenv("HOME"), f.byDefault)
-		}
+	for _, variable := range credentialVariables {
+		name := os.Getenv(variable)
 		// These files are optional, so the library decides what to do without one.
 		if copied, err := root.readable(name); err == nil && copied != name {
-			if err := os.Setenv(f.variable, copied); err != nil {
+			if err := os.Setenv(variable, copied); err != nil {
 				return err
 			}
 		}
@@ -123,10 +111,13 @@ func findOwner(dir string) (info fs.FileInfo, ownedDir string, err error) {
 	return info, dir, err
 }
 
-// isAnotherUsersBackup reports whether a local backup exists and does not belong to uid.
+// isAnotherUsersBackup reports whether a local backup exists, and is neither that of uid nor a public one of root.
 func isAnotherUsersBackup(location string, uid int) bool {
 	info, err := os.Stat(filepath.Join(location, "_backup"))
-	return location != "" && err == nil && ownerOf(info) != uid
+	if location == "" || err != nil {
+		return false
+	}
+	return ownerOf(info) != uid && (ownerOf(info) != 0 || info.Mode()&0o005 != 0o005)
 }
 
 // becomeOwner makes sure that the node can read the files that this process creates in its data directory. As root,

@@ -41,7 +41,7 @@ func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Con
 		return err
 	})
 	if !partial && b.files == nil && errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w\nA restore runs as the owner of the target directory. If that user cannot read the backup, run the command as root and set --from", err)
+		return fmt.Errorf("%w\nA restore runs as the owner of the target directory. If that user cannot read the backup or its credentials, create that directory, and run the command as root with --from", err)
 	}
 	return err
 }
