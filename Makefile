@@ -241,7 +241,8 @@ RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTe
 # Tests that need an emulator, and slow tests with one client at a time.
 RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries TestAggregatesAnswerAsSamplesDo TestImportOfAnySize \
 	TestImportsScaleLinearly TestBombsOfOtherProtocols TestSamplesOfManyYearsMakeFewFiles TestFlippedBytes TestForeignReadersReadTheSame \
-	TestMisplacedBlocks TestEveryNeededObject TestAggregatesTellWhatSamplesTell
+	TestMisplacedBlocks TestEveryNeededObject TestAggregatesTellWhatSamplesTell TestPresenceIsProven TestMetricsReference TestProtobufBombs \
+	TestDenseImports TestImportOfSeveralLongLines TestCSVQuotesInLargeImports TestDecodeMatchesGeneratedCode
 
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"

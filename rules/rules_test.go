@@ -253,9 +253,11 @@ func TestCatchUpIsBounded(t *testing.T) {
 		before := len(w.samples)
 		_, kill = w.run(group, fixedDuty{})
 		time.Sleep(30 * time.Second)
-		if _ = w.locked(func() {}); len(w.samples) != before {
-			t.Error("the node caught up before clients could send their backlog")
-		}
+		_ = w.locked(func() {
+			if len(w.samples) != before {
+				t.Error("the node caught up before clients could send their backlog")
+			}
+		})
 		time.Sleep(90 * time.Second)
 		kill()
 		if n := len(w.samples) - before; n < 60 || n > 62 {
