@@ -161,7 +161,7 @@ func TestFlight(t *testing.T) {
 
 func TestFlightStalledClientReleasesItsWorker(t *testing.T) {
 	t.Parallel()
-	n := newClientNode(t, "", "sql: {timeout: 2s}")
+	n := newClientNode(t, "", "sql: {timeout: 10s}")
 	n.startReady()
 	c := connectFlight(t, n, insecure.NewCredentials())
 	await(t, "the result to start", time.Minute, func() error {
