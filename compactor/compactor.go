@@ -61,7 +61,7 @@ func New(o Options) (*Compactor, error) {
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
-		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now,
+		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format,
 	})
 	c.executor = c.merger
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)

@@ -3,41 +3,41 @@ package compactor
 import (
 	"context"
 	"math"
+	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
+	"herringbone/storage"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 )
-
-// seriesIndex is what files of samples and of aggregates have in common.
-type seriesIndex interface {
-	Rows() int64
-	Match(matchers []*labels.Matcher, minT, maxT int64, fn func(number int32) bool)
-	Ref(number int32) block.Ref
-}
 
 func hasIndex(f *catalog.File) bool { return f.Kind == catalog.Samples || f.Kind.Resolution() > 0 }
 
 // openIndex opens the series index of a file of samples or aggregates.
-func openIndex(ctx context.Context, b bucket.Bucket, f *catalog.File) (index seriesIndex, closeIndex func(), err error) {
+func openIndex(ctx context.Context, b bucket.Bucket, f *catalog.File) (index *block.File, closeIndex func(), err error) {
 	o, err := bucket.OpenSized(ctx, b, f.Name, f.Size)
 	if err != nil {
 		return nil, nil, err
 	}
 	closeIndex = func() { _ = o.Close() } // It was only read.
-	if f.Kind == catalog.Samples {
-		index, err = block.Open(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
-	} else {
-		index, err = block.OpenAggregates(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
-	}
+	opened, err := storage.OpenObject(o, f)
 	if err != nil {
 		closeIndex()
 		return nil, nil, err
 	}
-	return index, closeIndex, nil
+	return opened.File, closeIndex, nil
+}
+
+// eachMatch calls fn for every series that matches a selector, at any time.
+func eachMatch(ctx context.Context, index *block.File, s []*labels.Matcher, fn func(block.Ref)) error {
+	return index.Match(ctx, &series.Query{Matchers: s, MinT: math.MinInt64, MaxT: math.MaxInt64}, func(e block.Entry) bool {
+		fn(e.Ref())
+		return true
+	})
 }
 
 // matchedShare returns the share of a file's rows that match at least one of the selectors and none of except.
@@ -53,20 +53,16 @@ func matchedShare(ctx context.Context, b bucket.Bucket, f *catalog.File, selecto
 	defer closeIndex()
 	var rows int64
 	counted := map[int32]bool{}
-	for _, s := range except {
-		index.Match(s, math.MinInt64, math.MaxInt64, func(number int32) bool {
-			counted[number] = true
-			return true
-		})
-	}
-	for _, s := range selectors {
-		index.Match(s, math.MinInt64, math.MaxInt64, func(number int32) bool {
-			if !counted[number] {
-				counted[number] = true
-				rows += index.Ref(number).Rows
+	for i, s := range slices.Concat(except, selectors) {
+		err := eachMatch(ctx, index, s, func(ref block.Ref) {
+			if !counted[ref.Number] && i >= len(except) {
+				rows += ref.Rows
 			}
-			return true
+			counted[ref.Number] = true
 		})
+		if err != nil {
+			return 0, err
+		}
 	}
-	return float64(rows) / float64(max(index.Rows(), 1)), nil
+	return float64(rows) / float64(max(f.Rows, 1)), nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -76,9 +77,17 @@ func sharesByCutoff(ctx context.Context, b bucket.Bucket, f *catalog.File, befor
 		return nil, err
 	}
 	defer closeIndex()
-	ruledBefore, ruledAfter := ruleCutoffs(index, before), ruleCutoffs(index, after)
+	rows := map[int32]int64{}
+	ruledBefore, err := ruleCutoffs(ctx, index, before, rows)
+	if err != nil {
+		return nil, err
+	}
+	ruledAfter, err := ruleCutoffs(ctx, index, after, rows)
+	if err != nil {
+		return nil, err
+	}
 	move := func(number int32, to cutoffs) {
-		share := float64(index.Ref(number).Rows) / float64(max(index.Rows(), 1))
+		share := float64(rows[number]) / float64(max(f.Rows, 1))
 		shares[defaults] -= share
 		shares[to] += share
 	}
@@ -99,18 +108,21 @@ func sharesByCutoff(ctx context.Context, b bucket.Bucket, f *catalog.File, befor
 	return shares, nil
 }
 
-// ruleCutoffs returns the cutoff of the shortest matching rule for each series that a rule matches.
-func ruleCutoffs(index seriesIndex, horizons []plan.Horizon) map[int32]int64 {
+// ruleCutoffs returns the cutoff of the shortest matching rule for each series that a rule matches. It adds the row counts of
+// those series to rows.
+func ruleCutoffs(ctx context.Context, index *block.File, horizons []plan.Horizon, rows map[int32]int64) (map[int32]int64, error) {
 	of := map[int32]int64{}
 	for _, h := range horizons[:len(horizons)-1] {
-		index.Match(h.Matchers, math.MinInt64, math.MaxInt64, func(number int32) bool {
-			if other, found := of[number]; !found || h.MaxT > other {
-				of[number] = h.MaxT
+		err := eachMatch(ctx, index, h.Matchers, func(ref block.Ref) {
+			if other, found := of[ref.Number]; !found || h.MaxT > other {
+				of[ref.Number], rows[ref.Number] = h.MaxT, ref.Rows
 			}
-			return true
 		})
+		if err != nil {
+			return nil, err
+		}
 	}
-	return of
+	return of, nil
 }
 
 // shareAfter returns the fraction of a file's time range that is later than cutoff.

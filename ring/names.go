@@ -305,6 +305,9 @@ type About struct {
 	URL     string   `json:"url,omitempty"` // Where its page is.
 	// FileFormat is the highest version of the data file format that it reads. Releases up to 0.3.0 omit it.
 	FileFormat int `json:"file_format,omitempty"`
+	// StoreFormat is the highest format version of the store that it supports and that its configuration allows. Releases up to
+	// 0.4.0 omit it.
+	StoreFormat series.StoreFormat `json:"store_format,omitempty"`
 	// QueryParts is set if the node accepts parts of split queries.
 	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
 	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.

@@ -62,7 +62,11 @@ func (q *query) explain() (*Answer, error) {
 		sections = append(sections, analyzed...)
 	}
 	if q.command.Verbose {
-		sections = append(sections, section{Kind: "files", Text: q.verbose()})
+		files, err := q.verbose()
+		if err != nil {
+			return nil, err
+		}
+		sections = append(sections, section{Kind: "files", Text: files})
 	}
 	schema, batch := batch(sections)
 	return &Answer{query: q, Schema: schema, ready: []arrow.RecordBatch{batch}, Plan: true}, nil
@@ -283,17 +287,25 @@ func (q *query) rowGroups(r *relation, files []*plan.Source) (groupCount, error)
 		if err != nil {
 			return c, err
 		}
-		layout, err := index.Layout()
-		refs := s.Refs(r.minT(), r.maxT())
+		layout, err := index.Layout(q.ctx)
 		release()
 		if err != nil {
 			return c, err
 		}
-		for _, g := range layout.RowGroups {
+		used, first := make([]bool, len(layout.RowGroups)), 0
+		err = s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
+			for i := first; i < len(used) && layout.RowGroups[i].FirstRow < ref.FirstRow+ref.Rows; i++ {
+				g := &layout.RowGroups[i]
+				used[i], first = used[i] || g.FirstRow+g.Rows > ref.FirstRow, i
+			}
+			return true
+		})
+		if err != nil {
+			return c, err
+		}
+		for i, g := range layout.RowGroups {
 			c.all, c.bytes = c.all+1, c.bytes+g.Bytes
-			if slices.ContainsFunc(refs, func(ref block.Ref) bool {
-				return ref.FirstRow < g.FirstRow+g.Rows && ref.FirstRow+ref.Rows > g.FirstRow
-			}) {
+			if used[i] {
 				c.used, c.usedBytes = c.used+1, c.usedBytes+g.Bytes
 			}
 		}
@@ -313,7 +325,7 @@ func (p *progress) write(b *strings.Builder) {
 }
 
 // verbose lists every file that the statement reads.
-func (q *query) verbose() string {
+func (q *query) verbose() (string, error) {
 	var b strings.Builder
 	for _, r := range q.relations {
 		line(&b, 0, "table %q: view", r.ref.Name)
@@ -330,12 +342,15 @@ func (q *query) verbose() string {
 				line(&b, 1, "memory: rows=%d, series=%d, time=%s", s.Rows, len(r.loaded.Refs), span(s.MinT, s.MaxT))
 				continue
 			}
-			f := s.File
+			f, matching := s.File, 0
+			if err := s.Each(r.minT(), r.maxT(), func(block.Ref) bool { matching++; return true }); err != nil {
+				return "", err
+			}
 			line(&b, 1, "%s: level=%d, sequence=%d, size=%s, rows=%d, series=%d of %d, time=%s, label columns=[%s], in map=[%s]",
-				f.Name, f.Level, f.Seq, human.Bytes(f.Size), f.Rows, len(s.Refs(r.minT(), r.maxT())), f.Series, span(f.MinT, f.MaxT), strings.Join(s.Columns, ", "), strings.Join(s.Mapped, ", "))
+				f.Name, f.Level, f.Seq, human.Bytes(f.Size), f.Rows, matching, f.Series, span(f.MinT, f.MaxT), strings.Join(s.Columns, ", "), strings.Join(s.Mapped, ", "))
 		}
 	}
-	return b.String()
+	return b.String(), nil
 }
 
 // projection are the columns that the statement uses.

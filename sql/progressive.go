@@ -13,6 +13,7 @@ import (
 	"herringbone/sql/plan"
 	"herringbone/sql/syntax"
 	"herringbone/sql/worker"
+	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
@@ -102,21 +103,21 @@ func (q *query) lastOfEach(last *syntax.Last) (*progress, string) {
 	if err := q.open(r, r.files); err != nil {
 		return nil, err.Error()
 	}
-	groups, ok := q.countGroups(r, last.Group)
-	if !ok {
-		return nil, "it groups by a column that is not a label"
+	groups, err := q.countGroups(r, last.Group)
+	if err != nil {
+		return nil, err.Error()
 	}
 	return &progress{kind: "last value per series", desc: last.Desc, rows: int64(groups), notNull: last.Aggregates}, ""
 }
 
 // countGroups counts the different values of the columns over all series that
 // the statement may see.
-func (q *query) countGroups(r *relation, columns []string) (int, bool) {
+func (q *query) countGroups(r *relation, columns []string) (int, error) {
 	names := make([]string, len(columns))
 	for i, name := range columns {
 		c, ok := r.table.Find(name)
 		if !ok || c.Kind != plan.Label && c.Kind != plan.Name {
-			return 0, false
+			return 0, errors.New("it groups by a column that is not a label")
 		}
 		names[i] = c.Label
 		if c.Kind == plan.Name {
@@ -130,16 +131,21 @@ func (q *query) countGroups(r *relation, columns []string) (int, bool) {
 	}
 	var key strings.Builder
 	for _, s := range sources {
-		for _, ref := range s.Refs(r.minT(), r.maxT()) {
+		err := s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
 			key.Reset()
+			ls := ref.Labels()
 			for _, n := range names {
-				key.WriteString(ref.Labels().Get(n))
+				key.WriteString(ls.Get(n))
 				key.WriteByte(0)
 			}
 			seen[key.String()] = struct{}{}
+			return true
+		})
+		if err != nil {
+			return 0, err
 		}
 	}
-	return len(seen), true
+	return len(seen), nil
 }
 
 func anyNull(batches []arrow.RecordBatch, columns []int) bool {
@@ -416,8 +422,12 @@ func (q *query) windows() ([]window, error) {
 			}
 			list, rows, wanted = append(list, w), 0, min(2*wanted, maxWindowRows)
 		}
-		for _, ref := range s.Refs(r.minT(), r.maxT()) {
+		err := s.Each(r.minT(), r.maxT(), func(ref block.Ref) bool {
 			rows += share(ref, r.minT(), r.maxT())
+			return true
+		})
+		if err != nil {
+			return nil, err
 		}
 	}
 	if list == nil {

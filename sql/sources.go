@@ -273,7 +273,14 @@ func memorySource(name string, m *plan.Memory) *plan.Source {
 	for _, ref := range m.Refs {
 		s.MinT, s.MaxT = min(s.MinT, ref.MinT), max(s.MaxT, ref.MaxT)
 	}
-	s.Refs = func(minT, maxT int64) []block.Ref { return within(m.Refs, minT, maxT) }
+	s.Each = func(minT, maxT int64, fn func(block.Ref) bool) error {
+		for _, r := range m.Refs {
+			if r.MinT <= maxT && r.MaxT >= minT && !fn(r) {
+				break
+			}
+		}
+		return nil
+	}
 	return s
 }
 
@@ -357,19 +364,6 @@ func (r *relation) restrict() {
 	}
 }
 
-func within(refs []block.Ref, minT, maxT int64) []block.Ref {
-	if !slices.ContainsFunc(refs, func(r block.Ref) bool { return r.MinT > maxT || r.MaxT < minT }) {
-		return refs
-	}
-	var out []block.Ref
-	for _, r := range refs {
-		if r.MinT <= maxT && r.MaxT >= minT {
-			out = append(out, r)
-		}
-	}
-	return out
-}
-
 // pruning counts files by what excluded them.
 type pruning struct {
 	catalog.Pruning // Filled for EXPLAIN alone: counting looks at every file.
@@ -447,26 +441,23 @@ type indexed struct {
 	trace *series.Trace // nil: nobody asked for a plan.
 }
 
-// fileIndex is what a query needs to know of a file before DuckDB reads it:
-// *block.Reader and *block.AggregateReader are such.
-type fileIndex interface {
-	// Select returns the matching series that have rows in the range, in label
-	// order; at most limit of them if it is not 0.
-	Select(matchers []*labels.Matcher, minT, maxT int64, limit int) []block.Ref
-	Layout() (*block.Layout, error)
-}
-
 // index opens the index of a file of r.
-func (q *query) index(ctx context.Context, r *relation, f *catalog.File) (fileIndex, func(), error) {
+func (q *query) index(ctx context.Context, r *relation, f *catalog.File) (*block.File, func(), error) {
 	if p := r.linked(f); p != nil {
-		return p.index, func() {}, nil
+		return &p.index.File, func() {}, nil
 	}
 	if r.table.Resolution > 0 {
 		reader, release, err := q.engine.opts.Store.OpenAggregates(ctx, f)
-		return reader, release, err
+		if err != nil {
+			return nil, nil, err
+		}
+		return &reader.File, release, nil
 	}
 	reader, release, err := q.engine.opts.Store.OpenFile(ctx, f)
-	return reader, release, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return &reader.File, release, nil
 }
 
 // linked returns the file of unflushed rows that f is, or nil.
@@ -567,29 +558,35 @@ func (q *query) link(r *relation, sources []*plan.Source) error {
 
 // newSource describes an open file to the planner; nil if no series matches, or
 // if tombstones hide all that do.
-func (q *query) newSource(f *catalog.File, index fileIndex, r *relation) (*plan.Source, error) {
-	if minT, maxT := r.times(); len(index.Select(r.matchers, minT, maxT, 1)) == 0 {
-		return nil, nil
-	}
+func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*plan.Source, error) {
 	var masked *plan.Masked
-	refs := func(minT, maxT int64) []block.Ref {
+	each := func(minT, maxT int64, fn func(block.Ref) bool) error {
 		minT, maxT = widened(minT, maxT, r.table.Resolution)
-		return masked.Shown(index.Select(r.matchers, minT, maxT, 0), minT, maxT)
+		return index.Match(q.ctx, &series.Query{Matchers: r.matchers, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
+			ref := e.Ref()
+			return !masked.Shows(ref, minT, maxT) || fn(ref)
+		})
 	}
 	linked := r.linked(f)
 	if mask := q.snapshot.Mask(f); mask != nil && linked == nil {
-		masked = plan.NewMasked(mask, refs(r.minT(), r.maxT()))
+		var err error
+		found := plan.NewMasked(mask, func(yield func(block.Ref) bool) { err = each(r.minT(), r.maxT(), yield) })
+		if err != nil {
+			return nil, err
+		}
+		masked = found
 	}
-	if masked != nil && len(refs(r.minT(), r.maxT())) == 0 {
-		return nil, nil
+	none := true
+	if err := each(r.minT(), r.maxT(), func(block.Ref) bool { none = false; return false }); err != nil || none {
+		return nil, err
 	}
-	layout, err := index.Layout()
+	layout, err := index.Layout(q.ctx)
 	if err != nil {
 		return nil, err
 	}
 	s := &plan.Source{
 		File: f, MinT: max(f.MinT, r.minT()), MaxT: min(f.MaxT, r.maxT()), Rows: f.Rows,
-		Columns: layout.Labels, Names: layout.Columns, Mapped: layout.MapLabels, Stale: layout.Stale, Masked: masked, Refs: refs,
+		Columns: layout.Labels, Names: layout.Columns, Mapped: layout.MapLabels, Stale: layout.Stale, Masked: masked, Each: each,
 	}
 	if linked != nil {
 		s.Path, s.Unflushed, s.Except = linked.path, true, linked.except
@@ -671,8 +668,12 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 		r.direct = false
 	}
 	r.indexed = nil
-	if r.table.Resolution == 0 && !q.request.Scan && fewRows(sources, minT, maxT, int64(len(q.needed(r).Columns))) {
-		return q.makeIndexed(r, minT, maxT)
+	if r.table.Resolution == 0 && !q.request.Scan {
+		if few, err := fewRows(sources, minT, maxT, int64(len(q.needed(r).Columns))); err != nil {
+			return err
+		} else if few {
+			return q.makeIndexed(r, minT, maxT)
+		}
 	}
 	if err := q.link(r, sources); err != nil {
 		return err
@@ -682,9 +683,16 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 		return q.execView(r, r.table, minT, maxT)
 	}
 	all := len(r.tests) == 0 && r.minT() == plan.MinTime && r.maxT() == plan.MaxTime
-	r.groups = plan.Groups(sources, func(i, j int) plan.Overlap {
-		return q.engine.overlaps.Of(r.table.Metric, all, sources[i], sources[j])
+	var err error
+	r.groups = plan.Groups(sources, func(i, j int) (o plan.Overlap) {
+		if err == nil {
+			o, err = q.engine.overlaps.Of(r.table.Metric, all, sources[i], sources[j])
+		}
+		return o
 	})
+	if err != nil {
+		return err
+	}
 	return q.execView(r, q.ofView(r), minT, maxT)
 }
 
@@ -700,7 +708,7 @@ const (
 
 // fewRows estimates what sources hold of a table with so many columns in minT … maxT, and whether
 // that is little enough to be read by index.
-func fewRows(sources []*plan.Source, minT, maxT, columns int64) bool {
+func fewRows(sources []*plan.Source, minT, maxT, columns int64) (bool, error) {
 	most := min(mostIndexed, maxCells/columns)
 	var wanted, all int64
 	for _, s := range sources {
@@ -709,14 +717,15 @@ func fewRows(sources []*plan.Source, minT, maxT, columns int64) bool {
 			continue
 		}
 		all += s.File.Rows
-		for _, ref := range s.Refs(minT, maxT) {
+		err := s.Each(minT, maxT, func(ref block.Ref) bool {
 			wanted += share(ref, minT, maxT)
-			if wanted > most {
-				return false
-			}
+			return wanted <= most
+		})
+		if err != nil || wanted > most {
+			return false, err
 		}
 	}
-	return all > 0 && wanted <= most && (wanted <= alwaysIndexed || wanted <= all/indexedShare)
+	return all > 0 && wanted <= most && (wanted <= alwaysIndexed || wanted <= all/indexedShare), nil
 }
 
 // share estimates how many samples of a series lie in minT … maxT.

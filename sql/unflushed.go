@@ -293,7 +293,7 @@ func (u *unflushedFiles) write(list []series.Series, change storage.UnflushedCha
 	}
 	index, err := block.Open(f, meta.Size, p.file.Name, meta.Tail, meta.TailCRC)
 	if err == nil {
-		_, err = index.Layout() // It is kept; the file need not be open after that.
+		_, err = index.Layout(context.Background()) // It is kept, as is the index, which is not split. The file need not stay open.
 	}
 	if err != nil {
 		return nil, err

@@ -58,27 +58,25 @@ func (s *Store) tells(ctx context.Context, snapshot *catalog.Snapshot, f *catalo
 	lastEnd := min(q.MaxT, math.MaxInt64-f.Kind.Resolution()) + f.Kind.Resolution() // Of a bucket that MaxT is in.
 	scan := open.Aggregates.Scan(aggregate.First, q.MinT, lastEnd)
 	defer scan.Close()
-	for _, limit := range []int{1, 0} {
-		for _, ref := range visible(open.Aggregates.Select(q.Matchers, q.MinT, q.MaxT, limit), mask, q) {
-			if mask == nil && (ref.MinT >= q.MinT || ref.MaxT <= q.MaxT) {
-				return true, nil
-			}
-			found := false
-			err := scan.Read(ref, func(a *aggregate.Buckets) {
-				if mask != nil {
-					a = unhidden(a, mask.Of(ref.Labels()))
-				}
-				for i := range a.Len() {
-					first, last := a.Times(i)
-					found = found || first <= q.MaxT && last >= q.MinT
-				}
-			})
-			if found || err != nil {
-				return found, err
-			}
+	var found bool
+	var readErr error
+	err = open.Match(ctx, q, func(e block.Entry) bool {
+		ref := e.Ref()
+		if found = mask == nil && (ref.MinT >= q.MinT || ref.MaxT <= q.MaxT); found || mask != nil && hides(mask, ref, q) {
+			return !found
 		}
-	}
-	return false, nil
+		readErr = scan.Read(ref, func(a *aggregate.Buckets) {
+			if mask != nil {
+				a = unhidden(a, mask.Of(ref.Labels()))
+			}
+			for i := range a.Len() {
+				first, last := a.Times(i)
+				found = found || first <= q.MaxT && last >= q.MinT
+			}
+		})
+		return !found && readErr == nil
+	})
+	return found, errors.Join(err, readErr)
 }
 
 // SelectAggregates implements aggregate.Source. Which of a series'
@@ -119,7 +117,7 @@ func mod(t, n int64) int64 { return (t%n + n) % n }
 // choose decides for every series which aggregates are used, and tells the scans
 // of samples what is left for them to read.
 func (s *aggregateSet) choose() error {
-	needed := make([][]int32, len(s.scans))
+	needed := make([][]block.Entry, len(s.scans))
 	for from := 0; from < len(s.hits); {
 		hits := sameSeries(s.hits[from:])
 		from += len(hits)
@@ -130,13 +128,13 @@ func (s *aggregateSet) choose() error {
 		s.used = append(s.used, used)
 		for _, h := range hits {
 			if h.memory == nil && !s.skips(h, used) {
-				needed[h.order] = append(needed[h.order], h.number)
+				needed[h.order] = append(needed[h.order], h.entry)
 			}
 		}
 	}
-	for i, numbers := range needed {
-		slices.Sort(numbers)
-		s.scans[i].found = numbers
+	for i, entries := range needed {
+		slices.SortFunc(entries, func(a, b block.Entry) int { return cmp.Compare(a.Number(), b.Number()) })
+		s.scans[i].found = entries
 	}
 	return nil
 }

@@ -127,7 +127,7 @@ func (r *rig) put(f *catalog.File, fill func(io.Writer) (block.Meta, error)) boo
 // fillAggregates writes the aggregates of series without histograms.
 func fillAggregates(list []*merged, resolution int64, alter func(*aggregate.Buckets)) func(io.Writer) (block.Meta, error) {
 	return func(w io.Writer) (block.Meta, error) {
-		bw, err := block.NewAggregateWriter(w, block.AggregateOptions{Options: block.LevelOptions(2), Resolution: resolution})
+		bw, err := block.NewAggregateWriter(w, block.AggregateOptions{Options: block.Options{Level: 2, BlockSeries: 1}, Resolution: resolution})
 		if err != nil {
 			return block.Meta{}, err
 		}

@@ -247,9 +247,9 @@ func (s *Store) unflushedLabels(ctx context.Context, t series.Tenant, name strin
 		return nil, fmt.Errorf("read unflushed labels: %w", err)
 	}
 	defer view.Close()
-	ask := s.labelValues(ctx, name, q)
+	ask := labelValuesLookup(ctx, name)
 	if name == "" {
-		ask = s.labelNames(ctx, q)
+		ask = labelNamesLookup(ctx)
 	}
 	lists, err := askAll(ask.ofView(ctx, view, t, q))
 	if err != nil {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -289,24 +290,22 @@ func hiddenRows(ctx context.Context, o *OpenFile, t *catalog.Tombstone, mask cat
 	if o.Aggregates != nil {
 		read = hiddenBuckets(o, t)
 	}
-	for _, r := range o.Find(&series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}) {
-		own := mask.Of(r.Labels())
+	var readErr error
+	err = o.Match(ctx, &series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}, func(e block.Entry) bool {
+		r, ls := e.Ref(), e.Labels()
+		own := mask.Of(ls)
 		switch {
-		case !t.HidesSeries(r.Labels()) || own.Covers(max(r.MinT, t.MinT), min(r.MaxT, t.MaxT)):
+		case !t.HidesSeries(ls) || own.Covers(max(r.MinT, t.MinT), min(r.MaxT, t.MaxT)):
 		case own == nil && r.MinT >= t.MinT && r.MaxT <= t.MaxT:
 			rows += r.Rows
 		default:
-			n, err := read(r, own)
-			if err != nil {
-				return 0, err
-			}
+			var n int64
+			n, readErr = read(r, own)
 			rows += n
 		}
-		if err := ctx.Err(); err != nil {
-			return 0, err
-		}
-	}
-	return rows, nil
+		return readErr == nil && ctx.Err() == nil
+	})
+	return rows, cmp.Or(err, readErr, ctx.Err())
 }
 
 func hiddenSamples(o *OpenFile, t *catalog.Tombstone) func(block.Ref, catalog.Mask) (int64, error) {

@@ -8,22 +8,20 @@ import (
 	"maps"
 	"sync"
 
-	promlabels "github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/sync/semaphore"
 
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
+	"herringbone/storage/work"
 )
 
-// FileCache keeps the indexes of recently used files in memory, up to a number of
-// bytes. Files in use are never closed, so the bound can be passed by what
-// running queries hold. Descriptors are not its concern: a bucket.Limited below it
-// closes those of files that are open here, and opens them again when pages are
-// read.
+// FileCache keeps recently used files open, and caches parts of their indexes and their pages. Descriptors are not its concern:
+// a bucket.Limited below it closes those of files that are open here, and opens them again when they are read.
 type FileCache struct {
 	bucket  bucket.Bucket
-	answers *labelAnswers
+	indexes *block.IndexCache
 
 	mu     sync.Mutex // Guards what follows and OpenFile's users, element and size.
 	limit  int64
@@ -37,17 +35,19 @@ type FileCache struct {
 	keptVersion, keptOpened int64
 }
 
-// answersShare is the part of the bytes of indexes that answers about labels may take.
-const answersShare = 4
+const (
+	// openFilesShare is the fraction of the index cache's size that is set aside for open files.
+	openFilesShare = 16
+	// openFileBytes is the memory of an open file of samples.
+	openFileBytes = 512
+)
 
 // newFileCache returns a cache of at most limit bytes of indexes and, if pageBytes is
 // not 0, of decoded pages beside them.
 func newFileCache(b bucket.Bucket, limit, pageBytes int64) *FileCache {
-	var pages *block.Cache
-	if pageBytes > 0 {
-		pages = block.NewCache(pageBytes)
-	}
-	return &FileCache{bucket: b, answers: newLabelAnswers(limit / answersShare), limit: limit - limit/answersShare, pages: pages, open: map[string]*OpenFile{}, recent: list.New()}
+	f := &FileCache{bucket: b, indexes: block.NewIndexCache(0), open: map[string]*OpenFile{}, recent: list.New()}
+	f.Resize(limit, pageBytes)
+	return f
 }
 
 // Resize changes the bounds of newFileCache. Files that are open when the cache of pages is
@@ -55,8 +55,8 @@ func newFileCache(b bucket.Bucket, limit, pageBytes int64) *FileCache {
 func (f *FileCache) Resize(limit, pageBytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.limit = limit - limit/answersShare
-	f.answers.resize(limit / answersShare)
+	f.limit = limit / openFilesShare
+	f.indexes.Resize(limit - f.limit)
 	f.evictLocked()
 	switch {
 	case f.pages != nil:
@@ -103,14 +103,10 @@ func (f *FileCache) load(o *OpenFile) {
 	defer close(o.ready)
 	defer f.settle(o) // Also after a panic.
 	o.err = errNotLoaded
-	object, err := f.object(context.Background(), o.Entry)
-	if o.object = object; err == nil {
-		err = o.parse()
-	}
-	o.err = err
+	o.object, o.err = f.object(context.Background(), o.Entry)
 }
 
-var errNotLoaded = errors.New("panic while reading the file index")
+var errNotLoaded = errors.New("panic while opening the file")
 
 // settle counts a file that was loaded, or drops it if that went wrong.
 func (f *FileCache) settle(o *OpenFile) {
@@ -120,15 +116,16 @@ func (f *FileCache) settle(o *OpenFile) {
 		f.removeLocked(o)
 		return
 	}
-	switch {
-	case f.pages == nil:
-	case o.Reader != nil:
-		o.Reader.UseCache(f.pages)
-	default:
-		o.Aggregates.UseCache(f.pages)
+	e, size := o.Entry, int64(openFileBytes)
+	if e.Kind.Resolution() > 0 {
+		o.Aggregates = block.OpenCachedAggregates(o.object, e.Size, e.Name, e.Size-e.Tail, e.TailCRC, f.indexes, f.pages)
+		o.File, size = &o.Aggregates.File, size+block.AggregateReaderBytes
+	} else {
+		o.Reader = block.OpenCached(o.object, e.Size, e.Name, e.Size-e.Tail, e.TailCRC, f.indexes, f.pages)
+		o.File = &o.Reader.File
 	}
 	if o.element != nil { // Not dropped meanwhile.
-		o.size = o.index.SizeBytes()
+		o.size = size
 		f.bytes += o.size
 	}
 	f.evictLocked()
@@ -138,7 +135,7 @@ func (f *FileCache) settle(o *OpenFile) {
 func (f *FileCache) Stats() (open int, bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.open), f.bytes
+	return len(f.open), f.bytes + f.indexes.Bytes()
 }
 
 // Samples returns the reader of a file with samples. The caller calls release
@@ -236,11 +233,16 @@ func (f *FileCache) Keep(live *catalog.Snapshot) {
 	for file := range live.All() {
 		delete(unlisted, file.ID)
 	}
+	names := map[string]bool{}
 	for _, o := range unlisted {
+		names[o.Entry.Name] = true
 		f.removeLocked(o)
 		if o.users == 0 {
 			o.close()
 		}
+	}
+	if len(names) > 0 {
+		f.indexes.Drop(names)
 	}
 }
 
@@ -259,70 +261,36 @@ func (f *FileCache) Close() error {
 	return nil
 }
 
-// fileIndex answers from the index of a file, without reading it.
-type fileIndex interface {
-	Select(matchers []*promlabels.Matcher, minT, maxT int64, limit int) []block.Ref
-	Match(matchers []*promlabels.Matcher, minT, maxT int64, fn func(number int32) bool)
-	Ref(number int32) block.Ref
-	LabelNames(matchers []*promlabels.Matcher, minT, maxT int64) []string
-	LabelValues(name string, matchers []*promlabels.Matcher, minT, maxT int64) []string
-	Identity(number int32) series.Identity
-	SizeBytes() int64
-}
-
 // OpenFile is one open file. What it points to belongs to the cache; it may be used until
 // it is released.
 type OpenFile struct {
-	Entry      *catalog.File
-	ready      chan struct{} // Closed when what follows is set.
-	err        error
-	object     bucket.Object
-	index      fileIndex              // One of the two below.
-	Reader     *block.Reader          // nil if the file is of aggregates …
-	Aggregates *block.AggregateReader // … and this, if it is not.
+	Entry       *catalog.File
+	ready       chan struct{} // Closed when what follows is set.
+	err         error
+	object      bucket.Object
+	*block.File                        // The index of one of the two below.
+	Reader      *block.Reader          // nil if the file is of aggregates …
+	Aggregates  *block.AggregateReader // … and this, if it is not.
 
 	users   int
 	element *list.Element // nil: not in the cache any more.
 	size    int64         // As counted in FileCache.bytes.
 }
 
-// OpenObject reads the index of an object that is open. It is not in any cache: the
+// OpenObject reads the root of the index of an object that is open. It is not in any cache: the
 // object stays the caller's.
 func OpenObject(o bucket.Object, file *catalog.File) (*OpenFile, error) {
 	f := &OpenFile{Entry: file, object: o}
-	return f, f.parse()
-}
-
-// parse reads the index of the file.
-func (o *OpenFile) parse() (err error) {
-	f := o.Entry
-	if f.Kind.Resolution() > 0 {
-		o.Aggregates, err = block.OpenAggregates(o.object, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
-		o.index = o.Aggregates
-	} else {
-		o.Reader, err = block.Open(o.object, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
-		o.index = o.Reader
+	var err error
+	if file.Kind.Resolution() > 0 {
+		if f.Aggregates, err = block.OpenAggregates(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC); err == nil {
+			f.File = &f.Aggregates.File
+		}
+	} else if f.Reader, err = block.Open(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC); err == nil {
+		f.File = &f.Reader.File
 	}
-	return err
+	return f, err
 }
-
-// Find returns the series of the file that match and have samples in the query's
-// range.
-func (o *OpenFile) Find(q *series.Query) []block.Ref {
-	return o.index.Select(q.Matchers, q.MinT, q.MaxT, 0)
-}
-
-// Match calls fn with the number of each series that Find returns, in the same order, until
-// it returns false.
-func (o *OpenFile) Match(q *series.Query, fn func(number int32) bool) {
-	o.index.Match(q.Matchers, q.MinT, q.MaxT, fn)
-}
-
-// Ref returns that of the series with a number.
-func (o *OpenFile) Ref(number int32) block.Ref { return o.index.Ref(number) }
-
-// Identity returns that of the series with a number.
-func (o *OpenFile) Identity(number int32) series.Identity { return o.index.Identity(number) }
 
 // close lets go of the object. An error of closing a file that was only read
 // says nothing about its bytes, which are checksummed.
@@ -340,4 +308,29 @@ func (f *FileCache) Exemplars(ctx context.Context, file *catalog.File) (*block.E
 	}
 	defer o.Close()
 	return block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
+}
+
+const (
+	// concurrentLookups is how many files one read searches at a time. Lookups mostly wait for an object store.
+	concurrentLookups = 16
+	// lookupTailBytes is the size of a file's tail that counts as one lookup. An index that is not split is parsed as a whole,
+	// which takes far more memory, so only two large ones are searched at a time.
+	lookupTailBytes = 128 << 10
+)
+
+// eachFile calls fn with the position of each file, concurrently. It returns the error for the first file that fails.
+func (f *FileCache) eachFile(ctx context.Context, files []*catalog.File, fn func(i int) error) error {
+	workers := work.Cores()
+	if _, remote := f.bucket.(bucket.Sized); remote {
+		workers = max(workers, concurrentLookups)
+	}
+	slots := semaphore.NewWeighted(concurrentLookups)
+	return work.EachWith(workers, len(files), func(i int) error {
+		n := min(1+files[i].Tail/lookupTailBytes, concurrentLookups/2)
+		if err := slots.Acquire(ctx, n); err != nil {
+			return err
+		}
+		defer slots.Release(n)
+		return fn(i)
+	})
 }

@@ -3,14 +3,11 @@ package storage
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"sync"
 	"testing"
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -122,39 +119,6 @@ func readAll(t *testing.T, set series.Set) map[string][]int64 {
 		found[name] = append(found[name], samples.Times...)
 	}
 	return found
-}
-
-// Answers are what was put, take no more memory than they may, and are shared by files
-// that say the same.
-func TestLabelAnswers(t *testing.T) {
-	rng := seed.Rand(t)
-	const limit = 20_000
-	a := newLabelAnswers(limit)
-	answers := [][]string{nil, {"a"}, {"a", "b"}, {"ab"}, {"b", "c", "d"}}
-	want := map[labelQuestion][]string{}
-	for range 3000 {
-		q := labelQuestion{fmt.Sprint("file ", rng.IntN(100)), fmt.Sprint("label ", rng.IntN(3))}
-		if got, ok := a.get(q); ok {
-			if !slices.Equal(got, want[q]) {
-				t.Fatalf("%v: %v, want %v", q, got, want[q])
-			}
-			continue
-		}
-		want[q] = answers[rng.IntN(len(answers))]
-		if got := a.put(q, want[q]); !slices.Equal(got, want[q]) {
-			t.Fatalf("%v: put %v, got %v", q, want[q], got)
-		}
-		if a.bytes > limit || len(a.lists) > len(answers) {
-			t.Fatalf("%d bytes, %d lists", a.bytes, len(a.lists))
-		}
-	}
-	if len(a.known) < limit/2/answerBytes {
-		t.Errorf("only %d answers are known", len(a.known))
-	}
-	a.resize(0)
-	if a.bytes != 0 || len(a.known) != 0 || len(a.lists) != 0 {
-		t.Errorf("%d bytes, %d answers, %d lists are left", a.bytes, len(a.known), len(a.lists))
-	}
 }
 
 // panicking is a bucket whose first Open panics. It has no objects.

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,8 +75,8 @@ func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *sample
 			return files, err
 		}
 		// The small partitions of a large tenant add little to its size, so they are not worth extra CPU time.
-		o := block.LevelOptions(0).ForSeries(max(len(p.series), total/len(partitions)))
-		o.Spellings = spellings
+		o := block.LevelOptions(0).ForStore(s.catalog.Format()).ForSeries(max(len(p.series), total/len(partitions)))
+		o.Spellings, o.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, o.BlockSeries)
 		f, err := s.writePartition(ctx, m.ID, p, o, counted)
 		if err != nil {
 			return files, fmt.Errorf("write partition %s of %v: %w", p.key, p.unit, err)
@@ -229,7 +230,7 @@ func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, k
 }
 
 // reopen is an error if queries could not open a file that was just written: its samples
-// then stay in memory and in the log. It reads the index and the footer.
+// then stay in memory and in the log. It reads the root of the index and the footer.
 func (s *Store) reopen(ctx context.Context, f *catalog.File) error {
 	o, err := bucket.OpenSized(ctx, s.bucket, f.Name, f.Size)
 	if err != nil {
@@ -241,7 +242,7 @@ func (s *Store) reopen(ctx context.Context, f *catalog.File) error {
 	}
 	r, err := block.Open(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 	if err == nil {
-		_, err = r.Layout()
+		_, err = r.Layout(ctx)
 	}
 	return errors.Join(err, o.Close())
 }

@@ -206,14 +206,14 @@ func (f *checker) checkFile(ctx context.Context, file *catalog.File) (FindingKin
 	if [32]byte(sum.Sum(nil)) != file.SHA256 {
 		return damaged, fmt.Errorf("file %s does not match the checksum in the catalog", file.Name)
 	}
-	if err := checkContents(o, file); err != nil {
+	if err := checkContents(ctx, o, file); err != nil {
 		return damaged, fmt.Errorf("file %s: %w", file.Name, err)
 	}
 	return "", nil
 }
 
 // checkContents reads a file whole and compares it with its catalog row.
-func checkContents(o bucket.Object, file *catalog.File) error {
+func checkContents(ctx context.Context, o bucket.Object, file *catalog.File) error {
 	if file.Kind == catalog.Exemplars {
 		_, err := block.OpenExemplars(o, file.Size, file.Name, file.Size-file.Tail, file.TailCRC)
 		return err
@@ -222,11 +222,14 @@ func checkContents(o bucket.Object, file *catalog.File) error {
 	if err != nil {
 		return err
 	}
+	if err := opened.Verify(ctx); err != nil {
+		return err
+	}
 	var c contents
 	if opened.Aggregates != nil {
-		err = opened.Aggregates.Each(c.addBuckets)
+		err = opened.Aggregates.Each(ctx, c.addBuckets)
 	} else {
-		err = opened.Reader.Each(c.addSamples)
+		err = opened.Reader.Each(ctx, c.addSamples)
 	}
 	if err != nil {
 		return err
@@ -412,5 +415,5 @@ func (f *checker) index(ctx context.Context, file *catalog.File) (_ []block.Ref,
 	if err != nil {
 		return nil, err
 	}
-	return opened.Find(&series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64}), nil
+	return opened.Select(ctx, &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64})
 }

@@ -231,21 +231,19 @@ func mergeTwo(a, b []hit) []hit {
 // hit is one series in one place. A query over all series has millions of them.
 type hit struct {
 	memory *head.Chunks // nil: it is in a file.
-	file   *OpenFile    // nil: it is in memory.
-	number int32        // In the file.
+	entry  block.Entry  // If it is in a file.
 	order  int32        // Of writing: what has the higher one was written later. Files first: it is their number.
 	group  uint32       // Of its series, where groupHits made it: hits of one have the same. 0: none.
 }
 
 // ref tells of the rows of a hit in a file.
-func (h *hit) ref() block.Ref { return h.file.Ref(h.number) }
+func (h *hit) ref() block.Ref { return h.entry.Ref() }
 
 func (h *hit) labels() promlabels.Labels {
 	if h.memory != nil {
 		return h.memory.Labels()
 	}
-	ref := h.ref()
-	return ref.Labels()
+	return h.entry.Labels()
 }
 
 // latest is a time after which the hit has no sample up to maxT.
@@ -267,7 +265,7 @@ func (h *hit) identity() series.Identity {
 	if h.memory != nil {
 		return h.memory.Known.Identity()
 	}
-	return h.file.Identity(h.number)
+	return h.entry.Identity()
 }
 
 // same reports whether two hits are of one series.

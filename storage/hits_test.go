@@ -44,15 +44,15 @@ func hitsInFile(t testing.TB, order int32, all []promlabels.Labels) []hit {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var found hitList
-	f.Match(&series.Query{}, func(number int32) bool {
-		err = found.add(t.Context(), hit{file: f, number: number, order: order})
-		return err == nil
-	})
-	if err != nil || len(found.hits) != len(all) {
-		t.Fatalf("%d of %d series found: %v", len(found.hits), len(all), err)
+	found, err := f.Find(t.Context(), &series.Query{})
+	if err != nil || len(found) != len(all) {
+		t.Fatalf("%d of %d series found: %v", len(found), len(all), err)
 	}
-	return found.hits
+	hits := make([]hit, len(found))
+	for i, e := range found {
+		hits[i] = hit{entry: e, order: order}
+	}
+	return hits
 }
 
 // randomLists are sorted hits of a few series in several files.

@@ -9,6 +9,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
@@ -17,7 +18,7 @@ import (
 
 // LabelNames implements series.Source from indexes alone.
 func (s *Store) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
-	lists, err := s.eachIndex(ctx, t, q, s.labelNames(ctx, q))
+	lists, err := s.eachIndex(ctx, t, q, labelNamesLookup(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("label names: %w", err)
 	}
@@ -26,7 +27,7 @@ func (s *Store) LabelNames(ctx context.Context, t series.Tenant, q series.Query)
 
 // LabelValues implements series.Source from indexes alone.
 func (s *Store) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
-	lists, err := s.eachIndex(ctx, t, q, s.labelValues(ctx, name, q))
+	lists, err := s.eachIndex(ctx, t, q, labelValuesLookup(ctx, name))
 	if err != nil {
 		return nil, fmt.Errorf("values of label %q: %w", name, err)
 	}
@@ -38,23 +39,23 @@ func (s *Store) LabelValues(ctx context.Context, t series.Tenant, name string, q
 type labelQuestions struct {
 	name   string // Of the label whose values are asked for; "": names are.
 	memory func(*head.Tenant) ([]string, error)
-	file   func(*catalog.File) ([]string, error)
+	file   func(*OpenFile, *series.Query) ([]string, error)
 	series func(ls promlabels.Labels, add func(string))
 }
 
-func (s *Store) labelNames(ctx context.Context, q series.Query) labelQuestions {
+func labelNamesLookup(ctx context.Context) labelQuestions {
 	return labelQuestions{
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelNames(ctx) },
-		file:   func(f *catalog.File) ([]string, error) { return s.files.LabelNames(ctx, f, q) },
+		file:   func(f *OpenFile, q *series.Query) ([]string, error) { return f.LabelNames(ctx, q) },
 		series: func(ls promlabels.Labels, add func(string)) { ls.Range(func(l promlabels.Label) { add(l.Name) }) },
 	}
 }
 
-func (s *Store) labelValues(ctx context.Context, name string, q series.Query) labelQuestions {
+func labelValuesLookup(ctx context.Context, name string) labelQuestions {
 	return labelQuestions{
 		name:   name,
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelValues(ctx, name) },
-		file:   func(f *catalog.File) ([]string, error) { return s.files.LabelValues(ctx, f, name, q) },
+		file:   func(f *OpenFile, q *series.Query) ([]string, error) { return f.LabelValues(ctx, name, q) },
 		series: func(ls promlabels.Labels, add func(string)) {
 			if v := ls.Get(name); v != "" {
 				add(v)
@@ -82,13 +83,17 @@ func (s *Store) eachIndex(ctx context.Context, t series.Tenant, q series.Query, 
 		return nil, err
 	}
 	defer view.Close()
-	asked := ask.ofView(ctx, view, t, q)
-	found := snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT, q.Matchers...)
-	for _, f := range append(found, samplesDroppedFiles(snapshot, t, &q)...) {
-		asked = append(asked, func() ([]string, error) { return ask.inFile(ctx, s.files, f, snapshot.Mask(f), q) })
+	inMemory, err := askAll(ask.ofView(ctx, view, t, q))
+	if err != nil {
+		return nil, err
 	}
-	lists, err := askAll(asked)
-	return append(lists, theirs...), err
+	files := append(snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT, q.Matchers...), samplesDroppedFiles(snapshot, t, &q)...)
+	inFiles := make([][]string, len(files))
+	err = s.files.eachFile(ctx, files, func(i int) (err error) {
+		inFiles[i], err = ask.inFile(ctx, s.files, files[i], snapshot.Mask(files[i]), q)
+		return err
+	})
+	return slices.Concat(inMemory, inFiles, theirs), err
 }
 
 // ofView are the questions to the generations that have samples in the range.
@@ -129,27 +134,32 @@ func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.
 	}), nil
 }
 
-// inFile asks a whole file, unless some of it may be hidden: then only the series
-// that are not hidden whole, and nothing is remembered.
-func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *catalog.File, mask catalog.Mask, q series.Query) ([]string, error) {
-	if mask == nil {
-		return a.file(f)
-	}
+// inFile searches one file. If tombstones apply to it, it looks at each matching series. Otherwise a lookup without matchers
+// covers the whole time of the file, so that it reads no series.
+func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *catalog.File, mask catalog.Mask, q series.Query) (list []string, err error) {
 	o, err := cache.Acquire(ctx, f)
 	if err != nil {
 		return nil, err
 	}
 	defer cache.Release(o)
-	refs := visible(o.Find(&q), mask, &q)
-	return a.of(func(yield func(promlabels.Labels)) {
-		for _, r := range refs {
-			yield(r.Labels())
+	if mask == nil {
+		if len(q.Matchers) == 0 {
+			q.MinT, q.MaxT = f.MinT, f.MaxT
 		}
-	}), nil
+		return a.file(o, &q)
+	}
+	list = a.of(func(yield func(promlabels.Labels)) {
+		err = o.Match(ctx, &q, func(e block.Entry) bool {
+			if !hides(mask, e.Ref(), &q) {
+				yield(e.Labels())
+			}
+			return true
+		})
+	})
+	return list, err
 }
 
-// upTo returns a copy of the first limit strings, of all if limit is 0: what a
-// file remembers is not the caller's.
+// upTo returns the first limit strings, or all if limit is 0.
 func upTo(list []string, limit int) []string {
 	if limit > 0 && len(list) > limit {
 		list = list[:limit]

@@ -55,7 +55,9 @@ type Options struct {
 	Templates map[series.Tenant]series.Template
 	// Iceberg has the tenants whose files are written in the Iceberg-compatible format.
 	Iceberg map[series.Tenant]bool
-	// IndexCacheBytes bounds the memory for the indexes of open files.
+	// BlockSeries, if not 0, replaces block.Options.BlockSeries in every format version. Tests split small indexes with it.
+	BlockSeries int
+	// IndexCacheBytes bounds the memory for cached parts of indexes.
 	IndexCacheBytes int64
 	// PageCacheBytes bounds the memory for decoded pages; 0 turns the cache off.
 	PageCacheBytes int64

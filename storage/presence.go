@@ -95,14 +95,14 @@ var staleValue = math.Float64frombits(value.StaleNaN)
 
 // unproven returns the series of a file whose samples must be read, as far as the file
 // alone tells.
-func (s *seriesSet) unproven(f *fileScan) []int32 {
+func (s *seriesSet) unproven(f *fileScan) []block.Entry {
 	if s.query.Presence == 0 {
 		return f.found
 	}
-	var left []int32
-	for _, number := range f.found {
-		if ref := f.open.Ref(number); !s.proves(f, &ref) {
-			left = append(left, number)
+	var left []block.Entry
+	for _, e := range f.found {
+		if ref := e.Ref(); !s.proves(f, &ref) {
+			left = append(left, e)
 		}
 	}
 	return left

@@ -18,7 +18,6 @@ import (
 	"herringbone/storage/instrument"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 // Select implements series.Source. It finds series by indexes alone; samples are
@@ -112,8 +111,8 @@ const slabSeries = 256
 // fileScan reads one file for one query.
 type fileScan struct {
 	open  *OpenFile
-	mask  catalog.Mask // What hides rows of the file; mostly nil.
-	found []int32      // Numbers of the series whose samples may be read, in the file's order.
+	mask  catalog.Mask  // What hides rows of the file; mostly nil.
+	found []block.Entry // The series whose samples may be read, in the file's order.
 	span  instrument.Span
 	mu    sync.Mutex // Guards what follows.
 	scan  *block.Scan
@@ -128,11 +127,10 @@ const mostFileSpans = 100
 // are mostly in a page or two.
 const prefetchFrom = 8
 
-// openFiles opens files for the set and returns each one's matching series. All cores take
-// part.
+// openFiles opens files for the set and returns each one's matching series.
 func (s *seriesSet) openFiles(ctx context.Context, snapshot *catalog.Snapshot, files []*catalog.File) ([][]hit, error) {
 	scans, lists := make([]*fileScan, len(files)), make([][]hit, len(files))
-	err := work.EachOf(len(files), func(i int) (err error) {
+	err := s.files.eachFile(ctx, files, func(i int) (err error) {
 		if scans[i], err = s.openFile(ctx, files[i], snapshot.Mask(files[i]), i < mostFileSpans); err == nil {
 			lists[i], err = s.findIn(ctx, scans[i], int32(i))
 		}
@@ -170,37 +168,29 @@ func (s *seriesSet) openFile(ctx context.Context, f *catalog.File, mask catalog.
 
 // findIn returns the matching series of an open file, which is number order of the set.
 func (s *seriesSet) findIn(ctx context.Context, f *fileScan, order int32) ([]hit, error) {
-	err := queries.Reserve(ctx, scanBytes)
-	var list hitList
+	found, err := f.open.Find(ctx, &s.query)
+	if f.mask != nil {
+		found = slices.DeleteFunc(found, func(e block.Entry) bool { return hides(f.mask, e.Ref(), &s.query) })
+	}
 	if err == nil {
-		f.open.Match(&s.query, func(number int32) bool {
-			if f.mask != nil && hides(f.mask, f.open.Ref(number), &s.query) {
-				return true
-			}
-			err = list.add(ctx, hit{file: f.open, number: number, order: order})
-			return err == nil
-		})
+		err = queries.Reserve(ctx, scanBytes+int64(len(found))*hitBytes)
 	}
-	f.found = make([]int32, len(list.hits))
-	for i := range list.hits {
-		f.found[i] = list.hits[i].number
+	if err != nil {
+		return nil, err
 	}
-	f.span.Number("series_found", int64(len(f.found)))
-	return list.hits, err
+	hits := make([]hit, len(found))
+	for i, e := range found {
+		hits[i] = hit{entry: e, order: order}
+	}
+	f.found = found
+	f.span.Number("series_found", int64(len(found)))
+	return hits, nil
 }
 
 // hides reports whether the mask hides all of a series that is in the query's range.
 func hides(mask catalog.Mask, r block.Ref, q *series.Query) bool {
 	m := mask.Of(r.Labels())
 	return m != nil && m.Covers(max(r.MinT, q.MinT), min(r.MaxT, q.MaxT))
-}
-
-// visible returns the refs that the mask does not hide. It changes refs.
-func visible(refs []block.Ref, mask catalog.Mask, q *series.Query) []block.Ref {
-	if mask == nil {
-		return refs
-	}
-	return slices.DeleteFunc(refs, func(r block.Ref) bool { return hides(mask, r, q) })
 }
 
 // merge makes the set's hits of those in files and those in memory.
@@ -366,7 +356,7 @@ func (s *seriesSet) read(h hit, dst *series.Samples) error {
 		f.scan = f.open.Reader.Scan(s.query.MinT, s.query.MaxT)
 		f.scan.Count(s.trace.Reads())
 		if ahead := s.unproven(f); len(ahead) >= prefetchFrom {
-			f.scan.Prefetch(f.refs(ahead))
+			f.scan.Prefetch(refsOf(ahead))
 		}
 	}
 	if err := f.scan.Read(h.ref(), dst); err != nil {
@@ -392,10 +382,10 @@ func (s *seriesSet) within(minT, maxT int64) (int64, int64) {
 	return max(minT, s.query.MinT), min(maxT, s.query.MaxT)
 }
 
-func (f *fileScan) refs(numbers []int32) iter.Seq[block.Ref] {
+func refsOf(entries []block.Entry) iter.Seq[block.Ref] {
 	return func(yield func(block.Ref) bool) {
-		for _, number := range numbers {
-			if !yield(f.open.Ref(number)) {
+		for _, e := range entries {
+			if !yield(e.Ref()) {
 				return
 			}
 		}

@@ -51,7 +51,7 @@ type rig struct {
 func newRig(t *testing.T, change func(*Options)) *rig {
 	r := &rig{t: t, fs: fsys.OS, dir: tempDir(t)}
 	r.opts = DefaultOptions()
-	r.opts.Dir = r.dir
+	r.opts.Dir, r.opts.BlockSeries = r.dir, 1
 	if change != nil {
 		change(&r.opts)
 	}

@@ -161,7 +161,7 @@ func backfillFile(ctx context.Context, opened *FileCache, f *catalog.File, found
 		return err
 	}
 	defer release()
-	metrics, err := r.Metrics()
+	metrics, err := r.Metrics(ctx)
 	if err != nil {
 		return fmt.Errorf("read metric names from file %s: %w", f.Name, err)
 	}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
@@ -85,15 +87,16 @@ func (s *Store) RestoreActiveSeries(ctx context.Context, t series.Tenant, keeps 
 			return err
 		}
 		known, mask := s.known.EnsureTenant(t), snapshot.Mask(f)
-		for _, r := range file.Find(&q) {
-			ls := r.Labels()
+		err = file.Match(ctx, &q, func(e block.Entry) bool {
+			r, ls := e.Ref(), e.Labels()
 			key = series.AppendKey(key[:0], ls)
 			if keeps(key) && !mask.Of(ls).Covers(r.MaxT, r.MaxT) && s.known.Bytes() < o.maxSeriesBytes() {
 				known.Ensure(ls.Copy(), scratch, min(r.MaxT/1000, now.Unix()))
 			}
-		}
+			return true
+		})
 		s.files.Release(file)
-		if err := ctx.Err(); err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 	}

@@ -373,12 +373,16 @@ func (u *Usage) estimateBytes(ctx context.Context, d, of *usage.Day) error {
 		if err != nil {
 			return err
 		}
-		r.Sizes(func(metric string, rows, bytes int64) {
-			s := sizes[metric]
-			sizes[metric] = size{s.rows + rows, s.bytes + bytes}
-			all.rows, all.bytes = all.rows+rows, all.bytes+bytes
-		})
+		summary, err := r.Summary(ctx)
 		release()
+		if err != nil {
+			return err
+		}
+		for _, m := range summary.Metrics {
+			s := sizes[m.Name]
+			sizes[m.Name] = size{s.rows + m.Rows, s.bytes + m.Bytes}
+			all.rows, all.bytes = all.rows+m.Rows, all.bytes+m.Bytes
+		}
 	}
 	known := int64(0)
 	for metric, f := range of.Metric {

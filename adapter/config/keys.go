@@ -154,7 +154,10 @@ type StorageConfig struct {
 	FlushInterval Duration `yaml:"flush_interval"`
 	// How long a write waits for free memory before it fails with 503. 0s means no waiting.
 	AppendWait Duration `yaml:"append_wait" rare:"yes"`
-	// Memory for caching the series indexes of files, 25% of which caches label lookups. 0B means 3% of
+	// Highest format version that the store may rise to. 0 means the latest. Set it to the current version before
+	// an upgrade to keep a rollback possible. Version 1 can be opened by release 0.4.0.
+	MaxFormatVersion int `yaml:"max_format_version" reload:"no" rare:"yes"`
+	// Memory for caching parts of the series indexes of files. 0B means 3% of
 	// the Go memory limit (8% without the ingest role), but at least 64MiB.
 	IndexCache Size `yaml:"index_cache" rare:"yes"`
 	// Maximum memory for caching decoded Parquet pages. The cache grows only if evicted pages are needed again. Pages of which

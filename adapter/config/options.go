@@ -79,6 +79,14 @@ func (c Config) StorageOptions(dir string, limit int64) storage.Options {
 	return o
 }
 
+// Format returns the highest format version that the configuration allows and this binary supports.
+func (s StorageConfig) Format() series.StoreFormat {
+	if s.MaxFormatVersion == 0 {
+		return series.LatestFormat
+	}
+	return min(series.StoreFormat(s.MaxFormatVersion), series.LatestFormat)
+}
+
 // Options are the store's, for the data directory dir, in a process that may use
 // limit bytes of memory; 0 is no limit.
 func (s StorageConfig) Options(dir string, limit int64) storage.Options {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/storage/integrationtest"
 )
 
@@ -50,8 +52,41 @@ func TestUpgrade(t *testing.T) {
 	integrationtest.Long(t, "long-release")
 	t.Parallel()
 	t.Run("rollback", upgradeAndRollBack)
+	t.Run("format", upgradeWithHeldFormat)
 	t.Run("tokens", upgradeWithTokens)
 	t.Run("shards", upgradeTwoShards)
+}
+
+// upgradeWithHeldFormat returns to the release without a backup while the format version is held, and not after it has risen.
+func upgradeWithHeldFormat(t *testing.T) {
+	const count = 5000 // Enough for a split index.
+	n, old := newNode(t, ""), findReleased(t)
+	run := func(binary, config string, generation int) {
+		t.Helper()
+		n.binary = binary
+		if err := os.WriteFile(n.config, []byte(config), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		n.startReady()
+		var batch []sent
+		for i := range count {
+			batch = append(batch, sent{labels: labels.FromStrings("__name__", "m", "i", fmt.Sprint(i)), points: []point{floatPoint(time.Now().UnixMilli(), 1)}})
+		}
+		(&sqlData{runningNode: n}).send(batch)
+		n.flush()
+		if got := fmt.Sprint(n.mustSQL("SELECT count(*) FROM m WHERE i = '4321'").Rows); got != fmt.Sprintf("[[%d]]", generation) {
+			t.Fatalf("start %d: got %s rows", generation, got)
+		}
+		n.process.stop()
+	}
+	run(old, "", 1)
+	run(adapterBinary, "storage: {max_format_version: 1}", 2)
+	run(old, "", 3)
+	run(adapterBinary, "", 4)
+	out, err := exec.CommandContext(t.Context(), old, "fsck", "--data.dir="+n.dir).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "the catalog requires") {
+		t.Errorf("the release opens a store with a newer format: %v\n%s", err, out)
+	}
 }
 
 func upgradeAndRollBack(t *testing.T) {

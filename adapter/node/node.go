@@ -291,6 +291,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, n.store.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.dir.Catalog.Follow(ctx, n.log) })
 		n.loop(loops, g, n.guardCatalog)
+		n.loop(loops, g, n.followFormat(n.cfg.Storage.Format()))
 		n.loop(loops, g, n.ownBucket)
 		n.loop(loops, g, n.ring.Run)
 		n.loop(loops, g, r.forward)

@@ -84,6 +84,11 @@ func (n *node) open(ctx context.Context) error {
 	if err := n.openRing(ctx, o.Limits); err != nil {
 		return err
 	}
+	if !dir.Catalog.Shared() {
+		if _, err := n.raiseFormat(ctx, n.cfg.Storage.Format()); err != nil { // A full disk must not keep the node from starting.
+			n.log.Warn("could not raise the format version of the store", "err", err)
+		}
+	}
 	n.ring.Connect(&o)
 	n.openLimits(&o)
 	s, err := storage.Open(ctx, dir.FS, dir.Objects, dir.Catalog, o, n.registry, n.log)

@@ -63,7 +63,7 @@ func NewAt(t testing.TB, files fsys.FS, dir string, now func() time.Time) *Rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return &Rig{T: t, Bucket: b, Catalog: c, Path: path, Options: block.Options{Labels: []string{"a", "b"}, PageRows: 64}}
+	return &Rig{T: t, Bucket: b, Catalog: c, Path: path, Options: block.Options{Labels: []string{"a", "b"}, PageRows: 64, BlockSeries: 1}}
 }
 
 // Scratch is a directory in memory, if there is one: syncs would be most of the
@@ -205,7 +205,7 @@ func (r *Rig) Samples(f *catalog.File) []Series {
 		r.T.Fatal(err)
 	}
 	var all []Series
-	err = b.Each(func(ls labels.Labels, s *series.Samples) error {
+	err = b.Each(r.T.Context(), func(ls labels.Labels, s *series.Samples) error {
 		c := &series.Samples{}
 		c.AppendRange(s, 0, s.Len())
 		all = append(all, Series{ls, c})
@@ -320,7 +320,11 @@ func (r *Rig) ReadBuckets(f *catalog.File) map[string]*aggregate.Buckets {
 		r.T.Fatal(err)
 	}
 	all := map[string]*aggregate.Buckets{}
-	for _, ref := range b.Select(nil, math.MinInt64, math.MaxInt64, 0) {
+	refs, err := b.Select(r.T.Context(), &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64})
+	if err != nil {
+		r.T.Fatal(err)
+	}
+	for _, ref := range refs {
 		a := &aggregate.Buckets{}
 		if err := b.Read(ref, math.MinInt64, math.MaxInt64, a); err != nil {
 			r.T.Fatal(err)

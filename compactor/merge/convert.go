@@ -35,7 +35,9 @@ func (w *task) convertFile(in plan.Input) error {
 	}
 	to := w.newOutputs(t, []*source{s})
 	var buckets aggregate.Buckets
-	for _, ref := range s.refs {
+	all := s.index.Cursor(w.ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
 		buckets.Reset()
 		if err := s.buckets.Read(ref, math.MinInt64, math.MaxInt64, &buckets); err != nil {
 			return damaged(in.File, err)
@@ -47,6 +49,9 @@ func (w *task) convertFile(in plan.Input) error {
 		if err := w.pace.Step(); err != nil {
 			return err
 		}
+	}
+	if err := all.Err(); err != nil {
+		return damaged(in.File, err)
 	}
 	return to.finish()
 }

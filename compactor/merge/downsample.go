@@ -182,17 +182,20 @@ func (w *task) dropSamples() error {
 			aggregates = append(aggregates, s)
 		}
 	}
-	if len(aggregates) > 0 && !w.drops(aggregates) {
+	if drops, err := w.drops(aggregates); err != nil || len(aggregates) > 0 && !drops {
 		w.idle = true
-		return nil
+		return err
 	}
 	d := &dropper{w: w, m: newMerger(w), beside: w.newDownsamplers(sources), alone: w.newDownsamplers(sources)}
 	for _, one := range d.alone {
 		one.to.samplesDropped = true
 	}
 	d.keep = w.newOutputs(w.target(catalog.Samples, filesOf(sources)), sources)
-	for walk := (walk{sources: sources}); ; {
-		parts := walk.next()
+	for walk := newWalk(w.ctx, sources); ; {
+		parts, err := walk.next()
+		if err != nil {
+			return err
+		}
 		if len(parts) == 0 {
 			break
 		}
@@ -208,15 +211,16 @@ func (w *task) dropSamples() error {
 
 // drops reports whether some series that has aggregates, and so no histograms, is to lose
 // its samples.
-func (w *task) drops(aggregates []*source) bool {
-	return slices.ContainsFunc(aggregates, func(s *source) bool {
-		for i := range s.refs {
-			if plan.KeptInstead(w.job.Rules, s.refs[i].Labels()) > 0 {
-				return true
-			}
+func (w *task) drops(aggregates []*source) (bool, error) {
+	for walk := newWalk(w.ctx, aggregates); ; {
+		parts, err := walk.next()
+		if len(parts) == 0 {
+			return false, err
 		}
-		return false
-	})
+		if plan.KeptInstead(w.job.Rules, parts[0].ref.Labels()) > 0 {
+			return true, nil
+		}
+	}
 }
 
 // series takes the samples of one series. If it turns out to have histograms, they are read
@@ -286,8 +290,11 @@ func (w *task) cleanBuckets(in plan.Input, t target) error {
 func (w *task) writeBuckets(sources []*source, t target) error {
 	to := w.newOutputs(t, sources)
 	var combined, scratch aggregate.Buckets
-	for walk := (walk{sources: sources}); ; {
-		parts := walk.next()
+	for walk := newWalk(w.ctx, sources); ; {
+		parts, err := walk.next()
+		if err != nil {
+			return err
+		}
 		if len(parts) == 0 {
 			return to.finish()
 		}

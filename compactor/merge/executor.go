@@ -43,9 +43,16 @@ type Options struct {
 	// core. Default, and at most, Duty: a job makes no way for them.
 	DutyUnderLoad float64
 	Now           func() time.Time // Default time.Now.
+	// Format returns the format version of the store. The default is the latest.
+	Format func() series.StoreFormat
+	// BlockSeries, if not 0, replaces block.Options.BlockSeries in every format version. Tests split small indexes with it.
+	BlockSeries int
 }
 
 func (o Options) withDefaults() Options {
+	if o.Format == nil {
+		o.Format = func() series.StoreFormat { return series.LatestFormat }
+	}
 	if o.MemoryBytes <= 0 {
 		o.MemoryBytes = defaultMemoryBytes
 	}

@@ -35,8 +35,11 @@ func (w *task) mergeSamples() error {
 		to = w.newOutputs(w.target(catalog.Samples, w.inputs()), sources)
 	}
 	down := w.newDownsamplers(sources)
-	for walk := (walk{sources: sources}); ; {
-		parts := walk.next()
+	for walk := newWalk(w.ctx, sources); ; {
+		parts, err := walk.next()
+		if err != nil {
+			return err
+		}
 		if len(parts) == 0 {
 			break
 		}
@@ -117,8 +120,11 @@ func (w *task) rewriteSamples(s *source, t target) error {
 	m := newMerger(w)
 	to := w.newOutputs(t, sources)
 	to.maxBytes = 0 // One file for one, so that it ends up in as many.
-	for walk := (walk{sources: sources}); ; {
-		parts := walk.next()
+	for walk := newWalk(w.ctx, sources); ; {
+		parts, err := walk.next()
+		if err != nil {
+			return err
+		}
 		if len(parts) == 0 {
 			return to.finish()
 		}
@@ -416,8 +422,7 @@ func (w *task) openObject(ctx context.Context, f *catalog.File) (bucket.Object, 
 	return o, nil
 }
 
-// openSource opens one input. Its labels are made once, here; they are most of
-// the memory that an input takes.
+// openSource opens one input.
 func (w *task) openSource(in plan.Input) (_ *source, err error) {
 	s := &source{Input: in, mask: w.snapshot.Mask(in.File)}
 	_, s.span = instrument.Step(w.ctx, "read file")
@@ -429,24 +434,26 @@ func (w *task) openSource(in plan.Input) (_ *source, err error) {
 	w.sources = append(w.sources, s)
 	r := w.pace.Reader(s.object)
 	f := in.File
-	rows, count := int64(0), 0
 	if f.Kind == catalog.Samples {
 		if s.samples, err = block.Open(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
 			return nil, damaged(f, err)
 		}
 		s.scan = s.samples.Scan(math.MinInt64, math.MaxInt64)
-		s.refs = s.samples.Select(nil, math.MinInt64, math.MaxInt64, 0)
-		rows, count = s.samples.Rows(), s.samples.Series()
+		s.index = &s.samples.File
 	} else {
 		if s.buckets, err = block.OpenAggregates(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
 			return nil, damaged(f, err)
 		}
-		s.refs = s.buckets.Select(nil, math.MinInt64, math.MaxInt64, 0)
-		rows, count = s.buckets.Rows(), s.buckets.Series()
+		s.index = &s.buckets.File
 	}
-	if rows != f.Rows || int64(count) != f.Series {
-		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d rows and %d series, but the catalog records %d and %d", rows, count, f.Rows, f.Series))
+	has, err := s.index.Summary(w.ctx)
+	if err != nil {
+		return nil, damaged(f, err)
 	}
+	if has.Rows != f.Rows || has.Series != f.Series {
+		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d rows and %d series, but the catalog records %d and %d", has.Rows, has.Series, f.Rows, f.Series))
+	}
+	s.labels = has.Labels
 	return s, nil
 }
 

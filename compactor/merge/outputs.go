@@ -2,6 +2,7 @@ package merge
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -76,7 +77,7 @@ type output struct {
 }
 
 func (w *task) newOutputs(t target, from []*source) *outputs {
-	o := &outputs{target: t, w: w, labels: labelNames(from), spellings: spellings(from), maxBytes: w.x.opts.MaxFileBytes, open: map[int64]*output{}}
+	o := &outputs{target: t, w: w, labels: labelNames(from), spellings: spellings(w.ctx, from), maxBytes: w.x.opts.MaxFileBytes, open: map[int64]*output{}}
 	bytes, rows := int64(0), int64(0)
 	for _, s := range from {
 		bytes, rows = bytes+s.Size, rows+s.Rows
@@ -85,20 +86,14 @@ func (w *task) newOutputs(t target, from []*source) *outputs {
 	return o
 }
 
-// labelNames returns the label names of the series of sources, about the most
-// used first: of long lists of series only some are looked at for that.
+// labelNames returns the label names of the series of sources, the most used first.
 func labelNames(from []*source) []string {
-	const looked = 4096
 	count := map[string]int{}
 	for _, s := range from {
-		for _, name := range s.labelNames() {
-			count[name] += 0
-		}
-		for i := 0; i < len(s.refs); i += 1 + len(s.refs)/looked {
-			s.refs[i].Labels().Range(func(l labels.Label) { count[l.Name]++ })
+		for name, n := range s.labels {
+			count[name] += n
 		}
 	}
-	delete(count, labels.MetricName)
 	return slices.SortedFunc(maps.Keys(count), func(a, b string) int {
 		return cmp.Or(cmp.Compare(count[b], count[a]), cmp.Compare(a, b))
 	})
@@ -106,10 +101,10 @@ func labelNames(from []*source) []string {
 
 // spellings are those that a source was written with: a column that was kept apart there
 // stays so.
-func spellings(from []*source) map[string]string {
+func spellings(ctx context.Context, from []*source) map[string]string {
 	found := map[string]string{}
 	for _, s := range from {
-		layout, err := s.layout()
+		layout, err := s.index.Layout(ctx)
 		if err != nil {
 			continue // Its rows can be read all the same.
 		}
@@ -252,7 +247,8 @@ func (o *outputs) options() block.Options {
 	for _, in := range o.w.job.Inputs {
 		seriesCount = max(seriesCount, in.File.Series)
 	}
-	b := block.LevelOptions(o.level).ForSeries(int(seriesCount))
+	b := block.LevelOptions(o.level).ForStore(o.w.x.opts.Format()).ForSeries(int(seriesCount))
+	b.BlockSeries = cmp.Or(o.w.x.opts.BlockSeries, b.BlockSeries)
 	b.Labels, b.Spellings, b.Writer, b.Sequence = o.labels, o.spellings, o.w.x.opts.Node, o.seq
 	b.Iceberg, b.Fields = o.w.job.Iceberg, o.w.fields.List()
 	most := o.w.x.rowGroupRows(writers(o.w.job))

@@ -32,6 +32,9 @@ func newRigOn(t testing.TB, files fsys.FS, dir string, o Options) *rig {
 		o.Catalog = r.Catalog
 	}
 	o.Node = "test"
+	if _, benchmark := t.(*testing.B); !benchmark && o.MemoryBytes == 0 {
+		o.BlockSeries = 1
+	}
 	r.x = New(o)
 	return r
 }

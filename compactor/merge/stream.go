@@ -2,6 +2,7 @@ package merge
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"slices"
 
@@ -282,8 +283,8 @@ type source struct {
 	scan    *block.Scan
 	buckets *block.AggregateReader
 
-	refs []block.Ref // Of all series, in their order.
-	next int         // The first of refs that the walk has not come to.
+	index  *block.File    // Of one of the two.
+	labels map[string]int // The number of series with each label.
 }
 
 func (s *source) close() error {
@@ -302,10 +303,20 @@ type part struct {
 	mask catalog.Mask // Of the series.
 }
 
-// walk visits the series of several sources in order, each once.
+// walk visits the series of several sources in order, each once. It holds one block of each index.
 type walk struct {
 	sources []*source
+	cursors []*block.Cursor // By source. nil at its end.
+	visited []int           // The sources whose current series next has returned.
 	parts   []part
+}
+
+func newWalk(ctx context.Context, sources []*source) *walk {
+	w := &walk{sources: sources}
+	for i, s := range sources {
+		w.cursors, w.visited = append(w.cursors, s.index.Cursor(ctx)), append(w.visited, i)
+	}
+	return w
 }
 
 // next returns what the sources have of the next series, in the order of
@@ -313,43 +324,34 @@ type walk struct {
 //
 // Most sources have the same series, so all are looked at each time: labels that
 // are equal are found so without being compared label by label.
-func (w *walk) next() []part {
-	w.parts = w.parts[:0]
-	var least labels.Labels
-	for _, s := range w.sources {
-		if s.next == len(s.refs) {
-			continue
-		}
-		ref := s.refs[s.next]
-		switch {
-		case len(w.parts) == 0 || !labels.Equal(ref.Labels(), least) && series.Compare(ref.Labels(), least) < 0:
-			least = ref.Labels()
-			w.parts = append(w.parts[:0], part{source: s, ref: ref})
-		case labels.Equal(ref.Labels(), least):
-			w.parts = append(w.parts, part{source: s, ref: ref})
+func (w *walk) next() ([]part, error) {
+	for _, i := range w.visited {
+		if c := w.cursors[i]; !c.Next() {
+			if err := c.Err(); err != nil {
+				return nil, damaged(w.sources[i].File, err)
+			}
+			w.cursors[i] = nil
 		}
 	}
-	for i := range w.parts {
-		p := &w.parts[i]
-		p.source.next++
+	w.visited, w.parts = w.visited[:0], w.parts[:0]
+	var least labels.Labels
+	for i, c := range w.cursors {
+		if c == nil {
+			continue
+		}
+		switch ls := c.Entry().Labels(); {
+		case len(w.visited) > 0 && labels.Equal(ls, least):
+			w.visited = append(w.visited, i)
+		case len(w.visited) == 0 || series.Compare(ls, least) < 0:
+			least, w.visited = ls, append(w.visited[:0], i)
+		}
+	}
+	for _, i := range w.visited {
+		p := part{source: w.sources[i], ref: w.cursors[i].Entry().Ref()}
 		if len(p.source.mask) > 0 {
 			p.mask = p.source.mask.Of(least)
 		}
+		w.parts = append(w.parts, p)
 	}
-	return w.parts
-}
-
-// labelNames are the names of labels that series of s have.
-func (s *source) labelNames() []string {
-	if s.samples != nil {
-		return s.samples.LabelNames(nil, math.MinInt64, math.MaxInt64)
-	}
-	return s.buckets.LabelNames(nil, math.MinInt64, math.MaxInt64)
-}
-
-func (s *source) layout() (*block.Layout, error) {
-	if s.samples != nil {
-		return s.samples.Layout()
-	}
-	return s.buckets.Layout()
+	return w.parts, nil
 }

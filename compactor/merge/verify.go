@@ -2,6 +2,7 @@ package merge
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -117,7 +118,9 @@ func (w *task) digestOfSamples(r io.ReaderAt, f *catalog.File) (d Digest, err er
 	scan := b.Scan(math.MinInt64, math.MaxInt64)
 	defer scan.Close()
 	var s series.Samples
-	for _, ref := range b.Select(nil, math.MinInt64, math.MaxInt64, 0) {
+	all := b.Cursor(w.ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
 		d.AddSeries(ref.Labels())
 		for end := ref.FirstRow + ref.Rows; ref.FirstRow < end; ref.FirstRow += ref.Rows {
 			ref.Rows = min(streamRows, end-ref.FirstRow)
@@ -131,6 +134,9 @@ func (w *task) digestOfSamples(r io.ReaderAt, f *catalog.File) (d Digest, err er
 			return d, err
 		}
 	}
+	if err := cmp.Or(all.Err(), b.Verify(w.ctx)); err != nil {
+		return d, wrong(f, err)
+	}
 	return d, nil
 }
 
@@ -140,7 +146,9 @@ func (w *task) digestOfBuckets(r io.ReaderAt, f *catalog.File) (d Digest, err er
 		return d, wrong(f, err)
 	}
 	var a aggregate.Buckets
-	for _, ref := range b.Select(nil, math.MinInt64, math.MaxInt64, 0) {
+	all := b.Cursor(w.ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
 		d.AddSeries(ref.Labels())
 		a.Reset()
 		if err := b.Read(ref, math.MinInt64, math.MaxInt64, &a); err != nil {
@@ -150,6 +158,9 @@ func (w *task) digestOfBuckets(r io.ReaderAt, f *catalog.File) (d Digest, err er
 		if err := w.pace.Step(); err != nil {
 			return d, err
 		}
+	}
+	if err := cmp.Or(all.Err(), b.Verify(w.ctx)); err != nil {
+		return d, wrong(f, err)
 	}
 	return d, nil
 }

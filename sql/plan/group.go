@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -32,12 +33,8 @@ type Overlap struct {
 const maxGroups = 16
 
 // Groups finds the groups among sources, which are in the order of writing.
-// overlap says what sources i and j, whose times meet, share; nil means
-// shared. A source that shares nothing with any other is in no group.
+// overlap says what sources i and j, whose times meet, share. A source that shares nothing with any other is in no group.
 func Groups(sources []*Source, overlap func(i, j int) Overlap) []Group {
-	if overlap == nil {
-		overlap = func(i, j int) Overlap { return shared(sources[i], sources[j]) }
-	}
 	group := make([]int, len(sources)) // Of union-find.
 	for i := range group {
 		group[i] = i
@@ -119,31 +116,31 @@ func fewer(byRoot map[int]*Group) []Group {
 // shared is the time that series of both sources have in common, from the times
 // of their first and last samples: nothing where every series' samples in one
 // are older than all it has in the other, which is how data in motion looks.
-func shared(a, b *Source) Overlap {
+func shared(a, b *Source) (Overlap, error) {
+	o := Overlap{MinT: MaxTime, MaxT: MinTime}
 	minT, maxT := max(a.MinT, b.MinT), min(a.MaxT, b.MaxT)
 	if minT > maxT {
-		return Overlap{}
+		return o, nil
 	}
-	return sharedRefs(a.Refs(minT, maxT), b.Refs(minT, maxT))
-}
-
-func sharedRefs(a, b []block.Ref) Overlap {
-	o := Overlap{MinT: MaxTime, MaxT: MinTime}
-	for len(a) > 0 && len(b) > 0 {
-		switch c := series.Compare(a[0].Labels(), b[0].Labels()); {
-		case c < 0:
-			a = a[1:]
-		case c > 0:
-			b = b[1:]
-		default:
-			if from, to := max(a[0].MinT, b[0].MinT), min(a[0].MaxT, b[0].MaxT); from <= to {
-				o.Any = true
-				o.MinT, o.MaxT = min(o.MinT, from), max(o.MaxT, to)
-			}
-			a, b = a[1:], b[1:]
+	if a.Rows > b.Rows {
+		a, b = b, a
+	}
+	times := map[series.Identity]series.TimeRange{}
+	err := a.Each(minT, maxT, func(r block.Ref) bool {
+		times[r.Identity()] = series.TimeRange{MinT: r.MinT, MaxT: r.MaxT}
+		return true
+	})
+	if err != nil || len(times) == 0 {
+		return o, err
+	}
+	err = b.Each(minT, maxT, func(r block.Ref) bool {
+		other, found := times[r.Identity()]
+		if from, to := max(r.MinT, other.MinT), min(r.MaxT, other.MaxT); found && from <= to {
+			o.Any, o.MinT, o.MaxT = true, min(o.MinT, from), max(o.MaxT, to)
 		}
-	}
-	return o
+		return true
+	})
+	return o, err
 }
 
 // Overlaps remembers what pairs of files share: the answer never changes. Its
@@ -162,7 +159,7 @@ func NewOverlaps() *Overlaps { return &Overlaps{known: map[overlapKey]Overlap{}}
 
 // Of is Shared of two sources of a metric. It answers from memory where all of the
 // metric in whole files is asked for. What tombstones hide may change.
-func (o *Overlaps) Of(metric string, all bool, a, b *Source) Overlap {
+func (o *Overlaps) Of(metric string, all bool, a, b *Source) (Overlap, error) {
 	if a.Masked != nil || b.Masked != nil || a.Memory() || b.Memory() || a.Unflushed || b.Unflushed || !all {
 		return shared(a, b)
 	}
@@ -171,16 +168,19 @@ func (o *Overlaps) Of(metric string, all bool, a, b *Source) Overlap {
 	found, ok := o.known[key]
 	o.mu.Unlock()
 	if ok {
-		return found
+		return found, nil
 	}
-	found = shared(a, b)
+	found, err := shared(a, b)
+	if err != nil {
+		return found, err
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.known) >= maxOverlaps {
 		clear(o.known)
 	}
 	o.known[key] = found
-	return found
+	return found, nil
 }
 
 // Masked is what tombstones hide of a file. nil hides nothing.
@@ -197,10 +197,10 @@ type hidden struct {
 }
 
 // NewMasked finds what the tombstones of mask hide of the series all.
-func NewMasked(mask catalog.Mask, all []block.Ref) *Masked {
+func NewMasked(mask catalog.Mask, all iter.Seq[block.Ref]) *Masked {
 	m := &Masked{of: map[int32]catalog.Mask{}, asked: map[string]bool{}}
 	f, hiding := newFinder(mask), map[*catalog.Tombstone]bool{}
-	for _, r := range all {
+	for r := range all {
 		ls := r.Labels()
 		if own := f.find(ls, r.MinT, r.MaxT); own != nil {
 			m.hidden, m.of[r.Number] = append(m.hidden, hidden{ls, own}), own
@@ -222,18 +222,9 @@ func NewMasked(mask catalog.Mask, all []block.Ref) *Masked {
 	return m
 }
 
-// Shown returns those series of refs that may have visible samples in minT … maxT.
-func (m *Masked) Shown(refs []block.Ref, minT, maxT int64) []block.Ref {
-	if m == nil {
-		return refs
-	}
-	var shown []block.Ref
-	for _, r := range refs {
-		if !m.of[r.Number].Covers(max(r.MinT, minT), min(r.MaxT, maxT)) {
-			shown = append(shown, r)
-		}
-	}
-	return shown
+// Shows reports whether a series may have visible samples in minT … maxT.
+func (m *Masked) Shows(r block.Ref, minT, maxT int64) bool {
+	return m == nil || !m.of[r.Number].Covers(max(r.MinT, minT), min(r.MaxT, maxT))
 }
 
 // finder finds the tombstones that hide a series. Many tombstones name a label's value

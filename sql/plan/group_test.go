@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,7 +25,7 @@ func tombstone(id string, minT, maxT int64, matchers ...*labels.Matcher) *catalo
 
 // maskedFile has series of the metric m, of which mask hides something.
 func maskedFile(mask catalog.Mask, refs ...block.Ref) *Source {
-	return &Source{File: &catalog.File{MinT: 0, MaxT: 1000}, Columns: []string{"job"}, Names: []string{"job"}, Masked: NewMasked(mask, refs)}
+	return &Source{File: &catalog.File{MinT: 0, MaxT: 1000}, Columns: []string{"job"}, Names: []string{"job"}, Masked: NewMasked(mask, slices.Values(refs))}
 }
 
 func TestHiddenRows(t *testing.T) {
@@ -86,6 +87,15 @@ func TestTombstonesOfSomeFiles(t *testing.T) {
 	}
 }
 
+func shownRefs(m *Masked, refs []block.Ref, minT, maxT int64) (shown []block.Ref) {
+	for _, r := range refs {
+		if m.Shows(r, minT, maxT) {
+			shown = append(shown, r)
+		}
+	}
+	return shown
+}
+
 func TestShownSeries(t *testing.T) {
 	refs := []block.Ref{ref(0, 1000, "job", "a"), ref(0, 400, "job", "b"), ref(600, 1000)}
 	for i := range refs {
@@ -94,7 +104,7 @@ func TestShownSeries(t *testing.T) {
 	m := NewMasked(catalog.Mask{
 		tombstone("x", 0, 500, labels.MustNewMatcher(labels.MatchRegexp, "job", ".*")),
 		tombstone("y", 501, 900, labels.MustNewMatcher(labels.MatchEqual, "job", "a")),
-	}, refs)
+	}, slices.Values(refs))
 	for _, tt := range []struct {
 		minT, maxT int64
 		want       []block.Ref
@@ -103,11 +113,11 @@ func TestShownSeries(t *testing.T) {
 		{0, 900, []block.Ref{refs[2]}},
 		{300, 500, []block.Ref{refs[2]}},
 	} {
-		if diff := cmp.Diff(tt.want, m.Shown(refs, tt.minT, tt.maxT), cmp.Comparer(labels.Equal), cmpopts.EquateComparable(block.Ref{})); diff != "" {
+		if diff := cmp.Diff(tt.want, shownRefs(m, refs, tt.minT, tt.maxT), cmp.Comparer(labels.Equal), cmpopts.EquateComparable(block.Ref{})); diff != "" {
 			t.Errorf("%d to %d (-want +got):\n%s", tt.minT, tt.maxT, diff)
 		}
 	}
-	if got := (*Masked)(nil).Shown(refs, 0, 1); len(got) != 3 {
+	if got := shownRefs(nil, refs, 0, 1); len(got) != 3 {
 		t.Errorf("no mask: %v", got)
 	}
 }

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -102,12 +101,28 @@ func sources(text string) []*Source {
 			refs = append(refs, block.RefOf(labels.FromStrings("__name__", "m", "s", name), 0, from, to))
 			s.MinT, s.MaxT = min(s.MinT, from), max(s.MaxT, to)
 		}
-		s.Refs = func(minT, maxT int64) []block.Ref {
-			return slices.DeleteFunc(slices.Clone(refs), func(r block.Ref) bool { return r.MinT > maxT || r.MaxT < minT })
+		s.Each = func(minT, maxT int64, fn func(block.Ref) bool) error {
+			for _, r := range refs {
+				if r.MinT <= maxT && r.MaxT >= minT && !fn(r) {
+					break
+				}
+			}
+			return nil
 		}
 		out = append(out, s)
 	}
 	return out
+}
+
+func groupsOf(t *testing.T, list []*Source) []Group {
+	t.Helper()
+	return Groups(list, func(i, j int) Overlap {
+		o, err := shared(list[i], list[j])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return o
+	})
 }
 
 func TestGroups(t *testing.T) {
@@ -130,7 +145,7 @@ func TestGroups(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			got := Groups(sources(tt.sources), nil)
+			got := groupsOf(t, sources(tt.sources))
 			if len(got) == 0 {
 				got = nil
 			}
@@ -151,7 +166,7 @@ func TestGroupsOfBuckets(t *testing.T) {
 		return Overlap{}
 	})
 	list[1].File.Partition = "host~8=2"
-	if len(Groups(list, nil)) != 1 {
+	if len(groupsOf(t, list)) != 1 {
 		t.Error("different templates are taken for different series")
 	}
 }

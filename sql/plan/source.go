@@ -43,9 +43,9 @@ type Source struct {
 	Unflushed bool
 	Except    []series.TimeRange
 
-	// Refs returns the matching series that have samples in the range, in the
-	// order of series.Compare. Series that are hidden are left out.
-	Refs func(minT, maxT int64) []block.Ref
+	// Each calls fn for the matching series that have samples in the range, until it returns false. Series that are hidden
+	// are left out. fn must not keep them.
+	Each func(minT, maxT int64, fn func(block.Ref) bool) error
 }
 
 // Memory reports whether s is what is not flushed yet.

@@ -53,6 +53,7 @@ const (
 	colSum   = "hs"
 	colName  = "n"
 	colRank  = "r"
+	colKey   = "k"
 
 	colResets       = "x" // Of aggregates.
 	prefixAggregate = "a_"
@@ -122,8 +123,8 @@ func (v *View) SQL(name string) string {
 	}
 	var parts []string
 	parts = append(parts, v.plain()...)
-	for _, g := range v.Groups {
-		parts = append(parts, v.deduplicated(g))
+	if len(v.Groups) > 0 {
+		parts = append(parts, v.deduplicated())
 	}
 	if len(parts) == 0 {
 		return v.Table.Stub(name)
@@ -185,56 +186,45 @@ func notStale(sources []*Source) string {
 	return ""
 }
 
-// deduplicated reads the shared time of a group and keeps, of samples of one
-// series and time, the one that series.Merge keeps: a real value beats a
-// staleness marker, then the later write wins. That is said by the rank, and a
-// row stays if there is none of higher rank with the same labels and time.
-func (v *View) deduplicated(g Group) string {
-	in := v.pick(g.Sources)
-	stale := slices.ContainsFunc(in, func(s *Source) bool { return s.Stale })
-	var branches []string
-	first := 0
-	for _, list := range v.lists(in) {
-		branches = append(branches, v.from(list, first))
-		first += len(list)
-	}
-	shared := fmt.Sprintf("%s BETWEEN %s AND %s", colTime, literal(g.MinT), literal(g.MaxT))
-	rank := colRank
-	if stale {
-		rank = fmt.Sprintf("%s + CASE WHEN %s THEN 0 ELSE %d END AS %s", colRank, colStale, len(in), colRank)
-	}
+// deduplicated reads the shared time of all groups and keeps, of samples of one
+// series and time, the one that series.Merge keeps: staleness markers lose and are
+// not shown, and otherwise the later write wins. A row stays if there is none of higher rank with the same key and time.
+//
+// There is one join on one key, because DuckDB needs memory for each join and for each of its columns.
+func (v *View) deduplicated() string {
 	columns := strings.Join(v.carried(), ", ")
-	rows := func(list string) string {
-		return fmt.Sprintf("(SELECT %s, %s FROM (%s) WHERE %s)", list, rank, strings.Join(branches, " UNION ALL "), shared)
+	var rows, rivals []string
+	for _, g := range v.Groups {
+		in, first := v.pick(g.Sources), 0
+		for _, list := range v.lists(in) {
+			rest := fmt.Sprintf("%s AS %s, %s FROM (%s) WHERE %s BETWEEN %s AND %s AND NOT %s",
+				v.key(list), colKey, colRank, v.from(list, first), colTime, literal(g.MinT), literal(g.MaxT), colStale)
+			rows = append(rows, "SELECT "+columns+", "+rest)
+			rivals = append(rivals, "SELECT "+colTime+", "+rest)
+			first += len(list)
+		}
 	}
-	keys := v.keys()
-	conditions := []string{"a." + colTime + " = b." + colTime}
-	for _, k := range keys {
-		conditions = append(conditions, fmt.Sprintf("a.%s IS NOT DISTINCT FROM b.%s", k, k))
-	}
-	conditions = append(conditions, "b."+colRank+" > a."+colRank)
 	out := v.carried()
 	for i := range out {
 		out[i] = "a." + out[i]
 	}
-	where := ""
-	if stale {
-		where = " WHERE NOT a." + colStale
-		columns += ", " + colStale
-	}
-	return fmt.Sprintf("SELECT %s FROM %s a ANTI JOIN %s b ON %s%s", strings.Join(out, ", "),
-		rows(columns), rows(strings.Join(append([]string{colTime}, keys...), ", ")), strings.Join(conditions, " AND "), where)
+	return fmt.Sprintf("SELECT %[1]s FROM (%[2]s) a ANTI JOIN (%[3]s) b ON a.%[4]s = b.%[4]s AND a.%[5]s = b.%[5]s AND b.%[6]s > a.%[6]s",
+		strings.Join(out, ", "), strings.Join(rows, " UNION ALL "), strings.Join(rivals, " UNION ALL "), colTime, colKey, colRank)
 }
 
-// keys are the columns that tell series apart.
-func (v *View) keys() []string {
-	var keys []string
+// key is an expression that identifies the series of a row. It encodes the labels that the series has, so it does not depend on
+// which other labels the sources have.
+func (v *View) key(sources []*Source) string {
+	parts := []string{"''"}
 	for i, c := range v.Table.Columns {
-		if c.Kind == Label || c.Kind == Name {
-			keys = append(keys, v.inner(i))
+		has := func(s *Source) bool {
+			return s.Memory() || slices.Contains(s.Columns, c.Label) || slices.Contains(s.Mapped, c.Label)
+		}
+		if c.Kind == Name || c.Kind == Label && slices.ContainsFunc(sources, has) {
+			parts = append(parts, fmt.Sprintf("'%[1]d:' || strlen(%[2]s) || ':' || %[2]s", i, v.inner(i)))
 		}
 	}
-	return keys
+	return "concat(" + strings.Join(parts, ", ") + ")" // It skips the parts that are NULL.
 }
 
 // Kind says what a column is.

@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -98,7 +99,7 @@ func diffAggregates(want, got *aggregate.Buckets) string {
 func checkAggregates(t *testing.T, f written, want []oneAggregated) {
 	t.Helper()
 	i := 0
-	err := f.openAggregates(t).Each(func(ls labels.Labels, a *aggregate.Buckets) error {
+	err := f.openAggregates(t).Each(context.Background(), func(ls labels.Labels, a *aggregate.Buckets) error {
 		if i >= len(want) || !labels.Equal(ls, want[i].ls) {
 			return fmt.Errorf("series %d is %v", i, ls)
 		}
@@ -172,9 +173,9 @@ func TestAggregatesRead(t *testing.T) {
 	f := writeAggregates(t, Options{PageRows: 50, RowGroupRows: 500}, parts)
 	checkAggregates(t, f, all)
 	r := f.openAggregates(t)
-	refs := r.Select(nil, minTime, maxTime, 0)
-	if len(refs) != len(all) || r.Series() != len(all) || r.Rows() != f.meta.Rows {
-		t.Fatalf("%d refs, %d series, %d rows; want %d, %d", len(refs), r.Series(), r.Rows(), len(all), f.meta.Rows)
+	refs := allRefs(&r.File)
+	if len(refs) != len(all) || r.own.series != len(all) || r.own.rows != f.meta.Rows {
+		t.Fatalf("%d refs, %d series, %d rows; want %d, %d", len(refs), r.own.series, r.own.rows, len(all), f.meta.Rows)
 	}
 	var wg sync.WaitGroup
 	for range 4 {
@@ -254,7 +255,7 @@ func TestFormsAreNotMixedUp(t *testing.T) {
 func TestAggregatesLayout(t *testing.T) {
 	all := aggregated(rand.New(rand.NewPCG(5, 6)), 30)
 	r := writeAggregates(t, Options{Labels: []string{"id", "foo", "Count"}, PageRows: 20, RowGroupRows: 200}, all).openAggregates(t)
-	l, err := r.Layout()
+	l, err := r.Layout(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,15 +274,15 @@ func TestAggregatesLayout(t *testing.T) {
 			}
 		}
 	}
-	if rows != r.Rows() {
-		t.Errorf("row groups have %d rows, the file %d", rows, r.Rows())
+	if rows != r.own.rows {
+		t.Errorf("row groups have %d rows, the file %d", rows, r.own.rows)
 	}
-	if metrics, err := r.Metrics(); err != nil || len(metrics) == 0 || metrics[0].Name != all[0].ls.Get("__name__") {
+	if metrics, err := r.Metrics(context.Background()); err != nil || len(metrics) == 0 || metrics[0].Name != all[0].ls.Get("__name__") {
 		t.Errorf("metrics %v, error %v", metrics, err)
 	}
 	unbroken := &aggregate.Buckets{}
 	aggregate.Append(unbroken, floats(1, 2), fiveMinutes)
-	l, err = writeAggregates(t, Options{}, []oneAggregated{{all[0].ls, unbroken}}).openAggregates(t).Layout()
+	l, err = writeAggregates(t, Options{}, []oneAggregated{{all[0].ls, unbroken}}).openAggregates(t).Layout(context.Background())
 	if err != nil || l.Stale {
 		t.Errorf("without a marker: stale %v, error %v", l.Stale, err)
 	}
@@ -345,7 +346,7 @@ func readAllAggregates(b []byte, m Meta) ([]oneAggregated, error) {
 		return nil, err
 	}
 	var all []oneAggregated
-	err = r.Each(func(ls labels.Labels, a *aggregate.Buckets) error {
+	err = r.Each(context.Background(), func(ls labels.Labels, a *aggregate.Buckets) error {
 		c := &aggregate.Buckets{}
 		c.AppendRange(a, 0, a.Len())
 		all = append(all, oneAggregated{ls, c})

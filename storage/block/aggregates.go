@@ -1,6 +1,7 @@
 package block
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
@@ -13,10 +14,10 @@ import (
 	"herringbone/storage/series"
 )
 
-// AggregateReader answers from one file of aggregates. All methods may be called
-// from any goroutine.
+// AggregateReader reads a file of aggregates. It is safe for concurrent use. The times of its series are those of samples and
+// staleness markers, and the times of its row groups are the ends of buckets.
 type AggregateReader struct {
-	file *Reader // Of the index and the footer; it reads no samples.
+	File
 
 	mu   sync.Mutex     // Guards idle.
 	idle *AggregateScan // For Read: it has the page decoded last. nil while in use.
@@ -24,67 +25,22 @@ type AggregateReader struct {
 
 // OpenAggregates is Open for a file of aggregates.
 func OpenAggregates(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) (*AggregateReader, error) {
-	file, err := open(&Aggregates, r, size, name, tail, tailCRC)
-	if err != nil {
+	opened := OpenCachedAggregates(r, size, name, tail, tailCRC, nil, nil)
+	if err := opened.keepRoot(); err != nil {
 		return nil, err
 	}
-	return &AggregateReader{file: file}, nil
+	return opened, nil
 }
 
-// UseCache makes scans keep and look for decoded columns in c. It must be called
-// before the first Scan.
-func (r *AggregateReader) UseCache(c *Cache) { r.file.UseCache(c) }
-
-// Name is what OpenAggregates was given.
-func (r *AggregateReader) Name() string { return r.file.Name() }
-
-// Series is the number of series.
-func (r *AggregateReader) Series() int { return r.file.Series() }
-
-// Rows is the number of buckets.
-func (r *AggregateReader) Rows() int64 { return r.file.Rows() }
-
-// SizeBytes is the memory that r takes when every series has been asked for.
-func (r *AggregateReader) SizeBytes() int64 {
-	rows := 0
-	for i := range r.file.index.Groups {
-		rows = max(rows, r.file.index.Groups[i].Rows)
-	}
-	return r.file.SizeBytes() + int64(rows)*bucketBytes
+// OpenCachedAggregates is OpenCached for a file of aggregates.
+func OpenCachedAggregates(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32, indexes *IndexCache, pages *Cache) *AggregateReader {
+	opened := &AggregateReader{File: OpenCached(r, size, name, tail, tailCRC, indexes, pages).File}
+	opened.file.Form = &Aggregates
+	return opened
 }
 
-// Layout is Reader.Layout. Times of its row groups are ends of buckets; Stale
-// says that some bucket ends in a staleness marker.
-func (r *AggregateReader) Layout() (*Layout, error) { return r.file.Layout() }
-
-// Metrics is Reader.Metrics.
-func (r *AggregateReader) Metrics() ([]Metric, error) { return r.file.Metrics() }
-
-// Select is Reader.Select: MinT and MaxT of a Ref are those of samples and markers.
-func (r *AggregateReader) Select(matchers []*labels.Matcher, minT, maxT int64, limit int) []Ref {
-	return r.file.Select(matchers, minT, maxT, limit)
-}
-
-// Match is Reader.Match.
-func (r *AggregateReader) Match(matchers []*labels.Matcher, minT, maxT int64, fn func(number int32) bool) {
-	r.file.Match(matchers, minT, maxT, fn)
-}
-
-// Ref is Reader.Ref.
-func (r *AggregateReader) Ref(number int32) Ref { return r.file.Ref(number) }
-
-// Identity is Reader.Identity.
-func (r *AggregateReader) Identity(number int32) series.Identity { return r.file.Identity(number) }
-
-// LabelNames is Reader.LabelNames.
-func (r *AggregateReader) LabelNames(matchers []*labels.Matcher, minT, maxT int64) []string {
-	return r.file.LabelNames(matchers, minT, maxT)
-}
-
-// LabelValues is Reader.LabelValues.
-func (r *AggregateReader) LabelValues(name string, matchers []*labels.Matcher, minT, maxT int64) []string {
-	return r.file.LabelValues(name, matchers, minT, maxT)
-}
+// AggregateReaderBytes is the memory of the page that an AggregateReader keeps for Read.
+const AggregateReaderBytes = DefaultAggregatePageRows * bucketBytes
 
 // Read appends the series' buckets that end in minEnd … maxEnd, both included, to
 // dst, with all columns. Reading series in file order is the fast way: the page
@@ -99,19 +55,15 @@ func (r *AggregateReader) Read(ref Ref, minEnd, maxEnd int64, dst *aggregate.Buc
 
 // Each calls fn for every series in file order with all of its buckets, which
 // are valid until fn returns. It stops at the first error and returns it.
-func (r *AggregateReader) Each(fn func(labels.Labels, *aggregate.Buckets) error) error {
+func (r *AggregateReader) Each(ctx context.Context, fn func(labels.Labels, *aggregate.Buckets) error) error {
 	var a aggregate.Buckets
-	for i := range r.file.Series() {
-		ref := r.file.Ref(int32(i))
+	return r.EachRef(ctx, func(ref Ref) error {
 		a.Reset()
 		if err := r.Read(ref, minTime, maxTime, &a); err != nil {
 			return err
 		}
-		if err := fn(ref.Labels(), &a); err != nil {
-			return err
-		}
-	}
-	return nil
+		return fn(ref.Labels(), &a)
+	})
 }
 
 // take returns the scan that has the page decoded last, for the caller alone, or a
@@ -138,7 +90,6 @@ func (r *AggregateReader) give(scan *AggregateScan) {
 // by one goroutine. Reading series in file order is the fast way: the page
 // decoded last is kept. Close must be called once.
 type AggregateScan struct {
-	reader         *Reader
 	minEnd, maxEnd int64
 	pages          aggregatePageReader
 }
@@ -146,13 +97,13 @@ type AggregateScan struct {
 // Scan begins to read columns of the buckets that end in minEnd … maxEnd, both
 // included.
 func (r *AggregateReader) Scan(columns aggregate.Columns, minEnd, maxEnd int64) *AggregateScan {
-	return r.scan(columns, minEnd, maxEnd, r.file.file.Cache)
+	return r.scan(columns, minEnd, maxEnd, r.file.Cache)
 }
 
 func (r *AggregateReader) scan(columns aggregate.Columns, minEnd, maxEnd int64, cache *Cache) *AggregateScan {
 	return &AggregateScan{
-		reader: r.file, minEnd: minEnd, maxEnd: maxEnd,
-		pages: newAggregateReader(&r.file.file, columns, cache),
+		minEnd: minEnd, maxEnd: maxEnd,
+		pages: newAggregateReader(&r.file, columns, cache),
 	}
 }
 
@@ -169,12 +120,11 @@ func (s *AggregateScan) Close() { s.pages.Close() }
 func (s *AggregateScan) Read(ref Ref, add func(*aggregate.Buckets)) error {
 	// What a bucket holds may begin before its end, but not after it.
 	ref.MaxT = math.MaxInt64
-	for g := range s.reader.groups(ref, s.minEnd, s.maxEnd) {
-		rows, err := s.pages.Load(g)
+	for group := range ref.groups(s.minEnd, s.maxEnd) {
+		rows, err := s.pages.Load(group)
 		if err != nil {
 			return fmt.Errorf("read downsampled data: %w", err)
 		}
-		group := &s.reader.index.Groups[g]
 		from := int(max(ref.FirstRow-group.FirstRow, 0))
 		to := int(min(ref.FirstRow+ref.Rows-group.FirstRow, int64(group.Rows)))
 		first, last := series.Between(rows.Ends[from:to], s.minEnd, s.maxEnd)
@@ -289,7 +239,7 @@ func (p *aggregatePages) readColumn(group *Group, kind int, d *decoded) error {
 	}
 	if isInts(kind) {
 		d.times = resize(times, group.Rows)
-		return p.readInts(&group.Pages[kind], kind, d.times)
+		return p.readInts(group, kind, d.times)
 	}
 	d.values = resize(values, group.Rows)
 	return p.readFloats(&group.Pages[kind], kind, d.values)
@@ -297,7 +247,8 @@ func (p *aggregatePages) readColumn(group *Group, kind int, d *decoded) error {
 
 // readInts decodes a page of integers, one element of dst a row; rows without one
 // are 0.
-func (p *aggregatePages) readInts(at *encoding.Page, kind int, dst []int64) error {
+func (p *aggregatePages) readInts(group *Group, kind int, dst []int64) error {
+	at := &group.Pages[kind]
 	body, err := p.loadBody(at, kind)
 	if err != nil {
 		return err
@@ -305,12 +256,12 @@ func (p *aggregatePages) readInts(at *encoding.Page, kind int, dst []int64) erro
 	if kind == pageCount {
 		err = encoding.DecodeDelta(dst, body)
 	} else if !p.file.Form.Leaves[kind].Optional {
-		err = p.file.decodeTimes(dst, body)
+		err = group.decodeTimes(dst, body)
 	} else if rest, ok := p.levels(body, len(dst)); !ok {
 		err = errPage
 	} else {
 		p.ints = resize(p.ints, encoding.CountPresent(p.runs))
-		if err = p.file.decodeTimes(p.ints, rest); err == nil {
+		if err = group.decodeTimes(p.ints, rest); err == nil {
 			encoding.Scatter(dst, p.ints, p.runs)
 		}
 	}
@@ -555,8 +506,8 @@ func (r *aggregatePageReader) Close() { r.release() }
 
 // Load returns group g with the columns asked for. It is shared: it must not be
 // changed, and is valid until the next call.
-func (r *aggregatePageReader) Load(g int) (*aggregate.Buckets, error) {
-	if r.group == g {
+func (r *aggregatePageReader) Load(g *Group) (*aggregate.Buckets, error) {
+	if r.group == g.Number {
 		return &r.rows, nil
 	}
 	r.release()
@@ -572,7 +523,7 @@ func (r *aggregatePageReader) Load(g int) (*aggregate.Buckets, error) {
 			*floats[kind] = d.values
 		}
 	}
-	r.group = g
+	r.group = g.Number
 	return &r.rows, nil
 }
 
@@ -584,10 +535,9 @@ func (r *aggregatePageReader) release() {
 	r.held, r.rows, r.group = r.held[:0], aggregate.Buckets{}, -1
 }
 
-// column returns one column of group g, from the cache or else decoded. It is
+// column returns one column of a group, from the cache or else decoded. It is
 // valid until release.
-func (r *aggregatePageReader) column(g, kind int) (*decoded, error) {
-	group := &r.pages.file.Groups[g]
+func (r *aggregatePageReader) column(group *Group, kind int) (*decoded, error) {
 	switch {
 	case group.Pages[kind].Size == 0:
 		r.none.times, r.none.values = resize(r.none.times, group.Rows), resize(r.none.values, group.Rows)
@@ -599,7 +549,7 @@ func (r *aggregatePageReader) column(g, kind int) (*decoded, error) {
 		return r.own[kind], r.pages.readColumn(group, kind, r.own[kind])
 	}
 	missed := false
-	e, err := r.cache.take(cacheKey{file: r.pages.file.Name, group: g, column: kind}, func(d *decoded) error {
+	e, err := r.cache.take(cacheKey{file: r.pages.file.Name, group: group.Number, column: kind}, func(d *decoded) error {
 		missed = true
 		return r.pages.readColumn(group, kind, d)
 	})

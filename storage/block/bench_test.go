@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -86,7 +87,7 @@ func BenchmarkLevels(b *testing.B) {
 			r := f.open(b)
 			before := cpuTime()
 			for b.Loop() {
-				if err := r.Each(func(labels.Labels, *series.Samples) error { return nil }); err != nil {
+				if err := r.Each(context.Background(), func(labels.Labels, *series.Samples) error { return nil }); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -100,7 +101,7 @@ func BenchmarkPageRows(b *testing.B) {
 	for _, rows := range []int{2000, 4000, 8000, 16000} {
 		f := write(b, Options{Labels: nodeColumns, PageRows: rows}, all)
 		r := f.open(b)
-		refs := r.Select(nil, minTime, maxTime, 0)
+		refs := allRefs(&r.File)
 		b.Run(fmt.Sprintf("one series/rows=%d", rows), func(b *testing.B) {
 			var dst series.Samples
 			before, i := cpuTime(), 0
@@ -126,11 +127,11 @@ func BenchmarkScan(b *testing.B) {
 		r := f.open(b)
 		switch mode {
 		case "cold cache":
-			r.UseCache(NewCache(1 << 20))
+			r.file.Cache = NewCache(1 << 20)
 		case "warm cache":
-			r.UseCache(NewCache(1 << 30))
+			r.file.Cache = NewCache(1 << 30)
 		}
-		refs := r.Select(nil, minTime, maxTime, 0)
+		refs := allRefs(&r.File)
 		b.Run(mode, func(b *testing.B) {
 			b.ReportAllocs()
 			before := cpuTime()
@@ -148,7 +149,7 @@ func BenchmarkScan(b *testing.B) {
 				}
 				s.Close()
 			}
-			n := float64(r.Rows()) * float64(b.N)
+			n := float64(r.own.rows) * float64(b.N)
 			b.ReportMetric(float64(cpuTime()-before)/n, "cpu-ns/sample")
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/n, "ns/sample")
 		})
@@ -161,7 +162,7 @@ func BenchmarkOpen(b *testing.B) {
 	for b.Loop() {
 		f.open(b)
 	}
-	b.ReportMetric(float64(f.open(b).SizeBytes())/float64(f.meta.Series), "index-bytes/series")
+	b.ReportMetric(float64(f.open(b).own.size)/float64(f.meta.Series), "index-bytes/series")
 	b.ReportMetric(float64(f.meta.Size-f.meta.Tail)/float64(f.meta.Series), "tail-bytes/series")
 }
 
@@ -177,7 +178,7 @@ func BenchmarkSelect(b *testing.B) {
 			b.ReportAllocs()
 			n := 0
 			for b.Loop() {
-				n = len(r.Select(matchers, minTime, maxTime, 0))
+				n = len(orPanic(r.Select(b.Context(), query(matchers, minTime, maxTime))))
 			}
 			b.ReportMetric(float64(n), "series")
 		})

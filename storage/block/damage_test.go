@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -24,7 +25,7 @@ func readAll(b []byte, m Meta, o func(*Reader)) ([]one, error) {
 		o(r)
 	}
 	var all []one
-	err = r.Each(func(ls labels.Labels, s *series.Samples) error {
+	err = r.Each(context.Background(), func(ls labels.Labels, s *series.Samples) error {
 		c := &series.Samples{}
 		c.AppendRange(s, 0, s.Len())
 		all = append(all, one{ls, c})
@@ -105,13 +106,13 @@ func TestTruncatedFileIsCorrupt(t *testing.T) {
 func TestDamageUnderRightChecksums(t *testing.T) {
 	f, _ := damageable(t)
 	r := f.open(t)
-	for g, group := range r.index.Groups {
+	for g, group := range r.own.whole.Groups {
 		for kind, at := range group.Pages {
 			for i := range int(at.Size) {
 				b := bytes.Clone(f.bytes)
 				b[at.Offset+int64(i)] ^= 0x55
 				_, _ = readAll(b, f.meta, func(r *Reader) {
-					p := &r.index.Groups[g].Pages[kind]
+					p := &r.own.whole.Groups[g].Pages[kind]
 					p.Crc = crc32.Checksum(b[at.Offset:at.Offset+int64(at.Size)], encoding.Castagnoli)
 				})
 			}
@@ -132,7 +133,7 @@ func TestReadErrorIsNotCorruption(t *testing.T) {
 	}
 	r := f.open(t)
 	r.file.File = failingReader{broken}
-	err = r.Each(func(labels.Labels, *series.Samples) error { return nil })
+	err = r.Each(context.Background(), func(labels.Labels, *series.Samples) error { return nil })
 	if !errors.Is(err, broken) || errors.Is(err, series.ErrCorrupt) {
 		t.Errorf("got %v, want the reader's error and no corruption", err)
 	}

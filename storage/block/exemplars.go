@@ -33,7 +33,7 @@ func WriteExemplars(w io.Writer, all []series.ExemplarSeries) (Meta, error) {
 	out := newOutput(w)
 	rows := parquet.NewGenericWriter[exemplarRow](out, parquet.MaxRowsPerRowGroup(exemplarRowGroup),
 		parquet.CreatedBy("herringbone", "1.0.0", "1"),
-		parquet.KeyValueMetadata("herringbone.format", fmt.Sprint(formatVersion)))
+		parquet.KeyValueMetadata("herringbone.format", fmt.Sprint(indexVersion)))
 	var m Meta
 	for i, s := range all {
 		if i > 0 && series.Compare(all[i-1].Labels, s.Labels) >= 0 {

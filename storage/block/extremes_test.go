@@ -1,6 +1,7 @@
 package block
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -51,7 +52,7 @@ func TestExtremesOpen(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := write(t, tt.o, tt.all)
 			checkAll(t, f, tt.all)
-			if _, err := f.open(t).Layout(); err != nil {
+			if _, err := f.open(t).Layout(context.Background()); err != nil {
 				t.Error(err)
 			}
 		})

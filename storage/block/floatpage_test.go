@@ -50,7 +50,7 @@ func both(rnd *rand.Rand) []one {
 func encodings(t *testing.T, f written) map[bool]int {
 	t.Helper()
 	n := map[bool]int{}
-	for _, g := range f.open(t).index.Groups {
+	for _, g := range f.open(t).own.whole.Groups {
 		n[g.Pages[valuePage].Split]++
 	}
 	return n

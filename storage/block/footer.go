@@ -1,46 +1,59 @@
 package block
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
+	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/block/encoding"
 	"herringbone/storage/series"
 )
 
-// formatVersion is the version of the file format that this package writes, unless Options.Iceberg is set.
-const formatVersion = 2
+// LatestFormat is the highest file format version that this package reads. A file has the version of its series index.
+const LatestFormat = splitIcebergIndexVersion
 
 // labelOfColumn and the name of a column is the key of the label, where the names differ.
 const labelOfColumn = "herringbone.label."
 
 const createdBy = "herringbone version 1.0.0 (build 1)"
 
-// writeTail writes what follows the row groups: Parquet's page index, then the
-// tail, which is the indexes of series and the footer.
+// writeTail writes what follows the row groups: Parquet's page index, the parts of a split series index, and the tail.
 func (w *fileWriter) writeTail() error {
 	if err := w.writePageIndexes(); err != nil {
 		return fmt.Errorf("write page index: %w", err)
 	}
+	var index []byte
+	split := w.index.splits(w.opts.BlockSeries)
+	if split {
+		var err error
+		if index, err = w.index.writeSplit(w.out, w.press, w.opts.BlockSeries); err != nil {
+			return fmt.Errorf("write series index: %w", err)
+		}
+	} else {
+		index = w.index.AppendBlob(nil, w.press)
+	}
 	w.meta.Tail = w.out.size
-	w.out.beginTail()
-	blob := w.index.AppendBlob(nil, w.press)
-	if _, err := w.out.Write(blob); err != nil {
-		return fmt.Errorf("write series index: %w", err)
-	}
-	if _, err := w.out.Write(w.index.AppendPresence(nil, w.press)); err != nil {
-		return fmt.Errorf("write presence index: %w", err)
-	}
-	footer, err := w.press.Encode(w.fileMetaData(len(blob)))
+	footer, err := w.press.Encode(w.fileMetaData(index[magicLen], len(index)))
 	if err != nil {
 		return fmt.Errorf("encode footer: %w", err)
 	}
-	footer = binary.LittleEndian.AppendUint32(footer, uint32(len(footer)))
-	if _, err := w.out.Write(append(footer, parquetMagic...)); err != nil {
+	footer = append(binary.LittleEndian.AppendUint32(footer, uint32(len(footer))), parquetMagic...)
+	if split {
+		index = binary.LittleEndian.AppendUint32(index, crc32.Checksum(footer, encoding.Castagnoli))
+	} else {
+		index = w.index.AppendPresence(index, w.press)
+	}
+	w.out.beginTail()
+	if _, err := w.out.Write(append(index, footer...)); err != nil {
 		return fmt.Errorf("write footer: %w", err)
 	}
 	return nil
@@ -91,7 +104,7 @@ func (w *fileWriter) writeThrift(v any) (int32, error) {
 	return int32(len(b)), err
 }
 
-func (w *fileWriter) fileMetaData(indexSize int) *format.FileMetaData {
+func (w *fileWriter) fileMetaData(version byte, indexSize int) *format.FileMetaData {
 	leaves := len(w.chunks())
 	m := &format.FileMetaData{
 		Version:   1,
@@ -106,11 +119,7 @@ func (w *fileWriter) fileMetaData(indexSize int) *format.FileMetaData {
 	number := func(key string, v int64) {
 		m.KeyValueMetadata = append(m.KeyValueMetadata, format.KeyValue{Key: "herringbone." + key, Value: strconv.FormatInt(v, 10)})
 	}
-	if w.opts.Iceberg {
-		number("format", IcebergFormat)
-	} else {
-		number("format", formatVersion)
-	}
+	number("format", int64(version))
 	m.KeyValueMetadata = append(m.KeyValueMetadata, format.KeyValue{Key: "herringbone.writer", Value: w.opts.Writer})
 	number("level", int64(w.opts.Level))
 	number("sequence", w.opts.Sequence)
@@ -179,38 +188,51 @@ type Metric struct {
 // index, but where metrics share pages that have histograms or start timestamps
 // it reads as many samples as tell whose they are. A damaged page is a
 // corruptError.
-func (r *Reader) Metrics() ([]Metric, error) {
-	s := r.Scan(minTime, maxTime)
+func (f *File) Metrics(ctx context.Context) ([]Metric, error) {
+	s := (&Reader{*f}).Scan(minTime, maxTime)
 	defer s.Close()
-	metrics := r.index.Metrics()
-	out := make([]Metric, len(metrics))
-	for i, m := range metrics {
-		out[i] = Metric{Name: m.Name, Labels: r.index.LabelsOf(m)}
-		if err := r.findKinds(s, m, &out[i]); err != nil {
+	var out []Metric
+	var samples series.Samples
+	var previous Entry
+	c := f.Cursor(ctx)
+	for c.Next() {
+		e := c.Entry()
+		x, i := e.index, int(e.at)
+		name := x.symbols[x.values[int(x.firstVal[i])+x.nameAt(x.shape[i])]]
+		if len(out) == 0 || out[len(out)-1].Name != name {
+			out, previous = append(out, Metric{Name: strings.Clone(name)}), Entry{}
+		}
+		m := &out[len(out)-1]
+		if previous.index != x || x.shape[previous.at] != x.shape[i] {
+			x.eachName([]int32{e.at}, m.addLabel)
+		}
+		previous = e
+		if err := m.findKinds(s, e.Ref(), &samples); err != nil {
 			return nil, err
 		}
 	}
-	return out, nil
+	return out, c.Err()
 }
 
-// findKinds reads series of m that are on pages with histograms or starts, until
-// it is known whether m has any.
-func (r *Reader) findKinds(s *Scan, m metricSpan, out *Metric) error {
-	var samples series.Samples
-	for i := m.First; i < m.Last; i++ {
-		firstRow, rows, _, _ := r.index.Of(i)
-		hist, start := r.index.KindsAt(firstRow, firstRow+rows)
-		if (!hist || out.Histograms) && (!start || out.Starts) {
-			continue
-		}
-		samples.Reset()
-		if err := s.Read(r.Ref(int32(i)), &samples); err != nil {
-			return err
-		}
-		for k := range samples.Len() {
-			out.Histograms = out.Histograms || samples.HistogramAt(k) != nil
-			out.Starts = out.Starts || samples.StartAt(k) != 0
-		}
+func (m *Metric) addLabel(name string) {
+	if at, found := slices.BinarySearch(m.Labels, name); !found && name != labels.MetricName {
+		m.Labels = slices.Insert(m.Labels, at, strings.Clone(name))
+	}
+}
+
+// findKinds reads a series if its pages have histograms or start timestamps, and m is not known to have them yet.
+func (m *Metric) findKinds(s *Scan, ref Ref, samples *series.Samples) error {
+	histograms, starts := ref.index().KindsAt(ref.FirstRow, ref.FirstRow+ref.Rows)
+	if (!histograms || m.Histograms) && (!starts || m.Starts) {
+		return nil
+	}
+	samples.Reset()
+	if err := s.Read(ref, samples); err != nil {
+		return err
+	}
+	for k := range samples.Len() {
+		m.Histograms = m.Histograms || samples.HistogramAt(k) != nil
+		m.Starts = m.Starts || samples.StartAt(k) != 0
 	}
 	return nil
 }

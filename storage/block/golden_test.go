@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"reflect"
 	"testing"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -90,6 +91,23 @@ func TestGolden(t *testing.T) {
 		all := oddSeries(rand.New(rand.NewPCG(4, 2)), 5)
 		f := write(t, icebergOptions(), all)
 		checkAll(t, golden(t, "v3", &f), all)
+	})
+	t.Run("samples, version 4", func(t *testing.T) {
+		all := churningSeries(rand.New(rand.NewPCG(4, 2)), 20)
+		f := write(t, Options{BlockSeries: 4, PageRows: 50}, all)
+		r := golden(t, "v4", &f).open(t)
+		for _, name := range lookupNames {
+			q := query([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, name, "a.*")}, minTime, maxTime)
+			if got, want := orPanic(lookUpAll(t.Context(), r, q, name)), scanFor(all, q, name); !reflect.DeepEqual(got, want) {
+				t.Errorf("label %s: got %q, want %q", name, got, want)
+			}
+		}
+	})
+	t.Run("aggregates, version 5", func(t *testing.T) {
+		all, o := aggregated(rand.New(rand.NewPCG(4, 2)), 5), icebergOptions()
+		o.BlockSeries = 1
+		f := writeAggregates(t, o, all)
+		checkAggregates(t, golden(t, "aggregates-v5", &f), all)
 	})
 	t.Run("aggregates, version 3", func(t *testing.T) {
 		all := aggregated(rand.New(rand.NewPCG(4, 2)), 2)

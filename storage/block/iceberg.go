@@ -7,7 +7,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// IcebergFormat is the format version of Iceberg-compatible files, and the highest that this package reads.
+// IcebergFormat is the format version of Iceberg-compatible files whose index is not split.
 const IcebergFormat = 3
 
 // Field IDs of the columns that sample and aggregate files share. They are stored in files and must never change.
@@ -76,9 +76,9 @@ func (w *fileWriter) useIceberg(fields []series.Field) {
 }
 
 // decodeTimes decodes a page of timestamps into milliseconds.
-func (s *source) decodeTimes(dst []int64, body []byte) error {
+func (g *Group) decodeTimes(dst []int64, body []byte) error {
 	err := encoding.DecodeDelta(dst, body)
-	if s.Micros {
+	if g.micros {
 		encoding.ToMillis(dst)
 	}
 	return err

@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"slices"
@@ -65,7 +66,7 @@ func TestIcebergFooter(t *testing.T) {
 		fixed  []FixedColumn
 	}{
 		{samples, samples.open(t), SampleColumns()},
-		{aggregates, aggregates.openAggregates(t).file, AggregateColumns()},
+		{aggregates, &Reader{aggregates.openAggregates(t).File}, AggregateColumns()},
 	} {
 		footer, err := tt.reader.readFooter()
 		if err != nil {
@@ -95,7 +96,7 @@ func TestIcebergFooter(t *testing.T) {
 			t.Errorf("encoding statistics of __name__ are %v", got)
 		}
 
-		l, err := tt.reader.Layout()
+		l, err := tt.reader.Layout(context.Background())
 		if err != nil {
 			t.Fatal(err)
 		}

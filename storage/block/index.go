@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math/bits"
 	"slices"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -18,8 +16,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file is the series index of a block file: built while the file is
-// written, parsed when it is opened, and asked for series by their labels.
+// This file parses a block of series. An index that is not split is a single such block.
 
 // table is what a series index says: which series there are and at which rows, and
 // where the pages are that hold their samples. FORMAT.md draws its bytes.
@@ -48,6 +45,9 @@ const (
 	oldIndexVersion     = 1
 	indexVersion        = 2
 	icebergIndexVersion = 3
+	// Versions 4 and 5 are the roots of split indexes, with milliseconds and with microseconds.
+	splitIndexVersion        = 4
+	splitIcebergIndexVersion = 5
 )
 
 // The presence index stands behind the series index, where older readers do not look.
@@ -55,7 +55,8 @@ const (
 	presenceMagic   = "HBPR"
 	presenceVersion = 1
 
-	magicLen = 4 // Of each kind of index.
+	magicLen        = 4 // Of each kind of index.
+	blobHeaderBytes = magicLen + 18
 )
 
 const (
@@ -66,24 +67,6 @@ const (
 func (x *table) series() int { return len(x.shape) }
 
 func (x *table) rows() int64 { return x.firstRow[len(x.firstRow)-1] }
-
-func (x *table) metricName(i int) string {
-	return x.symbols[x.values[int(x.firstVal[i])+x.nameAt(x.shape[i])]]
-}
-
-// sizeBytes estimates the memory of x and of all label sets made from it.
-func (x *table) sizeBytes() int64 {
-	n := int64(len(x.shape)*(4+4+8+8+8+8+16+16+1) + len(x.values)*4 + len(x.Groups)*(56+len(x.form.Read)*24))
-	for _, s := range x.symbols {
-		n += int64(len(s)) + 16
-	}
-	for i := range x.series() {
-		for k, name := range x.shapes[x.shape[i]] {
-			n += int64(2 + len(x.symbols[name]) + len(x.symbols[x.values[int(x.firstVal[i])+k]]))
-		}
-	}
-	return n
-}
 
 func (x *table) nameAt(shape uint32) int { return x.position(x.shapes[shape], labels.MetricName) }
 
@@ -97,65 +80,74 @@ func (x *table) position(names []uint32, name string) int {
 	return -1
 }
 
-// Index answers from the series index of a file. All methods may be called from any
-// goroutine.
+// Index is a block of series, or copies of series from several blocks. It is safe for concurrent use.
 type Index struct {
 	table
-	metrics []metricSpan // In order of name.
-	labels  []atomic.Pointer[labels.Labels]
-	known   []identity
-	size    int64
+	endRow      []int64 // By series: the row after its last.
+	firstSeries int32   // The number in the file of a block's first series.
+
+	// The memory of a block, and that of all its label sets and identities.
+	tableBytes, labelBytes int64
+	// The label cache. Both are nil if there is none.
+	labels []atomic.Pointer[labels.Labels]
+	known  []identity
+
+	// Copies have these instead of symbols and shapes.
+	numbers []int32
+	copied  []copiedSeries
 }
 
 // identity is a series.Identity that is made when it is first asked for.
 type identity struct{ first, second atomic.Uint64 } // first is 0 until then.
 
-// metricSpan is the series of one name.
-type metricSpan struct {
-	Name        string
-	First, Last int // Series, Last not included.
-}
-
-func newIndex(t table) *Index {
-	x := &Index{table: t, labels: make([]atomic.Pointer[labels.Labels], t.series()), known: make([]identity, t.series())}
-	for i := range t.series() {
-		m := t.metricName(i)
-		if n := len(x.metrics); n == 0 || x.metrics[n-1].Name != m {
-			x.metrics = append(x.metrics, metricSpan{Name: m, First: i})
-		}
-		x.metrics[len(x.metrics)-1].Last = i + 1
+func newIndex(t *table) *Index {
+	x := &Index{table: *t, endRow: t.firstRow[1:]}
+	x.tableBytes = int64(len(t.shape)*(4+4+8+8+8+1)+len(t.values)*4) + int64(len(t.Groups))*t.form.groupBytes()
+	for _, s := range t.symbols {
+		x.tableBytes += int64(len(s)) + 16
 	}
-	x.size = t.sizeBytes()
+	nameBytes := make([]int64, len(t.shapes))
+	for i, names := range t.shapes {
+		x.tableBytes += int64(24 + 4*len(names))
+		for _, name := range names {
+			nameBytes[i] += int64(2 + len(t.symbols[name]))
+		}
+	}
+	for _, shape := range t.shape {
+		x.labelBytes += 8 + 16 + 16 + nameBytes[shape]
+	}
+	for _, v := range t.values {
+		x.labelBytes += int64(len(t.symbols[v]))
+	}
 	return x
 }
 
-// Series is the number of series.
-func (x *Index) Series() int { return x.series() }
-
-// Rows is the number of rows.
-func (x *Index) Rows() int64 { return x.rows() }
-
-// SizeBytes is the memory that x takes when every series has been asked for.
-func (x *Index) SizeBytes() int64 { return x.size }
-
-// Metrics are the metrics in order of name. They are shared: do not modify them.
-func (x *Index) Metrics() []metricSpan { return x.metrics }
-
-// Of returns where the rows of series i are and when its samples begin and end.
-func (x *Index) Of(i int) (firstRow, rows, minT, maxT int64) {
-	return x.firstRow[i], x.firstRow[i+1] - x.firstRow[i], x.minT[i], x.maxT[i]
-}
-
-// Presence says when series i has samples.
-func (x *Index) Presence(i int) Presence {
-	if x.presence == nil {
-		return 0
+// withLabelCache returns the block with a cache for the label sets and identities that callers ask for.
+func (x *Index) withLabelCache() *Index {
+	if x.labels != nil {
+		return x
 	}
-	return Presence(x.presence[i])
+	cached := *x
+	cached.labels, cached.known = make([]atomic.Pointer[labels.Labels], x.series()), make([]identity, x.series())
+	return &cached
 }
 
-// Labels returns the labels of series i. They are made once and then kept.
+// sizeBytes estimates the memory of a block whose label cache, if it has one, is full.
+func (x *Index) sizeBytes() int64 {
+	if x.labels == nil {
+		return x.tableBytes
+	}
+	return x.tableBytes + x.labelBytes
+}
+
+// Labels returns the labels of series i.
 func (x *Index) Labels(i int) labels.Labels {
+	switch {
+	case x.copied != nil:
+		return x.copied[i].labels
+	case x.labels == nil:
+		return x.makeLabels(i)
+	}
 	ls := x.labels[i].Load()
 	if ls == nil {
 		made := x.makeLabels(i)
@@ -165,17 +157,27 @@ func (x *Index) Labels(i int) labels.Labels {
 	return *ls
 }
 
-// Identity returns that of series i. It is made once and then kept.
+// Identity returns the identity of series i.
 func (x *Index) Identity(i int) series.Identity {
+	switch {
+	case x.copied != nil:
+		return x.copied[i].identity
+	case x.known == nil:
+		return x.makeIdentity(i)
+	}
 	known := &x.known[i]
 	if first := known.first.Load(); first != 0 {
 		return series.Identity{First: first, Second: known.second.Load()}
 	}
-	var scratch [512]byte
-	id := series.IdentityOf(x.appendKey(scratch[:0], i))
+	id := x.makeIdentity(i)
 	known.second.Store(id.Second) // Before first, which says that it is there.
 	known.first.Store(id.First)
 	return id
+}
+
+func (x *table) makeIdentity(i int) series.Identity {
+	var scratch [1024]byte
+	return series.IdentityOf(x.appendKey(scratch[:0], i))
 }
 
 // appendKey adds what series.AppendKey would of the labels of series i, which need not be
@@ -200,42 +202,14 @@ func (x *table) makeLabels(i int) labels.Labels {
 	return b.Labels()
 }
 
-// Sizes calls fn with the rows of each metric, in order of name, and how many bytes their pages have: a page that
-// metrics share is shared out by rows.
-func (x *Index) Sizes(fn func(metric string, rows, bytes int64)) {
-	g := 0
-	for _, m := range x.metrics {
-		from, to := x.firstRow[m.First], x.firstRow[m.Last]
-		bytes := 0.0
-		for at := from; at < to; {
-			group := &x.Groups[g]
-			end := group.FirstRow + int64(group.Rows)
-			size := 0
-			for i := range group.Pages {
-				size += int(group.Pages[i].Size)
-			}
-			bytes += float64(size) * float64(min(to, end)-at) / float64(group.Rows)
-			if at = min(to, end); at == end {
-				g++
-			}
-		}
-		fn(m.Name, to-from, int64(bytes))
-	}
-}
-
-// MetricAt returns the name of the series that a row belongs to.
-func (x *Index) MetricAt(row int64) string {
-	return x.metricName(sort.Search(x.series(), func(i int) bool { return x.firstRow[i+1] > row }))
-}
-
-// GroupAt returns the number of the page group that a row belongs to.
-func (x *Index) GroupAt(row int64) int {
+// GroupAt returns the position in Groups of the page group that a row belongs to.
+func (x *table) GroupAt(row int64) int {
 	return sort.Search(len(x.Groups), func(i int) bool { return x.Groups[i].FirstRow+int64(x.Groups[i].Rows) > row })
 }
 
 // KindsAt reports whether the pages of rows [from, to) have any histogram, any
 // start timestamp.
-func (x *Index) KindsAt(from, to int64) (histograms, starts bool) {
+func (x *table) KindsAt(from, to int64) (histograms, starts bool) {
 	if x.form != &samples {
 		return false, false
 	}
@@ -265,7 +239,7 @@ var errIndex = errors.New("is malformed")
 // parse undoes builder.AppendBlob and AppendPresence. tail begins with the blobs; pages
 // must end before offset end of the file. It is safe for any bytes, and takes memory in
 // proportion to them.
-func parse(f *form, tail []byte, end int64, z *encoding.Inflater) (*Index, error) {
+func parse(f *form, tail []byte, end int64, z *encoding.Inflater) (*root, error) {
 	if !bytes.HasPrefix(tail, []byte(f.Magic)) {
 		return nil, fmt.Errorf("missing series index for %s", f.Root)
 	}
@@ -273,14 +247,19 @@ func parse(f *form, tail []byte, end int64, z *encoding.Inflater) (*Index, error
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("series index %w", err)
-	case version < oldIndexVersion || version > icebergIndexVersion:
+	case version < oldIndexVersion || version > splitIcebergIndexVersion:
 		return nil, errors.New("series index has an unknown version")
+	case version >= splitIndexVersion:
+		return parseRoot(body, version == splitIcebergIndexVersion, end)
 	}
 	x, err := parseBody(f, version, body, end)
 	if err != nil {
 		return nil, err
 	}
-	return x, x.parsePresence(rest, z)
+	if err := x.parsePresence(rest, z); err != nil {
+		return nil, err
+	}
+	return wholeRoot(x), nil
 }
 
 // parsePresence reads the presence index, if tail begins with one of a known version.
@@ -344,7 +323,39 @@ func parseBody(f *form, version byte, body []byte, end int64) (*Index, error) {
 	if rows != x.rows() {
 		return nil, errors.New("row counts of series and pages do not match")
 	}
-	return newIndex(x), nil
+	return newIndex(&x), nil
+}
+
+var errSeriesBlock = errors.New("malformed series block")
+
+// parseSeriesBlock parses a block of a split index. It accepts any bytes.
+func parseSeriesBlock(f *form, body []byte, b *rootBlock, micros bool) (*Index, error) {
+	const maxRow = 1 << 60
+	c := &encoding.Cursor{Rest: body}
+	firstGroup, groupRow := int(c.Limited(maxSeries)), int64(c.Limited(maxRow))
+	firstRow := groupRow + int64(c.Limited(maxRows))
+	x := table{form: f, micros: micros}
+	x.parseSymbols(c)
+	x.parseShapes(c)
+	x.parseSeries(c)
+	x.parseGroups(c, splitIndexVersion, b.offset)
+	if c.Bad || len(x.Groups) == 0 || x.series() != int(b.series.end-b.series.first) || len(c.Rest) != x.series() {
+		return nil, errSeriesBlock
+	}
+	x.presence = bytes.Clone(c.Rest)
+	for i := range x.firstRow {
+		x.firstRow[i] += firstRow
+	}
+	for i := range x.Groups {
+		x.Groups[i].Number += firstGroup
+		x.Groups[i].FirstRow += groupRow
+	}
+	if x.rows() <= firstRow || x.GroupAt(x.rows()-1) != len(x.Groups)-1 {
+		return nil, errSeriesBlock
+	}
+	block := newIndex(&x)
+	block.firstSeries = b.series.first
+	return block, nil
 }
 
 func (x *table) parseSymbols(c *encoding.Cursor) {
@@ -406,7 +417,7 @@ func (x *table) parseSeries(c *encoding.Cursor) {
 	x.firstRow = make([]int64, n+1)
 	for i := range n {
 		rows := c.Limited(1 << 40)
-		if rows == 0 {
+		if rows == 0 || x.firstRow[i] > 1<<60 {
 			c.Fail()
 		}
 		x.firstRow[i+1] = x.firstRow[i] + int64(rows)
@@ -462,9 +473,9 @@ func (x *table) parseGroups(c *encoding.Cursor, version byte, end int64) {
 	for i := range x.Groups {
 		g := &x.Groups[i]
 		g.Pages, pages = pages[:kinds:kinds], pages[kinds:]
-		g.FirstRow, g.Rows = row, int(c.Limited(maxRows))
+		g.Number, g.FirstRow, g.Rows = i, row, int(c.Limited(maxRows))
 		row += int64(g.Rows)
-		g.MinT = c.Varint()
+		g.micros, g.MinT = x.micros, c.Varint()
 		g.MaxT = g.MinT + int64(c.Uvarint())
 		for kind := range g.Pages {
 			g.Pages[kind] = parsePage(c, version, &ends[kind], end)
@@ -497,87 +508,30 @@ func parsePage(c *encoding.Cursor, version byte, last *int64, end int64) encodin
 	return p
 }
 
-// LabelNames returns the sorted names of labels of the series that Each
-// yields.
-func (x *Index) LabelNames(matchers []*labels.Matcher, minT, maxT int64) []string {
+// eachName calls fn with the label names of some series. A name can occur more than once.
+func (x *table) eachName(some []int32, fn func(name string)) {
 	seen := make([]bool, len(x.shapes))
-	x.Each(matchers, minT, maxT, func(i int) bool {
-		seen[x.shape[i]] = true
-		return true
-	})
-	var names []string
-	for shape, used := range seen {
-		if used {
+	for _, i := range some {
+		if shape := x.shape[i]; !seen[shape] {
+			seen[shape] = true
 			for _, n := range x.shapes[shape] {
-				names = append(names, x.symbols[n])
+				fn(x.symbols[n])
 			}
 		}
 	}
-	return sortedUnique(names)
 }
 
-// LabelValues returns the sorted values of one label in the series that Each
-// yields.
-func (x *Index) LabelValues(name string, matchers []*labels.Matcher, minT, maxT int64) []string {
-	at := newPositions(x, name)
-	seen, count := make([]bool, len(x.symbols)), 0
-	x.Each(matchers, minT, maxT, func(i int) bool {
-		if k := at.of(i); k >= 0 {
+// appendLabelValues appends the distinct values of a label in some series to dst.
+func (x *table) appendLabelValues(dst []string, name string, some []int32) []string {
+	at, seen := newPositions(x, name), make([]bool, len(x.symbols))
+	for _, i := range some {
+		if k := at.of(int(i)); k >= 0 {
 			if v := x.values[int(x.firstVal[i])+k]; !seen[v] {
-				seen[v] = true
-				count++
-			}
-		}
-		return true
-	})
-	if count == 0 {
-		return nil
-	}
-	values := make([]string, 0, count)
-	for v, s := range x.symbols {
-		if seen[v] {
-			values = append(values, s)
-		}
-	}
-	return series.SortRuns(values, strings.Compare) // Series are in order of their metrics, then of their labels.
-}
-
-// Each calls fn with every series that matches all matchers and whose time range
-// meets minT … maxT, in order, until it returns false.
-func (x *Index) Each(matchers []*labels.Matcher, minT, maxT int64, fn func(i int) bool) {
-	var names []*labels.Matcher
-	var tests []*test
-	for _, m := range matchers {
-		if m.Name == labels.MetricName {
-			names = append(names, m)
-		} else {
-			tests = append(tests, newTest(x, m))
-		}
-	}
-	for _, m := range x.metricsBetween(names) {
-		if !matchesAll(names, m.Name) {
-			continue
-		}
-		for i := m.First; i < m.Last; i++ {
-			if x.minT[i] <= maxT && x.maxT[i] >= minT && passes(tests, i) && !fn(i) {
-				return
+				seen[v], dst = true, append(dst, x.symbols[v])
 			}
 		}
 	}
-}
-
-// metricsBetween narrows the metrics by the first equality matcher.
-func (x *Index) metricsBetween(names []*labels.Matcher) []metricSpan {
-	for _, m := range names {
-		if m.Type == labels.MatchEqual {
-			i, ok := sort.Find(len(x.metrics), func(i int) int { return strings.Compare(m.Value, x.metrics[i].Name) })
-			if !ok {
-				return nil
-			}
-			return x.metrics[i : i+1]
-		}
-	}
-	return x.metrics
+	return dst
 }
 
 func matchesAll(matchers []*labels.Matcher, value string) bool {
@@ -607,7 +561,7 @@ type test struct {
 	answers []uint8 // By symbol: 0 not asked yet, 1 no, 2 yes.
 }
 
-func newTest(x *Index, m *labels.Matcher) *test {
+func newTest(x *table, m *labels.Matcher) *test {
 	return &test{positions: newPositions(x, m.Name), matcher: m, absent: m.Matches(""), answers: make([]uint8, len(x.symbols))}
 }
 
@@ -628,11 +582,11 @@ func (t *test) passes(i int) bool {
 
 // positions says where among a series' labels one name is.
 type positions struct {
-	index *Index
+	index *table
 	at    []int // By shape; -1: not there.
 }
 
-func newPositions(x *Index, name string) positions {
+func newPositions(x *table, name string) positions {
 	p := positions{x, make([]int, len(x.shapes))}
 	for shape, names := range x.shapes {
 		p.at[shape] = x.position(names, name)
@@ -642,116 +596,7 @@ func newPositions(x *Index, name string) positions {
 
 func (p positions) of(i int) int { return p.at[p.index.shape[i]] }
 
-// LabelsOf returns the label names of a metric's series.
-func (x *Index) LabelsOf(m metricSpan) []string {
-	seen := make([]bool, len(x.shapes))
-	var names []string
-	for i := m.First; i < m.Last; i++ {
-		shape := x.shape[i]
-		if seen[shape] {
-			continue
-		}
-		seen[shape] = true
-		for k, n := range x.shapes[shape] {
-			if k != x.nameAt(shape) {
-				names = append(names, x.symbols[n])
-			}
-		}
-	}
-	return sortedUnique(names)
-}
-
-// NamesBeyond returns the sorted label names of series that are not in columns.
-func (x *Index) NamesBeyond(columns []string) []string {
-	has := map[string]bool{labels.MetricName: true}
-	for _, c := range columns {
-		has[c] = true
-	}
-	var rest []string
-	for _, shape := range x.shapes {
-		for _, n := range shape {
-			if name := x.symbols[n]; !has[name] {
-				has[name] = true
-				rest = append(rest, name)
-			}
-		}
-	}
-	return sortedUnique(rest)
-}
-
 func sortedUnique(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
-
-// Presence says when a series has samples, as far as one byte can: mostly enough to tell
-// whether it has a current one at some time, without reading them. 0: nothing is known.
-//
-// The newest value is not in the index, although instant queries could use it: eight bytes a
-// series and file would be a quarter of the files of a million series that are flushed often.
-type Presence uint8
-
-const (
-	// presenceGap are the bits of a number n: consecutive rows are less than 2^(n-1) ms
-	// apart. 0: nothing is known.
-	presenceGap Presence = 1<<6 - 1
-	// staleInside: a row before the last one is a staleness marker.
-	staleInside Presence = 1 << 6
-	// staleLast: the last row is one.
-	staleLast Presence = 1 << 7
-)
-
-// presenceOf is that of samples in the order of time, at least one. Nothing is known where
-// there are native histograms: queries count them by their size.
-func presenceOf(s *series.Samples) Presence {
-	if s.Histograms != nil {
-		return 0
-	}
-	gap, last := int64(0), s.Len()-1
-	for i := range last {
-		gap = max(gap, s.Times[i+1]-s.Times[i])
-	}
-	p := presenceOfGap(gap)
-	for i := range last {
-		if s.IsStale(i) {
-			p |= staleInside
-			break
-		}
-	}
-	if s.IsStale(last) {
-		p |= staleLast
-	}
-	return p
-}
-
-func presenceOfGap(gap int64) Presence {
-	if gap < 0 {
-		return 0 // It overflowed.
-	}
-	return min(Presence(bits.Len64(uint64(gap)))+1, presenceGap)
-}
-
-// Then is that of a series whose rows go on, gap milliseconds after the last one, with
-// others.
-func (p Presence) Then(gap int64, next Presence) Presence {
-	between := presenceOfGap(gap)
-	if p == 0 || next == 0 || between == 0 {
-		return 0
-	}
-	all := max(p&presenceGap, next&presenceGap, between) | next&staleLast | (p|next)&staleInside
-	if p&staleLast != 0 {
-		all |= staleInside
-	}
-	return all
-}
-
-// Continuous reports whether it is known that the series has a current sample at each time
-// from its first row to its last, if samples are current for the given milliseconds. Only
-// at the time of the last row itself there may be none, see EndsStale.
-func (p Presence) Continuous(current int64) bool {
-	n := p & presenceGap
-	return n > 0 && n < presenceGap && p&staleInside == 0 && int64(1)<<(n-1)-1 <= current
-}
-
-// EndsStale reports whether the last row is a staleness marker.
-func (p Presence) EndsStale() (stale, known bool) { return p&staleLast != 0, p != 0 }

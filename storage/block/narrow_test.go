@@ -38,8 +38,9 @@ func TestPartialReads(t *testing.T) {
 		f := write(t, Options{PageRows: 500 + rnd.IntN(3000)}, all)
 		other := write(t, Options{PageRows: 500 + rnd.IntN(3000), Iceberg: i%2 == 0}, all)
 		whole, partial, cache := f.open(t), other.open(t), NewCache(1<<30)
-		partial.UseCache(cache)
-		for _, ref := range whole.Select(nil, minTime, maxTime, 0) { // Both files have the same rows.
+		partial.file.Cache = cache
+		otherRefs := allRefs(&partial.File)
+		for _, ref := range allRefs(&whole.File) { // Both files have the same rows.
 			times := all[ref.Number].s.Times
 			a, b := times[rnd.IntN(len(times))], times[rnd.IntN(len(times))]
 			withStarts := rnd.IntN(4) == 0
@@ -49,7 +50,7 @@ func TestPartialReads(t *testing.T) {
 					got[i].AppendFloat(minTime, 1, 1)
 				}
 				s := r.Scan(min(a, b), max(a, b))
-				if err := s.Read(ref, &got[i]); err != nil {
+				if err := s.Read([]Ref{ref, otherRefs[ref.Number]}[i], &got[i]); err != nil {
 					t.Fatal(err)
 				}
 				s.Close()
@@ -71,14 +72,14 @@ func TestPagesFollowScrapeTargets(t *testing.T) {
 	all := scrapedSeries(rnd, 1, 100, scrapes)
 	f := write(t, o, all)
 	checkAll(t, f, all)
-	groups := f.open(t).index.Groups
+	groups := f.open(t).own.whole.Groups
 	if size := int(groups[0].Pages[pageTime].Size); groups[0].Rows != o.PageRows || size > o.PageRows/10 {
 		t.Errorf("one target: the first page has %d rows, and %d bytes of timestamps", groups[0].Rows, size)
 	}
 	if small := write(t, o.ForSeries(len(all)), all); small.meta.Size >= f.meta.Size {
 		t.Errorf("the options for few series give %d bytes instead of %d", small.meta.Size, f.meta.Size)
 	}
-	groups = write(t, o, scrapedSeries(rnd, 100, 1, scrapes)).open(t).index.Groups
+	groups = write(t, o, scrapedSeries(rnd, 100, 1, scrapes)).open(t).own.whole.Groups
 	if i := slices.IndexFunc(groups, func(g Group) bool { return g.Rows >= o.MinPageRows+scrapes }); i >= 0 {
 		t.Errorf("many targets: page %d has %d rows", i, groups[i].Rows)
 	}

@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"hash/crc32"
 	"math/rand/v2"
@@ -45,10 +46,10 @@ func FuzzOpenAggregates(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_, _ = r.Layout()
-		_, _ = r.Metrics()
-		if r.Rows() < 1<<20 {
-			_ = r.Each(func(labels.Labels, *aggregate.Buckets) error { return nil })
+		_, _ = r.Layout(context.Background())
+		_, _ = r.Metrics(context.Background())
+		if r.own.rows < 1<<20 {
+			_ = r.Each(context.Background(), func(labels.Labels, *aggregate.Buckets) error { return nil })
 		}
 	})
 }
@@ -74,17 +75,20 @@ func FuzzIndex(f *testing.F) {
 		blob = binary.LittleEndian.AppendUint64(blob, uint64(len(body)))
 		blob = append(blob, body...)
 		blob = binary.LittleEndian.AppendUint32(blob, crc32.Checksum(blob, encoding.Castagnoli))
-		x, err := parse(&samples, blob, int64(len(pages)), z)
+		parsed, err := parse(&samples, blob, int64(len(pages)), z)
 		if err != nil {
 			return
 		}
+		x := parsed.whole
 		for g := range x.Groups {
 			for kind := range x.Groups[g].Pages {
 				p := &x.Groups[g].Pages[kind]
 				p.Crc = crc32.Checksum(pages[p.Offset:p.Offset+int64(p.Size)], encoding.Castagnoli)
 			}
 		}
-		readEverything(newReader(&samples, bytes.NewReader(pages), "x", x))
+		r := OpenCached(bytes.NewReader(pages), footerEnd, "x", 0, 0, nil, nil)
+		r.own = parsed
+		readEverything(r)
 	})
 }
 
@@ -102,15 +106,15 @@ func small(f *testing.F) written {
 }
 
 func readEverything(r *Reader) {
-	_ = r.LabelNames(nil, minTime, maxTime)
-	_ = r.LabelValues("id", []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "foo", ".*x")}, minTime, maxTime)
-	_ = r.SizeBytes()
-	_, _ = r.Layout()
-	if r.Rows() < 1<<20 {
-		_, _ = r.Metrics()
+	ctx := context.Background()
+	_, _ = r.LabelNames(ctx, query(nil, minTime, maxTime))
+	_, _ = r.LabelValues(ctx, "id", query([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "foo", ".*x")}, minTime, maxTime))
+	_ = r.Verify(ctx)
+	if has, _ := r.Summary(ctx); has.Rows < 1<<20 {
+		_, _ = r.Metrics(context.Background())
 	}
 	rows := 0
-	_ = r.Each(func(_ labels.Labels, s *series.Samples) error {
+	_ = r.Each(context.Background(), func(_ labels.Labels, s *series.Samples) error {
 		if rows += s.Len(); rows > 1<<20 {
 			return series.ErrLimit // A few bytes may stand for many rows, in time.
 		}

@@ -121,10 +121,10 @@ func (c *Cache) Stats() CacheStats {
 
 // missing removes from groups those page groups of samples that are cached in full. Finding one in the cache costs less than
 // receiving it from another goroutine.
-func (c *Cache) missing(file string, groups []int) []int {
+func (c *Cache) missing(file string, groups []*Group) []*Group {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.DeleteFunc(groups, func(g int) bool { return c.entries[cacheKey{file: file, group: g}] != nil })
+	return slices.DeleteFunc(groups, func(g *Group) bool { return c.entries[cacheKey{file: file, group: g.Number}] != nil })
 }
 
 // take returns the entry of key, calling load if nobody has. The caller must
@@ -255,7 +255,7 @@ type held struct {
 
 // decoded is one page group as arrays, one element a row.
 type decoded struct {
-	group int // Number in source.Groups; -1 is none.
+	group int // Group.Number; -1 is none.
 	times []int64
 	// packed are the times instead of the array, in pages of samples that are cached.
 	packed pageTimes
@@ -366,8 +366,8 @@ const aheadPages = 2
 // ahead has none. Its methods are called by the scan's goroutine.
 type ahead struct {
 	pages samplePages
-	plan  []int // In rising order.
-	next  int   // The element of plan that ready yields next.
+	plan  []*Group // In rising order.
+	next  int      // The element of plan that ready yields next.
 	ready chan fetched
 	spare chan *decoded
 	stop  chan struct{}
@@ -408,11 +408,11 @@ func (a *ahead) take(g int) (h held, ok bool, err error) {
 	if a == nil {
 		return held{}, false, nil
 	}
-	for a.next < len(a.plan) && a.plan[a.next] < g {
+	for a.next < len(a.plan) && a.plan[a.next].Number < g {
 		a.next++
 		a.drop((<-a.ready).held)
 	}
-	if a.next == len(a.plan) || a.plan[a.next] > g {
+	if a.next == len(a.plan) || a.plan[a.next].Number > g {
 		return held{}, false, nil
 	}
 	a.next++
@@ -456,12 +456,10 @@ func (a *ahead) close() {
 
 // source is a file whose pages are read.
 type source struct {
-	File   io.ReaderAt
-	Name   string // For errors; also what the file is called in Cache.
-	Form   *form
-	Groups []Group
-	Micros bool   // The pages store timestamps in microseconds.
-	Cache  *Cache // nil: there is none.
+	File  io.ReaderAt
+	Name  string // For errors; also what the file is called in Cache.
+	Form  *form
+	Cache *Cache // nil: there is none.
 }
 
 // pageReader reads and decompresses pages. It is used by one goroutine.

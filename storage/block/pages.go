@@ -95,6 +95,9 @@ const (
 // name is the column at a position in Group.Pages.
 func (f *form) name(page int) string { return f.Leaves[f.Read[page]].Path[0] }
 
+// groupBytes is the memory of a Group.
+func (f *form) groupBytes() int64 { return int64(72 + 24*len(f.Read)) }
+
 // chunks makes one empty chunk a column.
 func (f *form) chunks() []*encoding.Chunk {
 	all := make([]*encoding.Chunk, len(f.Leaves))
@@ -134,6 +137,8 @@ const maxRows = 1 << 20
 
 // Group is one stretch of rows, the same in all columns that reads need.
 type Group struct {
+	Number     int  // In the file.
+	micros     bool // The pages store timestamps in microseconds.
 	FirstRow   int64
 	Rows       int
 	MinT, MaxT int64
@@ -192,12 +197,12 @@ type samplePages struct{ pageReader }
 
 // fetch returns group g from the cache or else decoded, in the memory of spare
 // if that is not nil and there is no cache. partial means that only a few of its series are needed.
-func (p *samplePages) fetch(g int, partial bool, spare *decoded) (held, error) {
+func (p *samplePages) fetch(g *Group, partial bool, spare *decoded) (held, error) {
 	if c := p.file.Cache; c != nil {
 		missed := false
-		e, err := c.take(cacheKey{file: p.file.Name, group: g, partial: partial}, func(d *decoded) error {
+		e, err := c.take(cacheKey{file: p.file.Name, group: g.Number, partial: partial}, func(d *decoded) error {
 			missed = true
-			if partial && p.file.Groups[g].onlyFloats() {
+			if partial && g.onlyFloats() {
 				return p.read(g, d, p.decompress)
 			}
 			return p.read(g, d, p.decodePacked)
@@ -206,7 +211,7 @@ func (p *samplePages) fetch(g int, partial bool, spare *decoded) (held, error) {
 			return held{}, err
 		}
 		if !missed && p.reads != nil {
-			p.reads.Cached(p.file.Groups[g].count())
+			p.reads.Cached(g.count())
 		}
 		return held{e.page, e}, nil
 	}
@@ -219,19 +224,18 @@ func (p *samplePages) fetch(g int, partial bool, spare *decoded) (held, error) {
 	return held{page: spare}, nil
 }
 
-// read loads group g into d with fill, and reuses the memory of d.
-func (p *samplePages) read(g int, d *decoded, fill func(*Group, *decoded) error) error {
+// read loads a group into d with fill, and reuses the memory of d.
+func (p *samplePages) read(group *Group, d *decoded, fill func(*Group, *decoded) error) error {
 	if err := p.open(); err != nil {
 		return err
 	}
 	defer p.close()
-	group := &p.file.Groups[g]
 	// The group is -1 until all is well.
 	*d = decoded{group: -1, times: d.times[:0], packed: d.packed[:0], deltas: d.deltas[:0], body: d.body}
 	if err := fill(group, d); err != nil {
 		return err
 	}
-	d.group = g
+	d.group = group.Number
 	p.reads.Decoded(group.Rows)
 	return nil
 }
@@ -255,7 +259,7 @@ func (p *samplePages) decompress(group *Group, d *decoded) error {
 	if !ok || encoding.CountPresent(p.runs) != group.Rows || len(rest) != 8*group.Rows {
 		return p.corrupt(at, pageValue, errPage)
 	}
-	d.raw, d.split, d.micros = rest, at.Split, p.file.Micros
+	d.raw, d.split, d.micros = rest, at.Split, group.micros
 	return nil
 }
 
@@ -303,11 +307,11 @@ func (p *samplePages) readPage(group *Group, kind int, d *decoded) error {
 	}
 	switch kind {
 	case pageTime:
-		err = p.file.decodeTimes(d.times, body)
+		err = group.decodeTimes(d.times, body)
 	case pageValue:
 		err = p.decodeValues(d, body, at.Split)
 	case pageStart:
-		err = p.decodeStarts(d, body)
+		err = p.decodeStarts(group, d, body)
 	case pageHistogram:
 		err = p.decodeHistograms(d, body)
 	}
@@ -345,13 +349,13 @@ func (p *samplePages) decodeValues(d *decoded, body []byte, split bool) error {
 	return nil
 }
 
-func (p *samplePages) decodeStarts(d *decoded, body []byte) error {
+func (p *samplePages) decodeStarts(group *Group, d *decoded, body []byte) error {
 	rest, ok := p.levels(body, len(d.times))
 	if !ok {
 		return errPage
 	}
 	present := make([]int64, encoding.CountPresent(p.runs))
-	if err := p.file.decodeTimes(present, rest); err != nil {
+	if err := group.decodeTimes(present, rest); err != nil {
 		return err
 	}
 	d.starts = make([]int64, len(d.times))
@@ -656,11 +660,10 @@ func (r *sampleReader) Close() {
 	r.release()
 }
 
-// Append appends those of rows [from, to) of group g that are in minT … maxT. They
+// Append appends those of rows [from, to) of a group that are in minT … maxT. They
 // are of one series, whose first sample in the file is at time first.
-func (r *sampleReader) Append(dst *series.Samples, g, from, to int, first, minT, maxT int64) error {
-	group := &r.pages.file.Groups[g]
-	d, err := r.group(g, !r.wide && 4*(to-from) < 3*group.Rows)
+func (r *sampleReader) Append(dst *series.Samples, group *Group, from, to int, first, minT, maxT int64) error {
+	d, err := r.group(group, !r.wide && 4*(to-from) < 3*group.Rows)
 	if err != nil {
 		return err
 	}
@@ -673,12 +676,12 @@ func (r *sampleReader) Append(dst *series.Samples, g, from, to int, first, minT,
 }
 
 // group returns page group g, which may be still encoded if partial is set. It is valid until the next call.
-func (r *sampleReader) group(g int, partial bool) (*decoded, error) {
-	if r.current.page != nil && r.current.page.group == g {
+func (r *sampleReader) group(g *Group, partial bool) (*decoded, error) {
+	if r.current.page != nil && r.current.page.group == g.Number {
 		return r.current.page, nil
 	}
 	r.release()
-	h, ok, err := r.ahead.take(g)
+	h, ok, err := r.ahead.take(g.Number)
 	if !ok {
 		spare := r.spare
 		r.spare = nil
@@ -706,7 +709,7 @@ func (r *sampleReader) release() {
 // Prefetch says which groups will be read, in rising order, and begins to decode
 // them on another processor. Groups may be left out. It starts nothing if it was
 // called before or if there is little to read.
-func (r *sampleReader) Prefetch(plan []int) {
+func (r *sampleReader) Prefetch(plan []*Group) {
 	r.wide = true
 	if c := r.pages.file.Cache; c != nil {
 		plan = c.missing(r.pages.file.Name, plan)

@@ -15,7 +15,7 @@ import (
 // whether the file has a presence index.
 func checkPresence(t *testing.T, f written, all []one, known bool) {
 	t.Helper()
-	refs := f.open(t).Select(nil, minTime, maxTime, 0)
+	refs := allRefs(&f.open(t).File)
 	if len(refs) != len(all) {
 		t.Fatalf("%d series, want %d", len(refs), len(all))
 	}
@@ -78,7 +78,7 @@ func TestPresenceOfParts(t *testing.T) {
 			parts, from = append(parts, one{ls, part}), to
 		}
 		f, whole := write(t, o, parts), write(t, o, []one{{ls, s}})
-		got, want := f.open(t).Select(nil, minTime, maxTime, 0)[0].Presence, whole.open(t).Select(nil, minTime, maxTime, 0)[0].Presence
+		got, want := allRefs(&f.open(t).File)[0].Presence, allRefs(&whole.open(t).File)[0].Presence
 		if got != want {
 			t.Fatalf("times %v: in %d parts %08b, whole %08b", s.Times, len(parts), got, want)
 		}

@@ -1,6 +1,7 @@
 package block
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -26,14 +27,21 @@ import (
 // series.ErrCorrupt.
 type corruptError = encoding.CorruptError
 
-// Reader answers from one file. The series index is in memory; samples are read
-// from the file by a Scan. All methods may be called from any goroutine.
-type Reader struct {
-	file   source
-	index  *Index
-	tail   tail
-	layout atomic.Pointer[Layout] // nil until asked for.
+// File is the series index of a file of either kind. It is safe for concurrent use.
+//
+// Methods that take a context read the parts of the index that they need. If those are corrupt, the error wraps series.ErrCorrupt.
+type File struct {
+	file    source
+	tail    tail
+	indexes *IndexCache // It holds the root and the other parts, unless it is nil.
+
+	// Without a cache, the file keeps these.
+	own    *root
+	layout *atomic.Pointer[Layout]
 }
+
+// Reader reads a file of samples.
+type Reader struct{ File }
 
 // tail is where the end of the file begins, and what the catalog knows of it.
 type tail struct {
@@ -43,117 +51,132 @@ type tail struct {
 
 const footerEnd = 8 // Bytes of the footer's length and the magic number.
 
-// Open reads the tail of a file, which begins at offset tail and has the CRC-32C
-// tailCRC (both from Meta), and nothing else. r must stay readable as long as
+// Open reads the root of a file's index. The tail begins at offset tail and has the CRC-32C
+// tailCRC (both from Meta). r must stay readable as long as
 // the Reader is used; name is for errors. A file that is not as recorded is a
 // corruptError.
 func Open(r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) (*Reader, error) {
-	return open(&samples, r, size, name, tail, tailCRC)
-}
-
-func open(f *form, r io.ReaderAt, size int64, name string, tail int64, tailCRC uint32) (*Reader, error) {
-	corrupt := func(what string) error { return encoding.Corrupt(name, tail, what) }
-	if tail < int64(len(parquetMagic)) || tail > size-footerEnd || size-tail > maxBytes {
-		return nil, corrupt(fmt.Sprintf("tail offset is outside the file (%d bytes)", size))
-	}
-	b := make([]byte, size-tail)
-	crc, err := encoding.Read(r, name, b, tail, tailCRC, nil)
-	if err != nil {
+	opened := OpenCached(r, size, name, tail, tailCRC, nil, nil)
+	if err := opened.keepRoot(); err != nil {
 		return nil, err
 	}
-	if crc != tailCRC {
-		return nil, corrupt(fmt.Sprintf("tail checksum is %08x, expected %08x", crc, tailCRC))
-	}
-	if string(b[len(b)-4:]) != parquetMagic {
-		return nil, corrupt("missing Parquet footer")
-	}
-	if n := binary.LittleEndian.Uint32(b[len(b)-footerEnd:]); int64(n) > int64(len(b)-footerEnd) {
-		return nil, corrupt("footer is longer than the tail")
-	}
-	z, err := encoding.TakeInflater()
-	if err != nil {
-		return nil, err
-	}
-	defer z.Release()
-	x, err := parse(f, b, tail, z)
-	if err != nil {
-		return nil, corrupt(err.Error())
-	}
-	opened := newReader(f, r, name, x)
-	opened.tail.offset, opened.tail.size, opened.tail.crc = tail, size-tail, tailCRC
 	return opened, nil
 }
 
-func newReader(f *form, r io.ReaderAt, name string, x *Index) *Reader {
-	return &Reader{file: source{File: r, Name: name, Form: f, Groups: x.Groups, Micros: x.micros}, index: x}
+// OpenCached is Open for a file whose index is held only by a cache. It reads nothing. pages may be nil.
+func OpenCached(r io.ReaderAt, size int64, name string, tailOffset int64, tailCRC uint32, indexes *IndexCache, pages *Cache) *Reader {
+	return &Reader{File{
+		file: source{File: r, Name: name, Form: &samples, Cache: pages}, tail: tail{tailOffset, size - tailOffset, tailCRC}, indexes: indexes,
+	}}
 }
 
-// UseCache makes scans keep and look for decoded pages in c. It must be called
-// before the first Scan.
-func (r *Reader) UseCache(c *Cache) { r.file.Cache = c }
+func (f *File) keepRoot() (err error) {
+	f.layout = new(atomic.Pointer[Layout])
+	f.own, _, err = f.root(context.Background())
+	return err
+}
 
 // Name is what Open was given.
-func (r *Reader) Name() string { return r.file.Name }
+func (f *File) Name() string { return f.file.Name }
 
-// Series is the number of series.
-func (r *Reader) Series() int { return r.index.Series() }
+// Summary describes the contents of a file.
+type Summary struct {
+	Series, Rows int64
+	Metrics      []MetricSize // Sorted by name.
+	// Labels has the number of series with each label, except for __name__.
+	Labels map[string]int
+}
 
-// Rows is the number of samples.
-func (r *Reader) Rows() int64 { return r.index.Rows() }
+// MetricSize is the size of one metric in a file. A page that metrics share is divided among them by rows.
+type MetricSize struct {
+	Name        string
+	Rows, Bytes int64
+}
 
-// Sizes is that of the index.
-func (r *Reader) Sizes(fn func(metric string, rows, bytes int64)) { r.index.Sizes(fn) }
+// Summary needs only the root of the index.
+func (f *File) Summary(ctx context.Context) (Summary, error) {
+	t, release, err := f.root(ctx)
+	if err != nil {
+		return Summary{}, err
+	}
+	defer release()
+	s := Summary{Series: int64(t.series), Labels: make(map[string]int, len(t.labels))}
+	for _, m := range t.metrics {
+		s.Metrics, s.Rows = append(s.Metrics, MetricSize{strings.Clone(m.name), m.endRow - s.Rows, m.pageBytes}), m.endRow
+	}
+	for _, l := range t.labels {
+		s.Labels[strings.Clone(l.name)] = l.series
+	}
+	return s, nil
+}
 
-// SizeBytes is the memory that r takes when every series has been asked for.
-func (r *Reader) SizeBytes() int64 { return r.index.SizeBytes() }
+// Verify reads and checks the footer and the postings. Together with reading every series, that covers the whole index.
+func (f *File) Verify(ctx context.Context) error {
+	t, release, err := f.root(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	for _, l := range t.labels {
+		for _, b := range l.blocks {
+			if _, err := f.postings(ctx, t, b.location); err != nil {
+				return err
+			}
+		}
+	}
+	_, err = f.Layout(ctx)
+	return err
+}
 
-// Layout returns the file's layout. It is read from the file at the first call
-// and then kept. A file that is not as recorded is a corruptError.
-func (r *Reader) Layout() (*Layout, error) {
-	if l := r.layout.Load(); l != nil {
+// Layout returns the file's layout, which it reads from the footer.
+func (f *File) Layout(ctx context.Context) (*Layout, error) {
+	if f.layout != nil && f.layout.Load() != nil {
+		return f.layout.Load(), nil
+	}
+	key := indexKey{f.file.Name, -1}
+	if l, ok := f.indexes.get(key).(*Layout); ok {
 		return l, nil
 	}
-	footer, err := r.readFooter()
+	t, release, err := f.root(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read layout: %w", err)
 	}
-	l, err := makeLayout(r.index, footer)
-	if err != nil {
-		return nil, fmt.Errorf("read layout: %w", r.footerFault(err))
-	}
-	r.layout.Store(l) // Of two at a time, either is right.
-	return l, nil
+	defer release()
+	return loadPart(ctx, f.indexes, key, func() (*Layout, error) {
+		footer, err := f.readFooter()
+		if err != nil {
+			return nil, fmt.Errorf("read layout: %w", err)
+		}
+		l, err := makeLayout(t, footer)
+		if err != nil {
+			return nil, fmt.Errorf("read layout: %w", f.footerFault(err))
+		}
+		if f.layout != nil {
+			f.layout.Store(l)
+		}
+		return l, nil
+	})
 }
 
-// readFooter reads the tail again, whose checksum covers the footer.
-func (r *Reader) readFooter() (*format.FileMetaData, error) {
-	if r.tail.size < footerEnd {
-		return nil, r.footerFault(errLayout) // The Reader was not opened from a file.
-	}
-	b := make([]byte, r.tail.size)
-	crc, err := encoding.Read(r.file.File, r.file.Name, b, r.tail.offset, r.tail.crc, nil)
+func (f *File) readFooter() (*format.FileMetaData, error) {
+	b, err := f.readTail()
 	if err != nil {
 		return nil, err
 	}
-	if crc != r.tail.crc {
-		return nil, r.footerFault(fmt.Errorf("tail checksum is %08x, expected %08x", crc, r.tail.crc))
-	}
 	n := int(binary.LittleEndian.Uint32(b[len(b)-footerEnd:]))
-	if n > len(b)-footerEnd {
-		return nil, r.footerFault(errLayout)
-	}
 	m := &format.FileMetaData{}
-	if err := thrift.Unmarshal(new(thrift.CompactProtocol), b[len(b)-footerEnd-n:len(b)-footerEnd], m); err != nil {
-		return nil, r.footerFault(err)
+	// Strings in m can share the memory of the input, which must not include the index.
+	if err := thrift.Unmarshal(new(thrift.CompactProtocol), slices.Clone(b[len(b)-footerEnd-n:len(b)-footerEnd]), m); err != nil {
+		return nil, f.footerFault(err)
 	}
 	return m, nil
 }
 
-func (r *Reader) footerFault(err error) error {
+func (f *File) footerFault(err error) error {
 	if errors.As(err, new(*corruptError)) {
 		return err
 	}
-	return encoding.Corrupt(r.file.Name, r.tail.offset, fmt.Sprintf("footer: %v", err))
+	return encoding.Corrupt(f.file.Name, f.tail.offset, fmt.Sprintf("footer: %v", err))
 }
 
 const (
@@ -169,12 +192,14 @@ type Ref struct {
 	MinT, MaxT int64 // Milliseconds; of the first and last sample.
 	Presence   Presence
 	Number     int32 // In the file.
+	at         int32 // In labelled.
 }
 
 // labelled has the labels of series by their number. Those of a file are made when they
 // are first asked for: to count series takes none.
 type labelled interface {
 	Labels(number int) labels.Labels
+	Identity(number int) series.Identity
 }
 
 // single is a series that is in no file.
@@ -182,66 +207,33 @@ type single struct{ labels labels.Labels }
 
 func (s single) Labels(int) labels.Labels { return s.labels }
 
+func (s single) Identity(int) series.Identity {
+	return series.IdentityOf(series.AppendKey(nil, s.labels))
+}
+
 // RefOf returns the Ref of a series that is in no file.
 func RefOf(ls labels.Labels, rows, minT, maxT int64) Ref {
 	return Ref{labelled: single{ls}, Rows: rows, MinT: minT, MaxT: maxT}
 }
 
 // Labels are those of the series.
-func (r *Ref) Labels() labels.Labels { return r.labelled.Labels(int(r.Number)) }
+func (r *Ref) Labels() labels.Labels { return r.labelled.Labels(int(r.at)) }
 
-// Select returns the series that match all matchers and whose time range (first
-// to last sample) meets minT … maxT, in the order of series.Compare. limit is
-// the greatest number of them; 0 is all. It reads nothing from the file.
-func (r *Reader) Select(matchers []*labels.Matcher, minT, maxT int64, limit int) []Ref {
-	var refs []Ref
-	r.Match(matchers, minT, maxT, func(number int32) bool {
-		if len(refs) == cap(refs) {
-			refs = slices.Grow(refs, max(len(refs), 1)) // append copies long lists four times as often.
-		}
-		refs = append(refs, r.Ref(number))
-		return limit <= 0 || len(refs) < limit
-	})
-	return refs
-}
+// Identity returns the identity of the series.
+func (r *Ref) Identity() series.Identity { return r.labelled.Identity(int(r.at)) }
 
-// Match calls fn with the number of each series that Select returns, in the same order,
-// until it returns false.
-func (r *Reader) Match(matchers []*labels.Matcher, minT, maxT int64, fn func(number int32) bool) {
-	r.index.Each(matchers, minT, maxT, func(i int) bool { return fn(int32(i)) })
-}
+// index returns the part of the index that has a series of a file.
+func (r *Ref) index() *Index { return r.labelled.(*Index) }
 
-// Ref returns that of the series with a number, which is cheap to make again.
-func (r *Reader) Ref(number int32) Ref {
-	i := int(number)
-	firstRow, rows, minT, maxT := r.index.Of(i)
-	return Ref{r.index, firstRow, rows, minT, maxT, r.index.Presence(i), number}
-}
-
-// Identity returns that of the series with a Ref.Number.
-func (r *Reader) Identity(number int32) series.Identity { return r.index.Identity(int(number)) }
-
-// LabelNames returns the sorted names of labels of the series that Select
-// returns.
-func (r *Reader) LabelNames(matchers []*labels.Matcher, minT, maxT int64) []string {
-	return r.index.LabelNames(matchers, minT, maxT)
-}
-
-// LabelValues returns the sorted values of one label in the series that Select
-// returns.
-func (r *Reader) LabelValues(name string, matchers []*labels.Matcher, minT, maxT int64) []string {
-	return r.index.LabelValues(name, matchers, minT, maxT)
-}
-
-// groups yields the page groups that hold rows of ref in minT … maxT.
-func (r *Reader) groups(ref Ref, minT, maxT int64) func(yield func(g int) bool) {
-	return func(yield func(g int) bool) {
-		if ref.MinT > maxT || ref.MaxT < minT {
+// groups yields the page groups that hold rows of the series in minT … maxT.
+func (r *Ref) groups(minT, maxT int64) iter.Seq[*Group] {
+	return func(yield func(*Group) bool) {
+		if r.MinT > maxT || r.MaxT < minT {
 			return
 		}
-		groups := r.index.Groups
-		for g := r.index.GroupAt(ref.FirstRow); g < len(groups) && groups[g].FirstRow < ref.FirstRow+ref.Rows; g++ {
-			if groups[g].MinT <= maxT && groups[g].MaxT >= minT && !yield(g) {
+		x := r.index()
+		for g := x.GroupAt(r.FirstRow); g < len(x.Groups) && x.Groups[g].FirstRow < r.FirstRow+r.Rows; g++ {
+			if group := &x.Groups[g]; group.MinT <= maxT && group.MaxT >= minT && !yield(group) {
 				return
 			}
 		}
@@ -252,14 +244,13 @@ func (r *Reader) groups(ref Ref, minT, maxT int64) func(yield func(g int) bool) 
 // series in file order is the fast way: the page decoded last is kept. Close
 // must be called once.
 type Scan struct {
-	reader     *Reader
 	minT, maxT int64
 	pages      sampleReader
 }
 
 // Scan begins to read samples of minT … maxT, both included.
 func (r *Reader) Scan(minT, maxT int64) *Scan {
-	return &Scan{reader: r, minT: minT, maxT: maxT, pages: newSampleReader(&r.file)}
+	return &Scan{minT: minT, maxT: maxT, pages: newSampleReader(&r.file)}
 }
 
 // Count makes the scan count what it reads in r, which may be nil. It must be
@@ -274,11 +265,10 @@ func (s *Scan) Close() { s.pages.Close() }
 // file is a corruptError; dst may then hold a part.
 func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 	end := ref.FirstRow + ref.Rows
-	for g := range s.reader.groups(ref, s.minT, s.maxT) {
-		group := &s.reader.index.Groups[g]
+	for group := range ref.groups(s.minT, s.maxT) {
 		from := max(ref.FirstRow-group.FirstRow, 0)
 		to := min(end-group.FirstRow, int64(group.Rows))
-		if err := s.pages.Append(dst, g, int(from), int(to), ref.MinT, s.minT, s.maxT); err != nil {
+		if err := s.pages.Append(dst, group, int(from), int(to), ref.MinT, s.minT, s.maxT); err != nil {
 			return fmt.Errorf("read samples: %w", err)
 		}
 	}
@@ -292,15 +282,14 @@ func (s *Scan) Read(ref Ref, dst *series.Samples) error {
 // If the series are many, or fill at least half of their pages, the scan decodes whole pages from then on.
 func (s *Scan) Prefetch(refs iter.Seq[Ref]) {
 	const manySeries = 64
-	var plan []int // The page groups of refs, each once.
+	var plan []*Group // The page groups of refs, each once.
 	var count, needed, planned int64
 	for ref := range refs {
 		count++
-		for g := range s.reader.groups(ref, s.minT, s.maxT) {
-			group := &s.reader.index.Groups[g]
+		for group := range ref.groups(s.minT, s.maxT) {
 			needed += min(ref.FirstRow+ref.Rows, group.FirstRow+int64(group.Rows)) - max(ref.FirstRow, group.FirstRow)
-			if n := len(plan); n == 0 || plan[n-1] < g {
-				plan, planned = append(plan, g), planned+int64(group.Rows)
+			if n := len(plan); n == 0 || plan[n-1].Number < group.Number {
+				plan, planned = append(plan, group), planned+int64(group.Rows)
 			}
 		}
 	}
@@ -311,21 +300,17 @@ func (s *Scan) Prefetch(refs iter.Seq[Ref]) {
 
 // Each calls fn for every series in file order with all of its samples, which
 // are valid until fn returns. It stops at the first error and returns it.
-func (r *Reader) Each(fn func(labels.Labels, *series.Samples) error) error {
+func (r *Reader) Each(ctx context.Context, fn func(labels.Labels, *series.Samples) error) error {
 	s := r.Scan(minTime, maxTime)
 	defer s.Close()
 	var samples series.Samples
-	for i := range r.Series() {
-		ref := r.Ref(int32(i))
+	return r.EachRef(ctx, func(ref Ref) error {
 		samples.Reset()
 		if err := s.Read(ref, &samples); err != nil {
 			return err
 		}
-		if err := fn(ref.Labels(), &samples); err != nil {
-			return err
-		}
-	}
-	return nil
+		return fn(ref.Labels(), &samples)
+	})
 }
 
 // Examined is what a file tells of itself.
@@ -335,6 +320,8 @@ type Examined struct {
 	Sequence int64  // Commit sequence; 0 where it was not known yet, as in flushed files.
 	Writer   string // "" for exemplars.
 	Iceberg  bool   // The file is Iceberg-compatible.
+	// Format is the lowest format version of a store that can hold the file.
+	Format series.StoreFormat
 	// CatalogVersion is Options.CatalogVersion.
 	CatalogVersion int64
 }
@@ -343,7 +330,7 @@ type Examined struct {
 // exemplars. There is no checksum to compare it with, so only damage that contradicts itself
 // is found; it is a corruptError.
 func Examine(r io.ReaderAt, size int64, name string) (Examined, error) {
-	var e Examined
+	e := Examined{Format: series.BaseFormat}
 	m, err := footerOf(r, size, name)
 	if err != nil {
 		return e, err
@@ -361,8 +348,8 @@ func Examine(r io.ReaderAt, size int64, name string) (Examined, error) {
 		}
 		return n
 	}
-	if number("format") > IcebergFormat {
-		return e, series.Errorf(series.ErrInvalid, "file %s has format version %s, but this binary supports only up to %d; upgrade Herringbone", name, says["format"], IcebergFormat)
+	if number("format") > LatestFormat {
+		return e, series.Errorf(series.ErrInvalid, "file %s has format version %s, but this binary supports only up to %d; upgrade Herringbone", name, says["format"], LatestFormat)
 	}
 	_, samples := says["index_offset"] // Or aggregates.
 	if samples {
@@ -435,17 +422,19 @@ func (e *Examined) sum(r io.ReaderAt, size int64) error {
 }
 
 func (e *Examined) readIndex(r io.ReaderAt, name string, aggregates bool) error {
-	form := &samples
+	f := OpenCached(r, e.Size, name, e.Tail, e.TailCRC, nil, nil)
 	if aggregates {
-		form = &Aggregates
+		f.file.Form = &Aggregates
 	}
-	opened, err := open(form, r, e.Size, name, e.Tail, e.TailCRC)
-	if err != nil {
+	if err := f.keepRoot(); err != nil {
 		return err
 	}
-	e.Rows, e.Series, e.Iceberg = opened.Rows(), int64(opened.Series()), opened.index.micros
-	if metrics := opened.index.Metrics(); len(metrics) > 0 {
-		e.MinName, e.MaxName = metrics[0].Name, metrics[len(metrics)-1].Name
+	e.Rows, e.Series, e.Iceberg = f.own.rows, int64(f.own.series), f.own.micros
+	if f.own.whole == nil {
+		e.Format = series.SplitIndexFormat
+	}
+	if metrics := f.own.metrics; len(metrics) > 0 {
+		e.MinName, e.MaxName = strings.Clone(metrics[0].name), strings.Clone(metrics[len(metrics)-1].name)
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -93,7 +94,7 @@ func TestScanReadsEachPageOnce(t *testing.T) {
 	all := nodeSeries(50, 100, 1)
 	f := write(t, Options{PageRows: 1000}, all)
 	r, c := openCounting(t, f)
-	if err := r.Each(func(labels.Labels, *series.Samples) error { return nil }); err != nil {
+	if err := r.Each(context.Background(), func(labels.Labels, *series.Samples) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if got := c.reads.Load(); got != 2*5 {
@@ -102,7 +103,7 @@ func TestScanReadsEachPageOnce(t *testing.T) {
 	c.reads.Store(0)
 	s := r.Scan(start+1e9, start+2e9) // After everything.
 	defer s.Close()
-	for _, ref := range r.Select(nil, minTime, maxTime, 0) {
+	for _, ref := range allRefs(&r.File) {
 		var dst series.Samples
 		if err := s.Read(ref, &dst); err != nil || dst.Len() != 0 {
 			t.Fatalf("%d samples, error %v", dst.Len(), err)
@@ -118,8 +119,8 @@ func TestPrefetchStopsWithItsScan(t *testing.T) {
 	f := write(t, Options{PageRows: 100}, nodeSeries(50, 100, 1))
 	for _, cache := range []*Cache{nil, NewCache(1 << 20)} {
 		r := f.open(t)
-		r.UseCache(cache)
-		refs := r.Select(nil, minTime, maxTime, 0)
+		r.file.Cache = cache
+		refs := allRefs(&r.File)
 		for n := range 10 {
 			s := r.Scan(minTime, maxTime)
 			s.Prefetch(slices.Values(refs))
@@ -138,7 +139,7 @@ func TestPrefetchStopsWithItsScan(t *testing.T) {
 func TestCloseEndsPrefetchEarly(t *testing.T) {
 	r, c := openCounting(t, write(t, Options{PageRows: 100}, nodeSeries(200, 100, 1)))
 	s := r.Scan(minTime, maxTime)
-	s.Prefetch(slices.Values(r.Select(nil, minTime, maxTime, 0)))
+	s.Prefetch(slices.Values(allRefs(&r.File)))
 	s.Close()
 	const ahead = 4 // Two page groups wait, decoded; one is handed over while the next is read.
 	if got := c.reads.Load(); got > 2*ahead {
@@ -150,9 +151,9 @@ func TestPrefetchHandsOnTheError(t *testing.T) {
 	f := write(t, Options{PageRows: 100}, nodeSeries(50, 100, 1))
 	r := f.open(t)
 	bad := bytes.Clone(f.bytes)
-	bad[r.index.Groups[7].Pages[valuePage].Offset+30] ^= 1
+	bad[r.own.whole.Groups[7].Pages[valuePage].Offset+30] ^= 1
 	r.file.File = bytes.NewReader(bad)
-	refs := r.Select(nil, minTime, maxTime, 0)
+	refs := allRefs(&r.File)
 	s := r.Scan(minTime, maxTime)
 	defer s.Close()
 	s.Prefetch(slices.Values(refs))
@@ -175,13 +176,13 @@ func checkCacheReadsOnce(t *testing.T, prefetch bool) {
 	f := write(t, Options{PageRows: 500}, all)
 	r, c := openCounting(t, f)
 	cache := NewCache(1 << 30)
-	r.UseCache(cache)
+	r.file.Cache = cache
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
 			s := r.Scan(minTime, maxTime)
 			defer s.Close()
-			refs := r.Select(nil, minTime, maxTime, 0)
+			refs := allRefs(&r.File)
 			if prefetch {
 				s.Prefetch(slices.Values(refs))
 			}
@@ -211,8 +212,8 @@ func TestCacheIsBounded(t *testing.T) {
 	const limit = 20_000
 	cache := NewCache(limit)
 	r := f.open(t)
-	r.UseCache(cache)
-	refs := r.Select(nil, minTime, maxTime, 0)
+	r.file.Cache = cache
+	refs := allRefs(&r.File)
 	var wg sync.WaitGroup
 	for range 4 {
 		order := rnd.Perm(len(refs))
@@ -240,10 +241,12 @@ func TestCacheTriesAgainAfterAnError(t *testing.T) {
 	f := write(t, Options{}, all)
 	r := f.open(t)
 	cache := NewCache(1 << 20)
-	r.UseCache(cache)
+	r.file.Cache = cache
 	good := r.file.File
 	r.file.File = failingReader{errors.New("cable pulled")}
-	each := func() error { return r.Each(func(labels.Labels, *series.Samples) error { return nil }) }
+	each := func() error {
+		return r.Each(context.Background(), func(labels.Labels, *series.Samples) error { return nil })
+	}
 	if err := each(); err == nil {
 		t.Fatal("no error")
 	}
@@ -275,7 +278,7 @@ func randomMatchers(rnd *rand.Rand) []*labels.Matcher {
 func TestSelectAndScan(t *testing.T) {
 	rnd := seed.Rand(t)
 	all := oddSeries(rnd, 70)
-	f := write(t, Options{Labels: []string{"id"}, PageRows: 300, RowGroupRows: 1000}, all)
+	f := write(t, Options{Labels: []string{"id"}, PageRows: 300, RowGroupRows: 1000, BlockSeries: 4 * rnd.IntN(2)}, all)
 	r := f.open(t)
 	for range 200 {
 		matchers := randomMatchers(rnd)
@@ -291,13 +294,8 @@ func TestSelectAndScan(t *testing.T) {
 				want = append(want, x)
 			}
 		}
-		refs := r.Select(matchers, minT, maxT, 0)
+		refs := orPanic(r.Select(t.Context(), query(matchers, minT, maxT)))
 		checkScan(t, r, refs, want, minT, maxT, about, rnd)
-		if len(refs) > 0 {
-			if n := 1 + rnd.IntN(len(refs)); len(r.Select(matchers, minT, maxT, n)) != n {
-				t.Fatalf("%s: limit %d was not kept", about, n)
-			}
-		}
 		checkLabels(t, r, want, matchers, minT, maxT, about)
 	}
 }
@@ -346,10 +344,10 @@ func checkLabels(t *testing.T, r *Reader, want []one, matchers []*labels.Matcher
 			values[v] = true
 		}
 	}
-	if d := cmp.Diff(sortedKeys(names), r.LabelNames(matchers, minT, maxT)); d != "" {
+	if d := cmp.Diff(sortedKeys(names), orPanic(r.LabelNames(t.Context(), query(matchers, minT, maxT)))); d != "" {
 		t.Fatalf("%s: wrong names (-want +got):\n%s", about, d)
 	}
-	if d := cmp.Diff(sortedKeys(values), r.LabelValues("id", matchers, minT, maxT)); d != "" {
+	if d := cmp.Diff(sortedKeys(values), orPanic(r.LabelValues(t.Context(), "id", query(matchers, minT, maxT)))); d != "" {
 		t.Fatalf("%s: wrong values (-want +got):\n%s", about, d)
 	}
 }

@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -74,7 +75,7 @@ func checkAll(t *testing.T, f written, want []one) {
 	t.Helper()
 	r := f.open(t)
 	i := 0
-	err := r.Each(func(ls labels.Labels, s *series.Samples) error {
+	err := r.Each(context.Background(), func(ls labels.Labels, s *series.Samples) error {
 		if i >= len(want) {
 			return fmt.Errorf("more than %d series", len(want))
 		}

@@ -1,6 +1,7 @@
 package block
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -86,7 +87,7 @@ func BenchmarkSize(b *testing.B) {
 			r := f.open(b)
 			before := cpuTime()
 			for b.Loop() {
-				if err := r.Each(func(labels.Labels, *series.Samples) error { return nil }); err != nil {
+				if err := r.Each(context.Background(), func(labels.Labels, *series.Samples) error { return nil }); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -98,7 +99,7 @@ func BenchmarkSize(b *testing.B) {
 // reportBytes reports the bytes a sample of a file: of its columns, and of what
 // stands behind them.
 func reportBytes(b *testing.B, f written) {
-	layout, err := f.open(b).Layout()
+	layout, err := f.open(b).Layout(context.Background())
 	if err != nil {
 		b.Fatal(err)
 	}

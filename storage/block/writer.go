@@ -437,7 +437,16 @@ type RowGroup struct {
 
 var errLayout = errors.New("metadata does not match the columns or rows of the file")
 
-func makeLayout(x *Index, m *format.FileMetaData) (*Layout, error) {
+func (l *Layout) sizeBytes() int64 {
+	const columnBytes = 64
+	n := (2*len(l.Labels) + len(l.MapLabels)) * columnBytes
+	for i := range l.RowGroups {
+		n += (3 + len(l.RowGroups[i].Columns)) * columnBytes
+	}
+	return int64(n)
+}
+
+func makeLayout(x *root, m *format.FileMetaData) (*Layout, error) {
 	l := &Layout{Iceberg: x.micros}
 	var err error
 	if l.Columns, err = labelColumns(m.Schema); err != nil {
@@ -454,8 +463,12 @@ func makeLayout(x *Index, m *format.FileMetaData) (*Layout, error) {
 			l.Labels[slices.Index(l.Columns, name)] = kv.Value
 		}
 	}
-	l.MapLabels = x.NamesBeyond(l.Labels)
-	l.Histograms, l.Starts = x.KindsAt(0, x.Rows())
+	for _, label := range x.labels {
+		if !slices.Contains(l.Labels, label.name) {
+			l.MapLabels = append(l.MapLabels, strings.Clone(label.name))
+		}
+	}
+	l.Histograms, l.Starts = x.histograms, x.starts
 	row := int64(0)
 	for i := range m.RowGroups {
 		g, stale, err := rowGroup(&m.RowGroups[i], row)
@@ -472,7 +485,7 @@ func makeLayout(x *Index, m *format.FileMetaData) (*Layout, error) {
 		row += g.Rows
 		l.RowGroups = append(l.RowGroups, g)
 	}
-	if row != x.Rows() {
+	if row != x.rows {
 		return nil, errLayout
 	}
 	return l, nil
@@ -528,12 +541,12 @@ func rowGroup(from *format.RowGroup, first int64) (g RowGroup, stale bool, err e
 
 // nameRowGroup sets the names from the series index: long ones are not in the
 // statistics.
-func nameRowGroup(x *Index, g *RowGroup) error {
-	if g.FirstRow+g.Rows > x.Rows() {
+func nameRowGroup(x *root, g *RowGroup) error {
+	if g.FirstRow+g.Rows > x.rows {
 		return errLayout
 	}
-	g.MinName = x.MetricAt(g.FirstRow)
-	g.MaxName = x.MetricAt(g.FirstRow + g.Rows - 1)
+	g.MinName = strings.Clone(x.metricAt(g.FirstRow))
+	g.MaxName = strings.Clone(x.metricAt(g.FirstRow + g.Rows - 1))
 	return nil
 }
 
@@ -583,6 +596,9 @@ type Options struct {
 	PageRows     int // Samples a page at most; default defaultPageRows.
 	RowGroupRows int // Rows a row group at most; default DefaultRowGroupRows.
 	Effort       Effort
+	// BlockSeries is the number of series in a block of a split index. With 0 the index is not split, and releases up to 0.4.0
+	// can read the file.
+	BlockSeries int
 
 	small bool // See ForSeries.
 }
@@ -614,6 +630,8 @@ func (o Options) validate() error {
 		return series.Errorf(series.ErrInvalid, "rows per page is %d, must be between 1 and %d", o.PageRows, maxRows)
 	case o.RowGroupRows < 1 || o.RowGroupRows > maxRowGroupRows:
 		return series.Errorf(series.ErrInvalid, "rows per row group is %d, must be between 1 and %d", o.RowGroupRows, maxRowGroupRows)
+	case o.BlockSeries < 0 || o.BlockSeries > 0 && o.Effort == Uncompressed:
+		return series.Errorf(series.ErrInvalid, "cannot split the index into blocks of %d series", o.BlockSeries)
 	case o.Effort < balanced || o.Effort > Uncompressed:
 		return series.Errorf(series.ErrInvalid, "unknown compression effort %d", o.Effort)
 	}
@@ -723,6 +741,14 @@ func LevelOptions(level int) Options {
 	}
 	if level >= 3 {
 		o.PageRows = 16_000
+	}
+	return o
+}
+
+// ForStore adapts o to the format version of a store.
+func (o Options) ForStore(format series.StoreFormat) Options {
+	if format >= series.SplitIndexFormat {
+		o.BlockSeries = DefaultBlockSeries
 	}
 	return o
 }

@@ -2,6 +2,7 @@ package block
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ import (
 func TestLayout(t *testing.T) {
 	all := oddSeries(rand.New(rand.NewPCG(3, 4)), 60)
 	f := write(t, Options{Labels: []string{"id", "time", "foo", "Foo"}, PageRows: 100, RowGroupRows: 1000}, all)
-	l, err := f.open(t).Layout()
+	l, err := f.open(t).Layout(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,12 +93,12 @@ func wantBounds(t *testing.T, all []one, g RowGroup) {
 func TestLayoutOfPlainFile(t *testing.T) {
 	x := one{labels.FromStrings("__name__", "a", "job", "x"), floats(1, 2)}
 	f := write(t, Options{Labels: []string{"job"}}, []one{x})
-	l, err := f.open(t).Layout()
+	l, err := f.open(t).Layout(context.Background())
 	if err != nil || l.Stale || l.Histograms || l.Starts || l.MapLabels != nil {
 		t.Errorf("%+v, %v", l, err)
 	}
 	x.s.AppendFloat(3, math.Float64frombits(value.StaleNaN), 0)
-	l, err = write(t, Options{}, []one{x}).open(t).Layout()
+	l, err = write(t, Options{}, []one{x}).open(t).Layout(context.Background())
 	if err != nil || !l.Stale || !slices.Equal(l.MapLabels, []string{"job"}) {
 		t.Errorf("with a marker: %+v, %v", l, err)
 	}
@@ -109,7 +110,7 @@ func TestLayoutDamaged(t *testing.T) {
 	for _, at := range []int64{f.meta.Tail + 3, f.meta.Size - 20} {
 		r := f.open(t)
 		r.file.File = bytes.NewReader(flipped(f.bytes, at))
-		if _, err := r.Layout(); !errors.Is(err, series.ErrCorrupt) || !errors.As(err, new(*corruptError)) {
+		if _, err := r.Layout(context.Background()); !errors.Is(err, series.ErrCorrupt) || !errors.As(err, new(*corruptError)) {
 			t.Errorf("byte %d: %v", at, err)
 		}
 	}
@@ -144,7 +145,7 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	for _, rows := range []int{30, 100_000} {
-		got, err := write(t, Options{Labels: []string{"id"}, PageRows: rows}, all).open(t).Metrics()
+		got, err := write(t, Options{Labels: []string{"id"}, PageRows: rows}, all).open(t).Metrics(context.Background())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -378,7 +379,7 @@ func checkBounds(t *testing.T, about string, index parquet.ColumnIndex, i int, p
 // TestPagesCarryParquetChecksums flips a byte of a body: parquet-go must see it.
 func TestPagesCarryParquetChecksums(t *testing.T) {
 	f := write(t, Options{}, nodeSeries(10, 500, 1))
-	at := f.open(t).index.Groups[0].Pages[valuePage]
+	at := f.open(t).own.whole.Groups[0].Pages[valuePage]
 	b := bytes.Clone(f.bytes)
 	b[at.Offset+int64(at.Size)-9] ^= 1
 	if _, err := parquetGoRows(b); !errors.Is(err, parquet.ErrCorrupted) {
@@ -425,7 +426,7 @@ func TestSeriesInParts(t *testing.T) {
 		if d := cmp.Diff(whole, f.meta); d != "" {
 			t.Errorf("wrong meta (-in one piece +in parts):\n%s", d)
 		}
-		for i, ref := range f.open(t).Select(nil, minTime, maxTime, 0) {
+		for i, ref := range allRefs(&f.open(t).File) {
 			s := all[i].s
 			if ref.MinT != s.Times[0] || ref.MaxT != s.Times[s.Len()-1] || ref.Rows != int64(s.Len()) {
 				t.Errorf("series %v is %+v", all[i].ls, ref)
@@ -474,7 +475,7 @@ func TestLongSeriesBeginPages(t *testing.T) {
 		all = append(all, one{labels.FromStrings("__name__", fmt.Sprint("m", i)), s})
 	}
 	var rows []int
-	for _, g := range write(t, Options{PageRows: 100}, all).open(t).index.Groups {
+	for _, g := range write(t, Options{PageRows: 100}, all).open(t).own.whole.Groups {
 		rows = append(rows, g.Rows)
 	}
 	if d := cmp.Diff([]int{60, 80, 60}, rows); d != "" {

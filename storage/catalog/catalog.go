@@ -179,6 +179,8 @@ func newCatalog(db *database, o Options, reg prometheus.Registerer) *Catalog {
 		db.patience, db.silence = patience, responseTimeout
 	}
 	c := &Catalog{db: db, opts: o, metrics: newMetrics(reg), restored: make(chan failoverReport, 1), refusals: make(chan []error, 1)}
+	instrument.New(reg, "herringbone_catalog_").GaugeFunc("format_version", "Format version of the store, which determines what this node writes.",
+		func() float64 { return float64(c.Format()) })
 	c.own.settled = o.Commits
 	c.metadata = newMetadataCache(o.MetadataCacheBytes, o.MetadataSeenEvery)
 	return c

@@ -57,6 +57,9 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	if done, err = to.begin(ctx, source); err != nil || done {
 		return n, done, err
 	}
+	if err := to.db.MigrateTo(ctx, schemaOf(from.db.format())); err != nil {
+		return 0, false, err
+	}
 	for _, t := range tables {
 		_, err := t.pages(ctx, from, func(columns []string, page [][]any) error {
 			p.step(len(page))

@@ -55,8 +55,9 @@ type database struct {
 	away    func() error // See Options.Away.
 	// maxInsertValues is how many values transaction.Insert passes to one statement, unless a single row has more.
 	maxInsertValues int
-	now             string      // See transaction.Now.
-	migrated        atomic.Bool // By Migrate: before, there is no transaction.
+	now             string       // See transaction.Now.
+	migrated        atomic.Bool  // By Migrate: before, there is no transaction.
+	schema          atomic.Int64 // The schema version, as last seen.
 	// classify gives an error of the driver its class.
 	classify func(error) error
 	// Damage asks the database to check itself, quickly or thoroughly, and returns what
@@ -67,10 +68,10 @@ type database struct {
 // Shared reports whether others may commit at any time.
 func (d *database) Shared() bool { return d.shared }
 
-// Migrate brings the tables up to date.
-func (d *database) Migrate(ctx context.Context) error { return d.MigrateTo(ctx, 0) }
+// Migrate brings the tables up to the base format.
+func (d *database) Migrate(ctx context.Context) error { return d.MigrateTo(ctx, baseSchema) }
 
-// MigrateTo brings the tables to a version of the schema, if theirs is older; 0 is the newest.
+// MigrateTo brings the tables to a version of the schema, if theirs is older.
 func (d *database) MigrateTo(ctx context.Context, version int64) error {
 	p, err := d.migrations()
 	if err != nil {
@@ -86,9 +87,6 @@ func (d *database) MigrateTo(ctx context.Context, version int64) error {
 	if err := d.checkApplied(ctx, p, current); err != nil {
 		return err
 	}
-	if version == 0 {
-		version = known
-	}
 	if version > known {
 		return series.Errorf(series.ErrInvalid, "schema version %d is newer than the latest supported version, %d; upgrade Herringbone", version, known)
 	}
@@ -99,6 +97,7 @@ func (d *database) MigrateTo(ctx context.Context, version int64) error {
 	if len(done) > 0 {
 		d.recordReleases(ctx, current)
 	}
+	d.schema.Store(max(current, version))
 	d.migrated.Store(true)
 	return nil
 }

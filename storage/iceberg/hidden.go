@@ -97,12 +97,13 @@ func (f *sampleFile) each(ctx context.Context, ref block.Ref, visit func(row int
 
 // hideDeleted adds staleness markers and rows under tombstones. It reads a series only if the index is not enough.
 func (f *sampleFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
-	layout, err := f.Layout()
+	layout, err := f.Layout(ctx)
 	if err != nil || !layout.Stale && f.mask == nil {
 		return err
 	}
-	for i := range f.Series() {
-		ref := f.Ref(int32(i))
+	all := f.Cursor(ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
 		end := ref.FirstRow + ref.Rows
 		var mask catalog.Mask
 		if f.mask != nil {
@@ -133,20 +134,24 @@ func (f *sampleFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
 			}
 		}
 	}
-	return nil
+	return all.Err()
 }
 
 // hideOverwritten adds the rows that lose against a visible row of a later file.
 func (f *sampleFile) hideOverwritten(ctx context.Context, later *sampleFile, hidden *rowSet) error {
-	others := cursor{index: later}
-	for i := range f.Series() {
-		ref := f.Ref(int32(i))
-		other, found := others.seek(ref)
+	others := newCursor(ctx, &later.File)
+	all := f.Cursor(ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
+		other, found, err := others.seek(ref)
+		if err != nil {
+			return err
+		}
 		if !found || other.MinT > ref.MaxT || other.MaxT < ref.MinT {
 			continue
 		}
 		mask := later.mask.Of(other.Labels())
-		err := f.each(ctx, ref, func(row int64, s *series.Samples) error {
+		err = f.each(ctx, ref, func(row int64, s *series.Samples) error {
 			winners, err := later.read(other, s.Times[0], s.Times[s.Len()-1])
 			if err != nil {
 				return err
@@ -168,25 +173,25 @@ func (f *sampleFile) hideOverwritten(ctx context.Context, later *sampleFile, hid
 			return err
 		}
 	}
-	return nil
+	return all.Err()
 }
 
 // cursor finds the series of one file in the index of another.
 type cursor struct {
-	index interface {
-		Series() int
-		Ref(number int32) block.Ref
-	}
-	next int
+	*block.Cursor
+	started bool
 }
 
+func newCursor(ctx context.Context, f *block.File) cursor { return cursor{Cursor: f.Cursor(ctx)} }
+
 // seek returns the series with the same labels as ref. Calls must be in the order of series.Compare.
-func (c *cursor) seek(ref block.Ref) (_ block.Ref, found bool) {
-	for ; c.next < c.index.Series(); c.next++ {
-		other := c.index.Ref(int32(c.next))
-		if order := series.Compare(other.Labels(), ref.Labels()); order >= 0 {
-			return other, order == 0
+func (c *cursor) seek(ref block.Ref) (_ block.Ref, found bool, err error) {
+	for more := c.started || c.Next(); more; more = c.Next() {
+		c.started = true
+		if order := series.Compare(c.Entry().Labels(), ref.Labels()); order >= 0 {
+			return c.Entry().Ref(), order == 0, nil
 		}
 	}
-	return block.Ref{}, false
+	c.started = false
+	return block.Ref{}, false, c.Err()
 }

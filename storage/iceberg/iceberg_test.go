@@ -108,7 +108,7 @@ type points map[string]map[int64]float64
 func (f *fixture) add(p points, resolution int64) *catalog.File {
 	fields, err := f.Catalog.Snapshot().Fields(compacttest.Tenant).Register(f.t.Context(), f.Catalog, compacttest.Tenant, []string{"a"})
 	f.must(err)
-	o := block.Options{Labels: []string{"a"}, Iceberg: true, Fields: fields.List()}
+	o := block.Options{Labels: []string{"a"}, Iceberg: true, Fields: fields.List(), BlockSeries: 1}
 	each := func(add func(labels.Labels, *series.Samples) error) {
 		for _, a := range slices.Sorted(maps.Keys(p)) {
 			var s series.Samples

@@ -48,7 +48,7 @@ func (b *builder) openIntervals(ctx context.Context, f *catalog.File) (*interval
 	if err != nil {
 		return nil, err
 	}
-	return &intervalFile{AggregateReader: r, mask: b.catalog.Mask(f), release: release, cursor: cursor{index: r}}, nil
+	return &intervalFile{AggregateReader: r, mask: b.catalog.Mask(f), release: release, cursor: newCursor(ctx, &r.File)}, nil
 }
 
 // visible reports whether SQL shows an interval. mask is that of its series.
@@ -59,9 +59,9 @@ func visible(a *aggregate.Buckets, i int, mask catalog.Mask) bool {
 // readPart sets f.part to the interval that ends at the given time, and reports whether the series has a visible one.
 // ref may be from another file. Calls must be in the order of series.Compare.
 func (f *intervalFile) readPart(ref block.Ref, end int64) (bool, error) {
-	ref, found := f.cursor.seek(ref)
+	ref, found, err := f.cursor.seek(ref)
 	if !found {
-		return false, nil
+		return false, err
 	}
 	f.part.Reset()
 	if err := f.Read(ref, end, end, &f.part); err != nil {
@@ -88,7 +88,7 @@ func (b *builder) hiddenIntervals(ctx context.Context, f *catalog.File, adjacent
 			return nil, false, err
 		}
 		first := continues(g, f)
-		found, err := own.hideParts(other, max(midnight(f), midnight(g)), first, hidden)
+		found, err := own.hideParts(ctx, other, max(midnight(f), midnight(g)), first, hidden)
 		other.release()
 		if err != nil {
 			return nil, false, err
@@ -99,14 +99,15 @@ func (b *builder) hiddenIntervals(ctx context.Context, f *catalog.File, adjacent
 }
 
 func (f *intervalFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
-	layout, err := f.Layout()
+	layout, err := f.Layout(ctx)
 	if err != nil || !layout.Stale && f.mask == nil {
 		return err
 	}
 	scan := f.Scan(aggregate.First, math.MinInt64, math.MaxInt64)
 	defer scan.Close()
-	for i := range f.Series() {
-		ref := f.Ref(int32(i))
+	all := f.Cursor(ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
 		row, mask := ref.FirstRow, f.mask.Of(ref.Labels())
 		if !layout.Stale && mask == nil {
 			continue
@@ -126,15 +127,16 @@ func (f *intervalFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
 			return err
 		}
 	}
-	return nil
+	return all.Err()
 }
 
 // hideParts adds the intervals that end at the given time and have a visible part in both files. They are the first rows
 // of their series in f if first is set, and otherwise the last.
-func (f *intervalFile) hideParts(other *intervalFile, end int64, first bool, hidden *rowSet) (found bool, err error) {
-	f.cursor.next = 0
-	for i := range f.Series() {
-		ref := f.Ref(int32(i))
+func (f *intervalFile) hideParts(ctx context.Context, other *intervalFile, end int64, first bool, hidden *rowSet) (found bool, err error) {
+	f.cursor = newCursor(ctx, &f.File)
+	all := f.Cursor(ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
 		both, err := f.readPart(ref, end)
 		if both {
 			both, err = other.readPart(ref, end)
@@ -151,7 +153,7 @@ func (f *intervalFile) hideParts(other *intervalFile, end int64, first bool, hid
 			found = true
 		}
 	}
-	return found, nil
+	return found, all.Err()
 }
 
 // writeMerged writes a downsampled file with the intervals that end at the start of f and began in an adjacent file.
@@ -172,7 +174,7 @@ func (b *builder) writeMerged(ctx context.Context, w io.Writer, f *catalog.File,
 			earlier = append(earlier, other)
 		}
 	}
-	layout, err := own.Layout()
+	layout, err := own.Layout(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -183,8 +185,9 @@ func (b *builder) writeMerged(ctx context.Context, w io.Writer, f *catalog.File,
 		return 0, err
 	}
 	var merged aggregate.Buckets
-	for i := range own.Series() {
-		ref := own.Ref(int32(i))
+	all := own.Cursor(ctx)
+	for all.Next() {
+		ref := all.Entry().Ref()
 		if found, err := own.readPart(ref, midnight(f)); err != nil {
 			return 0, err
 		} else if !found {
@@ -205,6 +208,9 @@ func (b *builder) writeMerged(ctx context.Context, w io.Writer, f *catalog.File,
 		if err := out.Append(ref.Labels(), &merged); err != nil {
 			return 0, err
 		}
+	}
+	if err := all.Err(); err != nil {
+		return 0, err
 	}
 	meta, err := out.Close()
 	return meta.Rows, err

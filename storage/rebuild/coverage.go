@@ -69,8 +69,12 @@ func (w *rebuilder) withParts(ctx context.Context, f *foundFile, others []*found
 				file.samples = o.Reader.Scan(f.MinT, f.MaxT)
 				defer file.samples.Close()
 			}
-			for _, ref := range o.Find(&series.Query{MinT: f.MinT, MaxT: f.MaxT}) {
-				id := o.Identity(ref.Number)
+			refs, err := o.Select(ctx, &series.Query{MinT: f.MinT, MaxT: f.MaxT})
+			if err != nil {
+				return err
+			}
+			for _, ref := range refs {
+				id := ref.Identity()
 				if next == 0 {
 					numbers[id], all = len(all), append(all, []part{{file, ref}})
 				} else if n, ok := numbers[id]; ok && ref.MinT <= all[n][0].ref.MaxT && ref.MaxT >= all[n][0].ref.MinT {

@@ -32,6 +32,7 @@ type foundFile struct {
 	// forgotten means that the snapshot may no longer list flushes that followed the file.
 	forgotten bool
 	iceberg   bool // It is Iceberg-compatible.
+	format    series.StoreFormat
 }
 
 // maxCommitDelay is how long before its commit a file may be written.
@@ -175,7 +176,7 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 	}
 	f.Size, f.SHA256, f.Tail, f.TailCRC = e.Size, e.SHA256, e.Size-e.Tail, e.TailCRC
 	f.Rows, f.Series, f.MinT, f.MaxT, f.MinName, f.MaxName = e.Rows, e.Series, e.MinT, e.MaxT, e.MinName, e.MaxName
-	f.Writer, f.sequence, f.version, f.iceberg = e.Writer, e.Sequence, e.CatalogVersion, e.Iceberg
+	f.Writer, f.sequence, f.version, f.iceberg, f.format = e.Writer, e.Sequence, e.CatalogVersion, e.Iceberg, e.Format
 	if f.Kind == catalog.Exemplars {
 		return f.Validate()
 	}
@@ -184,18 +185,21 @@ func (w *rebuilder) examineFile(ctx context.Context, f *foundFile) (err error) {
 		return err
 	}
 	if f.short {
-		if err := w.complete(f, opened); err != nil {
+		if err := w.complete(ctx, f, opened); err != nil {
 			return err
 		}
 	}
 	if err := f.Validate(); err != nil {
 		return err
 	}
-	if opened.Aggregates == nil {
-		_, err := opened.Reader.Metrics() // A file that would fail in readTables is damaged.
+	if err := opened.Verify(ctx); err != nil {
 		return err
 	}
-	return opened.Aggregates.Each(func(promlabels.Labels, *aggregate.Buckets) error { return nil }) // Checks the pages.
+	if opened.Aggregates == nil {
+		_, err := opened.Reader.Metrics(ctx) // A file that would fail in readTables is damaged.
+		return err
+	}
+	return opened.Aggregates.Each(ctx, func(promlabels.Labels, *aggregate.Buckets) error { return nil }) // Checks the pages.
 }
 
 // withFile calls use with the index of a file that has been examined.
@@ -217,16 +221,20 @@ func (w *rebuilder) withFile(ctx context.Context, f *foundFile, use func(*storag
 
 // complete finds the partition key of a file whose name has only its beginning: that of any of
 // its series.
-func (w *rebuilder) complete(f *foundFile, opened *storage.OpenFile) error {
+func (w *rebuilder) complete(ctx context.Context, f *foundFile, opened *storage.OpenFile) error {
 	template, ok := w.Templates[f.Tenant]
 	if !ok {
 		template = series.DefaultTemplate()
 	}
-	if all := opened.Find(&series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64}); len(all) > 0 {
-		f.Partition = template.Key(all[0].Labels())
+	first := opened.Cursor(ctx)
+	if first.Next() {
+		f.Partition = template.Key(first.Entry().Labels())
 		if series.ObjectName(f.Tenant, f.Kind, f.Day, f.Days, f.Partition, f.Level, f.ID) == f.Name {
 			return nil
 		}
+	}
+	if err := first.Err(); err != nil {
+		return err
 	}
 	return series.Errorf(series.ErrInvalid, "file %s: cannot recover its partition key, which is truncated in the file name, because storage.partition_tags has changed", f.Name)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"herringbone/storage"
-	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -70,7 +69,7 @@ func (w *rebuilder) recoverTenantFields(ctx context.Context, t series.Tenant, fi
 func (w *rebuilder) eachLayout(ctx context.Context, files []*foundFile, visit func(f *foundFile, columns []series.Field, mapped []string)) error {
 	for _, f := range files {
 		err := w.withFile(ctx, f, func(opened *storage.OpenFile) error {
-			l, err := layoutOf(opened)
+			l, err := opened.Layout(ctx)
 			if err != nil {
 				return err
 			}
@@ -86,11 +85,4 @@ func (w *rebuilder) eachLayout(ctx context.Context, files []*foundFile, visit fu
 		}
 	}
 	return nil
-}
-
-func layoutOf(opened *storage.OpenFile) (*block.Layout, error) {
-	if opened.Aggregates != nil {
-		return opened.Aggregates.Layout()
-	}
-	return opened.Reader.Layout()
 }

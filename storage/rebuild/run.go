@@ -98,12 +98,21 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 	}
 	defer func() { err = errors.Join(err, w.catalog.Close()) }()
 	w.Copied = w.catalog.Snapshot().Len()
-	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.readTables, w.recoverFields, w.add, w.positions, w.pauseRetention, w.claimBucket} {
+	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.readTables, w.recoverFields, w.recoverFormat, w.add, w.positions, w.pauseRetention, w.claimBucket} {
 		if err := step(ctx); err != nil {
 			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 		}
 	}
 	return w.Report, nil
+}
+
+// recoverFormat raises the format version to that of the files, so that no binary opens the catalog that cannot read them.
+func (w *rebuilder) recoverFormat(ctx context.Context) error {
+	format := w.catalog.Format()
+	for _, f := range w.found {
+		format = max(format, f.format)
+	}
+	return w.catalog.RaiseFormat(ctx, format)
 }
 
 func (w *rebuilder) read(ctx context.Context, name, path string) (at int64, err error) {

@@ -72,7 +72,7 @@ func (r *rig) put(kind catalog.Kind, key string, level, minute int, fill func(io
 func (r *rig) samples(key string, level, minute int, sequence int64, rows int, metrics ...string) string {
 	r.t.Helper()
 	return r.put(catalog.Samples, key, level, minute, func(w io.Writer) error {
-		b, err := block.NewWriter(w, block.Options{Level: level, Sequence: sequence, Writer: "node", Labels: []string{"job"}})
+		b, err := block.NewWriter(w, block.Options{Level: level, Sequence: sequence, Writer: "node", Labels: []string{"job"}, BlockSeries: 1})
 		if err != nil {
 			return err
 		}
@@ -84,6 +84,16 @@ func (r *rig) samples(key string, level, minute int, sequence int64, rows int, m
 		_, err = b.Close()
 		return err
 	})
+}
+
+func TestFormatFollowsTheFiles(t *testing.T) {
+	for want, metrics := range map[series.StoreFormat][]string{series.BaseFormat: {"a"}, series.SplitIndexFormat: {"a", "b", "c", "d", "e"}} {
+		r := newRig(t)
+		r.samples("k", 0, 1, 0, 10, metrics...)
+		if _, c, files := r.run(); c.Format() != want || len(files) != 1 {
+			t.Errorf("got format %d and %d files, want format %d and 1 file", c.Format(), len(files), want)
+		}
+	}
 }
 
 func some(rows int) *series.Samples {

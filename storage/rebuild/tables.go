@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/storage"
-	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 )
 
@@ -34,7 +33,7 @@ func (w *rebuilder) readTables(ctx context.Context) error {
 		}
 		g.Go(func() error {
 			return w.withFile(ctx, f, func(opened *storage.OpenFile) error {
-				metrics, err := metricsOf(opened)
+				metrics, err := opened.Metrics(ctx)
 				mu.Lock()
 				defer mu.Unlock()
 				for _, m := range metrics {
@@ -45,11 +44,4 @@ func (w *rebuilder) readTables(ctx context.Context) error {
 		})
 	}
 	return g.Wait()
-}
-
-func metricsOf(opened *storage.OpenFile) ([]block.Metric, error) {
-	if opened.Aggregates != nil {
-		return opened.Aggregates.Metrics()
-	}
-	return opened.Reader.Metrics()
 }

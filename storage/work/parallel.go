@@ -44,11 +44,14 @@ func EachPart(n int, fn func(i int)) { Run(n, func() {}, fn) }
 
 // EachOf calls fn with the numbers below n, in order, as cores are free. After an error no
 // more are called; it returns that of the lowest number.
-func EachOf(n int, fn func(i int) error) error {
+func EachOf(n int, fn func(i int) error) error { return EachWith(Cores(), n, fn) }
+
+// EachWith is EachOf with the given number of goroutines.
+func EachWith(workers, n int, fn func(i int) error) error {
 	errs := make([]error, n)
 	var next atomic.Int64
 	var failed atomic.Bool
-	EachPart(min(Cores(), n), func(int) {
+	EachPart(min(workers, n), func(int) {
 		for i := int(next.Add(1)) - 1; i < n && !failed.Load(); i = int(next.Add(1)) - 1 {
 			if errs[i] = fn(i); errs[i] != nil {
 				failed.Store(true)

@@ -54,20 +54,20 @@ func (c counted) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// Read is readAt for bytes of a known CRC-32C. It returns the checksum of what it read:
+// Read is ReadAt for bytes of a known CRC-32C. It returns the checksum of what it read:
 // if that is another one, neither a copy nor the original has the right bytes. reads
 // may be nil.
 func Read(r io.ReaderAt, name string, b []byte, off int64, want uint32, reads *series.Reads) (crc uint32, err error) {
 	if c, ok := r.(copied); ok && reads != nil {
 		r = counted{c, reads}
 	}
-	if err := readAt(r, name, b, off); err != nil {
+	if err := ReadAt(r, name, b, off); err != nil {
 		return 0, err
 	}
 	crc = crc32.Checksum(b, Castagnoli)
 	if c, ok := r.(copied); ok && crc != want {
 		c.Refresh(off, int64(len(b)))
-		if err := readAt(r, name, b, off); err != nil {
+		if err := ReadAt(r, name, b, off); err != nil {
 			return 0, err
 		}
 		crc = crc32.Checksum(b, Castagnoli)
@@ -75,9 +75,9 @@ func Read(r io.ReaderAt, name string, b []byte, off int64, want uint32, reads *s
 	return crc, nil
 }
 
-// readAt fills b from offset off. A file that ends too early is corrupt; any
+// ReadAt fills b from offset off. A file that ends too early is corrupt; any
 // other error is the reader's own.
-func readAt(r io.ReaderAt, name string, b []byte, off int64) error {
+func ReadAt(r io.ReaderAt, name string, b []byte, off int64) error {
 	n, err := r.ReadAt(b, off)
 	switch {
 	case n == len(b):
@@ -87,4 +87,24 @@ func readAt(r io.ReaderAt, name string, b []byte, off int64) error {
 	default:
 		return fmt.Errorf("read %d bytes from %s at offset %d: %w", len(b), name, off, err)
 	}
+}
+
+// ConcatCRC returns the CRC-32C of two consecutive pieces, given their checksums and the length of the second.
+func ConcatCRC(first, second uint32, length int64) uint32 {
+	// Appending n bytes multiplies the first checksum by x^(8n). Bit 31 is the coefficient of x^0.
+	for power := uint32(1 << 23); length > 0; length >>= 1 {
+		if length&1 == 1 {
+			first = multiplyPolynomials(first, power)
+		}
+		power = multiplyPolynomials(power, power)
+	}
+	return first ^ second
+}
+
+func multiplyPolynomials(a, b uint32) (product uint32) {
+	for ; a != 0; a <<= 1 {
+		product ^= (a >> 31) * b
+		b = b>>1 ^ (b&1)*crc32.Castagnoli
+	}
+	return product
 }

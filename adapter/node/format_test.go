@@ -1,0 +1,60 @@
+package node
+
+import (
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/ring"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+func TestFormatWaitsForAllNodes(t *testing.T) {
+	t.Parallel()
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), catalogName), catalog.DefaultOptions(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	log := slog.New(slog.DiscardHandler)
+	join := func(name string, format series.StoreFormat) *ring.Ring {
+		r, err := ring.Open(t.Context(), ring.Options{
+			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: ring.About{StoreFormat: format},
+			Registerer: prometheus.NewRegistry(), Logger: log,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r
+	}
+	n := &node{ring: join("a", series.LatestFormat), dir: &Dir{Catalog: c}, log: log}
+	raise := func(allowed, want series.StoreFormat, waitingFor ...string) {
+		t.Helper()
+		if got, err := n.raiseFormat(t.Context(), allowed); err != nil || c.Format() != want || !slices.Equal(got, waitingFor) {
+			t.Fatalf("format %d, waiting for %v, error %v; want format %d, waiting for %v", c.Format(), got, err, want, waitingFor)
+		}
+	}
+	raise(series.BaseFormat, series.BaseFormat)
+	join("b", 0) // Release 0.4.0.
+	raise(series.LatestFormat, series.BaseFormat, "b")
+	join("b", series.BaseFormat)
+	raise(series.LatestFormat, series.BaseFormat, "b")
+	join("b", series.LatestFormat)
+	raise(series.LatestFormat, series.LatestFormat)
+	raise(series.BaseFormat, series.LatestFormat)
+}
+
+func TestStoppedNodeHoldsTheFormatForAWhile(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for stopped, want := range map[time.Duration]series.StoreFormat{formatPatience / 2: series.BaseFormat, 2 * formatPatience: series.LatestFormat} {
+		if got, _ := commonFormat([]ring.Status{{Heartbeat: now.Add(-stopped)}}, series.LatestFormat, now); got != want {
+			t.Errorf("after %v: format %d, want %d", stopped, got, want)
+		}
+	}
+}

@@ -1,0 +1,138 @@
+package block
+
+import (
+	"context"
+	"slices"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/series"
+)
+
+// Entry is one series of a file. It is smaller than its Ref, and stays valid after the file is closed.
+type Entry struct {
+	index *Index
+	at    int32
+}
+
+// Sizes in memory.
+const (
+	entryBytes        = 16
+	refBytes          = 64
+	copiedSeriesBytes = 96 // In the arrays of an Index.
+)
+
+// Ref returns the rows and times of the series.
+func (e Entry) Ref() Ref {
+	x, i := e.index, e.at
+	ref := Ref{labelled: x, at: i, FirstRow: x.firstRow[i], Rows: x.endRow[i] - x.firstRow[i], MinT: x.minT[i], MaxT: x.maxT[i], Number: e.Number()}
+	if x.presence != nil {
+		ref.Presence = Presence(x.presence[i])
+	}
+	return ref
+}
+
+// Number returns the position of the series in its file.
+func (e Entry) Number() int32 {
+	if e.index.numbers != nil {
+		return e.index.numbers[e.at]
+	}
+	return e.index.firstSeries + e.at
+}
+
+// Labels returns the labels of the series.
+func (e Entry) Labels() labels.Labels { return e.index.Labels(int(e.at)) }
+
+// Identity returns the identity of the series.
+func (e Entry) Identity() series.Identity { return e.index.Identity(int(e.at)) }
+
+// groupsOf returns the page groups with rows of series i.
+func (x *Index) groupsOf(i int) []Group {
+	return x.Groups[x.GroupAt(x.firstRow[i]) : x.GroupAt(x.endRow[i]-1)+1]
+}
+
+// groupBytes estimates the memory of the page groups of some series, from the average number per row.
+func (x *Index) groupBytes(some []int32) int64 {
+	var rows int64
+	for _, i := range some {
+		rows += x.endRow[i] - x.firstRow[i]
+	}
+	groups := int64(len(some)) + int64(float64(len(x.Groups))*float64(rows)/float64(x.rows()-x.firstRow[0]))
+	return min(groups, int64(len(x.Groups))) * x.form.groupBytes()
+}
+
+// copySeries adds series i of another index, which must follow the series that x has.
+func (x *Index) copySeries(from *Index, i int) Entry {
+	e := Entry{from, int32(i)}
+	ref := e.Ref()
+	x.numbers, x.presence = append(x.numbers, ref.Number), append(x.presence, byte(ref.Presence))
+	x.firstRow, x.endRow = append(x.firstRow, ref.FirstRow), append(x.endRow, ref.FirstRow+ref.Rows)
+	x.minT, x.maxT = append(x.minT, ref.MinT), append(x.maxT, ref.MaxT)
+	x.copied = append(x.copied, copiedSeries{e.Labels(), e.Identity()})
+	for _, g := range from.groupsOf(i) {
+		if n := len(x.Groups); n == 0 || x.Groups[n-1].Number < g.Number {
+			g.Pages = slices.Clone(g.Pages)
+			x.Groups = append(x.Groups, g)
+		}
+	}
+	return Entry{x, int32(len(x.numbers) - 1)}
+}
+
+type copiedSeries struct {
+	labels   labels.Labels
+	identity series.Identity
+}
+
+// Cursor visits all series of a file in order, and holds one block at a time. It is used by one goroutine.
+type Cursor struct {
+	ctx   context.Context
+	file  *File
+	root  *root
+	block int // The next one to read.
+	entry Entry
+	err   error
+}
+
+// Cursor returns a cursor that is before the first series.
+func (f *File) Cursor(ctx context.Context) *Cursor { return &Cursor{ctx: ctx, file: f} }
+
+// Next advances to the next series. It returns false at the end and after an error.
+func (c *Cursor) Next() bool {
+	if c.root == nil && c.err == nil {
+		var release func()
+		if c.root, release, c.err = c.file.root(c.ctx); c.err == nil {
+			release()
+		}
+	}
+	for c.err == nil {
+		if x := c.entry.index; x != nil && int(c.entry.at)+1 < x.series() {
+			c.entry.at++
+			return true
+		}
+		if c.block == len(c.root.blocks) {
+			break
+		}
+		var x *Index
+		if x, c.err = c.file.block(c.ctx, c.root, c.block); c.err == nil {
+			c.block, c.entry = c.block+1, Entry{x.withLabelCache(), -1}
+		}
+	}
+	return false
+}
+
+// Entry returns the current series.
+func (c *Cursor) Entry() Entry { return c.entry }
+
+// Err returns the error that ended the iteration, if any.
+func (c *Cursor) Err() error { return c.err }
+
+// EachRef calls fn for every series in file order, and stops at the first error.
+func (f *File) EachRef(ctx context.Context, fn func(Ref) error) error {
+	c := f.Cursor(ctx)
+	for c.Next() {
+		if err := fn(c.Entry().Ref()); err != nil {
+			return err
+		}
+	}
+	return c.Err()
+}

@@ -1,0 +1,391 @@
+package block
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/queries"
+	"herringbone/storage/series"
+)
+
+// This file finds series and labels in an index. A series matches a query if it satisfies all matchers, and the time from
+// its first to its last sample overlaps the query's range. Query.Limit is left to the caller.
+
+// lookup is one query on one file.
+type lookup struct {
+	ctx  context.Context
+	file *File
+	root *root
+	q    *series.Query
+
+	candidates spans             // They include all matching series.
+	unchecked  []*labels.Matcher // The matchers that candidates may not satisfy.
+
+	current *Index // The block that was read last.
+	tests   []*test
+}
+
+// lookUp plans a query and calls run.
+func (f *File) lookUp(ctx context.Context, q *series.Query, run func(*lookup) error) error {
+	t, release, err := f.root(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	l := &lookup{ctx: ctx, file: f, root: t, q: q}
+	if err := l.plan(); err != nil {
+		return err
+	}
+	return run(l)
+}
+
+// plan narrows the candidates by metric name, and then by postings for as long as those are smaller than the series blocks
+// that they could save.
+func (l *lookup) plan() (err error) {
+	var names []*labels.Matcher
+	var searches []valueSearch
+	for _, m := range l.q.Matchers {
+		switch label := l.root.label(m.Name); {
+		case m.Name == labels.MetricName:
+			names = append(names, m)
+		case label == nil && !m.Matches(""):
+			return nil
+		case label == nil, m.Type == labels.MatchRegexp && m.Value == ".*":
+		case l.root.whole != nil:
+			l.unchecked = append(l.unchecked, m)
+		default:
+			searches = append(searches, newValueSearch(m, label))
+		}
+	}
+	l.candidates = l.root.seriesOfMetrics(names)
+	// A few of many values are likely to be selective.
+	slices.SortFunc(searches, func(a, b valueSearch) int {
+		return cmp.Compare(a.bytes*int64(b.label.values), b.bytes*int64(a.label.values))
+	})
+	for i := range searches {
+		if s := &searches[i]; !l.costsMoreThan(s.bytes) {
+			l.unchecked = append(l.unchecked, s.matcher)
+		} else if l.candidates, err = l.file.narrow(l.ctx, l.root, s, l.candidates); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *root) seriesOfMetrics(matchers []*labels.Matcher) (found spans) {
+	metrics := t.metrics
+	if i := slices.IndexFunc(matchers, func(m *labels.Matcher) bool { return m.Type == labels.MatchEqual }); i >= 0 {
+		at, _ := sort.Find(len(metrics), func(k int) int { return strings.Compare(matchers[i].Value, metrics[k].name) })
+		metrics = metrics[at:min(at+1, len(metrics))]
+	}
+	for i := range metrics {
+		if matchesAll(matchers, metrics[i].name) {
+			found = found.add(metrics[i].series)
+		}
+	}
+	return found
+}
+
+// blocks yields the blocks that have one of the series and overlap the query's range, with the ranges from there on.
+func (l *lookup) blocks(s spans) func(yield func(int, spans) bool) {
+	return func(yield func(int, spans) bool) {
+		for next := int32(0); len(s) > 0; s = s.from(next) {
+			n := l.root.blockOf(max(next, s[0].first))
+			b := &l.root.blocks[n]
+			if b.minT <= l.q.MaxT && b.maxT >= l.q.MinT && !yield(n, s) {
+				return
+			}
+			next = b.series.end
+		}
+	}
+}
+
+// costsMoreThan reports whether the series blocks of the candidates have more than the given uncompressed size.
+func (l *lookup) costsMoreThan(bytes int64) bool {
+	for n := range l.blocks(l.candidates) {
+		if bytes -= int64(l.root.blocks[n].raw); bytes < 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// block returns a series block.
+func (f *File) block(ctx context.Context, t *root, n int) (*Index, error) {
+	if t.whole != nil {
+		return t.whole, nil
+	}
+	b := &t.blocks[n]
+	return readPart(ctx, f, b.location, func(body []byte) (*Index, error) {
+		return parseSeriesBlock(f.file.Form, body, b, t.micros)
+	})
+}
+
+// errStop ends an iteration early.
+var errStop = errors.New("stop")
+
+// each calls fn for each block in which some of the given candidates match, with their positions in it.
+func (l *lookup) each(candidates spans, fn func(block int, matches []int32) error) error {
+	var matches []int32
+	for n, rest := range l.blocks(candidates) {
+		within := l.root.blocks[n].series
+		if l.current == nil || l.current.firstSeries != within.first {
+			x, err := l.file.block(l.ctx, l.root, n)
+			if err != nil {
+				return err
+			}
+			l.current, l.tests = x, l.tests[:0]
+			for _, m := range l.unchecked {
+				l.tests = append(l.tests, newTest(&x.table, m))
+			}
+		}
+		matches = matches[:0]
+		for ; len(rest) > 0 && rest[0].first < within.end; rest = rest[1:] {
+			for i := max(rest[0].first, within.first) - within.first; i < min(rest[0].end, within.end)-within.first; i++ {
+				if l.current.minT[i] <= l.q.MaxT && l.current.maxT[i] >= l.q.MinT && passes(l.tests, int(i)) {
+					matches = append(matches, i)
+				}
+			}
+		}
+		if len(matches) > 0 {
+			if err := fn(n, matches); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Match calls fn for each matching series in file order, until it returns false. It holds one block at a time. Callers
+// that keep the series use Find instead.
+func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) error {
+	return f.lookUp(ctx, q, func(l *lookup) error {
+		err := l.each(l.candidates, func(_ int, matches []int32) error {
+			for _, i := range matches {
+				if !fn(Entry{l.current, i}) {
+					return errStop
+				}
+			}
+			return nil
+		})
+		if errors.Is(err, errStop) {
+			return nil
+		}
+		return err
+	})
+}
+
+// Find returns the matching series in file order. The memory that they hold is added to the reservation of the context's query.
+//
+// If most of a block matches, the entries refer to the cached block, so that wide queries share its label sets. Other series are
+// copied, so that a narrow query holds no block.
+func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err error) {
+	var copies *Index
+	err = f.lookUp(ctx, q, func(l *lookup) error {
+		return l.each(l.candidates, func(n int, matches []int32) error {
+			x, count := l.current, int64(len(matches))
+			dense := 2*len(matches) >= x.series()
+			bytes := count * (x.labelBytes/int64(x.series()) + entryBytes)
+			if dense {
+				bytes += x.tableBytes
+			} else {
+				bytes += count*copiedSeriesBytes + x.groupBytes(matches)
+			}
+			if err := queries.Reserve(ctx, bytes); err != nil {
+				return err
+			}
+			if dense && x.labels == nil {
+				x = x.withLabelCache()
+				f.indexes.put(indexKey{f.file.Name, l.root.blocks[n].offset}, x)
+			} else if !dense && copies == nil {
+				copies = &Index{table: table{form: x.form}}
+			}
+			found = slices.Grow(found, len(matches))
+			for _, i := range matches {
+				if dense {
+					found = append(found, Entry{x, i})
+				} else {
+					found = append(found, copies.copySeries(x, int(i)))
+				}
+			}
+			return nil
+		})
+	})
+	return found, err
+}
+
+// Select is Find for callers that need every series' Ref.
+func (f *File) Select(ctx context.Context, q *series.Query) ([]Ref, error) {
+	found, err := f.Find(ctx, q)
+	if err == nil {
+		err = queries.Reserve(ctx, int64(len(found))*refBytes)
+	}
+	if err != nil {
+		return nil, err
+	}
+	refs := make([]Ref, len(found))
+	for i, e := range found {
+		refs[i] = e.Ref()
+	}
+	return refs, nil
+}
+
+// coversFile reports whether the query's range includes all samples of the file.
+func (l *lookup) coversFile() bool {
+	return !slices.ContainsFunc(l.root.blocks, func(b rootBlock) bool { return b.minT < l.q.MinT || b.maxT > l.q.MaxT })
+}
+
+// anyMatches reports whether one of some candidates matches. exact means that all candidates do.
+func (l *lookup) anyMatches(some spans, exact bool) (bool, error) {
+	if exact || len(some) == 0 {
+		return len(some) > 0, nil
+	}
+	err := l.each(some, func(int, []int32) error { return errStop })
+	if errors.Is(err, errStop) {
+		return true, nil
+	}
+	return false, err
+}
+
+func (l *lookup) exact() bool { return len(l.unchecked) == 0 && l.coversFile() }
+
+// everySeries reports whether every series of the file is a candidate.
+func (l *lookup) everySeries() bool {
+	return len(l.candidates) == 1 && l.candidates[0] == span{0, int32(l.root.series)}
+}
+
+// LabelNames returns the sorted label names of the matching series.
+func (f *File) LabelNames(ctx context.Context, q *series.Query) (names []string, err error) {
+	err = f.lookUp(ctx, q, func(l *lookup) error {
+		used := make([]bool, len(l.root.labels))
+		all := l.everySeries() && l.exact()
+		some := all
+		if !all {
+			err := l.each(l.candidates, func(_ int, matches []int32) error {
+				some = true
+				l.current.eachName(matches, func(name string) {
+					if i, ok := sort.Find(len(used), func(i int) int { return strings.Compare(name, l.root.labels[i].name) }); ok {
+						used[i] = true
+					}
+				})
+				if !slices.Contains(used, false) {
+					return errStop
+				}
+				return nil
+			})
+			if err != nil && !errors.Is(err, errStop) {
+				return err
+			}
+		}
+		for i := range used {
+			if all || used[i] {
+				names = append(names, strings.Clone(l.root.labels[i].name))
+			}
+		}
+		if some {
+			names = sortedUnique(append(names, labels.MetricName))
+		}
+		return nil
+	})
+	return names, err
+}
+
+// LabelValues returns the sorted values of a label in the matching series. They hold no part of the index, and their memory is
+// added to the reservation of the context's query.
+func (f *File) LabelValues(ctx context.Context, name string, q *series.Query) (values []string, err error) {
+	err = f.lookUp(ctx, q, func(l *lookup) error {
+		switch label := l.root.label(name); {
+		case name == labels.MetricName:
+			values, err = l.metricNames()
+		case label == nil:
+		case l.root.whole == nil && l.costsMoreThan(label.postingsBytes()):
+			values, err = l.valuesByPostings(label)
+		default:
+			values, err = l.valuesBySeries(name)
+		}
+		return err
+	})
+	return values, err
+}
+
+func (l *rootLabel) postingsBytes() (n int64) {
+	for i := range l.blocks {
+		n += int64(l.blocks[i].raw)
+	}
+	return n
+}
+
+// appendCopies appends copies of some strings to dst.
+func (l *lookup) appendCopies(dst, list []string) ([]string, error) {
+	bytes := 0
+	for _, s := range list {
+		bytes += len(s) + 16
+	}
+	if err := queries.Reserve(l.ctx, int64(bytes)); err != nil {
+		return nil, err
+	}
+	var text strings.Builder
+	text.Grow(bytes - 16*len(list))
+	for _, s := range list {
+		text.WriteString(s)
+		dst = append(dst, text.String()[text.Len()-len(s):])
+	}
+	return dst, nil
+}
+
+func (l *lookup) metricNames() ([]string, error) {
+	var names []string
+	var some spans
+	exact := l.exact()
+	for i := range l.root.metrics {
+		m := &l.root.metrics[i]
+		some = appendIntersection(some[:0], spans{m.series}, l.candidates)
+		if found, err := l.anyMatches(some, exact); err != nil {
+			return nil, err
+		} else if found {
+			names = append(names, m.name)
+		}
+	}
+	return l.appendCopies(nil, names)
+}
+
+func (l *lookup) valuesByPostings(label *rootLabel) (values []string, err error) {
+	var some spans
+	var inBlock []string
+	exact := l.exact()
+	for _, b := range label.blocks {
+		p, err := l.file.postings(l.ctx, l.root, b.location)
+		if err != nil {
+			return nil, err
+		}
+		inBlock = inBlock[:0]
+		for i, v := range p.values {
+			some = appendIntersection(some[:0], p.seriesOf(i), l.candidates)
+			if found, err := l.anyMatches(some, exact); err != nil {
+				return nil, err
+			} else if found {
+				inBlock = append(inBlock, v)
+			}
+		}
+		if values, err = l.appendCopies(values, inBlock); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}
+
+func (l *lookup) valuesBySeries(name string) (values []string, err error) {
+	var inBlock []string
+	err = l.each(l.candidates, func(_ int, matches []int32) (err error) {
+		inBlock = l.current.appendLabelValues(inBlock[:0], name, matches)
+		values, err = l.appendCopies(values, inBlock)
+		return err
+	})
+	return slices.Compact(series.SortRuns(values, strings.Compare)), err
+}

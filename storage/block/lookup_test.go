@@ -1,0 +1,314 @@
+package block
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/block/encoding"
+	"herringbone/storage/queries"
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+func orPanic[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func query(matchers []*labels.Matcher, minT, maxT int64) *series.Query {
+	return &series.Query{Matchers: matchers, MinT: minT, MaxT: maxT}
+}
+
+func allRefs(f *File) []Ref {
+	return orPanic(f.Select(context.Background(), query(nil, minTime, maxTime)))
+}
+
+var (
+	lookupNames  = []string{"Zone", "app", "id", "pod", "rare"}
+	lookupValues = []string{"a", "A", "ab", "aB", "abc", "abd", "b", "ba", "é", "a\nb", "a.b", "\U0010ffff"}
+)
+
+func lookupValue(rnd *rand.Rand) string {
+	v := lookupValues[rnd.IntN(len(lookupValues))]
+	if rnd.IntN(2) == 0 {
+		v += fmt.Sprint(rnd.IntN(1 << rnd.IntN(6)))
+	}
+	return v
+}
+
+// churningSeries returns series with various label names, lengths and time ranges.
+func churningSeries(rnd *rand.Rand, n int) []one {
+	var all []one
+	for range n {
+		ls := map[string]string{labels.MetricName: lookupValues[rnd.IntN(5)]}
+		for i, name := range lookupNames {
+			if rnd.IntN(len(lookupNames)+1) > i {
+				ls[name] = lookupValue(rnd)
+			}
+		}
+		s, first := &series.Samples{}, rnd.Int64N(100)
+		for k := range 1 + rnd.Int64N(1<<rnd.IntN(6)) {
+			s.AppendFloat(first+k, rnd.Float64(), 0)
+		}
+		all = append(all, one{labels.FromMap(ls), s})
+	}
+	return slices.CompactFunc(sorted(all), func(a, b one) bool { return labels.Equal(a.ls, b.ls) })
+}
+
+func lookupName(rnd *rand.Rand) string {
+	names := append([]string{labels.MetricName, "missing"}, lookupNames...)
+	return names[rnd.IntN(len(names))]
+}
+
+func randomQuery(rnd *rand.Rand) *series.Query {
+	q := query(nil, minTime, maxTime)
+	if rnd.IntN(2) == 0 {
+		q.MinT = rnd.Int64N(140)
+		q.MaxT = q.MinT + rnd.Int64N(1<<rnd.IntN(8))
+	}
+	for range rnd.IntN(4) {
+		kind, a, b := labels.MatchType(rnd.IntN(4)), lookupValue(rnd), lookupValue(rnd)
+		choices := []string{a, a, ""}
+		if kind == labels.MatchRegexp || kind == labels.MatchNotRegexp {
+			choices = []string{a, "", ".*", ".+", a + "|" + b, a + "|", a + ".*", a + ".+", ".*" + a, "(?i)" + a + ".*", "(?i)" + a, a + ".*|" + b, "(" + a + ".*)?", a + "[0-9]"}
+		}
+		q.Matchers = append(q.Matchers, labels.MustNewMatcher(kind, lookupName(rnd), choices[rnd.IntN(len(choices))]))
+	}
+	return q
+}
+
+// lookupResult has the results of every kind of lookup for one query.
+type lookupResult struct {
+	found, matched []string
+	names, values  []string
+}
+
+func describe(number int, ls labels.Labels, id series.Identity, s *series.Samples) string {
+	return fmt.Sprint(number, ls, id, s.Times, s.Values)
+}
+
+// scanFor evaluates a query without an index.
+func scanFor(all []one, q *series.Query, label string) (want lookupResult) {
+	names, values := map[string]bool{}, map[string]bool{}
+	for i, x := range all {
+		if !series.Matches(x.ls, q.Matchers) || x.s.Times[0] > q.MaxT || x.s.Times[x.s.Len()-1] < q.MinT {
+			continue
+		}
+		want.found = append(want.found, describe(i, x.ls, series.IdentityOf(series.AppendKey(nil, x.ls)), x.s))
+		x.ls.Range(func(l labels.Label) { names[l.Name] = true })
+		if x.ls.Has(label) {
+			values[x.ls.Get(label)] = true
+		}
+	}
+	want.matched, want.names, want.values = want.found, slices.Sorted(maps.Keys(names)), slices.Sorted(maps.Keys(values))
+	return want
+}
+
+func lookUpAll(ctx context.Context, r *Reader, q *series.Query, label string) (got lookupResult, err error) {
+	scan := r.Scan(minTime, maxTime)
+	defer scan.Close()
+	var errs []error
+	read := func(e Entry) string {
+		var s series.Samples
+		errs = append(errs, scan.Read(e.Ref(), &s))
+		return describe(int(e.Number()), e.Labels(), e.Identity(), &s)
+	}
+	found, findErr := r.Find(ctx, q)
+	for _, e := range found {
+		got.found = append(got.found, read(e))
+	}
+	matchErr := r.Match(ctx, q, func(e Entry) bool {
+		got.matched = append(got.matched, read(e))
+		return true
+	})
+	names, namesErr := r.LabelNames(ctx, q)
+	values, valuesErr := r.LabelValues(ctx, label, q)
+	got.names, got.values = append(got.names, names...), append(got.values, values...)
+	return got, errors.Join(append(errs, findErr, matchErr, namesErr, valuesErr)...)
+}
+
+func (f written) cached(r io.ReaderAt, bytes int64) *Reader {
+	return OpenCached(r, f.meta.Size, "test.parquet", f.meta.Tail, f.meta.TailCRC, NewIndexCache(bytes), nil)
+}
+
+func TestLookupsAgreeWithScan(t *testing.T) {
+	rnd := seed.Rand(t)
+	for range 40 {
+		all := churningSeries(rnd, 1+rnd.IntN(300))
+		o := Options{BlockSeries: []int{0, 1, 2, 5, 16}[rnd.IntN(5)], PageRows: 1 + rnd.IntN(60), RowGroupRows: 500, Iceberg: rnd.IntN(3) == 0}
+		f := write(t, o, all)
+		checkAll(t, f, all)
+		r := f.cached(bytes.NewReader(f.bytes), []int64{0, 20 << 10, 10 << 20}[rnd.IntN(3)])
+		for range 60 {
+			q, label := randomQuery(rnd), lookupName(rnd)
+			got, err := lookUpAll(t.Context(), r, q, label)
+			if want := scanFor(all, q, label); err != nil || !reflect.DeepEqual(got, want) {
+				t.Fatalf("blocks of %d, %+v, values of %s: %v\ngot  %q\nwant %q", o.BlockSeries, q, label, err, got, want)
+			}
+		}
+	}
+}
+
+func TestCorruptSplitIndex(t *testing.T) {
+	all := churningSeries(rand.New(rand.NewPCG(1, 2)), 14)
+	f := write(t, Options{BlockSeries: 3}, all)
+	root := f.open(t).own
+	if root.whole != nil {
+		t.Fatal("the index is not split")
+	}
+	q := query([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "Zone", "a.*")}, minTime, maxTime)
+	want := scanFor(all, q, "app")
+	for i := root.blocks[0].offset; i < f.meta.Size; i++ {
+		b := bytes.Clone(f.bytes)
+		b[i] ^= 1 << (i % 8)
+		r := f.cached(bytes.NewReader(b), 1<<20)
+		if got, err := lookUpAll(t.Context(), r, q, "app"); !errors.Is(err, series.ErrCorrupt) && (err != nil || !reflect.DeepEqual(got, want)) {
+			t.Fatalf("byte %d: got %q, %v", i, got, err)
+		}
+		if err := errors.Join(r.Verify(t.Context()), r.EachRef(t.Context(), func(Ref) error { return nil })); !errors.Is(err, series.ErrCorrupt) {
+			t.Fatalf("byte %d: verification returned %v", i, err)
+		}
+	}
+}
+
+func TestRootOfAnotherFileIsCorrupt(t *testing.T) {
+	f := write(t, Options{BlockSeries: 1}, churningSeries(rand.New(rand.NewPCG(1, 2)), 14))
+	if _, err := Open(bytes.NewReader(f.bytes), f.meta.Size, "x", f.meta.Tail, f.meta.TailCRC+1); !errors.Is(err, series.ErrCorrupt) {
+		t.Errorf("got %v, want a corruption error", err)
+	}
+}
+
+func TestConcatCRC(t *testing.T) {
+	b := []byte(strings.Repeat("herringbone", 100))
+	for at := range b {
+		got := encoding.ConcatCRC(crc32.Checksum(b[:at], encoding.Castagnoli), crc32.Checksum(b[at:], encoding.Castagnoli), int64(len(b)-at))
+		if want := crc32.Checksum(b, encoding.Castagnoli); got != want {
+			t.Fatalf("cut at %d: got %08x, want %08x", at, got, want)
+		}
+	}
+}
+
+// podSeries returns ten series for each pod.
+func podSeries(pods int) (all []one) {
+	for i := range 10 * pods {
+		pod := i / 10
+		all = append(all, one{labels.FromStrings("__name__", fmt.Sprint("metric_", i%5), "mode", fmt.Sprint(i%10), "namespace", fmt.Sprint(pod%50),
+			"instance", fmt.Sprintf("%08x", uint32(pod)*2654435761), "pod", fmt.Sprint("pod-", pod)), floats(1, 1)})
+	}
+	return sorted(all)
+}
+
+type byteCounter struct {
+	io.ReaderAt
+	bytes atomic.Int64
+}
+
+func (r *byteCounter) ReadAt(b []byte, off int64) (int, error) {
+	r.bytes.Add(int64(len(b)))
+	return r.ReaderAt.ReadAt(b, off)
+}
+
+func budgeted(t *testing.T, bytes int64) (context.Context, *queries.Reservation) {
+	r := orPanic(queries.NewBudget(queries.BudgetOptions{Size: 1 << 30, Wait: time.Minute})).Open()
+	r.SetLimit(bytes, func(int64) error { return series.ErrLimit })
+	t.Cleanup(r.Close)
+	return queries.WithReservation(t.Context(), r), r
+}
+
+var onePod = query([]*labels.Matcher{
+	labels.MustNewMatcher(labels.MatchEqual, "namespace", "7"), labels.MustNewMatcher(labels.MatchEqual, "pod", "pod-407"),
+}, minTime, maxTime)
+
+func TestLookupCostFollowsTheResult(t *testing.T) {
+	cost := func(pods int) (read, held int64) {
+		f := write(t, Options{BlockSeries: DefaultBlockSeries, RowGroupRows: 1000}, podSeries(pods))
+		counted := &byteCounter{ReaderAt: bytes.NewReader(f.bytes)}
+		ctx, memory := budgeted(t, 1<<30)
+		if found := orPanic(f.cached(counted, 1<<20).Find(ctx, onePod)); len(found) != 10 {
+			t.Fatalf("found %d series, want 10", len(found))
+		}
+		return counted.bytes.Load(), memory.Held()
+	}
+	smallRead, smallHeld := cost(1000)
+	largeRead, largeHeld := cost(10_000)
+	if largeRead > 4*smallRead || largeHeld > 2*smallHeld || largeHeld > 10<<10 {
+		t.Errorf("with 10 times the series, a lookup reads %d bytes instead of %d, and holds %d instead of %d", largeRead, smallRead, largeHeld, smallHeld)
+	}
+}
+
+func TestIndexMemoryIsReserved(t *testing.T) {
+	all := podSeries(2000)
+	for _, blockSeries := range []int{0, DefaultBlockSeries} {
+		f := write(t, Options{BlockSeries: blockSeries}, all)
+		ctx, _ := budgeted(t, 1<<20)
+		if _, err := f.cached(bytes.NewReader(f.bytes), 1<<30).Find(ctx, query(nil, minTime, maxTime)); !errors.Is(err, series.ErrLimit) {
+			t.Errorf("blocks of %d: finding all series within 1 MiB returned %v", blockSeries, err)
+		}
+		ctx, _ = budgeted(t, 1<<20)
+		if _, err := f.cached(bytes.NewReader(f.bytes), 1<<30).Find(ctx, onePod); errors.Is(err, series.ErrLimit) != (blockSeries == 0) {
+			t.Errorf("blocks of %d: finding one pod within 1 MiB returned %v", blockSeries, err)
+		}
+		ctx, memory := budgeted(t, 1<<30)
+		r := f.cached(bytes.NewReader(f.bytes), 100<<10)
+		orPanic(r.Find(ctx, onePod))
+		if memory.Held() > 10<<10 || r.indexes.Bytes() > 100<<10 {
+			t.Errorf("blocks of %d: after finding one pod, the query holds %d bytes and the cache %d", blockSeries, memory.Held(), r.indexes.Bytes())
+		}
+	}
+}
+
+// FuzzSplitIndex replaces the uncompressed bytes of the root or of another part, and runs lookups. Nothing may panic.
+func FuzzSplitIndex(f *testing.F) {
+	rnd := rand.New(rand.NewPCG(1, 2))
+	file := write(f, Options{BlockSeries: 2, PageRows: 20}, churningSeries(rnd, 12))
+	z, original := orPanic(encoding.TakeInflater()), file.open(f).own
+	_, rootBody, _, err := parseBlob(file.bytes[file.meta.Tail:], z)
+	if err != nil {
+		f.Fatal(err)
+	}
+	parts := []location{{}, original.blocks[1].location, original.labels[0].blocks[0].location}
+	f.Add(uint8(0), rootBody)
+	for i, at := range parts[1:] {
+		f.Add(uint8(i+1), orPanic(z.Inflate(nil, file.bytes[at.offset:][:at.size], int(at.raw))))
+	}
+	lookups := []*series.Query{query(nil, minTime, maxTime), randomQuery(rnd), query([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "Zone", "a.*")}, 0, 90)}
+	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
+		var part indexPart
+		var err error
+		offset := parts[kind%3].offset
+		switch kind % 3 {
+		case 0:
+			part, err = parseRoot(body, false, file.meta.Tail)
+			offset = file.meta.Tail
+		case 1:
+			part, err = parseSeriesBlock(&samples, body, &original.blocks[1], false)
+		default:
+			part, err = parsePostings(body, original.series)
+		}
+		if err != nil {
+			return
+		}
+		r := file.cached(bytes.NewReader(file.bytes), 1<<30)
+		r.indexes.put(indexKey{r.Name(), offset}, part)
+		for _, q := range lookups {
+			_, _ = lookUpAll(t.Context(), r, q, "Zone")
+		}
+		readEverything(r)
+	})
+}
