@@ -41,10 +41,11 @@ type Compactor struct {
 	scrubber  *Scrubber
 	journal   *journal
 
-	poke    chan struct{}         // Asks Run for a round; holds one.
-	working chan struct{}         // Holds one while a round is under way.
-	turns   map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
-	noOps   *noOpJobs
+	poke       chan struct{}         // Asks Run for a round; holds one.
+	working    chan struct{}         // Holds one while a round is under way.
+	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
+	noOps      *noOpJobs
+	oldIndexes oldIndexes
 }
 
 // New returns a compactor. It starts nothing.

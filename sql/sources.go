@@ -686,7 +686,7 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 	var err error
 	r.groups = plan.Groups(sources, func(i, j int) (o plan.Overlap) {
 		if err == nil {
-			o, err = q.engine.overlaps.Of(r.table.Metric, all, sources[i], sources[j])
+			o, err = q.engine.overlaps.Of(q.ctx, r.table.Metric, all, sources[i], sources[j])
 		}
 		return o
 	})

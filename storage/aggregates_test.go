@@ -73,7 +73,7 @@ func (r *rig) samplesOf(snapshot *catalog.Snapshot, files []*catalog.File, minT,
 			r.t.Fatal(err)
 		}
 		mask := snapshot.Mask(f)
-		err = reader.Each(func(ls promlabels.Labels, s *series.Samples) error {
+		err = reader.Each(context.Background(), func(ls promlabels.Labels, s *series.Samples) error {
 			part := &series.Samples{}
 			from, to := s.Range(minT, maxT)
 			part.AppendRange(s, from, to)

@@ -102,7 +102,7 @@ func (r *rig) visibleRows(q series.Query) (n int64) {
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		err = reader.Each(func(ls promlabels.Labels, s *series.Samples) error {
+		err = reader.Each(context.Background(), func(ls promlabels.Labels, s *series.Samples) error {
 			for _, ts := range s.Times {
 				hides := func(d *catalog.Tombstone) bool {
 					return d.Seq > f.Seq && ts >= d.MinT && ts <= d.MaxT && d.HidesSeries(ls)

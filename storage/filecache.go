@@ -311,22 +311,22 @@ func (f *FileCache) Exemplars(ctx context.Context, file *catalog.File) (*block.E
 }
 
 const (
-	// concurrentLookups is how many files one read searches at a time. Lookups mostly wait for an object store.
-	concurrentLookups = 16
 	// lookupTailBytes is the size of a file's tail that counts as one lookup. An index that is not split is parsed as a whole,
-	// which takes far more memory, so only two large ones are searched at a time.
+	// which takes far more memory, so only one large index per core is searched at a time.
 	lookupTailBytes = 128 << 10
+	// lookupsPerCore is how many files in an object store one read searches at a time. Such lookups mostly wait.
+	lookupsPerCore = 8
 )
 
 // eachFile calls fn with the position of each file, concurrently. It returns the error for the first file that fails.
 func (f *FileCache) eachFile(ctx context.Context, files []*catalog.File, fn func(i int) error) error {
 	workers := work.Cores()
 	if _, remote := f.bucket.(bucket.Sized); remote {
-		workers = max(workers, concurrentLookups)
+		workers = lookupsPerCore * workers
 	}
-	slots := semaphore.NewWeighted(concurrentLookups)
+	slots := semaphore.NewWeighted(int64(lookupsPerCore * work.Cores()))
 	return work.EachWith(workers, len(files), func(i int) error {
-		n := min(1+files[i].Tail/lookupTailBytes, concurrentLookups/2)
+		n := min(1+files[i].Tail/lookupTailBytes, lookupsPerCore)
 		if err := slots.Acquire(ctx, n); err != nil {
 			return err
 		}

@@ -230,7 +230,7 @@ func (s *Store) writeObject(ctx context.Context, t series.Tenant, p partition, k
 }
 
 // reopen is an error if queries could not open a file that was just written: its samples
-// then stay in memory and in the log. It reads the root of the index and the footer.
+// then stay in memory and in the log. It reads the index and the footer.
 func (s *Store) reopen(ctx context.Context, f *catalog.File) error {
 	o, err := bucket.OpenSized(ctx, s.bucket, f.Name, f.Size)
 	if err != nil {
@@ -242,7 +242,7 @@ func (s *Store) reopen(ctx context.Context, f *catalog.File) error {
 	}
 	r, err := block.Open(o, f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 	if err == nil {
-		_, err = r.Layout(ctx)
+		err = r.Verify(ctx)
 	}
 	return errors.Join(err, o.Close())
 }

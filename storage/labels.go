@@ -6,12 +6,15 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"sync"
 
 	promlabels "github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
@@ -39,14 +42,17 @@ func (s *Store) LabelValues(ctx context.Context, t series.Tenant, name string, q
 type labelQuestions struct {
 	name   string // Of the label whose values are asked for; "": names are.
 	memory func(*head.Tenant) ([]string, error)
-	file   func(*OpenFile, *series.Query) ([]string, error)
+	file   func(f *OpenFile, q *series.Query, add func([]string) error) error
 	series func(ls promlabels.Labels, add func(string))
 }
 
 func labelNamesLookup(ctx context.Context) labelQuestions {
 	return labelQuestions{
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelNames(ctx) },
-		file:   func(f *OpenFile, q *series.Query) ([]string, error) { return f.LabelNames(ctx, q) },
+		file: func(f *OpenFile, q *series.Query, add func([]string) error) error {
+			names, err := f.LabelNames(ctx, q)
+			return cmp.Or(err, add(names))
+		},
 		series: func(ls promlabels.Labels, add func(string)) { ls.Range(func(l promlabels.Label) { add(l.Name) }) },
 	}
 }
@@ -55,7 +61,9 @@ func labelValuesLookup(ctx context.Context, name string) labelQuestions {
 	return labelQuestions{
 		name:   name,
 		memory: func(m *head.Tenant) ([]string, error) { return m.LabelValues(ctx, name) },
-		file:   func(f *OpenFile, q *series.Query) ([]string, error) { return f.LabelValues(ctx, name, q) },
+		file: func(f *OpenFile, q *series.Query, add func([]string) error) error {
+			return f.EachLabelValue(ctx, name, q, add)
+		},
 		series: func(ls promlabels.Labels, add func(string)) {
 			if v := ls.Get(name); v != "" {
 				add(v)
@@ -88,12 +96,38 @@ func (s *Store) eachIndex(ctx context.Context, t series.Tenant, q series.Query, 
 		return nil, err
 	}
 	files := append(snapshot.Files(t, catalog.Samples, q.MinT, q.MaxT, q.Matchers...), samplesDroppedFiles(snapshot, t, &q)...)
-	inFiles := make([][]string, len(files))
-	err = s.files.eachFile(ctx, files, func(i int) (err error) {
-		inFiles[i], err = ask.inFile(ctx, s.files, files[i], snapshot.Mask(files[i]), q)
-		return err
+	inFiles := stringSet{memory: queries.ReservationOf(ctx), has: map[string]struct{}{}}
+	err = s.files.eachFile(ctx, files, func(i int) error {
+		return ask.inFile(ctx, s.files, files[i], snapshot.Mask(files[i]), q, func(list []string) error { return inFiles.add(ctx, list) })
 	})
-	return slices.Concat(inMemory, inFiles, theirs), err
+	if err != nil {
+		return nil, err
+	}
+	return append(slices.Concat(inMemory, theirs), slices.Sorted(maps.Keys(inFiles.has))), nil
+}
+
+// stringSet collects the results of files, so that its memory follows the result and not the number of files.
+type stringSet struct {
+	memory *queries.Reservation
+	mu     sync.Mutex
+	has    map[string]struct{}
+}
+
+// stringSetEntryBytes is the memory for a string in a stringSet and in the sorted result, without its text.
+const stringSetEntryBytes = 64
+
+// add copies the strings that are new. It is safe for concurrent use.
+func (s *stringSet) add(ctx context.Context, list []string) error {
+	bytes := 0
+	s.mu.Lock()
+	for _, text := range list {
+		if _, known := s.has[text]; !known {
+			s.has[strings.Clone(text)] = struct{}{}
+			bytes += len(text) + stringSetEntryBytes
+		}
+	}
+	s.mu.Unlock()
+	return s.memory.Grow(ctx, int64(bytes))
 }
 
 // ofView are the questions to the generations that have samples in the range.
@@ -136,19 +170,19 @@ func (a *labelQuestions) inMemory(ctx context.Context, m *head.Tenant, q series.
 
 // inFile searches one file. If tombstones apply to it, it looks at each matching series. Otherwise a lookup without matchers
 // covers the whole time of the file, so that it reads no series.
-func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *catalog.File, mask catalog.Mask, q series.Query) (list []string, err error) {
+func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *catalog.File, mask catalog.Mask, q series.Query, add func([]string) error) error {
 	o, err := cache.Acquire(ctx, f)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer cache.Release(o)
 	if mask == nil {
 		if len(q.Matchers) == 0 {
 			q.MinT, q.MaxT = f.MinT, f.MaxT
 		}
-		return a.file(o, &q)
+		return a.file(o, &q, add)
 	}
-	list = a.of(func(yield func(promlabels.Labels)) {
+	list := a.of(func(yield func(promlabels.Labels)) {
 		err = o.Match(ctx, &q, func(e block.Entry) bool {
 			if !hides(mask, e.Ref(), &q) {
 				yield(e.Labels())
@@ -156,7 +190,7 @@ func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *catalo
 			return true
 		})
 	})
-	return list, err
+	return cmp.Or(err, add(list))
 }
 
 // upTo returns the first limit strings, or all if limit is 0.
@@ -167,85 +201,22 @@ func upTo(list []string, limit int) []string {
 	return slices.Clone(list)
 }
 
-// mergeStrings returns the sorted union of sorted lists, which it leaves as they
-// are. Lists that begin alike are merged first: files of one time mostly have the same
-// names and values, and those of another time often have quite others. Long lists, as
-// memory has them, come last.
+// mergeStrings returns the sorted union of sorted lists, which it leaves as they are.
 func mergeStrings(lists [][]string) []string {
-	total := 0
-	for _, l := range lists {
-		total += len(l)
-	}
-	lists = slices.DeleteFunc(slices.Clone(lists), func(l []string) bool { return len(l) == 0 })
-	slices.SortStableFunc(lists, func(a, b []string) int { return cmp.Compare(a[0], b[0]) })
-	var long, short [][]string
-	for _, l := range lists {
-		if len(l) >= total/longShare {
-			long = append(long, l)
-		} else {
-			short = append(short, l)
-		}
-	}
-	parts := make([][]string, min(len(short), max(1, min(work.Cores(), len(short)/listsPerCore))))
-	work.EachPart(len(parts), func(i int) {
-		parts[i], _ = new(unions).of(short[i*len(short)/len(parts) : (i+1)*len(short)/len(parts)])
-	})
-	all, _ := new(unions).of(append(long, parts...))
-	return all
-}
-
-// longShare is the part of all strings that makes a list a long one.
-const longShare = 8
-
-// listsPerCore is from how many lists on another core takes part in merging them.
-const listsPerCore = 16
-
-// unions merges lists two by two. What is merged further is used again, so that little is left for
-// the collector, which would hold up who asked.
-type unions struct{ free [][]string }
-
-// of returns the sorted union of sorted lists that are not empty; own: it is none of these.
-func (u *unions) of(lists [][]string) (all []string, own bool) {
 	switch len(lists) {
 	case 0:
-		return nil, false
+		return nil
 	case 1:
-		return lists[0], false
+		return lists[0]
 	}
-	a, ownA := u.of(lists[:len(lists)/2])
-	b, ownB := u.of(lists[len(lists)/2:])
-	if slices.Equal(a, b) { // The common case, and it costs one comparison.
-		u.release(b, ownB)
-		return a, ownA
+	a, b := mergeStrings(lists[:len(lists)/2]), mergeStrings(lists[len(lists)/2:])
+	switch {
+	case len(a) == 0:
+		return b
+	case len(b) == 0:
+		return a
 	}
-	all = appendUnion(u.take(len(a)+len(b)), a, b)
-	u.release(a, ownA)
-	u.release(b, ownB)
-	return all, true
-}
-
-func (u *unions) release(list []string, own bool) {
-	if own {
-		u.free = append(u.free, list[:0])
-	}
-}
-
-// take returns an empty list with space for n strings.
-func (u *unions) take(n int) []string {
-	i := slices.IndexFunc(u.free, func(l []string) bool { return cap(l) >= n })
-	if i < 0 {
-		return make([]string, 0, n)
-	}
-	list := u.free[i]
-	u.free = slices.Delete(u.free, i, i+1)
-	return list
-}
-
-// appendUnion adds the union of two sorted lists that are not empty.
-func appendUnion(out, a, b []string) []string {
-	if a[len(a)-1] < b[0] {
-		return append(append(out, a...), b...)
-	}
+	out := make([]string, 0, max(len(a), len(b)))
 	for len(a) > 0 && len(b) > 0 {
 		switch c := cmp.Compare(a[0], b[0]); {
 		case c < 0:

@@ -23,7 +23,7 @@ import (
 // Select implements series.Source. It finds series by indexes alone; samples are
 // read when Series.Read asks for them.
 func (s *Store) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	set := &seriesSet{files: s.files, query: q, trace: series.TraceOf(ctx).Begin(q)}
+	set := &seriesSet{files: s.files, query: q, trace: series.TraceOf(ctx).Begin(q), readsAll: true}
 	if err := s.findSeries(ctx, t, q, set, nil); err != nil {
 		return nil, errors.Join(fmt.Errorf("select series: %w", err), set.Close())
 	}
@@ -98,6 +98,8 @@ type seriesSet struct {
 	scans []*fileScan
 	hits  []hit
 	trace *series.Selection // nil: nobody asks.
+	// readsAll is false if aggregates may replace some samples.
+	readsAll bool
 
 	next  int // In hits.
 	count int
@@ -177,6 +179,9 @@ func (s *seriesSet) findIn(ctx context.Context, f *fileScan, order int32) ([]hit
 	}
 	if err != nil {
 		return nil, err
+	}
+	if q := &s.query; f.open.Reader != nil && s.readsAll && !q.NoSamples && !q.Newest && q.Presence == 0 {
+		f.open.Reader.PrefetchPages(found, q.MinT, q.MaxT, s.trace.Reads())
 	}
 	hits := make([]hit, len(found))
 	for i, e := range found {

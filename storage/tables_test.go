@@ -179,7 +179,10 @@ func TestUnflushed(t *testing.T) {
 	}
 	for f := range r.store.Snapshot().All() {
 		reader, release, err := r.store.OpenFile(t.Context(), f)
-		if err != nil || reader.Rows() != f.Rows {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if has, err := reader.Summary(t.Context()); err != nil || has.Rows != f.Rows {
 			t.Errorf("%v, %+v", err, f)
 		}
 		release()

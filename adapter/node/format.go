@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"fmt"
+	"log/slog"
 	"time"
 
 	"herringbone/ring"
@@ -12,23 +14,32 @@ import (
 const (
 	// formatInterval is how often a node checks whether the store's format version can rise.
 	formatInterval = 10 * time.Second
-	// formatPatience is how long a node that has stopped still holds the format version back, so that it can be restarted.
+	// formatPatience is how long a silent node holds the format version back, so that it can be restarted.
 	formatPatience = time.Hour
 )
 
-// followFormat returns a loop that runs until the store has the latest format version. allowed is the highest version that
-// this node's configuration allows.
+// followFormat returns a loop that raises the store's format version when all nodes allow it. allowed is the highest version that
+// this node's configuration allows. It keeps running at the latest version, because a failover can lose that change.
 func (n *node) followFormat(allowed series.StoreFormat) func(context.Context) error {
 	return func(ctx context.Context) error {
-		var reported []string
-		for n.dir.Catalog.Format() < series.LatestFormat {
-			waitingFor, err := n.raiseFormat(ctx, allowed)
-			if err != nil {
-				n.log.Debug("could not check the format version of the store", "err", err)
-			} else if len(waitingFor) > 0 && !slices.Equal(waitingFor, reported) {
-				n.log.Info("the format version of the store will rise when all nodes are upgraded and none holds it",
-					"version", n.dir.Catalog.Format(), "nodes", waitingFor)
-				reported = waitingFor
+		var reported string
+		report := func(level slog.Level, message string, args ...any) {
+			if text := fmt.Sprint(message, args); text != reported {
+				n.log.Log(ctx, level, message, append(args, "version", n.dir.Catalog.Format())...)
+				reported = text
+			}
+		}
+		for connected := time.Now(); ; {
+			waitingFor, err := n.raiseFormat(ctx, allowed, time.Since(connected))
+			switch {
+			case errors.Is(err, series.ErrOverload), ctx.Err() != nil:
+				connected = time.Now()
+			case err != nil:
+				report(slog.LevelWarn, "could not raise the format version of the store", "err", err)
+			case len(waitingFor) > 0:
+				report(slog.LevelInfo, "the format version of the store will rise when all nodes are upgraded and none holds it", "nodes", waitingFor)
+			case n.dir.Catalog.Format() > allowed:
+				report(slog.LevelWarn, "storage.max_format_version has no effect, because the format version of the store is already higher")
 			}
 			select {
 			case <-ctx.Done():
@@ -36,27 +47,26 @@ func (n *node) followFormat(allowed series.StoreFormat) func(context.Context) er
 			case <-time.After(formatInterval):
 			}
 		}
-		if format := n.dir.Catalog.Format(); format > allowed {
-			n.log.Warn("storage.max_format_version has no effect, because the format version of the store is already higher and cannot fall", "version", format)
-		}
-		<-ctx.Done()
-		return nil
 	}
 }
 
-// raiseFormat raises the store's format version as far as all nodes allow, and returns the other nodes that hold it back.
-func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat) (waitingFor []string, err error) {
+// raiseFormat raises the store's format version as far as all nodes allow, and returns the other nodes that hold it back. This
+// node has been connected to the catalog for the given time.
+func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat, connected time.Duration) (waitingFor []string, err error) {
 	c := n.dir.Catalog
-	if err := c.RefreshFormat(ctx); err != nil {
+	if err := c.RefreshFormat(ctx); err != nil || c.Format() >= allowed {
 		return nil, err
 	}
 	nodes, err := n.ring.Statuses(ctx)
 	if err != nil {
 		return nil, err
 	}
-	target, waitingFor := commonFormat(nodes, allowed, time.Now())
+	target, waitingFor := commonFormat(nodes, allowed, connected)
 	if target <= c.Format() {
 		return waitingFor, nil
+	}
+	if err := n.ring.ExcludeOlder(ctx, target); err != nil {
+		return nil, err
 	}
 	if err := c.RaiseFormat(ctx, target); err != nil {
 		return nil, err
@@ -65,12 +75,13 @@ func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat) (wai
 	return waitingFor, nil
 }
 
-// commonFormat returns the highest version up to allowed that all recently running nodes accept, and the nodes that accept less
-// than allowed.
-func commonFormat(nodes []ring.Status, allowed series.StoreFormat, now time.Time) (common series.StoreFormat, lower []string) {
+// commonFormat returns the highest version up to allowed that all nodes accept, and the nodes that accept less than allowed.
+// A node's silence counts only for as long as this node has been connected, because an outage of the catalog silences all nodes.
+func commonFormat(nodes []ring.Status, allowed series.StoreFormat, connected time.Duration) (common series.StoreFormat, lower []string) {
 	common = allowed
 	for _, other := range nodes {
-		if accepts := max(other.StoreFormat, series.BaseFormat); accepts < allowed && now.Sub(other.Heartbeat) < formatPatience {
+		silent := min(time.Since(other.Heartbeat), connected)
+		if accepts := max(other.StoreFormat, series.BaseFormat); accepts < allowed && silent < formatPatience {
 			common, lower = min(common, accepts), append(lower, other.Name)
 		}
 	}

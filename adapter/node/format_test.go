@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -35,7 +36,7 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 	n := &node{ring: join("a", series.LatestFormat), dir: &Dir{Catalog: c}, log: log}
 	raise := func(allowed, want series.StoreFormat, waitingFor ...string) {
 		t.Helper()
-		if got, err := n.raiseFormat(t.Context(), allowed); err != nil || c.Format() != want || !slices.Equal(got, waitingFor) {
+		if got, err := n.raiseFormat(t.Context(), allowed, 0); err != nil || c.Format() != want || !slices.Equal(got, waitingFor) {
 			t.Fatalf("format %d, waiting for %v, error %v; want format %d, waiting for %v", c.Format(), got, err, want, waitingFor)
 		}
 	}
@@ -44,17 +45,33 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 	raise(series.LatestFormat, series.BaseFormat, "b")
 	join("b", series.BaseFormat)
 	raise(series.LatestFormat, series.BaseFormat, "b")
+	if err := n.ring.ExcludeOlder(t.Context(), series.LatestFormat); !errors.Is(err, catalog.ErrHeld) {
+		t.Fatalf("excluding a running node returned %v", err)
+	}
 	join("b", series.LatestFormat)
+	cutOff, err := c.Acquire(t.Context(), "node/c", "c", -48*time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
 	raise(series.LatestFormat, series.LatestFormat)
+	if _, err := c.Renew(t.Context(), cutOff, time.Minute); !errors.Is(err, catalog.ErrLost) {
+		t.Errorf("an old node that was cut off renewed its name: %v", err)
+	}
 	raise(series.BaseFormat, series.LatestFormat)
 }
 
 func TestStoppedNodeHoldsTheFormatForAWhile(t *testing.T) {
 	t.Parallel()
-	now := time.Now()
-	for stopped, want := range map[time.Duration]series.StoreFormat{formatPatience / 2: series.BaseFormat, 2 * formatPatience: series.LatestFormat} {
-		if got, _ := commonFormat([]ring.Status{{Heartbeat: now.Add(-stopped)}}, series.LatestFormat, now); got != want {
-			t.Errorf("after %v: format %d, want %d", stopped, got, want)
+	for _, tt := range []struct {
+		silent, connected time.Duration
+		want              series.StoreFormat
+	}{
+		{formatPatience / 2, 2 * formatPatience, series.BaseFormat},
+		{2 * formatPatience, formatPatience / 2, series.BaseFormat},
+		{2 * formatPatience, 2 * formatPatience, series.LatestFormat},
+	} {
+		if got, _ := commonFormat([]ring.Status{{Heartbeat: time.Now().Add(-tt.silent)}}, series.LatestFormat, tt.connected); got != tt.want {
+			t.Errorf("%+v: got format %d", tt, got)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (n *node) open(ctx context.Context) error {
 		return err
 	}
 	if !dir.Catalog.Shared() {
-		if _, err := n.raiseFormat(ctx, n.cfg.Storage.Format()); err != nil { // A full disk must not keep the node from starting.
+		if _, err := n.raiseFormat(ctx, n.cfg.Storage.Format(), 0); err != nil { // A full disk must not keep the node from starting.
 			n.log.Warn("could not raise the format version of the store", "err", err)
 		}
 	}

@@ -8,11 +8,12 @@ import (
 
 // convert plans the conversion of the files that no other job of the plan uses.
 func (p *planner) convert(sh *partitionFiles) {
-	if !p.Iceberg[sh.tenant] || sh.kind == catalog.Exemplars {
+	if sh.kind == catalog.Exemplars {
 		return
 	}
 	for i, f := range sh.files {
-		if !p.free(f) || p.IcebergReady(f) {
+		why := p.whyConvert(f)
+		if why == "" || !p.free(f) {
 			continue
 		}
 		files := withTies(sh.files[i:])
@@ -21,9 +22,20 @@ func (p *planner) convert(sh *partitionFiles) {
 		}
 		p.add(Job{
 			Kind: Convert, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: f.Level, Unit: UnitOfFile(f),
-			Inputs: inputs(files, true), Why: "Iceberg format",
+			Inputs: inputs(files, true), Why: why,
 		})
 	}
+}
+
+// whyConvert returns "" if a file has the format that it should have.
+func (p *planner) whyConvert(f *catalog.File) string {
+	switch {
+	case p.Iceberg[f.Tenant] && !p.IcebergReady(f):
+		return "Iceberg format"
+	case p.OldIndexes[f.ID]:
+		return "series index format"
+	}
+	return ""
 }
 
 // withTies returns the first of files, which are in the order of writing, and the later ones that its copy would overtake.

@@ -113,6 +113,8 @@ type State struct {
 	// files are converted: those for which IcebergReady returns false.
 	Iceberg      map[series.Tenant]bool
 	IcebergReady func(*catalog.File) bool
+	// OldIndexes has the IDs of the files that are converted to get a split series index.
+	OldIndexes map[string]bool
 }
 
 // planner is a plan that is being made.
@@ -258,7 +260,7 @@ const (
 	// DropSamples removes samples of which there are aggregates, and tells these
 	// that they are all that is left.
 	DropSamples Kind = "drop_samples"
-	// Convert copies each input to a file in the Iceberg-compatible format. It keeps all rows, even hidden ones.
+	// Convert copies each input to a file in the tenant's current format. It keeps all rows, even hidden ones.
 	Convert Kind = "convert"
 )
 

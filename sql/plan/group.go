@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"iter"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -116,7 +118,7 @@ func fewer(byRoot map[int]*Group) []Group {
 // shared is the time that series of both sources have in common, from the times
 // of their first and last samples: nothing where every series' samples in one
 // are older than all it has in the other, which is how data in motion looks.
-func shared(a, b *Source) (Overlap, error) {
+func shared(ctx context.Context, a, b *Source) (Overlap, error) {
 	o := Overlap{MinT: MaxTime, MaxT: MinTime}
 	minT, maxT := max(a.MinT, b.MinT), min(a.MaxT, b.MaxT)
 	if minT > maxT {
@@ -126,11 +128,21 @@ func shared(a, b *Source) (Overlap, error) {
 		a, b = b, a
 	}
 	times := map[series.Identity]series.TimeRange{}
+	const batch, entryBytes = 256, 80
+	memory, reserved := queries.ReservationOf(ctx), int64(0)
+	defer func() { memory.Shrink(reserved) }()
+	var refused error
 	err := a.Each(minT, maxT, func(r block.Ref) bool {
+		if len(times)%batch == 0 {
+			if refused = memory.Grow(ctx, batch*entryBytes); refused != nil {
+				return false
+			}
+			reserved += batch * entryBytes
+		}
 		times[r.Identity()] = series.TimeRange{MinT: r.MinT, MaxT: r.MaxT}
 		return true
 	})
-	if err != nil || len(times) == 0 {
+	if err = cmp.Or(err, refused); err != nil || len(times) == 0 {
 		return o, err
 	}
 	err = b.Each(minT, maxT, func(r block.Ref) bool {
@@ -159,9 +171,9 @@ func NewOverlaps() *Overlaps { return &Overlaps{known: map[overlapKey]Overlap{}}
 
 // Of is Shared of two sources of a metric. It answers from memory where all of the
 // metric in whole files is asked for. What tombstones hide may change.
-func (o *Overlaps) Of(metric string, all bool, a, b *Source) (Overlap, error) {
+func (o *Overlaps) Of(ctx context.Context, metric string, all bool, a, b *Source) (Overlap, error) {
 	if a.Masked != nil || b.Masked != nil || a.Memory() || b.Memory() || a.Unflushed || b.Unflushed || !all {
-		return shared(a, b)
+		return shared(ctx, a, b)
 	}
 	key := overlapKey{a.File.ID, b.File.ID, metric}
 	o.mu.Lock()
@@ -170,7 +182,7 @@ func (o *Overlaps) Of(metric string, all bool, a, b *Source) (Overlap, error) {
 	if ok {
 		return found, nil
 	}
-	found, err := shared(a, b)
+	found, err := shared(ctx, a, b)
 	if err != nil {
 		return found, err
 	}

@@ -117,7 +117,7 @@ func sources(text string) []*Source {
 func groupsOf(t *testing.T, list []*Source) []Group {
 	t.Helper()
 	return Groups(list, func(i, j int) Overlap {
-		o, err := shared(list[i], list[j])
+		o, err := shared(t.Context(), list[i], list[j])
 		if err != nil {
 			t.Fatal(err)
 		}

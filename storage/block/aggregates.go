@@ -507,7 +507,7 @@ func (r *aggregatePageReader) Close() { r.release() }
 // Load returns group g with the columns asked for. It is shared: it must not be
 // changed, and is valid until the next call.
 func (r *aggregatePageReader) Load(g *Group) (*aggregate.Buckets, error) {
-	if r.group == g.Number {
+	if r.group == g.Key {
 		return &r.rows, nil
 	}
 	r.release()
@@ -523,7 +523,7 @@ func (r *aggregatePageReader) Load(g *Group) (*aggregate.Buckets, error) {
 			*floats[kind] = d.values
 		}
 	}
-	r.group = g.Number
+	r.group = g.Key
 	return &r.rows, nil
 }
 
@@ -549,7 +549,7 @@ func (r *aggregatePageReader) column(group *Group, kind int) (*decoded, error) {
 		return r.own[kind], r.pages.readColumn(group, kind, r.own[kind])
 	}
 	missed := false
-	e, err := r.cache.take(cacheKey{file: r.pages.file.Name, group: group.Number, column: kind}, func(d *decoded) error {
+	e, err := r.cache.take(cacheKey{file: r.pages.file.Name, group: group.Key, column: kind}, func(d *decoded) error {
 		missed = true
 		return r.pages.readColumn(group, kind, d)
 	})

@@ -162,7 +162,7 @@ func BenchmarkOpen(b *testing.B) {
 	for b.Loop() {
 		f.open(b)
 	}
-	b.ReportMetric(float64(f.open(b).own.size)/float64(f.meta.Series), "index-bytes/series")
+	b.ReportMetric(float64(f.open(b).own.sizeBytes())/float64(f.meta.Series), "index-bytes/series")
 	b.ReportMetric(float64(f.meta.Size-f.meta.Tail)/float64(f.meta.Series), "tail-bytes/series")
 }
 

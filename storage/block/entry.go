@@ -19,6 +19,7 @@ type Entry struct {
 const (
 	entryBytes        = 16
 	refBytes          = 64
+	labelCacheBytes   = 24 // For a series whose label set has not been built.
 	copiedSeriesBytes = 96 // In the arrays of an Index.
 )
 
@@ -70,7 +71,7 @@ func (x *Index) copySeries(from *Index, i int) Entry {
 	x.minT, x.maxT = append(x.minT, ref.MinT), append(x.maxT, ref.MaxT)
 	x.copied = append(x.copied, copiedSeries{e.Labels(), e.Identity()})
 	for _, g := range from.groupsOf(i) {
-		if n := len(x.Groups); n == 0 || x.Groups[n-1].Number < g.Number {
+		if n := len(x.Groups); n == 0 || x.Groups[n-1].Key < g.Key {
 			g.Pages = slices.Clone(g.Pages)
 			x.Groups = append(x.Groups, g)
 		}
@@ -99,10 +100,7 @@ func (f *File) Cursor(ctx context.Context) *Cursor { return &Cursor{ctx: ctx, fi
 // Next advances to the next series. It returns false at the end and after an error.
 func (c *Cursor) Next() bool {
 	if c.root == nil && c.err == nil {
-		var release func()
-		if c.root, release, c.err = c.file.root(c.ctx); c.err == nil {
-			release()
-		}
+		c.root, _, c.err = c.file.root(c.ctx) // Its memory stays reserved until the query ends.
 	}
 	for c.err == nil {
 		if x := c.entry.index; x != nil && int(c.entry.at)+1 < x.series() {

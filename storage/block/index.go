@@ -114,7 +114,7 @@ func newIndex(t *table) *Index {
 		}
 	}
 	for _, shape := range t.shape {
-		x.labelBytes += 8 + 16 + 16 + nameBytes[shape]
+		x.labelBytes += labelCacheBytes + 16 + nameBytes[shape]
 	}
 	for _, v := range t.values {
 		x.labelBytes += int64(len(t.symbols[v]))
@@ -347,7 +347,7 @@ func parseSeriesBlock(f *form, body []byte, b *rootBlock, micros bool) (*Index, 
 		x.firstRow[i] += firstRow
 	}
 	for i := range x.Groups {
-		x.Groups[i].Number += firstGroup
+		x.Groups[i].Key += firstGroup * groupKeyStep
 		x.Groups[i].FirstRow += groupRow
 	}
 	if x.rows() <= firstRow || x.GroupAt(x.rows()-1) != len(x.Groups)-1 {
@@ -473,7 +473,8 @@ func (x *table) parseGroups(c *encoding.Cursor, version byte, end int64) {
 	for i := range x.Groups {
 		g := &x.Groups[i]
 		g.Pages, pages = pages[:kinds:kinds], pages[kinds:]
-		g.Number, g.FirstRow, g.Rows = i, row, int(c.Limited(maxRows))
+		g.FirstRow, g.Rows = row, int(c.Limited(maxRows))
+		g.Key = i*groupKeyStep + g.Rows
 		row += int64(g.Rows)
 		g.micros, g.MinT = x.micros, c.Varint()
 		g.MaxT = g.MinT + int64(c.Uvarint())

@@ -71,6 +71,16 @@ func (c *IndexCache) Drop(files map[string]bool) {
 	}
 }
 
+// fits reports whether a part of that size could be cached.
+func (c *IndexCache) fits(bytes int64) bool {
+	if c == nil {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return bytes <= c.limit
+}
+
 // get returns nil unless the part is cached.
 func (c *IndexCache) get(key indexKey) indexPart {
 	if c == nil {

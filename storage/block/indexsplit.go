@@ -24,6 +24,9 @@ const (
 	postingsBytesPerSeries = 64
 )
 
+// MaxUnsplitSeries is the highest number of series in an index that is not split, with DefaultBlockSeries.
+const MaxUnsplitSeries = unsplitBlocks * DefaultBlockSeries
+
 // splits reports whether the index is to be split. A block has a limited number of series and of page groups.
 func (x *table) splits(blockSeries int) bool {
 	return blockSeries > 0 && max(x.series(), len(x.Groups)) > unsplitBlocks*blockSeries

@@ -29,6 +29,7 @@ type lookup struct {
 
 	current *Index // The block that was read last.
 	tests   []*test
+	matched map[int]spans // By block, for anyMatches.
 }
 
 // lookUp plans a query and calls run.
@@ -38,7 +39,7 @@ func (f *File) lookUp(ctx context.Context, q *series.Query, run func(*lookup) er
 		return err
 	}
 	defer release()
-	l := &lookup{ctx: ctx, file: f, root: t, q: q}
+	l := &lookup{ctx: ctx, file: f, root: t, q: q, matched: map[int]spans{}}
 	if err := l.plan(); err != nil {
 		return err
 	}
@@ -188,21 +189,27 @@ func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) 
 func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err error) {
 	var copies *Index
 	err = f.lookUp(ctx, q, func(l *lookup) error {
+		l.prefetch()
 		return l.each(l.candidates, func(n int, matches []int32) error {
 			x, count := l.current, int64(len(matches))
 			dense := 2*len(matches) >= x.series()
-			bytes := count * (x.labelBytes/int64(x.series()) + entryBytes)
-			if dense {
-				bytes += x.tableBytes
-			} else {
-				bytes += count*copiedSeriesBytes + x.groupBytes(matches)
+			bytes, labelBytes := count*entryBytes, count*(x.labelBytes/int64(x.series()))
+			switch {
+			case !dense:
+				bytes += labelBytes + count*copiedSeriesBytes + x.groupBytes(matches)
+			case q.Unsorted: // Series are joined by identity, and only one file's label set is built for each.
+				bytes += x.tableBytes + int64(x.series())*labelCacheBytes
+			default:
+				bytes += x.tableBytes + labelBytes
 			}
 			if err := queries.Reserve(ctx, bytes); err != nil {
 				return err
 			}
 			if dense && x.labels == nil {
 				x = x.withLabelCache()
-				f.indexes.put(indexKey{f.file.Name, l.root.blocks[n].offset}, x)
+				if l.root.whole == nil {
+					f.indexes.put(indexKey{f.file.Name, l.root.blocks[n].offset}, x)
+				}
 			} else if !dense && copies == nil {
 				copies = &Index{table: table{form: x.form}}
 			}
@@ -234,158 +241,4 @@ func (f *File) Select(ctx context.Context, q *series.Query) ([]Ref, error) {
 		refs[i] = e.Ref()
 	}
 	return refs, nil
-}
-
-// coversFile reports whether the query's range includes all samples of the file.
-func (l *lookup) coversFile() bool {
-	return !slices.ContainsFunc(l.root.blocks, func(b rootBlock) bool { return b.minT < l.q.MinT || b.maxT > l.q.MaxT })
-}
-
-// anyMatches reports whether one of some candidates matches. exact means that all candidates do.
-func (l *lookup) anyMatches(some spans, exact bool) (bool, error) {
-	if exact || len(some) == 0 {
-		return len(some) > 0, nil
-	}
-	err := l.each(some, func(int, []int32) error { return errStop })
-	if errors.Is(err, errStop) {
-		return true, nil
-	}
-	return false, err
-}
-
-func (l *lookup) exact() bool { return len(l.unchecked) == 0 && l.coversFile() }
-
-// everySeries reports whether every series of the file is a candidate.
-func (l *lookup) everySeries() bool {
-	return len(l.candidates) == 1 && l.candidates[0] == span{0, int32(l.root.series)}
-}
-
-// LabelNames returns the sorted label names of the matching series.
-func (f *File) LabelNames(ctx context.Context, q *series.Query) (names []string, err error) {
-	err = f.lookUp(ctx, q, func(l *lookup) error {
-		used := make([]bool, len(l.root.labels))
-		all := l.everySeries() && l.exact()
-		some := all
-		if !all {
-			err := l.each(l.candidates, func(_ int, matches []int32) error {
-				some = true
-				l.current.eachName(matches, func(name string) {
-					if i, ok := sort.Find(len(used), func(i int) int { return strings.Compare(name, l.root.labels[i].name) }); ok {
-						used[i] = true
-					}
-				})
-				if !slices.Contains(used, false) {
-					return errStop
-				}
-				return nil
-			})
-			if err != nil && !errors.Is(err, errStop) {
-				return err
-			}
-		}
-		for i := range used {
-			if all || used[i] {
-				names = append(names, strings.Clone(l.root.labels[i].name))
-			}
-		}
-		if some {
-			names = sortedUnique(append(names, labels.MetricName))
-		}
-		return nil
-	})
-	return names, err
-}
-
-// LabelValues returns the sorted values of a label in the matching series. They hold no part of the index, and their memory is
-// added to the reservation of the context's query.
-func (f *File) LabelValues(ctx context.Context, name string, q *series.Query) (values []string, err error) {
-	err = f.lookUp(ctx, q, func(l *lookup) error {
-		switch label := l.root.label(name); {
-		case name == labels.MetricName:
-			values, err = l.metricNames()
-		case label == nil:
-		case l.root.whole == nil && l.costsMoreThan(label.postingsBytes()):
-			values, err = l.valuesByPostings(label)
-		default:
-			values, err = l.valuesBySeries(name)
-		}
-		return err
-	})
-	return values, err
-}
-
-func (l *rootLabel) postingsBytes() (n int64) {
-	for i := range l.blocks {
-		n += int64(l.blocks[i].raw)
-	}
-	return n
-}
-
-// appendCopies appends copies of some strings to dst.
-func (l *lookup) appendCopies(dst, list []string) ([]string, error) {
-	bytes := 0
-	for _, s := range list {
-		bytes += len(s) + 16
-	}
-	if err := queries.Reserve(l.ctx, int64(bytes)); err != nil {
-		return nil, err
-	}
-	var text strings.Builder
-	text.Grow(bytes - 16*len(list))
-	for _, s := range list {
-		text.WriteString(s)
-		dst = append(dst, text.String()[text.Len()-len(s):])
-	}
-	return dst, nil
-}
-
-func (l *lookup) metricNames() ([]string, error) {
-	var names []string
-	var some spans
-	exact := l.exact()
-	for i := range l.root.metrics {
-		m := &l.root.metrics[i]
-		some = appendIntersection(some[:0], spans{m.series}, l.candidates)
-		if found, err := l.anyMatches(some, exact); err != nil {
-			return nil, err
-		} else if found {
-			names = append(names, m.name)
-		}
-	}
-	return l.appendCopies(nil, names)
-}
-
-func (l *lookup) valuesByPostings(label *rootLabel) (values []string, err error) {
-	var some spans
-	var inBlock []string
-	exact := l.exact()
-	for _, b := range label.blocks {
-		p, err := l.file.postings(l.ctx, l.root, b.location)
-		if err != nil {
-			return nil, err
-		}
-		inBlock = inBlock[:0]
-		for i, v := range p.values {
-			some = appendIntersection(some[:0], p.seriesOf(i), l.candidates)
-			if found, err := l.anyMatches(some, exact); err != nil {
-				return nil, err
-			} else if found {
-				inBlock = append(inBlock, v)
-			}
-		}
-		if values, err = l.appendCopies(values, inBlock); err != nil {
-			return nil, err
-		}
-	}
-	return values, nil
-}
-
-func (l *lookup) valuesBySeries(name string) (values []string, err error) {
-	var inBlock []string
-	err = l.each(l.candidates, func(_ int, matches []int32) (err error) {
-		inBlock = l.current.appendLabelValues(inBlock[:0], name, matches)
-		values, err = l.appendCopies(values, inBlock)
-		return err
-	})
-	return slices.Compact(series.SortRuns(values, strings.Compare)), err
 }

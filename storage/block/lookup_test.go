@@ -120,6 +120,14 @@ func scanFor(all []one, q *series.Query, label string) (want lookupResult) {
 	return want
 }
 
+func labelValues(ctx context.Context, r *Reader, name string, q *series.Query) (all []string, err error) {
+	err = r.EachLabelValue(ctx, name, q, func(values []string) error {
+		all = append(all, values...)
+		return nil
+	})
+	return sortedUnique(all), err
+}
+
 func lookUpAll(ctx context.Context, r *Reader, q *series.Query, label string) (got lookupResult, err error) {
 	scan := r.Scan(minTime, maxTime)
 	defer scan.Close()
@@ -138,7 +146,7 @@ func lookUpAll(ctx context.Context, r *Reader, q *series.Query, label string) (g
 		return true
 	})
 	names, namesErr := r.LabelNames(ctx, q)
-	values, valuesErr := r.LabelValues(ctx, label, q)
+	values, valuesErr := labelValues(ctx, r, label, q)
 	got.names, got.values = append(got.names, names...), append(got.values, values...)
 	return got, errors.Join(append(errs, findErr, matchErr, namesErr, valuesErr)...)
 }
@@ -154,6 +162,9 @@ func TestLookupsAgreeWithScan(t *testing.T) {
 		o := Options{BlockSeries: []int{0, 1, 2, 5, 16}[rnd.IntN(5)], PageRows: 1 + rnd.IntN(60), RowGroupRows: 500, Iceberg: rnd.IntN(3) == 0}
 		f := write(t, o, all)
 		checkAll(t, f, all)
+		if err := f.open(t).Verify(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		r := f.cached(bytes.NewReader(f.bytes), []int64{0, 20 << 10, 10 << 20}[rnd.IntN(3)])
 		for range 60 {
 			q, label := randomQuery(rnd), lookupName(rnd)
@@ -178,12 +189,36 @@ func TestCorruptSplitIndex(t *testing.T) {
 		b := bytes.Clone(f.bytes)
 		b[i] ^= 1 << (i % 8)
 		r := f.cached(bytes.NewReader(b), 1<<20)
-		if got, err := lookUpAll(t.Context(), r, q, "app"); !errors.Is(err, series.ErrCorrupt) && (err != nil || !reflect.DeepEqual(got, want)) {
+		ctx, _ := budgeted(t, 100<<10) // Corruption must not look like a lack of memory.
+		if got, err := lookUpAll(ctx, r, q, "app"); !errors.Is(err, series.ErrCorrupt) && (err != nil || !reflect.DeepEqual(got, want)) {
 			t.Fatalf("byte %d: got %q, %v", i, got, err)
 		}
-		if err := errors.Join(r.Verify(t.Context()), r.EachRef(t.Context(), func(Ref) error { return nil })); !errors.Is(err, series.ErrCorrupt) {
+		if err := r.Verify(t.Context()); !errors.Is(err, series.ErrCorrupt) {
 			t.Fatalf("byte %d: verification returned %v", i, err)
 		}
+	}
+}
+
+func TestVerifyComparesPostingsWithSeries(t *testing.T) {
+	f := write(t, Options{BlockSeries: 16}, podSeries(10))
+	r, root := f.cached(bytes.NewReader(f.bytes), 1<<20), f.open(t).own
+	p := orPanic(r.postings(t.Context(), root, root.label("pod").blocks[0].location))
+	p.series[0], p.series[1+p.ends[0]] = p.series[1+p.ends[0]], p.series[0]
+	if err := r.Verify(t.Context()); !errors.Is(err, series.ErrCorrupt) {
+		t.Errorf("got %v, want a corruption error", err)
+	}
+}
+
+// With a range that cuts the file, values are checked on their series. Without a cache, that must still read each block only once.
+func TestLabelValuesReadEachBlockOnce(t *testing.T) {
+	all := podSeries(300)
+	for i := range all {
+		all[i].s = &series.Samples{Times: []int64{int64(i % 2 * 100)}, Values: []float64{1}}
+	}
+	f := write(t, Options{BlockSeries: 64}, all)
+	counted := &byteCounter{ReaderAt: bytes.NewReader(f.bytes)}
+	if values := orPanic(labelValues(t.Context(), f.cached(counted, 0), "pod", query(nil, 40, 60))); len(values) > 0 || counted.bytes.Load() > f.meta.Size {
+		t.Errorf("got %d values after reading %d bytes of a file of %d", len(values), counted.bytes.Load(), f.meta.Size)
 	}
 }
 

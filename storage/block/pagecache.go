@@ -124,7 +124,7 @@ func (c *Cache) Stats() CacheStats {
 func (c *Cache) missing(file string, groups []*Group) []*Group {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.DeleteFunc(groups, func(g *Group) bool { return c.entries[cacheKey{file: file, group: g.Number}] != nil })
+	return slices.DeleteFunc(groups, func(g *Group) bool { return c.entries[cacheKey{file: file, group: g.Key}] != nil })
 }
 
 // take returns the entry of key, calling load if nobody has. The caller must
@@ -255,7 +255,7 @@ type held struct {
 
 // decoded is one page group as arrays, one element a row.
 type decoded struct {
-	group int // Group.Number; -1 is none.
+	group int // Group.Key; -1 is none.
 	times []int64
 	// packed are the times instead of the array, in pages of samples that are cached.
 	packed pageTimes
@@ -408,11 +408,11 @@ func (a *ahead) take(g int) (h held, ok bool, err error) {
 	if a == nil {
 		return held{}, false, nil
 	}
-	for a.next < len(a.plan) && a.plan[a.next].Number < g {
+	for a.next < len(a.plan) && a.plan[a.next].Key < g {
 		a.next++
 		a.drop((<-a.ready).held)
 	}
-	if a.next == len(a.plan) || a.plan[a.next].Number > g {
+	if a.next == len(a.plan) || a.plan[a.next].Key > g {
 		return held{}, false, nil
 	}
 	a.next++

@@ -137,13 +137,18 @@ const maxRows = 1 << 20
 
 // Group is one stretch of rows, the same in all columns that reads need.
 type Group struct {
-	Number     int  // In the file.
+	// Key identifies the decoded group, and rises with its position in the file. It includes the number of rows, so that even a
+	// corrupt index cannot get a cached page of another length.
+	Key        int
 	micros     bool // The pages store timestamps in microseconds.
 	FirstRow   int64
 	Rows       int
 	MinT, MaxT int64
 	Pages      []encoding.Page // By column; see form.
 }
+
+// groupKeyStep is the difference between the keys of consecutive groups with the same number of rows.
+const groupKeyStep = 2 * maxRows
 
 // Kinds reports whether a group of samples has any histogram, any start timestamp.
 func (g *Group) Kinds() (histograms, starts bool) {
@@ -200,7 +205,7 @@ type samplePages struct{ pageReader }
 func (p *samplePages) fetch(g *Group, partial bool, spare *decoded) (held, error) {
 	if c := p.file.Cache; c != nil {
 		missed := false
-		e, err := c.take(cacheKey{file: p.file.Name, group: g.Number, partial: partial}, func(d *decoded) error {
+		e, err := c.take(cacheKey{file: p.file.Name, group: g.Key, partial: partial}, func(d *decoded) error {
 			missed = true
 			if partial && g.onlyFloats() {
 				return p.read(g, d, p.decompress)
@@ -235,7 +240,7 @@ func (p *samplePages) read(group *Group, d *decoded, fill func(*Group, *decoded)
 	if err := fill(group, d); err != nil {
 		return err
 	}
-	d.group = group.Number
+	d.group = group.Key
 	p.reads.Decoded(group.Rows)
 	return nil
 }
@@ -677,11 +682,11 @@ func (r *sampleReader) Append(dst *series.Samples, group *Group, from, to int, f
 
 // group returns page group g, which may be still encoded if partial is set. It is valid until the next call.
 func (r *sampleReader) group(g *Group, partial bool) (*decoded, error) {
-	if r.current.page != nil && r.current.page.group == g.Number {
+	if r.current.page != nil && r.current.page.group == g.Key {
 		return r.current.page, nil
 	}
 	r.release()
-	h, ok, err := r.ahead.take(g.Number)
+	h, ok, err := r.ahead.take(g.Key)
 	if !ok {
 		spare := r.spare
 		r.spare = nil

@@ -76,6 +76,14 @@ func (f *File) keepRoot() (err error) {
 	return err
 }
 
+// HasSplitIndex reports whether the tail at an offset starts with the root of a split index. It verifies nothing.
+func HasSplitIndex(r io.ReaderAt, name string, tail int64) (bool, error) {
+	header := make([]byte, blobHeaderBytes)
+	err := encoding.ReadAt(r, name, header, tail)
+	version, _, _ := blobHeader(header)
+	return version >= splitIndexVersion, err
+}
+
 // Name is what Open was given.
 func (f *File) Name() string { return f.file.Name }
 
@@ -110,24 +118,6 @@ func (f *File) Summary(ctx context.Context) (Summary, error) {
 	return s, nil
 }
 
-// Verify reads and checks the footer and the postings. Together with reading every series, that covers the whole index.
-func (f *File) Verify(ctx context.Context) error {
-	t, release, err := f.root(ctx)
-	if err != nil {
-		return err
-	}
-	defer release()
-	for _, l := range t.labels {
-		for _, b := range l.blocks {
-			if _, err := f.postings(ctx, t, b.location); err != nil {
-				return err
-			}
-		}
-	}
-	_, err = f.Layout(ctx)
-	return err
-}
-
 // Layout returns the file's layout, which it reads from the footer.
 func (f *File) Layout(ctx context.Context) (*Layout, error) {
 	if f.layout != nil && f.layout.Load() != nil {
@@ -142,6 +132,11 @@ func (f *File) Layout(ctx context.Context) (*Layout, error) {
 		return nil, fmt.Errorf("read layout: %w", err)
 	}
 	defer release()
+	releaseTail, err := reserve(ctx, 2*f.tail.size)
+	if err != nil {
+		return nil, fmt.Errorf("read layout: %w", err)
+	}
+	defer releaseTail()
 	return loadPart(ctx, f.indexes, key, func() (*Layout, error) {
 		footer, err := f.readFooter()
 		if err != nil {
@@ -233,7 +228,7 @@ func (r *Ref) groups(minT, maxT int64) iter.Seq[*Group] {
 		}
 		x := r.index()
 		for g := x.GroupAt(r.FirstRow); g < len(x.Groups) && x.Groups[g].FirstRow < r.FirstRow+r.Rows; g++ {
-			if group := &x.Groups[g]; group.MinT <= maxT && group.MaxT >= minT && !yield(group) {
+			if group := &x.Groups[g]; group.FirstRow+int64(group.Rows) > r.FirstRow && group.MinT <= maxT && group.MaxT >= minT && !yield(group) {
 				return
 			}
 		}
@@ -288,7 +283,7 @@ func (s *Scan) Prefetch(refs iter.Seq[Ref]) {
 		count++
 		for group := range ref.groups(s.minT, s.maxT) {
 			needed += min(ref.FirstRow+ref.Rows, group.FirstRow+int64(group.Rows)) - max(ref.FirstRow, group.FirstRow)
-			if n := len(plan); n == 0 || plan[n-1].Number < group.Number {
+			if n := len(plan); n == 0 || plan[n-1].Key < group.Key {
 				plan, planned = append(plan, group), planned+int64(group.Rows)
 			}
 		}

@@ -347,7 +347,7 @@ func checkLabels(t *testing.T, r *Reader, want []one, matchers []*labels.Matcher
 	if d := cmp.Diff(sortedKeys(names), orPanic(r.LabelNames(t.Context(), query(matchers, minT, maxT)))); d != "" {
 		t.Fatalf("%s: wrong names (-want +got):\n%s", about, d)
 	}
-	if d := cmp.Diff(sortedKeys(values), orPanic(r.LabelValues(t.Context(), "id", query(matchers, minT, maxT)))); d != "" {
+	if d := cmp.Diff(sortedKeys(values), orPanic(labelValues(t.Context(), r, "id", query(matchers, minT, maxT)))); d != "" {
 		t.Fatalf("%s: wrong values (-want +got):\n%s", about, d)
 	}
 }

@@ -138,9 +138,11 @@ const (
 // wholeRoot presents an index that is not split as a single block.
 func wholeRoot(x *Index) *root {
 	t := rootOf(&x.table)
-	t.whole = x.withLabelCache()
-	t.blocks = []rootBlock{{series: span{0, int32(t.series)}, minT: minTime, maxT: maxTime}}
-	t.size = t.whole.sizeBytes() + int64(len(t.metrics)+len(t.labels))*rootEntryBytes
+	t.whole = x
+	if t.series > 0 {
+		t.blocks = []rootBlock{{series: span{0, int32(t.series)}, minT: slices.Min(x.minT), maxT: slices.Max(x.maxT)}}
+	}
+	t.size = int64(1+len(t.metrics)+len(t.labels)) * rootEntryBytes
 	return t
 }
 
@@ -156,29 +158,40 @@ func (f *File) root(ctx context.Context) (t *root, release func(), err error) {
 	if t, ok := f.indexes.get(key).(*root); ok {
 		return t, func() {}, nil
 	}
-	first, err := f.readStartOfTail(min(f.tail.size, firstRead))
+	return f.loadRoot(ctx, key)
+}
+
+func (f *File) loadRoot(ctx context.Context, key indexKey) (t *root, release func(), err error) {
+	b, err := f.readStartOfTail(min(f.tail.size, firstRead))
 	if err != nil {
 		return nil, nil, err
 	}
-	// The header has not been verified yet, so it only serves as an estimate.
-	_, raw, stored := blobHeader(first)
-	stored = min(stored, uint64(f.tail.size))
-	release, err = reserve(ctx, int64(stored+min(raw, stored*usualGrowth)*expansion))
+	_, _, stored := blobHeader(b)
+	releaseStored, err := reserve(ctx, int64(min(stored, uint64(f.tail.size))))
 	if err != nil {
 		return nil, nil, err
 	}
-	t, err = loadPart(ctx, f.indexes, key, func() (*root, error) { return f.readRoot(first) })
-	if err != nil {
+	defer releaseStored()
+	if b, err = f.verifiedIndex(b); err != nil {
+		return nil, nil, err
+	}
+	_, raw, _ := blobHeader(b)
+	if release, err = reserve(ctx, int64(min(raw, maxBytes))*expansion); err != nil {
+		return nil, nil, err
+	}
+	if t, err = loadPart(ctx, f.indexes, key, func() (*root, error) { return f.parseIndex(b) }); err != nil {
 		release()
 		return nil, nil, err
 	}
 	return t, release, nil
 }
 
-// usualGrowth is the highest compression ratio that an unverified header is believed to have.
-const usualGrowth = 100
-
-func (t *root) sizeBytes() int64 { return t.size }
+func (t *root) sizeBytes() int64 {
+	if t.whole != nil {
+		return t.size + t.whole.sizeBytes()
+	}
+	return t.size
+}
 
 // blobHeader returns zeros if b is too short.
 func blobHeader(b []byte) (version byte, raw, stored uint64) {
@@ -197,12 +210,8 @@ func (f *File) readStartOfTail(n int64) ([]byte, error) {
 	return b, encoding.ReadAt(f.file.File, f.file.Name, b, f.tail.offset)
 }
 
-// readRoot reads the root, given the first bytes of the tail.
-func (f *File) readRoot(first []byte) (*root, error) {
-	b, err := f.verifiedIndex(first)
-	if err != nil {
-		return nil, err
-	}
+// parseIndex parses the result of verifiedIndex.
+func (f *File) parseIndex(b []byte) (*root, error) {
 	z, err := encoding.TakeInflater()
 	if err != nil {
 		return nil, err
@@ -211,6 +220,9 @@ func (f *File) readRoot(first []byte) (*root, error) {
 	t, err := parse(f.file.Form, b, f.tail.offset, z)
 	if err != nil {
 		return nil, f.corrupt(f.tail.offset, err)
+	}
+	if x := t.whole; x != nil && f.indexes.fits(x.tableBytes+x.labelBytes) {
+		t.whole = x.withLabelCache()
 	}
 	return t, nil
 }

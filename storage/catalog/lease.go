@@ -85,6 +85,21 @@ func (c *Catalog) Release(ctx context.Context, l Lease) error {
 	return nil
 }
 
+// Revoke makes an expired lease impossible to renew. The error wraps ErrHeld if it has not expired.
+func (c *Catalog) Revoke(ctx context.Context, name string) error {
+	err := c.db.Change(ctx, func(t *transaction) error {
+		n, err := affectedRows(t.Exec(ctx, `UPDATE leases SET fence = fence + 2 WHERE name = ? AND expires_at <= `+t.Now(), name)) // Renew accepts two fences.
+		if err == nil && n == 0 {
+			return ErrHeld
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("revoke lease %s: %w", name, err)
+	}
+	return nil
+}
+
 type leaseKey struct{}
 
 // UnderLease returns a context for the work of a lease's holder: each transaction that

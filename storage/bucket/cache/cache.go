@@ -187,6 +187,32 @@ func (o *object) ReadCounted(p []byte, off int64) (n int, fetched int64, err err
 	return n, fetched, end
 }
 
+// Prefetch starts to fetch the missing chunks of a range, unless too many prefetches are running. It returns the number of bytes
+// that it has requested.
+func (o *object) Prefetch(off, n int64) (requested int64) {
+	c := o.copies
+	if n <= 0 || off < 0 || off+n > o.size || c.disk.failing.Load() {
+		return 0
+	}
+	select {
+	case c.ahead.prefetches <- struct{}{}:
+	default:
+		return 0
+	}
+	e := c.disk.entry(o.name, o.size)
+	for i, last := int(off/chunkBytes), int((off+n-1)/chunkBytes); i <= last; i++ {
+		if _, f, mine := e.plan(i, last, false); mine {
+			c.ahead.running.Go(func() {
+				defer func() { <-c.ahead.prefetches }()
+				c.fetch(context.Background(), o.name, e, f)
+			})
+			return int64(len(f.data))
+		}
+	}
+	<-c.ahead.prefetches
+	return 0
+}
+
 // Refresh makes the next ReadAt of these bytes fetch them from the store: a reader found
 // that they are damaged, and the copy may be at fault.
 func (o *object) Refresh(off, n int64) {
@@ -425,6 +451,8 @@ func (o *directObject) ReadAt(p []byte, off int64) (n int, err error) {
 const (
 	// mostAhead is how many requests for chunks that nobody asked for yet run at once.
 	mostAhead = 8
+	// maxPrefetches is how many requests for announced reads run at once.
+	maxPrefetches = 64
 	// A reader for whom so many chunks were fetched at once is taken to go on further. Less would
 	// fetch for questions about a single series what they never read.
 	steady = 4
@@ -432,11 +460,14 @@ const (
 
 // readAhead bounds what is fetched before somebody asks for it.
 type readAhead struct {
-	slots   chan struct{}
-	running sync.WaitGroup
+	slots      chan struct{}
+	prefetches chan struct{} // For object.Prefetch.
+	running    sync.WaitGroup
 }
 
-func newReadAhead() *readAhead { return &readAhead{slots: make(chan struct{}, mostAhead)} }
+func newReadAhead() *readAhead {
+	return &readAhead{slots: make(chan struct{}, mostAhead), prefetches: make(chan struct{}, maxPrefetches)}
+}
 
 // goesOn returns how many chunks were fetched at once before one of first to last, where
 // a reader who goes on arrives; 0: none.

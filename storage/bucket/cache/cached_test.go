@@ -358,3 +358,36 @@ func TestReadAhead(t *testing.T) {
 		t.Errorf("%d requests for 7 chunks", n)
 	}
 }
+
+// Prefetched ranges are requested at the same time, and reads of them request nothing more.
+func TestPrefetch(t *testing.T) { synctest.Test(t, testPrefetch) }
+
+func testPrefetch(t *testing.T) {
+	const size = 20 * chunkBytes
+	m := newMemory(newRand(t), map[string]int{"a": size})
+	m.wait = make(chan struct{})
+	o, err := open(t, m, t.TempDir(), 1<<30).OpenSized(t.Context(), "a", size)
+	if err != nil {
+		t.Fatal(err)
+	}
+	offsets := []int64{100, 200, 7*chunkBytes - 50, 15 * chunkBytes}
+	var requested int64
+	for _, off := range offsets {
+		requested += o.(*object).Prefetch(off, 100)
+	}
+	synctest.Wait()
+	if m.gets.Load() != 3 || requested != 4*chunkBytes {
+		t.Errorf("%d requests are waiting for %d bytes, want 3 for 4 chunks", m.gets.Load(), requested)
+	}
+	close(m.wait)
+	synctest.Wait()
+	for _, off := range offsets {
+		p := make([]byte, 100)
+		if _, err := o.ReadAt(p, off); err != nil || !bytes.Equal(p, m.objects["a"][off:][:100]) || o.(*object).Prefetch(off, 100) != 0 {
+			t.Errorf("offset %d: error %v, or wrong bytes, or fetched again", off, err)
+		}
+	}
+	if n := m.gets.Load(); n != 3 {
+		t.Errorf("%d requests, want 3", n)
+	}
+}

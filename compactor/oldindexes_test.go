@@ -1,0 +1,64 @@
+package compactor
+
+import (
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage/block"
+	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
+	"herringbone/storage/series"
+)
+
+func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
+	r := compacttest.New(t, fsys.OS, compacttest.Scratch(t))
+	r.Options = block.Options{}
+	rng := rand.New(rand.NewPCG(1, 2))
+	var all []compacttest.Series
+	for range 5000 {
+		all = append(all, compacttest.Series{
+			Labels:  labels.FromStrings("__name__", "m", "id", fmt.Sprint(rng.Uint64())),
+			Samples: &series.Samples{Times: []int64{compacttest.Day * series.DayMillis}, Values: []float64{1}},
+		})
+	}
+	old := r.Add(plan.Unit{Day: compacttest.Day, Days: 1}, plan.LevelDay, all)
+	want := r.Visible()
+	settle := func() *catalog.File {
+		t.Helper()
+		o := DefaultOptions()
+		o.Catalog, o.Bucket, o.Node, o.Log = r.Catalog, r.Bucket, "n", slog.New(slog.DiscardHandler)
+		o.Now = func() time.Time { return time.UnixMilli((compacttest.Day + 40) * series.DayMillis) }
+		c, err := New(o)
+		if err == nil {
+			err = c.Settle(t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return r.Live(catalog.Samples)[0]
+	}
+	if settle().ID != old.ID {
+		t.Fatal("the file was rewritten in format version 1")
+	}
+	if err := r.Catalog.RaiseFormat(t.Context(), series.SplitIndexFormat); err != nil {
+		t.Fatal(err)
+	}
+	converted := settle()
+	if hasOldIndex(t.Context(), r.Bucket, converted) || converted.Seq != old.Seq {
+		t.Fatalf("the file was not converted in its place: %+v", converted)
+	}
+	if diff := cmp.Diff(want, r.Visible()); diff != "" {
+		t.Error(diff)
+	}
+	if settle().ID != converted.ID {
+		t.Error("the file was converted again after a restart")
+	}
+}
