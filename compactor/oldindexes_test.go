@@ -52,7 +52,7 @@ func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	converted := settle()
-	if hasOldIndex(t.Context(), r.Bucket, converted) || converted.Seq != old.Seq {
+	if stillOld, err := hasOldIndex(t.Context(), r.Bucket, converted); err != nil || stillOld || converted.Seq != old.Seq {
 		t.Fatalf("the file was not converted in its place: %+v", converted)
 	}
 	if diff := cmp.Diff(want, r.Visible()); diff != "" {

@@ -132,7 +132,7 @@ func (c *Compactor) planned(ctx context.Context, r round) ([]plan.Job, *catalog.
 		jobs = c.plan(plan.State{
 			Files: s.All(), Mask: s.Mask, Quarantined: set, NoOps: c.noOps.set(), Now: now().UnixMilli(),
 			Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanAll: r.cleanAll, CleanNow: c.opts.CleanNow,
-			Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, OldIndexes: c.oldIndexes.find(ctx, c.opts.Bucket, s, c.opts.Catalog.Format()),
+			Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, OldIndexes: c.filesToSplit(ctx, s),
 		})
 		return nil
 	})

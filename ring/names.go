@@ -305,9 +305,10 @@ type About struct {
 	URL     string   `json:"url,omitempty"` // Where its page is.
 	// FileFormat is the highest version of the data file format that it reads. Releases up to 0.3.0 omit it.
 	FileFormat int `json:"file_format,omitempty"`
-	// StoreFormat is the highest format version of the store that it supports and that its configuration allows. Releases up to
-	// 0.4.0 omit it.
+	// StoreFormat is the highest format version of the store that it supports. Releases up to 0.4.0 omit it.
 	StoreFormat series.StoreFormat `json:"store_format,omitempty"`
+	// AllowedFormat is the highest that its configuration allows, which is at most StoreFormat.
+	AllowedFormat series.StoreFormat `json:"allowed_format,omitempty"`
 	// QueryParts is set if the node accepts parts of split queries.
 	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
 	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
@@ -355,10 +356,10 @@ func (m *Member) tellAbout(ctx context.Context, a About) error {
 	return m.tell(ctx)
 }
 
-// statuses returns all nodes that share the catalog, by name, this one among them, without what only a
+// statuses returns the nodes that have used the catalog within some time, by name, this one among them, without what only a
 // cluster knows.
-func (m *Member) statuses(ctx context.Context) ([]Status, error) {
-	list, err := m.catalog.Descriptions(ctx, namePrefix, listedFor)
+func (m *Member) statuses(ctx context.Context, within time.Duration) ([]Status, error) {
+	list, err := m.catalog.Descriptions(ctx, namePrefix, within)
 	if err != nil {
 		return nil, err
 	}

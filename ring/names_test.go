@@ -123,7 +123,7 @@ func TestStatus(t *testing.T) {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	list, err := a.statuses(t.Context())
+	list, err := a.statuses(t.Context(), listedFor)
 	if err != nil || len(list) != 2 {
 		t.Fatalf("%+v, %v", list, err)
 	}

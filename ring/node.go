@@ -127,7 +127,7 @@ func (r *Ring) Statuses(ctx context.Context) ([]Status, error) {
 	if r.Member.catalog == nil {
 		return []Status{}, nil
 	}
-	list, err := r.statuses(ctx)
+	list, err := r.statuses(ctx, listedFor)
 	if err != nil || !r.inCluster {
 		return list, err
 	}

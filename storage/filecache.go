@@ -311,9 +311,9 @@ func (f *FileCache) Exemplars(ctx context.Context, file *catalog.File) (*block.E
 }
 
 const (
-	// lookupTailBytes is the size of a file's tail that counts as one lookup. An index that is not split is parsed as a whole,
-	// which takes far more memory, so only one large index per core is searched at a time.
-	lookupTailBytes = 128 << 10
+	// largeTailBytes is the size of a tail from which only two files are searched at a time. An index that is not split is parsed
+	// as a whole, and reserves far more memory than its size.
+	largeTailBytes = 1 << 20
 	// lookupsPerCore is how many files in an object store one read searches at a time. Such lookups mostly wait.
 	lookupsPerCore = 8
 )
@@ -324,9 +324,9 @@ func (f *FileCache) eachFile(ctx context.Context, files []*catalog.File, fn func
 	if _, remote := f.bucket.(bucket.Sized); remote {
 		workers = lookupsPerCore * workers
 	}
-	slots := semaphore.NewWeighted(int64(lookupsPerCore * work.Cores()))
+	slots := semaphore.NewWeighted(2 * largeTailBytes)
 	return work.EachWith(workers, len(files), func(i int) error {
-		n := min(1+files[i].Tail/lookupTailBytes, lookupsPerCore)
+		n := min(files[i].Tail, largeTailBytes)
 		if err := slots.Acquire(ctx, n); err != nil {
 			return err
 		}

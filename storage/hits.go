@@ -154,11 +154,6 @@ func joinHits(lists [][]hit, unsorted bool) []hit {
 	if unsorted && (n > sortUpTo || slices.ContainsFunc(lists, func(l []hit) bool { return len(l) == n })) {
 		return groupHits(lists)
 	}
-	if n > sortUpTo && len(lists) > hitsPerSeries {
-		if sorted, ok := sortGroups(groupHits(lists)); ok {
-			return sorted
-		}
-	}
 	for _, list := range lists {
 		// series.Compare differs where labels sort before the metric name.
 		if !slices.IsSortedFunc(list, compareHits) {
@@ -168,29 +163,32 @@ func joinHits(lists [][]hit, unsorted bool) []hit {
 	return mergeHits(lists)
 }
 
-// hitsPerSeries is the average number of hits from which sorting the series is cheaper than merging their hits.
-const hitsPerSeries = 4
-
-// sortGroups sorts the result of groupHits by labels. It returns false if merging would be cheaper.
-func sortGroups(hits []hit) ([]hit, bool) {
+// sortGroups sorts the result of groupHits by labels. It builds only one label set per series.
+func sortGroups(hits []hit) []hit {
 	type group struct {
 		labels promlabels.Labels
 		hits   []hit
 	}
 	var groups []group
 	for rest := hits; len(rest) > 0; {
-		if len(groups)*hitsPerSeries >= len(hits) {
-			return nil, false
-		}
 		same := sameSeries(rest)
 		groups, rest = append(groups, group{same[0].labels(), same}), rest[len(same):]
 	}
-	slices.SortFunc(groups, func(a, b group) int { return promlabels.Compare(a.labels, b.labels) })
 	sorted := make([]hit, 0, len(hits))
-	for _, g := range groups {
+	for _, g := range series.SortRuns(groups, func(a, b group) int { return promlabels.Compare(a.labels, b.labels) }) {
 		sorted = append(sorted, g.hits...)
 	}
-	return sorted, true
+	return sorted
+}
+
+// labelBytes estimates the memory of one label set for each series in the result of groupHits.
+func labelBytes(hits []hit) (n int64) {
+	for ; len(hits) > 0; hits = hits[len(sameSeries(hits)):] {
+		if hits[0].memory == nil {
+			n += hits[0].entry.LabelBytes()
+		}
+	}
+	return n
 }
 
 // mergeHits puts lists in label order into one, equal series side by side in the

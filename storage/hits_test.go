@@ -158,10 +158,7 @@ func TestManyHitsAreSorted(t *testing.T) {
 		lists = append(lists, hitsInFile(t, order, all))
 	}
 	merged := mergeHits(lists)
-	if _, ok := sortGroups(groupHits(lists)); !ok || len(merged) <= sortUpTo {
-		t.Fatalf("%d hits were not sorted as groups", len(merged))
-	}
-	if !slices.Equal(described(joinHits(lists, false)), described(merged)) {
+	if !slices.Equal(described(sortGroups(groupHits(lists))), described(merged)) {
 		t.Error("sorting and merging give different orders")
 	}
 }

@@ -60,8 +60,7 @@ func (s *Store) findSeries(ctx context.Context, t series.Tenant, q series.Query,
 	if err != nil {
 		return err
 	}
-	set.merge(lists, inMemory)
-	return nil
+	return set.merge(ctx, lists, inMemory)
 }
 
 // samplesDroppedFiles returns the files of aggregates that are all that is left of some
@@ -199,7 +198,7 @@ func hides(mask catalog.Mask, r block.Ref, q *series.Query) bool {
 }
 
 // merge makes the set's hits of those in files and those in memory.
-func (s *seriesSet) merge(inFiles, inMemory [][]hit) {
+func (s *seriesSet) merge(ctx context.Context, inFiles, inMemory [][]hit) error {
 	n := 0
 	for _, list := range inMemory {
 		n += len(list)
@@ -211,11 +210,23 @@ func (s *seriesSet) merge(inFiles, inMemory [][]hit) {
 		}
 	}
 	s.trace.InMemory(n)
-	if s.query.Unsorted && s.query.AnyOrder {
-		s.hits = groupHits(inFiles)
-		return
+	total := 0
+	for _, list := range inFiles {
+		total += len(list)
 	}
-	s.hits = joinHits(inFiles, s.query.Unsorted)
+	if total <= sortUpTo && (!s.query.Unsorted || !s.query.AnyOrder) {
+		s.hits = joinHits(inFiles, s.query.Unsorted)
+		return nil
+	}
+	s.hits = groupHits(inFiles)
+	if s.query.Unsorted {
+		return nil
+	}
+	if err := queries.Reserve(ctx, labelBytes(s.hits)); err != nil {
+		return err
+	}
+	s.hits = sortGroups(s.hits)
+	return nil
 }
 
 func (s *seriesSet) Next() bool {

@@ -39,8 +39,7 @@ func (s *Store) selectUnflushed(ctx context.Context, t series.Tenant, q series.Q
 		return nil, fmt.Errorf("select unflushed series: %w", err)
 	}
 	set := &seriesSet{files: s.files, query: q}
-	set.merge(nil, hits)
-	return set, nil
+	return set, set.merge(ctx, nil, hits)
 }
 
 // unflushedView returns what is in memory and not in files, for a caller who takes the snapshot
@@ -109,7 +108,6 @@ func (s *Store) UnflushedSince(ctx context.Context, t series.Tenant, since Memor
 		return c, fmt.Errorf("select unflushed series: %w", err)
 	}
 	set := &seriesSet{files: s.files, query: q}
-	set.merge(nil, hits)
 	c.Set = set
-	return c, nil
+	return c, set.merge(ctx, nil, hits)
 }

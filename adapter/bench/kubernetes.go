@@ -25,6 +25,7 @@ type kubernetesOptions struct {
 	History    bool // Otherwise, the steady-state mode.
 	MemoryMiB  int  // For each server. 0 leaves their defaults.
 	Rounds     int
+	Settle     time.Duration // From the restart to the first query.
 	Root, JSON string
 	Timeout    time.Duration
 }
@@ -33,6 +34,7 @@ func kubernetesHistoryCommand(app *kingpin.Application) (*kingpin.CmdClause, fun
 	c := kubernetesClause(app).Command("history", "Load days of a Kubernetes cluster with churn, compact, restart, and compare the CPU time of queries.").Default()
 	o := &kubernetesOptions{History: true, MemoryMiB: 4096, Cluster: workload.Cluster{Pods: 3000, Duration: 10 * workload.Day, Interval: time.Hour}}
 	c.Flag("rounds", "Number of timed loads per query. Each load is for a different pod or namespace.").Default("9").IntVar(&o.Rounds)
+	c.Flag("settle", "Minimum time between the restart and the queries. It should include the usage count that starts after a minute.").Default("70s").DurationVar(&o.Settle)
 	return c, o.flags(c)
 }
 
@@ -251,6 +253,9 @@ func (r *kubernetesRun) addHistory(ctx context.Context, queries *clusterQueries)
 			return err
 		}
 	}
+	if err := r.awaitIdle(ctx); err != nil {
+		return err
+	}
 	for _, w := range queries.workloads() {
 		cpu := make([]time.Duration, len(r.servers))
 		for round := range r.Rounds + 1 {
@@ -271,6 +276,32 @@ func (r *kubernetesRun) addHistory(ctx context.Context, queries *clusterQueries)
 		}
 	}
 	return r.addRow("Peak memory during the queries (MB)", 0, peakMegabytes)
+}
+
+// awaitIdle waits for r.Settle, and then until the servers use less than a tenth of a core, so that their background work does not
+// count as the cost of queries.
+func (r *kubernetesRun) awaitIdle(ctx context.Context) error {
+	var before time.Duration
+	for wait := r.Settle; r.Settle > 0; wait = time.Second {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(wait):
+		}
+		var total time.Duration
+		for _, s := range r.servers {
+			cpu, err := workload.CPUTime(s.PID())
+			if err != nil {
+				return err
+			}
+			total += cpu
+		}
+		if before > 0 && total-before < wait/10 {
+			break
+		}
+		before = total
+	}
+	return nil
 }
 
 // load sends the queries to each server in turn, checks the results, and returns the cost for each server.

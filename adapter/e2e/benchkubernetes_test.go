@@ -11,7 +11,7 @@ import (
 func TestBenchKubernetes(t *testing.T) {
 	t.Parallel()
 	// The month has ended, so compaction must merge its days.
-	history := []string{"--pods=20", "--duration=48h", "--rounds=1", "--end=2025-01-08T12:00:00Z"}
+	history := []string{"--pods=20", "--duration=48h", "--rounds=1", "--settle=0s", "--end=2025-01-08T12:00:00Z"}
 	steady := []string{"steady", "--pods=20", "--duration=5m"}
 	for name, tt := range map[string]struct {
 		args     []string

@@ -25,8 +25,11 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	bucket := sha256.Sum256([]byte(n.cfg.Bucket.URL)) // Another cluster has another one.
 	o := ring.Options{
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.compacts(),
-		About: ring.About{Version: version.Version, FileFormat: block.LatestFormat, StoreFormat: n.cfg.Storage.Format(), URL: n.options.ExternalURL},
-		Self:  ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone}, Cluster: hex.EncodeToString(bucket[:]),
+		About: ring.About{
+			Version: version.Version, URL: n.options.ExternalURL,
+			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
+		},
+		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone}, Cluster: hex.EncodeToString(bucket[:]),
 		AddShardsAfter: time.Duration(c.AddShardsAfter),
 		Files:          n.dir.FS, Dir: n.options.DataDir, Limits: limits, Registerer: n.registry, Logger: n.log,
 	}

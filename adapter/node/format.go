@@ -57,7 +57,7 @@ func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat, conn
 	if err := c.RefreshFormat(ctx); err != nil || c.Format() >= allowed {
 		return nil, err
 	}
-	nodes, err := n.ring.Statuses(ctx)
+	nodes, err := n.ring.Registered(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func commonFormat(nodes []ring.Status, allowed series.StoreFormat, connected tim
 	common = allowed
 	for _, other := range nodes {
 		silent := min(time.Since(other.Heartbeat), connected)
-		if accepts := max(other.StoreFormat, series.BaseFormat); accepts < allowed && silent < formatPatience {
+		if accepts := max(other.AllowedFormat, series.BaseFormat); accepts < allowed && silent < formatPatience {
 			common, lower = min(common, accepts), append(lower, other.Name)
 		}
 	}

@@ -25,7 +25,7 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	join := func(name string, format series.StoreFormat) *ring.Ring {
 		r, err := ring.Open(t.Context(), ring.Options{
-			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: ring.About{StoreFormat: format},
+			Catalog: c, Shared: true, Self: ring.Node{ID: name, Name: name, Size: 1}, About: ring.About{StoreFormat: format, AllowedFormat: format},
 			Registerer: prometheus.NewRegistry(), Logger: log,
 		})
 		if err != nil {
@@ -34,9 +34,10 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 		return r
 	}
 	n := &node{ring: join("a", series.LatestFormat), dir: &Dir{Catalog: c}, log: log}
+	var connected time.Duration
 	raise := func(allowed, want series.StoreFormat, waitingFor ...string) {
 		t.Helper()
-		if got, err := n.raiseFormat(t.Context(), allowed, 0); err != nil || c.Format() != want || !slices.Equal(got, waitingFor) {
+		if got, err := n.raiseFormat(t.Context(), allowed, connected); err != nil || c.Format() != want || !slices.Equal(got, waitingFor) {
 			t.Fatalf("format %d, waiting for %v, error %v; want format %d, waiting for %v", c.Format(), got, err, want, waitingFor)
 		}
 	}
@@ -53,6 +54,8 @@ func TestFormatWaitsForAllNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	raise(series.LatestFormat, series.BaseFormat, "c")
+	connected = formatPatience
 	raise(series.LatestFormat, series.LatestFormat)
 	if _, err := c.Renew(t.Context(), cutOff, time.Minute); !errors.Is(err, catalog.ErrLost) {
 		t.Errorf("an old node that was cut off renewed its name: %v", err)

@@ -32,7 +32,7 @@ func (p *planner) whyConvert(f *catalog.File) string {
 	switch {
 	case p.Iceberg[f.Tenant] && !p.IcebergReady(f):
 		return "Iceberg format"
-	case p.OldIndexes[f.ID]:
+	case p.OldIndexes[f.ID] && p.closed(UnitOfFile(f)) && !p.waiting[f.ID]: // A merge will rewrite the others.
 		return "series index format"
 	}
 	return ""

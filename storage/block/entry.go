@@ -44,6 +44,9 @@ func (e Entry) Number() int32 {
 // Labels returns the labels of the series.
 func (e Entry) Labels() labels.Labels { return e.index.Labels(int(e.at)) }
 
+// LabelBytes estimates the memory that Labels may have to allocate.
+func (e Entry) LabelBytes() int64 { return e.index.labelBytes / int64(max(e.index.series(), 1)) }
+
 // Identity returns the identity of the series.
 func (e Entry) Identity() series.Identity { return e.index.Identity(int(e.at)) }
 

@@ -184,8 +184,8 @@ func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) 
 
 // Find returns the matching series in file order. The memory that they hold is added to the reservation of the context's query.
 //
-// If most of a block matches, the entries refer to the cached block, so that wide queries share its label sets. Other series are
-// copied, so that a narrow query holds no block.
+// If most of a block matches, the entries refer to the cached block, so that wide queries share its label sets. Those are built
+// on demand, and a caller that needs many reserves Entry.LabelBytes for each. Other series are copied, so that a narrow query holds no block.
 func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err error) {
 	var copies *Index
 	err = f.lookUp(ctx, q, func(l *lookup) error {
@@ -193,14 +193,9 @@ func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err er
 		return l.each(l.candidates, func(n int, matches []int32) error {
 			x, count := l.current, int64(len(matches))
 			dense := 2*len(matches) >= x.series()
-			bytes, labelBytes := count*entryBytes, count*(x.labelBytes/int64(x.series()))
-			switch {
-			case !dense:
-				bytes += labelBytes + count*copiedSeriesBytes + x.groupBytes(matches)
-			case q.Unsorted: // Series are joined by identity, and only one file's label set is built for each.
-				bytes += x.tableBytes + int64(x.series())*labelCacheBytes
-			default:
-				bytes += x.tableBytes + labelBytes
+			bytes := count*entryBytes + x.tableBytes + int64(x.series())*labelCacheBytes
+			if !dense {
+				bytes = count*(entryBytes+copiedSeriesBytes+x.labelBytes/int64(x.series())) + x.groupBytes(matches)
 			}
 			if err := queries.Reserve(ctx, bytes); err != nil {
 				return err
@@ -230,8 +225,8 @@ func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err er
 // Select is Find for callers that need every series' Ref.
 func (f *File) Select(ctx context.Context, q *series.Query) ([]Ref, error) {
 	found, err := f.Find(ctx, q)
-	if err == nil {
-		err = queries.Reserve(ctx, int64(len(found))*refBytes)
+	if err == nil && len(found) > 0 {
+		err = queries.Reserve(ctx, int64(len(found))*(refBytes+found[0].LabelBytes()))
 	}
 	if err != nil {
 		return nil, err

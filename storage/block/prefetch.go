@@ -48,6 +48,9 @@ func (r *Reader) PrefetchPages(found []Entry, minT, maxT int64, reads *series.Re
 			}
 		}
 	}
+	if c := r.file.Cache; c != nil {
+		groups = c.missing(r.file.Name, groups)
+	}
 	for _, g := range groups {
 		for _, page := range g.Pages {
 			reads.Fetched(p.Prefetch(page.Offset, int64(page.Size)))

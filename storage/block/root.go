@@ -166,7 +166,10 @@ func (f *File) loadRoot(ctx context.Context, key indexKey) (t *root, release fun
 	if err != nil {
 		return nil, nil, err
 	}
-	_, _, stored := blobHeader(b)
+	version, _, stored := blobHeader(b)
+	if version < splitIndexVersion {
+		stored = maxBytes // The whole tail is read.
+	}
 	releaseStored, err := reserve(ctx, int64(min(stored, uint64(f.tail.size))))
 	if err != nil {
 		return nil, nil, err
