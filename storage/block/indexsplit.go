@@ -15,21 +15,22 @@ import (
 // This file writes a split series index: series blocks, postings, and the root that locates them.
 
 // DefaultBlockSeries is the usual Options.BlockSeries. Smaller blocks make narrow queries cheaper, and files larger.
-const DefaultBlockSeries = 256
+const DefaultBlockSeries = 128
 
 const (
 	// unsplitBlocks is the number of blocks up to which an index is not split. Postings would save it little.
-	unsplitBlocks = 4
+	unsplitBlocks = 8
 	// postingsBytesPerSeries relates the size of a postings block in memory to Options.BlockSeries.
-	postingsBytesPerSeries = 64
+	postingsBytesPerSeries = 96
 )
 
 // MaxUnsplitSeries is the highest number of series in an index that is not split, with DefaultBlockSeries.
 const MaxUnsplitSeries = unsplitBlocks * DefaultBlockSeries
 
-// splits reports whether the index is to be split. A block has a limited number of series and of page groups.
+// splits reports whether the index is to be split. A block has a limited number of series and of page groups. With the tiny blocks
+// of tests, nearly every index is split.
 func (x *table) splits(blockSeries int) bool {
-	return blockSeries > 0 && max(x.series(), len(x.Groups)) > unsplitBlocks*blockSeries
+	return blockSeries > 0 && max(x.series(), len(x.Groups)) > min(unsplitBlocks, blockSeries)*blockSeries
 }
 
 // indexSplitter writes the parts of one index.

@@ -87,7 +87,7 @@ func (r *rig) samples(key string, level, minute int, sequence int64, rows int, m
 }
 
 func TestFormatFollowsTheFiles(t *testing.T) {
-	for want, metrics := range map[series.StoreFormat][]string{series.BaseFormat: {"a"}, series.SplitIndexFormat: {"a", "b", "c", "d", "e"}} {
+	for want, metrics := range map[series.StoreFormat][]string{series.BaseFormat: {"a"}, series.SplitIndexFormat: {"a", "b"}} {
 		r := newRig(t)
 		r.samples("k", 0, 1, 0, 10, metrics...)
 		if _, c, files := r.run(); c.Format() != want || len(files) != 1 {
