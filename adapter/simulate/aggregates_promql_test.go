@@ -339,7 +339,7 @@ func (w *asked) buckets(maskOf func(*catalog.File, labels.Labels) catalog.Mask) 
 		}
 		r, release, err := w.store.OpenAggregates(context.Background(), f)
 		w.must(err)
-		w.must(r.Each(func(ls labels.Labels, a *aggregate.Buckets) error {
+		w.must(r.Each(context.Background(), func(ls labels.Labels, a *aggregate.Buckets) error {
 			mask := maskOf(f, ls)
 			for i := range a.Len() {
 				if first, last := a.Times(i); !mask.Meets(first, last) {
