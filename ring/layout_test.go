@@ -270,7 +270,7 @@ func TestStaleLayout(t *testing.T) {
 		stale.kill()
 		stale.alone = true
 		stale.start()
-		c.must(n.ring.SetShardCount(t.Context(), 2))
+		n.until("able to reach the restarted node", func() error { return n.ring.SetShardCount(t.Context(), 2) })
 		for i, use := range []func() (found bool, err error){
 			func() (bool, error) {
 				_, ok, err := stale.store.Table(series.DefaultTenant, "m")
