@@ -226,6 +226,7 @@ func (s *faultyStore) open(t *testing.T) *cache.Bucket {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = b.Close() })
 	return b
 }
 

@@ -137,7 +137,11 @@ func (n *node) openServices(log *slog.Logger) (err error) {
 }
 
 func (n *node) close() error {
-	return errors.Join(n.store.Close(), n.catalog.Close())
+	err := errors.Join(n.store.Close(), n.catalog.Close())
+	if cached, ok := n.objects.Bucket.(*cache.Bucket); ok {
+		err = errors.Join(err, cached.Close()) // Prefetches may still be writing to its directory.
+	}
+	return err
 }
 
 // send gives one request to the remote-write handler.

@@ -27,7 +27,9 @@ func TestApply(t *testing.T) {
 	}
 	wantRecorded("before", false)
 	// Nothing is begun here, and what callers record is.
-	on := TraceOptions{Client: clientHTTP, Endpoint: "127.0.0.1:1", Insecure: true, Timeout: time.Millisecond}
+	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer collector.Close()
+	on := TraceOptions{Client: clientHTTP, Endpoint: collector.Listener.Addr().String(), Insecure: true, Timeout: time.Minute}
 	if err := tracer.Apply(on); err != nil {
 		t.Fatal(err)
 	}

@@ -200,7 +200,7 @@ func TestCorruptSplitIndex(t *testing.T) {
 }
 
 func TestVerifyComparesPostingsWithSeries(t *testing.T) {
-	f := write(t, Options{BlockSeries: 16}, podSeries(10))
+	f := write(t, Options{BlockSeries: 16}, podSeries(20))
 	r, root := f.cached(bytes.NewReader(f.bytes), 1<<20), f.open(t).own
 	p := orPanic(r.postings(t.Context(), root, root.label("pod").blocks[0].location))
 	p.series[0], p.series[1+p.ends[0]] = p.series[1+p.ends[0]], p.series[0]

@@ -54,11 +54,14 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	if err != nil {
 		return 0, false, err
 	}
-	if done, err = to.begin(ctx, source); err != nil || done {
-		return n, done, err
+	if done, err = to.begin(ctx, source); err != nil {
+		return n, false, err
 	}
 	if err := to.db.MigrateTo(ctx, schemaOf(from.db.format())); err != nil {
 		return 0, false, err
+	}
+	if done {
+		return n, true, nil
 	}
 	for _, t := range tables {
 		_, err := t.pages(ctx, from, func(columns []string, page [][]any) error {

@@ -28,6 +28,7 @@ func over(t testing.TB, c objectstore.Client, err error) *cache.Bucket {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = b.Close() })
 	return b
 }
 
