@@ -62,7 +62,7 @@ func (s *Store) tells(ctx context.Context, snapshot *catalog.Snapshot, f *catalo
 	var readErr error
 	err = open.Match(ctx, q, func(e block.Entry) bool {
 		ref := e.Ref()
-		if found = mask == nil && (ref.MinT >= q.MinT || ref.MaxT <= q.MaxT); found || mask != nil && hides(mask, ref, q) {
+		if found = mask == nil && (ref.MinT >= q.MinT || ref.MaxT <= q.MaxT); found || mask != nil && hides(mask, e, q) {
 			return !found
 		}
 		readErr = scan.Read(ref, func(a *aggregate.Buckets) {
@@ -236,7 +236,7 @@ func (s *aggregateSet) partOf(h hit, f *catalog.File) catalog.Part {
 // maskOf returns the tombstones that hide rows of a hit in a file.
 func (s *aggregateSet) maskOf(h hit) catalog.Mask {
 	if m := s.scans[h.order].mask; m != nil {
-		return m.Of(h.labels())
+		return m.Of(h.entry.TemporaryLabels())
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func hitsInFile(t testing.TB, order int32, all []promlabels.Labels) []hit {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found, err := f.Find(t.Context(), &series.Query{})
+	found, err := f.Find(t.Context(), &series.Query{}, new(block.LabelPool))
 	if err != nil || len(found) != len(all) {
 		t.Fatalf("%d of %d series found: %v", len(found), len(all), err)
 	}

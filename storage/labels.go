@@ -184,7 +184,7 @@ func (a *labelQuestions) inFile(ctx context.Context, cache *FileCache, f *catalo
 	}
 	list := a.of(func(yield func(promlabels.Labels)) {
 		err = o.Match(ctx, &q, func(e block.Entry) bool {
-			if !hides(mask, e.Ref(), &q) {
+			if !hides(mask, e, &q) {
 				yield(e.Labels())
 			}
 			return true

@@ -131,9 +131,10 @@ const prefetchFrom = 8
 // openFiles opens files for the set and returns each one's matching series.
 func (s *seriesSet) openFiles(ctx context.Context, snapshot *catalog.Snapshot, files []*catalog.File) ([][]hit, error) {
 	scans, lists := make([]*fileScan, len(files)), make([][]hit, len(files))
+	var pool block.LabelPool
 	err := s.files.eachFile(ctx, files, func(i int) (err error) {
 		if scans[i], err = s.openFile(ctx, files[i], snapshot.Mask(files[i]), i < mostFileSpans); err == nil {
-			lists[i], err = s.findIn(ctx, scans[i], int32(i))
+			lists[i], err = s.findIn(ctx, scans[i], int32(i), &pool)
 		}
 		return err
 	})
@@ -168,10 +169,10 @@ func (s *seriesSet) openFile(ctx context.Context, f *catalog.File, mask catalog.
 }
 
 // findIn returns the matching series of an open file, which is number order of the set.
-func (s *seriesSet) findIn(ctx context.Context, f *fileScan, order int32) ([]hit, error) {
-	found, err := f.open.Find(ctx, &s.query)
+func (s *seriesSet) findIn(ctx context.Context, f *fileScan, order int32, pool *block.LabelPool) ([]hit, error) {
+	found, err := f.open.Find(ctx, &s.query, pool)
 	if f.mask != nil {
-		found = slices.DeleteFunc(found, func(e block.Entry) bool { return hides(f.mask, e.Ref(), &s.query) })
+		found = slices.DeleteFunc(found, func(e block.Entry) bool { return hides(f.mask, e, &s.query) })
 	}
 	if err == nil {
 		err = queries.Reserve(ctx, scanBytes+int64(len(found))*hitBytes)
@@ -192,8 +193,8 @@ func (s *seriesSet) findIn(ctx context.Context, f *fileScan, order int32) ([]hit
 }
 
 // hides reports whether the mask hides all of a series that is in the query's range.
-func hides(mask catalog.Mask, r block.Ref, q *series.Query) bool {
-	m := mask.Of(r.Labels())
+func hides(mask catalog.Mask, e block.Entry, q *series.Query) bool {
+	m, r := mask.Of(e.TemporaryLabels()), e.Ref()
 	return m != nil && m.Covers(max(r.MinT, q.MinT), min(r.MaxT, q.MaxT))
 }
 
@@ -382,7 +383,7 @@ func (s *seriesSet) read(h hit, dst *series.Samples) error {
 		f.last = time.Now()
 	}
 	if f.mask != nil {
-		f.mask.Of(h.labels()).Cut(dst)
+		f.mask.Of(h.entry.TemporaryLabels()).Cut(dst)
 	}
 	return nil
 }

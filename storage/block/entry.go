@@ -3,9 +3,11 @@ package block
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
@@ -21,6 +23,7 @@ const (
 	refBytes          = 64
 	labelCacheBytes   = 24 // For a series whose label set has not been built.
 	copiedSeriesBytes = 96 // In the arrays of an Index.
+	pooledBytes       = 48 // In a LabelPool.
 )
 
 // Ref returns the rows and times of the series.
@@ -44,6 +47,14 @@ func (e Entry) Number() int32 {
 // Labels returns the labels of the series.
 func (e Entry) Labels() labels.Labels { return e.index.Labels(int(e.at)) }
 
+// TemporaryLabels is Labels for a caller that does not keep the result. It adds nothing to the memory of the block.
+func (e Entry) TemporaryLabels() labels.Labels {
+	if x := e.index; x.labels != nil && x.labels[e.at].Load() == nil {
+		return x.makeLabels(int(e.at))
+	}
+	return e.Labels()
+}
+
 // LabelBytes estimates the memory that Labels may have to allocate.
 func (e Entry) LabelBytes() int64 { return e.index.labelBytes / int64(max(e.index.series(), 1)) }
 
@@ -65,15 +76,14 @@ func (x *Index) groupBytes(some []int32) int64 {
 	return min(groups, int64(len(x.Groups))) * x.form.groupBytes()
 }
 
-// copySeries adds series i of another index, which must follow the series that x has.
-func (x *Index) copySeries(from *Index, i int) Entry {
-	e := Entry{from, int32(i)}
+// copySeries adds a series of another index, which must follow the series that x has.
+func (x *Index) copySeries(e Entry, shared copiedSeries) Entry {
 	ref := e.Ref()
 	x.numbers, x.presence = append(x.numbers, ref.Number), append(x.presence, byte(ref.Presence))
 	x.firstRow, x.endRow = append(x.firstRow, ref.FirstRow), append(x.endRow, ref.FirstRow+ref.Rows)
 	x.minT, x.maxT = append(x.minT, ref.MinT), append(x.maxT, ref.MaxT)
-	x.copied = append(x.copied, copiedSeries{e.Labels(), e.Identity()})
-	for _, g := range from.groupsOf(i) {
+	x.copied = append(x.copied, shared)
+	for _, g := range e.index.groupsOf(int(e.at)) {
 		if n := len(x.Groups); n == 0 || x.Groups[n-1].Key < g.Key {
 			g.Pages = slices.Clone(g.Pages)
 			x.Groups = append(x.Groups, g)
@@ -85,6 +95,31 @@ func (x *Index) copySeries(from *Index, i int) Entry {
 type copiedSeries struct {
 	labels   labels.Labels
 	identity series.Identity
+}
+
+// LabelPool gives each series one label set, however many files of a query have it. The zero value is ready for concurrent use.
+type LabelPool struct {
+	mu   sync.Mutex
+	sets map[series.Identity]labels.Labels
+}
+
+// get reserves memory for a series that is new to the pool.
+func (p *LabelPool) get(ctx context.Context, e Entry) (copiedSeries, error) {
+	id := e.Identity()
+	p.mu.Lock()
+	ls, found := p.sets[id]
+	if !found {
+		if p.sets == nil {
+			p.sets = map[series.Identity]labels.Labels{}
+		}
+		ls = e.Labels()
+		p.sets[id] = ls
+	}
+	p.mu.Unlock()
+	if found {
+		return copiedSeries{ls, id}, nil
+	}
+	return copiedSeries{ls, id}, queries.Reserve(ctx, pooledBytes+e.LabelBytes())
 }
 
 // Cursor visits all series of a file in order, and holds one block at a time. It is used by one goroutine.

@@ -185,8 +185,9 @@ func (f *File) Match(ctx context.Context, q *series.Query, fn func(Entry) bool) 
 // Find returns the matching series in file order. The memory that they hold is added to the reservation of the context's query.
 //
 // If most of a block matches, the entries refer to the cached block, so that wide queries share its label sets. Those are built
-// on demand, and a caller that needs many reserves Entry.LabelBytes for each. Other series are copied, so that a narrow query holds no block.
-func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err error) {
+// on demand, and a caller that needs many reserves Entry.LabelBytes for each. Other series are copied, so that a narrow query holds no
+// block. Their label sets come from pool, which all files of a query should share.
+func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (found []Entry, err error) {
 	var copies *Index
 	err = f.lookUp(ctx, q, func(l *lookup) error {
 		l.prefetch()
@@ -195,7 +196,7 @@ func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err er
 			dense := 2*len(matches) >= x.series()
 			bytes := count*entryBytes + x.tableBytes + int64(x.series())*labelCacheBytes
 			if !dense {
-				bytes = count*(entryBytes+copiedSeriesBytes+x.labelBytes/int64(x.series())) + x.groupBytes(matches)
+				bytes = count*(entryBytes+copiedSeriesBytes) + x.groupBytes(matches)
 			}
 			if err := queries.Reserve(ctx, bytes); err != nil {
 				return err
@@ -210,11 +211,15 @@ func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err er
 			}
 			found = slices.Grow(found, len(matches))
 			for _, i := range matches {
-				if dense {
-					found = append(found, Entry{x, i})
-				} else {
-					found = append(found, copies.copySeries(x, int(i)))
+				e := Entry{x, i}
+				if !dense {
+					shared, err := pool.get(ctx, e)
+					if err != nil {
+						return err
+					}
+					e = copies.copySeries(e, shared)
 				}
+				found = append(found, e)
 			}
 			return nil
 		})
@@ -224,7 +229,7 @@ func (f *File) Find(ctx context.Context, q *series.Query) (found []Entry, err er
 
 // Select is Find for callers that need every series' Ref.
 func (f *File) Select(ctx context.Context, q *series.Query) ([]Ref, error) {
-	found, err := f.Find(ctx, q)
+	found, err := f.Find(ctx, q, new(LabelPool))
 	if err == nil && len(found) > 0 {
 		err = queries.Reserve(ctx, int64(len(found))*(refBytes+found[0].LabelBytes()))
 	}

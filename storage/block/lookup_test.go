@@ -137,7 +137,7 @@ func lookUpAll(ctx context.Context, r *Reader, q *series.Query, label string) (g
 		errs = append(errs, scan.Read(e.Ref(), &s))
 		return describe(int(e.Number()), e.Labels(), e.Identity(), &s)
 	}
-	found, findErr := r.Find(ctx, q)
+	found, findErr := r.Find(ctx, q, new(LabelPool))
 	for _, e := range found {
 		got.found = append(got.found, read(e))
 	}
@@ -275,7 +275,7 @@ func TestLookupCostFollowsTheResult(t *testing.T) {
 		f := write(t, Options{BlockSeries: DefaultBlockSeries, RowGroupRows: 1000}, podSeries(pods))
 		counted := &byteCounter{ReaderAt: bytes.NewReader(f.bytes)}
 		ctx, memory := budgeted(t, 1<<30)
-		if found := orPanic(f.cached(counted, 1<<20).Find(ctx, onePod)); len(found) != 10 {
+		if found := orPanic(f.cached(counted, 1<<20).Find(ctx, onePod, new(LabelPool))); len(found) != 10 {
 			t.Fatalf("found %d series, want 10", len(found))
 		}
 		return counted.bytes.Load(), memory.Held()
@@ -292,19 +292,34 @@ func TestIndexMemoryIsReserved(t *testing.T) {
 	for _, blockSeries := range []int{0, DefaultBlockSeries} {
 		f := write(t, Options{BlockSeries: blockSeries}, all)
 		ctx, _ := budgeted(t, 1<<20)
-		if _, err := f.cached(bytes.NewReader(f.bytes), 1<<30).Find(ctx, query(nil, minTime, maxTime)); !errors.Is(err, series.ErrLimit) {
+		if _, err := f.cached(bytes.NewReader(f.bytes), 1<<30).Find(ctx, query(nil, minTime, maxTime), new(LabelPool)); !errors.Is(err, series.ErrLimit) {
 			t.Errorf("blocks of %d: finding all series within 1 MiB returned %v", blockSeries, err)
 		}
 		ctx, _ = budgeted(t, 1<<20)
-		if _, err := f.cached(bytes.NewReader(f.bytes), 1<<30).Find(ctx, onePod); errors.Is(err, series.ErrLimit) != (blockSeries == 0) {
+		if _, err := f.cached(bytes.NewReader(f.bytes), 1<<30).Find(ctx, onePod, new(LabelPool)); errors.Is(err, series.ErrLimit) != (blockSeries == 0) {
 			t.Errorf("blocks of %d: finding one pod within 1 MiB returned %v", blockSeries, err)
 		}
 		ctx, memory := budgeted(t, 1<<30)
 		r := f.cached(bytes.NewReader(f.bytes), 100<<10)
-		orPanic(r.Find(ctx, onePod))
+		orPanic(r.Find(ctx, onePod, new(LabelPool)))
 		if memory.Held() > 10<<10 || r.indexes.Bytes() > 100<<10 {
 			t.Errorf("blocks of %d: after finding one pod, the query holds %d bytes and the cache %d", blockSeries, memory.Held(), r.indexes.Bytes())
 		}
+	}
+}
+
+func TestFilesOfAQueryShareLabelSets(t *testing.T) {
+	f := write(t, Options{BlockSeries: DefaultBlockSeries}, podSeries(1000))
+	ctx, memory := budgeted(t, 1<<30)
+	var pool LabelPool
+	first := orPanic(f.cached(bytes.NewReader(f.bytes), 1<<20).Find(ctx, onePod, &pool))
+	once := memory.Held()
+	second := orPanic(f.cached(bytes.NewReader(f.bytes), 1<<20).Find(ctx, onePod, &pool))
+	if saved := 2*once - memory.Held(); saved <= 10*pooledBytes {
+		t.Errorf("the second file needs only %d bytes less than the first, which needs %d", saved, once)
+	}
+	if !slices.EqualFunc(first, second, func(a, b Entry) bool { return labels.Equal(a.Labels(), b.Labels()) }) {
+		t.Error("the second file has other labels")
 	}
 }
 
