@@ -25,7 +25,7 @@ func (f *foundSeries) readPresence(dst *series.Samples) (ok bool) {
 		h, before := &f.hits[i], dst.Len()
 		if h.memory != nil {
 			f.set.appendMemory(h, dst)
-		} else if ref := h.ref(); f.set.proves(f.set.scans[h.order], &ref) {
+		} else if ref := h.ref(); f.set.proves(f.set.scans[h.order], h.entry, &ref) {
 			f.set.appendPresence(&ref, dst)
 		} else {
 			return false
@@ -51,11 +51,11 @@ func (s *seriesSet) appendMemory(h *hit, dst *series.Samples) {
 }
 
 // proves reports whether the index of a file tells when a series has current samples.
-func (s *seriesSet) proves(f *fileScan, ref *block.Ref) bool {
+func (s *seriesSet) proves(f *fileScan, e block.Entry, ref *block.Ref) bool {
 	if f.open.Reader == nil {
 		return false // It is of aggregates.
 	}
-	if first, last := s.within(ref.MinT, ref.MaxT); f.mask != nil && f.mask.Of(ref.Labels()).Meets(first, last) {
+	if first, last := s.within(ref.MinT, ref.MaxT); f.mask != nil && f.mask.Of(e.TemporaryLabels()).Meets(first, last) {
 		return false
 	}
 	_, known := ref.Presence.EndsStale()
@@ -101,7 +101,7 @@ func (s *seriesSet) unproven(f *fileScan) []block.Entry {
 	}
 	var left []block.Entry
 	for _, e := range f.found {
-		if ref := e.Ref(); !s.proves(f, &ref) {
+		if ref := e.Ref(); !s.proves(f, e, &ref) {
 			left = append(left, e)
 		}
 	}

@@ -323,6 +323,16 @@ func TestFilesOfAQueryShareLabelSets(t *testing.T) {
 	}
 }
 
+func TestTemporaryLabelsAreNotCached(t *testing.T) {
+	f := write(t, Options{BlockSeries: 16}, podSeries(20))
+	for _, e := range orPanic(f.cached(bytes.NewReader(f.bytes), 1<<20).Find(t.Context(), query(nil, minTime, maxTime), new(LabelPool))) {
+		ls := e.TemporaryLabels()
+		if cached := e.index.labels[e.at].Load() != nil; cached || !labels.Equal(ls, e.Labels()) {
+			t.Fatalf("got %v for %v; cached: %v", ls, e.Labels(), cached)
+		}
+	}
+}
+
 // FuzzSplitIndex replaces the uncompressed bytes of the root or of another part, and runs lookups. Nothing may panic.
 func FuzzSplitIndex(f *testing.F) {
 	rnd := rand.New(rand.NewPCG(1, 2))
