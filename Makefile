@@ -242,7 +242,8 @@ RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTe
 RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries TestAggregatesAnswerAsSamplesDo TestImportOfAnySize \
 	TestImportsScaleLinearly TestBombsOfOtherProtocols TestSamplesOfManyYearsMakeFewFiles TestFlippedBytes TestForeignReadersReadTheSame \
 	TestMisplacedBlocks TestEveryNeededObject TestAggregatesTellWhatSamplesTell TestPresenceIsProven TestMetricsReference TestProtobufBombs \
-	TestDenseImports TestImportOfSeveralLongLines TestCSVQuotesInLargeImports TestDecodeMatchesGeneratedCode
+	TestDenseImports TestImportOfSeveralLongLines TestCSVQuotesInLargeImports TestDecodeMatchesGeneratedCode TestCorruptSplitIndex \
+	TestLookupCostFollowsTheResult TestIndexMemoryIsReserved
 
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
