@@ -123,8 +123,7 @@ func (q *query) findUnflushed(r *relation) (err error) {
 	key := unflushedKey{q.tenant, r.metric()}
 	others := q.engine.opts.Store.AsksOthers(q.tenant)
 	// A statement that selects only some series may have few rows, and then must not pay for the files of the whole metric.
-	narrow := slices.ContainsFunc(r.tests, func(t plan.Test) bool { return t.Label != labels.MetricName || key.metric == "" })
-	if others || narrow || !q.engine.unflushed.Known(key) {
+	if others || !r.selectsAll(key.metric) || !q.engine.unflushed.Known(key) {
 		held := q.memory.Held()
 		r.set, err = q.engine.opts.Store.Unflushed(q.ctx, q.tenant, series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()})
 		if err != nil {
@@ -231,7 +230,7 @@ func (q *query) addRelation(r *relation, names map[string]*relation) error {
 		return series.Errorf(series.ErrInvalid, "table %q is also spelled %q: use the same spelling throughout the statement", other.ref.Name, r.ref.Name)
 	}
 	names[key] = r
-	r.restrict()
+	r.restrict(syntaxParams(q.request.Params))
 	q.relations = append(q.relations, r)
 	return nil
 }
@@ -343,25 +342,36 @@ func (q *query) stubs() error {
 }
 
 // restrict turns what the statement asks of label columns into matchers.
-func (r *relation) restrict() {
+func (r *relation) restrict(params syntax.Params) {
 	if r.table.Metric != "" {
 		r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, r.table.Metric))
 	}
 	for _, t := range r.ref.Filter.Labels {
-		c, ok := r.table.Find(t.Column)
-		label := c.Label
-		switch {
-		case !ok:
-			continue // DuckDB will say so.
-		case c.Kind == plan.Name:
-			label = labels.MetricName
-		case c.Kind != plan.Label:
-			continue
+		if label := r.labelOf(t.Column); label != "" {
+			test := plan.Test{Label: label, Values: t.Values}
+			r.tests = append(r.tests, test)
+			r.matchers = append(r.matchers, test.Matcher())
 		}
-		test := plan.Test{Label: label, Values: t.Values}
-		r.tests = append(r.tests, test)
-		r.matchers = append(r.matchers, test.Matcher())
 	}
+	for _, m := range r.ref.OtherMatchers(params) {
+		if m.Name = r.labelOf(m.Name); m.Name != "" {
+			r.matchers = append(r.matchers, m)
+		}
+	}
+}
+
+// labelOf returns the label that a column shows, or "".
+func (r *relation) labelOf(column string) string {
+	c, ok := r.table.Find(column)
+	if ok && c.Kind == plan.Name {
+		return labels.MetricName
+	}
+	return c.Label
+}
+
+// selectsAll reports whether r has no matcher except the one for the metric. An empty name stands for all metrics.
+func (r *relation) selectsAll(metric string) bool {
+	return len(r.matchers) == 0 || metric != "" && len(r.matchers) == 1
 }
 
 // pruning counts files by what excluded them.
@@ -598,6 +608,9 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 func (q *query) execView(r *relation, t plan.Table, minT, maxT int64) error {
 	r.viewed = true
 	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Tests: r.tests}
+	if t.Resolution == 0 {
+		v.Unused = q.unusedLabels(r)
+	}
 	if err := q.session.Exec(q.ctx, v.SQL(r.view)); err != nil {
 		return fmt.Errorf("create view for table %q: %w", r.ref.Name, err)
 	}
@@ -637,25 +650,25 @@ func (q *query) prepareWhole(r *relation) error {
 // need: each takes DuckDB some tenths of a millisecond.
 const manyColumns = 64
 
-// needed is the table of r with the columns that the statement may need.
-func (q *query) needed(r *relation) plan.Table {
-	t := r.table
-	if r.ref.Columns == nil || len(t.Columns) < manyColumns || q.statement.NeedsAll {
-		return t
+// unusedLabels returns the labels of a wide table that the statement does not refer to.
+func (q *query) unusedLabels(r *relation) map[string]bool {
+	if r.ref.Columns == nil || len(r.table.Columns) < manyColumns || q.statement.NeedsAll {
+		return nil
 	}
-	t.Columns = slices.DeleteFunc(slices.Clone(t.Columns), func(c plan.Column) bool {
-		return c.Kind == plan.Label && !slices.Contains(r.ref.Columns, syntax.Fold(c.Name))
-	})
-	return t
+	unused := map[string]bool{}
+	for _, c := range r.table.Columns {
+		if c.Kind == plan.Label && !slices.Contains(r.ref.Columns, syntax.Fold(c.Name)) {
+			unused[c.Label] = true
+		}
+	}
+	return unused
 }
 
-// ofView is the table for a view of r. Labels tell the series apart that sources share, or of which rows
-// are hidden, and what was handed over has all columns.
-func (q *query) ofView(r *relation) plan.Table {
-	if len(r.groups) > 0 || slices.ContainsFunc(r.sources, func(s *plan.Source) bool { return s.Memory() || s.Masked != nil }) {
-		return r.table
-	}
-	return q.needed(r)
+// needed is the table of r with the columns that the statement may need.
+func (q *query) needed(r *relation) plan.Table {
+	t, unused := r.table, q.unusedLabels(r)
+	t.Columns = slices.DeleteFunc(slices.Clone(t.Columns), func(c plan.Column) bool { return unused[c.Label] })
+	return t
 }
 
 // makeView makes, or makes anew, the view of r over sources, of which only rows
@@ -682,7 +695,7 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 	if r.table.Resolution > 0 {
 		return q.execView(r, r.table, minT, maxT)
 	}
-	all := len(r.tests) == 0 && r.minT() == plan.MinTime && r.maxT() == plan.MaxTime
+	all := r.selectsAll(r.table.Metric) && r.minT() == plan.MinTime && r.maxT() == plan.MaxTime
 	var err error
 	r.groups = plan.Groups(sources, func(i, j int) (o plan.Overlap) {
 		if err == nil {
@@ -693,7 +706,7 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 	if err != nil {
 		return err
 	}
-	return q.execView(r, q.ofView(r), minT, maxT)
+	return q.execView(r, r.table, minT, maxT)
 }
 
 // Few rows are read by the series index of the files, page by page and each page

@@ -1,13 +1,18 @@
 package sqlrows
 
 import (
+	"fmt"
+	"os"
+	"slices"
 	"strconv"
 	"testing"
 
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/adapter/bench/workload"
 	"herringbone/sql"
+	"herringbone/storage/catalog"
 )
 
 // TestManyLabels: tables of many columns are made with those that a statement needs, however it asks for
@@ -51,4 +56,79 @@ func nulls(n int) (cells string) {
 		cells += "|(null)"
 	}
 	return cells
+}
+
+// sparseLabels writes series with many rare label names to several metrics, in flushes that overwrite each other, and deletes some.
+func sparseLabels(r *rig, count, names int) model {
+	m := model{}
+	for flush := range 4 {
+		var points []point
+		for i := range count {
+			b := labels.NewBuilder(labels.FromStrings("__name__", "m"+strconv.Itoa(i%20), "job", "j"+strconv.Itoa(i%19), "host", "h"+strconv.Itoa(max(i, 4*names))))
+			if i < 4*names {
+				b.Set("own_"+strconv.Itoa(i%names), "x")
+			}
+			for k := range 4 {
+				p := point{b.Labels(), start + int64(flush*3+k), float64(flush)}
+				points = append(points, p)
+				m.write(p)
+			}
+		}
+		r.write(points...)
+		r.flush()
+	}
+	for i := range 8 {
+		m.hide(r.hide(catalog.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchEqual, "job", "j"+strconv.Itoa(i))}, MinT: start + 2, MaxT: start + 4}))
+	}
+	return m
+}
+
+func BenchmarkSparseLabels(b *testing.B) {
+	for _, names := range []int{23, 230} {
+		r := newRig(b, nil)
+		sparseLabels(r, 7000, names)
+		for _, q := range [][2]string{
+			{"count", "SELECT count(*) FROM samples"},
+			{"equal", "SELECT count(*) FROM samples WHERE own_7 = 'x'"},
+			{"like", "SELECT count(*) FROM samples WHERE host LIKE 'h33%'"},
+			{"star", "SELECT * FROM samples WHERE own_7 IS NOT NULL"},
+			{"all", "SELECT * FROM samples ORDER BY value, host LIMIT 5"},
+		} {
+			b.Run(strconv.Itoa(names)+"/"+q[0], func(b *testing.B) {
+				before := cpuMillis(b)
+				for b.Loop() {
+					r.mustAsk(sql.Request{SQL: q[1]})
+				}
+				b.ReportMetric((cpuMillis(b)-before)/float64(b.N), "cpu-ms/op")
+			})
+		}
+	}
+}
+
+func cpuMillis(b *testing.B) float64 {
+	cpu, err := workload.CPUTimeWithChildren(os.Getpid())
+	if err != nil {
+		b.Fatal(err)
+	}
+	return workload.Millis(cpu)
+}
+
+// Series that differ only in a label that the statement does not name must stay apart, and all columns must fit in memory.
+func TestSparseLabelsWithOverwritesAndDeletes(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	var rows, sum int
+	for _, points := range sparseLabels(r, 1000, 230) {
+		for _, p := range points {
+			rows, sum = rows+1, sum+int(p.v)
+		}
+	}
+	h := history{rig: r}
+	h.same(sql.Request{SQL: "SELECT count(*), sum(value)::BIGINT FROM samples", Scan: true}, []string{fmt.Sprintf("%d|%d", rows, sum)})
+	const all = "SELECT * FROM samples WHERE length(own_7) = 1"
+	want := r.mustAsk(sql.Request{SQL: all + " AND own_7 = 'x'"})
+	if slices.Sort(want); len(want) == 0 {
+		t.Fatal("no series has the label")
+	}
+	h.same(sql.Request{SQL: all, Scan: true}, want)
 }

@@ -10,7 +10,7 @@
 //	sources ── Groups ──▶ groups ── View.SQL ──▶ CREATE VIEW "metric" AS
 //	   │                                           SELECT … FROM read_parquet([a, b, c])            plain
 //	   │                                           UNION ALL SELECT … FROM rows in memory           plain
-//	   └──── Steps ──▶ newest first                UNION ALL (d, e) ANTI JOIN (d, e) ON later        deduplicated
+//	   └──── Steps ──▶ newest first                UNION ALL (d, e) ANTI JOIN (e) ON later           deduplicated
 //
 // Files overlap in time at every flush, but a series hardly ever does: its samples in one file
 // are older than those in the next. So it is series by series that sources are compared, and

@@ -30,7 +30,7 @@ type Overlap struct {
 	MinT, MaxT int64
 }
 
-// maxGroups bounds the branches of a view. More groups are taken as one, which is
+// maxGroups bounds the conditions in a view. More groups are taken as one, which is
 // correct too, and slower.
 const maxGroups = 16
 
@@ -339,7 +339,7 @@ func (v *View) hiddenRows(files []*Source) (columns []string, list []hiddenRows)
 		if c.Kind == Name {
 			c.Label = labels.MetricName
 		}
-		if slices.ContainsFunc(files, func(s *Source) bool { return s.Masked != nil && s.Masked.asked[c.Label] }) {
+		if tombstonesTest(files, c.Label) {
 			columns, names = append(columns, v.inner(i)), append(names, c.Label)
 		}
 	}
@@ -363,6 +363,11 @@ func (v *View) hiddenRows(files []*Source) (columns []string, list []hiddenRows)
 		}
 	}
 	return columns, list
+}
+
+// tombstonesTest reports whether a tombstone on one of the files has a matcher for the label.
+func tombstonesTest(files []*Source, label string) bool {
+	return slices.ContainsFunc(files, func(s *Source) bool { return s.Masked != nil && s.Masked.asked[label] })
 }
 
 // separator is between the values of hiddenRows: no expression of SQL holds it.

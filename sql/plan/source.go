@@ -141,17 +141,17 @@ func agrees(known map[string]series.Field, s *Source) bool {
 	return true
 }
 
-// from selects the table's columns, by their names inside the view, from sources
-// that one scan can read. first is the rank of the first of them.
-func (v *View) from(sources []*Source, first int) string {
+// from selects columns, by their names inside the view, from sources that one scan can read. first is the rank of the first
+// source. Unused labels are selected only for tombstones, or for the key if keyed is set.
+func (v *View) from(sources []*Source, first int, keyed bool) string {
 	if sources[0].Memory() {
 		return v.fromMemory(sources[0], first)
 	}
-	// The same order as of fromMemory: UNION ALL goes by position.
 	list := []string{`"time" AS ` + colTime, `"value" AS ` + colValue, `__stale__ AS ` + colStale, rank(sources, first)}
 	union := false
 	for i, c := range v.Table.Columns {
-		if c.Kind == Time || c.Kind == value {
+		needed := !v.Unused[c.Label] || keyed && hasLabel(sources, c.Label) || tombstonesTest(sources, c.Label)
+		if c.Kind == Time || c.Kind == value || !needed {
 			continue
 		}
 		expression, everywhere := fileColumn(c, sources)
@@ -257,13 +257,7 @@ func (v *View) times(column string, sources []*Source) []string {
 // fromMemory reads the table of the rows in memory, whose columns have the names
 // used here and which holds only what the query may want.
 func (v *View) fromMemory(s *Source, rank int) string {
-	list := []string{colTime, colValue, colStale, fmt.Sprintf("%d::BIGINT AS %s", rank, colRank)}
-	for i, c := range v.Table.Columns {
-		if c.Kind != Time && c.Kind != value {
-			list = append(list, v.inner(i))
-		}
-	}
-	return fmt.Sprintf("SELECT %s FROM %s%s", strings.Join(list, ", "), s.Path, filter(v.times(colTime, []*Source{s})...))
+	return fmt.Sprintf("SELECT *, %d::BIGINT AS %s FROM %s%s", rank, colRank, s.Path, filter(v.times(colTime, []*Source{s})...))
 }
 
 // Step is one step of a progressive evaluation: the rows on the near side of

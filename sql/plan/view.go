@@ -41,6 +41,9 @@ type View struct {
 	MinT    int64 // Rows outside are left out; MinTime and MaxTime leave out none.
 	MaxT    int64
 	Tests   []Test // What the query's own predicates say; wider is right too.
+
+	// Unused has the labels that the statement does not refer to. The view has no columns for them. It is nil for aggregates.
+	Unused map[string]bool
 }
 
 // Columns inside a view; l0, l1 … are the labels in the order of the table.
@@ -109,9 +112,11 @@ func filter(conditions ...string) string {
 
 // carried are the columns that leave a branch of the view.
 func (v *View) carried() []string {
-	list := make([]string, len(v.Table.Columns))
-	for i := range v.Table.Columns {
-		list[i] = v.inner(i)
+	var list []string
+	for i, c := range v.Table.Columns {
+		if !v.Unused[c.Label] {
+			list = append(list, v.inner(i))
+		}
 	}
 	return list
 }
@@ -121,42 +126,21 @@ func (v *View) SQL(name string) string {
 	if v.Table.Resolution > 0 {
 		return v.aggregated(name)
 	}
-	var parts []string
-	parts = append(parts, v.plain()...)
+	overlapping, rest := v.splitByOverlap()
+	parts := v.scans(rest)
 	if len(v.Groups) > 0 {
-		parts = append(parts, v.deduplicated())
+		parts = append(parts, v.deduplicated(overlapping))
 	}
 	if len(parts) == 0 {
 		return v.Table.Stub(name)
 	}
-	list := make([]string, 0, len(v.Table.Columns))
+	var list []string
 	for i, c := range v.Table.Columns {
-		list = append(list, v.inner(i)+" AS "+syntax.QuoteName(c.Name))
+		if !v.Unused[c.Label] {
+			list = append(list, v.inner(i)+" AS "+syntax.QuoteName(c.Name))
+		}
 	}
 	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM (%s)", name, strings.Join(list, ", "), strings.Join(parts, "\nUNION ALL "))
-}
-
-// plain reads what no group holds: the sources outside of groups, and of those in
-// a group the time that is not shared.
-func (v *View) plain() []string {
-	grouped := map[int]bool{}
-	var parts []string
-	for _, g := range v.Groups {
-		in := v.pick(g.Sources)
-		for _, i := range g.Sources {
-			grouped[i] = true
-		}
-		in = slices.DeleteFunc(in, func(s *Source) bool { return s.MinT >= g.MinT && s.MaxT <= g.MaxT })
-		outside := fmt.Sprintf("(%s < %s OR %s > %s)", colTime, literal(g.MinT), colTime, literal(g.MaxT))
-		parts = append(parts, v.scans(in, outside)...)
-	}
-	var rest []*Source
-	for i, s := range v.Sources {
-		if !grouped[i] {
-			rest = append(rest, s)
-		}
-	}
-	return append(v.scans(rest, ""), parts...)
 }
 
 func (v *View) pick(indexes []int) []*Source {
@@ -168,12 +152,12 @@ func (v *View) pick(indexes []int) []*Source {
 }
 
 // scans reads sources that share nothing; staleness markers are left out.
-func (v *View) scans(sources []*Source, where string) []string {
+func (v *View) scans(sources []*Source) []string {
 	var parts []string
 	for _, some := range byMask(sources) {
 		for _, files := range v.lists(some) {
-			from := v.from(files, 0)
-			parts = append(parts, "SELECT "+strings.Join(v.carried(), ", ")+" FROM ("+from+")"+filter(where, notStale(files)))
+			from := v.from(files, 0, false)
+			parts = append(parts, "SELECT "+strings.Join(v.carried(), ", ")+" FROM ("+from+")"+filter(notStale(files)))
 		}
 	}
 	return parts
@@ -184,47 +168,6 @@ func notStale(sources []*Source) string {
 		return "NOT " + colStale
 	}
 	return ""
-}
-
-// deduplicated reads the shared time of all groups and keeps, of samples of one
-// series and time, the one that series.Merge keeps: staleness markers lose and are
-// not shown, and otherwise the later write wins. A row stays if there is none of higher rank with the same key and time.
-//
-// There is one join on one key, because DuckDB needs memory for each join and for each of its columns.
-func (v *View) deduplicated() string {
-	columns := strings.Join(v.carried(), ", ")
-	var rows, rivals []string
-	for _, g := range v.Groups {
-		in, first := v.pick(g.Sources), 0
-		for _, list := range v.lists(in) {
-			rest := fmt.Sprintf("%s AS %s, %s FROM (%s) WHERE %s BETWEEN %s AND %s AND NOT %s",
-				v.key(list), colKey, colRank, v.from(list, first), colTime, literal(g.MinT), literal(g.MaxT), colStale)
-			rows = append(rows, "SELECT "+columns+", "+rest)
-			rivals = append(rivals, "SELECT "+colTime+", "+rest)
-			first += len(list)
-		}
-	}
-	out := v.carried()
-	for i := range out {
-		out[i] = "a." + out[i]
-	}
-	return fmt.Sprintf("SELECT %[1]s FROM (%[2]s) a ANTI JOIN (%[3]s) b ON a.%[4]s = b.%[4]s AND a.%[5]s = b.%[5]s AND b.%[6]s > a.%[6]s",
-		strings.Join(out, ", "), strings.Join(rows, " UNION ALL "), strings.Join(rivals, " UNION ALL "), colTime, colKey, colRank)
-}
-
-// key is an expression that identifies the series of a row. It encodes the labels that the series has, so it does not depend on
-// which other labels the sources have.
-func (v *View) key(sources []*Source) string {
-	parts := []string{"''"}
-	for i, c := range v.Table.Columns {
-		has := func(s *Source) bool {
-			return s.Memory() || slices.Contains(s.Columns, c.Label) || slices.Contains(s.Mapped, c.Label)
-		}
-		if c.Kind == Name || c.Kind == Label && slices.ContainsFunc(sources, has) {
-			parts = append(parts, fmt.Sprintf("'%[1]d:' || strlen(%[2]s) || ':' || %[2]s", i, v.inner(i)))
-		}
-	}
-	return "concat(" + strings.Join(parts, ", ") + ")" // It skips the parts that are NULL.
 }
 
 // Kind says what a column is.

@@ -1,0 +1,45 @@
+package sqlrows
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"herringbone/sql"
+	"herringbone/storage/seed"
+)
+
+// Each statement must return the same rows as one whose condition only DuckDB can evaluate.
+func TestLabelConditionsUseTheIndex(t *testing.T) {
+	t.Parallel()
+	h := history{rng: seed.Rand(t), rig: newRig(t, nil)}
+	for range 3 {
+		h.hide(h.tombstone())
+		points := make([]point, 200)
+		for i := range points {
+			points[i] = h.point()
+		}
+		h.write(points...)
+	}
+	statements := []string{
+		"SELECT a.time, a.value, a.job FROM m0 a WHERE %s",
+		"SELECT count(*), count(a.value) FROM m1 b LEFT JOIN m0 a ON a.time = b.time AND a.zone = b.zone WHERE %s",
+		"SELECT count(*) FROM m0 a WHERE %s UNION ALL SELECT count(*) FROM m0 a WHERE a.job LIKE '_'",
+	}
+	for _, condition := range []string{
+		"a.job LIKE 'a%'", "a.job NOT LIKE '_'", "a.job <> 'a'", "a.job NOT IN ('a', 'é')", "a.job IS NULL", "a.job IS NOT NULL",
+		"a.job IS DISTINCT FROM 'b'", "(a.job = 'a' OR a.job IS NULL)", "a.job ~ 'a.*'", "NOT regexp_matches(a.job, 'b$')",
+	} {
+		for _, statement := range statements {
+			want := h.mustAsk(sql.Request{SQL: fmt.Sprintf(statement, "coalesce("+condition+", false)")})
+			slices.Sort(want)
+			h.same(sql.Request{SQL: fmt.Sprintf(statement, condition), Scan: h.rng.IntN(3) == 0}, want)
+		}
+		plan := strings.Join(h.mustAsk(sql.Request{SQL: "EXPLAIN " + fmt.Sprintf(statements[0], condition)}), "\n")
+		_, predicate, _ := strings.Cut(plan, "pruning_predicate=")
+		if predicate, _, _ = strings.Cut(predicate, "\n"); !strings.Contains(predicate, "job") {
+			t.Errorf("%s selects %s", condition, predicate)
+		}
+	}
+}
