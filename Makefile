@@ -283,7 +283,7 @@ $(LONG_TARGETS): export SEED ?= random
 $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 
 long-unit: integration-tools
-	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=20000 SCHEDULES=2000 OUTAGES=40 $(INTEGRATIONENV) $(GOTEST) \
+	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=50000 SCHEDULES=2000 OUTAGES=40 $(INTEGRATIONENV) $(GOTEST) \
 		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
 
 LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \

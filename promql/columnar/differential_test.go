@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
@@ -408,17 +407,4 @@ func TestRandomQueries(t *testing.T) {
 	if left > asked/2 {
 		t.Errorf("%d of %d queries were left to Prometheus' engine", left, asked)
 	}
-}
-
-// FuzzQueries compares them for samples and questions that follow from two numbers.
-func FuzzQueries(f *testing.F) {
-	f.Add(uint64(1), uint64(2))
-	f.Fuzz(func(t *testing.T, samples, questions uint64) {
-		g := &generator{Rand: rand.New(rand.NewPCG(samples, 1))}
-		j := newJudge(t, g.samples(), 1_000_000, samples%3 == 0)
-		g.Rand = rand.New(rand.NewPCG(questions, 1))
-		for range 5 {
-			j.compare(g.question())
-		}
-	})
 }
