@@ -76,6 +76,13 @@ func (x *Index) groupBytes(some []int32) int64 {
 	return min(groups, int64(len(x.Groups))) * x.form.groupBytes()
 }
 
+// grow makes room for n calls of copySeries.
+func (x *Index) grow(n int) {
+	x.numbers, x.presence, x.copied = slices.Grow(x.numbers, n), slices.Grow(x.presence, n), slices.Grow(x.copied, n)
+	x.firstRow, x.endRow = slices.Grow(x.firstRow, n), slices.Grow(x.endRow, n)
+	x.minT, x.maxT = slices.Grow(x.minT, n), slices.Grow(x.maxT, n)
+}
+
 // copySeries adds a series of another index, which must follow the series that x has.
 func (x *Index) copySeries(e Entry, shared copiedSeries) Entry {
 	ref := e.Ref()

@@ -206,8 +206,11 @@ func (f *File) Find(ctx context.Context, q *series.Query, pool *LabelPool) (foun
 				if l.root.whole == nil {
 					f.indexes.put(indexKey{f.file.Name, l.root.blocks[n].offset}, x)
 				}
-			} else if !dense && copies == nil {
-				copies = &Index{table: table{form: x.form}}
+			} else if !dense {
+				if copies == nil {
+					copies = &Index{table: table{form: x.form}}
+				}
+				copies.grow(len(matches))
 			}
 			found = slices.Grow(found, len(matches))
 			for _, i := range matches {
