@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,7 @@ type importCommands struct {
 	endpoint string
 	requests int
 	compare  bool
+	yes      bool
 	node     connection
 	selection
 }
@@ -47,6 +49,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.tsdb.Flag("requests", "Number of concurrent write requests.").Default("4").IntVar(&c.requests)
 	c.tsdb.Flag("compare", "Verify the import by reading every sample back.").BoolVar(&c.compare)
 	c.tsdb.Flag("label", "Label to add to series that lack it, such as an external label of the Prometheus server. NAME= removes the label. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
+	c.tsdb.Flag("yes", "Do not ask for confirmation on a terminal if external labels seem to be missing.").BoolVar(&c.yes)
 	c.selection.register(c.tsdb)
 	c.node.register(c.tsdb)
 
@@ -70,6 +73,8 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.parameterFlag(csv, "delimiter", "CHARACTER", "Field delimiter, or tab. Detected by default.")
 	c.parameterFlag(csv, "encoding", "NAME", "Character encoding of a file that is not UTF-8 or UTF-16, e.g. windows-1252.")
 	c.parameterFlag(csv, "short-rows", "ACTION", "What to do with rows that have fewer cells than the header: reject (the default), or accept if only values are missing.")
+	c.parameterFlag(csv, "missing-value", "TEXT", "Placeholder to read as an empty cell, e.g. --missing-value=ERR. Repeatable.")
+	c.parameterFlag(csv, "ignore-annotation", "NAME", "InfluxDB annotation to skip, e.g. constant. Repeatable.")
 	c.parameterFlag(csv, "format", "COLUMNS", "Column mapping for a file without a header, e.g. 1:time:unix_s,2:label:host,3:metric:cpu.")
 	c.registerTable(file("parquet", "Import Parquet files written by Herringbone, or any Parquet file with a time column.", c.runParquet))
 }
@@ -100,7 +105,10 @@ func (c *importCommands) upload(path string) func(context.Context, io.Writer) er
 		c.query["extra_label"] = c.labels
 		var failed error
 		for _, name := range c.inputs() {
+			var warnings []string
+			to.Warn = func(text string) { warnings = append(warnings, text) }
 			written, err := uploadFile(ctx, to, path, c.query, name)
+			printWarnings(name, warnings)
 			fmt.Fprintf(stdout, "%s: %v\n", name, written)
 			if err != nil {
 				fmt.Fprintf(stdout, "%s: %v\n", name, err)
@@ -200,9 +208,7 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(run.Scratch)) }()
-	shown := terminal.Show(os.Stderr, "import", func() (int64, int64) { return w.Read.Load(), run.Total.Load() })
-	err = run.Run(ctx)
-	shown()
+	err = c.runWithProgress(ctx, run)
 	switch {
 	case errors.Is(err, transfer.ErrNoBlocks):
 		return fmt.Errorf("%w in %s", err, c.from)
@@ -225,6 +231,38 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 		fmt.Fprintln(stdout, "Verified: the samples were read back from the node, and no differences were found.")
 	}
 	return nil
+}
+
+// runWithProgress shows a progress bar, which it hides while it asks for confirmation.
+func (c *importCommands) runWithProgress(ctx context.Context, run *transfer.Import) error {
+	progress := func() (int64, int64) { return run.Writer.Read.Load(), run.Total.Load() }
+	hide := terminal.Show(os.Stderr, "import", progress)
+	defer func() { hide() }()
+	if !c.yes && terminal.IsTerminal(os.Stdin) && terminal.IsTerminal(os.Stderr) {
+		run.Confirm = func() error {
+			hide()
+			defer func() { hide = terminal.Show(os.Stderr, "import", progress) }()
+			return confirmImport(ctx, os.Stdin, os.Stderr)
+		}
+	}
+	return run.Run(ctx)
+}
+
+func confirmImport(ctx context.Context, in io.Reader, out io.Writer) error {
+	fmt.Fprint(out, "External labels seem to be missing. Import anyway? [y/N] ")
+	reply := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(in).ReadString('\n') // No input means no.
+		reply <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case <-ctx.Done():
+	case text := <-reply:
+		if text == "y" || text == "yes" {
+			return nil
+		}
+	}
+	return errors.New("not confirmed; add the external labels with --label, or pass --yes to import without them")
 }
 
 // checkpointPath returns the progress file. An import only resumes with the same source, selection, store and tenant,

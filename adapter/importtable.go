@@ -38,7 +38,7 @@ func (p parameter) Set(text string) error {
 }
 
 func (c *importCommands) parameterFlag(command *kingpin.CmdClause, name, placeholder, help string) {
-	command.Flag(name, help).PlaceHolder(placeholder).SetValue(parameter{c.query, strings.ReplaceAll(name, "-", "_"), strings.HasSuffix(name, "column")})
+	command.Flag(name, help).PlaceHolder(placeholder).SetValue(parameter{c.query, strings.ReplaceAll(name, "-", "_"), strings.HasSuffix(help, "Repeatable.") || name == "time-column"})
 }
 
 // registerTable defines the column mapping, which is the same for CSV and Parquet.
@@ -89,6 +89,12 @@ func (c *importCommands) runCSV(ctx context.Context, stdout io.Writer) error {
 	})
 }
 
+func printWarnings(file string, warnings []string) {
+	for _, text := range warnings {
+		fmt.Fprintf(os.Stderr, "%s: warning: %s\n", file, text)
+	}
+}
+
 func (c *importCommands) preview(stdout io.Writer, show func(name string) error) (failed error) {
 	for _, name := range c.inputs() {
 		if len(c.files) > 1 {
@@ -133,6 +139,7 @@ func (c *importCommands) runParquet(ctx context.Context, stdout io.Writer) error
 	for _, name := range c.files {
 		before := w.Read.Load()
 		err := with(name, func(f *transfer.ParquetFile) error {
+			defer func() { printWarnings(name, f.Mapping.Warnings()) }()
 			defer terminal.Show(os.Stderr, "import "+name, f.Progress)()
 			return w.WriteParquet(ctx, f)
 		})

@@ -19,6 +19,12 @@ func newCSVLines(p importParams) (lineFormat, error) {
 	return &csvLines{file: table.NewCSV(o)}, err
 }
 
+// WarningHeader is the response header for each guess about an imported file that the user should check.
+const WarningHeader = "X-Herringbone-Warning"
+
+// Warnings returns the values of WarningHeader.
+func (c *csvLines) Warnings() []string { return c.file.Mapping().Warnings() }
+
 func (*csvLines) longLines() bool { return true }
 
 func (c *csvLines) cut(piece []byte) int {

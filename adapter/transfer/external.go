@@ -13,17 +13,23 @@ import (
 // probedMetrics is the number of metrics from which checkLabels looks up one series each.
 const probedMetrics = 10
 
-// checkLabels warns if the node has recent series that differ from those of p only by external labels.
-// It runs once per import. It is advisory, so it never fails the import.
-func (i *Import) checkLabels(ctx context.Context, p part) {
-	maxT := min(p.maxT, i.MaxT)
-	if i.labelsChecked || maxT < p.minT {
-		return
+// checkLabels warns, and calls Confirm, if the node has recent series that differ from those of p only by external
+// labels. It runs once per import, and returns the same result afterwards.
+func (i *Import) checkLabels(ctx context.Context, p part) error {
+	if maxT := min(p.maxT, i.MaxT); !i.labelsChecked && maxT >= p.minT {
+		i.labelsChecked = true
+		if i.warnAboutLabels(ctx, p, maxT) && i.Confirm != nil {
+			i.declined = i.Confirm()
+		}
 	}
-	i.labelsChecked = true
+	return i.declined
+}
+
+// warnAboutLabels reports whether external labels seem to be missing. A failed lookup does not count.
+func (i *Import) warnAboutLabels(ctx context.Context, p part, maxT int64) bool {
 	q, err := p.open(maxT-day, maxT)
 	if err != nil {
-		return
+		return false
 	}
 	defer func() { _ = q.Close() }()
 	var imported, live labels.Labels
@@ -39,7 +45,7 @@ func (i *Import) checkLabels(ctx context.Context, p part) {
 			if !Temporary(err) && !misconfigured(err) && p.external.IsEmpty() && len(i.Labels) == 0 {
 				i.Logf("Could not compare the labels with those of live series. If this Prometheus server has external labels, add them with --label.")
 			}
-			return
+			return false
 		}
 		ls := i.rename(p.external)(own)
 		if slices.ContainsFunc(twins, func(twin labels.Labels) bool { return labels.Equal(twin, ls) }) {
@@ -52,6 +58,7 @@ func (i *Import) checkLabels(ctx context.Context, p part) {
 		i.Logf("Warning: the imported series differ from live series only by external labels, so sums count both where they overlap. "+
 			"For example, %v is imported, and the node has %v. If they come from the same server, stop the import and make them equal with --label.", imported, live)
 	}
+	return differing > same
 }
 
 // twins returns the node's series since minT that have the labels own, and otherwise only labels that the source lacks.

@@ -38,6 +38,8 @@ type Import struct {
 	CheckpointFile string
 	Compare        bool // Read back all selected samples, including those that an earlier run wrote.
 	Logf           func(format string, args ...any)
+	// Confirm, if set, is called before the first write if external labels seem to be missing. An error ends the import.
+	Confirm func() error
 
 	Total atomic.Int64 // The number of samples in the blocks, for showing progress.
 
@@ -49,6 +51,7 @@ type Import struct {
 
 	checkpoint    checkpoint
 	labelsChecked bool
+	declined      error // The result of Confirm.
 }
 
 // checkpoint is the progress from which an interrupted import resumes. It is stored as JSON under these field
@@ -168,7 +171,9 @@ func (i *Import) importPrometheus(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	i.checkLabels(ctx, db.all())
+	if err := i.checkLabels(ctx, db.all()); err != nil {
+		return err
+	}
 	var parts []part
 	external := false
 	for _, b := range i.importable(blocks) {
@@ -238,7 +243,7 @@ func (i *Import) importBlocks(ctx context.Context) error {
 func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
 	if n := len(blocks); n > 0 && i.Source.Dir != "" { // The newest block is the most likely to have live series.
 		if c, err := i.Source.local(ctx, blocks[n-1], i.Scratch); err == nil {
-			_ = c.read(func(p part) error { i.checkLabels(ctx, p); return nil }) // Importing the block reports any error.
+			_ = c.read(func(p part) error { return i.checkLabels(ctx, p) }) // Importing the block reports any error.
 		}
 	}
 	todo := slices.DeleteFunc(blocks, func(b *Block) bool {
@@ -278,7 +283,9 @@ func (i *Import) sendBlocks(ctx context.Context, blocks []*Block) error {
 }
 
 func (i *Import) importBlock(ctx context.Context, p part) error {
-	i.checkLabels(ctx, p)
+	if err := i.checkLabels(ctx, p); err != nil {
+		return err
+	}
 	if err := i.write(ctx, p, true); err != nil {
 		return err
 	}

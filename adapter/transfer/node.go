@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/remote"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
@@ -21,6 +22,8 @@ import (
 // Node is a running node, or anything else that takes remote-write 2.0 and answers remote-read. It may
 // be used from any goroutine.
 type Node struct {
+	Warn func(text string) // If set, it receives the warnings about an upload.
+
 	// OnRetry, if set, is called before each retry of a request that has failed several times.
 	OnRetry func(error)
 
@@ -197,6 +200,11 @@ func (n *Node) Upload(ctx context.Context, path string, query url.Values, body i
 	defer answer.Body.Close() // Only read.
 	if answer.StatusCode == http.StatusAccepted {
 		return Counts{}, n.errDeduplicated()
+	}
+	for _, text := range answer.Header.Values(remote.WarningHeader) {
+		if n.Warn != nil {
+			n.Warn(text)
+		}
 	}
 	written := countsOf(answer.Header)
 	if answer.StatusCode < http.StatusMultipleChoices {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net/url"
 	"os"
@@ -17,7 +16,6 @@ import (
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
 	"github.com/apache/arrow-go/v18/arrow/memory"
-	"github.com/apache/arrow-go/v18/parquet"
 	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
 	"github.com/prometheus/prometheus/model/labels"
@@ -32,7 +30,8 @@ type ParquetFile struct {
 	Mapping *table.Mapping
 
 	file       *file.Reader
-	open       func(fields []int) (pqarrow.RecordReader, error)
+	open       func(field int) (columnReader, error)
+	batchRows  int64
 	header     table.Header
 	partitions []string      // The values of the columns that the file's path adds.
 	passes     [][]int       // The columns that each pass over the file reads.
@@ -45,34 +44,38 @@ type ParquetFile struct {
 // columnsPerPass bounds memory, because the reader of each column holds several pages of about 1 MiB.
 const columnsPerPass = 48
 
-// OpenParquet opens a file and maps its columns.
+// OpenParquet opens a file, verifies its checksums and maps its columns.
 func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetFile, err error) {
 	if info, err := os.Stat(name); err == nil && info.IsDir() {
 		return nil, fmt.Errorf("this is a directory: specify the files in it, for example %s", filepath.Join(name, "*", "*.parquet"))
 	}
-	properties := parquet.NewReaderProperties(memory.DefaultAllocator)
-	properties.BufferedStreamEnabled = true // Otherwise a whole row group is read at once.
-	p := &ParquetFile{}
-	if p.file, err = file.OpenParquetFile(name, false, file.WithReadProps(properties)); err != nil {
+	f, err := os.Open(name)
+	if err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, p.Close())
+			err = errors.Join(err, f.Close())
 		}
 	}()
-	rows := max(2, min(table.SampleRows, table.SampleCells/max(1, p.file.MetaData().Schema.NumColumns())))
-	r, err := pqarrow.NewFileReader(p.file, pqarrow.ArrowReadProperties{BatchSize: int64(rows)}, memory.DefaultAllocator)
+	defer recoverUnreadable(&err)
+	p := &ParquetFile{}
+	if p.file, err = openVerified(ctx, f); err != nil {
+		return nil, err
+	}
+	var rows int64
+	for g := range p.file.NumRowGroups() {
+		rows += p.file.MetaData().RowGroup(g).NumRows()
+	}
+	if rows != p.file.NumRows() {
+		return nil, fmt.Errorf("the Parquet file is corrupt: it declares %d rows, but its row groups have %d", p.file.NumRows(), rows)
+	}
+	p.batchRows = int64(max(2, min(table.SampleRows, table.SampleCells/max(1, p.file.MetaData().Schema.NumColumns()))))
+	r, err := pqarrow.NewFileReader(p.file, pqarrow.ArrowReadProperties{BatchSize: p.batchRows}, memory.DefaultAllocator)
 	if err != nil {
 		return nil, err
 	}
-	p.open = func(fields []int) (pqarrow.RecordReader, error) {
-		var leaves []int
-		for _, n := range fields {
-			leaves = appendLeaves(leaves, r.Manifest.Fields[n])
-		}
-		return r.GetRecordReader(ctx, leaves, nil)
-	}
+	p.open = func(field int) (columnReader, error) { return newColumnReader(ctx, r, field) }
 	schema, err := r.Schema()
 	if err != nil {
 		return nil, err
@@ -88,16 +91,6 @@ func OpenParquet(ctx context.Context, name string, o table.Options) (_ *ParquetF
 	}
 	p.planPasses()
 	return p, nil
-}
-
-func appendLeaves(leaves []int, f pqarrow.SchemaField) []int {
-	if len(f.Children) == 0 {
-		return append(leaves, f.ColIndex)
-	}
-	for _, child := range f.Children {
-		leaves = appendLeaves(leaves, child)
-	}
-	return leaves
 }
 
 // readSample reads the first batch of rows.
@@ -191,7 +184,7 @@ func columnType(t arrow.DataType) table.Type {
 		}
 		return table.Instant
 	case *arrow.MapType:
-		if !arrow.IsNested(t.ItemType().ID()) {
+		if !arrow.IsNested(t.KeyType().ID()) && !arrow.IsNested(t.ItemType().ID()) {
 			return table.LabelMap
 		}
 	case *arrow.ListType:
@@ -209,32 +202,28 @@ func columnType(t arrow.DataType) table.Type {
 }
 
 // scan reads some columns, and stops early after at least limit rows. It calls each with a row's index in p.batch and its number.
-func (p *ParquetFile) scan(fields []int, limit int64, each func(i, number int) error) error {
-	batches, err := p.open(fields)
-	if err != nil {
-		return err
-	}
-	defer batches.Release()
+func (p *ParquetFile) scan(fields []int, limit int64, each func(i, number int) error) (err error) {
+	defer recoverUnreadable(&err)
 	defer clear(p.batch)
-	var read int64
-	for read < limit && batches.Next() {
-		batch := batches.RecordBatch()
-		for i, n := range fields {
-			p.batch[n] = batch.Column(i)
+	readers := make([]columnReader, len(fields))
+	for i, n := range fields {
+		if readers[i], err = p.open(n); err != nil {
+			return err
 		}
-		for i := range int(batch.NumRows()) {
+	}
+	for read, all := int64(0), p.file.NumRows(); read < min(limit, all); read += p.batchRows {
+		rows := min(p.batchRows, all-read)
+		for i, n := range fields {
+			if p.batch[n], err = readers[i].next(rows); err != nil {
+				return fmt.Errorf("%w: column %.100q: %w", errUnreadableParquet, p.header.Columns[n].Heading, err)
+			}
+		}
+		for i := range int(rows) {
 			if err := each(i, int(read)+i+1); err != nil {
 				return err
 			}
 		}
-		read += batch.NumRows()
-		p.rows.Add(batch.NumRows())
-	}
-	if err := batches.Err(); err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if all := p.file.NumRows(); read < limit && read != all {
-		return fmt.Errorf("only %d of %d rows could be read", read, all)
+		p.rows.Add(rows)
 	}
 	return nil
 }
@@ -263,9 +252,10 @@ func (p *ParquetFile) readRow(i int, fields []int, row *table.Row) {
 		switch a, kind := p.batch[n], p.header.Columns[n].Type; {
 		case kind == table.Internal || isNull(a, i):
 		case kind == table.LabelMap:
-			m := a.(*array.Map)
-			for from, to := m.ValueOffsets(i); from < to; from++ {
-				row.Labels = append(row.Labels, labels.Label{Name: text(m.Keys(), int(from)), Value: text(m.Items(), int(from))})
+			lists := a.(*array.Struct)
+			names, values := lists.Field(0).(*array.List), lists.Field(1).(*array.List)
+			for from, to := names.ValueOffsets(i); from < to; from++ {
+				row.Labels = append(row.Labels, labels.Label{Name: text(names.ListValues(), int(from)), Value: text(values.ListValues(), int(from))})
 			}
 		default:
 			if kind != table.String {

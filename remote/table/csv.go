@@ -35,9 +35,6 @@ type CSV struct {
 	upcoming    annotations // Of the next table.
 }
 
-// annotations are the rows above a header in the annotated CSV of InfluxDB.
-type annotations struct{ types, defaults []string }
-
 // NewCSV returns an importer for one file.
 func NewCSV(o Options) *CSV { return &CSV{options: o, importer: Importer{RowName: "line"}} }
 
@@ -176,7 +173,13 @@ func (c *CSV) begin(r records) error {
 		c.keepData(rows[:start])
 		return nil
 	}
+	if shorthandHeader.Match(r.text) {
+		return invalid("types in the header, as in host|tag, are not supported; move them to a #datatype row, or map the columns with %s", option("format"))
+	}
 	at, rival := c.findHeader(rows)
+	if at < 0 {
+		at = c.findHeaderWithoutDates(rows)
+	}
 	if i := slices.IndexFunc(rows, func(row Row) bool { return errors.Is(row.Err, errBareCR) }); i >= 0 && (at < 0 || i <= at) {
 		return invalid("line %d: %v", rows[i].Number, errBareCR)
 	}
@@ -189,7 +192,9 @@ func (c *CSV) begin(r records) error {
 			maxTitleRows, option("time_column"), option("format"))
 	}
 	for i := range rows[:at] {
-		c.annotate(&rows[i])
+		if err := c.annotate(&rows[i]); err != nil {
+			return err
+		}
 	}
 	header, above := c.setHeader(&rows[at]), rows[:at]
 	c.firstData, rows = rows[at].Number+1, rows[at+1:]
@@ -249,8 +254,6 @@ func hasDigitCell(r *Row) bool {
 func (c *CSV) isComment(r *Row) bool {
 	return strings.HasPrefix(r.textAt(0), "#") && len(r.Cells) == 1 || c.influx && isAnnotation(r)
 }
-
-func isAnnotation(r *Row) bool { return oneOf(r.textAt(0), "#datatype", "#group", "#default") }
 
 // isHeader reports whether a row among the data is a header instead.
 func (c *CSV) isHeader(r *Row) bool {
@@ -320,6 +323,19 @@ func (c *CSV) findHeader(rows []Row) (found, rival int) {
 	return found, rival
 }
 
+// findHeaderWithoutDates returns the row below the annotations or above the first month, or -1.
+func (c *CSV) findHeaderWithoutDates(rows []Row) int {
+	for i := 0; i < min(len(rows)-1, maxTitleRows); i++ {
+		if row := &rows[i]; isAnnotation(row) || c.isComment(row) || hasDigitCell(row) {
+			continue
+		}
+		if i > 0 && isAnnotation(&rows[i-1]) || slices.ContainsFunc(texts(&rows[i+1]), isMonth) {
+			return i
+		}
+	}
+	return -1
+}
+
 func filledCells(r *Row) (n int) {
 	for i := range r.Cells {
 		if r.textAt(i) != "" {
@@ -335,17 +351,18 @@ var escapedHeading = regexp.MustCompile(`^(label_)+(time|value)$`)
 func (c *CSV) setHeader(r *Row) (h Header) {
 	c.header, c.headerLine = texts(r), r.Number
 	h.Verbatim = c.header[0] == "time" && c.header[len(c.header)-1] == "value" && slices.Contains(c.header, labels.MetricName)
-	c.annotations, c.upcoming = c.upcoming, annotations{}
-	c.influx = !h.Verbatim && (slices.Contains(c.header, "_time") || c.annotations.types != nil)
+	c.annotations, c.upcoming = c.upcoming, nil
+	h.zone, h.grouped = strings.Join(c.annotations["timezone"], ""), c.annotations["group"] != nil
+	c.influx = !h.Verbatim && (slices.Contains(c.header, "_time") || c.annotations["datatype"] != nil)
 	for i, heading := range c.header {
-		column := Column{Heading: heading}
+		column := Column{Heading: heading, datatype: c.annotations.at("datatype", i), group: c.annotations.at("group", i)}
 		switch {
 		case !h.Verbatim:
 			column.Heading = strings.TrimSpace(heading)
 		case escapedHeading.MatchString(heading):
 			column.Label = strings.TrimPrefix(heading, "label_")
 		}
-		if types := c.annotations.types; i > 0 && i < len(types) && types[i] == "string" {
+		if column.datatype == "string" {
 			column.Type = String
 		}
 		h.Columns = append(h.Columns, column)
@@ -359,17 +376,6 @@ func texts(r *Row) []string {
 		all[i] = cell.Text
 	}
 	return all
-}
-
-// annotate remembers an annotation row of InfluxDB.
-func (c *CSV) annotate(r *Row) {
-	switch r.textAt(0) {
-	case "#datatype":
-		c.upcoming.types = texts(r)
-	case "#default":
-		c.upcoming.defaults = texts(r)
-		c.upcoming.defaults[0] = ""
-	}
 }
 
 func (c *CSV) setMapping(h Header, sample []Row) error {
@@ -411,15 +417,17 @@ func usualLength(rows []Row) (usual int) {
 // classify reports whether a row below the header is data. It handles comments and further headers.
 func (c *CSV) classify(row *Row) (data bool, err error) {
 	if c.isComment(row) {
-		c.annotate(row)
-		return false, nil
+		if !c.influx {
+			return false, nil
+		}
+		return false, c.annotate(row)
 	}
 	if c.header == nil || startsWithDigit(row.textAt(c.Mapping().times[0])) || !c.isHeader(row) {
 		c.applyDefaults(row)
 		return true, nil
 	}
 	switch {
-	case slices.Equal(texts(row), c.header) && c.upcoming.types == nil && c.upcoming.defaults == nil:
+	case slices.Equal(texts(row), c.header) && c.upcoming == nil:
 		return false, nil
 	case c.influx:
 		c.EndTable()
@@ -428,10 +436,19 @@ func (c *CSV) classify(row *Row) (data bool, err error) {
 	return false, invalid("line %d is a header with other columns than line %d; import each table as a separate file", row.Number, c.headerLine)
 }
 
+// applyDefaults fills empty cells from the annotation #default, and empties those with a missing value.
 func (c *CSV) applyDefaults(row *Row) {
-	for i, text := range c.annotations.defaults[:min(len(row.Cells), len(c.annotations.defaults))] {
+	defaults := c.annotations["default"]
+	for i, text := range defaults[:min(len(row.Cells), len(defaults))] {
 		if row.Cells[i].Text == "" {
 			row.Cells[i].Text = text
+		}
+	}
+	for _, text := range c.options.missing {
+		for i := range row.Cells {
+			if row.textAt(i) == text {
+				row.Cells[i].Text = ""
+			}
 		}
 	}
 }

@@ -19,6 +19,7 @@ type recorder struct {
 	samples  []string
 	rejected int
 	examples []string
+	warnings []string
 }
 
 var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC).UnixMilli()
@@ -55,6 +56,7 @@ func importCSV(query, text string) (*recorder, error) {
 	if err = c.Decode(piece, 1, 0, r); err == nil {
 		c.EndTable()
 	}
+	r.warnings = c.Mapping().Warnings()
 	return r, err
 }
 
@@ -125,6 +127,26 @@ func TestCSV(t *testing.T) {
 		"pivot, text first":  {text: pivotTable("string", "x") + pivotTable("double", "2"), want: "m_f 2@0", rejected: 1, says: "no numeric column"},
 		"pivot, text last":   {text: pivotTable("double", "2") + pivotTable("string", "x"), want: "m_f 2@0", rejected: 1, says: "no numeric column"},
 
+		"truncated to ms":  {text: "ts,a\n1769860800001999999,1\n", want: "a 1@0.001"},
+		"months":           {text: "Month,a\n2026-02,1\n", want: "a 1@43200"},
+		"month as a label": {text: "at,month,a\nNOON,2026-01,1\n", want: "a{month=2026-01} 1@0"},
+		"date with hour":   {text: "time,a\n2026013001,1\n", says: "custom:2006010215"},
+		"nameless series":  {text: `Time,"{i=""c""}"` + "\nNOON,1\n", says: "--metric"},
+		"repeating IDs":    {text: "ts,deviceId,a\n1769860800,1,5\n1769860801,2,6\n1769860802,1,7\n", says: "--label-column"},
+		"missing value":    {query: "missing_value=---", text: "time,a\nNOON,---\nNOON,---\nLATER,1.5\n", want: "a 1.5@60"},
+
+		"declared roles":   {text: "#datatype measurement,tag,double,boolean,ignored,dateTime:number\nm,rack,w,ok,x,at\np,1,5,true,y,1769860800\n", want: "p_w{rack=1} 5@0; p_ok{rack=1} 1@0"},
+		"declared layout":  {text: "#datatype measurement,long,dateTime:2006-02-01\n#default p,,\nm,w,time\n,5,2026-01-02\n", want: "p_w 5@43200"},
+		"declared format":  {text: "#datatype measurement,boolean:y:n,dateTime\nm,w,time\np,y,NOON\n", says: `"boolean:y:n"`},
+		"declared zone":    {text: "#timezone -0500\ntime,a\n2026-01-31 07:00,1\n", rejected: 1, says: "--time-zone"},
+		"constant":         {text: "#constant tag,dc,eu\ntime,a\nNOON,1\n", says: "--ignore-annotation"},
+		"constant ignored": {query: "ignore_annotation=constant", text: "#constant tag,dc,eu\ntime,a\nNOON,1\n", want: "a 1@0"},
+		"inline types":     {text: "m|measurement,a|double,time|dateTime\np,1,NOON\n", says: "#datatype"},
+		"boolean field":    {text: "#group,false,true,false\n" + pivotTable("boolean", "true"), want: "m_f 1@0"},
+		"pivoted string":   {text: groupedTable, says: "string field"},
+		"string skipped":   {query: "ignore_column=s", text: groupedTable + "#group,false,true,false\n" + pivotTable("long", "3"), want: "m_v{id=7} 2@0; m_f 3@0"},
+		"ungrouped tags":   {text: strings.Replace(groupedTable, "true", "false", 1), want: "m_v{id=7,s=x} 2@0"},
+
 		"data above header": {text: "NOON,1\ntime,a\nLATER,2\n", says: "line 1 looks like data"},
 		"label cut off":     {text: "time,a,host\nNOON,20,x\nLATER,2\n", want: "a{host=x} 20@0", rejected: 1, says: "ends before column 3"},
 		"format, truncated": {query: "format=1:time:rfc3339,2:metric:a,3:metric:b", text: "NOON,2", rejected: 1, says: "truncated"},
@@ -173,6 +195,61 @@ func TestCSV(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeHeadings(t *testing.T) {
+	for want, headings := range map[string][]string{
+		"refused": {
+			"(PDH-CSV 4.0) (Pacific Standard Time)(480)", "Time (US/Eastern)", "Time_EST", "time_cet", "TIME_PDT", "Time (+09:00)", "time-0500", "Time UTC+1", "time_utc_plus_2",
+			"localTime", "Time WIB", "Time [Beijing]", "time_new_york", "Zeit (MESZ)", "时间（北京）", "Time America/Argentina/Salta",
+		},
+		"warned": {"Fecha", "pickup_datetime", "Time (logger)", "ORDER_DATE"},
+		"accepted": {
+			"Date/Time", "created_at", "START_TIME", "TimeStamp", "Time (UTC+00:00)", "obsTimeUtc", "Time (ISO-8601)", "Date (YYYY-MM-DD HH:MM)",
+			"(PDH-CSV 4.0) (Coordinated Universal Time)(0)",
+		},
+	} {
+		for _, heading := range headings {
+			r, err := importCSV("", heading+",a\n2026-01-31 12:00,1\n")
+			got := "accepted"
+			if len(r.samples) == 0 && strings.Contains(fmt.Sprint(r.examples), "--time-zone") {
+				got = "refused"
+			} else if r.warnings != nil {
+				got = "warned"
+			}
+			if err != nil || got != want {
+				t.Errorf("%s was %s, not %s: %v", heading, got, want, err)
+			}
+			for query, cell := range map[string]string{"": "NOON", "time_zone=Asia/Tokyo": "2026-01-31 21:00"} {
+				if r, err := importCSV(query, heading+",a\n"+cell+",1\n"); err != nil || r.warnings != nil || fmt.Sprint(r.samples) != "[a 1@0]" {
+					t.Errorf("%s with a known zone: %+v, %v", heading, r, err)
+				}
+			}
+		}
+	}
+}
+
+// However late the readings start, they do not become label values.
+func TestReadingsAmongPlaceholders(t *testing.T) {
+	for _, placeholder := range []string{"---", "OFFLINE"} {
+		for _, reading := range []string{"%d", "%d.5"} {
+			for _, night := range []int{60, 600, SampleRows - 1, 3 * SampleRows} {
+				text := "time,solar,grid\n" + strings.Repeat("NOON,"+placeholder+",1\n", night)
+				for i := range 50 {
+					text += fmt.Sprintf("LATER,"+reading+",1\n", i)
+				}
+				if r, err := importCSV("", text); len(r.samples) > 0 || !strings.Contains(fmt.Sprint(err), "--missing-value") {
+					t.Errorf("%d times %s, then %s: %d samples, %v", night, placeholder, reading, len(r.samples), err)
+				}
+			}
+		}
+	}
+	r, err := importCSV("", "time,room,a\n"+strings.Repeat("NOON,lobby,1\n", SampleRows)+strings.Repeat("NOON,101,1\nNOON,102,1\n", SampleRows))
+	if err != nil || len(r.samples) != 3*SampleRows || len(r.warnings) != 1 {
+		t.Errorf("a label with a few numbers: %d samples, %q, %v", len(r.samples), r.warnings, err)
+	}
+}
+
+const groupedTable = "#group,false,true,true,false,false\n#datatype,dateTime:RFC3339,string,long,string,double\n,_time,_measurement,id,s,v\n,NOON,m,7,x,2\n\n"
 
 const loggerFile = "TOA5,station\nTIMESTAMP,BattV\nTS,Volts\n,Smp\nNOON,12.5\n"
 

@@ -37,11 +37,16 @@ type collected struct {
 	histograms []series.Histogram
 }
 
-// Add imports one row. A bad value costs only itself; a bad time or label costs the values of its row. Errors are the sink's.
+// Add imports one row. A bad value costs only itself; a bad time or label costs the values of its row. An error ends
+// the import: it is the sink's, or the row shows that the mapping is ambiguous.
 func (im *Importer) Add(r *Row) error {
 	m := im.Mapping
 	cells := r.Cells[:min(len(r.Cells), len(m.columns))]
-	err := errors.Join(r.Err, m.checkLateCells(r, cells))
+	err := m.checkLateCells(r, cells)
+	if errors.Is(err, series.ErrInvalid) {
+		return fmt.Errorf("%s %d: %w", im.RowName, r.Number, err)
+	}
+	err = errors.Join(r.Err, err)
 	var t int64
 	if err == nil {
 		t, err = m.timestamp(r)
@@ -119,20 +124,28 @@ func (m *Mapping) decideOpen(r *Row, i int) error {
 			m.describe(i), r.textAt(i), c.skipped, option("label_column"), option("value_column"))
 	default:
 		m.decide(i, s)
+		c.variety.observe(r, i)
 		c.number.unit = strings.Join(s.units, "")
 	}
 	return nil
 }
 
-// checkProvisional fails for a number in a label column that would be a metric, had all its cells been in the first rows.
+// settledTexts is how many cells with text keep a column a label, however often a few numbers are repeated in it.
+const settledTexts = 100
+
+// checkProvisional fails if a label column would be a metric or ambiguous, had all its cells been in the first rows.
 func (m *Mapping) checkProvisional(r *Row, i int) error {
-	c, s := &m.columns[i], surveyColumn([]Row{{Cells: r.Cells}}, i)
+	c := &m.columns[i]
+	s := c.variety.observe(r, i)
 	c.seen.numbers, c.seen.texts = c.seen.numbers+s.numbers, c.seen.texts+s.texts
-	if s.numbers > 0 && m.roleOf(i, c.seen) == roleValue {
+	if s.numbers > 0 && c.seen.texts < settledTexts && m.roleOf(i, c.seen) == roleValue {
 		return fmt.Errorf("%s has numbers, but was read as a label because its first cells are text; set %s or %s", m.describe(i), option("label_column"), option("value_column"))
 	}
-	c.provisional = c.seen.texts < settledTexts
-	return nil
+	c.provisional = c.seen.texts < settledTexts || len(c.variety.words) < manyWords
+	if s.numbers == 0 {
+		return nil
+	}
+	return m.checkGuessedLabel(i)
 }
 
 func (m *Mapping) countValues(cells []Cell) (n int) {

@@ -42,6 +42,8 @@ func (m *Mapping) inferColumns(sample []Row) error {
 		switch {
 		case c.name == "" && (c.role == roleLabel || c.role == roleValue && !m.long):
 			return invalid("column %d has no heading; name it with %s, as in %d=host, or skip it with %s; if the header has several rows, combine them into one", i+1, option("column"), i+1, option("ignore_column"))
+		case c.metric == "" && c.name != "" && !m.long && (c.role == roleValue || c.role == roleOpen) && !m.options.replaces(labels.MetricName):
+			return invalid("%s has labels but no metric name; set %s", m.describe(i), option("metric"))
 		case c.role != roleValue:
 			continue
 		case len(s.units) > 1:
@@ -73,14 +75,11 @@ func (m *Mapping) shareDecimal(point, comma bool) {
 	}
 }
 
-// settledTexts is how many cells with text make a column a label, whatever follows.
-const settledTexts = 100
-
 // decide sets the role of a column from the cells seen so far.
 func (m *Mapping) decide(i int, s survey) {
 	c := &m.columns[i]
 	c.role, c.seen = m.roleOf(i, s), s
-	c.provisional = c.role == roleLabel && c.Type == Untyped && !m.long && m.options.values == nil && s.texts < settledTexts
+	c.provisional = c.role == roleLabel && c.Type == Untyped && !m.long && m.options.values == nil
 }
 
 func (m *Mapping) roleOf(i int, s survey) role {
@@ -102,7 +101,7 @@ func (m *Mapping) roleOf(i int, s survey) role {
 }
 
 // seriesOf returns the metric name and the encoded labels of a value column. Its heading can be a series such as
-// up{job="a"}, as Grafana writes for Prometheus queries.
+// up{job="a"}, as Grafana writes for Prometheus queries. The name is "" if neither that series nor an option has one.
 func (o *Options) seriesOf(heading string) (metric, key string) {
 	const maxHeading = 64 << 10
 	if !strings.HasSuffix(heading, `"}`) || len(heading) > maxHeading || strings.Contains(heading, "\n") {
@@ -126,9 +125,6 @@ func (o *Options) seriesOf(heading string) (metric, key string) {
 			encoded = series.AppendKeyLabel(encoded, l.Name, l.Value)
 		}
 	})
-	if metric == "" {
-		return metricName(heading), ""
-	}
 	return metric, string(encoded)
 }
 

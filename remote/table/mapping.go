@@ -33,8 +33,10 @@ type column struct {
 	explicit bool // An option has set the role.
 	number   numberFormat
 
-	provisional bool   // The column is a label because of a few cells, which later ones can contradict.
+	provisional bool   // The column is a label because of its first cells, which later ones can contradict.
 	seen        survey // The cells of a provisional label.
+	variety     variety
+	warned      bool
 	skipped     string // A cell such as NA that was skipped while the role was open.
 }
 
@@ -43,6 +45,7 @@ type Mapping struct {
 	options  *Options
 	columns  []column
 	verbatim bool
+	grouped  bool  // See Header.
 	long     bool  // There is one sample per row, named by the name columns or the metric option.
 	times    []int // None, one, or date and time of day.
 	names    []int // The parts of the metric name.
@@ -56,7 +59,7 @@ var timeNames = []string{"time", "timestamp", "ts", "date", "datetime", "date ti
 // NewMapping maps the columns of a table, given its first rows. Errors wrap series.ErrInvalid and name the option that
 // resolves them.
 func NewMapping(o *Options, h Header, sample []Row) (*Mapping, error) {
-	m := &Mapping{options: o, verbatim: h.Verbatim, format: timeFormat{zone: o.zone}}
+	m := &Mapping{options: o, verbatim: h.Verbatim, grouped: h.grouped, format: timeFormat{zone: o.zone}}
 	if o.timeFormat != "rfc3339" { // That name has always accepted the other common formats too.
 		m.format.name = o.timeFormat
 	}
@@ -71,12 +74,17 @@ func NewMapping(o *Options, h Header, sample []Row) (*Mapping, error) {
 		if err := m.applyOptions(h); err != nil {
 			return nil, err
 		}
+		m.applyDeclaredRoles()
 		if err := m.findTime(sample); err != nil {
 			return nil, err
 		}
 		m.applyLayout()
+		if err := m.applyDeclaredTypes(); err != nil {
+			return nil, err
+		}
+		m.checkZone(h.zone)
 	}
-	for _, step := range []func([]Row) error{m.inferTimeFormat, m.inferColumns, m.applyMetric, m.checkNames, m.checkNumbers, m.checkRowsDiffer} {
+	for _, step := range []func([]Row) error{m.inferTimeFormat, m.inferColumns, m.checkGuessedRoles, m.applyMetric, m.checkNames, m.checkNumbers, m.checkRowsDiffer} {
 		if err := step(sample); err != nil {
 			return nil, err
 		}
@@ -116,6 +124,10 @@ func (m *Mapping) applyOptions(h Header) error {
 func (m *Mapping) assign(references []string, to role) error {
 	for _, reference := range references {
 		i, err := m.lookUp(reference)
+		if err != nil && m.grouped && (to == roleIgnored || to == roleLabel) {
+			m.options.warn("column %.100q is missing from at least one table", reference)
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -182,7 +194,7 @@ func (m *Mapping) findTime(sample []Row) error {
 	if m.times != nil {
 		return nil
 	}
-	var named, dates, clocks, otherClocks []int
+	var named, dates, months, clocks, otherClocks []int
 	for i, c := range m.columns {
 		if c.role != roleOpen {
 			continue
@@ -201,6 +213,8 @@ func (m *Mapping) findTime(sample []Row) error {
 			named = append(named, i)
 		case c.Type == Instant || c.Type == WallClock || looksLikeDate(text):
 			dates = append(dates, i)
+		case isMonth(text):
+			months = append(months, i)
 		}
 	}
 	if len(named) > 1 { // A label can have such a name too.
@@ -211,6 +225,9 @@ func (m *Mapping) findTime(sample []Row) error {
 	}
 	if len(named) == 0 {
 		named = dates
+	}
+	if len(named) == 0 {
+		named = months
 	}
 	if len(named) == 0 {
 		return invalid("no time column with dates found; set %s to one of %s", option("time_column"), m.headings())
@@ -250,7 +267,7 @@ func (m *Mapping) applyLayout() {
 		for _, name := range []string{"result", "table", "_start", "_stop"} {
 			take(roleIgnored, name)
 		}
-		if m.open("_measurement") >= 0 && (m.open("_field") >= 0 || m.open("_value") < 0) {
+		if m.names == nil && m.open("_measurement") >= 0 && (m.open("_field") >= 0 || m.open("_value") < 0) {
 			m.names = append(m.names, take(roleName, "_measurement"))
 		}
 		if m.open("_field") >= 0 && m.open("_value") >= 0 {
@@ -258,9 +275,9 @@ func (m *Mapping) applyLayout() {
 			c := &m.columns[take(roleValue, "_value")]
 			c.number.strings = c.Type == String && !m.verbatim
 		}
-		if m.names != nil {
-			return
-		}
+	}
+	if m.names != nil {
+		return
 	}
 	if m.open("entity_id") >= 0 && m.open("value") < 0 && m.count(roleValue) == 0 { // Home Assistant.
 		take(roleValue, "state")
@@ -301,12 +318,34 @@ func (m *Mapping) timeText(r *Row) string {
 	return r.textAt(m.times[0])
 }
 
-func (m *Mapping) inferTimeFormat(sample []Row) error {
+// checkZone looks for signs that times without an offset are not in UTC. declared is the annotation #timezone.
+func (m *Mapping) checkZone(declared string) {
+	if m.options.zoneSet {
+		return
+	}
+	if zone, unexplained := explainHeading(declared); zone != "" || unexplained != "" {
+		m.format.headingZone = declared
+	}
 	for _, i := range m.times {
-		if !m.options.zoneSet {
-			m.format.headingZone = cmp.Or(m.format.headingZone, zoneInHeading.FindString(m.columns[i].Heading))
+		zone, unexplained := explainHeading(m.columns[i].Heading)
+		m.format.headingZone = cmp.Or(m.format.headingZone, zone)
+		if unexplained != "" {
+			m.format.assumingUTC = func() {
+				m.options.warn("the times in %s are read as UTC; if they are in another zone, set %s", m.describe(i), option("time_zone"))
+			}
 		}
 	}
+}
+
+// Warnings returns the guesses about the file so far that the user should check. m may be nil.
+func (m *Mapping) Warnings() []string {
+	if m == nil {
+		return nil
+	}
+	return m.options.warnings
+}
+
+func (m *Mapping) inferTimeFormat(sample []Row) error {
 	if m.format.name != "" || m.times == nil || m.typedTime() {
 		return nil
 	}
@@ -332,7 +371,7 @@ func (m *Mapping) Ignores(i int) bool { return m.columns[i].role == roleIgnored 
 // IsValue reports whether a column has values.
 func (m *Mapping) IsValue(i int) bool { return m.columns[i].role == roleValue }
 
-// String describes each column on one line.
+// String describes each column and each warning on one line.
 func (m *Mapping) String() string {
 	var b strings.Builder
 	for i := range m.columns {
@@ -355,6 +394,9 @@ func (m *Mapping) String() string {
 			text += ", without the unit " + c.number.unit
 		}
 		fmt.Fprintf(&b, "%s: %s\n", m.describe(i), text)
+	}
+	for _, text := range m.Warnings() {
+		fmt.Fprintf(&b, "warning: %s\n", text)
 	}
 	return b.String()
 }

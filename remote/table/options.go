@@ -2,6 +2,7 @@ package table
 
 import (
 	"errors"
+	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -28,21 +29,46 @@ type Options struct {
 	zoneSet, shortRows           bool
 	delimiter, decimal           byte
 	encoding                     *charmap.Charmap
+	ignoredAnnotations           []string
+	missing                      []string // Cells that count as empty.
+
+	warnings []string // Of the file that is being read.
+}
+
+// warn records a guess that the user should check.
+func (o *Options) warn(format string, args ...any) {
+	const maxWarnings = 8 // They must fit in response headers.
+	if len(o.warnings) == maxWarnings {
+		return
+	}
+	if text := fmt.Sprintf(format, args...); !slices.Contains(o.warnings, text) {
+		o.warnings = append(o.warnings, text)
+	}
 }
 
 // maxColumnOptions bounds the options that are compared with every heading.
 const maxColumnOptions = 1000
 
+// maxMissingValues bounds the options that are compared with every cell.
+const maxMissingValues = 20
+
 // ParseOptions reads the URL parameters of an import. The flags of the import commands have the same names.
 func ParseOptions(q url.Values) (o Options, err error) {
 	o = Options{
 		time: q["time_column"], labels: q["label_column"], values: q["value_column"], ignore: q["ignore_column"], rename: q["column"],
-		metric: q.Get("metric"), timeFormat: q.Get("time_format"), Separator: "_",
+		metric: q.Get("metric"), timeFormat: q.Get("time_format"), Separator: "_", ignoredAnnotations: q["ignore_annotation"], missing: q["missing_value"],
+	}
+	for _, name := range o.ignoredAnnotations {
+		if !slices.Contains(annotationNames, name) {
+			return o, invalid("%s must be one of %s, not %.40q", option("ignore_annotation"), strings.Join(annotationNames, ", "), name)
+		}
 	}
 	byColumn := len(o.time) + len(o.labels) + len(o.values) + len(o.ignore) + len(o.rename)
 	switch {
 	case len(o.time) > 2:
 		return o, invalid("%s takes one column, or a date column and then a time-of-day column", option("time_column"))
+	case len(o.missing) > maxMissingValues:
+		return o, invalid("%s is set %d times, the limit is %d", option("missing_value"), len(o.missing), maxMissingValues)
 	case byColumn > maxColumnOptions:
 		return o, invalid("there are %d column options, the limit is %d", byColumn, maxColumnOptions)
 	case byColumn > 0 && q.Get("format") != "":

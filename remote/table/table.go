@@ -34,6 +34,9 @@ type Header struct {
 	Columns []Column
 	// Verbatim is set for files that programs write. Their names and labels are not trimmed or simplified.
 	Verbatim bool
+
+	zone    string // From the annotation #timezone.
+	grouped bool   // The table is part of an InfluxDB query result, whose other tables can have other columns.
 }
 
 // Column is one column of a Header.
@@ -41,6 +44,8 @@ type Column struct {
 	Heading string
 	Type    Type
 	Label   string // The label name, if it differs from the heading.
+
+	datatype, group string // From InfluxDB annotations.
 }
 
 // Cell is one field of a row. The zero value is empty.

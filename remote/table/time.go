@@ -28,7 +28,8 @@ type timeFormat struct {
 	inferred bool
 	zone     *time.Location
 
-	headingZone string // A zone that the heading names. Times without an offset then require the time zone option.
+	headingZone string // Text in the header that may name a zone. Times without an offset then require the time zone option.
+	assumingUTC func() // If set, it is called for the first time without an offset.
 }
 
 const clockPattern = `(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?(?:[ \x{202f}]?([AaPp])[Mm])?`
@@ -38,14 +39,21 @@ var (
 	timeOfDay = regexp.MustCompile(`^` + clockPattern)
 	utcOffset = regexp.MustCompile(`^(?:UTC|GMT)?([-+])(\d\d?)(?::?([0-5]\d))?(?: [A-Z]{3,5})?$`)
 
-	zoneInHeading = regexp.MustCompile(`\b((GMT|UTC) ?[-+][0:]*[1-9][\d:]*|([ECMP]|AK|A[ECW]|NZ)[SD]T|[CEW]ES?T|MES?Z|[BHIJK]ST|MSK|(Africa|America|Asia|Australia|Europe|Pacific)/[\w/]+)\b`)
-
 	compactLayouts = map[int]string{8: "20060102", 12: "200601021504", 14: "20060102150405", 15: "20060102T150405", 16: "20060102T150405Z07"}
 	namedLayouts   = []string{
 		"2 Jan 2006", "2-Jan-2006", "2-Jan-06", "Jan 2, 2006", "2 January 2006", "January 2, 2006",
-		"2 Jan 2006 15:04:05", "2-Jan-2006 15:04:05", "Jan 2, 2006 15:04:05", "Jan 2, 2006 3:04:05 PM", time.RFC1123, time.RFC1123Z,
+		"2 Jan 2006 15:04:05", "2-Jan-2006 15:04:05", "Jan 2, 2006 15:04:05", "Jan 2, 2006 3:04:05 PM", time.RFC1123, time.RFC1123Z, monthLayout,
 	}
 )
+
+const monthLayout, hourLayout = "2006-01", "2006010215"
+
+func isMonth(text string) bool { return hasLayout(monthLayout, text) }
+
+func hasLayout(layout, text string) bool {
+	t, err := time.Parse(layout, text)
+	return err == nil && t.Year() >= 1900 && t.Year() < 2100
+}
 
 // Formats of cells that do not decide how to read them.
 const eitherOrder, eitherEnd, smallNumber = "either order", "year at either end", "small number"
@@ -70,10 +78,8 @@ func formatOf(text string) string {
 		}
 		return eitherOrder
 	}
-	if layout := compactLayouts[len(text)]; layout != "" {
-		if t, err := time.Parse(layout, text); err == nil && t.Year() >= 1900 && t.Year() < 2100 {
-			return "custom:" + layout
-		}
+	if layout := compactLayouts[len(text)]; layout != "" && hasLayout(layout, text) {
+		return "custom:" + layout
 	}
 	if n, ok := timeNumber(text); ok {
 		return unixFormatOf(n)
@@ -130,6 +136,8 @@ func (f *timeFormat) infer(cells []string) error {
 		return fmt.Errorf("%.40q could have the day or the month first; set %s to dmy or mdy", examples[best], option("time_format"))
 	case best == eitherEnd:
 		return fmt.Errorf("%.40q could have the year first or last; set %s to ymd, dmy or mdy", examples[best], option("time_format"))
+	case best == "unix_s" && !slices.ContainsFunc(cells, func(text string) bool { return !hasLayout(hourLayout, text) }):
+		return fmt.Errorf("%.40q could be a date with an hour or a Unix timestamp; set %s to custom:%s or unix_s", examples[best], option("time_format"), hourLayout)
 	case best == smallNumber:
 		return fmt.Errorf("%.40q is too small for a current Unix timestamp; set %s to excel for spreadsheet serial dates, or to unix_s", examples[best], option("time_format"))
 	}
@@ -155,6 +163,11 @@ func (f *timeFormat) parse(text string) (int64, error) {
 	n, ok := timeNumber(text)
 	if !ok || f.inferred && unixFormatOf(n) != f.name {
 		return 0, f.mismatch(text)
+	}
+	if unit := unixUnits[f.name]; unit > 0 && unit < 1 {
+		if exact, err := strconv.ParseInt(text, 10, 64); err == nil { // Truncated, as in line protocol.
+			return time.UnixMicro(exact / int64(math.Round(1e-3/unit))).UnixMilli(), nil
+		}
 	}
 	if f.name == "excel" { // Days since 1899-12-30.
 		n = (n - 25569) * 86400e3
@@ -255,7 +268,11 @@ func parseOffset(text string) (seconds int, ok bool) {
 // inZone converts a wall-clock time, given in UTC, from the zone of the file.
 func (f *timeFormat) inZone(wall time.Time) (int64, error) {
 	if f.headingZone != "" {
-		return 0, fmt.Errorf("the heading mentions the time zone %.40q; set %s to a name such as Europe/Berlin or an offset such as UTC-05:00", f.headingZone, option("time_zone"))
+		return 0, fmt.Errorf("%.40q in the header may name a time zone; set %s to UTC, a name such as Europe/Berlin or an offset such as UTC-05:00", f.headingZone, option("time_zone"))
+	}
+	if f.assumingUTC != nil {
+		f.assumingUTC()
+		f.assumingUTC = nil
 	}
 	if f.zone == time.UTC {
 		return wall.UnixMilli(), nil
