@@ -70,6 +70,9 @@ func importProtocol(name, path string, newFormat func(importParams) (lineFormat,
 		if err = s.read(r.Context(), plain); err != nil && s.line > 1 {
 			err = fmt.Errorf("lines 1 to %d were processed: %w", s.line-1, err)
 		}
+		if csv, ok := format.(*csvLines); ok {
+			req.response.Header()[WarningHeader] = csv.Warnings()
+		}
 		if err == nil && s.hasText {
 			err = checkStored(&req.written)
 		}
