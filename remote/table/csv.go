@@ -352,6 +352,9 @@ func (c *CSV) setHeader(r *Row) (h Header) {
 	c.header, c.headerLine = texts(r), r.Number
 	h.Verbatim = c.header[0] == "time" && c.header[len(c.header)-1] == "value" && slices.Contains(c.header, labels.MetricName)
 	c.annotations, c.upcoming = c.upcoming, nil
+	if c.annotations["datatype"] == nil && c.annotations.at("default", 0) != "" { // A comment that starts with that word.
+		delete(c.annotations, "default")
+	}
 	h.zone, h.grouped = strings.Join(c.annotations["timezone"], ""), c.annotations["group"] != nil
 	c.influx = !h.Verbatim && (slices.Contains(c.header, "_time") || c.annotations["datatype"] != nil)
 	for i, heading := range c.header {

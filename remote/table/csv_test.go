@@ -141,6 +141,7 @@ func TestCSV(t *testing.T) {
 		"declared zone":    {text: "#timezone -0500\ntime,a\n2026-01-31 07:00,1\n", rejected: 1, says: "--time-zone"},
 		"constant":         {text: "#constant tag,dc,eu\ntime,a\nNOON,1\n", says: "--ignore-annotation"},
 		"constant ignored": {query: "ignore_annotation=constant", text: "#constant tag,dc,eu\ntime,a\nNOON,1\n", want: "a 1@0"},
+		"not a default":    {text: "#default settings,2\ntime,a,b\nNOON,,1\n", want: "b 1@0"},
 		"inline types":     {text: "m|measurement,a|double,time|dateTime\np,1,NOON\n", says: "#datatype"},
 		"boolean field":    {text: "#group,false,true,false\n" + pivotTable("boolean", "true"), want: "m_f 1@0"},
 		"pivoted string":   {text: groupedTable, says: "string field"},
