@@ -58,9 +58,10 @@ type Backup struct {
 	// flushed everything, so that no WAL is needed.
 	interval time.Duration
 	// The remaining fields are set only for a continuous backup.
-	catalog    *catalog.Catalog
-	started    time.Time // See Point.Started.
-	replicated bool      // See Options.Replicated.
+	catalog      *catalog.Catalog
+	started      time.Time             // See Point.Started.
+	replicated   bool                  // See Options.Replicated.
+	whileCopying func(context.Context) // See keepingUp.
 }
 
 func (b *Backup) now() time.Time {
@@ -79,18 +80,22 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 		return Point{}, err
 	}
 	var previous Point
-	var sequence int64
-	for _, n := range names {
-		sequence = max(sequence, n.sequence)
-	}
 	if len(names) > 0 {
 		if previous, err = readPoint(ctx, b.To, names[len(names)-1]); ignoreDamage(err) != nil {
 			return Point{}, err
 		}
 	}
 	for attempt := 1; ; attempt++ {
-		p, e, err := b.begin(ctx, names)
+		p, e, err := b.describe(ctx, names)
 		if err != nil {
+			return Point{}, err
+		}
+		suffix := exportSuffix
+		if b.interval == 0 || !e.wrote(previous.name) {
+			suffix = branchSuffix
+		}
+		// From now on, expiry does not delete the files that the export lists.
+		if p.Catalog, err = writeObject(ctx, b.To, catalogs+stamp(p.Time)+suffix, e.compressed); err != nil {
 			return Point{}, err
 		}
 		existing, err := list(ctx, b.To, "")
@@ -103,35 +108,46 @@ func (b *Backup) Run(ctx context.Context) (Point, error) {
 		suspect := func(i bucket.Info) bool {
 			return b.Checksum || previous.Skipped[i.Name] != "" || !i.Modified.Before(checked)
 		}
-		gone, err := b.copyFiles(ctx, e.Files, existing, suspect, &p)
+		var gone []string
+		b.keepingUp(ctx, func() { gone, err = b.copyFiles(ctx, e.Files, existing, suspect, &p) })
 		if err != nil {
 			return Point{}, err
 		}
-		if attempt < attempts && slices.ContainsFunc(gone, func(name string) bool { return previous.Skipped[name] == "" }) {
-			continue
+		if attempt == attempts || !slices.ContainsFunc(gone, func(name string) bool { return previous.Skipped[name] == "" }) {
+			return b.writePoint(ctx, p, names)
 		}
-		p.setName(sequence + 1)
-		if b.interval > 0 {
-			if err := recordPoint(ctx, b.catalog, p.name); err != nil {
-				return Point{}, err
-			}
+		if names, err = pointNames(ctx, b.To); err != nil {
+			return Point{}, err
 		}
-		return p, writeSealed(ctx, b.To, p.name, p)
 	}
+}
+
+// writePoint names and uploads a manifest. earlier are the manifests that existed before the catalog was exported.
+func (b *Backup) writePoint(ctx context.Context, p Point, earlier []pointName) (Point, error) {
+	var sequence int64
+	for _, n := range earlier {
+		sequence = max(sequence, n.sequence)
+	}
+	p.setName(sequence + 1)
+	if b.interval > 0 {
+		if err := recordPoint(ctx, b.catalog, p.name); err != nil {
+			return Point{}, err
+		}
+	}
+	return p, writeSealed(ctx, b.To, p.name, p)
 }
 
 // takeoverPause is how long a timeline must have been silent to lose its location to a newer one.
 const takeoverPause = 30 * time.Minute
 
-// begin exports the catalog, checks that the store may use the location, and uploads the export. From
-// then on, expiry does not delete the files that the export lists.
-func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *export, err error) {
+// describe exports the catalog, checks that the store may use the location, and returns a manifest without Catalog.
+func (b *Backup) describe(ctx context.Context, names []pointName) (p Point, e *export, err error) {
 	if e, err = takeExport(ctx, b.From); err != nil {
 		return p, nil, fmt.Errorf("export the catalog: %w", err)
 	}
 	p = Point{
 		Format: format, Store: e.store(), Timeline: cmp.Or(e.Notes[timelineProperty], noTimeline), Time: b.now().Truncate(time.Millisecond),
-		Files: len(e.Files), Skipped: map[string]string{},
+		Files: len(e.Files), Skipped: map[string]string{}, positions: e.Logs,
 	}
 	for _, f := range e.Files {
 		p.Bytes += f.Size
@@ -157,8 +173,7 @@ func (b *Backup) begin(ctx context.Context, names []pointName) (p Point, e *expo
 	} else {
 		p.Missed = missedPoint(names, p.Timeline, e)
 	}
-	p.Catalog, err = writeObject(ctx, b.To, catalogs+stamp(p.Time)+".jsonl.zst", e.compressed)
-	return p, e, err
+	return p, e, nil
 }
 
 // dropMissingRanges cuts each segment at the first range that is not in the location. Only the node

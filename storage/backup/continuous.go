@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
@@ -55,7 +55,9 @@ type Continuous struct {
 	wal         *uploader
 	closeBucket func() error
 	lagKnown    bool
-	unreported  int // The number of consecutive restore points with Point.Unreported.
+	unreported  int               // The number of consecutive restore points with Point.Unreported.
+	backedUp    map[string]uint64 // See coverage.Positions.
+	counted     int64             // Of backup.Copied, what is in the metric.
 }
 
 // NewContinuous returns a continuous backup. It does no I/O.
@@ -65,9 +67,11 @@ func NewContinuous(o Options) *Continuous {
 
 // Run backs up at the configured interval until ctx ends. It logs failures and retries.
 func (c *Continuous) Run(ctx context.Context) {
-	var expiry sync.WaitGroup
+	var expiry errgroup.Group
+	expiry.SetLimit(1)
 	defer func() {
-		expiry.Wait()
+		_ = expiry.Wait() // It logs its errors.
+		c.wal.release()
 		if c.closeBucket != nil {
 			if err := c.closeBucket(); err != nil {
 				c.o.Log.Warn("failed to close the backup location", "err", err)
@@ -94,12 +98,12 @@ func (c *Continuous) Run(ctx context.Context) {
 		}
 		if p != nil && began.Sub(expired) > time.Hour {
 			expired = began
-			expiry.Wait()
 			b := &Backup{To: c.backup.To, Now: c.o.Now}
-			expiry.Go(func() { // It reads many catalogs, and must not delay restore points.
+			expiry.TryGo(func() error { // Restore points never wait for it.
 				if err := b.Expire(ctx, c.o.Keep); err != nil && ctx.Err() == nil {
 					c.o.Log.Warn("failed to remove expired restore points, retrying in one hour", "err", err)
 				}
+				return nil
 			})
 		}
 		select {
@@ -119,6 +123,9 @@ func (c *Continuous) Step(ctx context.Context) (*Point, error) {
 			p, err = c.step(ctx)
 		}
 	}
+	if err != nil && p == nil {
+		c.wal.release()
+	}
 	// A directory may have been emptied. Opening it again recreates its subdirectories.
 	if _, disk := c.backup.To.(*bucket.Directory); disk && err != nil && p == nil {
 		c.backup.To = nil
@@ -127,7 +134,7 @@ func (c *Continuous) Step(ctx context.Context) (*Point, error) {
 }
 
 func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
-	defer func(before int64) { c.o.Metrics.bytes.Add(float64(c.backup.Copied() - before)) }(c.backup.Copied())
+	defer c.countBytes()
 	if err := c.o.Catalog.Await(ctx); err != nil {
 		return nil, err
 	}
@@ -153,10 +160,61 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 		c.o.Metrics.skipped.Set(0)
 		return nil, nil
 	}
+	return c.createPoint(ctx, timeline)
+}
+
+func (c *Continuous) countBytes() {
+	copied := c.backup.Copied()
+	c.o.Metrics.bytes.Add(float64(copied - c.counted))
+	c.counted = copied
+}
+
+// createPoint copies the new files and creates a restore point. If that takes longer than an interval, it keeps
+// uploading the WAL and writes interim restore points.
+func (c *Continuous) createPoint(ctx context.Context, timeline string) (*Point, error) {
+	var overtaken, logged bool
+	keepUp := func(ctx context.Context, base *Point) {
+		written, err := c.interimStep(ctx, timeline, base)
+		if overtaken = overtaken || written; err == nil || ctx.Err() != nil {
+			return
+		}
+		level := slog.LevelInfo
+		if !errors.Is(err, errNoInterim) {
+			level = slog.LevelWarn
+			c.o.Metrics.failures.Inc()
+		}
+		if !logged {
+			c.o.Log.Log(ctx, level, "restore points are delayed while the backup copies files", "err", err)
+		}
+		logged = true
+	}
+	c.backup.whileCopying = func(ctx context.Context) { keepUp(ctx, nil) }
 	point, err := c.backup.Run(ctx)
 	if err != nil {
 		return nil, err
 	}
+	if overtaken && len(point.Skipped) == 0 { // Make the newest restore point use the new files.
+		keepUp(ctx, &point)
+		return &point, nil
+	}
+	return &point, c.publish(ctx, point)
+}
+
+// interimStep uploads the WAL, and writes an interim restore point if the node still leads.
+func (c *Continuous) interimStep(ctx context.Context, timeline string, base *Point) (written bool, err error) {
+	defer c.countBytes()
+	if err := c.reportWAL(ctx, timeline); err != nil || !c.o.Leads() {
+		return false, err
+	}
+	point, err := c.backup.writeInterim(ctx, base)
+	if err != nil {
+		return false, err
+	}
+	return true, errors.Join(c.publish(ctx, point), c.updateLag(ctx, timeline))
+}
+
+// publish announces the newest restore point in the metrics and to the other nodes.
+func (c *Continuous) publish(ctx context.Context, point Point) error {
 	if len(point.Unreported) == 0 {
 		c.unreported = 0
 	} else if c.unreported++; c.unreported%60 == 3 { // Other nodes need an interval or two for their first report.
@@ -165,9 +223,9 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 	c.o.Metrics.last.Set(float64(point.Time.UnixMilli()) / 1000)
 	c.o.Metrics.skipped.Set(float64(len(point.Skipped)))
 	for _, why := range point.Skipped {
-		return &point, fmt.Errorf("the restore point is incomplete: %s", why)
+		return fmt.Errorf("the restore point is incomplete: %s", why)
 	}
-	return &point, writeProperty(ctx, c.o.Catalog, newestProperty, coverage{Time: point.Time, Nodes: point.Nodes, Shards: point.shardsThrough})
+	return writeProperty(ctx, c.o.Catalog, newestProperty, coverage{Time: point.Time, Nodes: point.Nodes, Shards: point.shardsThrough, Positions: point.positions})
 }
 
 // reportLife is how long restore points keep including the WAL of a node that has stopped reporting.
@@ -186,15 +244,17 @@ func (c *Continuous) reportWAL(ctx context.Context, timeline string) error {
 		if _, err := c.o.Catalog.UpdateBucketProperty(ctx, directoryPrefix+c.o.Directory, func(string) string { return c.o.Node }); err != nil {
 			return err
 		}
+		c.wal.release()
 		c.wal = &uploader{timeline: timeline, node: c.o.Node, dir: c.o.WALDir, log: c.o.WALName, progress: &c.backup.Progress}
 	}
 	c.wal.to = c.backup.To
-	if err := c.wal.upload(ctx, began); err != nil {
+	if err := c.wal.upload(ctx, began, c.backedUp); err != nil {
+		c.wal.release()
 		return fmt.Errorf("upload the WAL: %w", err)
 	}
 	return writeProperty(ctx, c.o.Catalog, reportPrefix+c.o.Node, report{
 		Format: format, Timeline: timeline, Directory: c.o.Directory, Log: c.o.WALName,
-		Through: began, Expires: c.backup.now().Add(reportLife + 2*c.o.Every), Segments: c.wal.segments,
+		Through: began, Expires: c.backup.now().Add(reportLife + 2*c.o.Every), Segments: c.wal.segments, Flushed: c.wal.flushed,
 	})
 }
 
@@ -210,6 +270,7 @@ func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
 	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &newest); err != nil {
 		return fmt.Errorf("read the state of the backup from the catalog: %w", err)
 	}
+	c.backedUp = newest.Positions
 	through, included := newest.Nodes[c.o.Node]
 	switch {
 	case included:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"herringbone/storage/bucket"
@@ -145,24 +146,39 @@ func (x *expiry) deleteFiles(ctx context.Context, released map[string]bool) erro
 		unused = append(unused, name)
 		delete(exports, name)
 	}
-	// Old exports first: they list most of the candidates, so the rest often need not be read.
-	for _, name := range slices.Sorted(maps.Keys(exports)) {
-		if len(files) == 0 {
+	if err := x.spare(ctx, files, slices.Sorted(maps.Keys(exports)), inUse); err != nil {
+		return err
+	}
+	for _, name := range append(slices.Collect(maps.Keys(files)), unused...) {
+		if err := x.b.Delete(ctx, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// spare removes the files that the remaining exports list from candidates, which come from older exports.
+//
+// A file that has left the catalog never returns in the same history. Of the many recent exports that no restore
+// point uses, the first therefore lists every candidate that a later one does, unless the history branches.
+func (x *expiry) spare(ctx context.Context, candidates map[string]bool, remaining []string, inUse map[string]bool) error {
+	covered := false // An intact recent export of the current history has been read.
+	for i, name := range remaining {
+		if len(candidates) == 0 {
 			break
+		}
+		branch := strings.HasSuffix(name, branchSuffix)
+		if last := i == len(remaining)-1; covered && !branch && !inUse[name] && !last { // Version 0.4.0 does not mark branches.
+			continue
 		}
 		e, err := readExport(ctx, x.b, unchecked(name))
 		if ignoreDamage(err) != nil {
 			return err
 		}
-		if err == nil {
+		if covered = err == nil && !branch && !x.shared && name >= catalogs+x.before; err == nil {
 			for _, f := range e.Files {
-				delete(files, f.Name)
+				delete(candidates, f.Name)
 			}
-		}
-	}
-	for _, name := range append(slices.Collect(maps.Keys(files)), unused...) {
-		if err := x.b.Delete(ctx, name); err != nil {
-			return err
 		}
 	}
 	return nil

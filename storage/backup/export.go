@@ -13,6 +13,12 @@ import (
 	"herringbone/storage/series"
 )
 
+const (
+	exportSuffix = ".jsonl.zst"
+	// branchSuffix marks an export that may not continue the history of the one before it, as after a restore.
+	branchSuffix = "-branch" + exportSuffix
+)
+
 // export is a catalog export: its compressed bytes, and what it says about files, WALs and bucket properties.
 type export struct {
 	catalog.Exported

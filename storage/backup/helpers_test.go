@@ -120,12 +120,13 @@ type location struct {
 	dir string
 	now time.Time
 
+	every      time.Duration
 	replicated bool // See backup.Options.
 }
 
 func newLocation(t *testing.T) *location {
 	t.Helper()
-	l := &location{t: t, dir: t.TempDir(), now: time.Now().Add(-time.Hour)}
+	l := &location{t: t, dir: t.TempDir(), every: time.Minute, now: time.Now().Add(-time.Hour)}
 	var err error
 	l.Bucket, err = bucket.SharedDir(fsys.OS, l.dir)
 	must(t, err)
@@ -157,7 +158,7 @@ func (l *location) continuous(n *node) *continuous {
 			b, err := bucket.SharedDir(fsys.OS, l.dir)
 			return b, nil, err
 		},
-		Replicated: l.replicated, Every: time.Minute, Metrics: backup.NewMetrics(c.registry), Now: l.clock, Log: slog.New(slog.DiscardHandler),
+		Replicated: l.replicated, Every: l.every, Metrics: backup.NewMetrics(c.registry), Now: l.clock, Log: slog.New(slog.DiscardHandler),
 	})
 	return c
 }

@@ -54,6 +54,8 @@ type Point struct {
 
 	// shardsThrough is the time up to which the WAL of every shard is included. It is zero without a cluster.
 	shardsThrough time.Time
+	// positions are the WAL positions in Catalog. Only the writer knows them.
+	positions map[string]uint64
 
 	name    string
 	version int64 // Of the catalog, in format 1.

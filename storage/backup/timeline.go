@@ -66,6 +66,18 @@ type report struct {
 	// Expires is when the node counts as gone unless it has reported again.
 	Expires  time.Time `json:"expires"`
 	Segments []Segment `json:"segments,omitempty"`
+	// Flushed are completely uploaded segments whose files are not in a restore point yet.
+	Flushed []Segment `json:"flushed,omitempty"`
+}
+
+func (e *export) report(node string) (r report, err error) {
+	if err := json.Unmarshal([]byte(e.Notes[reportPrefix+node]), &r); err != nil {
+		return r, fmt.Errorf("read the WAL report of node %s: %w", node, err)
+	}
+	if r.Format > format {
+		return r, formatError("the WAL report of node "+node, r.Format)
+	}
+	return r, nil
 }
 
 // coverage says how current a restore point is.
@@ -74,6 +86,8 @@ type coverage struct {
 	Nodes map[string]time.Time `json:"nodes"` // See Point.Nodes.
 	// Shards is the time up to which the WAL of every shard is included. It is zero without a cluster.
 	Shards time.Time `json:"shards,omitzero"`
+	// Positions has the last segment of each WAL that is in the files of the restore point. Version 0.4.0 omits it.
+	Positions map[string]uint64 `json:"positions"`
 }
 
 func writeProperty(ctx context.Context, c *catalog.Catalog, name string, value any) error {
@@ -97,12 +111,9 @@ func (p *Point) addReports(e *export, shards []int, replicated bool) error {
 		if !ok {
 			continue
 		}
-		var r report
-		if err := json.Unmarshal([]byte(e.Notes[property]), &r); err != nil {
-			return fmt.Errorf("read the WAL report of node %s: %w", node, err)
-		}
-		if r.Format > format {
-			return formatError("the WAL report of node "+node, r.Format)
+		r, err := e.report(node)
+		if err != nil {
+			return err
 		}
 		if r.Timeline != p.Timeline {
 			continue
@@ -216,6 +227,11 @@ func recordPoint(ctx context.Context, c *catalog.Catalog, name string) error {
 		return strings.Join(names[max(0, len(names)-recordedPoints):], "\n")
 	})
 	return err
+}
+
+// wrote reports whether a manifest is among the latest that the exported catalog wrote on its current timeline.
+func (e *export) wrote(name string) bool {
+	return slices.Contains(strings.Fields(e.Notes[writtenProperty]), name)
 }
 
 var errForked = errors.New("the timeline has a restore point that this catalog did not write")

@@ -59,16 +59,83 @@ type uploader struct {
 
 	segments []Segment
 	modified map[string]time.Time // Of each range, when it was first listed.
+	// open keeps the segments readable after a flush has removed them, so that their ends can be uploaded.
+	open    map[uint64]segmentFile
+	flushed []Segment // See report.Flushed.
+}
+
+type segmentFile interface {
+	io.ReaderAt
+	io.Closer
+	Size() (int64, error)
+}
+
+// maxFlushed bounds the size of a report, and the WAL that a restore has to replay.
+const maxFlushed = 64
+
+// release closes the segments, which frees the disk space of flushed ones. u may be nil.
+func (u *uploader) release() {
+	if u == nil {
+		return
+	}
+	for number := range u.open {
+		u.closeSegment(number)
+	}
+}
+
+// openSegments opens all segments in the WAL directory.
+func (u *uploader) openSegments() (present []uint64, err error) {
+	numbers, err := wal.List(fsys.OS, u.dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if u.open == nil {
+		u.open = map[uint64]segmentFile{}
+	}
+	for _, number := range numbers {
+		file, err := fsys.OS.Open(filepath.Join(u.dir, wal.Name(number)))
+		if errors.Is(err, fs.ErrNotExist) { // It has just been flushed.
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		u.closeSegment(number)
+		u.open[number], present = file, append(present, number)
+	}
+	return present, nil
+}
+
+func (u *uploader) closeSegment(number uint64) {
+	if file := u.open[number]; file != nil {
+		_ = file.Close() // Only read.
+		delete(u.open, number)
+	}
 }
 
 // upload copies what was written since the last call, and repairs ranges that are missing or were modified.
-func (u *uploader) upload(ctx context.Context, now time.Time) error {
-	numbers, err := wal.List(fsys.OS, u.dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+// backedUp are the WAL positions of the newest restore point, or nil if there is none to extend.
+func (u *uploader) upload(ctx context.Context, now time.Time, backedUp map[string]uint64) error {
+	numbers, err := u.openSegments()
+	if err != nil {
 		return err
 	}
-	u.segments = slices.DeleteFunc(u.segments, func(s Segment) bool { return !slices.Contains(numbers, s.Number) })
 	modified := map[string]time.Time{}
+	unneeded := func(s Segment) bool { return backedUp == nil || s.Number <= backedUp[u.log] }
+	u.flushed = slices.DeleteFunc(u.flushed, unneeded)
+	for _, s := range u.segments {
+		if slices.Contains(numbers, s.Number) {
+			continue
+		}
+		if u.open[s.Number] != nil && !unneeded(s) {
+			if err := u.uploadSegment(ctx, &s, now, modified); err != nil {
+				return err
+			}
+			u.flushed = append(u.flushed[max(0, len(u.flushed)+1-maxFlushed):], s)
+		}
+		u.closeSegment(s.Number)
+	}
+	u.segments = slices.DeleteFunc(u.segments, func(s Segment) bool { return !slices.Contains(numbers, s.Number) })
 	for _, number := range numbers {
 		i := slices.IndexFunc(u.segments, func(s Segment) bool { return s.Number == number })
 		if i < 0 {
@@ -83,14 +150,7 @@ func (u *uploader) upload(ctx context.Context, now time.Time) error {
 }
 
 func (u *uploader) uploadSegment(ctx context.Context, s *Segment, now time.Time, modified map[string]time.Time) error {
-	file, err := fsys.OS.Open(filepath.Join(u.dir, wal.Name(s.Number)))
-	if errors.Is(err, fs.ErrNotExist) { // It has just been flushed.
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	defer file.Close() // Only read.
+	file := u.open[s.Number]
 	size, err := file.Size()
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/fnv"
 	"io"
 	"slices"
 	"strings"
@@ -225,6 +226,8 @@ type Exported struct {
 	Files   []ExportedFile
 	Logs    map[string]uint64 // The last segment that is in files, by the name of the log.
 	Notes   map[string]string // See Catalog.BucketProperty.
+	// AdminState is a checksum of the deletes, tenants, tokens and rule groups. Flushes and compaction do not change it.
+	AdminState uint64
 }
 
 // ExportedFile is a live file.
@@ -257,7 +260,7 @@ func ReadExported(r io.Reader) (e Exported, err error) {
 			}
 			continue
 		}
-		if s.Table != "files" && s.Table != "wal_positions" && s.Table != "bucket" {
+		if !slices.Contains([]string{"files", "wal_positions", "bucket", "access", "rule_groups", "tombstones"}, s.Table) {
 			continue
 		}
 		row, err := values(line, len(s.Columns))
@@ -273,6 +276,16 @@ func ReadExported(r io.Reader) (e Exported, err error) {
 func (e *Exported) add(s dumpSection, row []any) error {
 	text := func(column string) (v string) { v, _ = row[slices.Index(s.Columns, column)].(string); return v }
 	number := func(column string) (n int64) { n, _ = row[slices.Index(s.Columns, column)].(int64); return n }
+	if s.Table == "tombstones" {
+		if text("cause") != string(Expired) {
+			e.addAdminState(text("id"))
+		}
+		return nil
+	}
+	if s.Table == "access" || s.Table == "rule_groups" {
+		e.addAdminState(row...)
+		return nil
+	}
 	if s.Table == "bucket" {
 		e.Notes[text("name")] = text("value")
 		return nil
@@ -292,4 +305,10 @@ func (e *Exported) add(s dumpSection, row []any) error {
 	f.SHA256 = [32]byte(sum)
 	e.Files = append(e.Files, f)
 	return nil
+}
+
+func (e *Exported) addAdminState(values ...any) {
+	h := fnv.New64a()
+	_, _ = fmt.Fprintln(h, values...) // A hash cannot fail.
+	e.AdminState += h.Sum64()
 }
