@@ -99,7 +99,7 @@ func (f *forwards) close(id string) (generation uint64) {
 
 // forward sends a batch to one replica of the shard after another until one returns a result. Unless the
 // error wraps errUnfenced, no copy of the batch can take precedence over a later write.
-func (s *shardNodes) forward(ctx context.Context, batch []byte) (appended, error) {
+func (s *shardNodes) forward(ctx context.Context, batch []byte, imported bool) (appended, error) {
 	members, err := s.nodes(ctx)
 	if err != nil {
 		return appended{}, err
@@ -108,7 +108,7 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte) (appended, error
 	var outdated []Node
 	for i, n := range s.order(members, false) {
 		id := s.ring.forwards.open(s.ring.origin)
-		result, err := s.attempt(ctx, n, id, i == len(members)-1, batch)
+		result, err := s.attempt(ctx, n, id, i == len(members)-1, batch, imported)
 		claimed := s.ring.forwards.close(id)
 		if err != nil && claimed == 0 && ctx.Err() != nil { // The client gave up; the replica has not failed.
 			return appended{}, fmt.Errorf("%s: %w", n.Name, err)
@@ -147,7 +147,7 @@ func (s *shardNodes) forward(ctx context.Context, batch []byte) (appended, error
 // attempt sends a batch to one replica and waits for the result for as long as the replica is alive. A
 // slow replica is not abandoned: under overload, that would only add work. For the same reason, the
 // client cancels only an unclaimed batch: a claimed one would have to be fenced, which flushes the shard.
-func (s *shardNodes) attempt(client context.Context, to Node, id string, last bool, batch []byte) (appended, error) {
+func (s *shardNodes) attempt(client context.Context, to Node, id string, last bool, batch []byte, imported bool) (appended, error) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(client))
 	defer cancel(nil)
 	defer context.AfterFunc(client, func() {
@@ -171,7 +171,7 @@ func (s *shardNodes) attempt(client context.Context, to Node, id string, last bo
 		}
 	})
 	defer watch.Stop()
-	return s.send(ctx, to, "forward?attempt="+id, batch)
+	return s.send(ctx, to, fmt.Sprintf("forward?attempt=%s&import=%t", id, imported), batch)
 }
 
 func (s *shardNodes) probe(ctx context.Context, n Node) error {
@@ -237,8 +237,9 @@ func (r *Ring) serveClaim(_ localStore, _ http.ResponseWriter, req *http.Request
 
 // forwarded is the context value of a write that has to be claimed from another node.
 type forwarded struct {
-	from    Node
-	attempt string
+	from     Node
+	attempt  string
+	imported bool // The batch has series.OriginImport.
 }
 
 type forwardedKey struct{}
@@ -255,7 +256,7 @@ func (r *Ring) claiming(h call) call {
 		if at < 0 {
 			return errors.New("the forwarding node is not a member of the cluster")
 		}
-		ctx := context.WithValue(req.Context(), forwardedKey{}, forwarded{nodes[at], req.URL.Query().Get("attempt")})
+		ctx := context.WithValue(req.Context(), forwardedKey{}, forwarded{nodes[at], req.URL.Query().Get("attempt"), req.URL.Query().Get("import") == "true"})
 		return h(own, w, req.WithContext(ctx))
 	}
 }

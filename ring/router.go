@@ -169,7 +169,7 @@ func (r *router) forward(ctx context.Context, shard int, epoch uint64, t series.
 	w.Begin(t)
 	w.Batch(part)
 	message := append(binary.BigEndian.AppendUint64(nil, epoch), head.Sealed(w.Payload())...)
-	a, err := r.ring.shard(shard).forward(ctx, message)
+	a, err := r.ring.shard(shard).forward(ctx, message, part.Origin == series.OriginImport)
 	if err != nil { // The cause is not wrapped: whatever its class, the client did nothing wrong and must retry.
 		class := series.ErrNotReady
 		if errors.Is(err, errUnfenced) {
@@ -195,6 +195,9 @@ func (r *router) take(ctx context.Context, message []byte, emit func(part []byte
 	t, b, err := head.ReadBatch(message[8:])
 	if err != nil {
 		return err
+	}
+	if f, _ := ctx.Value(forwardedKey{}).(forwarded); f.imported {
+		b.Origin = series.OriginImport
 	}
 	var a appended
 	a.Written, err = r.appendHere(ctx, binary.BigEndian.Uint64(message), t, b)

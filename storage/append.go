@@ -49,9 +49,12 @@ func (s *Store) append(ctx context.Context, t series.Tenant, b *series.Batch) (s
 		}
 	}
 	var full, failed error
-	for part := range b.Parts(maxAppendSamples) {
+	for part := range b.Parts(s.partSize(b)) {
 		var written series.Written
 		err := failed
+		if err == nil {
+			err = s.awaitHistoryMemory(ctx, part)
+		}
 		if err == nil {
 			written, err = s.appendPart(ctx, t, part)
 		}
@@ -142,7 +145,10 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	w := s.appenders.Get().(*appender)
 	defer s.appenders.Put(w)
 	w.reset(g, t, s.now().Unix())
-	w.layer = layer
+	w.layer, w.history = layer, markHistory(w.history[:0], b, s.historyBefore(w.now))
+	if b.Origin == series.OriginImport {
+		s.importedInto.Store(g.seq)
+	}
 	err = w.resolve(b)
 	if err == nil {
 		err = w.log()
@@ -272,6 +278,7 @@ type appender struct {
 	wrong   []error        // One a nil of known.
 	found   []*head.Chunks // One an entry; nil: not in the generation yet.
 	missing []*head.Series
+	history []bool // See markHistory.
 
 	refs       []*head.Chunks // One an entry that has its series.
 	floats     []record.RefSample
@@ -339,6 +346,7 @@ func (w *appender) find(b *series.Batch) error {
 	var before *head.Alias
 	for i := range b.Entries {
 		e := &b.Entries[i]
+		w.scratch.History = len(w.history) > 0 && w.history[i]
 		a, err := known.Resolve(before, e.Key, w.scratch, w.now)
 		if err != nil {
 			if !errors.Is(err, series.ErrInvalid) && !errors.Is(err, series.ErrLimit) && !errors.Is(err, head.ErrFull) {
@@ -349,6 +357,9 @@ func (w *appender) find(b *series.Batch) error {
 		}
 		before = a
 		s := a.Series()
+		if !w.scratch.History {
+			known.Activate(s)
+		}
 		if w.scratch.Exempt {
 			known.Exempt(s)
 		}

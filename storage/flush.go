@@ -65,6 +65,7 @@ func (s *Store) Maintain(ctx context.Context) error {
 func (s *Store) maintain() {
 	s.repeatDefinitions()
 	s.purge()
+	s.known.EvictHistory() // What queries held during the flush.
 	s.warnOfPressure()
 	s.warnOfFullLog()
 	s.files.Keep(s.catalog.Snapshot())
@@ -102,7 +103,7 @@ func (s *Store) flushDue(ctx context.Context) error {
 }
 
 func (s *Store) due(g *generation) bool {
-	return g.size() >= s.generationLimit() || g.broken() != nil ||
+	return g.size() >= s.generationLimit() || g.broken() != nil || s.historyDueLocked(g) ||
 		!g.Empty() && s.now().Sub(g.born) >= s.tuned().FlushInterval
 }
 
@@ -447,6 +448,7 @@ func (s *Store) forget(g *generation) {
 	s.dropLocked(g)
 	s.mu.Unlock()
 	g.Retire(s.now())
+	s.known.EvictHistory()
 	if g.segment != nil {
 		_ = g.segment.Close() // What it could not write, its writers were told.
 	}

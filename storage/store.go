@@ -43,6 +43,8 @@ type Store struct {
 	process uint64 // Random: the times of written mean something to this process only.
 	note    note
 
+	importedInto atomic.Uint64 // The last generation that an import has written to or waited for.
+
 	appenders *sync.Pool
 	woken     chan struct{}           // Asks Run for a flush; holds one.
 	refused   atomic.Pointer[failure] // Why a write was, for the length of the log.
@@ -88,6 +90,7 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o 
 		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
 	}
 	s.known.MayAdd = o.MayAdd
+	s.known.SetIdle(o.SeriesIdle)
 	s.known.SetMost(o.maxSeriesBytes())
 	s.latest.Store(&o)
 	s.note.dirty.Store(true) // Until Replay has looked.
@@ -120,6 +123,7 @@ func (s *Store) Tune(o Options) error {
 	}
 	s.files.Resize(o.IndexCacheBytes, o.PageCacheBytes)
 	s.known.SetLimits(o.Limits)
+	s.known.SetIdle(o.SeriesIdle)
 	s.known.SetMost(o.maxSeriesBytes())
 	s.latest.Store(&o)
 	s.mu.Lock()

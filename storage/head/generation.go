@@ -312,9 +312,15 @@ func (m *Tenant) makeSeries(list []*Series) (made []*Chunks, err error) {
 // release lets go of the series. Each counts as silent since its newest sample, not
 // since now.
 func (m *Tenant) release(now int64) {
+	history := false
 	for _, s := range m.All() {
 		_, newest, _ := s.TimeRange()
+		m.known.classify(s.Known, newest/1000)
+		history = history || s.Known.isHistory()
 		s.Known.Release(min(now, newest/1000))
+	}
+	if history {
+		m.known.evictable.Store(true)
 	}
 }
 

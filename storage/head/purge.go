@@ -8,7 +8,7 @@ import (
 	promstorage "github.com/prometheus/prometheus/storage"
 )
 
-// Purge takes out the series that nothing holds and that were silent since before
+// Purge takes out the series that nothing holds and that are history or were silent since before
 // now less silence, and returns how many. Writers are not held up: a series leaves
 // under the lock of its shard, and the label index is changed a few lists at a time.
 //
@@ -45,7 +45,7 @@ func (t *Index) leaveSilent(before int64) (deleted map[promstorage.SeriesRef]str
 	t.indexLocked() // What leaves from now on is not indexed any more.
 	deleted, affected = map[promstorage.SeriesRef]struct{}{}, map[promlabels.Label]struct{}{}
 	t.byID.All(func(_ uint64, s *Series) bool {
-		if s.leave(before) || s.ID < t.forgotten.Load() && s.leave(math.MaxInt64) {
+		if s.leave(before) || (s.isHistory() || s.ID < t.forgotten.Load()) && s.leave(math.MaxInt64) {
 			t.remove(s)
 			deleted[posting(s.ID)] = struct{}{}
 			s.Labels.Range(func(l promlabels.Label) { affected[l] = struct{}{} })
@@ -57,6 +57,7 @@ func (t *Index) leaveSilent(before int64) (deleted map[promstorage.SeriesRef]str
 
 // remove takes a series that has left out of everything but the label index.
 func (t *Index) remove(s *Series) {
+	t.Activate(s) // It no longer counts as history.
 	t.unlist(s.own.id, s)
 	for _, id := range t.others.take(s) {
 		t.unlist(id, s)

@@ -57,7 +57,7 @@ func (r *Registry) EnsureTenant(t series.Tenant) *Index {
 	if m == nil {
 		m = newIndex(&r.limits, &r.count)
 		if r.MayAdd != nil {
-			m.mayAdd = func(ls promlabels.Labels) error { return r.MayAdd(t, ls, counts{m}) }
+			m.mayAdd = func(ls promlabels.Labels, has Counts) error { return r.MayAdd(t, ls, has) }
 		}
 		r.tenants[t] = m
 	}
@@ -100,13 +100,15 @@ func (r *Registry) Removed() int64 { return r.count.removed.Load() }
 
 // Index is the series of one tenant.
 type Index struct {
-	limits *atomic.Pointer[series.Limits] // Of the whole registry.
-	count  *counters                      // Of the whole registry.
-	mayAdd func(promlabels.Labels) error  // See Registry.MayAdd; nil: it may. t.mu is held.
+	limits *atomic.Pointer[series.Limits]        // Of the whole registry.
+	count  *counters                             // Of the whole registry.
+	mayAdd func(promlabels.Labels, Counts) error // See Registry.MayAdd; nil: it may. t.mu is held.
 	live   atomic.Int64
 	exempt atomic.Int64 // Of live; see Exempt.
 	// forgotten is the ID below which series leave as soon as nothing holds them; see Forget.
 	forgotten atomic.Uint64
+	history   atomic.Int64 // Of live.
+	evictable atomic.Bool  // See Registry.EvictHistory.
 
 	shards [64]shard
 	others otherKeys
@@ -137,6 +139,9 @@ type counters struct {
 	series   atomic.Int64
 	created  atomic.Int64
 	removed  atomic.Int64
+
+	historyBytes atomic.Int64 // Of bytes.
+	idle         atomic.Int64 // Not a sum: see Registry.SetIdle. In seconds.
 }
 
 func newIndex(lim *atomic.Pointer[series.Limits], count *counters) *Index {
@@ -150,7 +155,8 @@ func (t *Index) shard(id identity) *shard { return &t.shards[id.Second%uint64(le
 
 // Scratch is the memory of one caller of Resolve, reused.
 type Scratch struct {
-	Exempt bool // Registry.MayAdd is not asked: the series are the node's own.
+	Exempt  bool // Registry.MayAdd is not asked: the series are the node's own.
+	History bool // A new series is history.
 
 	labels promlabels.ScratchBuilder
 	key    []byte
@@ -200,6 +206,8 @@ func (t *Index) lookup(id identity, key []byte, scratch *Scratch, now int64) (*A
 	within := tenantLimits
 	if scratch.Exempt {
 		within = memoryLimit
+	} else if scratch.History {
+		within = historyLimits
 	}
 	known, err := t.ensure(ls, ownID, now, within)
 	switch {
@@ -226,9 +234,10 @@ func (t *Index) Ensure(ls promlabels.Labels, scratch *Scratch, now int64) *Serie
 type bounds int
 
 const (
-	unbounded    bounds = iota
-	memoryLimit         // See Registry.SetMost.
-	tenantLimits        // See Registry.MayAdd; also for those of memory.
+	unbounded     bounds = iota
+	memoryLimit          // See Registry.SetMost.
+	tenantLimits         // See Registry.MayAdd; also for those of memory.
+	historyLimits        // Also those of history.
 )
 
 // ensure is Ensure for the labels whose own key has the identity id. Errors are those of Resolve.
@@ -251,7 +260,7 @@ func (t *Index) put(ls promlabels.Labels, id identity, now int64, within bounds)
 		}
 		s.aliases.remove(id) // Purge is about to.
 	}
-	if within >= memoryLimit && t.count.bytes.Load() >= t.count.maxBytes.Load() {
+	if within >= memoryLimit && t.count.bytes.Load() >= t.count.maxBytes.Load() || within == historyLimits && !t.count.admitsHistory() {
 		return nil, 0, ErrFull
 	}
 	if known, waiting, err = t.register(ls, id, now, within); err != nil {
@@ -295,8 +304,12 @@ func (t *Index) putAlias(id identity, of *Series) (a *Alias, oldest identity, fo
 // label index.
 func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bounds) (s *Series, waiting int, err error) {
 	t.mu.Lock()
-	if within == tenantLimits && t.mayAdd != nil {
-		if err := t.mayAdd(ls); err != nil {
+	if within >= tenantLimits && t.mayAdd != nil {
+		var has Counts = activeCounts{counts{t}}
+		if within == historyLimits {
+			has = counts{t}
+		}
+		if err := t.mayAdd(ls, has); err != nil {
 			t.mu.Unlock()
 			return nil, 0, err
 		}
@@ -304,6 +317,13 @@ func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bo
 	s = &Series{Labels: ls, ID: t.nextID, group: metricGroup(ls.Get(promlabels.MetricName))}
 	s.own.id, s.own.series = id, s
 	s.silent.Store(now)
+	switch within {
+	case historyLimits:
+		s.class.Store(classHistory)
+		t.countHistory(s, 1)
+	case unbounded:
+		s.class.Store(unclassified)
+	}
 	t.nextID++
 	if t.fresh == nil && t.live.Load() >= indexFrom { // Else it is one of many small tenants, maybe.
 		t.fresh = make([]*Series, 0, indexFrom)
