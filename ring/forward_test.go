@@ -195,3 +195,31 @@ func TestClientAbandonsForwardedBatch(t *testing.T) {
 		})
 	}
 }
+
+// originSink records the origin of the last batch.
+type originSink struct {
+	series.Sink
+	last *atomic.Value
+}
+
+func (s originSink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
+	s.last.Store(b.Origin)
+	return s.Sink.Append(ctx, t, b)
+}
+
+// The receiving shard must know about an import to keep it out of the memory of live series.
+func TestForwardedImportKeepsItsOrigin(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		shard, forwarder := newForwarder(t)
+		var last atomic.Value
+		for _, n := range shard {
+			n.router.local = originSink{n.router.local, &last}
+		}
+		for i, origin := range []series.Origin{series.OriginImport, series.OriginLive} {
+			batch := &series.Batch{Origin: origin, Samples: []series.Sample{{T: int64(i)}}, Entries: []series.Entry{{Key: key([2]string{"__name__", "m"}), Samples: 1}}}
+			if _, err := forwarder.router.Append(t.Context(), series.DefaultTenant, batch); err != nil || last.Load() != origin {
+				t.Errorf("origin %v arrived as %v: %v", origin, last.Load(), err)
+			}
+		}
+	})
+}
