@@ -91,7 +91,7 @@ func newCollectMetrics(reg prometheus.Registerer) *collectMetrics {
 	}
 }
 
-// collectMost bounds what one run of Collect looks at; the next goes on.
+// collectMost bounds what Collect reads from the catalog at once.
 const collectMost = 20000
 
 // collectBatch is how many objects are deleted before their rows go.
@@ -122,6 +122,7 @@ func (c *Collector) collectFiles(ctx context.Context, before, held time.Time) er
 	if err != nil {
 		return fmt.Errorf("garbage collection: %w", err)
 	}
+	more := len(due) == collectMost
 	due, refused := c.check(ctx, due)
 	if len(due) == 0 {
 		return refused
@@ -136,30 +137,31 @@ func (c *Collector) collectFiles(ctx context.Context, before, held time.Time) er
 		}
 		due = due[n:]
 	}
+	if more && refused == nil {
+		return c.collectFiles(ctx, before, held)
+	}
 	return refused
 }
 
 // collect deletes some objects and forgets the files of those that it could delete.
 func (c *Collector) collect(ctx context.Context, due []catalog.DeletedFile) error {
-	var deleted []string
-	var errs []error
+	names := make([]string, len(due))
 	for i := range due {
-		f := &due[i]
-		if err := c.bucket.Delete(ctx, f.Name); err != nil {
-			errs = append(errs, err)
-			if series.Exhausted(err) || ctx.Err() != nil {
-				break // The next would fail alike.
-			}
-			continue
+		names[i] = due[i].Name
+	}
+	deleted, err := bucket.DeleteAll(ctx, c.bucket, names)
+	var ids []string
+	for i := range due {
+		if deleted[i] {
+			ids = append(ids, due[i].ID)
+			c.metrics.collectedFiles.Inc()
+			c.metrics.collectedBytes.Add(float64(due[i].Size))
 		}
-		deleted = append(deleted, f.ID)
-		c.metrics.collectedFiles.Inc()
-		c.metrics.collectedBytes.Add(float64(f.Size))
 	}
-	if len(deleted) > 0 {
-		errs = append(errs, c.catalog.Purge(ctx, deleted))
+	if len(ids) == 0 {
+		return err
 	}
-	return errors.Join(errs...)
+	return errors.Join(err, c.catalog.Purge(ctx, ids))
 }
 
 // check returns what of due may be deleted. It is an error if that would be too large a share

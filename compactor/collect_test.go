@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -71,10 +72,11 @@ type cutBucket struct {
 	bucket.Bucket
 	after int // Deletes that work.
 	err   error
+	calls atomic.Int64
 }
 
 func (b *cutBucket) Delete(ctx context.Context, name string) error {
-	if b.after--; b.after < 0 {
+	if int(b.calls.Add(1)) > b.after {
 		return b.err
 	}
 	return b.Bucket.Delete(ctx, name)
@@ -157,4 +159,32 @@ func TestCollectRefusesToDeleteTooMuch(t *testing.T) {
 			t.Errorf("%v files collected", got)
 		}
 	})
+}
+
+// pairedBucket completes a delete only when another one is in flight.
+type pairedBucket struct {
+	bucket.Bucket
+	partner chan struct{}
+}
+
+func (b pairedBucket) Delete(ctx context.Context, name string) error {
+	select {
+	case b.partner <- struct{}{}:
+	case <-b.partner:
+	case <-ctx.Done():
+	}
+	return b.Bucket.Delete(ctx, name)
+}
+
+func TestCollectDeletesConcurrently(t *testing.T) {
+	y := newTestNode(t, nil)
+	files := y.add(nil, nil)
+	y.remove(files...)
+	y.rebuild(func(o *Options) { o.Bucket = pairedBucket{y.bucket, make(chan struct{})} })
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	y.must(y.Collect(ctx, y.now.Add(2*hours)))
+	if y.has(files[0].Name) || y.has(files[1].Name) {
+		t.Error("an object is still there")
+	}
 }

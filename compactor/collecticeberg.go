@@ -2,10 +2,10 @@ package compactor
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
+	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 )
 
@@ -20,13 +20,10 @@ func (c *Collector) collectIceberg(ctx context.Context, before time.Time) error 
 		return err
 	}
 	for batch := range slices.Chunk(names, collectBatch) {
-		for i, name := range batch {
-			if !series.IsIcebergName(name) { // A data file, which may still be live.
-				continue
-			}
-			if err := c.bucket.Delete(ctx, name); err != nil {
-				return errors.Join(err, c.catalog.ForgetIcebergObjects(ctx, batch[:i]))
-			}
+		// The other names are of data files, which may still be live.
+		objects := slices.DeleteFunc(slices.Clone(batch), func(name string) bool { return !series.IsIcebergName(name) })
+		if _, err := bucket.DeleteAll(ctx, c.bucket, objects); err != nil {
+			return err
 		}
 		if err := c.catalog.ForgetIcebergObjects(ctx, batch); err != nil {
 			return err

@@ -45,7 +45,8 @@ type Compactor struct {
 	working    chan struct{}         // Holds one while a round is under way.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	noOps      *noOpJobs
-	oldIndexes oldIndexes
+	oldIndexes fileFacts
+	expired    fileFacts
 }
 
 // New returns a compactor. It starts nothing.
@@ -347,6 +348,7 @@ func (o Options) levelsMemory() int64 {
 func (c *Compactor) Run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { c.compactLoop(ctx); return nil })
+	g.Go(func() error { c.partitioningLoop(ctx); return nil })
 	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.retain)
 	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, c.Collect)
 	if c.opts.Orphans.Interval > 0 {

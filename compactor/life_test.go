@@ -30,7 +30,8 @@ type lifetime struct {
 	model compacttest.Flat
 	keeps []plan.RetentionRule
 	keep  time.Duration
-	n     int // Of samples; each has its own value.
+	split bool // Jobs have the fewest possible inputs, and are split by series.
+	n     int  // Of samples; each has its own value.
 }
 
 func newLifetime(t *testing.T, rng *rand.Rand) *lifetime {
@@ -40,6 +41,11 @@ func newLifetime(t *testing.T, rng *rand.Rand) *lifetime {
 		{Matchers: compacttest.Selector(t, "a", "0"), Keep: 9 * hours},
 		{Matchers: compacttest.Selector(t, "b", "1"), Keep: 25 * hours},
 		{Matchers: compacttest.Selector(t, "a", "2")},
+	}
+	if l.split = rng.IntN(2) == 0; l.split {
+		if err := l.rig.Catalog.RaiseFormat(t.Context(), series.SplitIndexFormat); err != nil {
+			t.Fatal(err)
+		}
 	}
 	l.Compactor = l.node(t, l.rig.Catalog, "n", nil)
 	return l
@@ -52,6 +58,9 @@ func (l *lifetime) node(t *testing.T, c *catalog.Catalog, name string, rules []p
 	o.Log = slog.New(slog.DiscardHandler)
 	o.Retention, o.DefaultKeep, o.MaxExpireShare, o.Collect.MaxShare = l.keeps, l.keep, 1, 1
 	o.Now = func() time.Time { return l.now }
+	if l.split {
+		o.Levels.Level0Files, o.Levels.MaxFileBytes, o.Levels.MemoryBytes, o.Concurrency = 2, 500, 1, 4
+	}
 	made, err := New(o)
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,8 @@ type metrics struct {
 	failures   *prometheus.CounterVec
 	refused    *prometheus.CounterVec
 
+	badPartitioning *prometheus.GaugeVec
+
 	expiredFiles *prometheus.CounterVec
 	expiredBytes *prometheus.CounterVec
 }
@@ -30,7 +32,7 @@ type metrics struct {
 func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal) *metrics {
 	f := instrument.New(reg, "herringbone_compactor_")
 	f.GaugeFunc("backlog_jobs", "Number of jobs in the latest compaction plan.", func() float64 { return float64(journal.Backlog().Jobs) })
-	f.GaugeFunc("backlog_bytes", "Total input size of the jobs in the latest compaction plan.", func() float64 { return float64(journal.Backlog().Bytes) })
+	f.GaugeFunc("backlog_bytes", "Total input size of the jobs in the latest compaction plan, plus the files that are due but must wait for those jobs.", func() float64 { return float64(journal.Backlog().Bytes) })
 	for _, step := range []string{stepCompact, stepExpire, stepCollect, stepOrphans, stepScrub} {
 		f.LabeledGaugeFunc("last_success_timestamp_seconds",
 			"Unix time at which each step (compaction, retention, garbage collection, orphan scan, scrub) last succeeded, or 0 if it has not succeeded since startup.",
@@ -52,6 +54,7 @@ func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal)
 		expiredFiles: f.CounterVec("expired_files_total", "Total number of whole files removed by retention, by row kind.", "rows"),
 		expiredBytes: f.CounterVec("expired_bytes_total", "Total size of whole files removed by retention, by row kind.", "rows"),
 	}
+	m.badPartitioning = f.GaugeVec("bad_partitioning", "1 for each tenant whose partition labels are inefficient, by reason: missing_label or tiny_partitions. The server log has the details.", "tenant", "reason")
 	for _, step := range []string{stepExpire, stepCollect, stepOrphans} {
 		m.refused.WithLabelValues(step) // From 0 on, so that the first one shows as growth.
 	}

@@ -2,85 +2,73 @@ package compactor
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
-	"sync"
 
+	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
-// oldIndexes finds the large files whose series index is not split, so that they can be converted. The catalog does not record
-// that, so it reads a few bytes of each candidate once per process.
-type oldIndexes struct {
-	mu  sync.Mutex
-	old map[string]bool // By file ID.
-}
-
 const (
 	// minOldTail is the size of a file's index and footer from which a conversion is worthwhile.
 	minOldTail = 32 << 10
 	// checksPerPlan bounds how much the search delays a plan.
-	checksPerPlan = 32
-	// Conversion pauses while the replaced files exceed both minGarbageBytes and one in garbageShare bytes of the store.
+	checksPerPlan = 64
+	// Optional rewrites pause while the replaced files exceed both minGarbageBytes and one in garbageShare bytes of the store.
 	garbageShare    = 20
 	minGarbageBytes = 256 << 20
 )
 
-// filesToSplit returns the files that may be converted now, as a read-only set. It returns none while many replaced files await
-// garbage collection, because converting a whole store within one grace period could fill the disk.
-func (c *Compactor) filesToSplit(ctx context.Context, s *catalog.Snapshot) map[string]bool {
+// describeIndexes tells the planner which files have a split series index, and which should be converted to get one. The catalog
+// does not record that, so it reads a few bytes of each large file once per process.
+func (c *Compactor) describeIndexes(ctx context.Context, s *catalog.Snapshot, state *plan.State) {
 	if c.opts.Catalog.Format() < series.SplitIndexFormat {
-		return nil
+		return
 	}
-	old := c.findOldIndexes(ctx, s)
-	if !slices.Contains(slices.Collect(maps.Values(old)), true) {
-		return nil
-	}
-	if totals, err := c.opts.Catalog.Totals(ctx); err != nil || totals.RemovedBytes > max(totals.LiveBytes/garbageShare, minGarbageBytes) {
-		return nil
-	}
-	return old
-}
-
-// findOldIndexes checks some more files, and returns whether each checked file of s has an old index.
-func (c *Compactor) findOldIndexes(ctx context.Context, s *catalog.Snapshot) map[string]bool {
-	o := &c.oldIndexes
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	live, checks := map[string]bool{}, 0
+	var checks []fileCheck
 	for f := range s.All() {
-		if !hasIndex(f) || f.Series <= block.MaxUnsplitSeries || f.Tail < minOldTail {
-			continue
-		}
-		if old, known := o.old[f.ID]; known {
-			live[f.ID] = old
-		} else if checks++; checks <= checksPerPlan {
-			old, err := hasOldIndex(ctx, c.opts.Bucket, f)
-			if err != nil || ctx.Err() != nil {
-				checks = checksPerPlan // The next plan tries again.
-				continue
-			}
-			live[f.ID] = old
+		if hasIndex(f) && f.Series > block.MaxUnsplitSeries {
+			checks = append(checks, fileCheck{f, f.ID})
 		}
 	}
-	o.old = live
-	return live
+	old, err := c.oldIndexes.update(ctx, checks, checksPerPlan, func(f *catalog.File) (bool, error) { return hasOldIndex(ctx, c.opts.Bucket, f) })
+	if err != nil {
+		c.opts.log().Warn("could not read the index format of a file, will retry", "err", err)
+	}
+	state.SplitIndex = func(f *catalog.File) bool {
+		isOld, known := old[f.ID]
+		return known && !isOld
+	}
+	convert := map[string]bool{}
+	for _, f := range checks {
+		if old[f.ID] && f.Tail >= minOldTail {
+			convert[f.ID] = true
+		}
+	}
+	if c.mayRewrite(ctx, convert) {
+		state.OldIndexes = convert
+	}
 }
 
-// hasOldIndex returns false for a corrupt or missing file. Reporting that is the scrubber's job.
+// mayRewrite reports whether a set has files, and there is room to rewrite them. There is none while many replaced files await
+// garbage collection, because rewriting a whole store within one grace period could fill the disk.
+func (c *Compactor) mayRewrite(ctx context.Context, files map[string]bool) bool {
+	if !slices.Contains(slices.Collect(maps.Values(files)), true) {
+		return false
+	}
+	totals, err := c.opts.Catalog.Totals(ctx)
+	return err == nil && totals.RemovedBytes <= max(totals.LiveBytes/garbageShare, minGarbageBytes)
+}
+
 func hasOldIndex(ctx context.Context, b bucket.Bucket, f *catalog.File) (bool, error) {
-	var split bool
 	o, err := bucket.OpenSized(ctx, b, f.Name, f.Size)
-	if err == nil {
-		defer o.Close()
-		split, err = block.HasSplitIndex(o, f.Name, f.Size-f.Tail)
+	if err != nil {
+		return false, err
 	}
-	if errors.Is(err, series.ErrCorrupt) {
-		return false, nil
-	}
+	defer o.Close()
+	split, err := block.HasSplitIndex(o, f.Name, f.Size-f.Tail)
 	return !split, err
 }

@@ -62,3 +62,20 @@ func TestLargeOldIndexesAreConvertedOnce(t *testing.T) {
 		t.Error("the file was converted again after a restart")
 	}
 }
+
+func TestUnreadableFileDoesNotStopTheSearch(t *testing.T) {
+	checks := []fileCheck{{&catalog.File{ID: "unreadable"}, "a"}, {&catalog.File{ID: "old"}, "b"}}
+	read := func(f *catalog.File) (bool, error) {
+		if f.ID == "unreadable" {
+			return false, errTest
+		}
+		return true, nil
+	}
+	var facts fileFacts
+	if _, err := facts.update(t.Context(), checks, 1, read); err == nil {
+		t.Error("the unreadable file was not reported")
+	}
+	if old, _ := facts.update(t.Context(), checks, 1, read); !old["old"] {
+		t.Error("the next file was not checked")
+	}
+}

@@ -92,6 +92,7 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 func (c *Compactor) workAll(ctx context.Context, s *catalog.Snapshot, jobs []plan.Job) []error {
 	began, atOnce := time.Now(), c.tuned().Concurrency
 	errs, ran := make([]error, len(jobs)), len(jobs)
+	shareConcurrency(jobs, atOnce)
 	var stop atomic.Bool
 	var g errgroup.Group
 	g.SetLimit(atOnce)
@@ -113,6 +114,20 @@ func (c *Compactor) workAll(ctx context.Context, s *catalog.Snapshot, jobs []pla
 	return errs[:ran]
 }
 
+// shareConcurrency limits the concurrent ranges of each job by its share of the rows, so that a round's jobs end together.
+func shareConcurrency(jobs []plan.Job, concurrency int) {
+	rows, total := make([]int64, len(jobs)), int64(0)
+	for i := range jobs {
+		for _, f := range jobs[i].FilesRead() {
+			rows[i] += f.Rows
+		}
+		total += rows[i]
+	}
+	for i := range jobs {
+		jobs[i].Ranges = min(jobs[i].Ranges, int((int64(concurrency)*rows[i]+total/2)/max(total, 1)))
+	}
+}
+
 // planned makes a plan from the newest snapshot, which it returns too.
 func (c *Compactor) planned(ctx context.Context, r round) ([]plan.Job, *catalog.Snapshot, error) {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
@@ -129,11 +144,13 @@ func (c *Compactor) planned(ctx context.Context, r round) ([]plan.Job, *catalog.
 	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
 	var jobs []plan.Job
 	err = guarded("plan", func() error {
-		jobs = c.plan(plan.State{
+		state := plan.State{
 			Files: s.All(), Mask: s.Mask, Quarantined: set, NoOps: c.noOps.set(), Now: now().UnixMilli(),
 			Levels: tuned.Levels, Rules: tuned.Rules, Keep: tuned.policy.Longest, CleanAll: r.cleanAll, CleanNow: c.opts.CleanNow,
-			Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, OldIndexes: c.filesToSplit(ctx, s),
-		})
+			Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: c.expiredFiles(ctx, s),
+		}
+		c.describeIndexes(ctx, s, &state)
+		jobs = c.plan(state)
 		return nil
 	})
 	if err != nil {

@@ -185,6 +185,8 @@ type FileRecord struct {
 	Rows   int64  `json:"rows"`
 	Bytes  int64  `json:"bytes"`
 	Remove bool   `json:"removed,omitempty"` // An input that the outputs take the place of.
+
+	flushed bool
 }
 
 // journal remembers what was done lately.
@@ -195,14 +197,14 @@ type journal struct {
 	ended   []JobRecord // Oldest first.
 	backlog Backlog
 	last    map[string]time.Time // Success of a step.
-	taken   int64                // Bytes of level-0 files that jobs replaced.
+	taken   int64                // Bytes of flushed files that jobs replaced.
 	written int64                // Bytes that jobs wrote.
 }
 
 // Backlog is what the last plan held.
 type Backlog struct {
 	Jobs  int   `json:"jobs"`
-	Bytes int64 `json:"bytes"` // Of inputs.
+	Bytes int64 `json:"bytes"` // Of inputs, and of the files that wait for those jobs.
 }
 
 // newJournal returns an empty journal.
@@ -214,6 +216,7 @@ func newJournal() *journal {
 func (l *journal) Planned(jobs []plan.Job) {
 	b := Backlog{Jobs: len(jobs)}
 	for _, j := range jobs {
+		b.Bytes += j.QueuedBytes
 		for _, in := range j.Inputs {
 			b.Bytes += in.Size
 		}
@@ -242,7 +245,7 @@ func (l *journal) Begin(j plan.Job, now time.Time) int {
 }
 
 func recordOf(f *catalog.File) FileRecord {
-	return FileRecord{ID: f.ID, Name: f.Name, Level: f.Level, Rows: f.Rows, Bytes: f.Size}
+	return FileRecord{ID: f.ID, Name: f.Name, Level: f.Level, Rows: f.Rows, Bytes: f.Size, flushed: f.Flushed()}
 }
 
 // End moves a job into the history.
@@ -270,11 +273,11 @@ func (l *journal) End(id int, res merge.Result, result string, err error, took t
 	}
 }
 
-// weigh counts the bytes that write amplification is computed from. Level 0 is taken
+// weigh counts the bytes that write amplification is computed from. A flush is taken
 // in once.
 func (l *journal) weigh(r JobRecord) {
 	for _, f := range r.Inputs {
-		if f.Level == plan.LevelFlushed && f.Remove {
+		if f.flushed && f.Remove {
 			l.taken += f.Bytes
 		}
 	}

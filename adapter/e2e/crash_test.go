@@ -19,13 +19,14 @@ import (
 	"herringbone/storage/seed"
 )
 
-// crashConfig makes flushes happen all the time. Nothing compacts the many small
-// files, so their indexes stay in memory or every read would open thousands.
+// crashConfig makes flushes happen all the time. Compaction has the smallest limits, so that
+// kills hit jobs that are split by series. The indexes of the many small files stay in memory.
 const crashConfig = `
 storage:
   memory_per_generation: 1MiB
   flush_interval: 1s
   index_cache: 1GiB
+compaction: {interval: 100ms, concurrency: 4, level0_files: 2, max_inputs: 2, max_file_size: 64KiB}
 `
 
 // crashTest kills a node under load, again and again, and keeps the books.

@@ -1,7 +1,6 @@
 package merge
 
 import (
-	"errors"
 	"math"
 
 	"herringbone/compactor/plan"
@@ -9,11 +8,13 @@ import (
 	"herringbone/storage/catalog"
 )
 
-// convert copies each input to one output, which takes its place in every respect: it has the same rows, so the same
+// convert makes a copy of each input, which takes its place in every respect: it has the same rows, so the same
 // tombstones apply to it, and the same age, by which the planner judges downsampled files.
 func (w *task) convert() error {
 	for _, in := range w.job.Inputs {
-		if err := errors.Join(w.convertFile(in), w.closeSources()); err != nil {
+		err := w.convertFile(in)
+		w.closeSources()
+		if err != nil {
 			return err
 		}
 	}

@@ -176,7 +176,7 @@ func (w *task) dropSamples() error {
 	}
 	var sources, aggregates []*source
 	for _, s := range all {
-		if s.samples != nil {
+		if s.Kind == catalog.Samples {
 			sources = append(sources, s)
 		} else {
 			aggregates = append(aggregates, s)
@@ -191,7 +191,7 @@ func (w *task) dropSamples() error {
 		one.to.samplesDropped = true
 	}
 	d.keep = w.newOutputs(w.target(catalog.Samples, filesOf(sources)), sources)
-	for walk := newWalk(w.ctx, sources); ; {
+	for walk := newWalk(w, sources); ; {
 		parts, err := walk.next()
 		if err != nil {
 			return err
@@ -212,7 +212,7 @@ func (w *task) dropSamples() error {
 // drops reports whether some series that has aggregates, and so no histograms, is to lose
 // its samples.
 func (w *task) drops(aggregates []*source) (bool, error) {
-	for walk := newWalk(w.ctx, aggregates); ; {
+	for walk := newWalk(w, aggregates); ; {
 		parts, err := walk.next()
 		if len(parts) == 0 {
 			return false, err
@@ -290,7 +290,7 @@ func (w *task) cleanBuckets(in plan.Input, t target) error {
 func (w *task) writeBuckets(sources []*source, t target) error {
 	to := w.newOutputs(t, sources)
 	var combined, scratch aggregate.Buckets
-	for walk := newWalk(w.ctx, sources); ; {
+	for walk := newWalk(w, sources); ; {
 		parts, err := walk.next()
 		if err != nil {
 			return err

@@ -1,6 +1,8 @@
 package merge
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -109,20 +111,21 @@ func (x *Executor) Pace(readBytesPerSecond, writeBytesPerSecond int64, duty, dut
 // TestMemoryOfAMerge.
 const (
 	outputMemory = 20 << 20 // A file being written: one row group, compressors.
-	// outputSeriesMemory is the index of files being written, a series of the
-	// largest input.
-	outputSeriesMemory = 400
-	workMemory         = 8 << 20 // Samples on their way.
+	workMemory   = 8 << 20  // Samples on their way.
 )
 
 // estimate is the memory that a job will take, in bytes.
 func (x *Executor) estimate(j *plan.Job) int64 {
-	n, most := int64(workMemory), int64(0)
+	var inputs, indexed int64
 	for _, f := range j.FilesRead() {
-		n += plan.InputMemory(f)
-		most = max(most, f.Series)
+		inputs += plan.InputMemory(f, false)
+		indexed += f.Series
 	}
-	return n + int64(writers(j))*(outputMemory+most*outputSeriesMemory)
+	if j.MaxSeries > 0 {
+		indexed = min(indexed, j.MaxSeries)
+	}
+	indexes := int64(1+len(resolutions(j.Rules))) * indexed * plan.SeriesMemory
+	return workMemory + cmp.Or(j.InputMemory, inputs) + int64(writers(j))*outputMemory + indexes
 }
 
 // writers is how many files the job has open for writing at once.
@@ -136,7 +139,11 @@ func writers(j *plan.Job) int {
 	}
 	n++
 	if j.Window > 0 && j.Rows == catalog.Samples {
-		n += int(int64(j.Unit.Days)*series.DayMillis/j.Window) - 1
+		minT, maxT := int64(math.MaxInt64), int64(math.MinInt64)
+		for _, in := range j.Inputs {
+			minT, maxT = min(minT, in.MinT), max(maxT, in.MaxT)
+		}
+		n += int((floor(maxT, j.Window) - floor(minT, j.Window)) / j.Window)
 	}
 	return n
 }

@@ -29,13 +29,28 @@ func (w *task) mergeSamples() error {
 	if err != nil {
 		return err
 	}
+	if err := w.mergeRanges(sources); err != nil {
+		return err
+	}
+	var rows int64
+	for _, s := range sources {
+		rows += s.Rows
+	}
+	if w.rows.in != rows {
+		return differ("read %d of %d samples", w.rows.in, rows)
+	}
+	return nil
+}
+
+// mergeRange merges the series in the task's range.
+func (w *task) mergeRange(sources []*source) error {
 	m := newMerger(w)
 	var to *outputs // nil: the samples stay where they are.
 	if w.job.Kind == plan.Merge {
 		to = w.newOutputs(w.target(catalog.Samples, w.inputs()), sources)
 	}
 	down := w.newDownsamplers(sources)
-	for walk := newWalk(w.ctx, sources); ; {
+	for walk := newWalk(w, sources); ; {
 		parts, err := walk.next()
 		if err != nil {
 			return err
@@ -99,7 +114,8 @@ func (w *task) clean() error {
 		default:
 			err = w.cleanBuckets(in, t)
 		}
-		if err := errors.Join(err, w.closeSources()); err != nil {
+		w.closeSources()
+		if err != nil {
 			return err
 		}
 	}
@@ -114,13 +130,16 @@ func (w *task) cleanSamples(in plan.Input, t target) error {
 	return w.rewriteSamples(s, t)
 }
 
-// rewriteSamples writes the samples of s that its mask does not hide to one output.
+// rewriteSamples writes the samples of s that its mask does not hide.
 func (w *task) rewriteSamples(s *source, t target) error {
 	sources := []*source{s}
 	m := newMerger(w)
 	to := w.newOutputs(t, sources)
-	to.maxBytes = 0 // One file for one, so that it ends up in as many.
-	for walk := newWalk(w.ctx, sources); ; {
+	to.maxBytes = 0 // The output is no larger than the input.
+	if w.job.Kind == plan.Convert && s.Flushed() {
+		to.maxSeries = 0 // Each part would count as a flush.
+	}
+	for walk := newWalk(w, sources); ; {
 		parts, err := walk.next()
 		if err != nil {
 			return err
@@ -189,7 +208,7 @@ func (x *Executor) Run(ctx context.Context, s *catalog.Snapshot, j plan.Job) (_ 
 	}
 	r := w.result()
 	r.Took = time.Since(began)
-	r.Busy = r.Took - w.pace.Paused()
+	r.Busy = r.Took - w.pace.Paused() - w.paused
 	return r, nil
 }
 
@@ -354,6 +373,9 @@ type task struct {
 	pace     *work.Pace
 	fields   catalog.Fields // Of the tenant, including those that the job has registered.
 
+	from, to labels.Labels // The range of series, excluding to. Empty labels mean no limit.
+	paused   time.Duration // The longest total pause of a concurrent range.
+
 	sources []*source       // To be closed.
 	writing []bucket.Writer // To be aborted unless they are finished.
 	made    []catalog.File  // Outputs whose objects are there.
@@ -375,7 +397,8 @@ func newWork(ctx context.Context, x *Executor, s *catalog.Snapshot, j *plan.Job)
 // close lets go of everything. Outputs go unless they are, or may be, live:
 // their names are new and nobody else's.
 func (w *task) close() error {
-	errs := []error{w.closeSources()}
+	w.closeSources()
+	var errs []error
 	for _, o := range w.writing {
 		errs = append(errs, o.Abort())
 	}
@@ -388,13 +411,11 @@ func (w *task) close() error {
 	return errors.Join(errs...)
 }
 
-func (w *task) closeSources() error {
-	var errs []error
+func (w *task) closeSources() {
 	for _, s := range w.sources {
-		errs = append(errs, s.close())
+		s.close()
 	}
 	w.sources = nil
-	return errors.Join(errs...)
 }
 
 // inputs are those that the job reads.
@@ -422,29 +443,43 @@ func (w *task) openObject(ctx context.Context, f *catalog.File) (bucket.Object, 
 	return o, nil
 }
 
-// openSource opens one input.
-func (w *task) openSource(in plan.Input) (_ *source, err error) {
-	s := &source{Input: in, mask: w.snapshot.Mask(in.File)}
-	_, s.span = instrument.Step(w.ctx, "read file")
-	s.span.Text("file", in.Name)
-	if s.object, err = w.openObject(w.ctx, in.File); err != nil {
-		s.span.End(err)
-		return nil, damaged(in.File, err)
+// open opens a source unless it is open.
+func (w *task) open(s *source) error {
+	if s.object != nil {
+		return nil
 	}
-	w.sources = append(w.sources, s)
-	r := w.pace.Reader(s.object)
-	f := in.File
+	f := s.File
+	_, s.span = instrument.Step(w.ctx, "read file")
+	s.span.Text("file", f.Name)
+	object, err := w.openObject(w.ctx, f)
+	if err != nil {
+		s.span.End(err)
+		return damaged(f, err)
+	}
+	s.object = object
+	r := w.pace.Reader(object)
 	if f.Kind == catalog.Samples {
 		if s.samples, err = block.Open(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
-			return nil, damaged(f, err)
+			return damaged(f, err)
 		}
 		s.scan = s.samples.Scan(math.MinInt64, math.MaxInt64)
 		s.index = &s.samples.File
 	} else {
 		if s.buckets, err = block.OpenAggregates(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
-			return nil, damaged(f, err)
+			return damaged(f, err)
 		}
 		s.index = &s.buckets.File
+	}
+	return nil
+}
+
+// openSource opens one input, and reads what must be known of it before a merge starts.
+func (w *task) openSource(in plan.Input) (*source, error) {
+	f := in.File
+	s := &source{Input: in, mask: w.snapshot.Mask(f)}
+	w.sources = append(w.sources, s)
+	if err := w.open(s); err != nil {
+		return nil, err
 	}
 	has, err := s.index.Summary(w.ctx)
 	if err != nil {
@@ -453,12 +488,12 @@ func (w *task) openSource(in plan.Input) (_ *source, err error) {
 	if has.Rows != f.Rows || has.Series != f.Series {
 		return nil, damaged(f, series.Errorf(series.ErrCorrupt, "file has %d rows and %d series, but the catalog records %d and %d", has.Rows, has.Series, f.Rows, f.Series))
 	}
-	s.labels = has.Labels
-	return s, nil
+	s.labels, s.spelled = has.Labels, spelled(w.ctx, s.index)
+	return s, w.probe(s)
 }
 
-// openAll opens all inputs that the job reads and that want accepts, in the
-// order of writing.
+// openAll returns the inputs that the job reads and that want accepts, in the order of writing. It leaves only flushed files
+// open. The others may be ranges of a run, which a walk opens one at a time.
 func (w *task) openAll(want func(*catalog.File) bool) ([]*source, error) {
 	inputs := slices.Clone(w.job.Inputs)
 	slices.SortFunc(inputs, func(a, b plan.Input) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) })
@@ -470,6 +505,9 @@ func (w *task) openAll(want func(*catalog.File) bool) ([]*source, error) {
 		s, err := w.openSource(in)
 		if err != nil {
 			return nil, err
+		}
+		if !s.Flushed() {
+			s.close()
 		}
 		all = append(all, s)
 	}

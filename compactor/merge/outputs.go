@@ -56,6 +56,7 @@ type outputs struct {
 	// For block.Options.
 	spellings map[string]string
 	maxBytes  int64   // Where a file ends; 0: nowhere.
+	maxSeries int64   // Of all open files together, because their indexes are in memory; 0: no limit.
 	rowBytes  float64 // What a row took in the inputs.
 	open      map[int64]*output
 }
@@ -77,10 +78,13 @@ type output struct {
 }
 
 func (w *task) newOutputs(t target, from []*source) *outputs {
-	o := &outputs{target: t, w: w, labels: labelNames(from), spellings: spellings(w.ctx, from), maxBytes: w.x.opts.MaxFileBytes, open: map[int64]*output{}}
+	o := &outputs{target: t, w: w, labels: labelNames(from), spellings: map[string]string{}, maxBytes: w.x.opts.MaxFileBytes, maxSeries: w.job.MaxSeries, open: map[int64]*output{}}
 	bytes, rows := int64(0), int64(0)
 	for _, s := range from {
 		bytes, rows = bytes+s.Size, rows+s.Rows
+		for _, label := range s.spelled {
+			o.spellings[label] = ""
+		}
 	}
 	o.rowBytes = float64(bytes) / float64(max(rows, 1))
 	return o
@@ -99,19 +103,15 @@ func labelNames(from []*source) []string {
 	})
 }
 
-// spellings are those that a source was written with: a column that was kept apart there
-// stays so.
-func spellings(ctx context.Context, from []*source) map[string]string {
-	found := map[string]string{}
-	for _, s := range from {
-		layout, err := s.index.Layout(ctx)
-		if err != nil {
-			continue // Its rows can be read all the same.
-		}
-		for i, label := range layout.Labels {
-			if layout.Columns[i] != label && !layout.Iceberg { // Iceberg-compatible files rename columns for other reasons too.
-				found[strings.ToLower(label)] = ""
-			}
+// spelled returns the labels whose columns were kept apart in a file. They stay so in the outputs.
+func spelled(ctx context.Context, index *block.File) (found []string) {
+	layout, err := index.Layout(ctx)
+	if err != nil {
+		return nil // Its rows can be read all the same.
+	}
+	for i, label := range layout.Labels {
+		if layout.Columns[i] != label && !layout.Iceberg { // Iceberg-compatible files rename columns for other reasons too.
+			found = append(found, strings.Clone(strings.ToLower(label)))
 		}
 	}
 	return found
@@ -119,11 +119,13 @@ func spellings(ctx context.Context, from []*source) map[string]string {
 
 // begin is called before each series: it ends files that are full.
 func (o *outputs) begin() error {
-	if o.maxBytes == 0 {
-		return nil
+	var total, largest int64
+	for _, f := range o.open {
+		total, largest = total+f.digest.Series, max(largest, f.digest.Series)
 	}
 	for window, f := range o.open {
-		if o.size(f) < o.maxBytes {
+		full := o.maxBytes > 0 && o.size(f) >= o.maxBytes || o.maxSeries > 0 && total >= o.maxSeries && f.digest.Series == largest
+		if !full {
 			continue
 		}
 		delete(o.open, window)

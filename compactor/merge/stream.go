@@ -2,7 +2,6 @@ package merge
 
 import (
 	"cmp"
-	"context"
 	"math"
 	"slices"
 
@@ -50,7 +49,7 @@ func newMerger(w *task) *merger { return &merger{w: w} }
 
 // stream gives fn the samples of a series: all of its parts, in the order of
 // time, duplicates and hidden samples left out. What fn gets is valid until it
-// returns. parts are in the order of writing.
+// returns.
 func (m *merger) stream(parts []part, fn func(*series.Samples) error) error {
 	parts = m.visible(parts)
 	byTime := slices.Clone(parts)
@@ -271,29 +270,36 @@ func (u *unionCounter) add(times []int64) {
 	u.have, u.next = append(next, times[i:]...), u.have
 }
 
-// source is one input that is open for reading, of samples or of aggregates. It
+// source is one input, of samples or of aggregates. It
 // is used by one goroutine.
 type source struct {
 	plan.Input
 	mask   catalog.Mask
-	object bucket.Object
+	object bucket.Object // nil while the source is closed, as are the readers.
 	span   instrument.Span
 
 	samples *block.Reader // nil: it has aggregates.
 	scan    *block.Scan
 	buckets *block.AggregateReader
 
-	index  *block.File    // Of one of the two.
-	labels map[string]int // The number of series with each label.
+	index *block.File // Of one of the two.
+
+	labels  map[string]int // The number of series with each label.
+	spelled []string       // Labels, in lower case, whose columns were renamed to keep them apart.
+	first   labels.Labels
+	probes  []labels.Labels // Evenly spaced series.
 }
 
-func (s *source) close() error {
+func (s *source) close() {
+	if s.object == nil {
+		return
+	}
 	if s.scan != nil {
 		s.scan.Close()
 	}
 	_ = s.object.Close() // It was only read, and its bytes are checksummed.
 	s.span.End(nil)
-	return nil
+	s.object, s.samples, s.scan, s.buckets, s.index = nil, nil, nil, nil, nil
 }
 
 // part is what one source has of a series.
@@ -301,57 +307,4 @@ type part struct {
 	*source
 	ref  block.Ref
 	mask catalog.Mask // Of the series.
-}
-
-// walk visits the series of several sources in order, each once. It holds one block of each index.
-type walk struct {
-	sources []*source
-	cursors []*block.Cursor // By source. nil at its end.
-	visited []int           // The sources whose current series next has returned.
-	parts   []part
-}
-
-func newWalk(ctx context.Context, sources []*source) *walk {
-	w := &walk{sources: sources}
-	for i, s := range sources {
-		w.cursors, w.visited = append(w.cursors, s.index.Cursor(ctx)), append(w.visited, i)
-	}
-	return w
-}
-
-// next returns what the sources have of the next series, in the order of
-// writing; valid until the next call. It is empty at the end.
-//
-// Most sources have the same series, so all are looked at each time: labels that
-// are equal are found so without being compared label by label.
-func (w *walk) next() ([]part, error) {
-	for _, i := range w.visited {
-		if c := w.cursors[i]; !c.Next() {
-			if err := c.Err(); err != nil {
-				return nil, damaged(w.sources[i].File, err)
-			}
-			w.cursors[i] = nil
-		}
-	}
-	w.visited, w.parts = w.visited[:0], w.parts[:0]
-	var least labels.Labels
-	for i, c := range w.cursors {
-		if c == nil {
-			continue
-		}
-		switch ls := c.Entry().Labels(); {
-		case len(w.visited) > 0 && labels.Equal(ls, least):
-			w.visited = append(w.visited, i)
-		case len(w.visited) == 0 || series.Compare(ls, least) < 0:
-			least, w.visited = ls, append(w.visited[:0], i)
-		}
-	}
-	for _, i := range w.visited {
-		p := part{source: w.sources[i], ref: w.cursors[i].Entry().Ref()}
-		if len(p.source.mask) > 0 {
-			p.mask = p.source.mask.Of(least)
-		}
-		w.parts = append(w.parts, p)
-	}
-	return w.parts, nil
 }

@@ -70,6 +70,10 @@ func newHistory(t *testing.T, seed uint64) *history {
 		h.tenants = append(h.tenants, "other")
 	}
 	h.rules()
+	if rng.IntN(2) == 0 { // Tiers, and jobs that are cut after a few rows.
+		h.in.SplitIndex = func(*catalog.File) bool { return true }
+		h.in.Levels.MaxFileBytes /= 8
+	}
 	return h
 }
 
@@ -246,22 +250,23 @@ func (h *history) groups() (groups []group) {
 // checkFixed is the promise of Plan about the number of files.
 func checkFixed(t *testing.T, l Levels, used []int, files []*catalog.File, counts func(Unit) bool) {
 	t.Helper()
+	p := planner{State: State{Levels: l}}
 	for level := levelYear; level >= LevelDay; level-- {
 		for _, u := range unitsOf(level, files) {
 			need := max(1, (size(u.own)+l.MaxFileBytes-1)/l.MaxFileBytes)
-			if n := len(u.own); n > 1 && l.fits(u.own) && int64(n) >= 4*need {
+			if n := len(u.own); n > 1 && p.fits(u.own, nil) && int64(n) >= 4*need {
 				t.Fatalf("%v has %d files of %s, %d would do", u.Unit, n, levelName(level), need)
 			}
 			if len(u.lower) == 0 || !counts(u.Unit) || !slices.Contains(used, level) && len(u.own) == 0 {
 				continue
 			}
 			own := overlapping(u.own, hull(u.lower))
-			if !l.fits(slices.Concat(u.lower, own)) {
+			if !p.fits(u.lower, own) {
 				continue
 			}
 			touched := len(own)
 			need = max(1, (size(u.lower)+l.MaxFileBytes-1)/l.MaxFileBytes)
-			if n := len(u.lower); touched > 0 || n > 1 && 2*need <= int64(n) {
+			if n := len(u.lower); touched > 0 || n > 1 && 2*need <= int64(n) && !slices.ContainsFunc(u.lower, isTier) {
 				for _, f := range files {
 					t.Logf("L%d %v seq %d rows %d %s..%s min %d max %d", f.Level, UnitOfFile(f), f.Seq, f.Rows, f.MinName, f.MaxName, f.MinT, f.MaxT)
 				}

@@ -26,7 +26,7 @@ const (
 
 // Levels says when files are merged, and into what. All days are UTC.
 type Levels struct {
-	// Level0Files is how many level-0 files of a day are merged into its windows;
+	// Level0Files is how many level-0 files of a day are merged, into tiers or windows;
 	// at least 2.
 	Level0Files int
 	// Level0Age: fewer are merged when one of them is older than this, if there is
@@ -57,11 +57,11 @@ type Levels struct {
 
 	// MaxFileBytes is the size at which outputs are cut.
 	MaxFileBytes int64
-	// MaxInputs is how many files one job may have; at least 2. Files below a mebibyte
+	// MaxInputs is how many runs one job may read; at least 2. Runs below a mebibyte
 	// count less, down to a sixteenth.
 	MaxInputs int
 	// MemoryBytes is what the inputs of one job may take of memory together, as far
-	// as the catalog tells; two are always allowed. 0: any.
+	// as the catalog tells; the smallest merges are always allowed. 0: any.
 	MemoryBytes int64
 
 	// LateShare and LateAge: what arrives after its unit was merged is merged into
@@ -134,58 +134,6 @@ func (l Levels) used(keep time.Duration) []int {
 	return levels
 }
 
-// What an input takes of memory, measured (see merge's TestMemoryOfAMerge). It
-// depends on how many series there are, and not on how many samples they have.
-const (
-	openInputMemory   = 640 << 10 // An open input: its pages in hand, decoded and not; at most …
-	smallInputMemory  = 32 << 10  // … this and growth times its bytes.
-	smallInputGrowth  = 16
-	inputSeriesMemory = 400 // Its index and label sets, a series.
-	// ExemplarGrowth is how much more memory exemplars take than bytes in a file.
-	ExemplarGrowth = 16
-)
-
-// InputMemory is what a file takes as an input, in bytes.
-func InputMemory(f *catalog.File) int64 {
-	n := min(openInputMemory, smallInputMemory+smallInputGrowth*f.Size) + f.Series*inputSeriesMemory
-	if f.Kind == catalog.Exemplars {
-		n += f.Size * ExemplarGrowth
-	}
-	return n
-}
-
-// What a file counts of MaxInputs: one of wholeInput bytes is one input, and smaller
-// ones are down to a part of one, so that thousands of tiny files are merged at once
-// and not over and over again.
-const (
-	wholeInput = 1 << 20
-	inputParts = 16
-)
-
-// inputCount is how many inputs files are, rounded up.
-func inputCount(files []*catalog.File) int {
-	n := int64(0)
-	for _, f := range files {
-		n += max(1, min(inputParts, f.Size*inputParts/wholeInput))
-	}
-	return int((n + inputParts - 1) / inputParts)
-}
-
-// fits reports whether one job may read as many files as these.
-func (l Levels) fits(files []*catalog.File) bool {
-	if inputCount(files) > l.MaxInputs {
-		return false
-	}
-	if len(files) <= 2 || l.MemoryBytes == 0 {
-		return true
-	}
-	var n int64
-	for _, f := range files {
-		n += InputMemory(f)
-	}
-	return n <= l.MemoryBytes
-}
-
 // arrange chooses inputs among lower that can be merged, with the files of the
 // output's level that they touch, without putting rows in a wrong order of
 // writing. Mostly that is all of lower. It returns nil if nothing is worth it.
@@ -214,6 +162,18 @@ func (p *planner) arrange(sh *partitionFiles, lower []*catalog.File, touch func(
 		}
 	}
 	return nil, nil
+}
+
+// arrangePart is arrange for the oldest runs that fit in one job. It looks past those that cannot be merged, which may be so for
+// ever: one that touches no other, or that touches a corrupt file.
+func (p *planner) arrangePart(sh *partitionFiles, lower []*catalog.File, touch func([]*catalog.File) []*catalog.File,
+	worth func(lower, own []*catalog.File) bool,
+) (chosen, own []*catalog.File) {
+	runs := p.Levels.runs(lower)
+	for i := 0; i < len(runs) && len(chosen) == 0; i += 1 + i/16 { // In larger steps, so that it ends soon also with thousands.
+		chosen, own = p.arrange(sh, p.fitting(runs[i:], touch), touch, worth)
+	}
+	return chosen, own
 }
 
 // written is how many of the files, which are in the order of writing, were
@@ -344,60 +304,52 @@ func (p *planner) mergeWindows(sh *partitionFiles) {
 	}
 	slices.Sort(order)
 	for _, d := range order {
-		p.mergeDay(sh, days[d])
+		if u := days[d]; p.tiered(sh, u) {
+			p.mergeTiers(sh, u)
+		} else {
+			p.mergeDay(sh, u)
+		}
 	}
 }
 
-// mergeDay plans one merge of the oldest files of level 0 that can be merged. It
-// looks past those that cannot, which may be so for ever: one that touches no
-// other or more than fits, or that touches what is damaged.
+// mergeDay plans one merge of the oldest files of level 0 directly into their windows.
 func (p *planner) mergeDay(sh *partitionFiles, u *unitFiles) {
-	why := p.whyWindows(u)
+	why := p.whyLevel0(u.Unit, u.lower, p.Levels.Level0Files)
 	if why == "" {
 		return
 	}
 	touch := func(lower []*catalog.File) []*catalog.File { return p.touchedWindows(lower, u.own) }
-	worth := func(lower, own []*catalog.File) bool {
-		all := slices.Concat(lower, own)
-		return len(all) > 1 && p.Levels.fits(all) && !slices.ContainsFunc(own, func(f *catalog.File) bool { return !p.free(f) })
-	}
-	for i := 0; i < len(u.lower); i += 1 + i/16 { // In larger steps, so that it ends soon also with thousands.
-		from := u.lower[i:]
-		lower, own := p.arrange(sh, from[:p.fitting(from, touch)], touch, worth)
-		if len(lower) == 0 {
-			continue
-		}
-		p.add(Job{
-			Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: LevelWindow, Unit: u.Unit,
-			Window: p.Levels.Window.Milliseconds(), Inputs: inputs(union(lower, own), true), Why: why,
-		})
-		return
+	if lower, own := p.arrangePart(sh, u.lower, touch, p.worthWindow); len(lower) > 0 {
+		p.addWindowMerge(sh, LevelWindow, u.Unit, union(lower, own), why)
+		p.queue(u.lower)
 	}
 }
 
-// fitting is how many of the first files one job may read with what they touch:
-// about the most; 0 if not even one.
-func (p *planner) fitting(lower []*catalog.File, touch func([]*catalog.File) []*catalog.File) int {
-	n := min(len(lower), p.Levels.MaxInputs)
-	for n > 0 && !p.Levels.fits(slices.Concat(lower[:n], touch(lower[:n]))) {
-		n /= 2
-	}
-	return n
+// worthWindow reports whether a merge into windows is possible, and combines anything.
+func (p *planner) worthWindow(lower, own []*catalog.File) bool {
+	return (len(own) > 0 || len(p.Levels.runs(lower)) > 1) && p.fits(lower, own) && !slices.ContainsFunc(own, p.unavailable)
 }
 
-// whyWindows says why a day's files of level 0 should be merged now; "" if they
-// should not. Few of them in a closed day wait for the day's own merge.
-func (p *planner) whyWindows(u *unitFiles) string {
-	if len(u.lower) == 0 {
+func (p *planner) addWindowMerge(sh *partitionFiles, level int, u Unit, files []*catalog.File, why string) {
+	p.add(Job{
+		Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: level, Unit: u,
+		Window: p.Levels.Window.Milliseconds(), Inputs: inputs(files, true), Why: why,
+	})
+}
+
+// whyLevel0 says why level 0 files of a day should be merged now, or "" if they should not. Fewer than enough runs in a closed
+// day wait for the day's own merge.
+func (p *planner) whyLevel0(day Unit, files []*catalog.File, enough int) string {
+	if len(files) == 0 {
 		return ""
 	}
 	age := p.Levels.Level0Age
-	if p.closed(u.Unit) {
+	if p.closed(day) {
 		age = max(age, p.Levels.LateAge)
 	}
-	oldest, _ := created(u.lower)
+	oldest, _ := created(files)
 	switch {
-	case len(u.lower) >= p.Levels.Level0Files:
+	case len(p.Levels.runs(files)) >= enough:
 		return "several L0"
 	case p.aged(oldest, age):
 		return "old L0"
@@ -408,8 +360,8 @@ func (p *planner) whyWindows(u *unitFiles) string {
 // span is a range of windows, by number since the Unix epoch.
 type span struct{ from, to int64 }
 
-func (p *planner) windows(f *catalog.File) span {
-	w := p.Levels.Window.Milliseconds()
+func (l Levels) windows(f *catalog.File) span {
+	w := l.Window.Milliseconds()
 	return span{window(f.MinT, w), window(f.MaxT, w)}
 }
 
@@ -430,10 +382,11 @@ func (p *planner) touchedWindows(lower, own []*catalog.File) []*catalog.File {
 	n := hull(lower)
 	var spans []span
 	for _, f := range lower {
-		spans = append(spans, p.windows(f))
+		spans = append(spans, p.Levels.windows(f))
 	}
+	spans = slices.Compact(spans)
 	for _, f := range own {
-		if s := p.windows(f); s.from != s.to {
+		if s := p.Levels.windows(f); s.from != s.to {
 			n = names{}
 		}
 	}
@@ -442,7 +395,7 @@ func (p *planner) touchedWindows(lower, own []*catalog.File) []*catalog.File {
 	for more := true; more; {
 		more = false
 		rest = slices.DeleteFunc(rest, func(f *catalog.File) bool {
-			s := p.windows(f)
+			s := p.Levels.windows(f)
 			touched := namesOf(f).overlap(n) && slices.ContainsFunc(spans, func(o span) bool { return s.from <= o.to && o.from <= s.to })
 			if touched {
 				found = append(found, f)
@@ -456,19 +409,22 @@ func (p *planner) touchedWindows(lower, own []*catalog.File) []*catalog.File {
 }
 
 // clean plans that files are written again without what a delete hides, where
-// the delete is old enough and no merge does it on the way. What retention hides
-// goes with merges and whole files.
+// the delete is old enough and no merge does it on the way. It also rewrites
+// the files in State.Expired.
 //
 // Aggregates are cleaned only where they are all that is left. Others are removed,
 // because without some buckets they would seem to be whole.
 func (p *planner) clean(sh *partitionFiles) {
 	for _, f := range sh.files {
-		if !p.free(f) || !p.deleted(f) {
+		if !p.free(f) || !p.deleted(f) && !p.Expired[f.ID] {
 			continue
 		}
 		j := Job{
 			Kind: Clean, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: f.Level, Unit: UnitOfFile(f),
 			Inputs: inputs([]*catalog.File{f}, true), Why: "delete",
+		}
+		if !p.deleted(f) {
+			j.Why = "retention"
 		}
 		switch {
 		case f.Level == LevelWindow:
@@ -476,6 +432,9 @@ func (p *planner) clean(sh *partitionFiles) {
 		case sh.kind.Resolution() == 0 || f.SamplesDropped:
 		default:
 			j.Kind, j.Rows = Merge, catalog.Samples // Of no samples: they go, and are made again by a later plan.
+			// The other ranges of series must go too, or they would seem to be complete.
+			all := p.aggregates(sh, sh.kind, j.Unit)
+			j.Inputs = inputs(slices.DeleteFunc(all, func(f *catalog.File) bool { return p.taken[f.ID] }), true)
 		}
 		p.add(j)
 	}

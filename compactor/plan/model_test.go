@@ -197,11 +197,16 @@ func (m *model) plan() ([]Job, snapshot) {
 			seen[f.ID] = true
 			s.masks[f.ID] = m.mask(f.File)
 		}
-		if inputCount(j.FilesRead()) > m.in.Levels.MaxInputs && len(j.Rules) == 0 {
-			m.t.Fatalf("%v: more than %d inputs", j, m.in.Levels.MaxInputs)
+		var lower, own []*catalog.File
+		for _, f := range j.FilesRead() {
+			if f.Level == j.Level && j.Level > LevelFlushed {
+				own = append(own, f)
+			} else {
+				lower = append(lower, f)
+			}
 		}
-		if read := j.FilesRead(); j.Kind == Merge && !m.in.Levels.fits(read) {
-			m.t.Fatalf("%v: %d inputs do not fit in %d bytes", j, len(read), m.in.Levels.MemoryBytes)
+		if p := (planner{State: m.in}); j.Kind == Merge && !p.fits(lower, own) {
+			m.t.Fatalf("%v: the inputs exceed the limits", j)
 		}
 	}
 	return jobs, s

@@ -31,15 +31,16 @@ import (
 //     that level that they touch;
 //   - and its own files are less than four times as many as they need be.
 //
-// What may leave more: files that would have to be merged at once and are more
-// than MaxInputs or than MemoryBytes allows; damaged files; files whose merge would
+// What may leave more: fully compacted smaller units that are more runs
+// than MaxInputs or than MemoryBytes allows, or larger than maxUnitBytes; damaged files; files whose merge would
 // put rows in a wrong order of writing (a template of partition keys that was
 // changed to and fro); days of which some have only aggregates left.
 func Make(in State) []Job {
 	p := newPlanner(in)
 	for _, sh := range p.partitions {
-		p.mergeUnits(sh)
+		p.mergeUnits(sh, false)
 		p.mergeWindows(sh)
+		p.mergeUnits(sh, true)
 	}
 	for _, sh := range p.partitions {
 		p.clean(sh)
@@ -50,6 +51,11 @@ func Make(in State) []Job {
 	}
 	for _, sh := range p.partitions {
 		p.convert(sh)
+	}
+	for f, job := range p.queued {
+		if !p.taken[f.ID] {
+			p.jobs[job].QueuedBytes += f.Size
+		}
 	}
 	slices.SortFunc(p.jobs, compareJobs)
 	return p.jobs
@@ -78,10 +84,10 @@ func compareInputs(a, b []Input) int {
 	return slices.CompareFunc(a, b, func(x, y Input) int { return cmp.Compare(x.ID, y.ID) })
 }
 
-// flushed is the number of inputs of level 0.
+// flushed is the number of inputs that have never been compacted.
 func (j *Job) flushed() (n int) {
 	for _, f := range j.Inputs {
-		if f.Level == LevelFlushed {
+		if f.Flushed() {
 			n++
 		}
 	}
@@ -115,6 +121,10 @@ type State struct {
 	IcebergReady func(*catalog.File) bool
 	// OldIndexes has the IDs of the files that are converted to get a split series index.
 	OldIndexes map[string]bool
+	// SplitIndex reports whether a file is known to have a split series index. It is nil before format version 2.
+	SplitIndex func(*catalog.File) bool
+	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
+	Expired map[string]bool
 }
 
 // planner is a plan that is being made.
@@ -126,6 +136,7 @@ type planner struct {
 	aggregated map[series.Tenant][]*partitionFiles // Those of aggregates, of all resolutions.
 	taken      map[string]bool                     // IDs of files that a job of the plan has.
 	waiting    map[string]bool                     // IDs of files that a merge will have, but not yet.
+	queued     map[*catalog.File]int               // Files that are due, with the index of the job that they wait for.
 	jobs       []Job
 }
 
@@ -151,7 +162,7 @@ func newPlanner(in State) *planner {
 	p := &planner{
 		State: in, byKey: map[partitionKey]*partitionFiles{}, siblings: map[siblingKey][]*partitionFiles{},
 		aggregated: map[series.Tenant][]*partitionFiles{},
-		taken:      map[string]bool{}, waiting: map[string]bool{},
+		taken:      map[string]bool{}, waiting: map[string]bool{}, queued: map[*catalog.File]int{},
 	}
 	if in.Files == nil {
 		return p
@@ -182,11 +193,16 @@ func newPlanner(in State) *planner {
 
 // compareWritten is the order of writing.
 func compareWritten(a, b *catalog.File) int {
-	return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID))
+	if a.Seq != b.Seq {
+		return cmp.Compare(a.Seq, b.Seq)
+	}
+	return strings.Compare(a.ID, b.ID)
 }
 
 // free reports whether f may be an input of another job.
 func (p *planner) free(f *catalog.File) bool { return !p.taken[f.ID] && !p.damaged(f) }
+
+func (p *planner) unavailable(f *catalog.File) bool { return !p.free(f) }
 
 func (p *planner) damaged(f *catalog.File) bool { return p.Quarantined[f.ID] }
 
@@ -195,7 +211,17 @@ func (p *planner) add(j Job) {
 		p.taken[f.ID] = true
 	}
 	j.Iceberg = p.Iceberg[j.Tenant]
+	read := j.FilesRead()
+	_, j.InputMemory = p.cost(p.Levels.runs(read))
+	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
 	p.jobs = append(p.jobs, j)
+}
+
+// queue records files that are due, but may have to wait for the job that was added last.
+func (p *planner) queue(files []*catalog.File) {
+	for _, f := range files {
+		p.queued[f] = len(p.jobs) - 1
+	}
 }
 
 func (p *planner) keep(t series.Tenant) time.Duration {
@@ -275,7 +301,7 @@ type Job struct {
 	Partition string       // Key of all files.
 	Level     int          // Of the outputs.
 	Unit      Unit         // Days of the outputs.
-	// Window cuts outputs of level 1 at its multiples since the Unix epoch, in
+	// Window cuts outputs of levels 0 and 1 at its multiples since the Unix epoch, in
 	// milliseconds; 0 does not cut.
 	Window int64
 	// Inputs are in the order of writing, aggregates that outputs replace after
@@ -291,6 +317,16 @@ type Job struct {
 	Why   string // For people: what made the planner want it.
 	// Iceberg selects the Iceberg-compatible format for outputs other than exemplars.
 	Iceberg bool
+
+	// MaxSeries is the number of series at which outputs are cut. 0 means no limit.
+	MaxSeries int64
+	// Ranges is the number of series ranges that a merge of samples may process concurrently. The planner allows one per
+	// output, and the compactor lowers that to the job's share of its concurrency.
+	Ranges int
+	// InputMemory estimates the memory for the inputs that are open at once.
+	InputMemory int64
+	// QueuedBytes is the size of other files that are due, but cannot be planned until this job is done.
+	QueuedBytes int64
 }
 
 // Input is one file of a job.
@@ -451,7 +487,7 @@ func keyName(partition string) string {
 }
 
 func levelName(level int) string {
-	names := [...]string{"flush", "window", "day", "week", "month", "year", "decade", "century"}
+	names := [...]string{"level 0", "window", "day", "week", "month", "year", "decade", "century"}
 	if level < 0 || level >= len(names) {
 		return fmt.Sprintf("level %d", level)
 	}

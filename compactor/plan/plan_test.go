@@ -326,7 +326,7 @@ func TestPlanKeepsTheOrderOfWriting(t *testing.T) {
 			want:  []string{"L2 d3: c d (closed day)"},
 		},
 		"a week that was made without a file lies between": {
-			now: "d7 04:00", levels: func(l *Levels) { l.MaxInputs = 4 },
+			now: "d7 04:00", levels: func(l *Levels) { l.MaxInputs = 3 },
 			files: []string{"a L0 d3 00:00-02:00 seq 1", "w L3 d0 seq 3", "v L3 d0 seq 3", "c L0 d3 01:00-03:00 seq 4", "d L0 d3 01:00-03:00 seq 5"},
 			want:  []string{"L2 d3: c d (closed day)"},
 		},

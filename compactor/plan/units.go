@@ -37,6 +37,7 @@ type unitFiles struct {
 	Unit
 	level      int
 	own, lower []*catalog.File
+	partial    bool // A merge may take only as many of lower as fit.
 }
 
 // flushed returns the flushed files of this very unit, of several days.
@@ -49,11 +50,23 @@ func (u *unitFiles) flushed() (files []*catalog.File) {
 	return files
 }
 
+// entangled reports whether one of files is a flush of this very unit that overlaps another. Only the unit's own merge can
+// combine them, and until then the order of writes may block merges in the smaller units.
+func (u *unitFiles) entangled(files []*catalog.File) bool {
+	return u.Days > 1 && slices.ContainsFunc(files, func(f *catalog.File) bool {
+		return f.Level == LevelFlushed && UnitOfFile(f) == u.Unit &&
+			slices.ContainsFunc(files, func(o *catalog.File) bool { return o != f && mayShare(f, o) })
+	})
+}
+
 // unitsOf sorts files into the units of a level, the oldest unit first.
 func unitsOf(level int, files []*catalog.File) []*unitFiles {
 	units := map[Unit]*unitFiles{}
-	for _, f := range files {
-		u := unitOf(level, f.Day)
+	var u Unit
+	for i, f := range files {
+		if i == 0 || f.Day != files[i-1].Day {
+			u = unitOf(level, f.Day)
+		}
 		if f.Level > level || !u.Contains(UnitOfFile(f)) {
 			continue
 		}
@@ -101,16 +114,19 @@ func Overlap(a, b Unit) bool { return a.Overlaps(b) }
 // Flushed files of several days, which old samples are written to, are merged at
 // least in the unit that they are of, whether the tenant's files are merged to
 // such units otherwise or not.
-func (p *planner) mergeUnits(sh *partitionFiles) {
+//
+// With partial, it plans only for units that have no job yet and more files than fit, where smaller units cannot finish the work.
+func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
+	aggregates := sh.kind.Resolution() > 0
 	files := slices.DeleteFunc(slices.Clone(sh.files), func(f *catalog.File) bool {
-		return p.taken[f.ID] || sh.kind.Resolution() > 0 && !f.SamplesDropped
+		return aggregates && !f.SamplesDropped
 	})
 	used := p.used(sh)
 	for level := levelCentury; level >= LevelDay && len(files) > 1; level-- {
 		isUsed := slices.Contains(used, level)
 		for _, u := range unitsOf(level, files) {
 			all, ok := p.mergeable(sh, u, isUsed)
-			if !ok {
+			if u.partial = partial; !ok || partial && !p.stuck(u) {
 				continue
 			}
 			u.lower = slices.DeleteFunc(u.lower, p.damaged)
@@ -123,26 +139,45 @@ func (p *planner) mergeUnits(sh *partitionFiles) {
 	}
 }
 
+// stuck reports whether only partial merges can compact a unit.
+func (p *planner) stuck(u *unitFiles) bool {
+	return len(u.own)+len(u.flushed()) > 0 && !p.fits(u.lower, u.own) &&
+		!slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *catalog.File) bool { return p.taken[f.ID] || p.waiting[f.ID] })
+}
+
+// maxUnitBytes is the size above which days are not merged into a larger unit. The job would run for too long, and need as
+// much free space.
+const maxUnitBytes = 64 << 30
+
 // mergeable reports whether a unit may be merged now, and leaves in lower only what
 // may be. all: that is whatever is in the unit, so smaller units have nothing to do.
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
+	huge := u.level > LevelDay && size(u.lower) > maxUnitBytes
 	switch {
-	case closed && (isUsed || len(u.own)+len(flushed) > 0), !closed && isUsed && p.sparse(sh, u):
+	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && isUsed && p.sparse(sh, u):
 		return true, true
-	case !closed && len(flushed) >= p.Levels.Level0Files:
+	case len(flushed) >= p.Levels.Level0Files:
 		u.lower = flushed
 		return false, true
 	}
 	return false, false
 }
 
+// icebergUnitRatio is how much shorter the units of an Iceberg tenant with retention are. Every expired row of a live file costs
+// Iceberg readers a position delete.
+const icebergUnitRatio = 8
+
 // used returns the levels that a partition's files are merged to.
 func (p *planner) used(sh *partitionFiles) []int {
 	if sh.kind == catalog.Exemplars {
 		return []int{LevelDay}
 	}
-	levels := p.Levels.used(p.keep(sh.tenant))
+	keep := p.keep(sh.tenant)
+	if p.Iceberg[sh.tenant] {
+		keep /= icebergUnitRatio
+	}
+	levels := p.Levels.used(keep)
 	if sh.kind == catalog.Samples && p.drops(sh.tenant) {
 		// Samples that will be dropped are dropped by units, which should not be old
 		// before they are complete.
@@ -174,23 +209,28 @@ func (p *planner) mergeUnit(sh *partitionFiles, u *unitFiles) bool {
 	}
 	_, rules := p.carried(sh, u.Unit) // Aggregates are made of all that is in a unit.
 	touch := func(lower []*catalog.File) []*catalog.File {
-		if all := union(lower, u.own); p.Levels.fits(all) && (len(rules) > 0 || p.halves(all)) {
+		if all := union(lower, u.own); p.fits(lower, u.own) && (len(rules) > 0 || p.halves(all)) {
 			return u.own
 		}
 		return overlapping(u.own, hull(lower))
 	}
+	many := len(u.flushed()) >= p.Levels.Level0Files // A backfill goes on and on.
 	worth := func(lower, own []*catalog.File) bool {
-		return p.Levels.fits(slices.Concat(lower, own)) && (len(own) > 0 || p.halves(lower)) &&
+		return p.fits(lower, own) && (len(own) > 0 || p.halves(lower) || u.entangled(lower)) &&
 			!slices.ContainsFunc(own, p.damaged) && p.covered(sh, u.Unit, lower, own)
 	}
 	lower, own := p.arrange(sh, u.lower, touch, worth)
-	many := len(u.flushed()) >= p.Levels.Level0Files // A backfill goes on and on.
+	due := lower
+	if u.partial {
+		lower, own = p.arrangePart(sh, u.lower, touch, worth)
+		due = u.lower
+	}
 	switch {
 	case len(lower) == 0:
 		return false
 	case len(u.own) == 0 && !p.settled(lower) && !many:
 		return false // Until then the smaller units go on.
-	case len(own) > 0 && (!p.settled(lower) && !many || !p.late(lower, own)):
+	case len(own) > 0 && (!p.settled(lower) && !many || !p.late(due, own)):
 		p.wait(u.lower)
 		return true
 	}
@@ -199,6 +239,7 @@ func (p *planner) mergeUnit(sh *partitionFiles, u *unitFiles) bool {
 		why = fmt.Sprintf("late data for %s", levelName(u.level))
 	}
 	p.addMerge(sh, u.level, u.Unit, union(lower, own), why)
+	p.queue(due)
 	return true
 }
 
@@ -206,7 +247,7 @@ func (p *planner) mergeUnit(sh *partitionFiles, u *unitFiles) bool {
 // data have left small ones.
 func (p *planner) mergeOwn(sh *partitionFiles, u *unitFiles) bool {
 	n := int64(len(u.own))
-	if n < 2 || !p.Levels.fits(u.own) || n < 4*p.outputs(u.own) ||
+	if n < 2 || !p.fits(u.own, nil) || n < 4*p.outputs(u.own) ||
 		slices.ContainsFunc(u.own, p.damaged) || len(p.between(sh, u.own)) > 0 {
 		return false
 	}
@@ -244,17 +285,6 @@ func overlapping(files []*catalog.File, n names) []*catalog.File {
 		}
 	}
 	return found
-}
-
-// halves reports whether merging leaves at most half as many files. If it did
-// not, the bytes would be written again for little.
-func (p *planner) halves(files []*catalog.File) bool {
-	return len(files) > 1 && 2*p.outputs(files) <= int64(len(files))
-}
-
-// outputs is how many files the bytes need.
-func (p *planner) outputs(files []*catalog.File) int64 {
-	return max(1, (size(files)+p.Levels.MaxFileBytes-1)/p.Levels.MaxFileBytes)
 }
 
 // late reports whether files that came after their unit was merged are worth

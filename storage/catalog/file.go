@@ -60,7 +60,7 @@ type File struct {
 	Day       int64  // series.Day of the partition's first day.
 	Days      int    // Days in the partition's unit: 1, or more where days were merged.
 	Partition string // series.Template.Key of every series in the file.
-	Level     int    // 0 is flushed; higher is compacted.
+	Level     int    // Files of level 0 may overlap each other; see Flushed.
 
 	Name    string // The object in the bucket; never used twice.
 	Size    int64  // Bytes of the object.
@@ -92,6 +92,9 @@ type File struct {
 	// FieldSet is the Fields.Set that an Iceberg-compatible file was written with, and 0 for other files.
 	FieldSet int64
 }
+
+// Flushed reports whether f is at level 0 and has not been compacted. Compaction also writes level 0 files, and sets their Clean.
+func (f *File) Flushed() bool { return f.Level == 0 && f.Clean == 0 }
 
 // Validate names the first field that cannot be right. It is what lets pruning trust
 // the fields: a file outside its own partition would be missed by queries. The error

@@ -124,7 +124,7 @@ func (s *Snapshot) All() iter.Seq[*File] {
 	}
 }
 
-// MostFlushed is the greatest number of flushed files (level 0) that one partition
+// MostFlushed is the greatest number of uncompacted files that one partition
 // has of samples.
 func (s *Snapshot) MostFlushed() (most int) {
 	for k, sh := range s.sets {
@@ -134,7 +134,7 @@ func (s *Snapshot) MostFlushed() (most int) {
 		for _, p := range sh.parts {
 			n := 0
 			for _, f := range p.files {
-				if f.Level == 0 {
+				if f.Flushed() {
 					n++
 				}
 			}

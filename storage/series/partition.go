@@ -62,6 +62,17 @@ func (t Template) Key(ls labels.Labels) string {
 	return b.String()
 }
 
+// TemplateOf returns the template that made a partition key.
+func TemplateOf(key string) (t Template) {
+	for part := range strings.SplitSeq(key, ",") {
+		if left, _, ok := strings.Cut(part, "="); ok {
+			name, buckets := splitTag(left)
+			t = append(t, Tag{name, buckets})
+		}
+	}
+	return t
+}
+
 // Bucket is the tag bucket of one label value.
 func Bucket(value string, n int) int { return int(xxhash.Sum64String(value) % uint64(n)) }
 

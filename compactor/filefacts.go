@@ -1,0 +1,70 @@
+package compactor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// fileFacts caches a property of files that the planner needs and the catalog does not record.
+type fileFacts struct {
+	mu    sync.Mutex
+	facts map[string]fileFact // By fileCheck.key.
+}
+
+type fileFact struct {
+	known, holds bool
+	failures     int
+}
+
+// fileCheck is a file to read. Its key changes whenever the result may change.
+type fileCheck struct {
+	*catalog.File
+	key string
+}
+
+// update reads up to limit unknown files, and returns the known results by file ID. It forgets files that are not in checks.
+//
+// It stops at the first error, so that an outage does not delay the plan. A file that has failed goes behind all others. Corrupt
+// and missing files yield false without an error, because reporting them is the scrubber's job.
+func (c *fileFacts) update(ctx context.Context, checks []fileCheck, limit int, read func(*catalog.File) (bool, error)) (_ map[string]bool, failed error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	facts := make(map[string]fileFact, len(checks))
+	var unknown []fileCheck
+	for _, f := range checks {
+		if facts[f.key] = c.facts[f.key]; !facts[f.key].known {
+			unknown = append(unknown, f)
+		}
+	}
+	c.facts = facts
+	slices.SortStableFunc(unknown, func(a, b fileCheck) int { // Low levels are merged soonest, and large files matter most.
+		return cmp.Or(cmp.Compare(facts[a.key].failures, facts[b.key].failures), cmp.Compare(a.Level, b.Level), cmp.Compare(b.Series, a.Series))
+	})
+	for _, f := range unknown[:min(limit, len(unknown))] {
+		holds, err := read(f.File)
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil && !errors.Is(err, series.ErrCorrupt) {
+			if facts[f.key].failures == 0 { // Each file is reported once.
+				failed = err
+			}
+			facts[f.key] = fileFact{failures: facts[f.key].failures + 1}
+			break
+		}
+		facts[f.key] = fileFact{known: true, holds: holds && err == nil}
+	}
+	results := map[string]bool{}
+	for _, f := range checks {
+		if fact := facts[f.key]; fact.known {
+			results[f.ID] = fact.holds
+		}
+	}
+	return results, failed
+}

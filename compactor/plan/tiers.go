@@ -1,0 +1,119 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+
+	"herringbone/storage/catalog"
+)
+
+// This file plans the level 0 files of a large partition. Flushes are merged with each other into tiers, which are cut at
+// window boundaries. The tiers of a window are merged when it has closed. Tiers may overlap, so they stay at level 0.
+
+const (
+	// maxTierFlushes limits how many flushes wait for a merge. It is well below the number at which flushes stall.
+	maxTierFlushes = 16
+	// maxTiers is the number of runs in a window at which they are merged again, although the window is not due.
+	maxTiers = 96
+	// Windows with at most MaxFileBytes/smallWindowRatio rows, 2 million by default, are cheap enough to rewrite without tiers.
+	smallWindowRatio = 256
+)
+
+func isTier(f *catalog.File) bool { return f.Level == LevelFlushed && !f.Flushed() && f.Days == 1 }
+
+// tiered reports whether a day is compacted through tiers. That needs format version 2, because older nodes count tiers as
+// flushes, and would stall.
+func (p *planner) tiered(sh *partitionFiles, u *unitFiles) bool {
+	return p.SplitIndex != nil && sh.kind == catalog.Samples &&
+		rows(u.lower)+rows(p.touchedWindows(u.lower, u.own)) > p.Levels.MaxFileBytes/smallWindowRatio
+}
+
+// mergeTiers plans all merges that are due for the level 0 files of a day.
+func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
+	inside := map[int64][]*catalog.File{}
+	incomplete := map[int64]bool{} // Closed windows with punctual samples in a file that has yet to be cut.
+	for _, f := range u.lower {
+		s := p.Levels.windows(f)
+		if s.from == s.to {
+			inside[s.from] = append(inside[s.from], f)
+			continue
+		}
+		for w := s.from; w <= s.to && p.closesAt(w) <= p.Now; w++ {
+			if f.Created < p.closesAt(w) {
+				incomplete[w] = true
+			}
+		}
+	}
+	tiers := 0
+	for _, w := range slices.Sorted(maps.Keys(inside)) {
+		n := len(p.Levels.runs(slices.DeleteFunc(slices.Clone(inside[w]), (*catalog.File).Flushed)))
+		tiers = max(tiers, n)
+		if p.closesAt(w) <= p.Now && !incomplete[w] {
+			p.closeWindow(sh, u, inside[w])
+		}
+		if n >= maxTiers {
+			p.addTiers(sh, u.Unit, inside[w], "many tiers")
+		}
+	}
+	flushes := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.free(f) || isTier(f) && !p.straddles(f) })
+	// Batches grow with the number of tiers, so that frequent flushes do not need a second round of merges, and with the
+	// number of outputs, so that a merge does not add files.
+	batch := max(p.Levels.Level0Files, min(max(tiers, int(p.outputs(flushes))), maxTierFlushes))
+	if why := p.whyLevel0(u.Unit, flushes, batch); why != "" {
+		p.addTiers(sh, u.Unit, flushes, why)
+	} else if len(incomplete) > 0 {
+		p.addTiers(sh, u.Unit, flushes, "closed window")
+	}
+}
+
+func (p *planner) closesAt(window int64) int64 {
+	return (window+1)*p.Levels.Window.Milliseconds() + p.Levels.Lateness.Milliseconds()
+}
+
+func (p *planner) straddles(f *catalog.File) bool {
+	s := p.Levels.windows(f)
+	return s.from != s.to
+}
+
+// closeWindow plans the merge of the level 0 files inside a closed window. If the window has been written before, the rule for
+// late data applies. While more keeps arriving, as in a backfill, the window is rewritten only to double its size.
+func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*catalog.File) {
+	touch := func(lower []*catalog.File) []*catalog.File { return p.touchedWindows(lower, u.own) }
+	own := touch(files)
+	due := size(files) >= size(own) || p.settled(files) && p.late(files, own)
+	if !due || p.whyLevel0(u.Unit, files, p.Levels.Level0Files) == "" {
+		return
+	}
+	if !p.fits(files, own) {
+		// Flushes go first, because in the old format only a few of them fit in a job.
+		flushes := slices.DeleteFunc(slices.Clone(files), isTier)
+		if p.addTiers(sh, u.Unit, flushes, "too many L0 for one job") || p.addTiers(sh, u.Unit, files, "too many L0 for one job") {
+			p.queue(slices.Concat(files, own))
+			return
+		}
+	}
+	if lower, own := p.arrange(sh, files, touch, p.worthWindow); len(lower) > 0 {
+		p.addWindowMerge(sh, LevelWindow, u.Unit, union(lower, own), "closed window")
+	}
+}
+
+// addTiers merges files into tiers with as many jobs as that needs, and reports whether it planned any.
+func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*catalog.File, why string) (planned bool) {
+	nothing := func([]*catalog.File) []*catalog.File { return nil }
+	worth := func(lower, _ []*catalog.File) bool {
+		return len(p.Levels.runs(lower)) > 1 || slices.ContainsFunc(lower, p.straddles)
+	}
+	runs := p.Levels.runs(slices.DeleteFunc(slices.Clone(files), p.unavailable))
+	for len(runs) > 0 {
+		batch := p.fitting(runs, nothing)
+		lower, _ := p.arrange(sh, batch, nothing, worth)
+		if len(lower) == 0 { // The last run may still be merged with those after it.
+			runs = runs[max(1, len(p.Levels.runs(batch))-1):]
+			continue
+		}
+		p.addWindowMerge(sh, LevelFlushed, u, lower, why)
+		planned = true
+		runs = slices.DeleteFunc(runs, func(run []*catalog.File) bool { return slices.ContainsFunc(run, p.unavailable) })
+	}
+	return planned
+}

@@ -1,0 +1,109 @@
+package plan
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// TestPlanNeverStalls uses limits so small that hardly anything fits, and every output is cut. An empty plan must mean that
+// few flushes are waiting. In the end, no sample may be left in two files.
+func TestPlanNeverStalls(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(100) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 5))
+			l := DefaultLevels()
+			l.Level0Files, l.MaxInputs = 2+rng.IntN(3), 4+rng.IntN(3)
+			l.MemoryBytes = []int64{1, 4 * smallInputMemory, 1 << 30}[rng.IntN(3)]
+			l.MaxFileBytes = []int64{1, 500, 5000}[rng.IntN(3)]
+			l.Lateness = time.Duration(rng.IntN(3)) * time.Hour
+			h := &history{model: newModel(t, rng, l), templates: []int{1}, enough: 1000 * rng.Int64N(2)}
+			upgrade, stride := rng.IntN(80)-20, 1+rng.Int64N(int64(2*time.Hour))
+			for step := range 50 {
+				if step >= upgrade {
+					h.in.SplitIndex = func(*catalog.File) bool { return true }
+				}
+				h.wait(time.Duration(rng.Int64N(stride)))
+				if h.writeSome("default"); rng.IntN(10) == 0 {
+					h.delete("default")
+				}
+				if rng.IntN(8) == 0 {
+					h.settle()
+					h.check()
+					h.checkDisjoint()
+					h.checkFewFlushes()
+				}
+			}
+			for range 3 {
+				h.wait(36500 * WholeDay) // All units close.
+				h.settle()
+			}
+			h.check()
+			h.checkClean()
+			h.checkNoDuplicates()
+		})
+	}
+}
+
+func (h *history) checkFewFlushes() {
+	waiting := map[int64]int{}
+	for _, f := range h.model.live {
+		if f.Flushed() && f.Days == 1 {
+			if waiting[f.Day]++; waiting[f.Day] >= maxTierFlushes {
+				h.t.Fatalf("the plan is empty, but day %d has %d flushes", f.Day, waiting[f.Day])
+			}
+		}
+	}
+}
+
+func (h *history) checkNoDuplicates() {
+	in := map[[2]int64]*catalog.File{}
+	for _, f := range h.model.live {
+		for _, r := range f.rows {
+			key := [2]int64{int64(r.series), r.t}
+			if other := in[key]; other != nil {
+				h.t.Fatalf("the plan is empty, but L%d %v and L%d %v share a sample", f.Level, UnitOfFile(f.File), other.Level, UnitOfFile(other))
+			}
+			in[key] = f.File
+		}
+	}
+}
+
+func TestBacklogCountsFilesThatDoNotFit(t *testing.T) {
+	for _, split := range []func(*catalog.File) bool{nil, func(*catalog.File) bool { return false }} {
+		in, files := scenario{
+			now: "d3 12:00", files: several(21, "a%[1]d L0 d3 00:00-01:00 seq 1%[1]d"),
+			levels: func(l *Levels) { l.MemoryBytes, l.MaxFileBytes = 1, 1000 },
+		}.input(t)
+		in.Files, in.SplitIndex = slices.Values(files), split
+		var bytes int64
+		for _, j := range Make(in) {
+			bytes += size(j.FilesRead()) + j.QueuedBytes
+		}
+		if bytes != size(files) {
+			t.Errorf("the backlog has %d of %d bytes", bytes, size(files))
+		}
+	}
+}
+
+func TestIcebergTenantsWithRetentionUseShortUnits(t *testing.T) {
+	in, files := scenario{now: "d9 00:00", files: []string{"a L2 d0", "b L2 d1"}, keep: 30 * WholeDay}.input(t)
+	in.Files, in.Iceberg, in.IcebergReady = slices.Values(files), map[series.Tenant]bool{"default": true}, func(*catalog.File) bool { return true }
+	if jobs := Make(in); len(jobs) > 0 {
+		t.Errorf("days are merged: %v", jobs)
+	}
+}
+
+func TestDownsampledRangesAreRemovedTogether(t *testing.T) {
+	in, files := scenario{now: "d5 00:00", files: []string{"a L2 d0 rows aggregates-5m names a-c", "b L2 d0 rows aggregates-5m names d-f"}}.input(t)
+	in.Files, in.Expired = slices.Values(files), map[string]bool{"b": true}
+	if got := describe(Make(in)); !slices.Equal(got, []string{"L2 d0: a b (retention)"}) {
+		t.Errorf("got %v", got)
+	}
+}
