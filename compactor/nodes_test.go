@@ -114,8 +114,8 @@ func (l *lifetime) checkAggregates(t *testing.T, resolution int64) {
 	files := l.rig.Live(catalog.Aggregates(resolution))
 	for i, f := range files {
 		for _, o := range files[:i] {
-			if plan.Overlap(plan.UnitOfFile(f), plan.UnitOfFile(o)) {
-				t.Fatalf("there are two files of aggregates of %v", plan.UnitOfFile(f))
+			if plan.Overlap(plan.UnitOfFile(f), plan.UnitOfFile(o)) && l.shareSeries(f, o) {
+				t.Fatalf("a series is in two files of aggregates of %v", plan.UnitOfFile(f))
 			}
 		}
 		if len(l.rig.Catalog.Snapshot().Mask(f)) > 0 || l.newer(f) {
@@ -136,6 +136,16 @@ func (l *lifetime) checkAggregates(t *testing.T, resolution int64) {
 			}
 		}
 	}
+}
+
+func (l *lifetime) shareSeries(a, b *catalog.File) bool {
+	others := l.rig.ReadBuckets(b)
+	for key := range l.rig.ReadBuckets(a) {
+		if others[key] != nil {
+			return true
+		}
+	}
+	return false
 }
 
 // newer reports whether samples came to a file's days after its aggregates.

@@ -19,15 +19,17 @@ import (
 	"herringbone/storage/seed"
 )
 
-// crashConfig makes flushes happen all the time. Compaction has the smallest limits, so that
-// kills hit jobs that are split by series. The indexes of the many small files stay in memory.
+// crashConfig makes flushes happen all the time. The indexes of the many small
+// files stay in memory, or every read would open thousands.
 const crashConfig = `
 storage:
   memory_per_generation: 1MiB
   flush_interval: 1s
   index_cache: 1GiB
-compaction: {interval: 100ms, concurrency: 4, level0_files: 2, max_inputs: 2, max_file_size: 64KiB}
 `
+
+// splitJobs has the smallest compaction limits, so that kills hit jobs that are split by series.
+const splitJobs = "compaction: {interval: 100ms, concurrency: 4, level0_files: 2, max_inputs: 2, max_file_size: 64KiB}\n"
 
 // crashTest kills a node under load, again and again, and keeps the books.
 type crashTest struct {
@@ -48,7 +50,7 @@ func TestCrash(t *testing.T) {
 	cycles := int(envNumber(t, "CYCLES", 5))
 	seed := seed.For(t)
 	t.Logf("CYCLES=%d", cycles)
-	c := &crashTest{t: t, node: newNode(t, crashConfig), rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
+	c := &crashTest{t: t, node: newNode(t, crashConfig+splitJobs), rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
 	base := c.began.Add(-40 * time.Hour).UnixMilli()
 	for n := range 4 {
 		c.writers = append(c.writers, newWriter(n+1, seed, base))

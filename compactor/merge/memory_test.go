@@ -180,3 +180,9 @@ func liveHeap() int64 {
 	runtime.GC()
 	return heapBytes()
 }
+
+// baseHeap is liveHeap without pooled buffers, which survive one collection.
+func baseHeap() int64 {
+	runtime.GC()
+	return liveHeap()
+}

@@ -62,7 +62,7 @@ func TestMemoryDoesNotGrowWithSeries(t *testing.T) {
 			r.run(j)
 		}
 		merge(plan.LevelWindow)
-		base, w := liveHeap(), &heapWatch{every: int64(count / 400)}
+		base, w := baseHeap(), &heapWatch{every: int64(count / 400)}
 		r.x.opts.Bucket = &observed{r.Bucket, w.look}
 		merge(plan.LevelDay)
 		return w.live - base

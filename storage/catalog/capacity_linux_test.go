@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/bench/workload"
+	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -23,47 +24,39 @@ import (
 
 // The assumptions of docs/operating/capacity-planning.md, which also explains where the costs come from.
 const (
-	scrapeInterval      = 15 * time.Second
-	flushInterval       = 4 * time.Minute
-	retentionDays       = 30
-	shardSeries         = 5_000_000
-	shardNodes          = 3
-	tenantSeries        = 1_000_000
-	tenantPartitions    = 8
-	flushedSampleSize   = 2.23
-	compactedSampleSize = 1.76
-	sampleMergeTime     = 500 * time.Nanosecond
+	flushInterval    = 15 * time.Minute
+	retentionDays    = compacttest.RetentionDays
+	shardSeries      = 5_000_000
+	shardNodes       = 3
+	tenantSeries     = 1_000_000
+	tenantPartitions = 8
+	sampleMergeTime  = 500 * time.Nanosecond
 
-	compactionMemory   = 256 << 20
-	level0Files        = 4
-	compactionInterval = 30 * time.Second
-	uploadPartSize     = 16 << 20
-	collectionBatch    = 200
-	startDay           = 20454 // 2026-01-01.
+	collectionBatch = 200
+	startDay        = compacttest.StartDay
 )
 
 func shardsFor(activeSeries int) int { return (activeSeries + shardSeries - 1) / shardSeries }
 
-// BenchmarkCapacityTenant shows the cost of compacting one tenant, and the size at which compaction stalls.
+// BenchmarkCapacityTenant shows the cost of compacting one tenant.
 func BenchmarkCapacityTenant(b *testing.B) {
-	for _, c := range []struct{ series, memory, level0Files int }{
-		{1_000_000, compactionMemory, level0Files}, {1_500_000, compactionMemory, level0Files},
-		{2_000_000, compactionMemory, level0Files}, {5_000_000, compactionMemory, level0Files},
-		{1_000_000, 2 << 30, 16}, {5_000_000, 2 << 30, level0Files},
-	} {
-		b.Run(fmt.Sprintf("series=%d/memory=%dMiB/level0_files=%d", c.series, c.memory>>20, c.level0Files), func(b *testing.B) {
-			var p *partitionModel
+	for _, millions := range []int{1, 5, 10, 50, 100} {
+		b.Run(fmt.Sprintf("series=%dM", millions), func(b *testing.B) {
+			var p tenantModel
 			for b.Loop() {
-				p = simulatePartition(c.series/tenantPartitions, shardsFor(c.series), c.memory, c.level0Files)
+				p = simulateTenant(b, millions*1_000_000, shardsFor(millions*1_000_000))
 			}
-			b.ReportMetric(float64(p.closedFiles*tenantPartitions), "files/closed-day")
+			b.ReportMetric(float64(p.closedFiles), "files/closed-day")
+			b.ReportMetric(float64(p.openFiles), "level0-files")
 			b.ReportMetric(p.rewrites(), "rewrites/sample")
+			b.ReportMetric(p.cores(), "compaction-cores")
+			b.ReportMetric(float64(p.maxJobRows)*sampleMergeTime.Hours(), "core-hours/largest-job")
 		})
 	}
 }
 
 // BenchmarkCapacityCluster estimates the files, object store requests and catalog load of a cluster. It takes the
-// rates from simulatePartition, and measures each kind of catalog operation on PostgreSQL.
+// rates from simulateTenant, and measures each kind of catalog operation on PostgreSQL.
 func BenchmarkCapacityCluster(b *testing.B) {
 	server := storagetest.StartPostgres(b)
 	url := server.Database()
@@ -77,7 +70,7 @@ func BenchmarkCapacityCluster(b *testing.B) {
 		r.clients[i] = c
 	}
 	// The clusters share one database, which grows from each size to the next.
-	for _, millions := range []int{1, 10, 100, 1000} {
+	for _, millions := range []int{1, 10, 100} {
 		b.Run(fmt.Sprintf("series=%dM", millions), func(b *testing.B) {
 			for b.Loop() {
 				r.estimate(b, millions*1_000_000)
@@ -86,127 +79,38 @@ func BenchmarkCapacityCluster(b *testing.B) {
 	}
 }
 
-// partitionModel is one partition whose files exist only as catalog entries.
-type partitionModel struct {
-	series  int
-	files   []*catalog.File
-	created int64 // Number of files so far.
-	partitionCounts
+// tenantModel has a tenant's totals for one day.
+type tenantModel struct {
+	flushed, compacted, jobs, uploads      int
+	flushedRows, compactedRows, maxJobRows int64
 
-	closedFiles int // The files that the first day ends up with.
-	openFiles   int // The most level 0 files of the current day.
+	closedFiles int // The files that a day ends up with.
+	openFiles   int // The most level 0 files.
 }
 
-// partitionCounts are totals for one day.
-type partitionCounts struct {
-	flushed, compacted, jobs, uploads int
-	flushedRows, compactedRows        int64
-}
+func (p tenantModel) rewrites() float64 { return float64(p.compactedRows) / float64(p.flushedRows) }
 
-func (p *partitionModel) rewrites() float64 { return float64(p.compactedRows) / float64(p.flushedRows) }
+func (p tenantModel) cores() float64 { return float64(p.compactedRows) * sampleMergeTime.Hours() / 24 }
 
-// simulatePartition runs the compaction planner, with a core for this partition alone, and counts the last 24 hours.
-func simulatePartition(activeSeries, shards, memory, batch int) *partitionModel {
-	p := &partitionModel{series: activeSeries}
-	levels := plan.DefaultLevels()
-	levels.Level0Files = batch
-	levels.MemoryBytes = int64(memory) / 4 * 3 // As in the compactor, which reserves the rest for outputs.
-	const start = startDay * series.DayMillis
-	end := start + series.DayMillis + (levels.LateAge + time.Hour).Milliseconds() // The last files of the first day wait for LateAge.
-	interval, flushes, planned := flushInterval.Milliseconds(), int64(0), int64(-1)
-	for now, counting := int64(start), false; now < end; {
-		if !counting && now >= end-series.DayMillis {
-			counting, p.partitionCounts = true, partitionCounts{}
-		}
-		for ; ; flushes++ { // The shards flush at evenly spaced times.
-			from := start + flushes*interval/int64(shards)
-			if from+interval > now {
-				break
-			}
-			p.flush(activeSeries/shards, from, from+interval, now)
-		}
-		var jobs []plan.Job
-		if planned != p.created { // Plans are slow for a large backlog, and the next flush is at most minutes away.
-			planned = p.created
-			jobs = plan.Make(plan.State{
-				Files: slices.Values(p.files), Now: now, Levels: levels,
-				Keep: func(series.Tenant) time.Duration { return retentionDays * plan.WholeDay },
-			})
-		}
-		if len(jobs) == 0 {
-			now += compactionInterval.Milliseconds()
-			continue
-		}
-		p.openFiles = max(p.openFiles, p.count(func(f *catalog.File) bool { return f.Level == plan.LevelFlushed && f.Day == series.Day(now) }))
-		now += p.compact(&jobs[0], levels.MaxFileBytes, now).Milliseconds()
+// simulateTenant simulates one large partition and seven equal ones, and counts the third day.
+func simulateTenant(b *testing.B, activeSeries, shards int) (p tenantModel) {
+	for n, share := range map[int]float64{1: compacttest.HotShare, tenantPartitions - 1: 1 - compacttest.HotShare} {
+		s := compacttest.Simulation{T: b, Series: int64(float64(activeSeries) * share / float64(n)), Shards: shards, FlushInterval: flushInterval}
+		every := max(flushInterval/time.Duration(shards), 3*time.Minute)
+		s.Ingest(2*plan.WholeDay, every)
+		s.Counts = compacttest.Counts{}
+		s.Ingest(plan.WholeDay, every)
+		p.flushed += n * s.FlushedFiles
+		p.compacted += n * s.CompactedFiles
+		p.jobs += n * s.Jobs
+		p.uploads += n * s.Uploads
+		p.flushedRows += int64(n) * s.FlushedRows
+		p.compactedRows += int64(n) * s.DayRows
+		p.maxJobRows = max(p.maxJobRows, s.MaxJobRows)
+		p.closedFiles += n * s.Count(func(f *catalog.File) bool { return f.Day == startDay })
+		p.openFiles += n * s.MaxLevel0
 	}
-	p.closedFiles = p.count(func(f *catalog.File) bool { return f.Day == startDay })
 	return p
-}
-
-func (p *partitionModel) count(match func(*catalog.File) bool) (n int) {
-	for _, f := range p.files {
-		if match(f) {
-			n++
-		}
-	}
-	return n
-}
-
-func (p *partitionModel) add(f catalog.File) {
-	p.created++
-	f.ID, f.Tenant, f.Kind, f.Day, f.Days = fmt.Sprintf("%09d", p.created), series.DefaultTenant, catalog.Samples, series.Day(f.MinT), 1
-	p.files = append(p.files, &f)
-	p.uploads++
-	if f.Size > uploadPartSize { // A multipart upload also has a first and a last request.
-		p.uploads += 1 + int((f.Size+uploadPartSize-1)/uploadPartSize)
-	}
-}
-
-// flush adds the samples from one time up to, but excluding, another. It writes one file per day.
-func (p *partitionModel) flush(activeSeries int, from, to, now int64) {
-	for from < to {
-		end := min(to, (series.Day(from)+1)*series.DayMillis)
-		rows := int64(activeSeries) * (end - from) / scrapeInterval.Milliseconds()
-		p.add(catalog.File{
-			MinT: from, MaxT: end - 1, Series: int64(activeSeries), Rows: rows, Size: int64(float64(rows) * flushedSampleSize),
-			Seq: p.created + 1, Created: now,
-		})
-		p.flushed, p.flushedRows, from = p.flushed+1, p.flushedRows+rows, end
-	}
-}
-
-// compact replaces the inputs of a job with outputs that are split by window and size, and returns how long that takes.
-func (p *partitionModel) compact(j *plan.Job, maxFileSize, now int64) time.Duration {
-	width := j.Window
-	if width == 0 {
-		width = series.DayMillis
-	}
-	var seq, total int64
-	for _, in := range j.Inputs {
-		seq, total = max(seq, in.Seq), total+in.Rows
-		p.files = slices.DeleteFunc(p.files, func(f *catalog.File) bool { return f == in.File })
-	}
-	for from := j.Unit.First(); from < j.Unit.End(); from += width {
-		out := catalog.File{Level: j.Level, MinT: from + width, MaxT: from, Seq: seq, Created: now}
-		var rows, inputSeries int64
-		for _, in := range j.Inputs {
-			if minT, maxT := max(in.MinT, from), min(in.MaxT, from+width-1); minT <= maxT {
-				out.MinT, out.MaxT = min(out.MinT, minT), max(out.MaxT, maxT)
-				rows, inputSeries = rows+in.Rows*(maxT-minT+1)/(in.MaxT-in.MinT+1), inputSeries+in.Series
-			}
-		}
-		size := int64(float64(rows) * compactedSampleSize)
-		for left := size; left > 0; left -= out.Size {
-			out.Size = min(left, maxFileSize)
-			share := float64(out.Size) / float64(size)
-			out.Rows, out.Series = int64(share*float64(rows)), int64(share*float64(min(inputSeries, int64(p.series))))
-			p.add(out)
-			p.compacted++
-		}
-	}
-	p.jobs, p.compactedRows = p.jobs+1, p.compactedRows+total
-	return time.Duration(total) * sampleMergeTime
 }
 
 // catalogReplay makes the catalog calls of a cluster's nodes. The first client writes, and the second follows its commits.
@@ -230,16 +134,16 @@ func (r *catalogReplay) estimate(b *testing.B, activeSeries int) {
 	ctx, shards := b.Context(), shardsFor(activeSeries)
 	r.tenants = activeSeries / tenantSeries
 	nodes, partitions := shards*shardNodes, r.tenants*tenantPartitions
-	p := simulatePartition(tenantSeries/tenantPartitions, shards, compactionMemory, level0Files)
-	hourly := func(perDay int) float64 { return float64(perDay*partitions) / 24 }
-	live := (p.closedFiles*retentionDays + p.openFiles) * partitions
+	p := simulateTenant(b, tenantSeries, shards)
+	hourly := func(perDay int) float64 { return float64(perDay*r.tenants) / 24 }
+	live := (p.closedFiles*retentionDays + p.openFiles) * r.tenants
 	b.ReportMetric(float64(nodes), "nodes")
 	b.ReportMetric(hourly(p.flushed), "flushed-files/h")
 	b.ReportMetric(hourly(p.compacted), "compacted-files/h")
 	b.ReportMetric(hourly(p.uploads), "upload-requests/h")
 	b.ReportMetric(float64(live), "live-files")
 	b.ReportMetric(p.rewrites(), "rewrites/sample")
-	b.ReportMetric(p.rewrites()*sampleMergeTime.Seconds()*float64(activeSeries)/scrapeInterval.Seconds(), "compaction-cores")
+	b.ReportMetric(p.cores()*float64(r.tenants), "compaction-cores")
 
 	if err := errors.Join(r.join(ctx, nodes), r.fill(ctx, min(live, maxReplayedFiles))); err != nil {
 		b.Fatal(err)
@@ -253,7 +157,7 @@ func (r *catalogReplay) estimate(b *testing.B, activeSeries int) {
 		flushed := r.newFiles(partitions, partitions)
 		r.measure(b, &flush, rounds, func() error { return r.flush(ctx, shards, flushed) })
 		r.measure(b, &followFlush, rounds, func() error { return r.clients[1].Current(ctx) })
-		removed := r.newFiles((inputs+1)*jobsPerRound, 1) // Each job also replaces the file of its window.
+		removed := r.newFiles((inputs+1)*jobsPerRound, 1) // On average, a job also replaces the output of another.
 		if err := r.load(ctx, removed); err != nil {
 			b.Fatal(err)
 		}
