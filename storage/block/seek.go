@@ -44,3 +44,29 @@ func (c *Cursor) SkipTo(ls labels.Labels) bool {
 	}
 	return false
 }
+
+// SeriesRangesOverlap reports whether two files may share a series, judging by their first and last ones. The files that
+// compaction cuts from one metric do not, although the catalog cannot tell them apart.
+func SeriesRangesOverlap(ctx context.Context, a, b *File) (bool, error) {
+	firstA, lastA, err := a.seriesRange(ctx)
+	if err != nil {
+		return false, err
+	}
+	firstB, lastB, err := b.seriesRange(ctx)
+	return series.Compare(firstA, lastB) <= 0 && series.Compare(firstB, lastA) <= 0, err
+}
+
+func (f *File) seriesRange(ctx context.Context) (first, last labels.Labels, err error) {
+	t, release, err := f.root(ctx)
+	if err != nil {
+		return first, last, err
+	}
+	release()
+	if t.series == 0 {
+		return first, last, nil
+	}
+	if first, err = f.SeriesAt(ctx, 0); err == nil {
+		last, err = f.SeriesAt(ctx, int32(t.series-1))
+	}
+	return first, last, err
+}
