@@ -139,6 +139,9 @@ func (f *sampleFile) hideDeleted(ctx context.Context, hidden *rowSet) error {
 
 // hideOverwritten adds the rows that lose against a visible row of a later file.
 func (f *sampleFile) hideOverwritten(ctx context.Context, later *sampleFile, hidden *rowSet) error {
+	if overlap, err := block.SeriesRangesOverlap(ctx, &f.File, &later.File); err != nil || !overlap {
+		return err
+	}
 	others := newCursor(ctx, &later.File)
 	all := f.Cursor(ctx)
 	for all.Next() {
