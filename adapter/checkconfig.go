@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -120,5 +121,14 @@ func printCapacity(cfg config.Config, stdout io.Writer) error {
 	o := cfg.StorageOptions("data", limit)
 	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each.\n",
 		human.Bytes(o.MemoryBytes), o.SeriesCapacity())
+	if err != nil || !cfg.Compaction.Enabled {
+		return err
+	}
+	compaction, err := cfg.CompactorOptions(limit)
+	if err != nil {
+		return err
+	}
+	idle, busy := compaction.SeriesCapacity(15 * time.Second)
+	_, err = fmt.Fprintf(stdout, "Compaction: each concurrent job keeps up with about %d active series at a 15s interval, or %d while all CPUs are busy.\n", idle, busy)
 	return err
 }
