@@ -4,6 +4,7 @@ import (
 	"math"
 	"net/http"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
@@ -48,7 +49,7 @@ func newBudget(b bounds, reserve func(int64) error) budget {
 // charge accounts for n bytes that are about to be allocated. Memory is reserved in steps of at least 64 KiB, and each
 // step also fails if the client has disconnected.
 func (b *budget) charge(n int64) error {
-	if b.unreserved += n; b.unreserved < arenaBlock {
+	if b.unreserved += n; b.unreserved < pipeline.ArenaBlock {
 		return nil
 	}
 	return b.reserveCharged()
@@ -73,6 +74,6 @@ func (b *budget) take(left *int, bytes int64) error {
 }
 
 // count is called before each sample, histogram or exemplar is added.
-func (b *budget) count() error { return b.take(&b.left.samples, sampleBytes) }
+func (b *budget) count() error { return b.take(&b.left.samples, pipeline.SampleBytes) }
 
 var errImplausible = series.Errorf(series.ErrInvalid, "malformed request: it contains more series or samples than valid data of its size can hold")

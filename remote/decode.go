@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -53,7 +54,7 @@ type decoder struct {
 
 	current  current
 	problems []problem // Of the current series.
-	keys     arena
+	keys     pipeline.Arena
 	scratch  []byte // Labels (1.0) or references (2.0) that do not lie in one piece.
 	builder  labels.ScratchBuilder
 
@@ -129,12 +130,12 @@ func (d *decoder) openInBatch() error {
 	}
 	clear(d.problems)
 	d.problems = d.problems[:0]
-	return d.take(&d.left.series, entryBytes)
+	return d.take(&d.left.series, pipeline.EntryBytes)
 }
 
 // describe adds the metadata of a metric.
 func (d *decoder) describe(m series.Metadata) error {
-	if err := d.take(&d.left.metadata, metadataBytes); err != nil {
+	if err := d.take(&d.left.metadata, pipeline.MetadataBytes); err != nil {
 		return err
 	}
 	d.batch.Metadata = append(d.batch.Metadata, m)
@@ -187,7 +188,7 @@ func (d *decoder) close(key []byte) {
 	}
 	if d.spoiled() == 0 && !c.described {
 		d.setAside.Reject(series.ReasonEmpty, 1, func() string {
-			return describe(key) + ": the series has no samples, histograms or exemplars"
+			return pipeline.Describe(key) + ": the series has no samples, histograms or exemplars"
 		})
 	}
 }
@@ -208,7 +209,7 @@ func (d *decoder) report(key []byte) {
 		d.setAside.Reject(series.ReasonFuture, c.future, func() string { return d.describeFuture(key, c.futureTime) })
 	}
 	for _, p := range d.problems {
-		d.setAside.Reject(p.reason, p.n, func() string { return describe(key) + ": " + p.first.Error() })
+		d.setAside.Reject(p.reason, p.n, func() string { return pipeline.Describe(key) + ": " + p.first.Error() })
 	}
 }
 
@@ -226,21 +227,7 @@ func (d *decoder) drop(err error) {
 }
 
 func (d *decoder) describeFuture(key []byte, t int64) string {
-	return fmt.Sprintf("%s: timestamp %s is more than %v in the future (remote_write.max_future)", describe(key), time.UnixMilli(t).UTC().Format(time.RFC3339Nano), d.ahead)
-}
-
-// maxDescribed is the longest key whose labels are read only to name the series.
-const maxDescribed = 64 << 10
-
-// describe names a series for people.
-func describe(key []byte) string {
-	if len(key) <= maxDescribed {
-		var b labels.ScratchBuilder
-		if ls, err := series.ParseKey(key, &b, series.Limits{}); err == nil {
-			return ls.String()
-		}
-	}
-	return fmt.Sprintf("series with key %q", key[:min(len(key), 100)])
+	return fmt.Sprintf("%s: timestamp %s is more than %v in the future (remote_write.max_future)", pipeline.Describe(key), time.UnixMilli(t).UTC().Format(time.RFC3339Nano), d.ahead)
 }
 
 // metadataRef is a 2.0 Metadata message. It comes with every series, often empty.
@@ -565,7 +552,7 @@ func (d *decoder) histogram(h series.Histogram) error {
 		return nil
 	}
 	d.batch.Histograms = append(d.batch.Histograms, h)
-	return d.charge(histogramBytes + int64(unsafe.Sizeof(histogram.FloatHistogram{})) + bucketBytes(h))
+	return d.charge(pipeline.HistogramBytes + int64(unsafe.Sizeof(histogram.FloatHistogram{})) + bucketBytes(h))
 }
 
 // bucketBytes is the memory of h's buckets and spans: up to eight bytes for each of the
@@ -750,7 +737,7 @@ func (d *decoder) exemplar(e series.Exemplar, ls exemplarLabels) {
 		return
 	}
 	d.batch.Exemplars = append(d.batch.Exemplars, e)
-	d.unreserved += exemplarBytes + int64(ls.size) // Reserved with the next charge.
+	d.unreserved += pipeline.ExemplarBytes + int64(ls.size) // Reserved with the next charge.
 }
 
 // exemplarLabels are the labels of one exemplar. From the first bad one on, no more are

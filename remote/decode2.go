@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -169,7 +170,7 @@ func (d *decoder) closeTwo(refs []byte) error {
 		return nil
 	}
 	if err := d.checkMetadata(); err != nil {
-		d.drop(fmt.Errorf("%s: %w", describe(d.last.key), err))
+		d.drop(fmt.Errorf("%s: %w", pipeline.Describe(d.last.key), err))
 		return nil
 	}
 	d.fillStart()

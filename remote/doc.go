@@ -1,10 +1,6 @@
-// Package remote receives writes. It has two halves.
+// Package remote decodes the write protocols, and passes their batches to package pipeline.
 //
-// The Pipeline (pipeline.go) is independent of HTTP and is the only way into the store. It takes a tenant and a batch
-// through HA deduplication, relabelling, time bounds, tenant limits, the store and forwarding, and returns one result that
-// accounts for every sample.
-//
-// The handler (handler.go) is a table of protocols in front of it (protocols.go). Headers are checked before the body is
+// The handler (handler.go) is a table of protocols (protocols.go). Headers are checked before the body is
 // read. The body goes into a pooled buffer no faster than the gate grants memory (gate.go), and a slot is only taken once
 // it is complete, so a slow client holds none. The protocol's decoder builds a series.Batch within the bounds of its format
 // (bounds.go) and counts what it has to leave out. Imports are streamed in pieces (stream.go).

@@ -1,44 +1,17 @@
 package remote
 
 import (
-	"errors"
-	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/prompb"
 	"go.opentelemetry.io/collector/pdata/pmetric"
 
-	"github.com/prometheus/prometheus/prompb"
-
+	"herringbone/remote/election"
 	"herringbone/storage/series"
 )
-
-// What the store keeps of a failed write is forwarded and counted.
-func TestFailedWriteStoredInPart(t *testing.T) {
-	b := agedBatch(0, "old", "new", "invalid")
-	store := &recorder{before: func(*series.Batch) (*series.Written, error) {
-		return &series.Written{
-			Samples: 1, FailedKeys: []uint64{series.HashKey(b.Entries[1].Key)}, RejectedKeys: []uint64{series.HashKey(b.Entries[2].Key)},
-		}, series.ErrOverload
-	}}
-	var forwarded []string
-	p := NewPipeline(PipelineOptions{Store: store, Forward: func(_ series.Tenant, b *series.Batch) {
-		for _, e := range b.Entries {
-			name, _, _ := series.FindLabel(e.Key, metricName)
-			forwarded = append(forwarded, string(name))
-		}
-	}})
-	if _, err := p.Append(t.Context(), "a", b); !errors.Is(err, series.ErrOverload) {
-		t.Errorf("error %v", err)
-	}
-	if written := testutil.ToFloat64(p.metrics.samples); written != 1 || !slices.Equal(forwarded, []string{"old"}) {
-		t.Errorf("%v samples counted as written, forwarded %v", written, forwarded)
-	}
-}
 
 // A failed write may have been stored. Its deltas count exactly once, whether it is retried early, late or never.
 func TestOTLPDeltasOfFailedWrites(t *testing.T) {
@@ -62,7 +35,7 @@ func TestOTLPDeltasOfFailedWrites(t *testing.T) {
 	export(t, h, delta(2, 10), 0, "")
 	export(t, h, delta(2, 10), 1, "duplicate")
 	wantLines(t, store.lines, `{__name__="a"} 1000 1000`, `{__name__="a"} 4000 1017`, `{__name__="a"} 5000 1018`, `{__name__="a"} 2000 1010`)
-	if ForgetTenant(h, series.DefaultTenant); h.deltas.bytes != 0 {
+	if h.forgetTenant(series.DefaultTenant); h.deltas.bytes != 0 {
 		t.Errorf("%d bytes are left after deleting the tenant", h.deltas.bytes)
 	}
 }
@@ -108,32 +81,9 @@ func TestDeletedTenantLosesElection(t *testing.T) {
 	b := newBallot()
 	n := newPairNode(t, b)
 	wantStatus(t, "previous owner", n.send(t, "eu", "old"), 204)
-	delete(b.elected, ElectionPrefix(series.DefaultTenant)+"eu")
-	ForgetTenant(n.handler, series.DefaultTenant)
+	delete(b.elected, election.Prefix(series.DefaultTenant)+"eu")
+	n.forgetTenant(series.DefaultTenant)
 	wantStatus(t, "new owner", n.send(t, "eu", "new"), 204)
-}
-
-func TestDeletedTenantIsNotForwarded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		to := &fakeReceiver{status: func(string, int64) int { return http.StatusServiceUnavailable }}
-		f := startForwarder(t, forwardTo(t, noAddress, ""), to)
-		f.Forward("a", agedBatch(0, "being_sent"))
-		f.Forward("b", agedBatch(0, "other"))
-		to.after(5 * time.Second)
-		f.Forward("a", agedBatch(0, "waiting"))
-		if err := errors.Join(f.Discard("a"), f.Discard("unknown")); err != nil {
-			t.Fatal(err)
-		}
-		f.Forward("a", agedBatch(0, "new_owner"))
-		to.mu.Lock()
-		to.status = nil
-		to.mu.Unlock()
-		lines, _ := to.after(time.Minute)
-		slices.Sort(lines)
-		if got := strings.Join(lines, ", "); got != "a __name__=new_owner, b __name__=other" || f.queues[0].bytes.Load() != 0 {
-			t.Errorf("delivered %s; %d bytes are queued", got, f.queues[0].bytes.Load())
-		}
-	})
 }
 
 // An oversized histogram does not take the other samples of its request with it.

@@ -1,47 +1,46 @@
 package remote
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/testutil"
 	promconfig "github.com/prometheus/prometheus/config"
+	"github.com/prometheus/prometheus/model/labels"
 	"go.yaml.in/yaml/v3"
 
+	"herringbone/remote/forward"
+	"herringbone/remote/pipeline"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
 // forwardTo are options for one receiver, with more keys of its section.
-func forwardTo(t *testing.T, url, more string) ForwardOptions {
+func forwardTo(t *testing.T, url, more string) forward.Options {
 	t.Helper()
 	text := fmt.Sprintf("[{url: %q, name: other, queue_config: {batch_send_deadline: 1ms, min_backoff: 1ms, max_samples_per_send: 50}%s}]", url+"/api/v1/write", more)
 	var list []*promconfig.RemoteWriteConfig
 	if err := yaml.Unmarshal([]byte(text), &list); err != nil {
 		t.Fatal(err)
 	}
-	if err := CheckReceivers(list); err != nil {
+	if err := forward.CheckReceivers(list); err != nil {
 		t.Fatal(err)
 	}
-	return ForwardOptions{Receivers: list, Dir: t.TempDir(), MaxBytes: 1 << 30, TenantHeader: "X-Scope-OrgID", Logger: slog.New(slog.DiscardHandler)}
+	return forward.Options{Receivers: list, Dir: t.TempDir(), MaxBytes: 1 << 30, TenantHeader: "X-Scope-OrgID", Logger: slog.New(slog.DiscardHandler)}
 }
 
-func mustForward(t *testing.T, o ForwardOptions) *Forwarder {
+func mustForward(t *testing.T, o forward.Options) *forward.Forwarder {
 	t.Helper()
-	f, err := OpenForwarder(o)
+	f, err := forward.Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +48,7 @@ func mustForward(t *testing.T, o ForwardOptions) *Forwarder {
 }
 
 // runUntil lets f send until done says that all has come.
-func runUntil(t *testing.T, f *Forwarder, done func() bool) {
+func runUntil(t *testing.T, f *forward.Forwarder, done func() bool) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -103,7 +102,7 @@ func TestForward(t *testing.T) {
 	for range 3 { // The first two end as by kill -9: without a word.
 		options := testOptions(nil)
 		f := mustForward(t, o)
-		options.Pipeline = NewPipeline(PipelineOptions{Store: here, Forward: func(tenant series.Tenant, b *series.Batch) {
+		options.Pipeline = pipeline.New(pipeline.Options{Store: here, Forward: func(tenant series.Tenant, b *series.Batch) {
 			want.Series = append(want.Series, acceptedItems(contentOf(b))...)
 			f.Forward(tenant, b)
 		}})
@@ -133,64 +132,11 @@ func TestForward(t *testing.T) {
 	}
 }
 
-// TestFullQueue: a receiver that is away for long loses the oldest samples, and the disk is not filled.
-func TestFullQueue(t *testing.T) {
-	var up atomic.Bool
-	there := &recorder{}
-	receiver := testHandler(t, testOptions(there))
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !up.Load() {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			return
-		}
-		receiver.ServeHTTP(w, r)
-	}))
-	defer server.Close()
-	o := forwardTo(t, server.URL, ", write_relabel_configs: [{action: labeldrop, regex: secret}]")
-	reg, log := prometheus.NewRegistry(), &bytes.Buffer{}
-	o.MaxBytes, o.Registerer, o.Logger = 1<<20, reg, slog.New(slog.NewTextHandler(log, nil))
-	f := mustForward(t, o)
-	sink := NewPipeline(PipelineOptions{Store: &recorder{}, Forward: f.Forward})
-	rng := rand.New(rand.NewPCG(1, 1))
-	runUntil(t, f, func() bool {
-		for i := range 30 {
-			random := make([]byte, 50_000)
-			for j := range random {
-				random[j] = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ+-"[rng.IntN(64)]
-			}
-			key := series.AppendKeyLabel(series.AppendKeyLabel(series.AppendKeyLabel(nil, "__name__", fmt.Sprintf("m%02d", i)), "a", string(random)), "secret", "x")
-			if _, err := sink.Append(t.Context(), series.DefaultTenant, &series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: 1, V: 1}}}); err != nil {
-				t.Error(err)
-			}
-			if size := f.queues[0].bytes.Load(); size > o.MaxBytes+60_000 {
-				t.Errorf("%d bytes wait", size)
-			}
-		}
-		return true
-	})
-	up.Store(true)
-	last := ""
-	runUntil(t, f, func() bool {
-		there.mu.Lock()
-		defer there.mu.Unlock()
-		if n := len(there.batches); n > 0 {
-			all := there.batches[n-1].Series
-			last = all[len(all)-1]
-		}
-		return strings.HasPrefix(last, `{__name__="m29"`)
-	})
-	if first := there.batches[0].Series[0]; strings.HasPrefix(first, `{__name__="m00"`) || strings.Contains(last, "secret") {
-		t.Errorf("the oldest samples were not dropped, or rules not applied: %.30s", first)
-	}
-	if dropped := testutil.ToFloat64(f.queues[0].dropped); dropped < 500_000 || strings.Count(log.String(), "were dropped") != 1 {
-		t.Errorf("%v bytes were dropped, log:\n%s", dropped, log)
-	}
-}
-
 // Samples that arrive newest first are forwarded oldest first, and a redirect to a login page is not an acknowledgement.
 func TestForwardOrderAndRedirects(t *testing.T) {
 	there := &sampleLog{}
 	receiver := testHandler(t, testOptions(there))
+	var received atomic.Bool
 	redirects := []int{301, 302, 303}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -201,6 +147,7 @@ func TestForwardOrderAndRedirects(t *testing.T) {
 			http.Redirect(w, r, "/login", status)
 		default:
 			receiver.ServeHTTP(w, r)
+			received.Store(true)
 		}
 	}))
 	defer server.Close()
@@ -210,37 +157,31 @@ func TestForwardOrderAndRedirects(t *testing.T) {
 		Entries: []series.Entry{{Key: a, Samples: 2}, {Key: b, Samples: 1}, {Key: a, Samples: 1}},
 		Samples: []series.Sample{{T: at + 3, V: 3}, {T: at + 1, V: 1}, {T: at, V: 9}, {T: at + 2, V: 2}},
 	})
-	runUntil(t, f, func() bool { return testutil.ToFloat64(f.queues[0].sent) == 4 })
+	runUntil(t, f, received.Load)
 	wantLines(t, there.lines, `{__name__="a"} 1 1`, `{__name__="a"} 2 2`, `{__name__="a"} 3 3`, `{__name__="b"} 0 9`)
 }
 
-func TestSentMetadataIsBounded(t *testing.T) {
-	var m sentMetadata
-	list := make([]series.Metadata, maxSentMetadata+10)
-	for i := range list {
-		list[i].Metric = fmt.Sprint("m", i)
+// The forwarder recognises the response to a partial write, and does not search for the rejected series.
+func TestForwardPartialWrite(t *testing.T) {
+	there := &recorder{before: func(b *series.Batch) (*series.Written, error) {
+		return &series.Written{Samples: len(b.Samples) - 1, Rejected: []series.Rejection{{Reason: series.ReasonLimit, Count: 1}}}, nil
+	}}
+	server := httptest.NewServer(testHandler(t, testOptions(there)))
+	defer server.Close()
+	o, reg := forwardTo(t, server.URL, ""), prometheus.NewRegistry()
+	o.Registerer, o.Receivers[0].QueueConfig.MaxSamplesPerSend = reg, 2000
+	var sets []labels.Labels
+	for i := range 2000 {
+		sets = append(sets, labels.FromStrings(metricName, fmt.Sprint("m", i)))
 	}
-	first := m.changed("a", list, time.Hour)
-	list[0].Help = "changed"
-	if again := m.changed("a", list, time.Hour); len(first) != len(list) || len(again) != 11 || len(m.known) != maxSentMetadata {
-		t.Errorf("sent %d and then %d, remembered %d", len(first), len(again), len(m.known))
-	}
-}
-
-type decliningMetadata struct{}
-
-func (decliningMetadata) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
-	return series.Written{Samples: len(b.Samples), MetadataDeclined: true}, nil
-}
-
-func TestDeclinedMetadataIsNotForwarded(t *testing.T) {
-	var samples, metadata int
-	p := NewPipeline(PipelineOptions{Store: decliningMetadata{}, Forward: func(_ series.Tenant, b *series.Batch) {
-		samples, metadata = len(b.Samples), len(b.Metadata)
-	}})
-	b := agedBatch(0, "m")
-	b.Metadata = []series.Metadata{{Metric: "m", Type: "gauge"}}
-	if _, err := p.Append(t.Context(), "a", b); err != nil || samples != 1 || metadata != 0 || len(b.Metadata) != 1 {
-		t.Errorf("forwarded %d samples and %d of %d metadata entries: %v", samples, metadata, len(b.Metadata), err)
+	f := mustForward(t, o)
+	f.Forward("a", batchOf(sets...))
+	var sent, rejected float64
+	runUntil(t, f, func() bool {
+		sent, rejected = counter(t, reg, "herringbone_forward_sent_samples_total", ""), counter(t, reg, "herringbone_forward_refused_samples_total", "")
+		return sent+rejected == 2000
+	})
+	if rejected != 1 {
+		t.Errorf("%v samples sent, %v rejected", sent, rejected)
 	}
 }

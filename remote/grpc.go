@@ -18,6 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
+
+	"herringbone/remote/pipeline"
 )
 
 const (
@@ -117,7 +119,7 @@ func (r *reply) sendGRPC(w http.ResponseWriter) {
 		_, _ = w.Write(append(framed, r.text.Bytes()...)) // The only possible error is that the client has disconnected.
 		return
 	}
-	status := &spb.Status{Code: grpcCode(r.status), Message: oneLine(errorMessage(r.header, r.text.Bytes()))}
+	status := &spb.Status{Code: grpcCode(r.status), Message: pipeline.OneLine(errorMessage(r.header, r.text.Bytes()))}
 	if after, err := strconv.Atoi(r.header.Get("Retry-After")); err == nil {
 		if info, err := anypb.New(&errdetails.RetryInfo{RetryDelay: durationpb.New(time.Duration(after) * time.Second)}); err == nil {
 			status.Details = append(status.Details, info)

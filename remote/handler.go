@@ -7,13 +7,18 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
 
-// handler serves the write requests of all protocols. It is safe for concurrent use.
+// Handler serves the write requests of all protocols. It is safe for concurrent use.
+type Handler struct{ current atomic.Pointer[handler] }
+
+// handler is a Handler with one version of its settings.
 type handler struct {
 	opts      Options
 	gate      *gate
@@ -21,7 +26,7 @@ type handler struct {
 	windows   *work.FairSemaphore // See streamWindowBytes.
 	deltas    *deltaSums
 	databases *influxDatabases
-	pool      sync.Pool // of *request
+	pool      *sync.Pool // of *request
 
 	// scrub is called on a request's buffers when they go back to the pool; tests
 	// overwrite them there.
@@ -53,7 +58,7 @@ const maxPooled = 16 << 20
 func (r *request) size() int {
 	d := &r.decoder
 	return cap(r.body) + cap(r.decoded) + d.keys.Size() + cap(d.scratch) + cap(d.last.refs) +
-		4*cap(d.refs) + 8*cap(d.symbols.spans) + batchCapacity(&d.batch)
+		4*cap(d.refs) + 8*cap(d.symbols.spans) + pipeline.BatchCapacity(&d.batch)
 }
 
 // NewWriteHandler returns a handler that decodes writes and passes them to o.Pipeline. It serves remote write 1.0 and 2.0
@@ -62,16 +67,45 @@ func (r *request) size() int {
 // Statuses: 202 all samples came from a standby HA replica; 204 success; 400 malformed, or written in part; 401 tenant;
 // 405 method; 413 too large; 415 media type or encoding; 429 tenant limit; 500 internal error; 503 with Retry-After:
 // overloaded, not ready or timed out.
-func NewWriteHandler(o Options) (http.Handler, error) { return newHandler(o) }
-
-// ForgetTenant removes the delta sums, database names and HA state that a write handler holds for a deleted tenant, so that
-// the next owner of the name does not inherit them. It ignores other handlers.
-func ForgetTenant(write http.Handler, t series.Tenant) {
-	if h, ok := write.(*handler); ok {
-		h.deltas.forget(t)
-		h.databases.forget(t)
-		h.opts.Pipeline.tracker.forgetTenant(t)
+func NewWriteHandler(o Options) (*Handler, error) {
+	first, err := newHandler(o)
+	if err != nil {
+		return nil, err
 	}
+	h := new(Handler)
+	h.current.Store(first)
+	return h, nil
+}
+
+// ServeHTTP implements http.Handler.
+func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.current.Load().ServeHTTP(w, r) }
+
+// Configure replaces the settings. Requests in progress finish with the previous ones. Counters, delta sums and database
+// names are kept.
+func (h *Handler) Configure(s Settings) error {
+	next := *h.current.Load()
+	next.opts.Settings = s
+	if err := next.opts.Validate(); err != nil {
+		return err
+	}
+	if g := next.gate; g.maxSlots != s.MaxInFlightRequests || g.maxBytes != s.MaxInFlightBytes || g.wait != s.MaxWait {
+		next.gate = newGate(next.opts, next.metrics)
+	}
+	if next.deltas == nil || !s.OTLP.ConvertDelta {
+		next.deltas = newDeltaSums(next.opts)
+	}
+	h.current.Store(&next)
+	return nil
+}
+
+// ForgetTenant removes the delta sums, database names and HA state of a deleted tenant, so that the next owner of the name
+// does not inherit them.
+func (h *Handler) ForgetTenant(t series.Tenant) { h.current.Load().forgetTenant(t) }
+
+func (h *handler) forgetTenant(t series.Tenant) {
+	h.deltas.forget(t)
+	h.databases.forget(t)
+	h.opts.Pipeline.ForgetTenant(t)
 }
 
 func newHandler(o Options) (*handler, error) {
@@ -94,8 +128,8 @@ func newHandler(o Options) (*handler, error) {
 		metrics:   m,
 		windows:   work.NewFairSemaphore(streamWindowBytes, nil),
 		deltas:    newDeltaSums(o),
-		databases: newInfluxDatabases(o),
-		pool:      sync.Pool{New: func() any { return new(request) }},
+		databases: newInfluxDatabases(),
+		pool:      &sync.Pool{New: func() any { return new(request) }},
 		scrub:     func(*request) {},
 	}, nil
 }
@@ -167,7 +201,7 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 	d := &req.decoder
 	d.batch.Origin = req.origin
-	written, err := h.opts.Pipeline.Write(ctx, Write{
+	written, err := h.opts.Pipeline.Write(ctx, pipeline.Write{
 		Tenant: l.tenant, Batch: &d.batch, Rejected: d.setAside.Rejected, AllOrNothing: req.allOrNothing, Reserve: d.reserve, OnReject: req.onReject,
 		SkipRelabel: req.verbatim,
 	})
@@ -197,7 +231,7 @@ func (h *handler) tenant(r *http.Request) (series.Tenant, error) {
 func (h *handler) resetDecoder(ctx context.Context, req *request, l *lease, b bounds) {
 	h.metrics.decodedBytes.Add(float64(len(req.decoded)))
 	d := &req.decoder
-	d.typeAndUnit, d.labelLimits = h.opts.TypeAndUnitLabels, h.opts.Pipeline.settings.Load().LabelLimits
+	d.typeAndUnit, d.labelLimits = h.opts.TypeAndUnitLabels, h.opts.Pipeline.LabelLimits()
 	d.reset(b, h.opts.Now().UnixMilli(), h.opts.FutureLimit, h.opts.MaxDecodedBytes, func(n int64) error { return l.reserve(ctx, n) })
 }
 

@@ -18,11 +18,11 @@ import (
 
 	"github.com/golang/snappy"
 	"github.com/google/go-cmp/cmp"
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
@@ -425,8 +425,6 @@ func TestPartialWrites(t *testing.T) {
 	}{{typeOne, one, "//"}, {typeTwo, two, "1/1/0"}} {
 		sink := &recorder{}
 		o := testOptions(sink)
-		reg := prometheus.NewRegistry()
-		o.Registerer = reg
 		h := testHandler(t, o)
 		w := post(h, tt.contentType, encode(t, tt.body))
 		if w.Code != 400 || writtenHeaders(w.Header()) != tt.headers {
@@ -448,11 +446,11 @@ func TestPartialWrites(t *testing.T) {
 			t.Errorf("answer has %d lines: %q", n, w.Body)
 		}
 		for reason, want := range map[series.Reason]float64{series.ReasonLabels: 2, series.ReasonFuture: 1, series.ReasonEmpty: 1, series.ReasonHistogram: 1} {
-			if got := testutil.ToFloat64(h.opts.Pipeline.metrics.rejected.WithLabelValues(string(reason))); got != want {
+			if got := registered(t, h, "rejected_samples_total", string(reason)); got != want {
 				t.Errorf("metric of %s is %v, want %v", reason, got, want)
 			}
 		}
-		if got := testutil.ToFloat64(h.opts.Pipeline.metrics.samples); got != 1 {
+		if got := registered(t, h, "written_samples_total", "float"); got != 1 {
 			t.Errorf("metric of written samples is %v", got)
 		}
 	}
@@ -472,7 +470,7 @@ func TestBadExemplarsDoNotFail(t *testing.T) {
 	if w.Code != 204 || writtenHeaders(w.Header()) != "1/0/1" {
 		t.Errorf("status %d, written %s: %s", w.Code, writtenHeaders(w.Header()), w.Body)
 	}
-	if got := testutil.ToFloat64(h.opts.Pipeline.metrics.rejected.WithLabelValues("invalid_exemplar")); got != 2 {
+	if got := registered(t, h, "rejected_samples_total", "invalid_exemplar"); got != 2 {
 		t.Errorf("metric of bad exemplars is %v, want 2", got)
 	}
 }
@@ -520,7 +518,7 @@ func TestSeriesWithoutSamplesOne(t *testing.T) {
 		if w.Code != 204 || w.Body.Len() != 0 || len(sink.batches) != tt.batches {
 			t.Errorf("%s: status %d, %d batches: %s", name, w.Code, len(sink.batches), w.Body)
 		}
-		if got := testutil.ToFloat64(h.opts.Pipeline.metrics.rejected.WithLabelValues(string(series.ReasonEmpty))); got != 2 {
+		if got := registered(t, h, "rejected_samples_total", string(series.ReasonEmpty)); got != 2 {
 			t.Errorf("%s: metric of series without samples is %v, want 2", name, got)
 		}
 	}
@@ -545,7 +543,7 @@ func TestLimitIsAnswered(t *testing.T) {
 	sink := &recorder{}
 	gate := limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{BytesPerSecond: 1} }})
 	o := testOptions(nil)
-	o.Pipeline = NewPipeline(PipelineOptions{Store: sink, Limits: gate})
+	o.Pipeline = pipeline.New(pipeline.Options{Store: sink, Limits: gate})
 	h := testHandler(t, o)
 	if w := post(h, typeTwo, goodTwo(t)); w.Code != 204 {
 		t.Fatalf("status %d: %s", w.Code, w.Body)

@@ -17,11 +17,13 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/prompb"
 	writev2 "github.com/prometheus/prometheus/prompb/io/prometheus/write/v2"
 
+	"herringbone/remote/election"
+	"herringbone/remote/pipeline"
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -72,15 +74,15 @@ func newPairNode(t *testing.T, b *ballot) pairNode {
 		return nil, nil
 	}}
 	o := DefaultOptions()
-	o.MaxWait = 0
-	o.Pipeline = NewPipeline(PipelineOptions{Store: n.stored, Elect: b.elect, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return n.limits }})})
-	configure(t, o.Pipeline, PipelineSettings{HATracker: enabledHATracker()})
+	o.MaxWait, o.Registerer = 0, prometheus.NewRegistry()
+	o.Pipeline = pipeline.New(pipeline.Options{Store: n.stored, Registerer: o.Registerer, Elect: b.elect, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return n.limits }})})
+	configure(t, o.Pipeline, pipeline.Settings{HATracker: enabledHATracker()})
 	n.handler = testHandler(t, o)
 	return n
 }
 
-func enabledHATracker() HATracker {
-	o := DefaultHATracker()
+func enabledHATracker() pipeline.HATracker {
+	o := pipeline.DefaultHATracker()
 	o.Enabled = true
 	return o
 }
@@ -142,7 +144,7 @@ func TestPairOnOneNode(t *testing.T) {
 		if most := 2 * 600 / 6; b.asked > most+2 {
 			t.Errorf("the catalog was asked %d times, want %d at most", b.asked, most)
 		}
-		if got := testutil.ToFloat64(n.opts.Pipeline.metrics.deduplicated); got != 600 {
+		if got := registered(t, n.handler, "deduplicated_samples_total", ""); got != 600 {
 			t.Errorf("%v samples dropped, want 600", got)
 		}
 		silent := time.Now().Add(-time.Second)
@@ -198,7 +200,7 @@ func TestPairWithoutCatalog(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		wantStatuses(t, "away: other, on a node that never heard the elected one", elsewhere, map[int]int{202: 36, 503: 264})
-		wantStatuses(t, "away: other, on a node that heard the elected one long ago", late.untilElected(t, "eu", "b"), map[int]int{503: 30})
+		wantStatuses(t, "away: other, on a node that heard the elected one long ago", late.untilElected(t, "eu", "b"), map[int]int{202: 1, 503: 29}) // It has yet to measure the scrape interval.
 		wantStatus(t, "away: a new cluster", both.send(t, "us", "a"), 204)
 		wantStatus(t, "away: its other one", both.send(t, "us", "b"), 503)
 		wantStatuses(t, "away: other after silence", both.untilElected(t, "eu", "b"), map[int]int{202: 5, 503: 25})
@@ -215,8 +217,8 @@ func TestPairKeepsTheRest(t *testing.T) {
 	b := newBallot()
 	r := &recorder{}
 	o := testOptions(nil)
-	o.Pipeline, o.TypeAndUnitLabels = NewPipeline(PipelineOptions{Store: r, Elect: b.elect}), true
-	configure(t, o.Pipeline, PipelineSettings{HATracker: enabledHATracker()})
+	o.Pipeline, o.TypeAndUnitLabels = pipeline.New(pipeline.Options{Store: r, Elect: b.elect}), true
+	configure(t, o.Pipeline, pipeline.Settings{HATracker: enabledHATracker()})
 	h := testHandler(t, o)
 	request := func(replica string, refs []uint32) []byte {
 		at := now.UnixMilli()
@@ -264,14 +266,14 @@ func TestPairNamesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBallot()
 		n := newPairNode(t, b)
-		for _, bad := range []string{strings.Repeat("x", maxHAValue+1), "a\x00b", "\xff"} {
+		for _, bad := range []string{strings.Repeat("x", 512+1), "a\x00b", "\xff"} {
 			wantStatus(t, "cluster "+bad, n.send(t, bad, "a"), 400)
 			wantStatus(t, "replica "+bad, n.send(t, "eu", bad), 400)
 		}
 		if b.asked > 0 {
 			t.Errorf("the catalog was asked for bad names %d times", b.asked)
 		}
-		for i := range maxClusters {
+		for i := range election.MaxClusters {
 			wantStatus(t, "cluster", n.send(t, fmt.Sprint(i), "a"), 204)
 		}
 		before := len(n.stored.batches)
@@ -293,8 +295,8 @@ func TestPairNamesAreBounded(t *testing.T) {
 func TestPairHint(t *testing.T) {
 	var log bytes.Buffer
 	o := DefaultOptions()
-	o.Pipeline = NewPipeline(PipelineOptions{Store: &recorder{}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	configure(t, o.Pipeline, PipelineSettings{HATracker: DefaultHATracker()})
+	o.Pipeline = pipeline.New(pipeline.Options{Store: &recorder{}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	configure(t, o.Pipeline, pipeline.Settings{HATracker: pipeline.DefaultHATracker()})
 	n := pairNode{handler: testHandler(t, o)}
 	for _, who := range [][2]string{{"eu", "a"}, {"us", "b"}, {"eu", "a"}, {"", "b"}, {"eu", ""}} {
 		wantStatus(t, "no pair", n.send(t, who[0], who[1]), 204)
@@ -307,22 +309,6 @@ func TestPairHint(t *testing.T) {
 	}
 	if got := log.String(); strings.Count(got, "remote_write.ha_tracker") != 1 || !strings.Contains(got, `replicas="[a b]"`) {
 		t.Errorf("with a pair: %s", got)
-	}
-}
-
-func TestHATrackerOptions(t *testing.T) {
-	for name, change := range map[string]func(*HATracker){
-		"no cluster":    func(o *HATracker) { o.ClusterLabel = "" },
-		"no replica":    func(o *HATracker) { o.ReplicaLabel = "" },
-		"one for both":  func(o *HATracker) { o.ReplicaLabel = o.ClusterLabel },
-		"metric name":   func(o *HATracker) { o.ReplicaLabel = "__name__" },
-		"short timeout": func(o *HATracker) { o.FailoverTimeout = time.Millisecond },
-	} {
-		o := enabledHATracker()
-		change(&o)
-		if err := testPipeline(nil).Configure(PipelineSettings{HATracker: o}); !errors.Is(err, series.ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
-		}
 	}
 }
 
@@ -454,22 +440,6 @@ func TestPairIgnoresImports(t *testing.T) {
 	imports()
 }
 
-// BenchmarkPair is what deduplication costs a request of 2,000 series from the elected replica.
-func BenchmarkPair(b *testing.B) {
-	var sets []labels.Labels
-	for i := range 2000 {
-		sets = append(sets, labels.FromStrings("__name__", "http_requests_total", "__replica__", "a", "cluster", "europe", "code", "200", "instance", fmt.Sprintf("10.0.0.%d:9100", i), "job", "api"))
-	}
-	batch, p := batchOf(sets...), NewPipeline(PipelineOptions{Store: discard{}, Elect: newBallot().elect})
-	configure(b, p, PipelineSettings{HATracker: enabledHATracker()})
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := p.Append(b.Context(), "a", batch); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
 // Retry-After keeps a replica elected on every node, not only on the node that sent it.
 func TestPairWithRetryAfterOnAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -485,7 +455,7 @@ func TestPairWithRetryAfterOnAnotherNode(t *testing.T) {
 	})
 }
 
-// After an outage, a standby keeps its backlog. Only if it is far behind are its samples stored, so that it can catch up.
+// After an outage, a standby keeps the part of its backlog that the elected replica has not covered.
 func TestPairBacklogAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, began := newBallot(), time.Now()
@@ -498,7 +468,7 @@ func TestPairBacklogAfterOutage(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		n = newPairNode(t, b)
-		for offset, want := range map[time.Duration]int{-time.Hour: 204, -time.Minute: 503, time.Second: 503} {
+		for offset, want := range map[time.Duration]int{-time.Hour: 202, -time.Minute: 202, time.Second: 503} {
 			request := prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
 				Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "b"}, {Name: "cluster", Value: "eu"}},
 				Samples: []prompb.Sample{{Value: 1, Timestamp: began.Add(offset).UnixMilli()}},
@@ -513,7 +483,7 @@ func TestPairWithDroppedSeries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
 		drop := rules(t, "[{source_labels: [__name__], regex: noise, action: drop}]")
-		configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), RelabelRules: drop, Retention: func(series.Tenant) time.Duration { return time.Hour }})
+		configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), RelabelRules: drop, Retention: func(series.Tenant) time.Duration { return time.Hour }})
 		sample := func(name, cluster string, age time.Duration) prompb.TimeSeries {
 			return prompb.TimeSeries{
 				Labels:  []prompb.Label{{Name: "__name__", Value: name}, {Name: "__replica__", Value: "a"}, {Name: "cluster", Value: cluster}},
@@ -557,7 +527,7 @@ func TestPairWithRareRejectedWrites(t *testing.T) {
 	for _, every := range []time.Duration{10 * time.Second, 40 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newPairNode(t, newBallot())
-			configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
+			configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
 			began := time.Now()
 			send := func(replica string, at time.Time) int {
 				time.Sleep(every)
@@ -585,7 +555,7 @@ func TestPairWithOverloadBeforeVote(t *testing.T) {
 		batch := batchOf(labels.FromStrings("__name__", "up", "cluster", "eu", "__replica__", "a"))
 		for range 60 {
 			time.Sleep(time.Second)
-			if _, err := n.opts.Pipeline.Write(t.Context(), Write{Tenant: series.DefaultTenant, Batch: batch, Reserve: func(int64) error { return series.ErrOverload }}); err == nil {
+			if _, err := n.opts.Pipeline.Write(t.Context(), pipeline.Write{Tenant: series.DefaultTenant, Batch: batch, Reserve: func(int64) error { return series.ErrOverload }}); err == nil {
 				t.Fatal("the write succeeded without memory")
 			}
 			wantStatus(t, "standby", n.send(t, "eu", "b"), 503)
@@ -649,7 +619,7 @@ func TestPairWithStalledWrite(t *testing.T) {
 func TestPairJudgesEachCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
-		configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
+		configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
 		up := func(cluster string, age time.Duration) prompb.TimeSeries {
 			return prompb.TimeSeries{
 				Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "__replica__", Value: "a"}, {Name: "cluster", Value: cluster}},
@@ -675,7 +645,7 @@ func TestPairJudgesEachCluster(t *testing.T) {
 func TestPairWithOneInvalidTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
-		configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
+		configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), Retention: func(series.Tenant) time.Duration { return time.Hour }})
 		ageOfTarget := map[string]time.Duration{"a": 2 * time.Hour, "b": 2 * time.Hour}
 		send := func(replica string) int {
 			var request prompb.WriteRequest
@@ -704,7 +674,7 @@ func TestPairKeepsAHealthyReplica(t *testing.T) {
 		for tenths := time.Duration(1); tenths < 10; tenths++ {
 			synctest.Test(t, func(t *testing.T) {
 				n, lead := newPairNode(t, newBallot()), every*tenths/10
-				configure(t, n.opts.Pipeline, PipelineSettings{HATracker: enabledHATracker()})
+				configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker()})
 				for start := time.Now(); time.Since(start) < 2*time.Minute; time.Sleep(lead) {
 					elected := n.send(t, "eu", "a")
 					time.Sleep(every - lead)
@@ -767,24 +737,24 @@ func TestPairWithFlappingCatalog(t *testing.T) {
 	})
 }
 
-// A node knows that the elected replica wrote to it, however long that write waited for the catalog.
-func TestPairWithSlowCatalogFailure(t *testing.T) {
+// A pair with many targets fails over after the timeout, even if each target is scraped less often.
+func TestBusyPairDoesNotWaitForAScrape(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const timeout = 5 * time.Second
-		e := &election{log: slog.New(slog.DiscardHandler), elect: func(ctx context.Context, _ string, _ catalog.Candidate) (catalog.Election, error) {
-			<-ctx.Done()
-			return catalog.Election{}, ctx.Err()
-		}}
-		vote := func(replica string) haRole {
-			role, _ := e.vote(t.Context(), replica, timeout, time.Time{}, time.Now().UnixMilli(), time.Now().UnixMilli())
-			return role
+		n := newPairNode(t, newBallot())
+		stored := func(replica string, second int) bool {
+			b := batchOf(labels.FromStrings("__name__", "up", "cluster", "eu", "__replica__", replica, "instance", fmt.Sprint(second%120)))
+			b.Samples[0].T = time.Now().UnixMilli()
+			w, err := n.opts.Pipeline.Append(t.Context(), "a", b)
+			return err == nil && w.Samples == 1
 		}
-		vote("a")
-		for range 20 {
-			if time.Sleep(time.Second); vote("b") == roleElected {
-				return
+		for second := 0; second < 420; second += 3 {
+			if second <= 360 && !stored("a", second) || stored("b", second) != (second >= 396) {
+				t.Fatalf("the wrong replica is stored after %d s", second)
 			}
+			time.Sleep(3 * time.Second)
 		}
-		t.Error("the standby did not take over")
+		if got := registered(t, n.handler, "ha_failovers_total", ""); got != 1 {
+			t.Errorf("%v failovers", got)
+		}
 	})
 }

@@ -104,8 +104,7 @@ func TestShowDatabases(t *testing.T) {
 	query(`CREATE DATABASE plant;`)
 	query(`create database "two words" WITH DURATION 1d`)
 	sendTo(h, "/write?db=written", "", "", []byte("m v=1"))
-	o.Previous = h
-	h = testHandler(t, o)
+	h = reconfigured(t, h, o.Settings)
 	if got := query("show  databases"); !strings.Contains(got, `"values":[["configured"],["plant"],["two words"],["written"]]`) {
 		t.Error(got)
 	}
@@ -114,7 +113,7 @@ func TestShowDatabases(t *testing.T) {
 		t.Errorf("another tenant sees %s", got)
 	}
 	tenant = "a"
-	ForgetTenant(h, tenant)
+	h.forgetTenant(tenant)
 	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
 		t.Errorf("a re-created tenant sees %s", got)
 	}

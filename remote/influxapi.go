@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -54,7 +55,7 @@ func sendInfluxError(w http.ResponseWriter, err error) int {
 		w.Header().Set("Retry-After", retryAfter)
 	}
 	body, encodeErr := json.Marshal(influxError{Code: cmp.Or(influxCodes[status], "invalid"), Message: err.Error(), Error: err.Error()})
-	w.Header().Set("X-Influxdb-Error", oneLine(err.Error()))
+	w.Header().Set("X-Influxdb-Error", pipeline.OneLine(err.Error()))
 	send(w, jsonType, status, body, encodeErr)
 	return status
 }
@@ -109,10 +110,7 @@ type influxDatabases struct {
 	count int
 }
 
-func newInfluxDatabases(o Options) *influxDatabases {
-	if before, ok := o.Previous.(*handler); ok {
-		return before.databases
-	}
+func newInfluxDatabases() *influxDatabases {
 	return &influxDatabases{names: map[series.Tenant][]string{}}
 }
 

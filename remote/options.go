@@ -8,13 +8,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	promconfig "github.com/prometheus/prometheus/config"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
 // Options are for NewWriteHandler. Start from DefaultOptions and set Pipeline.
 type Options struct {
 	// Pipeline receives the decoded batches. Required.
-	Pipeline *Pipeline
+	Pipeline *pipeline.Pipeline
 	// Tenant names the tenant of a request; nil: always the default tenant. An
 	// error wrapping series.ErrInvalid is answered 401, others by their class.
 	Tenant func(*http.Request) (series.Tenant, error)
@@ -25,7 +26,14 @@ type Options struct {
 	// Logger gets faults of the store, and refusals at debug level; nil: nothing
 	// is logged.
 	Logger *slog.Logger
+	// Now is the clock that FutureLimit is measured from; nil: time.Now.
+	Now func() time.Time
 
+	Settings
+}
+
+// Settings are the options that a reload can change.
+type Settings struct {
 	// MaxBodyBytes bounds one body as it is sent.
 	MaxBodyBytes int64
 	// MaxDecodedBytes bounds one body after decompression, and also what the
@@ -47,16 +55,12 @@ type Options struct {
 	// OTLP and Influx say how what is not Prometheus' own becomes series.
 	OTLP   OTLPOptions
 	Influx InfluxOptions
-	// Previous is the handler that this one replaces, or nil. OTLP delta sums and InfluxDB database names carry over.
-	Previous http.Handler
-	// Now is the clock that FutureLimit is measured from; nil: time.Now.
-	Now func() time.Time
 }
 
 // DefaultOptions are the limits that Prometheus has, and in-flight bounds for a
 // node with a few hundred megabytes of memory. Pipeline is not set.
 func DefaultOptions() Options {
-	return Options{
+	return Options{Settings: Settings{
 		MaxBodyBytes:        32 << 20,
 		MaxDecodedBytes:     32 << 20,
 		MaxInFlightRequests: 128,
@@ -65,7 +69,7 @@ func DefaultOptions() Options {
 		FutureLimit:         10 * time.Minute,
 		OTLP:                OTLPOptions{Config: promconfig.DefaultOTLPConfig, LookbackDelta: 5 * time.Minute},
 		Influx:              InfluxOptions{Separator: "_", DatabaseLabel: "db"},
-	}
+	}}
 }
 
 // maxAddressable is the largest body whose offsets fit the decoder's 32 bits.

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"bytes"
 	"encoding/json"
 	"mime"
 	"net/http"
@@ -59,6 +60,9 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 		return err
 	}
 	h.resetDecoder(ctx, req, l, h.expandedBounds())
+	if media == jsonType {
+		unsetNullFields(req.decoded)
+	}
 	memory, err := scanOTLP(req.decoded, media, h.opts.MaxDecodedBytes)
 	if err != nil {
 		return err
@@ -82,6 +86,32 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 		req.rejectedPoints = c.rejectedPoints()
 	}
 	return c.convert(ctx, export.Metrics())
+}
+
+// unsetNullFields overwrites the name of each field whose value is null, so that it is skipped as unknown. In protobuf JSON,
+// null means unset, but pdata rejects it. JavaScript writes NaN and Infinity as null.
+func unsetNullFields(body []byte) {
+	const space = " \t\r\n"
+	null := []byte("null")
+	if !bytes.Contains(body, null) {
+		return
+	}
+	for i, start := 0, 0; i < len(body); i++ { // start is that of the current string's text, or 0 between strings.
+		switch {
+		case body[i] == '\\':
+			i++
+		case body[i] == '"' && start == 0:
+			start = i + 1
+		case body[i] == '"':
+			value, isName := bytes.CutPrefix(bytes.TrimLeft(body[i+1:], space), []byte(":"))
+			if isName && bytes.HasPrefix(bytes.TrimLeft(value, space), null) {
+				for ; start < i; start++ {
+					body[start] = '_'
+				}
+			}
+			start = 0
+		}
+	}
 }
 
 // respondOTLP responds as the OTLP specification requires. Rejected data points make a partial success, which clients

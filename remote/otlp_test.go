@@ -30,6 +30,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
@@ -674,7 +675,7 @@ func TestOTLPDeltaHistogramStoredInPart(t *testing.T) {
 	store := &sampleLog{}
 	o := testOptions(store)
 	o.OTLP.ConvertDelta = true
-	configure(t, o.Pipeline, PipelineSettings{RelabelCacheBytes: 1 << 20, RelabelRules: rules(t,
+	configure(t, o.Pipeline, pipeline.Settings{RelabelCacheBytes: 1 << 20, RelabelRules: rules(t,
 		"[{source_labels: [le], regex: '1', target_label: long, replacement: "+strings.Repeat("x", 20_000)+"}]")})
 	h := testHandler(t, o)
 	for i := range 2 {
@@ -688,7 +689,7 @@ func TestOTLPDeltaHistogramStoredInPart(t *testing.T) {
 		p.BucketCounts().FromRaw([]uint64{2, 3})
 		export(t, h, r.Metrics, 1, "invalid_labels")
 	}
-	wantLines(t, store.take("h_count"), `{__name__="h_count"} 0 5`, `{__name__="h_count"} 1000 10`)
+	wantLines(t, store.take("h_count"), `{__name__="h_count"} -1 0`, `{__name__="h_count"} 0 5`, `{__name__="h_count"} 1000 10`)
 	if len(h.deltas.sums) != 2 {
 		t.Errorf("%d sums for 2 stored series", len(h.deltas.sums))
 	}
@@ -711,7 +712,7 @@ func TestOTLPDeltaMemoryAmongTenants(t *testing.T) {
 	export(t, h, five(1), 3, "is full") // It gets an equal share.
 	tenant = "a"
 	export(t, h, five(2), 1, "is full") // Existing sums continue.
-	ForgetTenant(h, "a")
+	h.forgetTenant("a")
 	if held := h.deltas.byTenant; held["a"] != 0 || held["b"] == 0 {
 		t.Errorf("bytes held after deleting tenant a: %v", held)
 	}
@@ -732,7 +733,7 @@ func TestOTLPDeltaHistogramSumNotFinite(t *testing.T) {
 		p.Positive().BucketCounts().FromRaw([]uint64{1})
 	}
 	export(t, testHandler(t, o), r.Metrics, 3, "not a finite number")
-	wantLines(t, store.lines, `{__name__="e"} 0 {count:1, sum:2, (1,2]:1}`, `{__name__="e"} 4000 {count:2, sum:4, (1,2]:2}`)
+	wantLines(t, store.lines, `{__name__="e"} -1 {count:0, sum:0}`, `{__name__="e"} 0 {count:1, sum:2, (1,2]:1}`, `{__name__="e"} 4000 {count:2, sum:4, (1,2]:2}`)
 }
 
 func TestOTLPPointWithoutValue(t *testing.T) {

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/storage/remote/otlptranslator/prometheusremotewrite"
 	"go.opentelemetry.io/collector/pdata/pmetric"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -50,7 +52,7 @@ type otlpPoint struct {
 
 // otlpSource is where a sample comes from.
 type otlpSource struct {
-	point int32 // Index in points; -1 for target_info.
+	point int32 // Index in points; -1 for target_info and for addZero.
 	undo  int32 // Index in undo; -1 unless it is a sum of deltas.
 }
 
@@ -150,6 +152,7 @@ func (*otlpConversion) Rollback() error { return nil }
 // otlpValue is a float or, if histogram is set, a native histogram.
 type otlpValue struct {
 	start     int64
+	zeroAt    int64 // Set for the first value of a sum of deltas: when the sum was still zero.
 	float     float64
 	histogram *histogram.Histogram
 }
@@ -169,7 +172,7 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 		var bad fault
 		if v, bad = c.sumDelta(point, key, v); bad.reason != "" {
 			c.points[point].rejected = true
-			d.setAside.Reject(bad.reason, 1, func() string { return describe(key) + ": " + bad.message })
+			d.setAside.Reject(bad.reason, 1, func() string { return pipeline.Describe(key) + ": " + bad.message })
 			return nil
 		}
 		size := int64(deltaUndoBytes)
@@ -178,6 +181,11 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 			size += c.undo[undo].after.size() - deltaSumBytes // Its histogram.
 		}
 		if err := d.charge(size); err != nil {
+			return err
+		}
+	}
+	if v.zeroAt != 0 && o.Metadata.Type != model.MetricTypeGauge {
+		if err := c.addZero(v); err != nil {
 			return err
 		}
 	}
@@ -202,6 +210,25 @@ func (c *otlpConversion) add(point int, ls labels.Labels, v otlpValue, t int64, 
 	}
 	d.close(key)
 	return nil
+}
+
+// addZero starts a sum of deltas. Without the zero, increase() would miss the first delta, and also the counter reset if
+// the series had an earlier sum that was not higher.
+func (c *otlpConversion) addZero(v otlpValue) error {
+	d, h, start := c.decoder, v.histogram, min(v.start, v.zeroAt)
+	if err := d.count(); err != nil {
+		return err
+	}
+	if h == nil {
+		d.sample(series.Sample{T: v.zeroAt, Start: start})
+		c.sampleSources = append(c.sampleSources, otlpSource{-1, -1})
+		return nil
+	}
+	err := d.histogram(series.Histogram{T: v.zeroAt, Start: start, H: &histogram.Histogram{Schema: h.Schema, ZeroThreshold: h.ZeroThreshold, CustomValues: h.CustomValues}})
+	if len(d.batch.Histograms) > len(c.histogramSources) {
+		c.histogramSources = append(c.histogramSources, otlpSource{-1, -1})
+	}
+	return err
 }
 
 // openSeries starts a series in the decoder and returns its key.

@@ -51,6 +51,7 @@ type deltaSum struct {
 	time      int64 // Of the last delta, in nanoseconds.
 	received  int64 // When the last delta arrived, in milliseconds.
 	start     int64
+	zeroAt    int64 // See otlpValue.
 	float     float64
 	histogram *histogram.FloatHistogram
 }
@@ -73,13 +74,10 @@ type deltaUndo struct {
 	rejected bool // This sample was. Other series of its data point may have been stored.
 }
 
-// newDeltaSums returns nil unless deltas are to be summed up. Sums survive a configuration reload.
+// newDeltaSums returns nil unless deltas are to be summed up.
 func newDeltaSums(o Options) *deltaSums {
 	if !o.OTLP.ConvertDelta {
 		return nil
-	}
-	if before, ok := o.Previous.(*handler); ok && before.deltas != nil {
-		return before.deltas
 	}
 	return &deltaSums{maxBytes: cmp.Or(o.OTLP.MaxDeltaBytes, defaultDeltaBytes), sums: map[deltaKey]deltaSum{}, byTenant: map[series.Tenant]int64{}}
 }
@@ -152,6 +150,7 @@ func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otl
 		}
 		s.replace(failed, sum, deltaSum{})
 	} else {
+		sum.zeroAt = zeroTime(v.start, sum.time/1e6, before.time/1e6)
 		sum = before.plus(sum)
 		if !s.fits(c.tenant, sum.size()-before.size()) {
 			return v, fault{series.ReasonLimit, "the memory for converting deltas is full; convert them in the OpenTelemetry Collector or raise runtime.memory_limit"}
@@ -159,7 +158,20 @@ func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otl
 		s.replace(key, before, sum)
 	}
 	c.undo = append(c.undo, deltaUndo{key: key, before: before, after: sum})
-	return otlpValue{start: sum.start, float: sum.float, histogram: integerHistogram(sum.histogram)}, fault{}
+	return otlpValue{start: sum.start, zeroAt: sum.zeroAt, float: sum.float, histogram: integerHistogram(sum.histogram)}, fault{}
+}
+
+// zeroTime returns the timestamp of the zero before a sum whose first delta covers start to t, or 0 if there is no room
+// after the previous sample. It avoids start itself, which can be the timestamp of a forgotten sum's last sample.
+func zeroTime(start, t, previous int64) int64 {
+	at := start + 1
+	if at >= t || at <= previous || t-start > deltaIdle.Milliseconds() {
+		at = t - 1
+	}
+	if at <= previous {
+		return 0
+	}
+	return at
 }
 
 // finishDeltas takes back the deltas that were rejected, so that a rejected series uses no memory, unless a later delta
@@ -204,7 +216,7 @@ func (s deltaSum) plus(delta deltaSum) deltaSum {
 		}
 		delta.histogram = h
 	}
-	delta.start, delta.float = s.start, s.float+delta.float
+	delta.start, delta.zeroAt, delta.float = s.start, 0, s.float+delta.float
 	return delta
 }
 

@@ -13,6 +13,7 @@ import (
 	metricspb "go.opentelemetry.io/proto/otlp/metrics/v1"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/human"
 )
 
@@ -116,7 +117,7 @@ func scanOTLP(body []byte, media string, maxDecoded int64) (memory int64, err er
 }
 
 func invalidOTLP(cause error) error {
-	return refuse(http.StatusBadRequest, "the body is not a valid OTLP metrics request: %s", oneLine(cause.Error()))
+	return refuse(http.StatusBadRequest, "the body is not a valid OTLP metrics request: %s", pipeline.OneLine(cause.Error()))
 }
 
 // enter accounts for one message in field f, and returns the nesting depth inside it.

@@ -71,7 +71,7 @@ func (h *handler) skipsRelabel(r *http.Request) (bool, error) {
 		return false, nil
 	case value != "skip":
 		return false, refuse(http.StatusBadRequest, "unsupported %s %.40q: the only valid value is skip", RelabelHeader, value)
-	case h.opts.Pipeline.settings.Load().relabeler == nil:
+	case !h.opts.Pipeline.Relabels():
 		return false, nil
 	case h.opts.MaySkipRelabel == nil || h.opts.MaySkipRelabel(r) != nil:
 		return false, refuse(http.StatusForbidden, "skipping the relabelling rules, as a restore does, requires the admin permission")

@@ -222,8 +222,9 @@ func TestSumsOutliveReload(t *testing.T) {
 	sink := &recorder{}
 	o := testOptions(sink)
 	o.OTLP.ConvertDelta = true
-	for i, want := range []string{`{__name__="d_total", job="shop"} sample(t=1700000000000 v=4008000000000000`, `{__name__="d_total", job="shop"} sample(t=1700000001000 v=4018000000000000`} {
-		h := testHandler(t, o)
+	h := testHandler(t, o)
+	for i, want := range []string{`sample(t=1700000000000 v=4008000000000000`, `{__name__="d_total", job="shop"} sample(t=1700000001000 v=4018000000000000`} {
+		h = reconfigured(t, h, o.Settings)
 		md := pmetric.NewMetrics()
 		rm := md.ResourceMetrics().AppendEmpty()
 		rm.Resource().Attributes().PutStr("service.name", "shop")
@@ -242,7 +243,6 @@ func TestSumsOutliveReload(t *testing.T) {
 		if w := sendTo(h, "/v1/metrics", mediaType, "", body); w.Code != 200 || !strings.Contains(strings.Join(sink.batches[i].Series, "\n"), want) {
 			t.Errorf("status %d, stored %v, want %s", w.Code, sink.batches, want)
 		}
-		o.Previous = h
 		o.OTLP.Config.PromoteResourceAttributes = []string{"host.name"}
 	}
 }

@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -136,23 +138,26 @@ const (
 
 func (v version) String() string { return [...]string{"", "1.0", "2.0", "otlp", "influx"}[v] }
 
-func testPipeline(s series.Sink) *Pipeline {
-	return NewPipeline(PipelineOptions{Store: s, Now: func() time.Time { return now }})
+func testPipeline(s series.Sink) *pipeline.Pipeline {
+	return pipeline.New(pipeline.Options{Store: s, Now: func() time.Time { return now }})
 }
 
 func testOptions(s series.Sink) Options {
 	o := DefaultOptions()
-	o.Pipeline = testPipeline(s)
-	o.Now = func() time.Time { return now }
+	o.Registerer, o.Now = prometheus.NewRegistry(), func() time.Time { return now }
+	o.Pipeline = pipeline.New(pipeline.Options{Store: s, Registerer: o.Registerer, Now: o.Now})
 	return o
 }
 
 func testHandler(t testing.TB, o Options) *handler {
 	t.Helper()
+	reg := o.Registerer // It has the metrics of the pipeline, which several handlers can share.
+	o.Registerer = nil
 	h, err := newHandler(o)
 	if err != nil {
 		t.Fatal(err)
 	}
+	h.opts.Registerer = reg
 	return h
 }
 
@@ -186,4 +191,15 @@ func encode(t testing.TB, m marshaler) []byte {
 func writtenHeaders(h http.Header) string {
 	const p = "X-Prometheus-Remote-Write-"
 	return h.Get(p+"Samples-Written") + "/" + h.Get(p+"Histograms-Written") + "/" + h.Get(p+"Exemplars-Written")
+}
+
+// reconfigured returns h as it is after a reload.
+func reconfigured(t *testing.T, h *handler, s Settings) *handler {
+	t.Helper()
+	var outer Handler
+	outer.current.Store(h)
+	if err := outer.Configure(s); err != nil {
+		t.Fatal(err)
+	}
+	return outer.current.Load()
 }

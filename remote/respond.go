@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -95,21 +96,9 @@ func partialWrite(w series.Written) error {
 func rejectionList(rejected []series.Rejection) string {
 	parts := make([]string, len(rejected))
 	for i, r := range rejected {
-		parts[i] = fmt.Sprintf("%d %s (for example %s)", r.Count, r.Reason, oneLine(r.Example))
+		parts[i] = fmt.Sprintf("%d %s (for example %s)", r.Count, r.Reason, pipeline.OneLine(r.Example))
 	}
 	return strings.Join(parts, ", ")
-}
-
-// maxExample bounds one example in an answer, in bytes: a Prometheus sender
-// reads 1 KiB of an answer.
-const maxExample = 400
-
-func oneLine(s string) string {
-	s = strings.NewReplacer("\n", " ", "\r", " ").Replace(s)
-	if len(s) > maxExample {
-		s = strings.ToValidUTF8(s[:maxExample], "") + "…"
-	}
-	return s
 }
 
 // refusal is an answer that the protocol prescribes and no class of error

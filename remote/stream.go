@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/text/encoding/unicode"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -118,7 +119,7 @@ type stream struct {
 	hasText bool // The input has more than whitespace and comments.
 
 	bodyBytes int64 // Reserved for the whole request: a snappy body is decompressed at once.
-	replaced  Replacements
+	replaced  pipeline.Replacements
 }
 
 func (s *stream) read(ctx context.Context, plain *bufio.Reader) error {
@@ -246,7 +247,7 @@ func (s *stream) storePiece(ctx context.Context, last bool) error {
 	s.h.resetDecoder(ctx, s.req, s.lease, b)
 	withoutBatch, lines := s.lease.bytes, bytes.Count(piece, []byte("\n"))
 	d.spill = func() error {
-		if err := RejectConflicts(&d.batch, &d.setAside, d.reserve); err != nil {
+		if err := pipeline.RejectConflicts(&d.batch, &d.setAside, d.reserve); err != nil {
 			return err
 		}
 		s.replaced.Observe(&d.batch)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -63,7 +64,7 @@ func TestDenseImports(t *testing.T) {
 		store := &tally{}
 		h := testHandler(t, testOptions(store))
 		store.each = func(b *series.Batch) {
-			if size, reserved := b.Bytes(), testutil.ToFloat64(h.metrics.inFlightBytes); size > spillBytes+2<<20 || reserved+arenaBlock < float64(size) {
+			if size, reserved := b.Bytes(), testutil.ToFloat64(h.metrics.inFlightBytes); size > spillBytes+2<<20 || reserved+pipeline.ArenaBlock < float64(size) {
 				t.Errorf("%s: a batch of %d bytes, with %v reserved", name, size, reserved)
 			}
 		}
@@ -94,7 +95,7 @@ func TestLargeRequestAmongTenants(t *testing.T) {
 func TestCSVChecksLabelsFirst(t *testing.T) {
 	store := &tally{}
 	o := testOptions(store)
-	configure(t, o.Pipeline, PipelineSettings{LabelLimits: series.DefaultLimits()})
+	configure(t, o.Pipeline, pipeline.Settings{LabelLimits: series.DefaultLimits()})
 	w := sendTo(testHandler(t, o), "/api/v1/import/csv", "", "", []byte(wideCSV(2000, 2000, 1)))
 	if w.Code != 400 || store.batches != 0 || !strings.Contains(w.Body.String(), "2000 invalid_labels (for example line 2: 2001 labels") {
 		t.Errorf("status %d, %d batches: %s", w.Code, store.batches, w.Body)
@@ -149,7 +150,7 @@ func TestImportWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &tally{}
 		o := testOptions(nil)
-		o.Pipeline = NewPipeline(PipelineOptions{Store: store, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{SamplesPerSecond: 500} }})})
+		o.Pipeline = pipeline.New(pipeline.Options{Store: store, Limits: limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{SamplesPerSecond: 500} }})})
 		h := testHandler(t, o)
 		var refusals int
 		h.gate.full = func() bool { refusals++; return store.batches == 1 && refusals%2 == 0 }

@@ -76,7 +76,7 @@ func (t *textLines) cut(piece []byte) int {
 	}
 	for end := afterLastLine(piece); end > len(piece)/2; {
 		start := afterLastLine(piece[:end-1])
-		line := bytes.TrimPrefix(piece[start:end], []byte(`{"`))
+		line := bytes.TrimPrefix(bytes.TrimLeft(piece[start:end], " \t"), []byte(`{"`))
 		if bytes.HasSuffix(line[:bytes.IndexAny(line, "{\" \n")], []byte("_created")) {
 			return end
 		}
@@ -106,6 +106,7 @@ func labelsBound(piece []byte) (most int) {
 }
 
 func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error {
+	piece = normalizeLines(piece)
 	const minLabel = len(`a="",`)
 	if err := d.reserve(textLabelBytes * int64(min(labelsBound(piece), len(piece)/minLabel))); err != nil {
 		return err
@@ -124,7 +125,7 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 		piece = t.ending.trim(d, piece, first, last, textTimestamp)
 	}
 	t.point.from, t.point.spills = 0, d.spills // Each piece has a new batch.
-	if err := t.parse(d, bytes.ReplaceAll(piece, []byte("\r\n"), []byte("\n")), first); err != nil {
+	if err := t.parse(d, piece, first); err != nil {
 		return err
 	}
 	t.close(d)
@@ -132,6 +133,18 @@ func (t *textLines) decode(d *decoder, piece []byte, first int, last bool) error
 		return t.beginFamily(d, nil)
 	}
 	return nil
+}
+
+// normalizeLines returns a copy with Unix line endings and without indentation, which the parser would include in the metric name.
+func normalizeLines(piece []byte) []byte {
+	out := make([]byte, 0, len(piece))
+	for line := range bytes.Lines(piece) {
+		line, crlf := bytes.CutSuffix(bytes.TrimLeft(line, " \t"), []byte("\r\n"))
+		if out = append(out, line...); crlf {
+			out = append(out, '\n')
+		}
+	}
+	return out
 }
 
 var errTruncated = errors.New(`the file is truncated: OpenMetrics must end with "# EOF"`)

@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -11,11 +11,11 @@ import (
 const relabelCacheShare = 0.03
 
 // PipelineSettings returns the settings of the write pipeline for a process with a memory limit in bytes.
-func (c Config) PipelineSettings(limit int64) (remote.PipelineSettings, error) {
+func (c Config) PipelineSettings(limit int64) (pipeline.Settings, error) {
 	rules, err := c.RelabelRules()
 	ha := c.RemoteWrite.HATracker
-	return remote.PipelineSettings{
-		HATracker: remote.HATracker{
+	return pipeline.Settings{
+		HATracker: pipeline.HATracker{
 			Enabled: ha.Enabled, ClusterLabel: ha.ClusterLabel, ReplicaLabel: ha.ReplicaLabel, FailoverTimeout: time.Duration(ha.FailoverTimeout),
 		},
 		RelabelRules: rules, RelabelCacheBytes: int64(relabelCacheShare * float64(limit)),

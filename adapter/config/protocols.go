@@ -11,6 +11,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/remote"
+	"herringbone/remote/forward"
 )
 
 func defaultOTLPConfig() OTLPConfig {
@@ -56,7 +57,7 @@ func (f ForwardConfig) validate() error {
 	if f.MaxQueue != 0 && f.MaxQueue < 1<<20 {
 		return fmt.Errorf("forward.max_queue is %v, but must be 0 or at least 1MiB", f.MaxQueue)
 	}
-	if err := remote.CheckReceivers(f.RemoteWrite); err != nil {
+	if err := forward.CheckReceivers(f.RemoteWrite); err != nil {
 		return fmt.Errorf("forward.%w", err)
 	}
 	return nil

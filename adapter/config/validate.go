@@ -10,7 +10,7 @@ import (
 	promconfig "github.com/prometheus/common/config"
 
 	"herringbone/adapter/telemetry"
-	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/storage"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -57,7 +57,7 @@ func (c Config) validateServices() error {
 	if err != nil {
 		return err
 	}
-	w.Pipeline = new(remote.Pipeline) // Only compared with nil.
+	w.Pipeline = new(pipeline.Pipeline) // Only compared with nil.
 	if err := w.Validate(); err != nil {
 		return fmt.Errorf("remote_write: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -107,6 +108,9 @@ remote_write: [{url: %[3]q, protobuf_message: %[4]s, queue_config: {batch_send_d
 	}
 	if with, err := n.query(`{__name__=~".+", __replica__!=""}[10m]`, time.Now()); err != nil || len(with) > 0 {
 		t.Errorf("%d series say which server they are from, %v", len(with), err)
+	}
+	if text, err := n.get("/api/v1/status/ha_tracker"); err != nil || !strings.Contains(string(text), fmt.Sprintf(`"cluster":"eu","elected":%q,"previous":%q`, other, elected)) {
+		t.Errorf("elections: %s, %v", text, err)
 	}
 	pair[other].process.stop()
 }

@@ -13,7 +13,7 @@ import (
 	promconfig "github.com/prometheus/prometheus/config"
 
 	"herringbone/adapter/access"
-	"herringbone/remote"
+	"herringbone/remote/forward"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -33,7 +33,7 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 	n.auth.Connect(c)
 	receiver, registry := promconfig.DefaultRemoteWriteConfig, prometheus.NewRegistry()
 	receiver.URL = &commonconfig.URL{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}} // The forwarder does not run.
-	options := remote.ForwardOptions{
+	options := forward.Options{
 		Receivers: []*promconfig.RemoteWriteConfig{&receiver}, Dir: t.TempDir(), MaxBytes: 1 << 20,
 		TenantHeader: access.TenantHeader, Registerer: registry, Logger: n.log,
 	}
@@ -44,7 +44,7 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 	}{{"{}", "", true}, {"", "", true}, {`{"deleting":true}`, "", false}, {"{}", "1", true}, {"{}", "1", true}, {"{}", "2", false}, {"{}", "2", true}} {
 		registry = prometheus.NewRegistry()
 		options.Registerer = registry
-		n.forward, err = remote.OpenForwarder(options) // Each step is a restart.
+		n.forward, err = forward.Open(options) // Each step is a restart.
 		must(err)
 		must(c.UpdateAccess(t.Context(), "deleted/acme", func(string) (string, error) {
 			if step.deletion == "" {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"herringbone/adapter/access"
-	"herringbone/remote"
+	"herringbone/remote/election"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -16,7 +16,7 @@ func (n *node) eraseTenant(ctx context.Context, t series.Tenant) (request string
 	if err := n.rules.DeleteTenant(ctx, t); err != nil { // First, because rules write samples.
 		return "", err
 	}
-	if err := n.dir.Catalog.ForgetElections(ctx, remote.ElectionPrefix(t)); err != nil {
+	if err := n.dir.Catalog.ForgetElections(ctx, election.Prefix(t)); err != nil {
 		return "", err
 	}
 	n.forgetTenant(t)
@@ -32,11 +32,12 @@ func (n *node) eraseTenant(ctx context.Context, t series.Tenant) (request string
 // forgetTenant drops what this node remembers about a deleted tenant. It runs on every node, when the deletion starts and
 // when it has finished. The results cache needs no call, because the delete request invalidates it.
 func (n *node) forgetTenant(t series.Tenant) {
-	a := n.routes.api.Load()
-	if a == nil { // The node has not served any request yet.
+	if n.routes.api.Load() == nil { // The node has not served any request yet.
 		return
 	}
-	remote.ForgetTenant(a.write, t)
+	if n.write != nil {
+		n.write.ForgetTenant(t)
+	}
 	n.store.ForgetTenant(t)
 	n.limits.Forget(t)
 	n.meter.Retire(t)

@@ -36,6 +36,8 @@ import (
 	"herringbone/compactor"
 	"herringbone/promql"
 	"herringbone/remote"
+	"herringbone/remote/forward"
+	"herringbone/remote/pipeline"
 	"herringbone/ring"
 	"herringbone/rules"
 	"herringbone/sql"
@@ -104,8 +106,9 @@ type node struct {
 	dir      *Dir               // nil until it is open.
 	ring     *ring.Ring         // The other nodes; nil until it is open.
 	store    *storage.Store     // nil until it is open.
-	forward  *remote.Forwarder  // nil until it is open.
-	pipeline *remote.Pipeline   // nil until the store is open, and without the ingest role.
+	forward  *forward.Forwarder // nil until it is open.
+	pipeline *pipeline.Pipeline // nil until the store is open, and without the ingest role.
+	write    *remote.Handler    // nil until the services are open, and without the ingest role.
 	self     *telemetry.Monitor // nil when switched off or not open.
 	limits   *limits.Limiter    // What tenants may do; nil until the store is open.
 	usage    *storage.Usage     // What they use, likewise.

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,7 +15,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/remote"
+	"herringbone/remote/forward"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -24,8 +23,8 @@ import (
 // reloader reads the configuration again while the node runs. Its methods may be called
 // from any goroutine.
 //
-// The handlers of PromQL and remote-write are made anew for new options, and the old ones end
-// what they have begun; their counters begin at 0. What lives long (store, compactor, memory of
+// The handler of PromQL is made anew for new options, and the old one ends
+// what it has begun; its counters begin at 0. What lives long (store, compactor, memory of
 // queries, SQL) is told new limits instead: made anew it would lose memory or a merge half done.
 type reloader struct {
 	node       *node
@@ -144,7 +143,7 @@ func (r *reloader) forgetDeletedTenants() {
 	if !gate.Loaded() {
 		return
 	}
-	if err := r.node.forward.DiscardDeleted(gate.Deletions(remote.Deleting)); err != nil {
+	if err := r.node.forward.DiscardDeleted(gate.Deletions(forward.Deleting)); err != nil {
 		r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "err", err)
 	}
 }
@@ -247,7 +246,7 @@ func (n *node) apply(c config.Config) error {
 	if err != nil {
 		return err
 	}
-	replaced, err := n.replaceHandlers(c)
+	replaced, err := n.replaceQuery(c)
 	if err != nil {
 		return err
 	}
@@ -265,12 +264,12 @@ func (n *node) apply(c config.Config) error {
 	return n.showConfig(c)
 }
 
-// applySettings applies all but the handlers.
+// applySettings applies all but the query handler.
 func (n *node) applySettings(c config.Config) error {
 	if err := n.applyProcess(c); err != nil { // Memory is divided by its limit.
 		return err
 	}
-	return n.tune(c)
+	return errors.Join(n.tune(c), n.configureWrite(c))
 }
 
 // tune changes the services that are not replaced.
@@ -298,29 +297,18 @@ func (n *node) tune(c config.Config) error {
 	return errors.Join(errs...)
 }
 
-// replaceHandlers makes new handlers for the sections that differ, because Prometheus'
-// engine cannot be reconfigured. The returned function puts them into service. The old
-// ones finish what they have begun.
-func (n *node) replaceHandlers(c config.Config) (func(), error) {
-	var done []func()
-	if !reflect.DeepEqual(n.cfg.Query, c.Query) || n.cfg.Storage.Retention != c.Storage.Retention { // It shows the latter.
-		h, put, err := n.openQuery(c)
-		if err != nil {
-			return nil, err
-		}
-		done = append(done, put, func() { n.routes.change(func(a *api) { a.query = h }) })
+// replaceQuery makes a new query handler if its settings differ, because Prometheus' engine cannot be reconfigured. The
+// returned function puts it into service.
+func (n *node) replaceQuery(c config.Config) (func(), error) {
+	if reflect.DeepEqual(n.cfg.Query, c.Query) && n.cfg.Storage.Retention == c.Storage.Retention { // It shows the latter.
+		return func() {}, nil
 	}
-	if n.cfg.RemoteWrite != c.RemoteWrite || !reflect.DeepEqual(n.cfg.Influx, c.Influx) || !reflect.DeepEqual(n.cfg.OTLP, c.OTLP) ||
-		n.cfg.Query.LookbackDelta != c.Query.LookbackDelta || !slices.Equal(n.cfg.Query.Features, c.Query.Features) { // Some are about writes.
-		h, put, err := n.openWrite(c)
-		if err != nil {
-			return nil, err
-		}
-		done = append(done, put, func() { n.routes.change(func(a *api) { a.write = h }) })
+	h, show, err := n.openQuery(c)
+	if err != nil {
+		return nil, err
 	}
 	return func() {
-		for _, f := range done {
-			f()
-		}
+		show()
+		n.routes.change(func(a *api) { a.query = h })
 	}, nil
 }

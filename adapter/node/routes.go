@@ -40,6 +40,8 @@ type api struct {
 	identity http.Handler // /api/v1/status/identity.
 	iceberg  http.Handler // What is below /v1/iceberg.
 
+	elections http.Handler // /api/v1/status/ha_tracker.
+
 	backup http.Handler // What is below BackupPath.
 	forget http.Handler // POST /-/replicas/forget.
 	shards http.Handler // POST /-/shards.
@@ -139,6 +141,7 @@ func (r *routes) table() []route {
 		{"/api/v1/write", forWriters, write},
 		{"/api/v1/sql", forReaders, sql}, // Whether it may delete is asked when it does.
 		{"GET /api/v1/status/nodes", forWatchers, r.whenReady(func(a *api) http.Handler { return a.nodes })},
+		{"GET /api/v1/status/ha_tracker", forReaders, r.whenReady(func(a *api) http.Handler { return a.elections })},
 		{"GET /api/v1/status/compactor", forWatchers, r.whenReady(func(a *api) http.Handler { return a.compactor })},
 	}
 	for _, path := range remote.Paths() {

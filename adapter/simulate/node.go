@@ -30,6 +30,7 @@ import (
 	"herringbone/compactor"
 	"herringbone/promql"
 	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
@@ -116,7 +117,7 @@ func (b *countedBucket) Create(ctx context.Context, name string) (bucket.Writer,
 
 func (n *node) openServices(log *slog.Logger) (err error) {
 	w := remote.DefaultOptions()
-	w.Pipeline, w.Logger = remote.NewPipeline(remote.PipelineOptions{Store: n.store}), log
+	w.Pipeline, w.Logger = pipeline.New(pipeline.Options{Store: n.store}), log
 	// The handler goes by the real clock, and the simulated time may be ahead of it.
 	w.FutureLimit = 400 * 24 * time.Hour
 	if n.write, err = remote.NewWriteHandler(w); err != nil {

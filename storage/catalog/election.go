@@ -23,6 +23,10 @@ type Candidate struct {
 	Name string
 	// Silence is how long the elected candidate must not have asked before this one replaces it.
 	Silence time.Duration
+	// Pause is the silence that resets Election.Steady.
+	Pause time.Duration
+	// Floor is recorded if the candidate replaces another.
+	Floor int64
 	// Report is recorded if the candidate is elected.
 	Report Report
 }
@@ -32,6 +36,7 @@ type Report struct {
 	Outcome    string        // Of its last write.
 	RetryAfter time.Duration // How long it was told to wait.
 	Progress   int64         // The timestamp up to which its samples are stored.
+	Interval   time.Duration // Its scrape interval, or 0 if that is unknown.
 }
 
 // Election is the state of an election after a candidate has asked.
@@ -42,13 +47,25 @@ type Election struct {
 
 	Previous string // The candidate that it has replaced, if any.
 	Start    int64  // Its first Progress other than 0.
+	Floor    int64  // The timestamp up to which its predecessors may have been stored.
+
+	Steady    time.Duration // How long its writes have been stored without a pause.
+	Failovers int
 }
 
 // After returns the state after a candidate has been elected, or has renewed its election.
 func (e Election) After(c Candidate) Election {
-	if c.Name != e.Elected {
-		e = Election{Elected: c.Name, Previous: e.Elected}
+	switch {
+	case e.Elected == "":
+		e = Election{Elected: c.Name}
+	case c.Name != e.Elected:
+		e = Election{Elected: c.Name, Previous: e.Elected, Floor: c.Floor, Failovers: e.Failovers + 1}
+	case e.Silent >= c.Pause:
+		e.Steady = 0
+	case c.Report.Outcome == "": // Retries say nothing about how often it scrapes.
+		e.Steady += e.Silent
 	}
+	c.Report.Progress = max(c.Report.Progress, e.Report.Progress)
 	e.Silent, e.Report, e.Start = 0, c.Report, cmp.Or(e.Start, c.Report.Progress)
 	return e
 }
@@ -98,11 +115,42 @@ func readElection(ctx context.Context, t *transaction, name string) (e Election,
 	if errors.Is(err, sql.ErrNoRows) {
 		return e, nil
 	}
+	return decodeElection(holder, ago, about), err
+}
+
+func decodeElection(holder string, ago int64, about string) (e Election) {
 	if json.Unmarshal([]byte(about), &e) != nil || e.Elected != holder { // Version 0.3.0 changes only the holder.
 		e = Election{Elected: holder}
 	}
 	e.Silent = max(0, time.Duration(ago)*time.Millisecond)
-	return e, err
+	return e
+}
+
+// Elections returns the elections whose names start with a prefix, by the rest of their names.
+func (c *Catalog) Elections(ctx context.Context, prefix string) (found map[string]Election, err error) {
+	prefix = electionPrefix + prefix
+	err = c.db.Look(ctx, func(t *transaction) error {
+		found = map[string]Election{}
+		rows, err := t.Query(ctx, `SELECT name, holder, `+t.Now()+` - expires_at, about FROM leases WHERE substr(name, 1, ?) = ?`,
+			utf8.RuneCountInString(prefix), prefix)
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		for rows.Next() {
+			var name, holder, about string
+			var ago int64
+			if err := rows.Scan(&name, &holder, &ago, &about); err != nil {
+				return err
+			}
+			found[name[len(prefix):]] = decodeElection(holder, ago, about)
+		}
+		return rows.Err()
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list elections: %w", err)
+	}
+	return found, nil
 }
 
 // ForgetElections removes the elections whose names start with a prefix. The next candidate to ask is elected.

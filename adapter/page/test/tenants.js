@@ -62,7 +62,7 @@ async function visitSections(page, headings) {
   }
 }
 
-const ofTenant = { Usage: 'Rejected samples', Queries: 'Top queries', Cardinality: '6 active series' };
+const ofTenant = { Usage: 'Rejected samples', Queries: 'Top queries', Cardinality: '6 active series', 'HA pairs': 'No elections' };
 
 visit('signing in checks the token and opens the link', 'query?g0.expr=amber_large', async (page) => {
   const { token, id } = await newTenant('amber');

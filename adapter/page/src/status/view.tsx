@@ -7,6 +7,7 @@ import { Cardinality } from './cardinality';
 import { Compaction } from './compaction';
 import { Configuration } from './configuration';
 import { Deletes } from './deletes';
+import { Elections } from './elections';
 import { Overview } from './overview';
 import { Queries } from './queries';
 import { Tenants } from './tenants';
@@ -21,6 +22,7 @@ const sections: [string, string, ComponentType, (s: Session) => boolean][] = [
   ['usage', 'Usage', Usage, (s) => s.multiTenancy && hasTenant(s)],
   ['queries', 'Queries', Queries, hasTenant],
   ['cardinality', 'Cardinality', Cardinality, hasTenant],
+  ['ha', 'HA pairs', Elections, hasTenant],
   ['compaction', 'Compaction', Compaction, isOperator],
   ['deletes', 'Deletes', Deletes, (s) => s.operator || mayAdminister(s, 'delete')],
   ['tenants', 'Tenants', Tenants, (s) => s.multiTenancy && mayAdminister(s)],

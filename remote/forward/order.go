@@ -1,4 +1,4 @@
-package remote
+package forward
 
 import (
 	"bytes"
@@ -66,9 +66,12 @@ func sorted[T any](list []T, compare func(a, b T) int) []T {
 	return list
 }
 
+var hashSeed = maphash.MakeSeed()
+
 // queuedSample identifies a sample or histogram of a record.
 type queuedSample struct {
-	sampleSlot
+	series  uint64
+	t       int64
 	content uint64 // Hash of the timestamp and value.
 }
 
@@ -82,11 +85,11 @@ func (p payload) appendSlots(slots []queuedSample) []queuedSample {
 		for field, m := range messageFields(ts) {
 			switch field {
 			case seriesLabels: // They come first.
-				id += maphash.Bytes(nameSeed, m)
+				id += maphash.Bytes(hashSeed, m)
 			case seriesSamples:
-				slots = append(slots, queuedSample{sampleSlot{id, int64Field(m, sampleTime)}, maphash.Bytes(nameSeed, m)})
+				slots = append(slots, queuedSample{id, int64Field(m, sampleTime), maphash.Bytes(hashSeed, m)})
 			case seriesHistograms:
-				slots = append(slots, queuedSample{sampleSlot{id, int64Field(m, histogramTime)}, maphash.Bytes(nameSeed, m)})
+				slots = append(slots, queuedSample{id, int64Field(m, histogramTime), maphash.Bytes(hashSeed, m)})
 			}
 		}
 	}

@@ -1,4 +1,5 @@
-package remote
+// Package forward sends stored samples on to remote-write receivers. The queue format is in ../FORMAT.md.
+package forward
 
 import (
 	"cmp"
@@ -23,8 +24,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// ForwardOptions configures a Forwarder.
-type ForwardOptions struct {
+// Options configures a Forwarder.
+type Options struct {
 	// Receivers has the format of Prometheus' remote_write block.
 	Receivers []*promconfig.RemoteWriteConfig
 	// Dir holds one queue directory per receiver. It is created if needed.
@@ -49,8 +50,8 @@ type Forwarder struct {
 	excludeImports bool
 }
 
-// OpenForwarder opens the queues. The receivers must have passed CheckReceivers.
-func OpenForwarder(o ForwardOptions) (*Forwarder, error) {
+// Open opens the queues. The receivers must have passed CheckReceivers.
+func Open(o Options) (*Forwarder, error) {
 	f := &Forwarder{excludeImports: o.ExcludeImports}
 	if err := warnOfOrphanedQueues(o); err != nil || len(o.Receivers) == 0 {
 		return f, err
@@ -94,7 +95,7 @@ func CheckReceivers(list []*promconfig.RemoteWriteConfig) error {
 }
 
 // warnOfSettings logs the settings of a copied remote_write block that do not do what they do in Prometheus.
-func warnOfSettings(r *promconfig.RemoteWriteConfig, o ForwardOptions) {
+func warnOfSettings(r *promconfig.RemoteWriteConfig, o Options) {
 	defaults := promconfig.DefaultRemoteWriteConfig
 	var ignored []string
 	for setting, changed := range map[string]bool{
@@ -121,7 +122,7 @@ func warnOfSettings(r *promconfig.RemoteWriteConfig, o ForwardOptions) {
 
 const queueSuffix = ".queue"
 
-func warnOfOrphanedQueues(o ForwardOptions) error {
+func warnOfOrphanedQueues(o Options) error {
 	entries, err := os.ReadDir(o.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -135,7 +136,7 @@ func warnOfOrphanedQueues(o ForwardOptions) error {
 	return err
 }
 
-func dirOf(o ForwardOptions, r *promconfig.RemoteWriteConfig) string {
+func dirOf(o Options, r *promconfig.RemoteWriteConfig) string {
 	return filepath.Join(o.Dir, url.PathEscape(nameOf(r))+queueSuffix)
 }
 

@@ -1,4 +1,4 @@
-package remote
+package pipeline
 
 import (
 	"slices"
@@ -24,11 +24,11 @@ type pendingWrite struct {
 
 	filtered                    series.Batch
 	sampleIndex, histogramIndex []int32 // For each sample and histogram of filtered, its index in Write.Batch.
-	keys                        arena   // Keys that stages have rewritten.
+	keys                        Arena   // Keys that stages have rewritten.
 	builder                     labels.ScratchBuilder
 
-	elected        []candidacy // The elections that this write comes from the winner of.
-	oldest, newest int64       // The time range of the caller's batch, if it has HA labels.
+	haSeries           []haSeries // One for each entry of Write.Batch.
+	haSources, elected []*haSource
 	// The indexes in Write.Batch of what was rejected, if it takes part in an election.
 	rejectedSamples, rejectedHistograms []int32
 
@@ -40,11 +40,11 @@ type pendingWrite struct {
 
 // Memory that one element of a batch uses.
 const (
-	entryBytes     = int64(unsafe.Sizeof(series.Entry{}))
-	sampleBytes    = int64(unsafe.Sizeof(series.Sample{}))
-	histogramBytes = int64(unsafe.Sizeof(series.Histogram{}))
-	exemplarBytes  = int64(unsafe.Sizeof(series.Exemplar{}))
-	metadataBytes  = int64(unsafe.Sizeof(series.Metadata{}))
+	EntryBytes     = int64(unsafe.Sizeof(series.Entry{}))
+	SampleBytes    = int64(unsafe.Sizeof(series.Sample{}))
+	HistogramBytes = int64(unsafe.Sizeof(series.Histogram{}))
+	ExemplarBytes  = int64(unsafe.Sizeof(series.Exemplar{}))
+	MetadataBytes  = int64(unsafe.Sizeof(series.Metadata{}))
 )
 
 func reserveNothing(int64) error { return nil }
@@ -63,22 +63,22 @@ func (w *pendingWrite) reset() {
 	w.filtered.Metadata = nil // It belongs to the caller.
 	w.filtered.Reset()
 	w.keys.Reset(nil)
-	clear(w.elected)
+	clear(w.haSeries)
 	clear(w.uncached)
-	w.elected, w.uncached = w.elected[:0], w.uncached[:0]
+	w.haSources, w.elected, w.haSeries, w.uncached = nil, nil, w.haSeries[:0], w.uncached[:0]
 	w.Write, w.settings, w.batch, w.result, w.deferred = Write{}, nil, nil, series.Written{}, nil
-	w.bytes, w.failed, w.oldest, w.newest = 0, 0, 0, 0
+	w.bytes, w.failed = 0, 0
 	w.rejectedSamples, w.rejectedHistograms, w.rejectedKey, w.rejectedName = nil, nil, nil, ""
 }
 
 func (w *pendingWrite) size() int {
-	return w.keys.Size() + batchCapacity(&w.filtered) + cap(w.uncached)*int(unsafe.Sizeof(uncachedEdit{}))
+	return w.keys.Size() + cap(w.haSeries)*int(unsafe.Sizeof(haSeries{})) + BatchCapacity(&w.filtered) + cap(w.uncached)*int(unsafe.Sizeof(uncachedEdit{}))
 }
 
-// batchCapacity is the memory of a batch's slices, in bytes.
-func batchCapacity(b *series.Batch) int {
-	return int(entryBytes)*cap(b.Entries) + int(sampleBytes)*cap(b.Samples) + int(histogramBytes)*cap(b.Histograms) +
-		int(exemplarBytes)*cap(b.Exemplars) + int(metadataBytes)*cap(b.Metadata)
+// BatchCapacity is the memory of a batch's slices, in bytes.
+func BatchCapacity(b *series.Batch) int {
+	return int(EntryBytes)*cap(b.Entries) + int(SampleBytes)*cap(b.Samples) + int(HistogramBytes)*cap(b.Histograms) +
+		int(ExemplarBytes)*cap(b.Exemplars) + int(MetadataBytes)*cap(b.Metadata)
 }
 
 func (w *pendingWrite) empty() bool { return len(w.batch.Entries)+len(w.batch.Metadata) == 0 }
@@ -199,8 +199,8 @@ func (w *pendingWrite) prepareCopy() error {
 		return nil
 	}
 	const indexBytes = 4
-	err := w.Reserve(entryBytes*int64(len(b.Entries)) + (sampleBytes+indexBytes)*int64(len(b.Samples)) +
-		(histogramBytes+indexBytes)*int64(len(b.Histograms)) + exemplarBytes*int64(len(b.Exemplars)))
+	err := w.Reserve(EntryBytes*int64(len(b.Entries)) + (SampleBytes+indexBytes)*int64(len(b.Samples)) +
+		(HistogramBytes+indexBytes)*int64(len(b.Histograms)) + ExemplarBytes*int64(len(b.Exemplars)))
 	if err != nil {
 		return err
 	}
@@ -220,3 +220,8 @@ func sequence(buf []int32, n int) []int32 {
 	}
 	return buf
 }
+
+const metricName = "__name__"
+
+// maxPooled bounds the buffers of one write that the pool may keep, in bytes.
+const maxPooled = 16 << 20

@@ -1,4 +1,4 @@
-package remote
+package forward
 
 import (
 	"cmp"
@@ -9,10 +9,12 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/golang/snappy"
@@ -27,13 +29,12 @@ import (
 const (
 	// maxRequestBytes is the uncompressed size at which a request is full.
 	maxRequestBytes = 4 << 20
-	// maxConcurrentRequests limits the requests to one receiver. Each tenant has at most one in flight.
+	// maxConcurrentRequests limits the requests to one receiver.
 	maxConcurrentRequests = 32
 	// maxRetryAfter limits how long a Retry-After header pauses a tenant.
 	maxRetryAfter = time.Hour
-	// A receiver that rejects everything would get two requests per sample. So a rejected record is always split
-	// minSplitDepth times, but further only until maxFruitlessSplits splits in a row have delivered nothing.
-	minSplitDepth, maxFruitlessSplits = 4, 32
+	// maxErrorBytes is how much of a response is logged.
+	maxErrorBytes = 400
 )
 
 // endpoint is a remote-write 1.0 destination, reached through Prometheus' client.
@@ -69,7 +70,7 @@ func splitTenantHeader(configured map[string]string, tenantHeader string) (other
 	return others, tenant
 }
 
-func newEndpoint(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetrics) (*endpoint, error) {
+func newEndpoint(r *promconfig.RemoteWriteConfig, o Options, m *forwardMetrics) (*endpoint, error) {
 	name := nameOf(r)
 	headers, defaultTenant := splitTenantHeader(r.Headers, o.TenantHeader)
 	if !o.SingleTenant {
@@ -143,9 +144,9 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		_ = res.Body.Close()
 		return nil, fmt.Errorf("the receiver returned %s, a redirect to %.200q; check the URL and the credentials", res.Status, res.Header.Get("Location"))
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusProxyAuthRequired, http.StatusRequestTimeout:
-		text, _ := io.ReadAll(io.LimitReader(res.Body, maxExample))
+		text, _ := io.ReadAll(io.LimitReader(res.Body, maxErrorBytes))
 		_ = res.Body.Close()
-		return nil, fmt.Errorf("the receiver returned %s: %s", res.Status, oneLine(string(text)))
+		return nil, fmt.Errorf("the receiver returned %s: %q", res.Status, text)
 	}
 	return res, nil
 }
@@ -164,8 +165,9 @@ func parseRetryAfter(header string, now time.Time) time.Duration {
 // sender sends the requests of one lane. Its methods return only the context's error.
 type sender struct {
 	*endpoint
-	notBefore time.Time // Of the next attempt.
-	fruitless int       // Splits of the current record since a part of it was accepted.
+	notBefore atomic.Int64 // Of the next attempt, in Unix nanoseconds.
+	suspects  suspects
+	budget    budget
 }
 
 // forwardRequest collects records of one tenant.
@@ -203,42 +205,7 @@ func (s *sender) add(ctx context.Context, r *forwardRequest, t series.Tenant, p 
 func (s *sender) flush(ctx context.Context, r *forwardRequest) error {
 	t, records := r.tenant, r.records
 	*r = forwardRequest{}
-	return s.deliver(ctx, t, records, 0)
-}
-
-// deliver sends records as one request. Prometheus discards a whole request because of one sample, so a rejected request
-// is sent again in halves until the rejected samples are isolated. depth is how often a single record has been split.
-// Splits after a 413 are not counted or limited, because that status says nothing about the samples.
-func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload, depth int) error {
-	status, rejection := s.post(ctx, t, records)
-	if rejection == nil || depth == 0 {
-		s.fruitless = 0
-	}
-	if rejection == nil || ctx.Err() != nil {
-		return ctx.Err()
-	}
-	if len(records) == 1 {
-		var halves []payload
-		tooLarge := status == http.StatusRequestEntityTooLarge
-		if tooLarge || records[0].samples > 1 && (depth < minSplitDepth || s.fruitless < maxFruitlessSplits) {
-			halves = records[0].split()
-		}
-		if halves == nil {
-			s.rejected.Add(float64(records[0].samples))
-			if s.rejectionLog.allow() {
-				s.log.Warn("the receiver rejected forwarded samples; they will not be retried", "tenant", t, "samples", records[0].samples, "err", rejection)
-			}
-			return nil
-		}
-		if records = halves; !tooLarge {
-			depth++
-			s.fruitless++
-		}
-	}
-	if err := s.deliver(ctx, t, records[:len(records)/2], depth); err != nil {
-		return err
-	}
-	return s.deliver(ctx, t, records[len(records)/2:], depth)
+	return s.deliver(ctx, t, records)
 }
 
 // post retries one request until the receiver accepts it or rejects it permanently, or ctx is done. It removes expired
@@ -248,7 +215,7 @@ func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) (
 		select {
 		case <-ctx.Done():
 			return 0, ctx.Err()
-		case <-time.After(time.Until(s.notBefore)):
+		case <-time.After(time.Until(time.Unix(0, s.notBefore.Load()))):
 		}
 		x := &exchange{tenant: t}
 		err := s.attempt(context.WithValue(ctx, exchangeKey{}, x), records, attempt)
@@ -256,7 +223,7 @@ func (s *sender) post(ctx context.Context, t series.Tenant, records []payload) (
 		if err == nil || ctx.Err() != nil || !redirected && !errors.As(err, new(promremote.RecoverableError)) {
 			return x.status, err
 		}
-		s.notBefore = time.Now().Add(max(backoff, x.retryAfter))
+		s.notBefore.Store(max(s.notBefore.Load(), time.Now().Add(max(backoff, x.retryAfter)).UnixNano()))
 		if s.retryLog.allow() {
 			s.log.Warn("cannot forward samples; they stay in the queue and will be retried", "tenant", t, "err", err)
 		}
@@ -281,11 +248,39 @@ func (s *sender) attempt(ctx context.Context, records []payload, attempt int) er
 	if len(all.body) == 0 {
 		return nil
 	}
-	_, err := s.client.Store(ctx, snappy.Encode(nil, all.body), attempt)
-	if err == nil {
-		s.sent.Add(float64(all.samples))
+	stats, err := s.client.Store(ctx, snappy.Encode(nil, all.body), attempt)
+	written := all.samples
+	if err != nil {
+		x := ctx.Value(exchangeKey{}).(*exchange)
+		n, known := writtenDespite(err, stats)
+		if !known || x.status != http.StatusBadRequest {
+			return err
+		}
+		written = min(n, written)
+		s.reject(x.tenant, all.samples-written, err)
 	}
-	return err
+	s.sent.Add(float64(written))
+	return nil
+}
+
+// writtenDespite returns how many samples of a rejected request were stored, if the receiver says that it has stored the
+// valid ones: in the headers of remote write 2.0, or in Herringbone's error message.
+func writtenDespite(rejection error, stats promremote.WriteResponseStats) (n int, known bool) {
+	if m := partialWrite.FindStringSubmatch(strings.ReplaceAll(rejection.Error(), ",", "")); m != nil {
+		samples, _ := strconv.Atoi(m[1])
+		histograms, _ := strconv.Atoi(m[2])
+		return samples + histograms, true
+	}
+	return stats.AllSamples(), stats.AllSamples() > 0
+}
+
+var partialWrite = regexp.MustCompile(`^[^:]*: partial write: (\d{1,9}) samples? (\d{1,9}) histogram`)
+
+func (to *endpoint) reject(t series.Tenant, samples int, cause error) {
+	to.rejected.Add(float64(samples))
+	if to.rejectionLog.allow() {
+		to.log.Warn("the receiver rejected forwarded samples; they will not be retried", "tenant", t, "samples", samples, "err", cause)
+	}
 }
 
 // logLimiter allows one log line every ten minutes.

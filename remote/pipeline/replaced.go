@@ -1,4 +1,4 @@
-package remote
+package pipeline
 
 import (
 	"fmt"
@@ -68,10 +68,10 @@ func (r *Replacements) Report() string {
 	if r.found == 0 {
 		return ""
 	}
-	return fmt.Sprintf("a spot check found %s replaced later in the file, and there may be many more (for example %s)", human.Count(r.found, "value"), oneLine(r.example))
+	return fmt.Sprintf("a spot check found %s replaced later in the file, and there may be many more (for example %s)", human.Count(r.found, "value"), OneLine(r.example))
 }
 
 func describeConflict(key []byte, t int64, earlier, later float64) string {
 	return fmt.Sprintf("two values for one timestamp, %v and %v at %s; the last is stored. A label may be missing or replaced (--label-column, --label), or times may differ by less than 1 ms: %s",
-		earlier, later, time.UnixMilli(t).UTC().Format(time.RFC3339Nano), describe(key))
+		earlier, later, time.UnixMilli(t).UTC().Format(time.RFC3339Nano), Describe(key))
 }

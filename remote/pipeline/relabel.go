@@ -1,4 +1,4 @@
-package remote
+package pipeline
 
 import (
 	"cmp"
@@ -40,11 +40,11 @@ func relabelLimit(l series.Limits) int {
 	return max(l.Labels, maxRelabelLabels)
 }
 
-func newRelabeler(s *PipelineSettings, merged prometheus.Counter, log *slog.Logger) *relabeler {
+func newRelabeler(s *Settings, merged prometheus.Counter, log *slog.Logger) *relabeler {
 	return &relabeler{rules: s.RelabelRules, maxLabels: relabelLimit(s.LabelLimits), cache: editCache{maxBytes: s.RelabelCacheBytes}, merged: merged, log: log}
 }
 
-func (r *relabeler) configuredAs(s *PipelineSettings) bool {
+func (r *relabeler) configuredAs(s *Settings) bool {
 	return r != nil && r.cache.maxBytes == s.RelabelCacheBytes && r.maxLabels == relabelLimit(s.LabelLimits) && reflect.DeepEqual(r.rules, s.RelabelRules)
 }
 
@@ -110,7 +110,7 @@ func (r *relabeler) evaluate(key []byte, scratch *labels.ScratchBuilder) (edit, 
 	if err != nil {
 		return edit{}, nil
 	}
-	after, keep, err := applyRules(before, r.rules)
+	after, keep, err := ApplyRules(before, r.rules)
 	if err != nil || !keep {
 		return edit{drop: true}, err
 	}
@@ -123,8 +123,8 @@ func (r *relabeler) evaluate(key []byte, scratch *labels.ScratchBuilder) (edit, 
 // maxRelabelledBytes is the longest name or value that the store accepts under any limits. labels.Labels panics at 16 MiB.
 const maxRelabelledBytes = 8 << 20
 
-// applyRules relabels a series and reports whether it is kept. It fails if the rules produce a label that is too long.
-func applyRules(ls labels.Labels, rules []*relabel.Config) (_ labels.Labels, keep bool, err error) {
+// ApplyRules relabels a series and reports whether it is kept. It fails if the rules produce a label that is too long.
+func ApplyRules(ls labels.Labels, rules []*relabel.Config) (_ labels.Labels, keep bool, err error) {
 	b := labels.NewBuilder(ls)
 	if !relabel.ProcessBuilder(b, rules...) {
 		return labels.EmptyLabels(), false, nil
@@ -178,7 +178,7 @@ func (r *relabeler) reportMerged(example *uncachedEdit, n int) {
 	}
 	r.warned = time.Now()
 	r.log.Warn("receive_relabel_configs give several series the same labels; they are stored as one series, and samples with the same timestamp overwrite each other",
-		"series", describe(example.before), "becomes", describe(example.after), "affected_series", n)
+		"series", Describe(example.before), "becomes", Describe(example.after), "affected_series", n)
 }
 
 // edit is what the rules do to a key. The zero value leaves it unchanged.

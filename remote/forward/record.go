@@ -1,4 +1,4 @@
-package remote
+package forward
 
 import (
 	"encoding/binary"
@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 )
 
@@ -23,7 +24,7 @@ type payload struct {
 	samples int // Including histograms.
 }
 
-// encodeRecord returns a queue record; see FORMAT.md.
+// encodeRecord returns a queue record; see ../FORMAT.md.
 func encodeRecord(t series.Tenant, p payload) []byte {
 	record := binary.AppendUvarint(nil, uint64(len(t)))
 	record = append(record, t...)
@@ -32,18 +33,15 @@ func encodeRecord(t series.Tenant, p payload) []byte {
 }
 
 func decodeRecord(record []byte) (series.Tenant, payload, error) {
-	name, i := lengthPrefixed(record, 0)
-	var samples uint64
-	if i > 0 {
-		samples, i = uvarint(record, i)
-	}
-	if i == 0 {
+	name, i := protowire.ConsumeBytes(record)
+	samples, n := protowire.ConsumeVarint(record[max(i, 0):])
+	if i < 0 || n < 0 {
 		return "", payload{}, series.Errorf(series.ErrCorrupt, "the record header is truncated")
 	}
 	t, err := series.ParseTenant(string(name))
 	var body []byte
 	if err == nil {
-		body, err = snappy.Decode(nil, record[i:])
+		body, err = snappy.Decode(nil, record[i+n:])
 	}
 	if err != nil {
 		return "", payload{}, series.Errorf(series.ErrCorrupt, "decode record: %v", err)
@@ -110,7 +108,7 @@ func (e *recordEncoder) keyOf(entry series.Entry) []byte {
 	}
 	if len(e.rules) > 0 {
 		var keep bool
-		if ls, keep, err = applyRules(ls, e.rules); err != nil {
+		if ls, keep, err = pipeline.ApplyRules(ls, e.rules); err != nil {
 			e.rejected.Add(float64(entry.Samples + entry.Histograms))
 			if e.rejectionLog.allow() {
 				e.log.Warn("cannot forward a series; check write_relabel_configs", "tenant", e.tenant, "err", err)

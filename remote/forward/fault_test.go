@@ -1,7 +1,8 @@
-package remote
+package forward
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -32,6 +33,7 @@ type fakeReceiver struct {
 	// status returns the status for a sample, or 0 to accept it. It is called with mu held.
 	status     func(line string, t int64) int
 	retryAfter string
+	latency    time.Duration
 
 	mu       sync.Mutex
 	lines    []string
@@ -50,6 +52,7 @@ func (f *fakeReceiver) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	time.Sleep(f.latency)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.requests++
@@ -82,7 +85,7 @@ func (f *fakeReceiver) after(d time.Duration) ([]string, int) {
 }
 
 // startForwarder runs a forwarder until the test ends. It must be called in a synctest bubble.
-func startForwarder(t *testing.T, o ForwardOptions, to *fakeReceiver) *Forwarder {
+func startForwarder(t *testing.T, o Options, to *fakeReceiver) *Forwarder {
 	t.Helper()
 	o.Receivers[0].QueueConfig.BatchSendDeadline = model.Duration(time.Second)
 	f := mustForward(t, o)
@@ -207,6 +210,7 @@ func TestConfiguredTenantHeaderDoesNotMergeTenants(t *testing.T) {
 }
 
 func TestParseRetryAfter(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0).UTC()
 	for header, want := range map[string]time.Duration{
 		"": 0, "soon": 0, "-1": 0, "7": 7 * time.Second, "999999": maxRetryAfter,
 		now.Add(time.Minute).Format(http.TimeFormat): time.Minute, now.Add(-time.Minute).Format(http.TimeFormat): 0,
@@ -255,7 +259,7 @@ func TestForwardSampleAgeLimit(t *testing.T) {
 }
 
 // writeVersion1Queue writes one segment as release 0.3.0 did, with a record for each "tenant/metric", and returns its path.
-func writeVersion1Queue(t *testing.T, o ForwardOptions, writes ...string) string {
+func writeVersion1Queue(t *testing.T, o Options, writes ...string) string {
 	t.Helper()
 	dir := filepath.Join(o.Dir, "other.queue")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -340,7 +344,7 @@ func TestForwardUnknownQueueVersion(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(q.dir, queueVersionFile), []byte("3\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenForwarder(o); err == nil || !strings.Contains(err.Error(), `format version "3"`) {
+	if _, err := Open(o); err == nil || !strings.Contains(err.Error(), `format version "3"`) {
 		t.Errorf("error: %v", err)
 	}
 }
@@ -450,3 +454,38 @@ func TestSplitMetadataAndExemplars(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletedTenantIsNotForwarded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{status: func(string, int64) int { return http.StatusServiceUnavailable }}
+		f := startForwarder(t, forwardTo(t, noAddress, ""), to)
+		f.Forward("a", agedBatch(0, "being_sent"))
+		f.Forward("b", agedBatch(0, "other"))
+		to.after(5 * time.Second)
+		f.Forward("a", agedBatch(0, "waiting"))
+		if err := errors.Join(f.Discard("a"), f.Discard("unknown")); err != nil {
+			t.Fatal(err)
+		}
+		f.Forward("a", agedBatch(0, "new_owner"))
+		to.mu.Lock()
+		to.status = nil
+		to.mu.Unlock()
+		lines, _ := to.after(time.Minute)
+		slices.Sort(lines)
+		if got := strings.Join(lines, ", "); got != "a __name__=new_owner, b __name__=other" || f.queues[0].bytes.Load() != 0 {
+			t.Errorf("delivered %s; %d bytes are queued", got, f.queues[0].bytes.Load())
+		}
+	})
+}
+
+const metricName = "__name__"
+
+func wantLines(t *testing.T, got []string, want ...string) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("stored:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+}
+
+// joinRule makes a label that is 17 times as long as the label a.
+var joinRule = "[{source_labels: [a" + strings.Repeat(", a", 16) + "], separator: '', target_label: joined}]"

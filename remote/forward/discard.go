@@ -1,4 +1,4 @@
-package remote
+package forward
 
 import (
 	"encoding/json"

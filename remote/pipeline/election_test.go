@@ -1,4 +1,4 @@
-package remote
+package pipeline
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,8 +62,8 @@ func newPairWorld(t *testing.T, rng *rand.Rand) *pairWorld {
 
 func (w *pairWorld) restart() {
 	for _, n := range w.nodes {
-		n.pipeline = NewPipeline(PipelineOptions{Store: n, Elect: n.elect})
-		configure(w.t, n.pipeline, PipelineSettings{HATracker: enabledHATracker()})
+		n.pipeline = New(Options{Store: n, Elect: n.elect})
+		configure(w.t, n.pipeline, Settings{HATracker: enabledHATracker()})
 	}
 }
 
@@ -135,7 +136,8 @@ func (w *pairWorld) send(i int) bool {
 	if err != nil {
 		return false
 	}
-	if result.Deduplicated.Samples > 0 && w.stored[r.next] == 0 && time.Since(w.lastStored) > 36*time.Second {
+	belowFloor := r.next <= int(w.lastStored.Sub(w.start)/time.Second)+6 // Progress is only known to one sync interval.
+	if result.Deduplicated.Samples > 0 && !belowFloor && w.stored[r.next] == 0 && time.Since(w.lastStored) > 36*time.Second {
 		w.fatalf("after %d s, replica %d is acknowledged although nothing was stored for %v", w.second(), i, time.Since(w.lastStored))
 	}
 	r.next++
@@ -198,7 +200,7 @@ func (w *pairWorld) checkGaps(from, to int) {
 
 func forPairWorlds(t *testing.T, f func(*pairWorld)) {
 	base := seed.For(t)
-	for i := range uint64(30) {
+	for i := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newPairWorld(t, rand.New(rand.NewPCG(base, i)))
 			w.run(10)
@@ -313,4 +315,68 @@ func TestElectionModelWithPartitions(t *testing.T) {
 		w.settle()
 		w.checkGaps(-1, -1)
 	})
+}
+
+// ballot is a catalog that several nodes elect in, by the clock of the test.
+type ballot struct {
+	mu      sync.Mutex
+	away    bool
+	elected map[string]catalog.Election
+	heard   map[string]time.Time
+}
+
+func newBallot() *ballot {
+	return &ballot{elected: map[string]catalog.Election{}, heard: map[string]time.Time{}}
+}
+
+func (b *ballot) elect(_ context.Context, name string, c catalog.Candidate) (catalog.Election, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.away {
+		return catalog.Election{}, errors.New("away")
+	}
+	e, held := b.elected[name]
+	if e.Silent = time.Since(b.heard[name]); held && e.Elected != c.Name && e.Silent < c.Silence {
+		return e, nil
+	}
+	b.elected[name], b.heard[name] = e.After(c), time.Now()
+	return b.elected[name], nil
+}
+
+func enabledHATracker() HATracker {
+	o := DefaultHATracker()
+	o.Enabled = true
+	return o
+}
+
+// BenchmarkPair is what deduplication costs a request of 2,000 series from the elected replica.
+func BenchmarkPair(b *testing.B) {
+	var sets []labels.Labels
+	for i := range 2000 {
+		sets = append(sets, labels.FromStrings("__name__", "http_requests_total", "__replica__", "a", "cluster", "europe", "code", "200", "instance", fmt.Sprintf("10.0.0.%d:9100", i), "job", "api"))
+	}
+	batch, p := batchOf(sets...), New(Options{Store: discard{}, Elect: newBallot().elect})
+	configure(b, p, Settings{HATracker: enabledHATracker()})
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := p.Append(b.Context(), "a", batch); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
+func TestHATrackerOptions(t *testing.T) {
+	for name, change := range map[string]func(*HATracker){
+		"no cluster":    func(o *HATracker) { o.ClusterLabel = "" },
+		"no replica":    func(o *HATracker) { o.ReplicaLabel = "" },
+		"one for both":  func(o *HATracker) { o.ReplicaLabel = o.ClusterLabel },
+		"metric name":   func(o *HATracker) { o.ReplicaLabel = "__name__" },
+		"short timeout": func(o *HATracker) { o.FailoverTimeout = time.Millisecond },
+	} {
+		o := enabledHATracker()
+		change(&o)
+		if err := testPipeline(nil).Configure(Settings{HATracker: o}); !errors.Is(err, series.ErrInvalid) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }

@@ -1,4 +1,5 @@
-package remote
+// Package pipeline takes batches from all protocols to the store. It is independent of HTTP.
+package pipeline
 
 import (
 	"cmp"
@@ -15,20 +16,21 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/relabel"
 
+	"herringbone/remote/election"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
 
-// PipelineOptions connect a Pipeline to the rest of the node. Only Store is required.
-type PipelineOptions struct {
+// Options connect a Pipeline to the rest of the node. Only Store is required.
+type Options struct {
 	Store series.Sink
 	// Limits enforces tenant limits.
 	Limits *limits.Limiter
 	// Meter records tenant usage.
 	Meter *usage.Meter
 	// Elect is the catalog's election. HA deduplication requires it.
-	Elect ElectFunc
+	Elect election.ElectFunc
 	// Forward receives the samples that were stored. It must not keep or modify the batch.
 	Forward    func(series.Tenant, *series.Batch)
 	Registerer prometheus.Registerer
@@ -37,8 +39,8 @@ type PipelineOptions struct {
 	Now func() time.Time
 }
 
-// PipelineSettings are the parts of a Pipeline that a reload can change. The zero value turns every optional stage off.
-type PipelineSettings struct {
+// Settings are the parts of a Pipeline that a reload can change. The zero value turns every optional stage off.
+type Settings struct {
 	HATracker HATracker
 	// RelabelRules must be valid, and must not be modified afterwards.
 	RelabelRules []*relabel.Config
@@ -53,21 +55,22 @@ type PipelineSettings struct {
 // Pipeline is the only way into the store. Its stages are HA deduplication, relabelling, time bounds, tenant limits,
 // the store and forwarding; the batch's origin decides which of them apply. It is safe for concurrent use.
 type Pipeline struct {
-	opts     PipelineOptions
+	opts     Options
 	limited  series.Sink // The store behind the tenant limits.
 	settings atomic.Pointer[pipelineSettings]
-	tracker  *haTracker
+	tracker  *election.Tracker
+	pairs    pairDetector
 	metrics  *pipelineMetrics
 	pool     sync.Pool // of *pendingWrite
 }
 
 type pipelineSettings struct {
-	PipelineSettings
+	Settings
 	relabeler *relabeler // nil without rules.
 }
 
-// NewPipeline returns a pipeline with zero settings.
-func NewPipeline(o PipelineOptions) *Pipeline {
+// New returns a pipeline with zero settings.
+func New(o Options) *Pipeline {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -79,23 +82,33 @@ func NewPipeline(o PipelineOptions) *Pipeline {
 		o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return none }})
 	}
 	p := &Pipeline{
-		opts: o, limited: o.Limits.Sink(o.Store), tracker: newHATracker(o.Elect, o.Logger),
+		opts: o, limited: o.Limits.Sink(o.Store), pairs: pairDetector{log: o.Logger, seen: map[string]string{}},
 		pool: sync.Pool{New: func() any { return new(pendingWrite) }},
 	}
 	p.settings.Store(&pipelineSettings{})
 	p.metrics = newPipelineMetrics(o.Registerer, func() float64 { return float64(p.settings.Load().relabeler.cacheBytes()) })
+	p.tracker = election.NewTracker(o.Elect, o.Logger, p.metrics.failovers)
 	return p
 }
 
+// LabelLimits returns the current Settings.LabelLimits.
+func (p *Pipeline) LabelLimits() series.Limits { return p.settings.Load().LabelLimits }
+
+// Relabels reports whether there are relabelling rules.
+func (p *Pipeline) Relabels() bool { return p.settings.Load().relabeler != nil }
+
+// ForgetTenant removes the HA state of a deleted tenant.
+func (p *Pipeline) ForgetTenant(t series.Tenant) { p.tracker.Forget(t) }
+
 // Configure replaces the settings. Writes in progress finish with the previous ones. Elections and counters are kept,
 // and so is the relabelling cache if the rules are the same.
-func (p *Pipeline) Configure(s PipelineSettings) error {
+func (p *Pipeline) Configure(s Settings) error {
 	if s.HATracker.Enabled {
 		if err := s.HATracker.Validate(); err != nil {
 			return err
 		}
 	}
-	next := &pipelineSettings{PipelineSettings: s, relabeler: p.settings.Load().relabeler}
+	next := &pipelineSettings{Settings: s, relabeler: p.settings.Load().relabeler}
 	switch {
 	case len(s.RelabelRules) == 0:
 		next.relabeler = nil
@@ -137,7 +150,7 @@ func (p *Pipeline) Write(ctx context.Context, write Write) (series.Written, erro
 	w := p.pool.Get().(*pendingWrite) // Not returned after a panic: the store may still hold it.
 	w.start(write, p.settings.Load())
 	err := p.run(ctx, w)
-	p.tracker.finish(ctx, w, err)
+	p.reportOutcomes(ctx, w, err)
 	if err == nil {
 		err = w.deferred
 	}
@@ -155,13 +168,13 @@ func (p *Pipeline) Write(ctx context.Context, write Write) (series.Written, erro
 func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 	origin := w.Batch.Origin
 	if origin == series.OriginLive {
-		if err := p.tracker.deduplicate(ctx, w); err != nil {
+		if err := p.deduplicate(ctx, w); err != nil {
 			if errors.Is(err, series.ErrOverload) { // Some series have not voted.
-				p.tracker.overloaded(w.Tenant)
+				p.tracker.Overloaded(w.Tenant)
 			}
 			return err
 		}
-		defer p.tracker.watch(ctx, w)()
+		defer p.reportStalls(ctx, w)()
 	}
 	if r := w.settings.relabeler; r != nil && origin.External() && !w.SkipRelabel {
 		if err := r.apply(w); err != nil {
@@ -258,7 +271,7 @@ func (p *Pipeline) account(w *pendingWrite, err error) {
 // MayWrite returns an error if any write of the tenant would be rejected now, so that a request need not be read.
 // Live writes of tenants with HA pairs are always read: the tracker has to know which replica is being rejected.
 func (p *Pipeline) MayWrite(t series.Tenant, origin series.Origin) error {
-	if origin == series.OriginLive && p.settings.Load().HATracker.Enabled && p.tracker.tracks(t) {
+	if origin == series.OriginLive && p.settings.Load().HATracker.Enabled && p.tracker.Tracks(t) {
 		return nil
 	}
 	return p.opts.Limits.CheckWrite(t)
@@ -268,7 +281,7 @@ func (p *Pipeline) MayWrite(t series.Tenant, origin series.Origin) error {
 // replica, which is therefore not considered silent.
 func (p *Pipeline) Overloaded(t series.Tenant, origin series.Origin) {
 	if origin == series.OriginLive {
-		p.tracker.overloaded(t)
+		p.tracker.Overloaded(t)
 	}
 }
 
@@ -292,11 +305,11 @@ func (w *pendingWrite) checkTimes(now time.Time) error {
 				if series.Storable(t) {
 					t = it.start
 				}
-				return fmt.Sprintf("%s: timestamp %d is outside the supported range of ±%d milliseconds", describe(e.Key), t, int64(series.MaxStoredTime))
+				return fmt.Sprintf("%s: timestamp %d is outside the supported range of ±%d milliseconds", Describe(e.Key), t, int64(series.MaxStoredTime))
 			})
 		case it.t < oldest && it.kind != kindExemplar:
 			return w.reject(e, series.ReasonTooOld, 1, func() string {
-				return fmt.Sprintf("%s: sample at %s is older than the retention period of %v", describe(e.Key), time.UnixMilli(it.t).UTC().Format(time.RFC3339), model.Duration(retention))
+				return fmt.Sprintf("%s: sample at %s is older than the retention period of %v", Describe(e.Key), time.UnixMilli(it.t).UTC().Format(time.RFC3339), model.Duration(retention))
 			})
 		}
 		return kept
@@ -335,7 +348,7 @@ func (w *pendingWrite) checkAll(gate *limits.Limiter) error {
 	}
 	w.batch.Metadata = nil
 	return w.filter(func(e *series.Entry) fate {
-		return w.reject(e, series.ReasonAborted, e.Len(), func() string { return describe(e.Key) + ": the request does not accept a partial write" })
+		return w.reject(e, series.ReasonAborted, e.Len(), func() string { return Describe(e.Key) + ": the request does not accept a partial write" })
 	}, nil)
 }
 

@@ -1,4 +1,4 @@
-package remote
+package forward
 
 import (
 	"context"
@@ -51,7 +51,7 @@ type queue struct {
 	newLane chan struct{}    // Wakes run.
 }
 
-func openQueue(r *promconfig.RemoteWriteConfig, o ForwardOptions, m *forwardMetrics) (*queue, error) {
+func openQueue(r *promconfig.RemoteWriteConfig, o Options, m *forwardMetrics) (*queue, error) {
 	to, err := newEndpoint(r, o, m)
 	if err != nil {
 		return nil, err

@@ -1,12 +1,11 @@
-package remote
+package pipeline
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -82,7 +81,7 @@ func TestRelabel(t *testing.T) {
 	want := stored{`{__name__="a", region="eu"} exemplar`, `{__name__="b", region="eu", z="2"} 20 21 exemplar`, `{__name__="c", region="eu"} 30 31 32 exemplar`, `series has no __name__ label 40 41 42 43 exemplar`}
 	var got stored
 	sink := testPipeline(&got)
-	configure(t, sink, PipelineSettings{RelabelRules: rules(t, text), RelabelCacheBytes: 1 << 20})
+	configure(t, sink, Settings{RelabelRules: rules(t, text), RelabelCacheBytes: 1 << 20})
 	for range 2 {
 		got = nil
 		w, err := sink.Append(t.Context(), "a", batch)
@@ -105,8 +104,8 @@ func TestRelabel(t *testing.T) {
 func TestRelabelMerges(t *testing.T) {
 	var log bytes.Buffer
 	var got stored
-	sink := NewPipeline(PipelineOptions{Store: &got, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	configure(t, sink, PipelineSettings{RelabelRules: rules(t, `[{ regex: pod, action: labeldrop }]`), RelabelCacheBytes: 1 << 20})
+	sink := New(Options{Store: &got, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	configure(t, sink, Settings{RelabelRules: rules(t, `[{ regex: pod, action: labeldrop }]`), RelabelCacheBytes: 1 << 20})
 	of := labels.FromStrings
 	for _, ls := range []labels.Labels{of("__name__", "a", "pod", "1"), of("__name__", "b"), of("__name__", "a", "pod", "2"), of("__name__", "b", "pod", "1"), of("__name__", "a", "pod", "1")} {
 		if _, err := sink.Append(t.Context(), "a", numbered(ls)); err != nil {
@@ -125,7 +124,7 @@ func TestRelabelMerges(t *testing.T) {
 func TestRelabelCache(t *testing.T) {
 	const size, text = 100_000, `[{ regex: "a|z", action: labeldrop }]`
 	p := testPipeline(rejecting{})
-	configure(t, p, PipelineSettings{RelabelRules: rules(t, text), RelabelCacheBytes: size})
+	configure(t, p, Settings{RelabelRules: rules(t, text), RelabelCacheBytes: size})
 	write := func(metric string) int64 {
 		for i := range 100 {
 			if _, err := p.Append(t.Context(), "a", batchOf(labels.FromStrings("__name__", metric, "a", "1", "id", fmt.Sprint(i, strings.Repeat("x", 8000)), "z", "1"))); err != nil {
@@ -140,11 +139,11 @@ func TestRelabelCache(t *testing.T) {
 	if n := write("stored"); n > size || n < size-9000 {
 		t.Errorf("the cache has %d bytes, want nearly %d", n, size)
 	}
-	configure(t, p, PipelineSettings{RelabelRules: rules(t, text), RelabelCacheBytes: size})
+	configure(t, p, Settings{RelabelRules: rules(t, text), RelabelCacheBytes: size})
 	if p.settings.Load().relabeler.cacheBytes() == 0 {
 		t.Error("a reload with the same rules emptied the cache")
 	}
-	configure(t, p, PipelineSettings{RelabelRules: rules(t, `[{ regex: "a", action: labeldrop }]`), RelabelCacheBytes: size})
+	configure(t, p, Settings{RelabelRules: rules(t, `[{ regex: "a", action: labeldrop }]`), RelabelCacheBytes: size})
 	if p.settings.Load().relabeler.cacheBytes() != 0 {
 		t.Error("the cache outlives its rules")
 	}
@@ -161,7 +160,7 @@ func BenchmarkRelabel(b *testing.B) {
 	for name, most := range map[string]int64{"cached": 1 << 20, "uncached": 0} {
 		b.Run(name, func(b *testing.B) {
 			sink := testPipeline(discard{})
-			configure(b, sink, PipelineSettings{RelabelRules: list, RelabelCacheBytes: most})
+			configure(b, sink, Settings{RelabelRules: list, RelabelCacheBytes: most})
 			for b.Loop() {
 				if _, err := sink.Append(b.Context(), "a", batch); err != nil {
 					b.Fatal(err)
@@ -177,7 +176,7 @@ func BenchmarkLimits(b *testing.B) {
 	for name, l := range map[string]*limits.Limits{"none": {}, "all": {SamplesPerSecond: 1 << 50, BytesPerSecond: 1 << 50, ExemplarsPerSecond: 1 << 50, RequestsInFlight: 1 << 50, StoredBytes: 1}} {
 		b.Run(name, func(b *testing.B) {
 			gate := limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return l }})
-			sink := NewPipeline(PipelineOptions{Store: discard{}, Limits: gate})
+			sink := New(Options{Store: discard{}, Limits: gate})
 			for b.Loop() {
 				if err := gate.CheckWrite("a"); err != nil {
 					b.Fatal(err)
@@ -202,7 +201,7 @@ var joinRule = "[{source_labels: [a" + strings.Repeat(", a", 16) + "], separator
 func TestRelabelHugeLabel(t *testing.T) {
 	var got stored
 	sink := testPipeline(&got)
-	configure(t, sink, PipelineSettings{RelabelRules: rules(t, joinRule), RelabelCacheBytes: 1 << 20})
+	configure(t, sink, Settings{RelabelRules: rules(t, joinRule), RelabelCacheBytes: 1 << 20})
 	batch := numbered(labels.FromStrings("__name__", "huge", "a", strings.Repeat("x", 1<<20)), labels.FromStrings("__name__", "ok"))
 	w, err := sink.Append(t.Context(), "a", batch)
 	if err != nil || len(w.Rejected) != 1 || !strings.Contains(w.Rejected[0].Example, `label "joined"`) || w.Dropped != (series.Counts{}) {
@@ -211,31 +210,9 @@ func TestRelabelHugeLabel(t *testing.T) {
 	wantLines(t, got, `{__name__="ok"} 10 exemplar`)
 }
 
-func TestSkipRelabel(t *testing.T) {
-	const text = `[{ target_label: region, replacement: eu }]`
-	for _, tt := range []struct {
-		rules, header string
-		denied        error
-		status        int
-		want          stored
-	}{
-		{text, "", nil, 204, stored{`{__name__="up", job="x", region="eu"} 1`}},
-		{text, "skip", nil, 204, stored{`{__name__="up", job="x"} 1`}},
-		{text, "skip", errors.New("denied"), 403, nil},
-		{"[]", "skip", errors.New("denied"), 204, stored{`{__name__="up", job="x"} 1`}},
-		{text, "no", nil, 400, nil},
-	} {
-		var got stored
-		o := testOptions(&got)
-		o.MaySkipRelabel = func(*http.Request) error { return tt.denied }
-		configure(t, o.Pipeline, PipelineSettings{RelabelRules: rules(t, tt.rules)})
-		h := testHandler(t, o)
-		response := post(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			r.Header.Set(RelabelHeader, tt.header)
-			h.ServeHTTP(w, r)
-		}), typeOne, goodOne(t))
-		if response.Code != tt.status || !cmp.Equal(got, tt.want) {
-			t.Errorf("%+v: status %d, stored %q", tt, response.Code, got)
-		}
+func wantLines(t *testing.T, got []string, want ...string) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Errorf("stored:\n%s\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }

@@ -1,4 +1,4 @@
-package remote
+package pipeline
 
 import (
 	"fmt"
@@ -60,7 +60,7 @@ func (w *pendingWrite) removeOverwritten() error {
 			}
 			return w.reject(e, series.ReasonUntranslated, 1, func() string {
 				return fmt.Sprintf("two values for one timestamp at %s; the last is stored. Relabelling (receive_relabel_configs) or --label may have merged series: %s",
-					time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano), describe(e.Key))
+					time.UnixMilli(it.t).UTC().Format(time.RFC3339Nano), Describe(e.Key))
 			})
 		case it.kind == kindSample:
 			w.result.Samples--

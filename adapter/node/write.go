@@ -1,0 +1,60 @@
+package node
+
+import (
+	"fmt"
+	"net/http"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/config"
+	"herringbone/remote"
+	"herringbone/remote/election"
+)
+
+// openWrite creates the handler of all write protocols. It lasts as long as the node; reloads only change its settings.
+func (n *node) openWrite() (http.Handler, error) {
+	if !n.cfg.Roles.Has(config.Ingest) {
+		return http.HandlerFunc(refuseWrites), nil
+	}
+	o, err := writeOptions(n.cfg)
+	if err != nil {
+		return nil, err
+	}
+	o.Pipeline, o.Tenant, o.Registerer, o.Logger = n.pipeline, access.TenantID, n.registry, n.log
+	if n.write, err = remote.NewWriteHandler(o); err != nil {
+		return nil, fmt.Errorf("open remote write: %w", err)
+	}
+	return n.write, nil
+}
+
+func (n *node) configureWrite(c config.Config) error {
+	if n.write == nil {
+		return nil
+	}
+	o, err := writeOptions(c)
+	if err != nil {
+		return err
+	}
+	return n.write.Configure(o.Settings)
+}
+
+func writeOptions(c config.Config) (remote.Options, error) {
+	limit, err := Memory()
+	if err != nil {
+		return remote.Options{}, err
+	}
+	return c.WriteOptions(limit)
+}
+
+// serveElections is GET /api/v1/status/ha_tracker.
+func (n *node) serveElections(w http.ResponseWriter, r *http.Request) {
+	var list []election.Status
+	t, err := access.TenantID(r)
+	if err == nil {
+		list, err = election.List(r.Context(), n.dir.Catalog, t)
+	}
+	if err != nil {
+		refuse(err).ServeHTTP(w, r)
+		return
+	}
+	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": list})
+}
