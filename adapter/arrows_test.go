@@ -25,7 +25,7 @@ var order = []string{
 	"storage/block/encoding", "storage/block", "storage/catalog", "storage/wal",
 	"storage/head", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
-	"remote/table", "remote",
+	"remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
 	"compactor/plan", "compactor/merge", "compactor",

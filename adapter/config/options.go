@@ -23,6 +23,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/promql"
 	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/sql"
 	"herringbone/sql/worker"
 	"herringbone/storage"
@@ -152,7 +153,7 @@ func templates(tags map[string][]PartitionTag) map[series.Tenant]series.Template
 }
 
 func defaultRemoteWriteConfig() RemoteWriteConfig {
-	o, ha := remote.DefaultOptions(), remote.DefaultHATracker()
+	o, ha := remote.DefaultOptions(), pipeline.DefaultHATracker()
 	return RemoteWriteConfig{
 		MaxBody:             Size(o.MaxBodyBytes),
 		MaxDecodedBody:      Size(o.MaxDecodedBytes),

@@ -19,7 +19,8 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/compactor"
 	"herringbone/promql"
-	"herringbone/remote"
+	"herringbone/remote/forward"
+	"herringbone/remote/pipeline"
 	"herringbone/storage"
 	"herringbone/storage/human"
 	"herringbone/storage/queries"
@@ -45,7 +46,7 @@ func (n *node) openServices() error {
 	if err := n.openRules(); err != nil {
 		return err
 	}
-	write, showWrite, err := n.openWrite(n.cfg)
+	write, err := n.openWrite()
 	if err != nil {
 		return err
 	}
@@ -53,7 +54,6 @@ func (n *node) openServices() error {
 	if err != nil {
 		return err
 	}
-	showWrite()
 	showQuery()
 	sql, children, err := n.openSQL()
 	if err != nil {
@@ -67,6 +67,7 @@ func (n *node) openServices() error {
 		identity: http.HandlerFunc(n.serveIdentity),
 		backup:   http.HandlerFunc(n.serveBackup), forget: http.HandlerFunc(n.ring.ServeForget), shards: http.HandlerFunc(n.ring.ServeShards),
 	}
+	a.elections = http.HandlerFunc(n.serveElections)
 	if n.compactor != nil {
 		a.compactor, a.maintenance = compactor.JSON(n.compactor.Status), n.compactor.Maintenance()
 	}
@@ -83,7 +84,7 @@ func (n *node) openPipeline(store series.Sink) (err error) {
 	if n.forward, err = n.openForwarder(); err != nil || !n.cfg.Roles.Has(config.Ingest) {
 		return err
 	}
-	n.pipeline = remote.NewPipeline(remote.PipelineOptions{
+	n.pipeline = pipeline.New(pipeline.Options{
 		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, Forward: n.forward.Forward, Registerer: n.registry, Logger: n.log,
 	})
 	return n.configurePipeline(n.cfg)
@@ -106,8 +107,8 @@ func (n *node) configurePipeline(c config.Config) error {
 }
 
 // openForwarder opens the queues of what is sent on to other receivers.
-func (n *node) openForwarder() (*remote.Forwarder, error) {
-	o := remote.ForwardOptions{
+func (n *node) openForwarder() (*forward.Forwarder, error) {
+	o := forward.Options{
 		Receivers: n.cfg.Forward.RemoteWrite, Dir: filepath.Join(n.options.DataDir, "forward"), MaxBytes: int64(n.cfg.Forward.MaxQueue),
 		ExcludeImports: n.cfg.Forward.ExcludeImports, Registerer: n.registry, Logger: n.log,
 	}
@@ -118,35 +119,10 @@ func (n *node) openForwarder() (*remote.Forwarder, error) {
 			return nil, err
 		}
 	}
-	return remote.OpenForwarder(o)
+	return forward.Open(o)
 }
 
-// openWrite makes the handler of remote-write with the configuration c. show exposes its
-// metrics instead of those of the previous handler.
-func (n *node) openWrite(c config.Config) (h http.Handler, show func(), err error) {
-	if !n.cfg.Roles.Has(config.Ingest) {
-		return http.HandlerFunc(refuseWrites), func() {}, nil
-	}
-	limit, err := Memory()
-	if err != nil {
-		return nil, nil, err
-	}
-	reg := prometheus.NewRegistry()
-	o, err := c.WriteOptions(limit)
-	if err != nil {
-		return nil, nil, err
-	}
-	o.Pipeline, o.Tenant, o.Registerer, o.Logger = n.pipeline, access.TenantID, reg, n.log
-	if a := n.routes.api.Load(); a != nil {
-		o.Previous = a.write
-	}
-	if h, err = remote.NewWriteHandler(o); err != nil {
-		return nil, nil, fmt.Errorf("open remote write: %w", err)
-	}
-	return h, func() { n.gatherer.replace("write", reg) }, nil
-}
-
-// openQuery makes the handler of PromQL; see openWrite.
+// openQuery makes the handler of PromQL. show exposes its metrics instead of those of the previous handler.
 func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err error) {
 	reg := prometheus.NewRegistry()
 	o := n.queryOptions(c)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -23,9 +24,9 @@ func (repeatingSink) Append(_ context.Context, _ series.Tenant, b *series.Batch)
 
 func TestDroppedAndOverwrittenAreCounted(t *testing.T) {
 	o := remote.DefaultOptions()
-	o.Pipeline = remote.NewPipeline(remote.PipelineOptions{Store: repeatingSink{}})
+	o.Pipeline = pipeline.New(pipeline.Options{Store: repeatingSink{}})
 	keep := &relabel.Config{Action: relabel.Keep, SourceLabels: model.LabelNames{"__name__"}, Regex: relabel.MustNewRegexp("kept")}
-	if err := o.Pipeline.Configure(remote.PipelineSettings{RelabelRules: []*relabel.Config{keep}}); err != nil {
+	if err := o.Pipeline.Configure(pipeline.Settings{RelabelRules: []*relabel.Config{keep}}); err != nil {
 		t.Fatal(err)
 	}
 	write, err := remote.NewWriteHandler(o)
@@ -45,7 +46,7 @@ func TestDroppedAndOverwrittenAreCounted(t *testing.T) {
 		}
 	}
 	drop := &relabel.Config{Action: relabel.LabelDrop, Regex: relabel.MustNewRegexp("host")}
-	if err := o.Pipeline.Configure(remote.PipelineSettings{RelabelRules: []*relabel.Config{keep, drop}}); err != nil {
+	if err := o.Pipeline.Configure(pipeline.Settings{RelabelRules: []*relabel.Config{keep, drop}}); err != nil {
 		t.Fatal(err)
 	}
 	merged := strings.NewReader("kept{host=\"a\"} 1\nkept{host=\"b\"} 2\n")

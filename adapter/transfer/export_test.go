@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/tsdbutil"
 
 	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -80,7 +81,7 @@ func importFile(t *testing.T, format string, file []byte) map[string]string {
 	m := &seriestest.Memory{}
 	if path := fileFormats[format].path; path != "" {
 		o := remote.DefaultOptions()
-		o.Pipeline = remote.NewPipeline(remote.PipelineOptions{Store: m})
+		o.Pipeline = pipeline.New(pipeline.Options{Store: m})
 		h, err := remote.NewWriteHandler(o)
 		if err != nil {
 			t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -324,7 +325,7 @@ func TestResumeRepeatsLosses(t *testing.T) {
 
 func TestImportRejectsConflictingHistograms(t *testing.T) {
 	o := remote.DefaultOptions()
-	o.Pipeline = remote.NewPipeline(remote.PipelineOptions{Store: repeatingSink{}})
+	o.Pipeline = pipeline.New(pipeline.Options{Store: repeatingSink{}})
 	write, err := remote.NewWriteHandler(o)
 	if err != nil {
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/remote/table"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
@@ -22,7 +23,7 @@ type tableBatch struct {
 	series.Batch
 	series.Written // Only Rejected is used.
 
-	replaced remote.Replacements
+	replaced pipeline.Replacements
 	bytes    int
 	full     func() error // If set, it is called to empty the batch when that has grown to tableBatchBytes.
 }
@@ -42,7 +43,7 @@ func (b *tableBatch) Series(key string, samples []series.Sample, histograms []se
 
 // drain passes the valid series of the batch to a function, and empties it.
 func (b *tableBatch) drain(to func(labels.Labels, []series.Sample, []series.Histogram) error) error {
-	if err := remote.RejectConflicts(&b.Batch, &b.Written, func(int64) error { return nil }); err != nil {
+	if err := pipeline.RejectConflicts(&b.Batch, &b.Written, func(int64) error { return nil }); err != nil {
 		return err
 	}
 	b.replaced.Observe(&b.Batch)

@@ -29,6 +29,7 @@ import (
 
 	"herringbone/promql"
 	"herringbone/remote"
+	"herringbone/remote/pipeline"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -38,7 +39,7 @@ import (
 func newTestNode(t *testing.T, m *seriestest.Memory, before func(http.ResponseWriter, *http.Request) bool) *Node {
 	t.Helper()
 	written := remote.DefaultOptions()
-	written.Pipeline = remote.NewPipeline(remote.PipelineOptions{Store: m})
+	written.Pipeline = pipeline.New(pipeline.Options{Store: m})
 	write, err := remote.NewWriteHandler(written)
 	if err != nil {
 		t.Fatal(err)
