@@ -38,7 +38,7 @@ func TestOTLPAgreesWithPrometheus(t *testing.T) {
 			}
 		}
 	}
-	for _, expr := range []string{`{job=~"shop-.*"}[11m]`, `target_info[11m]`} {
+	for _, expr := range []string{`{job=~"shop-.*"}[10m1ms]`, `target_info[11m]`} { // Prometheus has no zero before the first delta.
 		want, err := prometheus.query(expr, end)
 		if err != nil || len(want) == 0 {
 			t.Fatalf("%s: %d series, %v", expr, len(want), err)

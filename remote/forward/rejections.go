@@ -149,7 +149,7 @@ func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload
 		parts = append(parts, part{records: []payload{p}, suspect: true, search: true})
 	}
 	d.sendAll(ctx, parts, true)
-	if n := d.searched.Load() + int64(len(alone)); n > 0 {
+	if n := d.searched.Load() + int64(max(0, len(parts)-searchWorkers)); n > 0 { // One round of requests takes no extra time.
 		s.budget.spend(began, max(time.Since(began), time.Duration(n)*minRequestCost))
 	}
 	return ctx.Err()
