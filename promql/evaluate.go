@@ -9,6 +9,7 @@ import (
 
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/engine"
@@ -25,7 +26,7 @@ func (o Options) Parser() parser.Parser {
 
 // Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
 // start if step is 0. The result is only valid until use returns. A result that may be incomplete is an error.
-func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value) error) error {
+func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	ctx = engine.WithoutCache(series.WithLack(queryable.WithTenant(ctx, t)))
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
 	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, MaxWait: a.opts.Timeout})
@@ -51,7 +52,7 @@ func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start,
 	if lack := series.PartialOf(ctx).Lack(); len(lack) > 0 {
 		return fmt.Errorf("the result may be incomplete: %s", strings.Join(lack, "; "))
 	}
-	return use(res.Value)
+	return use(res.Value, res.Warnings)
 }
 
 // serveBuildInfo adds the feature flag from which Grafana learns that it can edit rules.

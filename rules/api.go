@@ -70,7 +70,11 @@ func (m *Manager) states(ctx context.Context, groups []*Group) (map[string]*chec
 	m.mu.Lock()
 	for _, g := range groups {
 		if r := m.runners[g.id]; r != nil {
-			own[g.id] = r.latest.Load()
+			if c := r.latest.Load(); c != nil {
+				current := *c
+				current.Definition = "" // This node's version takes effect at the next slot.
+				own[g.id] = &current
+			}
 		} else {
 			others = append(others, g)
 		}
@@ -159,21 +163,37 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 	if err != nil {
 		return err
 	}
-	for _, g := range groups {
-		c := cmp.Or(states[g.id], &checkpoint{})
+	for _, local := range groups {
+		c := cmp.Or(states[local.id], &checkpoint{})
+		g := local.evaluated(c)
 		out := &apiv1.RuleGroup{
 			Name: g.Name, File: g.Namespace, Interval: g.schedule(m.settings.Load()).interval.Seconds(), Limit: g.Limit,
-			EvaluationTime: c.Duration.Seconds(), LastEvaluation: c.Started,
+			EvaluationTime: c.Duration.Seconds(), LastEvaluation: c.Started, Rules: []apiv1.Rule{},
 		}
 		saved := c.byKey()
 		for _, d := range g.rules {
 			if f.matches(d) {
-				out.Rules = append(out.Rules, describeRule(&d, saved[d.key], f.excludeAlerts))
+				s := saved[d.key]
+				if g != local {
+					s.Warnings = append(slices.Clip(s.Warnings), "this is the definition that was last evaluated, but this node's rule file differs: reload all nodes with the same files")
+				}
+				out.Rules = append(out.Rules, describeRule(&d, s, f.excludeAlerts))
 			}
 		}
 		res.RuleGroups = append(res.RuleGroups, out)
 	}
 	return respond(w, http.StatusOK, res)
+}
+
+// recordingRule and alertingRule add warnings to the responses of Prometheus.
+type recordingRule struct {
+	apiv1.RecordingRule
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+type alertingRule struct {
+	apiv1.AlertingRule
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule {
@@ -184,10 +204,10 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 		health = promrules.HealthBad
 	}
 	if d.Record != "" {
-		return apiv1.RecordingRule{
+		return recordingRule{apiv1.RecordingRule{
 			Type: "recording", Name: d.Record, Query: d.text, Labels: d.labels,
 			Health: health, LastError: s.Error, EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
-		}
+		}, s.Warnings}
 	}
 	for i := range s.Alerts {
 		state = max(state, s.Alerts[i].state())
@@ -200,7 +220,7 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 	if !excludeAlerts {
 		out.Alerts = activeAlerts(s.Alerts)
 	}
-	return out
+	return alertingRule{out, s.Warnings}
 }
 
 func seconds[D ~int64](d D) float64 { return float64(d) / 1e9 }
@@ -232,7 +252,7 @@ func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.T
 	res := apiv1.AlertDiscovery{Alerts: []*apiv1.Alert{}}
 	for _, g := range groups {
 		saved := states[g.id].byKey()
-		for _, d := range g.rules {
+		for _, d := range g.evaluated(states[g.id]).rules {
 			res.Alerts = append(res.Alerts, activeAlerts(saved[d.key].Alerts)...)
 		}
 	}
@@ -240,7 +260,8 @@ func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.T
 }
 
 // serveAlertmanagers does not show the destinations to tenants, because they are the administrator's configuration.
-func (m *Manager) serveAlertmanagers(w http.ResponseWriter, _ *http.Request, _ series.Tenant) error {
+func (m *Manager) serveAlertmanagers(w http.ResponseWriter, _ *http.Request, t series.Tenant) error {
+	active, dropped := m.notifier.alertmanagers(m.opts.Limits(t).Alertmanager)
 	targets := func(urls []*url.URL) []*apiv1.AlertmanagerTarget {
 		list := []*apiv1.AlertmanagerTarget{}
 		for _, u := range urls {
@@ -251,6 +272,6 @@ func (m *Manager) serveAlertmanagers(w http.ResponseWriter, _ *http.Request, _ s
 		return list
 	}
 	return respond(w, http.StatusOK, apiv1.AlertmanagerDiscovery{
-		ActiveAlertmanagers: targets(m.notifier.sender.Alertmanagers()), DroppedAlertmanagers: targets(m.notifier.sender.DroppedAlertmanagers()),
+		ActiveAlertmanagers: targets(active), DroppedAlertmanagers: targets(dropped),
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/series"
 	"herringbone/storage/status"
@@ -24,8 +25,9 @@ const MaxBackfillSteps = 1000
 
 // Backfilled is the response to a backfill request.
 type Backfilled struct {
-	Next    int64 `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
-	Samples int   `json:"samples"` // Stored by this request, including staleness markers.
+	Next     int64    `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
+	Samples  int      `json:"samples"` // Stored by this request, including staleness markers.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // backfill computes consecutive evaluations of one recording rule.
@@ -76,7 +78,7 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 			return err
 		}
 	}
-	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.interval.Milliseconds(), Samples: b.total})
+	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.interval.Milliseconds(), Samples: b.total, Warnings: b.rule.warnings})
 }
 
 // run also evaluates the step before first, to find the series that end at first.
@@ -103,12 +105,12 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 		return b.queryRange(ctx, before, steps, step, record)
 	}
 	for i := range steps + 1 {
-		if b.out.blocks(b.rule) {
+		if b.out.blocks(b.rule.ruleDefinition) {
 			if err := b.write(ctx); err != nil {
 				return err
 			}
 		}
-		v, err := b.instantQuery(b.group.Tenant)(ctx, b.rule.text, before.Add(time.Duration(i)*step))
+		v, err := b.instantQuery(b.group.Tenant, b.rule)(ctx, b.rule.text, before.Add(time.Duration(i)*step))
 		if err != nil {
 			return queryError(err)
 		}
@@ -128,7 +130,10 @@ func (b *backfill) needsInstantQueries() bool {
 // queryRange calls record for each step of a range query, while the query's memory is still reserved.
 func (b *backfill) queryRange(ctx context.Context, start time.Time, steps int, step time.Duration, record func(int, promql.Vector) error) error {
 	var failed error
-	err := b.opts.Engine()(ctx, b.group.Tenant, b.rule.text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value) error {
+	err := b.opts.Engine()(ctx, b.group.Tenant, b.rule.text, start, start.Add(time.Duration(steps)*step), step, func(v parser.Value, warnings annotations.Annotations) error {
+		if err := b.rule.accept(warnings); err != nil {
+			return err
+		}
 		matrix, ok := v.(promql.Matrix)
 		if !ok {
 			return fmt.Errorf("range query returned a %s", v.Type())

@@ -32,6 +32,8 @@ type checkpoint struct {
 	Started  time.Time     `json:"started"`
 	Duration time.Duration `json:"duration"`
 	Rules    []savedRule   `json:"rules"`
+	// Definition is set for a group from a file, which can differ between nodes.
+	Definition string `json:"definition,omitempty"`
 }
 
 type savedRule struct {
@@ -40,6 +42,8 @@ type savedRule struct {
 	Duration time.Duration `json:"duration"`
 	Error    string        `json:"error,omitempty"`
 	Alerts   []savedAlert  `json:"alerts,omitempty"`
+	Warnings []string      `json:"warnings,omitempty"`
+	Progress progress      `json:"progress,omitzero"`
 }
 
 type savedAlert struct {
@@ -73,9 +77,9 @@ func (a *savedAlert) alert() promrules.Alert {
 }
 
 func (r *rule) save() savedRule {
-	s := savedRule{Key: r.key, Started: r.started, Duration: r.duration}
+	s := savedRule{Key: r.key, Started: r.started, Duration: r.duration, Warnings: r.warnings}
 	if r.err != nil {
-		s.Error = r.err.Error()
+		s.Error = shorten(r.err).Error()
 	}
 	if r.alerting == nil {
 		return s
@@ -88,6 +92,14 @@ func (r *rule) save() savedRule {
 	})
 	slices.SortFunc(s.Alerts, func(a, b savedAlert) int { return labels.Compare(a.Labels, b.Labels) })
 	return s
+}
+
+// progressOf falls back to the group's slot for a new rule, and for a checkpoint of version 0.4.
+func (c *checkpoint) progressOf(s savedRule) progress {
+	if s.Progress.Last.IsZero() {
+		return progressAt(c.Slot)
+	}
+	return s.Progress
 }
 
 // byKey returns the rules of a checkpoint, which may be nil.
@@ -139,6 +151,8 @@ func (s *checkpoints) pending() map[string]*unsavedCheckpoint {
 func (s *checkpoints) save(ctx context.Context) error {
 	s.saving.Lock()
 	defer s.saving.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
 	batch := s.pending()
 	if len(batch) == 0 {
 		return nil

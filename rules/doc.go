@@ -1,12 +1,15 @@
 // Package rules evaluates Prometheus recording and alerting rules, and sends alerts to Alertmanagers.
 //
 // Groups come from rule files or from the catalog (group.go). The Manager (manager.go) starts a runner for each group
-// whose lease this node holds. There is one lease per rule file, and one for all groups in the catalog.
+// that is assigned to this node (ownership.go, peers.go).
 //
-// A runner (runner.go) evaluates its group at fixed times, called slots, which are the same on every node. After each slot
-// it publishes a checkpoint with the state of all alerts, which is saved to the catalog within seconds. A node that takes a
-// group over restores the checkpoint and evaluates the slots after it in order. Evaluating a slot twice is harmless,
-// because it writes the same samples again.
+// A runner (runner.go) evaluates its group at fixed times, called slots, which are the same on every node. Each rule has
+// its own progress, and waits only for the tenant's senders (senders.go) and for the rules that it reads (inputs.go).
+// Two lanes (lane.go) share the work. The live lane (live.go) skips to the present, and alone changes alerts. The history
+// lane (history.go) fills in what was skipped. Firing alerts are renewed independently of both (renew.go).
+//
+// A checkpoint with the progress and the alerts is saved to the catalog within seconds, and the group's next owner continues
+// from it. Evaluating a slot twice is harmless, because it writes the same samples again.
 //
 // Prometheus' rules package provides the semantics of a single rule (rule.go). Its Group and Manager are not used: they
 // cannot restore keep_firing_for, do not retry, and wait for one commit per rule.

@@ -5,7 +5,6 @@ import (
 	"unicode"
 
 	"github.com/prometheus/common/model"
-	"github.com/prometheus/prometheus/model/rulefmt"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -21,14 +20,16 @@ func (s yamlString) MarshalYAML() (any, error) {
 	return string(s), nil
 }
 
-// yamlGroup is rulefmt.RuleGroup with strings that are safe to encode.
+// yamlGroup is RuleGroup with strings that are safe to encode.
 type yamlGroup struct {
-	Name        yamlString                `yaml:"name"`
-	Interval    model.Duration            `yaml:"interval,omitempty"`
-	QueryOffset *model.Duration           `yaml:"query_offset,omitempty"`
-	Limit       int                       `yaml:"limit,omitempty"`
-	Rules       []yamlRule                `yaml:"rules"`
-	Labels      map[yamlString]yamlString `yaml:"labels,omitempty"`
+	Name            yamlString                `yaml:"name"`
+	Interval        model.Duration            `yaml:"interval,omitempty"`
+	QueryOffset     *model.Duration           `yaml:"query_offset,omitempty"`
+	EvaluationDelay *model.Duration           `yaml:"evaluation_delay,omitempty"`
+	Align           bool                      `yaml:"align_evaluation_time_on_interval,omitempty"`
+	Limit           int                       `yaml:"limit,omitempty"`
+	Rules           []yamlRule                `yaml:"rules"`
+	Labels          map[yamlString]yamlString `yaml:"labels,omitempty"`
 }
 
 type yamlRule struct {
@@ -41,7 +42,7 @@ type yamlRule struct {
 	Annotations   map[yamlString]yamlString `yaml:"annotations,omitempty"`
 }
 
-func encodable(g *rulefmt.RuleGroup) yamlGroup {
+func encodable(g *RuleGroup) yamlGroup {
 	convert := func(m map[string]string) map[yamlString]yamlString {
 		converted := make(map[yamlString]yamlString, len(m))
 		for name, value := range m {
@@ -50,6 +51,7 @@ func encodable(g *rulefmt.RuleGroup) yamlGroup {
 		return converted
 	}
 	out := yamlGroup{Name: yamlString(g.Name), Interval: g.Interval, QueryOffset: g.QueryOffset, Limit: g.Limit, Labels: convert(g.Labels)}
+	out.EvaluationDelay, out.Align = g.EvaluationDelay, g.Align
 	for _, r := range g.Rules {
 		out.Rules = append(out.Rules, yamlRule{
 			Record: yamlString(r.Record), Alert: yamlString(r.Alert), Expr: yamlString(r.Expr), For: r.For, KeepFiringFor: r.KeepFiringFor,

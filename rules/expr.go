@@ -25,19 +25,39 @@ type expression struct {
 type selector struct {
 	metric   string // Empty if it can match several metrics.
 	matchers []*labels.Matcher
+	names    string // A regular expression for the metric name, if there is one that is cheap to compile.
+	past     bool   // It reads more than the latest samples.
+}
+
+// nameFilter returns a test for the metrics that a selector without a fixed name may match.
+func (s selector) nameFilter() func(string) bool {
+	if m, err := labels.NewFastRegexMatcher(s.names); s.names != "" && err == nil {
+		return m.MatchString
+	}
+	return func(string) bool { return true }
+}
+
+func isRange(n parser.Node) bool {
+	switch n.(type) {
+	case *parser.MatrixSelector, *parser.SubqueryExpr:
+		return true
+	}
+	return false
 }
 
 func summarize(expr parser.Expr) expression {
 	e := expression{text: expr.String()}
-	parser.Inspect(expr, func(n parser.Node, _ []parser.Node) error {
+	parser.Inspect(expr, func(n parser.Node, path []parser.Node) error {
 		switch n := n.(type) {
 		case *parser.VectorSelector:
-			var s selector
+			s := selector{past: n.OriginalOffset != 0 || n.OriginalOffsetExpr != nil || n.Timestamp != nil || slices.ContainsFunc(path, isRange)}
 			for _, m := range n.LabelMatchers {
 				if m.Name == labels.MetricName && m.Type == labels.MatchEqual {
 					s.metric = m.Value
 				} else if m.Name != labels.MetricName && !isRegexp(m) {
 					s.matchers = append(s.matchers, m)
+				} else if m.Name == labels.MetricName && m.Type == labels.MatchRegexp && len(m.Value)+classCost(m.Value) <= maxPatternBytes && !strings.Contains(m.Value, "{") {
+					s.names = m.Value
 				}
 			}
 			e.selectors = append(e.selectors, s)

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -24,9 +25,18 @@ import (
 	"herringbone/storage/series"
 )
 
+// RuleGroup is a Prometheus rule group with the fields that Mimir adds.
+type RuleGroup struct {
+	rulefmt.RuleGroup `yaml:",inline"`
+	EvaluationDelay   *model.Duration `yaml:"evaluation_delay"` // An older name for query_offset.
+	Align             bool            `yaml:"align_evaluation_time_on_interval"`
+}
+
+type ruleFile struct{ Groups []RuleGroup }
+
 // Group is a validated rule group. It is immutable.
 type Group struct {
-	rulefmt.RuleGroup
+	RuleGroup
 	Tenant    series.Tenant
 	Namespace string // For a group from a file, the path.
 
@@ -89,7 +99,7 @@ func LoadFile(path string, tenant series.Tenant, p parser.Parser) ([]*Group, err
 	if err != nil {
 		return nil, series.Errorf(series.ErrInvalid, "read rule file: %w", err)
 	}
-	var file rulefmt.RuleGroups
+	var file ruleFile
 	var nodes struct{ Groups []yaml.Node }
 	if err := decode(text, &file, &nodes); err != nil {
 		return nil, series.Errorf(series.ErrInvalid, "%s: %w", path, err)
@@ -158,7 +168,7 @@ func checkNode(n *yaml.Node, depth int, left *int) error {
 func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Parser) (*Group, error) {
 	g := &Group{Tenant: tenant, Namespace: namespace}
 	var node yaml.Node
-	var fields rulefmt.RuleGroup
+	var fields RuleGroup
 	err := checkYAML(text)
 	if err == nil {
 		err = decode(text, &fields, &node)
@@ -190,7 +200,7 @@ func parseGroup(text []byte, tenant series.Tenant, namespace string, p parser.Pa
 
 // expandedSize is the size of a group's text if each rule is written out in full, plus a fixed amount for the group and
 // for each rule and label.
-func expandedSize(g *rulefmt.RuleGroup) int64 {
+func expandedSize(g *RuleGroup) int64 {
 	size := func(m map[string]string) (n int) {
 		for name, value := range m {
 			n += labelOverhead + len(name) + len(value)
@@ -231,7 +241,7 @@ func locateDuration(n *yaml.Node, err error) error {
 	for i, child := range n.Content {
 		if n.Kind == yaml.MappingNode && i%2 == 1 {
 			switch field := n.Content[i-1].Value; field {
-			case "interval", "query_offset", "for", "keep_firing_for":
+			case "interval", "query_offset", "evaluation_delay", "for", "keep_firing_for":
 				if problem := child.Decode(new(model.Duration)); problem != nil && problem.Error() == err.Error() {
 					return fmt.Errorf("line %d: %s: %w", child.Line, field, err)
 				}
@@ -254,6 +264,9 @@ func (g *Group) parse(node *yaml.Node, p parser.Parser) (errs []error) {
 	}
 	if g.Name == "" {
 		errs = append(errs, fmt.Errorf("line %d: the group has no name", max(node.Line, 1)))
+	}
+	if g.QueryOffset != nil && g.EvaluationDelay != nil && *g.QueryOffset != *g.EvaluationDelay {
+		errs = append(errs, fmt.Errorf("line %d: group %.255q: query_offset and evaluation_delay differ: set only query_offset", node.Line, g.Name))
 	}
 	for name, value := range g.Labels {
 		if !model.UTF8Validation.IsValidLabelName(name) || name == model.MetricNameLabel || !model.LabelValue(value).IsValid() {
@@ -316,10 +329,23 @@ func (g *Group) parseRule(node *yaml.Node, p parser.Parser) (d ruleDefinition, e
 	return d, errs
 }
 
+// evaluated returns the version of a group that a checkpoint, which may be nil, belongs to.
+func (g *Group) evaluated(c *checkpoint) *Group {
+	if c == nil || c.Definition == "" || c.Definition == g.definition {
+		return g
+	}
+	other := &Group{Tenant: g.Tenant, Namespace: g.Namespace, fromFile: true}
+	var node yaml.Node
+	if yaml.Unmarshal([]byte(c.Definition), &node) != nil || len(other.parse(&node, storedParser)) > 0 {
+		return g
+	}
+	return other
+}
+
 // Definition returns the group as YAML.
 func (g *Group) Definition() string { return g.definition }
 
-// lease is the name of the duty of evaluating the group. Only nodes that have a file compete for its groups.
+// lease is the name of the duty that covers the group (see assignment.owns). Only nodes that have a file compete for it.
 func (g *Group) lease() string {
 	if g.fromFile {
 		return fmt.Sprintf("rules/file/%s/%+q", g.Tenant, g.Namespace)
@@ -340,8 +366,11 @@ func (g *Group) schedule(s *Settings) schedule {
 	if g.Interval != 0 {
 		sc.interval = time.Duration(g.Interval)
 	}
-	if g.QueryOffset != nil {
-		sc.offset = time.Duration(*g.QueryOffset)
+	if offset := cmp.Or(g.QueryOffset, g.EvaluationDelay); offset != nil {
+		sc.offset = time.Duration(*offset)
+	}
+	if g.Align {
+		return sc
 	}
 	file := g.Namespace
 	if !g.fromFile { // Tenants often have the same groups.

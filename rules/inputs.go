@@ -3,95 +3,143 @@ package rules
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
+
+	"herringbone/storage/series"
 )
 
-// inputs tracks the groups whose results a group reads, so that it does not overtake them while it catches up.
-type inputs struct {
-	view   *view // The source of groups.
-	groups []*Group
-	done   map[string]time.Time // By group ID: the last slot that is known to be complete.
+// input is a rule whose output another rule may read.
+type input struct {
+	group *Group
+	index int
+	past  bool // More than its latest samples are read.
 }
 
-// inputGroups returns the other groups of the tenant that may write a series that this group reads.
-func (r *runner) inputGroups(v *view) (groups []*Group) {
-	selectors, readsMore := map[string][]selector{}, false
-	for _, rule := range r.rules {
-		readsMore = readsMore || rule.readsMore
-		for _, s := range rule.selectors {
-			selectors[s.metric] = append(selectors[s.metric], s)
+// writersOf indexes rules by their tenant and the metrics that they write.
+func writersOf(groups []*Group) map[series.Tenant]map[string][]input {
+	all := map[series.Tenant]map[string][]input{}
+	for _, g := range groups {
+		if all[g.Tenant] == nil {
+			all[g.Tenant] = map[string][]input{}
 		}
-	}
-	isRead := func(d ruleDefinition) bool {
-		selected := func(metric string) bool { return slices.ContainsFunc(selectors[metric], d.mayWrite) }
-		return readsMore || selected("") || slices.ContainsFunc(d.metrics(), selected)
-	}
-	for _, g := range v.groups {
-		if g.Tenant == r.group.Tenant && g.id != r.group.id && slices.ContainsFunc(g.rules, isRead) {
-			groups = append(groups, g)
-		}
-	}
-	return groups
-}
-
-// awaitInputs waits until the input groups, on any node, have written the samples that a slot would have seen on time. It
-// waits only for earlier slots, so groups that read each other cannot deadlock. It returns false if it gives up.
-func (r *runner) awaitInputs(ctx context.Context, s *Settings, sc schedule, slot time.Time) bool {
-	// An input group with a longer offset resumes later, which is neither group's fault.
-	resuming := max(time.Until(r.outage.until.Add(maxResumeDelay)), time.Until(resumeAt(r.outage, r.pauses, slot.Add(-sc.offset), maxResumeDelay)), 0)
-	waiting, cancel := context.WithTimeout(ctx, resuming+progressWindow)
-	defer cancel()
-	in := r.inputs
-	if v := r.view.Load(); v != in.view {
-		in.view, in.groups = v, r.inputGroups(v)
-	}
-	ready := func(g *Group) bool {
-		other := g.schedule(s)
-		return !in.done[g.id].Before(other.atOrBefore(slot.Add(min(other.offset-sc.offset, -1))))
-	}
-	behind := slices.DeleteFunc(slices.Clone(in.groups), ready)
-	if resuming > 0 && len(behind) > 0 {
-		r.behindSince = time.Time{}
-	}
-	for pause := time.Duration(0); len(behind) > 0; pause = min(2*pause+time.Millisecond, pollEvery) {
-		if !r.awaitProgress(waiting, behind[0], in.done[behind[0].id], pause) {
-			if ctx.Err() != nil {
-				return true // The next version of the group continues to wait.
+		for i := range g.rules {
+			for _, metric := range g.rules[i].metrics() {
+				all[g.Tenant][metric] = append(all[g.Tenant][metric], input{group: g, index: i})
 			}
-			r.warn("catching up without waiting for a group whose results this group reads", "input_file", behind[0].Namespace, "input_group", behind[0].Name)
-			return false
 		}
-		states, err := r.states(waiting, behind)
-		if err != nil {
-			continue
-		}
-		behind = slices.DeleteFunc(behind, func(g *Group) bool {
-			if states[g.id] == nil { // A new or removed group has nothing to catch up on.
-				return true
-			}
-			in.done[g.id] = states[g.id].Slot
-			return ready(g)
-		})
 	}
-	return true
+	return all
 }
 
-// awaitProgress sleeps for at most d. It returns earlier if this node evaluates g and has completed a slot after done.
-// It returns false if ctx has ended.
-func (m *Manager) awaitProgress(ctx context.Context, g *Group, done time.Time, d time.Duration) bool {
-	var completed <-chan struct{}
+// inputs returns the rules that may write a series that d selects. They can include d.
+func (d *ruleDefinition) inputs(writers map[string][]input) (found []input) {
+	for _, s := range d.selectors {
+		candidates := writers[s.metric]
+		if s.metric == "" {
+			matches := s.nameFilter()
+			for metric, list := range writers {
+				if matches(metric) {
+					candidates = append(candidates, list...)
+				}
+			}
+		}
+		for _, in := range candidates {
+			if in.past = s.past; in.group.rules[in.index].mayWrite(s) {
+				found = append(found, in)
+			}
+		}
+	}
+	return found
+}
+
+// source is how far an input has got.
+type source struct {
+	progress
+	schedule schedule
+	lead     time.Duration // From a slot of the reader to the latest time at which the input's result is visible to it.
+	past     bool
+}
+
+type sources []source
+
+// sourcesOf returns the inputs of a rule. A rule depends only on earlier slots, and on earlier rules of its own group, so
+// rules that read each other cannot deadlock.
+func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
+	v := r.view.Load()
+	for _, in := range st.inputs(v.writers[r.group.Tenant]) {
+		sc, key := in.group.schedule(v.settings), in.group.rules[in.index].key
+		s := source{schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
+		if in.group.id == r.group.id && in.index < st.index {
+			s.lead = 0
+		}
+		var exists bool
+		if s.progress, exists = r.progressOf(ctx, in.group, key); exists {
+			list = append(list, s)
+		}
+	}
+	return list
+}
+
+// complete reports whether all inputs have their final results up to a slot of the reader.
+func (list sources) complete(slot time.Time) bool {
+	return !slices.ContainsFunc(list, func(s source) bool { return s.Filled.Before(s.schedule.atOrBefore(slot.Add(s.lead))) })
+}
+
+// usable is like complete, but accepts missing history if only the latest samples are read.
+func (list sources) usable(slot time.Time) bool {
+	return !slices.ContainsFunc(list, func(s source) bool {
+		need := s.schedule.atOrBefore(slot.Add(s.lead))
+		return s.Filled.Before(need) && (s.past || need.Before(s.Resumed) || need.After(s.Last))
+	})
+}
+
+// delay returns how late the slowest input delivers its results.
+func (list sources) delay() (most time.Duration) {
+	for _, s := range list {
+		most = max(most, s.Delay)
+	}
+	return most
+}
+
+// remoteProgress caches the progress of a group that another node evaluates.
+type remoteProgress struct {
+	mu    sync.Mutex
+	read  time.Time
+	rules map[string]progress // nil until the catalog has been read.
+}
+
+// progressOf returns the progress of a rule on any node. A rule that has never been started has none.
+func (m *Manager) progressOf(ctx context.Context, g *Group, key string) (p progress, exists bool) {
 	m.mu.Lock()
-	if r := m.runners[g.id]; r != nil {
-		completed = r.completed
-		if c := r.latest.Load(); c != nil && c.Slot.After(done) {
-			d = 0
+	r := m.runners[g.id]
+	m.mu.Unlock()
+	if r != nil {
+		r.state.Lock()
+		defer r.state.Unlock()
+		if st := r.byKey[key]; st != nil {
+			return st.progress, true
+		}
+		return p, false
+	}
+	entry, _ := m.view.Load().remote.LoadOrStore(g.id, &remoteProgress{})
+	c := entry.(*remoteProgress)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.read) >= pollEvery {
+		c.read = time.Now()
+		c.mu.Unlock() // Other readers use the previous state meanwhile.
+		ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+		saved, _, err := m.checkpoints.load(ctx, []*Group{g})
+		cancel()
+		c.mu.Lock()
+		if c.read = time.Now(); err == nil {
+			c.rules = map[string]progress{}
+			for key, s := range saved[g.id].byKey() {
+				c.rules[key] = saved[g.id].progressOf(s)
+			}
 		}
 	}
-	m.mu.Unlock()
-	select {
-	case <-ctx.Done():
-	case <-completed:
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
+	p, exists = c.rules[key]
+	return p, exists || c.rules == nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
 	promrules "github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
@@ -33,6 +34,9 @@ type Catalog interface {
 	ExpireRuleCheckpoints(context.Context) error
 	RuleSlots(context.Context) (map[string]int64, error)
 	DeleteRules(context.Context, series.Tenant) error
+	Leases(ctx context.Context, prefix string) ([]catalog.Lease, error)
+	Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error)
+	Reinstate(ctx context.Context, name, holder, about string, term time.Duration, replace func(holder, about string) bool) error
 }
 
 // Duty is a named lease. See ring.Duty.
@@ -44,7 +48,7 @@ type Duty interface {
 
 // QueryFunc evaluates PromQL for one tenant, as an instant query if step is 0. The result is complete, and is only valid
 // until use returns.
-type QueryFunc func(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value) error) error
+type QueryFunc func(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error
 
 // Options connect a Manager to the rest of the node.
 type Options struct {
@@ -52,6 +56,8 @@ type Options struct {
 	Engine  func() QueryFunc // Returns the current query engine, which a reload can replace.
 	Sink    series.Sink      // If nil, the node serves the API but evaluates nothing.
 	Duty    func(name string) Duty
+	Node    string // The holder of this node's duties.
+	Cluster bool   // Every node can read all samples, so groups are spread over the nodes.
 	// Available returns an error if the node cannot query or cannot write.
 	Available func(context.Context) error
 	Limits    func(series.Tenant) *limits.Limits
@@ -59,7 +65,7 @@ type Options struct {
 	Deleting func() []series.Tenant
 	// MultiTenant reports whether notifications need a label that identifies the tenant.
 	MultiTenant    func() bool
-	MaxConcurrency int // The number of groups that are evaluated at the same time.
+	MaxConcurrency int // The number of rules that are evaluated at the same time. History gets another quarter.
 	Registerer     prometheus.Registerer
 	Logger         *slog.Logger
 }
@@ -71,17 +77,33 @@ type Settings struct {
 	Interval       time.Duration // For groups that have none.
 	QueryOffset    time.Duration // For groups that have none.
 	MaxCatchUp     time.Duration
+	MaxWait        time.Duration // For senders, and for the rules that a rule reads.
+	SenderLabels   []string
 	ResendDelay    time.Duration
 	ExternalLabels labels.Labels
 	ExternalURL    *url.URL
 	TenantLabel    string
 	Alerting       config.AlertingConfig
+	NamedAlerting  map[string]config.AlertingConfig // Selected by limits.Limits.Alertmanager.
 }
+
+func (s *Settings) alerting(name string) config.AlertingConfig {
+	if name == "" {
+		return s.Alerting
+	}
+	return s.NamedAlerting[name]
+}
+
+// tolerance is how late an evaluation can be and still count as current.
+func (s *Settings) tolerance() time.Duration { return min(s.ResendDelay, time.Minute) }
+
+// retryWindow is the time within which a client that has a backlog is expected to write again.
+func (s *Settings) retryWindow() time.Duration { return min(s.QueryOffset, time.Minute) / 2 }
 
 // validFor is how long an Alertmanager keeps an alert that is not sent again. The value is the same as in Prometheus.
 func (s *Settings) validFor(sc schedule) time.Duration { return 4 * max(sc.interval, s.ResendDelay) }
 
-// Manager knows all rule groups, and evaluates those whose lease this node holds. It is safe for concurrent use.
+// Manager knows all rule groups, and evaluates those that are assigned to this node. It is safe for concurrent use.
 type Manager struct {
 	opts        Options
 	settings    atomic.Pointer[Settings]
@@ -89,16 +111,23 @@ type Manager struct {
 	metrics     *metrics
 	notifier    *notifier
 	checkpoints *checkpoints
-	slots       *work.FairSemaphore
+	senderFor   func(name string) promrules.Sender
 	parsing     *work.FairSemaphore // See Manager.parse.
 	memory      *stateMemory
-	heartbeat   heartbeat
+	senders     senders
+	peers       atomic.Pointer[peers] // nil until the first exchange.
+	reported    time.Time             // Belongs to exchange.
+	evaluating  atomic.Bool           // The node is available.
+
+	liveCapacity, historyCapacity capacity
 
 	refreshing sync.Mutex // Held while view is replaced.
 	assigning  sync.Mutex // Held while runners are started and stopped.
 
 	mu         sync.Mutex
 	runners    map[string]*runner   // By group ID. Changed only with assigning held too.
+	suspended  map[string]*runner   // Stopped, but not known to be taken over. Their alerts are still renewed.
+	claimed    []string             // The groups that are running, or whose last checkpoint is still being saved.
 	savedSlots map[string]time.Time // By group ID: the checkpoint in the catalog, or when the group was first seen.
 }
 
@@ -109,22 +138,23 @@ type view struct {
 	stored   map[catalog.RuleGroup]*Group // nil for a group that this version cannot parse.
 	deleting []series.Tenant
 	groups   []*Group // Sorted by namespace. Groups in files keep their order.
+	byID     map[string]*Group
+	writers  map[series.Tenant]map[string][]input
+	remote   sync.Map // A cache, from group ID to *remoteProgress.
 }
 
 // New returns a Manager that does nothing until Run is called.
 func New(o Options, s Settings) (*Manager, error) {
 	m := &Manager{
-		opts: o, slots: work.NewFairSemaphore(int64(o.MaxConcurrency), nil), runners: map[string]*runner{},
-		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), heartbeat: heartbeat{log: o.Logger},
+		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
+		liveCapacity: newCapacity(o.MaxConcurrency), historyCapacity: newCapacity(o.MaxConcurrency / 4),
+		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
 		memory:      &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
 		checkpoints: &checkpoints{catalog: o.Catalog, unsaved: map[string]*unsavedCheckpoint{}},
 	}
 	m.view.Store(&view{})
 	m.metrics = newMetrics(m)
-	var err error
-	if m.notifier, err = newNotifier(o.Registerer, o.Logger); err != nil {
-		return nil, err
-	}
+	m.senderFor = m.notifier.sender
 	return m, m.Configure(s)
 }
 
@@ -162,6 +192,11 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	slices.SortFunc(stored, func(a, b *Group) int { return cmp.Compare(a.Name, b.Name) })
 	v.groups = slices.DeleteFunc(slices.Concat(v.settings.Files, stored), func(g *Group) bool { return slices.Contains(v.deleting, g.Tenant) })
 	slices.SortStableFunc(v.groups, func(a, b *Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
+	v.writers, v.byID = writersOf(v.groups), make(map[string]*Group, len(v.groups))
+	for _, g := range v.groups {
+		v.byID[g.id] = g
+	}
+	m.senders.track(v.groups)
 	m.view.Store(v)
 	return v, err
 }
@@ -205,9 +240,20 @@ func (m *Manager) Tenants() (list []series.Tenant) {
 // DeleteTenant stops a tenant's evaluations on this node, and deletes its stored groups and all of its alert state.
 // Options.Deleting must include the tenant, on all nodes.
 func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
+	if _, err := m.refresh(ctx); err != nil { // So that its groups are not started again.
+		return err
+	}
 	m.assigning.Lock()
-	defer m.assigning.Unlock()
-	m.stop(func(r *runner) bool { return r.group.Tenant == t })
+	stopped := m.stop(func(r *runner) bool { return r.group.Tenant == t })
+	m.assigning.Unlock()
+	for _, r := range stopped {
+		m.metrics.forget(r.group)
+		select {
+		case <-r.done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
 	m.checkpoints.discard(t)
 	if err := m.opts.Catalog.DeleteRules(ctx, t); err != nil {
 		return err
@@ -216,9 +262,9 @@ func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
 	return err
 }
 
-func (m *Manager) instantQuery(t series.Tenant) promrules.QueryFunc {
+func (m *Manager) instantQuery(t series.Tenant, r *rule) promrules.QueryFunc {
 	return func(ctx context.Context, expr string, at time.Time) (result promql.Vector, err error) {
-		err = m.opts.Engine()(ctx, t, expr, at, at, 0, func(v parser.Value) error {
+		err = m.opts.Engine()(ctx, t, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
 			switch v := v.(type) {
 			case promql.Vector:
 				result = slices.Clone(v)
@@ -232,7 +278,7 @@ func (m *Manager) instantQuery(t series.Tenant) promrules.QueryFunc {
 			default:
 				return series.Errorf(series.ErrInvalid, "rule result is not a vector or scalar")
 			}
-			return nil
+			return r.accept(warnings)
 		})
 		return result, err
 	}

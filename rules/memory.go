@@ -72,12 +72,10 @@ func (m *stateMemory) set(t series.Tenant, r *rule, n int64) {
 	}
 }
 
-// account sets the reservations of a stored group's rules.
-func (r *runner) account(cost func(*rule) int64) {
+// account sets the reservation of a stored group's rule.
+func (r *runner) account(rule *rule, n int64) {
 	if !r.group.fromFile {
-		for _, rule := range r.rules {
-			r.memory.set(r.group.Tenant, rule, cost(rule))
-		}
+		r.memory.set(r.group.Tenant, rule, n)
 	}
 }
 

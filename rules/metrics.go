@@ -13,6 +13,7 @@ import (
 type metrics struct {
 	evaluations, failures, missed prometheus.Counter
 	duration                      prometheus.Histogram
+	*groupMetrics
 }
 
 func newMetrics(m *Manager) *metrics {
@@ -27,10 +28,11 @@ func newMetrics(m *Manager) *metrics {
 		return m.overdue(time.Now()).Seconds()
 	})
 	return &metrics{
-		evaluations: f.Counter("evaluations_total", "Total number of rule evaluations."),
-		failures:    f.Counter("evaluation_failures_total", "Total number of rule evaluations that failed, or whose samples were not all stored."),
-		missed:      f.Counter("group_evaluations_missed_total", "Total number of rule group evaluations that were skipped and will not run later."),
-		duration:    f.Histogram("group_duration_seconds", "Duration of rule group evaluations.", []float64{.01, .1, 1, 10, 60}),
+		groupMetrics: newGroupMetrics(f),
+		evaluations:  f.Counter("evaluations_total", "Total number of rule evaluations."),
+		failures:     f.Counter("evaluation_failures_total", "Total number of rule evaluations that failed, or whose samples were not all stored."),
+		missed:       f.Counter("group_evaluations_missed_total", "Total number of rule group evaluations that were skipped and will not run later."),
+		duration:     f.Histogram("group_duration_seconds", "Duration of rule group evaluations.", []float64{.01, .1, 1, 10, 60}),
 	}
 }
 

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -28,60 +30,150 @@ import (
 // queueCapacity is the number of alerts that can wait for each Alertmanager, as in Prometheus.
 const queueCapacity = 10_000
 
-// notifier is Prometheus' notifier with Alertmanager discovery and retries. Its queues are not drained at shutdown,
-// because the next owner of a group sends its firing and recently resolved alerts again.
+// notifier delivers alerts to named sets of Alertmanagers. The default set has an empty name.
 type notifier struct {
-	sender    *promnotifier.Manager
-	discovery *discovery.Manager
-	stop      context.CancelFunc
+	log   *slog.Logger
+	loops sync.WaitGroup
 
 	requests, failures prometheus.Counter
+
+	mu           sync.Mutex
+	running      bool
+	destinations map[string]*destination
 }
 
-func newNotifier(reg prometheus.Registerer, log *slog.Logger) (*notifier, error) {
+// destination is Prometheus' notifier with Alertmanager discovery and retries. Its queues are not drained at shutdown,
+// because the next owner of a group sends its firing and recently resolved alerts again.
+type destination struct {
+	sender    *promnotifier.Manager
+	discovery *discovery.Manager
+	cancel    context.CancelFunc
+}
+
+func newNotifier(reg prometheus.Registerer, log *slog.Logger) *notifier {
 	f := instrument.New(reg, "herringbone_rules_")
 	n := &notifier{
-		requests: f.Counter("notification_requests_total", "Total number of alert batches that the node attempted to send to an Alertmanager."),
-		failures: f.Counter("notification_failures_total", "Total number of batches of alerts that an Alertmanager rejected, or did not receive despite retries."),
+		destinations: map[string]*destination{},
+		requests:     f.Counter("notification_requests_total", "Total number of alert batches that the node attempted to send to an Alertmanager."),
+		failures:     f.Counter("notification_failures_total", "Total number of batches of alerts that an Alertmanager rejected, or did not receive despite retries."),
 	}
 	dropped := f.Counter("notifications_dropped_total", "Total number of alerts that were dropped from the queue of an Alertmanager, usually because it was full.")
-	log = slog.New(warningsOnly{log.Handler(), dropped})
-	n.sender = promnotifier.NewManager(&promnotifier.Options{QueueCapacity: queueCapacity, Do: n.send}, model.UTF8Validation, log)
-	f.GaugeFunc("alertmanagers", "Number of Alertmanagers that have been discovered.", func() float64 { return float64(len(n.sender.Alertmanagers())) })
+	n.log = slog.New(warningsOnly{log.Handler(), dropped})
+	f.GaugeFunc("alertmanagers", "Number of Alertmanagers that have been discovered.", func() (total float64) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		for _, d := range n.destinations {
+			total += float64(len(d.sender.Alertmanagers()))
+		}
+		return total
+	})
+	return n
+}
+
+func (n *notifier) newDestination() (*destination, error) {
 	unexposed := prometheus.NewRegistry()
 	metrics, err := discovery.CreateAndRegisterSDMetrics(unexposed)
 	if err != nil {
 		return nil, fmt.Errorf("set up Alertmanager discovery: %w", err)
 	}
-	var ctx context.Context
-	ctx, n.stop = context.WithCancel(context.Background())
-	n.discovery = discovery.NewManager(ctx, log, unexposed, metrics, discovery.Updatert(100*time.Millisecond))
-	return n, nil
+	ctx, cancel := context.WithCancel(context.Background())
+	return &destination{
+		sender:    promnotifier.NewManager(&promnotifier.Options{QueueCapacity: queueCapacity, Do: n.send}, model.UTF8Validation, n.log),
+		discovery: discovery.NewManager(ctx, n.log, unexposed, metrics, discovery.Updatert(100*time.Millisecond)),
+		cancel:    cancel,
+	}, nil
 }
 
 func (n *notifier) configure(s *Settings) error {
-	err := n.sender.ApplyConfig(&config.Config{
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	wanted := map[string]config.AlertingConfig{"": s.Alerting}
+	maps.Copy(wanted, s.NamedAlerting)
+	for name, c := range wanted {
+		if n.destinations[name] == nil {
+			d, err := n.newDestination()
+			if err != nil {
+				return err
+			}
+			if n.destinations[name] = d; n.running {
+				d.start(&n.loops)
+			}
+		}
+		if err := n.destinations[name].configure(s, c); err != nil {
+			return err
+		}
+	}
+	for name, d := range n.destinations {
+		if _, found := wanted[name]; !found {
+			d.stop()
+			delete(n.destinations, name)
+		}
+	}
+	return nil
+}
+
+func (d *destination) configure(s *Settings, alerting config.AlertingConfig) error {
+	err := d.sender.ApplyConfig(&config.Config{
 		GlobalConfig:   config.GlobalConfig{ExternalLabels: s.ExternalLabels, MetricNameValidationScheme: model.UTF8Validation},
-		AlertingConfig: s.Alerting,
+		AlertingConfig: alerting,
 	})
 	if err != nil {
 		return series.Errorf(series.ErrInvalid, "alerting: %w", err)
 	}
 	configs := map[string]discovery.Configs{}
-	for name, c := range s.Alerting.AlertmanagerConfigs.ToMap() {
+	for name, c := range alerting.AlertmanagerConfigs.ToMap() {
 		configs[name] = c.ServiceDiscoveryConfigs
 	}
-	return n.discovery.ApplyConfig(configs)
+	return d.discovery.ApplyConfig(configs)
+}
+
+func (d *destination) start(loops *sync.WaitGroup) {
+	loops.Go(func() { _ = d.discovery.Run() }) // It only returns the error of its context.
+	loops.Go(func() { d.sender.Run(d.discovery.SyncCh()) })
+}
+
+func (d *destination) stop() {
+	d.sender.Stop()
+	d.cancel()
 }
 
 func (n *notifier) run(ctx context.Context) {
-	var loops sync.WaitGroup
-	loops.Go(func() { _ = n.discovery.Run() }) // It only returns the error of its context.
-	loops.Go(func() { n.sender.Run(n.discovery.SyncCh()) })
+	n.mu.Lock()
+	n.running = true
+	for _, d := range n.destinations {
+		d.start(&n.loops)
+	}
+	n.mu.Unlock()
 	<-ctx.Done()
-	n.sender.Stop()
-	n.stop()
-	loops.Wait()
+	n.mu.Lock()
+	n.running = false
+	for _, d := range n.destinations {
+		d.stop()
+	}
+	n.mu.Unlock()
+	n.loops.Wait()
+}
+
+// destination returns nil for an unknown name. The default set is no substitute, because it may belong to someone else.
+func (n *notifier) destination(name string) *destination {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.destinations[name]
+}
+
+func (n *notifier) alertmanagers(name string) (active, dropped []*url.URL) {
+	if d := n.destination(name); d != nil {
+		return d.sender.Alertmanagers(), d.sender.DroppedAlertmanagers()
+	}
+	return nil, nil
+}
+
+// sender returns nil if a set has no Alertmanager.
+func (n *notifier) sender(name string) promrules.Sender {
+	if d := n.destination(name); d != nil && len(d.sender.Alertmanagers()) > 0 {
+		return d.sender
+	}
+	return nil
 }
 
 // send retries a batch until ctx ends, which happens after the Alertmanager's timeout.
@@ -108,9 +200,17 @@ func (n *notifier) send(ctx context.Context, client *http.Client, req *http.Requ
 }
 
 // notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
-// resolve the alerts of another.
-func (r *runner) notify(s *Settings, rule *rule, alerts []*promrules.Alert) {
+// resolve the alerts of another. The caller holds r.state.
+func (r *runner) notify(s *Settings, rule *ruleDefinition, alerts []*promrules.Alert) {
 	if len(alerts) == 0 {
+		return
+	}
+	name := r.opts.Limits(r.group.Tenant).Alertmanager
+	sender := r.senderFor(name)
+	if sender == nil {
+		if name != "" || len(s.Alerting.AlertmanagerConfigs) > 0 {
+			r.warn("alerts are not sent, because no Alertmanager was found", "alertmanager", name)
+		}
 		return
 	}
 	if r.opts.MultiTenant() {
@@ -119,7 +219,7 @@ func (r *runner) notify(s *Settings, rule *rule, alerts []*promrules.Alert) {
 		}
 	}
 	link := s.ExternalURL.String() + strutil.TableLinkForExpression(rule.text)
-	promrules.SendAlerts(linkingSender{r.notifier.sender, link}, "")(context.Background(), "", alerts...)
+	promrules.SendAlerts(linkingSender{sender, link}, "")(context.Background(), "", alerts...)
 }
 
 // linkingSender makes alerts share their generator URL, which contains the whole expression.

@@ -65,9 +65,8 @@ func (o *output) append(ls labels.Labels, t int64, s *promql.Sample) {
 }
 
 // blocks reports whether the output has to be written before a rule is evaluated.
-func (o *output) blocks(r *rule) bool {
-	n := len(o.batch.Entries)
-	return n >= maxBatchSeries || n > 0 && r.reads(func(name string) bool { return o.metrics[name] })
+func (o *output) blocks(r *ruleDefinition) bool {
+	return len(o.batch.Entries) >= maxBatchSeries || len(o.metrics) > 0 && r.reads(func(name string) bool { return o.metrics[name] })
 }
 
 // settle tells the rules the outcome of the write.

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -26,9 +27,11 @@ const (
 
 // Run evaluates rules until ctx ends. It then saves their state and releases the leases.
 func (m *Manager) Run(ctx context.Context) error {
+	defer m.withdraw(ctx)
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	loops.Go(func() { m.notifier.run(ctx) })
+	_, _ = m.refresh(ctx) // The loop below retries, and reports errors.
 	loops.Go(func() {
 		m.every(ctx, pollEvery, "reading rule groups", func(ctx context.Context) error { _, err := m.refresh(ctx); return err })
 	})
@@ -37,17 +40,27 @@ func (m *Manager) Run(ctx context.Context) error {
 		return nil
 	}
 	loops.Go(func() {
-		for m.heartbeat.beat(); sleep(ctx, pollEvery); {
-			m.heartbeat.beat()
+		for sleep(ctx, pollEvery/2) {
+			m.renewAll()
 		}
 	})
+	loops.Go(func() { m.every(ctx, pollEvery, "exchanging rule state with other nodes", m.exchange) })
 	loops.Go(func() { m.every(ctx, saveEvery, "saving rule checkpoints", m.checkpoints.save) })
 	for sleep(ctx, pollEvery/4) {
-		if len(m.view.Load().groups) > 0 && m.available(ctx) == nil {
+		if len(m.view.Load().groups) > 0 && m.peers.Load() != nil && m.available(ctx) == nil {
 			m.evaluateWhileAvailable(ctx)
 		}
 	}
 	return nil
+}
+
+// withdraw ends this node's report, so that other nodes take its groups over at once.
+func (m *Manager) withdraw(ctx context.Context) {
+	if m.peers.Load() != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_ = m.publishReport(ctx, m.report(), 0) // If this fails, the report expires.
+	}
 }
 
 func (m *Manager) every(ctx context.Context, interval time.Duration, what string, f func(context.Context) error) {
@@ -83,20 +96,28 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 			}
 		}
 	})
-	a := &assignment{Manager: m, since: time.Now(), held: map[string]bool{}}
+	m.evaluating.Store(true)
+	m.senders.tick(m.settings.Load())
+	watcher.Go(func() {
+		for sleep(ctx, pollEvery) {
+			m.senders.tick(m.settings.Load())
+		}
+	})
+	a := &assignment{Manager: m, held: map[string]bool{}}
 	m.every(ctx, pollEvery, "starting rule groups", a.update)
 
 	m.assigning.Lock()
 	defer m.assigning.Unlock()
-	m.stop(func(*runner) bool { return true })
-	a.release(ctx, nil)
+	m.evaluating.Store(false)
+	m.suspend(ctx, m.stop(func(*runner) bool { return true }))
+	m.claim()
+	a.release(nil)
 	m.checkpoints.discard("") // By the time the catalog is reachable again, their tenants may have been deleted.
 }
 
 // assignment tracks the leases that the node holds during one period of availability.
 type assignment struct {
 	*Manager
-	since   time.Time
 	held    map[string]bool
 	expired bool // Old checkpoints have been deleted.
 }
@@ -105,38 +126,70 @@ type assignment struct {
 func (a *assignment) update(ctx context.Context) error {
 	a.assigning.Lock()
 	defer a.assigning.Unlock()
+	defer a.claim()
+	defer a.measure()
+	limited, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
 	v := a.view.Load()
-	held, exists := a.acquire(ctx, v), map[string]*Group{}
+	held, p := a.acquire(ctx, v), a.peers.Load()
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	for _, g := range v.groups {
-		exists[g.id] = g
-	}
-	previous := map[string]*runner{}
+	var lost []*runner
 	for _, r := range a.stop(func(r *runner) bool {
-		g := exists[r.group.id]
-		return g == nil || g.definition != r.group.definition || !held[g.lease()]
+		g := v.byID[r.group.id]
+		return g == nil || g.definition != r.group.definition || g.schedule(v.settings) != r.schedule || !a.owns(g, held, p)
 	}) {
-		switch {
+		switch g := v.byID[r.group.id]; {
 		case slices.Contains(v.deleting, r.group.Tenant):
+			a.metrics.forget(r.group)
 			a.checkpoints.discard(r.group.Tenant)
-		case exists[r.group.id] == nil:
-			r.retire(ctx)
+		case g == nil:
+			a.metrics.forget(r.group)
+			r.retire(limited)
+		case a.owns(g, held, p):
+			a.start(ctx, g, r.latest.Load(), r)
 		default:
-			previous[r.group.id] = r
+			lost = append(lost, r)
 		}
 	}
-	a.release(ctx, held)
-	var acquired []*Group
-	for _, g := range v.groups {
-		if old := previous[g.id]; held[g.lease()] && old != nil {
-			a.start(ctx, g, old.latest.Load(), old)
-		} else if held[g.lease()] && a.runners[g.id] == nil {
-			acquired = append(acquired, g)
-		}
+	a.suspend(ctx, lost)
+	a.release(held)
+	return a.takeOver(ctx, slices.DeleteFunc(slices.Clone(v.groups), func(g *Group) bool {
+		return a.runners[g.id] != nil || !a.owns(g, held, p) || a.opts.Cluster && p.runsElsewhere(g)
+	}))
+}
+
+// owns reports whether this node should evaluate a group. Outside a cluster, the holder of the group's lease does. In a
+// cluster, the lease only keeps nodes of version 0.4 from evaluating the group as well.
+func (a *assignment) owns(g *Group, held map[string]bool, p *peers) bool {
+	if !a.opts.Cluster {
+		return held[g.lease()]
 	}
-	return a.takeOver(ctx, acquired)
+	return time.Since(p.read) < reportTerm && !p.legacy[g.lease()] && p.owner(g) == p.self
+}
+
+// suspend saves the state of stopped runners for their next owner.
+func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
+	if len(stopped) == 0 && ctx.Err() == nil {
+		return
+	}
+	for _, r := range stopped {
+		r.publish(context.WithoutCancel(ctx))
+		m.metrics.forget(r.group)
+		m.mu.Lock()
+		r.stopped, m.suspended[r.group.id] = time.Now(), r
+		m.mu.Unlock()
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catalogTimeout)
+	defer cancel()
+	_ = m.checkpoints.save(ctx) // If this fails, the next owner repeats a few evaluations.
+}
+
+func (m *Manager) claim() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.claimed = slices.Collect(maps.Keys(m.runners))
 }
 
 // acquire returns the leases that this node holds.
@@ -145,7 +198,7 @@ func (a *assignment) acquire(ctx context.Context, v *view) map[string]bool {
 	if len(v.groups) == 0 {
 		return held
 	}
-	if d := a.opts.Duty(notifierLease); len(v.settings.Alerting.AlertmanagerConfigs) > 0 {
+	if d := a.opts.Duty(notifierLease); len(v.settings.Alerting.AlertmanagerConfigs)+len(v.settings.NamedAlerting) > 0 {
 		held[notifierLease] = d.Held()
 	} else if !a.held[notifierLease] && d.HeldByOther() {
 		held[storedLease] = false
@@ -165,18 +218,13 @@ func (a *assignment) acquire(ctx context.Context, v *view) map[string]bool {
 	return held
 }
 
-// release gives up the leases that are not to be kept, after saving the state that their next holder needs.
-func (a *assignment) release(ctx context.Context, keep map[string]bool) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), catalogTimeout)
-	defer cancel()
-	save := sync.OnceValue(func() error { return a.checkpoints.save(ctx) })
+// release gives up the leases that are not to be kept.
+func (a *assignment) release(keep map[string]bool) {
 	for name := range a.held {
-		if keep[name] {
-			continue
+		if !keep[name] {
+			delete(a.held, name)
+			a.opts.Duty(name).Release()
 		}
-		delete(a.held, name)
-		_ = save() // If this fails, the next holder repeats a few evaluations.
-		a.opts.Duty(name).Release()
 	}
 }
 
@@ -184,7 +232,9 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 	if len(groups) == 0 {
 		return nil
 	}
-	saved, unreadable, err := a.checkpoints.load(ctx, groups)
+	limited, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	saved, unreadable, err := a.checkpoints.load(limited, groups)
 	if err != nil {
 		return err
 	}
@@ -192,26 +242,34 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 		a.opts.Logger.Error("the checkpoint of a rule group is unreadable, so its alerts start from scratch", "tenant", g.Tenant, "file", g.Namespace, "group", g.Name)
 	}
 	for _, g := range groups {
-		a.start(ctx, g, saved[g.id], nil)
+		from := saved[g.id]
+		a.mu.Lock()
+		if r := a.suspended[g.id]; r != nil && (from == nil || r.latest.Load().Slot.After(from.Slot)) {
+			from = r.latest.Load() // It could not be saved.
+		}
+		a.mu.Unlock()
+		a.start(ctx, g, from, nil)
 	}
 	a.opts.Logger.Info("evaluating rule groups", "started", len(groups), "restored", len(saved))
 	if a.expired {
 		return nil
 	}
 	a.expired = true
-	return a.opts.Catalog.ExpireRuleCheckpoints(ctx)
+	return a.opts.Catalog.ExpireRuleCheckpoints(limited)
 }
 
 func (a *assignment) start(ctx context.Context, g *Group, from *checkpoint, previous *runner) {
-	r := a.newRunner(ctx, g, from, previous, a.since)
+	r := a.newRunner(ctx, g, from, previous)
 	ctx, r.cancel = context.WithCancel(ctx)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.runners[g.id] = r
+	delete(a.suspended, g.id)
 	go r.run(ctx)
 }
 
-// stop stops and returns the runners that match. The caller holds assigning.
+// stop stops and returns the runners that match. The caller holds assigning. It waits only briefly for a query that is slow
+// to end, whose result is discarded.
 func (m *Manager) stop(match func(*runner) bool) (stopped []*runner) {
 	for _, r := range m.runners {
 		if match(r) {
@@ -219,8 +277,13 @@ func (m *Manager) stop(match func(*runner) bool) (stopped []*runner) {
 			stopped = append(stopped, r)
 		}
 	}
+	waiting, cancel := context.WithTimeout(context.Background(), pollEvery)
+	defer cancel()
 	for _, r := range stopped {
-		<-r.done
+		select {
+		case <-r.done:
+		case <-waiting.Done():
+		}
 		m.mu.Lock()
 		delete(m.runners, r.group.id)
 		m.mu.Unlock()

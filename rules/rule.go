@@ -52,7 +52,7 @@ type rule struct {
 	started  time.Time
 	duration time.Duration
 	err      error
-	gaveUp   bool  // See runner.retry.
+	warnings []string
 	reserved int64 // See stateMemory.
 }
 
@@ -79,17 +79,18 @@ func constant(v promql.Vector) promrules.QueryFunc {
 	return func(context.Context, string, time.Time) (promql.Vector, error) { return v, nil }
 }
 
-// evaluation holds the inputs of one evaluation of a group.
+// evaluation holds the inputs of one evaluation of a rule.
 type evaluation struct {
 	*Settings
-	slot      time.Time
-	offset    time.Duration
-	limit     int   // The group's.
-	maxAlerts int64 // The tenant's, per rule.
-	query     promrules.QueryFunc
-	yield     func() // Lets other tenants evaluate their rules. See turn.yield.
-	tenant    series.Tenant
-	memory    *stateMemory // nil for a group from a file.
+	slot       time.Time
+	offset     time.Duration
+	unobserved time.Duration // See rule.postpone.
+	limit      int           // The group's.
+	maxAlerts  int64         // The tenant's, per rule.
+	query      promrules.QueryFunc
+	yield      func() // Lets other tenants evaluate their rules. See turn.yield.
+	tenant     series.Tenant
+	memory     *stateMemory // nil for a group from a file.
 }
 
 // eval returns the samples that the rule produces. If a query fails, the rule's state does not change.
@@ -127,6 +128,12 @@ func (r *rule) eval(ctx context.Context, e *evaluation) (promql.Vector, error) {
 			return nil, err
 		}
 		result[i].Metric, annotations[ls.Hash()] = ls, notes
+	}
+	if t.invalid != nil {
+		r.addWarning(t.invalid)
+	}
+	if e.unobserved > 0 {
+		r.postpone(e.unobserved)
 	}
 	if err := r.limitRetained(e, annotations, size); err != nil {
 		return nil, err
@@ -218,9 +225,11 @@ func (r *rule) restore(ctx context.Context, saved []savedAlert) error {
 	return nil
 }
 
-// postpone keeps a period without evaluations from counting towards the for duration of pending alerts.
+// postpone keeps a period without evaluations from counting towards the for duration of pending alerts. It also
+// restarts keep_firing_for, because the condition may have held in that period.
 func (r *rule) postpone(d time.Duration) {
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
+		a.KeepFiringSince = time.Time{}
 		if a.State == promrules.StatePending {
 			a.ActiveAt = a.ActiveAt.Add(d)
 		}
@@ -248,16 +257,4 @@ func (r *rule) due(slot time.Time, resendDelay, validFor time.Duration) (due []*
 		}
 	})
 	return due
-}
-
-// extend renews the firing alerts that have not expired in the Alertmanager yet, and returns copies of them.
-func (r *rule) extend(now time.Time, validFor time.Duration) (extended []*promrules.Alert) {
-	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
-		if a.State == promrules.StateFiring && a.ValidUntil.After(now) {
-			a.ValidUntil = now.Add(validFor)
-			sent := *a
-			extended = append(extended, &sent)
-		}
-	})
-	return extended
 }

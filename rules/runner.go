@@ -2,382 +2,211 @@ package rules
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
-	"runtime/debug"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/promql"
 
-	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
 
-const (
-	// progressWindow is how long a group may catch up without reducing its delay.
-	progressWindow = time.Minute
-	// maxExcused is the number of consecutive windows without progress that are put down to temporary failures.
-	maxExcused = 5
-	// maxResumeDelay bounds how long clients get to send their backlog after an outage.
-	maxResumeDelay = time.Minute
-)
+// progress says which slots of a rule have been evaluated.
+type progress struct {
+	Filled  time.Time     `json:"filled"`  // All slots up to this time have their final results, or were given up.
+	Resumed time.Time     `json:"resumed"` // The slots from Resumed to Last have results, which may not be final.
+	Last    time.Time     `json:"last"`
+	Delay   time.Duration `json:"delay"` // From Last until its results were stored.
+}
+
+func progressAt(t time.Time) progress { return progress{Filled: t, Resumed: t, Last: t} }
+
+// ruleState is what the live and history lanes know about a rule. It is guarded by runner.state.
+type ruleState struct {
+	*ruleDefinition
+	index int
+	progress
+	live, history worker
+
+	saved       savedRule // The result of the latest live evaluation.
+	attempted   time.Time // Its slot.
+	finalFrom   time.Time // If set, the live results from this slot to Last are final.
+	blocked     time.Time // Since when its inputs have been missing.
+	interrupted bool      // It has had to wait since Last, as opposed to being slow.
+	renewAt     time.Time // When its firing alerts are sent again, unless it is evaluated first.
+	broken      bool      // It has an error that a retry does not cure.
+}
 
 // runner evaluates one version of a group.
 type runner struct {
 	*Manager
-	group *Group
-	log   *slog.Logger
+	group    *Group
+	schedule schedule
+	log      *slog.Logger
+	counters groupCounters
+	rules    []*ruleState
+	byKey    map[string]*ruleState
 
-	cancel    context.CancelFunc
-	done      chan struct{}
-	latest    atomic.Pointer[checkpoint] // nil before the group's first evaluation.
-	completed chan struct{}              // Closed and replaced after each slot. Guarded by Manager.mu.
+	cancel                context.CancelFunc
+	tasks                 sync.WaitGroup
+	done                  chan struct{}
+	stopped               time.Time // When it was suspended. Guarded by Manager.mu.
+	wakeLive, wakeHistory chan struct{}
+	latest                atomic.Pointer[checkpoint] // nil before the group's first evaluation.
 
-	// The remaining fields belong to run until done is closed.
-	rules    []*rule
-	orphans  seriesSet     // Written by rules that have been removed from the group.
-	last     time.Time     // The slots up to this time are done.
-	offset   time.Duration // The query offset that last refers to.
-	warnings work.Repeated
-
-	// The outage before the group was started, and the pauses since. See resumeAt.
-	outage outage
-	pauses []outage
-
-	inputs *inputs // Set while the group catches up after a restart or takeover.
-	turn   turn
-
-	behindSince time.Time // The start of the current progress window.
-	behindBy    time.Duration
-	retried     bool // During the current progress window.
-	excused     int  // See maxExcused.
-
-	gaveUpWriting bool      // See retry.
-	renewed       time.Time // See renewAlerts.
+	state       sync.Mutex // Never held during a query or write. Once the runner is cancelled, results are discarded.
+	orphans     seriesSet  // Written by rules that have been removed from the group.
+	waiting     time.Time  // Since when the tenant's senders have been behind.
+	missedUntil time.Time  // The latest slot that was counted as missed.
+	warnings    work.Repeated
 }
 
 // newRunner continues from a checkpoint, which may be nil, and from the stopped runner of the group's previous version.
-func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, previous *runner, availableSince time.Time) *runner {
+func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, previous *runner) *runner {
 	r := &runner{
-		Manager: m, group: g, log: m.opts.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
-		done: make(chan struct{}), last: time.Now(), orphans: seriesSet{}, outage: outage{until: availableSince},
-		turn: turn{slots: m.slots, tenant: g.Tenant}, completed: make(chan struct{}),
+		Manager: m, group: g, schedule: g.schedule(m.view.Load().settings), counters: m.metrics.of(g),
+		log:  m.opts.Logger.With("tenant", g.Tenant, "file", g.Namespace, "group", g.Name),
+		done: make(chan struct{}), wakeLive: make(chan struct{}, 1), wakeHistory: make(chan struct{}, 1),
+		orphans: seriesSet{}, byKey: map[string]*ruleState{},
 	}
-	if from != nil {
-		r.latest.Store(from)
-		r.last, r.offset, r.outage.from = from.Slot, from.Offset, from.Slot
-	}
-	if from != nil && (previous == nil || previous.inputs != nil) {
-		r.inputs = &inputs{done: map[string]time.Time{}}
-	}
-	saved, unused := from.byKey(), map[string]*rule{}
+	r.latest.Store(from)
 	if previous != nil {
-		r.last, r.offset, r.orphans = previous.last, previous.offset, previous.orphans
-		r.outage, r.pauses = previous.outage, previous.pauses
-		for _, old := range previous.rules {
-			unused[old.key] = old
-		}
+		previous.state.Lock()
+		defer previous.state.Unlock()
+		from, r.orphans, r.waiting = previous.snapshot(), maps.Clone(previous.orphans), previous.waiting
+	} else if from == nil {
+		from = &checkpoint{Slot: time.Now().Round(0), Offset: r.schedule.offset}
 	}
+	// With a shorter offset, the times between the old and the new offset have not been queried yet.
+	saved, shift := from.byKey(), min(r.schedule.offset-from.Offset, 0)
 	for i := range g.rules {
-		rule := newRule(&g.rules[i])
-		if rule.alerting != nil {
-			if err := rule.restore(ctx, saved[rule.key].Alerts); err != nil {
-				r.log.Error("could not restore the state of alerts", "rule", rule.name(), "err", err)
+		d := &g.rules[i]
+		st := &ruleState{ruleDefinition: d, index: i, saved: saved[d.key], interrupted: true, attempted: from.Slot}
+		p := from.progressOf(st.saved)
+		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift)}
+		st.live.rule, st.history.rule, st.saved.Key = newRule(d), newRule(d), d.key
+		if rule := st.live.rule; d.Alert != "" {
+			if err := rule.restore(ctx, st.saved.Alerts); err != nil {
+				r.log.Error("could not restore the state of alerts", "rule", d.name(), "err", err)
+			}
+			rule.shift(shift)
+			st.live.written, st.saved.Alerts = rule.written, rule.save().Alerts
+		} else if st.saved.Started.IsZero() {
+			st.live.written = seriesSet{}
+		}
+		r.rules, r.byKey[d.key] = append(r.rules, st), st
+	}
+	if previous != nil {
+		for _, old := range previous.rules {
+			if st := r.byKey[old.key]; st != nil {
+				st.live.written, st.blocked = old.live.written, old.blocked
+			} else {
+				r.orphan(old)
 			}
 		}
-		if old, found := unused[rule.key]; found {
-			rule.written = old.written
-			delete(unused, rule.key)
-		}
-		r.rules = append(r.rules, rule)
-	}
-	for _, old := range unused {
-		r.orphan(old)
 	}
 	return r
 }
 
 // orphan notes that the series of a removed rule need staleness markers. A recording rule that has moved to another group
 // gets none, because its series would disappear until that group is evaluated.
-func (r *runner) orphan(removed *rule) {
-	same := func(d ruleDefinition) bool {
-		return d.Record == removed.Record && labels.Equal(d.labels, removed.labels)
-	}
-	moved := removed.recording != nil && slices.ContainsFunc(r.view.Load().groups, func(g *Group) bool {
-		return g.Tenant == r.group.Tenant && g.id != r.group.id && slices.ContainsFunc(g.rules, same)
+func (r *runner) orphan(removed *ruleState) {
+	moved := slices.ContainsFunc(r.view.Load().writers[r.group.Tenant][removed.Record], func(in input) bool {
+		return in.group.id != r.group.id && labels.Equal(in.group.rules[in.index].labels, removed.labels)
 	})
 	if !moved {
-		maps.Copy(r.orphans, removed.written)
+		maps.Copy(r.orphans, removed.live.written)
 	}
 }
 
 func (r *runner) run(ctx context.Context) {
 	defer close(r.done)
-	r.account((*rule).cost)
-	defer r.account(func(*rule) int64 { return 0 })
+	for _, st := range r.rules {
+		r.account(st.live.rule, st.live.rule.cost())
+	}
 	r.renewAlerts()
-	for ctx.Err() == nil {
-		r.noticePause()
-		s := r.settings.Load()
-		sc := r.group.schedule(s)
-		slot := r.nextSlot(s, sc, time.Now())
-		due := slot
-		if resume := resumeAt(r.outage, r.pauses, slot.Add(-sc.offset), min(sc.offset, maxResumeDelay)); resume.After(due) {
-			due = resume
-			if time.Until(due) > 0 {
-				r.renewAlerts()
-			}
-		}
-		wait := time.Until(due)
-		if wait > 0 {
-			r.behindSince = time.Time{}
-			sleep(ctx, min(wait, time.Minute)) // The settings or the clock may change.
-			if r.noticePause() || time.Now().Before(due) {
-				continue
-			}
-		}
-		if r.inputs != nil {
-			caughtUp := wait > 0 && due.Equal(slot)
-			if !r.awaitInputs(ctx, s, sc, slot) || caughtUp {
-				r.inputs, r.behindSince = nil, time.Time{}
-			}
-		}
-		if r.turn.take(ctx) {
-			r.evaluate(ctx, r.settings.Load(), sc, slot)
-			r.turn.give()
-		}
+	r.tasks.Go(func() { r.runHistory(ctx) })
+	r.runLive(ctx)
+	r.tasks.Wait()
+	for _, st := range r.rules {
+		r.account(st.live.rule, 0)
+		r.account(st.history.rule, 0)
 	}
 }
 
-// noticePause reports whether the process has been paused since the last call. The group then catches up as after a restart.
-func (r *runner) noticePause() bool {
-	known := r.outage.until
-	if n := len(r.pauses); n > 0 {
-		known = r.pauses[n-1].until
+// snapshot returns the current state. The caller holds r.state.
+func (r *runner) snapshot() *checkpoint {
+	c := &checkpoint{Format: checkpointFormat, Slot: time.Now().Round(0), Offset: r.schedule.offset}
+	if r.group.fromFile {
+		c.Definition = r.group.definition
 	}
-	pauses := r.heartbeat.beat()
-	if len(pauses) == 0 || !pauses[len(pauses)-1].until.After(known) {
-		return false
+	for i, st := range r.rules {
+		s := st.saved
+		s.Progress = st.progress
+		c.Rules, c.Duration = append(c.Rules, s), c.Duration+s.Duration
+		if st.attempted.Before(c.Slot) {
+			c.Slot = st.attempted
+		}
+		if i == 0 || s.Started.Before(c.Started) {
+			c.Started = s.Started
+		}
 	}
-	r.pauses, r.inputs, r.behindSince = pauses, &inputs{done: map[string]time.Time{}}, time.Time{}
-	return true
+	return c
 }
 
-// renewAlerts keeps firing alerts from expiring in the Alertmanager while the group's evaluations are delayed.
-func (r *runner) renewAlerts() {
-	s, now := r.settings.Load(), time.Now()
-	if now.Sub(r.renewed) < s.ResendDelay {
+// publish makes the current state visible to the API and to other nodes.
+func (r *runner) publish(ctx context.Context) {
+	r.state.Lock()
+	defer r.state.Unlock()
+	if ctx.Err() != nil {
 		return
 	}
-	r.renewed = now
-	for _, rule := range r.rules {
-		if rule.alerting != nil {
-			r.notify(s, rule, rule.extend(now, s.validFor(r.group.schedule(s))))
-		}
+	c := r.snapshot()
+	if old := r.latest.Swap(c); old == nil || c.Slot.After(old.Slot) {
+		r.metrics.duration.Observe(c.Duration.Seconds())
 	}
-}
-
-// nextSlot returns the slot to evaluate next. It skips slots that are too old, and all overdue slots if the group is not
-// catching up, because alerts would otherwise be later and later.
-func (r *runner) nextSlot(s *Settings, sc schedule, now time.Time) time.Time {
-	if r.last.After(now.Add(time.Minute)) { // The clock was set back.
-		r.last = now
-	}
-	// With a shorter offset, the times between the old and the new offset have not been queried yet.
-	if d := sc.offset - r.offset; d < 0 {
-		r.last = r.last.Add(d)
-		for _, rule := range r.rules {
-			if rule.alerting != nil {
-				rule.shift(d)
-			}
-		}
-	}
-	r.offset = sc.offset
-	next, latest := sc.after(r.last), sc.atOrBefore(now)
-	if !next.Before(latest) {
-		r.behindSince, r.retried, r.excused = time.Time{}, false, 0
-		return next
-	}
-	slot := next
-	if oldest := now.Add(-s.MaxCatchUp); slot.Before(oldest) {
-		slot = sc.after(oldest)
-		r.postponeAlerts(sc, min(slot.Sub(next), latest.Sub(next)))
-	}
-	if r.behindSince.IsZero() || now.Sub(r.behindSince) >= progressWindow {
-		switch {
-		case r.behindSince.IsZero():
-		case now.Sub(next) < r.behindBy:
-			r.excused = 0
-		case r.retried && r.excused < maxExcused:
-			r.excused++
-		case r.inputs != nil: // If another group is the slow one, this group can still catch up alone.
-			r.inputs = nil
-		default:
-			slot = latest
-		}
-		r.behindSince, r.behindBy, r.retried = now, now.Sub(slot), false
-	}
-	if slot.After(latest) {
-		slot = latest
-	}
-	if missed := int64(slot.Sub(next) / sc.interval); missed > 0 {
-		r.metrics.missed.Add(float64(missed))
-		r.warn("skipping rule evaluations: they are older than rules.max_catch_up, or the group is slower than its interval", "skipped", missed)
-		r.last = slot.Add(-1)
-	}
-	return slot
-}
-
-// postponeAlerts discounts skipped time from pending alerts. A group that is merely slow keeps counting, as in Prometheus,
-// or its alerts would fire far too late.
-func (r *runner) postponeAlerts(sc schedule, skipped time.Duration) {
-	if c := r.latest.Load(); c != nil && !r.retried && c.Duration > sc.interval && skipped <= 2*c.Duration {
-		return
-	}
-	for _, rule := range r.rules {
-		if rule.alerting != nil {
-			rule.postpone(skipped)
-		}
-	}
-}
-
-// evaluate evaluates all rules for a slot. If ctx ends, the slot is not completed.
-func (r *runner) evaluate(ctx context.Context, s *Settings, sc schedule, slot time.Time) {
-	started := time.Now()
-	e := &evaluation{
-		Settings: s, slot: slot, offset: sc.offset, limit: r.group.Limit,
-		maxAlerts: r.opts.Limits(r.group.Tenant).AlertsPerRule, query: r.instantQuery(r.group.Tenant),
-		yield: func() { r.turn.yield(ctx) }, tenant: r.group.Tenant,
-	}
-	if !r.group.fromFile {
-		e.memory = r.memory
-	}
-	t, out, validFor := slot.Add(-sc.offset).UnixMilli(), newOutput(), s.validFor(sc)
-	for i, rule := range r.rules {
-		if out.blocks(rule) {
-			r.write(ctx, e, out)
-			out = newOutput()
-		}
-		e.yield()
-		samples := r.evaluateRule(ctx, i, e)
-		if ctx.Err() != nil {
-			return
-		}
-		if rule.err != nil {
-			continue
-		}
-		out.add(rule, samples, t)
-		// The Alertmanager would take the alerts of an old slot for resolved, or notify about what is long over.
-		if rule.alerting != nil && time.Since(slot) < validFor*3/4 {
-			r.notify(s, rule, rule.due(slot, s.ResendDelay, validFor))
-		}
-	}
-	out.markStale(r.orphans, nil, t)
-	if r.write(ctx, e, out); ctx.Err() == nil {
-		r.orphans = seriesSet{}
-		r.complete(slot, started)
-	}
-}
-
-func (r *runner) evaluateRule(ctx context.Context, i int, e *evaluation) (samples promql.Vector) {
-	rule := r.rules[i]
-	rule.started = time.Now()
-	rule.err = r.retry(ctx, e, &rule.gaveUp, r.rules[i:i+1], func() (err error) {
-		defer func() { // A stored rule that triggers a bug would otherwise crash every node that takes it over.
-			if p := recover(); p != nil {
-				err = fmt.Errorf("internal error: %v", p)
-				r.log.Error("panic during rule evaluation", "rule", rule.name(), "err", err, "stack", string(debug.Stack()))
-			}
-		}()
-		if err := r.recall(ctx, rule, e); err != nil {
-			return err
-		}
-		samples, err = rule.eval(ctx, e)
-		return err
-	})
-	rule.duration = time.Since(rule.started)
-	return samples
-}
-
-// recall finds out which series a recording rule wrote under its previous owner, by repeating the checkpoint's query.
-// Those that have disappeared since then need a staleness marker.
-func (r *runner) recall(ctx context.Context, rule *rule, e *evaluation) error {
-	from := r.latest.Load()
-	if rule.written != nil || from == nil || !slices.ContainsFunc(from.Rules, func(s savedRule) bool { return s.Key == rule.key }) {
-		return nil
-	}
-	earlier := *e
-	earlier.slot = from.Slot
-	samples, err := rule.eval(ctx, &earlier)
-	if temporary(err) || ctx.Err() != nil {
-		return errors.Join(err, ctx.Err())
-	}
-	rule.written = seriesOf(samples)
-	return nil
-}
-
-// write stores an output, and tells its rules the outcome.
-func (r *runner) write(ctx context.Context, e *evaluation, out *output) {
-	var written series.Written
-	var err error
-	if len(out.batch.Entries) > 0 {
-		affected := make([]*rule, len(out.results))
-		for i, res := range out.results {
-			affected[i] = res.rule
-		}
-		err = r.retry(ctx, e, &r.gaveUpWriting, affected, func() (err error) {
-			written, err = r.opts.Sink.Append(ctx, r.group.Tenant, &out.batch)
-			return classifyWrite(err)
-		})
-	}
-	out.settle(&written, err)
-}
-
-func (r *runner) complete(slot, started time.Time) {
-	c := &checkpoint{Format: checkpointFormat, Slot: slot, Offset: r.offset, Started: started, Duration: time.Since(started)}
-	for _, rule := range r.rules {
-		rule.err = shorten(rule.err)
-		c.Rules = append(c.Rules, rule.save())
-		if rule.err != nil {
-			r.metrics.failures.Inc()
-			r.warn("rule evaluation failed", "rule", rule.name(), "err", rule.err)
-		}
-	}
-	r.metrics.evaluations.Add(float64(len(r.rules)))
-	r.metrics.duration.Observe(c.Duration.Seconds())
-	r.last = slot
-	r.latest.Store(c)
 	r.checkpoints.put(r.group, c)
-	r.account((*rule).cost)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	close(r.completed)
-	r.completed = make(chan struct{})
 }
 
-// retire ends the series of a group that has been removed. The runner must have stopped.
+// retire ends the series of a group that has been removed. The runner must have been cancelled.
 func (r *runner) retire(ctx context.Context) {
-	for _, rule := range r.rules {
-		r.orphan(rule)
+	r.state.Lock()
+	for _, st := range r.rules {
+		r.orphan(st)
 	}
-	out := newOutput()
-	out.markStale(r.orphans, nil, time.Now().Add(-r.group.schedule(r.settings.Load()).offset).UnixMilli())
-	if len(out.batch.Entries) > 0 {
-		if _, err := r.opts.Sink.Append(ctx, r.group.Tenant, &out.batch); err != nil {
-			r.log.Warn("could not write staleness markers for a removed rule group", "err", err)
-		}
-	}
+	r.state.Unlock()
+	r.endOrphans(ctx, time.Now())
 	r.checkpoints.put(r.group, nil)
 }
 
+// endOrphans writes the staleness markers for removed rules.
+func (r *runner) endOrphans(ctx context.Context, slot time.Time) {
+	out := newOutput()
+	r.state.Lock()
+	out.markStale(r.orphans, nil, slot.Add(-r.schedule.offset).UnixMilli())
+	clear(r.orphans)
+	r.state.Unlock()
+	if len(out.batch.Entries) > 0 {
+		if _, err := r.opts.Sink.Append(ctx, r.group.Tenant, &out.batch); err != nil {
+			r.log.Warn("could not write staleness markers for removed rules", "err", err)
+		}
+	}
+}
+
+// warn logs at a limited rate. The caller holds r.state.
 func (r *runner) warn(msg string, args ...any) {
 	if times, say := r.warnings.Again(time.Now()); say {
 		r.log.Warn(msg, append(args, "times", times)...)
+	}
+}
+
+func wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }
 

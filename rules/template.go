@@ -43,7 +43,8 @@ type templates struct {
 	alert string
 	// failed is a temporary error of a template's query. It fails the evaluation, because the error message would
 	// otherwise become a label value, and the alert would resolve.
-	failed error
+	failed  error
+	invalid error // The last error that became the text of a label or annotation.
 }
 
 // apply returns the labels and annotations of the alert for a sample.
@@ -58,6 +59,7 @@ func (t *templates) apply(ctx context.Context, d *ruleDefinition, s promql.Sampl
 		}
 		result, err := t.expand(ctx, d.metered[text], text, data)
 		if err != nil {
+			t.invalid = err
 			return fmt.Sprintf("<error expanding template: %s>", err)
 		}
 		return result

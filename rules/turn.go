@@ -11,7 +11,7 @@ import (
 // turnLength is how long an evaluation may keep other tenants waiting before it yields.
 const turnLength = time.Second
 
-// turn is a runner's share of Options.MaxConcurrency.
+// turn is a task's share of a lane's capacity.
 type turn struct {
 	slots  *work.FairSemaphore
 	tenant series.Tenant

@@ -340,6 +340,9 @@ type AlertingConfig struct {
 	// Alertmanagers, in the format of alertmanager_config in prometheus.yml. They can be listed in
 	// static_configs, or discovered with dns_sd_configs or file_sd_configs.
 	Alertmanagers []*promconfig.AlertmanagerConfig `yaml:"alertmanagers,omitempty"`
+	// Further lists of Alertmanagers by name, in the same format. limits.alertmanager selects one for a
+	// tenant.
+	NamedAlertmanagers map[string][]*promconfig.AlertmanagerConfig `yaml:"named_alertmanagers,omitempty"`
 }
 
 // GlobalConfig is the global block.
@@ -364,9 +367,15 @@ type RulesConfig struct {
 	// How far back to catch up on evaluations that were missed during a restart or an outage. 0s skips all
 	// but the latest.
 	MaxCatchUp Duration `yaml:"max_catch_up"`
+	// Maximum time that alerts wait for a sender that is silent or behind, or for the rules whose results
+	// they read. 0s disables waiting for senders.
+	MaxWait Duration `yaml:"max_wait"`
+	// Labels whose values tell the senders of a tenant apart. Rules wait for the slowest sender.
+	SenderLabels []string `yaml:"sender_labels" rare:"yes"`
 	// Minimum time before a firing alert is sent to Alertmanagers again. Must be at least 1s.
 	ResendDelay Duration `yaml:"resend_delay" rare:"yes"`
-	// Maximum number of rule groups that are evaluated concurrently. Must be at least 1.
+	// Maximum number of rules that are evaluated concurrently. A quarter as many can fill in missed
+	// evaluations in addition. Must be at least 1.
 	MaxConcurrency int `yaml:"max_concurrency" rare:"yes" reload:"no"`
 }
 
@@ -536,6 +545,9 @@ type LimitsConfig struct {
 	// Maximum number of series that an alerting rule can return. The evaluation of a rule that returns more
 	// fails, and its alerts stay as they were. 0 means no limit.
 	AlertsPerRule int64 `yaml:"alerts_per_rule"`
+	// Name of the entry in alerting.named_alertmanagers that receives the tenant's alerts. If unset, they
+	// go to alerting.alertmanagers.
+	Alertmanager string `yaml:"alertmanager,omitempty"`
 }
 
 // SelectorLimit is one of limits.selectors.

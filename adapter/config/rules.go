@@ -22,6 +22,7 @@ func defaultGlobalConfig() GlobalConfig {
 func defaultRulesConfig() RulesConfig {
 	return RulesConfig{
 		Tenant: string(series.DefaultTenant), TenantLabel: "tenant", MaxCatchUp: Duration(time.Hour), ResendDelay: Duration(time.Minute), MaxConcurrency: 16,
+		MaxWait: Duration(5 * time.Minute), SenderLabels: []string{"cluster", "prometheus", "job"},
 	}
 }
 
@@ -33,17 +34,21 @@ func (c Config) ruleChecks() []check {
 		{badTenant == nil, "rules.tenant", "a tenant name", c.Rules.Tenant},
 		{model.LegacyValidation.IsValidLabelName(c.Rules.TenantLabel), "rules.tenant_label", "a label name", c.Rules.TenantLabel},
 		{c.Rules.MaxCatchUp >= 0, "rules.max_catch_up", "0s or more", c.Rules.MaxCatchUp},
+		{c.Rules.MaxWait >= 0, "rules.max_wait", "0s or more", c.Rules.MaxWait},
 		{c.Rules.ResendDelay >= Duration(time.Second), "rules.resend_delay", "at least 1s", c.Rules.ResendDelay},
 		{c.Rules.MaxConcurrency >= 1, "rules.max_concurrency", "at least 1", c.Rules.MaxConcurrency},
 	}
 	for name := range c.Global.ExternalLabels {
 		list = append(list, check{model.UTF8Validation.IsValidLabelName(name), "a name in global.external_labels", "a label name", name})
 	}
+	for _, name := range c.Rules.SenderLabels {
+		list = append(list, check{model.UTF8Validation.IsValidLabelName(name), "an entry of rules.sender_labels", "a label name", name})
+	}
 	return list
 }
 
-func (a AlertingConfig) prometheus() *promconfig.AlertingConfig {
-	return &promconfig.AlertingConfig{AlertRelabelConfigs: a.AlertRelabelConfigs, AlertmanagerConfigs: a.Alertmanagers}
+func (a AlertingConfig) prometheus(list []*promconfig.AlertmanagerConfig) *promconfig.AlertingConfig {
+	return &promconfig.AlertingConfig{AlertRelabelConfigs: a.AlertRelabelConfigs, AlertmanagerConfigs: list}
 }
 
 // prepareRules resolves paths relative to the configuration file, as Prometheus does. It also validates the alerting
@@ -54,15 +59,27 @@ func (c *Config) prepareRules(dir string) error {
 			c.RuleFiles[i] = filepath.Join(dir, pattern)
 		}
 	}
-	if slices.Contains(c.Alerting.Alertmanagers, nil) || slices.Contains(c.Alerting.AlertRelabelConfigs, nil) {
-		return errors.New("alerting: a list has an empty entry")
+	for name, list := range c.Alerting.NamedAlertmanagers {
+		if name == "" || len(list) == 0 {
+			return fmt.Errorf("alerting.named_alertmanagers: entry %q needs a name and at least one Alertmanager", name)
+		}
+		if err := c.Alerting.prepare(list, dir); err != nil {
+			return fmt.Errorf("alerting.named_alertmanagers.%s: %w", name, err)
+		}
 	}
-	a := c.Alerting.prometheus()
-	a.SetDirectory(dir)
-	if err := a.Validate(model.UTF8Validation); err != nil {
+	if err := c.Alerting.prepare(c.Alerting.Alertmanagers, dir); err != nil {
 		return fmt.Errorf("alerting: %w", err)
 	}
 	return nil
+}
+
+func (a AlertingConfig) prepare(list []*promconfig.AlertmanagerConfig, dir string) error {
+	if slices.Contains(list, nil) || slices.Contains(a.AlertRelabelConfigs, nil) {
+		return errors.New("a list has an empty entry")
+	}
+	c := a.prometheus(list)
+	c.SetDirectory(dir)
+	return c.Validate(model.UTF8Validation)
 }
 
 // RuleSettings reads the rule files, and returns all settings for rules except the external URL.
@@ -70,7 +87,11 @@ func (c Config) RuleSettings() (s rules.Settings, err error) {
 	s = rules.Settings{
 		Parser: c.Query.Options().Parser(), Interval: time.Duration(c.Global.EvaluationInterval), QueryOffset: time.Duration(c.Global.RuleQueryOffset),
 		MaxCatchUp: time.Duration(c.Rules.MaxCatchUp), ResendDelay: time.Duration(c.Rules.ResendDelay),
-		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(),
+		ExternalLabels: labels.FromMap(c.Global.ExternalLabels), TenantLabel: c.Rules.TenantLabel, Alerting: *c.Alerting.prometheus(c.Alerting.Alertmanagers),
+		MaxWait: time.Duration(c.Rules.MaxWait), SenderLabels: c.Rules.SenderLabels, NamedAlerting: map[string]promconfig.AlertingConfig{},
+	}
+	for name, list := range c.Alerting.NamedAlertmanagers {
+		s.NamedAlerting[name] = *c.Alerting.prometheus(list)
 	}
 	s.Files, err = rules.LoadFiles(c.RuleFiles, series.Tenant(c.Rules.Tenant), s.Parser)
 	return s, err

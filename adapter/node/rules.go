@@ -37,6 +37,7 @@ func (n *node) openRules() error {
 	}
 	o := rules.Options{
 		Catalog: n.dir.Catalog, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
+		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1,
 		Engine:      func() rules.QueryFunc { return n.promql.Load().Evaluate },
 		Duty:        func(name string) rules.Duty { return n.ring.Duty(name) },
 		Available:   n.canEvaluateRules,
@@ -49,6 +50,14 @@ func (n *node) openRules() error {
 	}
 	n.rules, err = rules.New(o, s)
 	return err
+}
+
+// stored receives every batch that the write pipeline has stored.
+func (n *node) stored(t series.Tenant, b *series.Batch) {
+	n.forward.Forward(t, b)
+	if b.Origin == series.OriginLive {
+		n.rules.Observe(t, b)
+	}
 }
 
 // evaluateRules runs the rule manager until ctx ends. wait returns once it has handed over its groups.

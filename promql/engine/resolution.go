@@ -117,8 +117,8 @@ func warning(c *queryable.Choice, s *selector) error {
 	if c.DroppedBelow < c.Resolution {
 		cure += ", or omit max_source_resolution"
 	}
-	return fmt.Errorf("%w: approximate result: %s uses data downsampled to %s, whose intervals do not align with the query windows; %s",
-		annotations.PromQLWarning, s.node.String(), queryable.MillisText(c.Resolution), cure)
+	return fmt.Errorf("%w: %w: %s uses data downsampled to %s, whose intervals do not align with the query windows; %s",
+		annotations.PromQLWarning, aggregate.ErrApproximate, s.node.String(), queryable.MillisText(c.Resolution), cure)
 }
 
 // Limit is the parameter max_source_resolution.

@@ -41,6 +41,7 @@ type Limits struct {
 	RuleGroups    int64
 	RulesPerGroup int64
 	AlertsPerRule int64
+	Alertmanager  string // The name of the set that receives the alerts. Empty for the default set.
 
 	// Of one node.
 

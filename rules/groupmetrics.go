@@ -1,0 +1,96 @@
+package rules
+
+import (
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/storage/instrument"
+	"herringbone/storage/series"
+)
+
+// groupMetrics have a series for each group that this node evaluates.
+type groupMetrics struct {
+	groupEvaluations, groupFailures, groupMissed                *prometheus.CounterVec
+	failing, lastDuration, late, history, senderDelay, unrouted *prometheus.GaugeVec
+}
+
+func newGroupMetrics(f instrument.Factory) *groupMetrics {
+	by := []string{"tenant", "file", "group"}
+	return &groupMetrics{
+		groupEvaluations: f.CounterVec("group_rule_evaluations_total", "Total number of rule evaluations, by group.", by...),
+		groupFailures:    f.CounterVec("group_rule_failures_total", "Total number of rule evaluations that failed, by group.", by...),
+		groupMissed:      f.CounterVec("group_iterations_missed_total", "Total number of evaluations of a group that were skipped and will not run later.", by...),
+		failing:          f.GaugeVec("group_failing_rules", "Number of rules in a group whose latest evaluation failed.", by...),
+		lastDuration:     f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", by...),
+		late:             f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", by...),
+		history:          f.GaugeVec("group_history_lag_seconds", "Age of the oldest evaluation of a group that still has to be filled in.", by...),
+		senderDelay:      f.GaugeVec("group_sender_lag_seconds", "How far the tenant's slowest sender is behind the time that a group would query now.", by...),
+		unrouted:         f.GaugeVec("group_rules_without_alertmanager", "Number of alerting rules in a group whose tenant has no Alertmanager.", by...),
+	}
+}
+
+// counterPair counts for the node and for one group.
+type counterPair [2]prometheus.Counter
+
+func (p counterPair) add(n float64) {
+	p[0].Add(n)
+	p[1].Add(n)
+}
+
+type groupCounters struct{ evaluations, failures, missed counterPair }
+
+func (g *Group) metricLabels() []string {
+	return []string{string(g.Tenant), strings.ToValidUTF8(g.Namespace, "?"), strings.ToValidUTF8(g.Name, "?")}
+}
+
+func (m *metrics) of(g *Group) groupCounters {
+	ls := g.metricLabels()
+	return groupCounters{
+		evaluations: counterPair{m.evaluations, m.groupEvaluations.WithLabelValues(ls...)},
+		failures:    counterPair{m.failures, m.groupFailures.WithLabelValues(ls...)},
+		missed:      counterPair{m.missed, m.groupMissed.WithLabelValues(ls...)},
+	}
+}
+
+func (m *groupMetrics) forget(g *Group) {
+	for _, v := range []interface{ DeleteLabelValues(...string) bool }{
+		m.groupEvaluations, m.groupFailures, m.groupMissed, m.failing, m.lastDuration, m.late, m.history, m.senderDelay, m.unrouted,
+	} {
+		v.DeleteLabelValues(g.metricLabels()...)
+	}
+}
+
+// measure updates the gauges of all running groups. The caller holds assigning.
+func (m *Manager) measure() {
+	now, delays := time.Now(), map[series.Tenant]time.Duration{}
+	for _, r := range m.runners {
+		t := r.group.Tenant
+		if _, found := delays[t]; !found {
+			delays[t], _ = m.senders.delay(t, m.settings.Load(), now)
+		}
+		routed := m.senderFor(m.opts.Limits(t).Alertmanager) != nil
+		var failing, unrouted float64
+		var duration, late, history time.Duration
+		r.state.Lock()
+		for _, st := range r.rules {
+			if st.saved.Error != "" {
+				failing++
+			}
+			if st.Alert != "" && !routed {
+				unrouted++
+			}
+			duration += st.saved.Duration
+			late, history = max(late, now.Sub(r.schedule.after(st.attempted))), max(history, now.Sub(r.schedule.after(st.Filled)))
+		}
+		r.state.Unlock()
+		g, ls := m.metrics, r.group.metricLabels()
+		g.failing.WithLabelValues(ls...).Set(failing)
+		g.unrouted.WithLabelValues(ls...).Set(unrouted)
+		g.lastDuration.WithLabelValues(ls...).Set(duration.Seconds())
+		g.late.WithLabelValues(ls...).Set(late.Seconds())
+		g.history.WithLabelValues(ls...).Set(history.Seconds())
+		g.senderDelay.WithLabelValues(ls...).Set(max(delays[t]-r.schedule.offset, 0).Seconds())
+	}
+}

@@ -1,0 +1,51 @@
+package rules
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	promrules "github.com/prometheus/prometheus/rules"
+)
+
+// maxRenewal is the age at which saved state says nothing about the present, as after the restore of an old backup.
+const maxRenewal = 24 * time.Hour
+
+// renewAll keeps firing alerts from expiring in the Alertmanager while their rules cannot be evaluated. It needs neither
+// the store nor the catalog.
+func (m *Manager) renewAll() {
+	v, p := m.view.Load(), m.peers.Load()
+	m.mu.Lock()
+	maps.DeleteFunc(m.suspended, func(id string, r *runner) bool {
+		// A node that is cut off from the catalog cannot see a takeover, so it has to stop at some point.
+		return v.byID[id] == nil || p.runsElsewhere(r.group) || time.Since(r.stopped) > max(v.settings.MaxCatchUp, time.Hour)
+	})
+	runners := slices.AppendSeq(slices.Collect(maps.Values(m.runners)), maps.Values(m.suspended))
+	m.mu.Unlock()
+	for _, r := range runners {
+		r.renewAlerts()
+	}
+}
+
+func (r *runner) renewAlerts() {
+	if r.senderFor(r.opts.Limits(r.group.Tenant).Alertmanager) == nil { // Discovery may still be running.
+		return
+	}
+	s, now := r.settings.Load(), time.Now()
+	r.state.Lock()
+	defer r.state.Unlock()
+	for _, st := range r.rules {
+		if st.broken || now.Before(st.renewAt) {
+			continue
+		}
+		var firing []*promrules.Alert
+		for _, saved := range st.saved.Alerts {
+			if a := saved.alert(); a.State == promrules.StateFiring && now.Sub(st.Last) < maxRenewal+r.schedule.interval {
+				a.ValidUntil = now.Add(s.validFor(r.schedule))
+				firing = append(firing, &a)
+			}
+		}
+		st.renewAt = now.Add(s.ResendDelay)
+		r.notify(s, st.ruleDefinition, firing)
+	}
+}

@@ -1,0 +1,315 @@
+package rules
+
+import (
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/storage/series"
+)
+
+const (
+	// maxSenders is the number of senders that are told apart per tenant. Any others count as one.
+	maxSenders = 1000
+	// pausedAfter is the shortest gap between two ticks that counts as an outage of the node.
+	pausedAfter = 3 * time.Second
+)
+
+// senderState is what nodes tell each other about a sender, in Unix milliseconds. Every field only grows, so states are
+// merged by taking the maximum.
+type senderState struct {
+	Newest int64 `json:"newest"`          // The timestamp of its newest sample.
+	Ended  int64 `json:"ended,omitempty"` // The timestamp of its newest staleness marker.
+	Floor  int64 `json:"floor,omitempty"` // Older samples are not a backlog, because it has been on time since.
+	// These two are moved forward by the length of an outage, which is not the sender's fault.
+	Heard  int64 `json:"heard"`            // When it last made progress.
+	OnTime int64 `json:"onTime,omitempty"` // When it was last sending steadily and on time.
+}
+
+// senderReport adds how far the backlog that one node is receiving has got, or 0.
+type senderReport struct {
+	senderState
+	Backlog int64 `json:"backlog,omitempty"`
+}
+
+// sender is the source of all series that agree in Settings.SenderLabels. It can be several clients or queues, so a
+// current sample does not prove that it has caught up while late ones are still arriving.
+type sender struct {
+	senderState
+	name        string
+	steadyFrom  int64       // Newest, when it was first seen on time.
+	late        []lateWrite // Recent ones, ascending in both fields.
+	peerBacklog int64
+}
+
+type lateWrite struct{ second, newest int64 }
+
+func (s *sender) backlog() int64 {
+	if len(s.late) == 0 {
+		return 0
+	}
+	return s.late[0].newest
+}
+
+// earliest returns the smaller timestamp, where 0 stands for none.
+func earliest(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return a + b
+	}
+	return min(a, b)
+}
+
+func (s *sender) receive(newest, ended, now int64, set *Settings) {
+	if s.Ended = max(s.Ended, ended); newest > s.Newest {
+		s.Newest, s.Heard = newest, now
+	}
+	if s.OnTime == 0 || newest < s.Floor || newest >= now-set.QueryOffset.Milliseconds() {
+		return
+	}
+	s.Heard = now
+	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return w.newest >= newest })
+	if n := len(s.late); n == 0 || s.late[n-1].second < now/1000 {
+		s.late = append(s.late, lateWrite{now / 1000, newest})
+	}
+}
+
+func (s *sender) position() int64 { return earliest(s.Newest, earliest(s.backlog(), s.peerBacklog)) }
+
+// check notes whether the sender is on time. It must keep that up for the length of the query offset before rules wait for
+// it, so occasional pushes and sources that are always late hold up nothing.
+func (s *sender) check(now int64, set *Settings) {
+	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return now-w.second*1000 > (set.retryWindow() + time.Second).Milliseconds() })
+	allowed := (set.QueryOffset + set.tolerance()).Milliseconds()
+	if s.position() < now-allowed {
+		s.steadyFrom = 0
+		return
+	}
+	s.steadyFrom = earliest(s.steadyFrom, s.Newest)
+	if s.Newest-s.steadyFrom >= max(set.QueryOffset, pausedAfter).Milliseconds() {
+		s.OnTime, s.Floor = now, max(s.Floor, s.position()-allowed)
+	}
+}
+
+// awaited reports whether rules wait for the sender. One that ends with staleness markers was removed on purpose.
+func (s *sender) awaited(now int64, set *Settings) bool {
+	ended := s.Ended > s.Newest && s.position() == s.Newest
+	return !ended && now-s.OnTime < (set.MaxCatchUp+set.MaxWait).Milliseconds()
+}
+
+// tenantSenders are the senders of one tenant.
+type tenantSenders struct {
+	mu   sync.Mutex
+	byID map[uint64]*sender
+}
+
+func (t *tenantSenders) get(id uint64) *sender {
+	if t.byID[id] == nil && len(t.byID) >= maxSenders {
+		id = 0
+	}
+	if t.byID[id] == nil {
+		t.byID[id] = &sender{}
+	}
+	return t.byID[id]
+}
+
+// senders tracks up to what time the samples of each tenant with rules have arrived. It is safe for concurrent use.
+type senders struct {
+	log     *slog.Logger
+	tenants sync.Map     // series.Tenant to *tenantSenders.
+	ticked  atomic.Int64 // When the node was last known to be available, in Unix milliseconds.
+	settled atomic.Int64 // When clients will have reconnected after the last outage.
+}
+
+func (s *senders) with(t series.Tenant, f func(*tenantSenders)) {
+	if found, ok := s.tenants.Load(t); ok {
+		ts := found.(*tenantSenders)
+		ts.mu.Lock()
+		defer ts.mu.Unlock()
+		f(ts)
+	}
+}
+
+func (s *senders) each(f func(series.Tenant, *tenantSenders)) {
+	for key := range s.tenants.Range {
+		t := key.(series.Tenant)
+		s.with(t, func(ts *tenantSenders) { f(t, ts) })
+	}
+}
+
+// track restricts tracking to the tenants of these groups.
+func (s *senders) track(groups []*Group) {
+	wanted := map[series.Tenant]bool{}
+	for _, g := range groups {
+		wanted[g.Tenant] = true
+	}
+	for t := range wanted {
+		s.tenants.LoadOrStore(t, &tenantSenders{byID: map[uint64]*sender{}})
+	}
+	for t := range s.tenants.Range {
+		if !wanted[t.(series.Tenant)] {
+			s.tenants.Delete(t)
+		}
+	}
+}
+
+// delivery is what one write contains from one sender.
+type delivery struct {
+	key           []byte // Of one of its series.
+	newest, ended int64
+}
+
+func (d *delivery) add(t int64, v float64) {
+	if value.IsStaleNaN(v) {
+		d.ended = max(d.ended, t)
+	} else {
+		d.newest = max(d.newest, t)
+	}
+}
+
+func deliveries(b *series.Batch, senderLabels []string) map[uint64]*delivery {
+	hash := func(name, value []byte) uint64 {
+		for i, l := range senderLabels {
+			if l == string(name) {
+				return xxhash.Sum64(value) * uint64(2*i+1)
+			}
+		}
+		return 0
+	}
+	found, samples, histograms := map[uint64]*delivery{}, b.Samples, b.Histograms
+	for _, e := range b.Entries {
+		id := series.HashLabels(e.Key, hash)
+		d := found[id]
+		if d == nil && len(found) >= maxSenders {
+			id, d = 0, found[0]
+		}
+		if d == nil {
+			d = &delivery{key: e.Key}
+			found[id] = d
+		}
+		for _, s := range samples[:e.Samples] {
+			d.add(s.T, s.V)
+		}
+		for _, h := range histograms[:e.Histograms] {
+			if h.H != nil {
+				d.add(h.T, h.H.Sum)
+			} else {
+				d.add(h.T, h.FH.Sum)
+			}
+		}
+		samples, histograms = samples[e.Samples:], histograms[e.Histograms:]
+	}
+	return found
+}
+
+// Observe notes the samples that a write has stored. It does not retain the batch.
+func (m *Manager) Observe(t series.Tenant, b *series.Batch) {
+	set := m.settings.Load()
+	if _, tracked := m.senders.tenants.Load(t); !tracked || b.Origin != series.OriginLive || set.MaxWait == 0 {
+		return
+	}
+	found, now := deliveries(b, set.SenderLabels), time.Now().UnixMilli()
+	m.senders.with(t, func(ts *tenantSenders) {
+		for id, d := range found {
+			s := ts.get(id)
+			if s.receive(min(d.newest, now), min(d.ended, now), now, set); s.name == "" {
+				name := labels.NewBuilder(labels.EmptyLabels())
+				for _, l := range set.SenderLabels {
+					v, _, _ := series.FindLabel(d.key, l)
+					name.Set(l, string(v[:min(len(v), maxNameBytes)]))
+				}
+				s.name = name.Labels().String()
+			}
+		}
+	})
+}
+
+// tick is called every second while the node is available. It forgets senders that have been silent for too long.
+func (s *senders) tick(set *Settings) {
+	now := time.Now().UnixMilli()
+	outage := now - s.ticked.Load()
+	if outage > pausedAfter.Milliseconds() {
+		s.settled.Store(max(s.settled.Load(), now+min(outage, set.retryWindow().Milliseconds())))
+	} else if outage >= 0 {
+		outage = 0
+	} else { // The clock was set back.
+		s.settled.Store(0)
+	}
+	s.each(func(t series.Tenant, ts *tenantSenders) {
+		maps.DeleteFunc(ts.byID, func(_ uint64, one *sender) bool {
+			if one.Heard = min(one.Heard+outage, now); one.OnTime != 0 {
+				one.OnTime = min(one.OnTime+outage, now)
+			}
+			if now >= s.settled.Load() || one.OnTime == 0 {
+				one.check(now, set)
+			}
+			gone := now-one.Heard >= set.MaxWait.Milliseconds()
+			if gone && one.awaited(now, set) && one.name != "" {
+				s.log.Warn("rules no longer wait for a sender that has been silent for rules.max_wait", "tenant", t, "sender", one.name)
+			}
+			return gone
+		})
+	})
+	s.ticked.Store(now)
+}
+
+// delay returns how far the slowest sender of a tenant is behind. known is false just after an outage of the node.
+func (s *senders) delay(t series.Tenant, set *Settings, at time.Time) (delay time.Duration, known bool) {
+	if set.MaxWait == 0 {
+		return 0, true
+	}
+	now, oldest := at.UnixMilli(), int64(math.MaxInt64)
+	known = now-s.ticked.Load() <= pausedAfter.Milliseconds() && now >= s.settled.Load()
+	s.with(t, func(ts *tenantSenders) {
+		for _, one := range ts.byID {
+			if one.awaited(now, set) {
+				oldest = min(oldest, one.position()-1) // More samples with the same timestamp may follow.
+			}
+		}
+	})
+	if oldest >= now {
+		return 0, known
+	}
+	return at.Sub(time.UnixMilli(oldest)), known
+}
+
+func (s *senders) report() map[series.Tenant]map[uint64]senderReport {
+	all := map[series.Tenant]map[uint64]senderReport{}
+	s.each(func(t series.Tenant, ts *tenantSenders) {
+		all[t] = make(map[uint64]senderReport, len(ts.byID))
+		for id, one := range ts.byID {
+			all[t][id] = senderReport{one.senderState, one.backlog()}
+		}
+	})
+	return all
+}
+
+// merge adds what other nodes have received, or this node before a restart.
+func (s *senders) merge(reports []*report, set *Settings) {
+	expired := s.ticked.Load() - set.MaxWait.Milliseconds()
+	s.each(func(t series.Tenant, ts *tenantSenders) {
+		for _, one := range ts.byID {
+			one.peerBacklog = 0
+		}
+		for _, r := range reports {
+			for id, theirs := range r.Senders[t] {
+				if theirs.Heard <= expired {
+					continue
+				}
+				one := ts.get(id)
+				one.senderState = senderState{
+					max(one.Newest, theirs.Newest), max(one.Ended, theirs.Ended), max(one.Floor, theirs.Floor),
+					max(one.Heard, theirs.Heard), max(one.OnTime, theirs.OnTime),
+				}
+				one.peerBacklog = earliest(one.peerBacklog, theirs.Backlog)
+			}
+		}
+	})
+}

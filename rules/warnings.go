@@ -1,0 +1,37 @@
+package rules
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/prometheus/prometheus/util/annotations"
+
+	"herringbone/storage/aggregate"
+)
+
+// maxWarnings is the number of warnings that a rule retains per evaluation.
+const maxWarnings = 5
+
+// accept notes the warnings of a query. A recording rule rejects an approximate result, because its samples could not be
+// told from exact ones.
+func (r *rule) accept(warnings annotations.Annotations) error {
+	for _, w := range warnings {
+		switch approximate := errors.Is(w, aggregate.ErrApproximate); {
+		case approximate && r.recording != nil:
+			return fmt.Errorf("the result is not recorded: %w (set align_evaluation_time_on_interval, interval and query_offset on the group)", w)
+		case approximate:
+			r.warnings = r.warnings[:min(len(r.warnings), maxWarnings-1)] // Others must not crowd it out.
+			r.addWarning(w)
+		case !errors.Is(w, annotations.PromQLInfo):
+			r.addWarning(w)
+		}
+	}
+	return nil
+}
+
+func (r *rule) addWarning(w error) {
+	if text := shorten(w).Error(); len(r.warnings) < maxWarnings && !slices.Contains(r.warnings, text) {
+		r.warnings = append(r.warnings, text)
+	}
+}
