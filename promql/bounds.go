@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net/http"
+	"regexp"
 	"regexp/syntax"
 	"strconv"
 	"strings"
@@ -102,10 +103,29 @@ func (p *boundedParser) check(nodesFormat, bytesFormat string, texts ...string) 
 // classRanges is about how many ranges of characters a class as \pL has. Each use has a copy.
 const classRanges = 700
 
+// foldCost is the length that a wide range of characters counts as if case is ignored. The parser visits each character.
+const foldCost = 4 << 10
+
+var (
+	ignoresCase = regexp.MustCompile(`\(\?[a-zA-Z]*i`)
+	class       = regexp.MustCompile(`(?s)\\.|\[\^?\]?(?:\\.|\[:\^?[a-z]+:\]|[^\]])*`) // Or an escape outside a class.
+	wideRange   = regexp.MustCompile(`-(?:\\x\{|[^\x00-\x{7ff}])`)
+)
+
+func folded(pattern string) (length int) {
+	if ignoresCase.MatchString(pattern) {
+		for _, c := range class.FindAllString(pattern, -1) {
+			length += foldCost * len(wideRange.FindAllStringIndex(c, -1))
+		}
+	}
+	return length
+}
+
 // repeated returns how much longer a regular expression is than its text when repetitions
 // and large classes of characters are written out, as they are when it is compiled.
 func repeated(pattern string) int {
-	length := classRanges * (strings.Count(pattern, `\p`) + strings.Count(pattern, `\P`))
+	folding := folded(pattern)
+	length := folding + classRanges*(strings.Count(pattern, `\p`)+strings.Count(pattern, `\P`))
 	if length > 1<<20 || !strings.Contains(pattern, "{") {
 		return length
 	}
@@ -113,7 +133,7 @@ func repeated(pattern string) int {
 	if err != nil {
 		return 0 // The parser says so.
 	}
-	return max(writtenOut(re)-len(pattern), 0)
+	return folding + max(writtenOut(re)-len(pattern), 0)
 }
 
 // writtenOut is about the number of instructions that re is compiled to.

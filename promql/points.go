@@ -5,20 +5,24 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/promql/queryable"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/status"
 )
 
 // EachPoint evaluates a range query as part of another query, and calls each for every point. ctx must be admitted:
-// a second admission would wait for the tenant's slot that the caller holds.
+// a second admission would wait for the tenant's slot that the caller holds. Warnings are added to the series.Partial of ctx.
 func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration,
 	each func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error,
 ) error {
@@ -34,6 +38,7 @@ func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start
 	if err != nil {
 		return classified(err)
 	}
+	reportWarnings(ctx, res.Warnings)
 	for _, s := range matrix {
 		for _, p := range s.Floats {
 			if err := each(s.Metric, p.T, p.F, nil); err != nil {
@@ -47,6 +52,21 @@ func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start
 		}
 	}
 	return nil
+}
+
+// reportWarnings passes on a few warnings of each kind, because they may become HTTP headers.
+func reportWarnings(ctx context.Context, warnings annotations.Annotations) {
+	const most = 3
+	partial, reported := series.PartialOf(ctx), map[bool]int{}
+	known := partial.Lack()
+	for text, w := range warnings {
+		approximate := errors.Is(w, aggregate.ErrApproximate)
+		repeated := slices.ContainsFunc(known, func(lack string) bool { return strings.Contains(text, lack) })
+		if !errors.Is(w, annotations.PromQLInfo) && !repeated && reported[approximate] < most {
+			reported[approximate]++
+			partial.Lacks(fmt.Sprintf("%.500s", w))
+		}
+	}
 }
 
 // classified gives an error of the engine one of the classes of package series.

@@ -287,7 +287,7 @@ func evalRangeCall(e *Evaluator, n *parser.Call, at int, out Sink) error {
 	m := n.Args[at].(*parser.MatrixSelector)
 	var readers []*windowReader
 	newReader := func() computer {
-		r := newWindowReader(places(e, m), function())
+		r := newWindowReader(places(e, m), function(), e.Done)
 		readers = append(readers, r)
 		if e.Options.UseStarts && usesStarts[n.Func.Name] {
 			return withoutStarts{r}

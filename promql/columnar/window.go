@@ -34,8 +34,21 @@ type Windows struct {
 
 	resets []int32 // Samples that are less than the one before; see findResets.
 
+	done    func() error // Returns an error once the query has been interrupted.
+	visited int          // Samples since the last call of done.
+
 	// Warnings are what functions have to say.
 	Warnings annotations.Annotations
+}
+
+// visit counts the samples of a window, and occasionally checks whether the query has been interrupted. With long windows,
+// one series can take hours.
+func (w *Windows) visit(samples int32) error {
+	if w.visited += int(samples); w.visited < 1<<18 {
+		return nil
+	}
+	w.visited = 0
+	return w.done()
 }
 
 // Places are the windows of a query, in milliseconds.
@@ -59,8 +72,8 @@ type windowReader struct {
 }
 
 // newWindowReader makes a windowReader.
-func newWindowReader(p Places, f windowFunction) *windowReader {
-	return &windowReader{Windows{from: make([]int32, p.Steps), to: make([]int32, p.Steps), Places: p}, f}
+func newWindowReader(p Places, f windowFunction, done func() error) *windowReader {
+	return &windowReader{Windows{from: make([]int32, p.Steps), to: make([]int32, p.Steps), Places: p, done: done}, f}
 }
 
 // Compute fills values, which are absent, with what the function makes of a series. It
@@ -216,6 +229,9 @@ func engineFunction(n *parser.Call, scalars [][]float64) windowFunction {
 			if w.from[i] == w.to[i] {
 				continue
 			}
+			if err := w.visit(w.to[i] - w.from[i]); err != nil {
+				return err
+			}
 			for k, s := range scalars {
 				arguments[k][0].F = s[i]
 			}
@@ -238,6 +254,9 @@ func overTime(f func(values []float64) float64) func(*parser.MatrixSelector) win
 		return func(w *Windows, _ labels.Labels, values []float64) error {
 			for i := range values {
 				if from, to := w.from[i], w.to[i]; from < to {
+					if err := w.visit(to - from); err != nil {
+						return err
+					}
 					values[i] = f(w.values[from:to])
 				}
 			}
@@ -332,6 +351,11 @@ func rate(counter, perSecond bool) func(*parser.MatrixSelector) windowFunction {
 				}
 				for next < len(w.resets) && w.resets[next] <= from {
 					next++
+				}
+				if len(w.resets) > next {
+					if err := w.visit(to - from); err != nil {
+						return err
+					}
 				}
 				first := w.values[from]
 				increase := w.values[to-1] - first

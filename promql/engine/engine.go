@@ -29,6 +29,7 @@ type Engine struct {
 	timeout    time.Duration
 	gate       *gate
 	turns      turns
+	compiling  chan struct{} // See compile.
 	Metrics    *Metrics
 
 	// Results keeps answers of queries that are evaluated by columns; nil: none is kept.
@@ -49,12 +50,14 @@ func New(opts prom.EngineOpts, concurrency int, m *Metrics) *Engine {
 	}
 	m.limit.Set(float64(concurrency))
 	queryable.RegisterRowFunctions()
+	registerInterrupts()
 	return &Engine{
 		prometheus: prom.NewEngine(opts),
 		parser:     opts.Parser,
 		timeout:    opts.Timeout,
 		gate:       newGate(concurrency),
 		turns:      newTurns(),
+		compiling:  make(chan struct{}, max(4*concurrency, 16)),
 		Metrics:    m,
 
 		options: columnar.Options{
@@ -94,7 +97,7 @@ func idleCores(running int) int {
 
 // Exec waits for a slot and evaluates, both within the engine's timeout.
 func (q *query) Exec(ctx context.Context) *prom.Result {
-	ctx, cancel := context.WithTimeout(ctx, q.engine.timeout)
+	ctx, cancel := context.WithTimeout(ctx, q.engine.timeout-q.parseTime)
 	defer cancel()
 	q.onCancel(cancel)
 
@@ -151,7 +154,7 @@ func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
 	by := byColumns
 	res, left := q.columnar(ctx, running, p)
 	if left != nil {
-		by, res = byPrometheus, q.Query.Exec(ctx)
+		by, res = byPrometheus, execInterruptibly(ctx, q.Query)
 	}
 	q.explain.evaluated(by, left)
 	q.engine.Metrics.evaluated.WithLabelValues(by).Inc()
@@ -186,10 +189,11 @@ type query struct {
 	source        *queryable.Queryable     // nil: it is not ours.
 	queryable     storage.Queryable        // What Prometheus' engine reads.
 	// prepare makes the query of Prometheus' engine, of any Queryable.
-	prepare prepare
-	parsed  parser.Expr // Of a range query, before preprocessing.
-	kept    parser.Expr // As parsed, if its answer may be kept and put together; else nil.
-	made    length      // Of the labels that functions make of one series.
+	prepare   prepare
+	parsed    parser.Expr // Of a range query, before preprocessing.
+	kept      parser.Expr // As parsed, if its answer may be kept and put together; else nil.
+	made      length      // Of the labels that functions make of one series.
+	parseTime time.Duration
 
 	mu       sync.Mutex // Guards the two.
 	cancel   context.CancelFunc
@@ -200,13 +204,11 @@ type prepare func(storage.Queryable) (prom.Query, error)
 
 // NewInstantQuery implements promql.QueryEngine.
 func (e *Engine) NewInstantQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, qs string, ts time.Time) (prom.Query, error) {
-	query, err := e.newQuery(ctx, q, opts, func(q storage.Queryable) (prom.Query, error) {
-		return e.prometheus.NewInstantQuery(ctx, q, opts, qs, ts)
+	return e.compile(ctx, qs, func() (*query, error) {
+		return e.newQuery(ctx, q, opts, func(q storage.Queryable) (prom.Query, error) {
+			return e.prometheus.NewInstantQuery(ctx, q, opts, qs, ts)
+		})
 	})
-	if err != nil {
-		return nil, err
-	}
-	return query, nil
 }
 
 // NewRangeQuery implements promql.QueryEngine.
@@ -214,17 +216,19 @@ func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts pr
 	if step < time.Millisecond {
 		return nil, errTinyStep // The engine would divide by its zero milliseconds.
 	}
-	query, err := e.newQuery(ctx, q, opts, func(q storage.Queryable) (prom.Query, error) {
-		return e.prometheus.NewRangeQuery(ctx, q, opts, qs, start, end, step)
+	return e.compile(ctx, qs, func() (*query, error) {
+		query, err := e.newQuery(ctx, q, opts, func(q storage.Queryable) (prom.Query, error) {
+			return e.prometheus.NewRangeQuery(ctx, q, opts, qs, start, end, step)
+		})
+		if err != nil {
+			return nil, err
+		}
+		if expr, err := e.parser.ParseExpr(qs); err == nil { // The engine has changed its own.
+			query.parsed = expr
+			query.keepable(ctx, expr)
+		}
+		return query, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	if expr, err := e.parser.ParseExpr(qs); err == nil { // The engine has changed its own.
-		query.parsed = expr
-		query.keepable(ctx, expr)
-	}
-	return query, nil
 }
 
 func (e *Engine) newQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, prepare prepare) (*query, error) {

@@ -44,7 +44,7 @@ func (q *query) evaluateUntyped(ctx context.Context, res *prom.Result) *prom.Res
 	}
 	q.Close()
 	q.Query = whole
-	return p.Finish(ctx, whole.Exec(ctx))
+	return p.Finish(ctx, execInterruptibly(ctx, whole))
 }
 
 // hasTypes reports whether any series in the time of a statement has a type or a unit.
