@@ -65,7 +65,7 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	if err != nil {
 		return err
 	}
-	g.fromFile = !slices.ContainsFunc(groups, func(stored *Group) bool { return stored.id == g.id })
+	g.identify(groups, g.rules[n["rule"]].key)
 	b := &backfill{Manager: m, group: g, rule: newRule(&g.rules[n["rule"]]), out: newOutput()}
 	sc := g.schedule(m.settings.Load())
 	// A year is added and subtracted so that the arithmetic also holds in the first interval after 1970.
@@ -79,6 +79,20 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 		}
 	}
 	return respond(w, http.StatusOK, Backfilled{Next: first.UnixMilli() + int64(b.stored)*sc.interval.Milliseconds(), Samples: b.total, Warnings: b.rule.warnings})
+}
+
+// identify gives a group the timestamps of the running group that has the same name and rule, even if the path of its file
+// is spelled differently. Otherwise, backfilled and evaluated samples would be interleaved.
+func (g *Group) identify(running []*Group, key string) {
+	i := slices.IndexFunc(running, func(o *Group) bool { return o.Name == g.Name && o.Namespace == g.Namespace })
+	if i < 0 {
+		i = slices.IndexFunc(running, func(o *Group) bool {
+			return o.Name == g.Name && slices.ContainsFunc(o.rules, func(d ruleDefinition) bool { return d.key == key })
+		})
+	}
+	if g.fromFile = true; i >= 0 {
+		g.fromFile, g.Namespace = running[i].fromFile, running[i].Namespace
+	}
 }
 
 // run also evaluates the step before first, to find the series that end at first.

@@ -17,17 +17,16 @@ type groupMetrics struct {
 }
 
 func newGroupMetrics(f instrument.Factory) *groupMetrics {
-	by := []string{"tenant", "file", "group"}
 	return &groupMetrics{
-		groupEvaluations: f.CounterVec("group_rule_evaluations_total", "Total number of rule evaluations, by group.", by...),
-		groupFailures:    f.CounterVec("group_rule_failures_total", "Total number of rule evaluations that failed, by group.", by...),
-		groupMissed:      f.CounterVec("group_iterations_missed_total", "Total number of evaluations of a group that were skipped and will not run later.", by...),
-		failing:          f.GaugeVec("group_failing_rules", "Number of rules in a group whose latest evaluation failed.", by...),
-		lastDuration:     f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", by...),
-		late:             f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", by...),
-		history:          f.GaugeVec("group_history_lag_seconds", "Age of the oldest evaluation of a group that still has to be filled in.", by...),
-		senderDelay:      f.GaugeVec("group_sender_lag_seconds", "How far the tenant's slowest sender is behind the time that a group would query now.", by...),
-		unrouted:         f.GaugeVec("group_rules_without_alertmanager", "Number of alerting rules in a group whose tenant has no Alertmanager.", by...),
+		groupEvaluations: f.CounterVec("group_rule_evaluations_total", "Total number of rule evaluations, by group.", "tenant", "file", "group"),
+		groupFailures:    f.CounterVec("group_rule_failures_total", "Total number of rule evaluations that failed, by group.", "tenant", "file", "group"),
+		groupMissed:      f.CounterVec("group_iterations_missed_total", "Total number of evaluations of a group that were skipped and will not run later.", "tenant", "file", "group"),
+		failing:          f.GaugeVec("group_failing_rules", "Number of rules in a group whose latest evaluation failed.", "tenant", "file", "group"),
+		lastDuration:     f.GaugeVec("group_last_duration_seconds", "Total duration of the latest evaluations of a group's rules.", "tenant", "file", "group"),
+		late:             f.GaugeVec("group_overdue_seconds", "How long the next evaluation of a group's most delayed rule is overdue.", "tenant", "file", "group"),
+		history:          f.GaugeVec("group_history_lag_seconds", "Age of the oldest evaluation of a group that still has to be filled in.", "tenant", "file", "group"),
+		senderDelay:      f.GaugeVec("group_sender_lag_seconds", "How far the tenant's slowest sender is behind the time that a group would query now.", "tenant", "file", "group"),
+		unrouted:         f.GaugeVec("group_rules_without_alertmanager", "Number of alerting rules in a group whose tenant has no Alertmanager.", "tenant", "file", "group"),
 	}
 }
 
@@ -68,7 +67,7 @@ func (m *Manager) measure() {
 	for _, r := range m.runners {
 		t := r.group.Tenant
 		if _, found := delays[t]; !found {
-			delays[t], _ = m.senders.delay(t, m.settings.Load(), now)
+			delays[t] = m.senders.delay(t, m.settings.Load(), now)
 		}
 		routed := m.senderFor(m.opts.Limits(t).Alertmanager) != nil
 		var failing, unrouted float64

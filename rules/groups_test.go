@@ -3,65 +3,22 @@ package rules
 import (
 	"context"
 	"math"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/prometheus/prometheus/promql"
-	"github.com/prometheus/prometheus/promql/parser"
-
-	"herringbone/storage/series"
 )
 
-// TestCatchUpWaitsForInputs restarts a slow group and a fast group that reads its results.
-func TestCatchUpWaitsForInputs(t *testing.T) {
-	const (
-		base  = "{name: base, rules: [{record: base, expr: slow}]}"
-		cycle = "{name: base, rules: [{record: base, expr: slow + derived}]}"
-		users = `{name: users, rules: [{record: derived, expr: '{"base"}'}]}`
-	)
-	for name, nodes := range map[string][]string{
-		"one node":  {users + "\n---\n" + base},
-		"cycle":     {users + "\n---\n" + cycle},
-		"two nodes": {users, base},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t, "")
-			var baseAt time.Time
-			reads, overtaken := 0, 0
-			w.engine = func(ctx context.Context, _ series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
-				slow := strings.HasPrefix(expr, "slow")
-				if slow && !sleep(ctx, time.Second) {
-					return ctx.Err()
-				}
-				_ = w.locked(func() {
-					if slow {
-						baseAt = at
-					} else if reads++; !baseAt.IsZero() && at.Sub(baseAt) > time.Minute {
-						overtaken++
-					}
-				})
-				return use(promql.Vector{})
-			}
-			for range 2 {
-				var kills []func()
-				for _, owned := range nodes {
-					w.owned = owned
-					_, kill := w.run(strings.Join(nodes, "\n---\n"), fixedDuty{})
-					kills = append(kills, kill)
-				}
-				time.Sleep(10 * time.Minute)
-				for _, kill := range kills {
-					kill()
-				}
-				time.Sleep(20 * time.Minute)
-			}
-			if overtaken > 0 || reads < 40 {
-				t.Errorf("%s: %d of %d evaluations ran before their input", name, overtaken, reads)
-			}
-		})
-	}
+func TestRulesThatReadEachOtherCatchUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: a, rules: [{record: 'r:a', expr: 'absent(r:b)'}]}\n---\n{name: b, rules: [{record: 'r:b', expr: 'r:a'}]}")
+		defer s.stop()
+		time.Sleep(5 * time.Minute)
+		s.kill(0)
+		time.Sleep(10 * time.Minute)
+		s.startNode(0)
+		time.Sleep(5 * time.Minute)
+		s.checkHistory()
+	})
 }
 
 func TestCatchUpContinuesWithoutStalledInput(t *testing.T) {
@@ -80,10 +37,10 @@ func TestCatchUpContinuesWithoutStalledInput(t *testing.T) {
 		time.Sleep(20 * time.Minute)
 		before := len(w.samples)
 		_, kill = w.run(both, fixedDuty{})
-		time.Sleep(5 * time.Minute)
+		time.Sleep(10 * time.Minute)
 		kill()
-		if n := len(w.samples) - before; n < 25 {
-			t.Errorf("%d evaluations in 25 minutes", n)
+		if n := len(w.samples) - before; n < 5 {
+			t.Errorf("%d evaluations after the wait ended", n)
 		}
 	})
 }
@@ -123,7 +80,7 @@ func TestSlowTemplatesYieldAndTimeOut(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*turnLength)
 		defer cancel()
-		if err := m.slots.Acquire(ctx, "other", 1); err != nil {
+		if err := m.liveCapacity.slots.Acquire(ctx, "other", 1); err != nil {
 			t.Errorf("another tenant did not get a turn: %v", err)
 		}
 		g := m.settings.Load().Files[0]

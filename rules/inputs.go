@@ -9,6 +9,13 @@ import (
 	"herringbone/storage/series"
 )
 
+const (
+	// maxInputs bounds the rules that one rule waits for.
+	maxInputs = 10_000
+	// maxCachedInputs keeps memory linear in the number of rules, even if each of them reads all others.
+	maxCachedInputs = 32
+)
+
 // input is a rule whose output another rule may read.
 type input struct {
 	group *Group
@@ -48,9 +55,23 @@ func (d *ruleDefinition) inputs(writers map[string][]input) (found []input) {
 			if in.past = s.past; in.group.rules[in.index].mayWrite(s) {
 				found = append(found, in)
 			}
+			if len(found) == maxInputs {
+				return found
+			}
 		}
 	}
 	return found
+}
+
+func (v *view) inputsOf(t series.Tenant, d *ruleDefinition) []input {
+	if cached, found := v.inputs.Load(d); found {
+		return cached.([]input)
+	}
+	list := d.inputs(v.writers[t])
+	if len(list) <= maxCachedInputs {
+		v.inputs.Store(d, list)
+	}
+	return list
 }
 
 // source is how far an input has got.
@@ -67,7 +88,7 @@ type sources []source
 // rules that read each other cannot deadlock.
 func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 	v := r.view.Load()
-	for _, in := range st.inputs(v.writers[r.group.Tenant]) {
+	for _, in := range v.inputsOf(r.group.Tenant, st.ruleDefinition) {
 		sc, key := in.group.schedule(v.settings), in.group.rules[in.index].key
 		s := source{schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
 		if in.group.id == r.group.id && in.index < st.index {

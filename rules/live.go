@@ -19,7 +19,8 @@ type horizon struct {
 
 func (r *runner) horizon() horizon {
 	sc, h := r.schedule, horizon{Settings: r.settings.Load(), now: time.Now()}
-	delay, known := r.senders.delay(r.group.Tenant, h.Settings, h.now)
+	known := h.MaxWait == 0 || !r.senders.reconnecting(h.now, r.created, sc.offset)
+	delay := r.senders.delay(r.group.Tenant, h.Settings, h.now)
 	if sc.offset == 0 && delay <= h.QueryOffset+h.tolerance() { // The group does not want to wait for samples in transit.
 		delay = 0
 	}

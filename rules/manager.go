@@ -141,6 +141,7 @@ type view struct {
 	byID     map[string]*Group
 	writers  map[series.Tenant]map[string][]input
 	remote   sync.Map // A cache, from group ID to *remoteProgress.
+	inputs   sync.Map // A cache, from *ruleDefinition to []input.
 }
 
 // New returns a Manager that does nothing until Run is called.

@@ -168,6 +168,9 @@ func (n *notifier) alertmanagers(name string) (active, dropped []*url.URL) {
 	return nil, nil
 }
 
+// HasAlertmanager reports whether a named set of Alertmanagers is configured.
+func (m *Manager) HasAlertmanager(name string) bool { return m.notifier.destination(name) != nil }
+
 // sender returns nil if a set has no Alertmanager.
 func (n *notifier) sender(name string) promrules.Sender {
 	if d := n.destination(name); d != nil && len(d.sender.Alertmanagers()) > 0 {

@@ -96,8 +96,8 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 			}
 		}
 	})
-	m.evaluating.Store(true)
 	m.senders.tick(m.settings.Load())
+	m.evaluating.Store(true)
 	watcher.Go(func() {
 		for sleep(ctx, pollEvery) {
 			m.senders.tick(m.settings.Load())

@@ -113,7 +113,11 @@ func (m *Manager) exchange(ctx context.Context) error {
 	}
 	m.senders.merge(others, m.settings.Load())
 	p.reports[p.self] = m.report()
-	if len(others) > 0 || time.Since(m.reported) >= min(reportTerm/3, m.settings.Load().retryWindow()) {
+	every := saveEvery
+	if len(others) == 0 && !m.opts.Cluster { // Only this node's next process reads it.
+		every = min(reportTerm/3, m.settings.Load().retryWindow())
+	}
+	if time.Since(m.reported) >= every {
 		if err := m.publishReport(ctx, p.reports[p.self], reportTerm); err != nil {
 			return err
 		}

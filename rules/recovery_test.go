@@ -12,7 +12,9 @@ import (
 
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -33,8 +35,8 @@ func (w *world) state(m *Manager) *checkpoint {
 	return states[g.id]
 }
 
-func TestLastingFailureIsReportedAndGivenUp(t *testing.T) {
-	for failure, after := range map[error]time.Duration{series.ErrOverload: 70 * time.Minute, promql.ErrQueryTimeout("test"): 0} {
+func TestLastingFailureIsReported(t *testing.T) {
+	for failure, after := range map[error]time.Duration{series.ErrOverload: 5 * time.Minute, promql.ErrQueryTimeout("test"): 0} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a")
 			w.queryErr = failure
@@ -59,42 +61,15 @@ func TestPauseDelaysEvaluation(t *testing.T) {
 		defer kill()
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
-		m.heartbeat.mu.Lock()
-		m.heartbeat.last = time.Now().Add(-2 * time.Minute)
-		m.heartbeat.mu.Unlock()
+		m.senders.ticked.Add(-120_000)
 		before := w.count()
-		if time.Sleep(55 * time.Second); w.count() != before {
+		if time.Sleep(25 * time.Second); w.count() != before {
 			t.Error("rules ran before clients could send their backlog")
 		}
-		if time.Sleep(65 * time.Second); w.count() != before+12 {
+		if time.Sleep(95 * time.Second); w.count() != before+12 {
 			t.Errorf("%d evaluations in 2 minutes", w.count()-before)
 		}
 	})
-}
-
-func TestRepeatedPausesDoNotStopEvaluation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, "a")
-		m, kill := w.run("{name: g, interval: 10s, rules: [{record: r, expr: input}]}", fixedDuty{})
-		defer kill()
-		for range 200 {
-			time.Sleep(15 * time.Second)
-			synctest.Wait()
-			m.heartbeat.mu.Lock()
-			m.heartbeat.last = time.Now().Add(-4 * time.Second)
-			m.heartbeat.mu.Unlock()
-		}
-		if late := m.overdue(time.Now()); late > 90*time.Second {
-			t.Errorf("the group is %v overdue", late)
-		}
-	})
-}
-
-func TestPauseDoesNotCountAsTimeToSendBacklog(t *testing.T) {
-	at := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
-	if got := resumeAt(outage{at(0), at(100)}, []outage{{at(110), at(500)}}, at(50), time.Minute); !got.Equal(at(549)) {
-		t.Errorf("evaluation resumes at %d", got.Unix())
-	}
 }
 
 func TestShorterOffsetKeepsAlertsFiring(t *testing.T) {
@@ -149,14 +124,13 @@ func TestShorterOffsetLeavesNoGap(t *testing.T) {
 
 func TestInputsAreMatchedByLabels(t *testing.T) {
 	for expr, want := range map[string]int{
-		`r`: 1, `r{g="1"}`: 1, `r{g="2"}`: 0, `r{g!="1"}`: 0, `r{x="2"}`: 1, `r{g=~"1|2"}`: 1, `{g="1"}`: 1,
+		`r`: 1, `r{g="1"}`: 1, `r{g="2"}`: 0, `r{g!="1"}`: 0, `r{x="2"}`: 1, `r{g=~"1|2"}`: 1, `{g="1"}`: 3, `{__name__=~"r|s"}`: 1,
 		`ALERTS{alertname="A",t="x"}`: 1, `ALERTS{alertname="B"}`: 0,
 	} {
 		groups := settingsWith(t, "{name: a, rules: [{record: x, expr: '"+expr+"'}]}\n---\n"+
 			"{name: b, rules: [{record: r, expr: up, labels: {g: '1'}}, {alert: A, expr: up, labels: {t: '{{ 1 }}'}}]}").Files
-		r := &runner{group: groups[0], rules: []*rule{newRule(&groups[0].rules[0])}}
-		if got := len(r.inputGroups(&view{groups: groups})); got != want {
-			t.Errorf("%s: %d input groups", expr, got)
+		if got := len(groups[0].rules[0].inputs(writersOf(groups[1:])["t"])); got != want {
+			t.Errorf("%s: %d inputs", expr, got)
 		}
 	}
 }
@@ -227,20 +201,57 @@ func TestLargeCheckpointDoesNotBlockOthers(t *testing.T) {
 func TestBackfillOfRunningGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
-		w.engine = func(_ context.Context, _ series.Tenant, _ string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
-			return use(promql.Scalar{T: at.UnixMilli(), V: 1})
+		w.engine = func(_ context.Context, _ series.Tenant, _ string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+			return use(promql.Scalar{T: at.UnixMilli(), V: 1}, nil)
 		}
 		const group = "{name: g, rules: [{record: r, expr: r}]}"
 		m, kill := w.run(group, fixedDuty{})
 		time.Sleep(30 * time.Minute)
 		kill()
 		samples, writes := w.count(), w.writes
-		url := fmt.Sprintf("/?file=n&rule=0&steps=20&start=%d&end=%d", w.start.UnixMilli(), time.Now().UnixMilli())
+		url := fmt.Sprintf("/?file=another-path&rule=0&steps=20&start=%d&end=%d", w.start.UnixMilli(), time.Now().UnixMilli())
 		if err := m.serveBackfill(httptest.NewRecorder(), httptest.NewRequest("POST", url, strings.NewReader(group)), "t"); err != nil {
 			t.Fatal(err)
 		}
 		if w.count() != samples || w.writes != writes+20 {
 			t.Errorf("%d new samples in %d writes", w.count()-samples, w.writes-writes)
+		}
+	})
+}
+
+func TestApproximateResults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "")
+		w.engine = func(_ context.Context, _ series.Tenant, _ string, _, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+			return use(promql.Scalar{V: 1}, annotations.New().Add(aggregate.ErrApproximate))
+		}
+		m, kill := w.run("{name: g, rules: [{record: r, expr: input}, {alert: A, expr: input}]}", fixedDuty{})
+		defer kill()
+		time.Sleep(2 * time.Minute)
+		if r := w.state(m).Rules; !strings.Contains(r[0].Error, "approximate") || len(r[1].Warnings) != 1 || len(r[1].Alerts) != 1 {
+			t.Errorf("the state is %+v", r)
+		}
+		request := httptest.NewRequest("POST", "/?file=n&rule=0&steps=20&start=0&end=600000", strings.NewReader(oneRule))
+		if err := m.serveBackfill(httptest.NewRecorder(), request, "t"); err == nil || !strings.Contains(err.Error(), "approximate") {
+			t.Errorf("backfill: %v", err)
+		}
+	})
+}
+
+func TestAPIShowsEvaluatedDefinition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		w.owned = oneRule
+		_, kill := w.run(oneRule, fixedDuty{})
+		defer kill()
+		w.owned = "{name: other}"
+		m, kill := w.run(strings.Replace(oneRule, "input", "edited", 1), fixedDuty{})
+		defer kill()
+		time.Sleep(2 * time.Minute)
+		res := httptest.NewRecorder()
+		err := m.serveRules(res, httptest.NewRequest("GET", "/", nil), "t")
+		if body := res.Body.String(); err != nil || !strings.Contains(body, `"query":"input"`) || !strings.Contains(body, "file differs") {
+			t.Errorf("%s, %v", body, err)
 		}
 	})
 }

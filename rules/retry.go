@@ -16,7 +16,7 @@ const (
 	writeTimeout  = 30 * time.Second
 	minRetryPause = 250 * time.Millisecond
 	maxRetryPause = 15 * time.Second
-	// maxTimeouts is the number of attempts at a missed slot whose query times out, because it may simply be too expensive.
+	// maxTimeouts is the number of attempts at a slot whose query times out, because it may simply be too expensive.
 	maxTimeouts = 3
 )
 
@@ -51,5 +51,7 @@ func (w *worker) backOff(interval time.Duration) {
 		return
 	}
 	w.retryAt = time.Now().Add(min(minRetryPause<<min(w.failures, 10), maxRetryPause, interval))
-	w.failures++
+	if w.failures++; timedOut(w.rule.err) && w.failures >= maxTimeouts {
+		w.retryAt = time.Now().Add(interval)
+	}
 }

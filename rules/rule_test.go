@@ -88,7 +88,7 @@ func TestDroppedNotificationsAreCounted(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	reg := prometheus.NewRegistry()
-	n, err := newNotifier(reg, slog.New(slog.DiscardHandler))
+	n, err := newNotifier(reg, slog.New(slog.DiscardHandler)).newDestination()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,6 @@ func TestDroppedNotificationsAreCounted(t *testing.T) {
 	}
 	targets := make(chan map[string][]*targetgroup.Group)
 	go n.sender.Run(targets)
-	defer n.sender.Stop()
 	targets <- map[string][]*targetgroup.Group{"config-0": {{Targets: []model.LabelSet{{model.AddressLabel: model.LabelValue(server.Listener.Addr().String())}}}}}
 	targets <- nil // Received only after the first update has been applied.
 	n.sender.Send(slices.Repeat([]*promnotifier.Alert{{Labels: labels.FromStrings("alertname", "A")}}, queueCapacity+7)...)
@@ -112,5 +111,16 @@ func TestDroppedNotificationsAreCounted(t *testing.T) {
 	}
 	if err != nil || dropped != 7 {
 		t.Errorf("%v dropped alerts, %v", dropped, err)
+	}
+}
+
+func TestMimirGroupFields(t *testing.T) {
+	g := settingsWith(t, "{name: g, evaluation_delay: 5m, align_evaluation_time_on_interval: true}").Files[0]
+	s := settingsWith(t, g.Definition())
+	if got := s.Files[0].schedule(&s); got != (schedule{interval: time.Minute, offset: 5 * time.Minute}) {
+		t.Errorf("the schedule is %+v", got)
+	}
+	if _, err := parseGroup([]byte("{name: g, evaluation_delay: 5m, query_offset: 1m}"), "t", "n", storedParser); err == nil {
+		t.Error("conflicting offsets were accepted")
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/promql/parser"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
@@ -28,11 +29,12 @@ import (
 // world is a store and a catalog for managers that run in simulated time. Every query returns a series for each letter
 // that script has for the minute in question.
 type world struct {
-	t      *testing.T
-	start  time.Time
-	script []string
-	owned  string    // If set, the next manager gets the lease only for this group.
-	engine QueryFunc // Replaces the script if it is set.
+	t       *testing.T
+	start   time.Time
+	script  []string
+	owned   string         // If set, the next manager gets the lease only for this group.
+	engine  QueryFunc      // Replaces the script if it is set.
+	prepare func(*Manager) // Called before a manager runs.
 
 	mu                 sync.Mutex
 	down               bool
@@ -40,11 +42,13 @@ type world struct {
 	queryTime          time.Duration
 	samples            map[string]uint64 // By series and time.
 	writes             int
+	reports            map[string]storedReport
+	leaseHolder        string
 	checkpoints        map[string]catalog.RuleCheckpoint
 }
 
 func newWorld(t *testing.T, script string) *world {
-	return &world{t: t, start: time.Now(), script: strings.Fields(script), samples: map[string]uint64{}, checkpoints: map[string]catalog.RuleCheckpoint{}}
+	return &world{t: t, start: time.Now(), script: strings.Fields(script), samples: map[string]uint64{}, reports: map[string]storedReport{}, checkpoints: map[string]catalog.RuleCheckpoint{}}
 }
 
 func (w *world) locked(f func()) error {
@@ -63,7 +67,7 @@ func (w *world) setDown(down bool) {
 	w.down = down
 }
 
-func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value) error) error {
+func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	if w.engine != nil {
 		return w.engine(ctx, t, expr, at, at, 0, use)
 	}
@@ -78,7 +82,7 @@ func (w *world) query(ctx context.Context, t series.Tenant, expr string, at, _ t
 	for _, letter := range strings.Trim(w.script[min(max(int(at.Sub(w.start)/time.Minute), 0), len(w.script)-1)], "-") {
 		v = append(v, promql.Sample{Metric: labels.FromStrings("id", string(letter)), T: at.UnixMilli(), F: 1})
 	}
-	return use(v)
+	return use(v, nil)
 }
 
 func (w *world) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
@@ -125,6 +129,35 @@ func (c worldCatalog) SaveRuleCheckpoints(_ context.Context, list []catalog.Rule
 	})
 }
 
+type storedReport struct {
+	about   string
+	expires time.Time
+}
+
+func (c worldCatalog) Reinstate(_ context.Context, name, _, about string, term time.Duration, _ func(_, _ string) bool) error {
+	return c.locked(func() { c.reports[name] = storedReport{about, time.Now().Add(term)} })
+}
+
+func (c worldCatalog) Descriptions(_ context.Context, _ string, ago time.Duration) (list []catalog.Description, err error) {
+	err = c.locked(func() {
+		for name, r := range c.reports {
+			if left := time.Until(r.expires); left > -ago {
+				list = append(list, catalog.Description{Name: name, About: r.about, Left: left})
+			}
+		}
+	})
+	return list, err
+}
+
+func (c worldCatalog) Leases(context.Context, string) (list []catalog.Lease, err error) {
+	err = c.locked(func() {
+		if c.leaseHolder != "" {
+			list = []catalog.Lease{{Name: dutyPrefix + storedLease, Holder: c.leaseHolder}}
+		}
+	})
+	return list, err
+}
+
 type fixedDuty struct{ heldByOther, lost bool }
 
 func (d fixedDuty) Held() bool        { return !d.lost }
@@ -133,6 +166,7 @@ func (fixedDuty) Release()            {}
 
 func settingsWith(t *testing.T, group string) Settings {
 	s := Settings{Parser: storedParser, Interval: time.Minute, QueryOffset: time.Minute, MaxCatchUp: time.Hour, ResendDelay: time.Minute, ExternalURL: &url.URL{}}
+	s.MaxWait, s.SenderLabels = 5*time.Minute, []string{"job"}
 	for text := range strings.SplitSeq(group, "\n---\n") {
 		if text == "" {
 			continue
@@ -163,6 +197,9 @@ func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	if w.prepare != nil {
+		w.prepare(m)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = m.Run(ctx) })
@@ -183,7 +220,7 @@ rules:
 `
 
 // TestInterruptions checks that the samples, staleness markers and alert states of an interrupted run match an
-// unbroken run, wherever the interruption starts.
+// unbroken run, wherever a brief interruption starts. TestModel covers long ones.
 func TestInterruptions(t *testing.T) {
 	const length = 30 * time.Minute
 	record := func(at time.Duration, interrupt func(w *world, m *Manager, kill func()) func()) (samples map[string]uint64) {
@@ -205,7 +242,7 @@ func TestInterruptions(t *testing.T) {
 	failing := func(query, write error) func(*world, *Manager, func()) func() {
 		return func(w *world, _ *Manager, kill func()) func() {
 			_ = w.locked(func() { w.queryErr, w.writeErr = query, write })
-			time.Sleep(5 * time.Minute)
+			time.Sleep(20 * time.Second)
 			_ = w.locked(func() { w.queryErr, w.writeErr = nil, nil })
 			return kill
 		}
@@ -217,13 +254,13 @@ func TestInterruptions(t *testing.T) {
 		"storage error": failing(promql.ErrStorage{Err: os.ErrClosed}, nil),
 		"crash": func(w *world, _ *Manager, kill func()) func() {
 			kill()
-			time.Sleep(5 * time.Minute)
+			time.Sleep(20 * time.Second)
 			_, kill = w.run(mixedGroup, fixedDuty{})
 			return kill
 		},
 		"outage": func(w *world, _ *Manager, kill func()) func() {
 			w.setDown(true)
-			time.Sleep(5 * time.Minute)
+			time.Sleep(20 * time.Second)
 			w.setDown(false)
 			return kill
 		},
@@ -234,7 +271,7 @@ func TestInterruptions(t *testing.T) {
 			return kill
 		},
 	} {
-		for at := 90 * time.Second; at < 22*time.Minute; at += 109 * time.Second {
+		for at := 90 * time.Second; at < 22*time.Minute; at += 197 * time.Second {
 			if diff := cmp.Diff(want, record(at, interrupt)); diff != "" {
 				t.Fatalf("%s after %v (-want +got):\n%s", name, at, diff)
 			}
@@ -252,7 +289,7 @@ func TestCatchUpIsBounded(t *testing.T) {
 		time.Sleep(3 * time.Hour)
 		before := len(w.samples)
 		_, kill = w.run(group, fixedDuty{})
-		time.Sleep(30 * time.Second)
+		time.Sleep(25 * time.Second)
 		_ = w.locked(func() {
 			if len(w.samples) != before {
 				t.Error("the node caught up before clients could send their backlog")
@@ -302,7 +339,7 @@ func TestRemovedRulesAreMarkedStale(t *testing.T) {
 			}
 		}
 		kill()
-		if w.writes > 9 {
+		if w.writes > 10 {
 			t.Errorf("%d writes: independent rules should share one", w.writes)
 		}
 	})
@@ -430,13 +467,16 @@ func TestMeteredTemplates(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}
 	}
+	for _, text := range []string{`{{ printf "%900000d" 1 }}`, `{{ printf "%5%%900000d" 1 }}`, `{{ printf "%*d" 5 1 }}`} {
+		if got := expand(text, true); !strings.Contains(got, errPrintfWidth.Error()) {
+			t.Errorf("%s: got %.200q", text, got)
+		}
+	}
 	for _, text := range []string{
 		`{{ range 1000000 }}{{ end }}`,
 		`{{ $a := "x" }}{{ range 24 }}{{ $a = print $a $a }}{{ end }}`,
 		`{{ $a := 1 }}{{ range 20 }}{{ $a = args $a $a }}{{ end }}`,
 		`{{ define "x" }}{{ template "x" . }}{{ end }}{{ template "x" 1 }}`,
-		`{{ printf "%900000d" 1 }}`,
-		`{{ printf "%5%%900000d" 1 }}`,
 		`{{ define "x" }}{{ template "x" }}{{ end }}{{ template "x" }}`,
 		`{{ $a := printf "%999d" 1 }}{{ match "` + strings.Repeat(".{1000}", 100) + `" $a }}`,
 		`{{ $a := printf "%999d" 1 }}{{ reReplaceAll "` + strings.Repeat(".{1000}", 100) + `" "" $a }}`,

@@ -47,6 +47,7 @@ type runner struct {
 	schedule schedule
 	log      *slog.Logger
 	counters groupCounters
+	created  time.Time // Zero if the group was restored from a checkpoint.
 	rules    []*ruleState
 	byKey    map[string]*ruleState
 
@@ -76,9 +77,11 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	if previous != nil {
 		previous.state.Lock()
 		defer previous.state.Unlock()
+		r.created = previous.created
 		from, r.orphans, r.waiting = previous.snapshot(), maps.Clone(previous.orphans), previous.waiting
 	} else if from == nil {
-		from = &checkpoint{Slot: time.Now().Round(0), Offset: r.schedule.offset}
+		r.created = time.Now().Round(0)
+		from = &checkpoint{Slot: r.created, Offset: r.schedule.offset}
 	}
 	// With a shorter offset, the times between the old and the new offset have not been queried yet.
 	saved, shift := from.byKey(), min(r.schedule.offset-from.Offset, 0)

@@ -125,6 +125,7 @@ type senders struct {
 	log     *slog.Logger
 	tenants sync.Map     // series.Tenant to *tenantSenders.
 	ticked  atomic.Int64 // When the node was last known to be available, in Unix milliseconds.
+	resumed atomic.Int64 // When its last outage ended.
 	settled atomic.Int64 // When clients will have reconnected after the last outage.
 }
 
@@ -236,6 +237,7 @@ func (s *senders) tick(set *Settings) {
 	now := time.Now().UnixMilli()
 	outage := now - s.ticked.Load()
 	if outage > pausedAfter.Milliseconds() {
+		s.resumed.Store(now)
 		s.settled.Store(max(s.settled.Load(), now+min(outage, set.retryWindow().Milliseconds())))
 	} else if outage >= 0 {
 		outage = 0
@@ -260,13 +262,20 @@ func (s *senders) tick(set *Settings) {
 	s.ticked.Store(now)
 }
 
-// delay returns how far the slowest sender of a tenant is behind. known is false just after an outage of the node.
-func (s *senders) delay(t series.Tenant, set *Settings, at time.Time) (delay time.Duration, known bool) {
-	if set.MaxWait == 0 {
-		return 0, true
+// reconnecting reports whether an outage of the node has ended so recently that a backlog may not have shown itself yet.
+// That does not concern a group that was created afterwards, and delays no group by more than its query offset.
+func (s *senders) reconnecting(at, created time.Time, offset time.Duration) bool {
+	now := at.UnixMilli()
+	if now-s.ticked.Load() > pausedAfter.Milliseconds() {
+		return true
 	}
+	resumed := s.resumed.Load()
+	return created.UnixMilli() < resumed && now < min(s.settled.Load(), resumed+offset.Milliseconds())
+}
+
+// delay returns how far the slowest sender of a tenant is behind.
+func (s *senders) delay(t series.Tenant, set *Settings, at time.Time) time.Duration {
 	now, oldest := at.UnixMilli(), int64(math.MaxInt64)
-	known = now-s.ticked.Load() <= pausedAfter.Milliseconds() && now >= s.settled.Load()
 	s.with(t, func(ts *tenantSenders) {
 		for _, one := range ts.byID {
 			if one.awaited(now, set) {
@@ -275,9 +284,9 @@ func (s *senders) delay(t series.Tenant, set *Settings, at time.Time) (delay tim
 		}
 	})
 	if oldest >= now {
-		return 0, known
+		return 0
 	}
-	return at.Sub(time.UnixMilli(oldest)), known
+	return at.Sub(time.UnixMilli(oldest))
 }
 
 func (s *senders) report() map[series.Tenant]map[uint64]senderReport {

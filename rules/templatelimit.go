@@ -28,6 +28,8 @@ const (
 
 var errTemplateBudget = errors.New("the template exceeds its limit of 4 MiB of intermediate results")
 
+var errPrintfWidth = errors.New("the width and precision in a printf format must be constants below 1000")
+
 // meterTemplate returns an equivalent template that calls the functions of a budget.
 func meterTemplate(text string) (string, error) {
 	if len(text) > len(templateVariables)+maxTemplateBytes {
@@ -229,7 +231,10 @@ func (b *budget) funcs(ctx context.Context) template.FuncMap {
 		"printf": func(format string, args ...any) (string, error) {
 			size := budget{templateBudget}
 			size.charge(reflect.ValueOf(args))
-			if wideVerb.MatchString(format[len(plainFormat.FindString(format)):]) || strings.Count(format, "%")*(1000+templateBudget-size.left) > b.left {
+			if wideVerb.MatchString(format[len(plainFormat.FindString(format)):]) {
+				return "", errPrintfWidth
+			}
+			if strings.Count(format, "%")*(1000+templateBudget-size.left) > b.left {
 				return "", errTemplateBudget
 			}
 			return fmt.Sprintf(format, args...), nil

@@ -340,8 +340,8 @@ type AlertingConfig struct {
 	// Alertmanagers, in the format of alertmanager_config in prometheus.yml. They can be listed in
 	// static_configs, or discovered with dns_sd_configs or file_sd_configs.
 	Alertmanagers []*promconfig.AlertmanagerConfig `yaml:"alertmanagers,omitempty"`
-	// Further lists of Alertmanagers by name, in the same format. limits.alertmanager selects one for a
-	// tenant.
+	// Further lists of Alertmanagers by name, in the same format. A tenant's alertmanager setting selects
+	// one of them instead of alertmanagers.
 	NamedAlertmanagers map[string][]*promconfig.AlertmanagerConfig `yaml:"named_alertmanagers,omitempty"`
 }
 
@@ -545,9 +545,6 @@ type LimitsConfig struct {
 	// Maximum number of series that an alerting rule can return. The evaluation of a rule that returns more
 	// fails, and its alerts stay as they were. 0 means no limit.
 	AlertsPerRule int64 `yaml:"alerts_per_rule"`
-	// Name of the entry in alerting.named_alertmanagers that receives the tenant's alerts. If unset, they
-	// go to alerting.alertmanagers.
-	Alertmanager string `yaml:"alertmanager,omitempty"`
 }
 
 // SelectorLimit is one of limits.selectors.

@@ -190,7 +190,7 @@ func (l LimitsConfig) Limits() *limits.Limits {
 		RequestsInFlight: l.RequestsInFlight, ActiveSeries: l.ActiveSeries, ActiveSeriesPerMetric: l.ActiveSeriesPerMetric, StoredBytes: int64(l.StoredBytes),
 		ConcurrentQueries: l.ConcurrentQueries, SamplesPerQuery: l.SamplesPerQuery, SeriesPerQuery: l.SeriesPerQuery, MemoryPerQuery: int64(l.MemoryPerQuery),
 		RowsPerQuery: l.RowsPerQuery, TimePerQuery: time.Duration(l.TimePerQuery), RangePerQuery: time.Duration(l.RangePerQuery),
-		RuleGroups: l.RuleGroups, RulesPerGroup: l.RulesPerGroup, AlertsPerRule: l.AlertsPerRule, Alertmanager: l.Alertmanager,
+		RuleGroups: l.RuleGroups, RulesPerGroup: l.RulesPerGroup, AlertsPerRule: l.AlertsPerRule,
 	}
 	for _, s := range l.Selectors {
 		if matchers, err := promql.ParseSelector(s.Match); err == nil { // It was checked.

@@ -28,6 +28,8 @@ type TenantSettings struct {
 	PartitionTags []PartitionTag `yaml:"partition_tags,omitempty"`
 	// Store the tenant's data in Iceberg-compatible files.
 	Iceberg bool `yaml:"iceberg,omitempty"`
+	// Name of the entry in alerting.named_alertmanagers that receives the tenant's alerts.
+	Alertmanager string `yaml:"alertmanager,omitempty"`
 }
 
 // IcebergTenants returns the tenants that have the iceberg setting.

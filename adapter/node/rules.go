@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -50,6 +51,14 @@ func (n *node) openRules() error {
 	}
 	n.rules, err = rules.New(o, s)
 	return err
+}
+
+// checkTenantSettings also checks that the tenant's Alertmanager is in this node's configuration.
+func (n *node) checkTenantSettings(text json.RawMessage) error {
+	if s, err := config.ParseTenantSettings(text); err == nil && s.Alertmanager != "" && !n.rules.HasAlertmanager(s.Alertmanager) {
+		return series.Errorf(series.ErrInvalid, "alertmanager: alerting.named_alertmanagers has no entry %.100q", s.Alertmanager)
+	}
+	return config.CheckTenantSettings(text)
 }
 
 // stored receives every batch that the write pipeline has stored.

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -30,7 +29,7 @@ const revocationDelay = 10 * time.Second
 func (n *node) accessAPI() *access.API {
 	return &access.API{
 		Gate:        n.auth,
-		Check:       func(settings json.RawMessage) error { return config.CheckTenantSettings(settings) },
+		Check:       n.checkTenantSettings,
 		Stored:      func() []series.Tenant { return slices.Concat(n.store.Tenants(), n.rules.Tenants()) },
 		HasData:     func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
 		WouldExpire: n.wouldExpire,
@@ -129,6 +128,10 @@ func (n *node) limitsOf(c config.Config) *tenantLimits {
 			n.log.Error("could not apply tenant limits, using the default limits", "tenant", t, "err", err)
 		} else if !reflect.DeepEqual(own, c.Limits) {
 			all.overrides[t] = own.Limits()
+		}
+		if s.Alertmanager != "" {
+			own := *all.of(t)
+			own.Alertmanager, all.overrides[t] = s.Alertmanager, &own
 		}
 	}
 	return all

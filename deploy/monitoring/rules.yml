@@ -201,6 +201,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that rule evaluation is {{ $value | humanizeDuration }} overdue."
           runbook: docs/runbook.md#herringbonerulesstalled
+      - alert: HerringboneRulesFail
+        expr: herringbone_rules_group_failing_rules > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Rules of group {{ $labels.group }} of tenant {{ $labels.tenant }} are failing."
+          runbook: docs/runbook.md#herringbonerulesfail
+      - alert: HerringboneNoAlertmanager
+        expr: herringbone_rules_group_rules_without_alertmanager > 0
+        for: 10m
+        labels: { severity: page }
+        annotations:
+          summary: "The alerts of group {{ $labels.group }} of tenant {{ $labels.tenant }} have no Alertmanager."
+          runbook: docs/runbook.md#herringbonenoalertmanager
       - alert: HerringboneNotificationsFail
         expr: increase(herringbone_rules_notification_failures_total[5m]) > 0 or increase(herringbone_rules_notifications_dropped_total[5m]) > 0
         for: 10m

@@ -380,6 +380,34 @@ tests:
               summary: "a:9201 reports that rule evaluation is 6m 0s overdue."
               runbook: docs/runbook.md#herringbonerulesstalled
 
+  - name: HerringboneRulesFail
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_rules_group_failing_rules{job="herringbone",instance="a:9201",tenant="t",file="f",group="g"}', values: '0x10 1x20' }
+    alert_rule_test:
+      - { alertname: HerringboneRulesFail, eval_time: 20m }
+      - alertname: HerringboneRulesFail
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201", tenant: t, file: f, group: g }
+            exp_annotations:
+              summary: "Rules of group g of tenant t are failing."
+              runbook: docs/runbook.md#herringbonerulesfail
+
+  - name: HerringboneNoAlertmanager
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_rules_group_rules_without_alertmanager{job="herringbone",instance="a:9201",tenant="t",file="f",group="g"}', values: '0x10 1x20' }
+    alert_rule_test:
+      - { alertname: HerringboneNoAlertmanager, eval_time: 20m }
+      - alertname: HerringboneNoAlertmanager
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone, instance: "a:9201", tenant: t, file: f, group: g }
+            exp_annotations:
+              summary: "The alerts of group g of tenant t have no Alertmanager."
+              runbook: docs/runbook.md#herringbonenoalertmanager
+
   - name: HerringboneNotificationsFail
     interval: 1m
     input_series:

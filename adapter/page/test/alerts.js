@@ -4,7 +4,7 @@ import { accessible, base, visit } from './browser.js';
 const group = `name: browser
 interval: 1s
 rules:
-  - { alert: Always, expr: vector(1), labels: { severity: page }, annotations: { summary: '<b>text</b>' } }
+  - { alert: Always, expr: vector(1), labels: { severity: page }, annotations: { summary: '<b>text</b>', url: 'https://example.com/runbook' } }
   - alert: Many
     expr: '${Array.from({ length: 12 }, (_, i) => `label_replace(vector(1), "instance", "${'long-name-'.repeat(8)}${i}", "", "")`).join(' or ')}'
     labels: { severity: page, host: '{{ $labels.instance }}' }
@@ -22,6 +22,9 @@ visit('alerts show their state, labels and errors, and link to the query', 'aler
     await page.getByRole('region', { name: 'Later', exact: true }).getByRole('listitem').filter({ hasText: /pending/ }).waitFor();
     await page.getByRole('region', { name: 'Broken', exact: true }).getByText(/duplicate series/).waitFor();
     await page.getByRole('region', { name: 'Broken', exact: true }).getByText('failing', { exact: true }).waitFor();
+    await page.getByRole('link', { name: '1 rule failed' }).waitFor();
+    await page.getByRole('button', { name: 'Firing (2)' }).waitFor();
+    await always.getByRole('link', { name: 'https://example.com/runbook' }).waitFor();
     await accessible(page);
 
     await page.setViewportSize({ width: 390, height: 800 });

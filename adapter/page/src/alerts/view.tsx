@@ -30,6 +30,7 @@ interface Rule {
   alerts?: Alert[];
   health: string;
   lastError?: string;
+  warnings?: string[];
   lastEvaluation: string;
   evaluationTime: number;
 }
@@ -57,14 +58,21 @@ export default function Alerts({ params }: { params: URLSearchParams }) {
   const asked = useAnswer((signal) => data<{ groups: Group[] }>('api/v1/rules', {}, { signal }), [], 10_000);
   const all = asked.data?.groups.flatMap((group) => group.rules.map((rule, index) => ({ group, rule, key: JSON.stringify([group.file, group.name, index]) })));
   const shown = all?.filter(({ group, rule }) => matches(rule, filter) && searchText(group, rule).includes(search.toLowerCase())).sort((a, b) => urgency(b.rule) - urgency(a.rule));
+  const total = (name: Filter) => all?.filter(({ rule }) => matches(rule, name)).length ?? 0;
+  const options = filters.map(([name, text]) => [name, all ? `${text} (${total(name)})` : text] as const);
   return (
     <main className="view alerts">
       <div className="toolbar">
         <h1>Alerts</h1>
-        <Choice label="Show" options={filters} value={filter} onChange={(show) => go('alerts', new URLSearchParams({ show }))} />
+        <Choice label="Show" options={options} value={filter} onChange={(show) => go('alerts', new URLSearchParams({ show }))} />
         <input type="search" aria-label="Search rules" placeholder="Search names and labels" value={search} onChange={(e) => setSearch(e.target.value)} />
       </div>
       {asked.error && <Failure error={asked.error} />}
+      {filter !== 'failing' && total('failing') > 0 && (
+        <p className="note bad">
+          <a href={address('alerts', new URLSearchParams({ show: 'failing' }))}>{count(total('failing'), 'rule')} failed in the last evaluation.</a>
+        </p>
+      )}
       {!shown && !asked.error && <Loading />}
       {shown?.length === 0 && <Empty>{all?.length ? 'No rules match.' : 'There are no rules. Add them with rule_files or the rules API.'}</Empty>}
       {shown?.slice(0, maxRules).map(({ key, group, rule }) => <RuleCard key={key} group={group} rule={rule} search={search} />)}
@@ -88,6 +96,7 @@ function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: s
       <div className="toolbar">
         <h2>{rule.name}</h2>
         {state && <span className={`alert-state ${state}`}>{state}</span>}
+        {!!rule.alerts?.length && <span className="statistics">{count(rule.alerts.length, 'alert')}</span>}
       </div>
       <a href={address('query', encode({ time: { range: 3600 }, panels: [newPanel(rule.query)] }))} title="Open in a graph">
         <code>{rule.query}</code>
@@ -100,6 +109,7 @@ function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: s
         <Fact name="Last evaluation" value={evaluated > 0 ? `${ago(evaluated)}, took ${short(rule.evaluationTime, 'seconds', 2)}` : 'Not evaluated yet'} />
       </dl>
       {rule.lastError && <p className="note bad">{rule.lastError}</p>}
+      {rule.warnings?.map((warning) => <p key={warning} className="note">{warning}</p>)}
       {!!rule.alerts?.length && <AlertList rule={rule} alerts={rule.alerts} search={search} />}
     </section>
   );
@@ -132,6 +142,8 @@ function AlertList({ rule, alerts, search }: { rule: Rule; alerts: Alert[]; sear
   );
 }
 
+const isWebAddress = (text: string) => /^https?:\/\/\S+$/.test(text.trim());
+
 function AlertItem({ rule, alert }: { rule: Rule; alert: Alert }) {
   // The card already shows the name and the rule's labels. A templated label differs from the rule's, so it stays.
   const own = Object.entries(alert.labels).filter(([name, value]) => name !== 'alertname' && rule.labels?.[name] !== value);
@@ -146,7 +158,7 @@ function AlertItem({ rule, alert }: { rule: Rule; alert: Alert }) {
       </div>
       {Object.entries(alert.annotations).map(([name, text]) => (
         <p key={name}>
-          <span className="statistics">{name}:</span> {text}
+          <span className="statistics">{name}:</span> {isWebAddress(text) ? <a href={text.trim()} target="_blank" rel="noreferrer">{text}</a> : text}
         </p>
       ))}
     </li>

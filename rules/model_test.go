@@ -1,0 +1,284 @@
+package rules
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/promql"
+
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+const modelGroups = `
+name: readers
+interval: 30s
+rules:
+- {record: 'r:chained', expr: 'r:raw'}
+- {record: 'r:window', expr: 'sum_over_time(r:blink[5m])'}
+- {record: 'r:blinked', expr: 'r:blink'}
+- {alert: Never, expr: 'absent(r:chained)'}
+- {alert: Never, expr: 'absent(sum_over_time(r:raw[5m]))'}
+- {alert: Always, expr: 'r:raw', labels: {n: '1'}}
+---
+name: more
+rules:
+- {record: 'r:third', expr: 'sum_over_time(r:chained[5m])'}
+- {record: 'r:missing', expr: 'absent(raw)'}
+---
+name: base
+rules:
+- {record: 'r:cold', expr: cold}
+- {record: 'r:raw', expr: raw}
+- {record: 'r:blink', expr: blink}
+- {alert: Never, expr: absent(raw)}
+- {alert: Always, expr: raw, for: 1m, labels: {n: '2'}}
+- {alert: Always, expr: cold, labels: {n: '3'}}
+- {alert: Blink, expr: blink}
+`
+
+// TestModel applies random faults whose backlogs stay within the bounds, and checks the notifications and the history.
+func TestModel(t *testing.T) {
+	rnd := seed.Rand(t)
+	runs, _ := strconv.Atoi(os.Getenv("SEEDS"))
+	for run := range max(runs, 2) {
+		synctest.Test(t, func(t *testing.T) {
+			s := simulate(t, 1+2*(run%2), modelGroups)
+			defer s.stop()
+			wait := func(most time.Duration) { time.Sleep(time.Duration(rnd.Float64() * float64(most))) }
+			pick := func(n int) int { return rnd.Perm(n)[0] }
+			var restarts []time.Time
+			faults := s.faults(wait, pick, func() { restarts = append(restarts, time.Now()) })
+			time.Sleep(4 * time.Minute)
+			for _, i := range rnd.Perm(len(faults)) {
+				t.Logf("run %d: fault %d at %v", run, i, time.Since(s.start))
+				faults[i]()
+				wait(30 * time.Second)
+				faults[pick(2)]() // During the recovery.
+				time.Sleep(4 * time.Minute)
+			}
+			time.Sleep(2 * time.Minute)
+			s.checkHistory()
+			s.checkNotifications(restarts)
+		})
+	}
+}
+
+func (s *simulation) faults(wait func(time.Duration), pick func(int) int, restarted func()) []func() {
+	during := func(most time.Duration, begin, end func()) func() {
+		return func() {
+			s.change(begin)
+			wait(most)
+			s.change(end)
+		}
+	}
+	job := jobs[pick(len(jobs))]
+	return []func(){
+		func() { // A reload that edits a group.
+			set := settingsWith(s.t, fmt.Sprintf("%slimit: %d\n", s.groups, 10+pick(100)))
+			for _, m := range s.nodes {
+				if err := m.Configure(set); err != nil {
+					s.t.Error(err)
+				}
+			}
+		},
+		func() { // A crash, and in a cluster a takeover.
+			i := pick(len(s.nodes))
+			s.kill(i)
+			wait(time.Minute)
+			s.startNode(i)
+		},
+		func() { // An outage of all nodes, followed by a slow backlog.
+			for i := range s.nodes {
+				s.kill(i)
+			}
+			time.Sleep(4 * time.Minute)
+			wait(8 * time.Minute)
+			for i := range s.nodes {
+				s.startNode(i)
+			}
+			restarted()
+			time.Sleep(5 * time.Second)
+		},
+		during(4*time.Minute, func() { s.speed[job] = 0 }, func() { s.speed[job] = 5 }),
+		during(10*time.Minute, func() { s.setDown(true) }, func() { s.setDown(false) }),
+		during(10*time.Minute, func() { s.coldErr = promql.ErrStorage{Err: os.ErrClosed} }, func() { s.coldErr = nil }),
+		during(3*time.Minute, func() { s.writesFail = true }, func() { s.writesFail = false }),
+	}
+}
+
+func (s *simulation) checkNotifications(restarts []time.Time) {
+	fail := func(n notification, what string) { s.t.Fatalf("at %v, %v %s", n.at.Sub(s.start), n.Labels, what) }
+	for _, n := range s.notifications("Never") {
+		fail(n, "was sent")
+	}
+	last := map[string]notification{}
+	for _, n := range s.notifications("Always") {
+		previous, known := last[n.Labels.String()]
+		prompt := slices.ContainsFunc(restarts, func(at time.Time) bool { return n.at.Sub(at).Abs() < time.Minute })
+		switch last[n.Labels.String()] = n; {
+		case !n.EndsAt.After(n.at) || known && !n.StartsAt.Equal(previous.StartsAt):
+			fail(n, "was resolved")
+		case known && n.at.After(previous.EndsAt) && !prompt:
+			fail(n, "had expired")
+		}
+	}
+	for _, n := range last {
+		if n.EndsAt.Before(time.Now()) {
+			fail(n, "was sent for the last time")
+		}
+	}
+	started := map[int64]bool{}
+	for _, n := range s.notifications("Blink") {
+		if !started[n.StartsAt.Unix()] && (!blinks(n.StartsAt.Add(-time.Minute)) || n.at.Sub(n.StartsAt) > 125*time.Second) {
+			fail(n, "is false, or comes from a replayed evaluation")
+		}
+		started[n.StartsAt.Unix()] = true
+	}
+	if len(last) != 3*len(jobs) || len(started) == 0 {
+		s.t.Errorf("%d lasting and %d brief alerts", len(last), len(started))
+	}
+}
+
+func TestLostSenderFiresAbsentAlert(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		then     func(*simulation)
+		from, to time.Duration
+	}{
+		{"silent", func(*simulation) {}, 4 * time.Minute, 6 * time.Minute},
+		{"removed", func(s *simulation) { s.nodes[0].Observe("t", scrape("b", time.Now(), staleMarker)) }, 0, 135 * time.Second},
+		{"after a restart", func(s *simulation) { s.kill(0); time.Sleep(time.Hour); s.startNode(0) }, 4 * time.Minute, 305 * time.Second},
+		{"never catching up", func(s *simulation) {
+			s.kill(0)
+			time.Sleep(20 * time.Minute)
+			s.change(func() { s.speed["b"] = 1 })
+			s.startNode(0)
+		}, 4 * time.Minute, 305 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := simulate(t, 1, "{name: g, rules: [{alert: Gone, expr: absent(raw)}]}")
+			defer s.stop()
+			time.Sleep(4*time.Minute + time.Second)
+			s.change(func() { s.speed["b"] = 0 })
+			c.then(s)
+			time.Sleep(c.from)
+			early := len(s.notifications("Gone"))
+			time.Sleep(c.to - c.from)
+			if sent := s.notifications("Gone"); early > 0 || len(sent) == 0 || sent[0].Resolved() {
+				t.Errorf("%s: %d notifications, %d of them too early", c.name, len(sent), early)
+			}
+		})
+	}
+}
+
+func TestIrregularSendersAreNotAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, oneRule)
+		defer s.stop()
+		m := s.nodes[0]
+		for i := range 20 {
+			time.Sleep(time.Minute)
+			if m.Observe("t", scrape("late", time.Now().Add(-10*time.Minute), 1)); i%4 == 0 {
+				m.Observe("t", scrape("cron", time.Now(), 1))
+			}
+			if late := m.overdue(time.Now()); late > time.Second {
+				t.Fatalf("the group is %v overdue", late)
+			}
+		}
+	})
+}
+
+// Two clients with the same labels are one sender, which has not caught up while one of them has a backlog.
+func TestBacklogBehindCurrentSamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, oneRule)
+		defer s.stop()
+		time.Sleep(4 * time.Minute)
+		s.kill(0)
+		backlog := time.Now()
+		time.Sleep(10 * time.Minute)
+		s.change(func() { s.speed = map[string]int{"a": 100, "b": 100, "c": 100} })
+		s.startNode(0)
+		for m := s.nodes[0]; time.Since(backlog) > 2*time.Minute; backlog = backlog.Add(time.Minute) {
+			time.Sleep(20 * time.Second)
+			m.Observe("t", scrape("a", backlog, 1))
+			if last := s.state(m).Rules[0].Progress.Last; last.Add(-time.Minute).After(backlog) {
+				t.Fatalf("evaluated %v, but the backlog is at %v", last, backlog)
+			}
+		}
+	})
+}
+
+func TestRulesDoNotHoldEachOtherUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, rules: [{record: 'r:stuck', expr: stuck}, {record: 'r:cold', expr: cold}, {alert: A, expr: raw, for: 2m}]}")
+		defer time.Sleep(10 * time.Minute) // For the query that ignores its context.
+		defer s.stop()
+		s.change(func() { s.coldErr = promql.ErrStorage{Err: os.ErrClosed} })
+		if time.Sleep(3*time.Minute + 5*time.Second); len(s.notifications("A")) == 0 {
+			t.Error("the alert waited for the other rules of its group")
+		}
+		if err := s.nodes[0].Configure(settingsWith(t, "{name: h, rules: [{alert: B, expr: raw}]}")); err != nil {
+			t.Error(err)
+		}
+		if time.Sleep(65 * time.Second); len(s.notifications("B")) == 0 {
+			t.Error("a new group waited for the query of a removed one")
+		}
+	})
+}
+
+func TestAlertFollowsSlowInput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, rules: [{record: 'r:slow', expr: slow}, {alert: A, expr: 'r:slow', for: 10m}]}")
+		defer s.stop()
+		if time.Sleep(16 * time.Minute); len(s.notifications("A")) == 0 {
+			t.Error("the alert did not fire")
+		}
+	})
+}
+
+func TestGroupsAreSpread(t *testing.T) {
+	var groups []string
+	for i := range 30 {
+		groups = append(groups, fmt.Sprintf("{name: g%d, rules: [{record: r, expr: raw}]}", i))
+	}
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 3, strings.Join(groups, "\n---\n"))
+		defer s.stop()
+		owned := func() (least, total int) {
+			time.Sleep(10 * time.Second)
+			least = len(groups)
+			for _, m := range s.nodes {
+				n := len(m.report().Running)
+				least, total = min(least, n), total+n
+			}
+			return least, total
+		}
+		if least, total := owned(); least < 4 || total != len(groups) {
+			t.Errorf("%d groups are running, %d on the idlest node", total, least)
+		}
+		_ = s.locked(func() { s.leaseHolder = "a node without a report" })
+		if _, total := owned(); total > 0 {
+			t.Errorf("%d groups are also evaluated by a node of an earlier version", total)
+		}
+	})
+}
+
+func BenchmarkDeliveries(b *testing.B) {
+	batch := &series.Batch{Samples: make([]series.Sample, 2000)}
+	for i := range batch.Samples {
+		ls := labels.FromStrings("__name__", "requests_total", "cluster", "eu", "code", "200", "instance", fmt.Sprint(i), "job", jobs[i/700], "method", "GET", "namespace", "shop", "pod", "api")
+		batch.Entries = append(batch.Entries, series.Entry{Key: series.AppendKey(nil, ls), Samples: 1})
+	}
+	for b.Loop() {
+		deliveries(batch, []string{"cluster", "prometheus", "job"})
+	}
+}

@@ -1,0 +1,219 @@
+package rules
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
+	promnotifier "github.com/prometheus/prometheus/notifier"
+	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/promql/parser"
+	promrules "github.com/prometheus/prometheus/rules"
+	"github.com/prometheus/prometheus/util/annotations"
+
+	"herringbone/storage/series"
+)
+
+const scrapeEvery = 15 * time.Second
+
+// simulation adds a cluster, senders, a queryable store and an Alertmanager to a world. The senders are the jobs a, b and c.
+type simulation struct {
+	*world
+	groups string
+	stop   func()
+
+	lock       sync.Mutex
+	nodes      []*Manager // nil while a node is down.
+	kills      []func()
+	sent       map[string]time.Time            // By job: its newest stored sample.
+	speed      map[string]int                  // By job: the most scrapes that it sends per scrapeEvery.
+	recorded   map[[2]string]map[int64]float64 // By metric and job.
+	notified   []notification
+	coldErr    error // Of queries for the metric cold.
+	writesFail bool
+}
+
+type notification struct {
+	at time.Time
+	*promnotifier.Alert
+}
+
+var jobs = []string{"a", "b", "c"}
+
+func simulate(t *testing.T, nodes int, groups string) *simulation {
+	s := &simulation{
+		world: newWorld(t, ""), groups: groups, nodes: make([]*Manager, nodes), kills: make([]func(), nodes),
+		sent: map[string]time.Time{}, speed: map[string]int{}, recorded: map[[2]string]map[int64]float64{},
+	}
+	for _, job := range jobs {
+		s.sent[job], s.speed[job] = s.start, 5
+	}
+	s.engine = s.query
+	for i := range nodes {
+		s.startNode(i)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		for i := 0; sleep(ctx, scrapeEvery); i++ {
+			s.change(func() { s.deliver(i) })
+		}
+	}()
+	s.stop = func() {
+		cancel()
+		for i := range nodes {
+			s.kill(i)
+		}
+	}
+	return s
+}
+
+func (s *simulation) change(f func()) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	f()
+}
+
+func (s *simulation) startNode(i int) {
+	s.prepare = func(m *Manager) {
+		m.opts.Node, m.opts.Cluster, m.opts.Sink = fmt.Sprint("node-", i), len(s.nodes) > 1, s
+		m.senderFor = func(string) promrules.Sender { return s }
+	}
+	m, kill := s.run(s.groups, fixedDuty{})
+	s.change(func() { s.nodes[i], s.kills[i] = m, kill })
+}
+
+func (s *simulation) kill(i int) {
+	s.change(func() { s.nodes[i] = nil })
+	s.kills[i]()
+}
+
+// deliver spreads the writes over the running nodes, as a load balancer does.
+func (s *simulation) deliver(round int) {
+	up := slices.DeleteFunc(slices.Clone(s.nodes), func(m *Manager) bool { return m == nil })
+	for i, job := range jobs {
+		for n := 0; n < s.speed[job] && len(up) > 0 && time.Since(s.sent[job]) >= scrapeEvery; n++ {
+			s.sent[job] = s.sent[job].Add(scrapeEvery)
+			up[(round/8+i)%len(up)].Observe("t", scrape(job, s.sent[job], 1))
+		}
+	}
+}
+
+func scrape(job string, at time.Time, v float64) *series.Batch {
+	return &series.Batch{
+		Origin: series.OriginLive, Samples: []series.Sample{{T: at.UnixMilli(), V: v}},
+		Entries: []series.Entry{{Key: series.AppendKey(nil, labels.FromStrings("__name__", "raw", "job", job)), Samples: 1}},
+	}
+}
+
+func (s *simulation) Send(alerts ...*promnotifier.Alert) {
+	s.change(func() {
+		for _, a := range alerts {
+			s.notified = append(s.notified, notification{time.Now(), a})
+		}
+	})
+}
+
+func (s *simulation) notifications(alert string) (list []notification) {
+	s.change(func() {
+		list = slices.DeleteFunc(slices.Clone(s.notified), func(n notification) bool { return n.Name() != alert })
+	})
+	return list
+}
+
+func (s *simulation) Append(_ context.Context, _ series.Tenant, b *series.Batch) (series.Written, error) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if s.writesFail {
+		return series.Written{}, os.ErrClosed
+	}
+	for i, e := range b.Entries {
+		metric, _, _ := series.FindLabel(e.Key, labels.MetricName)
+		job, _, _ := series.FindLabel(e.Key, "job")
+		key := [2]string{string(metric), string(job)}
+		if s.recorded[key] == nil {
+			s.recorded[key] = map[int64]float64{}
+		}
+		s.recorded[key][b.Samples[i].T] = b.Samples[i].V
+	}
+	return series.Written{}, nil
+}
+
+func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
+	if expr == "stuck" {
+		time.Sleep(10 * time.Minute)
+	}
+	if expr == "slow" && !sleep(ctx, 100*time.Second) || !sleep(ctx, 200*time.Millisecond) {
+		return ctx.Err()
+	}
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	if expr == "cold" && s.coldErr != nil {
+		return s.coldErr
+	}
+	var v promql.Vector
+	for _, job := range jobs {
+		if f, found := s.value(expr, job, at); found {
+			v = append(v, promql.Sample{Metric: labels.FromStrings("job", job), F: f})
+		}
+	}
+	return use(v, nil)
+}
+
+// blinks is true for two minutes out of eight.
+func blinks(at time.Time) bool { return at.Unix()/120%4 == 3 }
+
+// value evaluates an expression for one job. The name of a recorded metric contains a colon.
+func (s *simulation) value(expr, job string, at time.Time) (v float64, found bool) {
+	if inner, is := strings.CutPrefix(expr, "absent("); is {
+		_, found = s.value(strings.TrimSuffix(inner, ")"), job, at)
+		return 1, !found && at.Sub(s.start) > 2*time.Minute
+	}
+	if !strings.Contains(expr, ":") {
+		last := at.Truncate(scrapeEvery)
+		return last.Sub(s.start).Seconds(), !last.After(s.sent[job]) && (expr != "blink" || blinks(at))
+	}
+	metric, sum := strings.CutPrefix(strings.TrimSuffix(expr, "[5m])"), "sum_over_time(")
+	var newest int64
+	for t, f := range s.recorded[[2]string{metric, job}] {
+		switch {
+		case t > at.UnixMilli() || t <= at.Add(-5*time.Minute).UnixMilli():
+		case sum && !value.IsStaleNaN(f):
+			v, found = v+f, true
+		case !sum && t > newest:
+			v, found, newest = f, !value.IsStaleNaN(f), t
+		}
+	}
+	return v, found
+}
+
+// checkHistory compares every recorded series with an evaluation of the final data.
+func (s *simulation) checkHistory() {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	set := settingsWith(s.t, s.groups)
+	for _, g := range set.Files {
+		sc := g.schedule(&set)
+		for slot := sc.after(s.start.Add(2 * time.Minute)); time.Since(slot) > time.Minute; slot = sc.after(slot) {
+			for _, d := range g.rules {
+				for _, job := range jobs {
+					at := slot.Add(-sc.offset)
+					want, exists := s.value(d.text, job, at)
+					_, visible := s.value(d.Record, job, at)
+					got, stored := s.recorded[[2]string{d.Record, job}][at.UnixMilli()]
+					if d.Record != "" && (visible != exists || exists && (!stored || math.Float64bits(got) != math.Float64bits(want))) {
+						s.t.Errorf("%s{%s} at %v is %v (stored: %v), want %v (exists: %v)", d.Record, job, at.Sub(s.start), got, stored, want, exists)
+						return
+					}
+				}
+			}
+		}
+	}
+}
