@@ -67,7 +67,22 @@ func (r *runner) planHistory(st *ruleState, h horizon, inputs sources) *task {
 	if st.Record != "" && !inputs.complete(slot) {
 		return nil
 	}
-	return &task{worker: &st.history, state: st, slot: slot, previous: st.Filled, alerts: st.saved.Alerts}
+	return &task{
+		worker: &st.history, state: st, slot: slot, previous: st.Filled, alerts: st.saved.Alerts,
+		inGap: slot.After(st.Last) || slot.Before(st.Resumed), liveSeries: st.live.written,
+	}
+}
+
+// endUnknownSeries marks the series that the live lane does not know as stale at the next slot, whose evaluation overwrites
+// the marker if they continue. Until then, the lookback would otherwise make them appear in the present.
+func (r *runner) endUnknownSeries(b *batch, t *task) {
+	known := t.liveSeries
+	if known == nil {
+		known = t.rule.written
+	}
+	if t.inGap && t.rule.recording != nil {
+		b.markStale(seriesOf(t.samples), known, r.schedule.after(t.slot).Add(-r.schedule.offset).UnixMilli())
+	}
 }
 
 // evalHistory does not query for an alerting rule: its series record the state that the alerts really had.

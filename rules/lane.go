@@ -49,6 +49,8 @@ type task struct {
 	final          bool          // All of its input has arrived.
 	unobserved     time.Duration // Skipped since previous, during an interruption.
 	alerts         []savedAlert  // For the history of an alerting rule.
+	inGap          bool          // The live lane has skipped the slot, or will skip it.
+	liveSeries     seriesSet     // What the live lane has written last, if inGap is set.
 
 	turn      turn
 	samples   promql.Vector
@@ -169,6 +171,7 @@ func (t *task) record(ctx context.Context, e *evaluation) (promql.Vector, error)
 func (r *runner) collect(b *batch, t *task) {
 	if b.tasks = append(b.tasks, t); t.evaluated {
 		b.add(t.rule, t.samples, t.slot.Add(-r.schedule.offset).UnixMilli())
+		r.endUnknownSeries(b, t)
 	}
 	for _, name := range t.rule.metrics() { // Its readers also have to learn of a failure.
 		b.metrics[name] = true

@@ -109,7 +109,7 @@ function RuleCard({ group, rule, search }: { group: Group; rule: Rule; search: s
         <Fact name="Last evaluation" value={evaluated > 0 ? `${ago(evaluated)}, took ${short(rule.evaluationTime, 'seconds', 2)}` : 'Not evaluated yet'} />
       </dl>
       {rule.lastError && <p className="note bad">{rule.lastError}</p>}
-      {rule.warnings?.map((warning) => <p key={warning} className="note">{warning}</p>)}
+      {rule.warnings?.map((warning) => <p key={warning} className="note warn">{warning}</p>)}
       {!!rule.alerts?.length && <AlertList rule={rule} alerts={rule.alerts} search={search} />}
     </section>
   );
