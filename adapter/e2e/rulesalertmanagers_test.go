@@ -57,7 +57,7 @@ alerting:
 	if text, err := n.get("/metrics"); !strings.Contains(string(text), want) {
 		t.Errorf("the metrics lack %s: %v", want, err)
 	}
-	if text, err := n.withHeader("X-Scope-OrgID", "own").get("/api/v1/status/config"); err != nil || strings.Contains(string(text), "hunter2") {
+	if text, err := n.get("/api/v1/status/config"); err != nil || strings.Contains(string(text), "hunter2") {
 		t.Errorf("the configuration is %s: %v", text, err)
 	}
 }
