@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -37,6 +38,7 @@ func (n *node) openRules() error {
 	}
 	o := rules.Options{
 		Catalog: n.dir.Catalog, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
+		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1,
 		Engine:      func() rules.QueryFunc { return n.promql.Load().Evaluate },
 		Duty:        func(name string) rules.Duty { return n.ring.Duty(name) },
 		Available:   n.canEvaluateRules,
@@ -49,6 +51,22 @@ func (n *node) openRules() error {
 	}
 	n.rules, err = rules.New(o, s)
 	return err
+}
+
+// checkTenantSettings also checks that the tenant's Alertmanager is in this node's configuration.
+func (n *node) checkTenantSettings(text json.RawMessage) error {
+	if s, err := config.ParseTenantSettings(text); err == nil && s.Alertmanager != "" && !n.rules.HasAlertmanager(s.Alertmanager) {
+		return series.Errorf(series.ErrInvalid, "alertmanager: alerting.named_alertmanagers has no entry %.100q", s.Alertmanager)
+	}
+	return config.CheckTenantSettings(text)
+}
+
+// stored receives every batch that the write pipeline has stored.
+func (n *node) stored(t series.Tenant, b *series.Batch) {
+	n.forward.Forward(t, b)
+	if b.Origin == series.OriginLive {
+		n.rules.Observe(t, b)
+	}
 }
 
 // evaluateRules runs the rule manager until ctx ends. wait returns once it has handed over its groups.
