@@ -106,6 +106,9 @@ type PostgresConfig struct {
 	MaxConnections int `yaml:"max_connections"`
 	// Maximum number of PostgreSQL connections per tenant. 0 means that only max_connections applies.
 	MaxConnectionsPerTenant int `yaml:"max_connections_per_tenant"`
+	// Meaning of the syntax that DuckDB and PostgreSQL read differently, such as ~ and integer division: duckdb or
+	// postgresql. A session can override it with SET dialect.
+	Dialect string `yaml:"dialect"`
 }
 
 // FlightConfig is the section flight.
