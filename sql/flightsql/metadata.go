@@ -2,7 +2,6 @@ package flightsql
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -22,21 +21,6 @@ const (
 	schemaName = "main"
 	tableType  = "TABLE"
 )
-
-func newCommands(version string) (*commands, error) {
-	c := &commands{}
-	c.Alloc = memory.DefaultAllocator
-	return c, errors.Join(
-		c.RegisterSqlInfo(arrowsql.SqlInfoFlightSqlServerName, "Herringbone"),
-		c.RegisterSqlInfo(arrowsql.SqlInfoFlightSqlServerVersion, version),
-		c.RegisterSqlInfo(arrowsql.SqlInfoFlightSqlServerArrowVersion, arrow.PkgVersion),
-		c.RegisterSqlInfo(arrowsql.SqlInfoFlightSqlServerReadOnly, true),
-		c.RegisterSqlInfo(arrowsql.SqlInfoFlightSqlServerSql, true),
-		c.RegisterSqlInfo(arrowsql.SqlInfoFlightSqlServerSubstrait, false),
-		c.RegisterSqlInfo(arrowsql.SqlInfoFlightSqlServerTransaction, int32(arrowsql.SqlTransactionNone)),
-		c.RegisterSqlInfo(arrowsql.SqlInfoIdentifierQuoteChar, `"`),
-	)
-}
 
 type chunks = <-chan flight.StreamChunk
 
@@ -184,4 +168,12 @@ func (*commands) GetFlightInfoExportedKeys(_ context.Context, _ arrowsql.TableRe
 
 func (*commands) DoGetExportedKeys(context.Context, arrowsql.TableRef) (*arrow.Schema, chunks, error) {
 	return reply(schema_ref.ExportedKeys)
+}
+
+func (*commands) GetFlightInfoCrossReference(_ context.Context, _ arrowsql.CrossTableRef, d *flight.FlightDescriptor) (*flight.FlightInfo, error) {
+	return info(d, schema_ref.CrossReference, d.Cmd), nil
+}
+
+func (*commands) DoGetCrossReference(context.Context, arrowsql.CrossTableRef) (*arrow.Schema, chunks, error) {
+	return reply(schema_ref.CrossReference)
 }

@@ -111,6 +111,9 @@ func (*commands) CreatePreparedStatement(ctx context.Context, q arrowsql.ActionC
 	params := make([]arrow.Field, syntax.CountParams(r.SQL))
 	for i := range params {
 		params[i] = field("$"+strconv.Itoa(i+1), described.ParamType(i+1))
+		if params[i].Type.ID() == arrow.TIMESTAMP { // The JDBC driver sends milliseconds whatever the unit.
+			params[i].Type = arrow.FixedWidthTypes.Timestamp_ms
+		}
 	}
 	out.DatasetSchema, out.ParameterSchema = described.Schema, arrow.NewSchema(params, nil)
 	out.Handle, err = encodeTicket(sql.Request{SQL: r.SQL})
