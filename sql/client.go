@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"os"
 	"time"
 
 	"herringbone/sql/duck"
@@ -53,6 +54,21 @@ func (a *Answer) Interrupted() error {
 		a.err = a.query.shown(err)
 	}
 	return a.err
+}
+
+// Busy reports whether a statement is waiting for a worker.
+func (e *Engine) Busy() bool { return e.opts.Pool.Busy() }
+
+// TempFile returns a file in the data directory that disappears when it is closed.
+func (e *Engine) TempFile() (*os.File, error) {
+	f, err := os.CreateTemp(e.opts.Pool.Dir(), "result-")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // UsedParams returns the values of the numbered parameters that occur in text. The engine rejects any others.

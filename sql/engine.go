@@ -77,6 +77,8 @@ type Request struct {
 	SQL     string
 	Params  duck.Params
 	Timeout time.Duration // 0 is Options.Timeout.
+	// Settings are those of a PostgreSQL session. They require ReadOnly.
+	Settings duck.Settings
 	// Whole switches progressive evaluation off.
 	Whole bool
 	// Scan switches reading by series index off: files are scanned by DuckDB.
@@ -333,7 +335,7 @@ func (q *query) parse() error {
 			params[name] = syntax.Unbound{}
 		}
 	}
-	q.statement, err = syntax.Parse(ast, q.command.Select, params)
+	q.statement, err = syntax.ParseIn(q.request.Settings.Zone, ast, q.command.Select, params)
 	if err != nil {
 		return q.placed(err)
 	}

@@ -319,7 +319,7 @@ func (q *query) subquery() *syntax.Statement {
 	if err != nil {
 		return nil // If the worker has failed, the statement will report that.
 	}
-	st, err := syntax.Parse(ast, text, q.subqueryParams())
+	st, err := syntax.ParseIn(q.request.Settings.Zone, ast, text, q.subqueryParams())
 	if err != nil || st.Top == nil && st.Last == nil || !st.Repeatable() || !q.statement.SameClauses(st) {
 		return nil
 	}

@@ -244,6 +244,9 @@ func (q *query) run() (*Answer, error) {
 	if err := q.session.Bound(q.admitted.SQLMemory()); err != nil {
 		return nil, err
 	}
+	if err := q.session.Configure(q.ctx, q.request.Settings); err != nil {
+		return nil, err
+	}
 	q.links = newLinks(q.session.Dir())
 	if err := q.parse(); err != nil {
 		return nil, err

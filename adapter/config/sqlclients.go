@@ -21,6 +21,7 @@ func (c Config) sqlClientChecks() []check {
 	return []check{
 		{optionalAddress(p.Listen), "postgres.listen", "an address such as 127.0.0.1:5433", p.Listen},
 		{optionalAddress(c.Flight.Listen), "flight.listen", "an address such as 127.0.0.1:8815", c.Flight.Listen},
+		{p.Dialect == "duckdb" || p.Dialect == "postgresql", "postgres.dialect", "duckdb or postgresql", p.Dialect},
 		{p.MaxConnections > 0, "postgres.max_connections", "greater than 0", p.MaxConnections},
 		{p.MaxConnectionsPerTenant >= 0, "postgres.max_connections_per_tenant", "0 or more", p.MaxConnectionsPerTenant},
 	}

@@ -190,7 +190,7 @@ func Default() Config {
 		Rules:       defaultRulesConfig(),
 		Query:       defaultQueryConfig(),
 		SQL:         defaultSQLConfig(),
-		Postgres:    PostgresConfig{MaxConnections: 100},
+		Postgres:    PostgresConfig{MaxConnections: 100, Dialect: "duckdb"},
 		Iceberg:     defaultIcebergConfig(),
 		Compaction:  defaultCompactionConfig(),
 		Retention:   defaultRetentionConfig(),

@@ -132,9 +132,11 @@ func TestPgwire(t *testing.T) {
 	n := newClientNode(t, "", "sql: {timeout: 5m}")
 	n.startReady()
 	n.writeCPU()
+	t.Run("types", func(t *testing.T) { pgTypes(t, n) }) // Before the others add tables.
 	for name, test := range map[string]func(*testing.T, *clientNode){
-		"types": pgTypes, "parameters": pgParameters, "errors": pgErrors, "session": pgSession, "cancel": pgCancel,
+		"parameters": pgParameters, "errors": pgErrors, "session": pgSession, "cancel": pgCancel,
 		"libpq": pgLibPQ, "portals": pgPortals, "limits": pgLimits,
+		"dialects": pgDialects, "parameter types": pgParameterTypes, "new label": pgNewLabel, "cursors": pgCursors,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, n) })
 	}
@@ -230,7 +232,7 @@ func pgErrors(t *testing.T, n *clientNode) {
 	for text, state := range map[string]string{
 		"SELEC 1": "42601", "SELECT * FROM nothing": "42P01", "SELECT nothing FROM cpu": "42703", "SELECT * FROM read_csv('x')": "42883",
 		"SELECT host::int FROM cpu": "22P02", "DELETE FROM cpu WHERE true": "25006", "EXPLAIN DELETE FROM cpu WHERE true": "25006",
-		"CREATE TABLE t (a int)": "25006", "COPY cpu TO STDOUT": "0A000", "SET nothing = 1": "42704", "SET client_encoding = 'LATIN1'": "22023",
+		"CREATE TABLE t (a int)": "25006", "COPY cpu FROM STDIN": "25006", "COPY cpu TO PROGRAM": "0A000", "SET nothing = 1": "42704", "SET client_encoding = 'LATIN1'": "22023",
 	} {
 		for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheStatement, pgx.QueryExecModeSimpleProtocol} {
 			_, err := pgRows(t.Context(), c, text, mode)

@@ -72,7 +72,7 @@ func (n *node) listenPostgres(ctx context.Context, e server.Exposure) error {
 	c.postgres = pgwire.New(l, pgwire.Options{
 		Authorize: n.authorizeSQL, TLS: n.credentials.TLS,
 		NeedsPassword:  func() bool { return n.auth.Mode() == access.ByToken || n.credentials.HasUsers() },
-		MaxConnections: p.MaxConnections, MaxConnectionsPerTenant: p.MaxConnectionsPerTenant, Logger: n.log,
+		MaxConnections: p.MaxConnections, MaxConnectionsPerTenant: p.MaxConnectionsPerTenant, Dialect: p.Dialect, Logger: n.log,
 	})
 	n.log.Info("listening for PostgreSQL clients", "address", l.Addr().String())
 	return nil

@@ -198,6 +198,12 @@ func (c *child) handle(r request) ([]byte, error) {
 			return nil, err
 		}
 		return json.Marshal(types)
+	case KindSet:
+		var s Settings
+		if err := json.Unmarshal(r.payload, &s); err != nil {
+			return nil, err
+		}
+		return nil, c.instance.Configure(s)
 	case KindReset:
 		return nil, c.reset()
 	case KindMemory:

@@ -105,7 +105,8 @@ type Instance struct {
 	db   duckdb.Database
 	conn duckdb.Connection
 
-	created map[string]bool // Macros.
+	created  map[string]bool // Macros.
+	settings Settings
 }
 
 // Close throws the instance away with everything in it. Results must be closed
@@ -235,6 +236,7 @@ func (o Options) settings() []string {
 	}
 	return append(out,
 		"SET enable_external_access = false",
+		"SET allowed_configs = "+unlockedSettings,
 		"SET lock_configuration = true",
 	)
 }
@@ -284,11 +286,14 @@ func (i *Instance) Load(ctx context.Context, table string, rows array.RecordRead
 	return err
 }
 
-// Clear drops every table and view, which is all that Exec and Load make: an
+// Clear resets the Settings and drops every table and view, which is all that Exec and Load make: an
 // instance that ran nothing but queries is then as Open left it, at a tenth of
 // the cost of a new one.
 func (i *Instance) Clear(ctx context.Context) error {
 	defer i.watch(ctx)()
+	if err := i.Configure(Settings{}); err != nil {
+		return fmt.Errorf("clear DuckDB: %w", err)
+	}
 	// Views first: they may stand on tables, though DuckDB does not mind.
 	for _, kind := range []string{"view", "table"} {
 		drops, err := i.list(fmt.Sprintf(`SELECT format('DROP %s "{}"."{}"', replace(schema_name, '"', '""'), replace(%s_name, '"', '""')) FROM duckdb_%ss() WHERE NOT internal`, kind, kind, kind))

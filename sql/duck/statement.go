@@ -147,7 +147,11 @@ func (i *Instance) exec(statements []string) error {
 // instance is opened would take a third of the time of that.
 func (i *Instance) addMacros(sql string) error {
 	lower := strings.ToLower(sql)
-	for name, statement := range macros {
+	list := macros
+	if i.settings.Zone != "" {
+		list = zonedMacros
+	}
+	for name, statement := range list {
 		if i.created[name] || !strings.Contains(lower, name) {
 			continue
 		}

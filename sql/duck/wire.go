@@ -34,6 +34,7 @@ import (
 //	        (empty, or why the stream is broken off)               → ok
 //	query   JSON statement, parameters   → (meta body)* ok
 //	params  SQL text                     → ok: JSON of the parameters' types
+//	set     JSON of Settings             → ok
 //	reset   nothing; clears the instance, or makes a new one → ok
 //	cancel  nothing, and no answer of its own: ends the running request
 //
@@ -56,6 +57,7 @@ const (
 	KindEnd    Kind = 'Z'
 	KindQuery  Kind = 'Q'
 	KindParams Kind = 'P'
+	KindSet    Kind = 'O'
 	KindReset  Kind = 'N'
 	KindMemory Kind = 'M'
 	KindCancel Kind = 'C'
@@ -83,6 +85,8 @@ func (k Kind) Name() string {
 		return "load unflushed rows"
 	case KindParams:
 		return "infer parameter types"
+	case KindSet:
+		return "apply settings"
 	case KindQuery:
 		return "query"
 	}

@@ -51,8 +51,9 @@ var functions = func() map[string]string {
 		"parse_ident": `list_transform(regexp_extract_all(#1, '"(?:[^"]|"")*"|[^."]+'), lambda __p: ` +
 			`CASE WHEN __p[1] = '"' THEN replace(__p[2:-2], '""', '"') ELSE lower(__p) END)`,
 		"array_lower": "CASE WHEN len(#1) > 0 THEN 1 END", "array_upper": "nullif(len(#1), 0)",
-		"json_build_object": "NULL::JSON", // Clients use it only to describe identity columns.
-		"format":            "format",     // See rewriter.format.
+		"json_build_object": "NULL::JSON",                         // Clients use it only to describe identity columns.
+		"format":            "format",                             // See rewriter.format.
+		"set_config":        "#1", "pg_advisory_unlock_all": "''", // No advisory lock can be taken.
 		"pg_my_temp_schema": "0", "pg_is_other_temp_schema": "false",
 	}
 	for template, names := range map[string]string{

@@ -1,6 +1,6 @@
-// Package pgcatalog answers the statements with which PostgreSQL clients explore a database.
+// Package pgcatalog translates the statements of PostgreSQL clients for the engine. dialect.go applies to all of them.
 //
-// It translates such a statement into an ordinary one: the tables of pg_catalog and information_schema become common
+// A query on the catalog becomes an ordinary one: the tables of pg_catalog and information_schema become common
 // table expressions over system.columns, and PostgreSQL's functions, casts and operators become DuckDB's. The engine then
 // checks and runs the result like any other statement, so nothing here is trusted.
 //
@@ -25,22 +25,63 @@ type Session struct {
 	Database, User string
 	ProcessID      uint32
 	Settings       map[string]string // By name.
+	PostgreSQL     bool              // The dialect is PostgreSQL's instead of DuckDB's.
+	Params         []any
+	// Set implements set_config and returns the new value. It is nil if the statement is only described.
+	Set func(name, value string, local bool) (string, error)
 }
 
 type rewriter struct {
 	session Session
 	tables  map[string]bool // The keys of tables that are used.
+	catalog bool            // The statement uses the catalog.
 	budget  int
 	err     error
 }
 
-// Rewrite translates a statement that uses PostgreSQL's catalog or its functions. It returns any other unchanged.
+// Rewrite translates a statement for the engine. It returns the same text if there is nothing to translate.
 func Rewrite(text string, session func() Session) (string, error) {
 	if len(text) > maxBytes {
 		return text, nil // The engine rejects it.
 	}
+	list, ok := parse(numberParams(text))
+	if !ok {
+		if tooDeep(text) {
+			return "", syntax.ErrorAt(-1, "the statement is nested too deeply")
+		}
+		return text, nil // The engine reports the syntax error.
+	}
+	r := &rewriter{session: session(), catalog: usesCatalog(list), tables: map[string]bool{}, budget: maxBytes}
+	before := list.String()
+	if r.catalog {
+		list = unqualify(list, false)
+	}
+	if after := r.translate(list, "").String(); after != before {
+		text = after
+	}
+	if r.err != nil || !r.catalog {
+		return text, r.err
+	}
+	return r.catalogQuery(text)
+}
+
+// numberParams replaces ? with $n, because a translation can repeat an operand.
+func numberParams(text string) string {
+	var b strings.Builder
+	done := 0
+	for _, p := range syntax.Placeholders(text) {
+		if text[p.Start] == '?' {
+			b.WriteString(text[done:p.Start] + " $" + p.Name() + " ")
+			done = p.End
+		}
+	}
+	return b.String() + text[done:]
+}
+
+// catalogQuery translates the tables and functions of PostgreSQL's catalog.
+func (r *rewriter) catalogQuery(text string) (string, error) {
 	list, ok := parse(text)
-	if !ok || !usesCatalog(list) {
+	if !ok {
 		return text, nil
 	}
 	explain := ""
@@ -49,9 +90,9 @@ func Rewrite(text string, session func() Session) (string, error) {
 			explain, list = text[:c.Offset]+" ", rest
 		}
 	}
-	r := &rewriter{session: session(), tables: map[string]bool{}, budget: maxBytes}
-	if list = unqualify(list); mentionsTable(list) {
-		list = withEscapes(list)
+	list = unqualify(list, true)
+	if r.setConfig(list); list.mentions("typreceive") {
+		withTypeFunctions(list)
 	}
 	list, _ = withoutEmpty(list)
 	list = r.rewrite(list, true)
@@ -93,72 +134,53 @@ func usesCatalog(l items) bool {
 	return false
 }
 
-// unqualify removes pg_catalog from names, joins information_schema with the table's name, and unwraps OPERATOR(…).
-func unqualify(l items) (out items) {
+// unqualify removes pg_catalog from names and unwraps OPERATOR(…). join makes information_schema.x one item.
+func unqualify(l items, join bool) (out items) {
 	for i := 0; i < len(l); i++ {
 		it := l[i]
 		if it.name == "pg_catalog" && l.at(i+1).is(".") && i+2 < len(l) {
 			i += 2
 			l[i].spaced = it.spaced
 			it = l[i]
-		} else if it.name == "information_schema" && l.at(i+1).is(".") && l.at(i+2).name != "" {
+		} else if join && it.name == "information_schema" && l.at(i+1).is(".") && l.at(i+2).name != "" {
 			i += 2
 			it.name = "information_schema." + l[i].name
 			it.text = syntax.QuoteName(l[i].name)
 		}
 		if it.is("operator") && l.at(i+1).is("(") && len(l[i+1].inner) > 0 {
 			i++
-			operator := unqualify(l[i].inner)
+			operator := unqualify(l[i].inner, join)
 			operator[0].spaced = true
 			out = append(out, operator...)
 			continue
 		}
-		it.inner = unqualify(it.inner)
+		it.inner = unqualify(it.inner, join)
 		out = append(out, it)
 	}
 	return out
 }
 
-func mentionsTable(l items) bool {
-	return slices.ContainsFunc(l, func(it item) bool { return isTable(it.name) || mentionsTable(it.inner) })
-}
-
-// withEscapes makes the backslash the escape character of LIKE and ILIKE, as in PostgreSQL, if the pattern is one string
-// or parameter. DuckDB has no default.
-func withEscapes(l items) (out items) {
-	end := -1
+// withTypeFunctions adapts a query for the receive and send functions of types, which have names here instead of IDs.
+// Only such a query sees them in pg_proc.
+func withTypeFunctions(l items) {
 	for i, it := range l {
-		if it.is("like", "ilike") {
-			end = l.patternEnd(i + 1)
+		withTypeFunctions(it.inner)
+		if it.name == "pg_proc" {
+			l[i].name = typeFunctions
 		}
-		it.inner = withEscapes(it.inner)
-		if out = append(out, it); i == end {
-			out = append(out, raw(`ESCAPE '\'`))
+		if it.is("0") && (l.at(i-2).is("typreceive", "typsend") || l.at(i-3).is("typreceive", "typsend")) {
+			l[i].text = "'-'"
 		}
 	}
-	return out
 }
 
-// patternEnd returns the last item of the pattern that starts at l[i]. It returns -1 if the pattern has an ESCAPE clause,
-// or is more than a string or parameter with an optional cast.
-func (l items) patternEnd(i int) int {
-	if next := l.at(i + 1); !next.spaced && (l.at(i).is("$") || l.at(i).is("e") && strings.HasPrefix(next.text, "'")) { // $1 and E'…' are two tokens each.
-		i++
-	} else if !strings.HasSuffix(l.at(i).text, "'") {
-		return -1
-	}
-	if l.at(i+1).is(":") && l.at(i+2).is(":") && l.at(i+3).is("varchar", "text", "name") {
-		i += 3
-	}
-	if next := l.at(i + 1); next.text == "" || next.is(",", ";") || next.word && !next.is("escape", "collate") {
-		return i
-	}
-	return -1
+func (l items) mentions(name string) bool {
+	return slices.ContainsFunc(l, func(it item) bool { return it.name == name || it.inner.mentions(name) })
 }
 
 // localName is the name of a table's common table expression.
 func localName(table string) string {
-	return syntax.QuoteName(strings.TrimPrefix(table, "information_schema."))
+	return syntax.QuoteName(table[strings.IndexByte(table, '.')+1:])
 }
 
 // rewrite translates a list of tokens. query says that it can have a FROM clause, unlike the arguments of extract.
@@ -178,8 +200,6 @@ func (r *rewriter) rewrite(l items, query bool) (out items) {
 			out, i = r.cast(out, l, i+2)
 		case it.is("collate") && (l.at(i+1).name == "default" || l.at(i+1).name == "c"):
 			i++
-		case it.is("~") && !l.at(i-1).is("~") && !l.at(i+1).is("~"):
-			out, i = match(append(out, it), l, i)
 		case it.is("cast") && l.at(i+1).inner.at(len(l.at(i+1).inner)-2).is("as"):
 			out = append(out, r.castCall(l[i+1].inner))
 			i++
@@ -224,6 +244,9 @@ func (r *rewriter) call(name string, arguments items) item {
 	for _, a := range arguments.split(",") {
 		args = append(args, "("+r.rewrite(a, false).String()+")")
 	}
+	if name == "set_config" && len(args) != 1 { // See setConfig.
+		return r.refuse("set_config is supported only in a SELECT without FROM or WHERE")
+	}
 	if name == "format" {
 		return r.format(arguments.at(0).text, args)
 	}
@@ -235,7 +258,7 @@ func (r *rewriter) expand(template string, args ...string) item {
 	args = append(args, "NULL", "NULL", "NULL")
 	r.budget -= len(r.fill(template)) // With the session's values, whose length the client chooses.
 	if r.budget -= strings.Count(template, "#") * len(args[0]+args[1]+args[2]); r.budget < 0 {
-		r.err = series.Errorf(series.ErrInvalid, "the catalog query is too complex")
+		r.err = series.Errorf(series.ErrInvalid, "the statement is too complex")
 		return raw("NULL")
 	}
 	for _, table := range []string{"pg_class", "pg_type", "pg_namespace", "pg_settings"} {
@@ -274,16 +297,21 @@ func (r *rewriter) format(layout string, args []string) item {
 	return raw("concat(" + strings.Join(parts, ",") + ")")
 }
 
-// tableFunction translates the call at l[i] in a FROM clause, where an alias also names the only column.
+// tableFunction translates the call at l[i] in a FROM clause.
 func (r *rewriter) tableFunction(out, l items, i int) (_ items, last int) {
+	if l[i].name == "pg_get_keywords" {
+		return append(out, raw("(SELECT unnest("+keywords+") AS word)")), i + 1
+	}
+	return withColumnAlias(out, items{l[i], {text: "(", inner: r.rewrite(l[i+1].inner, false)}}, l, i)
+}
+
+// withColumnAlias appends call, which stands for the one at l[i], and makes its alias name its only column too.
+func withColumnAlias(out, call, l items, i int) (_ items, last int) {
 	name, alias := l[i].name, i+2
 	if l.at(alias).is("as") {
 		alias++
 	}
-	call := items{l[i], {text: "(", inner: r.rewrite(l[i+1].inner, false)}}
 	switch {
-	case name == "pg_get_keywords":
-		return append(out, raw("(SELECT unnest("+keywords+") AS word)")), i + 1
 	case l.at(alias).name == "" || l.at(alias).is(afterTable...) || l.at(alias+1).is("("):
 		return append(out, call...), i + 1
 	case name == "generate_series" || name == "unnest":
@@ -329,25 +357,4 @@ func typeName(it item) string {
 		return name
 	}
 	return it.text
-}
-
-// match turns the pattern after the ~ at l[i] into one for DuckDB, where it must match the whole string.
-func match(out, l items, i int) (_ items, last int) {
-	flags, next := "s", i+1
-	if l.at(next).is("*") {
-		flags, next = "is", next+1
-	}
-	end := next + 1
-	switch {
-	case l.at(next).is("$", "e"):
-		end++
-	case !strings.HasPrefix(l.at(next).text, "'"):
-		return out, i
-	}
-	end = min(end, len(l))
-	pattern := l[next:end].String()
-	if l.at(end).is(":") && l.at(end+1).is(":") { // A cast to text.
-		end += 3
-	}
-	return append(out, raw("('(?"+flags+").*(?:' || "+pattern+" || ').*')")), end - 1
 }

@@ -58,8 +58,10 @@ func FuzzRewrite(f *testing.F) {
 	f.Add(`SELECT c.oid::regclass, format('%I.%s', a, b), current_user FROM pg_catalog.pg_class c, unnest(x) AS u WHERE a OPERATOR(pg_catalog.~) '^x$' COLLATE pg_catalog.default`)
 	f.Add(`WITH x AS (SELECT 1 FROM pg_index) SELECT CAST(a[1] AS name), 'x'::regtype FROM information_schema.columns WHERE b ~* $1::text`)
 	f.Add(`::regclass ~ e operator() pg_catalog.`)
+	f.Add(`SELECT round(a::numeric), CAST(1.5 AS numeric), extract(second FROM t), set_config('a', $1, true), a !~~* CASE END, b SIMILAR TO`)
 	f.Fuzz(func(t *testing.T, text string) {
-		if got, _ := Rewrite(text, session); len(got) > 20*len(text)+4*maxBytes {
+		ParamUses(text)
+		if got, _ := Rewrite(text, func() Session { return Session{PostgreSQL: true} }); len(got) > 20*len(text)+4*maxBytes {
 			t.Errorf("%d bytes became %d", len(text), len(got))
 		}
 	})
@@ -68,21 +70,14 @@ func FuzzRewrite(f *testing.F) {
 func TestLikeHasAnEscapeCharacter(t *testing.T) {
 	for condition, want := range map[string]string{
 		`a LIKE 'x\_y' AND b NOT ILIKE $1 ORDER BY 1`: `a LIKE 'x\_y' ESCAPE '\' AND b NOT ILIKE $1 ESCAPE '\' ORDER BY 1`,
-		`(a LIKE lower(E'x') || '%'::text)`:           `(a LIKE lower(E'x') || '%'::text)`,
-		`(a LIKE E'x') AND a LIKE '%' || right(b, 1)`: `(a LIKE E'x' ESCAPE '\') AND a LIKE '%' || right(b, 1)`,
+		`(a LIKE lower(E'x') || '%'::text)`:           `(a LIKE lower(E'x') || '%'::text ESCAPE '\')`,
+		`(a LIKE E'x') AND a LIKE '%' || right(b, 1)`: `(a LIKE E'x' ESCAPE '\') AND a LIKE '%' || right(b, 1) ESCAPE '\'`,
 		`a LIKE $1::VARCHAR`:                          `a LIKE $1::VARCHAR ESCAPE '\'`,
 		`a LIKE 'x' ESCAPE '!'`:                       `a LIKE 'x' ESCAPE '!'`,
 	} {
 		if got, err := Rewrite("SELECT 1 FROM pg_class WHERE "+condition, session); err != nil || !strings.HasSuffix(got, want) {
 			t.Errorf("%s became %s, %v", condition, got, err)
 		}
-	}
-}
-
-func TestLikeOnSamplesIsUnchanged(t *testing.T) {
-	got, err := Rewrite(`SELECT current_user FROM m WHERE path LIKE 'C:\x'`, session)
-	if err != nil || strings.Contains(got, "ESCAPE") {
-		t.Errorf("got %s, %v", got, err)
 	}
 }
 

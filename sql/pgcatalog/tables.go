@@ -17,6 +17,12 @@ func byType(timestamp, double, bigint, text, json string) string {
 		timestamp, double, bigint, text, json)
 }
 
+const (
+	typeFunctions = "types.pg_proc" // See withTypeFunctions.
+	// functionPrefix starts the names of a type's receive and send functions, by which some drivers recognize the type.
+	functionPrefix = `CASE WHEN typelem <> 0 THEN 'array_' WHEN typcategory IN ('D', 'T') OR typname IN ('json', 'numeric', 'uuid') THEN typname || '_' ELSE typname END`
+)
+
 // tables are the definitions of the tables that have rows. They are templates for rewriter.fill.
 var tables = map[string]string{
 	"pg_namespace": `SELECT *, 10 AS nspowner, NULL::VARCHAR[] AS nspacl
@@ -33,10 +39,13 @@ var tables = map[string]string{
 		'' AS attidentity, '' AS attgenerated, false AS attisdropped, true AS attislocal, 0 AS attinhcount, 0 AS attcollation,
 		NULL::VARCHAR[] AS attacl, NULL::VARCHAR[] AS attoptions, NULL::VARCHAR[] AS attfdwoptions FROM system.columns`,
 	"pg_type": `SELECT *, 11 AS typnamespace, 10 AS typowner, 'b' AS typtype, true AS typisdefined, ',' AS typdelim, 0 AS typrelid,
-		CASE WHEN typelem = 0 THEN typname || 'in' ELSE 'array_in' END AS typinput, CASE WHEN typelem = 0 THEN typname || '_recv' ELSE 'array_recv' END AS typreceive,
+		CASE WHEN typelem = 0 THEN typname || 'in' ELSE 'array_in' END AS typinput, ` + functionPrefix + ` || 'recv' AS typreceive,
+		` + functionPrefix + ` || 'send' AS typsend,
 		false AS typnotnull, 0 AS typbasetype, -1 AS typtypmod, 0 AS typndims, 0 AS typcollation, NULL::VARCHAR AS typdefault,
 		CASE WHEN typlen < 0 THEN 'x' ELSE 'p' END AS typstorage
 		FROM (VALUES ` + typeRows() + `) t(oid, typname, __name, typlen, typcategory, typelem, typarray)`,
+	typeFunctions: `SELECT DISTINCT ` + functionPrefix + ` || 'recv' AS oid, ` + functionPrefix + ` || 'recv' AS proname, 11 AS pronamespace, 'f' AS prokind
+		FROM (VALUES ` + typeRows() + `) t(id, typname, __name, typlen, typcategory, typelem, typarray)`,
 	"pg_database": `SELECT 5 AS oid, #database AS datname, 10 AS datdba, 6 AS encoding, 'c' AS datlocprovider, false AS datistemplate,
 		true AS datallowconn, -1 AS datconnlimit, 1663 AS dattablespace, 'C' AS datcollate, 'C' AS datctype, NULL::VARCHAR AS daticulocale,
 		NULL::VARCHAR[] AS datacl`,
@@ -69,7 +78,7 @@ var emptyTables = map[string]string{
 	"pg_index": "indexrelid indrelid indisunique indisprimary indisvalid indkey", "pg_inherits": "inhrelid inhparent inhseqno",
 	"pg_enum": "oid enumtypid enumsortorder enumlabel", "pg_extension": "oid extname extnamespace extversion",
 	"pg_proc": "oid proname pronamespace prokind", "pg_depend": "classid objid objsubid refclassid refobjid refobjsubid deptype",
-	"pg_sequence": "seqrelid", "pg_range": "rngtypid rngsubtype", "pg_policy": "oid", "pg_statistic_ext": "oid", "pg_publication": "oid",
+	"pg_sequence": "seqrelid", "pg_range": "rngtypid rngsubtype rngmultitypid", "pg_policy": "oid", "pg_statistic_ext": "oid", "pg_publication": "oid",
 	"pg_trigger": "oid", "pg_rewrite": "oid", "pg_foreign_table": "ftrelid ftserver", "pg_foreign_server": "oid srvname",
 	"pg_partitioned_table": "partrelid", "pg_auth_members": "roleid member", "pg_opclass": "oid",
 	"pg_views": "schemaname viewname viewowner definition", "pg_matviews": "schemaname matviewname", "pg_indexes": "schemaname tablename indexname indexdef",

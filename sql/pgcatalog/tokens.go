@@ -7,8 +7,8 @@ import (
 	"herringbone/sql/syntax"
 )
 
-// maxDepth is the deepest nesting of brackets that is rewritten.
-const maxDepth = 64
+// maxDepth is the deepest nesting of brackets in a statement.
+const maxDepth = 256
 
 // item is a token, or a pair of brackets with its contents.
 type item struct {
@@ -51,6 +51,21 @@ func parse(text string) (items, bool) {
 		}
 	}
 	return stack[0], len(stack) == 1
+}
+
+func tooDeep(text string) bool {
+	depth := 0
+	for t := range syntax.Scan(text) {
+		switch text[t.Start] {
+		case '(', '[':
+			if depth++; depth > maxDepth {
+				return true
+			}
+		case ')', ']':
+			depth--
+		}
+	}
+	return false
 }
 
 func closing(bracket string) string {

@@ -100,13 +100,13 @@ func (c *conn) pump(socket net.Conn) {
 	}
 }
 
-// Read implements io.Reader for the message decoder. While it waits, it ends the portals that have expired.
+// Read implements io.Reader for the message decoder.
 func (c *conn) Read(p []byte) (int, error) {
 	idle := time.Now().Add(idleTimeout)
 	for len(c.unread) == 0 {
-		wake, stopping := c.expirePortals(idle), c.server.stopping
-		if c.running() > 0 {
-			stopping = nil
+		wake, stopping := idle, c.server.stopping
+		if c.working() {
+			wake, stopping = time.Now().Add(time.Second), nil
 		}
 		select {
 		case c.unread = <-c.incoming:
@@ -160,8 +160,7 @@ func (c *conn) flush() error {
 // ready ends an implicit transaction and tells the client that the next query may be sent.
 func (c *conn) ready() error {
 	if c.status == 'I' {
-		c.closePortals()
-		c.settings.endTransaction()
+		c.endTransaction(false)
 	}
 	for name, value := range c.settings.unreported() {
 		c.send(&pgproto3.ParameterStatus{Name: name, Value: value})
@@ -226,7 +225,7 @@ func (c *conn) handle(message pgproto3.FrontendMessage) error {
 	case *pgproto3.Close:
 		c.closeObject(m)
 	default:
-		return errorf(protocolViolation, "COPY, function call and password messages are not supported here")
+		return errorf(protocolViolation, "COPY FROM, function call and password messages are not supported here")
 	}
 	if c.skipping = err != nil; !c.skipping {
 		return nil
@@ -284,12 +283,15 @@ func (c *conn) simpleQuery(text string) error {
 }
 
 func (c *conn) runSimple(p *portal) error {
-	defer func() { _ = p.stop(nil) }()
-	if err := c.open(p); err != nil {
+	defer p.close()
+	if err := c.open(p, true); err != nil {
 		return err
 	}
+	if p.command != nil && p.command.tag == "FETCH" {
+		p.formats = c.portals[p.command.name].formats
+	}
 	if p.columns != nil {
-		c.send(rowDescription(p.columns, nil))
+		c.send(rowDescription(p.columns, p.formats))
 	}
 	return c.fetch(p, 0)
 }

@@ -53,6 +53,7 @@ const (
 type pgError struct {
 	code, message string
 	position      int // In characters, from 1. 0 if unknown.
+	routine       string
 }
 
 func (e *pgError) Error() string { return e.message }
@@ -64,6 +65,8 @@ func errorf(code, format string, args ...any) error {
 var (
 	errShutdown  = errorf(adminShutdown, "terminating the connection because the node is stopping")
 	errCancelled = errorf(queryCancelled, "canceling statement due to user request")
+	// Drivers prepare a statement again if the error names this routine.
+	errStalePlan = &pgError{code: notSupported, message: "cached plan must not change result type", routine: "RevalidateCachedQuery"}
 	errAborted   = errorf(failedTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 )
 
@@ -133,7 +136,7 @@ func statementState(message string) string {
 
 func (e *pgError) response(severity string) *pgproto3.ErrorResponse {
 	return &pgproto3.ErrorResponse{
-		Severity: severity, SeverityUnlocalized: severity, Code: e.code, Message: cString(e.message), Position: int32(e.position),
+		Severity: severity, SeverityUnlocalized: severity, Code: e.code, Message: cString(e.message), Position: int32(e.position), Routine: e.routine,
 	}
 }
 

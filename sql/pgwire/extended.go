@@ -1,12 +1,11 @@
 package pgwire
 
 import (
-	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -24,11 +23,17 @@ type statement struct {
 	command *command // A session statement, or nil.
 	params  []uint32 // The types. 0 is a type that is neither declared nor inferred yet.
 	columns []column // As described to the client, or nil.
+
+	lastColumns []column                   // Of the last portal. JDBC describes one portal and reuses that description.
+	uses        map[int]pgcatalog.ParamUse // Of the parameters whose types are not declared, by number.
 }
 
 func (s *statement) size() int {
-	n := len(s.text) + 4*len(s.params)
-	for _, c := range s.columns {
+	return len(s.text) + 4*len(s.params) + 48*len(s.uses) + columnBytes(s.columns) + columnBytes(s.lastColumns)
+}
+
+func columnBytes(columns []column) (n int) {
+	for _, c := range columns {
 		n += len(c.name) + 32
 	}
 	return n
@@ -41,17 +46,10 @@ type portal struct {
 	formats []int16
 	bytes   int
 
-	opened  bool
+	hold bool // It outlives its transaction.
+
 	columns []column
-	answer  *sql.Answer // Not nil while the portal holds a worker.
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	release func()
-	batch   *batch
-	expires time.Time             // When a parked portal loses its worker.
-	expiry  error                 // What the client gets after that.
-	unpark  func() (expired bool) // Set while it is parked. See park.
-	err     error                 // Why it was stopped early.
+	rows    *result // Nil until the query has started.
 }
 
 func (c *conn) newStatement(src source, declared []uint32) (*statement, error) {
@@ -74,6 +72,10 @@ func (c *conn) newStatement(src source, declared []uint32) (*statement, error) {
 	}
 	for _, number := range syntax.ListParams(src.text) {
 		s.params[number-1] = cmp.Or(s.params[number-1], pgtype.TextArrayOID)
+	}
+	if slices.Contains(s.params, 0) {
+		s.uses = pgcatalog.ParamUses(src.text)
+		maps.DeleteFunc(s.uses, func(number int, _ pgcatalog.ParamUse) bool { return number > count || s.params[number-1] != 0 })
 	}
 	return s, c.checkTransaction(s)
 }
@@ -152,12 +154,7 @@ func (c *conn) bind(m *pgproto3.Bind) error {
 	if m.DestinationPortal == "" {
 		c.closePortal("")
 	}
-	switch {
-	case c.portals[m.DestinationPortal] != nil:
-		return errorf(duplicatePortal, "portal %.100q already exists", m.DestinationPortal)
-	case len(c.portals) >= maxPortals:
-		return errorf(limitExceeded, "a connection can have at most %d portals: close some", maxPortals)
-	case len(m.Parameters) != len(s.params):
+	if len(m.Parameters) != len(s.params) {
 		return errorf(protocolViolation, "the statement has %s, but got %s", human.Count(len(s.params), "parameter"), human.Count(len(m.Parameters), "value"))
 	}
 	if err := checkFormats(m.ParameterFormatCodes, len(s.params)); err != nil {
@@ -165,21 +162,14 @@ func (c *conn) bind(m *pgproto3.Bind) error {
 	}
 	p := &portal{statement: s, formats: m.ResultFormatCodes, bytes: len(m.DestinationPortal) + s.size() + 2*len(m.ResultFormatCodes)}
 	for i, raw := range m.Parameters {
-		format := formatOf(m.ParameterFormatCodes, i)
-		// The engine converts strings by itself, but not binary values, array literals or dates with an offset.
-		if s.params[i] == 0 && raw != nil && (format == pgproto3.BinaryFormat || bytes.HasPrefix(raw, []byte("{")) || dateWithOffset.Match(raw)) {
-			if err := c.infer(s); err != nil {
-				return err
-			}
-		}
-		value, err := decodeParam(c.types, s.params[i], format, raw)
+		value, err := c.paramValue(s, i, formatOf(m.ParameterFormatCodes, i), raw)
 		if err != nil {
-			return errorf(invalidText, "parameter $%d: %.200v", i+1, err)
+			return err
 		}
 		text, _ := value.(string)
 		p.values, p.bytes = append(p.values, value), p.bytes+max(len(raw), len(text))+32
 	}
-	if err := c.reserve(p.bytes); err != nil {
+	if err := c.admitPortal(m.DestinationPortal, p); err != nil {
 		return err
 	}
 	c.portals[m.DestinationPortal] = p
@@ -203,7 +193,7 @@ func (c *conn) describe(m *pgproto3.Describe) error {
 	} else {
 		p, err := c.portal(m.Name)
 		if err == nil {
-			err = c.open(p)
+			err = c.open(p, true)
 		}
 		if err != nil {
 			return err
@@ -218,10 +208,28 @@ func (c *conn) describe(m *pgproto3.Describe) error {
 	return nil
 }
 
-// request makes the engine's request for a statement.
-func (c *conn) request(s *statement, values []any) (sql.Request, error) {
-	text, err := pgcatalog.Rewrite(castParams(renameSchema(s.text), s.params), c.session)
-	return sql.Request{SQL: text, Params: sql.UsedParams(text, values), Timeout: c.settings.timeout(), ReadOnly: true}, err
+// admitPortal returns an error if the connection cannot keep another portal.
+func (c *conn) admitPortal(name string, p *portal) error {
+	switch {
+	case c.portals[name] != nil:
+		return errorf(duplicatePortal, "portal %.100q already exists", name)
+	case len(c.portals) >= maxPortals:
+		return errorf(limitExceeded, "a connection can have at most %d portals and cursors: close some", maxPortals)
+	}
+	return c.reserve(p.bytes)
+}
+
+// request makes the engine's request for a statement. examples says that it is only described.
+func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, error) {
+	settings := c.settings.engine()
+	text, err := pgcatalog.Rewrite(castParams(renameSchema(s.text), s.params), func() pgcatalog.Session {
+		session := c.session()
+		if session.PostgreSQL = settings.PostgreSQL; !examples {
+			session.Params, session.Set = values, c.settings.setConfig
+		}
+		return session
+	})
+	return sql.Request{SQL: text, Params: sql.UsedParams(text, values), Timeout: c.settings.timeout(), Settings: settings, ReadOnly: true, Examples: examples}, err
 }
 
 func (c *conn) session() pgcatalog.Session {
@@ -237,7 +245,7 @@ func (s *statement) failure(ctx context.Context, err error, text string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if len(text) != len(s.text) { // It was rewritten, so positions do not apply.
+	if len(text) != len(s.text) || s.offset < 0 { // It was rewritten, so positions do not apply.
 		text = ""
 	}
 	e := *classify(err, text)
@@ -262,47 +270,12 @@ func (c *conn) authorize() (*sql.Grant, context.CancelCauseFunc, error) {
 	return grant, cancel, err
 }
 
-// infer determines a statement's columns, and the parameter types that the client did not declare.
-func (c *conn) infer(s *statement) error {
-	if s.command != nil {
-		s.columns = s.command.columns()
-		return nil
-	}
-	if s.columns != nil {
-		return nil
-	}
-	d, err := c.describeStatement(s)
-	if err != nil {
-		return err
-	}
-	before := castParams(s.text, s.params)
-	for i, oid := range s.params {
-		if oid == 0 {
-			s.params[i] = typeOID(d.ParamType(i + 1))
-		}
-	}
-	if castParams(s.text, s.params) != before { // Casts can change the names and types of columns.
-		if d, err = c.describeStatement(s); err != nil {
-			return err
-		}
-	}
-	described := statement{}
-	if described.columns, err = columnsOf(d.Schema); err != nil {
-		return err
-	}
-	if err := c.reserve(described.size()); err != nil {
-		return err
-	}
-	s.columns = described.columns
-	return nil
-}
-
 func (c *conn) describeStatement(s *statement) (*sql.Description, error) {
 	examples := make([]any, len(s.params))
 	for i, oid := range s.params {
 		examples[i] = sql.Example(paramType(oid))
 	}
-	r, err := c.request(s, examples)
+	r, err := c.request(s, examples, true)
 	if err != nil {
 		return nil, err
 	}
@@ -312,7 +285,6 @@ func (c *conn) describeStatement(s *statement) (*sql.Description, error) {
 	}
 	defer cancel(nil)
 	defer grant.End()
-	r.Examples = true
 	d, err := grant.Engine.Describe(grant.Context, grant.Tenant, r)
 	if err != nil {
 		return nil, s.failure(grant.Context, err, r.SQL)
@@ -320,20 +292,19 @@ func (c *conn) describeStatement(s *statement) (*sql.Description, error) {
 	return d, nil
 }
 
-// open starts a portal's query, which determines its columns. Session statements run later, in fetch.
-func (c *conn) open(p *portal) error {
-	if p.opened {
-		return p.err
+// open starts a portal's query, which determines its columns. Session statements run later, in fetch. describes says that
+// the client is about to be told the columns.
+func (c *conn) open(p *portal, describes bool) (err error) {
+	if p.rows != nil {
+		return nil
 	}
 	if p.command != nil {
-		p.columns = p.command.columns()
+		if p.columns, err = c.commandColumns(p.command); err != nil {
+			return err
+		}
 		return checkFormats(p.formats, len(p.columns))
 	}
-	c.expirePortals(time.Time{})
-	if c.running() >= maxRunning {
-		return errorf(limitExceeded, "a connection can have at most %d unfinished results: fetch or close one", maxRunning)
-	}
-	r, err := c.request(p.statement, p.values)
+	request, err := c.request(p.statement, p.values, false)
 	if err != nil {
 		return err
 	}
@@ -341,76 +312,59 @@ func (c *conn) open(p *portal) error {
 	if err != nil {
 		return err
 	}
-	p.opened, p.ctx, p.cancel, p.release = true, grant.Context, cancel, grant.End
-	if p.answer, err = grant.Engine.Run(grant.Context, grant.Tenant, r); err != nil {
-		return p.stop(p.failure(p.ctx, err, r.SQL))
+	answer, err := grant.Engine.Run(grant.Context, grant.Tenant, request)
+	if err != nil {
+		defer cancel(nil)
+		defer grant.End()
+		return p.failure(grant.Context, err, request.SQL)
 	}
-	p.park()
-	if p.columns, err = columnsOf(p.answer.Schema); err != nil {
-		return p.stop(err)
+	r := &result{
+		grant: grant, cancel: cancel, answer: answer, formats: p.formats, zone: c.settings.zone(), types: pgtype.NewMap(),
+		spool: spool{create: grant.Engine.TempFile, space: c.server.spoolSpace},
 	}
-	if described := p.statement.columns; described != nil {
-		if !slices.EqualFunc(described, p.columns, func(a, b column) bool { return a.name == b.name }) {
-			return p.stop(errorf(notSupported, "cached plan must not change result type")) // Drivers recognize this text.
-		}
-		p.columns = described
+	r.working.Store(true)
+	if p.columns, err = columnsOf(answer.Schema); err == nil {
+		err = c.checkColumns(p, describes)
 	}
-	if err := checkFormats(p.formats, len(p.columns)); err != nil {
-		return p.stop(err)
+	if err != nil {
+		r.close()
+		return err
 	}
+	p.rows, r.columns = r, p.columns
+	r.park()
 	return nil
 }
 
-// park starts a timer that releases the portal's worker unless rows are fetched in time. The connection's goroutine
-// cannot do that, because it may be blocked in a write or in another statement. It must call resume before it uses the
-// rows again.
-func (p *portal) park() {
-	answer, closed := p.answer, make(chan struct{})
-	p.expires, p.expiry = time.Now().Add(stallTimeout), errorf(queryCancelled, "the result was closed because no rows were fetched for %v", stallTimeout)
-	if answer.Deadline().Before(p.expires) {
-		p.expires, p.expiry = answer.Deadline(), context.DeadlineExceeded
+// checkColumns makes sure that the client reads a result with the right description. A new label changes SELECT *.
+func (c *conn) checkColumns(p *portal, describes bool) error {
+	known := p.statement.columns
+	if known == nil && (!describes || len(p.formats) > 1 && len(p.formats) != len(p.columns)) {
+		known = p.lastColumns
 	}
-	timer := time.AfterFunc(time.Until(p.expires), func() {
-		defer close(closed)
-		_ = answer.Close() // The client gets p.expiry instead.
-	})
-	p.unpark = func() bool {
-		if timer.Stop() {
-			return false
+	switch {
+	case known == nil:
+		if err := c.reserve(columnBytes(p.columns) - columnBytes(p.lastColumns)); err != nil {
+			return err
 		}
-		<-closed
-		return true
+		p.lastColumns = p.columns
+	case slices.EqualFunc(known, p.columns, func(a, b column) bool { return a.name == b.name }):
+		p.columns = known
+	default:
+		return errStalePlan
 	}
+	return checkFormats(p.formats, len(p.columns))
 }
 
-// resume undoes park. It returns an error if the portal has expired.
-func (p *portal) resume() error {
-	unpark := p.unpark
-	if p.unpark = nil; unpark != nil && unpark() {
-		return p.expiry
+func (p *portal) close() {
+	if p.rows != nil {
+		p.rows.close()
 	}
-	return nil
-}
-
-// stop releases the portal's worker and returns why, which is nil at the end of the rows.
-func (p *portal) stop(why error) error {
-	if p.release == nil {
-		return why
-	}
-	_ = p.resume() // It no longer matters whether it has expired.
-	if p.answer != nil {
-		_ = p.answer.Close() // The error was already returned by Err.
-	}
-	p.release()
-	p.cancel(nil)
-	p.answer, p.release, p.batch, p.err = nil, nil, nil, why
-	return why
 }
 
 func (c *conn) execute(m *pgproto3.Execute) error {
 	p, err := c.portal(m.Portal)
 	if err == nil {
-		err = c.open(p)
+		err = c.open(p, false)
 	}
 	if err != nil {
 		return err
@@ -421,56 +375,29 @@ func (c *conn) execute(m *pgproto3.Execute) error {
 // fetch sends at most limit rows of an open portal, or all of them if limit is 0.
 func (c *conn) fetch(p *portal, limit int64) error {
 	if p.command != nil {
-		return c.runCommand(p.command)
+		return c.runCommand(p, limit)
 	}
-	if err := p.resume(); err != nil {
-		return p.stop(err)
+	sent, more, err := c.sendRows(p.rows, limit, nil)
+	if more {
+		c.send(&pgproto3.PortalSuspended{})
+	} else if err == nil {
+		c.complete("SELECT", sent)
 	}
-	sent := int64(0)
-	if p.answer != nil {
-		c.interrupt.Store(&p.cancel)
-		var more bool
-		var err error
-		if sent, more, err = c.sendRows(p, limit); err != nil {
-			return p.stop(p.failure(p.ctx, err, ""))
-		}
-		if more {
-			c.interrupt.Store(nil)
-			p.park()
-			c.send(&pgproto3.PortalSuspended{})
-			return nil
-		}
-		for _, lack := range series.PartialOf(p.ctx).Lack() {
-			c.warn("the result may be incomplete: " + lack)
-		}
-	}
-	c.send(&pgproto3.CommandComplete{CommandTag: strconv.AppendInt([]byte("SELECT "), sent, 10)})
-	return p.stop(nil)
+	return err
 }
 
-// running returns the number of portals that hold a worker.
-func (c *conn) running() (n int) {
-	for _, p := range c.portals {
-		if p.answer != nil {
-			n++
-		}
-	}
-	return n
+func (c *conn) complete(tag string, rows int64) {
+	c.send(&pgproto3.CommandComplete{CommandTag: strconv.AppendInt([]byte(tag+" "), rows, 10)})
 }
 
-// expirePortals stops the portals that have waited too long. It returns the next expiry, or next if that is earlier.
-func (c *conn) expirePortals(next time.Time) time.Time {
-	now := time.Now()
+// working reports whether a portal holds a worker.
+func (c *conn) working() bool {
 	for _, p := range c.portals {
-		switch {
-		case p.answer == nil:
-		case !now.Before(p.expires):
-			_ = p.stop(p.expiry)
-		case p.expires.Before(next):
-			next = p.expires
+		if p.rows != nil && p.rows.working.Load() {
+			return true
 		}
 	}
-	return next
+	return false
 }
 
 func (c *conn) closeObject(m *pgproto3.Close) {
@@ -484,7 +411,7 @@ func (c *conn) closeObject(m *pgproto3.Close) {
 
 func (c *conn) closePortal(name string) {
 	if p := c.portals[name]; p != nil {
-		_ = p.stop(nil)
+		p.close()
 		delete(c.portals, name)
 	}
 }

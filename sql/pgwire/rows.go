@@ -15,7 +15,6 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"herringbone/sql/format"
-	"herringbone/storage/series"
 )
 
 // maxColumns is PostgreSQL's limit for the protocol.
@@ -114,49 +113,6 @@ type batch struct {
 	err        error // A value could not be converted.
 }
 
-// sendRows sends at most limit rows, or all if limit is 0, and reports whether there are more.
-func (c *conn) sendRows(p *portal, limit int64) (sent int64, more bool, err error) {
-	complete := len(c.out)                          // The end of the last complete message.
-	c.sendBy = p.answer.Deadline().Add(time.Second) // A client that still reads gets the timeout as an error.
-	defer func() {
-		c.sendBy = time.Time{}
-		if r := recover(); r != nil { // The worker is not trusted to send valid arrays.
-			err = series.Errorf(series.ErrCorrupt, "corrupt result batch: %v", r)
-		}
-		c.out = c.out[:min(complete, len(c.out))]
-	}()
-	if err := p.answer.Interrupted(); err != nil {
-		return 0, false, err
-	}
-	for {
-		for p.batch == nil || p.batch.next == p.batch.rows {
-			if !p.answer.Next() {
-				return sent, false, p.answer.Err()
-			}
-			if p.batch, err = c.newBatch(p); err != nil {
-				return sent, false, err
-			}
-		}
-		if sent == limit && limit > 0 {
-			return sent, true, nil
-		}
-		if c.out = p.batch.appendRow(c.out); p.batch.err != nil {
-			return sent, false, p.batch.err
-		}
-		sent++
-		if complete = len(c.out); complete < flushBytes {
-			continue
-		}
-		complete = 0
-		if err := c.flush(); err != nil {
-			return sent, false, err
-		}
-		if err := p.answer.Interrupted(); err != nil {
-			return sent, false, err
-		}
-	}
-}
-
 // appendRow appends the next row as a DataRow message.
 func (b *batch) appendRow(dst []byte) []byte {
 	start := len(dst)
@@ -173,16 +129,16 @@ func (b *batch) appendRow(dst []byte) []byte {
 	return dst
 }
 
-func (c *conn) newBatch(p *portal) (*batch, error) {
-	record := p.answer.Batch()
+func (r *result) newBatch() (*batch, error) {
+	record := r.answer.Batch()
 	b := &batch{rows: int(record.NumRows())}
-	for i, col := range p.columns {
-		e, err := textEncoder(p.answer.Schema.Field(i), record.Column(i), c.settings.zone())
+	for i, col := range r.columns {
+		e, err := textEncoder(r.answer.Schema.Field(i), record.Column(i), r.zone)
 		if err != nil {
 			return nil, err
 		}
-		if formatOf(p.formats, i) == pgproto3.BinaryFormat {
-			e.value = b.binaryEncoder(c.types, col, record.Column(i), e.value)
+		if formatOf(r.formats, i) == pgproto3.BinaryFormat {
+			e.value = b.binaryEncoder(r.types, col, record.Column(i), e.value)
 		}
 		b.encoders = append(b.encoders, e)
 	}

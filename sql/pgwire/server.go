@@ -7,6 +7,11 @@
 //	startup.go   TLS and authentication
 //	conn.go      the message loop and simple queries
 //	extended.go  prepared statements and portals
+//	infer.go     types of parameters
+//	result.go    sending rows, and freeing the worker of a paused portal
+//	spool.go     the rows of a paused portal
+//	cursor.go    DECLARE and FETCH
+//	copy.go      COPY TO STDOUT
 //	text.go      splitting query strings
 //	session.go   session statements
 //	settings.go  run-time parameters
@@ -28,6 +33,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
+	"golang.org/x/sync/semaphore"
 
 	"herringbone/sql"
 	"herringbone/storage/series"
@@ -36,10 +42,11 @@ import (
 // The limits of a connection. docs/querying/postgresql.md lists them.
 const (
 	maxMessageBytes = 1 << 20
-	maxStatements   = 1000    // Prepared statements.
-	maxPortals      = 16      // Bound statements.
-	maxRunning      = 2       // Portals that hold a worker.
-	maxSessionBytes = 8 << 20 // Of prepared statements and portals together.
+	maxStatements   = 1000      // Prepared statements.
+	maxPortals      = 16        // Bound statements.
+	maxSpoolBytes   = 256 << 20 // Of the rows that a paused portal keeps on disk.
+	allSpoolBytes   = 1 << 30   // Of all connections together.
+	maxSessionBytes = 8 << 20   // Of prepared statements and portals together.
 	startupTimeout  = 10 * time.Second
 	idleTimeout     = time.Hour
 	stallTimeout    = 30 * time.Second // For a client that stops reading or fetching a result.
@@ -55,14 +62,16 @@ type Options struct {
 	// TLS returns the current settings, or nil if TLS is not configured. If it is, clients must use it.
 	TLS                     func() (*tls.Config, error)
 	MaxConnections          int
-	MaxConnectionsPerTenant int // 0 means no separate limit.
+	MaxConnectionsPerTenant int    // 0 means no separate limit.
+	Dialect                 string // The default of the setting dialect.
 	Logger                  *slog.Logger
 }
 
 // Server accepts PostgreSQL clients.
 type Server struct {
-	opts     Options
-	listener net.Listener
+	opts       Options
+	listener   net.Listener
+	spoolSpace *semaphore.Weighted
 
 	ctx      context.Context // Its end aborts all connections.
 	abort    context.CancelCauseFunc
@@ -77,7 +86,7 @@ type Server struct {
 // New returns a server that accepts clients from l once Serve is called.
 func New(l net.Listener, o Options) *Server {
 	s := &Server{
-		opts: o, listener: l, stopping: make(chan struct{}),
+		opts: o, listener: l, spoolSpace: semaphore.NewWeighted(allSpoolBytes), stopping: make(chan struct{}),
 		sockets: make(chan struct{}, o.MaxConnections+spareSockets), sessions: map[uint32]*conn{},
 	}
 	s.ctx, s.abort = context.WithCancelCause(context.Background())

@@ -10,17 +10,33 @@ import (
 	"herringbone/sql/syntax"
 )
 
-// command is a statement about the session, which does not reach the engine.
+// command is a statement that the connection runs itself. Only its query reaches the engine.
 type command struct {
 	tag         string // As in CommandComplete. Empty for an empty statement.
 	name, value string
 	local       bool // SET LOCAL.
 	reset       bool // SET … TO DEFAULT.
 	savepoint   bool // ROLLBACK TO.
+
+	query        string // In DECLARE and COPY.
+	binary, hold bool
+	count        int64 // Of the rows for FETCH and MOVE. 0 is all.
+	copy         copyOptions
 }
 
 // endsFailure reports whether the command is allowed in a failed transaction.
 func (m *command) endsFailure() bool { return m.tag == "" || m.tag == "COMMIT" || m.tag == "ROLLBACK" }
+
+func (c *conn) commandColumns(m *command) ([]column, error) {
+	if m.tag != "FETCH" {
+		return m.columns(), nil
+	}
+	cursor, err := c.cursor(m.name)
+	if err != nil {
+		return nil, err
+	}
+	return cursor.columns, nil
+}
 
 func (m *command) columns() []column {
 	switch {
@@ -92,8 +108,14 @@ func parseCommand(text string) (*command, error) {
 		if rest == "all" {
 			return &command{tag: "CLOSE CURSOR ALL"}, nil
 		}
-		fallthrough
-	case "copy", "declare", "fetch", "move", "prepare", "execute", "listen", "notify", "call", "do":
+		return &command{tag: "CLOSE CURSOR", name: rest}, nil
+	case "copy":
+		return parseCopy(text)
+	case "declare":
+		return parseDeclare(text, w)
+	case "fetch", "move":
+		return parseFetch(strings.ToUpper(verb), w[1:])
+	case "prepare", "execute", "listen", "notify", "call", "do":
 		return nil, errorf(notSupported, "%s is not supported", strings.ToUpper(verb))
 	case "insert", "update", "delete", "merge", "truncate", "create", "alter", "drop", "grant", "revoke", "comment", "vacuum":
 		return nil, errorf(readOnly, "cannot execute %s: this connection is read-only", strings.ToUpper(verb))
@@ -138,8 +160,8 @@ func parseSet(w []string) (*command, error) {
 }
 
 // runCommand executes a session statement. Transactions only track their state, because there is nothing to commit.
-func (c *conn) runCommand(m *command) error {
-	tag := m.tag
+func (c *conn) runCommand(p *portal, limit int64) error {
+	m, tag := p.command, p.command.tag
 	switch m.tag {
 	case "":
 		c.send(&pgproto3.EmptyQueryResponse{})
@@ -169,6 +191,19 @@ func (c *conn) runCommand(m *command) error {
 		delete(c.statements, m.name)
 	case "DEALLOCATE ALL":
 		clear(c.statements)
+	case "COPY":
+		return c.copyOut(p)
+	case "FETCH", "MOVE":
+		return c.fetchCursor(p, limit)
+	case "DECLARE CURSOR":
+		if err := c.declare(p); err != nil {
+			return err
+		}
+	case "CLOSE CURSOR":
+		if _, err := c.portal(m.name); err != nil {
+			return err
+		}
+		c.closePortal(m.name)
 	case "CLOSE CURSOR ALL":
 		c.closePortals()
 	case "DISCARD ALL":
@@ -186,7 +221,11 @@ func (c *conn) endTransaction(toSavepoint bool) {
 		return
 	}
 	c.status = 'I'
-	c.closePortals()
+	for name, p := range c.portals {
+		if !p.hold {
+			c.closePortal(name)
+		}
+	}
 	c.settings.endTransaction()
 }
 
@@ -203,12 +242,7 @@ func (c *conn) set(m *command) error {
 	case m.reset:
 		c.settings.reset(m.name)
 	default:
-		if err := c.settings.set(m.name, m.value, m.local); err != nil {
-			return err
-		}
-		if m.name == "timezone" && c.settings.get("timezone") != "UTC" {
-			c.warn("TimeZone only changes how timestamps are displayed; expressions are evaluated in UTC unless they use AT TIME ZONE")
-		}
+		return c.settings.set(m.name, m.value, m.local)
 	}
 	return nil
 }

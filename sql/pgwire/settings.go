@@ -1,13 +1,16 @@
 package pgwire
 
 import (
+	"cmp"
 	"errors"
 	"maps"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
 	_ "time/tzdata" // The container image has no time zone database.
 
+	"herringbone/sql/duck"
 	"herringbone/sql/syntax"
 )
 
@@ -30,6 +33,7 @@ var settingList = []setting{
 	{"DateStyle", "ISO, MDY", true, fixed("ISO, MDY", "iso")},
 	{"default_transaction_isolation", "read committed", false, fixed("read committed", "read committed")},
 	{"default_transaction_read_only", "on", true, fixed("on", "")},
+	{"dialect", "duckdb", false, checkDialect},
 	{"extra_float_digits", "1", false, anyValue},
 	{"idle_in_transaction_session_timeout", "0", false, anyValue},
 	{"in_hot_standby", "off", true, nil},
@@ -75,11 +79,22 @@ func fixed(only string, spellings ...string) func(string) (string, error) {
 	}
 }
 
+func checkDialect(name string) (string, error) {
+	if name = syntax.Fold(name); name != "duckdb" && name != "postgresql" {
+		return "", errors.New("expected duckdb or postgresql")
+	}
+	return name, nil
+}
+
+// posixOffset matches whole hours west of Greenwich, as JDBC sends them for a zone without a name.
+var posixOffset = regexp.MustCompile(`^(?:GMT|UTC)([+-])0?(\d+)(?::00)?$`)
+
 func checkZone(name string) (string, error) {
 	switch syntax.Fold(name) {
 	case "utc", "gmt", "etc/utc", "0":
 		return "UTC", nil
 	}
+	name = posixOffset.ReplaceAllString(name, "Etc/GMT$1$2")
 	if _, err := time.LoadLocation(name); err != nil || name == "" || name == "Local" {
 		return "", errors.New("expected a name such as UTC or Europe/Berlin")
 	}
@@ -106,10 +121,10 @@ type settings struct {
 }
 
 // start applies the parameters of the startup message. Drivers send some that the user cannot change, so only a wrong
-// encoding or timeout is an error. The client is told which values are in effect.
-func (s *settings) start(params map[string]string) error {
+// encoding, timeout or dialect is an error. The client is told which values are in effect.
+func (s *settings) start(params map[string]string, dialect string) (warning string, _ error) {
 	s.session, s.local, s.reported = map[string]string{}, map[string]string{}, map[string]string{}
-	all := map[string]string{}
+	all := map[string]string{"dialect": cmp.Or(dialect, knownSettings["dialect"].initial)}
 	for option := range strings.FieldsSeq(params["options"]) {
 		if name, value, ok := strings.Cut(strings.TrimPrefix(strings.TrimPrefix(option, "-c"), "--"), "="); ok {
 			all[syntax.Fold(strings.ReplaceAll(name, "-", "_"))] = value
@@ -119,12 +134,16 @@ func (s *settings) start(params map[string]string) error {
 		all[syntax.Fold(name)] = value
 	}
 	for name, value := range all {
-		if err := s.set(name, value, false); err != nil && (name == "client_encoding" || name == "statement_timeout") {
-			return err
+		switch err := s.set(name, value, false); {
+		case err == nil:
+		case name == "client_encoding" || name == "statement_timeout" || name == "dialect":
+			return "", err
+		case name == "timezone":
+			warning = err.Error() + "; using UTC"
 		}
 	}
 	s.atStart = maps.Clone(s.session)
-	return nil
+	return warning, nil
 }
 
 func (s *settings) get(name string) string {
@@ -200,4 +219,20 @@ func (s *settings) zone() *time.Location {
 		}
 	}
 	return s.location
+}
+
+// setConfig implements set_config.
+func (s *settings) setConfig(name, value string, local bool) (string, error) {
+	name = syntax.Fold(name)
+	err := s.set(name, value, local)
+	return s.get(name), err
+}
+
+// engine returns the settings that change the meaning of statements.
+func (s *settings) engine() duck.Settings {
+	e := duck.Settings{PostgreSQL: s.get("dialect") == "postgresql"}
+	if zone := s.get("timezone"); zone != "UTC" {
+		e.Zone = zone
+	}
+	return e
 }

@@ -32,7 +32,8 @@ func (c *conn) startup() (*sql.Grant, error) {
 			return nil, err
 		}
 	}
-	if err := c.settings.start(p); err != nil {
+	warning, err := c.settings.start(p, c.server.opts.Dialect)
+	if err != nil {
 		return nil, err
 	}
 	_, _ = rand.Read(c.key[:]) // It never fails.
@@ -47,6 +48,9 @@ func (c *conn) startup() (*sql.Grant, error) {
 	_ = c.socket.SetDeadline(time.Time{})
 	c.send(&pgproto3.AuthenticationOk{})
 	c.send(&pgproto3.BackendKeyData{ProcessID: c.id, SecretKey: c.key[:]})
+	if warning != "" {
+		c.warn(warning)
+	}
 	return grant, nil
 }
 

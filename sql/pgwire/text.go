@@ -11,7 +11,7 @@ import (
 // source is one statement of a query string.
 type source struct {
 	text   string
-	offset int // Characters before it.
+	offset int // Characters before it, or -1 if positions in it are not reported.
 }
 
 // split yields the statements of a query string, without the empty ones.

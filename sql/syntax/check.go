@@ -255,6 +255,7 @@ type checker struct {
 	words  words
 	params Params
 	st     *Statement
+	zoned  bool // The time zone is not UTC.
 
 	selects, subqueries, windows int
 	ctes, setops, aggregates     int

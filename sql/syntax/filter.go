@@ -196,11 +196,19 @@ func (c *checker) bound(op string, e Node) []bound {
 	}
 	v := &boundValue{expr: e, keywords: keywords}
 	lower := op == "COMPARE_GREATERTHAN" || op == "COMPARE_GREATERTHANOREQUALTO"
-	if t, ok := c.params.Evaluate(e, lower, time.Now().Add(-clockSlack)); ok {
+	computable := !moves(e) || lower && c.params.Grows(e) // By DuckDB, which knows the time zone.
+	now := time.Now().Add(-clockSlack)
+	switch {
+	case c.zoned && !computable: // Evaluate works in UTC, from which no zone is a day away.
+		now, v.slack = now.Add(-24*time.Hour), day
+	case c.zoned && moves(e): // Local time goes back when daylight saving time ends.
+		v.slack = 3600 * second
+	}
+	if t, ok := c.params.Evaluate(e, lower, now); ok && (!c.zoned || !computable) {
 		v.known = &t
 		return []bound{{op, v}}
 	}
-	if moves(e) && (!lower || !c.params.Grows(e)) {
+	if !computable {
 		return nil
 	}
 	c.st.values = append(c.st.values, v)
@@ -235,7 +243,7 @@ func (r restriction) times() (minT, maxT int64) {
 		if b.value.known == nil {
 			continue
 		}
-		us := *b.value.known
+		us := max(*b.value.known, math.MinInt64+1+b.value.slack) - b.value.slack
 		switch b.op {
 		case "COMPARE_GREATERTHANOREQUALTO":
 			minT = max(minT, -series.FloorDiv(-us, 1000))

@@ -90,8 +90,13 @@ func afterEpoch(interval Node) Node {
 	cast := func(n Node, to string) map[string]any {
 		return Node{"class": "CAST", "type": "OPERATOR_CAST", "child": map[string]any(n), "cast_type": Node{"id": to}, "try_cast": true}
 	}
-	epoch := Node{"class": "CONSTANT", "type": "VALUE_CONSTANT", "value": Node{"type": Node{"id": "VARCHAR"}, "is_null": false, "value": "1970-01-01"}}
-	return Node{"class": "FUNCTION", "type": "FUNCTION", "function_name": "add", "order_bys": Node{"type": "ORDER_MODIFIER"}, "children": []any{cast(epoch, "TIMESTAMP"), cast(interval, "INTERVAL")}}
+	text := func(s string) map[string]any {
+		return Node{"class": "CONSTANT", "type": "VALUE_CONSTANT", "value": Node{"type": Node{"id": "VARCHAR"}, "is_null": false, "value": s}}
+	}
+	call := func(name string, args ...any) map[string]any {
+		return Node{"class": "FUNCTION", "type": "FUNCTION", "function_name": name, "order_bys": Node{"type": "ORDER_MODIFIER"}, "children": args}
+	}
+	return call("timezone", text("UTC"), call("add", cast(text("1970-01-01"), "TIMESTAMP"), cast(interval, "INTERVAL")))
 }
 
 // closing returns the token that closes the parenthesis at token i, or -1.

@@ -181,10 +181,16 @@ func ErrorAt(position int, format string, args ...any) error {
 // skip_empty and skip_default) and reads off what the statement needs. text is a
 // Command's Select. Errors are of type *Error.
 func Parse(ast []byte, text string, params Params) (*Statement, error) {
+	return ParseIn("", ast, text, params)
+}
+
+// ParseIn is Parse for a statement that runs in a time zone. "" is UTC.
+func ParseIn(zone string, ast []byte, text string, params Params) (*Statement, error) {
 	c, root, err := examine(ast, text, params)
 	if err != nil {
 		return nil, err
 	}
+	c.zoned = zone != ""
 	c.finish(root)
 	c.st.Describe = describes(root.Node("node"))
 	c.early(root.Node("node"))
@@ -511,6 +517,7 @@ type bound struct {
 
 // boundValue is an expression without columns, and what it comes to.
 type boundValue struct {
+	slack    int64 // By how many microseconds a lower bound can be less than known.
 	expr     Node
 	keywords []string // Keywords in it that could be columns of a table.
 	known    *int64   // Microseconds.

@@ -73,6 +73,9 @@ func NewPool(o Options, reg prometheus.Registerer, log *slog.Logger) (*Pool, err
 // Dir is Options.Dir. What others than the pool put there is removed when Run starts.
 func (p *Pool) Dir() string { return p.opts.Dir }
 
+// Busy reports whether a query is waiting for a child.
+func (p *Pool) Busy() bool { return p.queue(0) > 0 }
+
 func (p *Pool) state(name string, n float64) { p.m.processes.WithLabelValues(name).Add(n) }
 
 // nudge makes Run look.

@@ -203,6 +203,18 @@ func (s *Session) ParamTypes(ctx context.Context, sql string) (types map[string]
 	return types, err
 }
 
+// Configure applies settings for the rest of the session.
+func (s *Session) Configure(ctx context.Context, settings duck.Settings) error {
+	if settings == (duck.Settings{}) {
+		return nil
+	}
+	text, err := json.Marshal(settings)
+	if err == nil {
+		_, err = s.call(ctx, duck.KindSet, text)
+	}
+	return err
+}
+
 // Exec runs our own statements, one each, until one fails.
 func (s *Session) Exec(ctx context.Context, statements ...string) error {
 	text, err := json.Marshal(statements)

@@ -1,0 +1,152 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"herringbone/storage/storagetest"
+)
+
+// pgGrammar generates statements. <name> stands for one of the name's alternatives, and {value} for an untyped parameter.
+var pgGrammar = map[string][]string{
+	"query": {
+		"SELECT <number>, <instant>, <condition> FROM m ORDER BY time, job",
+		"SELECT time, job, <number> FROM m WHERE <range> AND <condition> ORDER BY time DESC, job LIMIT 40",
+		"SELECT <instant>, count(*) / 2, max(<number>) FROM m WHERE <range> GROUP BY 1 ORDER BY 1",
+		"SELECT dc, count(*), extract(epoch FROM max(time) - min(time)) FROM m WHERE <condition> GROUP BY dc ORDER BY dc <order>",
+		"SELECT rank() OVER (ORDER BY dc <order>), extract(epoch FROM time - lag(time) OVER (ORDER BY time, job)) FROM m WHERE <condition> ORDER BY time, job",
+		"SELECT g, count(value) FROM generate_series(<day>::timestamptz, '2025-11-04', interval '1 day') g LEFT JOIN m ON date_trunc('day', time) = g GROUP BY g ORDER BY g",
+	},
+	"order": {"", "DESC", "DESC NULLS LAST"},
+	"day":   {"'2025-10-26'", "'2025-10-27'", "'2025-11-02'"},
+	"range": {"time >= <bound>", "time < <bound>", "time BETWEEN '2025-10-26' AND <bound>", "time::date = <day>"},
+	"bound": {
+		"<day>", "DATE <day>", "TIMESTAMP '2025-10-26 02:30:00'", "'2025-11-02T06:00:00Z'", "{2025-10-27 01:00:00}", "<day>::timestamptz + interval '1 day'",
+		"to_timestamp('2025-10-26 20:00:00.000000', 'YYYY-MM-DD HH24:MI:SS.US')",
+	},
+	"instant": {
+		"date_trunc('<unit>', time)", "date_trunc('hour', time)", "CAST(time AS date)", "time::timestamp", "time - interval '1 <unit>'", "time::date - 1",
+		"time AT TIME ZONE 'Asia/Tokyo'", "time::timestamp::timestamptz",
+	},
+	"unit":  {"minute", "hour", "day", "week", "month"},
+	"field": {"second", "hour", "day", "dow", "doy", "week", "epoch", "timezone"},
+	"number": {
+		"value::numeric", "CAST(value AS decimal) * 3", "round(value::numeric, 2)", "round(CAST(value AS numeric), 8)", "round(value)", "round(value::numeric)",
+		"value::float", "value::int", "-length(job) / 2", "length(job) / 2.0", "-length(job) % 3", "extract(<field> FROM time) / 7", "date_part('<field>', time)",
+		"value * {1.5}", "length(job) / {2}", "value - {0.25}", "0.12345::numeric + 1", "time::date - DATE <day>", "extract(epoch FROM time - <day>::timestamptz)",
+	},
+	"condition": {
+		"job <like> <pattern>", "upper(job::text) <like> upper(<pattern>)", "job LIKE '%' || <pattern> || '%'", "job LIKE 'node!_%' ESCAPE '!'",
+		"job <match> <regexp>", "dc <match> <regexp>", "job::text <match> lower(<regexp>)", "job SIMILAR TO <similar>", "job NOT SIMILAR TO <similar>",
+		"value > coalesce({0.95}, 0.5)", "value > greatest({0.95}, 0.5)", "(<condition> OR NOT <condition>)",
+	},
+	"like":    {"LIKE", "NOT LIKE", "ILIKE", "~~", "!~~*"},
+	"pattern": {`'node\_%'`, `'node_%'`, `'%\%'`, `'%\\%'`, `E'%\\_e%'`, `{%e\_e%}`, `{node%}`, "'api%'"},
+	"match":   {"~", "!~", "~*", "!~*"},
+	"regexp":  {"'^api'", "'exp$|u'", "'e.e'", `'\d+'`, "{^node}", "''"},
+	"similar": {"'node_exp'", "'%(exp|1)'", "'node.exp'", `'node\_%'`, "'[a-z_]+'"},
+}
+
+var pgSymbol, pgParam = regexp.MustCompile(`<[a-z]+>`), regexp.MustCompile(`\{[^}]*\}`)
+
+func generatePgStatement(r *rand.Rand) (text string, params [][]byte) {
+	for text = "<query>"; pgSymbol.MatchString(text); {
+		text = pgSymbol.ReplaceAllStringFunc(text, func(symbol string) string {
+			choices := pgGrammar[strings.Trim(symbol, "<>")]
+			return choices[r.IntN(len(choices))]
+		})
+	}
+	text = pgParam.ReplaceAllStringFunc(text, func(value string) string {
+		params = append(params, []byte(strings.Trim(value, "{}")))
+		return fmt.Sprint("$", len(params))
+	})
+	return text, params
+}
+
+// pgTextRows returns one line per row, with numbers rounded to 13 digits, and a last line for the end.
+func pgTextRows(t *testing.T, c *pgx.Conn, text string, params [][]byte) (lines []string, err error) {
+	result := c.PgConn().ExecParams(t.Context(), text, params, nil, nil, nil).Read()
+	for _, row := range result.Rows {
+		for i, cell := range row {
+			if f, err := strconv.ParseFloat(string(cell), 64); err == nil && f == 0 {
+				row[i] = []byte("0")
+			} else if err == nil && result.FieldDescriptions[i].DataTypeOID != pgtype.TextOID {
+				row[i] = strconv.AppendFloat(nil, f, 'g', 13, 64)
+			}
+		}
+		lines = append(lines, string(bytes.Join(row, []byte("|"))))
+	}
+	return append(lines, "end"), result.Err
+}
+
+func mustExecPg(t *testing.T, c *pgx.Conn, text string) {
+	t.Helper()
+	if _, err := c.Exec(t.Context(), text); err != nil {
+		t.Fatalf("%.200s: %v", text, err)
+	}
+}
+
+// writeAroundDST writes the same rows to both, around the end of daylight saving time in Europe and in America.
+func writeAroundDST(t *testing.T, n *clientNode, reference *pgx.Conn) {
+	mustExecPg(t, reference, `CREATE TABLE m (time timestamptz, value float8, dc text COLLATE "C", job text COLLATE "C")`)
+	jobs := []string{"node_exp", "nodeXexp", "api-1", "API", "100%", `a\b"c`, "my-api"}
+	values := []float64{0.00003994, 0.97, 1.005, 2.5, -0.5, 3.5, 123456789.125, 0}
+	for _, start := range []time.Time{time.Date(2025, 10, 25, 9, 0, 0, 0, time.UTC), time.Date(2025, 11, 1, 9, 0, 0, 0, time.UTC)} {
+		n.flush() // The second part stays in memory.
+		var lines, rows []string
+		for i := range 90 {
+			at, job, value := start.Add(time.Duration(i)*(37*time.Minute+250*time.Millisecond)), jobs[i%len(jobs)], values[i%len(values)]
+			dc := []string{"", ",dc=eu", ",dc=us"}[i%3]
+			lines = append(lines, fmt.Sprintf("m,job=%s%s value=%v %d", job, dc, value, at.UnixNano()))
+			rows = append(rows, fmt.Sprintf("('%s', %v, nullif('%s', ''), '%s')", at.Format(time.RFC3339Nano), value, strings.TrimPrefix(dc, ",dc="), job))
+		}
+		n.mustDo(http.MethodPost, "/write?precision=ns", "text/plain", strings.Join(lines, "\n"))
+		mustExecPg(t, reference, "INSERT INTO m VALUES "+strings.Join(rows, ","))
+	}
+}
+
+func TestPgwireMatchesPostgreSQL(t *testing.T) {
+	t.Parallel()
+	reference := connectPgx(t, storagetest.SharedPostgres(t).Database())
+	n := newClientNode(t, "dialect: postgresql", "")
+	n.startReady()
+	writeAroundDST(t, n, reference)
+	r := rand.New(rand.NewPCG(1, 1))
+	for _, zone := range []string{"Europe/Berlin", "UTC", "America/New_York", "Asia/Kathmandu"} {
+		ours := connectPgx(t, n.dsn("", "")+"&timezone="+zone)
+		mustExecPg(t, reference, "SET TIME ZONE '"+zone+"'")
+		for range 50 {
+			text, params := generatePgStatement(r)
+			want, wantErr := pgTextRows(t, reference, text, params)
+			got, err := pgTextRows(t, ours, text, params)
+			if err != nil || wantErr != nil {
+				t.Errorf("%s: %s %q: got %v, PostgreSQL %v", zone, text, params, err, wantErr)
+				continue
+			}
+			for i := range want {
+				if got[i] != want[i] {
+					t.Errorf("%s: %s %q: row %d is %s, want %s", zone, text, params, i, got[i], want[i])
+					break
+				}
+			}
+		}
+		for _, options := range []string{"", "CSV HEADER", "(FORMAT binary)", "WITH (FORMAT csv, DELIMITER '-', NULL 'eu', HEADER false)"} {
+			text := `COPY (SELECT time, dc, job, '' AS e, E'\t\n,' AS s FROM m ORDER BY time LIMIT 7) TO STDOUT ` + options
+			var got, want bytes.Buffer
+			_, wantErr := reference.PgConn().CopyTo(t.Context(), &want, text)
+			if _, err := ours.PgConn().CopyTo(t.Context(), &got, text); err != nil || wantErr != nil || got.String() != want.String() {
+				t.Errorf("%s:\n got %q, %v\nwant %q, %v", text, &got, err, &want, wantErr)
+			}
+		}
+	}
+}

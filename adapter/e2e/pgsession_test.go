@@ -1,0 +1,80 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// These are parts of TestPgwire.
+
+func pgDialects(t *testing.T, n *clientNode) {
+	const text = `SELECT 1 / 2, 'ab' ~ 'a', 'a_' LIKE 'a\_', hour(date_trunc('day', min(time)) AT TIME ZONE 'UTC') FROM cpu`
+	c, other := connectPgx(t, n.dsn("", "")), connectPgx(t, n.dsn("", "")+"&dialect=postgresql")
+	wantRows(t, other, "Asia/Tokyo", "SELECT set_config('TimeZone', $1, false)", "Asia/Tokyo")
+	for range 3 { // The workers are reused.
+		wantRows(t, other, "0|true|true|15", text)
+		wantRows(t, c, "0.5|false|true|0", text)
+		if got := fmt.Sprint(n.mustSQL(text).Rows); got != "[[0.5 false false 0]]" {
+			t.Errorf("got %s over HTTP", got)
+		}
+	}
+	wantRows(t, other, "2026-01-02T03:00:00Z;2026-01-02T03:01:00Z", "SELECT time FROM promql('sum(cpu)', '2026-01-02 12:00:00', '2026-01-02 12:01:00', '1m') ORDER BY 1")
+
+	var lines strings.Builder
+	for hours := range 24 * 70 {
+		fmt.Fprintf(&lines, "recent value=1 %d\n", time.Now().Unix()-int64(hours)*3600)
+	}
+	n.mustDo(http.MethodPost, "/write?precision=s", "text/plain", lines.String())
+	for _, bound := range []string{"current_date", "date_trunc('month', now() - interval '1 month')", "now()::date - 1"} {
+		wantRows(t, other, "true", "SELECT min(time) < ("+bound+")::timestamptz + interval '1 hour' OR count(*) = 0 FROM recent WHERE time >= "+bound)
+	}
+}
+
+func pgParameterTypes(t *testing.T, n *clientNode) {
+	c := connectPgx(t, n.dsn("", ""))
+	for condition, want := range map[string][]uint32{
+		"value > $1::INTEGER AND time > CAST($2 AS date)":                       {pgtype.Int4OID, pgtype.DateOID},
+		"time > $1::TIMESTAMP(3) WITH TIME ZONE AND value > $2::float":          {pgtype.TimestamptzOID, pgtype.Float8OID},
+		"value * $1 > 1 AND time > $2 AND host = $3::varchar LIMIT $4::INTEGER": {pgtype.Float8OID, pgtype.TimestamptzOID, pgtype.TextOID, pgtype.Int4OID},
+	} {
+		if d, err := c.Prepare(t.Context(), "", "SELECT 1 FROM cpu WHERE "+condition); err != nil || fmt.Sprint(d.ParamOIDs) != fmt.Sprint(want) {
+			t.Errorf("%s: got %v, %v, want %v", condition, d, err, want)
+		}
+	}
+}
+
+func pgNewLabel(t *testing.T, n *clientNode) {
+	n.mustDo(http.MethodPost, "/write?precision=s", "text/plain", "shifts,z=old value=1 1767322800")
+	r, bind, describe := rawPg(t, n), &pgproto3.Bind{PreparedStatement: "s"}, &pgproto3.Describe{ObjectType: 'P'}
+	r.want("old", &pgproto3.Parse{Name: "s", Query: "SELECT * EXCLUDE (time, value) FROM shifts ORDER BY value DESC LIMIT 1"}, bind, describe, &pgproto3.Execute{})
+	n.mustDo(http.MethodPost, "/write?precision=s", "text/plain", "shifts,a=new,z=old value=2 1767322800")
+	r.want("0A000", bind, &pgproto3.Execute{})
+	r.want("new", bind, describe, &pgproto3.Execute{})
+}
+
+func pgCursors(t *testing.T, n *clientNode) {
+	c := connectPgx(t, n.dsn("", "")+"&statement_timeout=20s")
+	mustExecPg(t, c, "BEGIN")
+	for _, name := range []string{"a", "b", "c"} { // More than there are workers.
+		if _, err := c.Exec(t.Context(), "DECLARE "+name+" NO SCROLL CURSOR WITH HOLD FOR FROM range(50000) WHERE range >= $1", 0); err != nil {
+			t.Fatal(err)
+		}
+		wantRows(t, c, "0;1", "FETCH FORWARD 2 FROM "+name)
+	}
+	mustExecPg(t, c, "DECLARE d CURSOR FOR SELECT 1; COMMIT")
+	for _, name := range []string{"a", "b", "c"} {
+		mustExecPg(t, c, "MOVE 49996 IN "+name)
+		wantRows(t, c, "49998;49999", "FETCH ALL "+name)
+		wantRows(t, c, "", "FETCH "+name)
+	}
+	for text, state := range map[string]string{"FETCH d": "34000", "CLOSE a; FETCH a": "34000", "FETCH -1 b": "0A000", "DECLARE e CURSOR FOR SELECT 1": "25P01"} {
+		_, err := c.Exec(t.Context(), text)
+		wantState(t, err, state)
+	}
+}

@@ -1,0 +1,254 @@
+package pgcatalog
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"herringbone/sql/syntax"
+)
+
+// translate gives PostgreSQL's meaning to syntax that DuckDB reads differently. parent is the word before the brackets
+// that contain l.
+func (r *rewriter) translate(l items, parent string) (out items) {
+	l = slices.Clone(l)
+	for i := range l {
+		if l[i].is("(") && l.at(i-1).is("round", "trunc") {
+			l[i].inner = exactArgument(l[i].inner)
+		}
+		l[i].inner = r.translate(l[i].inner, l.at(i-1).name)
+	}
+	suffixes := map[int]items{} // What follows the item before each position.
+	for i := 0; i < len(l) && r.err == nil; i++ {
+		it := l[i]
+		isType := l.at(i-1).is(":") && l.at(i-2).is(":") || l.at(i-1).is("as") && (parent == "cast" || parent == "try_cast")
+		switch {
+		case isType && !l.at(i+1).is("(") && it.is("numeric", "decimal", "dec"):
+			out = append(out, raw(numericType(l, i)))
+		case isType && !l.at(i+1).is("(") && it.is("float") && r.session.PostgreSQL:
+			out = append(out, raw("DOUBLE"))
+		case l.at(i-1).is(".", "as"):
+			out = append(out, it)
+		case it.is("like", "ilike") && !l.at(i-1).is("*"):
+			out = append(out, it)
+			r.escape(l, i+1, suffixes)
+		case it.is("~") && out.beforeMatch().endsOperand():
+			out, i = r.match(out, l, i, suffixes)
+		case it.is("similar") && l.at(i+1).is("to") && r.session.PostgreSQL:
+			end := l.patternEnd(i + 2)
+			out, i = append(out, it, l[i+1], r.similar(l[i+2:end], l.at(end))), end-1
+		case it.is("zone") && l.at(i-2).is("at") && r.session.PostgreSQL:
+			r.checkZone(l[i+1 : min(i+2, len(l))])
+			out = append(out, it)
+		case it.is("generate_series", "unnest") && l.at(i+1).is("(") && r.session.PostgreSQL && r.inFrom(l, i):
+			out, i = withColumnAlias(out, l[i:i+2], l, i)
+		case it.word && l.at(i+1).is("("):
+			if call, ok := r.function(it.name, l[i+1].inner); ok {
+				it, i = call, i+1
+			}
+			out = append(out, it)
+		default:
+			out = append(out, it)
+		}
+		out = append(out, suffixes[i+1]...)
+	}
+	return out
+}
+
+func (r *rewriter) refuse(format string, args ...any) item {
+	r.err = syntax.ErrorAt(-1, format, args...)
+	return raw("NULL")
+}
+
+// spend charges the budget for tokens that are read more than once.
+func (r *rewriter) spend(tokens int) {
+	if r.budget -= tokens; r.budget < 0 {
+		r.refuse("the statement is too complex")
+	}
+}
+
+func (r *rewriter) inFrom(l items, i int) bool {
+	for ; i >= 0 && !l[i].is("select", "from", "join") && !l[i].is(afterFrom...); i-- {
+		r.spend(1)
+	}
+	return l.at(i).is("from", "join")
+}
+
+var decimalLiteral = regexp.MustCompile(`(?:^|[ '(,*/=<>])-?(\d{1,19})(?:\.(\d{1,19}))?'?(?:::| (?i:as))$`)
+
+// numericType returns the type for the numeric without a precision at l[i], to which DuckDB would give three decimal
+// places. A literal stays exact. No DECIMAL has the range of sample values, so anything else is a DOUBLE.
+func numericType(l items, i int) string {
+	before := l[max(0, i-7):i]
+	if l[i-1].is("as") && l.operandEnd(0) != i-1 || l[i-1].is(":") && !l.at(i-3).isNumber() && !l.at(i-3).isString() {
+		return "DOUBLE"
+	}
+	if m := decimalLiteral.FindStringSubmatch(before.String()); m != nil {
+		return fmt.Sprintf("DECIMAL(%d, %d)", max(18, len(m[1])+len(m[2])), len(m[2]))
+	}
+	return "DOUBLE"
+}
+
+// exactDecimal converts through text, because the DOUBLE 1.005 is slightly less than the decimal 1.005.
+const exactDecimal = "::VARCHAR::DECIMAL(38, 18)"
+
+// exactArgument makes round(x::numeric, n) round decimal digits and return a numeric.
+func exactArgument(args items) items {
+	end := args.index(",")
+	first := slices.Clone(args[:end])
+	switch inner := first.at(1).inner; {
+	case end > 3 && first.operandEnd(0) == end && first[end-1].is("numeric", "decimal") && first[end-2].is(":"):
+		first = first[:end-3]
+	case end == 2 && first[0].is("cast") && len(inner) > 2 && inner[len(inner)-1].is("numeric", "decimal"):
+		first = items{{text: "(", inner: inner[:len(inner)-2]}}
+	default:
+		return args
+	}
+	return slices.Concat(first, items{{text: exactDecimal}}, args[end:])
+}
+
+// escape makes the backslash the escape character of the LIKE pattern at l[i]. DuckDB has no default.
+func (r *rewriter) escape(l items, i int, suffixes map[int]items) {
+	end := l.patternEnd(i)
+	r.spend(end - i)
+	if text, ok := l[i:end].literal(); (!ok || strings.Contains(text, `\`)) && !l.at(end).is("escape") {
+		suffixes[end] = append(suffixes[end], raw(`ESCAPE '\'`))
+	}
+}
+
+// beforeMatch returns the last item, apart from the ! of a negated operator.
+func (l items) beforeMatch() item {
+	if l.at(len(l) - 1).is("!") {
+		return l.at(len(l) - 2)
+	}
+	return l.at(len(l) - 1)
+}
+
+// match translates the operator that starts with the ~ at l[i]. In DuckDB, a regular expression must match the whole string.
+func (r *rewriter) match(out, l items, i int, suffixes map[int]items) (_ items, last int) {
+	if !r.session.PostgreSQL && !r.catalog || l.at(i+1).is("~") && l.at(i+2).is("~") {
+		return append(out, l[i]), i
+	}
+	like, keyword, prefix := l.at(i+1).is("~"), "LIKE ", "(?s).*(?:"
+	operator := l[i]
+	if like {
+		i++
+	}
+	if l.at(i + 1).is("*") {
+		keyword, prefix, i = "ILIKE ", "(?is).*(?:", i+1
+	}
+	if like {
+		if out[len(out)-1].is("!") {
+			out, keyword = out[:len(out)-1], "NOT "+keyword
+		}
+		r.escape(l, i+1, suffixes)
+		return append(out, raw(keyword)), i
+	}
+	end := l.operandEnd(i + 1)
+	r.spend(end - i)
+	if text, ok := l[i+1 : end].literal(); ok { // A constant can use the series index.
+		return append(out, operator, raw(syntax.QuoteText(prefix+text+").*"))), end - 1
+	}
+	suffixes[end] = append(suffixes[end], raw("|| ').*')"))
+	return append(out, operator, raw("('"+prefix+"' || ")), i
+}
+
+var similarPart = regexp.MustCompile(`(?s)\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|[%_.^$]`)
+
+// similar turns the pattern of SIMILAR TO into the regular expression that DuckDB expects there.
+func (r *rewriter) similar(pattern items, next item) item {
+	text, ok := pattern.literal()
+	if !ok || next.is("escape") {
+		return r.refuse("SIMILAR TO requires a string constant and no ESCAPE clause; use ~ instead")
+	}
+	return raw(syntax.QuoteText("(?s)" + similarPart.ReplaceAllStringFunc(text, func(part string) string {
+		switch part {
+		case "%":
+			return ".*"
+		case "_":
+			return "."
+		case ".", "^", "$":
+			return `\` + part
+		}
+		return part
+	})))
+}
+
+// checkZone rejects offsets and abbreviations, which have another sign or other daylight saving rules in DuckDB.
+func (r *rewriter) checkZone(zone items) {
+	if name, ok := zone.literal(); ok && !strings.Contains(name, "/") && !strings.EqualFold(name, "UTC") && !strings.EqualFold(name, "GMT") {
+		r.refuse("time zone %.100q is not supported: use a name such as UTC, Europe/Berlin or Etc/GMT+2", name)
+	}
+}
+
+// function translates a call of a function that DuckDB lacks or defines differently.
+func (r *rewriter) function(name string, arguments items) (_ item, ok bool) {
+	args := arguments.split(",")
+	arg := func(i int) string { return "(" + args[i].String() + ")" }
+	if difference, ok := r.elapsed(name, arguments); ok {
+		return difference, true
+	}
+	switch {
+	case name == "to_timestamp" && len(args) == 2:
+		return r.expand("strptime(#1, #2)::TIMESTAMPTZ", arg(0), r.timeFormat(args[1])), true
+	case !r.session.PostgreSQL:
+	case name == "timezone" && len(args) == 2:
+		r.checkZone(args[0])
+	case name == "round" && len(args) == 1 && !arguments.at(len(arguments)-1).is(exactDecimal):
+		return r.expand("CASE WHEN typeof(#1) = 'DOUBLE' AND abs(#1 % 2) = 0.5 THEN trunc(#1) ELSE round(#1) END", arg(0)), true
+	case name == "extract" && arguments.at(1).is("from"):
+		return r.datePart(syntax.QuoteText(strings.Trim(arguments[0].text, `'"`)), arguments[2:].String()), true
+	case name == "date_part" && len(args) == 2:
+		return r.datePart(strings.TrimSpace(args[0].String()), arg(1)), true
+	}
+	return item{}, false
+}
+
+// elapsed translates the epoch of a difference outside UTC. DuckDB subtracts timestamps in calendar days, which can have 23
+// or 25 hours, and then takes each for 24.
+func (r *rewriter) elapsed(name string, l items) (_ item, ok bool) {
+	switch field := syntax.Fold(strings.Trim(l.at(0).text, "'")); {
+	case r.session.Settings["TimeZone"] == "UTC":
+		return item{}, false
+	case (name == "extract" || name == "date_part") && field == "epoch" && len(l) > 2:
+		l = l[2:]
+	case name != "epoch":
+		return item{}, false
+	}
+	for len(l) == 1 && l[0].is("(") {
+		l = l[0].inner
+	}
+	minus := l.operandEnd(0)
+	if !l.at(minus).is("-") || !l[0].endsOperand() && !l[0].is("$") || l.operandEnd(minus+1) != len(l) {
+		return item{}, false
+	}
+	const template = `CASE WHEN typeof(#2) = 'TIMESTAMP WITH TIME ZONE' ` +
+		`THEN (epoch_us(TRY_CAST(#1 AS TIMESTAMPTZ)) - epoch_us(TRY_CAST(#2 AS TIMESTAMPTZ))) / 1e6 ELSE epoch(#1 - #2) END`
+	return r.expand(template, "("+l[:minus].String()+")", "("+l[minus+1:].String()+")"), true
+}
+
+// datePart is never an integer in PostgreSQL, which matters for division, and its seconds have a fraction.
+func (r *rewriter) datePart(field, operand string) item {
+	switch syntax.Fold(field) {
+	case "'second'", "'seconds'":
+		return r.expand("date_part('microsecond', #1) / 1e6", operand)
+	case "'millisecond'", "'milliseconds'":
+		return r.expand("date_part('microsecond', #1) / 1e3", operand)
+	}
+	return r.expand("date_part(#1, #2)::DOUBLE", field, operand)
+}
+
+var (
+	timeFields     = strings.NewReplacer("YYYY", "%Y", "MM", "%m", "DD", "%d", "HH24", "%H", "MI", "%M", "SS", "%S", "US", "%f", "MS", "%g", `"T"`, "T", "%", "?")
+	strptimeFormat = regexp.MustCompile(`^%Y(%[mdHMSfg]|[-/:. T])*$`)
+)
+
+// timeFormat translates the format of to_timestamp.
+func (r *rewriter) timeFormat(format items) string {
+	text, _ := format.literal()
+	if text = timeFields.Replace(strings.ToUpper(text)); !strptimeFormat.MatchString(text) {
+		r.refuse("the format of to_timestamp must be a constant that starts with YYYY and uses only MM, DD, HH24, MI, SS, MS and US; use strptime instead")
+	}
+	return syntax.QuoteText(text)
+}

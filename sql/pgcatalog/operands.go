@@ -1,0 +1,64 @@
+package pgcatalog
+
+import "strings"
+
+// beforeOperand are the keywords after which an operator is a prefix.
+var beforeOperand = strings.Fields("select distinct where and or not when then else case by on having between limit offset")
+
+func (it item) isNumber() bool { return it.text != "" && it.text[0] >= '0' && it.text[0] <= '9' }
+func (it item) isString() bool {
+	return len(it.text) > 1 && (it.text[0] == '\'' || it.text[0] == '$')
+}
+
+// endsOperand reports whether an operator after the item is binary.
+func (it item) endsOperand() bool {
+	return it.name != "" && !it.is(beforeOperand...) || it.is("(", "[", "?") || it.isString() || it.isNumber()
+}
+
+// literal returns the value of a list that is one string in single quotes.
+func (l items) literal() (string, bool) {
+	text := l.at(0).text
+	if len(l) != 1 || len(text) < 2 || text[0] != '\'' || text[len(text)-1] != '\'' {
+		return "", false
+	}
+	return strings.ReplaceAll(text[1:len(text)-1], "''", "'"), true
+}
+
+// operandEnd returns the position after the operand that starts at l[i], including its casts and subscripts.
+func (l items) operandEnd(i int) int {
+	switch it := l.at(i); {
+	case it.is("case"):
+		for depth := 1; depth > 0 && i < len(l); {
+			if i++; l.at(i).is("case") {
+				depth++
+			} else if l.at(i).is("end") {
+				depth--
+			}
+		}
+	case it.is("$"), it.word && l.at(i+1).isString(): // $1, E'…' and text '…' are two tokens each.
+		i++
+	}
+	for i++; i < len(l); {
+		switch it := l[i]; {
+		case it.is("(", "[", "varying", "precision"):
+			i++
+		case it.is(".", "collate", "over", "filter", "within"):
+			i += 2
+		case it.is(":") && l.at(i+1).is(":"):
+			i += 3
+		default:
+			return i
+		}
+	}
+	return len(l)
+}
+
+// patternEnd returns the position after the pattern of LIKE that starts at l[i]. It can be a concatenation.
+func (l items) patternEnd(i int) int {
+	for i = l.operandEnd(i); l.at(i).is("|", "-"); i = l.operandEnd(i) {
+		for l.at(i).is("|", "-", ">") {
+			i++
+		}
+	}
+	return i
+}
