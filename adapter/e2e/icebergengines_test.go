@@ -97,7 +97,7 @@ func (e *engines) connect(t *testing.T, address, token, s3 string) {
 			"=KEY_ID", "="+storagetest.AccessKey, "'KEY_ID'", "'"+storagetest.AccessKey+"'", "SECRET_KEY", storagetest.SecretKey,
 		).Replace(icebergManual(t, text, address))
 	}
-	spark, duckdb, python := block("spark.jars.packages"), block("ATTACH"), block("load_catalog")
+	spark, duckdb, python := block("spark.jars.packages"), block("TOKEN 'TOKEN'"), block("import load_catalog")
 	if s3 != "" {
 		spark, duckdb = spark+block("s3.secret-access-key"), block("CREATE SECRET")+duckdb
 		python = strings.Replace(python, `type="rest",`, fmt.Sprintf(`type="rest", **{"s3.endpoint": %q, "s3.access-key-id": %q, "s3.secret-access-key": %q, "s3.region": "us-east-1"},`,
@@ -166,13 +166,16 @@ func (e *engines) compare(t *testing.T, h *icebergHistory) {
 		}
 	}
 	// Engines can answer the first statement from the manifests alone.
-	for _, statement := range []string{"SELECT count(*), min(time), max(time) FROM samples", icebergManual(t, "lag(value)", ""), icebergManual(t, "owners", "")} {
+	for _, statement := range []string{"SELECT count(*), min(time), max(time) FROM samples", icebergManual(t, "owners", "")} {
 		want := rowsText(h.mustSQL(statement).Rows)
 		for _, engine := range []string{"spark", "duckdb"} {
 			if got := rowsText(e.call(t, engine, statement)); got != want || want == "" {
 				t.Errorf("%s, %s: got %s, want %s", engine, statement, got, want)
 			}
 		}
+	}
+	for engine, key := range map[string]string{"duckdb": duckSeriesKey, "spark": icebergManual(t, "* EXCEPT", "")} {
+		e.checkCounterRecipe(t, h, engine, key)
 	}
 	if t.Failed() {
 		t.FailNow()
@@ -234,4 +237,28 @@ func TestInteropIceberg(t *testing.T) {
 			}
 		}
 	})
+}
+
+const duckSeriesKey = "to_json(struct_pack(*COLUMNS(* EXCLUDE (time, value, start_time))))"
+
+// checkCounterRecipe compares the recipe, with an engine's expression for the series, with one that names the label.
+func (e *engines) checkCounterRecipe(t *testing.T, h *icebergHistory, engine, key string) {
+	recipe := icebergManual(t, duckSeriesKey, "")
+	want := rowsText(h.mustSQL(strings.Replace(recipe, duckSeriesKey, "instance", 1)).Rows)
+	if got := rowsText(e.call(t, engine, strings.Replace(recipe, duckSeriesKey, key, 1))); got != want || want == "" {
+		t.Errorf("the counter recipe in %s: got %s, want %s", engine, got, want)
+	}
+}
+
+func TestInteropClickHouse(t *testing.T) {
+	e, s3 := startEngines(t, ""), storagetest.StartS3(t).URL
+	h := newIcebergHistory(t, overS3(s3, "a/b"))
+	e.call(t, "clickhouse", strings.NewReplacer(
+		"https://s3.example.com/BUCKET", s3+"/"+storagetest.S3Bucket, "KEY_ID", storagetest.AccessKey, "SECRET_KEY", storagetest.SecretKey,
+	).Replace(icebergManual(t, "DataLakeCatalog", h.address)))
+	const statement = "SELECT count(*)::DOUBLE, sum(value) FROM "
+	h.flush()
+	if got, want := rowsText(e.call(t, "clickhouse", statement+"herringbone.`default.samples`")), rowsText(h.mustSQL(statement+"samples").Rows); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
 }

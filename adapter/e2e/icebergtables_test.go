@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -288,5 +289,42 @@ func TestIcebergBehindPasswords(t *testing.T) {
 	l.Config["s3.endpoint"] = "https://" + n.address + "/store"
 	if status, _ := l.fetch(t, client, "v1/iceberg/v1/config"); status != http.StatusUnauthorized {
 		t.Errorf("the catalog without a password: status %d", status)
+	}
+}
+
+func TestIcebergIdentityAndCompleteness(t *testing.T) {
+	t.Parallel()
+	seen := map[string]bool{}
+	for range 2 {
+		n := newNode(t, "")
+		n.startReady()
+		if err := n.setIceberg("default", true); err != nil {
+			t.Fatal(err)
+		}
+		var m struct {
+			UUID       string `json:"table-uuid"`
+			Location   string
+			Properties map[string]string
+		}
+		completeBefore := func() string {
+			l := n.loadTable("default", "samples")
+			if err := json.Unmarshal(l.Metadata, &m); err != nil || !regexp.MustCompile(`/\d+-[0-9a-f-]{36}\.metadata\.json$`).MatchString(l.Location) {
+				t.Fatalf("%s: %v", l.Location, err)
+			}
+			return m.Properties["herringbone.complete-before"]
+		}
+		const at = "2026-01-02T03:00:00Z"
+		n.mustDo(http.MethodPost, "/write?precision=s", "text/plain", "m value=1 1767322800")
+		if got := completeBefore(); got != at {
+			t.Errorf("complete before %q with an unflushed sample at %s", got, at)
+		}
+		n.flush()
+		if got := completeBefore(); got <= at {
+			t.Errorf("complete before %q after the flush", got)
+		}
+		seen[m.UUID], seen[m.Location] = true, true
+	}
+	if len(seen) != 4 {
+		t.Errorf("two stores share a location or a UUID: %v", seen)
 	}
 }

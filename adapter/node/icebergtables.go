@@ -23,6 +23,7 @@ func (n *node) openIceberg() (_ http.Handler, err error) {
 	duty, compacts := n.ring.Duty("iceberg"), n.cfg.Roles.Has(config.Compact)
 	n.iceberg = iceberg.New(iceberg.Options{
 		Catalog: n.dir.Catalog, Bucket: n.dir.Objects.Background, Store: n.store, Location: location, Incarnation: n.auth.LastDeletion,
+		SharedLocation: local, FlushedBefore: n.store.FlushedBefore,
 		Publishes:  func(ctx context.Context) bool { return compacts && duty.Held() && n.dir.Owner.Check(ctx) == nil },
 		Registerer: n.registry, Log: n.log,
 	})

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/oklog/ulid/v2"
 
 	"herringbone/storage/block"
@@ -167,7 +168,11 @@ func (b *builder) prepare(ctx context.Context, f *catalog.File, related []*catal
 
 // create writes and stages a new object. series.IsIcebergName must know the suffix.
 func (b *builder) create(ctx context.Context, suffix string, fill func(io.Writer) (rows int64, err error)) (*object, error) {
-	o := &object{Name: series.IcebergName(b.Tenant, ulid.Make().String(), suffix)}
+	id := ulid.Make().String()
+	if suffix == "metadata.json" { // The specification prescribes this name, and ClickHouse parses it.
+		id = fmt.Sprintf("%05d-%s", b.catalog.Version(), uuid.New())
+	}
+	o := &object{Name: series.IcebergName(b.Tenant, id, suffix)}
 	w, err := b.opts.Bucket.Create(ctx, o.Name)
 	if err != nil {
 		return nil, err

@@ -239,7 +239,7 @@ func TestLongSeriesAreReadInWindows(t *testing.T) {
 	}
 	first[2*(rows-5)], second[0], second[2*(rows-2)] = marker, 2, 2
 	older, newer := f.add(points{"x": first}, 0), f.add(points{"x": second}, 0)
-	b := &builder{Service: f.service, contents: newContents(f.table("samples"), f.Catalog.Snapshot(), "")}
+	b := &builder{Service: f.service, contents: f.service.newContents(f.table("samples"), catalog.Position{}, catalog.IcebergTable{})}
 	hidden, err := b.hiddenSamples(t.Context(), older, []*catalog.File{newer})
 	f.must(err)
 	if got, want := slices.Collect(hidden.all), []int64{0, rows - 5, rows - 2}; !slices.Equal(got, want) {
@@ -407,5 +407,27 @@ func TestRowSet(t *testing.T) {
 	}
 	if got := slices.Collect(s.all); !slices.Equal(got, slices.Sorted(maps.Keys(want))) || s.count != int64(len(want)) {
 		t.Errorf("%d rows and a count of %d, want %d", len(got), s.count, len(want))
+	}
+}
+
+func TestOnlyNewTablesMoveToTheStoresDirectory(t *testing.T) {
+	f := newFixture(t)
+	publish := func(at int64) string {
+		f.add(points{"x": {at: 1}}, 0)
+		f.must(f.publisher.round(t.Context(), true))
+		s, err := f.service.Load(t.Context(), f.table("samples"))
+		f.must(err)
+		return s.Location
+	}
+	publish(1)
+	f.service.opts.SharedLocation = true
+	if got := publish(2); strings.Contains(got, storeMark) {
+		t.Errorf("an existing table moved to %s", got)
+	}
+	f.must(f.Catalog.DropIcebergTable(t.Context(), f.table("samples").id()))
+	for at := range int64(2) {
+		if got := publish(3 + at); !strings.Contains(got, storeMark) {
+			t.Errorf("a new table is at %s", got)
+		}
 	}
 }

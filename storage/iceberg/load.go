@@ -17,8 +17,9 @@ import (
 
 const (
 	// loadTimeout is shorter than the HTTP timeouts of clients. DuckDB's is 30 seconds.
-	loadTimeout = 20 * time.Second
-	longestPoll = 250 * time.Millisecond
+	loadTimeout    = 20 * time.Second
+	flushedTimeout = 5 * time.Second
+	longestPoll    = 250 * time.Millisecond
 )
 
 // Snapshot is the table metadata of one snapshot.
@@ -30,7 +31,44 @@ type Snapshot struct {
 // Load returns a snapshot that includes every flush and delete that was committed before the call. If there is none
 // within loadTimeout, or files must be converted first, the error wraps series.ErrNotReady.
 func (s *Service) Load(ctx context.Context, t Table) (Snapshot, error) {
-	salt, err := s.salt(ctx)
+	complete := s.completeBefore(ctx, t) // First, so that the snapshot has everything that was flushed by then.
+	snapshot, err := s.load(ctx, t)
+	if err == nil && complete != "" {
+		snapshot.Metadata, err = withProperty(snapshot.Metadata, "herringbone.complete-before", complete)
+	}
+	return snapshot, err
+}
+
+// completeBefore returns "" if the time is unknown. The files are still readable then, for example while a shard is down.
+func (s *Service) completeBefore(ctx context.Context, t Table) string {
+	if s.opts.FlushedBefore == nil || t.kind != catalog.Samples {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushedTimeout)
+	defer cancel()
+	at, err := s.opts.FlushedBefore(ctx, t.Tenant)
+	if err != nil {
+		s.opts.Log.Warn("could not determine up to what time an Iceberg table is complete", "tenant", t.Tenant, "err", err)
+		return ""
+	}
+	return at.UTC().Format(time.RFC3339)
+}
+
+func withProperty(metadata json.RawMessage, name, value string) (_ json.RawMessage, err error) {
+	var fields map[string]json.RawMessage
+	var properties map[string]string
+	if json.Unmarshal(metadata, &fields) != nil || json.Unmarshal(fields["properties"], &properties) != nil || properties == nil {
+		return nil, series.Errorf(series.ErrCorrupt, "the table metadata has no properties")
+	}
+	properties[name] = value
+	if fields["properties"], err = json.Marshal(properties); err != nil {
+		return nil, err
+	}
+	return json.Marshal(fields)
+}
+
+func (s *Service) load(ctx context.Context, t Table) (Snapshot, error) {
+	position, err := s.opts.Catalog.Position(ctx)
 	if err != nil {
 		return Snapshot{}, err
 	}
@@ -50,14 +88,14 @@ func (s *Service) Load(ctx context.Context, t Table) (Snapshot, error) {
 		if now == nil {
 			first, version = row.Metadata, at.Version()
 		}
-		if now == nil || now.catalog != at {
-			now = newContents(t, at, salt)
+		if now == nil || now.catalog != at || now.location != s.locationOf(position, row) {
+			now = s.newContents(t, position, row)
 		}
 		if err := s.checkIntact(ctx, now); err != nil {
 			return Snapshot{}, err
 		}
 		if row.Fingerprint == now.fingerprint || row.Metadata != "" && row.Metadata != first && row.Version >= version {
-			snapshot, err := s.read(ctx, row.Metadata)
+			snapshot, err := s.read(ctx, now, row.Metadata)
 			if !errors.Is(err, bucket.ErrNotFound) {
 				return snapshot, err
 			}
@@ -113,7 +151,7 @@ func (s *Service) dropIfLost(ctx context.Context, row catalog.IcebergTable) erro
 	return o.Close()
 }
 
-func (s *Service) read(ctx context.Context, name string) (Snapshot, error) {
+func (s *Service) read(ctx context.Context, c *contents, name string) (Snapshot, error) {
 	o, err := s.opts.Bucket.Open(ctx, name)
 	if err != nil {
 		return Snapshot{}, err
@@ -126,7 +164,5 @@ func (s *Service) read(ctx context.Context, name string) (Snapshot, error) {
 	if !json.Valid(text) {
 		return Snapshot{}, series.Errorf(series.ErrCorrupt, "%s is corrupt: delete it to have the table published again", name)
 	}
-	return Snapshot{s.url(name), text}, nil
+	return Snapshot{c.url(name), text}, nil
 }
-
-func (s *Service) url(name string) string { return s.opts.Location + "/" + name }

@@ -119,12 +119,12 @@ func (p *publisher) round(ctx context.Context, all bool) error {
 
 // update publishes a snapshot if the table has changed. A failure to build it affects only that table, and is not returned.
 func (p *publisher) update(ctx context.Context, t Table, row catalog.IcebergTable) error {
-	salt, err := p.salt(ctx)
+	position, err := p.opts.Catalog.Position(ctx)
 	if err != nil {
 		return err
 	}
 	began := time.Now()
-	c := newContents(t, p.opts.Catalog.Snapshot(), salt)
+	c := p.newContents(t, position, row)
 	current := c.fingerprint == row.Fingerprint
 	p.metrics.observe(t, current, row.Metadata, began)
 	if !p.opts.Publishes(ctx) {

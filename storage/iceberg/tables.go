@@ -38,6 +38,11 @@ type Options struct {
 	Store   Store
 	// Location is the URL of the bucket as engines know it, without a trailing slash.
 	Location string
+	// SharedLocation says that other stores have the same Location. Paths then start with a directory that identifies the
+	// store, which Open removes.
+	SharedLocation bool
+	// FlushedBefore returns a time before which a tenant has no unflushed samples. It may be nil.
+	FlushedBefore func(context.Context, series.Tenant) (time.Time, error)
 	// Incarnation distinguishes the tenants that have had the same name.
 	Incarnation func(series.Tenant) string
 	// Publishes reports whether this node publishes snapshots now. Two nodes may do so for a short time.
@@ -101,6 +106,9 @@ func (s *Service) Tables(ctx context.Context, n Namespace) ([]Table, error) {
 
 // Open opens an object of a namespace's current or held snapshots. For any other name it returns bucket.ErrNotFound.
 func (s *Service) Open(ctx context.Context, n Namespace, name string) (bucket.Object, error) {
+	if strings.HasPrefix(name, storeMark) {
+		_, name, _ = strings.Cut(name, "/")
+	}
 	if bucket.CheckName(name) != nil {
 		return nil, bucket.ErrNotFound
 	}
@@ -117,24 +125,40 @@ func (s *Service) Open(ctx context.Context, n Namespace, name string) (bucket.Ob
 // contents is what a table consists of at one catalog version.
 type contents struct {
 	Table
-	catalog *catalog.Snapshot
-	files   []*catalog.File
+	catalog  *catalog.Snapshot
+	files    []*catalog.File
+	location string
 	// salt is part of every digest. It changes when earlier objects may be missing or contain wrong paths.
 	salt        string
 	fingerprint string
 }
 
-// salt returns contents.salt. A catalog that was claimed may be an old copy, whose objects have been deleted since.
-func (s *Service) salt(ctx context.Context) (string, error) {
-	p, err := s.opts.Catalog.Position(ctx)
-	return fmt.Sprint(formatVersion, " ", p.Epoch, " ", s.opts.Location), err
-}
+// storeMark starts the directory that Options.SharedLocation adds, and ends the fingerprints of the tables in it. No
+// tenant's folder starts with an underscore.
+const storeMark = "_store-"
 
-func newContents(t Table, at *catalog.Snapshot, salt string) *contents {
-	c := &contents{Table: t, catalog: at, files: at.Files(t.Tenant, t.kind, math.MinInt64, math.MaxInt64), salt: salt}
-	c.fingerprint = c.digest(c.files) + fmt.Sprint("-", at.Fields(t.Tenant).Set())
+// newContents returns what a table consists of now. row is its current snapshot.
+func (s *Service) newContents(t Table, p catalog.Position, row catalog.IcebergTable) *contents {
+	at := s.opts.Catalog.Snapshot()
+	c := &contents{Table: t, catalog: at, files: at.Files(t.Tenant, t.kind, math.MinInt64, math.MaxInt64), location: s.locationOf(p, row)}
+	// A catalog that was claimed may be an old copy, whose objects have been deleted since.
+	c.salt = fmt.Sprint(formatVersion, " ", p.Epoch, " ", c.location)
+	if c.fingerprint = c.digest(c.files) + fmt.Sprint("-", at.Fields(t.Tenant).Set()); c.location != s.opts.Location {
+		c.fingerprint += storeMark
+	}
 	return c
 }
+
+// locationOf returns the URL that a table's paths start with. A table that was published without the store's directory stays
+// there, because its UUID follows from the location, and engines reject a table whose UUID has changed.
+func (s *Service) locationOf(p catalog.Position, row catalog.IcebergTable) string {
+	if !s.opts.SharedLocation || row.Metadata != "" && !strings.HasSuffix(row.Fingerprint, storeMark) {
+		return s.opts.Location
+	}
+	return fmt.Sprintf("%s/%s%.8x", s.opts.Location, storeMark, sha256.Sum256(fmt.Append(nil, p.Store, " ", p.Restored)))
+}
+
+func (c *contents) url(name string) string { return c.location + "/" + name }
 
 // digest identifies a list of files together with their tombstones.
 func (c *contents) digest(files []*catalog.File) string {
