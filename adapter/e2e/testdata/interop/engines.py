@@ -1,4 +1,4 @@
-"""Runs Spark, DuckDB and PyIceberg for the Go tests, so that the JVM starts only once.
+"""Runs Spark, DuckDB, ClickHouse and PyIceberg for the Go tests, so that the JVM starts only once.
 
 Usage: engines.py DIRECTORY SPARK_MASTER
 
@@ -16,7 +16,7 @@ import traceback
 class Engines:
     def __init__(self, directory, master):
         self.directory, self.master = directory, master
-        self.root = self.session = self.duck = self.catalog = None
+        self.root = self.session = self.duck = self.catalog = self.chdb = None
 
     def spark_connect(self, conf):
         from pyspark.sql import SparkSession
@@ -56,6 +56,12 @@ class Engines:
 
     def duckdb(self, statement):
         return self.duck.execute(statement).fetchall()
+
+    def clickhouse(self, statements):
+        from chdb.session import Session
+
+        self.chdb = self.chdb or Session(os.path.join(self.directory, "clickhouse"))
+        return [json.loads(line) for line in self.chdb.query(statements, "JSONCompactEachRow").bytes().splitlines()]
 
     def pyiceberg_connect(self, program):
         names = {}
