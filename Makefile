@@ -211,13 +211,24 @@ emulator:
 INTEROP_REQUIREMENTS := adapter/e2e/testdata/interop/requirements.txt
 INTEROP_PYTHON       := $(CACHE)/interop-python
 JDBC                 ?= /usr/share/java/postgresql.jar
+FLIGHT_JDBC_VERSION  := 18.2.0
+FLIGHT_JDBC          := $(CACHE)/flight-sql-jdbc-driver-$(FLIGHT_JDBC_VERSION).jar
+INTEROP_NODE         := $(CACHE)/interop-node/node_modules
 
 .PHONY: test-interop bench-iceberg
-test-interop: $(INTEROP_PYTHON)/requirements.txt versitygw
+test-interop: $(INTEROP_PYTHON)/requirements.txt $(FLIGHT_JDBC) $(INTEROP_NODE)/pg versitygw
 	@.ci/require psql=postgresql-client javac=default-jdk-headless
 	@[ -e $(JDBC) ] || { apt-get update -qq && apt-get install -y -qq --no-install-recommends libpostgresql-jdbc-java; }
 	LONG=1 $(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) HERRINGBONE_INTEGRATION=1 HERRINGBONE_VERSITYGW=$(VERSITYGW) \
-		$(GOTEST) -run '^TestInterop' ./adapter/e2e
+		HERRINGBONE_FLIGHT_JDBC=$(FLIGHT_JDBC) NODE_PATH=$(INTEROP_NODE) $(GOTEST) -run '^TestInterop' ./adapter/e2e
+
+$(FLIGHT_JDBC):
+	@.ci/require mvn=maven
+	mvn --quiet --batch-mode dependency:copy -Dartifact=org.apache.arrow:flight-sql-jdbc-driver:$(FLIGHT_JDBC_VERSION) -DoutputDirectory=$(CACHE)
+
+$(INTEROP_NODE)/pg:
+	@.ci/require npm=npm
+	npm install --silent --prefix $(dir $(INTEROP_NODE)) pg@8.23.1
 
 # Spark and our own SQL on ICEBERG_ROWS rows, 200 million by default.
 bench-iceberg: $(INTEROP_PYTHON)/requirements.txt
