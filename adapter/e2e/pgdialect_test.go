@@ -20,12 +20,12 @@ import (
 // pgGrammar generates statements. <name> stands for one of the name's alternatives, and {value} for an untyped parameter.
 var pgGrammar = map[string][]string{
 	"query": {
-		"SELECT <number>, <instant>, <condition> FROM m ORDER BY time, job",
+		"SELECT <number>, <instant>, <condition> FROM m ORDER BY time, job, m.time",
 		"SELECT time, job, <number> FROM m WHERE <range> AND <condition> ORDER BY time DESC, job LIMIT 40",
 		"SELECT <instant>, count(*) / 2, max(<number>) FROM m WHERE <range> GROUP BY 1 ORDER BY 1",
 		"SELECT dc, count(*), extract(epoch FROM max(time) - min(time)) FROM m WHERE <condition> GROUP BY dc ORDER BY dc <order>",
 		"SELECT rank() OVER (ORDER BY dc <order>), extract(epoch FROM time - lag(time) OVER (ORDER BY time, job)) FROM m WHERE <condition> ORDER BY time, job",
-		"SELECT g, count(value) FROM generate_series(<day>::timestamptz, '2025-11-04', interval '1 day') g LEFT JOIN m ON date_trunc('day', time) = g GROUP BY g ORDER BY g",
+		"SELECT g, count(value) FROM generate_series(<day>::timestamptz, '2025-11-04'::timestamptz, interval '1 day') g LEFT JOIN m ON date_trunc('day', time) = g GROUP BY g ORDER BY g",
 	},
 	"order": {"", "DESC", "DESC NULLS LAST"},
 	"day":   {"'2025-10-26'", "'2025-10-27'", "'2025-11-02'"},

@@ -14,7 +14,7 @@ import (
 // These are parts of TestPgwire.
 
 func pgDialects(t *testing.T, n *clientNode) {
-	const text = `SELECT 1 / 2, 'ab' ~ 'a', 'a_' LIKE 'a\_', hour(date_trunc('day', min(time)) AT TIME ZONE 'UTC') FROM cpu`
+	const text = `SELECT 1 / 2, 'ab' ~ 'a', 'a_' LIKE 'a\_', hour(min(date_trunc('day', time)) AT TIME ZONE 'UTC') FROM cpu`
 	c, other := connectPgx(t, n.dsn("", "")), connectPgx(t, n.dsn("", "")+"&dialect=postgresql")
 	wantRows(t, other, "Asia/Tokyo", "SELECT set_config('TimeZone', $1, false)", "Asia/Tokyo")
 	for range 3 { // The workers are reused.

@@ -20,6 +20,9 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		l[i].inner = r.translate(l[i].inner, l.at(i-1).name)
 	}
 	suffixes := map[int]items{} // What follows the item before each position.
+	if r.session.PostgreSQL {
+		nameCasts(l, suffixes)
+	}
 	for i := 0; i < len(l) && r.err == nil; i++ {
 		it := l[i]
 		isType := l.at(i-1).is(":") && l.at(i-2).is(":") || l.at(i-1).is("as") && (parent == "cast" || parent == "try_cast")
@@ -56,6 +59,38 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 	return out
 }
 
+// nameCasts names a cast in a select list after its column. ORDER BY then refers to the cast, as in PostgreSQL.
+func nameCasts(l items, suffixes map[int]items) {
+	start := -1
+	for i := 0; i <= len(l); i++ {
+		switch it := l.at(i); {
+		case it.is("select"), it.is("distinct") && i == start:
+			start = i + 1
+		case start >= 0 && (i == len(l) || it.is(",", "from", "union", "except", "intersect") || it.is(afterFrom...)):
+			if name := l[start:i].castColumn(); name != "" {
+				suffixes[i] = items{raw("AS " + name + " ")}
+			}
+			if start = -1; it.is(",") {
+				start = i + 1
+			}
+		}
+	}
+}
+
+// castColumn returns the column if l is column::type or CAST(column AS type).
+func (l items) castColumn() string {
+	operand := l[:l.index(":")]
+	if len(l) == 2 && l[0].is("cast") {
+		operand = l[1].inner[:l[1].inner.index("as")]
+	} else if len(operand) == len(l) || l.operandEnd(0) != len(l) {
+		return ""
+	}
+	if last := operand.at(len(operand) - 1); last.name != "" && (len(operand) == 1 || len(operand) == 3 && operand[1].is(".")) {
+		return last.text
+	}
+	return ""
+}
+
 func (r *rewriter) refuse(format string, args ...any) item {
 	r.err = syntax.ErrorAt(-1, format, args...)
 	return raw("NULL")
@@ -81,7 +116,7 @@ var decimalLiteral = regexp.MustCompile(`(?:^|[ '(,*/=<>])-?(\d{1,19})(?:\.(\d{1
 // places. A literal stays exact. No DECIMAL has the range of sample values, so anything else is a DOUBLE.
 func numericType(l items, i int) string {
 	before := l[max(0, i-7):i]
-	if l[i-1].is("as") && l.operandEnd(0) != i-1 || l[i-1].is(":") && !l.at(i-3).isNumber() && !l.at(i-3).isString() {
+	if l[i-1].is("as") && (i > 4 || l.operandEnd(0) != i-1) || l[i-1].is(":") && !l.at(i-3).isNumber() && !l.at(i-3).isString() {
 		return "DOUBLE"
 	}
 	if m := decimalLiteral.FindStringSubmatch(before.String()); m != nil {

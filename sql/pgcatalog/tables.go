@@ -33,7 +33,7 @@ var tables = map[string]string{
 		false AS relhassubclass, false AS relrowsecurity, false AS relforcerowsecurity, true AS relispopulated, 'd' AS relreplident,
 		false AS relispartition, NULL::VARCHAR[] AS relacl, NULL::VARCHAR[] AS reloptions, NULL::VARCHAR AS relpartbound
 		FROM system.columns GROUP BY table_id, table_name`,
-	"pg_attribute": `SELECT table_id AS attrelid, name AS attname, ` + byType("1184", "701", "20", "25", "114") + ` AS atttypid, -1 AS attstattarget,
+	"pg_attribute": `SELECT table_id AS attrelid, name AS attname, ` + byType("1184", "701", "20", "25", "114") + `::UINTEGER AS atttypid, -1 AS attstattarget,
 		(` + byType("8", "8", "8", "-1", "-1") + `)::SMALLINT AS attlen, position::SMALLINT AS attnum, 0 AS attndims, -1 AS atttypmod,
 		` + byType("'p'", "'p'", "'p'", "'x'", "'x'") + ` AS attstorage, '' AS attcompression, name = 'time' AS attnotnull, false AS atthasdef,
 		'' AS attidentity, '' AS attgenerated, false AS attisdropped, true AS attislocal, 0 AS attinhcount, 0 AS attcollation,

@@ -26,6 +26,8 @@ func castOID(cast string) uint32 {
 	name, array := strings.CutSuffix(cast, "[]")
 	oid := scalarOIDs[cmp.Or(castAliases[name], strings.ToUpper(name))]
 	switch {
+	case array && name == "oid":
+		oid = pgtype.OIDArrayOID
 	case array && oid == pgtype.NumericOID:
 		oid = pgtype.Float8ArrayOID
 	case array:
@@ -56,9 +58,10 @@ func (c *conn) paramValue(s *statement, i int, format int16, raw []byte) (any, e
 	}
 	// The engine converts strings by itself, but not binary values, array literals or dates with an offset. It would round a
 	// fraction to the type of a neighbouring literal.
-	needsType := format == pgproto3.BinaryFormat || bytes.HasPrefix(raw, []byte("{")) || dateWithOffset.Match(raw) || number && bytes.ContainsAny(raw, ".eE")
-	if s.params[i] == 0 && raw != nil && needsType {
-		if _, err := c.inferParams(s, i); err != nil {
+	needsType := format == pgproto3.BinaryFormat || bytes.HasPrefix(raw, []byte("{")) || dateWithOffset.Match(raw)
+	if s.params[i] == 0 && raw != nil && (needsType || number && bytes.ContainsAny(raw, ".eE")) {
+		// Some statements run with a string although they cannot be described.
+		if _, err := c.inferParams(s, i); err != nil && (needsType || !isStatementError(err)) {
 			return nil, err
 		}
 	}
@@ -68,6 +71,8 @@ func (c *conn) paramValue(s *statement, i int, format int16, raw []byte) (any, e
 	}
 	return value, nil
 }
+
+func isStatementError(err error) bool { return strings.HasPrefix(classify(err, "").code, "42") }
 
 // allParams is an index for inferParams.
 const allParams = -1
@@ -99,7 +104,7 @@ func (c *conn) inferParams(s *statement, needed int) (*sql.Description, error) {
 			done, probe.params[p.Number-1] = p.End, pgtype.Float8OID
 		}
 	}
-	if done > 0 && (err == nil || strings.HasPrefix(classify(err, "").code, "42")) {
+	if done > 0 && (err == nil || isStatementError(err)) {
 		probe.source = source{text: text.String() + s.text[done:], offset: -1}
 		d, err = c.describeStatement(probe)
 	}

@@ -50,6 +50,9 @@ var typeSizes = map[uint32]int16{
 
 // typeOID returns PostgreSQL's type for the name of a DuckDB type.
 func typeOID(name string) uint32 {
+	if name == "UINTEGER[]" { // asyncpg looks up other array types with a query that returns this one.
+		return pgtype.OIDArrayOID
+	}
 	if strings.HasSuffix(name, "]") {
 		if oid, ok := arrayOIDs[typeOID(name[:strings.LastIndexByte(name, '[')])]; ok {
 			return oid
