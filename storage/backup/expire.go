@@ -83,10 +83,10 @@ func (b *Backup) Expire(ctx context.Context, keep time.Duration) error {
 			x.kept = append(x.kept, p)
 			continue
 		}
-		if err := b.To.Delete(ctx, p.name); err != nil {
-			return err
-		}
 		released[p.Catalog.Name] = true
+	}
+	if _, err := bucket.DeleteAll(ctx, b.To, slices.Collect(maps.Keys(remove))); err != nil {
+		return err
 	}
 	if err := x.deleteFiles(ctx, released); err != nil {
 		return err
@@ -149,12 +149,11 @@ func (x *expiry) deleteFiles(ctx context.Context, released map[string]bool) erro
 	if err := x.spare(ctx, files, slices.Sorted(maps.Keys(exports)), inUse); err != nil {
 		return err
 	}
-	for _, name := range append(slices.Collect(maps.Keys(files)), unused...) {
-		if err := x.b.Delete(ctx, name); err != nil {
-			return err
-		}
+	if _, err := bucket.DeleteAll(ctx, x.b, slices.Collect(maps.Keys(files))); err != nil {
+		return err
 	}
-	return nil
+	_, err = bucket.DeleteAll(ctx, x.b, unused) // Last, because they prove that the files are the owner's.
+	return err
 }
 
 // spare removes the files that the remaining exports list from candidates, which come from older exports.
@@ -207,13 +206,13 @@ func (x *expiry) deleteRanges(ctx context.Context) error {
 			}
 		}
 	}
+	var unused []string
 	for _, r := range all {
 		if needed[r.Name] || r.legacy && x.shared || r.time.Format(nameLayout) >= x.before {
 			continue
 		}
-		if err := x.b.Delete(ctx, r.Name); err != nil {
-			return err
-		}
+		unused = append(unused, r.Name)
 	}
-	return nil
+	_, err = bucket.DeleteAll(ctx, x.b, unused)
+	return err
 }
