@@ -595,7 +595,7 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 		return nil, err
 	}
 	s := &plan.Source{
-		File: f, MinT: max(f.MinT, r.minT()), MaxT: min(f.MaxT, r.maxT()), Rows: f.Rows,
+		File: f, Index: index, MinT: max(f.MinT, r.minT()), MaxT: min(f.MaxT, r.maxT()), Rows: f.Rows,
 		Columns: layout.Labels, Names: layout.Columns, Mapped: layout.MapLabels, Stale: layout.Stale, Masked: masked, Each: each,
 	}
 	if linked != nil {

@@ -124,6 +124,11 @@ func shared(ctx context.Context, a, b *Source) (Overlap, error) {
 	if minT > maxT {
 		return o, nil
 	}
+	if a.Index != nil && b.Index != nil { // Compaction cuts a large metric into ranges of series.
+		if overlap, err := block.SeriesRangesOverlap(ctx, a.Index, b.Index); err != nil || !overlap {
+			return o, err
+		}
+	}
 	if a.Rows > b.Rows {
 		a, b = b, a
 	}

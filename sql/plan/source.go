@@ -24,7 +24,8 @@ const (
 
 // Source is one place that holds rows of a table: a file, or what is in memory.
 type Source struct {
-	File *catalog.File // nil for memory.
+	File  *catalog.File // nil for memory.
+	Index *block.File   // nil for memory.
 	// Path is where the child finds the file; for memory, its table.
 	Path string
 	// MinT and MaxT bound the rows that the query may want, in milliseconds: of
