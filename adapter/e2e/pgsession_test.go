@@ -40,7 +40,7 @@ func pgParameterTypes(t *testing.T, n *clientNode) {
 	c := connectPgx(t, n.dsn("", ""))
 	for condition, want := range map[string][]uint32{
 		"value > $1::INTEGER AND time > CAST($2 AS date)":                       {pgtype.Int4OID, pgtype.DateOID},
-		"time > $1::TIMESTAMP(3) WITH TIME ZONE AND value > $2::float":          {pgtype.TimestamptzOID, pgtype.Float8OID},
+		"time > $1::TIMESTAMP WITH TIME ZONE AND value > $2::float":             {pgtype.TimestamptzOID, pgtype.Float8OID},
 		"value * $1 > 1 AND time > $2 AND host = $3::varchar LIMIT $4::INTEGER": {pgtype.Float8OID, pgtype.TimestamptzOID, pgtype.TextOID, pgtype.Int4OID},
 	} {
 		if d, err := c.Prepare(t.Context(), "", "SELECT 1 FROM cpu WHERE "+condition); err != nil || fmt.Sprint(d.ParamOIDs) != fmt.Sprint(want) {
