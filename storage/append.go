@@ -146,7 +146,7 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	defer s.appenders.Put(w)
 	w.reset(g, t, s.now().Unix())
 	w.layer, w.history = layer, markHistory(w.history[:0], b, s.historyBefore(w.now))
-	if b.Origin == series.OriginImport {
+	if slices.Contains(w.history, true) {
 		s.importedInto.Store(g.seq)
 	}
 	err = w.resolve(b)
@@ -326,7 +326,7 @@ func (w *appender) resolve(b *series.Batch) error {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, head.ErrLeft) { // Else a series left in the meantime, for being silent: very rare.
+		if !errors.Is(err, head.ErrLeft) { // Else a series left in the meantime, because it was idle or history.
 			return err
 		}
 	}
@@ -348,6 +348,9 @@ func (w *appender) find(b *series.Batch) error {
 		e := &b.Entries[i]
 		w.scratch.History = len(w.history) > 0 && w.history[i]
 		a, err := known.Resolve(before, e.Key, w.scratch, w.now)
+		if err == nil {
+			err = known.Admit(a.Series(), w.scratch)
+		}
 		if err != nil {
 			if !errors.Is(err, series.ErrInvalid) && !errors.Is(err, series.ErrLimit) && !errors.Is(err, head.ErrFull) {
 				return err
@@ -357,9 +360,6 @@ func (w *appender) find(b *series.Batch) error {
 		}
 		before = a
 		s := a.Series()
-		if !w.scratch.History {
-			known.Activate(s)
-		}
 		if w.scratch.Exempt {
 			known.Exempt(s)
 		}

@@ -76,17 +76,56 @@ func TestOnlyHistoryLeavesMemoryAtFlush(t *testing.T) {
 	}
 }
 
-func TestHistoryLeavesSeriesLimitToLiveWrites(t *testing.T) {
-	r := newRig(t, func(o *Options) {
-		o.MayAdd = func(_ series.Tenant, _ promlabels.Labels, has head.Counts) error {
-			if has.All() >= 10 {
-				return series.Errorf(series.ErrLimit, "too many series")
+func TestHistoryAndSeriesLimits(t *testing.T) {
+	selectors := [][]*promlabels.Matcher{{promlabels.MustNewMatcher(promlabels.MatchEqual, "__name__", "a")}}
+	for name, count := range map[string]func(head.Counts) int{
+		"tenant":   head.Counts.All,
+		"metric":   func(has head.Counts) int { return has.OfMetric("a") },
+		"selector": func(has head.Counts) int { return has.Matching(selectors)[0] },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, func(o *Options) {
+				o.MayAdd = func(_ series.Tenant, _ promlabels.Labels, has head.Counts) error {
+					if count(has) >= 10 {
+						return series.Errorf(series.ErrLimit, "too many series")
+					}
+					return nil
+				}
+			})
+			write := func(what string, from, to int, origin series.Origin, age time.Duration, want int) {
+				b := podBatch("a", to, origin, age)
+				b.Entries, b.Samples = b.Entries[from:], b.Samples[from:]
+				if got := r.append(b).Samples; got != want {
+					t.Errorf("%s: stored %d series, want %d", what, got, want)
+				}
 			}
-			return nil
-		}
-	})
-	imported, live := r.append(podBatch("old", 20, series.OriginImport, time.Hour)), r.append(podBatch("live", 20, series.OriginLive, 0))
-	if imported.Samples != 10 || live.Samples != 10 {
-		t.Errorf("stored %d imported and %d live series", imported.Samples, live.Samples)
+			write("history", 0, 20, series.OriginImport, time.Hour, 10)
+			write("new live series", 20, 27, series.OriginLive, 0, 7)
+			write("history that becomes live", 0, 10, series.OriginLive, 0, 3)
+			if err := r.store.Flush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			write("after the flush", 0, 30, series.OriginLive, 0, 10)
+		})
+	}
+}
+
+// A flush cannot free the history that a query holds.
+func TestRecentImportCausesNoFlush(t *testing.T) {
+	r := newRig(t, nil)
+	r.append(podBatch("pushed", 1, series.OriginImport, 0))
+	r.append(podBatch("old", 100, series.OriginImport, time.Hour))
+	view, err := r.store.View()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer view.Close()
+	if err := r.store.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r.store.known.SetMost(r.store.known.Bytes())
+	r.append(podBatch("pushed", 1, series.OriginImport, 0))
+	if full, due := r.store.known.HistoryFull(), r.store.waits(); !full || due {
+		t.Errorf("history is full: %v, a flush is due: %v", full, due)
 	}
 }

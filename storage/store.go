@@ -43,7 +43,7 @@ type Store struct {
 	process uint64 // Random: the times of written mean something to this process only.
 	note    note
 
-	importedInto atomic.Uint64 // The last generation that an import has written to or waited for.
+	importedInto atomic.Uint64 // The last generation that an import of history has written to or waited for.
 
 	appenders *sync.Pool
 	woken     chan struct{}           // Asks Run for a flush; holds one.

@@ -30,54 +30,76 @@ func (c *matchingCounts) add(ls promlabels.Labels, n int) {
 	}
 }
 
-type counts struct{ *Index }
+// counts implements Counts for the series of an index, with or without history. Index.mu guards it.
+type counts struct {
+	index      *Index
+	activeOnly bool
+	total      int
+	byMetric   map[string]int // nil until it is needed.
+	matching   matchingCounts
+}
 
-func (c counts) All() int { return c.Limited() }
+func (c *counts) All() int { return c.total - int(c.index.exempt.Load()) }
+
+func (c *counts) includes(s *Series) bool { return !c.activeOnly || !s.isHistory() }
+
+func (c *counts) each(fn func(*Series)) {
+	c.index.byID.All(func(_ uint64, s *Series) bool {
+		if c.includes(s) {
+			fn(s)
+		}
+		return true
+	})
+}
 
 // OfMetric counts all series when it is first asked: without a limit nobody needs it.
-func (c counts) OfMetric(name string) int {
+func (c *counts) OfMetric(name string) int {
 	if c.byMetric == nil {
 		c.byMetric = map[string]int{}
-		c.byID.All(func(_ uint64, s *Series) bool {
-			c.countMetric(s, 1)
-			return true
-		})
+		c.each(func(s *Series) { c.countMetric(s, 1) })
 	}
 	return c.byMetric[name]
 }
 
 // Matching implements Counts.
-func (c counts) Matching(selectors [][]*promlabels.Matcher) []int {
+func (c *counts) Matching(selectors [][]*promlabels.Matcher) []int {
 	if now := c.matching.selectors; len(now) != len(selectors) || len(now) > 0 && &now[0] != &selectors[0] {
 		c.matching = matchingCounts{selectors, make([]int, len(selectors))}
-		c.byID.All(func(_ uint64, s *Series) bool {
-			c.matching.add(s.Labels, 1)
-			return true
-		})
+		c.each(func(s *Series) { c.matching.add(s.Labels, 1) })
 	}
 	return c.matching.counts
 }
 
 // countSeries is for those that hold t.mu.
 func (t *Index) countSeries(s *Series, n int) {
-	t.countMetric(s, n)
-	t.matching.add(s.Labels, n)
+	t.withHistory.add(s, n)
+	t.active.add(s, n)
+	if s.isHistory() {
+		t.count.historyBytes.Add(int64(n) * indexedSeriesBytes(s))
+	}
 }
 
-// countMetric is for those that hold t.mu.
-func (t *Index) countMetric(s *Series, n int) {
-	if t.byMetric == nil {
+func (c *counts) add(s *Series, n int) {
+	if c.includes(s) {
+		c.total += n
+		c.countMetric(s, n)
+		c.matching.add(s.Labels, n)
+	}
+}
+
+func (c *counts) countMetric(s *Series, n int) {
+	if c.byMetric == nil {
 		return
 	}
 	name := s.Labels.Get(promlabels.MetricName)
-	before, known := t.byMetric[name]
+	before, known := c.byMetric[name]
 	switch {
 	case before+n == 0:
-		delete(t.byMetric, name)
+		delete(c.byMetric, name)
 	case known:
-		t.byMetric[name] = before + n
+		c.byMetric[name] = before + n
 	default:
-		t.byMetric[strings.Clone(name)] = n // Else it would hold on to the series.
+		c.byMetric[strings.Clone(name)] = n // Else it would hold on to the series.
 	}
 }
 

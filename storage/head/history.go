@@ -51,26 +51,46 @@ func (s *Series) isHistory() bool { return s.class.Load() == classHistory }
 
 // Activate records that a series has live or recent samples.
 func (t *Index) Activate(s *Series) {
-	if s.class.Load() != classActive && s.class.Swap(classActive) == classHistory {
-		t.countHistory(s, -1)
+	if s.class.Load() != classActive {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.setClassLocked(s, classActive)
 	}
 }
 
-func (t *Index) countHistory(s *Series, n int64) {
-	t.history.Add(n)
-	t.count.historyBytes.Add(n * indexedSeriesBytes(s))
+// Admit activates a series for a write, unless that is history. A series that was history is subject to the
+// same limits as a new one. Errors are those of Registry.MayAdd.
+func (t *Index) Admit(s *Series, scratch *Scratch) error {
+	if scratch.History || s.class.Load() == classActive {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s.isHistory() && !scratch.Exempt && t.mayAdd != nil {
+		if err := t.mayAdd(s.Labels, &t.active); err != nil {
+			return err
+		}
+	}
+	t.setClassLocked(s, classActive)
+	return nil
+}
+
+// setClassLocked moves a series between the counts. An active series stays active. t.mu is held.
+func (t *Index) setClassLocked(s *Series, class uint32) {
+	if s.class.Load() != classActive && !s.Left() {
+		t.countSeries(s, -1)
+		s.class.Store(class)
+		t.countSeries(s, 1)
+	}
 }
 
 // classify updates the class of a held series, given its newest sample in a generation, in Unix seconds.
 func (t *Index) classify(s *Series, newest int64) {
 	if idle := t.count.idle.Load(); idle == 0 || newest >= s.silent.Load()-idle {
 		t.Activate(s)
-	} else if s.class.CompareAndSwap(unclassified, classHistory) {
-		t.countHistory(s, 1)
+	} else if s.class.Load() == unclassified {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.setClassLocked(s, classHistory)
 	}
 }
-
-// activeCounts leaves history out of All, so that an import does not use up a tenant's limit on active series.
-type activeCounts struct{ counts }
-
-func (c activeCounts) All() int { return c.Limited() - int(c.history.Load()) }

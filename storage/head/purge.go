@@ -57,7 +57,6 @@ func (t *Index) leaveSilent(before int64) (deleted map[promstorage.SeriesRef]str
 
 // remove takes a series that has left out of everything but the label index.
 func (t *Index) remove(s *Series) {
-	t.Activate(s) // It no longer counts as history.
 	t.unlist(s.own.id, s)
 	for _, id := range t.others.take(s) {
 		t.unlist(id, s)

@@ -18,7 +18,7 @@ type Registry struct {
 	count  counters
 	// MayAdd returns an error if a tenant may not have a series of these labels, or no more series: then
 	// Index.Resolve makes none. It wraps series.ErrLimit. nil: it may. It is set before the first use, is called
-	// for each series that is new, and returns at once.
+	// for each series that is new or stops being history, and returns at once.
 	MayAdd func(t series.Tenant, ls promlabels.Labels, has Counts) error
 
 	mu      sync.RWMutex // Guards tenants.
@@ -107,8 +107,7 @@ type Index struct {
 	exempt atomic.Int64 // Of live; see Exempt.
 	// forgotten is the ID below which series leave as soon as nothing holds them; see Forget.
 	forgotten atomic.Uint64
-	history   atomic.Int64 // Of live.
-	evictable atomic.Bool  // See Registry.EvictHistory.
+	evictable atomic.Bool // See Registry.EvictHistory.
 
 	shards [64]shard
 	others otherKeys
@@ -118,9 +117,8 @@ type Index struct {
 	mu     sync.Mutex // Guards what follows; of other locks only byID's is taken while it is held.
 	nextID uint64
 	fresh  []*Series // Not in the label index yet, in the order of their IDs.
-	// byMetric is how many series each metric has; nil until somebody asks.
-	byMetric map[string]int
-	matching matchingCounts
+	// The limits of a live series apply to active, so that an import cannot use them up.
+	active, withHistory counts
 
 	indexing sync.Mutex // Held while the label index is changed.
 	postings *postings
@@ -145,7 +143,9 @@ type counters struct {
 }
 
 func newIndex(lim *atomic.Pointer[series.Limits], count *counters) *Index {
-	return &Index{limits: lim, count: count, postings: newPostings()}
+	t := &Index{limits: lim, count: count, postings: newPostings()}
+	t.active, t.withHistory = counts{index: t, activeOnly: true}, counts{index: t}
+	return t
 }
 
 // Len is about how many series there are.
@@ -305,9 +305,9 @@ func (t *Index) putAlias(id identity, of *Series) (a *Alias, oldest identity, fo
 func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bounds) (s *Series, waiting int, err error) {
 	t.mu.Lock()
 	if within >= tenantLimits && t.mayAdd != nil {
-		var has Counts = activeCounts{counts{t}}
+		has := &t.active
 		if within == historyLimits {
-			has = counts{t}
+			has = &t.withHistory
 		}
 		if err := t.mayAdd(ls, has); err != nil {
 			t.mu.Unlock()
@@ -320,7 +320,6 @@ func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bo
 	switch within {
 	case historyLimits:
 		s.class.Store(classHistory)
-		t.countHistory(s, 1)
 	case unbounded:
 		s.class.Store(unclassified)
 	}
