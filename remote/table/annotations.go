@@ -13,6 +13,8 @@ type annotations map[string][]string
 
 var annotationNames = []string{"datatype", "group", "default", "constant", "concat", "timezone"}
 
+var datatypes = strings.Fields("measurement tag field ignore ignored time dateTime string double long unsignedLong boolean duration base64Binary")
+
 // shorthandHeader matches a header with inline types, such as m|measurement,host|tag.
 var shorthandHeader = regexp.MustCompile(`^(#.*\n)*[^,|\n]+\|(measurement|tag|field|double|long|boolean|string|dateTime)\b[^,\n]*,[^,|\n]+\|`)
 
@@ -38,6 +40,9 @@ func (c *CSV) annotate(r *Row) error {
 	case name == "" || slices.Contains(c.options.ignoredAnnotations, name):
 		return nil
 	case name == "constant" || name == "concat":
+		if kind, _, _ := strings.Cut(first, ":"); kind != "" && !oneOf(kind, datatypes...) { // A comment that starts with that word.
+			return nil
+		}
 		return invalid("line %d: the annotation #%s is not supported; set %s to %s, and add labels with --label (extra_label)", r.Number, name, option("ignore_annotation"), name)
 	case c.upcoming == nil:
 		c.upcoming = annotations{}

@@ -141,6 +141,7 @@ func TestCSV(t *testing.T) {
 		"declared zone":    {text: "#timezone -0500\ntime,a\n2026-01-31 07:00,1\n", rejected: 1, says: "--time-zone"},
 		"constant":         {text: "#constant tag,dc,eu\ntime,a\nNOON,1\n", says: "--ignore-annotation"},
 		"constant ignored": {query: "ignore_annotation=constant", text: "#constant tag,dc,eu\ntime,a\nNOON,1\n", want: "a 1@0"},
+		"not a constant":   {text: "#constant load, run 2\ntime,a,b\nNOON,,1\n", want: "b 1@0"},
 		"not a default":    {text: "#default settings,2\ntime,a,b\nNOON,,1\n", want: "b 1@0"},
 		"inline types":     {text: "m|measurement,a|double,time|dateTime\np,1,NOON\n", says: "#datatype"},
 		"boolean field":    {text: "#group,false,true,false\n" + pivotTable("boolean", "true"), want: "m_f 1@0"},
@@ -202,10 +203,11 @@ func TestTimeHeadings(t *testing.T) {
 		"refused": {
 			"(PDH-CSV 4.0) (Pacific Standard Time)(480)", "Time (US/Eastern)", "Time_EST", "time_cet", "TIME_PDT", "Time (+09:00)", "time-0500", "Time UTC+1", "time_utc_plus_2",
 			"localTime", "Time WIB", "Time [Beijing]", "time_new_york", "Zeit (MESZ)", "时间（北京）", "Time America/Argentina/Salta",
+			"time (UTC–5)", "time GMT＋9", "time (–05:00)",
 		},
 		"warned": {"Fecha", "pickup_datetime", "Time (logger)", "ORDER_DATE"},
 		"accepted": {
-			"Date/Time", "created_at", "START_TIME", "TimeStamp", "Time (UTC+00:00)", "obsTimeUtc", "Time (ISO-8601)", "Date (YYYY-MM-DD HH:MM)",
+			"Date/Time", "created_at", "START_TIME", "TimeStamp", "Time (UTC+00:00)", "obsTimeUtc", "Time (UTC 00:00)", "Time UTC [24h]", "Time (ISO-8601)", "Date (YYYY-MM-DD HH:MM)",
 			"(PDH-CSV 4.0) (Coordinated Universal Time)(0)",
 		},
 	} {

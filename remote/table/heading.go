@@ -15,7 +15,7 @@ var (
 	headingWord = regexp.MustCompile(`\p{Lu}?\p{Ll}+|\p{Lu}+|\pL+`)
 	// headingFormat matches descriptions of the format, such as ISO-8601 and YYYY-MM-DD.
 	headingFormat = regexp.MustCompile(`(?i)(iso|rfc)[-_ ]?\d+|\b[ymdjt]{1,4}([-/.][ymdjt]{1,4}){2}(hh)?\b|\b(yy|mm|dd|t?hh|ss)+\b|\d{4}-\d\d-\d\d|pdh-.sv`)
-	headingOffset = regexp.MustCompile(`(?i)((utc|gmt)[-+−_ ]*(plus|minus)?[_ ]?|\+ ?|(^|[^\pL\d])[-−])[0:]*[1-9][\d:]*|-\d\d:?[03]0`)
+	headingOffset = regexp.MustCompile(`(?i)((utc|gmt)[\p{Pd}\p{Sm}_ ]*(plus|minus)?[_ ]?|\+ ?|(^|[^\pL\d])[\p{Pd}−])[0:]*[1-9][\d:]*|-\d\d:?[03]0`)
 
 	utcWords = strings.Fields("utc gmt ut z zulu universal")
 	// plainWords say which time a column has, or how it is written.
