@@ -272,6 +272,17 @@ func TestGroupsAreSpread(t *testing.T) {
 	})
 }
 
+func TestSenderIDIgnoresOtherLabels(t *testing.T) {
+	id := func(instance, job string) uint64 {
+		return senderID(series.AppendKey(nil, labels.FromStrings("cluster", "eu", "instance", instance, "job", job)), []string{"cluster", "job"})
+	}
+	for n := range 300 {
+		if instance := strings.Repeat("x", n); id(instance, "a") != id("i", "a") || id(instance, "a") == id(instance, "b") {
+			t.Fatalf("wrong ID after a label of %d bytes", n)
+		}
+	}
+}
+
 func BenchmarkDeliveries(b *testing.B) {
 	batch := &series.Batch{Samples: make([]series.Sample, 2000)}
 	for i := range batch.Samples {

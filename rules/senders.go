@@ -175,7 +175,9 @@ func (d *delivery) add(t int64, v float64) {
 	}
 }
 
-func deliveries(b *series.Batch, senderLabels []string) map[uint64]*delivery {
+// senderID hashes the sender labels of a series. It runs for every series that is written, so it reads short labels in the
+// usual encoding (see series.AppendKeyLabel) directly.
+func senderID(key []byte, senderLabels []string) (id uint64) {
 	hash := func(name, value []byte) uint64 {
 		for i, l := range senderLabels {
 			if l == string(name) {
@@ -184,9 +186,21 @@ func deliveries(b *series.Batch, senderLabels []string) map[uint64]*delivery {
 		}
 		return 0
 	}
+	for len(key) > 4 && key[1] < 0x80 && key[2] == 0x0a {
+		end, nameEnd := 2+int(key[1]), 4+int(key[3])
+		if end > len(key) || nameEnd+2 >= end || nameEnd+2+int(key[nameEnd+1]) != end {
+			break
+		}
+		id += hash(key[4:nameEnd], key[nameEnd+2:end])
+		key = key[end:]
+	}
+	return id + series.HashLabels(key, hash)
+}
+
+func deliveries(b *series.Batch, senderLabels []string) map[uint64]*delivery {
 	found, samples, histograms := map[uint64]*delivery{}, b.Samples, b.Histograms
 	for _, e := range b.Entries {
-		id := series.HashLabels(e.Key, hash)
+		id := senderID(e.Key, senderLabels)
 		d := found[id]
 		if d == nil && len(found) >= maxSenders {
 			id, d = 0, found[0]

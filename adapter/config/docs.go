@@ -116,7 +116,7 @@ func (w *keyWalk) below(k configKey, v reflect.Value, defaults bool) {
 			w.fields(k, k.path+"[].", reflect.New(t.Elem()).Elem(), false)
 		}
 	case reflect.Map:
-		if t.Elem().Kind() != reflect.Slice {
+		if t.Elem().Kind() != reflect.Slice || t.Elem().Elem().Kind() != reflect.Struct {
 			return
 		}
 		w.fields(k, k.path+".<tenant>[].", reflect.New(t.Elem().Elem()).Elem(), false)
@@ -130,6 +130,8 @@ func kindName(t reflect.Type) string {
 		return "duration"
 	case reflect.TypeFor[Size]():
 		return "size"
+	case reflect.TypeOf(AlertingConfig{}.NamedAlertmanagers):
+		return "map of lists"
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
