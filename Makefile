@@ -244,7 +244,8 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 # The race detector runs the packages that share state between goroutines, and the end-to-end tests of code that
 # has few other tests. GOFLAGS also applies to the binary that those build. SQLite is C code translated to Go, and
 # is not instrumented.
-RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./ring ./rules ./sql/pgwire ./storage ./storage/backup \
+RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./remote/election ./remote/forward ./remote/pipeline \
+	./ring ./rules ./sql/pgwire ./storage ./storage/backup \
 	./storage/block ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner ./storage/catalog ./storage/head ./storage/limits \
 	./storage/queries ./storage/rebuild ./storage/wal ./storage/work
 RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
