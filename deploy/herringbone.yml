@@ -109,6 +109,9 @@ postgres:
     # Maximum number of PostgreSQL connections per tenant. 0 means that only max_connections
     # applies.
     max_connections_per_tenant: 0
+    # Meaning of the syntax that DuckDB and PostgreSQL read differently, such as ~ and integer
+    # division: duckdb or postgresql. A session can override it with SET dialect.
+    dialect: duckdb
 
 # Iceberg tables, for Spark, Trino and other query engines. They are enabled per tenant, with
 # the tenant setting `iceberg`. Changes require a restart.
@@ -244,6 +247,9 @@ rules:
     # How far back to catch up on evaluations that were missed during a restart or an outage. 0s
     # skips all but the latest.
     max_catch_up: 1h
+    # Maximum time that alerts wait for a sender that is silent or behind, or for the rules
+    # whose results they read. 0s disables waiting for senders.
+    max_wait: 5m
 
 # HTTP server settings. The listen address is set with --web.listen-address, and TLS and basic
 # authentication with --web.config.file. Changes require a restart.
