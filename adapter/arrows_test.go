@@ -22,7 +22,7 @@ var order = []string{
 	"storage/limits",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
-	"storage/block/encoding", "storage/block", "storage/catalog", "storage/wal",
+	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog", "storage/wal",
 	"storage/head", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
 	"remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",

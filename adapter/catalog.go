@@ -34,7 +34,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		return nil
 	case r.Copy.IsZero():
 		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
-			"Not recovered: tenants, their settings and tokens; delete requests (deleted samples reappear unless compaction and garbage collection had removed them); metric metadata, "+
+			"Not recovered: tenants, their settings, tokens and rule groups; delete requests (deleted samples reappear unless compaction and garbage collection had removed them); metric metadata, "+
 			"until clients send it again; and the order of writes to the same sample just before a compaction.\n", human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
 	default:
 		fmt.Fprintf(stdout, "Rebuilt the catalog from the snapshot taken at %s (%s), and added %s (%s) that it does not list.\n",

@@ -161,7 +161,7 @@ func readRequests(t *testing.T) map[string][]read {
 // routesWithoutData need the read permission, but return no series, samples, exemplars or metadata.
 var routesWithoutData = []string{
 	"format_query", "parse_query", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
-	"status/active_queries", "status/top_queries", "status/metric_names_stats", "tenants/usage", "status/identity",
+	"status/active_queries", "status/top_queries", "status/metric_names_stats", "tenants/usage", "status/identity", "status/ha_tracker",
 	"rules", "alerts", "alertmanagers", "targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
 	"notifications", "notifications/live",
 	"/config/v1/rules", "/config/v1/rules/{namespace}", "/config/v1/rules/{namespace}/{group}",

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"os"
 
@@ -18,8 +17,8 @@ import (
 	"github.com/apache/arrow-go/v18/parquet/file"
 	"github.com/apache/arrow-go/v18/parquet/metadata"
 	"github.com/apache/arrow-go/v18/parquet/pqarrow"
-	"github.com/parquet-go/parquet-go/encoding/thrift"
-	"github.com/parquet-go/parquet-go/format"
+
+	"herringbone/storage/block/foreign"
 )
 
 // This file makes Arrow's Parquet reader safe for arbitrary files. That reader ignores page checksums, and panics on
@@ -94,18 +93,7 @@ func footerWithKnownTypes(f *os.File) (*metadata.FileMetaData, error) {
 	if err = errors.Join(err, binary.Read(f, binary.LittleEndian, &length)); err != nil {
 		return nil, err
 	}
-	var footer format.FileMetaData
-	protocol := new(thrift.CompactProtocol)
-	if err := thrift.NewDecoder(protocol.NewReader(bufio.NewReader(io.NewSectionReader(f, end-int64(length), int64(length))))).Decode(&footer); err != nil {
-		return nil, err
-	}
-	for i := range footer.Schema { // Decoding has dropped the types that neither library knows.
-		switch footer.Schema[i].LogicalType.Value.(type) {
-		case *format.GeometryType, *format.GeographyType:
-			footer.Schema[i].LogicalType = format.LogicalType{}
-		}
-	}
-	encoded, err := thrift.Marshal(protocol, &footer)
+	encoded, err := foreign.WithoutUnknownTypes(io.NewSectionReader(f, end-int64(length), int64(length)))
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +104,7 @@ func footerWithKnownTypes(f *os.File) (*metadata.FileMetaData, error) {
 	return known, err
 }
 
-// verifyPages checks the pages of a column chunk. Checksums are optional in Parquet.
+// verifyPages checks the pages of a column chunk.
 func verifyPages(f io.ReaderAt, chunk *metadata.ColumnChunkMetaData, r *bufio.Reader) error {
 	start := chunk.DataPageOffset()
 	if at := chunk.DictionaryPageOffset(); at > 0 && at < start {
@@ -124,25 +112,7 @@ func verifyPages(f io.ReaderAt, chunk *metadata.ColumnChunkMetaData, r *bufio.Re
 	}
 	const slack = 100 // Old Java writers left the header of the dictionary page out of the size.
 	r.Reset(io.NewSectionReader(f, start, chunk.TotalCompressedSize()+slack))
-	headers := thrift.NewDecoder(new(thrift.CompactProtocol).NewReader(r))
-	for page, values := 1, int64(0); values < chunk.NumValues(); page++ {
-		var h format.PageHeader
-		if err := headers.Decode(&h); err != nil {
-			return fmt.Errorf("the header of page %d: %w", page, err)
-		}
-		if int64(h.DictionaryPageHeader.V.NumValues) > 8*int64(h.UncompressedPageSize) { // The reader would allocate them.
-			return fmt.Errorf("page %d is too small for its values", page)
-		}
-		sum := crc32.NewIEEE()
-		if _, err := io.CopyN(sum, r, int64(h.CompressedPageSize)); err != nil {
-			return fmt.Errorf("page %d: %w", page, err)
-		}
-		if h.CRC != 0 && uint32(h.CRC) != sum.Sum32() {
-			return fmt.Errorf("page %d does not match its checksum", page)
-		}
-		values += int64(h.DataPageHeader.V.NumValues) + int64(h.DataPageHeaderV2.V.NumValues)
-	}
-	return nil
+	return foreign.VerifyPages(r, chunk.NumValues())
 }
 
 // columnReader reads one column in the calling goroutine. Arrow's readers of records and maps start goroutines, whose

@@ -366,6 +366,7 @@ func TestCancelAtAnyTime(t *testing.T) {
 	var r *rig
 	var files []*catalog.File
 	var want compacttest.Flat
+	var operations int64 // Of the first job, which is not cancelled.
 	for range 40 {
 		if r == nil {
 			r = newRig(t, Options{MaxFileBytes: 4 << 10})
@@ -373,7 +374,9 @@ func TestCancelAtAnyTime(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		var left atomic.Int64
-		left.Store(1 + rng.Int64N(260))
+		if operations > 0 {
+			left.Store(1 + rng.Int64N(operations))
+		}
 		r.x.opts.Bucket = &observed{r.Bucket, func() {
 			if left.Add(-1) == 0 {
 				cancel()
@@ -383,7 +386,9 @@ func TestCancelAtAnyTime(t *testing.T) {
 		cancel()
 		switch {
 		case err == nil:
-			done++
+			if done++; operations == 0 {
+				operations = -left.Load()
+			}
 			checkNothingHappened(t, r, want, r.Objects())
 			r = nil
 		case errors.Is(err, context.Canceled):
