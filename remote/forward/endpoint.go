@@ -167,7 +167,10 @@ type sender struct {
 	*endpoint
 	notBefore atomic.Int64 // Of the next attempt, in Unix nanoseconds.
 	suspects  suspects
-	budget    budget
+
+	searching, wasting budget
+	queued             time.Time   // When the segment that is being sent was opened.
+	crowded            func() bool // Reports whether the queue is more than half full.
 }
 
 // forwardRequest collects records of one tenant.

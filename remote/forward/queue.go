@@ -230,6 +230,7 @@ type lane struct {
 
 	mu     sync.Mutex
 	open   *wal.Segment // Or nil.
+	opened time.Time    // When open was created.
 	next   uint64       // Number of the next segment.
 	closed []segment    // Oldest first.
 	cancel func()       // Stops sending closed[0]; nil if it is not being sent.
@@ -238,6 +239,7 @@ type lane struct {
 type segment struct {
 	number uint64
 	bytes  int64
+	opened time.Time // Zero if an earlier run has left it.
 }
 
 // load finds the segments that an earlier run has left.
@@ -251,7 +253,7 @@ func (l *lane) load() error {
 		if err != nil {
 			return err
 		}
-		l.closed, l.next = append(l.closed, segment{number, size}), number+1
+		l.closed, l.next = append(l.closed, segment{number: number, bytes: size}), number+1
 	}
 	l.updateSize()
 	return nil
@@ -303,7 +305,7 @@ func (l *lane) openSegment() (*wal.Segment, error) {
 		if l.next++; err != nil {
 			return nil, err
 		}
-		l.open = s
+		l.open, l.opened = s, time.Now()
 	}
 	return l.open, nil
 }
@@ -314,7 +316,7 @@ func (l *lane) closeSegment() error {
 		return nil
 	}
 	s := l.open
-	l.open, l.closed = nil, append(l.closed, segment{s.Seq(), s.Size()})
+	l.open, l.closed = nil, append(l.closed, segment{s.Seq(), s.Size(), l.opened})
 	return s.Close()
 }
 
@@ -345,7 +347,7 @@ func (l *lane) dropOldest() {
 
 // run sends segments, oldest first, until ctx is done.
 func (l *lane) run(ctx context.Context) {
-	s := &sender{endpoint: l.queue.endpoint}
+	s := &sender{endpoint: l.queue.endpoint, crowded: func() bool { return l.queue.bytes.Load() > l.queue.maxBytes/2 }}
 	for {
 		if sent, err := l.sendOldest(ctx, s); err != nil {
 			l.queue.log.Error("cannot read the forwarding queue; retrying", "err", err)
@@ -379,6 +381,7 @@ func (l *lane) sendOldest(ctx context.Context, s *sender) (sent bool, err error)
 	l.mu.Unlock()
 
 	var r forwardRequest
+	s.queued = oldest.opened
 	err = l.read(oldest, func(t series.Tenant, p payload) error { return s.add(sending, &r, t, p) })
 	if err == nil {
 		err = s.flush(sending, &r)

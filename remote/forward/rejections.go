@@ -16,11 +16,16 @@ import (
 
 // Prometheus discards a whole request because of one sample. Other receivers store the rest, and few say so. A rejected
 // request is therefore searched: it is sent again in halves until the rejected samples are isolated. Two things bound that
-// work. Series that were found are kept out of later requests, and a lane has a time budget for searching.
+// work. Series that were found are kept out of later requests, and a lane that is behind has a time budget for searching.
 
 const (
-	// A lane may search for 1/searchShare of the time, and save up to maxSearchTime. A request costs at least minRequestCost.
-	searchShare, maxSearchTime, minRequestCost = 4, 10 * time.Second, time.Millisecond
+	// A lane may search for 1/searchShare of the time, and save up to maxSearchTime, in which it can find tens of thousands
+	// of series. A request costs at least minRequestCost.
+	searchShare, maxSearchTime, minRequestCost = 4, 15 * time.Minute, time.Millisecond
+	// maxWastedTime is the part of it for searches that deliver almost nothing, or that risk an overflow of the queue.
+	maxWastedTime = 10 * time.Second
+	// maxDelay is how long samples can wait, apart from batching, before their lane is behind.
+	maxDelay = 20 * time.Second
 	// searchWorkers limits the concurrent requests of a lane. They never have a series in common.
 	searchWorkers = 16
 	// A receiver that rejects everything would get two requests per sample. So a rejected record is always split
@@ -35,10 +40,12 @@ const (
 // budget is a token bucket of search time. The zero value is full.
 type budget struct{ full time.Time }
 
-func (b *budget) available(now time.Time) bool { return b.full.Sub(now) < searchShare*maxSearchTime }
+func (b *budget) available(now time.Time, size time.Duration) bool {
+	return b.full.Sub(now) < searchShare*size
+}
 
-func (b *budget) spend(began time.Time, cost time.Duration) {
-	b.full = began.Add(max(0, b.full.Sub(began)) + searchShare*min(cost, maxSearchTime))
+func (b *budget) spend(began time.Time, cost, size time.Duration) {
+	b.full = began.Add(max(0, b.full.Sub(began)) + searchShare*min(cost, size))
 }
 
 // suspects are the series whose last sample was rejected. It is safe for concurrent use.
@@ -82,7 +89,8 @@ func (s *suspects) remove(records []payload) {
 	}
 }
 
-// extract removes the suspects from records. If retry is set, those that may have recovered are returned one by one.
+// extract removes the suspects from records. They are returned one by one if they fit into one round of requests, or if
+// retry is set and they may have recovered.
 func (s *suspects) extract(records []payload, retry bool) (together, alone []payload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +117,7 @@ func (s *suspects) extract(records []payload, retry bool) (together, alone []pay
 		records[i] = rest
 	}
 	for id, p := range found {
-		if retry && due[id] {
+		if len(found) < searchWorkers || retry && due[id] {
 			alone = append(alone, p)
 		} else {
 			together = append(together, p)
@@ -124,6 +132,7 @@ type delivery struct {
 	tenant   series.Tenant
 	workers  chan struct{}
 	searched atomic.Int64 // Requests that are charged to the budget.
+	lost     atomic.Int64 // Samples that were given up.
 }
 
 // part is one request of a delivery.
@@ -139,18 +148,27 @@ type part struct {
 // deliver sends records, as one request unless the receiver rejects some of their series.
 func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload) error {
 	d, began := &delivery{sender: s, tenant: t, workers: make(chan struct{}, searchWorkers-1)}, time.Now()
-	search := s.budget.available(began)
+	behind := began.Sub(s.queued) > maxDelay+2*s.batchDeadline
+	search := !behind || s.searching.available(began, maxSearchTime) && s.wasting.available(began, maxWastedTime)
+	samples := 0
+	for _, p := range records {
+		samples += p.samples
+	}
 	together, alone := s.suspects.extract(records, search)
 	parts := []part{{records: records, search: search, byAge: true}}
 	if len(together) > 0 {
 		parts = append(parts, part{records: together, suspect: true, byAge: true})
 	}
 	for _, p := range alone {
-		parts = append(parts, part{records: []payload{p}, suspect: true, search: true})
+		parts = append(parts, part{records: []payload{p}, suspect: true, search: search, byAge: true})
 	}
 	d.sendAll(ctx, parts, true)
-	if n := d.searched.Load() + int64(max(0, len(parts)-searchWorkers)); n > 0 { // One round of requests takes no extra time.
-		s.budget.spend(began, max(time.Since(began), time.Duration(n)*minRequestCost))
+	if n := d.searched.Load() + int64(max(0, len(parts)-searchWorkers)); n > 0 && behind { // One round of requests takes no extra time.
+		cost := max(time.Since(began), time.Duration(n)*minRequestCost)
+		s.searching.spend(began, cost, maxSearchTime)
+		if s.crowded() || 10*d.lost.Load() > 9*int64(samples) {
+			s.wasting.spend(began, cost, maxWastedTime)
+		}
 	}
 	return ctx.Err()
 }
@@ -192,6 +210,7 @@ func (d *delivery) send(ctx context.Context, p part) {
 	first, second := p.split(tooLarge)
 	if len(first) == 0 {
 		all := join(p.records)
+		d.lost.Add(int64(all.samples))
 		if d.reject(d.tenant, all.samples, rejection); p.search && all.samples == 1 {
 			d.suspects.add(all)
 		}

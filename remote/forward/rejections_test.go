@@ -30,7 +30,7 @@ func someBad(prefix string, n int) []string {
 
 func startWithLargeBatches(t *testing.T, to *fakeReceiver) *Forwarder {
 	o := forwardTo(t, noAddress, "")
-	o.Receivers[0].QueueConfig.MaxSamplesPerSend = 2000
+	o.MaxBytes, o.Receivers[0].QueueConfig.MaxSamplesPerSend = 1<<30, 2000
 	return startForwarder(t, o, to)
 }
 
@@ -53,36 +53,64 @@ func TestKeepsUpWithRejectedSeries(t *testing.T) {
 
 // Series that are new in every batch cannot be remembered.
 func TestSearchIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		to := &fakeReceiver{status: rejectBad, latency: 200 * time.Millisecond}
-		f := startWithLargeBatches(t, to)
-		for i := range 20 {
-			f.Forward("a", agedBatch(time.Hour, someBad(fmt.Sprint("m", i, "_"), 1999)...))
-		}
-		f.Forward("a", agedBatch(0, "live"))
-		got, requests := to.after(time.Minute)
-		if rejected := int(testutil.ToFloat64(f.queues[0].rejected)); requests > 3000 || len(got)+rejected != 20*1999+1 || !slices.Contains(got, "a __name__=live") {
-			t.Errorf("%d samples arrived in %d requests, and %d were rejected", len(got), requests, rejected)
-		}
-	})
+	for name, c := range map[string]struct {
+		prefix          string
+		otherLanes      int64 // Their bytes in the queue.
+		latency, within time.Duration
+	}{
+		"all are rejected":        {"bad", 0, 200 * time.Millisecond, time.Minute},
+		"the queue is filling up": {"m", 1 << 29, 200 * time.Millisecond, 90 * time.Second},
+		"the queue has room":      {"m", 0, 4 * time.Second, 30 * time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			to := &fakeReceiver{status: rejectBad, latency: c.latency}
+			f := startWithLargeBatches(t, to)
+			for i := range 20 {
+				f.Forward("a", agedBatch(time.Hour, someBad(fmt.Sprint(c.prefix, i, "_"), 1999)...))
+			}
+			f.Forward("a", agedBatch(0, "live"))
+			f.queues[0].bytes.Add(c.otherLanes)
+			got, requests := to.after(c.within)
+			if rejected := int(testutil.ToFloat64(f.queues[0].rejected)); requests > 8000 || len(got)+rejected != 20*1999+1 || !slices.Contains(got, "a __name__=live") {
+				t.Errorf("%s: %d samples arrived in %d requests, and %d were rejected", name, len(got), requests, rejected)
+			}
+		})
+	}
 }
 
-// A series that was rejected once does not share the fate of one that is always rejected.
+// A series that has recovered does not share the fate of one that is always rejected.
 func TestSuspectRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := time.Now().UnixMilli()
 		to := &fakeReceiver{status: func(line string, at int64) int {
-			if at == first {
+			if at <= first+30_000 {
 				return http.StatusBadRequest
 			}
 			return rejectBad(line, at)
 		}}
 		f := startWithLargeBatches(t, to)
-		for i := range 5 {
+		for i := range 7 {
 			f.Forward("a", agedBatch(0, "bad", "m"))
-			if got, _ := to.after(15 * time.Second); len(got) != i {
+			if got, _ := to.after(15 * time.Second); len(got) != max(0, i-2) {
 				t.Fatalf("after write %d: received %q", i, got)
 			}
+		}
+	})
+}
+
+// Finding all rejected series of a large tenant takes minutes. The samples wait in the queue, which then catches up.
+func TestManyRejectedSeriesCostNoValidSamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// Slow requests stand in for many series.
+		const scale, batches, scrapes = 10, 6, 3
+		to := &fakeReceiver{status: rejectBad, latency: scale * 20 * time.Millisecond}
+		f := startWithLargeBatches(t, to)
+		for i := range batches * scrapes {
+			f.Forward("a", agedBatch(0, someBad(fmt.Sprint("m", i%batches, "_"), 2000)...))
+			time.Sleep(scale * 40 * time.Millisecond)
+		}
+		if got, requests := to.after(15 * time.Minute); len(got) != batches*scrapes*1900 || requests > batches*1300 {
+			t.Errorf("%d of %d valid samples arrived in %d requests", len(got), batches*scrapes*1900, requests)
 		}
 	})
 }
