@@ -747,8 +747,8 @@ func TestBusyPairDoesNotWaitForAScrape(t *testing.T) {
 			w, err := n.opts.Pipeline.Append(t.Context(), "a", b)
 			return err == nil && w.Samples == 1
 		}
-		for second := 0; second < 420; second += 3 {
-			if second <= 360 && !stored("a", second) || stored("b", second) != (second >= 396) {
+		for second := 0; second < 210; second += 3 {
+			if second <= 150 && !stored("a", second) || stored("b", second) != (second >= 186) {
 				t.Fatalf("the wrong replica is stored after %d s", second)
 			}
 			time.Sleep(3 * time.Second)

@@ -33,11 +33,16 @@ func (p probe) with(next probe) probe {
 	return p
 }
 
-type probes [8]probe
+// probes has one half for standbys, so that the series of a dead elected replica cannot keep theirs out.
+type probes [16]probe
 
-func (ps probes) with(next probe) probes {
+func (ps probes) with(next probe, standby bool) probes {
+	slot := int(next.series % uint64(len(ps)/2))
+	if standby {
+		slot += len(ps) / 2
+	}
 	for i, p := range ps {
-		if next.series%uint64(len(ps)) == uint64(i) {
+		if i == slot {
 			ps[i] = p.with(next)
 		} else if next.last-p.last > 2*maxInterval.Milliseconds() { // The series has ended.
 			ps[i] = probe{}

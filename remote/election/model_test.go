@@ -223,3 +223,27 @@ func TestCallDoesNotBlockOtherWrites(t *testing.T) {
 		}
 	})
 }
+
+// A node knows that the elected replica wrote to it, however long that write waited for the catalog.
+func TestSlowCatalogFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newWorld(t, seed.Rand(t), time.Second).nodes[0]
+		node.elect = func(ctx context.Context, _ string, _ catalog.Candidate) (catalog.Election, error) {
+			<-ctx.Done()
+			return catalog.Election{}, ctx.Err()
+		}
+		elected := func(replica string) bool {
+			r := Request{Cluster: "eu", Replica: replica}
+			r.Observe(series.HashKey([]byte(replica)), time.Now().UnixMilli())
+			v, _ := node.Vote(t.Context(), "a", r, 5*time.Second)
+			return v.Elected
+		}
+		elected("a")
+		for range 20 {
+			if time.Sleep(time.Second); elected("b") {
+				return
+			}
+		}
+		t.Error("the standby did not take over")
+	})
+}

@@ -81,12 +81,13 @@ type state struct {
 	recovered time.Time // When the catalog last went from Failed to Stored.
 }
 
-// patience is how long a healthy replica can be silent: for a scrape interval, unless it has shown that it never pauses.
+// patience is how long a healthy replica can be silent: for a scrape interval, unless it has sent for that long without a pause.
 func (s state) patience(m moment) time.Duration {
-	if s.Steady >= maxInterval || s.Report.Outcome == Rejected {
+	interval := min(cmp.Or(s.probes.interval(), maxInterval), cmp.Or(s.Report.Interval, maxInterval))
+	if s.Steady >= interval || s.Report.Outcome == Rejected {
 		return m.timeout
 	}
-	return max(m.timeout, min(cmp.Or(s.probes.interval(), maxInterval), cmp.Or(s.Report.Interval, maxInterval))+m.timeout/2)
+	return max(m.timeout, interval+m.timeout/2)
 }
 
 func (s state) expiry(m moment) time.Time { return s.renewed.Add(s.patience(m) + m.syncInterval()) }
@@ -113,7 +114,8 @@ func (s state) onRequest(m moment, r Request, overloaded time.Time) state {
 	if s.contact.Before(s.expiry(m)) && (gap > m.timeout || min(gap, delay) > m.syncInterval()) {
 		overloaded = m.now
 	}
-	s.contact, s.grace, s.probes = m.now, later(s.grace, overloaded.Add(m.timeout)), s.probes.with(r.probe)
+	s.contact, s.grace = m.now, later(s.grace, overloaded.Add(m.timeout))
+	s.probes = s.probes.with(r.probe, s.Elected != "" && r.Replica != s.Elected)
 	if r.Replica == s.Elected {
 		if s.heard = m.now; s.Report.Outcome != Rejected && s.phase(m) >= overdue {
 			s.Report.Outcome = pending // The standby must keep its backlog until this write is stored.
