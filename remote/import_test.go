@@ -74,11 +74,13 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 			says: `1 untranslated (for example field "s"`, want: []string{lineOf(`__name__="m_v", db="a"`, noon, 1), lineOf(`__name__="m_v", db="b"`, noon, 2)}},
 		"bare special floats": {body: `{"metric":{"__name__":"\",NaN,"},"values":[+Inf, -Infinity,1e+2,NaN],"timestamps":[1,2,3,4]}`,
 			want: []string{lineOf(`__name__="\",NaN,"`, 1, math.Inf(1)) + sampleText(series.Sample{T: 2, V: math.Inf(-1)}) + sampleText(series.Sample{T: 3, V: 100}) + sampleText(series.Sample{T: 4, V: math.NaN()})}},
-		"JSON in seconds": {body: `{"metric":{"__name__":"a"},"values":[1,2],"timestamps":[1675166400,1675166401]}`, says: "2 untranslated (for example line 1: timestamp 1675166400 looks like seconds"},
+		"JSON of 1970":         {path: "?precision=ms", body: `{"metric":{"__name__":"a"},"values":[1],"timestamps":[1675166400]}`, want: []string{lineOf(`__name__="a"`, 1675166400, 1)}},
+		"JSON in another unit": {path: "?precision=s", body: "{}", says: "only ms"},
+		"JSON in seconds":      {body: `{"metric":{"__name__":"a"},"values":[1,2],"timestamps":[1675166400,1675166401]}`, says: "2 untranslated (for example line 1: timestamp 1675166400 looks like seconds"},
 	} {
 		for _, coding := range []string{"", "gzip", "zstd"} { // Of files, of which the header says nothing.
 			h, sink := testProtocols(t)
-			w := sendTo(h, strings.TrimSuffix("/api/v1/import/"+c.path, "/"), "application/x-www-form-urlencoded", "", compressed(t, coding, []byte(c.body)))
+			w := sendTo(h, strings.Replace(strings.TrimSuffix("/api/v1/import/"+c.path, "/"), "/?", "?", 1), "application/x-www-form-urlencoded", "", compressed(t, coding, []byte(c.body)))
 			if got := storedSeries(sink); !slices.Equal(got, c.want) {
 				t.Errorf("%s, %q: stored\n%s\nwant\n%s", name, coding, strings.Join(got, "\n"), strings.Join(c.want, "\n"))
 			}

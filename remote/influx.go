@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,6 +22,8 @@ import (
 // InfluxOptions control how line protocol becomes series. Each field becomes one series, named after the measurement
 // and the field, with the tags as labels.
 type InfluxOptions struct {
+	// MaxSeries is more series than the store could ever hold, so a larger request must not be retried. 0 is unlimited.
+	MaxSeries int
 	Separator string
 	// SkipSingleField omits the field from the name if the line has no other field.
 	SkipSingleField bool
@@ -88,11 +91,24 @@ func (h *handler) decodeInflux(r *http.Request, req *request, l *lease) error {
 		return err
 	}
 	h.resetDecoder(ctx, req, l, h.expandedBounds())
-	if err := d.decodeLines(ctx, req.decoded, 1); err != nil {
-		return err
+	err = d.decodeLines(ctx, req.decoded, 1)
+	if limit := d.options.MaxSeries; limit > 0 && len(d.batch.Entries) > limit && countSeries(&d.batch) > limit { // Even if memory ran out first.
+		return refuse(http.StatusRequestEntityTooLarge, "the request has more than %d series, which cannot fit into storage.memory; send fewer series or raise the limit", limit)
 	}
-	h.databases.add(l.tenant, d.database)
-	return nil
+	if err == nil {
+		h.databases.add(l.tenant, d.database)
+	}
+	return err
+}
+
+// countSeries returns the number of distinct keys.
+func countSeries(b *series.Batch) int {
+	hashes := make([]uint64, len(b.Entries))
+	for i, e := range b.Entries {
+		hashes[i] = series.HashKey(e.Key)
+	}
+	slices.Sort(hashes)
+	return len(slices.Compact(hashes))
 }
 
 func (d *influxDecoder) readParameters(path string, query url.Values) (allOrNothing bool, err error) {

@@ -121,3 +121,15 @@ func TestShowDatabases(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestInfluxRequestThatCanNeverFit(t *testing.T) {
+	for body, want := range map[string]int{"m a=1,b=1,c=1": 413, "m a=1,b=1 1675166400\nm a=1,b=1 1675166401": 204} {
+		store := &recorder{}
+		o := testOptions(store)
+		o.Influx.MaxSeries = 2
+		w := sendTo(testHandler(t, o), "/write?precision=s", "text/plain", "", []byte(body))
+		if w.Code != want || (len(store.batches) > 0) != (want == 204) {
+			t.Errorf("%q: status %d, %d batches stored: %s", body, w.Code, len(store.batches), w.Body)
+		}
+	}
+}

@@ -26,10 +26,14 @@ type jsonLines struct {
 	text   *jsoniter.Iterator
 	values []float64
 	times  []int64
+	exact  bool // The request says that timestamps are in milliseconds.
 }
 
 func newJSONLines(p importParams) (lineFormat, error) {
-	return &jsonLines{more: p.extra, text: jsoniter.NewIterator(jsoniter.ConfigFastest)}, nil
+	if unit := p.query.Get("precision"); unit != "" && unit != "ms" {
+		return nil, series.Errorf(series.ErrInvalid, "precision is %.20q, but JSON lines support only ms", unit)
+	}
+	return &jsonLines{more: p.extra, exact: p.query.Get("precision") == "ms", text: jsoniter.NewIterator(jsoniter.ConfigFastest)}, nil
 }
 
 func (*jsonLines) longLines() bool { return true }
@@ -111,8 +115,8 @@ func (j *jsonLines) parse(d *decoder, line []byte) error {
 	if !hasValues || !hasTimes {
 		return errors.New(`the object must have the arrays "values" and "timestamps"`)
 	}
-	if i := slices.IndexFunc(j.times, looksLikeSeconds); i >= 0 {
-		return fmt.Errorf("timestamp %d looks like seconds, but must be in milliseconds", j.times[i])
+	if i := slices.IndexFunc(j.times, looksLikeSeconds); i >= 0 && !j.exact {
+		return fmt.Errorf("timestamp %d looks like seconds, but must be in milliseconds; if it is in 1970, use precision=ms (--precision=ms)", j.times[i])
 	}
 	d.scratch = j.more.appendTo(d.scratch)
 	return nil

@@ -41,6 +41,8 @@ func (c Config) WriteOptions(limit int64) (remote.Options, error) {
 	o.MaySkipRelabel = func(r *http.Request) error { return access.CheckPermission(r.Context(), access.Admin) }
 	o.TypeAndUnitLabels = slices.Contains(c.Query.Features, "type-and-unit-labels")
 	o.Influx = remote.InfluxOptions{Separator: c.Influx.Separator, SkipSingleField: c.Influx.SkipSingleField, DatabaseLabel: c.Influx.DatabaseLabel, Databases: c.Influx.Databases}
+	const minSeriesBytes = 200 // Without any labels.
+	o.Influx.MaxSeries = int(c.StorageOptions("", limit).MemoryBytes / minSeriesBytes)
 	otlp, err := c.OTLP.prometheus()
 	o.OTLP = remote.OTLPOptions{
 		Config: otlp, LookbackDelta: time.Duration(c.Query.LookbackDelta), MaxDeltaBytes: limit / 16,
