@@ -64,7 +64,8 @@ func (c *importCommands) register(app *kingpin.Application) {
 	}
 	const packed = " Files can be compressed with gzip or zstd."
 	file("openmetrics", "Import OpenMetrics or Prometheus text format with timestamps."+packed, c.upload("api/v1/import/prometheus"))
-	file("jsonl", "Import JSON lines in the VictoriaMetrics export format."+packed, c.upload("api/v1/import"))
+	jsonl := file("jsonl", "Import JSON lines in the VictoriaMetrics export format."+packed, c.upload("api/v1/import"))
+	c.parameterFlag(jsonl, "precision", "UNIT", "Set to ms to accept timestamps in early 1970, which look like seconds.")
 	influx := file("influx", "Import InfluxDB line protocol, such as the output of influx_inspect export."+packed, c.upload("api/v1/import/influx"))
 	c.parameterFlag(influx, "db", "NAME", "Database or bucket name for the database label, if the file does not specify it.")
 	c.parameterFlag(influx, "precision", "UNIT", "Timestamp unit: ns, us, ms or s. Detected by default.")
