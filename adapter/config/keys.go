@@ -641,7 +641,7 @@ type CompactionConfig struct {
 	Enabled bool `yaml:"enabled" reload:"no"`
 	// How often an idle compactor checks for work. Must be greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
-	// Number of compaction jobs that run concurrently.
+	// Number of compaction jobs that run concurrently. A large job can use several of these slots.
 	Concurrency int `yaml:"concurrency"`
 	// Memory for all compaction jobs, at least 16MiB. 0B means 256MiB or 15% of the Go memory limit,
 	// whichever is less.
@@ -662,7 +662,7 @@ type CompactionConfig struct {
 	Level0Age Duration `yaml:"level0_age" rare:"yes"`
 	// Time range of a level 1 file. Must be at least 1m and divide 24h evenly.
 	Window Duration `yaml:"window" rare:"yes"`
-	// How long a day stays open for late samples after it ends. 0s closes it immediately.
+	// How long a window or day stays open for late samples after it ends. 0s closes it immediately.
 	Lateness Duration `yaml:"lateness" rare:"yes"`
 	// Compact a closed day once it has received no samples for this long. 0s means no delay.
 	Settle Duration `yaml:"settle" rare:"yes"`
@@ -675,7 +675,7 @@ type CompactionConfig struct {
 	// Size at which compaction output is split into several files. Must be at least 64KiB.
 	MaxFileSize Size `yaml:"max_file_size" reload:"no" rare:"yes"`
 	// Maximum number of input files per job. Must be at least level0_files. Files smaller than 1MiB count
-	// as a fraction of a file, down to 1/16.
+	// as a fraction of a file, down to 1/16. The files that one job wrote count as one.
 	MaxInputs int `yaml:"max_inputs" rare:"yes"`
 	// Merge late data into an already compacted unit once it reaches this fraction of the bytes that the
 	// job would rewrite.

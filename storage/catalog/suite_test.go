@@ -628,6 +628,7 @@ func elections(t *testing.T, open Open) {
 		if _, err := b.Elect(t.Context(), "eu", Candidate{Name: "two", Report: report}); err != nil {
 			t.Fatal(err)
 		}
+		report.Progress = 1 << 60 // It never goes back.
 		if got, err := a.Elect(t.Context(), "eu", Candidate{Name: "one", Silence: time.Hour, Report: Report{Outcome: "other"}}); err != nil || got.Report != report {
 			t.Errorf("the elected candidate reported %+v, another node sees %+v, %v", report, got, err)
 		}
