@@ -52,6 +52,7 @@ type Counts struct {
 	FlushedFiles, CompactedFiles, Jobs, Uploads int
 	FlushedRows                                 int64
 	DayRows, LaterRows                          int64 // Written by compaction up to the level of a day, and above it.
+	LateRows                                    int64 // The part of DayRows that rewrote a completed day for late samples.
 	MaxJobRows, MaxJobMemory                    int64
 	MaxLevel0, MaxFlushed                       int // Files that compaction has left.
 }
@@ -175,6 +176,9 @@ func (s *Simulation) compact(j *plan.Job, maxFileSize int64) {
 	s.Jobs, s.MaxJobRows, s.MaxJobMemory = s.Jobs+1, max(s.MaxJobRows, total), max(s.MaxJobMemory, j.InputMemory)
 	if j.Level <= plan.LevelDay {
 		s.DayRows += total
+		if slices.ContainsFunc(j.Inputs, func(in plan.Input) bool { return in.Level == plan.LevelDay }) {
+			s.LateRows += total
+		}
 	} else {
 		s.LaterRows += total
 	}

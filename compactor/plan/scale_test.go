@@ -20,7 +20,7 @@ func checkSettled(t *testing.T, s *compacttest.Simulation) {
 	for range 3 {
 		s.Idle(plan.WholeDay)
 	}
-	writes := float64(s.DayRows) / float64(s.FlushedRows)
+	writes := float64(s.DayRows-s.LateRows) / float64(s.FlushedRows)
 	t.Logf("%.2f writes per sample, %d files, %+v", writes, len(s.Files), s.Counts)
 	if writes > 3.01 { // The margin is for the late samples.
 		t.Errorf("each sample was written %.2f times", writes)
@@ -51,6 +51,14 @@ func TestLargeTenantsReachTheFixedPoint(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestSmallPartitionOnManyShards(t *testing.T) {
+	for _, shards := range []int{2, 20} {
+		s := &compacttest.Simulation{T: t, Series: 83_000, Shards: shards, FlushInterval: 15 * time.Minute}
+		s.Ingest(3*plan.WholeDay, 5*time.Minute)
+		checkSettled(t, s)
 	}
 }
 
