@@ -49,9 +49,12 @@ func (s *Store) append(ctx context.Context, t series.Tenant, b *series.Batch) (s
 		}
 	}
 	var full, failed error
-	for part := range b.Parts(maxAppendSamples) {
+	for part := range b.Parts(s.partSize(b)) {
 		var written series.Written
 		err := failed
+		if err == nil {
+			err = s.awaitHistoryMemory(ctx, part)
+		}
 		if err == nil {
 			written, err = s.appendPart(ctx, t, part)
 		}
@@ -142,7 +145,10 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	w := s.appenders.Get().(*appender)
 	defer s.appenders.Put(w)
 	w.reset(g, t, s.now().Unix())
-	w.layer = layer
+	w.layer, w.history = layer, markHistory(w.history[:0], b, s.historyBefore(w.now))
+	if slices.Contains(w.history, true) {
+		s.importedInto.Store(g.seq)
+	}
 	err = w.resolve(b)
 	if err == nil {
 		err = w.log()
@@ -272,6 +278,7 @@ type appender struct {
 	wrong   []error        // One a nil of known.
 	found   []*head.Chunks // One an entry; nil: not in the generation yet.
 	missing []*head.Series
+	history []bool // See markHistory.
 
 	refs       []*head.Chunks // One an entry that has its series.
 	floats     []record.RefSample
@@ -319,7 +326,7 @@ func (w *appender) resolve(b *series.Batch) error {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, head.ErrLeft) { // Else a series left in the meantime, for being silent: very rare.
+		if !errors.Is(err, head.ErrLeft) { // Else a series left in the meantime, because it was idle or history.
 			return err
 		}
 	}
@@ -339,7 +346,11 @@ func (w *appender) find(b *series.Batch) error {
 	var before *head.Alias
 	for i := range b.Entries {
 		e := &b.Entries[i]
+		w.scratch.History = len(w.history) > 0 && w.history[i]
 		a, err := known.Resolve(before, e.Key, w.scratch, w.now)
+		if err == nil {
+			err = known.Admit(a.Series(), w.scratch)
+		}
 		if err != nil {
 			if !errors.Is(err, series.ErrInvalid) && !errors.Is(err, series.ErrLimit) && !errors.Is(err, head.ErrFull) {
 				return err

@@ -11,6 +11,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/remote"
+	"herringbone/remote/forward"
 )
 
 func defaultOTLPConfig() OTLPConfig {
@@ -40,6 +41,8 @@ func (c Config) WriteOptions(limit int64) (remote.Options, error) {
 	o.MaySkipRelabel = func(r *http.Request) error { return access.CheckPermission(r.Context(), access.Admin) }
 	o.TypeAndUnitLabels = slices.Contains(c.Query.Features, "type-and-unit-labels")
 	o.Influx = remote.InfluxOptions{Separator: c.Influx.Separator, SkipSingleField: c.Influx.SkipSingleField, DatabaseLabel: c.Influx.DatabaseLabel, Databases: c.Influx.Databases}
+	const minSeriesBytes = 200 // Without any labels.
+	o.Influx.MaxSeries = int(c.StorageOptions("", limit).MemoryBytes / minSeriesBytes)
 	otlp, err := c.OTLP.prometheus()
 	o.OTLP = remote.OTLPOptions{
 		Config: otlp, LookbackDelta: time.Duration(c.Query.LookbackDelta), MaxDeltaBytes: limit / 16,
@@ -56,7 +59,7 @@ func (f ForwardConfig) validate() error {
 	if f.MaxQueue != 0 && f.MaxQueue < 1<<20 {
 		return fmt.Errorf("forward.max_queue is %v, but must be 0 or at least 1MiB", f.MaxQueue)
 	}
-	if err := remote.CheckReceivers(f.RemoteWrite); err != nil {
+	if err := forward.CheckReceivers(f.RemoteWrite); err != nil {
 		return fmt.Errorf("forward.%w", err)
 	}
 	return nil
