@@ -372,11 +372,7 @@ func (f *checker) cutFiles() map[catalog.File][]*catalog.File {
 // checkPair reports how many series are in both files at the same time, and
 // names the first.
 func (f *checker) checkPair(ctx context.Context, a, b *catalog.File) error {
-	left, err := f.index(ctx, a)
-	if err != nil {
-		return err
-	}
-	right, err := f.index(ctx, b)
+	left, right, err := f.seriesOfPair(ctx, a, b)
 	if err != nil {
 		return err
 	}
@@ -404,16 +400,27 @@ func (f *checker) checkPair(ctx context.Context, a, b *catalog.File) error {
 	return nil
 }
 
-// index returns the series of a file, in the order of series.Compare.
-func (f *checker) index(ctx context.Context, file *catalog.File) (_ []block.Ref, err error) {
-	o, err := f.bucket.Open(ctx, file.Name)
-	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", file.Name, err)
+// seriesOfPair returns the series of two files in the order of series.Compare, or none if their ranges are disjoint.
+func (f *checker) seriesOfPair(ctx context.Context, a, b *catalog.File) (left, right []block.Ref, err error) {
+	var indexes [2]*block.File
+	for i, file := range []*catalog.File{a, b} {
+		o, err := f.bucket.Open(ctx, file.Name)
+		if err != nil {
+			return nil, nil, fmt.Errorf("open %s: %w", file.Name, err)
+		}
+		defer o.Close()
+		opened, err := OpenObject(o, file)
+		if err != nil {
+			return nil, nil, err
+		}
+		indexes[i] = opened.File
 	}
-	defer func() { err = errors.Join(err, o.Close()) }()
-	opened, err := OpenObject(o, file)
-	if err != nil {
-		return nil, err
+	if overlap, err := block.SeriesRangesOverlap(ctx, indexes[0], indexes[1]); err != nil || !overlap {
+		return nil, nil, err
 	}
-	return opened.Select(ctx, &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64})
+	all := &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64}
+	if left, err = indexes[0].Select(ctx, all); err == nil {
+		right, err = indexes[1].Select(ctx, all)
+	}
+	return left, right, err
 }
