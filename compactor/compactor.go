@@ -46,6 +46,7 @@ type Compactor struct {
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	noOps      *noOpJobs
 	oldIndexes fileFacts
+	rewritten  rewrittenBytes
 	expired    fileFacts
 }
 

@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
+	"time"
 
+	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -18,9 +21,6 @@ const (
 	expiredShare = 3
 	// minExpiredRows is the number of rows from which a rewrite is worthwhile.
 	minExpiredRows = 50_000
-	// A cutoff advances in steps of 1% of the retention period. A series counts once its oldest row has been expired for
-	// 1/overdueShare of that period, so that even a short file is not rewritten at consecutive steps.
-	overdueShare = 50
 	// expiryChecksPerPlan bounds how much the search delays a plan.
 	expiryChecksPerPlan = 8
 )
@@ -29,7 +29,9 @@ const (
 // file's index can tell. It is read again only when a cutoff advances within or just past the file's time range.
 func (c *Compactor) expiredFiles(ctx context.Context, s *catalog.Snapshot) map[string]bool {
 	var checks []fileCheck
+	var liveBytes int64
 	for f := range s.All() {
+		liveBytes += f.Size
 		if !hasIndex(f) || f.Rows < minExpiredRows {
 			continue
 		}
@@ -48,14 +50,36 @@ func (c *Compactor) expiredFiles(ctx context.Context, s *catalog.Snapshot) map[s
 	if err != nil {
 		c.opts.log().Warn("could not count the expired rows of a file, will retry", "err", err)
 	}
-	if !c.mayRewrite(ctx, found) {
+	if c.addRewritten(0) > max(liveBytes/garbageShare, minGarbageBytes) { // A new rule must not fill the disk.
 		return nil
 	}
 	return found
 }
 
+// rewrittenBytes counts the output of rewrites for retention, whose inputs use space until garbage collection.
+type rewrittenBytes struct {
+	mu    sync.Mutex
+	since time.Time
+	bytes int64
+}
+
+// addRewritten adds to the count for the current grace period, and returns it.
+func (c *Compactor) addRewritten(bytes int64) int64 {
+	r, grace := &c.rewritten, c.opts.Collect.Grace
+	if len(c.tuned().Iceberg) > 0 {
+		grace = max(grace, c.opts.Collect.IcebergHold)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := c.now(); r.bytes == 0 || now.Sub(r.since) > grace {
+		r.since, r.bytes = now, 0
+	}
+	r.bytes += bytes
+	return r.bytes
+}
+
 // overdue returns the time up to which the rows under a retention tombstone have been expired for long enough.
-func overdue(t *catalog.Tombstone) int64 { return t.MaxT - (t.Created-t.MaxT)/overdueShare }
+func overdue(t *catalog.Tombstone) int64 { return plan.Overdue(t.MaxT, t.Created-t.MaxT) }
 
 // overdueRules returns the retention tombstones that may hide overdue rows of f, sorted by rule.
 func overdueRules(s *catalog.Snapshot, f *catalog.File) catalog.Mask {

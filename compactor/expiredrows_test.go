@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -13,6 +14,21 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
+
+func TestGuardCountsFilesThatStraddleTheCutoff(t *testing.T) {
+	for _, shorten := range []func(*Options){
+		func(o *Options) { o.DefaultKeep = 30 * plan.WholeDay },
+		func(o *Options) {
+			o.Retention = []plan.RetentionRule{{Matchers: compacttest.Selector(t, "a", "b"), Keep: 30 * plan.WholeDay}}
+		},
+	} {
+		y := newTestNode(t, func(o *Options) { o.Collect.MinFiles = 0; shorten(o) })
+		y.add(y.on(57, 28))
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+			t.Errorf("expiring most of the only file returned %v", err)
+		}
+	}
+}
 
 // The cutoff passes through a file of one week in 24 steps.
 func TestRetentionRewritesFilesAFewTimes(t *testing.T) {
@@ -45,6 +61,9 @@ func TestRetentionRewritesFilesAFewTimes(t *testing.T) {
 				all = append(all, compacttest.Series{Labels: labels.FromStrings("__name__", "m", "a", fmt.Sprint(i), "few", fmt.Sprint(i < 2)), Samples: &samples})
 			}
 			y.rig.Add(week, 3, all)
+			garbage := y.file(nil) // Other garbage does not hold up the rewrites.
+			garbage.Size = 2 * minGarbageBytes
+			y.remove(*y.rig.Commit(garbage))
 			for step := range 30 {
 				y.now = time.UnixMilli(week.First()).Add(keep + time.Duration(step)*keep/100)
 				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))

@@ -385,7 +385,7 @@ func TestExpireLetsAStoppedTenantGo(t *testing.T) {
 // tombstone is old.
 func TestExpireCountsWhatALongerRuleKept(t *testing.T) {
 	keep := []plan.RetentionRule{{Matchers: compacttest.Selector(t, "__name__", "a")}}
-	y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.Retention = 30*plan.WholeDay, keep })
+	y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.Retention, o.MaxExpireShare = 30*plan.WholeDay, keep, 1 })
 	for range 2 * y.opts.Collect.MinFiles {
 		y.add(y.on(40, 29))
 	}

@@ -232,6 +232,9 @@ func (c *Compactor) work(ctx context.Context, s *catalog.Snapshot, j plan.Job) e
 	if err != nil {
 		return err
 	}
+	if j.Why == plan.WhyRetention {
+		c.addRewritten(res.OutputBytes)
+	}
 	if isNoOp(j, res) {
 		c.noOps.add(j)
 	}

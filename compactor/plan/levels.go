@@ -408,6 +408,9 @@ func (p *planner) touchedWindows(lower, own []*catalog.File) []*catalog.File {
 	return found
 }
 
+// WhyRetention is the Job.Why of a rewrite for State.Expired.
+const WhyRetention = "retention"
+
 // clean plans that files are written again without what a delete hides, where
 // the delete is old enough and no merge does it on the way. It also rewrites
 // the files in State.Expired.
@@ -424,7 +427,7 @@ func (p *planner) clean(sh *partitionFiles) {
 			Inputs: inputs([]*catalog.File{f}, true), Why: "delete",
 		}
 		if !p.deleted(f) {
-			j.Why = "retention"
+			j.Why = WhyRetention
 		}
 		switch {
 		case f.Level == LevelWindow:

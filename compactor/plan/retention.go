@@ -281,7 +281,7 @@ type staying struct {
 	removed  map[string]bool // By ID.
 }
 
-// loss is what would no longer be visible in files that are past a cutoff as a whole.
+// loss is what would no longer be visible in files that are past a cutoff as a whole, or that may be rewritten for it.
 type loss struct {
 	tenant series.Tenant
 	files  []*catalog.File // To remove.
@@ -317,6 +317,9 @@ func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live m
 			case f.MaxT <= byDefault && f.MaxT > reach(live[defaultRule], f):
 				l.add(f, reach(live[defaultRule], f))
 			default:
+				if bytes := hs[len(hs)-1].newlyLost(f, live[defaultRule]); bytes > 0 {
+					l.count, l.bytes = l.count+1, l.bytes+bytes
+				}
 				l.addRuled(f, hs[:len(hs)-1], removed, live)
 			}
 		}
@@ -345,23 +348,19 @@ func removedRules(hs []Horizon, byDefault *catalog.Tombstone) []Horizon {
 	for _, matchers := range byDefault.Except {
 		name := Selector(matchers).String()
 		if !slices.ContainsFunc(hs, func(h Horizon) bool { return h.Rule == name }) {
-			removed = append(removed, Horizon{Rule: name, Matchers: matchers, MaxT: hs[len(hs)-1].MaxT})
+			removed = append(removed, Horizon{Rule: name, Matchers: matchers, Keep: hs[len(hs)-1].Keep, MaxT: hs[len(hs)-1].MaxT})
 		}
 	}
 	return removed
 }
 
-// addRuled records f if it is past the cutoff of a current or removed rule that has not been applied that far yet.
+// addRuled records f if it has rows past the cutoff of a current or removed rule that has not been applied that far yet.
 func (l *loss) addRuled(f *catalog.File, rules, removed []Horizon, live map[string]*catalog.Tombstone) {
 	r := ruledFile{file: f}
 	expiring := func(rules []Horizon) (selectors []Selector) {
 		for _, h := range rules {
-			applied := int64(math.MinInt64)
-			if had := live[h.Rule]; had != nil {
-				applied = had.MaxT // Also for files that compaction has written since.
-			}
-			if applied < f.MaxT && f.MaxT <= h.MaxT && h.mayHold(f) {
-				selectors, r.bytes = append(selectors, h.Matchers), max(r.bytes, bytesAfter(f, applied))
+			if bytes := h.newlyLost(f, live[h.Rule]); bytes > 0 && h.mayHold(f) {
+				selectors, r.bytes = append(selectors, h.Matchers), max(r.bytes, bytes)
 			}
 		}
 		return selectors
@@ -371,6 +370,26 @@ func (l *loss) addRuled(f *catalog.File, rules, removed []Horizon, live map[stri
 	if len(r.rules)+len(r.removed) > 0 {
 		l.ruled = append(l.ruled, r)
 	}
+}
+
+// Overdue returns the time up to which expired rows can cause a rewrite of their file. It is two steps behind the cutoff, so that
+// even a short file is not rewritten at every step.
+func Overdue(cutoff, keepMillis int64) int64 { return cutoff - keepMillis/50 }
+
+// newlyLost estimates the bytes of f that the horizon expires beyond its live tombstone, which may be nil. In a file that
+// straddles the cutoff, only overdue rows count, so an ordinary step counts for nothing.
+func (h Horizon) newlyLost(f *catalog.File, had *catalog.Tombstone) int64 {
+	applied, until := int64(math.MinInt64), f.MaxT
+	if had != nil {
+		applied = had.MaxT // Also for files that compaction has written since.
+	}
+	if f.MaxT > h.MaxT {
+		until = Overdue(h.MaxT, h.Keep.Milliseconds())
+	}
+	if until <= applied || until < f.MinT {
+		return 0
+	}
+	return max(1, bytesAfter(f, applied)-bytesAfter(f, until))
 }
 
 // bytesAfter estimates the bytes of the rows of f that are later than until.

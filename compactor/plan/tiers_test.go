@@ -92,6 +92,17 @@ func TestBacklogCountsFilesThatDoNotFit(t *testing.T) {
 	}
 }
 
+func TestHugeUnitsAreMergedOnlyToMakeProgress(t *testing.T) {
+	weeks := []string{"a L3 d0 seq 1 40000MB", "b L3 d7 seq 2 40000MB", "m L4 d0 seq 3"}
+	runScenarios(t, map[string]scenario{
+		"a small file of the month is no reason": {now: "d40 00:00", files: weeks},
+		"unless it keeps late data from its week": {
+			now: "d40 00:00", files: append(weeks, "c L0 d3 01:00-02:00 seq 4"),
+			want: []string{"L4 d0+31: a b m c (late data for month)"},
+		},
+	})
+}
+
 func TestIcebergTenantsWithRetentionUseShortUnits(t *testing.T) {
 	in, files := scenario{now: "d9 00:00", files: []string{"a L2 d0", "b L2 d1"}, keep: 30 * WholeDay}.input(t)
 	in.Files, in.Iceberg, in.IcebergReady = slices.Values(files), map[series.Tenant]bool{"default": true}, func(*catalog.File) bool { return true }

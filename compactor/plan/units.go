@@ -59,6 +59,14 @@ func (u *unitFiles) entangled(files []*catalog.File) bool {
 	})
 }
 
+// blocks reports whether a file of this very unit may be overwritten by one of a smaller unit. The order of writes can then
+// prevent every merge except that of the whole unit.
+func (u *unitFiles) blocks() bool {
+	return slices.ContainsFunc(slices.Concat(u.own, u.flushed()), func(f *catalog.File) bool {
+		return slices.ContainsFunc(u.lower[written(u.lower, f):], func(o *catalog.File) bool { return UnitOfFile(o) != u.Unit && mayShare(f, o) })
+	})
+}
+
 // unitsOf sorts files into the units of a level, the oldest unit first.
 func unitsOf(level int, files []*catalog.File) []*unitFiles {
 	units := map[Unit]*unitFiles{}
@@ -145,15 +153,15 @@ func (p *planner) stuck(u *unitFiles) bool {
 		!slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *catalog.File) bool { return p.taken[f.ID] || p.waiting[f.ID] })
 }
 
-// maxUnitBytes is the size above which days are not merged into a larger unit. The job would run for too long, and need as
-// much free space.
+// maxUnitBytes is the size above which days are not merged into a larger unit, unless nothing else can make progress. The job
+// runs for long, and needs as much free space.
 const maxUnitBytes = 64 << 30
 
 // mergeable reports whether a unit may be merged now, and leaves in lower only what
 // may be. all: that is whatever is in the unit, so smaller units have nothing to do.
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
-	huge := u.level > LevelDay && size(u.lower) > maxUnitBytes
+	huge := u.level > LevelDay && size(u.lower) > maxUnitBytes && !u.blocks()
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && isUsed && p.sparse(sh, u):
 		return true, true

@@ -19,7 +19,9 @@ func (w *rebuilder) infer(ctx context.Context) error {
 			partitions[p] = append(partitions[p], f)
 		}
 	}
-	w.markReplacedByRange()
+	if err := w.markReplacedByRange(ctx); err != nil {
+		return err
+	}
 	for _, files := range partitions {
 		if err := w.inferPartition(ctx, files); err != nil {
 			return err
@@ -32,7 +34,7 @@ func (w *rebuilder) infer(ctx context.Context) error {
 }
 
 // markReplacedByRange marks compacted files of raw samples or exemplars that overlap a later file of the same partition and level.
-func (w *rebuilder) markReplacedByRange() {
+func (w *rebuilder) markReplacedByRange(ctx context.Context) error {
 	later := map[catalog.File][]*foundFile{}
 	for _, f := range slices.Backward(w.found) {
 		if f.Level == 0 || f.Kind.Resolution() > 0 {
@@ -40,8 +42,18 @@ func (w *rebuilder) markReplacedByRange() {
 		}
 		place := catalog.File{Tenant: f.Tenant, Kind: f.Kind, Day: f.Day, Days: f.Days, Partition: f.Partition, Level: f.Level}
 		f.replaced = slices.ContainsFunc(later[place], func(l *foundFile) bool { return overlap(f, l) })
+		// Within one metric, only the contents can tell.
+		ties := slices.DeleteFunc(slices.Clone(later[place]), func(l *foundFile) bool { return !f.mayOverlap(&l.File) || !f.MayShareSeries(&l.File) })
+		if !f.replaced && f.Kind == catalog.Samples && len(ties) > 0 {
+			c, err := w.coverageOf(ctx, f, ties)
+			if err != nil {
+				return err
+			}
+			f.replaced = !c.unique
+		}
 		later[place] = append(later[place], f)
 	}
+	return nil
 }
 
 // overlap reports whether files have series and times in common, as far as their ranges tell.

@@ -101,6 +101,15 @@ func TestInferOnlyCopies(t *testing.T) {
 	}
 }
 
+func TestReplacedFileOfOneMetricIsLeftOut(t *testing.T) {
+	r := newRig(t)
+	r.samples("k=1", 1, 1, 1, 5, "a")
+	merged := r.samples("k=1", 1, 2, 2, 9, "a")
+	if _, _, files := r.run(); !slices.Equal(names(files), []string{merged}) {
+		t.Errorf("live files: %q", names(files))
+	}
+}
+
 // flush writes a level-0 file that records a catalog version.
 func (r *rig) flush(minute int, version int64) string {
 	r.t.Helper()
