@@ -76,7 +76,7 @@ func (m *Mapping) checkGuessedLabel(i int) error {
 	return nil
 }
 
-var numberWithSuffix = regexp.MustCompile(`^[-+<>~]?\d+([.,]\d+)? ?[\pL%°/]*$`)
+var decoratedNumber = regexp.MustCompile(`^[^\pL\d]*\d+([.,]\d+)?\D*$`)
 
 // checkGuessedRoles examines the columns whose roles come only from their first cells.
 func (m *Mapping) checkGuessedRoles(sample []Row) error {
@@ -89,7 +89,7 @@ func (m *Mapping) checkGuessedRoles(sample []Row) error {
 				c.variety.observe(&sample[r], i)
 			}
 			words, first := len(c.variety.words), firstText(sample, i)
-			if err = m.checkGuessedLabel(i); err == nil && (words == 0 || words == manyWords && numberWithSuffix.MatchString(first)) {
+			if err = m.checkGuessedLabel(i); err == nil && (words == 0 || words == manyWords && decoratedNumber.MatchString(first)) {
 				m.options.warn("%s has cells such as %.40q, and is imported as a label; to choose its role, %s", m.describe(i), first, chooseRole())
 			}
 		case c.role == roleValue && severalValues && !c.explicit && c.datatype == "" && c.labels == "":

@@ -196,12 +196,12 @@ func (c *CSV) begin(r records) error {
 			return err
 		}
 	}
-	header, above := c.setHeader(&rows[at]), rows[:at]
+	header := c.setHeader(&rows[at])
+	header.titles = rows[:at]
 	c.firstData, rows = rows[at].Number+1, rows[at+1:]
-	var units []Row
 	const maxUnitRows = 2 // Data loggers write them below the header.
 	if n := slices.IndexFunc(rows, func(row Row) bool { return hasDigitCell(&row) }); n > 0 && n <= maxUnitRows && !c.influx {
-		c.firstData, units, rows = rows[n].Number, rows[:n], rows[n:]
+		c.firstData, header.units, rows = rows[n].Number, rows[:n], rows[n:]
 	}
 	if end := slices.IndexFunc(rows, func(row Row) bool { return c.isHeader(&row) }); c.influx && end >= 0 {
 		rows = rows[:end]
@@ -209,10 +209,10 @@ func (c *CSV) begin(r records) error {
 	if err := c.setMapping(header, slices.DeleteFunc(rows, func(row Row) bool { return c.isHeader(&row) || c.isComment(&row) })); err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(above, c.Mapping().isData); i >= 0 {
-		return invalid("line %d looks like data, but is above the header in line %d; move the header to the top, or map the columns with %s", above[i].Number, c.headerLine, option("format"))
+	if i := slices.IndexFunc(header.titles, c.Mapping().isData); i >= 0 {
+		return invalid("line %d looks like data, but is above the header in line %d; move the header to the top, or map the columns with %s", header.titles[i].Number, c.headerLine, option("format"))
 	}
-	c.keepData(units)
+	c.keepData(header.units)
 	return nil
 }
 

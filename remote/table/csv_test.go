@@ -301,3 +301,44 @@ func TestRecordsInPieces(t *testing.T) {
 		}
 	}
 }
+
+func TestZoneOutsideTimeHeading(t *testing.T) {
+	for _, tt := range []struct {
+		header             string
+		rejected, warnings int
+	}{
+		{"time,a,b\nPST,degC,", 1, 0},
+		{"time,a,b\n[UTC+1],[degC],", 1, 0},
+		{"time,a,b\nUTC,degC,PST", 0, 0},
+		{"time,a,b\nyyyy-mm-dd hh:mm,degC,\n,Avg,Smp", 0, 0},
+		{"time,a,b\n[Units],degC,", 0, 1},
+		{"time,a,b\n# Central heating", 0, 0},
+		{"# Time zone: America/Denver\ntime,a,b", 0, 1},
+		{"time,a,b\n# All times are GMT-7", 0, 1},
+		{"Timezone,UTC\ntime,a,b", 0, 0},
+		{"Central station\ntime,a,b", 0, 0},
+		{"time,a,tz_cd", 0, 1},
+	} {
+		text := tt.header + "\n2026-01-31 12:00,1,EST\n"
+		if r, err := importCSV("", text); err != nil || r.rejected != tt.rejected || len(r.warnings) != tt.warnings {
+			t.Errorf("%q: %+v, %v", tt.header, r, err)
+		}
+		for query, text := range map[string]string{"time_zone=UTC": text, "": tt.header + "\nNOON,1,EST\n"} {
+			if r, err := importCSV(query, text); err != nil || len(r.samples) != 1 || len(r.warnings) > 0 {
+				t.Errorf("%q with a known zone: %+v, %v", tt.header, r, err)
+			}
+		}
+	}
+}
+
+func TestDecoratedReadingsWarn(t *testing.T) {
+	for format, warnings := range map[string]int{"(%d.5)": 1, "< %d.5": 1, "%d.5*": 1, "web-%d": 0, "10.0.0.%d": 0} {
+		text := "time,a,b\n"
+		for i := range manyWords {
+			text += fmt.Sprintf("%d,1,"+format+"\n", 1769860800+i, i)
+		}
+		if r, err := importCSV("", text); err != nil || len(r.samples) != manyWords || len(r.warnings) != warnings {
+			t.Errorf("%s: %+v, %v", format, r, err)
+		}
+	}
+}

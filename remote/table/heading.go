@@ -8,7 +8,7 @@ import (
 	"unicode"
 )
 
-// This file decides whether the heading of a time column allows reading its times as UTC.
+// This file decides whether the header of a table allows reading its times as UTC.
 
 var (
 	// headingWord splits at punctuation, underscores and changes of case.
@@ -70,4 +70,27 @@ func startsWithPlace(words []string) bool {
 		name += "_"
 	}
 	return false
+}
+
+// unitsOf returns the cells that continue the heading of a column.
+func (h *Header) unitsOf(column int) (units []string) {
+	for _, r := range h.units {
+		if len(r.Cells) > 1 { // Not a comment.
+			units = append(units, strings.Trim(r.textAt(column), "()[]"))
+		}
+	}
+	return units
+}
+
+var zoneMention = regexp.MustCompile(`(?i)time[-_ ]?zone|\btz(\b|_)|local[_ ]time|(utc|gmt)[_ ]?([-+−][0:]*[1-9]|offset)`)
+
+// mentionsZone reports whether a title, a comment or any heading refers to a zone that may not be UTC. That zone need
+// not apply to the time column.
+func (h *Header) mentionsZone() bool {
+	for _, r := range slices.Concat(h.titles, h.units) {
+		if text := strings.Join(texts(&r), " "); !isAnnotation(&r) && zoneMention.MatchString(text) && !strings.HasSuffix(strings.TrimSpace(text), "UTC") {
+			return true
+		}
+	}
+	return slices.ContainsFunc(h.Columns, func(c Column) bool { return zoneMention.MatchString(c.Heading) })
 }

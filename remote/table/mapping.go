@@ -82,7 +82,7 @@ func NewMapping(o *Options, h Header, sample []Row) (*Mapping, error) {
 		if err := m.applyDeclaredTypes(); err != nil {
 			return nil, err
 		}
-		m.checkZone(h.zone)
+		m.checkZone(h)
 	}
 	for _, step := range []func([]Row) error{m.inferTimeFormat, m.inferColumns, m.checkGuessedRoles, m.applyMetric, m.checkNames, m.checkNumbers, m.checkRowsDiffer} {
 		if err := step(sample); err != nil {
@@ -318,20 +318,23 @@ func (m *Mapping) timeText(r *Row) string {
 	return r.textAt(m.times[0])
 }
 
-// checkZone looks for signs that times without an offset are not in UTC. declared is the annotation #timezone.
-func (m *Mapping) checkZone(declared string) {
+// checkZone looks for signs that times without an offset are not in UTC.
+func (m *Mapping) checkZone(h Header) {
 	if m.options.zoneSet {
 		return
 	}
-	if zone, unexplained := explainHeading(declared); zone != "" || unexplained != "" {
-		m.format.headingZone = declared
+	if zone, unexplained := explainHeading(h.zone); zone != "" || unexplained != "" {
+		m.format.headingZone = h.zone
 	}
+	mentioned := h.mentionsZone()
 	for _, i := range m.times {
-		zone, unexplained := explainHeading(m.columns[i].Heading)
-		m.format.headingZone = cmp.Or(m.format.headingZone, zone)
-		if unexplained != "" {
-			m.format.assumingUTC = func() {
-				m.options.warn("the times in %s are read as UTC; if they are in another zone, set %s", m.describe(i), option("time_zone"))
+		for _, text := range append(h.unitsOf(i), m.columns[i].Heading) {
+			zone, unexplained := explainHeading(text)
+			m.format.headingZone = cmp.Or(m.format.headingZone, zone)
+			if unexplained != "" || mentioned {
+				m.format.assumingUTC = func() {
+					m.options.warn("the times in %s are read as UTC; if they are in another zone, set %s", m.describe(i), option("time_zone"))
+				}
 			}
 		}
 	}

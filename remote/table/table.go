@@ -37,6 +37,8 @@ type Header struct {
 
 	zone    string // From the annotation #timezone.
 	grouped bool   // The table is part of an InfluxDB query result, whose other tables can have other columns.
+	titles  []Row  // Above the header.
+	units   []Row  // Between the header and the data.
 }
 
 // Column is one column of a Header.
