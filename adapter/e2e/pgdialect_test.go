@@ -57,6 +57,13 @@ var pgGrammar = map[string][]string{
 	"similar": {"'node_exp'", "'%(exp|1)'", "'node.exp'", `'node\_%'`, "'[a-z_]+'"},
 }
 
+// pgStatements run in every zone, before the generated ones.
+var pgStatements = []string{
+	"SELECT extract(year FROM time) || '-', extract(epoch FROM time - DATE '2025-10-01'), extract(epoch FROM time - interval '1 day') FROM m ORDER BY time",
+	`SELECT value::numeric::int, numeric '1.23456', 1.23456::"numeric", float '0.1'::float8, round(2.5::real), round(5) / 2 FROM m ORDER BY time`,
+	"SELECT job LIKE 'api-' || 0 + 1 * 1 FROM m ORDER BY time",
+}
+
 var pgSymbol, pgParam = regexp.MustCompile(`<[a-z]+>`), regexp.MustCompile(`\{[^}]*\}`)
 
 func generatePgStatement(r *rand.Rand) (text string, params [][]byte) {
@@ -125,8 +132,11 @@ func TestPgwireMatchesPostgreSQL(t *testing.T) {
 	for _, zone := range []string{"Europe/Berlin", "UTC", "America/New_York", "Asia/Kathmandu"} {
 		ours := connectPgx(t, n.dsn("", "")+"&timezone="+zone)
 		mustExecPg(t, reference, "SET TIME ZONE '"+zone+"'")
-		for range 50 {
+		for i := range len(pgStatements) + 50 {
 			text, params := generatePgStatement(r)
+			if i < len(pgStatements) {
+				text, params = pgStatements[i], nil
+			}
 			want, wantErr := pgTextRows(t, reference, text, params)
 			got, err := pgTextRows(t, ours, text, params)
 			if err != nil || wantErr != nil {

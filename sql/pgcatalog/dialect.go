@@ -27,9 +27,11 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		it := l[i]
 		isType := l.at(i-1).is(":") && l.at(i-2).is(":") || l.at(i-1).is("as") && (parent == "cast" || parent == "try_cast")
 		switch {
-		case isType && !l.at(i+1).is("(") && it.is("numeric", "decimal", "dec"):
+		case isType && !l.at(i+1).is("(") && it.isNumeric():
 			out = append(out, raw(numericType(l, i)))
-		case isType && !l.at(i+1).is("(") && it.is("float") && r.session.PostgreSQL:
+		case it.isNumeric() && l.at(i+1).isString():
+			out = append(out, raw(literalType(l[i+1].text+"::")))
+		case (isType && !l.at(i+1).is("(") || l.at(i+1).isString()) && it.is("float") && r.session.PostgreSQL:
 			out = append(out, raw("DOUBLE"))
 		case l.at(i-1).is(".", "as"):
 			out = append(out, it)
@@ -115,11 +117,20 @@ var decimalLiteral = regexp.MustCompile(`(?:^|[ '(,*/=<>])-?(\d{1,19})(?:\.(\d{1
 // numericType returns the type for the numeric without a precision at l[i], to which DuckDB would give three decimal
 // places. A literal stays exact. No DECIMAL has the range of sample values, so anything else is a DOUBLE.
 func numericType(l items, i int) string {
-	before := l[max(0, i-7):i]
+	if l.at(i+1).is(":") && l.at(i+3).is("int", "integer", "smallint", "bigint", "int2", "int4", "int8") {
+		return strings.TrimPrefix(exactDecimal, "::") // A DOUBLE would round halves to even.
+	}
 	if l[i-1].is("as") && (i > 4 || l.operandEnd(0) != i-1) || l[i-1].is(":") && !l.at(i-3).isNumber() && !l.at(i-3).isString() {
 		return "DOUBLE"
 	}
-	if m := decimalLiteral.FindStringSubmatch(before.String()); m != nil {
+	return literalType(l[max(0, i-7):i].String())
+}
+
+func (it item) isNumeric() bool { return it.name == "numeric" || it.is("decimal", "dec") }
+
+// literalType returns the type that holds the literal before the cast operator that ends text.
+func literalType(text string) string {
+	if m := decimalLiteral.FindStringSubmatch(text); m != nil {
 		return fmt.Sprintf("DECIMAL(%d, %d)", max(18, len(m[1])+len(m[2])), len(m[2]))
 	}
 	return "DOUBLE"
@@ -133,9 +144,9 @@ func exactArgument(args items) items {
 	end := args.index(",")
 	first := slices.Clone(args[:end])
 	switch inner := first.at(1).inner; {
-	case end > 3 && first.operandEnd(0) == end && first[end-1].is("numeric", "decimal") && first[end-2].is(":"):
+	case end > 3 && first.operandEnd(0) == end && first[end-1].isNumeric() && first[end-2].is(":"):
 		first = first[:end-3]
-	case end == 2 && first[0].is("cast") && len(inner) > 2 && inner[len(inner)-1].is("numeric", "decimal"):
+	case end == 2 && first[0].is("cast") && len(inner) > 2 && inner[len(inner)-1].isNumeric():
 		first = items{{text: "(", inner: inner[:len(inner)-2]}}
 	default:
 		return args
@@ -183,11 +194,17 @@ func (r *rewriter) match(out, l items, i int, suffixes map[int]items) (_ items, 
 	end := l.operandEnd(i + 1)
 	r.spend(end - i)
 	if text, ok := l[i+1 : end].literal(); ok { // A constant can use the series index.
+		if r.session.PostgreSQL && wordBoundary.MatchString(text) {
+			r.refuse(`\b and \B are not supported in regular expressions: use (^|\W) or (\W|$) for a word boundary`)
+		}
 		return append(out, operator, raw(syntax.QuoteText(prefix+text+").*"))), end - 1
 	}
 	suffixes[end] = append(suffixes[end], raw("|| ').*')"))
 	return append(out, operator, raw("('"+prefix+"' || ")), i
 }
+
+// wordBoundary finds the escapes that are a backspace and a backslash in PostgreSQL.
+var wordBoundary = regexp.MustCompile(`(^|[^\\])(\\\\)*\\[bB]`)
 
 var similarPart = regexp.MustCompile(`(?s)\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|[%_.^$]`)
 
@@ -231,11 +248,14 @@ func (r *rewriter) function(name string, arguments items) (_ item, ok bool) {
 	case name == "timezone" && len(args) == 2:
 		r.checkZone(args[0])
 	case name == "round" && len(args) == 1 && !arguments.at(len(arguments)-1).is(exactDecimal):
-		return r.expand("CASE WHEN typeof(#1) = 'DOUBLE' AND abs(#1 % 2) = 0.5 THEN trunc(#1) ELSE round(#1) END", arg(0)), true
+		// Floats round halves to even. The factor keeps a rounded integer out of integer division.
+		return r.expand("CASE WHEN typeof(#1) IN ('DOUBLE', 'FLOAT') AND abs(#1 % 2) = 0.5 THEN trunc(#1) ELSE round(#1) END * 1::DECIMAL(1, 0)", arg(0)), true
+	case name == "regexp_matches":
+		return r.refuse("regexp_matches is not supported in the PostgreSQL dialect: use ~ or regexp_extract"), true
 	case name == "extract" && arguments.at(1).is("from"):
-		return r.datePart(syntax.QuoteText(strings.Trim(arguments[0].text, `'"`)), arguments[2:].String()), true
+		return r.datePart(syntax.QuoteText(strings.Trim(arguments[0].text, `'"`)), arguments[2:].String(), "DECIMAL(18, 0)"), true
 	case name == "date_part" && len(args) == 2:
-		return r.datePart(strings.TrimSpace(args[0].String()), arg(1)), true
+		return r.datePart(strings.TrimSpace(args[0].String()), arg(1), "DOUBLE"), true
 	}
 	return item{}, false
 }
@@ -258,20 +278,23 @@ func (r *rewriter) elapsed(name string, l items) (_ item, ok bool) {
 	if !l.at(minus).is("-") || !l[0].endsOperand() && !l[0].is("$") || l.operandEnd(minus+1) != len(l) {
 		return item{}, false
 	}
-	const template = `CASE WHEN typeof(#2) = 'TIMESTAMP WITH TIME ZONE' ` +
+	const template = `CASE WHEN 'TIMESTAMP WITH TIME ZONE' IN (typeof(#1), typeof(#2)) AND typeof(#2) <> 'INTERVAL' ` +
 		`THEN (epoch_us(TRY_CAST(#1 AS TIMESTAMPTZ)) - epoch_us(TRY_CAST(#2 AS TIMESTAMPTZ))) / 1e6 ELSE epoch(#1 - #2) END`
 	return r.expand(template, "("+l[:minus].String()+")", "("+l[minus+1:].String()+")"), true
 }
 
-// datePart is never an integer in PostgreSQL, which matters for division, and its seconds have a fraction.
-func (r *rewriter) datePart(field, operand string) item {
+// datePart is never an integer in PostgreSQL, which matters for division, and its seconds have a fraction. whole is the
+// type for the fields without one.
+func (r *rewriter) datePart(field, operand, whole string) item {
 	switch syntax.Fold(field) {
+	case "'epoch'", "'julian'":
+		return r.expand("date_part(#1, #2)", field, operand)
 	case "'second'", "'seconds'":
 		return r.expand("date_part('microsecond', #1) / 1e6", operand)
 	case "'millisecond'", "'milliseconds'":
 		return r.expand("date_part('microsecond', #1) / 1e3", operand)
 	}
-	return r.expand("date_part(#1, #2)::DOUBLE", field, operand)
+	return r.expand("date_part(#1, #2)::"+whole, field, operand)
 }
 
 var (

@@ -53,10 +53,10 @@ func (l items) operandEnd(i int) int {
 	return len(l)
 }
 
-// patternEnd returns the position after the pattern of LIKE that starts at l[i]. It can be a concatenation.
+// patternEnd returns the position after the pattern of LIKE that starts at l[i]. It can contain operators.
 func (l items) patternEnd(i int) int {
-	for i = l.operandEnd(i); l.at(i).is("|", "-"); i = l.operandEnd(i) {
-		for l.at(i).is("|", "-", ">") {
+	for i = l.operandEnd(i); l.at(i).is("|", "-", "+", "*", "/", "%", "^"); i = l.operandEnd(i) {
+		for l.at(i).is("|", "-", "+", "*", "/", "%", "^", ">") {
 			i++
 		}
 	}

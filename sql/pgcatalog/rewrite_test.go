@@ -89,3 +89,13 @@ func TestExplainStaysFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestDialectRefusesOtherMeanings(t *testing.T) {
+	for text, refused := range map[string]bool{`a ~ '\bx'`: true, `a ~ '\\b'`: false, "regexp_matches(a, 'x')": true} {
+		for _, dialect := range []bool{false, true} {
+			if _, err := Rewrite("SELECT "+text, func() Session { return Session{PostgreSQL: dialect} }); (err != nil) != (refused && dialect) {
+				t.Errorf("%s, PostgreSQL dialect %v: got %v", text, dialect, err)
+			}
+		}
+	}
+}
