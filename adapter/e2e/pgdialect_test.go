@@ -61,6 +61,9 @@ var pgGrammar = map[string][]string{
 var pgStatements = []string{
 	"SELECT extract(year FROM time) || '-', extract(epoch FROM time - DATE '2025-10-01'), extract(epoch FROM time - interval '1 day') FROM m ORDER BY time",
 	`SELECT value::numeric::int, numeric '1.23456', 1.23456::"numeric", float '0.1'::float8, round(2.5::real), round(5) / 2 FROM m ORDER BY time`,
+	"SELECT round(100.0 * count(*) / 1440), round(avg(2.5)), round(avg(2.5::float8)), round(min(value)::numeric * 5), round(min(value) / 1) FROM m",
+	"SELECT round(extract(epoch FROM interval '150 seconds') / 60), trunc(7) / 2, array_length(ARRAY[]::int[], 1)",
+	"SELECT round(value::numeric(1000, 15), 0), round(value::numeric(1000, 15)) FROM m WHERE time < statement_timestamp() ORDER BY time",
 	"SELECT job LIKE 'api-' || 0 + 1 * 1 FROM m ORDER BY time",
 }
 

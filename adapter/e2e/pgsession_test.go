@@ -26,6 +26,12 @@ func pgDialects(t *testing.T, n *clientNode) {
 	}
 	wantRows(t, other, "2026-01-02T03:00:00Z;2026-01-02T03:01:00Z", "SELECT time FROM promql('sum(cpu)', '2026-01-02 12:00:00', '2026-01-02 12:01:00', '1m') ORDER BY 1")
 
+	wantRows(t, connectPgx(t, n.dsn("", "")+"&timezone=posix/UTC"), "0.5|false|true|0", text)
+	wantRows(t, other, "12", "SELECT hour(min(time) AT TIME ZONE $1::text) FROM cpu", "Asia/Tokyo")
+	if _, err := other.Exec(t.Context(), "SELECT now() AT TIME ZONE $1::text", "UTC+3"); err == nil || !strings.Contains(err.Error(), "use a name") {
+		t.Errorf("got %v for an offset as the zone", err)
+	}
+
 	var lines strings.Builder
 	for hours := range 24 * 70 {
 		fmt.Fprintf(&lines, "recent value=1 %d\n", time.Now().Unix()-int64(hours)*3600)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"herringbone/sql/syntax"
@@ -12,6 +13,7 @@ import (
 // translate gives PostgreSQL's meaning to syntax that DuckDB reads differently. parent is the word before the brackets
 // that contain l.
 func (r *rewriter) translate(l items, parent string) (out items) {
+	original := l
 	l = slices.Clone(l)
 	for i := range l {
 		if l[i].is("(") && l.at(i-1).is("round", "trunc") {
@@ -29,6 +31,11 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		switch {
 		case isType && !l.at(i+1).is("(") && it.isNumeric():
 			out = append(out, raw(numericType(l, i)))
+		case isType && it.isNumeric():
+			out = append(out, it)
+			if digits, _ := strconv.Atoi(l[i+1].inner.at(0).text); digits > maxPrecision {
+				l[i+1].inner[0].text = strconv.Itoa(maxPrecision) // A value that needs more is an error.
+			}
 		case it.isNumeric() && l.at(i+1).isString():
 			out = append(out, raw(literalType(l[i+1].text+"::")))
 		case (isType && !l.at(i+1).is("(") || l.at(i+1).isString()) && it.is("float") && r.session.PostgreSQL:
@@ -44,12 +51,12 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 			end := l.patternEnd(i + 2)
 			out, i = append(out, it, l[i+1], r.similar(l[i+2:end], l.at(end))), end-1
 		case it.is("zone") && l.at(i-2).is("at") && r.session.PostgreSQL:
-			r.checkZone(l[i+1 : min(i+2, len(l))])
+			r.checkZone(l[i+1:])
 			out = append(out, it)
 		case it.is("generate_series", "unnest") && l.at(i+1).is("(") && r.session.PostgreSQL && r.inFrom(l, i):
 			out, i = withColumnAlias(out, l[i:i+2], l, i)
 		case it.word && l.at(i+1).is("("):
-			if call, ok := r.function(it.name, l[i+1].inner); ok {
+			if call, ok := r.function(it.name, l[i+1].inner, original[i+1].inner); ok {
 				it, i = call, i+1
 			}
 			out = append(out, it)
@@ -112,6 +119,9 @@ func (r *rewriter) inFrom(l items, i int) bool {
 	return l.at(i).is("from", "join")
 }
 
+// maxPrecision is the number of digits in DuckDB's widest DECIMAL.
+const maxPrecision = 38
+
 var decimalLiteral = regexp.MustCompile(`(?:^|[ '(,*/=<>])-?(\d{1,19})(?:\.(\d{1,19}))?'?(?:::| (?i:as))$`)
 
 // numericType returns the type for the numeric without a precision at l[i], to which DuckDB would give three decimal
@@ -156,6 +166,9 @@ func exactArgument(args items) items {
 
 // escape makes the backslash the escape character of the LIKE pattern at l[i]. DuckDB has no default.
 func (r *rewriter) escape(l items, i int, suffixes map[int]items) {
+	if l.at(i).is("any", "all", "some") {
+		r.refuse("LIKE does not support ANY or ALL: join the conditions with OR or AND")
+	}
 	end := l.patternEnd(i)
 	r.spend(end - i)
 	if text, ok := l[i:end].literal(); (!ok || strings.Contains(text, `\`)) && !l.at(end).is("escape") {
@@ -229,13 +242,24 @@ func (r *rewriter) similar(pattern items, next item) item {
 
 // checkZone rejects offsets and abbreviations, which have another sign or other daylight saving rules in DuckDB.
 func (r *rewriter) checkZone(zone items) {
-	if name, ok := zone.literal(); ok && !strings.Contains(name, "/") && !strings.EqualFold(name, "UTC") && !strings.EqualFold(name, "GMT") {
+	for zone.at(0).is("(", "cast") {
+		if zone[0].is("cast") {
+			zone = zone[1:]
+		}
+		zone = zone.at(0).inner
+	}
+	name, ok := zone[:min(1, len(zone))].literal()
+	if n := zone[:min(2, len(zone))].param(); n > 0 && n <= len(r.session.Params) {
+		name, ok = r.session.Params[n-1].(string)
+	}
+	if ok && name != "" && !strings.Contains(name, "/") && !strings.EqualFold(name, "UTC") && !strings.EqualFold(name, "GMT") {
 		r.refuse("time zone %.100q is not supported: use a name such as UTC, Europe/Berlin or Etc/GMT+2", name)
 	}
 }
 
-// function translates a call of a function that DuckDB lacks or defines differently.
-func (r *rewriter) function(name string, arguments items) (_ item, ok bool) {
+// function translates a call of a function that DuckDB lacks or defines differently. original is the arguments before
+// their translation.
+func (r *rewriter) function(name string, arguments, original items) (_ item, ok bool) {
 	args := arguments.split(",")
 	arg := func(i int) string { return "(" + args[i].String() + ")" }
 	if difference, ok := r.elapsed(name, arguments); ok {
@@ -244,12 +268,19 @@ func (r *rewriter) function(name string, arguments items) (_ item, ok bool) {
 	switch {
 	case name == "to_timestamp" && len(args) == 2:
 		return r.expand("strptime(#1, #2)::TIMESTAMPTZ", arg(0), r.timeFormat(args[1])), true
+	case name == "statement_timestamp" && len(args) == 0:
+		return raw("now()"), true
 	case !r.session.PostgreSQL:
 	case name == "timezone" && len(args) == 2:
 		r.checkZone(args[0])
 	case name == "round" && len(args) == 1 && !arguments.at(len(arguments)-1).is(exactDecimal):
 		// Floats round halves to even. The factor keeps a rounded integer out of integer division.
-		return r.expand("CASE WHEN typeof(#1) IN ('DOUBLE', 'FLOAT') AND abs(#1 % 2) = 0.5 THEN trunc(#1) ELSE round(#1) END * 1::DECIMAL(1, 0)", arg(0)), true
+		return r.expand("CASE WHEN typeof(#2) IN ('DOUBLE', 'FLOAT') AND abs(#1 % 2) = 0.5 THEN trunc(#1) ELSE round(#1) END * 1::DECIMAL(1, 0)",
+			arg(0), typeProbe(original).String()), true
+	case name == "trunc" && len(args) == 1:
+		return r.expand("trunc(#1) * 1::DECIMAL(1, 0)", arg(0)), true
+	case name == "array_length" && len(args) == 2:
+		return r.expand("nullif(array_length(#1, #2), 0)", arg(0), arg(1)), true
 	case name == "regexp_matches":
 		return r.refuse("regexp_matches is not supported in the PostgreSQL dialect: use ~ or regexp_extract"), true
 	case name == "extract" && arguments.at(1).is("from"):
@@ -258,6 +289,29 @@ func (r *rewriter) function(name string, arguments items) (_ item, ok bool) {
 		return r.datePart(strings.TrimSpace(args[0].String()), arg(1), "DOUBLE"), true
 	}
 	return item{}, false
+}
+
+// typeProbe returns an expression that is a float in DuckDB if l is one in PostgreSQL. It replaces the operations whose
+// result types differ, so its value has no meaning.
+func typeProbe(l items) (out items) {
+	for i := 0; i < len(l); i++ {
+		it, call := l[i], l.at(i+1).is("(")
+		switch {
+		case it.is("/"):
+			it.text = " * "
+		case call && it.is("avg"):
+			it.text = "sum"
+		case call && it.isNumeric(): // The precision may be too high.
+			it.text, i = "DECIMAL ", i+1
+		case call && it.is("extract"):
+			it, i = raw("1.0"), i+1
+		case call && it.is("date_part"):
+			it, i = raw("1e0"), i+1
+		}
+		it.inner = typeProbe(it.inner)
+		out = append(out, it)
+	}
+	return out
 }
 
 // elapsed translates the epoch of a difference outside UTC. DuckDB subtracts timestamps in calendar days, which can have 23
