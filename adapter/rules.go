@@ -126,6 +126,11 @@ func (c *ruleCommands) runBackfill(ctx context.Context, cfg config.Config, out i
 	stop := terminal.Show(os.Stderr, "Backfilling", b.Progress)
 	p, err := b.Run(ctx)
 	stop()
+	for i, warnings := range b.Warnings {
+		for _, w := range warnings {
+			fmt.Fprintf(os.Stderr, "Rule %q: %s\n", b.Rules[i].Group.Rules[b.Rules[i].Index].Record, w)
+		}
+	}
 	if transfer.Temporary(err) {
 		return fmt.Errorf("%w (run the command again to continue)", err)
 	} else if err != nil {

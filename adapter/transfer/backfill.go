@@ -24,6 +24,8 @@ type Backfill struct {
 	MinT, MaxT int64
 	// ProgressFile, unless empty, lets an interrupted run continue. It is removed after a complete run.
 	ProgressFile string
+	// Warnings is set by Run: the latest PromQL warnings of each rule, by its position in Rules.
+	Warnings [][]string
 
 	done, total atomic.Int64
 }
@@ -57,6 +59,7 @@ func (b *Backfill) Run(ctx context.Context) (BackfillProgress, error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return p, err
 	}
+	b.Warnings = make([][]string, len(b.Rules))
 	length := (p.MaxT-b.MinT)/1000 + 1
 	b.total.Store(int64(len(b.Rules)) * length)
 	for steps := rules.MaxBackfillSteps; p.Rule < len(b.Rules); {
@@ -68,6 +71,9 @@ func (b *Backfill) Run(ctx context.Context) (BackfillProgress, error) {
 		}
 		if err != nil {
 			return p, fmt.Errorf("rule %q, from %s: %w", rule.Group.Rules[rule.Index].Record, time.UnixMilli(p.Next).UTC().Format(time.RFC3339), err)
+		}
+		if len(res.Warnings) > 0 {
+			b.Warnings[p.Rule] = res.Warnings
 		}
 		if p.Next, p.Samples = res.Next, p.Samples+int64(res.Samples); p.Next > p.MaxT {
 			p.Rule, p.Next, steps = p.Rule+1, b.MinT, rules.MaxBackfillSteps
