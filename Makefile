@@ -211,13 +211,24 @@ emulator:
 INTEROP_REQUIREMENTS := adapter/e2e/testdata/interop/requirements.txt
 INTEROP_PYTHON       := $(CACHE)/interop-python
 JDBC                 ?= /usr/share/java/postgresql.jar
+FLIGHT_JDBC_VERSION  := 18.2.0
+FLIGHT_JDBC          := $(CACHE)/flight-sql-jdbc-driver-$(FLIGHT_JDBC_VERSION).jar
+INTEROP_NODE         := $(CACHE)/interop-node/node_modules
 
 .PHONY: test-interop bench-iceberg
-test-interop: $(INTEROP_PYTHON)/requirements.txt versitygw
+test-interop: $(INTEROP_PYTHON)/requirements.txt $(FLIGHT_JDBC) $(INTEROP_NODE)/pg versitygw
 	@.ci/require psql=postgresql-client javac=default-jdk-headless
 	@[ -e $(JDBC) ] || { apt-get update -qq && apt-get install -y -qq --no-install-recommends libpostgresql-jdbc-java; }
 	LONG=1 $(TESTENV) HERRINGBONE_PYTHON=$(INTEROP_PYTHON)/bin/python HERRINGBONE_JDBC=$(JDBC) HERRINGBONE_INTEGRATION=1 HERRINGBONE_VERSITYGW=$(VERSITYGW) \
-		$(GOTEST) -run '^TestInterop' ./adapter/e2e
+		HERRINGBONE_FLIGHT_JDBC=$(FLIGHT_JDBC) NODE_PATH=$(INTEROP_NODE) $(GOTEST) -run '^TestInterop' ./adapter/e2e
+
+$(FLIGHT_JDBC):
+	@.ci/require mvn=maven
+	mvn --quiet --batch-mode dependency:copy -Dartifact=org.apache.arrow:flight-sql-jdbc-driver:$(FLIGHT_JDBC_VERSION) -DoutputDirectory=$(CACHE)
+
+$(INTEROP_NODE)/pg:
+	@.ci/require npm=npm
+	npm install --silent --prefix $(dir $(INTEROP_NODE)) pg@8.23.1
 
 # Spark and our own SQL on ICEBERG_ROWS rows, 200 million by default.
 bench-iceberg: $(INTEROP_PYTHON)/requirements.txt
@@ -233,7 +244,8 @@ $(INTEROP_PYTHON)/requirements.txt: $(INTEROP_REQUIREMENTS)
 # The race detector runs the packages that share state between goroutines, and the end-to-end tests of code that
 # has few other tests. GOFLAGS also applies to the binary that those build. SQLite is C code translated to Go, and
 # is not instrumented.
-RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./ring ./rules ./sql/pgwire ./storage ./storage/backup \
+RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./remote/election ./remote/forward ./remote/pipeline \
+	./ring ./rules ./sql/pgwire ./storage ./storage/backup \
 	./storage/block ./storage/bucket ./storage/bucket/cache ./storage/bucket/owner ./storage/catalog ./storage/head ./storage/limits \
 	./storage/queries ./storage/rebuild ./storage/wal ./storage/work
 RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
@@ -283,7 +295,7 @@ $(LONG_TARGETS): export SEED ?= random
 $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 
 long-unit: integration-tools
-	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=20000 SCHEDULES=2000 OUTAGES=40 $(INTEGRATIONENV) $(GOTEST) \
+	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=50000 SCHEDULES=2000 OUTAGES=40 $(INTEGRATIONENV) $(GOTEST) \
 		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
 
 LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \

@@ -22,10 +22,10 @@ var order = []string{
 	"storage/limits",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
-	"storage/block/encoding", "storage/block", "storage/catalog", "storage/wal",
+	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog", "storage/wal",
 	"storage/head", "storage", "storage/backup", "storage/rebuild", "storage/iceberg", "storage/iceberg/rest",
 	// Services.
-	"remote/table", "remote",
+	"remote/election", "remote/pipeline", "remote/forward", "remote/table", "remote",
 	"promql/queryable", "promql/columnar", "promql/engine", "promql",
 	"sql/syntax", "sql/format", "sql/duck", "sql/worker", "sql/plan", "sql", "sql/pgcatalog", "sql/pgwire", "sql/flightsql",
 	"compactor/plan", "compactor/merge", "compactor",

@@ -104,8 +104,7 @@ func TestShowDatabases(t *testing.T) {
 	query(`CREATE DATABASE plant;`)
 	query(`create database "two words" WITH DURATION 1d`)
 	sendTo(h, "/write?db=written", "", "", []byte("m v=1"))
-	o.Previous = h
-	h = testHandler(t, o)
+	h = reconfigured(t, h, o.Settings)
 	if got := query("show  databases"); !strings.Contains(got, `"values":[["configured"],["plant"],["two words"],["written"]]`) {
 		t.Error(got)
 	}
@@ -114,11 +113,23 @@ func TestShowDatabases(t *testing.T) {
 		t.Errorf("another tenant sees %s", got)
 	}
 	tenant = "a"
-	ForgetTenant(h, tenant)
+	h.forgetTenant(tenant)
 	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
 		t.Errorf("a re-created tenant sees %s", got)
 	}
 	if got := query("SELECT * FROM m"); !strings.Contains(got, `"error":"InfluxQL is not supported`) {
 		t.Error(got)
+	}
+}
+
+func TestInfluxRequestThatCanNeverFit(t *testing.T) {
+	for body, want := range map[string]int{"m a=1,b=1,c=1": 413, "m a=1,b=1 1675166400\nm a=1,b=1 1675166401": 204} {
+		store := &recorder{}
+		o := testOptions(store)
+		o.Influx.MaxSeries = 2
+		w := sendTo(testHandler(t, o), "/write?precision=s", "text/plain", "", []byte(body))
+		if w.Code != want || (len(store.batches) > 0) != (want == 204) {
+			t.Errorf("%q: status %d, %d batches stored: %s", body, w.Code, len(store.batches), w.Body)
+		}
 	}
 }
