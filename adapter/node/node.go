@@ -124,10 +124,11 @@ type node struct {
 	compactor *compactor.Compactor
 	sql       *sql.Engine                // nil: SQL is off, or not open.
 	promql    atomic.Pointer[promql.API] // The one in service. Reloads replace it.
-	rules     *rules.Manager             // nil until the store is open.
-	iceberg   *iceberg.Service           // nil until the store is open.
-	location  server.Location            // Where clients find the node.
-	pageURL   string                     // The address of the web UI.
+	rulePeers rulePeers
+	rules     *rules.Manager   // nil until the store is open.
+	iceberg   *iceberg.Service // nil until the store is open.
+	location  server.Location  // Where clients find the node.
+	pageURL   string           // The address of the web UI.
 	// shownConfig is the configuration in force, as YAML without secrets.
 	shownConfig atomic.Pointer[string]
 
