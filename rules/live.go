@@ -13,8 +13,14 @@ type horizon struct {
 	*Settings
 	now     time.Time
 	arrived time.Time // The latest slot whose samples have all arrived.
-	present time.Time // The slot for live evaluation. Zero while the group waits for senders.
-	recent  time.Time // Slots since this time are only slightly late, and are evaluated live and in order.
+	present time.Time // The slot for live evaluation. Zero while the group waits for the backlog of an outage.
+	recent  time.Time // Slots since this time are evaluated live and in order.
+}
+
+// heldSlots are slots that a running node has held back for a sender. Unlike those of an outage, they are not skipped.
+type heldSlots struct {
+	from    time.Time
+	expires time.Time // Rules that have not caught up by then skip to the present after all.
 }
 
 func (r *runner) horizon() horizon {
@@ -33,14 +39,21 @@ func (r *runner) horizon() horizon {
 	switch {
 	case known && behind <= min(h.tolerance(), h.MaxWait):
 		h.present, r.waiting = h.arrived, time.Time{}
-	case r.waiting.IsZero():
-		r.waiting = h.now.Add(-min(behind, h.tolerance()))
-		if !known || behind > 2*h.tolerance() { // After an outage, senders get the full time.
-			r.waiting = h.now
+	case known && h.now.Add(-behind).UnixMilli() >= r.senders.resumed.Load():
+		if h.now.After(r.held.expires) {
+			r.held.from = h.arrived
 		}
+		h.present, r.held.expires = sc.atOrBefore(h.now.Add(-min(behind, h.MaxWait))), h.now.Add(h.MaxWait)
+	case r.waiting.IsZero():
+		r.waiting, r.held = h.now, heldSlots{}
 	case h.now.Sub(r.waiting) >= h.MaxWait:
 		h.present = sc.atOrBefore(h.now.Add(-min(behind, h.MaxWait)))
 		h.recent = h.present.Add(-h.tolerance())
+	}
+	if h.now.Before(r.held.expires) {
+		h.recent = h.recent.Add(-min(h.now.Sub(r.held.from), h.MaxWait))
+	}
+	if h.present.After(h.arrived) {
 		r.warn("evaluating rules although a sender has not caught up within rules.max_wait", "delay", delay.Round(time.Second))
 	}
 	return h

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"sync"
@@ -56,8 +57,10 @@ type Options struct {
 	Engine  func() QueryFunc // Returns the current query engine, which a reload can replace.
 	Sink    series.Sink      // If nil, the node serves the API but evaluates nothing.
 	Duty    func(name string) Duty
-	Node    string // The holder of this node's duties.
-	Cluster bool   // Every node can read all samples, so groups are spread over the nodes.
+	Node    string       // The holder of this node's duties.
+	Cluster bool         // Every node can read all samples, so groups are spread over the nodes.
+	Address string       // Where other nodes of the cluster reach StatusPath.
+	Peers   *http.Client // Calls them.
 	// Available returns an error if the node cannot query or cannot write.
 	Available func(context.Context) error
 	Limits    func(series.Tenant) *limits.Limits
@@ -118,6 +121,7 @@ type Manager struct {
 	peers       atomic.Pointer[peers] // nil until the first exchange.
 	reported    time.Time             // Belongs to exchange.
 	evaluating  atomic.Bool           // The node is available.
+	fenced      atomic.Bool           // See checkFence.
 
 	liveCapacity, historyCapacity capacity
 

@@ -137,7 +137,8 @@ func (s *simulation) checkNotifications(restarts []time.Time) {
 	}
 	started := map[int64]bool{}
 	for _, n := range s.notifications("Blink") {
-		if !started[n.StartsAt.Unix()] && (!blinks(n.StartsAt.Add(-time.Minute)) || n.at.Sub(n.StartsAt) > 125*time.Second) {
+		replayed := slices.ContainsFunc(restarts, func(at time.Time) bool { return at.Sub(n.StartsAt) > 125*time.Second && at.Before(n.at) })
+		if !started[n.StartsAt.Unix()] && (!blinks(n.StartsAt.Add(-time.Minute)) || replayed || n.at.Sub(n.StartsAt) > 7*time.Minute) {
 			fail(n, "is false, or comes from a replayed evaluation")
 		}
 		started[n.StartsAt.Unix()] = true
@@ -174,6 +175,38 @@ func TestLostSenderFiresAbsentAlert(t *testing.T) {
 			time.Sleep(c.to - c.from)
 			if sent := s.notifications("Gone"); early > 0 || len(sent) == 0 || sent[0].Resolved() {
 				t.Errorf("%s: %d notifications, %d of them too early", c.name, len(sent), early)
+			}
+		})
+	}
+}
+
+// The condition holds from minute 6 to minute 8, while the rules wait for job b.
+func TestAlertsHeldForSenderAreNotLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, interval: 15s, rules: [{record: 'r:blink', expr: blink}, {alert: A, expr: 'r:blink', for: 90s}]}")
+		defer s.stop()
+		time.Sleep(340 * time.Second)
+		s.change(func() { s.speed["b"], s.notified = 0, nil })
+		time.Sleep(6 * time.Minute)
+		if !slices.ContainsFunc(s.notifications("A"), func(n notification) bool { return n.EndsAt.After(n.at) }) {
+			t.Error("the alert was never sent as firing")
+		}
+	})
+}
+
+func TestCutOffNodeStopsRenewing(t *testing.T) {
+	for _, peersFail := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := simulate(t, 3, "{name: g, interval: 15s, rules: [{alert: A, expr: blink}]}")
+			defer s.stop()
+			time.Sleep(450 * time.Second)
+			owner := s.nodes[0].peers.Load().owner(s.nodes[0].view.Load().groups[0])
+			s.change(func() { s.cutOff, s.peersFail = owner, peersFail })
+			time.Sleep(7 * time.Minute)
+			sent := s.notifications("A")
+			resolved := slices.IndexFunc(sent, func(n notification) bool { return n.at.Sub(s.start) > 8*time.Minute && !n.EndsAt.After(n.at) })
+			if resolved < 0 || slices.ContainsFunc(sent[resolved:], func(n notification) bool { return n.EndsAt.After(n.at) }) {
+				t.Errorf("peers fail: %v: the alert did not stay resolved after notification %d", peersFail, resolved)
 			}
 		})
 	}

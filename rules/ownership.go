@@ -44,6 +44,11 @@ func (m *Manager) Run(ctx context.Context) error {
 			m.renewAll()
 		}
 	})
+	loops.Go(func() {
+		for sleep(ctx, pollEvery) {
+			m.checkFence(ctx)
+		}
+	})
 	loops.Go(func() { m.every(ctx, pollEvery, "exchanging rule state with other nodes", m.exchange) })
 	loops.Go(func() { m.every(ctx, saveEvery, "saving rule checkpoints", m.checkpoints.save) })
 	for sleep(ctx, pollEvery/4) {
@@ -97,6 +102,7 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 		}
 	})
 	m.senders.tick(m.settings.Load())
+	m.senders.resumed.Store(time.Now().UnixMilli()) // Even if other nodes were available.
 	m.evaluating.Store(true)
 	watcher.Go(func() {
 		for sleep(ctx, pollEvery) {

@@ -20,6 +20,7 @@ const (
 
 // report is what a node tells the others, and its own next process. storage/catalog/FORMAT.md describes the JSON.
 type report struct {
+	Address   string                                    `json:"address"`
 	Available bool                                      `json:"available"`
 	Ticked    int64                                     `json:"ticked"`   // See senders.
 	Files     map[string]bool                           `json:"files"`    // The IDs of the groups in its rule files.
@@ -64,7 +65,7 @@ func (p *peers) runsElsewhere(g *Group) bool {
 
 func (m *Manager) report() *report {
 	r := &report{
-		Available: m.evaluating.Load(), Ticked: m.senders.ticked.Load(), Senders: m.senders.report(),
+		Address: m.opts.Address, Available: m.evaluating.Load(), Ticked: m.senders.ticked.Load(), Senders: m.senders.report(),
 		Files: map[string]bool{}, Running: map[string]bool{}, Notifies: map[series.Tenant]bool{},
 	}
 	v := m.view.Load()

@@ -17,10 +17,12 @@ func (m *Manager) renewAll() {
 	v, p := m.view.Load(), m.peers.Load()
 	m.mu.Lock()
 	maps.DeleteFunc(m.suspended, func(id string, r *runner) bool {
-		// A node that is cut off from the catalog cannot see a takeover, so it has to stop at some point.
 		return v.byID[id] == nil || p.runsElsewhere(r.group) || time.Since(r.stopped) > max(v.settings.MaxCatchUp, time.Hour)
 	})
-	runners := slices.AppendSeq(slices.Collect(maps.Values(m.runners)), maps.Values(m.suspended))
+	runners := slices.Collect(maps.Values(m.runners))
+	if !m.fenced.Load() {
+		runners = slices.AppendSeq(runners, maps.Values(m.suspended))
+	}
 	m.mu.Unlock()
 	for _, r := range runners {
 		r.renewAlerts()

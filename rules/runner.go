@@ -60,8 +60,9 @@ type runner struct {
 
 	state       sync.Mutex // Never held during a query or write. Once the runner is cancelled, results are discarded.
 	orphans     seriesSet  // Written by rules that have been removed from the group.
-	waiting     time.Time  // Since when the tenant's senders have been behind.
-	missedUntil time.Time  // The latest slot that was counted as missed.
+	waiting     time.Time  // Since when the tenant's senders have had a backlog from an outage.
+	held        heldSlots
+	missedUntil time.Time // The latest slot that was counted as missed.
 	warnings    work.Repeated
 }
 
@@ -77,7 +78,7 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	if previous != nil {
 		previous.state.Lock()
 		defer previous.state.Unlock()
-		r.created = previous.created
+		r.created, r.held = previous.created, previous.held
 		from, r.orphans, r.waiting = previous.snapshot(), maps.Clone(previous.orphans), previous.waiting
 	} else if from == nil {
 		r.created = time.Now().Round(0)

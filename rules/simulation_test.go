@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"strings"
@@ -19,6 +21,7 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 	"github.com/prometheus/prometheus/util/annotations"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -39,6 +42,8 @@ type simulation struct {
 	notified   []notification
 	coldErr    error // Of queries for the metric cold.
 	writesFail bool
+	cutOff     string // The node that cannot reach the catalog.
+	peersFail  bool
 }
 
 type notification struct {
@@ -84,10 +89,47 @@ func (s *simulation) change(f func()) {
 func (s *simulation) startNode(i int) {
 	s.prepare = func(m *Manager) {
 		m.opts.Node, m.opts.Cluster, m.opts.Sink = fmt.Sprint("node-", i), len(s.nodes) > 1, s
+		m.opts.Address, m.opts.Peers = m.opts.Node, &http.Client{Transport: s}
+		m.opts.Available = func(context.Context) error {
+			err := s.locked(func() {})
+			s.change(func() {
+				if s.cutOff == m.opts.Node {
+					err = series.ErrNotReady
+				}
+			})
+			return err
+		}
+		m.opts.Catalog = nodeCatalog{m.opts.Catalog, m.opts.Available}
 		m.senderFor = func(string) promrules.Sender { return s }
 	}
 	m, kill := s.run(s.groups, fixedDuty{})
 	s.change(func() { s.nodes[i], s.kills[i] = m, kill })
+}
+
+// nodeCatalog fails the exchange of reports while a node is cut off.
+type nodeCatalog struct {
+	Catalog
+	reachable func(context.Context) error
+}
+
+func (c nodeCatalog) Leases(ctx context.Context, prefix string) ([]catalog.Lease, error) {
+	if err := c.reachable(ctx); err != nil {
+		return nil, err
+	}
+	return c.Catalog.Leases(ctx, prefix)
+}
+
+func (s *simulation) RoundTrip(req *http.Request) (*http.Response, error) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	for _, m := range s.nodes {
+		if m != nil && m.opts.Address == req.URL.Host && !s.peersFail {
+			w := httptest.NewRecorder()
+			m.ServeStatus(w, req)
+			return w.Result(), nil
+		}
+	}
+	return nil, os.ErrDeadlineExceeded
 }
 
 func (s *simulation) kill(i int) {

@@ -215,6 +215,8 @@ func (h *handbook) checkRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	names = append(names, snapshotAge)
+	// These exist only for rule groups. TestRulesAlertmanagerPerTenant checks them.
+	names = append(names, ruleGroupMetrics...)
 	rules := alertRules(t)
 	for _, r := range rules {
 		names = append(names, r.Record)

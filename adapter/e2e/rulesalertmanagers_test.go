@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// ruleGroupMetrics are used by the supplied alerts.
+var ruleGroupMetrics = []string{"herringbone_rules_group_failing_rules", "herringbone_rules_group_rules_without_alertmanager"}
+
 func TestRulesAlertmanagerPerTenant(t *testing.T) {
 	t.Parallel()
 	received, addresses := map[string]*alertLog{"own": {}, "shared": {}}, map[string]string{}
@@ -53,9 +56,11 @@ alerting:
 			}
 		}
 	}
-	const want = `herringbone_rules_group_failing_rules{file="n",group="g",tenant="own"} 0`
-	if text, err := n.get("/metrics"); !strings.Contains(string(text), want) {
-		t.Errorf("the metrics lack %s: %v", want, err)
+	for _, name := range ruleGroupMetrics {
+		want := name + `{file="n",group="g",tenant="own"} 0`
+		if text, err := n.get("/metrics"); !strings.Contains(string(text), want) {
+			t.Errorf("the metrics lack %s: %v", want, err)
+		}
 	}
 	if text, err := n.get("/api/v1/status/config"); err != nil || strings.Contains(string(text), "hunter2") {
 		t.Errorf("the configuration is %s: %v", text, err)

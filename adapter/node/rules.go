@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -30,6 +31,21 @@ func (n *node) ruleSettings(c config.Config) (rules.Settings, error) {
 	return s, nil
 }
 
+// rulePeers connects the rule managers of a cluster. The cluster listener is opened before the manager exists.
+type rulePeers struct {
+	client  *http.Client
+	manager atomic.Pointer[rules.Manager]
+}
+
+// connect returns the handler for the cluster address, which passes all other requests to next.
+func (p *rulePeers) connect(client *http.Client, next http.Handler) http.Handler {
+	p.client = client
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+rules.StatusPath, func(w http.ResponseWriter, r *http.Request) { p.manager.Load().ServeStatus(w, r) })
+	mux.Handle("/", next)
+	return mux
+}
+
 // openRules creates the rule manager. Only nodes with the ingest role evaluate rules, with or without the query role.
 func (n *node) openRules() error {
 	s, err := n.ruleSettings(n.cfg)
@@ -38,7 +54,7 @@ func (n *node) openRules() error {
 	}
 	o := rules.Options{
 		Catalog: n.dir.Catalog, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
-		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1,
+		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Address: n.cfg.Cluster.Address(), Peers: n.rulePeers.client,
 		Engine:      func() rules.QueryFunc { return n.promql.Load().Evaluate },
 		Duty:        func(name string) rules.Duty { return n.ring.Duty(name) },
 		Available:   n.canEvaluateRules,
@@ -50,6 +66,7 @@ func (n *node) openRules() error {
 		o.Sink = n.pipeline
 	}
 	n.rules, err = rules.New(o, s)
+	n.rulePeers.manager.Store(n.rules)
 	return err
 }
 
