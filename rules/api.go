@@ -170,12 +170,13 @@ func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Te
 			Name: g.Name, File: g.Namespace, Interval: g.schedule(m.settings.Load()).interval.Seconds(), Limit: g.Limit,
 			EvaluationTime: c.Duration.Seconds(), LastEvaluation: c.Started, Rules: []apiv1.Rule{},
 		}
-		saved := c.byKey()
+		saved, warnings := c.byKey(), m.groupWarnings(g)
 		for _, d := range g.rules {
 			if f.matches(d) {
 				s := saved[d.key]
+				s.Warnings = slices.Concat(s.Warnings, warnings)
 				if g != local {
-					s.Warnings = append(slices.Clip(s.Warnings), "this is the definition that was last evaluated, but this node's rule file differs: reload all nodes with the same files")
+					s.Warnings = append(s.Warnings, "this is the definition that was last evaluated, but this node's rule file differs: reload all nodes with the same files")
 				}
 				out.Rules = append(out.Rules, describeRule(&d, s, f.excludeAlerts))
 			}

@@ -41,6 +41,7 @@ type savedRule struct {
 	Started  time.Time     `json:"started"`
 	Duration time.Duration `json:"duration"`
 	Error    string        `json:"error,omitempty"`
+	Broken   bool          `json:"broken,omitempty"` // A retry does not cure the error, so its alerts are left to expire.
 	Alerts   []savedAlert  `json:"alerts,omitempty"`
 	Warnings []string      `json:"warnings,omitempty"`
 	Progress progress      `json:"progress,omitzero"`

@@ -114,8 +114,8 @@ func alertSamples(alerts []savedAlert, slot time.Time) (v promql.Vector) {
 }
 
 func (r *runner) settleHistory(t *task) {
-	st, err := t.state, t.rule.err
-	if temporary(err) && (!timedOut(err) || t.failures < maxTimeouts) {
+	st := t.state
+	if temporary(t.rule.err) {
 		return
 	}
 	if t.slot.After(st.Filled) {

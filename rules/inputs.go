@@ -74,9 +74,26 @@ func (v *view) inputsOf(t series.Tenant, d *ruleDefinition) []input {
 	return list
 }
 
+// mayRead reports whether a rule may depend on a group, directly or not. If the search gets long, it assumes so.
+func (v *view) mayRead(from input, g *Group) bool {
+	queue := []input{from}
+	for i := 0; i < len(queue); i++ {
+		for _, in := range v.inputsOf(g.Tenant, &queue[i].group.rules[queue[i].index]) {
+			if in.group.id == g.id || len(queue) > maxCachedInputs {
+				return true
+			}
+			if !slices.Contains(queue, in) {
+				queue = append(queue, in)
+			}
+		}
+	}
+	return false
+}
+
 // source is how far an input has got.
 type source struct {
 	progress
+	name     string
 	schedule schedule
 	lead     time.Duration // From a slot of the reader to the latest time at which the input's result is visible to it.
 	past     bool
@@ -84,15 +101,17 @@ type source struct {
 
 type sources []source
 
-// sourcesOf returns the inputs of a rule. A rule depends only on earlier slots, and on earlier rules of its own group, so
-// rules that read each other cannot deadlock.
+// sourcesOf returns the inputs of a rule. At the same slot, it depends only on earlier rules of its own group and on rules
+// that do not read its group, so rules that read each other cannot deadlock.
 func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 	v := r.view.Load()
 	for _, in := range v.inputsOf(r.group.Tenant, st.ruleDefinition) {
 		sc, key := in.group.schedule(v.settings), in.group.rules[in.index].key
-		s := source{schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
+		s := source{name: in.group.rules[in.index].name(), schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
 		if in.group.id == r.group.id && in.index < st.index {
 			s.lead = 0
+		} else if in.group.id != r.group.id && in.group.Align && r.group.Align && !v.mayRead(in, r.group) {
+			s.lead = min(sc.offset-r.schedule.offset, 0)
 		}
 		var exists bool
 		if s.progress, exists = r.progressOf(ctx, in.group, key); exists {
@@ -113,6 +132,16 @@ func (list sources) usable(slot time.Time) bool {
 		need := s.schedule.atOrBefore(slot.Add(s.lead))
 		return s.Filled.Before(need) && (s.past || need.Before(s.Resumed) || need.After(s.Last))
 	})
+}
+
+// failure returns a temporary error if an input is missing because it has one. Its absence then says nothing about the data.
+func (list sources) failure(slot time.Time) error {
+	for i, s := range list {
+		if s.Failing && !list[i:i+1].usable(slot) {
+			return series.Errorf(series.ErrNotReady, "the rule reads the results of rule %q, which is failing", s.name)
+		}
+	}
+	return nil
 }
 
 // delay returns how late the slowest input delivers its results.

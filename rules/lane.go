@@ -23,7 +23,10 @@ type lane struct {
 	eval   func(context.Context, *task, *evaluation) (promql.Vector, error)
 }
 
-// capacity bounds the evaluations of one lane over all groups. Rules that are known to be slow get only half of it.
+const maxQuickRun = 10 * time.Second
+
+// capacity bounds the evaluations of one lane over all groups. Rules that last took over maxQuickRun or their interval
+// get only half of it.
 type capacity struct{ slots, slow *work.FairSemaphore }
 
 func newCapacity(n int) capacity {
@@ -47,6 +50,7 @@ type task struct {
 	state          *ruleState
 	slot, previous time.Time
 	final          bool          // All of its input has arrived.
+	inputErr       error         // If set, the rule fails without being evaluated.
 	unobserved     time.Duration // Skipped since previous, during an interruption.
 	alerts         []savedAlert  // For the history of an alerting rule.
 	inGap          bool          // The live lane has skipped the slot, or will skip it.
@@ -107,7 +111,7 @@ func (r *runner) launch(ctx context.Context, l *lane, t *task) bool {
 	r.tasks.Go(func() {
 		share := turn{slots: l.slow, tenant: tenant}
 		defer share.give()
-		if slow && (!share.take(ctx) || !t.turn.take(ctx)) {
+		if t.rule.duration > min(maxQuickRun, r.schedule.interval) && !share.take(ctx) || slow && !t.turn.take(ctx) {
 			return
 		}
 		r.evaluate(ctx, l, t)

@@ -2,10 +2,12 @@ package rules
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+	promrules "github.com/prometheus/prometheus/rules"
 )
 
 // horizon says which slots of a group the tenant's senders allow to be evaluated.
@@ -26,7 +28,7 @@ type heldSlots struct {
 func (r *runner) horizon() horizon {
 	sc, h := r.schedule, horizon{Settings: r.settings.Load(), now: time.Now()}
 	known := h.MaxWait == 0 || !r.senders.reconnecting(h.now, r.created, sc.offset)
-	delay := r.senders.delay(r.group.Tenant, h.Settings, h.now)
+	delay, _ := r.senders.slowest(r.group.Tenant, h.Settings, h.now)
 	if sc.offset == 0 && delay <= h.QueryOffset+h.tolerance() { // The group does not want to wait for samples in transit.
 		delay = 0
 	}
@@ -114,6 +116,9 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 	}
 	if waited := h.now.Sub(st.blocked); inputs.usable(slot) {
 		st.blocked = time.Time{}
+	} else if err := inputs.failure(slot); err != nil && waited >= h.tolerance() {
+		st.blocked = h.now.Add(-h.tolerance()) // The input needs time to catch up once it works again.
+		return &task{worker: &st.live, state: st, slot: h.present, inputErr: err}
 	} else if waited < max(h.MaxWait, h.tolerance()) {
 		st.interrupted = st.interrupted || waited > h.tolerance()+slack
 		return nil
@@ -130,6 +135,9 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 
 func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
 	r.endOrphans(ctx, t.slot)
+	if t.inputErr != nil {
+		return nil, t.inputErr
+	}
 	rule := t.rule
 	if rule.recording != nil {
 		return t.record(ctx, e)
@@ -143,7 +151,7 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 	if late := time.Since(t.slot); late > validFor/4 {
 		validFor += late
 	}
-	due := rule.due(t.slot, e.ResendDelay, validFor)
+	due := rule.delayResolution(rule.due(t.slot, e.ResendDelay, validFor), e)
 	saved := rule.save()
 	r.state.Lock() // A renewal must not overtake the notification that resolves an alert.
 	defer r.state.Unlock()
@@ -154,12 +162,26 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 	return samples, nil
 }
 
+// delayResolution withholds the resolution of an alert that fired late, for as long as it was late. Held slots run without
+// a pause, so the Alertmanager would otherwise see the alert resolve before it has notified anyone.
+func (r *rule) delayResolution(due []*promrules.Alert, e *evaluation) []*promrules.Alert {
+	now := time.Now()
+	maps.DeleteFunc(r.firedLate, func(_ uint64, until time.Time) bool { return until.Before(now) })
+	return slices.DeleteFunc(due, func(a *promrules.Alert) bool {
+		if late := now.Sub(e.slot); late > e.tolerance() && a.FiredAt.Equal(e.slot) {
+			r.firedLate[a.Labels.Hash()] = now.Add(min(late, e.MaxWait))
+		}
+		return !a.ResolvedAt.IsZero() && !r.firedLate[a.Labels.Hash()].IsZero() // It is due again after the resend delay.
+	})
+}
+
 func (r *runner) settleLive(t *task) {
 	st, saved, failed := t.state, t.rule.save(), temporary(t.rule.err)
 	if len(saved.Warnings) > 0 && len(st.saved.Warnings) == 0 {
 		r.warn("rule evaluation has warnings", "rule", st.name(), "warning", saved.Warnings[0])
 	}
-	if st.saved, st.broken = saved, !t.evaluated && !failed; t.slot.After(st.attempted) {
+	saved.Broken = !t.evaluated && !failed
+	if st.saved, st.Failing = saved, failed; t.slot.After(st.attempted) {
 		st.attempted = t.slot
 	}
 	// Alerting continues while writes fail. The history lane writes the missing series.

@@ -29,11 +29,16 @@ rules:
 - {alert: Always, expr: 'r:raw', labels: {n: '1'}}
 ---
 name: more
+align_evaluation_time_on_interval: true
 rules:
 - {record: 'r:third', expr: 'sum_over_time(r:chained[5m])'}
 - {record: 'r:missing', expr: 'absent(raw)'}
+- {record: 'r:aligned', expr: 'r:raw'}
+- {record: 'r:nocold', expr: 'absent(r:cold)'}
+- {alert: Never, expr: 'absent(r:cold)'}
 ---
 name: base
+align_evaluation_time_on_interval: true
 rules:
 - {record: 'r:cold', expr: cold}
 - {record: 'r:raw', expr: raw}
@@ -188,8 +193,39 @@ func TestAlertsHeldForSenderAreNotLost(t *testing.T) {
 		time.Sleep(340 * time.Second)
 		s.change(func() { s.speed["b"], s.notified = 0, nil })
 		time.Sleep(6 * time.Minute)
-		if !slices.ContainsFunc(s.notifications("A"), func(n notification) bool { return n.EndsAt.After(n.at) }) {
-			t.Error("the alert was never sent as firing")
+		if sent := s.notifications("A"); len(sent) == 0 || sent[len(sent)-1].Resolved() {
+			t.Error("the alert was not sent, or was resolved at once")
+		}
+	})
+}
+
+func TestExpiredAlertIsNotRenewedAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, rules: [{alert: A, expr: cold}]}")
+		defer s.stop()
+		time.Sleep(3 * time.Minute)
+		s.change(func() { s.coldErr, s.notified = series.ErrInvalid, nil })
+		time.Sleep(6 * time.Minute)
+		s.kill(0)
+		s.startNode(0)
+		if time.Sleep(time.Minute); len(s.notifications("A")) > 0 {
+			t.Error("the alert of a broken rule was sent")
+		}
+	})
+}
+
+func TestAlertDoesNotQueueBehindSlowRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: a, rules: [{alert: A, expr: medium}]}\n---\n{name: b, rules: ["+strings.Repeat("{record: r, expr: slow}, ", 6)+"]}")
+		defer s.stop()
+		time.Sleep(10 * time.Minute)
+		s.kill(0)
+		s.startNode(0)
+		for range 8 {
+			time.Sleep(time.Minute)
+			if age := time.Since(s.state(s.nodes[0]).Slot); age > 65*time.Second {
+				t.Fatalf("the last evaluation is %v old", age)
+			}
 		}
 	})
 }

@@ -37,7 +37,7 @@ func (r *runner) renewAlerts() {
 	r.state.Lock()
 	defer r.state.Unlock()
 	for _, st := range r.rules {
-		if st.broken || now.Before(st.renewAt) {
+		if st.saved.Broken || now.Before(st.renewAt) {
 			continue
 		}
 		var firing []*promrules.Alert

@@ -16,7 +16,7 @@ const (
 	writeTimeout  = 30 * time.Second
 	minRetryPause = 250 * time.Millisecond
 	maxRetryPause = 15 * time.Second
-	// maxTimeouts is the number of attempts at a slot whose query times out, because it may simply be too expensive.
+	// maxTimeouts is the number of quick attempts for a query that times out, because it may simply be too expensive.
 	maxTimeouts = 3
 )
 

@@ -48,17 +48,19 @@ type rule struct {
 	recording *promrules.RecordingRule
 	alerting  *promrules.AlertingRule
 
-	written  seriesSet // By the last successful evaluation.
-	started  time.Time
-	duration time.Duration
-	err      error
-	warnings []string
-	reserved int64 // See stateMemory.
+	written   seriesSet // By the last successful evaluation.
+	started   time.Time
+	duration  time.Duration
+	err       error
+	warnings  []string
+	firedLate map[uint64]time.Time // See delayResolution.
+	reserved  int64                // See stateMemory.
 }
 
 func newRule(d *ruleDefinition) *rule {
 	r, unused := &rule{ruleDefinition: d}, &parser.NumberLiteral{} // eval runs the query itself.
 	if none := labels.EmptyLabels(); d.Alert != "" {
+		r.firedLate = map[uint64]time.Time{}
 		r.alerting = promrules.NewAlertingRule(d.Alert, unused, time.Duration(d.For), time.Duration(d.KeepFiringFor), none, none, none, "", true, slog.New(slog.DiscardHandler))
 	} else {
 		r.recording = promrules.NewRecordingRule(d.Record, unused, d.labels)

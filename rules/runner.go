@@ -19,7 +19,8 @@ type progress struct {
 	Filled  time.Time     `json:"filled"`  // All slots up to this time have their final results, or were given up.
 	Resumed time.Time     `json:"resumed"` // The slots from Resumed to Last have results, which may not be final.
 	Last    time.Time     `json:"last"`
-	Delay   time.Duration `json:"delay"` // From Last until its results were stored.
+	Delay   time.Duration `json:"delay"`             // From Last until its results were stored.
+	Failing bool          `json:"failing,omitempty"` // Its latest evaluation had a temporary error.
 }
 
 func progressAt(t time.Time) progress { return progress{Filled: t, Resumed: t, Last: t} }
@@ -37,7 +38,6 @@ type ruleState struct {
 	blocked     time.Time // Since when its inputs have been missing.
 	interrupted bool      // It has had to wait since Last, as opposed to being slow.
 	renewAt     time.Time // When its firing alerts are sent again, unless it is evaluated first.
-	broken      bool      // It has an error that a retry does not cure.
 }
 
 // runner evaluates one version of a group.
@@ -90,8 +90,9 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 		d := &g.rules[i]
 		st := &ruleState{ruleDefinition: d, index: i, saved: saved[d.key], interrupted: true, attempted: from.Slot}
 		p := from.progressOf(st.saved)
-		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift)}
+		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift), Failing: p.Failing}
 		st.live.rule, st.history.rule, st.saved.Key = newRule(d), newRule(d), d.key
+		st.live.rule.duration, st.history.rule.duration = st.saved.Duration, st.saved.Duration
 		if rule := st.live.rule; d.Alert != "" {
 			if err := rule.restore(ctx, st.saved.Alerts); err != nil {
 				r.log.Error("could not restore the state of alerts", "rule", d.name(), "err", err)

@@ -287,20 +287,20 @@ func (s *senders) reconnecting(at, created time.Time, offset time.Duration) bool
 	return created.UnixMilli() < resumed && now < min(s.settled.Load(), resumed+offset.Milliseconds())
 }
 
-// delay returns how far the slowest sender of a tenant is behind.
-func (s *senders) delay(t series.Tenant, set *Settings, at time.Time) time.Duration {
+// slowest returns how far the slowest sender of a tenant is behind, and its labels if this node knows them.
+func (s *senders) slowest(t series.Tenant, set *Settings, at time.Time) (delay time.Duration, name string) {
 	now, oldest := at.UnixMilli(), int64(math.MaxInt64)
 	s.with(t, func(ts *tenantSenders) {
 		for _, one := range ts.byID {
-			if one.awaited(now, set) {
-				oldest = min(oldest, one.position()-1) // More samples with the same timestamp may follow.
+			if one.awaited(now, set) && one.position() <= oldest {
+				oldest, name = one.position()-1, one.name // More samples with the same timestamp may follow.
 			}
 		}
 	})
 	if oldest >= now {
-		return 0
+		return 0, ""
 	}
-	return at.Sub(time.UnixMilli(oldest))
+	return at.Sub(time.UnixMilli(oldest)), name
 }
 
 func (s *senders) report() map[series.Tenant]map[uint64]senderReport {

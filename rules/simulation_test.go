@@ -141,7 +141,7 @@ func (s *simulation) kill(i int) {
 func (s *simulation) deliver(round int) {
 	up := slices.DeleteFunc(slices.Clone(s.nodes), func(m *Manager) bool { return m == nil })
 	for i, job := range jobs {
-		for n := 0; n < s.speed[job] && len(up) > 0 && time.Since(s.sent[job]) >= scrapeEvery; n++ {
+		for n := 0; n < s.speed[job] && len(up) > 0 && !s.writesFail && time.Since(s.sent[job]) >= scrapeEvery; n++ {
 			s.sent[job] = s.sent[job].Add(scrapeEvery)
 			up[(round/8+i)%len(up)].Observe("t", scrape(job, s.sent[job], 1))
 		}
@@ -191,6 +191,9 @@ func (s *simulation) Append(_ context.Context, _ series.Tenant, b *series.Batch)
 func (s *simulation) query(ctx context.Context, _ series.Tenant, expr string, at, _ time.Time, _ time.Duration, use func(parser.Value, annotations.Annotations) error) error {
 	if expr == "stuck" {
 		time.Sleep(10 * time.Minute)
+	}
+	if expr == "medium" {
+		sleep(ctx, time.Second)
 	}
 	if expr == "slow" && !sleep(ctx, 100*time.Second) || !sleep(ctx, 200*time.Millisecond) {
 		return ctx.Err()

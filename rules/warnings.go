@@ -1,9 +1,11 @@
 package rules
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/prometheus/prometheus/util/annotations"
 
@@ -34,4 +36,19 @@ func (r *rule) addWarning(w error) {
 	if text := shorten(w).Error(); len(r.warnings) < maxWarnings && !slices.Contains(r.warnings, text) {
 		r.warnings = append(r.warnings, text)
 	}
+}
+
+// groupWarnings says what keeps the alerts of a group from being sent although its rules are healthy.
+func (m *Manager) groupWarnings(g *Group) (warnings []string) {
+	if m.opts.Sink == nil {
+		return nil
+	}
+	if name := m.opts.Limits(g.Tenant).Alertmanager; name != "" && !m.HasAlertmanager(name) {
+		warnings = append(warnings, "alerts are not sent, because the tenant's Alertmanager is missing from the configuration")
+	}
+	s := m.settings.Load()
+	if delay, name := m.senders.slowest(g.Tenant, s, time.Now()); delay > g.schedule(s).offset+s.tolerance() {
+		warnings = append(warnings, fmt.Sprintf("evaluation is delayed by sender %s, which is %v behind", cmp.Or(name, "(connected to another node)"), delay.Round(time.Second)))
+	}
+	return warnings
 }
