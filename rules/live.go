@@ -2,10 +2,12 @@ package rules
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/prometheus/prometheus/promql"
+	promrules "github.com/prometheus/prometheus/rules"
 )
 
 // horizon says which slots of a group the tenant's senders allow to be evaluated.
@@ -13,14 +15,20 @@ type horizon struct {
 	*Settings
 	now     time.Time
 	arrived time.Time // The latest slot whose samples have all arrived.
-	present time.Time // The slot for live evaluation. Zero while the group waits for senders.
-	recent  time.Time // Slots since this time are only slightly late, and are evaluated live and in order.
+	present time.Time // The slot for live evaluation. Zero while the group waits for the backlog of an outage.
+	recent  time.Time // Slots since this time are evaluated live and in order.
+}
+
+// heldSlots are slots that a running node has held back for a sender. Unlike those of an outage, they are not skipped.
+type heldSlots struct {
+	from    time.Time
+	expires time.Time // Rules that have not caught up by then skip to the present after all.
 }
 
 func (r *runner) horizon() horizon {
 	sc, h := r.schedule, horizon{Settings: r.settings.Load(), now: time.Now()}
 	known := h.MaxWait == 0 || !r.senders.reconnecting(h.now, r.created, sc.offset)
-	delay := r.senders.delay(r.group.Tenant, h.Settings, h.now)
+	delay, _ := r.senders.slowest(r.group.Tenant, h.Settings, h.now)
 	if sc.offset == 0 && delay <= h.QueryOffset+h.tolerance() { // The group does not want to wait for samples in transit.
 		delay = 0
 	}
@@ -33,14 +41,21 @@ func (r *runner) horizon() horizon {
 	switch {
 	case known && behind <= min(h.tolerance(), h.MaxWait):
 		h.present, r.waiting = h.arrived, time.Time{}
-	case r.waiting.IsZero():
-		r.waiting = h.now.Add(-min(behind, h.tolerance()))
-		if !known || behind > 2*h.tolerance() { // After an outage, senders get the full time.
-			r.waiting = h.now
+	case known && h.now.Add(-behind).UnixMilli() >= r.senders.resumed.Load():
+		if h.now.After(r.held.expires) {
+			r.held.from = h.arrived
 		}
+		h.present, r.held.expires = sc.atOrBefore(h.now.Add(-min(behind, h.MaxWait))), h.now.Add(h.MaxWait)
+	case r.waiting.IsZero():
+		r.waiting, r.held = h.now, heldSlots{}
 	case h.now.Sub(r.waiting) >= h.MaxWait:
 		h.present = sc.atOrBefore(h.now.Add(-min(behind, h.MaxWait)))
 		h.recent = h.present.Add(-h.tolerance())
+	}
+	if h.now.Before(r.held.expires) {
+		h.recent = h.recent.Add(-min(h.now.Sub(r.held.from), h.MaxWait))
+	}
+	if h.present.After(h.arrived) {
 		r.warn("evaluating rules although a sender has not caught up within rules.max_wait", "delay", delay.Round(time.Second))
 	}
 	return h
@@ -101,6 +116,9 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 	}
 	if waited := h.now.Sub(st.blocked); inputs.usable(slot) {
 		st.blocked = time.Time{}
+	} else if err := inputs.failure(slot); err != nil && waited >= h.tolerance() {
+		st.blocked = h.now.Add(-h.tolerance()) // The input needs time to catch up once it works again.
+		return &task{worker: &st.live, state: st, slot: h.present, inputErr: err}
 	} else if waited < max(h.MaxWait, h.tolerance()) {
 		st.interrupted = st.interrupted || waited > h.tolerance()+slack
 		return nil
@@ -117,6 +135,9 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 
 func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.Vector, error) {
 	r.endOrphans(ctx, t.slot)
+	if t.inputErr != nil {
+		return nil, t.inputErr
+	}
 	rule := t.rule
 	if rule.recording != nil {
 		return t.record(ctx, e)
@@ -130,7 +151,7 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 	if late := time.Since(t.slot); late > validFor/4 {
 		validFor += late
 	}
-	due := rule.due(t.slot, e.ResendDelay, validFor)
+	due := rule.delayResolution(rule.due(t.slot, e.ResendDelay, validFor), e)
 	saved := rule.save()
 	r.state.Lock() // A renewal must not overtake the notification that resolves an alert.
 	defer r.state.Unlock()
@@ -141,12 +162,26 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 	return samples, nil
 }
 
+// delayResolution withholds the resolution of an alert that fired late, for as long as it was late. Held slots run without
+// a pause, so the Alertmanager would otherwise see the alert resolve before it has notified anyone.
+func (r *rule) delayResolution(due []*promrules.Alert, e *evaluation) []*promrules.Alert {
+	now := time.Now()
+	maps.DeleteFunc(r.firedLate, func(_ uint64, until time.Time) bool { return until.Before(now) })
+	return slices.DeleteFunc(due, func(a *promrules.Alert) bool {
+		if late := now.Sub(e.slot); late > e.tolerance() && a.FiredAt.Equal(e.slot) {
+			r.firedLate[a.Labels.Hash()] = now.Add(min(late, e.MaxWait))
+		}
+		return !a.ResolvedAt.IsZero() && !r.firedLate[a.Labels.Hash()].IsZero() // It is due again after the resend delay.
+	})
+}
+
 func (r *runner) settleLive(t *task) {
 	st, saved, failed := t.state, t.rule.save(), temporary(t.rule.err)
 	if len(saved.Warnings) > 0 && len(st.saved.Warnings) == 0 {
 		r.warn("rule evaluation has warnings", "rule", st.name(), "warning", saved.Warnings[0])
 	}
-	if st.saved, st.broken = saved, !t.evaluated && !failed; t.slot.After(st.attempted) {
+	saved.Broken = !t.evaluated && !failed
+	if st.saved, st.Failing = saved, failed; t.slot.After(st.attempted) {
 		st.attempted = t.slot
 	}
 	// Alerting continues while writes fail. The history lane writes the missing series.

@@ -29,11 +29,16 @@ rules:
 - {alert: Always, expr: 'r:raw', labels: {n: '1'}}
 ---
 name: more
+align_evaluation_time_on_interval: true
 rules:
 - {record: 'r:third', expr: 'sum_over_time(r:chained[5m])'}
 - {record: 'r:missing', expr: 'absent(raw)'}
+- {record: 'r:aligned', expr: 'r:raw'}
+- {record: 'r:nocold', expr: 'absent(r:cold)'}
+- {alert: Never, expr: 'absent(r:cold)'}
 ---
 name: base
+align_evaluation_time_on_interval: true
 rules:
 - {record: 'r:cold', expr: cold}
 - {record: 'r:raw', expr: raw}
@@ -137,7 +142,8 @@ func (s *simulation) checkNotifications(restarts []time.Time) {
 	}
 	started := map[int64]bool{}
 	for _, n := range s.notifications("Blink") {
-		if !started[n.StartsAt.Unix()] && (!blinks(n.StartsAt.Add(-time.Minute)) || n.at.Sub(n.StartsAt) > 125*time.Second) {
+		replayed := slices.ContainsFunc(restarts, func(at time.Time) bool { return at.Sub(n.StartsAt) > 125*time.Second && at.Before(n.at) })
+		if !started[n.StartsAt.Unix()] && (!blinks(n.StartsAt.Add(-time.Minute)) || replayed || n.at.Sub(n.StartsAt) > 7*time.Minute) {
 			fail(n, "is false, or comes from a replayed evaluation")
 		}
 		started[n.StartsAt.Unix()] = true
@@ -174,6 +180,69 @@ func TestLostSenderFiresAbsentAlert(t *testing.T) {
 			time.Sleep(c.to - c.from)
 			if sent := s.notifications("Gone"); early > 0 || len(sent) == 0 || sent[0].Resolved() {
 				t.Errorf("%s: %d notifications, %d of them too early", c.name, len(sent), early)
+			}
+		})
+	}
+}
+
+// The condition holds from minute 6 to minute 8, while the rules wait for job b.
+func TestAlertsHeldForSenderAreNotLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, interval: 15s, rules: [{record: 'r:blink', expr: blink}, {alert: A, expr: 'r:blink', for: 90s}]}")
+		defer s.stop()
+		time.Sleep(340 * time.Second)
+		s.change(func() { s.speed["b"], s.notified = 0, nil })
+		time.Sleep(6 * time.Minute)
+		if sent := s.notifications("A"); len(sent) == 0 || sent[len(sent)-1].Resolved() {
+			t.Error("the alert was not sent, or was resolved at once")
+		}
+	})
+}
+
+func TestExpiredAlertIsNotRenewedAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, rules: [{alert: A, expr: cold}]}")
+		defer s.stop()
+		time.Sleep(3 * time.Minute)
+		s.change(func() { s.coldErr, s.notified = series.ErrInvalid, nil })
+		time.Sleep(6 * time.Minute)
+		s.kill(0)
+		s.startNode(0)
+		if time.Sleep(time.Minute); len(s.notifications("A")) > 0 {
+			t.Error("the alert of a broken rule was sent")
+		}
+	})
+}
+
+func TestAlertDoesNotQueueBehindSlowRules(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: a, rules: [{alert: A, expr: medium}]}\n---\n{name: b, rules: ["+strings.Repeat("{record: r, expr: slow}, ", 6)+"]}")
+		defer s.stop()
+		time.Sleep(10 * time.Minute)
+		s.kill(0)
+		s.startNode(0)
+		for range 8 {
+			time.Sleep(time.Minute)
+			if age := time.Since(s.state(s.nodes[0]).Slot); age > 65*time.Second {
+				t.Fatalf("the last evaluation is %v old", age)
+			}
+		}
+	})
+}
+
+func TestCutOffNodeStopsRenewing(t *testing.T) {
+	for _, peersFail := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := simulate(t, 3, "{name: g, interval: 15s, rules: [{alert: A, expr: blink}]}")
+			defer s.stop()
+			time.Sleep(450 * time.Second)
+			owner := s.nodes[0].peers.Load().owner(s.nodes[0].view.Load().groups[0])
+			s.change(func() { s.cutOff, s.peersFail = owner, peersFail })
+			time.Sleep(7 * time.Minute)
+			sent := s.notifications("A")
+			resolved := slices.IndexFunc(sent, func(n notification) bool { return n.at.Sub(s.start) > 8*time.Minute && !n.EndsAt.After(n.at) })
+			if resolved < 0 || slices.ContainsFunc(sent[resolved:], func(n notification) bool { return n.EndsAt.After(n.at) }) {
+				t.Errorf("peers fail: %v: the alert did not stay resolved after notification %d", peersFail, resolved)
 			}
 		})
 	}
