@@ -353,6 +353,7 @@ func (r *relation) restrict(params syntax.Params) {
 			r.matchers = append(r.matchers, test.Matcher())
 		}
 	}
+	r.inView = slices.Clone(r.matchers)
 	for _, m := range r.ref.OtherMatchers(params) {
 		if m.Name = r.labelOf(m.Name); m.Name != "" {
 			r.matchers = append(r.matchers, m)
@@ -391,6 +392,7 @@ type relation struct {
 	view     string // Its name in DuckDB, quoted.
 	table    plan.Table
 	matchers []*labels.Matcher
+	inView   []*labels.Matcher // The matchers for the metric and the tests. A scan leaves the others to the statement.
 	tests    []plan.Test
 
 	set       series.Set      // What is in memory; nil once it is handed over.
@@ -545,7 +547,13 @@ func (q *query) link(r *relation, sources []*plan.Source) error {
 		if s.Memory() || s.Path != "" {
 			continue
 		}
-		g.Go(func() error {
+		g.Go(func() (err error) {
+			// The statement's expressions can see every row that the view lets through, so none of those may be deleted.
+			if len(r.inView) < len(r.matchers) {
+				if s.Masked, err = q.hiddenRows(r, s.File, s.Index, r.inView); err != nil {
+					return err
+				}
+			}
 			hashed, err := q.engine.verified.Link(ctx, s.File, func(path string) (err error) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -578,13 +586,9 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 		})
 	}
 	linked := r.linked(f)
-	if mask := q.snapshot.Mask(f); mask != nil && linked == nil {
-		var err error
-		found := plan.NewMasked(mask, func(yield func(block.Ref) bool) { err = each(r.minT(), r.maxT(), yield) })
-		if err != nil {
-			return nil, err
-		}
-		masked = found
+	masked, err := q.hiddenRows(r, f, index, r.matchers)
+	if err != nil {
+		return nil, err
 	}
 	none := true
 	if err := each(r.minT(), r.maxT(), func(block.Ref) bool { none = false; return false }); err != nil || none {
@@ -602,6 +606,17 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 		s.Path, s.Unflushed, s.Except = linked.path, true, linked.except
 	}
 	return s, nil
+}
+
+// hiddenRows returns what tombstones hide of the matching series in a file.
+func (q *query) hiddenRows(r *relation, f *catalog.File, index *block.File, matchers []*labels.Matcher) (masked *plan.Masked, err error) {
+	if mask := q.snapshot.Mask(f); mask != nil && r.linked(f) == nil {
+		minT, maxT := r.times()
+		masked = plan.NewMasked(mask, func(yield func(block.Ref) bool) {
+			err = index.Match(q.ctx, &series.Query{Matchers: matchers, MinT: minT, MaxT: maxT}, func(e block.Entry) bool { return yield(e.Ref()) })
+		})
+	}
+	return masked, err
 }
 
 // execView makes the view of r with the columns of t.

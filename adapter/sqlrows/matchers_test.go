@@ -6,7 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/sql"
+	"herringbone/storage/catalog"
 	"herringbone/storage/seed"
 )
 
@@ -42,4 +45,13 @@ func TestLabelConditionsUseTheIndex(t *testing.T) {
 			t.Errorf("%s selects %s", condition, predicate)
 		}
 	}
+}
+
+func TestDeletedRowsDoNotReachExpressions(t *testing.T) {
+	t.Parallel()
+	h := history{rig: newRig(t, nil)}
+	h.write(point{labels.FromStrings("__name__", "m", "pod", "xay", "host", "7"), start, 1},
+		point{labels.FromStrings("__name__", "m", "pod", "xby", "host", "secret"), start, 2})
+	h.hide(catalog.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchEqual, "pod", "xby")}, MinT: start, MaxT: start})
+	h.same(sql.Request{SQL: "SELECT count(*) FROM m WHERE host::INT > value AND regexp_matches(pod, 'a.')", Scan: true}, []string{"1"})
 }
