@@ -168,9 +168,9 @@ type sender struct {
 	notBefore atomic.Int64 // Of the next attempt, in Unix nanoseconds.
 	suspects  suspects
 
-	searching, wasting budget
+	searching, probing budget
 	queued             time.Time   // When the segment that is being sent was opened.
-	crowded            func() bool // Reports whether the queue is more than half full.
+	crowded            func() bool // Reports whether the lane fills more than half of the queue.
 }
 
 // forwardRequest collects records of one tenant.

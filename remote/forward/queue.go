@@ -347,7 +347,7 @@ func (l *lane) dropOldest() {
 
 // run sends segments, oldest first, until ctx is done.
 func (l *lane) run(ctx context.Context) {
-	s := &sender{endpoint: l.queue.endpoint, crowded: func() bool { return l.queue.bytes.Load() > l.queue.maxBytes/2 }}
+	s := &sender{endpoint: l.queue.endpoint, crowded: func() bool { return l.bytes.Load() > l.queue.maxBytes/2 }}
 	for {
 		if sent, err := l.sendOldest(ctx, s); err != nil {
 			l.queue.log.Error("cannot read the forwarding queue; retrying", "err", err)

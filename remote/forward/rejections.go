@@ -17,13 +17,14 @@ import (
 // Prometheus discards a whole request because of one sample. Other receivers store the rest, and few say so. A rejected
 // request is therefore searched: it is sent again in halves until the rejected samples are isolated. Two things bound that
 // work. Series that were found are kept out of later requests, and a lane that is behind has a time budget for searching.
+// It does not search at all if that could make the queue overflow.
 
 const (
 	// A lane may search for 1/searchShare of the time, and save up to maxSearchTime, in which it can find tens of thousands
 	// of series. A request costs at least minRequestCost.
 	searchShare, maxSearchTime, minRequestCost = 4, 15 * time.Minute, time.Millisecond
-	// maxWastedTime is the part of it for searches that deliver almost nothing, or that risk an overflow of the queue.
-	maxWastedTime = 10 * time.Second
+	// Suspects get a request each, so that one that has recovered is delivered, for about 25 requests per second.
+	probeCost, maxProbeTime = 10 * time.Millisecond, 3 * time.Second
 	// maxDelay is how long samples can wait, apart from batching, before their lane is behind.
 	maxDelay = 20 * time.Second
 	// searchWorkers limits the concurrent requests of a lane. They never have a series in common.
@@ -89,9 +90,9 @@ func (s *suspects) remove(records []payload) {
 	}
 }
 
-// extract removes the suspects from records. They are returned one by one if they fit into one round of requests, or if
+// extract removes the suspects from records. They are returned one by one if probe is set, or if
 // retry is set and they may have recovered.
-func (s *suspects) extract(records []payload, retry bool) (together, alone []payload) {
+func (s *suspects) extract(records []payload, probe, retry bool) (together, alone []payload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.series) == 0 {
@@ -117,7 +118,7 @@ func (s *suspects) extract(records []payload, retry bool) (together, alone []pay
 		records[i] = rest
 	}
 	for id, p := range found {
-		if len(found) < searchWorkers || retry && due[id] {
+		if probe || retry && due[id] {
 			alone = append(alone, p)
 		} else {
 			together = append(together, p)
@@ -132,7 +133,6 @@ type delivery struct {
 	tenant   series.Tenant
 	workers  chan struct{}
 	searched atomic.Int64 // Requests that are charged to the budget.
-	lost     atomic.Int64 // Samples that were given up.
 }
 
 // part is one request of a delivery.
@@ -149,12 +149,12 @@ type part struct {
 func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload) error {
 	d, began := &delivery{sender: s, tenant: t, workers: make(chan struct{}, searchWorkers-1)}, time.Now()
 	behind := began.Sub(s.queued) > maxDelay+2*s.batchDeadline
-	search := !behind || s.searching.available(began, maxSearchTime) && s.wasting.available(began, maxWastedTime)
-	samples := 0
-	for _, p := range records {
-		samples += p.samples
+	search := !behind || s.searching.available(began, maxSearchTime) && !s.crowded()
+	probe := s.probing.available(began, maxProbeTime)
+	together, alone := s.suspects.extract(records, probe, search)
+	if probe {
+		s.probing.spend(began, time.Duration(len(alone))*probeCost, maxProbeTime)
 	}
-	together, alone := s.suspects.extract(records, search)
 	parts := []part{{records: records, search: search, byAge: true}}
 	if len(together) > 0 {
 		parts = append(parts, part{records: together, suspect: true, byAge: true})
@@ -166,9 +166,6 @@ func (s *sender) deliver(ctx context.Context, t series.Tenant, records []payload
 	if n := d.searched.Load() + int64(max(0, len(parts)-searchWorkers)); n > 0 && behind { // One round of requests takes no extra time.
 		cost := max(time.Since(began), time.Duration(n)*minRequestCost)
 		s.searching.spend(began, cost, maxSearchTime)
-		if s.crowded() || 10*d.lost.Load() > 9*int64(samples) {
-			s.wasting.spend(began, cost, maxWastedTime)
-		}
 	}
 	return ctx.Err()
 }
@@ -210,7 +207,6 @@ func (d *delivery) send(ctx context.Context, p part) {
 	first, second := p.split(tooLarge)
 	if len(first) == 0 {
 		all := join(p.records)
-		d.lost.Add(int64(all.samples))
 		if d.reject(d.tenant, all.samples, rejection); p.search && all.samples == 1 {
 			d.suspects.add(all)
 		}

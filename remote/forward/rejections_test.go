@@ -55,10 +55,10 @@ func TestKeepsUpWithRejectedSeries(t *testing.T) {
 func TestSearchIsBounded(t *testing.T) {
 	for name, c := range map[string]struct {
 		prefix          string
-		otherLanes      int64 // Their bytes in the queue.
+		backlog         int64 // Further bytes in the lane.
 		latency, within time.Duration
 	}{
-		"all are rejected":        {"bad", 0, 200 * time.Millisecond, time.Minute},
+		"all are rejected":        {"bad", 0, 200 * time.Millisecond, 3 * time.Minute},
 		"the queue is filling up": {"m", 1 << 29, 200 * time.Millisecond, 90 * time.Second},
 		"the queue has room":      {"m", 0, 4 * time.Second, 30 * time.Minute},
 	} {
@@ -69,7 +69,9 @@ func TestSearchIsBounded(t *testing.T) {
 				f.Forward("a", agedBatch(time.Hour, someBad(fmt.Sprint(c.prefix, i, "_"), 1999)...))
 			}
 			f.Forward("a", agedBatch(0, "live"))
-			f.queues[0].bytes.Add(c.otherLanes)
+			for _, l := range f.queues[0].allLanes() {
+				l.bytes.Add(c.backlog)
+			}
 			got, requests := to.after(c.within)
 			if rejected := int(testutil.ToFloat64(f.queues[0].rejected)); requests > 8000 || len(got)+rejected != 20*1999+1 || !slices.Contains(got, "a __name__=live") {
 				t.Errorf("%s: %d samples arrived in %d requests, and %d were rejected", name, len(got), requests, rejected)
@@ -90,8 +92,8 @@ func TestSuspectRecovers(t *testing.T) {
 		}}
 		f := startWithLargeBatches(t, to)
 		for i := range 7 {
-			f.Forward("a", agedBatch(0, "bad", "m"))
-			if got, _ := to.after(15 * time.Second); len(got) != max(0, i-2) {
+			f.Forward("a", agedBatch(0, append(metricNames("m", 20), "bad")...))
+			if got, _ := to.after(15 * time.Second); len(got) != 20*max(0, i-2) {
 				t.Fatalf("after write %d: received %q", i, got)
 			}
 		}
@@ -111,6 +113,24 @@ func TestManyRejectedSeriesCostNoValidSamples(t *testing.T) {
 		}
 		if got, requests := to.after(15 * time.Minute); len(got) != batches*scrapes*1900 || requests > batches*1300 {
 			t.Errorf("%d of %d valid samples arrived in %d requests", len(got), batches*scrapes*1900, requests)
+		}
+	})
+}
+
+// Neither wholly rejected batches nor another tenant's backlog may end the search for valid samples.
+func TestSearchContinuesAfterRejectedBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{status: rejectBad, latency: time.Second}
+		f := startWithLargeBatches(t, to)
+		f.queues[0].bytes.Add(3 << 28)
+		for i := range 5 {
+			f.Forward("a", agedBatch(0, metricNames(fmt.Sprint("bad", i, "_"), 2000)...))
+		}
+		for i := range 3 {
+			f.Forward("a", agedBatch(0, append(metricNames(fmt.Sprint("m", i, "_"), 1999), fmt.Sprint("one_bad", i))...))
+		}
+		if got, _ := to.after(15 * time.Minute); len(got) != 3*1999 {
+			t.Errorf("%d of %d valid samples arrived", len(got), 3*1999)
 		}
 	})
 }
