@@ -457,7 +457,7 @@ func (w *task) open(s *source) error {
 		return damaged(f, err)
 	}
 	s.object = object
-	r := w.pace.Reader(object)
+	r := w.reader(object)
 	if f.Kind == catalog.Samples {
 		if s.samples, err = block.Open(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
 			return damaged(f, err)

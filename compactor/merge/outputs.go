@@ -356,7 +356,7 @@ func (w *task) readExemplars(in plan.Input) ([]series.ExemplarSeries, error) {
 	}
 	defer o.Close()
 	f := in.File
-	x, err := block.OpenExemplars(w.pace.Reader(o), f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
+	x, err := block.OpenExemplars(w.reader(o), f.Size, f.Name, f.Size-f.Tail, f.TailCRC)
 	if err != nil {
 		return nil, damaged(f, err)
 	}

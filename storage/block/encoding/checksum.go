@@ -65,7 +65,7 @@ func Read(r io.ReaderAt, name string, b []byte, off int64, want uint32, reads *s
 		return 0, err
 	}
 	crc = crc32.Checksum(b, Castagnoli)
-	if c, ok := r.(copied); ok && crc != want {
+	if c, ok := r.(interface{ Refresh(off, n int64) }); ok && crc != want {
 		c.Refresh(off, int64(len(b)))
 		if err := ReadAt(r, name, b, off); err != nil {
 			return 0, err
