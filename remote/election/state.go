@@ -115,6 +115,9 @@ func (s state) onRequest(m moment, r Request, overloaded time.Time) state {
 		overloaded = m.now
 	}
 	s.contact, s.grace = m.now, later(s.grace, overloaded.Add(m.timeout))
+	if longest := m.now.Add(s.patience(m)); s.grace.After(longest) { // A reload can shorten the timeout.
+		s.grace = longest
+	}
 	s.probes = s.probes.with(r.probe, s.Elected != "" && r.Replica != s.Elected)
 	if r.Replica == s.Elected {
 		if s.heard = m.now; s.Report.Outcome != Rejected && s.phase(m) >= overdue {

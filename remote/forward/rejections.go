@@ -24,7 +24,7 @@ const (
 	// of series. A request costs at least minRequestCost.
 	searchShare, maxSearchTime, minRequestCost = 4, 15 * time.Minute, time.Millisecond
 	// Suspects get a request each, so that one that has recovered is delivered, for about 25 requests per second.
-	probeCost, maxProbeTime = 10 * time.Millisecond, 3 * time.Second
+	probeCost, maxProbeTime = 10 * time.Millisecond, 2 * time.Second
 	// maxDelay is how long samples can wait, apart from batching, before their lane is behind.
 	maxDelay = 20 * time.Second
 	// searchWorkers limits the concurrent requests of a lane. They never have a series in common.
