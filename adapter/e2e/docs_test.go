@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -518,6 +519,10 @@ const (
 func (h *handbook) checkMetrics(t *testing.T) {
 	t.Helper()
 	h.checkDocumented(func(name string) bool {
+		// These have series only for rule groups, or for a tenant with the problem. Other tests check them.
+		if slices.Contains(ruleGroupMetrics, name) || name == "herringbone_compactor_bad_partitioning" {
+			return false
+		}
 		return !strings.HasPrefix(name, objectMetrics) && !strings.HasPrefix(name, forwardMetrics) && name != snapshotAge
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// ruleGroupMetrics are used by the supplied alerts.
-var ruleGroupMetrics = []string{"herringbone_rules_group_failing_rules", "herringbone_rules_group_rules_without_alertmanager"}
+// ruleGroupMetrics are used by the supplied alerts and the runbook.
+var ruleGroupMetrics = []string{"herringbone_rules_group_failing_rules", "herringbone_rules_group_rules_without_alertmanager", "herringbone_rules_group_sender_lag_seconds"}
 
 func TestRulesAlertmanagerPerTenant(t *testing.T) {
 	t.Parallel()

@@ -264,7 +264,7 @@ func shard(ctx context.Context, b bucket.Bucket, day int64, key string) (catalog
 func TestShatteredStore(t *testing.T) {
 	t.Parallel()
 	files := fromEnvironment(t, "HERRINGBONE_SHATTERED_FILES", 3000)
-	n := limited(newNode(t, calmConfig+"query: {timeout: 10m}\n"), 256)
+	n := limited(newNode(t, calmConfig+"query: {timeout: 10m}\nsql: {timeout: 10m}\n"), 256)
 	n.client.Timeout = 10 * time.Minute
 	rows := shatter(t, n.dir, files)
 	n.startReady()
