@@ -45,7 +45,7 @@ func (m *Manager) Handler(tenantOf func(*http.Request) (series.Tenant, error)) h
 			}
 			if err != nil {
 				code := status.Prepare(w, err)
-				writeJSON(w, code, apiv1.Response{Status: "error", ErrorType: status.Type(code), Error: err.Error()})
+				writeJSON(w, code, apiv1.Response{Status: "error", ErrorType: status.Type(code), Error: redact(err.Error())})
 			}
 		})
 	}
@@ -207,7 +207,7 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 	if d.Record != "" {
 		return recordingRule{apiv1.RecordingRule{
 			Type: "recording", Name: d.Record, Query: d.text, Labels: d.labels,
-			Health: health, LastError: s.Error, EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
+			Health: health, LastError: redact(s.Error), EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
 		}, s.Warnings}
 	}
 	for i := range s.Alerts {
@@ -216,7 +216,7 @@ func describeRule(d *ruleDefinition, s savedRule, excludeAlerts bool) apiv1.Rule
 	out := apiv1.AlertingRule{
 		Type: "alerting", Name: d.Alert, Query: d.text, Labels: d.labels, Annotations: d.annotations, State: state.String(),
 		Duration: seconds(d.For), KeepFiringFor: seconds(d.KeepFiringFor),
-		Health: health, LastError: s.Error, EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
+		Health: health, LastError: redact(s.Error), EvaluationTime: s.Duration.Seconds(), LastEvaluation: s.Started,
 	}
 	if !excludeAlerts {
 		out.Alerts = activeAlerts(s.Alerts)

@@ -1,0 +1,56 @@
+package rules
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+type failingCatalog struct {
+	Catalog
+	err error
+}
+
+func (c failingCatalog) RuleGroups(_ context.Context, v catalog.RuleGroupsVersion) ([]catalog.RuleGroup, catalog.RuleGroupsVersion, error) {
+	return nil, v, c.err
+}
+
+func (c failingCatalog) ChangeRuleGroups(context.Context, series.Tenant, func([]catalog.RuleGroup) ([]catalog.RuleGroup, error)) error {
+	return c.err
+}
+
+func TestAPIHidesDatabaseDetails(t *testing.T) {
+	for _, outage := range []error{
+		series.Errorf(series.ErrOverload, "%w: read tcp secret:5432: connection reset", catalog.ErrUnavailable),
+		series.Errorf(series.ErrOverload, "failed to connect to `user=secret database=secret`: out of memory"),
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, "a")
+			w.writeErr = outage
+			m, kill := w.run(oneRule, fixedDuty{})
+			check := func(method, path string, code int) {
+				res := httptest.NewRecorder()
+				m.Handler(func(*http.Request) (series.Tenant, error) { return "t", nil }).ServeHTTP(res, httptest.NewRequest(method, path, strings.NewReader(oneRule)))
+				if body := res.Body.String(); res.Code != code || strings.Contains(body, "secret") || !strings.Contains(body, catalog.ErrUnavailable.Error()) {
+					t.Errorf("%s %s: %d %s", method, path, res.Code, body)
+				}
+			}
+			time.Sleep(2 * time.Minute)
+			check("GET", "/api/v1/rules", http.StatusOK) // In lastError.
+			kill()
+			m.opts.Catalog = failingCatalog{err: outage}
+			for _, path := range []string{"/api/v1/rules", "/api/v1/alerts", "/config/v1/rules"} {
+				check("GET", path, http.StatusServiceUnavailable)
+			}
+			check("POST", "/config/v1/rules/other", http.StatusServiceUnavailable)
+			check("DELETE", "/config/v1/rules/other", http.StatusServiceUnavailable)
+		})
+	}
+}
