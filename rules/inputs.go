@@ -108,15 +108,22 @@ func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 	for _, in := range v.inputsOf(r.group.Tenant, st.ruleDefinition) {
 		sc, key := in.group.schedule(v.settings), in.group.rules[in.index].key
 		s := source{name: in.group.rules[in.index].name(), schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
-		if in.group.id == r.group.id && in.index < st.index {
+		var exists bool
+		if s.progress, exists = r.progressOf(ctx, in.group, key); !exists {
+			continue
+		}
+		earlier := in.group.id == r.group.id && in.index < st.index
+		upstream := func() bool { return in.group.id != r.group.id && !v.mayRead(in, r.group) }
+		if earlier {
 			s.lead = 0
-		} else if in.group.id != r.group.id && in.group.Align && r.group.Align && !v.mayRead(in, r.group) {
+		} else if in.group.Align && r.group.Align && upstream() {
 			s.lead = min(sc.offset-r.schedule.offset, 0)
 		}
-		var exists bool
-		if s.progress, exists = r.progressOf(ctx, in.group, key); exists {
-			list = append(list, s)
+		// The slots that a failing rule has given up are not results. In a cycle they have to count, or it would never recover.
+		if s.Failing && s.Filled.After(s.Last) && in.group.rules[in.index].Record != "" && (earlier || upstream()) {
+			s.Filled = s.Last
 		}
+		list = append(list, s)
 	}
 	return list
 }

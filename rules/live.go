@@ -180,7 +180,7 @@ func (r *runner) settleLive(t *task) {
 	if len(saved.Warnings) > 0 && len(st.saved.Warnings) == 0 {
 		r.warn("rule evaluation has warnings", "rule", st.name(), "warning", saved.Warnings[0])
 	}
-	saved.Broken = !t.evaluated && !failed
+	saved.Broken = !t.evaluated && (!failed || st.saved.Broken) // Only a successful evaluation revives its alerts.
 	if st.saved, st.Failing = saved, failed; t.slot.After(st.attempted) {
 		st.attempted = t.slot
 	}

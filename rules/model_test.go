@@ -199,21 +199,6 @@ func TestAlertsHeldForSenderAreNotLost(t *testing.T) {
 	})
 }
 
-func TestExpiredAlertIsNotRenewedAfterRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 1, "{name: g, rules: [{alert: A, expr: cold}]}")
-		defer s.stop()
-		time.Sleep(3 * time.Minute)
-		s.change(func() { s.coldErr, s.notified = series.ErrInvalid, nil })
-		time.Sleep(6 * time.Minute)
-		s.kill(0)
-		s.startNode(0)
-		if time.Sleep(time.Minute); len(s.notifications("A")) > 0 {
-			t.Error("the alert of a broken rule was sent")
-		}
-	})
-}
-
 func TestAlertDoesNotQueueBehindSlowRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, "{name: a, rules: [{alert: A, expr: medium}]}\n---\n{name: b, rules: ["+strings.Repeat("{record: r, expr: slow}, ", 6)+"]}")

@@ -89,6 +89,9 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	for i := range g.rules {
 		d := &g.rules[i]
 		st := &ruleState{ruleDefinition: d, index: i, saved: saved[d.key], interrupted: true, attempted: from.Slot}
+		if st.saved.Progress.Last.IsZero() { // Version 0.4 let alerts expire after any error.
+			st.saved.Broken = st.saved.Error != ""
+		}
 		p := from.progressOf(st.saved)
 		st.progress = progress{Filled: p.Filled.Add(shift), Resumed: p.Resumed.Add(shift), Last: p.Last.Add(shift), Failing: p.Failing}
 		st.live.rule, st.history.rule, st.saved.Key = newRule(d), newRule(d), d.key
