@@ -366,7 +366,11 @@ func (q *query) projection(r *relation) string {
 
 // predicate is what files and series are pruned by.
 func (r *relation) predicate() string {
-	return "{" + Matchers(r.matchers) + "} in " + span(r.minT(), r.maxT())
+	matchers := r.matchers
+	if r.indexed != nil {
+		matchers = r.narrow
+	}
+	return "{" + Matchers(matchers) + "} in " + span(r.minT(), r.maxT())
 }
 
 // section is one part of a plan.

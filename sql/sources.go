@@ -353,10 +353,10 @@ func (r *relation) restrict(params syntax.Params) {
 			r.matchers = append(r.matchers, test.Matcher())
 		}
 	}
-	r.inView = slices.Clone(r.matchers)
+	r.narrow = slices.Clone(r.matchers)
 	for _, m := range r.ref.OtherMatchers(params) {
 		if m.Name = r.labelOf(m.Name); m.Name != "" {
-			r.matchers = append(r.matchers, m)
+			r.narrow = append(r.narrow, m)
 		}
 	}
 }
@@ -392,8 +392,10 @@ type relation struct {
 	view     string // Its name in DuckDB, quoted.
 	table    plan.Table
 	matchers []*labels.Matcher
-	inView   []*labels.Matcher // The matchers for the metric and the tests. A scan leaves the others to the statement.
 	tests    []plan.Test
+	// narrow adds conditions such as LIKE to matchers, for reading by index. Scans must not use it: their views apply only the
+	// tests, so the other series' deleted and overwritten rows would reach the statement's expressions.
+	narrow []*labels.Matcher
 
 	set       series.Set      // What is in memory; nil once it is handed over.
 	list      []series.Series // Of set, if these are few rows.
@@ -547,13 +549,7 @@ func (q *query) link(r *relation, sources []*plan.Source) error {
 		if s.Memory() || s.Path != "" {
 			continue
 		}
-		g.Go(func() (err error) {
-			// The statement's expressions can see every row that the view lets through, so none of those may be deleted.
-			if len(r.inView) < len(r.matchers) {
-				if s.Masked, err = q.hiddenRows(r, s.File, s.Index, r.inView); err != nil {
-					return err
-				}
-			}
+		g.Go(func() error {
 			hashed, err := q.engine.verified.Link(ctx, s.File, func(path string) (err error) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -586,9 +582,13 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 		})
 	}
 	linked := r.linked(f)
-	masked, err := q.hiddenRows(r, f, index, r.matchers)
-	if err != nil {
-		return nil, err
+	if mask := q.snapshot.Mask(f); mask != nil && linked == nil {
+		var err error
+		found := plan.NewMasked(mask, func(yield func(block.Ref) bool) { err = each(r.minT(), r.maxT(), yield) })
+		if err != nil {
+			return nil, err
+		}
+		masked = found
 	}
 	none := true
 	if err := each(r.minT(), r.maxT(), func(block.Ref) bool { none = false; return false }); err != nil || none {
@@ -606,17 +606,6 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 		s.Path, s.Unflushed, s.Except = linked.path, true, linked.except
 	}
 	return s, nil
-}
-
-// hiddenRows returns what tombstones hide of the matching series in a file.
-func (q *query) hiddenRows(r *relation, f *catalog.File, index *block.File, matchers []*labels.Matcher) (masked *plan.Masked, err error) {
-	if mask := q.snapshot.Mask(f); mask != nil && r.linked(f) == nil {
-		minT, maxT := r.times()
-		masked = plan.NewMasked(mask, func(yield func(block.Ref) bool) {
-			err = index.Match(q.ctx, &series.Query{Matchers: matchers, MinT: minT, MaxT: maxT}, func(e block.Entry) bool { return yield(e.Ref()) })
-		})
-	}
-	return masked, err
 }
 
 // execView makes the view of r with the columns of t.
@@ -697,7 +686,7 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 	}
 	r.indexed = nil
 	if r.table.Resolution == 0 && !q.request.Scan {
-		if few, err := fewRows(sources, minT, maxT, int64(len(q.needed(r).Columns))); err != nil {
+		if few, err := q.fewRows(r, sources, minT, maxT); err != nil {
 			return err
 		} else if few {
 			return q.makeIndexed(r, minT, maxT)
@@ -734,10 +723,10 @@ const (
 	indexedShare  = 16      // of one in so many.
 )
 
-// fewRows estimates what sources hold of a table with so many columns in minT … maxT, and whether
+// fewRows estimates what sources hold of r in minT … maxT, and whether
 // that is little enough to be read by index.
-func fewRows(sources []*plan.Source, minT, maxT, columns int64) (bool, error) {
-	most := min(mostIndexed, maxCells/columns)
+func (q *query) fewRows(r *relation, sources []*plan.Source, minT, maxT int64) (bool, error) {
+	most := min(mostIndexed, maxCells/int64(len(q.needed(r).Columns)))
 	var wanted, all int64
 	for _, s := range sources {
 		if s.Memory() {
@@ -745,8 +734,10 @@ func fewRows(sources []*plan.Source, minT, maxT, columns int64) (bool, error) {
 			continue
 		}
 		all += s.File.Rows
-		err := s.Each(minT, maxT, func(ref block.Ref) bool {
-			wanted += share(ref, minT, maxT)
+		err := s.Index.Match(q.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
+			if ref := e.Ref(); s.Masked.Shows(ref, minT, maxT) {
+				wanted += share(ref, minT, maxT)
+			}
 			return wanted <= most
 		})
 		if err != nil || wanted > most {
@@ -819,7 +810,7 @@ func (q *query) selectIndexed(r *relation, minT, maxT int64) (list []series.Seri
 		r.indexed.trace = &series.Trace{}
 		ctx = series.WithTrace(ctx, r.indexed.trace)
 	}
-	set, err := q.engine.opts.Store.Select(ctx, q.tenant, series.Query{Matchers: r.matchers, MinT: minT, MaxT: maxT})
+	set, err := q.engine.opts.Store.Select(ctx, q.tenant, series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -47,11 +47,18 @@ func TestLabelConditionsUseTheIndex(t *testing.T) {
 	}
 }
 
-func TestDeletedRowsDoNotReachExpressions(t *testing.T) {
+func TestHiddenRowsDoNotReachExpressions(t *testing.T) {
 	t.Parallel()
 	h := history{rig: newRig(t, nil)}
 	h.write(point{labels.FromStrings("__name__", "m", "pod", "xay", "host", "7"), start, 1},
 		point{labels.FromStrings("__name__", "m", "pod", "xby", "host", "secret"), start, 2})
 	h.hide(catalog.Tombstone{Matchers: []*labels.Matcher{matcher(labels.MatchEqual, "pod", "xby")}, MinT: start, MaxT: start})
 	h.same(sql.Request{SQL: "SELECT count(*) FROM m WHERE host::INT > value AND regexp_matches(pod, 'a.')", Scan: true}, []string{"1"})
+
+	other := labels.FromStrings("__name__", "m", "pod", "xcy")
+	h.write(point{labels.FromStrings("__name__", "m", "pod", "xaz"), start, 1}, point{other, start, 666})
+	h.flush()
+	h.write(point{other, start, 3})
+	h.flush()
+	h.same(sql.Request{SQL: "SELECT count(*) FROM m WHERE CASE WHEN value = 666 THEN error(pod) ELSE true END AND regexp_matches(pod, 'a.')", Scan: true}, []string{"2"})
 }
