@@ -265,7 +265,8 @@ compaction:
     # Enable compaction. Disabling it also disables retention, garbage collection, scrubbing and
     # downsampling. Changes require a restart.
     enabled: true
-    # Number of compaction jobs that run concurrently.
+    # Number of compaction jobs that run concurrently. A large job can use several of these
+    # slots.
     concurrency: 1
     # Memory for all compaction jobs, at least 16MiB. 0B means 256MiB or 15% of the Go memory
     # limit, whichever is less. Changes require a restart.
