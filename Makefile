@@ -250,12 +250,13 @@ RACE_PKG ?= ./adapter/access ./adapter/node ./promql/engine ./remote ./remote/el
 	./storage/queries ./storage/rebuild ./storage/wal ./storage/work
 RACE_E2E := TestReload TestRulesReload TestRulesRecovery TestPgwire TestPgwireTenants TestFlight TestFlightStalledClientReleasesItsWorker TestSplitQueries
 
-# Tests that need an emulator, and slow tests with one client at a time.
+# Tests that need an emulator, slow tests with one client at a time, and large variants of other tests.
 RACE_SKIP := TestAzure TestGCS TestKeptStepsOfSuite TestKeptStepsOfRandomQueries TestAggregatesAnswerAsSamplesDo TestImportOfAnySize \
 	TestImportsScaleLinearly TestBombsOfOtherProtocols TestSamplesOfManyYearsMakeFewFiles TestFlippedBytes TestForeignReadersReadTheSame \
 	TestMisplacedBlocks TestEveryNeededObject TestAggregatesTellWhatSamplesTell TestPresenceIsProven TestMetricsReference TestProtobufBombs \
 	TestDenseImports TestImportOfSeveralLongLines TestCSVQuotesInLargeImports TestDecodeMatchesGeneratedCode TestCorruptSplitIndex \
-	TestLookupCostFollowsTheResult TestIndexMemoryIsReserved
+	TestLookupCostFollowsTheResult TestIndexMemoryIsReserved TestElectionModel TestElectionModelWithHealthyReplicas \
+	TestElectionModelWithShortOutages TestKeepsUpWithRejectedSeries TestSearchIsBounded TestForwardRelabelHugeLabel
 
 RACEENV = $(INTEGRATIONENV) HERRINGBONE_LDFLAGS= GORACE=atexit_sleep_ms=0 \
 	GOFLAGS="$$GOFLAGS -race -gcflags=all=-dwarf=false '-gcflags=modernc.org/...=-dwarf=false -race=false -d=checkptr=0'"
@@ -315,7 +316,8 @@ long-fuzz:
 
 long-release: integration-tools
 	@.ci/require mmdebstrap rpm
-	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestUpgrade TestPackages TestInstallFromClone) ./adapter/e2e
+	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestUpgrade TestPackages TestInstallFromClone \
+		TestBenchBeside TestBenchCardinality TestBenchSQL TestBenchShared) ./adapter/e2e
 
 long-arm64: integration-packages emulator
 	LONG=1 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,TestArm64) ./adapter/e2e

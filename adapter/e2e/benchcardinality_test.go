@@ -8,10 +8,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"herringbone/storage/integrationtest"
 )
 
 // The program's answers are right, and its figures are there.
 func TestBenchCardinality(t *testing.T) {
+	integrationtest.Long(t, "long-release")
 	t.Parallel()
 	results := filepath.Join(t.TempDir(), "results.json")
 	out, err := benchCommand(t, "cardinality", "--series=5000", "--scrapes=4", "--churn=0.1", "--rounds=1",

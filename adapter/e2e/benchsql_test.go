@@ -6,11 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"herringbone/storage/integrationtest"
 )
 
 // TestBenchSQL runs herringbone bench sql at a small size: it writes, asks, and fails
 // by itself if an answer is not DuckDB's. The times are not judged.
 func TestBenchSQL(t *testing.T) {
+	integrationtest.Long(t, "long-release")
 	t.Parallel()
 	dir := t.TempDir()
 	first := benchSQL(t, dir, "--rows=600000", "--series=100", "--days=2", "--year-series=6", "--year-days=45", "--only=")

@@ -141,7 +141,7 @@ func (w *world) check(when string, failovers int, maxGap int64) {
 
 func (w *world) elected() *replica { return w.replicas[w.entry.Elected[0]-'0'] }
 
-func TestModel(t *testing.T) {
+func TestElectionModel(t *testing.T) {
 	base := seed.For(t)
 	for _, seconds := range []time.Duration{1, 5, 15, 30, 45, 60, 120, 300} {
 		for i := range uint64(15) {
