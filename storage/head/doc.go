@@ -8,7 +8,7 @@
 // are indexed some thousands at a time, or by the next query.
 //
 // A Generation (generation.go) has a Tenant for each that writes, with columns for each series from
-// when it is defined. Samples lie in chunks without pointers (samples.go, arena.go), in the order of arrival.
+// when it is defined. Samples lie in compressed chunks (samples.go, chunk.go, arena.go), in the order of arrival.
 // search.go finds a sample by its timestamp, and merge.go decides which of two samples wins.
 // Readers (read.go) open a View of the generations and read beside the writers.
 // A generation that is flushed gives back its memory as one.

@@ -118,7 +118,7 @@ func (m *Chunks) MergeFloats(samples []record.RefSample, layer uint16) (grown in
 // isDuplicate reports whether a sample is the one that a chunk has at a place, and no other was ever there.
 // Chunks.mu is held.
 func (m *Chunks) isDuplicate(c *chunk, at int, s *record.RefSample) bool {
-	return !c.isList() && c.starts == 0 && s.ST == 0 && (m.rare == nil || len(m.rare.overwrites) == 0) && math.Float64bits(c.value(at)) == math.Float64bits(s.V)
+	return !c.isList() && c.start(at) == s.ST && (m.rare == nil || len(m.rare.overwrites) == 0) && math.Float64bits(c.value(at)) == math.Float64bits(s.V)
 }
 
 // Above returns the layer in which all of the samples are seen instead of others, 0 if there is none:
@@ -241,11 +241,7 @@ func (m *Chunks) sample(c *chunk, at int, t int64) layered {
 	if c.isList() {
 		return layered{Histogram: m.rare.histograms[c.base].list[at]}
 	}
-	s := layered{Histogram: series.Histogram{T: t}, value: c.value(at)}
-	if c.starts != 0 {
-		s.Start = m.shared.arena.starts.get(c.starts)[at]
-	}
-	return s
+	return layered{Histogram: series.Histogram{T: t, Start: c.start(at)}, value: c.value(at)}
 }
 
 // replaceIn applies the overwrites to the samples in dst.

@@ -79,11 +79,11 @@ func Prefetch(list []*Chunks, minT int64) (sum uint64) {
 				continue
 			}
 			a := w.shared.arena
-			c := a.chunks.get(w.at)
-			for values := c.floats(); len(values) > 0; values = values[min(cacheLine/8, len(values)):] {
-				sum += math.Float64bits(values[0])
+			c := a.chunk(w.at)
+			for words := c.words(); len(words) > 0; words = words[:max(0, len(words)-cacheLine/8)] {
+				sum += words[len(words)-1]
 			}
-			if w.after, w.at = w.at, c.link^w.after; a.startsBefore(c, minT) {
+			if w.after, w.at = w.at, c.link^w.after; c.startsBefore(minT) {
 				w.at = 0
 			}
 			more = more || w.at != 0
@@ -108,7 +108,7 @@ func (m *Chunks) span(c *chunk) (minT, maxT int64, sorted bool) {
 	case c.n == 0:
 		return math.MaxInt64, math.MinInt64, true
 	}
-	return c.minT(), c.maxT(), c.sorted
+	return c.minT(), c.maxT(), c.sorted()
 }
 
 // appendTo adds a chunk's samples in minT … maxT to dst in the order of arrival.
@@ -122,23 +122,27 @@ func (m *Chunks) appendTo(dst *series.Samples, c *chunk, minT, maxT int64) {
 		}
 		return
 	}
-	a := m.shared.arena
-	plain := c.starts == 0 && dst.Starts == nil && dst.Histograms == nil
-	if plain && c.minT() >= minT && c.maxT() <= maxT {
-		dst.Times = a.appendTimes(dst.Times, c)
-		dst.Values = c.appendValues(dst.Values)
+	from, to := 0, int(c.n)
+	if c.sorted() {
+		from, to = c.before(minT), c.before(min(maxT, c.maxT())+1)
+	}
+	if from >= to {
 		return
 	}
-	var times [constantChunk]int64
-	for i, t := range a.appendTimes(times[:0], c) {
-		if t < minT || t > maxT {
-			continue
+	plain := !c.hasStarts() && dst.Starts == nil && dst.Histograms == nil
+	if plain && (c.sorted() || c.minT() >= minT && c.maxT() <= maxT) {
+		dst.Times, dst.Values = c.appendTimes(dst.Times, from, to), c.appendValues(dst.Values, from, to)
+		return
+	}
+	var times, starts [maxFloats]int64
+	if c.hasStarts() {
+		c.read(starts[:to-from], startColumn, from)
+	}
+	values := c.appendValues(make([]float64, 0, maxFloats), from, to)
+	for i, t := range c.appendTimes(times[:0], from, to) {
+		if t >= minT && t <= maxT {
+			dst.AppendFloat(t, values[i], starts[i])
 		}
-		var start int64
-		if c.starts != 0 {
-			start = a.starts.get(c.starts)[i]
-		}
-		dst.AppendFloat(t, c.value(i), start)
 	}
 }
 
@@ -148,7 +152,7 @@ func (m *Chunks) Holds(minT, maxT int64) bool {
 	defer m.mu.Unlock()
 	for c := range m.chunks(minT) {
 		from, to, _ := m.span(c)
-		if to >= minT && from <= maxT && slices.ContainsFunc(m.times(nil, c), func(t int64) bool { return t >= minT && t <= maxT }) {
+		if to >= minT && from <= maxT && minT <= maxT && (from >= minT || m.nextTime(c, minT-1) <= maxT) {
 			return true
 		}
 	}
@@ -163,7 +167,7 @@ func (m *Chunks) times(times []int64, c *chunk) []int64 {
 		}
 		return times
 	}
-	return m.shared.arena.appendTimes(times, c)
+	return c.appendTimes(times, 0, int(c.n))
 }
 
 // CountDays calls fn with days and how many samples the series has of them; a day may come several times. Of two

@@ -22,7 +22,6 @@ type Chunks struct {
 	Ref            uint32     // In the log and in Tenant.All. Not guarded: it does not change.
 	first, last    uint32     // Chunks; 0: none.
 	group          uint8      // That of Known, which is elsewhere in memory. Not guarded either.
-	paced          uint8      // For how many times shortChunk floats the next chunk has room, if the pace lasts.
 	oldest, newest int64      // Times of samples, if there are any.
 
 	flags atomic.Uint32 // What the tables know of it, as a sampleKind, and the flags below. Not guarded.
@@ -57,7 +56,7 @@ type rare struct {
 // rareBytes is the memory of a rare.
 const rareBytes = 96
 
-// histogramList is a run of histograms with no float between. It has at most longChunk, because it is searched linearly.
+// histogramList is a run of histograms with no float between. It has at most maxHistograms, because it is searched linearly.
 type histogramList struct {
 	minT, maxT int64
 	sorted     bool // Times strictly increase.
@@ -86,7 +85,7 @@ func (m *Chunks) chunks(minT int64) func(yield func(*chunk) bool) {
 			before, n = m.since(minT)
 		}
 		for n != 0 {
-			c := a.chunks.get(n)
+			c := a.chunk(n)
 			if !yield(c) {
 				return
 			}
@@ -99,8 +98,8 @@ func (m *Chunks) chunks(minT int64) func(yield func(*chunk) bool) {
 func (m *Chunks) since(minT int64) (before, n uint32) {
 	a, after := m.shared.arena, uint32(0)
 	for n = m.last; n != 0; after, n = n, before {
-		c := a.chunks.get(n)
-		if before = c.link ^ after; before == 0 || a.startsBefore(c, minT) {
+		c := a.chunk(n)
+		if before = c.link ^ after; before == 0 || c.startsBefore(minT) {
 			break
 		}
 	}
@@ -113,66 +112,51 @@ func (m *Chunks) appendFloat(s record.RefSample) (grown int64) {
 	a := m.shared.arena
 	var c *chunk
 	if m.last != 0 {
-		c = a.chunks.get(m.last)
+		c = a.chunk(m.last)
 	}
-	if c == nil || !c.fits(&s) {
-		last := c
-		if c = m.grow(a, s.T, m.roomFor(last, &s)); c.room > shortChunk {
-			c.step = int32(s.T - last.maxT()) // The pace that keepsPace expects of the second float.
-		}
-		grown = chunkBytes(c.room)
+	if c == nil || !c.add(&s) {
+		c = m.grow(a, s.T, unitsAfter(c, &s))
+		c.add(&s)
+		grown = c.bytes()
 	}
-	grown += a.appendFloat(c, s)
 	m.recordTime(s.T)
 	if value.IsStaleNaN(s.V) {
 		m.flags.Or(flagStale)
 	}
-	if s.ST != 0 || c.starts != 0 {
-		grown += m.putStart(a, c, s.ST)
-	}
-	return grown
-}
-
-// roomFor returns the capacity of the chunk that follows c, which may be nil, and starts with s. It grows with the number
-// of floats that have arrived in order, so that short series waste little and long series lie in few places.
-func (m *Chunks) roomFor(c *chunk, s *record.RefSample) uint8 {
-	switch {
-	case c == nil || c.isList() || c.n < c.room || !c.keepsPace(s):
-		m.paced = 0
-		return shortChunk
-	case c.allEqual(s.V):
-		m.paced = 0
-		return constantChunk
-	}
-	m.paced = min(m.paced+c.room/shortChunk, longChunk/shortChunk)
-	return m.paced * shortChunk
-}
-
-// grow adds a chunk for a sample at t, with room for so many floats.
-func (m *Chunks) grow(a *arena, t int64, room uint8) *chunk {
-	n, c := a.newChunk(t, room)
-	if m.last == 0 {
-		m.first, m.oldest, m.newest = n, t, t
-	} else {
-		last := a.chunks.get(m.last)
-		last.link, c.link = last.link^n, m.last
-		c.late = t < m.newest
-	}
-	m.last = n
-	return c
-}
-
-// putStart keeps the start timestamp of the chunk's last float.
-func (m *Chunks) putStart(a *arena, c *chunk, start int64) (grown int64) {
-	if c.starts == 0 {
-		c.starts, _ = a.newStarts()
-		grown = startsBytes
-	}
-	a.starts.get(c.starts)[c.n-1] = start
-	if start != 0 {
+	if s.ST != 0 {
 		m.note(kindStart)
 	}
 	return grown
+}
+
+// unitsAfter returns the size of the chunk that follows c, which may be nil, and starts with s. Each chunk is sized for more
+// floats than the previous one, so that short series waste little memory and long series have few chunks.
+func unitsAfter(c *chunk, s *record.RefSample) uint8 {
+	if c == nil || c.isList() || value.IsStaleNaN(s.V) {
+		return minUnits
+	}
+	const growth = 24
+	floats := min(int(c.n)+growth, maxFloats)
+	if !c.sorted() {
+		floats = maxUnsorted
+	}
+	return uint8(min(max(c.unitsFor(floats), minUnits), maxUnits))
+}
+
+// grow adds a chunk for a sample at t.
+func (m *Chunks) grow(a *arena, t int64, units uint8) *chunk {
+	n, c := a.newChunk(t, units)
+	if m.last == 0 {
+		m.first, m.oldest, m.newest = n, t, t
+	} else {
+		last := a.chunk(m.last)
+		last.link, c.link = last.link^n, m.last
+		if t < m.newest {
+			c.flags |= chunkLate
+		}
+	}
+	m.last = n
+	return c
 }
 
 // appendHistogram is appendFloat for a native histogram.
@@ -196,10 +180,10 @@ func (m *Chunks) appendHistogram(h series.Histogram) (grown int64) {
 // histogramList returns the list that the next histogram, of a time, belongs to.
 func (m *Chunks) histogramList(t int64, grown *int64) *histogramList {
 	a, r := m.shared.arena, m.ensureRare()
-	if m.last == 0 || !a.chunks.get(m.last).isList() || len(r.histograms[len(r.histograms)-1].list) == longChunk {
-		m.grow(a, t, 0).base = int64(len(r.histograms))
+	if m.last == 0 || !a.chunk(m.last).isList() || len(r.histograms[len(r.histograms)-1].list) == maxHistograms {
+		m.grow(a, t, listUnits).base = int64(len(r.histograms))
 		r.histograms = append(r.histograms, histogramList{})
-		*grown += chunkBytes(0) + 64
+		*grown += listUnits*unitBytes + 64
 	}
 	return &r.histograms[len(r.histograms)-1]
 }
@@ -238,8 +222,8 @@ func (m *Chunks) recordGap(millis int64) {
 // seriesBytes is the memory of a Chunks without chunks, with its places in the lists.
 const seriesBytes = 96
 
-// BytesPerSeries is the memory of one series with up to 16 samples.
-const BytesPerSeries = seriesBytes + headBytes + 8*shortChunk
+// BytesPerSeries is the memory of one series with its first chunk.
+const BytesPerSeries = seriesBytes + minUnits*unitBytes
 
 func histogramBytes(h series.Histogram) int64 {
 	const fixed = 240

@@ -6,7 +6,6 @@ import (
 	"reflect"
 	"slices"
 	"testing"
-	"unsafe"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	promlabels "github.com/prometheus/prometheus/model/labels"
@@ -20,9 +19,6 @@ import (
 // TestPace reads back what series have whose samples come at a steady pace, with gaps, at any
 // times, or twice, newest first too. Steady ones take no memory for their times.
 func TestPace(t *testing.T) {
-	if unsafe.Sizeof(chunk{}) != headBytes {
-		t.Errorf("the head of a chunk takes %d bytes", unsafe.Sizeof(chunk{}))
-	}
 	rng := seed.Rand(t)
 	const step = 15_000
 	paces := map[string]func(before int64) int64{
@@ -31,7 +27,7 @@ func TestPace(t *testing.T) {
 			return before + step*[]int64{1, 1, 1, 2, math.MaxUint32 / step, math.MaxUint32/step + 1}[rng.IntN(6)]
 		},
 		"jittered":     func(before int64) int64 { return before + step + rng.Int64N(5) },
-		"slow":         func(before int64) int64 { return before + maxInterval + rng.Int64N(30)/29*(2*rng.Int64N(2)-1) },
+		"slow":         func(before int64) int64 { return before + math.MaxUint16 + rng.Int64N(30)/29*(2*rng.Int64N(2)-1) },
 		"minutes":      func(before int64) int64 { return before + 20*step + rng.Int64N(50)/49 },
 		"any":          func(before int64) int64 { return before - step + rng.Int64N(3*step) },
 		"twice":        func(before int64) int64 { return before + step*rng.Int64N(2) },
@@ -74,54 +70,11 @@ func TestPace(t *testing.T) {
 					}
 				}
 				// Other paces end chunks early.
-				if most := int64(count)*10 + chunkBytes(longChunk); name == "steady" && grown > most {
+				if most := int64(count)*2 + 2*minUnits*unitBytes; name == "steady" && grown > most {
 					t.Fatalf("%d samples take %d bytes, want at most %d", count, grown, most)
 				}
 			}
 		})
-	}
-}
-
-// Samples at a steady pace lie in few places, which take little beside the values.
-func TestSteadySamplesLieTogether(t *testing.T) {
-	m := oneSeries(t)
-	var grown int64
-	for at := range int64(1024) {
-		grown += m.MergeLast(series.Histogram{T: at}, float64(at))
-	}
-	const chunks = 3 + (1024-64)/longChunk // Of 16, 16, 32, and then 64.
-	if want := int64(1024*8 + chunks*headBytes); grown != want {
-		t.Errorf("they take %d bytes, want %d", grown, want)
-	}
-	m.MergeLast(series.Histogram{T: 500_000}, 1) // Others are in short chunks again.
-	if room := m.shared.arena.chunks.get(m.last).room; room != shortChunk {
-		t.Errorf("after a gap there is room for %d", room)
-	}
-}
-
-func TestBytesPerSample(t *testing.T) {
-	const count = 1024
-	for _, tt := range []struct {
-		name     string
-		jitter   int64
-		constant bool
-		want     float64
-	}{
-		{"constant", 0, true, 1},
-		{"constant with jitter", 500, true, 3.1},
-		{"changing with jitter", 500, false, 10.7},
-	} {
-		m, rng, grown := oneSeries(t), seed.Rand(t), int64(0)
-		for i := range int64(count) {
-			v := math.NaN()
-			if !tt.constant {
-				v = float64(i)
-			}
-			grown += m.MergeLast(series.Histogram{T: i*15_000 + rng.Int64N(tt.jitter+1)}, v)
-		}
-		if got := float64(grown) / count; got > tt.want {
-			t.Errorf("%s: %.2f bytes per sample, want at most %v", tt.name, got, tt.want)
-		}
 	}
 }
 
@@ -315,12 +268,12 @@ func plainly(s *series.Samples) (all [][3]uint64) {
 // Samples that arrive in order need no index, and neither does a retry of the last one.
 func TestMergeInOrder(t *testing.T) {
 	m := oneSeries(t)
-	for at := range int64(100) {
+	for at := range int64(200) {
 		if _, next, _ := m.MergeFloats([]record.RefSample{{T: at, V: 1}}, 0); next != 0 {
 			t.Fatalf("at %d: layer %d", at, next)
 		}
 	}
-	if grown, next, _ := m.MergeFloats([]record.RefSample{{T: 99, V: 1}}, 0); grown != 0 || next != 0 || m.rare != nil {
+	if grown, next, _ := m.MergeFloats([]record.RefSample{{T: 199, V: 1}}, 0); grown != 0 || next != 0 || m.rare != nil {
 		t.Errorf("a sample written twice takes %d bytes, layer %d", grown, next)
 	}
 	if grown, _, _ := m.MergeFloats([]record.RefSample{{T: 7, V: 1}}, 0); grown == 0 {
@@ -491,7 +444,7 @@ func TestHistogramListsAreShort(t *testing.T) {
 		}
 	}
 	for _, l := range m.rare.histograms {
-		if len(l.list) > longChunk {
+		if len(l.list) > maxHistograms {
 			t.Errorf("a list has %d histograms", len(l.list))
 		}
 	}

@@ -15,10 +15,10 @@ func (m *Chunks) search(t int64) (c *chunk, at int) {
 		return nil, 0
 	}
 	a := m.shared.arena
-	if c = a.chunks.get(m.last); !a.startsBefore(c, t) { // Retries usually need only the last chunk, and so no index.
+	if c = a.chunk(m.last); !c.startsBefore(t) { // Retries usually need only the last chunk, and so no index.
 		x := m.ensureIndex()
 		leaf, i := x.locate(t)
-		c = a.chunks.get(x.leaves[leaf][i].chunk)
+		c = a.chunk(x.leaves[leaf][i].chunk)
 	}
 	if at = m.find(c, t); at < 0 {
 		return nil, 0
@@ -61,10 +61,10 @@ func (m *Chunks) ensureIndex() *timeIndex {
 	if x.leaves != nil {
 		return x
 	}
-	var buf [constantChunk]int64
+	var buf [maxFloats]int64
 	newest := int64(math.MinInt64)
 	for before, n := uint32(0), m.first; n != 0; {
-		c := m.shared.arena.chunks.get(n)
+		c := m.shared.arena.chunk(n)
 		minT, maxT, _ := m.span(c)
 		switch {
 		case before == 0:
@@ -97,7 +97,7 @@ func (m *Chunks) addToIndex(t int64, n uint32) {
 	}
 	next := end // The timestamp of the sample that follows t.
 	if i >= 0 {
-		next = min(end, m.nextTime(m.shared.arena.chunks.get(ranges[i].chunk), t))
+		next = min(end, m.nextTime(m.shared.arena.chunk(ranges[i].chunk), t))
 	}
 	switch {
 	case next < end:
@@ -135,20 +135,12 @@ func (m *Chunks) find(c *chunk, t int64) (at int) {
 	if c.isList() {
 		return slices.IndexFunc(m.rare.histograms[c.base].list, func(h series.Histogram) bool { return h.T == t })
 	}
-	offset := uint32(t - c.base)
-	if c.offsets != 0 {
-		var buf [constantChunk]int64
-		return slices.Index(m.shared.arena.appendTimes(buf[:0], c), t)
+	if !c.sorted() {
+		var buf [maxUnsorted]int64
+		return slices.Index(m.times(buf[:0], c), t)
 	}
-	if c.step == 0 {
-		return 0 // There is one sample.
-	}
-	step := uint32(max(c.step, -c.step))
-	if at = int(offset / step); offset%step != 0 {
+	if at = c.before(t); c.time(at) != t {
 		return -1
-	}
-	if c.step < 0 {
-		at = int(c.n) - 1 - at
 	}
 	return at
 }
@@ -159,7 +151,10 @@ func (m *Chunks) nextTime(c *chunk, t int64) int64 {
 	if _, maxT, _ := m.span(c); maxT <= t {
 		return next
 	}
-	var buf [constantChunk]int64
+	if !c.isList() && c.sorted() {
+		return c.time(c.before(t + 1))
+	}
+	var buf [max(maxUnsorted, maxHistograms)]int64
 	for _, other := range m.times(buf[:0], c) {
 		if other > t {
 			next = min(next, other)
