@@ -22,8 +22,10 @@ import (
 type kubernetesOptions struct {
 	serverOptions
 	Cluster    workload.Cluster
-	History    bool // Otherwise, the steady-state mode.
-	MemoryMiB  int  // For each server. 0 leaves their defaults.
+	History    bool
+	Realtime   bool          // With neither, the steady-state mode.
+	Window     time.Duration // Of compaction, if Realtime.
+	MemoryMiB  int           // For each server. 0 leaves their defaults.
 	Rounds     int
 	Settle     time.Duration // From the restart to the first query.
 	Root, JSON string
@@ -51,19 +53,23 @@ func kubernetesClause(app *kingpin.Application) *kingpin.CmdClause {
 	return app.Command("kubernetes", "Compare Herringbone with VictoriaMetrics on a generated Kubernetes cluster, and check every result.")
 }
 
-// flags adds the flags of both modes, and returns the function that runs the command.
+// flags adds the flags of all modes, and returns the function that runs the command.
 func (o *kubernetesOptions) flags(c *kingpin.CmdClause) func(context.Context) error {
 	k := &o.Cluster
 	c.Flag("pods", "Number of running pods, with 100 series each.").Default(fmt.Sprint(k.Pods)).IntVar(&k.Pods)
 	c.Flag("duration", "Time range of the samples.").Default(k.Duration.String()).DurationVar(&k.Duration)
 	c.Flag("interval", "Interval between scrapes.").Default(k.Interval.String()).DurationVar(&k.Interval)
 	c.Flag("seed", "Seed for names, lifetimes and values.").Default("1").Uint64Var(&k.Seed)
-	c.Flag("end", "Time of the last scrape, e.g. 2026-01-31T12:00:00Z. Defaults to now.").SetValue(parsedFlag{set: func(text string) (err error) {
-		k.End, err = time.Parse(time.RFC3339, text)
-		return err
-	}})
+	if o.Realtime {
+		adapterFlag(c, &o.Adapter)
+	} else {
+		o.serverOptions.flags(c, false)
+		c.Flag("end", "Time of the last scrape, e.g. 2026-01-31T12:00:00Z. Defaults to now.").SetValue(parsedFlag{set: func(text string) (err error) {
+			k.End, err = time.Parse(time.RFC3339, text)
+			return err
+		}})
+	}
 	c.Flag("memory", "Memory for each server, in MiB. With 0, the servers use their defaults.").Default(fmt.Sprint(o.MemoryMiB)).IntVar(&o.MemoryMiB)
-	o.serverOptions.flags(c, false)
 	c.Flag("root", "Directory in which to keep data and logs. By default, they are temporary.").StringVar(&o.Root)
 	o.Timeout = 6 * time.Hour
 	runFlags(c, &o.Timeout, &o.JSON)
@@ -77,6 +83,8 @@ func (o kubernetesOptions) validate() error {
 	switch {
 	case o.MemoryMiB < 0:
 		return series.Errorf(series.ErrInvalid, "--memory must not be negative")
+	case o.Realtime:
+		return o.validateRealtime()
 	case o.Cluster.End.After(time.Now()):
 		return series.Errorf(series.ErrInvalid, "--end must not be in the future")
 	case !o.History:
@@ -94,6 +102,9 @@ func (o kubernetesOptions) configurePeer(p *workload.Peer) {
 	if p.Name != victoriaServer {
 		if o.MemoryMiB > 0 {
 			p.Config += fmt.Sprintf("runtime: {memory_limit: %dMiB}\n", o.MemoryMiB)
+		}
+		if o.Realtime {
+			p.Config += o.realtimeConfig()
 		}
 		if o.History {
 			p.Config += "scrub: {rate: 0B}\n" // It reads all files after a restart, which would count as the cost of queries.
@@ -122,6 +133,9 @@ func runKubernetes(ctx context.Context, o kubernetesOptions, out io.Writer) erro
 	if o.Cluster.End.IsZero() {
 		o.Cluster.End = time.Now().Truncate(o.Cluster.Interval)
 	}
+	if o.Realtime {
+		o.Cluster.End = o.Cluster.End.Add(o.Cluster.Duration.Truncate(o.Cluster.Interval))
+	}
 	if err := o.validate(); err != nil {
 		return err
 	}
@@ -129,10 +143,17 @@ func runKubernetes(ctx context.Context, o kubernetesOptions, out io.Writer) erro
 	defer cancel()
 	r := &kubernetesRun{kubernetesOptions: o, out: out, client: workload.NewClient(dashboardConnections, 10*time.Minute)}
 	defer r.client.CloseIdleConnections()
-	fmt.Fprintf(out, "%s\ncluster: %v\n", machine(), o.Cluster)
+	cluster := o.Cluster.String()
+	if o.Realtime { // It always starts now.
+		cluster, _, _ = strings.Cut(cluster, " --end=")
+	}
+	fmt.Fprintf(out, "%s\ncluster: %s\n", machine(), cluster)
 	o.configure = o.configurePeer
 	err := o.withServers(ctx, o.Root, o.Root != "", out, func(servers []*workload.Server) error {
 		r.servers = servers
+		if o.Realtime {
+			return r.measureRealtime(ctx)
+		}
 		return r.measure(ctx)
 	})
 	if len(r.rows) == 0 {
@@ -146,6 +167,11 @@ func (r *kubernetesRun) measure(ctx context.Context) error {
 	retries, err := r.ingest(ctx)
 	if err != nil {
 		return err
+	}
+	if s := r.servers[len(r.servers)-1]; !r.History {
+		if err := r.addReplay(ctx, s, s.RestartCopy); err != nil {
+			return err
+		}
 	}
 	if err := r.addIngestion(ctx, retries); err != nil {
 		return err
@@ -189,13 +215,41 @@ func (r *kubernetesRun) ingest(ctx context.Context) (retries []int, err error) {
 	}
 	retries = make([]int, len(runs))
 	for i, w := range runs {
-		for status, n := range w.result().Statuses {
+		retries[i] = w.retries()
+	}
+	return retries, nil
+}
+
+func (r *writeRun) retries() (total int) {
+	for _, s := range r.senders {
+		for status, n := range s.Statuses {
 			if !strings.HasPrefix(status, "2") {
-				retries[i] += n
+				total += n
 			}
 		}
 	}
-	return retries, nil
+	return total
+}
+
+// addReplay adds the size of Herringbone's WAL, and the cost of a restart that replays it.
+func (r *kubernetesRun) addReplay(ctx context.Context, s *workload.Server, restart func(context.Context) (workload.Cost, error)) error {
+	size, err := s.Metric(ctx, "herringbone_storage_log_bytes")
+	if err != nil {
+		return err
+	}
+	cost, err := restart(ctx)
+	if err != nil {
+		return fmt.Errorf("replay the WAL: %w", err)
+	}
+	r.addValue("WAL after the last scrape (MB)", size/1e6)
+	r.addValue("Restart after a crash (s)", cost.Wall.Seconds())
+	r.addValue("Restart after a crash (CPU s)", cost.CPU.Seconds())
+	return nil
+}
+
+// addValue adds a row for the last server, which is Herringbone.
+func (r *kubernetesRun) addValue(name string, v float64) {
+	r.rows = append(r.rows, tableRow{Name: name, Values: map[string]float64{r.servers[len(r.servers)-1].Peer.Name: v}})
 }
 
 // noCompactionDelays makes the compactions due that a node would otherwise start up to a day later.

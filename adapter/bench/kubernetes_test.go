@@ -18,15 +18,17 @@ func testCluster() workload.Cluster {
 
 func TestCheckedQuery(t *testing.T) {
 	t.Parallel()
-	values := checkedQuery{instantQuery("up", time.Now()), func(dialect) answer { return answer{`{x="1"}`: {{1, 10}, {2, 20}}} }}
-	names := checkedQuery{question{path: "/api/v1/labels"}, func(dialect) answer { return answer{"a": nil, "b": nil} }}
-	nothing := checkedQuery{question{path: "/api/v1/labels"}, func(dialect) answer { return answer{} }}
+	values := checkedQuery{question: instantQuery("up", time.Now()), expected: func(dialect) answer { return answer{`{x="1"}`: {{1, 10}, {2, 20}}} }}
+	exact := checkedQuery{values.question, values.expected, true}
+	names := checkedQuery{question: question{path: "/api/v1/labels"}, expected: func(dialect) answer { return answer{"a": nil, "b": nil} }}
+	nothing := checkedQuery{question: question{path: "/api/v1/labels"}, expected: func(dialect) answer { return answer{} }}
 	list := func(items string) string { return `{"status":"success","data":[` + items + `]}` }
 	for _, tt := range []struct {
 		query          checkedQuery
 		dialect        dialect
 		response, want string
 	}{
+		{exact, promQL, matrix(`[1,"10"],[2,"20.000000000001"]`), "rounded"},
 		{values, promQL, matrix(`[1,"10"],[2,"20.000000000001"]`), ""},
 		{values, promQL, matrix(`[1,"10"],[2,"20.000001"]`), "20.000001 at 2, not 20"},
 		{values, metricsQL, matrix(`[1,"10"],[2,"20.000001"]`), "20.000001 at 2, not 20"},

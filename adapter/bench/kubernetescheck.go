@@ -26,6 +26,7 @@ const (
 type checkedQuery struct {
 	question question
 	expected func(dialect) answer
+	exact    bool // Only VictoriaMetrics may round the values.
 }
 
 // check requires exactly the expected series and timestamps, and values that differ only by rounding.
@@ -42,8 +43,12 @@ func (q checkedQuery) check(response []byte, d dialect) error {
 			got[key] = slices.DeleteFunc(points, func(p point) bool { return math.IsNaN(p.v) })
 		}
 	}
-	if text := difference(q.expected(d), got); text != "" {
+	expected := q.expected(d)
+	if text := difference(expected, got); text != "" {
 		return fmt.Errorf("%v: %s", q.question, text)
+	}
+	if q.exact && d == promQL && !maps.EqualFunc(expected, got, slices.Equal) {
+		return fmt.Errorf("%v: values were rounded", q.question)
 	}
 	return nil
 }

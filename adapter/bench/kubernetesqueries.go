@@ -153,7 +153,7 @@ func (q *clusterQueries) panels(s scope, r timeRange, panels ...panel) (queries 
 
 // list is a label or series lookup over all days.
 func (q *clusterQueries) list(path, selector string, expected answer) checkedQuery {
-	return checkedQuery{listQuery(path, selector, q.Time(-1), q.End), func(dialect) answer { return expected }}
+	return checkedQuery{question: listQuery(path, selector, q.Time(-1), q.End), expected: func(dialect) answer { return expected }}
 }
 
 // rawSamples returns queries for all samples of a few pods.
@@ -163,6 +163,7 @@ func (q *clusterQueries) rawSamples() (queries []checkedQuery) {
 		queries = append(queries, checkedQuery{
 			question: instantQuery(fmt.Sprintf("%s[%.0fs]", s.selector, q.End.Sub(q.Time(-1)).Seconds()), q.End),
 			expected: func(dialect) answer { return allSamples(s.pods) },
+			exact:    true,
 		})
 	}
 	return queries

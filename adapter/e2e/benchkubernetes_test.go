@@ -23,8 +23,9 @@ func TestBenchKubernetes(t *testing.T) {
 			`herringbone: stored all 96000 samples`, `wrote each sample +(0\.|[1-9])`, `(?s)(\(CPU ms\) +[\d.]+ .*){9}`,
 		}},
 		"steady state": {args: steady, want: []string{
-			`herringbone: stored all 40000 samples`, `compaction \(s\) +[\d.]+ `, `Flushes, including the final one +1 `, `as flushed +[1-9]`,
+			`herringbone: stored all 40000 samples`, `compaction \(s\) +[\d.]+ `, `Flushes, including the final one +1 `, `as flushed +[1-9]`, `crash \(s\) +[\d.]+ `,
 		}},
+		"real time": {args: []string{"realtime", "--pods=2", "--duration=5s", "--interval=1s"}, want: []string{`Dashboard loads +1 `, `crash \(s\) +[\d.]+ `}},
 		"wrong results": {args: history, baseline: "query: {lookback_delta: 1ms}", exitCode: 1, want: []string{
 			`wrong result from baseline: container_memory_working_set_bytes.*: empty result`, `baseline: stored all 96000 samples`,
 		}},
@@ -36,7 +37,9 @@ func TestBenchKubernetes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cmd := benchCommand(t, append([]string{"kubernetes"}, tt.args...)...)
-			cmd.Args = append(cmd.Args, "--victoria-metrics=")
+			if tt.args[0] != "realtime" {
+				cmd.Args = append(cmd.Args, "--victoria-metrics=")
+			}
 			if tt.baseline != "" {
 				cmd.Args = append(cmd.Args, "--baseline="+configuredBinary(t, tt.baseline))
 			}

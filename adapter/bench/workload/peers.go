@@ -207,8 +207,8 @@ func freeAddress() (string, error) {
 }
 
 const (
-	readyTimeout = 5 * time.Minute // After a kill a long log is replayed.
-	stopTimeout  = 3 * time.Minute // A server may flush a million series.
+	readyTimeout = 15 * time.Minute // After a kill a long log is replayed.
+	stopTimeout  = 3 * time.Minute  // A server may flush a million series.
 )
 
 // waitReady polls until the server answers 200, ends, or time is up.
