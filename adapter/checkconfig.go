@@ -119,7 +119,7 @@ func printCapacity(cfg config.Config, stdout io.Writer) error {
 		return err
 	}
 	o := cfg.StorageOptions("data", limit)
-	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each.\n",
+	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each, as from Kubernetes at a 15s interval.\n",
 		human.Bytes(o.MemoryBytes), o.SeriesCapacity())
 	if err != nil || !cfg.Compaction.Enabled {
 		return err

@@ -144,6 +144,7 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	}
 	w := s.appenders.Get().(*appender)
 	defer s.appenders.Put(w)
+	defer w.release()
 	w.reset(g, t, s.now().Unix())
 	w.layer, w.history = layer, markHistory(w.history[:0], b, s.historyBefore(w.now))
 	if slices.Contains(w.history, true) {
@@ -239,7 +240,7 @@ func (s *Store) logFullErrorLocked() error {
 
 // grown freezes the generation when it is full.
 func (s *Store) grown(g *generation) {
-	if g.size() < s.generationLimit() {
+	if s.fullness(g) < 1 {
 		return
 	}
 	s.mu.Lock()
@@ -303,7 +304,6 @@ func (w *appender) reset(g *generation, t series.Tenant, now int64) {
 	w.gen, w.tenant, w.now, w.memory = g, t, now, g.EnsureTenant(t)
 	w.minT, w.maxT = math.MaxInt64, math.MinInt64
 	w.times = head.BatchTimes{}
-	clear(w.refs)
 	clear(w.hists)
 	clear(w.intHists)
 	clear(w.floatHists)
@@ -314,6 +314,13 @@ func (w *appender) reset(g *generation, t series.Tenant, now int64) {
 	w.exemplars, w.exemplEnd, w.refExempl = w.exemplars[:0], w.exemplEnd[:0], w.refExempl[:0]
 	w.withStarts = false
 	w.layer, w.number, w.next, w.last = 0, 0, 0, nil
+}
+
+// release drops the references to the generation, which would keep it in memory after its flush while w is in the pool.
+func (w *appender) release() {
+	w.gen, w.memory = nil, nil
+	clear(w.refs)
+	clear(w.found)
 }
 
 // resolve finds every entry's series and sorts out what is kept.

@@ -33,6 +33,11 @@ const (
 
 // writeFiles returns the files written so far also when it fails. It counts what is in them.
 func (s *Store) writeFiles(ctx context.Context, g *generation, counted *samplesByDay) (files []catalog.File, err error) {
+	if g.Bytes() >= collectEarlyFrom {
+		writing, stop := context.WithCancel(ctx)
+		defer stop()
+		go collectEarly(writing)
+	}
 	var small []*head.Tenant
 	for _, m := range g.Tenants() {
 		if len(m.All()) <= smallTenantSeries {
@@ -147,7 +152,7 @@ func (s *Store) flushUrgent() bool {
 	s.mu.RLock()
 	g, waiting := s.active, len(s.frozen)
 	s.mu.RUnlock()
-	return g == nil || waiting > 1 || g.size() > s.generationLimit()/2
+	return g == nil || waiting > 1 || s.fullness(g) > 0.5
 }
 
 // writePartition writes one level-0 file. It returns nil if there was nothing to

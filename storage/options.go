@@ -23,7 +23,7 @@ type Options struct {
 	ReadOnly bool
 	// GenerationBytes and GenerationBytesPerSeries say at how much memory a
 	// generation is frozen and flushed: the first, and the second for each known
-	// series. At most MaxFrozen more generations wait for their flush.
+	// series. Its WAL gets the second twice. At most MaxFrozen more generations wait for their flush.
 	GenerationBytes          int64
 	GenerationBytesPerSeries int64
 	MaxFrozen                int
@@ -86,7 +86,7 @@ func DefaultOptions() Options {
 		Dir:                      "data",
 		Node:                     "node",
 		GenerationBytes:          96 << 20,
-		GenerationBytesPerSeries: 256,
+		GenerationBytesPerSeries: 512,
 		MaxFrozen:                1,
 		SeriesIdle:               30 * time.Minute,
 		FlushInterval:            time.Hour,

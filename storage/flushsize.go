@@ -1,0 +1,38 @@
+package storage
+
+// This file relates the size of a flush to the number of series. Every flush writes the labels of all active series again, so
+// it should hold at least 15 minutes of samples.
+
+// These sizes are for the series of `herringbone bench kubernetes`: 8 to 12 labels, scraped every 15 seconds.
+const (
+	// knownBytes is the memory of an active series without its samples.
+	knownBytes = 660
+	// bufferedBytes is its memory in a generation of 15 minutes.
+	bufferedBytes = 420
+)
+
+// SeriesCapacity is about how many series MemoryBytes is enough for without
+// generations being flushed early; 0 if there is no bound.
+func (o Options) SeriesCapacity() int64 {
+	return o.MemoryBytes / (knownBytes + int64(1+o.MaxFrozen)*bufferedBytes)
+}
+
+// segmentLimit is the size of a generation's WAL at which it is flushed. It bounds the time of a replay. It is higher than
+// the limit for its memory, because samples are not compressed in the WAL.
+func (s *Store) segmentLimit() int64 {
+	o := s.tuned()
+	limit := s.generationLimit() + o.GenerationBytesPerSeries*s.known.Len()
+	if o.MaxLogBytes > 0 { // It is for outages: what is flushed in time never fills it.
+		limit = min(limit, o.MaxLogBytes/4)
+	}
+	return limit
+}
+
+// fullness reaches 1 when the memory or the WAL of a generation is at its limit.
+func (s *Store) fullness(g *generation) float64 {
+	memory := float64(g.Bytes()) / float64(s.generationLimit())
+	if g.segment == nil {
+		return memory
+	}
+	return max(memory, float64(g.segment.Size())/float64(s.segmentLimit()))
+}
