@@ -103,7 +103,7 @@ func (s *Store) flushDue(ctx context.Context) error {
 }
 
 func (s *Store) due(g *generation) bool {
-	return g.size() >= s.generationLimit() || g.broken() != nil || s.historyDueLocked(g) ||
+	return s.fullness(g) >= 1 || g.broken() != nil || s.historyDueLocked(g) ||
 		!g.Empty() && s.now().Sub(g.born) >= s.tuned().FlushInterval
 }
 

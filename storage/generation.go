@@ -53,15 +53,6 @@ func (g *generation) hold(m *head.Generation, r *head.RecordReader) {
 	g.reader.Store(r)
 }
 
-// size is the greater of the generation's memory and its log.
-func (g *generation) size() int64 {
-	n := g.Bytes()
-	if g.segment != nil {
-		n = max(n, g.segment.Size())
-	}
-	return n
-}
-
 // broken is the error that ended the generation's log, or nil.
 func (g *generation) broken() error {
 	if g.segment == nil {

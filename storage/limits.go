@@ -29,7 +29,7 @@ func (s *Store) generationLimit() int64 {
 
 // writableLocked reports whether the active generation takes writes.
 func (s *Store) writableLocked() bool {
-	return s.active.broken() == nil && s.active.size() < s.generationLimit()
+	return s.active.broken() == nil && s.fullness(s.active) < 1
 }
 
 // logBytes is the size of the log.
@@ -101,15 +101,6 @@ func (s *Store) share() int64 {
 // many small files and writes wait for flushes.
 func (s *Store) pressure() float64 {
 	return float64(s.known.Len()*head.BytesPerSeries) / float64(s.generationLimit())
-}
-
-// knownBytes is the memory of a known series of ten labels of usual length.
-const knownBytes = 480
-
-// SeriesCapacity is about how many series MemoryBytes is enough for without
-// generations being flushed early; 0 if there is no bound.
-func (o Options) SeriesCapacity() int64 {
-	return o.MemoryBytes / (knownBytes + int64(1+o.MaxFrozen)*head.BytesPerSeries)
 }
 
 // purgeEvery is how often series are looked for that nothing writes to any more.

@@ -141,8 +141,9 @@ type StorageConfig struct {
 	// series are rejected with 503.
 	Memory Size `yaml:"memory"`
 	// Size at which the in-memory write buffer is flushed to Parquet, at least 1MiB. Two buffers can exist
-	// at a time: one accepts writes while the other is being flushed. 0B means 96MiB plus 256 bytes per
-	// active series, within storage.memory.
+	// at a time: one accepts writes while the other is being flushed. 0B means 96MiB plus 512 bytes per
+	// active series, within storage.memory. A buffer is also flushed when its WAL reaches this size, or
+	// with 0B, another 512 bytes per active series.
 	MemoryPerGeneration Size `yaml:"memory_per_generation" rare:"yes"`
 	// Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL reaches this
 	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
