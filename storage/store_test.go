@@ -396,7 +396,7 @@ func TestReplayIsBoundedInMemory(t *testing.T) {
 	for i := range 800 {
 		b := floats(fmt.Sprintf("m%d", i%50), int64(i)*1000)
 		for k := range 500 {
-			b.Samples = append(b.Samples, series.Sample{T: int64(i)*1000 + int64(k) + 1, V: float64(k)})
+			b.Samples = append(b.Samples, series.Sample{T: int64(i)*1000 + int64(k) + 1, V: math.Sin(float64(k))}) // Incompressible.
 		}
 		b.Entries[0].Samples += 500
 		r.append(b)
@@ -434,13 +434,8 @@ func TestFlushedMemoryIsCollected(t *testing.T) {
 		return m.NumForcedGC
 	}
 	r := newRig(t, nil)
-	times := make([]int64, 50_000)
-	for n := range 100 {
-		for i := range times {
-			times[i] = int64(n*len(times) + i)
-		}
-		r.append(floats("m", times...))
-	}
+	r.append(floats("m", 1))
+	r.store.active.Grow(collectFrom)
 	before := collected()
 	r.flush()
 	for began := time.Now(); collected() == before; time.Sleep(time.Millisecond) {
