@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +31,7 @@ func TestOutageOfTheCatalog(t *testing.T) {
 		const many = 1000
 		name, samples := fmt.Sprint(i%7), make([]series.Sample, many)
 		for k := range samples {
-			samples[k] = series.Sample{T: i*many/2 + int64(k), V: float64(i*many + int64(k))} // Half of them are written twice.
+			samples[k] = series.Sample{T: i*many/2 + int64(k), V: math.Sin(float64(i*many + int64(k)))} // Incompressible. Half of them are written twice.
 		}
 		err := n.write(name, samples...)
 		if err == nil && want[name] == nil {

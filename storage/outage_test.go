@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -84,7 +85,7 @@ func (a *away) write() error {
 	const n = 1000
 	b := &series.Batch{Entries: []series.Entry{{Key: series.AppendKeyLabel([]byte(nil), "__name__", "m"), Samples: n}}}
 	for i := range int64(n) {
-		b.Samples = append(b.Samples, series.Sample{T: a.written + i, V: float64(a.written+i) / 7})
+		b.Samples = append(b.Samples, series.Sample{T: a.written + i, V: math.Sin(float64(a.written + i))}) // Incompressible.
 	}
 	_, err := a.Append(a.t.Context(), series.DefaultTenant, b)
 	if err == nil {
