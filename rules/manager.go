@@ -127,11 +127,12 @@ type Manager struct {
 
 	refreshing sync.Mutex // Held while view is replaced.
 	assigning  sync.Mutex // Held while runners are started and stopped.
+	reporting  sync.Mutex // Held while a report is published, so that an older one cannot overwrite a claim.
 
 	mu         sync.Mutex
 	runners    map[string]*runner   // By group ID. Changed only with assigning held too.
 	suspended  map[string]*runner   // Stopped, but not known to be taken over. Their alerts are still renewed.
-	claimed    []string             // The groups that are running, or whose last checkpoint is still being saved.
+	claimed    []string             // The groups that are starting or running, or whose last checkpoint is still being saved.
 	savedSlots map[string]time.Time // By group ID: the checkpoint in the catalog, or when the group was first seen.
 }
 

@@ -64,7 +64,7 @@ func (m *Manager) withdraw(ctx context.Context) {
 	if m.peers.Load() != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = m.publishReport(ctx, m.report(), 0) // If this fails, the report expires.
+		_ = m.publishReport(ctx, 0) // If this fails, the report expires.
 	}
 }
 
@@ -192,10 +192,33 @@ func (m *Manager) suspend(ctx context.Context, stopped []*runner) {
 	_ = m.checkpoints.save(ctx) // If this fails, the next owner repeats a few evaluations.
 }
 
-func (m *Manager) claim() {
+// claim sets the groups that this node reports as its own: those that are running, and those that it is about to start.
+func (m *Manager) claim(starting ...*Group) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.claimed = slices.Collect(maps.Keys(m.runners))
+	for _, g := range starting {
+		m.claimed = append(m.claimed, g.id)
+	}
+}
+
+// reserve returns the groups that no other node claims. Nodes can briefly disagree about the owner of a group. Each one
+// publishes its claim before it reads the others, so at least one of two competitors sees the conflict and backs off.
+func (m *Manager) reserve(ctx context.Context, groups []*Group) ([]*Group, error) {
+	if !m.opts.Cluster || len(groups) == 0 {
+		return groups, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
+	defer cancel()
+	m.claim(groups...)
+	if err := m.publishReport(ctx, reportTerm); err != nil {
+		return nil, err
+	}
+	p, _, err := m.readReports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(groups, p.runsElsewhere), nil
 }
 
 // acquire returns the leases that this node holds.
@@ -235,8 +258,9 @@ func (a *assignment) release(keep map[string]bool) {
 }
 
 func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
+	groups, err := a.reserve(ctx, groups)
 	if len(groups) == 0 {
-		return nil
+		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()

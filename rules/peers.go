@@ -24,7 +24,7 @@ type report struct {
 	Available bool                                      `json:"available"`
 	Ticked    int64                                     `json:"ticked"`   // See senders.
 	Files     map[string]bool                           `json:"files"`    // The IDs of the groups in its rule files.
-	Running   map[string]bool                           `json:"running"`  // The IDs of the groups that it has not handed over.
+	Running   map[string]bool                           `json:"running"`  // The IDs of the groups that it claims. See reserve.
 	Notifies  map[series.Tenant]bool                    `json:"notifies"` // Whether it has Alertmanagers for a tenant.
 	Senders   map[series.Tenant]map[uint64]senderReport `json:"senders"`
 }
@@ -82,8 +82,10 @@ func (m *Manager) report() *report {
 	return r
 }
 
-func (m *Manager) publishReport(ctx context.Context, r *report, term time.Duration) error {
-	text, err := json.Marshal(r)
+func (m *Manager) publishReport(ctx context.Context, term time.Duration) error {
+	m.reporting.Lock()
+	defer m.reporting.Unlock()
+	text, err := json.Marshal(m.report())
 	if err != nil {
 		return err
 	}
@@ -97,8 +99,7 @@ func (m *Manager) exchange(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
-	p := &peers{read: time.Now(), self: m.opts.Node, reports: map[string]*report{}, legacy: map[string]bool{}}
-	others, err := m.readReports(ctx, p)
+	p, others, err := m.readReports(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,7 +120,7 @@ func (m *Manager) exchange(ctx context.Context) error {
 		every = min(reportTerm/3, m.settings.Load().retryWindow())
 	}
 	if time.Since(m.reported) >= every {
-		if err := m.publishReport(ctx, p.reports[p.self], reportTerm); err != nil {
+		if err := m.publishReport(ctx, reportTerm); err != nil {
 			return err
 		}
 		m.reported = time.Now()
@@ -128,14 +129,15 @@ func (m *Manager) exchange(ctx context.Context) error {
 	return nil
 }
 
-func (m *Manager) readReports(ctx context.Context, p *peers) (others []*report, err error) {
+func (m *Manager) readReports(ctx context.Context) (p *peers, others []*report, err error) {
+	p = &peers{read: time.Now(), self: m.opts.Node, reports: map[string]*report{}, legacy: map[string]bool{}}
 	leases, err := m.opts.Catalog.Leases(ctx, dutyPrefix+"rules/")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	list, err := m.opts.Catalog.Descriptions(ctx, reportPrefix, reportTerm) // A crashed node's leases can outlast its report.
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	reporting := map[string]bool{p.self: true}
 	for _, d := range list {
@@ -147,7 +149,7 @@ func (m *Manager) readReports(ctx context.Context, p *peers) (others []*report, 
 	for _, l := range leases {
 		p.legacy[strings.TrimPrefix(l.Name, dutyPrefix)] = !reporting[l.Holder]
 	}
-	return others, nil
+	return p, others, nil
 }
 
 // restoreSenders recalls which senders there were when a node was last available.
