@@ -32,6 +32,7 @@ type checkpoint struct {
 	Started  time.Time     `json:"started"`
 	Duration time.Duration `json:"duration"`
 	Rules    []savedRule   `json:"rules"`
+	Timeline timeline      `json:"timeline,omitzero"`
 	// Definition is set for a group from a file, which can differ between nodes.
 	Definition string `json:"definition,omitempty"`
 }
@@ -56,6 +57,7 @@ type savedAlert struct {
 	ResolvedAt      time.Time     `json:"resolvedAt,omitzero"`
 	KeepFiringSince time.Time     `json:"keepFiringSince,omitzero"`
 	ValidUntil      time.Time     `json:"validUntil,omitzero"`
+	ResolveAfter    time.Time     `json:"resolveAfter,omitzero"` // See delayResolution.
 }
 
 func (a *savedAlert) state() promrules.AlertState {
@@ -89,10 +91,16 @@ func (r *rule) save() savedRule {
 		s.Alerts = append(s.Alerts, savedAlert{
 			Labels: a.Labels, Annotations: a.Annotations, Value: strconv.FormatFloat(a.Value, 'e', -1, 64),
 			ActiveAt: a.ActiveAt, FiredAt: a.FiredAt, ResolvedAt: a.ResolvedAt, KeepFiringSince: a.KeepFiringSince, ValidUntil: a.ValidUntil,
+			ResolveAfter: r.firedLate[a.Labels.Hash()],
 		})
 	})
 	slices.SortFunc(s.Alerts, func(a, b savedAlert) int { return labels.Compare(a.Labels, b.Labels) })
 	return s
+}
+
+// newer reports whether c is further on than other. Slot stands still while a group waits.
+func (c *checkpoint) newer(other *checkpoint) bool {
+	return cmp.Or(c.Slot.Compare(other.Slot), c.Timeline.Seen.Compare(other.Timeline.Seen)) > 0
 }
 
 // progressOf falls back to the group's slot for a new rule, and for a checkpoint of version 0.4.

@@ -29,8 +29,14 @@ func (r *runner) dueHistory(st *ruleState, h horizon) bool {
 		return false
 	}
 	sc, end := r.schedule, st.Last
-	if !st.live.busy && sc.after(st.Last).Before(h.recent) && h.arrived.After(st.Last) { // The live lane will skip these.
-		end = h.arrived.Add(-sc.interval)
+	if !st.live.busy { // Add the slots that the live lane will skip.
+		next := h.next(st.Last)
+		if next.Before(h.Oldest) || next.After(h.arrived) {
+			next = h.arrived
+		}
+		if next.After(sc.after(st.Last)) {
+			end = next.Add(-sc.interval)
+		}
 	}
 	expired := sc.atOrBefore(h.now.Add(-h.MaxCatchUp))
 	if expired.After(end) {

@@ -10,57 +10,6 @@ import (
 	promrules "github.com/prometheus/prometheus/rules"
 )
 
-// horizon says which slots of a group the tenant's senders allow to be evaluated.
-type horizon struct {
-	*Settings
-	now     time.Time
-	arrived time.Time // The latest slot whose samples have all arrived.
-	present time.Time // The slot for live evaluation. Zero while the group waits for the backlog of an outage.
-	recent  time.Time // Slots since this time are evaluated live and in order.
-}
-
-// heldSlots are slots that a running node has held back for a sender. Unlike those of an outage, they are not skipped.
-type heldSlots struct {
-	from    time.Time
-	expires time.Time // Rules that have not caught up by then skip to the present after all.
-}
-
-func (r *runner) horizon() horizon {
-	sc, h := r.schedule, horizon{Settings: r.settings.Load(), now: time.Now()}
-	known := h.MaxWait == 0 || !r.senders.reconnecting(h.now, r.created, sc.offset)
-	delay, _ := r.senders.slowest(r.group.Tenant, h.Settings, h.now)
-	if sc.offset == 0 && delay <= h.QueryOffset+h.tolerance() { // The group does not want to wait for samples in transit.
-		delay = 0
-	}
-	behind := max(delay-sc.offset, 0)
-	if h.recent = h.now.Add(-h.tolerance()); known {
-		h.arrived = sc.atOrBefore(h.now.Add(-behind))
-	}
-	r.state.Lock()
-	defer r.state.Unlock()
-	switch {
-	case known && behind <= min(h.tolerance(), h.MaxWait):
-		h.present, r.waiting = h.arrived, time.Time{}
-	case known && h.now.Add(-behind).UnixMilli() >= r.senders.resumed.Load():
-		if h.now.After(r.held.expires) {
-			r.held.from = h.arrived
-		}
-		h.present, r.held.expires = sc.atOrBefore(h.now.Add(-min(behind, h.MaxWait))), h.now.Add(h.MaxWait)
-	case r.waiting.IsZero():
-		r.waiting, r.held = h.now, heldSlots{}
-	case h.now.Sub(r.waiting) >= h.MaxWait:
-		h.present = sc.atOrBefore(h.now.Add(-min(behind, h.MaxWait)))
-		h.recent = h.present.Add(-h.tolerance())
-	}
-	if h.now.Before(r.held.expires) {
-		h.recent = h.recent.Add(-min(h.now.Sub(r.held.from), h.MaxWait))
-	}
-	if h.present.After(h.arrived) {
-		r.warn("evaluating rules although a sender has not caught up within rules.max_wait", "delay", delay.Round(time.Second))
-	}
-	return h
-}
-
 // runLive keeps every rule at the present. It is the only lane that changes alerts or sends notifications.
 func (r *runner) runLive(ctx context.Context) {
 	sc := r.schedule
@@ -100,15 +49,19 @@ func (r *runner) dueLive(st *ruleState, h horizon) bool {
 }
 
 func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
-	next := r.schedule.after(st.Last)
+	next, step := h.next(st.Last), r.schedule.interval
 	if next.After(h.present) {
 		return nil
 	}
 	slot, slack := next, min(2*inputs.delay(), h.MaxWait)
-	if next.Before(h.recent) || !inputs.usable(next) {
+	if next.Before(h.Oldest) {
 		// A slow input never has the present slot, so its readers follow it at its own pace.
-		for slot = h.present; !inputs.usable(slot) && slot.After(next) && h.present.Sub(slot)+r.schedule.interval <= slack; {
-			slot = slot.Add(-r.schedule.interval)
+		for slot = h.present; !inputs.usable(slot) && slot.After(next) && h.present.Sub(slot)+step <= slack && h.skipping(slot.Add(-step)) == nil; {
+			slot = slot.Add(-step)
+		}
+	} else {
+		for !inputs.usable(slot) && slot.Before(h.present) && h.skipping(slot.Add(step)) == nil { // An input may have skipped it.
+			slot = slot.Add(step)
 		}
 	}
 	if st.blocked.IsZero() {
@@ -127,8 +80,9 @@ func (r *runner) planLive(st *ruleState, h horizon, inputs sources) *task {
 		r.warn("evaluating a rule although the rules that it reads have not caught up within rules.max_wait", "rule", st.name())
 	}
 	t := &task{worker: &st.live, state: st, slot: slot, previous: st.Last}
-	if t.final = st.Alert != "" || !slot.After(h.arrived) && inputs.complete(slot); st.interrupted {
-		t.unobserved = slot.Sub(next)
+	t.final = st.Alert != "" || !slot.After(h.arrived) && inputs.complete(slot)
+	if st.interrupted || slices.ContainsFunc(h.Outages, func(o outage) bool { return o.To.After(st.Last) && o.From.Before(slot) }) {
+		t.unobserved = slot.Sub(r.schedule.after(st.Last))
 	}
 	return t
 }

@@ -59,8 +59,7 @@ func TestModel(t *testing.T) {
 			defer s.stop()
 			wait := func(most time.Duration) { time.Sleep(time.Duration(rnd.Float64() * float64(most))) }
 			pick := func(n int) int { return rnd.Perm(n)[0] }
-			var restarts []time.Time
-			faults := s.faults(wait, pick, func() { restarts = append(restarts, time.Now()) })
+			faults := s.faults(wait, pick)
 			time.Sleep(4 * time.Minute)
 			for _, i := range rnd.Perm(len(faults)) {
 				t.Logf("run %d: fault %d at %v", run, i, time.Since(s.start))
@@ -71,12 +70,13 @@ func TestModel(t *testing.T) {
 			}
 			time.Sleep(2 * time.Minute)
 			s.checkHistory()
-			s.checkNotifications(restarts)
+			s.checkNotifications()
+			s.checkBlinks("Blink")
 		})
 	}
 }
 
-func (s *simulation) faults(wait func(time.Duration), pick func(int) int, restarted func()) []func() {
+func (s *simulation) faults(wait func(time.Duration), pick func(int) int) []func() {
 	during := func(most time.Duration, begin, end func()) func() {
 		return func() {
 			s.change(begin)
@@ -101,25 +101,37 @@ func (s *simulation) faults(wait func(time.Duration), pick func(int) int, restar
 			s.startNode(i)
 		},
 		func() { // An outage of all nodes, followed by a slow backlog.
-			for i := range s.nodes {
-				s.kill(i)
-			}
-			time.Sleep(4 * time.Minute)
-			wait(8 * time.Minute)
-			for i := range s.nodes {
-				s.startNode(i)
-			}
-			restarted()
+			s.restartAll(func() { time.Sleep(4 * time.Minute); wait(8 * time.Minute) })
 			time.Sleep(5 * time.Second)
 		},
 		during(4*time.Minute, func() { s.speed[job] = 0 }, func() { s.speed[job] = 5 }),
-		during(10*time.Minute, func() { s.setDown(true) }, func() { s.setDown(false) }),
+		func() { s.loseCatalog(func() { wait(10 * time.Minute) }) },
 		during(10*time.Minute, func() { s.coldErr = promql.ErrStorage{Err: os.ErrClosed} }, func() { s.coldErr = nil }),
 		during(3*time.Minute, func() { s.writesFail = true }, func() { s.writesFail = false }),
 	}
 }
 
-func (s *simulation) checkNotifications(restarts []time.Time) {
+func (s *simulation) restartAll(wait func()) {
+	from := time.Now()
+	for i := range s.nodes {
+		s.kill(i)
+	}
+	wait()
+	for i := range s.nodes {
+		s.startNode(i)
+	}
+	s.downtimes = append(s.downtimes, downtime{from, time.Now(), true})
+}
+
+func (s *simulation) loseCatalog(wait func()) {
+	from := time.Now()
+	s.setDown(true)
+	wait()
+	s.setDown(false)
+	s.downtimes = append(s.downtimes, downtime{from, time.Now(), false})
+}
+
+func (s *simulation) checkNotifications() {
 	fail := func(n notification, what string) { s.t.Fatalf("at %v, %v %s", n.at.Sub(s.start), n.Labels, what) }
 	for _, n := range s.notifications("Never") {
 		fail(n, "was sent")
@@ -127,7 +139,7 @@ func (s *simulation) checkNotifications(restarts []time.Time) {
 	last := map[string]notification{}
 	for _, n := range s.notifications("Always") {
 		previous, known := last[n.Labels.String()]
-		prompt := slices.ContainsFunc(restarts, func(at time.Time) bool { return n.at.Sub(at).Abs() < time.Minute })
+		prompt := slices.ContainsFunc(s.downtimes, func(d downtime) bool { return d.restart && n.at.Sub(d.to).Abs() < time.Minute })
 		switch last[n.Labels.String()] = n; {
 		case !n.EndsAt.After(n.at) || known && !n.StartsAt.Equal(previous.StartsAt):
 			fail(n, "was resolved")
@@ -140,16 +152,100 @@ func (s *simulation) checkNotifications(restarts []time.Time) {
 			fail(n, "was sent for the last time")
 		}
 	}
-	started := map[int64]bool{}
-	for _, n := range s.notifications("Blink") {
-		replayed := slices.ContainsFunc(restarts, func(at time.Time) bool { return at.Sub(n.StartsAt) > 125*time.Second && at.Before(n.at) })
-		if !started[n.StartsAt.Unix()] && (!blinks(n.StartsAt.Add(-time.Minute)) || replayed || n.at.Sub(n.StartsAt) > 7*time.Minute) {
-			fail(n, "is false, or comes from a replayed evaluation")
-		}
-		started[n.StartsAt.Unix()] = true
+	if len(last) != 3*len(jobs) {
+		s.t.Errorf("%d lasting alerts", len(last))
 	}
-	if len(last) != 3*len(jobs) || len(started) == 0 {
-		s.t.Errorf("%d lasting and %d brief alerts", len(last), len(started))
+}
+
+// checkBlinks checks that an alert on the metric blink fired whenever a node was running, and never for the time of an outage.
+func (s *simulation) checkBlinks(alert string) {
+	const period = 8 * time.Minute
+	fired := map[time.Duration]bool{}
+	for _, n := range s.notifications(alert) {
+		queried, late := n.StartsAt.Add(-time.Minute), n.at.Sub(n.StartsAt)
+		cycle := queried.Sub(s.start).Truncate(period)
+		for _, d := range s.downtimes {
+			if n.StartsAt.Sub(d.from) > 10*time.Second && d.to.Sub(n.StartsAt) > time.Minute {
+				s.t.Fatalf("%s fired for %v, during an outage", alert, n.StartsAt.Sub(s.start))
+			}
+			if d.to.After(n.StartsAt) && d.from.Before(n.at) {
+				late -= min(d.to.Sub(d.from), 6*time.Minute)
+			}
+		}
+		// An alert on a recorded series can be one slot behind.
+		if !blinks(queried) && (alert == "Blink" || !blinks(queried.Add(-30*time.Second))) || !fired[cycle] && late > 7*time.Minute {
+			s.t.Fatalf("at %v, %s fired for %v", n.at.Sub(s.start), alert, n.StartsAt.Sub(s.start))
+		}
+		fired[cycle] = fired[cycle] || n.EndsAt.After(n.at)
+	}
+	for cycle := time.Duration(0); cycle+10*time.Minute < time.Since(s.start); cycle += period {
+		from, to := s.start.Add(cycle+7*time.Minute), s.start.Add(cycle+9*time.Minute)
+		if !fired[cycle] && !slices.ContainsFunc(s.downtimes, func(d downtime) bool {
+			return d.to.After(from) && (d.from.Before(to) || d.to.Sub(d.from) > 5*time.Minute && d.from.Sub(to) < 5*time.Minute)
+		}) {
+			s.t.Errorf("%s did not fire for the condition at %v", alert, from.Sub(s.start))
+		}
+	}
+}
+
+const waitingGroups = `
+{name: a, rules: [{alert: Blink, expr: blink}, {alert: Absent, expr: absent(raw)}]}
+---
+{name: b, interval: 30s, rules: [{record: 'r:blink', expr: blink}, {alert: SameGroup, expr: 'r:blink', for: 1m}]}
+---
+{name: c, interval: 30s, rules: [{alert: OtherGroup, expr: 'r:blink', for: 30s}]}`
+
+// TestModelOfWaiting interrupts groups while they hold the slots of minutes 7 to 9, in which a condition begins and ends.
+// The sender that they wait for then returns or is gone.
+func TestModelOfWaiting(t *testing.T) {
+	rnd := seed.Rand(t)
+	runs, _ := strconv.Atoi(os.Getenv("SEEDS"))
+	upTo := func(most time.Duration) func() {
+		return func() { time.Sleep(time.Duration(rnd.Float64() * float64(most))) }
+	}
+	for _, c := range []struct {
+		name      string
+		nodes     int
+		interrupt func(*simulation)
+	}{
+		{"restart", 1, func(s *simulation) { s.restartAll(upTo(time.Minute)) }},
+		{"outage", 1, func(s *simulation) { s.restartAll(upTo(8 * time.Minute)) }},
+		{"two outages", 1, func(s *simulation) {
+			s.restartAll(func() { time.Sleep(130 * time.Second) })
+			upTo(20 * time.Second)()
+			s.loseCatalog(upTo(2 * time.Minute))
+		}},
+		{"catalog", 3, func(s *simulation) { s.loseCatalog(upTo(4 * time.Minute)) }},
+		{"join", 3, func(s *simulation) { s.startNode(2) }},
+		{"crash", 3, func(s *simulation) { s.kill(rnd.Perm(2)[0]) }},
+	} {
+		for run := range max(runs, 2) {
+			t.Run(fmt.Sprint(c.name, " ", run), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					s, gone := simulate(t, c.nodes, waitingGroups), run%2 == 1
+					defer s.stop()
+					if c.nodes == 3 {
+						s.kill(2)
+					}
+					time.Sleep(350 * time.Second)
+					s.change(func() { s.speed["b"] = 0 })
+					time.Sleep(195 * time.Second)
+					upTo(20 * time.Second)()
+					c.interrupt(s)
+					if upTo(20 * time.Second)(); !gone {
+						s.change(func() { s.speed["b"] = 5 + rnd.Perm(30)[0] })
+					}
+					time.Sleep(5 * time.Minute)
+					for _, alert := range []string{"Blink", "SameGroup", "OtherGroup"} {
+						s.checkBlinks(alert)
+					}
+					if n := len(s.notifications("Absent")); gone != (n > 0) {
+						t.Errorf("the sender is gone: %v, but Absent was sent %d times", gone, n)
+					}
+					s.checkHistory()
+				})
+			})
+		}
 	}
 }
 
@@ -192,7 +288,9 @@ func TestAlertsHeldForSenderAreNotLost(t *testing.T) {
 		defer s.stop()
 		time.Sleep(340 * time.Second)
 		s.change(func() { s.speed["b"], s.notified = 0, nil })
-		time.Sleep(6 * time.Minute)
+		time.Sleep(5 * time.Minute)
+		s.restartAll(func() {}) // Just after the held slots were evaluated.
+		time.Sleep(time.Minute)
 		if sent := s.notifications("A"); len(sent) == 0 || sent[len(sent)-1].Resolved() {
 			t.Error("the alert was not sent, or was resolved at once")
 		}

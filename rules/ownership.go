@@ -102,7 +102,6 @@ func (m *Manager) evaluateWhileAvailable(ctx context.Context) {
 		}
 	})
 	m.senders.tick(m.settings.Load())
-	m.senders.resumed.Store(time.Now().UnixMilli()) // Even if other nodes were available.
 	m.evaluating.Store(true)
 	watcher.Go(func() {
 		for sleep(ctx, pollEvery) {
@@ -274,7 +273,7 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 	for _, g := range groups {
 		from := saved[g.id]
 		a.mu.Lock()
-		if r := a.suspended[g.id]; r != nil && (from == nil || r.latest.Load().Slot.After(from.Slot)) {
+		if r := a.suspended[g.id]; r != nil && (from == nil || r.latest.Load().newer(from)) {
 			from = r.latest.Load() // It could not be saved.
 		}
 		a.mu.Unlock()

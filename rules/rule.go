@@ -214,7 +214,7 @@ func (r *rule) restore(ctx context.Context, saved []savedAlert) error {
 	var written promql.Vector
 	r.alerting.ForEachActiveAlert(func(a *promrules.Alert) {
 		if s := byHash[a.Labels.Hash()]; s != nil {
-			*a = s.alert()
+			*a, r.firedLate[a.Labels.Hash()] = s.alert(), s.ResolveAfter
 		}
 		if a.State != promrules.StateInactive {
 			b := labels.NewBuilder(a.Labels)

@@ -56,12 +56,11 @@ type runner struct {
 	done                  chan struct{}
 	stopped               time.Time // When it was suspended. Guarded by Manager.mu.
 	wakeLive, wakeHistory chan struct{}
-	latest                atomic.Pointer[checkpoint] // nil before the group's first evaluation.
+	latest                atomic.Pointer[checkpoint] // nil before the group's first slot.
 
 	state       sync.Mutex // Never held during a query or write. Once the runner is cancelled, results are discarded.
 	orphans     seriesSet  // Written by rules that have been removed from the group.
-	waiting     time.Time  // Since when the tenant's senders have had a backlog from an outage.
-	held        heldSlots
+	timeline    timeline
 	missedUntil time.Time // The latest slot that was counted as missed.
 	warnings    work.Repeated
 }
@@ -78,12 +77,16 @@ func (m *Manager) newRunner(ctx context.Context, g *Group, from *checkpoint, pre
 	if previous != nil {
 		previous.state.Lock()
 		defer previous.state.Unlock()
-		r.created, r.held = previous.created, previous.held
-		from, r.orphans, r.waiting = previous.snapshot(), maps.Clone(previous.orphans), previous.waiting
+		previous.timeline.see(time.Now().Round(0), previous.schedule, m.settings.Load())
+		from, r.orphans, r.created = previous.snapshot(), maps.Clone(previous.orphans), previous.created
 	} else if from == nil {
 		r.created = time.Now().Round(0)
 		from = &checkpoint{Slot: r.created, Offset: r.schedule.offset}
 	}
+	if r.timeline = from.Timeline; r.timeline.Seen.IsZero() { // A new group, or a checkpoint of version 0.4.
+		r.timeline = timelineAt(from.Slot)
+	}
+	r.timeline.see(time.Now().Round(0), r.schedule, m.settings.Load()) // The handover was no time to catch up in.
 	// With a shorter offset, the times between the old and the new offset have not been queried yet.
 	saved, shift := from.byKey(), min(r.schedule.offset-from.Offset, 0)
 	for i := range g.rules {
@@ -137,6 +140,7 @@ func (r *runner) run(ctx context.Context) {
 	}
 	r.renewAlerts()
 	r.tasks.Go(func() { r.runHistory(ctx) })
+	r.tasks.Go(func() { r.watchSlots(ctx) })
 	r.runLive(ctx)
 	r.tasks.Wait()
 	for _, st := range r.rules {
@@ -147,7 +151,7 @@ func (r *runner) run(ctx context.Context) {
 
 // snapshot returns the current state. The caller holds r.state.
 func (r *runner) snapshot() *checkpoint {
-	c := &checkpoint{Format: checkpointFormat, Slot: time.Now().Round(0), Offset: r.schedule.offset}
+	c := &checkpoint{Format: checkpointFormat, Slot: time.Now().Round(0), Offset: r.schedule.offset, Timeline: r.timeline}
 	if r.group.fromFile {
 		c.Definition = r.group.definition
 	}

@@ -30,8 +30,9 @@ const scrapeEvery = 15 * time.Second
 // simulation adds a cluster, senders, a queryable store and an Alertmanager to a world. The senders are the jobs a, b and c.
 type simulation struct {
 	*world
-	groups string
-	stop   func()
+	groups    string
+	stop      func()
+	downtimes []downtime
 
 	lock       sync.Mutex
 	nodes      []*Manager // nil while a node is down.
@@ -44,6 +45,12 @@ type simulation struct {
 	writesFail bool
 	cutOff     string // The node that cannot reach the catalog.
 	peersFail  bool
+}
+
+// downtime is a period in which no node could evaluate rules.
+type downtime struct {
+	from, to time.Time
+	restart  bool
 }
 
 type notification struct {
