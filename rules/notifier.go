@@ -77,8 +77,11 @@ func (n *notifier) newDestination() (*destination, error) {
 		return nil, fmt.Errorf("set up Alertmanager discovery: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
+	send := func(batch context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
+		return n.send(batch, ctx, client, req)
+	}
 	return &destination{
-		sender:    promnotifier.NewManager(&promnotifier.Options{QueueCapacity: queueCapacity, Do: n.send}, model.UTF8Validation, n.log),
+		sender:    promnotifier.NewManager(&promnotifier.Options{QueueCapacity: queueCapacity, Do: send}, model.UTF8Validation, n.log),
 		discovery: discovery.NewManager(ctx, n.log, unexposed, metrics, discovery.Updatert(100*time.Millisecond)),
 		cancel:    cancel,
 	}, nil
@@ -179,8 +182,8 @@ func (n *notifier) sender(name string) promrules.Sender {
 	return nil
 }
 
-// send retries a batch until ctx ends, which happens after the Alertmanager's timeout.
-func (n *notifier) send(ctx context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
+// send retries a batch until ctx ends, which happens after the Alertmanager's timeout, or its destination stops running.
+func (n *notifier) send(ctx, running context.Context, client *http.Client, req *http.Request) (*http.Response, error) {
 	n.requests.Inc()
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 2*time.Second) {
 		attempt := req.Clone(ctx)
@@ -195,7 +198,7 @@ func (n *notifier) send(ctx context.Context, client *http.Client, req *http.Requ
 			_ = res.Body.Close()
 			err = fmt.Errorf("the Alertmanager returned %s: %s", res.Status, strings.TrimSpace(string(reason)))
 		}
-		if permanent || !sleep(ctx, pause) {
+		if permanent || running.Err() != nil || !sleep(ctx, pause) {
 			n.failures.Inc()
 			return nil, err
 		}
