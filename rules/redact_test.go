@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"herringbone/storage/bucket/objectstore"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -26,10 +27,12 @@ func (c failingCatalog) ChangeRuleGroups(context.Context, series.Tenant, func([]
 	return c.err
 }
 
-func TestAPIHidesDatabaseDetails(t *testing.T) {
-	for _, outage := range []error{
-		series.Errorf(series.ErrOverload, "%w: read tcp secret:5432: connection reset", catalog.ErrUnavailable),
-		series.Errorf(series.ErrOverload, "failed to connect to `user=secret database=secret`: out of memory"),
+func TestAPIHidesStorageDetails(t *testing.T) {
+	for outage, shown := range map[error]error{
+		series.Errorf(series.ErrOverload, "%w: read tcp secret:5432: connection reset", catalog.ErrUnavailable): catalog.ErrUnavailable,
+		series.Errorf(series.ErrOverload, "failed to connect to `user=secret database=secret`: out of memory"):  catalog.ErrUnavailable,
+		series.Errorf(series.ErrOverload, "%w: get secret: connection reset", objectstore.ErrUnavailable):       objectstore.ErrUnavailable,
+		series.Errorf(series.ErrOverload, "read secret: %w: unknown key secret", objectstore.ErrDenied):         objectstore.ErrDenied,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a")
@@ -38,7 +41,7 @@ func TestAPIHidesDatabaseDetails(t *testing.T) {
 			check := func(method, path string, code int) {
 				res := httptest.NewRecorder()
 				m.Handler(func(*http.Request) (series.Tenant, error) { return "t", nil }).ServeHTTP(res, httptest.NewRequest(method, path, strings.NewReader(oneRule)))
-				if body := res.Body.String(); res.Code != code || strings.Contains(body, "secret") || !strings.Contains(body, catalog.ErrUnavailable.Error()) {
+				if body := res.Body.String(); res.Code != code || strings.Contains(body, "secret") || !strings.Contains(body, shown.Error()) {
 					t.Errorf("%s %s: %d %s", method, path, res.Code, body)
 				}
 			}
