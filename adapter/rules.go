@@ -69,22 +69,22 @@ func (c *ruleCommands) runCheck(cfg config.Config, out io.Writer) error {
 	return result
 }
 
-// selectRules returns the recording rules to backfill, in the order of the arguments.
+// selectRules returns the recording rules to backfill, in dependency order.
 func (c *ruleCommands) selectRules(cfg config.Config) (list []transfer.BackfillRule, err error) {
-	found := map[string]bool{}
+	var all []*rules.Group
 	for _, path := range c.files {
 		groups, err := rules.LoadFile(path, series.DefaultTenant, cfg.Query.Options().Parser())
 		if err != nil {
 			return nil, err
 		}
-		for _, g := range groups {
-			for i, r := range g.Rules {
-				if r.Record != "" && (len(c.records) == 0 || slices.Contains(c.records, r.Record)) {
-					list, found[r.Record] = append(list, transfer.BackfillRule{Group: g, Index: i}), true
-				}
-			}
-		}
+		all = append(all, groups...)
 	}
+	found := map[string]bool{}
+	rules.VisitInBackfillOrder(all, func(g *rules.Group, i int) {
+		if name := g.Rules[i].Record; len(c.records) == 0 || slices.Contains(c.records, name) {
+			list, found[name] = append(list, transfer.BackfillRule{Group: g, Index: i}), true
+		}
+	})
 	for _, name := range c.records {
 		if !found[name] {
 			return nil, fmt.Errorf("--record: no rule records %q", name)

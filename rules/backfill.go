@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,35 @@ type Backfilled struct {
 	Next     int64    `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
 	Samples  int      `json:"samples"` // Stored by this request, including staleness markers.
 	Warnings []string `json:"warnings,omitempty"`
+}
+
+// VisitInBackfillOrder calls visit once for each recording rule, after the rules that it reads in other groups or earlier
+// in its own, unless they form a cycle.
+func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
+	writers, seen := writersOf(groups), map[*ruleDefinition]bool{}
+	var walk func(*Group, int)
+	walk = func(g *Group, i int) {
+		d := &g.rules[i]
+		if d.Record == "" || seen[d] {
+			return
+		}
+		seen[d] = true
+		inputs := d.inputs(writers[g.Tenant])
+		slices.SortFunc(inputs, func(a, b input) int { // An interrupted run only continues if the order is the same.
+			return cmp.Or(cmp.Compare(a.group.id, b.group.id), cmp.Compare(a.index, b.index))
+		})
+		for _, in := range inputs {
+			if in.group != g || in.index < i {
+				walk(in.group, in.index)
+			}
+		}
+		visit(g, i)
+	}
+	for _, g := range groups {
+		for i := range g.rules {
+			walk(g, i)
+		}
+	}
 }
 
 // backfill computes consecutive evaluations of one recording rule.

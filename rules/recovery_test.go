@@ -219,6 +219,16 @@ func TestBackfillOfRunningGroup(t *testing.T) {
 	})
 }
 
+func TestBackfillOrder(t *testing.T) {
+	groups := settingsWith(t, `{name: g, rules: [{record: d, expr: c + d}, {alert: A, expr: d}, {record: a, expr: up}, {record: x, expr: z}]}
+---
+{name: h, rules: [{record: b, expr: a}, {record: c, expr: b}, {record: z, expr: x}]}`).Files
+	var order string
+	if VisitInBackfillOrder(groups, func(g *Group, i int) { order += g.Rules[i].Record }); order != "abcdzx" {
+		t.Errorf("the order is %s", order)
+	}
+}
+
 func TestApproximateResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "")
