@@ -49,7 +49,7 @@ func TestExpiredAlertStaysExpired(t *testing.T) {
 // Slots that a failing rule has given up are not results for its readers.
 func TestFailureOutlastsCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := simulate(t, 1, `{name: g, rules: [{record: 'r:cold', expr: cold}]}
+		s := simulate(t, 1, `{name: g, rules: [{alert: Never, expr: 'absent(r:cold)'}, {record: 'r:cold', expr: cold}]}
 ---
 {name: h, rules: [{alert: Never, expr: 'absent(r:cold)'}]}`)
 		defer s.stop()

@@ -74,12 +74,12 @@ func (v *view) inputsOf(t series.Tenant, d *ruleDefinition) []input {
 	return list
 }
 
-// mayRead reports whether a rule may depend on a group, directly or not. If the search gets long, it assumes so.
-func (v *view) mayRead(from input, g *Group) bool {
+// mayRead reports whether a rule may depend on a target, directly or not. If the search gets long, it assumes so.
+func (v *view) mayRead(from input, target func(input) bool) bool {
 	queue := []input{from}
 	for i := 0; i < len(queue); i++ {
-		for _, in := range v.inputsOf(g.Tenant, &queue[i].group.rules[queue[i].index]) {
-			if in.group.id == g.id || len(queue) > maxCachedInputs {
+		for _, in := range v.inputsOf(from.group.Tenant, &queue[i].group.rules[queue[i].index]) {
+			if target(in) || len(queue) > maxCachedInputs {
 				return true
 			}
 			if !slices.Contains(queue, in) {
@@ -105,6 +105,8 @@ type sources []source
 // that do not read its group, so rules that read each other cannot deadlock.
 func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 	v := r.view.Load()
+	ownGroup := func(in input) bool { return in.group.id == r.group.id }
+	self := func(in input) bool { return ownGroup(in) && in.index == st.index }
 	for _, in := range v.inputsOf(r.group.Tenant, st.ruleDefinition) {
 		sc, key := in.group.schedule(v.settings), in.group.rules[in.index].key
 		s := source{name: in.group.rules[in.index].name(), schedule: sc, lead: min(sc.offset-r.schedule.offset, -1), past: in.past}
@@ -112,15 +114,14 @@ func (r *runner) sourcesOf(ctx context.Context, st *ruleState) (list sources) {
 		if s.progress, exists = r.progressOf(ctx, in.group, key); !exists {
 			continue
 		}
-		earlier := in.group.id == r.group.id && in.index < st.index
-		upstream := func() bool { return in.group.id != r.group.id && !v.mayRead(in, r.group) }
+		earlier := ownGroup(in) && in.index < st.index
 		if earlier {
 			s.lead = 0
-		} else if in.group.Align && r.group.Align && upstream() {
+		} else if in.group.Align && r.group.Align && !ownGroup(in) && !v.mayRead(in, ownGroup) {
 			s.lead = min(sc.offset-r.schedule.offset, 0)
 		}
 		// The slots that a failing rule has given up are not results. In a cycle they have to count, or it would never recover.
-		if s.Failing && s.Filled.After(s.Last) && in.group.rules[in.index].Record != "" && (earlier || upstream()) {
+		if s.Failing && s.Filled.After(s.Last) && in.group.rules[in.index].Record != "" && (earlier || !v.mayRead(in, self)) {
 			s.Filled = s.Last
 		}
 		list = append(list, s)
