@@ -163,7 +163,7 @@ func (s *simulation) checkBlinks(alert string) {
 	fired := map[time.Duration]bool{}
 	for _, n := range s.notifications(alert) {
 		queried, late := n.StartsAt.Add(-time.Minute), n.at.Sub(n.StartsAt)
-		cycle := queried.Sub(s.start).Truncate(period)
+		cycle := (queried.Sub(s.start) + 2*time.Minute).Truncate(period) - period // That of minutes 6 to 8 is 0.
 		for _, d := range s.downtimes {
 			if n.StartsAt.Sub(d.from) > 10*time.Second && d.to.Sub(n.StartsAt) > time.Minute {
 				s.t.Fatalf("%s fired for %v, during an outage", alert, n.StartsAt.Sub(s.start))
@@ -346,6 +346,24 @@ func TestIrregularSendersAreNotAwaited(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestRepeatedSamplesAreNotABacklog(t *testing.T) {
+	for stuck := range 2 {
+		synctest.Test(t, func(t *testing.T) {
+			s := simulate(t, 1, oneRule)
+			defer s.stop()
+			time.Sleep(4 * time.Minute)
+			m, at := s.nodes[0], time.Now()
+			for i := range 40 {
+				time.Sleep(scrapeEvery)
+				m.Observe("t", scrape("a", at.Add(time.Duration(i%2*stuck)*time.Second), 1))
+			}
+			if late := m.overdue(time.Now()); late > time.Second {
+				t.Errorf("with %d repeated samples, the group is %v overdue", stuck+1, late)
+			}
+		})
+	}
 }
 
 // Two clients with the same labels are one sender, which has not caught up while one of them has a backlog.

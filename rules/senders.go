@@ -28,7 +28,7 @@ const (
 type senderState struct {
 	Newest int64 `json:"newest"`          // The timestamp of its newest sample.
 	Ended  int64 `json:"ended,omitempty"` // The timestamp of its newest staleness marker.
-	Floor  int64 `json:"floor,omitempty"` // Older samples are not a backlog, because it has been on time since.
+	Floor  int64 `json:"floor,omitempty"` // Older samples are not a backlog: it has been on time since, or only repeats them.
 	// These two are moved forward by the length of an outage, which is not the sender's fault.
 	Heard  int64 `json:"heard"`            // When it last made progress.
 	OnTime int64 `json:"onTime,omitempty"` // When it was last sending steadily and on time.
@@ -47,6 +47,7 @@ type sender struct {
 	name        string
 	steadyFrom  int64       // Newest, when it was first seen on time.
 	late        []lateWrite // Recent ones, ascending in both fields.
+	tail        lateWrite   // The oldest of them, and when that timestamp first arrived.
 	peerBacklog int64
 }
 
@@ -74,8 +75,15 @@ func (s *sender) receive(newest, ended, now int64, set *Settings) {
 	if s.OnTime == 0 || newest < s.Floor || newest >= now-set.QueryOffset.Milliseconds() {
 		return
 	}
+	if newest == s.tail.newest && now-s.tail.second*1000 > (set.retryWindow()+time.Second).Milliseconds() {
+		s.Floor = newest + 1 // A backlog would have advanced. This is a client that repeats a sample.
+		return
+	}
 	s.Heard = now
 	s.late = slices.DeleteFunc(s.late, func(w lateWrite) bool { return w.newest >= newest })
+	if len(s.late) == 0 && newest != s.tail.newest {
+		s.tail = lateWrite{now / 1000, newest}
+	}
 	if n := len(s.late); n == 0 || s.late[n-1].second < now/1000 {
 		s.late = append(s.late, lateWrite{now / 1000, newest})
 	}
