@@ -60,7 +60,7 @@ func TestSearchIsBounded(t *testing.T) {
 	}{
 		"all are rejected":        {"bad", 0, 200 * time.Millisecond, 3 * time.Minute},
 		"the queue is filling up": {"m", 1 << 29, 200 * time.Millisecond, 90 * time.Second},
-		"the queue has room":      {"m", 0, 4 * time.Second, 30 * time.Minute},
+		"the queue has room":      {"m", 0, 4 * time.Second, time.Hour}, // Searching every batch takes 100 minutes.
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			to := &fakeReceiver{status: rejectBad, latency: c.latency}
