@@ -23,13 +23,24 @@ the flag's name in upper case, with dots and hyphens replaced by underscores. Fo
 ~HERRINGBONE_DATA_DIR~ sets ~--data.dir~. A flag takes precedence over its variable, and both take precedence
 over the [configuration file](configuration.md). To turn off a boolean flag, use ~--no-FLAG~.
 
-Commands that connect to a node read the URL, the token and TLS files from
-[environment variables](../operating/security.md#command-line-clients) too.
-
 The exit status is 0 on success. It is 1 after an error, or when a command such as ~fsck~ or ~import~ finds a problem.
 
 | Command | Description |
 |---|---|
+`
+
+const cliReferenceShared = `
+## Running commands as root
+
+Commands that open a data directory must run as its owner. Root switches to that user, or for a new directory to the owner of its nearest
+parent. ~restore~ into a new directory stays root if the backup belongs to someone else, so change the owner of the result.
+
+If the directory exists, the command can still read a backup and credentials files that only root can, including those in
+~AWS_SHARED_CREDENTIALS_FILE~, ~GOOGLE_APPLICATION_CREDENTIALS~ and ~PGPASSFILE~, unless its owner can change the configuration file or a link in their path.
+
+## Client flags
+
+Commands that connect to a node share these flags, and their [environment variables](../operating/security.md#command-line-clients).
 `
 
 // TestCLIReference checks that the reference page is current, or rewrites it if UPDATE_DOCS is set.
@@ -50,6 +61,8 @@ func TestCLIReference(t *testing.T) {
 
 func cliReference(app *kingpin.ApplicationModel) string {
 	var index, body strings.Builder
+	body.WriteString(strings.ReplaceAll(cliReferenceShared, "~", "`"))
+	writeFlagTable(&body, nil, sharedClientFlags(app))
 	for _, group := range groupCommands(app.Commands) {
 		fmt.Fprintf(&body, "\n## %s\n", group.Title)
 		for i, row := range summaries(group.Commands) {
@@ -71,9 +84,34 @@ func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, c *kingpin.
 		writeCommand(b, app, sub, heading+"#")
 	}
 	flags := slices.DeleteFunc(relevantFlags(app, c), func(f *kingpin.FlagModel) bool { return f.Hidden })
-	if len(c.Commands) > 0 || len(flags)+len(c.Args) == 0 {
+	if len(c.Commands) > 0 {
 		return
 	}
+	shared := sharedClientFlags(app)
+	hasAll := !slices.ContainsFunc(shared, func(s *kingpin.FlagModel) bool {
+		return !slices.ContainsFunc(flags, func(f *kingpin.FlagModel) bool { return f.Name == s.Name })
+	})
+	if hasAll {
+		b.WriteString("Accepts the [client flags](#client-flags).\n")
+		flags = slices.DeleteFunc(flags, func(f *kingpin.FlagModel) bool {
+			return slices.ContainsFunc(shared, func(s *kingpin.FlagModel) bool {
+				return f.Name == s.Name && f.Help == s.Help && slices.Equal(f.Default, s.Default)
+			})
+		})
+	}
+	if len(flags)+len(c.Args) > 0 {
+		writeFlagTable(b, c.Args, flags)
+	}
+}
+
+// sharedClientFlags returns the flags of a client command that has none of its own.
+func sharedClientFlags(app *kingpin.ApplicationModel) []*kingpin.FlagModel {
+	all := app.FlattenedCommands()
+	c := all[slices.IndexFunc(all, func(c *kingpin.CmdModel) bool { return c.FullCommand == "token list" })]
+	return slices.DeleteFunc(relevantFlags(app, c), func(f *kingpin.FlagModel) bool { return f.Hidden })
+}
+
+func writeFlagTable(b *strings.Builder, args []*kingpin.ArgModel, flags []*kingpin.FlagModel) {
 	b.WriteString("\n| Argument or flag | Default | Description |\n|---|---|---|\n")
 	row := func(name string, required bool, defaults []string, help string) {
 		value := strings.Join(defaults, ", ")
@@ -84,7 +122,7 @@ func writeCommand(b *strings.Builder, app *kingpin.ApplicationModel, c *kingpin.
 		}
 		fmt.Fprintf(b, "| %s | %s | %s |\n", strings.ReplaceAll(name, "|", `\|`), value, markdownText(help))
 	}
-	for _, a := range c.Args {
+	for _, a := range args {
 		row("`<"+a.Name+">`", a.Required, a.Default, a.Help)
 	}
 	for _, f := range flags {

@@ -8,7 +8,7 @@
 // everything is closed. Being killed at any of these points loses nothing; it
 // only makes the next start replay more.
 //
-// This is the only package that starts goroutines which outlive a call.
+// This package starts the services' loops. Some packages, such as ring, start further goroutines of their own.
 package node
 
 import (

@@ -38,7 +38,7 @@ type dumpSection struct {
 	Rows    int64    `json:"rows,omitempty"`
 }
 
-// dumpTables lists all tables of a catalog. Of the leases, only replica slots are exported.
+// dumpTables lists the tables that a catalog export contains. Of the leases, only replica slots are exported.
 var dumpTables = []string{
 	"catalog_state", "tables_state", "tombstones_state", "access_state", "bucket", "leases", "access",
 	"files", "tables", "tombstones", "wal_positions", "commits", "suspects", "quarantine", "metadata", "usage",
