@@ -110,7 +110,7 @@ func (r *runner) evalLive(ctx context.Context, t *task, e *evaluation) (promql.V
 	r.state.Lock() // A renewal must not overtake the notification that resolves an alert.
 	defer r.state.Unlock()
 	if ctx.Err() == nil {
-		t.state.saved.Alerts, t.state.renewAt = saved.Alerts, time.Now().Add(r.schedule.interval+e.ResendDelay/2)
+		t.state.saved.Alerts, t.state.renewAt = saved.Alerts, r.nextRenewal(e.Settings, saved.Alerts)
 		r.notify(e.Settings, rule.ruleDefinition, due)
 	}
 	return samples, nil

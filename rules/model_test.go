@@ -297,6 +297,28 @@ func TestAlertsHeldForSenderAreNotLost(t *testing.T) {
 	})
 }
 
+// A throttled sender releases slots so slowly that the resend delay, which is counted in slots, outlasts the alert.
+func TestSlowSenderDoesNotLetAlertsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := simulate(t, 1, "{name: g, interval: 10s, rules: [{alert: A, expr: raw}]}")
+		defer s.stop()
+		at := time.Now()
+		for i := range 45 {
+			if time.Sleep(10 * time.Second); i >= 27 {
+				time.Sleep(28 * time.Second)
+			}
+			at = at.Add(10 * time.Second)
+			s.nodes[0].Observe("t", scrape("throttled", at, 1))
+		}
+		sent := s.notifications("A")
+		for i, n := range sent[1:] {
+			if n.at.After(sent[i].EndsAt) {
+				t.Errorf("the alert expired at %v, and was sent again at %v", sent[i].EndsAt.Sub(s.start), n.at.Sub(s.start))
+			}
+		}
+	})
+}
+
 func TestAlertDoesNotQueueBehindSlowRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, 1, "{name: a, rules: [{alert: A, expr: medium}]}\n---\n{name: b, rules: ["+strings.Repeat("{record: r, expr: slow}, ", 6)+"]}")

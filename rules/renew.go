@@ -29,6 +29,18 @@ func (m *Manager) renewAll() {
 	}
 }
 
+// nextRenewal returns when to renew alerts that were just evaluated: once the next evaluation is overdue, or one of them is
+// about to expire. Evaluations alone do not prevent that, because they count the resend delay in slots, which a sender can slow down.
+func (r *runner) nextRenewal(s *Settings, alerts []savedAlert) time.Time {
+	at := time.Now().Add(r.schedule.interval + s.ResendDelay/2)
+	for _, a := range alerts {
+		if latest := a.ValidUntil.Add(-s.validFor(r.schedule) / 4); a.state() == promrules.StateFiring && latest.Before(at) {
+			at = latest
+		}
+	}
+	return at
+}
+
 func (r *runner) renewAlerts() {
 	if r.senderFor(r.opts.Limits(r.group.Tenant).Alertmanager) == nil { // Discovery may still be running.
 		return
