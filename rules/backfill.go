@@ -31,10 +31,10 @@ type Backfilled struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// VisitInBackfillOrder calls visit once for each recording rule, after the rules that it reads in other groups or earlier
-// in its own, unless they form a cycle.
+// VisitInBackfillOrder calls visit once for each recording rule, after the rules that it reads, unless they form a cycle.
+// A cycle within a group keeps the order of the group.
 func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
-	writers, seen := writersOf(groups), map[*ruleDefinition]bool{}
+	v, seen := &view{writers: writersOf(groups)}, map[*ruleDefinition]bool{}
 	var walk func(*Group, int)
 	walk = func(g *Group, i int) {
 		d := &g.rules[i]
@@ -42,12 +42,13 @@ func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
 			return
 		}
 		seen[d] = true
-		inputs := d.inputs(writers[g.Tenant])
+		inputs := d.inputs(v.writers[g.Tenant])
 		slices.SortFunc(inputs, func(a, b input) int { // An interrupted run only continues if the order is the same.
 			return cmp.Or(cmp.Compare(a.group.id, b.group.id), cmp.Compare(a.index, b.index))
 		})
+		self := func(in input) bool { return in.group == g && in.index == i }
 		for _, in := range inputs {
-			if in.group != g || in.index < i {
+			if in.group != g || in.index < i || !v.mayRead(in, self) {
 				walk(in.group, in.index)
 			}
 		}

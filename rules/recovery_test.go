@@ -222,9 +222,11 @@ func TestBackfillOfRunningGroup(t *testing.T) {
 func TestBackfillOrder(t *testing.T) {
 	groups := settingsWith(t, `{name: g, rules: [{record: d, expr: c + d}, {alert: A, expr: d}, {record: a, expr: up}, {record: x, expr: z}]}
 ---
-{name: h, rules: [{record: b, expr: a}, {record: c, expr: b}, {record: z, expr: x}]}`).Files
+{name: h, rules: [{record: b, expr: a}, {record: c, expr: b}, {record: z, expr: x}]}
+---
+{name: i, rules: [{record: f, expr: e}, {record: e, expr: up}, {record: p, expr: q}, {record: q, expr: p}]}`).Files
 	var order string
-	if VisitInBackfillOrder(groups, func(g *Group, i int) { order += g.Rules[i].Record }); order != "abcdzx" {
+	if VisitInBackfillOrder(groups, func(g *Group, i int) { order += g.Rules[i].Record }); order != "abcdzxefpq" {
 		t.Errorf("the order is %s", order)
 	}
 }
