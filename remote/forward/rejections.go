@@ -30,7 +30,7 @@ const (
 	// searchWorkers limits the concurrent requests of a lane. They never have a series in common.
 	searchWorkers = 16
 	// A receiver that rejects everything would get two requests per sample. So a rejected record is always split
-	// minSplitDepth times, but further only until maxFruitlessSplits splits in a row have delivered nothing.
+	// minSplitDepth times, but more than maxFruitlessSplits times only if a part of it has been accepted.
 	minSplitDepth, maxFruitlessSplits = 4, 128
 	// maxSuspects bounds the series that a lane remembers, at about 50 bytes each.
 	maxSuspects = 100_000
@@ -142,7 +142,7 @@ type part struct {
 	search    bool          // It is searched if it is rejected.
 	byAge     bool          // Even without a search, history is separated from live samples.
 	depth     int           // How often a single record has been split.
-	fruitless *atomic.Int64 // Splits of that record since a part of it was accepted.
+	fruitless *atomic.Int64 // Splits of that record. Negative once a part of it has been accepted.
 }
 
 // deliver sends records, as one request unless the receiver rejects some of their series.
@@ -198,7 +198,7 @@ func (d *delivery) send(ctx context.Context, p part) {
 		return
 	}
 	if rejection == nil {
-		if p.fruitless.Store(0); p.suspect {
+		if p.fruitless.Store(math.MinInt64); p.suspect {
 			d.suspects.remove(p.records)
 		}
 		return

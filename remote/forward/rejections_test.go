@@ -134,3 +134,17 @@ func TestSearchContinuesAfterRejectedBacklog(t *testing.T) {
 		}
 	})
 }
+
+// Rejected series are often adjacent, because they belong to one metric or target.
+func TestRunOfRejectedSeriesCostsNoValidSamples(t *testing.T) {
+	for _, bad := range []int{100, 345, 720, 1220} {
+		synctest.Test(t, func(t *testing.T) {
+			to := &fakeReceiver{status: rejectBad, latency: 20 * time.Millisecond}
+			f := startWithLargeBatches(t, to)
+			f.Forward("a", agedBatch(0, append(metricNames("bad", bad), metricNames("m", 2000-bad)...)...))
+			if got, requests := to.after(time.Minute); len(got) != 2000-bad {
+				t.Errorf("%d of %d valid samples arrived in %d requests", len(got), 2000-bad, requests)
+			}
+		})
+	}
+}
