@@ -27,9 +27,49 @@ var pgGrammar = map[string][]string{
 		"SELECT rank() OVER (ORDER BY dc <order>), extract(epoch FROM time - lag(time) OVER (ORDER BY time, job)) FROM m WHERE <condition> ORDER BY time, job",
 		"SELECT g, count(value) FROM generate_series(<day>::timestamptz, '2025-11-04'::timestamptz, interval '1 day') g LEFT JOIN m ON date_trunc('day', time) = g GROUP BY g ORDER BY g",
 	},
-	"order": {"", "DESC", "DESC NULLS LAST"},
-	"day":   {"'2025-10-26'", "'2025-10-27'", "'2025-11-02'"},
-	"range": {"time >= <bound>", "time < <bound>", "time BETWEEN '2025-10-26' AND <bound>", "time::date = <day>"},
+	"typed": {
+		"SELECT <text>, <span> FROM m ORDER BY m.time",
+		"SELECT <text>, <text> FROM m ORDER BY m.time",
+		"SELECT date_trunc('<unit>', max(time)), (max(time) - min(time)) / count(*), sum(length(job))::<exact> / 7, sum(length(dc))::bigint / count(dc) FROM m GROUP BY dc ORDER BY dc",
+		"SELECT g FROM generate_series(<day>::<moment>, '2025-11-03'::<moment>, interval '7 hours') g",
+	},
+	"exact":  {"bigint", "numeric"},
+	"moment": {"date", "timestamp", "timestamptz"},
+	"span":   {"time - <day>::<moment>", "(<day>::<moment> - time) / 4", "time - lag(time, 50) OVER (ORDER BY time)", "interval '1 <unit>' / 2.5"},
+	"text": {
+		"<scalar>::text", "CAST(<scalar> AS varchar(4))", "<scalar>::character varying(2)", "<scalar> || '!'", "concat(<scalar>, dc)",
+		"substring(job, <offset>)", "substring(job FROM <offset> FOR 3)", "substr(job, <offset>, {2})",
+		"regexp_replace(job || E'\\n', <simple>, <replacement>)", "regexp_replace(job, <simple>, <replacement>, 'gi')",
+	},
+	"scalar": {
+		"m.value", "(value * 1e15)", "(value > 1)", "dc", "length(job)", "round(value::numeric, 2)", "(<instant>)", "(time - <day>::date)",
+		"max(value) OVER ()", "CASE WHEN value > 1 THEN 'NaN'::float8 ELSE '-inf'::float8 END", "interval '14 months'", "time::timestamp with time zone",
+	},
+	"offset":      {"-4", "-1", "0", "2", "20", "NULL::int"},
+	"simple":      {"'(e).*'", `'^(.*)-\d+$'`, "{([a-e]+)}", "'(p)i?'"},
+	"replacement": {"''", `'[\1]'`, `{\\&}`},
+	// We can reject these, and must do so if PostgreSQL does.
+	"doubtful": {
+		"SELECT sum(length(job)<width>) / 11 FROM m",
+		"SELECT <dividend> / <zero> FROM m", "SELECT length(job) % 0 FROM m", "SELECT mod(2.5, 0)",
+		"SELECT count(*) FROM m WHERE time > '2025-10-25 14:00:00 <zone>'", "SELECT count(*) FROM m WHERE time > {2025-10-25 14:00:00 <zone>}",
+		"SELECT min(time) AT TIME ZONE upper('<zone>') FROM m",
+		"SELECT <unprintable>::text FROM m", "SELECT 'a'::char(3)",
+		"SELECT substring('abc12', <position>)",
+		"SELECT regexp_replace('abc', <ambiguous>, 'x', 'g')", `SELECT regexp_replace('abc', 'b', '\<escape>')`,
+		"SELECT generate_series(1, 3)",
+	},
+	"width":       {"", "::bigint"},
+	"dividend":    {"value", "length(job)", "1.5", "interval '1 day'"},
+	"zero":        {"0", "0.0", "value", "{0}"},
+	"zone":        {"CET", "PST", "UTC+3", "IST"},
+	"unprintable": {"avg(length(job))", "extract(epoch FROM min(time))", "ARRAY[1, 2]", "1e6::real", "interval '-1 day 2 hours'"},
+	"position":    {"'2'", "{2}", "3, -1"},
+	"ambiguous":   {"'a|ab'", "'b*'", "'a?(ab)?'", "'a+?.*'", `'\ba'`},
+	"escape":      {"&", "0", "1", "n"},
+	"order":       {"", "DESC", "DESC NULLS LAST"},
+	"day":         {"'2025-10-26'", "'2025-10-27'", "'2025-11-02'"},
+	"range":       {"time >= <bound>", "time < <bound>", "time BETWEEN '2025-10-26' AND <bound>", "time::date = <day>"},
 	"bound": {
 		"<day>", "DATE <day>", "TIMESTAMP '2025-10-26 02:30:00'", "'2025-11-02T06:00:00Z'", "{2025-10-27 01:00:00}", "<day>::timestamptz + interval '1 day'",
 		"to_timestamp('2025-10-26 20:00:00.000000', 'YYYY-MM-DD HH24:MI:SS.US')",
@@ -64,13 +104,18 @@ var pgStatements = []string{
 	"SELECT round(100.0 * count(*) / 1440), round(avg(2.5)), round(avg(2.5::float8)), round(min(value)::numeric * 5), round(min(value) / 1) FROM m",
 	"SELECT round(extract(epoch FROM interval '150 seconds') / 60), trunc(7) / 2, array_length(ARRAY[]::int[], 1)",
 	"SELECT round(value::numeric(1000, 15), 0), round(value::numeric(1000, 15)) FROM m WHERE time < statement_timestamp() ORDER BY time",
+	"SELECT g FROM generate_series('2025-10-25'::date, '2025-10-27'::date, interval '1 hour') g",
+	"SELECT NULL / 0, 1 - NULL, NULL || 'a', 7 / '2', ARRAY[1] || ARRAY[2], date_trunc('month', DATE '2025-10-26'), 9007199254740993 / 1 || '', 99" + strings.Repeat(" - 1", 20),
+	"SELECT (SELECT m.value / 2 - count(*) FROM m o WHERE o.time < m.time - interval '1 day'), 1 / value FROM m WHERE value <> 0 AND 1 / value > 0.3 ORDER BY time LIMIT 10 / 2",
 	"SELECT job LIKE 'api-' || 0 + 1 * 1 FROM m ORDER BY time",
 }
 
+var pgRefusal = regexp.MustCompile(`support|division|must be|not allowed|cannot repeat`)
+
 var pgSymbol, pgParam = regexp.MustCompile(`<[a-z]+>`), regexp.MustCompile(`\{[^}]*\}`)
 
-func generatePgStatement(r *rand.Rand) (text string, params [][]byte) {
-	for text = "<query>"; pgSymbol.MatchString(text); {
+func generatePgStatement(r *rand.Rand, start string) (text string, params [][]byte) {
+	for text = start; pgSymbol.MatchString(text); {
 		text = pgSymbol.ReplaceAllStringFunc(text, func(symbol string) string {
 			choices := pgGrammar[strings.Trim(symbol, "<>")]
 			return choices[r.IntN(len(choices))]
@@ -88,9 +133,20 @@ func pgTextRows(t *testing.T, c *pgx.Conn, text string, params [][]byte) (lines 
 	result := c.PgConn().ExecParams(t.Context(), text, params, nil, nil, nil).Read()
 	for _, row := range result.Rows {
 		for i, cell := range row {
-			if f, err := strconv.ParseFloat(string(cell), 64); err == nil && f == 0 {
+			f, err := strconv.ParseFloat(string(cell), 64)
+			switch oid := result.FieldDescriptions[i].DataTypeOID; {
+			case cell == nil:
+				row[i] = []byte("NULL")
+			case oid == pgtype.IntervalOID: // The same value has several spellings.
+				var v pgtype.Interval
+				if err := v.Scan(string(cell)); err != nil {
+					return nil, err
+				}
+				row[i] = fmt.Append(nil, v)
+			case err != nil, oid == pgtype.TextOID, oid == pgtype.VarcharOID:
+			case f == 0:
 				row[i] = []byte("0")
-			} else if err == nil && result.FieldDescriptions[i].DataTypeOID != pgtype.TextOID {
+			default:
 				row[i] = strconv.AppendFloat(nil, f, 'g', 13, 64)
 			}
 		}
@@ -135,13 +191,17 @@ func TestPgwireMatchesPostgreSQL(t *testing.T) {
 	for _, zone := range []string{"Europe/Berlin", "UTC", "America/New_York", "Asia/Kathmandu"} {
 		ours := connectPgx(t, n.dsn("", "")+"&timezone="+zone)
 		mustExecPg(t, reference, "SET TIME ZONE '"+zone+"'")
-		for i := range len(pgStatements) + 50 {
-			text, params := generatePgStatement(r)
+		for i := range len(pgStatements) + 90 {
+			start := []string{"<query>", "<typed>", "<doubtful>"}[i%3]
+			text, params := generatePgStatement(r, start)
 			if i < len(pgStatements) {
-				text, params = pgStatements[i], nil
+				start, text, params = "", pgStatements[i], nil
 			}
 			want, wantErr := pgTextRows(t, reference, text, params)
 			got, err := pgTextRows(t, ours, text, params)
+			if start == "<doubtful>" && err != nil && pgRefusal.MatchString(err.Error()) {
+				continue
+			}
 			if err != nil || wantErr != nil {
 				t.Errorf("%s: %s %q: got %v, PostgreSQL %v", zone, text, params, err, wantErr)
 				continue

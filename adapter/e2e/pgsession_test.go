@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
 )
@@ -42,9 +43,32 @@ func pgDialects(t *testing.T, n *clientNode) {
 	}
 }
 
-func pgParameterTypes(t *testing.T, n *clientNode) {
+func pgDefaultTypes(t *testing.T, n *clientNode) {
 	c := connectPgx(t, n.dsn("", ""))
+	const small = "SELECT (max(value) / 1e9)::numeric FROM cpu WHERE value <= $1::int AND time > $2::date"
+	d, err := c.Prepare(t.Context(), "", small)
+	if err != nil || d.Fields[0].DataTypeOID != pgtype.NumericOID || d.ParamOIDs[0] != pgtype.TextOID || d.ParamOIDs[1] != pgtype.TextOID {
+		t.Errorf("got %v, %v, want a numeric and text parameters", d, err)
+	}
+	if d, err := c.Prepare(t.Context(), "", "SELECT date_trunc('day', $1::date)"); err != nil || d.ParamOIDs[0] != pgtype.DateOID {
+		t.Errorf("got %v, %v, want a date parameter", d, err)
+	}
+	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeCacheStatement, pgx.QueryExecModeExec} {
+		wantRows(t, c, "0.000000001", small, mode, "1.0", "2020-01-01")
+		wantRows(t, c, "1|true", "SELECT $1::int, count(*) > $2", mode, "1.0", "0.6")
+	}
+}
+
+func pgParameterTypes(t *testing.T, n *clientNode) {
+	c := connectPgx(t, n.dsn("", "")+"&dialect=postgresql")
+	wantRows(t, c, "3|3.5|bc!", "SELECT 7 / $1, 7.0 / $2, substr('abc', $3) || $4", 2, 2, 2, "!")
+	if d, err := c.Prepare(t.Context(), "", "FROM generate_series($1::date, $2::date, interval '1 day')"); err != nil || d.Fields[0].DataTypeOID != pgtype.TimestamptzOID {
+		t.Errorf("got %v, %v, want timestamps with a zone", d, err)
+	}
+	_, err := c.Exec(t.Context(), "SELECT 1 / value FROM cpu")
+	wantState(t, err, "22012")
 	for condition, want := range map[string][]uint32{
+		"host = $1::varchar AND value > $2":                                     {pgtype.TextOID, pgtype.Float8OID},
 		"value > $1::INTEGER AND time > CAST($2 AS date)":                       {pgtype.Int4OID, pgtype.DateOID},
 		"time > $1::TIMESTAMP WITH TIME ZONE AND value > $2::float":             {pgtype.TimestamptzOID, pgtype.Float8OID},
 		"value * $1 > 1 AND time > $2 AND host = $3::varchar LIMIT $4::INTEGER": {pgtype.Float8OID, pgtype.TimestamptzOID, pgtype.TextOID, pgtype.Int4OID},
@@ -74,6 +98,10 @@ func pgCursors(t *testing.T, n *clientNode) {
 		wantRows(t, c, "0;1", "FETCH FORWARD 2 FROM "+name)
 	}
 	mustExecPg(t, c, "DECLARE d CURSOR FOR SELECT 1; COMMIT")
+	for _, text := range []string{"BEGIN; DECLARE r CURSOR WITH HOLD FOR SELECT 1; ROLLBACK; FETCH r", "DECLARE r CURSOR WITH HOLD FOR SELECT 1; FETCH d", "FETCH r"} {
+		_, err := c.Exec(t.Context(), text)
+		wantState(t, err, "34000")
+	}
 	for _, name := range []string{"a", "b", "c"} {
 		mustExecPg(t, c, "MOVE 49996 IN "+name)
 		wantRows(t, c, "49998;49999", "FETCH ALL "+name)

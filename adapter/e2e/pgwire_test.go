@@ -136,7 +136,7 @@ func TestPgwire(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *clientNode){
 		"parameters": pgParameters, "errors": pgErrors, "session": pgSession, "cancel": pgCancel,
 		"libpq": pgLibPQ, "portals": pgPortals, "limits": pgLimits,
-		"dialects": pgDialects, "parameter types": pgParameterTypes, "new label": pgNewLabel, "cursors": pgCursors,
+		"dialects": pgDialects, "default types": pgDefaultTypes, "parameter types": pgParameterTypes, "new label": pgNewLabel, "cursors": pgCursors,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, n) })
 	}

@@ -23,7 +23,7 @@ func Open(o Options) (_ *Instance, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, fmt.Errorf("open DuckDB: %w", err)
 	}
-	i := &Instance{created: map[string]bool{}}
+	i := &Instance{created: map[macro]bool{}}
 	defer func() {
 		if err != nil {
 			i.Close()
@@ -105,7 +105,7 @@ type Instance struct {
 	db   duckdb.Database
 	conn duckdb.Connection
 
-	created  map[string]bool // Macros.
+	created  map[macro]bool
 	settings Settings
 }
 

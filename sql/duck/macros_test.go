@@ -89,3 +89,19 @@ func same(t *testing.T, i *Instance, name string, args ...string) {
 		t.Errorf("%s%s: fails as macro: %v; as built-in function: %v", name, call, m, b)
 	}
 }
+
+func TestMacrosAcceptAnyExpression(t *testing.T) {
+	i := open(t, Options{})
+	for _, s := range []Settings{{}, {Zone: "Asia/Tokyo"}, {Zone: "Asia/Tokyo", PostgreSQL: true}} {
+		if err := i.Configure(s); err != nil {
+			t.Fatal(err)
+		}
+		for _, call := range []string{"date_trunc('hour', ", "time_bucket('1 hour', "} {
+			text := fmt.Sprintf(`SELECT t AS alias, %[1]smax(t)) a, %[1]slag(t, 0) OVER ()) b, (SELECT %[1]st)) c, %[1]salias) d
+				FROM (SELECT to_timestamp(3700) t) GROUP BY t`, call)
+			if got, err := query(i, "SELECT 1 FROM ("+text+") WHERE epoch(a) = 3600 AND a = b AND b = c AND c = d", Params{}); err != nil || len(got) != 1 {
+				t.Errorf("%+v: %s: got %v, %v", s, text, got, err)
+			}
+		}
+	}
+}

@@ -21,10 +21,18 @@ var paramTypes = map[duckdb.Type]string{
 // the values of paramTypes, VARCHAR if DuckDB infers another type or none, or a list of these such as BIGINT[].
 func (i *Instance) ParamTypes(ctx context.Context, sql string) (map[string]string, error) {
 	defer i.watch(ctx)()
-	if err := i.addMacros(sql); err != nil {
+	if err := i.dropMacros(func(m macro) bool { return m.operator }); err != nil {
+		return nil, err
+	}
+	if err := i.addMacros(sql, false); err != nil {
 		return nil, err
 	}
 	st, err := i.prepareUnbound(sql)
+	if err != nil && i.settings.PostgreSQL { // Only the macro can divide an interval.
+		if err = i.addMacros(sql, true); err == nil {
+			st, err = i.prepareUnbound(sql)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

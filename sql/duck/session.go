@@ -3,12 +3,13 @@ package duck
 import (
 	"cmp"
 	"fmt"
+	"slices"
 )
 
 // Settings change the meaning of one query. The zero value is DuckDB's dialect in UTC.
 type Settings struct {
 	Zone       string // An IANA name, or "" for UTC.
-	PostgreSQL bool   // Divide integers and sort NULLs as PostgreSQL does.
+	PostgreSQL bool   // Divide integers and sort NULLs as PostgreSQL does, and use postgresMacros.
 }
 
 // unlockedSettings are exempt from lock_configuration. Users cannot reach them, because package syntax rejects SET.
@@ -26,15 +27,9 @@ func (i *Instance) Configure(s Settings) error {
 	statements := []string{
 		"SET TimeZone = " + Quote(cmp.Or(s.Zone, "UTC")), fmt.Sprint("SET integer_division = ", s.PostgreSQL), "SET default_null_order = " + Quote(nulls),
 	}
-	if s.Zone != i.settings.Zone {
-		for name := range zonedMacros {
-			if i.created[name] {
-				if err := i.run("DROP MACRO memory.main."+name, Params{}); err != nil {
-					return err
-				}
-				delete(i.created, name)
-			}
-		}
+	valid := s.macros()
+	if err := i.dropMacros(func(m macro) bool { return !slices.Contains(valid, m) }); err != nil {
+		return err
 	}
 	i.settings = s // Also after an error, so that Clear undoes the statements that have run.
 	for _, statement := range statements {
@@ -43,19 +38,4 @@ func (i *Instance) Configure(s Settings) error {
 		}
 	}
 	return nil
-}
-
-// zonedMacros replace macros outside UTC.
-var zonedMacros = map[string]func() string{
-	"date_trunc":  func() string { return create("date_trunc", zonedTrunc("date_trunc")) },
-	"datetrunc":   func() string { return create("datetrunc", zonedTrunc("datetrunc")) },
-	"time_bucket": macros["time_bucket"], // It ignores the session's zone.
-}
-
-// zonedTrunc keeps the two occurrences of a repeated hour apart.
-func zonedTrunc(name string) []overload {
-	width := fmt.Sprintf("CASE WHEN lower(p) IN ('hour', 'hours') THEN %d END", hour)
-	body := fmt.Sprintf("coalesce(make_timestamptz(epoch_us(t) - ((epoch_us(t) + date_part('timezone', t) * %d) %% (%s) + %d) %% %[3]d), system.main.%s(p, t))",
-		second, width, hour, name)
-	return append(handedOn(name, "p VARCHAR, t DATE", "p VARCHAR, t TIMESTAMP", "p VARCHAR, t INTERVAL"), overload{"p VARCHAR, t TIMESTAMPTZ", body})
 }

@@ -132,33 +132,13 @@ func (i *Instance) Exec(ctx context.Context, statements ...string) error {
 
 func (i *Instance) exec(statements []string) error {
 	for _, s := range statements {
-		err := i.addMacros(s)
+		err := i.addMacros(s, false)
 		if err == nil {
 			err = i.run(s, Params{})
 		}
 		if err != nil {
 			return fmt.Errorf("execute %.120q: %w", s, err)
 		}
-	}
-	return nil
-}
-
-// addMacros creates the macros that sql mentions. Creating all of them whenever an
-// instance is opened would take a third of the time of that.
-func (i *Instance) addMacros(sql string) error {
-	lower := strings.ToLower(sql)
-	list := macros
-	if i.settings.Zone != "" {
-		list = zonedMacros
-	}
-	for name, statement := range list {
-		if i.created[name] || !strings.Contains(lower, name) {
-			continue
-		}
-		if err := i.run(statement(), Params{}); err != nil {
-			return fmt.Errorf("create macro %s: %w", name, err)
-		}
-		i.created[name] = true
 	}
 	return nil
 }
@@ -203,7 +183,7 @@ func (i *Instance) Query(ctx context.Context, sql string, params Params) (_ *Res
 			r.Close()
 		}
 	}()
-	if err := i.addMacros(sql); err != nil {
+	if err := i.addMacros(sql, true); err != nil {
 		return nil, err
 	}
 	if r.st, err = i.prepare(sql, params); err != nil {

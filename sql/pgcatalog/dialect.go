@@ -23,12 +23,20 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 	}
 	suffixes := map[int]items{} // What follows the item before each position.
 	if r.session.PostgreSQL {
-		nameCasts(l, suffixes)
+		if nameCasts(l, suffixes); !r.catalog {
+			r.textCasts(original, parent, suffixes)
+		}
 	}
+	out = suffixes[0]
 	for i := 0; i < len(l) && r.err == nil; i++ {
 		it := l[i]
-		isType := l.at(i-1).is(":") && l.at(i-2).is(":") || l.at(i-1).is("as") && (parent == "cast" || parent == "try_cast")
+		isType := l.isType(i, parent)
 		switch {
+		case it.isString() && r.session.PostgreSQL:
+			r.checkTimestamps(it.text)
+			out = append(out, it)
+		case isType && !l.at(i+1).is("(") && it.isNumeric() && r.session.KeepNumeric:
+			out = append(out, it)
 		case isType && !l.at(i+1).is("(") && it.isNumeric():
 			out = append(out, raw(numericType(l, i)))
 		case isType && it.isNumeric():
@@ -51,9 +59,12 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 			end := l.patternEnd(i + 2)
 			out, i = append(out, it, l[i+1], r.similar(l[i+2:end], l.at(end))), end-1
 		case it.is("zone") && l.at(i-2).is("at") && r.session.PostgreSQL:
-			r.checkZone(l[i+1:])
+			r.checkZone(original[i+1 : l.operandEnd(i+1)])
 			out = append(out, it)
 		case it.is("generate_series", "unnest") && l.at(i+1).is("(") && r.session.PostgreSQL && r.inFrom(l, i):
+			if it.is("generate_series") {
+				l[i+1].inner = r.series(l[i+1].inner)
+			}
 			out, i = withColumnAlias(out, l[i:i+2], l, i)
 		case it.word && l.at(i+1).is("("):
 			if call, ok := r.function(it.name, l[i+1].inner, original[i+1].inner); ok {
@@ -66,6 +77,11 @@ func (r *rewriter) translate(l items, parent string) (out items) {
 		out = append(out, suffixes[i+1]...)
 	}
 	return out
+}
+
+// isType reports whether l[i] starts the type of a cast.
+func (l items) isType(i int, parent string) bool {
+	return l.at(i-1).is(":") && l.at(i-2).is(":") || l.at(i-1).is("as") && (parent == "cast" || parent == "try_cast")
 }
 
 // nameCasts names a cast in a select list after its column. ORDER BY then refers to the cast, as in PostgreSQL.
@@ -240,21 +256,14 @@ func (r *rewriter) similar(pattern items, next item) item {
 	})))
 }
 
-// checkZone rejects offsets and abbreviations, which have another sign or other daylight saving rules in DuckDB.
-func (r *rewriter) checkZone(zone items) {
-	for zone.at(0).is("(", "cast") {
-		if zone[0].is("cast") {
-			zone = zone[1:]
-		}
-		zone = zone.at(0).inner
+// series translates the arguments of generate_series. Between dates, PostgreSQL generates timestamps with a zone.
+func (r *rewriter) series(arguments items) items {
+	args := arguments.split(",")
+	if len(args) != 3 || args[2].at(len(args[2])-1).isNumber() && args[2].param() == 0 && len(args[2]) <= 2 ||
+		args[0].at(0).isNumber() || args[0].param() > 0 || args[1].param() > 0 {
+		return arguments
 	}
-	name, ok := zone[:min(1, len(zone))].literal()
-	if n := zone[:min(2, len(zone))].param(); n > 0 && n <= len(r.session.Params) {
-		name, ok = r.session.Params[n-1].(string)
-	}
-	if ok && name != "" && !strings.Contains(name, "/") && !strings.EqualFold(name, "UTC") && !strings.EqualFold(name, "GMT") {
-		r.refuse("time zone %.100q is not supported: use a name such as UTC, Europe/Berlin or Etc/GMT+2", name)
-	}
+	return append(items{r.expand("__pg_series_start(#1, #2)", args[0].String(), args[1].String())}, arguments[len(args[0]):]...)
 }
 
 // function translates a call of a function that DuckDB lacks or defines differently. original is the arguments before
@@ -272,7 +281,7 @@ func (r *rewriter) function(name string, arguments, original items) (_ item, ok 
 		return raw("now()"), true
 	case !r.session.PostgreSQL:
 	case name == "timezone" && len(args) == 2:
-		r.checkZone(args[0])
+		r.checkZone(original[:original.index(",")])
 	case name == "round" && len(args) == 1 && !arguments.at(len(arguments)-1).is(exactDecimal):
 		// Floats round halves to even. The factor keeps a rounded integer out of integer division.
 		return r.expand("CASE WHEN typeof(#2) IN ('DOUBLE', 'FLOAT') AND abs(#1 % 2) = 0.5 THEN trunc(#1) ELSE round(#1) END * 1::DECIMAL(1, 0)",
@@ -283,6 +292,12 @@ func (r *rewriter) function(name string, arguments, original items) (_ item, ok 
 		return r.expand("nullif(array_length(#1, #2), 0)", arg(0), arg(1)), true
 	case name == "regexp_matches":
 		return r.refuse("regexp_matches is not supported in the PostgreSQL dialect: use ~ or regexp_extract"), true
+	case name == "generate_series" && !r.catalog:
+		return r.refuse("generate_series is supported only in FROM"), true
+	case (name == "regexp_replace" || strings.HasPrefix(name, "regexp_split_to_")) && !r.catalog:
+		return r.regexpCall(name, args, original.split(",")), true
+	case (name == "concat" || name == "concat_ws") && !r.catalog:
+		return call(name, args, "__pg_output_text"), true
 	case name == "extract" && arguments.at(1).is("from"):
 		return r.datePart(syntax.QuoteText(strings.Trim(arguments[0].text, `'"`)), arguments[2:].String(), "DECIMAL(18, 0)"), true
 	case name == "date_part" && len(args) == 2:
@@ -318,7 +333,7 @@ func typeProbe(l items) (out items) {
 // or 25 hours, and then takes each for 24.
 func (r *rewriter) elapsed(name string, l items) (_ item, ok bool) {
 	switch field := syntax.Fold(strings.Trim(l.at(0).text, "'")); {
-	case r.session.Settings["TimeZone"] == "UTC":
+	case r.session.Settings["TimeZone"] == "UTC", r.session.PostgreSQL: // That dialect has its own operator.
 		return item{}, false
 	case (name == "extract" || name == "date_part") && field == "epoch" && len(l) > 2:
 		l = l[2:]

@@ -62,3 +62,37 @@ func (l items) patternEnd(i int) int {
 	}
 	return i
 }
+
+// notFunctions are the other keywords that can precede an operand in brackets or quotes.
+var notFunctions = strings.Fields("like ilike to escape from for in zone all both leading trailing placing symmetric qualify")
+
+// castOperandStart returns where the operand of the :: at l[end] starts.
+func (l items) castOperandStart(end int) int {
+	i := end - 1
+	for i > 0 {
+		it, before := l[i], l[i-1]
+		named := before.name != "" && !before.is(beforeOperand...) && !before.is(notFunctions...)
+		switch {
+		case before.is(":") && l.at(i-2).is(":"), it.is("zone") && l.at(i-2).is("with", "without"):
+			i -= 3
+		case before.is(".", "over", "within") && !it.isNumber():
+			i -= 2
+		case it.is("end"):
+			for depth := 1; depth > 0 && i > 0; {
+				if i--; l[i].is("end") {
+					depth++
+				} else if l[i].is("case") {
+					depth--
+				}
+			}
+			return i
+		case before.is("$", "."), it.is("[") && before.endsOperand(), it.is("filter") && before.is("("),
+			(it.is("(", "precision", "varying") || it.isString()) && named, it.isString() && l.at(i-3).is("with", "without"),
+			it.word && before.isString() && l.at(i-2).is("interval"):
+			i--
+		default:
+			return i
+		}
+	}
+	return 0
+}

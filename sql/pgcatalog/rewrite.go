@@ -26,6 +26,7 @@ type Session struct {
 	ProcessID      uint32
 	Settings       map[string]string // By name.
 	PostgreSQL     bool              // The dialect is PostgreSQL's instead of DuckDB's.
+	KeepNumeric    bool              // A numeric without a precision stays a DECIMAL, which has the right type but rounds.
 	Params         []any
 	// Set implements set_config and returns the new value. It is nil if the statement is only described.
 	Set func(name, value string, local bool) (string, error)
@@ -52,6 +53,11 @@ func Rewrite(text string, session func() Session) (string, error) {
 		return text, nil // The engine reports the syntax error.
 	}
 	r := &rewriter{session: session(), catalog: usesCatalog(list), tables: map[string]bool{}, budget: maxBytes}
+	for _, value := range r.session.Params {
+		if text, ok := value.(string); ok && r.session.PostgreSQL {
+			r.checkTimestamps(text)
+		}
+	}
 	before := list.String()
 	if r.catalog {
 		list = unqualify(list, false)

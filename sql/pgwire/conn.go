@@ -252,7 +252,10 @@ func (c *conn) report(err error) error {
 		c.server.opts.Logger.Error("SQL query failed", "tenant", c.tenant, "err", err)
 	}
 	c.send(e.response("ERROR"))
-	if c.status == 'T' {
+	switch c.status {
+	case 'I':
+		c.releaseHolds()
+	case 'T':
 		c.status = 'E'
 	}
 	return nil

@@ -20,6 +20,7 @@ const (
 	protocolViolation     = "08P01"
 	notSupported          = "0A000"
 	dataException         = "22000"
+	divisionByZero        = "22012"
 	outOfRange            = "22003"
 	invalidValue          = "22023"
 	invalidText           = "22P02"
@@ -77,6 +78,13 @@ func classify(err error, text string) *pgError {
 	}
 	f := sql.Explain(err)
 	e := &pgError{code: sqlState(f, duck.ClassOf(err)), message: f.Message}
+	switch reason := duck.Rejection(f.Message); reason {
+	case "":
+	case "division by zero":
+		return &pgError{code: divisionByZero, message: reason}
+	default:
+		return &pgError{code: dataException, message: reason}
+	}
 	if f.Status == http.StatusGatewayTimeout {
 		e.message = "canceling statement due to statement timeout (sql.timeout or SET statement_timeout)"
 	}

@@ -26,6 +26,7 @@ type statement struct {
 
 	lastColumns []column                   // Of the last portal. JDBC describes one portal and reuses that description.
 	uses        map[int]pgcatalog.ParamUse // Of the parameters whose types are not declared, by number.
+	keepNumeric bool                       // See decimalColumns.
 }
 
 func (s *statement) size() int {
@@ -46,7 +47,8 @@ type portal struct {
 	formats []int16
 	bytes   int
 
-	hold bool // It outlives its transaction.
+	hold      bool // It outlives its transaction if that commits.
+	committed bool
 
 	columns []column
 	rows    *result // Nil until the query has started.
@@ -224,6 +226,7 @@ func (c *conn) request(s *statement, values []any, examples bool) (sql.Request, 
 	settings := c.settings.engine()
 	text, err := pgcatalog.Rewrite(castParams(renameSchema(s.text), s.params), func() pgcatalog.Session {
 		session := c.session()
+		session.KeepNumeric = s.keepNumeric
 		if session.PostgreSQL = settings.PostgreSQL; !examples {
 			session.Params, session.Set = values, c.settings.setConfig
 		}
@@ -274,6 +277,9 @@ func (c *conn) describeStatement(s *statement) (*sql.Description, error) {
 	examples := make([]any, len(s.params))
 	for i, oid := range s.params {
 		examples[i] = sql.Example(paramType(oid))
+		if oid == pgtype.DateOID && c.settings.engine().PostgreSQL { // generate_series ignores the type of a NULL.
+			examples[i] = "1970-01-01"
+		}
 	}
 	r, err := c.request(s, examples, true)
 	if err != nil {
@@ -304,6 +310,12 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 		}
 		return checkFormats(p.formats, len(p.columns))
 	}
+	var decimal []column
+	if p.statement.columns == nil {
+		if decimal, err = c.decimalColumns(p.statement); err != nil {
+			return err
+		}
+	}
 	request, err := c.request(p.statement, p.values, false)
 	if err != nil {
 		return err
@@ -323,7 +335,7 @@ func (c *conn) open(p *portal, describes bool) (err error) {
 		spool: spool{create: grant.Engine.TempFile, space: c.server.spoolSpace},
 	}
 	r.working.Store(true)
-	if p.columns, err = columnsOf(answer.Schema); err == nil {
+	if p.columns, err = numericColumns(answer.Schema, decimal); err == nil {
 		err = c.checkColumns(p, describes)
 	}
 	if err != nil {

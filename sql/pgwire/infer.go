@@ -3,6 +3,7 @@ package pgwire
 import (
 	"bytes"
 	"cmp"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -43,7 +44,7 @@ var numberText = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?$`)
 
 // paramValue decodes the value of the parameter at index i.
 func (c *conn) paramValue(s *statement, i int, format int16, raw []byte) (any, error) {
-	use := s.uses[i+1]
+	use, undeclared := s.uses[i+1]
 	number := format == pgproto3.TextFormat && numberText.Match(raw)
 	if number && use.Operand && use.Cast == "" { // The engine cannot choose an operator for a string.
 		if n, err := strconv.ParseInt(string(raw), 10, 64); err == nil {
@@ -66,8 +67,19 @@ func (c *conn) paramValue(s *statement, i int, format int16, raw []byte) (any, e
 		}
 	}
 	value, err := decodeParam(c.types, s.params[i], format, raw)
+	if err != nil && undeclared && !needsType && !c.settings.engine().PostgreSQL { // The engine accepts more, such as 1.0 for an integer.
+		oid := uint32(pgtype.TextOID)
+		if f, _ := strconv.ParseFloat(string(raw), 64); use.Cast == "" && f != math.Trunc(f) {
+			oid = pgtype.Float8OID // The engine would round a string.
+		}
+		value, err = decodeParam(c.types, oid, format, raw)
+	}
 	if err != nil {
 		return nil, errorf(invalidText, "parameter $%d: %.200v", i+1, err)
+	}
+	// A factor is described as float8 because its type is unknown. Next to an integer, PostgreSQL makes it an integer.
+	if f, ok := value.(float64); ok && use.Factor && use.Cast == "" && c.settings.engine().PostgreSQL && math.Abs(f) < 1<<53 && f == math.Trunc(f) {
+		return int64(f), nil
 	}
 	return value, nil
 }
@@ -86,9 +98,13 @@ func (c *conn) inferParams(s *statement, needed int) (*sql.Description, error) {
 		}
 		s = s.query()
 	}
-	probe := &statement{source: s.source, params: slices.Clone(s.params)}
+	// In the DuckDB dialect, a parameter is text unless the engine infers its type, and programs pass strings for it.
+	postgres := c.settings.engine().PostgreSQL
+	probe := &statement{source: s.source, params: slices.Clone(s.params), keepNumeric: !postgres && numericWord.MatchString(s.text)}
 	for i, oid := range probe.params {
-		probe.params[i] = cmp.Or(oid, castOID(s.uses[i+1].Cast))
+		if cast := s.uses[i+1].Cast; postgres || strings.HasPrefix(cast, "oid") { // Drivers look up types by OID.
+			probe.params[i] = cmp.Or(oid, castOID(cast))
+		}
 	}
 	d, err := c.describeStatement(probe)
 	// If the engine cannot choose an operator for one parameter, it infers no types at all.
@@ -114,7 +130,7 @@ func (c *conn) inferParams(s *statement, needed int) (*sql.Description, error) {
 	for i := max(needed, 0); i < len(s.params); i++ {
 		s.params[i] = cmp.Or(probe.params[i], typeOID(d.ParamType(i+1)))
 	}
-	if castParams(s.text, s.params) != castParams(probe.text, probe.params) { // Casts can change the names and types of columns.
+	if probe.keepNumeric || castParams(s.text, s.params) != castParams(probe.text, probe.params) { // Casts can change the names and types of columns.
 		return nil, nil
 	}
 	return d, nil
@@ -136,8 +152,12 @@ func (c *conn) infer(s *statement) error {
 	if err != nil {
 		return err
 	}
+	decimal, err := c.decimalColumns(s)
+	if err != nil {
+		return err
+	}
 	described := statement{}
-	if described.columns, err = columnsOf(d.Schema); err != nil {
+	if described.columns, err = numericColumns(d.Schema, decimal); err != nil {
 		return err
 	}
 	if err := c.reserve(described.size()); err != nil {

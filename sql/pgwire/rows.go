@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -139,6 +140,9 @@ func (r *result) newBatch() (*batch, error) {
 		e, err := textEncoder(r.answer.Schema.Field(i), record.Column(i), r.zone)
 		if err != nil {
 			return nil, err
+		}
+		if slices.Contains(numericOIDs, col.oid) {
+			e = withoutExponent(e, record.Column(i))
 		}
 		if formatOf(r.formats, i) == pgproto3.BinaryFormat {
 			e.value = b.binaryEncoder(r.types, col, record.Column(i), e.value)

@@ -177,6 +177,9 @@ func (c *conn) runCommand(p *portal, limit int64) error {
 		if c.status == 'E' {
 			tag = "ROLLBACK"
 		}
+		if tag == "ROLLBACK" && !m.savepoint {
+			c.releaseHolds()
+		}
 		c.endTransaction(m.savepoint)
 	case "SET", "RESET":
 		if err := c.set(m); err != nil {
@@ -215,6 +218,13 @@ func (c *conn) runCommand(p *portal, limit int64) error {
 	return nil
 }
 
+// releaseHolds makes the WITH HOLD cursors of a transaction that will not commit end with it.
+func (c *conn) releaseHolds() {
+	for _, p := range c.portals {
+		p.hold = p.hold && p.committed
+	}
+}
+
 func (c *conn) endTransaction(toSavepoint bool) {
 	if toSavepoint && c.status != 'I' {
 		c.status = 'T'
@@ -222,7 +232,7 @@ func (c *conn) endTransaction(toSavepoint bool) {
 	}
 	c.status = 'I'
 	for name, p := range c.portals {
-		if !p.hold {
+		if p.committed = true; !p.hold {
 			c.closePortal(name)
 		}
 	}

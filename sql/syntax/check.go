@@ -555,6 +555,7 @@ var scalars = []group{
 		row_to_json to_json`},
 	{"words about the session that tell nothing", `current_catalog current_database current_role current_schema current_schemas
 		current_user session_user user version pg_typeof typeof`},
+	{"macros of the PostgreSQL dialect", "__pg_cast_text __pg_output_text __pg_series_start"},
 	{"flow", "error nullif"},
 }
 

@@ -51,7 +51,7 @@ func TestFunctionListsAreComplete(t *testing.T) {
 	}
 	for _, names := range []map[string]bool{r.Scalar, r.Aggregate, r.Table, r.Moving, r.Spreading} {
 		for name := range names {
-			if !known[name] {
+			if !known[name] && !strings.HasPrefix(name, "__pg_") {
 				t.Errorf("%s is listed, but DuckDB has no such function", name)
 			}
 		}

@@ -1,0 +1,138 @@
+package pgcatalog
+
+import (
+	"regexp"
+	resyntax "regexp/syntax"
+	"slices"
+	"strings"
+)
+
+// textCasts wraps the operand of each cast to text in a macro of package duck that formats it as PostgreSQL does.
+func (r *rewriter) textCasts(l items, parent string, suffixes map[int]items) {
+	for i := 0; i < len(l) && r.err == nil; i++ {
+		if !l.isType(i, parent) || !slices.Contains(textTypes, l[i].name) {
+			continue
+		}
+		start, end, next, length := 0, i-1, i+1, ""
+		if l[end].is(":") {
+			end--
+			start = l.castOperandStart(end)
+		}
+		if l.at(next).is("varying") {
+			next++
+		} else if l[i].name != "text" && l[i].name != "varchar" {
+			r.refuse("blank-padded character types are not supported: use text or varchar(n)")
+		}
+		if l.at(next).is("(") {
+			length, next = ", "+l[next].inner.String(), next+1
+		}
+		operand := l[start:end]
+		_, same := r.textValue(operand)
+		if n := operand.param(); n > 0 && n <= len(r.session.Params) {
+			_, float := r.session.Params[n-1].(float64)
+			same = !float
+		}
+		if length == "" && (same || l.at(next).is("[")) {
+			continue
+		}
+		text, isNumeric := operand.String(), "false"
+		if probe := typeProbe(operand).String(); probe != text || operand.mentions("numeric") || operand.mentions("decimal") {
+			isNumeric = "typeof(" + probe + ") <> 'DOUBLE'"
+		}
+		r.spend(len(text))
+		suffixes[start] = append(suffixes[start], raw("__pg_cast_text("))
+		suffixes[end] = append(suffixes[end], raw(", "+isNumeric+length+")"))
+	}
+}
+
+var textTypes = []string{"text", "varchar", "character", "char", "bpchar", "nchar"}
+
+// textValue returns the value of a string constant or a parameter, ignoring brackets and casts to text. The value of a
+// parameter is empty if it is NULL or the statement is only described.
+func (r *rewriter) textValue(l items) (_ string, ok bool) {
+	switch n, number := len(l), l.param(); {
+	case n == 1 && l[0].is("("), n == 2 && l[0].is("cast"):
+		return r.textValue(l[n-1].inner)
+	case n > 3 && l[n-1].is("text", "varchar") && l[n-2].is(":"):
+		return r.textValue(l[:n-3])
+	case n > 2 && l[n-1].is("text", "varchar") && l[n-2].is("as"):
+		return r.textValue(l[:n-2])
+	case n == 2 && l[0].is("e"): // Drivers quote a backslash in this way.
+		text, ok := l[1:].literal()
+		return strings.ReplaceAll(text, `\\`, `\`), ok && !strings.Contains(strings.ReplaceAll(text, `\\`, ""), `\`)
+	case number > len(r.session.Params):
+		return "", true
+	case number > 0:
+		text, ok := r.session.Params[number-1].(string)
+		return text, ok || r.session.Params[number-1] == nil
+	}
+	return l.literal()
+}
+
+var replacementEscape = regexp.MustCompile(`(?s)\\.?`)
+
+// regexpCall translates regexp_replace and regexp_split_to_*, whose results depend on where a match ends.
+func (r *rewriter) regexpCall(name string, args, original []items) item {
+	required := 2
+	if name == "regexp_replace" {
+		required = 3
+	}
+	if len(args) != len(original) || len(args) != required && len(args) != required+1 {
+		return r.refuse("%s supports %d arguments and optional flags", name, required)
+	}
+	values := make([]string, 4)
+	for i := 1; i < len(args); i++ {
+		var ok bool
+		if values[i], ok = r.textValue(original[i]); !ok {
+			return r.refuse("argument %d of %s must be a string constant or a parameter", i+1, name)
+		}
+	}
+	pattern, flags := values[1], values[required]
+	parsed, err := resyntax.Parse(pattern, resyntax.Perl)
+	if err != nil || !greedyIsLongest(parsed) || strings.Contains(strings.ReplaceAll(pattern, "(?:", ""), "(?") || strings.Trim(flags, "gi") != "" {
+		return r.refuse("%s supports only the flags g and i, and patterns without alternatives, repeated groups, lazy quantifiers or word boundaries", name)
+	}
+	if pattern != "" && matchesEmpty(parsed) && (required == 2 || strings.Contains(flags, "g")) {
+		return r.refuse("%s cannot repeat a pattern that matches the empty string: use + instead of *", name)
+	}
+	for _, e := range replacementEscape.FindAllString(values[2], -1) {
+		if e != `\\` && (len(e) != 2 || e[1] < '1' || e[1] > '9' || pattern != "" && int(e[1]-'0') > parsed.MaxCap()) {
+			return r.refuse(`%s is not supported in a replacement: use \1 to \9 for the pattern's groups, and \\ for a backslash`, e)
+		}
+	}
+	args[1] = items{raw("'(?s)' || (" + args[1].String() + ")")} // A dot matches a newline.
+	return call(name, args, "")
+}
+
+// call returns a call of a function, with wrapper applied to each argument.
+func call(name string, args []items, wrapper string) item {
+	list := make([]string, len(args))
+	for i, a := range args {
+		list[i] = wrapper + "(" + a.String() + ")"
+	}
+	return item{text: name + "(" + strings.Join(list, ", ") + ")", name: name, spaced: true}
+}
+
+// greedyIsLongest reports whether RE2's first match is sure to be the longest one, which PostgreSQL takes. That holds for
+// a sequence of single characters with greedy quantifiers.
+func greedyIsLongest(e *resyntax.Regexp) bool {
+	switch e.Op {
+	case resyntax.OpAlternate, resyntax.OpWordBoundary, resyntax.OpNoWordBoundary:
+		return false
+	case resyntax.OpStar, resyntax.OpPlus, resyntax.OpQuest, resyntax.OpRepeat:
+		sub := e.Sub[0]
+		return e.Flags&resyntax.NonGreedy == 0 && len(sub.Sub) == 0 && greedyIsLongest(sub) && (sub.Op != resyntax.OpLiteral || len(sub.Rune) == 1)
+	}
+	return !slices.ContainsFunc(e.Sub, func(sub *resyntax.Regexp) bool { return !greedyIsLongest(sub) })
+}
+
+// matchesEmpty requires a pattern without alternatives.
+func matchesEmpty(e *resyntax.Regexp) bool {
+	switch {
+	case e.Op == resyntax.OpLiteral, e.Op == resyntax.OpCharClass, e.Op == resyntax.OpAnyChar, e.Op == resyntax.OpAnyCharNotNL:
+		return false
+	case e.Op == resyntax.OpStar, e.Op == resyntax.OpQuest, e.Op == resyntax.OpRepeat && e.Min == 0:
+		return true
+	}
+	return !slices.ContainsFunc(e.Sub, func(sub *resyntax.Regexp) bool { return !matchesEmpty(sub) })
+}
