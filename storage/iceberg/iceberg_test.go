@@ -419,14 +419,17 @@ func TestOnlyNewTablesMoveToTheStoresDirectory(t *testing.T) {
 		f.must(err)
 		return s.Location
 	}
-	publish(1)
 	f.service.opts.SharedLocation = true
+	if got := publish(1); strings.Contains(got, storeMark) || strings.Contains(filepath.Base(got), "-") {
+		t.Errorf("nodes of the base format do not know the name %s", got)
+	}
+	f.must(f.Catalog.RaiseFormat(t.Context(), series.LatestFormat))
 	if got := publish(2); strings.Contains(got, storeMark) {
 		t.Errorf("an existing table moved to %s", got)
 	}
 	f.must(f.Catalog.DropIcebergTable(t.Context(), f.table("samples").id()))
 	for at := range int64(2) {
-		if got := publish(3 + at); !strings.Contains(got, storeMark) {
+		if got := publish(3 + at); !strings.Contains(got, storeMark) || !strings.Contains(filepath.Base(got), "-") {
 			t.Errorf("a new table is at %s", got)
 		}
 	}

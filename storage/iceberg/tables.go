@@ -149,10 +149,18 @@ func (s *Service) newContents(t Table, p catalog.Position, row catalog.IcebergTa
 	return c
 }
 
+// newNames reports whether all nodes know the store's directory and the standard names of table metadata. A node of the
+// base format can neither serve the first nor garbage-collect the second.
+func (s *Service) newNames() bool { return s.opts.Catalog.Format() > series.BaseFormat }
+
 // locationOf returns the URL that a table's paths start with. A table that was published without the store's directory stays
 // there, because its UUID follows from the location, and engines reject a table whose UUID has changed.
 func (s *Service) locationOf(p catalog.Position, row catalog.IcebergTable) string {
-	if !s.opts.SharedLocation || row.Metadata != "" && !strings.HasSuffix(row.Fingerprint, storeMark) {
+	own := strings.HasSuffix(row.Fingerprint, storeMark)
+	if row.Metadata == "" {
+		own = s.newNames()
+	}
+	if !s.opts.SharedLocation || !own {
 		return s.opts.Location
 	}
 	return fmt.Sprintf("%s/%s%.8x", s.opts.Location, storeMark, sha256.Sum256(fmt.Append(nil, p.Store, " ", p.Restored)))

@@ -99,11 +99,15 @@ func (s *Server) handle(pattern string, answer func(*Server, *http.Request) (any
 		} else if r.Method == http.MethodHead {
 			code = http.StatusNoContent
 		}
-		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set("Cache-Control", "no-store")
-		w.WriteHeader(code)
-		_ = json.NewEncoder(w).Encode(body) // The client may have disconnected.
+		respond(w, code, body)
 	})
+}
+
+func respond(w http.ResponseWriter, code int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(code)
+	_ = json.NewEncoder(w).Encode(body) // The client may have disconnected.
 }
 
 // notFound is an error with a type from the REST specification.
@@ -115,6 +119,9 @@ func (notFound) HTTPStatus() int { return http.StatusNotFound }
 func errorType(err error, code int) string {
 	if e, ok := errors.AsType[notFound](err); ok {
 		return e.kind
+	}
+	if code == http.StatusUnauthorized {
+		return "NotAuthorizedException"
 	}
 	return strings.ReplaceAll(http.StatusText(code), " ", "") + "Exception"
 }
