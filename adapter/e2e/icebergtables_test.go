@@ -212,7 +212,9 @@ func TestIcebergTenants(t *testing.T) {
 	wantStatus(n.as("a"), http.MethodGet, "/a/tables/up", 404)
 	wantStatus(n.as("a"), http.MethodPost, "/a/tables/samples", 405)
 	wantStatus(n.as("writer"), http.MethodGet, "/a/tables/samples", 403)
-	wantStatus(n.server, http.MethodGet, "/a/tables/samples", 401)
+	if body := wantStatus(n.server, http.MethodGet, "/a/tables/samples", 401); !strings.HasPrefix(body, `{"error":{"code":401,"message":"authentication required`) {
+		t.Errorf("got %s, want an error in the format of the REST specification", body)
+	}
 
 	token, id := n.newToken("a", `"read"`)
 	a, b := n.withHeader("Authorization", "Bearer "+token).loadTable("a", "samples"), n.operator.loadTable("b", "samples")
