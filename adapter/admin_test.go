@@ -56,7 +56,7 @@ func TestAdminAPIWithoutCompactor(t *testing.T) {
 // A guard that refuses is no fault of the node: the answer names the setting.
 func TestRefusedExpiry(t *testing.T) {
 	dir, file := t.TempDir(), filepath.Join(t.TempDir(), "retention.yml")
-	writeFile(t, file, "storage: {retention: 5d}\nretention: {max_share: 0}\ncollection: {min_files: 0}")
+	writeFile(t, file, "storage: {retention: 90m}")
 	p := startNode(t, dir, "--self-monitoring=false")
 	push(t, p.url, 10, time.Now().Add(-40*24*time.Hour))
 	p.stop(t)

@@ -52,6 +52,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		counted := prometheus.NewRegistry()
 		o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Node = d.Catalog, d.Objects.Background, d.Objects.Stored, counted, d.Node
 		o.MayDelete, o.Iceberg = d.Owner.MayDelete, config.IcebergTenants(settings)
+		o.RetentionConfirmed = f.override
 		k, err := compactor.New(o)
 		if err != nil {
 			return err
@@ -115,7 +116,7 @@ func writePlan(ctx context.Context, w io.Writer, c *catalog.Catalog, k *compacto
 	}
 	fmt.Fprintf(&b, "\nGarbage collection:\n%s%s (%s) removed from the catalog before %s would be deleted.\n",
 		human.Count(len(due), "file"), more, human.Bytes(sizeOf(due)), calendar(before))
-	b.WriteString("\nThis plan does not include follow-up jobs, or check retention.max_share and collection.max_share.\n")
+	b.WriteString("\nThis plan does not include follow-up jobs or expiry by size, and does not check retention.max_share and collection.max_share.\n")
 	_, err = io.WriteString(w, b.String())
 	return err
 }

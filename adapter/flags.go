@@ -35,6 +35,7 @@ type flags struct {
 	logLevel    string
 	logFormat   string
 
+	retentionSize   string
 	retention       string // As the configuration has it; "" for what the file says.
 	advertise       string
 	name            string // In a shared catalog.
@@ -113,6 +114,7 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("config.expand-env", "Replace ${NAME} and ${NAME:-default} in the configuration file with the values of environment variables.").BoolVar(&f.expandEnv)
 	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
 	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").StringVar(&f.retention)
+	app.Flag("storage.tsdb.retention.size", "Maximum size of the stored data, e.g. 500GB. Units are powers of 2. The oldest samples expire first. Overrides storage.retention_size.").PlaceHolder("SIZE").StringVar(&f.retentionSize)
 	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
 	app.Flag("web.external-url", "URL at which the node is externally reachable, for example through a reverse proxy. If the URL has a path, it prefixes all HTTP endpoints.").PlaceHolder("URL").StringVar(&f.ExternalURL)
 	app.Flag("web.route-prefix", "Prefix for all HTTP endpoints. Defaults to the path of --web.external-url. Set it to / if the proxy strips that path.").PlaceHolder("PATH").StringVar(&f.RoutePrefix)
@@ -160,6 +162,11 @@ func (f *flags) apply(cfg *config.Config) error {
 	if f.retention != "" {
 		if err := cfg.Storage.Retention.Set(f.retention); err != nil {
 			return fmt.Errorf("--storage.retention: %w", err)
+		}
+	}
+	if f.retentionSize != "" {
+		if err := cfg.Storage.RetentionSize.Set(f.retentionSize); err != nil {
+			return fmt.Errorf("--storage.tsdb.retention.size: %w", err)
 		}
 	}
 	if f.rolesGiven || f.roles != "" {
@@ -236,6 +243,7 @@ func (f flags) shown() map[string]string {
 		"config.expand-env":                  fmt.Sprint(f.expandEnv),
 		"data.dir":                           f.DataDir,
 		"storage.retention":                  f.retention,
+		"storage.tsdb.retention.size":        f.retentionSize,
 		"web.listen-address":                 f.ListenAddress,
 		"web.external-url":                   f.ExternalURL,
 		"web.route-prefix":                   f.RoutePrefix,

@@ -20,7 +20,7 @@ var flagHints = map[string]string{
 	"storage.tsdb.retention.time":      "did you mean --storage.retention?",
 	"storage.tsdb.retention":           "did you mean --storage.retention?",
 	"retentionPeriod":                  "did you mean --storage.retention?",
-	"storage.tsdb.retention.size":      "retention is based on time only: use --storage.retention",
+	"storage.retention.size":           "did you mean --storage.tsdb.retention.size?",
 	"httpListenAddr":                   "did you mean --web.listen-address?",
 	"server.http-listen-port":          "did you mean --web.listen-address?",
 	"cacert":                           "did you mean --ca-file?",

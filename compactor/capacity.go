@@ -14,3 +14,6 @@ func (o Options) SeriesCapacity(scrapeInterval time.Duration) (idle, busy int64)
 	perCore := float64(scrapeInterval / (writesPerSample * sampleMergeTime))
 	return int64(perCore * o.Duty), int64(perCore * min(o.Duty, o.DutyUnderLoad))
 }
+
+// MemoryBytes returns the memory of all jobs together.
+func (c *Compactor) MemoryBytes() int64 { return c.opts.MemoryBytes }

@@ -166,7 +166,8 @@ func (c *Collector) collect(ctx context.Context, due []catalog.DeletedFile) erro
 
 // check returns what of due may be deleted. It is an error if that would be too large a share
 // of all bytes. Files that others took the place of do not count, and may be deleted in any
-// case: of them, compaction alone makes any share. The same applies to the files of deleted tenants.
+// case: of them, compaction alone makes any share. The same applies to the files of deleted tenants,
+// and to those that a size limit expired.
 func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]catalog.DeletedFile, error) {
 	s := c.catalog.Snapshot()
 	erased, err := c.erasures(ctx, due)
@@ -178,7 +179,7 @@ func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]cat
 	for i := range due {
 		f := &due[i].File
 		looked += f.Size
-		if f.Seq < erased[f.Tenant] || replaced(s, f) {
+		if f.Seq < erased[f.Tenant] || replaced(s, f) || expiredBySize(s, f) {
 			taken = append(taken, due[i])
 		} else {
 			bytes += f.Size

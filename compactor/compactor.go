@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -48,6 +49,9 @@ type Compactor struct {
 	oldIndexes fileFacts
 	rewritten  rewrittenBytes
 	expired    fileFacts
+
+	expiring sync.Mutex                   // Held throughout a retention run.
+	sizes    atomic.Pointer[[]SizeRecord] // As last measured, sorted by tenant.
 }
 
 // New returns a compactor. It starts nothing.
@@ -61,6 +65,7 @@ func New(o Options) (*Compactor, error) {
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1),
 	}
 	c.current.Store(newTunable(o))
+	c.sizes.Store(&[]SizeRecord{})
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
@@ -69,6 +74,7 @@ func New(o Options) (*Compactor, error) {
 	c.executor = c.merger
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)
 	c.registerConversionMetrics()
+	c.registerSizeMetrics()
 	refused := func(step string) { c.metrics.refused.WithLabelValues(step).Inc() }
 	c.collector = newCollector(o.Catalog, o.Bucket, o.Collect, o.Orphans, refused, o.Registerer)
 	c.collector.lastErasure = o.LastErasure
@@ -192,9 +198,17 @@ type Options struct {
 	TenantKeep        map[series.Tenant]time.Duration // Instead of DefaultKeep; 0: for ever.
 	RetentionInterval time.Duration
 	// MaxExpireShare, 0 … 1: retention refuses to take away more than this share of
-	// a tenant's bytes at once, if it is also of more than Collect.MinFiles files.
+	// a tenant's bytes at once, if a setting has changed or it is of more than Collect.MinFiles files.
 	// What was hidden before does not count.
 	MaxExpireShare float64
+	// RetentionConfirmed applies changed settings without comparing them with the previous ones.
+	RetentionConfirmed bool
+	// Previous has the retention periods that applied before the catalog recorded any. It may be nil.
+	Previous *Options
+	// SizeLimits are in bytes, by tenant or WholeStore.
+	SizeLimits map[series.Tenant]int64
+	// WALBytes returns the size of this node's WAL. It may be nil.
+	WALBytes func() int64
 
 	LongestQuery time.Duration // No query holds files for longer.
 	Collect      CollectorOptions
@@ -497,7 +511,7 @@ func (c *Compactor) settle(ctx context.Context, now func() time.Time, cleanAll b
 
 // Planned is what would be done now.
 func (c *Compactor) Planned(ctx context.Context) ([]plan.Job, error) {
-	jobs, _, err := c.planned(ctx, round{})
+	jobs, _, err := c.planned(ctx, &round{})
 	return jobs, err
 }
 

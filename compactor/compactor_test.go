@@ -388,6 +388,7 @@ func TestTune(t *testing.T) {
 	}
 	o := y.opts
 	o.DefaultKeep, o.Concurrency, o.Duty, o.ReadBytesPerSecond = 7*hours, 3, 0.5, 1<<20
+	o.MaxExpireShare = 1
 	o.MemoryBytes *= 2 // Cannot be changed.
 	y.must(y.Tune(o))
 	if got := y.tuned(); got.Concurrency != 3 || got.MemoryBytes != y.opts.MemoryBytes {

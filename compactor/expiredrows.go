@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -78,8 +77,9 @@ func (c *Compactor) addRewritten(bytes int64) int64 {
 	return r.bytes
 }
 
-// overdue returns the time up to which the rows under a retention tombstone have been expired for long enough.
-func overdue(t *catalog.Tombstone) int64 { return plan.Overdue(t.MaxT, t.Created-t.MaxT) }
+// overdue returns the time up to which expired rows can cause a rewrite of their file. It is two steps behind the cutoff, so that
+// even a short file is not rewritten at every step.
+func overdue(t *catalog.Tombstone) int64 { return t.MaxT - (t.Created-t.MaxT)/50 }
 
 // overdueRules returns the retention tombstones that may hide overdue rows of f, sorted by rule.
 func overdueRules(s *catalog.Snapshot, f *catalog.File) catalog.Mask {

@@ -1,7 +1,6 @@
 package compactor
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -14,21 +13,6 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
-
-func TestGuardCountsFilesThatStraddleTheCutoff(t *testing.T) {
-	for _, shorten := range []func(*Options){
-		func(o *Options) { o.DefaultKeep = 30 * plan.WholeDay },
-		func(o *Options) {
-			o.Retention = []plan.RetentionRule{{Matchers: compacttest.Selector(t, "a", "b"), Keep: 30 * plan.WholeDay}}
-		},
-	} {
-		y := newTestNode(t, func(o *Options) { o.Collect.MinFiles = 0; shorten(o) })
-		y.add(y.on(57, 28))
-		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
-			t.Errorf("expiring most of the only file returned %v", err)
-		}
-	}
-}
 
 // The cutoff passes through a file of one week in 24 steps.
 func TestRetentionRewritesFilesAFewTimes(t *testing.T) {

@@ -31,7 +31,7 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal) *metrics {
 	f := instrument.New(reg, "herringbone_compactor_")
-	f.GaugeFunc("backlog_jobs", "Number of jobs in the latest compaction plan.", func() float64 { return float64(journal.Backlog().Jobs) })
+	f.GaugeFunc("backlog_jobs", "Number of jobs in the latest compaction plan, including those that a quarantined file blocks.", func() float64 { return float64(journal.Backlog().Jobs) })
 	f.GaugeFunc("backlog_bytes", "Total input size of the jobs in the latest compaction plan, plus the files that are due but must wait for those jobs.", func() float64 { return float64(journal.Backlog().Bytes) })
 	for _, step := range []string{stepCompact, stepExpire, stepCollect, stepOrphans, stepScrub} {
 		f.LabeledGaugeFunc("last_success_timestamp_seconds",
@@ -62,6 +62,12 @@ func newMetrics(reg prometheus.Registerer, c *catalog.Catalog, journal *journal)
 		m.failures.WithLabelValues(step)
 	}
 	return m
+}
+
+func (c *Compactor) registerSizeMetrics() {
+	f := instrument.New(c.opts.Registerer, "herringbone_compactor_")
+	f.GaugeFunc("size_limit_bytes", "Size limit of the store that is in force (storage.retention_size), or 0 if there is none.", func() float64 { return float64(c.StoreSize().LimitBytes) })
+	f.GaugeFunc("size_used_bytes", "Size of the live files, the files that await deletion and this node's WAL, or 0 if the store has no size limit.", func() float64 { return float64(c.StoreSize().UsedBytes) })
 }
 
 // ran counts a job that ended.

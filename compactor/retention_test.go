@@ -541,7 +541,7 @@ func TestExpireGuardsChangesToLongerRules(t *testing.T) {
 	for _, c := range []struct {
 		from, to string
 		refused  bool
-	}{{"main", "mian", true}, {"main", "audit", true}, {"main", "main|other", false}, {"debug", "audit", false}} {
+	}{{"main", "mian", true}, {"main", "audit", true}, {"main", "main|other", false}, {"debug|main", "main", false}} {
 		tombstones, expire := nodeWithJobs(t)
 		if err := expire(1, hours, jobRule(c.from, 0), jobRule("audit", 0)); err != nil {
 			t.Fatal(err)

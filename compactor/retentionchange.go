@@ -1,7 +1,9 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -20,7 +22,11 @@ const changeSampleSize = 16
 // ExpiredByChange estimates the fraction of a tenant's retained bytes that would expire if the retention settings in next
 // replaced those in old. It assumes that samples are spread evenly over the time range of each file.
 func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, old, next Options, now time.Time) (float64, error) {
-	before, after := newTunable(old).policy.Horizons(t, now), newTunable(next).policy.Horizons(t, now)
+	share, err := expiredByPeriods(ctx, b, s, t, newTunable(old).policy.Horizons(t, now), newTunable(next).policy.Horizons(t, now))
+	return max(share, newQuota(s, next.SizeLimits[t], t).expiredByLowering(old.SizeLimits[t], now)), err
+}
+
+func expiredByPeriods(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, before, after []plan.Horizon) (float64, error) {
 	if slices.EqualFunc(before, after, func(x, y plan.Horizon) bool { return x.Rule == y.Rule && y.MaxT <= x.MaxT }) {
 		return 0, nil
 	}
@@ -46,7 +52,10 @@ func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, 
 			continue
 		}
 		shares, err := sharesByCutoff(ctx, b, f, before, after)
-		if err != nil {
+		if errors.Is(err, series.ErrCorrupt) { // Assume the worst for this file, so that it does not block every change.
+			byCutoff := func(x, y plan.Horizon) int { return cmp.Compare(x.MaxT, y.MaxT) }
+			shares = map[cutoffs]float64{{slices.MinFunc(before, byCutoff).MaxT, slices.MaxFunc(after, byCutoff).MaxT}: 1}
+		} else if err != nil {
 			return 0, fmt.Errorf("read the index of %s: %w", f.Name, err)
 		}
 		for c, share := range shares {

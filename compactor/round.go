@@ -16,7 +16,6 @@ import (
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/human"
 	"herringbone/storage/instrument"
@@ -30,6 +29,7 @@ type round struct {
 	tries    *backoff
 	prefer   func(plan.Job) bool // Jobs that run alone if there are any; nil: none.
 	most     int                 // Jobs, or a few more if several run at once; 0: as many as a plan is good for.
+	admit    func(plan.Job) bool // Reserves space for a job within the size limits. Set by planned; nil admits all.
 }
 
 // To plan takes as long as there are files, so where many jobs wait, of thousands of small tenants for instance, one
@@ -60,7 +60,7 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 		return tally{}, ctx.Err()
 	}
 	ctx = c.leased(ctx)
-	jobs, snapshot, err := c.planned(ctx, r)
+	jobs, snapshot, err := c.planned(ctx, &r)
 	if err != nil {
 		return tally{}, err
 	}
@@ -129,7 +129,7 @@ func shareConcurrency(jobs []plan.Job, concurrency int) {
 }
 
 // planned makes a plan from the newest snapshot, which it returns too.
-func (c *Compactor) planned(ctx context.Context, r round) ([]plan.Job, *catalog.Snapshot, error) {
+func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *catalog.Snapshot, error) {
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
@@ -142,7 +142,15 @@ func (c *Compactor) planned(ctx context.Context, r round) ([]plan.Job, *catalog.
 		now = r.now
 	}
 	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
-	var jobs []plan.Job
+	limits, err := c.measureQuotas(ctx, s)
+	if err != nil {
+		return nil, nil, fmt.Errorf("plan: %w", err)
+	}
+	if len(limits) > 0 && !r.cleanAll {
+		urgent := s.MostFlushed() >= urgentFlushes
+		r.admit = func(j plan.Job) bool { return limits.admit(j, urgent) }
+	}
+	var jobs, blocked []plan.Job
 	err = guarded("plan", func() error {
 		state := plan.State{
 			Files: s.All(), Mask: s.Mask, Quarantined: set, NoOps: c.noOps.set(), Now: now().UnixMilli(),
@@ -150,14 +158,27 @@ func (c *Compactor) planned(ctx context.Context, r round) ([]plan.Job, *catalog.
 			Iceberg: tuned.Iceberg, IcebergReady: s.IcebergReady, Expired: c.expiredFiles(ctx, s),
 		}
 		c.describeIndexes(ctx, s, &state)
-		jobs = c.plan(state)
+		limits.constrain(&state)
+		jobs, blocked = c.plan(state), c.blockedJobs(state)
 		return nil
 	})
 	if err != nil {
 		return nil, nil, err
 	}
-	c.journal.Planned(jobs)
+	c.journal.Planned(slices.Concat(jobs, blocked))
 	return jobs, s, nil
+}
+
+// blockedJobs returns the jobs that are due, but need a quarantined file.
+func (c *Compactor) blockedJobs(state plan.State) []plan.Job {
+	quarantined := state.Quarantined
+	if len(quarantined) == 0 {
+		return nil
+	}
+	state.Quarantined = nil
+	return slices.DeleteFunc(c.plan(state), func(j plan.Job) bool {
+		return !slices.ContainsFunc(j.FilesRead(), func(f *catalog.File) bool { return quarantined[f.ID] })
+	})
 }
 
 // pick chooses what is run of a plan: this node's first jobs, without those that pause
@@ -182,7 +203,13 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	if r.most > 0 {
 		n = min(n, max(c.tuned().Concurrency, r.most))
 	}
-	return inTurn(first)[:min(len(first), n)]
+	var picked []plan.Job
+	for _, j := range inTurn(first) {
+		if len(picked) < n && (r.admit == nil || r.admit(j)) {
+			picked = append(picked, j)
+		}
+	}
+	return picked
 }
 
 // inTurn puts the first job of each tenant before the second one of any.
@@ -290,51 +317,6 @@ func resultOf(ctx context.Context, err error) string {
 	}
 }
 
-// Expire applies retention once: tombstones for rows that are older than their
-// series' rules allow, and files that are old as a whole removed. What it does
-// for one tenant is not held up by another's error.
-func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
-	if err := c.opts.Catalog.Refresh(ctx); err != nil {
-		return fmt.Errorf("apply retention: %w", err)
-	}
-	if paused, err := c.opts.Catalog.BucketProperty(ctx, owner.RetentionPausedProperty); err != nil {
-		return fmt.Errorf("apply retention: %w", err)
-	} else if paused != "" {
-		c.metrics.refused.WithLabelValues("expire").Inc()
-		return series.Errorf(plan.ErrRefused, `retention has been paused since the catalog was rebuilt at %s. Check the retention settings of all tenants, then run "herringbone catalog resume-retention"`, paused)
-	}
-	if c.opts.BeforeExpire != nil {
-		if err := c.opts.BeforeExpire(ctx); err != nil {
-			return fmt.Errorf("apply retention: %w", err)
-		}
-	}
-	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
-	var errs []error
-	guard := plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles, Matched: func(f *catalog.File, rules []plan.Selector, except ...plan.Selector) float64 {
-		share, err := matchedShare(ctx, c.opts.Bucket, f, rules, except)
-		if err != nil {
-			c.opts.Log.Warn("could not check how much of a file the retention rules match, assuming all of it", "file", f.Name, "err", err)
-			return 1
-		}
-		return share
-	}}
-	for _, t := range s.Tenants() {
-		p := tuned.policy.Expiry(s, t, now, guard)
-		if p.Refused != nil {
-			c.metrics.refused.WithLabelValues("expire").Inc()
-			errs = append(errs, p.Refused)
-		}
-		if err := c.commitExpiry(ctx, p); err != nil && !c.lost(err) {
-			errs = append(errs, fmt.Errorf("apply retention for tenant %s: %w", t, err))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	c.journal.Done(stepExpire, c.now())
-	return nil
-}
-
 // lost reports whether err is a lost race, and counts it: whoever was first has
 // changed what the plan was made from.
 func (c *Compactor) lost(err error) bool {
@@ -343,18 +325,6 @@ func (c *Compactor) lost(err error) bool {
 		return true
 	}
 	return false
-}
-
-func (c *Compactor) commitExpiry(ctx context.Context, e plan.Expiry) error {
-	for _, edit := range e.Edits() {
-		if _, err := c.opts.Catalog.Commit(ctx, edit); err != nil {
-			return err
-		}
-		n := len(edit.Remove)
-		c.metrics.expired(e.Remove[:n])
-		e.Remove = e.Remove[n:]
-	}
-	return nil
 }
 
 // liftMost bounds what one edit lifts; what is left is lifted next time.

@@ -40,6 +40,7 @@ type Status struct {
 	Running     []JobRecord          `json:"running"`
 	Recent      []JobRecord          `json:"recent"` // That ended, newest first.
 	Retention   []RetentionRecord    `json:"retention"`
+	SizeLimits  []SizeRecord         `json:"size_limits"`
 	Tombstones  []ReceiptRecord      `json:"tombstones"` // Deletes that still hide rows.
 	Quarantined []QuarantineRecord   `json:"quarantined"`
 	Iceberg     []ConversionRecord   `json:"iceberg"`
@@ -52,13 +53,15 @@ type Status struct {
 // RetentionRecord is one rule for one tenant.
 type RetentionRecord struct {
 	Tenant string `json:"tenant"`
-	Rule   string `json:"rule"` // The selector, or "default".
-	Keep   string `json:"keep"` // A duration, or "forever".
+	Rule   string `json:"rule"` // The selector, "default" or "size".
+	Keep   string `json:"keep"` // A duration, "forever" or "limited by size".
 	// Cutoff is the time up to which samples expire now; nil: none does.
 	Cutoff *time.Time `json:"cutoff"`
 	// HiddenUntil is the last time that a tombstone hides by now; nil: there is nothing
 	// to hide but what went as whole files.
 	HiddenUntil *time.Time `json:"hidden_until"`
+	// ExpiredAt is when a size limit set this cutoff. It does not apply to later writes.
+	ExpiredAt *time.Time `json:"expired_at,omitempty"`
 }
 
 // QuarantineRecord is a damaged file.
@@ -170,6 +173,7 @@ type JobRecord struct {
 	Error   string    `json:"error,omitempty"` // Of the last four.
 
 	Outputs    []FileRecord `json:"outputs"`
+	Ranges     int          `json:"ranges"` // Of series, which were merged separately.
 	OutputRows int64        `json:"output_rows"`
 	Duplicates int64        `json:"duplicates"` // Rows that others won over.
 	Hidden     int64        `json:"hidden"`     // Rows that tombstones hid.
@@ -214,11 +218,13 @@ func newJournal() *journal {
 
 // Planned notes the jobs of the newest plan.
 func (l *journal) Planned(jobs []plan.Job) {
-	b := Backlog{Jobs: len(jobs)}
+	b, counted := Backlog{Jobs: len(jobs)}, map[string]bool{}
 	for _, j := range jobs {
 		b.Bytes += j.QueuedBytes
 		for _, in := range j.Inputs {
-			b.Bytes += in.Size
+			if !counted[in.ID] { // A blocked job can share inputs with another.
+				b.Bytes, counted[in.ID] = b.Bytes+in.Size, true
+			}
 		}
 	}
 	l.mu.Lock()
@@ -262,7 +268,7 @@ func (l *journal) End(id int, res merge.Result, result string, err error, took t
 		r.Outputs = append(r.Outputs, recordOf(&res.Files[i]))
 	}
 	r.OutputRows, r.Duplicates, r.Hidden = res.OutputRows, res.Duplicates, res.Hidden
-	r.Dropped, r.Aggregated = res.Dropped, res.Aggregated
+	r.Dropped, r.Aggregated, r.Ranges = res.Dropped, res.Aggregated, res.Ranges
 	l.ended = append(l.ended, r)
 	if len(l.ended) > maxHistory {
 		l.ended = slices.Delete(l.ended, 0, len(l.ended)-maxHistory)
@@ -476,14 +482,24 @@ func respondFailure(w http.ResponseWriter, err error) {
 func (c *Compactor) Status() Status {
 	snapshot := c.opts.Catalog.Snapshot()
 	s := Status{
-		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot),
+		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot), SizeLimits: *c.sizes.Load(),
 		Retention: []RetentionRecord{}, Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{}, Iceberg: c.conversions(snapshot),
 	}
 	c.journal.Show(&s)
-	for _, t := range snapshot.Tenants() {
+	tenants := snapshot.Tenants()
+	for _, r := range s.SizeLimits { // A limit may have expired all files of its tenant.
+		if t := series.Tenant(r.Tenant); t != WholeStore {
+			tenants = append(tenants, t)
+		}
+	}
+	slices.Sort(tenants)
+	for _, t := range slices.Compact(tenants) {
 		hiddenUntil := map[string]int64{}
+		var bySize *catalog.Tombstone // The latest.
 		for _, ts := range snapshot.Tombstones(t) {
-			if ts.Cause == catalog.Expired {
+			if plan.IsSizeTombstone(ts) {
+				bySize = ts
+			} else if ts.Cause == catalog.Expired {
 				hiddenUntil[ts.Rule] = ts.MaxT
 			} else {
 				s.Tombstones = append(s.Tombstones, receiptOf(ts))
@@ -491,6 +507,9 @@ func (c *Compactor) Status() Status {
 		}
 		for _, h := range c.tuned().policy.Horizons(t, c.now()) {
 			s.Retention = append(s.Retention, retentionRecordOf(string(t), h, hiddenUntil))
+		}
+		if bySize != nil {
+			s.Retention = append(s.Retention, RetentionRecord{string(t), plan.SizeRule, "limited by size", calendar(bySize.MaxT), calendar(bySize.MaxT), calendar(bySize.Created)})
 		}
 	}
 	for _, q := range c.scrubber.LastQuarantined() {

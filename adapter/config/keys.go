@@ -131,6 +131,10 @@ type StorageConfig struct {
 	// How long to retain samples. Older samples are deleted, and rejected on write. 0s retains samples
 	// forever; any other value must be at least 1h. The --storage.retention flag takes precedence.
 	Retention Duration `yaml:"retention"`
+	// Maximum size of the data files, including those that await deletion, plus the WAL. The oldest samples of
+	// all tenants expire first, starting at 80% of this size. 0B means no limit; any other value must be at
+	// least 16MiB. The --storage.tsdb.retention.size flag takes precedence.
+	RetentionSize Size `yaml:"retention_size"`
 	// Retention periods for specific series. If several rules match a series, the shortest period applies.
 	// If none matches, the tenant's retention period applies, or storage.retention if the tenant has none.
 	RetentionRules []RetentionRule `yaml:"retention_rules,omitempty"`
@@ -146,7 +150,7 @@ type StorageConfig struct {
 	MemoryPerGeneration Size `yaml:"memory_per_generation" rare:"yes"`
 	// Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL reaches this
 	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
-	// disk, but at least 1GiB.
+	// disk, but at least 1GiB, or 10% of storage.retention_size if that is less.
 	MaxLog Size `yaml:"max_log"`
 	// How long a series stays active, and in memory, after its last sample. It also stays active until
 	// that sample is flushed. A series that returns later costs as much as a new series. Must be at least
@@ -408,6 +412,9 @@ type TenantsConfig struct {
 	// Retention period by tenant name, overriding storage.retention. 0s retains samples forever; any other
 	// value must be at least 1h.
 	Retention map[string]Duration `yaml:"retention,omitempty"`
+	// Maximum size of a tenant's data files, by tenant name. Its oldest samples expire first, starting at 80%
+	// of this size. storage.retention_size also applies. 0B means no limit.
+	RetentionSize map[string]Size `yaml:"retention_size,omitempty"`
 }
 
 // OTLPConfig is the section otlp.
@@ -691,8 +698,9 @@ type CompactionConfig struct {
 type RetentionConfig struct {
 	// How often retention is enforced. Must be greater than 0.
 	Interval Duration `yaml:"interval" reload:"no" rare:"yes"`
-	// Safety limit: the largest fraction of a tenant's bytes that one retention run can expire. A run that
-	// exceeds it is blocked if it also affects more than collection.min_files files.
+	// Safety limit: the largest fraction of a tenant's bytes that a shorter retention period or a lower size
+	// limit can expire. It also blocks a run in which that much expires by age in more than
+	// collection.min_files files, as after a clock jump.
 	MaxShare float64 `yaml:"max_share"`
 }
 
@@ -704,9 +712,10 @@ type CollectionConfig struct {
 	// query.timeout and sql.max_timeout, so that running queries can still read their files.
 	Grace Duration `yaml:"grace"`
 	// Safety limit: the largest fraction of all stored bytes that one run can delete. A run that exceeds
-	// it is blocked. Files replaced by compaction do not count.
+	// it is blocked. Files replaced by compaction or expired by a size limit do not count.
 	MaxShare float64 `yaml:"max_share"`
-	// The max_share limits do not apply to runs that affect at most this many files.
+	// The max_share limits do not apply to runs that affect at most this many files, unless a retention
+	// setting has changed.
 	MinFiles int `yaml:"min_files" rare:"yes"`
 	// How often to scan for orphans, which are objects that the catalog does not reference. 0s disables
 	// the scan.

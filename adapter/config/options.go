@@ -328,6 +328,7 @@ func (c Config) CompactorOptions(limit int64) (compactor.Options, error) {
 	o.Duty, o.DutyUnderLoad = s.Duty, s.DutyUnderLoad
 	o.Levels = s.levels()
 	o.DefaultKeep, o.TenantKeep = time.Duration(c.Storage.Retention), c.Tenants.keep()
+	o.SizeLimits = c.sizeLimits()
 	o.RetentionInterval, o.MaxExpireShare = time.Duration(c.Retention.Interval), c.Retention.MaxShare
 	o.LongestQuery = time.Duration(max(c.Query.Timeout, c.SQL.MaxTimeout))
 	o.Collect = compactor.CollectorOptions{

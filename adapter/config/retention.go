@@ -1,25 +1,73 @@
 package config
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"herringbone/compactor"
+	"herringbone/storage/series"
 )
+
+type retentionSettings struct {
+	Retention    Duration            `yaml:"storage.retention"`
+	Size         Size                `yaml:"storage.retention_size,omitempty"`
+	Rules        []RetentionRule     `yaml:"storage.retention_rules,omitempty"`
+	Tenants      map[string]Duration `yaml:"tenants.retention,omitempty"`
+	TenantSizes  map[string]Size     `yaml:"tenants.retention_size,omitempty"`
+	Downsampling []DownsamplingRule  `yaml:"downsampling,omitempty"`
+}
 
 // RetentionSettings returns, as YAML, all settings that determine which samples are retained.
 func (c Config) RetentionSettings() (string, error) {
-	text, err := yaml.Marshal(struct {
-		Retention    Duration            `yaml:"storage.retention"`
-		Rules        []RetentionRule     `yaml:"storage.retention_rules,omitempty"`
-		Tenants      map[string]Duration `yaml:"tenants.retention,omitempty"`
-		Downsampling []DownsamplingRule  `yaml:"downsampling,omitempty"`
-	}{c.Storage.Retention, c.Storage.RetentionRules, c.Tenants.Retention, c.Downsampling})
+	text, err := yaml.Marshal(retentionSettings{c.Storage.Retention, c.Storage.RetentionSize, c.Storage.RetentionRules, c.Tenants.Retention, c.Tenants.RetentionSize, c.Downsampling})
 	return string(text), err
 }
 
-// RetainsEverything reports whether the configuration has no retention period, retention rule or downsampling rule.
+// WithRetentionPeriods returns c with the periods and retention rules from the output of RetentionSettings.
+func (c Config) WithRetentionPeriods(text []byte) (Config, error) {
+	var s retentionSettings
+	err := yaml.Unmarshal(text, &s)
+	c.Storage.Retention, c.Storage.RetentionRules, c.Tenants.Retention = s.Retention, s.Rules, s.Tenants
+	return c, err
+}
+
+func (c Config) sizeLimits() map[series.Tenant]int64 {
+	limits := map[series.Tenant]int64{compactor.WholeStore: int64(c.Storage.RetentionSize)}
+	for name, size := range c.Tenants.RetentionSize {
+		limits[series.Tenant(name)] = int64(size)
+	}
+	if maps.DeleteFunc(limits, func(_ series.Tenant, size int64) bool { return size == 0 }); len(limits) == 0 {
+		return nil
+	}
+	return limits
+}
+
+// CapWAL lowers the default size limit of the WAL to its part of storage.retention_size.
+func (s StorageConfig) CapWAL(bytes int64) int64 {
+	return min(bytes, cmp.Or(int64(s.RetentionSize)/10, bytes))
+}
+
+// retentionWarnings describes size limits and downsampling rules that have no effect.
+func (c Config) retentionWarnings() (warnings []string) {
+	if len(c.sizeLimits()) > 0 && !c.Compaction.Enabled {
+		warnings = append(warnings, "this node does not enforce retention_size, because compaction.enabled is false")
+	}
+	longest := c.writeRetention()
+	for i, r := range c.Downsampling {
+		if keep := longest(cmp.Or(series.Tenant(r.Tenant), series.DefaultTenant)); keep > 0 && time.Duration(r.After) >= keep {
+			warnings = append(warnings, fmt.Sprintf("downsampling[%d] starts after %v, but samples expire after %v: lower its after setting or extend retention", i, r.After, Duration(keep)))
+		}
+	}
+	return warnings
+}
+
+// RetainsEverything reports whether the configuration has no retention period, size limit, retention rule or downsampling rule.
 func (c Config) RetainsEverything() bool {
 	limited := slices.ContainsFunc(slices.Collect(maps.Values(c.Tenants.Retention)), func(d Duration) bool { return d != 0 })
-	return !limited && c.Storage.Retention == 0 && len(c.Storage.RetentionRules) == 0 && len(c.Downsampling) == 0
+	return !limited && len(c.sizeLimits()) == 0 && c.Storage.Retention == 0 && len(c.Storage.RetentionRules) == 0 && len(c.Downsampling) == 0
 }

@@ -18,6 +18,8 @@ import (
 type TenantSettings struct {
 	// How long its samples are kept, instead of storage.retention. 0s keeps all; otherwise at least 1h.
 	Retention *Duration `yaml:"retention,omitempty"`
+	// As in tenants.retention_size.
+	RetentionSize *Size `yaml:"retention_size,omitempty"`
 	// As storage.retention_rules, without tenant.
 	RetentionRules []RetentionRule `yaml:"retention_rules,omitempty"`
 	// As the section downsampling, without tenant.
@@ -74,7 +76,7 @@ func ParseTenantSettings(text []byte) (s TenantSettings, err error) {
 // it does not know. What it cannot read at all keeps everything, as nobody knows what may be deleted.
 func StoredTenantSettings(text []byte) (s TenantSettings, err error) {
 	if err := yaml.Unmarshal(text, &s); err != nil {
-		return TenantSettings{Retention: new(Duration)}, err
+		return TenantSettings{Retention: new(Duration), RetentionSize: new(Size)}, err
 	}
 	return s, nil
 }
@@ -92,7 +94,7 @@ func CheckTenantSettings(text []byte) error {
 	}
 	if err != nil {
 		ownKeys := strings.NewReplacer("tenants.retention."+name, "retention", "storage.partition_tags."+name, "partition_tags",
-			"storage.retention_rules", "retention_rules")
+			"storage.retention_rules", "retention_rules", "tenants.retention_size."+name, "retention_size")
 		return series.Errorf(series.ErrInvalid, "%s", ownKeys.Replace(err.Error()))
 	}
 	return nil
@@ -139,11 +141,15 @@ func (c Config) WithTenants(all map[series.Tenant]TenantSettings) Config {
 		return c
 	}
 	c.Tenants.Retention, c.Storage.PartitionTags = cloneMap(c.Tenants.Retention), cloneMap(c.Storage.PartitionTags)
+	c.Tenants.RetentionSize = cloneMap(c.Tenants.RetentionSize)
 	c.Storage.RetentionRules, c.Downsampling = slices.Clone(c.Storage.RetentionRules), slices.Clone(c.Downsampling)
 	for _, t := range slices.Sorted(maps.Keys(all)) {
 		s, name := all[t], string(t)
 		if s.Retention != nil {
 			c.Tenants.Retention[name] = *s.Retention
+		}
+		if s.RetentionSize != nil {
+			c.Tenants.RetentionSize[name] = *s.RetentionSize
 		}
 		if s.PartitionTags != nil {
 			c.Storage.PartitionTags[name] = s.PartitionTags
@@ -202,6 +208,14 @@ func (t TenantsConfig) validate() error {
 		}
 		if d != 0 && d < minKeep {
 			return fmt.Errorf("tenants.retention.%s is %v, but must be 0s or at least 1h", name, d)
+		}
+	}
+	for name, size := range t.RetentionSize {
+		if _, err := series.ParseTenant(name); err != nil {
+			return fmt.Errorf("tenants.retention_size.%s: %w", name, err)
+		}
+		if size < 0 {
+			return fmt.Errorf("tenants.retention_size.%s is %v, but must be 0B or more", name, size)
 		}
 	}
 	return nil

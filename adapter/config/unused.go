@@ -25,6 +25,7 @@ func (c Config) Warnings() (warnings []string) {
 	if c.Tenants.RequireHeader && c.Tenants.ExplicitOff() {
 		warnings = append(warnings, "tenants.require_header has no effect, because tenants.mode is off")
 	}
+	warnings = append(warnings, c.retentionWarnings()...)
 	return append(warnings, keepSamplesWarnings(c.Downsampling)...)
 }
 

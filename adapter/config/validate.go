@@ -93,6 +93,8 @@ func (c Config) validateServices() error {
 func (s StorageConfig) checks() []check {
 	return []check{
 		{s.Retention == 0 || s.Retention >= Duration(time.Hour), "storage.retention", "0 or at least 1h", s.Retention},
+		{s.RetentionSize == 0 || s.RetentionSize >= 16<<20, "storage.retention_size", "0 or at least 16MiB", s.RetentionSize},
+		{s.RetentionSize <= 0 || s.MaxLog <= s.RetentionSize/4, "storage.max_log", "at most 25% of storage.retention_size", s.MaxLog},
 		{s.Memory == 0 || s.Memory >= 16<<20, "storage.memory", "0 or at least 16MiB", s.Memory},
 		{s.MemoryPerGeneration == 0 || s.MemoryPerGeneration >= 1<<20, "storage.memory_per_generation", "0 or at least 1MiB", s.MemoryPerGeneration},
 		{s.MaxLog == 0 || s.MaxLog >= 1<<20, "storage.max_log", "0 or at least 1MiB", s.MaxLog},

@@ -51,13 +51,21 @@ func (s Size) MarshalYAML() (any, error) { return s.String(), nil }
 
 // UnmarshalYAML implements yaml.Unmarshaler; its error names the line.
 func (s *Size) UnmarshalYAML(n *yaml.Node) error {
-	text := n.Value
+	if err := s.Set(n.Value); err != nil {
+		return lineError(n, err)
+	}
+	return nil
+}
+
+// Set parses a size.
+func (s *Size) Set(value string) error {
+	text := value
 	if strings.HasSuffix(text, "i") {
 		text += "B"
 	}
 	v, err := units.ParseBase2Bytes(text)
 	if err != nil {
-		return lineError(n, fmt.Errorf("invalid size %q: use a number with a unit, such as 512KiB, 64MiB or 1GiB", n.Value))
+		return fmt.Errorf("invalid size %q: use a number with a unit, such as 512KiB, 64MiB or 1GiB", value)
 	}
 	*s = Size(v)
 	return nil

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -41,6 +42,8 @@ type crashTest struct {
 	began   time.Time
 	verdict verdict
 	kills   int
+
+	wantSplit bool // The next kill waits until the load has caused a split job.
 }
 
 // TestCrash: whatever was acknowledged is there after kill -9 at any time,
@@ -58,6 +61,7 @@ func TestCrash(t *testing.T) {
 	c.cohorts = []string{foreverCohort}
 	c.node.startReady()
 	c.wideCycle()
+	c.wantSplit = true
 	for n := range cycles {
 		c.cycle(n)
 	}
@@ -121,6 +125,8 @@ func (c *crashTest) cycle(n int) {
 func (c *crashTest) loadAndKill() {
 	var stop atomic.Bool
 	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer stop.Store(true)
 	for _, w := range c.writers {
 		wg.Go(func() { w.load(c.node.server, &stop) })
 	}
@@ -128,11 +134,29 @@ func (c *crashTest) loadAndKill() {
 		pause := time.Duration(c.rng.IntN(300)) * time.Millisecond
 		wg.Go(func() { c.flushUntil(&stop, pause) })
 	}
+	if c.wantSplit {
+		await(c.t, "a compaction job that is split by series", 3*time.Minute, c.hasSplitJob)
+		c.wantSplit = false
+	}
 	if c.killAfter(300*time.Millisecond + time.Duration(c.rng.IntN(1200))*time.Millisecond) {
 		c.t.Errorf("the node ended by itself: %v", c.node.process.err)
 	}
-	stop.Store(true)
-	wg.Wait()
+}
+
+func (c *crashTest) hasSplitJob() error {
+	var status struct {
+		Data struct{ Recent []struct{ Ranges int } }
+	}
+	text, err := c.node.get("/api/v1/status/compactor")
+	if err == nil {
+		err = json.Unmarshal(text, &status)
+	}
+	for _, job := range status.Data.Recent {
+		if job.Ranges > 1 {
+			return nil
+		}
+	}
+	return errors.Join(err, fmt.Errorf("none of %d jobs was split", len(status.Data.Recent)))
 }
 
 // flushUntil adds flushes beside the node's own, so that many kills hit one.

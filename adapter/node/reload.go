@@ -300,7 +300,7 @@ func (n *node) tune(c config.Config) error {
 // replaceQuery makes a new query handler if its settings differ, because Prometheus' engine cannot be reconfigured. The
 // returned function puts it into service.
 func (n *node) replaceQuery(c config.Config) (func(), error) {
-	if reflect.DeepEqual(n.cfg.Query, c.Query) && n.cfg.Storage.Retention == c.Storage.Retention { // It shows the latter.
+	if reflect.DeepEqual(n.cfg.Query, c.Query) && n.cfg.Storage.Retention == c.Storage.Retention && n.cfg.Storage.RetentionSize == c.Storage.RetentionSize { // It shows retention.
 		return func() {}, nil
 	}
 	h, show, err := n.openQuery(c)

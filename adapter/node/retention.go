@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"herringbone/adapter/config"
+	"herringbone/compactor"
 	"herringbone/storage/fsys"
 )
 
@@ -35,6 +36,25 @@ func (n *node) recordRetention(c config.Config) {
 	if err != nil {
 		n.log.Warn("could not record the retention settings in the data directory", "err", err)
 	}
+}
+
+// previousRetention returns the periods in retentionFile, or nil if they are unknown. They guard the first start after an
+// upgrade from a release that did not record them in the catalog.
+func (n *node) previousRetention() *compactor.Options {
+	text, err := os.ReadFile(filepath.Join(n.options.DataDir, retentionFile))
+	if err != nil {
+		return nil
+	}
+	var o compactor.Options
+	c, err := n.cfg.WithRetentionPeriods(text)
+	if err == nil {
+		o, err = n.compactorOptions(c, 0)
+	}
+	if err != nil {
+		n.log.Warn("could not read the previous retention settings", "file", retentionFile, "err", err)
+		return nil
+	}
+	return &o
 }
 
 // CheckRetention returns an error unless the node of a data directory last ran with the retention settings in c.

@@ -27,6 +27,7 @@ type retentionDefaults struct {
 	Tenants   map[string]config.Duration `json:"tenants"`
 	Rules     []config.RetentionRule     `json:"rules"`
 	MaxShare  float64                    `json:"max_share"`
+	Sizes     map[string]config.Size     `json:"tenant_sizes,omitempty"`
 }
 
 func compacts(c *config.Config) bool { return c.Roles.Has(config.Compact) && c.Compaction.Enabled }
@@ -46,7 +47,7 @@ func (n *node) publishRetention(ctx context.Context) {
 }
 
 func (n *node) writeRetentionProperty(ctx context.Context, c *config.Config) error {
-	text, err := json.Marshal(retentionDefaults{1, c.Storage.Retention, c.Tenants.Retention, c.Storage.RetentionRules, c.Retention.MaxShare})
+	text, err := json.Marshal(retentionDefaults{1, c.Storage.Retention, c.Tenants.Retention, c.Storage.RetentionRules, c.Retention.MaxShare, c.Tenants.RetentionSize})
 	if err == nil {
 		_, err = n.dir.Catalog.UpdateBucketProperty(ctx, retentionProperty, func(string) string { return string(text) })
 	}
@@ -72,6 +73,7 @@ func (n *node) retentionConfig(ctx context.Context) (config.Config, error) {
 		return c, series.Errorf(series.ErrNotReady, "this node cannot read the retention settings in the catalog; send the request to a node with the compact role")
 	}
 	c.Storage.Retention, c.Tenants.Retention, c.Storage.RetentionRules, c.Retention.MaxShare = d.Retention, d.Tenants, d.Rules, d.MaxShare
+	c.Tenants.RetentionSize = d.Sizes
 	return c, nil
 }
 
@@ -81,9 +83,8 @@ func (n *node) beforeExpire(ctx context.Context) error {
 	return n.auth.Read(ctx)
 }
 
-// checkRetentionChange rejects tenant settings whose retention period or rules would expire more than retention.max_share of
-// the tenant's data. The compactor's own check exempts tenants with few files, because it cannot tell a changed setting from
-// files that expire in the normal course.
+// checkRetentionChange rejects tenant settings whose retention period, rules or size limit would expire more than retention.max_share of
+// the tenant's data. The compactor would refuse them too, but only at its next run.
 func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, next json.RawMessage) error {
 	c, err := n.retentionConfig(ctx)
 	if err == nil {
@@ -133,7 +134,7 @@ func (n *node) wouldExpire(ctx context.Context, t series.Tenant, settings json.R
 		s.Downsampling != nil && slices.ContainsFunc(c.Downsampling, func(r config.DownsamplingRule) bool {
 			return cmp.Or(r.Tenant, string(series.DefaultTenant)) == string(t)
 		})
-	if replacesRules { // They may retain more than the new ones.
+	if replacesRules || s.RetentionSize != nil && *s.RetentionSize > 0 { // Replaced rules may retain more than the new ones.
 		return n.store.HasTenant(ctx, t)
 	}
 	if s.ShortestRetention() == 0 {

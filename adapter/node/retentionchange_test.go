@@ -26,7 +26,8 @@ func TestShorterRetentionOfASmallTenantIsGuarded(t *testing.T) {
 	if text := set(http.StatusBadRequest, `"1d"`); !strings.Contains(text, "retention.max_share") {
 		t.Error(text)
 	}
-	set(http.StatusOK, `"25d"`)
+	set(http.StatusBadRequest, `"25d", "retention_size": "100B"`)
+	set(http.StatusOK, `"25d", "retention_size": "100MB"`)
 
 	c := *n.applied.Load()
 	if err := c.Storage.Retention.Set("1d"); err != nil {

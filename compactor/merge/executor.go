@@ -130,6 +130,9 @@ func (x *Executor) estimate(j *plan.Job) int64 {
 
 // writers is how many files the job has open for writing at once.
 func writers(j *plan.Job) int {
+	if j.Split {
+		return 12 // The months of a year.
+	}
 	n := len(resolutions(j.Rules))
 	if j.Kind == plan.Coarsen || j.Kind == plan.Downsample {
 		return n

@@ -105,6 +105,9 @@ func (w *task) clean() error {
 	for _, in := range w.job.Inputs {
 		t := w.target(in.Kind, []*catalog.File{in.File})
 		t.level, t.unit, t.window = in.Level, plan.Unit{Day: in.Day, Days: in.Days}, 0
+		if w.job.Split {
+			t.level = w.job.Level
+		}
 		var err error
 		switch {
 		case in.Kind == catalog.Samples:
@@ -164,6 +167,7 @@ type Result struct {
 	Dropped                 int64 // Samples that only aggregates are left of.
 	Aggregated              int64 // Samples that stay: they went into aggregates, or no rule wanted them there.
 
+	Ranges int             // Of series, which were merged separately.
 	Files  []catalog.File  // The outputs.
 	Purged []catalog.Purge // What went to the receipts of tombstones.
 
@@ -237,7 +241,7 @@ func (w *task) run() error {
 
 // result says what was done, after the commit.
 func (w *task) result() Result {
-	r := Result{Files: w.made, Outputs: len(w.made), Purged: w.purges()}
+	r := Result{Files: w.made, Outputs: len(w.made), Purged: w.purges(), Ranges: w.splits + 1}
 	for _, f := range w.inputs() {
 		r.Inputs++
 		r.InputBytes += f.Size
@@ -374,6 +378,7 @@ type task struct {
 	fields   catalog.Fields // Of the tenant, including those that the job has registered.
 
 	from, to labels.Labels // The range of series, excluding to. Empty labels mean no limit.
+	splits   int           // How many boundaries between concurrent ranges there were.
 	paused   time.Duration // The longest total pause of a concurrent range.
 
 	sources []*source       // To be closed.

@@ -64,6 +64,7 @@ type outputs struct {
 // output is one file being written.
 type output struct {
 	id, name string
+	unit     plan.Unit
 	object   bucket.Writer
 	paced    *work.PacedWriter
 	samples  *block.Writer // Either this or buckets.
@@ -147,12 +148,12 @@ func (o *outputs) size(f *output) int64 {
 // samples adds samples of the series that was begun; they follow those that were
 // added before.
 func (o *outputs) samples(ls labels.Labels, s *series.Samples) error {
-	if o.window == 0 {
+	if o.window == 0 && !o.w.job.Split {
 		return o.addSamples(0, ls, s)
 	}
 	for from := 0; from < s.Len(); {
-		window := floor(s.Times[from], o.window)
-		_, to := s.Range(s.Times[from], window+o.window-1)
+		window, width := o.windowOf(s.Times[from])
+		_, to := s.Range(s.Times[from], window+width-1)
 		part := view(s, from, to)
 		if err := o.addSamples(window, ls, &part); err != nil {
 			return err
@@ -160,6 +161,15 @@ func (o *outputs) samples(ls labels.Labels, s *series.Samples) error {
 		from = to
 	}
 	return nil
+}
+
+// windowOf returns the time range of the output that a timestamp belongs to.
+func (o *outputs) windowOf(t int64) (start, width int64) {
+	if o.w.job.Split {
+		u := o.w.job.SplitUnit(t)
+		return u.First(), int64(u.Days) * series.DayMillis
+	}
+	return floor(t, o.window), o.window
 }
 
 // floor is the greatest multiple of width that is not above t.
@@ -211,7 +221,7 @@ func (o *outputs) file(window int64) (*output, error) {
 	if f := o.open[window]; f != nil {
 		return f, nil
 	}
-	f, err := o.create()
+	f, err := o.create(window)
 	if err != nil {
 		return nil, fmt.Errorf("create output: %w", err)
 	}
@@ -219,16 +229,19 @@ func (o *outputs) file(window int64) (*output, error) {
 	return f, nil
 }
 
-func (o *outputs) create() (*output, error) {
+func (o *outputs) create(window int64) (*output, error) {
 	j := o.w.job
-	f := &output{id: ulid.Make().String()}
+	f := &output{id: ulid.Make().String(), unit: o.unit}
+	if j.Split {
+		f.unit = j.SplitUnit(window)
+	}
 	if j.Iceberg {
 		if err := o.w.register(o.labels); err != nil {
 			return nil, err
 		}
 		f.fieldSet = o.w.fields.Set()
 	}
-	f.name = series.ObjectName(j.Tenant, o.kind, o.unit.Day, o.unit.Days, j.Partition, o.level, f.id)
+	f.name = series.ObjectName(j.Tenant, o.kind, f.unit.Day, f.unit.Days, j.Partition, o.level, f.id)
 	object, err := o.w.x.opts.Bucket.Create(o.w.ctx, f.name)
 	if err != nil {
 		return nil, err
@@ -285,7 +298,9 @@ func (o *outputs) end(f *output) error {
 	if err != nil {
 		return fmt.Errorf("write output %s: %w", f.name, err)
 	}
-	return o.w.settle(f, o.target, meta)
+	t := o.target
+	t.unit = f.unit
+	return o.w.settle(f, t, meta)
 }
 
 func (f *output) close() (block.Meta, error) {

@@ -58,7 +58,7 @@ func boundaries(sources []*source, n int) (found []labels.Labels) {
 // mergeRanges calls mergeRange for each range of the job, for as many at once as the executor has memory to spare.
 func (w *task) mergeRanges(sources []*source) error {
 	bounds := boundaries(sources, w.job.Ranges)
-	if len(bounds) == 0 {
+	if w.splits = len(bounds); w.splits == 0 {
 		return w.mergeRange(sources)
 	}
 	w.closeSources()

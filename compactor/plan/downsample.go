@@ -41,6 +41,30 @@ func (p *planner) downsample(sh *partitionFiles) {
 	}
 }
 
+// splitOpenUnits takes apart the files of a year, decade or century that has not ended, since no rule would be due until then.
+// Sparse data is merged into such units while the tenant has no rule. The parts are of level 0, because they may overlap
+// other files of their units. They keep the file's place in the order of writes.
+func (p *planner) splitOpenUnits(sh *partitionFiles) {
+	if sh.kind != catalog.Samples {
+		return
+	}
+	for _, f := range sh.files {
+		u := UnitOfFile(f)
+		if u.Days <= 31 || p.closed(u) || !p.free(f) {
+			continue
+		}
+		if len(p.due(sh, unitOf(LevelMonth, series.Day(f.MinT)))) > 0 {
+			p.add(Job{
+				Kind: Clean, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: LevelFlushed, Unit: u, Split: true,
+				Inputs: inputs([]*catalog.File{f}, true), Why: "split for downsampling",
+			})
+		}
+	}
+}
+
+// SplitUnit returns the unit of the output that a Split job writes a timestamp to.
+func (j *Job) SplitUnit(t int64) Unit { return unitOf(levelOf(j.Unit)-1, series.Day(t)) }
+
 // topUnits sorts files into units none of which lies in another, the oldest
 // first. All files are in lower.
 func topUnits(files []*catalog.File) []*unitFiles {

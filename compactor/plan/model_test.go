@@ -319,17 +319,23 @@ func (m *model) output(j Job, s snapshot, kind catalog.Kind, rows []row, dropped
 		if j.Window > 0 {
 			w = window(r.t, j.Window)
 		}
+		if j.Split {
+			w = j.SplitUnit(r.t).Day
+		}
 		windows[w] = append(windows[w], r)
 	}
 	for _, w := range slices.Sorted(maps.Keys(windows)) {
-		rows := windows[w]
+		rows, u := windows[w], j.Unit
+		if j.Split {
+			u = j.SplitUnit(rows[0].t)
+		}
 		for len(rows) > 0 {
 			n := 1
 			for n < len(rows) && (rows[n].series == rows[n-1].series || int64(n)*m.rowSize < m.in.Levels.MaxFileBytes) {
 				n++
 			}
 			m.add(&catalog.File{
-				Tenant: j.Tenant, Kind: kind, Partition: j.Partition, Day: j.Unit.Day, Days: j.Unit.Days,
+				Tenant: j.Tenant, Kind: kind, Partition: j.Partition, Day: u.Day, Days: u.Days,
 				Level: j.Level, Seq: seq, Clean: s.version, SamplesDropped: dropped,
 			}, rows[:n:n])
 			rows = rows[n:]

@@ -32,7 +32,7 @@ import (
 //   - and its own files are less than four times as many as they need be.
 //
 // What may leave more: fully compacted smaller units that are more runs
-// than MaxInputs or than MemoryBytes allows, or larger than maxUnitBytes; damaged files; files whose merge would
+// than MaxInputs or than MemoryBytes allows, or larger than maxUnitBytes or MaxUnitShare; damaged files; files whose merge would
 // put rows in a wrong order of writing (a template of partition keys that was
 // changed to and fro); days of which some have only aggregates left.
 func Make(in State) []Job {
@@ -46,6 +46,7 @@ func Make(in State) []Job {
 		p.clean(sh)
 	}
 	for _, sh := range p.partitions {
+		p.splitOpenUnits(sh)
 		p.downsample(sh)
 		p.coarsen(sh)
 	}
@@ -125,6 +126,8 @@ type State struct {
 	SplitIndex func(*catalog.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool
+	// MaxUnitShare returns the largest fraction of a partition's bytes that is merged into one day or longer unit. It may be nil.
+	MaxUnitShare func(series.Tenant) float64
 }
 
 // planner is a plan that is being made.
@@ -145,6 +148,7 @@ type partitionFiles struct {
 	partitionKey
 	template string          // What all keys made by one template have in common.
 	files    []*catalog.File // In the order of writing.
+	bytes    int64
 }
 
 type partitionKey struct {
@@ -175,7 +179,7 @@ func newPlanner(in State) *planner {
 			p.byKey[key] = sh
 			p.partitions = append(p.partitions, sh)
 		}
-		sh.files = append(sh.files, f)
+		sh.files, sh.bytes = append(sh.files, f), sh.bytes+f.Size
 	}
 	slices.SortFunc(p.partitions, func(a, b *partitionFiles) int {
 		return cmp.Or(cmp.Compare(a.tenant, b.tenant), cmp.Compare(a.kind, b.kind), cmp.Compare(a.partition, b.partition))
@@ -304,6 +308,8 @@ type Job struct {
 	// Window cuts outputs of levels 0 and 1 at its multiples since the Unix epoch, in
 	// milliseconds; 0 does not cut.
 	Window int64
+	// Split makes a Clean job of samples write level 0 files of the next smaller units: see SplitUnit.
+	Split bool
 	// Inputs are in the order of writing, aggregates that outputs replace after
 	// them. Those with Remove go when the outputs come, the others are only read.
 	// Aggregates among the inputs of Merge of samples and of Downsample are not read,

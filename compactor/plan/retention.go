@@ -237,7 +237,7 @@ func ruleTombstones(s *catalog.Snapshot, t series.Tenant) (map[string]*catalog.T
 	var superseded []string
 	live := map[string]*catalog.Tombstone{}
 	for _, ts := range s.Tombstones(t) { // By Seq.
-		if ts.Cause != catalog.Expired {
+		if ts.Cause != catalog.Expired || IsSizeTombstone(ts) {
 			continue
 		}
 		if older := live[ts.Rule]; older != nil {
@@ -281,7 +281,7 @@ type staying struct {
 	removed  map[string]bool // By ID.
 }
 
-// loss is what would no longer be visible in files that are past a cutoff as a whole, or that may be rewritten for it.
+// loss is what would no longer be visible in files that are past a cutoff as a whole.
 type loss struct {
 	tenant series.Tenant
 	files  []*catalog.File // To remove.
@@ -317,9 +317,6 @@ func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live m
 			case f.MaxT <= byDefault && f.MaxT > reach(live[defaultRule], f):
 				l.add(f, reach(live[defaultRule], f))
 			default:
-				if bytes := hs[len(hs)-1].newlyLost(f, live[defaultRule]); bytes > 0 {
-					l.count, l.bytes = l.count+1, l.bytes+bytes
-				}
 				l.addRuled(f, hs[:len(hs)-1], removed, live)
 			}
 		}
@@ -348,19 +345,23 @@ func removedRules(hs []Horizon, byDefault *catalog.Tombstone) []Horizon {
 	for _, matchers := range byDefault.Except {
 		name := Selector(matchers).String()
 		if !slices.ContainsFunc(hs, func(h Horizon) bool { return h.Rule == name }) {
-			removed = append(removed, Horizon{Rule: name, Matchers: matchers, Keep: hs[len(hs)-1].Keep, MaxT: hs[len(hs)-1].MaxT})
+			removed = append(removed, Horizon{Rule: name, Matchers: matchers, MaxT: hs[len(hs)-1].MaxT})
 		}
 	}
 	return removed
 }
 
-// addRuled records f if it has rows past the cutoff of a current or removed rule that has not been applied that far yet.
+// addRuled records f if it is past the cutoff of a current or removed rule that has not been applied that far yet.
 func (l *loss) addRuled(f *catalog.File, rules, removed []Horizon, live map[string]*catalog.Tombstone) {
 	r := ruledFile{file: f}
 	expiring := func(rules []Horizon) (selectors []Selector) {
 		for _, h := range rules {
-			if bytes := h.newlyLost(f, live[h.Rule]); bytes > 0 && h.mayHold(f) {
-				selectors, r.bytes = append(selectors, h.Matchers), max(r.bytes, bytes)
+			applied := int64(math.MinInt64)
+			if had := live[h.Rule]; had != nil {
+				applied = had.MaxT // Also for files that compaction has written since.
+			}
+			if applied < f.MaxT && f.MaxT <= h.MaxT && h.mayHold(f) {
+				selectors, r.bytes = append(selectors, h.Matchers), max(r.bytes, bytesAfter(f, applied))
 			}
 		}
 		return selectors
@@ -370,26 +371,6 @@ func (l *loss) addRuled(f *catalog.File, rules, removed []Horizon, live map[stri
 	if len(r.rules)+len(r.removed) > 0 {
 		l.ruled = append(l.ruled, r)
 	}
-}
-
-// Overdue returns the time up to which expired rows can cause a rewrite of their file. It is two steps behind the cutoff, so that
-// even a short file is not rewritten at every step.
-func Overdue(cutoff, keepMillis int64) int64 { return cutoff - keepMillis/50 }
-
-// newlyLost estimates the bytes of f that the horizon expires beyond its live tombstone, which may be nil. In a file that
-// straddles the cutoff, only overdue rows count, so an ordinary step counts for nothing.
-func (h Horizon) newlyLost(f *catalog.File, had *catalog.Tombstone) int64 {
-	applied, until := int64(math.MinInt64), f.MaxT
-	if had != nil {
-		applied = had.MaxT // Also for files that compaction has written since.
-	}
-	if f.MaxT > h.MaxT {
-		until = Overdue(h.MaxT, h.Keep.Milliseconds())
-	}
-	if until <= applied || until < f.MinT {
-		return 0
-	}
-	return max(1, bytesAfter(f, applied)-bytesAfter(f, until))
 }
 
 // bytesAfter estimates the bytes of the rows of f that are later than until.
@@ -431,10 +412,12 @@ func idsOf(files []*catalog.File) map[string]bool {
 	return ids
 }
 
-// Guard refuses what looks like a mistake.
+// Guard refuses what looks like a mistake, also if no setting is known to have changed, as after a clock jump.
 type Guard struct {
-	Share float64
-	Files int
+	// Refused, if not nil, is the result regardless of the loss.
+	Refused error
+	Share   float64
+	Files   int
 	// Matched returns the share of a file's rows, from 0 to 1, that match at least one of the selectors and none of
 	// except. It is called only if retention rules could exceed Share. If it is nil, all rows count.
 	Matched func(f *catalog.File, selectors []Selector, except ...Selector) float64
@@ -467,6 +450,9 @@ func (g Guard) matchedBytes(l loss, total int64) int64 {
 }
 
 func (g Guard) check(l loss) error {
+	if g.Refused != nil {
+		return g.Refused
+	}
 	var ruled int64
 	for _, f := range l.ruled {
 		ruled += f.bytes

@@ -1,0 +1,85 @@
+package e2e
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/fsys/fsystest"
+)
+
+// sizeLimitConfig runs all maintenance in milliseconds instead of hours.
+const sizeLimitConfig = `
+query: {timeout: 10ms}
+sql: {enabled: false, timeout: 10ms, max_timeout: 10ms}
+compaction: {interval: 50ms, settle: 0s, duty_under_load: 1}
+retention: {interval: 50ms}
+collection: {interval: 50ms, grace: 20ms}
+`
+
+// A node with a size limit ingests three times the capacity of its disk, and retains the newest samples without gaps.
+func TestSizeLimitOnASmallDisk(t *testing.T) {
+	t.Parallel()
+	const disk, limit, perBatch, step = 32 << 20, 20 << 20, 6000, 10_000
+	fsystest.SmallDisk(t, disk, func(dir string) {
+		n := newNode(t, sizeLimitConfig)
+		n.move(filepath.Join(dir, "data"))
+		n.args = append(n.args, "--storage.tsdb.retention.size=20MB")
+		n.startReady()
+		metric := func(name string) float64 {
+			v, err := n.metricValue("herringbone_" + name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return v
+		}
+		r, at := rand.New(rand.NewPCG(1, 1)), time.Now().AddDate(-1, 0, 0).UnixMilli()
+		var first []point // All samples of the first series.
+		var peak int64
+		for metric("storage_flushed_bytes_total") < 3*disk {
+			batch := make([]sent, 10)
+			for i := range batch {
+				batch[i].labels = labels.FromStrings("__name__", "m", "i", fmt.Sprint(i))
+				for k := range int64(perBatch) {
+					batch[i].points = append(batch[i].points, floatPoint(at+k*step, r.NormFloat64()))
+				}
+			}
+			at, first = at+perBatch*step, append(first, batch[0].points...)
+			n.mustSend(protocolOne, batch)
+			var fs syscall.Statfs_t
+			if err := syscall.Statfs(dir, &fs); err != nil {
+				t.Fatal(err)
+			}
+			peak = max(peak, int64(fs.Blocks-fs.Bfree)*fs.Bsize)
+			// A batch stands for 17 hours, so maintenance gets a turn, however busy the machine is.
+			n.mustDo("POST", "/-/expire", "", "")
+		}
+		t.Logf("at most %.1f MiB of the disk were used, including the catalog", float64(peak)/(1<<20))
+		if failed := metric("storage_flush_failures_total"); failed > 0 {
+			t.Errorf("%v flushes failed", failed)
+		}
+		await(t, "usage near the limit", time.Minute, func() error {
+			if used := metric("compactor_size_used_bytes"); used > limit || used < limit/2 {
+				return fmt.Errorf("%.0f bytes are used", used)
+			}
+			return nil
+		})
+		n.process.stop()
+		n.fsck()
+		n.configure(func(string) string { return "" })
+		n.startReady()
+		all, err := n.readSamples(0, math.MaxInt64/2, labels.MustNewMatcher(labels.MatchEqual, "i", "0"))
+		got := all[labels.FromStrings("__name__", "m", "i", "0").String()]
+		if err != nil || len(got) < len(first)/10 || !slices.EqualFunc(got, first[len(first)-len(got):], point.equal) {
+			t.Errorf("the %d samples that are left of %d are too few, or not the newest: %v", len(got), len(first), err)
+		}
+		n.process.stop()
+	})
+}

@@ -1,0 +1,128 @@
+package compactor
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/series"
+)
+
+// appliedProperty is the catalog property that holds appliedRetention, as JSON.
+const appliedProperty = "retention-applied"
+
+// appliedRetention records the settings that retention last accepted, so that the next run can tell a change from data that
+// expires in the normal course.
+type appliedRetention struct {
+	Format  int                       `json:"format"` // 1.
+	Default periods                   `json:"default"`
+	Tenants map[series.Tenant]periods `json:"tenants,omitempty"` // Those that differ from Default.
+	Sizes   map[series.Tenant]int64   `json:"sizes,omitempty"`   // As Options.SizeLimits.
+}
+
+// periods are the retention rules of a tenant, followed by its default period.
+type periods []period
+
+type period struct {
+	Match plan.Selector `json:"match,omitempty"` // Type (0 to 3 for =, !=, =~ and !~), Name and Value. Not compiled.
+	Keep  time.Duration `json:"keep"`            // Nanoseconds; 0 is forever.
+}
+
+func periodsOf(policy *plan.Policy, t series.Tenant) (list periods) {
+	for _, h := range policy.Horizons(t, time.Time{}) {
+		p := period{Keep: h.Keep}
+		for _, m := range h.Matchers {
+			p.Match = append(p.Match, &labels.Matcher{Type: m.Type, Name: m.Name, Value: m.Value})
+		}
+		list = append(list, p)
+	}
+	return list
+}
+
+func (list periods) String() string {
+	texts := make([]string, len(list))
+	for i, p := range list {
+		if texts[i] = model.Duration(p.Keep).String(); p.Keep == 0 {
+			texts[i] = "forever"
+		}
+		if len(p.Match) > 0 {
+			texts[i] += " for " + p.Match.String()
+		}
+	}
+	return strings.Join(texts, ", ")
+}
+
+// replaceIn returns o with these periods for all tenants.
+func (list periods) replaceIn(o Options) (_ Options, err error) {
+	o.Retention, o.TenantKeep, o.DefaultKeep = nil, nil, 0
+	for _, p := range list {
+		if len(p.Match) == 0 {
+			o.DefaultKeep = p.Keep
+			continue
+		}
+		rule := plan.RetentionRule{Matchers: make(plan.Selector, len(p.Match)), Keep: p.Keep}
+		for i, m := range p.Match {
+			if rule.Matchers[i], err = labels.NewMatcher(m.Type, m.Name, m.Value); err != nil {
+				return o, err
+			}
+		}
+		o.Retention = append(o.Retention, rule)
+	}
+	return o, nil
+}
+
+// configuredPeriods returns a record of all periods in o, without size limits.
+func configuredPeriods(o *tunable) appliedRetention {
+	a := appliedRetention{Format: 1, Default: periodsOf(o.policy, ""), Tenants: map[series.Tenant]periods{}}
+	tenants := slices.Collect(maps.Keys(o.TenantKeep))
+	for _, r := range o.Retention {
+		tenants = append(tenants, r.Tenant)
+	}
+	for _, t := range tenants {
+		if own := periodsOf(o.policy, t); !reflect.DeepEqual(own, a.Default) {
+			a.Tenants[t] = own
+		}
+	}
+	return a
+}
+
+func (a appliedRetention) of(t series.Tenant) periods {
+	if own, found := a.Tenants[t]; found {
+		return own
+	}
+	return a.Default
+}
+
+// readApplied returns the record and its text. Without one, the periods of Options.Previous count as applied, or else the
+// current ones.
+func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text string, err error) {
+	text, err = c.opts.Catalog.BucketProperty(ctx, appliedProperty)
+	switch {
+	case err != nil:
+	case text == "" && c.opts.Previous != nil:
+		a = configuredPeriods(newTunable(*c.opts.Previous))
+	case text == "":
+		a = configuredPeriods(c.tuned())
+	case json.Unmarshal([]byte(text), &a) != nil || a.Format != 1:
+		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
+	}
+	return a, text, err
+}
+
+// saveApplied replaces the record if it differs from the text that readApplied returned.
+func (c *Compactor) saveApplied(ctx context.Context, a appliedRetention, old string) error {
+	text, err := json.Marshal(a)
+	if err == nil && string(text) != old {
+		_, err = c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(string) string { return string(text) })
+	}
+	return err
+}

@@ -1,0 +1,250 @@
+package compactor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
+	"herringbone/storage/human"
+	"herringbone/storage/series"
+)
+
+// This file keeps the store and its tenants within their size limits.
+//
+// Expiry frees nothing until the grace period is over, so it cannot wait for the limit to be reached. It keeps the retained rows
+// and the WAL within 80% of the limit. The rest is four margins of 5%, for:
+//
+//   - expired rows in live files. Beyond the margin, those files are rewritten.
+//   - files that await deletion. Beyond the margin, compaction waits if space is short.
+//   - the output of a running job. Days and longer units that exceed the margin are not merged.
+//   - the data that arrives during one grace period.
+
+// WholeStore is the key of the store's limit in Options.SizeLimits.
+const WholeStore series.Tenant = ""
+
+// urgentFlushes is the number of flushes in a partition at which their merge no longer waits for space. Writes stall at twice that.
+const urgentFlushes = 24
+
+// quota is one size limit and what counts towards it.
+type quota struct {
+	limit              int64
+	tenants            []series.Tenant
+	files              plan.SizedFiles
+	live, garbage, wal int64
+}
+
+func newQuota(s *catalog.Snapshot, limit int64, tenants ...series.Tenant) *quota {
+	q := &quota{limit: limit, tenants: tenants, files: plan.FilesOf(s, tenants...)}
+	for _, f := range q.files {
+		q.live += f.Size
+	}
+	return q
+}
+
+func (q *quota) margin() int64 { return q.limit / 20 }
+
+func (q *quota) used() int64 { return q.live + q.garbage + q.wal }
+
+// cutoff returns the time up to which data must expire.
+func (q *quota) cutoff(now time.Time) int64 {
+	if q.limit == 0 {
+		return math.MinInt64
+	}
+	wal := min(q.wal, q.limit/4) // A larger WAL predates the limit, and is about to be flushed.
+	return q.files.Cutoff(q.limit-4*q.margin()-wal, now)
+}
+
+// expiredByLowering returns the fraction of the data retained under a previous limit that this one expires.
+func (q *quota) expiredByLowering(previous int64, now time.Time) float64 {
+	if q.limit == 0 || previous != 0 && previous <= q.limit {
+		return 0
+	}
+	old := *q
+	old.limit = previous
+	before := q.files.RetainedAfter(old.cutoff(now))
+	return float64(before-q.files.RetainedAfter(q.cutoff(now))) / float64(max(before, 1))
+}
+
+// garbageFiles are the files that await deletion.
+type garbageFiles map[series.Tenant][]*catalog.File
+
+func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
+	files, err := c.opts.Catalog.Deleted(ctx, c.now().Add(plan.WholeDay), math.MaxInt32)
+	garbage := garbageFiles{}
+	for i := range files {
+		garbage[files[i].Tenant] = append(garbage[files[i].Tenant], &files[i].File)
+	}
+	return garbage, err
+}
+
+// measure returns the quota of a tenant or of WholeStore.
+func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles) *quota {
+	if scope != WholeStore {
+		q := newQuota(s, limit, scope)
+		q.garbage = totalSize(garbage[scope])
+		return q
+	}
+	q := newQuota(s, limit, s.Tenants()...)
+	for _, files := range garbage {
+		q.garbage += totalSize(files)
+	}
+	if c.opts.WALBytes != nil {
+		q.wal = c.opts.WALBytes()
+	}
+	return q
+}
+
+func totalSize(files []*catalog.File) (bytes int64) {
+	for _, f := range files {
+		bytes += f.Size
+	}
+	return bytes
+}
+
+func scopeName(scope series.Tenant) string {
+	if scope == WholeStore {
+		return "the store"
+	}
+	return "tenant " + string(scope)
+}
+
+// acceptSizes returns the limits to apply: the configured ones, except where lowering the previous one would expire too much.
+func (c *Compactor) acceptSizes(s *catalog.Snapshot, tuned *tunable, previous map[series.Tenant]int64, now time.Time) (map[series.Tenant]int64, error) {
+	accepted := map[series.Tenant]int64{}
+	var errs []error
+	for scope, limit := range tuned.SizeLimits {
+		if limit != previous[scope] && !tuned.RetentionConfirmed {
+			if share := c.measure(s, scope, limit, nil).expiredByLowering(previous[scope], now); share > tuned.MaxExpireShare {
+				c.metrics.refused.WithLabelValues(stepExpire).Inc()
+				errs = append(errs, refuseChange("a size limit of "+human.Bytes(limit), scope, share, tuned.MaxExpireShare))
+				limit = previous[scope]
+			}
+		}
+		if limit > 0 {
+			accepted[scope] = limit
+		}
+	}
+	return accepted, errors.Join(errs...)
+}
+
+// expireBySize applies the limits of tenants, and then that of the store to what they leave.
+func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limits map[series.Tenant]int64, now time.Time) error {
+	garbage, err := c.garbage(ctx)
+	if err != nil {
+		return fmt.Errorf("apply size limits: %w", err)
+	}
+	var errs []error
+	for _, scope := range append(c.opts.Catalog.Snapshot().Tenants(), WholeStore) {
+		if scope != WholeStore && limits[scope] == 0 { // The store's pass also ends the tombstones of removed limits.
+			continue
+		}
+		s := c.opts.Catalog.Snapshot()
+		q := c.measure(s, scope, limits[scope], nil)
+		cutoff := q.cutoff(now)
+		for _, t := range q.tenants {
+			e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
+			garbage[t] = append(garbage[t], e.Remove...)
+			errs = append(errs, c.commitExpiry(ctx, t, e, human.Bytes(q.limit)+" for "+scopeName(scope)))
+		}
+	}
+	_, err = c.measureQuotas(ctx, c.opts.Catalog.Snapshot()) // For the status.
+	return errors.Join(append(errs, err)...)
+}
+
+// quotas are all size limits in force, by tenant or WholeStore.
+type quotas map[series.Tenant]*quota
+
+// SizeRecord is a size limit and its usage.
+type SizeRecord struct {
+	Tenant       string `json:"tenant"` // "" for the store.
+	LimitBytes   int64  `json:"limit_bytes"`
+	UsedBytes    int64  `json:"used_bytes"` // Live files, and the two below.
+	GarbageBytes int64  `json:"garbage_bytes"`
+	WALBytes     int64  `json:"wal_bytes"`
+}
+
+// measureQuotas measures the limits that the last retention run accepted, on whichever node.
+func (c *Compactor) measureQuotas(ctx context.Context, s *catalog.Snapshot) (quotas, error) {
+	all, records := quotas{}, []SizeRecord{}
+	if len(c.tuned().SizeLimits) > 0 {
+		applied, _, err := c.readApplied(ctx)
+		if err != nil {
+			return nil, err
+		}
+		garbage, err := c.garbage(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
+			q := c.measure(s, scope, applied.Sizes[scope], garbage)
+			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
+		}
+	}
+	c.sizes.Store(&records)
+	return all, nil
+}
+
+// StoreSize returns the store's size limit and its last measured usage, or zeros if it has no limit.
+func (c *Compactor) StoreSize() SizeRecord {
+	if records := *c.sizes.Load(); len(records) > 0 && records[0].Tenant == string(WholeStore) {
+		return records[0]
+	}
+	return SizeRecord{}
+}
+
+func (all quotas) of(t series.Tenant) []*quota {
+	return slices.DeleteFunc([]*quota{all[t], all[WholeStore]}, func(q *quota) bool { return q == nil })
+}
+
+// constrain tells the planner how large units may be, and which files to rewrite: those that have expired the most.
+func (all quotas) constrain(state *plan.State) {
+	if len(all) == 0 {
+		return
+	}
+	state.MaxUnitShare = func(t series.Tenant) float64 {
+		share := 1.0
+		for _, q := range all.of(t) {
+			share = min(share, float64(q.margin())/float64(max(q.live, 1)))
+		}
+		return share
+	}
+	rewrite := map[string]bool{}
+	maps.Copy(rewrite, state.Expired)
+	state.Expired = rewrite
+	share := func(f plan.SizedFile) float64 { return float64(f.ExpiredBytes()) / float64(f.Size) }
+	for _, q := range all {
+		excess := q.live - q.files.RetainedAfter(math.MinInt64) - q.margin()
+		files := slices.DeleteFunc(slices.Clone(q.files), func(f plan.SizedFile) bool { return f.ExpiredBytes() == 0 || state.Quarantined[f.ID] })
+		slices.SortStableFunc(files, func(a, b plan.SizedFile) int { return cmp.Compare(share(b), share(a)) })
+		for ; excess > 0 && len(files) > 0; files = files[1:] {
+			rewrite[files[0].ID], excess = true, excess-files[0].ExpiredBytes()
+		}
+	}
+}
+
+// admit reports whether a job may start, and if so counts its inputs as garbage. A job waits only for space that garbage
+// collection is going to free, so it cannot wait forever.
+func (all quotas) admit(j plan.Job, flushesUrgent bool) bool {
+	bytes := totalSize(j.FilesRead())
+	full := func(q *quota) bool { return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() }
+	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*catalog.File).Flushed)
+	if !urgent && slices.ContainsFunc(all.of(j.Tenant), full) {
+		return false
+	}
+	for _, q := range all.of(j.Tenant) {
+		q.garbage += bytes
+	}
+	return true
+}
+
+// expiredBySize reports whether a size limit accounts for the removal of f.
+func expiredBySize(s *catalog.Snapshot, f *catalog.File) bool {
+	return slices.ContainsFunc(s.Mask(f), plan.IsSizeTombstone)
+}

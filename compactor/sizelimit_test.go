@@ -1,0 +1,149 @@
+package compactor
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// addDays adds a file of 100 bytes for each of the days before today.
+func (y *testNode) addDays(t series.Tenant, days int) {
+	var files []func(*catalog.File)
+	for d := days; d > 0; d-- {
+		files = append(files, func(f *catalog.File) { y.on(d, d)(f); f.Tenant = t })
+	}
+	y.add(files...)
+}
+
+// wantDays checks that exactly the newest files of addDays are left.
+func (y *testNode) wantDays(t series.Tenant, days int) {
+	y.t.Helper()
+	files := plan.FilesOf(y.catalog.Snapshot(), t)
+	if len(files) != days {
+		y.t.Fatalf("tenant %s has %d files, want %d", t, len(files), days)
+	}
+	for _, f := range files {
+		if f.Day < series.Day(y.now.UnixMilli())-int64(days) {
+			y.t.Fatalf("tenant %s kept day %d instead of a newer one", t, f.Day)
+		}
+	}
+}
+
+func TestSizeLimitsExpireTheOldestData(t *testing.T) {
+	y := newTestNode(t, func(o *Options) {
+		o.SizeLimits, o.WALBytes = map[series.Tenant]int64{WholeStore: 4000, "small": 500}, func() int64 { return 600 }
+	})
+	y.must(y.Expire(t.Context(), y.now))
+	y.addDays("small", 30)
+	y.addDays("old", 60)
+	y.addDays("new", 5)
+	for range 3 { // Files that await deletion do not make more expire.
+		y.must(y.Expire(t.Context(), y.now))
+		y.wantDays("small", 4)
+		y.wantDays("new", 5)
+		y.wantDays("old", 17)
+	}
+	if got := y.StoreSize().UsedBytes; got != 9500+600 {
+		t.Errorf("%d bytes are used before garbage collection", got)
+	}
+	y.must(y.Collect(t.Context(), y.now.Add(2*time.Hour))) // More than collection.max_share.
+	y.must(y.Expire(t.Context(), y.now))
+	if got := y.metric("herringbone_compactor_size_used_bytes"); got != 2600+600 {
+		t.Errorf("%v bytes are used after garbage collection", got)
+	}
+
+	y.rebuild(nil) // History that is imported after the limit was removed stays.
+	y.add(func(f *catalog.File) { y.on(90, 90)(f); f.Tenant = "old" })
+	y.must(y.Expire(t.Context(), y.now))
+	s := y.catalog.Snapshot()
+	if files := s.Files("old", catalog.Samples, 0, y.now.Add(-80*hours).UnixMilli()); len(files) != 1 || s.Mask(files[0]) != nil {
+		t.Error("the import has expired")
+	}
+}
+
+func TestLoweringASizeLimitIsGuarded(t *testing.T) {
+	for _, scope := range []series.Tenant{WholeStore, "default"} {
+		y := newTestNode(t, nil)
+		y.addDays("default", 10)
+		for _, c := range []struct {
+			limit   int64
+			share   float64
+			refused bool
+			days    int
+		}{{250, 0.5, true, 10}, {1000, 0.5, false, 8}, {250, 0.5, true, 8}, {250, 0.5, true, 8}, {250, 1, false, 2}, {250, 0, false, 2}, {10, 0, true, 2}} {
+			y.rebuild(func(o *Options) { o.SizeLimits, o.MaxExpireShare = map[series.Tenant]int64{scope: c.limit}, c.share })
+			if err := y.Expire(t.Context(), y.now); errors.Is(err, plan.ErrRefused) != c.refused {
+				t.Fatalf("%s, %+v: %v", scopeName(scope), c, err)
+			}
+			y.wantDays("default", c.days)
+		}
+		y.add(y.on(30, 30)) // The previous limit stays in force.
+		_ = y.Expire(t.Context(), y.now)
+		y.wantDays("default", 2)
+	}
+}
+
+func randomSeries(r *rand.Rand, from, step int64, count int) (all []compacttest.Series) {
+	for i := range 4 {
+		var samples series.Samples
+		for k := range int64(count) {
+			samples.AppendFloat(from+k*step, r.NormFloat64(), 0)
+		}
+		all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(fmt.Sprint("m i=", i)), Samples: &samples})
+	}
+	return all
+}
+
+// With real compaction, all files together stay within the limit, and most of it holds data.
+func TestSizeLimitHoldsForWeeks(t *testing.T) {
+	const limit, flushEvery = 1 << 20, 8 * time.Hour
+	y := newTestNode(t, func(o *Options) { o.SizeLimits, o.DutyUnderLoad = map[series.Tenant]int64{WholeStore: limit}, 1 })
+	y.executor, y.plan = y.merger, plan.Make
+	y.now = y.now.Truncate(hours)
+	r := rand.New(rand.NewPCG(1, 1))
+	for flush := range 3 * 50 {
+		from := y.now.UnixMilli()
+		y.now = y.now.Add(flushEvery)
+		y.rig.Add(plan.Unit{Day: series.Day(from), Days: 1}, 0, randomSeries(r, from, 80_000, 360))
+		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+		totals, err := y.catalog.Totals(t.Context())
+		y.must(err)
+		if totals.LiveBytes+totals.RemovedBytes > limit || flush > 100 && totals.LiveBytes < limit*3/4 {
+			t.Fatalf("after flush %d: %+v", flush, totals)
+		}
+	}
+}
+
+// Files from before the limit was set lose only their oldest part, and are rewritten one at a time as space is freed.
+func TestSizeLimitTrimsLargeFiles(t *testing.T) {
+	y := newTestNode(t, nil)
+	month := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-50)
+	for _, s := range randomSeries(rand.New(rand.NewPCG(1, 1)), month.First(), 600_000, 4000)[:3] {
+		y.rig.Add(month, plan.LevelMonth, []compacttest.Series{s})
+	}
+	limit := totalSize(y.rig.Live(catalog.Samples))
+	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: limit} })
+	y.executor, y.plan = y.merger, plan.Make
+	for round := range 3 {
+		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
+		if jobs := y.metric("herringbone_compactor_jobs_total"); jobs != float64(round+1) {
+			t.Fatalf("%v jobs after round %d", jobs, round)
+		}
+		y.must(y.Collect(t.Context(), y.now.Add(2*time.Hour)))
+	}
+	var rows int64
+	for _, f := range y.rig.Live(catalog.Samples) {
+		rows += f.Rows
+	}
+	if share := float64(rows) / (3 * 4000); math.Abs(share-0.8) > 0.02 {
+		t.Errorf("%.2f of the rows are left", share)
+	}
+}
