@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/version"
 	"github.com/prometheus/prometheus/model/labels"
-	"go.yaml.in/yaml/v3"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
@@ -141,7 +140,7 @@ func (n *node) openQuery(c config.Config) (h http.Handler, show func(), err erro
 // showConfig makes c what status/config answers.
 func (n *node) showConfig(c config.Config) error {
 	n.applied.Store(&c)
-	text, err := yaml.Marshal(c)
+	text, err := n.effectiveConfig(c)
 	if err != nil {
 		return fmt.Errorf("encode configuration: %w", err)
 	}
@@ -217,6 +216,9 @@ func (n *node) queryOptions(c config.Config) promql.Options {
 	o.Retention = "unlimited"
 	if r := c.Storage.Retention; r > 0 {
 		o.Retention = r.String()
+	}
+	if size := c.Storage.RetentionSize; size > 0 { // As Prometheus shows it.
+		o.Retention = strings.TrimPrefix(o.Retention+" or ", "unlimited or ") + size.String()
 	}
 	o.CORSOrigin = n.options.CORSOrigin
 	if o.CORSOrigin == "" {

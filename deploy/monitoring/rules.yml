@@ -134,6 +134,14 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is almost full or is predicted to fill up within a day."
           runbook: docs/runbook.md#herringbonediskfull
+      # The delay outlasts the space that compaction uses until garbage collection.
+      - alert: HerringboneDiskFillingUp
+        expr: herringbone_disk_time_until_full_seconds < 7 * 86400
+        for: 3h
+        labels: { severity: ticket }
+        annotations:
+          summary: "At the current rate, the disk of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
+          runbook: docs/runbook.md#herringbonediskfillingup
       - alert: HerringboneFlushesFail
         expr: increase(herringbone_storage_flush_failures_total[10m]) > 0
         for: 15m

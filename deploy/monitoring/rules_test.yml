@@ -253,6 +253,20 @@ tests:
               summary: "The disk of a:9201 is almost full or is predicted to fill up within a day."
               runbook: docs/runbook.md#herringbonediskfull
 
+  - name: HerringboneDiskFillingUp
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_disk_time_until_full_seconds{job="herringbone",instance="a:9201"}', values: 'NaN Inf 700000x58 259200x200' }
+    alert_rule_test:
+      - { alertname: HerringboneDiskFillingUp, eval_time: 3h50m }
+      - alertname: HerringboneDiskFillingUp
+        eval_time: 4h10m
+        exp_alerts:
+          - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
+            exp_annotations:
+              summary: "At the current rate, the disk of a:9201 will be full in 3d 0h 0m 0s."
+              runbook: docs/runbook.md#herringbonediskfillingup
+
   - name: HerringboneFlushesFail
     interval: 1m
     input_series:

@@ -7,7 +7,7 @@ import { type Column, DataGrid } from '../parts/grid';
 import { Empty, Failure, Loading } from '../parts/state';
 import { Time } from '../parts/time';
 import { Figure } from '../query/plan';
-import { type CompactorStatus, type Job, compactorStatus } from './compactor';
+import { type CompactorStatus, type Job, type SizeLimit, compactorStatus } from './compactor';
 
 const refresh = 5000;
 
@@ -49,6 +49,12 @@ export function Compaction() {
         <h2>Retention</h2>
         {s.retention.length === 0 ? <Empty>No files yet.</Empty> : <DataGrid label="Retention" columns={retention} rows={s.retention} />}
       </section>
+      {!!s.size_limits?.length && (
+        <section className="panel">
+          <h2>Size limits</h2>
+          <DataGrid label="Size limits" columns={sizeLimits} rows={s.size_limits} />
+        </section>
+      )}
     </>
   );
 }
@@ -98,4 +104,11 @@ const retention: Column<CompactorStatus['retention'][number]>[] = [
   { name: 'Retention period', cell: (r) => r.keep },
   { name: 'Cutoff', cell: (r) => r.cutoff && <Time at={r.cutoff} /> },
   { name: 'Marked as deleted up to', cell: (r) => r.hidden_until && <Time at={r.hidden_until} /> },
+];
+
+const sizeLimits: Column<SizeLimit>[] = [
+  { name: 'Tenant', cell: (r) => r.tenant || 'All tenants' },
+  { name: 'Limit', cell: (r) => short(r.limit_bytes, 'bytes', 3) },
+  { name: 'Used', cell: (r) => short(r.used_bytes, 'bytes', 3) },
+  { name: 'Awaiting deletion', cell: (r) => short(r.garbage_bytes, 'bytes', 3) },
 ];

@@ -46,6 +46,7 @@ export interface CompactorStatus {
   backlog: { jobs: number; bytes: number };
   running: Job[];
   recent: Job[];
+  size_limits?: SizeLimit[];
   retention: { tenant: string; rule: string; keep: string; cutoff: string | null; hidden_until: string | null }[];
   tombstones: Receipt[];
   quarantined: { name: string; what: string; found: string }[];
@@ -54,3 +55,11 @@ export interface CompactorStatus {
 }
 
 export const compactorStatus = (signal: AbortSignal) => data<CompactorStatus>('api/v1/status/compactor', {}, { signal });
+
+/** SizeLimit is the size limit of a tenant, or of the store if tenant is empty. */
+export interface SizeLimit {
+  tenant: string;
+  limit_bytes: number;
+  used_bytes: number;
+  garbage_bytes: number;
+}

@@ -2,7 +2,7 @@ import { data } from '../api/client';
 import { queryRange } from '../api/prometheus';
 import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
-import { short } from '../format/number';
+import { count, short } from '../format/number';
 import { ago, dateTime } from '../format/time';
 import { address } from '../location';
 import { type Column, DataGrid } from '../parts/grid';
@@ -15,7 +15,7 @@ import { Backup } from './backup';
 import { Iceberg } from './iceberg';
 import { ShardLayout } from './layout';
 import { Rejected } from './rejected';
-import { buildInfo, inDefaultTenant } from './self';
+import { buildInfo, inDefaultTenant, selfMetrics } from './self';
 import { Spark } from './spark';
 
 const own = '{job="herringbone"}';
@@ -138,19 +138,29 @@ interface Runtime {
   storageRetention: string;
 }
 
+/** untilFull describes herringbone_disk_time_until_full_seconds. */
+function untilFull(seconds: number): string {
+  if (Number.isNaN(seconds)) return 'no forecast yet';
+  if (seconds === Infinity) return 'not expected to fill up';
+  const hours = Math.ceil(seconds / 3600);
+  return `full in about ${hours < 48 ? count(hours, 'hour') : count(Math.round(hours / 24), 'day')} at the current rate`;
+}
+
 function Node() {
   const { zone } = useSettings();
   const session = useSession();
-  const asked = useAnswer((signal) => Promise.all([data<Runtime>('api/v1/status/runtimeinfo', {}, { signal }), buildInfo(session, signal)]), []);
+  const asked = useAnswer((signal) => Promise.all([data<Runtime>('api/v1/status/runtimeinfo', {}, { signal }), buildInfo(session, signal), selfMetrics('herringbone_disk_.*', signal)]), [], refresh);
   if (asked.error) return <Failure error={asked.error} />;
   if (!asked.data) return null;
-  const [runtime, build] = asked.data;
+  const [runtime, build, metrics] = asked.data;
+  const disk = (name: string) => metrics.find((m) => m.name === `herringbone_disk_${name}`)?.value ?? NaN;
   const started = Date.parse(runtime.startTime) / 1000;
   const facts = [
     ['Host', runtime.hostname],
     ['Started', `${dateTime(started, zone)} (${ago(started)})`],
     ['CPU cores', String(runtime.GOMAXPROCS)],
     ['Retention', runtime.storageRetention],
+    ['Disk', `${short(disk('free_bytes'), 'bytes', 3)} free, ${untilFull(disk('time_until_full_seconds'))}`],
     ['Version', build.version],
   ];
   return <dl className="facts-list">{facts.map(([name, value]) => <div key={name}><dt>{name}</dt><dd>{value}</dd></div>)}</dl>;

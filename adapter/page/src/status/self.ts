@@ -6,8 +6,12 @@ import type { Session } from '../api/session';
 /** Self-monitoring metrics are stored in the default tenant, whichever tenant an operator has selected. */
 export const inDefaultTenant = (s: Session): Request => (s.multiTenancy ? { as: { ...identity, tenant: 'default' } } : {});
 
-/** buildInfo is the same for all tenants, but the endpoint requires one. */
-export const buildInfo = (s: Session, signal: AbortSignal) => data<Record<string, string>>('api/v1/status/buildinfo', {}, { ...inDefaultTenant(s), signal });
+/** buildInfo describes this binary. The endpoint requires a tenant, and puts the version of the Prometheus API before ours. */
+export async function buildInfo(s: Session, signal: AbortSignal): Promise<Record<string, string>> {
+  const build = await data<Record<string, string>>('api/v1/status/buildinfo', {}, { ...inDefaultTenant(s), signal });
+  const [prometheusAPI = '', version = ''] = (build.version ?? '').split('+herringbone.');
+  return { ...build, version, prometheusAPI };
+}
 
 interface Family {
   name: string;
