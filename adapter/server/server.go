@@ -233,6 +233,9 @@ func (l Location) Route(next http.Handler) http.Handler {
 	mux.Handle(l.prefix+"/", http.StripPrefix(l.prefix, next))
 	mux.HandleFunc("GET "+l.prefix, redirect(path.Base(l.prefix)+"/"))
 	mux.HandleFunc("GET /{$}", redirect(l.prefix[1:]+"/"))
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, fmt.Sprintf("404 page not found: all paths start with %s, as in %[1]s/api/v1/write", l.prefix), http.StatusNotFound)
+	})
 	return mux
 }
 
