@@ -106,7 +106,7 @@ func (h *history) note(format string, args ...any) {
 var historySteps = []func(*history){
 	(*history).send, (*history).send, (*history).send, (*history).send,
 	(*history).flushNow, (*history).flushNow, (*history).flushNow,
-	(*history).compactSome, (*history).compactSome, (*history).compactAll,
+	(*history).compactSome, (*history).compactSome, (*history).compactAll, (*history).limitSize,
 	(*history).deleteSeries, (*history).deleteRows,
 	(*history).expire, (*history).collect, (*history).killAndStart, (*history).cleanTombstones,
 	(*history).toggleIceberg,

@@ -310,6 +310,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.auth.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
 		n.loop(loops, g, n.followAccess)
 		n.loop(loops, g, n.publishIceberg)
+		n.loop(loops, g, n.forecastDisk())
 		if n.compactor != nil {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}

@@ -41,6 +41,7 @@ func (n *node) storageOptions(c config.Config) (storage.Options, error) {
 	o.Iceberg = config.IcebergTenants(settings)
 	if o.MaxLogBytes == 0 {
 		o.MaxLogBytes, err = defaultWALLimit(n.options.DataDir)
+		o.MaxLogBytes = c.Storage.CapWAL(o.MaxLogBytes)
 	}
 	return o, err
 }
@@ -182,6 +183,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
 	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
+	o.WALBytes, o.Previous = n.walBytes, n.previousRetention()
 	k, err := compactor.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("open compactor: %w", err)

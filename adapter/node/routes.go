@@ -124,7 +124,7 @@ func (r *routes) handler() http.Handler {
 	for _, route := range r.table() {
 		mux.Handle(route.pattern, resolveAlias(remote.WithOTLPErrors(r.auth.Guard(route.need, route.handler))))
 	}
-	return r.instrument(secure(mux))
+	return r.instrument(secure(r.reportMisdirected(mux)))
 }
 
 // table lists all that the node answers.
