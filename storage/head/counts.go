@@ -37,11 +37,29 @@ type counts struct {
 	total      int
 	byMetric   map[string]int // nil until it is needed.
 	matching   matchingCounts
+	owned      func(*Series) bool // See Index.SetOwned. nil means all.
 }
 
 func (c *counts) All() int { return c.total - int(c.index.exempt.Load()) }
 
-func (c *counts) includes(s *Series) bool { return !c.activeOnly || !s.isHistory() }
+func (c *counts) includes(s *Series) bool {
+	return (!c.activeOnly || !s.isHistory()) && (c.owned == nil || s.exempt || c.owned(s)) // All subtracts the exempt ones.
+}
+
+// SetOwned restricts the counts to the series whose keys owns accepts. Its result for a key must never change.
+func (t *Index) SetOwned(owns func(key []byte) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var key []byte
+	owned := func(s *Series) bool {
+		key = canonical(key, s.Labels)
+		return owns(key)
+	}
+	for _, c := range []*counts{&t.active, &t.withHistory} {
+		*c = counts{index: t, activeOnly: c.activeOnly, owned: owned}
+		c.each(func(*Series) { c.total++ })
+	}
+}
 
 func (c *counts) each(fn func(*Series)) {
 	c.index.byID.All(func(_ uint64, s *Series) bool {
@@ -104,14 +122,20 @@ func (c *counts) countMetric(s *Series, n int) {
 }
 
 // Limited is about how many series count towards the tenant's limit on active series.
-func (t *Index) Limited() int { return t.Len() - int(t.exempt.Load()) }
+func (t *Index) Limited() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.withHistory.All()
+}
 
 // Exempt excludes a series from Limited.
 func (t *Index) Exempt(s *Series) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !s.exempt && !s.Left() {
+		t.countSeries(s, -1)
 		s.exempt = true
+		t.countSeries(s, 1)
 		t.exempt.Add(1)
 	}
 }
