@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -37,6 +38,7 @@ type flags struct {
 
 	retention       string // As the configuration has it; "" for what the file says.
 	advertise       string
+	ordinal         string
 	name            string // In a shared catalog.
 	roles           string // With commas between.
 	rolesGiven      bool
@@ -129,6 +131,7 @@ func (f *flags) register(app *kingpin.Application) {
 		PlaceHolder("ROLES").IsSetByUser(&f.rolesGiven).StringVar(&f.roles)
 	app.Flag("cluster.advertise", "Address that other nodes use to reach this node. Overrides cluster.advertise, so that all nodes can share one configuration file.").
 		PlaceHolder("HOST:PORT").StringVar(&f.advertise)
+	app.Flag("cluster.ordinal", "Number of this node, from 0. It joins the shard with this number divided by cluster.replicas. Overrides cluster.ordinal.").PlaceHolder("N").StringVar(&f.ordinal)
 	app.Flag("catalog.node", "Name of this node in a shared catalog. Defaults to the hostname. Overrides catalog.node.").PlaceHolder("NAME").StringVar(&f.name)
 	app.Flag("cluster.join", "Cluster address (cluster.listen) of an existing node to join. That node supplies catalog.url, bucket and cluster.replicas unless they are set in the configuration file. Repeatable.").
 		PlaceHolder("HOST:PORT").StringsVar(&f.Join)
@@ -166,6 +169,13 @@ func (f *flags) apply(cfg *config.Config) error {
 		cfg.Roles = config.ParseRoles(f.roles)
 	}
 	cfg.Cluster.Advertise = cmp.Or(f.advertise, cfg.Cluster.Advertise)
+	if f.ordinal != "" {
+		ordinal, err := strconv.Atoi(f.ordinal)
+		if err != nil {
+			return fmt.Errorf("--cluster.ordinal is %q, but must be an integer", f.ordinal)
+		}
+		cfg.Cluster.Ordinal = &ordinal
+	}
 	cfg.Catalog.Node = cmp.Or(f.name, cfg.Catalog.Node)
 	if f.selfMonitoring != "" {
 		cfg.SelfMonitoring.Enabled = f.selfMonitoring == "true"
@@ -249,6 +259,7 @@ func (f flags) shown() map[string]string {
 		"web.cors.origin":                    f.CORSOrigin,
 		"roles":                              f.roles,
 		"cluster.advertise":                  f.advertise,
+		"cluster.ordinal":                    f.ordinal,
 		"catalog.node":                       f.name,
 		"cluster.join":                       strings.Join(f.Join, ","),
 		"self-monitoring":                    f.selfMonitoring,

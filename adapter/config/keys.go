@@ -241,6 +241,12 @@ type ClusterConfig struct {
 	// Failure domain of this node, such as a rack or availability zone. Replicas are placed in different
 	// zones, so there must be at least as many zones as replicas. If unset, replication is not zone-aware.
 	Zone string `yaml:"zone,omitempty"`
+	// Shard that this node joins. A node that already has a slot in an active shard keeps it. If unset, or
+	// if the shard is full, the node takes the first free slot.
+	Shard *int `yaml:"shard,omitempty"`
+	// Number of this node, from 0, such as its StatefulSet ordinal. An alternative to cluster.shard: the
+	// shard is the ordinal divided by cluster.replicas.
+	Ordinal *int `yaml:"ordinal,omitempty"`
 	// Leave the cluster on shutdown, so that another node can take over the replica slot. Use this for
 	// nodes that will not return: a node that does return has to catch up first.
 	LeaveOnStop bool `yaml:"leave_on_stop,omitempty"`

@@ -788,8 +788,8 @@ func (c Config) validateCluster() error {
 	if k.Replicas < 1 || k.Replicas > mostReplicas {
 		return fmt.Errorf("cluster.replicas is %d, but must be between 1 and %d", k.Replicas, mostReplicas)
 	}
-	if k.Replicas == 1 {
-		return nil
+	if err := k.validateShard(); err != nil || k.Replicas == 1 {
+		return err
 	}
 	switch {
 	case c.Catalog.Embedded() || c.Bucket.URL == "":
@@ -809,6 +809,9 @@ func (c Config) validateCluster() error {
 
 // Address is what other nodes are told.
 func (k ClusterConfig) Address() string {
+	if host, port, err := net.SplitHostPort(k.Advertise); err == nil {
+		return net.JoinHostPort(host, port) // A template can put any IP address in brackets.
+	}
 	if k.Advertise != "" {
 		return k.Advertise
 	}
