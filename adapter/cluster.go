@@ -73,7 +73,7 @@ func (c *clusterCommands) removeShard(ctx context.Context, out io.Writer) error 
 	if err := c.call(ctx, out, http.MethodDelete, c.shardPath(), nil); err != nil || c.format == "json" {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "\nRemoved shard %d. Stop its nodes now.\n", c.shard)
+	_, err := fmt.Fprintf(out, "\nRemoved shard %d. Its nodes have stopped serving and can be shut down.\n", c.shard)
 	return err
 }
 
@@ -131,6 +131,9 @@ func printLayout(out io.Writer, s *ring.LayoutStatus) error {
 				names[i] += " (down)"
 			} else if n.New {
 				names[i] += " (syncing)"
+			}
+			if n.AssignedShard != nil && *n.AssignedShard != shard.Shard {
+				names[i] += fmt.Sprintf(" (assigned to shard %d)", *n.AssignedShard)
 			}
 		}
 		fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", shard.Shard, shard.State, yesNo[shard.Available], strings.Join(names, ", "))

@@ -156,6 +156,7 @@ func (n *node) start() {
 	r := newRing(Options{
 		Catalog: c, Self: Node{ID: n.id, Name: fmt.Sprint(n.number), Address: n.address, Size: n.size}, Dial: n.network.dial(n.number),
 		Files: quick, Dir: n.dir, Limits: o.Limits, Registerer: prometheus.NewRegistry(), Logger: log, AddShardsAfter: n.addAfter,
+		LimitsSeries: func(series.Tenant) bool { return true },
 	})
 	readNow, mapNow := r.read, r.shardMap
 	r.read = func(ctx context.Context) ([]Node, error) {

@@ -169,6 +169,7 @@ func (r *Ring) Leave(ctx context.Context) error {
 		return fmt.Errorf("leave the cluster: %w", err)
 	}
 	r.released.Store(true)
+	defer close(r.removed)
 	r.client.announce(ctx, r.members.Load().others)
 	r.log.Info("this node has left the cluster and can be stopped")
 	return nil
@@ -200,6 +201,10 @@ func (r *Ring) leave(ctx context.Context) error {
 		if err := r.dropFlushed(ctx); err != nil {
 			return err
 		}
+	} else { // An idle node has only empty generations, but their flushes would fail and log errors without a slot.
+		bounded, cancel := context.WithTimeout(ctx, callMost/2)
+		defer cancel()
+		_ = r.dropFlushed(bounded)
 	}
 	r.left.Store(true)
 	if err := r.notes.change(func(m *memo) { *m = memo{} }); err != nil {

@@ -58,7 +58,11 @@ func (r *Ring) RemoveShard(ctx context.Context, shard int) error {
 		if len(next.Shards) == 0 {
 			return series.Errorf(series.ErrInvalid, "cannot remove shard %d: it is the last active shard", shard)
 		}
-		return nil
+		assigned, err := r.assignedShards(ctx)
+		if err != nil {
+			return err
+		}
+		return checkSeparable(shard, next.Shards, r.members.Load().all, assigned)
 	})
 }
 

@@ -40,6 +40,8 @@ type ReplicaStatus struct {
 	Zone string `json:"zone,omitempty"`
 	Up   bool   `json:"up"`            // It responds to the node that reports the status.
 	New  bool   `json:"new,omitempty"` // See Node.New.
+
+	AssignedShard *int `json:"assigned_shard,omitempty"` // See Node.Assigned.
 }
 
 // TenantStatus describes a pinned tenant.
@@ -90,13 +92,17 @@ func (r *Ring) LayoutStatus(ctx context.Context) (LayoutStatus, error) {
 	if err := errors.Join(r.opts.Catalog.Current(ctx), r.look(ctx)); err != nil {
 		return status, err
 	}
+	assigned, err := r.assignedShards(ctx)
+	if err != nil {
+		return status, err
+	}
 	l := r.shardMap()
 	status.Epoch, status.Changing, status.DefaultShardCount = l.Epoch, unfinished(l), l.DefaultCount
 	shards := normalized(append(r.registeredShards(), l.InUse()...))
 	status.Shards = make([]ShardStatus, len(shards))
 	var wg sync.WaitGroup
 	for i, shard := range shards {
-		wg.Go(func() { status.Shards[i] = r.shardStatus(ctx, l, shard) })
+		wg.Go(func() { status.Shards[i] = r.shardStatus(ctx, l, shard, assigned) })
 	}
 	wg.Wait()
 	for _, t := range slices.Sorted(maps.Keys(l.Tenants)) {
@@ -107,13 +113,13 @@ func (r *Ring) LayoutStatus(ctx context.Context) (LayoutStatus, error) {
 	return status, nil
 }
 
-func (r *Ring) shardStatus(ctx context.Context, l *catalog.Layout, shard int) ShardStatus {
+func (r *Ring) shardStatus(ctx context.Context, l *catalog.Layout, shard int, assigned map[string]*int) ShardStatus {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	up, _ := r.shard(shard).responding(ctx, 0, r.self.Size) // It fails only if the shard has no nodes.
 	status, inSync := ShardStatus{Shard: shard, State: r.stateOf(l, shard), Nodes: []ReplicaStatus{}}, 0
 	for _, n := range r.nodesOf(shard) {
-		replica := ReplicaStatus{Name: n.Name, Zone: n.Zone, Up: slices.Contains(up, n.ID), New: n.New}
+		replica := ReplicaStatus{Name: n.Name, Zone: n.Zone, Up: slices.Contains(up, n.ID), New: n.New, AssignedShard: assigned[n.Name]}
 		if replica.Up && !replica.New {
 			inSync++
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,7 +40,6 @@ type Member struct {
 	leases    []catalog.Lease               // Its own. Of joinCatalog and holdNames alone.
 	work      atomic.Pointer[catalog.Lease] // That as a compactor; nil if it is none.
 	others    atomic.Pointer[[]string]      // Leases of compactors; nil before it is one of them.
-	writers   atomic.Int64                  // Other nodes that take writes.
 
 	queryNodes atomic.Pointer[queryNodes] // nil before it has joined.
 
@@ -80,7 +78,7 @@ func joinCatalog(ctx context.Context, c *catalog.Catalog, name, identity string,
 }
 
 func (m *Member) takeNames(ctx context.Context) error {
-	names := []string{namePrefix + m.name}
+	names := []string{namePrefix + m.name, trafficPrefix + m.name}
 	if m.compactor != "" {
 		names = append(names, m.compactor)
 	}
@@ -155,7 +153,7 @@ func (m *Member) Leased(ctx context.Context) context.Context {
 	return catalog.UnderLease(ctx, *l)
 }
 
-// findOthers finds the nodes that compact, and those that take writes.
+// findOthers finds the nodes that compact, and those that accept parts of queries.
 func (m *Member) findOthers(ctx context.Context) error {
 	list, err := m.catalog.Leases(ctx, compactorPrefix)
 	if err != nil {
@@ -170,26 +168,17 @@ func (m *Member) findOthers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var writers int64
 	var peers queryNodes
 	for _, d := range nodes {
 		var told About
 		_ = json.Unmarshal([]byte(d.About), &told) // Another version may tell other things.
-		if d.Name != namePrefix+m.name && slices.Contains(told.Roles, "ingest") {
-			writers++
-		}
 		if d.Name != namePrefix+m.name && told.QueryParts != nil {
 			peers.names, peers.endpoints = append(peers.names, strings.TrimPrefix(d.Name, namePrefix)), append(peers.endpoints, *told.QueryParts)
 		}
 	}
 	m.queryNodes.Store(&peers)
-	m.writers.Store(writers)
 	return nil
 }
-
-// Writers is how many of the nodes that share the catalog take writes, this one among them. One that comes or leaves
-// counts some seconds later, one that is lost half a minute later.
-func (m *Member) Writers() int { return 1 + int(m.writers.Load()) }
 
 // holdNames renews the leases until ctx ends and then releases them. It returns an error if
 // another node has taken the name: this one must not go on. While the database is away
@@ -311,6 +300,8 @@ type About struct {
 	AllowedFormat series.StoreFormat `json:"allowed_format,omitempty"`
 	// QueryParts is set if the node accepts parts of split queries.
 	QueryParts *QueryEndpoint `json:"query_parts,omitempty"`
+	// AssignedShard is Node.Assigned.
+	AssignedShard *int `json:"assigned_shard,omitempty"`
 	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
 	LayoutFormat int `json:"layout_format,omitempty"`
 	// Unflushed: it may have samples that are in no file, and is in no cluster whose nodes could ask for

@@ -116,9 +116,6 @@ func TestStatus(t *testing.T) {
 	if err := b.tellAbout(t.Context(), told); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(a.findOthers(t.Context()), b.findOthers(t.Context())); err != nil || a.Writers() != 2 || b.Writers() != 1 {
-		t.Errorf("%d and %d nodes take writes, %v", a.Writers(), b.Writers(), err)
-	}
 	if err := a.releaseNames(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -30,6 +30,9 @@ type Node struct {
 	CatalogEpoch int64  `json:"catalog_epoch,omitempty"`
 	Tenure       int64  `json:"tenure,omitempty"`
 
+	// Assigned is the shard that this node is configured for, if any. It is set only in Options.Self.
+	Assigned *int `json:"-"`
+
 	// What gossip says, which may be wrong for a time.
 	Up    bool          `json:"-"` // It answers, or has left a question open for some seconds only.
 	Ahead time.Duration `json:"-"` // How far its clock is before that of this node.
@@ -70,6 +73,9 @@ func (r *Ring) look(ctx context.Context) error { return r.looks.Ask(ctx, r.lookN
 func (r *Ring) lookNow() error {
 	ctx, cancel := context.WithTimeout(context.Background(), lookMost)
 	defer cancel()
+	if r.reassigned {
+		return ErrReassigned
+	}
 	before := *r.members.Load()
 	all, err := r.read(ctx)
 	if err == nil && r.keeps() {
@@ -86,6 +92,9 @@ func (r *Ring) lookNow() error {
 	r.adopt(all, time.Now())
 	if r.fresh.Load() {
 		r.settle(ctx)
+	}
+	if r.keeps() {
+		return r.fillVacancy(ctx, all)
 	}
 	return nil
 }

@@ -245,24 +245,44 @@ func placeFor(self Node, all []place, up []catalog.Lease, inUse []int) (place, e
 		}
 		beside[p.Shard] = beside[p.Shard] || self.Zone != "" && p.Zone == self.Zone
 	}
-	for _, shards := range [][]int{inUse, catalog.FirstShards(catalog.MostShards)} { // Where series are, nodes are needed first.
+	own := func(among []place, shards []int) []place {
 		for _, its := range []func(p place) bool{
 			func(p place) bool { return p.lease.Holder == self.ID },
 			func(p place) bool { return p.free() && p.ID == self.ID },
 			func(p place) bool { return p.Name == self.Name },
 			func(p place) bool { return !p.free() && p.Address == self.Address && !lives(p.Name) },
 		} {
-			if at := slices.IndexFunc(all, func(p place) bool { return slices.Contains(shards, p.Shard) && its(p) }); at >= 0 {
-				return all[at], nil
+			if at := slices.IndexFunc(among, func(p place) bool { return slices.Contains(shards, p.Shard) && its(p) }); at >= 0 {
+				return among[at : at+1]
 			}
+		}
+		return nil
+	}
+	ownOrFree := func(shards []int) []place {
+		if found := own(all, shards); found != nil {
+			return found
 		}
 		for _, shard := range shards {
 			for n := range self.Size {
 				if p := placeNamed(all, fmt.Sprint(placePrefix, shard*self.Size+n)); p.free() && !beside[shard] {
-					return p, nil
+					return []place{p}
 				}
 			}
 		}
+		return nil
+	}
+	var choices []place // The best comes first.
+	if self.Assigned != nil {
+		// A node keeps its slot in an active shard. It returns to one that it has given up, unless its assigned shard is active too.
+		keep := all
+		if slices.Contains(inUse, *self.Assigned) {
+			keep = slices.DeleteFunc(slices.Clone(all), place.free)
+		}
+		choices = slices.Concat(own(keep, inUse), ownOrFree([]int{*self.Assigned}))
+	}
+	// Where series are, nodes are needed first.
+	if choices = slices.Concat(choices, ownOrFree(inUse), ownOrFree(catalog.FirstShards(catalog.MostShards))); len(choices) > 0 {
+		return choices[0], nil
 	}
 	return place{}, series.Errorf(series.ErrInvalid, "no replica slot is free: the cluster already has %d replicas", len(all))
 }
@@ -300,7 +320,7 @@ func leavePlace(ctx context.Context, c *catalog.Catalog, id string) error {
 
 // forgetNode is leavePlace for a node that will not come back: its name is released as well.
 func forgetNode(ctx context.Context, c *catalog.Catalog, id string) error {
-	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, namePrefix, compactorPrefix, dutyPrefix, placePrefix)
+	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, namePrefix, trafficPrefix, compactorPrefix, dutyPrefix, placePrefix)
 }
 
 // release ends some of the leases whose names begin so.

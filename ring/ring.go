@@ -46,6 +46,8 @@ type Options struct {
 	Cluster string
 	// AddShardsAfter is how long a complete new shard must be stable before this node adds it to the layout. 0 is never.
 	AddShardsAfter time.Duration
+	// LimitsSeries reports whether a tenant has a limit on active series. It may be nil.
+	LimitsSeries func(series.Tenant) bool
 	// Files has the node's data directory, Dir. Limits are those of its store.
 	Files  fsys.FS
 	Dir    string
@@ -110,7 +112,11 @@ type Ring struct {
 	moved    bool        // Of lookNow alone: ErrMoved.
 	storeID  string      // Used only by register: the catalog.Position.Store in which this node took its slot.
 
-	leaving sync.Mutex // Held throughout Leave.
+	leaving sync.Mutex    // Held throughout Leave.
+	removed chan struct{} // Closed when released is set.
+
+	vacantSince time.Time // Used only by lookNow, like reassigned: see fillVacancy.
+	reassigned  bool
 
 	notes    notes
 	recalled atomic.Bool // This node has its place from memory, and not from the catalog yet.
@@ -127,7 +133,7 @@ const (
 func newRing(o Options) *Ring {
 	r := &Ring{
 		Member: alone(), changing: make(chan struct{}, 1), opts: o, self: o.Self, log: o.Logger,
-		changed: make(chan struct{}, 1), origin: 1 + rand.Uint64N(1<<63),
+		changed: make(chan struct{}, 1), removed: make(chan struct{}), origin: 1 + rand.Uint64N(1<<63),
 		outbox: newOutbox(), quorum: newQuorum(o.Self.Size / 2), streams: newStreams(), lost: newLost(), notes: notes{dir: o.Dir},
 	}
 	epoch := func() uint64 { return r.shardMap().Epoch }
@@ -161,6 +167,7 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 		}
 		r.inCluster, r.isReplica = o.Self.Size > 1, o.Listen != nil
 		o.About.LayoutFormat = catalog.LayoutFormat
+		o.About.AssignedShard = o.Self.Assigned
 		o.About.Unflushed = !r.isReplica
 		o.About.Writable = !r.isReplica && slices.Contains(o.About.Roles, "ingest")
 		if err := r.tellAbout(ctx, o.About); err != nil {
@@ -175,6 +182,9 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 	}
 	if err := r.enter(ctx); err != nil {
 		return nil, err
+	}
+	if want := o.Self.Assigned; want != nil && *want != r.self.Shard {
+		r.log.Warn("this node is not in its assigned shard, because it already had a slot in an active shard or no suitable slot is free", "shard", r.self.Shard, "assigned_shard", *want)
 	}
 	if r.listener, err = o.Listen(ctx); err != nil {
 		return nil, err
@@ -214,6 +224,7 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 	}
 	r.open(s)
 	r.router = newRouter(r, s)
+	r.router.moveSeries = func(ctx context.Context, before, now *catalog.Layout) { r.moveActiveSeries(ctx, s, before, now) }
 	r.earlier = &earlier{files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog, source: s, exemplars: s, sink: r.router, log: r.log}
 	r.calls.Store(&calls{ask: s.AnswerQuestion, append: r.router.take})
 	return r.router

@@ -36,6 +36,8 @@ type router struct {
 	// adopt is called when places have changed. When it returns, this node takes nothing any more that was
 	// sent by a node which does not know that.
 	adopt func(epoch uint64)
+	// moveSeries is called before writes switch from one layout to another.
+	moveSeries func(ctx context.Context, before, now *catalog.Layout)
 	// takeOverAfter is how long a layout change may be unfinished before this node tries to complete it.
 	takeOverAfter time.Duration
 
@@ -51,7 +53,8 @@ func newRouter(r *Ring, local series.Sink) *router {
 	r.streams.adopt(places.Epoch)
 	return &router{
 		ring: r, local: local, cache: sync.OnceValue(newCache), adopt: r.adoptEpoch, takeOverAfter: 15 * time.Second,
-		places: places, running: &sync.WaitGroup{}, changed: make(chan struct{}),
+		moveSeries: func(context.Context, *catalog.Layout, *catalog.Layout) {},
+		places:     places, running: &sync.WaitGroup{}, changed: make(chan struct{}),
 	}
 }
 

@@ -66,6 +66,7 @@ func (r *router) run(ctx context.Context) error {
 			continue
 		}
 		tries.Succeeded()
+		r.moveSeries(ctx, r.places, now) // Only follow changes r.places.
 		r.follow(now)
 		if !unfinished(now) {
 			settled = time.Now()

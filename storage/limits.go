@@ -112,6 +112,14 @@ func (o Options) SeriesCapacity() int64 {
 	return o.MemoryBytes / (knownBytes + int64(1+o.MaxFrozen)*head.BytesPerSeries)
 }
 
+// SetOwnedSeries makes only the series whose keys owns accepts count towards a tenant's limits. The others have moved to
+// another shard, and leave memory when they are idle.
+func (s *Store) SetOwnedSeries(t series.Tenant, owns func(key []byte) bool) {
+	if known := s.known.Tenant(t); known != nil {
+		known.SetOwned(owns)
+	}
+}
+
 // purgeEvery is how often series are looked for that nothing writes to any more.
 const purgeEvery = 5 * time.Minute
 

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -22,6 +23,9 @@ import (
 // those of its store.
 func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 	c := n.cfg.Cluster
+	if c.Replicas == 1 && c.AssignedShard() != nil {
+		return errors.New("cluster.shard and cluster.ordinal require cluster.replicas greater than 1")
+	}
 	bucket := sha256.Sum256([]byte(n.cfg.Bucket.URL)) // Another cluster has another one.
 	o := ring.Options{
 		Catalog: n.dir.Catalog, Shared: !n.cfg.Catalog.Embedded(), Compacts: n.compacts(),
@@ -29,8 +33,9 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 			Version: version.Version, URL: n.options.ExternalURL,
 			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
 		},
-		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone}, Cluster: hex.EncodeToString(bucket[:]),
+		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone, Assigned: c.AssignedShard()}, Cluster: hex.EncodeToString(bucket[:]),
 		AddShardsAfter: time.Duration(c.AddShardsAfter),
+		LimitsSeries:   func(t series.Tenant) bool { return n.tenantLimits.Load().of(t).BoundsActiveSeries() },
 		Files:          n.dir.FS, Dir: n.options.DataDir, Limits: limits, Registerer: n.registry, Logger: n.log,
 	}
 	for _, r := range n.cfg.Roles {
@@ -100,4 +105,21 @@ func CheckCluster(ctx context.Context, cfg config.Config) error {
 		return fmt.Errorf("configuration key cluster.listen: %w", err)
 	}
 	return nil
+}
+
+// retire ends all work of a node that has left its cluster, and waits until ctx ends. The process stays healthy and does
+// not exit, because a supervisor would restart it, and it would then join again.
+func (n *node) retire(ctx context.Context, endRules, stopLoops func()) {
+	n.life.enter(phaseRemoved)
+	bounded, cancel := context.WithTimeout(ctx, n.options.ShutdownTimeout/2)
+	defer cancel()
+	n.routes.drain(bounded)
+	endRules()
+	stopLoops()
+	n.loops.Wait()
+	if err := n.ring.Close(); err != nil {
+		n.log.Warn("could not close the cluster address", "err", err)
+	}
+	n.log.Info("this node was removed from the cluster and has stopped serving; restart it to join again")
+	<-ctx.Done()
 }

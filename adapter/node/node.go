@@ -75,7 +75,7 @@ type Options struct {
 	Flags      map[string]string             // The command line, for status/flags.
 }
 
-// node is what lives as long as the process.
+// node lives as long as the process, or until it moves to another shard.
 type node struct {
 	options  Options
 	cfg      config.Config
@@ -138,11 +138,26 @@ type node struct {
 
 // Run runs a node until ctx ends, then stops it in order. It returns the fault that
 // ended it earlier, if there was one. level is that of log, which a reload changes.
-func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVar) (err error) {
+func Run(ctx context.Context, o Options, cfg config.Config, log *slog.Logger, level *slog.LevelVar) error {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // From now on one does not end the process.
 	defer signal.Stop(hangups)
-	n := newNode(o, cfg, log, level)
+	for {
+		n := newNode(o, cfg, log, level)
+		if err := n.openAndRun(ctx, hangups); !errors.Is(err, ring.ErrReassigned) {
+			return err
+		}
+		if ctx.Err() != nil {
+			return nil
+		}
+		log.Info("reopening the store for this node's new shard")
+		cfg = n.cfg // It includes reloads.
+	}
+}
+
+// openAndRun runs the node once, and releases everything that it has opened.
+func (n *node) openAndRun(ctx context.Context, hangups <-chan os.Signal) (err error) {
+	o, cfg, log := n.options, n.cfg, n.log
 	r := newReloader(n)
 	n.routes.reload, n.routes.lifecycle, n.routes.backupAPI = http.HandlerFunc(r.serveHTTP), o.Lifecycle, o.BackupAPI
 	log.Info("starting", "version", version.Version, "revision", version.GetRevision(), "data", absolute(o.DataDir), "config", o.ConfigFile, "roles", cfg.Roles.String())
@@ -298,6 +313,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, n.followFormat(n.cfg.Storage.Format()))
 		n.loop(loops, g, n.ownBucket)
 		n.loop(loops, g, n.ring.Run)
+		n.loop(loops, g, func(ctx context.Context) error { return n.ring.ShareRateLimits(ctx, n.limits) })
 		n.loop(loops, g, r.forward)
 		n.loop(loops, g, n.backUp)
 		n.loop(loops, g, n.usage.Run)
@@ -305,7 +321,9 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		if n.children != nil {
 			n.loop(loops, g, n.children)
 		}
-		endRules = n.evaluateRules(ctx, g)
+		serving, stopServing := context.WithCancel(ctx)
+		defer stopServing()
+		endRules = n.evaluateRules(serving, g)
 		r.ready()
 		n.auth.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
 		n.loop(loops, g, n.followAccess)
@@ -316,7 +334,11 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.life.enter(phaseReady)
 		n.loop(loops, g, n.acceptQueryParts)
 		n.log.Info("ready", "address", n.server.Address(), "after", time.Since(n.started).Round(time.Millisecond))
-		<-ctx.Done()
+		if n.ring.AwaitRemoval(ctx) {
+			stopServing()
+			n.retire(ctx, endRules, stopLoops)
+			return n.finishRequests(context.WithoutCancel(ctx))
+		}
 	}
 	n.life.enter(phaseStopping)
 	n.log.Info("stopping", "timeout", n.options.ShutdownTimeout)
@@ -438,11 +460,12 @@ const (
 	phaseOpening phase = iota
 	phaseReplaying
 	phaseReady
+	phaseRemoved
 	phaseStopping
 )
 
 func (p phase) String() string {
-	return [...]string{"opening", "replaying", "ready", "stopping"}[p]
+	return [...]string{"opening", "replaying", "ready", "removed from the cluster", "stopping"}[p]
 }
 
 // life tells the HTTP server in which phase the node is. Its methods may be called from

@@ -34,9 +34,8 @@ func (n *node) prepareQueryParts(ctx context.Context, trust *certReloader, next 
 	if n.cfg.Query.SplitMinSamples == 0 || !n.cfg.Query.Columnar {
 		return next
 	}
-	// A part reads any tenant's data, so cluster.insecure does not apply.
-	if err := server.CheckInternal(ctx, c.Listen, trust != nil, false); err != nil {
-		n.log.Info("this node does not evaluate parts of other nodes' queries, which requires cluster certificates or a loopback address", "address", c.Listen)
+	if err := server.CheckInternal(ctx, c.Listen, trust != nil, c.Insecure); err != nil {
+		n.log.Info("this node does not evaluate parts of other nodes' queries, which requires cluster certificates, cluster.insecure or a loopback address", "address", c.Listen)
 		return next
 	}
 	mux := http.NewServeMux()

@@ -23,9 +23,6 @@ type Options struct {
 	// Of returns the limits of a tenant. It is asked at each request, so it must be fast; what it returns is
 	// not changed any more.
 	Of func(series.Tenant) *Limits
-	// Writers is how many nodes take writes, this one among them. They share out the limits of a second,
-	// because each sees only its own requests. nil: this node alone.
-	Writers func() int
 	// Shards is over how many groups of nodes the series of a tenant are spread, which share out its active
 	// series. nil: this node has all of them.
 	Shards func(series.Tenant) int
@@ -46,6 +43,7 @@ type Limiter struct {
 	opts    Options
 	queries *work.FairSemaphore // One slot each.
 	active  activeTenants
+	shares  atomic.Pointer[map[tenantRate]rateShare] // See ShareWith.
 
 	mu      sync.RWMutex // Guards what follows.
 	tenants map[series.Tenant]*account
@@ -54,9 +52,6 @@ type Limiter struct {
 
 // New makes a Limiter; it starts nothing.
 func New(o Options) *Limiter {
-	if o.Writers == nil {
-		o.Writers = func() int { return 1 }
-	}
 	if o.Shards == nil {
 		o.Shards = func(series.Tenant) int { return 1 }
 	}
@@ -70,6 +65,7 @@ func New(o Options) *Limiter {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	g := &Limiter{opts: o, tenants: map[series.Tenant]*account{}}
+	g.ShareWith(nil)
 	g.queries = work.NewFairSemaphore(work.Unbounded, func(t series.Tenant) int64 { return o.Of(t).ConcurrentQueries })
 	if o.Registerer != nil {
 		o.Registerer.MustRegister(g)
@@ -147,7 +143,7 @@ type account struct {
 	open   atomic.Int64 // Requests that hold on to it.
 	last   atomic.Int64 // When one did last, in Unix seconds.
 
-	rates  [exemplarsPerSecond + 1]leakyBucket
+	rates  [rateKinds]leakyBucket
 	writes atomic.Int64 // In flight.
 	uses   [kinds]limitUsage
 }
@@ -178,6 +174,13 @@ func (g *Limiter) account(t series.Tenant, now time.Time) *account {
 	}
 	a.last.Store(now.Unix())
 	return a
+}
+
+// accounts returns a copy. Options.Series must not be called under g.mu, because it waits for CheckNewSeries.
+func (g *Limiter) accounts() map[series.Tenant]*account {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return maps.Clone(g.tenants)
 }
 
 func (a *account) done() { a.open.Add(-1) }
@@ -269,10 +272,8 @@ func (g *Limiter) Describe(out chan<- *prometheus.Desc) { out <- usedDesc; out <
 
 // Collect implements prometheus.Collector.
 func (g *Limiter) Collect(out chan<- prometheus.Metric) {
-	g.mu.RLock()
-	defer g.mu.RUnlock()
 	now := time.Now()
-	for t, a := range g.tenants {
+	for t, a := range g.accounts() {
 		l := g.opts.Of(t)
 		for k := range kinds {
 			if l.of(k) == 0 {

@@ -50,23 +50,11 @@ func (g *Limiter) checkWrite(l *Limits, a *account, writes int64, now time.Time)
 		if allowed == 0 {
 			continue
 		}
-		if after := a.rates[k].retryAfter(g.nodeShare(allowed), now); after > 0 {
-			return a.reject(kind(k), after, "exceeded its rate limit of %s per second%s", [...]string{human.Count(allowed, "sample"), human.Bytes(allowed)}[k], g.sharingSuffix())
+		if after := a.rates[k].retryAfter(float64(allowed), now); after > 0 {
+			return a.reject(kind(k), after, "exceeded its rate limit of %s per second%s", [...]string{human.Count(allowed, "sample"), human.Bytes(allowed)}[k], g.sharingSuffix(a.tenant, kind(k)))
 		}
 	}
 	return nil
-}
-
-// nodeShare returns this node's share of a limit that is divided among all nodes.
-func (g *Limiter) nodeShare(allowed int64) float64 {
-	return float64(allowed) / float64(max(1, g.opts.Writers()))
-}
-
-func (g *Limiter) sharingSuffix() string {
-	if n := g.opts.Writers(); n > 1 {
-		return fmt.Sprintf(", divided evenly among %d nodes", n)
-	}
-	return ""
 }
 
 // Sink returns a sink that gives next what the limits of its tenant allow. What other nodes send, and the node's own
@@ -102,23 +90,23 @@ func (s *sink) Append(ctx context.Context, t series.Tenant, b *series.Batch) (se
 		return series.Written{}, err
 	}
 	if l.SamplesPerSecond > 0 {
-		a.consume(samplesPerSecond, len(b.Samples)+len(b.Histograms), s.nodeShare(l.SamplesPerSecond), now)
+		s.consume(a, samplesPerSecond, len(b.Samples)+len(b.Histograms), float64(l.SamplesPerSecond), now)
 	}
 	if l.BytesPerSecond > 0 {
-		a.consume(bytesPerSecond, b.Bytes(), s.nodeShare(l.BytesPerSecond), now)
+		s.consume(a, bytesPerSecond, b.Bytes(), float64(l.BytesPerSecond), now)
 	}
 	if l.ExemplarsPerSecond == 0 || len(b.Exemplars) == 0 {
 		return s.next.Append(ctx, t, b)
 	}
-	if allowed := s.nodeShare(l.ExemplarsPerSecond); a.rates[exemplarsPerSecond].retryAfter(allowed, now) <= 0 {
-		a.consume(exemplarsPerSecond, len(b.Exemplars), allowed, now)
+	if allowed := float64(l.ExemplarsPerSecond); a.rates[exemplarsPerSecond].retryAfter(allowed, now) <= 0 {
+		s.consume(a, exemplarsPerSecond, len(b.Exemplars), allowed, now)
 		return s.next.Append(ctx, t, b)
 	}
 	w, err := s.next.Append(ctx, t, withoutExemplars(b))
 	if err == nil || w.StoredAny() {
 		a.uses[exemplarsPerSecond].rejected.Add(int64(len(b.Exemplars)))
 		w.Reject(series.ReasonExemplarLimit, len(b.Exemplars), func() string {
-			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.sharingSuffix(), exemplarsPerSecond)
+			return fmt.Sprintf("tenant %s exceeded its rate limit of %s per second%s (limits.%s)", t, human.Count(l.ExemplarsPerSecond, "exemplar"), s.sharingSuffix(t, exemplarsPerSecond), exemplarsPerSecond)
 		})
 	}
 	return w, err
@@ -236,6 +224,10 @@ type leakyBucket struct {
 
 	since time.Time
 	taken float64 // Since then.
+
+	unmeasured float64   // Seconds' worth of the limit that was consumed since the last call of measure.
+	average    float64   // See RateUse.Fraction.
+	throttled  time.Time // When the bucket was last found full.
 }
 
 const (
@@ -251,6 +243,9 @@ func (r *leakyBucket) retryAfter(perSecond float64, now time.Time) time.Duration
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leak(perSecond, now)
+	if r.level > perSecond*burstSeconds {
+		r.throttled = now
+	}
 	return time.Duration(min((r.level/perSecond-burstSeconds)*float64(time.Second), float64(maxRetryAfter)))
 }
 
@@ -261,19 +256,20 @@ func (r *leakyBucket) leak(perSecond float64, now time.Time) {
 	}
 }
 
-// consume charges n units to a rate limit of perSecond.
-func (a *account) consume(k kind, n int, perSecond float64, now time.Time) {
-	r := &a.rates[k]
+// consume charges n units to a rate limit of perSecond. The smaller this node's share is, the more each unit costs.
+func (g *Limiter) consume(a *account, k kind, n int, perSecond float64, now time.Time) {
+	r, share := &a.rates[k], g.share(a.tenant, k)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.leak(perSecond, now)
-	r.level += float64(n)
+	r.level += float64(n) / share.allowed
+	r.unmeasured += float64(n) / perSecond
 	r.taken += float64(n)
 	if r.since.IsZero() {
 		r.since = now
 	}
 	if elapsed := now.Sub(r.since).Seconds(); elapsed >= burstSeconds {
-		a.recordUsage(k, r.taken/elapsed, perSecond, now)
+		a.recordUsage(k, r.taken/elapsed+share.elsewhere*perSecond, perSecond, now)
 		r.since, r.taken = now, 0
 	}
 }

@@ -55,18 +55,16 @@ func refused(t *testing.T, err error, after time.Duration, parts ...string) {
 	}
 }
 
-// A tenant may write its limit on the average, whatever the size of its requests, and others are not affected. Each
-// node has its part.
+// A tenant may write its limit on the average, whatever the size of its requests, and others are not affected.
 func TestSamplesPerSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		most := &Limits{SamplesPerSecond: 100}
-		writers := 1
 		g := New(Options{Of: func(name series.Tenant) *Limits {
 			if name == "free" {
 				return &Limits{}
 			}
 			return most
-		}, Writers: func() int { return writers }})
+		}})
 		s := g.Sink(&kept{})
 		write := func(name series.Tenant, n int) error {
 			_, err := s.Append(t.Context(), name, batch(n))
@@ -83,18 +81,6 @@ func TestSamplesPerSecond(t *testing.T) {
 		most = &Limits{SamplesPerSecond: 1000} // As by a reload.
 		if err := write("a", 5000); err != nil {
 			t.Error(err)
-		}
-		writers = 5
-		refused(t, write("a", 1), 40*time.Second+50*time.Millisecond, "1000 samples", "5 nodes")
-		begin, written := time.Now(), 0
-		for time.Since(begin) < 10*time.Minute {
-			if write("a", 30) == nil {
-				written += 30
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
-		if part := written / 600; part < 180 || part > 200 {
-			t.Errorf("%d samples a second, want about a fifth of 1000", part)
 		}
 	})
 }

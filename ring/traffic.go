@@ -1,0 +1,63 @@
+package ring
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/limits"
+)
+
+const (
+	// trafficPrefix names the lease whose description is a node's limits.Traffic. It ends with the lease on the node's name.
+	trafficPrefix = "traffic/"
+	trafficEvery  = 5 * time.Second
+)
+
+// ShareRateLimits exchanges traffic with the other nodes of the catalog until ctx ends. While the catalog is unavailable,
+// the shares stay as they are.
+func (r *Ring) ShareRateLimits(ctx context.Context, l *limits.Limiter) error {
+	if r.Member.catalog == nil {
+		return nil
+	}
+	for measured := time.Now().Add(-trafficEvery); ; {
+		own := l.MeasureTraffic(time.Since(measured))
+		measured = time.Now()
+		if others, err := r.exchangeTraffic(ctx, own); err == nil {
+			l.ShareWith(others)
+		} else {
+			r.log.Debug("could not update this node's share of the rate limits", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(trafficEvery):
+		}
+	}
+}
+
+// exchangeTraffic publishes this node's traffic if it has changed, and returns that of the other running nodes.
+func (m *Member) exchangeTraffic(ctx context.Context, own limits.Traffic) (others []limits.Traffic, err error) {
+	ctx, cancel := context.WithTimeout(ctx, trafficEvery)
+	defer cancel()
+	var text []byte
+	if len(own) > 0 {
+		if text, err = json.Marshal(own); err != nil {
+			return nil, fmt.Errorf("encode the traffic: %w", err)
+		}
+	}
+	reports, err := m.catalog.Descriptions(ctx, trafficPrefix, 0)
+	for _, d := range reports {
+		var traffic limits.Traffic
+		if d.Name == trafficPrefix+m.name {
+			if d.About != string(text) {
+				err = m.catalog.Describe(ctx, catalog.Lease{Name: d.Name, Holder: m.id}, string(text))
+			}
+		} else if json.Unmarshal([]byte(d.About), &traffic) == nil { // A node without traffic has no description.
+			others = append(others, traffic)
+		}
+	}
+	return others, err
+}
