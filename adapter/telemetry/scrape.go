@@ -2,6 +2,7 @@ package telemetry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -30,7 +31,9 @@ import (
 type ScrapeOptions struct {
 	Gatherer prometheus.Gatherer
 	Sink     series.Sink
-	Instance string // The value of the label instance.
+	Source   series.Source // Searched for a scraped copy of the metrics. It may be nil.
+	ID       uint32        // Identifies this node in such a copy.
+	Instance string        // The value of the label instance.
 	Interval time.Duration
 	Logger   *slog.Logger
 	Metrics  *Metrics
@@ -44,10 +47,14 @@ type Monitor struct {
 
 	last      map[string]bool // Keys of the series that the last stored scrape had.
 	described map[string]bool // Metrics whose metadata is stored.
+	paused    bool            // See update.
 }
 
 // NewScraper returns one that has scraped nothing yet.
-func NewScraper(o ScrapeOptions) *Monitor { return &Monitor{ScrapeOptions: o} }
+func NewScraper(o ScrapeOptions) *Monitor {
+	o.Metrics.id.Set(float64(o.ID))
+	return &Monitor{ScrapeOptions: o}
+}
 
 // Run scrapes at once and then every interval, until ctx ends. A scrape that
 // cannot be stored is logged and counted, and the next one comes on time.
@@ -55,11 +62,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 	tick := time.NewTicker(m.Interval)
 	defer tick.Stop()
 	tries := work.Retry{What: "self-monitoring", Log: m.Logger}
-	for {
-		err := m.scrape(ctx, time.Now())
+	for first := true; ; first = false {
+		err := m.update(ctx, time.Now())
 		switch {
 		case err == nil:
 			tries.Succeeded()
+		case first && errors.Is(err, series.ErrNotReady): // A replica has not connected to its shard yet.
 		case ctx.Err() == nil:
 			m.Metrics.failures.Inc()
 			tries.Failed(err) // The interval is pause enough.
@@ -105,7 +113,11 @@ func (m *Monitor) Finish(ctx context.Context, at time.Time) error {
 	if len(s.batch.Entries) == 0 {
 		return nil
 	}
-	return m.store(ctx, s)
+	if err := m.store(ctx, s); err != nil {
+		return err
+	}
+	m.last = nil
+	return nil
 }
 
 func (m *Monitor) store(ctx context.Context, s *scrape) error {
@@ -132,7 +144,7 @@ type dtoLabel struct{ name, value string }
 
 func newScrape(instance string, t int64) *scrape {
 	return &scrape{
-		target: []dtoLabel{{"instance", instance}, {"job", "herringbone"}},
+		target: []dtoLabel{{"instance", instance}, {"job", ownJob}},
 		t:      t,
 		batch:  series.Batch{Origin: series.OriginSelf},
 	}
@@ -142,6 +154,9 @@ func newScrape(instance string, t int64) *scrape {
 // has been sent.
 func (s *scrape) addFamilies(fs []*dto.MetricFamily, known map[string]bool) {
 	for _, f := range fs {
+		if f.GetName() == idMetric {
+			continue
+		}
 		if !known[f.GetName()] {
 			s.batch.Metadata = append(s.batch.Metadata, series.Metadata{
 				Metric: f.GetName(), Type: metricType(f.GetType()), Help: f.GetHelp(), Unit: f.GetUnit(),
@@ -267,6 +282,7 @@ func startMillis(t timestamp) int64 {
 type Metrics struct {
 	scrapes  prometheus.Counter
 	failures prometheus.Counter
+	id       prometheus.Gauge
 }
 
 // NewMetrics registers them with reg.
@@ -275,5 +291,6 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 	return &Metrics{
 		scrapes:  f.Counter("self_scrapes_total", "Total number of self-monitoring scrapes."),
 		failures: f.Counter("self_scrape_failures_total", "Total number of self-monitoring scrapes that could not be gathered or stored."),
+		id:       f.Gauge("self_monitoring_id", "Number by which the node recognises a scraped copy of its metrics, and pauses self-monitoring. 0 if self-monitoring is disabled."),
 	}
 }
