@@ -13,7 +13,6 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/adapter/telemetry"
 	"herringbone/compactor"
 	"herringbone/sql"
 	"herringbone/sql/worker"
@@ -108,10 +107,7 @@ func (n *node) open(ctx context.Context) error {
 		return err
 	}
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
-		n.self = telemetry.NewScraper(telemetry.ScrapeOptions{
-			Gatherer: selfMetrics{n.gatherer, n.auth}, Sink: n.pipeline, Instance: n.server.Address(),
-			Interval: time.Duration(n.cfg.SelfMonitoring.Interval), Logger: n.log, Metrics: n.selfMetrics,
-		})
+		n.self = n.newSelfMonitor()
 	}
 	return n.openServices()
 }
@@ -120,8 +116,8 @@ func (n *node) open(ctx context.Context) error {
 func (n *node) openLimits(o *storage.Options) {
 	n.tenantLimits.Store(n.limitsOf(n.cfg))
 	n.limits = limits.New(limits.Options{
-		Of:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
-		Writers: n.ring.Writers, Shards: n.ring.Shards, Stored: func(t series.Tenant) int64 { return n.store.StoredBytes(t) },
+		Of:     func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
+		Shards: n.ring.Shards, Stored: func(t series.Tenant) int64 { return n.store.StoredBytes(t) },
 		Series: func(t series.Tenant) int { return n.store.KnownSeriesIn(t) },
 		Meter:  &n.meter, MeasureCPU: n.auth.Mode() != access.Off,
 		Registerer: n.registry, Logger: n.log,
