@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"herringbone/storage/series"
-	"herringbone/storage/work"
 )
 
 const (
@@ -106,9 +105,9 @@ type link struct {
 // run connects again and again until ctx ends.
 func (l *link) run(ctx context.Context) {
 	defer l.quorum.forget(l.to.ID)
-	tries := work.Retry{What: "connection to " + l.to.Name, First: firstPause, Most: mostPause, Log: l.log}
+	tries := newReconnects(l.to.Name, l.log)
 	for ctx.Err() == nil {
-		err := l.connect(ctx, tries.Succeeded)
+		err := l.connect(ctx, tries.succeeded)
 		l.quorum.update(l.to.ID, func(n *progress) { n.connected = false })
 		if ctx.Err() != nil {
 			return
@@ -121,7 +120,7 @@ func (l *link) run(ctx context.Context) {
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(tries.Failed(err)):
+		case <-time.After(tries.failed(err, l.shardMap().Epoch)):
 		}
 	}
 }

@@ -144,7 +144,7 @@ func (r *Ring) end(ctx context.Context, generation uint64) bool {
 	if err != nil {
 		return false
 	}
-	if now, err := own.Generation(); err != nil || now > generation {
+	if now, err := own.Generation(); err != nil || now > generation || r.idle() { // An idle shard has no writes to end.
 		return true
 	}
 	asking, cancel := context.WithTimeout(ctx, silence)
