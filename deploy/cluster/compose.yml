@@ -13,7 +13,6 @@ x-node: &node
     # other hosts, replace this flag with a --web.config.file that enables TLS and authentication.
     - --web.insecure-allow-unauthenticated
     - --web.enable-admin-api # Enables deletes, maintenance tasks and node removal.
-    - --self-monitoring=false # Prometheus already scrapes the nodes and writes their metrics back.
     - --shutdown.timeout=60s
   depends_on:
     postgres: { condition: service_healthy }

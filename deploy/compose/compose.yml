@@ -13,7 +13,6 @@ services:
       # with a --web.config.file that enables TLS and authentication. Until then, HerringboneOpenToAll fires.
       - --web.insecure-allow-unauthenticated
       - --web.enable-admin-api # Enables deletes and maintenance tasks.
-      - --self-monitoring=false # Prometheus already scrapes the node and writes its metrics back.
       - --shutdown.timeout=60s
     volumes:
       - ../herringbone.yml:/etc/herringbone/herringbone.yml:ro

@@ -16,7 +16,8 @@ image:
 config: {}
 
 # Number of nodes that accept writes and serve queries. More than one requires config.catalog,
-# config.bucket and a replication factor (config.cluster.replicas) of at least 2.
+# config.bucket and a replication factor (config.cluster.replicas) of at least 2. Each pod's ordinal selects its
+# shard. Before you lower this value, remove the last pods' shard: see docs/operating/scaling.md.
 replicas: 1
 # Number of query-only nodes. They store no samples, and require config.catalog and config.bucket.
 # Without a cluster, they see only the samples that have been flushed.

@@ -89,6 +89,8 @@ spec:
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            # The ordinal selects the shard, so scaling down stops the nodes of the last shard.
+            - { name: HERRINGBONE_CLUSTER_ORDINAL, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
             - { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "true" }
             - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key, optional: true } } }
             - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key, optional: true } } }

@@ -38,11 +38,15 @@ spec:
             - --config.file=/etc/herringbone/config/adapter.yml
             - --roles=query
           env:
+            # Other nodes send parts of split queries to this address.
+            - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+            - { name: HERRINGBONE_CLUSTER_ADVERTISE, value: "[$(POD_IP)]:9295" }
             - { name: HERRINGBONE_WEB_INSECURE_ALLOW_UNAUTHENTICATED, value: "true" }
             - { name: AWS_ACCESS_KEY_ID, valueFrom: { secretKeyRef: { name: herringbone, key: s3-access-key, optional: true } } }
             - { name: AWS_SECRET_ACCESS_KEY, valueFrom: { secretKeyRef: { name: herringbone, key: s3-secret-key, optional: true } } }
           ports:
             - { name: http, containerPort: 9201 }
+            - { name: cluster, containerPort: 9295 }
           readinessProbe: # A single slow response does not mark the pod as unready.
             httpGet: { path: "/-/ready?for=queries", port: http, scheme: HTTP }
             periodSeconds: 2

@@ -57,6 +57,10 @@ spec:
           env:
             - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            {{- if $cluster }}
+            # The ordinal selects the shard, so scaling down stops the nodes of the last shard.
+            - { name: HERRINGBONE_CLUSTER_ORDINAL, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
+            {{- end }}
             {{- include "env" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }

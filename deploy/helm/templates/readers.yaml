@@ -4,6 +4,8 @@
 {{- end }}
 {{- $name := .Release.Name }}
 {{- $reader := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: reader }" $name }}
+{{- /* Readers have no DNS names, and the cluster certificate is not valid for their IP addresses. */}}
+{{- $parts := and (include "replicated" .) ((include "config" . | fromYaml).cluster).insecure }}
 # Query-only nodes. They store no samples, so you can scale them to match the query load.
 apiVersion: apps/v1
 kind: Deployment
@@ -29,11 +31,19 @@ spec:
             {{- include "args" . | nindent 12 }}
             {{ include "ownFlag" (list . "roles" "query") }}
           env:
+            {{- if $parts }}
+            # Other nodes send parts of split queries to this address.
+            - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+            - { name: HERRINGBONE_CLUSTER_ADVERTISE, value: "[$(POD_IP)]:9295" }
+            {{- end }}
             {{- include "env" . | nindent 12 }}
           ports:
             - { name: http, containerPort: 9201 }
             {{- range $port, $number := include "sqlPorts" . | fromYaml }}
             - { name: {{ $port }}, containerPort: {{ $number }} }
+            {{- end }}
+            {{- if $parts }}
+            - { name: cluster, containerPort: 9295 }
             {{- end }}
           readinessProbe: # A single slow response does not mark the pod as unready.
             {{- include "probe" (list . "queries") | nindent 12 }}
