@@ -237,3 +237,27 @@ func checkPod(t *testing.T, n *runningNode, p *corev1.PodTemplateSpec, secret *c
 		}
 	}
 }
+
+// Nodes get their ordinal, and readers an address for parts of split queries.
+func TestKubernetesPodIdentity(t *testing.T) {
+	t.Parallel()
+	all := manifests(t)
+	fields := map[string]string{"metadata.labels['apps.kubernetes.io/pod-index']": "4", "status.podIP": "127.0.0.2"}
+	for want, pod := range map[string]corev1.PodTemplateSpec{
+		"ordinal: 4":       firstOf[appsv1.StatefulSet](t, all).Spec.Template,
+		"[127.0.0.2]:9295": firstOf[appsv1.Deployment](t, all).Spec.Template,
+	} {
+		cmd := exec.CommandContext(t.Context(), adapterBinary, "config")
+		var variables []string
+		for _, e := range pod.Spec.Containers[0].Env {
+			value := strings.NewReplacer(variables...).Replace(e.Value)
+			if e.ValueFrom != nil && e.ValueFrom.FieldRef != nil {
+				value = fields[e.ValueFrom.FieldRef.FieldPath]
+			}
+			variables, cmd.Env = append(variables, "$("+e.Name+")", value), append(cmd.Env, e.Name+"="+value)
+		}
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("the configuration lacks %q: %v\n%s", want, err, out)
+		}
+	}
+}

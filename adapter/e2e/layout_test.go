@@ -275,6 +275,13 @@ func (n *networkTest) changeLayout() {
 	coordinator.mustCluster("add-shard", "1")
 	changes := [][]string{{"pin", "default", "--shards=1"}, {"pin", "default", "--shards=0"}, {"unpin", "default"}, {"remove-shard", "0"}, {"add-shard", "0"}}
 	for i, step := range n.rng.Perm(len(changes)) {
+		if changes[i][0] == "remove-shard" { // A removed node serves no further commands.
+			var number int
+			if _, err := fmt.Sscanf(coordinator.mustCluster("status").Shards[1].Nodes[0].Name, "node-%d", &number); err != nil {
+				n.t.Fatal(err)
+			}
+			coordinator = n.nodes[number]
+		}
 		logged := func() int {
 			text, _ := os.ReadFile(coordinator.process.log)
 			return strings.Count(string(text), "step="+[]string{"prepared", "closed", "adopted", "flushed", "opened"}[step])
