@@ -300,7 +300,7 @@ long-unit: integration-tools
 		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
 
 LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \
-	TestMetamorphicTenantsOnTwoNodes TestNodesShareCatalogAndBucket TestSQLAgreesWithPromQL TestOTLPAgreesWithPrometheus \
+	TestMetamorphicLayout TestMetamorphicTenantsOnTwoNodes TestNodesShareCatalogAndBucket TestSQLAgreesWithPromQL TestOTLPAgreesWithPrometheus \
 	TestSplitQueries TestIcebergTables TestIcebergShared
 
 long-model: integration-tools
