@@ -153,7 +153,7 @@ func TestJoinWhileTheDatabaseIsBusy(t *testing.T) {
 	if len(m.leases) > 0 {
 		t.Fatal("it had its name although the database was busy")
 	}
-	if err := m.awaitNames(t.Context()); err != nil || len(m.leases) != 2 {
+	if err := m.awaitNames(t.Context()); err != nil || len(m.leases) != 3 {
 		t.Errorf("%d leases, %v", len(m.leases), err)
 	}
 }

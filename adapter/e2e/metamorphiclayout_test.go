@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
@@ -63,6 +65,9 @@ func (s *server) awaitStatus(path string, status int) {
 }
 
 func (l *layoutHistory) run() {
+	// With a recent sample, this series must use up its limit wherever it moves. The other capped series hashes to the same shard.
+	l.write(writeFormats[0], []sent{{labels: labels.FromStrings("__name__", "capped", "cluster", "eu"), points: []point{floatPoint(time.Now().UnixMilli(), 1)}}})
+	l.flushNow()
 	changes := []func(){l.spread, l.pin, l.pin, l.removeShard, l.replaceNode}
 	for _, i := range l.rng.Perm(len(changes)) {
 		l.send()
