@@ -19,7 +19,7 @@ const module = "herringbone/"
 var order = []string{
 	// The words that all share, and what knows nothing of samples.
 	"storage/human", "storage/series", "storage/status", "storage/stall", "storage/fsys", "storage/instrument", "storage/work", "storage/aggregate", "storage/usage", "storage/queries",
-	"storage/limits",
+	"storage/restrict", "storage/limits",
 	// The parts of a store, and the store.
 	"storage/bucket", "storage/bucket/owner", "storage/bucket/objectstore", "storage/bucket/cache",
 	"storage/block/encoding", "storage/block/foreign", "storage/block", "storage/catalog", "storage/wal",

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -75,6 +76,7 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	create.Flag("tenant", "Tenant that the token can access. Repeatable.").StringsVar(&c.tenants)
 	create.Flag("operator", "Create an operator token: an administrator token that can access every tenant.").BoolVar(&c.token.Operator)
 	create.Flag("right", "Permission to grant: write, read, delete, rules or admin. Repeatable.").PlaceHolder("PERMISSION").Required().StringsVar(&c.rights)
+	create.Flag("selector", `Restrict the token to the series that match this selector, e.g. '{namespace="shop"}'. Repeatable: a series must match at least one. Defaults to the selectors of the token that creates it.`).PlaceHolder("SELECTOR").StringsVar(&c.token.Selectors)
 	create.Flag("expires-in", "Lifetime of the token, e.g. 90d. By default, the token is valid until it is revoked. It never outlives the token that creates it.").PlaceHolder("DURATION").IsSetByUser(&c.expires).StringVar(&c.token.ExpiresIn)
 	add(token, "list", "List tokens.", c.listTokens)
 	add(token, "revoke", "Revoke a token. All nodes reject it within 10 seconds.", c.revokeToken).
@@ -286,13 +288,13 @@ func (c *tenantCommands) listTokens(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "ID\tNAME\tTENANTS\tPERMISSIONS\tCREATED\tEXPIRES")
+	fmt.Fprintln(w, "ID\tNAME\tTENANTS\tPERMISSIONS\tCREATED\tEXPIRES\tSELECTORS")
 	for _, t := range list {
 		of := "operator"
 		if !t.Operator {
 			of = joined(t.Tenants)
 		}
-		fmt.Fprintf(w, "%s\t%q\t%s\t%s\t%s\t%s\n", t.ID, t.Name, of, joined(t.Permissions), date(t.Created), date(t.Expires))
+		fmt.Fprintf(w, "%s\t%q\t%s\t%s\t%s\t%s\t%s\n", t.ID, t.Name, of, joined(t.Permissions), date(t.Created), date(t.Expires), cmp.Or(strings.Join(t.Selectors, " or "), "-"))
 	}
 	return w.Flush()
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/promql/queryable"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/stall"
 )
@@ -27,17 +27,21 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w = &retryWriter{ResponseWriter: w}
 		kind, isRead := readKind(r.URL.Path)
-		tenant, err := queryable.TenantOf(r.Context(), "")
-		if !isRead || err != nil { // A CORS preflight has no tenant.
+		if !isRead || r.Method == http.MethodOptions { // A CORS preflight has no tenant.
 			memory := a.opts.Memory.Open()
 			defer memory.Close()
 			next.ServeHTTP(w, r.WithContext(queries.WithReservation(r.Context(), memory)))
 			return
 		}
+		tenants, filter, err := a.scopeOf(r)
+		if err != nil {
+			a.respondTenantError(w, r, err)
+			return
+		}
 		text := strings.Join(slices.Concat([]string{r.URL.Path}, r.Form["match[]"], r.Form["selector"]), " ")
 		timeout, valid := a.timeoutOf(r, kind)
 		queued := time.Now()
-		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: series.NewTenantSet(tenant), Kind: kind, Text: text, MaxWait: timeout})
+		ctx, admitted, err := admitter.Admit(r.Context(), limits.Request{Tenants: tenants, Filter: filter, Kind: kind, Text: text, MaxWait: timeout})
 		if err != nil {
 			a.respondLimit(w, r, err)
 			return
@@ -50,6 +54,16 @@ func (a *API) withAdmission(next http.Handler) http.Handler {
 		defer stall.AbortWrites(ctx, w)()
 		admitted.Work(func() { next.ServeHTTP(w, r.WithContext(ctx)) })
 	})
+}
+
+// scopeOf returns what a request may access. Its form must have been parsed. The body is applied separately from the URL,
+// so that a client cannot add alternatives to the extra_filters[] of a proxy.
+func (a *API) scopeOf(r *http.Request) (series.TenantSet, restrict.Filter, error) {
+	tenants, filter, err := a.opts.Scope(r)
+	if err == nil {
+		filter, err = NarrowFilter(filter, r.PostForm)
+	}
+	return tenants, filter, err
 }
 
 // timeoutOf returns how long a read may wait for a query slot, or 0 for no limit. valid is false if the handler will reject

@@ -13,6 +13,7 @@ import (
 	"herringbone/promql/engine"
 	"herringbone/promql/queryable"
 	"herringbone/storage/instrument"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -39,8 +40,10 @@ func New(opts Options) (*API, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, fmt.Errorf("promql options: %w", err)
 	}
-	if opts.Tenant == nil {
-		opts.Tenant = func(*http.Request) (series.Tenant, error) { return series.DefaultTenant, nil }
+	if opts.Scope == nil {
+		opts.Scope = func(*http.Request) (series.TenantSet, restrict.Filter, error) {
+			return series.TenantSet{series.DefaultTenant}, restrict.Filter{}, nil
+		}
 	}
 	if opts.Ready == nil {
 		opts.Ready = func() error { return nil }

@@ -27,6 +27,7 @@ import (
 
 	"herringbone/promql/querytest"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -232,12 +233,13 @@ func TestReady(t *testing.T) {
 
 func TestTenantOfRequest(t *testing.T) {
 	h := testAPI(t, filled(t), func(o *Options) {
-		o.Tenant = func(r *http.Request) (series.Tenant, error) {
+		o.Scope = func(r *http.Request) (series.TenantSet, restrict.Filter, error) {
 			id := r.Header.Get("X-Scope-OrgID")
 			if id == "" {
-				return "", errors.New("no tenant")
+				return nil, restrict.Filter{}, errors.New("no tenant")
 			}
-			return series.ParseTenant(id)
+			tenant, err := series.ParseTenant(id)
+			return series.NewTenantSet(tenant), restrict.Filter{}, err
 		}
 	}).Handler()
 	for id, want := range map[string]string{

@@ -228,18 +228,12 @@ func (a *API) withResolution(next http.Handler) http.Handler {
 			a.respondError(w, r, http.StatusBadRequest, badData, err)
 			return
 		}
-		ctx := engine.WithLimit(series.WithLack(r.Context()), limit)
-		if r.FormValue("nocache") == "1" {
-			ctx = engine.WithoutCache(ctx)
-		}
-		if r.FormValue("stats") != "" {
-			ctx = engine.WithStatistics(ctx)
-		}
+		ctx := series.WithLack(r.Context())
+		o := engine.QueryOptions{Resolution: limit, NoCache: r.FormValue("nocache") == "1", Statistics: r.FormValue("stats") != ""}
 		if r.FormValue("partial_response") == "true" {
-			ctx = engine.WithoutCache(series.WithPartial(ctx)) // It is nothing to be kept.
-			ctx = engine.WithoutSplit(ctx)                     // Other nodes may be missing other samples.
+			ctx, o.NoCache, o.NoSplit = series.WithPartial(ctx), true, true // Other nodes may be missing other samples.
 		}
-		next.ServeHTTP(w, r.WithContext(ctx))
+		next.ServeHTTP(w, r.WithContext(engine.WithOptions(ctx, o)))
 	})
 }
 

@@ -13,7 +13,6 @@ import (
 	apiv1 "github.com/prometheus/prometheus/web/api/v1"
 
 	"herringbone/promql/engine"
-	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -27,7 +26,7 @@ func (o Options) Parser() parser.Parser {
 // Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
 // start if step is 0. The result is only valid until use returns. A result that may be incomplete is an error.
 func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
-	ctx = engine.WithoutCache(series.WithLack(queryable.WithTenant(ctx, t)))
+	ctx = engine.WithOptions(series.WithLack(ctx), engine.QueryOptions{NoCache: true})
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
 	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, MaxWait: a.opts.Timeout})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"net/url"
 
 	"herringbone/promql/engine"
+	"herringbone/storage/limits"
 )
 
 // serveExplain runs a query and answers what each part of it cost. The request
@@ -19,7 +20,7 @@ func (a *API) serveExplain(inner http.Handler) http.HandlerFunc {
 			a.respondError(w, r, http.StatusBadRequest, badData, err)
 			return
 		}
-		x := &engine.Explanation{}
+		x := &engine.Explanation{Filter: limits.FilterOf(r.Context())}
 		answer := &keptAnswer{header: http.Header{}, code: http.StatusOK}
 		inner.ServeHTTP(answer, innerRequest(r, x, path))
 		if answer.code != http.StatusOK {
@@ -59,7 +60,9 @@ func explainPath(r *http.Request) (string, error) {
 
 // innerRequest is r for another path, with an Explanation in its context.
 func innerRequest(r *http.Request, x *engine.Explanation, path string) *http.Request {
-	in := r.Clone(engine.WithExplanation(r.Context(), x))
+	o := engine.OptionsOf(r.Context())
+	o.Explanation = x
+	in := r.Clone(engine.WithOptions(r.Context(), o))
 	in.URL = &url.URL{Path: path, RawQuery: r.URL.RawQuery}
 	in.RequestURI = path
 	in.Header.Del("Accept-Encoding")

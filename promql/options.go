@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -32,9 +33,9 @@ type Options struct {
 	// Aggregates answers what does not need samples. nil: there are none.
 	Aggregates aggregate.Source
 
-	// Tenant reads the tenant from a request, or several (series.ParseTenants); its error is
-	// answered 400 if it wraps series.ErrInvalid and 401 otherwise. nil: series.DefaultTenant.
-	Tenant func(*http.Request) (series.Tenant, error)
+	// Scope returns the tenants of a request and the series that it may access. The parameters in a form body narrow those
+	// further. An error returns 400 if it wraps series.ErrInvalid, and otherwise 401. nil: all of series.DefaultTenant.
+	Scope func(*http.Request) (series.TenantSet, restrict.Filter, error)
 
 	Registerer prometheus.Registerer // nil: metrics are not registered.
 	Gatherer   prometheus.Gatherer   // For status/self_metrics; nil: empty.
@@ -157,7 +158,9 @@ func (o *Options) Validate() error {
 
 // enableTenantSets lets all that is read be asked for several tenants at once.
 func (o *Options) enableTenantSets() {
-	t := &queryable.Tenants{Of: o.Source, Aggregates: o.Aggregates, Exemplars: o.Exemplars, Metadatas: o.Metadata, Changes: o.Changes}
+	// The filter is the lower layer, because it applies to the labels as they are stored.
+	s := &restrict.Source{Filter: limits.FilterOf, Series: o.Source, Aggregates: o.Aggregates, Exemplars: o.Exemplars, Metadatas: o.Metadata}
+	t := &queryable.Tenants{Of: s, Aggregates: s, Exemplars: s, Metadatas: s, Changes: o.Changes}
 	o.Source = t
 	if o.Aggregates != nil {
 		o.Aggregates = t

@@ -14,7 +14,6 @@ import (
 	prom "github.com/prometheus/prometheus/promql"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"herringbone/promql/queryable"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
@@ -26,7 +25,9 @@ import (
 func (a *API) EachPoint(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration,
 	each func(ls labels.Labels, t int64, v float64, h *histogram.FloatHistogram) error,
 ) error {
-	ctx = queryable.WithTenant(ctx, t)
+	if _, err := limits.Admitted(ctx, t); err != nil {
+		return err
+	}
 	q, err := a.engine.NewRangeQuery(ctx, a.queryable, nil, expr, start, end, step)
 	if err != nil {
 		return classified(err)

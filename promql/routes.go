@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/common/route"
 	"github.com/prometheus/prometheus/util/httputil"
 
-	"herringbone/promql/queryable"
 	"herringbone/storage/human"
 )
 
@@ -57,24 +56,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle("GET /federate", a.readyFunc(a.serveFederation))
 	mux.Handle("POST "+prefix+"/read", abortBroken(http.StripPrefix(prefix, router)))
 	mux.Handle(prefix+"/", a.streamed(http.StripPrefix(prefix, router)))
-	return a.withTenant(a.boundBody(a.withAdmission(a.withResolution(mux))))
-}
-
-// withTenant puts the request's tenant into its context. A browser's preflight
-// names none and is told nothing.
-func (a *API) withTenant(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodOptions {
-			next.ServeHTTP(w, r)
-			return
-		}
-		t, err := a.opts.Tenant(r)
-		if err != nil {
-			a.respondTenantError(w, r, err)
-			return
-		}
-		next.ServeHTTP(w, r.WithContext(queryable.WithTenant(r.Context(), t)))
-	})
+	return a.boundBody(a.withAdmission(a.withResolution(mux)))
 }
 
 // streamed compresses in the place of web/api/v1, above which it stands: below, bytes would

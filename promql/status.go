@@ -134,13 +134,13 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 		a.respondError(w, r, http.StatusBadRequest, badData, err)
 		return
 	}
-	tenant, err := queryable.TenantOf(r.Context(), "")
+	tenants, filter, err := a.scopeOf(r)
 	if err != nil {
-		a.respondSourceError(w, r, err)
+		a.respondTenantError(w, r, err)
 		return
 	}
-	for _, matchers := range d.selectors {
-		id, err := a.opts.Delete(r.Context(), tenant, d.minT, d.maxT, matchers)
+	for _, matchers := range filter.Apply(d.selectors...) {
+		id, err := a.opts.Delete(r.Context(), tenants.Join(), d.minT, d.maxT, matchers)
 		switch {
 		case errors.Is(err, series.ErrInvalid):
 			a.respondError(w, r, http.StatusBadRequest, badData, err)

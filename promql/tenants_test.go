@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -37,8 +38,9 @@ func TestSeveralTenants(t *testing.T) {
 		}
 	}
 	h := testAPI(t, m, func(o *Options) {
-		o.Tenant = func(r *http.Request) (series.Tenant, error) {
-			return series.ParseTenants(r.Header.Get("X-Scope-OrgID"))
+		o.Scope = func(r *http.Request) (series.TenantSet, restrict.Filter, error) {
+			tenant, err := series.ParseTenants(r.Header.Get("X-Scope-OrgID"))
+			return series.NewTenantSet(tenant), restrict.Filter{}, err
 		}
 	}).Handler()
 	ask := func(tenants, path string, form ...string) string {

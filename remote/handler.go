@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"herringbone/remote/pipeline"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
@@ -41,6 +42,8 @@ type request struct {
 
 	response http.ResponseWriter
 	origin   series.Origin
+	filter   restrict.Filter
+	extra    extraLabels    // Those that the decoder does not set itself.
 	verbatim bool           // See Write.SkipRelabel.
 	written  series.Written // The result of all batches submitted so far.
 
@@ -115,6 +118,9 @@ func newHandler(o Options) (*handler, error) {
 	if o.Tenant == nil {
 		o.Tenant = func(*http.Request) (series.Tenant, error) { return series.DefaultTenant, nil }
 	}
+	if o.Filter == nil {
+		o.Filter = func(context.Context) (restrict.Filter, error) { return restrict.Filter{}, nil }
+	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -167,6 +173,12 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 	if req.origin, err = p.originOf(r); err != nil {
 		return err
 	}
+	if req.filter, err = h.opts.Filter(r.Context()); err != nil {
+		return err
+	}
+	if req.extra, err = p.extraLabelsOf(r); err != nil {
+		return err
+	}
 	if req.verbatim, err = h.skipsRelabel(r); err != nil {
 		return err
 	}
@@ -203,7 +215,7 @@ func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 	d.batch.Origin = req.origin
 	written, err := h.opts.Pipeline.Write(ctx, pipeline.Write{
 		Tenant: l.tenant, Batch: &d.batch, Rejected: d.setAside.Rejected, AllOrNothing: req.allOrNothing, Reserve: d.reserve, OnReject: req.onReject,
-		SkipRelabel: req.verbatim,
+		SkipRelabel: req.verbatim, Filter: req.filter, ExtraLabels: req.extra,
 	})
 	req.written.Add(&written)
 	return err

@@ -79,7 +79,12 @@ func (h *handler) serveInfluxQuery(w http.ResponseWriter, r *http.Request) {
 			h.databases.add(tenant, strings.NewReplacer(`\"`, `"`, `\\`, `\`).Replace(m[1])+m[2])
 		}
 	case strings.HasPrefix(upper, "SHOW DATABASES"):
-		names := slices.Concat(h.databases.list(tenant), h.opts.Influx.Databases, []string{r.FormValue("db")})
+		names := []string{r.FormValue("db")}
+		// Database names become label values, so those of other clients are hidden from a restricted one.
+		if f, err := h.opts.Filter(r.Context()); err == nil && !f.Restricts() && !r.Form.Has("extra_label") {
+			names = append(names, h.databases.list(tenant)...)
+		}
+		names = append(names, h.opts.Influx.Databases...)
 		slices.Sort(names)
 		rows := [][]string{}
 		for _, name := range slices.Compact(names) {

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"time"
@@ -9,6 +10,7 @@ import (
 	promconfig "github.com/prometheus/prometheus/config"
 
 	"herringbone/remote/pipeline"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -19,6 +21,8 @@ type Options struct {
 	// Tenant names the tenant of a request; nil: always the default tenant. An
 	// error wrapping series.ErrInvalid is answered 401, others by their class.
 	Tenant func(*http.Request) (series.Tenant, error)
+	// Filter returns the series that the caller may write. If it is nil, all are allowed.
+	Filter func(context.Context) (restrict.Filter, error)
 	// MaySkipRelabel returns an error unless a request may use RelabelHeader. If it is nil, no request may.
 	MaySkipRelabel func(*http.Request) error
 	// Registerer takes the handler's metrics; nil: they are not registered.

@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"mime"
 	"net/http"
 	"strings"
@@ -80,6 +81,9 @@ func (h *handler) decodeOTLP(r *http.Request, req *request, l *lease) error {
 		return invalidOTLP(err)
 	}
 	c := h.newOTLPConversion(&req.decoder, l.tenant)
+	if req.filter.Restricts() || len(req.extra) > 0 {
+		c.sender = series.FirstOf(fmt.Appendf(nil, "%q %q", req.filter, req.extra))
+	}
 	req.onReject = c.onReject
 	req.onDone = func(_ series.Written, err error) {
 		c.finishDeltas(err != nil)

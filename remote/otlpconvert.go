@@ -23,6 +23,7 @@ import (
 type otlpConversion struct {
 	decoder  *decoder
 	tenant   series.Tenant
+	sender   uint64 // See deltaKey.
 	settings prometheusremotewrite.Settings
 	deltas   *deltaSums // Nil unless deltas are summed up.
 	now      time.Time

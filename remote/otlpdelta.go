@@ -41,6 +41,8 @@ type deltaSums struct {
 type deltaKey struct {
 	tenant series.Tenant
 	series series.Identity
+	// sender is a hash of the request's filter and extra labels. They apply after the conversion, so each has its own sums.
+	sender uint64
 	// failedAt is 0 for the running sum. Otherwise it is the time of a delta whose write has failed, and the entry is the
 	// sum up to that delta, which a retry writes again.
 	failedAt int64
@@ -138,13 +140,13 @@ func (c *otlpConversion) sumDelta(point int, seriesKey []byte, v otlpValue) (otl
 		}
 		sum.histogram = v.histogram.ToFloat(nil)
 	}
-	key, s := deltaKey{tenant: c.tenant, series: series.IdentityOf(seriesKey)}, c.deltas
+	key, s := deltaKey{tenant: c.tenant, series: series.IdentityOf(seriesKey), sender: c.sender}, c.deltas
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sweep(c.now)
 	before := s.sums[key]
 	if sum.time <= before.time {
-		failed := deltaKey{key.tenant, key.series, sum.time}
+		failed := deltaKey{key.tenant, key.series, key.sender, sum.time}
 		if sum = s.sums[failed]; sum.time == 0 {
 			return v, fault{series.ReasonUntranslated, "the delta is late or a duplicate: the series already has a delta with the same or a later timestamp"}
 		}
@@ -192,7 +194,7 @@ func (c *otlpConversion) finishDeltas(failed bool) {
 			continue
 		}
 		if c.converted && !u.rejected && s.bytes+u.after.size() <= s.maxBytes/2 {
-			key := deltaKey{u.key.tenant, u.key.series, u.after.time}
+			key := deltaKey{u.key.tenant, u.key.series, u.key.sender, u.after.time}
 			s.replace(key, s.sums[key], u.after)
 		} else if sum := s.sums[u.key]; sum.time == u.after.time {
 			s.replace(u.key, sum, u.before)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/apache/arrow-go/v18/arrow"
 	"github.com/apache/arrow-go/v18/arrow/array"
@@ -53,24 +54,31 @@ func (q *query) delete() (*Answer, error) {
 	if err != nil {
 		return nil, q.placed(err)
 	}
-	d := q.statement.Delete
+	d, selectors := q.statement.Delete, q.filter.Apply(matchers)
 	if q.command.Explain {
-		text := "DeleteExec: {" + Matchers(matchers) + "} in " + span(d.MinT, d.MaxT)
+		var shown []string
+		for _, s := range selectors {
+			shown = append(shown, "{"+Matchers(s)+"}")
+		}
+		text := "DeleteExec: " + strings.Join(shown, " or ") + " in " + span(d.MinT, d.MaxT)
 		if d.Nothing {
 			text = "DeleteExec: no rows can match the conditions"
 		}
 		schema, batch := batch([]section{{Kind: "physical_plan", Text: text}})
 		return &Answer{query: q, Schema: schema, ready: []arrow.RecordBatch{batch}, Plan: true}, nil
 	}
-	receipt := catalog.Tombstone{Done: 1}
+	receipts := []catalog.Tombstone{{Done: 1}}
 	if !d.Nothing {
 		q.session.Close() // Nobody needs to wait for the child while the store works.
 		q.session = nil
-		if receipt, err = q.engine.opts.Delete(q.ctx, q.tenant, d.MinT, d.MaxT, matchers); err != nil {
-			return nil, fmt.Errorf("delete: %w", err)
+		receipts = make([]catalog.Tombstone, len(selectors))
+		for i, s := range selectors {
+			if receipts[i], err = q.engine.opts.Delete(q.ctx, q.tenant, d.MinT, d.MaxT, s); err != nil {
+				return nil, fmt.Errorf("delete: %w", err)
+			}
 		}
 	}
-	schema, batch := receiptBatch(receipt)
+	schema, batch := receiptBatch(receipts)
 	return &Answer{query: q, Schema: schema, ready: []arrow.RecordBatch{batch}}, nil
 }
 
@@ -192,9 +200,9 @@ func deleteLabel(table plan.Table, name string, position int) (string, error) {
 	return column.Label, nil
 }
 
-// receiptBatch is the one row that answers a DELETE. Without an ID nothing was
+// receiptBatch has a row for each delete request of a DELETE. Without an ID nothing was
 // deleted, because no row could meet the conditions.
-func receiptBatch(t catalog.Tombstone) (*arrow.Schema, arrow.RecordBatch) {
+func receiptBatch(receipts []catalog.Tombstone) (*arrow.Schema, arrow.RecordBatch) {
 	schema := arrow.NewSchema([]arrow.Field{
 		{Name: "id", Type: arrow.BinaryTypes.String, Nullable: true},
 		{Name: "rows_hidden", Type: arrow.PrimitiveTypes.Int64},
@@ -202,13 +210,15 @@ func receiptBatch(t catalog.Tombstone) (*arrow.Schema, arrow.RecordBatch) {
 	}, nil)
 	b := array.NewRecordBuilder(memory.DefaultAllocator, schema)
 	defer b.Release()
-	if id := b.Field(0).(*array.StringBuilder); t.ID == "" {
-		id.AppendNull()
-	} else {
-		id.Append(t.ID)
+	for _, t := range receipts {
+		if id := b.Field(0).(*array.StringBuilder); t.ID == "" {
+			id.AppendNull()
+		} else {
+			id.Append(t.ID)
+		}
+		b.Field(1).(*array.Int64Builder).Append(t.Hidden)
+		b.Field(2).(*array.StringBuilder).Append(deleteState(&t))
 	}
-	b.Field(1).(*array.Int64Builder).Append(t.Hidden)
-	b.Field(2).(*array.StringBuilder).Append(deleteState(&t))
 	return schema, b.NewRecordBatch()
 }
 

@@ -25,6 +25,7 @@ import (
 	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -39,6 +40,7 @@ type Engine struct {
 	unflushed *unflushedFiles
 	trees     *trees
 	history   History
+	visible   visibleCache
 	metrics   *metrics
 }
 
@@ -79,6 +81,8 @@ type Request struct {
 	Timeout time.Duration // 0 is Options.Timeout.
 	// Settings are those of a PostgreSQL session. They require ReadOnly.
 	Settings duck.Settings
+	// Filter narrows EngineOptions.Filter.
+	Filter restrict.Filter
 	// Whole switches progressive evaluation off.
 	Whole bool
 	// Scan switches reading by series index off: files are scanned by DuckDB.
@@ -158,6 +162,7 @@ type Store interface {
 	series.Source
 	series.ExemplarSource
 	series.MetadataSource
+	series.Changes
 	Files
 	Tables
 }
@@ -195,6 +200,8 @@ type EngineOptions struct {
 	// Drop is told that the bytes at Path are not the file's. It returns true if Path
 	// may bring others. nil: it never does.
 	Drop func(f *catalog.File) bool
+	// Filter, if not nil, returns the series that the caller may read and delete, whatever its protocol.
+	Filter func(ctx context.Context) (restrict.Filter, error)
 	// MayDelete, if not nil, returns an error if the caller is not allowed to run DELETE.
 	MayDelete func(ctx context.Context) error
 	// Delete hides the tenant's samples of matching series in minT … maxT

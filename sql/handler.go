@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"mime"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"herringbone/sql/worker"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/stall"
 	"herringbone/storage/status"
@@ -33,7 +35,9 @@ type Options struct {
 	// Tenant reads the tenant from a request; its error is answered 400 if it wraps
 	// series.ErrInvalid and 401 otherwise. nil: series.DefaultTenant.
 	Tenant func(*http.Request) (series.Tenant, error)
-	Logger *slog.Logger // nil: no logs.
+	// NarrowFilter, if not nil, applies the label restrictions in a form body.
+	NarrowFilter func(restrict.Filter, url.Values) (restrict.Filter, error)
+	Logger       *slog.Logger // nil: no logs.
 }
 
 // New makes the handler of /api/v1/sql.
@@ -73,6 +77,9 @@ func (h *handler) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	req, o, err := readRequest(w, r)
+	if err == nil && h.opts.NarrowFilter != nil {
+		req.Filter, err = h.opts.NarrowFilter(req.Filter, r.PostForm)
+	}
 	if err != nil {
 		respondError(w, err)
 		return

@@ -19,6 +19,7 @@ import (
 	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -27,6 +28,7 @@ type query struct {
 	engine  *Engine
 	limits  *Limits
 	tenant  series.Tenant
+	filter  restrict.Filter
 	request Request
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -196,10 +198,14 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 	if timeout < 0 || timeout > most.Longest {
 		return nil, series.Errorf(series.ErrInvalid, "timeout %v exceeds the maximum of %v (sql.max_timeout)", timeout, most.Longest)
 	}
+	filter, err := e.filterOf(ctx, &r)
+	if err != nil {
+		return nil, err
+	}
 	ctx, span := instrument.Trace(ctx, "SQL statement")
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	admitter := limits.Admitter{Limits: e.opts.Gate, Memory: e.opts.Memory, Tracker: e.opts.Tracker}
-	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(tenant), Kind: queries.SQL, Text: r.SQL})
+	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(tenant), Filter: filter, Kind: queries.SQL, Text: r.SQL})
 	if err != nil {
 		cancel()
 		span.End(err)
@@ -207,10 +213,10 @@ func (e *Engine) Run(ctx context.Context, tenant series.Tenant, r Request) (_ *A
 	}
 	most.MaxRows, most.rowsBy = admitted.RowLimit(most.MaxRows, "sql.max_rows")
 	q := &query{
-		engine: e, limits: &most, tenant: tenant, request: r, ctx: ctx, cancel: cancel, span: span,
+		engine: e, limits: &most, tenant: tenant, filter: filter, request: r, ctx: ctx, cancel: cancel, span: span,
 		admitted: admitted, memory: admitted.Memory(), running: admitted.Running(),
 	}
-	q.tables = systemSchema{Store: e.opts.Store, Tenant: tenant, Running: e.opts.Tracker, Ended: &e.history, Usage: e.opts.Usage}
+	q.tables = systemSchema{Store: e.storeFor(ctx), Tenant: tenant, Running: e.opts.Tracker, Ended: &e.history, Usage: e.opts.Usage}
 	defer func() {
 		if err != nil {
 			err = q.cancelled(err)
@@ -237,6 +243,9 @@ func (q *query) run() (*Answer, error) {
 		if err := q.mayDelete(); err != nil {
 			return nil, err
 		}
+	}
+	if q.command.Explain && !q.command.Delete && q.filter.Restricts() {
+		return nil, errTenantWide("EXPLAIN") // Its row counts and estimates are those of whole files.
 	}
 	if q.session, err = q.engine.opts.Pool.Take(q.ctx, q.tenant); err != nil {
 		return nil, fmt.Errorf("wait for an SQL process: %w", err)

@@ -20,6 +20,7 @@ import (
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/human"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -125,7 +126,9 @@ func (q *query) findUnflushed(r *relation) (err error) {
 	// A statement that selects only some series may have few rows, and then must not pay for the files of the whole metric.
 	if others || !r.selectsAll(key.metric) || !q.engine.unflushed.Known(key) {
 		held := q.memory.Held()
-		r.set, err = q.engine.opts.Store.Unflushed(q.ctx, q.tenant, series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()})
+		r.set, err = r.residual.Select(series.Query{Matchers: r.matchers, MinT: r.minT(), MaxT: r.maxT()}, func(s series.Query) (series.Set, error) {
+			return q.engine.opts.Store.Unflushed(q.ctx, q.tenant, s)
+		})
 		if err != nil {
 			return err
 		}
@@ -230,7 +233,7 @@ func (q *query) addRelation(r *relation, names map[string]*relation) error {
 		return series.Errorf(series.ErrInvalid, "table %q is also spelled %q: use the same spelling throughout the statement", other.ref.Name, r.ref.Name)
 	}
 	names[key] = r
-	r.restrict(syntaxParams(q.request.Params))
+	r.restrict(syntaxParams(q.request.Params), q.filter)
 	q.relations = append(q.relations, r)
 	return nil
 }
@@ -304,6 +307,9 @@ func (q *query) makeTable(ref syntax.Table) error {
 	if !ok || slices.Contains(q.made, t.Name) {
 		return err
 	}
+	if q.filter.Restricts() && !slices.Contains(filterable, t.Name) {
+		return errTenantWide(system + "." + t.Name)
+	}
 	if t.Name == Exemplars && q.statement.Describe {
 		ref.Filter.MinT, ref.Filter.MaxT = math.MaxInt64, math.MinInt64 // Only the columns are needed.
 	} else if t.Name == Exemplars {
@@ -341,8 +347,8 @@ func (q *query) stubs() error {
 	return nil
 }
 
-// restrict turns what the statement asks of label columns into matchers.
-func (r *relation) restrict(params syntax.Params) {
+// restrict turns what the statement asks of label columns, and its filter, into matchers.
+func (r *relation) restrict(params syntax.Params, filter restrict.Filter) {
 	if r.table.Metric != "" {
 		r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, r.table.Metric))
 	}
@@ -352,6 +358,11 @@ func (r *relation) restrict(params syntax.Params) {
 			r.tests = append(r.tests, test)
 			r.matchers = append(r.matchers, test.Matcher())
 		}
+	}
+	if selectors := filter.Alternatives(); len(selectors) == 1 {
+		r.matchers = append(r.matchers, selectors[0]...)
+	} else {
+		r.residual = filter
 	}
 	r.narrow = slices.Clone(r.matchers)
 	for _, m := range r.ref.OtherMatchers(params) {
@@ -372,7 +383,12 @@ func (r *relation) labelOf(column string) string {
 
 // selectsAll reports whether r has no matcher except the one for the metric. An empty name stands for all metrics.
 func (r *relation) selectsAll(metric string) bool {
-	return len(r.matchers) == 0 || metric != "" && len(r.matchers) == 1
+	return !r.residual.Restricts() && (len(r.matchers) == 0 || metric != "" && len(r.matchers) == 1)
+}
+
+// allows reports whether a series that satisfies r.matchers passes the statement's filter.
+func (r *relation) allows(e block.Entry) bool {
+	return !r.residual.Restricts() || r.residual.Allows(e.TemporaryLabels())
 }
 
 // pruning counts files by what excluded them.
@@ -392,6 +408,7 @@ type relation struct {
 	view     string // Its name in DuckDB, quoted.
 	table    plan.Table
 	matchers []*labels.Matcher
+	residual restrict.Filter // The statement's filter, unless matchers include it.
 	tests    []plan.Test
 	// narrow adds conditions such as LIKE to matchers, for reading by index. Scans must not use it: their views apply only the
 	// tests, so the other series' deleted and overwritten rows would reach the statement's expressions.
@@ -578,7 +595,7 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 		minT, maxT = widened(minT, maxT, r.table.Resolution)
 		return index.Match(q.ctx, &series.Query{Matchers: r.matchers, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
 			ref := e.Ref()
-			return !masked.Shows(ref, minT, maxT) || fn(ref)
+			return !r.allows(e) || !masked.Shows(ref, minT, maxT) || fn(ref)
 		})
 	}
 	linked := r.linked(f)
@@ -611,7 +628,7 @@ func (q *query) newSource(f *catalog.File, index *block.File, r *relation) (*pla
 // execView makes the view of r with the columns of t.
 func (q *query) execView(r *relation, t plan.Table, minT, maxT int64) error {
 	r.viewed = true
-	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Tests: r.tests}
+	v := plan.View{Table: t, Sources: r.sources, Groups: r.groups, MinT: minT, MaxT: maxT, Tests: r.tests, Filter: q.filter}
 	if t.Resolution == 0 {
 		v.Unused = q.unusedLabels(r)
 	}
@@ -735,7 +752,7 @@ func (q *query) fewRows(r *relation, sources []*plan.Source, minT, maxT int64) (
 		}
 		all += s.File.Rows
 		err := s.Index.Match(q.ctx, &series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(e block.Entry) bool {
-			if ref := e.Ref(); s.Masked.Shows(ref, minT, maxT) {
+			if ref := e.Ref(); r.allows(e) && s.Masked.Shows(ref, minT, maxT) {
 				wanted += share(ref, minT, maxT)
 			}
 			return wanted <= most
@@ -810,7 +827,9 @@ func (q *query) selectIndexed(r *relation, minT, maxT int64) (list []series.Seri
 		r.indexed.trace = &series.Trace{}
 		ctx = series.WithTrace(ctx, r.indexed.trace)
 	}
-	set, err := q.engine.opts.Store.Select(ctx, q.tenant, series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT})
+	set, err := r.residual.Select(series.Query{Matchers: r.narrow, MinT: minT, MaxT: maxT}, func(s series.Query) (series.Set, error) {
+		return q.engine.opts.Store.Select(ctx, q.tenant, s)
+	})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -47,6 +47,8 @@ type tableStore interface {
 	Snapshot() *catalog.Snapshot
 	Tables(tenant series.Tenant) ([]catalog.Table, error)
 	Table(tenant series.Tenant, metric string) (t catalog.Table, ok bool, err error)
+	// SamplesColumns returns tables that together have the columns of the samples table.
+	SamplesColumns(tenant series.Tenant) ([]catalog.Table, error)
 }
 
 // systemSchema are those of one tenant.
@@ -72,7 +74,7 @@ func view(ref syntax.Table) string { return schema(ref) + "." + syntax.QuoteName
 // Find describes the table that ref means, one that is read from files.
 func (ts *systemSchema) Find(ref syntax.Table) (plan.Table, error) {
 	if schema(ref) != metric && strings.EqualFold(ref.Name, Samples) {
-		all, err := ts.Store.Tables(ts.Tenant)
+		all, err := ts.Store.SamplesColumns(ts.Tenant)
 		if err != nil {
 			return plan.Table{}, fmt.Errorf("list tables: %w", err)
 		}
@@ -369,8 +371,9 @@ func (h *History) Add(r *queries.Running, state string, err error) {
 	}
 }
 
-// ForgetTenant drops a deleted tenant's query history.
+// ForgetTenant drops a deleted tenant's query history and cached columns.
 func (e *Engine) ForgetTenant(t series.Tenant) {
+	e.visible.forget(t)
 	h := &e.history
 	h.mu.Lock()
 	defer h.mu.Unlock()

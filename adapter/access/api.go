@@ -497,7 +497,7 @@ func (a *API) Tokens() http.Handler {
 		}
 		list := []TokenView{}
 		for _, t := range k.tokens {
-			if i.owns(t.Operator, t.Tenants) {
+			if i.manages(t) {
 				shown := *t
 				shown.Secret = ""
 				list = append(list, TokenView{Token: shown})
@@ -519,6 +519,7 @@ type NewToken struct {
 	Tenants     []series.Tenant `json:"tenants"`
 	Operator    bool            `json:"operator"`
 	Permissions []Permission    `json:"rights"`
+	Selectors   []string        `json:"selectors,omitempty"`
 	ExpiresIn   string          `json:"expires_in"` // As 90d; "": never.
 }
 
@@ -556,7 +557,7 @@ func (n *NewToken) token(now time.Time) (*Token, error) {
 		}
 		t.Expires = now.Add(time.Duration(d)).Unix()
 	}
-	return t, nil
+	return t, t.setSelectors(n.Selectors)
 }
 
 // maxTokens bounds the tokens that a tenant can create for itself. Every node holds all tokens in memory.
@@ -569,12 +570,18 @@ func (a *API) CreateToken() http.Handler {
 		if err := decodeBody(r, &n); err != nil {
 			return nil, err
 		}
+		if n.Selectors == nil {
+			n.Selectors = i.filter.Selectors()
+		}
 		t, err := n.token(time.Now())
 		if err != nil {
 			return nil, err
 		}
 		if !i.owns(t.Operator, t.Tenants) {
 			return nil, httpErrorf(http.StatusForbidden, "token %q can only create tokens for its own tenants", i.name)
+		}
+		if !i.manages(t) {
+			return nil, httpErrorf(http.StatusForbidden, "token %q cannot create a broader token: it can grant only its own permissions, and each selector must repeat or narrow the matchers of %s", i.name, i.filter)
 		}
 		if i.token != nil && i.token.Expires != 0 && (t.Expires == 0 || t.Expires > i.token.Expires) {
 			t.Expires = i.token.Expires
@@ -633,7 +640,7 @@ func (a *API) revoke(ctx context.Context, id string) error {
 // node.
 func IssueToken(ctx context.Context, store Store, t *Token) (TokenView, error) {
 	text, id := newToken()
-	t.ID, t.Secret = "", hash(text) // The ID is part of the record's key.
+	t.ID, t.Secret = "", t.hash(text) // The ID is part of the record's key.
 	written, err := json.Marshal(t)
 	if err != nil {
 		return TokenView{}, err
@@ -668,7 +675,7 @@ func (a *API) RevokeToken() http.Handler {
 		}
 		id := r.PathValue("id")
 		t := k.tokens[id]
-		if t == nil || !i.owns(t.Operator, t.Tenants) {
+		if t == nil || !i.manages(t) {
 			return nil, httpErrorf(http.StatusNotFound, "token with ID %.40q does not exist", id)
 		}
 		if err := a.revoke(r.Context(), id); err != nil {

@@ -13,7 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"herringbone/promql"
 	"herringbone/storage/catalog"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/stall"
 	"herringbone/storage/status"
@@ -372,6 +374,7 @@ func (k *snapshot) add(name, text string) (err error) {
 		k.tokens[id] = t
 		err := json.Unmarshal([]byte(text), t)
 		t.ID = id
+		t.parsed = sync.OnceValues(func() (restrict.Filter, error) { return promql.ParseFilter(t.Selectors) })
 		return err
 	}
 	if tenant, found := strings.CutPrefix(name, tenantKeyPrefix); found {
@@ -452,7 +455,7 @@ func (g *Authenticator) identifyByHeader(r *http.Request, name string) (*identit
 		if err != nil {
 			return nil, httpErrorf(http.StatusBadRequest, "%s: %v", TenantHeader, err)
 		}
-		return &identity{permissions: AllPermissions, requested: asked, tenants: asked.Each()}, nil
+		return &identity{permissions: AllPermissions, requested: series.NewTenantSet(asked), tenants: asked.Each()}, nil
 	}
 	if !g.RequireHeader {
 		return &identity{operator: true, all: true, permissions: AllPermissions}, nil
@@ -535,7 +538,10 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 	if err == nil {
 		err = i.authorize(need)
 	}
-	if err == nil && i.requested == "" && !need.Operator && !need.OfAll {
+	if err == nil {
+		i, err = i.restrict(r, need)
+	}
+	if err == nil && len(i.requested) == 0 && !need.Operator && !need.OfAll {
 		err = httpErrorf(http.StatusUnauthorized, "the %s header is required to identify the tenant", TenantHeader)
 	}
 	if err != nil {

@@ -15,7 +15,7 @@ func (g *Authenticator) Delegate(ctx context.Context) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case i == anonymous:
+	case i.anonymous:
 		return Off.String(), nil
 	case i.tokenMode:
 		return ByToken.String() + "/" + i.token.ID, nil
@@ -33,7 +33,7 @@ func (g *Authenticator) CheckDelegation(delegation string, t series.Tenant) erro
 	if mode != s.mode.String() {
 		return httpErrorf(http.StatusForbidden, "the tenant mode has changed since the credentials were issued")
 	}
-	i := &identity{requested: t}
+	i := &identity{requested: series.NewTenantSet(t)}
 	if s.mode == ByToken {
 		if !g.fresh(k) {
 			return errCatalogUnavailable

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -45,6 +46,8 @@ type Requirement struct {
 	Operator bool
 	// OfAll: an operator who names no tenant means all of them.
 	OfAll bool
+	// Filters: the route honours the caller's Filter, or reveals nothing about series. Other routes deny restricted callers.
+	Filters bool
 }
 
 // identity is who asks.
@@ -55,13 +58,17 @@ type identity struct {
 	operator    bool            // All tenants, and the nodes.
 	tenants     []series.Tenant // The tenants that the caller may access. Unused for operators.
 	permissions []Permission
-	// requested holds the tenants of this request, or "" if none was specified.
-	requested series.Tenant
+	// requested holds the tenants of this request, or nil if none was specified.
+	requested series.TenantSet
 	all       bool // An operator, who has named none.
+	filter    restrict.Filter
+	anonymous bool // Multi-tenancy is off.
 }
 
+var defaultTenant = series.TenantSet{series.DefaultTenant}
+
 // anonymous is the identity of every caller when multi-tenancy is off.
-var anonymous = &identity{operator: true, permissions: AllPermissions, requested: series.DefaultTenant}
+var anonymous = &identity{operator: true, permissions: AllPermissions, requested: defaultTenant, anonymous: true}
 
 // httpError is an error with the HTTP status to return to the client.
 type httpError struct {
@@ -93,12 +100,8 @@ func (i *identity) authorize(need Requirement) error {
 // is absent.
 func (i *identity) selectTenants(text string) error {
 	if text == "" {
-		if i.requested, i.all = series.DefaultTenant, i.operator; !i.operator {
-			names := make([]string, len(i.tenants))
-			for n, t := range i.tenants {
-				names[n] = string(t)
-			}
-			i.requested, _ = series.ParseTenants(strings.Join(names, "|")) // They were checked when the token was made.
+		if i.requested, i.all = defaultTenant, i.operator; !i.operator {
+			i.requested = series.NewTenantSet(i.tenants...)
 		}
 		return nil
 	}
@@ -111,7 +114,7 @@ func (i *identity) selectTenants(text string) error {
 			return httpErrorf(http.StatusForbidden, "token %q does not have access to tenant %s", i.name, t) // Whether there is one or not.
 		}
 	}
-	i.requested = asked
+	i.requested = series.NewTenantSet(asked)
 	return nil
 }
 
@@ -139,7 +142,16 @@ func TenantIDs(r *http.Request) (series.Tenant, error) {
 	if err != nil {
 		return "", err
 	}
-	return i.requested, nil
+	return i.requested.Join(), nil
+}
+
+// Scope returns the tenants that a request reads, and its Filter.
+func Scope(r *http.Request) (series.TenantSet, restrict.Filter, error) {
+	i, err := identityFrom(r.Context())
+	if err != nil {
+		return nil, restrict.Filter{}, err
+	}
+	return i.requested, i.filter, nil
 }
 
 // Caller describes a request's own credentials and what they allow.
@@ -149,6 +161,7 @@ type Caller struct {
 	TokenName   string          `json:"tokenName,omitempty"`
 	Operator    bool            `json:"operator"`
 	Permissions []Permission    `json:"permissions"`
+	Selectors   []string        `json:"selectors,omitempty"` // The caller can access only the series that match one of these.
 }
 
 // CallerOf describes the caller of an authenticated request.
@@ -157,7 +170,7 @@ func CallerOf(ctx context.Context) (Caller, error) {
 	if err != nil {
 		return Caller{}, err
 	}
-	return Caller{Tenant: i.requested, Tenants: i.tenants, TokenName: i.name, Operator: i.operator, Permissions: i.permissions}, nil
+	return Caller{Tenant: i.requested.Join(), Tenants: i.tenants, TokenName: i.name, Operator: i.operator, Permissions: i.permissions, Selectors: i.filter.Selectors()}, nil
 }
 
 // TenantFilter returns the tenants to which a request is restricted. It returns nil, meaning all tenants, for an
@@ -167,7 +180,7 @@ func TenantFilter(ctx context.Context) ([]series.Tenant, error) {
 	if err != nil || i.all {
 		return nil, err
 	}
-	return i.requested.Each(), nil
+	return slices.Clone(i.requested), nil
 }
 
 // TenantID returns the single tenant of a request. If the request specifies several, the error wraps

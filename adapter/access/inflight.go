@@ -76,7 +76,7 @@ func (f *inFlight) awaitCancelled(ctx context.Context, tenant series.Tenant) err
 	var cancelled []*request
 	f.mu.Lock()
 	for q := range f.requests {
-		if q.ctx.Err() != nil && slices.Contains(q.identity.requested.Each(), tenant) {
+		if q.ctx.Err() != nil && slices.Contains(q.identity.requested, tenant) {
 			cancelled = append(cancelled, q)
 		}
 	}
@@ -130,8 +130,8 @@ func accessLost(ctx context.Context) error {
 var errTokenRequired = &httpError{http.StatusServiceUnavailable, "the tenant mode changed to token while the request was running; send the request again with a token"}
 
 // deleting reports whether any of the requested tenants is being deleted.
-func (k *snapshot) deleting(requested series.Tenant) bool {
-	return k != nil && slices.ContainsFunc(requested.Each(), func(name series.Tenant) bool {
+func (k *snapshot) deleting(requested series.TenantSet) bool {
+	return k != nil && slices.ContainsFunc(requested, func(name series.Tenant) bool {
 		t := k.tenants[name]
 		return t != nil && t.Deleting
 	})
@@ -157,10 +157,10 @@ func (k *snapshot) stillAllows(i *identity, need Requirement) error {
 	if need.Operator || need.OfAll { // These routes manage tenants rather than access their data.
 		return nil
 	}
-	if i == anonymous { // Tenants are disabled.
+	if i.anonymous { // Tenants are disabled.
 		return nil
 	}
-	for _, name := range i.requested.Each() {
+	for _, name := range i.requested {
 		if t := k.tenants[name]; t != nil && t.Deleting {
 			return httpErrorf(http.StatusForbidden, "tenant %s is being deleted", name)
 		}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -31,9 +32,12 @@ type Token struct {
 	Tenants     []series.Tenant `json:"tenants,omitempty"`
 	Operator    bool            `json:"operator,omitempty"`
 	Permissions []Permission    `json:"rights"`
+	Selectors   []string        `json:"selectors,omitempty"` // If there are any, the token can access only series that match one.
 	Created     int64           `json:"created"`
 	Expires     int64           `json:"expires,omitempty"` // 0: never.
-	Secret      string          `json:"secret,omitempty"`  // SHA-256 of the token; never shown.
+	Secret      string          `json:"secret,omitempty"`  // See hash; never shown.
+
+	parsed func() (restrict.Filter, error) // Caches filter. It may be nil.
 }
 
 // newToken returns the text of a new token, which is not kept, and its id.
@@ -43,8 +47,14 @@ func newToken() (text, id string) {
 }
 
 // hash is a fast one: a token has too many bits to be guessed.
-func hash(text string) string {
+//
+// The hash of a token with selectors has a prefix. A release that does not know selectors therefore rejects the token, and so does
+// this one if such a release has rewritten the record without them.
+func (t *Token) hash(text string) string {
 	sum := sha256.Sum256([]byte(text))
+	if len(t.Selectors) > 0 {
+		return "selectors:" + hex.EncodeToString(sum[:])
+	}
 	return hex.EncodeToString(sum[:])
 }
 
@@ -52,7 +62,7 @@ func hash(text string) string {
 func find(tokens map[string]*Token, text string) *Token {
 	id, _, _ := strings.Cut(strings.TrimPrefix(text, tokenPrefix), "_")
 	known := tokens[id]
-	if known == nil || subtle.ConstantTimeCompare([]byte(known.Secret), []byte(hash(text))) != 1 {
+	if known == nil || subtle.ConstantTimeCompare([]byte(known.Secret), []byte(known.hash(text))) != 1 {
 		return nil
 	}
 	return known

@@ -52,6 +52,12 @@ func tenantNode(t *testing.T) *node {
 	t.Helper()
 	cfg := config.Default()
 	cfg.Tenants.Mode, cfg.SelfMonitoring.Enabled = "header", false
+	return runNodeWith(t, cfg)
+}
+
+// runNodeWith runs a node until the test ends.
+func runNodeWith(t *testing.T, cfg config.Config) *node {
+	t.Helper()
 	o := Options{DataDir: t.TempDir(), ListenAddress: "127.0.0.1:0", AdminAPI: true, SQLWithoutLandlock: true, ShutdownTimeout: time.Minute}
 	n := newNode(o, cfg, slog.New(slog.DiscardHandler), &slog.LevelVar{})
 	r := newReloader(n)

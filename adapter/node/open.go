@@ -15,6 +15,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/telemetry"
 	"herringbone/compactor"
+	"herringbone/promql"
 	"herringbone/sql"
 	"herringbone/sql/worker"
 	"herringbone/storage"
@@ -215,7 +216,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	o := n.cfg.SQL.Options()
 	o.Store, o.Pool, o.Registerer, o.Memory = n.store, pool, prometheus.Registerer(n.registry), n.queryMemory
 	o.Tracker, o.Names, o.Gate, o.Usage = n.tracker, n.askedFor, n.limits, n.usageOf
-	o.Delete, o.PromQL = n.store.Delete, n.eachPoint
+	o.Delete, o.PromQL, o.Filter = n.store.Delete, n.eachPoint, access.Filter
 	o.MayDelete = func(ctx context.Context) error {
 		if !n.routes.adminEnabled(ctx) {
 			return errors.New("DELETE is disabled: start the node with --web.enable-admin-api")
@@ -228,7 +229,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}
 	n.sql = e
-	h, err := sql.New(sql.Options{Engine: e, Tenant: access.TenantID, Logger: n.log})
+	h, err := sql.New(sql.Options{Engine: e, Tenant: access.TenantID, NarrowFilter: promql.NarrowFilter, Logger: n.log})
 	if err != nil {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}

@@ -108,7 +108,6 @@ type route struct {
 // What routes need. What belongs to more than one tenant, or to the node itself, is for operators.
 var (
 	forAll       = access.Requirement{Right: access.Open}
-	forWriters   = access.Requirement{Right: access.Write}
 	forReaders   = access.Requirement{Right: access.Read}
 	forDeleters  = access.Requirement{Right: access.Delete}
 	forAdmins    = access.Requirement{Right: access.Admin}
@@ -116,6 +115,13 @@ var (
 	forAdminsOf  = access.Requirement{Right: access.Admin, OfAll: true}
 	forWatchers  = access.Requirement{Right: access.Read, Operator: true}
 	forOperators = access.Requirement{Right: access.Admin, Operator: true}
+
+	// Only these admit callers who are restricted by label.
+	forWriters        = access.Requirement{Right: access.Write, Filters: true}
+	forSeriesReaders  = access.Requirement{Right: access.Read, Filters: true}
+	forSeriesDeleters = access.Requirement{Right: access.Delete, Filters: true}
+	forAnyReader      = access.Requirement{Right: access.Read, OfAll: true, Filters: true}
+	forTokenAdmins    = access.Requirement{Right: access.Admin, OfAll: true, Filters: true}
 )
 
 // handler returns the root handler.
@@ -139,7 +145,7 @@ func (r *routes) table() []route {
 		{"GET /version", forAll, http.HandlerFunc(serveVersion)},
 		{profilesPath, forOperators, serveProfiles(func() bool { return r.admin || r.profiles.Load() || r.auth.Mode() == access.ByToken })},
 		{"/api/v1/write", forWriters, write},
-		{"/api/v1/sql", forReaders, sql}, // Whether it may delete is asked when it does.
+		{"/api/v1/sql", forSeriesReaders, sql}, // Whether it may delete is asked when it does.
 		{"GET /api/v1/status/nodes", forWatchers, r.whenReady(func(a *api) http.Handler { return a.nodes })},
 		{"GET /api/v1/status/ha_tracker", forReaders, r.whenReady(func(a *api) http.Handler { return a.elections })},
 		{"GET /api/v1/status/compactor", forWatchers, r.whenReady(func(a *api) http.Handler { return a.compactor })},
@@ -183,24 +189,26 @@ func influxQueryOr(influx, next http.Handler) http.Handler {
 func (r *routes) promql() []route {
 	query := queries.WithClient(r.whenReady(func(a *api) http.Handler { return a.query }))
 	list := []route{
-		{"/federate", forReaders, query},
-		{"/api/v1/admin/tsdb/delete_series", forDeleters, r.sameOrigin(query)},
+		{"/federate", forSeriesReaders, query},
+		{"/api/v1/admin/tsdb/delete_series", forSeriesDeleters, r.sameOrigin(query)},
 		{"/api/v1/admin/", forOperators, r.sameOrigin(query)},
 		{"/api/v1/", forOperators, query}, // What is not named here, as of a later Prometheus.
 	}
 	for _, path := range []string{"status/config", "status/flags", "status/runtimeinfo", "status/self_metrics", "status/walreplay"} {
 		list = append(list, route{"/api/v1/" + path, forWatchers, query})
 	}
+	for _, path := range []string{"rules", "alerts", "alertmanagers"} {
+		list = append(list, route{"/api/v1/" + path, forReaders, query})
+	}
 	for _, path := range []string{
 		"query", "query_range", "query_exemplars", "format_query", "parse_query", "explain", "read",
 		"labels", "label/{name}/values", "cardinality/{what}", "series", "metadata", "export", "status/tsdb", "status/tsdb/blocks", "status/buildinfo",
 		"features", "openapi.yaml", "search/{what}",
-		"rules", "alerts", "alertmanagers",
 		// Nothing is scraped here: Grafana gets empty lists.
 		"targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config",
 		"notifications", "notifications/live",
 	} {
-		list = append(list, route{"/api/v1/" + path, forReaders, query})
+		list = append(list, route{"/api/v1/" + path, forSeriesReaders, query})
 	}
 	return list
 }
@@ -245,7 +253,7 @@ func (r *routes) tenants() []route {
 	}
 	identity := r.whenOpen(func(a *api) http.Handler { return a.identity })
 	return []route{
-		{"GET /api/v1/status/identity", forReadersOf, identity},
+		{"GET /api/v1/status/identity", forAnyReader, identity},
 		{"POST /api/v1/status/identity", forWriters, identity}, // A token may have only one of the permissions.
 		{"GET /api/v1/tenants/usage", forReadersOf, r.whenReady(func(a *api) http.Handler { return a.usage })},
 		{"GET /api/v1/admin/tenants", forAdminsOf, admin(r.access.Tenants())},
@@ -253,9 +261,9 @@ func (r *routes) tenants() []route {
 		{"GET /api/v1/admin/tenants/{name}", forAdminsOf, admin(r.access.Tenant())},
 		{"PATCH /api/v1/admin/tenants/{name}", forOperators, admin(r.access.SetTenant())},
 		{"DELETE /api/v1/admin/tenants/{name}", forOperators, admin(r.access.DeleteTenant())},
-		{"GET /api/v1/admin/tokens", forAdminsOf, admin(r.access.Tokens())},
-		{"POST /api/v1/admin/tokens", forAdminsOf, admin(r.access.CreateToken())},
-		{"DELETE /api/v1/admin/tokens/{id}", forAdminsOf, admin(r.access.RevokeToken())},
+		{"GET /api/v1/admin/tokens", forTokenAdmins, admin(r.access.Tokens())},
+		{"POST /api/v1/admin/tokens", forTokenAdmins, admin(r.access.CreateToken())},
+		{"DELETE /api/v1/admin/tokens/{id}", forTokenAdmins, admin(r.access.RevokeToken())},
 	}
 }
 

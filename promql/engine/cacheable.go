@@ -14,14 +14,6 @@ import (
 
 // This file decides from the expression whether a result may be cached, and which samples each step reads.
 
-type withoutCacheKey struct{}
-
-// WithoutCache returns a context whose queries are evaluated whole, whatever is kept of them;
-// nor are their answers kept.
-func WithoutCache(ctx context.Context) context.Context {
-	return context.WithValue(ctx, withoutCacheKey{}, true)
-}
-
 var (
 	errNothingKept  = errors.New("the results cache is disabled")
 	errWithoutCache = errors.New("the request sets nocache or partial_response")
@@ -41,7 +33,7 @@ func (e *Engine) keeps(ctx context.Context, expr parser.Expr) error {
 	switch {
 	case e.Results == nil:
 		return errNothingKept
-	case ctx.Value(withoutCacheKey{}) != nil:
+	case OptionsOf(ctx).NoCache:
 		return errWithoutCache
 	}
 	return e.divisible(expr)

@@ -232,7 +232,7 @@ func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts pr
 }
 
 func (e *Engine) newQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, prepare prepare) (*query, error) {
-	x := explanationOf(ctx)
+	x := OptionsOf(ctx).Explanation
 	counted, copies := e.counted(x.watch(q), opts)
 	q, substitutions := e.substituted(counted)
 	source, _ := q.(*queryable.Queryable)
@@ -308,14 +308,6 @@ func (q *query) Cancel() {
 	}
 }
 
-type statisticsKey struct{}
-
-// WithStatistics returns a context whose queries are evaluated by Prometheus' engine, because
-// somebody wants to know what it counts.
-func WithStatistics(ctx context.Context) context.Context {
-	return context.WithValue(ctx, statisticsKey{}, true)
-}
-
 // columnar evaluates the query by columns. An error, which is a *columnar.FallbackError, says why
 // Prometheus' engine must evaluate it; what was reserved was given back then.
 func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Result, error) {
@@ -355,7 +347,7 @@ func (q *query) checkColumnar(ctx context.Context, p *plan) error {
 	switch {
 	case !ok || !q.engine.Columnar || q.source == nil:
 		why = "query.columnar is disabled"
-	case ctx.Value(statisticsKey{}) != nil:
+	case OptionsOf(ctx).Statistics:
 		why = "query statistics were requested"
 	case q.made.unusual():
 		why = "the query may produce long labels"

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"herringbone/promql/queryable"
 	"herringbone/storage/human"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -27,6 +27,7 @@ type Explained struct {
 // its selectors.
 type ExplainTotals struct {
 	PlanReads
+	Filter        string        `json:"filter,omitempty"`            // See Explanation.Filter.
 	Seconds       float64       `json:"seconds"`                     // Of the evaluation.
 	QueuedSeconds float64       `json:"queued_seconds"`              // Before it, waiting for a slot.
 	Samples       int64         `json:"engine_samples"`              // That were evaluated.
@@ -49,8 +50,8 @@ func (x *Explanation) Answer(verbose bool) *Explained {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	e := &Explained{Totals: ExplainTotals{
-		PlanReads: *newPlanReads(x.sum()),
-		Seconds:   x.took.Seconds(), QueuedSeconds: x.waited.Seconds(),
+		PlanReads: *newPlanReads(x.sum(), x.Filter.Restricts()), Filter: x.Filter.String(),
+		Seconds: x.took.Seconds(), QueuedSeconds: x.waited.Seconds(),
 		Samples: x.samples, PeakSamples: x.peak, Series: x.resultSeries, Points: x.resultPoints,
 		Evaluator: x.evaluator, Because: x.because,
 		KeptSteps: x.results.Kept, Warnings: x.warnings, Infos: x.infos,
@@ -59,7 +60,7 @@ func (x *Explanation) Answer(verbose bool) *Explained {
 	if x.step > 0 {
 		e.Totals.Results = x.keptText()
 	}
-	p := planner{rest: x.selectors, choices: x.choices, remote: x.remote, verbose: verbose}
+	p := planner{rest: x.selectors, choices: x.choices, remote: x.remote, verbose: verbose, restricted: x.Filter.Restricts()}
 	e.Plan = p.node(x.expr)
 	if len(x.others.Selections()) > 0 {
 		other := &PlanNode{Type: "selector", Expr: "series read by functions"}
@@ -90,6 +91,9 @@ func (x *Explanation) writeTotals(b *strings.Builder, t *ExplainTotals) {
 		fmt.Fprintf(b, "range query from %s to %s, %s of %s\n", planTime(x.start.UnixMilli()), planTime(x.end.UnixMilli()), human.Count(steps, "step"), x.step)
 	}
 	fmt.Fprintf(b, "evaluator: %s%s\n", x.evaluator, because(x.because))
+	if t.Filter != "" {
+		fmt.Fprintf(b, "restricted to %s: file and page statistics are hidden and shown as 0\n", t.Filter)
+	}
 	if t.Results != "" {
 		fmt.Fprintf(b, "results: %s\n", t.Results)
 	}
@@ -110,6 +114,9 @@ func (x *Explanation) writeTotals(b *strings.Builder, t *ExplainTotals) {
 // Explanation gathers what the engine does with one query. It travels in the
 // context of the request; the methods of nil do nothing.
 type Explanation struct {
+	// Filter is that of the query. If it restricts, the result omits files and pages, which also hold other series.
+	Filter restrict.Filter
+
 	mu        sync.Mutex // Guards what follows.
 	expr      parser.Expr
 	start     time.Time
@@ -136,18 +143,6 @@ type Explanation struct {
 
 	resultSeries, resultPoints int
 	warnings, infos            []string
-}
-
-type explanationKey struct{}
-
-// WithExplanation returns a context whose query gathers into x.
-func WithExplanation(ctx context.Context, x *Explanation) context.Context {
-	return context.WithValue(ctx, explanationKey{}, x)
-}
-
-func explanationOf(ctx context.Context) *Explanation {
-	x, _ := ctx.Value(explanationKey{}).(*Explanation)
-	return x
 }
 
 // watch returns a Queryable whose Selects are gathered. Only ours can be.
@@ -288,14 +283,21 @@ type planFile struct {
 	Series  int64  `json:"series"` // That match.
 }
 
-func newPlanReads(f series.Figures) *PlanReads { r := PlanReads(f); return &r }
+func newPlanReads(f series.Figures, restricted bool) *PlanReads {
+	if restricted {
+		return &PlanReads{Selects: f.Selects, SeriesInMemory: f.SeriesInMemory, SeriesInFiles: f.SeriesInFiles, SamplesReturned: f.SamplesReturned}
+	}
+	r := PlanReads(f)
+	return &r
+}
 
 // planner makes the tree of an explanation.
 type planner struct {
-	rest    []*series.Trace     // Of selectors that were not met yet.
-	choices []*queryable.Choice // Likewise, or nil.
-	remote  map[*series.Trace]series.Figures
-	verbose bool
+	rest       []*series.Trace     // Of selectors that were not met yet.
+	choices    []*queryable.Choice // Likewise, or nil.
+	remote     map[*series.Trace]series.Figures
+	verbose    bool
+	restricted bool
 }
 
 // node walks in the order of parser.Inspect.
@@ -336,13 +338,13 @@ func (p *planner) reads(out *PlanNode, trace *series.Trace) {
 	}
 	figures := trace.Figures()
 	figures.Add(p.remote[trace])
-	out.Storage = newPlanReads(figures)
+	out.Storage = newPlanReads(figures, p.restricted)
 	minT, maxT := selections[0].Query().MinT, selections[0].Query().MaxT
 	seen := map[string]bool{}
 	for _, s := range selections {
 		minT, maxT = min(minT, s.Query().MinT), max(maxT, s.Query().MaxT)
 		for _, f := range s.Files() {
-			if p.verbose && !seen[f.Name] {
+			if p.verbose && !p.restricted && !seen[f.Name] {
 				seen[f.Name] = true
 				out.Files = append(out.Files, planFile{f.Name, f.Level, f.Rows, planTime(f.MinT), planTime(f.MaxT), f.Series})
 			}

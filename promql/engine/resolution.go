@@ -352,7 +352,7 @@ func newPlan(ctx context.Context, s parser.Statement, m *queryable.Substitutions
 	if err != nil {
 		return nil, err
 	}
-	limit := resolutionLimitOf(ctx).of(stmt.Interval)
+	limit := OptionsOf(ctx).Resolution.of(stmt.Interval)
 	p := &plan{substitutions: m, tenant: tenant, counted: counted}
 	p.selectors = survey(stmt, subqueryStep, starts)
 	for _, s := range p.selectors {
@@ -407,18 +407,6 @@ func (p *plan) Finish(ctx context.Context, res *prom.Result) *prom.Result {
 		}
 	}
 	return res
-}
-
-type resolutionKey struct{}
-
-// WithLimit returns a context whose query takes aggregates as l says.
-func WithLimit(ctx context.Context, l Limit) context.Context {
-	return context.WithValue(ctx, resolutionKey{}, l)
-}
-
-func resolutionLimitOf(ctx context.Context) Limit {
-	l, _ := ctx.Value(resolutionKey{}).(Limit)
-	return l
 }
 
 // rewrite tells m what the selectors of stmt are answered from, and changes the calls above
@@ -539,6 +527,7 @@ func (r *rewriter) window(s *parser.VectorSelector, c *queryable.Choice) *parser
 
 // fromSamples returns a context whose query is answered from samples alone.
 func fromSamples(ctx context.Context) context.Context {
-	raw, _ := ParseLimit("raw") // There is no error for this text.
-	return WithLimit(ctx, raw)
+	o := OptionsOf(ctx)
+	o.Resolution, _ = ParseLimit("raw") // There is no error for this text.
+	return WithOptions(ctx, o)
 }

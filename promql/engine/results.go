@@ -18,7 +18,9 @@ import (
 
 	"herringbone/promql/columnar"
 	"herringbone/storage/instrument"
+	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -45,7 +47,7 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, run func
 		return columnar.Answer{}, err
 	}
 	asked := &cacheQuery{
-		Tenant: tenant, Expr: q.kept, Start: stmt.Start.UnixMilli(), End: stmt.End.UnixMilli(), Step: stmt.Interval.Milliseconds(),
+		Tenant: tenant, Filter: limits.FilterOf(ctx), Expr: q.kept, Start: stmt.Start.UnixMilli(), End: stmt.End.UnixMilli(), Step: stmt.Interval.Milliseconds(),
 		Lookback: stmt.LookbackDelta, MaxSamples: q.engine.options.MaxSamples,
 	}
 	var whole columnar.Answer
@@ -79,7 +81,7 @@ type cacheReport struct {
 	Kept, Evaluated int64 // Steps.
 }
 
-// Results keeps answers of one engine, the last one of each expression, step and tenant. Its
+// Results keeps answers of one engine, the last one of each expression, step, tenant and filter. Its
 // methods may be called from any goroutine.
 type Results struct {
 	changes series.Changes
@@ -410,6 +412,7 @@ const mostSpans = 4
 // milliseconds.
 type cacheQuery struct {
 	Tenant     series.Tenant
+	Filter     restrict.Filter
 	Expr       parser.Expr // As it was parsed.
 	Start, End int64       // The last step is at End or less than a step before.
 	Step       int64
@@ -419,7 +422,7 @@ type cacheQuery struct {
 
 // key is equal for queries that may share steps.
 func (q *cacheQuery) key() string {
-	return fmt.Sprintf("%s\x00%d %d %d\x00%s", q.Tenant, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, columnar.Key(q.Expr))
+	return fmt.Sprintf("%s%s\x00%d %d %d\x00%s", q.Tenant, q.Filter, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, columnar.Key(q.Expr))
 }
 
 // stepRange is consecutive steps, both included: their times in milliseconds.

@@ -83,13 +83,6 @@ func (s *Splitter) avoids(key string) bool {
 	return a != nil && a.hash == hash && time.Now().Before(a.until)
 }
 
-type withoutSplitKey struct{}
-
-// WithoutSplit returns a context whose queries are evaluated on this node only.
-func WithoutSplit(ctx context.Context) context.Context {
-	return context.WithValue(ctx, withoutSplitKey{}, true)
-}
-
 // Reasons for not splitting a query, as explain shows them.
 var (
 	errSplitDisabled  = errors.New("splitting requires a cluster and query.split_min_samples above 0")
@@ -163,7 +156,7 @@ func (q *query) runOrSplit(ctx context.Context, c columnar.Query) (columnar.Answ
 // splitKey identifies the repetitions of a query. It differs from the name of any peer.
 func (q *query) splitKey(ctx context.Context) string {
 	about := q.description(ctx)
-	return fmt.Sprintf("%s\x00%d\x00%s", about.Tenant, about.Step, about.Text)
+	return fmt.Sprintf("%s%s\x00%d\x00%s", about.Tenant, limits.FilterOf(ctx), about.Step, about.Text)
 }
 
 // peersFor returns at least one peer that could take a part of stmt, or the reason that stmt must stay on this node.
@@ -174,7 +167,7 @@ func (q *query) peersFor(ctx context.Context, stmt *parser.EvalStmt) ([]string, 
 		return nil, errSplitDisabled
 	case q.parsed == nil || length < 2*s.minLength:
 		return nil, errShortRange
-	case ctx.Value(withoutSplitKey{}) != nil:
+	case OptionsOf(ctx).NoSplit:
 		return nil, errWithoutSplit
 	}
 	if err := q.engine.divisible(q.parsed); err != nil {

@@ -16,12 +16,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/prometheus/prometheus/model/labels"
 	prom "github.com/prometheus/prometheus/promql"
 
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -32,6 +34,7 @@ type testCluster struct {
 	t           *testing.T
 	source      *queryable.Queryable
 	tenant      series.Tenant
+	filter      restrict.Filter
 	coordinator *Engine
 	names       []string
 	peers       map[string]*Engine
@@ -102,7 +105,7 @@ func hourOf(expr string) rangeQuery {
 
 // run returns the result as text, with the bits of every value.
 func (c *testCluster) run(ctx context.Context, r rangeQuery) string {
-	ctx, admitted, err := c.admitter.Admit(queryable.WithTenant(ctx, c.tenant), limits.Request{Tenants: series.NewTenantSet(c.tenant), Kind: queries.PromQL})
+	ctx, admitted, err := c.admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(c.tenant), Filter: c.filter, Kind: queries.PromQL})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -135,7 +138,7 @@ func (c *testCluster) run(ctx context.Context, r rangeQuery) string {
 // compare requires the same outcome with and without splitting, and returns it.
 func (c *testCluster) compare(r rangeQuery) string {
 	c.t.Helper()
-	got, want := c.run(c.t.Context(), r), c.run(WithoutSplit(c.t.Context()), r)
+	got, want := c.run(c.t.Context(), r), c.run(WithOptions(c.t.Context(), QueryOptions{NoSplit: true}), r)
 	if got != want {
 		c.t.Errorf("%+v (-whole +split):\n%s", r, cmp.Diff(want, got))
 	}
@@ -144,7 +147,7 @@ func (c *testCluster) compare(r rangeQuery) string {
 
 func (c *testCluster) explain(r rangeQuery) *Explained {
 	x := &Explanation{}
-	c.run(WithExplanation(c.t.Context(), x), r)
+	c.run(WithOptions(c.t.Context(), QueryOptions{Explanation: x}), r)
 	return x.Answer(false)
 }
 
@@ -351,7 +354,7 @@ func TestLimitsCountAcrossParts(t *testing.T) {
 		"series counted twice":    {one, func(c *testCluster) { c.limits.SeriesPerQuery = 20 }, "", undone},
 		"samples held in memory":  {one, func(c *testCluster) { c.coordinator.options.MaxSamples = 1000 }, "too many samples", undone},
 		"memory": {one, func(c *testCluster) {
-			c.run(WithoutSplit(t.Context()), hourOf(one))
+			c.run(WithOptions(t.Context(), QueryOptions{NoSplit: true}), hourOf(one))
 			c.limits.MemoryPerQuery = c.last.Memory().Peak()
 		}, "", undone},
 		"within all limits": {one, func(c *testCluster) {
@@ -410,7 +413,7 @@ func TestExplainSplit(t *testing.T) {
 func TestSplitWithResultsCache(t *testing.T) {
 	c := newTestCluster(t, counters(t, 20, 240), false, "peer")
 	whole := hourOf("sum by (dc) (rate(x_total[1m]))")
-	want := c.run(WithoutSplit(t.Context()), whole)
+	want := c.run(WithOptions(t.Context(), QueryOptions{NoSplit: true}), whole)
 	c.coordinator.Results = NewResults(unchanged{}, 1<<20, nil)
 	half := whole
 	half.end = time.Unix(1800, 0)
@@ -420,4 +423,13 @@ func TestSplitWithResultsCache(t *testing.T) {
 		}
 	}
 	c.wantCounts(splitCounts{Split: 2, Remote: 2})
+}
+
+func TestPeersApplyTheFilter(t *testing.T) {
+	c := newTestCluster(t, counters(t, 40, 240), false, "peer")
+	want := c.run(WithOptions(t.Context(), QueryOptions{NoSplit: true}), hourOf(`x_total{dc=~"[0-5]"}`))
+	c.filter = restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "dc", "[0-3]")}, []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotRegexp, "dc", "[06-9]")})
+	if diff := cmp.Diff(want, c.run(t.Context(), hourOf("x_total"))); diff != "" || c.counts().Remote != 1 {
+		t.Errorf("%+v (-want +got):\n%s", c.counts(), diff)
+	}
 }

@@ -22,6 +22,7 @@ import (
 	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/work"
 )
@@ -32,7 +33,8 @@ import (
 
 type partRequest struct {
 	Fingerprint    string
-	Tenant         series.Tenant
+	Tenants        series.TenantSet
+	Filter         restrict.Filter
 	Expr           string
 	Start, End     int64
 	Step, Lookback time.Duration
@@ -112,9 +114,9 @@ func (e *Engine) EvaluatePart(ctx context.Context, admitter limits.Admitter, sou
 	if err := gob.NewDecoder(bytes.NewReader(request)).Decode(&r); err != nil || r.Fingerprint != e.fingerprint() {
 		return series.Errorf(series.ErrInvalid, "the nodes differ in version, architecture or query.features")
 	}
-	ctx, cancel := context.WithTimeout(series.WithLack(queryable.WithTenant(ctx, r.Tenant)), e.timeout)
+	ctx, cancel := context.WithTimeout(series.WithLack(ctx), e.timeout)
 	defer cancel()
-	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(r.Tenant), Kind: queries.PromQL, Part: true})
+	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: r.Tenants, Filter: r.Filter, Kind: queries.PromQL, Part: true})
 	if err != nil {
 		return err
 	}
@@ -135,7 +137,7 @@ func (e *Engine) EvaluatePart(ctx context.Context, admitter limits.Admitter, sou
 	c := columnar.Query{Source: x.watch(source).(*queryable.Queryable).ColumnSource(), Statement: stmt, Options: e.options}
 	c.Options.LookbackDelta = r.Lookback
 
-	tenant := r.Tenant.Each()[0]
+	tenant := r.Tenants[0]
 	running, ok := e.gate.tryEnterLarge(tenant)
 	if !ok {
 		return errBusy
@@ -214,7 +216,7 @@ func (q *query) sendPart(ctx context.Context, running *sync.WaitGroup, peer stri
 	}
 	var request bytes.Buffer
 	if err := gob.NewEncoder(&request).Encode(partRequest{
-		Fingerprint: q.engine.fingerprint(), Tenant: tenant, Expr: q.Query.String(), Explain: q.explain != nil,
+		Fingerprint: q.engine.fingerprint(), Tenants: series.NewTenantSet(tenant), Filter: limits.FilterOf(ctx), Expr: q.Query.String(), Explain: q.explain != nil,
 		Start: stmt.Start.UnixMilli(), End: stmt.End.UnixMilli(), Step: stmt.Interval, Lookback: stmt.LookbackDelta,
 	}); err != nil {
 		return nil, fmt.Errorf("encode a query part: %w", err)

@@ -11,6 +11,8 @@ import (
 
 	"herringbone/promql/queryable"
 	"herringbone/promql/querytest"
+	"herringbone/storage/limits"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -36,14 +38,14 @@ func counters(tb testing.TB, n int, samples int32) *queryable.Queryable {
 			tb.Fatal(err)
 		}
 	}
-	return queryable.New(m, series.DefaultTenant, 0)
+	return queryable.New(&restrict.Source{Filter: limits.FilterOf, Series: m}, series.DefaultTenant, 0)
 }
 
 // ask evaluates a range query with an engine that may hold so many samples.
 func ask(t *testing.T, q *queryable.Queryable, text string, columnar bool, maxSamples int, x *Explanation) (*Engine, *prom.Result) {
 	e := suiteEngine(t, maxSamples)
 	e.Columnar = columnar
-	query, err := e.NewRangeQuery(WithExplanation(t.Context(), x), q, nil, text, time.Unix(300, 0), time.Unix(3600, 0), time.Minute)
+	query, err := e.NewRangeQuery(WithOptions(t.Context(), QueryOptions{Explanation: x}), q, nil, text, time.Unix(300, 0), time.Unix(3600, 0), time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,12 +14,13 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/storage/aggregate"
+	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
 )
 
 // Queryable presents a Source as Prometheus' storage. The tenant of a query is
-// the one in its context (WithTenant).
+// the one that it was admitted for.
 //
 // Concurrency: a Queryable may be used from any goroutine, a querier made by it
 // by one.
@@ -173,20 +174,13 @@ func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, matche
 	return found, partialWarnings(ctx), nil
 }
 
-type tenantKey struct{}
-
-// WithTenant returns a context whose queries are answered for one tenant.
-func WithTenant(ctx context.Context, t series.Tenant) context.Context {
-	return context.WithValue(ctx, tenantKey{}, t)
-}
-
 var errNoTenant = errors.New("query has no tenant")
 
-// TenantOf returns the tenant that ctx carries, or else fallback. Neither is an
+// TenantOf returns the tenants that ctx was admitted for, or else fallback. Neither is an
 // error: answering for some tenant by accident would show it another's data.
 func TenantOf(ctx context.Context, fallback series.Tenant) (series.Tenant, error) {
-	if t, ok := ctx.Value(tenantKey{}).(series.Tenant); ok && t != "" {
-		return t, nil
+	if tenants := limits.TenantsOf(ctx); tenants != nil {
+		return tenants.Join(), nil
 	}
 	if fallback == "" {
 		return "", errNoTenant

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 
 	"herringbone/promql/querytest"
+	"herringbone/storage/limits"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
 )
@@ -82,11 +83,11 @@ func TestTenants(t *testing.T) {
 	if set.Next() || !errors.Is(set.Err(), errNoTenant) {
 		t.Errorf("no tenant: %v", set.Err())
 	}
-	set = q.Select(WithTenant(t.Context(), "other"), false, nil, querytest.AnyMetric())
+	set = q.Select(admit(t, "other"), false, nil, querytest.AnyMetric())
 	if set.Next() || set.Err() != nil || !slices.Equal(w.Tenants, []series.Tenant{"other"}) {
 		t.Errorf("asked for %v: %v", w.Tenants, set.Err())
 	}
-	set = q.Select(WithTenant(t.Context(), series.DefaultTenant), false, nil, querytest.AnyMetric())
+	set = q.Select(admit(t, series.DefaultTenant), false, nil, querytest.AnyMetric())
 	if !set.Next() {
 		t.Error("nothing for the tenant that has it")
 	}
@@ -161,4 +162,13 @@ func TestLabelLimits(t *testing.T) {
 	if err != nil || !slices.Equal(got, []string{"a", "b"}) {
 		t.Errorf("got %v %v", got, err)
 	}
+}
+
+func admit(t *testing.T, tenant series.Tenant) context.Context {
+	ctx, q, err := limits.Admitter{}.Admit(t.Context(), limits.Request{Tenants: series.NewTenantSet(tenant)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { q.End(nil) })
+	return ctx
 }

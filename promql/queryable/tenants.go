@@ -1,7 +1,6 @@
 package queryable
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/aggregate"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -113,15 +113,8 @@ func (x *Tenants) Resolutions(ctx context.Context, t series.Tenant, q series.Que
 		if err != nil {
 			return nil, err
 		}
-		for _, r := range found {
-			if i := slices.IndexFunc(all, func(known aggregate.Resolution) bool { return known.Millis == r.Millis }); i >= 0 {
-				all[i].SamplesDropped = all[i].SamplesDropped || r.SamplesDropped
-			} else {
-				all = append(all, r)
-			}
-		}
+		all = restrict.MergeResolutions(all, found)
 	}
-	slices.SortFunc(all, func(a, b aggregate.Resolution) int { return cmp.Compare(a.Millis, b.Millis) })
 	return all, nil
 }
 

@@ -109,7 +109,7 @@ func (w *pendingWrite) findSources(o *HATracker) error {
 	}
 	var previous haLabels // Nearly always those of the next series too.
 	var s haSeries
-	known := map[[2]string]*haSource{}
+	known, suffix := map[[2]string]*haSource{}, w.electionSuffix()
 	for _, e := range w.Batch.Entries {
 		from, to, same := previous.findIn(e.Key)
 		if !same {
@@ -122,7 +122,7 @@ func (w *pendingWrite) findSources(o *HATracker) error {
 					if err := w.Reserve(int64(sourceBytes + len(cluster) + len(replica))); err != nil {
 						return err
 					}
-					known[names] = &haSource{Request: election.Request{Cluster: names[0], Replica: names[1]}}
+					known[names] = &haSource{Request: election.Request{Cluster: names[0] + suffix, Replica: names[1]}}
 					w.haSources = append(w.haSources, known[names])
 				}
 				previous, s.source = haLabels{cluster: e.Key[clusterFrom:clusterTo], replica: e.Key[from:to]}, known[names]

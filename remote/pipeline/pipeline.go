@@ -14,10 +14,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
 
 	"herringbone/remote/election"
 	"herringbone/storage/limits"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/usage"
 )
@@ -52,7 +54,7 @@ type Settings struct {
 	LabelLimits series.Limits
 }
 
-// Pipeline is the only way into the store. Its stages are HA deduplication, relabelling, time bounds, tenant limits,
+// Pipeline is the only way into the store. Its stages are extra labels, HA deduplication, relabelling, the label filter, time bounds, tenant limits,
 // the store and forwarding; the batch's origin decides which of them apply. It is safe for concurrent use.
 type Pipeline struct {
 	opts     Options
@@ -122,6 +124,11 @@ func (p *Pipeline) Configure(s Settings) error {
 // Write is one call to the pipeline.
 type Write struct {
 	Tenant series.Tenant
+	// Filter rejects the series that it does not allow, by the labels that they would be stored with. A write with a filter
+	// stores no metadata.
+	Filter restrict.Filter
+	// ExtraLabels are set on every series before any other stage. An empty value removes the label.
+	ExtraLabels []labels.Label
 	// Batch is not modified, so a failed write can be repeated.
 	Batch *series.Batch
 	// Rejected is what the decoder left out of the batch. It becomes part of the result.
@@ -166,6 +173,9 @@ func (p *Pipeline) Write(ctx context.Context, write Write) (series.Written, erro
 }
 
 func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
+	if err := w.setExtraLabels(); err != nil {
+		return err
+	}
 	origin := w.Batch.Origin
 	if origin == series.OriginLive {
 		if err := p.deduplicate(ctx, w); err != nil {
@@ -180,6 +190,9 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 		if err := r.apply(w); err != nil {
 			return err
 		}
+	}
+	if err := w.checkFilter(); err != nil {
+		return err
 	}
 	if err := w.checkTimes(p.opts.Now()); err != nil {
 		return err

@@ -217,9 +217,10 @@ func readParquet(sources []*Source, union bool) string {
 	return scan + " t(" + strings.Join(names, ", ") + ")"
 }
 
-// tests are those of the view's labels and metric.
+// tests are those of the view's filter, labels and metric.
 func (v *View) tests(files []*Source) (conditions []string, everywhere bool) {
-	everywhere = true
+	allowed, everywhere := v.allowed(files)
+	conditions = append(conditions, allowed)
 	if v.Table.Metric != "" {
 		conditions = append(conditions, "__name__ = "+Text(v.Table.Metric))
 	}
@@ -354,7 +355,7 @@ func (v *View) aggregated(name string) string {
 		midnight := fmt.Sprintf("epoch_ms(%s) %% %d", colTime, series.DayMillis)
 		rows = fmt.Sprintf("(SELECT %s FROM %s WHERE %s <> 0\nUNION ALL %s)", strings.Join(v.carried(), ", "), rows, midnight, v.joined(rows, midnight+" = 0"))
 	}
-	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM %s", name, strings.Join(list, ", "), rows)
+	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM %s", name, strings.Join(list, ", "), rows) + v.barrier()
 }
 
 // seams reports whether a file's days begin where another's end. A bucket that

@@ -11,6 +11,7 @@ import (
 
 	"herringbone/sql/syntax"
 	"herringbone/storage/catalog"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -41,6 +42,8 @@ type View struct {
 	MinT    int64 // Rows outside are left out; MinTime and MaxTime leave out none.
 	MaxT    int64
 	Tests   []Test // What the query's own predicates say; wider is right too.
+	// Filter hides rows of files. Sources in memory must hold only rows that it allows.
+	Filter restrict.Filter
 
 	// Unused has the labels that the statement does not refer to. The view has no columns for them. It is nil for aggregates.
 	Unused map[string]bool
@@ -140,7 +143,7 @@ func (v *View) SQL(name string) string {
 			list = append(list, v.inner(i)+" AS "+syntax.QuoteName(c.Name))
 		}
 	}
-	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM (%s)", name, strings.Join(list, ", "), strings.Join(parts, "\nUNION ALL "))
+	return fmt.Sprintf("CREATE OR REPLACE VIEW %s AS SELECT %s FROM (%s)", name, strings.Join(list, ", "), strings.Join(parts, "\nUNION ALL ")) + v.barrier()
 }
 
 func (v *View) pick(indexes []int) []*Source {

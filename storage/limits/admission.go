@@ -9,6 +9,7 @@ import (
 
 	"herringbone/storage/human"
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -22,6 +23,8 @@ type Admitter struct {
 // Request describes a read that asks for admission.
 type Request struct {
 	Tenants series.TenantSet
+	// Filter restricts the read to some series of each tenant. The data sources get it from FilterOf.
+	Filter restrict.Filter
 	// Kind and Text are shown in the list of active queries. A read without a Kind is not listed, and a PromQL query is
 	// listed by Query.Track once it has been parsed.
 	Kind queries.Kind
@@ -56,7 +59,7 @@ func (a Admitter) Admit(ctx context.Context, r Request) (context.Context, *Query
 		g = noLimits
 	}
 	g.active.observe(r.Tenants[0])
-	q := &Query{limiter: g, tracker: a.Tracker, tenants: r.Tenants, kind: r.Kind, part: r.Part, timed: g.opts.MeasureCPU}
+	q := &Query{limiter: g, tracker: a.Tracker, tenants: r.Tenants, filter: r.Filter, kind: r.Kind, part: r.Part, timed: g.opts.MeasureCPU}
 	for _, t := range r.Tenants {
 		q.join(t)
 	}
@@ -219,4 +222,20 @@ func Admitted(ctx context.Context, t series.Tenant) (*Query, error) {
 		return nil, ErrNotAdmitted
 	}
 	return q, WrapTimeout(ctx, ctx.Err())
+}
+
+// TenantsOf returns the tenants that the query of ctx was admitted for, or nil if there is no query.
+func TenantsOf(ctx context.Context) series.TenantSet {
+	if q := QueryOf(ctx); q != nil {
+		return q.tenants
+	}
+	return nil
+}
+
+// FilterOf returns the filter that the query of ctx was admitted with. It does not replace the check by Admitted.
+func FilterOf(ctx context.Context) restrict.Filter {
+	if q := QueryOf(ctx); q != nil {
+		return q.filter
+	}
+	return restrict.Filter{}
 }

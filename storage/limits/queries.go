@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/storage/queries"
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -28,6 +29,7 @@ type Query struct {
 	limiter *Limiter
 	tracker *queries.Tracker
 	tenants series.TenantSet
+	filter  restrict.Filter
 	members []member // The tenants that have query limits, or all of them if CPU time is measured.
 	limits  Limits   // The strictest per-query limits of the members.
 	kind    queries.Kind

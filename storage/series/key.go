@@ -207,6 +207,15 @@ func lengthPrefixed(b []byte) (field, rest []byte, ok bool) {
 	return b[size : size+int(n)], b[size+int(n):], true
 }
 
+// CutLabel splits the first encoded label off a key that is not empty. A malformed key is returned whole, as a label without a name.
+func CutLabel(key []byte) (name, label, rest []byte) {
+	name, _, rest, err := nextLabel(key)
+	if err != nil {
+		return nil, key, nil
+	}
+	return name, key[:len(key)-len(rest)], rest
+}
+
 // FindLabel returns the value of the first label of that name in a key, and where the whole label stands
 // there: key[from:to]. If there is none before the end, or before what cannot be read, to is 0.
 func FindLabel(key []byte, name string) (value []byte, from, to int) {

@@ -34,12 +34,14 @@ const (
 	ReasonText         Reason = "text" // A text where others have numbers.
 	// ReasonAborted: the sample is valid, but its request asked for all or nothing and had an invalid one.
 	ReasonAborted Reason = "request_aborted"
+	// ReasonNotAllowed: the series does not match the label selectors of its token or request.
+	ReasonNotAllowed Reason = "series_not_allowed"
 )
 
 // Reasons are all of them.
 var Reasons = []Reason{
 	ReasonLabels, ReasonFuture, ReasonTooOld, ReasonTime, ReasonHistogram, ReasonExemplar, ReasonEmpty, ReasonLimit, ReasonExemplarLimit,
-	ReasonUntranslated, ReasonText, ReasonAborted,
+	ReasonUntranslated, ReasonText, ReasonAborted, ReasonNotAllowed,
 }
 
 // Tolerated reports whether a rejection loses no sample. It is counted, but does not make the write a partial one.

@@ -38,7 +38,7 @@ export function App() {
         </a>
         {!(checked instanceof ApiError) && (
           <nav aria-label="Main">
-            {viewNames.map((v) => <a key={v} href={address(v)} aria-current={v === view ? 'page' : undefined} onClick={follow(v)}>{views[v].title}</a>)}
+            {viewNames.filter((v) => v !== 'alerts' || !session?.selectors).map((v) => <a key={v} href={address(v)} aria-current={v === view ? 'page' : undefined} onClick={follow(v)}>{views[v].title}</a>)}
           </nav>
         )}
         <Preferences session={session} />

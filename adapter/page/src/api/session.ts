@@ -15,6 +15,8 @@ export interface Session {
   tokenName?: string;
   operator: boolean;
   permissions: Permission[];
+  /** If set, the session can access only the series that match one of these. */
+  selectors?: string[];
   multiTenancy: boolean;
   tokenMode: boolean;
   adminAPI: boolean;
@@ -40,8 +42,8 @@ export function signOut() {
 /** The tenant whose data this page load has shown. A proxy can change the tenant at any time. */
 let shown: string | undefined;
 
-function adopt({ multiTenancy, tenant }: Session) {
-  const owner = multiTenancy ? `tenant:${tenant}` : '';
+function adopt({ multiTenancy, tenant, selectors = [] }: Session) {
+  const owner = (multiTenancy ? `tenant:${tenant}` : '') + selectors.join();
   if (shown === undefined) {
     shown = owner;
     if (tenant === '') return; // The link must survive until the user has entered a tenant.

@@ -64,6 +64,7 @@ export function Account({ session }: { session: Session }) {
       </button>
       <form id="account" popover="auto" aria-label="Account" onSubmit={(e) => void submit(e, identity.token ?? '', tenant)}>
         {tokenName && <p>Signed in with {operator && 'operator '}token <b>{tokenName}</b> ({permissions.join(', ')}).</p>}
+        {session.selectors && <p>Access is restricted to series that match <code>{session.selectors.join(' or ')}</code>.</p>}
         {multiTenancy && !canSwitch && !tokenName && <p>Your proxy selects the tenant.</p>}
         {canSwitch && (
           <div className="actions">

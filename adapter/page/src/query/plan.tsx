@@ -27,7 +27,7 @@ interface Step {
 
 interface Plan {
   plan: Step;
-  totals: Storage & { seconds: number; evaluator: string; parts: number; result_series: number; result_points: number };
+  totals: Storage & { filter?: string; seconds: number; evaluator: string; parts: number; result_series: number; result_points: number };
 }
 
 /** PlanTab evaluates the query and shows what each part of it read. */
@@ -56,6 +56,7 @@ function PlanView({ plan, totals }: Plan) {
       <p className="statistics">
         Evaluated {evaluators[totals.evaluator] ?? totals.evaluator}
         {totals.parts > 1 ? ` in ${totals.parts} parallel parts` : ''}.
+        {totals.filter && ' File and page statistics are shown as 0, because your access is restricted by label.'}
       </p>
     </>
   );

@@ -1,6 +1,7 @@
 import { useState } from 'react';
 import { ApiError, data } from '../api/client';
 import { queryInstant, queryRange } from '../api/prometheus';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { count, whole } from '../format/number';
 import { selector } from '../format/promql';
@@ -187,6 +188,10 @@ interface Usage {
 
 /** Unread lists metrics that no query has named for a month, on any node. */
 function Unread() {
+  return useSession().selectors ? null : <UnreadOfTenant />;
+}
+
+function UnreadOfTenant() {
   const asked = useAnswer((signal) => data<Usage>('api/v1/status/metric_names_stats', { days: '30', le: '0', limit: '1000' }, { signal }), []);
   if (asked.error) return asked.error instanceof ApiError && asked.error.status === 404 ? null : <Failure error={asked.error} />;
   if (!asked.data) return null;

@@ -21,6 +21,7 @@ const causes: Record<string, string> = {
   exemplar_limit: 'A tenant limit on exemplars',
   text: 'String fields in line protocol',
   untranslated: 'Malformed lines, or OTLP data points that cannot be converted',
+  series_not_allowed: 'The series does not match the label selectors of the token or request',
   request_aborted: 'Valid samples in a failed request with accept_partial=false',
 };
 

@@ -31,9 +31,10 @@ interface Changes {
 export function Tenants() {
   const [changes, setChanges] = useState(0);
   const changed = () => setChanges((n) => n + 1);
+  const { selectors } = useSession();
   return (
     <>
-      <Usage changes={changes} changed={changed} />
+      {!selectors && <Usage changes={changes} changed={changed} />}
       <Tokens changes={changes} changed={changed} />
     </>
   );
@@ -169,6 +170,7 @@ interface Token {
   tenants?: string[];
   operator?: boolean;
   rights: string[];
+  selectors?: string[];
   expires?: number;
   token?: string;
 }
@@ -195,6 +197,7 @@ function Tokens({ changes, changed }: Changes) {
     { name: 'Name', key: (t) => t.name, cell: (t) => t.name },
     { name: 'Tenants', key: (t) => (t.tenants ?? []).join(), cell: (t) => (t.operator ? 'All (operator token)' : t.tenants?.join(', ')) },
     { name: 'Permissions', cell: (t) => t.rights.join(', ') },
+    { name: 'Series', cell: (t) => (t.selectors ? <code>{t.selectors.join(' or ')}</code> : 'All') },
     { name: 'Expires', key: (t) => t.expires ?? Infinity, cell: (t) => (t.expires ? <Time at={new Date(t.expires * 1000).toISOString()} /> : 'Never') },
     { name: '', cell: (t) => <button type="button" onClick={() => revoke(t)}>Revoke</button> },
   ];
@@ -215,16 +218,25 @@ function TokenForm({ attempt }: { attempt: (act: () => Promise<unknown>) => Prom
   const session = useSession();
   const [tenant, setTenant] = useState(identity.tenant ?? session.tenants?.[0] ?? '');
   const [right, setRight] = useState<(typeof rights)[number][0]>('read');
+  const [typed, setTyped] = useState(['']);
+  const selectors = typed.filter((s) => s.trim() !== '');
   const [made, setMade] = useState<Token>();
   const make = () => attempt(async () => {
     setMade(undefined);
-    setMade(await data<Token>('api/v1/admin/tokens', {}, { method: 'POST', json: { name, tenants: [tenant], rights: [right] } }));
+    setMade(await data<Token>('api/v1/admin/tokens', {}, { method: 'POST', json: { name, tenants: [tenant], rights: [right], selectors: selectors.length > 0 ? selectors : undefined } }));
     setName('');
   });
   return (
     <form className="delete-form" onSubmit={(e) => (e.preventDefault(), void make())}>
       <label className="field"><span>Name</span><input value={name} required placeholder="grafana" spellCheck={false} onChange={(e) => setName(e.target.value)} /></label>
       <label className="field"><span>Tenant</span><input value={tenant} required spellCheck={false} onChange={(e) => setTenant(e.target.value)} /></label>
+      {typed.map((text, i) => (
+        <label key={i} className="field wide">
+          <span>{i === 0 ? 'Restrict to series (optional)' : 'Or series'}</span>
+          <input value={text} placeholder={session.selectors?.[0] ?? '{namespace="shop"}'} spellCheck={false} onChange={(e) => setTyped(typed.map((s, k) => (k === i ? e.target.value : s)))} />
+        </label>
+      ))}
+      {selectors.length === typed.length && <button type="button" onClick={() => setTyped([...typed, ''])}>Add selector</button>}
       <Choice label="Permission" options={rights} value={right} onChange={setRight} />
       <button type="submit">Create token</button>
       {made?.token && <p className="note" role="status">Token {made.name} created. Copy it now, because it will not be shown again: <code>{made.token}</code></p>}

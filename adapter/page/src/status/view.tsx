@@ -13,18 +13,19 @@ import { Queries } from './queries';
 import { Tenants } from './tenants';
 import { Usage } from './usage';
 
-const isOperator = (s: Session) => s.operator;
+const isOperator = (s: Session) => s.operator && !s.selectors;
 const hasTenant = (s: Session) => s.tenant !== '';
+const hasWholeTenant = (s: Session) => hasTenant(s) && !s.selectors;
 
 /** The sections: the value of the show parameter, the title, the component, and who can use it. */
 const sections: [string, string, ComponentType, (s: Session) => boolean][] = [
   ['node', 'Node', Overview, isOperator],
-  ['usage', 'Usage', Usage, (s) => s.multiTenancy && hasTenant(s)],
-  ['queries', 'Queries', Queries, hasTenant],
+  ['usage', 'Usage', Usage, (s) => s.multiTenancy && hasWholeTenant(s)],
+  ['queries', 'Queries', Queries, hasWholeTenant],
   ['cardinality', 'Cardinality', Cardinality, hasTenant],
-  ['ha', 'HA pairs', Elections, hasTenant],
+  ['ha', 'HA pairs', Elections, hasWholeTenant],
   ['compaction', 'Compaction', Compaction, isOperator],
-  ['deletes', 'Deletes', Deletes, (s) => s.operator || mayAdminister(s, 'delete')],
+  ['deletes', 'Deletes', Deletes, (s) => !s.selectors && (s.operator || mayAdminister(s, 'delete'))],
   ['tenants', 'Tenants', Tenants, (s) => s.multiTenancy && mayAdminister(s)],
   ['senders', 'Clients', Senders, () => true],
   ['configuration', 'Configuration', Configuration, isOperator],

@@ -1,0 +1,83 @@
+package access
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"herringbone/promql"
+	"herringbone/storage/restrict"
+)
+
+// restrict returns the identity with the filter that results from its token and the request's URL.
+func (i *identity) restrict(r *http.Request, need Requirement) (*identity, error) {
+	params, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil && strings.Contains(r.URL.RawQuery, "extra_") { // The part that was skipped may be a restriction.
+		return nil, httpErrorf(http.StatusBadRequest, "invalid query string: %v", err)
+	}
+	if need.Right == Write { // There, it sets a label.
+		params.Del("extra_label")
+	}
+	var f restrict.Filter
+	if i.token != nil {
+		if f, err = i.token.filter(); err != nil {
+			return nil, httpErrorf(http.StatusForbidden, "this node cannot apply the label selectors of token %q: %v", i.name, err)
+		}
+	}
+	if f, err = promql.NarrowFilter(f, params); err != nil || !f.Restricts() {
+		return i, err
+	}
+	if !need.Filters {
+		return nil, httpErrorf(http.StatusForbidden, "this endpoint cannot be restricted by label, so it is not available with a token that has label selectors, or with extra_label or extra_filters[]")
+	}
+	restricted := *i
+	restricted.filter = f
+	return &restricted, nil
+}
+
+// Filter returns the series that the caller may access, according to its token and the request's URL.
+func Filter(ctx context.Context) (restrict.Filter, error) {
+	i, err := identityFrom(ctx)
+	if err != nil {
+		return restrict.Filter{}, err
+	}
+	return i.filter, nil
+}
+
+// manages reports whether the identity may create, list and revoke a token.
+func (i *identity) manages(t *Token) bool {
+	if owns := i.owns(t.Operator, t.Tenants); !owns || !i.filter.Restricts() {
+		return owns
+	}
+	f, err := t.filter()
+	return err == nil && !t.Operator && i.filter.Covers(f) &&
+		!slices.ContainsFunc(t.Permissions, func(p Permission) bool { return !slices.Contains(i.permissions, p) })
+}
+
+// filter returns the series that the token may access.
+func (t *Token) filter() (restrict.Filter, error) {
+	if t.parsed != nil {
+		return t.parsed()
+	}
+	return promql.ParseFilter(t.Selectors)
+}
+
+// setSelectors validates the selectors of a new token. nil means that it is not restricted.
+func (t *Token) setSelectors(texts []string) error {
+	f, err := promql.ParseFilter(texts)
+	switch {
+	case err != nil || texts == nil:
+		return err
+	case !f.Restricts():
+		return httpErrorf(http.StatusBadRequest, "label selectors must not be empty; omit them for a token that can access all series")
+	case t.Operator:
+		return httpErrorf(http.StatusBadRequest, "an operator token cannot have label selectors")
+	case slices.Contains(t.Permissions, Rules):
+		return httpErrorf(http.StatusBadRequest, "a token with label selectors cannot have the rules permission, because rules can access all series of a tenant")
+	}
+	t.Selectors = f.Selectors()
+	_, err = t.filter() // The canonical form can be longer.
+	return err
+}

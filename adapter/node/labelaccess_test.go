@@ -1,0 +1,498 @@
+package node
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/apache/arrow-go/v18/arrow/flight/flightsql"
+	"github.com/golang/snappy"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/prompb"
+	"go.opentelemetry.io/collector/pdata/pcommon"
+	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/config"
+	"herringbone/storage/iceberg/rest"
+	"herringbone/storage/series"
+	"herringbone/storage/storagetest"
+)
+
+// teams is a node with two tenants. "shared" has the series of all teams, and "only" has those of the teams a and ab.
+type teams struct {
+	*node
+	t           *testing.T
+	root        http.Handler
+	whole, only string // Unrestricted tokens of the two tenants.
+}
+
+// ownSeries are ways to select the series that "only" has.
+var ownSeries = [][]string{
+	{`{team=~"a.*"}`},
+	{`{team="a"}`, `{team="ab"}`},
+	{`{team="ab",secret_label=""}`, `{team!~"secret|",id!="2"}`, `{__name__="m",team="a"}`},
+}
+
+func newTeams(t *testing.T) teams {
+	cfg := config.Default()
+	cfg.Tenants.Mode, cfg.SelfMonitoring.Enabled = "token", false
+	cfg.Postgres.Listen, cfg.Flight.Listen, cfg.Web.GRPCListenAddress = storagetest.FreeAddress(t), storagetest.FreeAddress(t), storagetest.FreeAddress(t)
+	rule := config.TenantSettings{Downsampling: []config.DownsamplingRule{{Resolution: config.Duration(time.Hour), After: config.Duration(24 * time.Hour)}}}
+	n := runNodeWith(t, cfg.WithTenants(map[series.Tenant]config.TenantSettings{"shared": rule, "only": rule}))
+	x := teams{node: n, t: t, root: n.routes.handler()}
+	x.whole, x.only = x.token("shared"), x.token("only")
+	now := time.Now().Truncate(time.Second)
+	// Downsampled data, two overlapping files, and memory.
+	for i, age := range []time.Duration{100 * 24 * time.Hour, 2 * time.Minute, 2 * time.Minute, time.Minute} {
+		x.check(n.store.Flush(t.Context()))
+		if i == 1 {
+			operator, err := access.IssueOperatorToken(t.Context(), n.dir.Catalog, "operator")
+			x.check(err)
+			x.ok(operator.Text, "POST /-/compact", "")
+		}
+		at := now.Add(-age)
+		for _, tenant := range []series.Tenant{"shared", "only"} {
+			x.add(tenant, at, float64(i), "m", "team", "a", "id", "1")
+			x.add(tenant, at, 20, "m", "team", "a", "id", "2", "zone", "eu")
+			x.add(tenant, at, 30, "m", "team", "ab", "id", "3")
+			x.add(tenant, at, 40, "own", "team", "ab")
+		}
+		x.add("shared", at, 777, "m", "team", "secret", "id", "secret", "secret_label", "x")
+		x.add("shared", at, 777, "m", "id", "secret_without_team")
+		x.add("shared", at, 777, "secret_metric", "team", "secret")
+	}
+	return x
+}
+
+func (x teams) check(err error) {
+	x.t.Helper()
+	if err != nil {
+		x.t.Fatal(err)
+	}
+}
+
+func (x teams) add(tenant series.Tenant, at time.Time, v float64, metric string, pairs ...string) {
+	key := series.AppendKey(nil, labels.FromStrings(append(pairs, "__name__", metric)...))
+	_, err := x.store.Append(x.t.Context(), tenant, &series.Batch{
+		Entries: []series.Entry{{Key: key, Samples: 1, Exemplars: 1}}, Samples: []series.Sample{{T: at.UnixMilli(), V: v}},
+		Exemplars: []series.Exemplar{{T: at.UnixMilli(), V: 1, Labels: labels.FromStrings("trace", pairs[1])}},
+		Metadata:  []series.Metadata{{Metric: metric, Type: "gauge"}},
+	})
+	x.check(err)
+}
+
+// token has every permission, so only its selectors can be the reason for a 403.
+func (x teams) token(tenant series.Tenant, selectors ...string) string {
+	v, err := access.IssueToken(x.t.Context(), x.dir.Catalog, &access.Token{Name: "test", Tenants: []series.Tenant{tenant}, Permissions: access.AllPermissions, Selectors: selectors})
+	x.check(cmp.Or(err, x.auth.Read(x.t.Context())))
+	return v.Text
+}
+
+const formType = "application/x-www-form-urlencoded"
+
+// call sends a request such as "GET /path", and returns the status and the body.
+func (x teams) call(token, request, body string, contentType ...string) string {
+	method, target, _ := strings.Cut(request, " ")
+	r, w := httptest.NewRequest(method, target, strings.NewReader(body)), httptest.NewRecorder()
+	r.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": contentType}
+	x.root.ServeHTTP(w, r)
+	return fmt.Sprint(w.Code, " ", w.Body)
+}
+
+func (x teams) ok(token, request, body string, contentType ...string) string {
+	x.t.Helper()
+	got := x.call(token, request, body, contentType...)
+	x.status(request, got, "20")
+	return got
+}
+
+func (x teams) status(what, got, want string) {
+	x.t.Helper()
+	if !strings.HasPrefix(got, want) {
+		x.t.Errorf("%s: got %.500q, want %s", what, got, want)
+	}
+}
+
+func (x teams) same(what, got, want string) {
+	x.t.Helper()
+	if got != want {
+		x.t.Errorf("%s:\n got %.1500q\nwant %.1500q", what, got, want)
+	}
+}
+
+func sqlRequest(text string) string {
+	return "POST /api/v1/sql?format=csv&query=" + url.QueryEscape(text)
+}
+
+// TestLabelAccess shares a node between its parts. Those that change data come last.
+func TestLabelAccess(t *testing.T) {
+	x := newTeams(t)
+	run := func(name string, part func(teams)) {
+		t.Run(name, func(t *testing.T) { x.t = t; part(x) })
+	}
+	run("routes", teams.everyRoute)
+	run("listeners", teams.everyListener)
+	run("parameters", teams.parameters)
+	run("tokens", teams.tokens)
+	run("SQL", teams.statements)
+	run("deletes", teams.deletes)
+}
+
+// everyRoute requires that a route denies a restricted caller, unless this test knows how to check it.
+func (x teams) everyRoute() {
+	token, reads := x.token("shared", ownSeries[0]...), readRequests(x.t)
+	now := time.Now().Unix()
+	reads["/api/v1/query_range"] = append(reads["/api/v1/query_range"],
+		read{query: fmt.Sprintf("query=sum(m)&step=15&start=%d&end=%d", now-3600, now)}, // Cached.
+		read{query: fmt.Sprintf("query=max_over_time(m[1d])&step=1d&max_source_resolution=1h&start=%d&end=%d", now-105*86400, now)})
+	reads["/api/v1/series"] = append(reads["/api/v1/series"], read{query: "match[]=m&limit=2"})
+	reads["/api/v1/metadata"] = append(reads["/api/v1/metadata"], read{query: "metric=m"}, read{query: "metric=secret_metric"})
+	reads["/api/v1/sql"] = []read{{query: "format=csv&query=FROM+m+ORDER+BY+ALL"}}
+	for i, route := range x.routes.table() {
+		method, path, _ := strings.Cut(route.pattern, "/")
+		path = "/" + path
+		name := canonicalPath(path)
+		request := cmp.Or(method, "GET ") + regexp.MustCompile(`\{.*?\}`).ReplaceAllString(path, "x")
+		switch short := strings.TrimPrefix(name, "/api/v1/"); {
+		case route.pattern == rest.ObjectPattern: // Its credentials come from a route that is denied.
+			x.status(request, x.call(token, request, ""), "4")
+		case route.need.Right == access.Open:
+			x.same(request, x.call(token, request, ""), x.call("", request, ""))
+		case !route.need.Filters:
+			x.status(request, x.call(token, request, ""), "403")
+			x.status(request, x.call(x.whole, request+"?extra_label=team=a", ""), "403")
+		case reads[name] != nil:
+			for _, r := range reads[name] {
+				x.compareRead(strings.TrimSuffix(path, name)+cmp.Or(r.path, name), r)
+			}
+		case writeBody(name, "m", "a") != "":
+			x.checkWrite(path, fmt.Sprint("w", i))
+		case short == "status/identity":
+			if got := x.ok(token, request, ""); !strings.Contains(got, `"selectors":["{team=~`) {
+				x.t.Errorf("%s: %s", request, got)
+			}
+		case name == "/query":
+			x.ok(x.whole, request+"?q=CREATE+DATABASE+secret", "")
+			x.same(request, x.ok(token, request+"?q=SHOW+DATABASES", ""), x.ok(x.only, request+"?q=SHOW+DATABASES", ""))
+		case slices.Contains([]string{"admin/tokens", "admin/tokens/{id}", "admin/tsdb/delete_series"}, short): // See tokens and deletes.
+		case slices.Contains(constantRoutes, short):
+			x.same(request, x.call(token, request, ""), x.call(x.only, request, ""))
+		default:
+			x.t.Errorf("%s admits restricted callers, but is not checked", route.pattern)
+		}
+	}
+}
+
+// constantRoutes return the same to every tenant.
+var constantRoutes = []string{
+	"format_query", "parse_query", "features", "openapi.yaml", "search/{what}", "status/buildinfo", "status/tsdb/blocks",
+	"targets", "targets/metadata", "targets/relabel_steps", "scrape_pools", "scrape_pools/config", "notifications", "notifications/live",
+}
+
+var (
+	clockTimes    = regexp.MustCompile(`"(minTime|maxTime)":\d+`)
+	explainResult = regexp.MustCompile(`"(samples_returned|result_series|result_points)":\d+`)
+	explainFiles  = regexp.MustCompile(`"files":|"(files_|pages_|bytes_|samples_decoded)\w*":[1-9]`)
+)
+
+func (x teams) compareRead(path string, r read) {
+	request := "GET " + path + "?verbose=1&" + r.query
+	if r.body != nil {
+		request = "POST " + path + "?"
+	}
+	get := func(token, more string) string {
+		got := clockTimes.ReplaceAllString(x.ok(token, request+more, string(r.body)), "")
+		if strings.HasSuffix(path, "/explain") {
+			if restricted := more != "" || token != x.whole && token != x.only; restricted == explainFiles.MatchString(got) {
+				x.t.Errorf("file statistics must be shown only to unrestricted callers: %s", got)
+			}
+			return fmt.Sprint(explainResult.FindAllString(got, -1))
+		}
+		return got
+	}
+	whole, want := get(x.whole, ""), get(x.only, "")
+	if whole == want && r.query != "metric=m" && !strings.Contains(r.query, "limit") {
+		x.t.Errorf("%s does not read the hidden series: %.300q", request, want)
+	}
+	for _, selectors := range ownSeries {
+		x.same(fmt.Sprint(request, selectors), get(x.token("shared", selectors...), ""), want)
+		x.same(fmt.Sprint(request, " extra_filters", selectors), get(x.whole, "&"+url.Values{"extra_filters[]": selectors}.Encode()), want)
+	}
+	x.same(request+" after restricted requests", get(x.whole, ""), whole)
+}
+
+func otlpSample(metric, team string) pmetricotlp.ExportRequest {
+	r := pmetricotlp.NewExportRequest()
+	m := r.Metrics().ResourceMetrics().AppendEmpty().ScopeMetrics().AppendEmpty().Metrics().AppendEmpty()
+	m.SetName(metric)
+	p := m.SetEmptyGauge().DataPoints().AppendEmpty()
+	p.SetDoubleValue(1)
+	p.SetTimestamp(pcommon.NewTimestampFromTime(time.Now()))
+	p.Attributes().PutStr("team", team)
+	return r
+}
+
+// writeBody returns one sample in the format of a write route, or "" for other routes.
+func writeBody(path, metric, team string) string {
+	switch now := time.Now(); path {
+	case "/api/v1/write":
+		body, _ := (&prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+			Labels: []prompb.Label{{Name: "__name__", Value: metric}, {Name: "team", Value: team}}, Samples: []prompb.Sample{{Timestamp: now.UnixMilli()}},
+		}}}).Marshal()
+		return string(snappy.Encode(nil, body))
+	case "/api/v1/otlp/v1/metrics", "/v1/metrics":
+		body, _ := otlpSample(metric, team).MarshalProto()
+		return string(body)
+	case "/write", "/api/v2/write", "/api/v3/write_lp", "/api/v1/import/influx":
+		return fmt.Sprintf("%s,team=%s value=1\n", metric, team)
+	case "/api/v1/import":
+		return fmt.Sprintf(`{"metric":{"__name__":%q,"team":%q},"values":[1],"timestamps":[%d]}`+"\n", metric, team, now.UnixMilli())
+	case "/api/v1/import/prometheus":
+		return fmt.Sprintf("%s{team=%q} 1\n", metric, team)
+	case "/api/v1/import/csv":
+		return fmt.Sprintf("time,team,%s\n%s,%s,1\n", metric, now.Format(time.RFC3339), team)
+	}
+	return ""
+}
+
+func (x teams) checkWrite(path, name string) {
+	whole, token := x.token(series.Tenant(name)), x.token(series.Tenant(name), `{team=~"a.*"}`)
+	var contentType []string
+	if strings.HasSuffix(path, "/metrics") {
+		contentType = []string{"application/x-protobuf"}
+	}
+	for _, c := range []struct {
+		token, team, params string
+		stored              bool
+	}{
+		{token, "a1", "", true},
+		{token, "b", "", false},
+		{token, "b", "extra_label=team=a2", true},
+		{token, "a", "extra_label=team=b", false},
+		{token, "a", "extra_label=team=", false},
+		{token, "b", `extra_filters[]={team="b"}`, false},
+		{whole, "b", `extra_filters[]={team="a"}`, false},
+		{whole, "b", "extra_label=team=c", true},
+	} {
+		got := x.call(c.token, "POST "+path+"?"+c.params, writeBody(canonicalPath(path), "m", c.team), contentType...)
+		if strings.Contains(got, "may only write series") == c.stored {
+			x.t.Errorf("%s?%s for team %s: %q", path, c.params, c.team, got)
+		}
+	}
+	x.same(path, x.ok(whole, "GET /api/v1/label/team/values", ""), `200 {"status":"success","data":["a1","a2","c"]}`)
+	if got := x.ok(token, "GET /api/v1/label/team/values", ""); strings.Contains(got, `"c"`) {
+		x.t.Errorf("%s: %s", path, got)
+	}
+}
+
+// listenSettings returns the configuration fields that hold a listen address.
+func listenSettings(t reflect.Type, prefix string) (names []string) {
+	for _, f := range reflect.VisibleFields(t) {
+		if f.Type.Kind() == reflect.Struct {
+			names = append(names, listenSettings(f.Type, prefix+f.Name+".")...)
+		} else if strings.Contains(f.Name, "Listen") {
+			names = append(names, prefix+f.Name)
+		}
+	}
+	return names
+}
+
+func (x teams) everyListener() {
+	token := x.token("shared", ownSeries[0]...)
+	for _, name := range listenSettings(reflect.TypeFor[config.Config](), "") {
+		switch name {
+		case "Postgres.Listen":
+			x.same(name, x.overPostgres("shared", token), x.overPostgres("only", x.only))
+		case "Flight.Listen":
+			x.same(name, x.overFlight(token), x.overFlight(x.only))
+		case "Web.GRPCListenAddress":
+			conn, err := grpc.NewClient(x.cfg.Web.GRPCListenAddress, grpc.WithTransportCredentials(insecure.NewCredentials()))
+			x.check(err)
+			ctx := metadata.AppendToOutgoingContext(x.t.Context(), "authorization", "Bearer "+x.token("grpc", `{team="a"}`))
+			for rejected, team := range []string{"a", "b"} {
+				r, err := pmetricotlp.NewGRPCClient(conn).Export(ctx, otlpSample("m", team))
+				x.check(err)
+				x.same(name, fmt.Sprint(r.PartialSuccess().RejectedDataPoints()), fmt.Sprint(rejected))
+			}
+			x.check(conn.Close())
+			x.same(name, x.ok(x.token("grpc"), "GET /api/v1/label/team/values", ""), `200 {"status":"success","data":["a"]}`)
+		case "Cluster.Listen": // It serves other nodes, and accepts no tokens.
+		default:
+			x.t.Errorf("the listener %s is not checked", name)
+		}
+	}
+}
+
+func (x teams) overPostgres(tenant, token string) (rows string) {
+	ctx := x.t.Context()
+	conn, err := pgconn.Connect(ctx, fmt.Sprintf("postgres://user:%s@%s/%s?sslmode=disable", token, x.cfg.Postgres.Listen, tenant))
+	x.check(err)
+	for _, text := range []string{"SELECT * FROM samples ORDER BY ALL", "SELECT relname FROM pg_class ORDER BY 1", "SELECT attname FROM pg_attribute ORDER BY 1"} {
+		result := conn.ExecParams(ctx, text, nil, nil, nil, nil).Read()
+		x.check(result.Err)
+		rows += fmt.Sprintf("%s", result.Rows)
+	}
+	x.check(conn.Close(ctx))
+	return rows
+}
+
+func (x teams) overFlight(token string) string {
+	c, err := flightsql.NewClient(x.cfg.Flight.Listen, nil, nil, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	x.check(err)
+	ctx := metadata.AppendToOutgoingContext(x.t.Context(), "authorization", "Bearer "+token)
+	rows, err := c.Execute(ctx, "SELECT * FROM samples ORDER BY ALL")
+	x.check(err)
+	tables, err := c.GetTables(ctx, &flightsql.GetTablesOpts{IncludeSchema: true})
+	x.check(err)
+	var all bytes.Buffer
+	for _, endpoint := range append(rows.Endpoint, tables.Endpoint...) {
+		r, err := c.DoGet(ctx, endpoint.Ticket)
+		x.check(err)
+		for r.Next() {
+			x.check(json.NewEncoder(&all).Encode(r.RecordBatch()))
+		}
+		x.check(r.Err())
+		r.Release()
+	}
+	x.check(c.Close())
+	return strings.ReplaceAll(all.String(), `"shared"`, `"only"`)
+}
+
+func (x teams) parameters() {
+	token := x.token("shared", `{team=~"a.*"}`)
+	for _, c := range []struct{ token, url, body, want string }{
+		{x.whole, "extra_label=team=a&extra_label=id=2", "", "1"},
+		{x.whole, `extra_label=team=a&extra_filters={id="1"}&extra_filters[]={id=~"2|3"}`, "", "2"},
+		{x.whole, "", "extra_label=team=a", "2"},
+		{x.whole, `extra_filters[]={team="a"}`, `extra_filters[]={team=~".*"}`, "2"},
+		{x.whole, `extra_label=team=a')+OR+('a'='a`, "", "0"},
+		{token, "extra_filters[]={}", "", "3"},
+		{token, "extra_label=team=secret", "", "0"},
+		{token, "", `extra_filters[]={team="secret"}&extra_filters[]={id="3"}`, "1"},
+	} {
+		what := c.url + " " + c.body
+		got := x.ok(c.token, "POST /api/v1/series?match[]=m&"+c.url, c.body, formType)
+		x.same(what, fmt.Sprint(strings.Count(got, "__name__")), c.want)
+		got = x.ok(c.token, sqlRequest("SELECT count(*) // 3 FROM samples WHERE __name__ = 'm'")+"&indexed=false&"+c.url, c.body, formType)
+		x.same(what+" in SQL", strings.TrimSpace(got[strings.Index(got, "\n"):]), c.want)
+	}
+	for _, bad := range []string{
+		"extra_label=team", "extra_label==a", "extra_label=team=%ff", "extra_label=team=a;b", "extra_label=__tenant_id__=a", "extra_filters[]=",
+		"extra_filters[]={a", strings.Repeat("extra_filters=m&", 101), `extra_filters={a=~"` + strings.Repeat("x{1000}", 100) + `"}`,
+	} {
+		x.status(bad, x.call(x.whole, "POST /api/v1/read?"+bad, string(readRequests(x.t)["/api/v1/read"][0].body)), "400")
+		x.status(bad, x.call(x.whole, "POST /api/v1/labels", bad, formType), "400")
+	}
+}
+
+func (x teams) tokens() {
+	const path = " /api/v1/admin/tokens"
+	create := func(creator, rights, selectors, want string) access.TokenView {
+		got := x.call(creator, "POST"+path, fmt.Sprintf(`{"name":"n","tenants":["shared"],"rights":[%s],"selectors":%s}`, rights, selectors))
+		x.status(rights+selectors, got, want)
+		var response struct{ Data access.TokenView }
+		x.check(json.Unmarshal([]byte(got[4:]), &response))
+		return response.Data
+	}
+	for _, selectors := range []string{`[]`, `[""]`, `["m","{}"]`, `["rate(m[1m])"]`} {
+		create(x.whole, `"read"`, selectors, "400")
+	}
+	create(x.whole, `"rules"`, `["m"]`, "400")
+	admin := create(x.whole, `"read","admin"`, `["{team=~'a.*'}"]`, "200").Text
+	for _, selectors := range []string{`["m"]`, `["{team=~'.*'}"]`, `["{team!='secret'}"]`, `["{team=~'a|b'}"]`, `["{team='a'}","{team='b'}"]`} {
+		create(admin, `"read"`, selectors, "403")
+	}
+	create(admin, `"delete"`, "null", "403")
+	for _, selectors := range []string{"null", `["{team=~'a|ab'}"]`, `["{team=~'a.*',x=''}"]`} {
+		child := create(admin, `"read"`, selectors, "200")
+		x.same(selectors, x.ok(child.Text, "GET /api/v1/series?match[]=m", ""), x.ok(x.only, "GET /api/v1/series?match[]=m", ""))
+		x.ok(admin, "DELETE"+path+"/"+child.ID, "")
+	}
+	other := create(x.whole, `"read"`, `["{team='secret'}"]`, "200")
+	x.status("revoking another team's token", x.call(admin, "DELETE"+path+"/"+other.ID, ""), "404")
+	x.same("listed tokens", fmt.Sprint(strings.Count(x.ok(admin, "GET"+path, ""), `"id"`)), "1")
+
+	// An earlier release does not see the selectors, and omits them if it rewrites the record.
+	x.check(x.dir.Catalog.UpdateAccess(x.t.Context(), "token/"+other.ID, func(old string) (string, error) {
+		return strings.Replace(old, `"selectors":`, `"unknown":`, 1), nil
+	}))
+	x.check(x.auth.Read(x.t.Context()))
+	x.status("a token that has lost its selectors", x.call(other.Text, "GET /api/v1/labels", ""), "401")
+}
+
+func (x teams) statements() {
+	var tokens []string
+	for _, selectors := range ownSeries {
+		tokens = append(tokens, x.token("shared", selectors...))
+	}
+	compare := func(text, params, status string) {
+		request := sqlRequest(text) + params
+		want := x.call(x.only, request, "")
+		x.status(text, want, status)
+		for i, token := range tokens {
+			x.same(fmt.Sprint(text, params, ownSeries[i]), x.call(token, request, ""), want)
+		}
+	}
+	for _, text := range []string{
+		"FROM samples ORDER BY ALL", `FROM "m@1h" ORDER BY ALL`, "SELECT id, last(value, time) FROM m GROUP BY id ORDER BY id",
+		"FROM m WHERE time > now() - INTERVAL 1 DAY ORDER BY time DESC, id LIMIT 4",
+		// These fail, and quote the value, if they see a hidden row.
+		"SELECT count(*) FROM m WHERE id::INT > 0", "SELECT count(*) FROM m WHERE value::TINYINT > 0", `SELECT count(*) FROM "m@1h" WHERE id::INT > 0`,
+		"SELECT count(*) FROM m WHERE ('0x' || team)::INT > 0",
+	} {
+		compare(text, "", "200")
+		compare(text, "&indexed=false", "200")
+	}
+	for _, text := range []string{
+		"SHOW ALL TABLES", "DESCRIBE samples", "FROM information_schema.columns ORDER BY ALL", "FROM exemplars", "FROM system.metrics", "FROM system.labels",
+		"FROM system.columns", "SELECT value, labels FROM promql('m', now(), now(), '1m') ORDER BY ALL",
+	} {
+		compare(text, "", "200")
+	}
+	for _, text := range []string{"FROM secret_metric", "FROM SECRET_METRIC", `FROM "secret_metric@1h"`, "SELECT secret_labe FROM m", "DELETE FROM secret_metric"} {
+		compare(text, "", "400")
+	}
+	for _, text := range []string{"FROM system.files", "FROM system.partitions", "FROM system.usage", "FROM system.queries", "EXPLAIN SELECT * FROM m"} {
+		x.status(text, x.call(tokens[0], sqlRequest(text), ""), "403")
+	}
+	// A cached schema picks up a metric and a label that were hidden before.
+	at := time.Now().Add(-time.Hour)
+	for _, tenant := range []series.Tenant{"shared", "only"} {
+		x.add(tenant, at, 1, "secret_metric", "team", "a")
+		x.add(tenant, at, 1, "m", "team", "a", "secret_label", "own")
+	}
+	compare("FROM system.columns", "", "200")
+}
+
+func (x teams) deletes() {
+	token, hidden := x.token("shared", ownSeries[2]...), x.token("shared", `{team!~"a.*"}`)
+	all := sqlRequest("SELECT __name__, team, time, value FROM samples ORDER BY ALL") + "&indexed=false"
+	before := x.ok(hidden, all, "")
+	for _, request := range []string{
+		"POST /api/v1/admin/tsdb/delete_series?match[]=m&extra_label=id=1", "POST /prometheus/api/v1/admin/tsdb/delete_series?match[]=secret_metric", sqlRequest("DELETE FROM m"),
+	} {
+		own := x.ok(token, all, "")
+		x.ok(token, request, "")
+		x.ok(x.only, request, "")
+		x.same(request, x.ok(hidden, all, ""), before)
+		after := x.ok(token, all, "")
+		if x.same(request, after, x.ok(x.only, all, "")); after == own {
+			x.t.Errorf("%s deleted nothing", request)
+		}
+	}
+}

@@ -1,0 +1,67 @@
+package remote
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/common/model"
+	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
+
+	"herringbone/remote/pipeline"
+	"herringbone/storage/restrict"
+	"herringbone/storage/series"
+)
+
+func filterBy(kind labels.MatchType, name, value string) restrict.Filter {
+	return restrict.New([]*labels.Matcher{labels.MustNewMatcher(kind, name, value)})
+}
+
+func restrictTo(h *handler, name, value string) {
+	h.opts.Filter = func(context.Context) (restrict.Filter, error) { return filterBy(labels.MatchEqual, name, value), nil }
+}
+
+func TestTeamsHaveSeparateElections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		restrictTo(n.handler, "__name__", "up")
+		wantStatus(t, "the first team", n.send(t, "eu", "a"), 204)
+		restrictTo(n.handler, "cluster", "eu")
+		wantStatus(t, "the second team", n.send(t, "eu", "b"), 204)
+		wantStatus(t, "its standby replica", n.send(t, "eu", "a"), 202)
+	})
+}
+
+func TestTeamsHaveSeparateDeltaSums(t *testing.T) {
+	o := testOptions(&sampleLog{})
+	o.OTLP.ConvertDelta = true
+	h := testHandler(t, o)
+	for _, name := range []string{"a", "b"} {
+		restrictTo(h, name, "")
+		r := newOTLPRequest()
+		addPoint(r.deltas("m"), time.Second, 1)
+		export(t, h, r.Metrics, 0, "") // With a shared sum, the second delta would be a duplicate.
+	}
+}
+
+func TestFilterAppliesToStoredLabels(t *testing.T) {
+	p := pipeline.New(pipeline.Options{Store: sinkFunc(func(b *series.Batch) (series.Written, error) {
+		t.Errorf("stored %d series and the metadata %v", len(b.Entries), b.Metadata)
+		return series.Written{}, nil
+	})})
+	rule := relabel.DefaultRelabelConfig
+	rule.SourceLabels, rule.Regex, rule.TargetLabel, rule.NameValidationScheme = model.LabelNames{"owner"}, relabel.MustNewRegexp("(.+)"), "team", model.UTF8Validation
+	configure(t, p, pipeline.Settings{RelabelRules: []*relabel.Config{&rule}})
+	key := func(team, name, value string) []byte {
+		return series.AppendKeyLabel(series.AppendKeyLabel(series.AppendKeyLabel(nil, "__name__", "m"), "team", team), name, value)
+	}
+	for _, key := range [][]byte{key("a", "owner", "b"), key("", "team", "b"), key("a", "team", "b")} {
+		b := &series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: 1}}, Metadata: []series.Metadata{{Metric: "m"}}}
+		written, err := p.Write(t.Context(), pipeline.Write{Tenant: series.DefaultTenant, Batch: b, Filter: filterBy(labels.MatchNotEqual, "team", "b")})
+		if err != nil || !written.Partial() || len(b.Metadata) != 1 {
+			t.Errorf("%q: %+v, %v", key, written, err)
+		}
+	}
+}
