@@ -198,7 +198,7 @@ const noOrigin = `[^\s\S]`
 func (n *node) queryOptions(c config.Config) promql.Options {
 	s := n.store
 	o := c.Query.Options()
-	o.Tenant = access.TenantIDs
+	o.Scope = access.Scope
 	o.Source, o.Exemplars, o.Metadata, o.Aggregates = n.askedFor.Source(s), s, s, n.askedFor.Aggregates(s)
 	if n.options.AdminAPI || n.auth.Mode() == access.ByToken {
 		o.Delete = n.deleteSeries(s)
