@@ -431,6 +431,7 @@ func checkGrafana(t *testing.T, b codeBlock) {
 		APIVersion  int `yaml:"apiVersion"`
 		DataSources []struct {
 			Name, Type, URL string
+			OrgID           int               `yaml:"orgId"`
 			JSONData        map[string]string `yaml:"jsonData"`
 			BasicAuth       bool              `yaml:"basicAuth"`
 			BasicAuthUser   string            `yaml:"basicAuthUser"`
