@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/alecthomas/kingpin/v2"
@@ -35,8 +36,10 @@ type flags struct {
 	logLevel    string
 	logFormat   string
 
+	retentionSize   string
 	retention       string // As the configuration has it; "" for what the file says.
 	advertise       string
+	ordinal         string
 	name            string // In a shared catalog.
 	roles           string // With commas between.
 	rolesGiven      bool
@@ -113,6 +116,7 @@ func (f *flags) register(app *kingpin.Application) {
 	app.Flag("config.expand-env", "Replace ${NAME} and ${NAME:-default} in the configuration file with the values of environment variables.").BoolVar(&f.expandEnv)
 	app.Flag("data.dir", "Path to the data directory.").Default("data").StringVar(&f.DataDir)
 	app.Flag("storage.retention", "How long to retain samples, e.g. 90d. Overrides storage.retention. By default, or with 0s, samples are retained forever.").PlaceHolder("DURATION").StringVar(&f.retention)
+	app.Flag("storage.tsdb.retention.size", "Maximum size of the stored data, e.g. 500GB. Units are powers of 2. The oldest samples expire first. Overrides storage.retention_size.").PlaceHolder("SIZE").StringVar(&f.retentionSize)
 	app.Flag("web.listen-address", "Address to listen on for the API and the web UI.").Default("127.0.0.1:9201").StringVar(&f.ListenAddress)
 	app.Flag("web.external-url", "URL at which the node is externally reachable, for example through a reverse proxy. If the URL has a path, it prefixes all HTTP endpoints.").PlaceHolder("URL").StringVar(&f.ExternalURL)
 	app.Flag("web.route-prefix", "Prefix for all HTTP endpoints. Defaults to the path of --web.external-url. Set it to / if the proxy strips that path.").PlaceHolder("PATH").StringVar(&f.RoutePrefix)
@@ -129,6 +133,7 @@ func (f *flags) register(app *kingpin.Application) {
 		PlaceHolder("ROLES").IsSetByUser(&f.rolesGiven).StringVar(&f.roles)
 	app.Flag("cluster.advertise", "Address that other nodes use to reach this node. Overrides cluster.advertise, so that all nodes can share one configuration file.").
 		PlaceHolder("HOST:PORT").StringVar(&f.advertise)
+	app.Flag("cluster.ordinal", "Number of this node, from 0. It joins the shard with this number divided by cluster.replicas. Overrides cluster.ordinal.").PlaceHolder("N").StringVar(&f.ordinal)
 	app.Flag("catalog.node", "Name of this node in a shared catalog. Defaults to the hostname. Overrides catalog.node.").PlaceHolder("NAME").StringVar(&f.name)
 	app.Flag("cluster.join", "Cluster address (cluster.listen) of an existing node to join. That node supplies catalog.url, bucket and cluster.replicas unless they are set in the configuration file. Repeatable.").
 		PlaceHolder("HOST:PORT").StringsVar(&f.Join)
@@ -162,10 +167,22 @@ func (f *flags) apply(cfg *config.Config) error {
 			return fmt.Errorf("--storage.retention: %w", err)
 		}
 	}
+	if f.retentionSize != "" {
+		if err := cfg.Storage.RetentionSize.Set(f.retentionSize); err != nil {
+			return fmt.Errorf("--storage.tsdb.retention.size: %w", err)
+		}
+	}
 	if f.rolesGiven || f.roles != "" {
 		cfg.Roles = config.ParseRoles(f.roles)
 	}
 	cfg.Cluster.Advertise = cmp.Or(f.advertise, cfg.Cluster.Advertise)
+	if f.ordinal != "" {
+		ordinal, err := strconv.Atoi(f.ordinal)
+		if err != nil {
+			return fmt.Errorf("--cluster.ordinal is %q, but must be an integer", f.ordinal)
+		}
+		cfg.Cluster.Ordinal = &ordinal
+	}
 	cfg.Catalog.Node = cmp.Or(f.name, cfg.Catalog.Node)
 	if f.selfMonitoring != "" {
 		cfg.SelfMonitoring.Enabled = f.selfMonitoring == "true"
@@ -236,6 +253,7 @@ func (f flags) shown() map[string]string {
 		"config.expand-env":                  fmt.Sprint(f.expandEnv),
 		"data.dir":                           f.DataDir,
 		"storage.retention":                  f.retention,
+		"storage.tsdb.retention.size":        f.retentionSize,
 		"web.listen-address":                 f.ListenAddress,
 		"web.external-url":                   f.ExternalURL,
 		"web.route-prefix":                   f.RoutePrefix,
@@ -249,6 +267,7 @@ func (f flags) shown() map[string]string {
 		"web.cors.origin":                    f.CORSOrigin,
 		"roles":                              f.roles,
 		"cluster.advertise":                  f.advertise,
+		"cluster.ordinal":                    f.ordinal,
 		"catalog.node":                       f.name,
 		"cluster.join":                       strings.Join(f.Join, ","),
 		"self-monitoring":                    f.selfMonitoring,

@@ -60,7 +60,7 @@ func TestSearchIsBounded(t *testing.T) {
 	}{
 		"all are rejected":        {"bad", 0, 200 * time.Millisecond, 3 * time.Minute},
 		"the queue is filling up": {"m", 1 << 29, 200 * time.Millisecond, 90 * time.Second},
-		"the queue has room":      {"m", 0, 4 * time.Second, 30 * time.Minute},
+		"the queue has room":      {"m", 0, 4 * time.Second, time.Hour}, // Searching every batch takes 100 minutes.
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			to := &fakeReceiver{status: rejectBad, latency: c.latency}
@@ -133,4 +133,18 @@ func TestSearchContinuesAfterRejectedBacklog(t *testing.T) {
 			t.Errorf("%d of %d valid samples arrived", len(got), 3*1999)
 		}
 	})
+}
+
+// Rejected series are often adjacent, because they belong to one metric or target.
+func TestRunOfRejectedSeriesCostsNoValidSamples(t *testing.T) {
+	for _, bad := range []int{100, 345, 720, 1220} {
+		synctest.Test(t, func(t *testing.T) {
+			to := &fakeReceiver{status: rejectBad, latency: 20 * time.Millisecond}
+			f := startWithLargeBatches(t, to)
+			f.Forward("a", agedBatch(0, append(metricNames("bad", bad), metricNames("m", 2000-bad)...)...))
+			if got, requests := to.after(time.Minute); len(got) != 2000-bad {
+				t.Errorf("%d of %d valid samples arrived in %d requests", len(got), 2000-bad, requests)
+			}
+		})
+	}
 }
