@@ -2,11 +2,11 @@ package e2e
 
 import (
 	"fmt"
+	"io/fs"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
@@ -19,19 +19,19 @@ import (
 const sizeLimitConfig = `
 query: {timeout: 10ms}
 sql: {enabled: false, timeout: 10ms, max_timeout: 10ms}
-compaction: {interval: 50ms, settle: 0s, duty_under_load: 1}
-retention: {interval: 50ms}
-collection: {interval: 50ms, grace: 20ms}
+compaction: {interval: 200ms, settle: 0s, duty_under_load: 1}
+retention: {interval: 100ms}
+collection: {interval: 200ms, grace: 20ms}
 `
 
 // A node with a size limit ingests three times the capacity of its disk, and retains the newest samples without gaps.
 func TestSizeLimitOnASmallDisk(t *testing.T) {
 	t.Parallel()
-	const disk, limit, perBatch, step = 32 << 20, 20 << 20, 6000, 10_000
+	const disk, limit, perBatch, step = 32 << 20, 16 << 20, 6000, 10_000
 	fsystest.SmallDisk(t, disk, func(dir string) {
 		n := newNode(t, sizeLimitConfig)
 		n.move(filepath.Join(dir, "data"))
-		n.args = append(n.args, "--storage.tsdb.retention.size=20MB")
+		n.args = append(n.args, "--storage.tsdb.retention.size=16MB")
 		n.startReady()
 		metric := func(name string) float64 {
 			v, err := n.metricValue("herringbone_" + name)
@@ -53,15 +53,16 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 			}
 			at, first = at+perBatch*step, append(first, batch[0].points...)
 			n.mustSend(protocolOne, batch)
-			var fs syscall.Statfs_t
-			if err := syscall.Statfs(dir, &fs); err != nil {
-				t.Fatal(err)
-			}
-			peak = max(peak, int64(fs.Blocks-fs.Bfree)*fs.Bsize)
-			// A batch stands for 17 hours, so maintenance gets a turn, however busy the machine is.
-			n.mustDo("POST", "/-/expire", "", "")
+			peak = max(peak, dataBytes(n.dir))
+			// A batch stands for 17 hours, so maintenance must get a turn, however busy the machine is.
+			await(t, "room for the next batch", time.Minute, func() error {
+				if used := dataBytes(n.dir); used > limit-limit/20 {
+					return fmt.Errorf("%d bytes are used", used)
+				}
+				return nil
+			})
 		}
-		t.Logf("at most %.1f MiB of the disk were used, including the catalog", float64(peak)/(1<<20))
+		t.Logf("files and WAL used at most %.1f MiB; %.1f MiB of the disk are free", float64(peak)/(1<<20), metric("disk_free_bytes")/(1<<20))
 		if failed := metric("storage_flush_failures_total"); failed > 0 {
 			t.Errorf("%v flushes failed", failed)
 		}
@@ -82,4 +83,17 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 		}
 		n.process.stop()
 	})
+}
+
+// dataBytes returns the size of the data files and the WAL, apart from files that are deleted meanwhile.
+func dataBytes(dir string) (bytes int64) {
+	for _, sub := range []string{"wal", "objects/default"} {
+		_ = filepath.Walk(filepath.Join(dir, sub), func(_ string, info fs.FileInfo, err error) error {
+			if err == nil {
+				bytes += info.Size()
+			}
+			return nil
+		})
+	}
+	return bytes
 }
