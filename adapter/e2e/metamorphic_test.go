@@ -345,7 +345,7 @@ func (h *history) expire() {
 			delete(rules, r.Rule)
 		}
 	}
-	if files := strings.Contains(string(text), `"rows":"samples"`); files && len(rules) > 0 { // Without files there is no tenant to have rules.
+	if files := !strings.Contains(string(text), `"levels":[]`); files && len(rules) > 0 { // Without files there is no tenant to have rules.
 		h.t.Fatalf("rules of retention are missing: %s", text)
 	}
 }
