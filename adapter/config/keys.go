@@ -334,7 +334,7 @@ type ForwardConfig struct {
 	RemoteWrite []*promconfig.RemoteWriteConfig `yaml:"remote_write,omitempty"`
 	// Maximum size of the on-disk queue per receiver, at least 1MiB. When the queue is full, the oldest
 	// samples are dropped. 0B means 10% of the disk, but at least 1GiB.
-	MaxQueue Size `yaml:"max_queue,omitempty"`
+	MaxQueue Size `yaml:"max_queue"`
 	// Do not forward imported samples. Use this during a migration, so that imported history is not sent
 	// back to the system it came from.
 	ExcludeImports bool `yaml:"exclude_imports,omitempty"`
