@@ -140,7 +140,7 @@ func TestRebuildPausesRetention(t *testing.T) {
 	if out := runCommand(t, true, "catalog", "rebuild", "--data.dir="+n.dir); !strings.Contains(out, "resume-retention") {
 		t.Errorf("output: %s", out)
 	}
-	n.configure(func(string) string { return "storage: {retention: 30d}\n" })
+	n.configure(func(string) string { return "storage: {retention: 30d}\nretention: {max_share: 1}\n" })
 	n.startReady()
 	if settings := n.mustDo(http.MethodGet, "/api/v1/admin/tenants/archive", "", ""); !strings.Contains(settings, "10y") {
 		t.Errorf("settings: %s", settings)
