@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,36 @@ type Backfilled struct {
 	Next     int64    `json:"next"`    // The start of the next request, in milliseconds. After end if the range is complete.
 	Samples  int      `json:"samples"` // Stored by this request, including staleness markers.
 	Warnings []string `json:"warnings,omitempty"`
+}
+
+// VisitInBackfillOrder calls visit once for each recording rule, after the rules that it reads, unless they form a cycle.
+// A cycle within a group keeps the order of the group.
+func VisitInBackfillOrder(groups []*Group, visit func(g *Group, index int)) {
+	v, seen := &view{writers: writersOf(groups)}, map[*ruleDefinition]bool{}
+	var walk func(*Group, int)
+	walk = func(g *Group, i int) {
+		d := &g.rules[i]
+		if d.Record == "" || seen[d] {
+			return
+		}
+		seen[d] = true
+		inputs := d.inputs(v.writers[g.Tenant])
+		slices.SortFunc(inputs, func(a, b input) int { // An interrupted run only continues if the order is the same.
+			return cmp.Or(cmp.Compare(a.group.id, b.group.id), cmp.Compare(a.index, b.index))
+		})
+		self := func(in input) bool { return in.group == g && in.index == i }
+		for _, in := range inputs {
+			if in.group != g || in.index < i || !v.mayRead(in, self) {
+				walk(in.group, in.index)
+			}
+		}
+		visit(g, i)
+	}
+	for _, g := range groups {
+		for i := range g.rules {
+			walk(g, i)
+		}
+	}
 }
 
 // backfill computes consecutive evaluations of one recording rule.

@@ -145,8 +145,9 @@ type StorageConfig struct {
 	// series are rejected with 503.
 	Memory Size `yaml:"memory"`
 	// Size at which the in-memory write buffer is flushed to Parquet, at least 1MiB. Two buffers can exist
-	// at a time: one accepts writes while the other is being flushed. 0B means 96MiB plus 256 bytes per
-	// active series, within storage.memory.
+	// at a time: one accepts writes while the other is being flushed. 0B means 96MiB plus 512 bytes per
+	// active series, within storage.memory. A buffer is also flushed when its WAL reaches this size, or
+	// with 0B, another 512 bytes per active series.
 	MemoryPerGeneration Size `yaml:"memory_per_generation" rare:"yes"`
 	// Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL reaches this
 	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
@@ -245,6 +246,12 @@ type ClusterConfig struct {
 	// Failure domain of this node, such as a rack or availability zone. Replicas are placed in different
 	// zones, so there must be at least as many zones as replicas. If unset, replication is not zone-aware.
 	Zone string `yaml:"zone,omitempty"`
+	// Shard that this node joins. A node that already has a slot in an active shard keeps it. If unset, or
+	// if the shard is full, the node takes the first free slot.
+	Shard *int `yaml:"shard,omitempty"`
+	// Number of this node, from 0, such as its StatefulSet ordinal. An alternative to cluster.shard: the
+	// shard is the ordinal divided by cluster.replicas.
+	Ordinal *int `yaml:"ordinal,omitempty"`
 	// Leave the cluster on shutdown, so that another node can take over the replica slot. Use this for
 	// nodes that will not return: a node that does return has to catch up first.
 	LeaveOnStop bool `yaml:"leave_on_stop,omitempty"`
