@@ -68,7 +68,7 @@ func unframe(r *http.Request) (*http.Request, error) {
 		return nil, refuse(http.StatusBadRequest, "the request has no message: %v", err)
 	}
 	inner := r.WithContext(r.Context())
-	inner.URL, inner.Header = &url.URL{Path: otlpPath}, r.Header.Clone()
+	inner.URL, inner.Header = &url.URL{Path: otlpPath, RawQuery: r.URL.RawQuery}, r.Header.Clone()
 	inner.Header.Set("Content-Type", mediaType)
 	inner.Header.Del("Content-Encoding")
 	if prefix[0] != 0 {

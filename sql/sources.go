@@ -712,6 +712,9 @@ func (q *query) makeView(r *relation, sources []*plan.Source, minT, maxT int64) 
 	if err := q.link(r, sources); err != nil {
 		return err
 	}
+	if err := q.scanInParallel(sources); err != nil {
+		return err
+	}
 	r.sources = sources
 	if r.table.Resolution > 0 {
 		return q.execView(r, r.table, minT, maxT)

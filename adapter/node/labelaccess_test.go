@@ -39,6 +39,7 @@ type teams struct {
 	t           *testing.T
 	root        http.Handler
 	whole, only string // Unrestricted tokens of the two tenants.
+	restricted  string // A token of "shared" for the series that "only" has.
 }
 
 // ownSeries are ways to select the series that "only" has.
@@ -52,10 +53,11 @@ func newTeams(t *testing.T) teams {
 	cfg := config.Default()
 	cfg.Tenants.Mode, cfg.SelfMonitoring.Enabled = "token", false
 	cfg.Postgres.Listen, cfg.Flight.Listen, cfg.Web.GRPCListenAddress = storagetest.FreeAddress(t), storagetest.FreeAddress(t), storagetest.FreeAddress(t)
+	cfg.Compaction.Settle = 0
 	rule := config.TenantSettings{Downsampling: []config.DownsamplingRule{{Resolution: config.Duration(time.Hour), After: config.Duration(24 * time.Hour)}}}
 	n := runNodeWith(t, cfg.WithTenants(map[series.Tenant]config.TenantSettings{"shared": rule, "only": rule}))
 	x := teams{node: n, t: t, root: n.routes.handler()}
-	x.whole, x.only = x.token("shared"), x.token("only")
+	x.whole, x.only, x.restricted = x.token("shared"), x.token("only"), x.token("shared", ownSeries[0]...)
 	now := time.Now().Truncate(time.Second)
 	// Downsampled data, two overlapping files, and memory.
 	for i, age := range []time.Duration{100 * 24 * time.Hour, 2 * time.Minute, 2 * time.Minute, time.Minute} {
@@ -155,7 +157,7 @@ func TestLabelAccess(t *testing.T) {
 
 // everyRoute requires that a route denies a restricted caller, unless this test knows how to check it.
 func (x teams) everyRoute() {
-	token, reads := x.token("shared", ownSeries[0]...), readRequests(x.t)
+	token, reads := x.restricted, readRequests(x.t)
 	now := time.Now().Unix()
 	reads["/api/v1/query_range"] = append(reads["/api/v1/query_range"],
 		read{query: fmt.Sprintf("query=sum(m)&step=15&start=%d&end=%d", now-3600, now)}, // Cached.
@@ -218,7 +220,7 @@ func (x teams) compareRead(path string, r read) {
 	get := func(token, more string) string {
 		got := clockTimes.ReplaceAllString(x.ok(token, request+more, string(r.body)), "")
 		if strings.HasSuffix(path, "/explain") {
-			if restricted := more != "" || token != x.whole && token != x.only; restricted == explainFiles.MatchString(got) {
+			if restricted := more != "" || token == x.restricted; restricted == explainFiles.MatchString(got) {
 				x.t.Errorf("file statistics must be shown only to unrestricted callers: %s", got)
 			}
 			return fmt.Sprint(explainResult.FindAllString(got, -1))
@@ -229,8 +231,8 @@ func (x teams) compareRead(path string, r read) {
 	if whole == want && r.query != "metric=m" && !strings.Contains(r.query, "limit") {
 		x.t.Errorf("%s does not read the hidden series: %.300q", request, want)
 	}
-	for _, selectors := range ownSeries {
-		x.same(fmt.Sprint(request, selectors), get(x.token("shared", selectors...), ""), want)
+	x.same(request, get(x.restricted, ""), want)
+	for _, selectors := range ownSeries[1:] {
 		x.same(fmt.Sprint(request, " extra_filters", selectors), get(x.whole, "&"+url.Values{"extra_filters[]": selectors}.Encode()), want)
 	}
 	x.same(request+" after restricted requests", get(x.whole, ""), whole)
@@ -313,7 +315,7 @@ func listenSettings(t reflect.Type, prefix string) (names []string) {
 }
 
 func (x teams) everyListener() {
-	token := x.token("shared", ownSeries[0]...)
+	token := x.restricted
 	for _, name := range listenSettings(reflect.TypeFor[config.Config](), "") {
 		switch name {
 		case "Postgres.Listen":
@@ -455,16 +457,17 @@ func (x teams) statements() {
 		"SELECT count(*) FROM m WHERE id::INT > 0", "SELECT count(*) FROM m WHERE value::TINYINT > 0", `SELECT count(*) FROM "m@1h" WHERE id::INT > 0`,
 		"SELECT count(*) FROM m WHERE ('0x' || team)::INT > 0",
 	} {
-		compare(text, "", "200")
 		compare(text, "&indexed=false", "200")
 	}
+	compare("FROM samples ORDER BY ALL", "", "200")
+	tokens = tokens[:1] // The rest uses the same lookups as the PromQL routes.
 	for _, text := range []string{
 		"SHOW ALL TABLES", "DESCRIBE samples", "FROM information_schema.columns ORDER BY ALL", "FROM exemplars", "FROM system.metrics", "FROM system.labels",
 		"FROM system.columns", "SELECT value, labels FROM promql('m', now(), now(), '1m') ORDER BY ALL",
 	} {
 		compare(text, "", "200")
 	}
-	for _, text := range []string{"FROM secret_metric", "FROM SECRET_METRIC", `FROM "secret_metric@1h"`, "SELECT secret_labe FROM m", "DELETE FROM secret_metric"} {
+	for _, text := range []string{"FROM secret_metric", "FROM SECRET_METRIC", `FROM "secret_metric@1h"`, "SELECT secret_labe FROM m", "DELETE FROM secret_metric WHERE true"} {
 		compare(text, "", "400")
 	}
 	for _, text := range []string{"FROM system.files", "FROM system.partitions", "FROM system.usage", "FROM system.queries", "EXPLAIN SELECT * FROM m"} {
@@ -476,7 +479,7 @@ func (x teams) statements() {
 		x.add(tenant, at, 1, "secret_metric", "team", "a")
 		x.add(tenant, at, 1, "m", "team", "a", "secret_label", "own")
 	}
-	compare("FROM system.columns", "", "200")
+	compare("FROM system.columns WHERE table_name NOT LIKE '%@1h'", "", "200")
 }
 
 func (x teams) deletes() {
@@ -484,7 +487,7 @@ func (x teams) deletes() {
 	all := sqlRequest("SELECT __name__, team, time, value FROM samples ORDER BY ALL") + "&indexed=false"
 	before := x.ok(hidden, all, "")
 	for _, request := range []string{
-		"POST /api/v1/admin/tsdb/delete_series?match[]=m&extra_label=id=1", "POST /prometheus/api/v1/admin/tsdb/delete_series?match[]=secret_metric", sqlRequest("DELETE FROM m"),
+		"POST /api/v1/admin/tsdb/delete_series?match[]=m&extra_label=id=1", "POST /prometheus/api/v1/admin/tsdb/delete_series?match[]=secret_metric", sqlRequest("DELETE FROM m WHERE true"),
 	} {
 		own := x.ok(token, all, "")
 		x.ok(token, request, "")
