@@ -59,6 +59,11 @@ func newFilter(selectors ...[]*labels.Matcher) (restrict.Filter, error) {
 // NarrowFilter applies the parameters of VictoriaMetrics to f: a series must also have every extra_label, and match at
 // least one of the extra_filters[]. Errors wrap series.ErrInvalid.
 func NarrowFilter(f restrict.Filter, params url.Values) (restrict.Filter, error) {
+	for name := range params {
+		if name != "extra_label" && strings.HasPrefix(name, "extra_label") || name != "extra_filters" && name != "extra_filters[]" && strings.HasPrefix(name, "extra_filter") {
+			return f, series.Errorf(series.ErrInvalid, "unknown parameter %.100q: use extra_label or extra_filters[]", name)
+		}
+	}
 	if err := checkFilterSize(params["extra_label"]); err != nil {
 		return f, err
 	}

@@ -43,7 +43,7 @@ type request struct {
 	response http.ResponseWriter
 	origin   series.Origin
 	filter   restrict.Filter
-	extra    extraLabels    // Those that the decoder does not set itself.
+	extra    extraLabels    // See protocol.extraLabelsOf.
 	verbatim bool           // See Write.SkipRelabel.
 	written  series.Written // The result of all batches submitted so far.
 

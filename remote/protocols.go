@@ -16,8 +16,6 @@ type protocol struct {
 	origin series.Origin
 	// streamed protocols read the body themselves and have no size limit. For the others, decode finds it in req.body.
 	streamed bool
-	// setsLabels is true if decode applies extra_label, as all streamed protocols do. Otherwise the pipeline does.
-	setsLabels bool
 	// decode sets the bounds of its format with resetDecoder and fills the decoder's batch, which the handler then submits.
 	decode func(h *handler, r *http.Request, req *request, l *lease) error
 	// respond reports req.written, or an error of the whole request, and returns the status.
@@ -33,7 +31,7 @@ var (
 
 var protocols = []*protocol{
 	{name: "otlp", paths: []string{otlpPath, "/v1/metrics"}, decode: (*handler).decodeOTLP, respond: (*handler).respondOTLP},
-	{name: "influx", paths: []string{"/write", "/api/v2/write", influxV3Path}, setsLabels: true, decode: (*handler).decodeInflux, respond: (*handler).respondInflux},
+	{name: "influx", paths: []string{"/write", "/api/v2/write", influxV3Path}, decode: (*handler).decodeInflux, respond: (*handler).respondInflux},
 	importProtocol("json", "/api/v1/import", newJSONLines),
 	importProtocol("text", "/api/v1/import/prometheus", newTextLines),
 	importProtocol("csv", "/api/v1/import/csv", newCSVLines),
@@ -63,9 +61,9 @@ func (p *protocol) originOf(r *http.Request) (series.Origin, error) {
 	}
 }
 
-// extraLabelsOf returns the labels that the pipeline has to set.
+// extraLabelsOf returns the labels that the pipeline has to set. Imports set them while they decode.
 func (p *protocol) extraLabelsOf(r *http.Request) (extraLabels, error) {
-	if p.streamed || p.setsLabels || r.URL.RawQuery == "" {
+	if p.streamed || r.URL.RawQuery == "" {
 		return nil, nil
 	}
 	return parseExtraLabels(r.URL.Query()["extra_label"])

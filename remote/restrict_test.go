@@ -2,6 +2,9 @@ package remote
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,4 +67,17 @@ func TestFilterAppliesToStoredLabels(t *testing.T) {
 			t.Errorf("%q: %+v, %v", key, written, err)
 		}
 	}
+}
+
+func TestExtraLabelsHaveSeparateElections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		for i, params := range []string{"team=a&extra_label=__replica__=0", "team=b&extra_label=__replica__=1", "team=b&extra_label=__replica__=2"} {
+			w := httptest.NewRecorder()
+			n.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/write?extra_label="+params, strings.NewReader("up,cluster=eu value=1")))
+			if got := registered(t, n.handler, "deduplicated_samples_total", ""); w.Code != http.StatusNoContent || (got > 0) != (i == 2) {
+				t.Errorf("%s: status %d, %v samples deduplicated", params, w.Code, got)
+			}
+		}
+	})
 }

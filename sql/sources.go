@@ -27,6 +27,9 @@ import (
 // relate finds the statement's tables, hands the child what is in memory of them,
 // and takes the catalog's snapshot.
 func (q *query) relate() error {
+	if q.filter.Restricts() && q.statement.Definitions && len(q.samplesRefs()) > 0 {
+		return errTenantWide("information_schema.views, in a statement that reads samples,")
+	}
 	for _, ref := range q.statement.Tables {
 		if err := q.makeTable(ref); err != nil {
 			return err

@@ -211,7 +211,7 @@ func FuzzIdentify(f *testing.F) {
 		if !strings.Contains(authorization, made.Text) && !strings.Contains(string(basic), made.Text) {
 			t.Fatalf("%q is let in", authorization)
 		}
-		for _, one := range i.requested.Each() {
+		for _, one := range i.requested {
 			if one != "a" && one != "b" {
 				t.Fatalf("%q may ask for %q", tenant, one)
 			}

@@ -383,6 +383,7 @@ func (x teams) parameters() {
 		{x.whole, "", "extra_label=team=a", "2"},
 		{x.whole, `extra_filters[]={team="a"}`, `extra_filters[]={team=~".*"}`, "2"},
 		{x.whole, `extra_label=team=a')+OR+('a'='a`, "", "0"},
+		{x.whole, `extra_filters[]={team=~"(?<n>a).*"}`, "", "3"},
 		{token, "extra_filters[]={}", "", "3"},
 		{token, "extra_label=team=secret", "", "0"},
 		{token, "", `extra_filters[]={team="secret"}&extra_filters[]={id="3"}`, "1"},
@@ -395,7 +396,7 @@ func (x teams) parameters() {
 	}
 	for _, bad := range []string{
 		"extra_label=team", "extra_label==a", "extra_label=team=%ff", "extra_label=team=a;b", "extra_label=__tenant_id__=a", "extra_filters[]=",
-		"extra_filters[]={a", strings.Repeat("extra_filters=m&", 101), `extra_filters={a=~"` + strings.Repeat("x{1000}", 100) + `"}`,
+		"extra_filters[]={a", "extra_filters[0]=m", strings.Repeat("extra_filters=m&", 101), `extra_filters={a=~"` + strings.Repeat("x{1000}", 100) + `"}`,
 	} {
 		x.status(bad, x.call(x.whole, "POST /api/v1/read?"+bad, string(readRequests(x.t)["/api/v1/read"][0].body)), "400")
 		x.status(bad, x.call(x.whole, "POST /api/v1/labels", bad, formType), "400")
@@ -470,7 +471,7 @@ func (x teams) statements() {
 	for _, text := range []string{"FROM secret_metric", "FROM SECRET_METRIC", `FROM "secret_metric@1h"`, "SELECT secret_labe FROM m", "DELETE FROM secret_metric WHERE true"} {
 		compare(text, "", "400")
 	}
-	for _, text := range []string{"FROM system.files", "FROM system.partitions", "FROM system.usage", "FROM system.queries", "EXPLAIN SELECT * FROM m"} {
+	for _, text := range []string{"FROM system.files", "FROM system.partitions", "FROM system.usage", "FROM system.queries", "EXPLAIN SELECT * FROM m", "FROM information_schema.views, m"} {
 		x.status(text, x.call(tokens[0], sqlRequest(text), ""), "403")
 	}
 	// A cached schema picks up a metric and a label that were hidden before.

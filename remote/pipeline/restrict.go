@@ -4,6 +4,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/series"
 )
@@ -16,24 +19,30 @@ func (w *pendingWrite) setExtraLabels() error {
 	if err := w.Reserve(EntryBytes * int64(len(w.Batch.Entries))); err != nil {
 		return err
 	}
-	var extra []byte
-	for _, l := range w.ExtraLabels {
-		if l.Value != "" {
-			extra = series.AppendKeyLabel(extra, l.Name, l.Value)
-		}
+	extra := slices.DeleteFunc(slices.Clone(w.ExtraLabels), func(l labels.Label) bool { return l.Value == "" })
+	slices.SortFunc(extra, func(a, b labels.Label) int { return strings.Compare(a.Name, b.Name) })
+	size := 0
+	for _, l := range extra {
+		size += len(series.AppendKeyLabel(nil, l.Name, l.Value))
 	}
 	b := *w.Batch
 	b.Entries = slices.Clone(b.Entries)
 	for i := range b.Entries {
 		e := &b.Entries[i]
-		key, err := w.keys.Take(len(e.Key) + len(extra))
+		key, err := w.keys.Take(len(e.Key) + size)
 		if err != nil {
 			return err
 		}
-		key = append(key, extra...) // First, so that a truncated label of the client's cannot absorb them.
-		for rest := e.Key; len(rest) > 0; {
+		for rest, todo := e.Key, extra; len(rest)+len(todo) > 0; {
 			var name, label []byte
-			name, label, rest = series.CutLabel(rest)
+			if len(rest) > 0 {
+				name, label, rest = series.CutLabel(rest)
+			}
+			// Sorted keys stay sorted, which saves memory in the store. A malformed label has no name, and must come last
+			// so that it cannot absorb an extra one.
+			for ; len(todo) > 0 && (len(name) == 0 || todo[0].Name < string(name)); todo = todo[1:] {
+				key = series.AppendKeyLabel(key, todo[0].Name, todo[0].Value)
+			}
 			if !w.replaces(name) {
 				key = append(key, label...)
 			}
@@ -74,10 +83,17 @@ func (w *pendingWrite) checkFilter() error {
 	return err
 }
 
-// electionSuffix is added to the names of HA clusters, so that a restricted client cannot win another team's election.
+// electionSuffix is added to the names of HA clusters, so that clients with different filters or extra labels have separate elections.
 func (w *pendingWrite) electionSuffix() string {
-	if !w.Filter.Restricts() {
+	team, o := w.Filter.Selectors(), &w.settings.HATracker
+	for _, l := range w.ExtraLabels {
+		if l.Name != o.ClusterLabel && l.Name != o.ReplicaLabel {
+			team = append(team, fmt.Sprintf("%q=%q", l.Name, l.Value))
+		}
+	}
+	if len(team) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" (selectors %.12x)", sha256.Sum256([]byte(w.Filter.String())))
+	slices.Sort(team)
+	return fmt.Sprintf(" (labels %.12x)", sha256.Sum256([]byte(strings.Join(team, ","))))
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"regexp/syntax"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -36,7 +37,11 @@ func matches(column string, m *labels.Matcher) (condition string) {
 	case len(m.SetMatches()) > 0:
 		condition = column + " IN (" + texts(m.SetMatches()) + ")"
 	default:
-		condition = "regexp_full_match(" + column + ", " + Text(m.Value) + ", 's')"
+		pattern := "(?s)" + m.Value
+		if parsed, err := syntax.Parse(pattern, syntax.Perl); err == nil {
+			pattern = parsed.String() // The RE2 in DuckDB lacks some of Go's newer syntax.
+		}
+		condition = "regexp_full_match(" + column + ", " + Text(pattern) + ")"
 	}
 	if m.Type == labels.MatchNotEqual || m.Type == labels.MatchNotRegexp {
 		condition = "NOT (" + condition + ")"

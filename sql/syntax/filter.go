@@ -472,6 +472,7 @@ func (c *checker) base(n Node, p place) error {
 			return ErrorAt(n.Position(), "table information_schema.%s is not available; available tables: %s", name, strings.Join(information, ", "))
 		}
 		c.st.NeedsAll = true
+		c.st.Definitions = c.st.Definitions || Fold(name) == "views"
 		return nil
 	default:
 		return ErrorAt(n.Position(), "table %s.%s is not available: the schemas are main, metric, system and information_schema",

@@ -387,6 +387,8 @@ type Statement struct {
 	Params []string
 	// NeedsAll: it lists tables (SHOW TABLES, information_schema).
 	NeedsAll bool
+	// Definitions: it reads information_schema.views, which shows how its Tables are read from files.
+	Definitions bool
 	// Describe: all of it is a DESCRIBE, so no row is read, only columns.
 	Describe bool
 	// Delete is what a DELETE deletes; nil for all other statements.
