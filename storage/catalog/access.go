@@ -75,7 +75,7 @@ func readAccess(ctx context.Context, t *transaction, known int64) (a Access, err
 // Access returns the tenant and token records. Notes is nil if the version is still known; pass -1 to always
 // read them.
 func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.look(ctx, func(t *transaction) error {
 		a, err = readAccess(ctx, t, known)
 		return err
 	})
@@ -89,10 +89,8 @@ func (c *Catalog) Access(ctx context.Context, known int64) (a Access, err error)
 // the new one; "" means no record. change may be called several times, even after it has succeeded. If it fails,
 // its error is returned and nothing changes.
 func (c *Catalog) UpdateAccess(ctx context.Context, name string, change func(old string) (string, error)) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
 	var refused error
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.marked(ctx, func(t *transaction) error {
 		s, err := scanAccessState(t.QueryRow(ctx, `UPDATE access_state SET version = version WHERE id = 1 RETURNING `+accessColumns))
 		if err != nil {
 			return err

@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"herringbone/storage/human"
 )
 
 // BucketProperty returns the value of a bucket property, or "" if it is not set.
 func (c *Catalog) BucketProperty(ctx context.Context, name string) (value string, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.look(ctx, func(t *transaction) error {
 		value, err = readBucketProperty(ctx, t, name)
 		return err
 	})
@@ -35,15 +36,39 @@ func writeBucketProperty(ctx context.Context, t *transaction, name, value string
 	return err
 }
 
-// UpdateBucketProperty atomically replaces a bucket property and returns its new value. change receives the
-// current value and returns the new one. It may be called several times.
-func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error) {
+// BackupProperties is the prefix of the bucket properties that record the progress of backups.
+const BackupProperties = "backup/"
+
+// changeProperty runs a transaction that changes a bucket property. Backup progress is not logged: a backup must continue
+// without the bucket, and starts a new timeline when it finds that the database has gone back.
+func (c *Catalog) changeProperty(ctx context.Context, name string, fn func(*transaction) error) error {
+	if !strings.HasPrefix(name, BackupProperties) {
+		return c.marked(ctx, fn)
+	}
+	return c.locked(ctx, fn)
+}
+
+// locked is database.Change after every commit before it, for rows that are not logged.
+func (c *Catalog) locked(ctx context.Context, fn func(*transaction) error) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	err = c.db.Change(ctx, func(t *transaction) error {
+	return c.db.Change(ctx, func(t *transaction) error {
 		if _, err := lockState(ctx, t); err != nil {
 			return err
 		}
+		return fn(t)
+	})
+}
+
+func deleteProperties(ctx context.Context, t *transaction, prefix string) error {
+	_, err := t.Exec(ctx, `DELETE FROM bucket WHERE substr(name, 1, ?) = ?`, len(prefix), prefix)
+	return err
+}
+
+// UpdateBucketProperty atomically replaces a bucket property and returns its new value. change receives the
+// current value and returns the new one. It may be called several times.
+func (c *Catalog) UpdateBucketProperty(ctx context.Context, name string, change func(old string) string) (value string, err error) {
+	err = c.changeProperty(ctx, name, func(t *transaction) error {
 		old, err := readBucketProperty(ctx, t, name)
 		if err != nil {
 			return err
@@ -69,7 +94,7 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 	for i, name := range names {
 		args[i] = name
 	}
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.look(ctx, func(t *transaction) error {
 		return t.QueryRow(ctx, `SELECT count(*) FROM files WHERE name IN (`+Placeholders(len(args))+`)`, args...).Scan(&n)
 	})
 	if err != nil {
@@ -82,12 +107,15 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 // that. begin is called for something to write to, and again if the database has to be asked
 // anew: what was written before is then worth nothing. A stale catalog is not exported.
 func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error) {
+	if err := c.ready(); err != nil {
+		return 0, err
+	}
 	at := c.opts.now().UnixMilli()
 	err = c.verified(ctx, c.db.Look, func(t *transaction, p Position) (err error) {
 		if p.stale != "" { // Commands may open a stale catalog, but must not back it up.
 			return p.staleError()
 		}
-		version, err = writeDump(ctx, t, at, begin)
+		version, err = writeDump(ctx, t, dumpHeader{At: at}, begin)
 		return err
 	})
 	if err != nil {

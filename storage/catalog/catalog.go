@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,19 +54,20 @@ type Catalog struct {
 	starting sync.Mutex // Held throughout Await.
 
 	rounds     work.SharedCall
-	writing    sync.Mutex // Held throughout whatever writes; never by readers, nor by Refresh.
+	writing    sync.Mutex // Queues transactions that lock the state. Never held during a request to the bucket.
 	publishing sync.Mutex // Guards changes of current.
 
-	behind    atomic.Int64 // The version that the database went back from; 0: nothing is to be restored.
-	restoring sync.Mutex   // Held throughout recoverLostCommits.
-	own       ownHistory
-	rejected  atomic.Pointer[error] // Why this process no longer uses the catalog. See reject.
-	restored  chan failoverReport   // For Follow, to be logged.
-	refusals  chan []error          // Likewise.
+	log      *bucketLog // nil without Options.Log.
+	own      ownHistory
+	rejected atomic.Pointer[error] // Why this process no longer uses the catalog. See reject.
+	refusals chan []error          // For Follow, to be logged.
 }
 
 // Close lets go of the database. Snapshots stay valid.
 func (c *Catalog) Close() error {
+	if c.log != nil {
+		c.log.close()
+	}
 	if err := c.db.Close(); err != nil {
 		return fmt.Errorf("close catalog: %w", err)
 	}
@@ -103,7 +105,10 @@ func (c *Catalog) publish(s, instead *Snapshot) {
 // WALPosition returns the last segment of the node's log that files hold, and 0
 // if none was ever committed.
 func (c *Catalog) WALPosition(ctx context.Context, node string) (segment uint64, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	if err := c.ready(); err != nil {
+		return 0, err
+	}
+	err = c.look(ctx, func(t *transaction) error {
 		segment, err = readPosition(ctx, t, node)
 		return err
 	})
@@ -167,8 +172,8 @@ func ReachPostgres(ctx context.Context, url string) (place string, err error) {
 // openDatabase opens the catalog in db. It closes db after an error.
 func openDatabase(ctx context.Context, db *database, o Options, reg prometheus.Registerer) (*Catalog, error) {
 	c := newCatalog(db, o, reg)
-	if err := c.start(ctx); err != nil && !(o.Later && errors.Is(err, ErrUnavailable)) {
-		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", db.Place, err), db.Close())
+	if err := c.start(ctx); err != nil && !(o.Later && (!o.NeedsDatabase || db.migrated.Load()) && errors.Is(err, ErrUnavailable)) {
+		return nil, errors.Join(fmt.Errorf("open catalog %s: %w", db.Place, err), c.Close())
 	}
 	return c, nil
 }
@@ -178,10 +183,13 @@ func newCatalog(db *database, o Options, reg prometheus.Registerer) *Catalog {
 	if o.Away != nil {
 		db.patience, db.silence = patience, responseTimeout
 	}
-	c := &Catalog{db: db, opts: o, metrics: newMetrics(reg), restored: make(chan failoverReport, 1), refusals: make(chan []error, 1)}
+	c := &Catalog{db: db, opts: o, metrics: newMetrics(reg), refusals: make(chan []error, 1)}
 	instrument.New(reg, "herringbone_catalog_").GaugeFunc("format_version", "Format version of the store, which determines what this node writes.",
 		func() float64 { return float64(c.Format()) })
-	c.own.settled = o.Commits
+	c.own.commits = o.Commits
+	if o.Log != nil {
+		c.log = newBucketLog(c, *o.Log)
+	}
 	c.metadata = newMetadataCache(o.MetadataCacheBytes, o.MetadataSeenEvery)
 	return c
 }
@@ -191,17 +199,32 @@ func (c *Catalog) start(ctx context.Context) (err error) {
 	if err := c.db.gone(); err != nil {
 		return err
 	}
-	found, err := c.db.Damage(ctx, false)
-	if err != nil {
-		return fmt.Errorf("check database: %w", err)
+	if c.db.Shared() || !c.db.migrated.Load() { // A file is not checked again while the bucket is unavailable.
+		found, err := c.db.Damage(ctx, false)
+		if err != nil {
+			return fmt.Errorf("check database: %w", err)
+		}
+		if len(found) > 0 {
+			return series.Errorf(series.ErrCorrupt, "database is corrupt: %s", strings.Join(found, "; "))
+		}
+		if err := c.db.Migrate(ctx); err != nil {
+			return err
+		}
 	}
-	if len(found) > 0 {
-		return series.Errorf(series.ErrCorrupt, "database is corrupt: %s", strings.Join(found, "; "))
+	if c.log != nil {
+		if err := c.log.start(ctx); err != nil {
+			return err
+		}
 	}
-	if err := c.db.Migrate(ctx); err != nil {
-		return err
+	return c.refresh(ctx)
+}
+
+// ready returns an error until the database has been compared with the log.
+func (c *Catalog) ready() error {
+	if c.log == nil || c.Known() {
+		return nil
 	}
-	return c.Refresh(ctx)
+	return logUnavailable(cmp.Or(c.Away(), errBehind))
 }
 
 // Away is the last error if the database did not answer when it was last asked, else nil.
@@ -258,6 +281,11 @@ type Options struct {
 	// Later: Connect also opens a catalog whose server does not answer. Until Await has
 	// read it, whatever needs the database is a ErrUnavailable.
 	Later bool
+	// NeedsDatabase limits Later to outages of the bucket.
+	NeedsDatabase bool
+	// Log connects the catalog to its bucket. Without it, a catalog that has a log can be read, and accepts only the
+	// changes that work without the bucket.
+	Log *LogOptions
 	// Shared: other catalogs have the same database open, and may commit at any time. That of
 	// PostgreSQL always counts as shared; with SQLite, simulations share one.
 	Shared bool
@@ -269,8 +297,6 @@ type Options struct {
 	Verify func(Position) error
 	// Commits is the result of Catalog.OwnCommits when the node last ran. A catalog that lacks them is stale.
 	Commits OwnCommits
-	// Lost, if not nil, is called with the missing commit when the catalog turns out to be stale.
-	Lost func(OwnCommit) error
 	// TokenAge is how long the token of an edit is remembered.
 	TokenAge time.Duration
 	// ReceiptAge is how long a tombstone of the cause Deleted is remembered after
@@ -347,10 +373,10 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		orphanCandidates: f.Gauge("suspects", "Number of orphan candidates (objects that the catalog does not reference) at the last check."),
 		quarantined:      f.Gauge("quarantined_files", "Number of live files quarantined as corrupt."),
 		versionChecks:    f.Counter("version_checks_total", "Total number of catalog version queries sent to a shared database. Concurrent reads share one query."),
-		followErrors:     f.Counter("follow_errors_total", "Total number of failures to fetch other nodes' commits from a shared database."),
+		followErrors:     f.Counter("follow_errors_total", "Total number of failures to fetch other nodes' commits from a shared database, or to follow or checkpoint the catalog log."),
 		unavailable:      f.Gauge("unavailable", "Whether the most recent request to the catalog database got no response (1) or not (0)."),
-		wentBack:         f.Counter("went_back_total", "Total number of times a shared database lost commits, for example in a failover to a lagging standby."),
-		restored:         f.Counter("commits_restored_total", "Total number of commits that this process reapplied after the database lost them."),
+		wentBack:         f.Counter("went_back_total", "Total number of times this process found the database empty or behind the catalog log, for example after a failover to a lagging standby."),
+		restored:         f.Counter("commits_restored_total", "Total number of catalog log entries that this process reapplied after the database lost them."),
 		metadataWrites:   f.Counter("metadata_writes_total", "Total number of metric metadata rows written because they were new or due for a refresh."),
 		refusedRows:      f.Counter("refused_rows_total", "Total number of table schema and metric metadata rows that the database rejected because of their content."),
 		metadataBytes:    f.Gauge("metadata_cache_bytes", "Memory used by the cache of stored metric metadata."),
@@ -387,7 +413,7 @@ func (c *Catalog) Collectable(ctx context.Context, t, held time.Time, limit int)
 		files = append(files, DeletedFile{File: r.File, At: r.DeletedAt})
 		return err
 	}
-	err := c.db.Look(ctx, func(tx *transaction) error {
+	err := c.look(ctx, func(tx *transaction) error {
 		files = nil
 		now, err := c.clock(ctx, tx)
 		if err != nil {
@@ -419,9 +445,7 @@ func (c *Catalog) clock(ctx context.Context, t *transaction) (now int64, err err
 // not known is no error, so that Purge may be repeated; one of a live file is an
 // ErrConflict, and then nothing is forgotten.
 func (c *Catalog) Purge(ctx context.Context, ids []string) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	err := c.db.Change(ctx, func(t *transaction) error { return purge(ctx, t, ids) })
+	err := c.logged(ctx, func(t *transaction) error { return purge(ctx, t, ids) })
 	if err != nil {
 		return fmt.Errorf("purge %s: %w", human.Count(len(ids), "file"), err)
 	}

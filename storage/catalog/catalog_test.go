@@ -5,11 +5,17 @@ import (
 	"testing"
 )
 
+// TestSQLite runs the suite with a log, and TestPostgres without one.
 func TestSQLite(t *testing.T) {
 	runSuite(t, func(t *testing.T) Open {
 		path := filepath.Join(t.TempDir(), "catalog.db")
+		objects := &memoryBucket{objects: map[string][]byte{}}
 		return func(t *testing.T, o Options) *Catalog {
+			o.Log = &LogOptions{Bucket: objects, Alone: true}
 			c, err := OpenSQLite(t.Context(), path, o, nil)
+			if err == nil {
+				err = c.RaiseFormat(t.Context(), logFormat)
+			}
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -34,8 +34,6 @@ func (c *Catalog) Commit(ctx context.Context, e Edit) (_ *Snapshot, err error) {
 		c.metrics.commits.WithLabelValues("invalid").Inc()
 		return nil, fmt.Errorf("commit: %w", err)
 	}
-	c.writing.Lock()
-	defer c.writing.Unlock()
 	s, result, err := c.commit(ctx, &e)
 	c.metrics.commits.WithLabelValues(result).Inc()
 	if err != nil {
@@ -49,19 +47,18 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	settings := c.settings()
 	var done commitOutcome
 	var at Position
-	var ancestors commitLog
-	err = c.verified(ctx, c.db.Change, func(t *transaction, p Position) (err error) {
+	if c.log != nil && c.Known() && !c.Logged() { // The database may have lost the start of the log.
+		if err := c.log.reconcile(ctx); err != nil {
+			return nil, "error", unchangedError{logUnavailable(err)}
+		}
+	}
+	err = c.verified(ctx, c.logged, func(t *transaction, p Position) (err error) {
 		if p.stale != "" && e.Base > 0 { // Commands may open a stale catalog, but must not compact it.
 			return p.staleError()
 		}
 		at, settings.Known = p, c.Snapshot()
 		if settings.Now, err = c.clock(ctx, t); err != nil {
 			return err
-		}
-		if c.tracks(e) {
-			if ancestors, err = readCommits(ctx, t, `ORDER BY committed_at DESC LIMIT ?`, maxAncestors); err != nil {
-				return err
-			}
 		}
 		done, err = writeEdit(ctx, t, e, settings)
 		return err
@@ -83,12 +80,12 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	if s = c.Snapshot(); !done.Repeated && e.Erase == nil && e.Register == nil && s.Version() == done.Before.Version && s.Digest() == done.Before.Digest {
 		c.publish(s.Apply(done.Change), nil) // Nobody else committed since: this is all that is new.
 	} else if err := c.refresh(ctx); err != nil {
-		return nil, "error", fmt.Errorf("read back commit: %w", err)
+		return nil, "error", logUnavailable(fmt.Errorf("read back commit: %w", err))
 	}
-	if s = c.current.Load(); c.tracks(e) {
-		c.remember(e, &done, at, ancestors, s)
+	if c.db.Shared() && at.Log.Seq == 0 {
+		c.own.add(e, OwnCommit{Token: e.Token, At: done.At, Store: at.Store, Epoch: at.Epoch})
 	}
-	return s, result, nil
+	return c.current.Load(), result, nil
 }
 
 // refused counts rows that were left out of a commit, and lets Follow log them.
@@ -111,7 +108,7 @@ func (c *Catalog) settings() commitSettings {
 // database. The error wraps ErrUnknown if there is none, or none any more.
 func (c *Catalog) Receipt(ctx context.Context, id string) (Tombstone, error) {
 	var found *Tombstone
-	err := c.db.Look(ctx, func(t *transaction) (err error) {
+	err := c.look(ctx, func(t *transaction) (err error) {
 		found, err = findTombstone(ctx, t, id)
 		return err
 	})
@@ -132,7 +129,7 @@ func (c *Catalog) Receipts(ctx context.Context, tenant series.Tenant, limit int)
 		list = append(list, *found)
 		return err
 	}
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.look(ctx, func(t *transaction) error {
 		list = nil
 		return eachTombstone(ctx, t, collect, `WHERE cause = ? AND ? IN ('', tenant) ORDER BY seq DESC, id DESC LIMIT ?`, string(Deleted), string(tenant), limit)
 	})

@@ -218,6 +218,9 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 	return nil
 }
 
+// flushPrefix starts the token of a flush, as the store names it.
+const flushPrefix = "flush/"
+
 // rename moves the position of a node's WAL to its new name. A restored or rebuilt catalog may know an
 // earlier WAL of that name. Its position and flush tokens are removed, or they would make new segments
 // count as flushed.
@@ -417,7 +420,7 @@ func (s *sum) add(row []any) error {
 	return nil
 }
 
-// read returns the rows of a query and the names of its columns, and adds the rows to s.
+// read returns the rows of a query and the names of its columns, and adds the rows to s unless it is nil.
 func read(ctx context.Context, t *transaction, s *sum, query string, args ...any) (columns []string, all [][]any, err error) {
 	found, err := t.Query(ctx, query, args...)
 	if err != nil {
@@ -435,8 +438,10 @@ func read(ctx context.Context, t *transaction, s *sum, query string, args ...any
 		if err := found.Scan(to...); err != nil {
 			return nil, nil, err
 		}
-		if err := s.add(row); err != nil {
-			return nil, nil, err
+		if s != nil {
+			if err := s.add(row); err != nil {
+				return nil, nil, err
+			}
 		}
 		all = append(all, row)
 	}

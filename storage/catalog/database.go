@@ -58,6 +58,10 @@ type database struct {
 	now             string       // See transaction.Now.
 	migrated        atomic.Bool  // By Migrate: before, there is no transaction.
 	schema          atomic.Int64 // The schema version, as last seen.
+	// fingerprint is an SQL expression whose value differs in a copy of the database.
+	fingerprint string
+	guarded     bool                     // Transactions must not bypass the log.
+	floor       atomic.Pointer[Position] // The latest position that the log is known to have reached, or nil.
 	// classify gives an error of the driver its class.
 	classify func(error) error
 	// Damage asks the database to check itself, quickly or thoroughly, and returns what
@@ -198,6 +202,12 @@ type transaction struct {
 	db      *database
 	ctx     context.Context
 	silence *silence
+
+	floor    *Position    // database.floor before the transaction started.
+	changes  *[]rowChange // See record.
+	logAware bool         // See lockPosition.
+	erases   bool         // It erases a tenant.
+
 	// repeated is the last statement of repeat.
 	repeated struct {
 		text string
@@ -211,7 +221,10 @@ func (t *transaction) Heard() { t.silence.begin() }
 // Now is an expression for the database's clock, in milliseconds.
 func (t *transaction) Now() string { return t.db.now }
 
-func (t *transaction) Exec(_ context.Context, statement string, args ...any) (sql.Result, error) {
+func (t *transaction) Exec(ctx context.Context, statement string, args ...any) (sql.Result, error) {
+	if r, err := t.intercept(ctx, statement, args); r != nil || err != nil {
+		return r, err
+	}
 	t.silence.begin()
 	return t.ExecContext(t.ctx, t.db.placeholders(statement), args...)
 }
@@ -236,6 +249,9 @@ func (t *transaction) repeat(ctx context.Context, often bool, statement string, 
 			mode = pgx.QueryExecModeCacheStatement
 		}
 		return t.Exec(ctx, statement, slices.Insert(args, 0, any(mode))...)
+	}
+	if r, err := t.intercept(ctx, statement, args); r != nil || err != nil {
+		return r, err
 	}
 	if t.repeated.text != statement {
 		s, err := t.Prepare(ctx, statement)
@@ -347,11 +363,12 @@ func (d *database) run(ctx context.Context, s *silence, db *sql.DB, o *sql.TxOpt
 	if err := d.gone(); err != nil {
 		return false, err
 	}
+	floor := d.floor.Load()
 	t, err := db.BeginTx(ctx, o)
 	if err != nil {
 		return false, fmt.Errorf("begin transaction: %w", err)
 	}
-	if err := fn(&transaction{Tx: t, db: d, ctx: ctx, silence: s}); err != nil {
+	if err := fn(&transaction{Tx: t, db: d, ctx: ctx, silence: s, floor: floor}); err != nil {
 		if undo := t.Rollback(); undo != nil && !errors.Is(undo, sql.ErrTxDone) {
 			err = errors.Join(err, fmt.Errorf("roll back: %w", undo))
 		}

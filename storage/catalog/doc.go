@@ -21,6 +21,9 @@
 // can add any more and which are removed when they have been candidates for long
 // enough.
 //
+// From format version 2, every commit is first written to a log in the bucket, from which a database that is empty or
+// behind catches up. LOG.md specifies that protocol.
+//
 // Rules without I/O come first: file.go, tombstone.go, edit.go, snapshot.go. Then the
 // database: catalog.go, commit.go, refresh.go, what else is kept there (leases, metadata,
 // orphans), and at the bottom rows.go and database.go. FORMAT.md describes the tables.
@@ -29,5 +32,5 @@
 // series.ErrCorrupt, never a shorter answer.
 //
 // Units: times are milliseconds since the Unix epoch, UTC, and ranges include
-// both ends; sizes are bytes. The package does not log.
+// both ends; sizes are bytes.
 package catalog

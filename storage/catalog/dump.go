@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -26,6 +25,8 @@ type dumpHeader struct {
 	Schema  int64 `json:"schema"`  // Version of the tables.
 	Version int64 `json:"version"` // Of the last commit.
 	At      int64 `json:"at"`      // Time in milliseconds.
+	// Log is set in a checkpoint.
+	Log LogPosition `json:"log,omitzero"`
 }
 
 // dumpFormat is the version of the export format.
@@ -71,7 +72,16 @@ func readDump(ctx context.Context, r io.Reader, path string) (h dumpHeader, err 
 	if err := d.MigrateTo(ctx, h.Schema); err != nil { // Later migrations change what is in the tables.
 		return h, err
 	}
-	if err := d.Change(ctx, func(t *transaction) error { return readTables(ctx, t, lines) }); err != nil {
+	err = d.Change(ctx, func(t *transaction) error {
+		if err := readTables(ctx, t, lines); err != nil || h.Log.Seq == 0 {
+			return err
+		}
+		if _, err := t.Exec(ctx, `DELETE FROM leases WHERE `+nodeLeases); err != nil {
+			return err
+		}
+		return deleteProperties(ctx, t, logPrefix)
+	})
+	if err != nil {
 		return h, err
 	}
 	return h, d.Migrate(ctx)
@@ -89,24 +99,31 @@ func next(lines *json.Decoder, to any) error {
 	return err
 }
 
+// readTables replaces the contents of the tables that a dump has. Leases other than replica slots are kept.
 func readTables(ctx context.Context, t *transaction, lines *json.Decoder) error {
-	var insert *sql.Stmt
-	var columns []string
-	total := int64(0)
+	var page tableChanges
+	var total, size int64
 	for {
 		var line json.RawMessage
 		if err := next(lines, &line); err != nil {
 			return err
 		}
-		if line[0] == '[' && insert != nil {
-			row, err := values(line, len(columns))
+		isRow := line[0] == '[' && page.Table != ""
+		if len(page.Rows) > 0 && (!isRow || len(page.Rows) == pageRows || size > 4<<20) {
+			if err := page.validate(); err != nil {
+				return fmt.Errorf("dump is corrupt: %w", err)
+			}
+			if err := page.write(ctx, t); err != nil {
+				return err
+			}
+			page.Rows, size = nil, 0
+		}
+		if isRow {
+			row, err := values(line, len(page.Columns))
 			if err != nil {
 				return err
 			}
-			if _, err := insert.ExecContext(ctx, row...); err != nil {
-				return fmt.Errorf("insert row: %w", err)
-			}
-			total++
+			page.Rows, total, size = append(page.Rows, row), total+1, size+int64(len(line))
 			continue
 		}
 		var s dumpSection
@@ -122,14 +139,14 @@ func readTables(ctx context.Context, t *transaction, lines *json.Decoder) error 
 		if !slices.Contains(dumpTables, s.Table) {
 			return series.Errorf(series.ErrCorrupt, "dump is corrupt: unknown table %.40q", s.Table)
 		}
-		if _, err := t.Exec(ctx, `DELETE FROM `+s.Table); err != nil { // States begin with a row.
+		statement := `DELETE FROM ` + s.Table
+		if s.Table == "leases" {
+			statement += ` WHERE ` + replicaLeases
+		}
+		if _, err := t.Exec(ctx, statement); err != nil {
 			return err
 		}
-		columns = s.Columns
-		var err error
-		if insert, err = t.Prepare(ctx, fmt.Sprintf(`INSERT INTO %s ("%s") VALUES (%s)`, s.Table, strings.Join(columns, `", "`), Placeholders(len(columns)))); err != nil {
-			return fmt.Errorf("table %s: %w", s.Table, err)
-		}
+		page = tableChanges{Table: s.Table, Columns: s.Columns}
 	}
 }
 
@@ -159,7 +176,7 @@ func values(line json.RawMessage, n int) ([]any, error) {
 }
 
 // writeDump writes the state that a transaction sees to the writer that begin returns. It returns the version.
-func writeDump(ctx context.Context, t *transaction, at int64, begin func() (io.Writer, error)) (int64, error) {
+func writeDump(ctx context.Context, t *transaction, h dumpHeader, begin func() (io.Writer, error)) (int64, error) {
 	w, err := begin()
 	if err != nil {
 		return 0, err
@@ -168,7 +185,7 @@ func writeDump(ctx context.Context, t *transaction, at int64, begin func() (io.W
 	if err != nil {
 		return 0, err
 	}
-	h := dumpHeader{Format: dumpFormat, At: at, Version: state.Version}
+	h.Format, h.Version = dumpFormat, state.Version
 	if err := t.QueryRow(ctx, `SELECT max(version_id) FROM goose_db_version`).Scan(&h.Schema); err != nil {
 		return 0, fmt.Errorf("read schema version: %w", err)
 	}
@@ -179,7 +196,7 @@ func writeDump(ctx context.Context, t *transaction, at int64, begin func() (io.W
 	}
 	total := int64(0)
 	for _, table := range dumpTables {
-		n, err := writeTable(ctx, t, table, lines)
+		n, err := writeTable(ctx, t, table, h.filter(table), lines)
 		if err != nil {
 			return 0, fmt.Errorf("table %s: %w", table, err)
 		}
@@ -188,12 +205,23 @@ func writeDump(ctx context.Context, t *transaction, at int64, begin func() (io.W
 	return h.Version, lines.Encode(dumpSection{Rows: total})
 }
 
-func writeTable(ctx context.Context, t *transaction, table string, lines *json.Encoder) (n int64, err error) {
-	query := `SELECT * FROM ` + table
-	if table == "leases" { // Only places in a cluster are for good.
-		query += ` WHERE name LIKE 'replica/%'`
+// filter selects the rows of a table that a dump has. A checkpoint also has the marks, and the nodes that a delete must wait for.
+func (h dumpHeader) filter(table string) string {
+	switch checkpoint := h.Log.Seq > 0; {
+	case table == "leases" && checkpoint:
+		return ` WHERE ` + replicaLeases + ` OR name LIKE 'node/%' AND (about LIKE '%` + Unflushed + `%' OR about LIKE '%` + writable + `%')`
+	case table == "leases":
+		return ` WHERE ` + replicaLeases
+	case table == "bucket" && checkpoint:
+		return ` WHERE name NOT LIKE '` + logPrefix + `%' OR ` + isMark
+	case table == "bucket":
+		return ` WHERE name NOT LIKE '` + logPrefix + `%'`
 	}
-	found, err := t.Query(ctx, query)
+	return ""
+}
+
+func writeTable(ctx context.Context, t *transaction, table, filter string, lines *json.Encoder) (n int64, err error) {
+	found, err := t.Query(ctx, `SELECT * FROM `+table+filter)
 	if err != nil {
 		return 0, err
 	}

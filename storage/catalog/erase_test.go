@@ -67,7 +67,7 @@ func suiteErasure(t *testing.T, open Open) {
 	if _, found := s.Table("gone", "m"); !found {
 		t.Error("the next owner's table was taken for the erased one")
 	}
-	if outdated.behind.Load() != 0 {
+	if outdated.rejected.Load() != nil {
 		t.Error("the erasure was taken for a database that lost commits")
 	}
 }

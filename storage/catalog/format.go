@@ -40,5 +40,6 @@ func (c *Catalog) RaiseFormat(ctx context.Context, to series.StoreFormat) error 
 	if err := c.db.MigrateTo(ctx, schemaOf(to)); err != nil {
 		return fmt.Errorf("raise the format version to %d: %w", to, err)
 	}
-	return nil
+	_, err := c.SyncLog(ctx)
+	return err
 }

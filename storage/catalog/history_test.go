@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"testing"
@@ -46,7 +45,7 @@ var historyUses = map[string]func(*testing.T, *Catalog) error{
 	},
 }
 
-func TestLostDeleteIsRecommittedWhateverTheVersion(t *testing.T) {
+func TestLostDeleteIsNoticedWhateverTheVersion(t *testing.T) {
 	for name, use := range historyUses {
 		t.Run(name, func(t *testing.T) {
 			server := storagetest.SharedPostgres(t)
@@ -55,17 +54,14 @@ func TestLostDeleteIsRecommittedWhateverTheVersion(t *testing.T) {
 			commitAll(t, a, addition("first"))
 			failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
 			commitAll(t, b, Edit{Token: "flush/overtakes", Least: 100})
-			if err := use(t, a); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := b.Receipt(t.Context(), "lost"); err != nil {
-				t.Error(err)
+			if err := use(t, a); !errors.Is(err, ErrWrongHistory) {
+				t.Errorf("got %v, want a stale catalog", err)
 			}
 		})
 	}
 }
 
-func TestUnrepeatableLossStopsAllNodes(t *testing.T) {
+func TestLossWithoutLogStopsAllNodes(t *testing.T) {
 	server := storagetest.SharedPostgres(t)
 	url := server.Database()
 	a, command := connect(t, url), connect(t, url)
@@ -84,7 +80,6 @@ func TestUnrepeatableLossStopsAllNodes(t *testing.T) {
 	}
 	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
 	commitAll(t, command, Edit{Token: "overtakes", Least: 100})
-	a.own.recent[0].at = time.Now().Add(-2 * RecommitWindow)
 	wantStale("the node that deleted", a.Current(t.Context()))
 	wantStale("follow", a.Follow(t.Context(), slog.New(slog.DiscardHandler)))
 	for name, use := range historyUses {
@@ -109,98 +104,6 @@ func TestExpiredTokenIsNotLost(t *testing.T) {
 	}
 }
 
-func flushEdit(log, file string) Edit {
-	return Edit{Token: flushPrefix + log, Add: []File{sampleFile(file, 1)}, WAL: &WALPosition{Node: log, Segment: 1}}
-}
-
-func TestRecommitFailsClosed(t *testing.T) {
-	late := func(e Edit) Edit { e.Least = 1000; return e }
-	compaction := Edit{Token: "compact/1", Add: []File{sampleFile("merged", 1)}, Remove: []string{"old"}}
-	flush, deletion := []Edit{flushEdit("a", "lost")}, []Edit{deleteEdit("lost")}
-	var many []Edit
-	for i := range maxAncestors {
-		many = append(many, Edit{Token: fmt.Sprint("compact/", i)})
-	}
-	// The failover loses the edits in before, of another node, and then those in lost. A third node commits since.
-	tests := map[string]struct {
-		before, lost, since []Edit
-		orphan              string
-		safe                bool
-	}{
-		"nothing since":            {lost: flush, safe: true},
-		"lost compaction":          {before: []Edit{compaction}, lost: deletion, safe: true},
-		"later flush":              {lost: deletion, since: []Edit{late(flushEdit("b", "new"))}, safe: true},
-		"flush numbered earlier":   {before: many[:2], lost: deletion, since: []Edit{flushEdit("b", "new")}},
-		"compaction over a delete": {lost: deletion, since: []Edit{late(compaction)}},
-		"compaction over a flush":  {lost: flush, since: []Edit{late(compaction)}},
-		"new delete":               {lost: flush, since: []Edit{late(deleteEdit("new"))}},
-		"delete numbered earlier":  {before: many[:2], lost: flush, since: []Edit{deleteEdit("new")}},
-		"completed delete":         {lost: flush, since: []Edit{{Token: "lift/1", Lift: []string{"pending"}}}},
-		"erasure":                  {lost: flush, since: []Edit{{Token: "erase/1", Erase: &Erasure{Tenant: "t", Request: "pending"}}}},
-		"repeat with other files":  {lost: []Edit{flushEdit("a", "lost"), flushEdit("a", "discarded")}},
-		"repeat of a replica":      {before: flush, lost: []Edit{flushEdit("a", "discarded")}},
-		"flushed again":            {lost: flush, since: []Edit{late(flushEdit("a", "replica"))}},
-		"ancestor flushed again":   {before: flush, lost: deletion, since: []Edit{late(flushEdit("a", "replica"))}},
-		"conflict":                 {lost: flush, orphan: "objects/lost"},
-		"no shared ancestor":       {before: many, lost: flush},
-	}
-	server := storagetest.SharedPostgres(t)
-	for name, test := range tests {
-		t.Run(name, func(t *testing.T) {
-			url := server.Database()
-			a, other := connect(t, url), connect(t, url)
-			commitAll(t, other, flushEdit("old", "old"), deleteEdit("pending"), Edit{Token: "compact/shared"})
-			failover(t, server, url, func() {
-				commitAll(t, other, test.before...)
-				commitAll(t, a, test.lost...)
-			})
-			b := connect(t, url)
-			commitAll(t, b, test.since...)
-			if test.orphan != "" {
-				if _, err := b.AddOrphanCandidates(t.Context(), []string{test.orphan}); err != nil {
-					t.Fatal(err)
-				}
-			}
-			err := a.Refresh(t.Context())
-			if test.safe && err != nil || !test.safe && !errors.Is(err, ErrWrongHistory) {
-				t.Errorf("refresh: %v", err)
-			}
-			if lacks, err := b.Lacks(t.Context(), a.OwnCommits()); lacks == test.safe || err != nil {
-				t.Errorf("commits are missing: %v, %v", lacks, err)
-			}
-			if p, err := b.Position(t.Context()); (p.stale == "") != test.safe || err != nil {
-				t.Errorf("stale mark: %q, %v", p.stale, err)
-			}
-		})
-	}
-}
-
-func TestRecommitIgnoresCallersLease(t *testing.T) {
-	server := storagetest.SharedPostgres(t)
-	url := server.Database()
-	a := connect(t, url)
-	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
-	if err := a.Refresh(UnderLease(t.Context(), Lease{Name: "expired"})); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := a.Receipt(t.Context(), "lost"); err != nil {
-		t.Error(err)
-	}
-}
-
-// A node that has seen the lost commits numbers its next flush after them, so they can still be recommitted.
-func TestFlushAfterFailoverFollowsLostCommits(t *testing.T) {
-	server := storagetest.SharedPostgres(t)
-	url := server.Database()
-	a, b := connect(t, url), connect(t, url)
-	failover(t, server, url, func() {
-		commitAll(t, a, flushEdit("a", "lost"))
-		wantFiles(t, b, 1)
-	})
-	commitAll(t, b, flushEdit("b", "new"))
-	wantFiles(t, a, 2)
-}
-
 func TestWrongClockDoesNotHideLostCommit(t *testing.T) {
 	url := storagetest.Database(t)
 	o := DefaultOptions()
@@ -214,56 +117,5 @@ func TestWrongClockDoesNotHideLostCommit(t *testing.T) {
 	lost := OwnCommit{Token: "lost", At: time.Now().UnixMilli()}
 	if _, err := openAsNode(t, url, OwnCommits{Delete: lost}); !errors.Is(err, ErrWrongHistory) {
 		t.Errorf("got %v, want a stale catalog", err)
-	}
-}
-
-func TestPlanBeforeRecommitConflicts(t *testing.T) {
-	server := storagetest.SharedPostgres(t)
-	url := server.Database()
-	a := connect(t, url)
-	commitAll(t, a, flushEdit("old", "old"), deleteEdit("pending"))
-	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
-	b := connect(t, url)
-	commitAll(t, b, Edit{Token: "flush/overtakes", Least: 100})
-	planned := b.Snapshot().Version()
-	if err := a.Refresh(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	merge := Edit{Token: "merge", Add: []File{sampleFile("merged", 1)}, Remove: []string{"old"}}
-	clean := merge
-	clean.Token, clean.Rewrite = "clean", true
-	for _, e := range []Edit{merge, clean, {Token: "expire", Remove: []string{"old"}}, {Token: "lift", Lift: []string{"pending"}}} {
-		e.Base = planned
-		if _, err := b.Commit(t.Context(), e); !errors.Is(err, ErrConflict) {
-			t.Errorf("%s: got %v, want a conflict", e.Token, err)
-		}
-	}
-	merge.Base = a.Snapshot().Version()
-	commitAll(t, b, merge)
-}
-
-func TestStaleMarkNamesLostCommit(t *testing.T) {
-	server := storagetest.SharedPostgres(t)
-	url := server.Database()
-	a := connect(t, url)
-	failover(t, server, url, func() { commitAll(t, a, deleteEdit("lost")) })
-	command := connect(t, url)
-	commitAll(t, command, Edit{Token: "compact/1", Least: 100})
-	if err := a.Refresh(t.Context()); !errors.Is(err, ErrWrongHistory) {
-		t.Fatalf("got %v, want a stale catalog", err)
-	}
-	var lost OwnCommit
-	command.opts.Lost = func(o OwnCommit) error { lost = o; return nil }
-	if _, err := command.Commit(t.Context(), Edit{Token: "compact/2", Base: 100}); !errors.Is(err, ErrWrongHistory) {
-		t.Errorf("compaction: got %v, want a stale catalog", err)
-	}
-	if want := a.OwnCommits().Delete; lost != want {
-		t.Errorf("lost commit: got %+v, want %+v", lost, want)
-	}
-	if err := command.StartEpoch(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if p, err := command.Position(t.Context()); p.lost != "" || err != nil {
-		t.Errorf("in a new epoch: %+v, %v", p, err)
 	}
 }

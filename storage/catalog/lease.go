@@ -11,6 +11,8 @@ import (
 	"herringbone/storage/series"
 )
 
+const slotPrefix = "replica/"
+
 // Lease says that its holder has a name alone, until it expires. The clock is the
 // database's.
 type Lease struct {
@@ -20,7 +22,7 @@ type Lease struct {
 }
 
 // IsSlot reports whether the lease is a replica slot, which a node also holds while it is stopped.
-func (l Lease) IsSlot() bool { return strings.HasPrefix(l.Name, "replica/") }
+func (l Lease) IsSlot() bool { return strings.HasPrefix(l.Name, slotPrefix) }
 
 var (
 	// ErrHeld: another holder has the lease, and it has not expired.
@@ -29,23 +31,45 @@ var (
 	ErrLost = series.Errorf(series.ErrNotReady, "the lease was lost")
 )
 
+// changeLease runs a transaction that changes a lease. Only replica slots wait for the log.
+func (c *Catalog) changeLease(ctx context.Context, l Lease, fn func(*transaction) error) error {
+	if l.IsSlot() {
+		return c.logged(ctx, fn)
+	}
+	return c.db.Change(ctx, fn)
+}
+
+// lookAtLeases runs a transaction that reads the leases with a prefix.
+func (c *Catalog) lookAtLeases(ctx context.Context, prefix string, fn func(*transaction) error) error {
+	if !strings.HasPrefix(prefix, slotPrefix) {
+		return c.db.Look(ctx, fn)
+	}
+	if err := c.ready(); err != nil {
+		return err
+	}
+	return c.look(ctx, fn)
+}
+
 // Acquire takes a lease that nobody has, that has expired or that the same holder has:
 // then whoever held it in that name before has lost it. The error wraps ErrHeld if
 // another has it.
 func (c *Catalog) Acquire(ctx context.Context, name, holder string, term time.Duration) (Lease, error) {
 	l := Lease{Name: name, Holder: holder}
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.changeLease(ctx, l, func(t *transaction) error {
 		if _, err := lockState(ctx, t); err != nil {
 			return err
 		}
-		err := t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 1, `+t.Now()+` + ?)
+		n, err := affectedRows(t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 1, `+t.Now()+` + ?)
 			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at
-			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+` RETURNING fence`,
-			name, holder, term.Milliseconds()).Scan(&l.Fence)
-		if errors.Is(err, sql.ErrNoRows) {
+			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now(),
+			name, holder, term.Milliseconds()))
+		if err != nil {
+			return err
+		}
+		if n == 0 {
 			return ErrHeld
 		}
-		return err
+		return t.QueryRow(ctx, `SELECT fence FROM leases WHERE name = ?`, name).Scan(&l.Fence)
 	})
 	if err != nil {
 		return Lease{}, fmt.Errorf("acquire lease %s: %w", name, err)
@@ -62,6 +86,12 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 		err := t.QueryRow(ctx, `UPDATE leases SET fence = fence + CASE WHEN expires_at <= `+t.Now()+` THEN 1 ELSE 0 END, expires_at = `+t.Now()+` + ?
 			WHERE name = ? AND holder = ? AND fence IN (?, ?) RETURNING fence`,
 			term.Milliseconds(), l.Name, l.Holder, l.Fence, next.Fence).Scan(&next.Fence)
+		if errors.Is(err, sql.ErrNoRows) && c.Logged() { // Fences only rise, so a lower one means that the database has lost the lease.
+			err = t.QueryRow(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, ?, `+t.Now()+` + ?)
+				ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = excluded.fence, expires_at = excluded.expires_at
+				WHERE leases.fence < ? AND (leases.holder = excluded.holder OR leases.expires_at <= `+t.Now()+`) RETURNING fence`,
+				l.Name, l.Holder, l.Fence+1, term.Milliseconds(), l.Fence).Scan(&next.Fence)
+		}
 		if errors.Is(err, sql.ErrNoRows) {
 			return ErrLost
 		}
@@ -75,7 +105,7 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 
 // Release lets others have the lease at once. One that another took is no error.
 func (c *Catalog) Release(ctx context.Context, l Lease) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.changeLease(ctx, l, func(t *transaction) error {
 		_, err := t.Exec(ctx, `UPDATE leases SET expires_at = `+t.Now()+` WHERE name = ? AND holder = ? AND fence = ?`, l.Name, l.Holder, l.Fence)
 		return err
 	})
@@ -131,7 +161,7 @@ func holds(ctx context.Context, t *transaction) error {
 // Leases returns those whose names begin with a prefix and that have not expired, by name.
 func (c *Catalog) Leases(ctx context.Context, prefix string) ([]Lease, error) {
 	var list []Lease
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.lookAtLeases(ctx, prefix, func(t *transaction) error {
 		list = nil
 		found, err := t.Query(ctx, `SELECT name, holder, fence FROM leases
 			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` ORDER BY name`, len(prefix), prefix)
@@ -172,8 +202,26 @@ type Holder struct {
 // Describe notes beside a lease what its holder tells others of itself, also when it has expired. Nodes
 // that Follow a catalog of a server look at once whether it concerns them.
 func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
+	update := func(t *transaction) error {
 		_, err := t.Exec(ctx, `UPDATE leases SET about = ? WHERE name = ? AND holder = ?`, about, l.Name, l.Holder)
+		return err
+	}
+	// A recovered catalog must know which nodes a delete has to wait for.
+	awaited := func(about string) bool {
+		return strings.Contains(about, Unflushed) || strings.Contains(about, writable)
+	}
+	err := c.changeLease(ctx, l, func(t *transaction) (err error) {
+		old := about
+		if strings.HasPrefix(l.Name, "node/") {
+			if err := t.QueryRow(ctx, `SELECT coalesce(max(about), '') FROM leases WHERE name = ?`, l.Name).Scan(&old); err != nil {
+				return err
+			}
+		}
+		if awaited(old) == awaited(about) {
+			err = update(t)
+		} else {
+			_, err = mark(ctx, t, update)
+		}
 		if err != nil {
 			return err
 		}
@@ -185,37 +233,11 @@ func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
 	return nil
 }
 
-// Reinstate sets the holder and description of a lease that the catalog may have lost, if replace returns true. replace
-// gets the current holder, or "" if the lease has expired or does not exist, and the current description.
-func (c *Catalog) Reinstate(ctx context.Context, name, holder, about string, term time.Duration, replace func(holder, about string) bool) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
-		if _, err := lockState(ctx, t); err != nil {
-			return err
-		}
-		var oldHolder, oldAbout string
-		err := t.QueryRow(ctx, `SELECT CASE WHEN expires_at > `+t.Now()+` THEN holder ELSE '' END, about FROM leases WHERE name = ?`, name).Scan(&oldHolder, &oldAbout)
-		if err != nil && !errors.Is(err, sql.ErrNoRows) {
-			return err
-		}
-		if !replace(oldHolder, oldAbout) {
-			return nil
-		}
-		_, err = t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at, about) VALUES (?, ?, 1, `+t.Now()+` + ?, ?)
-			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at, about = excluded.about`,
-			name, holder, term.Milliseconds(), about)
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("reinstate lease %s: %w", name, err)
-	}
-	return nil
-}
-
 // Descriptions returns those of leases whose names begin with a prefix, by name: also of
 // leases that have expired, but not longer than so long ago.
 func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]Description, error) {
 	var list []Description
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.lookAtLeases(ctx, prefix, func(t *transaction) error {
 		list = nil
 		found, err := t.Query(ctx, `SELECT name, about, expires_at - `+t.Now()+` FROM leases
 			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` - ? ORDER BY name`, len(prefix), prefix, ago.Milliseconds())

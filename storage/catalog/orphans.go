@@ -19,7 +19,7 @@ import (
 func (c *Catalog) AddOrphanCandidates(ctx context.Context, names []string) (int, error) {
 	now := c.opts.now().UnixMilli()
 	var n int
-	err := c.alone(ctx, func(t *transaction) (err error) {
+	err := c.changeWatched(ctx, func(t *transaction) (err error) {
 		n, err = addOrphanCandidates(ctx, t, names, now)
 		return err
 	})
@@ -66,7 +66,7 @@ func (c *Catalog) OrphanCandidates(ctx context.Context, before time.Time, limit 
 		list = append(list, s)
 		return err
 	}
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.look(ctx, func(t *transaction) error {
 		list = nil
 		return eachOrphanCandidate(ctx, t, collect, `WHERE s.found_at < ? ORDER BY s.found_at, s.name LIMIT ?`, before.UnixMilli(), limit)
 	})
@@ -79,7 +79,7 @@ func (c *Catalog) OrphanCandidates(ctx context.Context, before time.Time, limit 
 // ForgetOrphanCandidates drops candidates whose objects are deleted. A name that is not
 // one is no error.
 func (c *Catalog) ForgetOrphanCandidates(ctx context.Context, names []string) error {
-	err := c.alone(ctx, func(t *transaction) error {
+	err := c.changeWatched(ctx, func(t *transaction) error {
 		for page := range slices.Chunk(names, rowsAtOnce) {
 			if _, err := t.Exec(ctx, `DELETE FROM suspects WHERE name IN (`+Placeholders(len(page))+`)`, anyList(page)...); err != nil {
 				return err

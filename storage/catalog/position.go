@@ -19,9 +19,7 @@ const (
 	epochProperty    = "epoch"
 	restoredProperty = "restored"
 	staleProperty    = "stale"
-	// lostProperty is the OwnCommit, as JSON, whose loss made the catalog stale.
-	lostProperty = staleProperty + "/commit"
-	// recoveredProperty is the version of the latest recovery from lost commits.
+	// recoveredProperty is the version at which a node of version 0.4.0 last recommitted lost edits.
 	recoveredProperty = "recovered"
 )
 
@@ -34,19 +32,15 @@ type Position struct {
 	// Restored is the epoch that the last restore started, or 0.
 	Restored int64 `json:"restored"`
 	// Epoch increases whenever an administrator's command makes the catalog continue from an earlier version.
-	Epoch   int64 `json:"epoch"`
-	Version int64 `json:"version"`
+	Epoch   int64       `json:"epoch"`
+	Version int64       `json:"version"`
+	Log     LogPosition `json:"log,omitzero"`
 
 	stale string // Why a node marked the catalog as stale. Empty if none did.
-	lost  string // The value of lostProperty.
 }
 
 // staleError returns the error for a catalog that is marked as stale.
-func (p Position) staleError() staleError {
-	e := staleError{mark: p.stale}
-	_ = json.Unmarshal([]byte(p.lost), &e.lost) // The mark applies even if the commit is unknown.
-	return e
-}
+func (p Position) staleError() staleError { return staleError{p.stale} }
 
 // Before reports whether p is an earlier state of the same store than q.
 func (p Position) Before(q Position) bool {
@@ -55,7 +49,7 @@ func (p Position) Before(q Position) bool {
 
 // Position reads the current position from the database.
 func (c *Catalog) Position(ctx context.Context) (p Position, err error) {
-	err = c.db.Look(ctx, func(t *transaction) error {
+	err = c.look(ctx, func(t *transaction) error {
 		p, err = readHistoryPosition(ctx, t)
 		return err
 	})
@@ -67,14 +61,17 @@ func (c *Catalog) Position(ctx context.Context) (p Position, err error) {
 
 func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err error) {
 	const note = `coalesce((SELECT value FROM bucket WHERE name = ?), '')`
-	var epoch, restored string
+	var log, epoch, restored string
 	err = t.QueryRow(ctx, `SELECT version, `+note+`, `+note+`, `+note+`, `+note+`, `+note+` FROM catalog_state WHERE id = 1`,
-		owner.IdentityProperty, staleProperty, lostProperty, epochProperty, restoredProperty).Scan(&p.Version, &p.Store, &p.stale, &p.lost, &epoch, &restored)
+		owner.IdentityProperty, staleProperty, positionProperty, epochProperty, restoredProperty).Scan(&p.Version, &p.Store, &p.stale, &log, &epoch, &restored)
 	if errors.Is(err, sql.ErrNoRows) {
 		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: its state is missing")
 	}
 	if err != nil {
 		return p, err
+	}
+	if err := json.Unmarshal([]byte(cmp.Or(log, "{}")), &p.Log); err != nil {
+		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", positionProperty, err)
 	}
 	if p.Epoch, err = strconv.ParseInt(cmp.Or(epoch, "0"), 10, 64); err == nil {
 		p.Restored, err = strconv.ParseInt(cmp.Or(restored, "0"), 10, 64)

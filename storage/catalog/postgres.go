@@ -71,10 +71,11 @@ func connectPostgres(url string) (*database, error) {
 		return nil, errors.Join(fmt.Errorf("prepare migrations: %w", err), db.Close())
 	}
 	return &database{
-		Place:     fmt.Sprintf("%s on PostgreSQL at %s:%d", config.Database, config.Host, config.Port),
-		shared:    true,
-		listening: config,
-		Write:     db, Read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: responseTimeout, maxInsertValues: maxInsertValues, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
+		Place:       fmt.Sprintf("%s on PostgreSQL at %s:%d", config.Database, config.Host, config.Port),
+		shared:      true,
+		listening:   config,
+		fingerprint: `(SELECT oid || '/' || extract(epoch FROM pg_postmaster_start_time()) FROM pg_database WHERE datname = current_database())`,
+		Write:       db, Read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: responseTimeout, maxInsertValues: maxInsertValues, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
 		// The transactions of the catalog lock its state row first, and then must see what
 		// was committed while they waited.
 		writing: &sql.TxOptions{Isolation: sql.LevelReadCommitted},
@@ -157,6 +158,12 @@ func classifyPostgres(err error) error {
 func readOnly(err error) bool {
 	var failure *pgconn.PgError
 	return errors.As(err, &failure) && failure.Code == "25006"
+}
+
+// missingTable reports whether err means that a table does not exist in PostgreSQL.
+func missingTable(err error) bool {
+	var failure *pgconn.PgError
+	return errors.As(err, &failure) && failure.Code == "42P01"
 }
 
 // connectionLost: neither the server nor the caller has spoken.

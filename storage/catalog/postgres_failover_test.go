@@ -2,13 +2,11 @@ package catalog
 
 import (
 	"database/sql"
-	"fmt"
 	"testing"
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib"
 
-	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
 
@@ -99,93 +97,6 @@ func TestReadOnlySessions(t *testing.T) {
 
 // postgresSessions is more than a pool has.
 const postgresSessions = 8
-
-// TestDatabaseWentBack: a server that lacks the last commits takes over under running nodes.
-func TestDatabaseWentBack(t *testing.T) {
-	for _, overtaken := range []bool{false, true} {
-		t.Run(fmt.Sprint("overtaken ", overtaken), func(t *testing.T) {
-			server := storagetest.SharedPostgres(t)
-			url := server.Database()
-			a, b := connect(t, url), connect(t, url)
-			commit := func(c *Catalog, e Edit) {
-				t.Helper()
-				if _, err := c.Commit(t.Context(), e); err != nil {
-					t.Fatal(err)
-				}
-			}
-			flush := func(node string, segment int) Edit {
-				name := fmt.Sprintf("%s-%d", node, segment)
-				return Edit{Token: flushPrefix + name, Add: []File{sampleFile(name, 1)},
-					Tables: []Table{{Tenant: "t", Metric: name}}, WAL: &WALPosition{Node: node, Segment: uint64(segment)}}
-			}
-			hides := sampleTombstone("delete")
-			hides.Tenant, hides.MaxT = series.DefaultTenant, 2*series.DayMillis
-			commit(a, flush("a", 1))
-			commit(b, flush("b", 1))
-			failover(t, server, url, func() {
-				commit(a, flush("a", 2))
-				commit(b, Edit{Token: "delete", Tombstones: []Tombstone{hides}})
-				commit(a, flush("a", 3))
-				commit(a, Edit{Token: "merge", Add: []File{sampleFile("merged", 1)}, Remove: []string{"a-1", "a-2"}})
-			})
-			if overtaken { // Versions alone do not tell that something is missing.
-				fresh := connect(t, url)
-				for i := range 10 {
-					e := flush("c", i+1)
-					e.Least = 7 // After the lost commits.
-					commit(fresh, e)
-				}
-			}
-			for _, c := range []*Catalog{a, b, a} {
-				if err := c.Current(t.Context()); err != nil {
-					t.Fatal(err)
-				}
-			}
-			want := []string{"a-1", "a-2", "a-3", "b-1"} // What was merged is merged again.
-			all := want
-			if overtaken {
-				all = append(all, "c-1", "c-2", "c-3", "c-4", "c-5", "c-6", "c-7", "c-8", "c-9", "c-10")
-			}
-			fresh := connect(t, url)
-			for name, c := range map[string]*Catalog{"a": a, "b": b, "a new one": fresh} {
-				s, hidden := c.Snapshot(), map[string]bool{}
-				for f := range s.All() {
-					hidden[f.ID] = s.Mask(f) != nil
-				}
-				if len(hidden) != len(all) {
-					t.Errorf("node %s has %v, want %v", name, hidden, all)
-				}
-				for _, id := range want {
-					was, there := hidden[id]
-					if !there || was != (id != "a-3") { // Written after the delete.
-						t.Errorf("node %s: file %s is there: %v, hidden by the delete: %v", name, id, there, was)
-					}
-				}
-				if _, known := s.Table("t", "a-3"); !known {
-					t.Errorf("node %s does not know the table of a-3", name)
-				}
-			}
-			if at, err := fresh.WALPosition(t.Context(), "a"); err != nil || at != 3 {
-				t.Errorf("files hold the log of a up to %d, %v", at, err)
-			}
-			commit(a, flush("a", 4))
-			wantFiles(t, b, len(all)+1)
-		})
-	}
-}
-
-// TestWentBackDuringRestore: recovery looks at the database, too, and may find that it has gone
-// back once more.
-func TestWentBackDuringRestore(t *testing.T) {
-	c := &Catalog{}
-	c.restoring.Lock()
-	defer c.restoring.Unlock()
-	c.markDiverged(7)
-	c.markDiverged(5)
-	if got := c.behind.Load(); got != 7 {
-		t.Errorf("back from version %d, want 7", got)
-	}
-}
 
 // failover makes the database what it was before lost ran.
 func failover(t *testing.T, server *storagetest.Databases, url string, lost func()) {

@@ -16,7 +16,7 @@ import (
 func (c *Catalog) Quarantine(ctx context.Context, fileID, what string) error {
 	what = strings.ToValidUTF8(strings.ReplaceAll(what, "\x00", "\uFFFD"), "\uFFFD") // It may quote damaged bytes.
 	q := Quarantined{ID: fileID, What: what, At: c.opts.now().UnixMilli()}
-	err := c.alone(ctx, func(t *transaction) error { return quarantine(ctx, t, &q) })
+	err := c.changeWatched(ctx, func(t *transaction) error { return quarantine(ctx, t, &q) })
 	if err != nil {
 		return fmt.Errorf("quarantine file %.40q: %w", fileID, err)
 	}
@@ -44,7 +44,7 @@ func quarantine(ctx context.Context, t *transaction, q *Quarantined) error {
 
 // Acquit takes a file out of quarantine; it is no error if it is not there.
 func (c *Catalog) Acquit(ctx context.Context, fileID string) error {
-	err := c.alone(ctx, func(t *transaction) error {
+	err := c.changeWatched(ctx, func(t *transaction) error {
 		_, err := unquarantine(ctx, t, fileID)
 		return err
 	})
@@ -73,16 +73,20 @@ func (c *Catalog) Quarantined(ctx context.Context) ([]Quarantined, error) {
 	return list, nil
 }
 
-// alone runs fn in a transaction that writes, after every commit before it and
-// before every one after it, and counts what it left.
+// alone is locked for a caller that may work under a lease.
 func (c *Catalog) alone(ctx context.Context, fn func(*transaction) error) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	var left watched
-	err := c.db.Change(ctx, func(t *transaction) error {
-		if _, err := lockState(ctx, t); err != nil {
+	return c.locked(ctx, func(t *transaction) error {
+		if err := holds(ctx, t); err != nil {
 			return err
 		}
+		return fn(t)
+	})
+}
+
+// changeWatched changes the orphan candidates or the quarantine, and updates their metrics.
+func (c *Catalog) changeWatched(ctx context.Context, fn func(*transaction) error) error {
+	var left watched
+	err := c.logged(ctx, func(t *transaction) error {
 		if err := holds(ctx, t); err != nil {
 			return err
 		}

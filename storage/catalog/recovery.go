@@ -13,10 +13,7 @@ func IsShardLog(log string) bool { return ofCluster(log) }
 
 // DeleteBucketProperties deletes the bucket properties whose names start with prefix.
 func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) error {
-	err := c.db.Change(ctx, func(t *transaction) error {
-		_, err := t.Exec(ctx, `DELETE FROM bucket WHERE substr(name, 1, ?) = ?`, len(prefix), prefix)
-		return err
-	})
+	err := c.changeProperty(ctx, prefix, func(t *transaction) error { return deleteProperties(ctx, t, prefix) })
 	if err != nil {
 		return fmt.Errorf("delete the catalog notes %s*: %w", prefix, err)
 	}

@@ -9,15 +9,16 @@ import (
 	"sync"
 	"time"
 
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/series"
 )
 
 // Refresh brings the snapshot up to date with what others have committed. It waits for no
 // commit. After an error the snapshot is what it was.
 func (c *Catalog) Refresh(ctx context.Context) error {
-	err := c.refresh(ctx)
+	err := c.ready()
 	if err == nil {
-		err = c.recoverLostCommits(ctx)
+		err = c.refresh(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("refresh catalog: %w", err)
@@ -26,21 +27,17 @@ func (c *Catalog) Refresh(ctx context.Context) error {
 }
 
 func (c *Catalog) refresh(ctx context.Context) error {
-	known, own := c.current.Load(), c.own.state()
+	known := c.current.Load()
 	var next, instead *Snapshot
 	var watched watched
-	err := c.db.Look(ctx, func(t *transaction) error {
+	err := c.verified(ctx, c.db.Look, func(t *transaction, _ Position) error {
 		st, err := readState(ctx, t)
 		if err != nil {
 			return err
 		}
 		instead = nil
-		if _, err = c.verify(ctx, t, own); err == nil {
-			next, err = catchUp(ctx, t, known, st)
-		} else if !errors.Is(err, errRecommit) {
-			return err
-		}
-		if known != nil && (errors.Is(err, series.ErrCorrupt) || errors.Is(err, errRecommit)) {
+		next, err = catchUp(ctx, t, known, st)
+		if known != nil && errors.Is(err, series.ErrCorrupt) {
 			// Either rows are damaged, or the database is not where it was.
 			instead = known
 			next, err = catchUp(ctx, t, nil, st)
@@ -52,10 +49,10 @@ func (c *Catalog) refresh(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		return c.reject(ctx, err)
+		return err
 	}
-	if instead != nil {
-		c.markDiverged(max(instead.Version(), 1))
+	if instead != nil && c.db.Shared() {
+		return c.reject(ctx, series.Errorf(ErrWrongHistory, "the catalog is stale: it does not continue from version %d, which this node has read. %s", known.Version(), owner.Remedies))
 	}
 	c.publish(next, instead)
 	c.metrics.watch(watched)
@@ -178,8 +175,11 @@ func readTombstones(ctx context.Context, t *transaction, s *Snapshot, anew bool)
 // Errors: if the database does not answer for a while, what the snapshot lacks is not
 // known, and the error wraps series.ErrOverload.
 func (c *Catalog) Current(ctx context.Context) error {
-	if !c.db.Shared() {
-		return nil
+	if err := c.rejected.Load(); err != nil {
+		return *err
+	}
+	if err := c.ready(); err != nil || !c.db.Shared() {
+		return err
 	}
 	return c.rounds.Ask(ctx, c.askVersion)
 }
@@ -189,19 +189,17 @@ func (c *Catalog) Current(ctx context.Context) error {
 const askTime = 2 * time.Second
 
 func (c *Catalog) askVersion() error {
-	if err := c.rejected.Load(); err != nil {
-		return *err
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), askTime)
 	defer cancel()
 	c.metrics.versionChecks.Inc()
 	now, err := c.db.Version(ctx)
+	if missingTable(err) && c.Logged() {
+		err = logUnavailable(errBehind)
+	}
 	if c.answered(err); err != nil {
 		return fmt.Errorf("read catalog version: %w", err)
 	}
-	if s := c.current.Load(); s != nil && s.Version() == now.version && s.Digest() == now.digest {
-		err = c.recoverLostCommits(ctx)
-	} else {
+	if s := c.current.Load(); s == nil || s.Version() != now.version || s.Digest() != now.digest {
 		err = c.Refresh(ctx)
 	}
 	if err == nil { // Last: who reads Holders before Snapshot misses no sample in both.
@@ -271,9 +269,6 @@ func (c *Catalog) Follow(ctx context.Context, log *slog.Logger) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case r := <-c.restored:
-			log.Warn("the catalog database lost commits, probably in a failover to a lagging standby; this node reapplied its own commits, but recent commits from other nodes may be missing",
-				"version", r.version, "reapplied", r.lost)
 		case rows := <-c.refusals:
 			log.Error("the catalog database rejected some rows because of their content; the samples are stored, but the SQL tables or HELP metadata for these metrics may be missing",
 				"rows", len(rows), "first", rows[0])

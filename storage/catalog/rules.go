@@ -72,7 +72,7 @@ func readRuleGroups(ctx context.Context, t *transaction, known *RuleGroupsVersio
 // RuleGroups returns the rule groups of all tenants, in no particular order. If their version is still known, it returns
 // only the version.
 func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list []RuleGroup, version RuleGroupsVersion, err error) {
-	err = c.db.Look(ctx, func(t *transaction) (err error) {
+	err = c.look(ctx, func(t *transaction) (err error) {
 		list, version, err = readRuleGroups(ctx, t, &known)
 		return err
 	})
@@ -85,10 +85,8 @@ func (c *Catalog) RuleGroups(ctx context.Context, known RuleGroupsVersion) (list
 // ChangeRuleGroups atomically replaces a tenant's rule groups with the result of change, which receives the current ones
 // and may modify the slice. change may be called more than once. If it fails, nothing changes and its error is returned.
 func (c *Catalog) ChangeRuleGroups(ctx context.Context, tenant series.Tenant, change func([]RuleGroup) ([]RuleGroup, error)) error {
-	c.writing.Lock()
-	defer c.writing.Unlock()
 	var rejected error
-	err := c.db.Change(ctx, func(t *transaction) error {
+	err := c.marked(ctx, func(t *transaction) error {
 		s, err := scanRuleGroupsState(t.QueryRow(ctx, `UPDATE rule_groups_state SET version = version WHERE id = 1 RETURNING `+accessColumns))
 		if err != nil {
 			return err

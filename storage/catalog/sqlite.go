@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"crypto/sha256"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -38,9 +39,18 @@ func connectSQLite(path string) (*database, error) {
 	}
 	d := &database{Place: path, now: `CAST(unixepoch('subsec') * 1000 AS INTEGER)`, Write: write, Read: read, migrator: goose.DialectSQLite3}
 	d.placeholders = func(statement string) string { return statement }
+	d.fingerprint = "'" + fileFingerprint(path) + "'"
 	d.classify = classifySQLite
 	d.Damage = d.sqliteDamage
 	return d, nil
+}
+
+// fileFingerprint differs for a copy of a file, also on a cloned machine. What it cannot read only makes it less distinctive.
+func fileFingerprint(path string) string {
+	var file syscall.Stat_t
+	_ = syscall.Stat(path, &file)
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(boot, file.Dev, file.Ino)))
 }
 
 // makeFile makes the file readable for its owner only, which SQLite would not

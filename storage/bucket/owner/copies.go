@@ -82,8 +82,11 @@ func (r copyReader) Close() error {
 // MayDelete reports whether the objects of files that were removed from the catalog before
 // some time may be deleted: the last copy in the bucket knows of all these removals, and is
 // written if it does not, and it is certain that no other catalog has the same identity. If one
-// has, the error wraps ErrNewerCopy.
+// has, the error wraps ErrNewerCopy. A catalog with a log only has to be current.
 func (o *Owner) MayDelete(ctx context.Context, removed time.Time) (bool, error) {
+	if logged, err := o.Catalog.SyncLog(ctx); logged || err != nil {
+		return err == nil, err
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	existing, err := Copies(ctx, o.Bucket)
@@ -109,6 +112,17 @@ func (o *Owner) Save(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.save(ctx)
+}
+
+// CheckNewest returns an error that wraps ErrNewerCopy if the catalog did not write the newest copy in the bucket.
+func (o *Owner) CheckNewest(ctx context.Context) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	existing, err := Copies(ctx, o.Bucket)
+	if err != nil {
+		return err
+	}
+	return o.compare(ctx, existing)
 }
 
 func (o *Owner) save(ctx context.Context) error {
@@ -177,7 +191,7 @@ func (o *Owner) compare(ctx context.Context, existing []bucket.Info) error {
 		return nil
 	}
 	o.since = time.Time{}
-	return series.Errorf(ErrNewerCopy, "garbage collection in %s is suspended: another node has been using the bucket with a copy of this catalog since %s, or this catalog was restored from a backup. "+
+	return series.Errorf(ErrNewerCopy, "the catalog is stale: another node has been using %s with a copy of this catalog since %s, or this catalog was restored from a backup. "+
 		Remedies, o.Place, newest.Modified.UTC().Format(time.RFC3339))
 }
 

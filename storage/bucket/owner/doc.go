@@ -4,6 +4,8 @@
 // have one catalog alone. Its first node puts a mark with the catalog's random identity into
 // the bucket, and every start compares the two: another catalog is refused.
 //
+// The rest applies only until the store has a catalog log (see storage/catalog/LOG.md).
+//
 // Two catalogs may have the same identity: one is a copy of the other, or was restored from a
 // backup. To tell them apart, the node that deletes objects writes a copy of its catalog to
 // the bucket every some minutes and before each deletion, under a new name that it has noted

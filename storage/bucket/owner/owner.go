@@ -37,6 +37,10 @@ type Catalog interface {
 	CountObjects(ctx context.Context, names []string) (int, error)
 	// Export writes the whole catalog to what begin returns last.
 	Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error)
+	// Logged reports whether the catalog has a log in the bucket, whose checkpoints replace the copies.
+	Logged() bool
+	// SyncLog is Logged after the catalog has caught up with that log.
+	SyncLog(ctx context.Context) (bool, error)
 }
 
 // Names of bucket properties in the catalog.

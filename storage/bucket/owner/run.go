@@ -14,7 +14,7 @@ const (
 	finalCopyTimeout = 5 * time.Second
 )
 
-// Run copies the catalog to the bucket until ctx ends: every few minutes, and soon after each change
+// Run copies the catalog to the bucket until ctx ends or the catalog has a log: every few minutes, and soon after each change
 // that a rebuild could not recover from the files. changes returns a number that grows with each such
 // change. leads reports whether this node writes the copies for all nodes that share the catalog.
 //
@@ -25,6 +25,9 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 	var soonest, latest time.Time // For the next copy.
 	for {
 		err := o.Check(ctx)
+		if err == nil && o.Catalog.Logged() {
+			return nil
+		}
 		if err == nil && leads() {
 			if began, count := time.Now(), changes(); began.After(latest) || count != saved && began.After(soonest) {
 				if err = o.Save(ctx); err == nil {
@@ -43,7 +46,7 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 		}
 		select {
 		case <-ctx.Done():
-			if !leads() || changes() == saved {
+			if o.Catalog.Logged() || !leads() || changes() == saved {
 				return nil
 			}
 			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCopyTimeout)

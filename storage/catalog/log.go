@@ -1,0 +1,291 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"herringbone/storage/bucket"
+	"herringbone/storage/series"
+)
+
+// This file holds what a process and its database know about the log. LOG.md specifies the protocol.
+
+// logFormat is the format version at which a store starts its log.
+const logFormat series.StoreFormat = 2
+
+// Names of rows in the bucket table.
+const (
+	logPrefix        = "log/"
+	positionProperty = logPrefix + "position"
+	stagedProperty   = logPrefix + "staged"
+	markPrefix       = logPrefix + "mark/"
+	isMark           = `name LIKE '` + markPrefix + `%'`
+)
+
+// LogOptions connect a catalog to the log in its bucket.
+type LogOptions struct {
+	Bucket bucket.Bucket // It must not cache reads.
+	Place  string        // Of the bucket, for error messages.
+	Self   string        // This node, for the error messages of others.
+	// Alone means that no other process can use the bucket.
+	Alone bool
+	// ReadOnly means that this process does not write to the bucket. Other nodes finish its changes.
+	ReadOnly bool
+	// Seen is the position that the data directory has recorded, if any.
+	Seen Position
+	// Confirmed means that an administrator has asked for a recovery, so the data directory need not belong to the store.
+	Confirmed bool
+	// Interval is the time between polls, which must be the same on all nodes. 0 means 2 seconds.
+	Interval time.Duration
+	Logger   *slog.Logger // nil discards messages.
+}
+
+// LogPosition identifies the last entry that a database has applied. Seq is 0 if there is none.
+type LogPosition struct {
+	Epoch    int64  `json:"epoch"`
+	Seq      int64  `json:"seq"`
+	ID       string `json:"id"`
+	Instance string `json:"instance"`
+	// Fingerprint is that of the instance's database. It is empty in a database that is being recovered.
+	Fingerprint string `json:"fingerprint"`
+	// Erased is the last entry that erased a tenant.
+	Erased int64 `json:"erased,omitempty"`
+}
+
+func (p LogPosition) before(q LogPosition) bool {
+	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Seq, q.Seq)) < 0
+}
+
+func (p LogPosition) write(ctx context.Context, t *transaction) error {
+	text, err := json.Marshal(p)
+	if err != nil {
+		return err
+	}
+	return writeBucketProperty(ctx, t, positionProperty, string(text))
+}
+
+// lacks reports whether a database at p is missing log entries that were seen at floor, which may be nil.
+func (p Position) lacks(floor *Position) bool {
+	if floor == nil || floor.Log.Seq == 0 {
+		return false
+	}
+	return p.Store == "" || p.Store == floor.Store && p.Epoch <= floor.Epoch && p.Log.before(floor.Log)
+}
+
+// bucketLog is one process's connection to the log. A catalog without LogOptions has none.
+type bucketLog struct {
+	LogOptions
+	c       *Catalog
+	objects logObjects
+
+	joined      atomic.Pointer[string] // See instance.
+	conditional atomic.Bool            // The bucket is known to reject overwrites.
+	probed      atomic.Bool
+	failing     atomic.Bool // The last attempt to use the log failed.
+
+	reconciling chan struct{} // Full during reconcile.
+
+	ctx     context.Context // Ends when the catalog is closed.
+	stop    context.CancelFunc
+	workers sync.WaitGroup
+
+	mu       sync.Mutex
+	waiting  []*logRequest
+	draining bool
+	// undecided is an entry whose upload may still succeed. Only drain uses it.
+	undecided *logEntry
+}
+
+func newBucketLog(c *Catalog, o LogOptions) *bucketLog {
+	o.Interval, o.Logger = cmp.Or(o.Interval, 2*time.Second), cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	l := &bucketLog{LogOptions: o, c: c, objects: logObjects{o.Bucket}, reconciling: make(chan struct{}, 1)}
+	l.ctx, l.stop = context.WithCancel(context.Background())
+	l.conditional.Store(o.Alone)
+	c.db.guarded = true
+	c.db.floor.Store(&o.Seen)
+	return l
+}
+
+func (l *bucketLog) close() {
+	l.mu.Lock()
+	l.stop()
+	l.mu.Unlock()
+	l.workers.Wait()
+}
+
+// instance returns the instance that this process belongs to, or "" if it has never found its database current.
+func (l *bucketLog) instance() string {
+	if id := l.joined.Load(); id != nil {
+		return *id
+	}
+	return ""
+}
+
+// observe records that the log has reached a position.
+func (l *bucketLog) observe(p Position) {
+	for floor := &l.c.db.floor; p.Log.Seq > 0; {
+		if old := floor.Load(); p.lacks(old) || floor.CompareAndSwap(old, &p) {
+			return
+		}
+	}
+}
+
+// errBehind means that the database must be reconciled with the log. It is not an overload, which transactions would retry.
+var errBehind = errors.New("the database is behind the catalog log")
+
+// admit returns errBehind if a database is known to be behind. floor was read before the transaction started.
+func (l *bucketLog) admit(p Position, floor *Position) error {
+	if l == nil {
+		return nil
+	}
+	if p.Log.Seq > 0 && p.Log.Fingerprint == "" || p.lacks(floor) {
+		return errBehind
+	}
+	if l.instance() != "" {
+		l.observe(p)
+	}
+	return nil
+}
+
+// logUnavailable reports any failure of the log as an outage. It hides the class of the cause, because a caller that sees
+// series.ErrInvalid or ErrUnchanged deletes the files of its commit.
+func logUnavailable(cause error) error {
+	err := series.Errorf(series.ErrOverload, "%w", outageError(cause.Error()))
+	for _, kept := range []error{context.Canceled, context.DeadlineExceeded, syscall.ENOSPC, syscall.EDQUOT, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM} {
+		if errors.Is(cause, kept) {
+			return series.Errorf(errors.Join(err, kept), "%s", err.Error())
+		}
+	}
+	return err
+}
+
+type outageError string
+
+func (e outageError) Error() string { return string(e) }
+func (outageError) Unwrap() error   { return ErrUnavailable }
+
+// caughtUp calls attempt, and calls it again after catching up if the database was behind.
+func (c *Catalog) caughtUp(ctx context.Context, attempt func() error) error {
+	err := attempt()
+	if c.log != nil && c.Known() && ctx.Value(reconcilingKey{}) == nil && errors.Is(err, errBehind) {
+		if err = c.log.reconcile(ctx); err == nil {
+			err = attempt()
+		}
+	}
+	if errors.Is(err, errBehind) {
+		return logUnavailable(err)
+	}
+	return err
+}
+
+// look is database.Look for logged rows. It does not read a database that is known to be behind.
+func (c *Catalog) look(ctx context.Context, fn func(*transaction) error) error {
+	return c.caughtUp(ctx, func() error {
+		return c.db.Look(ctx, func(t *transaction) error {
+			if c.log != nil {
+				if _, err := c.admitted(ctx, t); err != nil {
+					return err
+				}
+			}
+			return fn(t)
+		})
+	})
+}
+
+// admitted returns the position of the database, or errBehind.
+func (c *Catalog) admitted(ctx context.Context, t *transaction) (Position, error) {
+	p, err := readHistoryPosition(ctx, t)
+	if err != nil {
+		return p, t.behindIfEmpty(err)
+	}
+	return p, c.log.admit(p, t.floor)
+}
+
+// behindIfEmpty returns errBehind if err means that the database of a store with a log was replaced with an empty one.
+func (t *transaction) behindIfEmpty(err error) error {
+	if missingTable(err) && (Position{}).lacks(t.floor) {
+		return errBehind
+	}
+	return err
+}
+
+// lockPosition makes other writers wait, and returns the position. The transaction may then write to logged tables.
+func lockPosition(ctx context.Context, t *transaction) (Position, error) {
+	if _, err := lockState(ctx, t); err != nil {
+		return Position{}, t.behindIfEmpty(err)
+	}
+	t.logAware = true
+	return readHistoryPosition(ctx, t)
+}
+
+// logState is what a database says about the log.
+type logState struct {
+	Position
+	staged      *logEntry
+	marks       bool
+	schema      int64
+	fingerprint string // The actual one.
+}
+
+// owned reports whether the database is the one that made the last entry that it has.
+func (s logState) owned() bool { return s.Log.Seq > 0 && s.Log.Fingerprint == s.fingerprint }
+
+func (s logState) hasStaged(id string) bool { return s.staged != nil && s.staged.ID == id }
+
+func (s logState) same(other logState) bool {
+	return s.Log == other.Log && s.Store == other.Store && (s.staged == nil && other.staged == nil || s.staged != nil && other.hasStaged(s.staged.ID))
+}
+
+func readLogState(ctx context.Context, t *transaction, position func(context.Context, *transaction) (Position, error)) (s logState, err error) {
+	if s.Position, err = position(ctx, t); err != nil {
+		return s, err
+	}
+	var staged string
+	err = t.QueryRow(ctx, `SELECT coalesce((SELECT value FROM bucket WHERE name = ?), ''), EXISTS (SELECT 1 FROM bucket WHERE `+isMark+`),
+		(SELECT max(version_id) FROM goose_db_version), `+t.db.fingerprint, stagedProperty).Scan(&staged, &s.marks, &s.schema, &s.fingerprint)
+	if err != nil || staged == "" {
+		return s, err
+	}
+	encoded, err := base64.StdEncoding.DecodeString(staged)
+	if err == nil {
+		s.staged, err = decodeEntry(encoded)
+	}
+	if err != nil {
+		return s, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", stagedProperty, err)
+	}
+	return s, nil
+}
+
+func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
+	read := func(t *transaction) (err error) {
+		s, err = readLogState(ctx, t, readHistoryPosition)
+		return err
+	}
+	if err = l.c.db.Look(ctx, read); missingTable(err) && (Position{}).lacks(l.c.db.floor.Load()) {
+		if err = l.c.db.Migrate(ctx); err == nil {
+			err = l.c.db.Look(ctx, read)
+		}
+	}
+	if err != nil {
+		return s, fmt.Errorf("read the database's log position: %w", err)
+	}
+	return s, nil
+}
+
+func pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(d):
+		return nil
+	}
+}

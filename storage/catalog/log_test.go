@@ -1,0 +1,311 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"herringbone/storage/storagetest"
+)
+
+func wantRefusal(t *testing.T, err, class error, text string) {
+	t.Helper()
+	if !errors.Is(err, class) || !strings.Contains(err.Error(), text) {
+		t.Fatalf("got %v, want %q (%v)", err, text, class)
+	}
+}
+
+func TestEveryTableIsClassified(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	r.must(c.db.Look(t.Context(), func(tx *transaction) error {
+		_, rows, err := read(t.Context(), tx, nil, `SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite%' AND name <> 'goose_db_version'`)
+		if len(rows) != len(durabilityOf) {
+			t.Errorf("there are %d tables, and durabilityOf has %d", len(rows), len(durabilityOf))
+		}
+		for _, row := range rows {
+			name := row[0].(string)
+			if d := durabilityOf[name]; d == 0 || d != notLogged && (primaryKey(name) == nil || !slices.Contains(dumpTables, name)) {
+				t.Errorf("table %s needs an entry in durabilityOf and, if it is logged, in tables and dumpTables", name)
+			}
+		}
+		return err
+	}))
+	if c.db.Change(t.Context(), func(tx *transaction) error { _, err := tx.Exec(t.Context(), `DELETE FROM files`); return err }) == nil {
+		t.Error("a transaction bypassed the log")
+	}
+	_, err := r.plain(r.database).Commit(t.Context(), addition("a"))
+	wantRefusal(t, err, ErrUnchanged, "without its bucket")
+}
+
+func TestCloneNeverBecomesSecondWriter(t *testing.T) {
+	for _, behind := range []bool{false, true} {
+		r, original := newLogRig(t, sqlitePath(t))
+		path := sqlitePath(t)
+		r.revert(r.plain(path), r.image(original))
+		if behind {
+			commitAll(t, original, deleteEdit("later"))
+		}
+		r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error { return errors.Join(put(), original.log.poll(t.Context())) }})
+		_, err := r.open(path, r.options())
+		wantRefusal(t, err, ErrWrongHistory, "is in use")
+		commitAll(t, original, addition("a"))
+
+		clone, err := r.open(path, r.options()) // The original does not respond.
+		r.must(err)
+		for i := range 3 { // Trimming frees the original's next number.
+			commitAll(t, clone, addition(fmt.Sprint(i)))
+			r.must(r.checkpoint(clone))
+		}
+		_, err = original.Commit(t.Context(), addition("stale"))
+		wantRefusal(t, err, ErrUnavailable, "has taken over")
+		wantRefusal(t, original.Current(t.Context()), ErrWrongHistory, "has taken over")
+		wantFiles(t, r.node(), 4)
+	}
+}
+
+func TestNewDisksNeedConfirmation(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	e := addition("a")
+	e.Add[0].MaxName = "z\xff"
+	commitAll(t, c, e)
+	path, o := sqlitePath(t), r.options()
+	o.Log.Seen = Position{}
+	_, err := r.open(path, o)
+	wantRefusal(t, err, ErrWrongHistory, "catalog rebuild")
+	o.Log.Confirmed = true
+	c, err = r.open(path, o)
+	r.must(err)
+	wantFiles(t, c, 1)
+}
+
+func TestHangingUploadBlocksNobodyElse(t *testing.T) {
+	ctx := t.Context()
+	r, c := newLogRig(t, sqlitePath(t))
+	other := r.node()
+	r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error {
+		l, err := c.Acquire(ctx, "node/a", "a", time.Minute)
+		if err == nil {
+			_, err = c.Renew(ctx, l, time.Minute)
+		}
+		if err := errors.Join(err, other.Refresh(ctx)); err != nil || other.Snapshot().Len() > 0 {
+			t.Errorf("during the upload: %d files, %v", other.Snapshot().Len(), err)
+		}
+		if _, err := other.Commit(ctx, addition("b")); err != nil {
+			t.Error(err)
+		}
+		return put()
+	}})
+	commitAll(t, c, addition("a"))
+	wantFiles(t, c, 2)
+}
+
+func TestConflictIsFinalDespiteLateUpload(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	image := r.image(c)
+	l, err := c.Acquire(t.Context(), "compactor/a", "a", time.Hour)
+	r.must(err)
+	r.bucket.onPut.Store(&putHook{entryPrefix, func(func() error) error { return errInjected }})
+	if _, err = c.Commit(UnderLease(t.Context(), l), addition("a")); err == nil || errors.Is(err, ErrUnchanged) {
+		t.Fatalf("got %v, want an unknown outcome", err)
+	}
+	r.revert(c, image) // It loses the lease and the staged entry.
+	_, err = c.Commit(UnderLease(t.Context(), l), addition("a"))
+	r.must(err)
+	_, err = c.Renew(t.Context(), l, time.Hour)
+	r.must(err)
+}
+
+func TestRevocationSurvivesInEitherOrder(t *testing.T) {
+	ctx := t.Context()
+	r, c := newLogRig(t, sqlitePath(t))
+	r.must(errors.Join(setAccess(ctx, c, "a", "1"), setAccess(ctx, c, "b", "1")))
+	image := r.image(c)
+	r.must(errors.Join(setAccess(ctx, c, "a", ""), setAccess(ctx, c, "b", "2")))
+	r.revert(c, image)
+	command := r.plain(r.database)
+	r.must(errors.Join(setAccess(ctx, command, "a", "3"), setAccess(ctx, command, "b", ""), setAccess(ctx, command, "c", "3")))
+	for range 2 {
+		got, err := c.Access(ctx, -1)
+		if err != nil || !maps.Equal(got.Notes, map[string]string{"c": "3"}) {
+			t.Fatalf("got %v, %v", got.Notes, err)
+		}
+		r.must(c.log.poll(ctx))
+		r.revert(c, image)
+	}
+}
+
+func TestCorruptEntry(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	commitAll(t, c, addition("a"), addition("b"))
+	corrupt := func(back int64) string {
+		name := entryName(r.position(c).Log.Seq - back)
+		r.bucket.objects[name][30] ^= 1
+		return name
+	}
+	name := corrupt(1)
+	_, err := r.open(sqlitePath(t), r.options())
+	wantRefusal(t, err, ErrUnavailable, name)
+	corrupt(0)
+	_, err = c.SyncLog(t.Context()) // The database replaces both.
+	r.must(err)
+	r.database = sqlitePath(t)
+	wantFiles(t, r.node(), 2)
+}
+
+func TestStartWithoutBucket(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	r.bucket.overwrites = true
+	image := r.image(c)
+	commitAll(t, c, addition("a"))
+	r.revert(c, image)
+	o := r.options()
+	o.Later = true
+	r.bucket.down.Store(true)
+	c, err := r.open(r.database, o)
+	r.must(err)
+	_, err = c.WALPosition(t.Context(), "n")
+	wantRefusal(t, err, ErrUnavailable, errInjected.Error())
+	wantRefusal(t, c.Current(t.Context()), ErrUnavailable, errInjected.Error())
+	r.bucket.down.Store(false)
+	r.must(c.Await(t.Context()))
+
+	other := r.node() // Without conditional writes, it must look before it writes.
+	image = r.image(c)
+	commitAll(t, c, addition("b"))
+	r.revert(c, image)
+	commitAll(t, other, addition("c"))
+	wantFiles(t, c, 3)
+}
+
+func TestLostLog(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	image := r.image(c)
+	commitAll(t, c, deleteEdit("a"))
+	clear(r.bucket.objects)
+	commitAll(t, c, deleteEdit("b"))
+	r.revert(c, image)
+	if r.must(c.Refresh(t.Context())); c.Snapshot().TombstonesState().Live != 2 {
+		t.Error("the log was not started again")
+	}
+	clear(r.bucket.objects)
+	r.revert(c, image)
+	wantRefusal(t, c.Refresh(t.Context()), ErrWrongHistory, "stale")
+}
+
+func TestErasureLeavesNoNames(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	commitAll(t, c, Edit{Token: "a", Tables: []Table{{Tenant: "t", Metric: "confidential"}}})
+	r.must(r.checkpoint(c))
+	commitAll(t, c, Edit{Token: "b", Erase: &Erasure{Tenant: "t", Request: "r"}})
+	z, err := zstd.NewReader(nil)
+	r.must(err)
+	defer z.Close()
+	for _, want := range []int{3, 0} {
+		found := 0
+		for _, content := range r.bucket.objects {
+			text, _ := z.DecodeAll(content, nil) // Marks are not compressed.
+			found += strings.Count(string(text), "confidential")
+		}
+		if found != want {
+			t.Errorf("the bucket has the name %d times, want %d", found, want)
+		}
+		r.must(c.MaintainLog(t.Context()))
+	}
+}
+
+// TestConcurrentCommitsDuringFailover uses a real second database, and then an empty one.
+func TestConcurrentCommitsDuringFailover(t *testing.T) {
+	server := storagetest.SharedPostgres(t)
+	r, a := newLogRig(t, server.Database())
+	b := r.node()
+	round := func(name string) {
+		var all sync.WaitGroup
+		for i := range 20 {
+			all.Go(func() {
+				e := addition(fmt.Sprint(name, i))
+				if i >= 10 {
+					e.Remove = []string{"missing"}
+				}
+				if _, err := []*Catalog{a, b}[i%2].Commit(t.Context(), e); i < 10 && err != nil || i >= 10 && !errors.Is(err, ErrConflict) {
+					t.Errorf("%s: %v", e.Token, err)
+				}
+			})
+		}
+		all.Wait()
+	}
+	failover(t, server, r.database, func() { round("lost") })
+	round("after")
+	r.must(server.Exec(nameOf(r.database), `DROP SCHEMA public CASCADE; CREATE SCHEMA public`))
+	commitAll(t, a, addition("last"))
+	wantFiles(t, b, 21)
+}
+
+var logDatabases = map[string]func(testing.TB) string{"sqlite": sqlitePath, "postgres": storagetest.Database}
+
+// BenchmarkLogCommit commits with 50 ms of latency per request to the bucket.
+func BenchmarkLogCommit(b *testing.B) {
+	for name, database := range logDatabases {
+		for _, writers := range []int{1, 32} {
+			b.Run(fmt.Sprintf("%s/writers=%d", name, writers), func(b *testing.B) {
+				r, c := newLogRig(b, database(b))
+				r.bucket.latency = 50 * time.Millisecond
+				var n atomic.Int64
+				for b.Loop() {
+					var all sync.WaitGroup
+					for range writers {
+						all.Go(func() {
+							for range 20 {
+								if _, err := c.Commit(b.Context(), addition(fmt.Sprint(n.Add(1)))); err != nil {
+									b.Error(err)
+								}
+							}
+						})
+					}
+					all.Wait()
+				}
+				b.ReportMetric(float64(n.Load())/b.Elapsed().Seconds(), "commits/s")
+			})
+		}
+	}
+}
+
+// BenchmarkLogRecovery opens an empty database, with 100 entries after the checkpoint and the same latency. It omits the
+// 6 seconds that a starting node waits for another writer.
+func BenchmarkLogRecovery(b *testing.B) {
+	for _, files := range []int{10_000, 100_000} {
+		r, c := newLogRig(b, sqlitePath(b))
+		for n := 0; n < files+100; {
+			e := Edit{Token: fmt.Sprint(n)}
+			for ; len(e.Add) == 0 || len(e.Add) < 1000 && n < files; n++ {
+				e.Add = append(e.Add, file(newLogID(), int64(n%365)))
+			}
+			_, err := c.Commit(b.Context(), e)
+			if r.must(err); n == files {
+				r.must(r.checkpoint(c))
+			}
+		}
+		r.bucket.latency = 50 * time.Millisecond
+		for name, database := range logDatabases {
+			b.Run(fmt.Sprintf("%s/files=%d", name, files), func(b *testing.B) {
+				o := r.options()
+				o.Log.Alone = true
+				for b.Loop() {
+					b.StopTimer()
+					empty := database(b)
+					b.StartTimer()
+					if c, err := r.open(empty, o); err != nil || c.Snapshot().Len() != files+100 {
+						b.Fatalf("the catalog was not recovered: %v", err)
+					}
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,201 @@
+package catalog
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"herringbone/storage/bucket"
+	"herringbone/storage/series"
+)
+
+// This file writes and loads checkpoints, and trims the log. See LOG.md.
+
+const (
+	checkpointInterval = 10 * time.Minute
+	checkpointEntries  = 1000
+	logRetention       = 3 * 24 * time.Hour
+)
+
+// writeCheckpoint uploads the state of the database. epoch, if not nil, is the staged entry that starts an epoch with that state.
+func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err error) {
+	var w bucket.Writer
+	abort := func() {
+		if w != nil {
+			_ = w.Abort() // It only removes a temporary file.
+		}
+	}
+	defer abort()
+	err = l.c.db.Look(ctx, func(t *transaction) error {
+		abort()
+		s, err := readLogState(ctx, t, readHistoryPosition)
+		switch {
+		case err != nil:
+			return err
+		case epoch != nil && s.hasStaged(epoch.ID):
+			s.Log = epoch.LogPosition
+		case epoch != nil || !s.owned() || s.lacks(t.floor):
+			return errSuperseded
+		}
+		at := l.c.opts.now().UnixMilli()
+		if w, err = l.Bucket.Create(ctx, fmt.Sprintf(checkpointName, s.Log.Seq, s.Log.Epoch, at, s.Log.ID)+copySuffix); err != nil {
+			return err
+		}
+		z, err := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<18))
+		if err == nil {
+			_, err = writeDump(ctx, t, dumpHeader{At: at, Log: s.Log}, func() (io.Writer, error) { return z, nil })
+		}
+		if err != nil {
+			return err
+		}
+		return z.Close()
+	})
+	if err == nil {
+		err = w.Commit()
+	}
+	if err != nil && !errors.Is(err, bucket.ErrExists) {
+		return fmt.Errorf("write a catalog checkpoint: %w", err)
+	}
+	return nil
+}
+
+// loadCheckpoint replaces the contents of the database with the newest usable checkpoint that is later. why says what it is needed for.
+func (r *reconciler) loadCheckpoint(ctx context.Context, why error) error {
+	reasons := why.Error()
+	for _, c := range slices.Backward(r.view.checkpoints) {
+		// The checkpoint of another epoch is obsolete, or its first entry was never committed.
+		if !r.db.Log.before(LogPosition{Epoch: c.epoch, Seq: c.seq}) || r.view.intact() && c.epoch != r.view.head.Epoch {
+			continue
+		}
+		err := r.load(ctx, c)
+		if !errors.Is(err, series.ErrCorrupt) {
+			return err
+		}
+		r.Logger.Warn("skipping a corrupt catalog checkpoint", "name", c.name, "err", err)
+		reasons += fmt.Sprintf("; %s: %v", c.name, err)
+	}
+	return series.Errorf(series.ErrCorrupt, "%s, and no later checkpoint is usable. %s", reasons, salvageAdvice)
+}
+
+// load downloads and checks a checkpoint first, so that the transaction does not wait for the bucket.
+func (r *reconciler) load(ctx context.Context, c checkpoint) error {
+	content, err := r.objects.get(ctx, c.name)
+	if err != nil {
+		return err
+	}
+	z, err := zstd.NewReader(bytes.NewReader(content), zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		return err
+	}
+	defer z.Close()
+	var h dumpHeader
+	if err = json.NewDecoder(z).Decode(&h); err == nil {
+		_, err = io.Copy(io.Discard, z)
+	}
+	if err == nil && (h.Log.ID != c.id || h.Format != dumpFormat) {
+		err = errors.New("its header does not match its name")
+	}
+	if err != nil {
+		return series.Errorf(series.ErrCorrupt, "the checkpoint is corrupt: %w", err)
+	}
+	if e, err := r.objects.entry(ctx, c.seq); err == nil && e.ID != c.id {
+		return series.Errorf(series.ErrCorrupt, "it does not belong to %s", entryName(c.seq))
+	} else if err != nil && !errors.Is(err, series.ErrCorrupt) {
+		return err
+	}
+	return r.advance(ctx, h.Schema, h.Log, func(t *transaction) error {
+		lines := json.NewDecoder(z)
+		if err := errors.Join(z.Reset(bytes.NewReader(content)), next(lines, &dumpHeader{})); err != nil {
+			return err
+		}
+		if err := readTables(ctx, t, lines); err != nil {
+			return err
+		}
+		return deleteProperties(ctx, t, BackupProperties) // They are outdated, so the backup starts a new timeline.
+	})
+}
+
+// MaintainLog writes a checkpoint if one is due, and then trims the log. It does nothing if there is no log.
+func (c *Catalog) MaintainLog(ctx context.Context) error {
+	l := c.log
+	if l == nil || l.instance() == "" || l.ReadOnly {
+		return nil
+	}
+	p, err := c.Position(ctx)
+	if err != nil {
+		return err
+	}
+	x, err := l.objects.index(ctx)
+	if err != nil {
+		return err
+	}
+	erase := p.Log.Erased > 0 && (x.trimmed <= p.Log.Erased || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.seq <= p.Log.Erased }))
+	recent := func(k checkpoint) bool {
+		return k.epoch == p.Log.Epoch && p.Log.Seq-k.seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.at)).Abs() < checkpointInterval
+	}
+	if !erase && slices.ContainsFunc(x.checkpoints, recent) {
+		return nil
+	}
+	// This proves that the database is current. The last entry is never trimmed, so it must not be the erasure.
+	if err := l.submit(ctx, &logRequest{force: erase}); err != nil {
+		return err
+	}
+	if err := l.writeCheckpoint(ctx, nil); err != nil {
+		return err
+	}
+	if err := l.trim(ctx, p.Log); err != nil {
+		return fmt.Errorf("trim the catalog log: %w", err)
+	}
+	return nil
+}
+
+// trim keeps the last two checkpoints of an epoch, the entries after them and all recent entries, but nothing up to an erasure.
+func (l *bucketLog) trim(ctx context.Context, p LogPosition) error {
+	x, err := l.objects.index(ctx)
+	kept := slices.DeleteFunc(slices.Clone(x.checkpoints), func(c checkpoint) bool { return c.epoch != p.Epoch || c.seq <= p.Erased })
+	if kept = kept[max(0, len(kept)-2):]; err != nil || len(kept) == 0 {
+		return err
+	}
+	var entries []string
+	enough := errors.New("the remaining entries are kept")
+	mark, cutoff := x.trimmed, l.c.opts.now().Add(-logRetention)
+	if p.Erased > 0 {
+		mark = max(mark, p.Erased+1)
+	}
+	err = l.Bucket.List(ctx, entryPrefix, func(i bucket.Info) error {
+		var seq int64
+		if n, _ := fmt.Sscanf(i.Name, entryPrefix+"%d", &seq); n == 0 {
+			return nil
+		}
+		if seq >= mark && (seq >= kept[0].seq || i.Modified.After(cutoff)) {
+			return enough
+		}
+		entries, mark = append(entries, i.Name), max(mark, seq+1)
+		return nil
+	})
+	if err != nil && !errors.Is(err, enough) {
+		return err
+	}
+	if mark > x.trimmed {
+		if err := l.objects.touch(ctx, fmt.Sprintf("%s%016d", trimPrefix, mark)); err != nil {
+			return err
+		}
+	}
+	if _, err := bucket.DeleteAll(ctx, l.Bucket, entries); err != nil {
+		return err
+	}
+	for _, c := range x.checkpoints {
+		if !slices.Contains(kept, c) && (c.epoch <= p.Epoch || c.seq <= kept[0].seq) {
+			x.obsolete = append(x.obsolete, c.name)
+		}
+	}
+	_, err = bucket.DeleteAll(ctx, l.Bucket, x.obsolete)
+	return err
+}

@@ -1,0 +1,336 @@
+package catalog
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"herringbone/storage/bucket"
+	"herringbone/storage/series"
+)
+
+// This file commits changes through the log: stage, upload, apply. See LOG.md.
+
+// maxBatch is how many changes share an entry. PostgreSQL slows down beyond 64 savepoints in a transaction.
+const maxBatch = 32
+
+var (
+	errHasLog = series.Errorf(series.ErrInvalid, "the catalog has a log, and cannot be changed without its bucket")
+	// errSuperseded means that the log does not continue with an entry, or no longer shows whether it did.
+	errSuperseded = errors.New("the catalog log has another entry at this position")
+)
+
+// logged is database.Change for rows that are logged first. The transaction has locked the catalog's state.
+func (c *Catalog) logged(ctx context.Context, fn func(*transaction) error) error {
+	if err := c.ready(); err != nil {
+		return unchangedError{err}
+	}
+	if c.log == nil || c.log.instance() == "" {
+		c.writing.Lock()
+		err := c.db.Change(ctx, func(t *transaction) error {
+			p, err := lockPosition(ctx, t)
+			if err != nil {
+				return err
+			}
+			if p.Log != (LogPosition{}) || p.lacks(t.floor) {
+				return errHasLog
+			}
+			return fn(t)
+		})
+		c.writing.Unlock()
+		if c.log == nil || !errors.Is(err, errHasLog) && !errors.Is(err, errBehind) {
+			return err
+		}
+	}
+	return c.log.submit(ctx, &logRequest{change: fn})
+}
+
+// logRequest is a change that waits for an entry.
+type logRequest struct {
+	force  bool // It needs an entry even if it changes nothing.
+	done   chan error
+	result error // Of the last run.
+
+	mu     sync.Mutex
+	change func(*transaction) error // nil if there is none, or the caller has stopped waiting.
+}
+
+func (r *logRequest) run(t *transaction) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.change == nil {
+		return nil
+	}
+	return r.change(t)
+}
+
+// submit waits until a change is committed. A goroutine does the work, so that no caller's deadline affects the others.
+func (l *bucketLog) submit(ctx context.Context, r *logRequest) error {
+	r.done = make(chan error, 1)
+	l.mu.Lock()
+	if err := errors.Join(ctx.Err(), l.ctx.Err()); err != nil {
+		l.mu.Unlock()
+		return unchangedError{err}
+	}
+	if l.waiting = append(l.waiting, r); !l.draining {
+		l.draining = true
+		l.workers.Go(l.drain)
+	}
+	l.mu.Unlock()
+	select {
+	case err := <-r.done:
+		return err
+	case <-ctx.Done():
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.change = nil
+		return logUnavailable(fmt.Errorf("wait for the catalog log: %w", ctx.Err()))
+	}
+}
+
+func (l *bucketLog) drain() {
+	for {
+		l.mu.Lock()
+		batch := slices.Clone(l.waiting[:min(len(l.waiting), maxBatch)])
+		l.waiting, l.draining = slices.Delete(l.waiting, 0, len(batch)), len(batch) > 0
+		l.mu.Unlock()
+		if len(batch) == 0 {
+			return
+		}
+		staged, err := l.commit(l.ctx, batch)
+		if l.failing.Store(err != nil); err != nil {
+			if err = logUnavailable(err); !staged {
+				err = unchangedError{err}
+			}
+		}
+		for _, r := range batch {
+			switch {
+			case err != nil:
+				r.done <- err
+			case r.result != nil && !staged:
+				r.done <- unchangedError{r.result}
+			default:
+				r.done <- r.result
+			}
+		}
+	}
+}
+
+// commit returns nil when the results of a batch are final. staged reports whether an attempt has an unknown outcome.
+func (l *bucketLog) commit(ctx context.Context, batch []*logRequest) (staged bool, err error) {
+	for {
+		var s logState
+		var own *logEntry
+		err := l.c.db.Change(ctx, func(t *transaction) (err error) {
+			staged = staged || own != nil // The transaction is being retried.
+			s, own, err = l.stage(ctx, t, batch)
+			return err
+		})
+		if own != nil && !errors.Is(err, ErrUnchanged) {
+			l.undecided = own
+			if err == nil {
+				err = l.finish(ctx, own)
+			}
+			if err == nil {
+				l.undecided = nil
+				return staged, nil
+			}
+			staged = true
+		} else if err == nil && s.staged != nil {
+			err = l.finish(ctx, s.staged)
+		} else if err == nil {
+			if err = l.checkEnd(ctx, s.Log); err == nil {
+				return staged, nil
+			}
+		}
+		if errors.Is(err, errBehind) || errors.Is(err, errSuperseded) {
+			err = l.reconcile(ctx)
+		}
+		if err != nil {
+			return staged, err
+		}
+	}
+}
+
+// checkEnd returns errBehind unless the log ends at p. A conflict or a change without effect is final only then.
+func (l *bucketLog) checkEnd(ctx context.Context, p LogPosition) error {
+	next, err := l.objects.exists(ctx, entryName(p.Seq+1))
+	if err != nil {
+		return err
+	}
+	x, err := l.objects.index(ctx)
+	if err != nil || !next && p.Seq >= x.trimmed {
+		return err
+	}
+	return errBehind
+}
+
+// stage runs a batch and stages its changes. It returns no entry if there are none, or if s.staged must be finished first.
+func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logRequest) (s logState, _ *logEntry, err error) {
+	if s, err = readLogState(ctx, t, lockPosition); err != nil {
+		return s, nil, err
+	}
+	if !s.owned() || s.lacks(t.floor) || s.Log.Instance != l.instance() || l.c.rejected.Load() != nil {
+		if l.ReadOnly && s.Log.Instance == l.instance() {
+			return s, nil, errNeedsWriter
+		}
+		return s, nil, errBehind
+	}
+	if s.staged != nil {
+		return s, nil, nil
+	}
+	if u := l.undecided; u != nil && u.Previous == s.Log.ID { // The database has lost it.
+		s.staged = u
+		return s, nil, u.stage(ctx, t)
+	}
+	changes, err := rehearse(ctx, t, batch)
+	if err != nil || len(changes) == 0 && !s.marks && !slices.ContainsFunc(batch, func(r *logRequest) bool { return r.force }) {
+		return s, nil, err
+	}
+	e := l.nextEntry(s)
+	if e.Changes = byTable(changes); t.erases {
+		e.Erased = e.Seq
+	}
+	if s.marks {
+		if err := e.addMarked(ctx, t); err != nil {
+			return s, nil, err
+		}
+	}
+	return s, e, e.stage(ctx, t)
+}
+
+// rehearse runs a batch, rolls it back, and returns the changes of the requests that succeeded.
+func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []rowChange, err error) {
+	for i, r := range batch {
+		savepoint := fmt.Sprint("SAVEPOINT request", i)
+		if _, err := t.Exec(ctx, savepoint); err != nil {
+			return nil, err
+		}
+		changes, err := t.record(r.run)
+		switch r.result = t.db.classify(classifyScan(err)); {
+		case err == nil:
+			all = append(all, changes...)
+		case errors.Is(r.result, series.ErrOverload):
+			return nil, r.result
+		default:
+			if _, undo := t.Exec(ctx, `ROLLBACK TO `+savepoint); undo != nil {
+				return nil, errors.Join(err, undo)
+			}
+		}
+	}
+	_, err = t.Exec(ctx, `ROLLBACK TO SAVEPOINT request0`)
+	return all, err
+}
+
+func (l *bucketLog) nextEntry(s logState) *logEntry {
+	e := &logEntry{Format: entryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, Restored: s.Restored, Schema: s.schema, Shared: l.c.Shared(), Writer: l.Self}
+	e.Seq, e.ID = e.Seq+1, newLogID()
+	return e
+}
+
+func (e *logEntry) stage(ctx context.Context, t *transaction) error {
+	if e.encoded == nil {
+		if err := e.encode(); err != nil {
+			return fmt.Errorf("encode a log entry: %w", err)
+		}
+	}
+	return writeBucketProperty(ctx, t, stagedProperty, base64.StdEncoding.EncodeToString(e.encoded))
+}
+
+// finish uploads and applies a staged entry. Several nodes may do so at once.
+func (l *bucketLog) finish(ctx context.Context, e *logEntry) error {
+	if e.startsEpoch() && !l.ReadOnly {
+		if err := l.writeCheckpoint(ctx, e); err != nil {
+			return err
+		}
+	}
+	err := l.upload(ctx, e)
+	if errors.Is(err, bucket.ErrExists) {
+		var found *logEntry
+		if found, err = l.objects.entry(ctx, e.Seq); errors.Is(err, series.ErrCorrupt) || err == nil && found.ID != e.ID {
+			return errSuperseded
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("write the catalog log: %w", err)
+	}
+	x, err := l.objects.index(ctx)
+	if err != nil {
+		return fmt.Errorf("confirm the catalog log entry: %w", err)
+	}
+	if !x.covers(e.LogPosition) {
+		return errSuperseded
+	}
+	return l.applyStaged(ctx, e)
+}
+
+var errNeedsWriter = errors.New("waiting for a node with the ingest or compact role to update the catalog log")
+
+func (l *bucketLog) upload(ctx context.Context, e *logEntry) error {
+	name := entryName(e.Seq)
+	for waited := 0; l.ReadOnly || !l.conditional.Load(); waited++ {
+		if found, err := l.objects.exists(ctx, name); err != nil {
+			return err
+		} else if found {
+			return bucket.ErrExists
+		}
+		if !l.ReadOnly {
+			break
+		}
+		if waited == challengePolls || pause(ctx, l.Interval/pollsPerInterval) != nil {
+			return errNeedsWriter
+		}
+	}
+	err := l.objects.put(ctx, name, e.encoded)
+	if err == nil && !l.conditional.Load() && !l.probed.Swap(true) {
+		again := l.objects.put(ctx, name, e.encoded)
+		if l.conditional.Store(errors.Is(again, bucket.ErrExists)); again == nil {
+			l.Logger.Warn("the object store ignores conditional writes, so it cannot stop two copies of the catalog database from writing at the same moment")
+		}
+	}
+	return err
+}
+
+// applyStaged applies an entry that is in the log, unless another node has done so.
+func (l *bucketLog) applyStaged(ctx context.Context, e *logEntry) error {
+	var p Position
+	err := l.c.db.Change(ctx, func(t *transaction) (err error) {
+		if p, err = lockPosition(ctx, t); err != nil || !p.Log.before(e.LogPosition) {
+			return err
+		}
+		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ? AND value = ?`, stagedProperty, base64.StdEncoding.EncodeToString(e.encoded)))
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			return errBehind
+		}
+		if err := e.apply(ctx, t); err != nil {
+			return err
+		}
+		if err := e.write(ctx, t); err != nil {
+			return err
+		}
+		return t.Announce(ctx, 0)
+	})
+	if err == nil {
+		p.Log = e.LogPosition
+		l.observe(p)
+	}
+	return err
+}
+
+func (e *logEntry) apply(ctx context.Context, t *transaction) error {
+	if err := e.applyMarked(ctx, t); err != nil {
+		return err
+	}
+	for _, c := range e.Changes {
+		if err := c.write(ctx, t); err != nil {
+			return fmt.Errorf("apply %s: %w", entryName(e.Seq), err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package catalog
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+
+	"herringbone/storage/bucket"
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/series"
+)
+
+// This file names, encodes and lists the objects of the log. See LOG.md.
+
+const (
+	entryFormat = 1
+	entryPrefix = owner.Directory + "log/"
+	// Checkpoints are named like the snapshots of earlier releases, which therefore notice that their catalog is stale.
+	copyPrefix     = owner.Directory + "copy-"
+	checkpointName = copyPrefix + "%010d-e%dt%di%s"
+	copySuffix     = ".jsonl.zst"
+	trimPrefix     = copyPrefix + "trimmed-"
+)
+
+func entryName(seq int64) string     { return fmt.Sprintf("%s%016d", entryPrefix, seq) }
+func challengeName(seq int64) string { return entryName(seq) + ".challenge" }
+func newLogID() string               { return strings.ToLower(rand.Text()[:16]) }
+
+// logEntry is one object of the log.
+type logEntry struct {
+	Format      int    `json:"format"`
+	LogPosition        // After this entry.
+	Previous    string `json:"previous"` // The ID of the preceding entry. Empty if this one starts an epoch.
+	Store       string `json:"store"`
+	Restored    int64  `json:"restored"`
+	Schema      int64  `json:"schema"`
+	Shared      bool   `json:"shared"` // The database is PostgreSQL.
+	Writer      string `json:"writer"` // For error messages.
+
+	Changes []tableChanges `json:"changes,omitempty"`
+	Marks   []string       `json:"marks,omitempty"`
+	Marked  []tableChanges `json:"marked,omitempty"`
+
+	encoded []byte
+}
+
+func (e *logEntry) startsEpoch() bool { return e.Previous == "" }
+
+var entryEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
+	return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(1<<17))
+})
+
+// encoding guards entryEncoder. Its stream interface, unlike EncodeAll, uses no channel, and so also works in simulated time.
+var encoding sync.Mutex
+
+func (e *logEntry) encode() error {
+	z, err := entryEncoder()
+	if err != nil {
+		return err
+	}
+	encoding.Lock()
+	defer encoding.Unlock()
+	var b bytes.Buffer
+	z.Reset(&b)
+	err = errors.Join(json.NewEncoder(z).Encode(e), z.Close())
+	e.encoded = b.Bytes()
+	return err
+}
+
+func decodeEntry(encoded []byte) (*logEntry, error) {
+	z, err := zstd.NewReader(bytes.NewReader(encoded), zstd.WithDecoderConcurrency(1))
+	if err != nil {
+		return nil, err
+	}
+	defer z.Close()
+	e := &logEntry{encoded: encoded}
+	text, err := io.ReadAll(z)
+	if err == nil {
+		err = json.Unmarshal(text, e)
+	}
+	if e.Format > entryFormat || e.Schema > schemaOf(series.LatestFormat) {
+		return nil, series.Errorf(ErrWrongHistory, "the catalog log requires a later version of Herringbone")
+	}
+	for _, c := range slices.Concat(e.Changes, e.Marked) {
+		err = cmp.Or(err, c.validate())
+	}
+	if err != nil {
+		return nil, series.Errorf(series.ErrCorrupt, "the entry is corrupt: %w", err)
+	}
+	return e, nil
+}
+
+// logObjects is the log in one bucket.
+type logObjects struct{ bucket.Bucket }
+
+func (b logObjects) get(ctx context.Context, name string) ([]byte, error) {
+	o, err := b.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer o.Close() //nolint:errcheck // It is only read.
+	content := make([]byte, o.Size())
+	_, err = io.ReadFull(io.NewSectionReader(o, 0, o.Size()), content)
+	return content, err
+}
+
+func (b logObjects) put(ctx context.Context, name string, content []byte) error {
+	w, err := b.Create(ctx, name)
+	if err != nil {
+		return err
+	}
+	if _, err := w.Write(content); err != nil {
+		return errors.Join(err, w.Abort())
+	}
+	return w.Commit()
+}
+
+// touch creates an object that matters only by its name.
+func (b logObjects) touch(ctx context.Context, name string) error {
+	if err := b.put(ctx, name, []byte("\n")); !errors.Is(err, bucket.ErrExists) {
+		return err
+	}
+	return nil
+}
+
+func (b logObjects) exists(ctx context.Context, name string) (bool, error) {
+	o, err := b.Open(ctx, name)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, o.Close()
+}
+
+// entry reads an entry. The error wraps series.ErrCorrupt if it is missing or corrupt.
+func (b logObjects) entry(ctx context.Context, seq int64) (e *logEntry, err error) {
+	content, err := b.get(ctx, entryName(seq))
+	if err == nil {
+		e, err = decodeEntry(content)
+	}
+	if err == nil && e.Seq != seq {
+		err = series.Errorf(series.ErrCorrupt, "it contains entry %d", e.Seq)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", entryName(seq), err)
+	}
+	return e, nil
+}
+
+// checkpoint is the state of the catalog after an entry.
+type checkpoint struct {
+	name, id       string
+	seq, epoch, at int64
+}
+
+// logIndex is the result of listing checkpoints and trim marks.
+type logIndex struct {
+	checkpoints []checkpoint // Oldest first.
+	trimmed     int64        // Lower entries are void.
+	highest     int64        // The highest number in any name.
+	obsolete    []string     // Lower trim marks, and snapshots from before the log.
+}
+
+func (b logObjects) index(ctx context.Context) (x logIndex, err error) {
+	var mark string
+	err = b.List(ctx, copyPrefix, func(i bucket.Info) error {
+		c := checkpoint{name: i.Name}
+		name, isCopy := strings.CutSuffix(i.Name, copySuffix)
+		if n, _ := fmt.Sscanf(name, checkpointName, &c.seq, &c.epoch, &c.at, &c.id); isCopy && n == 4 && len(c.id) >= 16 {
+			x.checkpoints = append(x.checkpoints, c)
+		} else if isCopy && n > 0 {
+			x.obsolete = append(x.obsolete, i.Name)
+		} else if n, _ := fmt.Sscanf(i.Name, trimPrefix+"%d", &x.trimmed); n == 1 {
+			if mark != "" {
+				x.obsolete = append(x.obsolete, mark)
+			}
+			mark = i.Name
+		}
+		x.highest = max(x.highest, c.seq, x.trimmed)
+		return nil
+	})
+	return x, err
+}
+
+// covers reports whether a position is not trimmed, and belongs to an epoch that this bucket has a checkpoint of.
+func (x logIndex) covers(p LogPosition) bool {
+	return p.Seq >= x.trimmed && slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.epoch == p.Epoch })
+}
+
+// logView is the state of the log at one time.
+type logView struct {
+	logIndex
+	last int64 // The number of the last entry, or 0 if there is no log.
+	// head is that entry. If it is corrupt, head is an earlier one, or nil.
+	head *logEntry
+}
+
+// view finds the end of the log. It lists a thousand numbers at a time, starting at the last checkpoint.
+func (b logObjects) view(ctx context.Context) (v logView, err error) {
+	if v.logIndex, err = b.index(ctx); err != nil {
+		return v, err
+	}
+	var found []int64
+	visit := func(i bucket.Info) error {
+		if seq, err := strconv.ParseInt(strings.TrimPrefix(i.Name, entryPrefix), 10, 64); err == nil && seq >= v.trimmed {
+			found, v.last = append(found, seq), seq
+		}
+		return nil
+	}
+	for from, more := v.highest/1000*1000, len(v.checkpoints) > 0; more && err == nil; from += 1000 {
+		err = b.List(ctx, strings.TrimSuffix(entryName(from), "000"), visit)
+		more = v.last >= from
+	}
+	if err == nil && len(found) == 0 {
+		err = b.List(ctx, entryPrefix, visit)
+	}
+	if err != nil {
+		return v, err
+	}
+	for _, seq := range slices.Backward(found) {
+		if v.head, err = b.entry(ctx, seq); !errors.Is(err, series.ErrCorrupt) {
+			return v, err
+		}
+	}
+	return v, nil
+}
+
+// endsAt reports whether p is the end of the log. A corrupt last entry can only be compared by its number.
+func (v logView) endsAt(p LogPosition) bool {
+	return p.Seq == v.last && (!v.intact() || v.head.ID == p.ID)
+}
+
+func (v logView) intact() bool { return v.head != nil && v.head.Seq == v.last }
+
+// HasLog reports whether a bucket has a catalog log.
+func HasLog(ctx context.Context, b bucket.Bucket) (bool, error) {
+	v, err := logObjects{b}.view(ctx)
+	return v.last > 0, err
+}

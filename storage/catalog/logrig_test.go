@@ -1,0 +1,240 @@
+package catalog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"herringbone/storage/bucket"
+)
+
+var errInjected = errors.New("injected failure")
+
+// memoryBucket is an object store with faults.
+type memoryBucket struct {
+	down       atomic.Bool
+	overwrites bool // It ignores conditional writes.
+	latency    time.Duration
+	// onPut, if set, replaces the next upload whose name has the prefix.
+	onPut atomic.Pointer[putHook]
+
+	mu      sync.Mutex
+	objects map[string][]byte
+}
+
+type putHook struct {
+	prefix string
+	run    func(put func() error) error
+}
+
+func (b *memoryBucket) request(do func() error) error {
+	if time.Sleep(b.latency); b.down.Load() {
+		return errInjected
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return do()
+}
+
+type memoryWriter struct {
+	bytes.Buffer
+	b    *memoryBucket
+	name string
+}
+
+func (b *memoryBucket) Create(_ context.Context, name string) (bucket.Writer, error) {
+	return &memoryWriter{b: b, name: name}, bucket.CheckName(name)
+}
+
+func (w *memoryWriter) Abort() error { return nil }
+
+func (w *memoryWriter) Commit() error {
+	put := func() error {
+		return w.b.request(func() error {
+			if w.b.objects[w.name] != nil && !w.b.overwrites {
+				return bucket.ErrExists
+			}
+			w.b.objects[w.name] = w.Bytes()
+			return nil
+		})
+	}
+	if h := w.b.onPut.Load(); h != nil && strings.HasPrefix(w.name, h.prefix) && w.b.onPut.CompareAndSwap(h, nil) {
+		return h.run(put)
+	}
+	return put()
+}
+
+type memoryObject struct{ *bytes.Reader }
+
+func (memoryObject) Close() error { return nil }
+
+func (b *memoryBucket) Open(_ context.Context, name string) (o bucket.Object, err error) {
+	err = b.request(func() error {
+		if b.objects[name] == nil {
+			return bucket.ErrNotFound
+		}
+		o = memoryObject{bytes.NewReader(b.objects[name])}
+		return nil
+	})
+	if err == nil {
+		time.Sleep(b.latency) // Reading takes a second request.
+	}
+	return o, err
+}
+
+func (b *memoryBucket) Delete(_ context.Context, name string) error {
+	return b.request(func() error { delete(b.objects, name); return nil })
+}
+
+// List reports every object as old, so the log is trimmed as early as possible.
+func (b *memoryBucket) List(_ context.Context, prefix string, fn func(bucket.Info) error) error {
+	var names []string
+	err := b.request(func() error { names = slices.Sorted(maps.Keys(b.objects)); return nil })
+	for _, name := range names {
+		if err == nil && strings.HasPrefix(name, prefix) {
+			err = fn(bucket.Info{Name: name})
+		}
+	}
+	return err
+}
+
+// logRig is a store with a log.
+type logRig struct {
+	t        testing.TB
+	bucket   *memoryBucket
+	database string // A path or a PostgreSQL URL.
+	clock    atomic.Int64
+	seen     Position // What the data directories have recorded.
+}
+
+func sqlitePath(t testing.TB) string { return filepath.Join(t.TempDir(), "catalog.db") }
+
+func newLogRig(t testing.TB, database string) (*logRig, *Catalog) {
+	r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}, database: database}
+	r.clock.Store(1e12)
+	c := r.node()
+	r.must(c.RaiseFormat(t.Context(), logFormat))
+	r.seen = r.position(c)
+	return r, c
+}
+
+func (r *logRig) must(err error) {
+	if r.t.Helper(); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *logRig) position(c *Catalog) Position {
+	p, err := c.Position(r.t.Context())
+	r.must(err)
+	return p
+}
+
+func (r *logRig) options() Options {
+	o := DefaultOptions()
+	o.Shared, o.Now = true, func() time.Time { return time.UnixMilli(r.clock.Load()) }
+	o.Log = &LogOptions{Bucket: r.bucket, Place: "the bucket", Seen: r.seen, Interval: time.Nanosecond}
+	return o
+}
+
+func (r *logRig) open(database string, o Options) (*Catalog, error) {
+	open := OpenSQLite
+	if strings.HasPrefix(database, "postgres:") {
+		open = OpenPostgres
+	}
+	c, err := open(r.t.Context(), database, o, nil)
+	if err == nil {
+		r.t.Cleanup(func() { _ = c.Close() })
+	}
+	return c, err
+}
+
+func (r *logRig) node() *Catalog {
+	r.t.Helper()
+	c, err := r.open(r.database, r.options())
+	r.must(err)
+	return c
+}
+
+// plain opens a database without the bucket.
+func (r *logRig) plain(database string) *Catalog {
+	o := r.options()
+	o.Log = nil
+	c, err := r.open(database, o)
+	r.must(err)
+	r.must(c.RaiseFormat(r.t.Context(), logFormat))
+	return c
+}
+
+// checkpoint lets enough time pass for the next checkpoint.
+func (r *logRig) checkpoint(c *Catalog) error {
+	r.clock.Add(checkpointInterval.Milliseconds())
+	return c.MaintainLog(r.t.Context())
+}
+
+// image returns all rows of a database.
+func (r *logRig) image(c *Catalog) (image []tableChanges) {
+	r.must(c.db.Look(r.t.Context(), func(t *transaction) error {
+		image = nil
+		for _, name := range dumpTables {
+			columns, rows, err := read(t.ctx, t, nil, `SELECT * FROM `+name)
+			if err != nil {
+				return err
+			}
+			table := tableChanges{Table: name, Columns: columns}
+			for _, row := range rows {
+				table.Rows = append(table.Rows, row)
+			}
+			image = append(image, table)
+		}
+		return nil
+	}))
+	return image
+}
+
+// revert replaces the contents of a database, without telling its users.
+func (r *logRig) revert(c *Catalog, image []tableChanges) {
+	r.must(c.db.Change(r.t.Context(), func(t *transaction) error {
+		t.logAware = true
+		for _, table := range image {
+			_, err := t.Exec(t.ctx, `DELETE FROM `+table.Table)
+			if err = errors.Join(err, table.write(t.ctx, t)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+}
+
+// durable returns the rows that a recovery must reproduce.
+func (r *logRig) durable(c *Catalog) (rows []string) {
+	for _, table := range r.image(c) {
+		for _, row := range table.Rows {
+			name, _ := row[0].(string)
+			switch {
+			case durabilityOf[table.Table] == notLogged, table.Table == "bucket" && (name == "catalog" || strings.HasPrefix(name, logPrefix)):
+				continue
+			case table.Table == "leases": // Without the fence and the time.
+				row = logRow{row[0], row[1], row[4]}
+			case durabilityOf[table.Table] == databaseFirst && slices.Contains(states, table.Table): // Without the version.
+				row = row[2:4]
+			}
+			rows = append(rows, fmt.Sprintf("%s %#v", table.Table, row))
+		}
+	}
+	slices.Sort(rows)
+	return rows
+}
+
+func setAccess(ctx context.Context, c *Catalog, name, value string) error {
+	return c.UpdateAccess(ctx, name, func(string) (string, error) { return value, nil })
+}

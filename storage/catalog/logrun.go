@@ -1,0 +1,138 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"herringbone/storage/work"
+)
+
+// This file keeps a running node in step with the log. See LOG.md.
+
+const (
+	// reconcileEvery is the number of polls after which a node reconciles anyway, and checks whether a checkpoint is due.
+	reconcileEvery = 30
+	// startWait is how long opening a catalog waits for the bucket, if it can continue without.
+	startWait = 5 * time.Second
+)
+
+// start reconciles before the catalog is first read. A store that is not known to have a log can be read without its bucket.
+func (l *bucketLog) start(ctx context.Context) error {
+	s, err := l.state(ctx)
+	if err != nil {
+		return err
+	}
+	if l.c.Away() == nil && l.c.opts.Later {
+		bounded, cancel := context.WithTimeout(ctx, startWait)
+		defer cancel()
+		if _, err = l.objects.index(bounded); err != nil {
+			err = logUnavailable(errors.New("read the catalog log in " + l.Place + ": " + err.Error()))
+		}
+	}
+	if err == nil {
+		err = l.reconcile(ctx)
+	}
+	if errors.Is(err, ErrUnavailable) && s.Log.Seq == 0 && !s.lacks(l.c.db.floor.Load()) {
+		return nil
+	}
+	return err
+}
+
+// SyncLog returns when the database and the snapshot have every entry of the log, including one that was being committed.
+// It starts the log if the format version allows it, and reports whether there is one.
+func (c *Catalog) SyncLog(ctx context.Context) (logged bool, err error) {
+	if c.log == nil {
+		return false, nil
+	}
+	if err := c.log.reconcile(ctx); err != nil || !c.Logged() {
+		return false, err
+	}
+	return true, c.log.poll(ctx)
+}
+
+// Logged reports whether this process has found that the store has a log.
+func (c *Catalog) Logged() bool { return c.log != nil && c.log.instance() != "" }
+
+// poll notices a database that has gone back, finishes the work of other processes, and answers a challenge.
+func (l *bucketLog) poll(ctx context.Context) error {
+	floor := l.c.db.floor.Load()
+	s, err := l.state(ctx)
+	if err != nil || s.schema < schemaOf(logFormat) && !s.lacks(floor) {
+		return err
+	}
+	doubtful := !s.owned() || s.lacks(floor) || s.Log.Instance != l.instance()
+	if !doubtful {
+		l.observe(s.Position)
+		if doubtful, err = l.objects.exists(ctx, entryName(s.Log.Seq+1)); err != nil {
+			return err
+		}
+	}
+	if doubtful {
+		err = l.reconcile(ctx)
+	}
+	if err == nil && !l.ReadOnly && l.instance() != "" {
+		var challenged bool
+		if challenged, err = l.objects.exists(ctx, challengeName(s.Log.Seq+1)); err == nil && (challenged && !doubtful || s.marks || s.staged != nil) {
+			err = l.submit(ctx, &logRequest{force: challenged})
+		}
+	}
+	if err == nil && l.c.Known() && (doubtful || s.staged != nil || s.Version != l.c.Snapshot().Version()) {
+		err = l.c.Refresh(ctx)
+	}
+	return err
+}
+
+// RunLog polls the log until ctx ends, and maintains it while leads returns true. It returns an error that wraps
+// ErrWrongHistory if the node must stop.
+func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
+	l := c.log
+	if err := c.Await(ctx); err != nil || l == nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error {
+		return l.repeat(ctx, "following the catalog log", func(due bool) (err error) {
+			if due {
+				_, err = c.SyncLog(ctx)
+			} else {
+				err = l.poll(ctx)
+			}
+			l.failing.Store(err != nil)
+			return err
+		})
+	})
+	g.Go(func() error {
+		var erased int64
+		return l.repeat(ctx, "writing a catalog checkpoint", func(due bool) error {
+			seen := c.db.floor.Load()
+			if seen == nil || !due && seen.Log.Erased == erased || !leads() {
+				return nil
+			}
+			erased = seen.Log.Erased
+			return c.MaintainLog(ctx)
+		})
+	})
+	return g.Wait()
+}
+
+// repeat calls step at every interval. due is true for every reconcileEvery calls, and after a failure.
+func (l *bucketLog) repeat(ctx context.Context, what string, step func(due bool) error) error {
+	tries := work.Retry{What: what, First: l.Interval, Most: l.Interval, Log: l.Logger}
+	var err error
+	for n := 1; pause(ctx, l.Interval) == nil; n++ {
+		err = step(err != nil || n%reconcileEvery == 0)
+		if rejected := l.c.rejected.Load(); rejected != nil {
+			return *rejected
+		}
+		if err == nil {
+			tries.Succeeded()
+		} else if ctx.Err() == nil {
+			l.c.metrics.followErrors.Inc()
+			tries.Failed(err)
+		}
+	}
+	return nil
+}
