@@ -10,18 +10,18 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/storage/human"
 	"herringbone/storage/rebuild"
 )
 
 // rebuildCatalog rebuilds the catalog of a stopped node and reports what could not be recovered. It
-// returns errFindings if files are missing or corrupt, if the snapshot had lost commits, or if the order of writes or the choice of files is uncertain.
+// returns errFindings if files are missing or corrupt, or if the order of writes or the choice of files is uncertain.
 func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	var p rebuild.Progress
 	shown := terminal.Show(os.Stderr, "catalog rebuild", p.Of)
-	r, err := node.Rebuild(ctx, cfg, f.DataDir, &p)
+	r, err := offline.Rebuild(ctx, cfg, f.DataDir, f.salvage, &p)
 	shown()
 	switch {
 	case err != nil:
@@ -32,6 +32,8 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	case r.Sound:
 		fmt.Fprintln(stdout, "The catalog is intact and up to date: nothing was done.")
 		return nil
+	case r.Replayed:
+		fmt.Fprintf(stdout, "Recovered the catalog from the log in the bucket: %s.\n", human.Count(r.Copied, "file"))
 	case r.Copy.IsZero():
 		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
 			"Not recovered: tenants, their settings, tokens and rule groups; delete requests (deleted samples reappear unless compaction and garbage collection had removed them); metric metadata, "+
@@ -44,7 +46,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	if r.Mode != access.Off {
 		fmt.Fprintf(stdout, "The tenant mode was not recovered and has been set to %s. To change it, run \"herringbone tenant mode\". "+
 			"To create an operator token, run \"herringbone token first\".\n", r.Mode)
-	} else if r.Copy.IsZero() {
+	} else if r.Copy.IsZero() && !r.Replayed {
 		fmt.Fprintln(stdout, "The tenant mode is off, so requests need no token. If the store required tokens, run \"herringbone tenant mode token\" before you start the node.")
 	}
 	if len(r.Iceberg) > 0 {
@@ -58,7 +60,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		fmt.Fprintf(stdout, "Skipped %s that compaction has replaced or will create again, or whose samples were all deleted.\n", human.Count(r.Left, "object"))
 	}
 	if len(r.Uncertain) > 0 {
-		fmt.Fprintln(stdout, "Check the uncertain files below before you start the node. See \"Uncertain files\" in docs/operating/catalog.md.")
+		fmt.Fprintln(stdout, "Check the uncertain files below before you start the node. See \"Uncertain files\" in docs/reference/salvage.md.")
 	}
 	if len(r.Unlisted) > 0 {
 		fmt.Fprintf(stdout, "Left out %s that the snapshot should list if they were committed. They come from interrupted flushes, "+
@@ -73,36 +75,13 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 	if r.Before != "" {
 		fmt.Fprintf(stdout, "The previous catalog is in %s.\n", r.Before)
 	}
-	err = errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing), printFindings(stdout, "order unknown: ", r.Unordered),
+	return errors.Join(printFindings(stdout, "damaged: ", r.Damaged), printFindings(stdout, "missing: ", r.Missing), printFindings(stdout, "order unknown: ", r.Unordered),
 		printFindings(stdout, "uncertain: ", r.Uncertain))
-	if r.Incomplete() {
-		return errFindings
-	}
-	return err
 }
 
 // printUnrecovered says which changes a rebuild from a snapshot lacks.
 func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
-	lost := r.Lost.UTC().Format(time.RFC3339)
-	switch {
-	case r.Incomplete():
-		fmt.Fprintf(stdout, "Warning: the database lost commits before this snapshot was taken, including one made at %s, and no usable earlier snapshot is left. "+
-			"Samples of lost flushes are missing if garbage collection has already deleted their files.\n", lost)
-	case r.Skipped:
-		fmt.Fprintf(stdout, "Later snapshots were not used, because they were taken after the database lost commits, including one made at %s.\n", lost)
-	case !r.Lost.IsZero():
-		fmt.Fprintf(stdout, "The database lost commits, including one made at %s. The snapshot contains no later commits.\n", lost)
-	}
-	since := r.Complete.UTC().Format(time.RFC3339)
-	if r.Complete.UnixMilli() == 0 { // The snapshot has no commit from before the loss.
-		since = "the catalog was created"
-	}
-	const changes = "delete requests, changes to tenants, tokens and rules, and new metric metadata"
-	if r.Incomplete() {
-		fmt.Fprintf(stdout, "Not recovered: %s that the database lost or that followed the snapshot. Check all such changes made after %s.\n", changes, since)
-	} else {
-		fmt.Fprintf(stdout, "Not recovered: %s after %s.\n", changes, since)
-	}
+	fmt.Fprintf(stdout, "Not recovered: delete requests, changes to tenants, tokens and rules, and new metric metadata after %s.\n", r.Copy.UTC().Format(time.RFC3339))
 	if shared {
 		fmt.Fprintln(stdout, "Earlier changes that the database lost in a failover or restore before the snapshot was taken are not recovered either. This command cannot detect every such loss.")
 	}
@@ -114,21 +93,20 @@ func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
 
 // claimBucket makes the catalog of a stopped node the owner of its bucket, and starts a new backup timeline.
 func claimBucket(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	return node.Offline(ctx, cfg, f.DataDir, func(d *node.Dir) error {
-		if err := d.Owner.Adopt(ctx); err != nil {
-			return err
-		}
-		if err := rebuild.Claim(ctx, d.Catalog, d.FS, f.DataDir, d.Node); err != nil {
-			return err
-		}
-		_, err := fmt.Fprintf(stdout, "The bucket now belongs to this catalog, which lists %s.\n", human.Count(d.Catalog.Snapshot().Len(), "file"))
+	files, abandoned, err := offline.Claim(ctx, cfg, f.DataDir)
+	if err != nil {
 		return err
-	})
+	}
+	if abandoned {
+		fmt.Fprintln(stdout, "Warning: the catalog log had later commits than this catalog. Their flushes, deletes and changes to tenants, tokens and rules no longer apply.")
+	}
+	_, err = fmt.Fprintf(stdout, "The bucket now belongs to this catalog, which lists %s.\n", human.Count(files, "file"))
+	return err
 }
 
 // resumeRetention ends the pause that a rebuild put on retention. The node may be running.
 func resumeRetention(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	paused, err := node.ResumeRetention(ctx, cfg, f.DataDir)
+	paused, err := offline.ResumeRetention(ctx, cfg, f.DataDir)
 	switch {
 	case err != nil:
 		return err

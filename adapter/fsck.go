@@ -10,6 +10,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/storage"
 	"herringbone/storage/human"
@@ -22,7 +23,7 @@ var errFindings = errors.New("findings were reported")
 // line a finding to stdout. It returns errFindings if there was one.
 func runFsck(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	findings := 0
-	err := node.Offline(ctx, cfg, f.DataDir, func(d *node.Dir) error {
+	err := offline.Run(ctx, cfg, f.DataDir, node.Inspect, func(d *node.Dir) error {
 		var read atomic.Int64
 		o := storage.CheckOptions{
 			Node: d.Node, Orphans: f.orphans, RecordOrphans: f.orphans,

@@ -19,6 +19,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
@@ -38,6 +39,10 @@ const migrators = 4
 // not start on a part of one.
 func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout io.Writer) error {
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
+	err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) error { return d.Catalog.CheckLog(ctx, d.Objects.Stored) })
+	if err != nil {
+		return err
+	}
 	var old []string // Places that nothing is needed of any more.
 	if from.Bucket != to.Bucket {
 		switch err := m.copyFiles(ctx, f, from, to); {
@@ -94,7 +99,7 @@ func catalogPlace(c config.Config, dir string) string {
 func migrateCatalog(ctx context.Context, f flags, from, to config.Config, stdout io.Writer) error {
 	var p catalog.CopyProgress
 	shown := terminal.Show(os.Stderr, "migrate-storage, catalog", p.Of)
-	rows, done, err := node.MoveCatalog(ctx, from, to, f.DataDir, &p)
+	rows, done, err := offline.MoveCatalog(ctx, from, to, f.DataDir, &p)
 	shown()
 	switch {
 	case errors.Is(err, catalog.ErrSame):
@@ -126,8 +131,8 @@ var errSameBucket = errors.New("both configurations specify the same bucket")
 // that shares the catalog may have run meanwhile.
 func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Config) error {
 	to.Catalog = from.Catalog
-	return node.Offline(ctx, to, f.DataDir, func(d *node.Dir) error {
-		if err := node.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
+	return offline.Run(ctx, to, f.DataDir, node.Inspect, func(d *node.Dir) error {
+		if err := offline.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
 			return err
 		}
 		if err := d.Owner.Check(ctx); err != nil {
@@ -156,8 +161,8 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			}
 			m.add(d.Catalog.Snapshot())
 			if len(m.files) == 0 && !first {
-				// The new bucket may have copies of the catalog from long ago.
-				return errors.Join(d.Owner.Adopt(ctx), backup.EndTimeline(ctx, d.Catalog))
+				// The new bucket may have a log and copies of the catalog from long ago.
+				return errors.Join(d.Catalog.DropEarlierLog(ctx, d.Objects.Stored), d.Owner.Adopt(ctx), backup.EndTimeline(ctx, d.Catalog))
 			}
 			if err := m.run(ctx); err != nil {
 				return err

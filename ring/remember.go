@@ -23,8 +23,6 @@ import (
 type memo struct {
 	Nodes  []Node          `json:"nodes"`
 	Layout *catalog.Layout `json:"layout,omitempty"`
-	// Flushed is the last WAL segment of this node's shard that the catalog counts as flushed.
-	Flushed uint64 `json:"flushed,omitempty"`
 	// Shards is what version 0.3.0 has instead of Layout. It is zero if that version would misread the layout.
 	Shards catalog.Shards `json:"shards"`
 }
@@ -47,7 +45,7 @@ func (n *notes) change(do func(*memo)) error {
 	defer n.mu.Unlock()
 	next := n.last
 	do(&next)
-	if slices.Equal(next.Nodes, n.last.Nodes) && next.Layout == n.last.Layout && next.Flushed == n.last.Flushed {
+	if slices.Equal(next.Nodes, n.last.Nodes) && next.Layout == n.last.Layout {
 		return nil
 	}
 	next.Shards = catalog.Shards{}

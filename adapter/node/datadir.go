@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
 
-	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/storage"
 	"herringbone/storage/backup"
@@ -39,43 +39,61 @@ type Dir struct {
 	Catalog *catalog.Catalog
 	Node    string // What the catalog calls this node.
 	Owner   *owner.Owner
-	guard   *rebuild.Guard // nil unless a running node uses a shared catalog.
+	guard   *rebuild.Guard // nil for commands.
 }
+
+// Access says how a data directory is opened.
+type Access int
+
+const (
+	// Inspect does not connect the catalog to its log, so the catalog may be behind, and accepts no commits if it has a log.
+	Inspect Access = iota
+	// Change first catches up with the log.
+	Change
+	// Recover is Change even if the data directory does not belong to the store yet.
+	Recover
+	// serve is Change for a running node, which can start during an outage: see catalog.Options.Later.
+	serve
+)
 
 // Open opens bucket and catalog under dir, whose lock the caller holds. What
-// reads through the bucket beside the store's queries shares d.Background. If the catalog
-// is on a server that does not answer, a node that has run here before can go on: see
-// catalog.Options.Later.
-func Open(ctx context.Context, cfg config.Config, dir string, d Descriptors, reg prometheus.Registerer) (*Dir, error) {
-	if cfg.Catalog.Embedded() {
-		return open(ctx, cfg, dir, nil, d, reg)
-	}
-	guard, err := rebuild.OpenGuard(dir)
-	if err != nil {
-		return nil, err
-	}
-	return open(ctx, cfg, dir, guard, d, reg)
-}
-
-func open(ctx context.Context, cfg config.Config, dir string, guard *rebuild.Guard, d Descriptors, reg prometheus.Registerer) (*Dir, error) {
+// reads through the bucket beside the store's queries shares d.Background.
+func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Descriptors, reg prometheus.Registerer, log *slog.Logger) (*Dir, error) {
 	if err := backup.CheckFinished(dir); err != nil {
 		return nil, err
 	}
-	b, err := openObjects(cfg, dir, d, reg)
+	guard, err := rebuild.OpenGuard(dir)
+	if err != nil && how == serve && !cfg.Catalog.Embedded() {
+		return nil, err
+	} else if err != nil { // Only a shared catalog depends on the record, and commands must be able to replace it.
+		guard = rebuild.NewGuard(dir)
+	}
+	b, err := OpenObjects(cfg, dir, d, reg)
 	if err != nil {
 		return nil, err
 	}
-	c, node, err := openCatalog(ctx, cfg, dir, guard, reg)
-	if err != nil {
-		return nil, errors.Join(err, b.close())
+	opened, own, o := &Dir{FS: fsys.OS, Objects: b}, OwnerOptions(cfg, dir, b), catalog.DefaultOptions()
+	if how != Inspect {
+		o.Log = &catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Alone: own.Alone, Seen: guard.Seen(), Confirmed: how == Recover, Logger: log}
 	}
-	own := ownerOptions(cfg, dir, b)
-	own.Catalog = c
-	return &Dir{FS: fsys.OS, Objects: b, Catalog: c, Node: node, Owner: owner.New(own), guard: guard}, nil
+	if how == serve {
+		opened.guard, o.Verify, o.Commits = guard, guard.Verify, guard.Commits()
+		o.Later, o.NeedsDatabase = true, CheckExists(cfg, dir) != nil // A first start with a wrong address must fail.
+		o.Log.ReadOnly = !cfg.Catalog.Embedded() && !cfg.Roles.Has(config.Ingest) && !cfg.Roles.Has(config.Compact)
+	}
+	if opened.Node, err = CatalogNode(cfg, dir); err == nil {
+		opened.Catalog, err = OpenCatalog(ctx, cfg, dir, o, reg)
+	}
+	if err != nil {
+		return nil, errors.Join(err, b.Close())
+	}
+	own.Catalog, own.Log = opened.Catalog, log
+	opened.Owner = owner.New(own)
+	return opened, nil
 }
 
-// ownerOptions are all but the catalog.
-func ownerOptions(cfg config.Config, dir string, b *Objects) owner.Options {
+// OwnerOptions are all but the catalog.
+func OwnerOptions(cfg config.Config, dir string, b *Objects) owner.Options {
 	o := owner.Options{Bucket: b.Stored, Place: cfg.Bucket.URL, Alone: cfg.Bucket.Directory()}
 	if o.Alone {
 		o.Place = filepath.Join(dir, "objects")
@@ -95,11 +113,8 @@ func absolute(dir string) string {
 	return dir
 }
 
-// guardCatalog records the position of a shared catalog in the data directory until ctx ends.
+// guardCatalog records the position of the catalog in the data directory until ctx ends.
 func (n *node) guardCatalog(ctx context.Context) error {
-	if n.dir.guard == nil {
-		return nil
-	}
 	return n.dir.guard.Run(ctx, n.dir.Catalog, n.dir.Owner, n.log)
 }
 
@@ -110,31 +125,27 @@ func (d *Dir) Close() error {
 		defer cancel()
 		_ = d.guard.Record(ctx, d.Catalog, d.Owner) // For the flush at shutdown. An earlier position only detects less.
 	}
-	return errors.Join(d.Catalog.Close(), d.Objects.close())
+	return errors.Join(d.Catalog.Close(), d.Objects.Close())
 }
 
-// openCatalog opens the configured catalog and returns the node's name in it. The caller
-// holds the lock of the data directory dir. guard is nil for commands. With a guard, the database
-// may be unavailable if the directory was used with one before: a first start with a wrong address must fail.
-func openCatalog(ctx context.Context, cfg config.Config, dir string, guard *rebuild.Guard, reg prometheus.Registerer) (c *catalog.Catalog, node string, err error) {
-	o := catalog.DefaultOptions()
-	if guard != nil {
-		o.Later, o.Verify, o.Commits = checkExists(cfg, dir) == nil, guard.Verify, guard.Commits()
-		o.Lost = guard.RecordLoss
-	}
+// OpenCatalog opens the configured catalog.
+func OpenCatalog(ctx context.Context, cfg config.Config, dir string, o catalog.Options, reg prometheus.Registerer) (*catalog.Catalog, error) {
 	if cfg.Catalog.Embedded() {
-		c, err := catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), o, reg)
-		return c, storage.DefaultOptions().Node, err
-	}
-	if node, err = nodeIdentity(cfg, dir); err != nil {
-		return nil, "", err
+		return catalog.OpenSQLite(ctx, filepath.Join(dir, CatalogName), o, reg)
 	}
 	url, err := cfg.Catalog.Connection()
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	c, err = catalog.OpenPostgres(ctx, url, o, reg)
-	return c, node, err
+	return catalog.OpenPostgres(ctx, url, o, reg)
+}
+
+// CatalogNode returns the name that the catalog uses for the node of a data directory.
+func CatalogNode(cfg config.Config, dir string) (string, error) {
+	if cfg.Catalog.Embedded() {
+		return storage.DefaultOptions().Node, nil
+	}
+	return nodeIdentity(cfg, dir)
 }
 
 // CheckCatalog is an error if the URL of the catalog or the file of its password cannot be used.
@@ -155,8 +166,8 @@ func CheckCatalog(c config.CatalogConfig) error {
 	return nil
 }
 
-// catalogName is the file of an embedded catalog.
-const catalogName = "catalog.db"
+// CatalogName is the file of an embedded catalog.
+const CatalogName = "catalog.db"
 
 // identityName is the file with the random ID of this data directory.
 const identityName = "node-id"
@@ -186,18 +197,9 @@ func nodeIdentity(cfg config.Config, dir string) (string, error) {
 	return name + "-" + id, nil
 }
 
-// checkUsed is checkExists for commands that change the catalog of a running node. It also rejects the SQLite catalog
-// that a migration to PostgreSQL has left behind.
-func checkUsed(cfg config.Config, dir string) error {
-	if _, err := os.Stat(filepath.Join(dir, modeFile)); err == nil && cfg.Catalog.Embedded() {
-		return errors.New("the data directory was last used with a PostgreSQL catalog: pass the node's configuration with --config.file")
-	}
-	return checkExists(cfg, dir)
-}
-
-// checkExists returns an error unless a node has run on the data directory with the
+// CheckExists returns an error unless a node has run on the data directory with the
 // configured catalog. A wrong path must not create a directory, nor an empty catalog in one.
-func checkExists(cfg config.Config, dir string) error {
+func CheckExists(cfg config.Config, dir string) error {
 	if err := backup.CheckFinished(dir); err != nil {
 		return err
 	}
@@ -205,7 +207,7 @@ func checkExists(cfg config.Config, dir string) error {
 		if _, err := os.Stat(filepath.Join(dir, identityName)); err != nil {
 			return fmt.Errorf("the data directory has never been used with the configured catalog: %w", err)
 		}
-	} else if _, err := os.Stat(filepath.Join(dir, catalogName)); err != nil {
+	} else if _, err := os.Stat(filepath.Join(dir, CatalogName)); err != nil {
 		return fmt.Errorf("no catalog in the data directory: %w", err)
 	}
 	return nil
@@ -217,7 +219,7 @@ func IsDataDir(dir string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return err == nil
 	}
-	return exists("LOCK") && (exists(catalogName) || exists(identityName))
+	return exists("LOCK") && (exists(CatalogName) || exists(identityName))
 }
 
 // unrecoverableChanges returns a function for owner.Owner.Run. Its value grows with each change to the
@@ -242,93 +244,6 @@ func unrecoverableChanges(c *catalog.Catalog) func() int64 {
 	}
 }
 
-// ResumeRetention ends the pause of retention after a rebuild, and reports whether there was one. The
-// node may be running.
-func ResumeRetention(ctx context.Context, cfg config.Config, dir string) (paused bool, err error) {
-	if err := checkUsed(cfg, dir); err != nil {
-		return false, err
-	}
-	c, _, err := openCatalog(ctx, cfg, dir, nil, prometheus.NewRegistry())
-	if err != nil {
-		return false, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	return rebuild.ResumeRetention(ctx, c)
-}
-
-// MoveCatalog copies the catalog of a node that does not run from where one configuration
-// has it to where another does. See catalog.Copy.
-func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *catalog.CopyProgress) (rows int64, done bool, err error) {
-	if err := checkExists(from, dir); err != nil {
-		return 0, false, err
-	}
-	unlock, err := storage.Lock(dir)
-	if err != nil {
-		return 0, false, err
-	}
-	defer func() { err = errors.Join(err, unlock()) }()
-	// A damaged catalog is not copied: opening it finds out.
-	c, _, err := openCatalog(ctx, from, dir, nil, prometheus.NewRegistry())
-	if err != nil {
-		return 0, false, err
-	}
-	if err := errors.Join(prepareMove(ctx, c, dir), c.Close()); err != nil {
-		return 0, false, err
-	}
-	source, err := openTransfer(ctx, from, dir)
-	if err != nil {
-		return 0, false, err
-	}
-	defer func() { err = errors.Join(err, source.Close()) }()
-	target, err := openTransfer(ctx, to, dir)
-	if err != nil {
-		return 0, false, err
-	}
-	defer func() { err = errors.Join(err, target.Close()) }()
-	if rows, done, err = catalog.Copy(ctx, source, target, p); err != nil {
-		return rows, done, err
-	}
-	return rows, done, resetModeFile(dir, !to.Catalog.Embedded())
-}
-
-// RejectStale returns an error if a catalog is marked as stale or has lost commits that the data directory records.
-func RejectStale(ctx context.Context, c *catalog.Catalog, dir string) error {
-	if stale, err := isStale(ctx, c, dir); !stale || err != nil {
-		return err
-	}
-	return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: its database has lost commits. %s", owner.Remedies)
-}
-
-// prepareMove updates a catalog and its data directory for a copy, which renames the node's WAL.
-func prepareMove(ctx context.Context, c *catalog.Catalog, dir string) error {
-	if err := RejectStale(ctx, c, dir); err != nil {
-		return err
-	}
-	// The backup must not continue to use what it uploaded under the old name.
-	if err := backup.EndTimeline(ctx, c); err != nil {
-		return err
-	}
-	if c.Shared() {
-		return rebuild.ForgetCommits(dir)
-	}
-	return rebuild.Accept(ctx, c, dir) // The WAL belongs with this catalog, even if that was restored.
-}
-
-func openTransfer(ctx context.Context, cfg config.Config, dir string) (*catalog.CopyEnd, error) {
-	if cfg.Catalog.Embedded() {
-		return catalog.OpenSQLiteCopy(ctx, filepath.Join(dir, catalogName), storage.DefaultOptions().Node)
-	}
-	node, err := nodeIdentity(cfg, dir)
-	if err != nil {
-		return nil, err
-	}
-	url, err := cfg.Catalog.Connection()
-	if err != nil {
-		return nil, err
-	}
-	return catalog.OpenPostgresCopy(ctx, url, node)
-}
-
 // Objects is where the files of a node are: in its data directory, or in an object
 // store with copies on the disk.
 type Objects struct {
@@ -345,12 +260,12 @@ type Objects struct {
 	// Drop removes the local copy, so that the next Path fetches the file again. It returns
 	// false if there are no copies.
 	Drop  func(*catalog.File) bool
-	close func() error
+	Close func() error
 }
 
-// openObjects opens the configured bucket. The caller holds the lock
+// OpenObjects opens the configured bucket. The caller holds the lock
 // of the data directory dir.
-func openObjects(cfg config.Config, dir string, d Descriptors, reg prometheus.Registerer) (*Objects, error) {
+func OpenObjects(cfg config.Config, dir string, d Descriptors, reg prometheus.Registerer) (*Objects, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket: %w", err)
@@ -372,7 +287,7 @@ func openDirectory(dir string, d Descriptors, reg prometheus.Registerer) (*Objec
 		Bucket: b, Background: background, Stored: background, SQLDir: dir,
 		Path:  func(_ context.Context, f *catalog.File) (string, error) { return b.Path(f.Name) },
 		Drop:  func(*catalog.File) bool { return false },
-		close: func() error { return nil },
+		Close: func() error { return nil },
 	}, nil
 }
 
@@ -404,7 +319,7 @@ func openRemote(cfg config.Config, dir string, reg prometheus.Registerer) (_ *Ob
 		Bucket: b, Background: b, Stored: b.Direct(), Remote: true, SQLDir: sqlDir,
 		Path:  func(ctx context.Context, f *catalog.File) (string, error) { return b.File(ctx, f.Name, f.Size) },
 		Drop:  func(f *catalog.File) bool { b.Drop(f.Name); return true },
-		close: func() error { return errors.Join(b.Close(), unlock()) },
+		Close: func() error { return errors.Join(b.Close(), unlock()) },
 	}, nil
 }
 
@@ -473,219 +388,4 @@ const leastLog = 1 << 30
 func defaultWALLimit(dir string) (int64, error) {
 	size, err := tenthOfDisk(dir)
 	return max(size, leastLog), err
-}
-
-// Offline opens the data directory of a node that does not run, for do.
-func Offline(ctx context.Context, cfg config.Config, dir string, do func(*Dir) error) (err error) {
-	d, err := DivideDescriptors(0)
-	if err != nil {
-		return err
-	}
-	if err := checkExists(cfg, dir); err != nil {
-		return err
-	}
-	unlock, err := storage.Lock(dir)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, unlock()) }()
-	c, err := open(ctx, cfg, dir, nil, d, prometheus.NewRegistry())
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	return do(c)
-}
-
-// Rebuilt is what Rebuild did.
-type Rebuilt struct {
-	rebuild.Report
-	// Sound says that the catalog is there, and the last one of its bucket: it was not rebuilt.
-	Sound bool
-	// Advanced says that the catalog was sound, but the position of this node's WAL had to be updated.
-	Advanced bool
-	// Before is the file that an earlier catalog is in now, "" if there was none.
-	Before string
-	// Mode is the tenant mode that was chosen because the rebuilt catalog had none. It is Off if none was chosen.
-	Mode access.Mode
-}
-
-// Rebuild makes the catalog of a node that does not run again, from the bucket. A catalog that is
-// sound is left alone. See package rebuild.
-func Rebuild(ctx context.Context, cfg config.Config, dir string, p *rebuild.Progress) (r Rebuilt, err error) {
-	if _, err := os.Stat(dir); err != nil && cfg.Bucket.Directory() { // A wrong path makes no directory.
-		return r, fmt.Errorf("open the data directory: %w", err)
-	}
-	if err := backup.CheckFinished(dir); err != nil {
-		return r, err
-	}
-	unlock, err := storage.Lock(dir)
-	if err != nil {
-		return r, err
-	}
-	defer func() { err = errors.Join(err, unlock()) }()
-	d, err := DivideDescriptors(0)
-	if err != nil {
-		return r, err
-	}
-	b, err := openObjects(cfg, dir, d, prometheus.NewRegistry())
-	if err != nil {
-		return r, err
-	}
-	defer func() { err = errors.Join(err, b.close()) }()
-	old, err := inspectCatalog(ctx, cfg, dir, b)
-	if err != nil || old == catalogIntact || old == catalogAdvanced {
-		return Rebuilt{Sound: old == catalogIntact || old == catalogAdvanced, Advanced: old == catalogAdvanced}, err
-	}
-	if old == catalogUnusable && !cfg.Catalog.Embedded() {
-		return r, errOccupied
-	}
-	node, err := catalogNode(cfg, dir)
-	if err != nil {
-		return r, err
-	}
-	made := filepath.Join(dir, catalogName+".new")
-	if err := moveCatalogFile(made, ""); err != nil {
-		return r, err
-	}
-	r.Report, err = rebuild.Run(ctx, made, rebuild.Options{
-		FS: fsys.OS, Owner: ownerOptions(cfg, dir, b), Dir: dir, Node: node, Templates: cfg.StorageOptions(dir, 0).Templates, Progress: p,
-		Shared: !cfg.Catalog.Embedded(),
-	})
-	if err == nil {
-		r.Mode, err = recoverMode(ctx, cfg, dir, made)
-	}
-	if err == nil {
-		err = recoverIceberg(ctx, made, r.Iceberg)
-	}
-	if err == nil && !cfg.Catalog.Embedded() {
-		err = acceptIfEmbedded(ctx, dir, made)
-	}
-	if err != nil {
-		return r, errors.Join(err, moveCatalogFile(made, ""))
-	}
-	if !cfg.Catalog.Embedded() {
-		return r, errors.Join(copyToServer(ctx, cfg, made, node), moveCatalogFile(made, ""))
-	}
-	name := filepath.Join(dir, catalogName)
-	if old == catalogUnusable {
-		r.Before = name + ".before-" + time.Now().UTC().Format("20060102T150405")
-	}
-	return r, errors.Join(moveCatalogFile(name, r.Before), moveCatalogFile(made, name), resetModeFile(dir, false), fsys.OS.SyncDir(dir))
-}
-
-// acceptIfEmbedded records that the WAL in dir belongs with the rebuilt catalog at path, if the directory last used SQLite
-// and so has no position. A directory that used a shared catalog keeps its position: its WAL may predate a restore.
-func acceptIfEmbedded(ctx context.Context, dir, path string) error {
-	if _, err := os.Stat(filepath.Join(dir, modeFile)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	c, err := catalog.OpenSQLite(ctx, path, catalog.DefaultOptions(), nil)
-	if err != nil {
-		return err
-	}
-	return errors.Join(rebuild.Accept(ctx, c, dir), c.Close())
-}
-
-// catalogCondition describes the existing catalog before a rebuild.
-type catalogCondition int
-
-const (
-	// catalogMissing means that there is no catalog, or that it is empty.
-	catalogMissing catalogCondition = iota
-	// catalogIntact means that the catalog owns the bucket and is up to date.
-	catalogIntact
-	// catalogAdvanced means that the catalog is intact, and has just been updated with this node's WAL position.
-	catalogAdvanced
-	// catalogUnusable means that the catalog belongs to another bucket, is outdated or is corrupt.
-	catalogUnusable
-)
-
-// inspectCatalog opens the existing catalog and returns its condition. An intact catalog may have been rebuilt
-// on another node, which could not know how much of this node's WAL was flushed; inspectCatalog records that
-// position.
-func inspectCatalog(ctx context.Context, cfg config.Config, dir string, b *Objects) (is catalogCondition, err error) {
-	if cfg.Catalog.Embedded() && checkExists(cfg, dir) != nil {
-		return catalogMissing, nil
-	}
-	c, node, err := openCatalog(ctx, cfg, dir, nil, prometheus.NewRegistry())
-	if cfg.Catalog.Embedded() && errors.Is(err, series.ErrCorrupt) {
-		return catalogUnusable, nil
-	}
-	if err != nil {
-		return catalogMissing, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	if stale, err := isStale(ctx, c, dir); stale || err != nil {
-		return catalogUnusable, err
-	}
-	o := ownerOptions(cfg, dir, b)
-	o.Catalog = c
-	switch err := owner.New(o).Save(ctx); {
-	case err == nil:
-		if changed, err := rebuild.RecordPrivateWALPosition(ctx, c, fsys.OS, dir, node); changed || err != nil {
-			return catalogAdvanced, err
-		}
-		return catalogIntact, nil
-	case !owner.IsOwnershipError(err) && !errors.Is(err, owner.ErrNewerCopy):
-		return catalogMissing, err
-	case c.Snapshot().Version() > 0:
-		return catalogUnusable, nil
-	}
-	return catalogMissing, nil
-}
-
-// isStale reports whether the node of a data directory has seen a later state of a shared catalog.
-func isStale(ctx context.Context, c *catalog.Catalog, dir string) (bool, error) {
-	if !c.Shared() {
-		return false, nil
-	}
-	guard, unreadable := rebuild.OpenGuard(dir)
-	if unreadable != nil { // The node reports an unreadable record. It must not prevent a rebuild.
-		return c.Lacks(ctx, catalog.OwnCommits{})
-	}
-	return guard.Stale(ctx, c)
-}
-
-// moveCatalogFile gives the file of a SQLite database, if there is one, another name, with those
-// that SQLite has beside it; or removes it if to is "".
-func moveCatalogFile(from, to string) error {
-	for _, end := range []string{"-wal", "-shm", ""} {
-		var err error
-		if to == "" {
-			err = os.Remove(from + end)
-		} else {
-			err = os.Rename(from+end, to+end)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
-}
-
-var errOccupied = series.Errorf(catalog.ErrOccupied, "the database in catalog.url already contains a catalog, which this command does not overwrite: "+
-	"stop all nodes and set catalog.url to an empty database on each of them")
-
-// copyToServer copies a catalog from a file to the configured database, which must be empty.
-func copyToServer(ctx context.Context, cfg config.Config, path, node string) (err error) {
-	url, err := cfg.Catalog.Connection()
-	if err != nil {
-		return err
-	}
-	from, err := catalog.OpenSQLiteCopy(ctx, path, node)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, from.Close()) }()
-	to, err := catalog.OpenPostgresCopy(ctx, url, node)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, to.Close()) }()
-	_, _, err = catalog.Copy(ctx, from, to, &catalog.CopyProgress{})
-	if errors.Is(err, catalog.ErrOccupied) {
-		return errOccupied
-	}
-	return err
 }

@@ -26,7 +26,7 @@ func TestOnlySamplesFromBeforeADeletionAreDiscarded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), catalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), CatalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
 	must(err)
 	defer func() { must(c.Close()) }()
 	n := &node{auth: &access.Authenticator{}, routes: &routes{}, log: slog.New(slog.DiscardHandler)}

@@ -76,10 +76,10 @@ func TestCreatingATenantDoesNotExpireItsSamples(t *testing.T) {
 
 func TestUnreadableModeFileMeansTokens(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, modeFile), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(dir, ModeFile), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if m, err := recoverMode(t.Context(), config.Default(), dir, filepath.Join(dir, catalogName)); err != nil || m != access.ByToken {
+	if m, err := recoverMode(t.Context(), config.Default(), dir, filepath.Join(dir, CatalogName)); err != nil || m != access.ByToken {
 		t.Errorf("mode %v: %v", m, err)
 	}
 }

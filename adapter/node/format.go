@@ -54,6 +54,9 @@ func (n *node) followFormat(allowed series.StoreFormat) func(context.Context) er
 // node has been connected to the catalog for the given time.
 func (n *node) raiseFormat(ctx context.Context, allowed series.StoreFormat, connected time.Duration) (waitingFor []string, err error) {
 	c := n.dir.Catalog
+	if !c.Known() {
+		return nil, c.Away()
+	}
 	if err := c.RefreshFormat(ctx); err != nil || c.Format() >= allowed {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ import (
 
 func TestFormatWaitsForAllNodes(t *testing.T) {
 	t.Parallel()
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), catalogName), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), CatalogName), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 // A node of release 0.3.0 cannot read Iceberg-compatible files, so the setting is rejected until it has been upgraded.
 func TestIcebergNeedsUpgradedNodes(t *testing.T) {
 	t.Parallel()
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), catalogName), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), CatalogName), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/sync/errgroup"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
@@ -47,7 +48,7 @@ func (n *node) storageOptions(c config.Config) (storage.Options, error) {
 
 // open opens and replays the store, and then opens the services.
 func (n *node) open(ctx context.Context) error {
-	dir, err := Open(ctx, n.cfg, n.options.DataDir, n.descriptors, n.registry)
+	dir, err := Open(ctx, n.cfg, n.options.DataDir, serve, n.descriptors, n.registry, n.log)
 	if err != nil {
 		return err
 	}
@@ -89,6 +90,7 @@ func (n *node) open(ctx context.Context) error {
 			n.log.Warn("could not raise the format version of the store", "err", err)
 		}
 	}
+	_ = dir.guard.Record(ctx, dir.Catalog, dir.Owner) // Before the first write. guardCatalog retries, and reports errors.
 	n.ring.Connect(&o)
 	n.openLimits(&o)
 	s, err := storage.Open(ctx, dir.FS, dir.Objects, dir.Catalog, o, n.registry, n.log)
@@ -292,13 +294,24 @@ func (n *node) serveNodes(w http.ResponseWriter, r *http.Request) {
 // if the object store is unavailable.
 const ownerCheckTimeout = 5 * time.Second
 
-// checkOwner is an error if the bucket is another catalog's. If that is not known yet,
+// checkOwner is an error if the bucket is another catalog's, or shows that a catalog without a log is stale. If that is not known yet,
 // ownBucket will find out.
 func (n *node) checkOwner(ctx context.Context) error {
-	n.dir.Owner.Log = n.log
+	if !n.dir.Catalog.Known() {
+		n.log.Warn("queries and flushes are waiting for the catalog", "err", n.dir.Catalog.Away())
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, ownerCheckTimeout)
 	defer cancel()
 	err := n.dir.Owner.Check(ctx)
+	if c := n.dir.Catalog; err == nil && c.Known() && !c.Logged() {
+		if err = n.dir.Owner.CheckNewest(ctx); errors.Is(err, owner.ErrNewerCopy) {
+			if logged, _ := c.SyncLog(ctx); !logged { // Otherwise another node has just started the log.
+				return err
+			}
+			return nil
+		}
+	}
 	if owner.IsOwnershipError(err) {
 		return err
 	}
@@ -308,9 +321,16 @@ func (n *node) checkOwner(ctx context.Context) error {
 	return nil
 }
 
-// ownBucket keeps the bucket for the catalog, and copies of the catalog there.
+// ownBucket keeps the bucket for the catalog, and its log there. A store without a log gets copies of the catalog instead.
 func (n *node) ownBucket(ctx context.Context) error {
 	// A query-only node may have read-only access to the bucket.
 	duty, writes := n.ring.Duty("catalog-copy"), n.life.writes || n.compactor != nil
-	return n.dir.Owner.Run(ctx, unrecoverableChanges(n.dir.Catalog), func() bool { return writes && duty.Held() })
+	leads := func() bool { return writes && duty.Held() }
+	if err := n.dir.Catalog.Await(ctx); err != nil || ctx.Err() != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return n.dir.Catalog.RunLog(ctx, leads) })
+	g.Go(func() error { return n.dir.Owner.Run(ctx, unrecoverableChanges(n.dir.Catalog), leads) })
+	return g.Wait()
 }

@@ -1,30 +1,27 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/server"
-	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 )
 
-// modeFile caches the tenant mode of a shared catalog in the data directory, for starts during a catalog outage.
+// ModeFile caches the tenant mode of a shared catalog in the data directory, for starts during a catalog outage.
 // It exists only while the directory uses a shared catalog, and is empty if the mode is not known yet.
-const modeFile = "tenant-mode"
+const ModeFile = "tenant-mode"
 
-// resetModeFile discards the cached mode, and records whether the data directory uses a shared catalog.
-func resetModeFile(dir string, shared bool) error {
-	name := filepath.Join(dir, modeFile)
+// ResetModeFile discards the cached mode, and records whether the data directory uses a shared catalog.
+func ResetModeFile(dir string, shared bool) error {
+	name := filepath.Join(dir, ModeFile)
 	if shared {
 		return fsys.Replace(name, nil)
 	}
@@ -34,44 +31,18 @@ func resetModeFile(dir string, shared bool) error {
 	return nil
 }
 
-// errNoCachedMode means that modeFile is missing or empty. After any other error of cachedMode, the mode may be token.
-var errNoCachedMode = errors.New("no tenant mode is cached")
+// ErrNoCachedMode means that ModeFile is missing or empty. After any other error of CachedMode, the mode may be token.
+var ErrNoCachedMode = errors.New("no tenant mode is cached")
 
-func cachedMode(dir string) (access.Mode, error) {
-	text, err := os.ReadFile(filepath.Join(dir, modeFile))
+func CachedMode(dir string) (access.Mode, error) {
+	text, err := os.ReadFile(filepath.Join(dir, ModeFile))
 	switch {
 	case errors.Is(err, os.ErrNotExist) || err == nil && len(text) == 0:
-		return access.Off, errNoCachedMode
+		return access.Off, ErrNoCachedMode
 	case err != nil:
 		return access.Off, err
 	}
 	return access.ParseMode(strings.TrimSpace(string(text)))
-}
-
-// recoverMode keeps a rebuild from turning authentication off. If the rebuilt catalog at path has no mode, it records the
-// configured mode, else the cached mode, else token mode if the cached mode is unreadable or tenants other than default have
-// data. It returns the mode that it recorded, or Off.
-func recoverMode(ctx context.Context, cfg config.Config, dir, path string) (_ access.Mode, err error) {
-	c, err := catalog.OpenSQLite(ctx, path, catalog.DefaultOptions(), nil)
-	if err != nil {
-		return access.Off, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	cached, err := cachedMode(dir)
-	if err != nil && !errors.Is(err, errNoCachedMode) {
-		cached = access.ByToken
-	}
-	m := cmp.Or(cfg.Tenants.ConfiguredMode(), cached)
-	if m == access.Off {
-		if !slices.ContainsFunc(c.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant }) {
-			return access.Off, nil
-		}
-		m = access.ByToken
-	}
-	if recorded, err := access.InitMode(ctx, c, m); err != nil || !recorded {
-		return access.Off, err
-	}
-	return m, nil
 }
 
 // openAccess determines the tenant mode, and loads tenants and tokens if the catalog is available.
@@ -82,7 +53,7 @@ func (n *node) openAccess(ctx context.Context) error {
 		if err := n.connectReports(); err != nil {
 			return err
 		}
-	} else if err := resetModeFile(n.options.DataDir, false); err != nil {
+	} else if err := ResetModeFile(n.options.DataDir, false); err != nil {
 		n.log.Warn("could not remove the cached tenant mode of a previous catalog", "err", err)
 	}
 	n.auth.Connect(n.dir.Catalog)
@@ -112,11 +83,11 @@ func (n *node) openAccess(ctx context.Context) error {
 // assumeMode uses the last known mode while the catalog is unavailable. If the mode is in doubt, it waits for the catalog.
 func (n *node) assumeMode(ctx context.Context, unavailable error) error {
 	configured := n.auth.Configured
-	cached, err := cachedMode(n.options.DataDir)
+	cached, err := CachedMode(n.options.DataDir)
 	switch {
 	case err == nil && (configured == access.Off && !n.auth.ExplicitOff || configured == cached):
 		n.auth.Assume(cached)
-	case configured == access.ByToken && err != nil, configured == access.ByHeader && errors.Is(err, errNoCachedMode):
+	case configured == access.ByToken && err != nil, configured == access.ByHeader && errors.Is(err, ErrNoCachedMode):
 		n.auth.Assume(configured)
 	default:
 		n.log.Warn("waiting for the catalog to determine the tenant mode", "err", unavailable)
@@ -129,7 +100,7 @@ func (n *node) assumeMode(ctx context.Context, unavailable error) error {
 }
 
 func (n *node) cacheMode(m access.Mode) {
-	name, text := filepath.Join(n.options.DataDir, modeFile), m.String()+"\n"
+	name, text := filepath.Join(n.options.DataDir, ModeFile), m.String()+"\n"
 	if old, err := os.ReadFile(name); err == nil && string(old) == text {
 		return
 	}
@@ -165,19 +136,4 @@ func (n *node) allowMode(listeners []config.Listener) func(access.Mode) error {
 		}
 		return nil
 	}
-}
-
-// TenantMode returns the mode recorded in the catalog of a data directory, whose node may be running.
-func TenantMode(ctx context.Context, cfg config.Config, dir string) (access.Mode, error) {
-	g := &access.Authenticator{}
-	err := withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
-		g.Connect(c)
-		return g.Read(ctx)
-	})
-	return g.Mode(), err
-}
-
-// SetTenantMode changes the mode in the catalog of a data directory, whose node may be running.
-func SetTenantMode(ctx context.Context, cfg config.Config, dir string, m access.Mode) error {
-	return withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error { return access.SetMode(ctx, c, m) })
 }

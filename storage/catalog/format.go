@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"herringbone/storage/series"
@@ -40,6 +41,10 @@ func (c *Catalog) RaiseFormat(ctx context.Context, to series.StoreFormat) error 
 	if err := c.db.MigrateTo(ctx, schemaOf(to)); err != nil {
 		return fmt.Errorf("raise the format version to %d: %w", to, err)
 	}
-	_, err := c.SyncLog(ctx)
-	return err
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	if _, err := c.SyncLog(ctx); !errors.Is(err, ErrUnavailable) { // RunLog or the next commit starts the log after an outage.
+		return err
+	}
+	return nil
 }

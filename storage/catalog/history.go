@@ -124,14 +124,12 @@ func (c *Catalog) verify(ctx context.Context, t *transaction, own OwnCommits, se
 	if p, err = c.admitted(ctx, t); err != nil || !c.db.Shared() {
 		return p, err
 	}
-	if p.Log.Seq == 0 {
-		lost, err := c.firstLost(ctx, t, p, own.Delete, own.Flush)
-		if err != nil {
-			return p, err
-		}
-		if lost.Token != "" {
-			return p, staleError{fmt.Sprintf("it has lost commit %s of %s", lost.Token, time.UnixMilli(lost.At).UTC().Format(time.RFC3339))}
-		}
+	lost, err := c.firstLost(ctx, t, p, own.Delete, own.Flush)
+	if err != nil {
+		return p, err
+	}
+	if lost.Token != "" {
+		return p, staleError{fmt.Sprintf("it has lost commit %s of %s", lost.Token, time.UnixMilli(lost.At).UTC().Format(time.RFC3339))}
 	}
 	if p.Version < seen {
 		return p, series.Errorf(ErrWrongHistory, "the catalog is stale: it went back from version %d to %d. %s", seen, p.Version, owner.Remedies)

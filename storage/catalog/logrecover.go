@@ -438,8 +438,8 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 
 // ClaimLog makes the log in a bucket continue from the database as it is, and fences all other databases. Entries that the
 // database lacks are abandoned. It does nothing to a bucket without a log. The catalog was opened without LogOptions.
-func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions) (err error) {
-	r := reconciler{bucketLog: newBucketLog(c, o)}
+func (c *Catalog) ClaimLog(ctx context.Context, b bucket.Bucket, self string) (err error) {
+	r := reconciler{bucketLog: newBucketLog(c, LogOptions{Bucket: b, Self: self})}
 	defer r.close()
 	for err = errAgain; errors.Is(err, errAgain) || errors.Is(err, errSuperseded); {
 		if r.view, err = r.objects.view(ctx); err != nil || r.view.last == 0 {
@@ -451,6 +451,23 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions) (err error) {
 		if r.db, err = r.state(ctx); err == nil {
 			err = r.takeOver(ctx, true)
 		}
+	}
+	return err
+}
+
+// DropEarlierLog deletes the log that a store left in a bucket before it moved elsewhere, so that it can move back.
+func (c *Catalog) DropEarlierLog(ctx context.Context, b bucket.Bucket) error {
+	v, err := logObjects{b}.view(ctx)
+	if err != nil || v.head == nil {
+		return err
+	}
+	p, err := c.Position(ctx)
+	if err != nil || p.Store != v.head.Store || p.Log.Epoch <= v.head.Epoch {
+		return err
+	}
+	var names []string
+	if err = b.List(ctx, entryPrefix, func(i bucket.Info) error { names = append(names, i.Name); return nil }); err == nil {
+		_, err = bucket.DeleteAll(ctx, b, names)
 	}
 	return err
 }

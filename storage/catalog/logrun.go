@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -56,6 +57,9 @@ func (c *Catalog) SyncLog(ctx context.Context) (logged bool, err error) {
 // Logged reports whether this process has found that the store has a log.
 func (c *Catalog) Logged() bool { return c.log != nil && c.log.instance() != "" }
 
+// LogPosition returns the latest position that the log is known to have reached. It does no I/O.
+func (c *Catalog) LogPosition() LogPosition { return cmp.Or(c.db.floor.Load(), &Position{}).Log }
+
 // poll notices a database that has gone back, finishes the work of other processes, and answers a challenge.
 func (l *bucketLog) poll(ctx context.Context) error {
 	floor := l.c.db.floor.Load()
@@ -107,11 +111,11 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	g.Go(func() error {
 		var erased int64
 		return l.repeat(ctx, "writing a catalog checkpoint", func(due bool) error {
-			seen := c.db.floor.Load()
-			if seen == nil || !due && seen.Log.Erased == erased || !leads() {
+			latest := c.LogPosition().Erased
+			if !due && latest == erased || !leads() {
 				return nil
 			}
-			erased = seen.Log.Erased
+			erased = latest
 			return c.MaintainLog(ctx)
 		})
 	})

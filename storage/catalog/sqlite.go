@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -142,4 +143,21 @@ func classifySQLite(err error) error {
 		return series.Errorf(series.ErrOverload, "%w (too many open files, or permission denied)", err)
 	}
 	return err
+}
+
+// MoveSQLite gives the file of a SQLite database, if there is one, another name, with those
+// that SQLite has beside it; or removes it if to is "".
+func MoveSQLite(from, to string) error {
+	for _, end := range []string{"-wal", "-shm", ""} {
+		var err error
+		if to == "" {
+			err = os.Remove(from + end)
+		} else {
+			err = os.Rename(from+end, to+end)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }

@@ -53,8 +53,8 @@ func (w *rebuilder) follow(ctx context.Context) error {
 		// Garbage collection drops the records of replaced files, and a later flush may be among them.
 		f.forgotten = purged > f.after+1
 		for _, g := range known {
-			// Unless commits were lost, a file that is so old is probably from an interrupted flush.
-			if f.precedes(g) && (flushed(g) || f.forgotten && w.Lost.IsZero() && s.Has(g)) {
+			// A file that is so old is probably from an interrupted flush.
+			if f.precedes(g) && (flushed(g) || f.forgotten && s.Has(g)) {
 				f.placeBefore(g.Seq)
 			}
 		}
@@ -117,7 +117,7 @@ func (w *rebuilder) unordered(f *foundFile, g *catalog.File) bool {
 	}
 	under := cmp.Or(cmp.Compare(f.Seq, g.Seq), cmp.Compare(f.ID, g.ID)) < 0
 	switch {
-	case !flushed(g) && g.ID > f.ID && (w.Incomplete() || f.forgotten && f.precedes(g)):
+	case !flushed(g) && g.ID > f.ID && f.forgotten && f.precedes(g):
 		return true // Nothing shows which flushes g combines.
 	case flushed(g) && f.precedes(g):
 		return !under

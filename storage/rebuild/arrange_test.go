@@ -50,15 +50,6 @@ func (h *history) add(like catalog.File, level, minute int, seq int64, remove ..
 	return like
 }
 
-// recordNext records a flush that follows the catalog's current version.
-func (h *history) recordNext(at time.Time) {
-	p, err := h.catalog.Position(h.t.Context())
-	h.must(err)
-	p.Version++
-	flush := catalog.OwnCommit{Token: "flush/next", At: at.UnixMilli(), Store: p.Store, Epoch: p.Epoch}
-	h.must(writePosition(h.dir, positionFile{Position: p, Commits: catalog.OwnCommits{Flush: flush}}))
-}
-
 func TestInterruptedFlushAfterPurge(t *testing.T) {
 	h, first := newHistory(t, false)
 	interrupted := h.samples("k=1", 0, 1, 0, 5, "a")
@@ -72,27 +63,6 @@ func TestInterruptedFlushAfterPurge(t *testing.T) {
 	report, _, files := h.run()
 	if !slices.Equal(names(files), []string{interrupted, merged.Name}) || !slices.Equal(report.Unordered, []string{interrupted}) {
 		t.Errorf("files %q, report %+v", names(files), report)
-	}
-}
-
-func TestDatabaseClockBehind(t *testing.T) {
-	h, _ := newHistory(t, true)
-	h.must(h.owner.Save(t.Context()))
-	h.now = start.Add(time.Minute) // The node's clock, which dates the snapshot.
-	h.must(h.owner.Save(t.Context()))
-	h.recordNext(start.Add(30 * time.Second))
-	if report, _, _ := h.run(); !report.Lost.IsZero() || report.Copy.UnixMilli() != h.now.UnixMilli() {
-		t.Errorf("report: %+v", report)
-	}
-}
-
-func TestLossShownByVersion(t *testing.T) {
-	h, first := newHistory(t, true)
-	h.recordNext(start.Add(time.Hour)) // The old primary's clock was ahead.
-	h.add(first, 0, 2, 0)
-	h.must(h.owner.Save(t.Context()))
-	if report, _, _ := h.run(); !report.Incomplete() {
-		t.Errorf("report: %+v", report)
 	}
 }
 

@@ -1,4 +1,5 @@
-// Package rebuild makes a catalog that was lost again, from what is in its bucket.
+// Package rebuild salvages the catalog of a bucket that has no usable catalog log. It infers the order of commits, which
+// the log records (see storage/catalog/LOG.md), so it should not be extended.
 //
 // The bucket has a copy of the catalog that is some minutes old (see package owner). No object
 // was deleted since of a file that the copy lists. So all files of the copy are there, and what

@@ -74,10 +74,10 @@ func (w *rebuilder) find(ctx context.Context) error {
 			written = ulid.Time(id.Time())
 		}
 		// A flush that a much later snapshot omits was never committed, unless the database has lost commits.
-		// Such a file is added if a loss is known, and kept in the bucket if one is possible. It is also added
+		// Such a file is kept in the bucket if a loss is possible. It is added
 		// if the snapshot lacks a recorded commit and lists no later file: the store may have been idle since a loss.
 		omitted := written.Before(w.Copy.Add(-maxCommitDelay)) || orphaned[i.Name]
-		abandoned := omitted && w.Lost.IsZero() && (!w.behind || parts.ID < last)
+		abandoned := omitted && (!w.behind || parts.ID < last)
 		switch {
 		case w.Copy.IsZero():
 		case parts.Level == 0 && abandoned && w.Shared:
@@ -222,7 +222,7 @@ func (w *rebuilder) withFile(ctx context.Context, f *foundFile, use func(*storag
 // complete finds the partition key of a file whose name has only its beginning: that of any of
 // its series.
 func (w *rebuilder) complete(ctx context.Context, f *foundFile, opened *storage.OpenFile) error {
-	template, ok := w.Templates[f.Tenant]
+	template, ok := w.templates[f.Tenant]
 	if !ok {
 		template = series.DefaultTemplate()
 	}

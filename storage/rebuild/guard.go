@@ -33,30 +33,24 @@ type positionFile struct {
 	Format int `json:"format"`
 	catalog.Position
 	Commits catalog.OwnCommits `json:"commits,omitzero"`
-	Lost    catalog.OwnCommit  `json:"lost,omitzero"`
 }
 
-// Guard keeps a node from using a shared catalog that does not belong with its data directory: one that
+// Guard records which store a data directory belongs to, and how far its node has seen the catalog. It keeps a node
+// from using a shared catalog that does not belong with its data directory: one that
 // was reverted to an earlier state, or one that was restored from a backup after the WAL was written.
 // It is safe for concurrent use.
 type Guard struct {
 	dir string
-	now func() time.Time
+	// floor is the position at startup. While the node runs, its catalog notices a database that goes back.
+	floor catalog.Position
 
 	mu      sync.Mutex
 	saved   catalog.Position   // The content of the file. Zero if there is none, as in directories of earlier releases.
 	commits catalog.OwnCommits // Also in the file.
-	lost    catalog.OwnCommit  // Also in the file. See RecordLoss.
-	// floor is the earliest acceptable position. A database that fails over may lose the commits in recent,
-	// because running nodes commit them again.
-	floor  catalog.Position
-	recent []sighting
 }
 
-type sighting struct {
-	catalog.Position
-	at time.Time
-}
+// NewGuard returns a guard that ignores, and replaces, what the data directory has recorded.
+func NewGuard(dir string) *Guard { return &Guard{dir: dir} }
 
 // OpenGuard reads the position that a data directory has recorded. The caller holds the directory's lock.
 func OpenGuard(dir string) (*Guard, error) {
@@ -71,7 +65,7 @@ func OpenGuard(dir string) (*Guard, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read %s: %w. If the catalog is up to date, run \"herringbone catalog claim\" to replace the file", name, err)
 	}
-	return &Guard{dir: dir, now: time.Now, saved: f.Position, commits: f.Commits, lost: f.Lost, floor: f.Position}, nil
+	return &Guard{dir: dir, saved: f.Position, commits: f.Commits, floor: f.Position}, nil
 }
 
 // Commits returns the value for catalog.Options.Commits.
@@ -81,17 +75,8 @@ func (g *Guard) Commits() catalog.OwnCommits {
 	return g.commits
 }
 
-// RecordLoss implements catalog.Options.Lost. A rebuild uses the record to recognize catalog snapshots that were
-// taken after the loss, because it has no access to the stale database.
-func (g *Guard) RecordLoss(lost catalog.OwnCommit) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.lost.Store == lost.Store && g.lost.Epoch == lost.Epoch && g.lost.Token != "" && g.lost.At <= lost.At {
-		return nil
-	}
-	g.lost = lost
-	return writePosition(g.dir, positionFile{Position: g.saved, Commits: g.commits, Lost: lost})
-}
+// Seen returns the value for catalog.LogOptions.Seen.
+func (g *Guard) Seen() catalog.Position { return g.floor }
 
 // ForgetCommits removes the node's commits from the record in a data directory. A migration that renames
 // the node's WAL drops their tokens.
@@ -124,22 +109,13 @@ func writePosition(dir string, f positionFile) error {
 	return nil
 }
 
-// Stale reports whether a catalog has lost commits that running nodes do not commit again.
+// Stale reports whether a catalog has lost commits.
 func (g *Guard) Stale(ctx context.Context, c *catalog.Catalog) (bool, error) {
 	if lacks, err := c.Lacks(ctx, g.Commits()); lacks || err != nil {
 		return lacks, err
 	}
 	p, err := c.Position(ctx)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return err == nil && g.staleLocked(p), err
-}
-
-func (g *Guard) staleLocked(p catalog.Position) bool {
-	for len(g.recent) > 0 && g.now().Sub(g.recent[0].at) > catalog.RecommitWindow {
-		g.floor, g.recent = g.recent[0].Position, g.recent[1:]
-	}
-	return p.Before(g.floor)
+	return err == nil && p.Before(g.floor), err
 }
 
 // Verify implements catalog.Options.Verify.
@@ -149,7 +125,7 @@ func (g *Guard) Verify(p catalog.Position) error {
 	if p.Restored != 0 && p.Restored != g.saved.Restored {
 		return g.enterRestoredLocked(p)
 	}
-	if g.staleLocked(p) {
+	if p.Before(g.floor) {
 		return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: it has version %d (epoch %d), but this node has seen version %d (epoch %d). "+
 			"The database was probably restored from a dump, so samples would be missing and deleted samples would reappear. %s",
 			p.Version, p.Epoch, g.floor.Version, g.floor.Epoch, owner.Remedies)
@@ -177,10 +153,10 @@ func (g *Guard) enterRestoredLocked(p catalog.Position) error {
 				time.UnixMilli(p.Restored).UTC().Format(time.RFC3339), g.dir)
 		}
 	}
-	if err := writePosition(g.dir, positionFile{Position: p, Commits: g.commits, Lost: g.lost}); err != nil {
+	if err := writePosition(g.dir, positionFile{Position: p, Commits: g.commits}); err != nil {
 		return err
 	}
-	g.saved, g.floor, g.recent = p, p, nil
+	g.saved = p
 	return nil
 }
 
@@ -212,11 +188,11 @@ func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner
 	saved, savedCommits := g.saved, g.commits
 	g.mu.Unlock()
 	commits := c.OwnCommits()
-	if !c.Known() || saved.Store != "" && saved.Version == c.Snapshot().Version() && commits == savedCommits {
+	if !c.Known() || saved.Store != "" && saved.Version == c.Snapshot().Version() && saved.Log == c.LogPosition() && commits == savedCommits {
 		return nil
 	}
 	p, err := c.Position(ctx)
-	if err == nil {
+	if err == nil && c.Shared() {
 		err = g.Verify(p)
 	}
 	if err != nil {
@@ -234,9 +210,9 @@ func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner
 	if p == g.saved && commits == g.commits {
 		return nil
 	}
-	if err := writePosition(g.dir, positionFile{Position: p, Commits: commits, Lost: g.lost}); err != nil {
+	if err := writePosition(g.dir, positionFile{Position: p, Commits: commits}); err != nil {
 		return err
 	}
-	g.saved, g.commits, g.recent = p, commits, append(g.recent, sighting{p, g.now()})
+	g.saved, g.commits = p, commits
 	return nil
 }

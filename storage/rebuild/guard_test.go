@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
@@ -131,19 +130,6 @@ func TestGuardRefusesLostCommitAtHigherVersion(t *testing.T) {
 	g.wantRefused(old)
 	g.must(os.Remove(filepath.Join(g.dir, positionName)))
 	g.wantRefused(old) // The mark also stops a node that has no record.
-}
-
-func TestGuardToleratesRecentLossOnlyWhileRunning(t *testing.T) {
-	g := newGuarded(t)
-	g.commit()
-	before, err := g.catalog.Position(t.Context())
-	g.must(err)
-	g.commit()
-	g.must(g.guard.Verify(before))
-	g.guard.now = func() time.Time { return time.Now().Add(catalog.RecommitWindow + time.Minute) }
-	if err := g.guard.Verify(before); !errors.Is(err, catalog.ErrWrongHistory) {
-		t.Errorf("after the commit was forgotten: %v", err)
-	}
 }
 
 func TestGuardRefusesWALFromBeforeRestore(t *testing.T) {

@@ -25,8 +25,8 @@ type Options struct {
 	Owner owner.Options // As those of a node, but for the catalog.
 	Dir   string        // The data directory of a node that does not run, for its logs.
 	Node  string        // What the catalog calls it.
-	// Templates are the partition tags by tenant: see storage.Options.
-	Templates map[series.Tenant]series.Template
+	// Templates returns the partition labels by tenant, given the settings in a catalog.
+	Templates func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error)
 	Progress  *Progress // nil: nobody asks.
 	// Shared means that the catalog was in a database server, which can lose commits.
 	Shared bool
@@ -50,12 +50,6 @@ type Report struct {
 	RetentionPaused bool
 	Missing         []string // Objects of live files that are not there.
 	Damaged         []string // What could not be read, and why.
-	// Lost is the time of the earliest commit that the newest snapshot is known to have lost, or zero.
-	Lost time.Time
-	// Skipped means that later snapshots were not used because of that loss.
-	Skipped bool
-	// Complete is the time up to which the snapshot has all commits, as far as is known. It is at most Copy.
-	Complete time.Time
 	// Unordered are added files whose place in the order of writes is uncertain.
 	Unordered []string
 	// Unlisted are flushed files that were left out because the snapshot should list them if they were committed.
@@ -64,23 +58,19 @@ type Report struct {
 	Iceberg []series.Tenant
 	// Uncertain describes the files that a rebuild without a snapshot may have added or left out wrongly.
 	Uncertain []string
-
-	diverged bool
 }
-
-// Incomplete reports whether the rebuild had to start from a snapshot that has lost commits.
-func (r *Report) Incomplete() bool { return r.diverged }
 
 // rebuilder holds the state of one rebuild.
 type rebuilder struct {
 	Options
 	Report
-	catalog *catalog.Catalog
-	found   []*foundFile
-	tables  tables
-	revived []catalog.Tombstone // See follow.
-	stale   bool                // The newest copy of the catalog is unreadable.
-	behind  bool                // The snapshot lacks a commit that the data directory records.
+	catalog   *catalog.Catalog
+	found     []*foundFile
+	tables    tables
+	templates map[series.Tenant]series.Template
+	revived   []catalog.Tombstone // See follow.
+	stale     bool                // The newest copy of the catalog is unreadable.
+	behind    bool                // The snapshot lacks a commit that the data directory records.
 }
 
 // Run makes a catalog in a new SQLite database, whose file is not there yet. It changes
@@ -97,6 +87,14 @@ func Run(ctx context.Context, path string, o Options) (_ Report, err error) {
 		return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
 	}
 	defer func() { err = errors.Join(err, w.catalog.Close()) }()
+	if w.templates, err = o.Templates(ctx, w.catalog); err != nil {
+		return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
+	}
+	if record, unreadable := OpenGuard(w.Dir); unreadable == nil && w.Shared { // An unreadable record must not prevent a rebuild.
+		if w.behind, err = w.catalog.Lacks(ctx, record.Commits()); err != nil {
+			return w.Report, fmt.Errorf("rebuild the catalog: %w", err)
+		}
+	}
 	w.Copied = w.catalog.Snapshot().Len()
 	for _, step := range []func(context.Context) error{w.find, w.examine, w.arrange, w.readTables, w.recoverFields, w.recoverFormat, w.add, w.positions, w.pauseRetention, w.claimBucket} {
 		if err := step(ctx); err != nil {
@@ -115,6 +113,26 @@ func (w *rebuilder) recoverFormat(ctx context.Context) error {
 	return w.catalog.RaiseFormat(ctx, format)
 }
 
+// restore imports the newest readable snapshot, if there is one.
+func (w *rebuilder) restore(ctx context.Context, path string) error {
+	list, err := owner.Copies(ctx, w.Owner.Bucket)
+	if err != nil {
+		return err
+	}
+	for _, object := range slices.Backward(list) {
+		at, err := w.read(ctx, object.Name, path)
+		if !errors.Is(err, series.ErrCorrupt) {
+			w.Copy = time.UnixMilli(at)
+			return err
+		}
+		w.Damaged, w.stale = append(w.Damaged, fmt.Sprintf("%s: %v", object.Name, err)), true
+		if err := catalog.MoveSQLite(path, ""); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (w *rebuilder) read(ctx context.Context, name, path string) (at int64, err error) {
 	r, err := owner.ReadCopy(ctx, w.Owner.Bucket, name)
 	if err != nil {
@@ -130,7 +148,7 @@ func (w *rebuilder) positions(ctx context.Context) error {
 
 // Claim makes the store continue from an outdated catalog as it is. For dir and node, see RecordWALPositions.
 func Claim(ctx context.Context, c *catalog.Catalog, files fsys.FS, dir, node string) error {
-	if err := errors.Join(RecordWALPositions(ctx, c, files, dir, node), backup.EndTimeline(ctx, c), c.StartEpoch(ctx)); err != nil || !c.Shared() {
+	if err := errors.Join(RecordWALPositions(ctx, c, files, dir, node), backup.EndTimeline(ctx, c), c.StartEpoch(ctx)); err != nil {
 		return err
 	}
 	return Accept(ctx, c, dir)
@@ -182,7 +200,7 @@ func (w *rebuilder) pauseRetention(ctx context.Context) error {
 	}
 	tenants := slices.ContainsFunc(w.catalog.Snapshot().Tenants(), func(t series.Tenant) bool { return t != series.DefaultTenant })
 	note, err := w.catalog.UpdateBucketProperty(ctx, owner.RetentionPausedProperty, func(old string) string {
-		if w.Copy.IsZero() || w.stale || !w.Lost.IsZero() || tenants || access.Version > 0 {
+		if w.Copy.IsZero() || w.stale || tenants || access.Version > 0 {
 			return time.Now().UTC().Format(time.RFC3339)
 		}
 		return old
@@ -206,14 +224,14 @@ func (w *rebuilder) claimBucket(ctx context.Context) error {
 	o := w.Owner
 	o.Catalog = w.catalog
 	claim := owner.New(o).Adopt
-	if w.Copied+w.Added == 0 && !w.Copy.IsZero() && !w.stale && !w.Skipped {
+	if w.Copied+w.Added == 0 && !w.Copy.IsZero() && !w.stale {
 		// Adopt rejects a catalog that lists none of the bucket's objects. The newest snapshot already owns the bucket.
 		claim = owner.New(o).Check
 	}
 	if err := claim(ctx); err != nil {
 		return err
 	}
-	w.Kept = len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0 || !w.Lost.IsZero()
+	w.Kept = len(w.Uncertain) > 0 || len(w.Damaged) > 0 || len(w.Unlisted) > 0
 	if !w.Kept && !w.Copy.IsZero() {
 		return nil // What the copy says of it holds.
 	}

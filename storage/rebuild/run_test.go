@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -133,7 +134,10 @@ func (r *rig) run() (Report, *catalog.Catalog, []catalog.File) {
 	r.t.Helper()
 	path := filepath.Join(r.t.TempDir(), "new.db")
 	report, err := Run(r.t.Context(), path, Options{
-		FS: fsys.OS, Shared: r.shared, Dir: r.dir, Node: "node", Templates: map[series.Tenant]series.Template{"t": {{Label: "job"}, {Label: "__name__"}}},
+		FS: fsys.OS, Shared: r.shared, Dir: r.dir, Node: "node",
+		Templates: func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error) {
+			return map[series.Tenant]series.Template{"t": {{Label: "job"}, {Label: "__name__"}}}, nil
+		},
 		Owner: owner.Options{Bucket: r.bucket, Place: "the bucket", Alone: true},
 	})
 	if err != nil {

@@ -30,6 +30,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"herringbone/storage/bucket"
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -354,6 +355,9 @@ func (w *writer) Commit() error {
 	_ = f.Close() // The store has the bytes, or there is another error.
 	if err != nil {
 		return fmt.Errorf("commit object %s: %w", w.name, errors.Join(series.Classify(err), remove(f.Name())))
+	}
+	if strings.HasPrefix(w.name, owner.Directory) { // These objects are never read through the cache.
+		return remove(f.Name())
 	}
 	w.copies.disk.adopt(w.name, f.Name(), w.size, w.sums)
 	return nil

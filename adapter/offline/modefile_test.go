@@ -1,4 +1,4 @@
-package node
+package offline
 
 import (
 	"path/filepath"
@@ -6,12 +6,13 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
+	"herringbone/adapter/node"
 	"herringbone/storage/catalog"
 )
 
 func TestModeIsNotSetInAMigratedCatalog(t *testing.T) {
 	dir := t.TempDir()
-	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(dir, catalogName), catalog.DefaultOptions(), nil)
+	c, err := catalog.OpenSQLite(t.Context(), filepath.Join(dir, node.CatalogName), catalog.DefaultOptions(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +20,7 @@ func TestModeIsNotSetInAMigratedCatalog(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, shared := range []bool{true, false} {
-		if err := resetModeFile(dir, shared); err != nil {
+		if err := node.ResetModeFile(dir, shared); err != nil {
 			t.Fatal(err)
 		}
 		if err := SetTenantMode(t.Context(), config.Default(), dir, access.ByToken); (err != nil) != shared {

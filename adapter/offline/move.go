@@ -1,0 +1,106 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+
+	"herringbone/adapter/config"
+	"herringbone/adapter/node"
+	"herringbone/storage"
+	"herringbone/storage/backup"
+	"herringbone/storage/catalog"
+	"herringbone/storage/rebuild"
+	"herringbone/storage/series"
+)
+
+// MoveCatalog copies the catalog of a node that does not run from where one configuration
+// has it to where another does. See catalog.Copy.
+func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *catalog.CopyProgress) (rows int64, done bool, err error) {
+	if err := node.CheckExists(from, dir); err != nil {
+		return 0, false, err
+	}
+	unlock, err := storage.Lock(dir)
+	if err != nil {
+		return 0, false, err
+	}
+	defer func() { err = errors.Join(err, unlock()) }()
+	// A damaged catalog is not copied: opening it finds out.
+	c, err := node.OpenCatalog(ctx, from, dir, catalog.DefaultOptions(), nil)
+	if err != nil {
+		return 0, false, err
+	}
+	if err := errors.Join(prepareMove(ctx, c, dir), c.Close()); err != nil {
+		return 0, false, err
+	}
+	source, err := openTransfer(ctx, from, dir)
+	if err != nil {
+		return 0, false, err
+	}
+	defer func() { err = errors.Join(err, source.Close()) }()
+	target, err := openTransfer(ctx, to, dir)
+	if err != nil {
+		return 0, false, err
+	}
+	defer func() { err = errors.Join(err, target.Close()) }()
+	if rows, done, err = catalog.Copy(ctx, source, target, p); err != nil {
+		return rows, done, err
+	}
+	return rows, done, node.ResetModeFile(dir, !to.Catalog.Embedded())
+}
+
+// prepareMove updates a catalog and its data directory for a copy, which renames the node's WAL.
+func prepareMove(ctx context.Context, c *catalog.Catalog, dir string) error {
+	if err := RejectStale(ctx, c, dir); err != nil {
+		return err
+	}
+	// The backup must not continue to use what it uploaded under the old name.
+	if err := backup.EndTimeline(ctx, c); err != nil {
+		return err
+	}
+	if c.Shared() {
+		return rebuild.ForgetCommits(dir)
+	}
+	return rebuild.Accept(ctx, c, dir) // The WAL belongs with this catalog, even if that was restored.
+}
+
+func openTransfer(ctx context.Context, cfg config.Config, dir string) (*catalog.CopyEnd, error) {
+	if cfg.Catalog.Embedded() {
+		return catalog.OpenSQLiteCopy(ctx, filepath.Join(dir, node.CatalogName), storage.DefaultOptions().Node)
+	}
+	name, err := node.CatalogNode(cfg, dir)
+	if err != nil {
+		return nil, err
+	}
+	url, err := cfg.Catalog.Connection()
+	if err != nil {
+		return nil, err
+	}
+	return catalog.OpenPostgresCopy(ctx, url, name)
+}
+
+var errOccupied = series.Errorf(catalog.ErrOccupied, "the database in catalog.url already contains a catalog, which this command does not overwrite: "+
+	"stop all nodes and set catalog.url to an empty database on each of them")
+
+// copyToServer copies a catalog from a file to the configured database, which must be empty.
+func copyToServer(ctx context.Context, cfg config.Config, path, name string) (err error) {
+	url, err := cfg.Catalog.Connection()
+	if err != nil {
+		return err
+	}
+	from, err := catalog.OpenSQLiteCopy(ctx, path, name)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, from.Close()) }()
+	to, err := catalog.OpenPostgresCopy(ctx, url, name)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, to.Close()) }()
+	_, _, err = catalog.Copy(ctx, from, to, &catalog.CopyProgress{})
+	if errors.Is(err, catalog.ErrOccupied) {
+		return errOccupied
+	}
+	return err
+}

@@ -1,0 +1,137 @@
+// Package offline implements the commands that open a data directory directly, without a running node.
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/config"
+	"herringbone/adapter/node"
+	"herringbone/storage"
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
+	"herringbone/storage/rebuild"
+	"herringbone/storage/series"
+)
+
+// Run opens the data directory of a stopped node for the duration of do.
+func Run(ctx context.Context, cfg config.Config, dir string, how node.Access, do func(*node.Dir) error) (err error) {
+	if err := node.CheckExists(cfg, dir); err != nil {
+		return err
+	}
+	unlock, err := storage.Lock(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, unlock()) }()
+	return withDir(ctx, cfg, dir, how, do)
+}
+
+// withDir is Run for a caller that holds the directory's lock.
+func withDir(ctx context.Context, cfg config.Config, dir string, how node.Access, do func(*node.Dir) error) error {
+	limits, err := node.DivideDescriptors(0)
+	if err != nil {
+		return err
+	}
+	d, err := node.Open(ctx, cfg, dir, how, limits, prometheus.NewRegistry(), nil)
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(d), d.Close())
+}
+
+// openBucket opens only the bucket. The caller holds the directory's lock.
+func openBucket(cfg config.Config, dir string) (*node.Objects, error) {
+	limits, err := node.DivideDescriptors(0)
+	if err != nil {
+		return nil, err
+	}
+	return node.OpenObjects(cfg, dir, limits, prometheus.NewRegistry())
+}
+
+// withCatalog opens the catalog of a data directory, whose node may be running, for the duration of f. A node logs the changes.
+func withCatalog(ctx context.Context, cfg config.Config, dir string, f func(*catalog.Catalog) error) error {
+	if err := checkUsed(cfg, dir); err != nil && cfg.Catalog.Embedded() {
+		return fmt.Errorf("check --data.dir, or start the node first to create its catalog: %w", err)
+	}
+	c, err := node.OpenCatalog(ctx, cfg, dir, catalog.DefaultOptions(), nil)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(c), c.Close())
+}
+
+// checkUsed is node.CheckExists for commands that change the catalog of a running node. It also rejects the SQLite catalog
+// that a migration to PostgreSQL has left behind.
+func checkUsed(cfg config.Config, dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, node.ModeFile)); err == nil && cfg.Catalog.Embedded() {
+		return errors.New("the data directory was last used with a PostgreSQL catalog: pass the node's configuration with --config.file")
+	}
+	return node.CheckExists(cfg, dir)
+}
+
+// RejectStale returns an error if a catalog is marked as stale or has lost commits that the data directory records.
+func RejectStale(ctx context.Context, c *catalog.Catalog, dir string) error {
+	if stale, err := isStale(ctx, c, dir); !stale || err != nil {
+		return err
+	}
+	return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: its database has lost commits. %s", owner.Remedies)
+}
+
+// isStale reports whether the node of a data directory has seen a later state of a shared catalog.
+func isStale(ctx context.Context, c *catalog.Catalog, dir string) (bool, error) {
+	if !c.Shared() {
+		return false, nil
+	}
+	guard, unreadable := rebuild.OpenGuard(dir)
+	if unreadable != nil { // The node reports an unreadable record. It must not prevent a rebuild.
+		return c.Lacks(ctx, catalog.OwnCommits{})
+	}
+	return guard.Stale(ctx, c)
+}
+
+// ResumeRetention ends the pause of retention after a rebuild, and reports whether there was one. The
+// node may be running.
+func ResumeRetention(ctx context.Context, cfg config.Config, dir string) (paused bool, err error) {
+	if err := checkUsed(cfg, dir); err != nil {
+		return false, err
+	}
+	c, err := node.OpenCatalog(ctx, cfg, dir, catalog.DefaultOptions(), nil)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	return rebuild.ResumeRetention(ctx, c)
+}
+
+// TenantMode returns the mode recorded in the catalog of a data directory, whose node may be running.
+func TenantMode(ctx context.Context, cfg config.Config, dir string) (access.Mode, error) {
+	g := &access.Authenticator{}
+	err := withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
+		g.Connect(c)
+		return g.Read(ctx)
+	})
+	return g.Mode(), err
+}
+
+// SetTenantMode changes the mode in the catalog of a data directory, whose node may be running.
+func SetTenantMode(ctx context.Context, cfg config.Config, dir string, m access.Mode) error {
+	return withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error { return access.SetMode(ctx, c, m) })
+}
+
+// CreateOperatorToken creates an operator token in the catalog of a data directory, whose node may be running.
+// The token is valid immediately.
+func CreateOperatorToken(ctx context.Context, cfg config.Config, dir, name string) (text string, err error) {
+	err = withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
+		t, err := access.IssueOperatorToken(ctx, c, name)
+		text = t.Text
+		return err
+	})
+	return text, err
+}

@@ -1,0 +1,174 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"herringbone/adapter/access"
+	"herringbone/adapter/config"
+	"herringbone/adapter/node"
+	"herringbone/storage"
+	"herringbone/storage/backup"
+	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
+	"herringbone/storage/rebuild"
+	"herringbone/storage/series"
+)
+
+// Rebuilt is what Rebuild did.
+type Rebuilt struct {
+	rebuild.Report
+	// Sound says that the catalog is there, and the last one of its bucket: it was not rebuilt.
+	Sound bool
+	// Advanced says that the catalog was sound, but the position of this node's WAL had to be updated.
+	Advanced bool
+	// Replayed says that the catalog was recovered from the log. Report.Copied is then the number of files.
+	Replayed bool
+	// Before is the file that an earlier catalog is in now, "" if there was none.
+	Before string
+	// Mode is the tenant mode that was chosen because the rebuilt catalog had none. It is Off if none was chosen.
+	Mode access.Mode
+}
+
+// Rebuild recovers the catalog of a stopped node from the log in its bucket. Without a log, or if ignoreLog is set, it salvages
+// the catalog with package rebuild. An intact catalog is left alone.
+func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool, p *rebuild.Progress) (r Rebuilt, err error) {
+	if _, err := os.Stat(dir); err != nil && cfg.Bucket.Directory() { // A wrong path makes no directory.
+		return r, fmt.Errorf("open the data directory: %w", err)
+	}
+	if err := backup.CheckFinished(dir); err != nil {
+		return r, err
+	}
+	unlock, err := storage.Lock(dir)
+	if err != nil {
+		return r, err
+	}
+	defer func() { err = errors.Join(err, unlock()) }()
+	b, err := openBucket(cfg, dir)
+	if err != nil {
+		return r, err
+	}
+	logged, err := catalog.HasLog(ctx, b.Stored)
+	if err = errors.Join(err, b.Close()); err != nil {
+		return r, err
+	}
+	old, err := inspect(ctx, cfg, dir, logged)
+	if old == catalogBehind && ignoreLog {
+		old = catalogUnusable
+	}
+	if old == catalogUnusable && cfg.Catalog.Embedded() {
+		r.Before = filepath.Join(dir, node.CatalogName) + ".before-" + time.Now().UTC().Format("20060102T150405")
+	}
+	switch {
+	case err != nil:
+	case old == catalogUnusable && !cfg.Catalog.Embedded():
+		err = errOccupied
+	case old == catalogIntact || logged && !ignoreLog:
+		r.Sound = old == catalogIntact
+		err = r.catchUp(ctx, cfg, dir)
+	default:
+		err = r.salvage(ctx, cfg, dir, p)
+	}
+	return r, err
+}
+
+// catalogCondition describes the existing catalog before a rebuild.
+type catalogCondition int
+
+const (
+	catalogMissing  catalogCondition = iota // There is none, or it is empty.
+	catalogIntact                           // It owns the bucket and is up to date.
+	catalogBehind                           // It can catch up with the log.
+	catalogUnusable                         // It belongs to another bucket, is corrupt, or is stale and has no log.
+)
+
+func inspect(ctx context.Context, cfg config.Config, dir string, logged bool) (is catalogCondition, err error) {
+	if cfg.Catalog.Embedded() && node.CheckExists(cfg, dir) != nil {
+		return catalogMissing, nil
+	}
+	opened := false
+	err = withDir(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
+		opened = true
+		p, err := d.Catalog.Position(ctx)
+		if err != nil || logged && p.Store == "" && p.Version == 0 {
+			return err
+		}
+		if err = d.Owner.Check(ctx); err == nil && logged {
+			if err = d.Catalog.CheckLog(ctx, d.Objects.Stored); errors.Is(err, catalog.ErrWrongHistory) {
+				is = catalogBehind
+				return nil
+			}
+		} else if err == nil {
+			err = d.Owner.CheckNewest(ctx)
+		}
+		if err == nil {
+			err = RejectStale(ctx, d.Catalog, dir)
+		}
+		switch {
+		case err == nil:
+			is = catalogIntact
+		case !owner.IsOwnershipError(err) && !errors.Is(err, owner.ErrNewerCopy) && !errors.Is(err, catalog.ErrWrongHistory):
+			return err
+		case p.Version > 0 || p.Store != "":
+			is = catalogUnusable
+		}
+		return nil
+	})
+	if !opened && cfg.Catalog.Embedded() && errors.Is(err, series.ErrCorrupt) {
+		return catalogUnusable, nil
+	}
+	return is, err
+}
+
+// catchUp does what a starting node does. It also records how much of the node's WAL was flushed, which the catalog does
+// not know if it was salvaged on another node, or if the WAL had another name.
+func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) error {
+	if r.Before != "" {
+		if err := catalog.MoveSQLite(filepath.Join(dir, node.CatalogName), r.Before); err != nil {
+			return err
+		}
+	}
+	return withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) (err error) {
+		r.Replayed, r.Copied = !r.Sound, d.Catalog.Snapshot().Len()
+		if r.Advanced, err = rebuild.RecordPrivateWALPosition(ctx, d.Catalog, d.FS, dir, d.Node); err != nil || r.Sound {
+			return err
+		}
+		return accept(ctx, cfg, dir, d.Catalog)
+	})
+}
+
+// accept records that the WAL in dir belongs with a recovered catalog. A directory that keeps using a shared catalog
+// keeps its record, because its WAL may predate a restore.
+func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catalog) error {
+	if cfg.Catalog.Embedded() {
+		return errors.Join(rebuild.Accept(ctx, c, dir), node.ResetModeFile(dir, false))
+	}
+	if _, err := os.Stat(filepath.Join(dir, node.ModeFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return rebuild.Accept(ctx, c, dir)
+}
+
+// Claim makes the store continue from the catalog of a stopped node as it is. It returns the number of files, and whether
+// the log had later commits, which are abandoned.
+func Claim(ctx context.Context, cfg config.Config, dir string) (files int, abandoned bool, err error) {
+	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
+		if err := d.Owner.Adopt(ctx); err != nil {
+			return err
+		}
+		files, abandoned = d.Catalog.Snapshot().Len(), errors.Is(d.Catalog.CheckLog(ctx, d.Objects.Stored), catalog.ErrWrongHistory)
+		if err := d.Catalog.DetachLog(ctx); err != nil {
+			return err
+		}
+		if err := rebuild.Claim(ctx, d.Catalog, d.FS, dir, d.Node); err != nil {
+			return err
+		}
+		return d.Catalog.ClaimLog(ctx, d.Objects.Stored, d.Owner.Self)
+	})
+	return files, abandoned, err
+}
