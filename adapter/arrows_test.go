@@ -33,7 +33,7 @@ var order = []string{
 	"rules",
 	// The program that users run, then the one for load.
 	"adapter/access", "adapter/page", "adapter/server", "adapter/terminal", "adapter/telemetry", "adapter/config", "adapter/transfer",
-	"adapter/node", "adapter",
+	"adapter/node", "adapter/offline", "adapter",
 	"adapter/bench/workload", "adapter/simulate", "adapter/bench",
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
@@ -28,8 +29,12 @@ import (
 // run, or with --plan says what it would do. What is in the write-ahead log only
 // stays there.
 func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	return node.Offline(ctx, cfg, f.DataDir, func(d *node.Dir) error {
-		if err := node.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
+	how := node.Change
+	if f.plan {
+		how = node.Inspect
+	}
+	return offline.Run(ctx, cfg, f.DataDir, how, func(d *node.Dir) error {
+		if err := offline.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
 			return err
 		}
 		mismatch := node.CheckRetention(cfg, f.DataDir)

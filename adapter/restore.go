@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
 	"herringbone/storage/backup"
@@ -53,7 +53,7 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 		}
 	}
 	shown := terminal.Show(os.Stderr, "restore", s.Of)
-	r, err := node.Restore(ctx, cfg, dir, s)
+	r, err := offline.Restore(ctx, cfg, dir, s)
 	shown()
 	if err != nil {
 		permanent := errors.Is(err, series.ErrInvalid) || errors.Is(err, series.ErrCorrupt)

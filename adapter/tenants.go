@@ -22,7 +22,7 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/adapter/node"
+	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/storage/series"
 )
@@ -87,7 +87,7 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 
 // firstToken prints a new token of an operator.
 func firstToken(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	text, err := node.CreateOperatorToken(ctx, cfg, f.DataDir, "first")
+	text, err := offline.CreateOperatorToken(ctx, cfg, f.DataDir, "first")
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func firstToken(ctx context.Context, f flags, cfg config.Config, stdout io.Write
 // runMode is herringbone tenant mode.
 func (c *tenantCommands) runMode(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	if c.newMode == "" {
-		mode, err := node.TenantMode(ctx, cfg, f.DataDir)
+		mode, err := offline.TenantMode(ctx, cfg, f.DataDir)
 		if err == nil {
 			_, err = fmt.Fprintln(stdout, mode)
 		}
@@ -108,7 +108,7 @@ func (c *tenantCommands) runMode(ctx context.Context, f flags, cfg config.Config
 	if err != nil {
 		return err
 	}
-	if err := node.SetTenantMode(ctx, cfg, f.DataDir, mode); err != nil {
+	if err := offline.SetTenantMode(ctx, cfg, f.DataDir, mode); err != nil {
 		return err
 	}
 	next := fmt.Sprintf("Set tenants.mode to %s in", mode)

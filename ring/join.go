@@ -64,7 +64,7 @@ func (r *Ring) join(ctx context.Context) (err error) {
 	if r.self.New || !slices.ContainsFunc(saved.Nodes, func(n Node) bool { return n.ID == r.self.ID && n.Shard == r.self.Shard }) {
 		saved = memo{}
 	}
-	if err := r.notes.change(func(m *memo) { *m = memo{Nodes: saved.Nodes, Layout: r.shardMap(), Flushed: saved.Flushed} }); err != nil {
+	if err := r.notes.change(func(m *memo) { *m = memo{Nodes: saved.Nodes, Layout: r.shardMap()} }); err != nil {
 		return err
 	}
 	return setAside(r.opts.Files, r.opts.Dir, r.self.Shard, r.self.New)

@@ -170,6 +170,7 @@ func (m *Member) findOthers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	m.repairAbout(ctx, nodes)
 	var writers int64
 	var peers queryNodes
 	for _, d := range nodes {
@@ -185,6 +186,16 @@ func (m *Member) findOthers(ctx context.Context) error {
 	m.queryNodes.Store(&peers)
 	m.writers.Store(writers)
 	return nil
+}
+
+// repairAbout describes this node again if the database has lost its description. The next heartbeat retries after an error.
+func (m *Member) repairAbout(ctx context.Context, nodes []catalog.Description) {
+	m.telling.Lock()
+	defer m.telling.Unlock()
+	about, err := json.Marshal(m.about)
+	if err == nil && m.about != nil && slices.ContainsFunc(nodes, func(d catalog.Description) bool { return d.Name == namePrefix+m.name && d.About != string(about) }) {
+		_ = m.tellLocked(ctx)
+	}
 }
 
 // Writers is how many of the nodes that share the catalog take writes, this one among them. One that comes or leaves

@@ -75,7 +75,6 @@ func (r *Ring) lookNow() error {
 	if err == nil && r.keeps() {
 		if all, err = r.keepPlace(ctx, all); err == nil {
 			err = r.notes.change(func(m *memo) { m.Nodes, m.Layout = all, r.shardMap() })
-			r.SavePosition()
 		}
 	}
 	if err != nil {

@@ -180,6 +180,9 @@ func (r *Ring) coordinate(ctx context.Context, fn func(context.Context) error) e
 		return fmt.Errorf("cannot start resharding; another node may be resharding already: %w", err)
 	}
 	defer r.keepLease(ctx, lease, changeTerm)()
+	if _, err := r.opts.Catalog.SyncLog(ctx); err != nil { // The previous coordinator's last step may still be on its way to the log.
+		return err
+	}
 	if err := errors.Join(r.opts.Catalog.Current(ctx), r.look(ctx), r.checkCatalogLayout()); err != nil {
 		return err
 	}

@@ -13,12 +13,9 @@ import (
 	"github.com/prometheus/common/model"
 
 	"herringbone/adapter/config"
-	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/cache"
-	"herringbone/storage/catalog"
-	"herringbone/storage/fsys"
 )
 
 // This file connects package backup to the configuration and to a running node.
@@ -86,65 +83,4 @@ const BackupPath = backup.Path
 func (n *node) serveBackup(w http.ResponseWriter, r *http.Request) {
 	h := backup.Handler{Catalog: n.dir.Catalog, Files: n.dir.Objects.Stored, Flush: n.store.FlushAll, Log: n.log}
 	h.ServeHTTP(w, r)
-}
-
-// Restore restores a restore point into the data directory dir and the configured catalog and bucket.
-func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snapshot) (r backup.Restored, err error) {
-	t := backup.Target{Dir: dir, Place: cfg.Bucket.URL, Templates: cfg.StorageOptions(dir, 0).Templates}
-	if cfg.Bucket.Directory() {
-		t.Place = filepath.Join(absolute(dir), "objects")
-		t.Inspect = bucket.ReadDir(fsys.OS, t.Place)
-	} else {
-		var closeBucket func() error
-		if t.Inspect, closeBucket, err = OpenExternalBucket(cfg.Bucket, ""); err != nil {
-			return r, err
-		}
-		defer func() { err = errors.Join(err, closeBucket()) }()
-	}
-	t.Open = func() (bucket.Bucket, func() error, error) {
-		d, err := DivideDescriptors(0)
-		if err != nil {
-			return nil, nil, err
-		}
-		b, err := openObjects(cfg, dir, d, prometheus.NewRegistry())
-		if err != nil {
-			return nil, nil, err
-		}
-		return b.Stored, b.close, nil
-	}
-	t.CheckCatalog = func(ctx context.Context) error {
-		if cfg.Catalog.Embedded() {
-			return nil
-		}
-		url, err := cfg.Catalog.Connection()
-		if err != nil {
-			return err
-		}
-		return catalog.CheckEmptyPostgres(ctx, url)
-	}
-	t.Install = func(ctx context.Context, path string) error { return installCatalog(ctx, cfg, dir, path) }
-	return s.Restore(ctx, t)
-}
-
-// installCatalog makes the SQLite database at path the configured catalog, and removes the file.
-func installCatalog(ctx context.Context, cfg config.Config, dir, path string) error {
-	if cfg.Catalog.Embedded() {
-		return errors.Join(moveCatalogFile(path, filepath.Join(dir, catalogName)), fsys.OS.SyncDir(dir))
-	}
-	node, err := nodeIdentity(cfg, dir)
-	if err != nil {
-		return err
-	}
-	if err := copyToServer(ctx, cfg, path, node); err != nil {
-		return err
-	}
-	return moveCatalogFile(path, "")
-}
-
-// catalogNode returns the name that the catalog uses for the node of a data directory.
-func catalogNode(cfg config.Config, dir string) (string, error) {
-	if cfg.Catalog.Embedded() {
-		return storage.DefaultOptions().Node, nil
-	}
-	return nodeIdentity(cfg, dir)
 }

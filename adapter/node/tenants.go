@@ -2,10 +2,7 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -17,7 +14,6 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/compactor"
-	"herringbone/storage/catalog"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -166,35 +162,4 @@ func namesOtherTenant(l *dto.LabelPair) bool {
 	}
 	tenant, _, _ := strings.Cut(l.GetValue(), "/")
 	return tenant != string(series.DefaultTenant)
-}
-
-// CreateOperatorToken creates an operator token in the catalog of a data directory, whose node may be running.
-// The token is valid immediately.
-func CreateOperatorToken(ctx context.Context, cfg config.Config, dir, name string) (text string, err error) {
-	err = withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) error {
-		t, err := access.IssueOperatorToken(ctx, c, name)
-		text = t.Text
-		return err
-	})
-	return text, err
-}
-
-// withCatalog opens the catalog of a data directory, whose node may be running, for the duration of f.
-func withCatalog(ctx context.Context, cfg config.Config, dir string, f func(*catalog.Catalog) error) (err error) {
-	var c *catalog.Catalog
-	if cfg.Catalog.Embedded() {
-		if err := checkUsed(cfg, dir); err != nil {
-			return fmt.Errorf("check --data.dir, or start the node first to create its catalog: %w", err)
-		}
-		c, err = catalog.OpenSQLite(ctx, filepath.Join(dir, catalogName), catalog.DefaultOptions(), prometheus.NewRegistry())
-	} else {
-		var url string
-		if url, err = cfg.Catalog.Connection(); err == nil {
-			c, err = catalog.OpenPostgres(ctx, url, catalog.DefaultOptions(), prometheus.NewRegistry())
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return errors.Join(f(c), c.Close())
 }

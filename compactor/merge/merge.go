@@ -272,6 +272,7 @@ func (w *task) commit() error {
 		w.keep = true
 		return nil
 	}
+	unknown := !errors.Is(err, catalog.ErrUnchanged) // The first attempt may succeed even if the second one changes nothing.
 	if !errors.Is(err, series.ErrInvalid) {
 		again, cancel := context.WithTimeout(context.WithoutCancel(w.ctx), commitAgain)
 		defer cancel()
@@ -283,7 +284,7 @@ func (w *task) commit() error {
 		return nil
 	case errors.Is(err, catalog.ErrConflict):
 		return fmt.Errorf("%w: %w", errLostRace, err)
-	case errors.Is(err, series.ErrInvalid), errors.Is(err, catalog.ErrUnchanged):
+	case errors.Is(err, series.ErrInvalid), !unknown && errors.Is(err, catalog.ErrUnchanged):
 		return fmt.Errorf("commit: %w", err)
 	}
 	w.keep = true // Nobody knows whether they are live.
