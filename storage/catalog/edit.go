@@ -61,6 +61,8 @@ type Edit struct {
 	Usage []usage.Day
 	// WAL, if not nil, is recorded with the files.
 	WAL *WALPosition
+	// Flush, if not nil, identifies the writes that move the WAL position.
+	Flush *Flush
 	// Register, if not nil, adds label fields.
 	Register *Registration
 	// Erase, if not nil, is all that the edit does.

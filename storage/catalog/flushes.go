@@ -1,0 +1,135 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"herringbone/storage/series"
+)
+
+// Flush identifies the writes that one flush has stored. A segment number cannot do that, because the copies of a segment
+// on replicas and in disk snapshots can differ. storage/wal/FORMAT.md describes how it is used.
+type Flush struct {
+	Segment uint64 `json:"segment"`
+	// Frames has the number of the last frame of each origin, which is the random ID of the writing process.
+	Frames map[uint64]uint64 `json:"frames,omitempty"`
+	// Through is the WAL position that the flush committed, and Version the commit's. The catalog sets both.
+	Through uint64 `json:"through"`
+	Version int64  `json:"version"`
+}
+
+// Flushes is what the catalog remembers of the flushes of one WAL.
+type Flushes struct {
+	// Segments up to Since were flushed without a record, by version 0.4.0 or earlier.
+	Since  uint64  `json:"since"`
+	Recent []Flush `json:"recent"` // Oldest first.
+	// Of the flushes up to Summarized, only the last frame of each origin remains, in Older.
+	Summarized uint64            `json:"summarized"`
+	Older      []series.Position `json:"older,omitempty"`
+}
+
+const (
+	flushesPrefix    = "flushes/" // Followed by the name of a WAL, it names the bucket property with its Flushes.
+	maxRecentFlushes = 32
+	maxOlderOrigins  = 64
+)
+
+func (f *Flushes) through() uint64 {
+	if len(f.Recent) == 0 {
+		return f.Since
+	}
+	return f.Recent[len(f.Recent)-1].Through
+}
+
+// Identifies reports whether the flush that moved the WAL position past a segment was recorded.
+func (f *Flushes) Identifies(segment uint64) bool { return f.Since < segment && segment <= f.through() }
+
+// Of returns the recent flush that moved the WAL position past a segment. It has no Frames if it skipped the segment.
+func (f *Flushes) Of(segment uint64) (flush Flush, ok bool) {
+	if !f.Identifies(segment) || segment <= f.Summarized {
+		return flush, false
+	}
+	flush = f.Recent[slices.IndexFunc(f.Recent, func(r Flush) bool { return segment <= r.Through })]
+	if flush.Segment != segment {
+		flush.Frames = nil
+	}
+	return flush, true
+}
+
+// Has reports whether a frame is known to be in files.
+func (f *Flushes) Has(p series.Position) bool {
+	if flush, ok := f.Of(p.Generation); ok {
+		return p.Number <= flush.Frames[p.Origin]
+	}
+	return slices.ContainsFunc(f.Older, func(last series.Position) bool {
+		return last.Origin == p.Origin && (p.Generation < last.Generation || p.Generation == last.Generation && p.Number <= last.Number)
+	})
+}
+
+// add records a flush that follows the WAL position previous.
+func (f *Flushes) add(previous uint64, flush Flush) {
+	if f.through() != previous {
+		*f = Flushes{Since: previous}
+	}
+	if f.Recent = append(f.Recent, flush); len(f.Recent) <= maxRecentFlushes {
+		return
+	}
+	oldest := f.Recent[0]
+	f.Recent, f.Summarized = f.Recent[1:], oldest.Through
+	f.Older = slices.DeleteFunc(f.Older, func(p series.Position) bool { return oldest.Frames[p.Origin] > 0 })
+	for _, origin := range slices.Sorted(maps.Keys(oldest.Frames)) {
+		f.Older = append(f.Older, series.Position{Generation: oldest.Segment, Origin: origin, Number: oldest.Frames[origin]})
+	}
+	f.Older = f.Older[max(0, len(f.Older)-maxOlderOrigins):]
+}
+
+// Flushes returns the record of a WAL's flushes.
+func (c *Catalog) Flushes(ctx context.Context, wal string) (*Flushes, error) {
+	text, err := c.BucketProperty(ctx, flushesPrefix+wal)
+	if err != nil {
+		return nil, err
+	}
+	return parseFlushes(wal, text)
+}
+
+func parseFlushes(wal, text string) (*Flushes, error) {
+	var f Flushes
+	if err := json.Unmarshal([]byte(text), &f); err != nil && text != "" {
+		return nil, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s%s: %w", flushesPrefix, wal, err)
+	}
+	return &f, nil
+}
+
+// recordFlush runs before the WAL position is written. It rejects a segment that the position has passed, whose samples
+// would replace later ones.
+func (w *edition) recordFlush(ctx context.Context, t *transaction) error {
+	if w.edit.Flush == nil || w.edit.WAL == nil {
+		return nil
+	}
+	flush, wal := *w.edit.Flush, w.edit.WAL.Node
+	previous, err := readPosition(ctx, t, wal)
+	if err != nil {
+		return err
+	}
+	if flush.Segment <= previous {
+		return series.Errorf(ErrConflict, "the WAL of node %s is already flushed up to segment %d, which includes segment %d", wal, previous, flush.Segment)
+	}
+	text, err := readBucketProperty(ctx, t, flushesPrefix+wal)
+	if err != nil {
+		return err
+	}
+	all, err := parseFlushes(wal, text)
+	if err != nil {
+		return err
+	}
+	flush.Through, flush.Version = w.edit.WAL.Segment, w.Change.Version
+	all.add(previous, flush)
+	encoded, err := json.Marshal(all)
+	if err != nil {
+		return fmt.Errorf("encode the flushes of node %s: %w", wal, err)
+	}
+	return writeBucketProperty(ctx, t, flushesPrefix+wal, string(encoded))
+}
