@@ -19,6 +19,9 @@ const (
 	// standstill is how long a read waits while none come: this node may be unable to take them, as
 	// on a full disk.
 	standstill = 1500 * time.Millisecond
+	// sealLinger is how long a flush waits for the replicas beyond a quorum. One of them may have the only
+	// copy of a write, if the disk of another was reverted.
+	sealLinger = 500 * time.Millisecond
 )
 
 var errNoProgress = errors.New("no WAL records arrived")
@@ -214,9 +217,9 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
 	others := r.members.Load().others
 	if !r.tooManyNew(others) {
-		return r.ask(ctx, r.askSeal("seal", generation))
+		return r.askFor(ctx, r.needed(), sealLinger, r.askSeal("seal", generation))
 	}
-	answers, err := r.askFor(ctx, len(others), r.askSeal("sealall", generation))
+	answers, err := r.askFor(ctx, len(others), 0, r.askSeal("sealall", generation))
 	if err != nil {
 		return nil, err
 	}

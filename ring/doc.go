@@ -27,7 +27,7 @@
 // the order of the catalog. The price is that each node of a shard keeps all of its series.
 //
 // What orders two writes to one series and time is in storage/head/merge.go. No clock
-// takes part in any of this.
+// takes part in it, unless a disk was reverted: see "Segment identity" in storage/wal/FORMAT.md.
 //
 // # Nodes with other series
 //

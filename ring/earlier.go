@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 	"herringbone/storage/head"
@@ -82,28 +84,41 @@ func setAsideSegments(files fsys.FS, log string, segments []uint64) (err error) 
 // of it: a node that has another one's place counts only when everything from before is in files.
 // What is missing there was on disks that were lost.
 type earlier struct {
-	files     fsys.FS
-	dir       string // The node's data directory.
-	limits    series.Limits
-	catalog   *catalog.Catalog // Says what was deleted. None of it is written again.
-	source    series.Source    // What the cluster has.
-	exemplars series.ExemplarSource
-	sink      series.Sink
-	log       *slog.Logger
+	files      fsys.FS
+	dir        string // The node's data directory.
+	limits     series.Limits
+	catalog    *catalog.Catalog // Says what was deleted. None of it is written again.
+	source     series.Source    // What the cluster has.
+	exemplars  series.ExemplarSource
+	sink       series.Sink
+	log        *slog.Logger
+	node       string          // The name of the node's private WAL in the catalog.
+	standalone bool            // The WALs of replica slots wait until the node is a replica again.
+	more       <-chan struct{} // See storage.Store.SetAside.
 }
 
-// run returns when nothing is left, or ctx ends.
+func newEarlier(r *Ring, s *storage.Store, sink series.Sink) *earlier {
+	return &earlier{
+		files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog,
+		source: s, exemplars: s, sink: sink, log: r.log, node: r.self.ID, standalone: !r.keeps(), more: s.SetAside(),
+	}
+}
+
+// run recovers segments as they are set aside, until ctx ends.
 func (e *earlier) run(ctx context.Context) error {
 	tries := work.Retry{What: "recovery of an old WAL", First: time.Second, Most: time.Minute, Log: e.log}
 	for {
-		err := e.handOverAll(ctx)
-		if err == nil || ctx.Err() != nil {
-			return nil
+		var retry <-chan time.Time
+		if err := e.handOverAll(ctx); err == nil {
+			tries.Succeeded()
+		} else if ctx.Err() == nil {
+			retry = time.After(tries.Failed(err))
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(tries.Failed(err)):
+		case <-e.more:
+		case <-retry:
 		}
 	}
 }
@@ -115,17 +130,54 @@ func (e *earlier) handOverAll(ctx context.Context) error {
 	}
 	var errs []error
 	for _, entry := range entries {
-		if entry.Dir && strings.Contains(entry.Name, earlierSuffix) {
+		if entry.Dir && !e.standalone && strings.Contains(entry.Name, earlierSuffix) {
 			errs = append(errs, e.recoverWAL(ctx, filepath.Join(e.dir, entry.Name)))
+		}
+		if entry.Name == storage.UnflushedDir {
+			errs = append(errs, e.recoverUnflushed(ctx, "wal", e.node))
+			for shard := range catalog.MostShards {
+				errs = append(errs, e.recoverUnflushed(ctx, catalog.ShardDir(shard), catalog.ShardLog(shard)))
+			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
+// recoverUnflushed recovers the frames that flushes have left out of the superseded segments of one WAL.
+func (e *earlier) recoverUnflushed(ctx context.Context, walDir, walName string) error {
+	dir := filepath.Join(e.dir, storage.UnflushedDir, walDir)
+	segments, err := wal.List(e.files, dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil || len(segments) == 0 {
+		return err
+	}
+	flushes, err := e.catalog.Flushes(ctx, walName)
+	if err != nil {
+		return err
+	}
+	w := walRecovery{earlier: e, held: map[tenantSeries]bool{}}
+	for _, segment := range slices.Backward(segments) {
+		if flush, ok := flushes.Of(segment); ok {
+			// A delete flushes what it covers, so only those after the flush apply.
+			w.known, w.flushed = checkpoint{CatalogVersion: flush.Version, LastDelete: math.MaxInt64}, flush.Frames
+			err = w.finishSegment(ctx, dir, segment)
+		} else {
+			err = e.keep(dir, segment, "a WAL segment is too old to tell which of its writes were flushed; the segment was kept")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return w.rejection
+}
+
 // walRecovery is one pass over an old WAL, from its newest segment to its oldest.
 type walRecovery struct {
 	*earlier
-	known checkpoint
+	known   checkpoint
+	flushed map[uint64]uint64 // The frames to skip in the current segment; see catalog.Flush.
 	// held has the series with rejected samples. They are skipped in older segments, which might
 	// otherwise fill the same timestamps with older values.
 	held      map[tenantSeries]bool
@@ -162,19 +214,7 @@ func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 		return err
 	}
 	for _, segment := range slices.Backward(segments) { // Of two samples at one time the later one is there first.
-		var result segmentResult
-		if segment > w.known.FlushedSegment {
-			if result, err = w.recoverSegment(ctx, dir, segment); err != nil {
-				return fmt.Errorf("%s, segment %d: %w", dir, segment, err)
-			}
-			if result.written > 0 || !result.incomplete {
-				e.log.Info("recovered samples from an old WAL", "dir", dir, "segment", segment, "samples", result.written)
-			}
-		}
-		if result.incomplete {
-			continue
-		}
-		if err := e.retire(dir, segment, result.unrestored); err != nil {
+		if err := w.finishSegment(ctx, dir, segment); err != nil {
 			return err
 		}
 	}
@@ -186,17 +226,35 @@ func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 	return nil
 }
 
-// retire removes a recovered segment, or renames it if it may have the only copy of something.
-func (e *earlier) retire(dir string, segment uint64, left unrestored) error {
-	if left == (unrestored{}) {
-		return wal.Remove(e.files, dir, segment)
+// finishSegment recovers a segment and removes it, unless it must be retried or may have the only copy of something.
+func (w *walRecovery) finishSegment(ctx context.Context, dir string, segment uint64) error {
+	if segment <= w.known.FlushedSegment {
+		return wal.Remove(w.files, dir, segment)
 	}
+	result, err := w.recoverSegment(ctx, dir, segment)
+	if err != nil {
+		return fmt.Errorf("%s, segment %d: %w", dir, segment, err)
+	}
+	if result.written > 0 || !result.incomplete {
+		w.log.Info("recovered samples from an old WAL", "dir", dir, "segment", segment, "samples", result.written)
+	}
+	switch {
+	case result.incomplete:
+		return nil
+	case result.unrestored == unrestored{}:
+		return wal.Remove(w.files, dir, segment)
+	}
+	return w.keep(dir, segment, "an old WAL segment has conflicting samples or exemplars that were not restored; the segment was kept",
+		"conflicting_samples", result.conflicts, "exemplars", result.exemplars)
+}
+
+// keep renames a segment, so that it is neither recovered nor removed, and logs why.
+func (e *earlier) keep(dir string, segment uint64, why string, details ...any) error {
 	name := filepath.Join(dir, wal.Name(segment))
 	if err := e.files.Rename(name, name+keptSuffix); err != nil {
 		return fmt.Errorf("keep a segment of an old WAL: %w", err)
 	}
-	e.log.Warn("an old WAL segment has conflicting samples or exemplars that were not restored; the segment was kept",
-		"conflicting_samples", left.conflicts, "exemplars", left.exemplars, "saved_to", name+keptSuffix)
+	e.log.Warn(why, append(details, "saved_to", name+keptSuffix)...)
 	return e.files.SyncDir(dir)
 }
 
@@ -212,7 +270,13 @@ func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment ui
 	for _, d := range report.Damaged {
 		w.log.Error("skipped a corrupt record in an old WAL", "segment", d.Segment, "offset", d.Offset, "kept_in", d.Aside)
 	}
-	if _, err := wal.Verify(w.files, dir, segment, true, r.Samples); err != nil {
+	unflushed := func(frame []byte) error {
+		if h, _ := head.ParseFrame(frame); h.Origin != 0 && h.Number <= w.flushed[h.Origin] {
+			return nil
+		}
+		return r.Samples(frame)
+	}
+	if _, err := wal.Verify(w.files, dir, segment, true, unflushed); err != nil {
 		return result, err
 	}
 	for _, m := range g.Tenants() {

@@ -23,6 +23,7 @@ type quorum struct {
 	nodes   map[string]*progress
 	members map[string]bool        // The others; those that are true count. nil: they are not known yet.
 	layers  map[logPosition]uint16 // In which frames must be written again. It can be known before anybody waits.
+	acked   map[uint64]uint64      // By generation, the last frame for which wait has reported a quorum.
 	newest  uint64                 // Generation that a frame was stored of.
 	changed chan struct{}          // Closed and replaced when something did.
 }
@@ -45,7 +46,7 @@ func (n *progress) answered(p logPosition) bool {
 }
 
 func newQuorum(need int) *quorum {
-	return &quorum{need: need, nodes: map[string]*progress{}, layers: map[logPosition]uint16{}, changed: make(chan struct{})}
+	return &quorum{need: need, nodes: map[string]*progress{}, layers: map[logPosition]uint16{}, acked: map[uint64]uint64{}, changed: make(chan struct{})}
 }
 
 // update changes what is known of a node.
@@ -226,6 +227,8 @@ func (q *quorum) look(p logPosition) (placed series.Placed, done bool, changed <
 		if layer > 0 || have < q.need {
 			placed.Rewrites = []series.Rewrite{{Number: p.number, Layer: layer}}
 			delete(q.layers, p)
+		} else {
+			q.acked[p.generation] = max(q.acked[p.generation], p.number)
 		}
 		return placed, true, nil
 	}
@@ -276,6 +279,20 @@ func (r *Ring) Wait(ctx context.Context, generation, number uint64) (series.Plac
 	return p, nil
 }
 
+// Acknowledged implements storage.Peers.
+func (r *Ring) Acknowledged(generation uint64) uint64 {
+	r.quorum.mu.Lock()
+	defer r.quorum.mu.Unlock()
+	return r.quorum.acked[generation]
+}
+
+// forgetBefore is called when the store has dropped the generations before one.
+func (q *quorum) forgetBefore(generation uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	maps.DeleteFunc(q.acked, func(g, _ uint64) bool { return g < generation })
+}
+
 // report says what one node has.
 type report struct {
 	from      Node
@@ -285,16 +302,21 @@ type report struct {
 // ask puts a question to all other nodes and returns the first answers, as many as are
 // needed with this node's own knowledge: of each quorum, one is among them.
 func (r *Ring) ask(ctx context.Context, question func(context.Context, Node) ([]series.Position, error)) ([]report, error) {
+	return r.askFor(ctx, r.needed(), 0, question)
+}
+
+// needed is the number of other replicas that must respond to ask.
+func (r *Ring) needed() int {
 	need := r.self.Size - 1 - r.quorum.need
 	if r.fresh.Load() { // This node's own knowledge does not count.
 		need++
 	}
-	return r.askFor(ctx, need, question)
+	return need
 }
 
-// askFor is ask for so many answers.
-func (r *Ring) askFor(ctx context.Context, need int, question func(context.Context, Node) ([]series.Position, error)) ([]report, error) {
-	if need == 0 {
+// askFor is ask for so many answers. Once it has them, it waits up to linger for the rest.
+func (r *Ring) askFor(ctx context.Context, need int, linger time.Duration, question func(context.Context, Node) ([]series.Position, error)) ([]report, error) {
+	if need == 0 && linger == 0 {
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -314,14 +336,21 @@ func (r *Ring) askFor(ctx context.Context, need int, question func(context.Conte
 	var answers []report
 	var errs []error
 	for range others {
+		if len(answers) >= need {
+			if linger == 0 {
+				break
+			}
+			defer time.AfterFunc(linger, cancel).Stop()
+		}
 		one := <-results
 		if one.err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", one.from.Name, one.err))
 			continue
 		}
-		if answers = append(answers, one.report); len(answers) == need {
-			return answers, nil
-		}
+		answers = append(answers, one.report)
+	}
+	if len(answers) >= need {
+		return answers, nil
 	}
 	err := series.Errorf(series.ErrNotReady, "no quorum: %d of %d other replicas responded, %d required", len(answers), r.self.Size-1, need)
 	return nil, errors.Join(append([]error{err}, errs...)...)

@@ -36,6 +36,7 @@ type history struct {
 	value float64
 	acked int
 	reads int
+	disks map[string][]string // Snapshots, by node ID.
 
 	parted  [3]int // Nodes that were forgotten, have left, have lost their disks.
 	changes int    // Of the layout.
@@ -67,7 +68,7 @@ func randomHistory(t *testing.T, size, shards int) {
 	c := &cluster{t: t, size: size, url: sqlitePath(t), silent: true, tune: func(o *storage.Options) { o.FlushInterval = 2 * time.Second }}
 	c.begin(size * shards)
 	c.connected()
-	h := &history{cluster: c, rnd: rnd, cells: map[string]map[int64]*cell{}, cut: -1}
+	h := &history{cluster: c, rnd: rnd, cells: map[string]map[int64]*cell{}, cut: -1, disks: map[string][]string{}}
 	for _, name := range names {
 		h.cells[name] = map[int64]*cell{}
 		for at := range int64(times) {
@@ -95,6 +96,10 @@ func (h *history) step() {
 	shards := len(h.nodes) / h.size
 	if h.rnd.IntN(25) == 0 {
 		h.part(n)
+		return
+	}
+	if h.rnd.IntN(20) == 0 {
+		h.revertDisk(n)
 		return
 	}
 	switch dice := h.rnd.IntN(100); {
@@ -315,6 +320,7 @@ func (h *history) settle() {
 			}
 			return n.store.Flush(h.t.Context())
 		})
+		n.recovered()
 	}
 	read := func(n *node) (got map[string]map[int64]float64) {
 		n.until("answering", func() (err error) { // Some may just have got their places.

@@ -29,6 +29,7 @@ func (r *Ring) Turn(ctx context.Context, generation uint64) (end func(), done bo
 	if err != nil {
 		return nil, false, err
 	}
+	r.quorum.forgetBefore(generation)
 	flushed := func() bool {
 		err = own.Refresh(ctx)
 		return err == nil && own.Flushed() >= generation

@@ -265,6 +265,7 @@ func (s *Store) withoutFlush(ctx context.Context, fn func() error) error {
 // flushFrozenLocked is FlushFrozen with Store.flushing held. What is frozen meanwhile
 // is left to the next flush, before which Run holds: under steady writes there is always one.
 func (s *Store) flushFrozenLocked(ctx context.Context) error {
+	defer s.announceSetAside()
 	s.mu.RLock()
 	var last uint64
 	if n := len(s.frozen); n > 0 {
@@ -289,9 +290,6 @@ func (s *Store) flushFrozenLocked(ctx context.Context) error {
 // it, files would be written for nothing.
 func (s *Store) flushOldest(ctx context.Context) error {
 	if err := s.catalog.Current(ctx); err != nil {
-		return err
-	}
-	if err := s.dropCommitted(ctx); err != nil {
 		return err
 	}
 	g := s.pin()
@@ -329,13 +327,15 @@ func (s *Store) flushInTurn(ctx context.Context, g *generation) error {
 	if ctx, err = s.opts.Peers.Confirm(ctx); err != nil {
 		return err
 	}
-	if done {
-		if err := s.catalog.StoreMetadata(ctx); err != nil { // It goes with the segment.
+	if s.ownLog() {
+		if done, err = s.superseded(ctx, g); err != nil {
 			return err
 		}
-		g.writers.Wait()
-		s.forget(g)
-		return nil
+	} else {
+		_ = s.Follow(s.Flushed() + 1) // On a full disk, the flush has to free space first.
+	}
+	if done {
+		return s.dropSuperseded(ctx, g)
 	}
 	if g.logOnly.Load() {
 		if err := s.readBack(ctx, g); err != nil {
@@ -390,15 +390,13 @@ func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 		return err
 	}
 	var counted samplesByDay
+	frames := g.frames() // First, because a read may still add some.
 	files, err := s.writeFiles(ctx, g, &counted)
 	if err != nil {
 		return errors.Join(err, s.discard(files))
 	}
-	edit := catalog.Edit{
-		Token: fmt.Sprintf("flush/%s/%d", s.logName(), g.seq),
-		Add:   files, Tables: g.Tables(), Usage: counted.list(),
-		WAL: &catalog.WALPosition{Node: s.logName(), Segment: s.segmentBefore(g)},
-	}
+	edit := s.flushEdit(g.seq, s.segmentBefore(g), frames)
+	edit.Add, edit.Tables, edit.Usage = files, g.Tables(), counted.list()
 	// If the outcome of the commit is unknown, the files stay: the next attempt
 	// writes others, and what no commit names is garbage for the collector.
 	now, err := s.catalog.Commit(ctx, edit)
@@ -415,13 +413,16 @@ func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 	}
 	s.metrics.flushed(files, time.Since(begin))
 	span.Number("files", int64(len(files)))
+	if len(files) == 0 { // The commit may have repeated the token of a flush with other writes.
+		return errors.Join(err, s.dropSuperseded(ctx, g))
+	}
 	s.forget(g)
-	return err
+	return nil
 }
 
 // segmentBefore returns the last segment number before the generation that
 // follows g: with g committed, all up to there is in the catalog. It can be above
-// g's own where a segment could not be begun.
+// g's own after a restart, or where a segment could not be begun.
 func (s *Store) segmentBefore(g *generation) uint64 {
 	if !s.ownLog() { // Others may have generations that this node has not.
 		return g.seq

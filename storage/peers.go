@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"math"
 
 	"herringbone/storage/series"
 )
@@ -25,6 +26,8 @@ type Peers interface {
 	// Wait returns when enough nodes have the frame, or when it must be written again: in a
 	// later generation, or in another layer.
 	Wait(ctx context.Context, generation, number uint64) (series.Placed, error)
+	// Acknowledged returns the last frame of a generation for which Wait has reported a quorum.
+	Acknowledged(generation uint64) uint64
 	// Current returns when this node has all that was acknowledged, by any node, before the
 	// call.
 	Current(ctx context.Context) error
@@ -46,10 +49,13 @@ type Peers interface {
 }
 
 // Nobody are no Peers.
-type Nobody struct{}
+type Nobody struct{ process uint64 }
 
-// Origin implements Peers. Each process has segments of its own, so one number is enough.
-func (Nobody) Origin() uint64 { return 1 }
+// Origin implements Peers.
+func (n Nobody) Origin() uint64 { return 1 + n.process }
+
+// Acknowledged implements Peers. Without replicas, every frame in the WAL counts.
+func (Nobody) Acknowledged(uint64) uint64 { return math.MaxUint64 }
 
 // Ready implements Peers.
 func (Nobody) Ready() error { return nil }

@@ -19,7 +19,7 @@ import (
 // Replay puts the WAL segments that the catalog does not hold yet back into
 // memory and opens the store for reads and writes. Its memory is bounded
 // whatever there is to replay: what does not fit stays in the log until Run flushes it. So does
-// everything while the catalog cannot say what it holds; see dropCommitted.
+// everything while the catalog cannot say what it holds; see superseded.
 //
 // Damaged records are set aside and logged with their place, the others are
 // replayed; only a segment that cannot be read at all is an error.
@@ -68,12 +68,25 @@ func (s *Store) replay(ctx context.Context) error {
 	}
 	s.measureReplay(segments)
 	next := done + 1
+	if len(segments) > 0 {
+		// The disk may have been reverted, so any of the following numbers may have been used.
+		next = max(next, segments[len(segments)-1]+1, uint64(max(0, s.now().UnixMilli())))
+	}
 	for i, seq := range segments {
-		next = max(next, seq+1)
-		bytes := s.lengthOf(seq)
-		if seq <= done {
-			err = wal.Remove(s.fs, s.walDir(), seq)
-		} else {
+		bytes, following := s.lengthOf(seq), next
+		if i+1 < len(segments) {
+			following = segments[i+1]
+		}
+		switch {
+		case seq <= done && s.ownLog() && following > done+1: // It stays, unread, until skipTo has closed the gap.
+			s.mu.Lock()
+			s.waitLocked(s.newGeneration(seq, nil))
+			s.mu.Unlock()
+		case seq <= done:
+			if err = s.keepUnflushed(ctx, seq, nil); err == nil {
+				err = wal.Remove(s.fs, s.walDir(), seq)
+			}
+		default:
 			// The last but one may have had writers when the newest was begun: its end
 			// can be torn as well.
 			err = s.replaySegment(ctx, seq, away != nil, i >= len(segments)-2)
@@ -87,9 +100,7 @@ func (s *Store) replay(ctx context.Context) error {
 	defer s.mu.Unlock()
 	s.nextSeq = next
 	if away != nil {
-		if s.ownLog() {
-			s.first = next
-		}
+		s.unchecked = true
 		s.failedLocked(away)
 	}
 	if err := s.openLocked(); err != nil {
@@ -207,31 +218,20 @@ func (s *Store) replaySegment(ctx context.Context, seq uint64, later, newest boo
 	return ctx.Err()
 }
 
-// dropCommitted drops the segments that the catalog held already when the store was opened
-// without it.
-func (s *Store) dropCommitted(ctx context.Context) error {
-	if s.first == 0 {
-		return nil
-	}
-	done, err := s.catalog.WALPosition(ctx, s.opts.Node)
+// superseded reports whether the position of a private WAL has passed its oldest generation. That happens if the store was
+// opened before the catalog was current, or after a commit with an unknown outcome.
+func (s *Store) superseded(ctx context.Context, g *generation) (bool, error) {
+	done, err := s.catalog.WALPosition(ctx, s.logName())
 	if err != nil {
-		return fmt.Errorf("read WAL position: %w", err)
+		return false, fmt.Errorf("read WAL position: %w", err)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err := checkPosition(done, s.frozen[0].seq); err != nil {
-		return err
+	if s.unchecked {
+		if err := checkPosition(done, g.seq); err != nil {
+			return false, err
+		}
+		s.unchecked = false
 	}
-	if done >= s.first {
-		return series.Errorf(series.ErrCorrupt, "the WAL is older than the catalog: it ends at segment %d, but the catalog has flushes up to segment %d",
-			s.first-1, done)
-	}
-	for len(s.frozen) > 0 && s.frozen[0].seq <= done {
-		s.done = append(s.done, s.frozen[0].seq)
-		s.dropLocked(s.frozen[0])
-	}
-	s.first = 0
-	return nil
+	return g.seq <= done, s.Follow(done + 1)
 }
 
 // checkPosition is an error if segments are missing between those that the catalog holds

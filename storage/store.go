@@ -60,9 +60,12 @@ type Store struct {
 	pressed bool
 	full    bool
 
-	flushing flushLock // Held throughout a flush: one at a time, oldest first. And throughout withoutFlush.
-	done     []uint64  // Segments that the catalog holds and that are to be removed. Guarded by flushing.
-	first    uint64    // That was begun since Replay, while it is not known which the catalog holds; else 0. Guarded by flushing.
+	flushing  flushLock // Held throughout a flush: one at a time, oldest first. And throughout withoutFlush.
+	done      []uint64  // Segments that the catalog holds and that are to be removed. Guarded by flushing.
+	unchecked bool      // Replay could not call checkPosition. Guarded by flushing.
+
+	setAside chan struct{} // See SetAside. Holds one.
+	moved    atomic.Bool   // See announceSetAside.
 
 	mu      sync.RWMutex // Guards what follows; held only to look or swap.
 	active  *generation  // nil before Replay and after Close.
@@ -83,11 +86,15 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o 
 	if o.Others == nil {
 		o.Others = func(series.Tenant) []AskedNodes { return nil }
 	}
+	if o.Peers == (Nobody{}) {
+		o.Peers = Nobody{process: rand.Uint64N(1 << 63)}
+	}
 	s := &Store{
 		opts: o, fs: fs, bucket: b, catalog: c, log: log, metrics: newMetrics(reg), known: head.NewRegistry(o.Limits),
 		files:   newFileCache(readBucket(b, o.MaxOpenFiles, reg), o.IndexCacheBytes, o.PageCacheBytes),
 		process: 1 + rand.Uint64N(1<<53), note: note{neighbours: o.Neighbours},
 		appenders: newAppenderPool(), woken: make(chan struct{}, 1), changed: make(chan struct{}), flushing: make(flushLock, 1),
+		setAside: make(chan struct{}, 1),
 	}
 	s.known.MayAdd = o.MayAdd
 	s.known.SetIdle(o.SeriesIdle)

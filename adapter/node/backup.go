@@ -19,6 +19,7 @@ import (
 	"herringbone/storage/bucket/cache"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/series"
 )
 
 // This file connects package backup to the configuration and to a running node.
@@ -90,7 +91,7 @@ func (n *node) serveBackup(w http.ResponseWriter, r *http.Request) {
 
 // Restore restores a restore point into the data directory dir and the configured catalog and bucket.
 func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snapshot) (r backup.Restored, err error) {
-	t := backup.Target{Dir: dir, Place: cfg.Bucket.URL, Templates: cfg.StorageOptions(dir, 0).Templates}
+	t := backup.Target{Dir: dir, Place: cfg.Bucket.URL, Templates: TenantTemplates(cfg)}
 	if cfg.Bucket.Directory() {
 		t.Place = filepath.Join(absolute(dir), "objects")
 		t.Inspect = bucket.ReadDir(fsys.OS, t.Place)
@@ -124,6 +125,14 @@ func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snaps
 	}
 	t.Install = func(ctx context.Context, path string) error { return installCatalog(ctx, cfg, dir, path) }
 	return s.Restore(ctx, t)
+}
+
+// TenantTemplates combines the configured partition labels with the tenant settings in a catalog that is being recovered.
+func TenantTemplates(cfg config.Config) backup.Templates {
+	return func(ctx context.Context, c *catalog.Catalog) (map[series.Tenant]series.Template, error) {
+		settings, err := TenantSettings(ctx, c)
+		return cfg.WithTenants(settings).StorageOptions("", 0).Templates, err
+	}
 }
 
 // installCatalog makes the SQLite database at path the configured catalog, and removes the file.

@@ -32,7 +32,7 @@ type Target struct {
 	// Install makes the SQLite database at path the store's catalog and removes the file. It must be
 	// safe to repeat after an interruption.
 	Install   func(ctx context.Context, path string) error
-	Templates map[series.Tenant]series.Template // The partition labels for samples from the WAL.
+	Templates Templates // For samples from the WAL. It may be nil.
 }
 
 // Restored describes a restored store.

@@ -122,13 +122,16 @@ func (s *Snapshot) inTemporaryStore(parent string, do func(*stage) error) (err e
 	return do(&stage{Snapshot: s, dir: dir, objects: objects})
 }
 
+// Templates returns the partition labels of each tenant, given the catalog that is being restored.
+type Templates = func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error)
+
 // stage turns a restore point into files and a SQLite catalog. It flushes the WAL into files, so the
 // result does not depend on the names or the number of the nodes that wrote it.
 type stage struct {
 	*Snapshot
 	dir       string // An existing, empty directory for the catalog and the WAL.
 	objects   bucket.Bucket
-	templates map[series.Tenant]series.Template
+	templates Templates
 
 	shards int // The number of shards of the source; set by run.
 }
@@ -170,7 +173,12 @@ func (st *stage) run(ctx context.Context, pick func(*catalog.Snapshot) map[strin
 		return err
 	}
 	o := storage.DefaultOptions()
-	o.Dir, o.Node, o.Templates = st.dir, "restore-"+rand.Text(), st.templates
+	o.Dir, o.Node = st.dir, "restore-"+rand.Text()
+	if st.templates != nil {
+		if o.Templates, err = st.templates(ctx, c); err != nil {
+			return fmt.Errorf("read the tenant settings: %w", err)
+		}
+	}
 	store, err := storage.Open(ctx, fsys.OS, st.objects, c, o, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
