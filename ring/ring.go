@@ -58,7 +58,7 @@ type Options struct {
 // Ring is the other nodes, as one of them sees them. It is the storage.Peers of a node that keeps samples of
 // a cluster. All methods may be called from any goroutine.
 //
-// A node alone has one as well. It has no address and no loops.
+// A node alone has one as well. It has no address.
 type Ring struct {
 	*Member         // Among the nodes that share the catalog.
 	*client         // Calls the others of its shard.
@@ -210,11 +210,12 @@ func (r *Ring) Connect(o *storage.Options) {
 func (r *Ring) Serve(s *storage.Store) series.Sink {
 	if !r.keeps() {
 		r.calls.Store(&calls{ask: s.AnswerQuestion})
+		r.earlier = newEarlier(r, s, s)
 		return s
 	}
 	r.open(s)
 	r.router = newRouter(r, s)
-	r.earlier = &earlier{files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog, source: s, exemplars: s, sink: r.router, log: r.log}
+	r.earlier = newEarlier(r, s, r.router)
 	r.calls.Store(&calls{ask: s.AnswerQuestion, append: r.router.take})
 	return r.router
 }
@@ -254,6 +255,9 @@ func (r *Ring) localStore() (localStore, error) {
 func (r *Ring) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	run := func(loop func(context.Context) error) { g.Go(func() error { return loop(ctx) }) }
+	if r.earlier != nil {
+		run(r.earlier.run)
+	}
 	if r.Member.catalog != nil {
 		run(r.holdNames)
 	}
@@ -263,7 +267,6 @@ func (r *Ring) Run(ctx context.Context) error {
 		run(r.gossip.run)
 		run(r.router.run)
 		run(r.addStableShards)
-		run(r.earlier.run)
 		run(r.keepCheckpoint)
 	case r.Member.catalog != nil: // The nodes of a cluster ask each other.
 		run(func(ctx context.Context) error { return r.answerNeighbours(ctx, r.log, r.calls.Load().ask) })
