@@ -15,7 +15,7 @@ import (
 
 // Restore restores a restore point into the data directory dir and the configured catalog and bucket.
 func Restore(ctx context.Context, cfg config.Config, dir string, s *backup.Snapshot) (r backup.Restored, err error) {
-	t := backup.Target{Dir: dir, Place: cfg.Bucket.URL, Templates: cfg.StorageOptions(dir, 0).Templates}
+	t := backup.Target{Dir: dir, Place: cfg.Bucket.URL, Templates: tenantTemplates(cfg)}
 	if cfg.Bucket.Directory() {
 		if t.Place, err = filepath.Abs(filepath.Join(dir, "objects")); err != nil {
 			return r, err

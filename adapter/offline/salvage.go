@@ -10,6 +10,7 @@ import (
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 	"herringbone/storage/rebuild"
@@ -58,7 +59,7 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, p 
 }
 
 // tenantTemplates returns a function that combines the configured partition labels with the tenant settings in a catalog.
-func tenantTemplates(cfg config.Config) func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error) {
+func tenantTemplates(cfg config.Config) backup.Templates {
 	return func(ctx context.Context, c *catalog.Catalog) (map[series.Tenant]series.Template, error) {
 		settings, err := node.TenantSettings(ctx, c)
 		return cfg.WithTenants(settings).StorageOptions("", 0).Templates, err

@@ -26,7 +26,7 @@ type Options struct {
 	Dir   string        // The data directory of a node that does not run, for its logs.
 	Node  string        // What the catalog calls it.
 	// Templates returns the partition labels by tenant, given the settings in a catalog.
-	Templates func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error)
+	Templates backup.Templates
 	Progress  *Progress // nil: nobody asks.
 	// Shared means that the catalog was in a database server, which can lose commits.
 	Shared bool
