@@ -24,11 +24,11 @@ type lostCatalog struct {
 const allPushed = `sum by (i) (sum_over_time(pushed[1d]) + 1000 * count_over_time(pushed[1d]))`
 
 // loseCatalog writes files of several levels, deletes samples, leaves some in the log alone, and
-// removes the catalog.
-func loseCatalog(t *testing.T, deletes bool) *lostCatalog {
+// removes the catalog. args are those of heldFormat, if any.
+func loseCatalog(t *testing.T, deletes bool, args ...string) *lostCatalog {
 	t.Helper()
 	l := &lostCatalog{t: t, dir: t.TempDir(), at: time.Now().Truncate(time.Minute)}
-	p := startNode(t, l.dir, "--self-monitoring=false", "--web.enable-admin-api")
+	p := startNode(t, l.dir, append(args, "--self-monitoring=false", "--web.enable-admin-api")...)
 	post := func(path string) {
 		t.Helper()
 		res, err := http.Post(p.url+path, "", nil)
@@ -49,7 +49,7 @@ func loseCatalog(t *testing.T, deletes bool) *lostCatalog {
 	if deletes {
 		before := copies(t, l.dir)
 		post("/api/v1/admin/tsdb/delete_series?match[]=" + url.QueryEscape(`pushed{i="3"}`))
-		for end := time.Now().Add(time.Minute); cmp.Equal(before, copies(t, l.dir)); time.Sleep(10 * time.Millisecond) {
+		for end := time.Now().Add(time.Minute); len(args) > 0 && cmp.Equal(before, copies(t, l.dir)); time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatal("no copy of the catalog follows a delete")
 			}
@@ -93,6 +93,11 @@ func (l *lostCatalog) rebuild(says string) {
 			l.t.Fatalf("rebuild: exit code %d, want %q in %s", code, says, out)
 		}
 	}
+	l.check()
+}
+
+func (l *lostCatalog) check() {
+	l.t.Helper()
 	p := startNode(l.t, l.dir, "--self-monitoring=false")
 	if diff := cmp.Diff(l.want, query(l.t, p.url, allPushed, l.at)); diff != "" {
 		l.t.Errorf("answers (-before +after):\n%s", diff)
@@ -103,10 +108,31 @@ func (l *lostCatalog) rebuild(says string) {
 	}
 }
 
-// TestLostCatalog: the files of a lost catalog are refused to a new one, and it is made again of
+// heldFormat returns the flag for a store without a catalog log.
+func heldFormat(t *testing.T) string {
+	file := filepath.Join(t.TempDir(), "herringbone.yml")
+	writeFile(t, file, "storage: {max_format_version: 1}\n")
+	return "--config.file=" + file
+}
+
+func TestLostCatalog(t *testing.T) { loseCatalog(t, true).check() }
+
+func TestCorruptLogIsSalvaged(t *testing.T) {
+	l, entry := loseCatalog(t, false), "_catalog/log/0000000000000003"
+	writeFile(t, filepath.Join(l.dir, "objects", entry), "corrupt")
+	if out, code := runAdapter("catalog", "rebuild", "--data.dir="+l.dir); code != 1 || !strings.Contains(out, entry) {
+		t.Fatalf("rebuild: exit code %d, output %s", code, out)
+	}
+	if out, code := runAdapter("catalog", "rebuild", "--salvage", "--data.dir="+l.dir); code != 0 {
+		t.Fatalf("salvage: exit code %d, output %s", code, out)
+	}
+	l.check()
+}
+
+// TestLostCatalogWithoutLog: the files of a lost catalog are refused to a new one, and it is made again of
 // them and of the copy in the bucket. What was deleted stays so.
-func TestLostCatalog(t *testing.T) {
-	loseCatalog(t, true).rebuild("from the snapshot taken at")
+func TestLostCatalogWithoutLog(t *testing.T) {
+	loseCatalog(t, true, heldFormat(t)).rebuild("from the snapshot taken at")
 }
 
 // TestLostCatalogWithoutCopy: as a released version leaves it.
@@ -154,8 +180,8 @@ func TestRebuildDoesNotTurnTenantsOff(t *testing.T) {
 	}
 }
 
-// TestRestoredCatalog: a catalog from a backup is refused. It can be made new from the last copy,
-// or kept as it is; then the files are those of the backup.
+// TestRestoredCatalog: a catalog from a backup can catch up with the log,
+// or be kept as it is; then the files are those of the backup.
 func TestRestoredCatalog(t *testing.T) {
 	dir, at := t.TempDir(), time.Now()
 	catalog := filepath.Join(dir, "catalog.db")
@@ -174,11 +200,8 @@ func TestRestoredCatalog(t *testing.T) {
 	for _, tt := range []struct {
 		command, says string
 		series        int
-	}{{"rebuild", "The previous catalog is in ", 20}, {"claim", "now belongs to this catalog", 10}} {
+	}{{"rebuild", "from the log", 20}, {"claim", "had later commits", 10}} {
 		writeFile(t, catalog, string(backup))
-		if out, code := runAdapter("--data.dir="+dir, "--web.listen-address=127.0.0.1:0"); code != 1 || !strings.Contains(out, "catalog rebuild") {
-			t.Fatalf("started with an older catalog: exit code %d, output %s", code, out)
-		}
 		if out, code := runAdapter("catalog", tt.command, "--data.dir="+dir); code != 0 || !strings.Contains(out, tt.says) {
 			t.Fatalf("%s: exit code %d, output %s", tt.command, code, out)
 		}

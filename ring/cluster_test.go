@@ -40,6 +40,8 @@ type cluster struct {
 	tune    func(*storage.Options)
 	away    func() error // See catalog.Options.
 
+	catalogLog *faultyLog // nil: the catalog has no log.
+
 	addAfter time.Duration // See Options.AddShardsAfter.
 }
 
@@ -148,6 +150,9 @@ func (n *node) start() {
 	log := slog.New(slog.NewTextHandler(n, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	with := catalog.DefaultOptions()
 	with.Later, with.Away = true, n.away
+	if n.catalogLog != nil {
+		n.catalogLog.connect(n, &with)
+	}
 	c := openShared(n.t, n.url, with)
 	n.catalog = c
 	n.moved.Store(false)
@@ -207,6 +212,9 @@ func (n *node) start() {
 		running = append(running, n.store.Run, func(ctx context.Context) error { look(ctx, c); return nil })
 	default:
 		running = append(running, n.store.Run, func(ctx context.Context) error { return c.Follow(ctx, slog.New(slog.DiscardHandler)) })
+	}
+	if n.catalogLog != nil {
+		running = append(running, n.runLog)
 	}
 	for _, loop := range running {
 		loops.Go(func() {

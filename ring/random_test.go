@@ -63,11 +63,7 @@ func TestRandomHistoriesOfShards(t *testing.T) {
 	}
 }
 
-func randomHistory(t *testing.T, size, shards int) {
-	rnd := seed.Rand(t)
-	c := &cluster{t: t, size: size, url: sqlitePath(t), silent: true, tune: func(o *storage.Options) { o.FlushInterval = 2 * time.Second }}
-	c.begin(size * shards)
-	c.connected()
+func newHistory(c *cluster, rnd *rand.Rand) *history {
 	h := &history{cluster: c, rnd: rnd, cells: map[string]map[int64]*cell{}, cut: -1, disks: map[string][]string{}}
 	for _, name := range names {
 		h.cells[name] = map[int64]*cell{}
@@ -75,6 +71,15 @@ func randomHistory(t *testing.T, size, shards int) {
 			h.cells[name][at] = &cell{}
 		}
 	}
+	return h
+}
+
+func randomHistory(t *testing.T, size, shards int) {
+	rnd := seed.Rand(t)
+	c := &cluster{t: t, size: size, url: sqlitePath(t), silent: true, tune: func(o *storage.Options) { o.FlushInterval = 2 * time.Second }}
+	c.begin(size * shards)
+	c.connected()
+	h := newHistory(c, rnd)
 	for i := range countFromEnvironment(t, "REPLICAS_STEPS", 200) {
 		h.step()
 		if i%50 == 49 {

@@ -129,7 +129,7 @@ func TestRelease030BackupIsAdopted(t *testing.T) {
 // have survived cannot cause data to expire before an administrator has agreed.
 func TestRebuildPausesRetention(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, "")
+	n := newNode(t, "storage: {max_format_version: 1}\n") // Without a log.
 	n.startReady()
 	n.importText("m 1 1700000000000\n")
 	runCommand(t, true, "tenant", "create", "archive", "retention=10y", "--url="+n.url(""))

@@ -180,9 +180,8 @@ func TestShardOutage(t *testing.T) {
 	admin.wantClusterError("last active shard", "remove-shard", "1")
 }
 
-// TestRebuildRecoversLayout loses the catalog after a tenant has moved: first with a snapshot from before the move, and then
-// with no snapshot. The rebuild runs on a node that knows nothing about the layout.
-func TestRebuildRecoversLayout(t *testing.T) {
+// TestLayoutSurvivesLostCatalog loses the catalog twice after a tenant has moved, and starts the shards in both orders.
+func TestLayoutSurvivesLostCatalog(t *testing.T) {
 	t.Parallel()
 	r := prepareReplicas(t, 2, 4)
 	first, second := r.nodes[:2], r.nodes[2:]
@@ -197,21 +196,11 @@ func TestRebuildRecoversLayout(t *testing.T) {
 	startAll(first)
 	startAll(second)
 	r.reader.startReady()
-	older := filepath.Join(t.TempDir(), "older")
-	await(t, "a catalog snapshot", time.Minute, func() error { // Links keep the attributes that the S3 server needs.
-		if err := errors.Join(os.RemoveAll(older), exec.Command("cp", "-al", r.snapshots, older).Run()); err != nil {
-			return err
-		}
-		if files, _ := os.ReadDir(older); len(files) < 2 {
-			return errors.New("there is only the ownership marker")
-		}
-		return nil
-	})
 	first[0].mustCluster("add-shard", "1")
 	first[0].mustCluster("pin", "default", "--shards=1")
 
 	at, written := r.began.Add(-time.Hour).UnixMilli(), 0
-	loseCatalog := func(snapshots string) {
+	loseCatalog := func() {
 		written++
 		second[0].ready()
 		second[0].mustSend(protocolTwo, []sent{{labels: labels.FromStrings("__name__", "m", "id", fmt.Sprint(written)), points: []point{floatPoint(at, 1)}}})
@@ -219,14 +208,6 @@ func TestRebuildRecoversLayout(t *testing.T) {
 			n.process.kill()
 		}
 		r.loseCatalog()
-		err := os.RemoveAll(r.snapshots)
-		if err == nil && snapshots != "" {
-			err = os.Rename(snapshots, r.snapshots)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		runCommand(t, true, "catalog", "rebuild", "--config.file="+r.reader.config, "--data.dir="+r.reader.dir)
 	}
 	wantAll := func(n *runningNode) {
 		t.Helper()
@@ -242,7 +223,7 @@ func TestRebuildRecoversLayout(t *testing.T) {
 		}
 	}
 
-	loseCatalog(older)
+	loseCatalog()
 	startAll(first)
 	if err := wantStatus(first[0].server, http.MethodGet, fmt.Sprint("/api/v1/query?query=m&time=", at/1000+1), http.StatusServiceUnavailable); err != nil {
 		t.Errorf("while the tenant's shard is down: %v", err)
@@ -251,7 +232,7 @@ func TestRebuildRecoversLayout(t *testing.T) {
 	wantAll(first[0])
 
 	r.reader.startReady()
-	loseCatalog("")
+	loseCatalog()
 	startAll(second) // They must not take the free slots of shard 0.
 	wantAll(second[0])
 

@@ -57,7 +57,7 @@ func TestOneBucket(t *testing.T) {
 		t.Errorf("over another catalog: %v\n%s", err, out)
 	}
 	next := databases.Database()
-	for _, says := range []string{"snapshot taken at 20", "nothing was done"} {
+	for _, says := range []string{"from the log", "nothing was done"} {
 		if out, err := rebuild(next); err != nil || !strings.Contains(out, says) {
 			t.Fatalf("%v, want %q in:\n%s", err, says, out)
 		}
@@ -72,7 +72,7 @@ func TestOneBucket(t *testing.T) {
 }
 
 // TestLostCatalogOfACluster: all nodes were killed, with samples that are only in their logs, and the
-// database is empty. One makes the catalog again, and all have their places and what was
+// database is empty. They recover it by themselves, and have their places and what was
 // acknowledged.
 func TestLostCatalogOfACluster(t *testing.T) {
 	t.Parallel()
@@ -90,13 +90,9 @@ func TestLostCatalogOfACluster(t *testing.T) {
 		n.process.kill()
 	}
 	r.loseCatalog()
-	r.nodes[1].refused("catalog rebuild")
-	out, err := exec.Command(adapterBinary, "catalog", "rebuild", "--config.file="+r.nodes[0].config, "--data.dir="+r.nodes[0].dir).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	r.reader.start()
 	r.startAll()
-	r.reader.startReady()
+	r.reader.ready()
 	for _, n := range append(r.nodes[:3:3], r.reader) {
 		r.node = n
 		await(t, "an answer", time.Minute, func() error {

@@ -24,7 +24,7 @@ import (
 )
 
 // TestMetamorphicRecovery is TestMetamorphic with continuous and on-demand backups, expiry, restores to
-// any restore point, catalog rebuilds and tenant changes. All of it uses one backup location.
+// any restore point, lost catalogs and tenant changes. All of it uses one backup location.
 func TestMetamorphicRecovery(t *testing.T) {
 	t.Parallel()
 	runRecoveries(t, "SEEDS", nil, nil)
@@ -127,7 +127,7 @@ func runCommand(t testing.TB, succeeds bool, args ...string) string {
 }
 
 func (r *recovery) run() {
-	steps := []func(){r.continuousPoint, r.continuousPoint, r.onDemandPoint, r.changeTenant, r.restore, r.restore, r.expireBackup, r.rebuild, r.migrate}
+	steps := []func(){r.continuousPoint, r.continuousPoint, r.onDemandPoint, r.changeTenant, r.restore, r.restore, r.expireBackup, r.loseCatalog, r.migrate}
 	r.send()
 	r.continuousPoint()
 	for range 12 {
@@ -292,15 +292,13 @@ func (r *recovery) expireBackup() {
 	r.resume()
 }
 
-func (r *recovery) rebuild() {
-	r.note("lose and rebuild the catalog")
-	r.process.stop()
+func (r *recovery) loseCatalog() {
+	r.note("lose the catalog")
+	r.process.kill()
 	if r.removeData("catalog.db"); r.catalog != "" {
 		r.catalog = onPostgres(r.newDatabase(), "a")
 	}
 	r.writeConfig()
-	r.command("catalog", "rebuild")
-	r.command("catalog", "resume-retention")
 	r.resume()
 }
 

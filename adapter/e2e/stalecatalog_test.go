@@ -12,16 +12,17 @@ import (
 	"herringbone/storage/storagetest"
 )
 
-// TestStaleCatalogAndOldDirectory: a node rejects a database that was reverted until it is rebuilt, and a
+// TestStaleCatalogAndOldDirectory: without a log, a node rejects a database that was reverted until it is rebuilt, and a
 // restored one until its data directory is empty.
 func TestStaleCatalogAndOldDirectory(t *testing.T) {
 	t.Parallel()
 	databases, objects, location := storagetest.SharedPostgres(t), storagetest.StartS3(t).URL, t.TempDir()
 	url := databases.Database()
 	database := path.Base(strings.Split(url, "?")[0])
-	n := newNode(t, onPostgres(url, "a")+overS3(objects, "live"))
+	const held = "storage: {max_format_version: 1}\n"
+	n := newNode(t, held+onPostgres(url, "a")+overS3(objects, "live"))
 	use := func(url, prefix string) {
-		n.configure(func(string) string { return onPostgres(url, "a") + overS3(objects, prefix) })
+		n.configure(func(string) string { return held + onPostgres(url, "a") + overS3(objects, prefix) })
 	}
 	wantSamples := func(want []string) {
 		t.Helper()

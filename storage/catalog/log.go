@@ -87,8 +87,8 @@ type bucketLog struct {
 	c       *Catalog
 	objects logObjects
 
-	joined      atomic.Pointer[string] // See instance.
-	conditional atomic.Bool            // The bucket is known to reject overwrites.
+	joined      atomic.Pointer[LogPosition] // The instance and the database that were last found to be current.
+	conditional atomic.Bool                 // The bucket is known to reject overwrites.
 	probed      atomic.Bool
 	failing     atomic.Bool // The last attempt to use the log failed.
 
@@ -124,8 +124,8 @@ func (l *bucketLog) close() {
 
 // instance returns the instance that this process belongs to, or "" if it has never found its database current.
 func (l *bucketLog) instance() string {
-	if id := l.joined.Load(); id != nil {
-		return *id
+	if p := l.joined.Load(); p != nil {
+		return p.Instance
 	}
 	return ""
 }

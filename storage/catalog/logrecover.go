@@ -134,7 +134,7 @@ func (r *reconciler) join(ctx context.Context) error {
 	s := r.db
 	r.observe(s.Position)
 	r.c.db.schema.Store(s.schema)
-	r.joined.Store(&s.Log.Instance)
+	r.joined.Store(&LogPosition{Instance: s.Log.Instance, Fingerprint: s.fingerprint})
 	if !r.view.covers(s.Log) && !r.ReadOnly {
 		return r.writeCheckpoint(ctx, nil)
 	}

@@ -227,6 +227,8 @@ type state struct {
 	version int64    // Of the last commit.
 	digest  uint32   // Of the files that are live after it.
 	holders []Holder // See Catalog.Holders.
+
+	fingerprint string // See database.fingerprint.
 }
 
 // Unflushed is what a node's About contains as long as it may have samples that are in no file. Nodes of
@@ -240,7 +242,7 @@ const writable = `"writable":true`
 func (d *database) Version(ctx context.Context) (s state, err error) {
 	err = d.again(ctx, func(ctx context.Context, _ *silence) error {
 		s = state{}
-		found, err := d.Read.QueryContext(ctx, `SELECT version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > `+d.now+`, false)
+		found, err := d.Read.QueryContext(ctx, `SELECT `+d.fingerprint+`, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > `+d.now+`, false)
 			FROM catalog_state LEFT JOIN leases ON name LIKE 'node/%' AND (about LIKE '%`+Unflushed+`%' OR about LIKE '%`+writable+`%')
 				OR (name LIKE 'replica/%' OR name LIKE 'question/%') AND expires_at > `+d.now+`
 			WHERE id = 1 ORDER BY name`)
@@ -250,7 +252,7 @@ func (d *database) Version(ctx context.Context) (s state, err error) {
 		defer found.Close()
 		for found.Next() {
 			var h Holder
-			if err := found.Scan(&s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up); err != nil {
+			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up); err != nil {
 				return d.classify(err)
 			}
 			if h.Lease != "" {

@@ -193,6 +193,11 @@ func (c *Catalog) askVersion() error {
 	defer cancel()
 	c.metrics.versionChecks.Inc()
 	now, err := c.db.Version(ctx)
+	if err == nil && c.Logged() && now.fingerprint != c.log.joined.Load().Fingerprint { // A failover may have lost commits that this node has not seen.
+		if err = c.log.reconcile(ctx); err == nil {
+			now, err = c.db.Version(ctx)
+		}
+	}
 	if missingTable(err) && c.Logged() {
 		err = logUnavailable(errBehind)
 	}
