@@ -22,7 +22,7 @@ import (
 )
 
 func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	partial := len(b.match) > 0 || b.tenant != ""
+	partial := len(b.match) > 0 || b.tenant != "" || b.unflushed
 	if !partial && (b.start != "" || b.end != "") {
 		return errors.New("--start and --end require --match or --tenant")
 	}
@@ -70,6 +70,7 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 		s.Time.Format(backup.TimeLayout), dir, human.Count(r.Files, "file"), human.Bytes(r.Bytes), human.Count(samples, "raw sample"))
 	fmt.Fprintln(stdout, "Tenants, tokens and the tenant mode were reset to the restore point: tokens that were revoked since then work again, and newer tokens do not exist. "+
 		"Check them before you give clients access.")
+	fmt.Fprintln(stdout, "Also undone: all later writes, deletes and changes to rule groups. A backup does not include the configuration, rule files or the forwarding queue.")
 	if os.Geteuid() == 0 {
 		fmt.Fprintf(stdout, "The restored files belong to root. If the node runs as another user, run \"chown -R USER: %s\" before you start it.\n", dir)
 	}
@@ -113,7 +114,7 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	}
 	w := &transfer.StoreWriter{Writer: transfer.Writer{Node: e.Node, Requests: 4, SkipRelabel: true}}
 	shown := terminal.Show(os.Stderr, "restore", s.Of)
-	part := backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT, OnlyTenant: b.tenant == "" && !sameTenant}
+	part := backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT, OnlyTenant: b.tenant == "" && !sameTenant, Unflushed: b.unflushed}
 	downsampled, err := s.ReadPart(ctx, part, b.to, w)
 	shown()
 	if errors.Is(err, backup.ErrSeveralTenants) {
@@ -135,6 +136,13 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	}
 	fmt.Fprintf(stdout, "Restored %d of %s and %d of %s from restore point %s to %v.\n",
 		stored, human.Count(read, "sample"), w.ExemplarsWritten, human.Count(w.Exemplars, "exemplar"), at, w.Node)
+	if len(b.match) == 0 && !b.unflushed {
+		fmt.Fprintln(stdout, "A partial restore does not bring back the tenant's settings, tokens, rule groups, alert state, metric metadata or usage. "+
+			"To look them up, restore the whole backup into a separate directory.")
+		for _, name := range s.RuleGroups {
+			fmt.Fprintf(stdout, "Rule group left out: %q\n", name)
+		}
+	}
 	if !sameTenant {
 		fmt.Fprintf(stdout, "The samples of tenant %q were written to another tenant, which your token or header selects.\n", tenant)
 	}

@@ -231,10 +231,10 @@ func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
 		r.lookSoon()
 		return nil, err
 	}
-	if !r.idle() { // A shard that is not in use has no samples to lose.
-		r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
+	if r.idle() { // A shard that is not in use has no samples to lose.
+		return answers, nil
 	}
-	return answers, nil
+	return answers, r.recordShardLoss(ctx, generation, present)
 }
 
 // tooManyNew reports whether the nodes that are not new are too few to be sure of anything, and are a

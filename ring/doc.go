@@ -20,7 +20,8 @@
 // A read asks others how far their logs are, and waits until this node is as far (catchup.go): after that it
 // has everything itself. Generations of memory end on all nodes alike, and one writes them to files for all
 // (turn.go). Before that it asks the others to end the generation, and for what it lacks (catchup.go): what a
-// quorum has, each other quorum has at least one copy of.
+// quorum has, each other quorum has at least one copy of. A node that shuts down flushes what it holds (drain.go).
+// A flush without a quorum is recorded as a loss (loss.go).
 //
 // Frames of the log are sent and not requests, so another node neither parses nor looks up
 // labels, and all have the same memory: a read moves no samples, and files are written once, in

@@ -258,6 +258,9 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 		case h.Up:
 			return series.Errorf(series.ErrInvalid, "node %.100q is running, or was running less than 30 seconds ago", name)
 		default:
+			if err := m.recordNodeLoss(ctx, h, "was forgotten"); err != nil {
+				return err
+			}
 			// First, so that no restore point has both the node's WAL and a delete that did not wait for it.
 			if err := backup.Forget(ctx, m.catalog, name); err != nil {
 				return err

@@ -242,6 +242,9 @@ func (r *Ring) Ready() error {
 	if r.left.Load() {
 		return series.Errorf(series.ErrNotReady, "this node is leaving the cluster")
 	}
+	if r.streams.draining.Load() {
+		return errStopping
+	}
 	if !r.keeps() || r.idle() {
 		return nil
 	}
@@ -274,6 +277,9 @@ func (r *Ring) Wait(ctx context.Context, generation, number uint64) (series.Plac
 	p, err := r.quorum.wait(ctx, generation, number)
 	if err != nil {
 		return p, fmt.Errorf("write to %d of %d replicas%s: %w", 1+r.quorum.need, r.self.Size, r.unreached(r.quorum.reached()), err)
+	}
+	if r.streams.draining.Load() { // Drain may not have counted this write.
+		return p, errStopping
 	}
 	r.metrics.rewrites.Add(float64(len(p.Rewrites)))
 	return p, nil

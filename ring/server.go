@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"herringbone/storage/series"
@@ -223,7 +224,7 @@ func (r *Ring) serveStream(own localStore, w http.ResponseWriter, req *http.Requ
 	if err := buffered.Flush(); err != nil {
 		return nil // The other node has left.
 	}
-	if lost := r.take(req.Context(), own, conn, bufio.NewReaderSize(buffered.Reader, sendBytes), buffered.Writer); lost {
+	if lost := r.take(req.Context(), own, conn, bufio.NewReaderSize(buffered.Reader, sendBytes), buffered.Writer); lost && !r.streams.draining.Load() {
 		// The one that takes writes now, and not when the other node was last heard of: that can have heard
 		// of it by another connection.
 		if now, err := own.Generation(); err == nil {
@@ -397,6 +398,8 @@ func (r *Ring) serveEpoch(_ localStore, w http.ResponseWriter, _ *http.Request) 
 // the same places of series: a node that was away while these changed could otherwise still
 // write to a shard that others do not look for the series in any more.
 type streams struct {
+	draining atomic.Bool // See drain.
+
 	mu      sync.Mutex // Guards what follows.
 	epoch   uint64     // Of new connections, in both directions.
 	adopted uint64     // No connection of an earlier one is left.
@@ -432,6 +435,9 @@ func (s *streams) reached() uint64 {
 
 // check is an error for a node that knows of other places.
 func (s *streams) check(epoch uint64) error {
+	if s.draining.Load() {
+		return errStopping
+	}
 	if now, _ := s.current(); epoch != now {
 		return series.Errorf(series.ErrNotReady, "shard layout mismatch: this node has epoch %d, the caller has epoch %d", now, epoch)
 	}
@@ -443,7 +449,7 @@ func (s *streams) check(epoch uint64) error {
 func (s *streams) begin(epoch uint64, from string, conn net.Conn) (end func(), ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if epoch != s.epoch || !s.members[from] {
+	if epoch != s.epoch || !s.members[from] || s.draining.Load() {
 		return nil, false
 	}
 	one := stream{from, epoch, make(chan struct{})}
@@ -490,6 +496,12 @@ func (s *streams) keep(others []Node) {
 	s.end(0, func(one stream) bool {
 		return !slices.ContainsFunc(others, func(m Node) bool { return m.ID == one.from })
 	})
+}
+
+// drain ends all connections and rejects new ones. When it returns, this node acknowledges no more frames.
+func (s *streams) drain() {
+	s.draining.Store(true)
+	s.end(0, func(stream) bool { return true })
 }
 
 // end waits for the end of connections that nobody may begin any more, and cuts them after some time.

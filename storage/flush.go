@@ -396,7 +396,7 @@ func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 		return errors.Join(err, s.discard(files))
 	}
 	edit := s.flushEdit(g.seq, s.segmentBefore(g), frames)
-	edit.Add, edit.Tables, edit.Usage = files, g.Tables(), counted.list()
+	edit.Add, edit.Tables, edit.Usage, edit.Flush.Until = files, g.Tables(), counted.list(), g.ended
 	// If the outcome of the commit is unknown, the files stay: the next attempt
 	// writes others, and what no commit names is garbage for the collector.
 	now, err := s.catalog.Commit(ctx, edit)
@@ -462,9 +462,6 @@ func (s *Store) forget(g *generation) {
 // removeDone removes the segments that are of no more use. One that cannot be
 // removed is tried again before the next flush, and keeps none from being done.
 func (s *Store) removeDone() error {
-	if len(s.done) > 0 {
-		s.opts.Peers.SavePosition()
-	}
 	var errs []error
 	s.done = slices.DeleteFunc(s.done, func(seq uint64) bool {
 		err := wal.Remove(s.fs, s.walDir(), seq)

@@ -19,8 +19,9 @@ import (
 type generation struct {
 	*head.Generation
 
-	seq  uint64
-	born time.Time
+	seq   uint64
+	born  time.Time
+	ended int64 // See catalog.Flush.Until.
 
 	// segment takes the records of an active generation; it is nil in one that
 	// was replayed, and where nothing is written.
@@ -125,6 +126,7 @@ func (s *Store) rotateLocked() error {
 		if s.active.segment != nil {
 			s.active.logged = s.active.segment.Size()
 		}
+		s.active.ended = s.now().UnixMilli()
 		s.waitLocked(s.active)
 	}
 	s.active = s.newGeneration(seq, seg)

@@ -39,9 +39,6 @@ type Peers interface {
 	// cluster that has continued without the node reuses their numbers for other samples. The catalog
 	// rejects commits made with the returned context once the node is no longer a replica.
 	Confirm(ctx context.Context) (context.Context, error)
-	// SavePosition is called before flushed segments are removed. It saves the catalog's WAL position locally,
-	// so that a catalog which is rebuilt later can learn that they were flushed.
-	SavePosition()
 	// Complete returns when this node has all of a generation that was acknowledged or will
 	// be. The error wraps series.ErrEarlier if another one must be flushed before, which this node
 	// did not have.
@@ -81,9 +78,6 @@ func (Nobody) Turn(context.Context, uint64) (end func(), done bool, err error) {
 
 // Confirm implements Peers.
 func (Nobody) Confirm(ctx context.Context) (context.Context, error) { return ctx, nil }
-
-// SavePosition implements Peers. The first segment of a private WAL already shows the position.
-func (Nobody) SavePosition() {}
 
 // Complete implements Peers.
 func (Nobody) Complete(context.Context, uint64) error { return nil }

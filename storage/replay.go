@@ -57,14 +57,9 @@ func (s *Store) replay(ctx context.Context) error {
 		}
 	}
 	if len(segments) > 0 && segments[0] <= done { // Some are removed below.
-		_, err := s.opts.Peers.Confirm(ctx)
-		if err == nil && !s.ownLog() && s.Flushed() < done {
-			err = s.catalog.Refresh(ctx) // SavePosition reads the snapshot.
-		}
-		if err != nil {
+		if _, err := s.opts.Peers.Confirm(ctx); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
-		s.opts.Peers.SavePosition()
 	}
 	s.measureReplay(segments)
 	next := done + 1

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -23,7 +22,6 @@ import (
 	"herringbone/storage/fsys/fsystest"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
-	"herringbone/storage/wal"
 )
 
 // prompt are other nodes that take everything at once. It is the origin of this one.
@@ -302,39 +300,5 @@ func TestFramesOfABrokenLog(t *testing.T) {
 	slices.SortFunc(told, func(a, b series.Position) int { return cmp.Compare(a.Origin, b.Origin) })
 	if !slices.Equal(told, acknowledged) {
 		t.Errorf("others are told of %v, not of %v", told, acknowledged)
-	}
-}
-
-// savingPeers calls save when the store asks for its position to be saved.
-type savingPeers struct {
-	prompt
-	save func()
-}
-
-func (p savingPeers) SavePosition() { p.save() }
-
-// A rebuilt catalog can learn of a flush from the segment or from the saved position, so one of them must always exist.
-func TestPositionIsSavedBeforeSegmentsAreRemoved(t *testing.T) {
-	for _, inReplay := range []bool{false, true} {
-		dir, saved := t.TempDir(), false
-		segment := filepath.Join(dir, catalog.ShardDir(0), wal.Name(1))
-		exists := func() bool { _, err := os.Stat(segment); return err == nil }
-		open := func() *Store {
-			return reopened(t, fsys.OS, dir, func(o *Options) {
-				o.Peers, o.Shard = savingPeers{prompt{origin: 7}, func() { saved = saved || exists() }}, 0
-			})
-		}
-		in := open()
-		err := writeOne(t, in, 1000, 1)
-		if inReplay { // Another replica has flushed it.
-			_, commitErr := in.catalog.Commit(t.Context(), catalog.Edit{Token: "flush", WAL: &catalog.WALPosition{Node: catalog.ShardLog(0), Segment: 1}})
-			err = errors.Join(err, commitErr, in.Close())
-			in = open()
-		} else {
-			err = errors.Join(err, in.Follow(2), in.FlushFrozen(t.Context()))
-		}
-		if err = errors.Join(err, in.Close()); err != nil || exists() || !saved {
-			t.Errorf("in replay: %v; segment exists: %v, position saved before its removal: %v, error: %v", inReplay, exists(), saved, err)
-		}
 	}
 }

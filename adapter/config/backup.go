@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -46,11 +47,16 @@ func (b BucketConfig) at(url string) BucketConfig {
 	return b
 }
 
+// mistypedURL matches a scheme with the wrong punctuation after it.
+var mistypedURL = regexp.MustCompile(`(?i)^\s*([a-z][a-z0-9]*[:;]+[/\\]|(s3|gs|gcs|azure|https?)(:|//))`)
+
 func (c Config) validateBackup() error {
 	b := c.Backup
 	switch {
 	case b.To == "":
 		return nil
+	case b.Directory() && mistypedURL.MatchString(b.To):
+		return fmt.Errorf("backup.to: %q is not a valid URL: use s3://bucket/prefix, gs://bucket/prefix or azure://container/prefix, or put ./ before the name of a directory", b.To)
 	case b.Directory() && c.Cluster.Replicas > 1:
 		return errors.New("backup.to is a directory, but a cluster needs a destination that all nodes share: use an object storage URL")
 	case b.Directory():

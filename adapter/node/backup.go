@@ -55,17 +55,22 @@ func OpenExternalBucket(with config.BucketConfig, scratch string) (bucket.Bucket
 	return b.Direct(), func() error { return errors.Join(b.Close(), os.RemoveAll(dir)) }, nil
 }
 
-// backUp runs continuous backup, if it is configured, until ctx ends.
+// backUp reports losses and runs continuous backup, if it is configured, until ctx ends.
 func (n *node) backUp(ctx context.Context) error {
 	metrics, cfg := backup.NewMetrics(n.registry), n.cfg
+	losses := backup.LossReporter{Catalog: n.dir.Catalog, Location: BackupLocation(cfg), Metrics: metrics, Log: n.log}
+	if !cfg.Catalog.Embedded() {
+		n.loops.Go(func() { losses.Run(ctx) })
+	}
 	if cfg.Backup.To == "" {
 		return nil
 	}
 	duty, location := n.ring.Duty("backup"), BackupLocation(cfg)
 	location.Scratch = filepath.Join(n.options.DataDir, "backup.tmp")
+	location.Memo = filepath.Join(n.options.DataDir, "backup-directory.json")
 	o := backup.Options{
 		Catalog: n.dir.Catalog, Files: n.dir.Objects.Stored, Node: n.dir.Node, Leads: duty.Held, Resign: duty.Release,
-		Open: func() (bucket.Bucket, func() error, error) { return location.Create(ctx) }, Replicated: cfg.Cluster.Replicas > 1,
+		Open: location.Create, FinalTimeout: n.finalBackupTimeout(), Replicated: cfg.Cluster.Replicas > 1,
 		Every: time.Duration(cfg.Backup.Every), Keep: time.Duration(cfg.Backup.Keep), Metrics: metrics, Log: n.log,
 	}
 	o.WALDir, o.WALName = n.store.Log()

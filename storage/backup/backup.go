@@ -62,6 +62,7 @@ type Backup struct {
 	started      time.Time             // See Point.Started.
 	replicated   bool                  // See Options.Replicated.
 	whileCopying func(context.Context) // See keepingUp.
+	interimEvery time.Duration         // If not 0, it replaces interval in keepingUp.
 }
 
 func (b *Backup) now() time.Time {

@@ -28,7 +28,7 @@ type Options struct {
 	Catalog *catalog.Catalog
 	Files   Opener
 	// Open opens the backup location. It is called until it succeeds.
-	Open func() (b bucket.Bucket, closeBucket func() error, err error)
+	Open func(context.Context) (b bucket.Bucket, closeBucket func() error, err error)
 	// Node is the node's name. A node that replaces another under the same name replaces its WAL too.
 	Node string
 	// Directory is the ID of the node's data directory; see TakeName.
@@ -42,9 +42,11 @@ type Options struct {
 	// Resign lets another node lead. It is called after a failure, which may be specific to this node.
 	Resign      func()
 	Every, Keep time.Duration
-	Metrics     *Metrics
-	Log         *slog.Logger
-	Now         func() time.Time // Defaults to time.Now.
+	// FinalTimeout limits the restore point that Run creates when its context has ended. With 0, there is none.
+	FinalTimeout time.Duration
+	Metrics      *Metrics
+	Log          *slog.Logger
+	Now          func() time.Time // Defaults to time.Now.
 }
 
 // Continuous is the continuous backup of one node. Every node uploads its WAL and reports the ranges
@@ -55,6 +57,7 @@ type Continuous struct {
 	wal         *uploader
 	closeBucket func() error
 	lagKnown    bool
+	published   time.Time         // Of the last complete restore point.
 	unreported  int               // The number of consecutive restore points with Point.Unreported.
 	backedUp    map[string]uint64 // See coverage.Positions.
 	counted     int64             // Of backup.Copied, what is in the metric.
@@ -71,6 +74,7 @@ func (c *Continuous) Run(ctx context.Context) {
 	expiry.SetLimit(1)
 	defer func() {
 		_ = expiry.Wait() // It logs its errors.
+		c.finish(context.WithoutCancel(ctx))
 		c.wal.release()
 		if c.closeBucket != nil {
 			if err := c.closeBucket(); err != nil {
@@ -114,6 +118,25 @@ func (c *Continuous) Run(ctx context.Context) {
 	}
 }
 
+// finish creates the final restore point. Every node does, because the one that leads may have stopped already.
+func (c *Continuous) finish(ctx context.Context) {
+	if c.o.FinalTimeout == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.o.FinalTimeout)
+	defer cancel()
+	c.o.Leads, c.backup.interimEvery, c.published = func() bool { return true }, c.o.FinalTimeout/4, time.Time{}
+	err := c.o.Catalog.Away()
+	if err == nil {
+		_, err = c.Step(ctx)
+	}
+	if c.published.IsZero() {
+		c.o.Log.Warn("could not create a final restore point; the backup lacks the latest samples, so keep the data directory", "err", err)
+		return
+	}
+	c.o.Log.Info("created the final restore point", "at", c.published.Format(TimeLayout))
+}
+
 // Step uploads the node's WAL. If the node leads, Step also creates a restore point and returns it.
 func (c *Continuous) Step(ctx context.Context) (*Point, error) {
 	p, err := c.step(ctx)
@@ -147,7 +170,7 @@ func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 	}
 	defer func() { err = errors.Join(err, c.updateLag(ctx, timeline)) }()
 	if c.backup.To == nil {
-		to, closeBucket, err := c.o.Open()
+		to, closeBucket, err := c.o.Open(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -225,6 +248,7 @@ func (c *Continuous) publish(ctx context.Context, point Point) error {
 	for _, why := range point.Skipped {
 		return fmt.Errorf("the restore point is incomplete: %s", why)
 	}
+	c.published = point.Time
 	return writeProperty(ctx, c.o.Catalog, newestProperty, coverage{Time: point.Time, Nodes: point.Nodes, Shards: point.shardsThrough, Positions: point.positions})
 }
 
@@ -296,12 +320,12 @@ func (c *Continuous) updateLag(ctx context.Context, timeline string) error {
 
 // Metrics are the metrics of continuous backup.
 type Metrics struct {
-	through         atomic.Int64 // Unix milliseconds; 0 if backup is disabled.
-	last, skipped   prometheus.Gauge
-	failures, bytes prometheus.Counter
+	through             atomic.Int64 // Unix milliseconds; 0 if backup is disabled.
+	last, skipped, loss prometheus.Gauge
+	failures, bytes     prometheus.Counter
 }
 
-// NewMetrics registers the metrics. They are 0 unless a Continuous runs.
+// NewMetrics registers the metrics. They are 0 unless a Continuous or a LossReporter runs.
 func NewMetrics(reg prometheus.Registerer) *Metrics {
 	f := instrument.New(reg, "herringbone_backup_")
 	m := &Metrics{
@@ -310,6 +334,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		failures: f.Counter("failures_total", "Total number of backup attempts that failed or produced an incomplete restore point."),
 		bytes:    f.Counter("copied_bytes_total", "Total bytes of files and WAL copied to the backup location."),
 	}
+	m.loss = instrument.New(reg, "herringbone_wal_").Gauge("last_loss_timestamp_seconds",
+		"Time at which the store last continued without the unflushed samples of a lost disk or quorum, or 0 if it never has.")
 	f.GaugeFunc("lag_seconds", "Age of the newest complete restore point that includes the samples of this node and of every shard, or 0 if backup is disabled.", func() float64 {
 		if through := m.through.Load(); through != 0 {
 			return time.Since(time.UnixMilli(through)).Seconds()

@@ -1,12 +1,14 @@
 package backup
 
 import (
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
 
+	"herringbone/storage/fsys"
 	"herringbone/storage/series"
 )
 
@@ -44,4 +46,36 @@ func userOf(info fs.FileInfo) int {
 		return int(st.Uid)
 	}
 	return os.Geteuid()
+}
+
+// memo is what a node remembers of its backup directory; see Location.Memo.
+type memo struct {
+	Path       string `json:"path"`
+	MountPoint bool   `json:"mount_point"` // Such a directory still exists when its disk is missing.
+}
+
+// readMemo returns the zero value unless the file is about dir.
+func readMemo(file, dir string) (m memo) {
+	text, err := os.ReadFile(file)
+	if err != nil || json.Unmarshal(text, &m) != nil || m.Path != filepath.Clean(dir) {
+		return memo{}
+	}
+	return m
+}
+
+func (m memo) update(file, dir string) error {
+	now := memo{Path: filepath.Clean(dir), MountPoint: isMountPoint(dir)}
+	if file == "" || now == m {
+		return nil
+	}
+	text, err := json.Marshal(now)
+	if err != nil {
+		return err
+	}
+	return fsys.Replace(file, text)
+}
+
+func isMountPoint(dir string) bool {
+	var self, parent syscall.Stat_t
+	return syscall.Stat(dir, &self) == nil && syscall.Stat(dir+"/..", &parent) == nil && self.Dev != parent.Dev
 }

@@ -23,9 +23,14 @@ const (
 //
 // Each timeline is thinned out separately, so the last state before a restore stays available. The
 // newest complete restore point is always kept, and a damaged one never displaces a complete one.
-// Nor does a backup of an outdated copy displace one of the original.
+// Nor does a backup of an outdated copy displace one of the original. The last WAL upload of each data
+// directory is exempt from thinning, because it may be the only copy.
 func expired(all []Point, now time.Time, keep time.Duration) map[string]bool {
 	names, taken := map[string]bool{}, map[string]bool{}
+	pinned := map[string]bool{}
+	for _, p := range lastUploads(all) {
+		pinned[p.name] = true
+	}
 	var gap, newer time.Duration
 	var haveComplete bool
 	for _, p := range slices.Backward(all) {
@@ -44,7 +49,7 @@ func expired(all []Point, now time.Time, keep time.Duration) map[string]bool {
 		case age.Abs() > keepAll:
 			slot = fmt.Sprint(p.Timeline, complete, p.Missed.IsZero(), p.Time.UTC().Format("20060102T15"))
 		}
-		if (haveComplete || !complete) && (age-gap > keep || taken[slot]) {
+		if (haveComplete || !complete) && (age-gap > keep || taken[slot] && !pinned[p.name]) {
 			names[p.name] = true
 		}
 		taken[slot], haveComplete = true, haveComplete || complete

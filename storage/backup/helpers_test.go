@@ -151,7 +151,8 @@ func (l *location) continuous(n *node) *continuous {
 	dir, name := n.Log()
 	c.Continuous = backup.NewContinuous(backup.Options{
 		Catalog: n.catalog, Files: n.bucket, Node: name, Directory: n.dir, WALDir: dir, WALName: name, Leads: func() bool { return !c.follows },
-		Open: func() (bucket.Bucket, func() error, error) {
+		FinalTimeout: time.Minute,
+		Open: func(context.Context) (bucket.Bucket, func() error, error) {
 			if _, plain := l.Bucket.(*bucket.Directory); !plain {
 				return l.Bucket, nil, nil
 			}

@@ -1,11 +1,14 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	"herringbone/storage/catalog"
 )
 
 // Copying large files can take many intervals. Meanwhile, continuous backup writes interim restore points. Each has
@@ -25,7 +28,7 @@ func (b *Backup) keepingUp(ctx context.Context, copyFiles func()) {
 		defer close(done)
 		copyFiles()
 	}()
-	tick := time.NewTicker(b.interval)
+	tick := time.NewTicker(cmp.Or(b.interimEvery, b.interval))
 	defer tick.Stop()
 	for {
 		select {
@@ -86,19 +89,36 @@ func (b *Backup) writeInterim(ctx context.Context, base *Point) (Point, error) {
 // addFlushed adds the segments that were flushed between p.positions and the current export. Each node in p.Nodes must
 // have uploaded all those of its WAL.
 func (p *Point) addFlushed(current *export) error {
-	covered := map[string]bool{}
+	covered, reports := map[string]bool{}, map[string]report{}
+	overlap := false // Several WALs can have the same series, so the order of their flushes decides which value wins.
 	for node := range p.Nodes {
 		r, err := current.report(node)
 		if err != nil {
 			return err
 		}
+		reports[node], overlap = r, overlap || len(p.Nodes) > 1 && !catalog.IsShardLog(r.Log)
+	}
+	for node, r := range reports {
+		flushes, err := current.Flushes(r.Log)
+		if err != nil {
+			return err
+		}
 		uploaded := slices.Concat(r.Flushed, r.Segments)
 		for number := p.positions[r.Log] + 1; number <= current.Logs[r.Log]; number++ {
-			i := slices.IndexFunc(uploaded, func(s Segment) bool { return s.Number == number })
-			if i < 0 {
-				return fmt.Errorf("%w: node %s flushed WAL segment %d without uploading it", errNoInterim, node, number)
+			flush, recorded := flushes.Of(number)
+			if recorded {
+				number = max(number, flush.Segment) // Not every number is used.
 			}
-			p.WAL = append(p.WAL, uploaded[i])
+			i := slices.IndexFunc(uploaded, func(s Segment) bool { return s.Number == number })
+			switch {
+			case i < 0:
+				return fmt.Errorf("%w: node %s flushed WAL segment %d without uploading it", errNoInterim, node, number)
+			case overlap && !recorded:
+				return fmt.Errorf("%w: the order of the flushes of node %s is unknown", errNoInterim, node)
+			case overlap:
+				uploaded[i].Commit = flush.Version
+			}
+			p.WAL, number = append(p.WAL, uploaded[i]), max(number, flush.Through)
 		}
 		covered[r.Log] = true
 	}

@@ -131,3 +131,25 @@ func TestExpiryReadsFewExports(t *testing.T) {
 		}
 	}
 }
+
+// Private WALs are restored in the order of their flushes, whatever their names.
+func TestInterimKeepsTheOrderOfPrivateWALs(t *testing.T) {
+	for _, flushed := range []bool{false, true} {
+		n, l := open(t, t.TempDir()), newLocation(t)
+		first, second := n.neighbour(t.TempDir(), "z"), n.neighbour(t.TempDir(), "a")
+		reader, slow := *l, &slowFiles{Bucket: l.Bucket, release: make(chan struct{})}
+		l.Bucket, l.every = slow, 50*time.Millisecond
+		leader, follower := l.continuous(first), l.continuous(second)
+		follower.follows = true
+		leader.step()
+		follower.step()
+		first.write("m", 1, 1)
+		first.flush()
+		if second.write("m", 1, 2); flushed {
+			second.flush()
+		}
+		follower.step()
+		slow.intervals = []func(){func() {}, func() { reader.wantRestored(newest, "m [1] [2]\n") }}
+		leader.step()
+	}
+}

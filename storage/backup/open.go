@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -24,6 +25,8 @@ type Location struct {
 	// Scratch is a directory that Create empties and that is removed when the location is closed. If it is
 	// "", the system's temporary directory is used.
 	Scratch string
+	// Memo is a file in which Create remembers a backup directory across restarts. It may be "".
+	Memo string
 
 	opened bool
 }
@@ -61,14 +64,21 @@ func (l *Location) Create(ctx context.Context) (b bucket.Bucket, closeBucket fun
 // createDirectory creates the directory only the first time. One that disappears later is probably on an
 // unmounted disk, and a new backup below the mount point would hide that.
 func (l *Location) createDirectory() (bucket.Bucket, error) {
-	if _, err := os.Stat(l.To); err != nil && l.opened {
+	known := readMemo(l.Memo, l.To)
+	if _, err := os.Stat(l.To); err != nil && (l.opened || known.Path != "") {
 		return nil, fmt.Errorf("the backup directory is no longer available: %w. Mount its disk again, or create the directory to start a new backup", err)
+	}
+	if _, err := os.Stat(filepath.Join(l.To, markName)); err != nil && known.MountPoint && !isMountPoint(l.To) {
+		return nil, fmt.Errorf("the backup disk is no longer mounted. Mount it again, or remove %s to start a new backup in that directory", l.Memo)
 	}
 	err := os.MkdirAll(l.To, 0o700)
 	if errors.Is(err, unix.EROFS) || errors.Is(unix.Access(l.To, unix.W_OK), unix.EROFS) {
 		return nil, fmt.Errorf("%w (under systemd, use /var/backups/herringbone or add the directory to ReadWritePaths=)", unix.EROFS)
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := known.update(l.Memo, l.To); err != nil && !series.DiskFull(err) { // A full data disk must not stop the backup.
 		return nil, err
 	}
 	return bucket.SharedDir(fsys.OS, l.To)

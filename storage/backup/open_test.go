@@ -67,3 +67,23 @@ func TestParentsOfRemoteLocation(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingDiskIsNoticedAfterRestart(t *testing.T) {
+	data, dir := t.TempDir(), filepath.Join(t.TempDir(), "backup")
+	start := func(to string) error {
+		_, _, err := (&backup.Location{To: to, Memo: filepath.Join(data, "memo")}).Create(t.Context())
+		return err
+	}
+	must(t, start(dir))
+	must(t, os.RemoveAll(dir))
+	if err := start(dir); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("without the directory: %v", err)
+	}
+	must(t, os.Mkdir(dir, 0o700))
+	must(t, start(dir))
+	put(t, data, "memo", `{"path":"`+dir+`","mount_point":true}`)
+	if start(dir) == nil {
+		t.Error("started a new backup on an empty mount point")
+	}
+	must(t, start(dir+"-elsewhere"))
+}

@@ -21,6 +21,8 @@ type Part struct {
 	MinT, MaxT int64
 	// OnlyTenant fails the read if the restore point has data of other tenants.
 	OnlyTenant bool
+	// Unflushed selects only the samples in the WAL of the restore point.
+	Unflushed bool
 }
 
 // ErrSeveralTenants is returned for a Part with OnlyTenant.
@@ -40,7 +42,7 @@ func (s *Snapshot) ReadPart(ctx context.Context, p Part, scratch string, w PartW
 		pick := func(c *catalog.Snapshot) map[string]bool {
 			names := map[string]bool{}
 			for _, f := range p.files(c) {
-				names[f.Name] = true
+				names[f.Name] = !p.Unflushed
 			}
 			return names
 		}
@@ -52,6 +54,9 @@ func (s *Snapshot) ReadPart(ctx context.Context, p Part, scratch string, w PartW
 				return ErrSeveralTenants
 			}
 			if err := s.dropUnreadable(ctx, p, st, c); err != nil {
+				return err
+			}
+			if err := s.listRuleGroups(ctx, p.Tenant, c); err != nil {
 				return err
 			}
 			for _, day := range p.days(c.Snapshot()) {
@@ -69,12 +74,24 @@ func (s *Snapshot) ReadPart(ctx context.Context, p Part, scratch string, w PartW
 	return downsampled, err
 }
 
-// dropUnreadable removes files that could not be copied from the temporary catalog, so that the others
-// can be read. Unless damage is to be skipped, such files are an error.
+func (s *Snapshot) listRuleGroups(ctx context.Context, t series.Tenant, c *catalog.Catalog) error {
+	groups, _, err := c.RuleGroups(ctx, catalog.RuleGroupsVersion{})
+	for _, g := range groups {
+		if g.Tenant == t {
+			s.RuleGroups = append(s.RuleGroups, g.Namespace+"/"+g.Name)
+		}
+	}
+	return err
+}
+
+// dropUnreadable removes files that were not copied from the temporary catalog, so that the others
+// can be read. Unless damage is to be skipped, a failed copy is an error.
 func (s *Snapshot) dropUnreadable(ctx context.Context, p Part, st *stage, c *catalog.Catalog) error {
 	if !s.skipDamaged {
 		all := damage{found: s.Findings()}
-		return all.err()
+		if err := all.err(); err != nil || !p.Unflushed {
+			return err
+		}
 	}
 	existing, err := list(ctx, st.objects, "")
 	if err != nil {

@@ -42,6 +42,8 @@ type Point struct {
 	WAL     []Segment            `json:"wal,omitempty"`
 	// Skipped explains, by object name, what could not be backed up because it was missing or corrupt.
 	Skipped map[string]string `json:"left_out,omitempty"`
+	// Directories has the ID of the data directory of each of Nodes, if they share a catalog.
+	Directories map[string]string `json:"directories,omitempty"`
 	// Started is when the writing process began its continuous backup. It is zero for an on-demand backup.
 	Started time.Time `json:"started,omitzero"`
 	// Unreported lists the WALs of shards that no node was uploading.

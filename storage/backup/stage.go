@@ -37,6 +37,8 @@ type Snapshot struct {
 	Point
 	Progress
 	Warnings []string
+	// RuleGroups is set by ReadPart: the rule groups of the tenant, which a partial restore leaves out.
+	RuleGroups []string
 
 	from        bucket.Bucket
 	export      *export
@@ -223,7 +225,7 @@ func (st *stage) transferFiles(ctx context.Context, files []catalog.ExportedFile
 }
 
 // detach removes everything from a catalog that describes the old deployment rather than the data:
-// objects awaiting deletion, nodes, the shard layout and the backup timeline.
+// objects awaiting deletion, nodes, the shard layout, the backup timeline and recorded losses.
 func detach(ctx context.Context, c *catalog.Catalog) error {
 	end := time.UnixMilli(math.MaxInt64)
 	removed, err := c.Deleted(ctx, end, math.MaxInt32)
@@ -247,5 +249,6 @@ func detach(ctx context.Context, c *catalog.Catalog) error {
 			return err
 		}
 	}
-	return errors.Join(c.Purge(ctx, ids), c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx), c.MarkRestored(ctx), EndTimeline(ctx, c))
+	return errors.Join(c.Purge(ctx, ids), c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx), c.MarkRestored(ctx), EndTimeline(ctx, c),
+		c.DeleteBucketProperties(ctx, lossesProperty))
 }

@@ -104,7 +104,7 @@ func writeProperty(ctx context.Context, c *catalog.Catalog, name string, value a
 // The private WAL of a node that is gone is dropped. The running store does not have those samples
 // either, and replaying them indefinitely would undo later deletes and overwrites.
 func (p *Point) addReports(e *export, shards []int, replicated bool) error {
-	p.Nodes = map[string]time.Time{}
+	p.Nodes, p.Directories = map[string]time.Time{}, map[string]string{}
 	reported, through := map[string]bool{}, map[string]time.Time{} // By WAL name.
 	for _, property := range slices.Sorted(maps.Keys(e.Notes)) {
 		node, ok := strings.CutPrefix(property, reportPrefix)
@@ -124,6 +124,9 @@ func (p *Point) addReports(e *export, shards []int, replicated bool) error {
 		gone := p.Time.After(r.Expires)
 		if !gone {
 			p.Nodes[node], reported[r.Log] = r.Through, true
+			if r.Directory != "" {
+				p.Directories[node] = r.Directory
+			}
 		}
 		for _, s := range r.Segments {
 			if s.Number > e.Logs[s.Log] && (!gone || catalog.IsShardLog(s.Log)) {

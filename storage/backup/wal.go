@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,8 @@ type Segment struct {
 	Node   string  `json:"node"`
 	Number uint64  `json:"number"`
 	Ranges []Range `json:"ranges"` // Contiguous, starting at offset 0.
+	// Commit is the catalog version of the segment's flush, in an interim restore point with several private WALs.
+	Commit int64 `json:"commit,omitempty"`
 }
 
 // Range is an object with the compressed bytes From to To (exclusive) of a segment.
@@ -234,7 +237,8 @@ type assembler struct {
 
 func (a *assembler) assemble(ctx context.Context, all []Segment) error {
 	all = slices.SortedStableFunc(slices.Values(all), func(a, b Segment) int {
-		return cmp.Or(strings.Compare(a.Log, b.Log), cmp.Compare(a.Number, b.Number))
+		flushed := cmp.Compare(cmp.Or(a.Commit, math.MaxInt64), cmp.Or(b.Commit, math.MaxInt64))
+		return cmp.Or(flushed, strings.Compare(a.Log, b.Log), cmp.Compare(a.Number, b.Number))
 	})
 	for number := uint64(1); len(all) > 0; number++ {
 		n := 1

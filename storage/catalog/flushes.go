@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"herringbone/storage/series"
 )
@@ -16,6 +17,8 @@ type Flush struct {
 	Segment uint64 `json:"segment"`
 	// Frames has the number of the last frame of each origin, which is the random ID of the writing process.
 	Frames map[uint64]uint64 `json:"frames,omitempty"`
+	// Until is when the segment stopped accepting writes, in Unix milliseconds, or 0 if that is unknown.
+	Until int64 `json:"until,omitempty"`
 	// Through is the WAL position that the flush committed, and Version the commit's. The catalog sets both.
 	Through uint64 `json:"through"`
 	Version int64  `json:"version"`
@@ -69,6 +72,16 @@ func (f *Flushes) Has(p series.Position) bool {
 	})
 }
 
+// Until returns a time before which all acknowledged writes have been flushed, or the zero time.
+func (f *Flushes) Until() time.Time {
+	for _, flush := range slices.Backward(f.Recent) {
+		if flush.Until != 0 {
+			return time.UnixMilli(flush.Until).UTC()
+		}
+	}
+	return time.Time{}
+}
+
 // add records a flush that follows the WAL position previous.
 func (f *Flushes) add(previous uint64, flush Flush) {
 	if f.through() != previous {
@@ -93,6 +106,11 @@ func (c *Catalog) Flushes(ctx context.Context, wal string) (*Flushes, error) {
 		return nil, err
 	}
 	return parseFlushes(wal, text)
+}
+
+// Flushes returns the record of a WAL's flushes in an export.
+func (e *Exported) Flushes(wal string) (*Flushes, error) {
+	return parseFlushes(wal, e.Notes[flushesPrefix+wal])
 }
 
 func parseFlushes(wal, text string) (*Flushes, error) {

@@ -1,0 +1,21 @@
+package node
+
+import (
+	"context"
+	"time"
+)
+
+// finalBackupTimeout is the part of the shutdown timeout that the last restore point may use.
+func (n *node) finalBackupTimeout() time.Duration { return n.options.ShutdownTimeout / 4 }
+
+// drain flushes a replica's shard at shutdown, while the loops still run.
+func (n *node) drain(ctx context.Context) {
+	if deadline, ok := ctx.Deadline(); ok && n.applied.Load().Backup.To != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-n.finalBackupTimeout()))
+		defer cancel()
+	}
+	if err := n.ring.Drain(ctx); err != nil {
+		n.log.Warn("flush failed at shutdown; keep the data directory, which may hold the only copy of unflushed samples", "dir", absolute(n.options.DataDir), "err", err)
+	}
+}

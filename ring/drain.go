@@ -1,0 +1,99 @@
+package ring
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// A replica that shuts down first stops acknowledging writes, and then stays until all that it holds is flushed.
+// Every acknowledged write is on a quorum, so the replicas that stay for it can always flush it, even if the
+// whole shard shuts down at once. No replica waits for writes that it does not hold.
+
+const (
+	// drainAttempts allows for a replica that exits during a flush which did not need it.
+	drainAttempts = 3
+	// drainedPrefix and the name of a slot are a bucket property, which is set while the slot's node is stopped
+	// and holds no unflushed writes.
+	drainedPrefix = "drained/"
+)
+
+var errStopping = series.Errorf(series.ErrNotReady, "the node is stopping")
+
+// Drain ends this replica's part in writes and flushes those that it holds. Run must still be running. After an error,
+// the data directory has writes that may not be in files.
+func (r *Ring) Drain(ctx context.Context) error {
+	if !r.keeps() || r.released.Load() || r.idle() {
+		return nil
+	}
+	own, err := r.localStore()
+	if err != nil {
+		return err
+	}
+	refuse := func(context.Context, []byte, func([]byte) error) error { return errStopping }
+	r.calls.Store(&calls{ask: refuse, append: refuse})
+	r.streams.drain()
+	for attempt := 0; ; attempt++ {
+		last, readErr := r.lastHeld(own)
+		switch {
+		case readErr != nil:
+			return readErr
+		case last == 0:
+			if !r.fresh.Load() { // Otherwise the previous holder of the slot may have had more.
+				_ = r.noteDrained(ctx, true) // Without it, a replaced disk is reported as a possible loss.
+			}
+			return nil
+		case err != nil && (attempt >= drainAttempts || ctx.Err() != nil):
+			return fmt.Errorf("flush shard %d: %w", r.self.Shard, err)
+		}
+		if err = own.Follow(last + 1); err == nil {
+			err = own.FlushFrozen(ctx)
+		}
+	}
+}
+
+// lastHeld returns the last unflushed generation in which this node holds a write that may have been acknowledged, or 0.
+func (r *Ring) lastHeld(own localStore) (last uint64, err error) {
+	held, err := own.Positions()
+	for _, p := range held {
+		if p.Origin != r.origin || r.Acknowledged(p.Generation) > 0 {
+			last = max(last, p.Generation)
+		}
+	}
+	return last, err
+}
+
+// noteDrained records in the catalog whether this node's slot is drained.
+func (r *Ring) noteDrained(ctx context.Context, drained bool) error {
+	all := r.members.Load().all
+	at := slices.IndexFunc(all, func(n Node) bool { return n.ID == r.self.ID })
+	if at < 0 {
+		return errNotReplica
+	}
+	ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
+	defer cancel()
+	_, err := r.opts.Catalog.UpdateBucketProperty(ctx, drainedPrefix+all[at].Slot, func(old string) string {
+		switch {
+		case drained:
+			return r.self.ID
+		case r.streams.draining.Load():
+			return old
+		}
+		return ""
+	})
+	return err
+}
+
+// clearDrained withdraws the note of the slot's last shutdown, as soon as this node counts towards a quorum.
+func (r *Ring) clearDrained(ctx context.Context) {
+	for r.fresh.Load() || r.noteDrained(ctx, false) != nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(settleEvery):
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package ring
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"herringbone/storage/backup"
+	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+func wantLosses(t *testing.T, c *catalog.Catalog, want int) {
+	t.Helper()
+	if all, err := backup.Losses(t.Context(), c); err != nil || len(all) != want {
+		t.Errorf("recorded losses: %+v, %v; want %d", all, err, want)
+	}
+}
+
+func (c *cluster) replaceDisks(nodes ...*node) {
+	for _, n := range nodes {
+		n.kill()
+		n.id, n.dir = n.id+"'", c.t.TempDir()
+	}
+	for _, n := range nodes {
+		n.start()
+	}
+	c.settled()
+}
+
+// Each replica accepts writes until its own shutdown. Afterwards, none of their disks is needed.
+func TestShutdownFlushes(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c, rnd := newCluster(t, 3), seed.Rand(t)
+		var acknowledged sync.Map
+		for round := range 4 {
+			c.connected()
+			var stops sync.WaitGroup
+			for _, n := range c.nodes {
+				n.ready()
+			}
+			for _, n := range c.nodes {
+				writes := 1 + rnd.IntN(1+3*round)
+				stops.Go(func() {
+					for i := range writes {
+						if name := fmt.Sprint(round, n.number, i); n.write(name, series.Sample{V: 1}) == nil {
+							acknowledged.Store(name, true)
+						}
+						time.Sleep(40 * time.Millisecond)
+					}
+					if err := n.ring.Drain(t.Context()); err != nil {
+						t.Errorf("node %d: %v", n.number, err)
+					}
+					n.kill()
+				})
+			}
+			stops.Wait()
+			c.replaceDisks(c.nodes...)
+		}
+		a := c.nodes[0]
+		a.put("unflushed", 1)
+		got, err := a.read()
+		for name := range acknowledged.Range {
+			if got[name.(string)] == nil {
+				t.Errorf("series %q is missing: %v", name, err)
+			}
+		}
+		wantLosses(t, a.catalog, 0)
+
+		time.Sleep(time.Minute)
+		c.replaceDisks(c.nodes[1])
+		wantLosses(t, a.catalog, 0)
+		c.replaceDisks(c.nodes[1:]...)
+		wantLosses(t, a.catalog, 1)
+	})
+}
+
+func TestShutdownWithoutQuorum(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.connected()
+		c.nodes[2].kill()
+		time.Sleep(time.Minute)
+		c.nodes[0].put("unflushed", 1)
+		c.nodes[1].kill()
+		if c.nodes[0].ring.Drain(t.Context()) == nil {
+			t.Error("no error, although a sample is not in files")
+		}
+	})
+}
+
+func TestNewDirectoryRecordsLoss(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		start := nodesOf(t, sqlitePath(t))
+		start("a", "flushed", false)
+		start("a", "unflushed", true)
+		wantLosses(t, start("a", "unflushed", true).catalog, 0)
+		wantLosses(t, start("a", "empty", false).catalog, 1)
+	})
+}

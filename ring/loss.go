@@ -1,0 +1,75 @@
+package ring
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"herringbone/storage/backup"
+	"herringbone/storage/catalog"
+)
+
+// recordShardLoss is called before a flush without a quorum, with the other replicas that take part. It records a loss
+// if a quorum of the slots may have held unflushed writes that the flush cannot reach.
+func (r *Ring) recordShardLoss(ctx context.Context, generation uint64, present []Node) error {
+	c, unknown := r.opts.Catalog, map[string]bool{}
+	for n := range r.self.Size {
+		slot := fmt.Sprint(placePrefix, r.self.Shard*r.self.Size+n)
+		drained, err := c.BucketProperty(ctx, drainedPrefix+slot)
+		if err != nil {
+			return err
+		}
+		if drained == "" {
+			unknown[slot] = true
+		}
+	}
+	all, err := r.read(ctx) // Second, because a node clears its note once it is in sync.
+	if err != nil {
+		return err
+	}
+	loss := backup.Loss{WAL: catalog.ShardLog(r.self.Shard), Cause: fmt.Sprintf("shard %d was flushed without a quorum", r.self.Shard)}
+	for _, n := range all {
+		if n.ID != r.self.ID && !slices.ContainsFunc(present, func(p Node) bool { return p.ID == n.ID }) {
+			continue
+		}
+		if loss.Present = append(loss.Present, n.ID); !n.New {
+			delete(unknown, n.Slot)
+		}
+	}
+	if len(unknown) <= r.quorum.need {
+		return nil
+	}
+	r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
+	return backup.RecordLoss(ctx, c, loss)
+}
+
+// takeOver acquires a lease of this node. If that is its name, and another data directory had it, the unflushed samples of that
+// directory are recorded as lost first: afterwards the catalog no longer knows of them.
+func (m *Member) takeOver(ctx context.Context, lease string) (catalog.Lease, error) {
+	if err := m.catalog.Current(ctx); err != nil {
+		return catalog.Lease{}, err
+	}
+	for _, h := range m.catalog.Holders() {
+		if h.Lease != lease || h.ID == m.id {
+			continue
+		}
+		if h.Up {
+			return catalog.Lease{}, fmt.Errorf("acquire lease %s: %w", lease, catalog.ErrHeld)
+		}
+		if err := m.recordNodeLoss(ctx, h, "started with a new data directory"); err != nil {
+			return catalog.Lease{}, err
+		}
+	}
+	return m.catalog.Acquire(ctx, lease, m.id, nameTerm)
+}
+
+// recordNodeLoss records a loss if the holder of a name had unflushed samples in a private WAL.
+func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event string) error {
+	var told About
+	if _ = json.Unmarshal([]byte(h.About), &told); !told.Unflushed { // Another version may have other fields.
+		return nil
+	}
+	return backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event})
+}

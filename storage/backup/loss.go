@@ -1,0 +1,174 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"herringbone/storage/catalog"
+)
+
+// Loss records that the store has continued without the unflushed part of a WAL.
+type Loss struct {
+	Cause   string   `json:"cause"`
+	WAL     string   `json:"wal"`               // Its name in the catalog.
+	Present []string `json:"present,omitempty"` // The IDs of the replicas whose copies were not lost.
+
+	// RecordLoss sets the remaining fields. The loss concerns the segments after Flushed, which were written
+	// between From and Detected. From is zero if it is unknown.
+	Flushed  uint64    `json:"flushed"`
+	From     time.Time `json:"from,omitzero"`
+	Detected time.Time `json:"detected"`
+}
+
+const (
+	lossesProperty = "losses"
+	maxLosses      = 32
+	// lossNotice is how long a loss is logged by every node that starts. The supplied alert lasts as long.
+	lossNotice = 24 * time.Hour
+	lossPoll   = 10 * time.Second
+)
+
+// RecordLoss adds a loss to the catalog, unless the same one was recorded recently.
+func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
+	flushes, err := c.Flushes(ctx, l.WAL)
+	if err != nil {
+		return err
+	}
+	if l.Flushed, err = c.WALPosition(ctx, l.WAL); err != nil {
+		return err
+	}
+	l.From, l.Detected = flushes.Until(), time.Now().UTC()
+	slices.Sort(l.Present)
+	var invalid error
+	_, err = c.UpdateBucketProperty(ctx, lossesProperty, func(text string) string {
+		all, _ := parseLosses(text) // An unreadable list must not hide a new loss.
+		if slices.ContainsFunc(all, func(o Loss) bool {
+			return o.WAL == l.WAL && slices.Equal(o.Present, l.Present) && l.Detected.Sub(o.Detected) < lossNotice
+		}) {
+			return text
+		}
+		var encoded []byte
+		encoded, invalid = json.Marshal(append(all[max(0, len(all)+1-maxLosses):], l))
+		return cmp.Or(string(encoded), text)
+	})
+	return errors.Join(err, invalid)
+}
+
+// Losses returns the latest losses, oldest first.
+func Losses(ctx context.Context, c *catalog.Catalog) ([]Loss, error) {
+	text, err := c.BucketProperty(ctx, lossesProperty)
+	if err != nil {
+		return nil, err
+	}
+	return parseLosses(text)
+}
+
+func parseLosses(text string) (all []Loss, err error) {
+	if err := json.Unmarshal([]byte(cmp.Or(text, "[]")), &all); err != nil {
+		return nil, fmt.Errorf("read the recorded losses: %w", err)
+	}
+	return all, nil
+}
+
+// upload is the WAL of one data directory in a backup.
+type upload struct{ node, directory string }
+
+// lastUploads returns, for each data directory, the first restore point with its last report. If the directory is lost,
+// that restore point has all that remains of its WAL. all is sorted with the newest last.
+func lastUploads(all []Point) map[upload]*Point {
+	last := map[upload]*Point{}
+	for i, p := range all {
+		for node, directory := range p.Directories {
+			if u := (upload{node, directory}); last[u] == nil || !last[u].Nodes[node].Equal(p.Nodes[node]) {
+				last[u] = &all[i]
+			}
+		}
+	}
+	return last
+}
+
+// restorePoints returns the times of the restore points that hold the lost WAL, oldest first.
+func (l *Loss) restorePoints(all []Point) (times []time.Time) {
+	for u, p := range lastUploads(all) {
+		lost := func(s Segment) bool { return s.Node == u.node && s.Log == l.WAL && s.Number > l.Flushed }
+		if slices.ContainsFunc(p.WAL, lost) && !slices.Contains(l.Present, u.node+"-"+u.directory) && p.Nodes[u.node].Before(l.Detected) {
+			times = append(times, p.Time)
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return slices.CompactFunc(times, time.Time.Equal)
+}
+
+// LossReporter shows the recorded losses in the metrics and the server log of a node.
+type LossReporter struct {
+	Catalog  *catalog.Catalog
+	Location *Location // Its To is "" without continuous backup.
+	Metrics  *Metrics
+	Log      *slog.Logger
+
+	logged map[int64]bool // By Loss.Detected.
+}
+
+// Run calls Report periodically until ctx ends.
+func (r *LossReporter) Run(ctx context.Context) {
+	for {
+		_ = r.Report(ctx) // An unavailable catalog is reported elsewhere.
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(lossPoll):
+		}
+	}
+}
+
+// Report updates the metric, and logs each recent loss once.
+func (r *LossReporter) Report(ctx context.Context) error {
+	all, err := Losses(ctx, r.Catalog)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	r.Metrics.loss.Set(float64(all[len(all)-1].Detected.Unix()))
+	before := r.logged
+	r.logged = map[int64]bool{}
+	for _, l := range all {
+		id := l.Detected.UnixNano()
+		if r.logged[id] = true; before[id] || time.Since(l.Detected) > lossNotice {
+			continue
+		}
+		from := "unknown"
+		if !l.From.IsZero() {
+			from = l.From.Format(TimeLayout)
+		}
+		r.Log.Error("unflushed samples may have been lost", "cause", l.Cause, "received_from", from, "received_until", l.Detected.Format(TimeLayout),
+			"restore", r.advice(ctx, l))
+	}
+	return nil
+}
+
+// advice returns the commands that restore a loss, or why there are none.
+func (r *LossReporter) advice(ctx context.Context, l Loss) string {
+	if r.Location.To == "" {
+		return "not possible: this node has no continuous backup"
+	}
+	var all []Point
+	b, closeBucket, err := r.Location.Read()
+	if err == nil {
+		all, err = Points(ctx, b)
+		err = errors.Join(err, closeBucket())
+	}
+	if err != nil {
+		return fmt.Sprintf("the backup is unreadable (%v); restart a node when it is available, to log the command", err)
+	}
+	var commands []string
+	for _, at := range l.restorePoints(all) {
+		commands = append(commands, "herringbone restore --unflushed --at="+at.Format(TimeLayout)+" --config.file=FILE --url=URL")
+	}
+	return cmp.Or(strings.Join(commands, "; "), "no restore point is known to have the missing WAL")
+}

@@ -1,0 +1,77 @@
+package backup_test
+
+import (
+	"context"
+	"log/slog"
+	"math"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/backup"
+	"herringbone/storage/series"
+)
+
+type sampleText struct{ strings.Builder }
+
+func (s *sampleText) WriteSamples(_ context.Context, set series.Set) error {
+	return printSet(&s.Builder, set)
+}
+
+func (*sampleText) WriteExemplars(context.Context, []series.ExemplarSeries) error { return nil }
+
+// Days after a loss, the logged restore point still has the missing samples.
+func TestLostWALStaysRestorable(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	l.now = time.Date(2020, 1, 1, 1, 0, 0, 0, time.UTC)
+	lost := n.neighbour(t.TempDir(), "lost")
+	lost.write("a", 1, 1)
+	lost.flush()
+	c := l.continuous(lost)
+	c.step()
+	lost.write("a", 2, 2)
+	c.step()
+	must(t, backup.Forget(t.Context(), n.catalog, "lost"))
+	c = l.continuous(n)
+	for range 3 {
+		c.step()
+		l.now = l.now.Add(day)
+	}
+	l.expire(n, 30*day)
+
+	var log strings.Builder
+	r := backup.LossReporter{Catalog: n.catalog, Location: &backup.Location{To: l.dir}, Metrics: backup.NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.NewTextHandler(&log, nil))}
+	for range 2 {
+		must(t, backup.RecordLoss(t.Context(), n.catalog, backup.Loss{WAL: "lost"}))
+		must(t, r.Report(t.Context()))
+	}
+	found := regexp.MustCompile(`received_from=\d.* --at=(\S+)`).FindAllStringSubmatch(log.String(), -1)
+	if len(found) != 1 {
+		t.Fatalf("want one restore command in:\n%s", &log)
+	}
+	at, err := time.Parse(backup.TimeLayout, found[0][1])
+	must(t, err)
+	s, err := backup.Load(t.Context(), l.Bucket, backup.Selection{At: at})
+	must(t, err)
+	var got sampleText
+	_, err = s.ReadPart(t.Context(), backup.Part{Tenant: series.DefaultTenant, Selectors: [][]*labels.Matcher{named("a")}, MaxT: math.MaxInt64, Unflushed: true}, t.TempDir(), &got)
+	if must(t, err); got.String() != "a [2] [2]\n" {
+		t.Errorf("restored %q", &got)
+	}
+}
+
+func TestFinalRestorePoint(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	c := l.continuous(n)
+	c.step()
+	c.follows = true
+	n.write("last", 1, 1)
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	c.Run(stopped)
+	l.wantRestored(newest, "last [1] [1]\n")
+}
