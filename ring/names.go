@@ -110,7 +110,7 @@ func (m *Member) takeNames(ctx context.Context) error {
 // acquire waits for a lease whose holder was killed.
 func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error) {
 	for last := nameTerm; ; {
-		l, err := m.catalog.Acquire(ctx, name, m.id, nameTerm)
+		l, err := m.takeOver(ctx, name)
 		if !errors.Is(err, catalog.ErrHeld) {
 			return l, err
 		}

@@ -330,6 +330,9 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 			n.log.Warn("could not leave the cluster, this node remains a member", "err", err)
 		}
 	}
+	if openErr == nil {
+		n.drain(bounded)
+	}
 	stopLoops()
 	n.loops.Wait()
 	if openErr == nil {
@@ -392,16 +395,16 @@ func (n *node) monitor(ctx context.Context, g *errgroup.Group) (end func(context
 // settle flushes memory to files until ctx ends. The rest is in the write-ahead log, so
 // running out of time is no error.
 func (n *node) settle(ctx context.Context) error {
-	if !n.ring.Alone() { // The others have it, and flush it when this one has stopped.
+	if !n.ring.Alone() { // See drain.
 		return nil
 	}
 	err := n.store.Flush(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start", "timeout", n.options.ShutdownTimeout)
+		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "timeout", n.options.ShutdownTimeout)
 		return nil
 	}
 	if errors.Is(err, catalog.ErrUnavailable) || errors.Is(err, objectstore.ErrUnavailable) {
-		n.log.Warn("flush failed at shutdown, the remaining data will be replayed from the WAL at the next start", "err", err)
+		n.log.Warn("flush failed at shutdown, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "err", err)
 		return nil
 	}
 	if err != nil {
