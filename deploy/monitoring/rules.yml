@@ -187,6 +187,12 @@ groups:
         annotations:
           summary: "The backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
           runbook: docs/runbook.md#herringbonebackupbehind
+      - alert: HerringboneSamplesLost
+        expr: time() - max by (job) (herringbone_wal_last_loss_timestamp_seconds > 0) < 86400
+        labels: { severity: page }
+        annotations:
+          summary: "Unflushed samples may have been lost with a disk. The server log says how to restore them."
+          runbook: docs/runbook.md#herringbonesampleslost
       - alert: HerringboneIcebergBehind
         expr: max by (job, tenant, table) (herringbone_iceberg_snapshot_age_seconds) > 900
         for: 5m

@@ -76,6 +76,8 @@ tests:
       - { alertname: HerringboneRemovalRefused, eval_time: 9h }
       - { alertname: HerringboneBackupBehind, eval_time: 1h50m }
       - { alertname: HerringboneBackupBehind, eval_time: 9h }
+      - { alertname: HerringboneSamplesLost, eval_time: 1h50m }
+      - { alertname: HerringboneSamplesLost, eval_time: 9h }
       - { alertname: HerringboneIcebergBehind, eval_time: 1h50m }
       - { alertname: HerringboneIcebergBehind, eval_time: 9h }
       - { alertname: HerringboneRulesStalled, eval_time: 1h50m }
@@ -350,6 +352,21 @@ tests:
             exp_annotations:
               summary: "The backup of a:9201 is 21m 0s behind."
               runbook: docs/runbook.md#herringbonebackupbehind
+
+  - name: HerringboneSamplesLost
+    interval: 1m
+    input_series:
+      - { series: 'herringbone_wal_last_loss_timestamp_seconds{job="herringbone",instance="a:9201"}', values: '0x10 600x1500' }
+    alert_rule_test:
+      - { alertname: HerringboneSamplesLost, eval_time: 9m }
+      - alertname: HerringboneSamplesLost
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: page, job: herringbone }
+            exp_annotations:
+              summary: "Unflushed samples may have been lost with a disk. The server log says how to restore them."
+              runbook: docs/runbook.md#herringbonesampleslost
+      - { alertname: HerringboneSamplesLost, eval_time: 25h }
 
   - name: HerringboneIcebergBehind
     interval: 1m
