@@ -2,15 +2,10 @@ package ring
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"net/http"
-	"path/filepath"
-	"slices"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
-	"herringbone/storage/wal"
 )
 
 // Until a database that has gone back has caught up with the catalog log, it can have an earlier layout than the one under
@@ -63,21 +58,3 @@ func (r *Ring) register(ctx context.Context) (Node, error) {
 	}
 	return takePlace(ctx, c, self)
 }
-
-// doubtfulSegments returns the WAL segments that count as flushed, if this node has just registered for the first time after a rebuild or claim.
-// Replay would delete them, but the catalog may have lost the mark of markVacantPlaces, so they may hold the only copy of some samples.
-func (r *Ring) doubtfulSegments(self Node) ([]uint64, error) {
-	startedBefore := func(n Node) bool { return n.ID == self.ID && n.CatalogEpoch == self.CatalogEpoch }
-	if self.New || self.CatalogEpoch == 0 || slices.ContainsFunc(readMemo(r.opts.Dir).Nodes, startedBefore) {
-		return nil, nil
-	}
-	segments, err := wal.List(r.opts.Files, filepath.Join(r.opts.Dir, catalog.ShardDir(self.Shard)))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	flushed := r.opts.Catalog.Snapshot().ShardFlushed(self.Shard)
-	return slices.DeleteFunc(segments, func(n uint64) bool { return n > flushed }), err
-}
-
-// SavePosition implements storage.Peers.
-func (r *Ring) SavePosition() {}

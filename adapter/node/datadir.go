@@ -79,7 +79,7 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	if how == serve {
 		opened.guard, o.Verify, o.Commits = guard, guard.Verify, guard.Commits()
 		o.Later, o.NeedsDatabase = true, CheckExists(cfg, dir) != nil // A first start with a wrong address must fail.
-		o.Log.ReadOnly = !cfg.Catalog.Embedded() && !cfg.Roles.Has(config.Ingest) && !cfg.Roles.Has(config.Compact)
+		o.Log.ReadOnly = !cfg.Catalog.Embedded() && !cfg.Roles.Has(config.Ingest) && !compacts(&cfg)
 	}
 	if opened.Node, err = CatalogNode(cfg, dir); err == nil {
 		opened.Catalog, err = OpenCatalog(ctx, cfg, dir, o, reg)

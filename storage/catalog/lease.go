@@ -11,8 +11,6 @@ import (
 	"herringbone/storage/series"
 )
 
-const slotPrefix = "replica/"
-
 // Lease says that its holder has a name alone, until it expires. The clock is the
 // database's.
 type Lease struct {

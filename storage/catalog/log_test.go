@@ -13,6 +13,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/storagetest"
 )
 
@@ -198,6 +199,29 @@ func TestLostLog(t *testing.T) {
 	clear(r.bucket.objects)
 	r.revert(c, image)
 	wantRefusal(t, c.Refresh(t.Context()), ErrWrongHistory, "stale")
+}
+
+// After a rollback, an earlier release continues from a dump. The next upgrade must not replace its work with the old log.
+func TestUpgradeAfterRollback(t *testing.T) {
+	ctx := t.Context()
+	r, c := newLogRig(t, sqlitePath(t))
+	dump := r.image(c)
+	commitAll(t, c, addition("abandoned"))
+	r.revert(c, dump)
+	old := r.plain(r.database)
+	r.must(old.DetachLog(ctx))
+	commitAll(t, old, addition("a"), addition("b"))
+	_, err := r.open(r.database, r.options())
+	wantRefusal(t, err, ErrWrongHistory, "has commits that the log")
+
+	own := owner.New(owner.Options{Catalog: old, Bucket: r.bucket})
+	r.must(errors.Join(own.Adopt(ctx), old.StartEpoch(ctx), old.CheckLog(ctx, r.bucket), own.Save(ctx)))
+	if logged, err := HasLog(ctx, r.bucket); logged || err != nil {
+		t.Errorf("the abandoned log is still in use: %v", err)
+	}
+	wantFiles(t, r.node(), 2)
+	r.database = sqlitePath(t)
+	wantFiles(t, r.node(), 2)
 }
 
 func TestErasureLeavesNoNames(t *testing.T) {

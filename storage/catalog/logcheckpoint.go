@@ -3,6 +3,7 @@ package catalog
 import (
 	"bytes"
 	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -115,8 +116,24 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 		if err := errors.Join(z.Reset(bytes.NewReader(content)), next(lines, &dumpHeader{})); err != nil {
 			return err
 		}
+		var last OwnCommit
+		if r.db.Log.Seq == 0 { // An earlier release may have continued with this database.
+			err := t.QueryRow(ctx, `SELECT token, committed_at FROM commits ORDER BY committed_at DESC LIMIT 1`).Scan(&last.Token, &last.At)
+			if err != nil && !errors.Is(err, sql.ErrNoRows) {
+				return err
+			}
+		}
 		if err := readTables(ctx, t, lines); err != nil {
 			return err
+		}
+		var kept bool
+		err := t.QueryRow(ctx, `SELECT EXISTS (SELECT 1 FROM commits WHERE token = ? AND committed_at = ?)`, last.Token, last.At).Scan(&kept)
+		if err != nil {
+			return err
+		}
+		if !kept && last.At > h.At-r.c.opts.TokenAge.Milliseconds()/2 {
+			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks. To continue from the log, use an empty database. "+
+				"To continue from the database, stop all nodes and run \"herringbone catalog claim\"", r.Place)
 		}
 		return deleteProperties(ctx, t, BackupProperties) // They are outdated, so the backup starts a new timeline.
 	})

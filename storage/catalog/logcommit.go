@@ -226,7 +226,7 @@ func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []r
 }
 
 func (l *bucketLog) nextEntry(s logState) *logEntry {
-	e := &logEntry{Format: entryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, Restored: s.Restored, Schema: s.schema, Shared: l.c.Shared(), Writer: l.Self}
+	e := &logEntry{Format: entryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, StoreEpoch: s.Epoch, Restored: s.Restored, Schema: s.schema, Shared: l.c.Shared(), Writer: l.Self}
 	e.Seq, e.ID = e.Seq+1, newLogID()
 	return e
 }

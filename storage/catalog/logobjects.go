@@ -43,6 +43,7 @@ type logEntry struct {
 	LogPosition        // After this entry.
 	Previous    string `json:"previous"` // The ID of the preceding entry. Empty if this one starts an epoch.
 	Store       string `json:"store"`
+	StoreEpoch  int64  `json:"store_epoch"` // Position.Epoch.
 	Restored    int64  `json:"restored"`
 	Schema      int64  `json:"schema"`
 	Shared      bool   `json:"shared"` // The database is PostgreSQL.
@@ -171,6 +172,7 @@ type logIndex struct {
 	checkpoints []checkpoint // Oldest first.
 	trimmed     int64        // Lower entries are void.
 	highest     int64        // The highest number in any name.
+	snapshot    int64        // The number of the last snapshot that is not a checkpoint.
 	obsolete    []string     // Lower trim marks, and snapshots from before the log.
 }
 
@@ -182,7 +184,7 @@ func (b logObjects) index(ctx context.Context) (x logIndex, err error) {
 		if n, _ := fmt.Sscanf(name, checkpointName, &c.seq, &c.epoch, &c.at, &c.id); isCopy && n == 4 && len(c.id) >= 16 {
 			x.checkpoints = append(x.checkpoints, c)
 		} else if isCopy && n > 0 {
-			x.obsolete = append(x.obsolete, i.Name)
+			x.obsolete, x.snapshot = append(x.obsolete, i.Name), c.seq
 		} else if n, _ := fmt.Sscanf(i.Name, trimPrefix+"%d", &x.trimmed); n == 1 {
 			if mark != "" {
 				x.obsolete = append(x.obsolete, mark)
@@ -230,12 +232,29 @@ func (b logObjects) view(ctx context.Context) (v logView, err error) {
 	if err != nil {
 		return v, err
 	}
+	if v.snapshot > 0 && !slices.ContainsFunc(v.checkpoints, func(c checkpoint) bool { return c.seq >= v.snapshot }) {
+		return v.abandoned(), nil // Only a catalog that has claimed the bucket writes a snapshot after a checkpoint.
+	}
 	for _, seq := range slices.Backward(found) {
 		if v.head, err = b.entry(ctx, seq); !errors.Is(err, series.ErrCorrupt) {
 			return v, err
 		}
 	}
 	return v, nil
+}
+
+// abandoned returns the view of a log that the store has left behind in a rollback to an earlier release.
+func (v logView) abandoned() logView {
+	return logView{logIndex: logIndex{trimmed: v.trimmed, highest: max(v.highest, v.last)}}
+}
+
+// viewFor is view for a database, which an earlier release may have used to claim the bucket.
+func (b logObjects) viewFor(ctx context.Context, p Position) (logView, error) {
+	v, err := b.view(ctx)
+	if h := v.head; h != nil && p.Log.Seq == 0 && p.Store == h.Store && p.Restored == h.Restored && p.Epoch > h.StoreEpoch {
+		return v.abandoned(), err
+	}
+	return v, err
 }
 
 // endsAt reports whether p is the end of the log. A corrupt last entry can only be compared by its number.

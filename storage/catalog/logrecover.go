@@ -97,7 +97,7 @@ func (r *reconciler) step(ctx context.Context) error {
 		return err
 	}
 	r.db, r.read = before, true
-	if r.view, err = r.objects.view(ctx); err != nil {
+	if r.view, err = r.objects.viewFor(ctx, before.Position); err != nil {
 		return err
 	}
 	if r.db, err = r.state(ctx); err != nil {
@@ -237,7 +237,7 @@ func (r *reconciler) checkStore() error {
 	s, head := r.db, r.view.head
 	empty := s.Store == "" && s.Version == 0
 	switch {
-	case head == nil && !r.view.covers(s.Log) && !(empty && (r.Confirmed || r.Alone)):
+	case head == nil && !r.view.covers(s.Log) && (!empty || !r.Confirmed && !r.Alone):
 		return fmt.Errorf("%s is corrupt. %s", entryName(r.view.last), salvageAdvice)
 	case head == nil:
 		return nil
@@ -304,7 +304,7 @@ func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 			return e.stage(ctx, t)
 		}
 		e.Previous, e.Seq, e.Epoch = "", r.view.last+1, max(s.Log.Epoch+1, time.Now().UnixMilli())
-		if r.view.last == 0 || s.Log.Seq > r.view.last { // There is no writer to fence.
+		if r.view.last == 0 || s.Log.Seq > r.view.last || r.view.highest > e.Seq { // The log has lost its end.
 			e.Seq = max(r.view.last, r.view.highest) + 1
 		}
 		if r.view.head != nil {
@@ -425,12 +425,12 @@ func (r *reconciler) advance(ctx context.Context, schema int64, to LogPosition, 
 
 // CheckLog returns an error if the log in a bucket has entries that the database lacks. It changes nothing.
 func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
-	v, err := logObjects{b}.view(ctx)
-	if err != nil || v.head == nil {
+	p, err := c.Position(ctx)
+	if err != nil {
 		return err
 	}
-	p, err := c.Position(ctx)
-	if err == nil && p.Store == v.head.Store && p.Log.before(v.head.LogPosition) {
+	v, err := logObjects{b}.viewFor(ctx, p)
+	if v.head != nil && p.Store == v.head.Store && p.Log.before(v.head.LogPosition) {
 		return series.Errorf(ErrWrongHistory, "the catalog is stale: its database is behind the log in the bucket. Start a node, or run \"herringbone catalog rebuild\", to catch up")
 	}
 	return err

@@ -37,6 +37,7 @@ func (l *bucketLog) start(ctx context.Context) error {
 		err = l.reconcile(ctx)
 	}
 	if errors.Is(err, ErrUnavailable) && s.Log.Seq == 0 && !s.lacks(l.c.db.floor.Load()) {
+		l.failing.Store(true)
 		return nil
 	}
 	return err
@@ -99,7 +100,7 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		return l.repeat(ctx, "following the catalog log", func(due bool) (err error) {
-			if due {
+			if due || l.failing.Load() {
 				_, err = c.SyncLog(ctx)
 			} else {
 				err = l.poll(ctx)

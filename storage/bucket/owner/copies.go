@@ -133,6 +133,9 @@ func (o *Owner) save(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if logged, err := o.Catalog.SyncLog(ctx); logged || err != nil { // After the listing, so that no copy follows a checkpoint.
+		return err
+	}
 	if err := o.compare(ctx, existing); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"herringbone/storage/work"
@@ -18,7 +19,7 @@ const (
 // that a rebuild could not recover from the files. changes returns a number that grows with each such
 // change. leads reports whether this node writes the copies for all nodes that share the catalog.
 //
-// It returns an error only if the bucket turns out not to be the catalog's.
+// It returns an error only if the bucket turns out not to be the catalog's, or if the catalog was stale from the start.
 func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool) error {
 	tries := work.Retry{What: "copying the catalog to the bucket", First: time.Second, Most: time.Minute, Log: o.Log}
 	saved := int64(-1)            // The value of changes at the last copy.
@@ -37,7 +38,7 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 				}
 			}
 		}
-		if IsOwnershipError(err) {
+		if IsOwnershipError(err) || saved < 0 && errors.Is(err, ErrNewerCopy) {
 			return err
 		}
 		pause := pollInterval
