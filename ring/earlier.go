@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -53,31 +52,6 @@ func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
 		}
 	}
 	return nil
-}
-
-// setAsideSegments is setAside for some segments of one WAL directory. They get a copy of its checkpoint.
-func setAsideSegments(files fsys.FS, log string, segments []uint64) (err error) {
-	var aside string
-	for i := 0; i == 0 || errors.Is(err, fs.ErrExist); i++ {
-		aside = fmt.Sprint(log, earlierSuffix, i)
-		err = files.Mkdir(aside)
-	}
-	if err = errors.Join(err, files.SyncDir(filepath.Dir(log))); err != nil {
-		return err
-	}
-	text, err := os.ReadFile(filepath.Join(log, checkpointName))
-	if err == nil {
-		err = fsys.Replace(filepath.Join(aside, checkpointName), text)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	for _, n := range slices.Backward(segments) { // After a crash, the rest go to a directory that is recovered later.
-		if err := files.Rename(filepath.Join(log, wal.Name(n)), filepath.Join(aside, wal.Name(n))); err != nil {
-			return err
-		}
-	}
-	return errors.Join(files.SyncDir(aside), files.SyncDir(log))
 }
 
 // earlier gives a cluster what a node has in the logs that were set aside. Mostly the cluster has all

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -53,13 +52,6 @@ func (r *Ring) join(ctx context.Context) (err error) {
 		return fmt.Errorf("join the cluster: %w", err)
 	}
 	r.fresh.Store(r.self.New)
-	doubtful, err := r.doubtfulSegments(r.self)
-	if err == nil && len(doubtful) > 0 {
-		err = setAsideSegments(r.opts.Files, filepath.Join(r.opts.Dir, catalog.ShardDir(r.self.Shard)), doubtful)
-	}
-	if err != nil {
-		return fmt.Errorf("set aside old WAL segments for recovery: %w", err)
-	}
 	saved := readMemo(r.opts.Dir) // Kept until the first look, in case this node stops before that and the catalog is lost.
 	if r.self.New || !slices.ContainsFunc(saved.Nodes, func(n Node) bool { return n.ID == r.self.ID && n.Shard == r.self.Shard }) {
 		saved = memo{}
@@ -85,11 +77,7 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 		if err != nil {
 			return nil, err
 		}
-		doubtful, err := r.doubtfulSegments(again) // Only join can set them aside.
-		if err != nil {
-			return nil, err
-		}
-		if r.moved = again.Shard != r.self.Shard || again.New || r.laterLayout() != nil || len(doubtful) > 0; r.moved {
+		if r.moved = again.Shard != r.self.Shard || again.New || r.laterLayout() != nil; r.moved {
 			return nil, ErrMoved
 		}
 		r.recalled.Store(false)

@@ -41,21 +41,14 @@ func (p place) gone() bool { return p.lease.Holder != p.ID }
 
 // places returns those that somebody has or had.
 func places(ctx context.Context, c *catalog.Catalog) ([]place, error) {
-	held, err := c.Leases(ctx, placePrefix)
-	if err != nil {
-		return nil, err
-	}
-	told, err := c.Descriptions(ctx, placePrefix, forGood)
+	told, err := c.Slots(ctx)
 	if err != nil {
 		return nil, err
 	}
 	list, size := make([]place, len(told)), 0
 	for i, d := range told {
 		p := &list[i]
-		p.lease.Name = d.Name
-		if at := slices.IndexFunc(held, func(l catalog.Lease) bool { return l.Name == d.Name }); at >= 0 {
-			p.lease = held[at]
-		}
+		p.lease = d.Lease
 		if d.About != "" {
 			err = errors.Join(err, json.Unmarshal([]byte(d.About), &p.Node))
 		}
@@ -121,7 +114,7 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 				return self, err
 			}
 		}
-		l, err := c.Acquire(ctx, p.lease.Name, self.ID, forGood)
+		l, err := c.TakeSlot(ctx, p.lease.Name, self.ID)
 		if errors.Is(err, catalog.ErrHeld) {
 			continue // Another node was first.
 		}

@@ -37,7 +37,7 @@ type Catalog interface {
 	DeleteRules(context.Context, series.Tenant) error
 	Leases(ctx context.Context, prefix string) ([]catalog.Lease, error)
 	Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]catalog.Description, error)
-	Reinstate(ctx context.Context, name, holder, about string, term time.Duration, replace func(holder, about string) bool) error
+	Report(ctx context.Context, name, node, text string, term time.Duration) error
 }
 
 // Duty is a named lease. See ring.Duty.

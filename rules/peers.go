@@ -89,7 +89,7 @@ func (m *Manager) publishReport(ctx context.Context, term time.Duration) error {
 	if err != nil {
 		return err
 	}
-	return m.opts.Catalog.Reinstate(ctx, reportPrefix+m.opts.Node, m.opts.Node, string(text), term, func(_, _ string) bool { return true })
+	return m.opts.Catalog.Report(ctx, reportPrefix+m.opts.Node, m.opts.Node, string(text), term)
 }
 
 // exchange reads the reports of the other nodes, and publishes this node's.

@@ -134,7 +134,7 @@ type storedReport struct {
 	expires time.Time
 }
 
-func (c worldCatalog) Reinstate(_ context.Context, name, _, about string, term time.Duration, _ func(_, _ string) bool) error {
+func (c worldCatalog) Report(_ context.Context, name, _, about string, term time.Duration) error {
 	return c.locked(func() { c.reports[name] = storedReport{about, time.Now().Add(term)} })
 }
 

@@ -35,11 +35,7 @@ func (n *node) connectReports() error {
 const stoppedVersion = -1
 
 func reportVersion(ctx context.Context, c *catalog.Catalog, node string, version int64) error {
-	l, err := c.Acquire(ctx, reportPrefix+node, node, 0)
-	if err != nil {
-		return err
-	}
-	return c.Describe(ctx, l, strconv.FormatInt(version, 10))
+	return c.Report(ctx, reportPrefix+node, node, strconv.FormatInt(version, 10), 0)
 }
 
 // nodesBehind returns the nodes that may still accept tokens from before the given version.
