@@ -28,6 +28,7 @@ type replicasTest struct {
 	database string       // URL of their catalog.
 	// loseCatalog empties it.
 	loseCatalog func()
+	snapshots   string // The directory in which the S3 server stores the catalog snapshots.
 }
 
 // newReplicasTest is prepareReplicas and starts as many nodes as there are replicas.
@@ -47,6 +48,7 @@ func prepareReplicas(t *testing.T, replicas, size int) *replicasTest {
 	r := &replicasTest{crashTest: crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), cohorts: []string{foreverCohort}}}
 	databases, s3 := storagetest.SharedPostgres(t), storagetest.StartS3(t)
 	objects := s3.URL
+	r.snapshots = filepath.Join(s3.Root, storagetest.S3Bucket, "replicas", "_catalog")
 	url := databases.Database()
 	r.database, r.replicas = url, replicas
 	r.loseCatalog = func() {
