@@ -118,8 +118,10 @@ func heldFormat(t *testing.T) string {
 func TestLostCatalog(t *testing.T) { loseCatalog(t, true).check() }
 
 func TestCorruptLogIsSalvaged(t *testing.T) {
-	l, entry := loseCatalog(t, false), "_catalog/log/0000000000000003"
-	writeFile(t, filepath.Join(l.dir, "objects", entry), "corrupt")
+	l := loseCatalog(t, false)
+	entries, _ := filepath.Glob(filepath.Join(l.dir, "objects/_catalog/log/*")) // The pattern is valid.
+	entry := filepath.Base(entries[len(entries)-1])
+	writeFile(t, entries[len(entries)-1], "corrupt")
 	if out, code := runAdapter("catalog", "rebuild", "--data.dir="+l.dir); code != 1 || !strings.Contains(out, entry) {
 		t.Fatalf("rebuild: exit code %d, output %s", code, out)
 	}
@@ -202,6 +204,9 @@ func TestRestoredCatalog(t *testing.T) {
 		series        int
 	}{{"rebuild", "from the log", 20}, {"claim", "had later commits", 10}} {
 		writeFile(t, catalog, string(backup))
+		if out, code := runAdapter("tenant", "mode", "token", "--data.dir="+dir); code != 1 || !strings.Contains(out, "behind the log") {
+			t.Fatalf("changed an older catalog: exit code %d, output %s", code, out)
+		}
 		if out, code := runAdapter("catalog", tt.command, "--data.dir="+dir); code != 0 || !strings.Contains(out, tt.says) {
 			t.Fatalf("%s: exit code %d, output %s", tt.command, code, out)
 		}

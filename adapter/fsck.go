@@ -23,7 +23,11 @@ var errFindings = errors.New("findings were reported")
 // line a finding to stdout. It returns errFindings if there was one.
 func runFsck(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
 	findings := 0
-	err := offline.Run(ctx, cfg, f.DataDir, node.Inspect, func(d *node.Dir) error {
+	how := node.Inspect
+	if f.orphans {
+		how = node.Change
+	}
+	err := offline.Run(ctx, cfg, f.DataDir, how, func(d *node.Dir) error {
 		var read atomic.Int64
 		o := storage.CheckOptions{
 			Node: d.Node, Orphans: f.orphans, RecordOrphans: f.orphans,

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -14,8 +15,10 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/storage"
+	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
 	"herringbone/storage/rebuild"
 	"herringbone/storage/series"
 )
@@ -64,7 +67,29 @@ func withCatalog(ctx context.Context, cfg config.Config, dir string, f func(*cat
 	if err != nil {
 		return err
 	}
-	return errors.Join(f(c), c.Close())
+	if err = rejectBehind(ctx, cfg, dir, c); err == nil {
+		err = f(c)
+	}
+	return errors.Join(err, c.Close())
+}
+
+// rejectBehind returns an error if the log shows that the database is behind. The bucket need not be available.
+func rejectBehind(ctx context.Context, cfg config.Config, dir string, c *catalog.Catalog) error {
+	var b bucket.Bucket = bucket.ReadDir(fsys.OS, filepath.Join(dir, "objects"))
+	if !cfg.Bucket.Directory() {
+		remote, closeBucket, err := node.OpenExternalBucket(cfg.Bucket, "")
+		if err != nil {
+			return nil
+		}
+		defer closeBucket() //nolint:errcheck // It is only read.
+		b = remote
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	if err := c.CheckLog(ctx, b); errors.Is(err, catalog.ErrWrongHistory) {
+		return err
+	}
+	return nil
 }
 
 // checkUsed is node.CheckExists for commands that change the catalog of a running node. It also rejects the SQLite catalog
@@ -102,12 +127,11 @@ func ResumeRetention(ctx context.Context, cfg config.Config, dir string) (paused
 	if err := checkUsed(cfg, dir); err != nil {
 		return false, err
 	}
-	c, err := node.OpenCatalog(ctx, cfg, dir, catalog.DefaultOptions(), nil)
-	if err != nil {
-		return false, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	return rebuild.ResumeRetention(ctx, c)
+	err = withCatalog(ctx, cfg, dir, func(c *catalog.Catalog) (err error) {
+		paused, err = rebuild.ResumeRetention(ctx, c)
+		return err
+	})
+	return paused, err
 }
 
 // TenantMode returns the mode recorded in the catalog of a data directory, whose node may be running.

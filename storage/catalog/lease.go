@@ -218,7 +218,7 @@ func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
 		if awaited(old) == awaited(about) {
 			err = update(t)
 		} else {
-			_, err = mark(ctx, t, update)
+			_, err = c.mark(ctx, t, update)
 		}
 		if err != nil {
 			return err

@@ -27,6 +27,7 @@ const (
 	logPrefix        = "log/"
 	positionProperty = logPrefix + "position"
 	stagedProperty   = logPrefix + "staged"
+	refusedProperty  = logPrefix + "refused"
 	markPrefix       = logPrefix + "mark/"
 	isMark           = `name LIKE '` + markPrefix + `%'`
 )
@@ -232,6 +233,7 @@ type logState struct {
 	Position
 	staged      *logEntry
 	marks       bool
+	refused     bool // Another database has answered its challenge.
 	schema      int64
 	fingerprint string // The actual one.
 }
@@ -251,7 +253,8 @@ func readLogState(ctx context.Context, t *transaction, position func(context.Con
 	}
 	var staged string
 	err = t.QueryRow(ctx, `SELECT coalesce((SELECT value FROM bucket WHERE name = ?), ''), EXISTS (SELECT 1 FROM bucket WHERE `+isMark+`),
-		(SELECT max(version_id) FROM goose_db_version), `+t.db.fingerprint, stagedProperty).Scan(&staged, &s.marks, &s.schema, &s.fingerprint)
+		EXISTS (SELECT 1 FROM bucket WHERE name = ?), (SELECT max(version_id) FROM goose_db_version), `+t.db.fingerprint,
+		stagedProperty, refusedProperty).Scan(&staged, &s.marks, &s.refused, &s.schema, &s.fingerprint)
 	if err != nil || staged == "" {
 		return s, err
 	}

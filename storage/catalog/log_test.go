@@ -59,7 +59,11 @@ func TestCloneNeverBecomesSecondWriter(t *testing.T) {
 		wantRefusal(t, err, ErrWrongHistory, "is in use")
 		commitAll(t, original, addition("a"))
 
-		clone, err := r.open(path, r.options()) // The original does not respond.
+		o := r.options() // From now on, the original does not respond.
+		_, err = r.open(path, o)
+		wantRefusal(t, err, ErrWrongHistory, "is in use")
+		o.Log.Confirmed = true
+		clone, err := r.open(path, o)
 		r.must(err)
 		for i := range 3 { // Trimming frees the original's next number.
 			commitAll(t, clone, addition(fmt.Sprint(i)))
@@ -140,6 +144,39 @@ func TestRevocationSurvivesInEitherOrder(t *testing.T) {
 		}
 		r.must(c.log.poll(ctx))
 		r.revert(c, image)
+	}
+}
+
+func TestRevocationSurvivesCheckpoint(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	r.must(setAccess(t.Context(), c, "a", "1"))
+	image := r.image(c)
+	for i := range 3 {
+		commitAll(t, c, addition(fmt.Sprint(i)))
+		r.must(r.checkpoint(c))
+	}
+	r.revert(c, image)
+	r.clock.Add(1)
+	r.must(setAccess(t.Context(), r.plain(r.database), "a", ""))
+	if got, err := c.Access(t.Context(), -1); err != nil || len(got.Notes) > 0 {
+		t.Errorf("got %v, %v", got.Notes, err)
+	}
+}
+
+func TestInterruptedStartOfLog(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	clear(r.bucket.objects)
+	r.must(c.DetachLog(t.Context()))
+	r.seen = Position{}
+	for _, interrupted := range []bool{true, true, false} {
+		image := r.image(c)
+		r.database = sqlitePath(t) // It has another fingerprint, as after a reboot.
+		if r.revert(r.plain(r.database), image); interrupted {
+			r.bucket.onPut.Store(&putHook{entryPrefix, func(func() error) error { return errInjected }})
+		}
+		if c = r.node(); c.Logged() == interrupted {
+			t.Fatalf("interrupted: %v, logged: %v", interrupted, c.Logged())
+		}
 	}
 }
 

@@ -27,6 +27,11 @@ const (
 
 // writeCheckpoint uploads the state of the database. epoch, if not nil, is the staged entry that starts an epoch with that state.
 func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err error) {
+	if epoch != nil {
+		if x, err := l.objects.index(ctx); err != nil || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.id == epoch.ID }) {
+			return err
+		}
+	}
 	var w bucket.Writer
 	abort := func() {
 		if w != nil {
@@ -123,7 +128,7 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 				return err
 			}
 		}
-		if err := readTables(ctx, t, lines); err != nil {
+		if err := keepMarked(ctx, t, h.At, func() error { return readTables(ctx, t, lines) }); err != nil {
 			return err
 		}
 		var kept bool

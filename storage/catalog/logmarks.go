@@ -14,50 +14,54 @@ import (
 
 // This file handles the changes that take effect in the database first, and are logged afterwards. See LOG.md.
 
-// markWait is how long such a change waits for the bucket, before and after its transaction.
+// markWait is how long such a change waits for the log.
 const markWait = 5 * time.Second
 
-// marked runs a change that must work without the bucket. It waits for the log only while that is available.
+// marked runs a change that must work without the bucket, and waits for a limited time until it is logged. It repeats
+// the change if the database has failed over in the meantime.
 func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error {
-	c.log.ifAvailable(ctx, (*bucketLog).poll)
-	if err := c.rejected.Load(); err != nil {
-		return *err
+	l, online := c.log, c.Logged() && ctx.Value(reconcilingKey{}) == nil
+	bounded := func(limit time.Duration, do func(context.Context) error) {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		_ = do(ctx) // RunLog retries, and reports the error.
 	}
-	var changed bool
-	err := c.caughtUp(ctx, func() error {
-		c.writing.Lock()
-		defer c.writing.Unlock()
-		return c.db.Change(ctx, func(t *transaction) error {
-			if _, err := c.admitted(ctx, t); err != nil {
+	if online && !l.failing.Load() {
+		bounded(markWait/2, l.poll)
+	}
+	for changed := false; ; {
+		if err := c.rejected.Load(); err != nil {
+			return *err
+		}
+		var before logState
+		err := c.caughtUp(ctx, func() error {
+			c.writing.Lock()
+			defer c.writing.Unlock()
+			return c.db.Change(ctx, func(t *transaction) (err error) {
+				if before, err = readLogState(ctx, t, c.admitted); err != nil {
+					return err
+				}
+				marked, err := c.mark(ctx, t, fn)
+				changed = changed || marked
 				return err
-			}
-			marked, err := mark(ctx, t, fn)
-			changed = changed || marked
-			return err
+			})
 		})
-	})
-	if err == nil && changed {
-		c.log.ifAvailable(ctx, (*bucketLog).logMarks)
+		if err != nil || !changed || !online {
+			return err
+		}
+		bounded(markWait, func(ctx context.Context) error { return l.submit(ctx, &logRequest{}) })
+		after, err := l.state(context.WithoutCancel(ctx))
+		if err != nil || after.fingerprint == before.fingerprint && after.Log.Instance == before.Log.Instance && c.rejected.Load() == nil {
+			return err
+		}
 	}
-	return err
 }
 
-func (l *bucketLog) ifAvailable(ctx context.Context, do func(*bucketLog, context.Context) error) {
-	if l == nil || l.instance() == "" || l.failing.Load() || ctx.Value(reconcilingKey{}) != nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, markWait)
-	defer cancel()
-	l.failing.Store(do(l, ctx) != nil) // RunLog retries, and reports the error.
-}
-
-// logMarks returns when all marked rows are in the log.
-func (l *bucketLog) logMarks(ctx context.Context) error {
-	return l.submit(ctx, &logRequest{})
-}
+// markName returns a name that sorts after those of the marks made before a time in milliseconds.
+func markName(at int64) string { return fmt.Sprintf("%s%016d-", markPrefix, at) }
 
 // mark runs fn and marks the rows that it changes.
-func mark(ctx context.Context, t *transaction, fn func(*transaction) error) (marked bool, err error) {
+func (c *Catalog) mark(ctx context.Context, t *transaction, fn func(*transaction) error) (marked bool, err error) {
 	p, err := lockPosition(ctx, t)
 	if err != nil {
 		return false, err
@@ -69,11 +73,43 @@ func mark(ctx context.Context, t *transaction, fn func(*transaction) error) (mar
 	if err != nil || len(changes) == 0 {
 		return false, err
 	}
-	text, err := json.Marshal(changes)
+	return true, writeMark(ctx, t, markName(c.opts.now().UnixMilli())+newLogID(), changes)
+}
+
+func writeMark(ctx context.Context, t *transaction, name string, rows []rowChange) error {
+	text, err := json.Marshal(rows)
 	if err != nil {
-		return false, err
+		return err
 	}
-	return true, writeBucketProperty(ctx, t, markPrefix+newLogID(), string(text))
+	return writeBucketProperty(ctx, t, name, string(text))
+}
+
+// keepMarked calls load, which replaces all rows with a checkpoint, and then repeats the marked changes that were made after
+// the checkpoint's time. Earlier marks are from a dump, and the checkpoint has their changes or later ones.
+func keepMarked(ctx context.Context, t *transaction, at int64, load func() error) error {
+	marks, err := readMarks(ctx, t)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(marks, func(name string, _ []rowChange) bool { return name < markName(at+1) })
+	rows, err := markedRows(ctx, t, marks)
+	if err == nil {
+		err = load()
+	}
+	if err != nil {
+		return err
+	}
+	for _, c := range byTable(rows) {
+		if err := c.merge(ctx, t); err != nil {
+			return err
+		}
+	}
+	for name, keys := range marks {
+		if err := writeMark(ctx, t, name, keys); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // readMarks returns the keys of the marked rows, by the name of their mark.
@@ -164,7 +200,7 @@ func (c tableChanges) merge(ctx context.Context, t *transaction) error {
 	if c.Table == totals {
 		for _, row := range c.Rows {
 			logged, _ := row[max(slices.Index(c.Columns, "version"), 0)].(int64)
-			s.Version = max(s.Version+1, logged)
+			s.Version = max(s.Version, logged) + 1
 		}
 	} else if err := c.writeCounted(ctx, t, &s); err != nil {
 		return err

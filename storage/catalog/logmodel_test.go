@@ -36,6 +36,7 @@ func runLogModel(t *testing.T, histories string, database func(testing.TB) strin
 			m := &logModel{logRig: rig, rand: rand.New(rand.NewPCG(seed.For(t), i)), nodes: []*Catalog{first, rig.node()}, want: rig.plain(sqlitePath(t))}
 			m.images = append(m.images, m.image(m.want)) // An empty database.
 			for m.step = range 40 {
+				m.clock.Add(1)
 				m.change()
 				m.disturb()
 			}

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,7 +167,7 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 	}
 	own := r.owner()
 	err := own.Check(ctx)
-	if err == nil && !r.view.covers(s.Log) {
+	if err == nil && !r.view.covers(s.Log) && !r.interrupted() {
 		err = own.CheckNewest(ctx)
 	}
 	if owner.IsOwnershipError(err) || errors.Is(err, owner.ErrNewerCopy) {
@@ -182,6 +183,12 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 		return err
 	}
 	return thenAgain(r.takeOver(ctx, true))
+}
+
+// interrupted reports whether the last checkpoint is from this database's attempt to start an epoch.
+func (r *reconciler) interrupted() bool {
+	e, all := r.db.staged, r.view.checkpoints
+	return e != nil && e.startsEpoch() && len(all) > 0 && all[len(all)-1].epoch <= e.Epoch && all[len(all)-1].seq <= e.Seq
 }
 
 // checkFiles keeps a node with a wrong bucket from moving the log there.
@@ -254,7 +261,7 @@ func (r *reconciler) checkStore() error {
 	return nil
 }
 
-const salvageAdvice = `Restore that object, or stop all nodes and run "herringbone catalog rebuild --salvage" to continue without it`
+const salvageAdvice = `Restore that object, or stop all nodes and run "herringbone catalog rebuild --salvage", which loses the deletes and the changes to tenants, tokens and rules since the last checkpoint`
 
 // getPermission returns nil if this database may take over the log.
 func (r *reconciler) getPermission(ctx context.Context, behind bool) error {
@@ -268,6 +275,8 @@ func (r *reconciler) getPermission(ctx context.Context, behind bool) error {
 		return series.Errorf(ErrWrongHistory, "the catalog is stale: %s was last used with another kind of catalog database (by %s), so check catalog.url. %s", r.Place, head.Writer, owner.Remedies)
 	case r.Alone && !running:
 		return nil
+	case !running && r.db.refused && !r.Confirmed:
+		return r.inUse()
 	case !running:
 		r.Logger.Info("the catalog database was restarted, copied or restored; checking that no other database is using the bucket")
 		if err := r.objects.touch(ctx, challengeName(r.view.last+1)); err != nil {
@@ -283,21 +292,32 @@ func (r *reconciler) getPermission(ctx context.Context, behind bool) error {
 			return err
 		}
 		if answered && !running {
-			return series.Errorf(ErrWrongHistory, "another copy of this catalog is in use and is writing to %s (%s). A copy of a store needs its own bucket: "+
-				"create it with \"herringbone restore\". To replace the other copy, stop its nodes first", r.Place, head.Writer)
+			// Otherwise a copy that is restarted again and again would take over at the original's next restart.
+			err := r.change(ctx, func(t *transaction, _ logState) error {
+				return writeBucketProperty(ctx, t, refusedProperty, head.Writer)
+			})
+			return cmp.Or(err, r.inUse())
 		}
 	}
 	if running {
-		return series.Errorf(ErrWrongHistory, "another copy of this catalog has taken over %s (%s), so this node must stop. To take it back, stop that copy and restart this node", r.Place, head.Writer)
+		return series.Errorf(ErrWrongHistory, "another copy of this catalog has taken over %s (%s), so this node must stop. To take it back, stop that copy and run \"herringbone catalog rebuild\"", r.Place, head.Writer)
 	}
 	r.permitted = r.view.last
 	return nil
+}
+
+func (r *reconciler) inUse() error {
+	return series.Errorf(ErrWrongHistory, "another copy of this catalog is in use: %s was writing to %s when this copy started. A copy of a store needs its own bucket: "+
+		"create it with \"herringbone restore\". To replace the other copy, stop its nodes and run \"herringbone catalog rebuild\"", r.view.head.Writer, r.Place)
 }
 
 // takeOver appends an entry with a new instance.
 func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 	var e *logEntry
 	err := r.change(ctx, func(t *transaction, s logState) error {
+		if err := deleteProperties(ctx, t, refusedProperty); err != nil {
+			return err
+		}
 		e = r.nextEntry(s)
 		e.Instance, e.Fingerprint = newLogID(), s.fingerprint
 		if !startEpoch {
@@ -430,7 +450,19 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 		return err
 	}
 	v, err := logObjects{b}.viewFor(ctx, p)
-	if v.head != nil && p.Store == v.head.Store && p.Log.before(v.head.LogPosition) {
+	if err != nil || v.last == 0 || v.head != nil && p.Store != "" && p.Store != v.head.Store {
+		return err
+	}
+	end := LogPosition{Epoch: p.Log.Epoch, Seq: v.last}
+	if v.head != nil {
+		end.Epoch = v.head.Epoch
+	}
+	for try := 0; err == nil && p.Log.before(end) && try < 10; try++ { // A running node may be about to apply the entry.
+		if err = pause(ctx, 100*time.Millisecond); err == nil {
+			p, err = c.Position(ctx)
+		}
+	}
+	if err == nil && p.Log.before(end) {
 		return series.Errorf(ErrWrongHistory, "the catalog is stale: its database is behind the log in the bucket. Start a node, or run \"herringbone catalog rebuild\", to catch up")
 	}
 	return err
