@@ -215,6 +215,11 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 // seal ends a generation on a quorum and returns what the other replicas in it have. If too many replicas
 // are new for a quorum, it does so on all that are left.
 func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
+	if len(r.members.Load().all) == 0 { // The first flush can come before the first look.
+		if err := r.look(ctx); err != nil {
+			return nil, err
+		}
+	}
 	others := r.members.Load().others
 	if !r.tooManyNew(others) {
 		return r.askFor(ctx, r.needed(), sealLinger, r.askSeal("seal", generation))
