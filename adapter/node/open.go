@@ -14,8 +14,8 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/adapter/telemetry"
 	"herringbone/compactor"
+	"herringbone/promql"
 	"herringbone/sql"
 	"herringbone/sql/worker"
 	"herringbone/storage"
@@ -42,6 +42,7 @@ func (n *node) storageOptions(c config.Config) (storage.Options, error) {
 	o.Iceberg = config.IcebergTenants(settings)
 	if o.MaxLogBytes == 0 {
 		o.MaxLogBytes, err = defaultWALLimit(n.options.DataDir)
+		o.MaxLogBytes = c.Storage.CapWAL(o.MaxLogBytes)
 	}
 	return o, err
 }
@@ -110,10 +111,7 @@ func (n *node) open(ctx context.Context) error {
 		return err
 	}
 	if n.cfg.SelfMonitoring.Enabled && n.cfg.Roles.Has(config.Ingest) {
-		n.self = telemetry.NewScraper(telemetry.ScrapeOptions{
-			Gatherer: selfMetrics{n.gatherer, n.auth}, Sink: n.pipeline, Instance: n.server.Address(),
-			Interval: time.Duration(n.cfg.SelfMonitoring.Interval), Logger: n.log, Metrics: n.selfMetrics,
-		})
+		n.self = n.newSelfMonitor()
 	}
 	return n.openServices()
 }
@@ -122,8 +120,8 @@ func (n *node) open(ctx context.Context) error {
 func (n *node) openLimits(o *storage.Options) {
 	n.tenantLimits.Store(n.limitsOf(n.cfg))
 	n.limits = limits.New(limits.Options{
-		Of:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
-		Writers: n.ring.Writers, Shards: n.ring.Shards, Stored: func(t series.Tenant) int64 { return n.store.StoredBytes(t) },
+		Of:     func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
+		Shards: n.ring.Shards, Stored: func(t series.Tenant) int64 { return n.store.StoredBytes(t) },
 		Series: func(t series.Tenant) int { return n.store.KnownSeriesIn(t) },
 		Meter:  &n.meter, MeasureCPU: n.auth.Mode() != access.Off,
 		Registerer: n.registry, Logger: n.log,
@@ -184,6 +182,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
 	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
+	o.WALBytes, o.Previous = n.walBytes, n.previousRetention()
 	k, err := compactor.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("open compactor: %w", err)
@@ -217,7 +216,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 	o := n.cfg.SQL.Options()
 	o.Store, o.Pool, o.Registerer, o.Memory = n.store, pool, prometheus.Registerer(n.registry), n.queryMemory
 	o.Tracker, o.Names, o.Gate, o.Usage = n.tracker, n.askedFor, n.limits, n.usageOf
-	o.Delete, o.PromQL = n.store.Delete, n.eachPoint
+	o.Delete, o.PromQL, o.Filter = n.store.Delete, n.eachPoint, access.Filter
 	o.MayDelete = func(ctx context.Context) error {
 		if !n.routes.adminEnabled(ctx) {
 			return errors.New("DELETE is disabled: start the node with --web.enable-admin-api")
@@ -230,7 +229,7 @@ func (n *node) openSQL() (http.Handler, func(context.Context) error, error) {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}
 	n.sql = e
-	h, err := sql.New(sql.Options{Engine: e, Tenant: access.TenantID, Logger: n.log})
+	h, err := sql.New(sql.Options{Engine: e, Tenant: access.TenantID, NarrowFilter: promql.NarrowFilter, Logger: n.log})
 	if err != nil {
 		return nil, nil, fmt.Errorf("open SQL: %w", err)
 	}
