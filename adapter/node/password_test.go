@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/adapter/config"
-	"herringbone/storage/rebuild"
+	"herringbone/storage/catalog"
 	"herringbone/storage/storagetest"
 )
 
@@ -31,13 +31,13 @@ func TestCatalogPasswordFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "the node's password & more")
 	cfg := config.Default()
 	cfg.Catalog.URL, cfg.Catalog.PasswordFile = config.URL(u.String()), file
-	if _, _, err := openCatalog(t.Context(), cfg, t.TempDir(), &rebuild.Guard{}, prometheus.NewRegistry()); err == nil {
+	if _, err := Open(t.Context(), cfg, t.TempDir(), serve, Descriptors{Background: 8}, prometheus.NewRegistry(), nil); err == nil {
 		t.Fatal("a start without the file succeeds")
 	}
 	if err := os.WriteFile(file, []byte("first\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c, _, err := openCatalog(t.Context(), cfg, t.TempDir(), nil, prometheus.NewRegistry())
+	c, err := OpenCatalog(t.Context(), cfg, t.TempDir(), catalog.DefaultOptions(), prometheus.NewRegistry())
 	if err != nil {
 		t.Fatal(err)
 	}
