@@ -296,12 +296,12 @@ $(LONG_TARGETS): export SEED ?= random
 $(LONG_TARGETS): export PATH := $(PATH):/usr/sbin:/sbin
 
 long-unit: integration-tools
-	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=50000 SCHEDULES=2000 OUTAGES=40 $(INTEGRATIONENV) $(GOTEST) \
+	SEEDS=15 RESULTS_HISTORIES=24 HERRINGBONE_DIFFERENTIAL_CASES=50000 SCHEDULES=2000 OUTAGES=40 RECOVERIES=500 $(INTEGRATIONENV) $(GOTEST) \
 		$$($(GO) list -tags '$(tags)' ./... | grep -v /adapter/e2e$$)
 
 LONG_MODEL := TestCrash TestMetamorphic TestMetamorphicShared TestMetamorphicRecovery TestMetamorphicRecoveryShared \
 	TestMetamorphicLayout TestMetamorphicTenantsOnTwoNodes TestNodesShareCatalogAndBucket TestSQLAgreesWithPromQL TestOTLPAgreesWithPrometheus \
-	TestSplitQueries TestIcebergTables TestIcebergShared
+	TestSplitQueries TestIcebergTables TestIcebergShared TestMetamorphicCatalogLoss
 
 long-model: integration-tools
 	CYCLES=40 SEEDS=20 SHARED_SEEDS=10 $(INTEGRATIONENV) $(GOTEST) -run $(call pattern,$(LONG_MODEL)) ./adapter/e2e
