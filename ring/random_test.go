@@ -36,6 +36,7 @@ type history struct {
 	value float64
 	acked int
 	reads int
+	disks map[string][]string // Snapshots, by node ID.
 
 	parted  [3]int // Nodes that were forgotten, have left, have lost their disks.
 	changes int    // Of the layout.
@@ -62,18 +63,23 @@ func TestRandomHistoriesOfShards(t *testing.T) {
 	}
 }
 
-func randomHistory(t *testing.T, size, shards int) {
-	rnd := seed.Rand(t)
-	c := &cluster{t: t, size: size, url: sqlitePath(t), silent: true, tune: func(o *storage.Options) { o.FlushInterval = 2 * time.Second }}
-	c.begin(size * shards)
-	c.connected()
-	h := &history{cluster: c, rnd: rnd, cells: map[string]map[int64]*cell{}, cut: -1}
+func newHistory(c *cluster, rnd *rand.Rand) *history {
+	h := &history{cluster: c, rnd: rnd, cells: map[string]map[int64]*cell{}, cut: -1, disks: map[string][]string{}}
 	for _, name := range names {
 		h.cells[name] = map[int64]*cell{}
 		for at := range int64(times) {
 			h.cells[name][at] = &cell{}
 		}
 	}
+	return h
+}
+
+func randomHistory(t *testing.T, size, shards int) {
+	rnd := seed.Rand(t)
+	c := &cluster{t: t, size: size, url: sqlitePath(t), silent: true, tune: func(o *storage.Options) { o.FlushInterval = 2 * time.Second }}
+	c.begin(size * shards)
+	c.connected()
+	h := newHistory(c, rnd)
 	for i := range countFromEnvironment(t, "REPLICAS_STEPS", 200) {
 		h.step()
 		if i%50 == 49 {
@@ -95,6 +101,10 @@ func (h *history) step() {
 	shards := len(h.nodes) / h.size
 	if h.rnd.IntN(25) == 0 {
 		h.part(n)
+		return
+	}
+	if h.rnd.IntN(20) == 0 {
+		h.revertDisk(n)
 		return
 	}
 	switch dice := h.rnd.IntN(100); {
@@ -315,6 +325,7 @@ func (h *history) settle() {
 			}
 			return n.store.Flush(h.t.Context())
 		})
+		n.recovered()
 	}
 	read := func(n *node) (got map[string]map[int64]float64) {
 		n.until("answering", func() (err error) { // Some may just have got their places.

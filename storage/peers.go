@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"math"
 
 	"herringbone/storage/series"
 )
@@ -25,6 +26,8 @@ type Peers interface {
 	// Wait returns when enough nodes have the frame, or when it must be written again: in a
 	// later generation, or in another layer.
 	Wait(ctx context.Context, generation, number uint64) (series.Placed, error)
+	// Acknowledged returns the last frame of a generation for which Wait has reported a quorum.
+	Acknowledged(generation uint64) uint64
 	// Current returns when this node has all that was acknowledged, by any node, before the
 	// call.
 	Current(ctx context.Context) error
@@ -36,9 +39,6 @@ type Peers interface {
 	// cluster that has continued without the node reuses their numbers for other samples. The catalog
 	// rejects commits made with the returned context once the node is no longer a replica.
 	Confirm(ctx context.Context) (context.Context, error)
-	// SavePosition is called before flushed segments are removed. It saves the catalog's WAL position locally,
-	// so that a catalog which is rebuilt later can learn that they were flushed.
-	SavePosition()
 	// Complete returns when this node has all of a generation that was acknowledged or will
 	// be. The error wraps series.ErrEarlier if another one must be flushed before, which this node
 	// did not have.
@@ -46,10 +46,13 @@ type Peers interface {
 }
 
 // Nobody are no Peers.
-type Nobody struct{}
+type Nobody struct{ process uint64 }
 
-// Origin implements Peers. Each process has segments of its own, so one number is enough.
-func (Nobody) Origin() uint64 { return 1 }
+// Origin implements Peers.
+func (n Nobody) Origin() uint64 { return 1 + n.process }
+
+// Acknowledged implements Peers. Without replicas, every frame in the WAL counts.
+func (Nobody) Acknowledged(uint64) uint64 { return math.MaxUint64 }
 
 // Ready implements Peers.
 func (Nobody) Ready() error { return nil }
@@ -75,9 +78,6 @@ func (Nobody) Turn(context.Context, uint64) (end func(), done bool, err error) {
 
 // Confirm implements Peers.
 func (Nobody) Confirm(ctx context.Context) (context.Context, error) { return ctx, nil }
-
-// SavePosition implements Peers. The first segment of a private WAL already shows the position.
-func (Nobody) SavePosition() {}
 
 // Complete implements Peers.
 func (Nobody) Complete(context.Context, uint64) error { return nil }

@@ -37,6 +37,8 @@ type Snapshot struct {
 	Point
 	Progress
 	Warnings []string
+	// RuleGroups is set by ReadPart: the rule groups of the tenant, which a partial restore leaves out.
+	RuleGroups []string
 
 	from        bucket.Bucket
 	export      *export
@@ -122,13 +124,16 @@ func (s *Snapshot) inTemporaryStore(parent string, do func(*stage) error) (err e
 	return do(&stage{Snapshot: s, dir: dir, objects: objects})
 }
 
+// Templates returns the partition labels of each tenant, given the catalog that is being restored.
+type Templates = func(context.Context, *catalog.Catalog) (map[series.Tenant]series.Template, error)
+
 // stage turns a restore point into files and a SQLite catalog. It flushes the WAL into files, so the
 // result does not depend on the names or the number of the nodes that wrote it.
 type stage struct {
 	*Snapshot
 	dir       string // An existing, empty directory for the catalog and the WAL.
 	objects   bucket.Bucket
-	templates map[series.Tenant]series.Template
+	templates Templates
 
 	shards int // The number of shards of the source; set by run.
 }
@@ -170,7 +175,12 @@ func (st *stage) run(ctx context.Context, pick func(*catalog.Snapshot) map[strin
 		return err
 	}
 	o := storage.DefaultOptions()
-	o.Dir, o.Node, o.Templates = st.dir, "restore-"+rand.Text(), st.templates
+	o.Dir, o.Node = st.dir, "restore-"+rand.Text()
+	if st.templates != nil {
+		if o.Templates, err = st.templates(ctx, c); err != nil {
+			return fmt.Errorf("read the tenant settings: %w", err)
+		}
+	}
 	store, err := storage.Open(ctx, fsys.OS, st.objects, c, o, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return err
@@ -215,7 +225,7 @@ func (st *stage) transferFiles(ctx context.Context, files []catalog.ExportedFile
 }
 
 // detach removes everything from a catalog that describes the old deployment rather than the data:
-// objects awaiting deletion, nodes, the shard layout and the backup timeline.
+// objects awaiting deletion, nodes, the shard layout, the backup timeline and recorded losses.
 func detach(ctx context.Context, c *catalog.Catalog) error {
 	end := time.UnixMilli(math.MaxInt64)
 	removed, err := c.Deleted(ctx, end, math.MaxInt32)
@@ -239,5 +249,6 @@ func detach(ctx context.Context, c *catalog.Catalog) error {
 			return err
 		}
 	}
-	return errors.Join(c.Purge(ctx, ids), c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx), c.MarkRestored(ctx), EndTimeline(ctx, c))
+	return errors.Join(c.Purge(ctx, ids), c.ForgetOrphanCandidates(ctx, names), c.Vacate(ctx), c.MarkRestored(ctx), EndTimeline(ctx, c),
+		c.DeleteBucketProperties(ctx, lossesProperty))
 }
