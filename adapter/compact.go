@@ -52,7 +52,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		counted := prometheus.NewRegistry()
 		o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Node = d.Catalog, d.Objects.Background, d.Objects.Stored, counted, d.Node
 		o.MayDelete, o.Iceberg = d.Owner.MayDelete, config.IcebergTenants(settings)
-		o.RetentionConfirmed = f.override
+		o.RetentionConfirmed, o.RetentionTemporary = f.override, !f.override // Only the node can check a change against its WAL.
 		k, err := compactor.New(o)
 		if err != nil {
 			return err

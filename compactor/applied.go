@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -105,17 +106,32 @@ func (a appliedRetention) of(t series.Tenant) periods {
 // readApplied returns the record and its text. Without one, the periods of Options.Previous count as applied, or else the
 // current ones.
 func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text string, err error) {
-	text, err = c.opts.Catalog.BucketProperty(ctx, appliedProperty)
-	switch {
-	case err != nil:
-	case text == "" && c.opts.Previous != nil:
+	switch a, text, err = readRecord(ctx, c.opts.Catalog); {
+	case err != nil || text != "":
+	case c.opts.Previous != nil:
 		a = configuredPeriods(newTunable(*c.opts.Previous))
-	case text == "":
+	default:
 		a = configuredPeriods(c.tuned())
-	case json.Unmarshal([]byte(text), &a) != nil || a.Format != 1:
+	}
+	return a, text, err
+}
+
+func readRecord(ctx context.Context, c *catalog.Catalog) (a appliedRetention, text string, err error) {
+	text, err = c.BucketProperty(ctx, appliedProperty)
+	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || a.Format != 1) {
 		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
 	}
 	return a, text, err
+}
+
+// AppliedOptions returns o with the settings that retention last accepted for a tenant, if any are recorded.
+func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o Options) (Options, error) {
+	a, text, err := readRecord(ctx, c)
+	if err != nil || text == "" {
+		return o, err
+	}
+	o.SizeLimits = a.Sizes
+	return a.of(t).replaceIn(o)
 }
 
 // saveApplied replaces the record if it differs from the text that readApplied returned.

@@ -49,6 +49,7 @@ type Compactor struct {
 	oldIndexes fileFacts
 	rewritten  rewrittenBytes
 	expired    fileFacts
+	hidden     hiddenShares
 
 	expiring sync.Mutex                   // Held throughout a retention run.
 	sizes    atomic.Pointer[[]SizeRecord] // As last measured, sorted by tenant.
@@ -203,6 +204,10 @@ type Options struct {
 	MaxExpireShare float64
 	// RetentionConfirmed applies changed settings without comparing them with the previous ones.
 	RetentionConfirmed bool
+	// RetentionTemporary keeps these settings from being recorded as the accepted ones.
+	RetentionTemporary bool
+	// Flush writes the unflushed samples of all nodes to files. It may be nil.
+	Flush func(context.Context) error
 	// Previous has the retention periods that applied before the catalog recorded any. It may be nil.
 	Previous *Options
 	// SizeLimits are in bytes, by tenant or WholeStore.

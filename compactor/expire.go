@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"time"
 
@@ -39,9 +40,35 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		return fmt.Errorf("apply retention: %w", err)
 	}
 	tuned := c.tuned()
+	recordErr := c.flushForChange(ctx, tuned, previous)
 	applied, ageErr := c.expireByAge(ctx, tuned, previous, now)
-	applied.Sizes, err = c.acceptSizes(c.opts.Catalog.Snapshot(), tuned, previous.Sizes, now)
-	return c.noted(stepExpire, errors.Join(ageErr, err, c.saveApplied(ctx, applied, text), c.expireBySize(ctx, tuned.policy, applied.Sizes, now)))
+	applied.Sizes, err = c.acceptSizes(ctx, c.opts.Catalog.Snapshot(), tuned, previous.Sizes, now)
+	record := applied
+	if recordErr != nil { // The change is applied to the files that passed the check, and checked again in the next run.
+		record = previous
+	}
+	if !tuned.RetentionTemporary {
+		recordErr = errors.Join(recordErr, c.saveApplied(ctx, record, text))
+	}
+	return c.noted(stepExpire, errors.Join(ageErr, err, recordErr, c.expireBySize(ctx, tuned.policy, applied.Sizes, now)))
+}
+
+// flushTimeout keeps a failing flush from holding up the expiry that may free space for it.
+const flushTimeout = 2 * time.Minute
+
+// flushForChange flushes if the settings have changed, because the check of a change sees only files.
+func (c *Compactor) flushForChange(ctx context.Context, tuned *tunable, previous appliedRetention) error {
+	next, equal := configuredPeriods(tuned), func(a, b periods) bool { return reflect.DeepEqual(a, b) }
+	same := equal(previous.Default, next.Default) && maps.EqualFunc(previous.Tenants, next.Tenants, equal) && maps.Equal(previous.Sizes, tuned.SizeLimits)
+	if same || c.opts.Flush == nil || tuned.MaxExpireShare >= 1 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+	defer cancel()
+	if err := errors.Join(c.opts.Flush(ctx), c.opts.Catalog.Refresh(ctx)); err != nil {
+		return fmt.Errorf("flush before checking the new retention settings: %w", err)
+	}
+	return nil
 }
 
 // expireByAge applies the retention periods, and returns those that it accepted. No cutoff advances for a tenant whose change
@@ -66,7 +93,9 @@ func (c *Compactor) expireByAge(ctx context.Context, tuned *tunable, previous ap
 		e := tuned.policy.Expiry(s, t, now, guard)
 		if e.Refused != nil {
 			c.metrics.refused.WithLabelValues(stepExpire).Inc()
-			applied.Tenants[t] = from
+			if changed {
+				applied.Tenants[t] = from
+			}
 		} else if changed {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
 		}

@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"strings"
@@ -52,5 +53,27 @@ func TestFirstRetentionRunAfterAnUpgrade(t *testing.T) {
 			}
 			y.opts.Previous = nil
 		}
+	}
+}
+
+func TestAChangeIsCheckedAgainstUnflushedSamples(t *testing.T) {
+	for _, typo := range []func(*Options){
+		func(o *Options) { o.DefaultKeep = 90 * time.Minute },
+		func(o *Options) { o.SizeLimits = map[series.Tenant]int64{"default": 100} },
+	} {
+		y := newTestNode(t, nil)
+		y.must(y.Expire(t.Context(), y.now))
+		y.rebuild(func(o *Options) { typo(o); o.RetentionTemporary = true })
+		y.must(y.Expire(t.Context(), y.now))
+		y.rebuild(typo)
+		y.opts.Flush = func(context.Context) error { return errTest }
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, errTest) {
+			t.Errorf("after a failed flush: %v", err)
+		}
+		y.opts.Flush = func(context.Context) error { y.addDays("default", 5); return nil }
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+			t.Errorf("after a flush: %v", err)
+		}
+		y.wantDays("default", 5)
 	}
 }

@@ -23,7 +23,12 @@ const changeSampleSize = 16
 // replaced those in old. It assumes that samples are spread evenly over the time range of each file.
 func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, old, next Options, now time.Time) (float64, error) {
 	share, err := expiredByPeriods(ctx, b, s, t, newTunable(old).policy.Horizons(t, now), newTunable(next).policy.Horizons(t, now))
-	return max(share, newQuota(s, next.SizeLimits[t], t).expiredByLowering(old.SizeLimits[t], now)), err
+	if err != nil || next.SizeLimits[t] == old.SizeLimits[t] {
+		return share, err
+	}
+	q := newQuota(s, next.SizeLimits[t], t)
+	_ = new(hiddenShares).discount(ctx, b, s, q, math.MaxInt) // The retention run skips and reports the same files.
+	return max(share, q.expiredByLowering(old.SizeLimits[t], now)), ctx.Err()
 }
 
 func expiredByPeriods(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, before, after []plan.Horizon) (float64, error) {

@@ -21,7 +21,7 @@ import (
 // Expiry frees nothing until the grace period is over, so it cannot wait for the limit to be reached. It keeps the retained rows
 // and the WAL within 80% of the limit. The rest is four margins of 5%, for:
 //
-//   - expired rows in live files. Beyond the margin, those files are rewritten.
+//   - expired and deleted rows in live files. Beyond the margin, those files are rewritten.
 //   - files that await deletion. Beyond the margin, compaction waits if space is short.
 //   - the output of a running job. Days and longer units that exceed the margin are not merged.
 //   - the data that arrives during one grace period.
@@ -38,13 +38,17 @@ type quota struct {
 	tenants            []series.Tenant
 	files              plan.SizedFiles
 	live, garbage, wal int64
+	partitions         int
 }
 
 func newQuota(s *catalog.Snapshot, limit int64, tenants ...series.Tenant) *quota {
 	q := &quota{limit: limit, tenants: tenants, files: plan.FilesOf(s, tenants...)}
+	partitions := map[[3]string]bool{}
 	for _, f := range q.files {
 		q.live += f.Size
+		partitions[[3]string{string(f.Tenant), string(f.Kind), f.Partition}] = true
 	}
+	q.partitions = len(partitions)
 	return q
 }
 
@@ -57,8 +61,12 @@ func (q *quota) cutoff(now time.Time) int64 {
 	if q.limit == 0 {
 		return math.MinInt64
 	}
-	wal := min(q.wal, q.limit/4) // A larger WAL predates the limit, and is about to be flushed.
-	return q.files.Cutoff(q.limit-4*q.margin()-wal, now)
+	return q.files.Cutoff(q.budget(), now)
+}
+
+// budget returns the bytes that retained rows may use.
+func (q *quota) budget() int64 {
+	return q.limit - 4*q.margin() - min(q.wal, q.limit/4) // A larger WAL predates the limit, and is about to be flushed.
 }
 
 // expiredByLowering returns the fraction of the data retained under a previous limit that this one expires.
@@ -84,19 +92,22 @@ func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 	return garbage, err
 }
 
-// measure returns the quota of a tenant or of WholeStore.
-func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles) *quota {
-	if scope != WholeStore {
-		q := newQuota(s, limit, scope)
+// measure returns the quota of a tenant or of WholeStore. It reads at most maxReads indexes.
+func (c *Compactor) measure(ctx context.Context, s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, maxReads int) (q *quota) {
+	if scope == WholeStore {
+		q = newQuota(s, limit, s.Tenants()...)
+		for _, files := range garbage {
+			q.garbage += totalSize(files)
+		}
+		if c.opts.WALBytes != nil {
+			q.wal = c.opts.WALBytes()
+		}
+	} else {
+		q = newQuota(s, limit, scope)
 		q.garbage = totalSize(garbage[scope])
-		return q
 	}
-	q := newQuota(s, limit, s.Tenants()...)
-	for _, files := range garbage {
-		q.garbage += totalSize(files)
-	}
-	if c.opts.WALBytes != nil {
-		q.wal = c.opts.WALBytes()
+	if err := c.hidden.discount(ctx, c.opts.Bucket, s, q, maxReads); err != nil && ctx.Err() == nil {
+		c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", err)
 	}
 	return q
 }
@@ -116,12 +127,12 @@ func scopeName(scope series.Tenant) string {
 }
 
 // acceptSizes returns the limits to apply: the configured ones, except where lowering the previous one would expire too much.
-func (c *Compactor) acceptSizes(s *catalog.Snapshot, tuned *tunable, previous map[series.Tenant]int64, now time.Time) (map[series.Tenant]int64, error) {
+func (c *Compactor) acceptSizes(ctx context.Context, s *catalog.Snapshot, tuned *tunable, previous map[series.Tenant]int64, now time.Time) (map[series.Tenant]int64, error) {
 	accepted := map[series.Tenant]int64{}
 	var errs []error
 	for scope, limit := range tuned.SizeLimits {
 		if limit != previous[scope] && !tuned.RetentionConfirmed {
-			if share := c.measure(s, scope, limit, nil).expiredByLowering(previous[scope], now); share > tuned.MaxExpireShare {
+			if share := c.measure(ctx, s, scope, limit, nil, math.MaxInt).expiredByLowering(previous[scope], now); share > tuned.MaxExpireShare {
 				c.metrics.refused.WithLabelValues(stepExpire).Inc()
 				errs = append(errs, refuseChange("a size limit of "+human.Bytes(limit), scope, share, tuned.MaxExpireShare))
 				limit = previous[scope]
@@ -146,7 +157,7 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 			continue
 		}
 		s := c.opts.Catalog.Snapshot()
-		q := c.measure(s, scope, limits[scope], nil)
+		q := c.measure(ctx, s, scope, limits[scope], nil, math.MaxInt)
 		cutoff := q.cutoff(now)
 		for _, t := range q.tenants {
 			e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
@@ -182,8 +193,9 @@ func (c *Compactor) measureQuotas(ctx context.Context, s *catalog.Snapshot) (quo
 		if err != nil {
 			return nil, err
 		}
+		c.hidden.forgetRemoved(s)
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
-			q := c.measure(s, scope, applied.Sizes[scope], garbage)
+			q := c.measure(ctx, s, scope, applied.Sizes[scope], garbage, expiryChecksPerPlan)
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
 		}
 	}
@@ -208,12 +220,13 @@ func (all quotas) constrain(state *plan.State) {
 	if len(all) == 0 {
 		return
 	}
-	state.MaxUnitShare = func(t series.Tenant) float64 {
-		share := 1.0
-		for _, q := range all.of(t) {
-			share = min(share, float64(q.margin())/float64(max(q.live, 1)))
+	state.MaxUnitBytes = func(t series.Tenant, partitionBytes int64) int64 {
+		bytes := int64(math.MaxInt64)
+		for _, q := range all.of(t) { // A unit expires in all partitions at once, so they share the margin.
+			share := max(float64(partitionBytes)/float64(max(q.live, 1)), 1/float64(max(q.partitions, 1)))
+			bytes = min(bytes, int64(share*float64(q.margin())))
 		}
-		return share
+		return bytes
 	}
 	rewrite := map[string]bool{}
 	maps.Copy(rewrite, state.Expired)

@@ -147,3 +147,20 @@ func TestSizeLimitTrimsLargeFiles(t *testing.T) {
 		t.Errorf("%.2f of the rows are left", share)
 	}
 }
+
+func TestSizeLimitFreesDeletedRowsFirst(t *testing.T) {
+	y := newTestNode(t, nil)
+	r, today := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())
+	y.rig.Add(plan.Unit{Day: today - 1, Days: 1}, plan.LevelDay, randomSeries(r, (today-1)*series.DayMillis, 1000, 3000))
+	limit := totalSize(y.rig.Live(catalog.Samples))
+	y.addTombstone("m")
+	y.rig.Add(plan.Unit{Day: today - 9, Days: 1}, plan.LevelDay, randomSeries(r, (today-9)*series.DayMillis, 1000, 1000))
+	y.rebuild(func(o *Options) {
+		o.SizeLimits, o.Levels.CleanAge = map[series.Tenant]int64{WholeStore: limit}, 100*365*hours
+	})
+	y.executor, y.plan = y.merger, plan.Make
+	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
+	if files := y.rig.Live(catalog.Samples); len(files) != 1 || files[0].Rows != 4000 || y.catalog.Snapshot().Mask(files[0]) != nil {
+		t.Errorf("want only the complete history, got %+v", files)
+	}
+}

@@ -52,10 +52,13 @@ func (s StorageConfig) CapWAL(bytes int64) int64 {
 	return min(bytes, cmp.Or(int64(s.RetentionSize)/10, bytes))
 }
 
-// retentionWarnings describes size limits and downsampling rules that have no effect.
+// retentionWarnings describes size limits and downsampling rules that are probably mistakes.
 func (c Config) retentionWarnings() (warnings []string) {
 	if len(c.sizeLimits()) > 0 && !c.Compaction.Enabled {
 		warnings = append(warnings, "this node does not enforce retention_size, because compaction.enabled is false")
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Tenants.RetentionSize)) {
+		warnings = append(warnings, smallSizeWarning("tenants.retention_size."+name, c.Tenants.RetentionSize[name])...)
 	}
 	longest := c.writeRetention()
 	for i, r := range c.Downsampling {
@@ -64,6 +67,13 @@ func (c Config) retentionWarnings() (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+func smallSizeWarning(key string, size Size) []string {
+	if size == 0 || size >= 16<<20 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s is only %v, so samples may expire as soon as they are flushed: check the unit", key, size)}
 }
 
 // RetainsEverything reports whether the configuration has no retention period, size limit, retention rule or downsampling rule.

@@ -30,7 +30,13 @@ func (c Config) Warnings() (warnings []string) {
 }
 
 // Warnings describes settings that are valid but have no effect.
-func (s TenantSettings) Warnings() []string { return keepSamplesWarnings(s.Downsampling) }
+func (s TenantSettings) Warnings() []string {
+	warnings := keepSamplesWarnings(s.Downsampling)
+	if s.RetentionSize != nil {
+		warnings = append(warnings, smallSizeWarning("retention_size", *s.RetentionSize)...)
+	}
+	return warnings
+}
 
 // keepSamplesWarnings describes the rules whose keep_samples: false is overridden by keepSamplesOf.
 func keepSamplesWarnings(list []DownsamplingRule) (warnings []string) {

@@ -113,7 +113,15 @@ func (n *node) expiredByChange(ctx context.Context, c config.Config, t series.Te
 	if err := n.dir.Catalog.Refresh(ctx); err != nil {
 		return 0, err
 	}
-	share, err = compactor.ExpiredByChange(ctx, n.dir.Objects.Background, n.dir.Catalog.Snapshot(), t, options[0], options[1], time.Now())
+	since := func(from compactor.Options) (float64, error) {
+		return compactor.ExpiredByChange(ctx, n.dir.Objects.Background, n.dir.Catalog.Snapshot(), t, from, options[1], time.Now())
+	}
+	// A request that shortens anything is judged as the next retention run will judge it, with the changes that are still pending.
+	if share, err = since(options[0]); err == nil && share > 0 && share <= c.Retention.MaxShare {
+		if options[0], err = compactor.AppliedOptions(ctx, n.dir.Catalog, t, options[0]); err == nil {
+			share, err = since(options[0])
+		}
+	}
 	if err != nil {
 		return 0, fmt.Errorf("check how much data the new retention settings would expire: %w", err)
 	}

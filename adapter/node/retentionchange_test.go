@@ -40,6 +40,14 @@ func TestShorterRetentionOfASmallTenantIsGuarded(t *testing.T) {
 	set(http.StatusOK, `"1d"`)
 }
 
+func TestPendingRetentionChangesAddUp(t *testing.T) {
+	n := tenantNode(t)
+	set := tenantWithHistory(t, n)
+	requester(t, n)(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
+	set(http.StatusOK, `"retention": "19d"`)
+	set(http.StatusBadRequest, `"retention": "12d"`)
+}
+
 // tenantWithHistory stores 30 days of one metric, and returns a function that changes the tenant's settings.
 func tenantWithHistory(t *testing.T, n *node) func(status int, settings string) {
 	do := requester(t, n)

@@ -32,7 +32,7 @@ import (
 //   - and its own files are less than four times as many as they need be.
 //
 // What may leave more: fully compacted smaller units that are more runs
-// than MaxInputs or than MemoryBytes allows, or larger than maxUnitBytes or MaxUnitShare; damaged files; files whose merge would
+// than MaxInputs or than MemoryBytes allows, or larger than maxUnitBytes or State.MaxUnitBytes; damaged files; files whose merge would
 // put rows in a wrong order of writing (a template of partition keys that was
 // changed to and fro); days of which some have only aggregates left.
 func Make(in State) []Job {
@@ -126,8 +126,8 @@ type State struct {
 	SplitIndex func(*catalog.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool
-	// MaxUnitShare returns the largest fraction of a partition's bytes that is merged into one day or longer unit. It may be nil.
-	MaxUnitShare func(series.Tenant) float64
+	// MaxUnitBytes returns how much of a partition may be merged into one day or longer unit. It may be nil.
+	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
 }
 
 // planner is a plan that is being made.

@@ -26,18 +26,21 @@ func IsSizeTombstone(t *catalog.Tombstone) bool {
 type SizedFile struct {
 	*catalog.File
 	expired int64
+	Hidden  float64 // The fraction of its rows that other tombstones hide.
 }
 
 // RetainedAfter estimates the bytes that a cutoff leaves. It assumes that rows are spread evenly over the file's time range.
 func (f SizedFile) RetainedAfter(cutoff int64) int64 {
 	switch cutoff = max(cutoff, f.expired); {
 	case cutoff < f.MinT:
-		return f.Size
+		return f.visible(f.Size)
 	case cutoff >= f.MaxT:
 		return 0
 	}
-	return max(bytesAfter(f.File, cutoff), 1)
+	return f.visible(max(bytesAfter(f.File, cutoff), 1))
 }
+
+func (f SizedFile) visible(bytes int64) int64 { return bytes - int64(f.Hidden*float64(bytes)) }
 
 // ExpiredBytes estimates the bytes that a rewrite would free.
 func (f SizedFile) ExpiredBytes() int64 { return f.Size - f.RetainedAfter(math.MinInt64) }
@@ -51,7 +54,7 @@ func FilesOf(s *catalog.Snapshot, tenants ...series.Tenant) (files SizedFiles) {
 		tombstones := sizeTombstones(s, t)
 		for _, kind := range s.Kinds(t) {
 			for _, f := range s.Files(t, kind, math.MinInt64, math.MaxInt64) {
-				sized := SizedFile{f, math.MinInt64}
+				sized := SizedFile{File: f, expired: math.MinInt64}
 				for _, ts := range tombstones {
 					if ts.Hides(f) {
 						sized.expired = max(sized.expired, ts.MaxT)

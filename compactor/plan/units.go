@@ -161,7 +161,7 @@ const maxUnitBytes = 64 << 30
 // may be. all: that is whatever is in the unit, so smaller units have nothing to do.
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
-	overShare := p.MaxUnitShare != nil && float64(size(u.lower)) > p.MaxUnitShare(sh.tenant)*float64(sh.bytes)
+	overShare := p.MaxUnitBytes != nil && size(u.lower) > p.MaxUnitBytes(sh.tenant, sh.bytes)
 	huge := (overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes) && !u.blocks()
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
