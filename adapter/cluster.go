@@ -73,7 +73,7 @@ func (c *clusterCommands) removeShard(ctx context.Context, out io.Writer) error 
 	if err := c.call(ctx, out, http.MethodDelete, c.shardPath(), nil); err != nil || c.format == "json" {
 		return err
 	}
-	_, err := fmt.Fprintf(out, "\nRemoved shard %d. Its nodes have stopped serving and can be shut down.\n", c.shard)
+	_, err := fmt.Fprintf(out, "\nRemoved shard %d. Its nodes have stopped serving. Shut them down once any forwarding queues are empty.\n", c.shard)
 	return err
 }
 

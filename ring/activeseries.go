@@ -20,7 +20,7 @@ func (r *Ring) moveActiveSeries(ctx context.Context, s *storage.Store, before, n
 	}
 	ctx, cancel := context.WithTimeout(ctx, loadSeriesTimeout)
 	defer cancel()
-	for _, t := range r.opts.Catalog.Snapshot().Tenants() { // A layout change flushes the tenants that move.
+	for _, t := range s.KnownTenants() {
 		shards := now.ShardsOf(t)
 		if slices.Equal(shards, before.ShardsOf(t)) {
 			continue

@@ -88,6 +88,20 @@ func TestActiveSeriesMove(t *testing.T) {
 	}
 }
 
+// A tenant without files, as after a delete, must not keep the ownership of an earlier layout.
+func TestActiveSeriesOfTenantWithoutFiles(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2)
+	c.connected()
+	n := c.nodes[0]
+	n.until("written", func() error { return n.write("a", series.Sample{T: time.Now().UnixMilli(), V: 1}) })
+	n.store.SetOwnedSeries(series.DefaultTenant, func([]byte) bool { return false })
+	n.ring.moveActiveSeries(t.Context(), n.store, &catalog.Layout{Assignment: catalog.Assignment{Shards: []int{1}}}, n.ring.shardMap())
+	if got := n.store.KnownSeriesIn(series.DefaultTenant); got != 1 {
+		t.Errorf("%d series count, want 1", got)
+	}
+}
+
 func TestTrafficOfRunningNodes(t *testing.T) {
 	c := catalogAt(t, sqlitePath(t))
 	a, b := join(t, c, "a", "1"), join(t, c, "b", "2")
@@ -102,7 +116,7 @@ func TestTrafficOfRunningNodes(t *testing.T) {
 	exchange(b, busy, busy)
 	exchange(a, nil, busy)
 	exchange(b, busy)
-	if err := b.releaseNames(t.Context()); err != nil {
+	if _, err := c.Acquire(t.Context(), trafficPrefix+b.name, b.id, nameTerm-trafficStale); err != nil { // As after a missed heartbeat.
 		t.Fatal(err)
 	}
 	exchange(a, nil)

@@ -14,6 +14,8 @@ const (
 	// trafficPrefix names the lease whose description is a node's limits.Traffic. It ends with the lease on the node's name.
 	trafficPrefix = "traffic/"
 	trafficEvery  = 5 * time.Second
+	// trafficStale is how long after its last heartbeat a node loses its share. Its clients have probably failed over.
+	trafficStale = heartbeat + time.Second
 )
 
 // ShareRateLimits exchanges traffic with the other nodes of the catalog until ctx ends. While the catalog is unavailable,
@@ -55,7 +57,7 @@ func (m *Member) exchangeTraffic(ctx context.Context, own limits.Traffic) (other
 			if d.About != string(text) {
 				err = m.catalog.Describe(ctx, catalog.Lease{Name: d.Name, Holder: m.id}, string(text))
 			}
-		} else if json.Unmarshal([]byte(d.About), &traffic) == nil { // A node without traffic has no description.
+		} else if nameTerm-d.Left < trafficStale && json.Unmarshal([]byte(d.About), &traffic) == nil { // A node without traffic has no description.
 			others = append(others, traffic)
 		}
 	}

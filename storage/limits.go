@@ -2,7 +2,9 @@ package storage
 
 import (
 	"errors"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"herringbone/storage/catalog"
@@ -101,6 +103,13 @@ func (s *Store) share() int64 {
 // many small files and writes wait for flushes.
 func (s *Store) pressure() float64 {
 	return float64(s.known.Len()*head.BytesPerSeries) / float64(s.generationLimit())
+}
+
+// KnownTenants returns the tenants that have files, or have had series in memory.
+func (s *Store) KnownTenants() []series.Tenant {
+	all := append(slices.Collect(maps.Keys(s.known.Lengths())), s.catalog.Snapshot().Tenants()...)
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // SetOwnedSeries makes only the series whose keys owns accepts count towards a tenant's limits. The others have moved to

@@ -26,7 +26,7 @@ func TestSelfMonitoringYieldsToScraper(t *testing.T) {
 	}
 	scrape := func(job, instance string, v float64) {
 		n.mustSend(protocolTwo, []sent{{
-			labels: labels.FromStrings("__name__", metric, "job", job, "instance", instance), points: []point{floatPoint(time.Now().UnixMilli(), v)},
+			labels: labels.FromStrings("__name__", metric, "job", job, "instance", instance, "cluster", "prod"), points: []point{floatPoint(time.Now().UnixMilli(), v)},
 		}})
 	}
 	wantOwn := func(want bool) {
@@ -41,9 +41,9 @@ func TestSelfMonitoringYieldsToScraper(t *testing.T) {
 	}
 	wantOwn(true)
 	scrape("herringbone", "another-node", id+1)
-	scrape("another-job", "this-node", id)
-	scrape("herringbone", "this-node", id)
+	scrape("another-job", n.address, id)
+	scrape("herringbone", n.address, id)
 	wantOwn(false)
-	scrape("herringbone", "this-node", math.Float64frombits(value.StaleNaN))
+	scrape("herringbone", n.address, math.Float64frombits(value.StaleNaN))
 	wantOwn(true)
 }

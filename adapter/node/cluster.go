@@ -107,8 +107,8 @@ func CheckCluster(ctx context.Context, cfg config.Config) error {
 	return nil
 }
 
-// retire ends all work of a node that has left its cluster, and waits until ctx ends. The process stays healthy and does
-// not exit, because a supervisor would restart it, and it would then join again.
+// retire ends the work of a node that has left its cluster, except for forwarding, and waits until ctx ends. The process
+// stays healthy and does not exit, because a supervisor would restart it, and it would then join again.
 func (n *node) retire(ctx context.Context, endRules, stopLoops func()) {
 	n.life.enter(phaseRemoved)
 	bounded, cancel := context.WithTimeout(ctx, n.options.ShutdownTimeout/2)
@@ -121,5 +121,8 @@ func (n *node) retire(ctx context.Context, endRules, stopLoops func()) {
 		n.log.Warn("could not close the cluster address", "err", err)
 	}
 	n.log.Info("this node was removed from the cluster and has stopped serving; restart it to join again")
+	if backlog := n.forward.Backlog(); backlog > 0 {
+		n.log.Warn("this node still has samples to forward; keep it running until herringbone_forward_queue_bytes is near 0", "bytes", backlog)
+	}
 	<-ctx.Done()
 }

@@ -299,6 +299,8 @@ func (n *node) run(ctx context.Context, r *reloader, hangups <-chan os.Signal) e
 func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 	loops, stopLoops := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLoops()
+	lasting, stopLasting := context.WithCancel(context.WithoutCancel(ctx)) // For work that a removed node continues.
+	defer stopLasting()
 	openErr, endMonitoring := r.join(ctx), func(context.Context) {}
 	if openErr == nil {
 		openErr = n.open(ctx)
@@ -314,7 +316,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, n.ownBucket)
 		n.loop(loops, g, n.ring.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.ring.ShareRateLimits(ctx, n.limits) })
-		n.loop(loops, g, r.forward)
+		g.Go(func() error { return r.forward(lasting) })
 		n.loop(loops, g, n.backUp)
 		n.loop(loops, g, n.usage.Run)
 		endMonitoring = n.monitor(loops, g)
@@ -326,7 +328,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		endRules = n.evaluateRules(serving, g)
 		r.ready()
 		n.auth.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
-		n.loop(loops, g, n.followAccess)
+		g.Go(func() error { return n.followAccess(lasting) })
 		n.loop(loops, g, n.publishIceberg)
 		n.loop(loops, g, n.forecastDisk())
 		if n.compactor != nil {

@@ -23,14 +23,15 @@ const (
 
 // update scrapes the node, unless the store already receives its metrics from elsewhere.
 func (m *Monitor) update(ctx context.Context, at time.Time) error {
-	instance, found, err := m.findCopy(ctx, at)
+	scraped, err := m.findCopy(ctx, at)
+	found := !scraped.IsEmpty()
 	switch {
 	case err != nil: // Writes may still work, so the last decision stands.
 		m.Logger.Debug("could not check whether this node's metrics are already stored", "err", err)
 	case found && !m.paused:
 		m.paused = true
-		m.Logger.Info("pausing self-monitoring because a scraper writes this node's metrics to the store", "instance", instance)
-		if instance == m.Instance { // The scraper continues the same series.
+		m.Logger.Info("pausing self-monitoring because a scraper writes this node's metrics to the store", "instance", scraped.Get("instance"))
+		if labels.Equal(scraped, labels.FromStrings(labels.MetricName, idMetric, "job", ownJob, "instance", m.Instance)) { // The scraper continues the same series.
 			m.last = nil
 		}
 	case !found && m.paused:
@@ -43,10 +44,10 @@ func (m *Monitor) update(ctx context.Context, at time.Time) error {
 	return m.scrape(ctx, at)
 }
 
-// findCopy returns the instance label of a current copy of this node's metrics.
-func (m *Monitor) findCopy(ctx context.Context, at time.Time) (instance string, found bool, err error) {
+// findCopy returns the labels of idMetric in a current copy of this node's metrics. They are empty if there is none.
+func (m *Monitor) findCopy(ctx context.Context, at time.Time) (_ labels.Labels, err error) {
 	if m.Source == nil {
-		return "", false, nil
+		return labels.EmptyLabels(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
 	defer cancel()
@@ -57,17 +58,17 @@ func (m *Monitor) findCopy(ctx context.Context, at time.Time) (instance string, 
 		},
 	})
 	if err != nil {
-		return "", false, err
+		return labels.EmptyLabels(), err
 	}
 	defer func() { err = errors.Join(err, set.Close()) }()
 	var samples series.Samples
 	for set.Next() {
 		if err := set.At().Read(&samples); err != nil {
-			return "", false, err
+			return labels.EmptyLabels(), err
 		}
 		if n := len(samples.Values); n > 0 && samples.Values[n-1] == float64(m.ID) {
-			return set.At().Labels().Copy().Get("instance"), true, nil
+			return set.At().Labels().Copy(), nil
 		}
 	}
-	return "", false, set.Err()
+	return labels.EmptyLabels(), set.Err()
 }
