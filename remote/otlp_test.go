@@ -568,28 +568,6 @@ func FuzzOTLP(f *testing.F) {
 	})
 }
 
-func BenchmarkOTLP(b *testing.B) {
-	md := pmetric.NewMetrics()
-	for host := range 20 {
-		r := newOTLPRequest()
-		r.resource.PutStr("service.name", "node-exporter")
-		r.resource.PutStr("service.instance.id", fmt.Sprintf("node-%03d.example.org:9100", host))
-		for m := range 100 {
-			a := addPoint(r.gauge(fmt.Sprint("node.usage.", m)), 0, 1).Attributes()
-			a.PutStr("cluster", "production-eu-1")
-			a.PutStr("mode", "idle")
-		}
-		r.ResourceMetrics().MoveAndAppendTo(md.ResourceMetrics())
-	}
-	body := marshalOTLP(b, md, mediaType)
-	h := testHandler(b, testOptions(&recorder{before: func(*series.Batch) (*series.Written, error) { return &series.Written{}, nil }}))
-	for b.Loop() {
-		if w := sendTo(h, otlpPath, mediaType, "", body); w.Code != 200 {
-			b.Fatal(w.Body)
-		}
-	}
-}
-
 // TestOTLPScanRejectsAmbiguity covers input that pdata would read differently from the scan, or only in part.
 func TestOTLPScanRejectsAmbiguity(t *testing.T) {
 	group := slices.Concat(tag(15, Group), varintField(1, 0), nest(nil, 1), tag(15, end))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -187,21 +186,6 @@ func TestSplitKeepsEverything(t *testing.T) {
 	if entries != 100 || samples != len(b.Samples) || exemplars != len(b.Exemplars) || metadata != 1 {
 		t.Errorf("%d entries, %d samples, %d exemplars, %d of metadata", entries, samples, exemplars, metadata)
 	}
-}
-
-func BenchmarkSplit(b *testing.B) {
-	batch := &series.Batch{}
-	for i := range 2000 {
-		k := key([2]string{"__name__", "node_cpu_seconds_total"}, [2]string{"cpu", fmt.Sprint(i % 16)}, [2]string{"instance", fmt.Sprint("host-", rand.IntN(1000), ".example.org:9100")},
-			[2]string{"job", "node-exporter"}, [2]string{"mode", "user"}, [2]string{"namespace", "monitoring"}, [2]string{"cluster", "eu-central-1"}, [2]string{"pod", fmt.Sprint("node-exporter-", i)})
-		batch.Entries, batch.Samples = append(batch.Entries, series.Entry{Key: k, Samples: 1}), append(batch.Samples, series.Sample{T: 1})
-	}
-	b.ReportAllocs()
-	c := newCache()
-	for b.Loop() {
-		c.split("default", batch, []int{0, 1, 2}, 0)
-	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2000, "ns/sample")
 }
 
 // countingSink stores all samples.

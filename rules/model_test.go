@@ -474,14 +474,3 @@ func TestSenderIDIgnoresOtherLabels(t *testing.T) {
 		}
 	}
 }
-
-func BenchmarkDeliveries(b *testing.B) {
-	batch := &series.Batch{Samples: make([]series.Sample, 2000)}
-	for i := range batch.Samples {
-		ls := labels.FromStrings("__name__", "requests_total", "cluster", "eu", "code", "200", "instance", fmt.Sprint(i), "job", jobs[i/700], "method", "GET", "namespace", "shop", "pod", "api")
-		batch.Entries = append(batch.Entries, series.Entry{Key: series.AppendKey(nil, ls), Samples: 1})
-	}
-	for b.Loop() {
-		deliveries(batch, []string{"cluster", "prometheus", "job"})
-	}
-}

@@ -125,25 +125,6 @@ func TestFewHitsAreSorted(t *testing.T) {
 	}
 }
 
-// BenchmarkGroupHits groups a million series that are in three flushes of eight files.
-func BenchmarkGroupHits(b *testing.B) {
-	const all, flushes, partitions = 1_000_000, 3, 8
-	lists := make([][]hit, flushes*partitions)
-	for i := range lists {
-		var series []promlabels.Labels
-		for n := i % partitions; n < all; n += partitions {
-			series = append(series, promlabels.FromStrings("__name__", fmt.Sprintf("app_metric_%07d_total", n/200), "cluster", "prod-eu-west-1",
-				"instance", fmt.Sprintf("host-%05d.example.org:9100", n%200), "job", "application", "namespace", "monitoring", "pod", fmt.Sprintf("application-7d9f8c6b5-%07d", n)))
-		}
-		lists[i] = hitsInFile(b, int32(i), series)
-	}
-	for b.Loop() {
-		if got := groupHits(lists); len(got) != all*flushes {
-			b.Fatal(len(got))
-		}
-	}
-}
-
 // Above sortUpTo, series that are in many files are sorted after grouping, with the same result as merging.
 func TestManyHitsAreSorted(t *testing.T) {
 	rng := seed.Rand(t)

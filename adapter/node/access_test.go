@@ -167,16 +167,3 @@ func TestAccessOff(t *testing.T) {
 		t.Error("the table of routes is empty")
 	}
 }
-
-func BenchmarkAccess(b *testing.B) {
-	g := &access.Authenticator{}
-	next := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
-	for name, h := range map[string]http.Handler{"without": next, "off": g.Guard(forReaders, next)} {
-		b.Run(name, func(b *testing.B) {
-			req, _ := http.NewRequestWithContext(b.Context(), "GET", "/api/v1/query", nil)
-			for b.Loop() {
-				h.ServeHTTP(nil, req)
-			}
-		})
-	}
-}

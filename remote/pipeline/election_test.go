@@ -349,22 +349,6 @@ func enabledHATracker() HATracker {
 	return o
 }
 
-// BenchmarkPair is what deduplication costs a request of 2,000 series from the elected replica.
-func BenchmarkPair(b *testing.B) {
-	var sets []labels.Labels
-	for i := range 2000 {
-		sets = append(sets, labels.FromStrings("__name__", "http_requests_total", "__replica__", "a", "cluster", "europe", "code", "200", "instance", fmt.Sprintf("10.0.0.%d:9100", i), "job", "api"))
-	}
-	batch, p := batchOf(sets...), New(Options{Store: discard{}, Elect: newBallot().elect})
-	configure(b, p, Settings{HATracker: enabledHATracker()})
-	b.ReportAllocs()
-	for b.Loop() {
-		if _, err := p.Append(b.Context(), "a", batch); err != nil {
-			b.Fatal(err)
-		}
-	}
-}
-
 func TestHATrackerOptions(t *testing.T) {
 	for name, change := range map[string]func(*HATracker){
 		"no cluster":    func(o *HATracker) { o.ClusterLabel = "" },

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	"go.yaml.in/yaml/v3"
 
-	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
 
@@ -146,46 +145,6 @@ func TestRelabelCache(t *testing.T) {
 	configure(t, p, Settings{RelabelRules: rules(t, `[{ regex: "a", action: labeldrop }]`), RelabelCacheBytes: size})
 	if p.settings.Load().relabeler.cacheBytes() != 0 {
 		t.Error("the cache outlives its rules")
-	}
-}
-
-// BenchmarkRelabel is what a request of 2000 known series costs.
-func BenchmarkRelabel(b *testing.B) {
-	var sets []labels.Labels
-	for i := range 2000 {
-		sets = append(sets, labels.FromStrings("__name__", "http_requests_total", "instance", fmt.Sprintf("10.0.0.%d:9100", i%200), "job", "api", "handler", fmt.Sprint("/v1/", i/200), "code", "200", "method", "GET"))
-	}
-	batch := batchOf(sets...)
-	list := rules(b, `[{ source_labels: [__name__], regex: "debug_.*|trace_.*", action: drop }, { target_label: region, replacement: eu }]`)
-	for name, most := range map[string]int64{"cached": 1 << 20, "uncached": 0} {
-		b.Run(name, func(b *testing.B) {
-			sink := testPipeline(discard{})
-			configure(b, sink, Settings{RelabelRules: list, RelabelCacheBytes: most})
-			for b.Loop() {
-				if _, err := sink.Append(b.Context(), "a", batch); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}
-
-// BenchmarkLimits is what limits cost a request of one series: nothing where none is set.
-func BenchmarkLimits(b *testing.B) {
-	batch := numbered(labels.FromStrings("__name__", "a"), labels.FromStrings("__name__", "b"))
-	for name, l := range map[string]*limits.Limits{"none": {}, "all": {SamplesPerSecond: 1 << 50, BytesPerSecond: 1 << 50, ExemplarsPerSecond: 1 << 50, RequestsInFlight: 1 << 50, StoredBytes: 1}} {
-		b.Run(name, func(b *testing.B) {
-			gate := limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return l }})
-			sink := New(Options{Store: discard{}, Limits: gate})
-			for b.Loop() {
-				if err := gate.CheckWrite("a"); err != nil {
-					b.Fatal(err)
-				}
-				if _, err := sink.Append(b.Context(), "a", batch); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
 	}
 }
 

@@ -3,7 +3,6 @@ package format_test
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -292,44 +291,4 @@ func stream(t *testing.T, d *duck.Instance, query string, f format.Format, limit
 		t.Fatal(rows.Err())
 	}
 	return peak, w.n, e.Close()
-}
-
-func benchBatch(b *testing.B) result {
-	return run(b, openDuck(b, true), `SELECT make_timestamptz(1700000000000000 + i * 15000000) AS time, random() * 1000 AS value,
-		'node-' || i % 100 AS instance, 'api' AS job, i AS n FROM range(2048) r(i)`)
-}
-
-func BenchmarkEncode(b *testing.B) {
-	r := benchBatch(b)
-	for _, f := range format.Formats() {
-		b.Run(string(f), func(b *testing.B) {
-			e, err := format.New(f, io.Discard, r.schema, format.Options{})
-			if err != nil {
-				b.Fatal(err)
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				if err := e.Write(r.batches[0]); err != nil {
-					b.Fatal(err)
-				}
-			}
-			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2048, "ns/row")
-		})
-	}
-	b.Run("encoding/json", func(b *testing.B) {
-		columns := r.batches[0].Columns()
-		for b.Loop() {
-			enc := json.NewEncoder(io.Discard)
-			for i := range 2048 {
-				row := make(map[string]any, len(columns))
-				for c, column := range columns {
-					row[r.schema.Field(c).Name] = column.GetOneForMarshal(i)
-				}
-				if err := enc.Encode(row); err != nil {
-					b.Fatal(err)
-				}
-			}
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/2048, "ns/row")
-	})
 }

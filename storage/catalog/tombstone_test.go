@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -161,28 +160,4 @@ func tombstoneTimes(m Mask) (list [][2]int64) {
 		list = append(list, [2]int64{t.MinT, t.MaxT})
 	}
 	return list
-}
-
-// BenchmarkMask asks for the mask of a file, with none, some and very many
-// tombstones of other metrics.
-func BenchmarkMask(b *testing.B) {
-	for _, n := range []int{0, 10, 1000} {
-		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			f := sampleFile("a", 1)
-			var laid []*Tombstone
-			for i := range n {
-				one := sampleTombstone(fmt.Sprint(i))
-				one.Tenant, one.MaxT, one.Seq = series.DefaultTenant, math.MaxInt64, 9
-				one.Matchers = []*labels.Matcher{testMatcher(labels.MatchEqual, "__name__", fmt.Sprint("zz", i))}
-				laid = append(laid, &one)
-			}
-			s := (&Snapshot{}).Apply(Change{Version: 10, Add: []*File{&f}, Tombstones: laid})
-			b.ReportAllocs()
-			for b.Loop() {
-				if len(s.Mask(&f)) > 0 {
-					b.Fatal("a mask")
-				}
-			}
-		})
-	}
 }

@@ -40,37 +40,6 @@ func arrivalOrders(n int) map[string][]int64 {
 	}
 }
 
-// BenchmarkMergeFloats writes a million samples, one per series at a time, in different orders of arrival.
-func BenchmarkMergeFloats(b *testing.B) {
-	const total = 1 << 20
-	for _, perSeries := range []int{256, total} {
-		registry := NewRegistry(series.Limits{})
-		var known []*Series
-		for i := range total / perSeries {
-			known = append(known, registry.EnsureTenant("a").Ensure(promlabels.FromStrings("__name__", "m", "i", strconv.Itoa(i)), NewScratch(), 0))
-		}
-		for name, times := range arrivalOrders(perSeries) {
-			b.Run(strconv.Itoa(perSeries)+"/"+name, func(b *testing.B) {
-				var bytes int64
-				for b.Loop() {
-					m := NewGeneration(registry).EnsureTenant("a")
-					if err := m.Define(known); err != nil {
-						b.Fatal(err)
-					}
-					for _, t := range times {
-						for _, s := range m.All() {
-							grown, _, _ := s.MergeFloats([]record.RefSample{{T: t, V: float64(t)}}, 0)
-							bytes += grown
-						}
-					}
-				}
-				b.ReportMetric(float64(b.Elapsed())/float64(b.N*total), "ns/sample")
-				b.ReportMetric(float64(bytes)/float64(b.N*total), "B/sample")
-			})
-		}
-	}
-}
-
 // BenchmarkScrapes writes and reads 72 scrapes of 50,000 series. One scrape in ten is slightly late.
 func BenchmarkScrapes(b *testing.B) {
 	const count, scrapes, step = 50_000, 72, 15_000

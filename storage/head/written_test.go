@@ -2,7 +2,6 @@ package head
 
 import (
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -115,22 +114,6 @@ func TestWrittenForgetsNothing(t *testing.T) {
 		}
 		if !found {
 			t.Fatalf("a write of group %b at %d after clock %d is not reported", one.group, one.t, one.clock)
-		}
-	}
-}
-
-func BenchmarkWrittenSince(b *testing.B) {
-	w := &Written{}
-	w.Now()
-	day := int64(24 * time.Hour / time.Millisecond)
-	for t := int64(0); t < day; t += slot {
-		w.Add(times(1, t))
-	}
-	then := w.Now()
-	w.Add(times(1, day))
-	for b.Loop() {
-		if len(w.Since(then, 1, 0, 2*day)) != 1 {
-			b.Fatal("not one change")
 		}
 	}
 }

@@ -109,18 +109,3 @@ func TestMergeLeavesPartsAlone(t *testing.T) {
 		t.Errorf("parts changed: %v %v", a.Times, b.Times)
 	}
 }
-
-func BenchmarkMergeDisjoint(b *testing.B) {
-	parts := make([]*Samples, 3)
-	for p := range parts {
-		parts[p] = &Samples{}
-		for i := range 500 {
-			parts[p].AppendFloat(int64(p*500+i), 1, 0)
-		}
-	}
-	var dst Samples
-	for b.Loop() {
-		Merge(&dst, parts...)
-	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/1500, "ns/sample")
-}
