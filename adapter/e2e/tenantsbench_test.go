@@ -233,3 +233,8 @@ func (t *neighbour) misbehave(b *testing.B, span time.Duration) (end func()) {
 		b.Log("answers to the other one: ", answers)
 	}
 }
+
+func median(list []float64) float64 {
+	slices.Sort(list)
+	return list[len(list)/2]
+}
