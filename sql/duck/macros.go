@@ -130,6 +130,7 @@ var timeBucket = func() string {
 	origin := fmt.Sprintf(`CASE WHEN typeof(o) = %s THEN epoch_us(`+tryCast("o", "TIMESTAMPTZ")+`)
 		WHEN typeof(o) = 'INTERVAL' AND %s AND epoch_us(%s) BETWEEN -%d AND %[4]d THEN %d + epoch_us(%[3]s) END`,
 		zonedType, fixed(offset), offset, widest, monday2000)
+	// The CASE makes a string literal a VARCHAR, so that it names a zone also if t is a DATE or a TIMESTAMP.
 	return "(w, t) AS " + shortcut(isZoned, floor(width, fmt.Sprint(monday2000)), "system.main.time_bucket(w, t)") +
-		", (w, t, o) AS " + shortcut(isZoned, floor(width, origin), "system.main.time_bucket(w, t, o)")
+		", (w, t, o) AS " + shortcut(isZoned, floor(width, origin), "system.main.time_bucket(w, t, CASE WHEN true THEN o END)")
 }()

@@ -105,3 +105,14 @@ func TestMacrosAcceptAnyExpression(t *testing.T) {
 		}
 	}
 }
+
+// The built-in function finds these calls ambiguous.
+func TestTimeBucketTakesZoneForAnyTime(t *testing.T) {
+	i := open(t, Options{})
+	for _, kind := range []string{"TIMESTAMP", "DATE"} {
+		text := "SELECT 1 WHERE time_bucket('1 day', " + kind + " '2026-01-02', 'Asia/Tokyo') = TIMESTAMPTZ '2026-01-01 15:00:00+00'"
+		if got, err := query(i, text, Params{}); err != nil || len(got) != 1 {
+			t.Errorf("%s: got %v, %v", text, got, err)
+		}
+	}
+}
