@@ -14,6 +14,7 @@ import (
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
 	"herringbone/adapter/server"
+	"herringbone/storage"
 	"herringbone/storage/human"
 )
 
@@ -119,8 +120,9 @@ func printCapacity(cfg config.Config, stdout io.Writer) error {
 		return err
 	}
 	o := cfg.StorageOptions("data", limit)
-	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each, as from Kubernetes at a 15s interval.\n",
-		human.Bytes(o.MemoryBytes), o.SeriesCapacity())
+	_, err = fmt.Fprintf(stdout, "Memory for series and unflushed samples: %s, enough for about %d active series with 10 labels each, as from Kubernetes at a 15s interval.\n"+
+		"WAL: that many series need a storage.max_log of %s, or the node flushes more than four times per hour.\n",
+		human.Bytes(o.MemoryBytes), o.SeriesCapacity(), human.Bytes(storage.LogBytesFor(o.SeriesCapacity())))
 	if err != nil || !cfg.Compaction.Enabled {
 		return err
 	}

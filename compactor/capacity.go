@@ -2,7 +2,7 @@ package compactor
 
 import "time"
 
-// docs/operating/capacity-planning.md explains where these costs come from.
+// docs/reference/large-clusters.md explains where these costs come from.
 const (
 	sampleMergeTime = 500 * time.Nanosecond
 	writesPerSample = 3

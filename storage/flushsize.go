@@ -9,21 +9,28 @@ const (
 	knownBytes = 660
 	// bufferedBytes is its memory in a generation of 15 minutes.
 	bufferedBytes = 420
+	// loggedBytes is its size in the WAL of that generation.
+	loggedBytes = 800
 )
 
-// SeriesCapacity is about how many series MemoryBytes is enough for without
-// generations being flushed early; 0 if there is no bound.
+// SeriesCapacity is about how many series MemoryBytes is enough for at four flushes per hour; 0 if there is no bound.
 func (o Options) SeriesCapacity() int64 {
 	return o.MemoryBytes / (knownBytes + int64(1+o.MaxFrozen)*bufferedBytes)
 }
+
+// LogBytesFor returns the MaxLogBytes that so many series need for at most four flushes per hour.
+func LogBytesFor(series int64) int64 { return segmentsPerLog * loggedBytes * series }
+
+// segmentsPerLog reserves most of MaxLogBytes for outages.
+const segmentsPerLog = 4
 
 // segmentLimit is the size of a generation's WAL at which it is flushed. It bounds the time of a replay. It is higher than
 // the limit for its memory, because samples are not compressed in the WAL.
 func (s *Store) segmentLimit() int64 {
 	o := s.tuned()
 	limit := s.generationLimit() + o.GenerationBytesPerSeries*s.known.Len()
-	if o.MaxLogBytes > 0 { // It is for outages: what is flushed in time never fills it.
-		limit = min(limit, o.MaxLogBytes/4)
+	if o.MaxLogBytes > 0 {
+		limit = min(limit, o.MaxLogBytes/segmentsPerLog)
 	}
 	return limit
 }

@@ -13,7 +13,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// The assumptions of a Simulation. docs/operating/capacity-planning.md explains them.
+// The assumptions of a Simulation. docs/reference/large-clusters.md explains them.
 const (
 	ScrapeInterval = 15 * time.Second
 	RetentionDays  = 30

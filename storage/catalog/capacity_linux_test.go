@@ -22,7 +22,7 @@ import (
 	"herringbone/storage/usage"
 )
 
-// The assumptions of docs/operating/capacity-planning.md, which also explains where the costs come from.
+// The assumptions of docs/reference/large-clusters.md, which also explains where the costs come from.
 const (
 	flushInterval    = 15 * time.Minute
 	retentionDays    = compacttest.RetentionDays
