@@ -78,6 +78,7 @@ func (s *Store) measure(reg prometheus.Registerer) {
 	f.CounterFunc("series_created_total", "Total number of series created in memory.", func() float64 { return float64(s.known.Created()) })
 	f.CounterFunc("series_removed_total", "Total number of idle series removed from memory.", func() float64 { return float64(s.known.Removed()) })
 	f.GaugeFunc("generation_limit_bytes", "Size of the in-memory write buffer that triggers a flush.", func() float64 { return float64(s.generationLimit()) })
+	f.GaugeFunc("log_flush_threshold_bytes", "Size of the write buffer's WAL that triggers a flush, even if the buffer is not full.", func() float64 { return float64(s.segmentLimit()) })
 	f.GaugeFunc("memory_pressure", "Memory needed to buffer a few samples per active series, as a ratio of the write buffer size limit. Above 1, flushes happen early and produce small files.", func() float64 { return s.pressure() })
 	f.GaugeFunc("log_bytes", "Size of the WAL.", func() float64 { return float64(s.logBytes()) })
 	f.GaugeFunc("log_limit_bytes", "Maximum WAL size (storage.max_log). Writes are rejected if the WAL reaches this size while flushes are failing.", func() float64 { return float64(s.tuned().MaxLogBytes) })
