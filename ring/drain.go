@@ -75,7 +75,11 @@ func (r *Ring) noteDrained(ctx context.Context, drained bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
 	defer cancel()
-	_, err := r.opts.Catalog.UpdateBucketProperty(ctx, drainedPrefix+all[at].Slot, func(old string) string {
+	name := drainedPrefix + all[at].Slot
+	if old, err := r.opts.Catalog.BucketProperty(ctx, name); err != nil || drained == (old != "") { // An update would block commits.
+		return err
+	}
+	_, err := r.opts.Catalog.UpdateBucketProperty(ctx, name, func(old string) string {
 		switch {
 		case drained:
 			return r.self.ID
