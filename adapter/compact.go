@@ -15,6 +15,7 @@ import (
 
 	"herringbone/adapter/config"
 	"herringbone/adapter/node"
+	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/compactor"
 	"herringbone/compactor/plan"
@@ -28,8 +29,12 @@ import (
 // run, or with --plan says what it would do. What is in the write-ahead log only
 // stays there.
 func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	return node.Offline(ctx, cfg, f.DataDir, func(d *node.Dir) error {
-		if err := node.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
+	how := node.Change
+	if f.plan {
+		how = node.Inspect
+	}
+	return offline.Run(ctx, cfg, f.DataDir, how, func(d *node.Dir) error {
+		if err := offline.RejectStale(ctx, d.Catalog, f.DataDir); err != nil {
 			return err
 		}
 		mismatch := node.CheckRetention(cfg, f.DataDir)
@@ -52,7 +57,7 @@ func compact(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) 
 		counted := prometheus.NewRegistry()
 		o.Catalog, o.Bucket, o.Stored, o.Registerer, o.Node = d.Catalog, d.Objects.Background, d.Objects.Stored, counted, d.Node
 		o.MayDelete, o.Iceberg = d.Owner.MayDelete, config.IcebergTenants(settings)
-		o.RetentionConfirmed = f.override
+		o.RetentionConfirmed, o.RetentionTemporary = f.override, !f.override // Only the node can check a change against its WAL.
 		k, err := compactor.New(o)
 		if err != nil {
 			return err

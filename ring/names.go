@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -168,6 +169,7 @@ func (m *Member) findOthers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	m.repairAbout(ctx, nodes)
 	var peers queryNodes
 	for _, d := range nodes {
 		var told About
@@ -178,6 +180,16 @@ func (m *Member) findOthers(ctx context.Context) error {
 	}
 	m.queryNodes.Store(&peers)
 	return nil
+}
+
+// repairAbout describes this node again if the database has lost its description. The next heartbeat retries after an error.
+func (m *Member) repairAbout(ctx context.Context, nodes []catalog.Description) {
+	m.telling.Lock()
+	defer m.telling.Unlock()
+	about, err := json.Marshal(m.about)
+	if err == nil && m.about != nil && slices.ContainsFunc(nodes, func(d catalog.Description) bool { return d.Name == namePrefix+m.name && d.About != string(about) }) {
+		_ = m.tellLocked(ctx)
+	}
 }
 
 // holdNames renews the leases until ctx ends and then releases them. It returns an error if

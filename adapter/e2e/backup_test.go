@@ -129,7 +129,7 @@ func TestRelease030BackupIsAdopted(t *testing.T) {
 // have survived cannot cause data to expire before an administrator has agreed.
 func TestRebuildPausesRetention(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, "")
+	n := newNode(t, "storage: {max_format_version: 1}\n") // Without a log.
 	n.startReady()
 	n.importText("m 1 1700000000000\n")
 	runCommand(t, true, "tenant", "create", "archive", "retention=10y", "--url="+n.url(""))
@@ -140,7 +140,7 @@ func TestRebuildPausesRetention(t *testing.T) {
 	if out := runCommand(t, true, "catalog", "rebuild", "--data.dir="+n.dir); !strings.Contains(out, "resume-retention") {
 		t.Errorf("output: %s", out)
 	}
-	n.configure(func(string) string { return "storage: {retention: 30d}\n" })
+	n.configure(func(string) string { return "storage: {retention: 30d}\nretention: {max_share: 1}\n" })
 	n.startReady()
 	if settings := n.mustDo(http.MethodGet, "/api/v1/admin/tenants/archive", "", ""); !strings.Contains(settings, "10y") {
 		t.Errorf("settings: %s", settings)

@@ -71,10 +71,11 @@ func connectPostgres(url string) (*database, error) {
 		return nil, errors.Join(fmt.Errorf("prepare migrations: %w", err), db.Close())
 	}
 	return &database{
-		Place:     fmt.Sprintf("%s on PostgreSQL at %s:%d", config.Database, config.Host, config.Port),
-		shared:    true,
-		listening: config,
-		Write:     db, Read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: responseTimeout, maxInsertValues: maxInsertValues, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
+		Place:       fmt.Sprintf("%s on PostgreSQL at %s:%d", config.Database, config.Host, config.Port),
+		shared:      true,
+		listening:   config,
+		fingerprint: `(SELECT oid || '/' || extract(epoch FROM pg_postmaster_start_time()) FROM pg_database WHERE datname = current_database())`,
+		Write:       db, Read: db, migrator: goose.DialectPostgres, locker: locker, patience: patience, silence: responseTimeout, maxInsertValues: maxInsertValues, now: `CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT)`, placeholders: numbered, classify: classifyPostgres,
 		// The transactions of the catalog lock its state row first, and then must see what
 		// was committed while they waited.
 		writing: &sql.TxOptions{Isolation: sql.LevelReadCommitted},
@@ -159,6 +160,12 @@ func readOnly(err error) bool {
 	return errors.As(err, &failure) && failure.Code == "25006"
 }
 
+// missingTable reports whether err means that a table does not exist in PostgreSQL.
+func missingTable(err error) bool {
+	var failure *pgconn.PgError
+	return errors.As(err, &failure) && failure.Code == "42P01"
+}
+
 // connectionLost: neither the server nor the caller has spoken.
 func connectionLost(err error) bool {
 	if errors.Is(err, context.Canceled) {
@@ -220,6 +227,8 @@ type state struct {
 	version int64    // Of the last commit.
 	digest  uint32   // Of the files that are live after it.
 	holders []Holder // See Catalog.Holders.
+
+	fingerprint string // See database.fingerprint.
 }
 
 // Unflushed is what a node's About contains as long as it may have samples that are in no file. Nodes of
@@ -233,7 +242,7 @@ const writable = `"writable":true`
 func (d *database) Version(ctx context.Context) (s state, err error) {
 	err = d.again(ctx, func(ctx context.Context, _ *silence) error {
 		s = state{}
-		found, err := d.Read.QueryContext(ctx, `SELECT version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > `+d.now+`, false)
+		found, err := d.Read.QueryContext(ctx, `SELECT `+d.fingerprint+`, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > `+d.now+`, false)
 			FROM catalog_state LEFT JOIN leases ON name LIKE 'node/%' AND (about LIKE '%`+Unflushed+`%' OR about LIKE '%`+writable+`%')
 				OR (name LIKE 'replica/%' OR name LIKE 'question/%') AND expires_at > `+d.now+`
 			WHERE id = 1 ORDER BY name`)
@@ -243,7 +252,7 @@ func (d *database) Version(ctx context.Context) (s state, err error) {
 		defer found.Close()
 		for found.Next() {
 			var h Holder
-			if err := found.Scan(&s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up); err != nil {
+			if err := found.Scan(&s.fingerprint, &s.version, &s.digest, &h.Lease, &h.ID, &h.About, &h.Up); err != nil {
 				return d.classify(err)
 			}
 			if h.Lease != "" {
