@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,12 +42,14 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	}
 	tuned := c.tuned()
 	recordErr := c.flushForChange(ctx, tuned, previous)
-	applied, ageErr := c.expireByAge(ctx, tuned, previous, now)
-	applied.Sizes, err = c.acceptSizes(ctx, c.opts.Catalog.Snapshot(), tuned, previous.Sizes, now)
+	changes := changeGuard{tuned.MaxExpireShare, previous.Refused, map[string]float64{}}
+	applied, ageErr := c.expireByAge(ctx, tuned, previous, changes, now)
+	applied.Sizes, err = c.acceptSizes(ctx, c.opts.Catalog.Snapshot(), tuned, previous.Sizes, changes, now)
 	record := applied
 	if recordErr != nil { // The change is applied to the files that passed the check, and checked again in the next run.
 		record = previous
 	}
+	record.Refused = changes.refused
 	if !tuned.RetentionTemporary {
 		recordErr = errors.Join(recordErr, c.saveApplied(ctx, record, text))
 	}
@@ -73,7 +76,7 @@ func (c *Compactor) flushForChange(ctx context.Context, tuned *tunable, previous
 
 // expireByAge applies the retention periods, and returns those that it accepted. No cutoff advances for a tenant whose change
 // is refused: the change may also extend a period.
-func (c *Compactor) expireByAge(ctx context.Context, tuned *tunable, previous appliedRetention, now time.Time) (appliedRetention, error) {
+func (c *Compactor) expireByAge(ctx context.Context, tuned *tunable, previous appliedRetention, changes changeGuard, now time.Time) (appliedRetention, error) {
 	s, applied := c.opts.Catalog.Snapshot(), configuredPeriods(tuned)
 	guard := plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles, Matched: func(f *catalog.File, rules []plan.Selector, except ...plan.Selector) float64 {
 		share, err := matchedShare(ctx, c.opts.Bucket, f, rules, except)
@@ -88,7 +91,7 @@ func (c *Compactor) expireByAge(ctx context.Context, tuned *tunable, previous ap
 		from, to := previous.of(t), applied.of(t)
 		changed := !reflect.DeepEqual(from, to)
 		if guard.Refused = nil; changed && !tuned.RetentionConfirmed {
-			guard.Refused = c.checkChange(ctx, s, t, from, tuned, now)
+			guard.Refused = c.checkChange(ctx, s, t, from, tuned, changes, now)
 		}
 		e := tuned.policy.Expiry(s, t, now, guard)
 		if e.Refused != nil {
@@ -105,7 +108,7 @@ func (c *Compactor) expireByAge(ctx context.Context, tuned *tunable, previous ap
 }
 
 // checkChange returns an error unless a tenant's periods may be replaced by the configured ones.
-func (c *Compactor) checkChange(ctx context.Context, s *catalog.Snapshot, t series.Tenant, from periods, tuned *tunable, now time.Time) error {
+func (c *Compactor) checkChange(ctx context.Context, s *catalog.Snapshot, t series.Tenant, from periods, tuned *tunable, changes changeGuard, now time.Time) error {
 	if tuned.MaxExpireShare >= 1 {
 		return nil
 	}
@@ -114,18 +117,27 @@ func (c *Compactor) checkChange(ctx context.Context, s *catalog.Snapshot, t seri
 	if err == nil {
 		share, err = ExpiredByChange(ctx, c.opts.Bucket, s, t, old, tuned.Options, now)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return series.Errorf(plan.ErrRefused, "could not check the new retention settings of tenant %s (set retention.max_share to 1 to skip the check): %w", t, err)
-	case share > tuned.MaxExpireShare:
-		return refuseChange(fmt.Sprintf("changing retention from %s to %s", from, periodsOf(tuned.policy, t)), t, share, tuned.MaxExpireShare)
 	}
-	return nil
+	return changes.check(fmt.Sprintf("changing retention from %s to %s", from, periodsOf(tuned.policy, t)), t, share)
 }
 
-func refuseChange(change string, scope series.Tenant, share, maxShare float64) error {
+// changeGuard refuses changes in one retention run. It remembers the fraction that each would have expired, so that a change
+// does not pass merely because new data has arrived since.
+type changeGuard struct {
+	maxShare          float64
+	previous, refused map[string]float64
+}
+
+func (g changeGuard) check(change string, scope series.Tenant, share float64) error {
+	key := string(scope) + ": " + change
+	if share = max(share, g.previous[key]); share <= g.maxShare {
+		return nil
+	}
+	g.refused[key] = cmp.Or(g.previous[key], share)
 	return series.Errorf(plan.ErrRefused, "%s would expire about %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
-		change, 100*share, scopeName(scope), 100*maxShare)
+		change, 100*share, scopeName(scope), 100*g.maxShare)
 }
 
 // commitExpiry commits and logs what a setting expires. A lost race is left to the next run.

@@ -77,3 +77,14 @@ func TestAChangeIsCheckedAgainstUnflushedSamples(t *testing.T) {
 		y.wantDays("default", 5)
 	}
 }
+
+func TestNewDataDoesNotEndARefusal(t *testing.T) {
+	y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.Previous = 9*hours, &Options{DefaultKeep: 90 * hours} })
+	y.add(y.on(30, 20))
+	for range 2 {
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+			t.Fatalf("got %v", err)
+		}
+		y.addDays("default", 5)
+	}
+}

@@ -127,14 +127,15 @@ func scopeName(scope series.Tenant) string {
 }
 
 // acceptSizes returns the limits to apply: the configured ones, except where lowering the previous one would expire too much.
-func (c *Compactor) acceptSizes(ctx context.Context, s *catalog.Snapshot, tuned *tunable, previous map[series.Tenant]int64, now time.Time) (map[series.Tenant]int64, error) {
+func (c *Compactor) acceptSizes(ctx context.Context, s *catalog.Snapshot, tuned *tunable, previous map[series.Tenant]int64, changes changeGuard, now time.Time) (map[series.Tenant]int64, error) {
 	accepted := map[series.Tenant]int64{}
 	var errs []error
 	for scope, limit := range tuned.SizeLimits {
 		if limit != previous[scope] && !tuned.RetentionConfirmed {
-			if share := c.measure(ctx, s, scope, limit, nil, math.MaxInt).expiredByLowering(previous[scope], now); share > tuned.MaxExpireShare {
+			share := c.measure(ctx, s, scope, limit, nil, math.MaxInt).expiredByLowering(previous[scope], now)
+			if err := changes.check("a size limit of "+human.Bytes(limit), scope, share); err != nil {
 				c.metrics.refused.WithLabelValues(stepExpire).Inc()
-				errs = append(errs, refuseChange("a size limit of "+human.Bytes(limit), scope, share, tuned.MaxExpireShare))
+				errs = append(errs, err)
 				limit = previous[scope]
 			}
 		}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"math"
 	"net/http"
 	"strings"
 	"testing"
@@ -43,7 +44,14 @@ func TestShorterRetentionOfASmallTenantIsGuarded(t *testing.T) {
 func TestPendingRetentionChangesAddUp(t *testing.T) {
 	n := tenantNode(t)
 	set := tenantWithHistory(t, n)
-	requester(t, n)(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
+	var lines strings.Builder // Enough that the size of a file follows its time range.
+	for i := range time.Duration(30 * 720) {
+		fmt.Fprintf(&lines, "m,job=a value=%v %d\n", math.Sin(float64(i)), time.Now().Add(-2*i*time.Minute).UnixNano())
+	}
+	do := requester(t, n)
+	do(http.StatusNoContent, "acme", http.MethodPost, "/write", lines.String())
+	do(http.StatusNoContent, "", http.MethodPost, "/-/flush", "")
+	do(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
 	set(http.StatusOK, `"retention": "19d"`)
 	set(http.StatusBadRequest, `"retention": "12d"`)
 }
