@@ -19,6 +19,9 @@ const (
 	// standstill is how long a read waits while none come: this node may be unable to take them, as
 	// on a full disk.
 	standstill = 1500 * time.Millisecond
+	// sealLinger is how long a flush waits for the replicas beyond a quorum. One of them may have the only
+	// copy of a write, if the disk of another was reverted.
+	sealLinger = 500 * time.Millisecond
 )
 
 var errNoProgress = errors.New("no WAL records arrived")
@@ -212,11 +215,16 @@ func (r *Ring) Complete(ctx context.Context, generation uint64) error {
 // seal ends a generation on a quorum and returns what the other replicas in it have. If too many replicas
 // are new for a quorum, it does so on all that are left.
 func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
+	if len(r.members.Load().all) == 0 { // The first flush can come before the first look.
+		if err := r.look(ctx); err != nil {
+			return nil, err
+		}
+	}
 	others := r.members.Load().others
 	if !r.tooManyNew(others) {
-		return r.ask(ctx, r.askSeal("seal", generation))
+		return r.askFor(ctx, r.needed(), sealLinger, r.askSeal("seal", generation))
 	}
-	answers, err := r.askFor(ctx, len(others), r.askSeal("sealall", generation))
+	answers, err := r.askFor(ctx, len(others), 0, r.askSeal("sealall", generation))
 	if err != nil {
 		return nil, err
 	}
@@ -228,10 +236,10 @@ func (r *Ring) seal(ctx context.Context, generation uint64) ([]report, error) {
 		r.lookSoon()
 		return nil, err
 	}
-	if !r.idle() { // A shard that is not in use has no samples to lose.
-		r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
+	if r.idle() { // A shard that is not in use has no samples to lose.
+		return answers, nil
 	}
-	return answers, nil
+	return answers, r.recordShardLoss(ctx, generation, present)
 }
 
 // tooManyNew reports whether the nodes that are not new are too few to be sure of anything, and are a

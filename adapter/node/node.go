@@ -299,6 +299,8 @@ func (n *node) run(ctx context.Context, r *reloader, hangups <-chan os.Signal) e
 func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 	loops, stopLoops := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopLoops()
+	lasting, stopLasting := context.WithCancel(context.WithoutCancel(ctx)) // For work that a removed node continues.
+	defer stopLasting()
 	openErr, endMonitoring := r.join(ctx), func(context.Context) {}
 	if openErr == nil {
 		openErr = n.open(ctx)
@@ -314,7 +316,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, n.ownBucket)
 		n.loop(loops, g, n.ring.Run)
 		n.loop(loops, g, func(ctx context.Context) error { return n.ring.ShareRateLimits(ctx, n.limits) })
-		n.loop(loops, g, r.forward)
+		g.Go(func() error { return r.forward(lasting) })
 		n.loop(loops, g, n.backUp)
 		n.loop(loops, g, n.usage.Run)
 		endMonitoring = n.monitor(loops, g)
@@ -326,7 +328,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		endRules = n.evaluateRules(serving, g)
 		r.ready()
 		n.auth.OnChange(n.accessVersion, r.tenantsChanged) // Before the first request or retention run.
-		n.loop(loops, g, n.followAccess)
+		g.Go(func() error { return n.followAccess(lasting) })
 		n.loop(loops, g, n.publishIceberg)
 		n.loop(loops, g, n.forecastDisk())
 		if n.compactor != nil {
@@ -352,6 +354,9 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		if err := n.ring.Leave(bounded); err != nil {
 			n.log.Warn("could not leave the cluster, this node remains a member", "err", err)
 		}
+	}
+	if openErr == nil {
+		n.drain(bounded)
 	}
 	stopLoops()
 	n.loops.Wait()
@@ -415,16 +420,16 @@ func (n *node) monitor(ctx context.Context, g *errgroup.Group) (end func(context
 // settle flushes memory to files until ctx ends. The rest is in the write-ahead log, so
 // running out of time is no error.
 func (n *node) settle(ctx context.Context) error {
-	if !n.ring.Alone() { // The others have it, and flush it when this one has stopped.
+	if !n.ring.Alone() { // See drain.
 		return nil
 	}
 	err := n.store.Flush(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
-		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start", "timeout", n.options.ShutdownTimeout)
+		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "timeout", n.options.ShutdownTimeout)
 		return nil
 	}
 	if errors.Is(err, catalog.ErrUnavailable) || errors.Is(err, objectstore.ErrUnavailable) {
-		n.log.Warn("flush failed at shutdown, the remaining data will be replayed from the WAL at the next start", "err", err)
+		n.log.Warn("flush failed at shutdown, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "err", err)
 		return nil
 	}
 	if err != nil {

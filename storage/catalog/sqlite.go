@@ -2,9 +2,11 @@ package catalog
 
 import (
 	"context"
+	"crypto/sha256"
 	"database/sql"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -38,9 +40,18 @@ func connectSQLite(path string) (*database, error) {
 	}
 	d := &database{Place: path, now: `CAST(unixepoch('subsec') * 1000 AS INTEGER)`, Write: write, Read: read, migrator: goose.DialectSQLite3}
 	d.placeholders = func(statement string) string { return statement }
+	d.fingerprint = "'" + fileFingerprint(path) + "'"
 	d.classify = classifySQLite
 	d.Damage = d.sqliteDamage
 	return d, nil
+}
+
+// fileFingerprint differs for a copy of a file, also on a cloned machine. What it cannot read only makes it less distinctive.
+func fileFingerprint(path string) string {
+	var file syscall.Stat_t
+	_ = syscall.Stat(path, &file)
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(boot, file.Dev, file.Ino)))
 }
 
 // makeFile makes the file readable for its owner only, which SQLite would not
@@ -132,4 +143,21 @@ func classifySQLite(err error) error {
 		return series.Errorf(series.ErrOverload, "%w (too many open files, or permission denied)", err)
 	}
 	return err
+}
+
+// MoveSQLite gives the file of a SQLite database, if there is one, another name, with those
+// that SQLite has beside it; or removes it if to is "".
+func MoveSQLite(from, to string) error {
+	for _, end := range []string{"-wal", "-shm", ""} {
+		var err error
+		if to == "" {
+			err = os.Remove(from + end)
+		} else {
+			err = os.Rename(from+end, to+end)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
 }

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"herringbone/storage/work"
@@ -14,17 +15,20 @@ const (
 	finalCopyTimeout = 5 * time.Second
 )
 
-// Run copies the catalog to the bucket until ctx ends: every few minutes, and soon after each change
+// Run copies the catalog to the bucket until ctx ends or the catalog has a log: every few minutes, and soon after each change
 // that a rebuild could not recover from the files. changes returns a number that grows with each such
 // change. leads reports whether this node writes the copies for all nodes that share the catalog.
 //
-// It returns an error only if the bucket turns out not to be the catalog's.
+// It returns an error only if the bucket turns out not to be the catalog's, or if the catalog was stale from the start.
 func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool) error {
 	tries := work.Retry{What: "copying the catalog to the bucket", First: time.Second, Most: time.Minute, Log: o.Log}
 	saved := int64(-1)            // The value of changes at the last copy.
 	var soonest, latest time.Time // For the next copy.
 	for {
 		err := o.Check(ctx)
+		if err == nil && o.Catalog.Logged() {
+			return nil
+		}
 		if err == nil && leads() {
 			if began, count := time.Now(), changes(); began.After(latest) || count != saved && began.After(soonest) {
 				if err = o.Save(ctx); err == nil {
@@ -34,7 +38,7 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 				}
 			}
 		}
-		if IsOwnershipError(err) {
+		if IsOwnershipError(err) || saved < 0 && errors.Is(err, ErrNewerCopy) {
 			return err
 		}
 		pause := pollInterval
@@ -43,7 +47,7 @@ func (o *Owner) Run(ctx context.Context, changes func() int64, leads func() bool
 		}
 		select {
 		case <-ctx.Done():
-			if !leads() || changes() == saved {
+			if o.Catalog.Logged() || !leads() || changes() == saved {
 				return nil
 			}
 			bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalCopyTimeout)

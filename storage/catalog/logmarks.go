@@ -1,0 +1,236 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// This file handles the changes that take effect in the database first, and are logged afterwards. See LOG.md.
+
+// markWait is how long such a change waits for the log.
+const markWait = 5 * time.Second
+
+// marked runs a change that must work without the bucket, and waits for a limited time until it is logged. It repeats
+// the change if the database has failed over in the meantime.
+func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error {
+	l, online := c.log, c.Logged() && ctx.Value(reconcilingKey{}) == nil
+	bounded := func(limit time.Duration, do func(context.Context) error) {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		_ = do(ctx) // RunLog retries, and reports the error.
+	}
+	if online && !l.failing.Load() {
+		bounded(markWait/2, l.poll)
+	}
+	for changed := false; ; {
+		if err := c.rejected.Load(); err != nil {
+			return *err
+		}
+		var before logState
+		err := c.caughtUp(ctx, func() error {
+			c.writing.Lock()
+			defer c.writing.Unlock()
+			return c.db.Change(ctx, func(t *transaction) (err error) {
+				if before, err = readLogState(ctx, t, c.admitted); err != nil {
+					return err
+				}
+				marked, err := c.mark(ctx, t, fn)
+				changed = changed || marked
+				return err
+			})
+		})
+		if err != nil || !changed || !online {
+			return err
+		}
+		bounded(markWait, func(ctx context.Context) error { return l.submit(ctx, &logRequest{}) })
+		after, err := l.state(context.WithoutCancel(ctx))
+		if err != nil || after.fingerprint == before.fingerprint && after.Log.Instance == before.Log.Instance && c.rejected.Load() == nil {
+			return err
+		}
+	}
+}
+
+// markName returns a name that sorts after those of the marks made before a time in milliseconds.
+func markName(at int64) string { return fmt.Sprintf("%s%016d-", markPrefix, at) }
+
+// mark runs fn and marks the rows that it changes.
+func (c *Catalog) mark(ctx context.Context, t *transaction, fn func(*transaction) error) (marked bool, err error) {
+	p, err := lockPosition(ctx, t)
+	if err != nil {
+		return false, err
+	}
+	if p.Log == (LogPosition{}) {
+		return false, fn(t)
+	}
+	changes, err := t.record(fn)
+	if err != nil || len(changes) == 0 {
+		return false, err
+	}
+	return true, writeMark(ctx, t, markName(c.opts.now().UnixMilli())+newLogID(), changes)
+}
+
+func writeMark(ctx context.Context, t *transaction, name string, rows []rowChange) error {
+	text, err := json.Marshal(rows)
+	if err != nil {
+		return err
+	}
+	return writeBucketProperty(ctx, t, name, string(text))
+}
+
+// keepMarked calls load, which replaces all rows with a checkpoint, and then repeats the marked changes that were made after
+// the checkpoint's time. Earlier marks are from a dump, and the checkpoint has their changes or later ones.
+func keepMarked(ctx context.Context, t *transaction, at int64, load func() error) error {
+	marks, err := readMarks(ctx, t)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(marks, func(name string, _ []rowChange) bool { return name < markName(at+1) })
+	rows, err := markedRows(ctx, t, marks)
+	if err == nil {
+		err = load()
+	}
+	if err != nil {
+		return err
+	}
+	for _, c := range byTable(rows) {
+		if err := c.merge(ctx, t); err != nil {
+			return err
+		}
+	}
+	for name, keys := range marks {
+		if err := writeMark(ctx, t, name, keys); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readMarks returns the keys of the marked rows, by the name of their mark.
+func readMarks(ctx context.Context, t *transaction) (map[string][]rowChange, error) {
+	marks := map[string][]rowChange{}
+	return marks, each(ctx, t, "unlogged changes", func(row scanner) (err error) {
+		var name, text string
+		if err := row.Scan(&name, &text); err != nil {
+			return err
+		}
+		marks[name], err = decodeJSON[[]rowChange]([]byte(text))
+		if err != nil || slices.ContainsFunc(marks[name], func(c rowChange) bool { return len(c.Key) == 0 || len(c.Key) != len(primaryKey(c.Table)) }) {
+			return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s is invalid", name)
+		}
+		return nil
+	}, `SELECT name, value FROM bucket WHERE `+isMark)
+}
+
+// markedRows returns the current state of the marked rows.
+func markedRows(ctx context.Context, t *transaction, marks map[string][]rowChange) (rows []rowChange, err error) {
+	for _, c := range slices.Concat(slices.Collect(maps.Values(marks))...) {
+		if c, err = readRow(ctx, t, c.Table, c.Key); err != nil {
+			return nil, err
+		}
+		rows = append(rows, c)
+	}
+	return rows, nil
+}
+
+// addMarked adds all marked rows to an entry.
+func (e *logEntry) addMarked(ctx context.Context, t *transaction) error {
+	marks, err := readMarks(ctx, t)
+	if err != nil {
+		return err
+	}
+	rows, err := markedRows(ctx, t, marks)
+	e.Marks, e.Marked = slices.Sorted(maps.Keys(marks)), byTable(rows)
+	return err
+}
+
+// applyMarked removes an entry's marks. A database that has all of them already has those rows, or later ones.
+func (e *logEntry) applyMarked(ctx context.Context, t *transaction) error {
+	var found int64
+	for page := range slices.Chunk(e.Marks, rowsAtOnce) {
+		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name IN (`+Placeholders(len(page))+`)`, anyList(page)...))
+		if err != nil {
+			return err
+		}
+		found += n
+	}
+	if found == int64(len(e.Marks)) {
+		return nil
+	}
+	marks, err := readMarks(ctx, t)
+	if err != nil {
+		return err
+	}
+	local, err := markedRows(ctx, t, marks)
+	if err != nil {
+		return err
+	}
+	deleted := map[string]bool{}
+	for _, c := range local {
+		deleted[c.id()] = c.row == nil
+	}
+	for _, c := range e.Marked {
+		c.Rows = slices.DeleteFunc(slices.Clone(c.Rows), func(row logRow) bool {
+			return deleted[rowChange{Table: c.Table, Key: keyOf(c.Table, c.Columns, row)}.id()]
+		})
+		if err := c.merge(ctx, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// merge writes marked rows to a database that may have other changes. The totals of a table are therefore adjusted
+// instead of copied, and its version rises above both, so that nodes read the table again.
+func (c tableChanges) merge(ctx context.Context, t *transaction) error {
+	if durabilityOf[c.Table] != databaseFirst {
+		return c.write(ctx, t)
+	}
+	totals := strings.TrimSuffix(c.Table, "_state") + "_state"
+	s, err := scanAccessState(t.QueryRow(ctx, `SELECT `+accessColumns+` FROM `+totals+` WHERE id = 1`))
+	if err != nil {
+		return err
+	}
+	if c.Table == totals {
+		for _, row := range c.Rows {
+			logged, _ := row[max(slices.Index(c.Columns, "version"), 0)].(int64)
+			s.Version = max(s.Version, logged) + 1
+		}
+	} else if err := c.writeCounted(ctx, t, &s); err != nil {
+		return err
+	}
+	_, err = t.Exec(ctx, `UPDATE `+totals+` SET version = ?, row_count = ?, digest = ?, checksum = ? WHERE id = 1`, s.Version, s.Rows, int64(s.Digest), int64(s.checksum()))
+	return err
+}
+
+func (c tableChanges) writeCounted(ctx context.Context, t *transaction, s *accessState) error {
+	count := func(n int64, row logRow) {
+		sum := newChecksum()
+		for _, v := range row {
+			sum.Text(fmt.Sprint(v))
+		}
+		s.Rows += n
+		s.Digest += uint32(n) * sum.Sum()
+	}
+	keys := slices.Clone(c.Deleted)
+	for _, row := range c.Rows {
+		keys = append(keys, keyOf(c.Table, c.Columns, row))
+		count(1, row)
+	}
+	for _, key := range keys {
+		old, err := readRow(ctx, t, c.Table, key)
+		if err != nil {
+			return err
+		}
+		if old.row != nil {
+			count(-1, old.row)
+		}
+	}
+	return c.write(ctx, t)
+}
