@@ -325,3 +325,6 @@ func TestCopies(t *testing.T) {
 		t.Errorf("a copy that knew all removals was followed by %v, %v", again, err)
 	}
 }
+
+func (*notes) Logged() bool                          { return false }
+func (*notes) SyncLog(context.Context) (bool, error) { return false, nil }
