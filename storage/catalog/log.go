@@ -111,6 +111,9 @@ func newBucketLog(c *Catalog, o LogOptions) *bucketLog {
 	l := &bucketLog{LogOptions: o, c: c, objects: logObjects{o.Bucket}, reconciling: make(chan struct{}, 1)}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.conditional.Store(o.Alone)
+	if o.Alone && !c.Shared() { // A copy has its own files. A takeover after each reboot would fail on a full disk.
+		c.db.fingerprint = `'local'`
+	}
 	c.db.guarded = true
 	c.db.floor.Store(&o.Seen)
 	return l

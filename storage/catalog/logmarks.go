@@ -22,6 +22,9 @@ const markWait = 5 * time.Second
 func (c *Catalog) marked(ctx context.Context, fn func(*transaction) error) error {
 	l, online := c.log, c.Logged() && ctx.Value(reconcilingKey{}) == nil
 	bounded := func(limit time.Duration, do func(context.Context) error) {
+		if deadline, ok := ctx.Deadline(); ok { // The bucket must not use up the time for the database.
+			limit = min(limit, time.Until(deadline)/3)
+		}
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		_ = do(ctx) // RunLog retries, and reports the error.
