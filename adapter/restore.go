@@ -13,16 +13,21 @@ import (
 	"time"
 
 	"herringbone/adapter/config"
+	"herringbone/adapter/node"
 	"herringbone/adapter/offline"
 	"herringbone/adapter/terminal"
 	"herringbone/adapter/transfer"
+	"herringbone/ring"
 	"herringbone/storage/backup"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
 func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	partial := len(b.match) > 0 || b.tenant != "" || b.unflushed
+	partial := len(b.match) > 0 || b.tenant != ""
+	if b.unflushed != "" && (partial || b.urlSet || b.days) {
+		return errors.New("--unflushed cannot be combined with --match, --tenant, --url or --days")
+	}
 	if !partial && (b.start != "" || b.end != "") {
 		return errors.New("--start and --end require --match or --tenant")
 	}
@@ -30,9 +35,12 @@ func (b *backupCommands) runRestore(ctx context.Context, f flags, cfg config.Con
 		return errors.New("--url requires --match or --tenant: a full restore writes to an empty data directory, not to a running node")
 	}
 	err := b.withSnapshot(ctx, cfg, stdout, func(s *backup.Snapshot) (err error) {
-		if partial {
+		switch {
+		case partial:
 			err = b.restorePart(ctx, s, stdout)
-		} else {
+		case b.unflushed != "":
+			err = b.restoreUnflushed(ctx, cfg, cmp.Or(b.to, f.DataDir), s, stdout)
+		default:
 			err = b.restoreAll(ctx, cfg, cmp.Or(b.to, f.DataDir), s, stdout)
 		}
 		if errors.Is(err, backup.ErrDamaged) {
@@ -86,6 +94,19 @@ func (b *backupCommands) restoreAll(ctx context.Context, cfg config.Config, dir 
 	return printFindings(stdout, "", r.Findings)
 }
 
+// restoreUnflushed hands a lost WAL to the node of a data directory.
+func (b *backupCommands) restoreUnflushed(ctx context.Context, cfg config.Config, dir string, s *backup.Snapshot, stdout io.Writer) error {
+	if !node.IsDataDir(dir) || !cfg.Roles.Has(config.Ingest) {
+		return fmt.Errorf("%s is not the data directory of a node with the ingest role: run the command on such a node, with its --data.dir", dir)
+	}
+	if err := ring.RestoreWAL(dir, s.Point, func(to string) (int64, error) { return s.DownloadWAL(ctx, b.unflushed, to) }); err != nil {
+		return err
+	}
+	fmt.Fprintf(stdout, "Copied the WAL into %s. Within seconds, or at its next start, the node adds the missing samples and logs \"recovered samples from an old WAL\".\n"+
+		"It does not restore exemplars, metadata, samples that were deleted later, or samples for which the store has another value.\n", dir)
+	return printFindings(stdout, "", s.Findings())
+}
+
 // restorePart writes the selected series of a restore point to a running node.
 func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, stdout io.Writer) error {
 	tenant, err := series.ParseTenant(cmp.Or(b.tenant, string(series.DefaultTenant)))
@@ -114,7 +135,7 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	}
 	w := &transfer.StoreWriter{Writer: transfer.Writer{Node: e.Node, Requests: 4, SkipRelabel: true}}
 	shown := terminal.Show(os.Stderr, "restore", s.Of)
-	part := backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT, OnlyTenant: b.tenant == "" && !sameTenant, Unflushed: b.unflushed}
+	part := backup.Part{Tenant: tenant, Selectors: e.Selectors, MinT: e.MinT, MaxT: e.MaxT, OnlyTenant: b.tenant == "" && !sameTenant}
 	downsampled, err := s.ReadPart(ctx, part, b.to, w)
 	shown()
 	if errors.Is(err, backup.ErrSeveralTenants) {
@@ -136,7 +157,7 @@ func (b *backupCommands) restorePart(ctx context.Context, s *backup.Snapshot, st
 	}
 	fmt.Fprintf(stdout, "Restored %d of %s and %d of %s from restore point %s to %v.\n",
 		stored, human.Count(read, "sample"), w.ExemplarsWritten, human.Count(w.Exemplars, "exemplar"), at, w.Node)
-	if len(b.match) == 0 && !b.unflushed {
+	if len(b.match) == 0 {
 		fmt.Fprintln(stdout, "A partial restore does not bring back the tenant's settings, tokens, rule groups, alert state, metric metadata or usage. "+
 			"To look them up, restore the whole backup into a separate directory.")
 		for _, name := range s.RuleGroups {

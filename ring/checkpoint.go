@@ -27,7 +27,8 @@ type checkpoint struct {
 	Format         int    `json:"format"`
 	CatalogVersion int64  `json:"catalog_version"`
 	FlushedSegment uint64 `json:"flushed_segment"`
-	LastDelete     int64  `json:"last_delete"` // When the newest known delete was created, in milliseconds.
+	LastDelete     int64  `json:"last_delete"`     // When the newest known delete was created, in milliseconds.
+	Store          string `json:"store,omitempty"` // The ID of the store, if the WAL comes from a backup.
 }
 
 // covers reports whether a delete precedes the segments after FlushedSegment.

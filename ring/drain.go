@@ -27,7 +27,7 @@ var errStopping = series.Errorf(series.ErrNotReady, "the node is stopping")
 // the data directory has writes that may not be in files.
 func (r *Ring) Drain(ctx context.Context) error {
 	if !r.keeps() || r.released.Load() || r.idle() {
-		return nil
+		return r.checkRecovered()
 	}
 	own, err := r.localStore()
 	if err != nil {
@@ -42,6 +42,9 @@ func (r *Ring) Drain(ctx context.Context) error {
 		case readErr != nil:
 			return readErr
 		case last == 0:
+			if err := r.checkRecovered(); err != nil {
+				return err
+			}
 			if !r.fresh.Load() { // Otherwise the previous holder of the slot may have had more.
 				_ = r.noteDrained(ctx, true) // Without it, a replaced disk is reported as a possible loss.
 			}
@@ -53,6 +56,14 @@ func (r *Ring) Drain(ctx context.Context) error {
 			err = own.FlushFrozen(ctx)
 		}
 	}
+}
+
+// checkRecovered returns an error while old WAL segments await recovery.
+func (r *Ring) checkRecovered() error {
+	if n := countSetAside(r.opts.Dir, ".wal"); n > 0 {
+		return fmt.Errorf("old WAL segments have not been recovered yet: %d", n)
+	}
+	return nil
 }
 
 // lastHeld returns the last unflushed generation in which this node holds a write that may have been acknowledged, or 0.

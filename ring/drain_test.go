@@ -2,6 +2,8 @@ package ring
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -98,5 +100,34 @@ func TestNewDirectoryRecordsLoss(t *testing.T) {
 		start("a", "unflushed", true)
 		wantLosses(t, start("a", "unflushed", true).catalog, 0)
 		wantLosses(t, start("a", "empty", false).catalog, 1)
+	})
+}
+
+func TestRestoredWALOnlyFillsGaps(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.connected()
+		a := c.nodes[0]
+		a.put("lost", 1)
+		a.deleteSeries("lost")
+		for _, name := range []string{"lost", "deleted", "overwritten"} {
+			a.put(name, 2)
+		}
+		uploaded := copyDisk(t, filepath.Join(a.dir, catalog.ShardDir(0)))
+		point, version := backup.Point{Time: time.Now()}, a.catalog.Snapshot().Version()
+		for _, n := range c.nodes {
+			c.network.isolate(n.number, true)
+		}
+		c.replaceDisks(c.nodes...)
+		a.put("overwritten", 3)
+		a.deleteSeries("deleted")
+		if err := RestoreWAL(a.dir, point, func(dir string) (int64, error) { return version, os.CopyFS(dir, os.DirFS(uploaded)) }); err != nil {
+			t.Fatal(err)
+		}
+		a.until("recovered", a.ring.checkRecovered)
+		c.wantAfterRecovery(map[string]map[int64]float64{"lost": {0: 2}, "overwritten": {0: 3}})
+		if n := countSetAside(a.dir, keptSuffix); n != 1 {
+			t.Errorf("%d segments were kept, want the one with the conflicting value", n)
+		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,9 +16,11 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage"
+	"herringbone/storage/bucket/owner"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
 	"herringbone/storage/head"
+	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
 	"herringbone/storage/work"
@@ -25,6 +28,9 @@ import (
 
 // earlierSuffix is behind the name of a log that was set aside.
 const earlierSuffix = "-earlier-"
+
+// earlierPoll is how often a node looks for the result of RestoreWAL.
+const earlierPoll = 5 * time.Second
 
 // keptSuffix is appended to the name of a segment that has data which recovery does not restore.
 const keptSuffix = ".kept"
@@ -71,7 +77,19 @@ type earlier struct {
 	more       <-chan struct{} // See storage.Store.SetAside.
 }
 
+// countSetAside returns the number of files with a suffix in the old WALs of a data directory.
+func countSetAside(dir, suffix string) (n int) {
+	for _, parent := range []string{"*" + earlierSuffix + "*", storage.UnflushedDir + "/*"} {
+		names, _ := fs.Glob(os.DirFS(dir), parent+"/*"+suffix) // The pattern is valid.
+		n += len(names)
+	}
+	return n
+}
+
 func newEarlier(r *Ring, s *storage.Store, sink series.Sink) *earlier {
+	instrument.New(r.opts.Registerer, "herringbone_wal_").GaugeFunc("kept_segments",
+		"Number of old WAL segments that were renamed to *.kept, because they may have writes that recovery did not restore.",
+		func() float64 { return float64(countSetAside(r.opts.Dir, keptSuffix)) })
 	return &earlier{
 		files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog,
 		source: s, exemplars: s, sink: sink, log: r.log, node: r.self.ID, standalone: !r.keeps(), more: s.SetAside(),
@@ -82,7 +100,7 @@ func newEarlier(r *Ring, s *storage.Store, sink series.Sink) *earlier {
 func (e *earlier) run(ctx context.Context) error {
 	tries := work.Retry{What: "recovery of an old WAL", First: time.Second, Most: time.Minute, Log: e.log}
 	for {
-		var retry <-chan time.Time
+		retry := time.After(earlierPoll)
 		if err := e.handOverAll(ctx); err == nil {
 			tries.Succeeded()
 		} else if ctx.Err() == nil {
@@ -104,7 +122,7 @@ func (e *earlier) handOverAll(ctx context.Context) error {
 	}
 	var errs []error
 	for _, entry := range entries {
-		if entry.Dir && !e.standalone && strings.Contains(entry.Name, earlierSuffix) {
+		if entry.Dir && (!e.standalone || strings.HasPrefix(entry.Name, restoredPrefix)) && strings.Contains(entry.Name, earlierSuffix) {
 			errs = append(errs, e.recoverWAL(ctx, filepath.Join(e.dir, entry.Name)))
 		}
 		if entry.Name == storage.UnflushedDir {
@@ -186,6 +204,15 @@ func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 	w := walRecovery{earlier: e, held: map[tenantSeries]bool{}}
 	if w.known, err = readCheckpoint(dir); err != nil {
 		return err
+	}
+	if w.known.Store != "" {
+		store, err := e.catalog.BucketProperty(ctx, owner.IdentityProperty)
+		if err != nil {
+			return err
+		}
+		if store != w.known.Store {
+			return series.Errorf(series.ErrInvalid, "%s was restored from the backup of another store: remove it", dir)
+		}
 	}
 	for _, segment := range slices.Backward(segments) { // Of two samples at one time the later one is there first.
 		if err := w.finishSegment(ctx, dir, segment); err != nil {

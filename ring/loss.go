@@ -3,12 +3,17 @@ package ring
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
 )
 
 // recordShardLoss is called before a flush without a quorum, with the other replicas that take part. It records a loss
@@ -38,7 +43,8 @@ func (r *Ring) recordShardLoss(ctx context.Context, generation uint64, present [
 			delete(unknown, n.Slot)
 		}
 	}
-	if len(unknown) <= r.quorum.need {
+	if len(unknown) <= r.quorum.need { // A node that starts without the catalog cannot clear its note.
+		r.log.Warn("flushing without a quorum; the missing replicas had flushed their samples, so none are lost unless they ran again during a catalog outage or a rollback", "segment", generation)
 		return nil
 	}
 	r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
@@ -72,4 +78,31 @@ func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event str
 		return nil
 	}
 	return backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event})
+}
+
+// restoredPrefix begins the names of the old WALs that come from a backup.
+const restoredPrefix = "restored"
+
+// RestoreWAL adds an old WAL to the data directory of a node, which may be running and recovers it like its own (earlier.go).
+// download is backup.Snapshot.DownloadWAL for the restore point p.
+func RestoreWAL(dataDir string, p backup.Point, download func(dir string) (version int64, err error)) (err error) {
+	dir, err := os.MkdirTemp(dataDir, restoredPrefix)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	c := checkpoint{Format: checkpointFormat, LastDelete: p.Time.UnixMilli(), Store: p.Store}
+	if c.CatalogVersion, err = download(dir); err != nil {
+		return err
+	}
+	text, err := json.Marshal(c)
+	if err == nil {
+		err = fsys.Replace(filepath.Join(dir, checkpointName), text)
+	}
+	if err != nil {
+		return err
+	}
+	// Directories are recovered in the order of their names.
+	name := fmt.Sprint(restoredPrefix, earlierSuffix, time.Now().UnixNano())
+	return errors.Join(os.Rename(dir, filepath.Join(dataDir, name)), fsys.OS.SyncDir(dataDir))
 }

@@ -96,12 +96,16 @@ func (s *Store) keepUnflushed(ctx context.Context, segment uint64, frames map[ui
 	}
 	if frames == nil {
 		frames = map[uint64]uint64{}
-		err := s.eachFrame(segment, func(h head.FrameHeader, _ []byte) error {
+		report, err := wal.Verify(s.fs, s.walDir(), segment, true, func(frame []byte) error {
+			h, _ := head.ParseFrame(frame)
 			frames[h.Origin] = max(frames[h.Origin], h.Number)
 			return nil
 		})
-		if err != nil {
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // A generation that was fetched from other replicas has no file.
 			return err
+		}
+		if len(report.Damaged) > 0 { // Recovery reports the corrupt records and saves a copy.
+			return s.moveAside(segment)
 		}
 	}
 	own := s.opts.Peers.Origin() // Its other frames were rejected, or written again to a later segment.

@@ -66,8 +66,11 @@ func (n *node) backUp(ctx context.Context) error {
 	location.Memo = filepath.Join(n.options.DataDir, "backup-directory.json")
 	o := backup.Options{
 		Catalog: n.dir.Catalog, Files: n.dir.Objects.Stored, Node: n.dir.Node, Leads: duty.Held, Resign: duty.Release,
-		Open: location.Create, FinalTimeout: n.finalBackupTimeout(), Replicated: cfg.Cluster.Replicas > 1,
+		Open: location.Create, Replicated: cfg.Cluster.Replicas > 1,
 		Every: time.Duration(cfg.Backup.Every), Keep: time.Duration(cfg.Backup.Keep), Metrics: metrics, Log: n.log,
+	}
+	if cfg.Roles.Has(config.Ingest) {
+		o.FinalTimeout = n.finalBackupTimeout()
 	}
 	o.WALDir, o.WALName = n.store.Log()
 	if !cfg.Catalog.Embedded() {

@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 )
 
 // Loss records that the store has continued without the unflushed part of a WAL.
@@ -106,6 +108,20 @@ func (l *Loss) restorePoints(all []Point) (times []time.Time) {
 	return slices.CompactFunc(times, time.Time.Equal)
 }
 
+// DownloadWAL writes the segments of one WAL to an empty directory. No delete up to the returned catalog version applies to them.
+func (s *Snapshot) DownloadWAL(ctx context.Context, name, dir string) (version int64, err error) {
+	segments := slices.DeleteFunc(slices.Clone(s.WAL), func(s Segment) bool { return s.Log != name })
+	if len(segments) == 0 {
+		return 0, series.Errorf(series.ErrInvalid, "restore point %s has no WAL named %q: use the command from the server log", s.Time.Format(TimeLayout), name)
+	}
+	scratch, err := os.MkdirTemp(dir, "download")
+	if err != nil {
+		return 0, err
+	}
+	a := assembler{from: s.from, dir: dir, scratch: scratch, damage: &s.damage}
+	return s.export.Version, errors.Join(a.assemble(ctx, segments), s.checkDamage(), os.RemoveAll(scratch))
+}
+
 // LossReporter shows the recorded losses in the metrics and the server log of a node.
 type LossReporter struct {
 	Catalog  *catalog.Catalog
@@ -167,8 +183,9 @@ func (r *LossReporter) advice(ctx context.Context, l Loss) string {
 		return fmt.Sprintf("the backup is unreadable (%v); restart a node when it is available, to log the command", err)
 	}
 	var commands []string
-	for _, at := range l.restorePoints(all) {
-		commands = append(commands, "herringbone restore --unflushed --at="+at.Format(TimeLayout)+" --config.file=FILE --url=URL")
+	for _, at := range slices.Backward(l.restorePoints(all)) { // Recovery only fills gaps, so the latest values go first.
+		commands = append(commands, fmt.Sprintf("herringbone restore --unflushed='%s' --at=%s --config.file=FILE --data.dir=DIR",
+			strings.ReplaceAll(l.WAL, "'", `'\''`), at.Format(TimeLayout)))
 	}
 	return cmp.Or(strings.Join(commands, "; "), "no restore point is known to have the missing WAL")
 }

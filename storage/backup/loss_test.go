@@ -3,26 +3,17 @@ package backup_test
 import (
 	"context"
 	"log/slog"
-	"math"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/backup"
-	"herringbone/storage/series"
 )
-
-type sampleText struct{ strings.Builder }
-
-func (s *sampleText) WriteSamples(_ context.Context, set series.Set) error {
-	return printSet(&s.Builder, set)
-}
-
-func (*sampleText) WriteExemplars(context.Context, []series.ExemplarSeries) error { return nil }
 
 // Days after a loss, the logged restore point still has the missing samples.
 func TestLostWALStaysRestorable(t *testing.T) {
@@ -57,10 +48,15 @@ func TestLostWALStaysRestorable(t *testing.T) {
 	must(t, err)
 	s, err := backup.Load(t.Context(), l.Bucket, backup.Selection{At: at})
 	must(t, err)
-	var got sampleText
-	_, err = s.ReadPart(t.Context(), backup.Part{Tenant: series.DefaultTenant, Selectors: [][]*labels.Matcher{named("a")}, MaxT: math.MaxInt64, Unflushed: true}, t.TempDir(), &got)
-	if must(t, err); got.String() != "a [2] [2]\n" {
-		t.Errorf("restored %q", &got)
+	dir := t.TempDir()
+	must(t, os.Mkdir(filepath.Join(dir, "wal"), 0o700))
+	if _, err := s.DownloadWAL(t.Context(), "other", dir); err == nil {
+		t.Error("downloaded a WAL that the restore point does not have")
+	}
+	_, err = s.DownloadWAL(t.Context(), "lost", filepath.Join(dir, "wal"))
+	must(t, err)
+	if got := open(t, dir).everything(); got != "a [2] [2]\n" {
+		t.Errorf("restored %q", got)
 	}
 }
 

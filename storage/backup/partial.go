@@ -21,8 +21,6 @@ type Part struct {
 	MinT, MaxT int64
 	// OnlyTenant fails the read if the restore point has data of other tenants.
 	OnlyTenant bool
-	// Unflushed selects only the samples in the WAL of the restore point.
-	Unflushed bool
 }
 
 // ErrSeveralTenants is returned for a Part with OnlyTenant.
@@ -42,7 +40,7 @@ func (s *Snapshot) ReadPart(ctx context.Context, p Part, scratch string, w PartW
 		pick := func(c *catalog.Snapshot) map[string]bool {
 			names := map[string]bool{}
 			for _, f := range p.files(c) {
-				names[f.Name] = !p.Unflushed
+				names[f.Name] = true
 			}
 			return names
 		}
@@ -84,14 +82,12 @@ func (s *Snapshot) listRuleGroups(ctx context.Context, t series.Tenant, c *catal
 	return err
 }
 
-// dropUnreadable removes files that were not copied from the temporary catalog, so that the others
-// can be read. Unless damage is to be skipped, a failed copy is an error.
+// dropUnreadable removes files that could not be copied from the temporary catalog, so that the others
+// can be read. Unless damage is to be skipped, such files are an error.
 func (s *Snapshot) dropUnreadable(ctx context.Context, p Part, st *stage, c *catalog.Catalog) error {
 	if !s.skipDamaged {
 		all := damage{found: s.Findings()}
-		if err := all.err(); err != nil || !p.Unflushed {
-			return err
-		}
+		return all.err()
 	}
 	existing, err := list(ctx, st.objects, "")
 	if err != nil {

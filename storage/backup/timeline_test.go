@@ -131,7 +131,7 @@ func TestLagCoversEveryShard(t *testing.T) {
 	dir, _ := n.Log()
 	_, err := backup.NewContinuous(backup.Options{
 		Catalog: n.catalog, Node: "replica", WALDir: dir, WALName: catalog.ShardLog(0), Leads: func() bool { return false },
-		Open: func(context.Context) (bucket.Bucket, func() error, error) { return l.Bucket, nil, nil },
+		Open:    func(context.Context) (bucket.Bucket, func() error, error) { return l.Bucket, nil, nil },
 		Metrics: backup.NewMetrics(prometheus.NewRegistry()), Now: l.clock,
 	}).Step(t.Context())
 	must(t, err)
