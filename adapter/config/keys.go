@@ -504,8 +504,8 @@ type HATrackerConfig struct {
 // LimitsConfig is the section limits.
 type LimitsConfig struct {
 	// Ingestion rate limit in samples per second, averaged over 10 seconds. Requests over the limit fail
-	// with 429 and a Retry-After header. This limit, bytes_per_second and exemplars_per_second are divided
-	// equally among the ingest nodes that share a catalog. 0 means no limit.
+	// with 429 and a Retry-After header. This limit, bytes_per_second and exemplars_per_second are shared
+	// among the ingest nodes of a catalog according to their traffic. 0 means no limit.
 	SamplesPerSecond int64 `yaml:"samples_per_second"`
 	// Ingestion rate limit for the uncompressed size of labels and samples. Requests over the limit fail
 	// with 429. 0B means no limit.
