@@ -344,6 +344,11 @@ func (x teams) overPostgres(tenant, token string) (rows string) {
 	ctx := x.t.Context()
 	conn, err := pgconn.Connect(ctx, fmt.Sprintf("postgres://user:%s@%s/%s?sslmode=disable", token, x.cfg.Postgres.Listen, tenant))
 	x.check(err)
+	if token == x.restricted { // A denied statement leaves the connection usable.
+		if conn.ExecParams(ctx, "SELECT * FROM system.files", nil, nil, nil, nil).Read().Err == nil {
+			x.t.Error("a restricted token can read system.files")
+		}
+	}
 	for _, text := range []string{"SELECT * FROM samples ORDER BY ALL", "SELECT relname FROM pg_class ORDER BY 1", "SELECT attname FROM pg_attribute ORDER BY 1"} {
 		result := conn.ExecParams(ctx, text, nil, nil, nil, nil).Read()
 		x.check(result.Err)

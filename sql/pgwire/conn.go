@@ -247,7 +247,9 @@ func (c *conn) report(err error) error {
 	e := classify(err, "")
 	switch e.code {
 	case invalidPassword, insufficientPrivilege:
-		return e
+		if !e.forbidden {
+			return e
+		}
 	case internalError:
 		c.server.opts.Logger.Error("SQL query failed", "tenant", c.tenant, "err", err)
 	}

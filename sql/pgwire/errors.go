@@ -55,6 +55,7 @@ type pgError struct {
 	code, message string
 	position      int // In characters, from 1. 0 if unknown.
 	routine       string
+	forbidden     bool // Only this statement is denied. The credentials are still valid.
 }
 
 func (e *pgError) Error() string { return e.message }
@@ -77,7 +78,7 @@ func classify(err error, text string) *pgError {
 		return own
 	}
 	f := sql.Explain(err)
-	e := &pgError{code: sqlState(f, duck.ClassOf(err)), message: f.Message}
+	e := &pgError{code: sqlState(f, duck.ClassOf(err)), message: f.Message, forbidden: errors.Is(err, sql.ErrForbidden)}
 	switch reason := duck.Rejection(f.Message); reason {
 	case "":
 	case "division by zero":
