@@ -180,6 +180,21 @@ func TestInterruptedStartOfLog(t *testing.T) {
 	}
 }
 
+// A delete must still wait for a stopped node outside a cluster, or that node would flush the deleted samples later.
+func TestNodesWithUnflushedSamplesAreRecovered(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	for _, name := range []string{"node/in-checkpoint", "node/in-entry"} {
+		r.must(r.checkpoint(c))
+		l, err := c.Acquire(t.Context(), name, name, 0)
+		r.must(errors.Join(err, c.Describe(t.Context(), l, "{"+Unflushed+"}"), c.log.poll(t.Context())))
+	}
+	r.database = sqlitePath(t)
+	c = r.node()
+	if r.must(c.Current(t.Context())); len(c.Holders()) != 2 {
+		t.Errorf("got %v", c.Holders())
+	}
+}
+
 func TestCorruptEntry(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	commitAll(t, c, addition("a"), addition("b"))
