@@ -39,9 +39,11 @@ const migrators = 4
 // not start on a part of one.
 func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout io.Writer) error {
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
-	err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) error { return d.Catalog.CheckLog(ctx, d.Objects.Stored) })
-	if err != nil {
-		return err
+	if from.Bucket != to.Bucket || from.Catalog.URL != to.Catalog.URL {
+		err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) error { return d.Catalog.CheckLog(ctx, d.Objects.Stored) })
+		if err != nil {
+			return err
+		}
 	}
 	var old []string // Places that nothing is needed of any more.
 	if from.Bucket != to.Bucket {

@@ -3,14 +3,10 @@ package node
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"herringbone/adapter/access"
-	"herringbone/adapter/config"
 	"herringbone/storage/limits"
 )
 
@@ -72,14 +68,4 @@ func TestCreatingATenantDoesNotExpireItsSamples(t *testing.T) {
 	create(http.StatusConflict, `{"retention_rules": [{"match": "m", "keep": "1d"}]}`)
 	create(http.StatusConflict, `{"downsampling": [{"resolution": "1h", "after": "1d", "keep_samples": false}]}`)
 	create(http.StatusOK, `{"retention": "30d"}`)
-}
-
-func TestUnreadableModeFileMeansTokens(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, ModeFile), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if m, err := recoverMode(t.Context(), config.Default(), dir, filepath.Join(dir, CatalogName)); err != nil || m != access.ByToken {
-		t.Errorf("mode %v: %v", m, err)
-	}
 }

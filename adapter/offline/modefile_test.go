@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -26,5 +27,20 @@ func TestModeIsNotSetInAMigratedCatalog(t *testing.T) {
 		if err := SetTenantMode(t.Context(), config.Default(), dir, access.ByToken); (err != nil) != shared {
 			t.Errorf("shared catalog: %v, error %v", shared, err)
 		}
+	}
+}
+
+func TestUnreadableModeFileMeansTokens(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, node.ModeFile), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	c, err := node.OpenCatalog(t.Context(), config.Default(), dir, catalog.DefaultOptions(), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	if m, err := recoverMode(t.Context(), config.Default(), dir, c); err != nil || m != access.ByToken {
+		t.Errorf("mode %v: %v", m, err)
 	}
 }
