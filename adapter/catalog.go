@@ -93,11 +93,13 @@ func printUnrecovered(stdout io.Writer, r *rebuild.Report, shared bool) {
 
 // claimBucket makes the catalog of a stopped node the owner of its bucket, and starts a new backup timeline.
 func claimBucket(ctx context.Context, f flags, cfg config.Config, stdout io.Writer) error {
-	files, abandoned, err := offline.Claim(ctx, cfg, f.DataDir)
+	files, behind, err := offline.Claim(ctx, cfg, f.DataDir, f.abandon)
 	if err != nil {
 		return err
 	}
-	if abandoned {
+	if behind && !f.abandon {
+		fmt.Fprintln(stdout, "The catalog was behind, and has recovered the later commits from the log in the bucket.")
+	} else if behind {
 		fmt.Fprintln(stdout, "Warning: the catalog log had later commits than this catalog. Their flushes, deletes and changes to tenants, tokens and rules no longer apply.")
 	}
 	_, err = fmt.Fprintf(stdout, "The bucket now belongs to this catalog, which lists %s.\n", human.Count(files, "file"))

@@ -202,12 +202,12 @@ func TestRestoredCatalog(t *testing.T) {
 	for _, tt := range []struct {
 		command, says string
 		series        int
-	}{{"rebuild", "from the log", 20}, {"claim", "had later commits", 10}} {
+	}{{"rebuild", "from the log", 20}, {"claim", "from the log", 20}, {"claim --abandon-commits", "had later commits", 10}} {
 		writeFile(t, catalog, string(backup))
 		if out, code := runAdapter("tenant", "mode", "token", "--data.dir="+dir); code != 1 || !strings.Contains(out, "behind the log") {
 			t.Fatalf("changed an older catalog: exit code %d, output %s", code, out)
 		}
-		if out, code := runAdapter("catalog", tt.command, "--data.dir="+dir); code != 0 || !strings.Contains(out, tt.says) {
+		if out, code := runAdapter(append(strings.Fields("catalog "+tt.command), "--data.dir="+dir)...); code != 0 || !strings.Contains(out, tt.says) {
 			t.Fatalf("%s: exit code %d, output %s", tt.command, code, out)
 		}
 		p := startNode(t, dir, "--self-monitoring=false")

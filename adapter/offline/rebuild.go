@@ -154,14 +154,23 @@ func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catal
 	return rebuild.Accept(ctx, c, dir)
 }
 
-// Claim makes the store continue from the catalog of a stopped node as it is. It returns the number of files, and whether
-// the log had later commits, which are abandoned.
-func Claim(ctx context.Context, cfg config.Config, dir string) (files int, abandoned bool, err error) {
+// Claim makes the store continue from the catalog of a stopped node. A catalog that is behind the log first catches up, unless
+// abandon is set. It returns the number of files, and whether the catalog was behind.
+func Claim(ctx context.Context, cfg config.Config, dir string, abandon bool) (files int, behind bool, err error) {
+	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error { return d.Catalog.CheckLog(ctx, d.Objects.Stored) })
+	if behind = errors.Is(err, catalog.ErrWrongHistory); err != nil && !behind {
+		return 0, false, err
+	}
+	if behind && !abandon {
+		if err := Run(ctx, cfg, dir, node.Recover, func(*node.Dir) error { return nil }); err != nil {
+			return 0, true, fmt.Errorf("%w\nTo keep this catalog without the later commits, add --abandon-commits", err)
+		}
+	}
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
 		if err := d.Owner.Adopt(ctx); err != nil {
 			return err
 		}
-		files, abandoned = d.Catalog.Snapshot().Len(), errors.Is(d.Catalog.CheckLog(ctx, d.Objects.Stored), catalog.ErrWrongHistory)
+		files = d.Catalog.Snapshot().Len()
 		if err := d.Catalog.DetachLog(ctx); err != nil {
 			return err
 		}
@@ -170,5 +179,5 @@ func Claim(ctx context.Context, cfg config.Config, dir string) (files int, aband
 		}
 		return d.Catalog.ClaimLog(ctx, d.Objects.Stored, d.Owner.Self)
 	})
-	return files, abandoned, err
+	return files, behind, err
 }

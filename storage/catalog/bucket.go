@@ -107,9 +107,6 @@ func (c *Catalog) CountObjects(ctx context.Context, names []string) (n int, err 
 // that. begin is called for something to write to, and again if the database has to be asked
 // anew: what was written before is then worth nothing. A stale catalog is not exported.
 func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error) {
-	if err := c.ready(); err != nil {
-		return 0, err
-	}
 	at := c.opts.now().UnixMilli()
 	err = c.verified(ctx, c.db.Look, func(t *transaction, p Position) (err error) {
 		if p.stale != "" { // Commands may open a stale catalog, but must not back it up.

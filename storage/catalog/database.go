@@ -81,6 +81,9 @@ func (d *database) MigrateTo(ctx context.Context, version int64) error {
 	if err != nil {
 		return err
 	}
+	if err := d.checkRestore(ctx); err != nil {
+		return err
+	}
 	current, known, err := p.GetVersions(ctx)
 	if err != nil {
 		return fmt.Errorf("read schema version: %w", d.classify(classifyScan(err)))

@@ -121,6 +121,10 @@ func TestConflictIsFinalDespiteLateUpload(t *testing.T) {
 	if _, err = c.Commit(UnderLease(t.Context(), l), addition("a")); err == nil || errors.Is(err, ErrUnchanged) {
 		t.Fatalf("got %v, want an unknown outcome", err)
 	}
+	r.bucket.onPut.Store(&putHook{"", func(func() error) error { return errInjected }})
+	_, err = c.ConfirmLog(t.Context()) // Garbage collection does not need the upload.
+	r.must(err)
+	r.bucket.onPut.Store(nil)
 	r.revert(c, image) // It loses the lease and the staged entry.
 	_, err = c.Commit(UnderLease(t.Context(), l), addition("a"))
 	r.must(err)
@@ -227,6 +231,7 @@ func TestStartWithoutBucket(t *testing.T) {
 	_, err = c.WALPosition(t.Context(), "n")
 	wantRefusal(t, err, ErrUnavailable, errInjected.Error())
 	wantRefusal(t, c.Current(t.Context()), ErrUnavailable, errInjected.Error())
+	r.must(errors.Join(c.AwaitDatabase(t.Context()), historyUses["export"](t, c))) // Backups continue.
 	r.bucket.down.Store(false)
 	r.must(c.Await(t.Context()))
 
@@ -319,7 +324,9 @@ func TestConcurrentCommitsDuringFailover(t *testing.T) {
 	}
 	failover(t, server, r.database, func() { round("lost") })
 	round("after")
-	r.must(server.Exec(nameOf(r.database), `DROP SCHEMA public CASCADE; CREATE SCHEMA public`))
+	r.must(server.Exec(nameOf(r.database), `DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE access ()`))
+	wantRefusal(t, a.Refresh(t.Context()), ErrUnavailable, "partly restored")
+	r.must(server.Exec(nameOf(r.database), `DROP TABLE access`))
 	commitAll(t, a, addition("last"))
 	wantFiles(t, b, 21)
 }

@@ -138,7 +138,7 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 		}
 		if !kept && last.At > h.At-r.c.opts.TokenAge.Milliseconds()/2 {
 			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks. To continue from the log, use an empty database. "+
-				"To continue from the database, stop all nodes and run \"herringbone catalog claim\"", r.Place)
+				"To continue from the database, stop all nodes and run \"herringbone catalog claim --abandon-commits\"", r.Place)
 		}
 		return deleteProperties(ctx, t, BackupProperties) // They are outdated, so the backup starts a new timeline.
 	})

@@ -101,10 +101,10 @@ func (l *bucketLog) drain() {
 			return
 		}
 		staged, err := l.commit(l.ctx, batch)
-		if l.failing.Store(err != nil); err != nil {
-			if err = logUnavailable(err); !staged {
-				err = unchangedError{err}
-			}
+		if l.failing.Store(err != nil); err != nil && staged {
+			err = logUnavailable(fmt.Errorf("%w (the change may still take effect)", err))
+		} else if err != nil {
+			err = unchangedError{logUnavailable(err)}
 		}
 		for _, r := range batch {
 			switch {

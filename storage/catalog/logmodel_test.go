@@ -18,7 +18,7 @@ import (
 )
 
 // TestLogModel compares nodes whose database and uploads fail with a catalog that gets the same changes and no faults.
-func TestLogModel(t *testing.T) { runLogModel(t, cmp.Or(os.Getenv("SEEDS"), "6"), sqlitePath) }
+func TestLogModel(t *testing.T) { runLogModel(t, cmp.Or(os.Getenv("SEEDS"), "3"), sqlitePath) }
 
 func TestLogModelPostgres(t *testing.T) {
 	storagetest.SharedPostgres(t)

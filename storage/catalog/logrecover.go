@@ -292,6 +292,9 @@ func (r *reconciler) getPermission(ctx context.Context, behind bool) error {
 			return err
 		}
 		if answered && !running {
+			if e, err := r.objects.entry(ctx, r.view.last+1); err != nil || r.db.hasStaged(e.ID) { // A late upload of this database.
+				return thenAgain(err)
+			}
 			// Otherwise a copy that is restarted again and again would take over at the original's next restart.
 			err := r.change(ctx, func(t *transaction, _ logState) error {
 				return writeBucketProperty(ctx, t, refusedProperty, head.Writer)

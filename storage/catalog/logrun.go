@@ -43,16 +43,40 @@ func (l *bucketLog) start(ctx context.Context) error {
 	return err
 }
 
-// SyncLog returns when the database and the snapshot have every entry of the log, including one that was being committed.
-// It starts the log if the format version allows it, and reports whether there is one.
-func (c *Catalog) SyncLog(ctx context.Context) (logged bool, err error) {
+// ConfirmLog returns when the database has every entry of the log, and reports whether there is one. It starts the log if the
+// format version allows it. It writes nothing if the database is current, so garbage collection also works on a full disk.
+func (c *Catalog) ConfirmLog(ctx context.Context) (logged bool, err error) {
 	if c.log == nil {
 		return false, nil
 	}
-	if err := c.log.reconcile(ctx); err != nil || !c.Logged() {
-		return false, err
+	err = c.log.reconcile(ctx)
+	return err == nil && c.Logged(), err
+}
+
+// SyncLog is ConfirmLog, but also finishes an entry that was being committed, and updates the snapshot.
+func (c *Catalog) SyncLog(ctx context.Context) (logged bool, err error) {
+	if logged, err = c.ConfirmLog(ctx); logged {
+		err = c.log.poll(ctx)
 	}
-	return true, c.log.poll(ctx)
+	return logged, err
+}
+
+// AwaitDatabase is Await for work that must continue without the bucket. It also returns once the database responds, and
+// is not known to be behind the log.
+func (c *Catalog) AwaitDatabase(ctx context.Context) error {
+	if c.log == nil {
+		return c.Await(ctx)
+	}
+	for !c.Known() {
+		err := c.verified(ctx, c.db.Look, func(*transaction, Position) error { return nil })
+		if !errors.Is(err, ErrUnavailable) {
+			return err
+		}
+		if err := pause(ctx, awaitPause); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Logged reports whether this process has found that the store has a log.

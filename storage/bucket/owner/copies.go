@@ -84,7 +84,7 @@ func (r copyReader) Close() error {
 // written if it does not, and it is certain that no other catalog has the same identity. If one
 // has, the error wraps ErrNewerCopy. A catalog with a log only has to be current.
 func (o *Owner) MayDelete(ctx context.Context, removed time.Time) (bool, error) {
-	if logged, err := o.Catalog.SyncLog(ctx); logged || err != nil {
+	if logged, err := o.Catalog.ConfirmLog(ctx); logged || err != nil {
 		return err == nil, err
 	}
 	o.mu.Lock()
@@ -133,7 +133,7 @@ func (o *Owner) save(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if logged, err := o.Catalog.SyncLog(ctx); logged || err != nil { // After the listing, so that no copy follows a checkpoint.
+	if logged, err := o.Catalog.ConfirmLog(ctx); logged || err != nil { // After the listing, so that no copy follows a checkpoint.
 		return err
 	}
 	if err := o.compare(ctx, existing); err != nil {

@@ -39,8 +39,8 @@ type Catalog interface {
 	Export(ctx context.Context, begin func() (io.Writer, error)) (version int64, err error)
 	// Logged reports whether the catalog has a log in the bucket, whose checkpoints replace the copies.
 	Logged() bool
-	// SyncLog is Logged after the catalog has caught up with that log.
-	SyncLog(ctx context.Context) (bool, error)
+	// ConfirmLog is Logged after the catalog has caught up with that log.
+	ConfirmLog(ctx context.Context) (bool, error)
 }
 
 // Names of bucket properties in the catalog.

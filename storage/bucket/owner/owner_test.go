@@ -326,5 +326,5 @@ func TestCopies(t *testing.T) {
 	}
 }
 
-func (*notes) Logged() bool                          { return false }
-func (*notes) SyncLog(context.Context) (bool, error) { return false, nil }
+func (*notes) Logged() bool                             { return false }
+func (*notes) ConfirmLog(context.Context) (bool, error) { return false, nil }
