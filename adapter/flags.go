@@ -27,6 +27,7 @@ type flags struct {
 	migrateFrom string // migrate-storage: the configuration before.
 	orphans     bool   // fsck: also look for objects that no catalog row names.
 	plan        bool   // compact: only say what it would do.
+	abandon     bool   // catalog claim: do not catch up with the log.
 	salvage     bool   // catalog rebuild: ignore the log.
 	override    bool   // compact: apply retention settings that differ from the node's.
 	expandEnv   bool
@@ -87,7 +88,7 @@ func newCommandLine() *commandLine {
 	c.printConfig.Flag("meanings", "Alias for --comments.").Hidden().BoolVar(&c.printed.Comments)
 	c.printConfig.Flag("docs", "Print the configuration reference as Markdown instead.").BoolVar(&c.docs)
 	c.fsck = c.app.Command("fsck", "Check the data of a stopped node for corruption. Compares the catalog with the stored objects, verifies checksums and the WAL, and looks for overlapping files. Exits with status 1 if it finds a problem.")
-	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after a few days (see collection.orphan_age).").BoolVar(&c.orphans)
+	c.fsck.Flag("orphans", "Also report orphans: objects that the catalog does not reference. They are harmless leftovers of interrupted work, and a running node deletes them after a few days (see collection.orphan_age). This changes the catalog, so a copy takes over the bucket as a node would.").BoolVar(&c.orphans)
 	c.compact = c.app.Command("compact", "Compact the data of a stopped node. Runs retention, compaction and garbage collection until no work is left, then prints a summary.")
 	c.compact.Flag("plan", "Dry run: print the compaction jobs, the retention cutoffs with the files that they affect, and the objects due for deletion. Follow-up jobs and max_share limits are not evaluated.").BoolVar(&c.plan)
 	c.compact.Flag("override-retention", "Apply this command's retention and downsampling settings even if the node last ran with different ones. This can permanently delete samples that the node would retain.").BoolVar(&c.override)
@@ -96,7 +97,8 @@ func newCommandLine() *commandLine {
 	catalog := c.app.Command("catalog", "Recover from a lost or restored catalog.")
 	c.rebuild = catalog.Command("rebuild", "Recover the catalog of a stopped node from the log in its bucket or, without a log, from snapshots and data files. Nodes that still have their data directory recover from the log by themselves. An intact catalog is left unchanged.")
 	c.rebuild.Flag("salvage", "Use snapshots and data files although there is a log, because the log is corrupt. Recent deletes and changes to tenants, tokens and rules are lost.").BoolVar(&c.salvage)
-	c.claim = catalog.Command("claim", "Continue from this catalog as it is, and abandon any later commits in the bucket. Files that it does not reference are deleted after a few days. Make sure that no node is running with another copy of the catalog.")
+	c.claim = catalog.Command("claim", "Make this catalog the owner of the bucket and of the backup location, after it has caught up with the catalog log. Files that it does not reference are deleted after a few days. Make sure that no node is running with another copy of the catalog.")
+	c.claim.Flag("abandon-commits", "Do not catch up. Later flushes, deletes and changes to tenants, tokens and rules are lost.").BoolVar(&c.abandon)
 	c.resumeRetention = catalog.Command("resume-retention", "Resume retention after a catalog rebuild paused it. Check the retention settings of all tenants first. The server can be running.")
 	c.backup.register(c.app)
 	c.imports.register(c.app)

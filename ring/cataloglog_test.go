@@ -176,3 +176,15 @@ func (h *recoveries) play() {
 	h.answer(h.anyNode())
 	h.settle()
 }
+
+func TestRestartNeedsNoLogEntry(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		h := newRecoveries(t, seed.Rand(t), 2, 1)
+		n := h.nodes[0]
+		before := n.catalog.LogPosition()
+		_, err := n.ring.register(t.Context())
+		if after := n.catalog.LogPosition(); err != nil || after != before {
+			t.Errorf("the log went from %+v to %+v: %v", before, after, err)
+		}
+	})
+}

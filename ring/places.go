@@ -109,6 +109,9 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 		if err != nil {
 			return self, err
 		}
+		if same, ok := unchanged(self, p, all); ok { // A restart must not depend on a write to the catalog log.
+			return same, nil
+		}
 		if !p.free() && p.lease.Holder != self.ID {
 			if err := c.Release(ctx, p.lease); err != nil {
 				return self, err
@@ -138,6 +141,17 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 			return other.Name != l.Name && (other.Holder == self.ID || slices.ContainsFunc(all, lost))
 		}, placePrefix)
 	}
+}
+
+// unchanged returns self in the slot p, if it holds only that slot and the catalog already describes it correctly.
+func unchanged(self Node, p place, all []place) (Node, bool) {
+	self.Shard, self.Tenure, self.New = p.Shard, p.Tenure, false
+	want, err := self.description()
+	got, _ := p.description() // After an error it differs.
+	second := func(o place) bool {
+		return o.Slot != p.Slot && !o.free() && (o.lease.Holder == self.ID || o.Name == self.Name)
+	}
+	return self, err == nil && got == want && p.lease.Holder == self.ID && !slices.ContainsFunc(all, second)
 }
 
 // placeNamed returns the place with the given lease name. It is free if no node has ever had it.

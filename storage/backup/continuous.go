@@ -158,7 +158,7 @@ func (c *Continuous) Step(ctx context.Context) (*Point, error) {
 
 func (c *Continuous) step(ctx context.Context) (p *Point, err error) {
 	defer c.countBytes()
-	if err := c.o.Catalog.Await(ctx); err != nil {
+	if err := c.o.Catalog.AwaitDatabase(ctx); err != nil {
 		return nil, err
 	}
 	timeline, err := Timeline(ctx, c.o.Catalog)
