@@ -121,6 +121,10 @@ func TestConflictIsFinalDespiteLateUpload(t *testing.T) {
 	if _, err = c.Commit(UnderLease(t.Context(), l), addition("a")); err == nil || errors.Is(err, ErrUnchanged) {
 		t.Fatalf("got %v, want an unknown outcome", err)
 	}
+	r.bucket.onPut.Store(&putHook{"", func(func() error) error { return errInjected }})
+	_, err = c.ConfirmLog(t.Context()) // Garbage collection does not need the upload.
+	r.must(err)
+	r.bucket.onPut.Store(nil)
 	r.revert(c, image) // It loses the lease and the staged entry.
 	_, err = c.Commit(UnderLease(t.Context(), l), addition("a"))
 	r.must(err)
@@ -180,6 +184,21 @@ func TestInterruptedStartOfLog(t *testing.T) {
 	}
 }
 
+// A delete must still wait for a stopped node outside a cluster, or that node would flush the deleted samples later.
+func TestNodesWithUnflushedSamplesAreRecovered(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	for _, name := range []string{"node/in-checkpoint", "node/in-entry"} {
+		r.must(r.checkpoint(c))
+		l, err := c.Acquire(t.Context(), name, name, 0)
+		r.must(errors.Join(err, c.Describe(t.Context(), l, "{"+Unflushed+"}"), c.log.poll(t.Context())))
+	}
+	r.database = sqlitePath(t)
+	c = r.node()
+	if r.must(c.Current(t.Context())); len(c.Holders()) != 2 {
+		t.Errorf("got %v", c.Holders())
+	}
+}
+
 func TestCorruptEntry(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	commitAll(t, c, addition("a"), addition("b"))
@@ -212,6 +231,7 @@ func TestStartWithoutBucket(t *testing.T) {
 	_, err = c.WALPosition(t.Context(), "n")
 	wantRefusal(t, err, ErrUnavailable, errInjected.Error())
 	wantRefusal(t, c.Current(t.Context()), ErrUnavailable, errInjected.Error())
+	r.must(errors.Join(c.AwaitDatabase(t.Context()), historyUses["export"](t, c))) // Backups continue.
 	r.bucket.down.Store(false)
 	r.must(c.Await(t.Context()))
 
@@ -304,7 +324,9 @@ func TestConcurrentCommitsDuringFailover(t *testing.T) {
 	}
 	failover(t, server, r.database, func() { round("lost") })
 	round("after")
-	r.must(server.Exec(nameOf(r.database), `DROP SCHEMA public CASCADE; CREATE SCHEMA public`))
+	r.must(server.Exec(nameOf(r.database), `DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE TABLE access ()`))
+	wantRefusal(t, a.Refresh(t.Context()), ErrUnavailable, "partly restored")
+	r.must(server.Exec(nameOf(r.database), `DROP TABLE access`))
 	commitAll(t, a, addition("last"))
 	wantFiles(t, b, 21)
 }
