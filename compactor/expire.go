@@ -117,10 +117,7 @@ func (c *Compactor) checkChange(ctx context.Context, s *catalog.Snapshot, t seri
 	if err == nil {
 		share, err = ExpiredByChange(ctx, c.opts.Bucket, s, t, old, tuned.Options, now)
 	}
-	if err != nil {
-		return series.Errorf(plan.ErrRefused, "could not check the new retention settings of tenant %s (set retention.max_share to 1 to skip the check): %w", t, err)
-	}
-	return changes.check(fmt.Sprintf("changing retention from %s to %s", from, periodsOf(tuned.policy, t)), t, share)
+	return changes.check(fmt.Sprintf("changing retention from %s to %s", from, periodsOf(tuned.policy, t)), t, share, err)
 }
 
 // changeGuard refuses changes in one retention run. It remembers the fraction that each would have expired, so that a change
@@ -130,8 +127,13 @@ type changeGuard struct {
 	previous, refused map[string]float64
 }
 
-func (g changeGuard) check(change string, scope series.Tenant, share float64) error {
+// check refuses a change that expires too much, or whose share could not be estimated.
+func (g changeGuard) check(change string, scope series.Tenant, share float64, estimateErr error) error {
 	key := string(scope) + ": " + change
+	if estimateErr != nil {
+		g.refused[key] = g.previous[key]
+		return series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), estimateErr)
+	}
 	if share = max(share, g.previous[key]); share <= g.maxShare {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +23,9 @@ type hiddenShares struct {
 }
 
 type hiddenShare struct {
-	mask  string // Changes only if the tombstones may hide other rows of the file.
-	share float64
+	mask    string // Changes only if the tombstones may hide other rows of the file.
+	share   float64
+	corrupt bool // Or missing.
 }
 
 // discount sets Hidden in the files of a quota that is over its budget, reading at most maxReads indexes. A file whose index
@@ -52,10 +54,19 @@ func (h *hiddenShares) discount(ctx context.Context, b bucket.Bucket, s *catalog
 			f.Hidden, errs = 1, append(errs, fmt.Errorf("read the index of %s: %w", f.Name, err))
 		}
 		if err == nil || errors.Is(err, series.ErrCorrupt) {
-			h.byFile.Store(f.ID, hiddenShare{key, f.Hidden})
+			h.byFile.Store(f.ID, hiddenShare{key, f.Hidden, err != nil})
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// forgetCorrupt makes discount read and report corrupt files again.
+func (h *hiddenShares) forgetCorrupt() {
+	for id, known := range h.byFile.Range {
+		if known.(hiddenShare).corrupt {
+			h.byFile.Delete(id)
+		}
+	}
 }
 
 // forgetRemoved drops the entries of files that are no longer live.
@@ -83,8 +94,7 @@ func maskKey(f *catalog.File, mask catalog.Mask) string {
 	return strings.Join(parts, " ")
 }
 
-// readHiddenShare assumes evenly spaced samples. Rows under several tombstones count several times, which only brings the
-// rewrite forward.
+// readHiddenShare assumes evenly spaced samples. Rows under several tombstones count once.
 func readHiddenShare(ctx context.Context, b bucket.Bucket, f *catalog.File, mask catalog.Mask) (float64, error) {
 	index, closeIndex, err := openIndex(ctx, b, f)
 	if err != nil {
@@ -92,11 +102,16 @@ func readHiddenShare(ctx context.Context, b bucket.Bucket, f *catalog.File, mask
 	}
 	defer closeIndex()
 	var rows float64
-	for _, t := range mask {
+	counted := map[int32]float64{} // By series, the exclusive end of the time that has been counted.
+	for _, t := range slices.SortedFunc(slices.Values(mask), func(a, b *catalog.Tombstone) int { return cmp.Compare(a.MinT, b.MinT) }) {
 		err := index.Match(ctx, &series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}, func(e block.Entry) bool {
 			if ref := e.Ref(); t.HidesSeries(e.TemporaryLabels()) {
-				covered := float64(min(t.MaxT, ref.MaxT)) - float64(max(t.MinT, ref.MinT)) + 1
-				rows += float64(ref.Rows) * max(covered, 0) / (float64(ref.MaxT) - float64(ref.MinT) + 1)
+				from, to := float64(max(t.MinT, ref.MinT)), float64(min(t.MaxT, ref.MaxT))+1
+				if end, found := counted[ref.Number]; found {
+					from = max(from, end)
+				}
+				counted[ref.Number] = max(from, to)
+				rows += float64(ref.Rows) * max(to-from, 0) / (float64(ref.MaxT) - float64(ref.MinT) + 1)
 			}
 			return true
 		})

@@ -16,7 +16,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// changeSampleSize bounds the files whose index ExpiredByChange reads.
+// changeSampleSize bounds the files in which ExpiredByChange matches rules.
 const changeSampleSize = 16
 
 // ExpiredByChange estimates the fraction of a tenant's retained bytes that would expire if the retention settings in next
@@ -27,7 +27,7 @@ func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, 
 		return share, err
 	}
 	q := newQuota(s, next.SizeLimits[t], t)
-	_ = new(hiddenShares).discount(ctx, b, s, q, math.MaxInt) // The retention run skips and reports the same files.
+	_ = new(hiddenShares).discount(ctx, b, s, q, math.MaxInt) // The retention run refuses the limit while files are unreadable.
 	return max(share, q.expiredByLowering(old.SizeLimits[t], now)), ctx.Err()
 }
 
@@ -44,7 +44,7 @@ func expiredByPeriods(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot,
 			}
 		}
 	}
-	sample := len(files) > changeSampleSize && (len(before) > 1 || len(after) > 1) // Without rules, no index is read.
+	sample := len(files) > changeSampleSize && (len(before) > 1 || len(after) > 1) // Without rules, only the indexes of files with deleted rows are read.
 	var seen, sampled, retained, lost float64
 	for _, f := range files {
 		weight := float64(f.Size)
@@ -57,6 +57,12 @@ func expiredByPeriods(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot,
 			continue
 		}
 		shares, err := sharesByCutoff(ctx, b, f, before, after)
+		deletes := slices.DeleteFunc(s.Mask(f), func(t *catalog.Tombstone) bool { return t.Cause == catalog.Expired })
+		if err == nil && len(deletes) > 0 {
+			var deleted float64
+			deleted, err = readHiddenShare(ctx, b, f, deletes)
+			weight *= 1 - deleted
+		}
 		if errors.Is(err, series.ErrCorrupt) { // Assume the worst for this file, so that it does not block every change.
 			byCutoff := func(x, y plan.Horizon) int { return cmp.Compare(x.MaxT, y.MaxT) }
 			shares = map[cutoffs]float64{{slices.MinFunc(before, byCutoff).MaxT, slices.MaxFunc(after, byCutoff).MaxT}: 1}

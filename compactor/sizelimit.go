@@ -39,6 +39,7 @@ type quota struct {
 	files              plan.SizedFiles
 	live, garbage, wal int64
 	partitions         int
+	unreadable         error // Why some files do not count.
 }
 
 func newQuota(s *catalog.Snapshot, limit int64, tenants ...series.Tenant) *quota {
@@ -69,9 +70,12 @@ func (q *quota) budget() int64 {
 	return q.limit - 4*q.margin() - min(q.wal, q.limit/4) // A larger WAL predates the limit, and is about to be flushed.
 }
 
+// lowered compares two limits, where 0 means none.
+func lowered(previous, limit int64) bool { return limit != 0 && (previous == 0 || limit < previous) }
+
 // expiredByLowering returns the fraction of the data retained under a previous limit that this one expires.
 func (q *quota) expiredByLowering(previous int64, now time.Time) float64 {
-	if q.limit == 0 || previous != 0 && previous <= q.limit {
+	if !lowered(previous, q.limit) {
 		return 0
 	}
 	old := *q
@@ -106,8 +110,8 @@ func (c *Compactor) measure(ctx context.Context, s *catalog.Snapshot, scope seri
 		q = newQuota(s, limit, scope)
 		q.garbage = totalSize(garbage[scope])
 	}
-	if err := c.hidden.discount(ctx, c.opts.Bucket, s, q, maxReads); err != nil && ctx.Err() == nil {
-		c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", err)
+	if q.unreadable = c.hidden.discount(ctx, c.opts.Bucket, s, q, maxReads); q.unreadable != nil && ctx.Err() == nil {
+		c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", q.unreadable)
 	}
 	return q
 }
@@ -131,9 +135,10 @@ func (c *Compactor) acceptSizes(ctx context.Context, s *catalog.Snapshot, tuned 
 	accepted := map[series.Tenant]int64{}
 	var errs []error
 	for scope, limit := range tuned.SizeLimits {
-		if limit != previous[scope] && !tuned.RetentionConfirmed {
-			share := c.measure(ctx, s, scope, limit, nil, math.MaxInt).expiredByLowering(previous[scope], now)
-			if err := changes.check("a size limit of "+human.Bytes(limit), scope, share); err != nil {
+		if lowered(previous[scope], limit) && !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1 {
+			c.hidden.forgetCorrupt()
+			q := c.measure(ctx, s, scope, limit, nil, math.MaxInt)
+			if err := changes.check("a size limit of "+human.Bytes(limit), scope, q.expiredByLowering(previous[scope], now), q.unreadable); err != nil {
 				c.metrics.refused.WithLabelValues(stepExpire).Inc()
 				errs = append(errs, err)
 				limit = previous[scope]

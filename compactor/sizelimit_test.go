@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"time"
 
@@ -163,4 +164,57 @@ func TestSizeLimitFreesDeletedRowsFirst(t *testing.T) {
 	if files := y.rig.Live(catalog.Samples); len(files) != 1 || files[0].Rows != 4000 || y.catalog.Snapshot().Mask(files[0]) != nil {
 		t.Errorf("want only the complete history, got %+v", files)
 	}
+}
+
+// addRandomDay adds a real file with four series, some days ago.
+func (y *testNode) addRandomDay(ago int64, samples int) {
+	day := series.Day(y.now.UnixMilli()) - ago
+	y.rig.Add(plan.Unit{Day: day, Days: 1}, plan.LevelDay, randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 1000, samples))
+}
+
+// deleteOneSeries deletes a quarter of the rows of addRandomDay.
+func (y *testNode) deleteOneSeries(id string) {
+	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
+		ID: id, Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(y.t, "i", "0"), MinT: math.MinInt64, MaxT: math.MaxInt64, Created: 1,
+	}}})
+}
+
+func (y *testNode) wantChangeRefused() {
+	y.t.Helper()
+	if err := y.Expire(y.t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+		y.t.Errorf("want a refusal, got %v and %d files", err, len(y.live()))
+	}
+}
+
+func tinyLimit(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: 100} }
+
+func TestSizeGuardCountsOverlappingDeletesOnce(t *testing.T) {
+	y := newTestNode(t, tinyLimit)
+	y.addRandomDay(9, 100)
+	for i := range 4 {
+		y.deleteOneSeries(fmt.Sprint("delete", i))
+	}
+	y.wantChangeRefused()
+}
+
+func TestSizeGuardRefusesWhileFilesAreUnreadable(t *testing.T) {
+	y := newTestNode(t, tinyLimit)
+	y.addRandomDay(9, 100)
+	y.deleteOneSeries("delete")
+	path := y.path(y.rig.Live(catalog.Samples)[0].Name)
+	y.must(os.Rename(path, path+".away"))
+	y.wantChangeRefused()
+	y.wantChangeRefused()
+	y.must(os.Rename(path+".away", path))
+	y.wantChangeRefused()
+}
+
+func TestPeriodGuardIgnoresDeletedRows(t *testing.T) {
+	y := newTestNode(t, nil)
+	y.addRandomDay(1, 3000)
+	y.addTombstone("m")
+	y.addRandomDay(9, 100)
+	y.must(y.Expire(t.Context(), y.now))
+	y.rebuild(func(o *Options) { o.DefaultKeep = 3 * hours })
+	y.wantChangeRefused()
 }
