@@ -49,7 +49,7 @@ func (c *importCommands) register(app *kingpin.Application) {
 	c.tsdb.Flag("requests", "Number of concurrent write requests.").Default("4").IntVar(&c.requests)
 	c.tsdb.Flag("compare", "Verify the import by reading every sample back.").BoolVar(&c.compare)
 	c.tsdb.Flag("label", "Label to add to series that lack it, such as an external label of the Prometheus server. NAME= removes the label. Repeatable.").PlaceHolder("NAME=VALUE").StringsVar(&c.labels)
-	c.tsdb.Flag("yes", "Do not ask for confirmation on a terminal if external labels seem to be missing.").BoolVar(&c.yes)
+	c.tsdb.Flag("yes", "Do not ask for confirmation on a terminal if external labels seem to be missing, or the node ignores the selected tenant.").BoolVar(&c.yes)
 	c.selection.register(c.tsdb)
 	c.node.register(c.tsdb)
 
@@ -201,7 +201,9 @@ func (c *importCommands) runTSDB(ctx context.Context, cfg config.Config, stdout 
 	if run.Labels, err = parseLabels(c.labels); err != nil {
 		return err
 	}
-	c.node.warnIfTenantIgnored(ctx, to, stdout)
+	if c.node.warnIfTenantIgnored(ctx, to, stdout) && c.asks() && !confirmed(ctx, "Import into the default tenant?", os.Stdin, os.Stderr) {
+		return errors.New("not confirmed; enable multi-tenancy on the node, or pass --yes to import into the default tenant")
+	}
 	if run.CheckpointFile, err = c.checkpointPath(to, to.Identify(ctx, true), run); err != nil {
 		return err
 	}
@@ -239,18 +241,26 @@ func (c *importCommands) runWithProgress(ctx context.Context, run *transfer.Impo
 	progress := func() (int64, int64) { return run.Writer.Read.Load(), run.Total.Load() }
 	hide := terminal.Show(os.Stderr, "import", progress)
 	defer func() { hide() }()
-	if !c.yes && terminal.IsTerminal(os.Stdin) && terminal.IsTerminal(os.Stderr) {
+	if c.asks() {
 		run.Confirm = func() error {
 			hide()
 			defer func() { hide = terminal.Show(os.Stderr, "import", progress) }()
-			return confirmImport(ctx, os.Stdin, os.Stderr)
+			if !confirmed(ctx, "External labels seem to be missing. Import anyway?", os.Stdin, os.Stderr) {
+				return errors.New("not confirmed; add the external labels with --label, or pass --yes to import without them")
+			}
+			return nil
 		}
 	}
 	return run.Run(ctx)
 }
 
-func confirmImport(ctx context.Context, in io.Reader, out io.Writer) error {
-	fmt.Fprint(out, "External labels seem to be missing. Import anyway? [y/N] ")
+// asks reports whether the command may ask for confirmation.
+func (c *importCommands) asks() bool {
+	return !c.yes && terminal.IsTerminal(os.Stdin) && terminal.IsTerminal(os.Stderr)
+}
+
+func confirmed(ctx context.Context, question string, in io.Reader, out io.Writer) bool {
+	fmt.Fprint(out, question, " [y/N] ")
 	reply := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(in).ReadString('\n') // No input means no.
@@ -258,12 +268,10 @@ func confirmImport(ctx context.Context, in io.Reader, out io.Writer) error {
 	}()
 	select {
 	case <-ctx.Done():
+		return false
 	case text := <-reply:
-		if text == "y" || text == "yes" {
-			return nil
-		}
+		return text == "y" || text == "yes"
 	}
-	return errors.New("not confirmed; add the external labels with --label, or pass --yes to import without them")
 }
 
 // checkpointPath returns the progress file. An import only resumes with the same source, selection, store and tenant,

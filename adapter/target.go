@@ -17,16 +17,18 @@ func (c *connection) requestHeaders() http.Header {
 	return r.Header
 }
 
-// warnIfTenantIgnored warns if the user selected a tenant to write to, but the node will not use it.
-func (c *connection) warnIfTenantIgnored(ctx context.Context, n *transfer.Node, out io.Writer) {
+// warnIfTenantIgnored warns if the user selected a tenant to write to, but the node will not use it. It reports whether it did.
+func (c *connection) warnIfTenantIgnored(ctx context.Context, n *transfer.Node, out io.Writer) bool {
 	selected := c.requestHeaders().Get(access.TenantHeader)
 	if selected == "" {
-		return
+		return false
 	}
 	if id := n.Identify(ctx, true); id.Tenant != "" && id.Tenant != selected && !id.MultiTenancy {
 		fmt.Fprintf(out, "Warning: multi-tenancy is disabled on %v, so it ignores the %s header. The samples go to tenant %q, not %q, and cannot be separated later.\n",
 			n, access.TenantHeader, id.Tenant, selected)
+		return true
 	}
+	return false
 }
 
 // announceTenant names the tenant that an export reads, unless it is the one the user selected, or the only one.

@@ -7,7 +7,6 @@ import (
 	"net/http"
 
 	"herringbone/adapter/access"
-	"herringbone/storage/bucket/owner"
 	"herringbone/storage/series"
 )
 
@@ -19,7 +18,7 @@ type identityStatus struct {
 	AnyTenant    bool   `json:"anyTenant"`
 	TokenMode    bool   `json:"tokenMode"`
 	AdminAPI     bool   `json:"adminAPI"`
-	// DeleteMarker changes when data of the tenant is deleted, so that an import does not resume after that.
+	// DeleteMarker changes when data of the tenant is deleted or the store is restored, so that an import does not resume after that.
 	DeleteMarker string `json:"deleteMarker,omitempty"`
 }
 
@@ -32,28 +31,31 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	only, _ := access.TenantFilter(r.Context()) // It fails only if CallerOf does.
-	store, err := n.dir.Catalog.BucketProperty(r.Context(), owner.IdentityProperty)
+	position, err := n.dir.Catalog.Position(r.Context())
 	marker := ""
 	if err == nil && caller.Tenant != "" {
-		marker, err = n.deleteMarker(r.Context(), caller.Tenant)
+		marker, err = n.deleteMarker(r.Context(), caller.Tenant, position.Epoch)
 	}
 	if err != nil {
 		refuse(err).ServeHTTP(w, r)
 		return
 	}
 	writeJSON(w, http.StatusOK, map[string]any{"status": "success", "data": identityStatus{
-		Caller: caller, Store: store, MultiTenancy: n.routes.auth.Mode() != access.Off, AnyTenant: only == nil,
+		Caller: caller, Store: position.Store, MultiTenancy: n.routes.auth.Mode() != access.Off, AnyTenant: only == nil,
 		TokenMode: access.InTokenMode(r.Context()), AdminAPI: n.routes.adminEnabled(r.Context()), DeleteMarker: marker,
 	}})
 }
 
-// deleteMarker is a hash of the tenant's newest delete request. The request's ID would show when a previous owner of the
-// name was deleted.
-func (n *node) deleteMarker(ctx context.Context, t series.Tenant) (string, error) {
+// deleteMarker is a hash of the tenant's newest delete request and the catalog's epoch. The request's ID would show when a
+// previous owner of the name was deleted.
+func (n *node) deleteMarker(ctx context.Context, t series.Tenant, epoch int64) (string, error) {
 	newest, err := n.dir.Catalog.Receipts(ctx, t, 1)
 	id := string(t)
 	if len(newest) > 0 {
 		id = newest[0].ID
+	}
+	if epoch != 0 { // Otherwise the marker is that of version 0.4.0, whose imports can resume.
+		id += fmt.Sprint("/", epoch)
 	}
 	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(id))), err
 }

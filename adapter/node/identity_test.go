@@ -54,3 +54,15 @@ func TestDeletesChangeTheIdentity(t *testing.T) {
 		t.Errorf("identities: %v", seen)
 	}
 }
+
+func TestIdentityChangesAfterARestore(t *testing.T) {
+	n := tenantNode(t)
+	do := requester(t, n)
+	before := do(http.StatusOK, "acme", http.MethodPost, "/api/v1/status/identity", "")
+	if err := n.dir.Catalog.StartEpoch(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if do(http.StatusOK, "acme", http.MethodPost, "/api/v1/status/identity", "") == before {
+		t.Error("an import would resume, and skip the blocks that the restore has undone")
+	}
+}
