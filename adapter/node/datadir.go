@@ -84,6 +84,9 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	if opened.Node, err = CatalogNode(cfg, dir); err == nil {
 		opened.Catalog, err = OpenCatalog(ctx, cfg, dir, o, reg)
 	}
+	if errors.Is(err, series.ErrCorrupt) {
+		err = fmt.Errorf("%w. To recover the catalog from the bucket, run \"herringbone catalog rebuild\" (with PostgreSQL, first replace the database with an empty one)", err)
+	}
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
