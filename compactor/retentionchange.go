@@ -16,7 +16,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// changeSampleSize bounds the files in which ExpiredByChange matches rules.
+// changeSampleSize bounds the files without deleted rows in which ExpiredByChange matches rules.
 const changeSampleSize = 16
 
 // ExpiredByChange estimates the fraction of a tenant's retained bytes that would expire if the retention settings in next
@@ -35,50 +35,78 @@ func expiredByPeriods(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot,
 	if slices.EqualFunc(before, after, func(x, y plan.Horizon) bool { return x.Rule == y.Rule && y.MaxT <= x.MaxT }) {
 		return 0, nil
 	}
-	var files []*catalog.File
-	var total float64
+	deletesOf := func(f *catalog.File) catalog.Mask {
+		return slices.DeleteFunc(s.Mask(f), func(t *catalog.Tombstone) bool { return t.Cause == catalog.Expired })
+	}
+	var intact, counted []weightedFile
 	for _, kind := range s.Kinds(t) {
 		for _, f := range s.Files(t, kind, math.MinInt64, math.MaxInt64) {
-			if hasIndex(f) {
-				files, total = append(files, f), total+float64(f.Size)
+			switch {
+			case !hasIndex(f):
+			case len(deletesOf(f)) > 0: // Its size says nothing about its visible rows, so it cannot stand for other files.
+				counted = append(counted, weightedFile{f, float64(f.Size)})
+			default:
+				intact = append(intact, weightedFile{f, float64(f.Size)})
 			}
 		}
 	}
-	sample := len(files) > changeSampleSize && (len(before) > 1 || len(after) > 1) // Without rules, only the indexes of files with deleted rows are read.
-	var seen, sampled, retained, lost float64
-	for _, f := range files {
-		weight := float64(f.Size)
-		if sample { // In proportion to size.
-			seen += weight
-			weight = math.Round(changeSampleSize*seen/total) - sampled
-			sampled += weight
-		}
-		if weight == 0 {
-			continue
-		}
-		shares, err := sharesByCutoff(ctx, b, f, before, after)
-		deletes := slices.DeleteFunc(s.Mask(f), func(t *catalog.Tombstone) bool { return t.Cause == catalog.Expired })
-		if err == nil && len(deletes) > 0 {
-			var deleted float64
-			deleted, err = readHiddenShare(ctx, b, f, deletes)
-			weight *= 1 - deleted
-		}
-		if errors.Is(err, series.ErrCorrupt) { // Assume the worst for this file, so that it does not block every change.
-			byCutoff := func(x, y plan.Horizon) int { return cmp.Compare(x.MaxT, y.MaxT) }
-			shares = map[cutoffs]float64{{slices.MinFunc(before, byCutoff).MaxT, slices.MaxFunc(after, byCutoff).MaxT}: 1}
-		} else if err != nil {
+	if len(intact) > changeSampleSize && (len(before) > 1 || len(after) > 1) { // Only rules need the indexes.
+		intact = sampleBySize(intact)
+	}
+	var lost, kept float64
+	for _, f := range append(counted, intact...) {
+		l, k, err := effectOnFile(ctx, b, f.File, deletesOf(f.File), before, after)
+		if err != nil {
 			return 0, fmt.Errorf("read the index of %s: %w", f.Name, err)
 		}
-		for c, share := range shares {
-			was := shareAfter(f, c.before)
-			retained += weight * share * was
-			lost += weight * share * max(was-shareAfter(f, c.after), 0)
-		}
+		lost, kept = lost+f.bytes*l, kept+f.bytes*k
 	}
 	if lost == 0 {
 		return 0, nil
 	}
-	return min(lost/retained, 1), nil
+	return lost / (lost + kept), nil
+}
+
+// weightedFile is a file and the bytes that it stands for.
+type weightedFile struct {
+	*catalog.File
+	bytes float64
+}
+
+// sampleBySize returns at most changeSampleSize files with the same total weight.
+func sampleBySize(files []weightedFile) (sample []weightedFile) {
+	var total, seen, taken float64
+	for _, f := range files {
+		total += f.bytes
+	}
+	for _, f := range files {
+		seen += f.bytes
+		if n := math.Round(changeSampleSize*seen/total) - taken; n > 0 {
+			sample, taken = append(sample, weightedFile{f.File, n * total / changeSampleSize}), taken+n
+		}
+	}
+	return sample
+}
+
+// effectOnFile returns the fractions of a file's rows that a change expires and that stay visible. Deleted rows are taken from
+// those that would stay, so wherever they really are, they cannot make the change look smaller.
+func effectOnFile(ctx context.Context, b bucket.Bucket, f *catalog.File, deletes catalog.Mask, before, after []plan.Horizon) (lost, kept float64, err error) {
+	var deleted float64
+	shares, err := sharesByCutoff(ctx, b, f, before, after)
+	if err == nil && len(deletes) > 0 {
+		deleted, err = readHiddenShare(ctx, b, f, deletes)
+	}
+	if errors.Is(err, series.ErrCorrupt) { // Assume the worst for this file, so that it does not block every change.
+		byCutoff := func(x, y plan.Horizon) int { return cmp.Compare(x.MaxT, y.MaxT) }
+		shares = map[cutoffs]float64{{slices.MinFunc(before, byCutoff).MaxT, slices.MaxFunc(after, byCutoff).MaxT}: 1}
+	} else if err != nil {
+		return 0, 0, err
+	}
+	for c, share := range shares {
+		stays := shareAfter(f, max(c.before, c.after))
+		lost, kept = lost+share*(shareAfter(f, c.before)-stays), kept+share*stays
+	}
+	return min(lost, max(1-deleted, 0)), max(kept-deleted, 0), nil
 }
 
 // cutoffs are the last expired timestamps of a series before and after a change.
