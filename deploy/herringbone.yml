@@ -4,6 +4,11 @@ storage:
     # samples forever; any other value must be at least 1h. The --storage.retention flag takes
     # precedence.
     retention: 0s
+    # Maximum size of the data files, including those that await deletion, plus the WAL. The
+    # oldest samples of all tenants expire first, starting at 80% of this size. 0B means no
+    # limit; any other value must be at least 16MiB. The --storage.tsdb.retention.size flag
+    # takes precedence.
+    retention_size: 0B
     # Memory for active series and unflushed samples, at least 16MiB. 0B means 40% of the Go
     # memory limit (see runtime.memory_limit), or 70% without the query role. The more memory
     # the series use, the earlier samples are flushed. If the series do not fit, writes are
@@ -12,7 +17,8 @@ storage:
     memory: 0B
     # Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL
     # reaches this size, writes fail with 503. A flush starts no later than at 25% of this size.
-    # 0B means 10% of the disk, but at least 1GiB.
+    # 0B means 10% of the disk, but at least 1GiB, or 10% of storage.retention_size if that is
+    # less.
     max_log: 0B
     # Maximum age of the in-memory write buffer before it is flushed, regardless of its size.
     # Must be at least 1s.
@@ -154,8 +160,8 @@ remote_write:
 limits:
     # Ingestion rate limit in samples per second, averaged over 10 seconds. Requests over the
     # limit fail with 429 and a Retry-After header. This limit, bytes_per_second and
-    # exemplars_per_second are divided equally among the ingest nodes that share a catalog. 0
-    # means no limit.
+    # exemplars_per_second are shared among the ingest nodes of a catalog according to their
+    # traffic. 0 means no limit.
     samples_per_second: 0
     # Ingestion rate limit for the uncompressed size of labels and samples. Requests over the
     # limit fail with 429. 0B means no limit.
@@ -279,8 +285,9 @@ compaction:
 
 # Retention enforcement. To set the retention period, use storage.retention.
 retention:
-    # Safety limit: the largest fraction of a tenant's bytes that one retention run can expire.
-    # A run that exceeds it is blocked if it also affects more than collection.min_files files.
+    # Safety limit: the largest fraction of a tenant's bytes that a shorter retention period or
+    # a lower size limit can expire. It also blocks a run in which that much expires by age in
+    # more than collection.min_files files, as after a clock jump.
     max_share: 0.5
 
 # Garbage collection deletes the objects of files that were removed from the catalog. Changes
@@ -291,7 +298,8 @@ collection:
     # files.
     grace: 1h
     # Safety limit: the largest fraction of all stored bytes that one run can delete. A run that
-    # exceeds it is blocked. Files replaced by compaction do not count.
+    # exceeds it is blocked. Files replaced by compaction or expired by a size limit do not
+    # count.
     max_share: 0.5
 
 # Continuous backup. It is disabled unless backup.to is set. Changes require a restart.
