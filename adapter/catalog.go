@@ -33,7 +33,7 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 		fmt.Fprintln(stdout, "The catalog is intact and up to date: nothing was done.")
 		return nil
 	case r.Replayed:
-		fmt.Fprintf(stdout, "Recovered the catalog from the log in the bucket: %s.\n", human.Count(r.Copied, "file"))
+		fmt.Fprintf(stdout, "Recovered the catalog from the log in the bucket: %s. Unflushed samples are only in the nodes' data directories and in backups.\n", human.Count(r.Copied, "file"))
 	case r.Copy.IsZero():
 		fmt.Fprintf(stdout, "The bucket has no catalog snapshot. Rebuilt the catalog from the data files alone: %s, %s.\n"+
 			"Not recovered: tenants, their settings, tokens and rule groups; delete requests (deleted samples reappear unless compaction and garbage collection had removed them); metric metadata, "+

@@ -157,13 +157,19 @@ func accept(ctx context.Context, cfg config.Config, dir string, c *catalog.Catal
 // Claim makes the store continue from the catalog of a stopped node. A catalog that is behind the log first catches up, unless
 // abandon is set. It returns the number of files, and whether the catalog was behind.
 func Claim(ctx context.Context, cfg config.Config, dir string, abandon bool) (files int, behind bool, err error) {
-	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error { return d.Catalog.CheckLog(ctx, d.Objects.Stored) })
+	var p catalog.Position
+	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) (err error) {
+		if p, err = d.Catalog.Position(ctx); err != nil {
+			return err
+		}
+		return d.Catalog.CheckLog(ctx, d.Objects.Stored)
+	})
 	if behind = errors.Is(err, catalog.ErrWrongHistory); err != nil && !behind {
 		return 0, false, err
 	}
-	if behind && !abandon {
+	if (behind || p.Log.Seq > 0) && !abandon { // This also fails for a wrong bucket.
 		if err := Run(ctx, cfg, dir, node.Recover, func(*node.Dir) error { return nil }); err != nil {
-			return 0, true, fmt.Errorf("%w\nTo keep this catalog without the later commits, add --abandon-commits", err)
+			return 0, true, fmt.Errorf("%w\nTo keep this catalog without any later commits, add --abandon-commits", err)
 		}
 	}
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {

@@ -54,8 +54,14 @@ func TestCloneNeverBecomesSecondWriter(t *testing.T) {
 		if behind {
 			commitAll(t, original, deleteEdit("later"))
 		}
-		r.bucket.onPut.Store(&putHook{entryPrefix, func(put func() error) error { return errors.Join(put(), original.log.poll(t.Context())) }})
+		answer := &putHook{prefix: entryPrefix}
+		answer.run = func(put func() error) error {
+			defer r.bucket.onPut.Store(answer)
+			return errors.Join(put(), original.log.poll(t.Context()))
+		}
+		r.bucket.onPut.Store(answer)
 		_, err := r.open(path, r.options())
+		r.bucket.onPut.Store(nil)
 		wantRefusal(t, err, ErrWrongHistory, "is in use")
 		commitAll(t, original, addition("a"))
 
@@ -74,6 +80,28 @@ func TestCloneNeverBecomesSecondWriter(t *testing.T) {
 		wantRefusal(t, original.Current(t.Context()), ErrWrongHistory, "has taken over")
 		wantFiles(t, r.node(), 4)
 	}
+}
+
+func TestLateUploadIsNotAnotherWriter(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	r.bucket.onPut.Store(&putHook{entryPrefix, func(late func() error) error {
+		r.bucket.onPut.Store(&putHook{entryPrefix, func(challenge func() error) error { return errors.Join(challenge(), late()) }})
+		return errInjected
+	}})
+	_, err := c.Commit(t.Context(), addition("a"))
+	wantRefusal(t, err, ErrUnavailable, "may still take effect")
+	r.database = sqlitePath(t)
+	wantFiles(t, r.node(), 1)
+}
+
+func TestLogDoesNotMoveToWrongBucket(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	commitAll(t, c, addition("a"))
+	o := r.options()
+	o.Log.Bucket, o.Log.Alone = &memoryBucket{objects: map[string][]byte{}}, true
+	_, err := r.open(r.database, o)
+	wantRefusal(t, err, ErrUnavailable, "--config.file")
+	wantFiles(t, r.node(), 1)
 }
 
 func TestNewDisksNeedConfirmation(t *testing.T) {

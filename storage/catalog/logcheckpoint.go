@@ -146,6 +146,10 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 
 // MaintainLog writes a checkpoint if one is due, and then trims the log. It does nothing if there is no log.
 func (c *Catalog) MaintainLog(ctx context.Context) error {
+	return c.maintainLog(ctx, checkpointInterval)
+}
+
+func (c *Catalog) maintainLog(ctx context.Context, maxAge time.Duration) error {
 	l := c.log
 	if l == nil || l.instance() == "" || l.ReadOnly {
 		return nil
@@ -160,7 +164,7 @@ func (c *Catalog) MaintainLog(ctx context.Context) error {
 	}
 	erase := p.Log.Erased > 0 && (x.trimmed <= p.Log.Erased || slices.ContainsFunc(x.checkpoints, func(c checkpoint) bool { return c.seq <= p.Log.Erased }))
 	recent := func(k checkpoint) bool {
-		return k.epoch == p.Log.Epoch && p.Log.Seq-k.seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.at)).Abs() < checkpointInterval
+		return k.epoch == p.Log.Epoch && p.Log.Seq-k.seq < checkpointEntries && c.opts.now().Sub(time.UnixMilli(k.at)).Abs() < maxAge
 	}
 	if !erase && slices.ContainsFunc(x.checkpoints, recent) {
 		return nil

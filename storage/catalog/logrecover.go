@@ -71,6 +71,7 @@ type reconciler struct {
 	db        logState
 	read      bool // The database has responded.
 	view      logView
+	answers   int   // To its challenges.
 	permitted int64 // The end of the log when permission was granted.
 }
 
@@ -176,7 +177,7 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 	if err == nil {
 		err = r.c.verified(ctx, r.c.db.Look, func(*transaction, Position) error { return nil })
 	}
-	if err == nil && s.Log.Seq > 0 && !r.Alone {
+	if err == nil && s.Log.Seq > 0 {
 		err = r.checkFiles(ctx)
 	}
 	if err != nil {
@@ -206,7 +207,7 @@ func (r *reconciler) checkFiles(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.New("the bucket has neither the log nor the latest files of this catalog: check bucket.url")
+	return errors.New("the bucket has neither the log nor the latest files of this catalog: check --config.file and bucket.url")
 }
 
 // recover handles a database that is not current.
@@ -256,7 +257,7 @@ func (r *reconciler) checkStore() error {
 			"check bucket.url and catalog.url, or start this node with an empty data directory", r.Place)
 	case s.Log.Epoch > head.Epoch && r.view.intact() && !r.view.covers(s.Log):
 		return series.Errorf(ErrWrongHistory, "the catalog has moved to another bucket since it last used %s: check bucket.url. "+
-			"To use this bucket anyway, stop all nodes and run \"herringbone catalog claim\"", r.Place)
+			"To use this bucket anyway, stop all nodes and run \"herringbone catalog claim --abandon-commits\"", r.Place)
 	}
 	return nil
 }
@@ -292,8 +293,8 @@ func (r *reconciler) getPermission(ctx context.Context, behind bool) error {
 			return err
 		}
 		if answered && !running {
-			if e, err := r.objects.entry(ctx, r.view.last+1); err != nil || r.db.hasStaged(e.ID) { // A late upload of this database.
-				return thenAgain(err)
+			if r.answers++; r.answers == 1 { // One entry can be the late upload of a node that has stopped.
+				return errAgain
 			}
 			// Otherwise a copy that is restarted again and again would take over at the original's next restart.
 			err := r.change(ctx, func(t *transaction, _ logState) error {

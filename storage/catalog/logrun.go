@@ -18,6 +18,8 @@ const (
 	reconcileEvery = 30
 	// startWait is how long opening a catalog waits for the bucket, if it can continue without.
 	startWait = 5 * time.Second
+	// stopWait limits the checkpoint at shutdown.
+	stopWait = 5 * time.Second
 )
 
 // start reconciles before the catalog is first read. A store that is not known to have a log can be read without its bucket.
@@ -144,7 +146,15 @@ func (c *Catalog) RunLog(ctx context.Context, leads func() bool) error {
 			return c.MaintainLog(ctx)
 		})
 	})
-	return g.Wait()
+	if err := g.Wait(); err != nil || l.failing.Load() || !leads() {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWait)
+	defer cancel()
+	if err := c.maintainLog(ctx, 0); err != nil { // It saves what is not logged, such as the state of alerts.
+		l.Logger.Warn("could not write a catalog checkpoint at shutdown; all commits are in the log", "err", err)
+	}
+	return nil
 }
 
 // repeat calls step at every interval. due is true for every reconcileEvery calls, and after a failure.
