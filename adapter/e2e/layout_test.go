@@ -236,6 +236,8 @@ func TestLayoutSurvivesLostCatalog(t *testing.T) {
 	startAll(second) // They must not take the free slots of shard 0.
 	wantAll(second[0])
 
+	r.reader.startReady() // Recovery can bring back the lease of the killed process.
+	r.reader.process.stop()
 	for _, n := range second { // The slots of stopped nodes do not prevent a move to another bucket.
 		n.process.stop()
 	}
