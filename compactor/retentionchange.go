@@ -35,36 +35,53 @@ func expiredByPeriods(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot,
 	if slices.EqualFunc(before, after, func(x, y plan.Horizon) bool { return x.Rule == y.Rule && y.MaxT <= x.MaxT }) {
 		return 0, nil
 	}
-	deletesOf := func(f *catalog.File) catalog.Mask {
-		return slices.DeleteFunc(s.Mask(f), func(t *catalog.Tombstone) bool { return t.Cause == catalog.Expired })
-	}
 	var intact, counted []weightedFile
 	for _, kind := range s.Kinds(t) {
 		for _, f := range s.Files(t, kind, math.MinInt64, math.MaxInt64) {
 			switch {
 			case !hasIndex(f):
-			case len(deletesOf(f)) > 0: // Its size says nothing about its visible rows, so it cannot stand for other files.
+			case len(deletesOf(s, f)) > 0: // Its size says nothing about its visible rows, so it cannot stand for other files.
 				counted = append(counted, weightedFile{f, float64(f.Size)})
 			default:
 				intact = append(intact, weightedFile{f, float64(f.Size)})
 			}
 		}
 	}
+	sample := intact
 	if len(intact) > changeSampleSize && (len(before) > 1 || len(after) > 1) { // Only rules need the indexes.
-		intact = sampleBySize(intact)
+		sample = sampleBySize(intact)
 	}
-	var lost, kept float64
-	for _, f := range append(counted, intact...) {
-		l, k, err := effectOnFile(ctx, b, f.File, deletesOf(f.File), before, after)
+	e, err := effectOnFiles(ctx, b, s, sample, before, after)
+	if err == nil && len(sample) < len(intact) && e.lost+e.kept < e.bytes/2 { // Expired rows cannot stand for visible ones either.
+		e, err = effectOnFiles(ctx, b, s, intact, before, after)
+	}
+	if err != nil {
+		return 0, err
+	}
+	rest, err := effectOnFiles(ctx, b, s, counted, before, after)
+	lost := e.lost + rest.lost
+	if err != nil || lost == 0 {
+		return 0, err
+	}
+	return lost / (lost + e.kept + rest.kept), nil
+}
+
+func deletesOf(s *catalog.Snapshot, f *catalog.File) catalog.Mask {
+	return slices.DeleteFunc(s.Mask(f), func(t *catalog.Tombstone) bool { return t.Cause == catalog.Expired })
+}
+
+// changeEffect says how many of some bytes a change expires, and how many stay visible.
+type changeEffect struct{ bytes, lost, kept float64 }
+
+func effectOnFiles(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, files []weightedFile, before, after []plan.Horizon) (e changeEffect, err error) {
+	for _, f := range files {
+		lost, kept, err := effectOnFile(ctx, b, f.File, deletesOf(s, f.File), before, after)
 		if err != nil {
-			return 0, fmt.Errorf("read the index of %s: %w", f.Name, err)
+			return e, fmt.Errorf("read the index of %s: %w", f.Name, err)
 		}
-		lost, kept = lost+f.bytes*l, kept+f.bytes*k
+		e = changeEffect{e.bytes + f.bytes, e.lost + f.bytes*lost, e.kept + f.bytes*kept}
 	}
-	if lost == 0 {
-		return 0, nil
-	}
-	return lost / (lost + kept), nil
+	return e, nil
 }
 
 // weightedFile is a file and the bytes that it stands for.

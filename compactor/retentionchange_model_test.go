@@ -45,3 +45,18 @@ func TestPeriodGuardModel(t *testing.T) {
 		}
 	}
 }
+
+func TestPeriodGuardLooksPastExpiredFiles(t *testing.T) {
+	y := newTestNode(t, nil)
+	for ago := range int64(20) {
+		y.addRandomDay(10+ago, 1000)
+	}
+	y.addRandomDay(3, 2)
+	horizons := func(days int64) []plan.Horizon {
+		return []plan.Horizon{{Rule: "rule", Matchers: compacttest.Selector(t, "__name__", "m"), MaxT: y.now.UnixMilli() - days*series.DayMillis}, {Rule: "default", MaxT: math.MinInt64}}
+	}
+	got, err := expiredByPeriods(t.Context(), y.bucket, y.catalog.Snapshot(), "default", horizons(5), horizons(1))
+	if y.must(err); got != 1 {
+		t.Errorf("estimated %.2f, but all visible rows expire", got)
+	}
+}

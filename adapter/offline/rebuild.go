@@ -169,6 +169,9 @@ func Claim(ctx context.Context, cfg config.Config, dir string, abandon bool) (fi
 	}
 	if (behind || p.Log.Seq > 0) && !abandon { // This also fails for a wrong bucket.
 		if err := Run(ctx, cfg, dir, node.Recover, func(*node.Dir) error { return nil }); err != nil {
+			if !behind && !errors.Is(err, catalog.ErrWrongHistory) { // There is nothing to abandon.
+				return 0, false, err
+			}
 			return 0, true, fmt.Errorf("%w\nTo keep this catalog without any later commits, add --abandon-commits", err)
 		}
 	}

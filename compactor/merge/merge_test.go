@@ -260,13 +260,6 @@ func TestLongSeriesMergeInParts(t *testing.T) {
 	}
 }
 
-// conflicts is a catalog that somebody else always changed before.
-type conflicts struct{}
-
-func (conflicts) Commit(context.Context, catalog.Edit) (*catalog.Snapshot, error) {
-	return nil, fmt.Errorf("remove file: %w", catalog.ErrConflict)
-}
-
 // threeFiles adds some files of a day that have times in common.
 func threeFiles(t testing.TB, r *rig) []*catalog.File {
 	h := newChronicle(r, rand.New(rand.NewPCG(7, 7)), plan.Unit{Day: compacttest.Day, Days: 1})

@@ -110,7 +110,7 @@ func (b logObjects) get(ctx context.Context, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer o.Close() //nolint:errcheck // It is only read.
+	defer o.Close()
 	content := make([]byte, o.Size())
 	_, err = io.ReadFull(io.NewSectionReader(o, 0, o.Size()), content)
 	return content, err
