@@ -44,8 +44,12 @@ func TestTimeoutWithinOneSeries(t *testing.T) {
 }
 
 func TestSlowRegularExpressions(t *testing.T) {
-	h := testAPI(t, filled(t), func(o *Options) { o.Timeout = time.Millisecond }).Handler()
 	for ranges, want := range map[int]string{30: "503 timed out", 1000: "400 query.max_length"} {
+		h := testAPI(t, filled(t), func(o *Options) {
+			if ranges == 30 { // The length check must not race with the timeout.
+				o.Timeout = time.Millisecond
+			}
+		}).Handler()
 		w := post(h, "/api/v1/query", url.Values{"query": {`up{job=~"(?i)` + strings.Repeat("[B-\U0001e900]", ranges) + `"}`}})
 		if code, text, _ := strings.Cut(want, " "); fmt.Sprint(w.Code) != code || !strings.Contains(w.Body.String(), text) {
 			t.Errorf("%d ranges: %d %s", ranges, w.Code, w.Body)
