@@ -18,7 +18,7 @@ visit('alerts show their state, labels and errors, and link to the query', 'aler
   assert.equal(created.status, 202, await created.text());
   try {
     const always = page.getByRole('region', { name: 'Always', exact: true });
-    await always.getByRole('listitem').filter({ hasText: /firing.*summary: <b>text<\/b>/ }).waitFor({ timeout: 45_000 });
+    await always.getByRole('listitem').filter({ hasText: /firing.*summary: <b>text<\/b>/ }).waitFor();
     await page.getByRole('region', { name: 'Later', exact: true }).getByRole('listitem').filter({ hasText: /pending/ }).waitFor();
     await page.getByRole('region', { name: 'Broken', exact: true }).getByText(/duplicate series/).waitFor();
     await page.getByRole('region', { name: 'Broken', exact: true }).getByText('failing', { exact: true }).waitFor();

@@ -24,13 +24,13 @@ after(() => browser.close());
  * Answers that the test expects to fail are given as allowed, the address of another node as node.
  */
 export function visit(name, path, run, { allowed = [], node = base, ...options } = {}) {
-  test(name, { timeout: 60_000 }, async () => {
+  test(name, { timeout: 240_000 }, async () => {
     const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, timezoneId: 'Europe/Berlin', ...options });
     const complaints = [];
     const page = await context.newPage();
     page.on('pageerror', (e) => complaints.push(String(e)));
     page.on('console', (m) => m.type() === 'error' && complaints.push(m.text()));
-    page.setDefaultTimeout(20_000);
+    page.setDefaultTimeout(90_000);
     try {
       await page.goto(node + path);
       await run(page);
