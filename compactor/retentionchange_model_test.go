@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"testing"
+	"time"
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
@@ -58,5 +59,33 @@ func TestPeriodGuardLooksPastExpiredFiles(t *testing.T) {
 	got, err := expiredByPeriods(t.Context(), y.bucket, y.catalog.Snapshot(), "default", horizons(5), horizons(1))
 	if y.must(err); got != 1 {
 		t.Errorf("estimated %.2f, but all visible rows expire", got)
+	}
+}
+
+// Each file has one byte per millisecond, of which a random range is deleted. A cutoff must keep the visible bytes that fit.
+func TestSizeCutoffModel(t *testing.T) {
+	const size = 10_000
+	r := seed.Rand(t)
+	for range 500 {
+		var files plan.SizedFiles
+		var visible [][2]int64
+		for range 1 + r.IntN(3) {
+			f := &catalog.File{}
+			f.MinT = r.Int64N(3) * size
+			f.MaxT, f.Size = f.MinT+size-1, size
+			from := r.Int64N(size)
+			to := from + r.Int64N(size-from)
+			files = append(files, plan.SizedFile{File: f, Hidden: float64(to-from) / size})
+			visible = append(visible, [2]int64{f.MinT, f.MinT + from}, [2]int64{f.MinT + to, f.MaxT + 1})
+		}
+		budget := r.Int64N(2 * size)
+		cutoff := files.Cutoff(budget, time.UnixMilli(4*size))
+		var all, kept int64
+		for _, v := range visible {
+			all, kept = all+v[1]-v[0], kept+max(v[1]-max(v[0], cutoff+1), 0)
+		}
+		if kept < min(all, budget)*99/100-20 {
+			t.Fatalf("a budget of %d keeps %d bytes of %v", budget, kept, visible)
+		}
 	}
 }

@@ -40,7 +40,8 @@ func (f SizedFile) RetainedAfter(cutoff int64) int64 {
 	return f.visible(max(bytesAfter(f.File, cutoff), 1))
 }
 
-func (f SizedFile) visible(bytes int64) int64 { return bytes - int64(f.Hidden*float64(bytes)) }
+// visible takes all hidden rows from the bytes that stay, so wherever they are, they cannot advance a cutoff.
+func (f SizedFile) visible(bytes int64) int64 { return max(bytes-int64(f.Hidden*float64(f.Size)), 0) }
 
 // ExpiredBytes estimates the bytes that a rewrite would free.
 func (f SizedFile) ExpiredBytes() int64 { return f.Size - f.RetainedAfter(math.MinInt64) }
