@@ -41,7 +41,7 @@ func (h *hiddenShares) discount(ctx context.Context, b bucket.Bucket, s *catalog
 		if len(mask) == 0 || !hasIndex(f.File) {
 			continue
 		}
-		key := maskKey(f.File, mask)
+		key := fmt.Sprint(maskKey(f.File, mask), " ", f.ExpiredUntil())
 		if known, found := h.byFile.Load(f.ID); found && known.(hiddenShare).mask == key {
 			f.Hidden = known.(hiddenShare).share
 			continue
@@ -50,7 +50,7 @@ func (h *hiddenShares) discount(ctx context.Context, b bucket.Bucket, s *catalog
 			continue
 		}
 		var err error
-		if f.Hidden, err = readHiddenShare(ctx, b, f.File, mask); err != nil {
+		if f.Hidden, err = readHiddenShare(ctx, b, f.File, mask, f.ExpiredUntil()); err != nil {
 			f.Hidden, errs = 1, append(errs, fmt.Errorf("read the index of %s: %w", f.Name, err))
 		}
 		if err == nil || errors.Is(err, series.ErrCorrupt) {
@@ -94,8 +94,8 @@ func maskKey(f *catalog.File, mask catalog.Mask) string {
 	return strings.Join(parts, " ")
 }
 
-// readHiddenShare assumes evenly spaced samples. Rows under several tombstones count once.
-func readHiddenShare(ctx context.Context, b bucket.Bucket, f *catalog.File, mask catalog.Mask) (float64, error) {
+// readHiddenShare counts the rows that are later than after, and assumes evenly spaced samples. Rows under several tombstones count once.
+func readHiddenShare(ctx context.Context, b bucket.Bucket, f *catalog.File, mask catalog.Mask, after int64) (float64, error) {
 	index, closeIndex, err := openIndex(ctx, b, f)
 	if err != nil {
 		return 0, err
@@ -106,7 +106,7 @@ func readHiddenShare(ctx context.Context, b bucket.Bucket, f *catalog.File, mask
 	for _, t := range slices.SortedFunc(slices.Values(mask), func(a, b *catalog.Tombstone) int { return cmp.Compare(a.MinT, b.MinT) }) {
 		err := index.Match(ctx, &series.Query{Matchers: t.Matchers, MinT: t.MinT, MaxT: t.MaxT}, func(e block.Entry) bool {
 			if ref := e.Ref(); t.HidesSeries(e.TemporaryLabels()) {
-				from, to := float64(max(t.MinT, ref.MinT)), float64(min(t.MaxT, ref.MaxT))+1
+				from, to := float64(max(t.MinT, ref.MinT, after+1)), float64(min(t.MaxT, ref.MaxT))+1
 				if end, found := counted[ref.Number]; found {
 					from = max(from, end)
 				}

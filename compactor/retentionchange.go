@@ -111,7 +111,7 @@ func effectOnFile(ctx context.Context, b bucket.Bucket, f *catalog.File, deletes
 	var deleted float64
 	shares, err := sharesByCutoff(ctx, b, f, before, after)
 	if err == nil && len(deletes) > 0 {
-		deleted, err = readHiddenShare(ctx, b, f, deletes)
+		deleted, err = readHiddenShare(ctx, b, f, deletes, math.MinInt64)
 	}
 	if errors.Is(err, series.ErrCorrupt) { // Assume the worst for this file, so that it does not block every change.
 		byCutoff := func(x, y plan.Horizon) int { return cmp.Compare(x.MaxT, y.MaxT) }

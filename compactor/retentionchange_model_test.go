@@ -89,3 +89,20 @@ func TestSizeCutoffModel(t *testing.T) {
 		}
 	}
 }
+
+func TestSizeGuardCountsExpiredAndDeletedRowsOnce(t *testing.T) {
+	y := newTestNode(t, nil)
+	y.addRandomDay(9, 1000)
+	f := y.rig.Live(catalog.Samples)[0]
+	limitTo := func(bytes int64) {
+		y.rebuild(func(o *Options) { o.SizeLimits, o.MaxExpireShare = map[series.Tenant]int64{WholeStore: bytes}, 0.5 })
+	}
+	limitTo(f.Size * 7 / 10)
+	y.must(y.Expire(t.Context(), y.now))
+	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
+		ID: "delete", Tenant: "default", Cause: catalog.Deleted, Created: 1,
+		Matchers: compacttest.Selector(t, "__name__", "m"), MinT: math.MinInt64, MaxT: (f.MinT + f.MaxT) / 2,
+	}}})
+	limitTo(f.Size / 10)
+	y.wantChangeRefused()
+}

@@ -26,7 +26,7 @@ func IsSizeTombstone(t *catalog.Tombstone) bool {
 type SizedFile struct {
 	*catalog.File
 	expired int64
-	Hidden  float64 // The fraction of its rows that other tombstones hide.
+	Hidden  float64 // The fraction of its rows that only other tombstones hide.
 }
 
 // RetainedAfter estimates the bytes that a cutoff leaves. It assumes that rows are spread evenly over the file's time range.
@@ -42,6 +42,9 @@ func (f SizedFile) RetainedAfter(cutoff int64) int64 {
 
 // visible takes all hidden rows from the bytes that stay, so wherever they are, they cannot advance a cutoff.
 func (f SizedFile) visible(bytes int64) int64 { return max(bytes-int64(f.Hidden*float64(f.Size)), 0) }
+
+// ExpiredUntil returns the time up to which size limits have expired the file.
+func (f SizedFile) ExpiredUntil() int64 { return f.expired }
 
 // ExpiredBytes estimates the bytes that a rewrite would free.
 func (f SizedFile) ExpiredBytes() int64 { return f.Size - f.RetainedAfter(math.MinInt64) }
