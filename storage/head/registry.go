@@ -367,30 +367,6 @@ func (t *Index) indexLocked() {
 	t.count.bytes.Add(int64(t.postings.add(fresh)) * valueBytes)
 }
 
-// Ordered returns the series that were known when it was called, by series.Compare;
-// of those that are made while it runs none or some. The slice is not to be changed.
-func (t *Index) Ordered() []*Series {
-	o := &t.order
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	t.mu.Lock()
-	next := t.nextID
-	t.mu.Unlock()
-	if o.sorted == next {
-		return o.list
-	}
-	var added []*Series
-	for id, s := range t.byID.From(o.sorted) {
-		if id >= next {
-			break
-		}
-		added = append(added, s)
-	}
-	slices.SortFunc(added, compareSeries)
-	o.list, o.sorted = mergeOrdered(o.list, added), next
-	return o.list
-}
-
 // Estimates of memory, in bytes: what the runtime adds is part of them.
 const (
 	aliasBytes    = 80

@@ -329,7 +329,9 @@ func TestOrdered(t *testing.T) {
 	for range 60 {
 		for range rng.IntN(30) {
 			n := rng.IntN(100)
-			if s := resolve(t, tenant, numbered(n), 0, n%3 == 0); n%2 == 0 && n%3 == 0 {
+			// A label in capitals sorts before the metric name.
+			k := key("A", fmt.Sprint(n%7), "__name__", fmt.Sprint("m", n%11), "n", fmt.Sprint(n))
+			if s := resolve(t, tenant, k, 0, n%3 == 0); n%2 == 0 && n%3 == 0 {
 				s.Release(0)
 			}
 		}

@@ -1,0 +1,122 @@
+package head
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	promlabels "github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage/series"
+)
+
+// order is the known series in the order of files. It is made by the flush that
+// needs it; the next one sorts only what is new.
+type order struct {
+	mu     sync.Mutex // Guards what follows.
+	list   []*Series  // By series.Compare.
+	sorted uint64     // Series with smaller IDs are in list, unless they have left.
+}
+
+func compareSeries(a, b *Series) int { return series.Compare(a.Labels, b.Labels) }
+
+// Ordered returns the series that were known when it was called, by series.Compare;
+// of those that are made while it runs none or some. The slice is not to be changed.
+func (t *Index) Ordered() []*Series {
+	o := &t.order
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	t.mu.Lock()
+	next := t.nextID
+	t.mu.Unlock()
+	if o.sorted == next {
+		return o.list
+	}
+	var added []*Series
+	for id, s := range t.byID.From(o.sorted) {
+		if id >= next {
+			break
+		}
+		added = append(added, s)
+	}
+	sortSeries(added)
+	o.list, o.sorted = mergeOrdered(o.list, added), next
+	return o.list
+}
+
+// sortSeries sorts by series.Compare. Nearly all of its time goes to cache misses, so it first groups the series by metric,
+// and then compares labels without reading the Series.
+func sortSeries(list []*Series) {
+	byMetric := map[string][]*Series{}
+	for _, s := range list {
+		name := s.Labels.Get(promlabels.MetricName)
+		byMetric[name] = append(byMetric[name], s)
+	}
+	type key struct {
+		labels promlabels.Labels
+		series *Series
+	}
+	var keys []key
+	for _, name := range slices.Sorted(maps.Keys(byMetric)) {
+		keys = slices.Grow(keys[:0], len(byMetric[name]))
+		for _, s := range byMetric[name] {
+			keys = append(keys, key{s.Labels, s})
+		}
+		slices.SortFunc(keys, func(a, b key) int { return promlabels.Compare(a.labels, b.labels) })
+		for i, k := range keys {
+			list[i] = k.series
+		}
+		list = list[len(keys):]
+	}
+}
+
+// mergeOrdered merges two sorted lists, without the series that have left. It compares few of the old series if few are added.
+func mergeOrdered(old, added []*Series) []*Series {
+	out := make([]*Series, 0, len(old)+len(added))
+	for _, s := range added {
+		end := 1
+		for end < len(old) && compareSeries(old[end-1], s) < 0 {
+			end *= 2
+		}
+		n, _ := slices.BinarySearchFunc(old[:min(end, len(old))], s, compareSeries)
+		out, old = append(append(out, old[:n]...), s), old[n:]
+	}
+	out = slices.DeleteFunc(append(out, old...), (*Series).Left)
+	for i, s := range out {
+		s.rank.Store(uint32(i + 1))
+	}
+	return out
+}
+
+// maxOrderRatio is how many times as many series there can be as those that are to be sorted, for it to be
+// worth while to bring the order of all up to date.
+const maxOrderRatio = 4
+
+// Sort puts series into the order of Ordered, if that is known of them: it sorts numbers and not labels. If not,
+// it leaves them as they are: some have come since.
+func (t *Index) Sort(list []*Series) (sorted bool) {
+	if t.Len() <= maxOrderRatio*len(list) {
+		t.Ordered()
+	}
+	keys := make([]uint64, len(list))
+	for i, s := range list {
+		rank := s.rank.Load()
+		if rank == 0 {
+			return false
+		}
+		keys[i] = uint64(rank)<<32 | uint64(i)
+	}
+	slices.Sort(keys)
+	before := slices.Clone(list)
+	for i, key := range keys {
+		list[i] = before[uint32(key)]
+	}
+	return true
+}
+
+// forget takes the series that have left out of the order.
+func (o *order) forget() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.list = mergeOrdered(o.list, nil)
+}
