@@ -153,7 +153,9 @@ func (r *writeRun) sendAll(ctx context.Context, from, to int) error {
 	p := workload.NewPace(len(r.feeds), r.lead, from)
 	g, ctx := errgroup.WithContext(ctx)
 	r.steps.Store(0)
-	defer terminal.Show(os.Stderr, "write "+r.target.Name, func() (int64, int64) { return r.steps.Load(), int64((to - from) * len(r.feeds)) })()
+	if to-from > 1 { // Progress is counted in whole steps.
+		defer terminal.Show(os.Stderr, "write "+r.target.Name, func() (int64, int64) { return r.steps.Load(), int64((to - from) * len(r.feeds)) })()
+	}
 	for i := range r.feeds {
 		g.Go(func() error {
 			defer p.Done(i)

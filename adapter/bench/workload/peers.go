@@ -97,6 +97,11 @@ func Herringbone(binary, config string) Peer {
 // WithServers starts the peers in a new directory below parent, calls f and stops them. An empty parent is the system's
 // temporary directory. The new directory is removed unless keep is set.
 func WithServers(ctx context.Context, parent string, keep bool, peers []Peer, f func([]*Server) error) (err error) {
+	if parent != "" {
+		if err := os.MkdirAll(parent, 0o755); err != nil {
+			return fmt.Errorf("create directory: %w", err)
+		}
+	}
 	root, err := os.MkdirTemp(parent, "herringbone-bench-")
 	if err != nil {
 		return fmt.Errorf("create directory: %w", err)
