@@ -103,6 +103,14 @@ func migrateCatalog(ctx context.Context, f flags, from, to config.Config, stdout
 	shown := terminal.Show(os.Stderr, "migrate-storage, catalog", p.Of)
 	rows, done, err := offline.MoveCatalog(ctx, from, to, f.DataDir, &p)
 	shown()
+	if errors.Is(err, catalog.ErrOccupied) && to.Catalog.Embedded() {
+		if name, err := offline.RenameUnusedCatalog(f.DataDir); err != nil {
+			return err
+		} else if name != "" {
+			fmt.Fprintf(stdout, "The previous SQLite catalog is now in %s.\n", name)
+			return migrateCatalog(ctx, f, from, to, stdout)
+		}
+	}
 	switch {
 	case errors.Is(err, catalog.ErrSame):
 		return err
@@ -163,8 +171,7 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			}
 			m.add(d.Catalog.Snapshot())
 			if len(m.files) == 0 && !first {
-				// The new bucket may have a log and copies of the catalog from long ago.
-				return errors.Join(d.Catalog.DropEarlierLog(ctx, d.Objects.Stored), d.Owner.Adopt(ctx), backup.EndTimeline(ctx, d.Catalog))
+				return errors.Join(d.Catalog.InviteLog(ctx, node.LogOptions(to, f.DataDir, d.Objects)), backup.EndTimeline(ctx, d.Catalog))
 			}
 			if err := m.run(ctx); err != nil {
 				return err

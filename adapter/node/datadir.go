@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -74,7 +75,9 @@ func Open(ctx context.Context, cfg config.Config, dir string, how Access, d Desc
 	}
 	opened, own, o := &Dir{FS: fsys.OS, Objects: b}, OwnerOptions(cfg, dir, b), catalog.DefaultOptions()
 	if how != Inspect {
-		o.Log = &catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Alone: own.Alone, Seen: guard.Seen(), Confirmed: how == Recover, Logger: log}
+		l := LogOptions(cfg, dir, b)
+		l.Seen, l.Confirmed, l.MayMove, l.Logger = guard.Seen(), how == Recover, how == serve, log
+		o.Log = &l
 	}
 	if how == serve {
 		opened.guard, o.Verify, o.Commits = guard, guard.Verify, guard.Commits()
@@ -106,6 +109,17 @@ func OwnerOptions(cfg config.Config, dir string, b *Objects) owner.Options {
 		o.Self = host + ":" + o.Self
 	}
 	return o
+}
+
+// LogOptions describe the configured bucket to the catalog log.
+func LogOptions(cfg config.Config, dir string, b *Objects) catalog.LogOptions {
+	own, address := OwnerOptions(cfg, dir, b), strings.TrimRight(cfg.Bucket.URL, "/")
+	if own.Alone {
+		address = "the data directory"
+	} else if endpoint, err := url.Parse(cfg.Bucket.Endpoint); err == nil && endpoint.Host != "" {
+		address += " at " + endpoint.Host
+	}
+	return catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Alone: own.Alone, Address: address}
 }
 
 // absolute is the whole path of dir for people, or dir if the working directory is gone.

@@ -3,6 +3,7 @@ package offline
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 
 	"herringbone/adapter/config"
@@ -47,6 +48,20 @@ func MoveCatalog(ctx context.Context, from, to config.Config, dir string, p *cat
 		return rows, done, err
 	}
 	return rows, done, node.ResetModeFile(dir, !to.Catalog.Embedded())
+}
+
+// RenameUnusedCatalog renames the SQLite catalog that a migration to PostgreSQL has left behind, and returns its new name.
+// It returns "" if the data directory has been used with SQLite since.
+func RenameUnusedCatalog(dir string) (name string, err error) {
+	unlock, err := storage.Lock(dir)
+	if err != nil {
+		return "", err
+	}
+	if _, missing := os.Stat(filepath.Join(dir, node.ModeFile)); missing == nil {
+		name = replacedCatalog(dir)
+		err = catalog.MoveSQLite(filepath.Join(dir, node.CatalogName), name)
+	}
+	return name, errors.Join(err, unlock())
 }
 
 // prepareMove updates a catalog and its data directory for a copy, which renames the node's WAL.

@@ -103,22 +103,17 @@ func checkUsed(cfg config.Config, dir string) error {
 
 // RejectStale returns an error if a catalog is marked as stale or has lost commits that the data directory records.
 func RejectStale(ctx context.Context, c *catalog.Catalog, dir string) error {
-	if stale, err := isStale(ctx, c, dir); !stale || err != nil {
+	if !c.Shared() {
+		return nil
+	}
+	guard, err := rebuild.OpenGuard(dir)
+	if err != nil { // The node reports an unreadable record. It must not prevent a rebuild.
+		guard = rebuild.NewGuard(dir)
+	}
+	if stale, err := guard.Stale(ctx, c); !stale || err != nil {
 		return err
 	}
 	return series.Errorf(catalog.ErrWrongHistory, "the catalog is stale: its database has lost commits. %s", owner.Remedies)
-}
-
-// isStale reports whether the node of a data directory has seen a later state of a shared catalog.
-func isStale(ctx context.Context, c *catalog.Catalog, dir string) (bool, error) {
-	if !c.Shared() {
-		return false, nil
-	}
-	guard, unreadable := rebuild.OpenGuard(dir)
-	if unreadable != nil { // The node reports an unreadable record. It must not prevent a rebuild.
-		return c.Lacks(ctx, catalog.OwnCommits{})
-	}
-	return guard.Stale(ctx, c)
 }
 
 // ResumeRetention ends the pause of retention after a rebuild, and reports whether there was one. The

@@ -62,7 +62,7 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool,
 		old = catalogUnusable
 	}
 	if old == catalogUnusable && cfg.Catalog.Embedded() {
-		r.Before = filepath.Join(dir, node.CatalogName) + ".before-" + time.Now().UTC().Format("20060102T150405")
+		r.Before = replacedCatalog(dir)
 	}
 	switch {
 	case err != nil:
@@ -75,6 +75,11 @@ func Rebuild(ctx context.Context, cfg config.Config, dir string, ignoreLog bool,
 		err = r.salvage(ctx, cfg, dir, p)
 	}
 	return r, err
+}
+
+// replacedCatalog returns a new name for a SQLite catalog that a command replaces.
+func replacedCatalog(dir string) string {
+	return filepath.Join(dir, node.CatalogName) + ".before-" + time.Now().UTC().Format("20060102T150405")
 }
 
 // catalogCondition describes the existing catalog before a rebuild.
@@ -169,24 +174,15 @@ func Claim(ctx context.Context, cfg config.Config, dir string, abandon bool) (fi
 	}
 	if (behind || p.Log.Seq > 0) && !abandon { // This also fails for a wrong bucket.
 		if err := Run(ctx, cfg, dir, node.Recover, func(*node.Dir) error { return nil }); err != nil {
-			if !behind && !errors.Is(err, catalog.ErrWrongHistory) { // There is nothing to abandon.
+			if errors.Is(err, catalog.ErrWrongBucket) || !behind && !errors.Is(err, catalog.ErrWrongHistory) { // There is nothing to abandon.
 				return 0, false, err
 			}
 			return 0, true, fmt.Errorf("%w\nTo keep this catalog without any later commits, add --abandon-commits", err)
 		}
 	}
 	err = Run(ctx, cfg, dir, node.Inspect, func(d *node.Dir) error {
-		if err := d.Owner.Adopt(ctx); err != nil {
-			return err
-		}
 		files = d.Catalog.Snapshot().Len()
-		if err := d.Catalog.DetachLog(ctx); err != nil {
-			return err
-		}
-		if err := rebuild.Claim(ctx, d.Catalog, d.FS, dir, d.Node); err != nil {
-			return err
-		}
-		return d.Catalog.ClaimLog(ctx, d.Objects.Stored, d.Owner.Self)
+		return d.Catalog.ClaimLog(ctx, node.LogOptions(cfg, dir, d.Objects), func() error { return rebuild.Claim(ctx, d.Catalog, d.FS, dir, d.Node) })
 	})
 	return files, behind, err
 }

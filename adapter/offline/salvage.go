@@ -44,7 +44,7 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, p 
 		err = errors.Join(err, access.PatchTenant(ctx, c, t, map[string]any{"iceberg": true}))
 	}
 	if err == nil {
-		err = c.ClaimLog(ctx, b.Stored, o.Owner.Self)
+		err = c.ClaimLog(ctx, node.LogOptions(cfg, dir, b), nil)
 	}
 	if err == nil {
 		err = accept(ctx, cfg, dir, c)

@@ -110,7 +110,7 @@ func (c *Catalog) Export(ctx context.Context, begin func() (io.Writer, error)) (
 	at := c.opts.now().UnixMilli()
 	err = c.verified(ctx, c.db.Look, func(t *transaction, p Position) (err error) {
 		if p.stale != "" { // Commands may open a stale catalog, but must not back it up.
-			return p.staleError()
+			return staleError{p.stale}
 		}
 		version, err = writeDump(ctx, t, dumpHeader{At: at}, begin)
 		return err

@@ -262,12 +262,8 @@ func (c *Catalog) Await(ctx context.Context) error {
 		if err != nil && !errors.Is(err, ErrUnavailable) && ctx.Err() == nil {
 			return fmt.Errorf("open catalog %s: %w", c.db.Place, err)
 		}
-		if err != nil {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-time.After(awaitPause):
-			}
+		if err != nil && pause(ctx, awaitPause) != nil {
+			break
 		}
 	}
 	return nil

@@ -54,7 +54,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 	}
 	err = c.verified(ctx, c.logged, func(t *transaction, p Position) (err error) {
 		if p.stale != "" && e.Base > 0 { // Commands may open a stale catalog, but must not compact it.
-			return p.staleError()
+			return staleError{p.stale}
 		}
 		at, settings.Known = p, c.Snapshot()
 		if settings.Now, err = c.clock(ctx, t); err != nil {

@@ -66,7 +66,7 @@ func Copy(ctx context.Context, from, to *CopyEnd, p *CopyProgress) (n int64, don
 	for _, t := range tables {
 		_, err := t.pages(ctx, from, func(columns []string, page [][]any) error {
 			p.step(len(page))
-			return t.insert(ctx, to, columns, page)
+			return to.db.Change(ctx, func(tx *transaction) error { return rowsOf(t.name, columns, page).write(ctx, tx) })
 		})
 		if err != nil {
 			return 0, false, err
@@ -165,13 +165,13 @@ func (d *CopyEnd) begin(ctx context.Context, source contents) (done bool, err er
 
 // finish makes a catalog whole that has all rows.
 func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
-	all := make(map[string]func(*transaction) error)
-	var columns []string
-	var places [][]any
-	err := from.db.Look(ctx, func(t *transaction) (err error) {
-		if columns, places, err = read(ctx, t, &sum{}, `SELECT * FROM leases WHERE `+replicaLeases); err != nil {
+	var all []tableChanges
+	err := from.db.Look(ctx, func(t *transaction) error {
+		columns, slots, err := read(ctx, t, nil, `SELECT * FROM leases WHERE `+replicaLeases)
+		if err != nil {
 			return err
 		}
+		all = []tableChanges{rowsOf("leases", columns, slots)}
 		for _, name := range states {
 			var s sum
 			columns, page, err := read(ctx, t, &s, `SELECT * FROM `+name)
@@ -181,10 +181,7 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 			if s != source[name] {
 				return fmt.Errorf("%s changed during the copy: %w", name, ErrRunning)
 			}
-			all[name] = func(t *transaction) error {
-				_, err := t.Exec(ctx, fmt.Sprintf(`UPDATE %s SET %s = ?`, name, strings.Join(columns, " = ?, ")), page[0]...)
-				return err
-			}
+			all = append(all, rowsOf(name, columns, page))
 		}
 		return nil
 	})
@@ -199,14 +196,8 @@ func finish(ctx context.Context, from, to *CopyEnd, source contents) error {
 		if n, err := r.RowsAffected(); err != nil || n == 0 {
 			return err // This was committed, and the reply was lost.
 		}
-		for _, name := range states {
-			if err := all[name](t); err != nil {
-				return err
-			}
-		}
-		for _, place := range places {
-			_, err := t.Exec(ctx, fmt.Sprintf(`INSERT INTO leases (%s) VALUES (%s)`, strings.Join(columns, ", "), placeholders(len(columns))), place...)
-			if err != nil {
+		for _, rows := range all {
+			if err := rows.write(ctx, t); err != nil {
 				return err
 			}
 		}
@@ -457,8 +448,6 @@ func index(columns []string, name string) int {
 	panic("BUG: no column " + name)
 }
 
-func placeholders(n int) string { return strings.TrimSuffix(strings.Repeat("?, ", n), ", ") }
-
 // table is one whose rows are copied one by one.
 type table struct {
 	name string
@@ -477,8 +466,7 @@ var tables = []table{
 // states are the tables of one row each.
 var states = []string{"catalog_state", "tables_state", "tombstones_state", "access_state", "rule_groups_state", "label_fields_state"}
 
-// pageRows times the columns of the widest table is below 32,766, the most parameters that
-// a statement of SQLite has.
+// pageRows is how many rows are copied at a time.
 const pageRows = 500
 
 // pages calls visit with all rows of a table, some at a time, and returns their sum.
@@ -506,26 +494,9 @@ func (t table) pages(ctx context.Context, d *CopyEnd, visit func(columns []strin
 		if err := visit(columns, page); err != nil {
 			return all, err
 		}
-		after, args = fmt.Sprintf("WHERE (%s) > (%s)", t.key, placeholders(len(keys))), nil
+		after, args = fmt.Sprintf("WHERE (%s) > (%s)", t.key, Placeholders(len(keys))), nil
 		for _, key := range keys {
 			args = append(args, page[len(page)-1][index(columns, key)])
 		}
 	}
-}
-
-// insert adds rows. Those that are there already stay.
-func (t table) insert(ctx context.Context, d *CopyEnd, columns []string, page [][]any) error {
-	var args []any
-	for _, row := range page {
-		args = append(args, row...)
-	}
-	values := strings.TrimSuffix(strings.Repeat("("+placeholders(len(columns))+"), ", len(page)), ", ")
-	err := d.db.Change(ctx, func(tx *transaction) error {
-		_, err := tx.Exec(ctx, fmt.Sprintf(`INSERT INTO %s (%s) VALUES %s ON CONFLICT DO NOTHING`, t.name, strings.Join(columns, ", "), values), args...)
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("write table %s of catalog %s: %w", t.name, d.db.Place, err)
-	}
-	return nil
 }

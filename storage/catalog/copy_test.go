@@ -167,7 +167,7 @@ func TestGoesOn(t *testing.T) {
 	}
 	cut := errors.New("cut off")
 	_, err = tables[0].pages(t.Context(), source, func(columns []string, page [][]any) error {
-		return errors.Join(tables[0].insert(t.Context(), target, columns, page), cut)
+		return errors.Join(target.db.Change(t.Context(), func(tx *transaction) error { return rowsOf(tables[0].name, columns, page).write(t.Context(), tx) }), cut)
 	})
 	if !errors.Is(err, cut) {
 		t.Fatal(err)

@@ -114,7 +114,7 @@ func (d *database) migrations() (*goose.Provider, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read migrations: %w", err)
 	}
-	options := []goose.ProviderOption{goose.WithDisableGlobalRegistry(true), goose.WithGoMigrations(d.longNames())}
+	options := []goose.ProviderOption{goose.WithDisableGlobalRegistry(true), goose.WithGoMigrations(d.longNames(), d.formatTwo())}
 	if d.locker != nil {
 		options = append(options, goose.WithSessionLocker(d.locker))
 	}

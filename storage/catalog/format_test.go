@@ -62,7 +62,7 @@ func TestEveryLaterMigrationIsAFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := int64(len(files)+1), schemaOf(series.LatestFormat); got != want { // Migration 7 has no file.
+	if got, want := int64(len(files)+2), schemaOf(series.LatestFormat); got != want { // Migrations 7 and 13 have no file.
 		t.Errorf("there are %d migrations, but the latest format applies %d", got, want)
 	}
 }

@@ -138,7 +138,7 @@ func (c *Catalog) verify(ctx context.Context, t *transaction, own OwnCommits, se
 		return p, nil
 	}
 	if p.stale != "" {
-		return p, p.staleError()
+		return p, staleError{p.stale}
 	}
 	return p, c.opts.Verify(p)
 }
@@ -156,7 +156,10 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 	if earlier := c.rejected.Load(); earlier != nil {
 		return *earlier
 	}
-	text := err.Error()
+	class, text := ErrWrongHistory, err.Error()
+	if errors.Is(err, ErrWrongBucket) {
+		class = ErrWrongBucket
+	}
 	if stale := (staleError{}); errors.As(err, &stale) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), markTimeout)
 		defer cancel()
@@ -169,7 +172,7 @@ func (c *Catalog) reject(ctx context.Context, err error) error {
 		}
 	}
 	// It must not wrap ErrUnchanged: it is also returned after a commit whose outcome is unknown.
-	err = series.Errorf(ErrWrongHistory, "%s", text)
+	err = series.Errorf(class, "%s", text)
 	c.rejected.Store(&err)
 	return err
 }

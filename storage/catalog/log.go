@@ -37,6 +37,10 @@ type LogOptions struct {
 	Bucket bucket.Bucket // It must not cache reads.
 	Place  string        // Of the bucket, for error messages.
 	Self   string        // This node, for the error messages of others.
+	// Address is how the log records the bucket. It does not change when a data directory with local files is moved.
+	Address string
+	// MayMove lets the log move to this bucket if no file is left behind. Nodes set it, and commands do not.
+	MayMove bool
 	// Alone means that no other process can use the bucket.
 	Alone bool
 	// ReadOnly means that this process does not write to the bucket. Other nodes finish its changes.
@@ -60,11 +64,17 @@ type LogPosition struct {
 	Fingerprint string `json:"fingerprint"`
 	// Erased is the last entry that erased a tenant.
 	Erased int64 `json:"erased,omitempty"`
+	// Bucket is the LogOptions.Address that the entry was written to.
+	Bucket string `json:"bucket"`
+	// Branch is a random ID that changes when the log moves to another bucket, is started again or is claimed.
+	Branch string `json:"branch"`
+	// Origin is the last entry before this branch.
+	Origin logPoint `json:"origin,omitzero"`
+	// Tentative means that only leases and bucket properties have changed since Origin.
+	Tentative bool `json:"tentative,omitempty"`
 }
 
-func (p LogPosition) before(q LogPosition) bool {
-	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Seq, q.Seq)) < 0
-}
+func (p LogPosition) before(q LogPosition) bool { return p.point().before(q.point()) }
 
 func (p LogPosition) write(ctx context.Context, t *transaction) error {
 	text, err := json.Marshal(p)
@@ -79,7 +89,7 @@ func (p Position) lacks(floor *Position) bool {
 	if floor == nil || floor.Log.Seq == 0 {
 		return false
 	}
-	return p.Store == "" || p.Store == floor.Store && p.Epoch <= floor.Epoch && p.Log.before(floor.Log)
+	return p.Store == "" || p.Store == floor.Store && p.Epoch <= floor.Epoch && p.Log.behind(floor.Log)
 }
 
 // bucketLog is one process's connection to the log. A catalog without LogOptions has none.
@@ -94,6 +104,7 @@ type bucketLog struct {
 	failing     atomic.Bool // The last attempt to use the log failed.
 
 	reconciling chan struct{} // Full during reconcile.
+	waitingAt   int64         // The end of the log when awaitRecovery was first called.
 
 	ctx     context.Context // Ends when the catalog is closed.
 	stop    context.CancelFunc
@@ -277,9 +288,14 @@ func (l *bucketLog) state(ctx context.Context) (s logState, err error) {
 		return err
 	}
 	if err = l.c.db.Look(ctx, read); missingTable(err) && (Position{}).lacks(l.c.db.floor.Load()) {
-		if err = l.c.db.Migrate(ctx); err == nil {
+		if err = l.c.db.MigrateTo(ctx, schemaOf(logFormat)); err == nil {
 			err = l.c.db.Look(ctx, read)
 		}
+	}
+	if err == nil && s.Log.Seq > 0 && s.schema < schemaOf(logFormat) { // A dump was restored into tables that a node had created.
+		err = errPartlyRestored
+	} else if errors.Is(err, series.ErrCorrupt) {
+		err = cmp.Or(l.c.db.checkRestore(ctx), err)
 	}
 	if err != nil {
 		return s, fmt.Errorf("read the database's log position: %w", err)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -14,10 +16,11 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
 
-func wantRefusal(t *testing.T, err, class error, text string) {
+func wantRefusal(t testing.TB, err, class error, text string) {
 	t.Helper()
 	if !errors.Is(err, class) || !strings.Contains(err.Error(), text) {
 		t.Fatalf("got %v, want %q (%v)", err, text, class)
@@ -94,14 +97,160 @@ func TestLateUploadIsNotAnotherWriter(t *testing.T) {
 	wantFiles(t, r.node(), 1)
 }
 
-func TestLogDoesNotMoveToWrongBucket(t *testing.T) {
+func TestLogMoves(t *testing.T) {
+	ctx := t.Context()
 	r, c := newLogRig(t, sqlitePath(t))
+	buckets := map[string]*memoryBucket{"home": r.bucket}
+	at := func(address string) Options {
+		if buckets[address] == nil {
+			buckets[address] = &memoryBucket{objects: map[string][]byte{}}
+		}
+		o := r.options()
+		o.Log.Bucket, o.Log.Address = buckets[address], address
+		return o
+	}
+	start := func(address string) {
+		t.Helper()
+		var err error
+		c, err = r.open(r.database, at(address))
+		r.must(err)
+		r.must(setAccess(ctx, c, newLogID(), address))
+	}
+	refused := func(address, text string) {
+		t.Helper()
+		_, err := r.open(r.database, at(address))
+		wantRefusal(t, err, ErrWrongBucket, text)
+	}
+	for _, address := range []string{"home", "second", "third", "home"} { // A store without files can switch.
+		start(address)
+	}
+	young := r.image(c)
 	commitAll(t, c, addition("a"))
-	o := r.options()
-	o.Log.Bucket, o.Log.Alone = &memoryBucket{objects: map[string][]byte{}}, true
-	_, err := r.open(r.database, o)
-	wantRefusal(t, err, ErrUnavailable, "--config.file")
+	refused("empty", "in home")
+	refused("second", "in home")
+
+	buckets["copy"] = &memoryBucket{objects: maps.Clone(r.bucket.objects)}
+	start("copy")
+	refused("home", "in copy")
+	buckets["files"] = &memoryBucket{objects: map[string][]byte{all(c.Snapshot())[0].Name: {0}}}
+	start("files")
+	r.must(r.plain(r.database).InviteLog(ctx, *at("home").Log))
+	start("home")
+	want := r.durable(c)
+	if a, err := c.Access(ctx, -1); err != nil || len(a.Notes) != 7 {
+		t.Fatalf("got %v, %v", a.Notes, err)
+	}
+
+	r.revert(c, young) // A stale database that commits in another bucket must not replace the log.
+	start("fork")
+	r.seen = r.position(c)
+	refused("home", "has other commits")
+	wantRefusal(t, r.plain(r.database).InviteLog(ctx, *at("home").Log), ErrWrongBucket, "has other commits")
+	o := at("home")
+	o.Log.Confirmed = true
+	c, err := r.open(sqlitePath(t), o)
+	if r.must(err); !slices.Equal(r.durable(c), want) {
+		t.Error("the rebuilt catalog differs")
+	}
+}
+
+// A dump from before the log records no bucket. Claiming another one must not pass for a rollback.
+func TestClaimOfWrongBucketBeforeLog(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	dump := r.image(c)
+	commitAll(t, c, addition("a"))
+	r.revert(c, dump)
+	c = r.plain(r.database)
+	r.must(c.detachLog(t.Context()))
+	r.must(c.ClaimLog(t.Context(), LogOptions{Bucket: &memoryBucket{objects: map[string][]byte{}}}, func() error { return c.StartEpoch(t.Context()) }))
 	wantFiles(t, r.node(), 1)
+}
+
+func TestNewDiskWaitsForRecovery(t *testing.T) {
+	ctx := t.Context()
+	r, original := newLogRig(t, sqlitePath(t))
+	commitAll(t, original, addition("a"))
+	waiting := func() *Catalog {
+		o := r.options()
+		r.database, o.Later, o.Log.Seen = sqlitePath(t), true, Position{}
+		c, err := r.open(r.database, o)
+		r.must(err)
+		wantRefusal(t, c.Away(), ErrUnavailable, "waiting for another node")
+		_, err = c.Access(ctx, -1) // The empty database would turn authentication off.
+		wantRefusal(t, err, ErrUnavailable, "behind")
+		return c
+	}
+	stranger := waiting()
+	for _, class := range []error{ErrUnavailable, ErrWrongHistory} { // The store answers from another database.
+		r.must(original.log.poll(ctx))
+		wantRefusal(t, stranger.start(ctx), class, "catalog rebuild")
+	}
+	c := waiting()
+	r.node()
+	r.must(c.Await(ctx))
+	wantFiles(t, c, 1)
+}
+
+func TestRevivedRowsEnterNoCheckpoint(t *testing.T) {
+	for _, statement := range []string{`INSERT INTO access VALUES ('token', 'revoked')`, `INSERT INTO rule_groups VALUES ('t', 'n', 'deleted', '')`, `UPDATE files SET deleted_at = 0`} {
+		r, c := newLogRig(t, sqlitePath(t))
+		commitAll(t, c, addition("a"))
+		commitAll(t, c, Edit{Token: "b", Remove: []string{all(c.Snapshot())[0].ID}})
+		_, err := c.db.Write.Exec(statement)
+		r.must(err)
+		wantRefusal(t, r.checkpoint(c), series.ErrCorrupt, "expected 0")
+	}
+}
+
+func TestRestoreUnderRunningNode(t *testing.T) {
+	ctx, server, dump := t.Context(), storagetest.SharedPostgres(t), filepath.Join(t.TempDir(), "dump")
+	r, c := newLogRig(t, server.Database())
+	run := func(program string, args ...string) error {
+		if out, err := exec.CommandContext(ctx, program, append(args, "--dbname="+r.database)...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
+		}
+		return nil
+	}
+	set := func(token string, groups ...RuleGroup) {
+		r.must(setAccess(ctx, c, "token", token))
+		r.must(c.ChangeRuleGroups(ctx, "t", func([]RuleGroup) ([]RuleGroup, error) { return groups, nil }))
+	}
+	set("valid", RuleGroup{"t", "n", "g", "rules"})
+	r.must(run("pg_dump", "--format=custom", "--file="+dump))
+	set("")
+	want := r.durable(c)
+	check := func() {
+		t.Helper()
+		_, err := c.SyncLog(ctx)
+		if r.must(err); !slices.Equal(r.durable(c), want) {
+			t.Fatalf("got %v, want %v", r.durable(c), want)
+		}
+	}
+	drop := func() { r.must(server.Exec(nameOf(r.database), `DROP SCHEMA public CASCADE; CREATE SCHEMA public`)) }
+
+	drop() // The node is faster.
+	check()
+	if err := run("pg_restore", dump); !strings.Contains(fmt.Sprint(err), "already contains a Herringbone catalog") {
+		t.Errorf("got %v", err)
+	}
+	check()
+
+	drop() // The restore is faster.
+	for _, section := range []string{"pre-data", "data"} {
+		r.must(run("pg_restore", "--section="+section, dump))
+		_, err := c.SyncLog(ctx)
+		wantRefusal(t, err, ErrUnavailable, "partly restored")
+	}
+	r.must(run("pg_restore", "--section=post-data", dump))
+	check()
+	r.must(run("pg_restore", "--clean", dump))
+	check()
+
+	drop() // A starting node has only created the tables.
+	r.must(c.db.Migrate(ctx))
+	_ = run("pg_restore", dump) // It fails for some tables.
+	_, err := c.SyncLog(ctx)
+	wantRefusal(t, err, ErrUnavailable, "partly restored")
 }
 
 func TestNewDisksNeedConfirmation(t *testing.T) {
@@ -198,7 +347,7 @@ func TestRevocationSurvivesCheckpoint(t *testing.T) {
 func TestInterruptedStartOfLog(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	clear(r.bucket.objects)
-	r.must(c.DetachLog(t.Context()))
+	r.must(c.detachLog(t.Context()))
 	r.seen = Position{}
 	for _, interrupted := range []bool{true, true, false} {
 		image := r.image(c)
@@ -294,7 +443,7 @@ func TestUpgradeAfterRollback(t *testing.T) {
 	commitAll(t, c, addition("abandoned"))
 	r.revert(c, dump)
 	old := r.plain(r.database)
-	r.must(old.DetachLog(ctx))
+	r.must(old.detachLog(ctx))
 	commitAll(t, old, addition("a"), addition("b"))
 	_, err := r.open(r.database, r.options())
 	wantRefusal(t, err, ErrWrongHistory, "has commits that the log")

@@ -50,6 +50,9 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err e
 		case epoch != nil || !s.owned() || s.lacks(t.floor):
 			return errSuperseded
 		}
+		if err := checkTotals(ctx, t); err != nil {
+			return err
+		}
 		at := l.c.opts.now().UnixMilli()
 		if w, err = l.Bucket.Create(ctx, fmt.Sprintf(checkpointName, s.Log.Seq, s.Log.Epoch, at, s.Log.ID)+copySuffix); err != nil {
 			return err
@@ -72,12 +75,28 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err e
 	return nil
 }
 
-// loadCheckpoint replaces the contents of the database with the newest usable checkpoint that is later. why says what it is needed for.
-func (r *reconciler) loadCheckpoint(ctx context.Context, why error) error {
+// checkTotals keeps tokens, rule groups and files that were added or removed outside the log from entering a checkpoint.
+func checkTotals(ctx context.Context, t *transaction) error {
+	if _, err := readAccess(ctx, t, -1); err != nil {
+		return err
+	}
+	if _, _, err := readRuleGroups(ctx, t, nil); err != nil {
+		return err
+	}
+	var got, want int64
+	err := t.QueryRow(ctx, `SELECT (SELECT count(*) FROM files WHERE deleted_at = 0), live FROM catalog_state`).Scan(&got, &want)
+	if err == nil && got != want {
+		err = series.Errorf(series.ErrCorrupt, "catalog is corrupt: live file count is %d, expected %d", got, want)
+	}
+	return err
+}
+
+// loadCheckpoint replaces the contents of the database with the newest usable checkpoint after a position. why says what it is needed for.
+func (r *reconciler) loadCheckpoint(ctx context.Context, after LogPosition, why error) error {
 	reasons := why.Error()
 	for _, c := range slices.Backward(r.view.checkpoints) {
 		// The checkpoint of another epoch is obsolete, or its first entry was never committed.
-		if !r.db.Log.before(LogPosition{Epoch: c.epoch, Seq: c.seq}) || r.view.intact() && c.epoch != r.view.head.Epoch {
+		if !after.before(LogPosition{Epoch: c.epoch, Seq: c.seq}) || r.view.intact() && c.epoch != r.view.head.Epoch {
 			continue
 		}
 		err := r.load(ctx, c)

@@ -199,6 +199,9 @@ func (l *bucketLog) stage(ctx context.Context, t *transaction, batch []*logReque
 			return s, nil, err
 		}
 	}
+	for _, c := range slices.Concat(e.Changes, e.Marked) {
+		e.Tentative = e.Tentative && durabilityOf[c.Table] == byRow
+	}
 	return s, e, e.stage(ctx, t)
 }
 
@@ -228,6 +231,10 @@ func rehearse(ctx context.Context, t *transaction, batch []*logRequest) (all []r
 func (l *bucketLog) nextEntry(s logState) *logEntry {
 	e := &logEntry{Format: entryFormat, LogPosition: s.Log, Previous: s.Log.ID, Store: s.Store, StoreEpoch: s.Epoch, Restored: s.Restored, Schema: s.schema, Shared: l.c.Shared(), Writer: l.Self}
 	e.Seq, e.ID = e.Seq+1, newLogID()
+	if e.Bucket != l.Address {
+		e.Bucket = l.Address
+		e.branchFrom(s.Log.settled(), true)
+	}
 	return e
 }
 

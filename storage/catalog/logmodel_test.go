@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -35,6 +36,7 @@ func runLogModel(t *testing.T, histories string, database func(testing.TB) strin
 			rig, first := newLogRig(t, database(t))
 			m := &logModel{logRig: rig, rand: rand.New(rand.NewPCG(seed.For(t), i)), nodes: []*Catalog{first, rig.node()}, want: rig.plain(sqlitePath(t))}
 			m.images = append(m.images, m.image(m.want)) // An empty database.
+			m.images = append(m.images, m.image(first))  // One without files.
 			for m.step = range 40 {
 				m.clock.Add(1)
 				m.change()
@@ -54,7 +56,8 @@ type logModel struct {
 	nodes  []*Catalog
 	want   *Catalog
 	images [][]tableChanges
-	late   []func() error // Uploads that have failed, and may still arrive.
+	late   []func() error   // Uploads that have failed, and may still arrive.
+	wrong  [3]*memoryBucket // By address. The first one is at the address of the right bucket.
 }
 
 // onNode runs do on a random node. A node that missed a takeover which the database then lost has stopped, and is restarted.
@@ -81,7 +84,9 @@ func (m *logModel) sync(c *Catalog) error {
 }
 
 func (m *logModel) disturb() {
-	switch n := m.rand.IntN(10); n {
+	switch n := m.rand.IntN(12); n {
+	case 6, 7:
+		m.useWrongBucket()
 	case 0, 1:
 		m.images = append(m.images, m.image(m.nodes[0]))
 	case 2, 3:
@@ -97,6 +102,44 @@ func (m *logModel) disturb() {
 		for _, put := range m.late {
 			_ = put() // It fails if the number is taken.
 		}
+	}
+}
+
+// useWrongBucket stops the nodes, and runs a node or a command with a bucket that is empty, is an outdated copy, or has
+// been used by mistake before. The database may be stale. The nodes must then start with the right bucket.
+func (m *logModel) useWrongBucket() {
+	ctx, address, action := m.t.Context(), m.rand.IntN(len(m.wrong)), m.rand.IntN(4)
+	m.must(m.onNode(m.sync))
+	if m.rand.IntN(2) == 0 {
+		m.revert(m.nodes[0], m.images[m.rand.IntN(len(m.images))])
+	}
+	if s, err := m.nodes[0].log.state(ctx); err != nil || s.Store == "" { // That would create another store.
+		m.must(err)
+		return
+	}
+	if address == 0 || m.wrong[address] == nil || action == 3 {
+		m.wrong[address] = &memoryBucket{objects: map[string][]byte{}}
+	}
+	o, seen := m.options(), m.seen
+	if o.Log.Bucket, o.Log.MayMove, o.Log.Confirmed = m.wrong[address], action < 2, action == 2; address > 0 || action == 3 {
+		o.Log.Address = fmt.Sprint("wrong", address)
+	}
+	m.t.Logf("%d: %s with bucket %s", m.step, []string{"node", "node", "rebuild or claim", "claim --abandon-commits"}[action], o.Log.Address)
+	if action == 3 {
+		c := m.plain(m.database)
+		wantRefusal(m.t, c.ClaimLog(ctx, *o.Log, func() error { return c.StartEpoch(ctx) }), ErrWrongBucket, "--config.file")
+		m.must(c.Close())
+	} else if c, err := m.open(m.database, o); err == nil {
+		m.seen = m.position(c)
+		m.must(c.Close())
+	} else if !errors.Is(err, ErrWrongHistory) {
+		m.t.Fatal(err)
+	}
+	for i := range m.nodes {
+		m.restart(i)
+	}
+	if m.seen = seen; m.rand.IntN(2) == 0 {
+		m.wrong[2] = &memoryBucket{objects: maps.Clone(m.bucket.objects)}
 	}
 }
 

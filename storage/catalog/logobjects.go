@@ -37,6 +37,8 @@ func entryName(seq int64) string     { return fmt.Sprintf("%s%016d", entryPrefix
 func challengeName(seq int64) string { return entryName(seq) + ".challenge" }
 func newLogID() string               { return strings.ToLower(rand.Text()[:16]) }
 
+func invitationName(p LogPosition) string { return entryName(0) + ".invitation-" + p.ID }
+
 // logEntry is one object of the log.
 type logEntry struct {
 	Format      int    `json:"format"`
@@ -248,11 +250,20 @@ func (v logView) abandoned() logView {
 	return logView{logIndex: logIndex{trimmed: v.trimmed, highest: max(v.highest, v.last)}}
 }
 
-// viewFor is view for a database, which an earlier release may have used to claim the bucket.
-func (b logObjects) viewFor(ctx context.Context, p Position) (logView, error) {
+// viewFor is view for a database at p, which an earlier release may have used to claim the bucket. A claim records the
+// name of the last checkpoint.
+func (b logObjects) viewFor(ctx context.Context, db *database, p Position) (logView, error) {
 	v, err := b.view(ctx)
-	if h := v.head; h != nil && p.Log.Seq == 0 && p.Store == h.Store && p.Restored == h.Restored && p.Epoch > h.StoreEpoch {
-		return v.abandoned(), err
+	if h := v.head; h == nil || p.Log.Seq > 0 || p.Store != h.Store || p.Restored != h.Restored || p.Epoch <= h.StoreEpoch {
+		return v, err
+	}
+	var claimed string
+	err = db.Look(ctx, func(t *transaction) (err error) {
+		claimed, err = readBucketProperty(ctx, t, owner.CopiesProperty)
+		return err
+	})
+	if slices.ContainsFunc(v.checkpoints, func(c checkpoint) bool { return strings.Contains(claimed, c.name) }) {
+		v = v.abandoned()
 	}
 	return v, err
 }

@@ -71,8 +71,11 @@ type reconciler struct {
 	db        logState
 	read      bool // The database has responded.
 	view      logView
-	answers   int   // To its challenges.
-	permitted int64 // The end of the log when permission was granted.
+	answers   int      // To its challenges.
+	permitted int64    // The end of the log when permission was granted.
+	invited   bool     // By migrate-storage.
+	reloaded  bool     // It has undone a tentative move.
+	claimed   logPoint // The origin of the epoch that ClaimLog starts.
 }
 
 func (r *reconciler) unchanged(ctx context.Context) error {
@@ -99,7 +102,7 @@ func (r *reconciler) step(ctx context.Context) error {
 		return err
 	}
 	r.db, r.read = before, true
-	if r.view, err = r.objects.viewFor(ctx, before.Position); err != nil {
+	if r.view, err = r.objects.viewFor(ctx, r.c.db, before.Position); err != nil {
 		return err
 	}
 	if r.db, err = r.state(ctx); err != nil {
@@ -114,7 +117,7 @@ func (r *reconciler) step(ctx context.Context) error {
 			return thenAgain(err)
 		}
 		return nil
-	case e != nil && e.Seq > v.last && e.Seq >= v.trimmed && e.Fingerprint == s.fingerprint && (e.startsEpoch() || e.Instance != s.Log.Instance && v.endsAt(s.Log)):
+	case e != nil && e.Seq > v.last && e.Seq >= v.trimmed && e.Fingerprint == s.fingerprint && (e.startsEpoch() && e.Bucket == r.Address || e.Instance != s.Log.Instance && v.endsAt(s.Log)):
 		return thenAgain(r.finish(ctx, e))
 	case usable && (advanced || v.endsAt(s.Log) && v.intact() && !s.lacks(floor) && !r.checkpointAhead()):
 		return r.join(ctx)
@@ -158,6 +161,11 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 		floor = nil
 		r.c.db.floor.Store(nil)
 	}
+	if r.inOtherBucket() {
+		if err := r.checkMove(ctx); err != nil {
+			return err
+		}
+	}
 	switch {
 	case s.lacks(floor) || r.checkpointAhead() || s.Log.Seq > 0 && s.Log.Fingerprint == "":
 		return r.stale()
@@ -177,9 +185,6 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 	if err == nil {
 		err = r.c.verified(ctx, r.c.db.Look, func(*transaction, Position) error { return nil })
 	}
-	if err == nil && s.Log.Seq > 0 {
-		err = r.checkFiles(ctx)
-	}
 	if err != nil {
 		return err
 	}
@@ -192,31 +197,23 @@ func (r *reconciler) interrupted() bool {
 	return e != nil && e.startsEpoch() && len(all) > 0 && all[len(all)-1].epoch <= e.Epoch && all[len(all)-1].seq <= e.Seq
 }
 
-// checkFiles keeps a node with a wrong bucket from moving the log there.
-func (r *reconciler) checkFiles(ctx context.Context) error {
-	var names [][]any
-	err := r.c.db.Look(ctx, func(t *transaction) (err error) {
-		_, names, err = read(ctx, t, nil, `SELECT name FROM files WHERE deleted_at = 0 ORDER BY changed DESC LIMIT 100`)
-		return err
-	})
-	if err != nil || len(names) == 0 {
-		return err
-	}
-	for _, name := range names {
-		if found, err := r.objects.exists(ctx, fmt.Sprint(name[0])); found || err != nil {
-			return err
-		}
-	}
-	return errors.New("the bucket has neither the log nor the latest files of this catalog: check --config.file and bucket.url")
-}
-
 // recover handles a database that is not current.
 func (r *reconciler) recover(ctx context.Context, floor *Position) error {
 	s, v := r.db, r.view
-	if err := r.checkStore(); err != nil {
+	if err := r.c.db.checkRestore(ctx); err != nil {
 		return err
 	}
-	ahead := s.Log.Seq > v.last && (v.head == nil || s.Log.Epoch == v.head.Epoch)
+	if err := r.checkStore(ctx); err != nil {
+		return err
+	}
+	if r.inOtherBucket() {
+		return r.moveBack(ctx, floor)
+	}
+	if r.Confirmed && s.Store == "" && floor != nil && v.head != nil && !floor.Log.sameLog(v.head.LogPosition) {
+		r.c.db.floor.Store(nil) // The administrator has chosen this log.
+	}
+	otherLog := s.Log.Seq > 0 && v.head != nil && !s.Log.sameLog(v.head.LogPosition)
+	ahead := s.Log.Seq > v.last && !otherLog && (v.head == nil || s.Log.Epoch == v.head.Epoch)
 	behind := !ahead && !v.endsAt(s.Log) || r.checkpointAhead()
 	if behind && v.head != nil {
 		r.observe(Position{Store: v.head.Store, Epoch: s.Epoch, Log: v.head.LogPosition})
@@ -229,6 +226,11 @@ func (r *reconciler) recover(ctx context.Context, floor *Position) error {
 			return err
 		}
 	}
+	if behind && otherLog && s.Log.Tentative && !r.reloaded {
+		err := r.loadCheckpoint(ctx, LogPosition{}, errors.New("the database was last used with another bucket"))
+		r.reloaded = err == nil
+		return thenAgain(err)
+	}
 	if behind {
 		return thenAgain(r.replay(ctx))
 	}
@@ -240,26 +242,66 @@ func (r *reconciler) recover(ctx context.Context, floor *Position) error {
 	return thenAgain(r.takeOver(ctx, epoch))
 }
 
+// moveBack handles a bucket with an earlier log of the store.
+func (r *reconciler) moveBack(ctx context.Context, floor *Position) error {
+	if err := r.checkMove(ctx); err != nil {
+		return err
+	}
+	if r.db.lacks(floor) || r.db.Log.Fingerprint == "" {
+		return r.stale()
+	}
+	if err := r.getPermission(ctx, false); err != nil {
+		return err
+	}
+	return thenAgain(r.takeOver(ctx, true))
+}
+
 // checkStore rejects a log that must not replace the contents of the database.
-func (r *reconciler) checkStore() error {
+func (r *reconciler) checkStore(ctx context.Context) error {
 	s, head := r.db, r.view.head
 	empty := s.Store == "" && s.Version == 0
 	switch {
+	case r.view.last == 0:
+		return nil
 	case head == nil && !r.view.covers(s.Log) && (!empty || !r.Confirmed && !r.Alone):
 		return fmt.Errorf("%s is corrupt. %s", entryName(r.view.last), salvageAdvice)
 	case head == nil:
 		return nil
-	case !empty && s.Store != head.Store, empty && !r.Confirmed && !r.Alone && r.Seen.Store != head.Store && r.instance() == "":
-		return series.Errorf(ErrWrongHistory, "%s belongs to another catalog (last written by %s). Two catalogs would delete each other's files, so use a separate bucket or prefix for this node. "+
-			"If the other catalog was lost and this node replaces it, run \"herringbone catalog rebuild\"", r.Place, head.Writer)
+	case !empty && s.Store != head.Store:
+		return r.foreign()
+	case empty && !r.Confirmed && !r.Alone && r.Seen.Store != head.Store && r.instance() == "":
+		return r.awaitRecovery(ctx)
 	case !empty && s.Restored != head.Restored, empty && !r.Confirmed && r.Seen.Store == head.Store && r.Seen.Restored != head.Restored:
 		return series.Errorf(ErrWrongHistory, "the store was restored from a backup, and this node's database or data directory does not belong to the same restore as %s: "+
 			"check bucket.url and catalog.url, or start this node with an empty data directory", r.Place)
-	case s.Log.Epoch > head.Epoch && r.view.intact() && !r.view.covers(s.Log):
-		return series.Errorf(ErrWrongHistory, "the catalog has moved to another bucket since it last used %s: check bucket.url. "+
-			"To use this bucket anyway, stop all nodes and run \"herringbone catalog claim --abandon-commits\"", r.Place)
+	case s.Log.Epoch > head.Epoch && s.Log.sameLog(head.LogPosition) && r.atRecordedAddress() && r.view.intact() && !r.view.covers(s.Log):
+		return series.Errorf(ErrWrongHistory, "the log in %s is older than this catalog, so the bucket was reverted or replaced. "+
+			"To use it anyway, stop all nodes and run \"herringbone catalog claim --abandon-commits\"", r.Place)
 	}
 	return nil
+}
+
+func (r *reconciler) foreign() error {
+	return series.Errorf(ErrWrongHistory, "%s belongs to another catalog (last written by %s). Two catalogs would delete each other's files, so use a separate bucket or prefix for this node. "+
+		"If the other catalog was lost and this node replaces it, run \"herringbone catalog rebuild\"", r.Place, r.view.head.Writer)
+}
+
+// awaitRecovery handles an empty database and a data directory that does not belong to the store. A new node waits for one that
+// does, unless the log shows that the store uses another database.
+func (r *reconciler) awaitRecovery(ctx context.Context) error {
+	head := r.view.head
+	r.waitingAt = cmp.Or(r.waitingAt, r.view.last)
+	if !r.c.opts.Later || !r.c.Shared() || !head.Shared || r.Seen.Store != "" || r.c.Known() || r.view.last > r.waitingAt+1 {
+		return r.foreign()
+	}
+	r.observe(Position{Store: head.Store, Log: head.LogPosition})
+	if !r.ReadOnly {
+		if err := r.objects.touch(ctx, challengeName(r.view.last+1)); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("the database is empty and this node's data directory is new, so it is waiting for another node of the store (last written by %s) to recover the database. "+
+		"If all data directories were lost, stop this node and run \"herringbone catalog rebuild\". A new store needs its own bucket or prefix", head.Writer)
 }
 
 const salvageAdvice = `Restore that object, or stop all nodes and run "herringbone catalog rebuild --salvage", which loses the deletes and the changes to tenants, tokens and rules since the last checkpoint`
@@ -334,6 +376,11 @@ func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 		if r.view.head != nil {
 			e.Epoch = max(e.Epoch, r.view.head.Epoch+1)
 		}
+		if r.claimed.Seq > 0 {
+			e.branchFrom(r.claimed, false)
+		} else if r.inOtherBucket() {
+			e.branchFrom(s.Log.settled(), !r.invited)
+		}
 		e.Erased = min(e.Erased, e.Seq-1)
 		if s.Log.Seq == 0 { // From now on, changes wait for the log.
 			if err := (LogPosition{Instance: e.Instance}).write(ctx, t); err != nil {
@@ -369,17 +416,17 @@ func (r *reconciler) replay(ctx context.Context) error {
 		r.c.metrics.wentBack.Inc()
 	}
 	if r.db.Log.Seq == 0 || r.db.Log.Seq >= r.view.last {
-		return r.loadCheckpoint(ctx, errors.New("the database cannot continue from a log entry"))
+		return r.loadCheckpoint(ctx, r.db.Log, errors.New("the database cannot continue from a log entry"))
 	}
 	if r.view.last-r.db.Log.Seq > 2*checkpointEntries && !r.db.marks && r.checkpointAhead() {
-		if err := r.loadCheckpoint(ctx, errBehind); !errors.Is(err, series.ErrCorrupt) {
+		if err := r.loadCheckpoint(ctx, r.db.Log, errBehind); !errors.Is(err, series.ErrCorrupt) {
 			return err
 		}
 	}
 	for r.db.Log.Seq < r.view.last {
 		entries, err := r.download(ctx)
 		if len(entries) == 0 && errors.Is(err, series.ErrCorrupt) {
-			return r.loadCheckpoint(ctx, err)
+			return r.loadCheckpoint(ctx, r.db.Log, err)
 		} else if len(entries) == 0 {
 			return err
 		}
@@ -453,62 +500,22 @@ func (c *Catalog) CheckLog(ctx context.Context, b bucket.Bucket) error {
 	if err != nil {
 		return err
 	}
-	v, err := logObjects{b}.viewFor(ctx, p)
+	v, err := logObjects{b}.viewFor(ctx, c.db, p)
 	if err != nil || v.last == 0 || v.head != nil && p.Store != "" && p.Store != v.head.Store {
 		return err
 	}
-	end := LogPosition{Epoch: p.Log.Epoch, Seq: v.last}
+	end := p.Log
 	if v.head != nil {
-		end.Epoch = v.head.Epoch
+		end = v.head.LogPosition
 	}
-	for try := 0; err == nil && p.Log.before(end) && try < 10; try++ { // A running node may be about to apply the entry.
+	end.Seq = v.last
+	for try := 0; err == nil && p.Log.behind(end) && try < 10; try++ { // A running node may be about to apply the entry.
 		if err = pause(ctx, 100*time.Millisecond); err == nil {
 			p, err = c.Position(ctx)
 		}
 	}
-	if err == nil && p.Log.before(end) {
+	if err == nil && p.Log.behind(end) {
 		return series.Errorf(ErrWrongHistory, "the catalog is stale: its database is behind the log in the bucket. Start a node, or run \"herringbone catalog rebuild\", to catch up")
 	}
 	return err
-}
-
-// ClaimLog makes the log in a bucket continue from the database as it is, and fences all other databases. Entries that the
-// database lacks are abandoned. It does nothing to a bucket without a log. The catalog was opened without LogOptions.
-func (c *Catalog) ClaimLog(ctx context.Context, b bucket.Bucket, self string) (err error) {
-	r := reconciler{bucketLog: newBucketLog(c, LogOptions{Bucket: b, Self: self})}
-	defer r.close()
-	for err = errAgain; errors.Is(err, errAgain) || errors.Is(err, errSuperseded); {
-		if r.view, err = r.objects.view(ctx); err != nil || r.view.last == 0 {
-			return err
-		}
-		if err := c.db.MigrateTo(ctx, schemaOf(logFormat)); err != nil {
-			return err
-		}
-		if r.db, err = r.state(ctx); err == nil {
-			err = r.takeOver(ctx, true)
-		}
-	}
-	return err
-}
-
-// DropEarlierLog deletes the log that a store left in a bucket before it moved elsewhere, so that it can move back.
-func (c *Catalog) DropEarlierLog(ctx context.Context, b bucket.Bucket) error {
-	v, err := logObjects{b}.view(ctx)
-	if err != nil || v.head == nil {
-		return err
-	}
-	p, err := c.Position(ctx)
-	if err != nil || p.Store != v.head.Store || p.Log.Epoch <= v.head.Epoch {
-		return err
-	}
-	var names []string
-	if err = b.List(ctx, entryPrefix, func(i bucket.Info) error { names = append(names, i.Name); return nil }); err == nil {
-		_, err = bucket.DeleteAll(ctx, b, names)
-	}
-	return err
-}
-
-// DetachLog makes the database forget its log position, so that it can be changed without a bucket. See ClaimLog.
-func (c *Catalog) DetachLog(ctx context.Context) error {
-	return c.db.Change(ctx, func(t *transaction) error { return deleteProperties(ctx, t, logPrefix) })
 }

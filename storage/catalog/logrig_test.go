@@ -142,7 +142,7 @@ func (r *logRig) position(c *Catalog) Position {
 func (r *logRig) options() Options {
 	o := DefaultOptions()
 	o.Shared, o.Now = true, func() time.Time { return time.UnixMilli(r.clock.Load()) }
-	o.Log = &LogOptions{Bucket: r.bucket, Place: "the bucket", Seen: r.seen, Interval: time.Nanosecond}
+	o.Log = &LogOptions{Bucket: r.bucket, Place: "the bucket", Address: "home", MayMove: true, Seen: r.seen, Interval: time.Nanosecond}
 	return o
 }
 
@@ -190,11 +190,7 @@ func (r *logRig) image(c *Catalog) (image []tableChanges) {
 			if err != nil {
 				return err
 			}
-			table := tableChanges{Table: name, Columns: columns}
-			for _, row := range rows {
-				table.Rows = append(table.Rows, row)
-			}
-			image = append(image, table)
+			image = append(image, rowsOf(name, columns, rows))
 		}
 		return nil
 	}))

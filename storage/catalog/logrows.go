@@ -109,6 +109,14 @@ type tableChanges struct {
 	Deleted []logRow `json:"deleted,omitempty"` // Primary keys.
 }
 
+func rowsOf(table string, columns []string, rows [][]any) tableChanges {
+	c := tableChanges{Table: table, Columns: columns}
+	for _, row := range rows {
+		c.Rows = append(c.Rows, row)
+	}
+	return c
+}
+
 // byTable groups changes, and keeps the last one of each row.
 func byTable(changes []rowChange) (list []tableChanges) {
 	last := map[string]rowChange{}

@@ -39,9 +39,6 @@ type Position struct {
 	stale string // Why a node marked the catalog as stale. Empty if none did.
 }
 
-// staleError returns the error for a catalog that is marked as stale.
-func (p Position) staleError() staleError { return staleError{p.stale} }
-
 // Before reports whether p is an earlier state of the same store than q.
 func (p Position) Before(q Position) bool {
 	return p.Store == q.Store && cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Version, q.Version)) < 0

@@ -160,26 +160,6 @@ func readOnly(err error) bool {
 	return errors.As(err, &failure) && failure.Code == "25006"
 }
 
-// checkRestore keeps a node from migrating a database into which a dump is being restored. Such a database has tables, but
-// no record of the migrations that created them. The table access is restored first, and belongs to migration 8.
-func (d *database) checkRestore(ctx context.Context) error {
-	if d.listening == nil {
-		return nil
-	}
-	var tables, recorded bool
-	err := d.Write.QueryRowContext(ctx, `SELECT to_regclass('access') IS NOT NULL`).Scan(&tables)
-	if err == nil && tables {
-		err = d.Write.QueryRowContext(ctx, `SELECT EXISTS (SELECT 1 FROM goose_db_version WHERE version_id >= 8)`).Scan(&recorded)
-	}
-	if err != nil && !missingTable(err) {
-		return fmt.Errorf("read schema version: %w", d.classify(err))
-	}
-	if tables && !recorded {
-		return series.Errorf(series.ErrOverload, "%w: it holds a partly restored dump. If the restore has failed, replace the database with an empty one", ErrUnavailable)
-	}
-	return nil
-}
-
 // missingTable reports whether err means that a table does not exist in PostgreSQL.
 func missingTable(err error) bool {
 	var failure *pgconn.PgError

@@ -170,7 +170,7 @@ func (o *Owner) save(ctx context.Context) error {
 
 // recordCopy records in the catalog that it wrote a copy.
 func (o *Owner) recordCopy(ctx context.Context, name string) error {
-	_, err := o.Catalog.UpdateBucketProperty(ctx, copiesProperty, func(old string) string {
+	_, err := o.Catalog.UpdateBucketProperty(ctx, CopiesProperty, func(old string) string {
 		list := append(strings.Fields(old), name)
 		return strings.Join(list[max(0, len(list)-maxRecordedCopies):], " ")
 	})
@@ -184,7 +184,7 @@ func (o *Owner) compare(ctx context.Context, existing []bucket.Info) error {
 		return nil
 	}
 	newest := existing[len(existing)-1]
-	known, err := o.Catalog.BucketProperty(ctx, copiesProperty)
+	known, err := o.Catalog.BucketProperty(ctx, CopiesProperty)
 	if err != nil || newest.Name == o.last || slices.Contains(strings.Fields(known), newest.Name) {
 		return err
 	}

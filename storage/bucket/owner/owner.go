@@ -49,8 +49,8 @@ const (
 	IdentityProperty = "catalog"
 	// RetentionPausedProperty is not empty while retention waits for an administrator after a rebuild.
 	RetentionPausedProperty = "retention-paused"
-	// copiesProperty lists the latest catalog copies, separated by spaces.
-	copiesProperty = "copies"
+	// CopiesProperty lists the latest catalog copies, separated by spaces.
+	CopiesProperty = "copies"
 )
 
 // BlockedDeletionProperty returns the name of the property with the fraction of data that a garbage collection
