@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,33 +15,45 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
 
 // TestMetamorphicCatalogLoss is TestMetamorphic while the database is lost or reverted, the disk is reverted, and the node
-// is killed during uploads of the log. No command is run. Even seeds use PostgreSQL.
+// is killed during uploads of the log. No command is run, and requests need tokens. Even seeds use PostgreSQL. Every second one
+// of those has another replica, which can lose its disk, and the two start in any order.
 func TestMetamorphicCatalogLoss(t *testing.T) {
 	t.Parallel()
 	objects, databases, first := storagetest.StartS3(t), storagetest.SharedPostgres(t), seed.For(t)
 	for n := first; n < first+envNumber(t, "SHARED_SEEDS", 2); n++ {
 		t.Run(fmt.Sprintf("SEED=%d", n), func(t *testing.T) {
 			t.Parallel()
-			r := &catalogLoss{recovery: &recovery{location: t.TempDir(), databases: databases, tenants: map[string]string{}}, proxy: newS3Proxy(t, objects.URL, seed.Rand(t))}
+			r := &catalogLoss{recovery: &recovery{databases: databases, tenants: map[string]string{}}, proxy: newS3Proxy(t, objects.URL, seed.Rand(t))}
 			t.Cleanup(func() { r.dropDatabases(t) })
 			if r.bucket = overS3(r.proxy.URL, fmt.Sprint(n)); n%2 == 0 {
 				r.catalog = onPostgres(r.newDatabase(), "a")
 			}
-			r.history = newHistory(t, n, r.settings())
+			settings := r.catalog + r.bucket
+			if n%4 == 2 {
+				cluster := func() string { return fmt.Sprintf("cluster: {replicas: 2, listen: %q}\n", freeAddress(t)) }
+				r.peer = newNode(t, "roles: [ingest]\n"+historyConfig+historyWriteConfig+strings.Replace(settings, "node: a", "node: b", 1)+cluster())
+				r.peer.start()
+				settings += cluster()
+			}
+			r.history = newHistory(t, n, settings)
+			r.requireTokens()
 			for range 3 {
 				r.work()
 				r.save()
-				r.work()
+				r.workAndRevoke()
 				r.disaster()
-				r.resume()
+				r.startAll()
 				r.check()
+				r.checkTokens()
 			}
-			r.process.stop()
+			r.killAll()
 			r.fsck()
 		})
 	}
@@ -50,6 +63,81 @@ type catalogLoss struct {
 	*recovery
 	proxy        *s3Proxy
 	disks, dumps []string
+	peer         *runningNode // nil without a cluster.
+	tokens       []*modelToken
+}
+
+type modelToken struct {
+	ID, Token string
+	revoked   bool
+}
+
+func (r *catalogLoss) requireTokens() {
+	operator := newTenantModel(r.rng, r.note, r.runningNode).operator
+	r.command("tenant", "mode", "token")
+	r.awaitStatus("/api/v1/labels", http.StatusUnauthorized)
+	r.client = r.withToken(operator).client
+}
+
+// workAndRevoke revokes a token during other work, because with PostgreSQL that takes 10 seconds.
+func (r *catalogLoss) workAndRevoke() {
+	k := r.tokens[r.rng.IntN(len(r.tokens))]
+	var revocation errgroup.Group
+	if !k.revoked {
+		r.note("revoke token %s", k.ID)
+		revocation.Go(func() error { _, err := r.do(http.MethodDelete, "/api/v1/admin/tokens/"+k.ID, "", nil); return err })
+	}
+	r.work()
+	r.must(revocation.Wait())
+	k.revoked = true
+}
+
+func (r *catalogLoss) createToken() {
+	var response struct{ Data *modelToken }
+	body := fmt.Sprintf(`{"name": "k%d", "tenants": ["default"], "rights": ["read"]}`, len(r.tokens))
+	r.must(json.Unmarshal([]byte(r.mustDo(http.MethodPost, "/api/v1/admin/tokens", "application/json", body)), &response))
+	r.note("create token %s", response.Data.ID)
+	r.tokens = append(r.tokens, response.Data)
+}
+
+func (r *catalogLoss) checkTokens() {
+	for _, k := range r.tokens {
+		if s := r.withToken(k.Token); k.revoked {
+			r.must(wantStatus(s, http.MethodGet, "/api/v1/labels", http.StatusUnauthorized))
+		} else {
+			s.mustDo(http.MethodGet, "/api/v1/labels", "", "")
+		}
+	}
+}
+
+func (r *catalogLoss) killAll() {
+	if r.process.kill(); r.peer != nil {
+		r.peer.process.kill()
+	}
+}
+
+// startAll starts the second node together with the first one, or when that has got as far as it can alone.
+func (r *catalogLoss) startAll() {
+	nodes := []*runningNode{r.runningNode}
+	if r.peer != nil {
+		nodes = slices.Insert(nodes, r.rng.IntN(2), r.peer)
+	}
+	for i, n := range nodes {
+		r.note("start the peer: %v", n == r.peer)
+		if n.start(); i < len(nodes)-1 && r.rng.IntN(3) > 0 {
+			await(r.t, "the first node to be ready, or to say why not", time.Minute, func() error {
+				if _, err := n.get("/-/ready"); !strings.Contains(fmt.Sprint(err), "waits_for") {
+					return err
+				}
+				return nil
+			})
+		}
+	}
+	for _, n := range nodes {
+		n.ready()
+	}
+	r.awaitStartUp()
+	r.expire()
 }
 
 func (r *catalogLoss) work() {
@@ -57,6 +145,7 @@ func (r *catalogLoss) work() {
 	for range 3 {
 		steps[r.rng.IntN(len(steps))]()
 	}
+	r.createToken()
 	r.send()
 }
 
@@ -77,7 +166,7 @@ func (r *catalogLoss) must(err error) {
 
 func (r *catalogLoss) save() {
 	r.note("take snapshot %d", len(r.disks))
-	r.process.kill()
+	r.killAll()
 	r.disks = append(r.disks, r.t.TempDir())
 	r.must(os.CopyFS(r.disks[len(r.disks)-1], os.DirFS(r.dir)))
 	if r.catalog != "" {
@@ -85,7 +174,7 @@ func (r *catalogLoss) save() {
 		r.must(r.databases.Exec("postgres", "CREATE DATABASE "+dump+" TEMPLATE "+r.used[0]))
 		r.dumps, r.used = append(r.dumps, dump), append(r.used, dump)
 	}
-	r.resume()
+	r.startAll()
 }
 
 func (r *catalogLoss) disaster() {
@@ -96,9 +185,13 @@ func (r *catalogLoss) disaster() {
 	} else if r.rng.IntN(2) == 0 {
 		r.killDuringCommit()
 	}
-	if r.process.kill(); disk < len(r.disks) {
+	if r.killAll(); disk < len(r.disks) {
 		r.removeData("")
 		r.must(os.CopyFS(r.dir, os.DirFS(r.disks[disk])))
+	}
+	if r.peer != nil && database == len(r.disks) && r.rng.IntN(2) == 0 {
+		r.note("the peer loses its disk")
+		r.must(os.RemoveAll(r.peer.dir))
 	}
 	if r.catalog != "" {
 		template := slices.Concat(r.dumps, []string{"template0"})[database]
@@ -200,4 +293,46 @@ func TestClonedDisk(t *testing.T) {
 	clone.refused("another copy of this catalog is in use")
 	original.importText("m 1 1700000000000\n")
 	original.flush()
+}
+
+// TestRecoveryKeepsTenantPartitions: a restore of unflushed samples and a salvage use the partition labels in a tenant's settings.
+func TestRecoveryKeepsTenantPartitions(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, fmt.Sprintf("tenants: {mode: header}\nbackup: {to: %q, every: 1s}\n", t.TempDir()))
+	r := &recovery{history: &history{runningNode: n}}
+	write := func(zones ...string) {
+		for _, zone := range zones {
+			n.withHeader("X-Scope-OrgID", "team").importText(fmt.Sprintf("m{zone=%q} 1 1700000000000\n", zone))
+		}
+	}
+	wantPartitions := func(want int) {
+		t.Helper()
+		s, err := openParts(n.dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := map[string]bool{}
+		for f := range s.catalog.Snapshot().All() {
+			got[f.Partition] = true
+		}
+		if err := s.catalog.Close(); err != nil || len(got) != want || got[""] {
+			t.Fatalf("got partitions %v (%v), want %d", got, err, want)
+		}
+	}
+	n.startReady()
+	n.mustDo(http.MethodPost, "/api/v1/admin/tenants", "application/json", `{"name": "team", "settings": {"partition_tags": [{"label": "zone"}]}}`)
+	write("a", "b")
+	n.awaitBackup()
+	n.process.kill()
+	r.removeData("")
+	r.command("restore")
+	wantPartitions(2)
+
+	n.startReady()
+	write("c", "d")
+	n.flush()
+	n.process.kill()
+	r.removeData("catalog.db")
+	r.command("catalog", "rebuild", "--salvage")
+	wantPartitions(4)
 }

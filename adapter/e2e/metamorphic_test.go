@@ -252,6 +252,10 @@ func (h *history) killAndStart() {
 // startUp returns when the node has done what it does once at its start.
 func (h *history) startUp() {
 	h.startReady()
+	h.awaitStartUp()
+}
+
+func (h *history) awaitStartUp() {
 	await(h.t, "the first retention", time.Minute, func() error {
 		text, err := h.get("/api/v1/status/compactor")
 		if err == nil && !strings.Contains(string(text), `"expire":"`) {

@@ -195,12 +195,12 @@ func TestMigrateCatalog(t *testing.T) {
 	}
 }
 
-// moveAway removes what is left in the data directory of files and catalog, or of copies.
+// moveAway removes what is left in the data directory of files, or of copies.
 func (d *sqlData) moveAway(local bool) {
 	d.t.Helper()
 	names := []string{"cache"}
 	if local {
-		names = []string{"objects", "catalog.db", "catalog.db-wal", "catalog.db-shm"}
+		names = []string{"objects"} // The migration back renames catalog.db.
 	}
 	for _, name := range names {
 		if err := os.RemoveAll(filepath.Join(d.dir, name)); err != nil {

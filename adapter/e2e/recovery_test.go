@@ -320,7 +320,7 @@ func (r *recovery) migrate() {
 	r.place(r.catalog == "")
 	r.writeConfig()
 	r.command("migrate-storage", "--from="+old)
-	if r.catalog != "" {
+	if r.catalog != "" && r.seed%2 == 0 { // Otherwise the migration back finds them.
 		r.removeData("catalog.db")
 		r.removeData("objects")
 	}

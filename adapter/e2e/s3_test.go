@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/seed"
 	"herringbone/storage/storagetest"
 )
@@ -42,7 +43,7 @@ func TestSQLAgreesWithPromQLShared(t *testing.T) {
 }
 
 // TestObjectStores: files in Azure and in Google Cloud Storage are read after the loss of
-// the local copies, by PromQL and SQL. Credentials are not shown.
+// the local copies and the catalog, by PromQL and SQL. Credentials are not shown.
 func TestObjectStores(t *testing.T) {
 	t.Parallel()
 	a, g := storagetest.StartAzure(t), storagetest.StartGCS(t)
@@ -55,6 +56,7 @@ func TestObjectStores(t *testing.T) {
 		"GCS":   fmt.Sprintf("bucket: {url: gs://%s/a/b, endpoint: %s, secret_key_file: %s}\n", g.Bucket, g.Endpoint, secret),
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			newSQLDataOn(t, config).survivesLoss(a.Key)
 		})
 	}
@@ -65,8 +67,11 @@ func (d *sqlData) survivesLoss(secret string) {
 	d.write()
 	want := d.readAll()
 	d.flush()
-	d.process.stop()
+	d.process.kill() // Without a final checkpoint, the flush is only in the log.
 	d.loseCopies()
+	if err := catalog.MoveSQLite(filepath.Join(d.dir, "catalog.db"), ""); err != nil {
+		d.t.Fatal(err)
+	}
 	d.startReady()
 	if text := d.readAll().differs(want); text != "" {
 		d.t.Error(text)
