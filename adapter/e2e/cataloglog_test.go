@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -116,6 +117,8 @@ func (r *catalogLoss) killAll() {
 	}
 }
 
+var waitsForOthers = regexp.MustCompile("waiting for another node|no quorum")
+
 // startAll starts the second node together with the first one, or when that has got as far as it can alone.
 func (r *catalogLoss) startAll() {
 	nodes := []*runningNode{r.runningNode}
@@ -126,7 +129,7 @@ func (r *catalogLoss) startAll() {
 		r.note("start the peer: %v", n == r.peer)
 		if n.start(); i < len(nodes)-1 && r.rng.IntN(3) > 0 {
 			await(r.t, "the first node to be ready, or to say why not", time.Minute, func() error {
-				if _, err := n.get("/-/ready"); !strings.Contains(fmt.Sprint(err), "waits_for") {
+				if _, err := n.get("/-/ready"); !waitsForOthers.MatchString(fmt.Sprint(err)) {
 					return err
 				}
 				return nil
