@@ -121,7 +121,7 @@ func TestLogMoves(t *testing.T) {
 		_, err := r.open(r.database, at(address))
 		wantRefusal(t, err, ErrWrongBucket, text)
 	}
-	for _, address := range []string{"home", "second", "third", "home"} { // A store without files can switch.
+	for _, address := range []string{"home", "second", "home", "third", "home"} { // A store without files can switch.
 		start(address)
 	}
 	young := r.image(c)
@@ -137,7 +137,7 @@ func TestLogMoves(t *testing.T) {
 	r.must(r.plain(r.database).InviteLog(ctx, *at("home").Log))
 	start("home")
 	want := r.durable(c)
-	if a, err := c.Access(ctx, -1); err != nil || len(a.Notes) != 7 {
+	if a, err := c.Access(ctx, -1); err != nil || len(a.Notes) != 8 {
 		t.Fatalf("got %v, %v", a.Notes, err)
 	}
 

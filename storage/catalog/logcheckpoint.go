@@ -50,7 +50,9 @@ func (l *bucketLog) writeCheckpoint(ctx context.Context, epoch *logEntry) (err e
 		case epoch != nil || !s.owned() || s.lacks(t.floor):
 			return errSuperseded
 		}
-		if err := checkTotals(ctx, t); err != nil {
+		if err := checkTotals(ctx, t); errors.Is(err, series.ErrCorrupt) {
+			return fmt.Errorf("%w. To recover from the log, replace the database with an empty one", err)
+		} else if err != nil {
 			return err
 		}
 		at := l.c.opts.now().UnixMilli()

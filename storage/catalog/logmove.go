@@ -88,7 +88,9 @@ func (r *reconciler) checkMove(ctx context.Context) (err error) {
 	case r.forked():
 		return r.errForked()
 	case head != nil && !head.Tentative && head.Branch != p.Branch && head.Branch != p.Origin.Branch:
-		// The database no longer records where it left that log.
+		if r.atRecordedAddress() { // The database no longer records where it left that log.
+			return r.errForked()
+		}
 	case r.atRecordedAddress():
 		return nil
 	case r.MayMove && r.instance() == "":
