@@ -28,7 +28,7 @@ type appliedRetention struct {
 	Default periods                   `json:"default"`
 	Tenants map[series.Tenant]periods `json:"tenants,omitempty"` // Those that differ from Default.
 	Sizes   map[series.Tenant]int64   `json:"sizes,omitempty"`   // As Options.SizeLimits.
-	Refused map[string]float64        `json:"refused,omitempty"` // See changeGuard.
+	Refused map[string]float64        `json:"refused,omitempty"` // See changeCheck.
 }
 
 // periods are the retention rules of a tenant, followed by its default period.
@@ -82,6 +82,12 @@ func (list periods) replaceIn(o Options) (_ Options, err error) {
 	return o, nil
 }
 
+// policy returns the policy of these periods for all tenants.
+func (list periods) policy(downsampling []plan.Rule) *plan.Policy {
+	o, _ := list.replaceIn(Options{Rules: downsampling}) // readRecord has checked the selectors.
+	return newTunable(o).policy
+}
+
 // configuredPeriods returns a record of all periods in o, without size limits.
 func configuredPeriods(o *tunable) appliedRetention {
 	a := appliedRetention{Format: 1, Default: periodsOf(o.policy, ""), Tenants: map[series.Tenant]periods{}}
@@ -119,7 +125,8 @@ func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text s
 
 func readRecord(ctx context.Context, c *catalog.Catalog) (a appliedRetention, text string, err error) {
 	text, err = c.BucketProperty(ctx, appliedProperty)
-	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || a.Format != 1) {
+	invalid := func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil }
+	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || a.Format != 1 || slices.ContainsFunc(append(slices.Collect(maps.Values(a.Tenants)), a.Default), invalid)) {
 		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
 	}
 	return a, text, err

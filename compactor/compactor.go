@@ -49,7 +49,7 @@ type Compactor struct {
 	oldIndexes fileFacts
 	rewritten  rewrittenBytes
 	expired    fileFacts
-	hidden     hiddenShares
+	groups     groupCache
 
 	expiring sync.Mutex                   // Held throughout a retention run.
 	sizes    atomic.Pointer[[]SizeRecord] // As last measured, sorted by tenant.

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"slices"
+	"strings"
 	"time"
 
 	"herringbone/compactor/plan"
@@ -41,31 +43,39 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		return fmt.Errorf("apply retention: %w", err)
 	}
 	tuned := c.tuned()
-	recordErr := c.flushForChange(ctx, tuned, previous)
-	changes := changeGuard{tuned.MaxExpireShare, previous.Refused, map[string]float64{}}
-	applied, ageErr := c.expireByAge(ctx, tuned, previous, changes, now)
-	applied.Sizes, err = c.acceptSizes(ctx, c.opts.Catalog.Snapshot(), tuned, previous.Sizes, changes, now)
-	record := applied
-	if recordErr != nil { // The change is applied to the files that passed the check, and checked again in the next run.
+	check := &changeCheck{tuned.MaxExpireShare, previous, configuredPeriods(tuned), map[series.Tenant]error{}}
+	check.next.Sizes, check.next.Refused = map[series.Tenant]int64{}, map[string]float64{}
+	maps.Copy(check.next.Sizes, tuned.SizeLimits)
+	maps.DeleteFunc(check.next.Sizes, func(_ series.Tenant, limit int64) bool { return limit == 0 })
+	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
+	if checked && c.opts.Flush != nil && check.isNew() {
+		err = c.flushForChange(ctx)
+	}
+	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now}
+	if checked {
+		check.run(ctx, f)
+	}
+	errs, record := []error{err, c.expireByAge(ctx, f, tuned, check)}, check.next
+	for _, scope := range slices.Sorted(maps.Keys(check.refusals)) {
+		c.metrics.refused.WithLabelValues(stepExpire).Inc()
+		errs = append(errs, check.refusals[scope])
+	}
+	if err != nil { // The change is applied to the files that passed the check, and checked again in the next run.
 		record = previous
+		record.Refused = check.next.Refused
+		maps.DeleteFunc(record.Refused, func(_ string, share float64) bool { return share <= check.maxShare })
 	}
-	record.Refused = changes.refused
 	if !tuned.RetentionTemporary {
-		recordErr = errors.Join(recordErr, c.saveApplied(ctx, record, text))
+		errs = append(errs, c.saveApplied(ctx, record, text))
 	}
-	return c.noted(stepExpire, errors.Join(ageErr, err, recordErr, c.expireBySize(ctx, tuned.policy, applied.Sizes, now)))
+	return c.noted(stepExpire, errors.Join(append(errs, c.expireBySize(ctx, tuned.policy, check.next.Sizes, now))...))
 }
 
 // flushTimeout keeps a failing flush from holding up the expiry that may free space for it.
 const flushTimeout = 2 * time.Minute
 
-// flushForChange flushes if the settings have changed, because the check of a change sees only files.
-func (c *Compactor) flushForChange(ctx context.Context, tuned *tunable, previous appliedRetention) error {
-	next, equal := configuredPeriods(tuned), func(a, b periods) bool { return reflect.DeepEqual(a, b) }
-	same := equal(previous.Default, next.Default) && maps.EqualFunc(previous.Tenants, next.Tenants, equal) && maps.Equal(previous.Sizes, tuned.SizeLimits)
-	if same || c.opts.Flush == nil || tuned.MaxExpireShare >= 1 {
-		return nil
-	}
+// flushForChange flushes, because the check of a change sees only files.
+func (c *Compactor) flushForChange(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	if err := errors.Join(c.opts.Flush(ctx), c.opts.Catalog.Refresh(ctx)); err != nil {
@@ -74,72 +84,121 @@ func (c *Compactor) flushForChange(ctx context.Context, tuned *tunable, previous
 	return nil
 }
 
-// expireByAge applies the retention periods, and returns those that it accepted. No cutoff advances for a tenant whose change
-// is refused: the change may also extend a period.
-func (c *Compactor) expireByAge(ctx context.Context, tuned *tunable, previous appliedRetention, changes changeGuard, now time.Time) (appliedRetention, error) {
-	s, applied := c.opts.Catalog.Snapshot(), configuredPeriods(tuned)
-	guard := plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles, Matched: func(f *catalog.File, rules []plan.Selector, except ...plan.Selector) float64 {
-		share, err := matchedShare(ctx, c.opts.Bucket, f, rules, except)
-		if err != nil {
-			c.opts.log().Warn("could not check how much of a file the retention rules match, assuming all of it", "file", f.Name, "err", err)
-			return 1
-		}
-		return share
-	}}
+// expireByAge applies the retention periods. It skips a tenant whose new periods are refused, because they may also extend an old one.
+func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable, check *changeCheck) error {
 	var errs []error
-	for _, t := range s.Tenants() {
-		from, to := previous.of(t), applied.of(t)
+	for _, t := range f.snapshot.Tenants() {
+		from, to := check.old.of(t), periodsOf(tuned.policy, t)
 		changed := !reflect.DeepEqual(from, to)
-		if guard.Refused = nil; changed && !tuned.RetentionConfirmed {
-			guard.Refused = c.checkChange(ctx, s, t, from, tuned, changes, now)
+		if changed && check.refusals[t] != nil {
+			continue
 		}
-		e := tuned.policy.Expiry(s, t, now, guard)
+		expiry := func(p *plan.Policy, share float64) plan.Expiry {
+			return p.Expiry(f.snapshot, t, f.now, plan.Guard{Share: share, Files: c.opts.Collect.MinFiles, Expiring: func(files []*catalog.File) int64 {
+				f.periods[underNew] = map[series.Tenant]catalog.Mask{t: tombstonesOf(p, t, f.now)}
+				v := f.survey(ctx, files, allReads)
+				_, lost := v.compare()
+				return int64(lost + v.unreadable)
+			}})
+		}
+		e := expiry(tuned.policy, tuned.MaxExpireShare)
+		if e.Refused != nil && changed && !tuned.RetentionConfirmed && expiry(from.policy(tuned.Rules), tuned.MaxExpireShare).Refused == nil {
+			e = expiry(tuned.policy, 1) // The cause is not the clock but the change, which has passed its check.
+		}
 		if e.Refused != nil {
-			c.metrics.refused.WithLabelValues(stepExpire).Inc()
-			if changed {
-				applied.Tenants[t] = from
-			}
+			check.refuse(t, 0, e.Refused)
 		} else if changed {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
 		}
-		errs = append(errs, e.Refused, c.commitExpiry(ctx, t, e, to.String()))
+		errs = append(errs, c.commitExpiry(ctx, t, e, to.String()))
 	}
-	return applied, errors.Join(errs...)
+	return errors.Join(errs...)
 }
 
-// checkChange returns an error unless a tenant's periods may be replaced by the configured ones.
-func (c *Compactor) checkChange(ctx context.Context, s *catalog.Snapshot, t series.Tenant, from periods, tuned *tunable, changes changeGuard, now time.Time) error {
-	if tuned.MaxExpireShare >= 1 {
-		return nil
-	}
-	var share float64
-	old, err := from.replaceIn(tuned.Options)
-	if err == nil {
-		share, err = ExpiredByChange(ctx, c.opts.Bucket, s, t, old, tuned.Options, now)
-	}
-	return changes.check(fmt.Sprintf("changing retention from %s to %s", from, periodsOf(tuned.policy, t)), t, share, err)
+// changeCheck takes the changes that lose too much out of the next settings. It records the certain loss of each, so that a
+// refused change costs no further flush or survey, and does not pass merely because new data has arrived.
+type changeCheck struct {
+	maxShare  float64
+	old, next appliedRetention
+	refusals  map[series.Tenant]error
 }
 
-// changeGuard refuses changes in one retention run. It remembers the fraction that each would have expired, so that a change
-// does not pass merely because new data has arrived since.
-type changeGuard struct {
-	maxShare          float64
-	previous, refused map[string]float64
+// change describes what needs a check in the settings of a tenant or of WholeStore, or returns "".
+func (c *changeCheck) change(scope series.Tenant) string {
+	var parts []string
+	if from, to := c.old.of(scope), c.next.of(scope); scope != WholeStore && !reflect.DeepEqual(from, to) {
+		parts = append(parts, fmt.Sprintf("changing retention from %s to %s", from, to))
+	}
+	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
+		parts = append(parts, "a size limit of "+human.Bytes(c.next.Sizes[scope]))
+	}
+	return strings.Join(parts, " with ")
 }
 
-// check refuses a change that expires too much, or whose share could not be estimated.
-func (g changeGuard) check(change string, scope series.Tenant, share float64, estimateErr error) error {
-	key := string(scope) + ": " + change
-	if estimateErr != nil {
-		g.refused[key] = g.previous[key]
-		return series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), estimateErr)
+func (c *changeCheck) key(scope series.Tenant) string { return string(scope) + ": " + c.change(scope) }
+
+// isNew reports whether there is a change that no earlier run has refused, also for tenants without files.
+func (c *changeCheck) isNew() bool {
+	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)))
+	return !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
+		_, refused := c.old.Refused[c.key(scope)]
+		return !refused && c.change(scope) != ""
+	})
+}
+
+// run checks each tenant's settings as a whole. It then checks a lower limit for the store together with those that passed.
+func (c *changeCheck) run(ctx context.Context, f forecast) {
+	settled := func(scope series.Tenant) bool {
+		known := c.old.Refused[c.key(scope)]
+		return c.change(scope) == "" || !c.allows(scope, scope, loss{known, known, nil})
 	}
-	if share = max(share, g.previous[key]); share <= g.maxShare {
-		return nil
+	tenants, first := slices.DeleteFunc(f.snapshot.Tenants(), settled), c.next
+	if c.change(WholeStore) != "" {
+		first.Sizes = maps.Clone(first.Sizes)
+		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
 	}
-	g.refused[key] = cmp.Or(g.previous[key], share)
-	return series.Errorf(plan.ErrRefused, "%s would expire about %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
-		change, 100*share, scopeName(scope), 100*g.maxShare)
+	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
+	for _, t := range tenants {
+		if c.allows(t, t, losses[t]) && losses[t].atMost > 0 {
+			losing = append(losing, t)
+		}
+	}
+	if !settled(WholeStore) {
+		losses = f.losses(ctx, c.old, c.next, losing)
+		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].atMost, losses[b].atMost) })
+		c.allows(WholeStore, worst, losses[worst])
+	}
+}
+
+// allows refuses the change of a scope unless a loss, which may be that of one of its tenants, is small enough.
+func (c *changeCheck) allows(scope, of series.Tenant, l loss) bool {
+	if l.err != nil {
+		c.refuse(scope, 0, series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), l.err))
+	} else if l.atMost > c.maxShare {
+		amount := "would expire about"
+		if l.atLeast <= c.maxShare {
+			amount = "cannot be checked exactly while files are unreadable or await a rewrite, and may expire"
+		}
+		c.refuse(scope, l.atLeast, series.Errorf(plan.ErrRefused, "%s %s %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
+			c.change(scope), amount, 100*l.atMost, scopeName(of), 100*c.maxShare))
+	}
+	return c.refusals[scope] == nil
+}
+
+// refuse puts back the old periods of a scope, and its old limit if that was higher.
+func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
+	if c.refusals[scope] = errors.Join(c.refusals[scope], err); c.change(scope) == "" {
+		return
+	}
+	c.next.Refused[c.key(scope)] = share
+	if scope != WholeStore {
+		c.next.Tenants[scope] = c.old.of(scope)
+	}
+	if limit := c.old.Sizes[scope]; limit == 0 {
+		delete(c.next.Sizes, scope)
+	} else if lowered(limit, c.next.Sizes[scope]) {
+		c.next.Sizes[scope] = limit
+	}
 }
 
 // commitExpiry commits and logs what a setting expires. A lost race is left to the next run.

@@ -34,55 +34,41 @@ const urgentFlushes = 24
 
 // quota is one size limit and what counts towards it.
 type quota struct {
-	limit              int64
-	tenants            []series.Tenant
-	files              plan.SizedFiles
-	live, garbage, wal int64
-	partitions         int
-	unreadable         error // Why some files do not count.
+	*survey
+	limit, budget, garbage, wal int64
+	partitions                  int
 }
 
-func newQuota(s *catalog.Snapshot, limit int64, tenants ...series.Tenant) *quota {
-	q := &quota{limit: limit, tenants: tenants, files: plan.FilesOf(s, tenants...)}
-	partitions := map[[3]string]bool{}
-	for _, f := range q.files {
-		q.live += f.Size
-		partitions[[3]string{string(f.Tenant), string(f.Kind), f.Partition}] = true
+func tenantsOf(s *catalog.Snapshot, scope series.Tenant) []series.Tenant {
+	if scope == WholeStore {
+		return s.Tenants()
 	}
-	q.partitions = len(partitions)
-	return q
+	return []series.Tenant{scope}
 }
 
 func (q *quota) margin() int64 { return q.limit / 20 }
 
 func (q *quota) used() int64 { return q.live + q.garbage + q.wal }
 
-// cutoff returns the time up to which data must expire.
-func (q *quota) cutoff(now time.Time) int64 {
-	if q.limit == 0 {
-		return math.MinInt64
+// budget returns the bytes that retained rows may use under a limit, where 0 means none.
+func budget(scope series.Tenant, limit, wal int64) int64 {
+	if limit == 0 {
+		return math.MaxInt64
+	} else if scope != WholeStore {
+		wal = 0
 	}
-	return q.files.Cutoff(q.budget(), now)
+	return limit - limit/5 - min(wal, limit/4) // A larger WAL predates the limit, and is about to be flushed.
 }
 
-// budget returns the bytes that retained rows may use.
-func (q *quota) budget() int64 {
-	return q.limit - 4*q.margin() - min(q.wal, q.limit/4) // A larger WAL predates the limit, and is about to be flushed.
+func (c *Compactor) walBytes() int64 {
+	if c.opts.WALBytes == nil {
+		return 0
+	}
+	return c.opts.WALBytes()
 }
 
 // lowered compares two limits, where 0 means none.
 func lowered(previous, limit int64) bool { return limit != 0 && (previous == 0 || limit < previous) }
-
-// expiredByLowering returns the fraction of the data retained under a previous limit that this one expires.
-func (q *quota) expiredByLowering(previous int64, now time.Time) float64 {
-	if !lowered(previous, q.limit) {
-		return 0
-	}
-	old := *q
-	old.limit = previous
-	before := q.files.RetainedAfter(old.cutoff(now))
-	return float64(before-q.files.RetainedAfter(q.cutoff(now))) / float64(max(before, 1))
-}
 
 // garbageFiles are the files that await deletion.
 type garbageFiles map[series.Tenant][]*catalog.File
@@ -97,21 +83,21 @@ func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 }
 
 // measure returns the quota of a tenant or of WholeStore. It reads at most maxReads indexes.
-func (c *Compactor) measure(ctx context.Context, s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, maxReads int) (q *quota) {
+func (c *Compactor) measure(ctx context.Context, s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, maxReads int) *quota {
+	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope])}, plan.FilesOf(s, tenantsOf(s, scope)...)
 	if scope == WholeStore {
-		q = newQuota(s, limit, s.Tenants()...)
 		for _, files := range garbage {
 			q.garbage += totalSize(files)
 		}
-		if c.opts.WALBytes != nil {
-			q.wal = c.opts.WALBytes()
-		}
-	} else {
-		q = newQuota(s, limit, scope)
-		q.garbage = totalSize(garbage[scope])
+		q.wal = c.walBytes()
 	}
-	if q.unreadable = c.hidden.discount(ctx, c.opts.Bucket, s, q, maxReads); q.unreadable != nil && ctx.Err() == nil {
-		c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", q.unreadable)
+	partitions := map[[3]string]bool{}
+	for _, f := range files {
+		partitions[[3]string{string(f.Tenant), string(f.Kind), f.Partition}] = true
+	}
+	q.survey, q.budget, q.partitions = &survey{live: totalSize(files)}, budget(scope, limit, q.wal), len(partitions)
+	if q.live > q.budget {
+		q.survey = c.surveyor(s).survey(ctx, files, maxReads)
 	}
 	return q
 }
@@ -130,27 +116,6 @@ func scopeName(scope series.Tenant) string {
 	return "tenant " + string(scope)
 }
 
-// acceptSizes returns the limits to apply: the configured ones, except where lowering the previous one would expire too much.
-func (c *Compactor) acceptSizes(ctx context.Context, s *catalog.Snapshot, tuned *tunable, previous map[series.Tenant]int64, changes changeGuard, now time.Time) (map[series.Tenant]int64, error) {
-	accepted := map[series.Tenant]int64{}
-	var errs []error
-	for scope, limit := range tuned.SizeLimits {
-		if lowered(previous[scope], limit) && !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1 {
-			c.hidden.forgetCorrupt()
-			q := c.measure(ctx, s, scope, limit, nil, math.MaxInt)
-			if err := changes.check("a size limit of "+human.Bytes(limit), scope, q.expiredByLowering(previous[scope], now), q.unreadable); err != nil {
-				c.metrics.refused.WithLabelValues(stepExpire).Inc()
-				errs = append(errs, err)
-				limit = previous[scope]
-			}
-		}
-		if limit > 0 {
-			accepted[scope] = limit
-		}
-	}
-	return accepted, errors.Join(errs...)
-}
-
 // expireBySize applies the limits of tenants, and then that of the store to what they leave.
 func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limits map[series.Tenant]int64, now time.Time) error {
 	garbage, err := c.garbage(ctx)
@@ -163,9 +128,12 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 			continue
 		}
 		s := c.opts.Catalog.Snapshot()
-		q := c.measure(ctx, s, scope, limits[scope], nil, math.MaxInt)
-		cutoff := q.cutoff(now)
-		for _, t := range q.tenants {
+		q := c.measure(ctx, s, scope, limits[scope], nil, allReads)
+		if q.unreadable > 0 && ctx.Err() == nil {
+			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
+		}
+		cutoff := q.cutoff(current, q.budget, min(float64(q.margin())-q.sampling, 0), now) // Doubt beyond a margin waits for rewrites.
+		for _, t := range tenantsOf(s, scope) {
 			e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 			garbage[t] = append(garbage[t], e.Remove...)
 			errs = append(errs, c.commitExpiry(ctx, t, e, human.Bytes(q.limit)+" for "+scopeName(scope)))
@@ -189,6 +157,7 @@ type SizeRecord struct {
 
 // measureQuotas measures the limits that the last retention run accepted, on whichever node.
 func (c *Compactor) measureQuotas(ctx context.Context, s *catalog.Snapshot) (quotas, error) {
+	c.groups.sweep(time.Minute + 2*c.opts.RetentionInterval)
 	all, records := quotas{}, []SizeRecord{}
 	if len(c.tuned().SizeLimits) > 0 {
 		applied, _, err := c.readApplied(ctx)
@@ -199,7 +168,6 @@ func (c *Compactor) measureQuotas(ctx context.Context, s *catalog.Snapshot) (quo
 		if err != nil {
 			return nil, err
 		}
-		c.hidden.forgetRemoved(s)
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
 			q := c.measure(ctx, s, scope, applied.Sizes[scope], garbage, expiryChecksPerPlan)
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
@@ -237,13 +205,14 @@ func (all quotas) constrain(state *plan.State) {
 	rewrite := map[string]bool{}
 	maps.Copy(rewrite, state.Expired)
 	state.Expired = rewrite
-	share := func(f plan.SizedFile) float64 { return float64(f.ExpiredBytes()) / float64(f.Size) }
 	for _, q := range all {
-		excess := q.live - q.files.RetainedAfter(math.MinInt64) - q.margin()
-		files := slices.DeleteFunc(slices.Clone(q.files), func(f plan.SizedFile) bool { return f.ExpiredBytes() == 0 || state.Quarantined[f.ID] })
-		slices.SortStableFunc(files, func(a, b plan.SizedFile) int { return cmp.Compare(share(b), share(a)) })
-		for ; excess > 0 && len(files) > 0; files = files[1:] {
-			rewrite[files[0].ID], excess = true, excess-files[0].ExpiredBytes()
+		excess := float64(q.live-q.margin()) - q.unreadable - retained(q.extents, current, math.MinInt64)
+		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
+			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))
+		}) {
+			if excess > 0 && !state.Quarantined[f.ID] {
+				rewrite[f.ID], excess = true, excess-q.hidden[f]*float64(f.Size)
+			}
 		}
 	}
 }

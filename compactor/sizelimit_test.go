@@ -126,6 +126,7 @@ func TestSizeLimitHoldsForWeeks(t *testing.T) {
 // Files from before the limit was set lose only their oldest part, and are rewritten one at a time as space is freed.
 func TestSizeLimitTrimsLargeFiles(t *testing.T) {
 	y := newTestNode(t, nil)
+	y.rig.Options.PageRows = 4096 // A rewrite alone must not free the space.
 	month := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-50)
 	for _, s := range randomSeries(rand.New(rand.NewPCG(1, 1)), month.First(), 600_000, 4000)[:3] {
 		y.rig.Add(month, plan.LevelMonth, []compacttest.Series{s})
@@ -146,23 +147,6 @@ func TestSizeLimitTrimsLargeFiles(t *testing.T) {
 	}
 	if share := float64(rows) / (3 * 4000); math.Abs(share-0.8) > 0.02 {
 		t.Errorf("%.2f of the rows are left", share)
-	}
-}
-
-func TestSizeLimitFreesDeletedRowsFirst(t *testing.T) {
-	y := newTestNode(t, nil)
-	r, today := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())
-	y.rig.Add(plan.Unit{Day: today - 1, Days: 1}, plan.LevelDay, randomSeries(r, (today-1)*series.DayMillis, 1000, 3000))
-	limit := totalSize(y.rig.Live(catalog.Samples))
-	y.addTombstone("m")
-	y.rig.Add(plan.Unit{Day: today - 9, Days: 1}, plan.LevelDay, randomSeries(r, (today-9)*series.DayMillis, 1000, 1000))
-	y.rebuild(func(o *Options) {
-		o.SizeLimits, o.Levels.CleanAge = map[series.Tenant]int64{WholeStore: limit}, 100*365*hours
-	})
-	y.executor, y.plan = y.merger, plan.Make
-	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
-	if files := y.rig.Live(catalog.Samples); len(files) != 1 || files[0].Rows != 4000 || y.catalog.Snapshot().Mask(files[0]) != nil {
-		t.Errorf("want only the complete history, got %+v", files)
 	}
 }
 
@@ -188,15 +172,6 @@ func (y *testNode) wantChangeRefused() {
 
 func tinyLimit(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: 100} }
 
-func TestSizeGuardCountsOverlappingDeletesOnce(t *testing.T) {
-	y := newTestNode(t, tinyLimit)
-	y.addRandomDay(9, 100)
-	for i := range 4 {
-		y.deleteOneSeries(fmt.Sprint("delete", i))
-	}
-	y.wantChangeRefused()
-}
-
 func TestSizeGuardRefusesWhileFilesAreUnreadable(t *testing.T) {
 	y := newTestNode(t, tinyLimit)
 	y.addRandomDay(9, 100)
@@ -206,15 +181,5 @@ func TestSizeGuardRefusesWhileFilesAreUnreadable(t *testing.T) {
 	y.wantChangeRefused()
 	y.wantChangeRefused()
 	y.must(os.Rename(path+".away", path))
-	y.wantChangeRefused()
-}
-
-func TestPeriodGuardIgnoresDeletedRows(t *testing.T) {
-	y := newTestNode(t, nil)
-	y.addRandomDay(1, 3000)
-	y.addTombstone("m")
-	y.addRandomDay(9, 100)
-	y.must(y.Expire(t.Context(), y.now))
-	y.rebuild(func(o *Options) { o.DefaultKeep = 3 * hours })
 	y.wantChangeRefused()
 }

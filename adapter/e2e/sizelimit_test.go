@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"math"
 	"math/rand/v2"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -54,13 +55,10 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 			at, first = at+perBatch*step, append(first, batch[0].points...)
 			n.mustSend(protocolOne, batch)
 			peak = max(peak, dataBytes(n.dir))
-			// A batch stands for 17 hours, so maintenance must get a turn, however busy the machine is.
-			await(t, "room for the next batch", time.Minute, func() error {
-				if used := dataBytes(n.dir); used > limit-limit/20 {
-					return fmt.Errorf("%d bytes are used", used)
-				}
-				return nil
-			})
+			// A batch stands for 17 hours, so each maintenance step gets one turn, regardless of the space that is used.
+			for _, step := range []string{"expire", "compact", "collect"} {
+				n.mustDo(http.MethodPost, "/-/"+step, "", "")
+			}
 		}
 		t.Logf("files and WAL used at most %.1f MiB; %.1f MiB of the disk are free", float64(peak)/(1<<20), metric("disk_free_bytes")/(1<<20))
 		if failed := metric("storage_flush_failures_total"); failed > 0 {

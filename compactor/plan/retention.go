@@ -288,25 +288,16 @@ type loss struct {
 	count  int             // They, and files that the default rule hides, if some of it is to be seen now.
 	bytes  int64           // Of what is to be seen now in those counted.
 	all    int64           // Bytes of the tenant.
-	ruled  []ruledFile     // Files that are not counted above, of which retention rules may hide some series.
-	rules  []Selector      // All current rules.
-}
 
-// ruledFile is a file of which retention rules may hide some series. The catalog does not know how many.
-type ruledFile struct {
-	file    *catalog.File
-	rules   []Selector // Rules that newly expire the file.
-	removed []Selector // Removed rules, whose series now expire by default.
-	bytes   int64      // What is lost if the rules match all series.
+	// Files that are not counted above, of which rules may hide some series, and what is lost if they match all.
+	ruled      []*catalog.File
+	ruledBytes int64
 }
 
 func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live map[string]*catalog.Tombstone) loss {
 	l := loss{tenant: t}
 	byDefault := hs[len(hs)-1].MaxT
-	for _, h := range hs[:len(hs)-1] {
-		l.rules = append(l.rules, h.Matchers)
-	}
-	removed := removedRules(hs, live[defaultRule])
+	rules := slices.Concat(hs[:len(hs)-1], removedRules(hs, live[defaultRule]))
 	for _, kind := range s.Kinds(t) {
 		for _, f := range s.Files(t, kind, math.MinInt64, math.MaxInt64) {
 			l.all += f.Size
@@ -317,7 +308,7 @@ func (p *Policy) loss(s *catalog.Snapshot, t series.Tenant, hs []Horizon, live m
 			case f.MaxT <= byDefault && f.MaxT > reach(live[defaultRule], f):
 				l.add(f, reach(live[defaultRule], f))
 			default:
-				l.addRuled(f, hs[:len(hs)-1], removed, live)
+				l.addRuled(f, rules, live)
 			}
 		}
 	}
@@ -352,24 +343,19 @@ func removedRules(hs []Horizon, byDefault *catalog.Tombstone) []Horizon {
 }
 
 // addRuled records f if it is past the cutoff of a current or removed rule that has not been applied that far yet.
-func (l *loss) addRuled(f *catalog.File, rules, removed []Horizon, live map[string]*catalog.Tombstone) {
-	r := ruledFile{file: f}
-	expiring := func(rules []Horizon) (selectors []Selector) {
-		for _, h := range rules {
-			applied := int64(math.MinInt64)
-			if had := live[h.Rule]; had != nil {
-				applied = had.MaxT // Also for files that compaction has written since.
-			}
-			if applied < f.MaxT && f.MaxT <= h.MaxT && h.mayHold(f) {
-				selectors, r.bytes = append(selectors, h.Matchers), max(r.bytes, bytesAfter(f, applied))
-			}
+func (l *loss) addRuled(f *catalog.File, rules []Horizon, live map[string]*catalog.Tombstone) {
+	until := f.MaxT
+	for _, h := range rules {
+		applied := int64(math.MinInt64)
+		if had := live[h.Rule]; had != nil {
+			applied = had.MaxT // Also for files that compaction has written since.
 		}
-		return selectors
+		if applied < until && f.MaxT <= h.MaxT && h.mayHold(f) {
+			until = applied
+		}
 	}
-	r.rules = expiring(rules)
-	r.removed = expiring(removed)
-	if len(r.rules)+len(r.removed) > 0 {
-		l.ruled = append(l.ruled, r)
+	if until < f.MaxT {
+		l.ruled, l.ruledBytes = append(l.ruled, f), l.ruledBytes+bytesAfter(f, until)
 	}
 }
 
@@ -414,53 +400,19 @@ func idsOf(files []*catalog.File) map[string]bool {
 
 // Guard refuses what looks like a mistake, also if no setting is known to have changed, as after a clock jump.
 type Guard struct {
-	// Refused, if not nil, is the result regardless of the loss.
-	Refused error
-	Share   float64
-	Files   int
-	// Matched returns the share of a file's rows, from 0 to 1, that match at least one of the selectors and none of
-	// except. It is called only if retention rules could exceed Share. If it is nil, all rows count.
-	Matched func(f *catalog.File, selectors []Selector, except ...Selector) float64
-}
-
-// sampledFiles bounds the files that Guard.Matched is called with for one tenant.
-const sampledFiles = 16
-
-// matchedBytes estimates the bytes that the rules hide. It samples the files in proportion to their bytes, which add up to total.
-func (g Guard) matchedBytes(l loss, total int64) int64 {
-	var seen int64
-	sampled, sum := 0, 0.0
-	for _, f := range l.ruled {
-		seen += f.bytes
-		weight := int(math.Round(sampledFiles*float64(seen)/float64(total))) - sampled
-		if weight == 0 {
-			continue
-		}
-		share := 0.0
-		if len(f.rules) > 0 {
-			share = g.Matched(f.file, f.rules)
-		}
-		if len(f.removed) > 0 {
-			share += g.Matched(f.file, f.removed, l.rules...)
-		}
-		sampled += weight
-		sum += float64(weight) * min(share, 1)
-	}
-	return int64(float64(total) * sum / sampledFiles)
+	Share float64
+	Files int
+	// Expiring estimates the visible bytes of some files that the policy hides. It is called only if retention rules could exceed
+	// Share. If it is nil, all rows count.
+	Expiring func([]*catalog.File) int64
 }
 
 func (g Guard) check(l loss) error {
-	if g.Refused != nil {
-		return g.Refused
-	}
-	var ruled int64
-	for _, f := range l.ruled {
-		ruled += f.bytes
-	}
+	ruled := l.ruledBytes
 	l.count += len(l.ruled)
 	allowed := func(bytes int64) bool { return l.count <= g.Files || float64(bytes) <= g.Share*float64(l.all) }
-	if ruled > 0 && g.Matched != nil && !allowed(l.bytes+ruled) {
-		ruled = g.matchedBytes(l, ruled)
+	if ruled > 0 && g.Expiring != nil && !allowed(l.bytes+ruled) {
+		ruled = min(ruled, g.Expiring(l.ruled))
 	}
 	if l.bytes += ruled; allowed(l.bytes) {
 		return nil

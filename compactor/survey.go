@@ -1,0 +1,210 @@
+package compactor
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sort"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// This file estimates where in time the visible bytes are. Size limits and the check of changed settings both use it.
+//
+// A row weighs its file's size divided by the file's rows. Tombstones and cutoffs are applied to time ranges of series, so no row
+// counts twice. That leaves three sources of error:
+//
+//   - Rows count as evenly spaced in their seriesGroup, or in their file if it is small and no selector concerns it. This misplaces
+//     only rows of files that span a cutoff or the end of a delete.
+//   - If too many files need their index read, they are split by time into n strata, and one file, drawn by size, stands for
+//     each. That is unbiased, with a standard error of at most about 1/(2√n) of their bytes. The error matters more the less
+//     is visible, so two standard errors of the visible bytes are reported as doubt.
+//   - Unreadable files are left out, and reported as doubt.
+//
+// Doubt counts as lost in the check of a change, and as hidden when a limit is enforced.
+
+const (
+	// There are as many strata as it takes to read about surveySeries index entries, within these bounds.
+	minStrata, maxStrata = 32, 256
+	surveySeries         = 4 << 20
+	// allReads is enough for any survey: two files per stratum, and the large ones.
+	allReads = 2*maxStrata + minStrata + 1
+)
+
+// The states in which a survey knows what has expired.
+const (
+	current = iota // By the tombstones in the catalog.
+	underOld
+	underNew
+)
+
+// extent is evenly spaced rows that no delete or size limit has hidden.
+type extent struct {
+	file       *catalog.File
+	minT, maxT int64
+	perMilli   float64  // Bytes.
+	expired    [3]int64 // The last expired time, by state.
+}
+
+func (e *extent) bytesAfter(cutoff int64) float64 {
+	return e.perMilli * max(float64(e.maxT)-max(float64(cutoff), float64(e.minT)-1), 0)
+}
+
+func retained(extents []extent, state int, cutoff int64) (bytes float64) {
+	for i := range extents {
+		bytes += extents[i].bytesAfter(max(cutoff, extents[i].expired[state]))
+	}
+	return bytes
+}
+
+// survey describes the files of a tenant or of the store.
+type survey struct {
+	extents              []extent
+	live                 int64
+	hidden               map[*catalog.File]float64 // The share of each file that a rewrite is known to free.
+	unread               []*catalog.File
+	sampling, unreadable float64 // Doubt, in bytes.
+	err                  error   // A read error that may be temporary.
+}
+
+// cutoff returns the time up to which rows must expire for the rest, plus extra bytes, to fit in budget, or math.MinInt64. It
+// frees 1% more, so that the cutoff advances in steps, and it is never in the future.
+func (v *survey) cutoff(state int, budget int64, extra float64, now time.Time) int64 {
+	if v.live <= budget || retained(v.extents, state, math.MinInt64)+extra <= float64(budget) {
+		return math.MinInt64
+	}
+	const first = math.MinInt64 / 2
+	return first + int64(sort.Search(int(now.UnixMilli()-first), func(i int) bool {
+		return retained(v.extents, state, first+int64(i))+extra <= 0.99*float64(budget)
+	}))
+}
+
+// surveyor makes surveys of one snapshot.
+type surveyor struct {
+	bucket   bucket.Bucket
+	snapshot *catalog.Snapshot
+	cache    *groupCache
+	periods  [3]map[series.Tenant]catalog.Mask // The tombstones that the old and the new periods would make.
+}
+
+func (c *Compactor) surveyor(s *catalog.Snapshot) surveyor {
+	return surveyor{bucket: c.opts.Bucket, snapshot: s, cache: &c.groups}
+}
+
+func (s surveyor) masks(f *catalog.File) (masks [3]catalog.Mask) {
+	masks[current] = s.snapshot.Mask(f)
+	for state, byTenant := range s.periods {
+		for _, t := range byTenant[f.Tenant] {
+			if t.Hides(f) {
+				masks[state] = append(masks[state], t)
+			}
+		}
+	}
+	return masks
+}
+
+func selective(t *catalog.Tombstone) bool { return len(t.Matchers)+len(t.Except) > 0 }
+
+// survey reads at most the given number of indexes, apart from those in the cache.
+func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) *survey {
+	v := &survey{live: totalSize(files), hidden: map[*catalog.File]float64{}}
+	var selected []*catalog.File
+	for _, f := range files {
+		masks, groups := s.masks(f), []seriesGroup{{minT: f.MinT, maxT: f.MaxT, share: 1}}
+		if hasIndex(f) && slices.ContainsFunc(slices.Concat(masks[:]...), selective) {
+			selected = append(selected, f)
+			v.split(f, f.Size, groups, masks)
+			continue
+		}
+		if hasIndex(f) && f.Size > v.live/minStrata {
+			if read, err := s.cache.groups(ctx, s.bucket, f, nil, &reads); err == nil {
+				groups = read
+			}
+		}
+		v.extents = append(v.extents, v.split(f, f.Size, groups, masks)...)
+	}
+	var sampled, visible, widest float64
+	for _, stratum := range stratify(selected) {
+		f := slices.MinFunc(stratum, func(a, b *catalog.File) int { return cmp.Compare(drawOrder(a), drawOrder(b)) })
+		masks, bytes := s.masks(f), totalSize(stratum)
+		groups, err := s.cache.groups(ctx, s.bucket, f, slices.Concat(masks[:]...), &reads)
+		if err != nil {
+			v.unread, v.unreadable = append(v.unread, stratum...), v.unreadable+float64(bytes)
+			if v.err == nil && !errors.Is(err, series.ErrCorrupt) {
+				v.err = fmt.Errorf("read the index of %s: %w", f.Name, err)
+			}
+			continue
+		}
+		extents := v.split(f, bytes, groups, masks)
+		if v.extents = append(v.extents, extents...); len(stratum) > 1 {
+			v.unread, sampled, widest = append(v.unread, stratum...), sampled+float64(bytes), max(widest, float64(bytes))
+			visible += min(retained(extents, current, math.MinInt64), retained(extents, underOld, math.MinInt64))
+		}
+	}
+	// The binomial error, with one more visible stratum in case the sample has missed them all.
+	v.sampling = 2 * math.Sqrt(widest*(visible+widest)*max(1-visible/max(sampled, 1), 0))
+	return v
+}
+
+// split returns the extents of a file that stands for some bytes, and records its hidden share.
+func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks [3]catalog.Mask) (extents []extent) {
+	slices.SortFunc(masks[current], func(a, b *catalog.Tombstone) int { return cmp.Compare(a.MinT, b.MinT) })
+	for _, g := range groups {
+		rest := extent{f, g.minT, g.maxT, g.share * float64(bytes) / float64(g.maxT-g.minT+1), [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}}
+		var gaps catalog.Mask
+		for state, mask := range masks {
+			for _, t := range mask {
+				switch {
+				case selective(t) && (g.labels.IsEmpty() || !t.HidesSeries(g.labels)):
+				case t.Cause == catalog.Deleted || plan.IsSizeTombstone(t):
+					gaps = append(gaps, t)
+				default: // A longer period makes these rows visible again.
+					rest.expired[state] = max(rest.expired[state], t.MaxT)
+				}
+			}
+		}
+		for _, t := range gaps {
+			if before := rest; t.MinT > rest.minT {
+				before.maxT = min(rest.maxT, t.MinT-1)
+				extents = append(extents, before)
+			}
+			rest.minT = max(rest.minT, min(t.MaxT, rest.maxT)+1)
+		}
+		extents = append(extents, rest)
+	}
+	if share := 1 - retained(extents, current, math.MinInt64)/float64(bytes); share > 1e-9 {
+		v.hidden[f] = share
+	}
+	return extents
+}
+
+// stratify splits files into runs of similar time and total size. If there are few, each is alone.
+func stratify(files []*catalog.File) (strata [][]*catalog.File) {
+	total, perDraw := totalSize(files), 1.0
+	for _, f := range files {
+		perDraw += float64(f.Series) * float64(f.Size) / float64(total)
+	}
+	n := min(max(int(surveySeries/perDraw), minStrata), maxStrata)
+	slices.SortStableFunc(files, func(a, b *catalog.File) int { return cmp.Compare(a.MinT/2+a.MaxT/2, b.MinT/2+b.MaxT/2) })
+	var room int64
+	for _, f := range files {
+		if f.Size > room || len(files) <= n {
+			strata, room = append(strata, nil), total/int64(n)
+		}
+		strata[len(strata)-1], room = append(strata[len(strata)-1], f), room-f.Size
+	}
+	return strata
+}
+
+// drawOrder is lowest for a file with a probability in proportion to its size. It is constant, so that surveys reuse the cache.
+func drawOrder(f *catalog.File) float64 {
+	return -math.Log(float64(binary.BigEndian.Uint64(f.SHA256[:]))/(1<<64)) / float64(f.Size)
+}
