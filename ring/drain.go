@@ -3,8 +3,6 @@ package ring
 import (
 	"context"
 	"fmt"
-	"slices"
-	"time"
 
 	"herringbone/storage/series"
 )
@@ -13,13 +11,8 @@ import (
 // Every acknowledged write is on a quorum, so the replicas that stay for it can always flush it, even if the
 // whole shard shuts down at once. No replica waits for writes that it does not hold.
 
-const (
-	// drainAttempts allows for a replica that exits during a flush which did not need it.
-	drainAttempts = 3
-	// drainedPrefix and the name of a slot are a bucket property, which is set while the slot's node is stopped
-	// and holds no unflushed writes.
-	drainedPrefix = "drained/"
-)
+// drainAttempts allows for a replica that exits during a flush which did not need it.
+const drainAttempts = 3
 
 var errStopping = series.Errorf(series.ErrNotReady, "the node is stopping")
 
@@ -42,13 +35,7 @@ func (r *Ring) Drain(ctx context.Context) error {
 		case readErr != nil:
 			return readErr
 		case last == 0:
-			if err := r.checkRecovered(); err != nil {
-				return err
-			}
-			if !r.fresh.Load() { // Otherwise the previous holder of the slot may have had more.
-				_ = r.noteDrained(ctx, true) // Without it, a replaced disk is reported as a possible loss.
-			}
-			return nil
+			return r.checkRecovered()
 		case err != nil && (attempt >= drainAttempts || ctx.Err() != nil):
 			return fmt.Errorf("flush shard %d: %w", r.self.Shard, err)
 		}
@@ -75,40 +62,4 @@ func (r *Ring) lastHeld(own localStore) (last uint64, err error) {
 		}
 	}
 	return last, err
-}
-
-// noteDrained records in the catalog whether this node's slot is drained.
-func (r *Ring) noteDrained(ctx context.Context, drained bool) error {
-	all := r.members.Load().all
-	at := slices.IndexFunc(all, func(n Node) bool { return n.ID == r.self.ID })
-	if at < 0 {
-		return errNotReplica
-	}
-	ctx, cancel := context.WithTimeout(ctx, dutyTimeout)
-	defer cancel()
-	name := drainedPrefix + all[at].Slot
-	if old, err := r.opts.Catalog.BucketProperty(ctx, name); err != nil || drained == (old != "") { // An update would block commits.
-		return err
-	}
-	_, err := r.opts.Catalog.UpdateBucketProperty(ctx, name, func(old string) string {
-		switch {
-		case drained:
-			return r.self.ID
-		case r.streams.draining.Load():
-			return old
-		}
-		return ""
-	})
-	return err
-}
-
-// clearDrained withdraws the note of the slot's last shutdown, as soon as this node counts towards a quorum.
-func (r *Ring) clearDrained(ctx context.Context) {
-	for r.fresh.Load() || r.noteDrained(ctx, false) != nil {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(settleEvery):
-		}
-	}
 }

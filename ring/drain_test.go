@@ -69,13 +69,28 @@ func TestShutdownFlushes(t *testing.T) {
 				t.Errorf("series %q is missing: %v", name, err)
 			}
 		}
-		wantLosses(t, a.catalog, 0)
+	})
+}
 
-		time.Sleep(time.Minute)
+func TestLostQuorumIsRecorded(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.connected()
+		a := c.nodes[0]
+		a.put("unflushed", 1)
 		c.replaceDisks(c.nodes[1])
 		wantLosses(t, a.catalog, 0)
 		c.replaceDisks(c.nodes[1:]...)
 		wantLosses(t, a.catalog, 1)
+
+		// The catalog cannot tell whether replicas have run again after a clean shutdown.
+		for _, n := range c.nodes[1:] {
+			if err := n.ring.Drain(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.replaceDisks(c.nodes[1:]...)
+		wantLosses(t, a.catalog, 2)
 	})
 }
 

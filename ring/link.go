@@ -50,7 +50,6 @@ func (r *Ring) keepLinks(ctx context.Context) error {
 	defer running.Wait()
 	defer stop()
 	running.Go(func() { r.endLost(ctx) })
-	running.Go(func() { r.clearDrained(ctx) })
 	for {
 		if err := r.look(ctx); errors.Is(err, ErrMoved) {
 			return err

@@ -17,38 +17,28 @@ import (
 )
 
 // recordShardLoss is called before a flush without a quorum, with the other replicas that take part. It records a loss
-// if a quorum of the slots may have held unflushed writes that the flush cannot reach.
+// if a quorum of the slots may have held writes that the flush cannot reach. A clean shutdown of their nodes does not rule
+// that out: they can have started again and accepted writes without the catalog.
 func (r *Ring) recordShardLoss(ctx context.Context, generation uint64, present []Node) error {
-	c, unknown := r.opts.Catalog, map[string]bool{}
-	for n := range r.self.Size {
-		slot := fmt.Sprint(placePrefix, r.self.Shard*r.self.Size+n)
-		drained, err := c.BucketProperty(ctx, drainedPrefix+slot)
-		if err != nil {
-			return err
-		}
-		if drained == "" {
-			unknown[slot] = true
-		}
-	}
-	all, err := r.read(ctx) // Second, because a node clears its note once it is in sync.
+	all, err := r.read(ctx)
 	if err != nil {
 		return err
 	}
-	loss := backup.Loss{WAL: catalog.ShardLog(r.self.Shard), Cause: fmt.Sprintf("shard %d was flushed without a quorum", r.self.Shard)}
+	loss := backup.Loss{WAL: catalog.ShardLog(r.self.Shard), Cause: fmt.Sprintf("shard %d was flushed without a quorum", r.self.Shard), Tenures: map[string]int64{}}
+	missing := r.self.Size
 	for _, n := range all {
 		if n.ID != r.self.ID && !slices.ContainsFunc(present, func(p Node) bool { return p.ID == n.ID }) {
 			continue
 		}
-		if loss.Present = append(loss.Present, n.ID); !n.New {
-			delete(unknown, n.Slot)
+		if loss.Tenures[n.ID] = n.Tenure; !n.New {
+			missing--
 		}
 	}
-	if len(unknown) <= r.quorum.need { // A node that starts without the catalog cannot clear its note.
-		r.log.Warn("flushing without a quorum; the missing replicas had flushed their samples, so none are lost unless they ran again during a catalog outage or a rollback", "segment", generation)
+	if missing <= r.quorum.need {
 		return nil
 	}
 	r.log.Warn("too many replicas are missing or have lost their disks; flushing without a quorum, acknowledged samples may be lost", "segment", generation)
-	return backup.RecordLoss(ctx, c, loss)
+	return backup.RecordLoss(ctx, r.opts.Catalog, loss)
 }
 
 // takeOver acquires a lease of this node. If that is its name, and another data directory had it, the unflushed samples of that

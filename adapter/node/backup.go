@@ -55,9 +55,7 @@ func OpenExternalBucket(with config.BucketConfig, scratch string) (bucket.Bucket
 func (n *node) backUp(ctx context.Context) error {
 	metrics, cfg := backup.NewMetrics(n.registry), n.cfg
 	losses := backup.LossReporter{Catalog: n.dir.Catalog, Location: BackupLocation(cfg), Metrics: metrics, Log: n.log}
-	if !cfg.Catalog.Embedded() {
-		n.loops.Go(func() { losses.Run(ctx) })
-	}
+	n.loops.Go(func() { losses.Run(ctx) })
 	if cfg.Backup.To == "" {
 		return nil
 	}

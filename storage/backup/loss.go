@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -18,9 +20,11 @@ import (
 
 // Loss records that the store has continued without the unflushed part of a WAL.
 type Loss struct {
-	Cause   string   `json:"cause"`
-	WAL     string   `json:"wal"`               // Its name in the catalog.
-	Present []string `json:"present,omitempty"` // The IDs of the replicas whose copies were not lost.
+	Cause string `json:"cause"`
+	WAL   string `json:"wal"` // Its name in the catalog.
+	// Tenures has the replicas that continue, by ID, each with the number of times that its slot has changed hands.
+	// It identifies the loss of a shard, which every flush reports until the replicas are in sync.
+	Tenures map[string]int64 `json:"tenures,omitempty"`
 
 	// RecordLoss sets the remaining fields. The loss concerns the segments after Flushed, which were written
 	// between From and Detected. From is zero if it is unknown.
@@ -37,7 +41,7 @@ const (
 	lossPoll   = 10 * time.Second
 )
 
-// RecordLoss adds a loss to the catalog, unless the same one was recorded recently.
+// RecordLoss adds a loss to the catalog, unless it is a loss of a shard that is already recorded.
 func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
 	flushes, err := c.Flushes(ctx, l.WAL)
 	if err != nil {
@@ -47,13 +51,10 @@ func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
 		return err
 	}
 	l.From, l.Detected = flushes.Until(), time.Now().UTC()
-	slices.Sort(l.Present)
 	var invalid error
 	_, err = c.UpdateBucketProperty(ctx, lossesProperty, func(text string) string {
 		all, _ := parseLosses(text) // An unreadable list must not hide a new loss.
-		if slices.ContainsFunc(all, func(o Loss) bool {
-			return o.WAL == l.WAL && slices.Equal(o.Present, l.Present) && l.Detected.Sub(o.Detected) < lossNotice
-		}) {
+		if len(l.Tenures) > 0 && slices.ContainsFunc(all, func(o Loss) bool { return o.WAL == l.WAL && maps.Equal(o.Tenures, l.Tenures) }) {
 			return text
 		}
 		var encoded []byte
@@ -61,6 +62,17 @@ func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
 		return cmp.Or(string(encoded), text)
 	})
 	return errors.Join(err, invalid)
+}
+
+// RecordLostDirectory records a loss if an embedded catalog was recovered into a data directory that has no WAL.
+func RecordLostDirectory(ctx context.Context, c *catalog.Catalog, dir, walName string) error {
+	if found, err := exists(filepath.Join(dir, "wal")); found || err != nil {
+		return err
+	}
+	if err := EndTimeline(ctx, c); err != nil { // See upload.
+		return err
+	}
+	return RecordLoss(ctx, c, Loss{WAL: walName, Cause: "the catalog was recovered into a new data directory"})
 }
 
 // Losses returns the latest losses, oldest first.
@@ -79,7 +91,8 @@ func parseLosses(text string) (all []Loss, err error) {
 	return all, nil
 }
 
-// upload is the WAL of one data directory in a backup.
+// upload is the WAL of one data directory in a backup. A directory with an embedded catalog has no ID, so its timeline
+// identifies it.
 type upload struct{ node, directory string }
 
 // lastUploads returns, for each data directory, the first restore point with its last report. If the directory is lost,
@@ -87,8 +100,8 @@ type upload struct{ node, directory string }
 func lastUploads(all []Point) map[upload]*Point {
 	last := map[upload]*Point{}
 	for i, p := range all {
-		for node, directory := range p.Directories {
-			if u := (upload{node, directory}); last[u] == nil || !last[u].Nodes[node].Equal(p.Nodes[node]) {
+		for node := range p.Nodes {
+			if u := (upload{node, cmp.Or(p.Directories[node], p.Timeline)}); last[u] == nil || !last[u].Nodes[node].Equal(p.Nodes[node]) {
 				last[u] = &all[i]
 			}
 		}
@@ -100,11 +113,14 @@ func lastUploads(all []Point) map[upload]*Point {
 func (l *Loss) restorePoints(all []Point) (times []time.Time) {
 	for u, p := range lastUploads(all) {
 		lost := func(s Segment) bool { return s.Node == u.node && s.Log == l.WAL && s.Number > l.Flushed }
-		if slices.ContainsFunc(p.WAL, lost) && !slices.Contains(l.Present, u.node+"-"+u.directory) && p.Nodes[u.node].Before(l.Detected) {
+		if _, present := l.Tenures[u.node+"-"+u.directory]; !present && slices.ContainsFunc(p.WAL, lost) && p.Nodes[u.node].Before(l.Detected) {
 			times = append(times, p.Time)
 		}
 	}
 	slices.SortFunc(times, time.Time.Compare)
+	if !catalog.IsShardLog(l.WAL) { // Earlier ones are from other timelines.
+		return times[max(0, len(times)-1):]
+	}
 	return slices.CompactFunc(times, time.Time.Equal)
 }
 

@@ -36,8 +36,8 @@ func TestLostWALStaysRestorable(t *testing.T) {
 
 	var log strings.Builder
 	r := backup.LossReporter{Catalog: n.catalog, Location: &backup.Location{To: l.dir}, Metrics: backup.NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.NewTextHandler(&log, nil))}
+	must(t, backup.RecordLoss(t.Context(), n.catalog, backup.Loss{WAL: "lost"}))
 	for range 2 {
-		must(t, backup.RecordLoss(t.Context(), n.catalog, backup.Loss{WAL: "lost"}))
 		must(t, r.Report(t.Context()))
 	}
 	found := regexp.MustCompile(`received_from=\d.* --at=(\S+)`).FindAllStringSubmatch(log.String(), -1)
@@ -57,6 +57,34 @@ func TestLostWALStaysRestorable(t *testing.T) {
 	must(t, err)
 	if got := open(t, dir).everything(); got != "a [2] [2]\n" {
 		t.Errorf("restored %q", got)
+	}
+}
+
+func TestRepeatedLosses(t *testing.T) {
+	n := open(t, t.TempDir())
+	for _, tenures := range []map[string]int64{{"a": 1, "b": 2}, {"a": 1, "b": 2}, {"a": 1, "b": 3}, nil, nil} {
+		must(t, backup.RecordLoss(t.Context(), n.catalog, backup.Loss{WAL: "lost", Tenures: tenures}))
+	}
+	if all, err := backup.Losses(t.Context(), n.catalog); err != nil || len(all) != 4 {
+		t.Errorf("got %+v, %v; want all but the second", all, err)
+	}
+}
+
+// The backup of a node with an embedded catalog has no directory ID.
+func TestLostDirectory(t *testing.T) {
+	dir := t.TempDir()
+	n, l := open(t, dir), newLocation(t)
+	n.dir, l.now = "", time.Date(2020, 1, 1, 1, 0, 0, 0, time.UTC)
+	n.write("a", 1, 1)
+	command := "--at=" + l.continuous(n).step().Time.Format(backup.TimeLayout)
+	var log strings.Builder
+	r := backup.LossReporter{Catalog: n.catalog, Location: &backup.Location{To: l.dir}, Metrics: backup.NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.NewTextHandler(&log, nil))}
+	_, name := n.Log()
+	for want, recoveredInto := range []string{dir, t.TempDir()} {
+		must(t, backup.RecordLostDirectory(t.Context(), n.catalog, recoveredInto, name))
+		if must(t, r.Report(t.Context())); strings.Count(log.String(), command) != want {
+			t.Errorf("want %s %d times in:\n%s", command, want, &log)
+		}
 	}
 }
 
