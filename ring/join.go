@@ -98,14 +98,14 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 // (markVacantPlaces), so a node that holds its place and has not found that mark has missed no such flush.
 func (r *Ring) Confirm(ctx context.Context) (context.Context, error) {
 	for range 2 {
-		held, err := r.opts.Catalog.Leases(ctx, placePrefix)
+		held, err := r.opts.Catalog.Slots(ctx)
 		if err != nil {
 			return nil, err
 		}
-		at := slices.IndexFunc(held, func(l catalog.Lease) bool { return l.Holder == r.self.ID })
+		at := slices.IndexFunc(held, func(s catalog.Slot) bool { return s.Holder == r.self.ID })
 		// Both flags stay set from before keepPlace acquires a place until it has found no mark there.
 		if at >= 0 && !r.joining.Load() && !r.recalled.Load() {
-			return catalog.UnderLease(ctx, held[at]), nil
+			return catalog.UnderSlot(ctx, held[at]), nil
 		}
 		if err := r.look(ctx); err != nil {
 			return nil, err

@@ -316,13 +316,7 @@ type About struct {
 	AssignedShard *int `json:"assigned_shard,omitempty"`
 	// LayoutFormat is the highest version of the shard layout that it understands. Releases up to 0.3.0 omit it.
 	LayoutFormat int `json:"layout_format,omitempty"`
-	// Unflushed: it may have samples that are in no file, and is in no cluster whose nodes could ask for
-	// them. The catalog looks for this field: see catalog.Unflushed.
-	Unflushed bool `json:"unflushed,omitempty"`
-	// Writable: it accepts writes outside a cluster, and has not stopped cleanly. It keeps accepting them
-	// while it cannot reach the catalog to set Unflushed, so a delete has to ask it either way. The catalog
-	// looks for this field too.
-	Writable bool `json:"writable,omitempty"`
+	catalog.WALState
 	// Answered are the questions of other nodes that it has done, as far as they still ask: see Ask.
 	Answered []string `json:"answered,omitempty"`
 }

@@ -47,7 +47,7 @@ func (m *Member) tell(ctx context.Context) error {
 	}
 	for _, h := range m.catalog.Holders() {
 		if h.ID == m.id && h.Lease != namePrefix+m.name && strings.HasPrefix(h.Lease, namePrefix) {
-			if err := m.catalog.Describe(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, ""); err != nil {
+			if err := m.catalog.DescribeNode(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, catalog.WALState{}); err != nil {
 				return err
 			}
 		}
@@ -63,11 +63,7 @@ func (m *Member) tellLocked(ctx context.Context) error {
 	if m.about == nil { // What the process before told still holds.
 		return nil
 	}
-	text, err := json.Marshal(m.about)
-	if err != nil {
-		return fmt.Errorf("encode the node description: %w", err)
-	}
-	return m.catalog.Describe(ctx, catalog.Lease{Name: namePrefix + m.name, Holder: m.id}, string(text))
+	return m.catalog.DescribeNode(ctx, catalog.Lease{Name: namePrefix + m.name, Holder: m.id}, m.about)
 }
 
 // Unflushed implements storage.Neighbours: it names the nodes whose memory this one cannot ask for. A node
@@ -265,7 +261,7 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 			if err := backup.Forget(ctx, m.catalog, name); err != nil {
 				return err
 			}
-			return m.catalog.Describe(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, "")
+			return m.catalog.DescribeNode(ctx, catalog.Lease{Name: h.Lease, Holder: h.ID}, catalog.WALState{})
 		}
 	}
 	return series.Errorf(series.ErrInvalid, "there is no node named %.100q with unflushed samples", name)

@@ -38,7 +38,7 @@ func nodesOf(t *testing.T, url string) starts {
 		c := openShared(t, url, catalog.DefaultOptions())
 		t.Cleanup(func() { c.Close() })
 		m := join(t, c, name, id)
-		if err := m.tellAbout(t.Context(), About{Unflushed: unflushed}); err != nil {
+		if err := m.tellAbout(t.Context(), About{WALState: catalog.WALState{Unflushed: unflushed}}); err != nil {
 			t.Fatal(err)
 		}
 		return m

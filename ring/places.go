@@ -30,7 +30,7 @@ const (
 // place is one in a shard. Its Node is the last that took part there.
 type place struct {
 	Node
-	lease catalog.Lease // Without a Holder, nobody has the place.
+	lease catalog.Slot // Without a Holder, nobody has the place.
 }
 
 // free reports whether nobody has the place.
@@ -48,7 +48,7 @@ func places(ctx context.Context, c *catalog.Catalog) ([]place, error) {
 	list, size := make([]place, len(told)), 0
 	for i, d := range told {
 		p := &list[i]
-		p.lease = d.Lease
+		p.lease = d
 		if d.About != "" {
 			err = errors.Join(err, json.Unmarshal([]byte(d.About), &p.Node))
 		}
@@ -113,7 +113,7 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 			return same, nil
 		}
 		if !p.free() && p.lease.Holder != self.ID {
-			if err := c.Release(ctx, p.lease); err != nil {
+			if err := c.ReleaseSlot(ctx, p.lease); err != nil {
 				return self, err
 			}
 		}
@@ -136,10 +136,10 @@ func takePlace(ctx context.Context, c *catalog.Catalog, self Node) (Node, error)
 		if err := describe(ctx, c, l, self); err != nil {
 			return self, err
 		}
-		return self, release(ctx, c, func(other catalog.Lease) bool {
+		return self, releasePlaces(ctx, c, func(other catalog.Slot) bool {
 			lost := func(p place) bool { return p.lease.Name == other.Name && !p.gone() && p.Name == self.Name } // Only one can have the name.
 			return other.Name != l.Name && (other.Holder == self.ID || slices.ContainsFunc(all, lost))
-		}, placePrefix)
+		})
 	}
 }
 
@@ -159,7 +159,7 @@ func placeNamed(all []place, name string) place {
 	if at := slices.IndexFunc(all, func(p place) bool { return p.lease.Name == name }); at >= 0 {
 		return all[at]
 	}
-	return place{lease: catalog.Lease{Name: name}}
+	return place{lease: catalog.Slot{Name: name}}
 }
 
 // markVacantPlaces is called before self flushes without a quorum, together with the nodes in present.
@@ -183,14 +183,8 @@ func markVacantPlaces(ctx context.Context, c *catalog.Catalog, self Node, presen
 			if !p.free() {
 				return series.Errorf(series.ErrNotReady, "replica %s has rejoined the cluster", p.Name)
 			}
-			// The lease expires immediately. It only makes sure that the place is still vacant, and that
-			// the mark does not land on a node that takes the place now.
-			l, err := c.Acquire(ctx, p.lease.Name, self.ID, 0)
-			if err != nil {
-				return err
-			}
 			p.New, changed = true, true
-			if err := describe(ctx, c, l, p.Node); err != nil {
+			if err := describe(ctx, c, p.lease, p.Node); err != nil {
 				return err
 			}
 		}
@@ -200,12 +194,12 @@ func markVacantPlaces(ctx context.Context, c *catalog.Catalog, self Node, presen
 
 var errNotReplica = series.Errorf(series.ErrNotReady, "this node is no longer a replica")
 
-func describe(ctx context.Context, c *catalog.Catalog, l catalog.Lease, self Node) error {
+func describe(ctx context.Context, c *catalog.Catalog, s catalog.Slot, self Node) error {
 	about, err := self.description()
 	if err != nil {
 		return err
 	}
-	return c.Describe(ctx, l, about)
+	return c.DescribeSlot(ctx, s, about)
 }
 
 // description returns what is stored with the lease of a node's slot.
@@ -322,29 +316,31 @@ func findNode(ctx context.Context, c *catalog.Catalog, name string) (Node, error
 // leavePlace gives the place of a node to others. What only it had is lost: the caller sees to it
 // that there is no such thing.
 func leavePlace(ctx context.Context, c *catalog.Catalog, id string) error {
-	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, placePrefix)
+	return releasePlaces(ctx, c, func(s catalog.Slot) bool { return s.Holder == id })
 }
 
 // forgetNode is leavePlace for a node that will not come back: its name is released as well.
 func forgetNode(ctx context.Context, c *catalog.Catalog, id string) error {
-	return release(ctx, c, func(l catalog.Lease) bool { return l.Holder == id }, namePrefix, trafficPrefix, compactorPrefix, dutyPrefix, placePrefix)
-}
-
-// release ends some of the leases whose names begin so.
-func release(ctx context.Context, c *catalog.Catalog, which func(catalog.Lease) bool, prefixes ...string) error {
-	for _, prefix := range prefixes {
-		held, err := c.Leases(ctx, prefix)
-		if err != nil {
-			return err
-		}
-		for _, l := range held {
-			if !which(l) {
-				continue
-			}
-			if err := c.Release(ctx, l); err != nil {
-				return err
-			}
+	held, err := c.Leases(ctx, "")
+	for _, l := range held {
+		kind := l.Name[:strings.IndexByte(l.Name, '/')+1]
+		if err == nil && l.Holder == id && slices.Contains([]string{namePrefix, trafficPrefix, compactorPrefix, dutyPrefix}, kind) {
+			err = c.Release(ctx, l)
 		}
 	}
-	return nil
+	if err != nil {
+		return err
+	}
+	return leavePlace(ctx, c, id)
+}
+
+// releasePlaces frees the selected slots.
+func releasePlaces(ctx context.Context, c *catalog.Catalog, which func(catalog.Slot) bool) error {
+	all, err := c.Slots(ctx)
+	for _, s := range all {
+		if err == nil && s.Holder != "" && which(s) {
+			err = c.ReleaseSlot(ctx, s)
+		}
+	}
+	return err
 }

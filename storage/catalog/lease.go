@@ -1,11 +1,12 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"herringbone/storage/series"
@@ -19,9 +20,6 @@ type Lease struct {
 	Fence  int64 // Higher with each holder: of an earlier one, Renew says that it is lost.
 }
 
-// IsSlot reports whether the lease is a replica slot, which a node also holds while it is stopped.
-func (l Lease) IsSlot() bool { return strings.HasPrefix(l.Name, slotPrefix) }
-
 var (
 	// ErrHeld: another holder has the lease, and it has not expired.
 	ErrHeld = series.Errorf(series.ErrNotReady, "the lease is held by another process")
@@ -29,50 +27,33 @@ var (
 	ErrLost = series.Errorf(series.ErrNotReady, "the lease was lost")
 )
 
-// changeLease runs a transaction that changes a lease. Only replica slots wait for the log.
-func (c *Catalog) changeLease(ctx context.Context, l Lease, fn func(*transaction) error) error {
-	if l.IsSlot() {
-		return c.logged(ctx, fn)
-	}
-	return c.db.Change(ctx, fn)
-}
-
-// lookAtLeases runs a transaction that reads the leases with a prefix.
-func (c *Catalog) lookAtLeases(ctx context.Context, prefix string, fn func(*transaction) error) error {
-	if !strings.HasPrefix(prefix, slotPrefix) {
-		return c.db.Look(ctx, fn)
-	}
-	if err := c.ready(); err != nil {
-		return err
-	}
-	return c.look(ctx, fn)
-}
-
 // Acquire takes a lease that nobody has, that has expired or that the same holder has:
 // then whoever held it in that name before has lost it. The error wraps ErrHeld if
 // another has it.
 func (c *Catalog) Acquire(ctx context.Context, name, holder string, term time.Duration) (Lease, error) {
 	l := Lease{Name: name, Holder: holder}
-	err := c.changeLease(ctx, l, func(t *transaction) error {
+	err := c.db.Change(ctx, func(t *transaction) error {
 		if _, err := lockState(ctx, t); err != nil {
 			return err
 		}
-		n, err := affectedRows(t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 1, `+t.Now()+` + ?)
-			ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at
-			WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now(),
-			name, holder, term.Milliseconds()))
-		if err != nil {
-			return err
-		}
-		if n == 0 {
-			return ErrHeld
-		}
-		return t.QueryRow(ctx, `SELECT fence FROM leases WHERE name = ?`, name).Scan(&l.Fence)
+		return l.acquire(ctx, t, term)
 	})
 	if err != nil {
 		return Lease{}, fmt.Errorf("acquire lease %s: %w", name, err)
 	}
 	return l, nil
+}
+
+// acquire sets l.Fence. The transaction has locked the catalog's state.
+func (l *Lease) acquire(ctx context.Context, t *transaction, term time.Duration) error {
+	n, err := affectedRows(t.Exec(ctx, `INSERT INTO leases (name, holder, fence, expires_at) VALUES (?, ?, 1, `+t.Now()+` + ?)
+		ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, fence = leases.fence + 1, expires_at = excluded.expires_at
+		WHERE leases.holder = excluded.holder OR leases.expires_at <= `+t.Now(),
+		l.Name, l.Holder, term.Milliseconds()))
+	if err != nil || n == 0 {
+		return cmp.Or(err, ErrHeld)
+	}
+	return t.QueryRow(ctx, `SELECT fence FROM leases WHERE name = ?`, l.Name).Scan(&l.Fence)
 }
 
 // Renew lets a lease expire later, also one that has expired if nobody took it: then the
@@ -103,14 +84,15 @@ func (c *Catalog) Renew(ctx context.Context, l Lease, term time.Duration) (Lease
 
 // Release lets others have the lease at once. One that another took is no error.
 func (c *Catalog) Release(ctx context.Context, l Lease) error {
-	err := c.changeLease(ctx, l, func(t *transaction) error {
-		_, err := t.Exec(ctx, `UPDATE leases SET expires_at = `+t.Now()+` WHERE name = ? AND holder = ? AND fence = ?`, l.Name, l.Holder, l.Fence)
-		return err
-	})
-	if err != nil {
+	if err := c.db.Change(ctx, func(t *transaction) error { return l.release(ctx, t) }); err != nil {
 		return fmt.Errorf("release lease %s: %w", l.Name, err)
 	}
 	return nil
+}
+
+func (l *Lease) release(ctx context.Context, t *transaction) error {
+	_, err := t.Exec(ctx, `UPDATE leases SET expires_at = `+t.Now()+` WHERE name = ? AND holder = ? AND fence = ?`, l.Name, l.Holder, l.Fence)
+	return err
 }
 
 // Revoke makes an expired lease impossible to renew. The error wraps ErrHeld if it has not expired.
@@ -156,25 +138,18 @@ func holds(ctx context.Context, t *transaction) error {
 	return nil
 }
 
-// Leases returns those whose names begin with a prefix and that have not expired, by name.
+// Leases returns those whose names begin with a prefix and that have not expired, by name. It omits replica slots.
 func (c *Catalog) Leases(ctx context.Context, prefix string) ([]Lease, error) {
 	var list []Lease
-	err := c.lookAtLeases(ctx, prefix, func(t *transaction) error {
+	err := c.db.Look(ctx, func(t *transaction) error {
 		list = nil
-		found, err := t.Query(ctx, `SELECT name, holder, fence FROM leases
-			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` ORDER BY name`, len(prefix), prefix)
-		if err != nil {
-			return err
-		}
-		defer found.Close()
-		for found.Next() {
+		return each(ctx, t, "leases", func(row scanner) error {
 			var l Lease
-			if err := found.Scan(&l.Name, &l.Holder, &l.Fence); err != nil {
-				return err
-			}
+			err := row.Scan(&l.Name, &l.Holder, &l.Fence)
 			list = append(list, l)
-		}
-		return found.Err()
+			return err
+		}, `SELECT name, holder, fence FROM leases
+			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` AND `+nodeLeases+` ORDER BY name`, len(prefix), prefix)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list leases: %w", err)
@@ -200,33 +175,59 @@ type Holder struct {
 // Describe notes beside a lease what its holder tells others of itself, also when it has expired. Nodes
 // that Follow a catalog of a server look at once whether it concerns them.
 func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
-	update := func(t *transaction) error {
-		_, err := t.Exec(ctx, `UPDATE leases SET about = ? WHERE name = ? AND holder = ?`, about, l.Name, l.Holder)
+	if err := c.db.Change(ctx, func(t *transaction) error { return l.describe(ctx, t, about) }); err != nil {
+		return fmt.Errorf("update holder details for lease %s: %w", l.Name, err)
+	}
+	return nil
+}
+
+func (l *Lease) describe(ctx context.Context, t *transaction, about string) error {
+	if _, err := t.Exec(ctx, `UPDATE leases SET about = ? WHERE name = ? AND holder = ?`, about, l.Name, l.Holder); err != nil {
 		return err
 	}
-	// A recovered catalog must know which nodes a delete has to wait for.
-	awaited := func(about string) bool {
-		return strings.Contains(about, Unflushed) || strings.Contains(about, writable)
+	return t.Announce(ctx, 0)
+}
+
+// WALState is the part of a node's description that the catalog reads. A delete waits for a node with either field set.
+// Replicas set neither, because their slots stand for them.
+type WALState struct {
+	// Unflushed is set while the node may have samples that are in no file.
+	Unflushed bool `json:"unflushed,omitempty"`
+	// Writable is set from the start of an ingest node until its clean shutdown. The node keeps accepting writes while it
+	// cannot reach the catalog to set Unflushed.
+	Writable bool `json:"writable,omitempty"`
+}
+
+func (s WALState) awaited() bool { return s.Unflushed || s.Writable }
+
+// awaitedNodes is WALState.awaited in SQL. Every query evaluates it, so only descriptions with some flag set are parsed.
+// Other rows need not be JSON.
+const awaitedNodes = `CASE WHEN name LIKE 'node/%' AND about LIKE '%true%' THEN 'true' IN (jsonb(about) -> 'unflushed', jsonb(about) -> 'writable') END`
+
+// DescribeNode is Describe for the lease on a node's name. about embeds WALState and is stored as JSON. It is logged
+// whenever deletes start or stop waiting for the node, because a recovered catalog must know that.
+func (c *Catalog) DescribeNode(ctx context.Context, l Lease, about interface{ awaited() bool }) error {
+	text, err := json.Marshal(about)
+	if err != nil {
+		return fmt.Errorf("encode the node description: %w", err)
 	}
-	err := c.changeLease(ctx, l, func(t *transaction) (err error) {
-		old := about
-		if strings.HasPrefix(l.Name, "node/") {
-			if err := t.QueryRow(ctx, `SELECT coalesce(max(about), '') FROM leases WHERE name = ?`, l.Name).Scan(&old); err != nil {
-				return err
-			}
-		}
-		if awaited(old) == awaited(about) {
-			err = update(t)
-		} else {
-			_, err = c.mark(ctx, t, update)
-		}
-		if err != nil {
+	if string(text) == "{}" { // Other nodes would take that for the description of an early release.
+		text = nil
+	}
+	update := func(t *transaction) error { return l.describe(ctx, t, string(text)) }
+	err = c.db.Change(ctx, func(t *transaction) error {
+		var awaited bool
+		if err := t.QueryRow(ctx, `SELECT count(*) > 0 FROM leases WHERE name = ? AND `+awaitedNodes, l.Name).Scan(&awaited); err != nil {
 			return err
 		}
-		return t.Announce(ctx, 0)
+		if awaited == about.awaited() {
+			return update(t)
+		}
+		_, err := c.mark(ctx, t, update)
+		return err
 	})
 	if err != nil {
-		return fmt.Errorf("update holder details for lease %s: %w", l.Name, err)
+		return fmt.Errorf("update the description of %s: %w", l.Name, err)
 	}
 	return nil
 }
@@ -235,24 +236,16 @@ func (c *Catalog) Describe(ctx context.Context, l Lease, about string) error {
 // leases that have expired, but not longer than so long ago.
 func (c *Catalog) Descriptions(ctx context.Context, prefix string, ago time.Duration) ([]Description, error) {
 	var list []Description
-	err := c.lookAtLeases(ctx, prefix, func(t *transaction) error {
+	err := c.db.Look(ctx, func(t *transaction) error {
 		list = nil
-		found, err := t.Query(ctx, `SELECT name, about, expires_at - `+t.Now()+` FROM leases
-			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` - ? ORDER BY name`, len(prefix), prefix, ago.Milliseconds())
-		if err != nil {
-			return err
-		}
-		defer found.Close()
-		for found.Next() {
+		return each(ctx, t, "leases", func(row scanner) error {
 			var d Description
-			var left int64
-			if err := found.Scan(&d.Name, &d.About, &left); err != nil {
-				return err
-			}
-			d.Left = time.Duration(left) * time.Millisecond
+			err := row.Scan(&d.Name, &d.About, &d.Left)
+			d.Left *= time.Millisecond
 			list = append(list, d)
-		}
-		return found.Err()
+			return err
+		}, `SELECT name, about, expires_at - `+t.Now()+` FROM leases
+			WHERE substr(name, 1, ?) = ? AND expires_at > `+t.Now()+` - ? ORDER BY name`, len(prefix), prefix, ago.Milliseconds())
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list lease holders: %w", err)

@@ -8,27 +8,34 @@ import (
 
 // The leases table also stores replica slots and reports, which are not leases. Earlier releases read them there.
 
-const (
-	slotPrefix = "replica/"
-	slotTerm   = 100 * 365 * 24 * time.Hour
-)
+const slotTerm = 100 * 365 * 24 * time.Hour
 
 // Slot is a replica slot. A node holds it, also while it is stopped, until it is released. Changes to slots are logged.
 type Slot struct {
-	Lease        // Holder is empty if the slot is free.
-	About string // The last description, which may be that of an earlier holder.
+	Name   string
+	Holder string // Empty if the slot is free.
+	Fence  int64  // How often the slot has been taken.
+	About  string // The last description, which may be that of an earlier holder.
 }
+
+func (s Slot) lease() *Lease { return &Lease{s.Name, s.Holder, s.Fence} }
+
+// UnderSlot is UnderLease for the holder of a slot.
+func UnderSlot(ctx context.Context, s Slot) context.Context { return UnderLease(ctx, *s.lease()) }
 
 // Slots returns all slots that have ever been taken, by name.
 func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
-	err = c.lookAtLeases(ctx, slotPrefix, func(t *transaction) error {
+	if err := c.ready(); err != nil {
+		return nil, fmt.Errorf("list replica slots: %w", err)
+	}
+	err = c.look(ctx, func(t *transaction) error {
 		list = nil
 		return each(ctx, t, "replica slots", func(row scanner) error {
 			var s Slot
 			var held bool
 			err := row.Scan(&s.Name, &s.Holder, &s.Fence, &s.About, &held)
 			if !held {
-				s.Lease = Lease{Name: s.Name}
+				s.Holder = ""
 			}
 			list = append(list, s)
 			return err
@@ -41,8 +48,35 @@ func (c *Catalog) Slots(ctx context.Context) (list []Slot, err error) {
 }
 
 // TakeSlot gives a slot to a node. The error wraps ErrHeld if another node has it.
-func (c *Catalog) TakeSlot(ctx context.Context, name, node string) (Lease, error) {
-	return c.Acquire(ctx, name, node, slotTerm)
+func (c *Catalog) TakeSlot(ctx context.Context, name, node string) (Slot, error) {
+	l := Lease{Name: name, Holder: node}
+	err := c.changeSlot(ctx, name, func(t *transaction) error { return l.acquire(ctx, t, slotTerm) })
+	return Slot{Name: name, Holder: node, Fence: l.Fence}, err
+}
+
+// DescribeSlot replaces the description of a slot, unless another node has taken it. If s is free, it stays free, and the
+// error wraps ErrHeld if a node has taken it.
+func (c *Catalog) DescribeSlot(ctx context.Context, s Slot, about string) error {
+	return c.changeSlot(ctx, s.Name, func(t *transaction) error {
+		if s.Holder == "" {
+			if err := s.lease().acquire(ctx, t, 0); err != nil {
+				return err
+			}
+		}
+		return s.lease().describe(ctx, t, about)
+	})
+}
+
+// ReleaseSlot frees a slot, unless it has been taken again.
+func (c *Catalog) ReleaseSlot(ctx context.Context, s Slot) error {
+	return c.changeSlot(ctx, s.Name, func(t *transaction) error { return s.lease().release(ctx, t) })
+}
+
+func (c *Catalog) changeSlot(ctx context.Context, name string, fn func(*transaction) error) error {
+	if err := c.logged(ctx, fn); err != nil {
+		return fmt.Errorf("update slot %s: %w", name, err)
+	}
+	return nil
 }
 
 // Report replaces what a node has published under a name. Descriptions returns it. Reports are not logged.
