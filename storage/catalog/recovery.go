@@ -20,8 +20,8 @@ func (c *Catalog) DeleteBucketProperties(ctx context.Context, prefix string) err
 	return nil
 }
 
-// CheckEmptyPostgres returns an error that wraps ErrOccupied if a PostgreSQL database holds a catalog.
-// Unlike opening the catalog, it neither creates nor migrates tables.
+// CheckEmptyPostgres returns an error that wraps ErrOccupied if a PostgreSQL database holds a catalog, and another error
+// if the user cannot create one. Unlike opening the catalog, it neither creates nor migrates tables.
 func CheckEmptyPostgres(ctx context.Context, url string) (err error) {
 	db, err := connectPostgres(url)
 	if err != nil {
@@ -44,6 +44,16 @@ func CheckEmptyPostgres(ctx context.Context, url string) (err error) {
 		if found {
 			return series.Errorf(ErrOccupied, "the database %s already contains a catalog: set catalog.url to an empty database", db.Place)
 		}
+	}
+	var allowed bool
+	err = db.Read.QueryRowContext(ctx, `SELECT NOT pg_is_in_recovery() AND
+		coalesce(has_table_privilege(to_regclass('files'), 'INSERT'), has_schema_privilege(current_schema(), 'CREATE'), false)`).Scan(&allowed)
+	if err != nil {
+		return fmt.Errorf("check the database %s: %w", db.Place, err)
+	}
+	if !allowed {
+		return series.Errorf(series.ErrInvalid, "cannot create the catalog in the database %s: it must be a primary, and the user needs the CREATE privilege "+
+			"on the schema and must own any existing catalog tables", db.Place)
 	}
 	return nil
 }
