@@ -155,7 +155,7 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			if err != nil {
 				return err
 			}
-			if nodes = slices.DeleteFunc(nodes, catalog.Lease.IsSlot); len(nodes) > 0 {
+			if len(nodes) > 0 {
 				return fmt.Errorf("%s: %w", nodes[0].Name, catalog.ErrRunning)
 			}
 			if err := d.Catalog.Refresh(ctx); err != nil {

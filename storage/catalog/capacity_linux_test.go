@@ -339,7 +339,7 @@ func (r *catalogReplay) flush(ctx context.Context, shards int, files []catalog.F
 	if err != nil {
 		return err
 	}
-	err = errors.Join(c.Refresh(ctx), errorOf(c.Leases(ctx, "replica/")))
+	err = errors.Join(c.Refresh(ctx), errorOf(c.Slots(ctx)))
 	return errors.Join(err, errorOf(c.Commit(catalog.UnderLease(ctx, own), edit)), c.Release(ctx, lease))
 }
 
@@ -361,7 +361,7 @@ func (r *catalogReplay) poll(ctx context.Context) (err error) {
 		_, _, failed := c.RuleGroups(ctx, catalog.RuleGroupsVersion{})
 		err = errors.Join(err, failed)
 		if second%2 == 0 { // Membership, and whether another node still has the duty to copy the catalog.
-			err = errors.Join(err, errorOf(c.Leases(ctx, "replica/")), errorOf(c.Descriptions(ctx, "replica/", time.Hour)))
+			err = errors.Join(err, errorOf(c.Slots(ctx)))
 			err = errors.Join(err, errorOf(c.Leases(ctx, "duty/catalog-copy")))
 		}
 		if second%4 == 0 { // Tenants and tokens.

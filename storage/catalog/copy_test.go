@@ -81,20 +81,20 @@ func TestPlaces(t *testing.T) {
 	fill(t, from)
 	c := from.mustCatalog(t)
 	for _, node := range []string{"x", "x", "x"} { // Each time with a higher number.
-		l, err := c.Acquire(t.Context(), "replica/1", node, 1<<60)
+		l, err := c.TakeSlot(t.Context(), "replica/1", node)
 		if err == nil {
-			err = c.Describe(t.Context(), l, "about x")
+			err = c.DescribeSlot(t.Context(), l, "about x")
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
 	mustCopy(t, from, to)
-	want, err := c.Leases(t.Context(), "")
+	want, err := c.Slots(t.Context())
 	if err != nil || len(want) != 1 || want[0].Fence != 3 {
 		t.Fatalf("%v, %v", want, err)
 	}
-	if got, err := to.mustCatalog(t).Leases(t.Context(), ""); err != nil || !slices.Equal(got, want) {
+	if got, err := to.mustCatalog(t).Slots(t.Context()); err != nil || !slices.Equal(got, want) {
 		t.Errorf("%v, %v; want %v", got, err, want)
 	}
 }

@@ -209,7 +209,7 @@ func writeDump(ctx context.Context, t *transaction, h dumpHeader, begin func() (
 func (h dumpHeader) filter(table string) string {
 	switch checkpoint := h.Log.Seq > 0; {
 	case table == "leases" && checkpoint:
-		return ` WHERE ` + replicaLeases + ` OR name LIKE 'node/%' AND (about LIKE '%` + Unflushed + `%' OR about LIKE '%` + writable + `%')`
+		return ` WHERE ` + replicaLeases + ` OR ` + awaitedNodes
 	case table == "leases":
 		return ` WHERE ` + replicaLeases
 	case table == "bucket" && checkpoint:

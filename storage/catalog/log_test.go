@@ -218,7 +218,7 @@ func TestNodesWithUnflushedSamplesAreRecovered(t *testing.T) {
 	for _, name := range []string{"node/in-checkpoint", "node/in-entry"} {
 		r.must(r.checkpoint(c))
 		l, err := c.Acquire(t.Context(), name, name, 0)
-		r.must(errors.Join(err, c.Describe(t.Context(), l, "{"+Unflushed+"}"), c.log.poll(t.Context())))
+		r.must(errors.Join(err, c.DescribeNode(t.Context(), l, WALState{Unflushed: true}), c.log.poll(t.Context())))
 	}
 	r.database = sqlitePath(t)
 	c = r.node()

@@ -122,11 +122,11 @@ func (m *logModel) change() {
 		})
 	case 3:
 		m.changeLogged(func(c *Catalog) error {
-			l, err := c.Acquire(ctx, slotPrefix+key, key, time.Hour)
+			l, err := c.TakeSlot(ctx, "replica/"+key, key)
 			if err != nil {
 				return err
 			}
-			return c.Describe(ctx, l, value)
+			return c.DescribeSlot(ctx, l, value)
 		})
 	case 4:
 		m.must(m.onNode(m.checkpoint))

@@ -251,19 +251,12 @@ type state struct {
 	fingerprint string // See database.fingerprint.
 }
 
-// Unflushed is what a node's About contains as long as it may have samples that are in no file. Nodes of
-// a cluster do not say so: their places in it do.
-const Unflushed = `"unflushed":true`
-
-// writable is what the About of such a node contains from its start until it stops cleanly.
-const writable = `"writable":true`
-
 // Version is one statement, and one round trip: what it says of nodes is as old as the version.
 func (d *database) Version(ctx context.Context) (s state, err error) {
 	err = d.again(ctx, func(ctx context.Context, _ *silence) error {
 		s = state{}
 		found, err := d.Read.QueryContext(ctx, `SELECT `+d.fingerprint+`, version, digest, coalesce(name, ''), coalesce(holder, ''), coalesce(about, ''), coalesce(expires_at > `+d.now+`, false)
-			FROM catalog_state LEFT JOIN leases ON name LIKE 'node/%' AND (about LIKE '%`+Unflushed+`%' OR about LIKE '%`+writable+`%')
+			FROM catalog_state LEFT JOIN leases ON `+awaitedNodes+`
 				OR (name LIKE 'replica/%' OR name LIKE 'question/%') AND expires_at > `+d.now+`
 			WHERE id = 1 ORDER BY name`)
 		if err != nil {

@@ -257,7 +257,7 @@ func exported(t *testing.T, open Open) {
 	for what, ask := range map[string]func(*Catalog) (any, error){
 		"removed":  func(c *Catalog) (any, error) { return c.Deleted(t.Context(), now.Add(time.Hour), 10) },
 		"metadata": func(c *Catalog) (any, error) { return c.MetadataHistory(t.Context(), "t", "") },
-		"places":   func(c *Catalog) (any, error) { return c.Leases(t.Context(), "replica/") },
+		"places":   func(c *Catalog) (any, error) { return c.Slots(t.Context()) },
 		"note":     func(c *Catalog) (any, error) { return c.BucketProperty(t.Context(), "x") },
 	} {
 		want, err := ask(c)
@@ -267,7 +267,7 @@ func exported(t *testing.T, open Open) {
 		}
 		same(t, what, want, got)
 	}
-	if all, err := read.Leases(t.Context(), ""); err != nil || len(all) != 1 {
+	if all, err := read.Leases(t.Context(), ""); err != nil || len(all) != 0 {
 		t.Errorf("leases %v, %v", all, err)
 	}
 	for i, cut := range []int{0, 10, text.Len() / 2, text.Len() - 5} {
