@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -25,6 +26,8 @@ const partStartTimeout = 2 * time.Second
 type QueryEndpoint struct {
 	ID      string `json:"id"` // See Node.ID.
 	Address string `json:"address"`
+	// ServerName is the name to verify the node's certificate against, if that is not the host of Address.
+	ServerName string `json:"server_name,omitempty"`
 }
 
 // queryNodes are the other running nodes that accept parts.
@@ -35,10 +38,10 @@ type queryNodes struct {
 
 // AnnounceQueryParts tells the other nodes that this node accepts parts of queries at its cluster address. They notice
 // within one heartbeat.
-func (r *Ring) AnnounceQueryParts(ctx context.Context) error {
+func (r *Ring) AnnounceQueryParts(ctx context.Context, serverName string) error {
 	r.telling.Lock()
 	defer r.telling.Unlock()
-	r.about.QueryParts = &QueryEndpoint{ID: r.opts.Self.ID, Address: r.opts.Self.Address}
+	r.about.QueryParts = &QueryEndpoint{ID: r.opts.Self.ID, Address: r.opts.Self.Address, ServerName: serverName}
 	return r.tellLocked(ctx)
 }
 
@@ -67,9 +70,18 @@ type QueryPeers struct {
 }
 
 // QueryPeers returns the peers of a node that belongs to a cluster. Each result has its own connections.
-func (r *Ring) QueryPeers() *QueryPeers {
-	return &QueryPeers{r.Member, NewClient(r.opts.Dial, partStartTimeout)}
+func (r *Ring) QueryPeers(dial func(ctx context.Context, address, serverName string) (net.Conn, error)) *QueryPeers {
+	return &QueryPeers{r.Member, NewClient(func(ctx context.Context, address string) (net.Conn, error) {
+		for _, e := range r.queryNodes.Load().endpoints {
+			if e.Address == address {
+				return dial(ctx, address, e.ServerName)
+			}
+		}
+		return nil, errNoQueryParts
+	}, partStartTimeout)}
 }
+
+var errNoQueryParts = series.Errorf(series.ErrNotReady, "the node no longer accepts parts of queries")
 
 // Names returns the nodes that accepted parts at the last heartbeat.
 func (p *QueryPeers) Names() []string {
@@ -84,7 +96,7 @@ func (p *QueryPeers) Send(ctx context.Context, name string, request []byte) (io.
 	nodes := p.member.queryNodes.Load()
 	at := slices.Index(nodes.names, name)
 	if at < 0 {
-		return nil, series.Errorf(series.ErrNotReady, "the node no longer accepts parts of queries")
+		return nil, errNoQueryParts
 	}
 	to := nodes.endpoints[at]
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+to.Address+QueryPartPath, bytes.NewReader(request))

@@ -454,6 +454,7 @@ affinity: {nodeAffinity: {}}
 		s, c := pod.Spec, pod.Spec.Containers[0]
 		for value, applied := range map[string]bool{
 			"serviceAccount": s.ServiceAccountName == firstOf[corev1.ServiceAccount](t, all).Name,
+			"cluster port":   slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.Name == "cluster" }),
 			"pullSecrets":    len(s.ImagePullSecrets) == 1,
 			"extraEnv":       c.Env[len(c.Env)-1].Name == "EXTRA",
 			"extraVolumes":   s.Volumes[len(s.Volumes)-1].Name == "extra" && c.VolumeMounts[len(c.VolumeMounts)-1].Name == "extra",

@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -128,11 +129,30 @@ func registerCertificate(reg prometheus.Registerer, t *certReloader) {
 
 // dialer connects to other nodes, with TLS if t is not nil.
 func dialer(t *certReloader) func(ctx context.Context, address string) (net.Conn, error) {
+	return func(ctx context.Context, address string) (net.Conn, error) { return t.dial(ctx, address, "") }
+}
+
+// dial verifies the other node's certificate against serverName, or the host of address if that is empty. t may be nil.
+func (t *certReloader) dial(ctx context.Context, address, serverName string) (net.Conn, error) {
 	plain := &net.Dialer{Timeout: 2 * time.Second} // The handshake included.
-	return func(ctx context.Context, address string) (net.Conn, error) {
-		if t == nil {
-			return plain.DialContext(ctx, "tcp", address)
-		}
-		return (&tls.Dialer{NetDialer: plain, Config: t.current()}).DialContext(ctx, "tcp", address)
+	if t == nil {
+		return plain.DialContext(ctx, "tcp", address)
 	}
+	c := t.current().Clone()
+	c.ServerName = serverName
+	return (&tls.Dialer{NetDialer: plain, Config: c}).DialContext(ctx, "tcp", address)
+}
+
+// serverName returns a name that this node's certificate is valid for, unless it is valid for address. The pods of a
+// Deployment need one, because they have only IP addresses. t may be nil.
+func (t *certReloader) serverName(address string) string {
+	if t == nil {
+		return ""
+	}
+	host, _, _ := net.SplitHostPort(address) // The configuration has been validated.
+	own := t.current().Certificates[0].Leaf
+	if own.VerifyHostname(host) == nil || len(own.DNSNames) == 0 {
+		return ""
+	}
+	return strings.Replace(own.DNSNames[0], "*", "query", 1)
 }

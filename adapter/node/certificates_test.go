@@ -130,3 +130,28 @@ func TestCertificateRemaining(t *testing.T) {
 		t.Errorf("%v seconds remain", got)
 	}
 }
+
+// A query-only node is verified by the name that it announces if its certificate does not cover its address.
+func TestAnnouncedServerName(t *testing.T) {
+	cert, key := filepath.Join(t.TempDir(), "node.crt"), filepath.Join(t.TempDir(), "node.key")
+	servertest.MakeCertificate(t, cert, key, "*.nodes.test")
+	trust, err := certificates(config.ClusterConfig{CertFile: cert, KeyFile: key, CAFile: cert})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := httptest.NewUnstartedServer(http.NotFoundHandler())
+	s.Listener = tls.NewListener(s.Listener, trust.server())
+	s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
+	s.Start()
+	defer s.Close()
+	address := strings.Replace(s.Listener.Addr().String(), "127.0.0.1", "localhost", 1)
+	for i, name := range []string{trust.serverName(address), "", "other.test"} {
+		c, err := trust.dial(t.Context(), address, name)
+		if err == nil {
+			c.Close()
+		}
+		if (err == nil) != (i == 0) {
+			t.Errorf("server name %q: %v", name, err)
+		}
+	}
+}

@@ -71,7 +71,7 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 		return err
 	}
 	if c.Replicas > 1 { // Nodes that only share a catalog do not see the same samples.
-		n.parts.peers = n.ring.QueryPeers()
+		n.parts.peers = n.ring.QueryPeers(trust.dial)
 	}
 	ready := n.ring.Serving
 	n.life.replicas.Store(&ready)

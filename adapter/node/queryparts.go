@@ -19,8 +19,9 @@ type queryParts struct {
 	peers   *ring.QueryPeers // nil outside a cluster.
 	handler http.Handler     // nil if the node accepts no parts.
 	// A replica serves handler on its existing listener. Any other node listens on this address.
-	listen string
-	trust  *certReloader
+	listen     string
+	trust      *certReloader
+	serverName string // See ring.QueryEndpoint.
 }
 
 // prepareQueryParts decides whether a node of a cluster accepts parts. It returns the handler for its cluster address, which
@@ -43,7 +44,7 @@ func (n *node) prepareQueryParts(ctx context.Context, trust *certReloader, next 
 	if n.parts.handler = mux; replica {
 		mux.Handle("/", next)
 	} else {
-		n.parts.listen, n.parts.trust = c.Listen, trust
+		n.parts.listen, n.parts.trust, n.parts.serverName = c.Listen, trust, trust.serverName(c.Address())
 	}
 	return mux
 }
@@ -55,7 +56,7 @@ func (n *node) acceptQueryParts(ctx context.Context) error {
 	case n.parts.handler == nil:
 		return nil
 	case n.parts.listen == "":
-		n.retry(ctx, "announcing this node for split queries", n.ring.AnnounceQueryParts)
+		n.announceQueryParts(ctx)
 		return nil
 	}
 	if err := n.listenForQueryParts(ctx); err != nil && ctx.Err() == nil {
@@ -80,8 +81,12 @@ func (n *node) listenForQueryParts(ctx context.Context) error {
 	s := &http.Server{Handler: n.parts.handler, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() { _ = s.Close() })()
-	n.retry(ctx, "announcing this node for split queries", n.ring.AnnounceQueryParts)
+	n.announceQueryParts(ctx)
 	return fmt.Errorf("serve cluster.listen: %w", s.Serve(l))
+}
+
+func (n *node) announceQueryParts(ctx context.Context) {
+	n.retry(ctx, "announcing this node for split queries", func(ctx context.Context) error { return n.ring.AnnounceQueryParts(ctx, n.parts.serverName) })
 }
 
 // retry calls try until it succeeds or ctx ends.

@@ -57,9 +57,9 @@ func MakeWebFiles(t *testing.T) WebFiles {
 	}
 }
 
-// MakeCertificate writes a certificate for 127.0.0.1, signed by itself, and its key. It
+// MakeCertificate writes a certificate for 127.0.0.1 and names, signed by itself, and its key. It
 // returns what a client has to trust.
-func MakeCertificate(t testing.TB, certFile, keyFile string) *x509.CertPool {
+func MakeCertificate(t testing.TB, certFile, keyFile string, names ...string) *x509.CertPool {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -68,7 +68,7 @@ func MakeCertificate(t testing.TB, certFile, keyFile string) *x509.CertPool {
 	c := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "herringbone test"},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, DNSNames: names, IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, c, c, &key.PublicKey, key)

@@ -4,8 +4,8 @@
 {{- end }}
 {{- $name := .Release.Name }}
 {{- $reader := printf "{ app.kubernetes.io/name: %s, app.kubernetes.io/component: reader }" $name }}
-{{- /* Readers have no DNS names, and the cluster certificate is not valid for their IP addresses. */}}
-{{- $parts := and (include "replicated" .) ((include "config" . | fromYaml).cluster).insecure }}
+{{- $cluster := (include "config" . | fromYaml).cluster | default dict }}
+{{- $parts := and (include "replicated" .) (or $cluster.insecure $cluster.cert_file) }}
 # Query-only nodes. They store no samples, so you can scale them to match the query load.
 apiVersion: apps/v1
 kind: Deployment
