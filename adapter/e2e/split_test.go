@@ -29,7 +29,7 @@ type splitCluster struct {
 func newSplitCluster(t testing.TB) *splitCluster {
 	c := &splitCluster{t: t, database: storagetest.Database(t), objects: storagetest.StartS3(t).URL, start: daysAgo(30)}
 	c.cert, c.key = filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
-	servertest.MakeCertificate(t, c.cert, c.key)
+	servertest.MakeCertificate(t, c.cert, c.key, "*.nodes.test")
 	return c
 }
 
@@ -87,7 +87,7 @@ func TestSplitQueries(t *testing.T) {
 	t.Parallel()
 	c, rng, replicaAddress := newSplitCluster(t), seed.Rand(t), freeAddress(t)
 	replica, writer := c.node("replica", "ingest, query", replicaAddress), c.node("writer", "ingest", freeAddress(t))
-	reader := c.node("reader", "query", freeAddress(t))
+	reader := c.node("reader", "query", strings.Replace(freeAddress(t), "127.0.0.1", "localhost", 1)) // The certificate does not cover this address.
 	for _, n := range []*runningNode{replica, writer, reader} {
 		n.start()
 	}
