@@ -278,6 +278,8 @@ type connection struct {
 	all  *connections
 	late bool // There was no room when it came.
 
+	awaitsTLS bool // It is on a TLS port, and nothing has been read yet. Only the handshake changes it.
+
 	// What follows is guarded by all.mu.
 	closed bool
 	place  *list.Element // In all.quiet, or nil.
@@ -357,6 +359,21 @@ func (c *connection) leave() {
 	}
 }
 
+// Read implements net.Conn. It returns 503 to a plain HTTP POST or PUT on a TLS port. net/http would return 400, which
+// makes clients drop their samples.
+func (c *connection) Read(p []byte) (int, error) {
+	n, err := c.TCPConn.Read(p)
+	if !c.awaitsTLS || n == 0 {
+		return n, err
+	}
+	if c.awaitsTLS = false; p[0] != 'P' { // No TLS record starts with a letter.
+		return n, err
+	}
+	c.unread.Store(true)
+	_, _ = io.WriteString(c.TCPConn, "HTTP/1.0 503 Service Unavailable\r\nRetry-After: 5\r\n\r\nClient sent an HTTP request to an HTTPS server.\n")
+	return 0, errors.New("client sent an HTTP request to an HTTPS server")
+}
+
 // Close implements net.Conn. A client that still sends a body gets the answer to it only if
 // what it sends is read until then: otherwise the kernel resets the connection, and the client
 // loses what it has not read yet.
@@ -394,7 +411,11 @@ type connectionKey struct{}
 
 // remember is the http.Server's ConnContext.
 func remember(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, connectionKey{}, connectionOf(conn))
+	c := connectionOf(conn)
+	if c != nil {
+		_, c.awaitsTLS = conn.(*tls.Conn)
+	}
+	return context.WithValue(ctx, connectionKey{}, c)
 }
 
 // admit tells the clients of late connections that there are too many, but for questions

@@ -119,6 +119,27 @@ func TestRefusalReachesWhoStillSends(t *testing.T) {
 	t.Run("TLS", func(t *testing.T) { refuseLargeBodies(t, files.TLS, secure) })
 }
 
+// Writes must be retried. check-health recognises a TLS port by the 400.
+func TestPlainHTTPOnTLSPort(t *testing.T) {
+	s := startServerWith(t, servertest.MakeWebFiles(t).TLS, says("secret"))
+	for request, want := range map[string]int{
+		"GET / HTTP/1.1\r\n\r\n": http.StatusBadRequest,
+		"POST / HTTP/1.1\r\nContent-Length: 8000000\r\n\r\n" + strings.Repeat("x", 8e6): http.StatusServiceUnavailable,
+	} {
+		c, err := net.Dial("tcp", s.Address())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := io.WriteString(c, request); err != nil {
+			t.Fatal(err)
+		}
+		if res, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || res.StatusCode != want {
+			t.Errorf("%.4s: got %v, %v; want %d", request, res, err, want)
+		}
+	}
+}
+
 func refuseLargeBodies(t *testing.T, webFile string, dial func(address string) (net.Conn, error)) {
 	s := startServerWith(t, webFile, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1000))
