@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 )
 
@@ -99,6 +100,19 @@ func TestOverriddenKeepSamplesIsReported(t *testing.T) {
 	for _, log := range []string{p.log(), restarted.log()} {
 		if strings.Count(log, want) != 2 {
 			t.Errorf("want one warning for the file and one for the tenant:\n%s", log)
+		}
+	}
+}
+
+func TestConfirmMode(t *testing.T) {
+	modes := []access.Mode{access.Off, access.ByHeader, access.ByToken} // From the least protection to the most.
+	for i, old := range modes {
+		for j, mode := range modes {
+			for _, typed := range []string{"", mode.String()} {
+				if err := confirmMode(t.Context(), old, mode, strings.NewReader(typed), io.Discard); (err == nil) != (j >= i || typed != "") {
+					t.Errorf("%s to %s, typed %q: %v", old, mode, typed, err)
+				}
+			}
 		}
 	}
 }
