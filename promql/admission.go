@@ -111,9 +111,9 @@ func readKind(path string) (kind queries.Kind, isRead bool) {
 	return "", false
 }
 
-// requireAdmission puts admittedSource in front of every source of stored data.
+// requireAdmission puts admittedSource and the label filter in front of every source of stored data.
 func (o *Options) requireAdmission() {
-	s := &admittedSource{source: o.Source, aggregates: o.Aggregates, exemplars: o.Exemplars, metadata: o.Metadata}
+	s := &admittedSource{restrict.Source{Filter: limits.FilterOf, Series: o.Source, Aggregates: o.Aggregates, Exemplars: o.Exemplars, Metadatas: o.Metadata}}
 	o.Source = s
 	if o.Aggregates != nil {
 		o.Aggregates = s
@@ -126,14 +126,9 @@ func (o *Options) requireAdmission() {
 	}
 }
 
-// admittedSource fails every read that was not admitted for its tenants, so a handler cannot run without limits by
+// admittedSource fails every read that was not admitted for its tenant, so a handler cannot run without limits by
 // accident. It also applies the limits to results that are returned whole. Sets are counted by the code that iterates them.
-type admittedSource struct {
-	source     series.Source
-	aggregates aggregate.Source
-	exemplars  series.ExemplarSource
-	metadata   series.MetadataSource
-}
+type admittedSource struct{ source restrict.Source }
 
 // ifAdmitted calls read if ctx belongs to a query that was admitted for t.
 func ifAdmitted[T any](ctx context.Context, t series.Tenant, read func(*limits.Query) (T, error)) (result T, err error) {
@@ -150,11 +145,11 @@ func (s *admittedSource) Select(ctx context.Context, t series.Tenant, q series.Q
 }
 
 func (s *admittedSource) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
-	return ifAdmitted(ctx, t, func(*limits.Query) (aggregate.Set, error) { return s.aggregates.SelectAggregates(ctx, t, q) })
+	return ifAdmitted(ctx, t, func(*limits.Query) (aggregate.Set, error) { return s.source.SelectAggregates(ctx, t, q) })
 }
 
 func (s *admittedSource) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
-	return ifAdmitted(ctx, t, func(*limits.Query) ([]aggregate.Resolution, error) { return s.aggregates.Resolutions(ctx, t, q) })
+	return ifAdmitted(ctx, t, func(*limits.Query) ([]aggregate.Resolution, error) { return s.source.Resolutions(ctx, t, q) })
 }
 
 func (s *admittedSource) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
@@ -183,7 +178,7 @@ func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, m
 		if err := admitted.CheckSelection(series.Query{MinT: minT, MaxT: maxT}); err != nil {
 			return nil, err
 		}
-		found, err := s.exemplars.SelectExemplars(ctx, t, minT, maxT, sets...)
+		found, err := s.source.SelectExemplars(ctx, t, minT, maxT, sets...)
 		if err != nil {
 			return nil, err
 		}
@@ -200,7 +195,7 @@ func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, m
 
 func (s *admittedSource) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
 	return ifAdmitted(ctx, t, func(*limits.Query) ([]series.Metadata, error) {
-		found, err := s.metadata.Metadata(ctx, t, metric)
+		found, err := s.source.Metadata(ctx, t, metric)
 		if err != nil {
 			return nil, err
 		}

@@ -46,7 +46,7 @@ func TestExportIsListedAndIgnoresQueryDefaults(t *testing.T) {
 	h := testAPI(t, filled(t), func(o *Options) { o.Tracker, o.MaxSamples, o.ReadSampleLimit, o.Timeout = tracker, 1, 1, 1 }).Handler()
 	var active []*queries.Running
 	w := httptest.NewRecorder()
-	h.ServeHTTP(onWrite{w, func() { active = tracker.Active(series.DefaultTenant) }}, httptest.NewRequest(http.MethodGet, "/api/v1/export?match[]=up", nil))
+	h.ServeHTTP(onWrite{w, func() { active = tracker.Active(queries.ViewerOf(series.DefaultTenant)) }}, httptest.NewRequest(http.MethodGet, "/api/v1/export?match[]=up", nil))
 	if w.Code != http.StatusOK || strings.Count(w.Body.String(), "\n") != 2 {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}

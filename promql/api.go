@@ -61,7 +61,6 @@ func New(opts Options) (*API, error) {
 	if err != nil {
 		return nil, err
 	}
-	opts.enableTenantSets()
 	opts.requireAdmission()
 	a := &API{
 		opts:      opts,

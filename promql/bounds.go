@@ -233,7 +233,7 @@ func (a *API) withResolution(next http.Handler) http.Handler {
 		if r.FormValue("partial_response") == "true" {
 			ctx, o.NoCache, o.NoSplit = series.WithPartial(ctx), true, true // Other nodes may be missing other samples.
 		}
-		next.ServeHTTP(w, r.WithContext(engine.WithOptions(ctx, o)))
+		next.ServeHTTP(w, r.WithContext(withOptions(ctx, o)))
 	})
 }
 

@@ -62,13 +62,13 @@ func (a *API) selection(r *http.Request, selector, limit string, usual int) (s s
 
 // eachSeries calls fn with the labels of each selected series.
 func (a *API) eachSeries(ctx context.Context, s *selection, fn func(labels.Labels) error) error {
-	tenant, err := queryable.TenantOf(ctx, "")
+	tenants, err := queryable.TenantsOf(ctx, "")
 	if err != nil {
 		return err
 	}
 	for i, matchers := range s.selectors {
 		q := series.Query{Matchers: matchers, MinT: s.minT, MaxT: s.maxT, NoSamples: true, Unsorted: true}
-		if err := a.eachSeriesOf(ctx, tenant, q, s.selectors[:i], fn); err != nil {
+		if err := a.eachSeriesOf(ctx, tenants, q, s.selectors[:i], fn); err != nil {
 			return limits.WrapTimeout(ctx, err)
 		}
 	}
@@ -76,12 +76,12 @@ func (a *API) eachSeries(ctx context.Context, s *selection, fn func(labels.Label
 }
 
 // eachSeriesOf leaves out the series that earlier selectors had.
-func (a *API) eachSeriesOf(ctx context.Context, tenant series.Tenant, q series.Query, earlier [][]*labels.Matcher, fn func(labels.Labels) error) (err error) {
+func (a *API) eachSeriesOf(ctx context.Context, tenants series.TenantSet, q series.Query, earlier [][]*labels.Matcher, fn func(labels.Labels) error) (err error) {
 	admitted := limits.QueryOf(ctx)
 	if err := admitted.CheckSelection(q); err != nil {
 		return err
 	}
-	set, err := a.opts.Source.Select(ctx, tenant, q)
+	set, err := queryable.Tenants{Of: a.opts.Source}.Select(ctx, tenants, q)
 	if err != nil {
 		return err
 	}

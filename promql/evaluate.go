@@ -26,18 +26,19 @@ func (o Options) Parser() parser.Parser {
 // Evaluate runs a query without HTTP, under the same admission control and limits as a request. It is an instant query at
 // start if step is 0. The result is only valid until use returns. A result that may be incomplete is an error.
 func (a *API) Evaluate(ctx context.Context, t series.Tenant, expr string, start, end time.Time, step time.Duration, use func(parser.Value, annotations.Annotations) error) error {
-	ctx = engine.WithOptions(series.WithLack(ctx), engine.QueryOptions{NoCache: true})
+	ctx = series.WithLack(ctx)
 	admitter := limits.Admitter{Limits: a.opts.Limits, Memory: a.opts.Memory, Tracker: a.opts.Tracker}
 	ctx, admitted, err := admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(t), Kind: queries.PromQL, MaxWait: a.opts.Timeout})
 	if err != nil {
 		return err
 	}
 	defer admitted.End(nil)
+	uncached := a.engine.With(engine.QueryOptions{NoCache: true})
 	var q prom.Query
 	if step == 0 {
-		q, err = a.engine.NewInstantQuery(ctx, a.queryable, nil, expr, start)
+		q, err = uncached.NewInstantQuery(ctx, a.queryable, nil, expr, start)
 	} else {
-		q, err = a.engine.NewRangeQuery(ctx, a.queryable, nil, expr, start, end, step)
+		q, err = uncached.NewRangeQuery(ctx, a.queryable, nil, expr, start, end, step)
 	}
 	if err != nil {
 		return err

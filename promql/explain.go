@@ -60,9 +60,9 @@ func explainPath(r *http.Request) (string, error) {
 
 // innerRequest is r for another path, with an Explanation in its context.
 func innerRequest(r *http.Request, x *engine.Explanation, path string) *http.Request {
-	o := engine.OptionsOf(r.Context())
+	o := optionsOf(r.Context())
 	o.Explanation = x
-	in := r.Clone(engine.WithOptions(r.Context(), o))
+	in := r.Clone(withOptions(r.Context(), o))
 	in.URL = &url.URL{Path: path, RawQuery: r.URL.RawQuery}
 	in.RequestURI = path
 	in.Header.Del("Accept-Encoding")

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 
+	"herringbone/promql/queryable"
 	"herringbone/storage/limits"
 	"herringbone/storage/series"
 )
@@ -46,10 +47,10 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	tenant, err := a.queryable.Tenant(r.Context())
+	tenants, err := a.queryable.Tenants(r.Context())
 	for _, matchers := range selectors { // Before the first line, while the status can still report it.
 		if q.Matchers = matchers; err == nil {
-			err = a.queryable.CheckSamplesKept(r.Context(), tenant, q)
+			err = a.queryable.CheckSamplesKept(r.Context(), tenants, q)
 		}
 	}
 	if err != nil {
@@ -62,7 +63,7 @@ func (a *API) serveExport(w http.ResponseWriter, r *http.Request) {
 	e := &exporter{out: bufio.NewWriterSize(body, exportBufferBytes)}
 	for i, matchers := range selectors {
 		q.Matchers = matchers
-		if err := a.export(r, tenant, q, selectors[:i], e); err != nil {
+		if err := a.export(r, tenants, q, selectors[:i], e); err != nil {
 			if !body.started {
 				http.Error(w, err.Error(), sourceStatus(err))
 				return
@@ -106,16 +107,16 @@ func parseTimeAt(text string, now time.Time) (int64, error) {
 }
 
 // export writes the series of a query but for those that earlier selectors had.
-func (a *API) export(r *http.Request, tenant series.Tenant, q series.Query, earlier [][]*labels.Matcher, e *exporter) (err error) {
+func (a *API) export(r *http.Request, tenants series.TenantSet, q series.Query, earlier [][]*labels.Matcher, e *exporter) (err error) {
 	if err := limits.QueryOf(r.Context()).CheckSelection(q); err != nil {
 		return err
 	}
-	set, err := a.opts.Source.Select(r.Context(), tenant, q)
+	set, err := queryable.Tenants{Of: a.opts.Source}.Select(r.Context(), tenants, q)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, set.Close()) }()
-	if err := a.queryable.CheckSamplesKept(r.Context(), tenant, q); err != nil { // Samples may have been dropped since the first check.
+	if err := a.queryable.CheckSamplesKept(r.Context(), tenants, q); err != nil { // Samples may have been dropped since the first check.
 		return err
 	}
 	return e.writeSet(r.Context(), set, earlier)

@@ -16,7 +16,6 @@ import (
 	"github.com/prometheus/prometheus/util/features"
 
 	"herringbone/promql/engine"
-	"herringbone/promql/queryable"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -154,26 +153,6 @@ func (o *Options) Validate() error {
 		return series.Errorf(series.ErrInvalid, "CORSOrigin: %w", err)
 	}
 	return nil
-}
-
-// enableTenantSets lets all that is read be asked for several tenants at once.
-func (o *Options) enableTenantSets() {
-	// The filter is the lower layer, because it applies to the labels as they are stored.
-	s := &restrict.Source{Filter: limits.FilterOf, Series: o.Source, Aggregates: o.Aggregates, Exemplars: o.Exemplars, Metadatas: o.Metadata}
-	t := &queryable.Tenants{Of: s, Aggregates: s, Exemplars: s, Metadatas: s, Changes: o.Changes}
-	o.Source = t
-	if o.Aggregates != nil {
-		o.Aggregates = t
-	}
-	if o.Exemplars != nil {
-		o.Exemplars = t
-	}
-	if o.Metadata != nil {
-		o.Metadata = t
-	}
-	if o.Changes != nil {
-		o.Changes = t
-	}
 }
 
 func (o *Options) origins() (*regexp.Regexp, error) {

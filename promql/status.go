@@ -90,12 +90,12 @@ func (a *API) serveMetadata(w http.ResponseWriter, r *http.Request) {
 		a.respond(w, r, map[string][]metadata.Metadata{})
 		return
 	}
-	tenant, err := queryable.TenantOf(r.Context(), "")
+	tenants, err := queryable.TenantsOf(r.Context(), "")
 	if err != nil {
 		a.respondSourceError(w, r, err)
 		return
 	}
-	all, err := a.opts.Metadata.Metadata(r.Context(), tenant, r.FormValue("metric"))
+	all, err := queryable.Tenants{Metadatas: a.opts.Metadata}.Metadata(r.Context(), tenants, r.FormValue("metric"))
 	if err != nil {
 		a.respondSourceError(w, r, err)
 		return
@@ -135,12 +135,15 @@ func (a *API) serveDelete(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	tenants, filter, err := a.scopeOf(r)
+	if err == nil && len(tenants) != 1 {
+		err = series.Errorf(series.ErrInvalid, "a delete request must specify exactly one tenant, got %s", tenants)
+	}
 	if err != nil {
 		a.respondTenantError(w, r, err)
 		return
 	}
 	for _, matchers := range filter.Apply(d.selectors...) {
-		id, err := a.opts.Delete(r.Context(), tenants.Join(), d.minT, d.maxT, matchers)
+		id, err := a.opts.Delete(r.Context(), tenants[0], d.minT, d.maxT, matchers)
 		switch {
 		case errors.Is(err, series.ErrInvalid):
 			a.respondError(w, r, http.StatusBadRequest, badData, err)

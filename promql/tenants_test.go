@@ -39,8 +39,8 @@ func TestSeveralTenants(t *testing.T) {
 	}
 	h := testAPI(t, m, func(o *Options) {
 		o.Scope = func(r *http.Request) (series.TenantSet, restrict.Filter, error) {
-			tenant, err := series.ParseTenants(r.Header.Get("X-Scope-OrgID"))
-			return series.NewTenantSet(tenant), restrict.Filter{}, err
+			tenants, err := series.ParseTenants(r.Header.Get("X-Scope-OrgID"))
+			return tenants, restrict.Filter{}, err
 		}
 	}).Handler()
 	ask := func(tenants, path string, form ...string) string {

@@ -34,7 +34,7 @@ func (a *API) upstream(registry features.Collector) *apiv1.API {
 		writeOff, otlpOff      = false, false
 	)
 	return apiv1.NewAPI(
-		a.engine,
+		upstreamEngine{a.engine},
 		a.queryable,
 		nil, nil,
 		queryable.NewExemplars(a.opts.Exemplars),

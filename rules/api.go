@@ -21,25 +21,22 @@ import (
 // Handler serves /api/v1/rules, /api/v1/alerts and /api/v1/alertmanagers as Prometheus does, /config/v1/rules as Mimir
 // does, and the backfill endpoint. The caller checks permissions. tenantOf returns the tenants of a request. Only
 // the endpoints of Prometheus support more than one.
-func (m *Manager) Handler(tenantOf func(*http.Request) (series.Tenant, error)) http.Handler {
+func (m *Manager) Handler(tenantOf func(*http.Request) (series.TenantSet, error)) http.Handler {
 	mux := http.NewServeMux()
-	for pattern, serve := range map[string]func(http.ResponseWriter, *http.Request, series.Tenant) error{
+	for pattern, serve := range map[string]func(http.ResponseWriter, *http.Request, series.TenantSet) error{
 		"GET /api/v1/rules":                           m.serveRules,
 		"GET /api/v1/alerts":                          m.serveAlerts,
 		"GET /api/v1/alertmanagers":                   m.serveAlertmanagers,
-		"POST " + BackfillPath:                        m.serveBackfill,
-		"GET /config/v1/rules":                        m.serveDefinitions,
-		"GET /config/v1/rules/{namespace}":            m.serveDefinitions,
-		"GET /config/v1/rules/{namespace}/{group}":    m.serveDefinition,
-		"POST /config/v1/rules/{namespace}":           m.serveSet,
-		"DELETE /config/v1/rules/{namespace}":         m.serveDelete,
-		"DELETE /config/v1/rules/{namespace}/{group}": m.serveDelete,
+		"POST " + BackfillPath:                        singleTenant(m.serveBackfill),
+		"GET /config/v1/rules":                        singleTenant(m.serveDefinitions),
+		"GET /config/v1/rules/{namespace}":            singleTenant(m.serveDefinitions),
+		"GET /config/v1/rules/{namespace}/{group}":    singleTenant(m.serveDefinition),
+		"POST /config/v1/rules/{namespace}":           singleTenant(m.serveSet),
+		"DELETE /config/v1/rules/{namespace}":         singleTenant(m.serveDelete),
+		"DELETE /config/v1/rules/{namespace}/{group}": singleTenant(m.serveDelete),
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			t, err := tenantOf(r)
-			if err == nil && t.IsMulti() && !strings.HasPrefix(pattern, "GET /api/") {
-				err = series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s", t)
-			}
 			if err == nil {
 				err = serve(w, r, t)
 			}
@@ -50,6 +47,16 @@ func (m *Manager) Handler(tenantOf func(*http.Request) (series.Tenant, error)) h
 		})
 	}
 	return mux
+}
+
+// singleTenant adapts an endpoint that does not support multi-tenant requests.
+func singleTenant(serve func(http.ResponseWriter, *http.Request, series.Tenant) error) func(http.ResponseWriter, *http.Request, series.TenantSet) error {
+	return func(w http.ResponseWriter, r *http.Request, tenants series.TenantSet) error {
+		if len(tenants) != 1 {
+			return series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s", tenants)
+		}
+		return serve(w, r, tenants[0])
+	}
 }
 
 func respond(w http.ResponseWriter, code int, data any) error {
@@ -146,12 +153,12 @@ func (f *ruleFilter) page(groups []*Group) (page []*Group, next string, err erro
 	return groups, "", nil
 }
 
-func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
+func (m *Manager) serveRules(w http.ResponseWriter, r *http.Request, t series.TenantSet) error {
 	f, err := m.parseFilter(r.URL.Query())
 	if err != nil {
 		return err
 	}
-	groups, err := m.groupsOf(r.Context(), t)
+	groups, err := m.groupsOf(r.Context(), t...)
 	if err != nil {
 		return err
 	}
@@ -241,8 +248,8 @@ func activeAlerts(saved []savedAlert) []*apiv1.Alert {
 	return list
 }
 
-func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.Tenant) error {
-	groups, err := m.groupsOf(r.Context(), t)
+func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.TenantSet) error {
+	groups, err := m.groupsOf(r.Context(), t...)
 	if err != nil {
 		return err
 	}
@@ -261,14 +268,15 @@ func (m *Manager) serveAlerts(w http.ResponseWriter, r *http.Request, t series.T
 }
 
 // serveAlertmanagers does not show the destinations to tenants, because they are the administrator's configuration.
-func (m *Manager) serveAlertmanagers(w http.ResponseWriter, _ *http.Request, t series.Tenant) error {
-	active, dropped := m.notifier.alertmanagers(m.opts.Limits(t).Alertmanager)
+func (m *Manager) serveAlertmanagers(w http.ResponseWriter, _ *http.Request, t series.TenantSet) error {
+	var active, dropped []*url.URL
+	if len(t) == 1 && !m.opts.MultiTenant() {
+		active, dropped = m.notifier.alertmanagers(m.opts.Limits(t[0]).Alertmanager)
+	}
 	targets := func(urls []*url.URL) []*apiv1.AlertmanagerTarget {
 		list := []*apiv1.AlertmanagerTarget{}
 		for _, u := range urls {
-			if !m.opts.MultiTenant() {
-				list = append(list, &apiv1.AlertmanagerTarget{URL: u.Redacted()})
-			}
+			list = append(list, &apiv1.AlertmanagerTarget{URL: u.Redacted()})
 		}
 		return list
 	}

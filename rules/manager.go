@@ -223,9 +223,8 @@ func (m *Manager) parseStored(rows []catalog.RuleGroup, known map[catalog.RuleGr
 }
 
 // groupsOf returns the current groups of one or more tenants.
-func (m *Manager) groupsOf(ctx context.Context, t series.Tenant) (groups []*Group, err error) {
+func (m *Manager) groupsOf(ctx context.Context, tenants ...series.Tenant) (groups []*Group, err error) {
 	v, err := m.refresh(ctx)
-	tenants := t.Each()
 	for _, g := range v.groups {
 		if slices.Contains(tenants, g.Tenant) {
 			groups = append(groups, g)

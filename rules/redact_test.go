@@ -40,7 +40,7 @@ func TestAPIHidesStorageDetails(t *testing.T) {
 			m, kill := w.run(oneRule, fixedDuty{})
 			check := func(method, path string, code int) {
 				res := httptest.NewRecorder()
-				m.Handler(func(*http.Request) (series.Tenant, error) { return "t", nil }).ServeHTTP(res, httptest.NewRequest(method, path, strings.NewReader(oneRule)))
+				m.Handler(func(*http.Request) (series.TenantSet, error) { return series.TenantSet{"t"}, nil }).ServeHTTP(res, httptest.NewRequest(method, path, strings.NewReader(oneRule)))
 				if body := res.Body.String(); res.Code != code || strings.Contains(body, "secret") || !strings.Contains(body, shown.Error()) {
 					t.Errorf("%s %s: %d %s", method, path, res.Code, body)
 				}

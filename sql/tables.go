@@ -358,7 +358,7 @@ func shown(r *queries.Running, state string) historyRow {
 
 // Add adds a query that ended with err, and its state.
 func (h *History) Add(r *queries.Running, state string, err error) {
-	q := endedQuery{r.Tenant, shown(r, state)}
+	q := endedQuery{r.Tenants[0], shown(r, state)} // An SQL statement has one tenant.
 	q.SQL = queries.TruncateText(q.SQL)
 	if err != nil {
 		q.Message = queries.TruncateText(err.Error())
@@ -582,7 +582,7 @@ func writePartitions(ctx context.Context, ts *systemSchema, w io.Writer, _ synta
 
 // queries are the tenant's statements, those that run at the end.
 func (ts *systemSchema) queries() []historyRow {
-	running := ts.Running.Active(ts.Tenant) // First: what ends meanwhile is seen twice, not never.
+	running := ts.Running.Active(queries.ViewerOf(ts.Tenant)) // First: what ends meanwhile is seen twice, not never.
 	out := ts.Ended.of(ts.Tenant)
 	ended := make(map[int64]bool, len(out))
 	for _, q := range out {

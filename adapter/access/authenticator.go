@@ -455,7 +455,7 @@ func (g *Authenticator) identifyByHeader(r *http.Request, name string) (*identit
 		if err != nil {
 			return nil, httpErrorf(http.StatusBadRequest, "%s: %v", TenantHeader, err)
 		}
-		return &identity{permissions: AllPermissions, requested: series.NewTenantSet(asked), tenants: asked.Each()}, nil
+		return &identity{permissions: AllPermissions, requested: asked, tenants: asked}, nil
 	}
 	if !g.RequireHeader {
 		return &identity{operator: true, all: true, permissions: AllPermissions}, nil

@@ -109,12 +109,12 @@ func (i *identity) selectTenants(text string) error {
 	if err != nil {
 		return httpErrorf(http.StatusBadRequest, "%s: %v", TenantHeader, err)
 	}
-	for _, t := range asked.Each() {
+	for _, t := range asked {
 		if !i.operator && !slices.Contains(i.tenants, t) {
 			return httpErrorf(http.StatusForbidden, "token %q does not have access to tenant %s", i.name, t) // Whether there is one or not.
 		}
 	}
-	i.requested = series.NewTenantSet(asked)
+	i.requested = asked
 	return nil
 }
 
@@ -136,13 +136,10 @@ func identityFrom(ctx context.Context) (*identity, error) {
 	return i, nil
 }
 
-// TenantIDs returns the tenants that a request reads, in the form that series.ParseTenants returns.
-func TenantIDs(r *http.Request) (series.Tenant, error) {
-	i, err := identityFrom(r.Context())
-	if err != nil {
-		return "", err
-	}
-	return i.requested.Join(), nil
+// TenantIDs returns the tenants that a request reads.
+func TenantIDs(r *http.Request) (series.TenantSet, error) {
+	tenants, _, err := Scope(r)
+	return tenants, err
 }
 
 // Scope returns the tenants that a request reads, and its Filter.
@@ -156,7 +153,7 @@ func Scope(r *http.Request) (series.TenantSet, restrict.Filter, error) {
 
 // Caller describes a request's own credentials and what they allow.
 type Caller struct {
-	Tenant      series.Tenant   `json:"tenant"`            // The tenants that the request uses, or "" if it has none.
+	Tenant      string          `json:"tenant"`            // The tenants that the request uses, or "" if it has none.
 	Tenants     []series.Tenant `json:"tenants,omitempty"` // The tenants that the caller may select. Empty for an operator.
 	TokenName   string          `json:"tokenName,omitempty"`
 	Operator    bool            `json:"operator"`
@@ -170,7 +167,7 @@ func CallerOf(ctx context.Context) (Caller, error) {
 	if err != nil {
 		return Caller{}, err
 	}
-	return Caller{Tenant: i.requested.Join(), Tenants: i.tenants, TokenName: i.name, Operator: i.operator, Permissions: i.permissions, Selectors: i.filter.Selectors()}, nil
+	return Caller{Tenant: i.requested.String(), Tenants: i.tenants, TokenName: i.name, Operator: i.operator, Permissions: i.permissions, Selectors: i.filter.Selectors()}, nil
 }
 
 // TenantFilter returns the tenants to which a request is restricted. It returns nil, meaning all tenants, for an
@@ -187,10 +184,13 @@ func TenantFilter(ctx context.Context) ([]series.Tenant, error) {
 // series.ErrInvalid.
 func TenantID(r *http.Request) (series.Tenant, error) {
 	t, err := TenantIDs(r)
-	if err == nil && t.IsMulti() {
+	if len(t) == 0 {
+		return "", err
+	}
+	if len(t) > 1 {
 		return "", series.Errorf(series.ErrInvalid, "this endpoint supports only one tenant, but got %s: specify one in the %s header", t, TenantHeader)
 	}
-	return t, err
+	return t[0], nil
 }
 
 // CheckPermission returns an error unless the caller has a permission. It is for requirements that are only

@@ -224,7 +224,7 @@ func TestEveryReadRouteEnforcesEveryLimit(t *testing.T) {
 				}
 				for _, tenants := range []series.Tenant{limit, "generous|" + limit} {
 					want, text := http.StatusUnprocessableEntity, "limits."+string(limit)
-					if isSQL && tenants.IsMulti() {
+					if isSQL && tenants != limit {
 						want, text = http.StatusBadRequest, "only one tenant"
 					} else if limit == "concurrent_queries" {
 						want = http.StatusTooManyRequests

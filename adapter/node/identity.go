@@ -33,8 +33,8 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	only, _ := access.TenantFilter(r.Context()) // It fails only if CallerOf does.
 	position, err := n.dir.Catalog.Position(r.Context())
 	marker := ""
-	if err == nil && caller.Tenant != "" {
-		marker, err = n.deleteMarker(r.Context(), caller.Tenant, position.Epoch)
+	if tenants, _ := access.TenantIDs(r); err == nil && len(tenants) == 1 {
+		marker, err = n.deleteMarker(r.Context(), tenants[0], position.Epoch)
 	}
 	if err != nil {
 		refuse(err).ServeHTTP(w, r)

@@ -164,9 +164,6 @@ func (n *node) guardAdmin(next http.Handler) http.Handler {
 // deleteSeries is the delete of the admin API. It returns the tombstone's ID.
 func (n *node) deleteSeries(s *storage.Store) func(context.Context, series.Tenant, int64, int64, []*labels.Matcher) (string, error) {
 	return func(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*labels.Matcher) (string, error) {
-		if t.IsMulti() {
-			return "", series.Errorf(series.ErrInvalid, "a delete request must specify exactly one tenant, got %s", t)
-		}
 		receipt, err := s.Delete(ctx, t, minT, maxT, matchers)
 		return receipt.ID, err
 	}

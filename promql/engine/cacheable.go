@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,19 +20,19 @@ var (
 
 // keepable decides whether the answer of a range query may be kept and put together from
 // parts. expr is as it was parsed.
-func (q *query) keepable(ctx context.Context, expr parser.Expr) {
-	err := q.engine.keeps(ctx, expr)
+func (q *query) keepable(expr parser.Expr) {
+	err := q.engine.keeps(q.options, expr)
 	if err == nil {
 		q.kept = expr
 	}
 	q.explain.keeps(err)
 }
 
-func (e *Engine) keeps(ctx context.Context, expr parser.Expr) error {
+func (e *Engine) keeps(o QueryOptions, expr parser.Expr) error {
 	switch {
 	case e.Results == nil:
 		return errNothingKept
-	case OptionsOf(ctx).NoCache:
+	case o.NoCache:
 		return errWithoutCache
 	}
 	return e.divisible(expr)

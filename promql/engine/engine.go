@@ -105,7 +105,11 @@ func (q *query) Exec(ctx context.Context) *prom.Result {
 	ctx, running := limits.QueryOf(ctx).Track(ctx, about)
 	res := &prom.Result{Err: limits.QueryOf(ctx).CheckRange(q.covers(about))}
 	if res.Err == nil {
-		res = q.admit(ctx, about.Tenant.Each()[0]) // A set of tenants gets no fair share of its own.
+		var first series.Tenant // A set of tenants gets no fair share of its own.
+		if len(about.Tenants) > 0 {
+			first = about.Tenants[0]
+		}
+		res = q.admit(ctx, first)
 		res.Err = limits.WrapTimeout(ctx, res.Err)
 	}
 	running.End(res.Err)
@@ -140,13 +144,14 @@ func (q *query) admit(ctx context.Context, t series.Tenant) *prom.Result {
 
 // evaluate evaluates the whole query by columns or, if that cannot be, by Prometheus' engine.
 func (q *query) evaluate(ctx context.Context, running int) *prom.Result {
+	resolution := q.options.Resolution
 	if q.made.unusual() {
 		if err := q.made.reserve(ctx, 0); err != nil { // Also if no series is read.
 			return &prom.Result{Err: err}
 		}
-		ctx = fromSamples(ctx) // Functions on aggregates want their own sets.
+		resolution = rawOnly // Functions on aggregates want their own sets.
 	}
-	p, err := newPlan(ctx, q.Query.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
+	p, err := newPlan(ctx, resolution, q.Query.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
 	if err != nil {
 		return &prom.Result{Err: err}
 	}
@@ -184,6 +189,7 @@ func (q *query) enter(ctx context.Context, t series.Tenant) (running int, endTur
 type query struct {
 	prom.Query    // Of Prometheus' engine, which evaluates it unless columns do.
 	engine        *Engine
+	options       QueryOptions
 	explain       *Explanation             // nil: it is not explained.
 	substitutions *queryable.Substitutions // nil: there are no aggregates.
 	source        *queryable.Queryable     // nil: it is not ours.
@@ -203,21 +209,21 @@ type query struct {
 type prepare func(storage.Queryable) (prom.Query, error)
 
 // NewInstantQuery implements promql.QueryEngine.
-func (e *Engine) NewInstantQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, qs string, ts time.Time) (prom.Query, error) {
+func (e configured) NewInstantQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, qs string, ts time.Time) (prom.Query, error) {
 	return e.compile(ctx, qs, func() (*query, error) {
-		return e.newQuery(ctx, q, opts, func(q storage.Queryable) (prom.Query, error) {
+		return e.newQuery(q, opts, func(q storage.Queryable) (prom.Query, error) {
 			return e.prometheus.NewInstantQuery(ctx, q, opts, qs, ts)
 		})
 	})
 }
 
 // NewRangeQuery implements promql.QueryEngine.
-func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, qs string, start, end time.Time, step time.Duration) (prom.Query, error) {
+func (e configured) NewRangeQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, qs string, start, end time.Time, step time.Duration) (prom.Query, error) {
 	if step < time.Millisecond {
 		return nil, errTinyStep // The engine would divide by its zero milliseconds.
 	}
 	return e.compile(ctx, qs, func() (*query, error) {
-		query, err := e.newQuery(ctx, q, opts, func(q storage.Queryable) (prom.Query, error) {
+		query, err := e.newQuery(q, opts, func(q storage.Queryable) (prom.Query, error) {
 			return e.prometheus.NewRangeQuery(ctx, q, opts, qs, start, end, step)
 		})
 		if err != nil {
@@ -225,14 +231,14 @@ func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts pr
 		}
 		if expr, err := e.parser.ParseExpr(qs); err == nil { // The engine has changed its own.
 			query.parsed = expr
-			query.keepable(ctx, expr)
+			query.keepable(expr)
 		}
 		return query, nil
 	})
 }
 
-func (e *Engine) newQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, prepare prepare) (*query, error) {
-	x := OptionsOf(ctx).Explanation
+func (e configured) newQuery(q storage.Queryable, opts prom.QueryOpts, prepare prepare) (*query, error) {
+	x := e.request.Explanation
 	counted, copies := e.counted(x.watch(q), opts)
 	q, substitutions := e.substituted(counted)
 	source, _ := q.(*queryable.Queryable)
@@ -254,14 +260,13 @@ func (e *Engine) newQuery(ctx context.Context, q storage.Queryable, opts prom.Qu
 	copies.of(whole.Statement())
 	x.describe(whole.Statement())
 	return &query{
-		Query: whole, engine: e, explain: x, substitutions: substitutions, source: source, queryable: q, prepare: prepare, made: made,
+		Query: whole, engine: e.Engine, options: e.request, explain: x, substitutions: substitutions, source: source, queryable: q, prepare: prepare, made: made,
 	}, nil
 }
 
 // description is what others are told of the query while it runs.
 func (q *query) description(ctx context.Context) queries.Query {
-	d := queries.Query{Kind: queries.PromQL, Text: q.Query.String()}
-	d.Tenant, _ = queryable.TenantOf(ctx, "") // Without one nothing will be found.
+	d := queries.Query{Tenants: limits.TenantsOf(ctx), Kind: queries.PromQL, Text: q.Query.String()}
 	if stmt, ok := q.Query.Statement().(*parser.EvalStmt); ok && stmt.Interval > 0 {
 		d.From, d.To, d.Step = stmt.Start.UnixMilli(), stmt.End.UnixMilli(), stmt.Interval.Milliseconds()
 	}
@@ -311,7 +316,7 @@ func (q *query) Cancel() {
 // columnar evaluates the query by columns. An error, which is a *columnar.FallbackError, says why
 // Prometheus' engine must evaluate it; what was reserved was given back then.
 func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Result, error) {
-	if err := q.checkColumnar(ctx, p); err != nil {
+	if err := q.checkColumnar(p); err != nil {
 		return nil, err
 	}
 	stmt := q.Query.Statement().(*parser.EvalStmt)
@@ -341,13 +346,13 @@ func (q *query) columnar(ctx context.Context, running int, p *plan) (*prom.Resul
 }
 
 // checkColumnar returns an error if the query, whatever its expression, is none for columns.
-func (q *query) checkColumnar(ctx context.Context, p *plan) error {
+func (q *query) checkColumnar(p *plan) error {
 	stmt, ok := q.Query.Statement().(*parser.EvalStmt)
 	why := ""
 	switch {
 	case !ok || !q.engine.Columnar || q.source == nil:
 		why = "query.columnar is disabled"
-	case OptionsOf(ctx).Statistics:
+	case q.options.Statistics:
 		why = "query statistics were requested"
 	case q.made.unusual():
 		why = "the query may produce long labels"

@@ -1,6 +1,12 @@
 package engine
 
-import "context"
+import (
+	"context"
+	"time"
+
+	prom "github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/storage"
+)
 
 // QueryOptions are the choices of one request. The zero value has the defaults.
 type QueryOptions struct {
@@ -16,16 +22,21 @@ type QueryOptions struct {
 	Explanation *Explanation
 }
 
-type optionsKey struct{}
-
-// WithOptions returns a context whose queries use o. The context is the only argument that the handlers of Prometheus
-// pass through to the engine.
-func WithOptions(ctx context.Context, o QueryOptions) context.Context {
-	return context.WithValue(ctx, optionsKey{}, o)
+// configured is an Engine with the options of one request.
+type configured struct {
+	*Engine
+	request QueryOptions
 }
 
-// OptionsOf returns the options of a context.
-func OptionsOf(ctx context.Context) QueryOptions {
-	o, _ := ctx.Value(optionsKey{}).(QueryOptions)
-	return o
+// With returns a view of the engine whose queries use o.
+func (e *Engine) With(o QueryOptions) prom.QueryEngine { return configured{e, o} }
+
+// NewInstantQuery implements promql.QueryEngine with the default options.
+func (e *Engine) NewInstantQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, qs string, ts time.Time) (prom.Query, error) {
+	return e.With(QueryOptions{}).NewInstantQuery(ctx, q, opts, qs, ts)
+}
+
+// NewRangeQuery implements promql.QueryEngine with the default options.
+func (e *Engine) NewRangeQuery(ctx context.Context, q storage.Queryable, opts prom.QueryOpts, qs string, start, end time.Time, step time.Duration) (prom.Query, error) {
+	return e.With(QueryOptions{}).NewRangeQuery(ctx, q, opts, qs, start, end, step)
 }

@@ -331,7 +331,7 @@ func gcd(a, b int64) int64 {
 // methods of nil do nothing: all is answered from samples.
 type plan struct {
 	substitutions *queryable.Substitutions
-	tenant        series.Tenant
+	tenants       series.TenantSet
 	selectors     []*selector
 	choices       []*queryable.Choice // One a selector.
 	counted       *prometheus.CounterVec
@@ -343,17 +343,17 @@ type plan struct {
 // timestamps count as samples of counters. counted counts selectors by what
 // answers them. It must be called once, right before the query runs: it looks at which
 // samples are kept.
-func newPlan(ctx context.Context, s parser.Statement, m *queryable.Substitutions, subqueryStep time.Duration, starts bool, counted *prometheus.CounterVec) (*plan, error) {
+func newPlan(ctx context.Context, resolution Limit, s parser.Statement, m *queryable.Substitutions, subqueryStep time.Duration, starts bool, counted *prometheus.CounterVec) (*plan, error) {
 	stmt, ok := s.(*parser.EvalStmt)
 	if !ok || m == nil {
 		return nil, nil
 	}
-	tenant, err := queryable.TenantOf(ctx, m.Fallback)
+	tenants, err := queryable.TenantsOf(ctx, m.Fallback)
 	if err != nil {
 		return nil, err
 	}
-	limit := OptionsOf(ctx).Resolution.of(stmt.Interval)
-	p := &plan{substitutions: m, tenant: tenant, counted: counted}
+	limit := resolution.of(stmt.Interval)
+	p := &plan{substitutions: m, tenants: tenants, counted: counted}
 	p.selectors = survey(stmt, subqueryStep, starts)
 	for _, s := range p.selectors {
 		known, err := p.known(ctx, s)
@@ -380,7 +380,7 @@ func (p *plan) Substitutes() bool {
 }
 
 func (p *plan) known(ctx context.Context, s *selector) ([]aggregate.Resolution, error) {
-	known, err := p.substitutions.Source.Resolutions(ctx, p.tenant, s.query())
+	known, err := p.substitutions.Source.Resolutions(ctx, p.tenants, s.query())
 	return known, queryable.SourceError(err)
 }
 
@@ -525,9 +525,5 @@ func (r *rewriter) window(s *parser.VectorSelector, c *queryable.Choice) *parser
 	return &parser.MatrixSelector{VectorSelector: s, Range: length, EndPos: s.PosRange.End}
 }
 
-// fromSamples returns a context whose query is answered from samples alone.
-func fromSamples(ctx context.Context) context.Context {
-	o := OptionsOf(ctx)
-	o.Resolution, _ = ParseLimit("raw") // There is no error for this text.
-	return WithOptions(ctx, o)
-}
+// rawOnly allows no downsampled data.
+var rawOnly, _ = ParseLimit("raw")

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"herringbone/promql/columnar"
+	"herringbone/promql/queryable"
 	"herringbone/storage/instrument"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
@@ -42,12 +43,12 @@ func (q *query) fromResults(ctx context.Context, stmt *parser.EvalStmt, run func
 	if q.kept == nil {
 		return run(stmt)
 	}
-	tenant, err := q.source.Tenant(ctx)
+	tenants, err := q.source.Tenants(ctx)
 	if err != nil {
 		return columnar.Answer{}, err
 	}
 	asked := &cacheQuery{
-		Tenant: tenant, Filter: limits.FilterOf(ctx), Expr: q.kept, Start: stmt.Start.UnixMilli(), End: stmt.End.UnixMilli(), Step: stmt.Interval.Milliseconds(),
+		Tenants: tenants, Filter: limits.FilterOf(ctx), Expr: q.kept, Start: stmt.Start.UnixMilli(), End: stmt.End.UnixMilli(), Step: stmt.Interval.Milliseconds(),
 		Lookback: stmt.LookbackDelta, MaxSamples: q.engine.options.MaxSamples,
 	}
 	var whole columnar.Answer
@@ -84,7 +85,7 @@ type cacheReport struct {
 // Results keeps answers of one engine, the last one of each expression, step, tenant and filter. Its
 // methods may be called from any goroutine.
 type Results struct {
-	changes series.Changes
+	changes queryable.Tenants
 	size    int64
 	metrics *metrics
 
@@ -108,7 +109,7 @@ const entryBytes = 300
 
 // NewResults returns a cache of at most size bytes. changes prove that answers still hold.
 func NewResults(changes series.Changes, size int64, reg prometheus.Registerer) *Results {
-	c := &Results{changes: changes, size: size, entries: map[string]*list.Element{}, recent: list.New()}
+	c := &Results{changes: queryable.Tenants{Changes: changes}, size: size, entries: map[string]*list.Element{}, recent: list.New()}
 	c.metrics = newMetrics(reg, c)
 	return c
 }
@@ -120,7 +121,7 @@ func NewResults(changes series.Changes, size int64, reg prometheus.Registerer) *
 // be in some steps only. What would hold more samples than a query may is evaluated as a
 // whole, which then decides. Errors are those of evaluate and of series.Changes.
 func (c *Results) Answer(ctx context.Context, q *cacheQuery, evaluate func(first, last int64) (cacheResult, error)) (cacheResult, cacheReport, error) {
-	version, err := c.changes.VersionOf(ctx, q.Tenant) // Before anything is read.
+	version, err := c.changes.VersionOf(ctx, q.Tenants) // Before anything is read.
 	if err != nil {
 		return cacheResult{}, cacheReport{}, fmt.Errorf("validate cached results: %w", err)
 	}
@@ -362,11 +363,11 @@ func sizeOfAll(parts []prom.Matrix) (n int64) {
 
 // expired returns the steps of known, which were evaluated as of version v, that may be
 // different by now.
-func expired(ctx context.Context, changes series.Changes, q *cacheQuery, windows []window, known stepRange, v series.Version) []series.TimeRange {
+func expired(ctx context.Context, changes queryable.Tenants, q *cacheQuery, windows []window, known stepRange, v series.Version) []series.TimeRange {
 	var old []series.TimeRange
 	for _, w := range windows {
 		read := series.Query{Matchers: w.matchers, MinT: known.first - w.back, MaxT: known.last - w.front}
-		for _, c := range changes.ChangedSince(ctx, q.Tenant, v, read) {
+		for _, c := range changes.ChangedSince(ctx, q.Tenants, v, read) {
 			old = append(old, series.TimeRange{MinT: c.MinT + w.front, MaxT: c.MaxT + w.back})
 		}
 	}
@@ -411,7 +412,7 @@ const mostSpans = 4
 // cacheQuery is a range query whose steps do not depend on each other. Times are in
 // milliseconds.
 type cacheQuery struct {
-	Tenant     series.Tenant
+	Tenants    series.TenantSet
 	Filter     restrict.Filter
 	Expr       parser.Expr // As it was parsed.
 	Start, End int64       // The last step is at End or less than a step before.
@@ -422,7 +423,7 @@ type cacheQuery struct {
 
 // key is equal for queries that may share steps.
 func (q *cacheQuery) key() string {
-	return fmt.Sprintf("%s%s\x00%d %d %d\x00%s", q.Tenant, q.Filter, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, columnar.Key(q.Expr))
+	return fmt.Sprintf("%s%s\x00%d %d %d\x00%s", q.Tenants, q.Filter, q.Step, (q.Start%q.Step+q.Step)%q.Step, q.Lookback, columnar.Key(q.Expr))
 }
 
 // stepRange is consecutive steps, both included: their times in milliseconds.

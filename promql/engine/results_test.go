@@ -241,7 +241,7 @@ func (s *script) answers(spans *[]string, more func(*cacheResult)) func(first, l
 
 func TestAnswer(t *testing.T) {
 	ask := func(start, end int64) *cacheQuery {
-		return &cacheQuery{Tenant: "t", Expr: parse(t, "up"), Start: start, End: end, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
+		return &cacheQuery{Tenants: series.TenantSet{"t"}, Expr: parse(t, "up"), Start: start, End: end, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
 	}
 	tests := map[string]struct {
 		change func(*script)
@@ -312,7 +312,7 @@ func TestKeysOfSimilarDurationsDiffer(t *testing.T) {
 func TestVersions(t *testing.T) {
 	s := &script{version: 1}
 	c := NewResults(s, 1<<20, nil)
-	q := &cacheQuery{Tenant: "t", Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
+	q := &cacheQuery{Tenants: series.TenantSet{"t"}, Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: 20 * time.Millisecond, MaxSamples: 1000}
 	var spans []string
 	evaluate := s.answers(&spans, nil)
 	during := func(first, last int64) (cacheResult, error) {
@@ -341,7 +341,7 @@ func TestCacheIsBounded(t *testing.T) {
 	c := NewResults(s, size, nil)
 	var spans []string
 	ask := func(metric string, end int64) (evaluated bool) {
-		q := &cacheQuery{Tenant: "t", Expr: parse(t, metric), Start: 100, End: end, Step: 10, Lookback: time.Minute, MaxSamples: 1e6}
+		q := &cacheQuery{Tenants: series.TenantSet{"t"}, Expr: parse(t, metric), Start: 100, End: end, Step: 10, Lookback: time.Minute, MaxSamples: 1e6}
 		before := len(spans)
 		if _, _, err := c.Answer(context.Background(), q, s.answers(&spans, nil)); err != nil {
 			t.Fatal(err)
@@ -368,7 +368,7 @@ func TestCacheIsBounded(t *testing.T) {
 func TestNothingKeptWithoutProof(t *testing.T) {
 	s := &script{version: 1}
 	c := NewResults(s, 1<<20, nil)
-	q := &cacheQuery{Tenant: "t", Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: time.Minute, MaxSamples: 1000}
+	q := &cacheQuery{Tenants: series.TenantSet{"t"}, Expr: parse(t, "up"), Start: 100, End: 300, Step: 10, Lookback: time.Minute, MaxSamples: 1000}
 	var spans []string
 	if _, _, err := c.Answer(context.Background(), q, s.answers(&spans, nil)); err != nil {
 		t.Fatal(err)

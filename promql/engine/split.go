@@ -156,7 +156,7 @@ func (q *query) runOrSplit(ctx context.Context, c columnar.Query) (columnar.Answ
 // splitKey identifies the repetitions of a query. It differs from the name of any peer.
 func (q *query) splitKey(ctx context.Context) string {
 	about := q.description(ctx)
-	return fmt.Sprintf("%s%s\x00%d\x00%s", about.Tenant, limits.FilterOf(ctx), about.Step, about.Text)
+	return fmt.Sprintf("%s%s\x00%d\x00%s", about.Tenants, limits.FilterOf(ctx), about.Step, about.Text)
 }
 
 // peersFor returns at least one peer that could take a part of stmt, or the reason that stmt must stay on this node.
@@ -167,7 +167,7 @@ func (q *query) peersFor(ctx context.Context, stmt *parser.EvalStmt) ([]string, 
 		return nil, errSplitDisabled
 	case q.parsed == nil || length < 2*s.minLength:
 		return nil, errShortRange
-	case OptionsOf(ctx).NoSplit:
+	case q.options.NoSplit:
 		return nil, errWithoutSplit
 	}
 	if err := q.engine.divisible(q.parsed); err != nil {

@@ -33,7 +33,7 @@ import (
 type testCluster struct {
 	t           *testing.T
 	source      *queryable.Queryable
-	tenant      series.Tenant
+	tenants     series.TenantSet
 	filter      restrict.Filter
 	coordinator *Engine
 	names       []string
@@ -46,7 +46,7 @@ type testCluster struct {
 }
 
 func newTestCluster(t *testing.T, source *queryable.Queryable, lateNames bool, peers ...string) *testCluster {
-	c := &testCluster{t: t, source: source, tenant: series.DefaultTenant, names: peers, peers: map[string]*Engine{}}
+	c := &testCluster{t: t, source: source, tenants: series.TenantSet{series.DefaultTenant}, names: peers, peers: map[string]*Engine{}}
 	budget, err := queries.NewBudget(queries.BudgetOptions{Size: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
@@ -105,13 +105,17 @@ func hourOf(expr string) rangeQuery {
 
 // run returns the result as text, with the bits of every value.
 func (c *testCluster) run(ctx context.Context, r rangeQuery) string {
-	ctx, admitted, err := c.admitter.Admit(ctx, limits.Request{Tenants: series.NewTenantSet(c.tenant), Filter: c.filter, Kind: queries.PromQL})
+	return c.runWith(ctx, QueryOptions{}, r)
+}
+
+func (c *testCluster) runWith(ctx context.Context, o QueryOptions, r rangeQuery) string {
+	ctx, admitted, err := c.admitter.Admit(ctx, limits.Request{Tenants: c.tenants, Filter: c.filter, Kind: queries.PromQL})
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	defer admitted.End(nil)
 	c.last = admitted
-	q, err := c.coordinator.NewRangeQuery(ctx, c.source, prom.NewPrometheusQueryOpts(false, r.lookback), r.expr, r.start, r.end, r.step)
+	q, err := c.coordinator.With(o).NewRangeQuery(ctx, c.source, prom.NewPrometheusQueryOpts(false, r.lookback), r.expr, r.start, r.end, r.step)
 	if err != nil {
 		return "error: " + err.Error()
 	}
@@ -138,7 +142,7 @@ func (c *testCluster) run(ctx context.Context, r rangeQuery) string {
 // compare requires the same outcome with and without splitting, and returns it.
 func (c *testCluster) compare(r rangeQuery) string {
 	c.t.Helper()
-	got, want := c.run(c.t.Context(), r), c.run(WithOptions(c.t.Context(), QueryOptions{NoSplit: true}), r)
+	got, want := c.run(c.t.Context(), r), c.runWith(c.t.Context(), QueryOptions{NoSplit: true}, r)
 	if got != want {
 		c.t.Errorf("%+v (-whole +split):\n%s", r, cmp.Diff(want, got))
 	}
@@ -147,7 +151,7 @@ func (c *testCluster) compare(r rangeQuery) string {
 
 func (c *testCluster) explain(r rangeQuery) *Explained {
 	x := &Explanation{}
-	c.run(WithOptions(c.t.Context(), QueryOptions{Explanation: x}), r)
+	c.runWith(c.t.Context(), QueryOptions{Explanation: x}, r)
 	return x.Answer(false)
 }
 
@@ -265,8 +269,8 @@ func TestSplitKeepsBitsAndTenants(t *testing.T) {
 			}
 		}
 	}
-	c := newTestCluster(t, queryable.New(&queryable.Tenants{Of: m}, "", 0), false, "peer")
-	c.tenant = "a|c"
+	c := newTestCluster(t, queryable.New(m, "", 0), false, "peer")
+	c.tenants = series.TenantSet{"a", "c"}
 	got := c.compare(hourOf("x"))
 	if !strings.Contains(got, "7ff8000000000123") || !strings.Contains(got, `__tenant_id__="c"`) || strings.Contains(got, `__tenant_id__="b"`) {
 		t.Errorf("unexpected result:\n%.1000s", got)
@@ -299,7 +303,7 @@ func TestFailedPartsAreEvaluatedLocally(t *testing.T) {
 		"other version":  {func(c *testCluster) { c.peers["peer"].Splitter.build = "other" }, true},
 		"other features": {func(c *testCluster) { c.peers["peer"].options.LateNames = true }, true},
 		"disabled":       {func(c *testCluster) { c.peers["peer"].Splitter = nil }, true},
-		"no slot":        {func(c *testCluster) { c.peers["peer"].gate.slots.TryAcquire(c.tenant, 10) }, false},
+		"no slot":        {func(c *testCluster) { c.peers["peer"].gate.slots.TryAcquire(c.tenants[0], 10) }, false},
 		"no idle core":   {func(c *testCluster) { c.peers["peer"].gate.running.Add(1 << 20) }, false},
 		"no tenant slot": {func(c *testCluster) { c.limits.ConcurrentQueries = 1 }, false},
 		"error":          {func(c *testCluster) { c.peers["peer"].options.MaxSamples = 200 }, false},
@@ -354,7 +358,7 @@ func TestLimitsCountAcrossParts(t *testing.T) {
 		"series counted twice":    {one, func(c *testCluster) { c.limits.SeriesPerQuery = 20 }, "", undone},
 		"samples held in memory":  {one, func(c *testCluster) { c.coordinator.options.MaxSamples = 1000 }, "too many samples", undone},
 		"memory": {one, func(c *testCluster) {
-			c.run(WithOptions(t.Context(), QueryOptions{NoSplit: true}), hourOf(one))
+			c.runWith(t.Context(), QueryOptions{NoSplit: true}, hourOf(one))
 			c.limits.MemoryPerQuery = c.last.Memory().Peak()
 		}, "", undone},
 		"within all limits": {one, func(c *testCluster) {
@@ -413,7 +417,7 @@ func TestExplainSplit(t *testing.T) {
 func TestSplitWithResultsCache(t *testing.T) {
 	c := newTestCluster(t, counters(t, 20, 240), false, "peer")
 	whole := hourOf("sum by (dc) (rate(x_total[1m]))")
-	want := c.run(WithOptions(t.Context(), QueryOptions{NoSplit: true}), whole)
+	want := c.runWith(t.Context(), QueryOptions{NoSplit: true}, whole)
 	c.coordinator.Results = NewResults(unchanged{}, 1<<20, nil)
 	half := whole
 	half.end = time.Unix(1800, 0)
@@ -427,7 +431,7 @@ func TestSplitWithResultsCache(t *testing.T) {
 
 func TestPeersApplyTheFilter(t *testing.T) {
 	c := newTestCluster(t, counters(t, 40, 240), false, "peer")
-	want := c.run(WithOptions(t.Context(), QueryOptions{NoSplit: true}), hourOf(`x_total{dc=~"[0-5]"}`))
+	want := c.runWith(t.Context(), QueryOptions{NoSplit: true}, hourOf(`x_total{dc=~"[0-5]"}`))
 	c.filter = restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, "dc", "[0-3]")}, []*labels.Matcher{labels.MustNewMatcher(labels.MatchNotRegexp, "dc", "[06-9]")})
 	if diff := cmp.Diff(want, c.run(t.Context(), hourOf("x_total"))); diff != "" || c.counts().Remote != 1 {
 		t.Errorf("%+v (-want +got):\n%s", c.counts(), diff)

@@ -210,13 +210,13 @@ var errPeerTooSlow = errors.New("no response in time")
 
 // sendPart starts a call. Its goroutine ends when ctx does.
 func (q *query) sendPart(ctx context.Context, running *sync.WaitGroup, peer string, stmt *parser.EvalStmt) (*partCall, error) {
-	tenant, err := q.source.Tenant(ctx)
+	tenants, err := q.source.Tenants(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var request bytes.Buffer
 	if err := gob.NewEncoder(&request).Encode(partRequest{
-		Fingerprint: q.engine.fingerprint(), Tenants: series.NewTenantSet(tenant), Filter: limits.FilterOf(ctx), Expr: q.Query.String(), Explain: q.explain != nil,
+		Fingerprint: q.engine.fingerprint(), Tenants: tenants, Filter: limits.FilterOf(ctx), Expr: q.Query.String(), Explain: q.explain != nil,
 		Start: stmt.Start.UnixMilli(), End: stmt.End.UnixMilli(), Step: stmt.Interval, Lookback: stmt.LookbackDelta,
 	}); err != nil {
 		return nil, fmt.Errorf("encode a query part: %w", err)

@@ -45,7 +45,7 @@ func counters(tb testing.TB, n int, samples int32) *queryable.Queryable {
 func ask(t *testing.T, q *queryable.Queryable, text string, columnar bool, maxSamples int, x *Explanation) (*Engine, *prom.Result) {
 	e := suiteEngine(t, maxSamples)
 	e.Columnar = columnar
-	query, err := e.NewRangeQuery(WithOptions(t.Context(), QueryOptions{Explanation: x}), q, nil, text, time.Unix(300, 0), time.Unix(3600, 0), time.Minute)
+	query, err := e.With(QueryOptions{Explanation: x}).NewRangeQuery(t.Context(), q, nil, text, time.Unix(300, 0), time.Unix(3600, 0), time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,7 @@ func (q *query) evaluateUntyped(ctx context.Context, res *prom.Result) *prom.Res
 		whole.Close()
 		return res
 	}
-	p, err := newPlan(fromSamples(ctx), whole.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
+	p, err := newPlan(ctx, rawOnly, whole.Statement(), q.substitutions, q.engine.options.SubqueryStep, q.engine.options.UseStarts, q.engine.Metrics.selectors)
 	if err != nil {
 		whole.Close()
 		return &prom.Result{Err: err}

@@ -66,13 +66,13 @@ func (s *bucketSet) Next() bool {
 
 func (s *bucketSet) open() error {
 	q := s.samples.querier
-	tenant, err := TenantOf(s.samples.ctx, q.fallback)
+	tenants, err := TenantsOf(s.samples.ctx, q.fallback)
 	if err != nil {
 		return err
 	}
 	c := s.choice
 	wanted := aggregate.Query{Query: s.samples.query, Resolution: c.Combined, Coarsest: c.Resolution, Columns: c.Reads}
-	set, err := s.substitutions.Source.SelectAggregates(s.samples.ctx, tenant, wanted)
+	set, err := s.substitutions.Source.SelectAggregates(s.samples.ctx, tenants, wanted)
 	if err != nil {
 		return SourceError(err)
 	}

@@ -25,15 +25,15 @@ func (c *ColumnSource) Select(ctx context.Context, n int, query series.Query) (s
 	if c.querier.trace != nil {
 		ctx = series.WithTrace(ctx, c.querier.trace(n))
 	}
-	tenant, err := TenantOf(ctx, c.querier.fallback)
+	tenants, err := TenantsOf(ctx, c.querier.fallback)
 	if err != nil {
 		return nil, err
 	}
-	set, err := c.querier.source.Select(ctx, tenant, query)
+	set, err := c.querier.source.Select(ctx, tenants, query)
 	if err != nil {
 		return nil, SourceError(fmt.Errorf("expanding series: %w", err))
 	}
-	if err := c.querier.checkSamplesKept(ctx, tenant, query); err != nil {
+	if err := c.querier.checkSamplesKept(ctx, tenants, query); err != nil {
 		return nil, errors.Join(SourceError(fmt.Errorf("expanding series: %w", err)), closed(set))
 	}
 	return set, nil

@@ -12,5 +12,6 @@
 // Prometheus' engine cannot be asked how much memory it uses, but all that it holds comes from
 // series that it reads here. So this is where a query reserves memory (set.go).
 //
-// The tenant travels in the context (queryable.go).
+// Prometheus passes only a context to its storage, so the tenants are those that the context was admitted for
+// (queryable.go). The Source is called once for each of them (tenants.go).
 package queryable

@@ -25,14 +25,13 @@ import (
 // Concurrency: a Queryable may be used from any goroutine, a querier made by it
 // by one.
 type Queryable struct {
-	source   series.Source
+	source   Tenants
 	fallback series.Tenant
 	limit    int64
 	pool     *sync.Pool                // *series.Samples
 	trace    func(n int) *series.Trace // Where the n-th Select is traced; nil: it is not.
 
-	aggregates    aggregate.Source // nil: there are none.
-	substitutions *Substitutions   // Of one query; nil: all is answered from samples.
+	substitutions *Substitutions // Of one query; nil: all is answered from samples.
 
 	use Use // What a query reserves memory for.
 }
@@ -44,7 +43,7 @@ var _ storage.SampleAndChunkQueryable = (*Queryable)(nil)
 // samples that one querier holds in memory at once; 0 is no bound.
 func New(source series.Source, fallback series.Tenant, maxSamples int) *Queryable {
 	return &Queryable{
-		source:   source,
+		source:   Tenants{Of: source},
 		fallback: fallback,
 		limit:    int64(maxSamples),
 		pool:     &sync.Pool{New: func() any { return &series.Samples{} }},
@@ -57,7 +56,7 @@ func New(source series.Source, fallback series.Tenant, maxSamples int) *Queryabl
 // are kept.
 func (q *Queryable) WithAggregates(source aggregate.Source) *Queryable {
 	own := *q
-	own.aggregates = source
+	own.source.Aggregates = source
 	return &own
 }
 
@@ -72,11 +71,11 @@ func (q *Queryable) Traced(trace func(n int) *series.Trace) *Queryable {
 // empty; nil if there are no aggregates. typed says that metrics have their type
 // in a label.
 func (q *Queryable) Substituted(typed bool) (*Queryable, *Substitutions) {
-	if q.aggregates == nil {
+	if q.source.Aggregates == nil {
 		return q, nil
 	}
 	own := *q
-	own.substitutions = &Substitutions{Source: q.aggregates, Chosen: map[*labels.Matcher]*Choice{}, typed: typed, Fallback: q.fallback}
+	own.substitutions = &Substitutions{Source: q.source, Chosen: map[*labels.Matcher]*Choice{}, typed: typed, Fallback: q.fallback}
 	return &own, own.substitutions
 }
 
@@ -87,14 +86,14 @@ func (q *Queryable) For(use Use) *Queryable {
 	return &own
 }
 
-// Tenant returns the tenant whose series a query with ctx is answered from.
-func (q *Queryable) Tenant(ctx context.Context) (series.Tenant, error) {
-	return TenantOf(ctx, q.fallback)
+// Tenants returns the tenants whose series a query with ctx is answered from.
+func (q *Queryable) Tenants(ctx context.Context) (series.TenantSet, error) {
+	return TenantsOf(ctx, q.fallback)
 }
 
 // CheckSamplesKept returns a *SamplesDroppedError if part of the query's range has only downsampled data.
 // It is for callers that select from the Source themselves.
-func (q *Queryable) CheckSamplesKept(ctx context.Context, t series.Tenant, query series.Query) error {
+func (q *Queryable) CheckSamplesKept(ctx context.Context, t series.TenantSet, query series.Query) error {
 	return q.querier(query.MinT, query.MaxT).checkSamplesKept(ctx, t, query)
 }
 
@@ -106,7 +105,7 @@ func (q *Queryable) Querier(minT, maxT int64) (storage.Querier, error) {
 func (q *Queryable) querier(minT, maxT int64) *querier {
 	return &querier{
 		source: q.source, fallback: q.fallback, pool: q.pool, limit: q.limit, minT: minT, maxT: maxT,
-		trace: q.trace, aggregates: q.aggregates, substitutions: q.substitutions, use: q.use,
+		trace: q.trace, substitutions: q.substitutions, use: q.use,
 	}
 }
 
@@ -141,19 +140,19 @@ func (q *querier) query(hints *storage.SelectHints, matchers []*labels.Matcher) 
 }
 
 func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, matchers ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	return q.strings(ctx, hints, matchers, func(t series.Tenant, query series.Query) ([]string, error) {
+	return q.strings(ctx, hints, matchers, func(t series.TenantSet, query series.Query) ([]string, error) {
 		return q.source.LabelValues(ctx, t, name, query)
 	})
 }
 
 func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, matchers ...*labels.Matcher) ([]string, annotations.Annotations, error) {
-	return q.strings(ctx, hints, matchers, func(t series.Tenant, query series.Query) ([]string, error) {
+	return q.strings(ctx, hints, matchers, func(t series.TenantSet, query series.Query) ([]string, error) {
 		return q.source.LabelNames(ctx, t, query)
 	})
 }
 
-func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, matchers []*labels.Matcher, ask func(series.Tenant, series.Query) ([]string, error)) ([]string, annotations.Annotations, error) {
-	tenant, err := TenantOf(ctx, q.fallback)
+func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, matchers []*labels.Matcher, ask func(series.TenantSet, series.Query) ([]string, error)) ([]string, annotations.Annotations, error) {
+	tenants, err := TenantsOf(ctx, q.fallback)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -161,7 +160,7 @@ func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, matche
 	if hints != nil {
 		query.Limit = hints.Limit
 	}
-	found, err := ask(tenant, query)
+	found, err := ask(tenants, query)
 	if err != nil {
 		return nil, nil, SourceError(err)
 	}
@@ -176,16 +175,16 @@ func (q *querier) strings(ctx context.Context, hints *storage.LabelHints, matche
 
 var errNoTenant = errors.New("query has no tenant")
 
-// TenantOf returns the tenants that ctx was admitted for, or else fallback. Neither is an
+// TenantsOf returns the tenants that ctx was admitted for, or else fallback. Neither is an
 // error: answering for some tenant by accident would show it another's data.
-func TenantOf(ctx context.Context, fallback series.Tenant) (series.Tenant, error) {
-	if tenants := limits.TenantsOf(ctx); tenants != nil {
-		return tenants.Join(), nil
+func TenantsOf(ctx context.Context, fallback series.Tenant) (series.TenantSet, error) {
+	if tenants := limits.TenantsOf(ctx); len(tenants) > 0 {
+		return tenants, nil
 	}
 	if fallback == "" {
-		return "", errNoTenant
+		return nil, errNoTenant
 	}
-	return fallback, nil
+	return series.TenantSet{fallback}, nil
 }
 
 // StorageError is a fault of the server, not of the query: web/api/v1 reports it
@@ -287,11 +286,11 @@ func (q exemplarQuerier) Select(minT, maxT int64, sets ...[]*labels.Matcher) ([]
 	if q.source == nil {
 		return results, nil
 	}
-	tenant, err := TenantOf(q.ctx, "")
+	tenants, err := TenantsOf(q.ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	found, err := q.source.SelectExemplars(q.ctx, tenant, minT, maxT, sets...)
+	found, err := Tenants{Exemplars: q.source}.SelectExemplars(q.ctx, tenants, minT, maxT, sets...)
 	if err != nil {
 		return nil, SourceError(err)
 	}

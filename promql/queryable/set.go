@@ -21,7 +21,6 @@ import (
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"herringbone/storage/aggregate"
 	"herringbone/storage/limits"
 	"herringbone/storage/queries"
 	"herringbone/storage/series"
@@ -44,26 +43,26 @@ type seriesSet struct {
 
 // open selects from the Source; the querier closes the set.
 func (s *seriesSet) open(q series.Query) (series.Set, error) {
-	tenant, err := TenantOf(s.ctx, s.querier.fallback)
+	tenants, err := TenantsOf(s.ctx, s.querier.fallback)
 	if err != nil {
 		return nil, err
 	}
-	set, err := s.querier.source.Select(s.ctx, tenant, q)
+	set, err := s.querier.source.Select(s.ctx, tenants, q)
 	if err != nil {
 		return nil, err
 	}
 	s.querier.open = append(s.querier.open, set)
-	return set, s.querier.checkSamplesKept(s.ctx, tenant, q) // Last: the set has what is dropped from now on.
+	return set, s.querier.checkSamplesKept(s.ctx, tenants, q) // Last: the set has what is dropped from now on.
 }
 
 // checkSamplesKept returns an error if the query needs samples that were dropped: what is
 // left would be taken for all. Queries with substitutions are not checked: package
 // aggregates has done that.
-func (q *querier) checkSamplesKept(ctx context.Context, t series.Tenant, query series.Query) error {
-	if q.substitutions != nil || q.aggregates == nil || query.NoSamples {
+func (q *querier) checkSamplesKept(ctx context.Context, t series.TenantSet, query series.Query) error {
+	if q.substitutions != nil || q.source.Aggregates == nil || query.NoSamples {
 		return nil
 	}
-	known, err := q.aggregates.Resolutions(ctx, t, query)
+	known, err := q.source.Resolutions(ctx, t, query)
 	if err != nil {
 		return err
 	}
@@ -265,7 +264,7 @@ func (s *seriesSet) widened(of series.Series) series.Series {
 
 // querier reads for one query. What it hands out lives in its arrays until Close.
 type querier struct {
-	source     series.Source
+	source     Tenants
 	fallback   series.Tenant
 	pool       *sync.Pool
 	minT, maxT int64
@@ -274,7 +273,6 @@ type querier struct {
 	open        []io.Closer // Sets.
 	iterators   []*iterator // Their arrays go back to the pool.
 
-	aggregates    aggregate.Source
 	substitutions *Substitutions
 
 	trace   func(n int) *series.Trace

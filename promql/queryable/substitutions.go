@@ -69,7 +69,7 @@ func MillisText(ms int64) string {
 //
 // Concurrency: they are set before the query runs and only read by it.
 type Substitutions struct {
-	Source aggregate.Source
+	Source Tenants
 	Chosen map[*labels.Matcher]*Choice
 	typed  bool // Metrics have their type in a label.
 

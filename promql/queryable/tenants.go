@@ -21,8 +21,7 @@ const (
 	originalLabel = "original_" + tenantLabel
 )
 
-// Tenants answers for a series.Tenant that is several from what Of answers for each of them. Questions for
-// one tenant are passed on as they are.
+// Tenants reads a set of tenants from sources that serve one tenant at a time. Results for a single tenant are unchanged.
 type Tenants struct {
 	Of         series.Source
 	Aggregates aggregate.Source // nil: there are none.
@@ -38,9 +37,9 @@ type share struct {
 }
 
 // shares returns the tenants whose label the matchers allow, with the matchers that are about their series.
-func shares(t series.Tenant, matchers []*labels.Matcher) []share {
+func shares(t series.TenantSet, matchers []*labels.Matcher) []share {
 	var list []share
-	for _, one := range t.Each() {
+	for _, one := range t {
 		s, asked := share{tenant: one}, true
 		for _, m := range matchers {
 			switch m.Name {
@@ -61,10 +60,10 @@ func shares(t series.Tenant, matchers []*labels.Matcher) []share {
 	return list
 }
 
-// Select implements series.Source.
-func (x *Tenants) Select(ctx context.Context, t series.Tenant, q series.Query) (series.Set, error) {
-	if !t.IsMulti() {
-		return x.Of.Select(ctx, t, q)
+// Select extends series.Source to a set of tenants.
+func (x Tenants) Select(ctx context.Context, t series.TenantSet, q series.Query) (series.Set, error) {
+	if len(t) == 1 {
+		return x.Of.Select(ctx, t[0], q)
 	}
 	all := &tenantSets[series.Series]{}
 	for _, s := range shares(t, q.Matchers) {
@@ -81,10 +80,10 @@ func (x *Tenants) Select(ctx context.Context, t series.Tenant, q series.Query) (
 	return seriesOfTenants{all}, nil
 }
 
-// SelectAggregates implements aggregate.Source.
-func (x *Tenants) SelectAggregates(ctx context.Context, t series.Tenant, q aggregate.Query) (aggregate.Set, error) {
-	if !t.IsMulti() {
-		return x.Aggregates.SelectAggregates(ctx, t, q)
+// SelectAggregates extends aggregate.Source to a set of tenants.
+func (x Tenants) SelectAggregates(ctx context.Context, t series.TenantSet, q aggregate.Query) (aggregate.Set, error) {
+	if len(t) == 1 {
+		return x.Aggregates.SelectAggregates(ctx, t[0], q)
 	}
 	all := &tenantSets[aggregate.Series]{}
 	for _, s := range shares(t, q.Matchers) {
@@ -101,10 +100,10 @@ func (x *Tenants) SelectAggregates(ctx context.Context, t series.Tenant, q aggre
 	return aggregatesOfTenants{all}, nil
 }
 
-// Resolutions implements aggregate.Source: several tenants are like one with a rule for each of them.
-func (x *Tenants) Resolutions(ctx context.Context, t series.Tenant, q series.Query) ([]aggregate.Resolution, error) {
-	if !t.IsMulti() {
-		return x.Aggregates.Resolutions(ctx, t, q)
+// Resolutions extends aggregate.Source to a set of tenants: several tenants are like one with a rule for each of them.
+func (x Tenants) Resolutions(ctx context.Context, t series.TenantSet, q series.Query) ([]aggregate.Resolution, error) {
+	if len(t) == 1 {
+		return x.Aggregates.Resolutions(ctx, t[0], q)
 	}
 	var all []aggregate.Resolution
 	for _, s := range shares(t, q.Matchers) {
@@ -118,10 +117,10 @@ func (x *Tenants) Resolutions(ctx context.Context, t series.Tenant, q series.Que
 	return all, nil
 }
 
-// LabelNames implements series.Source.
-func (x *Tenants) LabelNames(ctx context.Context, t series.Tenant, q series.Query) ([]string, error) {
-	if !t.IsMulti() {
-		return x.Of.LabelNames(ctx, t, q)
+// LabelNames extends series.Source to a set of tenants.
+func (x Tenants) LabelNames(ctx context.Context, t series.TenantSet, q series.Query) ([]string, error) {
+	if len(t) == 1 {
+		return x.Of.LabelNames(ctx, t[0], q)
 	}
 	names, err := x.strings(t, q, func(one series.Tenant, q series.Query) ([]string, error) { return x.Of.LabelNames(ctx, one, q) })
 	if i := slices.Index(names, tenantLabel); i >= 0 {
@@ -134,11 +133,11 @@ func (x *Tenants) LabelNames(ctx context.Context, t series.Tenant, q series.Quer
 	return names, err
 }
 
-// LabelValues implements series.Source.
-func (x *Tenants) LabelValues(ctx context.Context, t series.Tenant, name string, q series.Query) ([]string, error) {
+// LabelValues extends series.Source to a set of tenants.
+func (x Tenants) LabelValues(ctx context.Context, t series.TenantSet, name string, q series.Query) ([]string, error) {
 	switch {
-	case !t.IsMulti():
-		return x.Of.LabelValues(ctx, t, name, q)
+	case len(t) == 1:
+		return x.Of.LabelValues(ctx, t[0], name, q)
 	case name == tenantLabel:
 		var names []string
 		for _, s := range shares(t, q.Matchers) {
@@ -151,7 +150,7 @@ func (x *Tenants) LabelValues(ctx context.Context, t series.Tenant, name string,
 	return x.strings(t, q, func(one series.Tenant, q series.Query) ([]string, error) { return x.Of.LabelValues(ctx, one, name, q) })
 }
 
-func (x *Tenants) strings(t series.Tenant, q series.Query, ask func(series.Tenant, series.Query) ([]string, error)) ([]string, error) {
+func (x Tenants) strings(t series.TenantSet, q series.Query, ask func(series.Tenant, series.Query) ([]string, error)) ([]string, error) {
 	var all []string
 	for _, s := range shares(t, q.Matchers) {
 		q.Matchers = s.matchers
@@ -165,16 +164,16 @@ func (x *Tenants) strings(t series.Tenant, q series.Query, ask func(series.Tenan
 	return slices.Compact(all), nil
 }
 
-// SelectExemplars implements series.ExemplarSource.
-func (x *Tenants) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
-	if !t.IsMulti() {
-		return x.Exemplars.SelectExemplars(ctx, t, minT, maxT, sets...)
+// SelectExemplars extends series.ExemplarSource to a set of tenants.
+func (x Tenants) SelectExemplars(ctx context.Context, t series.TenantSet, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
+	if len(t) == 1 {
+		return x.Exemplars.SelectExemplars(ctx, t[0], minT, maxT, sets...)
 	}
 	var all []series.ExemplarSeries
-	for _, one := range t.Each() {
+	for _, one := range t {
 		var own [][]*labels.Matcher
 		for _, matchers := range sets {
-			for _, s := range shares(one, matchers) {
+			for _, s := range shares(series.TenantSet{one}, matchers) {
 				own = append(own, s.matchers)
 			}
 		}
@@ -194,13 +193,13 @@ func (x *Tenants) SelectExemplars(ctx context.Context, t series.Tenant, minT, ma
 	return all, nil
 }
 
-// Metadata implements series.MetadataSource.
-func (x *Tenants) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
-	if !t.IsMulti() {
-		return x.Metadatas.Metadata(ctx, t, metric)
+// Metadata extends series.MetadataSource to a set of tenants.
+func (x Tenants) Metadata(ctx context.Context, t series.TenantSet, metric string) ([]series.Metadata, error) {
+	if len(t) == 1 {
+		return x.Metadatas.Metadata(ctx, t[0], metric)
 	}
 	var all []series.Metadata
-	for _, one := range t.Each() {
+	for _, one := range t {
 		found, err := x.Metadatas.Metadata(ctx, one, metric)
 		if err != nil {
 			return nil, err
@@ -214,13 +213,13 @@ func (x *Tenants) Metadata(ctx context.Context, t series.Tenant, metric string) 
 	return all, nil
 }
 
-// VersionOf implements series.Changes: the versions of several tenants are one text.
-func (x *Tenants) VersionOf(ctx context.Context, t series.Tenant) (series.Version, error) {
-	if !t.IsMulti() {
-		return x.Changes.VersionOf(ctx, t)
+// VersionOf extends series.Changes to a set of tenants: the versions of several tenants are one text.
+func (x Tenants) VersionOf(ctx context.Context, t series.TenantSet) (series.Version, error) {
+	if len(t) == 1 {
+		return x.Changes.VersionOf(ctx, t[0])
 	}
 	var each []series.Version
-	for _, one := range t.Each() {
+	for _, one := range t {
 		v, err := x.Changes.VersionOf(ctx, one)
 		if err != nil {
 			return series.Version{}, err
@@ -234,18 +233,18 @@ func (x *Tenants) VersionOf(ctx context.Context, t series.Tenant) (series.Versio
 	return series.Version{Others: string(text)}, nil
 }
 
-// ChangedSince implements series.Changes.
-func (x *Tenants) ChangedSince(ctx context.Context, t series.Tenant, v series.Version, q series.Query) []series.TimeRange {
-	if !t.IsMulti() {
-		return x.Changes.ChangedSince(ctx, t, v, q)
+// ChangedSince extends series.Changes to a set of tenants.
+func (x Tenants) ChangedSince(ctx context.Context, t series.TenantSet, v series.Version, q series.Query) []series.TimeRange {
+	if len(t) == 1 {
+		return x.Changes.ChangedSince(ctx, t[0], v, q)
 	}
 	var each []series.Version
-	if err := json.Unmarshal([]byte(v.Others), &each); err != nil || len(each) != len(t.Each()) {
+	if err := json.Unmarshal([]byte(v.Others), &each); err != nil || len(each) != len(t) {
 		return []series.TimeRange{{MinT: q.MinT, MaxT: q.MaxT}} // Nothing is certain.
 	}
 	var changed []series.TimeRange
-	for i, one := range t.Each() {
-		for _, s := range shares(one, q.Matchers) {
+	for i, one := range t {
+		for _, s := range shares(series.TenantSet{one}, q.Matchers) {
 			own := q
 			own.Matchers = s.matchers
 			changed = append(changed, x.Changes.ChangedSince(ctx, one, each[i], own)...)

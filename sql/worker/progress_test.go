@@ -8,6 +8,7 @@ import (
 	"herringbone/sql/duck"
 	"herringbone/sql/worker"
 	"herringbone/storage/queries"
+	"herringbone/storage/series"
 )
 
 // The node knows how much of a query is done while it runs, although a child runs it.
@@ -15,7 +16,7 @@ func TestProgress(t *testing.T) {
 	s := take(t, newPool(t, options(t)), acme)
 	defer s.Close()
 	tracker := queries.NewTracker()
-	ctx, running := tracker.Begin(t.Context(), queries.Query{Tenant: acme, Kind: queries.SQL})
+	ctx, running := tracker.Begin(t.Context(), queries.Query{Tenants: series.TenantSet{acme}, Kind: queries.SQL})
 	defer running.End(nil)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -182,7 +182,7 @@ func (q *Query) Track(ctx context.Context, about queries.Query) (context.Context
 	if q == nil {
 		return ctx, nil
 	}
-	about.Tenant = q.tenants.Join()
+	about.Tenants = q.tenants
 	return q.tracker.Begin(ctx, about)
 }
 
@@ -193,7 +193,7 @@ func (q *Query) End(err error) {
 		q.running.End(err)
 		q.cancel()
 		if !q.part {
-			q.limiter.opts.Meter.RecordQuery(q.tenants.Join(), q.samples.Load(), q.CPU())
+			q.limiter.opts.Meter.RecordQuery(q.tenants, q.samples.Load(), q.CPU())
 		}
 		q.recordUsage(samplesPerQuery, q.samples.Load())
 		q.recordUsage(seriesPerQuery, q.series.Load())

@@ -13,14 +13,14 @@ import (
 	"herringbone/storage/series"
 )
 
-func begin(ctx context.Context, g *Limiter, tenants series.Tenant) (_ context.Context, end func(), err error) {
-	ctx, q, err := Admitter{Limits: g}.Admit(ctx, Request{Tenants: series.NewTenantSet(tenants)})
+func begin(ctx context.Context, g *Limiter, tenants ...series.Tenant) (_ context.Context, end func(), err error) {
+	ctx, q, err := Admitter{Limits: g}.Admit(ctx, Request{Tenants: series.NewTenantSet(tenants...)})
 	return ctx, func() { q.End(nil) }, err
 }
 
 func TestStrictestLimitApplies(t *testing.T) {
 	of := map[series.Tenant]*Limits{"a": {SeriesPerQuery: 9, SamplesPerQuery: 3}, "b": {SeriesPerQuery: 5, RowsPerQuery: 7}, "c": {}}
-	ctx, end, err := begin(t.Context(), New(Options{Of: func(t series.Tenant) *Limits { return of[t] }}), "a|b|c")
+	ctx, end, err := begin(t.Context(), New(Options{Of: func(t series.Tenant) *Limits { return of[t] }}), "a", "b", "c")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestStrictestLimitApplies(t *testing.T) {
 	if rows, by := q.RowLimit(0, ""); rows != 7 || !strings.HasSuffix(by, "tenant b") {
 		t.Errorf("%d rows, limited by %s", rows, by)
 	}
-	for tenant, want := range map[series.Tenant]error{"a": nil, "a|c": nil, "d": ErrNotAdmitted, "a|d": ErrNotAdmitted} {
+	for tenant, want := range map[series.Tenant]error{"a": nil, "c": nil, "d": ErrNotAdmitted, "a|c": ErrNotAdmitted} {
 		if _, err := Admitted(ctx, tenant); !errors.Is(err, want) {
 			t.Errorf("Admitted(%s) = %v, want %v", tenant, err, want)
 		}
@@ -55,7 +55,7 @@ func TestFailedAdmissionReleasesSlots(t *testing.T) {
 		defer end()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, _, err := begin(ctx, g, "a|b"); !errors.Is(err, context.DeadlineExceeded) {
+		if _, _, err := begin(ctx, g, "a", "b"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want a timeout", err)
 		}
 		if own, _ := g.queries.Used("a"); own != 0 {
@@ -109,7 +109,7 @@ func TestQueuedQueryHoldsNoSlots(t *testing.T) {
 		var admitted atomic.Bool
 		_, endB, _ := begin(t.Context(), g, "b")
 		go func() {
-			if _, end, err := begin(t.Context(), g, "a|b"); err == nil {
+			if _, end, err := begin(t.Context(), g, "a", "b"); err == nil {
 				admitted.Store(true)
 				end()
 			}

@@ -10,12 +10,12 @@ import (
 
 // evictFairly returns the keys to drop so that the cost of the others is at most budget. The tenants that use the most lose
 // entries first, so a tenant within an equal share of the budget loses none. keys are sorted with the most valuable first.
-func evictFairly[K any](keys []K, budget int, describe func(K) (owner series.Tenant, cost int)) (drop []K) {
+func evictFairly[K any, O comparable](keys []K, budget int, describe func(K) (owner O, cost int)) (drop []K) {
 	type entry struct {
 		key        K
 		cost, used int // used includes the owner's more valuable entries.
 	}
-	entries, used := make([]entry, len(keys)), map[series.Tenant]int{}
+	entries, used := make([]entry, len(keys)), map[O]int{}
 	for i, k := range keys {
 		owner, cost := describe(k)
 		used[owner] += cost
@@ -39,8 +39,8 @@ type prunedTenants struct {
 	overflow bool // Any tenant may have.
 }
 
-func (p *prunedTenants) add(owner series.Tenant) {
-	for _, t := range owner.Each() {
+func (p *prunedTenants) add(owners ...series.Tenant) {
+	for _, t := range owners {
 		switch {
 		case p.tenants[t]:
 		case len(p.tenants) >= maxPrunedTenants:
@@ -55,7 +55,7 @@ func (p *prunedTenants) add(owner series.Tenant) {
 }
 
 // affects reports whether entries that viewer could see may be missing.
-func (p *prunedTenants) affects(viewer series.Tenant) bool {
-	return p.overflow || viewer == AllTenants && len(p.tenants) > 0 ||
-		slices.ContainsFunc(viewer.Each(), func(t series.Tenant) bool { return p.tenants[t] })
+func (p *prunedTenants) affects(viewer Viewer) bool {
+	return p.overflow || viewer.All && len(p.tenants) > 0 ||
+		slices.ContainsFunc(viewer.Tenants, func(t series.Tenant) bool { return p.tenants[t] })
 }

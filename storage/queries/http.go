@@ -24,8 +24,8 @@ type HTTP struct {
 	// Tenant reads from a request whose queries are shown. Its error is answered with
 	// 400 if it wraps series.ErrInvalid and with 401 otherwise.
 	Tenant func(*http.Request) (series.Tenant, error)
-	// Viewer, if not nil, replaces Tenant for listing and cancelling queries. It may return several tenants, or AllTenants.
-	Viewer func(*http.Request) (series.Tenant, error)
+	// Viewer, if not nil, replaces Tenant for listing and cancelling queries.
+	Viewer func(*http.Request) (Viewer, error)
 	// Metrics are the names of all metrics of a tenant.
 	Metrics func(context.Context, series.Tenant) ([]string, error)
 	// Past calls fn with what a tenant has used on each day from one on, see series.Day.
@@ -34,7 +34,7 @@ type HTTP struct {
 
 // shown is a running query as JSON.
 type shown struct {
-	Tenant series.Tenant `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
+	Tenant string `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
 
 	ID      int64   `json:"id"`
 	Kind    Kind    `json:"kind"`
@@ -52,24 +52,17 @@ type shown struct {
 	Percent *int64  `json:"percent,omitempty"` // Done, by SQL's estimate.
 }
 
-// unless returns t, or "" if it equals other.
-func unless(t, other series.Tenant) series.Tenant {
-	if t == other {
-		return ""
-	}
-	return t
-}
-
-func (h *HTTP) viewer(r *http.Request) (series.Tenant, error) {
+func (h *HTTP) viewer(r *http.Request) (Viewer, error) {
 	if h.Viewer == nil {
-		return h.Tenant(r)
+		t, err := h.Tenant(r)
+		return ViewerOf(t), err
 	}
 	return h.Viewer(r)
 }
 
-func (r *Running) shown(viewer series.Tenant, now time.Time) shown {
+func (r *Running) shown(v Viewer, now time.Time) shown {
 	return shown{
-		Tenant: unless(r.Tenant, viewer), ID: r.ID, Kind: r.Kind, Query: r.Text,
+		Tenant: v.label(r.Tenants), ID: r.ID, Kind: r.Kind, Query: r.Text,
 		Start: seconds(r.From), End: seconds(r.To), Step: seconds(r.Step),
 		Client: r.Client, Agent: r.Agent,
 		Began: seconds(r.Began.UnixMilli()), Seconds: now.Sub(r.Began).Seconds(),
@@ -79,10 +72,10 @@ func (r *Running) shown(viewer series.Tenant, now time.Time) shown {
 
 // Active answers GET /api/v1/status/active_queries.
 func (h *HTTP) Active() http.Handler {
-	return answer(h.viewer, func(r *http.Request, tenant series.Tenant) (any, error) {
+	return answer(h.viewer, func(r *http.Request, v Viewer) (any, error) {
 		now, list := time.Now(), []shown{}
-		for _, q := range h.Tracker.Active(tenant) {
-			list = append(list, q.shown(tenant, now))
+		for _, q := range h.Tracker.Active(v) {
+			list = append(list, q.shown(v, now))
 		}
 		return map[string]any{"queries": list}, nil
 	})
@@ -97,7 +90,7 @@ const (
 // Top answers GET /api/v1/status/top_queries.
 func (h *HTTP) Top() http.Handler {
 	orders := []Order{bySeconds, byCount, byLongest, bySamples, byMemory}
-	return answer(h.viewer, func(r *http.Request, tenant series.Tenant) (any, error) {
+	return answer(h.viewer, func(r *http.Request, v Viewer) (any, error) {
 		by, window := orders[0], Window
 		if text := r.FormValue("by"); text != "" {
 			if by = Order(text); !slices.Contains(orders, by) {
@@ -115,7 +108,7 @@ func (h *HTTP) Top() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return h.Tracker.Top(tenant, by, window, n), nil
+		return h.Tracker.Top(v, by, window, n), nil
 	})
 }
 
@@ -196,12 +189,12 @@ var errNotRunning = errors.New("no running query has this ID")
 
 // Cancel answers POST /api/v1/admin/queries/{id}/cancel.
 func (h *HTTP) Cancel() http.Handler {
-	return answer(h.viewer, func(r *http.Request, tenant series.Tenant) (any, error) {
+	return answer(h.viewer, func(r *http.Request, v Viewer) (any, error) {
 		id, err := strconv.ParseInt(r.PathValue("id"), 10, 64)
 		if err != nil {
 			return nil, series.Errorf(series.ErrInvalid, "query ID must be a number")
 		}
-		if !h.Tracker.Cancel(tenant, id) {
+		if !h.Tracker.Cancel(v, id) {
 			return nil, errNotRunning
 		}
 		return map[string]any{"id": id}, nil
@@ -229,7 +222,7 @@ type response struct {
 }
 
 // answer sends what data returns for the request's tenant.
-func answer(tenantOf func(*http.Request) (series.Tenant, error), data func(*http.Request, series.Tenant) (any, error)) http.Handler {
+func answer[T any](tenantOf func(*http.Request) (T, error), data func(*http.Request, T) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		tenant, err := tenantOf(r)
 		if err != nil && !errors.Is(err, series.ErrInvalid) {

@@ -29,8 +29,8 @@ func run(t *Tracker, q Query, took time.Duration, samples int, err error) {
 func TestTopOfAnHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := NewTracker()
-		often, slow := Query{Tenant: "a", Kind: PromQL, Text: "up"}, Query{Tenant: "a", Kind: SQL, Text: "SELECT 1"}
-		hour := Query{Tenant: "a", Kind: PromQL, Text: "up", From: 0, To: 3_600_000, Step: 15_000}
+		often, slow := Query{Tenants: series.TenantSet{"a"}, Kind: PromQL, Text: "up"}, Query{Tenants: series.TenantSet{"a"}, Kind: SQL, Text: "SELECT 1"}
+		hour := Query{Tenants: series.TenantSet{"a"}, Kind: PromQL, Text: "up", From: 0, To: 3_600_000, Step: 15_000}
 		for range 10 {
 			run(tracker, often, time.Second, 5, nil)
 		}
@@ -38,24 +38,24 @@ func TestTopOfAnHour(t *testing.T) {
 		run(tracker, slow, 7*time.Second, 0, nil)
 		run(tracker, hour, time.Second, 1000, nil)
 		for by, want := range map[Order]string{byCount: "up", byLongest: "SELECT 1", bySeconds: "SELECT 1", bySamples: "up"} {
-			top := tracker.Top("a", by, Window, 10)
+			top := tracker.Top(ViewerOf("a"), by, Window, 10)
 			if len(top.Queries) != 3 || top.Queries[0].Query != want || top.Pruned {
 				t.Errorf("by %s: %+v, want %s first", by, top.Queries, want)
 			}
 		}
-		first := tracker.Top("a", byLongest, Window, 1).Queries
+		first := tracker.Top(ViewerOf("a"), byLongest, Window, 1).Queries
 		if len(first) != 1 || first[0].Count != 2 || first[0].Failed != 1 || first[0].Seconds != 12 || first[0].Longest != 7 {
 			t.Errorf("sums: %+v", first)
 		}
-		if s := tracker.Top("a", bySamples, Window, 1).Queries[0]; s.Range != 3600 || s.Step != 15 || s.Samples != 1000 {
+		if s := tracker.Top(ViewerOf("a"), bySamples, Window, 1).Queries[0]; s.Range != 3600 || s.Step != 15 || s.Samples != 1000 {
 			t.Errorf("a range query: %+v", s)
 		}
 		time.Sleep(30 * time.Minute)
 		run(tracker, often, time.Second, 5, nil)
-		if recent := tracker.Top("a", byCount, 10*time.Minute, 10).Queries; len(recent) != 1 || recent[0].Count != 1 {
+		if recent := tracker.Top(ViewerOf("a"), byCount, 10*time.Minute, 10).Queries; len(recent) != 1 || recent[0].Count != 1 {
 			t.Errorf("of ten minutes: %+v", recent)
 		}
-		if all := tracker.Top("a", byCount, Window, 10).Queries; len(all) != 3 || all[0].Count != 11 {
+		if all := tracker.Top(ViewerOf("a"), byCount, Window, 10).Queries; len(all) != 3 || all[0].Count != 11 {
 			t.Errorf("of an hour: %+v", all)
 		}
 		time.Sleep(2 * time.Hour)
@@ -71,16 +71,16 @@ func TestTopIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := NewTracker()
 		for i := range 3 * mostTexts {
-			run(tracker, Query{Tenant: "a", Text: fmt.Sprint("cheap ", i)}, 0, 0, nil)
+			run(tracker, Query{Tenants: series.TenantSet{"a"}, Text: fmt.Sprint("cheap ", i)}, 0, 0, nil)
 			if i == 10 {
-				run(tracker, Query{Tenant: "a", Text: "dear"}, time.Second, 0, nil)
+				run(tracker, Query{Tenants: series.TenantSet{"a"}, Text: "dear"}, time.Second, 0, nil)
 			}
 		}
 		long := strings.Repeat("x", 16<<10)
 		for i := range 1000 {
-			run(tracker, Query{Tenant: "a", Text: fmt.Sprint(i, long)}, 0, 0, nil)
+			run(tracker, Query{Tenants: series.TenantSet{"a"}, Text: fmt.Sprint(i, long)}, 0, 0, nil)
 		}
-		top := tracker.Top("a", bySeconds, Window, 1)
+		top := tracker.Top(ViewerOf("a"), bySeconds, Window, 1)
 		if !top.Pruned || top.Queries[0].Query != "dear" {
 			t.Errorf("pruned %v, first %+v", top.Pruned, top.Queries)
 		}
@@ -164,14 +164,14 @@ func server(t *testing.T, tracker *Tracker) func(method, tenant, path string) (i
 func TestTenantsAreApart(t *testing.T) {
 	tracker := NewTracker()
 	ask := server(t, tracker)
-	run(tracker, Query{Tenant: "a", Kind: SQL, Text: "ended secret"}, 0, 0, nil)
+	run(tracker, Query{Tenants: series.TenantSet{"a"}, Kind: SQL, Text: "ended secret"}, 0, 0, nil)
 	b, err := NewBudget(BudgetOptions{Size: MinMemory, Wait: time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	memory := b.Open()
 	defer memory.Close()
-	ctx, r := tracker.Begin(WithReservation(t.Context(), memory), Query{Tenant: "a", Kind: PromQL, Text: "running secret"})
+	ctx, r := tracker.Begin(WithReservation(t.Context(), memory), Query{Tenants: series.TenantSet{"a"}, Kind: PromQL, Text: "running secret"})
 	defer r.End(nil)
 	if err := memory.Grow(ctx, 100); err != nil {
 		t.Fatal(err)

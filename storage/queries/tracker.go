@@ -139,21 +139,37 @@ func (r *Running) End(err error) {
 	t.sums.add(now, &r.Query, &one)
 }
 
-// AllTenants makes Top, Active and Cancel apply to the queries of every tenant. It is not a valid tenant name.
-const AllTenants series.Tenant = "|"
-
-// visible reports whether a caller with access to the tenants of viewer may see a query. A query over several tenants
-// requires access to all of them, because its text may refer to any of them.
-func visible(query, viewer series.Tenant) bool {
-	return query == viewer || viewer == AllTenants || viewer.IsMulti() && series.NewTenantSet(viewer).Contains(query)
+// Viewer is a caller who lists or cancels queries. The zero value sees none.
+type Viewer struct {
+	Tenants series.TenantSet
+	All     bool // The caller has access to every tenant.
 }
 
-// Top returns the tenant's n greatest sums of the queries that ended within the window,
+// ViewerOf returns a Viewer with access to the given tenants.
+func ViewerOf(tenants ...series.Tenant) Viewer {
+	return Viewer{Tenants: series.NewTenantSet(tenants...)}
+}
+
+// sees reports whether v may see a query. A query over several tenants requires access to all of them, because its text
+// may refer to any of them.
+func (v Viewer) sees(query series.TenantSet) bool {
+	return v.All || len(query) > 0 && v.Tenants.Contains(query...)
+}
+
+// label returns the tenants to show next to a query, or "" if they are the viewer's own.
+func (v Viewer) label(query series.TenantSet) string {
+	if slices.Equal(query, v.Tenants) {
+		return ""
+	}
+	return query.String()
+}
+
+// Top returns the viewer's n greatest sums of the queries that ended within the window,
 // which is rounded up to slots of five minutes.
-func (t *Tracker) Top(tenant series.Tenant, by Order, window time.Duration, n int) Top {
+func (t *Tracker) Top(v Viewer, by Order, window time.Duration, n int) Top {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.sums.top(tenant, by, window, n)
+	return t.sums.top(v, by, window, n)
 }
 
 // Forget drops the finished queries of a deleted tenant, including cross-tenant queries.
@@ -163,21 +179,21 @@ func (t *Tracker) Forget(tenant series.Tenant) {
 	for _, slot := range t.sums.slots {
 		delete(slot.pruned.tenants, tenant)
 		for k := range slot.sums {
-			if visible(tenant, k.tenant) {
-				slot.bytes -= len(k.text) + len(k.tenant)
+			if slot.sums[k].tenants.Contains(tenant) {
+				slot.bytes -= len(k.text) + len(k.tenants)
 				delete(slot.sums, k)
 			}
 		}
 	}
 }
 
-// Active returns the tenant's queries that run, the oldest first.
-func (t *Tracker) Active(tenant series.Tenant) []*Running {
+// Active returns the viewer's queries that run, the oldest first.
+func (t *Tracker) Active(v Viewer) []*Running {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var out []*Running
 	for _, r := range t.active {
-		if visible(r.Tenant, tenant) {
+		if v.sees(r.Tenants) {
 			out = append(out, r)
 		}
 	}
@@ -185,12 +201,12 @@ func (t *Tracker) Active(tenant series.Tenant) []*Running {
 	return out
 }
 
-// Cancel ends the tenant's query of that number. It returns false if none runs.
-func (t *Tracker) Cancel(tenant series.Tenant, id int64) bool {
+// Cancel ends the viewer's query of that number. It returns false if none runs.
+func (t *Tracker) Cancel(v Viewer, id int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.active[id]
-	if r == nil || !visible(r.Tenant, tenant) {
+	if r == nil || !v.sees(r.Tenants) {
 		return false
 	}
 	r.cancel(ErrCancelled)
@@ -231,9 +247,9 @@ const (
 
 // Query is what is known of a query when it begins.
 type Query struct {
-	Tenant series.Tenant
-	Kind   Kind
-	Text   string
+	Tenants series.TenantSet
+	Kind    Kind
+	Text    string
 	// From, To and Step are those of a range query in milliseconds; others have none.
 	From, To, Step int64
 }

@@ -45,7 +45,8 @@ const (
 // Sum is what the queries of one text took. Those of a range query with another length
 // or step are queries of their own.
 type Sum struct {
-	Tenant series.Tenant `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
+	tenants series.TenantSet
+	Tenant  string `json:"tenant,omitempty"` // Set if it differs from the tenant of the request.
 
 	Kind  Kind   `json:"kind"`
 	Query string `json:"query"`
@@ -99,7 +100,7 @@ type slot struct {
 }
 
 type sumKey struct {
-	tenant      series.Tenant
+	tenants     string
 	kind        Kind
 	text        string
 	width, step int64
@@ -107,11 +108,11 @@ type sumKey struct {
 
 // add counts what a query took that has ended.
 func (s *sums) add(now time.Time, q *Query, took *Sum) {
-	key := sumKey{tenant: q.Tenant, kind: q.Kind, text: TruncateText(q.Text)}
+	key := sumKey{tenants: q.Tenants.String(), kind: q.Kind, text: TruncateText(q.Text)}
 	if q.Step > 0 {
 		key.width, key.step = q.To-q.From, q.Step
 	}
-	s.at(now).add(key, took)
+	s.at(now).add(key, q.Tenants, took)
 }
 
 // TruncateText returns the part of a query's text that is retained after the query has ended. The result does
@@ -138,13 +139,13 @@ func (s *sums) at(now time.Time) *slot {
 	return s.slots[len(s.slots)-1]
 }
 
-func (s *slot) add(key sumKey, one *Sum) {
+func (s *slot) add(key sumKey, tenants series.TenantSet, one *Sum) {
 	sum := s.sums[key]
 	if sum == nil {
 		key.text = string(append([]byte(nil), key.text...)) // Not the rest of a long text.
-		sum = &Sum{Kind: key.kind, Query: key.text, Range: seconds(key.width), Step: seconds(key.step)}
+		sum = &Sum{tenants: tenants, Kind: key.kind, Query: key.text, Range: seconds(key.width), Step: seconds(key.step)}
 		s.sums[key] = sum
-		s.bytes += len(key.text) + len(key.tenant)
+		s.bytes += len(key.text) + len(key.tenants)
 	}
 	sum.add(one)
 	if len(s.sums) > mostTexts || s.bytes > mostBytes {
@@ -155,12 +156,12 @@ func (s *slot) add(key sumKey, one *Sum) {
 // prune frees half of the slot. Each tenant keeps the queries that took the most time.
 func (s *slot) prune() {
 	keys := slices.SortedFunc(maps.Keys(s.sums), func(a, b sumKey) int { return cmp.Compare(s.sums[b].Seconds, s.sums[a].Seconds) })
-	describe := func(k sumKey) (series.Tenant, int) {
-		return k.tenant, max(len(k.text)+len(k.tenant), mostBytes/mostTexts)
+	describe := func(k sumKey) (string, int) {
+		return k.tenants, max(len(k.text)+len(k.tenants), mostBytes/mostTexts)
 	}
 	for _, k := range evictFairly(keys, mostBytes/2, describe) {
-		s.pruned.add(k.tenant)
-		s.bytes -= len(k.text) + len(k.tenant)
+		s.pruned.add(s.sums[k].tenants...)
+		s.bytes -= len(k.text) + len(k.tenants)
 		delete(s.sums, k)
 	}
 }
@@ -178,7 +179,7 @@ type Top struct {
 }
 
 // top is Tracker.Top.
-func (s *sums) top(tenant series.Tenant, by Order, window time.Duration, n int) Top {
+func (s *sums) top(v Viewer, by Order, window time.Duration, n int) Top {
 	now := time.Now()
 	top, all := Top{Since: now.Unix(), Queries: []*Sum{}}, map[sumKey]*Sum{}
 	for _, slot := range s.slots {
@@ -186,13 +187,13 @@ func (s *sums) top(tenant series.Tenant, by Order, window time.Duration, n int) 
 			continue
 		}
 		top.Since = min(top.Since, slot.begins.Unix())
-		top.Pruned = top.Pruned || slot.pruned.affects(tenant)
+		top.Pruned = top.Pruned || slot.pruned.affects(v)
 		for k, one := range slot.sums {
-			if !visible(k.tenant, tenant) {
+			if !v.sees(one.tenants) {
 				continue
 			}
 			if all[k] == nil {
-				all[k] = &Sum{Tenant: unless(k.tenant, tenant), Kind: one.Kind, Query: one.Query, Range: one.Range, Step: one.Step}
+				all[k] = &Sum{Tenant: v.label(one.tenants), Kind: one.Kind, Query: one.Query, Range: one.Range, Step: one.Step}
 				top.Queries = append(top.Queries, all[k])
 			}
 			all[k].add(one)
@@ -362,7 +363,7 @@ func (n *Names) named(tenant series.Tenant, metrics []string, list []Usage) (pat
 			patterns = append(patterns, *u)
 		}
 	}
-	return patterns, n.pruned.affects(tenant)
+	return patterns, n.pruned.affects(ViewerOf(tenant))
 }
 
 func (u *Usage) add(o *use) {

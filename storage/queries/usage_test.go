@@ -37,7 +37,7 @@ func TestOneTenantDoesNotEvictTheStatisticsOfAnother(t *testing.T) {
 			n.Asked(tenant, []*labels.Matcher{labels.MustNewMatcher(labels.MatchRegexp, labels.MetricName, name+".*")})
 		}
 		if i < 3*mostTexts {
-			tracker.sums.add(time.Now(), &Query{Tenant: tenant, Text: name}, &Sum{Count: 1, Seconds: float64(i)})
+			tracker.sums.add(time.Now(), &Query{Tenants: series.TenantSet{tenant}, Text: name}, &Sum{Count: 1, Seconds: float64(i)})
 		}
 	}
 	query("quiet", 0)
@@ -47,10 +47,10 @@ func TestOneTenantDoesNotEvictTheStatisticsOfAnother(t *testing.T) {
 	if list, pruned := n.Usage("quiet", []string{"m0"}); pruned || list[0].Reads != 2 {
 		t.Errorf("%d reads, pruned: %v", list[0].Reads, pruned)
 	}
-	if top := tracker.Top("quiet", bySeconds, Window, 10); top.Pruned || len(top.Queries) != 1 {
+	if top := tracker.Top(ViewerOf("quiet"), bySeconds, Window, 10); top.Pruned || len(top.Queries) != 1 {
 		t.Errorf("top queries: %+v", top)
 	}
-	if _, pruned := n.Usage("busy", nil); !pruned || !tracker.Top(AllTenants, bySeconds, Window, 1).Pruned {
+	if _, pruned := n.Usage("busy", nil); !pruned || !tracker.Top(Viewer{All: true}, bySeconds, Window, 1).Pruned {
 		t.Error("the lost entries are not reported")
 	}
 }

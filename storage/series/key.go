@@ -3,7 +3,6 @@ package series
 import (
 	"encoding/binary"
 	"hash/maphash"
-	"slices"
 	"strings"
 	"unicode/utf8"
 	"unsafe"
@@ -252,9 +251,6 @@ func HashLabels(key []byte, hash func(name, value []byte) uint64) (sum uint64) {
 // Tenant names one isolated set of metrics. Every call carries one. Only ParseTenant makes one from
 // outside text. It may hold characters that mean something in a path or a query: whoever needs a file's
 // name asks ObjectName.
-//
-// A Tenant that ParseTenants made is several at once. Package promql reads each of them; everybody below
-// it takes one.
 type Tenant string
 
 // DefaultTenant is used where nothing else is named.
@@ -264,8 +260,6 @@ const (
 	longestTenant = 150
 	// tenantMarks are what a name may have beside letters and digits, as in Mimir and Cortex.
 	tenantMarks = "!-_.*'()"
-	// tenantSeparator is between the tenants of a read over several.
-	tenantSeparator = "|"
 )
 
 // ParseTenant checks a name as Mimir does: up to 150 letters, digits and !-_.*'(), and none of its names
@@ -289,36 +283,4 @@ func ParseTenant(s string) (Tenant, error) {
 
 func isAlphanumeric(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
-}
-
-// ParseTenants reads the tenants of a read, with | between. What it returns is the same for the same
-// tenants in any order.
-func ParseTenants(s string) (Tenant, error) {
-	if !strings.Contains(s, tenantSeparator) {
-		return ParseTenant(s)
-	}
-	list := strings.Split(s, tenantSeparator)
-	for _, name := range list {
-		if _, err := ParseTenant(name); err != nil {
-			return "", err
-		}
-	}
-	slices.Sort(list)
-	return Tenant(strings.Join(slices.Compact(list), tenantSeparator)), nil
-}
-
-// IsMulti reports whether t is more than one tenant.
-func (t Tenant) IsMulti() bool { return strings.Contains(string(t), tenantSeparator) }
-
-// Each returns the tenants that t is.
-func (t Tenant) Each() []Tenant {
-	if !t.IsMulti() {
-		return []Tenant{t}
-	}
-	list := strings.Split(string(t), tenantSeparator)
-	each := make([]Tenant, len(list))
-	for i, name := range list {
-		each[i] = Tenant(name)
-	}
-	return each
 }

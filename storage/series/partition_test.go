@@ -76,7 +76,7 @@ func TestParseTenants(t *testing.T) {
 	for text, want := range map[string]Tenant{
 		"a": "a", "b|a": "a|b", "a|b|a": "a|b", "a|a": "a", "(team's)*_-.!": "(team's)*_-.!", strings.Repeat("x", 150): Tenant(strings.Repeat("x", 150)),
 	} {
-		if got, err := ParseTenants(text); err != nil || got != want {
+		if got, err := ParseTenants(text); err != nil || Tenant(got.String()) != want {
 			t.Errorf("%s: %q, %v", text, got, err)
 		}
 	}
@@ -84,9 +84,6 @@ func TestParseTenants(t *testing.T) {
 		if got, err := ParseTenants(text); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%q is taken for %q: %v", text, got, err)
 		}
-	}
-	if got := Tenant("a|b").Each(); len(got) != 2 || got[0] != "a" || got[1] != "b" {
-		t.Errorf("each of two: %q", got)
 	}
 }
 

@@ -5,37 +5,45 @@ import (
 	"strings"
 )
 
-// TenantSet is the tenants that one query reads, sorted and without duplicates. Use its members, not the result of
-// Join, to look up anything that belongs to a tenant, such as limits.
+// TenantSet is the tenants that one query reads, sorted and without duplicates.
 type TenantSet []Tenant
 
-// NewTenantSet returns the set of the given tenants. Each of them may be a list from ParseTenants.
+const tenantSeparator = "|"
+
+// NewTenantSet returns the set of the given tenants, ignoring empty names.
 func NewTenantSet(tenants ...Tenant) TenantSet {
-	var set TenantSet
-	for _, t := range tenants {
-		if t != "" {
-			set = append(set, t.Each()...)
-		}
-	}
-	slices.Sort(set)
-	return slices.Compact(set)
+	set := slices.Compact(slices.Sorted(slices.Values(tenants)))
+	return slices.DeleteFunc(set, func(t Tenant) bool { return t == "" })
 }
 
-// Contains reports whether t is in the set. If t is a list from ParseTenants, all of its members must be.
-func (s TenantSet) Contains(t Tenant) bool {
-	for name := range strings.SplitSeq(string(t), tenantSeparator) {
-		if _, found := slices.BinarySearch(s, Tenant(name)); !found {
+// ParseTenants parses one or more tenant names, separated by |. Errors wrap ErrInvalid.
+func ParseTenants(s string) (TenantSet, error) {
+	var tenants []Tenant
+	for name := range strings.SplitSeq(s, tenantSeparator) {
+		t, err := ParseTenant(name)
+		if err != nil {
+			return nil, err
+		}
+		tenants = append(tenants, t)
+	}
+	return NewTenantSet(tenants...), nil
+}
+
+// Contains reports whether all of the tenants are in the set.
+func (s TenantSet) Contains(tenants ...Tenant) bool {
+	for _, t := range tenants {
+		if _, found := slices.BinarySearch(s, t); !found {
 			return false
 		}
 	}
 	return true
 }
 
-// Join returns the set in the form of ParseTenants.
-func (s TenantSet) Join() Tenant {
+// String returns the set in the form that ParseTenants accepts.
+func (s TenantSet) String() string {
 	names := make([]string, len(s))
 	for i, t := range s {
 		names[i] = string(t)
 	}
-	return Tenant(strings.Join(names, tenantSeparator))
+	return strings.Join(names, tenantSeparator)
 }

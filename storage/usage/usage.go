@@ -244,11 +244,10 @@ func (m *Meter) RecordRejected(t series.Tenant, samples int) {
 
 // RecordQuery counts a finished query. A query across several tenants counts for each of them, with its cost
 // divided equally.
-func (m *Meter) RecordQuery(t series.Tenant, samples int64, cpu time.Duration) {
+func (m *Meter) RecordQuery(all series.TenantSet, samples int64, cpu time.Duration) {
 	if m == nil {
 		return
 	}
-	all := t.Each()
 	n := int64(len(all))
 	for _, t := range all {
 		if m.ignoresQueries(t) {

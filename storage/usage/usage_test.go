@@ -48,10 +48,10 @@ func TestMeterIsBounded(t *testing.T) {
 func TestUnknownTenantsLeaveRoomForRealOnes(t *testing.T) {
 	m := Meter{Exists: func(t series.Tenant) bool { return t == "real" }}
 	for i := range maxDays {
-		m.RecordQuery(series.Tenant(fmt.Sprint("a", i)), 0, 0)
+		m.RecordQuery(series.TenantSet{series.Tenant(fmt.Sprint("a", i))}, 0, 0)
 		m.RecordMetricRead(series.Tenant(fmt.Sprint("b", i)), "up", false)
 	}
-	m.RecordQuery("real", 0, 0)
+	m.RecordQuery(series.TenantSet{"real"}, 0, 0)
 	for _, d := range m.Drain() {
 		if d.Tenant == "real" && d.All[Queries] == 1 {
 			return
