@@ -635,6 +635,9 @@ func (q *query) execView(r *relation, t plan.Table, minT, maxT int64) error {
 	if t.Resolution == 0 {
 		v.Unused = q.unusedLabels(r)
 	}
+	if q.filter.Restricts() {
+		v.Leakproof = r.ref.Leakproof(syntaxParams(q.request.Params), v.Resolve)
+	}
 	if err := q.session.Exec(q.ctx, v.SQL(r.view)); err != nil {
 		return fmt.Errorf("create view for table %q: %w", r.ref.Name, err)
 	}

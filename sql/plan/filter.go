@@ -2,6 +2,7 @@ package plan
 
 import (
 	"regexp/syntax"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -54,7 +55,8 @@ func matches(column string, m *labels.Matcher) (condition string) {
 
 // barrier ends the SELECT of a view that has a filter. Without it, DuckDB may evaluate the statement's conditions before the
 // filter, and an error such as a failed cast would quote a hidden row. Conditions cannot move below a LIMIT, so the view
-// applies the time range itself.
+// applies the time range and the leakproof conditions itself. It does so after deduplication, so that an overwritten
+// value cannot reappear, and DuckDB moves them into the scans where that is correct.
 func (v *View) barrier() string {
 	if !v.Filter.Restricts() {
 		return ""
@@ -66,5 +68,14 @@ func (v *View) barrier() string {
 	if v.MaxT != MaxTime {
 		to = colTime + " <= " + literal(v.MaxT)
 	}
-	return filter(from, to) + " LIMIT 1000000000000000000"
+	return filter(from, to, v.Leakproof) + " LIMIT 1000000000000000000"
+}
+
+// Resolve returns the name inside the view and the type of a column, or empty strings if the view does not have it.
+func (v *View) Resolve(column string) (expression, kind string) {
+	c, ok := v.Table.Find(column)
+	if !ok || v.Unused[c.Label] {
+		return "", ""
+	}
+	return v.inner(slices.Index(v.Table.Columns, c)), c.Type()
 }

@@ -44,6 +44,8 @@ type View struct {
 	Tests   []Test // What the query's own predicates say; wider is right too.
 	// Filter hides rows of files. Sources in memory must hold only rows that it allows.
 	Filter restrict.Filter
+	// Leakproof is the part of the statement's conditions that may run before Filter. See syntax.Table.Leakproof.
+	Leakproof string
 
 	// Unused has the labels that the statement does not refer to. The view has no columns for them. It is nil for aggregates.
 	Unused map[string]bool
