@@ -148,11 +148,11 @@ func (l schemaLookup) narrow(t *catalog.Table) (bool, error) {
 	return len(visible.names) > 0, err
 }
 
-// visible finds out which of the candidates occur in visible series. Only the first call searches the whole history. Later
-// ones search the times that have changed since, and only while a candidate is missing.
+// visible finds out which of the candidates occur in visible series. It searches only while a candidate is missing: first
+// recent data, then the history. Once it has searched everything, later calls search only the times that have changed.
 func (l schemaLookup) visible(key visibleKey, candidates []string) (visibleNames, error) {
 	key.tenant, key.filter = l.tenant, l.filter
-	known, cached := l.cache.get(key)
+	known := l.cache.get(key)
 	if !slices.ContainsFunc(candidates, known.lacks) {
 		return known, nil
 	}
@@ -164,14 +164,18 @@ func (l schemaLookup) visible(key visibleKey, candidates []string) (visibleNames
 	if key.metric != "" {
 		q.Matchers = []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, key.metric)}
 	}
-	ranges := []series.TimeRange{{MinT: q.MinT, MaxT: q.MaxT}}
-	if cached {
+	ranges := restrict.RecentFirst()
+	if known.complete {
 		ranges = l.store.ChangedSince(l.ctx, l.tenant, known.version, q)
 	}
 	if n := len(ranges); n > 2 { // Every scrape can be a range of its own.
 		ranges = []series.TimeRange{ranges[0], {MinT: ranges[1].MinT, MaxT: ranges[n-1].MaxT}}
 	}
 	for _, r := range ranges {
+		if !slices.ContainsFunc(candidates, known.lacks) {
+			l.cache.put(key, known) // Its version does not advance, because r was not searched.
+			return known, nil
+		}
 		var found []string
 		if q.MinT, q.MaxT = r.MinT, r.MaxT; key.metricNames {
 			found, err = l.LabelValues(l.ctx, l.tenant, labels.MetricName, q)
@@ -183,7 +187,7 @@ func (l schemaLookup) visible(key visibleKey, candidates []string) (visibleNames
 		}
 		known.add(found)
 	}
-	known.version = version
+	known.version, known.complete = version, true
 	l.cache.put(key, known)
 	return known, nil
 }
@@ -197,9 +201,10 @@ type visibleKey struct {
 
 // visibleNames are the names that were found up to a version. Like the columns of a table, they outlive their series.
 type visibleNames struct {
-	names   []string // Sorted, and shared between copies.
-	bytes   int
-	version series.Version
+	names    []string // Sorted, and shared between copies.
+	bytes    int
+	version  series.Version
+	complete bool // All data up to version has been searched.
 }
 
 func (v *visibleNames) lacks(name string) bool {
@@ -232,11 +237,10 @@ func entryBytes(key visibleKey, v visibleNames) int {
 	return visibleEntryBytes + len(key.filter) + len(key.metric) + len(v.version.Others) + v.bytes
 }
 
-func (c *visibleCache) get(key visibleKey) (visibleNames, bool) {
+func (c *visibleCache) get(key visibleKey) visibleNames {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	v, ok := c.entries[key]
-	return v, ok
+	return c.entries[key]
 }
 
 func (c *visibleCache) put(key visibleKey, v visibleNames) {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -19,6 +20,7 @@ import (
 	"github.com/golang/snappy"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
 	"go.opentelemetry.io/collector/pdata/pcommon"
 	"go.opentelemetry.io/collector/pdata/pmetric/pmetricotlp"
@@ -152,6 +154,7 @@ func TestLabelAccess(t *testing.T) {
 	run("parameters", teams.parameters)
 	run("tokens", teams.tokens)
 	run("SQL", teams.statements)
+	run("SQL conditions", teams.conditions)
 	run("deletes", teams.deletes)
 }
 
@@ -479,13 +482,46 @@ func (x teams) statements() {
 	for _, text := range []string{"FROM system.files", "FROM system.partitions", "FROM system.usage", "FROM system.queries", "EXPLAIN SELECT * FROM m", "FROM information_schema.views, m"} {
 		x.status(text, x.call(tokens[0], sqlRequest(text), ""), "403")
 	}
+	// A label that only old series have is a column too.
+	now := time.Now()
+	for _, tenant := range []series.Tenant{"shared", "only"} {
+		x.add(tenant, now.Add(-26*time.Hour), 1, "aged", "team", "a", "former", "x")
+		x.add(tenant, now, 1, "aged", "team", "a")
+	}
+	compare("DESCRIBE aged", "", "200")
 	// A cached schema picks up a metric and a label that were hidden before.
-	at := time.Now().Add(-time.Hour)
+	at := now.Add(-time.Hour)
 	for _, tenant := range []series.Tenant{"shared", "only"} {
 		x.add(tenant, at, 1, "secret_metric", "team", "a")
 		x.add(tenant, at, 1, "m", "team", "a", "secret_label", "own")
 	}
 	compare("FROM system.columns WHERE table_name NOT LIKE '%@1h'", "", "200")
+}
+
+// conditions checks that the conditions which a restricted view applies itself do not change results.
+func (x teams) conditions() {
+	at, stale := time.Now().Add(-time.Minute), math.Float64frombits(value.StaleNaN)
+	// Two files and memory, each of which overwrites samples of the one before.
+	for _, values := range [][]float64{{9, 9, 0.1, 9, 9, stale, math.Inf(-1), 0.3}, {9, 1, 9, math.NaN(), stale}, {-0.05}} {
+		x.check(x.store.Flush(x.t.Context()))
+		for id, v := range values {
+			x.add("shared", at, v, "c", "team", "ab", "id", fmt.Sprint(id), "v", "x")
+			x.add("only", at, v, "c", "team", "ab", "id", fmt.Sprint(id), "v", "x")
+		}
+		x.add("shared", at, 777, "c", "team", "secret", "id", "secret")
+	}
+	for _, from := range []string{
+		"c WHERE value > 5 AND id::INT >= 0", "c WHERE value <= 1", "c WHERE value IN (0.1, .300000000000000000, -0.05)", "c WHERE id = 1",
+		"c WHERE value <> '9' OR id LIKE '2%'", `"m@1h" WHERE max BETWEEN 1e1 AND 1000 AND count = 1`,
+		"c a, c b WHERE a.value > 5 AND b.value < 0", "c WHERE value > 0 AND id > (SELECT min(id) FROM c)",
+		"m LEFT JOIN c USING (id) WHERE c.value IS NULL OR c.value > 5", "m FULL JOIN c USING (id) WHERE c.value > 5",
+	} {
+		request := sqlRequest("FROM "+from+" ORDER BY ALL") + "&indexed=false"
+		want := x.ok(x.only, request, "")
+		if x.same(from, x.ok(x.restricted, request, ""), want); strings.Count(want, "\n") < 2 {
+			x.t.Errorf("%s returns no rows", from)
+		}
+	}
 }
 
 func (x teams) deletes() {

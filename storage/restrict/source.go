@@ -6,6 +6,7 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -117,7 +118,7 @@ func (s *Source) Metadata(ctx context.Context, t series.Tenant, metric string) (
 	if err != nil || len(all) == 0 || !s.Filter(ctx).Restricts() {
 		return all, err
 	}
-	q := series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64, NoSamples: true}
+	q := series.Query{NoSamples: true}
 	if metric != "" {
 		m, err := labels.NewMatcher(labels.MatchRegexp, labels.MetricName, regexp.QuoteMeta(metric)+"(|_total|_info|_bucket|_g?sum|_g?count)")
 		if err != nil {
@@ -125,15 +126,31 @@ func (s *Source) Metadata(ctx context.Context, t series.Tenant, metric string) (
 		}
 		q.Matchers = append(q.Matchers, m)
 	}
-	names, err := s.LabelValues(ctx, t, labels.MetricName, q)
-	if err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(slices.Clone(all), func(m series.Metadata) bool {
+	var names []string
+	hidden := func(m series.Metadata) bool {
 		visible := func(suffix string) bool {
 			_, found := slices.BinarySearch(names, m.Metric+suffix)
 			return found
 		}
 		return !visible("") && !slices.ContainsFunc(familySuffixes[m.Type], visible)
-	}), nil
+	}
+	for _, r := range RecentFirst() {
+		q.MinT, q.MaxT = r.MinT, r.MaxT
+		found, err := s.LabelValues(ctx, t, labels.MetricName, q)
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, found...)
+		if slices.Sort(names); !slices.ContainsFunc(all, hidden) {
+			break
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), hidden), nil
+}
+
+// RecentFirst divides all time into recent data and the history before it, for searches that can stop once they have found
+// certain names. It cuts at the start of a day, where files end.
+func RecentFirst() []series.TimeRange {
+	cut := series.Day(time.Now().Add(-time.Hour).UnixMilli()) * series.DayMillis
+	return []series.TimeRange{{MinT: cut, MaxT: math.MaxInt64}, {MinT: math.MinInt64, MaxT: cut - 1}}
 }
