@@ -2,8 +2,11 @@ package e2e
 
 import (
 	"bytes"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"net/url"
 	"path/filepath"
 	"strconv"
@@ -23,6 +26,7 @@ type splitCluster struct {
 	t                 testing.TB
 	database, objects string
 	cert, key         string
+	config            string    // Added to that of each node.
 	start             time.Time // Of 30 days of samples.
 }
 
@@ -35,7 +39,7 @@ func newSplitCluster(t testing.TB) *splitCluster {
 
 // node prepares a node without starting it.
 func (c *splitCluster) node(name, roles, listen string) *runningNode {
-	return newNode(c.t, onPostgres(c.database, name)+overS3(c.objects, "split")+
+	return newNode(c.t, onPostgres(c.database, name)+overS3(c.objects, "split")+c.config+
 		fmt.Sprintf("roles: [%s]\nsql: {enabled: false}\nquery: {split_min_samples: 100}\n", roles)+
 		fmt.Sprintf("cluster: {replicas: 2, listen: %q, cert_file: %q, key_file: %q, ca_file: %q}\n", listen, c.cert, c.key, c.cert))
 }
@@ -81,11 +85,25 @@ func (c *splitCluster) query(n *runningNode, endpoint, expr string, split bool) 
 	return data
 }
 
+// restrictedToken creates a read token for some series of the default tenant.
+func restrictedToken(n *runningNode, selectors ...string) string {
+	body, err := json.Marshal(map[string]any{"name": "team", "tenants": []string{"default"}, "rights": []string{"read"}, "selectors": selectors})
+	if err == nil {
+		body, err = n.do(http.MethodPost, "/api/v1/admin/tokens", "application/json", body)
+	}
+	var response struct{ Data struct{ Token string } }
+	if err != nil || json.Unmarshal(body, &response) != nil {
+		n.t.Fatalf("create a token: %v %s", err, body)
+	}
+	return response.Data.Token
+}
+
 // TestSplitQueries: a replica and a query-only node evaluate parts over flushed and unflushed samples, and the query
-// survives the loss of one of them.
+// survives the loss of one of them. They also apply the selectors of a restricted token.
 func TestSplitQueries(t *testing.T) {
 	t.Parallel()
 	c, rng, replicaAddress := newSplitCluster(t), seed.Rand(t), freeAddress(t)
+	c.config = "tenants: {mode: token}\n"
 	replica, writer := c.node("replica", "ingest, query", replicaAddress), c.node("writer", "ingest", freeAddress(t))
 	reader := c.node("reader", "query", freeAddress(t))
 	for _, n := range []*runningNode{replica, writer, reader} {
@@ -94,8 +112,12 @@ func TestSplitQueries(t *testing.T) {
 	for _, n := range []*runningNode{replica, writer, reader} {
 		n.ready()
 	}
+	operator := strings.TrimSpace(runCommand(t, true, "token", "first", "--config.file="+writer.config, "--data.dir="+writer.dir))
+	writer.client = writer.withToken(operator).client
 	c.awaitPeers(writer, 2)
+	token := restrictedToken(writer, `{job!="1"}`, `{instance=~"[125]"}`) // A query of only a few series is not split.
 	coordinator := c.node("coordinator", "query", replicaAddress) // It cannot listen there, which must not stop it.
+	coordinator.client = coordinator.withToken(operator).client
 	coordinator.start()
 	c.write(writer, rng, 12, 9, 12, 10*time.Minute)
 	writer.flush()
@@ -114,6 +136,25 @@ func TestSplitQueries(t *testing.T) {
 		compare()
 		if plan := string(c.query(coordinator, "explain", expr, true)); !strings.Contains(plan, `"node":"replica"`) || !strings.Contains(plan, `"node":"reader"`) {
 			return fmt.Errorf("plan: %s", plan)
+		}
+		return nil
+	})
+	team := &runningNode{server: coordinator.withToken(token)}
+	own := c.query(coordinator, "query_range", `rate(requests_total{instance!="9"}[1h])`, false)
+	remoteParts := func() float64 {
+		n, err := coordinator.metricValue(`herringbone_promql_parts_sent_total{outcome="remote"}`)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	before := remoteParts()
+	await(t, "a peer to evaluate a restricted part", 2*time.Minute, func() error {
+		if got := c.query(team, "query_range", "rate(requests_total[1h])", true); !bytes.Equal(got, own) {
+			t.Fatalf("restricted:\n%.500s\nwith the matcher:\n%.500s", got, own)
+		}
+		if remoteParts() == before {
+			return errors.New("all parts were evaluated locally")
 		}
 		return nil
 	})

@@ -145,6 +145,38 @@ visit('a new token shows the expiry that it inherits', 'status', async (page) =>
   }
 }, { node: byToken, allowed: ['401'] });
 
+visit('a restricted token is created, and sees only its series', 'status?show=tenants', async (page) => {
+  await newTenant('coral');
+  await signIn(page, (await newToken(['coral'], ['read', 'admin'])).token, 'coral');
+  await page.getByPlaceholder('grafana').fill('team');
+  await page.getByLabel('Restrict to series').fill('{n="1"}');
+  await page.getByRole('button', { name: 'Add selector' }).click();
+  await page.getByLabel('Or series').fill('{n="2"}');
+  await page.getByRole('button', { name: 'Create token' }).click();
+  const token = await page.getByRole('status').locator('code').innerText();
+  await page.getByRole('row', { name: /team/ }).getByText('{n="1"} or {n="2"}').waitFor();
+  await signedInAs(page, 'coral').click();
+  await page.getByRole('button', { name: 'Sign out' }).click();
+
+  // A 403 fails the test: the UI must not request what the token is denied.
+  await signIn(page, token, 'coral');
+  await page.getByRole('link', { name: 'Status' }).click();
+  await visitSections(page, { Cardinality: '2 active series', Clients: 'needs a token' });
+  assert.equal(await page.getByRole('link', { name: 'Alerts' }).count(), 0);
+  for (const path of ['explore?metric=coral_large', 'query?g0.expr={__name__=~"coral.*"}']) {
+    await page.goto(byToken + path);
+    await page.getByRole('img', { name: 'Graph of 2 series' }).waitFor();
+    assert.doesNotMatch(await page.locator('body').innerText(), /coral_small/);
+  }
+  await page.getByRole('button', { name: /^(Plan|Explain)$/ }).click();
+  await page.getByText('your access is restricted by label').waitFor();
+  await page.goto(`${byToken}sql?tab=plan&q=FROM samples`);
+  await page.getByText(/^2 rows/).waitFor();
+  const tables = page.getByRole('navigation', { name: 'Tables' });
+  await tables.getByText('coral_large').waitFor();
+  assert.doesNotMatch(await tables.innerText(), /coral_small|system.files/);
+}, { node: byToken, allowed: ['401'] });
+
 visit('an operator sees the backup, and switches tenants', 'status', async (page) => {
   await newTenant('olive');
   await signIn(page, operator, 'default');

@@ -1,4 +1,6 @@
-export const ownTables = ['samples', 'exemplars', 'system.metrics', 'system.labels', 'system.files', 'system.partitions', 'system.queries'];
+/** The built-in tables that are also available when access is restricted by label. */
+export const filterableTables = ['samples', 'exemplars', 'system.metrics', 'system.labels'];
+export const ownTables = [...filterableTables, 'system.files', 'system.partitions', 'system.queries'];
 
 /** quoteName writes a name as SQL takes it. */
 export const quoteName = (name: string) => (/^[a-z_][a-z0-9_]*$/.test(name) ? name : `"${name.replaceAll('"', '""')}"`);

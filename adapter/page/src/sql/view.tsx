@@ -1,6 +1,7 @@
 import { Suspense, lazy, useMemo, useState } from 'react';
 import { data } from '../api/client';
 import { labelValues } from '../api/prometheus';
+import { useSession } from '../api/session';
 import { useAnswer } from '../api/use';
 import { useDraft } from '../editor/draft';
 import { go } from '../location';
@@ -9,7 +10,7 @@ import { RunningQueries } from '../parts/running';
 import { Answered } from '../parts/state';
 import { type SQLAnswer, ask } from './answer';
 import { Downloads } from './download';
-import { ownTables } from './names';
+import { filterableTables, ownTables } from './names';
 import { SQLPlan, isPlan } from './plan';
 import { SQLPlot, gridOf } from './plot';
 import { ResultTable, RowCount } from './result';
@@ -26,14 +27,18 @@ const examples = [
 const tabs = [['table', 'Table'], ['plot', 'Graph'], ['plan', 'Plan']] as const;
 type Tab = (typeof tabs)[number][0];
 
+/** EXPLAIN is not available when access is restricted by label. */
+const useTabs = () => (useSession().selectors ? tabs.filter(([name]) => name !== 'plan') : tabs);
+
 /** The SQL view. The address has the statement that was run, and how its answer is shown. */
 export default function SQLView({ params }: { params: URLSearchParams }) {
   const statement = params.get('q') ?? '';
-  const tab = (params.get('tab') ?? 'table') as Tab;
+  const restricted = useSession().selectors !== undefined;
+  const tab = useTabs().find(([name]) => name === params.get('tab'))?.[0] ?? 'table';
   const [runs, setRuns] = useState(0);
   const draft = useDraft(statement);
   const names = useAnswer((signal) => Promise.all([labelValues('__name__', [], { signal }), data<string[]>('api/v1/labels', {}, { signal })]), []);
-  const tables = useMemo(() => [...ownTables, ...(names.data?.[0] ?? [])], [names.data]);
+  const tables = useMemo(() => [...(restricted ? filterableTables : ownTables), ...(names.data?.[0] ?? [])], [names.data, restricted]);
   const columns = useMemo(() => ['time', 'value', ...(names.data?.[1] ?? [])], [names.data]);
   const show = (q: string, as: Tab) => go('sql', new URLSearchParams({ q, tab: as }));
   const run = (text?: string) => {
@@ -55,7 +60,7 @@ export default function SQLView({ params }: { params: URLSearchParams }) {
           </div>
           {statement === '' ? <Examples onPick={run} /> : <Answer key={statement} statement={statement} tab={tab} runs={runs} onTab={(t) => show(statement, t)} />}
         </section>
-        <RunningQueries kind="sql" />
+        {!restricted && <RunningQueries kind="sql" />}
       </div>
     </main>
   );
@@ -78,12 +83,13 @@ interface AnswerProps {
 }
 
 function Answer({ statement, tab, runs, onTab }: AnswerProps) {
+  const available = useTabs();
   const explain = tab === 'plan' && !/^\s*explain/i.test(statement);
   const asked = useAnswer((signal) => ask(explain ? `EXPLAIN ${statement}` : statement, signal), [runs, explain]);
   return (
     <div className="answer">
       <div className="options">
-        <Choice label="Show as" options={tabs} value={tab} onChange={onTab} />
+        <Choice label="Show as" options={available} value={tab} onChange={onTab} />
         <Downloads statement={statement} />
       </div>
       <Answered asked={asked}>
