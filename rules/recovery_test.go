@@ -261,7 +261,7 @@ func TestAPIShowsEvaluatedDefinition(t *testing.T) {
 		defer kill()
 		time.Sleep(2 * time.Minute)
 		res := httptest.NewRecorder()
-		err := m.serveRules(res, httptest.NewRequest("GET", "/", nil), "t")
+		err := m.serveRules(res, httptest.NewRequest("GET", "/", nil), series.TenantSet{"t"})
 		if body := res.Body.String(); err != nil || !strings.Contains(body, `"query":"input"`) || !strings.Contains(body, "file differs") {
 			t.Errorf("%s, %v", body, err)
 		}

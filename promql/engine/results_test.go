@@ -257,7 +257,7 @@ func TestAnswer(t *testing.T) {
 		"an end between steps":          {next: ask(110, 315), want: "310..310"},
 		"other times of steps":          {next: ask(105, 305), want: "105..305"},
 		"another time":                  {next: ask(400, 600), want: "400..600"},
-		"another tenant":                {next: func() *cacheQuery { q := ask(100, 300); q.Tenant = "u"; return q }(), want: "100..300"},
+		"another tenant":                {next: func() *cacheQuery { q := ask(100, 300); q.Tenants = series.TenantSet{"u"}; return q }(), want: "100..300"},
 		"another lookback":              {next: func() *cacheQuery { q := ask(100, 300); q.Lookback = 5; return q }(), want: "100..300"},
 		"another step":                  {next: func() *cacheQuery { q := ask(100, 300); q.Step = 20; return q }(), want: "100..300"},
 		"a late sample":                 {change: func(s *script) { s.write(155, 155) }, next: ask(110, 310), want: "160..170 310..310"},

@@ -86,7 +86,7 @@ func TestTopIsBounded(t *testing.T) {
 		}
 		bytes := 0
 		for k := range tracker.sums.slots[0].sums {
-			bytes += len(k.text) + len(k.tenant)
+			bytes += len(k.text) + len(k.tenants)
 		}
 		if s := tracker.sums.slots[0]; len(s.sums) > mostTexts || bytes > mostBytes || bytes != s.bytes {
 			t.Errorf("%d texts of %d bytes, counted %d", len(s.sums), bytes, s.bytes)
