@@ -116,7 +116,7 @@ func TestSplitQueries(t *testing.T) {
 	writer.client = writer.withToken(operator).client
 	c.awaitPeers(writer, 2)
 	token := restrictedToken(writer, `{job!="1"}`, `{instance=~"[125]"}`) // A query of only a few series is not split.
-	coordinator := c.node("coordinator", "query", replicaAddress) // It cannot listen there, which must not stop it.
+	coordinator := c.node("coordinator", "query", replicaAddress)         // It cannot listen there, which must not stop it.
 	coordinator.client = coordinator.withToken(operator).client
 	coordinator.start()
 	c.write(writer, rng, 12, 9, 12, 10*time.Minute)
