@@ -170,8 +170,8 @@ func (s *admittedSource) LabelValues(ctx context.Context, t series.Tenant, name 
 	})
 }
 
-// Estimated memory of one item of a response, in addition to its strings.
-const exemplarBytes, metadataBytes = 128, 128
+// exemplarBytes is the estimated memory of an exemplar in a response.
+const exemplarBytes = 128
 
 func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, minT, maxT int64, sets ...[]*labels.Matcher) ([]series.ExemplarSeries, error) {
 	return ifAdmitted(ctx, t, func(admitted *limits.Query) ([]series.ExemplarSeries, error) {
@@ -195,14 +195,6 @@ func (s *admittedSource) SelectExemplars(ctx context.Context, t series.Tenant, m
 
 func (s *admittedSource) Metadata(ctx context.Context, t series.Tenant, metric string) ([]series.Metadata, error) {
 	return ifAdmitted(ctx, t, func(*limits.Query) ([]series.Metadata, error) {
-		found, err := s.source.Metadata(ctx, t, metric)
-		if err != nil {
-			return nil, err
-		}
-		var size int64
-		for _, m := range found {
-			size += metadataBytes + int64(len(m.Metric)+len(m.Help))
-		}
-		return found, queries.Reserve(ctx, size)
+		return s.source.Metadata(ctx, t, metric)
 	})
 }

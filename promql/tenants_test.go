@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/limits"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 	"herringbone/storage/series/seriestest"
@@ -90,3 +91,22 @@ func TestSeveralTenants(t *testing.T) {
 }
 
 const tenantID = "__tenant_id__"
+
+func TestSharedMetadataIsReservedOnce(t *testing.T) {
+	m, tenants := &seriestest.Memory{}, series.TenantSet{"a", "b", "c"}
+	for _, tenant := range tenants {
+		if _, err := m.Append(t.Context(), tenant, &series.Batch{Metadata: []series.Metadata{{Metric: "up", Help: strings.Repeat("x", 1000)}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for limit, want := range map[int64]int{2000: http.StatusOK, 1000: http.StatusUnprocessableEntity} {
+		h := testAPI(t, m, func(o *Options) {
+			o.Memory = newBudget(t, 64<<20, 0)
+			o.Limits = limits.New(limits.Options{Of: func(series.Tenant) *limits.Limits { return &limits.Limits{MemoryPerQuery: limit} }})
+			o.Scope = func(*http.Request) (series.TenantSet, restrict.Filter, error) { return tenants, restrict.Filter{}, nil }
+		}).Handler()
+		if w := get(h, "/api/v1/metadata"); w.Code != want {
+			t.Errorf("limit of %d bytes: %d %.200s", limit, w.Code, w.Body)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
+	"github.com/prometheus/prometheus/prompb"
 
 	"herringbone/remote/pipeline"
 	"herringbone/storage/restrict"
@@ -73,11 +74,27 @@ func TestExtraLabelsHaveSeparateElections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
 		for i, params := range []string{"team=a&extra_label=__replica__=0", "team=b&extra_label=__replica__=1", "team=b&extra_label=__replica__=2"} {
-			w := httptest.NewRecorder()
-			n.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/write?extra_label="+params, strings.NewReader("up,cluster=eu value=1")))
-			if got := registered(t, n.handler, "deduplicated_samples_total", ""); w.Code != http.StatusNoContent || (got > 0) != (i == 2) {
-				t.Errorf("%s: status %d, %v samples deduplicated", params, w.Code, got)
-			}
+			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				r.URL.RawQuery = "extra_label=" + params
+				n.ServeHTTP(w, r)
+			})
+			w := post(proxy, typeOne, encode(t, &prompb.WriteRequest{Timeseries: []prompb.TimeSeries{{
+				Labels:  []prompb.Label{{Name: "__name__", Value: "up"}, {Name: "cluster", Value: "eu"}},
+				Samples: []prompb.Sample{{Value: 1, Timestamp: time.Now().UnixMilli()}},
+			}}}))
+			wantStatus(t, params, w.Code, []int{204, 204, 202}[i])
+		}
+	})
+}
+
+// Nodes of version 0.4.0 hold this election under the cluster's name.
+func TestLineProtocolKeepsItsElectionWithExtraLabels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		wantStatus(t, "the elected replica", n.send(t, "eu", "a"), 204)
+		n.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/write?extra_label=dc=x", strings.NewReader("up,cluster=eu,__replica__=b value=1")))
+		if got := registered(t, n.handler, "deduplicated_samples_total", ""); got != 1 {
+			t.Errorf("%v samples deduplicated, want 1", got)
 		}
 	})
 }

@@ -33,8 +33,8 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 	only, _ := access.TenantFilter(r.Context()) // It fails only if CallerOf does.
 	position, err := n.dir.Catalog.Position(r.Context())
 	marker := ""
-	if tenants, _ := access.TenantIDs(r); err == nil && len(tenants) == 1 {
-		marker, err = n.deleteMarker(r.Context(), tenants[0], position.Epoch)
+	if tenants, _ := access.TenantIDs(r); err == nil && len(tenants) > 0 {
+		marker, err = n.deleteMarker(r.Context(), tenants, position.Epoch)
 	}
 	if err != nil {
 		refuse(err).ServeHTTP(w, r)
@@ -48,10 +48,10 @@ func (n *node) serveIdentity(w http.ResponseWriter, r *http.Request) {
 
 // deleteMarker is a hash of the tenant's newest delete request and the catalog's epoch. The request's ID would show when a
 // previous owner of the name was deleted.
-func (n *node) deleteMarker(ctx context.Context, t series.Tenant, epoch int64) (string, error) {
-	newest, err := n.dir.Catalog.Receipts(ctx, t, 1)
-	id := string(t)
-	if len(newest) > 0 {
+func (n *node) deleteMarker(ctx context.Context, tenants series.TenantSet, epoch int64) (string, error) {
+	newest, err := n.dir.Catalog.Receipts(ctx, tenants[0], 1)
+	id := tenants.String()
+	if len(newest) > 0 && len(tenants) == 1 {
 		id = newest[0].ID
 	}
 	if epoch != 0 { // Otherwise the marker is that of version 0.4.0, whose imports can resume.

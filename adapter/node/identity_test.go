@@ -37,6 +37,17 @@ func TestIdentityDescribesOnlyTheCaller(t *testing.T) {
 	}
 }
 
+func TestIdentityOfSeveralTenantsHasADeleteMarker(t *testing.T) {
+	n := tenantNode(t)
+	fillTenant(t, n, "crimson")
+	fillTenant(t, n, "azure")
+	body := requester(t, n)(http.StatusOK, "azure|crimson", http.MethodGet, "/api/v1/status/identity", "")
+	var got struct{ Data identityStatus }
+	if err := json.Unmarshal([]byte(body), &got); err != nil || got.Data.DeleteMarker == "" {
+		t.Errorf("%s: %v", body, err)
+	}
+}
+
 // An import resumes only while the identity for writes is the same.
 func TestDeletesChangeTheIdentity(t *testing.T) {
 	n := tenantNode(t)

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/aggregate"
+	"herringbone/storage/queries"
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
@@ -195,19 +196,23 @@ func (x Tenants) SelectExemplars(ctx context.Context, t series.TenantSet, minT, 
 
 // Metadata extends series.MetadataSource to a set of tenants.
 func (x Tenants) Metadata(ctx context.Context, t series.TenantSet, metric string) ([]series.Metadata, error) {
-	if len(t) == 1 {
-		return x.Metadatas.Metadata(ctx, t[0], metric)
-	}
+	const entryBytes = 128 // In addition to its strings.
 	var all []series.Metadata
+	seen := map[series.Metadata]bool{}
 	for _, one := range t {
 		found, err := x.Metadatas.Metadata(ctx, one, metric)
 		if err != nil {
 			return nil, err
 		}
+		var size int64
 		for _, m := range found {
-			if !slices.Contains(all, m) {
-				all = append(all, m)
+			if !seen[m] {
+				all, seen[m] = append(all, m), true
+				size += entryBytes + int64(len(m.Metric)+len(m.Help))
 			}
+		}
+		if err := queries.Reserve(ctx, size); err != nil {
+			return nil, err
 		}
 	}
 	return all, nil

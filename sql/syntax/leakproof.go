@@ -15,6 +15,9 @@ import (
 // Limits on what Leakproof copies from a statement, which can repeat a long parameter many times.
 const maxLeakproofConstants, maxLeakproofString = 1000, 1024
 
+// maxLeakproofUses limits the different conditions on one table, because each use of the table evaluates all of them.
+const maxLeakproofUses = 4
+
 // Leakproof returns an SQL condition that every needed row of the table satisfies, or "" if it finds none. The condition
 // only compares columns with constants and cannot fail, so it is safe to evaluate on rows that the caller may not see.
 //
@@ -28,7 +31,10 @@ func (t *Table) Leakproof(params Params, resolve func(column string) (expression
 		}
 		uses = append(uses, l.condition(l.use.from.node.Node("where_clause")))
 	}
-	return joinKnown(" OR ", slices.Compact(uses)...)
+	if uses = slices.Compact(uses); len(uses) > maxLeakproofUses {
+		return ""
+	}
+	return joinKnown(" OR ", uses...)
 }
 
 // leakproof translates the WHERE clause of one use of a table. Its methods return "" for what they do not support.

@@ -13,6 +13,8 @@ func TestLeakproof(t *testing.T) {
 		"t where job <> $2 or count is null":         "(((j <> 'it''s') OR (c IS NULL)))",
 		"t where job like 'a%'":                      "((j LIKE 'a%'))",
 		"t a, t b where a.value > 1 and b.value < 0": "(((v > 1)) OR ((v < 0)))",
+		// Planning would be quadratic.
+		"t a, t b, t c, t d, t e where a.value = 1 and b.value = 2 and c.value = 3 and d.value = 4 and e.value = 5": "",
 		// These can fail or leak.
 		"t where job = 1":            "",
 		"t where job in ('a', 1)":    "",
