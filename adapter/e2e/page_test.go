@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -35,6 +36,9 @@ func pageTool(t *testing.T, env []string, name string, args ...string) {
 	t.Logf("%s", out)
 }
 
+// pageInstall keeps parallel tests from running npm ci in the same directory.
+var pageInstall sync.Mutex
+
 // pageDependencies installs what the lock file names, unless it is there.
 func pageDependencies(t *testing.T) {
 	t.Helper()
@@ -44,6 +48,8 @@ func pageDependencies(t *testing.T) {
 			t.Fatalf("the tests of the page need Node.js 18 or newer, npm and Chromium (on Debian: apt-get install nodejs npm chromium): %v", err)
 		}
 	}
+	pageInstall.Lock()
+	defer pageInstall.Unlock()
 	lock, err := os.Stat(filepath.Join(pageSources, "package-lock.json"))
 	if err != nil {
 		t.Fatal(err)
