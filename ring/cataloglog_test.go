@@ -183,7 +183,7 @@ func TestRestartNeedsNoLogEntry(t *testing.T) {
 		n := h.nodes[0]
 		before := n.catalog.LogPosition()
 		_, err := n.ring.register(t.Context())
-		if after := n.catalog.LogPosition(); err != nil || after != before {
+		if after := n.catalog.LogPosition(); err != nil || after.ID != before.ID {
 			t.Errorf("the log went from %+v to %+v: %v", before, after, err)
 		}
 	})

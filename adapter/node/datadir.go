@@ -118,6 +118,8 @@ func LogOptions(cfg config.Config, dir string, b *Objects) catalog.LogOptions {
 		address = "the data directory"
 	} else if endpoint, err := url.Parse(cfg.Bucket.Endpoint); err == nil && endpoint.Host != "" {
 		address += " at " + endpoint.Host
+	} else if location, err := cfg.Bucket.Location(); err == nil { // It includes the Azure storage account.
+		address = location
 	}
 	return catalog.LogOptions{Bucket: own.Bucket, Place: own.Place, Self: own.Self, Alone: own.Alone, Address: address}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -70,6 +71,8 @@ type LogPosition struct {
 	Branch string `json:"branch"`
 	// Origin is the last entry before this branch.
 	Origin logPoint `json:"origin,omitzero"`
+	// Ancestors holds, by address, the last entry that earlier branches of this history wrote there. It is never modified.
+	Ancestors map[string]logPoint `json:"ancestors"`
 	// Tentative means that only leases and bucket properties have changed since Origin.
 	Tentative bool `json:"tentative,omitempty"`
 }
@@ -258,7 +261,7 @@ func (s logState) owned() bool { return s.Log.Seq > 0 && s.Log.Fingerprint == s.
 func (s logState) hasStaged(id string) bool { return s.staged != nil && s.staged.ID == id }
 
 func (s logState) same(other logState) bool {
-	return s.Log == other.Log && s.Store == other.Store && (s.staged == nil && other.staged == nil || s.staged != nil && other.hasStaged(s.staged.ID))
+	return reflect.DeepEqual(s.Log, other.Log) && s.Store == other.Store && (s.staged == nil && other.staged == nil || s.staged != nil && other.hasStaged(s.staged.ID))
 }
 
 func readLogState(ctx context.Context, t *transaction, position func(context.Context, *transaction) (Position, error)) (s logState, err error) {

@@ -162,7 +162,7 @@ func TestClaimOfWrongBucketBeforeLog(t *testing.T) {
 	r.revert(c, dump)
 	c = r.plain(r.database)
 	r.must(c.detachLog(t.Context()))
-	r.must(c.ClaimLog(t.Context(), LogOptions{Bucket: &memoryBucket{objects: map[string][]byte{}}}, func() error { return c.StartEpoch(t.Context()) }))
+	r.must(c.ClaimLog(t.Context(), LogOptions{Address: "wrong", Bucket: &memoryBucket{objects: map[string][]byte{}}}, func() error { return c.StartEpoch(t.Context()) }))
 	wantFiles(t, r.node(), 1)
 }
 
@@ -245,6 +245,14 @@ func TestRestoreUnderRunningNode(t *testing.T) {
 	check()
 	r.must(run("pg_restore", "--clean", dump))
 	check()
+
+	drop() // The schema is restored first.
+	r.must(run("pg_restore", "--schema-only", dump))
+	r.must(run("pg_restore", "--data-only", dump))
+	check()
+	if err := run("pg_restore", "--data-only", dump); !strings.Contains(fmt.Sprint(err), "already contains a Herringbone catalog") {
+		t.Errorf("got %v", err)
+	}
 
 	drop() // A starting node has only created the tables.
 	r.must(c.db.Migrate(ctx))

@@ -35,7 +35,7 @@ func (c *Catalog) logged(ctx context.Context, fn func(*transaction) error) error
 			if err != nil {
 				return err
 			}
-			if p.Log != (LogPosition{}) || p.lacks(t.floor) {
+			if p.Log.Instance != "" || p.lacks(t.floor) {
 				return errHasLog
 			}
 			return fn(t)
@@ -233,7 +233,7 @@ func (l *bucketLog) nextEntry(s logState) *logEntry {
 	e.Seq, e.ID = e.Seq+1, newLogID()
 	if e.Bucket != l.Address {
 		e.Bucket = l.Address
-		e.branchFrom(s.Log.settled(), true)
+		e.branchFrom(true, s.Log)
 	}
 	return e
 }

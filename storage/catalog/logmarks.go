@@ -69,7 +69,7 @@ func (c *Catalog) mark(ctx context.Context, t *transaction, fn func(*transaction
 	if err != nil {
 		return false, err
 	}
-	if p.Log == (LogPosition{}) {
+	if p.Log.Instance == "" {
 		return false, fn(t)
 	}
 	changes, err := t.record(fn)

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"herringbone/storage/bucket"
 	"herringbone/storage/series"
@@ -23,6 +25,7 @@ type logPoint struct {
 	Seq    int64  `json:"seq"`
 }
 
+// before orders the entries that were written to one bucket.
 func (p logPoint) before(q logPoint) bool {
 	return cmp.Or(cmp.Compare(p.Epoch, q.Epoch), cmp.Compare(p.Seq, q.Seq)) < 0
 }
@@ -39,8 +42,16 @@ func (p LogPosition) settled() logPoint {
 
 func (p LogPosition) sameLog(q LogPosition) bool { return p.Branch == q.Branch }
 
-func (p *LogPosition) branchFrom(origin logPoint, tentative bool) {
-	p.Branch, p.Origin, p.Tentative = newLogID(), origin, tentative
+// branchFrom starts a branch that continues the history of each parent. The first one is its origin.
+func (p *LogPosition) branchFrom(tentative bool, parents ...LogPosition) {
+	p.Branch, p.Origin, p.Tentative, p.Ancestors = newLogID(), parents[0].settled(), tentative, map[string]logPoint{}
+	for _, parent := range parents {
+		for _, a := range append(slices.Collect(maps.Values(parent.Ancestors)), parent.settled()) {
+			if p.Ancestors[a.Bucket].before(a) {
+				p.Ancestors[a.Bucket] = a
+			}
+		}
+	}
 }
 
 // behind is before for positions that may be in different logs.
@@ -48,12 +59,16 @@ func (p LogPosition) behind(q LogPosition) bool {
 	if p.Seq == 0 || p.sameLog(q) {
 		return p.before(q)
 	}
-	return p.settled().before(q.settled())
+	return !p.includes(q)
 }
 
 // includes reports whether the log that ends at p has all changes up to q, a position in another log.
 func (p LogPosition) includes(q LogPosition) bool {
-	return !p.Origin.before(q.settled()) || q.Tentative && p.Branch == q.Origin.Branch && !p.settled().before(q.Origin)
+	last := q.settled()
+	if p.Branch == last.Branch {
+		return !p.point().before(last)
+	}
+	return !p.Ancestors[last.Bucket].before(last)
 }
 
 // inOtherBucket reports whether the database cannot continue from the bucket's log, if any, without a move.
@@ -92,12 +107,9 @@ func (r *reconciler) checkMove(ctx context.Context) (err error) {
 			return r.errForked()
 		}
 	case r.atRecordedAddress():
-		return nil
-	case r.MayMove && r.instance() == "":
-		if p.settled().Seq == 0 { // Nothing has been committed since the log started, perhaps in the wrong bucket.
-			return nil
-		}
-		if complete, err := r.hasAllFiles(ctx); complete || err != nil {
+		return r.checkNotEmpty(ctx)
+	case r.instance() == "":
+		if live, found, err := r.countFiles(ctx); err != nil || found == live && (r.MayMove || head == nil && live > 0) {
 			return err
 		}
 	}
@@ -110,16 +122,26 @@ func (r *reconciler) errForked() error {
 		"To continue from that log instead, replace the database with an empty one (or move catalog.db away) and run \"herringbone catalog rebuild\"", r.db.Log.Bucket, r.Place)
 }
 
-// hasAllFiles reports whether a move would leave no live file behind.
-func (r *reconciler) hasAllFiles(ctx context.Context) (bool, error) {
+// checkNotEmpty keeps a log from starting in a bucket that has none of the live files, such as a volume that is not mounted.
+func (r *reconciler) checkNotEmpty(ctx context.Context) error {
+	live, found, err := r.countFiles(ctx)
+	if err != nil || live == 0 || found > 0 {
+		return err
+	}
+	return series.Errorf(ErrWrongBucket, "%s has none of the catalog's %d files: check --config.file and bucket.url, and that its volume is mounted. "+
+		"If the files are lost, run \"herringbone catalog claim --abandon-commits\"", r.Place, live)
+}
+
+// countFiles returns the number of live files, and how many of them are in the bucket.
+func (r *reconciler) countFiles(ctx context.Context) (live, found int, err error) {
 	missing := map[string]bool{}
-	err := r.c.db.Look(ctx, func(t *transaction) error {
+	err = r.c.db.Look(ctx, func(t *transaction) error {
 		return eachFile(ctx, t, func(f *fileRow, err error) error { missing[f.Name] = true; return err }, `WHERE deleted_at = 0`)
 	})
-	if err == nil && len(missing) > 0 {
+	if live = len(missing); err == nil && live > 0 {
 		err = r.Bucket.List(ctx, "", func(i bucket.Info) error { delete(missing, i.Name); return nil })
 	}
-	return len(missing) == 0, err
+	return live, live - len(missing), err
 }
 
 // look reads the database and the bucket for a command. The catalog was opened without LogOptions.
@@ -166,7 +188,7 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 			err = prepare()
 		}
 	}
-	if r.claimed = r.db.Log.settled(); err != nil || r.db.Log.Seq == 0 && r.view.last == 0 {
+	if r.claimed = []LogPosition{r.db.Log}; err != nil || r.db.schema < schemaOf(logFormat) && r.view.last == 0 {
 		return err
 	}
 	if err := c.db.MigrateTo(ctx, schemaOf(logFormat)); err != nil {
@@ -176,8 +198,8 @@ func (c *Catalog) ClaimLog(ctx context.Context, o LogOptions, prepare func() err
 		if err = r.look(ctx); err != nil {
 			return fmt.Errorf("claim the catalog log: %w", err)
 		}
-		if head := r.view.head; head != nil && r.claimed.before(head.point()) {
-			r.claimed = head.point()
+		if head := r.view.head; head != nil {
+			r.claimed = slices.Insert(r.claimed, 0, head.LogPosition)
 		}
 		err = r.takeOver(ctx, true)
 	}

@@ -71,11 +71,11 @@ type reconciler struct {
 	db        logState
 	read      bool // The database has responded.
 	view      logView
-	answers   int      // To its challenges.
-	permitted int64    // The end of the log when permission was granted.
-	invited   bool     // By migrate-storage.
-	reloaded  bool     // It has undone a tentative move.
-	claimed   logPoint // The origin of the epoch that ClaimLog starts.
+	answers   int           // To its challenges.
+	permitted int64         // The end of the log when permission was granted.
+	invited   bool          // By migrate-storage.
+	reloaded  bool          // It has undone a tentative move.
+	claimed   []LogPosition // The parents of the epoch that ClaimLog starts.
 }
 
 func (r *reconciler) unchanged(ctx context.Context) error {
@@ -176,6 +176,9 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 	}
 	own := r.owner()
 	err := own.Check(ctx)
+	if err == nil && s.Log.Seq == 0 {
+		err = r.checkNotEmpty(ctx)
+	}
 	if err == nil && !r.view.covers(s.Log) && !r.interrupted() {
 		err = own.CheckNewest(ctx)
 	}
@@ -210,6 +213,10 @@ func (r *reconciler) recover(ctx context.Context, floor *Position) error {
 		return r.moveBack(ctx, floor)
 	}
 	if r.Confirmed && s.Store == "" && floor != nil && v.head != nil && !floor.Log.sameLog(v.head.LogPosition) {
+		if last := floor.Log.settled().Bucket; floor.Store == v.head.Store && last != r.Address && floor.Log.includes(v.head.LogPosition) && !v.head.includes(floor.Log) {
+			return series.Errorf(ErrWrongBucket, "the store has moved from %s to %s: check --config.file and bucket.url. "+
+				"If that bucket is lost, run \"herringbone catalog rebuild --salvage\"", r.Place, last)
+		}
 		r.c.db.floor.Store(nil) // The administrator has chosen this log.
 	}
 	otherLog := s.Log.Seq > 0 && v.head != nil && !s.Log.sameLog(v.head.LogPosition)
@@ -376,10 +383,10 @@ func (r *reconciler) takeOver(ctx context.Context, startEpoch bool) error {
 		if r.view.head != nil {
 			e.Epoch = max(e.Epoch, r.view.head.Epoch+1)
 		}
-		if r.claimed.Seq > 0 {
-			e.branchFrom(r.claimed, false)
+		if len(r.claimed) > 0 && r.claimed[0].Seq > 0 {
+			e.branchFrom(false, r.claimed...)
 		} else if r.inOtherBucket() {
-			e.branchFrom(s.Log.settled(), !r.invited)
+			e.branchFrom(!r.invited, s.Log)
 		}
 		e.Erased = min(e.Erased, e.Seq-1)
 		if s.Log.Seq == 0 { // From now on, changes wait for the log.

@@ -46,9 +46,14 @@ func (d *database) formatTwo() *goose.Migration {
 }
 
 // rejectRestores makes the tables reject the rows of a dump. Every dump clears search_path, without which no node can work.
-// A dump that creates the tables adds these triggers after the rows. One transaction could deadlock with running nodes.
+// A dump that creates the tables adds these triggers after the rows. If its schema is restored first, they are off until
+// the dump sets the sequence, which also follows the rows. One transaction could deadlock with running nodes.
 func rejectRestores(ctx context.Context, db *sql.DB) error {
-	_, err := db.ExecContext(ctx, `CREATE OR REPLACE FUNCTION herringbone_reject_restore() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+	_, err := db.ExecContext(ctx, `CREATE SEQUENCE IF NOT EXISTS restore_guard; SELECT setval('restore_guard', 1);
+		CREATE OR REPLACE FUNCTION herringbone_reject_restore() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+		IF (SELECT last_value IS NULL FROM pg_sequences WHERE schemaname = TG_TABLE_SCHEMA AND sequencename = 'restore_guard') THEN
+			RETURN NULL;
+		END IF;
 		RAISE 'this database already contains a Herringbone catalog' USING HINT =
 			'Nodes recover the catalog from the bucket without a dump. To restore one anyway, stop all nodes and use an empty database.';
 		END $$`)

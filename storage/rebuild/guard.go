@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync"
 	"time"
@@ -188,7 +189,7 @@ func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner
 	saved, savedCommits := g.saved, g.commits
 	g.mu.Unlock()
 	commits := c.OwnCommits()
-	if !c.Known() || saved.Store != "" && saved.Version == c.Snapshot().Version() && saved.Log == c.LogPosition() && commits == savedCommits {
+	if !c.Known() || saved.Store != "" && saved.Version == c.Snapshot().Version() && reflect.DeepEqual(saved.Log, c.LogPosition()) && commits == savedCommits {
 		return nil
 	}
 	p, err := c.Position(ctx)
@@ -207,7 +208,7 @@ func (g *Guard) Record(ctx context.Context, c *catalog.Catalog, own *owner.Owner
 	if p.Before(g.saved) {
 		p = g.saved
 	}
-	if p == g.saved && commits == g.commits {
+	if reflect.DeepEqual(p, g.saved) && commits == g.commits {
 		return nil
 	}
 	if err := writePosition(g.dir, positionFile{Position: p, Commits: commits}); err != nil {
