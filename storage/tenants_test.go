@@ -55,13 +55,13 @@ func TestUsageOfUnknownAndDeletedTenants(t *testing.T) {
 	var meter usage.Meter
 	u := r.store.Usage(&meter, nil)
 	u.Registered = func(t series.Tenant) bool { return t != "unknown" }
-	meter.RecordQuery("created|deleted|unknown", 0, 0)
+	meter.RecordQuery(series.TenantSet{"created", "deleted", "unknown"}, 0, 0)
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := u.Store(cancelled); err == nil {
 		t.Fatal("saving did not fail")
 	}
-	meter.RecordQuery("deleted", 0, 0)
+	meter.RecordQuery(series.TenantSet{"deleted"}, 0, 0)
 	meter.Retire("deleted")
 	for range 2 {
 		if err := u.Store(t.Context()); err != nil {
