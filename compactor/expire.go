@@ -13,7 +13,6 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket/owner"
-	"herringbone/storage/catalog"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
@@ -51,7 +50,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	if checked && c.opts.Flush != nil && check.isNew() {
 		err = c.flushForChange(ctx)
 	}
-	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now}
+	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now, plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles}}
 	if checked {
 		check.run(ctx, f)
 	}
@@ -93,17 +92,11 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 		if changed && check.refusals[t] != nil {
 			continue
 		}
-		expiry := func(p *plan.Policy, share float64) plan.Expiry {
-			return p.Expiry(f.snapshot, t, f.now, plan.Guard{Share: share, Files: c.opts.Collect.MinFiles, Expiring: func(files []*catalog.File) int64 {
-				f.periods[underNew] = map[series.Tenant]catalog.Mask{t: tombstonesOf(p, t, f.now)}
-				v := f.survey(ctx, files, allReads)
-				_, lost := v.compare()
-				return int64(lost + v.unreadable)
-			}})
-		}
-		e := expiry(tuned.policy, tuned.MaxExpireShare)
-		if e.Refused != nil && changed && !tuned.RetentionConfirmed && expiry(from.policy(tuned.Rules), tuned.MaxExpireShare).Refused == nil {
-			e = expiry(tuned.policy, 1) // The cause is not the clock but the change, which has passed its check.
+		e := f.expiry(ctx, tuned.policy, t, f.guard)
+		if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, from, t) {
+			unguarded := f.guard // The cause is not the clock but the change, which has passed its check.
+			unguarded.Share = 1
+			e = f.expiry(ctx, tuned.policy, t, unguarded)
 		}
 		if e.Refused != nil {
 			check.refuse(t, 0, e.Refused)
@@ -149,8 +142,11 @@ func (c *changeCheck) isNew() bool {
 // run checks each tenant's settings as a whole. It then checks a lower limit for the store together with those that passed.
 func (c *changeCheck) run(ctx context.Context, f forecast) {
 	settled := func(scope series.Tenant) bool {
-		known := c.old.Refused[c.key(scope)]
-		return c.change(scope) == "" || !c.allows(scope, scope, loss{known, known, nil})
+		known, of := c.old.Refused[c.key(scope)], scopeName(scope)
+		if scope == WholeStore {
+			of += " or of one of its tenants"
+		}
+		return c.change(scope) == "" || !c.allows(scope, of+" when it was first checked", loss{known, known, nil})
 	}
 	tenants, first := slices.DeleteFunc(f.snapshot.Tenants(), settled), c.next
 	if c.change(WholeStore) != "" {
@@ -159,19 +155,19 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 	}
 	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
 	for _, t := range tenants {
-		if c.allows(t, t, losses[t]) && losses[t].atMost > 0 {
+		if c.allows(t, scopeName(t), losses[t]) && losses[t].atMost > 0 {
 			losing = append(losing, t)
 		}
 	}
 	if !settled(WholeStore) {
 		losses = f.losses(ctx, c.old, c.next, losing)
 		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].atMost, losses[b].atMost) })
-		c.allows(WholeStore, worst, losses[worst])
+		c.allows(WholeStore, scopeName(worst), losses[worst])
 	}
 }
 
 // allows refuses the change of a scope unless a loss, which may be that of one of its tenants, is small enough.
-func (c *changeCheck) allows(scope, of series.Tenant, l loss) bool {
+func (c *changeCheck) allows(scope series.Tenant, of string, l loss) bool {
 	if l.err != nil {
 		c.refuse(scope, 0, series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), l.err))
 	} else if l.atMost > c.maxShare {
@@ -180,7 +176,7 @@ func (c *changeCheck) allows(scope, of series.Tenant, l loss) bool {
 			amount = "cannot be checked exactly while files are unreadable or await a rewrite, and may expire"
 		}
 		c.refuse(scope, l.atLeast, series.Errorf(plan.ErrRefused, "%s %s %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
-			c.change(scope), amount, 100*l.atMost, scopeName(of), 100*c.maxShare))
+			c.change(scope), amount, 100*l.atMost, of, 100*c.maxShare))
 	}
 	return c.refusals[scope] == nil
 }

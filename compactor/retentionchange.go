@@ -25,7 +25,8 @@ func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, 
 	of := func(o Options) appliedRetention {
 		return appliedRetention{Default: periodsOf(newTunable(o).policy, t), Sizes: map[series.Tenant]int64{t: o.SizeLimits[t]}}
 	}
-	l := forecast{surveyor{bucket: b, snapshot: s, cache: new(groupCache)}, next.Rules, 0, now}.losses(ctx, of(old), of(next), []series.Tenant{t})[t]
+	guard := plan.Guard{Share: next.MaxExpireShare, Files: next.Collect.MinFiles}
+	l := forecast{surveyor{bucket: b, snapshot: s, cache: new(groupCache)}, next.Rules, 0, now, guard}.losses(ctx, of(old), of(next), []series.Tenant{t})[t]
 	return l.atMost, l.err
 }
 
@@ -35,6 +36,23 @@ type forecast struct {
 	downsampling []plan.Rule
 	wal          int64
 	now          time.Time
+	guard        plan.Guard // Against clock jumps.
+}
+
+// expiry plans what a policy expires by age.
+func (f forecast) expiry(ctx context.Context, p *plan.Policy, t series.Tenant, guard plan.Guard) plan.Expiry {
+	guard.Expiring = func(files []*catalog.File) int64 {
+		f.periods = [3]map[series.Tenant]catalog.Mask{underNew: {t: tombstonesOf(p, t, f.now)}}
+		v := f.survey(ctx, files, allReads)
+		_, lost := v.compare()
+		return int64(lost + v.unreadable)
+	}
+	return p.Expiry(f.snapshot, t, f.now, guard)
+}
+
+// blocked reports whether the guard keeps a tenant's periods from being applied.
+func (f forecast) blocked(ctx context.Context, p periods, t series.Tenant) bool {
+	return f.expiry(ctx, p.policy(f.downsampling), t, f.guard).Refused != nil
 }
 
 // losses applies both settings to surveys as a retention run would: periods, then the limits of tenants, then that of the store.
@@ -49,6 +67,11 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 	for _, t := range all {
 		f.periods[underOld][t] = tombstonesOf(old.of(t).policy(f.downsampling), t, f.now)
 		f.periods[underNew][t] = tombstonesOf(next.of(t).policy(f.downsampling), t, f.now)
+		if t != WholeStore && f.blocked(ctx, old.of(t), t) { // Those periods keep everything.
+			if f.periods[underOld][t] = nil; reflect.DeepEqual(old.of(t), next.of(t)) {
+				f.periods[underNew][t] = nil
+			}
+		}
 		reach[t] = newlyExpiredUntil(f.periods[underOld][t], f.periods[underNew][t])
 	}
 	surveys, cutoffs := map[series.Tenant]*survey{}, map[series.Tenant][3]int64{}

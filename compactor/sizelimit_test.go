@@ -183,3 +183,18 @@ func TestSizeGuardRefusesWhileFilesAreUnreadable(t *testing.T) {
 	y.must(os.Rename(path+".away", path))
 	y.wantChangeRefused()
 }
+
+func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
+	for _, period := range []time.Duration{time.Hour, 90 * 24 * time.Hour} {
+		y := newTestNode(t, func(o *Options) { o.DefaultKeep, o.Collect.MinFiles = time.Hour, 1 })
+		y.must(y.Expire(t.Context(), y.now))
+		y.addDays("default", 30)
+		y.rebuild(func(o *Options) {
+			o.DefaultKeep, o.Collect.MinFiles, o.SizeLimits = period, 1, map[series.Tenant]int64{WholeStore: 1000}
+		})
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+			t.Errorf("retention of %v: %v", period, err)
+		}
+		y.wantDays("default", 30)
+	}
+}
