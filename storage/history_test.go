@@ -100,7 +100,10 @@ func TestHistoryAndSeriesLimits(t *testing.T) {
 				}
 			}
 			write("history", 0, 20, series.OriginImport, time.Hour, 10)
-			write("new live series", 20, 27, series.OriginLive, 0, 7)
+			write("new live series", 20, 24, series.OriginLive, 0, 4)
+			r.close()
+			r.open()
+			write("new live series after a replay", 24, 27, series.OriginLive, 0, 3)
 			write("history that becomes live", 0, 10, series.OriginLive, 0, 3)
 			if err := r.store.Flush(t.Context()); err != nil {
 				t.Fatal(err)

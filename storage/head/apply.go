@@ -227,18 +227,19 @@ func (o *Origin) appendFloats(m *Tenant, refs *refTable, rec []byte) error {
 		for n < len(left) && left[n].Ref == left[0].Ref {
 			n++
 		}
-		o.appendFloatsOf(refs, left[:n])
+		o.appendFloatsOf(m, refs, left[:n])
 		left = left[n:]
 	}
 	return nil
 }
 
 // appendFloatsOf is for samples of one series.
-func (o *Origin) appendFloatsOf(refs *refTable, samples []record.RefSample) {
+func (o *Origin) appendFloatsOf(m *Tenant, refs *refTable, samples []record.RefSample) {
 	ms := o.known(refs, samples[0].Ref, len(samples))
 	if ms == nil {
 		return
 	}
+	m.known.activateIfRecent(ms.Known, samples[len(samples)-1].T)
 	if o.id == 0 {
 		for _, f := range samples {
 			o.merged(1, ms.MergeLast(series.Histogram{T: f.T, Start: f.ST}, f.V), 0)
@@ -300,6 +301,7 @@ func (o *Origin) appendHistogram(m *Tenant, refs *refTable, ref chunks.HeadSerie
 		return
 	}
 	m.Include(h.T, h.T)
+	m.known.activateIfRecent(ms.Known, h.T)
 	if o.id == 0 {
 		o.merged(1, ms.MergeLast(h, 0), 0)
 		return

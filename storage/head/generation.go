@@ -315,7 +315,7 @@ func (m *Tenant) release(now int64) {
 	history := false
 	for _, s := range m.All() {
 		_, newest, _ := s.TimeRange()
-		m.known.classify(s.Known, newest/1000)
+		m.known.activateIfRecent(s.Known, newest)
 		history = history || s.Known.isHistory()
 		s.Known.Release(min(now, newest/1000))
 	}

@@ -7,16 +7,9 @@ import (
 
 // A series is history if it has only imported samples that were already older than the idle period when they arrived.
 // History uses only spare memory, and leaves the registry as soon as no generation holds it.
+// The WAL does not record imports, so a replayed or replicated series is history until it has a recent sample.
 
-// The values of Series.class. A series can go from unclassified to either of the others, and from history to active.
-const (
-	classActive uint32 = iota
-	classHistory
-	// unclassified series come from a WAL, which does not record imports. Their first flush classifies them by age.
-	unclassified
-)
-
-// SetIdle sets the age from which unclassified series become history. With 0, they never do.
+// SetIdle sets the age up to which a sample is recent. With 0, all are.
 func (r *Registry) SetIdle(idle time.Duration) { r.count.idle.Store(int64(idle.Seconds())) }
 
 // HistoryFull reports whether history has used its share, which is a third of the memory that active series leave free.
@@ -47,21 +40,21 @@ func (r *Registry) EvictHistory() {
 	}
 }
 
-func (s *Series) isHistory() bool { return s.class.Load() == classHistory }
+func (s *Series) isHistory() bool { return s.history.Load() }
 
 // Activate records that a series has live or recent samples.
 func (t *Index) Activate(s *Series) {
-	if s.class.Load() != classActive {
+	if s.isHistory() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.setClassLocked(s, classActive)
+		t.activateLocked(s)
 	}
 }
 
 // Admit activates a series for a write, unless that is history. A series that was history is subject to the
 // same limits as a new one. Errors are those of Registry.MayAdd.
 func (t *Index) Admit(s *Series, scratch *Scratch) error {
-	if scratch.History || s.class.Load() == classActive {
+	if scratch.History || !s.isHistory() {
 		return nil
 	}
 	t.mu.Lock()
@@ -71,26 +64,25 @@ func (t *Index) Admit(s *Series, scratch *Scratch) error {
 			return err
 		}
 	}
-	t.setClassLocked(s, classActive)
+	t.activateLocked(s)
 	return nil
 }
 
-// setClassLocked moves a series between the counts. An active series stays active. t.mu is held.
-func (t *Index) setClassLocked(s *Series, class uint32) {
-	if s.class.Load() != classActive && !s.Left() {
+// activateLocked moves a series between the counts. t.mu is held.
+func (t *Index) activateLocked(s *Series) {
+	if s.isHistory() && !s.Left() {
 		t.countSeries(s, -1)
-		s.class.Store(class)
+		s.history.Store(false)
 		t.countSeries(s, 1)
 	}
 }
 
-// classify updates the class of a held series, given its newest sample in a generation, in Unix seconds.
-func (t *Index) classify(s *Series, newest int64) {
-	if idle := t.count.idle.Load(); idle == 0 || newest >= s.silent.Load()-idle {
+// activateIfRecent activates a held series if the timestamp of one of its samples is recent.
+func (t *Index) activateIfRecent(s *Series, timestamp int64) {
+	if t.count.historyBytes.Load() == 0 { // This saves a cache miss per sample.
+		return
+	}
+	if idle := t.count.idle.Load(); idle == 0 || timestamp/1000 >= s.silent.Load()-idle {
 		t.Activate(s)
-	} else if s.class.Load() == unclassified {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.setClassLocked(s, classHistory)
 	}
 }

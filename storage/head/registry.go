@@ -317,12 +317,7 @@ func (t *Index) register(ls promlabels.Labels, id identity, now int64, within bo
 	s = &Series{Labels: ls, ID: t.nextID, group: metricGroup(ls.Get(promlabels.MetricName))}
 	s.own.id, s.own.series = id, s
 	s.silent.Store(now)
-	switch within {
-	case historyLimits:
-		s.class.Store(classHistory)
-	case unbounded:
-		s.class.Store(unclassified)
-	}
+	s.history.Store(within == historyLimits || within == unbounded)
 	t.nextID++
 	if t.fresh == nil && t.live.Load() >= indexFrom { // Else it is one of many small tenants, maybe.
 		t.fresh = make([]*Series, 0, indexFrom)

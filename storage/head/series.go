@@ -21,8 +21,8 @@ type Series struct {
 
 	// holders is how many generations hold samples of the series, or left.
 	holders atomic.Int32
-	class   atomic.Uint32 // See history.go.
-	silent  atomic.Int64  // When its last sample came, as far as released holders know; Unix seconds.
+	history atomic.Bool  // See history.go.
+	silent  atomic.Int64 // When its last sample came, as far as released holders know; Unix seconds.
 }
 
 // MetricGroup puts metrics into 64 groups and returns the one of a name as a bit.
