@@ -61,10 +61,9 @@ func (p *protocol) originOf(r *http.Request) (series.Origin, error) {
 	}
 }
 
-// extraLabelsOf returns the labels that the pipeline has to set. Imports and line protocol set them while they decode,
-// so that their HA elections keep the names that version 0.4.0 uses.
+// extraLabelsOf returns the labels that the pipeline has to set. Imports set them while they decode.
 func (p *protocol) extraLabelsOf(r *http.Request) (extraLabels, error) {
-	if p.streamed || p.name == "influx" || r.URL.RawQuery == "" {
+	if p.streamed || r.URL.RawQuery == "" {
 		return nil, nil
 	}
 	return parseExtraLabels(r.URL.Query()["extra_label"])

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
@@ -87,14 +88,21 @@ func TestExtraLabelsHaveSeparateElections(t *testing.T) {
 	})
 }
 
-// Nodes of version 0.4.0 hold this election under the cluster's name.
-func TestLineProtocolKeepsItsElectionWithExtraLabels(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := newPairNode(t, newBallot())
-		wantStatus(t, "the elected replica", n.send(t, "eu", "a"), 204)
-		n.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/write?extra_label=dc=x", strings.NewReader("up,cluster=eu,__replica__=b value=1")))
-		if got := registered(t, n.handler, "deduplicated_samples_total", ""); got != 1 {
-			t.Errorf("%v samples deduplicated, want 1", got)
-		}
-	})
+// Nodes of version 0.4.0 hold the election under the cluster's name.
+func TestSeparateElectionsWaitForTheFormatVersion(t *testing.T) {
+	for format, want := range map[series.StoreFormat]float64{series.BaseFormat: 1, series.LatestFormat: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			o := DefaultOptions()
+			o.Registerer = prometheus.NewRegistry()
+			o.Pipeline = pipeline.New(pipeline.Options{Store: &recorder{}, Registerer: o.Registerer, Elect: newBallot().elect, Format: func() series.StoreFormat { return format }})
+			configure(t, o.Pipeline, pipeline.Settings{HATracker: enabledHATracker()})
+			n := pairNode{handler: testHandler(t, o)}
+			wantStatus(t, "the elected replica", n.send(t, "eu", "a"), 204)
+			w := httptest.NewRecorder()
+			n.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/write?extra_label=dc=x", strings.NewReader("up,cluster=eu,__replica__=b value=1")))
+			if got := registered(t, n.handler, "deduplicated_samples_total", ""); got != want || w.Code != http.StatusNoContent {
+				t.Errorf("format %d: status %d, %v samples deduplicated, want %v", format, w.Code, got, want)
+			}
+		})
+	}
 }

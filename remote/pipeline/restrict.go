@@ -87,7 +87,7 @@ func (w *pendingWrite) checkFilter() error {
 func (w *pendingWrite) electionSuffix() string {
 	team, o := w.Filter.Selectors(), &w.settings.HATracker
 	for _, l := range w.ExtraLabels {
-		if l.Name != o.ClusterLabel && l.Name != o.ReplicaLabel {
+		if !w.baseFormat && l.Name != o.ClusterLabel && l.Name != o.ReplicaLabel {
 			team = append(team, fmt.Sprintf("%q=%q", l.Name, l.Value))
 		}
 	}
