@@ -68,7 +68,6 @@ func (c *tenantCommands) register(app *kingpin.Application) {
 	named(add(tenant, "delete", "Permanently delete a tenant, including its samples and settings, and revoke its tokens.", c.deleteTenant)).
 		Flag("yes", "Do not ask for confirmation. The command only asks on a terminal.").BoolVar(&c.yes)
 	c.mode = tenant.Command("mode", "Show or change the tenant mode of the store, by accessing the catalog directly. Running nodes adopt a change within 10 seconds.")
-	c.mode.Flag("yes", "Do not ask for confirmation before a change that removes protection. The command only asks on a terminal.").BoolVar(&c.yes)
 	c.mode.Arg("mode", "New mode: token, header or off. With off, requests need no token or header and belong to the default tenant.").EnumVar(&c.newMode, "token", "header", "off")
 
 	token := app.Command("token", "Manage access tokens. Requests need a token when tenants.mode is token.")
@@ -111,17 +110,18 @@ func (c *tenantCommands) runMode(ctx context.Context, f flags, cfg config.Config
 	if err != nil {
 		return err
 	}
-	if c.asks() {
-		old, err := offline.TenantMode(ctx, cfg, f.DataDir)
-		if err != nil { // Setting the mode can repair that.
-			old = access.ByToken
-		}
-		if err := confirmMode(ctx, old, mode, os.Stdin, os.Stderr); err != nil {
-			return err
-		}
+	old, err := offline.TenantMode(ctx, cfg, f.DataDir)
+	if err != nil { // Setting the mode can repair that.
+		old = access.ByToken
 	}
 	if err := offline.SetTenantMode(ctx, cfg, f.DataDir, mode); err != nil {
 		return err
+	}
+	switch {
+	case mode == access.Off && old != access.Off:
+		fmt.Fprintln(os.Stderr, "Warning: requests need no token, and samples that other tenants still send will be permanently merged into the default tenant.")
+	case mode == access.ByHeader && old == access.ByToken:
+		fmt.Fprintln(os.Stderr, "Warning: tokens no longer protect data. Unless a proxy sets the header, any client can access any tenant.")
 	}
 	next := fmt.Sprintf("Set tenants.mode to %s in", mode)
 	if mode == access.Off {
@@ -234,30 +234,9 @@ func (c *tenantCommands) show(ctx context.Context, out io.Writer, method, path s
 	return err
 }
 
-func (c *tenantCommands) asks() bool {
-	return !c.yes && terminal.IsTerminal(os.Stdin) && terminal.IsTerminal(os.Stderr)
-}
-
-// confirmMode returns nil if a change of the mode removes no protection, or if the user types the new mode.
-func confirmMode(ctx context.Context, old, mode access.Mode, in io.Reader, prompt io.Writer) error {
-	if old == mode || old == access.Off || mode == access.ByToken {
-		return nil
-	}
-	effect := "Tokens will no longer protect data: unless a proxy sets the header, any client can access any tenant."
-	if mode == access.Off {
-		effect = "Requests will need no token, and samples that other tenants still send will be permanently merged into the default tenant."
-	}
-	fmt.Fprintf(prompt, "%s Type %q to confirm: ", effect, mode)
-	return awaitConfirmation(ctx, mode.String(), in, "the mode was not changed")
-}
-
 // confirmDelete returns nil if the user types the tenant's name.
 func confirmDelete(ctx context.Context, name string, in io.Reader, prompt io.Writer) error {
 	fmt.Fprintf(prompt, "This permanently deletes tenant %s with all of its samples and tokens. Type its name to confirm: ", name)
-	return awaitConfirmation(ctx, name, in, "nothing was deleted")
-}
-
-func awaitConfirmation(ctx context.Context, want string, in io.Reader, otherwise string) error {
 	typed := make(chan string, 1)
 	go func() {
 		line, _ := bufio.NewReader(in).ReadString('\n') // An error leaves the line unconfirmed.
@@ -266,15 +245,15 @@ func awaitConfirmation(ctx context.Context, want string, in io.Reader, otherwise
 	select {
 	case <-ctx.Done():
 	case line := <-typed:
-		if line == want {
+		if line == name {
 			return nil
 		}
 	}
-	return errors.New("not confirmed; " + otherwise)
+	return errors.New("not confirmed; nothing was deleted")
 }
 
 func (c *tenantCommands) deleteTenant(ctx context.Context, out io.Writer) error {
-	if c.asks() {
+	if !c.yes && terminal.IsTerminal(os.Stdin) && terminal.IsTerminal(os.Stderr) {
 		if err := confirmDelete(ctx, c.name, os.Stdin, os.Stderr); err != nil {
 			return err
 		}

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"testing"
 
-	"herringbone/adapter/access"
 	"herringbone/adapter/config"
 )
 
@@ -104,15 +103,15 @@ func TestOverriddenKeepSamplesIsReported(t *testing.T) {
 	}
 }
 
-func TestConfirmMode(t *testing.T) {
-	modes := []access.Mode{access.Off, access.ByHeader, access.ByToken} // From the least protection to the most.
-	for i, old := range modes {
-		for j, mode := range modes {
-			for _, typed := range []string{"", mode.String()} {
-				if err := confirmMode(t.Context(), old, mode, strings.NewReader(typed), io.Discard); (err == nil) != (j >= i || typed != "") {
-					t.Errorf("%s to %s, typed %q: %v", old, mode, typed, err)
-				}
-			}
+func TestModeChangeWarns(t *testing.T) {
+	dir := t.TempDir()
+	startNode(t, dir).stop(t)
+	for i, step := range []struct {
+		mode  string
+		warns bool
+	}{{"off", false}, {"header", false}, {"token", false}, {"header", true}, {"off", true}, {"token", false}, {"off", true}} {
+		if out, code := runAdapter("tenant", "mode", step.mode, "--data.dir="+dir); code != 0 || strings.Contains(out, "Warning:") != step.warns {
+			t.Errorf("step %d: exit code %d, output %s", i, code, out)
 		}
 	}
 }
