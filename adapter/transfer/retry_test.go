@@ -15,6 +15,10 @@ func TestTLSErrorsAreNotRetried(t *testing.T) {
 	secure.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MaxVersion: tls.VersionTLS12}
 	secure.StartTLS()
 	defer secure.Close()
+	tlsPort := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "Client sent an HTTP request to an HTTPS server.", http.StatusServiceUnavailable)
+	}))
+	defer tlsPort.Close()
 	for name, tt := range map[string]struct {
 		url     string
 		client  *http.Client
@@ -23,6 +27,7 @@ func TestTLSErrorsAreNotRetried(t *testing.T) {
 		"unknown CA":            {secure.URL, plain.Client(), false},
 		"no client certificate": {secure.URL, secure.Client(), false},
 		"server without TLS":    {"https://" + plain.Listener.Addr().String(), secure.Client(), false},
+		"client without TLS":    {tlsPort.URL, plain.Client(), false},
 		"connection closed":     {closingServer(t), plain.Client(), true},
 	} {
 		n, err := NewNode(tt.url, tt.client)
