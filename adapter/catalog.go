@@ -43,6 +43,9 @@ func rebuildCatalog(ctx context.Context, f flags, cfg config.Config, stdout io.W
 			r.Copy.UTC().Format(time.RFC3339), human.Count(r.Copied, "file"), human.Count(r.Added, "file"), human.Bytes(r.AddedBytes))
 		printUnrecovered(stdout, &r.Report, !cfg.Catalog.Embedded())
 	}
+	if !r.Replayed {
+		fmt.Fprintln(stdout, "Unflushed samples are only in the nodes' data directories and in backups.")
+	}
 	if r.Mode != access.Off {
 		fmt.Fprintf(stdout, "The tenant mode was not recovered and has been set to %s. To change it, run \"herringbone tenant mode\". "+
 			"To create an operator token, run \"herringbone token first\".\n", r.Mode)

@@ -118,6 +118,29 @@ func TestNewDirectoryRecordsLoss(t *testing.T) {
 	})
 }
 
+// A catalog that was recovered from its log, or that the node could not reach, has only Writable.
+func TestWritableNodeRecordsLoss(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		for want, stop := range []string{"clean", "killed"} {
+			for _, successor := range []string{"a", "other"} {
+				start := nodesOf(t, sqlitePath(t))
+				old := start("a", "old", false)
+				err := old.tellAbout(t.Context(), About{WALState: catalog.WALState{Writable: true}})
+				if err == nil && stop == "clean" {
+					err = old.releaseNames(t.Context())
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(2 * nameTerm)
+				m := start(successor, "new", false)
+				_ = m.forgetUnflushed(t.Context(), "a") // It fails if there is nothing to forget.
+				wantLosses(t, m.catalog, want)
+			}
+		}
+	})
+}
+
 func TestRestoredWALOnlyFillsGaps(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, 3)

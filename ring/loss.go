@@ -61,10 +61,11 @@ func (m *Member) takeOver(ctx context.Context, lease string) (catalog.Lease, err
 	return m.catalog.Acquire(ctx, lease, m.id, nameTerm)
 }
 
-// recordNodeLoss records a loss if the holder of a name had unflushed samples in a private WAL.
+// recordNodeLoss records a loss if the holder of a name may have had unflushed samples in a private WAL. Unflushed alone
+// does not say so: the node may have been unable to set it, and the catalog log omits it while Writable is set.
 func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event string) error {
 	var told About
-	if _ = json.Unmarshal([]byte(h.About), &told); !told.Unflushed { // Another version may have other fields.
+	if _ = json.Unmarshal([]byte(h.About), &told); !told.Unflushed && !told.Writable { // Another version may have other fields.
 		return nil
 	}
 	return backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event})

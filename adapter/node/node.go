@@ -318,6 +318,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		n.loop(loops, g, func(ctx context.Context) error { return n.ring.ShareRateLimits(ctx, n.limits) })
 		g.Go(func() error { return r.forward(lasting) })
 		n.loop(loops, g, n.backUp)
+		n.loop(loops, g, n.recordWALUse(ctx))
 		n.loop(loops, g, n.usage.Run)
 		endMonitoring = n.monitor(loops, g)
 		if n.children != nil {
@@ -424,6 +425,9 @@ func (n *node) settle(ctx context.Context) error {
 		return nil
 	}
 	err := n.store.Flush(ctx)
+	if err == nil {
+		_ = n.setWALInUse(ctx, "") // A failure can only cause a needless report of a loss.
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "timeout", n.options.ShutdownTimeout)
 		return nil

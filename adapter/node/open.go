@@ -135,7 +135,7 @@ func (n *node) openLimits(o *storage.Options) {
 // replay waits for the catalog where nothing can be done without: a node without a log
 // takes no writes, or does not know where its log begins.
 func (n *node) replay(ctx context.Context) error {
-	err := n.store.Replay(ctx)
+	err := n.replayWAL(ctx)
 	if !errors.Is(err, catalog.ErrUnavailable) || n.dir.Catalog.Known() {
 		return err
 	}
@@ -143,7 +143,7 @@ func (n *node) replay(ctx context.Context) error {
 	if err := n.dir.Catalog.Await(ctx); err != nil || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
-	return n.store.Replay(ctx)
+	return n.replayWAL(ctx)
 }
 
 // compact runs the compactor, once it is known which files there are, and how long tenants keep theirs.

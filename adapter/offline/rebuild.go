@@ -140,11 +140,6 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 	}
 	return withDir(ctx, cfg, dir, node.Recover, func(d *node.Dir) (err error) {
 		r.Replayed, r.Copied = !r.Sound, d.Catalog.Snapshot().Len()
-		if r.Replayed && cfg.Catalog.Embedded() {
-			if err := backup.RecordLostDirectory(ctx, d.Catalog, dir, d.Node); err != nil {
-				return err
-			}
-		}
 		if r.Advanced, err = rebuild.RecordPrivateWALPosition(ctx, d.Catalog, d.FS, dir, d.Node); err != nil || r.Sound {
 			return err
 		}

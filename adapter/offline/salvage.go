@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -44,6 +46,9 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, p 
 		err = errors.Join(err, access.PatchTenant(ctx, c, t, map[string]any{"iceberg": true}))
 	}
 	if err == nil {
+		err = recordMissingWAL(ctx, cfg, dir, o.Node, c)
+	}
+	if err == nil {
 		err = c.ClaimLog(ctx, node.LogOptions(cfg, dir, b), nil)
 	}
 	if err == nil {
@@ -56,6 +61,44 @@ func (r *Rebuilt) salvage(ctx context.Context, cfg config.Config, dir string, p 
 		return err
 	}
 	return installCatalog(ctx, cfg, dir, made)
+}
+
+const salvagedWithoutWAL = "the catalog was salvaged into a data directory without a WAL"
+
+// recordMissingWAL records a loss if the data directory has no WAL. A snapshot cannot show that
+// the node stopped cleanly, because it may have run again since.
+func recordMissingWAL(ctx context.Context, cfg config.Config, dir, walName string, c *catalog.Catalog) error {
+	if !cfg.Roles.Has(config.Ingest) {
+		return nil
+	}
+	if cfg.Cluster.Replicas > 1 {
+		return recordMissingShards(ctx, cfg.Cluster.Replicas, dir, c)
+	}
+	found, err := backup.HasPrivateWAL(dir)
+	if found || err != nil {
+		return err
+	}
+	loss := backup.Loss{Cause: salvagedWithoutWAL}
+	if cfg.Catalog.Embedded() {
+		loss.WAL = walName
+	} else if loss.Node, err = cfg.Catalog.Name(); err != nil {
+		return err
+	}
+	return errors.Join(backup.RecordLoss(ctx, c, loss), backup.SetWALInUse(ctx, c, walName, ""))
+}
+
+// recordMissingShards is recordMissingWAL for a replica. If the snapshot has the slots of a quorum, the nodes that take
+// them over detect the loss instead.
+func recordMissingShards(ctx context.Context, replicas int, dir string, c *catalog.Catalog) error {
+	wals, _ := fs.Glob(os.DirFS(dir), catalog.ShardDir(0)+"*") // The pattern is valid.
+	slots, err := c.Slots(ctx)
+	if err != nil || len(wals) > 0 || len(slots) > replicas/2 {
+		return err
+	}
+	for _, shard := range c.Snapshot().Layout().InUse() {
+		err = errors.Join(err, backup.RecordLoss(ctx, c, backup.Loss{WAL: catalog.ShardLog(shard), Cause: salvagedWithoutWAL}))
+	}
+	return err
 }
 
 // tenantTemplates returns a function that combines the configured partition labels with the tenant settings in a catalog.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,13 +14,17 @@ import (
 	"time"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
 	"herringbone/storage/series"
+	"herringbone/storage/wal"
 )
 
 // Loss records that the store has continued without the unflushed part of a WAL.
 type Loss struct {
 	Cause string `json:"cause"`
 	WAL   string `json:"wal"` // Its name in the catalog.
+	// Node is set instead of WAL if the catalog does not know the ID of the node's lost data directory.
+	Node string `json:"node,omitempty"`
 	// Tenures has the replicas that continue, by ID, each with the number of times that its slot has changed hands.
 	// It identifies the loss of a shard, which every flush reports until the replicas are in sync.
 	Tenures map[string]int64 `json:"tenures,omitempty"`
@@ -31,17 +34,37 @@ type Loss struct {
 	Flushed  uint64    `json:"flushed"`
 	From     time.Time `json:"from,omitzero"`
 	Detected time.Time `json:"detected"`
+	// Use distinguishes the losses of one private WAL: see SetWALInUse.
+	Use string `json:"use,omitempty"`
 }
 
 const (
 	lossesProperty = "losses"
-	maxLosses      = 32
+	// inUsePrefix is followed by the name of a private WAL: see SetWALInUse. A restore deletes it with the losses.
+	inUsePrefix = lossesProperty + "/in-use/"
+	maxLosses   = 32
 	// lossNotice is how long a loss is logged by every node that starts. The supplied alert lasts as long.
 	lossNotice = 24 * time.Hour
 	lossPoll   = 10 * time.Second
 )
 
-// RecordLoss adds a loss to the catalog, unless it is a loss of a shard that is already recorded.
+// repeats reports whether l is another report of the recorded loss o.
+func (l *Loss) repeats(o Loss) bool {
+	switch {
+	case l.WAL != o.WAL || l.Node != o.Node:
+		return false
+	case len(o.Tenures) > 0: // While all replicas that continued are there, others may join, but nothing more can be lost.
+		for id, tenure := range o.Tenures {
+			if now, present := l.Tenures[id]; !present || now != tenure {
+				return false
+			}
+		}
+		return true
+	}
+	return len(l.Tenures) == 0 && l.Use == o.Use && l.Flushed == o.Flushed && l.Detected.Sub(o.Detected) < lossNotice
+}
+
+// RecordLoss adds a loss to the catalog, unless it is already recorded.
 func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
 	flushes, err := c.Flushes(ctx, l.WAL)
 	if err != nil {
@@ -50,11 +73,14 @@ func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
 	if l.Flushed, err = c.WALPosition(ctx, l.WAL); err != nil {
 		return err
 	}
+	if l.Use, err = c.BucketProperty(ctx, inUsePrefix+l.WAL); err != nil {
+		return err
+	}
 	l.From, l.Detected = flushes.Until(), time.Now().UTC()
 	var invalid error
 	_, err = c.UpdateBucketProperty(ctx, lossesProperty, func(text string) string {
 		all, _ := parseLosses(text) // An unreadable list must not hide a new loss.
-		if len(l.Tenures) > 0 && slices.ContainsFunc(all, func(o Loss) bool { return o.WAL == l.WAL && maps.Equal(o.Tenures, l.Tenures) }) {
+		if slices.ContainsFunc(all, l.repeats) {
 			return text
 		}
 		var encoded []byte
@@ -64,15 +90,37 @@ func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
 	return errors.Join(err, invalid)
 }
 
-// RecordLostDirectory records a loss if an embedded catalog was recovered into a data directory that has no WAL.
-func RecordLostDirectory(ctx context.Context, c *catalog.Catalog, dir, walName string) error {
-	if found, err := exists(filepath.Join(dir, "wal")); found || err != nil {
+// SetWALInUse records whether a private WAL may have unflushed samples. use identifies the process that writes to it,
+// and is "" once everything has been flushed for good.
+func SetWALInUse(ctx context.Context, c *catalog.Catalog, name, use string) error {
+	if old, err := c.BucketProperty(ctx, inUsePrefix+name); old == use || err != nil {
 		return err
 	}
-	if err := EndTimeline(ctx, c); err != nil { // See upload.
+	_, err := c.UpdateBucketProperty(ctx, inUsePrefix+name, func(string) string { return use })
+	return err
+}
+
+// HasPrivateWAL reports whether a data directory has a segment of an unreplicated WAL.
+func HasPrivateWAL(dir string) (bool, error) {
+	segments, err := wal.List(fsys.OS, filepath.Join(dir, "wal"))
+	if errors.Is(err, os.ErrNotExist) {
+		return false, nil
+	}
+	return len(segments) > 0, err
+}
+
+// RecordMissingWAL records a loss if a private WAL is in use, but not in the data directory. Call it before the node creates one.
+func RecordMissingWAL(ctx context.Context, c *catalog.Catalog, dir, name string) error {
+	if found, err := HasPrivateWAL(dir); found || err != nil {
 		return err
 	}
-	return RecordLoss(ctx, c, Loss{WAL: walName, Cause: "the catalog was recovered into a new data directory"})
+	if use, err := c.BucketProperty(ctx, inUsePrefix+name); use == "" || err != nil {
+		return err
+	}
+	if err := EndTimeline(ctx, c); err != nil { // The new WAL reuses the name and segment numbers.
+		return err
+	}
+	return RecordLoss(ctx, c, Loss{WAL: name, Cause: "a node started without its WAL"})
 }
 
 // Losses returns the latest losses, oldest first.
@@ -91,17 +139,16 @@ func parseLosses(text string) (all []Loss, err error) {
 	return all, nil
 }
 
-// upload is the WAL of one data directory in a backup. A directory with an embedded catalog has no ID, so its timeline
-// identifies it.
-type upload struct{ node, directory string }
+// upload is the WAL of one data directory on one timeline. A directory with an embedded catalog has no ID.
+type upload struct{ node, directory, timeline string }
 
-// lastUploads returns, for each data directory, the first restore point with its last report. If the directory is lost,
+// lastUploads returns, for each upload, the first restore point with its last report. If the directory is lost,
 // that restore point has all that remains of its WAL. all is sorted with the newest last.
 func lastUploads(all []Point) map[upload]*Point {
 	last := map[upload]*Point{}
 	for i, p := range all {
 		for node := range p.Nodes {
-			if u := (upload{node, cmp.Or(p.Directories[node], p.Timeline)}); last[u] == nil || !last[u].Nodes[node].Equal(p.Nodes[node]) {
+			if u := (upload{node, p.Directories[node], p.Timeline}); last[u] == nil || !last[u].Nodes[node].Equal(p.Nodes[node]) {
 				last[u] = &all[i]
 			}
 		}
@@ -109,19 +156,24 @@ func lastUploads(all []Point) map[upload]*Point {
 	return last
 }
 
-// restorePoints returns the times of the restore points that hold the lost WAL, oldest first.
-func (l *Loss) restorePoints(all []Point) (times []time.Time) {
+// lostUpload is a restore point with unflushed segments of a lost WAL.
+type lostUpload struct {
+	*Point
+	wal string
+}
+
+// uploads returns the restore points that may hold the lost WAL, newest first.
+func (l *Loss) uploads(all []Point) (found []lostUpload) {
 	for u, p := range lastUploads(all) {
-		lost := func(s Segment) bool { return s.Node == u.node && s.Log == l.WAL && s.Number > l.Flushed }
-		if _, present := l.Tenures[u.node+"-"+u.directory]; !present && slices.ContainsFunc(p.WAL, lost) && p.Nodes[u.node].Before(l.Detected) {
-			times = append(times, p.Time)
+		lost := slices.IndexFunc(p.WAL, func(s Segment) bool {
+			return s.Node == u.node && (s.Log == l.WAL || s.Node == l.Node && !catalog.IsShardLog(s.Log)) && s.Number > l.Flushed
+		})
+		if _, present := l.Tenures[u.node+"-"+u.directory]; !present && lost >= 0 && p.Nodes[u.node].Before(l.Detected) {
+			found = append(found, lostUpload{p, p.WAL[lost].Log})
 		}
 	}
-	slices.SortFunc(times, time.Time.Compare)
-	if !catalog.IsShardLog(l.WAL) { // Earlier ones are from other timelines.
-		return times[max(0, len(times)-1):]
-	}
-	return slices.CompactFunc(times, time.Time.Equal)
+	slices.SortFunc(found, func(a, b lostUpload) int { return b.Time.Compare(a.Time) })
+	return slices.Compact(found)
 }
 
 // DownloadWAL writes the segments of one WAL to an empty directory. No delete up to the returned catalog version applies to them.
@@ -179,7 +231,7 @@ func (r *LossReporter) Report(ctx context.Context) error {
 			from = l.From.Format(TimeLayout)
 		}
 		r.Log.Error("unflushed samples may have been lost", "cause", l.Cause, "received_from", from, "received_until", l.Detected.Format(TimeLayout),
-			"restore", r.advice(ctx, l))
+			"restore", r.advice(ctx, l), "note", "nothing is lost if the old nodes flushed at shutdown and never ran again")
 	}
 	return nil
 }
@@ -189,19 +241,41 @@ func (r *LossReporter) advice(ctx context.Context, l Loss) string {
 	if r.Location.To == "" {
 		return "not possible: this node has no continuous backup"
 	}
-	var all []Point
-	b, closeBucket, err := r.Location.Read()
-	if err == nil {
-		all, err = Points(ctx, b)
-		err = errors.Join(err, closeBucket())
-	}
+	commands, err := r.commands(ctx, l)
 	if err != nil {
-		return fmt.Sprintf("the backup is unreadable (%v); restart a node when it is available, to log the command", err)
-	}
-	var commands []string
-	for _, at := range slices.Backward(l.restorePoints(all)) { // Recovery only fills gaps, so the latest values go first.
-		commands = append(commands, fmt.Sprintf("herringbone restore --unflushed='%s' --at=%s --config.file=FILE --data.dir=DIR",
-			strings.ReplaceAll(l.WAL, "'", `'\''`), at.Format(TimeLayout)))
+		return fmt.Sprintf("the backup could not be searched (%v); restart a node when it is available, to log the command", err)
 	}
 	return cmp.Or(strings.Join(commands, "; "), "no restore point is known to have the missing WAL")
+}
+
+// commands puts the latest values first, because recovery only fills gaps.
+func (r *LossReporter) commands(ctx context.Context, l Loss) (commands []string, err error) {
+	restored, err := r.Catalog.BucketProperty(ctx, catalog.RestoredProperty)
+	if err != nil {
+		return nil, err
+	}
+	b, closeBucket, err := r.Location.Read()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, closeBucket()) }()
+	all, err := Points(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	for _, u := range l.uploads(all) {
+		e, err := readExport(ctx, b, u.Catalog)
+		if ignoreDamage(err) != nil {
+			return nil, err
+		}
+		if err != nil || e.Notes[catalog.RestoredProperty] != restored { // A full restore has undone its writes, or it is from a restored copy.
+			continue
+		}
+		commands = append(commands, fmt.Sprintf("herringbone restore --unflushed='%s' --at=%s --config.file=FILE --data.dir=DIR",
+			strings.ReplaceAll(u.wal, "'", `'\''`), u.Time.Format(TimeLayout)))
+		if !catalog.IsShardLog(u.wal) { // Only replicas have different parts of one WAL.
+			break
+		}
+	}
+	return commands, nil
 }

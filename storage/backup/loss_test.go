@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"herringbone/storage/backup"
+	"herringbone/storage/catalog"
 )
 
 // Days after a loss, the logged restore point still has the missing samples.
@@ -62,11 +63,11 @@ func TestLostWALStaysRestorable(t *testing.T) {
 
 func TestRepeatedLosses(t *testing.T) {
 	n := open(t, t.TempDir())
-	for _, tenures := range []map[string]int64{{"a": 1, "b": 2}, {"a": 1, "b": 2}, {"a": 1, "b": 3}, nil, nil} {
+	for _, tenures := range []map[string]int64{nil, nil, {"a": 1, "b": 2}, {"a": 1, "b": 2}, {"a": 1, "b": 2, "c": 2}, {"a": 1, "b": 3}} {
 		must(t, backup.RecordLoss(t.Context(), n.catalog, backup.Loss{WAL: "lost", Tenures: tenures}))
 	}
-	if all, err := backup.Losses(t.Context(), n.catalog); err != nil || len(all) != 4 {
-		t.Errorf("got %+v, %v; want all but the second", all, err)
+	if all, err := backup.Losses(t.Context(), n.catalog); err != nil || len(all) != 3 {
+		t.Errorf("got %+v, %v; want no repetitions", all, err)
 	}
 }
 
@@ -80,12 +81,71 @@ func TestLostDirectory(t *testing.T) {
 	var log strings.Builder
 	r := backup.LossReporter{Catalog: n.catalog, Location: &backup.Location{To: l.dir}, Metrics: backup.NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.NewTextHandler(&log, nil))}
 	_, name := n.Log()
-	for want, recoveredInto := range []string{dir, t.TempDir()} {
-		must(t, backup.RecordLostDirectory(t.Context(), n.catalog, recoveredInto, name))
+	for want, recoveredInto := range []string{dir, t.TempDir(), t.TempDir()} {
+		must(t, backup.SetWALInUse(t.Context(), n.catalog, name, recoveredInto))
+		for range 2 { // The first start is interrupted.
+			must(t, backup.RecordMissingWAL(t.Context(), n.catalog, recoveredInto, name))
+		}
 		if must(t, r.Report(t.Context())); strings.Count(log.String(), command) != want {
 			t.Errorf("want %s %d times in:\n%s", command, want, &log)
 		}
 	}
+}
+
+// report records a loss and returns what a node logs.
+func (l *location) report(n *node, loss backup.Loss) string {
+	var log strings.Builder
+	r := backup.LossReporter{Catalog: n.catalog, Location: &backup.Location{To: l.dir}, Metrics: backup.NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.NewTextHandler(&log, nil))}
+	must(l.t, backup.RecordLoss(l.t.Context(), n.catalog, loss))
+	must(l.t, r.Report(l.t.Context()))
+	return log.String()
+}
+
+func TestLossIgnoresWritesThatARestoreUndid(t *testing.T) {
+	for _, name := range []string{"private", catalog.ShardLog(0)} {
+		for later := range 2 {
+			n, l := open(t, t.TempDir()).neighbour(t.TempDir(), name), newLocation(t)
+			c := l.continuous(n)
+			at := c.step().Time
+			for i := range int64(3) {
+				n.flush()
+				n.write("undone", i, 1)
+			}
+			c.step()
+			n = l.restore(backup.Selection{At: at}).neighbour(t.TempDir(), name)
+			want := "no restore point"
+			if later > 0 {
+				n.write("later", 1, 1)
+				want = "--at=" + l.continuous(n).step().Time.Format(backup.TimeLayout)
+				must(t, backup.EndTimeline(t.Context(), n.catalog)) // As a rebuild does.
+			}
+			if log := l.report(n, backup.Loss{WAL: name}); !strings.Contains(log, want) || strings.Count(log, "--at=") != later {
+				t.Errorf("WAL %s: want only %q in:\n%s", name, want, log)
+			}
+		}
+	}
+}
+
+func TestLossOfAnUnknownDirectory(t *testing.T) {
+	n, l := open(t, t.TempDir()).neighbour(t.TempDir(), "a"), newLocation(t)
+	n.write("lost", 1, 1)
+	l.continuous(n).step()
+	log := l.report(n, backup.Loss{Node: "a"})
+	for _, want := range []string{"--unflushed='a'", "nothing is lost if the old nodes flushed at shutdown"} {
+		if !strings.Contains(log, want) {
+			t.Errorf("want %q in:\n%s", want, log)
+		}
+	}
+}
+
+// The manual recommends a full restore for overwrites, which restore --unflushed omits.
+func TestFullRestoreHasUnflushedOverwrites(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	n.write("a", 1, 1)
+	n.flush()
+	n.write("a", 1, 2)
+	l.continuous(n).step()
+	l.wantRestored(newest, "a [1] [2]\n")
 }
 
 func TestFinalRestorePoint(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 // Names of rows in the bucket table.
 const (
 	epochProperty    = "epoch"
-	restoredProperty = "restored"
+	RestoredProperty = "restored"
 	staleProperty    = "stale"
 	// recoveredProperty is the version at which a node of version 0.4.0 last recommitted lost edits.
 	recoveredProperty = "recovered"
@@ -60,7 +60,7 @@ func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err e
 	const note = `coalesce((SELECT value FROM bucket WHERE name = ?), '')`
 	var log, epoch, restored string
 	err = t.QueryRow(ctx, `SELECT version, `+note+`, `+note+`, `+note+`, `+note+`, `+note+` FROM catalog_state WHERE id = 1`,
-		owner.IdentityProperty, staleProperty, positionProperty, epochProperty, restoredProperty).Scan(&p.Version, &p.Store, &p.stale, &log, &epoch, &restored)
+		owner.IdentityProperty, staleProperty, positionProperty, epochProperty, RestoredProperty).Scan(&p.Version, &p.Store, &p.stale, &log, &epoch, &restored)
 	if errors.Is(err, sql.ErrNoRows) {
 		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: its state is missing")
 	}
@@ -74,7 +74,7 @@ func readHistoryPosition(ctx context.Context, t *transaction) (p Position, err e
 		p.Restored, err = strconv.ParseInt(cmp.Or(restored, "0"), 10, 64)
 	}
 	if err != nil {
-		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", epochProperty, restoredProperty, err)
+		return p, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s or %s: %w", epochProperty, RestoredProperty, err)
 	}
 	return p, nil
 }
@@ -101,7 +101,7 @@ func (c *Catalog) startEpoch(ctx context.Context) (string, error) {
 func (c *Catalog) MarkRestored(ctx context.Context) error {
 	epoch, err := c.startEpoch(ctx)
 	if err == nil {
-		_, err = c.UpdateBucketProperty(ctx, restoredProperty, func(string) string { return epoch })
+		_, err = c.UpdateBucketProperty(ctx, RestoredProperty, func(string) string { return epoch })
 	}
 	return err
 }
