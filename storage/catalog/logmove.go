@@ -162,6 +162,10 @@ func (c *Catalog) InviteLog(ctx context.Context, o LogOptions) error {
 	if r.inOtherBucket() && r.forked() && r.view.head.Bucket == r.db.Log.Origin.Bucket {
 		return r.errForked()
 	}
+	if head := r.view.head; head != nil && !r.inOtherBucket() && !r.db.Log.includes(head.LogPosition) { // A node would catch up from it.
+		return series.Errorf(ErrWrongBucket, "%s already has commits of this store that this catalog lacks (last written by %s). If the store has moved there, start the node with the new configuration. "+
+			"If they are from a trial with a copy of the store, use an empty bucket or prefix", r.Place, head.Writer)
+	}
 	if err := r.owner().Adopt(ctx); err != nil || r.db.Log.Seq == 0 {
 		return err
 	}

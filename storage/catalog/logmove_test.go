@@ -132,3 +132,20 @@ func TestRebuildRefusesTheBucketThatTheStoreLeft(t *testing.T) {
 	_, err = r.open(sqlitePath(t), o)
 	wantRefusal(t, err, ErrWrongBucket, "to the new bucket")
 }
+
+func TestMigrationRefusesTheBucketOfATrial(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	commitAll(t, c, addition("a"))
+	database, o := sqlitePath(t), r.options()
+	trial := r.plain(database)
+	r.revert(trial, r.image(c))
+	o.Log.Bucket = &memoryBucket{objects: maps.Clone(r.bucket.objects)} // A copy of the data directory has the same address.
+	r.must(trial.ClaimLog(t.Context(), *o.Log, nil))
+	o.Log.Bucket, o.Log.Address = &memoryBucket{objects: map[string][]byte{}}, "the new bucket"
+	r.must(trial.InviteLog(t.Context(), *o.Log))
+	_, err := r.open(database, o)
+	r.must(err)
+	r.must(trial.InviteLog(t.Context(), *o.Log)) // A migration can be repeated.
+	commitAll(t, c, addition("b"))
+	wantRefusal(t, r.plain(r.database).InviteLog(t.Context(), *o.Log), ErrWrongBucket, "empty bucket or prefix")
+}
