@@ -40,7 +40,13 @@ const migrators = 4
 func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout io.Writer) error {
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
 	if from.Bucket != to.Bucket || from.Catalog.URL != to.Catalog.URL {
-		err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) error { return d.Catalog.CheckLog(ctx, d.Objects.Stored) })
+		err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) error {
+			p, err := d.Catalog.Position(ctx)
+			if p.Log.Bucket != node.LogOptions(from, f.DataDir, d.Objects).Address {
+				m.elsewhere = p.Log.Bucket
+			}
+			return errors.Join(err, d.Catalog.CheckLog(ctx, d.Objects.Stored))
+		})
 		if err != nil {
 			return err
 		}
@@ -176,6 +182,9 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			if err := m.run(ctx); err != nil {
 				return err
 			}
+			if len(m.failed) > 0 && m.elsewhere != "" {
+				return fmt.Errorf("the store was not moved: its files are in %s, not in %s. Pass the old configuration with --from", m.elsewhere, bucketPlace(from, f.DataDir))
+			}
 		}
 	})
 }
@@ -228,6 +237,8 @@ type migration struct {
 	to     bucket.Bucket
 	there  backup.Opener // The same objects, as they are stored.
 	stdout io.Writer
+	// elsewhere is the bucket that the catalog has recorded, unless that is the source.
+	elsewhere string
 
 	seen  map[string]bool // IDs of files that were looked at, or are in files.
 	files []*catalog.File

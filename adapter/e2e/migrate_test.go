@@ -83,6 +83,13 @@ func TestMigrateStorage(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(remote)
+	third := filepath.Join(t.TempDir(), "third.yml")
+	if err := os.WriteFile(third, []byte(overS3(server.URL, "third")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := d.migrate(local, third); err == nil || !strings.Contains(out, "the store was not moved") {
+		t.Errorf("from the wrong source: %v\n%s", err, out)
+	}
 	// Something of the right name and size is there already.
 	if err := os.MkdirAll(filepath.Dir(damaged), 0o700); err != nil {
 		t.Fatal(err)

@@ -143,7 +143,14 @@ func (r *Rebuilt) catchUp(ctx context.Context, cfg config.Config, dir string) er
 		if r.Advanced, err = rebuild.RecordPrivateWALPosition(ctx, d.Catalog, d.FS, dir, d.Node); err != nil || r.Sound {
 			return err
 		}
-		return accept(ctx, cfg, dir, d.Catalog)
+		if err = accept(ctx, cfg, dir, d.Catalog); err == nil {
+			err = RejectStale(ctx, d.Catalog, dir)
+		}
+		if errors.Is(err, catalog.ErrWrongHistory) {
+			return series.Errorf(catalog.ErrWrongHistory, "the catalog was recovered from the log, but this node has made later commits that the log lacks. "+
+				"Use the database that has them. To discard them and their samples, run \"herringbone catalog claim\"")
+		}
+		return err
 	})
 }
 

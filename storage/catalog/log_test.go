@@ -455,6 +455,7 @@ func TestUpgradeAfterRollback(t *testing.T) {
 	commitAll(t, old, addition("a"), addition("b"))
 	_, err := r.open(r.database, r.options())
 	wantRefusal(t, err, ErrWrongHistory, "has commits that the log")
+	wantRefusal(t, err, ErrWrongHistory, "An empty database would lose")
 
 	own := owner.New(owner.Options{Catalog: old, Bucket: r.bucket})
 	r.must(errors.Join(own.Adopt(ctx), old.StartEpoch(ctx), old.CheckLog(ctx, r.bucket), own.Save(ctx)))

@@ -158,8 +158,10 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 			return err
 		}
 		if !kept && last.At > h.At-r.c.opts.TokenAge.Milliseconds()/2 {
-			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks. To continue from the log, use an empty database. "+
-				"To continue from the database, stop all nodes and run \"herringbone catalog claim --abandon-commits\"", r.Place)
+			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks, as after a rollback to an earlier release. "+
+				"Its last commit was at %s, and the log's checkpoint is from %s. To keep the database and discard the log's other commits, stop all nodes and run "+
+				"\"herringbone catalog claim --abandon-commits\". An empty database would lose everything since the rollback",
+				r.Place, time.UnixMilli(last.At).UTC().Format(time.RFC3339), time.UnixMilli(h.At).UTC().Format(time.RFC3339))
 		}
 		return deleteProperties(ctx, t, BackupProperties) // They are outdated, so the backup starts a new timeline.
 	})

@@ -114,7 +114,7 @@ func (r *reconciler) checkMove(ctx context.Context) (err error) {
 		}
 	}
 	return series.Errorf(ErrWrongBucket, "this catalog keeps its log and files in %s, but the configured bucket is %s: check --config.file and bucket.url. "+
-		"To move the store, run \"herringbone migrate-storage\"", p.Bucket, r.Address)
+		"To move the store, run \"herringbone migrate-storage\" with the old configuration as --from", p.Bucket, r.Address)
 }
 
 func (r *reconciler) errForked() error {

@@ -322,7 +322,8 @@ func (r *reconciler) getPermission(ctx context.Context, behind bool) error {
 	case head == nil || r.permitted == r.view.last || r.c.Shared() && r.instance() == head.Instance:
 		return nil
 	case behind && head.Shared != r.c.Shared() && !r.Confirmed:
-		return series.Errorf(ErrWrongHistory, "the catalog is stale: %s was last used with another kind of catalog database (by %s), so check catalog.url. %s", r.Place, head.Writer, owner.Remedies)
+		return series.Errorf(ErrWrongHistory, "the catalog is stale: %s was last used with another kind of catalog database (by %s), so check catalog.url. "+
+			"Only if that database is lost, stop all nodes and run \"herringbone catalog rebuild\"", r.Place, head.Writer)
 	case r.Alone && !running:
 		return nil
 	case !running && r.db.refused && !r.Confirmed:
