@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"herringbone/storage/bucket/owner"
@@ -106,7 +107,7 @@ func TestGuardDoesNotRecordAnEmptiedCatalog(t *testing.T) {
 	empty, err := catalog.OpenSQLite(t.Context(), filepath.Join(t.TempDir(), "empty.db"), catalog.DefaultOptions(), nil)
 	g.must(err)
 	g.must(errors.Join(g.guard.Record(t.Context(), empty, g.owner), empty.Close()))
-	if g.guard.saved != want {
+	if !reflect.DeepEqual(g.guard.saved, want) {
 		t.Errorf("the record is %+v, want %+v", g.guard.saved, want)
 	}
 }
