@@ -98,7 +98,9 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 			unguarded.Share = 1
 			e = f.expiry(ctx, tuned.policy, t, unguarded)
 		}
-		if e.Refused != nil {
+		if e.Refused != nil && !changed { // A new size limit has had its own check.
+			check.refusals[t] = errors.Join(check.refusals[t], e.Refused)
+		} else if e.Refused != nil {
 			check.refuse(t, 0, e.Refused)
 		} else if changed {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())

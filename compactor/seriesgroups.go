@@ -25,6 +25,7 @@ type seriesGroup struct {
 	labels     labels.Labels // Of one of them. Empty if unknown.
 	minT, maxT int64
 	share      float64 // Of the file's rows.
+	series     float64 // Its share of the file's series.
 }
 
 // groupCache holds the groups of files, which stay valid when a cutoff advances. The zero value is ready.
@@ -120,13 +121,14 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 		at, found := positions[string(key)]
 		if !found {
 			at, positions[string(key)] = len(groups), len(groups)
-			groups = append(groups, seriesGroup{ls.Copy(), ref.MinT, ref.MaxT, 0})
+			groups = append(groups, seriesGroup{ls.Copy(), ref.MinT, ref.MaxT, 0, 0})
 		}
 		if gaps && ref.Rows > uneven[at].Rows {
 			uneven[at] = ref
 		}
 		g := &groups[at]
 		g.minT, g.maxT, g.share = min(g.minT, ref.MinT), max(g.maxT, ref.MaxT), g.share+float64(ref.Rows)/float64(f.Rows)
+		g.series += 1 / float64(f.Series)
 		return true
 	})
 	for at, g := range groups { // A large group with gaps is divided in time like its longest series.
@@ -136,7 +138,7 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 			err, groups[at].share = scan.Read(ref, &samples), 0
 			scan.Close()
 			for times := range slices.Chunk(samples.Times, samples.Len()/64+1) {
-				groups = append(groups, seriesGroup{g.labels, times[0], times[len(times)-1], g.share * float64(len(times)) / float64(ref.Rows)})
+				groups = append(groups, seriesGroup{g.labels, times[0], times[len(times)-1], g.share * float64(len(times)) / float64(ref.Rows), 0})
 			}
 		}
 	}

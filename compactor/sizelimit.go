@@ -132,7 +132,7 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 		if q.unreadable > 0 && ctx.Err() == nil {
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
-		cutoff := q.cutoff(current, q.budget, min(float64(q.margin())-q.sampling, 0), now) // Doubt beyond a margin waits for rewrites.
+		cutoff := q.cutoff(current, q.budget, min(float64(q.margin())-q.sampling-q.unproven, 0), now) // Doubt beyond a margin waits for rewrites.
 		for _, t := range tenantsOf(s, scope) {
 			e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 			garbage[t] = append(garbage[t], e.Remove...)
@@ -206,7 +206,7 @@ func (all quotas) constrain(state *plan.State) {
 	maps.Copy(rewrite, state.Expired)
 	state.Expired = rewrite
 	for _, q := range all {
-		excess := float64(q.live-q.margin()) - q.unreadable - retained(q.extents, current, math.MinInt64)
+		excess := float64(q.live-q.margin()) + q.unproven - q.unreadable - retained(q.extents, current, math.MinInt64)
 		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
 			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))
 		}) {

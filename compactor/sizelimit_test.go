@@ -198,3 +198,37 @@ func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
 		y.wantDays("default", 30)
 	}
 }
+
+func TestDeletedLabelsExpireNothing(t *testing.T) {
+	y, rng := newTestNode(t, nil), rand.New(rand.NewPCG(1, 1))
+	day := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 3, Days: 1}
+	all := randomSeries(rng, day.First(), 80_000, 1000)
+	for range 500 {
+		junk := randomSeries(rng, day.First(), 1, 1)[0]
+		junk.Labels = compacttest.ParseLabels(fmt.Sprintf("junk id=%x%x%x%x", rng.Uint64(), rng.Uint64(), rng.Uint64(), rng.Uint64()))
+		all = append(all, junk)
+	}
+	limit := y.rig.Add(day, plan.LevelDay, all).Size * 9 / 10
+	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
+		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "__name__", "junk"), MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
+	}}})
+	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: limit} })
+	y.executor, y.plan = y.merger, plan.Make
+	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
+	y.must(y.Expire(t.Context(), y.now))
+	if files := y.rig.Live(catalog.Samples); len(files) != 1 || files[0].Rows != 4000 || y.catalog.Snapshot().Mask(files[0]) != nil {
+		t.Errorf("want one rewritten file with 4000 visible rows, got %+v", *files[0])
+	}
+}
+
+func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
+	blocked := func(o *Options) { o.DefaultKeep, o.Collect.MinFiles = time.Hour, 1 }
+	y := newTestNode(t, blocked)
+	y.must(y.Expire(t.Context(), y.now))
+	y.addDays("default", 10)
+	y.rebuild(func(o *Options) { blocked(o); o.SizeLimits = map[series.Tenant]int64{"default": 1000} })
+	if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+		t.Error(err)
+	}
+	y.wantDays("default", 8)
+}

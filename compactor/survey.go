@@ -20,13 +20,15 @@ import (
 // This file estimates where in time the visible bytes are. Size limits and the check of changed settings both use it.
 //
 // A row weighs its file's size divided by the file's rows. Tombstones and cutoffs are applied to time ranges of series, so no row
-// counts twice. That leaves three sources of error:
+// counts twice. That leaves four sources of error:
 //
 //   - Rows count as evenly spaced in their seriesGroup, or in their file if it is small and no selector concerns it. This misplaces
 //     only rows of files that span a cutoff or the end of a delete.
 //   - If too many files need their index read, they are split by time into n strata, and one file, drawn by size, stands for
 //     each. That is unbiased, with a standard error of at most about 1/(2√n) of their bytes. The error matters more the less
 //     is visible, so two standard errors of the visible bytes are reported as doubt.
+//   - Labels take space too. If the hidden series are sparse, as after a label explosion, the others may take as little as their share
+//     of the file's series. That difference is unproven: a limit has such files rewritten before it expires anything for it.
 //   - Unreadable files are left out, and reported as doubt.
 //
 // Doubt counts as lost in the check of a change, and as hidden when a limit is enforced.
@@ -69,9 +71,10 @@ func retained(extents []extent, state int, cutoff int64) (bytes float64) {
 type survey struct {
 	extents              []extent
 	live                 int64
-	hidden               map[*catalog.File]float64 // The share of each file that a rewrite is known to free.
+	hidden               map[*catalog.File]float64 // The share of each file that a rewrite is expected to free.
 	unread               []*catalog.File
 	sampling, unreadable float64 // Doubt, in bytes.
+	unproven             float64 // Bytes of the extents that may belong to hidden series.
 	err                  error   // A read error that may be temporary.
 }
 
@@ -157,7 +160,9 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 // split returns the extents of a file that stands for some bytes, and records its hidden share.
 func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks [3]catalog.Mask) (extents []extent) {
 	slices.SortFunc(masks[current], func(a, b *catalog.Tombstone) int { return cmp.Compare(a.MinT, b.MinT) })
+	var sparse float64 // By how much the wholly hidden series have a larger share of the series than of the rows.
 	for _, g := range groups {
+		first := len(extents)
 		rest := extent{f, g.minT, g.maxT, g.share * float64(bytes) / float64(g.maxT-g.minT+1), [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}}
 		var gaps catalog.Mask
 		for state, mask := range masks {
@@ -179,8 +184,14 @@ func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks
 			rest.minT = max(rest.minT, min(t.MaxT, rest.maxT)+1)
 		}
 		extents = append(extents, rest)
+		if !g.labels.IsEmpty() && !slices.ContainsFunc(extents[first:], func(e extent) bool { return e.maxT >= e.minT && e.maxT > e.expired[current] }) {
+			sparse += g.series - g.share
+		}
 	}
-	if share := 1 - retained(extents, current, math.MinInt64)/float64(bytes); share > 1e-9 {
+	visible := retained(extents, current, math.MinInt64)
+	unproven := min(max(sparse, 0)*float64(bytes), visible)
+	v.unproven += unproven
+	if share := 1 - (visible-unproven)/float64(bytes); share > 1e-9 {
 		v.hidden[f] = share
 	}
 	return extents
