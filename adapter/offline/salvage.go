@@ -74,7 +74,7 @@ func recordMissingWAL(ctx context.Context, cfg config.Config, dir, walName strin
 	if cfg.Cluster.Replicas > 1 {
 		return recordMissingShards(ctx, cfg.Cluster.Replicas, dir, c)
 	}
-	found, err := backup.HasPrivateWAL(dir)
+	found, err := backup.HasPrivateWAL(dir, 0)
 	if found || err != nil {
 		return err
 	}

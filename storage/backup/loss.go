@@ -100,18 +100,23 @@ func SetWALInUse(ctx context.Context, c *catalog.Catalog, name, use string) erro
 	return err
 }
 
-// HasPrivateWAL reports whether a data directory has a segment of an unreplicated WAL.
-func HasPrivateWAL(dir string) (bool, error) {
+// HasPrivateWAL reports whether a data directory has a segment of an unreplicated WAL with a number above after.
+func HasPrivateWAL(dir string, after uint64) (bool, error) {
 	segments, err := wal.List(fsys.OS, filepath.Join(dir, "wal"))
 	if errors.Is(err, os.ErrNotExist) {
 		return false, nil
 	}
-	return len(segments) > 0, err
+	return len(segments) > 0 && slices.Max(segments) > after, err
 }
 
-// RecordMissingWAL records a loss if a private WAL is in use, but not in the data directory. Call it before the node creates one.
+// RecordMissingWAL records a loss if a private WAL is in use, but the data directory has at most its flushed segments, as on
+// a disk snapshot. Call it before the node creates one.
 func RecordMissingWAL(ctx context.Context, c *catalog.Catalog, dir, name string) error {
-	if found, err := HasPrivateWAL(dir); found || err != nil {
+	var flushed uint64
+	if c.Known() {
+		flushed, _ = c.WALPosition(ctx, name) // A node that has a WAL starts without the catalog.
+	}
+	if found, err := HasPrivateWAL(dir, flushed); found || err != nil {
 		return err
 	}
 	if use, err := c.BucketProperty(ctx, inUsePrefix+name); use == "" || err != nil {

@@ -76,12 +76,16 @@ func TestLostDirectory(t *testing.T) {
 	dir := t.TempDir()
 	n, l := open(t, dir), newLocation(t)
 	n.dir, l.now = "", time.Date(2020, 1, 1, 1, 0, 0, 0, time.UTC)
+	n.write("flushed", 1, 1)
+	snapshot := t.TempDir()
+	must(t, os.CopyFS(filepath.Join(snapshot, "wal"), os.DirFS(filepath.Join(dir, "wal"))))
+	n.flush()
 	n.write("a", 1, 1)
 	command := "--at=" + l.continuous(n).step().Time.Format(backup.TimeLayout)
 	var log strings.Builder
 	r := backup.LossReporter{Catalog: n.catalog, Location: &backup.Location{To: l.dir}, Metrics: backup.NewMetrics(prometheus.NewRegistry()), Log: slog.New(slog.NewTextHandler(&log, nil))}
 	_, name := n.Log()
-	for want, recoveredInto := range []string{dir, t.TempDir(), t.TempDir()} {
+	for want, recoveredInto := range []string{dir, t.TempDir(), snapshot} {
 		must(t, backup.SetWALInUse(t.Context(), n.catalog, name, recoveredInto))
 		for range 2 { // The first start is interrupted.
 			must(t, backup.RecordMissingWAL(t.Context(), n.catalog, recoveredInto, name))
