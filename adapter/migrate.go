@@ -163,6 +163,9 @@ func (m *migration) copyFiles(ctx context.Context, f flags, from, to config.Conf
 			if err := m.differ(ctx); err != nil {
 				return err
 			}
+			if err := d.Catalog.CheckDestination(ctx, node.LogOptions(to, f.DataDir, d.Objects)); err != nil {
+				return err
+			}
 		}
 		for first := len(m.seen) == 0; ; first = false {
 			nodes, err := d.Catalog.Leases(ctx, "")

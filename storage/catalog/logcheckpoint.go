@@ -143,7 +143,8 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 			return err
 		}
 		var last OwnCommit
-		if r.db.Log.Seq == 0 { // An earlier release may have continued with this database.
+		moved := r.db.Log.Seq > 0 && r.db.Log.settled().Bucket != h.Log.Bucket && !r.db.Log.sameLog(h.Log) && h.Log.includes(r.db.Log)
+		if r.db.Log.Seq == 0 || moved { // An earlier release may have continued with this database, or a copy of it may have moved.
 			err := t.QueryRow(ctx, `SELECT token, committed_at FROM commits ORDER BY committed_at DESC LIMIT 1`).Scan(&last.Token, &last.At)
 			if err != nil && !errors.Is(err, sql.ErrNoRows) {
 				return err
@@ -158,6 +159,9 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 			return err
 		}
 		if !kept && last.At > h.At-r.c.opts.TokenAge.Milliseconds()/2 {
+			if moved {
+				return r.errForked()
+			}
 			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks, as after a rollback to an earlier release. "+
 				"Its last commit was at %s, and the log's checkpoint is from %s. To keep the database and discard the log's other commits, stop all nodes and run "+
 				"\"herringbone catalog claim --abandon-commits\". An empty database would lose everything since the rollback",

@@ -152,10 +152,14 @@ func (r *reconciler) look(ctx context.Context) (err error) {
 	return err
 }
 
-// InviteLog allows the log to move to a bucket that the files were copied to, until the catalog changes again.
-func (c *Catalog) InviteLog(ctx context.Context, o LogOptions) error {
+// CheckDestination returns the refusal that InviteLog would. It changes nothing in the bucket or the database.
+func (c *Catalog) CheckDestination(ctx context.Context, o LogOptions) error {
 	r := reconciler{bucketLog: newBucketLog(c, o)}
 	defer r.close()
+	return r.checkDestination(ctx)
+}
+
+func (r *reconciler) checkDestination(ctx context.Context) error {
 	if err := r.look(ctx); err != nil {
 		return err
 	}
@@ -163,8 +167,18 @@ func (c *Catalog) InviteLog(ctx context.Context, o LogOptions) error {
 		return r.errForked()
 	}
 	if head := r.view.head; head != nil && !r.inOtherBucket() && !r.db.Log.includes(head.LogPosition) { // A node would catch up from it.
-		return series.Errorf(ErrWrongBucket, "%s already has commits of this store that this catalog lacks (last written by %s). If the store has moved there, start the node with the new configuration. "+
-			"If they are from a trial with a copy of the store, use an empty bucket or prefix", r.Place, head.Writer)
+		return series.Errorf(ErrWrongBucket, "the store was not moved: %s has commits of this store that this catalog lacks (last written by %s). "+
+			"If they are from a trial with a copy of the store, use an empty bucket or prefix. If the store already ran there, it needs no migration", r.Place, head.Writer)
+	}
+	return nil
+}
+
+// InviteLog allows the log to move to a bucket that the files were copied to, until the catalog changes again.
+func (c *Catalog) InviteLog(ctx context.Context, o LogOptions) error {
+	r := reconciler{bucketLog: newBucketLog(c, o)}
+	defer r.close()
+	if err := r.checkDestination(ctx); err != nil {
+		return err
 	}
 	if err := r.owner().Adopt(ctx); err != nil || r.db.Log.Seq == 0 {
 		return err

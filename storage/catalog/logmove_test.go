@@ -148,4 +148,7 @@ func TestMigrationRefusesTheBucketOfATrial(t *testing.T) {
 	r.must(trial.InviteLog(t.Context(), *o.Log)) // A migration can be repeated.
 	commitAll(t, c, addition("b"))
 	wantRefusal(t, r.plain(r.database).InviteLog(t.Context(), *o.Log), ErrWrongBucket, "empty bucket or prefix")
+	_, err = r.open(r.database, o)
+	wantRefusal(t, err, ErrWrongBucket, "has other commits")
+	wantFiles(t, r.node(), 2)
 }
