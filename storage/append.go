@@ -146,7 +146,8 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	defer s.appenders.Put(w)
 	defer w.release()
 	w.reset(g, t, s.now().Unix())
-	w.layer, w.history = layer, markHistory(w.history[:0], b, s.historyBefore(w.now))
+	w.layer, w.historyBefore = layer, s.historyBefore(w.now)
+	w.history = markHistory(w.history[:0], b, w.historyBefore)
 	if slices.Contains(w.history, true) {
 		s.importedInto.Store(g.seq)
 	}
@@ -275,11 +276,12 @@ type appender struct {
 	records     *head.RecordWriter
 	definitions *head.Definitions
 
-	known   []*head.Series // One an entry; nil: its key is wrong, or there is no memory for it.
-	wrong   []error        // One a nil of known.
-	found   []*head.Chunks // One an entry; nil: not in the generation yet.
-	missing []*head.Series
-	history []bool // See markHistory.
+	known         []*head.Series // One an entry; nil: its key is wrong, or there is no memory for it.
+	wrong         []error        // One a nil of known.
+	found         []*head.Chunks // One an entry; nil: not in the generation yet.
+	missing       []*head.Series
+	history       []bool // See markHistory.
+	historyBefore int64
 
 	refs       []*head.Chunks // One an entry that has its series.
 	floats     []record.RefSample
@@ -507,6 +509,9 @@ func (w *appender) log() error {
 		w.layer = w.above()
 	}
 	w.records.Begin(w.tenant)
+	if slices.Contains(w.history, true) {
+		w.records.History(w.historyBefore)
+	}
 	w.records.Floats(w.floats, w.withStarts)
 	w.records.Histograms(w.intHists, w.floatHists)
 	w.records.Exemplars(w.refExempl)

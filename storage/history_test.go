@@ -100,7 +100,7 @@ func TestHistoryAndSeriesLimits(t *testing.T) {
 				}
 			}
 			write("history", 0, 20, series.OriginImport, time.Hour, 10)
-			write("new live series", 20, 24, series.OriginLive, 0, 4)
+			write("new live series with a backlog", 20, 24, series.OriginLive, time.Hour, 4)
 			r.close()
 			r.open()
 			write("new live series after a replay", 24, 27, series.OriginLive, 0, 3)

@@ -97,7 +97,6 @@ func Open(_ context.Context, fs fsys.FS, b bucket.Bucket, c *catalog.Catalog, o 
 		setAside: make(chan struct{}, 1),
 	}
 	s.known.MayAdd = o.MayAdd
-	s.known.SetIdle(o.SeriesIdle)
 	s.known.SetMost(o.maxSeriesBytes())
 	s.latest.Store(&o)
 	s.note.dirty.Store(true) // Until Replay has looked.
@@ -130,7 +129,6 @@ func (s *Store) Tune(o Options) error {
 	}
 	s.files.Resize(o.IndexCacheBytes, o.PageCacheBytes)
 	s.known.SetLimits(o.Limits)
-	s.known.SetIdle(o.SeriesIdle)
 	s.known.SetMost(o.maxSeriesBytes())
 	s.latest.Store(&o)
 	s.mu.Lock()

@@ -44,9 +44,10 @@ type Origin struct {
 	conflicts map[uint64]uint16
 
 	// Of the frame that is being read.
-	layer uint16
-	next  uint16 // See Chunks.MergeFloats.
-	times BatchTimes
+	layer         uint16
+	next          uint16 // See Chunks.MergeFloats.
+	times         BatchTimes
+	historyBefore int64 // See RecordWriter.History.
 }
 
 // refTable finds the series of a segment by their references, which are given in order.
@@ -140,7 +141,7 @@ func (o *Origin) definitions(payload []byte) error {
 }
 
 func (o *Origin) samples(payload []byte, layer uint16) error {
-	o.layer = layer
+	o.layer, o.historyBefore = layer, math.MinInt64
 	return splitPayload(payload, func(t series.Tenant, rec []byte) error {
 		if isDefinition(&o.dec, rec) {
 			return nil
@@ -157,7 +158,9 @@ func isDefinition(dec *record.Decoder, rec []byte) bool {
 func (o *Origin) record(t series.Tenant, rec []byte) error {
 	if len(rec) > 0 && rec[0] == typeMetadata {
 		at, list, err := readMetadata(rec)
-		if err == nil {
+		if len(list) == 0 {
+			o.historyBefore = at
+		} else {
 			o.Metadata(t, list, at)
 		}
 		return err
@@ -239,7 +242,9 @@ func (o *Origin) appendFloatsOf(m *Tenant, refs *refTable, samples []record.RefS
 	if ms == nil {
 		return
 	}
-	m.known.activateIfRecent(ms.Known, samples[len(samples)-1].T)
+	for _, f := range samples {
+		o.activate(m, ms, f.T)
+	}
 	if o.id == 0 {
 		for _, f := range samples {
 			o.merged(1, ms.MergeLast(series.Histogram{T: f.T, Start: f.ST}, f.V), 0)
@@ -252,6 +257,13 @@ func (o *Origin) appendFloatsOf(m *Tenant, refs *refTable, samples []record.RefS
 	}
 	grown, next, _ := ms.MergeFloats(samples, o.layer)
 	o.merged(len(samples), grown, next)
+}
+
+// activate activates the series of a sample, unless that is history. Checking for any history first saves a cache miss.
+func (o *Origin) activate(m *Tenant, ms *Chunks, timestamp int64) {
+	if timestamp >= o.historyBefore && m.known.count.historyBytes.Load() != 0 {
+		m.known.Activate(ms.Known)
+	}
 }
 
 // known returns the series that some samples refer to, nil if it is not known.
@@ -301,7 +313,7 @@ func (o *Origin) appendHistogram(m *Tenant, refs *refTable, ref chunks.HeadSerie
 		return
 	}
 	m.Include(h.T, h.T)
-	m.known.activateIfRecent(ms.Known, h.T)
+	o.activate(m, ms, h.T)
 	if o.id == 0 {
 		o.merged(1, ms.MergeLast(h, 0), 0)
 		return

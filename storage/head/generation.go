@@ -315,7 +315,6 @@ func (m *Tenant) release(now int64) {
 	history := false
 	for _, s := range m.All() {
 		_, newest, _ := s.TimeRange()
-		m.known.activateIfRecent(s.Known, newest)
 		history = history || s.Known.isHistory()
 		s.Known.Release(min(now, newest/1000))
 	}

@@ -1,16 +1,10 @@
 package head
 
-import (
-	"math"
-	"time"
-)
+import "math"
 
 // A series is history if it has only imported samples that were already older than the idle period when they arrived.
 // History uses only spare memory, and leaves the registry as soon as no generation holds it.
-// The WAL does not record imports, so a replayed or replicated series is history until it has a recent sample.
-
-// SetIdle sets the age up to which a sample is recent. With 0, all are.
-func (r *Registry) SetIdle(idle time.Duration) { r.count.idle.Store(int64(idle.Seconds())) }
+// A replayed or replicated series starts as history, and its samples activate it as they did on the writer: see RecordWriter.History.
 
 // HistoryFull reports whether history has used its share, which is a third of the memory that active series leave free.
 func (r *Registry) HistoryFull() bool {
@@ -74,15 +68,5 @@ func (t *Index) activateLocked(s *Series) {
 		t.countSeries(s, -1)
 		s.history.Store(false)
 		t.countSeries(s, 1)
-	}
-}
-
-// activateIfRecent activates a held series if the timestamp of one of its samples is recent.
-func (t *Index) activateIfRecent(s *Series, timestamp int64) {
-	if t.count.historyBytes.Load() == 0 { // This saves a cache miss per sample.
-		return
-	}
-	if idle := t.count.idle.Load(); idle == 0 || timestamp/1000 >= s.silent.Load()-idle {
-		t.Activate(s)
 	}
 }

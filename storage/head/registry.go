@@ -139,7 +139,6 @@ type counters struct {
 	removed  atomic.Int64
 
 	historyBytes atomic.Int64 // Of bytes.
-	idle         atomic.Int64 // Not a sum: see Registry.SetIdle. In seconds.
 }
 
 func newIndex(lim *atomic.Pointer[series.Limits], count *counters) *Index {
