@@ -78,6 +78,9 @@ func (r *Ring) keepPlace(ctx context.Context, all []Node) ([]Node, error) {
 			return nil, err
 		}
 		if r.moved = again.Shard != r.self.Shard || again.New || r.laterLayout() != nil; r.moved {
+			if r.reassigned = again.Shard != r.self.Shard && r.idle(); r.reassigned { // An outage interrupted its move.
+				return nil, ErrReassigned
+			}
 			return nil, ErrMoved
 		}
 		r.recalled.Store(false)
