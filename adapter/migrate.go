@@ -40,11 +40,11 @@ const migrators = 4
 func migrateStorage(ctx context.Context, f flags, from, to config.Config, stdout io.Writer) error {
 	m := &migration{stdout: stdout, seen: map[string]bool{}}
 	if from.Bucket != to.Bucket || from.Catalog.URL != to.Catalog.URL {
-		err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) error {
-			p, err := d.Catalog.Position(ctx)
-			if p.Log.Bucket != node.LogOptions(from, f.DataDir, d.Objects).Address {
-				m.elsewhere = p.Log.Bucket
+		err := offline.Run(ctx, from, f.DataDir, node.Inspect, func(d *node.Dir) (err error) {
+			if err := offline.RejectLeftover(ctx, d.Catalog, f.DataDir); err != nil {
+				return err
 			}
+			m.elsewhere, err = d.Catalog.OtherBucket(ctx, node.LogOptions(from, f.DataDir, d.Objects))
 			return errors.Join(err, d.Catalog.CheckLog(ctx, d.Objects.Stored))
 		})
 		if err != nil {

@@ -198,6 +198,11 @@ func TestMigrateCatalog(t *testing.T) {
 			t.Errorf("moved while it runs:\n%s", out)
 		}
 		d.process.stop()
+		if step[0] == local {
+			if out, err := d.migrate(local, remote); err == nil || !strings.Contains(out, "is left over") {
+				t.Errorf("from the unused catalog: %v\n%s", err, out)
+			}
+		}
 		d.fsck()
 	}
 }

@@ -64,6 +64,21 @@ func RenameUnusedCatalog(dir string) (name string, err error) {
 	return name, errors.Join(err, unlock())
 }
 
+// RejectLeftover returns an error for the SQLite catalog of a data directory that has since seen later commits in PostgreSQL.
+func RejectLeftover(ctx context.Context, c *catalog.Catalog, dir string) error {
+	if _, missing := os.Stat(filepath.Join(dir, node.ModeFile)); c.Shared() || missing != nil {
+		return nil
+	}
+	guard, err := rebuild.OpenGuard(dir)
+	if err != nil {
+		return err
+	}
+	if p, err := c.Position(ctx); err != nil || !p.Before(guard.Seen()) {
+		return err
+	}
+	return errors.New("the store was not moved: catalog.db is left over from a migration to PostgreSQL. Pass the node's current configuration with --from")
+}
+
 // prepareMove updates a catalog and its data directory for a copy, which renames the node's WAL.
 func prepareMove(ctx context.Context, c *catalog.Catalog, dir string) error {
 	if err := RejectStale(ctx, c, dir); err != nil {

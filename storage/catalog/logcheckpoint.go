@@ -162,7 +162,7 @@ func (r *reconciler) load(ctx context.Context, c checkpoint) error {
 			if moved {
 				return r.errForked()
 			}
-			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks, as after a rollback to an earlier release. "+
+			return series.Errorf(ErrWrongHistory, "the catalog database has commits that the log in %s lacks: either bucket.url is wrong, or the store was rolled back to an earlier release. "+
 				"Its last commit was at %s, and the log's checkpoint is from %s. To keep the database and discard the log's other commits, stop all nodes and run "+
 				"\"herringbone catalog claim --abandon-commits\". An empty database would lose everything since the rollback",
 				r.Place, time.UnixMilli(last.At).UTC().Format(time.RFC3339), time.UnixMilli(h.At).UTC().Format(time.RFC3339))

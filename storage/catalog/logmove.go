@@ -152,6 +152,19 @@ func (r *reconciler) look(ctx context.Context) (err error) {
 	return err
 }
 
+// OtherBucket returns the address of the catalog's bucket, or "" if it has recorded none, or if o is that bucket or a copy of it.
+func (c *Catalog) OtherBucket(ctx context.Context, o LogOptions) (string, error) {
+	p, err := c.Position(ctx)
+	if err != nil || p.Log.Bucket == o.Address {
+		return "", err
+	}
+	v, err := logObjects{o.Bucket}.view(ctx)
+	if err != nil || v.head != nil && v.head.sameLog(p.Log) {
+		return "", err
+	}
+	return p.Log.Bucket, nil
+}
+
 // CheckDestination returns the refusal that InviteLog would. It changes nothing in the bucket or the database.
 func (c *Catalog) CheckDestination(ctx context.Context, o LogOptions) error {
 	r := reconciler{bucketLog: newBucketLog(c, o)}

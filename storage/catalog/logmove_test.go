@@ -133,6 +133,15 @@ func TestRebuildRefusesTheBucketThatTheStoreLeft(t *testing.T) {
 	wantRefusal(t, err, ErrWrongBucket, "to the new bucket")
 }
 
+func TestACopyIsNoOtherBucket(t *testing.T) {
+	r, c := newLogRig(t, sqlitePath(t))
+	for want, objects := range map[string]map[string][]byte{"": maps.Clone(r.bucket.objects), "home": {}} {
+		if got, err := c.OtherBucket(t.Context(), LogOptions{Address: "elsewhere", Bucket: &memoryBucket{objects: objects}}); got != want || err != nil {
+			t.Errorf("got %q, %v, want %q", got, err, want)
+		}
+	}
+}
+
 func TestMigrationRefusesTheBucketOfATrial(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	commitAll(t, c, addition("a"))
