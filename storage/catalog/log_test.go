@@ -453,6 +453,7 @@ func TestUpgradeAfterRollback(t *testing.T) {
 	old := r.plain(r.database)
 	r.must(old.detachLog(ctx))
 	commitAll(t, old, addition("a"), addition("b"))
+	r.bucket.objects[all(old.Snapshot())[0].Name] = []byte{0}
 	_, err := r.open(r.database, r.options())
 	wantRefusal(t, err, ErrWrongHistory, "has commits that the log")
 	wantRefusal(t, err, ErrWrongHistory, "An empty database would lose")
