@@ -162,5 +162,5 @@ func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
 		doubt = min(doubt+min(max(reached, 0), 1)*float64(f.Size), v.sampling+v.unreadable)
 	}
 	kept, lost := v.compare()
-	return loss{max(lost-doubt, 0) / max(kept+v.unreadable, 1), (lost + doubt) / max(kept+doubt, 1), v.err}
+	return loss{max(lost-doubt-v.unproven, 0) / max(kept+v.unreadable, 1), (lost + doubt) / max(max(kept-v.unproven, lost)+doubt, 1), v.err}
 }

@@ -25,7 +25,7 @@ type seriesGroup struct {
 	labels     labels.Labels // Of one of them. Empty if unknown.
 	minT, maxT int64
 	share      float64 // Of the file's rows.
-	series     float64 // Its share of the file's series.
+	labelShare float64 // Of the bytes of the file's labels. 0 if the labels are unknown.
 }
 
 // groupCache holds the groups of files, which stay valid when a cutoff advances. The zero value is ready.
@@ -102,6 +102,7 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 	defer closeIndex()
 	positions, step := map[string]int{}, (f.MaxT-f.MinT)/32+1
 	var key []byte
+	var labelBytes float64
 	uneven := map[int]block.Ref{} // The longest series of each group with gaps.
 	err = index.Match(ctx, &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64}, func(e block.Entry) bool {
 		ref, ls := e.Ref(), labels.EmptyLabels()
@@ -128,9 +129,12 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 		}
 		g := &groups[at]
 		g.minT, g.maxT, g.share = min(g.minT, ref.MinT), max(g.maxT, ref.MaxT), g.share+float64(ref.Rows)/float64(f.Rows)
-		g.series += 1 / float64(f.Series)
+		g.labelShare, labelBytes = g.labelShare+float64(ls.ByteSize()), labelBytes+float64(ls.ByteSize())
 		return true
 	})
+	for at := range groups {
+		groups[at].labelShare /= max(labelBytes, 1)
+	}
 	for at, g := range groups { // A large group with gaps is divided in time like its longest series.
 		if ref, found := uneven[at]; found && err == nil && index.Reader != nil && g.share > 1.0/32 {
 			var samples series.Samples

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -199,20 +200,38 @@ func TestSizeLimitIsGuardedWhileExpiryIsBlocked(t *testing.T) {
 	}
 }
 
-func TestDeletedLabelsExpireNothing(t *testing.T) {
-	y, rng := newTestNode(t, nil), rand.New(rand.NewPCG(1, 1))
-	day := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 3, Days: 1}
+// addDeletedLabels adds a file with four series of 1,000 samples, and four deleted series with one sample and a long label each.
+func (y *testNode) addDeletedLabels(rng *rand.Rand, day plan.Unit) *catalog.File {
 	all := randomSeries(rng, day.First(), 80_000, 1000)
-	for range 500 {
-		junk := randomSeries(rng, day.First(), 1, 1)[0]
-		junk.Labels = compacttest.ParseLabels(fmt.Sprintf("junk id=%x%x%x%x", rng.Uint64(), rng.Uint64(), rng.Uint64(), rng.Uint64()))
+	for _, junk := range randomSeries(rng, day.First(), 1, 1) {
+		junk.Labels = compacttest.ParseLabels("junk id=" + strings.ReplaceAll(fmt.Sprint(rng.Perm(10_000)), " ", ""))
 		all = append(all, junk)
 	}
-	limit := y.rig.Add(day, plan.LevelDay, all).Size * 9 / 10
+	f := y.rig.Add(day, plan.LevelDay, all)
 	y.rig.Edit(catalog.Edit{Tombstones: []catalog.Tombstone{{
-		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "__name__", "junk"), MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
+		ID: "d", Tenant: "default", Cause: catalog.Deleted, Matchers: compacttest.Selector(y.t, "__name__", "junk"), MaxT: y.now.UnixMilli(), Created: y.now.UnixMilli(),
 	}}})
-	y.rebuild(func(o *Options) { o.SizeLimits = map[series.Tenant]int64{WholeStore: limit} })
+	return f
+}
+
+func TestDeletedLabelsDoNotDiluteARetentionChange(t *testing.T) {
+	y, rng := newTestNode(t, nil), rand.New(rand.NewPCG(1, 1))
+	y.must(y.Expire(t.Context(), y.now))
+	today := series.Day(y.now.UnixMilli())
+	for _, day := range []plan.Unit{{Day: today - 9, Days: 1}, {Day: today - 8, Days: 1}} {
+		y.rig.Add(day, plan.LevelDay, randomSeries(rng, day.First(), 80_000, 1000))
+	}
+	y.addDeletedLabels(rng, plan.Unit{Day: today - 2, Days: 1})
+	y.rebuild(func(o *Options) { o.DefaultKeep = 5 * 24 * time.Hour })
+	if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+		t.Errorf("two thirds of the samples expired: %v", err)
+	}
+}
+
+func TestDeletedLabelsExpireNothing(t *testing.T) {
+	y := newTestNode(t, nil)
+	limit := y.addDeletedLabels(rand.New(rand.NewPCG(1, 1)), plan.Unit{Day: series.Day(y.now.UnixMilli()) - 3, Days: 1}).Size / 2
+	y.rebuild(func(o *Options) { o.SizeLimits, o.MaxExpireShare = map[series.Tenant]int64{WholeStore: limit}, 1 })
 	y.executor, y.plan = y.merger, plan.Make
 	y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}))
 	y.must(y.Expire(t.Context(), y.now))
