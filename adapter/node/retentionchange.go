@@ -97,7 +97,8 @@ func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, n
 	if err != nil || share <= c.Retention.MaxShare {
 		return err
 	}
-	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. If this is intended, raise retention.max_share temporarily on the nodes with the compact role",
+	return series.Errorf(series.ErrInvalid, "the new retention settings would expire about %.0f%% of the data of tenant %s, exceeding retention.max_share (%.0f%%); nothing was changed. "+
+		"After a delete, the estimate can be too high until clean_tombstones has rewritten the files. If this is intended, raise retention.max_share temporarily on the nodes with the compact role",
 		100*share, t, 100*c.Retention.MaxShare)
 }
 
