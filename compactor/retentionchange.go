@@ -44,7 +44,7 @@ func (f forecast) expiry(ctx context.Context, p *plan.Policy, t series.Tenant, g
 	guard.Expiring = func(files []*catalog.File) int64 {
 		f.periods = [3]map[series.Tenant]catalog.Mask{underNew: {t: tombstonesOf(p, t, f.now)}}
 		v := f.survey(ctx, files, allReads)
-		_, lost := v.compare()
+		_, lost := v.compare(false)
 		return int64(lost + v.unreadable)
 	}
 	return p.Expiry(f.snapshot, t, f.now, guard)
@@ -144,8 +144,11 @@ func (v *survey) expire(cutoffs map[series.Tenant][3]int64) {
 }
 
 // compare returns the visible bytes that the old settings keep, and those of them that the new ones hide.
-func (v *survey) compare() (kept, lost float64) {
+func (v *survey) compare(provenOnly bool) (kept, lost float64) {
 	for _, e := range v.extents {
+		if provenOnly {
+			e.perMilli *= 1 - e.unproven
+		}
 		if before := max(e.expired[current], e.expired[underOld]); hasIndex(e.file) {
 			kept += e.bytesAfter(before)
 			lost += e.bytesAfter(before) - e.bytesAfter(max(before, e.expired[underNew]))
@@ -161,6 +164,8 @@ func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
 		reached := (float64(max(reach[scope], reach[f.Tenant])) - float64(f.MinT) + 1) / float64(f.MaxT-f.MinT+1)
 		doubt = min(doubt+min(max(reached, 0), 1)*float64(f.Size), v.sampling+v.unreadable)
 	}
-	kept, lost := v.compare()
-	return loss{max(lost-doubt-v.unproven, 0) / max(kept+v.unreadable, 1), (lost + doubt) / max(max(kept-v.unproven, lost)+doubt, 1), v.err}
+	kept, lost := v.compare(false)
+	provenKept, provenLost := v.compare(true)
+	atMost := max((lost+doubt)/max(kept+doubt, 1), (provenLost+doubt)/max(provenKept+doubt, 1))
+	return loss{max(lost-doubt-v.unproven, 0) / max(kept+v.unreadable, 1), atMost, v.err}
 }

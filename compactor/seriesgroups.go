@@ -22,10 +22,11 @@ import (
 
 // seriesGroup is the series of a file that match the same selectors, and that start and end in the same 32nd of its time range.
 type seriesGroup struct {
-	labels     labels.Labels // Of one of them. Empty if unknown.
-	minT, maxT int64
-	share      float64 // Of the file's rows.
-	labelShare float64 // Of the bytes of the file's labels. 0 if the labels are unknown.
+	labels      labels.Labels // Of one of them. Empty if unknown.
+	minT, maxT  int64
+	share       float64 // Of the file's rows.
+	seriesShare float64
+	labelShare  float64 // Of the bytes of the file's labels. 0 if the labels are unknown.
 }
 
 // groupCache holds the groups of files, which stay valid when a cutoff advances. The zero value is ready.
@@ -122,7 +123,7 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 		at, found := positions[string(key)]
 		if !found {
 			at, positions[string(key)] = len(groups), len(groups)
-			groups = append(groups, seriesGroup{ls.Copy(), ref.MinT, ref.MaxT, 0, 0})
+			groups = append(groups, seriesGroup{ls.Copy(), ref.MinT, ref.MaxT, 0, 0, 0})
 		}
 		if gaps && ref.Rows > uneven[at].Rows {
 			uneven[at] = ref
@@ -130,6 +131,7 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 		g := &groups[at]
 		g.minT, g.maxT, g.share = min(g.minT, ref.MinT), max(g.maxT, ref.MaxT), g.share+float64(ref.Rows)/float64(f.Rows)
 		g.labelShare, labelBytes = g.labelShare+float64(ls.ByteSize()), labelBytes+float64(ls.ByteSize())
+		g.seriesShare += 1 / float64(f.Series)
 		return true
 	})
 	for at := range groups {
@@ -142,7 +144,7 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 			err, groups[at].share = scan.Read(ref, &samples), 0
 			scan.Close()
 			for times := range slices.Chunk(samples.Times, samples.Len()/64+1) {
-				groups = append(groups, seriesGroup{g.labels, times[0], times[len(times)-1], g.share * float64(len(times)) / float64(ref.Rows), 0})
+				groups = append(groups, seriesGroup{g.labels, times[0], times[len(times)-1], g.share * float64(len(times)) / float64(ref.Rows), 0, 0})
 			}
 		}
 	}

@@ -251,3 +251,24 @@ func TestTenantSizeLimitAppliesWhileExpiryIsBlocked(t *testing.T) {
 	}
 	y.wantDays("default", 8)
 }
+
+func TestDeletedLabelsDoNotBlockASmallRetentionChange(t *testing.T) {
+	y := newTestNode(t, nil)
+	y.must(y.Expire(t.Context(), y.now))
+	day := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 3, Days: 1}
+	y.addDeletedLabels(rand.New(rand.NewPCG(1, 1)), day)
+	y.rebuild(func(o *Options) { o.DefaultKeep = y.now.Sub(time.UnixMilli(day.First())) - 4*time.Hour })
+	y.must(y.Expire(t.Context(), y.now))
+}
+
+// Shared labels compress well, so their length says little about their size.
+func TestDeletedSeriesWithShortLabelsAreUnproven(t *testing.T) {
+	v := survey{hidden: map[*catalog.File]float64{}}
+	v.split(&catalog.File{}, 1000, []seriesGroup{
+		{labels: compacttest.ParseLabels("good a=1"), maxT: 9, share: 0.9, seriesShare: 0.4, labelShare: 0.9},
+		{labels: compacttest.ParseLabels("junk a=1"), maxT: 9, share: 0.1, seriesShare: 0.6, labelShare: 0.1},
+	}, [3]catalog.Mask{current: {{Cause: catalog.Deleted, Matchers: compacttest.Selector(t, "__name__", "junk"), MaxT: 9}}})
+	if math.Abs(v.unproven-500) > 1 {
+		t.Errorf("%v bytes are unproven, want 500", v.unproven)
+	}
+}

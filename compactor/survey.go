@@ -28,8 +28,8 @@ import (
 //     each. That is unbiased, with a standard error of at most about 1/(2√n) of their bytes. The error matters more the less
 //     is visible, so two standard errors of the visible bytes are reported as doubt.
 //   - Labels take space too. If the hidden series are sparse, as after a label explosion, the others may take as little as their share
-//     of the file's labels. That difference is unproven: a limit has such files rewritten before it expires anything for it, and
-//     the check of a change does not count it as kept.
+//     of the file's series or labels. That difference is unproven: a limit has such files rewritten before it expires anything for it, and
+//     the check of a change computes the loss with and without it.
 //   - Unreadable files are left out, and reported as doubt.
 //
 // Doubt counts as lost in the check of a change, and as hidden when a limit is enforced.
@@ -55,6 +55,7 @@ type extent struct {
 	minT, maxT int64
 	perMilli   float64  // Bytes.
 	expired    [3]int64 // The last expired time, by state.
+	unproven   float64  // The share of its bytes that may belong to hidden series.
 }
 
 func (e *extent) bytesAfter(cutoff int64) float64 {
@@ -161,10 +162,10 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 // split returns the extents of a file that stands for some bytes, and records its hidden share.
 func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks [3]catalog.Mask) (extents []extent) {
 	slices.SortFunc(masks[current], func(a, b *catalog.Tombstone) int { return cmp.Compare(a.MinT, b.MinT) })
-	var sparse float64 // By how much the wholly hidden series have a larger share of the labels than of the rows.
+	var gone seriesGroup // The shares of the wholly hidden series.
 	for _, g := range groups {
 		first := len(extents)
-		rest := extent{f, g.minT, g.maxT, g.share * float64(bytes) / float64(g.maxT-g.minT+1), [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}}
+		rest := extent{f, g.minT, g.maxT, g.share * float64(bytes) / float64(g.maxT-g.minT+1), [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}, 0}
 		var gaps catalog.Mask
 		for state, mask := range masks {
 			for _, t := range mask {
@@ -186,11 +187,14 @@ func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks
 		}
 		extents = append(extents, rest)
 		if !g.labels.IsEmpty() && !slices.ContainsFunc(extents[first:], func(e extent) bool { return e.maxT >= e.minT && e.maxT > e.expired[current] }) {
-			sparse += g.labelShare - g.share
+			gone.share, gone.seriesShare, gone.labelShare = gone.share+g.share, gone.seriesShare+g.seriesShare, gone.labelShare+g.labelShare
 		}
 	}
 	visible := retained(extents, current, math.MinInt64)
-	unproven := min(max(sparse, 0)*float64(bytes), visible)
+	unproven := min((max(gone.share, gone.seriesShare, gone.labelShare)-gone.share)*float64(bytes), visible)
+	for i := range extents {
+		extents[i].unproven = unproven / max(visible, 1)
+	}
 	v.unproven += unproven
 	if share := 1 - (visible-unproven)/float64(bytes); share > 1e-9 {
 		v.hidden[f] = share
