@@ -13,7 +13,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// loss is what a change of settings costs: of the visible bytes that the old periods, rules and size limits together would keep,
+// loss is what a change of settings costs: of the visible samples that the old periods, rules and size limits together would keep,
 // the share that the new ones would hide. Samples and aggregates count, and exemplars do not.
 type loss struct {
 	atLeast, atMost float64 // They differ by the doubt of the survey.
@@ -44,7 +44,7 @@ func (f forecast) expiry(ctx context.Context, p *plan.Policy, t series.Tenant, g
 	guard.Expiring = func(files []*catalog.File) int64 {
 		f.periods = [3]map[series.Tenant]catalog.Mask{underNew: {t: tombstonesOf(p, t, f.now)}}
 		v := f.survey(ctx, files, allReads)
-		_, lost := v.compare(false)
+		_, lost := v.compare(func(*catalog.File) float64 { return 1 })
 		return int64(lost + v.unreadable)
 	}
 	return p.Expiry(f.snapshot, t, f.now, guard)
@@ -143,13 +143,11 @@ func (v *survey) expire(cutoffs map[series.Tenant][3]int64) {
 	}
 }
 
-// compare returns the visible bytes that the old settings keep, and those of them that the new ones hide.
-func (v *survey) compare(provenOnly bool) (kept, lost float64) {
+// compare returns the visible data that the old settings keep, and how much of it the new ones hide.
+func (v *survey) compare(perByte func(*catalog.File) float64) (kept, lost float64) {
 	for _, e := range v.extents {
-		if provenOnly {
-			e.perMilli *= 1 - e.unproven
-		}
 		if before := max(e.expired[current], e.expired[underOld]); hasIndex(e.file) {
+			e.perMilli *= perByte(e.file)
 			kept += e.bytesAfter(before)
 			lost += e.bytesAfter(before) - e.bytesAfter(max(before, e.expired[underNew]))
 		}
@@ -157,15 +155,28 @@ func (v *survey) compare(provenOnly bool) (kept, lost float64) {
 	return kept, lost
 }
 
-// loss counts doubt only up to the unread bytes that are old enough for the change to reach.
+// aggregateSamples is how many samples an aggregate counts as, because it stores several values.
+const aggregateSamples = 8
+
+func samplesPerByte(f *catalog.File) float64 {
+	rows := float64(f.Rows)
+	if f.Kind.Resolution() > 0 {
+		rows *= aggregateSamples
+	}
+	return rows / float64(f.Size)
+}
+
+// loss counts doubt only up to the unread samples that are old enough for the change to reach.
 func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
-	var doubt float64
+	var unread, reachable float64
 	for _, f := range v.unread {
 		reached := (float64(max(reach[scope], reach[f.Tenant])) - float64(f.MinT) + 1) / float64(f.MaxT-f.MinT+1)
-		doubt = min(doubt+min(max(reached, 0), 1)*float64(f.Size), v.sampling+v.unreadable)
+		samples := samplesPerByte(f) * float64(f.Size)
+		unread, reachable = unread+samples, reachable+min(max(reached, 0), 1)*samples
 	}
-	kept, lost := v.compare(false)
-	provenKept, provenLost := v.compare(true)
-	atMost := max((lost+doubt)/max(kept+doubt, 1), (provenLost+doubt)/max(provenKept+doubt, 1))
-	return loss{max(lost-doubt-v.unproven, 0) / max(kept+v.unreadable, 1), atMost, v.err}
+	perByte := unread / float64(max(totalSize(v.unread), 1))
+	doubt := min(reachable, (v.sampling+v.unreadable)*perByte)
+	kept, lost := v.compare(samplesPerByte)
+	certain := lost - doubt - kept*v.unproven/max(retained(v.extents, current, math.MinInt64), 1) // A rewrite may move a limit's cutoff.
+	return loss{max(certain, 0) / max(kept+v.unreadable*perByte, 1), (lost + doubt) / max(kept+doubt, 1), v.err}
 }

@@ -64,6 +64,15 @@ func (rows modelRows) bytes(scope series.Tenant) (sum float64) {
 	return sum
 }
 
+func (rows modelRows) count(scope series.Tenant) (n float64) {
+	for _, r := range rows {
+		if r.in(scope) {
+			n++
+		}
+	}
+	return n
+}
+
 func (rows modelRows) and(others modelRows) modelRows {
 	set := make(map[*modelRow]bool, len(others))
 	for _, r := range others {
@@ -241,10 +250,10 @@ func (m *retentionModel) change(next modelSettings, accept bool) {
 	bounds := func(after modelRows, scopes []series.Tenant) (low, high float64) {
 		after = before.and(after)
 		for _, scope := range scopes {
-			all := before.bytes(scope) + 1
-			lost, slack := all-after.bytes(scope), m.tolerance*all+100
+			all := before.count(scope) + 1
+			lost, slack := all-after.count(scope), m.tolerance*all+5
 			if next[WholeStore].limit > 0 {
-				slack += m.tolerance * (everything - all)
+				slack += m.tolerance * (visible.count(WholeStore) - all)
 			}
 			low, high = max(low, (lost-slack)/all), max(high, (lost+slack)/all)
 		}

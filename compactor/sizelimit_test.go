@@ -256,7 +256,9 @@ func TestDeletedLabelsDoNotBlockASmallRetentionChange(t *testing.T) {
 	y := newTestNode(t, nil)
 	y.must(y.Expire(t.Context(), y.now))
 	day := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 3, Days: 1}
-	y.addDeletedLabels(rand.New(rand.NewPCG(1, 1)), day)
+	rng := rand.New(rand.NewPCG(1, 1))
+	y.rig.Add(plan.Unit{Day: day.Day - 1, Days: 1}, plan.LevelDay, randomSeries(rng, day.First()-series.DayMillis, 80_000, 300))
+	y.addDeletedLabels(rng, day)
 	y.rebuild(func(o *Options) { o.DefaultKeep = y.now.Sub(time.UnixMilli(day.First())) - 4*time.Hour })
 	y.must(y.Expire(t.Context(), y.now))
 }

@@ -28,8 +28,8 @@ import (
 //     each. That is unbiased, with a standard error of at most about 1/(2√n) of their bytes. The error matters more the less
 //     is visible, so two standard errors of the visible bytes are reported as doubt.
 //   - Labels take space too. If the hidden series are sparse, as after a label explosion, the others may take as little as their share
-//     of the file's series or labels. That difference is unproven: a limit has such files rewritten before it expires anything for it, and
-//     the check of a change computes the loss with and without it.
+//     of the file's series or labels. That difference is unproven: a limit has such files rewritten before it expires anything for it.
+//     The check of a change counts samples, so labels do not distort it.
 //   - Unreadable files are left out, and reported as doubt.
 //
 // Doubt counts as lost in the check of a change, and as hidden when a limit is enforced.
@@ -55,7 +55,6 @@ type extent struct {
 	minT, maxT int64
 	perMilli   float64  // Bytes.
 	expired    [3]int64 // The last expired time, by state.
-	unproven   float64  // The share of its bytes that may belong to hidden series.
 }
 
 func (e *extent) bytesAfter(cutoff int64) float64 {
@@ -165,7 +164,7 @@ func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks
 	var gone seriesGroup // The shares of the wholly hidden series.
 	for _, g := range groups {
 		first := len(extents)
-		rest := extent{f, g.minT, g.maxT, g.share * float64(bytes) / float64(g.maxT-g.minT+1), [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}, 0}
+		rest := extent{f, g.minT, g.maxT, g.share * float64(bytes) / float64(g.maxT-g.minT+1), [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}}
 		var gaps catalog.Mask
 		for state, mask := range masks {
 			for _, t := range mask {
@@ -192,9 +191,6 @@ func (v *survey) split(f *catalog.File, bytes int64, groups []seriesGroup, masks
 	}
 	visible := retained(extents, current, math.MinInt64)
 	unproven := min((max(gone.share, gone.seriesShare, gone.labelShare)-gone.share)*float64(bytes), visible)
-	for i := range extents {
-		extents[i].unproven = unproven / max(visible, 1)
-	}
 	v.unproven += unproven
 	if share := 1 - (visible-unproven)/float64(bytes); share > 1e-9 {
 		v.hidden[f] = share
