@@ -75,8 +75,16 @@ func (d *database) Shared() bool { return d.shared }
 // Migrate brings the tables up to the base format.
 func (d *database) Migrate(ctx context.Context) error { return d.MigrateTo(ctx, baseSchema) }
 
-// MigrateTo brings the tables to a version of the schema, if theirs is older.
+// MigrateTo brings the tables to a version of the schema, if theirs is older. It retries like a transaction, except at
+// startup, which must not wait for the database.
 func (d *database) MigrateTo(ctx context.Context, version int64) error {
+	if !d.migrated.Load() {
+		return d.migrateOnce(ctx, version)
+	}
+	return d.retry(ctx, func() error { return d.migrateOnce(ctx, version) })
+}
+
+func (d *database) migrateOnce(ctx context.Context, version int64) error {
 	p, err := d.migrations()
 	if err != nil {
 		return err
@@ -333,8 +341,7 @@ func (d *database) again(ctx context.Context, try func(context.Context, *silence
 	if d.patience == 0 {
 		return try(ctx, &silence{})
 	}
-	began := time.Now()
-	for pause := firstPause; ; pause = min(2*pause, mostPause) {
+	return d.retry(ctx, func() error {
 		attempt, cancel := context.WithCancel(ctx)
 		silence := &silence{timer: time.AfterFunc(d.silence, cancel), after: d.silence}
 		err := try(attempt, silence)
@@ -343,7 +350,16 @@ func (d *database) again(ctx context.Context, try func(context.Context, *silence
 		}
 		silence.timer.Stop()
 		cancel()
-		if !errors.Is(err, series.ErrOverload) || time.Since(began) > d.patience {
+		return err
+	})
+}
+
+// retry repeats try after temporary errors, for up to d.patience. It does not wait for a restore.
+func (d *database) retry(ctx context.Context, try func() error) error {
+	began := time.Now()
+	for pause := firstPause; ; pause = min(2*pause, mostPause) {
+		err := try()
+		if !errors.Is(err, series.ErrOverload) || errors.Is(err, errPartlyRestored) || time.Since(began) >= d.patience {
 			return err
 		}
 		select {

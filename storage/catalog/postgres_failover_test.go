@@ -116,3 +116,16 @@ func failover(t *testing.T, server *storagetest.Databases, url string, lost func
 	exec(`ALTER DATABASE ` + name + ` RENAME TO lost_` + name)
 	exec(`ALTER DATABASE behind_` + name + ` RENAME TO ` + name)
 }
+
+// After a failover, the pool still holds connections to the old server.
+func TestMigrationRetriesLostConnections(t *testing.T) {
+	server := storagetest.SharedPostgres(t)
+	r, c := newLogRig(t, server.Database())
+	r.must(server.Exec(nameOf(r.database), `DROP SCHEMA public CASCADE; CREATE SCHEMA public; CREATE SEQUENCE attempts;
+		CREATE FUNCTION disconnect() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN
+			IF nextval('attempts') = 2 THEN PERFORM pg_terminate_backend(pg_backend_pid()); END IF;
+		END $$;
+		CREATE EVENT TRIGGER disconnect ON ddl_command_start WHEN TAG IN ('CREATE TRIGGER') EXECUTE FUNCTION disconnect()`))
+	commitAll(t, c, addition("a"))
+	wantFiles(t, r.node(), 1)
+}
