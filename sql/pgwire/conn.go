@@ -20,10 +20,11 @@ import (
 // flushBytes is how much output is buffered.
 const flushBytes = 64 << 10
 
-// conn is one client. Other goroutines use only id, key, tenant and interrupt.
+// conn is one client. Other goroutines use only raw, id, key, tenant and interrupt.
 type conn struct {
 	server *Server
 	socket net.Conn
+	raw    net.Conn        // The socket below TLS.
 	ctx    context.Context // Its end closes the connection.
 	close  context.CancelCauseFunc
 	client sql.Client
@@ -49,7 +50,7 @@ type conn struct {
 
 func newConn(s *Server, socket net.Conn) *conn {
 	c := &conn{
-		server: s, socket: socket, incoming: make(chan []byte, 4), types: pgtype.NewMap(), status: 'I',
+		server: s, socket: socket, raw: socket, incoming: make(chan []byte, 4), types: pgtype.NewMap(), status: 'I',
 		statements: map[string]*statement{}, portals: map[string]*portal{},
 	}
 	c.ctx, c.close = context.WithCancelCause(s.ctx)
@@ -57,18 +58,17 @@ func newConn(s *Server, socket net.Conn) *conn {
 }
 
 func (c *conn) serve() {
-	raw := c.socket
 	defer func() {
 		if p := recover(); p != nil {
 			c.server.opts.Logger.Error("panic in a PostgreSQL connection", "panic", p, "stack", string(debug.Stack()))
 		}
 		c.close(nil)
+		defer c.closeWhenDone()() // Closing a TLS connection writes to it.
 		_ = c.socket.Close()
 	}()
-	// Leave a moment for the last error, and then unblock any read or write.
-	context.AfterFunc(c.ctx, func() { time.AfterFunc(time.Second, func() { _ = raw.Close() }) })
+	stop := c.closeWhenDone()
 	grant, err := c.startup()
-	if err == nil {
+	if stop(); err == nil {
 		defer grant.End()
 		defer c.server.unregister(c)
 		defer c.closePortals()
@@ -79,6 +79,12 @@ func (c *conn) serve() {
 		c.send(classify(err, "").response("FATAL"))
 		_ = c.flush()
 	}
+}
+
+// closeWhenDone closes the socket a second after c.ctx has ended, unless stop comes first. It covers only I/O, so that the
+// client gets the last error even if a statement is slow to stop.
+func (c *conn) closeWhenDone() (stop func() bool) {
+	return context.AfterFunc(c.ctx, func() { time.AfterFunc(time.Second, func() { _ = c.raw.Close() }) })
 }
 
 // pump reads ahead, so that a disconnect cancels the running statement.
@@ -139,6 +145,7 @@ func (c *conn) warn(message string) {
 }
 
 func (c *conn) flush() error {
+	defer c.closeWhenDone()()
 	for rest := c.out; len(rest) > 0 && c.broken == nil; {
 		deadline := time.Now().Add(stallTimeout)
 		if !c.sendBy.IsZero() && c.sendBy.Before(deadline) {
