@@ -31,6 +31,7 @@ func (t *Table) Leakproof(params Params, resolve func(column string) (expression
 		}
 		uses = append(uses, l.condition(l.use.from.node.Node("where_clause")))
 	}
+	slices.Sort(uses)
 	if uses = slices.Compact(uses); len(uses) > maxLeakproofUses {
 		return ""
 	}

@@ -12,7 +12,9 @@ func TestLeakproof(t *testing.T) {
 		"t where value in ('1.5', 2::double)":        "((v IN ('1.5', ((2)::DOUBLE))))",
 		"t where job <> $2 or count is null":         "(((j <> 'it''s') OR (c IS NULL)))",
 		"t where job like 'a%'":                      "((j LIKE 'a%'))",
-		"t a, t b where a.value > 1 and b.value < 0": "(((v > 1)) OR ((v < 0)))",
+		"t a, t b where a.value > 1 and b.value < 0": "(((v < 0)) OR ((v > 1)))",
+		// Repeated conditions count once.
+		"t a, t b, t c, t d, t e where a.value = 1 and b.value = 2 and c.value = 1 and d.value = 2 and e.value = 1": "(((v = 1)) OR ((v = 2)))",
 		// Planning would be quadratic.
 		"t a, t b, t c, t d, t e where a.value = 1 and b.value = 2 and c.value = 3 and d.value = 4 and e.value = 5": "",
 		// These can fail or leak.
