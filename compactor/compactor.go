@@ -51,8 +51,8 @@ type Compactor struct {
 	expired    fileFacts
 	groups     groupCache
 
-	expiring sync.Mutex                   // Held throughout a retention run.
-	sizes    atomic.Pointer[[]SizeRecord] // As last measured, sorted by tenant.
+	expiring sync.Mutex // Held throughout a retention run.
+	sizes    sizeStatus
 }
 
 // New returns a compactor. It starts nothing.
@@ -66,7 +66,6 @@ func New(o Options) (*Compactor, error) {
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1),
 	}
 	c.current.Store(newTunable(o))
-	c.sizes.Store(&[]SizeRecord{})
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,

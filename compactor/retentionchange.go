@@ -100,7 +100,7 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 				reach[t] = max(reach[t], store[underNew])
 			}
 			v.expire(cutoffs)
-			losses[t] = v.loss(t, reach)
+			losses[t] = v.loss(t, reach, next.Sizes[t] > 0 || next.Sizes[WholeStore] > 0)
 		}
 	}
 	return losses
@@ -167,7 +167,7 @@ func samplesPerByte(f *catalog.File) float64 {
 }
 
 // loss counts doubt only up to the unread samples that are old enough for the change to reach.
-func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
+func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64, sizeLimited bool) loss {
 	var unread, reachable float64
 	for _, f := range v.unread {
 		reached := (float64(max(reach[scope], reach[f.Tenant])) - float64(f.MinT) + 1) / float64(f.MaxT-f.MinT+1)
@@ -177,6 +177,9 @@ func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
 	perByte := unread / float64(max(totalSize(v.unread), 1))
 	doubt := min(reachable, (v.sampling+v.unreadable)*perByte)
 	kept, lost := v.compare(samplesPerByte)
-	certain := lost - doubt - kept*v.unproven/max(retained(v.extents, current, math.MinInt64), 1) // A rewrite may move a limit's cutoff.
+	certain := lost - doubt
+	if sizeLimited { // A rewrite may move the cutoff.
+		certain -= kept * v.unproven / max(retained(v.extents, current, math.MinInt64)-v.unproven, 1)
+	}
 	return loss{max(certain, 0) / max(kept+v.unreadable*perByte, 1), (lost + doubt) / max(kept+doubt, 1), v.err}
 }

@@ -141,8 +141,8 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *catalog
 	if r.now != nil {
 		now = r.now
 	}
-	s, tuned := c.opts.Catalog.Snapshot(), c.tuned()
-	limits, err := c.measureQuotas(ctx, s)
+	tuned := c.tuned()
+	limits, s, err := c.measureQuotas(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"herringbone/compactor/plan"
@@ -116,7 +118,7 @@ func scopeName(scope series.Tenant) string {
 	return "tenant " + string(scope)
 }
 
-// expireBySize applies the limits of tenants, and then that of the store to what they leave.
+// expireBySize applies the tenants' limits, and then the store's limit to what is left.
 func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limits map[series.Tenant]int64, now time.Time) error {
 	garbage, err := c.garbage(ctx)
 	if err != nil {
@@ -139,7 +141,7 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 			errs = append(errs, c.commitExpiry(ctx, t, e, human.Bytes(q.limit)+" for "+scopeName(scope)))
 		}
 	}
-	_, err = c.measureQuotas(ctx, c.opts.Catalog.Snapshot()) // For the status.
+	_, _, err = c.measureQuotas(ctx) // For the status.
 	return errors.Join(append(errs, err)...)
 }
 
@@ -155,31 +157,55 @@ type SizeRecord struct {
 	WALBytes     int64  `json:"wal_bytes"`
 }
 
-// measureQuotas measures the limits that the last retention run accepted, on whichever node.
-func (c *Compactor) measureQuotas(ctx context.Context, s *catalog.Snapshot) (quotas, error) {
+// sizeStatus keeps the measurement that started last, because the planner and retention measure concurrently.
+type sizeStatus struct {
+	started atomic.Int64
+	mu      sync.Mutex
+	number  int64
+	records []SizeRecord // Sorted by tenant.
+}
+
+func (s *sizeStatus) store(number int64, records []SizeRecord) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if number > s.number {
+		s.number, s.records = number, records
+	}
+}
+
+func (s *sizeStatus) load() []SizeRecord {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return append([]SizeRecord{}, s.records...)
+}
+
+// measureQuotas measures the limits that the last retention run accepted, on whichever node, in the snapshot that it returns.
+func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapshot, error) {
+	number := c.sizes.started.Add(1)
+	s := c.opts.Catalog.Snapshot()
 	c.groups.sweep(time.Minute + 2*c.opts.RetentionInterval)
 	all, records := quotas{}, []SizeRecord{}
 	if len(c.tuned().SizeLimits) > 0 {
 		applied, _, err := c.readApplied(ctx)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		garbage, err := c.garbage(ctx)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
 			q := c.measure(ctx, s, scope, applied.Sizes[scope], garbage, expiryChecksPerPlan)
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
 		}
 	}
-	c.sizes.Store(&records)
-	return all, nil
+	c.sizes.store(number, records)
+	return all, s, nil
 }
 
 // StoreSize returns the store's size limit and its last measured usage, or zeros if it has no limit.
 func (c *Compactor) StoreSize() SizeRecord {
-	if records := *c.sizes.Load(); len(records) > 0 && records[0].Tenant == string(WholeStore) {
+	if records := c.sizes.load(); len(records) > 0 && records[0].Tenant == string(WholeStore) {
 		return records[0]
 	}
 	return SizeRecord{}

@@ -274,3 +274,42 @@ func TestDeletedSeriesWithShortLabelsAreUnproven(t *testing.T) {
 		t.Errorf("%v bytes are unproven, want 500", v.unproven)
 	}
 }
+
+func TestSlowMeasurementDoesNotReplaceANewerOne(t *testing.T) {
+	var overtake func()
+	y := newTestNode(t, func(o *Options) {
+		o.SizeLimits = map[series.Tenant]int64{WholeStore: 4000}
+		o.WALBytes = func() int64 {
+			if f := overtake; f != nil {
+				overtake = nil
+				f()
+			}
+			return 0
+		}
+	})
+	y.must(y.Expire(t.Context(), y.now))
+	overtake = func() {
+		y.addDays("default", 3)
+		y.must(y.Expire(t.Context(), y.now))
+	}
+	_, _, err := y.planned(t.Context(), &round{})
+	y.must(err)
+	if got := y.StoreSize().UsedBytes; got != 300 {
+		t.Errorf("the status shows %d bytes, want 300", got)
+	}
+}
+
+// Labels only matter to size limits, so the refusal of a period is final.
+func TestRefusedPeriodOutlastsNewDataAfterALabelExplosion(t *testing.T) {
+	y, rng := newTestNode(t, nil), rand.New(rand.NewPCG(1, 1))
+	y.must(y.Expire(t.Context(), y.now))
+	recent := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 1, Days: 1}
+	y.addDeletedLabels(rng, plan.Unit{Day: recent.Day - 8, Days: 1})
+	y.rebuild(func(o *Options) { o.DefaultKeep = 5 * 24 * time.Hour })
+	for run := range 2 {
+		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
+			t.Fatalf("run %d: %v", run, err)
+		}
+		y.rig.Add(recent, plan.LevelDay, randomSeries(rng, recent.First(), 40_000, 2000))
+	}
+}

@@ -482,7 +482,7 @@ func respondFailure(w http.ResponseWriter, err error) {
 func (c *Compactor) Status() Status {
 	snapshot := c.opts.Catalog.Snapshot()
 	s := Status{
-		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot), SizeLimits: *c.sizes.Load(),
+		Node: c.opts.Node, Time: c.now().UTC(), Version: snapshot.Version(), Levels: levelsOf(snapshot), SizeLimits: c.sizes.load(),
 		Retention: []RetentionRecord{}, Tombstones: []ReceiptRecord{}, Quarantined: []QuarantineRecord{}, Iceberg: c.conversions(snapshot),
 	}
 	c.journal.Show(&s)
