@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
@@ -71,10 +70,10 @@ func TestFilterAppliesToStoredLabels(t *testing.T) {
 	}
 }
 
-func TestExtraLabelsHaveSeparateElections(t *testing.T) {
+func TestExtraLabelsCanNameTheClusterAndTheReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
-		for i, params := range []string{"team=a&extra_label=__replica__=0", "team=b&extra_label=__replica__=1", "team=b&extra_label=__replica__=2"} {
+		for i, params := range []string{"cluster=a&extra_label=__replica__=0", "cluster=b&extra_label=__replica__=1", "cluster=b&extra_label=__replica__=2"} {
 			proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				r.URL.RawQuery = "extra_label=" + params
 				n.ServeHTTP(w, r)
@@ -88,21 +87,14 @@ func TestExtraLabelsHaveSeparateElections(t *testing.T) {
 	})
 }
 
-// Nodes of version 0.4.0 hold the election under the cluster's name.
-func TestSeparateElectionsWaitForTheFormatVersion(t *testing.T) {
-	for format, want := range map[series.StoreFormat]float64{series.BaseFormat: 1, series.LatestFormat: 0} {
-		synctest.Test(t, func(t *testing.T) {
-			o := DefaultOptions()
-			o.Registerer = prometheus.NewRegistry()
-			o.Pipeline = pipeline.New(pipeline.Options{Store: &recorder{}, Registerer: o.Registerer, Elect: newBallot().elect, Format: func() series.StoreFormat { return format }})
-			configure(t, o.Pipeline, pipeline.Settings{HATracker: enabledHATracker()})
-			n := pairNode{handler: testHandler(t, o)}
-			wantStatus(t, "the elected replica", n.send(t, "eu", "a"), 204)
-			w := httptest.NewRecorder()
-			n.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/write?extra_label=dc=x", strings.NewReader("up,cluster=eu,__replica__=b value=1")))
-			if got := registered(t, n.handler, "deduplicated_samples_total", ""); got != want || w.Code != http.StatusNoContent {
-				t.Errorf("format %d: status %d, %v samples deduplicated, want %v", format, w.Code, got, want)
-			}
-		})
-	}
+// As in version 0.4.0, an extra label is like any other label of the series.
+func TestOtherExtraLabelsDoNotSplitAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newPairNode(t, newBallot())
+		wantStatus(t, "the elected replica", n.send(t, "eu", "a"), 204)
+		n.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/write?extra_label=via=b", strings.NewReader("up,cluster=eu,__replica__=b value=1")))
+		if got := registered(t, n.handler, "deduplicated_samples_total", ""); got != 1 {
+			t.Errorf("%v samples deduplicated, want 1", got)
+		}
+	})
 }

@@ -27,7 +27,6 @@ type pendingWrite struct {
 	keys                        Arena   // Keys that stages have rewritten.
 	builder                     labels.ScratchBuilder
 
-	baseFormat         bool       // Nodes of version 0.4.0 may be running, whose elections ignore extra labels.
 	haSeries           []haSeries // One for each entry of Write.Batch.
 	haSources, elected []*haSource
 	// The indexes in Write.Batch of what was rejected, if it takes part in an election.

@@ -33,8 +33,6 @@ type Options struct {
 	Meter *usage.Meter
 	// Elect is the catalog's election. HA deduplication requires it.
 	Elect election.ElectFunc
-	// Format returns the store's format version. nil means the latest.
-	Format func() series.StoreFormat
 	// Forward receives the samples that were stored. It must not keep or modify the batch.
 	Forward    func(series.Tenant, *series.Batch)
 	Registerer prometheus.Registerer
@@ -175,7 +173,6 @@ func (p *Pipeline) Write(ctx context.Context, write Write) (series.Written, erro
 }
 
 func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
-	w.baseFormat = p.opts.Format != nil && p.opts.Format() == series.BaseFormat
 	if err := w.setExtraLabels(); err != nil {
 		return err
 	}

@@ -83,14 +83,10 @@ func (w *pendingWrite) checkFilter() error {
 	return err
 }
 
-// electionSuffix is added to the names of HA clusters, so that clients with different filters or extra labels have separate elections.
+// electionSuffix is added to the names of HA clusters, so that clients with different filters have separate elections.
+// Extra labels do not count, because the replicas of one cluster may have different ones.
 func (w *pendingWrite) electionSuffix() string {
-	team, o := w.Filter.Selectors(), &w.settings.HATracker
-	for _, l := range w.ExtraLabels {
-		if !w.baseFormat && l.Name != o.ClusterLabel && l.Name != o.ReplicaLabel {
-			team = append(team, fmt.Sprintf("%q=%q", l.Name, l.Value))
-		}
-	}
+	team := w.Filter.Selectors()
 	if len(team) == 0 {
 		return ""
 	}
