@@ -168,7 +168,7 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 	}
 }
 
-// allows refuses the change of a scope unless a loss, which may be that of one of its tenants, is small enough.
+// allows refuses the change of a scope unless a loss, possibly in one of its tenants, is small enough.
 func (c *changeCheck) allows(scope series.Tenant, of string, l loss) bool {
 	if l.err != nil {
 		c.refuse(scope, 0, series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), l.err))

@@ -11,8 +11,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file applies the cutoff time of a size limit, like that of a retention period. Unlike a period's tombstone, that
-// of a size limit is not renewed for later writes, and not revoked when the limit is raised.
+// This file applies the cutoff time of a size limit, in the same way as a retention period. However, a size limit's
+// tombstone is not renewed for later writes, and not revoked when the limit is raised.
 
 // SizeRule names the tombstones of size limits.
 const SizeRule = "size"

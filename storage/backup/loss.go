@@ -91,7 +91,7 @@ func RecordLoss(ctx context.Context, c *catalog.Catalog, l Loss) error {
 }
 
 // SetWALInUse records whether a private WAL may have unflushed samples. use identifies the process that writes to it,
-// and is "" once everything has been flushed for good.
+// and is "" once its final flush has succeeded.
 func SetWALInUse(ctx context.Context, c *catalog.Catalog, name, use string) error {
 	if old, err := c.BucketProperty(ctx, inUsePrefix+name); old == use || err != nil {
 		return err

@@ -15,7 +15,7 @@ type Slot struct {
 	Name   string
 	Holder string // Empty if the slot is free.
 	Fence  int64  // How often the slot has been taken.
-	About  string // The last description, which may be that of an earlier holder.
+	About  string // The last description, possibly from an earlier holder.
 }
 
 func (s Slot) lease() *Lease { return &Lease{s.Name, s.Holder, s.Fence} }
