@@ -96,11 +96,12 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 	losses := map[series.Tenant]loss{}
 	for _, t := range scopes {
 		if v := surveys[t]; v != nil {
-			if store := cutoffs[WholeStore]; store[underNew] > store[underOld] {
+			own, store := cutoffs[t], cutoffs[WholeStore]
+			if store[underNew] > store[underOld] {
 				reach[t] = max(reach[t], store[underNew])
 			}
 			v.expire(cutoffs)
-			losses[t] = v.loss(t, reach, next.Sizes[t] > 0 || next.Sizes[WholeStore] > 0)
+			losses[t] = v.loss(t, reach, own[underNew] > own[underOld] || store[underNew] > store[underOld])
 		}
 	}
 	return losses
@@ -167,7 +168,7 @@ func samplesPerByte(f *catalog.File) float64 {
 }
 
 // loss counts doubt only up to the unread samples that are old enough for the change to reach.
-func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64, sizeLimited bool) loss {
+func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64, cutoffAdvances bool) loss {
 	var unread, reachable float64
 	for _, f := range v.unread {
 		reached := (float64(max(reach[scope], reach[f.Tenant])) - float64(f.MinT) + 1) / float64(f.MaxT-f.MinT+1)
@@ -178,7 +179,7 @@ func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64, sizeLi
 	doubt := min(reachable, (v.sampling+v.unreadable)*perByte)
 	kept, lost := v.compare(samplesPerByte)
 	certain := lost - doubt
-	if sizeLimited { // A rewrite may move the cutoff.
+	if cutoffAdvances { // A rewrite may move a size limit's cutoff back.
 		certain -= kept * v.unproven / max(retained(v.extents, current, math.MinInt64)-v.unproven, 1)
 	}
 	return loss{max(certain, 0) / max(kept+v.unreadable*perByte, 1), (lost + doubt) / max(kept+doubt, 1), v.err}

@@ -299,13 +299,15 @@ func TestSlowMeasurementDoesNotReplaceANewerOne(t *testing.T) {
 	}
 }
 
-// Labels only matter to size limits, so the refusal of a period is final.
+// Labels only matter to a size limit that expires data, so the refusal of a period is final.
 func TestRefusedPeriodOutlastsNewDataAfterALabelExplosion(t *testing.T) {
 	y, rng := newTestNode(t, nil), rand.New(rand.NewPCG(1, 1))
 	y.must(y.Expire(t.Context(), y.now))
 	recent := plan.Unit{Day: series.Day(y.now.UnixMilli()) - 1, Days: 1}
 	y.addDeletedLabels(rng, plan.Unit{Day: recent.Day - 8, Days: 1})
-	y.rebuild(func(o *Options) { o.DefaultKeep = 5 * 24 * time.Hour })
+	y.rebuild(func(o *Options) {
+		o.DefaultKeep, o.SizeLimits = 5*24*time.Hour, map[series.Tenant]int64{WholeStore: 1 << 30, "default": 1 << 30}
+	})
 	for run := range 2 {
 		if err := y.Expire(t.Context(), y.now); !errors.Is(err, plan.ErrRefused) {
 			t.Fatalf("run %d: %v", run, err)

@@ -705,7 +705,7 @@ type CompactionConfig struct {
 type RetentionConfig struct {
 	// How often retention is enforced. Must be greater than 0.
 	Interval Duration `yaml:"interval" reload:"no" rare:"yes"`
-	// Safety limit: the largest fraction of a tenant's bytes that a shorter retention period or a lower size
+	// Safety limit: the largest fraction of a tenant's data that a shorter retention period or a lower size
 	// limit can expire. It also blocks a run in which that much expires by age in more than
 	// collection.min_files files, as after a clock jump.
 	MaxShare float64 `yaml:"max_share"`
