@@ -11,10 +11,30 @@ import (
 	"herringbone/storage/restrict"
 )
 
+// parseRestrictions parses a query string. It skips malformed parameters, unless they may be restrictions.
+func parseRestrictions(query string) (url.Values, error) {
+	params, err := url.ParseQuery(query)
+	if err == nil {
+		return params, nil
+	}
+	for part := range strings.SplitSeq(query, "&") {
+		name, _, _ := strings.Cut(part, "=")
+		if name, _ = url.QueryUnescape(name); !strings.Contains(name+part, "extra_") {
+			continue
+		}
+		if _, malformed := url.ParseQuery(part); malformed != nil {
+			return nil, malformed
+		} else if !params.Has(name) { // ParseQuery returns nothing if there are too many parameters.
+			return nil, err
+		}
+	}
+	return params, nil
+}
+
 // restrict returns the identity with the filter that results from its token and the request's URL.
 func (i *identity) restrict(r *http.Request, need Requirement) (*identity, error) {
-	params, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil && strings.Contains(r.URL.RawQuery, "extra_") { // The part that was skipped may be a restriction.
+	params, err := parseRestrictions(r.URL.RawQuery)
+	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid query string: %v", err)
 	}
 	if need.Right == Write { // There, it sets a label.
