@@ -285,8 +285,8 @@ compaction:
 
 # Retention enforcement. To set the retention period, use storage.retention.
 retention:
-    # Safety limit: the largest fraction of a tenant's bytes that a shorter retention period or
-    # a lower size limit can expire. It also blocks a run in which that much expires by age in
+    # Safety limit: the largest fraction of a tenant's data that a shorter retention period or a
+    # lower size limit can expire. It also blocks a run in which that much expires by age in
     # more than collection.min_files files, as after a clock jump.
     max_share: 0.5
 
