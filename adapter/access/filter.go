@@ -11,6 +11,12 @@ import (
 	"herringbone/storage/restrict"
 )
 
+func isRestriction(param string) bool {
+	name, _, _ := strings.Cut(param, "=")
+	decoded, _ := url.QueryUnescape(name)
+	return strings.Contains(name, "extra_") || strings.Contains(decoded, "extra_")
+}
+
 // parseRestrictions parses a query string. It skips malformed parameters, unless they may be restrictions.
 func parseRestrictions(query string) (url.Values, error) {
 	params, err := url.ParseQuery(query)
@@ -19,7 +25,7 @@ func parseRestrictions(query string) (url.Values, error) {
 	}
 	for part := range strings.SplitSeq(query, "&") {
 		name, _, _ := strings.Cut(part, "=")
-		if name, _ = url.QueryUnescape(name); !strings.Contains(name+part, "extra_") {
+		if name, _ = url.QueryUnescape(name); !slices.ContainsFunc(strings.Split(part, ";"), isRestriction) {
 			continue
 		}
 		if _, malformed := url.ParseQuery(part); malformed != nil {
