@@ -205,7 +205,8 @@ func (n *node) start() {
 	server := &http.Server{Handler: r.handler()}
 	ctx, cancel := context.WithCancel(context.Background())
 	var loops sync.WaitGroup
-	loops.Go(func() { server.Serve(n.network.listen(n.address)) })
+	listener := n.network.listen(n.address)
+	loops.Go(func() { _ = server.Serve(listener) })
 	running := []func(context.Context) error{r.keepLinks, r.router.run, r.addStableShards, r.earlier.run, r.keepCheckpoint}
 	switch {
 	case n.alone:
