@@ -112,10 +112,10 @@ func (x *Scrubber) Pass(ctx context.Context, f *catalog.File, v Verdict) error {
 
 // Damaged acts on damage that a job met in f. What is stored is read again, because an
 // object store's answer may be damaged on its way. If it is sound, the file is set aside
-// only when jobs find it damaged several times in a row.
+// only when jobs find the same damage several times in a row.
 func (x *Scrubber) Damaged(ctx context.Context, f *catalog.File, damage error) error {
 	v, err := newWalk(0).Read(ctx, x.bucket, f)
-	if err != nil || v.What == "" && !x.unread.failed(f.ID) {
+	if err != nil || v.What == "" && !x.unread.failed(f.ID, damage.Error()) {
 		return errors.Join(damage, err)
 	}
 	return x.SetAside(ctx, f, damage.Error())
@@ -150,7 +150,7 @@ func isLive(s *catalog.Snapshot, f *catalog.File) bool {
 // people should know. The scrub acquits the file when it can be read again.
 func (x *Scrubber) Unreadable(ctx context.Context, f *catalog.File, err error) error {
 	known, asked := x.quarantine.has(ctx, f.ID)
-	if asked != nil || known || !x.unread.failed(f.ID) {
+	if asked != nil || known || !x.unread.failed(f.ID, "") {
 		return err
 	}
 	return x.SetAside(ctx, f, fmt.Sprintf("%d consecutive disk reads failed: %v", readsTried, err))
@@ -318,18 +318,27 @@ const readsTried = 3
 // unread counts, for files that the disk could not read, how often in a row.
 type unread struct {
 	mu    sync.Mutex // Guards times.
-	times map[string]int
+	times map[string]failures
 }
 
-func newUnread() *unread { return &unread{times: map[string]int{}} }
+// failures are consecutive failed reads with the same cause.
+type failures struct {
+	cause string
+	count int
+}
+
+func newUnread() *unread { return &unread{times: map[string]failures{}} }
 
 // failed counts a failure and reports whether these are enough now; then it
 // begins anew.
-func (u *unread) failed(id string) bool {
+func (u *unread) failed(id, cause string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.times[id]++
-	if u.times[id] < readsTried {
+	now := failures{cause, 1}
+	if before := u.times[id]; before.cause == cause {
+		now.count += before.count
+	}
+	if u.times[id] = now; now.count < readsTried {
 		return false
 	}
 	delete(u.times, id)

@@ -3,6 +3,7 @@ package compactor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -106,4 +107,17 @@ func TestScrubSetsUnreadableFilesAside(t *testing.T) {
 		_ = c.Scrub(t.Context())
 		checkQuarantined(t, c, max(0, min(1, i-readsTried+2)))
 	}
+}
+
+// Damage that differs from read to read is not in the file.
+func TestCorruptDownloadsDoNotQuarantineAnIntactFile(t *testing.T) {
+	c, _, files := withBadSector(t)
+	for i := range 2 * readsTried {
+		_ = c.scrubber.Damaged(t.Context(), files[1], fmt.Errorf("checksum is %d", i))
+	}
+	checkQuarantined(t, c, 0)
+	for range readsTried {
+		_ = c.scrubber.Damaged(t.Context(), files[1], errors.New("too few rows"))
+	}
+	checkQuarantined(t, c, 1)
 }
