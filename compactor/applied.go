@@ -28,7 +28,7 @@ type appliedRetention struct {
 	Default periods                   `json:"default"`
 	Tenants map[series.Tenant]periods `json:"tenants,omitempty"` // Those that differ from Default.
 	Sizes   map[series.Tenant]int64   `json:"sizes,omitempty"`   // As Options.SizeLimits.
-	Refused map[string]float64        `json:"refused,omitempty"` // See changeCheck.
+	Refused map[series.Tenant]refusal `json:"refusals,omitempty"`
 }
 
 // periods are the retention rules of a tenant, followed by its default period.

@@ -1,14 +1,12 @@
 package compactor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"herringbone/compactor/plan"
@@ -43,7 +41,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	}
 	tuned := c.tuned()
 	check := &changeCheck{tuned.MaxExpireShare, previous, configuredPeriods(tuned), map[series.Tenant]error{}}
-	check.next.Sizes, check.next.Refused = map[series.Tenant]int64{}, map[string]float64{}
+	check.next.Sizes, check.next.Refused = map[series.Tenant]int64{}, map[series.Tenant]refusal{}
 	maps.Copy(check.next.Sizes, tuned.SizeLimits)
 	maps.DeleteFunc(check.next.Sizes, func(_ series.Tenant, limit int64) bool { return limit == 0 })
 	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
@@ -61,8 +59,10 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	}
 	if err != nil { // The change is applied to the files that passed the check, and checked again in the next run.
 		record = previous
-		record.Refused = check.next.Refused
-		maps.DeleteFunc(record.Refused, func(_ string, share float64) bool { return share <= check.maxShare })
+		record.Refused = map[series.Tenant]refusal{}
+		maps.Copy(record.Refused, previous.Refused)
+		maps.DeleteFunc(check.next.Refused, func(_ series.Tenant, r refusal) bool { return r.Share <= check.maxShare })
+		maps.Copy(record.Refused, check.next.Refused)
 	}
 	if !tuned.RetentionTemporary {
 		errs = append(errs, c.saveApplied(ctx, record, text))
@@ -108,95 +108,6 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 		errs = append(errs, c.commitExpiry(ctx, t, e, to.String()))
 	}
 	return errors.Join(errs...)
-}
-
-// changeCheck takes the changes that lose too much out of the next settings. It records the certain loss of each, so that a
-// refused change costs no further flush or survey, and does not pass merely because new data has arrived.
-type changeCheck struct {
-	maxShare  float64
-	old, next appliedRetention
-	refusals  map[series.Tenant]error
-}
-
-// change describes what needs a check in the settings of a tenant or of WholeStore, or returns "".
-func (c *changeCheck) change(scope series.Tenant) string {
-	var parts []string
-	if from, to := c.old.of(scope), c.next.of(scope); scope != WholeStore && !reflect.DeepEqual(from, to) {
-		parts = append(parts, fmt.Sprintf("changing retention from %s to %s", from, to))
-	}
-	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
-		parts = append(parts, "a size limit of "+human.Bytes(c.next.Sizes[scope]))
-	}
-	return strings.Join(parts, " with ")
-}
-
-func (c *changeCheck) key(scope series.Tenant) string { return string(scope) + ": " + c.change(scope) }
-
-// isNew reports whether there is a change that no earlier run has refused, also for tenants without files.
-func (c *changeCheck) isNew() bool {
-	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)))
-	return !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
-		_, refused := c.old.Refused[c.key(scope)]
-		return !refused && c.change(scope) != ""
-	})
-}
-
-// run checks each tenant's settings as a whole. It then checks a lower limit for the store together with those that passed.
-func (c *changeCheck) run(ctx context.Context, f forecast) {
-	settled := func(scope series.Tenant) bool {
-		known, of := c.old.Refused[c.key(scope)], scopeName(scope)
-		if scope == WholeStore {
-			of += " or of one of its tenants"
-		}
-		return c.change(scope) == "" || !c.allows(scope, of+" when it was first checked", loss{known, known, nil})
-	}
-	tenants, first := slices.DeleteFunc(f.snapshot.Tenants(), settled), c.next
-	if c.change(WholeStore) != "" {
-		first.Sizes = maps.Clone(first.Sizes)
-		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
-	}
-	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
-	for _, t := range tenants {
-		if c.allows(t, scopeName(t), losses[t]) && losses[t].atMost > 0 {
-			losing = append(losing, t)
-		}
-	}
-	if !settled(WholeStore) {
-		losses = f.losses(ctx, c.old, c.next, losing)
-		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].atMost, losses[b].atMost) })
-		c.allows(WholeStore, scopeName(worst), losses[worst])
-	}
-}
-
-// allows refuses the change of a scope unless a loss, possibly in one of its tenants, is small enough.
-func (c *changeCheck) allows(scope series.Tenant, of string, l loss) bool {
-	if l.err != nil {
-		c.refuse(scope, 0, series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), l.err))
-	} else if l.atMost > c.maxShare {
-		amount := "would expire about"
-		if l.atLeast <= c.maxShare {
-			amount = "cannot be checked exactly while files are unreadable or await a rewrite, and may expire"
-		}
-		c.refuse(scope, l.atLeast, series.Errorf(plan.ErrRefused, "%s %s %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
-			c.change(scope), amount, 100*l.atMost, of, 100*c.maxShare))
-	}
-	return c.refusals[scope] == nil
-}
-
-// refuse puts back the old periods of a scope, and its old limit if that was higher.
-func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
-	if c.refusals[scope] = errors.Join(c.refusals[scope], err); c.change(scope) == "" {
-		return
-	}
-	c.next.Refused[c.key(scope)] = share
-	if scope != WholeStore {
-		c.next.Tenants[scope] = c.old.of(scope)
-	}
-	if limit := c.old.Sizes[scope]; limit == 0 {
-		delete(c.next.Sizes, scope)
-	} else if lowered(limit, c.next.Sizes[scope]) {
-		c.next.Sizes[scope] = limit
-	}
 }
 
 // commitExpiry commits and logs what a setting expires. A lost race is left to the next run.

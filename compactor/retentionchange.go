@@ -16,8 +16,8 @@ import (
 // loss is what a change of settings costs: of the visible samples that the old periods, rules and size limits together would keep,
 // the share that the new ones would hide. Samples and aggregates count, and exemplars do not.
 type loss struct {
-	atLeast, atMost float64 // They differ by the doubt of the survey.
-	err             error
+	share float64 // Includes the doubt of the survey.
+	err   error
 }
 
 // ExpiredByChange estimates the loss of a tenant if its retention settings in next replaced those in old.
@@ -27,7 +27,7 @@ func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, 
 	}
 	guard := plan.Guard{Share: next.MaxExpireShare, Files: next.Collect.MinFiles}
 	l := forecast{surveyor{bucket: b, snapshot: s, cache: new(groupCache)}, next.Rules, 0, now, guard}.losses(ctx, of(old), of(next), []series.Tenant{t})[t]
-	return l.atMost, l.err
+	return l.share, l.err
 }
 
 // forecast predicts retention runs.
@@ -96,12 +96,11 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 	losses := map[series.Tenant]loss{}
 	for _, t := range scopes {
 		if v := surveys[t]; v != nil {
-			own, store := cutoffs[t], cutoffs[WholeStore]
-			if store[underNew] > store[underOld] {
+			if store := cutoffs[WholeStore]; store[underNew] > store[underOld] {
 				reach[t] = max(reach[t], store[underNew])
 			}
 			v.expire(cutoffs)
-			losses[t] = v.loss(t, reach, own[underNew] > own[underOld] || store[underNew] > store[underOld])
+			losses[t] = v.loss(t, reach)
 		}
 	}
 	return losses
@@ -168,7 +167,7 @@ func samplesPerByte(f *catalog.File) float64 {
 }
 
 // loss counts doubt only up to the unread samples that are old enough for the change to reach.
-func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64, cutoffAdvances bool) loss {
+func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
 	var unread, reachable float64
 	for _, f := range v.unread {
 		reached := (float64(max(reach[scope], reach[f.Tenant])) - float64(f.MinT) + 1) / float64(f.MaxT-f.MinT+1)
@@ -178,9 +177,5 @@ func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64, cutoff
 	perByte := unread / float64(max(totalSize(v.unread), 1))
 	doubt := min(reachable, (v.sampling+v.unreadable)*perByte)
 	kept, lost := v.compare(samplesPerByte)
-	certain := lost - doubt
-	if cutoffAdvances { // A rewrite may move a size limit's cutoff back.
-		certain -= kept * v.unproven / max(retained(v.extents, current, math.MinInt64)-v.unproven, 1)
-	}
-	return loss{max(certain, 0) / max(kept+v.unreadable*perByte, 1), (lost + doubt) / max(kept+doubt, 1), v.err}
+	return loss{(lost + doubt) / max(kept+doubt, 1), v.err}
 }

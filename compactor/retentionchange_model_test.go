@@ -31,9 +31,10 @@ import (
 type modelSettings map[series.Tenant]modelSetting
 
 type modelSetting struct {
-	keep  time.Duration
-	rules [3]time.Duration // For modelSelectors. 0 is no rule.
-	limit int64
+	keep   time.Duration
+	rules  [3]time.Duration // For modelSelectors. 0 is no rule.
+	limit  int64
+	unused time.Duration // Of a rule that matches nothing.
 }
 
 var (
@@ -177,6 +178,9 @@ func (m *retentionModel) rules(t series.Tenant, s modelSetting) (rules []plan.Re
 			rules = append(rules, plan.RetentionRule{Tenant: t, Matchers: compacttest.Selector(m.t, "i", modelSelectors[i]), Keep: keep})
 		}
 	}
+	if s.unused > 0 {
+		rules = append(rules, plan.RetentionRule{Tenant: t, Matchers: compacttest.Selector(m.t, "i", "none"), Keep: s.unused})
+	}
 	return rules
 }
 
@@ -280,6 +284,9 @@ func (m *retentionModel) change(next modelSettings, accept bool) {
 		})); lost > low {
 			m.t.Fatalf("%.2f was lost with a max_share of %.2f", lost, low)
 		}
+		if !m.sampled {
+			m.dilute(next, low)
+		}
 		m.must(m.restart(m.accepted, 1))
 		return
 	}
@@ -311,6 +318,39 @@ func (m *retentionModel) afterRefusal(next modelSettings) {
 	if !errors.Is(err, plan.ErrRefused) || m.flushes > flushes || len(record.Sizes) == 0 && m.counting.opens.Load() > opens {
 		m.t.Fatalf("the next run made %d flushes and %d reads, and returned %v", m.flushes-flushes, m.counting.opens.Load()-opens, err)
 	}
+}
+
+// dilute adds enough new data to make any loss small, edits other settings, and checks that the refused ones expire nothing.
+func (m *retentionModel) dilute(refused modelSettings, maxShare float64) {
+	for _, s := range m.accepted {
+		if s.limit > 0 { // It would rightly expire old rows for the new ones.
+			return
+		}
+	}
+	before, _ := m.stored()
+	var undo catalog.Edit
+	for _, t := range modelTenants {
+		f := m.write(t, "new", -1, len(before))
+		m.rig.Commit(f)
+		undo.Remove = append(undo.Remove, f.ID)
+	}
+	edited := maps.Clone(refused)
+	for range 3 {
+		for _, t := range modelTenants {
+			if s := edited[t]; m.r.IntN(2) == 0 && refused[t].limit == 0 {
+				s.limit = m.r.Int64N(3) << 40
+				edited[t] = s
+			} else {
+				s.unused = time.Duration(m.r.IntN(3)) * hours
+				edited[t] = s
+			}
+		}
+		err := m.restart(edited, maxShare)
+		if after, _ := m.stored(); !errors.Is(err, plan.ErrRefused) || len(before.and(after)) < len(before) {
+			m.t.Fatalf("%d of %d rows are left after an edit to %v: %v", len(before.and(after)), len(before), edited, err)
+		}
+	}
+	m.rig.Edit(undo)
 }
 
 // settle runs all maintenance until it has nothing to do, and checks that the files fit their limits.

@@ -1,0 +1,153 @@
+package compactor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/human"
+	"herringbone/storage/series"
+)
+
+// changeCheck takes the changes that lose too much out of the next settings.
+//
+// A refusal does not depend on later estimates, which fall as new data arrives. While any of the refused settings remains, a change
+// of that scope passes only if it expires nothing, or if maxShare has been raised to the recorded loss.
+type changeCheck struct {
+	maxShare  float64
+	old, next appliedRetention
+	refusals  map[series.Tenant]error
+}
+
+// refusal is the last refused change of a tenant or of WholeStore.
+type refusal struct {
+	Settings []string `json:"settings"` // See changeCheck.settings.
+	Share    float64  `json:"share"`    // The highest loss found, or 0 if the change only awaits another attempt.
+}
+
+// change describes what needs a check in the settings of a tenant or of WholeStore, or returns "".
+func (c *changeCheck) change(scope series.Tenant) string {
+	var parts []string
+	if from, to := c.old.of(scope), c.next.of(scope); scope != WholeStore && !reflect.DeepEqual(from, to) {
+		parts = append(parts, fmt.Sprintf("changing retention from %s to %s", from, to))
+	}
+	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
+		parts = append(parts, "a size limit of "+human.Bytes(c.next.Sizes[scope]))
+	}
+	return strings.Join(parts, " with ")
+}
+
+// settings lists the parts of a change: a lowered limit, new periods and removed rules.
+func (c *changeCheck) settings(scope series.Tenant) (list []string) {
+	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
+		list = append(list, fmt.Sprintf("a limit of %d bytes", c.next.Sizes[scope]))
+	}
+	if scope == WholeStore {
+		return list
+	}
+	from, to := c.old.of(scope), c.next.of(scope)
+	for _, p := range to {
+		if !slices.ContainsFunc(from, func(old period) bool { return reflect.DeepEqual(old, p) }) {
+			list = append(list, periods{p}.String())
+		}
+	}
+	for _, old := range from {
+		if !slices.ContainsFunc(to, func(p period) bool { return reflect.DeepEqual(old.Match, p.Match) }) {
+			list = append(list, "no rule for "+old.Match.String())
+		}
+	}
+	return list
+}
+
+// repeated reports whether the last run refused the same change.
+func (c *changeCheck) repeated(scope series.Tenant) bool {
+	r, found := c.old.Refused[scope]
+	return found && slices.Equal(r.Settings, c.settings(scope))
+}
+
+// remaining returns the part of the last refusal that is still configured, or the zero value.
+func (c *changeCheck) remaining(scope series.Tenant) refusal {
+	r := c.old.Refused[scope]
+	left := slices.DeleteFunc(c.settings(scope), func(s string) bool { return !slices.Contains(r.Settings, s) })
+	if len(left) == 0 && !c.repeated(scope) {
+		return refusal{}
+	}
+	return refusal{left, r.Share}
+}
+
+// isNew reports whether there is a change that the last run has not refused, also for tenants without files.
+func (c *changeCheck) isNew() bool {
+	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)))
+	return !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
+		return c.change(scope) != "" && !c.repeated(scope)
+	})
+}
+
+// run checks each tenant's settings as a whole. It then checks a lower limit for the store together with those that passed.
+func (c *changeCheck) run(ctx context.Context, f forecast) {
+	settled := func(scope series.Tenant) bool {
+		return c.change(scope) == "" || c.repeated(scope) && c.refuseAgain(scope, 0)
+	}
+	tenants, first := slices.DeleteFunc(f.snapshot.Tenants(), settled), c.next
+	if c.change(WholeStore) != "" {
+		first.Sizes = maps.Clone(first.Sizes)
+		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
+	}
+	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
+	for _, t := range tenants {
+		if c.allows(t, t, losses[t]) && losses[t].share > 0 {
+			losing = append(losing, t)
+		}
+	}
+	if !settled(WholeStore) {
+		losses = f.losses(ctx, c.old, c.next, losing)
+		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].share, losses[b].share) })
+		c.allows(WholeStore, worst, losses[worst])
+	}
+}
+
+// allows refuses the change of a scope unless a loss, possibly in one of its tenants, is small enough.
+func (c *changeCheck) allows(scope, of series.Tenant, l loss) bool {
+	switch {
+	case l.err != nil:
+		c.refuse(scope, 0, series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), l.err))
+	case l.share > 0 && c.refuseAgain(scope, l.share):
+	case l.share > c.maxShare:
+		c.refuse(scope, l.share, series.Errorf(plan.ErrRefused, "%s would expire about %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
+			c.change(scope), 100*l.share, scopeName(of), 100*c.maxShare))
+	}
+	return c.refusals[scope] == nil
+}
+
+// refuseAgain refuses a change that has refused settings, unless they have been confirmed. It reports whether it did.
+func (c *changeCheck) refuseAgain(scope series.Tenant, share float64) bool {
+	r := c.remaining(scope)
+	if r.Share <= c.maxShare {
+		return false
+	}
+	c.refuse(scope, share, series.Errorf(plan.ErrRefused, "%s was not applied to %s: it has settings (%s) from a change that would expire about %.0f%% of the data, exceeding retention.max_share (%.0f%%). Undo or replace all of them. If they are intended, raise retention.max_share temporarily",
+		c.change(scope), scopeName(scope), strings.Join(r.Settings, "; "), 100*max(r.Share, share), 100*c.maxShare))
+	return true
+}
+
+// refuse puts back the old periods of a scope, and its old limit if that was higher.
+func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
+	if c.refusals[scope] = errors.Join(c.refusals[scope], err); c.change(scope) == "" {
+		return
+	}
+	c.next.Refused[scope] = refusal{c.settings(scope), max(share, c.remaining(scope).Share)}
+	if scope != WholeStore {
+		c.next.Tenants[scope] = c.old.of(scope)
+	}
+	if limit := c.old.Sizes[scope]; limit == 0 {
+		delete(c.next.Sizes, scope)
+	} else if lowered(limit, c.next.Sizes[scope]) {
+		c.next.Sizes[scope] = limit
+	}
+}
