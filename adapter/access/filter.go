@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -11,10 +12,15 @@ import (
 	"herringbone/storage/restrict"
 )
 
+var percentEscape = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+
 func isRestriction(param string) bool {
 	name, _, _ := strings.Cut(param, "=")
-	decoded, _ := url.QueryUnescape(name)
-	return strings.Contains(name, "extra_") || strings.Contains(decoded, "extra_")
+	name = percentEscape.ReplaceAllStringFunc(name, func(escape string) string { // Even if another escape is malformed.
+		decoded, _ := url.QueryUnescape(escape)
+		return decoded
+	})
+	return strings.Contains(name, "extra_label") || strings.Contains(name, "extra_filter")
 }
 
 // parseRestrictions parses a query string. It skips malformed parameters, unless they may be restrictions.

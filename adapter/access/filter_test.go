@@ -15,6 +15,7 @@ func TestOnlyMalformedRestrictionsAreRejected(t *testing.T) {
 	for query, valid := range map[string]bool{
 		filter + "&rp=a;b": true, "u=50%&extra_label=a=b&" + filter: true,
 		filter + "&p=extra_50%": true, `x=1;extra%5Ffilters={a="b"}`: false,
+		filter + "&extra_note=50%": true, `extra%5Ffilters%5={a="b"}`: false,
 		filter + ";": false, "x=1;" + filter: false, `extra%5Ffilters={a="b"};`: false, filter + "&extra_label=a=%": false,
 	} {
 		if i, err := apply(query); (err == nil) != valid || err == nil && !i.filter.Restricts() {
