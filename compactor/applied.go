@@ -63,6 +63,21 @@ func (list periods) String() string {
 	return strings.Join(texts, ", ")
 }
 
+func (p period) sameSelector(other period) bool { return reflect.DeepEqual(p.Match, other.Match) }
+
+func (list periods) has(p period) bool {
+	return slices.ContainsFunc(list, func(own period) bool { return own.Keep == p.Keep && own.sameSelector(p) })
+}
+
+// extends reports whether list may keep series longer than p, which is one of the old periods.
+func (list periods) extends(old periods, p period) bool {
+	removed := !slices.ContainsFunc(list, p.sameSelector)
+	return slices.ContainsFunc(list, func(next period) bool {
+		replaces := removed || next.sameSelector(p) || len(p.Match) == 0 && !slices.ContainsFunc(old, next.sameSelector)
+		return replaces && lowered(int64(next.Keep), int64(p.Keep))
+	})
+}
+
 // replaceIn returns o with these periods for all tenants.
 func (list periods) replaceIn(o Options) (_ Options, err error) {
 	o.Retention, o.TenantKeep, o.DefaultKeep = nil, nil, 0
@@ -110,6 +125,18 @@ func (a appliedRetention) of(t series.Tenant) periods {
 	return a.Default
 }
 
+// inForce returns a without the periods of tenants whose refused change has a longer one. Their expiry is paused while writes
+// follow the longer period, so even the accepted periods can expire data that the user means to keep.
+func (a appliedRetention) inForce() appliedRetention {
+	a.Tenants = maps.Collect(maps.All(a.Tenants))
+	for t, r := range a.Refused {
+		if len(r.Extended) > 0 {
+			a.Tenants[t] = periods{{}}
+		}
+	}
+	return a
+}
+
 // readApplied returns the record and its text. Without one, the periods of Options.Previous count as applied, or else the
 // current ones.
 func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text string, err error) {
@@ -139,7 +166,7 @@ func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o 
 		return o, err
 	}
 	o.SizeLimits = a.Sizes
-	return a.of(t).replaceIn(o)
+	return a.inForce().of(t).replaceIn(o)
 }
 
 // saveApplied replaces the record if it differs from the text that readApplied returned.

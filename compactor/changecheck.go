@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/human"
@@ -27,8 +30,10 @@ type changeCheck struct {
 
 // refusal is the last refused change of a tenant or of WholeStore.
 type refusal struct {
-	Settings []string `json:"settings"` // See changeCheck.settings.
-	Share    float64  `json:"share"`    // The highest loss found, or 0 if the change only awaits another attempt.
+	Change   []string `json:"change"`             // See changeCheck.settings.
+	Settings []string `json:"settings"`           // Those of them that were part of a change that lost too much.
+	Extended periods  `json:"extended,omitempty"` // The accepted periods that refused changes have lengthened or removed.
+	Share    float64  `json:"share"`              // The highest loss found, or 0 if the change only awaits another attempt.
 }
 
 // change describes what needs a check in the settings of a tenant or of WholeStore, or returns "".
@@ -36,6 +41,8 @@ func (c *changeCheck) change(scope series.Tenant) string {
 	var parts []string
 	if from, to := c.old.of(scope), c.next.of(scope); scope != WholeStore && !reflect.DeepEqual(from, to) {
 		parts = append(parts, fmt.Sprintf("changing retention from %s to %s", from, to))
+	} else if len(c.old.Refused[scope].Extended) > 0 {
+		parts = append(parts, fmt.Sprintf("changing retention back to %s", to))
 	}
 	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
 		parts = append(parts, "a size limit of "+human.Bytes(c.next.Sizes[scope]))
@@ -53,12 +60,13 @@ func (c *changeCheck) settings(scope series.Tenant) (list []string) {
 	}
 	from, to := c.old.of(scope), c.next.of(scope)
 	for _, p := range to {
-		if !slices.ContainsFunc(from, func(old period) bool { return reflect.DeepEqual(old, p) }) {
+		if !from.has(p) || c.old.Refused[scope].Extended.has(p) {
+			p.Match = slices.SortedFunc(slices.Values(p.Match), func(a, b *labels.Matcher) int { return cmp.Compare(a.String(), b.String()) })
 			list = append(list, periods{p}.String())
 		}
 	}
 	for _, old := range from {
-		if !slices.ContainsFunc(to, func(p period) bool { return reflect.DeepEqual(old.Match, p.Match) }) {
+		if !slices.ContainsFunc(to, old.sameSelector) {
 			list = append(list, "no rule for "+old.Match.String())
 		}
 	}
@@ -68,17 +76,17 @@ func (c *changeCheck) settings(scope series.Tenant) (list []string) {
 // repeated reports whether the last run refused the same change.
 func (c *changeCheck) repeated(scope series.Tenant) bool {
 	r, found := c.old.Refused[scope]
-	return found && slices.Equal(r.Settings, c.settings(scope))
+	return found && slices.Equal(r.Change, c.settings(scope))
 }
 
 // remaining returns the part of the last refusal that is still configured, or the zero value.
 func (c *changeCheck) remaining(scope series.Tenant) refusal {
 	r := c.old.Refused[scope]
 	left := slices.DeleteFunc(c.settings(scope), func(s string) bool { return !slices.Contains(r.Settings, s) })
-	if len(left) == 0 && !c.repeated(scope) {
+	if len(left) == 0 {
 		return refusal{}
 	}
-	return refusal{left, r.Share}
+	return refusal{Settings: left, Share: r.Share}
 }
 
 // isNew reports whether there is a change that the last run has not refused, also for tenants without files.
@@ -99,14 +107,14 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 		first.Sizes = maps.Clone(first.Sizes)
 		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
 	}
-	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
+	losses, losing := f.losses(ctx, c.old.inForce(), first.inForce(), tenants), []series.Tenant{WholeStore}
 	for _, t := range tenants {
 		if c.allows(t, t, losses[t]) && losses[t].share > 0 {
 			losing = append(losing, t)
 		}
 	}
 	if !settled(WholeStore) {
-		losses = f.losses(ctx, c.old, c.next, losing)
+		losses = f.losses(ctx, c.old.inForce(), c.next.inForce(), losing)
 		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].share, losses[b].share) })
 		c.allows(WholeStore, worst, losses[worst])
 	}
@@ -119,8 +127,12 @@ func (c *changeCheck) allows(scope, of series.Tenant, l loss) bool {
 		c.refuse(scope, 0, series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), l.err))
 	case l.share > 0 && c.refuseAgain(scope, l.share):
 	case l.share > c.maxShare:
-		c.refuse(scope, l.share, series.Errorf(plan.ErrRefused, "%s would expire about %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
-			c.change(scope), 100*l.share, scopeName(of), 100*c.maxShare))
+		amount := "would expire about"
+		if l.share-l.doubt <= c.maxShare {
+			amount = "cannot be checked exactly while files are unreadable or await a rewrite, and may expire"
+		}
+		c.refuse(scope, l.share, series.Errorf(plan.ErrRefused, "%s %s %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
+			c.change(scope), amount, math.Ceil(100*l.share), scopeName(of), 100*c.maxShare))
 	}
 	return c.refusals[scope] == nil
 }
@@ -131,8 +143,8 @@ func (c *changeCheck) refuseAgain(scope series.Tenant, share float64) bool {
 	if r.Share <= c.maxShare {
 		return false
 	}
-	c.refuse(scope, share, series.Errorf(plan.ErrRefused, "%s was not applied to %s: it has settings (%s) from a change that would expire about %.0f%% of the data, exceeding retention.max_share (%.0f%%). Undo or replace all of them. If they are intended, raise retention.max_share temporarily",
-		c.change(scope), scopeName(scope), strings.Join(r.Settings, "; "), 100*max(r.Share, share), 100*c.maxShare))
+	c.refuse(scope, share, series.Errorf(plan.ErrRefused, "%s was not applied to %s: it has settings (%s) from a change that was estimated to expire %.0f%% of the data, exceeding retention.max_share (%.0f%%). Undo or replace all of them. If they are intended, raise retention.max_share temporarily",
+		c.change(scope), scopeName(scope), strings.Join(r.Settings, "; "), math.Ceil(100*max(r.Share, share)), 100*c.maxShare))
 	return true
 }
 
@@ -141,10 +153,17 @@ func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
 	if c.refusals[scope] = errors.Join(c.refusals[scope], err); c.change(scope) == "" {
 		return
 	}
-	c.next.Refused[scope] = refusal{c.settings(scope), max(share, c.remaining(scope).Share)}
-	if scope != WholeStore {
-		c.next.Tenants[scope] = c.old.of(scope)
+	r := c.remaining(scope)
+	if r.Change = c.settings(scope); share > c.maxShare {
+		r.Settings, r.Share = r.Change, max(r.Share, share)
 	}
+	if from := c.old.of(scope); scope != WholeStore {
+		r.Extended = slices.DeleteFunc(slices.Clone(from), func(p period) bool {
+			return !c.old.Refused[scope].Extended.has(p) && !c.next.of(scope).extends(from, p)
+		})
+		c.next.Tenants[scope] = from
+	}
+	c.next.Refused[scope] = r
 	if limit := c.old.Sizes[scope]; limit == 0 {
 		delete(c.next.Sizes, scope)
 	} else if lowered(limit, c.next.Sizes[scope]) {

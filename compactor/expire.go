@@ -88,7 +88,7 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 	var errs []error
 	for _, t := range f.snapshot.Tenants() {
 		from, to := check.old.of(t), periodsOf(tuned.policy, t)
-		changed := !reflect.DeepEqual(from, to)
+		changed := !reflect.DeepEqual(from, to) || len(check.old.Refused[t].Extended) > 0
 		if changed && check.refusals[t] != nil {
 			continue
 		}

@@ -16,8 +16,8 @@ import (
 // loss is what a change of settings costs: of the visible samples that the old periods, rules and size limits together would keep,
 // the share that the new ones would hide. Samples and aggregates count, and exemplars do not.
 type loss struct {
-	share float64 // Includes the doubt of the survey.
-	err   error
+	share, doubt float64 // The share includes the doubt of the survey.
+	err          error
 }
 
 // ExpiredByChange estimates the loss of a tenant if its retention settings in next replaced those in old.
@@ -177,5 +177,5 @@ func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
 	perByte := unread / float64(max(totalSize(v.unread), 1))
 	doubt := min(reachable, (v.sampling+v.unreadable)*perByte)
 	kept, lost := v.compare(samplesPerByte)
-	return loss{(lost + doubt) / max(kept+doubt, 1), v.err}
+	return loss{(lost + doubt) / max(kept+doubt, 1), doubt / max(kept+doubt, 1), v.err}
 }
