@@ -81,7 +81,7 @@ func (h *handler) serveInfluxQuery(w http.ResponseWriter, r *http.Request) {
 	case strings.HasPrefix(upper, "SHOW DATABASES"):
 		names := []string{r.FormValue("db")}
 		// Database names become label values, so those of other clients are hidden from a restricted one.
-		if f, err := h.opts.Filter(r.Context()); err == nil && !f.Restricts() && !r.Form.Has("extra_label") {
+		if f, _, err := h.opts.Filter(r.Context()); err == nil && !f.Restricts() && !r.Form.Has("extra_label") {
 			names = append(names, h.databases.list(tenant)...)
 		}
 		names = append(names, h.opts.Influx.Databases...)

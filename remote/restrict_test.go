@@ -24,17 +24,24 @@ func filterBy(kind labels.MatchType, name, value string) restrict.Filter {
 }
 
 func restrictTo(h *handler, name, value string) {
-	h.opts.Filter = func(context.Context) (restrict.Filter, error) { return filterBy(labels.MatchEqual, name, value), nil }
+	f := filterBy(labels.MatchEqual, name, value)
+	h.opts.Filter = func(context.Context) (_, _ restrict.Filter, _ error) { return f, f, nil }
 }
 
-func TestTeamsHaveSeparateElections(t *testing.T) {
+func TestOnlyTokensForAWholeClusterJoinItsElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPairNode(t, newBallot())
 		restrictTo(n.handler, "__name__", "up")
-		wantStatus(t, "the first team", n.send(t, "eu", "a"), 204)
+		wantStatus(t, "a token for a part of the cluster", n.send(t, "eu", "b"), 400)
+		restrictTo(n.handler, "cluster", "us")
+		wantStatus(t, "a token for another cluster", n.send(t, "eu", "b"), 400)
 		restrictTo(n.handler, "cluster", "eu")
-		wantStatus(t, "the second team", n.send(t, "eu", "b"), 204)
-		wantStatus(t, "its standby replica", n.send(t, "eu", "a"), 202)
+		wantStatus(t, "the first permitted replica", n.send(t, "eu", "a"), 204)
+		n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
+			return filterBy(labels.MatchEqual, "__name__", "up"), token, nil
+		}
+		wantStatus(t, "the standby with other selectors", n.send(t, "eu", "b"), 202)
+		wantStatus(t, "the elected replica with other selectors", n.send(t, "eu", "a"), 204)
 	})
 }
 

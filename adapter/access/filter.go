@@ -78,6 +78,18 @@ func Filter(ctx context.Context) (restrict.Filter, error) {
 	return i.filter, nil
 }
 
+// WriteFilters returns the caller's Filter, and that of its token alone.
+func WriteFilters(ctx context.Context) (request, token restrict.Filter, err error) {
+	i, err := identityFrom(ctx)
+	if err != nil {
+		return request, token, err
+	}
+	if i.token != nil {
+		token, err = i.token.filter()
+	}
+	return i.filter, token, err
+}
+
 // manages reports whether the identity may create, list and revoke a token.
 func (i *identity) manages(t *Token) bool {
 	if owns := i.owns(t.Operator, t.Tenants); !owns || !i.filter.Restricts() {

@@ -26,3 +26,15 @@ func TestOnlyMalformedRestrictionsAreRejected(t *testing.T) {
 		t.Error("the filter was lost among many parameters")
 	}
 }
+
+func TestWriteFiltersTellTheTokenFromTheRequest(t *testing.T) {
+	caller := &identity{token: &Token{Selectors: []string{`{a="1"}`}}}
+	i, err := caller.restrict(httptest.NewRequest(http.MethodPost, `/write?extra_filters={b="2"}`, nil), Requirement{Right: Write, Filters: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	request, token, err := WriteFilters(withIdentity(t.Context(), i))
+	if err != nil || request.String() != `{a="1",b="2"}` || token.String() != `{a="1"}` {
+		t.Errorf("request %s, token %s, error %v", request, token, err)
+	}
+}

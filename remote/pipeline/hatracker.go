@@ -109,7 +109,7 @@ func (w *pendingWrite) findSources(o *HATracker) error {
 	}
 	var previous haLabels // Nearly always those of the next series too.
 	var s haSeries
-	known, suffix := map[[2]string]*haSource{}, w.electionSuffix()
+	known := map[[2]string]*haSource{}
 	for _, e := range w.Batch.Entries {
 		from, to, same := previous.findIn(e.Key)
 		if !same {
@@ -122,7 +122,7 @@ func (w *pendingWrite) findSources(o *HATracker) error {
 					if err := w.Reserve(int64(sourceBytes + len(cluster) + len(replica))); err != nil {
 						return err
 					}
-					known[names] = &haSource{Request: election.Request{Cluster: names[0] + suffix, Replica: names[1]}}
+					known[names] = &haSource{Request: election.Request{Cluster: names[0], Replica: names[1]}}
 					w.haSources = append(w.haSources, known[names])
 				}
 				previous, s.source = haLabels{cluster: e.Key[clusterFrom:clusterTo], replica: e.Key[from:to]}, known[names]
@@ -201,6 +201,10 @@ func (p *Pipeline) vote(ctx context.Context, w *pendingWrite, s *haSource) {
 			s.reason, s.why = series.ReasonLabels, fmt.Sprintf("HA label %s=%.100q must be valid UTF-8 without NUL bytes, and at most %d bytes long", l[0], l[1], maxHAValue)
 			return
 		}
+	}
+	if !w.mayVote(o.ClusterLabel, s.Cluster) {
+		s.reason, s.why = series.ReasonNotAllowed, fmt.Sprintf("a series with the label %s takes part in the HA election of its whole cluster, so the token needs a selector that allows all of {%s=%q}", o.ReplicaLabel, o.ClusterLabel, s.Cluster)
+		return
 	}
 	var tracked bool
 	switch s.vote, tracked = p.tracker.Vote(ctx, w.Tenant, s.Request, o.FailoverTimeout); {

@@ -1,13 +1,13 @@
 package pipeline
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/restrict"
 	"herringbone/storage/series"
 )
 
@@ -83,13 +83,7 @@ func (w *pendingWrite) checkFilter() error {
 	return err
 }
 
-// electionSuffix is added to the names of HA clusters, so that clients with different filters have separate elections.
-// Extra labels do not count, because the replicas of one cluster may have different ones.
-func (w *pendingWrite) electionSuffix() string {
-	team := w.Filter.Selectors()
-	if len(team) == 0 {
-		return ""
-	}
-	slices.Sort(team)
-	return fmt.Sprintf(" (labels %.12x)", sha256.Sum256([]byte(strings.Join(team, ","))))
+// mayVote reports whether the token may write every series of an HA cluster, as its elected replica replaces all the others.
+func (w *pendingWrite) mayVote(label, cluster string) bool {
+	return !w.TokenFilter.Restricts() || w.TokenFilter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)}))
 }

@@ -39,7 +39,7 @@ func combine(selectors [][]*labels.Matcher) [][]*labels.Matcher {
 		}
 		values = append(values, regexp.QuoteMeta(s[0].Value))
 	}
-	slices.Sort(values) // HA elections are named after the result.
+	slices.Sort(values)
 	m, err := labels.NewMatcher(labels.MatchRegexp, name, strings.Join(slices.Compact(values), "|"))
 	if err != nil {
 		return selectors
