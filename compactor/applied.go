@@ -69,14 +69,34 @@ func (list periods) has(p period) bool {
 	return slices.ContainsFunc(list, func(own period) bool { return own.Keep == p.Keep && own.sameSelector(p) })
 }
 
-// extends reports whether list may keep series longer than p, which is one of the old periods.
-func (list periods) extends(old periods, p period) bool {
-	removed := !slices.ContainsFunc(list, p.sameSelector)
-	return slices.ContainsFunc(list, func(next period) bool {
-		replaces := removed || next.sameSelector(p) || len(p.Match) == 0 && !slices.ContainsFunc(old, next.sameSelector)
-		return replaces && lowered(int64(next.Keep), int64(p.Keep))
-	})
+// covering returns periods that keep every series at least as long as both list and next. They equal list if next lengthens nothing.
+func (list periods) covering(next periods) periods {
+	longest := func(p period, others ...period) period {
+		for _, other := range others {
+			if lowered(int64(other.Keep), int64(p.Keep)) {
+				p.Keep = other.Keep
+			}
+		}
+		return p
+	}
+	var all periods
+	for _, p := range next { // A new rule takes series from the default, and must not undercut the other rules.
+		if fallback := list[len(list)-1]; !slices.ContainsFunc(list, p.sameSelector) && longest(fallback, p).Keep != fallback.Keep {
+			all = append(all, longest(p, list...))
+		}
+	}
+	for _, p := range list {
+		if i := slices.IndexFunc(next, p.sameSelector); i >= 0 {
+			all = append(all, longest(p, next[i]))
+		} else { // Its series may get any period.
+			all = append(all, longest(p, next...))
+		}
+	}
+	return all
 }
+
+// covers reports whether next lengthens nothing.
+func (list periods) covers(next periods) bool { return reflect.DeepEqual(list, list.covering(next)) }
 
 // replaceIn returns o with these periods for all tenants.
 func (list periods) replaceIn(o Options) (_ Options, err error) {
@@ -125,16 +145,21 @@ func (a appliedRetention) of(t series.Tenant) periods {
 	return a.Default
 }
 
-// inForce returns a without the periods of tenants whose refused change has a longer one. Their expiry is paused while writes
-// follow the longer period, so even the accepted periods can expire data that the user means to keep.
-func (a appliedRetention) inForce() appliedRetention {
+// covers reports whether next lengthens no period of any tenant.
+func (a appliedRetention) covers(next appliedRetention) bool {
+	tenants := slices.AppendSeq(slices.Collect(maps.Keys(a.Tenants)), maps.Keys(next.Tenants))
+	return a.Default.covers(next.Default) && !slices.ContainsFunc(tenants, func(t series.Tenant) bool { return !a.of(t).covers(next.of(t)) })
+}
+
+// extended returns a with the longer periods of its refusals, and whether it has any.
+func (a appliedRetention) extended() (_ appliedRetention, found bool) {
 	a.Tenants = maps.Collect(maps.All(a.Tenants))
 	for t, r := range a.Refused {
 		if len(r.Extended) > 0 {
-			a.Tenants[t] = periods{{}}
+			a.Tenants[t], found = r.Extended, true
 		}
 	}
-	return a
+	return a, found
 }
 
 // readApplied returns the record and its text. Without one, the periods of Options.Previous count as applied, or else the
@@ -152,7 +177,7 @@ func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text s
 
 func readRecord(ctx context.Context, c *catalog.Catalog) (a appliedRetention, text string, err error) {
 	text, err = c.BucketProperty(ctx, appliedProperty)
-	invalid := func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil }
+	invalid := func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil || len(list) == 0 }
 	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || a.Format != 1 || slices.ContainsFunc(append(slices.Collect(maps.Values(a.Tenants)), a.Default), invalid)) {
 		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
 	}
@@ -166,7 +191,8 @@ func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o 
 		return o, err
 	}
 	o.SizeLimits = a.Sizes
-	return a.inForce().of(t).replaceIn(o)
+	a, _ = a.extended()
+	return a.of(t).replaceIn(o)
 }
 
 // saveApplied replaces the record if it differs from the text that readApplied returned.

@@ -30,10 +30,12 @@ type changeCheck struct {
 
 // refusal is the last refused change of a tenant or of WholeStore.
 type refusal struct {
-	Change   []string `json:"change"`             // See changeCheck.settings.
-	Settings []string `json:"settings"`           // Those of them that were part of a change that lost too much.
-	Extended periods  `json:"extended,omitempty"` // The accepted periods that refused changes have lengthened or removed.
-	Share    float64  `json:"share"`              // The highest loss found, or 0 if the change only awaits another attempt.
+	Change   []string `json:"change"`   // See changeCheck.settings.
+	Settings []string `json:"settings"` // Those of them that were part of a change that lost too much.
+	Share    float64  `json:"share"`    // The highest loss found, or 0 if the change only awaits another attempt.
+	// Extended covers the accepted periods and the refused ones, if those lengthen any. Writes already follow them, so later
+	// changes are also checked against these.
+	Extended periods `json:"extended,omitempty"`
 }
 
 // change describes what needs a check in the settings of a tenant or of WholeStore, or returns "".
@@ -58,19 +60,43 @@ func (c *changeCheck) settings(scope series.Tenant) (list []string) {
 	if scope == WholeStore {
 		return list
 	}
-	from, to := c.old.of(scope), c.next.of(scope)
-	for _, p := range to {
-		if !from.has(p) || c.old.Refused[scope].Extended.has(p) {
-			p.Match = slices.SortedFunc(slices.Values(p.Match), func(a, b *labels.Matcher) int { return cmp.Compare(a.String(), b.String()) })
-			list = append(list, periods{p}.String())
+	for _, from := range []periods{c.old.of(scope), c.longest(scope)} {
+		for _, p := range c.next.of(scope) {
+			if !from.has(p) {
+				p.Match = slices.SortedFunc(slices.Values(p.Match), func(a, b *labels.Matcher) int { return cmp.Compare(a.String(), b.String()) })
+				list = append(list, periods{p}.String())
+			}
+		}
+		for _, old := range from {
+			if !slices.ContainsFunc(c.next.of(scope), old.sameSelector) {
+				list = append(list, "no rule for "+old.Match.String())
+			}
 		}
 	}
-	for _, old := range from {
-		if !slices.ContainsFunc(to, old.sameSelector) {
-			list = append(list, "no rule for "+old.Match.String())
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// longest returns the longest periods that a tenant has had since its last accepted change.
+func (c *changeCheck) longest(t series.Tenant) periods {
+	if extended := c.old.Refused[t].Extended; len(extended) > 0 {
+		return extended
+	}
+	return c.old.of(t)
+}
+
+// losses returns the higher of the losses against the accepted periods and against the extended ones.
+func (c *changeCheck) losses(ctx context.Context, f forecast, next appliedRetention, scopes []series.Tenant) map[series.Tenant]loss {
+	losses := f.losses(ctx, c.old, next, scopes)
+	if old, found := c.old.extended(); found {
+		next, _ = next.extended()
+		for t, l := range f.losses(ctx, old, next, scopes) {
+			if losses[t].err == nil && (l.err != nil || l.share > losses[t].share) {
+				losses[t] = l
+			}
 		}
 	}
-	return list
+	return losses
 }
 
 // repeated reports whether the last run refused the same change.
@@ -89,11 +115,11 @@ func (c *changeCheck) remaining(scope series.Tenant) refusal {
 	return refusal{Settings: left, Share: r.Share}
 }
 
-// isNew reports whether there is a change that the last run has not refused, also for tenants without files.
-func (c *changeCheck) isNew() bool {
+// needsFlush reports whether a change that the last run has not refused may shorten anything, also for tenants without files.
+func (c *changeCheck) needsFlush() bool {
 	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)))
-	return !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
-		return c.change(scope) != "" && !c.repeated(scope)
+	return !c.next.Default.covers(c.old.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
+		return (lowered(c.old.Sizes[scope], c.next.Sizes[scope]) || !c.next.of(scope).covers(c.longest(scope))) && !c.repeated(scope)
 	})
 }
 
@@ -107,14 +133,14 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 		first.Sizes = maps.Clone(first.Sizes)
 		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
 	}
-	losses, losing := f.losses(ctx, c.old.inForce(), first.inForce(), tenants), []series.Tenant{WholeStore}
+	losses, losing := c.losses(ctx, f, first, tenants), []series.Tenant{WholeStore}
 	for _, t := range tenants {
 		if c.allows(t, t, losses[t]) && losses[t].share > 0 {
 			losing = append(losing, t)
 		}
 	}
 	if !settled(WholeStore) {
-		losses = f.losses(ctx, c.old.inForce(), c.next.inForce(), losing)
+		losses = c.losses(ctx, f, c.next, losing)
 		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].share, losses[b].share) })
 		c.allows(WholeStore, worst, losses[worst])
 	}
@@ -158,9 +184,9 @@ func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
 		r.Settings, r.Share = r.Change, max(r.Share, share)
 	}
 	if from := c.old.of(scope); scope != WholeStore {
-		r.Extended = slices.DeleteFunc(slices.Clone(from), func(p period) bool {
-			return !c.old.Refused[scope].Extended.has(p) && !c.next.of(scope).extends(from, p)
-		})
+		if longest := c.longest(scope).covering(c.next.of(scope)); !reflect.DeepEqual(longest, from) {
+			r.Extended = longest
+		}
 		c.next.Tenants[scope] = from
 	}
 	c.next.Refused[scope] = r

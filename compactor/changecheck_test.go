@@ -1,11 +1,16 @@
 package compactor
 
 import (
+	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
+
 	"herringbone/compactor/plan"
+	"herringbone/storage/series"
 )
 
 const wholeDay = 24 * time.Hour
@@ -13,9 +18,78 @@ const wholeDay = 24 * time.Hour
 func (m *retentionModel) try(s modelSetting, refused bool) {
 	m.t.Helper()
 	before, _ := m.stored()
-	err := m.restart(modelSettings{"a": s}, 0.5)
-	if after, _ := m.stored(); errors.Is(err, plan.ErrRefused) != refused || refused && len(after) < len(before) {
-		m.t.Fatalf("%+v left %d of %d rows: %v", s, len(after), len(before), err)
+	var records [2]string
+	for i := range records {
+		err := m.restart(modelSettings{"a": s}, 0.5)
+		if after, _ := m.stored(); errors.Is(err, plan.ErrRefused) != refused || refused && len(after) < len(before) {
+			m.t.Fatalf("%+v left %d of %d rows: %v", s, len(after), len(before), err)
+		}
+		_, records[i], err = m.readApplied(m.t.Context())
+		m.must(err)
+	}
+	if records[0] != records[1] {
+		m.t.Fatalf("a second run changed the record from %s to %s", records[0], records[1])
+	}
+}
+
+func TestCoveringPeriodsKeepEverySeriesLongEnough(t *testing.T) {
+	m := newRetentionModel(t)
+	days := func() time.Duration { return time.Duration(m.r.IntN(4)) * wholeDay }
+	random := func() periods {
+		rules := m.rules("", modelSetting{rules: [3]time.Duration{days(), days(), days()}})
+		return periodsOf(plan.NewPolicy(rules, days(), nil, nil), "a")
+	}
+	for range 2000 {
+		a, b := random(), random()
+		both := a.covering(b)
+		for _, name := range []string{"junk0", "junk1", "good0", "good1", "other"} {
+			keep := func(p periods) int64 {
+				o, err := p.replaceIn(Options{})
+				m.must(err)
+				return int64(definition(o.Retention, o.DefaultKeep, labels.FromStrings("i", name)))
+			}
+			if lowered(keep(a), keep(both)) || lowered(keep(b), keep(both)) || !both.covers(b) {
+				t.Fatalf("%s is not covered in (%s), from (%s) and (%s)", name, both, a, b)
+			}
+		}
+	}
+}
+
+func TestNormalAgeingDoesNotBlockACorrection(t *testing.T) {
+	old := modelSetting{keep: 60 * wholeDay, rules: [3]time.Duration{10 * wholeDay}}
+	longer := modelSetting{keep: 90 * wholeDay, rules: old.rules, unused: 400 * wholeDay}
+	for _, corrected := range []modelSetting{old, longer} {
+		m, typo := newRetentionModel(t), longer
+		m.rig.Commit(m.write("a", "good", 5, 900))
+		m.rig.Commit(m.write("a", "good", 58, 50))
+		m.rig.Commit(m.write("a", "junk", 8, 50))
+		m.try(old, false)
+		typo.limit = 10
+		m.try(typo, true)
+		m.now = m.now.Add(4 * wholeDay)
+		m.try(corrected, false)
+	}
+}
+
+func TestLongerPeriodStartsARetentionRun(t *testing.T) {
+	y, runs := newTestNode(t, nil), make(chan struct{}, 10)
+	y.rebuild(func(o *Options) {
+		o.DefaultKeep, o.RetentionInterval = wholeDay, wholeDay
+		o.BeforeExpire = func(context.Context) error { runs <- struct{}{}; return nil }
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() { _ = y.Run(ctx) })
+	<-runs
+	o := y.tuned().Options
+	o.TenantKeep = map[series.Tenant]time.Duration{"a": 2 * wholeDay}
+	y.must(y.Tune(o))
+	select {
+	case <-runs:
+	case <-ctx.Done():
+		t.Error("retention did not run")
 	}
 }
 

@@ -45,7 +45,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	maps.Copy(check.next.Sizes, tuned.SizeLimits)
 	maps.DeleteFunc(check.next.Sizes, func(_ series.Tenant, limit int64) bool { return limit == 0 })
 	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
-	if checked && c.opts.Flush != nil && check.isNew() {
+	if checked && c.opts.Flush != nil && check.needsFlush() {
 		err = c.flushForChange(ctx)
 	}
 	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now, plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles}}
@@ -102,7 +102,7 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 			check.refusals[t] = errors.Join(check.refusals[t], e.Refused)
 		} else if e.Refused != nil {
 			check.refuse(t, 0, e.Refused)
-		} else if changed {
+		} else if changed && !tuned.RetentionTemporary {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
 		}
 		errs = append(errs, c.commitExpiry(ctx, t, e, to.String()))

@@ -304,7 +304,7 @@ func (m *retentionModel) change(next modelSettings, accept bool) {
 
 // afterRefusal checks that a refusal lasts at no cost, and notes the settings that were applied nonetheless.
 func (m *retentionModel) afterRefusal(next modelSettings) {
-	record, _, err := m.readApplied(m.t.Context())
+	record, text, err := m.readApplied(m.t.Context())
 	m.must(err)
 	for scope, s := range next {
 		if !reflect.DeepEqual(record.of(scope), periodsOf(m.tuned().policy, scope)) {
@@ -317,6 +317,9 @@ func (m *retentionModel) afterRefusal(next modelSettings) {
 	err = m.Expire(m.t.Context(), m.now)
 	if !errors.Is(err, plan.ErrRefused) || m.flushes > flushes || len(record.Sizes) == 0 && m.counting.opens.Load() > opens {
 		m.t.Fatalf("the next run made %d flushes and %d reads, and returned %v", m.flushes-flushes, m.counting.opens.Load()-opens, err)
+	}
+	if _, again, _ := m.readApplied(m.t.Context()); again != text {
+		m.t.Fatalf("the next run changed the record from %s to %s", text, again)
 	}
 }
 
