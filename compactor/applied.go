@@ -92,11 +92,13 @@ func (list periods) covering(next periods) periods {
 			all = append(all, longest(p, next...))
 		}
 	}
-	return all
+	return periodsOf(all.policy(nil), "") // In the usual order.
 }
 
 // covers reports whether next lengthens nothing.
-func (list periods) covers(next periods) bool { return reflect.DeepEqual(list, list.covering(next)) }
+func (list periods) covers(next periods) bool {
+	return reflect.DeepEqual(list, next) || reflect.DeepEqual(list, list.covering(next))
+}
 
 // replaceIn returns o with these periods for all tenants.
 func (list periods) replaceIn(o Options) (_ Options, err error) {
@@ -145,21 +147,13 @@ func (a appliedRetention) of(t series.Tenant) periods {
 	return a.Default
 }
 
-// covers reports whether next lengthens no period of any tenant.
-func (a appliedRetention) covers(next appliedRetention) bool {
-	tenants := slices.AppendSeq(slices.Collect(maps.Keys(a.Tenants)), maps.Keys(next.Tenants))
-	return a.Default.covers(next.Default) && !slices.ContainsFunc(tenants, func(t series.Tenant) bool { return !a.of(t).covers(next.of(t)) })
-}
-
-// extended returns a with the longer periods of its refusals, and whether it has any.
-func (a appliedRetention) extended() (_ appliedRetention, found bool) {
-	a.Tenants = maps.Collect(maps.All(a.Tenants))
-	for t, r := range a.Refused {
-		if len(r.Extended) > 0 {
-			a.Tenants[t], found = r.Extended, true
-		}
-	}
-	return a, found
+// relaxes reports whether next lengthens a period, or raises or removes a size limit.
+func relaxes(old, next *tunable) bool {
+	a, b := configuredPeriods(old), configuredPeriods(next)
+	scopes := slices.Concat([]series.Tenant{WholeStore}, slices.Collect(maps.Keys(a.Tenants)), slices.Collect(maps.Keys(b.Tenants)), slices.Collect(maps.Keys(old.SizeLimits)))
+	return slices.ContainsFunc(scopes, func(t series.Tenant) bool {
+		return !a.of(t).covers(b.of(t)) || lowered(next.SizeLimits[t], old.SizeLimits[t])
+	})
 }
 
 // readApplied returns the record and its text. Without one, the periods of Options.Previous count as applied, or else the
@@ -191,7 +185,6 @@ func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o 
 		return o, err
 	}
 	o.SizeLimits = a.Sizes
-	a, _ = a.extended()
 	return a.of(t).replaceIn(o)
 }
 

@@ -3,6 +3,7 @@ package compactor
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -126,5 +127,50 @@ func TestBackfillUnderARefusedLongerPeriodIsGuarded(t *testing.T) {
 			m.try(c.old, true)
 			m.try(c.longer, false)
 		})
+	}
+}
+
+// Rows that no setting keeps would otherwise displace history under a size limit.
+func TestAcceptedRulesApplyDuringARefusal(t *testing.T) {
+	m, s := newRetentionModel(t), modelSetting{keep: 60 * wholeDay, rules: [3]time.Duration{2 * wholeDay}}
+	history := m.write("a", "good", 20, 500)
+	m.rig.Commit(history)
+	s.limit = 4 * history.Size
+	m.try(s, false)
+	s.keep, s.unused = 3*wholeDay, 90*wholeDay
+	m.try(s, true)
+	before, _ := m.stored()
+	m.rig.Commit(m.write("a", "junk", 4, 5000))
+	err := m.Expire(t.Context(), m.now)
+	if after, _ := m.stored(); !errors.Is(err, plan.ErrRefused) || !slices.Equal(before.and(after), before) || len(after) != len(before) {
+		t.Errorf("%d rows, with %d of the %d old ones: %v", len(after), len(before.and(after)), len(before), err)
+	}
+}
+
+func TestUndoInTwoSteps(t *testing.T) {
+	m := newRetentionModel(t)
+	m.rig.Commit(m.write("a", "good", 2, 900))
+	m.try(modelSetting{keep: 10 * wholeDay}, false)
+	m.try(modelSetting{keep: 20 * wholeDay, limit: 10}, true)
+	m.rig.Commit(m.write("a", "good", 15, 50))
+	m.try(modelSetting{keep: 10 * wholeDay, limit: 10}, true)
+	m.try(modelSetting{keep: 10 * wholeDay}, false)
+}
+
+func TestLongerPeriodThatDisplacesDataWaitsForAHigherLimit(t *testing.T) {
+	m := newRetentionModel(t)
+	halfHidden := m.write("a", "junk", 10, 4000)
+	m.rig.Commit(halfHidden)
+	m.rig.Commit(m.write("a", "good", 30, 1500))
+	s := modelSetting{keep: 3 * wholeDay, rules: [3]time.Duration{1: 60 * wholeDay, 2: 60 * wholeDay}, limit: halfHidden.Size * 5 / 4}
+	m.must(m.restart(modelSettings{"a": s}, 1))
+	before, _ := m.stored()
+	s.keep = 20 * wholeDay
+	for _, limit := range []int64{s.limit, s.limit, s.limit + 1, 1 << 30} {
+		s.limit = limit
+		err := m.restart(modelSettings{"a": s}, 0.2)
+		if after, _ := m.stored(); errors.Is(err, plan.ErrRefused) != (limit < 1<<30) || len(before.and(after)) < len(before) {
+			t.Fatalf("a limit of %d left %d of %d rows: %v", limit, len(before.and(after)), len(before), err)
+		}
 	}
 }

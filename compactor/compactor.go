@@ -43,7 +43,7 @@ type Compactor struct {
 	journal   *journal
 
 	poke       chan struct{}         // Asks Run for a round; holds one.
-	lengthened chan struct{}         // Asks Run to apply retention; holds one.
+	relaxed    chan struct{}         // Asks Run to apply retention; holds one.
 	working    chan struct{}         // Holds one while a round is under way.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	noOps      *noOpJobs
@@ -64,7 +64,7 @@ func New(o Options) (*Compactor, error) {
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
 		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(),
-		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), lengthened: make(chan struct{}, 1),
+		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), relaxed: make(chan struct{}, 1),
 	}
 	c.current.Store(newTunable(o))
 	c.merger = merge.New(merge.Options{
@@ -369,7 +369,7 @@ func (c *Compactor) Run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { c.compactLoop(ctx); return nil })
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
-	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.lengthened, c.retain)
+	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.relaxed, c.retain)
 	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, nil, c.Collect)
 	if c.opts.Orphans.Interval > 0 {
 		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, nil, c.CollectOrphans)
@@ -535,9 +535,9 @@ func (c *Compactor) Tune(o Options) error {
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c.merger.Pace(o.ReadBytesPerSecond, o.WriteBytesPerSecond, o.Duty, o.DutyUnderLoad)
 	next := newTunable(o)
-	if old := c.current.Swap(next); !configuredPeriods(old).covers(configuredPeriods(next)) {
-		select { // Writes follow a longer period at once, and later changes must be checked against it.
-		case c.lengthened <- struct{}{}:
+	if relaxes(c.current.Swap(next), next) {
+		select { // Later changes must be checked against these settings, because writers may already rely on them.
+		case c.relaxed <- struct{}{}:
 		default:
 		}
 	}

@@ -40,7 +40,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		return fmt.Errorf("apply retention: %w", err)
 	}
 	tuned := c.tuned()
-	check := &changeCheck{tuned.MaxExpireShare, previous, configuredPeriods(tuned), map[series.Tenant]error{}}
+	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredPeriods(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
 	check.next.Sizes, check.next.Refused = map[series.Tenant]int64{}, map[series.Tenant]refusal{}
 	maps.Copy(check.next.Sizes, tuned.SizeLimits)
 	maps.DeleteFunc(check.next.Sizes, func(_ series.Tenant, limit int64) bool { return limit == 0 })
@@ -49,8 +49,11 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		err = c.flushForChange(ctx)
 	}
 	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now, plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles}}
+	check.losses = func(next appliedRetention, scopes ...series.Tenant) map[series.Tenant]loss {
+		return f.losses(ctx, previous, next, scopes)
+	}
 	if checked {
-		check.run(ctx, f)
+		check.run(f.snapshot.Tenants())
 	}
 	errs, record := []error{err, c.expireByAge(ctx, f, tuned, check)}, check.next
 	for _, scope := range slices.Sorted(maps.Keys(check.refusals)) {
@@ -83,26 +86,29 @@ func (c *Compactor) flushForChange(ctx context.Context) error {
 	return nil
 }
 
-// expireByAge applies the retention periods. It skips a tenant whose new periods are refused, because they may also extend an old one.
+// expireByAge applies the retention periods that have passed the check.
 func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable, check *changeCheck) error {
 	var errs []error
 	for _, t := range f.snapshot.Tenants() {
-		from, to := check.old.of(t), periodsOf(tuned.policy, t)
-		changed := !reflect.DeepEqual(from, to) || len(check.old.Refused[t].Extended) > 0
-		if changed && check.refusals[t] != nil {
+		if check.next.Refused[t].Paused {
 			continue
 		}
-		e := f.expiry(ctx, tuned.policy, t, f.guard)
+		from, to, policy := check.old.of(t), check.next.of(t), tuned.policy
+		changed := !reflect.DeepEqual(from, to) && check.refusals[t] == nil
+		if check.refusals[t] != nil {
+			policy = to.policy(f.downsampling)
+		}
+		e := f.expiry(ctx, policy, t, f.guard)
 		if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, from, t) {
 			unguarded := f.guard // The cause is not the clock but the change, which has passed its check.
 			unguarded.Share = 1
-			e = f.expiry(ctx, tuned.policy, t, unguarded)
+			e = f.expiry(ctx, policy, t, unguarded)
 		}
 		if e.Refused != nil && !changed { // A new size limit has had its own check.
 			check.refusals[t] = errors.Join(check.refusals[t], e.Refused)
 		} else if e.Refused != nil {
 			check.refuse(t, 0, e.Refused)
-		} else if changed && !tuned.RetentionTemporary {
+		} else if !reflect.DeepEqual(from, to) && !tuned.RetentionTemporary {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
 		}
 		errs = append(errs, c.commitExpiry(ctx, t, e, to.String()))

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -307,11 +306,21 @@ func (m *retentionModel) afterRefusal(next modelSettings) {
 	record, text, err := m.readApplied(m.t.Context())
 	m.must(err)
 	for scope, s := range next {
-		if !reflect.DeepEqual(record.of(scope), periodsOf(m.tuned().policy, scope)) {
-			s = m.accepted[scope]
+		s.rules = [3]time.Duration{}
+		for _, p := range record.of(scope) {
+			if len(p.Match) == 0 {
+				s.keep = p.Keep
+			} else {
+				s.rules[slices.Index(modelSelectors, p.Match[0].Value)] = cmp.Or(p.Keep, 10_000*wholeDay)
+			}
 		}
 		s.limit = record.Sizes[scope]
 		m.accepted[scope] = s
+	}
+	for t := range record.Refused {
+		if t != WholeStore && !slices.Contains(m.catalog.Snapshot().Tenants(), t) { // A limit has left nothing to protect.
+			return
+		}
 	}
 	flushes, opens := m.flushes, m.counting.opens.Load()
 	err = m.Expire(m.t.Context(), m.now)
