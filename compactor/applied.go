@@ -69,35 +69,18 @@ func (list periods) has(p period) bool {
 	return slices.ContainsFunc(list, func(own period) bool { return own.Keep == p.Keep && own.sameSelector(p) })
 }
 
-// covering returns periods that keep every series at least as long as both list and next. They equal list if next lengthens nothing.
-func (list periods) covering(next periods) periods {
-	longest := func(p period, others ...period) period {
-		for _, other := range others {
-			if lowered(int64(other.Keep), int64(p.Keep)) {
-				p.Keep = other.Keep
+// covers reports whether list provably keeps every series at least as long as next does.
+func (list periods) covers(next periods) bool {
+	for _, p := range list {
+		removed := !slices.ContainsFunc(next, p.sameSelector)
+		for _, n := range next {
+			replaces := removed || n.sameSelector(p) || len(p.Match) == 0 && !slices.ContainsFunc(list, n.sameSelector)
+			if replaces && lowered(int64(n.Keep), int64(p.Keep)) {
+				return false
 			}
 		}
-		return p
 	}
-	var all periods
-	for _, p := range next { // A new rule takes series from the default, and must not undercut the other rules.
-		if fallback := list[len(list)-1]; !slices.ContainsFunc(list, p.sameSelector) && longest(fallback, p).Keep != fallback.Keep {
-			all = append(all, longest(p, list...))
-		}
-	}
-	for _, p := range list {
-		if i := slices.IndexFunc(next, p.sameSelector); i >= 0 {
-			all = append(all, longest(p, next[i]))
-		} else { // Its series may get any period.
-			all = append(all, longest(p, next...))
-		}
-	}
-	return periodsOf(all.policy(nil), "") // In the usual order.
-}
-
-// covers reports whether next lengthens nothing.
-func (list periods) covers(next periods) bool {
-	return reflect.DeepEqual(list, next) || reflect.DeepEqual(list, list.covering(next))
+	return true
 }
 
 // replaceIn returns o with these periods for all tenants.
@@ -147,6 +130,23 @@ func (a appliedRetention) of(t series.Tenant) periods {
 	return a.Default
 }
 
+// policies returns what is in force for a tenant: its accepted periods, and the longer ones of refused changes.
+func (a appliedRetention) policies(t series.Tenant, downsampling []plan.Rule) plan.Policies {
+	all := plan.Policies{a.of(t).policy(downsampling)}
+	for _, list := range a.Refused[t].Longer {
+		all = append(all, list.policy(downsampling))
+	}
+	return all
+}
+
+func (a *appliedRetention) valid() bool {
+	all := append(slices.Collect(maps.Values(a.Tenants)), a.Default)
+	for _, r := range a.Refused {
+		all = append(all, r.Longer...)
+	}
+	return a.Format == 1 && !slices.ContainsFunc(all, func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil })
+}
+
 // relaxes reports whether next lengthens a period, or raises or removes a size limit.
 func relaxes(old, next *tunable) bool {
 	a, b := configuredPeriods(old), configuredPeriods(next)
@@ -171,8 +171,7 @@ func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text s
 
 func readRecord(ctx context.Context, c *catalog.Catalog) (a appliedRetention, text string, err error) {
 	text, err = c.BucketProperty(ctx, appliedProperty)
-	invalid := func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil || len(list) == 0 }
-	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || a.Format != 1 || slices.ContainsFunc(append(slices.Collect(maps.Values(a.Tenants)), a.Default), invalid)) {
+	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || !a.valid()) {
 		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
 	}
 	return a, text, err

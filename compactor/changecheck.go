@@ -2,6 +2,7 @@ package compactor
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,14 +22,11 @@ import (
 //
 // A refusal does not depend on later estimates, which fall as new data arrives. While any of the refused settings remains, a change
 // of that scope passes only if it expires nothing, or if maxShare has been raised to the recorded loss.
-//
-// The longer periods of a refused change still apply, because writes already follow them.
 type changeCheck struct {
 	maxShare  float64
 	old, next appliedRetention
 	limits    map[series.Tenant]int64 // As configured.
 	refusals  map[series.Tenant]error
-	losses    func(next appliedRetention, scopes ...series.Tenant) map[series.Tenant]loss // Compared with old.
 }
 
 // refusal is the last refused change of a tenant or of WholeStore.
@@ -37,9 +35,9 @@ type refusal struct {
 	Limits   [2]int64 `json:"limits"`   // The configured limits of the scope and of the store.
 	Settings []string `json:"settings"` // What remains of the change that lost too much.
 	Share    float64  `json:"share"`    // The loss of that change, or 0 if the check only awaits another attempt.
-	// Paused means that even the longer periods were refused, because the rows that they bring back would displace too much under a
-	// size limit. Nothing expires by age then.
-	Paused bool `json:"paused,omitempty"`
+	// Longer has the periods of this and earlier refused changes that keep anything longer than the accepted ones. Writes have
+	// followed them, so a row expires only if they all expire it too, and undoing them needs a check.
+	Longer []periods `json:"longer,omitempty"`
 }
 
 // change describes what needs a check in the settings of a tenant or of WholeStore, or returns "".
@@ -47,6 +45,8 @@ func (c *changeCheck) change(scope series.Tenant) string {
 	var parts []string
 	if from, to := c.old.of(scope), c.next.of(scope); scope != WholeStore && !reflect.DeepEqual(from, to) {
 		parts = append(parts, fmt.Sprintf("changing retention from %s to %s", from, to))
+	} else if len(c.old.Refused[scope].Longer) > 0 {
+		parts = append(parts, fmt.Sprintf("changing retention back to %s", to))
 	}
 	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
 		parts = append(parts, "a size limit of "+human.Bytes(c.next.Sizes[scope]))
@@ -85,7 +85,8 @@ func (c *changeCheck) repeated(scope series.Tenant) bool {
 // remaining returns the part of the last refusal that is still configured, or the zero value.
 func (c *changeCheck) remaining(scope series.Tenant) refusal {
 	r := c.old.Refused[scope]
-	r.Settings = slices.DeleteFunc(c.settings(scope, c.old.of(scope)), func(s string) bool { return !slices.Contains(r.Settings, s) })
+	configured := slices.Concat(c.settings(scope, c.old.of(scope)), c.settings(scope, nil))
+	r.Settings = slices.DeleteFunc(slices.Clone(r.Settings), func(s string) bool { return !slices.Contains(configured, s) })
 	if len(r.Settings) == 0 {
 		return refusal{}
 	}
@@ -97,28 +98,28 @@ func (c *changeCheck) needsFlush() bool {
 	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)))
 	return !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
 		limited := c.limits[scope] > 0 || c.limits[WholeStore] > 0
-		return c.change(scope) != "" && !c.repeated(scope) && (limited || !c.next.of(scope).covers(c.old.of(scope)))
+		return c.change(scope) != "" && !c.repeated(scope) && (limited || len(c.old.Refused[scope].Longer) > 0 || !c.next.of(scope).covers(c.old.of(scope)))
 	})
 }
 
 // run checks each tenant's settings as a whole. It then checks a lower limit for the store together with those that passed.
-func (c *changeCheck) run(all []series.Tenant) {
+func (c *changeCheck) run(ctx context.Context, f forecast) {
 	settled := func(scope series.Tenant) bool {
 		return c.change(scope) == "" || c.repeated(scope) && c.refuseAgain(scope)
 	}
-	tenants, first := slices.DeleteFunc(all, settled), c.next
+	tenants, first := slices.DeleteFunc(f.snapshot.Tenants(), settled), c.next
 	if c.change(WholeStore) != "" {
 		first.Sizes = maps.Clone(first.Sizes)
 		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
 	}
-	losses, losing := c.losses(first, tenants...), []series.Tenant{WholeStore}
+	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
 	for _, t := range tenants {
 		if c.allows(t, t, losses[t]) && losses[t].share > 0 {
 			losing = append(losing, t)
 		}
 	}
 	if !settled(WholeStore) {
-		losses = c.losses(c.next, losing...)
+		losses = f.losses(ctx, c.old, c.next, losing)
 		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].share, losses[b].share) })
 		c.allows(WholeStore, worst, losses[worst])
 	}
@@ -152,42 +153,28 @@ func (c *changeCheck) refuseAgain(scope series.Tenant) bool {
 	return true
 }
 
-// refuse puts back the old periods and the old limit of a scope, where they keep more.
+// refuse puts back the old periods of a scope, and its old limit if that was higher.
 func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
 	if c.refusals[scope] = errors.Join(c.refusals[scope], err); c.change(scope) == "" {
 		return
 	}
-	r, applied := c.remaining(scope), c.old.of(scope)
-	if scope != WholeStore {
-		longer := applied.covering(c.next.of(scope))
-		if r.Paused = !reflect.DeepEqual(longer, applied) && (r.Paused || !c.mayLengthen(scope, longer)); !r.Paused {
-			applied = longer
+	r, from, to := c.remaining(scope), c.old.of(scope), c.next.of(scope)
+	r.Change, r.Limits, r.Longer = c.settings(scope, from), [2]int64{c.limits[scope], c.limits[WholeStore]}, c.old.Refused[scope].Longer
+	if share > c.maxShare {
+		if r.Settings, r.Share = r.Change, share; len(r.Change) == 0 { // It undoes a longer period.
+			r.Settings = c.settings(scope, nil)
 		}
 	}
-	r.Change, r.Limits = c.settings(scope, applied), [2]int64{c.limits[scope], c.limits[WholeStore]}
-	if share > c.maxShare {
-		r.Settings, r.Share = r.Change, share
+	if scope != WholeStore {
+		if !from.covers(to) && !slices.ContainsFunc(r.Longer, func(list periods) bool { return list.covers(to) }) {
+			r.Longer = append(slices.DeleteFunc(slices.Clone(r.Longer), to.covers), to)
+		}
+		c.next.Tenants[scope] = from
 	}
-	if c.next.Refused[scope] = r; scope != WholeStore {
-		c.next.Tenants[scope] = applied
-	}
+	c.next.Refused[scope] = r
 	if limit := c.old.Sizes[scope]; limit == 0 {
 		delete(c.next.Sizes, scope)
 	} else if lowered(limit, c.next.Sizes[scope]) {
 		c.next.Sizes[scope] = limit
 	}
-}
-
-// mayLengthen checks longer periods on their own.
-func (c *changeCheck) mayLengthen(t series.Tenant, longer periods) bool {
-	next := c.next
-	next.Tenants, next.Sizes = maps.Clone(next.Tenants), maps.Clone(next.Sizes)
-	next.Tenants[t] = longer
-	for scope, limit := range next.Sizes {
-		if lowered(c.old.Sizes[scope], limit) {
-			next.Sizes[scope] = c.old.Sizes[scope]
-		}
-	}
-	l := c.losses(next, t)[t]
-	return l.err == nil && l.share <= c.maxShare
 }

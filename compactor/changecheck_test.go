@@ -3,12 +3,11 @@ package compactor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/series"
@@ -33,26 +32,56 @@ func (m *retentionModel) try(s modelSetting, refused bool) {
 	}
 }
 
-func TestCoveringPeriodsKeepEverySeriesLongEnough(t *testing.T) {
-	m := newRetentionModel(t)
-	days := func() time.Duration { return time.Duration(m.r.IntN(4)) * wholeDay }
-	random := func() periods {
-		rules := m.rules("", modelSetting{rules: [3]time.Duration{days(), days(), days()}})
-		return periodsOf(plan.NewPolicy(rules, days(), nil, nil), "a")
-	}
-	for range 2000 {
-		a, b := random(), random()
-		both := a.covering(b)
-		for _, name := range []string{"junk0", "junk1", "good0", "good1", "other"} {
-			keep := func(p periods) int64 {
-				o, err := p.replaceIn(Options{})
-				m.must(err)
-				return int64(definition(o.Retention, o.DefaultKeep, labels.FromStrings("i", name)))
+// Through random edits, imports and days under a refusal, exactly those rows expire that all settings since the accepted ones
+// expire, and none returns. An undo is then judged by the rows that it hides.
+func TestRefusalModel(t *testing.T) {
+	for world := range 60 {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			m := newRetentionModel(t)
+			days := func() time.Duration { return time.Duration(max(m.r.IntN(6)-1, 0)*3) * wholeDay }
+			random := func() modelSetting {
+				return modelSetting{keep: days(), rules: [3]time.Duration{days(), days(), days()}}
 			}
-			if lowered(keep(a), keep(both)) || lowered(keep(b), keep(both)) || !both.covers(b) {
-				t.Fatalf("%s is not covered in (%s), from (%s) and (%s)", name, both, a, b)
+			write := func(ago int64) {
+				m.rig.Commit(m.write("a", []string{"good", "junk", "other"}[m.r.IntN(3)], ago, 50))
 			}
-		}
+			since := []modelSetting{random()}
+			for ago := range int64(12) {
+				write(ago)
+			}
+			m.must(m.restart(modelSettings{"a": since[0]}, 1))
+			for range 1 + m.r.IntN(5) {
+				write(1)
+				write(m.r.Int64N(15))
+				since = append(since, random())
+				before, _ := m.stored()
+				want := map[*modelRow]bool{}
+				for _, s := range since {
+					for _, r := range m.keeps(modelSettings{"a": s}, before) {
+						want[r] = true
+					}
+				}
+				typo := since[len(since)-1]
+				typo.limit = 10
+				err := m.restart(modelSettings{"a": typo}, 0.5)
+				if after, _ := m.stored(); !errors.Is(err, plan.ErrRefused) || len(after) != len(want) || slices.ContainsFunc(after, func(r *modelRow) bool { return !want[r] }) {
+					t.Fatalf("%v left %d of %d rows, want %d: %v", since, len(after), len(before), len(want), err)
+				}
+				m.now = m.now.Add(time.Duration(m.r.IntN(2)) * wholeDay)
+			}
+			_ = m.Expire(t.Context(), m.now)
+			visible, _ := m.stored()
+			undo := modelSettings{"a": since[0]}
+			kept := m.keeps(undo, visible)
+			lost := 1 - float64(len(kept))/float64(len(visible))
+			if lost > m.tolerance && !errors.Is(m.restart(undo, lost-m.tolerance), plan.ErrRefused) {
+				t.Fatalf("undoing %v lost %.2f without a refusal", since, lost)
+			}
+			m.must(m.restart(undo, min(lost+m.tolerance, 1)))
+			if after, _ := m.stored(); len(after) != len(kept) {
+				t.Fatalf("undoing %v left %d rows, want %d", since, len(after), len(kept))
+			}
+		})
 	}
 }
 

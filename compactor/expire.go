@@ -49,11 +49,8 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		err = c.flushForChange(ctx)
 	}
 	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now, plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles}}
-	check.losses = func(next appliedRetention, scopes ...series.Tenant) map[series.Tenant]loss {
-		return f.losses(ctx, previous, next, scopes)
-	}
 	if checked {
-		check.run(f.snapshot.Tenants())
+		check.run(ctx, f)
 	}
 	errs, record := []error{err, c.expireByAge(ctx, f, tuned, check)}, check.next
 	for _, scope := range slices.Sorted(maps.Keys(check.refusals)) {
@@ -90,19 +87,13 @@ func (c *Compactor) flushForChange(ctx context.Context) error {
 func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable, check *changeCheck) error {
 	var errs []error
 	for _, t := range f.snapshot.Tenants() {
-		if check.next.Refused[t].Paused {
-			continue
-		}
-		from, to, policy := check.old.of(t), check.next.of(t), tuned.policy
-		changed := !reflect.DeepEqual(from, to) && check.refusals[t] == nil
-		if check.refusals[t] != nil {
-			policy = to.policy(f.downsampling)
-		}
-		e := f.expiry(ctx, policy, t, f.guard)
-		if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, from, t) {
+		from, to, policies := check.old.of(t), check.next.of(t), check.next.policies(t, f.downsampling)
+		changed := check.refusals[t] == nil && (!reflect.DeepEqual(from, to) || len(check.old.Refused[t].Longer) > 0)
+		e := f.expiry(ctx, policies, t, f.guard)
+		if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, check.old, t) {
 			unguarded := f.guard // The cause is not the clock but the change, which has passed its check.
 			unguarded.Share = 1
-			e = f.expiry(ctx, policy, t, unguarded)
+			e = f.expiry(ctx, policies, t, unguarded)
 		}
 		if e.Refused != nil && !changed { // A new size limit has had its own check.
 			check.refusals[t] = errors.Join(check.refusals[t], e.Refused)

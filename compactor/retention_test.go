@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -547,10 +546,10 @@ func TestExpireGuardsChangesToLongerRules(t *testing.T) {
 		if err := expire(1, hours, jobRule(c.from, 0), jobRule("audit", 0)); err != nil {
 			t.Fatal(err)
 		}
+		before := tombstones()[0].ID
 		err := expire(0.5, hours, jobRule(c.to, 0), jobRule("audit", 0))
-		oldRule := slices.ContainsFunc(tombstones()[0].Except, func(s []*labels.Matcher) bool { return s[0].Value == c.from })
-		if errors.Is(err, plan.ErrRefused) != c.refused || oldRule != c.refused || len(tombstones()) != 1 {
-			t.Errorf("%+v: the old rule applies: %v, error %v", c, oldRule, err)
+		if unchanged := tombstones()[0].ID == before; errors.Is(err, plan.ErrRefused) != c.refused || unchanged != c.refused {
+			t.Errorf("%+v: tombstone unchanged: %v, error %v", c, unchanged, err)
 		}
 	}
 }

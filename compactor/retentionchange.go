@@ -39,10 +39,10 @@ type forecast struct {
 	guard        plan.Guard // Against clock jumps.
 }
 
-// expiry plans what a policy expires by age.
-func (f forecast) expiry(ctx context.Context, p *plan.Policy, t series.Tenant, guard plan.Guard) plan.Expiry {
+// expiry plans what some policies expire by age.
+func (f forecast) expiry(ctx context.Context, p plan.Policies, t series.Tenant, guard plan.Guard) plan.Expiry {
 	guard.Expiring = func(files []*catalog.File) int64 {
-		f.periods = [3]map[series.Tenant]catalog.Mask{underNew: {t: tombstonesOf(p, t, f.now)}}
+		f.periods = [3]map[series.Tenant]catalog.Mask{underNew: {t: tombstonesOf(p.Horizons(t, f.now), t)}}
 		v := f.survey(ctx, files, allReads)
 		_, lost := v.compare(func(*catalog.File) float64 { return 1 })
 		return int64(lost + v.unreadable)
@@ -51,8 +51,8 @@ func (f forecast) expiry(ctx context.Context, p *plan.Policy, t series.Tenant, g
 }
 
 // blocked reports whether the guard keeps a tenant's periods from being applied.
-func (f forecast) blocked(ctx context.Context, p periods, t series.Tenant) bool {
-	return f.expiry(ctx, p.policy(f.downsampling), t, f.guard).Refused != nil
+func (f forecast) blocked(ctx context.Context, a appliedRetention, t series.Tenant) bool {
+	return f.expiry(ctx, a.policies(t, f.downsampling), t, f.guard).Refused != nil
 }
 
 // losses applies both settings to surveys as a retention run would: periods, then the limits of tenants, then that of the store.
@@ -62,26 +62,27 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 	if next.Sizes[WholeStore] > 0 && len(scopes) > 0 {
 		all = append(f.snapshot.Tenants(), WholeStore)
 	}
-	reach := map[series.Tenant]int64{}
+	reach, changed := map[series.Tenant]int64{}, map[series.Tenant]bool{}
 	f.periods = [3]map[series.Tenant]catalog.Mask{underOld: {}, underNew: {}}
 	for _, t := range all {
-		f.periods[underOld][t] = tombstonesOf(old.of(t).policy(f.downsampling), t, f.now)
-		f.periods[underNew][t] = tombstonesOf(next.of(t).policy(f.downsampling), t, f.now)
-		if t != WholeStore && f.blocked(ctx, old.of(t), t) { // Those periods keep everything.
-			if f.periods[underOld][t] = nil; reflect.DeepEqual(old.of(t), next.of(t)) {
-				f.periods[underNew][t] = nil
+		from, to := old.policies(t, f.downsampling).Horizons(t, f.now), next.policies(t, f.downsampling).Horizons(t, f.now)
+		changed[t] = !reflect.DeepEqual(old.of(t), next.of(t))
+		if t != WholeStore && f.blocked(ctx, old, t) { // Those periods keep everything.
+			if from = nil; !changed[t] {
+				to = nil
 			}
 		}
-		reach[t] = newlyExpiredUntil(f.periods[underOld][t], f.periods[underNew][t])
+		f.periods[underOld][t], f.periods[underNew][t], reach[t] = tombstonesOf(from, t), tombstonesOf(to, t), plan.NewlyExpiredUntil(from, to)
 	}
 	surveys, cutoffs := map[series.Tenant]*survey{}, map[series.Tenant][3]int64{}
 	for _, t := range all {
 		shortened := reach[t] > math.MinInt64 || lowered(old.Sizes[t], next.Sizes[t])
-		displaces := next.Sizes[t] > 0 && !reflect.DeepEqual(old.of(t), next.of(t)) // A longer period brings back rows that need space.
+		displaces := next.Sizes[t] > 0 && changed[t] // A longer period brings back rows that need space.
 		if !shortened && !displaces && next.Sizes[WholeStore] == 0 || next.Sizes[t] == 0 && !slices.Contains(scopes, t) {
 			continue
 		}
 		v, own := f.survey(ctx, plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, t)...), allReads), [3]int64{}
+		v.keepHidden(changed)
 		v.expire(cutoffs)
 		var doubt float64
 		if lowered(old.Sizes[t], next.Sizes[t]) {
@@ -106,29 +107,23 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 	return losses
 }
 
-// tombstonesOf returns the tombstones with which a policy would hide rows of any of a tenant's files. The default's is last.
-func tombstonesOf(p *plan.Policy, t series.Tenant, now time.Time) (mask catalog.Mask) {
-	for _, h := range p.Horizons(t, now) {
-		ts := h.Tombstone(t, "", now)
+// tombstonesOf returns the tombstones with which horizons would hide rows of any of a tenant's files.
+func tombstonesOf(horizons []plan.Horizon, t series.Tenant) (mask catalog.Mask) {
+	for _, h := range horizons {
+		ts := h.Tombstone(t, "", time.Time{})
 		ts.Seq, mask = math.MaxInt64, append(mask, &ts)
 	}
 	return mask
 }
 
-// newlyExpiredUntil returns the latest time at which the next periods may hide a row that the old ones do not.
-func newlyExpiredUntil(old, next catalog.Mask) int64 {
-	until := int64(math.MinInt64)
-	for _, n := range next {
-		if !slices.ContainsFunc(old, func(o *catalog.Tombstone) bool { return o.Rule == n.Rule && o.MaxT >= n.MaxT }) {
-			until = max(until, n.MaxT)
+// keepHidden keeps expired rows hidden in all states, except where a tenant's changed periods bring them back.
+func (v *survey) keepHidden(changed map[series.Tenant]bool) {
+	for i := range v.extents {
+		e := &v.extents[i]
+		if e.expired[underOld] = max(e.expired[underOld], e.expired[current]); !changed[e.file.Tenant] {
+			e.expired[underNew] = max(e.expired[underNew], e.expired[current])
 		}
 	}
-	for _, o := range old {
-		if !slices.ContainsFunc(next, func(n *catalog.Tombstone) bool { return o.Rule == n.Rule }) { // Its series get the default.
-			until = max(until, next[len(next)-1].MaxT)
-		}
-	}
-	return until
 }
 
 // expire applies the cutoffs of size limits, by scope and state.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -306,13 +307,8 @@ func (m *retentionModel) afterRefusal(next modelSettings) {
 	record, text, err := m.readApplied(m.t.Context())
 	m.must(err)
 	for scope, s := range next {
-		s.rules = [3]time.Duration{}
-		for _, p := range record.of(scope) {
-			if len(p.Match) == 0 {
-				s.keep = p.Keep
-			} else {
-				s.rules[slices.Index(modelSelectors, p.Match[0].Value)] = cmp.Or(p.Keep, 10_000*wholeDay)
-			}
+		if !reflect.DeepEqual(record.of(scope), periodsOf(m.tuned().policy, scope)) {
+			s = m.accepted[scope]
 		}
 		s.limit = record.Sizes[scope]
 		m.accepted[scope] = s

@@ -214,15 +214,7 @@ func (p *Policy) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g G
 		if e.Refused != nil && (h.Rule == defaultRule || had == nil || h.MaxT > had.MaxT) {
 			continue // What is hidden stays so; what is not stays to be seen.
 		}
-		if h.settled(files, had) {
-			continue
-		}
-		if had != nil {
-			e.lift = append(e.lift, had.ID)
-		}
-		if h.expires(files, nil) {
-			e.tombstones = append(e.tombstones, h.Tombstone(t, ulid.Make().String(), now))
-		}
+		e.advance(h, had, files, now)
 	}
 	for _, ts := range live { // Their rules are no more.
 		e.lift = append(e.lift, ts.ID)
