@@ -35,6 +35,10 @@ func TestOnlyTokensForAWholeClusterJoinItsElection(t *testing.T) {
 		wantStatus(t, "a token for a part of the cluster", n.send(t, "eu", "b"), 400)
 		restrictTo(n.handler, "cluster", "us")
 		wantStatus(t, "a token for another cluster", n.send(t, "eu", "b"), 400)
+		n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
+			return filterBy(labels.MatchEqual, "cluster", "us"), token, nil
+		}
+		wantStatus(t, "a URL for another cluster", n.send(t, "eu", "b"), 400)
 		restrictTo(n.handler, "cluster", "eu")
 		wantStatus(t, "the first permitted replica", n.send(t, "eu", "a"), 204)
 		n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {

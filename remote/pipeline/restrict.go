@@ -83,7 +83,15 @@ func (w *pendingWrite) checkFilter() error {
 	return err
 }
 
-// mayVote reports whether the token may write every series of an HA cluster, as its elected replica replaces all the others.
+// mayVote reports whether a write may take part in the election of an HA cluster. Its token must allow every series of the cluster,
+// because the elected replica replaces all others. Its URL need only allow some, so that pairs configured for 0.4.0 keep working.
 func (w *pendingWrite) mayVote(label, cluster string) bool {
-	return !w.TokenFilter.Restricts() || w.TokenFilter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)}))
+	if !w.Filter.Restricts() {
+		return true
+	}
+	allowsSome := func(selector []*labels.Matcher) bool {
+		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(cluster) })
+	}
+	whole := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})
+	return w.TokenFilter.Covers(whole) && slices.ContainsFunc(w.Filter.Alternatives(), allowsSome)
 }
