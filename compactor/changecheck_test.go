@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -201,5 +202,38 @@ func TestLongerPeriodThatDisplacesDataWaitsForAHigherLimit(t *testing.T) {
 		if after, _ := m.stored(); errors.Is(err, plan.ErrRefused) != (limit < 1<<30) || len(before.and(after)) < len(before) {
 			t.Fatalf("a limit of %d left %d of %d rows: %v", limit, len(before.and(after)), len(before), err)
 		}
+	}
+}
+
+func TestExpiryGoesOnThroughALongRefusal(t *testing.T) {
+	old := modelSetting{keep: 3 * wholeDay, unused: 400 * wholeDay} // The long rule keeps the files alive.
+	for _, jump := range []time.Duration{0, 30 * wholeDay} {
+		m, typo := newRetentionModel(t), old
+		m.try(old, false)
+		typo.rules[0], typo.limit = 5*wholeDay, 10
+		for day := range 25 {
+			m.now = m.now.Add(wholeDay)
+			m.rig.Commit(m.write("a", "good", 1, 50))
+			err := m.restart(modelSettings{"a": typo}, 0.5)
+			if visible, _ := m.stored(); !errors.Is(err, plan.ErrRefused) || len(m.keeps(modelSettings{"a": old}, visible)) < len(visible) {
+				t.Fatalf("day %d has %d rows: %v", day, len(visible), err)
+			}
+		}
+		for range 40 {
+			m.rig.Commit(m.write("a", "good", 1, 50))
+		}
+		before, _ := m.stored()
+		m.now = m.now.Add(jump)
+		m.try(old, jump > 0)
+		if after, _ := m.stored(); len(after) != len(before) {
+			t.Errorf("after %v, the undo changed %d rows to %d", jump, len(before), len(after))
+		}
+	}
+}
+
+func TestAggregatesWeighAsMuchAsTheirSamples(t *testing.T) {
+	raw := samplesPerByte(&catalog.File{Kind: catalog.Samples, Rows: 5760, Size: 1})
+	if hourly := samplesPerByte(&catalog.File{Kind: catalog.Aggregates(3_600_000), Rows: 24, Size: 1}); hourly != raw {
+		t.Errorf("a day weighs %v as aggregates and %v as samples", hourly, raw)
 	}
 }

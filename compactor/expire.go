@@ -99,6 +99,7 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 			check.refusals[t] = errors.Join(check.refusals[t], e.Refused)
 		} else if e.Refused != nil {
 			check.refuse(t, 0, e.Refused)
+			continue
 		} else if !reflect.DeepEqual(from, to) && !tuned.RetentionTemporary {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
 		}

@@ -150,15 +150,11 @@ func (v *survey) compare(perByte func(*catalog.File) float64) (kept, lost float6
 	return kept, lost
 }
 
-// aggregateSamples is how many samples an aggregate counts as, because it stores several values.
-const aggregateSamples = 8
+// assumedInterval is the scrape interval, in milliseconds, that gives the number of samples behind an aggregate.
+const assumedInterval = 15_000
 
 func samplesPerByte(f *catalog.File) float64 {
-	rows := float64(f.Rows)
-	if f.Kind.Resolution() > 0 {
-		rows *= aggregateSamples
-	}
-	return rows / float64(f.Size)
+	return float64(f.Rows) * max(float64(f.Kind.Resolution())/assumedInterval, 1) / float64(f.Size)
 }
 
 // loss counts doubt only up to the unread samples that are old enough for the change to reach.

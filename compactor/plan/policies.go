@@ -50,25 +50,26 @@ func (ps Policies) Horizons(t series.Tenant, now time.Time) []Horizon {
 	return hs
 }
 
-// Expiry is like Policy.Expiry. With several policies, no hidden row becomes visible, and the guard must allow one of them.
+// Expiry is like Policy.Expiry. With several policies, no hidden row becomes visible.
 func (ps Policies) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g Guard) Expiry {
 	if len(ps) == 1 {
 		return ps[0].Expiry(s, t, now, g)
 	}
 	live, superseded := ruleTombstones(s, t)
-	e := Expiry{base: s.Version(), lift: superseded, Remove: FilesOf(s, t), Refused: ErrRefused}
-	for _, p := range ps {
-		hs := p.Horizons(t, now)
-		e.Remove = slices.DeleteFunc(e.Remove, func(f *catalog.File) bool { return f.MaxT > expired(f, hs) })
-		if e.Refused != nil {
-			e.Refused = g.check(p.loss(s, t, hs, live))
-		}
+	e, hs, l := Expiry{base: s.Version(), lift: superseded, Remove: FilesOf(s, t)}, ps.Horizons(t, now), loss{tenant: t}
+	for _, f := range e.Remove {
+		l.all += f.Size
+		l.addRuled(f, hs, live)
 	}
-	if e.Refused != nil {
-		return Expiry{Refused: e.Refused}
+	if err := g.check(l); err != nil {
+		return Expiry{Refused: err}
+	}
+	for _, p := range ps {
+		own := p.Horizons(t, now)
+		e.Remove = slices.DeleteFunc(e.Remove, func(f *catalog.File) bool { return f.MaxT > expired(f, own) })
 	}
 	files := staying{s, t, idsOf(e.Remove)}
-	for _, h := range ps.Horizons(t, now) {
+	for _, h := range hs {
 		e.advance(h, live[h.Rule], files, now)
 	}
 	return e
