@@ -109,3 +109,12 @@ func TestOtherExtraLabelsDoNotSplitAnElection(t *testing.T) {
 		}
 	})
 }
+
+func TestURLFilterMayNameARelabelledCluster(t *testing.T) {
+	n := newPairNode(t, newBallot())
+	configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), RelabelRules: rules(t, "[{target_label: cluster, replacement: new}]")})
+	n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
+		return filterBy(labels.MatchEqual, "cluster", "new"), token, nil
+	}
+	wantStatus(t, "the elected replica", n.send(t, "old", "a"), 204)
+}
