@@ -153,9 +153,14 @@ func (c *changeCheck) refuseAgain(scope series.Tenant) bool {
 	return true
 }
 
-// refuse puts back the old periods of a scope, and its old limit if that was higher.
 func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
-	if c.refusals[scope] = errors.Join(c.refusals[scope], err); c.change(scope) == "" {
+	c.refusals[scope] = errors.Join(c.refusals[scope], err)
+	c.postpone(scope, share)
+}
+
+// postpone puts back the old periods of a scope, and its old limit if that was higher.
+func (c *changeCheck) postpone(scope series.Tenant, share float64) {
+	if c.change(scope) == "" {
 		return
 	}
 	r, from, to := c.remaining(scope), c.old.of(scope), c.next.of(scope)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/compactor/plan"
+	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
@@ -231,9 +232,56 @@ func TestExpiryGoesOnThroughALongRefusal(t *testing.T) {
 	}
 }
 
-func TestAggregatesWeighAsMuchAsTheirSamples(t *testing.T) {
-	raw := samplesPerByte(&catalog.File{Kind: catalog.Samples, Rows: 5760, Size: 1})
-	if hourly := samplesPerByte(&catalog.File{Kind: catalog.Aggregates(3_600_000), Rows: 24, Size: 1}); hourly != raw {
-		t.Errorf("a day weighs %v as aggregates and %v as samples", hourly, raw)
+func TestClockJumpDuringARefusal(t *testing.T) {
+	m, s := newRetentionModel(t), modelSetting{keep: 3 * wholeDay, rules: [3]time.Duration{2: 60 * wholeDay}}
+	for ago := range int64(30) { // Most bytes are hidden.
+		m.rig.Commit(m.write("a", "good", ago+1, 200))
+		m.rig.Commit(m.write("a", "other", ago+1, 600))
+	}
+	m.must(m.restart(modelSettings{"a": s}, 1))
+	s.keep, s.limit = 5*wholeDay, 10
+	m.try(s, true)
+	m.now = m.now.Add(365 * wholeDay)
+	m.try(s, true)
+}
+
+type racingBucket struct {
+	bucket.Bucket
+	race func()
+}
+
+func (b racingBucket) Open(ctx context.Context, name string) (bucket.Object, error) {
+	b.race()
+	return b.Bucket.Open(ctx, name)
+}
+
+func TestChangeIsRecordedOnlyOnceItIsCommitted(t *testing.T) {
+	m := newRetentionModel(t)
+	old := m.write("a", "good", 20, 50)
+	m.rig.Commit(old)
+	m.rig.Commit(m.write("a", "good", 1, 500))
+	m.counting.Bucket = racingBucket{m.bucket, sync.OnceFunc(func() { m.rig.Edit(catalog.Edit{Remove: []string{old.ID}}) })}
+	for _, want := range []string{"forever", "10d"} {
+		m.must(m.restart(modelSettings{"a": {keep: 10 * wholeDay}}, 0.5))
+		if record, _, err := m.readApplied(t.Context()); err != nil || record.of("a").String() != want {
+			t.Errorf("recorded %s, want %s: %v", record.of("a"), want, err)
+		}
+	}
+}
+
+// Each of the files may hold most of the samples, unless the aggregates only repeat raw samples.
+func TestLossWithAggregates(t *testing.T) {
+	for _, c := range []struct {
+		expires        int
+		dropped, large bool
+	}{{0, true, true}, {1, true, true}, {0, false, true}, {1, false, false}} {
+		v := &survey{}
+		for _, f := range []*catalog.File{{Kind: catalog.Samples, Rows: 1000, Size: 1}, {Kind: catalog.Aggregates(3_600_000), Rows: 50, Size: 1, SamplesDropped: c.dropped}} {
+			v.extents = append(v.extents, extent{file: f, minT: 1, maxT: 1, perMilli: 1})
+		}
+		v.extents[c.expires].expired[underNew] = 1
+		if share := v.loss("a", nil).share; share > 0.5 != c.large {
+			t.Errorf("%+v loses %.2f", c, share)
+		}
 	}
 }

@@ -103,19 +103,22 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 		} else if !reflect.DeepEqual(from, to) && !tuned.RetentionTemporary {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
 		}
-		errs = append(errs, c.commitExpiry(ctx, t, e, to.String()))
+		done, err := c.commitExpiry(ctx, t, e, to.String())
+		if errs = append(errs, err); changed && !done {
+			check.postpone(t, 0)
+		}
 	}
 	return errors.Join(errs...)
 }
 
 // commitExpiry commits and logs what a setting expires. A lost race is left to the next run.
-func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Expiry, setting string) error {
+func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Expiry, setting string) (done bool, _ error) {
 	log := c.opts.log().With("tenant", t, "retention", setting)
 	for _, edit := range e.Edits() {
 		if _, err := c.opts.Catalog.Commit(ctx, edit); c.lost(err) {
-			return nil
+			return false, nil
 		} else if err != nil {
-			return fmt.Errorf("apply retention for tenant %s: %w", t, err)
+			return false, fmt.Errorf("apply retention for tenant %s: %w", t, err)
 		}
 		for _, ts := range edit.Tombstones {
 			log.Info("samples expired", "rule", ts.Rule, "up_to", time.UnixMilli(ts.MaxT).UTC())
@@ -130,5 +133,5 @@ func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Ex
 			e.Remove = e.Remove[len(files):]
 		}
 	}
-	return nil
+	return true, nil
 }

@@ -150,15 +150,24 @@ func (v *survey) compare(perByte func(*catalog.File) float64) (kept, lost float6
 	return kept, lost
 }
 
-// assumedInterval is the scrape interval, in milliseconds, that gives the number of samples behind an aggregate.
-const assumedInterval = 15_000
-
-func samplesPerByte(f *catalog.File) float64 {
-	return float64(f.Rows) * max(float64(f.Kind.Resolution())/assumedInterval, 1) / float64(f.Size)
+// loss returns the higher of two estimates, because the catalog does not know how many dropped samples an aggregate replaces.
+func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
+	sparse, dense := v.lossAt(plan.WholeDay, scope, reach), v.lossAt(15*time.Second, scope, reach)
+	if dense.share > sparse.share {
+		return dense
+	}
+	return sparse
 }
 
-// loss counts doubt only up to the unread samples that are old enough for the change to reach.
-func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
+// lossAt assumes a scrape interval for dropped samples. It counts doubt only up to the unread samples that the change can reach.
+func (v *survey) lossAt(interval time.Duration, scope series.Tenant, reach map[series.Tenant]int64) loss {
+	samplesPerByte := func(f *catalog.File) float64 {
+		rows := float64(f.Rows)
+		if f.SamplesDropped {
+			rows *= max(float64(f.Kind.Resolution())/float64(interval.Milliseconds()), 1)
+		}
+		return rows / float64(f.Size)
+	}
 	var unread, reachable float64
 	for _, f := range v.unread {
 		reached := (float64(max(reach[scope], reach[f.Tenant])) - float64(f.MinT) + 1) / float64(f.MaxT-f.MinT+1)

@@ -138,7 +138,8 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 		for _, t := range tenantsOf(s, scope) {
 			e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 			garbage[t] = append(garbage[t], e.Remove...)
-			errs = append(errs, c.commitExpiry(ctx, t, e, human.Bytes(q.limit)+" for "+scopeName(scope)))
+			_, err := c.commitExpiry(ctx, t, e, human.Bytes(q.limit)+" for "+scopeName(scope))
+			errs = append(errs, err)
 		}
 	}
 	_, _, err = c.measureQuotas(ctx) // For the status.

@@ -57,18 +57,22 @@ func (ps Policies) Expiry(s *catalog.Snapshot, t series.Tenant, now time.Time, g
 	}
 	live, superseded := ruleTombstones(s, t)
 	e, hs, l := Expiry{base: s.Version(), lift: superseded, Remove: FilesOf(s, t)}, ps.Horizons(t, now), loss{tenant: t}
-	for _, f := range e.Remove {
-		l.all += f.Size
-		l.addRuled(f, hs, live)
-	}
-	if err := g.check(l); err != nil {
-		return Expiry{Refused: err}
-	}
 	for _, p := range ps {
 		own := p.Horizons(t, now)
 		e.Remove = slices.DeleteFunc(e.Remove, func(f *catalog.File) bool { return f.MaxT > expired(f, own) })
 	}
 	files := staying{s, t, idsOf(e.Remove)}
+	for _, f := range FilesOf(s, t) {
+		l.all += f.Size
+		if files.removed[f.ID] {
+			l.add(f, masked(f, hs, live))
+		} else {
+			l.addRuled(f, hs, live)
+		}
+	}
+	if err := g.check(l); err != nil {
+		return Expiry{Refused: err}
+	}
 	for _, h := range hs {
 		e.advance(h, live[h.Rule], files, now)
 	}
