@@ -90,10 +90,20 @@ func (w *pendingWrite) mayVote(label, cluster string) bool {
 	if !w.Filter.Restricts() {
 		return true
 	}
-	allowsSome := func(selector []*labels.Matcher) bool {
-		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(cluster) })
+	if !w.TokenFilter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})) {
+		return false
 	}
-	whole := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})
-	renames := func(rule *relabel.Config) bool { return rule.TargetLabel == label } // The filter then applies to another value.
-	return w.TokenFilter.Covers(whole) && (slices.ContainsFunc(w.Filter.Alternatives(), allowsSome) || slices.ContainsFunc(w.settings.RelabelRules, renames))
+	allowsSome := func(value string) bool {
+		return slices.ContainsFunc(w.Filter.Alternatives(), func(selector []*labels.Matcher) bool {
+			return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(value) })
+		})
+	}
+	if allowsSome(cluster) {
+		return true
+	}
+	renamed := labels.NewBuilder(labels.FromStrings(label, cluster))
+	for _, rule := range w.settings.RelabelRules { // One at a time, because a keep rule for other labels must not end this.
+		relabel.ProcessBuilder(renamed, rule)
+	}
+	return allowsSome(renamed.Get(label))
 }
