@@ -255,17 +255,35 @@ func (b racingBucket) Open(ctx context.Context, name string) (bucket.Object, err
 	return b.Bucket.Open(ctx, name)
 }
 
-func TestChangeIsRecordedOnlyOnceItIsCommitted(t *testing.T) {
-	m := newRetentionModel(t)
-	old := m.write("a", "good", 20, 50)
-	m.rig.Commit(old)
-	m.rig.Commit(m.write("a", "good", 1, 500))
-	m.counting.Bucket = racingBucket{m.bucket, sync.OnceFunc(func() { m.rig.Edit(catalog.Edit{Remove: []string{old.ID}}) })}
-	for _, want := range []string{"forever", "10d"} {
-		m.must(m.restart(modelSettings{"a": {keep: 10 * wholeDay}}, 0.5))
-		if record, _, err := m.readApplied(t.Context()); err != nil || record.of("a").String() != want {
-			t.Errorf("recorded %s, want %s: %v", record.of("a"), want, err)
+func TestLostRaceDoesNotCostAnotherTenantItsData(t *testing.T) {
+	for _, s := range []modelSetting{{keep: 10 * wholeDay}, {limit: 10}} {
+		m := newRetentionModel(t)
+		replaced, other := m.write("a", "good", 20, 50), m.write("b", "good", 30, 500)
+		m.rig.Edit(catalog.Edit{Add: []catalog.File{replaced, other, m.write("a", "good", 19, 5000)}})
+		m.counting.Bucket = racingBucket{m.bucket, sync.OnceFunc(func() { m.rig.Edit(catalog.Edit{Remove: []string{replaced.ID}}) })}
+		maxShare := 1.0
+		if s.limit == 0 { // Only the check reads files before this expiry.
+			maxShare = 0.999
+			m.rig.Commit(m.write("a", "good", 1, 50))
 		}
+		m.must(m.restart(modelSettings{"a": s, WholeStore: {limit: 3 * other.Size}}, maxShare))
+		if rows, _ := m.stored(); rows.count("b") < float64(other.Rows) || rows.count("a") > 200 {
+			t.Errorf("%+v left %v rows of a and %v of b", s, rows.count("a"), rows.count("b"))
+		}
+	}
+}
+
+func TestFailedCommitPostponesTheChangeAndTheStoreLimit(t *testing.T) {
+	m := newRetentionModel(t)
+	m.rig.Commit(m.write("a", "good", 20, 50))
+	check := &changeCheck{maxShare: 1, old: configuredPeriods(m.tuned()), next: configuredPeriods(m.tuned())}
+	check.next.Tenants["a"] = periods{{Keep: wholeDay}}
+	check.next.Sizes, check.next.Refused = map[series.Tenant]int64{WholeStore: 10}, map[series.Tenant]refusal{}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	err := m.expireByAge(ctx, forecast{surveyor: m.surveyor(m.catalog.Snapshot()), now: m.now, guard: plan.Guard{Share: 1}}, m.tuned(), check)
+	if err == nil || check.next.of("a").String() != "forever" || len(check.next.Sizes) > 0 {
+		t.Errorf("accepted %+v: %v", check.next, err)
 	}
 }
 
@@ -280,7 +298,7 @@ func TestLossWithAggregates(t *testing.T) {
 			v.extents = append(v.extents, extent{file: f, minT: 1, maxT: 1, perMilli: 1})
 		}
 		v.extents[c.expires].expired[underNew] = 1
-		if share := v.loss("a", nil).share; share > 0.5 != c.large {
+		if share := v.loss("a", nil).share; share > 0.5 != c.large || !c.large && share > 0 {
 			t.Errorf("%+v loses %.2f", c, share)
 		}
 	}

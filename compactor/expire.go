@@ -11,6 +11,7 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/bucket/owner"
+	"herringbone/storage/catalog"
 	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
@@ -89,36 +90,55 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 	for _, t := range f.snapshot.Tenants() {
 		from, to, policies := check.old.of(t), check.next.of(t), check.next.policies(t, f.downsampling)
 		changed := check.refusals[t] == nil && (!reflect.DeepEqual(from, to) || len(check.old.Refused[t].Longer) > 0)
-		e := f.expiry(ctx, policies, t, f.guard)
-		if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, check.old, t) {
-			unguarded := f.guard // The cause is not the clock but the change, which has passed its check.
-			unguarded.Share = 1
-			e = f.expiry(ctx, policies, t, unguarded)
+		var blocked error
+		done, err := c.applyExpiry(ctx, f.snapshot, t, to.String(), func(s *catalog.Snapshot) plan.Expiry {
+			f.snapshot = s
+			e := f.expiry(ctx, policies, t, f.guard)
+			if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, check.old, t) {
+				unguarded := f.guard // The cause is not the clock but the change, which has passed its check.
+				unguarded.Share = 1
+				e = f.expiry(ctx, policies, t, unguarded)
+			}
+			if blocked = e.Refused; blocked != nil && changed {
+				return plan.Expiry{}
+			}
+			return e
+		})
+		if errs = append(errs, err); blocked != nil {
+			check.refusals[t] = errors.Join(check.refusals[t], blocked)
 		}
-		if e.Refused != nil && !changed { // A new size limit has had its own check.
-			check.refusals[t] = errors.Join(check.refusals[t], e.Refused)
-		} else if e.Refused != nil {
-			check.refuse(t, 0, e.Refused)
-			continue
+		if changed && (blocked != nil || !done) {
+			check.postpone(t, 0)
+			check.postpone(WholeStore, 0) // Its check has counted on this change.
 		} else if !reflect.DeepEqual(from, to) && !tuned.RetentionTemporary {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
-		}
-		done, err := c.commitExpiry(ctx, t, e, to.String())
-		if errs = append(errs, err); changed && !done {
-			check.postpone(t, 0)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// commitExpiry commits and logs what a setting expires. A lost race is left to the next run.
-func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Expiry, setting string) (done bool, _ error) {
+const expiryAttempts = 5
+
+// applyExpiry plans again if it loses a race with compaction, because a size limit would otherwise expire other data instead.
+func (c *Compactor) applyExpiry(ctx context.Context, s *catalog.Snapshot, t series.Tenant, setting string, expiry func(*catalog.Snapshot) plan.Expiry) (done bool, _ error) {
+	for range expiryAttempts {
+		if err := c.commitExpiry(ctx, t, expiry(s), setting); !c.lost(err) {
+			return err == nil, err
+		}
+		if err := c.opts.Catalog.Refresh(ctx); err != nil {
+			return false, fmt.Errorf("apply retention for tenant %s: %w", t, err)
+		}
+		s = c.opts.Catalog.Snapshot()
+	}
+	return false, nil
+}
+
+// commitExpiry commits and logs what a setting expires.
+func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Expiry, setting string) error {
 	log := c.opts.log().With("tenant", t, "retention", setting)
 	for _, edit := range e.Edits() {
-		if _, err := c.opts.Catalog.Commit(ctx, edit); c.lost(err) {
-			return false, nil
-		} else if err != nil {
-			return false, fmt.Errorf("apply retention for tenant %s: %w", t, err)
+		if _, err := c.opts.Catalog.Commit(ctx, edit); err != nil {
+			return fmt.Errorf("apply retention for tenant %s: %w", t, err)
 		}
 		for _, ts := range edit.Tombstones {
 			log.Info("samples expired", "rule", ts.Rule, "up_to", time.UnixMilli(ts.MaxT).UTC())
@@ -133,5 +153,5 @@ func (c *Compactor) commitExpiry(ctx context.Context, t series.Tenant, e plan.Ex
 			e.Remove = e.Remove[len(files):]
 		}
 	}
-	return true, nil
+	return nil
 }

@@ -165,6 +165,8 @@ func (v *survey) lossAt(interval time.Duration, scope series.Tenant, reach map[s
 		rows := float64(f.Rows)
 		if f.SamplesDropped {
 			rows *= max(float64(f.Kind.Resolution())/float64(interval.Milliseconds()), 1)
+		} else if f.Kind.Resolution() > 0 { // Its samples are counted.
+			return 0
 		}
 		return rows / float64(f.Size)
 	}

@@ -136,9 +136,11 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 		}
 		cutoff := q.cutoff(current, q.budget, min(float64(q.margin())-q.sampling-q.unproven, 0), now) // Doubt beyond a margin waits for rewrites.
 		for _, t := range tenantsOf(s, scope) {
-			e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
-			garbage[t] = append(garbage[t], e.Remove...)
-			_, err := c.commitExpiry(ctx, t, e, human.Bytes(q.limit)+" for "+scopeName(scope))
+			_, err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
+				e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
+				garbage[t] = append(garbage[t], e.Remove...)
+				return e
+			})
 			errs = append(errs, err)
 		}
 	}
