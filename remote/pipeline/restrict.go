@@ -86,7 +86,8 @@ func (w *pendingWrite) checkFilter() error {
 
 // mayVote reports whether a write may take part in the election of an HA cluster. Its token must allow every series of the cluster,
 // because the elected replica replaces all others. Its URL need only allow some, so that pairs configured for 0.4.0 keep working.
-func (w *pendingWrite) mayVote(label, cluster string) bool {
+// key is one of the series, to find out how relabelling renames the cluster.
+func (w *pendingWrite) mayVote(label, cluster string, key []byte) bool {
 	if !w.Filter.Restricts() {
 		return true
 	}
@@ -101,8 +102,12 @@ func (w *pendingWrite) mayVote(label, cluster string) bool {
 	if allowsSome(cluster) {
 		return true
 	}
-	renamed := labels.NewBuilder(labels.FromStrings(label, cluster))
-	for _, rule := range w.settings.RelabelRules { // One at a time, because a keep rule for other labels must not end this.
+	ls, err := series.ParseKey(key, &w.builder, w.settings.LabelLimits)
+	if err != nil {
+		ls = labels.FromStrings(label, cluster)
+	}
+	renamed := labels.NewBuilder(ls)
+	for _, rule := range w.settings.RelabelRules { // One at a time, because a rule may drop this series but not the others.
 		relabel.ProcessBuilder(renamed, rule)
 	}
 	return allowsSome(renamed.Get(label))
