@@ -219,7 +219,12 @@ func (s *Walk) Read(ctx context.Context, b bucket.Bucket, f *catalog.File) (v Ve
 		return v, err
 	}
 	// An object store's answer may be damaged on its way: what is stored is the same twice.
-	again, err := s.sum(ctx, o, f, &v)
+	second, err := b.Open(ctx, f.Name) // o may keep what it has downloaded.
+	if err != nil {
+		return v, fmt.Errorf("scrub %s: %w", f.Name, err)
+	}
+	defer func() { err = errors.Join(err, second.Close()) }()
+	again, err := s.sum(ctx, second, f, &v)
 	switch {
 	case err != nil || again == f.SHA256:
 	case again != sum:

@@ -121,3 +121,32 @@ func TestCorruptDownloadsDoNotQuarantineAnIntactFile(t *testing.T) {
 	}
 	checkQuarantined(t, c, 1)
 }
+
+// badDownload corrupts the first object that is opened. Like an object store's reader, that keeps what it has downloaded.
+type badDownload struct {
+	bucket.Bucket
+	opened int
+}
+
+func (b *badDownload) Open(ctx context.Context, name string) (bucket.Object, error) {
+	o, err := b.Bucket.Open(ctx, name)
+	if b.opened++; b.opened == 1 {
+		o = corruptObject{o}
+	}
+	return o, err
+}
+
+type corruptObject struct{ bucket.Object }
+
+func (o corruptObject) ReadAt(p []byte, off int64) (int, error) {
+	n, err := o.Object.ReadAt(p, off)
+	p[0] ^= 1
+	return n, err
+}
+
+func TestScrubDownloadsASuspectFileAgain(t *testing.T) {
+	_, b, files := withBadSector(t)
+	if v, err := newWalk(0).Read(t.Context(), &badDownload{Bucket: b}, files[1]); err != nil || v.What != "" {
+		t.Errorf("an intact file: %+v, %v", v, err)
+	}
+}
