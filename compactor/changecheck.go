@@ -121,7 +121,16 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 	if !settled(WholeStore) {
 		losses = f.losses(ctx, c.old, c.next, losing)
 		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].share, losses[b].share) })
-		c.allows(WholeStore, worst, losses[worst])
+		if c.allows(WholeStore, worst, losses[worst]) && len(c.refusals) > 0 && losses[WholeStore].share > 0 {
+			c.waitFor(slices.Min(slices.Collect(maps.Keys(c.refusals))))
+		}
+	}
+}
+
+// waitFor holds back a lower limit for the store, which may rely on the space that a tenant's change frees.
+func (c *changeCheck) waitFor(t series.Tenant) {
+	if change := c.change(WholeStore); change != "" {
+		c.refuse(WholeStore, 0, series.Errorf(plan.ErrRefused, "%s for the store waits until the retention change of tenant %s is applied or undone", change, t))
 	}
 }
 

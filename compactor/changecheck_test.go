@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -276,7 +277,7 @@ func TestLostRaceDoesNotCostAnotherTenantItsData(t *testing.T) {
 func TestFailedCommitPostponesTheChangeAndTheStoreLimit(t *testing.T) {
 	m := newRetentionModel(t)
 	m.rig.Commit(m.write("a", "good", 20, 50))
-	check := &changeCheck{maxShare: 1, old: configuredPeriods(m.tuned()), next: configuredPeriods(m.tuned())}
+	check := &changeCheck{maxShare: 1, refusals: map[series.Tenant]error{}, old: configuredPeriods(m.tuned()), next: configuredPeriods(m.tuned())}
 	check.next.Tenants["a"] = periods{{Keep: wholeDay}}
 	check.next.Sizes, check.next.Refused = map[series.Tenant]int64{WholeStore: 10}, map[series.Tenant]refusal{}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -301,5 +302,30 @@ func TestLossWithAggregates(t *testing.T) {
 		if share := v.loss("a", nil).share; share > 0.5 != c.large || !c.large && share > 0 {
 			t.Errorf("%+v loses %.2f", c, share)
 		}
+	}
+}
+
+func TestStoreLimitWaitsForARefusedTenantChange(t *testing.T) {
+	m := newRetentionModel(t)
+	large, other := m.write("a", "good", 19, 5000), m.write("b", "good", 30, 500)
+	m.rig.Edit(catalog.Edit{Add: []catalog.File{large, other}})
+	for _, maxShare := range []float64{0.5, 0.5, 1} {
+		err := m.restart(modelSettings{"a": {keep: 3 * wholeDay}, WholeStore: {limit: large.Size}}, maxShare)
+		if rows, _ := m.stored(); errors.Is(err, plan.ErrRefused) != (maxShare < 1) || rows.count("b") < float64(other.Rows) {
+			t.Fatalf("%v rows of b are left: %v", rows.count("b"), err)
+		}
+	}
+}
+
+func TestStoreLimitWaitsForAFailedTenantLimit(t *testing.T) {
+	m := newRetentionModel(t)
+	large, other := m.write("a", "good", 19, 5000), m.write("b", "good", 30, 500)
+	m.rig.Edit(catalog.Edit{Add: []catalog.File{large, other}})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	m.counting.Bucket = racingBucket{m.bucket, cancel} // Every commit fails, and names its tenant.
+	err := m.expireBySize(ctx, m.tuned().policy, map[series.Tenant]int64{"a": 10, WholeStore: large.Size}, m.now)
+	if text := fmt.Sprint(err); !strings.Contains(text, "tenant a") || strings.Contains(text, "tenant b") {
+		t.Errorf("want an attempt for tenant a only, got %v", err)
 	}
 }

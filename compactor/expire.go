@@ -91,7 +91,7 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 		from, to, policies := check.old.of(t), check.next.of(t), check.next.policies(t, f.downsampling)
 		changed := check.refusals[t] == nil && (!reflect.DeepEqual(from, to) || len(check.old.Refused[t].Longer) > 0)
 		var blocked error
-		done, err := c.applyExpiry(ctx, f.snapshot, t, to.String(), func(s *catalog.Snapshot) plan.Expiry {
+		err := c.applyExpiry(ctx, f.snapshot, t, to.String(), func(s *catalog.Snapshot) plan.Expiry {
 			f.snapshot = s
 			e := f.expiry(ctx, policies, t, f.guard)
 			if e.Refused != nil && changed && !tuned.RetentionConfirmed && !f.blocked(ctx, check.old, t) {
@@ -107,9 +107,9 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 		if errs = append(errs, err); blocked != nil {
 			check.refusals[t] = errors.Join(check.refusals[t], blocked)
 		}
-		if changed && (blocked != nil || !done) {
+		if changed && (blocked != nil || err != nil) {
 			check.postpone(t, 0)
-			check.postpone(WholeStore, 0) // Its check has counted on this change.
+			check.waitFor(t)
 		} else if !reflect.DeepEqual(from, to) && !tuned.RetentionTemporary {
 			c.opts.log().Info("retention changed", "tenant", t, "from", from.String(), "to", to.String())
 		}
@@ -120,17 +120,17 @@ func (c *Compactor) expireByAge(ctx context.Context, f forecast, tuned *tunable,
 const expiryAttempts = 5
 
 // applyExpiry plans again if it loses a race with compaction, because a size limit would otherwise expire other data instead.
-func (c *Compactor) applyExpiry(ctx context.Context, s *catalog.Snapshot, t series.Tenant, setting string, expiry func(*catalog.Snapshot) plan.Expiry) (done bool, _ error) {
+func (c *Compactor) applyExpiry(ctx context.Context, s *catalog.Snapshot, t series.Tenant, setting string, expiry func(*catalog.Snapshot) plan.Expiry) (err error) {
 	for range expiryAttempts {
-		if err := c.commitExpiry(ctx, t, expiry(s), setting); !c.lost(err) {
-			return err == nil, err
+		if err = c.commitExpiry(ctx, t, expiry(s), setting); !c.lost(err) {
+			return err
 		}
 		if err := c.opts.Catalog.Refresh(ctx); err != nil {
-			return false, fmt.Errorf("apply retention for tenant %s: %w", t, err)
+			return fmt.Errorf("apply retention for tenant %s: %w", t, err)
 		}
 		s = c.opts.Catalog.Snapshot()
 	}
-	return false, nil
+	return err
 }
 
 // commitExpiry commits and logs what a setting expires.

@@ -129,6 +129,9 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 		if scope != WholeStore && limits[scope] == 0 { // The store's pass also ends the tombstones of removed limits.
 			continue
 		}
+		if scope == WholeStore && errors.Join(errs...) != nil { // Other tenants would lose what a failed one should have freed.
+			break
+		}
 		s := c.opts.Catalog.Snapshot()
 		q := c.measure(ctx, s, scope, limits[scope], nil, allReads)
 		if q.unreadable > 0 && ctx.Err() == nil {
@@ -136,7 +139,7 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 		}
 		cutoff := q.cutoff(current, q.budget, min(float64(q.margin())-q.sampling-q.unproven, 0), now) // Doubt beyond a margin waits for rewrites.
 		for _, t := range tenantsOf(s, scope) {
-			_, err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
+			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 				garbage[t] = append(garbage[t], e.Remove...)
 				return e
