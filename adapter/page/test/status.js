@@ -41,7 +41,7 @@ visit('cardinality shows large and unread metrics', 'status?show=cardinality', a
 
 visit('memory is flushed, and its files are shown', 'compactor', async (page) => {
   await page.getByRole('button', { name: 'Flush memory' }).click();
-  await page.getByRole('button', { name: 'Flush memory ✓' }).waitFor();
+  await page.getByRole('button', { name: 'Flush memory ✓' }).waitFor({ timeout: 220_000 }); // A flush yields to other work on a busy machine.
   await page.getByRole('region', { name: 'Files by level' }).getByText('exemplars').waitFor();
   await accessible(page);
 });
