@@ -109,15 +109,3 @@ func TestOtherExtraLabelsDoNotSplitAnElection(t *testing.T) {
 		}
 	})
 }
-
-func TestURLFilterMayNameARelabelledCluster(t *testing.T) {
-	n := newPairNode(t, newBallot())
-	configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), RelabelRules: rules(t, "[{source_labels: [__name__], regex: up, action: keep}, {source_labels: [cluster, __name__], regex: old;up, target_label: cluster, replacement: new}]")})
-	n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
-		return filterBy(labels.MatchEqual, "cluster", "new"), token, nil
-	}
-	wantStatus(t, "the elected replica", n.send(t, "old", "a"), 204)
-	wantStatus(t, "another cluster", n.send(t, "eu", "a"), 400)
-	restrictTo(n.handler, "cluster", "eu")
-	wantStatus(t, "its owner", n.send(t, "eu", "b"), 204)
-}

@@ -63,7 +63,6 @@ const maxHAValue = 512
 // haSource is the part of a write that comes from one replica of one cluster.
 type haSource struct {
 	election.Request
-	firstKey         []byte
 	vote             election.Vote
 	reason           series.Reason // Set if its series are rejected.
 	why              string
@@ -123,7 +122,7 @@ func (w *pendingWrite) findSources(o *HATracker) error {
 					if err := w.Reserve(int64(sourceBytes + len(cluster) + len(replica))); err != nil {
 						return err
 					}
-					known[names] = &haSource{Request: election.Request{Cluster: names[0], Replica: names[1]}, firstKey: e.Key}
+					known[names] = &haSource{Request: election.Request{Cluster: names[0], Replica: names[1]}}
 					w.haSources = append(w.haSources, known[names])
 				}
 				previous, s.source = haLabels{cluster: e.Key[clusterFrom:clusterTo], replica: e.Key[from:to]}, known[names]
@@ -203,7 +202,7 @@ func (p *Pipeline) vote(ctx context.Context, w *pendingWrite, s *haSource) {
 			return
 		}
 	}
-	if !w.mayVote(o.ClusterLabel, s.Cluster, s.firstKey) {
+	if !w.mayVote(o.ClusterLabel, s.Cluster) {
 		s.reason, s.why = series.ReasonNotAllowed, fmt.Sprintf("a series with the label %s takes part in the HA election of its whole cluster, so the token needs a selector that allows all of {%s=%q}, and extra_filters[] must not exclude it", o.ReplicaLabel, o.ClusterLabel, s.Cluster)
 		return
 	}

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
-	"github.com/prometheus/prometheus/model/relabel"
 
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -86,29 +85,13 @@ func (w *pendingWrite) checkFilter() error {
 
 // mayVote reports whether a write may take part in the election of an HA cluster. Its token must allow every series of the cluster,
 // because the elected replica replaces all others. Its URL need only allow some, so that pairs configured for 0.4.0 keep working.
-// key is one of the series, to find out how relabelling renames the cluster.
-func (w *pendingWrite) mayVote(label, cluster string, key []byte) bool {
+func (w *pendingWrite) mayVote(label, cluster string) bool {
 	if !w.Filter.Restricts() {
 		return true
 	}
-	if !w.TokenFilter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})) {
-		return false
+	allowsSome := func(selector []*labels.Matcher) bool {
+		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(cluster) })
 	}
-	allowsSome := func(value string) bool {
-		return slices.ContainsFunc(w.Filter.Alternatives(), func(selector []*labels.Matcher) bool {
-			return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(value) })
-		})
-	}
-	if allowsSome(cluster) {
-		return true
-	}
-	ls, err := series.ParseKey(key, &w.builder, w.settings.LabelLimits)
-	if err != nil {
-		ls = labels.FromStrings(label, cluster)
-	}
-	renamed := labels.NewBuilder(ls)
-	for _, rule := range w.settings.RelabelRules { // One at a time, because a rule may drop this series but not the others.
-		relabel.ProcessBuilder(renamed, rule)
-	}
-	return allowsSome(renamed.Get(label))
+	whole := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})
+	return w.TokenFilter.Covers(whole) && slices.ContainsFunc(w.Filter.Alternatives(), allowsSome)
 }
