@@ -130,7 +130,7 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 // waitFor holds back a lower limit for the store, which may rely on the space that a tenant's change frees.
 func (c *changeCheck) waitFor(t series.Tenant) {
 	if change := c.change(WholeStore); change != "" {
-		c.refuse(WholeStore, 0, series.Errorf(plan.ErrRefused, "%s for the store waits until the retention change of tenant %s is applied or undone", change, t))
+		c.refuse(WholeStore, 0, series.Errorf(plan.ErrRefused, "%s for the store waits until the retention change of tenant %s is applied or undone; without that change, it may expire the oldest data of all tenants", change, t))
 	}
 }
 

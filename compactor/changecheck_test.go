@@ -329,3 +329,19 @@ func TestStoreLimitWaitsForAFailedTenantLimit(t *testing.T) {
 		t.Errorf("want an attempt for tenant a only, got %v", err)
 	}
 }
+
+func TestSizeLimitsWaitForFailedExpiryByAge(t *testing.T) {
+	m := newRetentionModel(t)
+	m.rig.Commit(m.write("a", "good", 20, 50))
+	m.rig.Commit(m.write("a", "good", 1, 500))
+	m.try(modelSetting{limit: 1 << 30}, false)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	m.counting.Bucket = racingBucket{m.bucket, cancel} // During the check, so that the commit fails.
+	o := m.tuned().Options
+	o.TenantKeep = map[series.Tenant]time.Duration{"a": 10 * wholeDay}
+	m.must(m.Tune(o))
+	if text := fmt.Sprint(m.Expire(ctx, m.now)); !strings.Contains(text, "limits wait") || strings.Contains(text, "apply size limits") {
+		t.Errorf("want no attempt to apply size limits, got %s", text)
+	}
+}

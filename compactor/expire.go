@@ -53,7 +53,8 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	if checked {
 		check.run(ctx, f)
 	}
-	errs, record := []error{err, c.expireByAge(ctx, f, tuned, check)}, check.next
+	failed := c.expireByAge(ctx, f, tuned, check)
+	errs, record := []error{err, failed}, check.next
 	for _, scope := range slices.Sorted(maps.Keys(check.refusals)) {
 		c.metrics.refused.WithLabelValues(stepExpire).Inc()
 		errs = append(errs, check.refusals[scope])
@@ -67,6 +68,9 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	}
 	if !tuned.RetentionTemporary {
 		errs = append(errs, c.saveApplied(ctx, record, text))
+	}
+	if failed != nil && len(check.next.Sizes) > 0 { // They would expire other data instead.
+		return errors.Join(append(errs, errors.New("the size limits wait for the next run"))...)
 	}
 	return c.noted(stepExpire, errors.Join(append(errs, c.expireBySize(ctx, tuned.policy, check.next.Sizes, now))...))
 }

@@ -130,6 +130,7 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 			continue
 		}
 		if scope == WholeStore && errors.Join(errs...) != nil { // Other tenants would lose what a failed one should have freed.
+			errs = append(errs, errors.New("the size limit of the store, if any, waits for the next run"))
 			break
 		}
 		s := c.opts.Catalog.Snapshot()
