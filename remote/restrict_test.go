@@ -109,3 +109,21 @@ func TestOtherExtraLabelsDoNotSplitAnElection(t *testing.T) {
 		}
 	})
 }
+
+func TestURLFilterMayNameARelabelledCluster(t *testing.T) {
+	for rule, want := range map[string]int{
+		"target_label: cluster, replacement: new": 202, "action: labelmap, regex: __name__, replacement: cluster": 202,
+		"action: labeldrop, regex: cluster": 202, "action: labelkeep, regex: __name__": 202,
+		"action: labeldrop, regex: pod": 400, "target_label: pod, replacement: new": 400,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newPairNode(t, newBallot())
+			configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), RelabelRules: rules(t, "[{"+rule+"}]")})
+			wantStatus(t, "the elected replica", n.send(t, "old", "a"), 204)
+			n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
+				return filterBy(labels.MatchNotEqual, "cluster", "old"), token, nil
+			}
+			wantStatus(t, rule, n.send(t, "old", "b"), want)
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"github.com/prometheus/prometheus/model/relabel"
 
 	"herringbone/storage/restrict"
 	"herringbone/storage/series"
@@ -93,5 +94,15 @@ func (w *pendingWrite) mayVote(label, cluster string) bool {
 		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(cluster) })
 	}
 	whole := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})
-	return w.TokenFilter.Covers(whole) && slices.ContainsFunc(w.Filter.Alternatives(), allowsSome)
+	renames := func(rule *relabel.Config) bool { // The filter may then apply to another value.
+		switch rule.Action {
+		case relabel.LabelDrop, relabel.LabelKeep:
+			return rule.Regex.MatchString(label) == (rule.Action == relabel.LabelDrop)
+		case relabel.KeepEqual, relabel.DropEqual:
+			return false
+		default:
+			return rule.Action == relabel.LabelMap || rule.TargetLabel == label || strings.Contains(rule.TargetLabel, "$")
+		}
+	}
+	return w.TokenFilter.Covers(whole) && (slices.ContainsFunc(w.Filter.Alternatives(), allowsSome) || slices.ContainsFunc(w.settings.RelabelRules, renames))
 }
