@@ -17,8 +17,8 @@ import (
 )
 
 // Expire applies retention once: tombstones for rows that are older than their
-// series' rules or a size limit allow, and files that are old as a whole removed. What it does
-// for one tenant is not held up by another's error.
+// series' rules or a size limit allow, and files that are old as a whole removed. One tenant's
+// error does not hold up the periods of the others, but may postpone size limits.
 func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	c.expiring.Lock()
 	defer c.expiring.Unlock()

@@ -114,6 +114,7 @@ func TestURLFilterMayNameARelabelledCluster(t *testing.T) {
 	for rule, want := range map[string]int{
 		"target_label: cluster, replacement: new": 202, "action: labelmap, regex: __name__, replacement: cluster": 202,
 		"action: labeldrop, regex: cluster": 202, "action: labelkeep, regex: __name__": 202,
+		"action: labelmap, regex: k8s_(.+)": 202, "action: labelmap, regex: k8s_(.+), replacement: tag_$1": 400, "target_label: tag_$1": 400,
 		"action: labeldrop, regex: pod": 400, "target_label: pod, replacement: new": 400,
 	} {
 		synctest.Test(t, func(t *testing.T) {

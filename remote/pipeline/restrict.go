@@ -94,15 +94,23 @@ func (w *pendingWrite) mayVote(label, cluster string) bool {
 		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(cluster) })
 	}
 	whole := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})
-	renames := func(rule *relabel.Config) bool { // The filter may then apply to another value.
-		switch rule.Action {
-		case relabel.LabelDrop, relabel.LabelKeep:
-			return rule.Regex.MatchString(label) == (rule.Action == relabel.LabelDrop)
-		case relabel.KeepEqual, relabel.DropEqual:
-			return false
-		default:
-			return rule.Action == relabel.LabelMap || rule.TargetLabel == label || strings.Contains(rule.TargetLabel, "$")
-		}
-	}
+	renames := func(rule *relabel.Config) bool { return mayChange(rule, label) } // The filter may then apply to another value.
 	return w.TokenFilter.Covers(whole) && (slices.ContainsFunc(w.Filter.Alternatives(), allowsSome) || slices.ContainsFunc(w.settings.RelabelRules, renames))
+}
+
+// mayChange reports whether a rule could set or remove a label.
+func mayChange(rule *relabel.Config, label string) bool {
+	var target string
+	switch rule.Action {
+	case relabel.LabelDrop, relabel.LabelKeep:
+		return rule.Regex.MatchString(label) == (rule.Action == relabel.LabelDrop)
+	case relabel.Keep, relabel.Drop, relabel.KeepEqual, relabel.DropEqual:
+		return false
+	case relabel.LabelMap:
+		target = rule.Replacement
+	default:
+		target = rule.TargetLabel
+	}
+	prefix, _, template := strings.Cut(target, "$")
+	return target == label || template && strings.HasPrefix(label, prefix)
 }
