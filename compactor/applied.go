@@ -147,15 +147,6 @@ func (a *appliedRetention) valid() bool {
 	return a.Format == 1 && !slices.ContainsFunc(all, func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil })
 }
 
-// relaxes reports whether next lengthens a period, or raises or removes a size limit.
-func relaxes(old, next *tunable) bool {
-	a, b := configuredPeriods(old), configuredPeriods(next)
-	scopes := slices.Concat([]series.Tenant{WholeStore}, slices.Collect(maps.Keys(a.Tenants)), slices.Collect(maps.Keys(b.Tenants)), slices.Collect(maps.Keys(old.SizeLimits)))
-	return slices.ContainsFunc(scopes, func(t series.Tenant) bool {
-		return !a.of(t).covers(b.of(t)) || lowered(next.SizeLimits[t], old.SizeLimits[t])
-	})
-}
-
 // readApplied returns the record and its text. Without one, the periods of Options.Previous count as applied, or else the
 // current ones.
 func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text string, err error) {

@@ -104,28 +104,6 @@ func TestNormalAgeingDoesNotBlockACorrection(t *testing.T) {
 	}
 }
 
-func TestLongerPeriodStartsARetentionRun(t *testing.T) {
-	y, runs := newTestNode(t, nil), make(chan struct{}, 10)
-	y.rebuild(func(o *Options) {
-		o.DefaultKeep, o.RetentionInterval = wholeDay, wholeDay
-		o.BeforeExpire = func(context.Context) error { runs <- struct{}{}; return nil }
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	running.Go(func() { _ = y.Run(ctx) })
-	<-runs
-	o := y.tuned().Options
-	o.TenantKeep = map[series.Tenant]time.Duration{"a": 2 * wholeDay}
-	y.must(y.Tune(o))
-	select {
-	case <-runs:
-	case <-ctx.Done():
-		t.Error("retention did not run")
-	}
-}
-
 func TestRefusalDoesNotSpreadToCorrections(t *testing.T) {
 	m := newRetentionModel(t)
 	m.rig.Commit(m.write("a", "good", 10, 900))

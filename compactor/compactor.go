@@ -43,7 +43,6 @@ type Compactor struct {
 	journal   *journal
 
 	poke       chan struct{}         // Asks Run for a round; holds one.
-	relaxed    chan struct{}         // Asks Run to apply retention; holds one.
 	working    chan struct{}         // Holds one while a round is under way.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	noOps      *noOpJobs
@@ -64,7 +63,7 @@ func New(o Options) (*Compactor, error) {
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
 		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(),
-		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), relaxed: make(chan struct{}, 1),
+		poke: make(chan struct{}, 1), working: make(chan struct{}, 1),
 	}
 	c.current.Store(newTunable(o))
 	c.merger = merge.New(merge.Options{
@@ -369,10 +368,10 @@ func (c *Compactor) Run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { c.compactLoop(ctx); return nil })
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
-	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.relaxed, c.retain)
-	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, nil, c.Collect)
+	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.retain)
+	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, c.Collect)
 	if c.opts.Orphans.Interval > 0 {
-		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, nil, c.CollectOrphans)
+		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, c.CollectOrphans)
 	}
 	if c.opts.Scrub.BytesPerSecond > 0 {
 		g.Go(func() error { c.scrubLoop(ctx); return nil })
@@ -380,9 +379,9 @@ func (c *Compactor) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// loop takes a step at once and then in intervals, or when woken. If it failed because something
+// loop takes a step at once and then in intervals. If it failed because something
 // was used up, the next try comes sooner.
-func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, every time.Duration, wake <-chan struct{}, step func(context.Context, time.Time) error) {
+func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, every time.Duration, step func(context.Context, time.Time) error) {
 	tries := c.retry(name)
 	g.Go(func() error {
 		for ctx.Err() == nil {
@@ -402,7 +401,7 @@ func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, ev
 					pause = min(every, again)
 				}
 			}
-			wait(ctx, pause, wake)
+			wait(ctx, pause, nil)
 		}
 		return nil
 	})
@@ -534,13 +533,7 @@ func (c *Compactor) Tune(o Options) error {
 	o.MemoryBytes, o.Levels.MaxFileBytes = c.opts.MemoryBytes, c.opts.Levels.MaxFileBytes
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c.merger.Pace(o.ReadBytesPerSecond, o.WriteBytesPerSecond, o.Duty, o.DutyUnderLoad)
-	next := newTunable(o)
-	if relaxes(c.current.Swap(next), next) {
-		select { // Later changes must be checked against these settings, because writers may already rely on them.
-		case c.relaxed <- struct{}{}:
-		default:
-		}
-	}
+	c.current.Store(newTunable(o))
 	c.Poke()
 	return nil
 }
