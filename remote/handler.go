@@ -43,7 +43,6 @@ type request struct {
 	response http.ResponseWriter
 	origin   series.Origin
 	filter   restrict.Filter
-	token    restrict.Filter
 	extra    extraLabels    // See protocol.extraLabelsOf.
 	verbatim bool           // See Write.SkipRelabel.
 	written  series.Written // The result of all batches submitted so far.
@@ -120,7 +119,7 @@ func newHandler(o Options) (*handler, error) {
 		o.Tenant = func(*http.Request) (series.Tenant, error) { return series.DefaultTenant, nil }
 	}
 	if o.Filter == nil {
-		o.Filter = func(context.Context) (request, token restrict.Filter, _ error) { return request, token, nil }
+		o.Filter = func(context.Context) (restrict.Filter, error) { return restrict.Filter{}, nil }
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
@@ -174,7 +173,7 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 	if req.origin, err = p.originOf(r); err != nil {
 		return err
 	}
-	if req.filter, req.token, err = h.opts.Filter(r.Context()); err != nil {
+	if req.filter, err = h.opts.Filter(r.Context()); err != nil {
 		return err
 	}
 	if req.extra, err = p.extraLabelsOf(r); err != nil {
@@ -216,7 +215,7 @@ func (h *handler) submit(ctx context.Context, req *request, l *lease) error {
 	d.batch.Origin = req.origin
 	written, err := h.opts.Pipeline.Write(ctx, pipeline.Write{
 		Tenant: l.tenant, Batch: &d.batch, Rejected: d.setAside.Rejected, AllOrNothing: req.allOrNothing, Reserve: d.reserve, OnReject: req.onReject,
-		SkipRelabel: req.verbatim, Filter: req.filter, TokenFilter: req.token, ExtraLabels: req.extra,
+		SkipRelabel: req.verbatim, Filter: req.filter, ExtraLabels: req.extra,
 	})
 	req.written.Add(&written)
 	return err

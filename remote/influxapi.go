@@ -3,6 +3,7 @@ package remote
 import (
 	"cmp"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -81,7 +82,8 @@ func (h *handler) serveInfluxQuery(w http.ResponseWriter, r *http.Request) {
 	case strings.HasPrefix(upper, "SHOW DATABASES"):
 		names := []string{r.FormValue("db")}
 		// Database names become label values, so those of other clients are hidden from a restricted one.
-		if f, _, err := h.opts.Filter(r.Context()); err == nil && !f.Restricts() && !r.Form.Has("extra_label") {
+		proxied := slices.ContainsFunc(slices.Collect(maps.Keys(r.Form)), func(name string) bool { return strings.HasPrefix(name, "extra_") })
+		if f, err := h.opts.Filter(r.Context()); err == nil && !f.Restricts() && !proxied {
 			names = append(names, h.databases.list(tenant)...)
 		}
 		names = append(names, h.opts.Influx.Databases...)

@@ -21,8 +21,8 @@ type Options struct {
 	// Tenant names the tenant of a request; nil: always the default tenant. An
 	// error wrapping series.ErrInvalid is answered 401, others by their class.
 	Tenant func(*http.Request) (series.Tenant, error)
-	// Filter returns the series that the request may write, and those that its token allows. If it is nil, all are allowed.
-	Filter func(context.Context) (request, token restrict.Filter, err error)
+	// Filter returns the series that the request may write. If it is nil, all are allowed.
+	Filter func(context.Context) (restrict.Filter, error)
 	// MaySkipRelabel returns an error unless a request may use RelabelHeader. If it is nil, no request may.
 	MaySkipRelabel func(*http.Request) error
 	// Registerer takes the handler's metrics; nil: they are not registered.

@@ -25,7 +25,7 @@ func filterBy(kind labels.MatchType, name, value string) restrict.Filter {
 
 func restrictTo(h *handler, name, value string) {
 	f := filterBy(labels.MatchEqual, name, value)
-	h.opts.Filter = func(context.Context) (_, _ restrict.Filter, _ error) { return f, f, nil }
+	h.opts.Filter = func(context.Context) (restrict.Filter, error) { return f, nil }
 }
 
 func TestOnlyTokensForAWholeClusterJoinItsElection(t *testing.T) {
@@ -35,14 +35,10 @@ func TestOnlyTokensForAWholeClusterJoinItsElection(t *testing.T) {
 		wantStatus(t, "a token for a part of the cluster", n.send(t, "eu", "b"), 400)
 		restrictTo(n.handler, "cluster", "us")
 		wantStatus(t, "a token for another cluster", n.send(t, "eu", "b"), 400)
-		n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
-			return filterBy(labels.MatchEqual, "cluster", "us"), token, nil
-		}
-		wantStatus(t, "a URL for another cluster", n.send(t, "eu", "b"), 400)
 		restrictTo(n.handler, "cluster", "eu")
 		wantStatus(t, "the first permitted replica", n.send(t, "eu", "a"), 204)
-		n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
-			return filterBy(labels.MatchEqual, "__name__", "up"), token, nil
+		n.opts.Filter = func(context.Context) (restrict.Filter, error) {
+			return filterBy(labels.MatchRegexp, "cluster", "eu|us"), nil
 		}
 		wantStatus(t, "the standby with other selectors", n.send(t, "eu", "b"), 202)
 		wantStatus(t, "the elected replica with other selectors", n.send(t, "eu", "a"), 204)
@@ -110,21 +106,21 @@ func TestOtherExtraLabelsDoNotSplitAnElection(t *testing.T) {
 	})
 }
 
-func TestURLFilterMayNameARelabelledCluster(t *testing.T) {
+func TestRestrictedReplicaWaitsWhileItsClusterMayBeRelabelled(t *testing.T) {
 	for rule, want := range map[string]int{
-		"target_label: cluster, replacement: new": 202, "action: labelmap, regex: __name__, replacement: cluster": 202,
-		"action: labeldrop, regex: cluster": 202, "action: labelkeep, regex: __name__": 202,
-		"action: labelmap, regex: k8s_(.+)": 202, "action: labelmap, regex: k8s_(.+), replacement: tag_$1": 400, "target_label: tag_$1": 400,
-		"action: labeldrop, regex: pod": 400, "target_label: pod, replacement: new": 400,
+		"target_label: cluster, replacement: new": 503, "action: labelmap, regex: __name__, replacement: cluster": 503,
+		"action: labeldrop, regex: cluster": 503, "action: labelkeep, regex: __name__": 503,
+		"action: labelmap, regex: k8s_(.+)": 503, "action: labelmap, regex: k8s_(.+), replacement: tag_$1": 204, "target_label: tag_$1": 204,
+		"action: labeldrop, regex: pod": 204, "target_label: pod, replacement: new": 204,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newPairNode(t, newBallot())
 			configure(t, n.opts.Pipeline, pipeline.Settings{HATracker: enabledHATracker(), RelabelRules: rules(t, "[{"+rule+"}]")})
-			wantStatus(t, "the elected replica", n.send(t, "old", "a"), 204)
-			n.opts.Filter = func(context.Context) (_, token restrict.Filter, _ error) {
-				return filterBy(labels.MatchNotEqual, "cluster", "old"), token, nil
-			}
-			wantStatus(t, rule, n.send(t, "old", "b"), want)
+			unrestricted := n.opts.Filter
+			restrictTo(n.handler, "cluster", "old")
+			wantStatus(t, rule, n.send(t, "old", "a"), want)
+			n.opts.Filter = unrestricted
+			wantStatus(t, "the other replica", n.send(t, "old", "b"), map[int]int{503: 204, 204: 202}[want])
 		})
 	}
 }

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"maps"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -49,8 +50,10 @@ func (i *identity) restrict(r *http.Request, need Requirement) (*identity, error
 	if err != nil {
 		return nil, httpErrorf(http.StatusBadRequest, "invalid query string: %v", err)
 	}
-	if need.Right == Write { // There, it sets a label.
-		params.Del("extra_label")
+	if need.Right == Write { // As in VictoriaMetrics, extra_label then sets a label, and extra_filters[] does not apply.
+		maps.DeleteFunc(params, func(name string, _ []string) bool {
+			return name == "extra_label" || strings.HasPrefix(name, "extra_filter")
+		})
 	}
 	var f restrict.Filter
 	if i.token != nil {
@@ -76,18 +79,6 @@ func Filter(ctx context.Context) (restrict.Filter, error) {
 		return restrict.Filter{}, err
 	}
 	return i.filter, nil
-}
-
-// WriteFilters returns the caller's Filter, and that of its token alone.
-func WriteFilters(ctx context.Context) (request, token restrict.Filter, err error) {
-	i, err := identityFrom(ctx)
-	if err != nil {
-		return request, token, err
-	}
-	if i.token != nil {
-		token, err = i.token.filter()
-	}
-	return i.filter, token, err
 }
 
 // manages reports whether the identity may create, list and revoke a token.

@@ -10,7 +10,7 @@ import (
 func TestOnlyMalformedRestrictionsAreRejected(t *testing.T) {
 	const filter = `extra_filters={a="b"}`
 	apply := func(query string) (*identity, error) {
-		return new(identity).restrict(httptest.NewRequest(http.MethodPost, "/write?"+query, nil), Requirement{Right: Write, Filters: true})
+		return new(identity).restrict(httptest.NewRequest(http.MethodPost, "/write?"+query, nil), Requirement{Right: Read, Filters: true})
 	}
 	for query, valid := range map[string]bool{
 		filter + "&rp=a;b": true, "u=50%&extra_label=a=b&" + filter: true,
@@ -24,17 +24,5 @@ func TestOnlyMalformedRestrictionsAreRejected(t *testing.T) {
 	}
 	if i, err := apply(strings.Repeat("x=1&", 20_000) + filter); err == nil && !i.filter.Restricts() {
 		t.Error("the filter was lost among many parameters")
-	}
-}
-
-func TestWriteFiltersTellTheTokenFromTheRequest(t *testing.T) {
-	caller := &identity{token: &Token{Selectors: []string{`{a="1"}`}}}
-	i, err := caller.restrict(httptest.NewRequest(http.MethodPost, `/write?extra_filters={b="2"}`, nil), Requirement{Right: Write, Filters: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	request, token, err := WriteFilters(withIdentity(t.Context(), i))
-	if err != nil || request.String() != `{a="1",b="2"}` || token.String() != `{a="1"}` {
-		t.Errorf("request %s, token %s, error %v", request, token, err)
 	}
 }

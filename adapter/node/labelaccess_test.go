@@ -291,7 +291,7 @@ func (x teams) checkWrite(path, name string) {
 		{token, "a", "extra_label=team=b", false},
 		{token, "a", "extra_label=team=", false},
 		{token, "b", `extra_filters[]={team="b"}`, false},
-		{whole, "b", `extra_filters[]={team="a"}`, false},
+		{whole, "d", `extra_filters[]={team="a"}`, true}, // As in VictoriaMetrics and in 0.4.0.
 		{whole, "b", "extra_label=team=c", true},
 	} {
 		got := x.call(c.token, "POST "+path+"?"+c.params, writeBody(canonicalPath(path), "m", c.team), contentType...)
@@ -299,7 +299,7 @@ func (x teams) checkWrite(path, name string) {
 			x.t.Errorf("%s?%s for team %s: %q", path, c.params, c.team, got)
 		}
 	}
-	x.same(path, x.ok(whole, "GET /api/v1/label/team/values", ""), `200 {"status":"success","data":["a1","a2","c"]}`)
+	x.same(path, x.ok(whole, "GET /api/v1/label/team/values", ""), `200 {"status":"success","data":["a1","a2","c","d"]}`)
 	if got := x.ok(token, "GET /api/v1/label/team/values", ""); strings.Contains(got, `"c"`) {
 		x.t.Errorf("%s: %s", path, got)
 	}

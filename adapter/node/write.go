@@ -19,7 +19,7 @@ func (n *node) openWrite() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.Pipeline, o.Tenant, o.Filter, o.Registerer, o.Logger = n.pipeline, access.TenantID, access.WriteFilters, n.registry, n.log
+	o.Pipeline, o.Tenant, o.Filter, o.Registerer, o.Logger = n.pipeline, access.TenantID, access.Filter, n.registry, n.log
 	if n.write, err = remote.NewWriteHandler(o); err != nil {
 		return nil, fmt.Errorf("open remote write: %w", err)
 	}

@@ -202,8 +202,7 @@ func (p *Pipeline) vote(ctx context.Context, w *pendingWrite, s *haSource) {
 			return
 		}
 	}
-	if !w.mayVote(o.ClusterLabel, s.Cluster) {
-		s.reason, s.why = series.ReasonNotAllowed, fmt.Sprintf("a series with the label %s takes part in the HA election of its whole cluster, so the token needs a selector that allows all of {%s=%q}, and extra_filters[] must not exclude it", o.ReplicaLabel, o.ClusterLabel, s.Cluster)
+	if !w.admitVoter(s) {
 		return
 	}
 	var tracked bool

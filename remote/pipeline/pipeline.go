@@ -127,8 +127,6 @@ type Write struct {
 	// Filter rejects the series that it does not allow, by the labels that they would be stored with. A write with a filter
 	// stores no metadata.
 	Filter restrict.Filter
-	// TokenFilter is Filter before the request narrowed it. It limits the HA clusters that the write may belong to.
-	TokenFilter restrict.Filter
 	// ExtraLabels are set on every series before any other stage. An empty value removes the label.
 	ExtraLabels []labels.Label
 	// Batch is not modified, so a failed write can be repeated.

@@ -84,18 +84,22 @@ func (w *pendingWrite) checkFilter() error {
 	return err
 }
 
-// mayVote reports whether a write may take part in the election of an HA cluster. Its token must allow every series of the cluster,
-// because the elected replica replaces all others. Its URL need only allow some, so that pairs configured for 0.4.0 keep working.
-func (w *pendingWrite) mayVote(label, cluster string) bool {
+// admitVoter reports whether a source may take part in its election, and otherwise records why not. The filter must allow every
+// series of the cluster, because the elected replica replaces all others.
+func (w *pendingWrite) admitVoter(s *haSource) bool {
 	if !w.Filter.Restricts() {
 		return true
 	}
-	allowsSome := func(selector []*labels.Matcher) bool {
-		return !slices.ContainsFunc(selector, func(m *labels.Matcher) bool { return m.Name == label && !m.Matches(cluster) })
+	o := &w.settings.HATracker
+	if !w.Filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, o.ClusterLabel, s.Cluster)})) {
+		s.reason, s.why = series.ReasonNotAllowed, fmt.Sprintf("a series with the label %s takes part in the HA election of its whole cluster, so the token needs a selector that allows all of {%s=%q}", o.ReplicaLabel, o.ClusterLabel, s.Cluster)
+		return false
 	}
-	whole := restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, label, cluster)})
-	renames := func(rule *relabel.Config) bool { return mayChange(rule, label) } // The filter may then apply to another value.
-	return w.TokenFilter.Covers(whole) && (slices.ContainsFunc(w.Filter.Alternatives(), allowsSome) || slices.ContainsFunc(w.settings.RelabelRules, renames))
+	i := slices.IndexFunc(w.settings.RelabelRules, func(rule *relabel.Config) bool { return mayChange(rule, o.ClusterLabel) })
+	if i >= 0 { // A reload can cause this, so the client must keep its samples.
+		w.deferred = series.Errorf(series.ErrOverload, "an HA pair cannot use a token with label selectors while rule %d of receive_relabel_configs may change the label %s; change the rule or use an unrestricted token", i+1, o.ClusterLabel)
+	}
+	return i < 0
 }
 
 // mayChange reports whether a rule could set or remove a label.
