@@ -3,6 +3,7 @@ package compactor
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -29,6 +30,7 @@ type appliedRetention struct {
 	Tenants map[series.Tenant]periods `json:"tenants,omitempty"` // Those that differ from Default.
 	Sizes   map[series.Tenant]int64   `json:"sizes,omitempty"`   // As Options.SizeLimits.
 	Refused map[series.Tenant]refusal `json:"refusals,omitempty"`
+	Raised  raisedSettings            `json:"raised,omitzero"`
 }
 
 // periods are the retention rules of a tenant, followed by its default period.
@@ -123,6 +125,15 @@ func configuredPeriods(o *tunable) appliedRetention {
 	return a
 }
 
+// configuredSettings is configuredPeriods with the size limits.
+func configuredSettings(o *tunable) appliedRetention {
+	a := configuredPeriods(o)
+	a.Sizes, a.Refused = map[series.Tenant]int64{}, map[series.Tenant]refusal{}
+	maps.Copy(a.Sizes, o.SizeLimits)
+	maps.DeleteFunc(a.Sizes, func(_ series.Tenant, limit int64) bool { return limit == 0 })
+	return a
+}
+
 func (a appliedRetention) of(t series.Tenant) periods {
 	if own, found := a.Tenants[t]; found {
 		return own
@@ -141,31 +152,41 @@ func (a appliedRetention) policies(t series.Tenant, downsampling []plan.Rule) pl
 
 func (a *appliedRetention) valid() bool {
 	all := append(slices.Collect(maps.Values(a.Tenants)), a.Default)
+	all = slices.Concat(all, a.Raised.Default, slices.Concat(slices.Collect(maps.Values(a.Raised.Tenants))...))
 	for _, r := range a.Refused {
 		all = append(all, r.Longer...)
 	}
 	return a.Format == 1 && !slices.ContainsFunc(all, func(list periods) bool { _, err := list.replaceIn(Options{}); return err != nil })
 }
 
-// readApplied returns the record and its text. Without one, the periods of Options.Previous count as applied, or else the
-// current ones.
+// readApplied returns the record and its text.
 func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text string, err error) {
-	switch a, text, err = readRecord(ctx, c.opts.Catalog); {
-	case err != nil || text != "":
-	case c.opts.Previous != nil:
-		a = configuredPeriods(newTunable(*c.opts.Previous))
-	default:
-		a = configuredPeriods(c.tuned())
+	if a, text, err = readRecord(ctx, c.opts.Catalog); err == nil && text == "" {
+		a = c.firstRecord()
 	}
 	return a, text, err
 }
 
+// firstRecord has the periods of Options.Previous, or else the current ones.
+func (c *Compactor) firstRecord() appliedRetention {
+	if c.opts.Previous != nil {
+		return configuredPeriods(newTunable(*c.opts.Previous))
+	}
+	return configuredPeriods(c.tuned())
+}
+
 func readRecord(ctx context.Context, c *catalog.Catalog) (a appliedRetention, text string, err error) {
-	text, err = c.BucketProperty(ctx, appliedProperty)
-	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || !a.valid()) {
-		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
+	if text, err = c.BucketProperty(ctx, appliedProperty); text != "" {
+		a, err = parseRecord(text)
 	}
 	return a, text, err
+}
+
+func parseRecord(text string) (a appliedRetention, err error) {
+	if json.Unmarshal([]byte(text), &a) != nil || !a.valid() {
+		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
+	}
+	return a, err
 }
 
 // AppliedOptions returns o with the settings that retention last accepted for a tenant, if any are recorded.
@@ -178,11 +199,34 @@ func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o 
 	return a.of(t).replaceIn(o)
 }
 
-// saveApplied replaces the record if it differs from the text that readApplied returned.
-func (c *Compactor) saveApplied(ctx context.Context, a appliedRetention, old string) error {
-	text, err := json.Marshal(a)
-	if err == nil && string(text) != old {
-		_, err = c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(string) string { return string(text) })
+// saveApplied replaces the record that readApplied returned. It keeps what has been raised since.
+func (c *Compactor) saveApplied(ctx context.Context, a, old appliedRetention, oldText string) error {
+	if text, err := json.Marshal(a); err != nil || string(text) == oldText {
+		return err
 	}
-	return err
+	return c.updateApplied(ctx, func(stored appliedRetention) appliedRetention {
+		if !reflect.DeepEqual(stored.Raised, old.Raised) {
+			a.Raised = stored.Raised
+		}
+		return a
+	})
+}
+
+// updateApplied changes the record atomically. change may be called several times.
+func (c *Compactor) updateApplied(ctx context.Context, change func(appliedRetention) appliedRetention) error {
+	var invalid error
+	_, err := c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(old string) string {
+		var a appliedRetention
+		if old == "" {
+			a = c.firstRecord()
+		} else if a, invalid = parseRecord(old); invalid != nil {
+			return old
+		}
+		var text []byte
+		if text, invalid = json.Marshal(change(a)); invalid != nil {
+			return old
+		}
+		return string(text)
+	})
+	return errors.Join(err, invalid)
 }

@@ -96,7 +96,7 @@ func (c *changeCheck) remaining(scope series.Tenant) refusal {
 // needsFlush reports whether a change that the last run has not refused may expire anything, also for tenants without files.
 func (c *changeCheck) needsFlush() bool {
 	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)))
-	return !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
+	return c.old.Raised.loweredBy(c.next) || !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
 		limited := c.limits[scope] > 0 || c.limits[WholeStore] > 0
 		return c.change(scope) != "" && !c.repeated(scope) && (limited || len(c.old.Refused[scope].Longer) > 0 || !c.next.of(scope).covers(c.old.of(scope)))
 	})
@@ -114,16 +114,21 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 	}
 	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
 	for _, t := range tenants {
-		if c.allows(t, t, losses[t]) && losses[t].share > 0 {
+		if c.allows(t, t, losses[t]) && losses[t].found {
 			losing = append(losing, t)
 		}
 	}
-	if !settled(WholeStore) {
+	if settled(WholeStore) {
+		return
+	}
+	waits := len(c.refusals) > 0
+	if !waits || len(tenants) > 0 || !c.repeated(WholeStore) { // Otherwise nothing has changed since it began to wait.
 		losses = f.losses(ctx, c.old, c.next, losing)
 		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].share, losses[b].share) })
-		if c.allows(WholeStore, worst, losses[worst]) && len(c.refusals) > 0 && losses[WholeStore].share > 0 {
-			c.waitFor(slices.Min(slices.Collect(maps.Keys(c.refusals))))
-		}
+		waits = c.allows(WholeStore, worst, losses[worst]) && waits && losses[WholeStore].found
+	}
+	if waits {
+		c.waitFor(slices.Min(slices.Collect(maps.Keys(c.refusals))))
 	}
 }
 
@@ -139,11 +144,11 @@ func (c *changeCheck) allows(scope, of series.Tenant, l loss) bool {
 	switch {
 	case l.err != nil:
 		c.refuse(scope, 0, series.Errorf(plan.ErrRefused, "could not check the new retention settings of %s (set retention.max_share to 1 to skip the check): %w", scopeName(scope), l.err))
-	case l.share > 0 && c.refuseAgain(scope):
+	case l.found && c.refuseAgain(scope):
 	case l.share > c.maxShare:
 		amount := "would expire about"
 		if l.share-l.doubt <= c.maxShare {
-			amount = "cannot be checked exactly while files are unreadable or await a rewrite, and may expire"
+			amount = "may expire, with a margin for sampled or unreadable files, up to"
 		}
 		c.refuse(scope, l.share, series.Errorf(plan.ErrRefused, "%s %s %.0f%% of the data of %s, exceeding retention.max_share (%.0f%%); the change was not applied. If it is intended, raise retention.max_share temporarily",
 			c.change(scope), amount, math.Ceil(100*l.share), scopeName(of), 100*c.maxShare))
@@ -180,10 +185,7 @@ func (c *changeCheck) postpone(scope series.Tenant, share float64) {
 		}
 	}
 	if scope != WholeStore {
-		if !from.covers(to) && !slices.ContainsFunc(r.Longer, func(list periods) bool { return list.covers(to) }) {
-			r.Longer = append(slices.DeleteFunc(slices.Clone(r.Longer), to.covers), to)
-		}
-		c.next.Tenants[scope] = from
+		r.Longer, c.next.Tenants[scope] = addLonger(r.Longer, from, to), from
 	}
 	c.next.Refused[scope] = r
 	if limit := c.old.Sizes[scope]; limit == 0 {

@@ -266,21 +266,92 @@ func TestFailedCommitPostponesTheChangeAndTheStoreLimit(t *testing.T) {
 	}
 }
 
-// Each of the files may hold most of the samples, unless the aggregates only repeat raw samples.
-func TestLossWithAggregates(t *testing.T) {
-	for _, c := range []struct {
-		expires        int
-		dropped, large bool
-	}{{0, true, true}, {1, true, true}, {0, false, true}, {1, false, false}} {
-		v := &survey{}
-		for _, f := range []*catalog.File{{Kind: catalog.Samples, Rows: 1000, Size: 1}, {Kind: catalog.Aggregates(3_600_000), Rows: 50, Size: 1, SamplesDropped: c.dropped}} {
-			v.extents = append(v.extents, extent{file: f, minT: 1, maxT: 1, perMilli: 1})
+func TestRowsOfARefusedChangeDisplaceNothing(t *testing.T) {
+	for _, scope := range []series.Tenant{"a", WholeStore} {
+		m := newRetentionModel(t)
+		history := m.write("a", "good", 20, 500)
+		m.rig.Commit(history)
+		run := func(s modelSetting) error {
+			all := modelSettings{"a": s}
+			s = all[scope]
+			s.limit = 4 * history.Size
+			all[scope] = s
+			return m.restart(all, 0.5)
 		}
-		v.extents[c.expires].expired[underNew] = 1
-		if share := v.loss("a", nil).share; share > 0.5 != c.large || !c.large && share > 0 {
-			t.Errorf("%+v loses %.2f", c, share)
+		m.must(run(modelSetting{rules: [3]time.Duration{2 * wholeDay}}))
+		wrongSelector := modelSetting{rules: [3]time.Duration{2: 2 * wholeDay}}
+		for range 3 {
+			before, _ := m.stored()
+			err := run(wrongSelector)
+			if after, _ := m.stored(); !errors.Is(err, plan.ErrRefused) || len(after) < len(before) {
+				t.Fatalf("%d of %d rows are left: %v", len(after), len(before), err)
+			}
+			m.rig.Commit(m.write("a", "junk", 4, 5000))
 		}
 	}
+}
+
+func TestImportBetweenTwoRunsIsGuarded(t *testing.T) {
+	for name, set := range map[string]func(*Options, int64){
+		"default": func(o *Options, n int64) { o.DefaultKeep = time.Duration(n) * wholeDay },
+		"tenant": func(o *Options, n int64) {
+			o.TenantKeep = map[series.Tenant]time.Duration{"a": time.Duration(n) * wholeDay}
+		},
+		"rule": func(o *Options, n int64) {
+			o.Retention = []plan.RetentionRule{jobRule(".*", time.Duration(n)*wholeDay)}
+		},
+		"limit": func(o *Options, n int64) { o.SizeLimits = map[series.Tenant]int64{"a": n << 10} },
+		"store": func(o *Options, n int64) { o.SizeLimits = map[series.Tenant]int64{WholeStore: n << 10} },
+	} {
+		for _, c := range []struct {
+			raised  int64
+			imports bool
+		}{{900, true}, {0, true}, {900, false}} {
+			m := newRetentionModel(t)
+			var unflushed []catalog.File
+			start := func(n int64) {
+				m.rebuild(func(o *Options) {
+					set(o, n)
+					o.Flush = func(context.Context) error {
+						for ; len(unflushed) > 0; unflushed = unflushed[1:] {
+							m.rig.Commit(unflushed[0])
+						}
+						return nil
+					}
+				})
+				m.must(m.RecordSettings(t.Context()))
+			}
+			m.rig.Commit(m.write("a", "good", 1, 50))
+			start(10)
+			m.must(m.Expire(t.Context(), m.now))
+			if start(c.raised); c.imports {
+				unflushed = append(unflushed, m.write("a", "good", 30, 5000))
+			}
+			start(10)
+			for range 2 {
+				err := m.Expire(t.Context(), m.now)
+				if rows, _ := m.stored(); errors.Is(err, plan.ErrRefused) != c.imports || c.imports && len(rows) < 10_100 {
+					t.Errorf("%s, %+v: %d rows are left: %v", name, c, len(rows), err)
+				}
+			}
+		}
+	}
+}
+
+func TestSettingRaisedDuringARunIsKept(t *testing.T) {
+	m := newRetentionModel(t)
+	m.try(modelSetting{keep: 10 * wholeDay}, false)
+	tune := func(days time.Duration) {
+		o := m.tuned().Options
+		o.TenantKeep = map[series.Tenant]time.Duration{"a": days * wholeDay}
+		m.must(m.Tune(o))
+		m.must(m.RecordSettings(t.Context()))
+	}
+	tune(9)
+	m.opts.Flush = func(context.Context) error { tune(90); return nil }
+	m.must(m.Expire(t.Context(), m.now))
+	m.rig.Commit(m.write("a", "good", 30, 50))
+	m.try(modelSetting{keep: 9 * wholeDay}, true)
 }
 
 func TestStoreLimitWaitsForARefusedTenantChange(t *testing.T) {
@@ -302,7 +373,7 @@ func TestStoreLimitWaitsForAFailedTenantLimit(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	m.counting.Bucket = racingBucket{m.bucket, cancel} // Every commit fails, and names its tenant.
-	err := m.expireBySize(ctx, m.tuned().policy, map[series.Tenant]int64{"a": 10, WholeStore: large.Size}, m.now)
+	err := m.expireBySize(ctx, m.tuned(), appliedRetention{Sizes: map[series.Tenant]int64{"a": 10, WholeStore: large.Size}}, m.now)
 	if text := fmt.Sprint(err); !strings.Contains(text, "tenant a") || strings.Contains(text, "tenant b") {
 		t.Errorf("want an attempt for tenant a only, got %v", err)
 	}
@@ -315,7 +386,7 @@ func TestSizeLimitsWaitForFailedExpiryByAge(t *testing.T) {
 	m.try(modelSetting{limit: 1 << 30}, false)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	m.counting.Bucket = racingBucket{m.bucket, cancel} // During the check, so that the commit fails.
+	m.opts.WALBytes = func() int64 { cancel(); return 0 } // Just before the check, so that the commit fails.
 	o := m.tuned().Options
 	o.TenantKeep = map[series.Tenant]time.Duration{"a": 10 * wholeDay}
 	m.must(m.Tune(o))

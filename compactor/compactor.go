@@ -51,8 +51,9 @@ type Compactor struct {
 	expired    fileFacts
 	groups     groupCache
 
-	expiring sync.Mutex // Held throughout a retention run.
-	sizes    sizeStatus
+	expiring   sync.Mutex // Held throughout a retention run.
+	sizes      sizeStatus
+	configured settingsQueue
 }
 
 // New returns a compactor. It starts nothing.

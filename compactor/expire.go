@@ -41,15 +41,13 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		return fmt.Errorf("apply retention: %w", err)
 	}
 	tuned := c.tuned()
-	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredPeriods(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
-	check.next.Sizes, check.next.Refused = map[series.Tenant]int64{}, map[series.Tenant]refusal{}
-	maps.Copy(check.next.Sizes, tuned.SizeLimits)
-	maps.DeleteFunc(check.next.Sizes, func(_ series.Tenant, limit int64) bool { return limit == 0 })
+	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
 	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
 	if checked && c.opts.Flush != nil && check.needsFlush() {
 		err = c.flushForChange(ctx)
 	}
 	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now, plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles}}
+	check.old = previous.withRaised(check.next, f.snapshot.Tenants())
 	if checked {
 		check.run(ctx, f)
 	}
@@ -67,12 +65,12 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		maps.Copy(record.Refused, check.next.Refused)
 	}
 	if !tuned.RetentionTemporary {
-		errs = append(errs, c.saveApplied(ctx, record, text))
+		errs = append(errs, c.saveApplied(ctx, record, previous, text))
 	}
 	if failed != nil && len(check.next.Sizes) > 0 { // They would expire other data instead.
 		return errors.Join(append(errs, errors.New("the size limits wait for the next run"))...)
 	}
-	return c.noted(stepExpire, errors.Join(append(errs, c.expireBySize(ctx, tuned.policy, check.next.Sizes, now))...))
+	return c.noted(stepExpire, errors.Join(append(errs, c.expireBySize(ctx, tuned, check.next, now))...))
 }
 
 // flushTimeout keeps a failing flush from holding up the expiry that may free space for it.

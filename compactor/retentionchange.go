@@ -1,10 +1,10 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"reflect"
-	"slices"
 	"time"
 
 	"herringbone/compactor/plan"
@@ -16,7 +16,8 @@ import (
 // loss is what a change of settings costs: of the visible samples that the old periods, rules and size limits together would keep,
 // the share that the new ones would hide. Samples and aggregates count, and exemplars do not.
 type loss struct {
-	share, doubt float64 // The share includes the doubt of the survey.
+	share, doubt float64 // The share includes the doubt that sampling and unreadable files leave.
+	found        bool    // The share is more than a margin for sampling.
 	err          error
 }
 
@@ -55,56 +56,88 @@ func (f forecast) blocked(ctx context.Context, a appliedRetention, t series.Tena
 	return f.expiry(ctx, a.policies(t, f.downsampling), t, f.guard).Refused != nil
 }
 
-// losses applies both settings to surveys as a retention run would: periods, then the limits of tenants, then that of the store.
-// It returns the losses of some tenants or of WholeStore.
+// losses returns the losses of some tenants or of WholeStore.
 func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes []series.Tenant) map[series.Tenant]loss {
 	all := scopes
 	if next.Sizes[WholeStore] > 0 && len(scopes) > 0 {
 		all = append(f.snapshot.Tenants(), WholeStore)
 	}
-	reach, changed := map[series.Tenant]int64{}, map[series.Tenant]bool{}
-	f.periods = [3]map[series.Tenant]catalog.Mask{underOld: {}, underNew: {}}
+	reach, changed, inForce := map[series.Tenant]int64{}, map[series.Tenant]bool{}, f.surveyor
+	f.periods = [3]map[series.Tenant]catalog.Mask{underOld: {}, underNew: {}} // Size limits see only the accepted periods.
+	inForce.periods = [3]map[series.Tenant]catalog.Mask{underOld: {}, underNew: {}}
 	for _, t := range all {
-		from, to := old.policies(t, f.downsampling).Horizons(t, f.now), next.policies(t, f.downsampling).Horizons(t, f.now)
 		changed[t] = !reflect.DeepEqual(old.of(t), next.of(t))
-		if t != WholeStore && f.blocked(ctx, old, t) { // Those periods keep everything.
-			if from = nil; !changed[t] {
-				to = nil
+		blocked := t != WholeStore && f.blocked(ctx, old, t)
+		var horizons [3][]plan.Horizon
+		for state, a := range map[int]appliedRetention{underOld: old, underNew: next} {
+			if !blocked || state == underNew && changed[t] { // Blocked periods keep everything.
+				policies := a.policies(t, f.downsampling)
+				horizons[state] = policies.Horizons(t, f.now)
+				f.periods[state][t], inForce.periods[state][t] = tombstonesOf(policies[0].Horizons(t, f.now), t), tombstonesOf(horizons[state], t)
 			}
 		}
-		f.periods[underOld][t], f.periods[underNew][t], reach[t] = tombstonesOf(from, t), tombstonesOf(to, t), plan.NewlyExpiredUntil(from, to)
+		reach[t] = plan.NewlyExpiredUntil(horizons[underOld], horizons[underNew])
 	}
-	surveys, cutoffs := map[series.Tenant]*survey{}, map[series.Tenant][3]int64{}
+	surveys, cutoffs := f.applyLimits(ctx, old, next, all, changed)
 	for _, t := range all {
-		shortened := reach[t] > math.MinInt64 || lowered(old.Sizes[t], next.Sizes[t])
-		displaces := next.Sizes[t] > 0 && changed[t] // A longer period brings back rows that need space.
-		if !shortened && !displaces && next.Sizes[WholeStore] == 0 || next.Sizes[t] == 0 && !slices.Contains(scopes, t) {
+		c := cutoffs.of(t)
+		if c[underNew] > c[underOld] {
+			reach[t] = max(reach[t], c[underNew])
+		}
+		for _, state := range []int{underOld, underNew} {
+			inForce.periods[state][t] = append(inForce.periods[state][t], tombstonesOf([]plan.Horizon{{MaxT: c[state]}}, t)...)
+		}
+	}
+	losses := map[series.Tenant]loss{}
+	for _, t := range scopes {
+		l := inForce.countLoss(ctx, plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, t)...), reach)
+		if v, c := surveys[t], cutoffs[t]; v != nil && c[underNew] > c[underOld] {
+			// If the first cutoff frees less than the survey expects, later runs expire the rest.
+			if kept, lost := v.compare(rowsPerByte); lost > l.share*kept {
+				l.share, l.doubt, l.found = lost/kept, 0, true
+			}
+		}
+		if v := cmp.Or(surveys[t], surveys[WholeStore]); v != nil {
+			l.err = cmp.Or(l.err, v.err)
+		}
+		losses[t] = l
+	}
+	return losses
+}
+
+// sizeCutoffs are the cutoffs of size limits, by scope and state.
+type sizeCutoffs map[series.Tenant][3]int64
+
+// of combines a tenant's cutoffs with those of the store.
+func (all sizeCutoffs) of(t series.Tenant) [3]int64 {
+	both := [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}
+	for _, scope := range []series.Tenant{t, WholeStore} {
+		if c, found := all[scope]; found {
+			both[underOld], both[underNew] = max(both[underOld], c[underOld]), max(both[underNew], c[underNew])
+		}
+	}
+	return both
+}
+
+// applyLimits applies both settings to surveys as a retention run would: periods, then the limits of tenants, then that of the store.
+func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, scopes []series.Tenant, changed map[series.Tenant]bool) (map[series.Tenant]*survey, sizeCutoffs) {
+	surveys, cutoffs := map[series.Tenant]*survey{}, sizeCutoffs{}
+	for _, t := range scopes {
+		files, from, to := plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, t)...), budget(t, old.Sizes[t], f.wal), budget(t, next.Sizes[t], f.wal)
+		if totalSize(files) <= min(from, to) {
 			continue
 		}
-		v, own := f.survey(ctx, plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, t)...), allReads), [3]int64{}
+		v := f.survey(ctx, files, allReads)
 		v.keepHidden(changed)
 		v.expire(cutoffs)
 		var doubt float64
 		if lowered(old.Sizes[t], next.Sizes[t]) {
 			doubt = v.sampling + v.unreadable
 		}
-		own[underOld] = v.cutoff(underOld, budget(t, old.Sizes[t], f.wal), 0, f.now)
-		own[underNew] = v.cutoff(underNew, budget(t, next.Sizes[t], f.wal), doubt, f.now)
-		if surveys[t], cutoffs[t] = v, own; own[underNew] > own[underOld] {
-			reach[t] = max(reach[t], own[underNew])
-		}
+		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, 0, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
+		v.expire(cutoffs)
 	}
-	losses := map[series.Tenant]loss{}
-	for _, t := range scopes {
-		if v := surveys[t]; v != nil {
-			if store := cutoffs[WholeStore]; store[underNew] > store[underOld] {
-				reach[t] = max(reach[t], store[underNew])
-			}
-			v.expire(cutoffs)
-			losses[t] = v.loss(t, reach)
-		}
-	}
-	return losses
+	return surveys, cutoffs
 }
 
 // tombstonesOf returns the tombstones with which horizons would hide rows of any of a tenant's files.
@@ -126,15 +159,12 @@ func (v *survey) keepHidden(changed map[series.Tenant]bool) {
 	}
 }
 
-// expire applies the cutoffs of size limits, by scope and state.
-func (v *survey) expire(cutoffs map[series.Tenant][3]int64) {
+// expire applies the cutoffs of size limits.
+func (v *survey) expire(cutoffs sizeCutoffs) {
 	for i := range v.extents {
 		e := &v.extents[i]
-		for _, scope := range []series.Tenant{e.file.Tenant, WholeStore} {
-			if c, found := cutoffs[scope]; found {
-				e.expired[underOld], e.expired[underNew] = max(e.expired[underOld], c[underOld]), max(e.expired[underNew], c[underNew])
-			}
-		}
+		c := cutoffs.of(e.file.Tenant)
+		e.expired[underOld], e.expired[underNew] = max(e.expired[underOld], c[underOld]), max(e.expired[underNew], c[underNew])
 	}
 }
 
@@ -150,34 +180,10 @@ func (v *survey) compare(perByte func(*catalog.File) float64) (kept, lost float6
 	return kept, lost
 }
 
-// loss returns the higher of two estimates, because the catalog does not know how many dropped samples an aggregate replaces.
-func (v *survey) loss(scope series.Tenant, reach map[series.Tenant]int64) loss {
-	sparse, dense := v.lossAt(plan.WholeDay, scope, reach), v.lossAt(15*time.Second, scope, reach)
-	if dense.share > sparse.share {
-		return dense
+// rowsPerByte leaves out aggregates that only repeat raw samples.
+func rowsPerByte(f *catalog.File) float64 {
+	if f.Kind != catalog.Samples && !f.SamplesDropped {
+		return 0
 	}
-	return sparse
-}
-
-// lossAt assumes a scrape interval for dropped samples. It counts doubt only up to the unread samples that the change can reach.
-func (v *survey) lossAt(interval time.Duration, scope series.Tenant, reach map[series.Tenant]int64) loss {
-	samplesPerByte := func(f *catalog.File) float64 {
-		rows := float64(f.Rows)
-		if f.SamplesDropped {
-			rows *= max(float64(f.Kind.Resolution())/float64(interval.Milliseconds()), 1)
-		} else if f.Kind.Resolution() > 0 { // Its samples are counted.
-			return 0
-		}
-		return rows / float64(f.Size)
-	}
-	var unread, reachable float64
-	for _, f := range v.unread {
-		reached := (float64(max(reach[scope], reach[f.Tenant])) - float64(f.MinT) + 1) / float64(f.MaxT-f.MinT+1)
-		samples := samplesPerByte(f) * float64(f.Size)
-		unread, reachable = unread+samples, reachable+min(max(reached, 0), 1)*samples
-	}
-	perByte := unread / float64(max(totalSize(v.unread), 1))
-	doubt := min(reachable, (v.sampling+v.unreadable)*perByte)
-	kept, lost := v.compare(samplesPerByte)
-	return loss{(lost + doubt) / max(kept+doubt, 1), doubt / max(kept+doubt, 1), v.err}
+	return float64(f.Rows) / float64(f.Size)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -38,8 +39,9 @@ type cachedGroups struct {
 	used   time.Time
 }
 
-// groups returns the groups that the selectors of a mask tell apart. It counts a read of the index against reads.
-func (c *groupCache) groups(ctx context.Context, b bucket.Bucket, f *catalog.File, mask catalog.Mask, reads *int) ([]seriesGroup, error) {
+// groups returns the groups that the selectors of a mask tell apart. It counts a read of the index against reads. The larger the
+// file's share of allBytes, the more of its series are read.
+func (c *groupCache) groups(ctx context.Context, b bucket.Bucket, f *catalog.File, mask catalog.Mask, allBytes int64, reads *int) ([]seriesGroup, error) {
 	selectors := map[string]plan.Selector{}
 	for _, t := range mask {
 		for _, s := range append(slices.Clip(t.Except), t.Matchers) {
@@ -55,7 +57,7 @@ func (c *groupCache) groups(ctx context.Context, b bucket.Bucket, f *catalog.Fil
 		if *reads--; *reads < 0 {
 			return nil, errors.New("too many reads have failed")
 		}
-		if e.groups, e.err = readGroups(ctx, b, f, slices.Collect(maps.Values(selectors))); e.err != nil && !errors.Is(e.err, series.ErrCorrupt) {
+		if e.groups, e.err = readGroups(ctx, b, f, slices.Collect(maps.Values(selectors)), int(seriesDraws*f.Size/allBytes)); e.err != nil && !errors.Is(e.err, series.ErrCorrupt) {
 			*reads /= 2 // An outage must not cost a timeout per file.
 			return nil, e.err
 		}
@@ -92,10 +94,15 @@ func openIndex(ctx context.Context, b bucket.Bucket, f *catalog.File) (index *st
 	return opened, closeIndex, nil
 }
 
-// maxTimestamps bounds the memory for the samples of one series.
-const maxTimestamps = 1 << 21
+// seriesDraws is how many series are drawn from a file, in proportion to their rows.
+const seriesDraws = 64
 
-func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors []plan.Selector) (groups []seriesGroup, err error) {
+func hasGaps(ref block.Ref) bool {
+	return ref.Presence != 0 && ref.Rows > 2 && !ref.Presence.Continuous(4*(ref.MaxT-ref.MinT)/ref.Rows)
+}
+
+// readGroups divides each group in time like up to perGroup of its drawn series, and like at least one if it has gaps.
+func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors []plan.Selector, perGroup int) (groups []seriesGroup, err error) {
 	index, closeIndex, err := openIndex(ctx, b, f)
 	if err != nil {
 		return nil, err
@@ -104,15 +111,18 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 	positions, step := map[string]int{}, (f.MaxT-f.MinT)/32+1
 	var key []byte
 	var labelBytes float64
-	uneven := map[int]block.Ref{} // The longest series of each group with gaps.
+	drawn, random := map[int][]block.Ref{}, rand.New(rand.NewPCG(uint64(f.Rows), 0))
+	var rows []int64
+	for i := range int64(seriesDraws) {
+		rows = append(rows, (i*f.Rows+random.Int64N(max(f.Rows, 1)))/seriesDraws)
+	}
 	err = index.Match(ctx, &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64}, func(e block.Entry) bool {
 		ref, ls := e.Ref(), labels.EmptyLabels()
 		if len(selectors) > 0 {
 			ls = e.TemporaryLabels()
 		}
 		key = append(key[:0], byte((ref.MinT-f.MinT)/step), byte((ref.MaxT-f.MinT)/step))
-		gaps := ref.Presence != 0 && ref.Rows > 2 && ref.Rows < maxTimestamps && !ref.Presence.Continuous(4*(ref.MaxT-ref.MinT)/ref.Rows)
-		if gaps {
+		if hasGaps(ref) {
 			key = append(key, byte(ref.Presence))
 		}
 		for _, s := range selectors {
@@ -125,8 +135,8 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 			at, positions[string(key)] = len(groups), len(groups)
 			groups = append(groups, seriesGroup{ls.Copy(), ref.MinT, ref.MaxT, 0, 0, 0})
 		}
-		if gaps && ref.Rows > uneven[at].Rows {
-			uneven[at] = ref
+		for ; len(rows) > 0 && rows[0] < ref.FirstRow+ref.Rows; rows = rows[1:] {
+			drawn[at] = append(drawn[at], ref)
 		}
 		g := &groups[at]
 		g.minT, g.maxT, g.share = min(g.minT, ref.MinT), max(g.maxT, ref.MaxT), g.share+float64(ref.Rows)/float64(f.Rows)
@@ -134,19 +144,43 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 		g.seriesShare += 1 / float64(f.Series)
 		return true
 	})
-	for at := range groups {
-		groups[at].labelShare /= max(labelBytes, 1)
+	if err != nil {
+		return nil, err
 	}
-	for at, g := range groups { // A large group with gaps is divided in time like its longest series.
-		if ref, found := uneven[at]; found && err == nil && index.Reader != nil && g.share > 1.0/32 {
-			var samples series.Samples
-			scan := index.Reader.Scan(ref.MinT, ref.MaxT)
-			err, groups[at].share = scan.Read(ref, &samples), 0
-			scan.Close()
-			for times := range slices.Chunk(samples.Times, samples.Len()/64+1) {
-				groups = append(groups, seriesGroup{g.labels, times[0], times[len(times)-1], g.share * float64(len(times)) / float64(ref.Rows), 0, 0})
+	scan := newTimeScan(index)
+	defer scan.close()
+	for at, g := range groups {
+		groups[at].labelShare /= max(labelBytes, 1)
+		refs := drawn[at]
+		n := min(perGroup, len(refs))
+		if len(refs) > 1 && hasGaps(refs[0]) {
+			n = max(n, 1)
+		}
+		var parts []seriesGroup
+		var previous block.Ref
+		for i := range n {
+			if ref := refs[(2*i+1)*len(refs)/(2*n)]; ref != previous {
+				if parts, err = divideLike(scan, ref, g.labels, g.share/float64(n)); err != nil {
+					return nil, err
+				}
+				previous = ref
 			}
+			groups[at].share = 0
+			groups = append(groups, parts...)
 		}
 	}
-	return groups, err
+	return groups, nil
+}
+
+// divideLike divides a share of a file's rows among up to 64 time ranges, each with the same part of a series.
+func divideLike(scan *timeScan, ref block.Ref, ls labels.Labels, share float64) (parts []seriesGroup, err error) {
+	var row int64
+	err = scan.each(ref, func(t, _ int64) {
+		if row%(ref.Rows/64+1) == 0 {
+			parts = append(parts, seriesGroup{labels: ls, minT: t})
+		}
+		last := &parts[len(parts)-1]
+		row, last.maxT, last.share = row+1, t, last.share+share/float64(ref.Rows)
+	})
+	return parts, err
 }

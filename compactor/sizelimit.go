@@ -85,7 +85,8 @@ func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 }
 
 // measure returns the quota of a tenant or of WholeStore. It reads at most maxReads indexes.
-func (c *Compactor) measure(ctx context.Context, s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, maxReads int) *quota {
+func (c *Compactor) measure(ctx context.Context, by surveyor, scope series.Tenant, limit int64, garbage garbageFiles, maxReads int) *quota {
+	s := by.snapshot
 	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope])}, plan.FilesOf(s, tenantsOf(s, scope)...)
 	if scope == WholeStore {
 		for _, files := range garbage {
@@ -99,7 +100,7 @@ func (c *Compactor) measure(ctx context.Context, s *catalog.Snapshot, scope seri
 	}
 	q.survey, q.budget, q.partitions = &survey{live: totalSize(files)}, budget(scope, limit, q.wal), len(partitions)
 	if q.live > q.budget {
-		q.survey = c.surveyor(s).survey(ctx, files, maxReads)
+		q.survey = by.survey(ctx, files, maxReads)
 	}
 	return q
 }
@@ -118,8 +119,15 @@ func scopeName(scope series.Tenant) string {
 	return "tenant " + string(scope)
 }
 
-// expireBySize applies the tenants' limits, and then the store's limit to what is left.
-func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limits map[series.Tenant]int64, now time.Time) error {
+// expireBySize applies the tenants' limits, and then the store's limit to what is left. Rows that only a refused change keeps do not
+// count, so that they cannot displace rows that the accepted settings keep.
+func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied appliedRetention, now time.Time) error {
+	limits, accepted := applied.Sizes, map[series.Tenant]catalog.Mask{}
+	for t, r := range applied.Refused {
+		if len(r.Longer) > 0 {
+			accepted[t] = tombstonesOf(applied.of(t).policy(tuned.Rules).Horizons(t, now), t)
+		}
+	}
 	garbage, err := c.garbage(ctx)
 	if err != nil {
 		return fmt.Errorf("apply size limits: %w", err)
@@ -134,14 +142,17 @@ func (c *Compactor) expireBySize(ctx context.Context, policy *plan.Policy, limit
 			break
 		}
 		s := c.opts.Catalog.Snapshot()
-		q := c.measure(ctx, s, scope, limits[scope], nil, allReads)
+		by := c.surveyor(s)
+		by.periods[underOld] = accepted
+		q := c.measure(ctx, by, scope, limits[scope], nil, allReads)
+		q.keepHidden(nil)
 		if q.unreadable > 0 && ctx.Err() == nil {
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
-		cutoff := q.cutoff(current, q.budget, min(float64(q.margin())-q.sampling-q.unproven, 0), now) // Doubt beyond a margin waits for rewrites.
+		cutoff := q.cutoff(underOld, q.budget, min(float64(q.margin())-q.sampling-q.unproven, 0), now) // Doubt beyond a margin waits for rewrites.
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
-				e := policy.SizeExpiry(s, t, cutoff, garbage[t], now)
+				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 				garbage[t] = append(garbage[t], e.Remove...)
 				return e
 			})
@@ -202,7 +213,7 @@ func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapsho
 			return nil, nil, err
 		}
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
-			q := c.measure(ctx, s, scope, applied.Sizes[scope], garbage, expiryChecksPerPlan)
+			q := c.measure(ctx, c.surveyor(s), scope, applied.Sizes[scope], garbage, expiryChecksPerPlan)
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
 		}
 	}

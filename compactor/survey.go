@@ -17,22 +17,21 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file estimates where in time the visible bytes are. Size limits and the check of changed settings both use it.
+// This file estimates where in time the visible bytes are, to find the cutoffs of size limits.
 //
 // A row weighs its file's size divided by the file's rows. Tombstones and cutoffs are applied to time ranges of series, so no row
 // counts twice. That leaves four sources of error:
 //
-//   - Rows count as evenly spaced in their seriesGroup, or in their file if it is small and no selector concerns it. This misplaces
-//     only rows of files that span a cutoff or the end of a delete.
+//   - The rows of large files are placed in time like a sample of their series. Those of small files count as evenly spaced. This
+//     misplaces only rows of files that span a cutoff or the end of a delete.
 //   - If too many files need their index read, they are split by time into n strata, and one file, drawn by size, stands for
 //     each. That is unbiased, with a standard error of at most about 1/(2√n) of their bytes. The error matters more the less
 //     is visible, so two standard errors of the visible bytes are reported as doubt.
 //   - Labels take space too. If the hidden series are sparse, as after a label explosion, the others may take as little as their share
 //     of the file's series or labels. That difference is unproven: a limit has such files rewritten before it expires anything for it.
-//     The check of a change counts samples, so labels do not distort it.
 //   - Unreadable files are left out, and reported as doubt.
 //
-// Doubt counts as lost in the check of a change, and as hidden when a limit is enforced.
+// Doubt counts as visible in the check of a change, and as hidden when a limit is enforced.
 
 const (
 	// There are as many strata as it takes to read about surveySeries index entries, within these bounds.
@@ -73,10 +72,9 @@ type survey struct {
 	extents              []extent
 	live                 int64
 	hidden               map[*catalog.File]float64 // The share of each file that a rewrite is expected to free.
-	unread               []*catalog.File
-	sampling, unreadable float64 // Doubt, in bytes.
-	unproven             float64 // Bytes of the extents that may belong to hidden series.
-	err                  error   // A read error that may be temporary.
+	sampling, unreadable float64                   // Doubt, in bytes.
+	unproven             float64                   // Bytes of the extents that may belong to hidden series.
+	err                  error                     // A read error that may be temporary.
 }
 
 // cutoff returns the time up to which rows must expire for the rest, plus extra bytes, to fit in budget, or math.MinInt64. It
@@ -129,7 +127,7 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 			continue
 		}
 		if hasIndex(f) && f.Size > v.live/minStrata {
-			if read, err := s.cache.groups(ctx, s.bucket, f, nil, &reads); err == nil {
+			if read, err := s.cache.groups(ctx, s.bucket, f, nil, v.live, &reads); err == nil {
 				groups = read
 			}
 		}
@@ -139,9 +137,9 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 	for _, stratum := range stratify(selected) {
 		f := slices.MinFunc(stratum, func(a, b *catalog.File) int { return cmp.Compare(drawOrder(a), drawOrder(b)) })
 		masks, bytes := s.masks(f), totalSize(stratum)
-		groups, err := s.cache.groups(ctx, s.bucket, f, slices.Concat(masks[:]...), &reads)
+		groups, err := s.cache.groups(ctx, s.bucket, f, slices.Concat(masks[:]...), v.live, &reads)
 		if err != nil {
-			v.unread, v.unreadable = append(v.unread, stratum...), v.unreadable+float64(bytes)
+			v.unreadable += float64(bytes)
 			if v.err == nil && !errors.Is(err, series.ErrCorrupt) {
 				v.err = fmt.Errorf("read the index of %s: %w", f.Name, err)
 			}
@@ -149,7 +147,7 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 		}
 		extents := v.split(f, bytes, groups, masks)
 		if v.extents = append(v.extents, extents...); len(stratum) > 1 {
-			v.unread, sampled, widest = append(v.unread, stratum...), sampled+float64(bytes), max(widest, float64(bytes))
+			sampled, widest = sampled+float64(bytes), max(widest, float64(bytes))
 			visible += min(retained(extents, current, math.MinInt64), retained(extents, underOld, math.MinInt64))
 		}
 	}

@@ -154,7 +154,7 @@ func (g *Authenticator) Read(ctx context.Context) error {
 }
 
 // OnChange makes each later Read call changed, and wait for it, if a tenant or a token has changed. applied is the Version
-// whose settings the caller has already applied. changed must not read the catalog.
+// whose settings the caller has already applied. changed must not call Read.
 func (g *Authenticator) OnChange(applied int64, changed func()) {
 	g.applied.Lock()
 	defer g.applied.Unlock()

@@ -157,6 +157,7 @@ func (n *node) compact(ctx context.Context, r *reloader) error {
 		}
 		r.tenantsChanged()
 	}
+	n.compacting.Store(true)
 	n.publishRetention(ctx)
 	return n.compactor.Run(ctx)
 }

@@ -35,6 +35,7 @@ func compacts(c *config.Config) bool { return c.Roles.Has(config.Compact) && c.C
 // publishRetention tells nodes that do not compact which retention settings apply. After a failure, the next retention run
 // tries again.
 func (n *node) publishRetention(ctx context.Context) {
+	n.recordRaisedRetention(ctx)
 	c := n.applied.Load()
 	if c == nil || !compacts(c) || !n.dir.Catalog.Shared() {
 		return
@@ -42,6 +43,18 @@ func (n *node) publishRetention(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, publishWithin)
 	defer cancel()
 	if err := n.writeRetentionProperty(ctx, c); err != nil {
+		n.log.Warn("could not record the retention settings in the catalog", "err", err)
+	}
+}
+
+// recordRaisedRetention guards what is written under a higher period or limit before the next retention run.
+func (n *node) recordRaisedRetention(ctx context.Context) {
+	if !n.compacting.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, publishWithin)
+	defer cancel()
+	if err := n.compactor.RecordSettings(ctx); err != nil {
 		n.log.Warn("could not record the retention settings in the catalog", "err", err)
 	}
 }
@@ -80,7 +93,10 @@ func (n *node) retentionConfig(ctx context.Context) (config.Config, error) {
 // beforeExpire applies the latest tenant settings, so that a retention run does not use a period that has been extended.
 func (n *node) beforeExpire(ctx context.Context) error {
 	n.publishRetention(ctx)
-	return n.auth.Read(ctx)
+	if err := n.auth.Read(ctx); err != nil {
+		return err
+	}
+	return n.compactor.RecordSettings(ctx)
 }
 
 // checkRetentionChange rejects tenant settings whose retention period, rules or size limit would expire more than retention.max_share of
