@@ -51,9 +51,8 @@ type Compactor struct {
 	expired    fileFacts
 	groups     groupCache
 
-	expiring   sync.Mutex // Held throughout a retention run.
-	sizes      sizeStatus
-	configured settingsQueue
+	expiring sync.Mutex // Held throughout a retention run.
+	sizes    sizeStatus
 }
 
 // New returns a compactor. It starts nothing.

@@ -111,6 +111,7 @@ func TestRestrictedReplicaWaitsWhileItsClusterMayBeRelabelled(t *testing.T) {
 		"target_label: cluster, replacement: new": 503, "action: labelmap, regex: __name__, replacement: cluster": 503,
 		"action: labeldrop, regex: cluster": 503, "action: labelkeep, regex: __name__": 503,
 		"action: labelmap, regex: k8s_(.+)": 503, "action: labelmap, regex: k8s_(.+), replacement: tag_$1": 204, "target_label: tag_$1": 204,
+		"source_labels: [cluster], regex: '', target_label: cluster": 204, "source_labels: [cluster], regex: old, target_label: cluster": 503,
 		"action: labeldrop, regex: pod": 204, "target_label: pod, replacement: new": 204,
 	} {
 		synctest.Test(t, func(t *testing.T) {

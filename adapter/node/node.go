@@ -119,8 +119,7 @@ type node struct {
 	// selfMetrics are there also when self-monitoring is off.
 	selfMetrics *telemetry.Metrics
 	// children keeps the processes of SQL; nil when there are none.
-	children   func(context.Context) error
-	compacting atomic.Bool // The compactor has started, with the settings of all tenants.
+	children func(context.Context) error
 	// compactor is nil when it is switched off or not open.
 	compactor *compactor.Compactor
 	sql       *sql.Engine                // nil: SQL is off, or not open.

@@ -157,7 +157,6 @@ func (n *node) compact(ctx context.Context, r *reloader) error {
 		}
 		r.tenantsChanged()
 	}
-	n.compacting.Store(true)
 	n.publishRetention(ctx)
 	return n.compactor.Run(ctx)
 }

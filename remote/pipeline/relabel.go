@@ -25,6 +25,8 @@ type relabeler struct {
 	merged    prometheus.Counter
 	log       *slog.Logger
 
+	blocksPair sync.Once // Logs that the rules keep a restricted HA pair from writing.
+
 	mu     sync.Mutex // Guards warned.
 	warned time.Time
 }

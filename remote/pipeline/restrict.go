@@ -91,19 +91,25 @@ func (w *pendingWrite) admitVoter(s *haSource) bool {
 		return true
 	}
 	o := &w.settings.HATracker
+	renames := func(rule *relabel.Config) bool { return !w.SkipRelabel && mayChange(rule, o.ClusterLabel, s.Cluster) }
+	if i := slices.IndexFunc(w.settings.RelabelRules, renames); i >= 0 { // A reload can cause this, so the client must keep its samples.
+		w.deferred = series.Errorf(series.ErrOverload, "an HA pair cannot use a token with label selectors while rule %d of receive_relabel_configs may change the label %s; change the rule or use an unrestricted token", i+1, o.ClusterLabel)
+		r := w.settings.relabeler
+		r.blocksPair.Do(func() { r.log.Warn("writes return 503", "tenant", w.Tenant, "cluster", s.Cluster, "err", w.deferred) })
+		return false
+	}
 	if !w.Filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, o.ClusterLabel, s.Cluster)})) {
 		s.reason, s.why = series.ReasonNotAllowed, fmt.Sprintf("a series with the label %s takes part in the HA election of its whole cluster, so the token needs a selector that allows all of {%s=%q}", o.ReplicaLabel, o.ClusterLabel, s.Cluster)
 		return false
 	}
-	i := slices.IndexFunc(w.settings.RelabelRules, func(rule *relabel.Config) bool { return mayChange(rule, o.ClusterLabel) })
-	if i >= 0 { // A reload can cause this, so the client must keep its samples.
-		w.deferred = series.Errorf(series.ErrOverload, "an HA pair cannot use a token with label selectors while rule %d of receive_relabel_configs may change the label %s; change the rule or use an unrestricted token", i+1, o.ClusterLabel)
-	}
-	return i < 0
+	return true
 }
 
-// mayChange reports whether a rule could set or remove a label.
-func mayChange(rule *relabel.Config, label string) bool {
+// mayChange reports whether a rule could set or remove a label that has some value.
+func mayChange(rule *relabel.Config, label, value string) bool {
+	if rule.Action == relabel.Replace && len(rule.SourceLabels) == 1 && string(rule.SourceLabels[0]) == label && !rule.Regex.MatchString(value) {
+		return false
+	}
 	var target string
 	switch rule.Action {
 	case relabel.LabelDrop, relabel.LabelKeep:
