@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -162,28 +163,25 @@ func (a *appliedRetention) valid() bool {
 // readApplied returns the record and its text.
 func (c *Compactor) readApplied(ctx context.Context) (a appliedRetention, text string, err error) {
 	if a, text, err = readRecord(ctx, c.opts.Catalog); err == nil && text == "" {
-		a = c.firstRecord()
+		a = firstRecord(c.opts.Previous, c.tuned().Options)
 	}
 	return a, text, err
 }
 
 // firstRecord has the periods of Options.Previous, or else the current ones.
-func (c *Compactor) firstRecord() appliedRetention {
-	if c.opts.Previous != nil {
-		return configuredPeriods(newTunable(*c.opts.Previous))
-	}
-	return configuredPeriods(c.tuned())
+func firstRecord(previous *Options, now Options) appliedRetention {
+	return configuredPeriods(newTunable(*cmp.Or(previous, &now)))
 }
 
 func readRecord(ctx context.Context, c *catalog.Catalog) (a appliedRetention, text string, err error) {
-	if text, err = c.BucketProperty(ctx, appliedProperty); text != "" {
+	if text, err = c.BucketProperty(ctx, appliedProperty); err == nil {
 		a, err = parseRecord(text)
 	}
 	return a, text, err
 }
 
 func parseRecord(text string) (a appliedRetention, err error) {
-	if json.Unmarshal([]byte(text), &a) != nil || !a.valid() {
+	if text != "" && (json.Unmarshal([]byte(text), &a) != nil || !a.valid()) {
 		err = fmt.Errorf("the catalog property %s is corrupt or was written by a later release", appliedProperty)
 	}
 	return a, err
@@ -199,27 +197,26 @@ func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o 
 	return a.of(t).replaceIn(o)
 }
 
-// saveApplied replaces the record that readApplied returned. It keeps what has been raised since.
-func (c *Compactor) saveApplied(ctx context.Context, a, old appliedRetention, oldText string) error {
+// saveApplied replaces the record that a run with some settings has read. It keeps what has been raised since.
+func (c *Compactor) saveApplied(ctx context.Context, used *tunable, a, old appliedRetention, oldText string) error {
 	if text, err := json.Marshal(a); err != nil || string(text) == oldText {
 		return err
 	}
-	return c.updateApplied(ctx, func(stored appliedRetention) appliedRetention {
-		if !reflect.DeepEqual(stored.Raised, old.Raised) {
+	return updateRecord(ctx, c.opts.Catalog, func(stored appliedRetention) appliedRetention {
+		if now := c.tuned(); now != used || !reflect.DeepEqual(stored.Raised, old.Raised) {
 			a.Raised = stored.Raised
+			a.noteRaised(configuredSettings(now))
 		}
 		return a
 	})
 }
 
-// updateApplied changes the record atomically. change may be called several times.
-func (c *Compactor) updateApplied(ctx context.Context, change func(appliedRetention) appliedRetention) error {
+// updateRecord changes the record atomically. change gets the zero value if there is none, and may be called several times.
+func updateRecord(ctx context.Context, c *catalog.Catalog, change func(appliedRetention) appliedRetention) error {
 	var invalid error
-	_, err := c.opts.Catalog.UpdateBucketProperty(ctx, appliedProperty, func(old string) string {
+	_, err := c.UpdateBucketProperty(ctx, appliedProperty, func(old string) string {
 		var a appliedRetention
-		if old == "" {
-			a = c.firstRecord()
-		} else if a, invalid = parseRecord(old); invalid != nil {
+		if a, invalid = parseRecord(old); invalid != nil {
 			return old
 		}
 		var text []byte

@@ -44,6 +44,9 @@ type refusal struct {
 func (c *changeCheck) change(scope series.Tenant) string {
 	var parts []string
 	if from, to := c.old.of(scope), c.next.of(scope); scope != WholeStore && !reflect.DeepEqual(from, to) {
+		if longer := c.old.Refused[scope].Longer; len(longer) > 0 && to.covers(from) && !to.covers(longer[0]) {
+			from = longer[0]
+		}
 		parts = append(parts, fmt.Sprintf("changing retention from %s to %s", from, to))
 	} else if len(c.old.Refused[scope].Longer) > 0 {
 		parts = append(parts, fmt.Sprintf("changing retention back to %s", to))
@@ -122,7 +125,10 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 		return
 	}
 	waits := len(c.refusals) > 0
-	if !waits || len(tenants) > 0 || !c.repeated(WholeStore) { // Otherwise nothing has changed since it began to wait.
+	unchanged := waits && len(tenants) == 0 && c.repeated(WholeStore)
+	// A limit does not count the rows of longer refused periods, so its loss is unknown until they are accepted or undone.
+	unknown := slices.ContainsFunc(slices.Collect(maps.Values(c.next.Refused)), func(r refusal) bool { return len(r.Longer) > 0 })
+	if !unchanged && !unknown {
 		losses = f.losses(ctx, c.old, c.next, losing)
 		worst := slices.MaxFunc(losing, func(a, b series.Tenant) int { return cmp.Compare(losses[a].share, losses[b].share) })
 		waits = c.allows(WholeStore, worst, losses[worst]) && waits && losses[WholeStore].found

@@ -291,6 +291,23 @@ func TestRowsOfARefusedChangeDisplaceNothing(t *testing.T) {
 	}
 }
 
+func (m *retentionModel) recordRaises() {
+	m.must((&RaiseRecorder{Catalog: m.catalog}).Record(m.t.Context(), m.tuned().Options))
+}
+
+func TestStoreLimitWaitsForRowsThatItDoesNotCount(t *testing.T) {
+	m := newRetentionModel(t)
+	m.try(modelSetting{keep: 10 * wholeDay}, false)
+	m.rig.Commit(m.write("a", "good", 1, 50))
+	m.try(modelSetting{keep: 90 * wholeDay, limit: 10}, true)
+	history := m.write("a", "good", 30, 5000)
+	m.rig.Commit(history)
+	err := m.restart(modelSettings{"a": {keep: 10 * wholeDay}, WholeStore: {limit: history.Size / 4}}, 0.5)
+	if a, _, _ := m.readApplied(t.Context()); len(a.Sizes) > 0 {
+		t.Errorf("the limit was accepted: %v", err)
+	}
+}
+
 func TestImportBetweenTwoRunsIsGuarded(t *testing.T) {
 	for name, set := range map[string]func(*Options, int64){
 		"default": func(o *Options, n int64) { o.DefaultKeep = time.Duration(n) * wholeDay },
@@ -319,7 +336,7 @@ func TestImportBetweenTwoRunsIsGuarded(t *testing.T) {
 						return nil
 					}
 				})
-				m.must(m.RecordSettings(t.Context()))
+				m.recordRaises()
 			}
 			m.rig.Commit(m.write("a", "good", 1, 50))
 			start(10)
@@ -345,8 +362,9 @@ func TestSettingRaisedDuringARunIsKept(t *testing.T) {
 		o := m.tuned().Options
 		o.TenantKeep = map[series.Tenant]time.Duration{"a": days * wholeDay}
 		m.must(m.Tune(o))
-		m.must(m.RecordSettings(t.Context()))
+		m.recordRaises()
 	}
+	tune(90)
 	tune(9)
 	m.opts.Flush = func(context.Context) error { tune(90); return nil }
 	m.must(m.Expire(t.Context(), m.now))

@@ -65,7 +65,7 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 		maps.Copy(record.Refused, check.next.Refused)
 	}
 	if !tuned.RetentionTemporary {
-		errs = append(errs, c.saveApplied(ctx, record, previous, text))
+		errs = append(errs, c.saveApplied(ctx, tuned, record, previous, text))
 	}
 	if failed != nil && len(check.next.Sizes) > 0 { // They would expire other data instead.
 		return errors.Join(append(errs, errors.New("the size limits wait for the next run"))...)

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
@@ -22,7 +22,7 @@ import (
 //
 // The catalog settles files of raw samples that are wholly kept or wholly lost. The others are divided into windows of rows. If there
 // are few, all are read and the count is exact. Otherwise the rows are divided into equal strata, and one random window stands for
-// each. That is unbiased, and three standard errors are added to the loss.
+// each. That is unbiased, and three standard errors are added to the loss. Duplicates are sampled separately, and subtracted.
 
 const (
 	windowRows             = 8000
@@ -45,6 +45,10 @@ func (c *sampleCount) add(other sampleCount, weight float64) {
 type maskChange struct {
 	before, after catalog.Mask
 	ofSeries      bool // The selectors are known to match.
+}
+
+func (m maskChange) of(ls labels.Labels) maskChange {
+	return maskChange{m.before.Of(ls), m.after.Of(ls), true}
 }
 
 func (m maskChange) hides(mask catalog.Mask, minT, maxT int64) (some, all bool) {
@@ -87,17 +91,18 @@ type rowWindow struct {
 // countLoss compares the surveyor's periods. A tenant can lose samples only up to its time in reach.
 func (s surveyor) countLoss(ctx context.Context, files []*catalog.File, reach map[series.Tenant]int64) loss {
 	var settled sampleCount
+	var visible []*catalog.File
 	unsettled, rows, reached := map[catalog.Kind][]*countedFile{}, map[catalog.Kind]int64{}, false
 	for _, f := range files {
 		if f.Kind != catalog.Samples && !f.SamplesDropped {
 			continue
 		}
-		masks := s.masks(f)
-		c := &countedFile{File: f, maskChange: maskChange{before: slices.Concat(masks[current], masks[underOld]), after: masks[underNew]}}
+		c := &countedFile{File: f, maskChange: s.maskChange(f)}
 		fate, uniform := c.fate(f.MinT, f.MaxT)
 		if fate.kept == 0 {
 			continue
 		}
+		visible = append(visible, f)
 		c.reached = len(c.after) > 0 && f.MinT <= reach[f.Tenant]
 		rows[f.Kind], reached = rows[f.Kind]+f.Rows, reached || c.reached
 		if uniform && f.Kind == catalog.Samples {
@@ -116,7 +121,28 @@ func (s surveyor) countLoss(ctx context.Context, files []*catalog.File, reach ma
 	if err := s.readWindows(ctx, drawn); err != nil {
 		return loss{err: err}
 	}
-	return sumLoss(settled, drawn)
+	repeated, err := s.drawOverlapping(ctx, visible, math.MinInt64)
+	if err != nil {
+		return loss{err: err}
+	}
+	return sumLoss(settled, drawn, s.corrections(repeated))
+}
+
+func (s surveyor) maskChange(f *catalog.File) maskChange {
+	masks := s.masks(f)
+	return maskChange{before: slices.Concat(masks[current], masks[underOld]), after: masks[underNew]}
+}
+
+// corrections returns a negative count for each duplicate and zero for the other rows.
+func (s surveyor) corrections(rows []*drawnRow) []sampleCount {
+	counts := make([]sampleCount, len(rows))
+	for i, r := range rows {
+		if r.duplicate {
+			fate, _ := s.maskChange(r.file).of(r.labels).fate(r.t, r.t)
+			counts[i].add(fate, -r.weight)
+		}
+	}
+	return counts
 }
 
 // drawWindows chooses the windows to read, and returns the files that have any. allRows includes the rows of settled files.
@@ -132,10 +158,8 @@ func drawWindows(files []*countedFile, allRows int64) []*countedFile {
 		return files
 	}
 	slices.SortStableFunc(files, func(a, b *countedFile) int { return cmp.Compare(a.MinT, b.MinT) })
-	strata, random := max(maxWindows*rows/allRows, minWindows), rand.New(rand.NewPCG(uint64(rows), 0))
-	rest, passed := files, int64(0)
-	for i := range strata {
-		row := (i*rows + random.Int64N(rows)) / strata
+	strata, rest, passed := max(maxWindows*rows/allRows, minWindows), files, int64(0)
+	for _, row := range drawRows(rows, strata) {
 		for ; row >= passed+rest[0].Rows; rest = rest[1:] {
 			passed += rest[0].Rows
 		}
@@ -177,8 +201,7 @@ func (s surveyor) readFile(ctx context.Context, f *countedFile) error {
 	for i := range f.windows {
 		w := &f.windows[i]
 		err := index.EachRefIn(ctx, w.from, w.to, func(ref block.Ref) error {
-			ls := ref.Labels()
-			own := maskChange{f.before.Of(ls), f.after.Of(ls), true}
+			own := f.of(ref.Labels())
 			if fate, uniform := own.fate(ref.MinT, ref.MaxT); uniform && f.Kind == catalog.Samples {
 				w.add(fate, w.weight*float64(ref.Rows))
 				return nil
@@ -197,7 +220,7 @@ func (s surveyor) readFile(ctx context.Context, f *countedFile) error {
 
 // sumLoss adds up the windows. Those of a corrupt file count as lost if the change reaches it, with one sample per second
 // for aggregates, and otherwise not at all.
-func sumLoss(sum sampleCount, files []*countedFile) loss {
+func sumLoss(sum sampleCount, files []*countedFile, corrections []sampleCount) loss {
 	var unreadable float64
 	var sample []sampleCount
 	for _, f := range files {
@@ -212,14 +235,19 @@ func sumLoss(sum sampleCount, files []*countedFile) loss {
 			}
 		}
 	}
+	found := sum.lost+unreadable > 0
+	for _, c := range corrections {
+		sum.add(c, 1)
+		sample = append(sample, c)
+	}
 	counted := sum.lost / max(sum.kept, 1)
 	var variance, largest float64
 	for i, c := range sample { // Neighbouring strata stand in for two draws from the same one.
 		previous := sample[max(i-1, 0)]
 		difference := c.lost - previous.lost - counted*(c.kept-previous.kept)
-		variance, largest = variance+difference*difference/2, max(largest, c.stored)
+		variance, largest = variance+difference*difference/2, max(largest, math.Abs(c.stored))
 	}
 	margin := 3 * math.Sqrt(variance+largest*largest) // With one more stratum for what no window has hit.
 	share := min((sum.lost+unreadable+margin)/max(sum.kept+unreadable, 1), 1)
-	return loss{share: share, doubt: share - counted, found: sum.lost+unreadable > 0}
+	return loss{share: share, doubt: share - counted, found: found}
 }

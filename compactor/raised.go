@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
@@ -18,33 +19,37 @@ type raisedSettings struct {
 	Sizes   map[series.Tenant]int64     `json:"sizes,omitempty"` // 0 is no limit.
 }
 
-// settingsQueue holds the settings that are not yet in the catalog.
-type settingsQueue struct {
-	mu           sync.Mutex
-	last         appliedRetention
-	notYetStored []appliedRetention
+// RaiseRecorder stores raised settings for the next retention run, on whichever node. It applies nothing.
+type RaiseRecorder struct {
+	Catalog  *catalog.Catalog
+	Previous *Options // As Options.Previous.
+
+	mu      sync.Mutex
+	last    appliedRetention
+	pending []appliedRetention
 }
 
-// RecordSettings stores what the current settings have raised, without applying anything. After an error, the next call also
-// stores these settings.
-func (c *Compactor) RecordSettings(ctx context.Context) error {
-	q := &c.configured
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if now := configuredSettings(c.tuned()); !reflect.DeepEqual(now, q.last) {
-		q.last, q.notYetStored = now, append(q.notYetStored, now)
+// Record stores what some settings have raised. After an error, the next call stores that too.
+func (r *RaiseRecorder) Record(ctx context.Context, o Options) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := configuredSettings(newTunable(o)); !reflect.DeepEqual(now, r.last) {
+		r.last, r.pending = now, append(r.pending, now)
 	}
-	if len(q.notYetStored) == 0 {
+	if len(r.pending) == 0 {
 		return nil
 	}
-	err := c.updateApplied(ctx, func(a appliedRetention) appliedRetention {
-		for _, next := range q.notYetStored {
+	err := updateRecord(ctx, r.Catalog, func(a appliedRetention) appliedRetention {
+		if a.Format == 0 {
+			a = firstRecord(r.Previous, o)
+		}
+		for _, next := range r.pending {
 			a.noteRaised(next)
 		}
 		return a
 	})
 	if err == nil {
-		q.notYetStored = nil
+		r.pending = nil
 	}
 	return err
 }

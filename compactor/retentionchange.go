@@ -134,7 +134,12 @@ func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, s
 		if lowered(old.Sizes[t], next.Sizes[t]) {
 			doubt = v.sampling + v.unreadable
 		}
-		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, 0, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
+		// Duplicates may expire too, so they do not count as free space if a lower limit expires anything.
+		duplicates, err := f.duplicateBytes(ctx, files, f.now)
+		if v.err = cmp.Or(v.err, err); v.cutoff(underNew, to, doubt-duplicates, f.now) == math.MinInt64 || !lowered(old.Sizes[t], next.Sizes[t]) {
+			doubt -= duplicates
+		}
+		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, -duplicates, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
 		v.expire(cutoffs)
 	}
 	return surveys, cutoffs

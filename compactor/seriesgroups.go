@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -111,11 +110,7 @@ func readGroups(ctx context.Context, b bucket.Bucket, f *catalog.File, selectors
 	positions, step := map[string]int{}, (f.MaxT-f.MinT)/32+1
 	var key []byte
 	var labelBytes float64
-	drawn, random := map[int][]block.Ref{}, rand.New(rand.NewPCG(uint64(f.Rows), 0))
-	var rows []int64
-	for i := range int64(seriesDraws) {
-		rows = append(rows, (i*f.Rows+random.Int64N(max(f.Rows, 1)))/seriesDraws)
-	}
+	drawn, rows := map[int][]block.Ref{}, drawRows(f.Rows, seriesDraws)
 	err = index.Match(ctx, &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64}, func(e block.Entry) bool {
 		ref, ls := e.Ref(), labels.EmptyLabels()
 		if len(selectors) > 0 {

@@ -149,7 +149,16 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		if q.unreadable > 0 && ctx.Err() == nil {
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
-		cutoff := q.cutoff(underOld, q.budget, min(float64(q.margin())-q.sampling-q.unproven, 0), now) // Doubt beyond a margin waits for rewrites.
+		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) // Doubt beyond a margin waits for rewrites.
+		cutoff := q.cutoff(underOld, q.budget, doubt, now)
+		if cutoff > math.MinInt64 {
+			duplicates, err := by.duplicateBytes(ctx, plan.FilesOf(s, tenantsOf(s, scope)...), now)
+			if err != nil {
+				errs = append(errs, fmt.Errorf("apply the size limit of %s: %w", scopeName(scope), err))
+				continue
+			}
+			cutoff = q.cutoff(underOld, q.budget, doubt-duplicates, now)
+		}
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)

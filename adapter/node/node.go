@@ -122,6 +122,7 @@ type node struct {
 	children func(context.Context) error
 	// compactor is nil when it is switched off or not open.
 	compactor *compactor.Compactor
+	raises    *compactor.RaiseRecorder   // nil without the compact role.
 	sql       *sql.Engine                // nil: SQL is off, or not open.
 	promql    atomic.Pointer[promql.API] // The one in service. Reloads replace it.
 	rulePeers rulePeers
@@ -332,7 +333,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 		g.Go(func() error { return n.followAccess(lasting) })
 		n.loop(loops, g, n.publishIceberg)
 		n.loop(loops, g, n.forecastDisk())
-		if n.compactor != nil {
+		if n.raises != nil {
 			n.loop(loops, g, func(ctx context.Context) error { return n.compact(ctx, r) })
 		}
 		n.life.enter(phaseReady)

@@ -35,7 +35,7 @@ func compacts(c *config.Config) bool { return c.Roles.Has(config.Compact) && c.C
 // publishRetention tells nodes that do not compact which retention settings apply. After a failure, the next retention run
 // tries again.
 func (n *node) publishRetention(ctx context.Context) {
-	n.recordRaisedRetention(ctx)
+	n.tryRecordRaises(ctx)
 	c := n.applied.Load()
 	if c == nil || !compacts(c) || !n.dir.Catalog.Shared() {
 		return
@@ -47,14 +47,24 @@ func (n *node) publishRetention(ctx context.Context) {
 	}
 }
 
-// recordRaisedRetention guards what is written under a higher period or limit before the next retention run.
-func (n *node) recordRaisedRetention(ctx context.Context) {
-	if !n.compacting.Load() {
-		return
+// recordRaises guards what is written under a higher period or limit before the next retention run.
+func (n *node) recordRaises(ctx context.Context) error {
+	c := n.applied.Load()
+	if c == nil || n.raises == nil || !n.auth.Loaded() {
+		return nil
 	}
+	o, err := n.compactorOptions(*c, 0)
+	if err != nil {
+		return err
+	}
+	return n.raises.Record(ctx, o)
+}
+
+// tryRecordRaises leaves a failure to the next retention run.
+func (n *node) tryRecordRaises(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, publishWithin)
 	defer cancel()
-	if err := n.compactor.RecordSettings(ctx); err != nil {
+	if err := n.recordRaises(ctx); err != nil {
 		n.log.Warn("could not record the retention settings in the catalog", "err", err)
 	}
 }
@@ -96,7 +106,7 @@ func (n *node) beforeExpire(ctx context.Context) error {
 	if err := n.auth.Read(ctx); err != nil {
 		return err
 	}
-	return n.compactor.RecordSettings(ctx)
+	return n.recordRaises(ctx)
 }
 
 // checkRetentionChange rejects tenant settings whose retention period, rules or size limit would expire more than retention.max_share of

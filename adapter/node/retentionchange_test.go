@@ -56,6 +56,19 @@ func TestPendingRetentionChangesAddUp(t *testing.T) {
 	set(http.StatusBadRequest, `"retention": "12d"`)
 }
 
+func TestUnflushedImportUnderARaisedPeriodIsGuarded(t *testing.T) {
+	n := tenantNode(t)
+	set, do := tenantWithHistory(t, n), requester(t, n)
+	set(http.StatusOK, `"retention": "40d"`)
+	do(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
+	set(http.StatusOK, `"retention": "1y"`)
+	for i := range time.Duration(60) {
+		do(http.StatusNoContent, "acme", http.MethodPost, "/write", fmt.Sprint("m value=1 ", time.Now().Add(-100*24*time.Hour+i*time.Minute).UnixNano()))
+	}
+	set(http.StatusOK, `"retention": "40d"`)
+	do(http.StatusConflict, "", http.MethodPost, "/-/expire", "")
+}
+
 // tenantWithHistory stores 30 days of one metric, and returns a function that changes the tenant's settings.
 func tenantWithHistory(t *testing.T, n *node) func(status int, settings string) {
 	do := requester(t, n)

@@ -46,7 +46,7 @@ func withTies(files []*catalog.File) []*catalog.File {
 		if f.Seq != files[0].Seq || f.Kind != catalog.Samples {
 			break
 		}
-		if slices.ContainsFunc(chosen, func(earlier *catalog.File) bool { return mayShare(earlier, f) }) {
+		if slices.ContainsFunc(chosen, func(earlier *catalog.File) bool { return MayShare(earlier, f) }) {
 			chosen = append(chosen, f)
 		}
 	}

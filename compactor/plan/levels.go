@@ -226,17 +226,17 @@ func (p *planner) between(sh *partitionFiles, chosen []*catalog.File) []*catalog
 // written before.
 func disordered(chosen []*catalog.File, x *catalog.File) bool {
 	for _, f := range chosen[:written(chosen, x)] {
-		if mayShare(f, x) {
+		if MayShare(f, x) {
 			return true
 		}
 	}
 	return false
 }
 
-// mayShare reports whether two files of one kind, of partition keys that may
+// MayShare reports whether two files of one kind, of partition keys that may
 // share series, may have a series and time in common, as far as the catalog
 // tells.
-func mayShare(a, b *catalog.File) bool {
+func MayShare(a, b *catalog.File) bool {
 	if a.Partition == b.Partition && a.Level == b.Level && a.Level > LevelFlushed {
 		return false // Files of one level are disjoint, in times or in series.
 	}

@@ -55,7 +55,7 @@ func (u *unitFiles) flushed() (files []*catalog.File) {
 func (u *unitFiles) entangled(files []*catalog.File) bool {
 	return u.Days > 1 && slices.ContainsFunc(files, func(f *catalog.File) bool {
 		return f.Level == LevelFlushed && UnitOfFile(f) == u.Unit &&
-			slices.ContainsFunc(files, func(o *catalog.File) bool { return o != f && mayShare(f, o) })
+			slices.ContainsFunc(files, func(o *catalog.File) bool { return o != f && MayShare(f, o) })
 	})
 }
 
@@ -63,7 +63,7 @@ func (u *unitFiles) entangled(files []*catalog.File) bool {
 // prevent every merge except that of the whole unit.
 func (u *unitFiles) blocks() bool {
 	return slices.ContainsFunc(slices.Concat(u.own, u.flushed()), func(f *catalog.File) bool {
-		return slices.ContainsFunc(u.lower[written(u.lower, f):], func(o *catalog.File) bool { return UnitOfFile(o) != u.Unit && mayShare(f, o) })
+		return slices.ContainsFunc(u.lower[written(u.lower, f):], func(o *catalog.File) bool { return UnitOfFile(o) != u.Unit && MayShare(f, o) })
 	})
 }
 
