@@ -120,6 +120,12 @@ func TestRestrictedReplicaWaitsWhileItsClusterMayBeRelabelled(t *testing.T) {
 			unrestricted := n.opts.Filter
 			restrictTo(n.handler, "cluster", "old")
 			wantStatus(t, rule, n.send(t, "old", "a"), want)
+			key := series.AppendKey(nil, labels.FromStrings("__name__", "up", "__replica__", "a", "cluster", "old"))
+			b := &series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: time.Now().UnixMilli()}}}
+			skipping := pipeline.Write{Tenant: series.DefaultTenant, Batch: b, Filter: filterBy(labels.MatchEqual, "cluster", "old"), SkipRelabel: true}
+			if _, err := n.opts.Pipeline.Write(t.Context(), skipping); (err != nil) != (want == 503) {
+				t.Errorf("%s, skipped: %v", rule, err)
+			}
 			n.opts.Filter = unrestricted
 			wantStatus(t, "the other replica", n.send(t, "old", "b"), map[int]int{503: 204, 204: 202}[want])
 		})

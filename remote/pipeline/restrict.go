@@ -91,11 +91,13 @@ func (w *pendingWrite) admitVoter(s *haSource) bool {
 		return true
 	}
 	o := &w.settings.HATracker
-	renames := func(rule *relabel.Config) bool { return !w.SkipRelabel && mayChange(rule, o.ClusterLabel, s.Cluster) }
-	if i := slices.IndexFunc(w.settings.RelabelRules, renames); i >= 0 { // A reload can cause this, so the client must keep its samples.
+	renames := func(rule *relabel.Config) bool { return mayChange(rule, o.ClusterLabel, s.Cluster) } // Also with SkipRelabel: other replicas are relabelled.
+	if i := slices.IndexFunc(w.settings.RelabelRules, renames); i >= 0 {                             // A reload can cause this, so the client must keep its samples.
 		w.deferred = series.Errorf(series.ErrOverload, "an HA pair cannot use a token with label selectors while rule %d of receive_relabel_configs may change the label %s; change the rule or use an unrestricted token", i+1, o.ClusterLabel)
 		r := w.settings.relabeler
-		r.blocksPair.Do(func() { r.log.Warn("writes return 503", "tenant", w.Tenant, "cluster", s.Cluster, "err", w.deferred) })
+		r.blocksPair.Do(func() {
+			r.log.Warn("writes return 503 for this HA pair, and possibly for others", "tenant", w.Tenant, "cluster", s.Cluster, "err", w.deferred)
+		})
 		return false
 	}
 	if !w.Filter.Covers(restrict.New([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, o.ClusterLabel, s.Cluster)})) {
