@@ -13,13 +13,14 @@ import (
 
 	"herringbone/compactor/plan"
 	"herringbone/storage"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
 
-// This file measures the samples that are stored more than once until compaction merges their files, as after a repeated import.
-// It draws rows from the files that overlap an older one, and looks for each in the older files.
+// This file finds samples that are stored more than once, as after a repeated import. It draws rows from the files that overlap an
+// older one, and looks for each in the older files. Compaction removes duplicates only among the raw files of one partition.
 
 const (
 	// rowDraws is the number of draws if all files overlap. There are fewer in proportion, and none if hardly any do.
@@ -32,31 +33,68 @@ const (
 type drawnRow struct {
 	file      *catalog.File
 	labels    labels.Labels
+	matchers  []*labels.Matcher // One for each label.
 	t         int64
 	weight    float64
-	duplicate bool // An older file has a visible sample of the same series and time.
+	duplicate bool // Another file has a visible sample or aggregate of the same series and time.
 }
 
 func hidesRow(mask catalog.Mask, r *drawnRow) bool {
 	return slices.ContainsFunc(mask, func(t *catalog.Tombstone) bool { return t.MinT <= r.t && r.t <= t.MaxT && t.HidesSeries(r.labels) })
 }
 
-// duplicateBytes estimates the space that compaction is about to free among the rows that the old periods keep.
-func (s surveyor) duplicateBytes(ctx context.Context, files []*catalog.File, now time.Time) (bytes float64, err error) {
-	rows, err := s.drawOverlapping(ctx, files, now.Add(-mergeDelay).UnixMilli())
+// unmergedBytes returns the size of the recent commits that repeat samples. Only their merge can tell how much space they need.
+func (s surveyor) unmergedBytes(ctx context.Context, files []*catalog.File, now time.Time) (float64, error) {
+	files = slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
+	newer := slices.DeleteFunc(overlapping(files), func(f *catalog.File) bool { return f.Created < now.Add(-mergeDelay).UnixMilli() })
+	rows, err := s.findDuplicates(ctx, newer, files, mergesWith)
+	commits, estimate := map[int64]bool{}, 0.0 // The estimate covers commits that are too small to be drawn.
 	for _, r := range rows {
-		if masks := s.masks(r.file); r.duplicate && !hidesRow(slices.Concat(masks[current], masks[underOld]), r) {
-			bytes += r.weight * float64(r.file.Size) / float64(r.file.Rows)
+		if r.duplicate && !hidesRow(s.maskChange(r.file).before, r) {
+			commits[r.file.Seq], estimate = true, estimate+r.weight*float64(r.file.Size)/float64(r.file.Rows)
 		}
 	}
-	return bytes, err
+	return max(estimate, float64(totalSize(slices.DeleteFunc(newer, func(f *catalog.File) bool { return !commits[f.Seq] })))), err
 }
 
-func mayRepeat(f, older *catalog.File) bool {
-	return older.Seq < f.Seq && older.Partition == f.Partition && older.Tenant == f.Tenant && plan.MayShare(f, older)
+// allDuplicates also compares raw samples with other partition templates, and with aggregates that have replaced their samples.
+func (s surveyor) allDuplicates(ctx context.Context, files []*catalog.File) ([]*drawnRow, error) {
+	type layout struct {
+		kind     catalog.Kind
+		template string
+	}
+	spans := map[series.Tenant]map[layout][2]int64{}
+	for _, f := range files {
+		if spans[f.Tenant] == nil {
+			spans[f.Tenant] = map[layout][2]int64{}
+		}
+		own, span := layout{f.Kind, plan.TemplateOf(f.Partition)}, [2]int64{f.MinT, f.MaxT}
+		if known, found := spans[f.Tenant][own]; found {
+			span = [2]int64{min(known[0], f.MinT), max(known[1], f.MaxT)}
+		}
+		spans[f.Tenant][own] = span
+	}
+	raw := slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
+	newer := overlapping(raw)
+	for _, f := range raw {
+		for other, span := range spans[f.Tenant] {
+			if f.MinT <= span[1] && span[0] <= f.MaxT && other != (layout{f.Kind, plan.TemplateOf(f.Partition)}) {
+				newer = append(newer, f)
+			}
+		}
+	}
+	return s.findDuplicates(ctx, newer, files, mayRepeat)
 }
 
-// overlapping returns the files that may repeat samples of an older one, in the order of writing. It sorts files.
+func mayRepeat(f, other *catalog.File) bool {
+	return other.Tenant == f.Tenant && (other.SamplesDropped || other.Seq < f.Seq && plan.MayShare(f, other))
+}
+
+func mergesWith(f, older *catalog.File) bool {
+	return older.Partition == f.Partition && mayRepeat(f, older)
+}
+
+// overlapping returns the files that may repeat samples of an older one in their partition. It sorts files.
 func overlapping(files []*catalog.File) []*catalog.File {
 	slices.SortFunc(files, func(a, b *catalog.File) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.MinT, b.MinT))
@@ -65,13 +103,12 @@ func overlapping(files []*catalog.File) []*catalog.File {
 	var found []*catalog.File
 	for i, f := range files {
 		for k := i + 1; k < len(files) && files[k].MinT <= f.MaxT && files[k].Partition == f.Partition && files[k].Tenant == f.Tenant; k++ {
-			repeats[i], repeats[k] = repeats[i] || mayRepeat(f, files[k]), repeats[k] || mayRepeat(files[k], f)
+			repeats[i], repeats[k] = repeats[i] || mergesWith(f, files[k]), repeats[k] || mergesWith(files[k], f)
 		}
 		if repeats[i] {
 			found = append(found, f)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b *catalog.File) int { return cmp.Compare(a.Seq, b.Seq) })
 	return found
 }
 
@@ -91,10 +128,11 @@ func drawRows(rows, n int64) (drawn []int64) {
 	return drawn
 }
 
-// drawOverlapping draws from the files that were created since some time. Corrupt files have no duplicates.
-func (s surveyor) drawOverlapping(ctx context.Context, files []*catalog.File, since int64) (drawn []*drawnRow, err error) {
-	files = slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
-	newer := slices.DeleteFunc(overlapping(files), func(f *catalog.File) bool { return f.Created < since })
+// findDuplicates draws rows from newer, and looks for them in those files that they may repeat. Corrupt files have no duplicates.
+func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.File, repeats func(f, other *catalog.File) bool) (drawn []*drawnRow, err error) {
+	newer = slices.Compact(slices.SortedFunc(slices.Values(newer), func(a, b *catalog.File) int {
+		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.MinT, b.MinT), cmp.Compare(a.ID, b.ID))
+	}))
 	rows := drawRows(totalRows(newer), rowDraws*totalRows(newer)/max(totalRows(files), 1))
 	weight, passed := float64(totalRows(newer))/float64(len(rows)), int64(0)
 	for _, f := range newer {
@@ -103,9 +141,11 @@ func (s surveyor) drawOverlapping(ctx context.Context, files []*catalog.File, si
 			scan := newTimeScan(index)
 			defer scan.close()
 			return index.EachRefIn(ctx, row-passed, row-passed+1, func(ref block.Ref) error {
-				return scan.each(ref, func(t, _ int64) {
-					drawn = append(drawn, &drawnRow{file: f, labels: ref.Labels(), t: t, weight: weight})
+				r := &drawnRow{file: f, labels: ref.Labels(), weight: weight}
+				r.labels.Range(func(l labels.Label) {
+					r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
 				})
+				return scan.each(ref, func(t, _ int64) { r.t, drawn = t, append(drawn, r) })
 			})
 		})
 		if err != nil {
@@ -116,7 +156,7 @@ func (s surveyor) drawOverlapping(ctx context.Context, files []*catalog.File, si
 	for _, f := range files {
 		var wanted []*drawnRow
 		for _, r := range drawn {
-			if !r.duplicate && f.MinT <= r.t && r.t <= f.MaxT && mayRepeat(r.file, f) && !hidesRow(s.snapshot.Mask(f), r) {
+			if !r.duplicate && f.MinT <= r.t && r.t <= f.MaxT && repeats(r.file, f) && series.KeyMayMatch(f.Partition, r.matchers) && !hidesRow(s.snapshot.Mask(f), r) {
 				wanted = append(wanted, r)
 			}
 		}
@@ -145,21 +185,26 @@ func eachWithFile[T any](ctx context.Context, s surveyor, f *catalog.File, items
 	return nil
 }
 
-func (r *drawnRow) findIn(ctx context.Context, index *storage.OpenFile) (readErr error) {
-	q := series.Query{MinT: r.t, MaxT: r.t}
-	r.labels.Range(func(l labels.Label) {
-		q.Matchers = append(q.Matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
+func (r *drawnRow) findIn(ctx context.Context, index *storage.OpenFile) error {
+	var ref block.Ref
+	err := index.Match(ctx, &series.Query{Matchers: r.matchers, MinT: r.t, MaxT: r.t}, func(e block.Entry) bool {
+		if labels.Equal(e.TemporaryLabels(), r.labels) {
+			ref = e.Ref()
+		}
+		return ref.Rows == 0
 	})
+	if err != nil || ref.Rows == 0 {
+		return err
+	}
+	if index.Aggregates != nil {
+		scan := index.Aggregates.Scan(0, r.t, r.t+index.Entry.Kind.Resolution()-1)
+		defer scan.Close()
+		return scan.Read(ref, func(a *aggregate.Buckets) { r.duplicate = r.duplicate || a.Len() > 0 })
+	}
 	scan := index.Reader.Scan(r.t, r.t)
 	defer scan.Close()
 	var samples series.Samples
-	err := index.Match(ctx, &q, func(e block.Entry) bool {
-		same := labels.Equal(e.TemporaryLabels(), r.labels)
-		if same {
-			readErr = scan.Read(e.Ref(), &samples)
-		}
-		return !same
-	})
+	err = scan.Read(ref, &samples)
 	r.duplicate = samples.Len() > 0
-	return cmp.Or(err, readErr)
+	return err
 }

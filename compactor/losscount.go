@@ -121,7 +121,7 @@ func (s surveyor) countLoss(ctx context.Context, files []*catalog.File, reach ma
 	if err := s.readWindows(ctx, drawn); err != nil {
 		return loss{err: err}
 	}
-	repeated, err := s.drawOverlapping(ctx, visible, math.MinInt64)
+	repeated, err := s.allDuplicates(ctx, visible)
 	if err != nil {
 		return loss{err: err}
 	}

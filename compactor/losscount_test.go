@@ -22,6 +22,15 @@ type unevenSeries struct {
 	times, counts []int64
 }
 
+func (m *retentionModel) writeSamples(buf *bytes.Buffer, o block.Options, all []unevenSeries) (block.Meta, error) {
+	w, err := block.NewWriter(buf, o)
+	m.must(err)
+	for _, s := range all {
+		m.must(w.Append(s.labels, &series.Samples{Times: s.times, Values: make([]float64, len(s.times))}))
+	}
+	return w.Close()
+}
+
 // writeUneven writes a day of samples or aggregates. Each series changes its rate at some time, and a few are much faster.
 func (m *retentionModel) writeUneven(kind catalog.Kind, ago int64, count int) (f catalog.File, all []unevenSeries) {
 	unit, name := plan.Unit{Day: series.Day(m.now.UnixMilli()) - ago, Days: 1}, []string{"good", "junk"}
@@ -39,12 +48,7 @@ func (m *retentionModel) writeUneven(kind catalog.Kind, ago int64, count int) (f
 	f = m.rig.Write(unit, plan.LevelDay, kind, func(buf *bytes.Buffer) (block.Meta, error) {
 		o := block.Options{Labels: []string{"i"}, BlockSeries: block.DefaultBlockSeries}
 		if kind == catalog.Samples {
-			w, err := block.NewWriter(buf, o)
-			m.must(err)
-			for _, s := range all {
-				m.must(w.Append(s.labels, &series.Samples{Times: s.times, Values: make([]float64, len(s.times))}))
-			}
-			return w.Close()
+			return m.writeSamples(buf, o, all)
 		}
 		w, err := block.NewAggregateWriter(buf, block.AggregateOptions{Options: o, Resolution: kind.Resolution()})
 		m.must(err)

@@ -130,16 +130,12 @@ func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, s
 		v := f.survey(ctx, files, allReads)
 		v.keepHidden(changed)
 		v.expire(cutoffs)
-		var doubt float64
-		if lowered(old.Sizes[t], next.Sizes[t]) {
+		unmerged, err := f.unmergedBytes(ctx, files, f.now)
+		doubt := -unmerged
+		if v.err = cmp.Or(v.err, err); lowered(old.Sizes[t], next.Sizes[t]) { // The merge may free nothing.
 			doubt = v.sampling + v.unreadable
 		}
-		// Duplicates may expire too, so they do not count as free space if a lower limit expires anything.
-		duplicates, err := f.duplicateBytes(ctx, files, f.now)
-		if v.err = cmp.Or(v.err, err); v.cutoff(underNew, to, doubt-duplicates, f.now) == math.MinInt64 || !lowered(old.Sizes[t], next.Sizes[t]) {
-			doubt -= duplicates
-		}
-		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, -duplicates, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
+		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, -unmerged, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
 		v.expire(cutoffs)
 	}
 	return surveys, cutoffs

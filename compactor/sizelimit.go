@@ -152,12 +152,12 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) // Doubt beyond a margin waits for rewrites.
 		cutoff := q.cutoff(underOld, q.budget, doubt, now)
 		if cutoff > math.MinInt64 {
-			duplicates, err := by.duplicateBytes(ctx, plan.FilesOf(s, tenantsOf(s, scope)...), now)
+			unmerged, err := by.unmergedBytes(ctx, plan.FilesOf(s, tenantsOf(s, scope)...), now)
 			if err != nil {
 				errs = append(errs, fmt.Errorf("apply the size limit of %s: %w", scopeName(scope), err))
 				continue
 			}
-			cutoff = q.cutoff(underOld, q.budget, doubt-duplicates, now)
+			cutoff = q.cutoff(underOld, q.budget, doubt-unmerged, now)
 		}
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {

@@ -175,7 +175,7 @@ func newPlanner(in State) *planner {
 		key := partitionKey{f.Tenant, f.Kind, f.Partition}
 		sh := p.byKey[key]
 		if sh == nil {
-			sh = &partitionFiles{partitionKey: key, template: templateOf(f.Partition)}
+			sh = &partitionFiles{partitionKey: key, template: TemplateOf(f.Partition)}
 			p.byKey[key] = sh
 			p.partitions = append(p.partitions, sh)
 		}
@@ -261,9 +261,9 @@ func (p *planner) settled(files []*catalog.File) bool {
 	return p.aged(newest, p.Levels.Settle) || p.aged(oldest, p.Levels.MaxWait)
 }
 
-// templateOf is what is left of a partition key without its values. Two keys of
+// TemplateOf is what is left of a partition key without its values. Two keys of
 // one template with different values have no series in common.
-func templateOf(key string) string {
+func TemplateOf(key string) string {
 	var b strings.Builder
 	for part := range strings.SplitSeq(key, ",") {
 		left, _, _ := strings.Cut(part, "=")
