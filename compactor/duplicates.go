@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -22,39 +21,41 @@ import (
 // This file finds samples that are stored more than once, as after a repeated import. It draws rows from the files that overlap an
 // older one, and looks for each in the older files. Compaction removes duplicates only among the raw files of one partition.
 
-const (
-	// rowDraws is the number of draws if all files overlap. There are fewer in proportion, and none if hardly any do.
-	rowDraws = 256
-	// mergeDelay is how long a size limit waits for duplicates to be merged.
-	mergeDelay = 48 * time.Hour
-)
+// rowDraws is the number of draws if all files overlap. There are fewer in proportion, and none if hardly any do.
+const rowDraws = 256
 
-// drawnRow stands for a number of rows.
+// drawnRow stands for a number of rows or bytes.
 type drawnRow struct {
-	file      *catalog.File
-	labels    labels.Labels
-	matchers  []*labels.Matcher // One for each label.
-	t         int64
-	weight    float64
-	duplicate bool // Another file has a visible sample or aggregate of the same series and time.
+	file       *catalog.File
+	labels     labels.Labels
+	matchers   []*labels.Matcher // One for each label.
+	t          int64
+	weight     float64
+	aggregated bool // The match is an aggregate, which may have been made of other samples.
+	duplicate  bool // Another file has a visible sample or aggregate of the same series and time.
 }
 
 func hidesRow(mask catalog.Mask, r *drawnRow) bool {
 	return slices.ContainsFunc(mask, func(t *catalog.Tombstone) bool { return t.MinT <= r.t && r.t <= t.MaxT && t.HidesSeries(r.labels) })
 }
 
-// unmergedBytes returns the size of the recent commits that repeat samples. Only their merge can tell how much space they need.
-func (s surveyor) unmergedBytes(ctx context.Context, files []*catalog.File, now time.Time) (float64, error) {
+// unmergedBytes returns the most that merging the commits that repeat samples may free: their size, or that of the files that
+// they overlap. Under a size limit, the planner merges overlapping files without waiting for their unit to end.
+func (s surveyor) unmergedBytes(ctx context.Context, files []*catalog.File) (float64, error) {
 	files = slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
-	newer := slices.DeleteFunc(overlapping(files), func(f *catalog.File) bool { return f.Created < now.Add(-mergeDelay).UnixMilli() })
-	rows, err := s.findDuplicates(ctx, newer, files, mergesWith)
+	newer := overlapping(files)
+	rows, err := s.findDuplicates(ctx, newer, files, mergesWith, func(f *catalog.File) int64 { return f.Size })
 	commits, estimate := map[int64]bool{}, 0.0 // The estimate covers commits that are too small to be drawn.
 	for _, r := range rows {
 		if r.duplicate && !hidesRow(s.maskChange(r.file).before, r) {
-			commits[r.file.Seq], estimate = true, estimate+r.weight*float64(r.file.Size)/float64(r.file.Rows)
+			commits[r.file.Seq], estimate = true, estimate+r.weight
 		}
 	}
-	return max(estimate, float64(totalSize(slices.DeleteFunc(newer, func(f *catalog.File) bool { return !commits[f.Seq] })))), err
+	newer = slices.DeleteFunc(newer, func(f *catalog.File) bool { return !commits[f.Seq] })
+	older := slices.DeleteFunc(files, func(old *catalog.File) bool {
+		return !slices.ContainsFunc(newer, func(f *catalog.File) bool { return mergesWith(f, old) })
+	})
+	return max(estimate, float64(min(totalSize(newer), totalSize(older)))), err
 }
 
 // allDuplicates also compares raw samples with other partition templates, and with aggregates that have replaced their samples.
@@ -83,7 +84,7 @@ func (s surveyor) allDuplicates(ctx context.Context, files []*catalog.File) ([]*
 			}
 		}
 	}
-	return s.findDuplicates(ctx, newer, files, mayRepeat)
+	return s.findDuplicates(ctx, newer, files, mayRepeat, func(f *catalog.File) int64 { return f.Rows })
 }
 
 func mayRepeat(f, other *catalog.File) bool {
@@ -112,11 +113,11 @@ func overlapping(files []*catalog.File) []*catalog.File {
 	return found
 }
 
-func totalRows(files []*catalog.File) (rows int64) {
+func total(files []*catalog.File, measure func(*catalog.File) int64) (sum int64) {
 	for _, f := range files {
-		rows += f.Rows
+		sum += measure(f)
 	}
-	return rows
+	return sum
 }
 
 // drawRows returns one random row from each of n equal strata, in order.
@@ -128,19 +129,22 @@ func drawRows(rows, n int64) (drawn []int64) {
 	return drawn
 }
 
-// findDuplicates draws rows from newer, and looks for them in those files that they may repeat. Corrupt files have no duplicates.
-func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.File, repeats func(f, other *catalog.File) bool) (drawn []*drawnRow, err error) {
+// findDuplicates draws rows from newer in proportion to some measure, and looks for them in those files that they may repeat.
+// Corrupt files have no duplicates.
+func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.File, repeats func(f, other *catalog.File) bool, measure func(*catalog.File) int64) (drawn []*drawnRow, err error) {
 	newer = slices.Compact(slices.SortedFunc(slices.Values(newer), func(a, b *catalog.File) int {
 		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.MinT, b.MinT), cmp.Compare(a.ID, b.ID))
 	}))
-	rows := drawRows(totalRows(newer), rowDraws*totalRows(newer)/max(totalRows(files), 1))
-	weight, passed := float64(totalRows(newer))/float64(len(rows)), int64(0)
+	sum := total(newer, measure)
+	points := drawRows(sum, rowDraws*sum/max(total(files, measure), 1))
+	weight, passed := float64(sum)/float64(len(points)), int64(0)
 	for _, f := range newer {
-		n, _ := slices.BinarySearch(rows, passed+f.Rows)
-		err := eachWithFile(ctx, s, f, rows[:n], func(index *storage.OpenFile, row int64) error {
+		n, _ := slices.BinarySearch(points, passed+measure(f))
+		err := eachWithFile(ctx, s, f, points[:n], func(index *storage.OpenFile, point int64) error {
+			row := int64(float64(point-passed) / float64(measure(f)) * float64(f.Rows))
 			scan := newTimeScan(index)
 			defer scan.close()
-			return index.EachRefIn(ctx, row-passed, row-passed+1, func(ref block.Ref) error {
+			return index.EachRefIn(ctx, row, row+1, func(ref block.Ref) error {
 				r := &drawnRow{file: f, labels: ref.Labels(), weight: weight}
 				r.labels.Range(func(l labels.Label) {
 					r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
@@ -151,7 +155,7 @@ func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.Fi
 		if err != nil {
 			return nil, err
 		}
-		rows, passed = rows[n:], passed+f.Rows
+		points, passed = points[n:], passed+measure(f)
 	}
 	for _, f := range files {
 		var wanted []*drawnRow
@@ -199,7 +203,11 @@ func (r *drawnRow) findIn(ctx context.Context, index *storage.OpenFile) error {
 	if index.Aggregates != nil {
 		scan := index.Aggregates.Scan(0, r.t, r.t+index.Entry.Kind.Resolution()-1)
 		defer scan.Close()
-		return scan.Read(ref, func(a *aggregate.Buckets) { r.duplicate = r.duplicate || a.Len() > 0 })
+		return scan.Read(ref, func(a *aggregate.Buckets) {
+			if a.Len() > 0 {
+				r.duplicate, r.aggregated = true, true
+			}
+		})
 	}
 	scan := index.Reader.Scan(r.t, r.t)
 	defer scan.Close()

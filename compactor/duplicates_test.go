@@ -12,6 +12,7 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -21,7 +22,7 @@ func (y *testNode) importDays(days, shift int64, constants int) {
 	for ago := range days {
 		day := plan.Unit{Day: series.Day(y.now.UnixMilli()) - ago - 1, Days: 1}
 		f := y.rig.Write(day, plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
-			w, err := block.NewWriter(buf, y.rig.Options)
+			w, err := block.NewWriter(buf, block.Options{Labels: []string{"i"}})
 			y.must(err)
 			for _, s := range randomSeries(rand.New(rand.NewPCG(1, 1)), day.First()+shift, 1000, 200) {
 				y.must(w.Append(s.Labels, s.Samples))
@@ -68,14 +69,16 @@ func TestDuplicatesDoNotCountTowardsASizeLimit(t *testing.T) {
 	}
 }
 
-// Days are stored again, in any partition and over raw samples or aggregates. The loss must stay the same.
+// Days are stored again, in any partition and over raw samples or aggregates. The loss must not fall, and without aggregates it must stay
+// within the margin.
 func TestRepeatedImportModel(t *testing.T) {
 	for world := range 12 {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {
 			m := newRetentionModel(t)
+			kinds := []catalog.Kind{catalog.Samples, catalog.Aggregates(60_000)}[:1+world%2]
 			var copies []catalog.File
 			for ago := range int64(6) {
-				f, all := m.writeUneven([]catalog.Kind{catalog.Samples, catalog.Aggregates(60_000)}[m.r.IntN(2)], ago+1, 6)
+				f, all := m.writeUneven(kinds[m.r.IntN(len(kinds))], ago+1, 6)
 				f.Partition, f.SamplesDropped = "all", f.Kind != catalog.Samples
 				m.rig.Commit(f)
 				for range m.r.IntN(4) {
@@ -97,8 +100,86 @@ func TestRepeatedImportModel(t *testing.T) {
 			for _, f := range copies {
 				m.rig.Commit(f)
 			}
-			if got := share(); got < want-0.01 || got > want+0.25 {
+			if got := share(); got < want-0.01 || len(kinds) == 1 && got > want+0.25 {
 				t.Errorf("the copies changed the loss from %.2f to %.2f", want, got)
+			}
+		})
+	}
+}
+
+func TestBackfillOverAggregatesCountsAsLost(t *testing.T) {
+	m := newRetentionModel(t)
+	f, all := m.writeUneven(catalog.Aggregates(60_000), 9, 6)
+	f.SamplesDropped = true
+	m.rig.Commit(f)
+	var replaced int64
+	for _, s := range all {
+		for i := range s.times {
+			s.times[i], replaced = s.times[i]-1000, replaced+s.counts[i]
+		}
+	}
+	backfill := m.rig.Write(plan.UnitOfFile(&f), plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+		return m.writeSamples(buf, m.rig.Options, all)
+	})
+	backfill.Tenant = f.Tenant
+	m.rig.Commit(backfill)
+	recent, next := m.rig.Commit(m.write("a", "good", 1, 1000)), DefaultOptions()
+	next.DefaultKeep = 5 * wholeDay
+	want := float64(replaced+backfill.Rows) / float64(replaced+backfill.Rows+recent.Rows)
+	if got, err := ExpiredByChange(t.Context(), m.bucket, m.catalog.Snapshot(), "a", m.opts, next, m.now); err != nil || got < want-1e-9 {
+		t.Errorf("the loss is %v, want %v: %v", got, want, err)
+	}
+}
+
+// importAs flushes the samples of some days, with one file for each unit of a size.
+func (y *testNode) importAs(size series.UnitSize, all []compacttest.Series, from, to int64) {
+	var e catalog.Edit
+	for from < to {
+		unit := series.UnitOf(size, from)
+		end := min(to, unit.Day+int64(unit.Days))
+		f := y.rig.Write(unit, plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+			w, err := block.NewWriter(buf, block.Options{Labels: []string{"i"}})
+			y.must(err)
+			for _, s := range all {
+				first, last := series.Between(s.Samples.Times, from*series.DayMillis, end*series.DayMillis-1)
+				y.must(w.Append(s.Labels, &series.Samples{Times: s.Samples.Times[first:last], Values: s.Samples.Values[first:last]}))
+			}
+			return w.Close()
+		})
+		f.Created = y.now.UnixMilli()
+		e.Add, from = append(e.Add, f), end
+	}
+	y.rig.Edit(e)
+}
+
+// Parts of data that fits a limit are imported again, in units of any size that may not have ended. Within ten days of real
+// maintenance, nothing may expire, and every copy must be merged.
+func TestSizeLimitWithRepeatedImportsModel(t *testing.T) {
+	const days, perDay = 12, 720
+	for world := range 6 {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			r := seed.Rand(t)
+			y := newTestNode(t, func(o *Options) {
+				o.SizeLimits, o.DutyUnderLoad = map[series.Tenant]int64{WholeStore: 14 * 4 * days * perDay}, 1
+			})
+			y.executor, y.plan = y.merger, plan.Make
+			y.now = y.now.Add(time.Duration(r.IntN(31*24)) * time.Hour)
+			first := series.Day(y.now.UnixMilli()) - days
+			all := randomSeries(r, first*series.DayMillis, series.DayMillis/perDay, days*perDay)
+			y.importAs(series.UnitSize(r.IntN(6)), all, first, first+days)
+			var rows int64
+			for step := 0; step < 120 && (step < 14 || rows > 4*days*perDay); step++ {
+				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+				if y.now = y.now.Add(2 * time.Hour); step == 2 || step < 12 && r.IntN(6) == 0 {
+					y.importAs(series.UnitSize(r.IntN(6)), all[r.IntN(3):], first+r.Int64N(days/2), first+days-r.Int64N(days/2))
+				}
+				rows = total(y.rig.Live(catalog.Samples), func(f *catalog.File) int64 { return f.Rows })
+			}
+			if tombstones := y.catalog.Snapshot().Tombstones("default"); rows != 4*days*perDay || len(tombstones) > 0 {
+				t.Errorf("%d rows and %d tombstones, want %d and none", rows, len(tombstones), 4*days*perDay)
+				for _, f := range y.rig.Live(catalog.Samples) {
+					t.Logf("%s: commit %d, days %d to %d", f.Name, f.Seq, series.Day(f.MinT)-first, series.Day(f.MaxT)-first)
+				}
 			}
 		})
 	}

@@ -133,12 +133,12 @@ func (s surveyor) maskChange(f *catalog.File) maskChange {
 	return maskChange{before: slices.Concat(masks[current], masks[underOld]), after: masks[underNew]}
 }
 
-// corrections returns a negative count for each duplicate and zero for the other rows.
+// corrections returns a negative count for each duplicate and zero for the other rows. An uncertain one never lowers the loss.
 func (s surveyor) corrections(rows []*drawnRow) []sampleCount {
 	counts := make([]sampleCount, len(rows))
 	for i, r := range rows {
-		if r.duplicate {
-			fate, _ := s.maskChange(r.file).of(r.labels).fate(r.t, r.t)
+		fate, _ := s.maskChange(r.file).of(r.labels).fate(r.t, r.t)
+		if r.duplicate && (!r.aggregated || fate.lost == 0) {
 			counts[i].add(fate, -r.weight)
 		}
 	}

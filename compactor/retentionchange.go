@@ -130,7 +130,7 @@ func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, s
 		v := f.survey(ctx, files, allReads)
 		v.keepHidden(changed)
 		v.expire(cutoffs)
-		unmerged, err := f.unmergedBytes(ctx, files, f.now)
+		unmerged, err := f.unmergedBytes(ctx, files)
 		doubt := -unmerged
 		if v.err = cmp.Or(v.err, err); lowered(old.Sizes[t], next.Sizes[t]) { // The merge may free nothing.
 			doubt = v.sampling + v.unreadable

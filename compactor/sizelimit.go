@@ -152,7 +152,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) // Doubt beyond a margin waits for rewrites.
 		cutoff := q.cutoff(underOld, q.budget, doubt, now)
 		if cutoff > math.MinInt64 {
-			unmerged, err := by.unmergedBytes(ctx, plan.FilesOf(s, tenantsOf(s, scope)...), now)
+			unmerged, err := by.unmergedBytes(ctx, plan.FilesOf(s, tenantsOf(s, scope)...))
 			if err != nil {
 				errs = append(errs, fmt.Errorf("apply the size limit of %s: %w", scopeName(scope), err))
 				continue

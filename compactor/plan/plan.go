@@ -47,6 +47,7 @@ func Make(in State) []Job {
 	}
 	for _, sh := range p.partitions {
 		p.splitOpenUnits(sh)
+		p.splitOverlaps(sh)
 		p.downsample(sh)
 		p.coarsen(sh)
 	}
