@@ -40,7 +40,7 @@ func hidesRow(mask catalog.Mask, r *drawnRow) bool {
 }
 
 // unmergedBytes returns the most that merging the commits that repeat samples may free: their size, or that of the files that
-// they overlap. Under a size limit, the planner merges overlapping files without waiting for their unit to end.
+// they overlap.
 func (s surveyor) unmergedBytes(ctx context.Context, files []*catalog.File) (float64, error) {
 	files = slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
 	newer := overlapping(files)

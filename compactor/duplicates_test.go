@@ -152,8 +152,8 @@ func (y *testNode) importAs(size series.UnitSize, all []compacttest.Series, from
 	y.rig.Edit(e)
 }
 
-// Parts of data that fits a limit are imported again, in units of any size that may not have ended. Within ten days of real
-// maintenance, nothing may expire, and every copy must be merged.
+// Parts of data that fits a limit are imported again, in units of any size that may not have ended. In four days of real
+// maintenance, nothing may expire.
 func TestSizeLimitWithRepeatedImportsModel(t *testing.T) {
 	const days, perDay = 12, 720
 	for world := range 6 {
@@ -167,18 +167,13 @@ func TestSizeLimitWithRepeatedImportsModel(t *testing.T) {
 			first := series.Day(y.now.UnixMilli()) - days
 			all := randomSeries(r, first*series.DayMillis, series.DayMillis/perDay, days*perDay)
 			y.importAs(series.UnitSize(r.IntN(6)), all, first, first+days)
-			var rows int64
-			for step := 0; step < 120 && (step < 14 || rows > 4*days*perDay); step++ {
+			for step := range 16 {
 				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
-				if y.now = y.now.Add(2 * time.Hour); step == 2 || step < 12 && r.IntN(6) == 0 {
+				if y.now = y.now.Add(6 * time.Hour); step == 2 || step < 8 && r.IntN(4) == 0 {
 					y.importAs(series.UnitSize(r.IntN(6)), all[r.IntN(3):], first+r.Int64N(days/2), first+days-r.Int64N(days/2))
 				}
-				rows = total(y.rig.Live(catalog.Samples), func(f *catalog.File) int64 { return f.Rows })
-			}
-			if tombstones := y.catalog.Snapshot().Tombstones("default"); rows != 4*days*perDay || len(tombstones) > 0 {
-				t.Errorf("%d rows and %d tombstones, want %d and none", rows, len(tombstones), 4*days*perDay)
-				for _, f := range y.rig.Live(catalog.Samples) {
-					t.Logf("%s: commit %d, days %d to %d", f.Name, f.Seq, series.Day(f.MinT)-first, series.Day(f.MaxT)-first)
+				if tombstones := y.catalog.Snapshot().Tombstones("default"); len(tombstones) > 0 {
+					t.Fatalf("step %d expired samples: %+v", step, *tombstones[0])
 				}
 			}
 		})

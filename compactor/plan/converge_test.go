@@ -32,20 +32,6 @@ func TestPlanConverges(t *testing.T) {
 	}
 }
 
-// The same under a size limit, which leaves more files.
-func TestPlanConvergesUnderASizeLimit(t *testing.T) {
-	t.Parallel()
-	for seed := uint64(290); seed < 390; seed++ { // 298 and 381 split a year halfway.
-		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
-			h := newHistory(t, seed)
-			limit := h.rowSize << h.rng.IntN(6)
-			h.in.MaxUnitBytes = func(series.Tenant, int64) int64 { return limit }
-			h.live()
-			h.end()
-		})
-	}
-}
-
 // history is one random life of a store.
 type history struct {
 	*model
@@ -180,22 +166,13 @@ func (h *history) end() {
 		h.wait(200 * WholeDay)
 		h.settle()
 	}
-	for day := 0; h.in.MaxUnitBytes != nil; day++ { // The parts of each split have to settle.
-		h.wait(WholeDay)
-		if jobs, _ := h.plan(); len(jobs) == 0 {
-			break
-		} else if day == 30 {
-			h.t.Fatalf("jobs do not end: %s", jobs[0].Why)
-		}
-		h.settle()
-	}
 	h.check()
 	h.checkDisjoint()
 	if !damaged {
 		h.checkClean()
 		h.checkAggregates()
 	}
-	if !ever && len(h.templates) == 1 && h.in.MaxUnitBytes == nil {
+	if !ever && len(h.templates) == 1 {
 		for _, group := range h.groups() {
 			p := newPlanner(h.input())
 			checkFixed(h.t, h.in.Levels, p.used(group.partitionFiles), group.files, func(u Unit) bool { return len(p.samplesDropped(group.partitionFiles, u)) == 0 })

@@ -54,7 +54,10 @@ func (p *planner) splitOpenUnits(sh *partitionFiles) {
 			continue
 		}
 		if len(p.due(sh, unitOf(LevelMonth, series.Day(f.MinT)))) > 0 {
-			p.addSplit(sh, f, "split for downsampling")
+			p.add(Job{
+				Kind: Clean, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: LevelFlushed, Unit: u, Split: true,
+				Inputs: inputs([]*catalog.File{f}, true), Why: "split for downsampling",
+			})
 		}
 	}
 }

@@ -47,7 +47,6 @@ func Make(in State) []Job {
 	}
 	for _, sh := range p.partitions {
 		p.splitOpenUnits(sh)
-		p.splitOverlaps(sh)
 		p.downsample(sh)
 		p.coarsen(sh)
 	}

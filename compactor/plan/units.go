@@ -63,7 +63,7 @@ func (u *unitFiles) entangled(files []*catalog.File) bool {
 // prevent every merge except that of the whole unit.
 func (u *unitFiles) blocks() bool {
 	return slices.ContainsFunc(slices.Concat(u.own, u.flushed()), func(f *catalog.File) bool {
-		return slices.ContainsFunc(u.lower[written(u.lower, f):], func(o *catalog.File) bool { return UnitOfFile(o) != u.Unit && o.Seq > f.Seq && MayShare(f, o) })
+		return slices.ContainsFunc(u.lower[written(u.lower, f):], func(o *catalog.File) bool { return UnitOfFile(o) != u.Unit && MayShare(f, o) })
 	})
 }
 
