@@ -39,8 +39,8 @@ func hidesRow(mask catalog.Mask, r *drawnRow) bool {
 	return slices.ContainsFunc(mask, func(t *catalog.Tombstone) bool { return t.MinT <= r.t && r.t <= t.MaxT && t.HidesSeries(r.labels) })
 }
 
-// unmergedBytes returns the most that merging the commits that repeat samples may free: their size, or that of the files that
-// they overlap.
+// unmergedBytes returns the most that merging the commits that repeat samples may free: their whole size. A copy can be much
+// larger than its original, because each of its files repeats the labels.
 func (s surveyor) unmergedBytes(ctx context.Context, files []*catalog.File) (float64, error) {
 	files = slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
 	newer := overlapping(files)
@@ -52,10 +52,7 @@ func (s surveyor) unmergedBytes(ctx context.Context, files []*catalog.File) (flo
 		}
 	}
 	newer = slices.DeleteFunc(newer, func(f *catalog.File) bool { return !commits[f.Seq] })
-	older := slices.DeleteFunc(files, func(old *catalog.File) bool {
-		return !slices.ContainsFunc(newer, func(f *catalog.File) bool { return mergesWith(f, old) })
-	})
-	return max(estimate, float64(min(totalSize(newer), totalSize(older)))), err
+	return max(estimate, float64(totalSize(newer))), err
 }
 
 // allDuplicates also compares raw samples with other partition templates, and with aggregates that have replaced their samples.
