@@ -218,7 +218,7 @@ func (s surveyor) readFile(ctx context.Context, f *countedFile) error {
 	return nil
 }
 
-// sumLoss adds up the windows. Those of a corrupt file count as lost if the change reaches it, with one sample per second
+// sumLoss adds up the windows. A corrupt file's windows count as lost if the change reaches it, with one sample per second
 // for aggregates, and otherwise not at all.
 func sumLoss(sum sampleCount, files []*countedFile, corrections []sampleCount) loss {
 	var unreadable float64

@@ -108,7 +108,7 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 // sizeCutoffs are the cutoffs of size limits, by scope and state.
 type sizeCutoffs map[series.Tenant][3]int64
 
-// of combines a tenant's cutoffs with those of the store.
+// of combines a tenant's cutoffs with the store's.
 func (all sizeCutoffs) of(t series.Tenant) [3]int64 {
 	both := [3]int64{math.MinInt64, math.MinInt64, math.MinInt64}
 	for _, scope := range []series.Tenant{t, WholeStore} {
@@ -119,7 +119,7 @@ func (all sizeCutoffs) of(t series.Tenant) [3]int64 {
 	return both
 }
 
-// applyLimits applies both settings to surveys as a retention run would: periods, then the limits of tenants, then that of the store.
+// applyLimits applies both settings to surveys as a retention run would: periods, then tenant limits, then the store limit.
 func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, scopes []series.Tenant, changed map[series.Tenant]bool) (map[series.Tenant]*survey, sizeCutoffs) {
 	surveys, cutoffs := map[series.Tenant]*survey{}, sizeCutoffs{}
 	for _, t := range scopes {
