@@ -50,6 +50,7 @@ type Compactor struct {
 	rewritten  rewrittenBytes
 	expired    fileFacts
 	groups     groupCache
+	probes     probeCache
 
 	expiring sync.Mutex // Held throughout a retention run.
 	sizes    sizeStatus

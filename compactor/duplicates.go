@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 
@@ -19,17 +20,18 @@ import (
 )
 
 // This file finds samples that are stored more than once, as after a repeated import. It draws rows from the files that overlap an
-// older one, and looks for each in the older files. Compaction removes duplicates only among the raw files of one partition.
+// older one, and looks for each in the older files.
 
 // rowDraws is the number of draws if all files overlap. There are fewer in proportion, and none if hardly any do.
 const rowDraws = 256
 
-// drawnRow stands for a number of rows or bytes.
+// drawnRow stands for a number of rows.
 type drawnRow struct {
 	file       *catalog.File
 	labels     labels.Labels
 	matchers   []*labels.Matcher // One for each label.
 	t          int64
+	sample     series.Samples
 	weight     float64
 	aggregated bool // The match is an aggregate, which may have been made of other samples.
 	duplicate  bool // Another file has a visible sample or aggregate of the same series and time.
@@ -39,23 +41,7 @@ func hidesRow(mask catalog.Mask, r *drawnRow) bool {
 	return slices.ContainsFunc(mask, func(t *catalog.Tombstone) bool { return t.MinT <= r.t && r.t <= t.MaxT && t.HidesSeries(r.labels) })
 }
 
-// unmergedBytes returns the most that merging the commits that repeat samples may free: their whole size. A copy can be much
-// larger than its original, because each of its files repeats the labels.
-func (s surveyor) unmergedBytes(ctx context.Context, files []*catalog.File) (float64, error) {
-	files = slices.DeleteFunc(slices.Clone(files), func(f *catalog.File) bool { return f.Kind != catalog.Samples })
-	newer := overlapping(files)
-	rows, err := s.findDuplicates(ctx, newer, files, mergesWith, func(f *catalog.File) int64 { return f.Size })
-	commits, estimate := map[int64]bool{}, 0.0 // The estimate covers commits that are too small to be drawn.
-	for _, r := range rows {
-		if r.duplicate && !hidesRow(s.maskChange(r.file).before, r) {
-			commits[r.file.Seq], estimate = true, estimate+r.weight
-		}
-	}
-	newer = slices.DeleteFunc(newer, func(f *catalog.File) bool { return !commits[f.Seq] })
-	return max(estimate, float64(totalSize(newer))), err
-}
-
-// allDuplicates also compares raw samples with other partition templates, and with aggregates that have replaced their samples.
+// allDuplicates compares raw samples with older ones in any partition, and with aggregates that have replaced their samples.
 func (s surveyor) allDuplicates(ctx context.Context, files []*catalog.File) ([]*drawnRow, error) {
 	type layout struct {
 		kind     catalog.Kind
@@ -81,15 +67,11 @@ func (s surveyor) allDuplicates(ctx context.Context, files []*catalog.File) ([]*
 			}
 		}
 	}
-	return s.findDuplicates(ctx, newer, files, mayRepeat, func(f *catalog.File) int64 { return f.Rows })
+	return s.findDuplicates(ctx, newer, files)
 }
 
 func mayRepeat(f, other *catalog.File) bool {
 	return other.Tenant == f.Tenant && (other.SamplesDropped || other.Seq < f.Seq && plan.MayShare(f, other))
-}
-
-func mergesWith(f, older *catalog.File) bool {
-	return older.Partition == f.Partition && mayRepeat(f, older)
 }
 
 // overlapping returns the files that may repeat samples of an older one in their partition. It sorts files.
@@ -101,7 +83,7 @@ func overlapping(files []*catalog.File) []*catalog.File {
 	var found []*catalog.File
 	for i, f := range files {
 		for k := i + 1; k < len(files) && files[k].MinT <= f.MaxT && files[k].Partition == f.Partition && files[k].Tenant == f.Tenant; k++ {
-			repeats[i], repeats[k] = repeats[i] || mergesWith(f, files[k]), repeats[k] || mergesWith(files[k], f)
+			repeats[i], repeats[k] = repeats[i] || mayRepeat(f, files[k]), repeats[k] || mayRepeat(files[k], f)
 		}
 		if repeats[i] {
 			found = append(found, f)
@@ -110,9 +92,9 @@ func overlapping(files []*catalog.File) []*catalog.File {
 	return found
 }
 
-func total(files []*catalog.File, measure func(*catalog.File) int64) (sum int64) {
+func totalRows(files []*catalog.File) (sum int64) {
 	for _, f := range files {
-		sum += measure(f)
+		sum += f.Rows
 	}
 	return sum
 }
@@ -126,47 +108,81 @@ func drawRows(rows, n int64) (drawn []int64) {
 	return drawn
 }
 
-// findDuplicates draws rows from newer in proportion to some measure, and looks for them in those files that they may repeat.
-// Corrupt files have no duplicates.
-func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.File, repeats func(f, other *catalog.File) bool, measure func(*catalog.File) int64) (drawn []*drawnRow, err error) {
+// findDuplicates draws rows from newer, and looks for them in those files that they may repeat. Corrupt files have no duplicates.
+func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.File) (drawn []*drawnRow, err error) {
 	newer = slices.Compact(slices.SortedFunc(slices.Values(newer), func(a, b *catalog.File) int {
 		return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.MinT, b.MinT), cmp.Compare(a.ID, b.ID))
 	}))
-	sum := total(newer, measure)
-	points := drawRows(sum, rowDraws*sum/max(total(files, measure), 1))
+	sum := totalRows(newer)
+	points := drawRows(sum, rowDraws*sum/max(totalRows(files), 1))
 	weight, passed := float64(sum)/float64(len(points)), int64(0)
 	for _, f := range newer {
-		n, _ := slices.BinarySearch(points, passed+measure(f))
+		n, _ := slices.BinarySearch(points, passed+f.Rows)
 		err := eachWithFile(ctx, s, f, points[:n], func(index *storage.OpenFile, point int64) error {
-			row := int64(float64(point-passed) / float64(measure(f)) * float64(f.Rows))
-			scan := newTimeScan(index)
-			defer scan.close()
-			return index.EachRefIn(ctx, row, row+1, func(ref block.Ref) error {
-				r := &drawnRow{file: f, labels: ref.Labels(), weight: weight}
-				r.labels.Range(func(l labels.Label) {
-					r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
-				})
-				return scan.each(ref, func(t, _ int64) { r.t, drawn = t, append(drawn, r) })
-			})
+			return readRow(ctx, index, point-passed, func(r *drawnRow) { r.weight, drawn = weight, append(drawn, r) })
 		})
 		if err != nil {
 			return nil, err
 		}
-		points, passed = points[n:], passed+measure(f)
+		points, passed = points[n:], passed+f.Rows
 	}
 	for _, f := range files {
-		var wanted []*drawnRow
-		for _, r := range drawn {
-			if !r.duplicate && f.MinT <= r.t && r.t <= f.MaxT && repeats(r.file, f) && series.KeyMayMatch(f.Partition, r.matchers) && !hidesRow(s.snapshot.Mask(f), r) {
-				wanted = append(wanted, r)
-			}
-		}
-		if err := eachWithFile(ctx, s, f, wanted, func(index *storage.OpenFile, r *drawnRow) error { return r.findIn(ctx, index) }); err != nil {
+		wanted := slices.DeleteFunc(s.visibleIn(f, drawn), func(r *drawnRow) bool { return r.duplicate || !mayRepeat(r.file, f) })
+		err := eachWithFile(ctx, s, f, wanted, func(index *storage.OpenFile, r *drawnRow) error {
+			_, err := r.findIn(ctx, index)
+			return err
+		})
+		if err != nil {
 			return nil, err
 		}
 	}
 	return drawn, nil
 }
+
+// readRow calls fn with a row of a file of raw samples, unless reading fails.
+func readRow(ctx context.Context, index *storage.OpenFile, row int64, fn func(*drawnRow)) error {
+	return index.EachRefIn(ctx, row, row+1, func(ref block.Ref) error {
+		r := &drawnRow{file: index.Entry, labels: ref.Labels(), matchers: equalTo(ref.Labels())}
+		scan := index.Reader.Scan(math.MinInt64, math.MaxInt64)
+		defer scan.Close()
+		if err := scan.Read(ref, &r.sample); err != nil {
+			return err
+		}
+		for _, r.t = range r.sample.Times {
+			fn(r)
+		}
+		return nil
+	})
+}
+
+func equalTo(ls labels.Labels) (matchers []*labels.Matcher) {
+	ls.Range(func(l labels.Label) {
+		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
+	})
+	return matchers
+}
+
+// visibleIn returns the rows that a file may have, and that its tombstones would not hide.
+func (s surveyor) visibleIn(f *catalog.File, rows []*drawnRow) (found []*drawnRow) {
+	for _, r := range rows {
+		if f.MinT <= r.t && r.t <= f.MaxT && series.KeyMayMatch(f.Partition, r.matchers) && !hidesRow(s.snapshot.Mask(f), r) {
+			found = append(found, r)
+		}
+	}
+	return found
+}
+
+// fileError is a failure to read a file.
+type fileError struct {
+	file *catalog.File
+	err  error
+}
+
+func (e fileError) Error() string {
+	return fmt.Sprintf("look for duplicate samples in %s: %v", e.file.Name, e.err)
+}
+
+func (e fileError) Unwrap() error { return e.err }
 
 // eachWithFile opens a file unless there are no items.
 func eachWithFile[T any](ctx context.Context, s surveyor, f *catalog.File, items []T, fn func(*storage.OpenFile, T) error) error {
@@ -181,35 +197,40 @@ func eachWithFile[T any](ctx context.Context, s surveyor, f *catalog.File, items
 		err = fn(index, items[0])
 	}
 	if err != nil && !errors.Is(err, series.ErrCorrupt) {
-		return fmt.Errorf("look for duplicate samples in %s: %w", f.Name, err)
+		return fileError{f, err}
 	}
 	return nil
 }
 
-func (r *drawnRow) findIn(ctx context.Context, index *storage.OpenFile) error {
-	var ref block.Ref
-	err := index.Match(ctx, &series.Query{Matchers: r.matchers, MinT: r.t, MaxT: r.t}, func(e block.Entry) bool {
-		if labels.Equal(e.TemporaryLabels(), r.labels) {
+// findSeries returns a Ref without rows if the file lacks the series.
+func findSeries(ctx context.Context, index *storage.OpenFile, ls labels.Labels) (ref block.Ref, err error) {
+	err = index.Match(ctx, &series.Query{Matchers: equalTo(ls), MinT: math.MinInt64, MaxT: math.MaxInt64}, func(e block.Entry) bool {
+		if labels.Equal(e.TemporaryLabels(), ls) {
 			ref = e.Ref()
 		}
 		return ref.Rows == 0
 	})
+	return ref, err
+}
+
+// findIn marks the row as a duplicate if a file has its series and time, and returns that sample if it is a raw one.
+func (r *drawnRow) findIn(ctx context.Context, index *storage.OpenFile) (found series.Samples, err error) {
+	ref, err := findSeries(ctx, index, r.labels)
 	if err != nil || ref.Rows == 0 {
-		return err
+		return found, err
 	}
 	if index.Aggregates != nil {
 		scan := index.Aggregates.Scan(0, r.t, r.t+index.Entry.Kind.Resolution()-1)
 		defer scan.Close()
-		return scan.Read(ref, func(a *aggregate.Buckets) {
-			if a.Len() > 0 {
+		return found, scan.Read(ref, func(a *aggregate.Buckets) {
+			if a.Len() > 0 && ref.MinT <= r.t && r.t <= ref.MaxT {
 				r.duplicate, r.aggregated = true, true
 			}
 		})
 	}
 	scan := index.Reader.Scan(r.t, r.t)
 	defer scan.Close()
-	var samples series.Samples
-	err = scan.Read(ref, &samples)
-	r.duplicate = samples.Len() > 0
-	return err
+	err = scan.Read(ref, &found)
+	r.duplicate = r.duplicate || found.Len() > 0
+	return found, err
 }

@@ -12,7 +12,6 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
-	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
 
@@ -128,54 +127,5 @@ func TestBackfillOverAggregatesCountsAsLost(t *testing.T) {
 	want := float64(replaced+backfill.Rows) / float64(replaced+backfill.Rows+recent.Rows)
 	if got, err := ExpiredByChange(t.Context(), m.bucket, m.catalog.Snapshot(), "a", m.opts, next, m.now); err != nil || got < want-1e-9 {
 		t.Errorf("the loss is %v, want %v: %v", got, want, err)
-	}
-}
-
-// importAs flushes the samples of some days, with one file for each unit of a size.
-func (y *testNode) importAs(size series.UnitSize, all []compacttest.Series, from, to int64) {
-	var e catalog.Edit
-	for from < to {
-		unit := series.UnitOf(size, from)
-		end := min(to, unit.Day+int64(unit.Days))
-		f := y.rig.Write(unit, plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
-			w, err := block.NewWriter(buf, block.Options{Labels: []string{"i"}})
-			y.must(err)
-			for _, s := range all {
-				first, last := series.Between(s.Samples.Times, from*series.DayMillis, end*series.DayMillis-1)
-				y.must(w.Append(s.Labels, &series.Samples{Times: s.Samples.Times[first:last], Values: s.Samples.Values[first:last]}))
-			}
-			return w.Close()
-		})
-		f.Created = y.now.UnixMilli()
-		e.Add, from = append(e.Add, f), end
-	}
-	y.rig.Edit(e)
-}
-
-// Parts of data that fits a limit are imported again, in units of any size that may not have ended. In four days of real
-// maintenance, nothing may expire.
-func TestSizeLimitWithRepeatedImportsModel(t *testing.T) {
-	const days, perDay = 12, 720
-	for world := range 6 {
-		t.Run(fmt.Sprint(world), func(t *testing.T) {
-			r := seed.Rand(t)
-			y := newTestNode(t, func(o *Options) {
-				o.SizeLimits, o.DutyUnderLoad = map[series.Tenant]int64{WholeStore: 14 * 4 * days * perDay}, 1
-			})
-			y.executor, y.plan = y.merger, plan.Make
-			y.now = y.now.Add(time.Duration(r.IntN(31*24)) * time.Hour)
-			first := series.Day(y.now.UnixMilli()) - days
-			all := randomSeries(r, first*series.DayMillis, series.DayMillis/perDay, days*perDay)
-			y.importAs(series.UnitSize(r.IntN(6)), all, first, first+days)
-			for step := range 16 {
-				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
-				if y.now = y.now.Add(6 * time.Hour); step == 2 || step < 8 && r.IntN(4) == 0 {
-					y.importAs(series.UnitSize(r.IntN(6)), all[r.IntN(3):], first+r.Int64N(days/2), first+days-r.Int64N(days/2))
-				}
-				if tombstones := y.catalog.Snapshot().Tombstones("default"); len(tombstones) > 0 {
-					t.Fatalf("step %d expired samples: %+v", step, *tombstones[0])
-				}
-			}
-		})
 	}
 }

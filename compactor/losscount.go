@@ -170,12 +170,15 @@ func drawWindows(files []*countedFile, allRows int64) []*countedFile {
 	return slices.DeleteFunc(files, func(f *countedFile) bool { return f.windows == nil })
 }
 
+// readSlots returns a file's part of countConcurrency. An index that is not split is held in memory as a whole.
+func readSlots(f *catalog.File) int64 { return min(1+f.Tail>>20, countConcurrency) }
+
 func (s surveyor) readWindows(ctx context.Context, files []*countedFile) error {
 	g, ctx := errgroup.WithContext(ctx)
 	slots := semaphore.NewWeighted(countConcurrency)
 	for _, f := range files {
 		g.Go(func() error {
-			needed := min(1+f.Tail>>20, countConcurrency) // An index that is not split is held in memory as a whole.
+			needed := readSlots(f.File)
 			if err := slots.Acquire(ctx, needed); err != nil {
 				return err
 			}

@@ -27,7 +27,7 @@ func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, 
 		return appliedRetention{Default: periodsOf(newTunable(o).policy, t), Sizes: map[series.Tenant]int64{t: o.SizeLimits[t]}}
 	}
 	guard := plan.Guard{Share: next.MaxExpireShare, Files: next.Collect.MinFiles}
-	l := forecast{surveyor{bucket: b, snapshot: s, cache: new(groupCache)}, next.Rules, 0, now, guard}.losses(ctx, of(old), of(next), []series.Tenant{t})[t]
+	l := forecast{surveyor{bucket: b, snapshot: s, cache: new(groupCache), probes: new(probeCache)}, next.Rules, 0, now, guard}.losses(ctx, of(old), of(next), []series.Tenant{t})[t]
 	return l.share, l.err
 }
 
@@ -127,15 +127,15 @@ func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, s
 		if totalSize(files) <= min(from, to) {
 			continue
 		}
+		err := f.findRepeats(ctx, files)
 		v := f.survey(ctx, files, allReads)
 		v.keepHidden(changed)
 		v.expire(cutoffs)
-		unmerged, err := f.unmergedBytes(ctx, files)
-		doubt := -unmerged
-		if v.err = cmp.Or(v.err, err); lowered(old.Sizes[t], next.Sizes[t]) { // The merge may free nothing.
+		var doubt float64
+		if v.err = cmp.Or(v.err, err); lowered(old.Sizes[t], next.Sizes[t]) {
 			doubt = v.sampling + v.unreadable
 		}
-		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, -unmerged, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
+		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, 0, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
 		v.expire(cutoffs)
 	}
 	return surveys, cutoffs

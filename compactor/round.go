@@ -187,7 +187,8 @@ func (c *Compactor) pick(jobs []plan.Job, r round) []plan.Job {
 	var first, preferred []plan.Job
 	for _, j := range jobs {
 		switch {
-		case c.opts.Owns != nil && !r.cleanAll && !c.opts.Owns(j.Tenant, j.Partition):
+		// Only the node that applies retention knows of duplicates.
+		case c.opts.Owns != nil && !r.cleanAll && j.Kind != plan.Deduplicate && !c.opts.Owns(j.Tenant, j.Partition):
 		case !r.tries.ready(j, c.now()):
 		case r.prefer != nil && r.prefer(j):
 			preferred = append(preferred, j)
@@ -259,7 +260,7 @@ func (c *Compactor) work(ctx context.Context, s *catalog.Snapshot, j plan.Job) e
 	if err != nil {
 		return err
 	}
-	if j.Why == plan.WhyRetention {
+	if j.Why == plan.WhyRetention || j.Kind == plan.Deduplicate {
 		c.addRewritten(res.OutputBytes)
 	}
 	if isNoOp(j, res) {

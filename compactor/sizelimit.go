@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"herringbone/compactor/plan"
@@ -23,7 +24,7 @@ import (
 // Expiry frees nothing until the grace period is over, so it cannot wait for the limit to be reached. It keeps the retained rows
 // and the WAL within 80% of the limit. The rest is four margins of 5%, for:
 //
-//   - expired and deleted rows in live files. Beyond the margin, those files are rewritten.
+//   - expired, deleted and repeated rows in live files. Beyond the margin, those files are rewritten.
 //   - files that await deletion. Beyond the margin, compaction waits if space is short.
 //   - the output of a running job. Days and longer units that exceed the margin are not merged.
 //   - the data that arrives during one grace period.
@@ -38,6 +39,7 @@ const urgentFlushes = 24
 type quota struct {
 	*survey
 	limit, budget, garbage, wal int64
+	rewritten                   int64 // By recent jobs that free space.
 	partitions                  int
 }
 
@@ -84,10 +86,9 @@ func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 	return garbage, err
 }
 
-// measure returns the quota of a tenant or of WholeStore. It reads at most maxReads indexes.
-func (c *Compactor) measure(ctx context.Context, by surveyor, scope series.Tenant, limit int64, garbage garbageFiles, maxReads int) *quota {
-	s := by.snapshot
-	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope])}, plan.FilesOf(s, tenantsOf(s, scope)...)
+// measure returns the quota of a tenant or of WholeStore. It surveys the files only if they exceed the budget.
+func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, surveyOf func([]*catalog.File) *survey) *quota {
+	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope]), rewritten: c.addRewritten(0)}, plan.FilesOf(s, tenantsOf(s, scope)...)
 	if scope == WholeStore {
 		for _, files := range garbage {
 			q.garbage += totalSize(files)
@@ -100,7 +101,7 @@ func (c *Compactor) measure(ctx context.Context, by surveyor, scope series.Tenan
 	}
 	q.survey, q.budget, q.partitions = &survey{live: totalSize(files)}, budget(scope, limit, q.wal), len(partitions)
 	if q.live > q.budget {
-		q.survey = by.survey(ctx, files, maxReads)
+		q.survey = surveyOf(files)
 	}
 	return q
 }
@@ -132,6 +133,11 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 	if err != nil {
 		return fmt.Errorf("apply size limits: %w", err)
 	}
+	quarantined, err := c.scrubber.Quarantined(ctx)
+	if err != nil {
+		return fmt.Errorf("apply size limits: %w", err)
+	}
+	c.probes.sweep(c.opts.Catalog.Snapshot())
 	var errs []error
 	for _, scope := range append(c.opts.Catalog.Snapshot().Tenants(), WholeStore) {
 		if scope != WholeStore && limits[scope] == 0 { // The store's pass also ends the tombstones of removed limits.
@@ -143,22 +149,25 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		}
 		s := c.opts.Catalog.Snapshot()
 		by := c.surveyor(s)
-		by.periods[underOld] = accepted
-		q := c.measure(ctx, by, scope, limits[scope], nil, allReads)
+		by.periods[underOld], by.quarantined = accepted, quarantined
+		var err error
+		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
+			err = by.findRepeats(ctx, files)
+			return by.survey(ctx, files, allReads)
+		})
+		if err != nil {
+			if unreadable := (fileError{}); errors.As(err, &unreadable) && errors.Is(err, syscall.EIO) { // It must not hold up the limit forever.
+				err = c.scrubber.Unreadable(ctx, unreadable.file, err)
+			}
+			errs = append(errs, fmt.Errorf("apply the size limit of %s: %w", scopeName(scope), err))
+			continue
+		}
 		q.keepHidden(nil)
 		if q.unreadable > 0 && ctx.Err() == nil {
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) // Doubt beyond a margin waits for rewrites.
 		cutoff := q.cutoff(underOld, q.budget, doubt, now)
-		if cutoff > math.MinInt64 {
-			unmerged, err := by.unmergedBytes(ctx, plan.FilesOf(s, tenantsOf(s, scope)...))
-			if err != nil {
-				errs = append(errs, fmt.Errorf("apply the size limit of %s: %w", scopeName(scope), err))
-				continue
-			}
-			cutoff = q.cutoff(underOld, q.budget, doubt-unmerged, now)
-		}
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
@@ -221,8 +230,10 @@ func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapsho
 		if err != nil {
 			return nil, nil, err
 		}
+		by := c.surveyor(s)
+		by.repeats = c.probes.repeats()
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
-			q := c.measure(ctx, c.surveyor(s), scope, applied.Sizes[scope], garbage, expiryChecksPerPlan)
+			q := c.measure(s, scope, applied.Sizes[scope], garbage, func(files []*catalog.File) *survey { return by.survey(ctx, files, expiryChecksPerPlan) })
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
 		}
 	}
@@ -242,7 +253,7 @@ func (all quotas) of(t series.Tenant) []*quota {
 	return slices.DeleteFunc([]*quota{all[t], all[WholeStore]}, func(q *quota) bool { return q == nil })
 }
 
-// constrain tells the planner how large units may be, and which files to rewrite: those that have expired the most.
+// constrain tells the planner how large units may be, and which files to rewrite: those that may shrink the most.
 func (all quotas) constrain(state *plan.State) {
 	if len(all) == 0 {
 		return
@@ -257,30 +268,37 @@ func (all quotas) constrain(state *plan.State) {
 	}
 	rewrite := map[string]bool{}
 	maps.Copy(rewrite, state.Expired)
-	state.Expired = rewrite
+	state.Expired, state.Duplicates = rewrite, map[string]int64{}
 	for _, q := range all {
 		excess := float64(q.live-q.margin()) + q.unproven - q.unreadable - retained(q.extents, current, math.MinInt64)
 		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
 			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))
 		}) {
-			if excess > 0 && !state.Quarantined[f.ID] {
-				rewrite[f.ID], excess = true, excess-q.hidden[f]*float64(f.Size)
+			if excess <= 0 || state.Quarantined[f.ID] {
+				continue
+			}
+			if excess -= q.hidden[f] * float64(f.Size); q.repeats[f.ID] != nil {
+				maps.Copy(state.Duplicates, q.repeats[f.ID].rewrite)
+			} else {
+				rewrite[f.ID] = true
 			}
 		}
 	}
 }
 
 // admit reports whether a job may start, and if so counts its inputs as garbage. A job waits only for space that garbage
-// collection is going to free, so it cannot wait forever.
+// collection is going to free, so it cannot wait forever. Deduplication often writes nothing, so only its output holds it back.
 func (all quotas) admit(j plan.Job, flushesUrgent bool) bool {
 	bytes := totalSize(j.FilesRead())
-	full := func(q *quota) bool { return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() }
+	full := func(q *quota) bool {
+		return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() && (j.Kind != plan.Deduplicate || q.rewritten > q.margin())
+	}
 	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*catalog.File).Flushed)
 	if !urgent && slices.ContainsFunc(all.of(j.Tenant), full) {
 		return false
 	}
 	for _, q := range all.of(j.Tenant) {
-		q.garbage += bytes
+		q.garbage, q.rewritten = q.garbage+bytes, q.rewritten+bytes
 	}
 	return true
 }

@@ -20,7 +20,7 @@ import (
 // This file estimates where in time the visible bytes are, to find the cutoffs of size limits.
 //
 // A row weighs its file's size divided by the file's rows. Tombstones and cutoffs are applied to time ranges of series, so no row
-// counts twice. That leaves four sources of error:
+// counts twice. Nor do repeated samples, which repeats.go finds. That leaves four sources of error:
 //
 //   - The rows of large files are placed in time like a sample of their series. Those of small files count as evenly spaced. This
 //     misplaces only rows of files that span a cutoff or the end of a delete.
@@ -29,6 +29,7 @@ import (
 //     is visible, so two standard errors of the visible bytes are reported as doubt.
 //   - Labels take space too. If the hidden series are sparse, as after a label explosion, the others may take as little as their share
 //     of the file's series or labels. That difference is unproven: a limit has such files rewritten before it expires anything for it.
+//     So is all that remains of a file that repeats samples.
 //   - Unreadable files are left out, and reported as doubt.
 //
 // Doubt counts as visible in the check of a change, and as hidden when a limit is enforced.
@@ -74,7 +75,8 @@ type survey struct {
 	hidden               map[*catalog.File]float64 // The share of each file that a rewrite is expected to free.
 	sampling, unreadable float64                   // Doubt, in bytes.
 	unproven             float64                   // Bytes of the extents that may belong to hidden series.
-	err                  error                     // A read error that may be temporary.
+	repeats              map[string]*repeat
+	err                  error // A read error that may be temporary.
 }
 
 // cutoff returns the time up to which rows must expire for the rest, plus extra bytes, to fit in budget, or math.MinInt64. It
@@ -91,14 +93,17 @@ func (v *survey) cutoff(state int, budget int64, extra float64, now time.Time) i
 
 // surveyor makes surveys of one snapshot.
 type surveyor struct {
-	bucket   bucket.Bucket
-	snapshot *catalog.Snapshot
-	cache    *groupCache
-	periods  [3]map[series.Tenant]catalog.Mask // The tombstones that the old and the new periods would make.
+	bucket      bucket.Bucket
+	snapshot    *catalog.Snapshot
+	cache       *groupCache
+	probes      *probeCache
+	quarantined map[string]bool
+	repeats     map[string]*repeat                // By file ID. Without them, repeated samples count.
+	periods     [3]map[series.Tenant]catalog.Mask // The tombstones that the old and the new periods would make.
 }
 
 func (c *Compactor) surveyor(s *catalog.Snapshot) surveyor {
-	return surveyor{bucket: c.opts.Bucket, snapshot: s, cache: &c.groups}
+	return surveyor{bucket: c.opts.Bucket, snapshot: s, cache: &c.groups, probes: &c.probes}
 }
 
 func (s surveyor) masks(f *catalog.File) (masks [3]catalog.Mask) {
@@ -117,13 +122,13 @@ func selective(t *catalog.Tombstone) bool { return len(t.Matchers)+len(t.Except)
 
 // survey reads at most the given number of indexes, apart from those in the cache.
 func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) *survey {
-	v := &survey{live: totalSize(files), hidden: map[*catalog.File]float64{}}
+	v := &survey{live: totalSize(files), hidden: map[*catalog.File]float64{}, repeats: s.repeats}
 	var selected []*catalog.File
 	for _, f := range files {
 		masks, groups := s.masks(f), []seriesGroup{{minT: f.MinT, maxT: f.MaxT, share: 1}}
 		if hasIndex(f) && slices.ContainsFunc(slices.Concat(masks[:]...), selective) {
 			selected = append(selected, f)
-			v.split(f, f.Size, groups, masks)
+			v.split(f, s.distinctBytes(f), groups, masks)
 			continue
 		}
 		if hasIndex(f) && f.Size > v.live/minStrata {
@@ -131,12 +136,12 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 				groups = read
 			}
 		}
-		v.extents = append(v.extents, v.split(f, f.Size, groups, masks)...)
+		v.extents = append(v.extents, v.split(f, s.distinctBytes(f), groups, masks)...)
 	}
 	var sampled, visible, widest float64
 	for _, stratum := range stratify(selected) {
 		f := slices.MinFunc(stratum, func(a, b *catalog.File) int { return cmp.Compare(drawOrder(a), drawOrder(b)) })
-		masks, bytes := s.masks(f), totalSize(stratum)
+		masks, bytes := s.masks(f), s.distinctBytes(stratum...)
 		groups, err := s.cache.groups(ctx, s.bucket, f, slices.Concat(masks[:]...), v.live, &reads)
 		if err != nil {
 			v.unreadable += float64(bytes)
@@ -151,9 +156,25 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 			visible += min(retained(extents, current, math.MinInt64), retained(extents, underOld, math.MinInt64))
 		}
 	}
+	for _, f := range files {
+		if s.repeats[f.ID] != nil {
+			v.unproven += (1 - v.hidden[f]) * float64(s.distinctBytes(f))
+			v.hidden[f] = 1
+		}
+	}
 	// The binomial error, with one more visible stratum in case the sample has missed them all.
 	v.sampling = 2 * math.Sqrt(widest*(visible+widest)*max(1-visible/max(sampled, 1), 0))
 	return v
+}
+
+// distinctBytes estimates the size of files without their repeated samples. It is at least 1 for each.
+func (s surveyor) distinctBytes(files ...*catalog.File) (bytes int64) {
+	for _, f := range files {
+		if bytes += f.Size; s.repeats[f.ID] != nil {
+			bytes -= int64(s.repeats[f.ID].share * float64(f.Size-1))
+		}
+	}
+	return bytes
 }
 
 // split returns the extents of a file that stands for some bytes, and records its hidden share.

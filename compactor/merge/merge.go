@@ -224,6 +224,8 @@ func (w *task) run() error {
 		err = w.clean()
 	case w.job.Kind == plan.Convert:
 		err = w.convert()
+	case w.job.Kind == plan.Deduplicate:
+		err = w.deduplicate()
 	case w.job.Rows == catalog.Exemplars:
 		err = w.mergeExemplars(w.inputs(), w.target(w.job.Rows, w.inputs()))
 	case w.job.Kind == plan.DropSamples:
@@ -263,7 +265,10 @@ func (w *task) commit() error {
 	e := catalog.Edit{
 		Token: "compact/" + ulid.Make().String(),
 		Add:   w.made, Remove: w.removed(), Needs: w.needed(), Purged: w.purges(),
-		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert,
+		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert || w.job.Kind == plan.Deduplicate,
+	}
+	if w.job.Kind == plan.Deduplicate {
+		e.Token = DeduplicateToken + ulid.Make().String()
 	}
 	if w.idle || len(e.Add) == 0 && len(e.Remove) == 0 {
 		return nil
@@ -326,9 +331,12 @@ func (w *task) removed() []string {
 	return ids
 }
 
-// needed are the inputs that stay.
+// needed are the files that are read and stay.
 func (w *task) needed() []string {
 	var ids []string
+	for _, f := range w.job.Compared {
+		ids = append(ids, f.ID)
+	}
 	for _, in := range w.job.Inputs {
 		if !in.Remove {
 			ids = append(ids, in.ID)
@@ -468,7 +476,11 @@ func (w *task) open(s *source) error {
 		if s.samples, err = block.Open(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {
 			return damaged(f, err)
 		}
-		s.scan = s.samples.Scan(math.MinInt64, math.MaxInt64)
+		minT, maxT := int64(math.MinInt64), int64(math.MaxInt64)
+		if w.job.Kind == plan.Deduplicate && !s.Remove {
+			minT, maxT = w.job.From, w.job.To
+		}
+		s.scan = s.samples.Scan(minT, maxT)
 		s.index = &s.samples.File
 	} else {
 		if s.buckets, err = block.OpenAggregates(r, f.Size, f.Name, f.Size-f.Tail, f.TailCRC); err != nil {

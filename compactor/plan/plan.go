@@ -20,7 +20,7 @@ import (
 
 // Make returns what should be done, the most urgent first: what has many files
 // of level 0, because they cost queries most, then what is oldest. Jobs of one
-// plan share no file, so they may run side by side; each keeps the order of
+// plan share no input, so they may run side by side; each keeps the order of
 // writing whatever becomes of the others. After a commit the plan is made anew.
 //
 // It is a fixed point, where Make returns nothing and will not with time, when
@@ -44,6 +44,9 @@ func Make(in State) []Job {
 	}
 	for _, sh := range p.partitions {
 		p.clean(sh)
+	}
+	for _, sh := range p.partitions {
+		p.deduplicate(sh)
 	}
 	for _, sh := range p.partitions {
 		p.splitOpenUnits(sh)
@@ -126,6 +129,8 @@ type State struct {
 	SplitIndex func(*catalog.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool
+	// Duplicates has the files that are deduplicated, by ID, each with the time of a sample that it shares with another.
+	Duplicates map[string]int64
 	// MaxUnitBytes returns how much of a partition may be merged into one day or longer unit. It may be nil.
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
 }
@@ -216,7 +221,7 @@ func (p *planner) add(j Job) {
 	}
 	j.Iceberg = p.Iceberg[j.Tenant]
 	read := j.FilesRead()
-	_, j.InputMemory = p.cost(p.Levels.runs(read))
+	_, j.InputMemory = p.cost(p.Levels.runs(slices.Concat(read, j.Compared)))
 	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
 	p.jobs = append(p.jobs, j)
 }
@@ -292,10 +297,13 @@ const (
 	DropSamples Kind = "drop_samples"
 	// Convert copies each input to a file in the tenant's current format. It keeps all rows, even hidden ones.
 	Convert Kind = "convert"
+	// Deduplicate rewrites its first input without the samples that older files already have, and with the values that newer
+	// files have for the others. The other inputs are outdated aggregates, which it removes.
+	Deduplicate Kind = "deduplicate"
 )
 
 // Job is one piece of work: its inputs are read, its outputs take their place in
-// one commit. All files of a job are of one tenant and one partition key.
+// one commit. All files of a job are of one tenant and, except in Deduplicate, one partition key.
 //
 // Ownership: inputs are the catalog's; do not modify them.
 type Job struct {
@@ -316,6 +324,10 @@ type Job struct {
 	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
 	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
+	// Compared has, for Deduplicate, all files that may share samples with the input between From and To. Several jobs of a plan
+	// may read them.
+	Compared []*catalog.File
+	From, To int64
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
 	// seem older than the samples they were made of. Coarsen has one rule.
@@ -357,10 +369,10 @@ func (j *Job) Check() error {
 		return invalid("job has no downsampling rule")
 	}
 	for _, in := range j.Inputs {
-		if in.Tenant != j.Tenant || in.Partition != j.Partition {
+		if in.Tenant != j.Tenant || in.Partition != j.Partition && j.Kind != Deduplicate {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
-		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == Merge && j.Rows == catalog.Samples) {
+		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == catalog.Samples) {
 			return invalid("input " + in.ID + " is the only remaining copy of its data")
 		}
 	}

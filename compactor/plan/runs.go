@@ -15,15 +15,16 @@ import (
 // first series, and the order of writes is checked per file.
 
 type runKey struct {
-	kind    catalog.Kind
-	dropped bool
-	level   int
-	unit    Unit
-	windows span  // Below LevelDay.
-	seq     int64 // At level 0.
+	partition string
+	kind      catalog.Kind
+	dropped   bool
+	level     int
+	unit      Unit
+	windows   span  // Below LevelDay.
+	seq       int64 // At level 0.
 }
 
-// runs groups the files of a partition, in the order of each run's first file.
+// runs groups files, in the order of each run's first file.
 func (l Levels) runs(files []*catalog.File) (runs [][]*catalog.File) {
 	at := map[runKey]int{}
 	var last runKey
@@ -33,7 +34,7 @@ func (l Levels) runs(files []*catalog.File) (runs [][]*catalog.File) {
 			runs = append(runs, []*catalog.File{f})
 			continue
 		}
-		key := runKey{kind: f.Kind, dropped: f.SamplesDropped, level: f.Level, unit: UnitOfFile(f)}
+		key := runKey{partition: f.Partition, kind: f.Kind, dropped: f.SamplesDropped, level: f.Level, unit: UnitOfFile(f)}
 		if f.Level < LevelDay {
 			key.windows = l.windows(f)
 		}

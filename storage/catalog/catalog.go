@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -406,7 +407,7 @@ func (c *Catalog) Deleted(ctx context.Context, t time.Time, limit int) ([]Delete
 func (c *Catalog) Collectable(ctx context.Context, t, held time.Time, limit int) ([]DeletedFile, error) {
 	var files []DeletedFile
 	collect := func(r *fileRow, err error) error {
-		files = append(files, DeletedFile{File: r.File, At: r.DeletedAt})
+		files = append(files, DeletedFile{File: r.File, At: r.DeletedAt, Version: r.Changed})
 		return err
 	}
 	err := c.look(ctx, func(tx *transaction) error {
@@ -423,6 +424,26 @@ func (c *Catalog) Collectable(ctx context.Context, t, held time.Time, limit int)
 		return nil, fmt.Errorf("list deleted files: %w", err)
 	}
 	return files, nil
+}
+
+// RemovedBy returns the versions of the commits whose tokens have a prefix, from the time in which files were removed.
+func (c *Catalog) RemovedBy(ctx context.Context, prefix string, files []DeletedFile) (map[int64]bool, error) {
+	from, to, versions := int64(math.MaxInt64), int64(0), map[int64]bool{}
+	for i := range files {
+		from, to = min(from, files[i].At), max(to, files[i].At)
+	}
+	err := c.look(ctx, func(t *transaction) error {
+		return each(ctx, t, "commits", func(row scanner) error {
+			var version int64
+			err := row.Scan(&version)
+			versions[version] = true
+			return err
+		}, `SELECT version FROM commits WHERE committed_at BETWEEN ? AND ? AND substr(token, 1, ?) = ?`, from, to, len(prefix), prefix)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("look up commit tokens: %w", err)
+	}
+	return versions, nil
 }
 
 // clock returns the time in milliseconds by which commits are dated: that of a shared

@@ -40,7 +40,7 @@ type Edit struct {
 	// snapshot must set it. The edit is an ErrConflict if the database has since lost or recommitted
 	// commits, or if later edits added aggregates of the same partition key and kind in the same days.
 	Base int64
-	// Rewrite means that the added files contain only rows of the removed ones, so they do not conflict with later aggregates.
+	// Rewrite means that the added files contain only series and timestamps of the removed ones, so they do not conflict with later aggregates.
 	Rewrite bool
 	// Least, if not 0, is the least number that the commit may get.
 	Least int64

@@ -367,7 +367,8 @@ type Finding struct {
 // DeletedFile is a file that an edit removed.
 type DeletedFile struct {
 	File
-	At int64 // Time of the removal in milliseconds.
+	At      int64 // Time of the removal in milliseconds.
+	Version int64 // Of the commit that removed it.
 }
 
 // Sighting is one thing that a metric was said to mean, and when.

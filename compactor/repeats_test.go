@@ -1,0 +1,358 @@
+package compactor
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"os"
+	"reflect"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage/block"
+	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+// worlds returns the number of random histories. SEEDS multiplies it.
+func worlds(n int) int {
+	factor, _ := strconv.Atoi(os.Getenv("SEEDS"))
+	return n * max(factor, 1)
+}
+
+// newLimitedNode runs real compaction. The limit is set later, and needs no confirmation.
+func newLimitedNode(t *testing.T) (y *testNode, setLimit func(int64, func(*Options))) {
+	y = newTestNode(t, nil)
+	y.rig.Options = block.Options{Labels: []string{"i"}}
+	return y, func(limit int64, change func(*Options)) {
+		y.rebuild(func(o *Options) {
+			o.SizeLimits, o.DutyUnderLoad, o.MaxExpireShare, o.Collect.MinFiles = map[series.Tenant]int64{WholeStore: limit}, 1, 1, 1
+			if change != nil {
+				change(o)
+			}
+		})
+		y.executor, y.plan = y.merger, plan.Make
+	}
+}
+
+// importAs flushes the samples of some days, with one file for each unit of a size and each hash partition.
+func (y *testNode) importAs(size series.UnitSize, partitions int, all []compacttest.Series, from, to int64) {
+	slices.SortFunc(all, func(a, b compacttest.Series) int { return series.Compare(a.Labels, b.Labels) })
+	var e catalog.Edit
+	for from < to {
+		unit := series.UnitOf(size, from)
+		end, byKey := min(to, unit.Day+int64(unit.Days)), map[string][]compacttest.Series{}
+		for _, s := range all {
+			var part series.Samples
+			first, last := s.Samples.Range(from*series.DayMillis, end*series.DayMillis-1)
+			if part.AppendRange(s.Samples, first, last); part.Len() > 0 {
+				key := series.Template{{Label: "i", Buckets: partitions}}.Key(s.Labels)
+				byKey[key] = append(byKey[key], compacttest.Series{Labels: s.Labels, Samples: &part})
+			}
+		}
+		for _, key := range slices.Sorted(maps.Keys(byKey)) {
+			f := y.rig.Write(unit, plan.LevelFlushed, catalog.Samples, func(buf *bytes.Buffer) (block.Meta, error) {
+				w, err := block.NewWriter(buf, y.rig.Options)
+				y.must(err)
+				for _, s := range byKey[key] {
+					y.must(w.Append(s.Labels, s.Samples))
+				}
+				return w.Close()
+			})
+			f.Created, f.Partition = y.now.UnixMilli(), key
+			e.Add = append(e.Add, f)
+		}
+		from = end
+	}
+	if len(e.Add) > 0 {
+		y.rig.Edit(e)
+	}
+}
+
+func (y *testNode) usedBytes() int64 {
+	totals, err := y.catalog.Totals(y.t.Context())
+	y.must(err)
+	return totals.LiveBytes + totals.RemovedBytes
+}
+
+// maintain runs all maintenance every hour or so.
+func (y *testNode) maintain(runs int) {
+	y.t.Helper()
+	for range runs {
+		y.must(y.RunOnce(y.t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+		if tombstones := y.catalog.Snapshot().Tombstones("default"); slices.ContainsFunc(tombstones, plan.IsSizeTombstone) {
+			y.t.Fatalf("samples expired: %+v", *tombstones[len(tombstones)-1])
+		}
+		y.now = y.now.Add(61 * time.Minute)
+	}
+}
+
+// sparseSeries returns series with one sample per day, whose labels are most of their size.
+func sparseSeries(r *rand.Rand, count int, first, days int64) (all []compacttest.Series) {
+	for range count {
+		var samples series.Samples
+		for d := range days {
+			samples.AppendFloat((first+d)*series.DayMillis, 1, 0)
+		}
+		all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(fmt.Sprintf("sparse i=%x", r.Uint64())), Samples: &samples})
+	}
+	return all
+}
+
+// negated returns the series with other values of the same size.
+func negated(all []compacttest.Series) (changed []compacttest.Series) {
+	for _, s := range all {
+		var samples series.Samples
+		for i, t := range s.Samples.Times {
+			samples.AppendFloat(t, -s.Samples.Values[i], 0)
+		}
+		changed = append(changed, compacttest.Series{Labels: s.Labels, Samples: &samples})
+	}
+	return changed
+}
+
+// Parts of data that fits a limit are imported again, with the same or other values, in any units and partitions. Nothing may
+// expire, and usage must return to the limit.
+func TestSizeLimitWithRepeatedImportsModel(t *testing.T) {
+	const days, perDay = 12, 720
+	for world := range worlds(8) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			y, setLimit := newLimitedNode(t)
+			y.now = y.now.Add(time.Duration(r.IntN(31*24)) * time.Hour)
+			first := series.Day(y.now.UnixMilli()) - days
+			all := append(randomSeries(r, first*series.DayMillis, series.DayMillis/perDay, days*perDay), sparseSeries(r, r.IntN(2)*1000, first, days)...)
+			y.importAs(series.UnitSize(r.IntN(6)), 2, all, first, first+days)
+			limit := y.usedBytes() * 3 / 2
+			setLimit(limit, nil)
+			y.maintain(r.IntN(4))
+			for range 1 + r.IntN(4) {
+				again := slices.DeleteFunc(slices.Clone(all), func(compacttest.Series) bool { return r.IntN(4) == 0 })
+				if r.IntN(2) == 0 {
+					again = negated(again)
+				}
+				y.importAs(series.UnitSize(r.IntN(6)), 2+r.IntN(2), again, first+r.Int64N(days/2), first+days-r.Int64N(days/2))
+				y.maintain(r.IntN(3))
+			}
+			want, runs := y.rig.Visible(), 0
+			for ; runs == 0 || y.usedBytes() > limit; runs++ {
+				if y.maintain(1); runs == 48 {
+					t.Fatalf("usage stays at %d%% of the limit", 100*y.usedBytes()/limit)
+				}
+			}
+			t.Logf("usage was within the limit after %d runs", runs)
+			y.now = y.now.Add(wholeDay)
+			y.maintain(3)
+			if !reflect.DeepEqual(y.rig.Visible(), want) {
+				t.Error("the samples have changed")
+			}
+		})
+	}
+}
+
+// Each copy repeats the labels for every day, and is many times larger than the original.
+func TestLargerCopiesDisplaceNothing(t *testing.T) {
+	for _, change := range []func([]compacttest.Series) []compacttest.Series{slices.Clone[[]compacttest.Series], negated} {
+		y, setLimit := newLimitedNode(t)
+		first := series.Day(y.now.UnixMilli()) - 20
+		all := sparseSeries(rand.New(rand.NewPCG(1, 1)), 1000, first, 20)
+		y.importAs(series.UnitYear, 1, all, first, first+20)
+		limit := 2 * y.usedBytes()
+		setLimit(limit, func(o *Options) { o.MaxExpireShare = 0.5 })
+		y.maintain(1)
+		y.importAs(series.UnitDay, 1, change(all), first, first+20)
+		if y.usedBytes() < 4*limit {
+			t.Fatalf("the copy has only %d bytes", y.usedBytes())
+		}
+		want := y.rig.Visible()
+		y.maintain(4)
+		if used := y.usedBytes(); used > limit || !reflect.DeepEqual(y.rig.Visible(), want) {
+			t.Errorf("%d of %d bytes are used, or the samples have changed", used, limit)
+		}
+	}
+}
+
+// An import that repeats a few samples still counts, and its older files are not rewritten.
+func TestPartlyRepeatedImportCountsTowardsTheLimit(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	first := series.Day(y.now.UnixMilli()) - 40
+	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, series.DayMillis/720, 40*720)
+	y.importAs(series.UnitDay, 1, all[:1], first, first+40)
+	originals, limit := y.live(), 3*y.usedBytes()
+	setLimit(limit, func(o *Options) { o.Levels.SparseRows = 0 })
+	y.must(y.Expire(t.Context(), y.now))
+	y.importAs(series.UnitYear, 1, all, first, first+40)
+	y.maintain(1)
+	if live := y.live(); len(live) != 41 || !slices.Equal(live[:40], originals) {
+		t.Errorf("%d files are live, or the originals were rewritten", len(live))
+	}
+	for range 6 {
+		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+		y.now = y.now.Add(61 * time.Minute)
+	}
+	if used := y.usedBytes(); used > limit || used < limit*7/10 {
+		t.Errorf("%d of %d bytes are used", used, limit)
+	}
+}
+
+// The repeated series have 1% of the rows and half of the bytes.
+func TestRepeatedSparseSeriesAreFound(t *testing.T) {
+	for world := range uint64(8) {
+		y, _ := newLimitedNode(t)
+		r, day := rand.New(rand.NewPCG(world, 1)), series.Day(y.now.UnixMilli())-3
+		sparse, dense := sparseSeries(r, 1000, day, 1), randomSeries(r, day*series.DayMillis, 1000, 25_000)
+		for _, s := range dense {
+			clear(s.Samples.Values)
+		}
+		y.importAs(series.UnitDay, 1, sparse, day, day+1)
+		y.importAs(series.UnitDay, 1, append(sparse, dense...), day, day+1)
+		by := y.surveyor(y.catalog.Snapshot())
+		if err := by.findRepeats(t.Context(), y.rig.Live(catalog.Samples)); err != nil || len(by.repeats) != 1 {
+			t.Errorf("world %d: %d files repeat samples: %v", world, len(by.repeats), err)
+		}
+	}
+}
+
+// conflictingSeries draws from few times and values, so that writes often repeat or overwrite each other.
+func conflictingSeries(r *rand.Rand, first, days int64) (all []compacttest.Series) {
+	for _, i := range r.Perm(6)[:1+r.IntN(6)] {
+		var s series.Samples
+		for t := first * series.DayMillis; t < (first+days)*series.DayMillis; t += series.DayMillis / 4 {
+			switch v := r.IntN(2); r.IntN(8) {
+			case 0, 1:
+			case 2:
+				s.AppendFloat(t, math.Float64frombits(value.StaleNaN), 0)
+			case 3:
+				s.AppendFloat(t, 0, int64(v))
+			case 4:
+				s.AppendHistogram(series.Histogram{T: t, Start: int64(r.IntN(2)), H: &histogram.Histogram{Sum: math.NaN(), CounterResetHint: histogram.CounterResetHint(v)}})
+			case 5:
+				s.AppendHistogram(series.Histogram{T: t, FH: &histogram.FloatHistogram{Sum: float64(v)}})
+			default:
+				s.AppendFloat(t, float64(v), 0)
+			}
+		}
+		all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(fmt.Sprintf("m%d i=%d", i/3, i)), Samples: &s})
+	}
+	return all
+}
+
+// Jobs run in any order, on outdated snapshots, between writes, deletes and quarantines. They never change what a query sees, and
+// in the end no sample is stored twice.
+func TestDeduplicationModel(t *testing.T) {
+	const days = 10
+	for world := range worlds(12) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			y, setLimit := newLimitedNode(t)
+			setLimit(1<<40, nil)
+			first, quarantined, levels := series.Day(y.now.UnixMilli())-20, map[string]bool{}, plan.DefaultLevels()
+			levels.MemoryBytes, levels.Level0Files = []int64{0, 1 << 20}[r.IntN(2)], []int{4, 100}[r.IntN(2)]
+			write := func() {
+				from := first + r.Int64N(days)
+				switch files := y.rig.Live(catalog.Samples); {
+				case r.IntN(8) == 0:
+					y.rig.AddTombstone(from*series.DayMillis, (from+1)*series.DayMillis, compacttest.Selector(t, "i", fmt.Sprint(r.IntN(6)))...)
+				case r.IntN(8) == 0 && len(files) > 0:
+					quarantined[files[r.IntN(len(files))].ID] = true
+				default:
+					y.importAs(series.UnitSize(r.IntN(3)), 1+r.IntN(2), conflictingSeries(r, first, days), from-r.Int64N(days), from+1)
+				}
+			}
+			compact := func(between func()) (jobs int) {
+				s := y.catalog.Snapshot()
+				by := y.surveyor(s)
+				by.quarantined = quarantined
+				y.must(by.findRepeats(t.Context(), plan.FilesOf(s, "default")))
+				y.probes.sweep(s)
+				state := plan.State{Files: s.All(), Mask: s.Mask, Now: y.now.UnixMilli(), Levels: levels, Quarantined: quarantined, Duplicates: map[string]int64{}}
+				for _, repeat := range y.probes.repeats() {
+					maps.Copy(state.Duplicates, repeat.rewrite)
+				}
+				planned := plan.Make(state)
+				r.Shuffle(len(planned), func(i, k int) { planned[i], planned[k] = planned[k], planned[i] })
+				for _, j := range planned {
+					if slices.ContainsFunc(j.Compared, func(f *catalog.File) bool { return state.Quarantined[f.ID] }) && between == nil {
+						t.Fatalf("%v reads a quarantined file", j)
+					}
+					if between != nil && r.IntN(4) == 0 {
+						between()
+					}
+					want := y.rig.Visible()
+					if _, err := y.merger.Run(t.Context(), s, j); err != nil && !y.lost(err) {
+						t.Fatal(err)
+					}
+					if !reflect.DeepEqual(y.rig.Visible(), want) {
+						t.Fatalf("%v changed the samples", j)
+					}
+				}
+				return len(planned)
+			}
+			settle := func() {
+				for plans := 0; compact(nil) > 0; plans++ {
+					if plans == 100 {
+						t.Fatal("jobs do not end")
+					}
+				}
+			}
+			for range 3 {
+				for range 1 + r.IntN(3) {
+					write()
+				}
+				compact(write)
+			}
+			settle()
+			clear(quarantined)
+			levels.MemoryBytes = 0 // The files of one timestamp may not have fitted.
+			settle()
+			var stored, visible int64
+			for _, f := range y.rig.Live(catalog.Samples) {
+				stored += f.Rows
+			}
+			for _, samples := range y.rig.Visible() {
+				visible += int64(len(samples))
+			}
+			if stored > visible+visible/20 { // Probes can miss a few.
+				t.Errorf("%d samples are stored in %d rows", visible, stored)
+			}
+		})
+	}
+}
+
+// Aggregates that were made while a sample had another value must not seem current when its later writes are gone.
+func TestDeduplicationRemovesOutdatedAggregates(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	day := series.Day(y.now.UnixMilli()) - 3
+	all := randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 10_000, 8000)
+	y.importAs(series.UnitDay, 1, negated(all), day, day+1)
+	setLimit(2*y.usedBytes(), func(o *Options) {
+		o.Levels.Level0Age, o.Levels.LateAge = wholeDay, wholeDay
+		o.Rules = []plan.Rule{{Tenant: "default", Resolution: series.DayMillis, KeepSamples: true}}
+	})
+	y.maintain(2)
+	y.importAs(series.UnitDay, 1, all, day, day+1)
+	for range 5 {
+		y.maintain(1)
+		for _, a := range y.rig.Live(catalog.Aggregates(series.DayMillis)) {
+			current := !slices.ContainsFunc(y.rig.Live(catalog.Samples), func(f *catalog.File) bool { return !a.MayReplace(f) })
+			if got, want := slices.Max(y.rig.ReadBuckets(a)[all[0].Labels.String()].Maxs), slices.Max(all[0].Samples.Values); current && got != want {
+				t.Fatalf("the maximum is %v, want %v", got, want)
+			}
+		}
+	}
+	if files := y.live(); len(files) != 2 || y.rig.Live(catalog.Samples)[0].Seq != 1 {
+		t.Errorf("want the original file and its aggregates, got %d files", len(files))
+	}
+}
