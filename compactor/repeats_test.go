@@ -356,3 +356,19 @@ func TestDeduplicationRemovesOutdatedAggregates(t *testing.T) {
 		t.Errorf("want the original file and its aggregates, got %d files", len(files))
 	}
 }
+
+// A small backfill that spans a month, and a later write inside it, are no reason to rewrite all of that month.
+func TestSizeLimitKeepsUnitsSmallUnderABackfill(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	r, month := rand.New(rand.NewPCG(1, 1)), series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-50)
+	end := month.Day + int64(month.Days)
+	y.importAs(series.UnitMonth, 1, sparseSeries(r, 1, month.Day, int64(month.Days)), month.Day, end)
+	y.importAs(series.UnitDay, 1, append(randomSeries(r, month.First(), series.DayMillis/720, 720*month.Days), sparseSeries(r, 1, month.Day, 31)...), month.Day, end)
+	limit := y.usedBytes() * 4 / 3
+	setLimit(limit, nil)
+	for range 3 {
+		if y.maintain(1); y.usedBytes() > limit {
+			t.Fatalf("%d of %d bytes are used", y.usedBytes(), limit)
+		}
+	}
+}

@@ -172,7 +172,7 @@ func (h *history) end() {
 		h.checkClean()
 		h.checkAggregates()
 	}
-	if !ever && len(h.templates) == 1 {
+	if !ever && len(h.templates) == 1 && h.in.MaxUnitBytes == nil {
 		for _, group := range h.groups() {
 			p := newPlanner(h.input())
 			checkFixed(h.t, h.in.Levels, p.used(group.partitionFiles), group.files, func(u Unit) bool { return len(p.samplesDropped(group.partitionFiles, u)) == 0 })
@@ -273,5 +273,19 @@ func checkFixed(t *testing.T, l Levels, used []int, files []*catalog.File, count
 				t.Fatalf("%v has %d files below its %s, %d would do, %d are touched", u.Unit, n, levelName(level), need, touched)
 			}
 		}
+	}
+}
+
+// Under a size limit more files remain, but the newest write still wins and the jobs end.
+func TestPlanConvergesUnderASizeLimit(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(40) {
+		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
+			h := newHistory(t, seed)
+			limit := h.rowSize << h.rng.IntN(6)
+			h.in.MaxUnitBytes = func(series.Tenant, int64) int64 { return limit }
+			h.live()
+			h.end()
+		})
 	}
 }

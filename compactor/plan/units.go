@@ -162,7 +162,7 @@ const maxUnitBytes = 64 << 30
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
 	overShare := p.MaxUnitBytes != nil && size(u.lower) > p.MaxUnitBytes(sh.tenant, sh.bytes)
-	huge := (overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes) && !u.blocks()
+	huge := overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes && !u.blocks()
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
 		return true, true
