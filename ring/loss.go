@@ -14,6 +14,7 @@ import (
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
+	"herringbone/storage/series"
 )
 
 // recordShardLoss is called before a flush without a quorum, with the other replicas that take part. It records a loss
@@ -68,10 +69,39 @@ func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event str
 	if _ = json.Unmarshal([]byte(h.About), &told); !told.Unflushed && !told.Writable { // Another version may have other fields.
 		return nil
 	}
-	return backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event})
+	return backup.RecordLoss(ctx, m.catalog, backup.Loss{
+		WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event, Version: max(m.catalog.Snapshot().Version(), 1),
+	})
 }
 
-// restoredPrefix begins the names of the old WALs that come from a backup.
+// setAsideAbandoned keeps a node from replaying a private WAL that deletes have stopped waiting for. It is recovered like
+// one from a backup instead, without the samples that were deleted since.
+func (r *Ring) setAsideAbandoned(ctx context.Context) error {
+	c := r.opts.Catalog
+	if !c.Known() {
+		return nil
+	}
+	loss, err := backup.Abandoned(ctx, c, r.self.ID)
+	if errors.Is(err, series.ErrOverload) { // A node starts without its catalog.
+		return nil
+	} else if loss == nil {
+		return err
+	}
+	if found, err := backup.HasPrivateWAL(r.opts.Dir, loss.Flushed); !found {
+		return err
+	}
+	r.log.Warn("the store has continued without this node's WAL; recovering the samples that were not deleted or overwritten since", "cause", loss.Cause)
+	if err := backup.EndTimeline(ctx, c); err != nil { // The new WAL reuses the name and segment numbers.
+		return err
+	}
+	known := checkpoint{Format: checkpointFormat, CatalogVersion: loss.Version, FlushedSegment: loss.Flushed, LastDelete: loss.Detected.UnixMilli()}
+	if err := recoverLater(r.opts.Dir, filepath.Join(r.opts.Dir, "wal"), known); err != nil {
+		return err
+	}
+	return backup.SetWALInUse(ctx, c, r.self.ID, "") // So that the WAL does not seem to be missing.
+}
+
+// restoredPrefix begins the names of the old WALs that any node recovers, even if it is not a replica.
 const restoredPrefix = "restored"
 
 // RestoreWAL adds an old WAL to the data directory of a node, which may be running and recovers it like its own (earlier.go).
@@ -86,6 +116,11 @@ func RestoreWAL(dataDir string, p backup.Point, download func(dir string) (versi
 	if c.CatalogVersion, err = download(dir); err != nil {
 		return err
 	}
+	return recoverLater(dataDir, dir, c)
+}
+
+// recoverLater turns a directory of segments into an old WAL of a data directory.
+func recoverLater(dataDir, dir string, c checkpoint) error {
 	text, err := json.Marshal(c)
 	if err == nil {
 		err = fsys.Replace(filepath.Join(dir, checkpointName), text)

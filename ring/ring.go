@@ -165,6 +165,9 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 		if r.Member, err = joinCatalog(ctx, o.Catalog, o.Self.Name, o.Self.ID, o.Compacts); err != nil {
 			return nil, err
 		}
+		if err := r.setAsideAbandoned(ctx); err != nil {
+			return nil, fmt.Errorf("check whether this node was forgotten: %w", err)
+		}
 		r.inCluster, r.isReplica = o.Self.Size > 1, o.Listen != nil
 		o.About.LayoutFormat = catalog.LayoutFormat
 		o.About.AssignedShard = o.Self.Assigned

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -159,4 +160,54 @@ func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
 	a.startReady()
 	check(a, `host="y"}0`)
 	check(b, `host="y"}0`)
+}
+
+// A node that was forgotten starts again. It undoes neither deletes nor overwrites, and its other samples come back.
+func TestForgottenNodeReturns(t *testing.T) {
+	t.Parallel()
+	nodes := neighbours(t, "a", "b")
+	a, b := nodes[0], nodes[1]
+	at := time.Now().Add(-time.Hour).UnixMilli()
+	write := func(n *runningNode, host string, value float64) {
+		n.mustSend(protocolTwo, []sent{{labels: labels.FromStrings("__name__", "shared", "host", host), points: []point{floatPoint(at, value)}}})
+	}
+	mustDelete := func(host string) {
+		if err := b.deleteHost(host); err != nil {
+			t.Fatal(err)
+		}
+	}
+	awaitValues := func(want string) {
+		t.Helper()
+		await(t, want, time.Minute, func() error {
+			all, err := a.readSamples(at, at, everything)
+			var got []string
+			for name, points := range all {
+				got = append(got, fmt.Sprint(strings.Split(name, `"`)[3], "=", math.Float64frombits(points[0].bits)))
+			}
+			if slices.Sort(got); err != nil || strings.Join(got, " ") != want {
+				return fmt.Errorf("got %q: %w", got, err)
+			}
+			return nil
+		})
+	}
+	write(b, "kept", 1)
+	mustDelete("kept")
+	for _, host := range []string{"deleted", "kept", "overwritten"} {
+		write(a, host, 1)
+	}
+	a.process.kill()
+	await(t, "the node to be forgotten", 2*time.Minute, func() error {
+		_, err := b.do(http.MethodPost, "/-/replicas/forget?node=a", "", nil)
+		return err
+	})
+	mustDelete("deleted")
+	write(b, "overwritten", 2)
+	b.flush()
+	a.startReady()
+	awaitValues("kept=1 overwritten=2")
+
+	write(a, "deleted", 3) // The new WAL is replayed as usual.
+	a.process.kill()
+	a.startReady()
+	awaitValues("deleted=3 kept=1 overwritten=2")
 }
