@@ -1,13 +1,16 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -78,6 +81,36 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 		got := all[labels.FromStrings("__name__", "m", "i", "0").String()]
 		if err != nil || len(got) < len(first)/10 || !slices.EqualFunc(got, first[len(first)-len(got):], point.equal) {
 			t.Errorf("the %d samples that are left of %d are too few, or not the newest: %v", len(got), len(first), err)
+		}
+		n.process.stop()
+	})
+}
+
+// An import that outruns garbage collection is rejected before the disk is full, and live writes continue.
+func TestImportsLeaveDiskSpaceForLiveWrites(t *testing.T) {
+	t.Parallel()
+	const disk = 32 << 20
+	fsystest.SmallDisk(t, disk, func(dir string) {
+		n := newNode(t, "")
+		n.move(filepath.Join(dir, "data"))
+		n.args = append(n.args, "--storage.tsdb.retention.size=27MB")
+		n.startReady()
+		n.mustDo(http.MethodPost, "/-/expire", "", "")
+		importOne := func() error {
+			_, err := n.do(http.MethodPost, "/api/v1/import/prometheus", "", []byte("imported 1\n"))
+			return err
+		}
+		free, err := n.metricValue("herringbone_disk_free_bytes")
+		filler := filepath.Join(dir, "filler")
+		if err := errors.Join(err, importOne(), os.WriteFile(filler, make([]byte, max(int(free)-disk/25, 0)), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		if err := importOne(); err == nil || !strings.Contains(err.Error(), "imports are paused") {
+			t.Errorf("import on a nearly full disk: %v", err)
+		}
+		n.mustSend(protocolOne, []sent{{labels: labels.FromStrings("__name__", "live"), points: []point{floatPoint(time.Now().UnixMilli(), 1)}}})
+		if err := errors.Join(os.Remove(filler), importOne()); err != nil {
+			t.Error(err)
 		}
 		n.process.stop()
 	})

@@ -12,7 +12,9 @@ import (
 
 	"herringbone/adapter/telemetry"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/instrument"
+	"herringbone/storage/series"
 )
 
 // walBytes returns the size of the WAL directories. Files that disappear meanwhile do not count.
@@ -32,18 +34,33 @@ func (n *node) walBytes() (bytes int64) {
 	return bytes
 }
 
+// diskSpace returns the free and total bytes of the data directory's file system.
+func (n *node) diskSpace() (free, total int64, err error) {
+	var disk unix.Statfs_t
+	err = unix.Statfs(n.options.DataDir, &disk)
+	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, err
+}
+
+// mayImport reserves the end of the disk for live writes and compaction, because an import can outrun a size limit.
+func (n *node) mayImport() error {
+	if n.compactor == nil || n.dir.Objects.Remote {
+		return nil
+	}
+	free, total, err := n.diskSpace()
+	if reserved := min(total/20, n.compactor.StoreSize().LimitBytes/10); err == nil && free < reserved {
+		return series.Errorf(series.ErrNotReady, "imports are paused because less than %s of disk space is free; retry when garbage collection has deleted expired and replaced files (after collection.grace), or add space",
+			human.Bytes(reserved))
+	}
+	return nil
+}
+
 // forecastDisk registers the time until the disk is full, and returns the loop that observes the disk.
 func (n *node) forecastDisk() func(context.Context) error {
 	var forecast telemetry.DiskForecast
-	freeBytes := func() (int64, error) {
-		var disk unix.Statfs_t
-		err := unix.Statfs(n.options.DataDir, &disk)
-		return int64(disk.Bavail) * disk.Bsize, err
-	}
 	instrument.New(n.registry, "herringbone_disk_").GaugeFunc("time_until_full_seconds",
 		"Predicted time until the filesystem that holds the data directory is full, from up to 24 hours since startup. +Inf if it is not filling or storage.retention_size is reached first, otherwise NaN for the first 10 minutes.",
 		func() float64 {
-			free, err := freeBytes()
+			free, _, err := n.diskSpace()
 			if err != nil {
 				return math.NaN()
 			}
@@ -61,7 +78,7 @@ func (n *node) forecastDisk() func(context.Context) error {
 			case <-ctx.Done():
 				return nil
 			case now := <-tick:
-				if free, err := freeBytes(); err == nil {
+				if free, _, err := n.diskSpace(); err == nil {
 					forecast.Observe(now, free+n.walBytes()) // The WAL's growth is undone by every flush.
 				}
 			}

@@ -33,6 +33,8 @@ type Options struct {
 	Meter *usage.Meter
 	// Elect is the catalog's election. HA deduplication requires it.
 	Elect election.ElectFunc
+	// MayImport returns an error while batches with series.OriginImport must be rejected.
+	MayImport func() error
 	// Forward receives the samples that were stored. It must not keep or modify the batch.
 	Forward    func(series.Tenant, *series.Batch)
 	Registerer prometheus.Registerer
@@ -177,6 +179,11 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 		return err
 	}
 	origin := w.Batch.Origin
+	if origin == series.OriginImport && p.opts.MayImport != nil {
+		if err := p.opts.MayImport(); err != nil {
+			return err
+		}
+	}
 	if origin == series.OriginLive {
 		if err := p.deduplicate(ctx, w); err != nil {
 			if errors.Is(err, series.ErrOverload) { // Some series have not voted.
