@@ -168,7 +168,7 @@ func (c *Collector) collect(ctx context.Context, due []catalog.DeletedFile) erro
 // check returns what of due may be deleted. It is an error if that would be too large a share
 // of all bytes. Files that others took the place of do not count, and may be deleted in any
 // case: of them, compaction alone makes any share. The same applies to the files of deleted tenants,
-// and to those that a size limit expired or deduplicated.
+// and to those that a size limit expired.
 func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]catalog.DeletedFile, error) {
 	if len(due) == 0 {
 		return nil, nil
@@ -178,7 +178,7 @@ func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]cat
 	if err != nil {
 		return nil, fmt.Errorf("garbage collection: %w", err)
 	}
-	deduplications, err := c.catalog.RemovedBy(ctx, merge.DeduplicateToken, due)
+	superseded, err := c.catalog.RemovedBy(ctx, merge.SupersedeToken, due)
 	if err != nil {
 		return nil, fmt.Errorf("garbage collection: %w", err)
 	}
@@ -187,7 +187,7 @@ func (c *Collector) check(ctx context.Context, due []catalog.DeletedFile) ([]cat
 	for i := range due {
 		f := &due[i].File
 		looked += f.Size
-		if f.Seq < erased[f.Tenant] || replaced(s, f) || deduplications[due[i].Version] || expiredBySize(s, f) {
+		if f.Seq < erased[f.Tenant] || replaced(s, f) || superseded[due[i].Version] || expiredBySize(s, f) {
 			taken = append(taken, due[i])
 		} else {
 			bytes += f.Size

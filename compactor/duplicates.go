@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 
@@ -119,7 +118,14 @@ func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.Fi
 	for _, f := range newer {
 		n, _ := slices.BinarySearch(points, passed+f.Rows)
 		err := eachWithFile(ctx, s, f, points[:n], func(index *storage.OpenFile, point int64) error {
-			return readRow(ctx, index, point-passed, func(r *drawnRow) { r.weight, drawn = weight, append(drawn, r) })
+			scan := newTimeScan(index)
+			defer scan.close()
+			return index.EachRefIn(ctx, point-passed, point-passed+1, func(ref block.Ref) error {
+				return scan.each(ref, func(t, _ int64) {
+					r := newDrawnRow(f, ref.Labels(), t)
+					r.weight, drawn = weight, append(drawn, r)
+				})
+			})
 		})
 		if err != nil {
 			return nil, err
@@ -129,7 +135,7 @@ func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.Fi
 	for _, f := range files {
 		wanted := slices.DeleteFunc(s.visibleIn(f, drawn), func(r *drawnRow) bool { return r.duplicate || !mayRepeat(r.file, f) })
 		err := eachWithFile(ctx, s, f, wanted, func(index *storage.OpenFile, r *drawnRow) error {
-			_, err := r.findIn(ctx, index)
+			_, _, err := s.findIn(ctx, index, r)
 			return err
 		})
 		if err != nil {
@@ -139,27 +145,12 @@ func (s surveyor) findDuplicates(ctx context.Context, newer, files []*catalog.Fi
 	return drawn, nil
 }
 
-// readRow calls fn with a row of a file of raw samples, unless reading fails.
-func readRow(ctx context.Context, index *storage.OpenFile, row int64, fn func(*drawnRow)) error {
-	return index.EachRefIn(ctx, row, row+1, func(ref block.Ref) error {
-		r := &drawnRow{file: index.Entry, labels: ref.Labels(), matchers: equalTo(ref.Labels())}
-		scan := index.Reader.Scan(math.MinInt64, math.MaxInt64)
-		defer scan.Close()
-		if err := scan.Read(ref, &r.sample); err != nil {
-			return err
-		}
-		for _, r.t = range r.sample.Times {
-			fn(r)
-		}
-		return nil
-	})
-}
-
-func equalTo(ls labels.Labels) (matchers []*labels.Matcher) {
+func newDrawnRow(f *catalog.File, ls labels.Labels, t int64) *drawnRow {
+	r := &drawnRow{file: f, labels: ls, t: t}
 	ls.Range(func(l labels.Label) {
-		matchers = append(matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
+		r.matchers = append(r.matchers, labels.MustNewMatcher(labels.MatchEqual, l.Name, l.Value))
 	})
-	return matchers
+	return r
 }
 
 // visibleIn returns the rows that a file may have, and that its tombstones would not hide.
@@ -202,35 +193,31 @@ func eachWithFile[T any](ctx context.Context, s surveyor, f *catalog.File, items
 	return nil
 }
 
-// findSeries returns a Ref without rows if the file lacks the series.
-func findSeries(ctx context.Context, index *storage.OpenFile, ls labels.Labels) (ref block.Ref, err error) {
-	err = index.Match(ctx, &series.Query{Matchers: equalTo(ls), MinT: math.MinInt64, MaxT: math.MaxInt64}, func(e block.Entry) bool {
-		if labels.Equal(e.TemporaryLabels(), ls) {
+// findIn reports whether a file has a raw sample, which it returns, or a visible aggregate for the series and time of a row. If so, it
+// marks the row.
+func (s surveyor) findIn(ctx context.Context, index *storage.OpenFile, r *drawnRow) (sample series.Samples, found bool, err error) {
+	var ref block.Ref
+	err = index.Match(ctx, &series.Query{Matchers: r.matchers, MinT: r.t, MaxT: r.t}, func(e block.Entry) bool {
+		if labels.Equal(e.TemporaryLabels(), r.labels) {
 			ref = e.Ref()
 		}
 		return ref.Rows == 0
 	})
-	return ref, err
-}
-
-// findIn marks the row as a duplicate if a file has its series and time, and returns that sample if it is a raw one.
-func (r *drawnRow) findIn(ctx context.Context, index *storage.OpenFile) (found series.Samples, err error) {
-	ref, err := findSeries(ctx, index, r.labels)
-	if err != nil || ref.Rows == 0 {
-		return found, err
-	}
-	if index.Aggregates != nil {
-		scan := index.Aggregates.Scan(0, r.t, r.t+index.Entry.Kind.Resolution()-1)
+	switch {
+	case err != nil || ref.Rows == 0:
+	case index.Aggregates != nil:
+		var a aggregate.Buckets
+		if err = index.Aggregates.Read(ref, r.t, r.t+index.Entry.Kind.Resolution()-1, &a); err == nil && a.Len() > 0 {
+			first, last := a.Times(0)
+			found = first <= r.t && r.t <= last && !s.snapshot.Mask(index.Entry).Of(r.labels).Meets(first, last)
+		}
+		r.aggregated = r.aggregated || found
+	default:
+		scan := index.Reader.Scan(r.t, r.t)
 		defer scan.Close()
-		return found, scan.Read(ref, func(a *aggregate.Buckets) {
-			if a.Len() > 0 && ref.MinT <= r.t && r.t <= ref.MaxT {
-				r.duplicate, r.aggregated = true, true
-			}
-		})
+		err = scan.Read(ref, &sample)
+		found = err == nil && sample.Len() > 0
 	}
-	scan := index.Reader.Scan(r.t, r.t)
-	defer scan.Close()
-	err = scan.Read(ref, &found)
-	r.duplicate = r.duplicate || found.Len() > 0
-	return found, err
+	r.duplicate = r.duplicate || found
+	return sample, found, err
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
@@ -18,23 +19,24 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file finds the files that repeat samples of older ones. A size limit has them deduplicated before it expires anything for them.
-// It is safe to miss a file of which only a few percent are repeated: that much more data expires.
+// This file estimates how much of each file repeats samples of older ones, by looking up rows that are drawn by their size. Those
+// bytes do not count towards a size limit, which has the files deduplicated instead.
 
 const (
-	// A probe draws at least minProbeRows rows, and more if it must tell which of many older files are affected.
-	minProbeRows, maxProbeRows, rowsPerOlderFile = 32, 2048, 4
-	// probeSeries is the number of series from which one more row is drawn, because the labels of sparse ones can be most of a file.
-	probeSeries = 16
-	// The smallest overlapping files are not probed while they are at most 1/unprobedShare of all bytes.
+	// The probes of a survey would draw allProbeRows if every file overlapped another, for a standard error of at most 1.6% of all bytes.
+	// One probe draws at least minProbeRows, and more if it must tell which of many older files are affected.
+	minProbeRows, allProbeRows, rowsPerOlderFile = 32, 1024, 4
+	// The smallest overlapping files are not probed while they are at most 1/unprobedShare of all bytes and rows.
 	unprobedShare = 100
 )
 
-// repeat describes a file that has series and timestamps of older files.
+// repeat describes a file that has series and timestamps of older files, or of aggregates that make PromQL ignore its samples.
 type repeat struct {
-	share float64 // Of its visible rows.
+	// same is the share of its visible bytes whose values an older file has. changed is what else deduplication may free in any
+	// file, relative to the size of this one.
+	same, changed float64
 	// rewrite is its part of plan.State.Duplicates: the file itself, and the older ones that have overwritten values.
-	rewrite map[string]int64
+	rewrite map[string]plan.Duplicate
 }
 
 // probeCache holds the latest probe of each file. The zero value is ready.
@@ -56,6 +58,11 @@ func (c *probeCache) repeats() map[string]*repeat {
 	return found
 }
 
+func (c *probeCache) repeated(f *catalog.File) bool {
+	p, found := c.byID.Load(f.ID)
+	return found && p.(probe).repeat != nil
+}
+
 // sweep forgets the files that are no longer live.
 func (c *probeCache) sweep(s *catalog.Snapshot) {
 	gone := maps.Collect(c.byID.Range)
@@ -69,7 +76,8 @@ func (c *probeCache) sweep(s *catalog.Snapshot) {
 
 // findRepeats sets s.repeats for a survey of files. It reads only those whose overlaps have changed since their last probe.
 func (s *surveyor) findRepeats(ctx context.Context, files []*catalog.File) error {
-	unprobed := totalSize(files) / unprobedShare
+	all := totalSize(files)
+	unprobed, unprobedRows := all/unprobedShare, totalRows(files)/unprobedShare
 	g, ctx := errgroup.WithContext(ctx)
 	slots := semaphore.NewWeighted(countConcurrency)
 	for _, f := range slices.SortedFunc(slices.Values(files), func(a, b *catalog.File) int { return cmp.Compare(a.Size, b.Size) }) {
@@ -85,7 +93,8 @@ func (s *surveyor) findRepeats(ctx context.Context, files []*catalog.File) error
 		if s.probes.byID.Delete(f.ID); len(with.older) == 0 {
 			continue
 		}
-		if unprobed -= f.Size; unprobed >= 0 {
+		if f.Size <= unprobed && f.Rows <= unprobedRows {
+			unprobed, unprobedRows = unprobed-f.Size, unprobedRows-f.Rows
 			continue
 		}
 		if slots.Acquire(ctx, needed) != nil {
@@ -94,7 +103,7 @@ func (s *surveyor) findRepeats(ctx context.Context, files []*catalog.File) error
 		g.Go(func() error {
 			defer slots.Release(needed)
 			return guarded("read", func() error {
-				r, err := s.probe(ctx, f, with)
+				r, err := s.probe(ctx, f, with, max(allProbeRows*f.Size/all, min(rowsPerOlderFile*int64(len(with.older)), allProbeRows), minProbeRows))
 				if err == nil {
 					s.probes.byID.Store(f.ID, probe{h.Sum64(), r})
 				}
@@ -110,7 +119,7 @@ func (s *surveyor) findRepeats(ctx context.Context, files []*catalog.File) error
 
 // overlaps are the files that may share samples with one file, in the order of writes.
 type overlaps struct {
-	older, newer []*catalog.File
+	older, newer []*catalog.File // The older ones include aggregates that have replaced their samples.
 	quarantined  []*catalog.File // Also those that overlap only an older file.
 }
 
@@ -119,15 +128,18 @@ func (s *surveyor) overlapsOf(f *catalog.File) (found overlaps) {
 	if f.Kind != catalog.Samples || s.quarantined[f.ID] {
 		return found
 	}
-	for _, o := range s.snapshot.Files(f.Tenant, f.Kind, f.MinT, f.MaxT) {
-		switch {
-		case s.quarantined[o.ID]:
-			found.quarantined = append(found.quarantined, o)
-		case !plan.Overlapping(f, o):
-		case o.Seq < f.Seq:
-			found.older = append(found.older, o)
-		case o.Seq > f.Seq:
-			found.newer = append(found.newer, o)
+	for _, kind := range s.snapshot.Kinds(f.Tenant) {
+		for _, o := range s.snapshot.Files(f.Tenant, kind, f.MinT, f.MaxT) {
+			switch {
+			case kind != f.Kind && !o.SamplesDropped:
+			case s.quarantined[o.ID]:
+				found.quarantined = append(found.quarantined, o)
+			case !plan.Overlapping(f, o):
+			case o.Seq < f.Seq:
+				found.older = append(found.older, o)
+			case o.Seq > f.Seq && kind == f.Kind:
+				found.newer = append(found.newer, o)
+			}
 		}
 	}
 	found.quarantined = slices.DeleteFunc(found.quarantined, func(q *catalog.File) bool {
@@ -139,16 +151,16 @@ func (s *surveyor) overlapsOf(f *catalog.File) (found overlaps) {
 // version is the sample that one file has for a drawn row.
 type version struct {
 	file   *catalog.File
-	sample series.Samples
+	sample series.Samples // Empty for an aggregate.
 }
 
 // lookUp appends what some files have for rows to versions.
 func (s *surveyor) lookUp(ctx context.Context, files []*catalog.File, rows []*drawnRow, versions map[*drawnRow][]version) error {
 	for _, f := range files {
 		err := eachWithFile(ctx, *s, f, s.visibleIn(f, rows), func(index *storage.OpenFile, r *drawnRow) error {
-			found, err := r.findIn(ctx, index)
-			if err == nil && found.Len() > 0 {
-				versions[r] = append(versions[r], version{f, found})
+			sample, found, err := s.findIn(ctx, index, r)
+			if found && (sample.Len() > 0 || r.sample.HistogramAt(0) == nil) {
+				versions[r] = append(versions[r], version{f, sample})
 			}
 			return err
 		})
@@ -160,8 +172,8 @@ func (s *surveyor) lookUp(ctx context.Context, files []*catalog.File, rows []*dr
 }
 
 // probe looks for random rows of f in older files. It leaves out the times of quarantined files, which are not deduplicated.
-func (s *surveyor) probe(ctx context.Context, f *catalog.File, with overlaps) (*repeat, error) {
-	drawn, err := s.draw(ctx, f, min(max(rowsPerOlderFile*int64(len(with.older)), minProbeRows), maxProbeRows))
+func (s *surveyor) probe(ctx context.Context, f *catalog.File, with overlaps, draws int64) (*repeat, error) {
+	drawn, err := s.draw(ctx, f, draws)
 	if err != nil {
 		return nil, err
 	}
@@ -173,51 +185,84 @@ func (s *surveyor) probe(ctx context.Context, f *catalog.File, with overlaps) (*
 	if err := s.lookUp(ctx, with.older, rows, older); err != nil || len(older) == 0 {
 		return nil, err
 	}
-	rows = slices.DeleteFunc(rows, func(r *drawnRow) bool { return !r.duplicate })
+	rows = slices.DeleteFunc(rows, func(r *drawnRow) bool { return older[r] == nil })
 	if err := s.lookUp(ctx, with.newer, rows, newer); err != nil {
 		return nil, err
 	}
-	rewrite := map[string]int64{}
+	found := &repeat{rewrite: map[string]plan.Duplicate{}}
+	overwritten := map[*catalog.File]float64{} // Rows.
 	for _, r := range rows {
-		var written []*series.Samples
-		for _, v := range slices.Concat(older[r], []version{{f, r.sample}}, newer[r]) {
-			written = append(written, &v.sample)
-		}
-		var winner series.Samples
-		series.Merge(&winner, written...)
-		for _, v := range older[r] {
-			if rewrite[f.ID] = r.t; !v.sample.Same(0, &winner, 0) {
-				rewrite[v.file.ID] = r.t
-			}
+		if o := found.add(version{f, r.sample}, older[r], newer[r], 1/float64(len(drawn))); o != nil {
+			overwritten[o] += float64(f.Rows) / float64(len(drawn))
 		}
 	}
-	var all, repeated float64
-	for _, r := range drawn {
-		if all += r.weight; r.duplicate {
-			repeated += r.weight
-		}
+	var oldBytes float64 // The new values may be much smaller.
+	for o, n := range overwritten {
+		oldBytes += min(n/float64(o.Rows), 1) * float64(o.Size)
 	}
-	return &repeat{repeated / max(all, 1), rewrite}, nil
+	found.changed = max(found.changed, oldBytes/float64(f.Size))
+	return found, nil
 }
 
-// draw returns random rows of a file with a weight of 1, and the rows of random series with a weight of 0.
-func (s *surveyor) draw(ctx context.Context, f *catalog.File, rows int64) (drawn []*drawnRow, err error) {
-	err = eachWithFile(ctx, *s, f, drawRows(f.Rows, min(rows, f.Rows)), func(index *storage.OpenFile, row int64) error {
-		return readRow(ctx, index, row, func(r *drawnRow) { r.weight, drawn = 1, append(drawn, r) })
-	})
-	if err != nil {
-		return nil, err
+// add records a drawn row that older files have too, and that stands for a share of its file. It returns the file whose value
+// the row overwrites, if any.
+func (r *repeat) add(own version, older, newer []version, share float64) (overwritten *catalog.File) {
+	compare := func(v, with version) {
+		r.rewrite[v.file.ID] = r.rewrite[v.file.ID].And(plan.Duplicate{Time: own.sample.Times[0], With: []string{with.file.ID}})
 	}
-	err = eachWithFile(ctx, *s, f, drawRows(f.Series, min(probeSeries, f.Series)), func(index *storage.OpenFile, number int64) error {
-		ls, err := index.SeriesAt(ctx, int32(number))
-		if err != nil {
-			return err
+	raw := slices.DeleteFunc(slices.Clone(older), func(v version) bool { return v.sample.Len() == 0 })
+	if len(raw) == 0 {
+		compare(own, older[0])
+		r.changed += share
+		return nil
+	}
+	all := slices.Concat(raw, []version{own}, newer)
+	winner := all[0]
+	for _, v := range all[1:] {
+		if series.Replaces(winner.sample.IsStale(0), v.sample.IsStale(0)) {
+			winner = v
 		}
-		ref, err := findSeries(ctx, index, ls)
-		if err != nil || ref.Rows == 0 {
-			return err
+	}
+	for _, v := range all[:len(raw)+1] {
+		if !v.sample.Same(0, &winner.sample, 0) {
+			compare(v, winner)
 		}
-		return readRow(ctx, index, ref.FirstRow+int64(ls.Hash()%uint64(ref.Rows)), func(r *drawnRow) { drawn = append(drawn, r) })
+	}
+	previous := raw[len(raw)-1]
+	if compare(own, previous); previous.sample.Same(0, &own.sample, 0) {
+		r.same += share
+		return nil
+	}
+	r.changed += share
+	return previous.file
+}
+
+// draw returns random rows of a file, each with a probability in proportion to its size.
+func (s *surveyor) draw(ctx context.Context, f *catalog.File, n int64) (drawn []*drawnRow, err error) {
+	err = eachWithFile(ctx, *s, f, [][]int64{drawRows(f.Size, n)}, func(index *storage.OpenFile, positions []int64) error {
+		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
+			r := newDrawnRow(f, ls.Copy(), samples.Times[i])
+			r.sample.AppendRange(samples, i, i+1)
+			drawn = append(drawn, r)
+		})
 	})
 	return drawn, err
+}
+
+// repeated returns the shares of a file as in repeat. Aggregates have those of their samples, but are not sure to shrink.
+func (s surveyor) repeated(f *catalog.File) (same, changed float64) {
+	if r := s.repeats[f.ID]; r != nil {
+		return min(r.same, 1), r.changed
+	}
+	if len(s.repeats) == 0 || f.Kind.Resolution() == 0 || f.SamplesDropped {
+		return 0, 0
+	}
+	var bytes float64
+	for _, raw := range s.snapshot.Files(f.Tenant, catalog.Samples, f.MinT, f.MaxT) {
+		if f.MayReplace(raw) {
+			a, b := s.repeated(raw)
+			bytes, changed = bytes+float64(raw.Size), changed+min(a+b, 1)*float64(raw.Size)
+		}
+	}
+	return 0, changed / max(bytes, 1)
 }

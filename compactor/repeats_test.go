@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -183,44 +184,150 @@ func TestLargerCopiesDisplaceNothing(t *testing.T) {
 	}
 }
 
-// An import that repeats a few samples still counts, and its older files are not rewritten.
+// A backfill keeps arriving faster than files are rewritten, and one of its series is already stored. The others count at once.
 func TestPartlyRepeatedImportCountsTowardsTheLimit(t *testing.T) {
+	const days, perDay = 100, 360
 	y, setLimit := newLimitedNode(t)
-	first := series.Day(y.now.UnixMilli()) - 40
-	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, series.DayMillis/720, 40*720)
-	y.importAs(series.UnitDay, 1, all[:1], first, first+40)
-	originals, limit := y.live(), 3*y.usedBytes()
-	setLimit(limit, func(o *Options) { o.Levels.SparseRows = 0 })
-	y.must(y.Expire(t.Context(), y.now))
-	y.importAs(series.UnitYear, 1, all, first, first+40)
-	y.maintain(1)
-	if live := y.live(); len(live) != 41 || !slices.Equal(live[:40], originals) {
-		t.Errorf("%d files are live, or the originals were rewritten", len(live))
+	r, first := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-days
+	var all []compacttest.Series
+	for i := range 3 {
+		for k, s := range randomSeries(r, first*series.DayMillis, series.DayMillis/perDay, days*perDay) {
+			all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(fmt.Sprint("m i=", 4*i+k)), Samples: s.Samples})
+		}
 	}
-	for range 6 {
+	y.importAs(series.UnitDay, 2, slices.Clone(all[:1]), first, first+days)
+	limit := 3 * y.usedBytes()
+	setLimit(limit, nil)
+	for day := first; day < first+days; day += 4 {
+		y.importAs(series.UnitDay, 1, all, day, day+4)
 		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
-		y.now = y.now.Add(61 * time.Minute)
-	}
-	if used := y.usedBytes(); used > limit || used < limit*7/10 {
-		t.Errorf("%d of %d bytes are used", used, limit)
+		if y.now = y.now.Add(61 * time.Minute); y.usedBytes() > limit+limit/10 {
+			t.Fatalf("day %d: %d%% of the limit is used", day-first, 100*y.usedBytes()/limit)
+		}
 	}
 }
 
-// The repeated series have 1% of the rows and half of the bytes.
-func TestRepeatedSparseSeriesAreFound(t *testing.T) {
-	for world := range uint64(8) {
+// zeroSeries returns series of one day that take almost no space.
+func zeroSeries(r *rand.Rand, day int64, samples int) []compacttest.Series {
+	all := randomSeries(r, day*series.DayMillis, 1000, samples)
+	for _, s := range all {
+		clear(s.Samples.Values)
+	}
+	return all
+}
+
+// The repeated series have 1% of the rows and most of the bytes.
+func TestRepeatsAreWeighedByTheirSize(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	y, _ := newLimitedNode(t)
+	day := series.Day(y.now.UnixMilli()) - 3
+	var histograms series.Samples
+	for i := range int64(100) {
+		h := &histogram.FloatHistogram{PositiveSpans: []histogram.Span{{Length: 50}}}
+		for range 50 {
+			h.PositiveBuckets = append(h.PositiveBuckets, r.Float64())
+		}
+		histograms.AppendHistogram(series.Histogram{T: day*series.DayMillis + i, FH: h})
+	}
+	for name, repeated := range map[string][]compacttest.Series{
+		"labels":     sparseSeries(r, 1000, day, 1),
+		"histograms": {{Labels: compacttest.ParseLabels("a i=0"), Samples: &histograms}},
+		"values":     {{Labels: compacttest.ParseLabels("a i=0"), Samples: randomSeries(r, day*series.DayMillis, 1000, 1000)[0].Samples}},
+	} {
 		y, _ := newLimitedNode(t)
-		r, day := rand.New(rand.NewPCG(world, 1)), series.Day(y.now.UnixMilli())-3
-		sparse, dense := sparseSeries(r, 1000, day, 1), randomSeries(r, day*series.DayMillis, 1000, 25_000)
-		for _, s := range dense {
-			clear(s.Samples.Values)
+		y.importAs(series.UnitDay, 1, repeated, day, day+1)
+		y.importAs(series.UnitDay, 1, append(repeated, zeroSeries(r, day, 25*len(repeated)*repeated[0].Samples.Len())...), day, day+1)
+		by, files := y.surveyor(y.catalog.Snapshot()), y.rig.Live(catalog.Samples)
+		y.must(by.findRepeats(t.Context(), files))
+		if got, _ := by.repeated(files[1]); math.Abs(got-float64(files[0].Size)/float64(files[1].Size)) > 0.25 {
+			t.Errorf("%s: %.2f of %d bytes are repeated, want about %d bytes", name, got, files[1].Size, files[0].Size)
 		}
-		y.importAs(series.UnitDay, 1, sparse, day, day+1)
-		y.importAs(series.UnitDay, 1, append(sparse, dense...), day, day+1)
-		by := y.surveyor(y.catalog.Snapshot())
-		if err := by.findRepeats(t.Context(), y.rig.Live(catalog.Samples)); err != nil || len(by.repeats) != 1 {
-			t.Errorf("world %d: %d files repeat samples: %v", world, len(by.repeats), err)
+	}
+}
+
+// Values are overwritten by much smaller or much larger ones.
+func TestOverwrittenValuesOfAnotherSize(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	for _, grows := range []bool{false, true} {
+		y, setLimit := newLimitedNode(t)
+		today := series.Day(y.now.UnixMilli())
+		for day := today - 10; day < today; day++ {
+			versions := [][]compacttest.Series{randomSeries(r, day*series.DayMillis, 1000, 2000), zeroSeries(r, day, 2000)}
+			if grows {
+				slices.Reverse(versions)
+			}
+			for _, all := range versions {
+				y.importAs(series.UnitDay, 1, all, day, day+1)
+			}
 		}
+		limit := y.usedBytes() / 3
+		if setLimit(limit, func(o *Options) { o.MaxExpireShare = 0.5 }); grows {
+			y.wantChangeRefused()
+			continue
+		}
+		setLimit(limit, nil)
+		if y.maintain(8); y.usedBytes() > limit {
+			t.Errorf("%d of %d bytes are used", y.usedBytes(), limit)
+		}
+	}
+}
+
+// History is imported again after it was downsampled, into the same or other partitions.
+func TestRepeatedImportOfDownsampledHistory(t *testing.T) {
+	for world := range 4 {
+		y, setLimit := newLimitedNode(t)
+		keep, first := world%2 == 0, series.Day(y.now.UnixMilli())-20
+		all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 60_000, 12*1440)
+		rules := func(o *Options) { o.Rules = []plan.Rule{{Tenant: "default", Resolution: 600_000, KeepSamples: keep}} }
+		y.importAs(series.UnitDay, 1, all, first, first+12)
+		setLimit(1<<40, rules)
+		y.maintain(6)
+		before, want := y.usedBytes(), y.rig.Visible()
+		if keep == (len(want) == 0) {
+			t.Fatalf("world %d: %d series have raw samples", world, len(want))
+		}
+		setLimit(before*3/2, rules)
+		y.importAs(series.UnitDay, 1+world/2, all, first, first+12)
+		y.maintain(6)
+		if used := y.usedBytes(); used > before*5/4 || keep && !reflect.DeepEqual(y.rig.Visible(), want) {
+			t.Errorf("world %d: usage went from %d to %d bytes, or the samples have changed", world, before, used)
+		}
+	}
+}
+
+// Only the samples that an aggregate hides from PromQL are removed.
+func TestLateSamplesBetweenAggregatesStay(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	day := series.Day(y.now.UnixMilli()) - 20
+	r, start := rand.New(rand.NewPCG(1, 1)), day*series.DayMillis+1000
+	rules := func(o *Options) { o.Rules = []plan.Rule{{Tenant: "default", Resolution: 3_600_000}} }
+	y.importAs(series.UnitDay, 1, randomSeries(r, start, 1000, 3000)[:3], day, day+1)
+	setLimit(1<<40, rules)
+	y.maintain(6)
+	y.importAs(series.UnitDay, 1, randomSeries(r, start, 1000, 3100), day, day+1)
+	setLimit(y.usedBytes(), rules)
+	y.maintain(1)
+	for name, samples := range y.rig.Visible() {
+		if want := map[bool]int{false: 100, true: 3100}[strings.Contains(name, `"3"`)]; len(samples) != want {
+			t.Errorf("%s has %d raw samples, want %d", name, len(samples), want)
+		}
+	}
+	if n := len(y.rig.Visible()); n != 4 {
+		t.Errorf("%d series have raw samples", n)
+	}
+}
+
+// A job cannot read all partitions that the copy overlaps.
+func TestCopyOfManyPartitions(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	day := series.Day(y.now.UnixMilli()) - 3
+	all := sparseSeries(rand.New(rand.NewPCG(1, 1)), 2000, day, 1)
+	y.importAs(series.UnitDay, 20, all, day, day+1)
+	before := y.usedBytes()
+	y.importAs(series.UnitDay, 1, all, day, day+1)
+	setLimit(before*13/10, func(o *Options) { o.Levels.MemoryBytes = 2 << 20 })
+	if y.maintain(8); y.usedBytes() > before*11/10 {
+		t.Errorf("usage went from %d to %d bytes", before, y.usedBytes())
 	}
 }
 
@@ -259,7 +366,7 @@ func TestDeduplicationModel(t *testing.T) {
 			y, setLimit := newLimitedNode(t)
 			setLimit(1<<40, nil)
 			first, quarantined, levels := series.Day(y.now.UnixMilli())-20, map[string]bool{}, plan.DefaultLevels()
-			levels.MemoryBytes, levels.Level0Files = []int64{0, 1 << 20}[r.IntN(2)], []int{4, 100}[r.IntN(2)]
+			levels.MemoryBytes, levels.Level0Files = []int64{0, 300 << 10, 1 << 20}[r.IntN(3)], []int{4, 100}[r.IntN(2)]
 			write := func() {
 				from := first + r.Int64N(days)
 				switch files := y.rig.Live(catalog.Samples); {
@@ -277,9 +384,11 @@ func TestDeduplicationModel(t *testing.T) {
 				by.quarantined = quarantined
 				y.must(by.findRepeats(t.Context(), plan.FilesOf(s, "default")))
 				y.probes.sweep(s)
-				state := plan.State{Files: s.All(), Mask: s.Mask, Now: y.now.UnixMilli(), Levels: levels, Quarantined: quarantined, Duplicates: map[string]int64{}}
+				state := plan.State{Files: s.All(), Mask: s.Mask, Now: y.now.UnixMilli(), Levels: levels, Quarantined: quarantined, Duplicates: map[string]plan.Duplicate{}}
 				for _, repeat := range y.probes.repeats() {
-					maps.Copy(state.Duplicates, repeat.rewrite)
+					for id, d := range repeat.rewrite {
+						state.Duplicates[id] = state.Duplicates[id].And(d)
+					}
 				}
 				planned := plan.Make(state)
 				r.Shuffle(len(planned), func(i, k int) { planned[i], planned[k] = planned[k], planned[i] })

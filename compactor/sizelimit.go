@@ -86,7 +86,8 @@ func (c *Compactor) garbage(ctx context.Context) (garbageFiles, error) {
 	return garbage, err
 }
 
-// measure returns the quota of a tenant or of WholeStore. It surveys the files only if they exceed the budget.
+// measure returns the quota of a tenant or of WholeStore. It surveys the files only if they exceed the budget, or have repeats left
+// from when they did.
 func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int64, garbage garbageFiles, surveyOf func([]*catalog.File) *survey) *quota {
 	q, files := &quota{limit: limit, garbage: totalSize(garbage[scope]), rewritten: c.addRewritten(0)}, plan.FilesOf(s, tenantsOf(s, scope)...)
 	if scope == WholeStore {
@@ -100,7 +101,7 @@ func (c *Compactor) measure(s *catalog.Snapshot, scope series.Tenant, limit int6
 		partitions[[3]string{string(f.Tenant), string(f.Kind), f.Partition}] = true
 	}
 	q.survey, q.budget, q.partitions = &survey{live: totalSize(files)}, budget(scope, limit, q.wal), len(partitions)
-	if q.live > q.budget {
+	if q.live > q.budget || limit > 0 && slices.ContainsFunc(files, c.probes.repeated) {
 		q.survey = surveyOf(files)
 	}
 	return q
@@ -268,7 +269,7 @@ func (all quotas) constrain(state *plan.State) {
 	}
 	rewrite := map[string]bool{}
 	maps.Copy(rewrite, state.Expired)
-	state.Expired, state.Duplicates = rewrite, map[string]int64{}
+	state.Expired, state.Duplicates = rewrite, map[string]plan.Duplicate{}
 	for _, q := range all {
 		excess := float64(q.live-q.margin()) + q.unproven - q.unreadable - retained(q.extents, current, math.MinInt64)
 		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
@@ -278,7 +279,9 @@ func (all quotas) constrain(state *plan.State) {
 				continue
 			}
 			if excess -= q.hidden[f] * float64(f.Size); q.repeats[f.ID] != nil {
-				maps.Copy(state.Duplicates, q.repeats[f.ID].rewrite)
+				for id, d := range q.repeats[f.ID].rewrite {
+					state.Duplicates[id] = state.Duplicates[id].And(d)
+				}
 			} else {
 				rewrite[f.ID] = true
 			}

@@ -29,7 +29,7 @@ import (
 //     is visible, so two standard errors of the visible bytes are reported as doubt.
 //   - Labels take space too. If the hidden series are sparse, as after a label explosion, the others may take as little as their share
 //     of the file's series or labels. That difference is unproven: a limit has such files rewritten before it expires anything for it.
-//     So is all that remains of a file that repeats samples.
+//     So are samples that overwrite others, and aggregates of repeated samples.
 //   - Unreadable files are left out, and reported as doubt.
 //
 // Doubt counts as visible in the check of a change, and as hidden when a limit is enforced.
@@ -157,9 +157,10 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 		}
 	}
 	for _, f := range files {
+		same, changed := s.repeated(f)
+		v.unproven += (1 - v.hidden[f]) * changed * float64(f.Size)
 		if s.repeats[f.ID] != nil {
-			v.unproven += (1 - v.hidden[f]) * float64(s.distinctBytes(f))
-			v.hidden[f] = 1
+			v.hidden[f] += (1 - v.hidden[f]) * (same + changed)
 		}
 	}
 	// The binomial error, with one more visible stratum in case the sample has missed them all.
@@ -170,9 +171,8 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 // distinctBytes estimates the size of files without their repeated samples. It is at least 1 for each.
 func (s surveyor) distinctBytes(files ...*catalog.File) (bytes int64) {
 	for _, f := range files {
-		if bytes += f.Size; s.repeats[f.ID] != nil {
-			bytes -= int64(s.repeats[f.ID].share * float64(f.Size-1))
-		}
+		same, _ := s.repeated(f)
+		bytes += f.Size - int64(same*float64(f.Size-1))
 	}
 	return bytes
 }

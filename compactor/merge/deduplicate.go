@@ -5,12 +5,10 @@ import (
 	"slices"
 
 	"herringbone/compactor/plan"
+	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 )
-
-// DeduplicateToken is the prefix of the commit tokens of plan.Deduplicate jobs. It tells garbage collection why a file has no successor.
-const DeduplicateToken = "deduplicate/"
 
 // deduplicate runs a plan.Deduplicate job.
 func (w *task) deduplicate() error {
@@ -28,7 +26,7 @@ func (w *task) deduplicate() error {
 		s.close()
 	}
 	w.from = own.first
-	m, walk, d := newMerger(w), newWalk(w, w.sources), deduplicator{}
+	m, walk, d := newMerger(w), newWalk(w, w.sources), deduplicator{job: w.job}
 	for w.rows.in < own.Rows {
 		parts, err := walk.next()
 		if err = cmp.Or(err, w.pace.Step()); err != nil {
@@ -42,11 +40,10 @@ func (w *task) deduplicate() error {
 		if at < 0 {
 			continue
 		}
-		if err := to.begin(); err != nil {
+		if err := cmp.Or(to.begin(), d.begin(parts, at)); err != nil {
 			return err
 		}
 		ls := parts[at].ref.Labels()
-		d.begin(parts, at)
 		err = m.stream(parts[at:at+1], func(s *series.Samples) error {
 			kept, err := d.filter(s)
 			if err != nil {
@@ -64,22 +61,51 @@ func (w *task) deduplicate() error {
 
 // deduplicator compares the samples that one file has of a series with those of other files.
 type deduplicator struct {
-	others              []lookup // In the order of writes.
-	older               int      // How many of them were written before the file.
+	job                 *plan.Job
+	others              []lookup   // In the order of writes.
+	older               int        // How many of them were written before the file.
+	aggregated          [][2]int64 // The times of the first and last samples of aggregates, sorted.
 	before, after, kept series.Samples
 }
 
 // begin starts a series. parts are in the order of writes, and own is the index of the file's.
-func (d *deduplicator) begin(parts []part, own int) {
-	d.others, d.older = slices.Grow(d.others[:0], len(parts))[:len(parts)-1], own
-	for i, p := range slices.Concat(parts[:own], parts[own+1:]) {
-		l := &d.others[i]
-		l.part, l.read, l.from = p, 0, 0
-		l.buf.Reset()
+func (d *deduplicator) begin(parts []part, own int) error {
+	d.others, d.aggregated = slices.Grow(d.others[:0], len(parts)), d.aggregated[:0]
+	for i, p := range parts {
+		switch {
+		case i == own:
+			d.older = len(d.others)
+		case p.Kind == catalog.Samples:
+			d.others = d.others[:len(d.others)+1] // Reuses the buffers.
+			l := &d.others[len(d.others)-1]
+			l.part, l.read, l.from = p, 0, 0
+			l.buf.Reset()
+		default:
+			var a aggregate.Buckets
+			if err := p.buckets.Read(p.ref, d.job.From, d.job.To+p.Kind.Resolution()-1, &a); err != nil {
+				return damaged(p.File, err)
+			}
+			for k := range a.Len() {
+				if first, last := a.Times(k); !p.mask.Meets(first, last) {
+					d.aggregated = append(d.aggregated, [2]int64{max(first, d.job.From), min(last, d.job.To)})
+				}
+			}
+		}
 	}
+	slices.SortFunc(d.aggregated, func(a, b [2]int64) int { return cmp.Compare(a[0], b[0]) })
+	return nil
 }
 
-// filter returns what a query sees at the times of s, except where the older files alone give the same result.
+// isAggregated reports whether PromQL ignores a float sample at t, which must be later than in the previous call.
+func (d *deduplicator) isAggregated(t int64) bool {
+	for len(d.aggregated) > 0 && d.aggregated[0][1] < t {
+		d.aggregated = d.aggregated[1:]
+	}
+	return len(d.aggregated) > 0 && d.aggregated[0][0] <= t
+}
+
+// filter returns what a query sees at the times of s, except where the older files alone give the same result, or have only
+// an aggregate.
 func (d *deduplicator) filter(s *series.Samples) (*series.Samples, error) {
 	found := make([]*series.Samples, len(d.others))
 	for i := range d.others {
@@ -97,6 +123,8 @@ func (d *deduplicator) filter(s *series.Samples) (*series.Samples, error) {
 			if k++; d.after.Same(i, &d.before, k-1) {
 				continue
 			}
+		} else if s.HistogramAt(i) == nil && d.isAggregated(t) {
+			continue
 		}
 		d.kept.AppendRange(&d.after, i, i+1)
 	}

@@ -259,6 +259,10 @@ func (w *task) result() Result {
 	return r
 }
 
+// SupersedeToken is the prefix of the commit tokens of jobs whose inputs are replaced by files of another kind, unit or age. Garbage
+// collection could not otherwise tell those inputs from lost files.
+const SupersedeToken = "supersede/"
+
 // commit exchanges inputs and outputs in the catalog. An outcome that is not
 // known is asked for once more: the same token commits once.
 func (w *task) commit() error {
@@ -267,8 +271,8 @@ func (w *task) commit() error {
 		Add:   w.made, Remove: w.removed(), Needs: w.needed(), Purged: w.purges(),
 		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert || w.job.Kind == plan.Deduplicate,
 	}
-	if w.job.Kind == plan.Deduplicate {
-		e.Token = DeduplicateToken + ulid.Make().String()
+	if w.job.Kind == plan.Deduplicate || w.job.Kind == plan.DropSamples || w.job.Split {
+		e.Token = SupersedeToken + ulid.Make().String()
 	}
 	if w.idle || len(e.Add) == 0 && len(e.Remove) == 0 {
 		return nil

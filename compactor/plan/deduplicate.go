@@ -12,41 +12,57 @@ import (
 // ends up as small as an import of only its new samples, whatever its units and partitions. Each job rewrites one file, which keeps
 // its place in the order of writes.
 
-// Overlapping reports whether two different files of a tenant and kind, in any partitions, may share a series and time.
+// Overlapping reports whether two different files of a tenant, in any partitions, may share a series and time.
 func Overlapping(a, b *catalog.File) bool {
 	return a.ID != b.ID && MayShare(a, b) && (a.Partition == b.Partition || TemplateOf(a.Partition) != TemplateOf(b.Partition))
+}
+
+// Duplicate says where a file is known to share samples with others.
+type Duplicate struct {
+	Time int64    // Of one of those samples.
+	With []string // IDs.
+}
+
+// And returns both lists of files, with the time of other. It modifies neither.
+func (d Duplicate) And(other Duplicate) Duplicate {
+	added := slices.DeleteFunc(slices.Clone(d.With), func(id string) bool { return slices.Contains(other.With, id) })
+	return Duplicate{other.Time, slices.Concat(other.With, added)}
 }
 
 // deduplicate plans the jobs for State.Duplicates. A file waits for the older ones, because it can drop a sample only when they
 // have its value.
 func (p *planner) deduplicate(sh *partitionFiles) {
 	for _, f := range sh.files {
-		at, found := p.Duplicates[f.ID]
+		d, found := p.Duplicates[f.ID]
 		if !found || !p.free(f) {
 			continue
 		}
 		j := Job{Kind: Deduplicate, Tenant: f.Tenant, Rows: f.Kind, Partition: f.Partition, Level: f.Level, Unit: UnitOfFile(f), Why: "duplicate samples"}
+		p.chooseRange(&j, f, d.Time)
 		first := func(other *catalog.File) bool {
 			_, due := p.Duplicates[other.ID]
 			return p.taken[other.ID] || due && compareWritten(other, f) < 0
 		}
-		if outdated := p.outdatedBy(f); p.chooseRange(&j, f, at) && !slices.ContainsFunc(slices.Concat(j.Compared, outdated), first) {
-			j.Inputs = inputs(append([]*catalog.File{f}, outdated...), true)
+		aggregates := p.aggregatesOver(sh, UnitOfFile(f))
+		if slices.ContainsFunc(j.Compared, first) || slices.ContainsFunc(aggregates, p.isTaken) {
+			p.waiting[f.ID] = true
+		} else if j.Compared = p.fittingComparison(f, j.Compared, d.With); len(j.Compared) > 0 {
+			j.Inputs = inputs(append([]*catalog.File{f}, aggregates...), true)
 			p.add(j)
 		}
 	}
 }
 
-// chooseRange finds a time range around at whose files are intact and fit in one job. It reports whether there is one.
-func (p *planner) chooseRange(j *Job, f *catalog.File, at int64) bool {
+// chooseRange sets the longest time range around at in which f overlaps no quarantined file, and the files that it does overlap.
+func (p *planner) chooseRange(j *Job, f *catalog.File, at int64) {
 	j.From, j.To = f.MinT, f.MaxT
-	for _, sh := range p.siblings[siblingKey{f.Tenant, f.Kind}] {
+	for _, sh := range slices.Concat(p.siblings[siblingKey{f.Tenant, f.Kind}], p.aggregated[f.Tenant]) {
 		if sh.partition != f.Partition && sh.template == TemplateOf(f.Partition) {
 			continue
 		}
 		for _, other := range sh.files {
 			switch {
-			case other == f || !MayShare(f, other):
+			case other == f || !MayShare(f, other) || other.Kind != f.Kind && !other.SamplesDropped:
 			case !p.damaged(other):
 				j.Compared = append(j.Compared, other)
 			case other.MaxT < at:
@@ -56,31 +72,43 @@ func (p *planner) chooseRange(j *Job, f *catalog.File, at int64) bool {
 			}
 		}
 	}
-	for j.From <= at && at <= j.To {
-		j.Compared = slices.DeleteFunc(j.Compared, func(o *catalog.File) bool { return o.MaxT < j.From || o.MinT > j.To })
-		if p.fits(append(slices.Clip(j.Compared), f), nil) {
-			return true
-		}
-		switch middle := j.From + (j.To-j.From)/2; {
-		case j.From == j.To:
-			return false
-		case at <= middle:
-			j.To = middle
-		default:
-			j.From = middle + 1
-		}
-	}
-	return false
+	j.Compared = slices.DeleteFunc(j.Compared, func(o *catalog.File) bool { return at > j.To || o.MaxT < j.From || o.MinT > j.To })
 }
 
-// outdatedBy returns the aggregates that queries ignore because of f. Without f they would seem current, so they are made again.
-func (p *planner) outdatedBy(f *catalog.File) (found []*catalog.File) {
-	for _, sh := range p.aggregated[f.Tenant] {
-		if sh.partition != f.Partition && sh.template == TemplateOf(f.Partition) {
+// fittingComparison returns all overlapping files if one job can read them, and otherwise as many of the wanted ones as it can. Each
+// older file brings in those written between it and f, whose samples would reappear if f dropped its own.
+func (p *planner) fittingComparison(f *catalog.File, overlapping []*catalog.File, wanted []string) (chosen []*catalog.File) {
+	fits := func(files []*catalog.File) bool { return p.fits(append(slices.Clip(files), f), nil) }
+	if fits(overlapping) {
+		return overlapping
+	}
+	for _, w := range slices.Backward(union(overlapping, nil)) { // The newest first, because f may need their values.
+		if slices.Contains(chosen, w) || !slices.Contains(wanted, w.ID) {
 			continue
 		}
-		for _, a := range sh.files {
-			if !a.SamplesDropped && !a.MayReplace(f) && Overlap(UnitOfFile(a), UnitOfFile(f)) {
+		more := append(slices.Clip(chosen), w)
+		for i := len(chosen); i < len(more); i++ {
+			for _, o := range overlapping {
+				between := o.Kind == f.Kind && compareWritten(o, f) < 0 && (more[i].SamplesDropped || compareWritten(more[i], o) < 0)
+				if between && Overlapping(more[i], o) && !slices.Contains(more, o) {
+					more = append(more, o)
+				}
+			}
+		}
+		if !fits(more) {
+			break
+		}
+		chosen = more
+	}
+	return chosen
+}
+
+// aggregatesOver returns the aggregates that must be made again when a file of a unit is deduplicated. Those that it has outdated
+// could seem current without it, and those that were made of it could outlast all samples of the partition.
+func (p *planner) aggregatesOver(sh *partitionFiles, u Unit) (found []*catalog.File) {
+	for _, of := range p.aggregated[sh.tenant] {
+		for _, a := range of.files {
+			if a.Partition == sh.partition && !a.SamplesDropped && Overlap(UnitOfFile(a), u) {
 				found = append(found, a)
 			}
 		}

@@ -233,11 +233,11 @@ func disordered(chosen []*catalog.File, x *catalog.File) bool {
 	return false
 }
 
-// MayShare reports whether two files of one kind, of partition keys that may
+// MayShare reports whether two files, of partition keys that may
 // share series, may have a series and time in common, as far as the catalog
 // tells.
 func MayShare(a, b *catalog.File) bool {
-	if a.Partition == b.Partition && a.Level == b.Level && a.Level > LevelFlushed {
+	if a.Kind == b.Kind && a.Partition == b.Partition && a.Level == b.Level && a.Level > LevelFlushed {
 		return false // Files of one level are disjoint, in times or in series.
 	}
 	return a.MinT <= b.MaxT && b.MinT <= a.MaxT && namesOf(a).overlap(namesOf(b))

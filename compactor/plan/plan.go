@@ -37,6 +37,9 @@ import (
 // changed to and fro); days of which some have only aggregates left.
 func Make(in State) []Job {
 	p := newPlanner(in)
+	for _, sh := range p.partitions { // First, because a merge of the same files may have to wait for space.
+		p.deduplicate(sh)
+	}
 	for _, sh := range p.partitions {
 		p.mergeUnits(sh, false)
 		p.mergeWindows(sh)
@@ -44,9 +47,6 @@ func Make(in State) []Job {
 	}
 	for _, sh := range p.partitions {
 		p.clean(sh)
-	}
-	for _, sh := range p.partitions {
-		p.deduplicate(sh)
 	}
 	for _, sh := range p.partitions {
 		p.splitOpenUnits(sh)
@@ -129,8 +129,8 @@ type State struct {
 	SplitIndex func(*catalog.File) bool
 	// Expired has the IDs of the files that are rewritten because many of their rows have expired.
 	Expired map[string]bool
-	// Duplicates has the files that are deduplicated, by ID, each with the time of a sample that it shares with another.
-	Duplicates map[string]int64
+	// Duplicates has the files that are deduplicated, by ID.
+	Duplicates map[string]Duplicate
 	// MaxUnitBytes returns how much of a partition may be merged into one day or longer unit. It may be nil.
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
 }
@@ -212,6 +212,8 @@ func compareWritten(a, b *catalog.File) int {
 func (p *planner) free(f *catalog.File) bool { return !p.taken[f.ID] && !p.damaged(f) }
 
 func (p *planner) unavailable(f *catalog.File) bool { return !p.free(f) }
+
+func (p *planner) isTaken(f *catalog.File) bool { return p.taken[f.ID] }
 
 func (p *planner) damaged(f *catalog.File) bool { return p.Quarantined[f.ID] }
 
@@ -297,13 +299,13 @@ const (
 	DropSamples Kind = "drop_samples"
 	// Convert copies each input to a file in the tenant's current format. It keeps all rows, even hidden ones.
 	Convert Kind = "convert"
-	// Deduplicate rewrites its first input without the samples that older files already have, and with the values that newer
-	// files have for the others. The other inputs are outdated aggregates, which it removes.
+	// Deduplicate rewrites its first input without the samples that older files already have or that fall within aggregates without
+	// samples, and with the values that newer files have for the others. The other inputs are aggregates, which it removes.
 	Deduplicate Kind = "deduplicate"
 )
 
 // Job is one piece of work: its inputs are read, its outputs take their place in
-// one commit. All files of a job are of one tenant and, except in Deduplicate, one partition key.
+// one commit. All files of a job are of one tenant and one partition key, except Compared.
 //
 // Ownership: inputs are the catalog's; do not modify them.
 type Job struct {
@@ -324,8 +326,8 @@ type Job struct {
 	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
 	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
-	// Compared has, for Deduplicate, all files that may share samples with the input between From and To. Several jobs of a plan
-	// may read them.
+	// Compared has, for Deduplicate, the files that are searched for the input's samples between From and To. Several jobs of a
+	// plan may read them.
 	Compared []*catalog.File
 	From, To int64
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
@@ -369,7 +371,7 @@ func (j *Job) Check() error {
 		return invalid("job has no downsampling rule")
 	}
 	for _, in := range j.Inputs {
-		if in.Tenant != j.Tenant || in.Partition != j.Partition && j.Kind != Deduplicate {
+		if in.Tenant != j.Tenant || in.Partition != j.Partition {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
 		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == catalog.Samples) {

@@ -133,6 +133,9 @@ func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 	for level := levelCentury; level >= LevelDay && len(files) > 1; level-- {
 		isUsed := slices.Contains(used, level)
 		for _, u := range unitsOf(level, files) {
+			if slices.ContainsFunc(u.lower, p.isTaken) || slices.ContainsFunc(u.own, p.isTaken) {
+				continue
+			}
 			all, ok := p.mergeable(sh, u, isUsed)
 			if u.partial = partial; !ok || partial && !p.stuck(u) {
 				continue
@@ -150,7 +153,7 @@ func (p *planner) mergeUnits(sh *partitionFiles, partial bool) {
 // stuck reports whether only partial merges can compact a unit.
 func (p *planner) stuck(u *unitFiles) bool {
 	return len(u.own)+len(u.flushed()) > 0 && !p.fits(u.lower, u.own) &&
-		!slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *catalog.File) bool { return p.taken[f.ID] || p.waiting[f.ID] })
+		!slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *catalog.File) bool { return p.waiting[f.ID] })
 }
 
 // maxUnitBytes is the size above which days are not merged into a larger unit, unless nothing else can make progress. The job
