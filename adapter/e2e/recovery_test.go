@@ -310,6 +310,7 @@ func (r *recovery) migrate() {
 	r.awaitBackup()
 	if r.catalog == "" {
 		r.process.kill()
+		r.command("catalog", "rebuild") // A migration refuses a database that lacks the last commit in the log.
 	} else {
 		r.process.stop() // A killed node would keep its lease for half a minute.
 	}
