@@ -295,6 +295,18 @@ func TestRepeatedImportOfDownsampledHistory(t *testing.T) {
 	}
 }
 
+// Raw files that only aggregates have replaced are most of the store, and garbage collection must not take them for lost.
+func TestDownsampledFilesAreCollected(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	day := series.Day(y.now.UnixMilli()) - 20
+	y.importAs(series.UnitDay, 8, randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 10_000, 8000), day, day+1)
+	before := y.usedBytes()
+	setLimit(0, func(o *Options) { o.Rules = []plan.Rule{{Tenant: "default", Resolution: 3_600_000}} })
+	if y.maintain(6); y.usedBytes() > before/4 {
+		t.Errorf("%d of %d bytes are left", y.usedBytes(), before)
+	}
+}
+
 // Only the samples that an aggregate hides from PromQL are removed.
 func TestLateSamplesBetweenAggregatesStay(t *testing.T) {
 	y, setLimit := newLimitedNode(t)
