@@ -147,7 +147,7 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *catalog
 		return nil, nil, fmt.Errorf("plan: %w", err)
 	}
 	if len(limits) > 0 && !r.cleanAll {
-		urgent := s.MostFlushed() >= urgentFlushes
+		urgent := s.MostFlushed() >= plan.UrgentFlushes
 		r.admit = func(j plan.Job) bool { return limits.admit(j, urgent) }
 	}
 	var jobs, blocked []plan.Job
@@ -399,7 +399,7 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 	}
 	until := c.opts.Catalog.Snapshot().Version()
 	var errs []error
-	tries := newBackoff()
+	tries, retried := newBackoff(), until
 	for {
 		left := c.uncleaned(until)
 		if left == nil {
@@ -411,6 +411,8 @@ func (c *Compactor) CleanTombstones(ctx context.Context) error {
 		case err != nil:
 			return fmt.Errorf("clean tombstones: %w", err)
 		case t.ran == 0 && c.uncleaned(until) == nil: // Another node did it.
+		case t.ran == 0 && len(errs) == 0 && c.opts.Catalog.Snapshot().Version() > retried: // It may have lost races to another node.
+			tries, retried = newBackoff(), c.opts.Catalog.Snapshot().Version()
 		case t.ran == 0:
 			errs = append(errs, fmt.Errorf("file %s still contains rows covered by delete request %s", left.files[0].Name, left.tombstones[0].ID))
 			return fmt.Errorf("clean tombstones: %w", errors.Join(errs...))
