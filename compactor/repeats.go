@@ -152,6 +152,14 @@ func (s *surveyor) overlapsOf(f *catalog.File) (found overlaps) {
 type version struct {
 	file   *catalog.File
 	sample series.Samples // Empty for an aggregate.
+	pinned bool           // See plan.Pins.
+}
+
+func (s *surveyor) pinned(f *catalog.File) bool {
+	u := plan.UnitOfFile(f)
+	return slices.ContainsFunc(s.snapshot.Kinds(f.Tenant), func(kind catalog.Kind) bool {
+		return kind.Resolution() > 0 && slices.ContainsFunc(s.snapshot.Files(f.Tenant, kind, u.First(), u.End()-1), func(a *catalog.File) bool { return plan.Pins(a, f) })
+	})
 }
 
 // lookUp appends what some files have for rows to versions.
@@ -160,7 +168,7 @@ func (s *surveyor) lookUp(ctx context.Context, files []*catalog.File, rows []*dr
 		err := eachWithFile(ctx, *s, f, s.visibleIn(f, rows), func(index *storage.OpenFile, r *drawnRow) error {
 			sample, found, err := s.findIn(ctx, index, r)
 			if found && (sample.Len() > 0 || r.sample.HistogramAt(0) == nil) {
-				versions[r] = append(versions[r], version{f, sample})
+				versions[r] = append(versions[r], version{f, sample, s.pinned(f)})
 			}
 			return err
 		})
@@ -192,9 +200,12 @@ func (s *surveyor) probe(ctx context.Context, f *catalog.File, with overlaps, dr
 	found := &repeat{rewrite: map[string]plan.Duplicate{}}
 	overwritten := map[*catalog.File]float64{} // Rows.
 	for _, r := range rows {
-		if o := found.add(version{f, r.sample}, older[r], newer[r], 1/float64(len(drawn))); o != nil {
+		if o := found.add(version{f, r.sample, s.pinned(f)}, older[r], newer[r], 1/float64(len(drawn))); o != nil {
 			overwritten[o] += float64(f.Rows) / float64(len(drawn))
 		}
+	}
+	if len(found.rewrite) == 0 {
+		return nil, nil
 	}
 	var oldBytes float64 // The new values may be much smaller.
 	for o, n := range overwritten {
@@ -223,10 +234,12 @@ func (r *repeat) add(own version, older, newer []version, share float64) (overwr
 			winner = v
 		}
 	}
-	for _, v := range all[:len(raw)+1] {
-		if !v.sample.Same(0, &winner.sample, 0) {
-			compare(v, winner)
-		}
+	outdated := slices.DeleteFunc(all[:len(raw)+1], func(v version) bool { return v.sample.Same(0, &winner.sample, 0) })
+	if slices.ContainsFunc(outdated, func(v version) bool { return v.pinned }) { // Only a merge can remove them.
+		return nil
+	}
+	for _, v := range outdated {
+		compare(v, winner)
 	}
 	previous := raw[len(raw)-1]
 	if compare(own, previous); previous.sample.Same(0, &own.sample, 0) {

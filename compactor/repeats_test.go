@@ -2,6 +2,7 @@ package compactor
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -367,6 +368,20 @@ func conflictingSeries(r *rand.Rand, first, days int64) (all []compacttest.Serie
 	return all
 }
 
+// duplicates returns all files that probes would have deduplicated.
+func (y *testNode) duplicates(s *catalog.Snapshot, quarantined map[string]bool) map[string]plan.Duplicate {
+	by, all := y.surveyor(s), map[string]plan.Duplicate{}
+	by.quarantined = quarantined
+	y.probes.sweep(s)
+	y.must(by.findRepeats(y.t.Context(), plan.FilesOf(s, "default")))
+	for _, repeat := range by.repeats {
+		for id, d := range repeat.rewrite {
+			all[id] = all[id].And(d)
+		}
+	}
+	return all
+}
+
 // Jobs run in any order, on outdated snapshots, between writes, deletes and quarantines. They never change what a query sees, and
 // in the end no sample is stored twice.
 func TestDeduplicationModel(t *testing.T) {
@@ -392,16 +407,7 @@ func TestDeduplicationModel(t *testing.T) {
 			}
 			compact := func(between func()) (jobs int) {
 				s := y.catalog.Snapshot()
-				by := y.surveyor(s)
-				by.quarantined = quarantined
-				y.must(by.findRepeats(t.Context(), plan.FilesOf(s, "default")))
-				y.probes.sweep(s)
-				state := plan.State{Files: s.All(), Mask: s.Mask, Now: y.now.UnixMilli(), Levels: levels, Quarantined: quarantined, Duplicates: map[string]plan.Duplicate{}}
-				for _, repeat := range y.probes.repeats() {
-					for id, d := range repeat.rewrite {
-						state.Duplicates[id] = state.Duplicates[id].And(d)
-					}
-				}
+				state := plan.State{Files: s.All(), Mask: s.Mask, Now: y.now.UnixMilli(), Levels: levels, Quarantined: quarantined, Duplicates: y.duplicates(s, quarantined)}
 				planned := plan.Make(state)
 				r.Shuffle(len(planned), func(i, k int) { planned[i], planned[k] = planned[k], planned[i] })
 				for _, j := range planned {
@@ -452,29 +458,146 @@ func TestDeduplicationModel(t *testing.T) {
 	}
 }
 
-// Aggregates that were made while a sample had another value must not seem current when its later writes are gone.
-func TestDeduplicationRemovesOutdatedAggregates(t *testing.T) {
-	y, setLimit := newLimitedNode(t)
-	day := series.Day(y.now.UnixMilli()) - 3
-	all := randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 10_000, 8000)
-	y.importAs(series.UnitDay, 1, negated(all), day, day+1)
-	setLimit(2*y.usedBytes(), func(o *Options) {
-		o.Levels.Level0Age, o.Levels.LateAge = wholeDay, wholeDay
-		o.Rules = []plan.Rule{{Tenant: "default", Resolution: series.DayMillis, KeepSamples: true}}
-	})
-	y.maintain(2)
-	y.importAs(series.UnitDay, 1, all, day, day+1)
-	for range 5 {
-		y.maintain(1)
-		for _, a := range y.rig.Live(catalog.Aggregates(series.DayMillis)) {
-			current := !slices.ContainsFunc(y.rig.Live(catalog.Samples), func(f *catalog.File) bool { return !a.MayReplace(f) })
-			if got, want := slices.Max(y.rig.ReadBuckets(a)[all[0].Labels.String()].Maxs), slices.Max(all[0].Samples.Values); current && got != want {
-				t.Fatalf("the maximum is %v, want %v", got, want)
+// aggregateRows returns the maximum of each interval in the only partition of a template, by kind and series.
+func (y *testNode) aggregateRows() map[string]map[int64]float64 {
+	all := map[string]map[int64]float64{}
+	for f := range y.catalog.Snapshot().All() {
+		if f.Kind.Resolution() == 0 || f.Partition != "i~1=0" {
+			continue
+		}
+		for name, a := range y.rig.ReadBuckets(f) {
+			if name = string(f.Kind) + name; all[name] == nil {
+				all[name] = map[int64]float64{}
+			}
+			for i, end := range a.Ends {
+				all[name][end] = a.Maxs[i]
 			}
 		}
 	}
-	if files := y.live(); len(files) != 2 || y.rig.Live(catalog.Samples)[0].Seq != 1 {
-		t.Errorf("want the original file and its aggregates, got %d files", len(files))
+	return all
+}
+
+// checkAggregates compares the aggregates that a query would use instead of raw samples with those samples.
+func (y *testNode) checkAggregates() {
+	y.t.Helper()
+	holders, values := map[string][]*catalog.File{}, map[string]map[int64]float64{}
+	for _, f := range y.rig.Live(catalog.Samples) {
+		for _, s := range y.rig.Samples(f) {
+			name := s.Labels.String()
+			if holders[name] = append(holders[name], f); values[name] == nil {
+				values[name] = map[int64]float64{}
+			}
+			for i, t := range s.Samples.Times {
+				values[name][t] = s.Samples.Values[i]
+			}
+		}
+	}
+	for a := range y.catalog.Snapshot().All() {
+		if a.Kind.Resolution() == 0 || a.SamplesDropped {
+			continue
+		}
+		for name, buckets := range y.rig.ReadBuckets(a) {
+			if slices.ContainsFunc(holders[name], func(f *catalog.File) bool {
+				return plan.Overlap(plan.UnitOfFile(a), plan.UnitOfFile(f)) && !a.MayReplace(f)
+			}) {
+				continue
+			}
+			for i, t := range buckets.LastTimes {
+				if want, found := values[name][t]; found && buckets.Lasts[i] != want {
+					y.t.Fatalf("%s of %s has %v at %d, but the sample is %v", a.Kind, name, buckets.Lasts[i], t, want)
+				}
+			}
+		}
+	}
+}
+
+// One node deduplicates while another one merges and downsamples the same snapshot, and days are written again with either of two
+// values, in any partition. Aggregates that seem current always are, and those that cannot be made again stay.
+func TestDeduplicationWithAggregatesModel(t *testing.T) {
+	const days, hour = 4, 3_600_000
+	for world := range worlds(10) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			y, setLimit := newLimitedNode(t)
+			first := series.Day(y.now.UnixMilli()) - 20
+			rules := []plan.Rule{{Tenant: "default", Resolution: 2 * hour, KeepSamples: true}}
+			if world%2 == 1 {
+				rules = append(rules, plan.Rule{Tenant: "default", Resolution: 6 * hour, KeepSamplesOf: []plan.Selector{compacttest.Selector(t, "i", "0")}})
+			}
+			setLimit(1<<40, func(o *Options) { o.Rules = rules })
+			all := randomSeries(r, first*series.DayMillis+1, hour, days*24)
+			y.importAs(series.UnitDay, 1, all, first, first+days)
+			y.maintain(world % 2 * 5)
+			before := y.aggregateRows()
+			for range 12 {
+				if r.IntN(2) == 0 {
+					again := [][]compacttest.Series{all, negated(all)}[r.IntN(2)]
+					y.importAs(series.UnitSize(r.IntN(2)), 1+r.IntN(2), again, first+r.Int64N(2), first+days)
+				}
+				y.now = y.now.Add(time.Duration(r.IntN(3)) * time.Hour)
+				s := y.catalog.Snapshot()
+				state := plan.State{Files: s.All(), Mask: s.Mask, Now: y.now.UnixMilli(), Levels: plan.DefaultLevels(), Rules: rules}
+				jobs := plan.Make(state)
+				state.Duplicates = y.duplicates(s, nil)
+				jobs = append(jobs, plan.Make(state)...)
+				r.Shuffle(len(jobs), func(i, k int) { jobs[i], jobs[k] = jobs[k], jobs[i] })
+				for _, j := range jobs {
+					if _, err := y.merger.Run(t.Context(), s, j); err != nil && !y.lost(err) {
+						t.Fatal(err)
+					}
+					y.checkAggregates()
+				}
+			}
+			if after := y.aggregateRows(); len(before) > 0 && !reflect.DeepEqual(before, after) {
+				t.Errorf("the aggregates of dropped samples have changed: %d series, then %d", len(before), len(after))
+			}
+		})
+	}
+}
+
+// Where samples were dropped, a delete must not take the finer aggregates of other series with it.
+func TestDeleteKeepsAggregatesThatCannotBeMadeAgain(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	day := series.Day(y.now.UnixMilli()) - 20
+	y.importAs(series.UnitDay, 1, randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 60_000, 1440), day, day+1)
+	setLimit(0, func(o *Options) {
+		o.Rules = []plan.Rule{{Tenant: "default", Resolution: 300_000, KeepSamples: true}, {Tenant: "default", Resolution: 3_600_000}}
+	})
+	y.maintain(6)
+	want := y.aggregateRows()
+	y.rig.AddTombstone(day*series.DayMillis, day*series.DayMillis, compacttest.Selector(t, "i", "0")...)
+	y.must(y.CleanTombstones(t.Context()))
+	delete(want, `aggregates-5m{__name__="m", i="0"}`)
+	delete(want[`aggregates-1h{__name__="m", i="0"}`], day*series.DayMillis)
+	if got := y.aggregateRows(); len(got) != 7 || !reflect.DeepEqual(got, want) {
+		t.Errorf("aggregates are left of %v", slices.Sorted(maps.Keys(got)))
+	}
+}
+
+// A store at its limit loses nothing when a part of it is corrected.
+func TestCorrectionsInAFullStore(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	first := series.Day(y.now.UnixMilli()) - 30
+	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 30*720)
+	y.importAs(series.UnitDay, 1, all, first, first+30)
+	setLimit(y.usedBytes()*100/79, nil)
+	y.importAs(series.UnitDay, 1, negated(all), first+20, first+25)
+	y.maintain(6)
+}
+
+// Flushes of a week alternate with flushes of its days, so only the whole week can be merged. That must happen before writes stall.
+func TestInterleavedBackfillUnderASizeLimit(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	r, week := rand.New(rand.NewPCG(1, 1)), series.UnitOf(series.UnitWeek, series.Day(y.now.UnixMilli())-20)
+	setLimit(1<<20, nil)
+	for range 2 * plan.UrgentFlushes {
+		for _, size := range []series.UnitSize{series.UnitWeek, series.UnitDay} {
+			y.importAs(size, 1, sparseSeries(r, 1, week.Day, 2), week.Day, week.Day+2)
+		}
+	}
+	if y.maintain(3); y.catalog.Snapshot().MostFlushed() >= plan.UrgentFlushes {
+		t.Errorf("%d flushes are left", y.catalog.Snapshot().MostFlushed())
 	}
 }
 
@@ -491,5 +614,46 @@ func TestSizeLimitKeepsUnitsSmallUnderABackfill(t *testing.T) {
 		if y.maintain(1); y.usedBytes() > limit {
 			t.Fatalf("%d of %d bytes are used", y.usedBytes(), limit)
 		}
+	}
+}
+
+// Another node downsamples the old values while they are replaced by those of another partition.
+func TestDeduplicationConflictsWithLaterAggregates(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	setLimit(1<<40, nil)
+	day := series.Day(y.now.UnixMilli()) - 3
+	all := randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 60_000, 100)
+	y.importAs(series.UnitDay, 1, all, day, day+1)
+	y.importAs(series.UnitDay, 2, negated(all), day, day+1)
+	s := y.catalog.Snapshot()
+	state := plan.State{Files: s.All(), Now: y.now.Add(2 * time.Hour).UnixMilli(), Levels: plan.DefaultLevels()}
+	state.Rules = []plan.Rule{{Tenant: "default", Resolution: 3_600_000, KeepSamples: true}}
+	_, err := y.merger.Run(t.Context(), s, plan.Make(state)[0])
+	y.must(err)
+	state.Duplicates = y.duplicates(s, nil)
+	j := plan.Make(state)[0]
+	if _, err := y.merger.Run(t.Context(), s, j); j.Kind != plan.Deduplicate || !errors.Is(err, catalog.ErrConflict) {
+		t.Errorf("%v: %v", j, err)
+	}
+}
+
+// A job that cannot read all overlapping files must still see a value that was written between two equal ones.
+func TestPartialDeduplicationKeepsTheOrderOfWrites(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	setLimit(1<<40, nil)
+	day := series.Day(y.now.UnixMilli()) - 3
+	all := randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 60_000, 100)
+	for _, version := range [][]compacttest.Series{all, negated(all), all} {
+		y.importAs(series.UnitDay, 1, version, day, day+1)
+	}
+	s, files, want := y.catalog.Snapshot(), y.rig.Live(catalog.Samples), y.rig.Visible()
+	state := plan.State{Files: s.All(), Now: y.now.UnixMilli(), Levels: plan.DefaultLevels()}
+	state.Levels.MemoryBytes, state.Duplicates = 1, map[string]plan.Duplicate{files[2].ID: {Time: files[2].MinT, With: []string{files[0].ID}}}
+	for _, j := range plan.Make(state) {
+		_, err := y.merger.Run(t.Context(), s, j)
+		y.must(err)
+	}
+	if !reflect.DeepEqual(y.rig.Visible(), want) {
+		t.Error("overwritten values are back")
 	}
 }

@@ -32,9 +32,6 @@ import (
 // WholeStore is the key of the store's limit in Options.SizeLimits.
 const WholeStore series.Tenant = ""
 
-// urgentFlushes is the number of flushes in a partition at which their merge no longer waits for space. Writes stall at twice that.
-const urgentFlushes = 24
-
 // quota is one size limit and what counts towards it.
 type quota struct {
 	*survey
@@ -167,7 +164,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		if q.unreadable > 0 && ctx.Err() == nil {
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
-		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) // Doubt beyond a margin waits for rewrites.
+		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
 		cutoff := q.cutoff(underOld, q.budget, doubt, now)
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
@@ -271,7 +268,7 @@ func (all quotas) constrain(state *plan.State) {
 	maps.Copy(rewrite, state.Expired)
 	state.Expired, state.Duplicates = rewrite, map[string]plan.Duplicate{}
 	for _, q := range all {
-		excess := float64(q.live-q.margin()) + q.unproven - q.unreadable - retained(q.extents, current, math.MinInt64)
+		excess := float64(q.live-q.margin()) + q.unproven + q.changed - q.unreadable - retained(q.extents, current, math.MinInt64)
 		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
 			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))
 		}) {

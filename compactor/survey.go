@@ -20,7 +20,7 @@ import (
 // This file estimates where in time the visible bytes are, to find the cutoffs of size limits.
 //
 // A row weighs its file's size divided by the file's rows. Tombstones and cutoffs are applied to time ranges of series, so no row
-// counts twice. Nor do repeated samples, which repeats.go finds. That leaves four sources of error:
+// counts twice. Nor do repeated samples, which repeats.go finds. That leaves five sources of error:
 //
 //   - The rows of large files are placed in time like a sample of their series. Those of small files count as evenly spaced. This
 //     misplaces only rows of files that span a cutoff or the end of a delete.
@@ -29,7 +29,7 @@ import (
 //     is visible, so two standard errors of the visible bytes are reported as doubt.
 //   - Labels take space too. If the hidden series are sparse, as after a label explosion, the others may take as little as their share
 //     of the file's series or labels. That difference is unproven: a limit has such files rewritten before it expires anything for it.
-//     So are samples that overwrite others, and aggregates of repeated samples.
+//   - Samples that overwrite others, and aggregates of repeated samples, may or may not free their bytes. They are reported as doubt.
 //   - Unreadable files are left out, and reported as doubt.
 //
 // Doubt counts as visible in the check of a change, and as hidden when a limit is enforced.
@@ -75,6 +75,7 @@ type survey struct {
 	hidden               map[*catalog.File]float64 // The share of each file that a rewrite is expected to free.
 	sampling, unreadable float64                   // Doubt, in bytes.
 	unproven             float64                   // Bytes of the extents that may belong to hidden series.
+	changed              float64                   // Bytes of the extents that deduplication may free.
 	repeats              map[string]*repeat
 	err                  error // A read error that may be temporary.
 }
@@ -158,7 +159,7 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 	}
 	for _, f := range files {
 		same, changed := s.repeated(f)
-		v.unproven += (1 - v.hidden[f]) * changed * float64(f.Size)
+		v.changed += (1 - v.hidden[f]) * changed * float64(f.Size)
 		if s.repeats[f.ID] != nil {
 			v.hidden[f] += (1 - v.hidden[f]) * (same + changed)
 		}

@@ -90,12 +90,16 @@ func (r *Ring) setAsideAbandoned(ctx context.Context) error {
 	if found, err := backup.HasPrivateWAL(r.opts.Dir, loss.Flushed); !found {
 		return err
 	}
-	r.log.Warn("the store has continued without this node's WAL; recovering the samples that were not deleted or overwritten since", "cause", loss.Cause)
+	dir := filepath.Join(r.opts.Dir, "wal")
+	if target, err := os.Readlink(dir); err == nil {
+		return fmt.Errorf("%s, and its WAL cannot be recovered through a symbolic link: replace %s with a copy of %s", loss.Cause, dir, target)
+	}
+	r.log.Warn("the store has continued without this node's WAL; recovering the samples that the store lacks and that were not deleted since", "cause", loss.Cause)
 	if err := backup.EndTimeline(ctx, c); err != nil { // The new WAL reuses the name and segment numbers.
 		return err
 	}
 	known := checkpoint{Format: checkpointFormat, CatalogVersion: loss.Version, FlushedSegment: loss.Flushed, LastDelete: loss.Detected.UnixMilli()}
-	if err := recoverLater(r.opts.Dir, filepath.Join(r.opts.Dir, "wal"), known); err != nil {
+	if err := recoverLater(r.opts.Dir, dir, known); err != nil {
 		return err
 	}
 	return backup.SetWALInUse(ctx, c, r.self.ID, "") // So that the WAL does not seem to be missing.

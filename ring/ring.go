@@ -166,7 +166,7 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 			return nil, err
 		}
 		if err := r.setAsideAbandoned(ctx); err != nil {
-			return nil, fmt.Errorf("check whether this node was forgotten: %w", err)
+			return nil, fmt.Errorf("set aside an abandoned WAL: %w", err)
 		}
 		r.inCluster, r.isReplica = o.Self.Size > 1, o.Listen != nil
 		o.About.LayoutFormat = catalog.LayoutFormat

@@ -184,10 +184,10 @@ func TestForgottenNodeReturns(t *testing.T) {
 			for name, points := range all {
 				got = append(got, fmt.Sprint(strings.Split(name, `"`)[3], "=", math.Float64frombits(points[0].bits)))
 			}
-			if slices.Sort(got); err != nil || strings.Join(got, " ") != want {
-				return fmt.Errorf("got %q: %w", got, err)
+			if slices.Sort(got); err == nil && strings.Join(got, " ") != want {
+				err = fmt.Errorf("got %q", got)
 			}
-			return nil
+			return err
 		})
 	}
 	write(b, "kept", 1)

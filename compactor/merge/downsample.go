@@ -275,14 +275,11 @@ func (w *task) mergeBuckets() error {
 }
 
 func (w *task) cleanBuckets(in plan.Input, t target) error {
-	if !in.SamplesDropped {
-		return series.Errorf(series.ErrInvalid, "input %s still has its raw samples, so it must be downsampled again instead of cleaned", in.ID)
-	}
 	s, err := w.openSource(in)
 	if err != nil {
 		return err
 	}
-	t.samplesDropped = true
+	t.samplesDropped = in.SamplesDropped
 	return w.writeBuckets([]*source{s}, t)
 }
 
@@ -357,6 +354,9 @@ func (t *ledger) cutBuckets(in *plan.Input, mask catalog.Mask, a *aggregate.Buck
 	var kept aggregate.Buckets
 	for i := range a.Len() {
 		first, last := a.Times(i)
+		if !in.SamplesDropped && mask.Deletes().Meets(in.MinT, in.MaxT) { // With a gap, the series would seem to be complete.
+			first, last = in.MinT, in.MaxT
+		}
 		at := slices.IndexFunc(mask, func(by *catalog.Tombstone) bool { return by.MinT <= last && by.MaxT >= first })
 		if at < 0 {
 			kept.AppendRange(a, i, i+1)

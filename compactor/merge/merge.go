@@ -269,7 +269,7 @@ func (w *task) commit() error {
 	e := catalog.Edit{
 		Token: "compact/" + ulid.Make().String(),
 		Add:   w.made, Remove: w.removed(), Needs: w.needed(), Purged: w.purges(),
-		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert || w.job.Kind == plan.Deduplicate,
+		Base: w.snapshot.Version(), Rewrite: w.job.Kind == plan.Clean || w.job.Kind == plan.Convert, ChangesSamples: w.job.Kind == plan.Deduplicate,
 	}
 	if w.job.Kind == plan.Deduplicate || w.job.Kind == plan.DropSamples || w.job.Split {
 		e.Token = SupersedeToken + ulid.Make().String()

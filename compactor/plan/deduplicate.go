@@ -11,10 +11,19 @@ import (
 // A sample stays in the oldest file that has its series and time, with the value that was written last. A repeated import therefore
 // ends up as small as an import of only its new samples, whatever its units and partitions. Each job rewrites one file, which keeps
 // its place in the order of writes.
+//
+// Queries judge aggregates by that order, so they would not notice a file's new values. A job therefore removes the aggregates of its
+// unit, and they are made again. That is impossible where samples were dropped. There the aggregates stay, and so do the values of the
+// files that they were made of.
 
 // Overlapping reports whether two different files of a tenant, in any partitions, may share a series and time.
 func Overlapping(a, b *catalog.File) bool {
 	return a.ID != b.ID && MayShare(a, b) && (a.Partition == b.Partition || TemplateOf(a.Partition) != TemplateOf(b.Partition))
+}
+
+// Pins reports whether f must keep its values, because aggregates that cannot be made again may have been made of it.
+func Pins(a, f *catalog.File) bool {
+	return a.SamplesDropped && a.Partition == f.Partition && a.Seq >= f.Seq && Overlap(UnitOfFile(a), UnitOfFile(f))
 }
 
 // Duplicate says where a file is known to share samples with others.
@@ -39,6 +48,9 @@ func (p *planner) deduplicate(sh *partitionFiles) {
 		}
 		j := Job{Kind: Deduplicate, Tenant: f.Tenant, Rows: f.Kind, Partition: f.Partition, Level: f.Level, Unit: UnitOfFile(f), Why: "duplicate samples"}
 		p.chooseRange(&j, f, d.Time)
+		if slices.ContainsFunc(p.samplesDropped(sh, j.Unit), func(a *catalog.File) bool { return Pins(a, f) }) {
+			j.Compared = slices.DeleteFunc(j.Compared, func(o *catalog.File) bool { return o.Kind == f.Kind && compareWritten(f, o) < 0 })
+		}
 		first := func(other *catalog.File) bool {
 			_, due := p.Duplicates[other.ID]
 			return p.taken[other.ID] || due && compareWritten(other, f) < 0
@@ -103,12 +115,11 @@ func (p *planner) fittingComparison(f *catalog.File, overlapping []*catalog.File
 	return chosen
 }
 
-// aggregatesOver returns the aggregates that must be made again when a file of a unit is deduplicated. Those that it has outdated
-// could seem current without it, and those that were made of it could outlast all samples of the partition.
+// aggregatesOver returns the aggregates of a unit that can be made again.
 func (p *planner) aggregatesOver(sh *partitionFiles, u Unit) (found []*catalog.File) {
 	for _, of := range p.aggregated[sh.tenant] {
 		for _, a := range of.files {
-			if a.Partition == sh.partition && !a.SamplesDropped && Overlap(UnitOfFile(a), u) {
+			if a.Partition == sh.partition && !a.SamplesDropped && Overlap(UnitOfFile(a), u) && len(p.samplesDropped(sh, UnitOfFile(a))) == 0 {
 				found = append(found, a)
 			}
 		}

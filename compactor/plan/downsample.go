@@ -365,6 +365,12 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*catalog.F
 	return found
 }
 
+// final reports whether aggregates cannot be made again: samples of their unit were dropped, and no finer aggregates replaced them.
+func (p *planner) final(sh *partitionFiles, a *catalog.File) bool {
+	dropped := p.samplesDropped(sh, UnitOfFile(a))
+	return len(dropped) > 0 && !slices.ContainsFunc(dropped, a.MayReplace)
+}
+
 // maxCovered bounds the days that covered looks at one by one. The unit of all
 // that was before 1900 has a hundred thousand million.
 const maxCovered = 40_000

@@ -415,7 +415,7 @@ const WhyRetention = "retention"
 // the delete is old enough and no merge does it on the way. It also rewrites
 // the files in State.Expired.
 //
-// Aggregates are cleaned only where they are all that is left. Others are removed,
+// Aggregates are cleaned only if they cannot be made again. Others are removed,
 // because without some buckets they would seem to be whole.
 func (p *planner) clean(sh *partitionFiles) {
 	for _, f := range sh.files {
@@ -432,7 +432,7 @@ func (p *planner) clean(sh *partitionFiles) {
 		switch {
 		case f.Level == LevelWindow:
 			j.Window = p.Levels.Window.Milliseconds()
-		case sh.kind.Resolution() == 0 || f.SamplesDropped:
+		case sh.kind.Resolution() == 0 || f.SamplesDropped || p.final(sh, f):
 		default:
 			j.Kind, j.Rows = Merge, catalog.Samples // Of no samples: they go, and are made again by a later plan.
 			// The other ranges of series must go too, or they would seem to be complete.

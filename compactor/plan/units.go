@@ -67,6 +67,20 @@ func (u *unitFiles) blocks() bool {
 	})
 }
 
+// UrgentFlushes is the number of flushes of one unit at which their merge no longer waits for space. Writes stall at twice that.
+const UrgentFlushes = 24
+
+// piledUp reports whether the unit or one within it has UrgentFlushes.
+func (u *unitFiles) piledUp() bool {
+	flushes := map[Unit]int{}
+	return slices.ContainsFunc(u.lower, func(f *catalog.File) bool {
+		if f.Flushed() {
+			flushes[UnitOfFile(f)]++
+		}
+		return flushes[UnitOfFile(f)] >= UrgentFlushes
+	})
+}
+
 // unitsOf sorts files into the units of a level, the oldest unit first.
 func unitsOf(level int, files []*catalog.File) []*unitFiles {
 	units := map[Unit]*unitFiles{}
@@ -165,7 +179,7 @@ const maxUnitBytes = 64 << 30
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
 	overShare := p.MaxUnitBytes != nil && size(u.lower) > p.MaxUnitBytes(sh.tenant, sh.bytes)
-	huge := overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes && !u.blocks()
+	huge := (overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes) && (overShare && !u.piledUp() || !u.blocks())
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
 		return true, true

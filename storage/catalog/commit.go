@@ -304,26 +304,35 @@ func live(ctx context.Context, t *transaction, ids []string) ([]*fileRow, error)
 }
 
 // alone refuses an edit if somebody else has added aggregates, since it was
-// planned, where it adds some. It runs after the removals.
+// planned, where it adds some or changes their samples. It runs after the removals.
 func (w *edition) alone(ctx context.Context, t *transaction) error {
 	if w.edit.Base <= 0 || w.edit.Rewrite {
 		return nil
 	}
+	var files []*File
 	for i := range w.edit.Add {
-		f := &w.edit.Add[i]
-		if f.Kind.Resolution() == 0 {
-			continue
+		if f := &w.edit.Add[i]; f.Kind.Resolution() > 0 {
+			files = append(files, f)
+		}
+	}
+	if w.edit.ChangesSamples {
+		files = w.Change.Remove
+	}
+	for _, f := range files {
+		kind := string(f.Kind)
+		if f.Kind == Samples {
+			kind = aggregatesPrefix + "%"
 		}
 		var id string
 		err := t.QueryRow(ctx, `SELECT id FROM files WHERE changed > ? AND deleted_at = 0
-			AND tenant = ? AND kind = ? AND partition_key = ? AND day < ? AND day + days > ? LIMIT 1`,
-			w.edit.Base, string(f.Tenant), string(f.Kind), f.Partition, f.Day+int64(f.Days), f.Day).Scan(&id)
+			AND tenant = ? AND kind LIKE ? AND partition_key = ? AND day < ? AND day + days > ? LIMIT 1`,
+			w.edit.Base, string(f.Tenant), kind, f.Partition, f.Day+int64(f.Days), f.Day).Scan(&id)
 		switch {
 		case errors.Is(err, sql.ErrNoRows):
 		case err != nil:
 			return fmt.Errorf("look up newer files: %w", err)
 		default:
-			return series.Errorf(ErrConflict, "add file %s: file %s was added for the same days after version %d", f.ID, id, w.edit.Base)
+			return series.Errorf(ErrConflict, "file %s: file %s was added for the same days after version %d", f.ID, id, w.edit.Base)
 		}
 	}
 	return nil

@@ -40,8 +40,10 @@ type Edit struct {
 	// snapshot must set it. The edit is an ErrConflict if the database has since lost or recommitted
 	// commits, or if later edits added aggregates of the same partition key and kind in the same days.
 	Base int64
-	// Rewrite means that the added files contain only series and timestamps of the removed ones, so they do not conflict with later aggregates.
+	// Rewrite means that the added files contain only rows of the removed ones, so they do not conflict with later aggregates.
 	Rewrite bool
+	// ChangesSamples makes the edit conflict with later aggregates of any resolution, in the partitions and days of the removed files.
+	ChangesSamples bool
 	// Least, if not 0, is the least number that the commit may get.
 	Least int64
 	// Tables is what the added files hold, by table. It is added to what is known
