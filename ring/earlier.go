@@ -75,6 +75,9 @@ type earlier struct {
 	node       string          // The name of the node's private WAL in the catalog.
 	standalone bool            // The WALs of replica slots wait until the node is a replica again.
 	more       <-chan struct{} // See storage.Store.SetAside.
+	// flushAll is set if other nodes have samples that source lacks. It is called once before a recovery, including its retries.
+	flushAll      func(context.Context) error
+	othersFlushed bool
 }
 
 // countSetAside returns the number of files with a suffix in the old WALs of a data directory.
@@ -102,6 +105,7 @@ func (e *earlier) run(ctx context.Context) error {
 	for {
 		retry := time.After(earlierPoll)
 		if err := e.handOverAll(ctx); err == nil {
+			e.othersFlushed = false
 			tries.Succeeded()
 		} else if ctx.Err() == nil {
 			retry = time.After(tries.Failed(err))
@@ -231,6 +235,12 @@ func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 func (w *walRecovery) finishSegment(ctx context.Context, dir string, segment uint64) error {
 	if segment <= w.known.FlushedSegment {
 		return wal.Remove(w.files, dir, segment)
+	}
+	if w.flushAll != nil && !w.othersFlushed {
+		w.othersFlushed = true
+		if err := w.flushAll(ctx); err != nil {
+			w.log.Warn("could not flush the other nodes before recovering an old WAL; its samples may replace their unflushed ones", "err", err)
+		}
 	}
 	result, err := w.recoverSegment(ctx, dir, segment)
 	if err != nil {

@@ -11,10 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/oklog/ulid/v2"
+
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
-	"herringbone/storage/series"
 )
 
 // recordShardLoss is called before a flush without a quorum, with the other replicas that take part. It records a loss
@@ -69,43 +70,41 @@ func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event str
 	if _ = json.Unmarshal([]byte(h.About), &told); !told.Unflushed && !told.Writable { // Another version may have other fields.
 		return nil
 	}
-	return backup.RecordLoss(ctx, m.catalog, backup.Loss{
-		WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event, Version: max(m.catalog.Snapshot().Version(), 1),
+	err := backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event})
+	if err != nil || told.StoreFormat == 0 { // Version 0.4.0 would delete superseded segments.
+		return err
+	}
+	return m.supersede(ctx, h.ID)
+}
+
+// supersede moves the position of a private WAL past all its segments, which are numbered below the current time. Deletes no
+// longer wait for them, so if the node returns, it must recover them like those of a reverted disk instead of flushing them.
+func (m *Member) supersede(ctx context.Context, wal string) error {
+	position, err := m.catalog.WALPosition(ctx, wal)
+	if err != nil {
+		return err
+	}
+	position = max(position+1, uint64(time.Now().UnixMilli()))
+	_, err = m.catalog.Commit(ctx, catalog.Edit{
+		Token: "abandon/" + ulid.Make().String(), WAL: &catalog.WALPosition{Node: wal, Segment: position}, Flush: &catalog.Flush{Segment: position},
 	})
+	if err != nil {
+		return err
+	}
+	return backup.SetWALInUse(ctx, m.catalog, wal, "") // The loss has been recorded.
 }
 
-// setAsideAbandoned keeps a node from replaying a private WAL that deletes have stopped waiting for. It is recovered like
-// one from a backup instead, without the samples that were deleted since.
-func (r *Ring) setAsideAbandoned(ctx context.Context) error {
-	c := r.opts.Catalog
-	if !c.Known() {
-		return nil
+// leaveSupersededSegment starts a new segment if this node was forgotten while it ran. The next heartbeat retries after an error.
+func (m *Member) leaveSupersededSegment(ctx context.Context) {
+	if m.follow == nil {
+		return
 	}
-	loss, err := backup.Abandoned(ctx, c, r.self.ID)
-	if errors.Is(err, series.ErrOverload) { // A node starts without its catalog.
-		return nil
-	} else if loss == nil {
-		return err
+	if position, err := m.catalog.WALPosition(ctx, m.id); err == nil {
+		_ = m.follow(position + 1)
 	}
-	if found, err := backup.HasPrivateWAL(r.opts.Dir, loss.Flushed); !found {
-		return err
-	}
-	dir := filepath.Join(r.opts.Dir, "wal")
-	if target, err := os.Readlink(dir); err == nil {
-		return fmt.Errorf("%s, and its WAL cannot be recovered through a symbolic link: replace %s with a copy of %s", loss.Cause, dir, target)
-	}
-	r.log.Warn("the store has continued without this node's WAL; recovering the samples that the store lacks and that were not deleted since", "cause", loss.Cause)
-	if err := backup.EndTimeline(ctx, c); err != nil { // The new WAL reuses the name and segment numbers.
-		return err
-	}
-	known := checkpoint{Format: checkpointFormat, CatalogVersion: loss.Version, FlushedSegment: loss.Flushed, LastDelete: loss.Detected.UnixMilli()}
-	if err := recoverLater(r.opts.Dir, dir, known); err != nil {
-		return err
-	}
-	return backup.SetWALInUse(ctx, c, r.self.ID, "") // So that the WAL does not seem to be missing.
 }
 
-// restoredPrefix begins the names of the old WALs that any node recovers, even if it is not a replica.
+// restoredPrefix begins the names of the old WALs that come from a backup.
 const restoredPrefix = "restored"
 
 // RestoreWAL adds an old WAL to the data directory of a node, which may be running and recovers it like its own (earlier.go).
@@ -120,11 +119,6 @@ func RestoreWAL(dataDir string, p backup.Point, download func(dir string) (versi
 	if c.CatalogVersion, err = download(dir); err != nil {
 		return err
 	}
-	return recoverLater(dataDir, dir, c)
-}
-
-// recoverLater turns a directory of segments into an old WAL of a data directory.
-func recoverLater(dataDir, dir string, c checkpoint) error {
 	text, err := json.Marshal(c)
 	if err == nil {
 		err = fsys.Replace(filepath.Join(dir, checkpointName), text)

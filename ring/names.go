@@ -44,6 +44,8 @@ type Member struct {
 
 	queryNodes atomic.Pointer[queryNodes] // nil before it has joined.
 
+	follow func(generation uint64) error // storage.Store.Follow of an unreplicated node. Ring.Serve sets it.
+
 	duties sync.Map // *Duty by name.
 
 	inCluster bool // It asks other nodes of its cluster for what they have in memory.
@@ -216,6 +218,7 @@ func (m *Member) holdNames(ctx context.Context) error {
 			m.show(l)
 		}
 		_ = m.findOthers(ctx) // Who was there is good enough until it works again.
+		m.leaveSupersededSegment(ctx)
 	}
 }
 

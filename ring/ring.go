@@ -165,9 +165,6 @@ func Open(ctx context.Context, o Options) (_ *Ring, err error) {
 		if r.Member, err = joinCatalog(ctx, o.Catalog, o.Self.Name, o.Self.ID, o.Compacts); err != nil {
 			return nil, err
 		}
-		if err := r.setAsideAbandoned(ctx); err != nil {
-			return nil, fmt.Errorf("set aside an abandoned WAL: %w", err)
-		}
 		r.inCluster, r.isReplica = o.Self.Size > 1, o.Listen != nil
 		o.About.LayoutFormat = catalog.LayoutFormat
 		o.About.AssignedShard = o.Self.Assigned
@@ -224,6 +221,9 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 	if !r.keeps() {
 		r.calls.Store(&calls{ask: s.AnswerQuestion})
 		r.earlier = newEarlier(r, s, s)
+		if r.Member.catalog != nil && !r.clustered() {
+			r.follow, r.earlier.flushAll = s.Follow, s.FlushAll
+		}
 		return s
 	}
 	r.open(s)

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -162,11 +163,12 @@ func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
 	check(b, `host="y"}0`)
 }
 
-// A node that was forgotten starts again. It undoes neither deletes nor overwrites, and its other samples come back.
+// Two nodes are forgotten. One is started again, and one was only suspended. They undo neither deletes nor overwrites, and their
+// other samples come back.
 func TestForgottenNodeReturns(t *testing.T) {
 	t.Parallel()
-	nodes := neighbours(t, "a", "b")
-	a, b := nodes[0], nodes[1]
+	nodes := neighbours(t, "a", "b", "c")
+	a, b, c := nodes[0], nodes[1], nodes[2]
 	at := time.Now().Add(-time.Hour).UnixMilli()
 	write := func(n *runningNode, host string, value float64) {
 		n.mustSend(protocolTwo, []sent{{labels: labels.FromStrings("__name__", "shared", "host", host), points: []point{floatPoint(at, value)}}})
@@ -195,19 +197,37 @@ func TestForgottenNodeReturns(t *testing.T) {
 	for _, host := range []string{"deleted", "kept", "overwritten"} {
 		write(a, host, 1)
 	}
+	write(c, "deleted", 1)
+	write(c, "suspended", 1)
 	a.process.kill()
-	await(t, "the node to be forgotten", 2*time.Minute, func() error {
-		_, err := b.do(http.MethodPost, "/-/replicas/forget?node=a", "", nil)
-		return err
-	})
+	c.process.signal(syscall.SIGSTOP)
+	for _, name := range []string{"a", "c"} {
+		await(t, "the node to be forgotten", 2*time.Minute, func() error {
+			_, err := b.do(http.MethodPost, "/-/replicas/forget?node="+name, "", nil)
+			return err
+		})
+	}
 	mustDelete("deleted")
-	write(b, "overwritten", 2)
-	b.flush()
+	write(b, "overwritten", 2) // It stays in memory.
 	a.startReady()
 	awaitValues("kept=1 overwritten=2")
+	c.process.signal(syscall.SIGCONT)
+	await(t, "the suspended node's recovery", time.Minute, func() error {
+		all, err := c.readSamples(at, at, labels.MustNewMatcher(labels.MatchEqual, "host", "deleted"))
+		if err != nil || len(all) > 0 { // It notices by itself.
+			return errors.Join(err, errors.New("it still has deleted samples"))
+		}
+		c.flush()
+		all, err = a.readSamples(at, at, everything)
+		if err == nil && len(all) < 3 {
+			err = errors.New("not yet")
+		}
+		return err
+	})
+	awaitValues("kept=1 overwritten=2 suspended=1")
 
 	write(a, "deleted", 3) // The new WAL is replayed as usual.
 	a.process.kill()
 	a.startReady()
-	awaitValues("deleted=3 kept=1 overwritten=2")
+	awaitValues("deleted=3 kept=1 overwritten=2 suspended=1")
 }

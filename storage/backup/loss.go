@@ -28,8 +28,6 @@ type Loss struct {
 	// Tenures has the replicas that continue, by ID, each with the number of times that its slot has changed hands.
 	// It identifies the loss of a shard, which every flush reports until the replicas are in sync.
 	Tenures map[string]int64 `json:"tenures,omitempty"`
-	// Version is set if a private WAL may still come back. It is the last catalog version at which deletes waited for that WAL.
-	Version int64 `json:"version,omitempty"`
 
 	// RecordLoss sets the remaining fields. The loss concerns the segments after Flushed, which were written
 	// between From and Detected. From is zero if it is unknown.
@@ -128,24 +126,6 @@ func RecordMissingWAL(ctx context.Context, c *catalog.Catalog, dir, name string)
 		return err
 	}
 	return RecordLoss(ctx, c, Loss{WAL: name, Cause: "a node started without its WAL"})
-}
-
-// Abandoned returns the loss with which deletes stopped waiting for a private WAL, or nil if it has been used or flushed since.
-func Abandoned(ctx context.Context, c *catalog.Catalog, name string) (*Loss, error) {
-	text, err := c.BucketProperty(ctx, lossesProperty)
-	all, _ := parseLosses(text) // LossReporter cannot show an unreadable list either.
-	if all = slices.DeleteFunc(all, func(l Loss) bool { return l.WAL != name || l.Version == 0 }); len(all) == 0 {
-		return nil, err
-	}
-	flushed, err := c.WALPosition(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	use, err := c.BucketProperty(ctx, inUsePrefix+name)
-	if i := slices.IndexFunc(all, func(l Loss) bool { return l.Use == use && l.Flushed == flushed }); i >= 0 && err == nil {
-		return &all[i], nil
-	}
-	return nil, err
 }
 
 // Losses returns the latest losses, oldest first.
