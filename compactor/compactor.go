@@ -70,7 +70,7 @@ func New(o Options) (*Compactor, error) {
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
-		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format,
+		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: o.MayWrite,
 	})
 	c.executor = c.merger
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)
@@ -214,6 +214,8 @@ type Options struct {
 	SizeLimits map[series.Tenant]int64
 	// WALBytes returns the size of this node's WAL. It may be nil.
 	WALBytes func() int64
+	// MayWrite is merge.Options.MayWrite.
+	MayWrite func(bytes int) error
 
 	LongestQuery time.Duration // No query holds files for longer.
 	Collect      CollectorOptions

@@ -134,7 +134,7 @@ func (g *gate) acquire(ctx context.Context, f *work.FairSemaphore, t series.Tena
 const maxRetryWait = time.Minute
 
 // retryOnOverload calls f and, if retry is set, calls it again for as long as that may help. A rate limit always
-// passes, so the time spent waiting for it is not limited.
+// passes, so the time spent waiting for it is not limited. Nor is that for disk space.
 func retryOnOverload(ctx context.Context, retry bool, f func() error) error {
 	if !retry {
 		return f()
@@ -145,6 +145,8 @@ func retryOnOverload(ctx context.Context, retry bool, f func() error) error {
 		switch isLimit := errors.As(err, &limit); {
 		case isLimit && limit.IsRate():
 			pause, since = limit.After, time.Now().Add(limit.After)
+		case errors.Is(err, series.ErrBackfillPaused):
+			since = time.Now()
 		case err == nil || time.Since(since) > maxRetryWait:
 			return err
 		case isLimit && limit.After > 0:

@@ -185,6 +185,11 @@ func (h *handler) write(w http.ResponseWriter, r *http.Request, p *protocol, req
 	if err := h.opts.Pipeline.MayWrite(tenant, req.origin); err != nil {
 		return err
 	}
+	if req.origin == series.OriginImport {
+		if err := h.opts.Pipeline.MayBackfill(); err != nil {
+			return err
+		}
+	}
 	l := &lease{gate: h.gate, tenant: tenant}
 	defer l.release()
 	outcome := errPanicked

@@ -3,6 +3,7 @@ package remote
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -222,7 +223,7 @@ func (s *stream) process(ctx context.Context, last bool) error {
 	if err != nil || last {
 		return err
 	}
-	return retryOnOverload(ctx, true, s.mayWrite)
+	return retryOnOverload(ctx, true, func() error { return cmp.Or(s.mayWrite(), s.h.opts.Pipeline.MayBackfill()) })
 }
 
 func (s *stream) releasePiece() {

@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"math/rand/v2"
@@ -86,31 +88,63 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 	})
 }
 
-// An import that outruns garbage collection is rejected before the disk is full, and live writes continue.
-func TestImportsLeaveDiskSpaceForLiveWrites(t *testing.T) {
+// Imports, backfills and compaction stop before the disk is full, so that live writes continue. A running import waits.
+func TestDiskSpaceIsReservedForLiveWrites(t *testing.T) {
 	t.Parallel()
 	const disk = 32 << 20
 	fsystest.SmallDisk(t, disk, func(dir string) {
-		n := newNode(t, "")
+		n := newNode(t, "compaction: {interval: 1h, level0_files: 2}")
 		n.move(filepath.Join(dir, "data"))
 		n.args = append(n.args, "--storage.tsdb.retention.size=27MB")
 		n.startReady()
 		n.mustDo(http.MethodPost, "/-/expire", "", "")
-		importOne := func() error {
-			_, err := n.do(http.MethodPost, "/api/v1/import/prometheus", "", []byte("imported 1\n"))
+		write := func(age time.Duration) error {
+			_, err := n.do(http.MethodPost, "/write?precision=ms", "", fmt.Appendf(nil, "m value=1 %d\n", time.Now().Add(-age).UnixMilli()))
 			return err
 		}
-		free, err := n.metricValue("herringbone_disk_free_bytes")
+		wantError := func(err error, text string) {
+			t.Helper()
+			if err == nil || !strings.Contains(err.Error(), text) {
+				t.Errorf("want an error with %q, got %v", text, err)
+			}
+		}
+		body, input := io.Pipe()
+		imported := make(chan int, 1)
+		go func() {
+			defer close(imported)
+			if response, err := http.Post(n.url("/api/v1/import/prometheus"), "text/plain", body); err == nil {
+				imported <- response.StatusCode
+			}
+		}()
+		piece := bytes.Repeat([]byte("#"+strings.Repeat(" ", 1000)+"\nimported 1 1\n"), 8000)
+		_, err := input.Write(piece) // It is larger than the buffers, so the import has started.
+		free, failed := n.metricValue("herringbone_disk_free_bytes")
 		filler := filepath.Join(dir, "filler")
-		if err := errors.Join(err, importOne(), os.WriteFile(filler, make([]byte, max(int(free)-disk/25, 0)), 0o600)); err != nil {
+		if err := errors.Join(err, failed, os.WriteFile(filler, make([]byte, max(int(free)-disk/45, 0)), 0o600)); err != nil {
 			t.Fatal(err)
 		}
-		if err := importOne(); err == nil || !strings.Contains(err.Error(), "imports are paused") {
-			t.Errorf("import on a nearly full disk: %v", err)
+		go func() { _, _ = input.Write(piece); input.Close() }()
+
+		_, err = n.do(http.MethodPost, "/api/v1/import/prometheus", "", []byte("imported 1\n"))
+		wantError(err, "are paused")
+		wantError(write(2*time.Hour), "are paused")
+		for range 3 { // Two are of the same day.
+			if err := write(0); err != nil {
+				t.Fatal(err)
+			}
+			n.flush()
 		}
-		n.mustSend(protocolOne, []sent{{labels: labels.FromStrings("__name__", "live"), points: []point{floatPoint(time.Now().UnixMilli(), 1)}}})
-		if err := errors.Join(os.Remove(filler), importOne()); err != nil {
+		_, err = n.do(http.MethodPost, "/-/compact", "", nil)
+		wantError(err, "reserved for live writes")
+		if len(imported) > 0 {
+			t.Errorf("the import ended with %d on a full disk", <-imported)
+		}
+
+		if err := errors.Join(os.Remove(filler), write(2*time.Hour)); err != nil {
 			t.Error(err)
+		}
+		if status := <-imported; status != http.StatusNoContent {
+			t.Errorf("the import ended with %d", status)
 		}
 		n.process.stop()
 	})

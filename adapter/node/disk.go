@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/time/rate"
 
 	"herringbone/adapter/telemetry"
 	"herringbone/storage/catalog"
@@ -41,15 +43,33 @@ func (n *node) diskSpace() (free, total int64, err error) {
 	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, err
 }
 
-// mayImport reserves the end of the disk for live writes and compaction, because an import can outrun a size limit.
-func (n *node) mayImport() error {
-	if n.compactor == nil || n.dir.Objects.Remote {
-		return nil
+// reservedSpace returns the free bytes of a disk with a size limit, and how many of them are for live writes. Both are 0 for other disks.
+func (n *node) reservedSpace() (free, reserved int64) {
+	if n.compactor == nil || n.dir.Objects.Remote || n.compactor.StoreSize().LimitBytes == 0 {
+		return 0, 0
 	}
-	free, total, err := n.diskSpace()
-	if reserved := min(total/20, n.compactor.StoreSize().LimitBytes/10); err == nil && free < reserved {
-		return series.Errorf(series.ErrNotReady, "imports are paused because less than %s of disk space is free; retry when garbage collection has deleted expired and replaced files (after collection.grace), or add space",
-			human.Bytes(reserved))
+	free, total, _ := n.diskSpace() // Both are 0 after an error.
+	return free, min(total/20, n.compactor.StoreSize().LimitBytes/10)
+}
+
+// mayBackfill returns the check that keeps backfills, which can outrun garbage collection, out of the reserved space.
+func (n *node) mayBackfill() func() error {
+	sometimes := &rate.Sometimes{Interval: time.Minute}
+	return func() error {
+		free, reserved := n.reservedSpace()
+		if free >= reserved {
+			return nil
+		}
+		err := fmt.Errorf("%w while less than %s of disk space is free; garbage collection deletes expired and replaced files after collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
+		sometimes.Do(func() { n.log.Warn("the disk is almost full", "err", err) })
+		return err
+	}
+}
+
+// mayCompact lets compaction use half of the reserved space, so that it can still free more.
+func (n *node) mayCompact(bytes int) error {
+	if free, reserved := n.reservedSpace(); reserved > 0 && free-int64(bytes) < reserved/2 {
+		return fmt.Errorf("the last %s are reserved for live writes: %w", human.Bytes(reserved/2), unix.ENOSPC)
 	}
 	return nil
 }

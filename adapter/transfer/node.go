@@ -128,6 +128,9 @@ func (n *Node) send(ctx context.Context, r request) (*http.Response, error) {
 	for {
 		answer, err := n.sendOnce(ctx, r)
 		var refused *responseError
+		if errors.As(err, &refused) && strings.Contains(refused.text, series.ErrBackfillPaused.Error()) {
+			since = time.Now()
+		}
 		if err == nil || ctx.Err() != nil || errors.As(err, &refused) && !refused.temporary() || misconfigured(err) || time.Since(since) > n.retryTimeout {
 			return answer, err
 		}

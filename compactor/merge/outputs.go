@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"slices"
@@ -247,7 +248,7 @@ func (o *outputs) create(window int64) (*output, error) {
 		return nil, err
 	}
 	f.object = object
-	f.paced = o.w.pace.Writer(object)
+	f.paced = o.w.pace.Writer(checkedWriter{object, o.w.x.opts.MayWrite})
 	o.w.writing = append(o.w.writing, object)
 	if o.kind == catalog.Samples {
 		f.samples, err = block.NewWriter(f.paced, o.options())
@@ -255,6 +256,21 @@ func (o *outputs) create(window int64) (*output, error) {
 		f.buckets, err = block.NewAggregateWriter(f.paced, o.aggregateOptions())
 	}
 	return f, err
+}
+
+// checkedWriter applies Options.MayWrite.
+type checkedWriter struct {
+	to  io.Writer
+	may func(bytes int) error
+}
+
+func (w checkedWriter) Write(p []byte) (int, error) {
+	if w.may != nil {
+		if err := w.may(len(p)); err != nil {
+			return 0, err
+		}
+	}
+	return w.to.Write(p)
 }
 
 func (o *outputs) options() block.Options {

@@ -33,8 +33,8 @@ type Options struct {
 	Meter *usage.Meter
 	// Elect is the catalog's election. HA deduplication requires it.
 	Elect election.ElectFunc
-	// MayImport returns an error while batches with series.OriginImport must be rejected.
-	MayImport func() error
+	// MayBackfill returns an error while old samples must be rejected.
+	MayBackfill func() error
 	// Forward receives the samples that were stored. It must not keep or modify the batch.
 	Forward    func(series.Tenant, *series.Batch)
 	Registerer prometheus.Registerer
@@ -179,11 +179,6 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 		return err
 	}
 	origin := w.Batch.Origin
-	if origin == series.OriginImport && p.opts.MayImport != nil {
-		if err := p.opts.MayImport(); err != nil {
-			return err
-		}
-	}
 	if origin == series.OriginLive {
 		if err := p.deduplicate(ctx, w); err != nil {
 			if errors.Is(err, series.ErrOverload) { // Some series have not voted.
@@ -203,6 +198,11 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 	}
 	if err := w.checkTimes(p.opts.Now()); err != nil {
 		return err
+	}
+	if origin == series.OriginLive && allBefore(w.batch, p.opts.Now().Add(-backfillAge).UnixMilli()) {
+		if err := p.MayBackfill(); err != nil {
+			return err
+		}
 	}
 	if w.AllOrNothing {
 		if err := w.checkAll(p.opts.Limits); err != nil {
@@ -295,6 +295,23 @@ func (p *Pipeline) MayWrite(t series.Tenant, origin series.Origin) error {
 		return nil
 	}
 	return p.opts.Limits.CheckWrite(t)
+}
+
+// backfillAge is how old all samples of a live write must be for it to count as a backfill.
+const backfillAge = time.Hour
+
+func allBefore(b *series.Batch, t int64) bool {
+	return len(b.Samples)+len(b.Histograms) > 0 && !slices.ContainsFunc(b.Samples, func(s series.Sample) bool { return s.T >= t }) &&
+		!slices.ContainsFunc(b.Histograms, func(h series.Histogram) bool { return h.T >= t })
+}
+
+// MayBackfill returns an error while old samples are paused. Write applies it only to live batches. Importers call it before each
+// part of their input, so that they hold nothing while they wait.
+func (p *Pipeline) MayBackfill() error {
+	if p.opts.MayBackfill == nil {
+		return nil
+	}
+	return p.opts.MayBackfill()
 }
 
 // Overloaded reports that a write was turned away before it reached the pipeline. It may have come from an elected

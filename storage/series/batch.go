@@ -168,6 +168,8 @@ var (
 	ErrOverload = errors.New("overloaded")
 	// ErrNotReady: starting, replaying or stopping; try again later.
 	ErrNotReady = errors.New("not ready")
+	// ErrBackfillPaused is an ErrNotReady that lasts until there is disk space, so imports wait for it without a time limit.
+	ErrBackfillPaused = Errorf(ErrNotReady, "imports and backfills are paused")
 	// ErrCorrupt: stored bytes are damaged or missing.
 	ErrCorrupt = errors.New("corrupt")
 )
