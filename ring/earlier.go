@@ -75,9 +75,9 @@ type earlier struct {
 	node       string          // The name of the node's private WAL in the catalog.
 	standalone bool            // The WALs of replica slots wait until the node is a replica again.
 	more       <-chan struct{} // See storage.Store.SetAside.
-	// flushAll is set if other nodes have samples that source lacks. It is called once before a recovery, including its retries.
-	flushAll      func(context.Context) error
-	othersFlushed bool
+	// flushFrozen is set on an unreplicated node, and flushAll if it also has neighbours: see prepare.
+	flushFrozen, flushAll func(context.Context) error
+	othersFlushed         bool
 }
 
 // countSetAside returns the number of files with a suffix in the old WALs of a data directory.
@@ -119,6 +119,22 @@ func (e *earlier) run(ctx context.Context) error {
 	}
 }
 
+// prepare completes what a recovery must see, because it only fills gaps: the newest superseded segment, which is set aside by a
+// flush, and the samples of the neighbours. Those are flushed only once, however often the recovery is retried.
+func (e *earlier) prepare(ctx context.Context) error {
+	if e.flushFrozen == nil {
+		return nil
+	}
+	if err := e.flushFrozen(ctx); err != nil || e.flushAll == nil || e.othersFlushed {
+		return err
+	}
+	e.othersFlushed = true
+	if err := e.flushAll(ctx); err != nil {
+		e.log.Warn("could not flush the other nodes before recovering an old WAL; its samples may replace their unflushed ones", "err", err)
+	}
+	return nil
+}
+
 func (e *earlier) handOverAll(ctx context.Context) error {
 	entries, err := e.files.ReadDir(e.dir)
 	if err != nil {
@@ -147,6 +163,12 @@ func (e *earlier) recoverUnflushed(ctx context.Context, walDir, walName string) 
 		return nil
 	}
 	if err != nil || len(segments) == 0 {
+		return err
+	}
+	if err := e.prepare(ctx); err != nil {
+		return err
+	}
+	if segments, err = wal.List(e.files, dir); err != nil {
 		return err
 	}
 	flushes, err := e.catalog.Flushes(ctx, walName)
@@ -202,6 +224,9 @@ type unrestored struct {
 // by a series limit, keep their segment and cause an error, but do not hold up other series.
 func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 	segments, err := wal.List(e.files, dir)
+	if err == nil && len(segments) > 0 {
+		err = e.prepare(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -235,12 +260,6 @@ func (e *earlier) recoverWAL(ctx context.Context, dir string) error {
 func (w *walRecovery) finishSegment(ctx context.Context, dir string, segment uint64) error {
 	if segment <= w.known.FlushedSegment {
 		return wal.Remove(w.files, dir, segment)
-	}
-	if w.flushAll != nil && !w.othersFlushed {
-		w.othersFlushed = true
-		if err := w.flushAll(ctx); err != nil {
-			w.log.Warn("could not flush the other nodes before recovering an old WAL; its samples may replace their unflushed ones", "err", err)
-		}
 	}
 	result, err := w.recoverSegment(ctx, dir, segment)
 	if err != nil {

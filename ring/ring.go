@@ -221,6 +221,7 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 	if !r.keeps() {
 		r.calls.Store(&calls{ask: s.AnswerQuestion})
 		r.earlier = newEarlier(r, s, s)
+		r.earlier.flushFrozen = s.FlushFrozen
 		if r.Member.catalog != nil && !r.clustered() {
 			r.follow, r.earlier.flushAll = s.Follow, s.FlushAll
 		}

@@ -357,7 +357,7 @@ func (n *node) live(ctx context.Context, g *errgroup.Group, r *reloader) error {
 			n.log.Warn("could not leave the cluster, this node remains a member", "err", err)
 		}
 	}
-	if openErr == nil {
+	if openErr == nil && !n.ring.Alone() {
 		n.drain(bounded)
 	}
 	stopLoops()
@@ -428,6 +428,7 @@ func (n *node) settle(ctx context.Context) error {
 	err := n.store.Flush(ctx)
 	if err == nil {
 		_ = n.setWALInUse(ctx, "") // A failure can only cause a needless report of a loss.
+		n.drain(ctx)               // It reports old segments, which the flush may have set aside.
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		n.log.Warn("flush did not finish within the shutdown timeout, the remaining data will be replayed from the WAL at the next start; keep the data directory, which holds the only copy", "timeout", n.options.ShutdownTimeout)

@@ -144,6 +144,18 @@ func parseLosses(text string) (all []Loss, err error) {
 	return all, nil
 }
 
+// lossWarnings describes the losses that were recorded shortly before a restore point.
+func lossWarnings(losses string, at time.Time) (warnings []string) {
+	all, _ := parseLosses(losses) // An unreadable list must not prevent a restore.
+	for _, l := range all {
+		if at.Sub(l.Detected) <= lossNotice {
+			warnings = append(warnings, fmt.Sprintf("at %s, %s; its unflushed samples are missing from this restore point unless they had been recovered, and may be in an earlier one",
+				l.Detected.Format(TimeLayout), l.Cause))
+		}
+	}
+	return warnings
+}
+
 // upload is the WAL of one data directory on one timeline. A directory with an embedded catalog has no ID.
 type upload struct{ node, directory, timeline string }
 

@@ -163,3 +163,20 @@ func TestFinalRestorePoint(t *testing.T) {
 	c.Run(stopped)
 	l.wantRestored(newest, "last [1] [1]\n")
 }
+
+func TestRestorePointsNameRecentLosses(t *testing.T) {
+	n, l := open(t, t.TempDir()), newLocation(t)
+	n.write("a", 1, 1)
+	must(t, backup.RecordLoss(t.Context(), n.catalog, backup.Loss{WAL: "lost", Cause: "node b was forgotten"}))
+	l.now = time.Now()
+	c := l.continuous(n)
+	for _, want := range []bool{true, false} {
+		c.step()
+		s, err := backup.Load(t.Context(), l.Bucket, backup.Selection{})
+		must(t, err)
+		if strings.Contains(strings.Join(s.Warnings, "\n"), "node b was forgotten") != want {
+			t.Errorf("at %v: %q", s.Time, s.Warnings)
+		}
+		l.now = l.now.Add(2 * day)
+	}
+}

@@ -77,6 +77,7 @@ func Load(ctx context.Context, from bucket.Bucket, sel Selection) (s *Snapshot, 
 	if s.export, err = readExport(ctx, from, s.Catalog); err != nil {
 		return nil, err
 	}
+	s.Warnings = append(s.Warnings, lossWarnings(s.export.Notes[lossesProperty], s.Time)...)
 	if s.Legacy() {
 		err = s.resolveLegacy(ctx, sel)
 	}
