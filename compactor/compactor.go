@@ -54,6 +54,7 @@ type Compactor struct {
 
 	expiring sync.Mutex // Held throughout a retention run.
 	sizes    sizeStatus
+	starved  atomic.Bool // Deduplication has run out of disk space, and hardly any garbage is going to free more.
 }
 
 // New returns a compactor. It starts nothing.

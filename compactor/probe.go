@@ -18,13 +18,17 @@ import (
 type version struct {
 	file   *catalog.File
 	sample series.Samples // Empty for an aggregate.
-	pinned bool           // See plan.Pins.
+	pinned bool           // See plan.Pinned.
 }
 
 func (s *surveyor) pinned(f *catalog.File) bool {
-	u := plan.UnitOfFile(f)
-	return slices.ContainsFunc(s.snapshot.Kinds(f.Tenant), func(kind catalog.Kind) bool {
-		return kind.Resolution() > 0 && slices.ContainsFunc(s.snapshot.Files(f.Tenant, kind, u.First(), u.End()-1), func(a *catalog.File) bool { return plan.Pins(a, f) })
+	return plan.Pinned(f, func(u plan.Unit) (found []*catalog.File) {
+		for _, kind := range s.snapshot.Kinds(f.Tenant) {
+			if kind.Resolution() > 0 {
+				found = append(found, s.snapshot.Files(f.Tenant, kind, u.First(), u.End()-1)...)
+			}
+		}
+		return slices.DeleteFunc(found, func(a *catalog.File) bool { return a.Partition != f.Partition })
 	})
 }
 

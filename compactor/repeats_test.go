@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -562,7 +563,11 @@ func TestDeleteKeepsAggregatesThatCannotBeMadeAgain(t *testing.T) {
 	day := series.Day(y.now.UnixMilli()) - 20
 	y.importAs(series.UnitDay, 1, randomSeries(rand.New(rand.NewPCG(1, 1)), day*series.DayMillis, 60_000, 1440), day, day+1)
 	setLimit(0, func(o *Options) {
-		o.Rules = []plan.Rule{{Tenant: "default", Resolution: 300_000, KeepSamples: true}, {Tenant: "default", Resolution: 3_600_000}}
+		o.Rules = []plan.Rule{
+			{Tenant: "default", Resolution: 60_000, Matchers: compacttest.Selector(t, "i", "3")},
+			{Tenant: "default", Resolution: 300_000, KeepSamples: true},
+			{Tenant: "default", Resolution: 3_600_000},
+		}
 	})
 	y.maintain(6)
 	want := y.aggregateRows()
@@ -570,20 +575,43 @@ func TestDeleteKeepsAggregatesThatCannotBeMadeAgain(t *testing.T) {
 	y.must(y.CleanTombstones(t.Context()))
 	delete(want, `aggregates-5m{__name__="m", i="0"}`)
 	delete(want[`aggregates-1h{__name__="m", i="0"}`], day*series.DayMillis)
-	if got := y.aggregateRows(); len(got) != 7 || !reflect.DeepEqual(got, want) {
+	if got := y.aggregateRows(); len(got) < 7 || !reflect.DeepEqual(got, want) {
 		t.Errorf("aggregates are left of %v", slices.Sorted(maps.Keys(got)))
 	}
 }
 
-// A store at its limit loses nothing when a part of it is corrected.
+// A store at its limit loses nothing when a part of it is corrected, although another series has only aggregates.
 func TestCorrectionsInAFullStore(t *testing.T) {
 	y, setLimit := newLimitedNode(t)
 	first := series.Day(y.now.UnixMilli()) - 30
 	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 30*720)
 	y.importAs(series.UnitDay, 1, all, first, first+30)
-	setLimit(y.usedBytes()*100/79, nil)
-	y.importAs(series.UnitDay, 1, negated(all), first+20, first+25)
+	rules := func(o *Options) {
+		o.Rules = []plan.Rule{{Tenant: "default", Resolution: 3_600_000, Matchers: compacttest.Selector(t, "i", "3")}}
+	}
+	setLimit(1<<40, rules)
 	y.maintain(6)
+	setLimit(y.usedBytes()*100/79, rules)
+	y.importAs(series.UnitDay, 1, negated(all[:3]), first+20, first+25)
+	y.maintain(6)
+}
+
+// The overwritten file cannot be rewritten, so its copy must count after all, or the disk would fill.
+func TestSizeLimitWithoutSpaceToDeduplicate(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	first := series.Day(y.now.UnixMilli()) - 20
+	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 20*720)
+	y.importAs(series.UnitDay, 1, all, first, first+20)
+	limit := y.usedBytes() * 3 / 2
+	setLimit(limit, func(o *Options) { o.MayWrite = func(int) error { return syscall.ENOSPC } })
+	y.importAs(series.UnitDay, 1, negated(all), first, first+20)
+	for range 3 {
+		_ = y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true})
+		y.now = y.now.Add(61 * time.Minute)
+	}
+	if used := y.usedBytes(); used > limit || used < limit*8/10 {
+		t.Errorf("%d of %d bytes are used", used, limit)
+	}
 }
 
 // Flushes of a week alternate with flushes of its days, so only the whole week can be merged. That must happen before writes stall.

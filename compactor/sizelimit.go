@@ -166,6 +166,13 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		}
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
 		cutoff := q.cutoff(underOld, q.budget, doubt, now)
+		if scope == WholeStore && c.starved.Swap(false) && q.limit > 0 {
+			c.opts.log().Warn("there is not enough disk space to remove repeated samples, so they count towards the size limit")
+			by.repeats = nil
+			v := by.survey(ctx, plan.FilesOf(s, s.Tenants()...), allReads)
+			v.keepHidden(nil)
+			cutoff = max(cutoff, v.cutoff(underOld, q.budget+2*q.margin(), 0, now)) // That leaves the margins for a job and its garbage.
+		}
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)

@@ -95,9 +95,18 @@ func TestDiskSpaceIsReservedForLiveWrites(t *testing.T) {
 	fsystest.SmallDisk(t, disk, func(dir string) {
 		n := newNode(t, "compaction: {interval: 1h, level0_files: 2}")
 		n.move(filepath.Join(dir, "data"))
-		n.args = append(n.args, "--storage.tsdb.retention.size=27MB")
+		n.args = append(n.args, "--storage.tsdb.retention.size=16MB")
 		n.startReady()
 		n.mustDo(http.MethodPost, "/-/expire", "", "")
+		r := rand.New(rand.NewPCG(1, 1))
+		for day := 2; day < 22; day++ { // More than half of the limit.
+			history := sent{labels: labels.FromStrings("__name__", "history")}
+			for k := range int64(65_000) {
+				history.points = append(history.points, floatPoint(time.Now().AddDate(0, 0, -day).Truncate(24*time.Hour).UnixMilli()+k, r.NormFloat64()))
+			}
+			n.mustSend(protocolOne, []sent{history})
+			n.flush()
+		}
 		write := func(age time.Duration) error {
 			_, err := n.do(http.MethodPost, "/write?precision=ms", "", fmt.Appendf(nil, "m value=1 %d\n", time.Now().Add(-age).UnixMilli()))
 			return err

@@ -43,33 +43,45 @@ func (n *node) diskSpace() (free, total int64, err error) {
 	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, err
 }
 
-// reservedSpace returns the free bytes of a disk with a size limit, and how many of them are for live writes. Both are 0 for other disks.
-func (n *node) reservedSpace() (free, reserved int64) {
+// endangeredReserve returns the space that is reserved for live writes and compaction, divided by parts, if a write of some bytes would
+// leave less. Otherwise it returns 0. Nothing is reserved without a size limit, or where other programs fill the disk.
+func (n *node) endangeredReserve(bytes, parts int64) int64 {
 	if n.compactor == nil || n.dir.Objects.Remote || n.compactor.StoreSize().LimitBytes == 0 {
-		return 0, 0
+		return 0
 	}
-	free, total, _ := n.diskSpace() // Both are 0 after an error.
-	return free, min(total/20, n.compactor.StoreSize().LimitBytes/10)
+	size := n.compactor.StoreSize()
+	free, total, err := n.diskSpace()
+	reserved := min(total/10, size.LimitBytes/5) / parts
+	if err != nil || free-bytes >= reserved {
+		return 0
+	}
+	used := size.GarbageBytes
+	for f := range n.dir.Catalog.Snapshot().All() { // The last measurement may predate an import.
+		if used += f.Size; used > size.LimitBytes/2 {
+			return reserved
+		}
+	}
+	return 0
 }
 
 // mayBackfill returns the check that keeps backfills, which can outrun garbage collection, out of the reserved space.
 func (n *node) mayBackfill() func() error {
 	sometimes := &rate.Sometimes{Interval: time.Minute}
 	return func() error {
-		free, reserved := n.reservedSpace()
-		if free >= reserved {
+		reserved := n.endangeredReserve(0, 1)
+		if reserved == 0 {
 			return nil
 		}
-		err := fmt.Errorf("%w while less than %s of disk space is free; garbage collection deletes expired and replaced files after collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
+		err := fmt.Errorf("%w while less than %s of disk space is free; add space, or wait for expired and replaced files to be deleted after collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
 		sometimes.Do(func() { n.log.Warn("the disk is almost full", "err", err) })
 		return err
 	}
 }
 
-// mayCompact lets compaction use half of the reserved space, so that it can still free more.
+// mayCompact leaves a quarter of the reserved space to live writes. The rest is more than the largest unit that compaction makes.
 func (n *node) mayCompact(bytes int) error {
-	if free, reserved := n.reservedSpace(); reserved > 0 && free-int64(bytes) < reserved/2 {
-		return fmt.Errorf("the last %s are reserved for live writes: %w", human.Bytes(reserved/2), unix.ENOSPC)
+	if reserved := n.endangeredReserve(int64(bytes), 4); reserved > 0 {
+		return fmt.Errorf("the last %s are reserved for live writes: %w", human.Bytes(reserved), unix.ENOSPC)
 	}
 	return nil
 }

@@ -21,9 +21,12 @@ func Overlapping(a, b *catalog.File) bool {
 	return a.ID != b.ID && MayShare(a, b) && (a.Partition == b.Partition || TemplateOf(a.Partition) != TemplateOf(b.Partition))
 }
 
-// Pins reports whether f must keep its values, because aggregates that cannot be made again may have been made of it.
-func Pins(a, f *catalog.File) bool {
-	return a.SamplesDropped && a.Partition == f.Partition && a.Seq >= f.Seq && Overlap(UnitOfFile(a), UnitOfFile(f))
+// Pinned reports whether f must keep its values, because aggregates that cannot be made again may have been made of it.
+// aggregatesIn returns the aggregates of its partition that overlap a unit.
+func Pinned(f *catalog.File, aggregatesIn func(Unit) []*catalog.File) bool {
+	return slices.ContainsFunc(aggregatesIn(UnitOfFile(f)), func(a *catalog.File) bool {
+		return !a.SamplesDropped && a.MayReplace(f) && slices.ContainsFunc(aggregatesIn(UnitOfFile(a)), func(o *catalog.File) bool { return o.SamplesDropped })
+	})
 }
 
 // Duplicate says where a file is known to share samples with others.
@@ -48,14 +51,14 @@ func (p *planner) deduplicate(sh *partitionFiles) {
 		}
 		j := Job{Kind: Deduplicate, Tenant: f.Tenant, Rows: f.Kind, Partition: f.Partition, Level: f.Level, Unit: UnitOfFile(f), Why: "duplicate samples"}
 		p.chooseRange(&j, f, d.Time)
-		if slices.ContainsFunc(p.samplesDropped(sh, j.Unit), func(a *catalog.File) bool { return Pins(a, f) }) {
+		if Pinned(f, func(u Unit) []*catalog.File { return p.aggregatesIn(sh, u) }) {
 			j.Compared = slices.DeleteFunc(j.Compared, func(o *catalog.File) bool { return o.Kind == f.Kind && compareWritten(f, o) < 0 })
 		}
 		first := func(other *catalog.File) bool {
 			_, due := p.Duplicates[other.ID]
 			return p.taken[other.ID] || due && compareWritten(other, f) < 0
 		}
-		aggregates := p.aggregatesOver(sh, UnitOfFile(f))
+		aggregates := slices.DeleteFunc(p.aggregatesIn(sh, j.Unit), func(a *catalog.File) bool { return len(p.samplesDropped(sh, UnitOfFile(a))) > 0 })
 		if slices.ContainsFunc(j.Compared, first) || slices.ContainsFunc(aggregates, p.isTaken) {
 			p.waiting[f.ID] = true
 		} else if j.Compared = p.fittingComparison(f, j.Compared, d.With); len(j.Compared) > 0 {
@@ -115,11 +118,11 @@ func (p *planner) fittingComparison(f *catalog.File, overlapping []*catalog.File
 	return chosen
 }
 
-// aggregatesOver returns the aggregates of a unit that can be made again.
-func (p *planner) aggregatesOver(sh *partitionFiles, u Unit) (found []*catalog.File) {
+// aggregatesIn returns all aggregates of a partition that overlap a unit.
+func (p *planner) aggregatesIn(sh *partitionFiles, u Unit) (found []*catalog.File) {
 	for _, of := range p.aggregated[sh.tenant] {
 		for _, a := range of.files {
-			if a.Partition == sh.partition && !a.SamplesDropped && Overlap(UnitOfFile(a), u) && len(p.samplesDropped(sh, UnitOfFile(a))) == 0 {
+			if a.Partition == sh.partition && Overlap(UnitOfFile(a), u) {
 				found = append(found, a)
 			}
 		}

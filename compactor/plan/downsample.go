@@ -365,10 +365,9 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*catalog.F
 	return found
 }
 
-// final reports whether aggregates cannot be made again: samples of their unit were dropped, and no finer aggregates replaced them.
+// final reports whether aggregates cannot be made again, because some samples of their unit have left only aggregates that are no finer.
 func (p *planner) final(sh *partitionFiles, a *catalog.File) bool {
-	dropped := p.samplesDropped(sh, UnitOfFile(a))
-	return len(dropped) > 0 && !slices.ContainsFunc(dropped, a.MayReplace)
+	return slices.ContainsFunc(p.samplesDropped(sh, UnitOfFile(a)), func(dropped *catalog.File) bool { return !a.MayReplace(dropped) })
 }
 
 // maxCovered bounds the days that covered looks at one by one. The unit of all
