@@ -54,7 +54,6 @@ type Compactor struct {
 
 	expiring sync.Mutex // Held throughout a retention run.
 	sizes    sizeStatus
-	starved  atomic.Bool // Deduplication has run out of disk space, and hardly any garbage is going to free more.
 }
 
 // New returns a compactor. It starts nothing.
@@ -215,7 +214,7 @@ type Options struct {
 	SizeLimits map[series.Tenant]int64
 	// WALBytes returns the size of this node's WAL. It may be nil.
 	WALBytes func() int64
-	// MayWrite is merge.Options.MayWrite.
+	// MayWrite is merge.Options.MayWrite. If it rejects 0 bytes, the disk is about to be full.
 	MayWrite func(bytes int) error
 
 	LongestQuery time.Duration // No query holds files for longer.

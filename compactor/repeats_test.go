@@ -596,21 +596,36 @@ func TestCorrectionsInAFullStore(t *testing.T) {
 	y.maintain(6)
 }
 
-// The overwritten file cannot be rewritten, so its copy must count after all, or the disk would fill.
+// No file can be rewritten. While the disk has room, or the store is within its limit, nothing expires for that. Otherwise the
+// oldest file goes as a whole, unless it is most of the store.
 func TestSizeLimitWithoutSpaceToDeduplicate(t *testing.T) {
-	y, setLimit := newLimitedNode(t)
-	first := series.Day(y.now.UnixMilli()) - 20
-	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 20*720)
-	y.importAs(series.UnitDay, 1, all, first, first+20)
-	limit := y.usedBytes() * 3 / 2
-	setLimit(limit, func(o *Options) { o.MayWrite = func(int) error { return syscall.ENOSPC } })
-	y.importAs(series.UnitDay, 1, negated(all), first, first+20)
-	for range 3 {
-		_ = y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true})
-		y.now = y.now.Add(61 * time.Minute)
-	}
-	if used := y.usedBytes(); used > limit || used < limit*8/10 {
-		t.Errorf("%d of %d bytes are used", used, limit)
+	for _, c := range []struct {
+		unit          series.UnitSize
+		limit         int64 // In percent of the original.
+		full, expires bool
+	}{{series.UnitWeek, 140, false, false}, {series.UnitWeek, 230, true, false}, {series.UnitMonth, 140, true, false}, {series.UnitWeek, 140, true, true}} {
+		y, setLimit := newLimitedNode(t)
+		first := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-50).Day
+		all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 21*720)
+		y.importAs(c.unit, 1, all, first, first+21)
+		oldest := y.live()[0]
+		setLimit(y.usedBytes()*c.limit/100, func(o *Options) {
+			o.MaxExpireShare, o.MayWrite = 0.5, func(bytes int) error {
+				if bytes == 0 && !c.full {
+					return nil
+				}
+				return syscall.ENOSPC
+			}
+		})
+		y.must(y.Expire(t.Context(), y.now))
+		y.importAs(c.unit, 1, negated(all), first, first+21)
+		for range 3 { // Garbage that awaits deletion keeps more from expiring.
+			_ = y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true})
+		}
+		want := map[bool]int{false: 21 * 720, true: 14 * 720}[c.expires]
+		if got := len(y.rig.Visible()[all[0].Labels.String()]); got != want || slices.Contains(y.live(), oldest) == c.expires {
+			t.Errorf("%+v: %d samples are left, want %d", c, got, want)
+		}
 	}
 }
 

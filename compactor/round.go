@@ -293,9 +293,6 @@ func (c *Compactor) recordOutcome(ctx context.Context, tries *backoff, j plan.Jo
 		tries.failed(j, c.now())
 		return c.scrubber.Unreadable(ctx, unreadable.File, err)
 	case exhausted(err):
-		if size := c.StoreSize(); j.Kind == plan.Deduplicate && series.DiskFull(err) && size.GarbageBytes < size.LimitBytes/100 {
-			c.starved.Store(true)
-		}
 		tries.exhausted(j, c.now())
 		return err
 	default:
