@@ -166,10 +166,16 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		}
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
 		cutoff := q.cutoff(underOld, q.budget, doubt, now)
-		if scope == WholeStore {
-			cutoff = max(cutoff, c.fullDiskCutoff(s, q, garbage, tuned.MaxExpireShare, now))
+		var whole map[series.Tenant]int64
+		if scope == WholeStore && c.diskFull(s, q, garbage) {
+			whole, err = c.wholeFileCutoffs(ctx, by, tuned, 2*q.margin(), now)
+			errs = append(errs, err)
 		}
 		for _, t := range tenantsOf(s, scope) {
+			cutoff := cutoff
+			if later, found := whole[t]; found {
+				cutoff = max(cutoff, later)
+			}
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 				garbage[t] = append(garbage[t], e.Remove...)
@@ -180,27 +186,6 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 	}
 	_, _, err = c.measureQuotas(ctx) // For the status.
 	return errors.Join(append(errs, err)...)
-}
-
-// fullDiskCutoff returns math.MinInt64 unless the store has reached its limit, the disk is about to be full, and no garbage is going to
-// free it. Rows that do not count cannot be rewritten away then, so the oldest files must expire whole, until two margins are free.
-func (c *Compactor) fullDiskCutoff(s *catalog.Snapshot, q *quota, garbage garbageFiles, maxShare float64, now time.Time) int64 {
-	pending := totalSize(slices.Concat(slices.Collect(maps.Values(garbage))...))
-	if q.limit == 0 || q.live+q.wal <= q.limit-q.margin() || pending > q.limit/100 || c.opts.MayWrite == nil || c.opts.MayWrite(0) == nil {
-		return math.MinInt64
-	}
-	cutoff, freed := int64(math.MinInt64), int64(0)
-	for _, f := range slices.SortedFunc(s.All(), func(a, b *catalog.File) int { return cmp.Compare(a.MaxT, b.MaxT) }) {
-		if freed < 2*q.margin() && f.MaxT < now.UnixMilli() {
-			cutoff, freed = f.MaxT, freed+f.Size
-		}
-	}
-	if visible := retained(q.extents, underOld, math.MinInt64); visible-retained(q.extents, underOld, cutoff) > maxShare*visible {
-		c.opts.log().Error("the disk is almost full, but removing the oldest files would exceed retention.max_share; add space, or raise that setting")
-		return math.MinInt64
-	}
-	c.opts.log().Warn("the disk is almost full and files cannot be rewritten, so the oldest ones expire whole", "size", human.Bytes(freed))
-	return cutoff
 }
 
 // quotas are all size limits in force, by tenant or WholeStore.
