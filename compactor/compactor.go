@@ -214,8 +214,8 @@ type Options struct {
 	SizeLimits map[series.Tenant]int64
 	// WALBytes returns the size of this node's WAL. It may be nil.
 	WALBytes func() int64
-	// MayWrite is merge.Options.MayWrite. If it rejects 0 bytes, the disk is about to be full.
-	MayWrite func(bytes int) error
+	// MayWrite is merge.Options.MayWrite.
+	MayWrite func(bytes, inputBytes int64) error
 
 	LongestQuery time.Duration // No query holds files for longer.
 	Collect      CollectorOptions

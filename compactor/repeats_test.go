@@ -596,52 +596,23 @@ func TestCorrectionsInAFullStore(t *testing.T) {
 	y.maintain(6)
 }
 
-// No file can be rewritten. While the disk has room, the store is within its limit or its files are small, nothing expires for that. Otherwise the
-// oldest file goes as a whole, unless it is most of the store.
+// No file can be rewritten for some time. Nothing expires for that, and the copies are removed once there is space.
 func TestSizeLimitWithoutSpaceToDeduplicate(t *testing.T) {
-	for _, c := range []struct {
-		unit          series.UnitSize
-		limit         int64 // In percent of the original.
-		full, expires bool
-	}{{series.UnitWeek, 140, false, false}, {series.UnitWeek, 230, true, false}, {series.UnitMonth, 140, true, false}, {series.UnitDay, 140, true, false},
-		{series.UnitWeek, 140, true, true}} {
-		y, setLimit := newLimitedNode(t)
-		first := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-50).Day
-		all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 21*720)
-		y.importAs(c.unit, 1, all, first, first+21)
-		oldest := y.live()[0]
-		setLimit(y.usedBytes()*c.limit/100, func(o *Options) {
-			o.Rules = []plan.Rule{{Tenant: "default", Resolution: 3_600_000, After: 400 * series.DayMillis, KeepSamples: true}}
-			o.MaxExpireShare, o.MayWrite = 0.5, func(bytes int) error {
-				if bytes == 0 && !c.full {
-					return nil
-				}
-				return syscall.ENOSPC
-			}
-		})
-		y.must(y.Expire(t.Context(), y.now))
-		y.importAs(c.unit, 1, negated(all), first, first+21)
-		for range 3 { // Garbage that awaits deletion keeps more from expiring.
-			_ = y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true})
-		}
-		want := map[bool]int{false: 21 * 720, true: 14*720 - 1}[c.expires]
-		if got := len(y.rig.Visible()[all[0].Labels.String()]); got != want || slices.Contains(y.live(), oldest) == c.expires {
-			t.Errorf("%+v: %d samples are left, want %d", c, got, want)
-		}
-	}
-}
-
-// The oldest file has a third of the samples, but less of the bytes, because the others are stored twice.
-func TestFullDiskIsGuardedBySamples(t *testing.T) {
 	y, setLimit := newLimitedNode(t)
-	first := series.UnitOf(series.UnitMonth, series.Day(y.now.UnixMilli())-50).Day
+	first := series.Day(y.now.UnixMilli()) - 21
 	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 21*720)
 	y.importAs(series.UnitWeek, 1, all, first, first+21)
-	setLimit(y.usedBytes()*14/10, func(o *Options) { o.MaxExpireShare, o.MayWrite = 0.3, func(int) error { return syscall.ENOSPC } })
-	y.must(y.Expire(t.Context(), y.now))
-	y.importAs(series.UnitWeek, 1, negated(all), first+7, first+21)
-	if y.wantChangeRefused(); len(y.live()) != 5 || y.metric("herringbone_compactor_refused_total") != 1 {
-		t.Errorf("%d files are left, or the refusal was not counted", len(y.live()))
+	limit, full := y.usedBytes()*14/10, error(syscall.ENOSPC)
+	setLimit(limit, func(o *Options) { o.MayWrite = func(_, _ int64) error { return full } })
+	y.importAs(series.UnitWeek, 1, negated(all), first, first+21)
+	for range 2 {
+		if err := y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}); !errors.Is(err, full) {
+			t.Fatal(err)
+		}
+	}
+	full = nil
+	if y.maintain(8); y.usedBytes() > limit {
+		t.Errorf("%d of %d bytes are used", y.usedBytes(), limit)
 	}
 }
 

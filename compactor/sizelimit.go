@@ -166,16 +166,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		}
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
 		cutoff := q.cutoff(underOld, q.budget, doubt, now)
-		var whole map[series.Tenant]int64
-		if scope == WholeStore && c.diskFull(s, q, garbage) {
-			whole, err = c.wholeFileCutoffs(ctx, by, tuned, 2*q.margin(), now)
-			errs = append(errs, err)
-		}
 		for _, t := range tenantsOf(s, scope) {
-			cutoff := cutoff
-			if later, found := whole[t]; found {
-				cutoff = max(cutoff, later)
-			}
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
 				garbage[t] = append(garbage[t], e.Remove...)

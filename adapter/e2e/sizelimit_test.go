@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
+	"golang.org/x/sys/unix"
 
 	"herringbone/storage/fsys/fsystest"
 )
@@ -126,30 +127,52 @@ func TestDiskSpaceIsReservedForLiveWrites(t *testing.T) {
 			}
 		}()
 		piece := bytes.Repeat([]byte("#"+strings.Repeat(" ", 1000)+"\nimported 1 1\n"), 8000)
-		_, err := input.Write(piece) // It is larger than the buffers, so the import has started.
-		free, failed := n.metricValue("herringbone_disk_free_bytes")
-		filler := filepath.Join(dir, "filler")
-		if err := errors.Join(err, failed, os.WriteFile(filler, make([]byte, max(int(free)-disk/45, 0)), 0o600)); err != nil {
+		if _, err := input.Write(piece); err != nil { // It is larger than the buffers, so the import has started.
 			t.Fatal(err)
 		}
+		filler, err := os.Create(filepath.Join(dir, "filler"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer filler.Close()
+		fill := func() { // It is repeated, because the catalog grows.
+			var space unix.Statfs_t
+			size, err := filler.Seek(0, io.SeekEnd)
+			if err := errors.Join(err, unix.Statfs(dir, &space)); err != nil {
+				t.Fatal(err)
+			}
+			size += int64(space.Bavail)*space.Bsize - disk/45
+			if err := errors.Join(filler.Truncate(size), unix.Fallocate(int(filler.Fd()), 0, 0, size)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		fill()
 		go func() { _, _ = input.Write(piece); input.Close() }()
 
 		_, err = n.do(http.MethodPost, "/api/v1/import/prometheus", "", []byte("imported 1\n"))
 		wantError(err, "are paused")
 		wantError(write(2*time.Hour), "are paused")
-		for range 3 { // Two are of the same day.
-			if err := write(0); err != nil {
-				t.Fatal(err)
+		compactFlushes := func() error {
+			for range 3 { // Two are of the same day.
+				if err := write(0); err != nil {
+					t.Fatal(err)
+				}
+				n.flush()
+				fill()
 			}
-			n.flush()
+			_, err := n.do(http.MethodPost, "/-/compact", "", nil)
+			return err
 		}
-		_, err = n.do(http.MethodPost, "/-/compact", "", nil)
-		wantError(err, "reserved for live writes")
+		_ = compactFlushes() // One small job may run, because no garbage is pending.
+		if jobs := n.mustDo(http.MethodGet, "/api/v1/status/compactor", "", ""); !strings.Contains(jobs, `"result":"done"`) {
+			t.Errorf("no job ran: %s", jobs)
+		}
+		wantError(compactFlushes(), "reserved for live writes")
 		if len(imported) > 0 {
 			t.Errorf("the import ended with %d on a full disk", <-imported)
 		}
 
-		if err := errors.Join(os.Remove(filler), write(2*time.Hour)); err != nil {
+		if err := errors.Join(filler.Truncate(0), write(2*time.Hour)); err != nil {
 			t.Error(err)
 		}
 		if status := <-imported; status != http.StatusNoContent {

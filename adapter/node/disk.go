@@ -72,18 +72,23 @@ func (n *node) mayBackfill() func() error {
 		if reserved == 0 {
 			return nil
 		}
-		err := fmt.Errorf("%w while less than %s of disk space is free; add space, or wait for expired and replaced files to be deleted after collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
+		err := fmt.Errorf("%w while less than %s of disk space is free; add space if garbage collection does not free any within collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
 		sometimes.Do(func() { n.log.Warn("the disk is almost full", "err", err) })
 		return err
 	}
 }
 
 // mayCompact leaves a quarter of the reserved space to live writes. The rest is more than the largest unit that compaction makes.
-func (n *node) mayCompact(bytes int) error {
-	if reserved := n.endangeredReserve(int64(bytes), 4); reserved > 0 {
-		return fmt.Errorf("the last %s are reserved for live writes: %w", human.Bytes(reserved), unix.ENOSPC)
+// If no garbage is going to free space, a job that needs at most half of what is left may use it.
+func (n *node) mayCompact(bytes, inputBytes int64) error {
+	reserved := n.endangeredReserve(bytes, 4)
+	if reserved == 0 {
+		return nil
 	}
-	return nil
+	if free, _, _ := n.diskSpace(); n.compactor.StoreSize().GarbageBytes == 0 && max(bytes, inputBytes) <= free/2 {
+		return nil
+	}
+	return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), unix.ENOSPC)
 }
 
 // forecastDisk registers the time until the disk is full, and returns the loop that observes the disk.

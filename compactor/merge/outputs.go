@@ -248,7 +248,11 @@ func (o *outputs) create(window int64) (*output, error) {
 		return nil, err
 	}
 	f.object = object
-	f.paced = o.w.pace.Writer(checkedWriter{object, o.w.x.opts.MayWrite})
+	checked := checkedWriter{to: object, may: o.w.x.opts.MayWrite}
+	for _, in := range o.w.inputs() {
+		checked.inputBytes += in.Size
+	}
+	f.paced = o.w.pace.Writer(checked)
 	o.w.writing = append(o.w.writing, object)
 	if o.kind == catalog.Samples {
 		f.samples, err = block.NewWriter(f.paced, o.options())
@@ -260,13 +264,14 @@ func (o *outputs) create(window int64) (*output, error) {
 
 // checkedWriter applies Options.MayWrite.
 type checkedWriter struct {
-	to  io.Writer
-	may func(bytes int) error
+	to         io.Writer
+	may        func(bytes, inputBytes int64) error
+	inputBytes int64
 }
 
 func (w checkedWriter) Write(p []byte) (int, error) {
 	if w.may != nil {
-		if err := w.may(len(p)); err != nil {
+		if err := w.may(int64(len(p)), w.inputBytes); err != nil {
 			return 0, err
 		}
 	}

@@ -32,12 +32,6 @@ func FilesOf(s *catalog.Snapshot, tenants ...series.Tenant) (files []*catalog.Fi
 	return files
 }
 
-// CutoffIncluding returns the earliest cutoff at which SizeExpiry expires a tenant's rows up to a time.
-func (p *Policy) CutoffIncluding(t series.Tenant, last int64) int64 {
-	step := max(p.step[t], 1)
-	return last + (step-last%step)%step
-}
-
 // SizeExpiry expires a tenant's rows up to a cutoff, which may be math.MinInt64. garbage is the tenant's files that await
 // deletion. A tombstone lasts until those that it covers are gone, because it tells garbage collection why they were removed.
 func (p *Policy) SizeExpiry(s *catalog.Snapshot, t series.Tenant, cutoff int64, garbage []*catalog.File, now time.Time) Expiry {
