@@ -215,7 +215,7 @@ type Options struct {
 	// WALBytes returns the size of this node's WAL. It may be nil.
 	WALBytes func() int64
 	// MayWrite is merge.Options.MayWrite.
-	MayWrite func(bytes, inputBytes int64) error
+	MayWrite func(bytes int) error
 
 	LongestQuery time.Duration // No query holds files for longer.
 	Collect      CollectorOptions

@@ -603,7 +603,7 @@ func TestSizeLimitWithoutSpaceToDeduplicate(t *testing.T) {
 	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 21*720)
 	y.importAs(series.UnitWeek, 1, all, first, first+21)
 	limit, full := y.usedBytes()*14/10, error(syscall.ENOSPC)
-	setLimit(limit, func(o *Options) { o.MayWrite = func(_, _ int64) error { return full } })
+	setLimit(limit, func(o *Options) { o.MayWrite = func(int) error { return full } })
 	y.importAs(series.UnitWeek, 1, negated(all), first, first+21)
 	for range 2 {
 		if err := y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}); !errors.Is(err, full) {

@@ -152,22 +152,15 @@ func TestDiskSpaceIsReservedForLiveWrites(t *testing.T) {
 		_, err = n.do(http.MethodPost, "/api/v1/import/prometheus", "", []byte("imported 1\n"))
 		wantError(err, "are paused")
 		wantError(write(2*time.Hour), "are paused")
-		compactFlushes := func() error {
-			for range 3 { // Two are of the same day.
-				if err := write(0); err != nil {
-					t.Fatal(err)
-				}
-				n.flush()
-				fill()
+		for range 3 { // Two are of the same day.
+			if err := write(0); err != nil {
+				t.Fatal(err)
 			}
-			_, err := n.do(http.MethodPost, "/-/compact", "", nil)
-			return err
+			n.flush()
+			fill()
 		}
-		_ = compactFlushes() // One small job may run, because no garbage is pending.
-		if jobs := n.mustDo(http.MethodGet, "/api/v1/status/compactor", "", ""); !strings.Contains(jobs, `"result":"done"`) {
-			t.Errorf("no job ran: %s", jobs)
-		}
-		wantError(compactFlushes(), "reserved for live writes")
+		_, err = n.do(http.MethodPost, "/-/compact", "", nil)
+		wantError(err, "reserved for live writes")
 		if len(imported) > 0 {
 			t.Errorf("the import ended with %d on a full disk", <-imported)
 		}

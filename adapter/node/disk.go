@@ -79,16 +79,11 @@ func (n *node) mayBackfill() func() error {
 }
 
 // mayCompact leaves a quarter of the reserved space to live writes. The rest is more than the largest unit that compaction makes.
-// If no garbage is going to free space, a job that needs at most half of what is left may use it.
-func (n *node) mayCompact(bytes, inputBytes int64) error {
-	reserved := n.endangeredReserve(bytes, 4)
-	if reserved == 0 {
-		return nil
+func (n *node) mayCompact(bytes int) error {
+	if reserved := n.endangeredReserve(int64(bytes), 4); reserved > 0 {
+		return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), unix.ENOSPC)
 	}
-	if free, _, _ := n.diskSpace(); n.compactor.StoreSize().GarbageBytes == 0 && max(bytes, inputBytes) <= free/2 {
-		return nil
-	}
-	return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), unix.ENOSPC)
+	return nil
 }
 
 // forecastDisk registers the time until the disk is full, and returns the loop that observes the disk.

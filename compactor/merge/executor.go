@@ -47,9 +47,8 @@ type Options struct {
 	Now           func() time.Time // Default time.Now.
 	// Format returns the format version of the store. The default is the latest.
 	Format func() series.StoreFormat
-	// MayWrite, if not nil, is called before each write of samples or aggregates, with its size and that of the job's inputs.
-	// Its error ends the job.
-	MayWrite func(bytes, inputBytes int64) error
+	// MayWrite, if not nil, is called before each write of samples or aggregates. Its error ends the job.
+	MayWrite func(bytes int) error
 	// BlockSeries, if not 0, replaces block.Options.BlockSeries in every format version. Tests split small indexes with it.
 	BlockSeries int
 }

@@ -248,11 +248,7 @@ func (o *outputs) create(window int64) (*output, error) {
 		return nil, err
 	}
 	f.object = object
-	checked := checkedWriter{to: object, may: o.w.x.opts.MayWrite}
-	for _, in := range o.w.inputs() {
-		checked.inputBytes += in.Size
-	}
-	f.paced = o.w.pace.Writer(checked)
+	f.paced = o.w.pace.Writer(checkedWriter{object, o.w.x.opts.MayWrite})
 	o.w.writing = append(o.w.writing, object)
 	if o.kind == catalog.Samples {
 		f.samples, err = block.NewWriter(f.paced, o.options())
@@ -264,14 +260,13 @@ func (o *outputs) create(window int64) (*output, error) {
 
 // checkedWriter applies Options.MayWrite.
 type checkedWriter struct {
-	to         io.Writer
-	may        func(bytes, inputBytes int64) error
-	inputBytes int64
+	to  io.Writer
+	may func(bytes int) error
 }
 
 func (w checkedWriter) Write(p []byte) (int, error) {
 	if w.may != nil {
-		if err := w.may(int64(len(p)), w.inputBytes); err != nil {
+		if err := w.may(len(p)); err != nil {
 			return 0, err
 		}
 	}
