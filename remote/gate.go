@@ -134,7 +134,7 @@ func (g *gate) acquire(ctx context.Context, f *work.FairSemaphore, t series.Tena
 const maxRetryWait = time.Minute
 
 // retryOnOverload calls f and, if retry is set, calls it again for as long as that may help. A rate limit always
-// passes, so the time spent waiting for it is not limited. Nor is that for disk space.
+// passes, so the time spent waiting for it is not limited. Waiting for disk space is not limited either.
 func retryOnOverload(ctx context.Context, retry bool, f func() error) error {
 	if !retry {
 		return f()

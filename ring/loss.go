@@ -77,8 +77,8 @@ func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event str
 	return m.supersede(ctx, h.ID)
 }
 
-// supersede moves the position of a private WAL past all its segments, which are numbered below the current time. Deletes no
-// longer wait for them, so if the node returns, it must recover them like those of a reverted disk instead of flushing them.
+// supersede moves the position of a private WAL past all its segments, which are numbered below the current time. A node that
+// returns then recovers those segments with later deletes applied, instead of flushing them.
 func (m *Member) supersede(ctx context.Context, wal string) error {
 	position, err := m.catalog.WALPosition(ctx, wal)
 	if err != nil {

@@ -44,7 +44,7 @@ func (n *node) diskSpace() (free, total int64, err error) {
 }
 
 // endangeredReserve returns the space that is reserved for live writes and compaction, divided by parts, if a write of some bytes would
-// leave less. Otherwise it returns 0. Nothing is reserved without a size limit, or where other programs fill the disk.
+// leave less. Otherwise it returns 0. Nothing is reserved without a size limit, or while the files use at most half of it.
 func (n *node) endangeredReserve(bytes, parts int64) int64 {
 	if n.compactor == nil || n.dir.Objects.Remote || n.compactor.StoreSize().LimitBytes == 0 {
 		return 0

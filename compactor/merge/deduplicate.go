@@ -137,7 +137,7 @@ type lookup struct {
 	found series.Samples
 }
 
-// at returns the samples at some times, which must be later than those of the previous call.
+// at returns the samples with the given timestamps, which must be later than those of the previous call.
 func (l *lookup) at(times []int64) (*series.Samples, error) {
 	l.found.Reset()
 	first, end := series.Between(times, l.ref.MinT, l.ref.MaxT)
