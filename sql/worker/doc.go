@@ -4,7 +4,7 @@
 // # Life story
 //
 // A child is this same binary, started again under the name herringbone-sql
-// (IsChild, Main) with an empty environment, one socket and its own directory. It
+// (IsChild, Main) without the node's environment, with one socket and its own directory. It
 // builds its cage, opens DuckDB (package duck), says that it is ready and then
 // serves one query after the other, each in a cleared or fresh DuckDB instance.
 //

@@ -212,13 +212,16 @@ func (p *process) removeEmptyDirs() (err error) {
 	return err
 }
 
+// allocatorSetting makes DuckDB's allocator unmap unused address space, which would otherwise count towards dataBytes.
+const allocatorSetting = "DUCKDB_JE_MALLOC_CONF=retain:false"
+
 // spawn tries with namespaces of its own, which not every kernel and container
 // permits, and then without.
 func (p *process) spawn(socket, stderr *os.File) error {
 	err := errors.New("")
 	for _, namespaces := range []uintptr{syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET | syscall.CLONE_NEWIPC, 0} {
 		p.cmd = &exec.Cmd{
-			Path: "/proc/self/exe", Args: []string{duck.Name}, Env: []string{}, Dir: p.dir,
+			Path: "/proc/self/exe", Args: []string{duck.Name}, Env: []string{allocatorSetting}, Dir: p.dir,
 			Stderr: stderr, ExtraFiles: []*os.File{socket},
 			SysProcAttr: &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true, Cloneflags: namespaces},
 		}
