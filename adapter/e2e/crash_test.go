@@ -213,21 +213,26 @@ func (c *crashTest) verify(cohort string, part portion) answer {
 // as many samples, the staleness markers aside.
 func (c *crashTest) verifyQuery(cohort string, got answer) {
 	c.t.Helper()
-	want := 0
-	for _, points := range got {
-		for _, p := range points {
-			if !p.stale() {
-				want++
-			}
-		}
-	}
+	want := countNotStale(got)
 	n, err := c.node.countSamples(fmt.Sprintf(`{cohort=%q}[30d]`, cohort), c.began.Add(24*time.Hour))
 	if err != nil {
 		c.t.Fatalf("query cohort %s: %v", cohort, err)
 	}
-	if n != want {
+	// A restarted replica may recover unacknowledged samples between the two requests. A later read must then have them, too.
+	if n < want || n > want && n > countNotStale(c.verify(cohort, whole)) {
 		c.verdict.add("cohort %s: the query API returns %d samples, remote read %d", cohort, n, want)
 	}
+}
+
+func countNotStale(all answer) (n int) {
+	for _, points := range all {
+		for _, p := range points {
+			if !p.stale() {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // countSamples returns the number of samples of a range selector's answer.
