@@ -573,7 +573,7 @@ func TestDeleteKeepsAggregatesThatCannotBeMadeAgain(t *testing.T) {
 	want := y.aggregateRows()
 	y.rig.AddTombstone(day*series.DayMillis, day*series.DayMillis, compacttest.Selector(t, "i", "0")...)
 	y.must(y.CleanTombstones(t.Context()))
-	delete(want, `aggregates-5m{__name__="m", i="0"}`)
+	delete(want[`aggregates-5m{__name__="m", i="0"}`], day*series.DayMillis)
 	delete(want[`aggregates-1h{__name__="m", i="0"}`], day*series.DayMillis)
 	if got := y.aggregateRows(); len(got) < 7 || !reflect.DeepEqual(got, want) {
 		t.Errorf("aggregates are left of %v", slices.Sorted(maps.Keys(got)))

@@ -283,11 +283,17 @@ func (w *task) cleanBuckets(in plan.Input, t target) error {
 	return w.writeBuckets([]*source{s}, t)
 }
 
-// writeBuckets merges aggregates into those of the target's resolution.
+// writeBuckets merges aggregates into those of the target's resolution. The job's originals replace the series that Coarsen
+// does not find in the sources, and those in which Clean would leave a gap.
 func (w *task) writeBuckets(sources []*source, t target) error {
-	to := w.newOutputs(t, sources)
-	var combined, scratch aggregate.Buckets
-	for walk := newWalk(w, sources); ; {
+	originals, err := w.openOriginals()
+	if err != nil {
+		return err
+	}
+	all := slices.Concat(sources, originals)
+	to := w.newOutputs(t, all)
+	r := w.newRemaker(to)
+	for walk := newWalk(w, all); ; {
 		parts, err := walk.next()
 		if err != nil {
 			return err
@@ -295,24 +301,25 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 		if len(parts) == 0 {
 			return to.finish()
 		}
-		ls := parts[0].ref.Labels()
-		if w.job.Kind == plan.Coarsen && !matchesAny(w.job.Rules, ls) {
-			w.buckets.skip(parts)
-			continue
+		own, others := splitParts(parts, sources)
+		switch {
+		case w.job.Kind == plan.Coarsen && !matchesAny(w.job.Rules, parts[0].ref.Labels()):
+			w.buckets.skip(own)
+		case w.job.Kind == plan.Coarsen && len(own) == 0, len(others) > 0 && slices.ContainsFunc(own, getsGap):
+			w.buckets.skip(own)
+			err = r.write(others)
+		case len(own) > 0:
+			err = r.write(own)
 		}
-		if err := w.combine(&combined, &scratch, parts, t.kind.Resolution()); err != nil {
-			return err
-		}
-		if err := to.begin(); err != nil {
-			return err
-		}
-		if err := to.addBuckets(ls, &combined); err != nil {
-			return err
-		}
-		if err := w.pace.Step(); err != nil {
+		if err := cmp.Or(err, w.pace.Step()); err != nil {
 			return err
 		}
 	}
+}
+
+// getsGap reports whether a delete cuts aggregates that PromQL may use instead of their originals. They would still seem complete.
+func getsGap(p part) bool {
+	return !p.SamplesDropped && p.mask.Deletes().Meets(p.ref.MinT, p.ref.MaxT)
 }
 
 // combine makes the aggregates of one series out of its parts, which are of
@@ -334,6 +341,10 @@ func (w *task) combine(dst, scratch *aggregate.Buckets, parts []part, resolution
 			return differ("input %s has %d intervals in %d rows for %v", p.ID, scratch.Len(), p.ref.Rows, p.ref.Labels())
 		}
 		w.buckets.in += p.ref.Rows
+		if w.job.NoOriginals && getsGap(*p) {
+			w.buckets.hide(&p.Input, p.mask.Deletes()[0], int64(scratch.Len()))
+			scratch.Reset()
+		}
 		w.buckets.cutBuckets(&p.Input, p.mask, scratch)
 		rows, samples = rows+int64(scratch.Len()), samples+totalOf(scratch.Counts)
 		aggregate.Coarsen(dst, scratch, resolution)
@@ -354,9 +365,6 @@ func (t *ledger) cutBuckets(in *plan.Input, mask catalog.Mask, a *aggregate.Buck
 	var kept aggregate.Buckets
 	for i := range a.Len() {
 		first, last := a.Times(i)
-		if !in.SamplesDropped && mask.Deletes().Meets(in.MinT, in.MaxT) { // With a gap, the series would seem to be complete.
-			first, last = in.MinT, in.MaxT
-		}
 		at := slices.IndexFunc(mask, func(by *catalog.Tombstone) bool { return by.MinT <= last && by.MaxT >= first })
 		if at < 0 {
 			kept.AppendRange(a, i, i+1)

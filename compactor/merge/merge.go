@@ -517,13 +517,14 @@ func (w *task) openSource(in plan.Input) (*source, error) {
 // openAll returns the inputs that the job reads and that want accepts, in the order of writing. It leaves only flushed files
 // open. The others may be ranges of a run, which a walk opens one at a time.
 func (w *task) openAll(want func(*catalog.File) bool) ([]*source, error) {
-	inputs := slices.Clone(w.job.Inputs)
+	return w.openInputs(slices.DeleteFunc(slices.Clone(w.job.Inputs), func(in plan.Input) bool { return !w.job.Reads(in.File) || !want(in.File) }))
+}
+
+// openInputs is openAll for any files. It sorts inputs.
+func (w *task) openInputs(inputs []plan.Input) ([]*source, error) {
 	slices.SortFunc(inputs, func(a, b plan.Input) int { return cmp.Or(cmp.Compare(a.Seq, b.Seq), cmp.Compare(a.ID, b.ID)) })
 	var all []*source
 	for _, in := range inputs {
-		if !w.job.Reads(in.File) || !want(in.File) {
-			continue
-		}
 		s, err := w.openSource(in)
 		if err != nil {
 			return nil, err

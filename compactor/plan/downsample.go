@@ -335,7 +335,10 @@ func (p *planner) coarsest(sh *partitionFiles, r *Rule, u Unit) bool {
 
 func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
 	old := p.aggregates(sh, r.Kind(), u.Unit)
-	if p.fresh(old, u, nil) {
+	finer := func(f *catalog.File) bool {
+		return f.Kind == catalog.Samples || f.Kind.Resolution() < r.Resolution && r.Resolution%f.Kind.Resolution() == 0
+	}
+	if p.fresh(old, u, nil) || len(old) > 0 && slices.ContainsFunc(p.samplesDropped(sh, u.Unit), func(f *catalog.File) bool { return !finer(f) }) {
 		return
 	}
 	j := Job{
@@ -343,10 +346,25 @@ func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
 		Inputs: append(inputs(union(u.lower, nil), false), inputs(old, true)...), Rules: []*Rule{r},
 		Why: fmt.Sprintf("%s due, samples dropped", r.Kind()),
 	}
-	if p.NoOps[j.ID()] || slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) {
+	j.Compared, _ = p.originals(sh, u.Unit, func(f *catalog.File) bool { return f.Kind != sh.kind && finer(f) })
+	if p.NoOps[j.ID()] || slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) || slices.ContainsFunc(j.Compared, p.isTaken) {
 		return
 	}
 	p.add(j)
+}
+
+// originals returns the wanted files among those that aggregates of a unit can be made of: raw samples, and aggregates whose
+// samples were dropped. It returns none if one is corrupt or extends beyond the unit.
+func (p *planner) originals(sh *partitionFiles, u Unit, want func(*catalog.File) bool) (found []*catalog.File, usable bool) {
+	found = p.samplesDropped(sh, u)
+	if raw := p.byKey[partitionKey{sh.tenant, catalog.Samples, sh.partition}]; raw != nil {
+		found = append(found, raw.files...)
+	}
+	found = slices.DeleteFunc(found, func(f *catalog.File) bool { return !Overlap(UnitOfFile(f), u) || !want(f) })
+	if slices.ContainsFunc(found, func(f *catalog.File) bool { return p.damaged(f) || !u.Contains(UnitOfFile(f)) }) {
+		return nil, false
+	}
+	return found, true
 }
 
 // samplesDropped returns the aggregates of a partition key whose samples were dropped

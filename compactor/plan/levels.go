@@ -416,7 +416,8 @@ const WhyRetention = "retention"
 // the files in State.Expired.
 //
 // Aggregates are cleaned only if they cannot be made again. Others are removed,
-// because without some buckets they would seem to be whole.
+// because without some buckets they would seem to be whole. A cleaned file gets its
+// deleted series from their originals, for the same reason.
 func (p *planner) clean(sh *partitionFiles) {
 	for _, f := range sh.files {
 		if !p.free(f) || !p.deleted(f) && !p.Expired[f.ID] {
@@ -432,7 +433,13 @@ func (p *planner) clean(sh *partitionFiles) {
 		switch {
 		case f.Level == LevelWindow:
 			j.Window = p.Levels.Window.Milliseconds()
-		case sh.kind.Resolution() == 0 || f.SamplesDropped || p.final(sh, f):
+		case sh.kind.Resolution() == 0 || f.SamplesDropped:
+		case p.final(sh, f):
+			var usable bool
+			j.Compared, usable = p.originals(sh, j.Unit, f.MayReplace)
+			if j.NoOriginals = !usable; slices.ContainsFunc(j.Compared, p.isTaken) {
+				continue
+			}
 		default:
 			j.Kind, j.Rows = Merge, catalog.Samples // Of no samples: they go, and are made again by a later plan.
 			// The other ranges of series must go too, or they would seem to be complete.

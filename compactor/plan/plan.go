@@ -326,10 +326,12 @@ type Job struct {
 	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
 	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
-	// Compared has, for Deduplicate, the files that are searched for the input's samples between From and To. Several jobs of a
-	// plan may read them.
+	// Compared has, for Deduplicate, the files that are searched for the input's samples between From and To. For Coarsen and
+	// for Clean of aggregates, it has the originals from which single series are made again. Several jobs of a plan may read them.
 	Compared []*catalog.File
 	From, To int64
+	// NoOriginals is set on a Clean job whose originals cannot be used. It removes a deleted series from the aggregates entirely.
+	NoOriginals bool
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
 	// seem older than the samples they were made of. Coarsen has one rule.

@@ -1,0 +1,100 @@
+package compactor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+// Each series keeps its raw samples or is reduced to some resolution. Deletes and merges of days must remove no other interval from
+// any resolution, and aggregates that PromQL may use instead of a series' originals must cover all of those.
+func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
+	const days, minute, hour = 16, 60_000, 3_600_000
+	resolutions := []int64{30 * minute, hour, 2 * hour, 3 * hour, 6 * hour}
+	for world := range worlds(12) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			y, setLimit := newLimitedNode(t)
+			first := series.Day(y.now.UnixMilli()) - days - 3
+			var rules []plan.Rule
+			for _, i := range r.Perm(len(resolutions))[:3] {
+				rule := plan.Rule{Tenant: "default", Resolution: resolutions[i], KeepSamples: true}
+				if len(rules) < 1+world%2 {
+					rule.KeepSamples, rule.Matchers = false, compacttest.Selector(t, "i", fmt.Sprint(len(rules)))
+				}
+				rules = append(rules, rule)
+			}
+			setLimit(0, func(o *Options) { o.Rules = rules })
+			y.importAs(series.UnitDay, 1, randomSeries(r, first*series.DayMillis+1, 15*minute, days*96), first, first+days)
+			y.maintain(8)
+			want := y.aggregateRows()
+			for range 5 {
+				name, from := fmt.Sprint(r.IntN(4)), first*series.DayMillis+r.Int64N(days*series.DayMillis)
+				to := from + r.Int64N(series.DayMillis)
+				y.rig.AddTombstone(from, to, compacttest.Selector(t, "i", name)...)
+				y.must(y.CleanTombstones(t.Context()))
+				y.now = y.now.AddDate(0, 0, r.IntN(20))
+				y.maintain(6)
+				for _, resolution := range resolutions {
+					rows := want[fmt.Sprintf(`%s{__name__="m", i=%q}`, catalog.Aggregates(resolution), name)]
+					maps.DeleteFunc(rows, func(end int64, _ float64) bool { return end >= from-6*hour && end <= to+12*hour })
+				}
+				got := y.aggregateRows()
+				for table, rows := range want {
+					for end, value := range rows {
+						if got[table][end] != value {
+							t.Fatalf("%s at %d is %v, want %v; rules %v", table, end, got[table][end], value, rules)
+						}
+					}
+				}
+				y.checkAggregateCounts()
+			}
+			if len(want) < 5 || !slices.ContainsFunc(slices.Collect(y.catalog.Snapshot().All()), func(f *catalog.File) bool { return f.SamplesDropped }) {
+				t.Errorf("no samples were dropped, or only %d series have aggregates", len(want))
+			}
+		})
+	}
+}
+
+// checkAggregateCounts compares the number of samples in aggregates with that in the originals which they may replace.
+func (y *testNode) checkAggregateCounts() {
+	y.t.Helper()
+	counts := map[*catalog.File]map[string]int64{}
+	for f := range y.catalog.Snapshot().All() {
+		if counts[f] = map[string]int64{}; f.Kind == catalog.Samples {
+			for _, s := range y.rig.Samples(f) {
+				counts[f][s.Labels.String()] = int64(s.Samples.Len())
+			}
+			continue
+		}
+		for name, buckets := range y.rig.ReadBuckets(f) {
+			for _, n := range buckets.Counts {
+				counts[f][name] += n
+			}
+		}
+	}
+	for a, bySeries := range counts {
+		if a.Kind == catalog.Samples || a.SamplesDropped {
+			continue
+		}
+		for name, got := range bySeries {
+			want, replaces := int64(0), true
+			for f := range counts {
+				if n := counts[f][name]; n > 0 && (f.Kind == catalog.Samples || f.SamplesDropped) && plan.Overlap(plan.UnitOfFile(a), plan.UnitOfFile(f)) {
+					want, replaces = want+n, replaces && a.MayReplace(f)
+				}
+			}
+			if replaces && got != want {
+				y.t.Fatalf("%s of %s covers %d samples, but its originals have %d", a.Kind, name, got, want)
+			}
+		}
+	}
+}
