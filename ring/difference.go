@@ -2,6 +2,7 @@ package ring
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 
@@ -61,7 +62,11 @@ func (w *walRecovery) compare(ctx context.Context, t series.Tenant, name string,
 	for key, s := range left {
 		d.add(key, s, &series.Samples{}, deleted)
 	}
-	return &d, set.Err()
+	dropped, err := w.catalog.LastDroppedReceipt(ctx, t) // After the deletes, so that none is missed in between.
+	if dropped > w.known.CatalogVersion {
+		d.unchecked, d.missing = len(d.missing.Samples)+len(d.missing.Histograms), series.Batch{}
+	}
+	return &d, errors.Join(err, set.Err())
 }
 
 // deletes returns the deletes that apply to the WAL. Call it after a query, not before: otherwise the

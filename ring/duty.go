@@ -84,6 +84,13 @@ func (d *Duty) Held() bool {
 	return true
 }
 
+// kept reports whether the lease has lasted since Held acquired it.
+func (d *Duty) kept() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Now().Before(d.expires)
+}
+
 // HeldByOther reports whether another node has the duty, without competing for it.
 func (d *Duty) HeldByOther() bool {
 	if d.catalog == nil {

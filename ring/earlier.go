@@ -200,6 +200,7 @@ type walRecovery struct {
 	// otherwise fill the same timestamps with older values.
 	held      map[tenantSeries]bool
 	rejection error // The first one.
+	lease     *Duty // Deletes wait for it: see storage.RecoveryLeasePrefix.
 }
 
 type tenantSeries struct {
@@ -218,6 +219,7 @@ type segmentResult struct {
 type unrestored struct {
 	conflicts int // Samples for which the cluster has another value. Which one is newer is unknown.
 	exemplars int
+	unchecked int // Samples to which a delete may apply that the catalog no longer lists.
 }
 
 // recoverWAL removes each segment of a WAL once the cluster has its samples. Rejected samples, for example
@@ -274,8 +276,8 @@ func (w *walRecovery) finishSegment(ctx context.Context, dir string, segment uin
 	case result.unrestored == unrestored{}:
 		return wal.Remove(w.files, dir, segment)
 	}
-	return w.keep(dir, segment, "an old WAL segment has conflicting samples or exemplars that were not restored; the segment was kept",
-		"conflicting_samples", result.conflicts, "exemplars", result.exemplars)
+	return w.keep(dir, segment, "an old WAL segment has samples or exemplars that were not restored; the segment was kept",
+		"conflicting_samples", result.conflicts, "exemplars", result.exemplars, "samples_older_than_the_delete_history", result.unchecked)
 }
 
 // keep renames a segment, so that it is neither recovered nor removed, and logs why.
@@ -287,6 +289,8 @@ func (e *earlier) keep(dir string, segment uint64, why string, details ...any) e
 	e.log.Warn(why, append(details, "saved_to", name+keptSuffix)...)
 	return e.files.SyncDir(dir)
 }
+
+var errNoRecoveryLease = series.Errorf(series.ErrNotReady, "the catalog did not grant or renew the lease that makes deletes wait")
 
 // recoverSegment writes the samples of a segment that the cluster is missing.
 func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment uint64) (result segmentResult, err error) {
@@ -309,6 +313,11 @@ func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment ui
 	if _, err := wal.Verify(w.files, dir, segment, true, unflushed); err != nil {
 		return result, err
 	}
+	w.lease = &Duty{catalog: w.catalog, name: storage.RecoveryLeasePrefix + w.node, holder: w.node}
+	if !w.lease.Held() {
+		return result, errNoRecoveryLease
+	}
+	defer w.lease.Release()
 	for _, m := range g.Tenants() {
 		names := map[string][]*head.Chunks{}
 		for _, s := range m.All() {
@@ -339,8 +348,12 @@ func (w *walRecovery) recoverMetric(ctx context.Context, t series.Tenant, name s
 	}
 	result.conflicts += d.conflicts
 	result.exemplars += d.exemplars
+	result.unchecked += d.unchecked
 	var rejection error
 	for part := range d.missing.Parts(partSamples) {
+		if !w.lease.kept() {
+			return errNoRecoveryLease
+		}
 		written, err := w.sink.Append(ctx, t, part)
 		switch {
 		case errors.Is(err, series.ErrLimit) || errors.Is(err, series.ErrInvalid):

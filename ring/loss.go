@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oklog/ulid/v2"
-
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/fsys"
@@ -74,34 +72,7 @@ func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event str
 	if err != nil || told.StoreFormat == 0 { // Version 0.4.0 would delete superseded segments.
 		return err
 	}
-	return m.supersede(ctx, h.ID)
-}
-
-// supersede moves the position of a private WAL past all its segments, which are numbered below the current time. A node that
-// returns then recovers those segments with later deletes applied, instead of flushing them.
-func (m *Member) supersede(ctx context.Context, wal string) error {
-	position, err := m.catalog.WALPosition(ctx, wal)
-	if err != nil {
-		return err
-	}
-	position = max(position+1, uint64(time.Now().UnixMilli()))
-	_, err = m.catalog.Commit(ctx, catalog.Edit{
-		Token: "abandon/" + ulid.Make().String(), WAL: &catalog.WALPosition{Node: wal, Segment: position}, Flush: &catalog.Flush{Segment: position},
-	})
-	if err != nil {
-		return err
-	}
-	return backup.SetWALInUse(ctx, m.catalog, wal, "") // The loss has been recorded.
-}
-
-// leaveSupersededSegment starts a new segment if this node was forgotten while it ran. The next heartbeat retries after an error.
-func (m *Member) leaveSupersededSegment(ctx context.Context) {
-	if m.follow == nil {
-		return
-	}
-	if position, err := m.catalog.WALPosition(ctx, m.id); err == nil {
-		_ = m.follow(position + 1)
-	}
+	return m.supersede(ctx, h)
 }
 
 // restoredPrefix begins the names of the old WALs that come from a backup.

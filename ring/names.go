@@ -44,7 +44,7 @@ type Member struct {
 
 	queryNodes atomic.Pointer[queryNodes] // nil before it has joined.
 
-	follow func(generation uint64) error // storage.Store.Follow of an unreplicated node. Ring.Serve sets it.
+	tenancy tenancy
 
 	duties sync.Map // *Duty by name.
 
@@ -76,6 +76,9 @@ func joinCatalog(ctx context.Context, c *catalog.Catalog, name, identity string,
 	// holdNames does so later where the database is away, or too busy to answer in time.
 	if err := m.takeNames(ctx); err != nil && !errors.Is(err, catalog.ErrUnavailable) && !errors.Is(err, series.ErrOverload) {
 		return nil, err
+	}
+	if m.tenancy.until == 0 { // The previous process's lease may last this long, and can be superseded at any time after that.
+		m.tenancy.lapsed = time.Now().Add(nameTerm).UnixMilli()
 	}
 	return m, nil
 }
@@ -111,7 +114,11 @@ func (m *Member) takeNames(ctx context.Context) error {
 // acquire waits for a lease whose holder was killed.
 func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error) {
 	for last := nameTerm; ; {
+		requested := time.Now()
 		l, err := m.takeOver(ctx, name)
+		if err == nil && name == namePrefix+m.name {
+			m.tenancy.renewed(requested)
+		}
 		if !errors.Is(err, catalog.ErrHeld) {
 			return l, err
 		}
@@ -128,9 +135,9 @@ func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error
 	}
 }
 
-// leftOf is the time until a lease expires. It grows when the holder renews it.
+// leftOf is the time until a lease expires, negative if it has. It grows when the holder renews it.
 func (m *Member) leftOf(ctx context.Context, name string) (time.Duration, error) {
-	list, err := m.catalog.Descriptions(ctx, name, 0)
+	list, err := m.catalog.Descriptions(ctx, name, forGood)
 	for _, d := range list {
 		if d.Name == name {
 			return d.Left, err
@@ -210,7 +217,11 @@ func (m *Member) holdNames(ctx context.Context) error {
 		case <-tick.C:
 		}
 		for i, l := range m.leases {
+			requested := time.Now()
 			l, err := m.catalog.Renew(ctx, l, nameTerm)
+			if err == nil && l.Name == namePrefix+m.name {
+				m.tenancy.renewed(requested)
+			}
 			if errors.Is(err, catalog.ErrLost) {
 				return fmt.Errorf("another node has taken over this node's name: %w", err)
 			}
@@ -218,7 +229,6 @@ func (m *Member) holdNames(ctx context.Context) error {
 			m.show(l)
 		}
 		_ = m.findOthers(ctx) // Who was there is good enough until it works again.
-		m.leaveSupersededSegment(ctx)
 	}
 }
 

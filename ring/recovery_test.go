@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -144,7 +146,7 @@ func oldWALWith(t *testing.T, fill func(*node)) (e *earlier, into *node, dir str
 	fill(from)
 	from.kill()
 	into = newCluster(t, 1).nodes[0]
-	return &earlier{files: quick, catalog: into.catalog, source: into.store, exemplars: into.store, sink: into.router, log: into.ring.log},
+	return &earlier{files: quick, catalog: into.catalog, source: into.store, exemplars: into.store, sink: into.router, log: into.ring.log, node: into.id},
 		into, filepath.Join(from.dir, catalog.ShardDir(0))
 }
 
@@ -153,11 +155,40 @@ func TestDeleteDuringRecovery(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		e, n, dir := oldWAL(t)
 		n.mustWrite("a", 1, 1)
-		e.source = deletingSource{n.store, func() { n.deleteSeries("a") }}
+		var deletes sync.WaitGroup
+		e.source = deletingSource{n.store, func() {
+			deletes.Go(func() { n.deleteSeries("a") })
+			time.Sleep(time.Second)
+		}}
 		if err := e.recoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
+		deletes.Wait()
 		n.expect(map[string]map[int64]float64{})
+	})
+}
+
+// A delete that has flushed before a recovery began, and commits after it, also removes the recovered samples.
+func TestRecoveryDuringDelete(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		e, _, dir := oldWAL(t)
+		e.catalog, e.source, e.exemplars, e.sink = a.catalog, a.store, a.store, a.store
+		a.disconnect()
+		var deletes sync.WaitGroup
+		deletes.Go(func() { b.deleteOrForget("a", a) })
+		for answered := false; !answered; time.Sleep(time.Millisecond) {
+			err := errors.Join(a.catalog.Current(t.Context()), a.ring.answer(t.Context(), func(context.Context, []byte, func([]byte) error) error {
+				answered = true
+				return e.recoverWAL(t.Context(), dir)
+			}))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		a.connect()
+		deletes.Wait()
+		a.expect(map[string]map[int64]float64{})
 	})
 }
 

@@ -223,7 +223,7 @@ func (r *Ring) Serve(s *storage.Store) series.Sink {
 		r.earlier = newEarlier(r, s, s)
 		r.earlier.flushFrozen = s.FlushFrozen
 		if r.Member.catalog != nil && !r.clustered() {
-			r.follow, r.earlier.flushAll = s.Follow, s.FlushAll
+			r.earlier.flushAll = s.FlushAll
 		}
 		return s
 	}

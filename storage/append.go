@@ -41,6 +41,9 @@ func (s *Store) Append(ctx context.Context, t series.Tenant, b *series.Batch) (s
 
 func (s *Store) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	var all series.Written
+	if err := s.followNeighbours(); err != nil {
+		return all, err
+	}
 	if len(b.Metadata) > 0 {
 		if err := s.putMetadata(ctx, t, b.Metadata); errors.Is(err, errMetadataDeclined) {
 			all.MetadataDeclined = true

@@ -34,7 +34,7 @@ import (
 // retention hide is left: it would be seen again when they are relaxed.
 //
 // Errors: no matcher that some label must satisfy, or minT after maxT, wraps
-// series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay and after Close. After any
+// series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay, after Close and during a long recovery. After any
 // other error the delete may have happened; repeating it is harmless.
 func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (catalog.Tombstone, error) {
 	return s.delete(ctx, t, minT, maxT, matchers, false)
@@ -43,16 +43,20 @@ func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, m
 // delete is Delete. The erasure of a tenant is exempt from the limit on pending requests.
 func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (catalog.Tombstone, error) {
 	defer s.note.settle(ctx, s.allFlushed)
-	d := deletion{Store: s, erasure: erasure, tombstone: catalog.Tombstone{
-		ID: ulid.Make().String(), Tenant: t, Cause: catalog.Deleted, Matchers: matchers,
-		MinT: minT, MaxT: maxT, Created: s.now().UnixMilli(),
-	}}
-	receipt, err := d.run(ctx)
+	var receipt catalog.Tombstone
+	err := s.withoutRecovery(ctx, func() (err error) {
+		d := deletion{Store: s, erasure: erasure, tombstone: catalog.Tombstone{
+			ID: ulid.Make().String(), Tenant: t, Cause: catalog.Deleted, Matchers: matchers,
+			MinT: minT, MaxT: maxT, Created: s.now().UnixMilli(),
+		}}
+		receipt, err = d.run(ctx)
+		s.metrics.deletedRows.Add(float64(receipt.Hidden))
+		return err
+	})
 	if err != nil {
 		return catalog.Tombstone{}, fmt.Errorf("delete series: %w", err)
 	}
 	s.metrics.deletes.Inc()
-	s.metrics.deletedRows.Add(float64(receipt.Hidden))
 	return receipt, nil
 }
 

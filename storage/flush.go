@@ -94,7 +94,7 @@ func (s *Store) flushDue(ctx context.Context) error {
 	if err := s.catalog.StoreMetadata(ctx); err != nil {
 		return err
 	}
-	err := s.freeze(s.due)
+	err := errors.Join(s.followNeighbours(), s.freeze(s.due))
 	if e := s.FlushFrozen(ctx); e != nil {
 		return errors.Join(err, e)
 	}

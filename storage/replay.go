@@ -52,7 +52,7 @@ func (s *Store) replay(ctx context.Context) error {
 		return fmt.Errorf("replay: read WAL position: %w", away)
 	}
 	if away == nil && len(segments) > 0 && s.ownLog() { // Else others went on while this node was away.
-		if err := checkPosition(done, segments[0]); err != nil {
+		if err := s.checkPosition(ctx, done, segments[0]); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
 	}
@@ -221,7 +221,7 @@ func (s *Store) superseded(ctx context.Context, g *generation) (bool, error) {
 		return false, fmt.Errorf("read WAL position: %w", err)
 	}
 	if s.unchecked {
-		if err := checkPosition(done, g.seq); err != nil {
+		if err := s.checkPosition(ctx, done, g.seq); err != nil {
 			return false, err
 		}
 		s.unchecked = false
@@ -230,8 +230,17 @@ func (s *Store) superseded(ctx context.Context, g *generation) (bool, error) {
 }
 
 // checkPosition is an error if segments are missing between those that the catalog holds
-// and the oldest that is left.
-func checkPosition(done, oldest uint64) error {
+// and the oldest that is left, or if the oldest was superseded under another node name.
+func (s *Store) checkPosition(ctx context.Context, done, oldest uint64) error {
+	if done == 0 {
+		name, position, err := s.catalog.PreviousName(ctx, s.logName())
+		if err != nil {
+			return err
+		}
+		if oldest <= position {
+			return series.Errorf(series.ErrInvalid, "this data directory has the WAL of node %q, which would undo later deletes under another name: set catalog.node to that name", name)
+		}
+	}
 	if oldest <= done+1 {
 		return nil
 	}

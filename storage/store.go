@@ -66,6 +66,7 @@ type Store struct {
 
 	setAside chan struct{} // See SetAside. Holds one.
 	moved    atomic.Bool   // See announceSetAside.
+	followed atomic.Uint64 // See followNeighbours.
 
 	mu      sync.RWMutex // Guards what follows; held only to look or swap.
 	active  *generation  // nil before Replay and after Close.

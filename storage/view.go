@@ -73,6 +73,9 @@ func (s *Store) current(ctx context.Context, t series.Tenant) error {
 		if err := s.catalog.Current(ctx); err != nil {
 			return err
 		}
+		if err := s.checkNotSuperseded(ctx); err != nil {
+			return err
+		}
 	}
 	if lack := series.PartialOf(ctx); lack != nil && s.opts.Neighbours != nil {
 		if names := s.opts.Neighbours.Unflushed(); len(names) > 0 {

@@ -610,13 +610,13 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 			continue
 		}
 		trimmed[changed.Tenant] = true
-		_, err := t.Exec(ctx, `DELETE FROM tombstones WHERE id IN (SELECT id FROM (
+		err := dropTombstones(ctx, t, `SELECT id FROM (
 			SELECT id, SUM(LENGTH(matchers) + ?) OVER (
 				PARTITION BY hidden > 0 ORDER BY done DESC, seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
-			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0) AS completed WHERE newer > ?)`,
+			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0) AS completed WHERE newer > ?`,
 			receiptRowBytes, string(changed.Tenant), string(Deleted), maxReceiptBytes)
 		if err != nil {
-			return fmt.Errorf("delete old tombstones: %w", err)
+			return err
 		}
 	}
 	return nil
@@ -624,11 +624,6 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 
 // forget drops tombstones that were lifted long ago.
 func (w *edition) forget(ctx context.Context, t *transaction) error {
-	_, err := t.Exec(ctx, `DELETE FROM tombstones WHERE id IN (
-		SELECT id FROM tombstones WHERE done > 0 AND (done < ? OR done < ? AND cause <> ?) ORDER BY done LIMIT ?)`,
+	return dropTombstones(ctx, t, `SELECT id FROM tombstones WHERE done > 0 AND (done < ? OR done < ? AND cause <> ?) ORDER BY done, id LIMIT ?`,
 		w.Now-w.ReceiptAge.Milliseconds(), w.Now-expiredAge.Milliseconds(), string(Deleted), forgetAtOnce)
-	if err != nil {
-		return fmt.Errorf("delete old tombstones: %w", err)
-	}
-	return nil
 }
