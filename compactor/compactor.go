@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"herringbone/compactor/merge"
 	"herringbone/compactor/plan"
@@ -42,6 +43,8 @@ type Compactor struct {
 	scrubber  *Scrubber
 	journal   *journal
 
+	pauseWarning rate.Sometimes // See MayBackfill.
+
 	poke       chan struct{}         // Asks Run for a round; holds one.
 	working    chan struct{}         // Holds one while a round is under way.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
@@ -64,13 +67,13 @@ func New(o Options) (*Compactor, error) {
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
 		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(),
-		poke: make(chan struct{}, 1), working: make(chan struct{}, 1),
+		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute},
 	}
 	c.current.Store(newTunable(o))
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
 		ReadBytesPerSecond: o.ReadBytesPerSecond, WriteBytesPerSecond: o.WriteBytesPerSecond,
-		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: o.MayWrite,
+		Duty: o.Duty, DutyUnderLoad: o.DutyUnderLoad, Now: o.Now, Format: o.Catalog.Format, MayWrite: c.mayWrite,
 	})
 	c.executor = c.merger
 	c.metrics = newMetrics(o.Registerer, o.Catalog, c.journal)
@@ -214,8 +217,8 @@ type Options struct {
 	SizeLimits map[series.Tenant]int64
 	// WALBytes returns the size of this node's WAL. It may be nil.
 	WALBytes func() int64
-	// MayWrite is merge.Options.MayWrite.
-	MayWrite func(bytes int) error
+	// DiskSpace returns the free and total bytes of the disk with the files. It is nil for an object store.
+	DiskSpace func() (free, total int64, err error)
 
 	LongestQuery time.Duration // No query holds files for longer.
 	Collect      CollectorOptions

@@ -602,15 +602,18 @@ func TestSizeLimitWithoutSpaceToDeduplicate(t *testing.T) {
 	first := series.Day(y.now.UnixMilli()) - 21
 	all := randomSeries(rand.New(rand.NewPCG(1, 1)), first*series.DayMillis, 120_000, 21*720)
 	y.importAs(series.UnitWeek, 1, all, first, first+21)
-	limit, full := y.usedBytes()*14/10, error(syscall.ENOSPC)
-	setLimit(limit, func(o *Options) { o.MayWrite = func(int) error { return full } })
+	limit, free := y.usedBytes()*14/10, int64(0)
+	setLimit(limit, func(o *Options) { o.DiskSpace = func() (int64, int64, error) { return free, limit, nil } })
 	y.importAs(series.UnitWeek, 1, negated(all), first, first+21)
 	for range 2 {
-		if err := y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}); !errors.Is(err, full) {
+		if err := y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true}); !errors.Is(err, syscall.ENOSPC) {
 			t.Fatal(err)
 		}
 	}
-	full = nil
+	if err := y.MayBackfill(); !errors.Is(err, series.ErrBackfillPaused) {
+		t.Errorf("backfills on a full disk: %v", err)
+	}
+	free = limit
 	if y.maintain(8); y.usedBytes() > limit {
 		t.Errorf("%d of %d bytes are used", y.usedBytes(), limit)
 	}

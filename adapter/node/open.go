@@ -186,7 +186,10 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	o.MayDelete, o.CleanNow = n.dir.Owner.MayDelete, n.limits.AtStorageLimit
 	o.LastErasure, o.BeforeExpire = n.auth.LastDeletion, n.beforeExpire
 	o.Owns, o.Leads, o.Leased = n.ring.Owns, n.ring.Leads, n.ring.Leased
-	o.WALBytes, o.Previous, o.Flush, o.MayWrite = n.walBytes, n.raises.Previous, n.store.FlushAll, n.mayCompact
+	o.WALBytes, o.Previous, o.Flush = n.walBytes, n.raises.Previous, n.store.FlushAll
+	if !n.dir.Objects.Remote {
+		o.DiskSpace = n.diskSpace
+	}
 	k, err := compactor.New(o)
 	if err != nil {
 		return nil, fmt.Errorf("open compactor: %w", err)
