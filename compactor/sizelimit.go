@@ -26,7 +26,7 @@ import (
 //
 //   - expired, deleted and repeated rows in live files. Beyond the margin, those files are rewritten.
 //   - files that await deletion. Beyond the margin, compaction waits if space is short.
-//   - the output of a running job. Days and longer units that exceed the margin are not merged.
+//   - the output of a running job. Windows, days and longer units that exceed the margin are not merged.
 //   - the data that arrives during one grace period.
 
 // WholeStore is the key of the store's limit in Options.SizeLimits.

@@ -1,11 +1,13 @@
 package compactor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -120,6 +122,25 @@ func TestSizeLimitHoldsForWeeks(t *testing.T) {
 		y.must(err)
 		if totals.LiveBytes+totals.RemovedBytes > limit || flush > 100 && totals.LiveBytes < limit*3/4 {
 			t.Fatalf("after flush %d: %+v", flush, totals)
+		}
+	}
+}
+
+// A limit holds less than one compaction window. No file may grow too large to be rewritten, and flushes must not pile up.
+func TestSizeLimitSmallerThanAWindow(t *testing.T) {
+	const limit, flushEvery = 1 << 20, time.Minute
+	y, setLimit := newLimitedNode(t)
+	y.must(y.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
+	setLimit(limit, func(o *Options) { o.Collect.Grace, o.LongestQuery = flushEvery, time.Second })
+	r := rand.New(rand.NewPCG(1, 1))
+	for flush := range 300 {
+		from := y.now.UnixMilli()
+		y.now = y.now.Add(flushEvery)
+		y.rig.Add(plan.Unit{Day: series.Day(from), Days: 1}, 0, randomSeries(r, from, 120, 500))
+		y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+		largest := slices.MaxFunc(y.rig.Live(catalog.Samples), func(a, b *catalog.File) int { return cmp.Compare(a.Size, b.Size) })
+		if flushes := y.catalog.Snapshot().MostFlushed(); largest.Size > limit/15 || y.usedBytes() > limit || flushes > plan.UrgentFlushes {
+			t.Fatalf("after flush %d: %d bytes are used, %d by one file, and %d flushes wait", flush, y.usedBytes(), largest.Size, flushes)
 		}
 	}
 }

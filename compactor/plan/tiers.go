@@ -2,6 +2,7 @@ package plan
 
 import (
 	"maps"
+	"math"
 	"slices"
 
 	"herringbone/storage/catalog"
@@ -25,7 +26,18 @@ func isTier(f *catalog.File) bool { return f.Level == LevelFlushed && !f.Flushed
 // flushes, and would stall.
 func (p *planner) tiered(sh *partitionFiles, u *unitFiles) bool {
 	return p.SplitIndex != nil && sh.kind == catalog.Samples &&
-		rows(u.lower)+rows(p.touchedWindows(u.lower, u.own)) > p.Levels.MaxFileBytes/smallWindowRatio
+		(rows(u.lower)+rows(p.touchedWindows(u.lower, u.own)) > p.Levels.MaxFileBytes/smallWindowRatio || p.crowded(sh, u))
+}
+
+// crowded reports whether a window of a day is too large to be rewritten under a size limit. Its tiers then stay small, so that they
+// expire as whole files.
+func (p *planner) crowded(sh *partitionFiles, u *unitFiles) bool {
+	bytes, most := map[span]int64{}, p.maxBytes(sh)
+	return slices.ContainsFunc(slices.Concat(u.lower, u.own), func(f *catalog.File) bool {
+		s := p.Levels.windows(f)
+		bytes[s] += f.Size
+		return s.from == s.to && bytes[s] > most
+	})
 }
 
 // mergeTiers plans all merges that are due for the level 0 files of a day.
@@ -44,7 +56,10 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 			}
 		}
 	}
-	tiers := 0
+	tiers, most := 0, int64(math.MaxInt64)
+	if p.crowded(sh, u) {
+		most = p.maxBytes(sh)
+	}
 	for _, w := range slices.Sorted(maps.Keys(inside)) {
 		n := len(p.Levels.runs(slices.DeleteFunc(slices.Clone(inside[w]), (*catalog.File).Flushed)))
 		tiers = max(tiers, n)
@@ -52,7 +67,7 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 			p.closeWindow(sh, u, inside[w])
 		}
 		if n >= maxTiers {
-			p.addTiers(sh, u.Unit, inside[w], "many tiers")
+			p.addTiers(sh, u.Unit, inside[w], most, "many tiers")
 		}
 	}
 	flushes := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.free(f) || isTier(f) && !p.straddles(f) })
@@ -60,9 +75,9 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 	// number of outputs, so that a merge does not add files.
 	batch := max(p.Levels.Level0Files, min(max(tiers, int(p.outputs(flushes))), maxTierFlushes))
 	if why := p.whyLevel0(u.Unit, flushes, batch); why != "" {
-		p.addTiers(sh, u.Unit, flushes, why)
+		p.addTiers(sh, u.Unit, flushes, most, why)
 	} else if len(incomplete) > 0 {
-		p.addTiers(sh, u.Unit, flushes, "closed window")
+		p.addTiers(sh, u.Unit, flushes, most, "closed window")
 	}
 }
 
@@ -81,13 +96,14 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*catalog
 	touch := func(lower []*catalog.File) []*catalog.File { return p.touchedWindows(lower, u.own) }
 	own := touch(files)
 	due := size(files) >= size(own) || p.settled(files) && p.late(files, own)
-	if !due || p.whyLevel0(u.Unit, files, p.Levels.Level0Files) == "" {
+	if !due || size(files)+size(own) > p.maxBytes(sh) || p.whyLevel0(u.Unit, files, p.Levels.Level0Files) == "" {
 		return
 	}
 	if !p.fits(files, own) {
 		// Flushes go first, because in the old format only a few of them fit in a job.
 		flushes := slices.DeleteFunc(slices.Clone(files), isTier)
-		if p.addTiers(sh, u.Unit, flushes, "too many L0 for one job") || p.addTiers(sh, u.Unit, files, "too many L0 for one job") {
+		const why = "too many L0 for one job"
+		if p.addTiers(sh, u.Unit, flushes, math.MaxInt64, why) || p.addTiers(sh, u.Unit, files, math.MaxInt64, why) {
 			p.queue(slices.Concat(files, own))
 			return
 		}
@@ -97,15 +113,21 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*catalog
 	}
 }
 
-// addTiers merges files into tiers with as many jobs as that needs, and reports whether it planned any.
-func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*catalog.File, why string) (planned bool) {
+// addTiers merges files into tiers with as many jobs as that needs, and reports whether it planned any. A job reads at most
+// maxBytes, or one run.
+func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*catalog.File, maxBytes int64, why string) (planned bool) {
 	nothing := func([]*catalog.File) []*catalog.File { return nil }
 	worth := func(lower, _ []*catalog.File) bool {
-		return len(p.Levels.runs(lower)) > 1 || slices.ContainsFunc(lower, p.straddles)
+		return len(p.Levels.runs(lower)) > 1 || slices.ContainsFunc(lower, p.straddles) ||
+			maxBytes < math.MaxInt64 && slices.ContainsFunc(lower, (*catalog.File).Flushed) // Otherwise flushes would pile up and stall.
 	}
 	runs := p.Levels.runs(slices.DeleteFunc(slices.Clone(files), p.unavailable))
 	for len(runs) > 0 {
-		batch := p.fitting(runs, nothing)
+		n, bytes := 1, size(runs[0])
+		for ; n < len(runs) && size(runs[n]) <= maxBytes-bytes; n++ {
+			bytes += size(runs[n])
+		}
+		batch := p.fitting(runs[:n], nothing)
 		lower, _ := p.arrange(sh, batch, nothing, worth)
 		if len(lower) == 0 { // The last run may still be merged with those after it.
 			runs = runs[max(1, len(p.Levels.runs(batch))-1):]

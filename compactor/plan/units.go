@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"herringbone/storage/catalog"
@@ -174,11 +175,19 @@ func (p *planner) stuck(u *unitFiles) bool {
 // runs for long, and needs as much free space.
 const maxUnitBytes = 64 << 30
 
+// maxBytes applies State.MaxUnitBytes.
+func (p *planner) maxBytes(sh *partitionFiles) int64 {
+	if p.MaxUnitBytes == nil {
+		return math.MaxInt64
+	}
+	return p.MaxUnitBytes(sh.tenant, sh.bytes)
+}
+
 // mergeable reports whether a unit may be merged now, and leaves in lower only what
 // may be. all: that is whatever is in the unit, so smaller units have nothing to do.
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
-	overShare := p.MaxUnitBytes != nil && size(u.lower) > p.MaxUnitBytes(sh.tenant, sh.bytes)
+	overShare := size(u.lower) > p.maxBytes(sh)
 	huge := (overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes) && (overShare && !u.piledUp() || !u.blocks())
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
