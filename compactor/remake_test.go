@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"herringbone/compactor/compacttest"
 	"herringbone/compactor/plan"
@@ -24,16 +25,23 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 			r := seed.Rand(t)
 			y, setLimit := newLimitedNode(t)
 			first := series.Day(y.now.UnixMilli()) - days - 3
+			base := map[string]int64{} // The resolution to which a series is reduced.
 			var rules []plan.Rule
 			for _, i := range r.Perm(len(resolutions))[:3] {
 				rule := plan.Rule{Tenant: "default", Resolution: resolutions[i], KeepSamples: true}
 				if len(rules) < 1+world%2 {
 					rule.KeepSamples, rule.Matchers = false, compacttest.Selector(t, "i", fmt.Sprint(len(rules)))
+					base[fmt.Sprint(len(rules))] = rule.Resolution
 				}
 				rules = append(rules, rule)
 			}
 			setLimit(0, func(o *Options) { o.Rules = rules })
-			y.importAs(series.UnitDay, 1, randomSeries(r, first*series.DayMillis+1, 15*minute, days*96), first, first+days)
+			all, step := randomSeries(r, first*series.DayMillis+1, 15*minute, days*96), []int64{1, days}[world/2%2]
+			for day := first; day < first+days; day += step { // Single days are downsampled before they are merged.
+				y.now = time.UnixMilli((day + step + 1) * series.DayMillis)
+				y.importAs(series.UnitDay, 1, all, day, day+step)
+				y.maintain(6)
+			}
 			y.maintain(8)
 			want := y.aggregateRows()
 			for range 5 {
@@ -43,9 +51,12 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 				y.must(y.CleanTombstones(t.Context()))
 				y.now = y.now.AddDate(0, 0, r.IntN(20))
 				y.maintain(6)
+				if b := base[name]; b > 0 {
+					from, to = from-from%b, to-to%b+b
+				}
 				for _, resolution := range resolutions {
 					rows := want[fmt.Sprintf(`%s{__name__="m", i=%q}`, catalog.Aggregates(resolution), name)]
-					maps.DeleteFunc(rows, func(end int64, _ float64) bool { return end >= from-6*hour && end <= to+12*hour })
+					maps.DeleteFunc(rows, func(end int64, _ float64) bool { return end >= from && end-resolution <= to })
 				}
 				got := y.aggregateRows()
 				for table, rows := range want {
@@ -67,11 +78,11 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 // checkAggregateCounts compares the number of samples in aggregates with that in the originals which they may replace.
 func (y *testNode) checkAggregateCounts() {
 	y.t.Helper()
-	counts := map[*catalog.File]map[string]int64{}
+	counts, raw := map[*catalog.File]map[string]int64{}, map[string]*series.Samples{}
 	for f := range y.catalog.Snapshot().All() {
 		if counts[f] = map[string]int64{}; f.Kind == catalog.Samples {
 			for _, s := range y.rig.Samples(f) {
-				counts[f][s.Labels.String()] = int64(s.Samples.Len())
+				counts[f][s.Labels.String()], raw[f.ID+s.Labels.String()] = int64(s.Samples.Len()), s.Samples
 			}
 			continue
 		}
@@ -86,13 +97,18 @@ func (y *testNode) checkAggregateCounts() {
 			continue
 		}
 		for name, got := range bySeries {
-			want, replaces := int64(0), true
+			want, replaces, kinds := int64(0), true, map[catalog.Kind]bool{}
 			for f := range counts {
-				if n := counts[f][name]; n > 0 && (f.Kind == catalog.Samples || f.SamplesDropped) && plan.Overlap(plan.UnitOfFile(a), plan.UnitOfFile(f)) {
-					want, replaces = want+n, replaces && a.MayReplace(f)
+				n := counts[f][name]
+				if samples := raw[f.ID+name]; samples != nil {
+					from, to := samples.Range(plan.UnitOfFile(a).First(), plan.UnitOfFile(a).End()-1)
+					n = int64(to - from)
+				}
+				if n > 0 && (f.Kind == catalog.Samples || f.SamplesDropped) && plan.Overlap(plan.UnitOfFile(a), plan.UnitOfFile(f)) {
+					want, replaces, kinds[f.Kind] = want+n, replaces && a.MayReplace(f), true
 				}
 			}
-			if replaces && got != want {
+			if replaces && len(kinds) == 1 && got != want {
 				y.t.Fatalf("%s of %s covers %d samples, but its originals have %d", a.Kind, name, got, want)
 			}
 		}

@@ -292,7 +292,7 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 	}
 	all := slices.Concat(sources, originals)
 	to := w.newOutputs(t, all)
-	r := w.newRemaker(to)
+	r := remaker{w: w, merger: newMerger(w), down: downsampler{resolution: t.kind.Resolution()}}
 	for walk := newWalk(w, all); ; {
 		parts, err := walk.next()
 		if err != nil {
@@ -301,25 +301,26 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 		if len(parts) == 0 {
 			return to.finish()
 		}
+		ls := parts[0].ref.Labels()
 		own, others := splitParts(parts, sources)
-		switch {
-		case w.job.Kind == plan.Coarsen && !matchesAny(w.job.Rules, parts[0].ref.Labels()):
+		if w.job.Kind == plan.Coarsen && !matchesAny(w.job.Rules, ls) || w.job.Kind != plan.Coarsen && len(own) == 0 {
 			w.buckets.skip(own)
-		case w.job.Kind == plan.Coarsen && len(own) == 0, len(others) > 0 && slices.ContainsFunc(own, getsGap):
-			w.buckets.skip(own)
-			err = r.write(others)
-		case len(own) > 0:
-			err = r.write(own)
+			continue
 		}
-		if err := cmp.Or(err, w.pace.Step()); err != nil {
+		combined, err := r.series(own, others)
+		if err != nil {
+			return err
+		}
+		if err := to.begin(); err != nil {
+			return err
+		}
+		if err := to.addBuckets(ls, combined); err != nil {
+			return err
+		}
+		if err := w.pace.Step(); err != nil {
 			return err
 		}
 	}
-}
-
-// getsGap reports whether a delete cuts aggregates that PromQL may use instead of their originals. They would still seem complete.
-func getsGap(p part) bool {
-	return !p.SamplesDropped && p.mask.Deletes().Meets(p.ref.MinT, p.ref.MaxT)
 }
 
 // combine makes the aggregates of one series out of its parts, which are of
@@ -341,10 +342,6 @@ func (w *task) combine(dst, scratch *aggregate.Buckets, parts []part, resolution
 			return differ("input %s has %d intervals in %d rows for %v", p.ID, scratch.Len(), p.ref.Rows, p.ref.Labels())
 		}
 		w.buckets.in += p.ref.Rows
-		if w.job.NoOriginals && getsGap(*p) {
-			w.buckets.hide(&p.Input, p.mask.Deletes()[0], int64(scratch.Len()))
-			scratch.Reset()
-		}
 		w.buckets.cutBuckets(&p.Input, p.mask, scratch)
 		rows, samples = rows+int64(scratch.Len()), samples+totalOf(scratch.Counts)
 		aggregate.Coarsen(dst, scratch, resolution)

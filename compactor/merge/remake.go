@@ -1,11 +1,13 @@
 package merge
 
 import (
+	"cmp"
 	"slices"
 
 	"herringbone/compactor/plan"
 	"herringbone/storage/aggregate"
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 )
 
 // This file makes aggregates of single series again in a unit where some samples were dropped. Each series has its own originals
@@ -32,33 +34,49 @@ func splitParts(parts []part, sources []*source) (in, others []part) {
 	return in, others
 }
 
-// remaker makes the aggregates of a series from raw samples or other aggregates.
+// getsGap reports whether a delete cuts aggregates that PromQL may use instead of their originals. They would still seem complete.
+func getsGap(p part) bool {
+	return !p.SamplesDropped && p.mask.Deletes().Meets(p.ref.MinT, p.ref.MaxT)
+}
+
+// remaker makes the aggregates of one series after another.
 type remaker struct {
 	w       *task
 	merger  *merger
-	down    downsampler
+	down    downsampler // Its buckets are the result.
 	scratch aggregate.Buckets
+	inUnit  series.Samples
 }
 
-func (w *task) newRemaker(to *outputs) *remaker {
-	anySeries := []*plan.Rule{{}}
-	return &remaker{w: w, merger: newMerger(w), down: downsampler{w: w, resolution: to.kind.Resolution(), rules: anySeries, to: to}}
+// series returns the aggregates of a series, which are valid until the next call. They are made of its own parts, unless those are
+// missing or would get a gap, and the originals have something to replace them with.
+func (r *remaker) series(own, originals []part) (*aggregate.Buckets, error) {
+	result := &r.down.buckets
+	if len(originals) > 0 && (len(own) == 0 || slices.ContainsFunc(own, getsGap)) {
+		if err := r.remake(originals); err != nil || result.Len() > 0 {
+			r.w.buckets.skip(own)
+			return result, err
+		}
+	}
+	return result, r.w.combine(result, &r.scratch, own, r.down.resolution)
 }
 
-// write adds one series to the outputs. Parts of several kinds may overlap, so such a series is left out, and PromQL reads them instead.
-func (r *remaker) write(parts []part) error {
-	kind := parts[0].Kind
-	switch {
-	case slices.ContainsFunc(parts, func(p part) bool { return p.Kind != kind }):
+// remake uses the coarsest kind of the originals. Any others are late samples, or from the time of another rule.
+func (r *remaker) remake(originals []part) error {
+	kind := slices.MaxFunc(originals, func(a, b part) int { return cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()) }).Kind
+	originals = slices.DeleteFunc(originals, func(p part) bool { return p.Kind != kind })
+	if kind != catalog.Samples {
+		return r.w.combine(&r.down.buckets, &r.scratch, originals, r.down.resolution)
+	}
+	r.down.begin(true)
+	err := r.merger.stream(originals, func(s *series.Samples) error {
+		r.w.rows.aggregated += int64(s.Len())
+		from, to := s.Range(r.w.job.Unit.First(), r.w.job.Unit.End()-1) // They may have been merged into a longer unit.
+		r.inUnit.Reset()
+		r.inUnit.AppendRange(s, from, to)
+		downsamplers{&r.down}.add(&r.inUnit)
 		return nil
-	case kind == catalog.Samples:
-		return r.w.mergeSeries(r.merger, parts, nil, downsamplers{&r.down})
-	}
-	if err := r.w.combine(&r.down.buckets, &r.scratch, parts, r.down.resolution); err != nil {
-		return err
-	}
-	if err := r.down.to.begin(); err != nil {
-		return err
-	}
-	return r.down.to.addBuckets(parts[0].ref.Labels(), &r.down.buckets)
+	})
+	r.w.buckets.in += int64(r.down.buckets.Len())
+	return err
 }

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -335,36 +336,34 @@ func (p *planner) coarsest(sh *partitionFiles, r *Rule, u Unit) bool {
 
 func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
 	old := p.aggregates(sh, r.Kind(), u.Unit)
-	finer := func(f *catalog.File) bool {
-		return f.Kind == catalog.Samples || f.Kind.Resolution() < r.Resolution && r.Resolution%f.Kind.Resolution() == 0
+	if p.fresh(old, u, nil) {
+		return
 	}
-	if p.fresh(old, u, nil) || len(old) > 0 && slices.ContainsFunc(p.samplesDropped(sh, u.Unit), func(f *catalog.File) bool { return !finer(f) }) {
+	output := catalog.File{Kind: r.Kind(), Partition: sh.partition, Day: u.Day, Days: u.Days, Seq: math.MaxInt64}
+	unusable := func(f *catalog.File) bool { return !output.MayReplace(f) }
+	originals := p.originals(sh, u.Unit)
+	if len(old) > 0 && slices.ContainsFunc(originals, unusable) { // Some of their series cannot be made again.
 		return
 	}
 	j := Job{
 		Kind: Coarsen, Tenant: sh.tenant, Rows: r.Kind(), Partition: sh.partition, Level: u.level, Unit: u.Unit,
 		Inputs: append(inputs(union(u.lower, nil), false), inputs(old, true)...), Rules: []*Rule{r},
-		Why: fmt.Sprintf("%s due, samples dropped", r.Kind()),
+		Compared: slices.DeleteFunc(originals, func(f *catalog.File) bool { return f.Kind == sh.kind || unusable(f) }),
+		Why:      fmt.Sprintf("%s due, samples dropped", r.Kind()),
 	}
-	j.Compared, _ = p.originals(sh, u.Unit, func(f *catalog.File) bool { return f.Kind != sh.kind && finer(f) })
-	if p.NoOps[j.ID()] || slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) || slices.ContainsFunc(j.Compared, p.isTaken) {
+	if p.NoOps[j.ID()] || slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) || slices.ContainsFunc(j.Compared, p.unavailable) {
 		return
 	}
 	p.add(j)
 }
 
-// originals returns the wanted files among those that aggregates of a unit can be made of: raw samples, and aggregates whose
-// samples were dropped. It returns none if one is corrupt or extends beyond the unit.
-func (p *planner) originals(sh *partitionFiles, u Unit, want func(*catalog.File) bool) (found []*catalog.File, usable bool) {
-	found = p.samplesDropped(sh, u)
+// originals returns the files that overlap a unit and that aggregates are made of: raw samples, and aggregates whose samples were dropped.
+func (p *planner) originals(sh *partitionFiles, u Unit) []*catalog.File {
+	found := p.samplesDropped(sh, u)
 	if raw := p.byKey[partitionKey{sh.tenant, catalog.Samples, sh.partition}]; raw != nil {
 		found = append(found, raw.files...)
 	}
-	found = slices.DeleteFunc(found, func(f *catalog.File) bool { return !Overlap(UnitOfFile(f), u) || !want(f) })
-	if slices.ContainsFunc(found, func(f *catalog.File) bool { return p.damaged(f) || !u.Contains(UnitOfFile(f)) }) {
-		return nil, false
-	}
-	return found, true
+	return slices.DeleteFunc(found, func(f *catalog.File) bool { return !Overlap(UnitOfFile(f), u) })
 }
 
 // samplesDropped returns the aggregates of a partition key whose samples were dropped
@@ -381,11 +380,6 @@ func (p *planner) samplesDropped(sh *partitionFiles, u Unit) (found []*catalog.F
 		}
 	}
 	return found
-}
-
-// final reports whether aggregates cannot be made again, because some samples of their unit have left only aggregates that are no finer.
-func (p *planner) final(sh *partitionFiles, a *catalog.File) bool {
-	return slices.ContainsFunc(p.samplesDropped(sh, UnitOfFile(a)), func(dropped *catalog.File) bool { return !a.MayReplace(dropped) })
 }
 
 // maxCovered bounds the days that covered looks at one by one. The unit of all

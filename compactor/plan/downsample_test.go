@@ -43,10 +43,15 @@ func TestPlanClean(t *testing.T) {
 		"a damaged file is not cleaned": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1"}, stones: tombstones(catalog.Deleted, 90*WholeDay, "d40 00:00"), bad: []string{"m"},
 		},
-		"aggregates go where there are samples, and are cleaned where there are none": {
+		"coarser aggregates wait for those that replaced the samples": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 rows aggregates-1h", "n L4 d0 seq 1 rows aggregates-5m dropped"},
 			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
-			want:   []string{"clean aggregates-5m L4 d0+31: n (delete)", "L4 d0+31: m (delete)"},
+			want:   []string{"clean aggregates-5m L4 d0+31: n (delete)"},
+		},
+		"aggregates go where there are samples": {
+			now: "d40 00:00", files: []string{"m L4 d0 seq 1 rows aggregates-1h"},
+			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
+			want:   []string{"L4 d0+31: m (delete)"},
 		},
 		"finer aggregates are cleaned where they cannot be made again": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 rows aggregates-5m", "n L4 d0 seq 1 rows aggregates-1h dropped"},

@@ -415,9 +415,9 @@ const WhyRetention = "retention"
 // the delete is old enough and no merge does it on the way. It also rewrites
 // the files in State.Expired.
 //
-// Aggregates are cleaned only if they cannot be made again. Others are removed,
-// because without some buckets they would seem to be whole. A cleaned file gets its
-// deleted series from their originals, for the same reason.
+// Aggregates without some buckets would seem to be whole, so they are removed and made again. Where samples
+// were dropped, that may be impossible for some series. There only the deleted ones are made again, which
+// waits while an original is quarantined.
 func (p *planner) clean(sh *partitionFiles) {
 	for _, f := range sh.files {
 		if !p.free(f) || !p.deleted(f) && !p.Expired[f.ID] {
@@ -434,10 +434,9 @@ func (p *planner) clean(sh *partitionFiles) {
 		case f.Level == LevelWindow:
 			j.Window = p.Levels.Window.Milliseconds()
 		case sh.kind.Resolution() == 0 || f.SamplesDropped:
-		case p.final(sh, f):
-			var usable bool
-			j.Compared, usable = p.originals(sh, j.Unit, f.MayReplace)
-			if j.NoOriginals = !usable; slices.ContainsFunc(j.Compared, p.isTaken) {
+		case len(p.samplesDropped(sh, j.Unit)) > 0:
+			j.Compared = slices.DeleteFunc(p.originals(sh, j.Unit), func(o *catalog.File) bool { return !f.MayReplace(o) })
+			if slices.ContainsFunc(j.Compared, p.unavailable) || slices.ContainsFunc(j.Compared, p.deleted) {
 				continue
 			}
 		default:

@@ -131,7 +131,7 @@ type State struct {
 	Expired map[string]bool
 	// Duplicates has the files that are deduplicated, by ID.
 	Duplicates map[string]Duplicate
-	// MaxUnitBytes returns how much of a partition may be merged into one day or longer unit. It may be nil.
+	// MaxUnitBytes returns how much of a partition may be merged into one window, day or longer unit. It may be nil.
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
 }
 
@@ -330,8 +330,6 @@ type Job struct {
 	// for Clean of aggregates, it has the originals from which single series are made again. Several jobs of a plan may read them.
 	Compared []*catalog.File
 	From, To int64
-	// NoOriginals is set on a Clean job whose originals cannot be used. It removes a deleted series from the aggregates entirely.
-	NoOriginals bool
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
 	// seem older than the samples they were made of. Coarsen has one rule.
