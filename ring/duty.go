@@ -71,9 +71,21 @@ func (d *Duty) Held() bool {
 			return false
 		}
 	}
+	return d.acquireLocked(ctx) == nil
+}
+
+// acquire takes the lease, which is then renewed as after Held.
+func (d *Duty) acquire(ctx context.Context) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.acquireLocked(ctx)
+}
+
+func (d *Duty) acquireLocked(ctx context.Context) error {
+	now := time.Now()
 	lease, err := d.catalog.Acquire(ctx, d.name, d.holder, dutyTerm)
 	if err != nil {
-		return false
+		return err
 	}
 	d.lease, d.expires = lease, now.Add(dutyTerm)
 	if d.renewal == nil {
@@ -81,10 +93,10 @@ func (d *Duty) Held() bool {
 	} else {
 		d.renewal.Reset(dutyTerm / 3)
 	}
-	return true
+	return nil
 }
 
-// kept reports whether the lease has lasted since Held acquired it.
+// kept reports whether the lease has lasted since acquire.
 func (d *Duty) kept() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -200,7 +200,7 @@ type walRecovery struct {
 	// otherwise fill the same timestamps with older values.
 	held      map[tenantSeries]bool
 	rejection error // The first one.
-	lease     *Duty // Deletes wait for it: see storage.RecoveryLeasePrefix.
+	lease     *Duty // Deletes wait for it: see catalog.RecoveryLeasePrefix.
 }
 
 type tenantSeries struct {
@@ -290,8 +290,6 @@ func (e *earlier) keep(dir string, segment uint64, why string, details ...any) e
 	return e.files.SyncDir(dir)
 }
 
-var errNoRecoveryLease = series.Errorf(series.ErrNotReady, "the catalog did not grant or renew the lease that makes deletes wait")
-
 // recoverSegment writes the samples of a segment that the cluster is missing.
 func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment uint64) (result segmentResult, err error) {
 	g := head.NewGeneration(head.NewRegistry(w.limits))
@@ -313,9 +311,9 @@ func (w *walRecovery) recoverSegment(ctx context.Context, dir string, segment ui
 	if _, err := wal.Verify(w.files, dir, segment, true, unflushed); err != nil {
 		return result, err
 	}
-	w.lease = &Duty{catalog: w.catalog, name: storage.RecoveryLeasePrefix + w.node, holder: w.node}
-	if !w.lease.Held() {
-		return result, errNoRecoveryLease
+	w.lease = &Duty{catalog: w.catalog, name: catalog.RecoveryLeasePrefix + w.node, holder: w.node}
+	if err := w.lease.acquire(ctx); err != nil {
+		return result, err
 	}
 	defer w.lease.Release()
 	for _, m := range g.Tenants() {
@@ -352,7 +350,7 @@ func (w *walRecovery) recoverMetric(ctx context.Context, t series.Tenant, name s
 	var rejection error
 	for part := range d.missing.Parts(partSamples) {
 		if !w.lease.kept() {
-			return errNoRecoveryLease
+			return fmt.Errorf("%s: %w", w.lease.name, catalog.ErrLost)
 		}
 		written, err := w.sink.Append(ctx, t, part)
 		switch {

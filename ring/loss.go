@@ -69,10 +69,21 @@ func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event str
 		return nil
 	}
 	err := backup.RecordLoss(ctx, m.catalog, backup.Loss{WAL: h.ID, Cause: "node " + strings.TrimPrefix(h.Lease, namePrefix) + " " + event})
-	if err != nil || told.StoreFormat == 0 { // Version 0.4.0 would delete superseded segments.
+	if err != nil {
 		return err
 	}
-	return m.supersede(ctx, h)
+	return backup.SetWALInUse(ctx, m.catalog, h.ID, "") // The loss has been recorded.
+}
+
+// Forgotten implements storage.Neighbours. It covers the data directory under any node name.
+func (m *Member) Forgotten(ctx context.Context) (last time.Time, err error) {
+	losses, err := backup.Losses(ctx, m.catalog)
+	for _, l := range losses {
+		if strings.HasSuffix(l.WAL, "-"+m.directory()) {
+			last = l.Detected
+		}
+	}
+	return last, err
 }
 
 // restoredPrefix begins the names of the old WALs that come from a backup.

@@ -44,8 +44,6 @@ type Member struct {
 
 	queryNodes atomic.Pointer[queryNodes] // nil before it has joined.
 
-	tenancy tenancy
-
 	duties sync.Map // *Duty by name.
 
 	inCluster bool // It asks other nodes of its cluster for what they have in memory.
@@ -77,9 +75,6 @@ func joinCatalog(ctx context.Context, c *catalog.Catalog, name, identity string,
 	if err := m.takeNames(ctx); err != nil && !errors.Is(err, catalog.ErrUnavailable) && !errors.Is(err, series.ErrOverload) {
 		return nil, err
 	}
-	if m.tenancy.until == 0 { // The previous process's lease may last this long, and can be superseded at any time after that.
-		m.tenancy.lapsed = time.Now().Add(nameTerm).UnixMilli()
-	}
 	return m, nil
 }
 
@@ -98,7 +93,7 @@ func (m *Member) takeNames(ctx context.Context) error {
 		m.show(l)
 	}
 	// Before tell, which lets deletes proceed without the previous holder of the name.
-	if err := backup.TakeName(ctx, m.catalog, m.name, strings.TrimPrefix(m.id, m.name+"-")); err != nil {
+	if err := backup.TakeName(ctx, m.catalog, m.name, m.directory()); err != nil {
 		return err
 	}
 	if err := m.findOthers(ctx); err != nil {
@@ -111,14 +106,13 @@ func (m *Member) takeNames(ctx context.Context) error {
 	return nil
 }
 
+// directory returns the ID of this node's data directory.
+func (m *Member) directory() string { return strings.TrimPrefix(m.id, m.name+"-") }
+
 // acquire waits for a lease whose holder was killed.
 func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error) {
 	for last := nameTerm; ; {
-		requested := time.Now()
 		l, err := m.takeOver(ctx, name)
-		if err == nil && name == namePrefix+m.name {
-			m.tenancy.renewed(requested)
-		}
 		if !errors.Is(err, catalog.ErrHeld) {
 			return l, err
 		}
@@ -135,9 +129,9 @@ func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error
 	}
 }
 
-// leftOf is the time until a lease expires, negative if it has. It grows when the holder renews it.
+// leftOf is the time until a lease expires. It grows when the holder renews it.
 func (m *Member) leftOf(ctx context.Context, name string) (time.Duration, error) {
-	list, err := m.catalog.Descriptions(ctx, name, forGood)
+	list, err := m.catalog.Descriptions(ctx, name, 0)
 	for _, d := range list {
 		if d.Name == name {
 			return d.Left, err
@@ -217,11 +211,7 @@ func (m *Member) holdNames(ctx context.Context) error {
 		case <-tick.C:
 		}
 		for i, l := range m.leases {
-			requested := time.Now()
 			l, err := m.catalog.Renew(ctx, l, nameTerm)
-			if err == nil && l.Name == namePrefix+m.name {
-				m.tenancy.renewed(requested)
-			}
 			if errors.Is(err, catalog.ErrLost) {
 				return fmt.Errorf("another node has taken over this node's name: %w", err)
 			}

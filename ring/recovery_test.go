@@ -168,27 +168,23 @@ func TestDeleteDuringRecovery(t *testing.T) {
 	})
 }
 
-// A delete that has flushed before a recovery began, and commits after it, also removes the recovered samples.
+// A recovery runs after a node has flushed for a delete, and before that commits. One request removes the recovered samples.
 func TestRecoveryDuringDelete(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
 		e, _, dir := oldWAL(t)
 		e.catalog, e.source, e.exemplars, e.sink = a.catalog, a.store, a.store, a.store
-		a.disconnect()
-		var deletes sync.WaitGroup
-		deletes.Go(func() { b.deleteOrForget("a", a) })
-		for answered := false; !answered; time.Sleep(time.Millisecond) {
-			err := errors.Join(a.catalog.Current(t.Context()), a.ring.answer(t.Context(), func(context.Context, []byte, func([]byte) error) error {
-				answered = true
-				return e.recoverWAL(t.Context(), dir)
-			}))
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		a.connect()
-		deletes.Wait()
+		a.halt()
+		recoverOnce := sync.OnceValue(func() error { return e.recoverWAL(t.Context(), dir) })
+		a.ring.calls.Store(&calls{ask: func(ctx context.Context, question []byte, emit func([]byte) error) error {
+			return errors.Join(a.store.AnswerQuestion(ctx, question, emit), recoverOnce())
+		}})
+		a.run()
+		b.deleteOrForget("a", a)
 		a.expect(map[string]map[int64]float64{})
+		if all, err := a.catalog.Receipts(t.Context(), "", 10); err != nil || len(all) != 1 || all[0].Hidden != 1 {
+			t.Errorf("delete requests: %+v, %v", all, err)
+		}
 	})
 }
 

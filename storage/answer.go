@@ -52,7 +52,7 @@ func (s *Store) AnswerQuestion(ctx context.Context, text []byte, emit func(part 
 		return s.sendWritten(ctx, &q, emit)
 	case askFlush:
 		defer s.note.settle(ctx, s.allFlushed)
-		return s.flushMatching(ctx, q.Tenant, query)
+		return s.flushForDelete(ctx, q.Delete, q.Tenant, query)
 	case askFlushAll:
 		return s.FlushLocal(ctx)
 	}

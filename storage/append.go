@@ -41,9 +41,6 @@ func (s *Store) Append(ctx context.Context, t series.Tenant, b *series.Batch) (s
 
 func (s *Store) append(ctx context.Context, t series.Tenant, b *series.Batch) (series.Written, error) {
 	var all series.Written
-	if err := s.followNeighbours(); err != nil {
-		return all, err
-	}
 	if len(b.Metadata) > 0 {
 		if err := s.putMetadata(ctx, t, b.Metadata); errors.Is(err, errMetadataDeclined) {
 			all.MetadataDeclined = true
@@ -156,7 +153,7 @@ func (s *Store) write(ctx context.Context, t series.Tenant, b *series.Batch, lay
 	}
 	err = w.resolve(b)
 	if err == nil {
-		err = w.log()
+		err = w.log(s.stamp())
 	}
 	if err != nil { // Of a full disk: writes succeed again without a restart when there is space.
 		return series.Written{}, logged{}, series.Classify(err)
@@ -504,7 +501,7 @@ func (w *appender) refuse(ms *head.Chunks, what string, times ...int64) {
 }
 
 // log returns when what is kept is on disk.
-func (w *appender) log() error {
+func (w *appender) log(stamp *head.Stamp) error {
 	if len(w.floats)+len(w.hists)+len(w.refExempl) == 0 {
 		return nil
 	}
@@ -512,9 +509,11 @@ func (w *appender) log() error {
 		w.layer = w.above()
 	}
 	w.records.Begin(w.tenant)
+	historyBefore := int64(math.MinInt64)
 	if slices.Contains(w.history, true) {
-		w.records.History(w.historyBefore)
+		historyBefore = w.historyBefore
 	}
+	w.records.Fields(historyBefore, stamp)
 	w.records.Floats(w.floats, w.withStarts)
 	w.records.Histograms(w.intHists, w.floatHists)
 	w.records.Exemplars(w.refExempl)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/oklog/ulid/v2"
 	promlabels "github.com/prometheus/prometheus/model/labels"
@@ -34,7 +35,7 @@ import (
 // retention hide is left: it would be seen again when they are relaxed.
 //
 // Errors: no matcher that some label must satisfy, or minT after maxT, wraps
-// series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay, after Close and during a long recovery. After any
+// series.ErrInvalid; series.ErrLimit if too many requests are pending; series.ErrNotReady before Replay, after Close and during a long WAL recovery. After any
 // other error the delete may have happened; repeating it is harmless.
 func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher) (catalog.Tombstone, error) {
 	return s.delete(ctx, t, minT, maxT, matchers, false)
@@ -44,32 +45,55 @@ func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, m
 func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (catalog.Tombstone, error) {
 	defer s.note.settle(ctx, s.allFlushed)
 	var receipt catalog.Tombstone
-	err := s.withoutRecovery(ctx, func() (err error) {
+	err := retryDuringRecovery(ctx, func() (err error) {
 		d := deletion{Store: s, erasure: erasure, tombstone: catalog.Tombstone{
 			ID: ulid.Make().String(), Tenant: t, Cause: catalog.Deleted, Matchers: matchers,
 			MinT: minT, MaxT: maxT, Created: s.now().UnixMilli(),
 		}}
 		receipt, err = d.run(ctx)
-		s.metrics.deletedRows.Add(float64(receipt.Hidden))
 		return err
 	})
 	if err != nil {
 		return catalog.Tombstone{}, fmt.Errorf("delete series: %w", err)
 	}
 	s.metrics.deletes.Inc()
+	s.metrics.deletedRows.Add(float64(receipt.Hidden))
 	return receipt, nil
 }
 
-// deletion is one call of Delete.
+const (
+	// maxRecoveryWait is how long a delete waits for WAL recoveries. The lease of a node that has crashed expires sooner.
+	maxRecoveryWait = 40 * time.Second
+	recoveryPoll    = 100 * time.Millisecond
+)
+
+// retryDuringRecovery calls try again while it fails with catalog.ErrRecovering.
+func retryDuringRecovery(ctx context.Context, try func() error) error {
+	for began := time.Now(); ; {
+		err := try()
+		if !errors.Is(err, catalog.ErrRecovering) || time.Since(began) > maxRecoveryWait {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return errors.Join(err, ctx.Err())
+		case <-time.After(recoveryPoll):
+		}
+	}
+}
+
+// deletion is one attempt of Delete.
 type deletion struct {
 	*Store
 	tombstone catalog.Tombstone
 	erasure   bool
 
+	recoveries int64 // See catalog.Edit.Recoveries.
+
 	counted map[string]hidden // By file ID: what the delete hides there.
 }
 
-func (d *deletion) run(ctx context.Context) (catalog.Tombstone, error) {
+func (d *deletion) run(ctx context.Context) (_ catalog.Tombstone, err error) {
 	if err := d.validate(); err != nil {
 		return catalog.Tombstone{}, err
 	}
@@ -78,13 +102,18 @@ func (d *deletion) run(ctx context.Context) (catalog.Tombstone, error) {
 	if err := d.refreshLayout(ctx); err != nil {
 		return catalog.Tombstone{}, err
 	}
-	if err := errors.Join(d.flushOthers(ctx, t.Tenant, ask(askFlush, t.Tenant, q)), d.catalog.Current(ctx)); err != nil {
+	if d.recoveries, err = d.catalog.Recoveries(ctx); err != nil {
+		return catalog.Tombstone{}, err
+	}
+	flush := ask(askFlush, t.Tenant, q)
+	flush.Delete = t.ID
+	if err := errors.Join(d.flushOthers(ctx, t.Tenant, flush), d.catalog.Current(ctx)); err != nil {
 		return catalog.Tombstone{}, err
 	}
 	if !d.holds(t.Tenant) { // This node's flushes do not concern the tenant, and may be failing.
 		return d.commitLocked(ctx)
 	}
-	if err := d.flushMatching(ctx, t.Tenant, q); err != nil {
+	if err := d.flushForDelete(ctx, t.ID, t.Tenant, q); err != nil {
 		return catalog.Tombstone{}, err
 	}
 	// Counting can take long: it is done while flushes go on, and again for what
@@ -106,6 +135,15 @@ func (d *deletion) validate() error {
 		}
 	}
 	return series.Errorf(series.ErrInvalid, "at least one matcher must not match the empty string")
+}
+
+// flushForDelete is flushMatching, and records that the delete with an ID cannot be missed.
+func (s *Store) flushForDelete(ctx context.Context, id string, t series.Tenant, q series.Query) error {
+	err := s.flushMatching(ctx, t, q)
+	if err == nil && s.mayMissDeletes() {
+		s.deletes.answer(id)
+	}
+	return err
 }
 
 // flushMatching brings matching samples out of memory, which tombstones do not reach.
@@ -157,7 +195,7 @@ func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) 
 		return none, err
 	}
 	d.tombstone.Hidden = sum.rows
-	after, err := d.catalog.Commit(ctx, catalog.Edit{Token: "delete/" + d.tombstone.ID, Tombstones: []catalog.Tombstone{d.tombstone}})
+	after, err := d.catalog.Commit(ctx, catalog.Edit{Token: "delete/" + d.tombstone.ID, Tombstones: []catalog.Tombstone{d.tombstone}, Recoveries: &d.recoveries})
 	if err != nil {
 		return none, err
 	}

@@ -94,7 +94,7 @@ func (s *Store) flushDue(ctx context.Context) error {
 	if err := s.catalog.StoreMetadata(ctx); err != nil {
 		return err
 	}
-	err := errors.Join(s.followNeighbours(), s.freeze(s.due))
+	err := s.freeze(s.due)
 	if e := s.FlushFrozen(ctx); e != nil {
 		return errors.Join(err, e)
 	}
@@ -266,6 +266,9 @@ func (s *Store) withoutFlush(ctx context.Context, fn func() error) error {
 // is left to the next flush, before which Run holds: under steady writes there is always one.
 func (s *Store) flushFrozenLocked(ctx context.Context) error {
 	defer s.announceSetAside()
+	if err := s.applyMissedDeletes(ctx); err != nil {
+		return err
+	}
 	s.mu.RLock()
 	var last uint64
 	if n := len(s.frozen); n > 0 {
@@ -290,6 +293,9 @@ func (s *Store) flushFrozenLocked(ctx context.Context) error {
 // it, files would be written for nothing.
 func (s *Store) flushOldest(ctx context.Context) error {
 	if err := s.catalog.Current(ctx); err != nil {
+		return err
+	}
+	if err := s.applyMissedDeletes(ctx); err != nil {
 		return err
 	}
 	g := s.pin()
@@ -397,6 +403,9 @@ func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 	}
 	edit := s.flushEdit(g.seq, s.segmentBefore(g), frames)
 	edit.Add, edit.Tables, edit.Usage, edit.Flush.Until = files, g.Tables(), counted.list(), g.ended
+	if s.mayMissDeletes() {
+		edit.Deletes = s.deletes.known()
+	}
 	// If the outcome of the commit is unknown, the files stay: the next attempt
 	// writes others, and what no commit names is garbage for the collector.
 	now, err := s.catalog.Commit(ctx, edit)

@@ -2,13 +2,12 @@ package storage
 
 import (
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"herringbone/storage/head"
-	"herringbone/storage/series"
 )
 
 // Neighbours are nodes that share only the catalog and the bucket with this one: none of them can ask
@@ -19,8 +18,8 @@ type Neighbours interface {
 	// ReportUnflushed tells them whether this node may have samples that are in no file. An error says that
 	// they may not know. It takes a second at most.
 	ReportUnflushed(ctx context.Context, unflushed bool) error
-	// FirstSegment returns the lowest WAL segment that may accept writes now. They may have superseded the earlier ones.
-	FirstSegment() uint64
+	// Forgotten returns when they last continued without this node's WAL, or the zero time.
+	Forgotten(ctx context.Context) (time.Time, error)
 	// AskedNodes lets them flush what a delete covers. They answer nothing else.
 	AskedNodes
 }
@@ -74,58 +73,6 @@ func (n *note) settle(ctx context.Context, empty func() bool) {
 	if !n.told {
 		n.told = n.neighbours.ReportUnflushed(ctx, true) == nil
 	}
-}
-
-// followNeighbours ends the active segment if Neighbours may have superseded it.
-func (s *Store) followNeighbours() error {
-	if s.opts.Neighbours == nil {
-		return nil
-	}
-	first := s.opts.Neighbours.FirstSegment()
-	if first <= s.followed.Load() {
-		return nil
-	}
-	if err := s.Follow(first); err != nil {
-		return err
-	}
-	s.followed.Store(first)
-	return nil
-}
-
-// checkNotSuperseded is an error while memory has a generation that Neighbours have superseded: deletes have not reached it.
-func (s *Store) checkNotSuperseded(ctx context.Context) error {
-	if s.opts.Neighbours == nil {
-		return nil
-	}
-	oldest := s.oldestSegment()
-	if oldest >= s.opts.Neighbours.FirstSegment() {
-		return nil
-	}
-	position, err := s.catalog.WALPosition(ctx, s.logName())
-	if err != nil || oldest > position {
-		return err
-	}
-	flushes, err := s.catalog.Flushes(ctx, s.logName())
-	if err != nil {
-		return err
-	}
-	if flush, _ := flushes.Of(oldest); flush.Segment == oldest { // This node has just flushed it.
-		return nil
-	}
-	return series.Errorf(series.ErrNotReady, "this node was forgotten, and has not set its old WAL aside yet")
-}
-
-// oldestSegment returns the number of the oldest generation in memory.
-func (s *Store) oldestSegment() uint64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	switch {
-	case len(s.frozen) > 0:
-		return s.frozen[0].seq
-	case s.active != nil:
-		return s.active.seq
-	}
-	return math.MaxUint64
 }
 
 // allFlushed reports whether everything is in files.

@@ -39,6 +39,7 @@ type question struct {
 	Label     string        `json:"label,omitempty"`
 	Since     []clock       `json:"since,omitempty"`  // One of each node that may be asked.
 	Groups    uint64        `json:"groups,omitempty"` // Of metrics.
+	Delete    string        `json:"delete,omitempty"` // The ID of the delete that wants the flush.
 }
 
 // clock is a time of head.Written. It means something to one process only.

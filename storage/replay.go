@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -52,7 +53,7 @@ func (s *Store) replay(ctx context.Context) error {
 		return fmt.Errorf("replay: read WAL position: %w", away)
 	}
 	if away == nil && len(segments) > 0 && s.ownLog() { // Else others went on while this node was away.
-		if err := s.checkPosition(ctx, done, segments[0]); err != nil {
+		if err := checkPosition(done, segments[0]); err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
 	}
@@ -62,6 +63,7 @@ func (s *Store) replay(ctx context.Context) error {
 		}
 	}
 	s.measureReplay(segments)
+	s.deletes.advance(s.catalog.Snapshot().Version()) // readSegment applies them.
 	next := done + 1
 	if len(segments) > 0 {
 		// The disk may have been reverted, so any of the following numbers may have been used.
@@ -204,7 +206,12 @@ func (s *Store) replaySegment(ctx context.Context, seq uint64, later, newest boo
 	s.waitLocked(g)
 	s.mu.Unlock()
 	if !g.logOnly.Load() {
-		return s.readSegment(ctx, seq, newest, g.reader.Load())
+		r := g.reader.Load()
+		err := s.readSegment(ctx, g.Generation, newest, r)
+		if r.Deletes != nil && len(r.Deletes.Removed) > 0 { // Memory still has the labels of the deleted series.
+			s.unload(g)
+		}
+		return err
 	}
 	if newest { // Later it is not, and a torn end would count as damage.
 		_, err := wal.Replay(s.fs, s.walDir(), seq, true, func([]byte) error { return nil })
@@ -221,7 +228,7 @@ func (s *Store) superseded(ctx context.Context, g *generation) (bool, error) {
 		return false, fmt.Errorf("read WAL position: %w", err)
 	}
 	if s.unchecked {
-		if err := s.checkPosition(ctx, done, g.seq); err != nil {
+		if err := checkPosition(done, g.seq); err != nil {
 			return false, err
 		}
 		s.unchecked = false
@@ -230,17 +237,8 @@ func (s *Store) superseded(ctx context.Context, g *generation) (bool, error) {
 }
 
 // checkPosition is an error if segments are missing between those that the catalog holds
-// and the oldest that is left, or if the oldest was superseded under another node name.
-func (s *Store) checkPosition(ctx context.Context, done, oldest uint64) error {
-	if done == 0 {
-		name, position, err := s.catalog.PreviousName(ctx, s.logName())
-		if err != nil {
-			return err
-		}
-		if oldest <= position {
-			return series.Errorf(series.ErrInvalid, "this data directory has the WAL of node %q, which would undo later deletes under another name: set catalog.node to that name", name)
-		}
-	}
+// and the oldest that is left.
+func checkPosition(done, oldest uint64) error {
 	if oldest <= done+1 {
 		return nil
 	}
@@ -251,7 +249,7 @@ func (s *Store) checkPosition(ctx context.Context, done, oldest uint64) error {
 // readBack brings a generation that is only in the log into memory.
 func (s *Store) readBack(ctx context.Context, g *generation) error {
 	m, r := s.newMemory(g.seq)
-	if err := s.readSegment(ctx, g.seq, g.broken() != nil, r); err != nil {
+	if err := s.readSegment(ctx, m, g.broken() != nil, r); err != nil {
 		m.Retire(s.now())
 		return fmt.Errorf("reload WAL segment %d: %w", g.seq, err)
 	}
@@ -262,16 +260,24 @@ func (s *Store) readBack(ctx context.Context, g *generation) error {
 	return nil
 }
 
-// readSegment adds what is in a segment to the generation of r.
-func (s *Store) readSegment(ctx context.Context, seq uint64, newest bool, r *head.RecordReader) error {
-	report, err := wal.Replay(s.fs, s.walDir(), seq, newest, r.Definitions)
+// readSegment adds what is in a segment to m, the generation of r, without the samples of missed deletes.
+func (s *Store) readSegment(ctx context.Context, m *head.Generation, newest bool, r *head.RecordReader) error {
+	seq, written := m.Number, int64(math.MaxInt64)
+	report, err := wal.Replay(s.fs, s.walDir(), seq, newest, func(frame []byte) error {
+		written = min(written, head.WriteTime(frame))
+		return r.Definitions(frame)
+	})
 	if err != nil {
+		return err
+	}
+	if r.Deletes, err = s.deletesSince(ctx, written, m.Tenants()); err != nil {
 		return err
 	}
 	if _, err := wal.Replay(s.fs, s.walDir(), seq, newest, r.Samples); err != nil {
 		return err
 	}
 	s.reportDamage(seq, report, r)
+	s.reportDeleted(seq, written, r.Deletes)
 	return ctx.Err()
 }
 

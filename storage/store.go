@@ -64,9 +64,10 @@ type Store struct {
 	done      []uint64  // Segments that the catalog holds and that are to be removed. Guarded by flushing.
 	unchecked bool      // Replay could not call checkPosition. Guarded by flushing.
 
+	deletes deleteTracker
+
 	setAside chan struct{} // See SetAside. Holds one.
 	moved    atomic.Bool   // See announceSetAside.
-	followed atomic.Uint64 // See followNeighbours.
 
 	mu      sync.RWMutex // Guards what follows; held only to look or swap.
 	active  *generation  // nil before Replay and after Close.

@@ -73,7 +73,7 @@ func (s *Store) current(ctx context.Context, t series.Tenant) error {
 		if err := s.catalog.Current(ctx); err != nil {
 			return err
 		}
-		if err := s.checkNotSuperseded(ctx); err != nil {
+		if err := s.rejectMissedDeletes(ctx); err != nil {
 			return err
 		}
 	}

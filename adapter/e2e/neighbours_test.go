@@ -163,8 +163,8 @@ func TestDeletesReachNodesThatShareTheCatalog(t *testing.T) {
 	check(b, `host="y"}0`)
 }
 
-// Two nodes are forgotten. One is started again, and one was only suspended. They undo neither deletes nor overwrites, and their
-// other samples come back.
+// Two nodes are forgotten. One is started again, and one was only suspended. They undo no delete, and their other samples
+// come back.
 func TestForgottenNodeReturns(t *testing.T) {
 	t.Parallel()
 	nodes := neighbours(t, "a", "b", "c")
@@ -194,7 +194,7 @@ func TestForgottenNodeReturns(t *testing.T) {
 	}
 	write(b, "kept", 1)
 	mustDelete("kept")
-	for _, host := range []string{"deleted", "kept", "overwritten"} {
+	for _, host := range []string{"deleted", "kept"} {
 		write(a, host, 1)
 	}
 	write(c, "deleted", 1)
@@ -208,9 +208,8 @@ func TestForgottenNodeReturns(t *testing.T) {
 		})
 	}
 	mustDelete("deleted")
-	write(b, "overwritten", 2) // It stays in memory.
 	a.startReady()
-	awaitValues("kept=1 overwritten=2")
+	awaitValues("kept=1")
 	c.process.signal(syscall.SIGCONT)
 	await(t, "the suspended node's recovery", time.Minute, func() error {
 		all, err := c.readSamples(at, at, labels.MustNewMatcher(labels.MatchEqual, "host", "deleted"))
@@ -219,15 +218,15 @@ func TestForgottenNodeReturns(t *testing.T) {
 		}
 		c.flush()
 		all, err = a.readSamples(at, at, everything)
-		if err == nil && len(all) < 3 {
+		if err == nil && len(all) < 2 {
 			err = errors.New("not yet")
 		}
 		return err
 	})
-	awaitValues("kept=1 overwritten=2 suspended=1")
+	awaitValues("kept=1 suspended=1")
 
 	write(a, "deleted", 3) // The new WAL is replayed as usual.
 	a.process.kill()
 	a.startReady()
-	awaitValues("deleted=3 kept=1 overwritten=2 suspended=1")
+	awaitValues("deleted=3 kept=1 suspended=1")
 }

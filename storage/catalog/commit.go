@@ -64,7 +64,7 @@ func (c *Catalog) commit(ctx context.Context, e *Edit) (s *Snapshot, result stri
 		return err
 	})
 	switch {
-	case errors.Is(err, ErrConflict):
+	case errors.Is(err, ErrConflict), errors.Is(err, ErrRecovering):
 		return nil, "conflict", err
 	case errors.Is(err, series.ErrInvalid):
 		return nil, "invalid", err
@@ -124,6 +124,10 @@ func (c *Catalog) Receipt(ctx context.Context, id string) (Tombstone, error) {
 // Receipts returns up to limit tombstones of the cause Deleted, live or lifted,
 // newest first: those of a tenant, or of all if it is "".
 func (c *Catalog) Receipts(ctx context.Context, tenant series.Tenant, limit int) ([]Tombstone, error) {
+	return c.receipts(ctx, `WHERE cause = ? AND ? IN ('', tenant) ORDER BY seq DESC, id DESC LIMIT ?`, string(Deleted), string(tenant), limit)
+}
+
+func (c *Catalog) receipts(ctx context.Context, where string, args ...any) ([]Tombstone, error) {
 	var list []Tombstone
 	collect := func(found *Tombstone, err error) error {
 		list = append(list, *found)
@@ -131,7 +135,7 @@ func (c *Catalog) Receipts(ctx context.Context, tenant series.Tenant, limit int)
 	}
 	err := c.look(ctx, func(t *transaction) error {
 		list = nil
-		return eachTombstone(ctx, t, collect, `WHERE cause = ? AND ? IN ('', tenant) ORDER BY seq DESC, id DESC LIMIT ?`, string(Deleted), string(tenant), limit)
+		return eachTombstone(ctx, t, collect, where, args...)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list delete requests: %w", err)
@@ -162,7 +166,7 @@ func (w *edition) write(ctx context.Context, t *transaction) error {
 	}
 	w.Change = Change{Version: w.version(st), Flushed: w.edit.WAL != nil}
 	steps := []func(context.Context, *transaction) error{
-		w.checkBase, w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.register, w.tombstones, w.usage, w.erase, w.recordFlush, w.position, w.token,
+		w.checkBase, w.checkDeleteOrder, w.planErasure, w.needs, w.remove, w.alone, w.add, w.tables, w.register, w.tombstones, w.usage, w.erase, w.recordFlush, w.position, w.token,
 	}
 	for _, step := range steps {
 		if err := step(ctx, t); err != nil {

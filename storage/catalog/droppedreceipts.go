@@ -3,10 +3,10 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"herringbone/storage/series"
 )
@@ -14,40 +14,47 @@ import (
 // droppedPrefix is followed by a tenant, and names the bucket property with its LastDroppedReceipt.
 const droppedPrefix = "dropped-receipts/"
 
-// LastDroppedReceipt returns the highest Seq of a tenant's delete requests that Receipts no longer lists, or 0.
-func (c *Catalog) LastDroppedReceipt(ctx context.Context, tenant series.Tenant) (seq int64, err error) {
-	err = c.look(ctx, func(t *transaction) error {
-		seq, err = readLastDropped(ctx, t, string(tenant))
-		return err
-	})
-	return seq, err
+// Dropped has the highest Seq and Created of some delete requests.
+type Dropped struct {
+	Seq     int64 `json:"seq"`
+	Created int64 `json:"created"`
 }
 
-func readLastDropped(ctx context.Context, t *transaction, tenant string) (int64, error) {
+func (d Dropped) and(o Dropped) Dropped { return Dropped{max(d.Seq, o.Seq), max(d.Created, o.Created)} }
+
+// LastDroppedReceipt describes the delete requests of a tenant that Receipts no longer lists. It is zero if there are none.
+func (c *Catalog) LastDroppedReceipt(ctx context.Context, tenant series.Tenant) (d Dropped, err error) {
+	err = c.look(ctx, func(t *transaction) error {
+		d, err = readLastDropped(ctx, t, string(tenant))
+		return err
+	})
+	return d, err
+}
+
+func readLastDropped(ctx context.Context, t *transaction, tenant string) (d Dropped, err error) {
 	text, err := readBucketProperty(ctx, t, droppedPrefix+tenant)
 	if err != nil {
-		return 0, err
+		return d, err
 	}
-	seq, err := strconv.ParseInt(cmp.Or(text, "0"), 10, 64)
-	if err != nil {
-		return 0, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s%s: %w", droppedPrefix, tenant, err)
+	if err := json.Unmarshal([]byte(cmp.Or(text, "{}")), &d); err != nil {
+		return d, series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s%s: %w", droppedPrefix, tenant, err)
 	}
-	return seq, nil
+	return d, nil
 }
 
 // dropTombstones removes the tombstones whose IDs a query returns, and updates LastDroppedReceipt.
 func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any) error {
-	last := map[string]int64{} // By tenant.
+	last := map[string]Dropped{} // By tenant.
 	err := each(ctx, t, "old tombstones", func(row scanner) error {
 		var tenant, cause string
-		var seq int64
-		err := row.Scan(&tenant, &cause, &seq)
+		var d Dropped
+		err := row.Scan(&tenant, &cause, &d.Seq, &d.Created)
 		if cause != string(Deleted) {
-			seq = 0
+			d = Dropped{}
 		}
-		last[tenant] = max(last[tenant], seq)
+		last[tenant] = last[tenant].and(d)
 		return err
-	}, `SELECT tenant, cause, seq FROM tombstones WHERE id IN (`+ids+`)`, args...)
+	}, `SELECT tenant, cause, seq, created FROM tombstones WHERE id IN (`+ids+`)`, args...)
 	if err == nil && len(last) > 0 {
 		_, err = t.Exec(ctx, `DELETE FROM tombstones WHERE id IN (`+ids+`)`, args...)
 	}
@@ -56,8 +63,8 @@ func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any
 	}
 	for _, tenant := range slices.Sorted(maps.Keys(last)) {
 		before, err := readLastDropped(ctx, t, tenant)
-		if err == nil && last[tenant] > before {
-			err = writeBucketProperty(ctx, t, droppedPrefix+tenant, strconv.FormatInt(last[tenant], 10))
+		if now := before.and(last[tenant]); err == nil && now != before {
+			err = writeBucketProperty(ctx, t, droppedPrefix+tenant, fmt.Sprintf(`{"seq":%d,"created":%d}`, now.Seq, now.Created))
 		}
 		if err != nil {
 			return err

@@ -65,6 +65,10 @@ type Edit struct {
 	WAL *WALPosition
 	// Flush, if not nil, identifies the writes that move the WAL position.
 	Flush *Flush
+	// Deletes, if not nil, makes the edit fail with ErrUnknownDelete if the catalog has other delete requests.
+	Deletes *KnownDeletes
+	// Recoveries, if not nil, makes the edit fail with ErrRecovering unless Catalog.Recoveries would still return it.
+	Recoveries *int64
 	// Register, if not nil, adds label fields.
 	Register *Registration
 	// Erase, if not nil, is all that the edit does.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"herringbone/storage/series"
@@ -107,26 +106,6 @@ func (c *Catalog) Flushes(ctx context.Context, wal string) (*Flushes, error) {
 		return nil, err
 	}
 	return parseFlushes(wal, text)
-}
-
-// PreviousName returns another node name under which the data directory of a private WAL has a position, or 0 as the position.
-// Such a WAL is named after the node, followed by a hyphen and the ID of the directory.
-func (c *Catalog) PreviousName(ctx context.Context, wal string) (name string, position uint64, err error) {
-	hyphen := strings.LastIndexByte(wal, '-')
-	if hyphen < 0 {
-		return "", 0, nil
-	}
-	directory := wal[hyphen:]
-	err = c.look(ctx, func(t *transaction) error {
-		return each(ctx, t, "WAL positions", func(row scanner) error {
-			p, err := scanPosition(row)
-			if other, found := strings.CutSuffix(p.Node, directory); found && p.Node != wal && p.Segment > position {
-				name, position = other, p.Segment
-			}
-			return err
-		}, `SELECT `+positionColumns+` FROM wal_positions WHERE node LIKE ?`, "%"+directory)
-	})
-	return name, position, err
 }
 
 // Flushes returns the record of a WAL's flushes in an export.

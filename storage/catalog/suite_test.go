@@ -1992,8 +1992,8 @@ func boundedReceipts(t *testing.T, open Open) {
 	}
 	third, err := c.Receipt(t.Context(), "3")
 	for tenant, want := range map[series.Tenant]int64{"default": third.Seq - 2, "other": 0} {
-		if got, e := c.LastDroppedReceipt(t.Context(), tenant); got != want || errors.Join(err, e) != nil {
-			t.Errorf("the last dropped request of %s is %d, want %d: %v", tenant, got, want, errors.Join(err, e))
+		if got, e := c.LastDroppedReceipt(t.Context(), tenant); got.Seq != want || errors.Join(err, e) != nil {
+			t.Errorf("the last dropped request of %s is %+v, want %d: %v", tenant, got, want, errors.Join(err, e))
 		}
 	}
 	wantSound(t, c)
@@ -2018,7 +2018,7 @@ func forgottenReceipts(t *testing.T, open Open) {
 	if _, err := c.Receipt(t.Context(), "a"); !errors.Is(err, ErrUnknown) {
 		t.Fatalf("an older one: %v", err)
 	}
-	if seq, err := c.LastDroppedReceipt(t.Context(), "default"); seq == 0 || err != nil {
+	if last, err := c.LastDroppedReceipt(t.Context(), "default"); last.Seq == 0 || err != nil {
 		t.Errorf("the dropped request was not recorded: %v", err)
 	}
 	if err := behind.Refresh(t.Context()); err != nil {

@@ -21,6 +21,8 @@ type target struct {
 	now int64 // Unix seconds.
 	// Metadata takes what was said of metrics, and when. It is set before anything is read.
 	Metadata func(t series.Tenant, list []series.Metadata, at int64)
+	// Deletes may be set before RecordReader.Samples is called.
+	Deletes *Deletes
 }
 
 // Origin applies the frames that one process wrote, whose references are its own.
@@ -44,10 +46,10 @@ type Origin struct {
 	conflicts map[uint64]uint16
 
 	// Of the frame that is being read.
-	layer         uint16
-	next          uint16 // See Chunks.MergeFloats.
-	times         BatchTimes
-	historyBefore int64 // See RecordWriter.History.
+	layer  uint16
+	next   uint16 // See Chunks.MergeFloats.
+	times  BatchTimes
+	fields frameFields
 }
 
 // refTable finds the series of a segment by their references, which are given in order.
@@ -141,7 +143,7 @@ func (o *Origin) definitions(payload []byte) error {
 }
 
 func (o *Origin) samples(payload []byte, layer uint16) error {
-	o.layer, o.historyBefore = layer, math.MinInt64
+	o.layer, o.fields = layer, noFields
 	return splitPayload(payload, func(t series.Tenant, rec []byte) error {
 		if isDefinition(&o.dec, rec) {
 			return nil
@@ -159,8 +161,8 @@ func (o *Origin) record(t series.Tenant, rec []byte) error {
 	if len(rec) > 0 && rec[0] == typeMetadata {
 		at, list, err := readMetadata(rec)
 		if len(list) == 0 {
-			o.historyBefore = at
-		} else {
+			o.fields.add(at)
+		} else if !o.Deletes.Erased(t, at) {
 			o.Metadata(t, list, at)
 		}
 		return err
@@ -174,7 +176,7 @@ func (o *Origin) record(t series.Tenant, rec []byte) error {
 	case record.FloatHistogramSamples, record.CustomBucketsFloatHistogramSamples, record.FloatHistogramSamplesV2:
 		return o.appendFloatHistograms(m, refs, rec)
 	case record.Exemplars:
-		return o.appendExemplars(refs, rec)
+		return o.appendExemplars(t, refs, rec)
 	default:
 		return fmt.Errorf("unknown record type %v", typ)
 	}
@@ -242,6 +244,9 @@ func (o *Origin) appendFloatsOf(m *Tenant, refs *refTable, samples []record.RefS
 	if ms == nil {
 		return
 	}
+	if samples = o.withoutDeleted(m.ID, ms, samples); len(samples) == 0 {
+		return
+	}
 	for _, f := range samples {
 		o.activate(m, ms, f.T)
 	}
@@ -261,7 +266,7 @@ func (o *Origin) appendFloatsOf(m *Tenant, refs *refTable, samples []record.RefS
 
 // activate activates the series of a sample, unless that is history. Checking for any history first saves a cache miss.
 func (o *Origin) activate(m *Tenant, ms *Chunks, timestamp int64) {
-	if timestamp >= o.historyBefore && m.known.count.historyBytes.Load() != 0 {
+	if timestamp >= o.fields.historyBefore && m.known.count.historyBytes.Load() != 0 {
 		m.known.Activate(ms.Known)
 	}
 }
@@ -309,7 +314,7 @@ func (o *Origin) appendFloatHistograms(m *Tenant, refs *refTable, rec []byte) er
 
 func (o *Origin) appendHistogram(m *Tenant, refs *refTable, ref chunks.HeadSeriesRef, h series.Histogram) {
 	ms := o.known(refs, ref, 1)
-	if ms == nil {
+	if ms == nil || o.deleted(m.ID, ms, h.T) {
 		return
 	}
 	m.Include(h.T, h.T)
@@ -323,13 +328,13 @@ func (o *Origin) appendHistogram(m *Tenant, refs *refTable, ref chunks.HeadSerie
 	o.merged(1, grown, next)
 }
 
-func (o *Origin) appendExemplars(refs *refTable, rec []byte) error {
+func (o *Origin) appendExemplars(t series.Tenant, refs *refTable, rec []byte) error {
 	ex, err := o.dec.Exemplars(rec, nil)
 	if err != nil {
 		return fmt.Errorf("decode exemplars: %w", err)
 	}
 	for _, e := range ex {
-		if ms := o.known(refs, e.Ref, 1); ms != nil {
+		if ms := o.known(refs, e.Ref, 1); ms != nil && !o.deleted(t, ms, e.T) {
 			o.gen.Grow(ms.AppendExemplars([]series.Exemplar{{T: e.T, V: e.V, Labels: e.Labels.Copy()}}))
 		}
 	}

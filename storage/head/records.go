@@ -115,12 +115,8 @@ func (w *RecordWriter) Metadata(at int64, list []series.Metadata) {
 	})
 }
 
-// History says that the following samples are imported, so those before a timestamp activate no series. It is a metadata
-// record without metrics, which earlier releases ignore.
-func (w *RecordWriter) History(before int64) { w.Metadata(before, nil) }
-
 // typeMetadata is the type of a record with metadata of metrics: when it was said, then
-// metric, type, help and unit of each, every text with its length before it. See also History.
+// metric, type, help and unit of each, every text with its length before it. See also Fields.
 const typeMetadata = 0xC6
 
 // readMetadata is the inverse of RecordWriter.Metadata.

@@ -1,0 +1,314 @@
+package ring
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/labels"
+
+	"herringbone/storage"
+	"herringbone/storage/bucket"
+	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+// neighbourNode is an unreplicated node that shares a catalog.
+type neighbourNode struct {
+	node
+	name    string
+	objects bucket.Bucket
+	cutOff  atomic.Bool // From the catalog.
+}
+
+func newNeighbours(t *testing.T) (a, b *neighbourNode) {
+	objects, err := bucket.Dir(quick, t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{t: t, url: sqlitePath(t)}
+	start := func(name string) *neighbourNode {
+		n := &neighbourNode{node: node{cluster: c, dir: t.TempDir(), id: "directory" + name}, name: name, objects: objects}
+		if err := n.open(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(n.crash)
+		return n
+	}
+	return start("a"), start("b")
+}
+
+func (n *neighbourNode) open() (err error) {
+	ctx, log, o := n.t.Context(), slog.New(slog.DiscardHandler), storage.DefaultOptions()
+	o.Dir, o.Node = n.dir, n.name+"-"+n.id
+	with := catalog.DefaultOptions()
+	with.Later, with.Away = true, func() error {
+		if n.cutOff.Load() {
+			return errors.New("cut off")
+		}
+		return nil
+	}
+	n.catalog = openShared(n.t, n.url, with)
+	n.ring, err = Open(ctx, Options{
+		Catalog: n.catalog, Shared: true, Self: Node{ID: o.Node, Name: n.name, Size: 1}, About: About{Roles: []string{"ingest"}, StoreFormat: series.LatestFormat},
+		Files: quick, Dir: n.dir, Limits: o.Limits, Registerer: prometheus.NewRegistry(), Logger: log,
+	})
+	if err != nil {
+		return err
+	}
+	n.ring.Connect(&o)
+	if n.store, err = storage.Open(ctx, quick, n.objects, n.catalog, o, prometheus.NewRegistry(), log); err != nil {
+		return err
+	}
+	if err := n.store.Replay(ctx); err != nil {
+		return err
+	}
+	n.ring.Serve(n.store)
+	n.run()
+	return nil
+}
+
+// run starts the node's loops, unless it is cut off: simulated time would stand still while one waits for the catalog and
+// another for its mutex. Unlike holdNames, they release no lease when they end.
+func (n *neighbourNode) run() {
+	if n.cutOff.Load() || n.store == nil {
+		return
+	}
+	if err := n.catalog.Await(n.t.Context()); err != nil {
+		n.t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var loops sync.WaitGroup
+	loops.Go(func() { _ = n.store.Run(ctx) })
+	loops.Go(func() { _ = n.ring.answerNeighbours(ctx, n.ring.log, n.ring.calls.Load().ask) })
+	loops.Go(func() { look(ctx, n.catalog) })
+	loops.Go(func() {
+		for ctx.Err() == nil {
+			_ = n.ring.takeNames(ctx)
+			select {
+			case <-ctx.Done():
+			case <-time.After(heartbeat):
+			}
+		}
+	})
+	n.stop = func() { cancel(); loops.Wait() }
+}
+
+func (n *neighbourNode) halt() {
+	if n.stop != nil {
+		n.stop()
+		n.stop = nil
+	}
+}
+
+func (n *neighbourNode) setCutOff(cutOff bool) {
+	n.halt()
+	n.cutOff.Store(cutOff)
+	n.run()
+}
+
+func (n *neighbourNode) crash() {
+	if n.halt(); n.store != nil {
+		if err := errors.Join(n.store.Close(), n.catalog.Close()); err != nil {
+			n.t.Error(err)
+		}
+		n.store = nil
+	}
+}
+
+func (n *neighbourNode) append(name string, at int64) {
+	key := series.AppendKey(nil, labels.FromStrings(labels.MetricName, "m", "series", name))
+	b := series.Batch{Entries: []series.Entry{{Key: key, Samples: 1}}, Samples: []series.Sample{{T: at, V: 1}}}
+	if _, err := n.store.Append(n.t.Context(), series.DefaultTenant, &b); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// deleteOrForget deletes a series, and forgets the other node if that is in the way.
+func (n *neighbourNode) deleteOrForget(name string, other *neighbourNode) {
+	matchers := []*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, "series", name)}
+	for try := 0; ; try++ {
+		_, err := n.store.Delete(n.t.Context(), series.DefaultTenant, 0, math.MaxInt64, matchers)
+		if err == nil {
+			return
+		}
+		if try == 10 {
+			n.t.Fatal(err)
+		}
+		_ = n.ring.forgetUnflushed(n.t.Context(), other.name) // It fails while the node has its lease.
+	}
+}
+
+// A node is cut off from the catalog, stops or crashes, is forgotten, and starts again with or without the catalog, while both
+// nodes write and delete. Each delete removes exactly the earlier writes.
+func TestForgottenNodeModel(t *testing.T) {
+	t.Parallel()
+	for world := range countFromEnvironment(t, "SEEDS", 6) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			simulate(t, func(t *testing.T) { forgottenNodeWorld(t, seed.Rand(t)) })
+		})
+	}
+}
+
+func forgottenNodeWorld(t *testing.T, r *rand.Rand) {
+	a, b := newNeighbours(t)
+	written, deleted := map[int64]string{}, map[int64]bool{}
+	check := func(n *neighbourNode, complete bool) {
+		t.Helper()
+		got, err := n.read()
+		if err != nil && (complete || !errors.Is(err, series.ErrNotReady) && !errors.Is(err, series.ErrOverload)) {
+			t.Fatal(err)
+		}
+		for at, name := range written {
+			if _, found := got[name][at]; found && deleted[at] || !found && !deleted[at] && complete {
+				t.Fatalf("node %s: write %d to series %s is visible: %t", n.name, at, name, found)
+			}
+		}
+	}
+	start := func() {
+		if a.store == nil {
+			if err := a.open(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for step := range int64(80) {
+		name, n := fmt.Sprint(r.IntN(3)), b
+		if a.store != nil && r.IntN(4) > 0 {
+			n = a
+		}
+		switch r.IntN(12) {
+		case 0, 1, 2, 3:
+			n.append(name, step)
+			written[step] = name
+		case 4, 5:
+			if n.cutOff.Load() || r.IntN(2) == 0 {
+				n = b
+			}
+			n.deleteOrForget(name, a)
+			for at := range written {
+				deleted[at] = deleted[at] || written[at] == name
+			}
+		case 6, 7:
+			a.setCutOff(!a.cutOff.Load())
+		case 8:
+			if a.store != nil && r.IntN(2) == 0 && a.store.Flush(t.Context()) == nil {
+				a.halt()
+				_ = a.ring.releaseNames(t.Context())
+			}
+			a.crash()
+		default:
+			start()
+		}
+		if check(b, false); a.store != nil {
+			check(a, false)
+		}
+		time.Sleep([]time.Duration{time.Millisecond, time.Second, 3 * time.Second, 12 * time.Second}[r.IntN(4)])
+	}
+	a.setCutOff(false)
+	start()
+	time.Sleep(time.Minute)
+	if err := errors.Join(a.store.Flush(t.Context()), b.store.Flush(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	check(b, true)
+}
+
+// A tenant is erased and created again while a node with its samples is away. The node returns under another name.
+func TestForgottenNodeDoesNotUndoAnErasure(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		key := series.AppendKey(nil, labels.FromStrings(labels.MetricName, "secret", "secret", "x"))
+		_, err := a.store.Append(t.Context(), series.DefaultTenant, &series.Batch{
+			Entries: []series.Entry{{Key: key, Samples: 1, Histograms: 1, Exemplars: 1}}, Samples: []series.Sample{{T: 1}},
+			Histograms: []series.Histogram{{T: 2, H: &histogram.Histogram{}}}, Exemplars: []series.Exemplar{{T: 1}},
+			Metadata: []series.Metadata{{Metric: "secret", Help: "x"}},
+		})
+		a.crash()
+		b.deleteOrForget("other", a)
+		_, erased := b.store.EraseTenant(t.Context(), series.DefaultTenant)
+		a.name = "renamed"
+		if err := errors.Join(err, erased, a.open()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if err := a.store.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if has, err := a.store.HasTenant(t.Context(), series.DefaultTenant); has || err != nil || len(a.store.Tenants()) > 0 {
+			t.Errorf("the tenant has data: %v", err)
+		}
+	})
+}
+
+// A delete that commits during a flush of the samples that it covers does not wait for a forgotten node, so the flush must fail.
+func TestMissedDeleteDuringFlush(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.crash()
+		objects := &hookedBucket{Bucket: a.objects}
+		a.objects = objects
+		if err := a.open(); err != nil {
+			t.Fatal(err)
+		}
+		a.append("deleted", 1)
+		a.append("kept", 1)
+		a.halt()
+		objects.beforeCreate = sync.OnceFunc(func() { b.deleteOrForget("deleted", a) })
+		if err := a.store.Flush(t.Context()); !errors.Is(err, catalog.ErrUnknownDelete) {
+			t.Errorf("the flush returned %v", err)
+		}
+		a.run()
+		time.Sleep(time.Minute)
+		b.expect(map[string]map[int64]float64{"kept": {1: 1}})
+	})
+}
+
+type hookedBucket struct {
+	bucket.Bucket
+	beforeCreate func()
+}
+
+func (b *hookedBucket) Create(ctx context.Context, name string) (bucket.Writer, error) {
+	if b.beforeCreate != nil {
+		b.beforeCreate()
+	}
+	return b.Bucket.Create(ctx, name)
+}
+
+// An old WAL is neither replayed nor recovered once the catalog has dropped a delete request that may apply to it.
+func TestOldWALNeedsAllLaterDeletes(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		e, _, dir := oldWAL(t)
+		a.append("a", 1)
+		a.crash()
+		b.deleteOrForget("a", a)
+		for range 4 {
+			b.deleteOrForget(strings.Repeat("x", 1<<20), a)
+		}
+		if err := a.open(); err == nil || !strings.Contains(err.Error(), "more delete requests") {
+			t.Errorf("the start returned %v", err)
+		}
+		e.catalog, e.source, e.exemplars, e.sink = b.catalog, b.store, b.store, b.store
+		if err := e.recoverWAL(t.Context(), dir); err != nil {
+			t.Fatal(err)
+		}
+		b.expect(map[string]map[int64]float64{})
+		if kept, _ := filepath.Glob(filepath.Join(dir, "*"+keptSuffix)); len(kept) != 1 {
+			t.Errorf("kept segments: %v", kept)
+		}
+	})
+}

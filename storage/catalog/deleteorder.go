@@ -1,0 +1,84 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// This file orders deletes against samples that they cannot flush first: those of nodes that missed them, and of WAL recoveries.
+
+// KnownDeletes are the delete requests that some unflushed samples are known not to undo.
+type KnownDeletes struct {
+	Through int64                // All up to this version.
+	Later   map[string]time.Time // By ID.
+}
+
+// ErrUnknownDelete means that the catalog has a request which is not among the KnownDeletes.
+var ErrUnknownDelete = series.Errorf(ErrConflict, "a delete request has not been applied to the unflushed samples")
+
+// CheckDeletes returns ErrUnknownDelete unless all requests are known.
+func (c *Catalog) CheckDeletes(ctx context.Context, known *KnownDeletes) error {
+	return c.look(ctx, func(t *transaction) error { return known.check(ctx, t) })
+}
+
+func (k *KnownDeletes) check(ctx context.Context, t *transaction) error {
+	if k == nil {
+		return nil
+	}
+	return each(ctx, t, "delete requests", func(row scanner) error {
+		var id string
+		if err := row.Scan(&id); err != nil || !k.Later[id].IsZero() {
+			return err
+		}
+		return ErrUnknownDelete
+	}, `SELECT id FROM tombstones WHERE cause = ? AND seq > ?`, string(Deleted), k.Through)
+}
+
+// ReceiptsSince returns the delete requests that were created at or after a time in Unix milliseconds.
+func (c *Catalog) ReceiptsSince(ctx context.Context, created int64) ([]Tombstone, error) {
+	return c.receipts(ctx, `WHERE cause = ? AND created >= ?`, string(Deleted), created)
+}
+
+// RecoveryLeasePrefix is followed by the ID of a node. The node holds that lease while it writes the samples of an old WAL, after
+// applying the deletes that it has found. A delete in progress would miss those samples.
+const RecoveryLeasePrefix = "recovery/"
+
+// ErrRecovering means that a recovery is running, or has run since Edit.Recoveries was read.
+var ErrRecovering = series.Errorf(series.ErrNotReady, "a node is recovering an old WAL")
+
+// Recoveries returns a number that rises whenever a recovery starts, or ErrRecovering.
+func (c *Catalog) Recoveries(ctx context.Context) (started int64, err error) {
+	err = c.look(ctx, func(t *transaction) error {
+		started, err = readRecoveries(ctx, t)
+		return err
+	})
+	return started, err
+}
+
+func readRecoveries(ctx context.Context, t *transaction) (started int64, err error) {
+	var running int64
+	err = t.QueryRow(ctx, `SELECT CAST(coalesce(sum(fence), 0) AS BIGINT), count(CASE WHEN expires_at > `+t.Now()+` THEN 1 END) FROM leases WHERE name LIKE ?`,
+		RecoveryLeasePrefix+"%").Scan(&started, &running)
+	if err != nil {
+		return 0, fmt.Errorf("look up WAL recoveries: %w", err)
+	}
+	if running > 0 {
+		return 0, ErrRecovering
+	}
+	return started, nil
+}
+
+// checkDeleteOrder applies Edit.Deletes and Edit.Recoveries.
+func (w *edition) checkDeleteOrder(ctx context.Context, t *transaction) error {
+	if err := w.edit.Deletes.check(ctx, t); err != nil || w.edit.Recoveries == nil {
+		return err
+	}
+	started, err := readRecoveries(ctx, t)
+	if err == nil && started != *w.edit.Recoveries {
+		return ErrRecovering
+	}
+	return err
+}

@@ -1,0 +1,129 @@
+package head
+
+import (
+	"math"
+	"slices"
+
+	"github.com/prometheus/prometheus/tsdb/record"
+
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// This file leaves deleted samples out when a WAL is read. See "Missed deletes" in wal/FORMAT.md.
+
+// Stamp says when a frame was written.
+type Stamp struct {
+	Time    int64 // In Unix milliseconds.
+	Version int64 // Of the writer's catalog snapshot, or 0.
+}
+
+// unstamped precedes no delete.
+var unstamped = Stamp{Time: math.MaxInt64, Version: math.MaxInt64}
+
+func (s Stamp) precedes(t *catalog.Tombstone) bool { return s.Version < t.Seq && s.Time <= t.Created }
+
+// Fields adds what applies to the following samples. If they are imported, those before historyBefore activate no series. Otherwise
+// it is math.MinInt64. The stamp may be nil. Each number is a metadata record without metrics, which earlier releases ignore.
+func (w *RecordWriter) Fields(historyBefore int64, s *Stamp) {
+	if historyBefore != math.MinInt64 || s != nil {
+		w.Metadata(historyBefore, nil)
+	}
+	if s != nil {
+		w.Metadata(s.Time, nil)
+		w.Metadata(s.Version, nil)
+	}
+}
+
+// frameFields are what RecordWriter.Fields has added to a frame.
+type frameFields struct {
+	count         int
+	historyBefore int64
+	stamp         Stamp
+}
+
+var noFields = frameFields{historyBefore: math.MinInt64, stamp: unstamped}
+
+func (f *frameFields) add(n int64) {
+	if fields := [...]*int64{&f.historyBefore, &f.stamp.Time, &f.stamp.Version}; f.count < len(fields) {
+		*fields[f.count] = n
+		f.count++
+	}
+}
+
+// WriteTime returns when a frame of samples or metadata was written, or math.MaxInt64 if it does not say.
+func WriteTime(frame []byte) int64 {
+	_, payload := ParseFrame(frame)
+	fields := noFields
+	_ = splitPayload(payload, func(_ series.Tenant, rec []byte) error { // The reader reports invalid frames.
+		if len(rec) == 0 || rec[0] != typeMetadata {
+			return nil
+		}
+		at, list, err := readMetadata(rec)
+		if len(list) == 0 {
+			fields.add(at)
+		} else {
+			fields.stamp.Time = at
+		}
+		return err
+	})
+	return fields.stamp.Time
+}
+
+// Deletes are the delete requests that a RecordReader applies to the frames that precede them. One goroutine uses it at a time.
+type Deletes struct {
+	byTenant map[series.Tenant][]*catalog.Tombstone
+	bySeries map[*Chunks][]*catalog.Tombstone
+	// Removed counts the samples and exemplars that were left out.
+	Removed map[series.Tenant]int
+}
+
+// NewDeletes returns nil if the list is empty.
+func NewDeletes(list []catalog.Tombstone) *Deletes {
+	if len(list) == 0 {
+		return nil
+	}
+	d := &Deletes{byTenant: map[series.Tenant][]*catalog.Tombstone{}, bySeries: map[*Chunks][]*catalog.Tombstone{}, Removed: map[series.Tenant]int{}}
+	for i, t := range list {
+		d.byTenant[t.Tenant] = append(d.byTenant[t.Tenant], &list[i])
+	}
+	return d
+}
+
+// Erased reports whether all of a tenant's data was deleted at or after a time.
+func (d *Deletes) Erased(t series.Tenant, at int64) bool {
+	return d != nil && slices.ContainsFunc(d.byTenant[t], func(by *catalog.Tombstone) bool {
+		return at <= by.Created && by.MinT == math.MinInt64 && by.MaxT == math.MaxInt64 && len(by.Matchers) == 1 && by.Matchers[0].String() == `__name__!=""`
+	})
+}
+
+// deleted reports whether a sample or exemplar of the current frame is to be left out.
+func (o *Origin) deleted(t series.Tenant, s *Chunks, at int64) bool {
+	d := o.Deletes
+	if d == nil || len(d.byTenant[t]) == 0 {
+		return false
+	}
+	own, found := d.bySeries[s]
+	if !found {
+		ls := s.Labels()
+		for _, by := range d.byTenant[t] {
+			if by.HidesSeries(ls) {
+				own = append(own, by)
+			}
+		}
+		d.bySeries[s] = own
+	}
+	if !slices.ContainsFunc(own, func(by *catalog.Tombstone) bool { return by.MinT <= at && at <= by.MaxT && o.fields.stamp.precedes(by) }) {
+		return false
+	}
+	d.Removed[t]++
+	return true
+}
+
+// withoutDeleted removes the deleted samples of a series in place.
+func (o *Origin) withoutDeleted(t series.Tenant, s *Chunks, samples []record.RefSample) []record.RefSample {
+	if o.Deletes == nil {
+		return samples
+	}
+	return slices.DeleteFunc(samples, func(f record.RefSample) bool { return o.deleted(t, s, f.T) })
+}
