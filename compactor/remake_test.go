@@ -45,6 +45,11 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 			y.maintain(8)
 			want := y.aggregateRows()
 			for range 5 {
+				if r.IntN(3) == 0 { // The same samples arrive again, for a series that keeps them and one that does not.
+					day := first + r.Int64N(days)
+					y.importAs(series.UnitDay, 1, []compacttest.Series{all[0], all[3]}, day, day+1)
+					y.maintain(3)
+				}
 				name, from := fmt.Sprint(r.IntN(4)), first*series.DayMillis+r.Int64N(days*series.DayMillis)
 				to := from + r.Int64N(series.DayMillis)
 				y.rig.AddTombstone(from, to, compacttest.Selector(t, "i", name)...)
@@ -55,7 +60,11 @@ func TestDeletesWhereSamplesWereDroppedModel(t *testing.T) {
 					from, to = from-from%b, to-to%b+b
 				}
 				for _, resolution := range resolutions {
-					rows := want[fmt.Sprintf(`%s{__name__="m", i=%q}`, catalog.Aggregates(resolution), name)]
+					table := fmt.Sprintf(`%s{__name__="m", i=%q}`, catalog.Aggregates(resolution), name)
+					rows, edge := want[table], to-to%resolution+resolution // Raw samples after the delete must keep this interval.
+					if _, had := rows[edge]; had && base[name] == 0 && edge-to > 15*minute && edge%series.DayMillis != 0 && y.aggregateRows()[table][edge] == 0 {
+						t.Fatalf("%s has lost the interval at %d", table, edge)
+					}
 					maps.DeleteFunc(rows, func(end int64, _ float64) bool { return end >= from && end-resolution <= to })
 				}
 				got := y.aggregateRows()

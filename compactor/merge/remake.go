@@ -61,14 +61,17 @@ func (r *remaker) series(own, originals []part) (*aggregate.Buckets, error) {
 	return result, r.w.combine(result, &r.scratch, own, r.down.resolution)
 }
 
-// remake uses the coarsest kind of the originals. Any others are late samples, or from the time of another rule.
+// remake uses the coarsest kind of the originals, if it can. Any others are late samples, or from the time of another rule.
 func (r *remaker) remake(originals []part) error {
 	kind := slices.MaxFunc(originals, func(a, b part) int { return cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()) }).Kind
 	originals = slices.DeleteFunc(originals, func(p part) bool { return p.Kind != kind })
-	if kind != catalog.Samples {
+	r.down.begin(true)
+	switch {
+	case slices.ContainsFunc(originals, func(p part) bool { return r.w.job.CannotUse(p.File) }):
+		return nil
+	case kind != catalog.Samples:
 		return r.w.combine(&r.down.buckets, &r.scratch, originals, r.down.resolution)
 	}
-	r.down.begin(true)
 	err := r.merger.stream(originals, func(s *series.Samples) error {
 		r.w.rows.aggregated += int64(s.Len())
 		from, to := s.Range(r.w.job.Unit.First(), r.w.job.Unit.End()-1) // They may have been merged into a longer unit.

@@ -339,22 +339,25 @@ func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
 	if p.fresh(old, u, nil) {
 		return
 	}
-	output := catalog.File{Kind: r.Kind(), Partition: sh.partition, Day: u.Day, Days: u.Days, Seq: math.MaxInt64}
-	unusable := func(f *catalog.File) bool { return !output.MayReplace(f) }
-	originals := p.originals(sh, u.Unit)
-	if len(old) > 0 && slices.ContainsFunc(originals, unusable) { // Some of their series cannot be made again.
-		return
-	}
 	j := Job{
 		Kind: Coarsen, Tenant: sh.tenant, Rows: r.Kind(), Partition: sh.partition, Level: u.level, Unit: u.Unit,
 		Inputs: append(inputs(union(u.lower, nil), false), inputs(old, true)...), Rules: []*Rule{r},
-		Compared: slices.DeleteFunc(originals, func(f *catalog.File) bool { return f.Kind == sh.kind || unusable(f) }),
+		Compared: slices.DeleteFunc(p.originals(sh, u.Unit), func(f *catalog.File) bool { return f.Kind == sh.kind }),
 		Why:      fmt.Sprintf("%s due, samples dropped", r.Kind()),
+	}
+	if len(old) > 0 && slices.ContainsFunc(j.Compared, j.CannotUse) { // Some of their series cannot be made again.
+		return
 	}
 	if p.NoOps[j.ID()] || slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) || slices.ContainsFunc(j.Compared, p.unavailable) {
 		return
 	}
 	p.add(j)
+}
+
+// CannotUse reports whether the job's aggregates cannot be made of an original.
+func (j *Job) CannotUse(original *catalog.File) bool {
+	output := catalog.File{Kind: j.Rows, Partition: j.Partition, Day: j.Unit.Day, Days: j.Unit.Days, Seq: math.MaxInt64}
+	return !output.MayReplace(original)
 }
 
 // originals returns the files that overlap a unit and that aggregates are made of: raw samples, and aggregates whose samples were dropped.

@@ -53,10 +53,10 @@ func TestPlanClean(t *testing.T) {
 			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
 			want:   []string{"L4 d0+31: m (delete)"},
 		},
-		"finer aggregates are cleaned where they cannot be made again": {
+		"so do finer ones": {
 			now: "d40 00:00", files: []string{"m L4 d0 seq 1 rows aggregates-5m", "n L4 d0 seq 1 rows aggregates-1h dropped"},
 			stones: tombstones(catalog.Deleted, 25*time.Hour, "d40 00:00"),
-			want:   []string{"clean aggregates-1h L4 d0+31: n (delete)", "clean aggregates-5m L4 d0+31: m (delete)"},
+			want:   []string{"clean aggregates-1h L4 d0+31: n (delete)"},
 		},
 	})
 }

@@ -435,7 +435,7 @@ func (p *planner) clean(sh *partitionFiles) {
 			j.Window = p.Levels.Window.Milliseconds()
 		case sh.kind.Resolution() == 0 || f.SamplesDropped:
 		case len(p.samplesDropped(sh, j.Unit)) > 0:
-			j.Compared = slices.DeleteFunc(p.originals(sh, j.Unit), func(o *catalog.File) bool { return !f.MayReplace(o) })
+			j.Compared = p.originals(sh, j.Unit)
 			if slices.ContainsFunc(j.Compared, p.unavailable) || slices.ContainsFunc(j.Compared, p.deleted) {
 				continue
 			}
