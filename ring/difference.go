@@ -63,7 +63,7 @@ func (w *walRecovery) compare(ctx context.Context, t series.Tenant, name string,
 		d.add(key, s, &series.Samples{}, deleted)
 	}
 	dropped, err := w.catalog.LastDroppedReceipt(ctx, t) // After the deletes, so that none is missed in between.
-	if !w.known.covers(catalog.Tombstone{Seq: dropped.Seq, Created: dropped.Created}) {
+	if dropped.Seq > w.known.CatalogVersion {
 		d.unchecked, d.missing = len(d.missing.Samples)+len(d.missing.Histograms), series.Batch{}
 	}
 	return &d, errors.Join(err, set.Err())

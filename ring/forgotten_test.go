@@ -226,31 +226,41 @@ func forgottenNodeWorld(t *testing.T, r *rand.Rand) {
 	check(b, true)
 }
 
-// A tenant is erased and created again while a node with its samples is away. The node returns under another name.
+// A tenant is erased and created again while a node with its samples is away. The node reconnects, or restarts under another name.
 func TestForgottenNodeDoesNotUndoAnErasure(t *testing.T) {
-	simulate(t, func(t *testing.T) {
-		a, b := newNeighbours(t)
-		key := series.AppendKey(nil, labels.FromStrings(labels.MetricName, "secret", "secret", "x"))
-		_, err := a.store.Append(t.Context(), series.DefaultTenant, &series.Batch{
-			Entries: []series.Entry{{Key: key, Samples: 1, Histograms: 1, Exemplars: 1}}, Samples: []series.Sample{{T: 1}},
-			Histograms: []series.Histogram{{T: 2, H: &histogram.Histogram{}}}, Exemplars: []series.Exemplar{{T: 1}},
-			Metadata: []series.Metadata{{Metric: "secret", Help: "x"}},
+	t.Parallel()
+	for _, restart := range []bool{false, true} {
+		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				a, b := newNeighbours(t)
+				a.setCutOff(true)
+				key := series.AppendKey(nil, labels.FromStrings(labels.MetricName, "secret", "secret", "x"))
+				_, err := a.store.Append(t.Context(), series.DefaultTenant, &series.Batch{
+					Entries: []series.Entry{{Key: key, Samples: 1, Histograms: 1, Exemplars: 1}}, Samples: []series.Sample{{T: 1}},
+					Histograms: []series.Histogram{{T: 2, H: &histogram.Histogram{}}}, Exemplars: []series.Exemplar{{T: 1}},
+					Metadata: []series.Metadata{{Metric: "secret", Help: "x"}},
+				})
+				b.deleteOrForget("other", a)
+				_, erased := b.store.EraseTenant(t.Context(), series.DefaultTenant)
+				if restart {
+					a.crash()
+					a.cutOff.Store(false)
+					a.name = "renamed"
+					err = errors.Join(err, a.open())
+				}
+				if a.setCutOff(false); errors.Join(err, erased) != nil {
+					t.Fatal(err, erased)
+				}
+				time.Sleep(time.Second)
+				if err := a.store.Flush(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				if has, err := a.store.HasTenant(t.Context(), series.DefaultTenant); has || err != nil || len(a.store.Tenants()) > 0 {
+					t.Errorf("the tenant has data: %v", err)
+				}
+			})
 		})
-		a.crash()
-		b.deleteOrForget("other", a)
-		_, erased := b.store.EraseTenant(t.Context(), series.DefaultTenant)
-		a.name = "renamed"
-		if err := errors.Join(err, erased, a.open()); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
-		if err := a.store.Flush(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if has, err := a.store.HasTenant(t.Context(), series.DefaultTenant); has || err != nil || len(a.store.Tenants()) > 0 {
-			t.Errorf("the tenant has data: %v", err)
-		}
-	})
+	}
 }
 
 // A delete that commits during a flush of the samples that it covers does not wait for a forgotten node, so the flush must fail.
@@ -288,27 +298,56 @@ func (b *hookedBucket) Create(ctx context.Context, name string) (bucket.Writer, 
 	return b.Bucket.Create(ctx, name)
 }
 
-// An old WAL is neither replayed nor recovered once the catalog has dropped a delete request that may apply to it.
+// A tenant's samples in an old WAL are neither replayed nor recovered once the catalog has dropped a delete request that may apply to
+// them. A node that has answered the requests loses nothing.
 func TestOldWALNeedsAllLaterDeletes(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
 		e, _, dir := oldWAL(t)
 		a.append("a", 1)
+		b.append("answered", 1)
 		a.crash()
 		b.deleteOrForget("a", a)
 		for range 4 {
 			b.deleteOrForget(strings.Repeat("x", 1<<20), a)
 		}
-		if err := a.open(); err == nil || !strings.Contains(err.Error(), "more delete requests") {
-			t.Errorf("the start returned %v", err)
-		}
-		e.catalog, e.source, e.exemplars, e.sink = b.catalog, b.store, b.store, b.store
-		if err := e.recoverWAL(t.Context(), dir); err != nil {
+		b.crash()
+		if err := errors.Join(a.open(), b.open()); err != nil {
 			t.Fatal(err)
 		}
-		b.expect(map[string]map[int64]float64{})
-		if kept, _ := filepath.Glob(filepath.Join(dir, "*"+keptSuffix)); len(kept) != 1 {
-			t.Errorf("kept segments: %v", kept)
+		a.append("later", 1)
+		e.catalog, e.source, e.exemplars, e.sink = b.catalog, b.store, b.store, b.store
+		if err := errors.Join(e.recoverWAL(t.Context(), dir), a.store.Flush(t.Context())); err != nil {
+			t.Fatal(err)
 		}
+		b.expect(map[string]map[int64]float64{"answered": {1: 1}, "later": {1: 1}})
+		if kept, _ := filepath.Glob(filepath.Join(dir, "*"+storage.KeptSuffix)); len(kept) != 1 || countSetAside(a.dir, storage.KeptSuffix) != 1 {
+			t.Error("a segment was not kept")
+		}
+	})
+}
+
+// A restore replays a WAL against a catalog that nobody shares.
+func TestMissedDeleteWithoutNeighbours(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.append("deleted", 1)
+		a.append("kept", 1)
+		a.crash()
+		b.deleteOrForget("deleted", a)
+		b.crash()
+		o := storage.DefaultOptions()
+		o.Dir, o.Node = a.dir, a.name+"-"+a.id
+		var err error
+		if a.catalog, err = catalog.OpenSQLite(t.Context(), a.url, catalog.DefaultOptions(), nil); err != nil {
+			t.Fatal(err)
+		}
+		if a.store, err = storage.Open(t.Context(), quick, a.objects, a.catalog, o, prometheus.NewRegistry(), slog.New(slog.DiscardHandler)); err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(a.store.Replay(t.Context()), a.store.Flush(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+		a.expect(map[string]map[int64]float64{"kept": {1: 1}})
 	})
 }

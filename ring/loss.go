@@ -75,17 +75,6 @@ func (m *Member) recordNodeLoss(ctx context.Context, h catalog.Holder, event str
 	return backup.SetWALInUse(ctx, m.catalog, h.ID, "") // The loss has been recorded.
 }
 
-// Forgotten implements storage.Neighbours. It covers the data directory under any node name.
-func (m *Member) Forgotten(ctx context.Context) (last time.Time, err error) {
-	losses, err := backup.Losses(ctx, m.catalog)
-	for _, l := range losses {
-		if strings.HasSuffix(l.WAL, "-"+m.directory()) {
-			last = l.Detected
-		}
-	}
-	return last, err
-}
-
 // restoredPrefix begins the names of the old WALs that come from a backup.
 const restoredPrefix = "restored"
 

@@ -93,7 +93,7 @@ func (m *Member) takeNames(ctx context.Context) error {
 		m.show(l)
 	}
 	// Before tell, which lets deletes proceed without the previous holder of the name.
-	if err := backup.TakeName(ctx, m.catalog, m.name, m.directory()); err != nil {
+	if err := backup.TakeName(ctx, m.catalog, m.name, strings.TrimPrefix(m.id, m.name+"-")); err != nil {
 		return err
 	}
 	if err := m.findOthers(ctx); err != nil {
@@ -105,9 +105,6 @@ func (m *Member) takeNames(ctx context.Context) error {
 	m.leases = leases
 	return nil
 }
-
-// directory returns the ID of this node's data directory.
-func (m *Member) directory() string { return strings.TrimPrefix(m.id, m.name+"-") }
 
 // acquire waits for a lease whose holder was killed.
 func (m *Member) acquire(ctx context.Context, name string) (catalog.Lease, error) {

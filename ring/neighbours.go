@@ -257,7 +257,7 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 			if err := m.recordNodeLoss(ctx, h, "was forgotten"); err != nil {
 				return err
 			}
-			// First, so that no restore point has both the node's WAL and a delete that did not wait for it.
+			// First, so that restore points do not combine its last upload with a delete that did not wait for it.
 			if err := backup.Forget(ctx, m.catalog, name); err != nil {
 				return err
 			}

@@ -137,15 +137,6 @@ func (d *deletion) validate() error {
 	return series.Errorf(series.ErrInvalid, "at least one matcher must not match the empty string")
 }
 
-// flushForDelete is flushMatching, and records that the delete with an ID cannot be missed.
-func (s *Store) flushForDelete(ctx context.Context, id string, t series.Tenant, q series.Query) error {
-	err := s.flushMatching(ctx, t, q)
-	if err == nil && s.mayMissDeletes() {
-		s.deletes.answer(id)
-	}
-	return err
-}
-
 // flushMatching brings matching samples out of memory, which tombstones do not reach.
 // An active generation without any of it stays: what comes to it from now on was
 // not acknowledged before the call, and its files will be newer than the

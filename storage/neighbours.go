@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"herringbone/storage/head"
 )
@@ -18,8 +17,6 @@ type Neighbours interface {
 	// ReportUnflushed tells them whether this node may have samples that are in no file. An error says that
 	// they may not know. It takes a second at most.
 	ReportUnflushed(ctx context.Context, unflushed bool) error
-	// Forgotten returns when they last continued without this node's WAL, or the zero time.
-	Forgotten(ctx context.Context) (time.Time, error)
 	// AskedNodes lets them flush what a delete covers. They answer nothing else.
 	AskedNodes
 }

@@ -277,8 +277,7 @@ func (s *Store) readSegment(ctx context.Context, m *head.Generation, newest bool
 		return err
 	}
 	s.reportDamage(seq, report, r)
-	s.reportDeleted(seq, written, r.Deletes)
-	return ctx.Err()
+	return errors.Join(s.settleDeleted(seq, r.Deletes), ctx.Err())
 }
 
 func (s *Store) reportDamage(seq uint64, report wal.Report, r *head.RecordReader) {

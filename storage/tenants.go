@@ -55,8 +55,7 @@ func (s *Store) EraseTenant(ctx context.Context, t series.Tenant) (string, error
 	if err := s.flushShardsOf(ctx, t); err != nil {
 		return "", fmt.Errorf("flush the tenant's nodes: %w", err)
 	}
-	all := []*promlabels.Matcher{promlabels.MustNewMatcher(promlabels.MatchNotEqual, promlabels.MetricName, "")}
-	request, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, all, true)
+	request, err := s.delete(ctx, t, math.MinInt64, math.MaxInt64, []*promlabels.Matcher{catalog.AllSeries}, true)
 	if err != nil {
 		return "", err
 	}

@@ -1,9 +1,14 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"time"
+
+	"github.com/prometheus/prometheus/model/labels"
 
 	"herringbone/storage/series"
 )
@@ -40,6 +45,30 @@ func (k *KnownDeletes) check(ctx context.Context, t *transaction) error {
 // ReceiptsSince returns the delete requests that were created at or after a time in Unix milliseconds.
 func (c *Catalog) ReceiptsSince(ctx context.Context, created int64) ([]Tombstone, error) {
 	return c.receipts(ctx, `WHERE cause = ? AND created >= ?`, string(Deleted), created)
+}
+
+// AllSeries is the only matcher of the request that erases a tenant.
+var AllSeries = labels.MustNewMatcher(labels.MatchNotEqual, labels.MetricName, "")
+
+// Erases reports whether t is the request that erases its tenant, or equivalent to it.
+func (t *Tombstone) Erases() bool {
+	return t.MinT == math.MinInt64 && t.MaxT == math.MaxInt64 && len(t.Matchers) == 1 && t.Matchers[0].String() == AllSeries.String()
+}
+
+// withoutErased returns the metadata that no later erasure of its tenant covers. A node that missed one may still have some waiting.
+func (c *Catalog) withoutErased(ctx context.Context, t *transaction, list []observedMetadata) ([]observedMetadata, error) {
+	if len(list) == 0 {
+		return nil, nil
+	}
+	oldest := slices.MinFunc(list, func(a, b observedMetadata) int { return cmp.Compare(a.last, b.last) }).last
+	err := eachTombstone(ctx, t, func(request *Tombstone, err error) error {
+		if err == nil && request.Erases() {
+			list = slices.DeleteFunc(slices.Clone(list), func(m observedMetadata) bool { return m.key.tenant == request.Tenant && m.last <= request.Created })
+			c.ForgetMetadata(request.Tenant)
+		}
+		return err
+	}, `WHERE cause = ? AND min_t = ? AND created >= ?`, string(Deleted), int64(math.MinInt64), oldest)
+	return list, err
 }
 
 // RecoveryLeasePrefix is followed by the ID of a node. The node holds that lease while it writes the samples of an old WAL, after

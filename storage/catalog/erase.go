@@ -53,6 +53,9 @@ func (w *edition) erase(ctx context.Context, t *transaction) error {
 	if _, err := t.Exec(ctx, `DELETE FROM tombstones WHERE tenant = ? AND id <> ?`, string(e.Tenant), e.Request); err != nil {
 		return fmt.Errorf("erase delete requests: %w", err)
 	}
+	if _, err := t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, droppedPrefix+string(e.Tenant)); err != nil {
+		return fmt.Errorf("erase delete requests: %w", err)
+	}
 	if _, err := t.Exec(ctx, `DELETE FROM metadata WHERE tenant = ?`, string(e.Tenant)); err != nil {
 		return fmt.Errorf("erase metadata: %w", err)
 	}

@@ -35,6 +35,9 @@ func (c *Catalog) PutMetadata(ctx context.Context, tenant series.Tenant, list []
 func (c *Catalog) writeMetadata(ctx context.Context, list []observedMetadata) error {
 	var refused []error
 	err := c.db.Change(ctx, func(t *transaction) (err error) {
+		if list, err = c.withoutErased(ctx, t, list); err != nil || len(list) == 0 {
+			return err
+		}
 		if refused, err = writeMetadata(ctx, t, list); err != nil {
 			return err
 		}
@@ -107,7 +110,9 @@ func (c *Catalog) MetadataHistory(ctx context.Context, tenant series.Tenant, met
 	waiting := c.waiting.All() // Before: it may be stored meanwhile.
 	var sightings []Sighting
 	err := c.db.Look(ctx, func(t *transaction) (err error) {
-		sightings, err = readSightings(ctx, t, tenant, metric)
+		if waiting, err = c.withoutErased(ctx, t, waiting); err == nil {
+			sightings, err = readSightings(ctx, t, tenant, metric)
+		}
 		return err
 	})
 	if err != nil {

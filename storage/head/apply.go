@@ -162,7 +162,7 @@ func (o *Origin) record(t series.Tenant, rec []byte) error {
 		at, list, err := readMetadata(rec)
 		if len(list) == 0 {
 			o.fields.add(at)
-		} else if !o.Deletes.Erased(t, at) {
+		} else {
 			o.Metadata(t, list, at)
 		}
 		return err

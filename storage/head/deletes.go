@@ -51,7 +51,7 @@ func (f *frameFields) add(n int64) {
 	}
 }
 
-// WriteTime returns when a frame of samples or metadata was written, or math.MaxInt64 if it does not say.
+// WriteTime returns when a frame was written, or math.MaxInt64 if it does not say.
 func WriteTime(frame []byte) int64 {
 	_, payload := ParseFrame(frame)
 	fields := noFields
@@ -62,8 +62,6 @@ func WriteTime(frame []byte) int64 {
 		at, list, err := readMetadata(rec)
 		if len(list) == 0 {
 			fields.add(at)
-		} else {
-			fields.stamp.Time = at
 		}
 		return err
 	})
@@ -90,12 +88,8 @@ func NewDeletes(list []catalog.Tombstone) *Deletes {
 	return d
 }
 
-// Erased reports whether all of a tenant's data was deleted at or after a time.
-func (d *Deletes) Erased(t series.Tenant, at int64) bool {
-	return d != nil && slices.ContainsFunc(d.byTenant[t], func(by *catalog.Tombstone) bool {
-		return at <= by.Created && by.MinT == math.MinInt64 && by.MaxT == math.MaxInt64 && len(by.Matchers) == 1 && by.Matchers[0].String() == `__name__!=""`
-	})
-}
+// Of returns the requests of a tenant.
+func (d *Deletes) Of(t series.Tenant) []*catalog.Tombstone { return d.byTenant[t] }
 
 // deleted reports whether a sample or exemplar of the current frame is to be left out.
 func (o *Origin) deleted(t series.Tenant, s *Chunks, at int64) bool {
