@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,9 +9,11 @@ import (
 	"math"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -21,6 +24,7 @@ import (
 	"herringbone/storage"
 	"herringbone/storage/bucket"
 	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
 )
@@ -30,7 +34,29 @@ type neighbourNode struct {
 	node
 	name    string
 	objects bucket.Bucket
+	disk    fullDisk
 	cutOff  atomic.Bool // From the catalog.
+}
+
+// fullDisk can be set to create no file until one is removed.
+type fullDisk struct {
+	fsys.FS
+	full atomic.Bool
+}
+
+func (d *fullDisk) Create(name string) (fsys.File, error) {
+	if d.full.Load() {
+		return nil, syscall.ENOSPC
+	}
+	return d.FS.Create(name)
+}
+
+func (d *fullDisk) Remove(name string) error {
+	err := d.FS.Remove(name)
+	if err == nil {
+		d.full.Store(false)
+	}
+	return err
 }
 
 func newNeighbours(t *testing.T) (a, b *neighbourNode) {
@@ -40,7 +66,7 @@ func newNeighbours(t *testing.T) (a, b *neighbourNode) {
 	}
 	c := &cluster{t: t, url: sqlitePath(t)}
 	start := func(name string) *neighbourNode {
-		n := &neighbourNode{node: node{cluster: c, dir: t.TempDir(), id: "directory" + name}, name: name, objects: objects}
+		n := &neighbourNode{node: node{cluster: c, dir: t.TempDir(), id: "directory" + name}, name: name, objects: objects, disk: fullDisk{FS: quick}}
 		if err := n.open(); err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +95,7 @@ func (n *neighbourNode) open() (err error) {
 		return err
 	}
 	n.ring.Connect(&o)
-	if n.store, err = storage.Open(ctx, quick, n.objects, n.catalog, o, prometheus.NewRegistry(), log); err != nil {
+	if n.store, err = storage.Open(ctx, &n.disk, n.objects, n.catalog, o, prometheus.NewRegistry(), log); err != nil {
 		return err
 	}
 	if err := n.store.Replay(ctx); err != nil {
@@ -283,6 +309,72 @@ func TestMissedDeleteDuringFlush(t *testing.T) {
 		a.run()
 		time.Sleep(time.Minute)
 		b.expect(map[string]map[int64]float64{"kept": {1: 1}})
+	})
+}
+
+// While a node flushes without the samples of a missed delete, it does not show their labels either.
+func TestMissedDeleteHidesLabels(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.append("deleted", 1)
+		a.append("kept", 1)
+		a.crash()
+		b.deleteOrForget("deleted", a)
+		checks := 0
+		a.objects = &hookedBucket{a.objects, func() {
+			values, _ := a.store.LabelValues(t.Context(), series.DefaultTenant, "series", series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64})
+			if checks++; slices.Contains(values, "deleted") {
+				t.Errorf("label values: %v", values)
+			}
+		}}
+		if err := a.open(); err != nil {
+			t.Fatal(err)
+		}
+		if err := a.store.Flush(t.Context()); err != nil || checks == 0 {
+			t.Errorf("%d files were written: %v", checks, err)
+		}
+	})
+}
+
+// A full disk has no space for a new segment until the older ones have been flushed.
+func TestMissedDeleteOnAFullDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.setCutOff(true)
+		a.append("deleted", 1)
+		a.append("kept", 1)
+		if err := a.store.Freeze(); err != nil {
+			t.Fatal(err)
+		}
+		a.append("deleted", 2)
+		a.append("kept", 2)
+		a.disk.full.Store(true)
+		b.deleteOrForget("deleted", a)
+		a.setCutOff(false)
+		time.Sleep(time.Minute)
+		a.expect(map[string]map[int64]float64{"kept": {1: 1, 2: 1}})
+	})
+}
+
+// Version 0.4.0 asks for a flush without the ID of the delete. That must not count as a missed delete, nor cover a later one.
+func TestDeleteWithoutAnID(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.halt()
+		a.ring.calls.Store(&calls{ask: func(ctx context.Context, question []byte, emit func([]byte) error) error {
+			return a.store.AnswerQuestion(ctx, bytes.Replace(question, []byte(`"delete"`), []byte(`"unknown"`), 1), emit)
+		}})
+		a.run()
+		a.append("kept", 1)
+		b.deleteOrForget("deleted", a)
+		a.halt()
+		if _, err := a.read(); err != nil {
+			t.Error(err)
+		}
+		a.append("deleted", 1)
+		b.deleteOrForget("deleted", a)
+		a.run()
+		a.expect(map[string]map[int64]float64{"kept": {1: 1}})
 	})
 }
 

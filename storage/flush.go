@@ -403,9 +403,7 @@ func (s *Store) flush(ctx context.Context, g *generation) (err error) {
 	}
 	edit := s.flushEdit(g.seq, s.segmentBefore(g), frames)
 	edit.Add, edit.Tables, edit.Usage, edit.Flush.Until = files, g.Tables(), counted.list(), g.ended
-	if s.mayMissDeletes() {
-		edit.Deletes = s.deletes.known()
-	}
+	edit.Deletes = s.knownDeletes(g)
 	// If the outcome of the commit is unknown, the files stay: the next attempt
 	// writes others, and what no commit names is garbage for the collector.
 	now, err := s.catalog.Commit(ctx, edit)

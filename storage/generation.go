@@ -23,6 +23,8 @@ type generation struct {
 	born  time.Time
 	ended int64 // See catalog.Flush.Until.
 
+	readAt int64 // The catalog version whose deletes readBack has applied. Guarded by Store.flushing.
+
 	// segment takes the records of an active generation; it is nil in one that
 	// was replayed, and where nothing is written.
 	segment *wal.Segment

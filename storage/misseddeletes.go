@@ -23,7 +23,7 @@ import (
 type deleteTracker struct {
 	mu       sync.Mutex
 	checked  int64                // No delete up to this catalog version applies to memory.
-	answered map[string]time.Time // By the ID of the delete.
+	answered map[string]time.Time // By catalog.Tombstone.Key.
 	bytes    int                  // Of the requests since one last flushed everything.
 }
 
@@ -34,25 +34,22 @@ const answerLifetime = time.Hour
 // take them for missed ones.
 const maxAnsweredBytes = 256 << 10
 
-// flushDue counts a request, and reports whether it reaches maxAnsweredBytes.
-func (d *deleteTracker) flushDue(bytes int) bool {
+// count adds to the size of the answered requests, and returns the sum.
+func (d *deleteTracker) count(bytes int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.bytes += bytes; d.bytes < maxAnsweredBytes {
-		return false
-	}
-	d.bytes = 0
-	return true
+	d.bytes = max(d.bytes+bytes, 0)
+	return d.bytes
 }
 
-func (d *deleteTracker) answer(id string) {
+func (d *deleteTracker) answer(key string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.answered == nil {
 		d.answered = map[string]time.Time{}
 	}
 	maps.DeleteFunc(d.answered, func(_ string, at time.Time) bool { return time.Since(at) > answerLifetime })
-	d.answered[id] = time.Now()
+	d.answered[key] = time.Now()
 }
 
 func (d *deleteTracker) version() int64 {
@@ -70,7 +67,7 @@ func (d *deleteTracker) advance(version int64) {
 func (d *deleteTracker) known() *catalog.KnownDeletes {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return &catalog.KnownDeletes{Through: d.checked, Later: maps.Clone(d.answered)}
+	return &catalog.KnownDeletes{Through: d.checked, Flushed: maps.Clone(d.answered)}
 }
 
 // mayMissDeletes reports whether this is an unreplicated node that shares its catalog.
@@ -81,12 +78,14 @@ func (s *Store) flushForDelete(ctx context.Context, id string, t series.Tenant, 
 	if err := s.flushMatching(ctx, t, q); err != nil || !s.mayMissDeletes() {
 		return err
 	}
-	if s.deletes.flushDue(requestBytes(&catalog.Tombstone{Matchers: q.Matchers})) {
+	request := catalog.Tombstone{ID: id, Tenant: t, Matchers: q.Matchers, MinT: q.MinT, MaxT: q.MaxT}
+	if bytes := s.deletes.count(requestBytes(&request)); bytes >= maxAnsweredBytes {
 		if err := s.Flush(ctx); err != nil {
 			return err
 		}
+		s.deletes.count(-bytes)
 	}
-	s.deletes.answer(id)
+	s.deletes.answer(request.Key())
 	return nil
 }
 
@@ -127,18 +126,36 @@ func (s *Store) rejectMissedDeletes(ctx context.Context) error {
 
 // applyMissedDeletes leaves all samples only in the WAL, from which their flush reads them. Store.flushing is held.
 func (s *Store) applyMissedDeletes(ctx context.Context) error {
-	return s.checkDeletes(ctx, func() error {
-		if err := s.Freeze(); err != nil {
-			return err
-		}
+	err := s.checkDeletes(ctx, func() error {
+		err := s.Freeze()
 		s.mu.RLock()
 		frozen := slices.Clone(s.frozen)
 		s.mu.RUnlock()
 		for _, g := range frozen {
 			s.unload(g)
 		}
-		return nil
+		return err
 	})
+	if series.DiskFull(err) { // The active generation follows when the others have freed space.
+		return nil
+	}
+	return err
+}
+
+// hasDeletedSeries reports whether missed deletes have removed samples. Memory still has their labels, so it must not be queried.
+func (g *generation) hasDeletedSeries() bool {
+	d := g.reader.Load().Deletes
+	return d != nil && len(d.Removed) > 0
+}
+
+// knownDeletes returns the deletes that the flush of a generation does not undo, or nil if there can be no others.
+func (s *Store) knownDeletes(g *generation) *catalog.KnownDeletes {
+	if !s.mayMissDeletes() {
+		return nil
+	}
+	known := s.deletes.known()
+	known.Through = max(known.Through, g.readAt)
+	return known
 }
 
 // deletesSince returns the deletes that may apply to frames written at or after a time, or nil. For requests that the catalog has
@@ -151,8 +168,7 @@ func (s *Store) deletesSince(ctx context.Context, written int64, tenants []*head
 	if err != nil {
 		return nil, err
 	}
-	known := s.deletes.known()
-	list = slices.DeleteFunc(list, func(t catalog.Tombstone) bool { return !known.Later[t.ID].IsZero() })
+	list = slices.DeleteFunc(list, s.deletes.known().FlushedFor)
 	for _, m := range tenants {
 		dropped, err := s.catalog.LastDroppedReceipt(ctx, m.ID)
 		if err != nil {
@@ -166,7 +182,7 @@ func (s *Store) deletesSince(ctx context.Context, written int64, tenants []*head
 }
 
 // settleDeleted follows the reading of a segment. It drops the series of erased tenants from memory, and saves a copy of the
-// segment if samples were left out only because their delete requests are unknown.
+// segment if samples were left out of a tenant whose requests are not all listed.
 func (s *Store) settleDeleted(segment uint64, d *head.Deletes) error {
 	if d == nil {
 		return nil

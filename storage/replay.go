@@ -206,12 +206,7 @@ func (s *Store) replaySegment(ctx context.Context, seq uint64, later, newest boo
 	s.waitLocked(g)
 	s.mu.Unlock()
 	if !g.logOnly.Load() {
-		r := g.reader.Load()
-		err := s.readSegment(ctx, g.Generation, newest, r)
-		if r.Deletes != nil && len(r.Deletes.Removed) > 0 { // Memory still has the labels of the deleted series.
-			s.unload(g)
-		}
-		return err
+		return s.readSegment(ctx, g.Generation, newest, g.reader.Load())
 	}
 	if newest { // Later it is not, and a torn end would count as damage.
 		_, err := wal.Replay(s.fs, s.walDir(), seq, true, func([]byte) error { return nil })
@@ -249,6 +244,7 @@ func checkPosition(done, oldest uint64) error {
 // readBack brings a generation that is only in the log into memory.
 func (s *Store) readBack(ctx context.Context, g *generation) error {
 	m, r := s.newMemory(g.seq)
+	g.readAt = s.catalog.Snapshot().Version()
 	if err := s.readSegment(ctx, m, g.broken() != nil, r); err != nil {
 		m.Retire(s.now())
 		return fmt.Errorf("reload WAL segment %d: %w", g.seq, err)

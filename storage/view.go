@@ -144,7 +144,7 @@ func (s *Store) View() (*head.View, error) {
 	}
 	all := make([]*head.Generation, 0, len(s.frozen)+1)
 	for _, g := range s.frozen {
-		if g.logOnly.Load() {
+		if g.logOnly.Load() || g.hasDeletedSeries() {
 			return nil, s.notReadBackLocked()
 		}
 		all = append(all, g.Generation)

@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"math"
 	"slices"
@@ -18,7 +19,22 @@ import (
 // KnownDeletes are the delete requests that some unflushed samples are known not to undo.
 type KnownDeletes struct {
 	Through int64                // All up to this version.
-	Later   map[string]time.Time // By ID.
+	Flushed map[string]time.Time // When the samples were flushed for later ones, by Tombstone.Key.
+}
+
+// Key identifies a request. Version 0.4.0 asks for a flush without the ID, so the key is then what the request selects.
+func (t *Tombstone) Key() string {
+	if t.ID != "" {
+		return t.ID
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %d %d %v", t.Tenant, t.MinT, t.MaxT, t.Matchers)))
+}
+
+// FlushedFor reports whether a request is in Flushed.
+func (k *KnownDeletes) FlushedFor(t Tombstone) bool {
+	_, found := k.Flushed[t.ID]
+	t.ID = ""
+	return found || k.Flushed[t.Key()].UnixMilli() >= t.Created
 }
 
 // ErrUnknownDelete means that the catalog has a request which is not among the KnownDeletes.
@@ -33,13 +49,15 @@ func (k *KnownDeletes) check(ctx context.Context, t *transaction) error {
 	if k == nil {
 		return nil
 	}
-	return each(ctx, t, "delete requests", func(row scanner) error {
-		var id string
-		if err := row.Scan(&id); err != nil || !k.Later[id].IsZero() {
+	if state, err := readTombstonesState(ctx, t); err != nil || state.Version <= k.Through {
+		return err
+	}
+	return eachTombstone(ctx, t, func(request *Tombstone, err error) error {
+		if err != nil || k.FlushedFor(*request) {
 			return err
 		}
 		return ErrUnknownDelete
-	}, `SELECT id FROM tombstones WHERE cause = ? AND seq > ?`, string(Deleted), k.Through)
+	}, `WHERE cause = ? AND seq > ?`, string(Deleted), k.Through)
 }
 
 // ReceiptsSince returns the delete requests that were created at or after a time in Unix milliseconds.
@@ -62,12 +80,12 @@ func (c *Catalog) withoutErased(ctx context.Context, t *transaction, list []obse
 	}
 	oldest := slices.MinFunc(list, func(a, b observedMetadata) int { return cmp.Compare(a.last, b.last) }).last
 	err := eachTombstone(ctx, t, func(request *Tombstone, err error) error {
-		if err == nil && request.Erases() {
+		if err == nil && request.Created >= oldest && request.Erases() {
 			list = slices.DeleteFunc(slices.Clone(list), func(m observedMetadata) bool { return m.key.tenant == request.Tenant && m.last <= request.Created })
 			c.ForgetMetadata(request.Tenant)
 		}
 		return err
-	}, `WHERE cause = ? AND min_t = ? AND created >= ?`, string(Deleted), int64(math.MinInt64), oldest)
+	}, `WHERE (done = 0 OR done >= ?) AND cause = ? AND min_t = ?`, oldest-series.DayMillis, string(Deleted), int64(math.MinInt64)) // done has an index, but another clock.
 	return list, err
 }
 

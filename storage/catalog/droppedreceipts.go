@@ -62,13 +62,21 @@ func dropTombstones(ctx context.Context, t *transaction, ids string, args ...any
 		return fmt.Errorf("delete old tombstones: %w", err)
 	}
 	for _, tenant := range slices.Sorted(maps.Keys(last)) {
-		before, err := readLastDropped(ctx, t, tenant)
-		if now := before.and(last[tenant]); err == nil && now != before {
-			err = writeBucketProperty(ctx, t, droppedPrefix+tenant, fmt.Sprintf(`{"seq":%d,"created":%d}`, now.Seq, now.Created))
-		}
-		if err != nil {
+		if err := raiseLastDropped(ctx, t, tenant, last[tenant]); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func raiseLastDropped(ctx context.Context, t *transaction, tenant string, d Dropped) error {
+	before, err := readLastDropped(ctx, t, tenant)
+	if err != nil || before.and(d) == before {
+		return err
+	}
+	text, err := json.Marshal(before.and(d))
+	if err != nil {
+		return err
+	}
+	return writeBucketProperty(ctx, t, droppedPrefix+tenant, string(text))
 }
