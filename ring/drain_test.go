@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"herringbone/storage"
 	"herringbone/storage/backup"
 	"herringbone/storage/catalog"
 	"herringbone/storage/seed"
@@ -165,7 +164,7 @@ func TestRestoredWALOnlyFillsGaps(t *testing.T) {
 		}
 		a.until("recovered", a.ring.checkRecovered)
 		c.wantAfterRecovery(map[string]map[int64]float64{"lost": {0: 2}, "overwritten": {0: 3}})
-		if n := countSetAside(a.dir, storage.KeptSuffix); n != 1 {
+		if n := countSetAside(a.dir, keptSuffix); n != 1 {
 			t.Errorf("%d segments were kept, want the one with the conflicting value", n)
 		}
 	})

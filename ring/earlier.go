@@ -32,6 +32,9 @@ const earlierSuffix = "-earlier-"
 // earlierPoll is how often a node looks for the result of RestoreWAL.
 const earlierPoll = 5 * time.Second
 
+// keptSuffix is appended to the name of a segment that has data which recovery does not restore.
+const keptSuffix = ".kept"
+
 // setAside renames the logs in a node's data directory that belong to places which others have now:
 // those of other shards, and its own if the node is new in its place. They are handed over later.
 func setAside(files fsys.FS, dir string, shard int, isNew bool) error {
@@ -89,7 +92,7 @@ func countSetAside(dir, suffix string) (n int) {
 func newEarlier(r *Ring, s *storage.Store, sink series.Sink) *earlier {
 	instrument.New(r.opts.Registerer, "herringbone_wal_").GaugeFunc("kept_segments",
 		"Number of old WAL segments that were renamed to *.kept, because they may have writes that recovery did not restore.",
-		func() float64 { return float64(countSetAside(r.opts.Dir, storage.KeptSuffix)) })
+		func() float64 { return float64(countSetAside(r.opts.Dir, keptSuffix)) })
 	return &earlier{
 		files: r.opts.Files, dir: r.opts.Dir, limits: r.opts.Limits, catalog: r.opts.Catalog,
 		source: s, exemplars: s, sink: sink, log: r.log, node: r.self.ID, standalone: !r.keeps(), more: s.SetAside(),
@@ -280,10 +283,10 @@ func (w *walRecovery) finishSegment(ctx context.Context, dir string, segment uin
 // keep renames a segment, so that it is neither recovered nor removed, and logs why.
 func (e *earlier) keep(dir string, segment uint64, why string, details ...any) error {
 	name := filepath.Join(dir, wal.Name(segment))
-	if err := e.files.Rename(name, name+storage.KeptSuffix); err != nil {
+	if err := e.files.Rename(name, name+keptSuffix); err != nil {
 		return fmt.Errorf("keep a segment of an old WAL: %w", err)
 	}
-	e.log.Warn(why, append(details, "saved_to", name+storage.KeptSuffix)...)
+	e.log.Warn(why, append(details, "saved_to", name+keptSuffix)...)
 	return e.files.SyncDir(dir)
 }
 

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"herringbone/storage"
 	"herringbone/storage/wal"
 )
 
@@ -139,7 +138,7 @@ func (c *cluster) readmit(n *node) {
 	n.until("done with its old WAL", func() error {
 		left, err := filepath.Glob(filepath.Join(n.dir, "*"+earlierSuffix+"*"))
 		for _, dir := range left {
-			if kept, _ := filepath.Glob(filepath.Join(dir, "*"+storage.KeptSuffix)); len(kept) == 0 {
+			if kept, _ := filepath.Glob(filepath.Join(dir, "*"+keptSuffix)); len(kept) == 0 {
 				return fmt.Errorf("%s is left", dir)
 			}
 			if segments, err := wal.List(quick, dir); err != nil || len(segments) > 0 {

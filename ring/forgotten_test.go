@@ -356,6 +356,26 @@ func TestMissedDeleteOnAFullDisk(t *testing.T) {
 	})
 }
 
+// A node that starts on a full disk has a generation without a file, which cannot be read again for a missed delete.
+func TestMissedDeleteAfterAStartOnAFullDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.append("deleted", 1)
+		a.crash()
+		b.deleteOrForget("deleted", a)
+		a.cutOff.Store(true)
+		a.disk.full.Store(true)
+		if err := a.open(); err != nil {
+			t.Fatal(err)
+		}
+		a.disk.full.Store(false)
+		a.append("kept", 1)
+		a.setCutOff(false)
+		time.Sleep(time.Minute)
+		a.expect(map[string]map[int64]float64{"kept": {1: 1}})
+	})
+}
+
 // Version 0.4.0 asks for a flush without the ID of the delete. That must not count as a missed delete, nor cover a later one.
 func TestDeleteWithoutAnID(t *testing.T) {
 	simulate(t, func(t *testing.T) {
@@ -390,31 +410,28 @@ func (b *hookedBucket) Create(ctx context.Context, name string) (bucket.Writer, 
 	return b.Bucket.Create(ctx, name)
 }
 
-// A tenant's samples in an old WAL are neither replayed nor recovered once the catalog has dropped a delete request that may apply to
-// them. A node that has answered the requests loses nothing.
+// Once the catalog has dropped a delete request that may apply to an old WAL, that is kept instead of recovered. A node's own
+// WAL is replayed in full.
 func TestOldWALNeedsAllLaterDeletes(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
 		e, _, dir := oldWAL(t)
-		a.append("a", 1)
-		b.append("answered", 1)
-		a.crash()
+		b.append("own", 1)
 		b.deleteOrForget("a", a)
 		for range 4 {
 			b.deleteOrForget(strings.Repeat("x", 1<<20), a)
 		}
 		b.crash()
-		if err := errors.Join(a.open(), b.open()); err != nil {
+		if err := b.open(); err != nil {
 			t.Fatal(err)
 		}
-		a.append("later", 1)
 		e.catalog, e.source, e.exemplars, e.sink = b.catalog, b.store, b.store, b.store
-		if err := errors.Join(e.recoverWAL(t.Context(), dir), a.store.Flush(t.Context())); err != nil {
+		if err := e.recoverWAL(t.Context(), dir); err != nil {
 			t.Fatal(err)
 		}
-		b.expect(map[string]map[int64]float64{"answered": {1: 1}, "later": {1: 1}})
-		if kept, _ := filepath.Glob(filepath.Join(dir, "*"+storage.KeptSuffix)); len(kept) != 1 || countSetAside(a.dir, storage.KeptSuffix) != 1 {
-			t.Error("a segment was not kept")
+		b.expect(map[string]map[int64]float64{"own": {1: 1}})
+		if kept, _ := filepath.Glob(filepath.Join(dir, "*"+keptSuffix)); len(kept) != 1 {
+			t.Errorf("kept segments: %v", kept)
 		}
 	})
 }

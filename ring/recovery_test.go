@@ -17,7 +17,6 @@ import (
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
 
-	"herringbone/storage"
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
 	"herringbone/storage/wal"
@@ -302,7 +301,7 @@ func TestRecoveryKeepsWhatItDoesNotRestore(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				kept, err := filepath.Glob(filepath.Join(dir, "*"+storage.KeptSuffix))
+				kept, err := filepath.Glob(filepath.Join(dir, "*"+keptSuffix))
 				if err != nil || (len(kept) == 1) != (test.warning != "") {
 					t.Errorf("kept segments: %v, %v", kept, err)
 				}

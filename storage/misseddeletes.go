@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"math"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"herringbone/storage/catalog"
 	"herringbone/storage/head"
 	"herringbone/storage/series"
-	"herringbone/storage/wal"
 )
 
 // A delete makes Neighbours flush first, but not those that were forgotten or had stopped cleanly. Such a node applies the delete
@@ -24,23 +22,10 @@ type deleteTracker struct {
 	mu       sync.Mutex
 	checked  int64                // No delete up to this catalog version applies to memory.
 	answered map[string]time.Time // By catalog.Tombstone.Key.
-	bytes    int                  // Of the requests since one last flushed everything.
 }
 
 // answerLifetime bounds the memory for deletes that never commit. One that takes longer counts as missed, which only costs a flush.
 const answerLifetime = time.Hour
-
-// maxAnsweredBytes of requests make a node flush everything. That is well before the catalog drops them, after which a replay would
-// take them for missed ones.
-const maxAnsweredBytes = 256 << 10
-
-// count adds to the size of the answered requests, and returns the sum.
-func (d *deleteTracker) count(bytes int) int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.bytes = max(d.bytes+bytes, 0)
-	return d.bytes
-}
 
 func (d *deleteTracker) answer(key string) {
 	d.mu.Lock()
@@ -79,12 +64,6 @@ func (s *Store) flushForDelete(ctx context.Context, id string, t series.Tenant, 
 		return err
 	}
 	request := catalog.Tombstone{ID: id, Tenant: t, Matchers: q.Matchers, MinT: q.MinT, MaxT: q.MaxT}
-	if bytes := s.deletes.count(requestBytes(&request)); bytes >= maxAnsweredBytes {
-		if err := s.Flush(ctx); err != nil {
-			return err
-		}
-		s.deletes.count(-bytes)
-	}
 	s.deletes.answer(request.Key())
 	return nil
 }
@@ -126,17 +105,19 @@ func (s *Store) rejectMissedDeletes(ctx context.Context) error {
 
 // applyMissedDeletes leaves all samples only in the WAL, from which their flush reads them. Store.flushing is held.
 func (s *Store) applyMissedDeletes(ctx context.Context) error {
+	var frozen []*generation
 	err := s.checkDeletes(ctx, func() error {
 		err := s.Freeze()
 		s.mu.RLock()
-		frozen := slices.Clone(s.frozen)
+		frozen = slices.Clone(s.frozen)
+		loaded := slices.DeleteFunc(slices.Clone(frozen), func(g *generation) bool { return g.Empty() }) // An empty one may have no file.
 		s.mu.RUnlock()
-		for _, g := range frozen {
+		for _, g := range loaded {
 			s.unload(g)
 		}
 		return err
 	})
-	if series.DiskFull(err) { // The active generation follows when the others have freed space.
+	if series.DiskFull(err) && len(frozen) > 0 { // The active generation follows when those have freed space.
 		return nil
 	}
 	return err
@@ -158,8 +139,7 @@ func (s *Store) knownDeletes(g *generation) *catalog.KnownDeletes {
 	return known
 }
 
-// deletesSince returns the deletes that may apply to frames written at or after a time, or nil. For requests that the catalog has
-// dropped, it adds one without an ID that covers all of the tenant's samples.
+// deletesSince returns the deletes that may apply to frames of some tenants, written at or after a time, or nil.
 func (s *Store) deletesSince(ctx context.Context, written int64, tenants []*head.Tenant) (*head.Deletes, error) {
 	if written == math.MaxInt64 {
 		return nil, nil
@@ -168,42 +148,28 @@ func (s *Store) deletesSince(ctx context.Context, written int64, tenants []*head
 	if err != nil {
 		return nil, err
 	}
-	list = slices.DeleteFunc(list, s.deletes.known().FlushedFor)
 	for _, m := range tenants {
 		dropped, err := s.catalog.LastDroppedReceipt(ctx, m.ID)
 		if err != nil {
 			return nil, err
 		}
-		if dropped.Created >= written {
-			list = append(list, catalog.Tombstone{Tenant: m.ID, MinT: math.MinInt64, MaxT: math.MaxInt64, Seq: dropped.Seq, Created: dropped.Created})
+		if dropped.Created >= written { // The node may well have flushed for them, so its samples must stay.
+			s.log.Warn("some delete requests since this WAL segment was written are no longer listed; if this node was forgotten or away, send them again",
+				"tenant", m.ID, "since", time.UnixMilli(written).UTC())
 		}
 	}
-	return head.NewDeletes(list), nil
+	return head.NewDeletes(slices.DeleteFunc(list, s.deletes.known().FlushedFor)), nil
 }
 
-// settleDeleted follows the reading of a segment. It drops the series of erased tenants from memory, and saves a copy of the
-// segment if samples were left out of a tenant whose requests are not all listed.
-func (s *Store) settleDeleted(segment uint64, d *head.Deletes) error {
+// reportDeleted logs what the deletes have removed from a segment, and drops the series of erased tenants from memory.
+func (s *Store) reportDeleted(segment uint64, d *head.Deletes) {
 	if d == nil {
-		return nil
+		return
 	}
-	var unknown []series.Tenant
 	for t, n := range d.Removed {
 		s.log.Info("applied missed delete requests to a WAL segment", "segment", segment, "tenant", t, "samples", n)
 		if known := s.known.Tenant(t); known != nil && slices.ContainsFunc(d.Of(t), (*catalog.Tombstone).Erases) {
 			known.Forget()
 		}
-		if slices.ContainsFunc(d.Of(t), func(by *catalog.Tombstone) bool { return by.ID == "" }) {
-			unknown = append(unknown, t)
-		}
 	}
-	if len(unknown) == 0 {
-		return nil
-	}
-	name := filepath.Join(s.opts.Dir, UnflushedDir, filepath.Base(s.walDir()), wal.Name(segment)+KeptSuffix)
-	if err := wal.Copy(s.fs, s.walDir(), segment, name); err != nil {
-		return series.Classify(err)
-	}
-	s.log.Warn("left out samples that are older than the list of delete requests; the WAL segment was kept", "tenants", unknown, "saved_to", name)
-	return nil
 }

@@ -273,7 +273,8 @@ func (s *Store) readSegment(ctx context.Context, m *head.Generation, newest bool
 		return err
 	}
 	s.reportDamage(seq, report, r)
-	return errors.Join(s.settleDeleted(seq, r.Deletes), ctx.Err())
+	s.reportDeleted(seq, r.Deletes)
+	return ctx.Err()
 }
 
 func (s *Store) reportDamage(seq uint64, report wal.Report, r *head.RecordReader) {

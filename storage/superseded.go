@@ -21,9 +21,6 @@ import (
 // Its subdirectories are named after the WAL directories.
 const UnflushedDir = "unflushed"
 
-// KeptSuffix is appended to the name of a segment that has data which is not restored.
-const KeptSuffix = ".kept"
-
 // SetAside receives a value after the store has moved segments to UnflushedDir.
 func (s *Store) SetAside() <-chan struct{} { return s.setAside }
 

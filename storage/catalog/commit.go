@@ -607,7 +607,6 @@ const (
 )
 
 // trimReceipts drops the oldest completed delete requests of each tenant for which the edit completes one.
-// Only later requests displace one, which unreplicated nodes rely on to flush in time.
 func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 	trimmed := map[series.Tenant]bool{}
 	for _, changed := range w.Change.Tombstones {
@@ -617,7 +616,7 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 		trimmed[changed.Tenant] = true
 		err := dropTombstones(ctx, t, `SELECT id FROM (
 			SELECT id, SUM(LENGTH(matchers) + ?) OVER (
-				PARTITION BY hidden > 0 ORDER BY seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
+				PARTITION BY hidden > 0 ORDER BY done DESC, seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
 			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0) AS completed WHERE newer > ?`,
 			receiptRowBytes, string(changed.Tenant), string(Deleted), maxReceiptBytes)
 		if err != nil {

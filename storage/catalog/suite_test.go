@@ -70,7 +70,6 @@ func runSuite(t *testing.T, place func(t *testing.T) Open) {
 		{"any history of tombstones is that of a model", tombstoneHistory},
 		{"old receipts are forgotten", forgottenReceipts},
 		{"receipts are bounded", boundedReceipts},
-		{"a backlog displaces no later receipt", backlogOfReceipts},
 		{"which tombstones hide what", masks},
 		{"orphan candidates", orphanCandidates},
 		{"quarantine", suiteQuarantine},
@@ -1996,24 +1995,6 @@ func boundedReceipts(t *testing.T, open Open) {
 		if got, e := c.LastDroppedReceipt(t.Context(), tenant); got.Seq != want || errors.Join(err, e) != nil {
 			t.Errorf("the last dropped request of %s is %+v, want %d: %v", tenant, got, want, errors.Join(err, e))
 		}
-	}
-	wantSound(t, c)
-}
-
-// Requests that complete late do not displace a later one.
-func backlogOfReceipts(t *testing.T, open Open) {
-	now := time.UnixMilli(1_700_000_000_000)
-	c := open(t, clock(&now))
-	for _, id := range []string{"1", "2", "3"} {
-		commit(t, c, lay("add"+id, tombstone(id, strings.Repeat("x", maxReceiptBytes/2))))
-	}
-	commit(t, c, lay("later", tombstone("later", "m")))
-	for _, id := range []string{"later", "1", "2", "3"} {
-		now = now.Add(time.Second)
-		commit(t, c, Edit{Token: "lift" + id, Lift: []string{id}})
-	}
-	if _, err := c.Receipt(t.Context(), "later"); err != nil {
-		t.Error(err)
 	}
 	wantSound(t, c)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math"
 	"path/filepath"
 
 	"herringbone/storage/fsys"
@@ -356,25 +355,6 @@ func (e *evidence) keep(infix string, offset, length int64) (string, error) {
 		}
 		return path, nil
 	}
-}
-
-// Copy saves a segment durably under another path. It replaces an earlier copy, which may be incomplete.
-func Copy(files fsys.FS, dir string, seq uint64, path string) (err error) {
-	from, err := files.Open(filepath.Join(dir, Name(seq)))
-	if err != nil {
-		return fmt.Errorf("copy WAL segment %d: %w", seq, err)
-	}
-	defer func() { err = errors.Join(err, from.Close()) }()
-	if err = files.Remove(path); err == nil || errors.Is(err, fs.ErrNotExist) {
-		err = fsys.MkdirAll(files, filepath.Dir(path))
-	}
-	if err == nil {
-		err = (&evidence{files: files}).write(path, io.NewSectionReader(from, 0, math.MaxInt64))
-	}
-	if err != nil {
-		return fmt.Errorf("copy WAL segment %d: %w", seq, err)
-	}
-	return files.SyncDir(filepath.Dir(path))
 }
 
 // write leaves no file after an error, as far as it can be removed.
