@@ -27,6 +27,7 @@ import (
 	"herringbone/storage/fsys"
 	"herringbone/storage/seed"
 	"herringbone/storage/series"
+	"herringbone/storage/usage"
 )
 
 // neighbourNode is an unreplicated node that shares a catalog.
@@ -332,6 +333,20 @@ func TestMissedDeleteHidesLabels(t *testing.T) {
 		}
 		if err := a.store.Flush(t.Context()); err != nil || checks == 0 {
 			t.Errorf("%d files were written: %v", checks, err)
+		}
+	})
+}
+
+// A node that has missed a delete does not report the usage of those samples.
+func TestMissedDeleteHidesUsage(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.append("deleted", time.Now().UnixMilli())
+		a.halt()
+		b.deleteOrForget("deleted", a)
+		err := a.store.Usage(&usage.Meter{}, nil).Each(t.Context(), nil, 0, math.MaxInt32, func(*usage.Day) error { return nil })
+		if !errors.Is(err, series.ErrNotReady) {
+			t.Errorf("the report returned %v", err)
 		}
 	})
 }

@@ -170,6 +170,11 @@ func (u *Usage) EachWithDeleted(ctx context.Context, tenants []series.Tenant, fr
 type savedUsage func(ctx context.Context, tenants []series.Tenant, day int64, log string) ([]usage.Day, uint64, error)
 
 func (u *Usage) each(ctx context.Context, saved savedUsage, tenants []series.Tenant, from, to int64, fn func(*usage.Day) error) error {
+	if u.store.mayMissDeletes() {
+		if err := u.store.current(ctx, AllTenants); err != nil {
+			return err
+		}
+	}
 	memory := u.store.countUnflushed(tenants) // First: what is flushed meanwhile is told by the catalog, too.
 	today := series.Day(u.store.now().UnixMilli())
 	for day := max(from, today-catalog.UsageDays); day <= to && day <= today+1; day++ {
