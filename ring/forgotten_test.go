@@ -269,6 +269,9 @@ func TestForgottenNodeDoesNotUndoAnErasure(t *testing.T) {
 				})
 				b.deleteOrForget("other", a)
 				_, erased := b.store.EraseTenant(t.Context(), series.DefaultTenant)
+				for range 4 { // They overflow the list of requests.
+					b.deleteOrForget(strings.Repeat("x", 1<<20), a)
+				}
 				if restart {
 					a.crash()
 					a.cutOff.Store(false)
@@ -356,6 +359,9 @@ func TestMissedDeleteOnAFullDisk(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
 		a.setCutOff(true)
+		if err := a.store.Follow(2); err != nil { // The oldest generation is empty.
+			t.Fatal(err)
+		}
 		a.append("deleted", 1)
 		a.append("kept", 1)
 		if err := a.store.Freeze(); err != nil {

@@ -129,9 +129,9 @@ func (g *generation) hasDeletedSeries() bool {
 	return d != nil && len(d.Removed) > 0
 }
 
-// knownDeletes returns the deletes that the flush of a generation does not undo, or nil if there can be no others.
+// knownDeletes returns the deletes that the flush of a generation does not undo, or nil if it cannot undo any.
 func (s *Store) knownDeletes(g *generation) *catalog.KnownDeletes {
-	if !s.mayMissDeletes() {
+	if !s.mayMissDeletes() || g.Empty() {
 		return nil
 	}
 	known := s.deletes.known()
@@ -154,7 +154,7 @@ func (s *Store) deletesSince(ctx context.Context, written int64, tenants []*head
 			return nil, err
 		}
 		if dropped.Created >= written { // The node may well have flushed for them, so its samples must stay.
-			s.log.Warn("some delete requests since this WAL segment was written are no longer listed; if this node was forgotten or away, send them again",
+			s.log.Warn("some delete requests since this WAL segment was written are no longer listed; if this node has missed them, their samples reappear",
 				"tenant", m.ID, "since", time.UnixMilli(written).UTC())
 		}
 	}

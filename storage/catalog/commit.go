@@ -617,8 +617,9 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 		err := dropTombstones(ctx, t, `SELECT id FROM (
 			SELECT id, SUM(LENGTH(matchers) + ?) OVER (
 				PARTITION BY hidden > 0 ORDER BY done DESC, seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
-			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0) AS completed WHERE newer > ?`,
-			receiptRowBytes, string(changed.Tenant), string(Deleted), maxReceiptBytes)
+			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0) AS completed
+			WHERE newer > ? AND id NOT IN (SELECT value FROM bucket WHERE name = ?)`,
+			receiptRowBytes, string(changed.Tenant), string(Deleted), maxReceiptBytes, erasurePrefix+string(changed.Tenant))
 		if err != nil {
 			return err
 		}
