@@ -49,12 +49,12 @@ const tablesMost = 10 * time.Second
 // returned, and stay when the sample is flushed. The slice is the caller's, the
 // label names in it are shared: do not modify them.
 //
-// Errors: series.ErrNotReady before Replay and after Close.
+// Errors: those of View and of catalog.Catalog.Current.
 func (s *Store) Tables(t series.Tenant) ([]catalog.Table, error) {
 	union := tables{}
 	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
 	defer cancel()
-	if err := s.refreshLayout(ctx); err != nil {
+	if err := s.currentTables(ctx); err != nil {
 		return nil, err
 	}
 	view, err := s.viewWithOthers(ctx, t, func() ([]*head.Generation, error) {
@@ -70,20 +70,32 @@ func (s *Store) Tables(t series.Tenant) ([]catalog.Table, error) {
 		return nil, err
 	}
 	defer view.Close()
+	snapshot := s.catalog.Snapshot()
+	view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))
 	union.addView(view, t)
-	for _, table := range s.catalog.Snapshot().Tables(t) {
+	for _, table := range snapshot.Tables(t) {
 		union.add(table)
 	}
 	return union.sorted(), nil
 }
 
+// currentTables is Store.current without the need for a quorum. It keeps an erased tenant's tables from the name's next owner.
+func (s *Store) currentTables(ctx context.Context) error {
+	if err := s.catalog.Current(ctx); err != nil {
+		return err
+	}
+	return s.rejectMissedDeletes(ctx)
+}
+
 // Table returns the table of one metric, likewise; ok is false if there is none.
 func (s *Store) Table(t series.Tenant, metric string) (_ catalog.Table, ok bool, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
+	defer cancel()
+	if err := s.currentTables(ctx); err != nil {
+		return catalog.Table{}, false, err
+	}
 	if !s.AsksOthers(t) {
-		// In a cluster, a table can seem to be missing because the shard layout is stale.
-		if table, ok, err := s.localTable(t, metric); ok || err != nil || s.opts.Holds == nil {
-			return table, ok, err
-		}
+		return s.localTable(t, metric)
 	}
 	all, err := s.Tables(t)
 	i, ok := slices.BinarySearchFunc(all, metric, func(t catalog.Table, m string) int { return cmp.Compare(t.Metric, m) })
@@ -100,6 +112,8 @@ func (s *Store) localTable(t series.Tenant, metric string) (_ catalog.Table, ok 
 		return catalog.Table{}, false, err
 	}
 	defer view.Close()
+	snapshot := s.catalog.Snapshot()
+	view.DropFlushed(snapshot.ShardFlushed(s.opts.Shard))
 	union := catalog.Table{Tenant: t, Metric: metric}
 	for _, g := range view.Generations {
 		if m := g.Tenant(t); m != nil {
@@ -108,7 +122,7 @@ func (s *Store) localTable(t series.Tenant, metric string) (_ catalog.Table, ok 
 			}
 		}
 	}
-	if table, found := s.catalog.Snapshot().Table(t, metric); found {
+	if table, found := snapshot.Table(t, metric); found {
 		union, ok = union.Union(table), true
 	}
 	return union, ok, nil

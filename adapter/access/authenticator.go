@@ -44,6 +44,8 @@ const (
 	reportInterval = time.Minute
 	// modeValidity is how long the mode counts as current after the last read of a shared catalog.
 	modeValidity = pollInterval + 2*readTimeout
+	// RevocationDelay is the time after which every node that reaches the catalog has seen a change made on another node.
+	RevocationDelay = 10 * time.Second
 	// MaxStaleness is how long cached tokens remain valid while the catalog is unavailable.
 	MaxStaleness = time.Hour
 )
@@ -547,6 +549,9 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := g.confirmOwner(r.Context(), i, need); err != nil {
+		return nil, nil, err
+	}
 	if g.snapshot.Load().deleting(i.requested) {
 		// The tenant may have been created again, and clients do not retry a 403. After an error, the snapshot decides.
 		_ = g.refresh(r.Context(), time.Now())
@@ -557,6 +562,23 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 		return nil, nil, err
 	}
 	return r, func() { g.running.end(tracked) }, nil
+}
+
+var errOwnerInDoubt = &httpError{http.StatusServiceUnavailable, "cannot check whether the tenant has been deleted because the catalog is unavailable"}
+
+// confirmOwner returns an error if a name in the tenant header may have a new owner, who would see what this node remembers of
+// the previous one. A deletion takes at least RevocationDelay, so a read within that time has seen it start. Writes are exempt.
+func (g *Authenticator) confirmOwner(ctx context.Context, i *identity, need Requirement) error {
+	if !g.Shared || i.operator || i.tokenMode || need.Right == Write {
+		return nil
+	}
+	if k := g.snapshot.Load(); k != nil && time.Since(k.readAt) < RevocationDelay {
+		return nil
+	}
+	if g.refresh(ctx, time.Now()) != nil {
+		return errOwnerInDoubt
+	}
+	return nil
 }
 
 func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requirement, err error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"herringbone/adapter/access/accesstest"
+	"herringbone/storage/series"
 )
 
 func TestDeletionWaitsForOtherNodes(t *testing.T) {
@@ -85,5 +86,27 @@ func TestUnconfirmedModeRejectsTenantCredentials(t *testing.T) {
 		check("confirmed", 200)
 		time.Sleep(modeValidity + time.Second)
 		check("cut off", 503)
+	})
+}
+
+// A node that cannot read the catalog shows nothing to a name in the tenant header, because it may have a new owner.
+func TestDisconnectedNodeDoesNotServeADeletedTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		notes := &accesstest.Store{}
+		forgotten := false
+		g := start(t, &Authenticator{Configured: ByHeader, Shared: true, Forget: func(series.Tenant) { forgotten = true }}, notes)
+		reader := Requirement{Right: Read}
+		must(t, notes.UpdateAccess(t.Context(), deletedKeyPrefix+"a", func(string) (string, error) { return `{"request":"1"}`, nil }))
+		notes.Away = errors.New("cut off")
+		time.Sleep(RevocationDelay)
+		read, write := statusOf(g, reader, TenantHeader, "a"), statusOf(g, writing, TenantHeader, "a")
+		if operator := statusOf(g, Requirement{Right: Read, Operator: true}); read != 503 || write != 200 || operator != 200 {
+			t.Errorf("cut off: read %d, write %d, operator %d", read, write, operator)
+		}
+		notes.Away = nil
+		time.Sleep(time.Second)
+		if read := statusOf(g, reader, TenantHeader, "a"); read != 200 || !forgotten {
+			t.Errorf("connected again: read %d, previous owner forgotten: %t", read, forgotten)
+		}
 	})
 }

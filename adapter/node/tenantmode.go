@@ -48,7 +48,7 @@ func CachedMode(dir string) (access.Mode, error) {
 // openAccess determines the tenant mode, and loads tenants and tokens if the catalog is available.
 func (n *node) openAccess(ctx context.Context) error {
 	if n.dir.Catalog.Shared() {
-		n.routes.access.Settle, n.auth.Adopted = revocationDelay, n.cacheMode
+		n.routes.access.Settle, n.auth.Adopted = access.RevocationDelay, n.cacheMode
 		n.auth.Shared = true
 		if err := n.connectReports(); err != nil {
 			return err

@@ -18,9 +18,6 @@ import (
 	"herringbone/storage/series"
 )
 
-// revocationDelay is the time after which every node rejects a token that was revoked on another node.
-const revocationDelay = 10 * time.Second
-
 // accessAPI makes tenants and tokens. It is not called before the store is open.
 func (n *node) accessAPI() *access.API {
 	return &access.API{
