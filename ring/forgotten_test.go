@@ -120,6 +120,7 @@ func (n *neighbourNode) run() {
 	var loops sync.WaitGroup
 	loops.Go(func() { _ = n.store.Run(ctx) })
 	loops.Go(func() { _ = n.ring.answerNeighbours(ctx, n.ring.log, n.ring.calls.Load().ask) })
+	loops.Go(func() { _ = n.ring.reportAppliedDeletes(ctx, n.ring.log, n.ring.appliedDeletes) })
 	loops.Go(func() { look(ctx, n.catalog) })
 	loops.Go(func() {
 		for ctx.Err() == nil {
@@ -178,6 +179,15 @@ func (n *neighbourNode) deleteOrForget(name string, other *neighbourNode) {
 	}
 }
 
+// overflowRequests displaces the earlier delete requests that matched nothing, as far as all nodes have applied them.
+func (n *neighbourNode) overflowRequests(other *neighbourNode) {
+	for range 3 {
+		n.deleteOrForget(strings.Repeat("x", 3<<19), other)
+	}
+	time.Sleep(3 * heartbeat)
+	n.deleteOrForget("x", other)
+}
+
 // A node is cut off from the catalog, stops or crashes, is forgotten, and starts again with or without the catalog, while both
 // nodes write and delete. Each delete removes exactly the earlier writes.
 func TestForgottenNodeModel(t *testing.T) {
@@ -191,7 +201,7 @@ func TestForgottenNodeModel(t *testing.T) {
 
 func forgottenNodeWorld(t *testing.T, r *rand.Rand) {
 	a, b := newNeighbours(t)
-	written, deleted := map[int64]string{}, map[int64]bool{}
+	written, deleted, overflows := map[int64]string{}, map[int64]bool{}, 0
 	check := func(n *neighbourNode, complete bool) {
 		t.Helper()
 		got, err := n.read()
@@ -216,7 +226,7 @@ func forgottenNodeWorld(t *testing.T, r *rand.Rand) {
 		if a.store != nil && r.IntN(4) > 0 {
 			n = a
 		}
-		switch r.IntN(12) {
+		switch r.IntN(13) {
 		case 0, 1, 2, 3:
 			n.append(name, step)
 			written[step] = name
@@ -236,6 +246,10 @@ func forgottenNodeWorld(t *testing.T, r *rand.Rand) {
 				_ = a.ring.releaseNames(t.Context())
 			}
 			a.crash()
+		case 9:
+			if overflows++; overflows <= 2 { // Each takes a second of CPU time.
+				b.overflowRequests(a)
+			}
 		default:
 			start()
 		}
@@ -269,9 +283,7 @@ func TestForgottenNodeDoesNotUndoAnErasure(t *testing.T) {
 				})
 				b.deleteOrForget("other", a)
 				_, erased := b.store.EraseTenant(t.Context(), series.DefaultTenant)
-				for range 4 { // They overflow the list of requests.
-					b.deleteOrForget(strings.Repeat("x", 1<<20), a)
-				}
+				b.overflowRequests(a)
 				if restart {
 					a.crash()
 					a.cutOff.Store(false)
@@ -291,6 +303,34 @@ func TestForgottenNodeDoesNotUndoAnErasure(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A request stays listed while a node is away, and until that node has flushed without the samples.
+func TestMissedDeleteIsNotDisplaced(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.append("deleted", 1)
+		a.append("kept", 1)
+		time.Sleep(time.Second)
+		a.crash()
+		b.deleteOrForget("deleted", a)
+		b.overflowRequests(a)
+		objects := &hookedBucket{a.objects, sync.OnceFunc(func() {
+			if v := a.store.AppliedDeletes(); v != 0 {
+				t.Errorf("version %d counts as applied before the flush", v)
+			}
+		})}
+		a.objects = objects
+		if err := a.open(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		a.expect(map[string]map[int64]float64{"kept": {1: 1}})
+		b.deleteOrForget("x", a)
+		if dropped, err := b.catalog.LastDroppedReceipt(t.Context(), series.DefaultTenant); dropped.Seq == 0 || err != nil {
+			t.Errorf("the requests are still listed after the node has applied them: %v", err)
+		}
+	})
 }
 
 // A delete that commits during a flush of the samples that it covers does not wait for a forgotten node, so the flush must fail.
@@ -340,8 +380,8 @@ func TestMissedDeleteHidesLabels(t *testing.T) {
 	})
 }
 
-// A node that has missed a delete does not report the usage of those samples.
-func TestMissedDeleteHidesUsage(t *testing.T) {
+// A node that has missed a delete reports neither the usage nor the tables of those samples.
+func TestMissedDeleteHidesUsageAndTables(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)
 		a.append("deleted", time.Now().UnixMilli())
@@ -350,6 +390,12 @@ func TestMissedDeleteHidesUsage(t *testing.T) {
 		err := a.store.Usage(&usage.Meter{}, nil).Each(t.Context(), nil, 0, math.MaxInt32, func(*usage.Day) error { return nil })
 		if !errors.Is(err, series.ErrNotReady) {
 			t.Errorf("the report returned %v", err)
+		}
+		if list, err := a.store.Tables(series.DefaultTenant); !errors.Is(err, series.ErrNotReady) {
+			t.Errorf("tables: %v, %v", list, err)
+		}
+		if table, _, err := a.store.Table(series.DefaultTenant, "m"); !errors.Is(err, series.ErrNotReady) {
+			t.Errorf("table: %v, %v", table, err)
 		}
 	})
 }
@@ -439,9 +485,7 @@ func TestOldWALNeedsAllLaterDeletes(t *testing.T) {
 		e, _, dir := oldWAL(t)
 		b.append("own", 1)
 		b.deleteOrForget("a", a)
-		for range 4 {
-			b.deleteOrForget(strings.Repeat("x", 1<<20), a)
-		}
+		b.overflowRequests(a)
 		b.crash()
 		if err := b.open(); err != nil {
 			t.Fatal(err)

@@ -242,6 +242,30 @@ func (m *Member) answer(ctx context.Context, do answerer) error {
 	return errors.Join(errs...)
 }
 
+// reportAppliedDeletes keeps the catalog from dropping delete requests that this node may yet miss, until ctx ends. applied is
+// storage.Store.AppliedDeletes.
+func (m *Member) reportAppliedDeletes(ctx context.Context, log *slog.Logger, applied func() int64) error {
+	tries := work.Retry{What: "report of the applied delete requests", First: time.Second, Most: heartbeat, Log: log}
+	var reported int64
+	var reportedAt time.Time
+	for {
+		pause := heartbeat
+		if version := applied(); version > reported || time.Since(reportedAt) >= catalog.AppliedReportInterval {
+			if err := m.catalog.ReportAppliedDeletes(ctx, m.id, version); err == nil {
+				reported, reportedAt = version, time.Now()
+				tries.Succeeded()
+			} else if ctx.Err() == nil {
+				pause = tries.Failed(err)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(pause):
+		}
+	}
+}
+
 // forgetUnflushed ends the wait for what a node has in no file: it is lost for good. The error wraps
 // series.ErrInvalid if it is running, or has no such samples.
 func (m *Member) forgetUnflushed(ctx context.Context, name string) error {

@@ -85,6 +85,8 @@ type Ring struct {
 		list []*shardNodes
 	}
 
+	appliedDeletes func() int64 // storage.Store.AppliedDeletes, unless this node is a replica.
+
 	// What follows is of a node that keeps samples of a cluster.
 
 	store    atomic.Pointer[localStore] // See localStore.
@@ -220,6 +222,7 @@ func (r *Ring) Connect(o *storage.Options) {
 func (r *Ring) Serve(s *storage.Store) series.Sink {
 	if !r.keeps() {
 		r.calls.Store(&calls{ask: s.AnswerQuestion})
+		r.appliedDeletes = s.AppliedDeletes
 		r.earlier = newEarlier(r, s, s)
 		r.earlier.flushFrozen = s.FlushFrozen
 		if r.Member.catalog != nil && !r.clustered() {
@@ -285,6 +288,9 @@ func (r *Ring) Run(ctx context.Context) error {
 		run(r.keepCheckpoint)
 	case r.Member.catalog != nil: // The nodes of a cluster ask each other.
 		run(func(ctx context.Context) error { return r.answerNeighbours(ctx, r.log, r.calls.Load().ask) })
+		if slices.Contains(r.opts.About.Roles, "ingest") {
+			run(func(ctx context.Context) error { return r.reportAppliedDeletes(ctx, r.log, r.appliedDeletes) })
+		}
 	}
 	return g.Wait()
 }

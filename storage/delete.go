@@ -41,7 +41,7 @@ func (s *Store) Delete(ctx context.Context, t series.Tenant, minT, maxT int64, m
 	return s.delete(ctx, t, minT, maxT, matchers, false)
 }
 
-// delete is Delete. The erasure of a tenant is exempt from the limit on pending requests.
+// delete is Delete. The erasure of a tenant is exempt from the limits on requests.
 func (s *Store) delete(ctx context.Context, t series.Tenant, minT, maxT int64, matchers []*promlabels.Matcher, erasure bool) (catalog.Tombstone, error) {
 	defer s.note.settle(ctx, s.allFlushed)
 	var receipt catalog.Tombstone
@@ -178,7 +178,7 @@ func (d *deletion) commit(ctx context.Context) (receipt catalog.Tombstone, err e
 func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) {
 	none := catalog.Tombstone{}
 	before := d.catalog.Snapshot()
-	if err := d.checkPending(before); err != nil {
+	if err := d.checkLimits(ctx, before); err != nil {
 		return none, err
 	}
 	sum, err := d.count(ctx, before)
@@ -204,8 +204,8 @@ func (d *deletion) commitLocked(ctx context.Context) (catalog.Tombstone, error) 
 // maxPendingBytes bounds a tenant's delete requests that compaction has not completed. Every node holds them in memory.
 const maxPendingBytes = 4 << 20
 
-// checkPending returns an error if the request would exceed maxPendingBytes.
-func (d *deletion) checkPending(s *catalog.Snapshot) error {
+// checkLimits returns an error if the request would exceed maxPendingBytes, or too many are kept for a node that is away.
+func (d *deletion) checkLimits(ctx context.Context, s *catalog.Snapshot) error {
 	if d.erasure {
 		return nil
 	}
@@ -222,7 +222,7 @@ func (d *deletion) checkPending(s *catalog.Snapshot) error {
 		return series.Errorf(series.ErrLimit, "the pending delete requests of tenant %s would exceed %s: retry after compaction has completed them",
 			d.tombstone.Tenant, human.Bytes(maxPendingBytes))
 	}
-	return nil
+	return d.catalog.CheckUnapplied(ctx, d.tombstone.Tenant)
 }
 
 // requestBytes estimates the size of a delete request.

@@ -123,6 +123,17 @@ func (s *Store) applyMissedDeletes(ctx context.Context) error {
 	return err
 }
 
+// AppliedDeletes returns a catalog version up to which this node's WAL needs no delete request, or 0.
+func (s *Store) AppliedDeletes() int64 {
+	checked := s.deletes.version()
+	view, err := s.View() // It fails until the generations from before that version have been flushed.
+	if err != nil {
+		return 0
+	}
+	view.Close()
+	return checked
+}
+
 // hasDeletedSeries reports whether missed deletes have removed samples. Memory still has their labels, so it must not be queried.
 func (g *generation) hasDeletedSeries() bool {
 	d := g.reader.Load().Deletes

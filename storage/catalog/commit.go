@@ -606,7 +606,8 @@ const (
 	receiptRowBytes = 200
 )
 
-// trimReceipts drops the oldest completed delete requests of each tenant for which the edit completes one.
+// trimReceipts drops the oldest completed delete requests of each tenant for which the edit completes one. It ignores
+// those that a node has yet to apply.
 func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 	trimmed := map[series.Tenant]bool{}
 	for _, changed := range w.Change.Tombstones {
@@ -614,12 +615,16 @@ func (w *edition) trimReceipts(ctx context.Context, t *transaction) error {
 			continue
 		}
 		trimmed[changed.Tenant] = true
-		err := dropTombstones(ctx, t, `SELECT id FROM (
+		applied, err := leastApplied(ctx, t, w.Now)
+		if err != nil {
+			return err
+		}
+		err = dropTombstones(ctx, t, `SELECT id FROM (
 			SELECT id, SUM(LENGTH(matchers) + ?) OVER (
 				PARTITION BY hidden > 0 ORDER BY done DESC, seq DESC, id DESC ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS newer
-			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0) AS completed
+			FROM tombstones WHERE tenant = ? AND cause = ? AND done > 0 AND seq <= ?) AS completed
 			WHERE newer > ? AND id NOT IN (SELECT value FROM bucket WHERE name = ?)`,
-			receiptRowBytes, string(changed.Tenant), string(Deleted), maxReceiptBytes, erasurePrefix+string(changed.Tenant))
+			receiptRowBytes, string(changed.Tenant), string(Deleted), applied.Version, maxReceiptBytes, erasurePrefix+string(changed.Tenant))
 		if err != nil {
 			return err
 		}

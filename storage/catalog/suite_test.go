@@ -70,6 +70,7 @@ func runSuite(t *testing.T, place func(t *testing.T) Open) {
 		{"any history of tombstones is that of a model", tombstoneHistory},
 		{"old receipts are forgotten", forgottenReceipts},
 		{"receipts are bounded", boundedReceipts},
+		{"receipts are kept for a node that is away", unappliedReceipts},
 		{"which tombstones hide what", masks},
 		{"orphan candidates", orphanCandidates},
 		{"quarantine", suiteQuarantine},
@@ -1997,6 +1998,53 @@ func boundedReceipts(t *testing.T, open Open) {
 		}
 	}
 	wantSound(t, c)
+}
+
+// Requests that a node has not applied stay listed up to a limit, until it applies them or its report expires.
+func unappliedReceipts(t *testing.T, open Open) {
+	now, ctx := time.UnixMilli(1_700_000_000_000), t.Context()
+	c := open(t, clock(&now))
+	requests := 0
+	add := func(size int) {
+		requests++
+		id := number("", requests)
+		commit(t, c, lay("add"+id, tombstone(id, strings.Repeat("x", size))))
+		commit(t, c, Edit{Token: "lift" + id, Lift: []string{id}})
+	}
+	report := func(node string, version int64) {
+		t.Helper()
+		if err := c.ReportAppliedDeletes(ctx, node, version); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect := func(listed int, limit error) {
+		t.Helper()
+		list, err := c.Receipts(ctx, "default", 100)
+		if got := c.CheckUnapplied(ctx, "default"); len(list) != listed || err != nil || !errors.Is(got, limit) {
+			t.Fatalf("%d requests are listed, want %d (%v); the limit is %v, want %v", len(list), listed, err, got, limit)
+		}
+	}
+	report("away", 0)
+	report("slow", 0)
+	for range 4 {
+		expect(requests, nil)
+		add(maxUnappliedBytes / 4)
+	}
+	now = now.Add(MaxAbsence)
+	report("slow", 0)
+	expect(4, series.ErrLimit)
+	if err := c.CheckUnapplied(ctx, "other"); err != nil {
+		t.Errorf("another tenant: %v", err)
+	}
+	now = now.Add(AppliedReportInterval + time.Millisecond)
+	expect(4, series.ErrLimit)
+	report("slow", c.Snapshot().Version())
+	report("slow", 0)
+	add(1)
+	expect(2, nil)
+	if text, err := c.BucketProperty(ctx, appliedPrefix+"away"); text != "" || err != nil {
+		t.Errorf("the expired report is %q: %v", text, err)
+	}
 }
 
 func forgottenReceipts(t *testing.T, open Open) {

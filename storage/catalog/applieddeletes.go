@@ -1,0 +1,116 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"herringbone/storage/human"
+	"herringbone/storage/series"
+)
+
+// This file keeps delete requests for the unreplicated nodes that may have missed them. See "Missed deletes" in wal/FORMAT.md.
+
+const (
+	// appliedPrefix is followed by the ID of a node, and names the bucket property with its appliedDeletes.
+	appliedPrefix = "applied-deletes/"
+	// AppliedReportInterval is how often a node must repeat ReportAppliedDeletes.
+	AppliedReportInterval = 12 * time.Hour
+	// MaxAbsence is how long requests are kept for a node that has stopped reporting.
+	MaxAbsence = 14 * 24 * time.Hour
+	// maxUnappliedBytes bounds the requests of a tenant that are kept for such nodes.
+	maxUnappliedBytes = 32 << 20
+)
+
+// appliedDeletes is a node's last report.
+type appliedDeletes struct {
+	Version int64 `json:"version"` // Its WAL needs no request up to this catalog version.
+	Expires int64 `json:"expires"` // In Unix milliseconds.
+	node    string
+}
+
+// ReportAppliedDeletes keeps the requests after a catalog version listed for a node. A lower version than before only renews the report.
+func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version int64) error {
+	err := c.marked(ctx, func(t *transaction) error {
+		now, err := c.clock(ctx, t)
+		if err != nil {
+			return err
+		}
+		reports, err := readAppliedDeletes(ctx, t)
+		if err != nil {
+			return err
+		}
+		own := appliedDeletes{Version: version, Expires: now + (AppliedReportInterval + MaxAbsence).Milliseconds()}
+		for _, r := range reports {
+			if r.node == node {
+				own.Version = max(version, r.Version)
+			} else if r.Expires < now {
+				if _, err := t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, appliedPrefix+r.node); err != nil {
+					return err
+				}
+			}
+		}
+		text, err := json.Marshal(own)
+		if err != nil {
+			return err
+		}
+		return writeBucketProperty(ctx, t, appliedPrefix+node, string(text))
+	})
+	if err != nil {
+		return fmt.Errorf("report the applied delete requests: %w", err)
+	}
+	return nil
+}
+
+func readAppliedDeletes(ctx context.Context, t *transaction) (reports []appliedDeletes, err error) {
+	err = each(ctx, t, "applied delete requests", func(row scanner) error {
+		var name, text string
+		if err := row.Scan(&name, &text); err != nil {
+			return err
+		}
+		r := appliedDeletes{node: strings.TrimPrefix(name, appliedPrefix)}
+		if err := json.Unmarshal([]byte(text), &r); err != nil {
+			return series.Errorf(series.ErrCorrupt, "catalog is corrupt: bucket property %s: %w", name, err)
+		}
+		reports = append(reports, r)
+		return nil
+	}, `SELECT name, value FROM bucket WHERE name LIKE ? ORDER BY name`, appliedPrefix+"%")
+	return reports, err
+}
+
+// leastApplied returns the valid report with the lowest version. Without one, the version is math.MaxInt64.
+func leastApplied(ctx context.Context, t *transaction, now int64) (appliedDeletes, error) {
+	reports, err := readAppliedDeletes(ctx, t)
+	least := appliedDeletes{Version: math.MaxInt64}
+	for _, r := range reports {
+		if r.Expires >= now && r.Version < least.Version {
+			least = r
+		}
+	}
+	return least, err
+}
+
+// CheckUnapplied returns an error that wraps series.ErrLimit if too many requests of a tenant are kept for a node.
+func (c *Catalog) CheckUnapplied(ctx context.Context, tenant series.Tenant) error {
+	return c.look(ctx, func(t *transaction) error {
+		now, err := c.clock(ctx, t)
+		if err != nil {
+			return err
+		}
+		least, err := leastApplied(ctx, t, now)
+		if err != nil || least.node == "" {
+			return err
+		}
+		var size int64
+		err = t.QueryRow(ctx, `SELECT CAST(coalesce(sum(LENGTH(matchers) + ?), 0) AS BIGINT) FROM tombstones WHERE tenant = ? AND cause = ? AND seq > ?`,
+			receiptRowBytes, string(tenant), string(Deleted), least.Version).Scan(&size)
+		if err != nil || size < maxUnappliedBytes {
+			return err
+		}
+		return series.Errorf(series.ErrLimit, "node %s has not applied the last %s of delete requests of tenant %s: retry when it is running and has applied them, or after %s",
+			least.node, human.Bytes(maxUnappliedBytes), tenant, time.UnixMilli(least.Expires).UTC().Format(time.RFC3339))
+	})
+}
