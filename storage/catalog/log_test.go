@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"herringbone/storage/bucket"
 	"herringbone/storage/bucket/owner"
 	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
@@ -370,6 +372,37 @@ func TestInterruptedStartOfLog(t *testing.T) {
 }
 
 // A delete must still wait for a stopped node outside a cluster, or that node would flush the deleted samples later.
+// listHook calls afterEntries after each listing of the log entries.
+type listHook struct {
+	bucket.Bucket
+	afterEntries func() error
+}
+
+func (b listHook) List(ctx context.Context, prefix string, fn func(bucket.Info) error) error {
+	err := b.Bucket.List(ctx, prefix, fn)
+	if prefix == entryPrefix {
+		err = errors.Join(err, b.afterEntries())
+	}
+	return err
+}
+
+// The first checkpoint arrives just after a second node, which uses another endpoint of the bucket, has found no log.
+func TestSecondNodeDuringStartOfLog(t *testing.T) {
+	r := &logRig{t: t, bucket: &memoryBucket{objects: map[string][]byte{}}, database: sqlitePath(t)}
+	first := r.node()
+	var second *Catalog
+	r.bucket.onPut.Store(&putHook{copyPrefix, func(put func() error) (err error) {
+		o := r.options()
+		o.Log.Bucket, o.Log.Address = listHook{r.bucket, sync.OnceValue(put)}, "another endpoint"
+		second, err = r.open(r.database, o)
+		r.must(err)
+		return nil
+	}})
+	r.must(first.RaiseFormat(t.Context(), logFormat))
+	commit(t, first, Edit{Token: "first"})
+	commit(t, second, Edit{Token: "second"})
+}
+
 func TestNodesWithUnflushedSamplesAreRecovered(t *testing.T) {
 	r, c := newLogRig(t, sqlitePath(t))
 	for _, name := range []string{"node/in-checkpoint", "node/in-entry"} {

@@ -182,6 +182,11 @@ func (r *reconciler) startLog(ctx context.Context, floor *Position) error {
 	if err == nil && !r.view.covers(s.Log) && !r.interrupted() {
 		err = own.CheckNewest(ctx)
 	}
+	if errors.Is(err, owner.ErrNewerCopy) { // It may be the checkpoint of a node that is starting the log.
+		if now, err := r.objects.index(ctx); err != nil || now.highest > r.view.highest {
+			return thenAgain(err)
+		}
+	}
 	if owner.IsOwnershipError(err) || errors.Is(err, owner.ErrNewerCopy) {
 		return series.Errorf(ErrWrongHistory, "%w", err)
 	}
