@@ -9,17 +9,23 @@ import (
 	"strings"
 	"time"
 
+	"github.com/felixge/httpsnoop"
 	"golang.org/x/time/rate"
 
 	"herringbone/adapter/access"
 )
 
+// isRemoteWrite reports whether a request has the header of remote write.
+func isRemoteWrite(req *http.Request) bool {
+	return req.Header.Get("X-Prometheus-Remote-Write-Version") != ""
+}
+
 // writePathOf returns the path that a POST to an unknown one was meant for, or "" if it does not look like a write.
 func writePathOf(req *http.Request) string {
 	switch last := path.Base(req.URL.Path); {
-	case strings.HasSuffix(req.URL.Path, "/v1/metrics"):
+	case strings.HasSuffix(req.URL.Path, "/v1/metrics") && !isRemoteWrite(req):
 		return "/api/v1/otlp/v1/metrics"
-	case req.Header.Get("X-Prometheus-Remote-Write-Version") != "", last == "receive", last == "push", strings.HasSuffix(req.URL.Path, "/v1/write"):
+	case isRemoteWrite(req), last == "receive", last == "push", strings.HasSuffix(req.URL.Path, "/v1/write"):
 		return "/api/v1/write"
 	case last == "write":
 		return "/write"
@@ -37,12 +43,18 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			mux.ServeHTTP(w, req)
 			return
 		}
-		if _, pattern := mux.Handler(req); pattern == "" || canonicalPath(pattern) == "/api/v1/" {
+		reject := func(w http.ResponseWriter, code int, what string) {
 			wrongPath.Do(func() {
-				log.Warn("rejected a write to an unknown path; the client probably drops these samples", "path", fmt.Sprintf("%.200s", req.URL.Path), "use", right, "client", req.RemoteAddr)
+				log.Warn("rejected a write to a wrong path; the client probably drops these samples", "path", fmt.Sprintf("%.200s", req.URL.Path), "use", right, "client", req.RemoteAddr)
 			})
-			http.Error(w, fmt.Sprintf("%.200q does not accept writes: use %s", req.URL.Path, right), http.StatusNotFound)
+			http.Error(w, fmt.Sprintf("%.200q does not accept %s: use %s", req.URL.Path, what, right), code)
+		}
+		switch _, pattern := mux.Handler(req); {
+		case pattern == "" || canonicalPath(pattern) == "/api/v1/":
+			reject(w, http.StatusNotFound, "writes")
 			return
+		case isRemoteWrite(req) && canonicalPath(pattern) != right: // A client of another protocol may send the header too.
+			w = onUndecodable(w, func(w http.ResponseWriter, code int) { reject(w, code, "remote write") })
 		}
 		if t := req.Header.Get(access.TenantHeader); t != "" && t != "default" && !r.auth.ExplicitOff && r.auth.Loaded() && r.auth.Mode() == access.Off {
 			ignoredTenant.Do(func() {
@@ -51,5 +63,30 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			})
 		}
 		mux.ServeHTTP(w, req)
+	})
+}
+
+// onUndecodable returns a writer that replaces a response with status 400 or 415.
+func onUndecodable(w http.ResponseWriter, respond func(w http.ResponseWriter, code int)) http.ResponseWriter {
+	replaced := false
+	return httpsnoop.Wrap(w, httpsnoop.Hooks{
+		WriteHeader: func(next httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc {
+			return func(code int) {
+				if replaced = code == http.StatusBadRequest || code == http.StatusUnsupportedMediaType; replaced {
+					w.Header().Del("Content-Encoding")
+					respond(w, code)
+				} else {
+					next(code)
+				}
+			}
+		},
+		Write: func(next httpsnoop.WriteFunc) httpsnoop.WriteFunc {
+			return func(p []byte) (int, error) {
+				if replaced {
+					return len(p), nil
+				}
+				return next(p)
+			}
+		},
 	})
 }
