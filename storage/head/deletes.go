@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/tsdb/record"
 
 	"herringbone/storage/catalog"
@@ -71,9 +72,16 @@ func WriteTime(frame []byte) int64 {
 // Deletes are the delete requests that a RecordReader applies to the frames that precede them. One goroutine uses it at a time.
 type Deletes struct {
 	byTenant map[series.Tenant][]*catalog.Tombstone
+	byLabel  map[requiredLabel][]*catalog.Tombstone
 	bySeries map[*Chunks][]*catalog.Tombstone
 	// Removed counts the samples and exemplars that were left out.
 	Removed map[series.Tenant]int
+}
+
+// requiredLabel is a label that all series of a request have. It is empty if the request has no such label.
+type requiredLabel struct {
+	tenant series.Tenant
+	labels.Label
 }
 
 // NewDeletes returns nil if the list is empty.
@@ -81,11 +89,35 @@ func NewDeletes(list []catalog.Tombstone) *Deletes {
 	if len(list) == 0 {
 		return nil
 	}
-	d := &Deletes{byTenant: map[series.Tenant][]*catalog.Tombstone{}, bySeries: map[*Chunks][]*catalog.Tombstone{}, Removed: map[series.Tenant]int{}}
+	d := &Deletes{
+		byTenant: map[series.Tenant][]*catalog.Tombstone{}, byLabel: map[requiredLabel][]*catalog.Tombstone{},
+		bySeries: map[*Chunks][]*catalog.Tombstone{}, Removed: map[series.Tenant]int{},
+	}
 	for i, t := range list {
-		d.byTenant[t.Tenant] = append(d.byTenant[t.Tenant], &list[i])
+		key := requiredLabel{tenant: t.Tenant}
+		for _, m := range t.Matchers { // Choose the label with the fewest requests so far.
+			other := requiredLabel{t.Tenant, labels.Label{Name: m.Name, Value: m.Value}}
+			if m.Type == labels.MatchEqual && m.Value != "" && (key.Name == "" || len(d.byLabel[other]) < len(d.byLabel[key])) {
+				key = other
+			}
+		}
+		d.byTenant[t.Tenant], d.byLabel[key] = append(d.byTenant[t.Tenant], &list[i]), append(d.byLabel[key], &list[i])
 	}
 	return d
+}
+
+// matching returns the requests that select a series.
+func (d *Deletes) matching(t series.Tenant, ls labels.Labels) (found []*catalog.Tombstone) {
+	try := func(l labels.Label) {
+		for _, by := range d.byLabel[requiredLabel{t, l}] {
+			if by.HidesSeries(ls) {
+				found = append(found, by)
+			}
+		}
+	}
+	try(labels.Label{})
+	ls.Range(try)
+	return found
 }
 
 // Of returns the requests of a tenant.
@@ -99,12 +131,7 @@ func (o *Origin) deleted(t series.Tenant, s *Chunks, at int64) bool {
 	}
 	own, found := d.bySeries[s]
 	if !found {
-		ls := s.Labels()
-		for _, by := range d.byTenant[t] {
-			if by.HidesSeries(ls) {
-				own = append(own, by)
-			}
-		}
+		own = d.matching(t, s.Labels())
 		d.bySeries[s] = own
 	}
 	if !slices.ContainsFunc(own, func(by *catalog.Tombstone) bool { return by.MinT <= at && at <= by.MaxT && o.fields.stamp.precedes(by) }) {
