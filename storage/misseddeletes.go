@@ -99,7 +99,9 @@ func (s *Store) checkDeletes(ctx context.Context, missed func() error) error {
 func (s *Store) rejectMissedDeletes(ctx context.Context) error {
 	return s.checkDeletes(ctx, func() error {
 		s.wake()
-		return series.Errorf(series.ErrNotReady, "this node is applying delete requests that it has missed")
+		s.mu.RLock()
+		defer s.mu.RUnlock()
+		return s.awaitsFlushLocked("this node is applying delete requests that it has missed")
 	})
 }
 

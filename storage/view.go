@@ -153,7 +153,12 @@ func (s *Store) View() (*head.View, error) {
 }
 
 func (s *Store) notReadBackLocked() error {
-	err := series.Errorf(series.ErrNotReady, "some samples are only in the WAL and cannot be queried until they are flushed")
+	return s.awaitsFlushLocked("some samples are only in the WAL and cannot be queried until they are flushed")
+}
+
+// awaitsFlushLocked returns the error for a read that needs a flush first. It says why flushes fail, if they do.
+func (s *Store) awaitsFlushLocked(why string) error {
+	err := series.Errorf(series.ErrNotReady, "%s", why)
 	if s.failure.err != nil {
 		return fmt.Errorf("%w; flushes have been failing since %s: %w", err, s.failure.since.UTC().Format(time.RFC3339), s.failure.err)
 	}

@@ -142,6 +142,9 @@ func classifySQLite(err error) error {
 	case sqlite3.SQLITE_CANTOPEN: // The file is there: connectSQLite has made it.
 		return series.Errorf(series.ErrOverload, "%w (too many open files, or permission denied)", err)
 	}
+	if failure.Code() == sqlite3.SQLITE_IOERR_SHMSIZE {
+		return fmt.Errorf("%w (the disk is probably full)", err)
+	}
 	return err
 }
 
