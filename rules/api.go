@@ -76,7 +76,7 @@ func (m *Manager) states(ctx context.Context, groups []*Group) (map[string]*chec
 	var others []*Group
 	m.mu.Lock()
 	for _, g := range groups {
-		if r := m.runners[g.id]; r != nil {
+		if r := m.runners[g.id]; r != nil && r.group.deletion == g.deletion {
 			if c := r.latest.Load(); c != nil {
 				current := *c
 				current.Definition = "" // This node's version takes effect at the next slot.

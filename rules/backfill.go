@@ -96,6 +96,7 @@ func (m *Manager) serveBackfill(w http.ResponseWriter, r *http.Request, t series
 	if err != nil {
 		return err
 	}
+	g.deletion = m.opts.Deletions()[t]
 	g.identify(groups, g.rules[n["rule"]].key)
 	b := &backfill{Manager: m, group: g, rule: newRule(&g.rules[n["rule"]]), out: newOutput()}
 	sc := g.schedule(m.settings.Load())
@@ -155,7 +156,7 @@ func (b *backfill) run(ctx context.Context, first time.Time, steps int, step tim
 				return err
 			}
 		}
-		v, err := b.instantQuery(b.group.Tenant, b.rule)(ctx, b.rule.text, before.Add(time.Duration(i)*step))
+		v, err := b.instantQuery(b.group, b.rule)(ctx, b.rule.text, before.Add(time.Duration(i)*step))
 		if err != nil {
 			return queryError(err)
 		}
@@ -216,7 +217,7 @@ func queryError(err error) error {
 func (b *backfill) write(ctx context.Context) error {
 	out := b.out
 	if b.out = newOutput(); len(out.batch.Entries) > 0 {
-		written, err := b.opts.Sink.Append(ctx, b.group.Tenant, &out.batch)
+		written, err := b.store(ctx, b.group, &out.batch)
 		if err == nil {
 			_, err = rejections(&written)
 		}

@@ -124,22 +124,23 @@ func (c *checkpoint) byKey() map[string]savedRule {
 
 // checkpoints writes checkpoints to the catalog in batches. It is safe for concurrent use.
 type checkpoints struct {
-	catalog Catalog
-	saving  sync.Mutex // Held while the catalog is written.
+	catalog     Catalog
+	checkTenant func(context.Context, *Group) error
+	saving      sync.Mutex // Held while the catalog is written.
 
 	mu      sync.Mutex
 	unsaved map[string]*unsavedCheckpoint // By group ID.
 }
 
 type unsavedCheckpoint struct {
-	tenant series.Tenant
-	state  *checkpoint // nil deletes the checkpoint.
+	group *Group
+	state *checkpoint // nil deletes the checkpoint.
 }
 
 func (s *checkpoints) put(g *Group, c *checkpoint) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unsaved[g.id] = &unsavedCheckpoint{g.Tenant, c}
+	s.unsaved[g.id] = &unsavedCheckpoint{g, c}
 }
 
 // discard ensures that no checkpoint of a tenant that was put earlier is written later. The empty tenant stands for all.
@@ -148,7 +149,7 @@ func (s *checkpoints) discard(t series.Tenant) {
 	defer s.saving.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.unsaved, func(_ string, u *unsavedCheckpoint) bool { return t == "" || u.tenant == t })
+	maps.DeleteFunc(s.unsaved, func(_ string, u *unsavedCheckpoint) bool { return t == "" || u.group.Tenant == t })
 }
 
 func (s *checkpoints) pending() map[string]*unsavedCheckpoint {
@@ -169,7 +170,13 @@ func (s *checkpoints) save(ctx context.Context) error {
 	rows := make([]catalog.RuleCheckpoint, 0, len(batch))
 	var large [][]catalog.RuleCheckpoint
 	for id, u := range batch {
-		row := catalog.RuleCheckpoint{ID: id, Tenant: u.tenant}
+		if err := s.checkTenant(ctx, u.group); temporary(err) {
+			return err
+		} else if err != nil {
+			s.remove(id, u)
+			continue
+		}
+		row := catalog.RuleCheckpoint{ID: id, Tenant: u.group.Tenant}
 		if u.state != nil {
 			text, err := json.Marshal(u.state)
 			if err != nil {
@@ -191,15 +198,20 @@ func (s *checkpoints) save(ctx context.Context) error {
 			errs = append(errs, err)
 			continue
 		}
-		s.mu.Lock()
 		for _, row := range rows {
-			if s.unsaved[row.ID] == batch[row.ID] {
-				delete(s.unsaved, row.ID)
-			}
+			s.remove(row.ID, batch[row.ID])
 		}
-		s.mu.Unlock()
 	}
 	return errors.Join(errs...)
+}
+
+// remove drops an unsaved checkpoint, unless a later one has replaced it.
+func (s *checkpoints) remove(id string, u *unsavedCheckpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsaved[id] == u {
+		delete(s.unsaved, id)
+	}
 }
 
 // load returns the latest checkpoints of the groups that have one, and the groups whose checkpoint is unreadable.
@@ -218,7 +230,7 @@ func (s *checkpoints) load(ctx context.Context, groups []*Group) (found map[stri
 		row, exists := rows[g.id]
 		c := new(checkpoint)
 		switch u := unsaved[g.id]; {
-		case u != nil && (u.state == nil || u.state.Slot.UnixMilli() >= row.Slot):
+		case u != nil && u.group.deletion == g.deletion && (u.state == nil || u.state.Slot.UnixMilli() >= row.Slot):
 			found[g.id] = u.state
 		case !exists:
 		case json.Unmarshal([]byte(row.State), c) != nil || c.Format != checkpointFormat:

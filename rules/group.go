@@ -42,6 +42,7 @@ type Group struct {
 
 	fromFile   bool
 	id         string
+	deletion   string // The tenant's entry in series.Deletions when the group was loaded. The group ends when that changes.
 	definition string // RuleGroup as YAML.
 	size       int64  // expandedSize, plus selectors and metered templates. Zero for a group from a file.
 	rules      []ruleDefinition

@@ -149,7 +149,7 @@ func (r *runner) evaluate(ctx context.Context, l *lane, t *task) {
 	}()
 	e := &evaluation{
 		Settings: r.settings.Load(), slot: t.slot, offset: r.schedule.offset, limit: r.group.Limit, tenant: tenant,
-		maxAlerts: r.opts.Limits(tenant).AlertsPerRule, query: r.instantQuery(tenant, rule), yield: func() { t.turn.yield(ctx) },
+		maxAlerts: r.opts.Limits(tenant).AlertsPerRule, query: r.instantQuery(r.group, rule), yield: func() { t.turn.yield(ctx) },
 	}
 	if !r.group.fromFile {
 		e.memory = r.memory
@@ -191,7 +191,7 @@ func (r *runner) flush(ctx context.Context, l *lane, b *batch) {
 	var err error
 	if len(b.batch.Entries) > 0 {
 		writing, cancel := context.WithTimeout(ctx, writeTimeout)
-		written, err = r.opts.Sink.Append(writing, r.group.Tenant, &b.batch)
+		written, err = r.store(writing, r.group, &b.batch)
 		cancel()
 	}
 	b.settle(&written, classifyWrite(err))

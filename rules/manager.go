@@ -64,8 +64,9 @@ type Options struct {
 	// Available returns an error if the node cannot query or cannot write.
 	Available func(context.Context) error
 	Limits    func(series.Tenant) *limits.Limits
-	// Deleting returns the tenants that are being deleted.
-	Deleting func() []series.Tenant
+	// Deletions does no I/O. It may be out of date until ConfirmDeletions has returned nil.
+	Deletions        func() series.Deletions
+	ConfirmDeletions func(context.Context) error
 	// MultiTenant reports whether notifications need a label that identifies the tenant.
 	MultiTenant    func() bool
 	MaxConcurrency int // The number of rules that are evaluated at the same time. History gets another quarter.
@@ -138,15 +139,16 @@ type Manager struct {
 
 // view is the set of groups at one time. It is immutable.
 type view struct {
-	settings *Settings
-	version  catalog.RuleGroupsVersion
-	stored   map[catalog.RuleGroup]*Group // nil for a group that this version cannot parse.
-	deleting []series.Tenant
-	groups   []*Group // Sorted by namespace. Groups in files keep their order.
-	byID     map[string]*Group
-	writers  map[series.Tenant]map[string][]input
-	remote   sync.Map // A cache, from group ID to *remoteProgress.
-	inputs   sync.Map // A cache, from *ruleDefinition to []input.
+	settings  *Settings
+	version   catalog.RuleGroupsVersion
+	stored    map[catalog.RuleGroup]*Group // nil for a group that this version cannot parse.
+	deletions series.Deletions
+	storedAt  series.Deletions // When stored was last confirmed.
+	groups    []*Group         // Sorted by namespace. Groups in files keep their order.
+	byID      map[string]*Group
+	writers   map[series.Tenant]map[string][]input
+	remote    sync.Map // A cache, from group ID to *remoteProgress.
+	inputs    sync.Map // A cache, from *ruleDefinition to []input.
 }
 
 // New returns a Manager that does nothing until Run is called.
@@ -155,9 +157,9 @@ func New(o Options, s Settings) (*Manager, error) {
 		opts: o, runners: map[string]*runner{}, suspended: map[string]*runner{}, notifier: newNotifier(o.Registerer, o.Logger),
 		liveCapacity: newCapacity(o.MaxConcurrency), historyCapacity: newCapacity(o.MaxConcurrency / 4),
 		parsing: work.NewFairSemaphore(maxParsing, func(series.Tenant) int64 { return 1 }), senders: senders{log: o.Logger},
-		memory:      &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
-		checkpoints: &checkpoints{catalog: o.Catalog, unsaved: map[string]*unsavedCheckpoint{}},
+		memory: &stateMemory{limit: maxStateBytes, used: map[series.Tenant]int64{}},
 	}
+	m.checkpoints = &checkpoints{catalog: o.Catalog, checkTenant: m.checkTenant, unsaved: map[string]*unsavedCheckpoint{}}
 	m.view.Store(&view{})
 	m.metrics = newMetrics(m)
 	m.senderFor = m.notifier.sender
@@ -183,24 +185,32 @@ func (m *Manager) refresh(ctx context.Context) (*view, error) {
 	m.refreshing.Lock()
 	defer m.refreshing.Unlock()
 	old := m.view.Load()
-	// A tenant's groups are deleted before its mark is, so the marks have to be read first.
-	v := &view{settings: m.settings.Load(), deleting: m.opts.Deleting(), version: old.version, stored: old.stored}
+	// A tenant's groups are deleted before its deletion finishes, so the deletions have to be read first.
+	v := &view{settings: m.settings.Load(), deletions: m.opts.Deletions(), version: old.version, stored: old.stored, storedAt: old.storedAt}
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
 	rows, version, err := m.opts.Catalog.RuleGroups(ctx, old.version)
+	if err == nil {
+		v.storedAt = v.deletions
+	}
 	switch {
 	case err == nil && version != old.version:
 		v.version, v.stored = version, m.parseStored(rows, old.stored)
-	case v.settings == old.settings && slices.Equal(v.deleting, old.deleting):
+	case v.settings == old.settings && maps.Equal(v.deletions, old.deletions) && maps.Equal(v.storedAt, old.storedAt):
 		return old, err
 	}
-	stored := slices.DeleteFunc(slices.Collect(maps.Values(v.stored)), func(g *Group) bool { return g == nil })
+	stored := slices.DeleteFunc(slices.Collect(maps.Values(v.stored)), func(g *Group) bool { return g == nil || v.storedAt[g.Tenant] != v.deletions[g.Tenant] })
 	slices.SortFunc(stored, func(a, b *Group) int { return cmp.Compare(a.Name, b.Name) })
-	v.groups = slices.DeleteFunc(slices.Concat(v.settings.Files, stored), func(g *Group) bool { return slices.Contains(v.deleting, g.Tenant) })
+	v.groups = ofCurrentTenants(slices.Concat(v.settings.Files, stored), v.deletions)
 	slices.SortStableFunc(v.groups, func(a, b *Group) int { return cmp.Compare(a.Namespace, b.Namespace) })
 	v.writers, v.byID = writersOf(v.groups), make(map[string]*Group, len(v.groups))
 	for _, g := range v.groups {
 		v.byID[g.id] = g
+	}
+	for t, id := range v.deletions {
+		if id != old.deletions[t] {
+			m.senders.tenants.Delete(t)
+		}
 	}
 	m.senders.track(v.groups)
 	m.view.Store(v)
@@ -242,34 +252,9 @@ func (m *Manager) Tenants() (list []series.Tenant) {
 	return slices.Compact(list)
 }
 
-// DeleteTenant stops a tenant's evaluations on this node, and deletes its stored groups and all of its alert state.
-// Options.Deleting must include the tenant, on all nodes.
-func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
-	if _, err := m.refresh(ctx); err != nil { // So that its groups are not started again.
-		return err
-	}
-	m.assigning.Lock()
-	stopped := m.stop(func(r *runner) bool { return r.group.Tenant == t })
-	m.assigning.Unlock()
-	for _, r := range stopped {
-		m.metrics.forget(r.group)
-		select {
-		case <-r.done:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	m.checkpoints.discard(t)
-	if err := m.opts.Catalog.DeleteRules(ctx, t); err != nil {
-		return err
-	}
-	_, err := m.refresh(ctx)
-	return err
-}
-
-func (m *Manager) instantQuery(t series.Tenant, r *rule) promrules.QueryFunc {
+func (m *Manager) instantQuery(g *Group, r *rule) promrules.QueryFunc {
 	return func(ctx context.Context, expr string, at time.Time) (result promql.Vector, err error) {
-		err = m.opts.Engine()(ctx, t, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
+		err = m.opts.Engine()(ctx, g.Tenant, expr, at, at, 0, func(v parser.Value, warnings annotations.Annotations) error {
 			switch v := v.(type) {
 			case promql.Vector:
 				result = slices.Clone(v)
@@ -285,6 +270,9 @@ func (m *Manager) instantQuery(t series.Tenant, r *rule) promrules.QueryFunc {
 			}
 			return r.accept(warnings)
 		})
+		if err == nil {
+			err = m.checkTenant(ctx, g)
+		}
 		return result, err
 	}
 }

@@ -208,7 +208,7 @@ func (n *notifier) send(ctx, running context.Context, client *http.Client, req *
 // notify queues alerts, which it may modify. With multi-tenancy it sets the tenant label, so that a tenant cannot raise or
 // resolve the alerts of another. The caller holds r.state.
 func (r *runner) notify(s *Settings, rule *ruleDefinition, alerts []*promrules.Alert) {
-	if len(alerts) == 0 {
+	if len(alerts) == 0 || r.deleted(r.group) {
 		return
 	}
 	name := r.opts.Limits(r.group.Tenant).Alertmanager

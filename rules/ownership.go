@@ -143,12 +143,11 @@ func (a *assignment) update(ctx context.Context) error {
 	var lost []*runner
 	for _, r := range a.stop(func(r *runner) bool {
 		g := v.byID[r.group.id]
-		return g == nil || g.definition != r.group.definition || g.schedule(v.settings) != r.schedule || !a.owns(g, held, p)
+		return g == nil || g.deletion != r.group.deletion || g.definition != r.group.definition || g.schedule(v.settings) != r.schedule || !a.owns(g, held, p)
 	}) {
 		switch g := v.byID[r.group.id]; {
-		case slices.Contains(v.deleting, r.group.Tenant):
+		case a.deleted(r.group):
 			a.metrics.forget(r.group)
-			a.checkpoints.discard(r.group.Tenant)
 		case g == nil:
 			a.metrics.forget(r.group)
 			r.retire(limited)
@@ -273,7 +272,7 @@ func (a *assignment) takeOver(ctx context.Context, groups []*Group) error {
 	for _, g := range groups {
 		from := saved[g.id]
 		a.mu.Lock()
-		if r := a.suspended[g.id]; r != nil && (from == nil || r.latest.Load().newer(from)) {
+		if r := a.suspended[g.id]; r != nil && r.group.deletion == g.deletion && (from == nil || r.latest.Load().newer(from)) {
 			from = r.latest.Load() // It could not be saved.
 		}
 		a.mu.Unlock()

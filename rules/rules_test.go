@@ -44,6 +44,7 @@ type world struct {
 	writes             int
 	reports            map[string]storedReport
 	leaseHolder        string
+	deletions, known   series.Deletions // In the catalog, and on the node.
 	checkpoints        map[string]catalog.RuleCheckpoint
 }
 
@@ -59,6 +60,16 @@ func (w *world) locked(f func()) error {
 	}
 	f()
 	return nil
+}
+
+func (w *world) knownDeletions() series.Deletions {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.known
+}
+
+func (w *world) confirmDeletions(context.Context) error {
+	return w.locked(func() { w.known = w.deletions })
 }
 
 func (w *world) setDown(down bool) {
@@ -192,7 +203,8 @@ func (w *world) run(group string, duty fixedDuty) (m *Manager, kill func()) {
 	m, err := New(Options{
 		Catalog: worldCatalog{world: w}, Engine: func() QueryFunc { return w.query }, Sink: w, Duty: dutyOf,
 		Available: func(context.Context) error { return w.locked(func() {}) }, Limits: func(series.Tenant) *limits.Limits { return &limits.Limits{} },
-		Deleting: func() []series.Tenant { return nil }, MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),
+		Deletions: w.knownDeletions, ConfirmDeletions: w.confirmDeletions,
+		MultiTenant: func() bool { return false }, MaxConcurrency: 2, Logger: slog.New(slog.DiscardHandler),
 	}, s)
 	if err != nil {
 		w.t.Fatal(err)

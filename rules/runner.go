@@ -202,7 +202,7 @@ func (r *runner) endOrphans(ctx context.Context, slot time.Time) {
 	clear(r.orphans)
 	r.state.Unlock()
 	if len(out.batch.Entries) > 0 {
-		if _, err := r.opts.Sink.Append(ctx, r.group.Tenant, &out.batch); err != nil {
+		if _, err := r.store(ctx, r.group, &out.batch); err != nil {
 			r.log.Warn("could not write staleness markers for removed rules", "err", err)
 		}
 	}

@@ -136,6 +136,8 @@ type snapshot struct {
 	tokens  map[string]*Token // By id.
 	tenants map[series.Tenant]*Tenant
 	deleted map[series.Tenant]string // See deletedKeyPrefix.
+	// deletions is deleted, and the tenants that are being deleted.
+	deletions series.Deletions
 	// readAt is when the snapshot was last confirmed to be current.
 	readAt time.Time
 }
@@ -218,49 +220,10 @@ func (k *snapshot) anyDeleting() bool {
 	return false
 }
 
-// Deletions returns LastDeletion for each name that has one, and inProgress for tenants that are being deleted.
-func (g *Authenticator) Deletions(inProgress string) map[series.Tenant]string {
-	all := map[series.Tenant]string{}
-	if k := g.snapshot.Load(); k != nil {
-		maps.Copy(all, k.deleted)
-		for name, t := range k.tenants {
-			if t.Deleting {
-				all[name] = inProgress
-			}
-		}
-	}
-	return all
-}
-
-// forgetDeleted calls Forget for the deletions that have started or finished between two reads of the catalog.
-func (g *Authenticator) forgetDeleted(before, now *snapshot) {
-	if g.Forget == nil || before == nil || before.version == now.version {
-		return
-	}
-	for name, t := range now.tenants {
-		if old := before.tenants[name]; t.Deleting && (old == nil || !old.Deleting) {
-			g.Forget(name)
-		}
-	}
-	for name, request := range now.deleted {
-		if before.deleted[name] != request {
-			g.Forget(name)
-		}
-	}
-}
-
 // Registered reports whether a tenant was created or has settings.
 func (g *Authenticator) Registered(name series.Tenant) bool {
 	k := g.snapshot.Load()
 	return k != nil && k.tenants[name] != nil
-}
-
-// LastDeletion returns the ID of the delete request with which a previous owner of the name was deleted, or "".
-func (g *Authenticator) LastDeletion(name series.Tenant) string {
-	if k := g.snapshot.Load(); k != nil {
-		return k.deleted[name]
-	}
-	return ""
 }
 
 // load returns the current contents of the catalog. before is the previous result, or nil.
@@ -283,6 +246,12 @@ func (g *Authenticator) load(ctx context.Context, before *snapshot) (*snapshot, 
 	for name, text := range a.Notes {
 		if err := next.add(name, text); err != nil {
 			return nil, series.Errorf(series.ErrCorrupt, "corrupt catalog entry %.200q: %w", name, err)
+		}
+	}
+	next.deletions = maps.Clone(next.deleted)
+	for name, t := range next.tenants {
+		if t.Deleting {
+			next.deletions[name] = series.Deleting
 		}
 	}
 	return next, nil
@@ -549,36 +518,21 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := g.confirmOwner(r.Context(), i, need); err != nil {
-		return nil, nil, err
+	if !i.operator && !i.tokenMode && need.Right != Write { // The name may have a new owner, who would see the old one's data.
+		if err := g.ConfirmDeletions(r.Context()); err != nil {
+			return nil, nil, err
+		}
 	}
 	if g.snapshot.Load().deleting(i.requested) {
 		// The tenant may have been created again, and clients do not retry a 403. After an error, the snapshot decides.
 		_ = g.refresh(r.Context(), time.Now())
 	}
-	r, tracked := g.running.begin(r, i, need)
+	r, tracked := g.running.begin(r, i, need, g.Deletions())
 	if err := g.snapshot.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.
 		g.running.end(tracked)
 		return nil, nil, err
 	}
 	return r, func() { g.running.end(tracked) }, nil
-}
-
-var errOwnerInDoubt = &httpError{http.StatusServiceUnavailable, "cannot check whether the tenant has been deleted because the catalog is unavailable"}
-
-// confirmOwner returns an error if a name in the tenant header may have a new owner, who would see what this node remembers of
-// the previous one. A deletion takes at least RevocationDelay, so a read within that time has seen it start. Writes are exempt.
-func (g *Authenticator) confirmOwner(ctx context.Context, i *identity, need Requirement) error {
-	if !g.Shared || i.operator || i.tokenMode || need.Right == Write {
-		return nil
-	}
-	if k := g.snapshot.Load(); k != nil && time.Since(k.readAt) < RevocationDelay {
-		return nil
-	}
-	if g.refresh(ctx, time.Now()) != nil {
-		return errOwnerInDoubt
-	}
-	return nil
 }
 
 func (g *Authenticator) reject(w http.ResponseWriter, r *http.Request, need Requirement, err error) {

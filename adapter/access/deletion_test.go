@@ -110,3 +110,22 @@ func TestDisconnectedNodeDoesNotServeADeletedTenant(t *testing.T) {
 		}
 	})
 }
+
+func TestMissedDeletionCancelsRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		notes := &accesstest.Store{}
+		g := start(t, &Authenticator{Configured: ByHeader}, notes)
+		running := map[string]context.Context{}
+		for _, tenant := range []string{"a", "b"} {
+			ctx, _, end, err := g.AdmitReader(t.Context(), tenant, "")
+			must(t, err)
+			defer end()
+			running[tenant] = ctx
+		}
+		must(t, notes.UpdateAccess(t.Context(), deletedKeyPrefix+"a", func(string) (string, error) { return `{"request":"1"}`, nil }))
+		must(t, g.Read(t.Context()))
+		if running["a"].Err() == nil || running["b"].Err() != nil {
+			t.Errorf("the deleted tenant's request: %v; another one: %v", running["a"].Err(), running["b"].Err())
+		}
+	})
+}

@@ -20,16 +20,17 @@ type inFlight struct {
 }
 
 type request struct {
-	identity *identity
-	need     Requirement
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	done     chan struct{}
+	identity  *identity
+	need      Requirement
+	deletions series.Deletions // When it was admitted.
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	done      chan struct{}
 }
 
 // begin returns r with the identity and with a context that recheck can cancel. The caller must call end.
-func (f *inFlight) begin(r *http.Request, i *identity, need Requirement) (*http.Request, *request) {
-	q := &request{identity: i, need: need, done: make(chan struct{})}
+func (f *inFlight) begin(r *http.Request, i *identity, need Requirement, deletions series.Deletions) (*http.Request, *request) {
+	q := &request{identity: i, need: need, deletions: deletions, done: make(chan struct{})}
 	q.ctx, q.cancel = context.WithCancelCause(withIdentity(r.Context(), i))
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,8 +60,21 @@ func (f *inFlight) recheck(k *snapshot) {
 	for q := range f.requests {
 		if err := k.stillAllows(q.identity, q.need); err != nil {
 			q.cancel(err)
+		} else if slices.ContainsFunc(q.identity.accessed(q.need), func(t series.Tenant) bool { return k.deletions[t] != q.deletions[t] }) {
+			q.cancel(errTenantReplaced)
 		}
 	}
+}
+
+// errTenantReplaced is a 503, because the request may come from the name's next owner.
+var errTenantReplaced = &httpError{http.StatusServiceUnavailable, "the tenant was deleted while the request was running"}
+
+// accessed returns the tenants whose data a request accesses, unless tenants are disabled. Some routes only manage tenants.
+func (i *identity) accessed(need Requirement) series.TenantSet {
+	if need.Operator || need.OfAll || i.anonymous {
+		return nil
+	}
+	return i.requested
 }
 
 const (
@@ -154,13 +168,7 @@ func (k *snapshot) stillAllows(i *identity, need Requirement) error {
 			return httpErrorf(http.StatusUnauthorized, "token %q has expired", token.Name)
 		}
 	}
-	if need.Operator || need.OfAll { // These routes manage tenants rather than access their data.
-		return nil
-	}
-	if i.anonymous { // Tenants are disabled.
-		return nil
-	}
-	for _, name := range i.requested {
+	for _, name := range i.accessed(need) {
 		if t := k.tenants[name]; t != nil && t.Deleting {
 			return httpErrorf(http.StatusForbidden, "tenant %s is being deleted", name)
 		}

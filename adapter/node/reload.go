@@ -15,7 +15,6 @@ import (
 
 	"herringbone/adapter/access"
 	"herringbone/adapter/config"
-	"herringbone/remote/forward"
 	"herringbone/storage/instrument"
 	"herringbone/storage/series"
 )
@@ -144,7 +143,7 @@ func (r *reloader) forgetDeletedTenants() {
 	if !gate.Loaded() {
 		return
 	}
-	if err := r.node.forward.DiscardDeleted(gate.Deletions(forward.Deleting)); err != nil {
+	if err := r.node.forward.DiscardDeleted(gate.Deletions()); err != nil {
 		r.node.log.Error("could not discard the forwarding queue of a deleted tenant", "err", err)
 	}
 }

@@ -55,11 +55,11 @@ func (n *node) openRules() error {
 	o := rules.Options{
 		Catalog: n.dir.Catalog, MaxConcurrency: n.cfg.Rules.MaxConcurrency, Registerer: n.registry, Logger: n.log,
 		Node: n.dir.Node, Cluster: n.cfg.Cluster.Replicas > 1, Address: n.cfg.Cluster.Address(), Peers: n.rulePeers.client,
-		Engine:      func() rules.QueryFunc { return n.promql.Load().Evaluate },
-		Duty:        func(name string) rules.Duty { return n.ring.Duty(name) },
-		Available:   n.canEvaluateRules,
-		Limits:      func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
-		Deleting:    n.deletingTenants,
+		Engine:    func() rules.QueryFunc { return n.promql.Load().Evaluate },
+		Duty:      func(name string) rules.Duty { return n.ring.Duty(name) },
+		Available: n.canEvaluateRules,
+		Limits:    func(t series.Tenant) *limits.Limits { return n.tenantLimits.Load().of(t) },
+		Deletions: n.auth.Deletions, ConfirmDeletions: n.auth.ConfirmDeletions,
 		MultiTenant: func() bool { return n.auth.Mode() != access.Off },
 	}
 	if n.pipeline != nil {
@@ -107,15 +107,6 @@ func (n *node) canEvaluateRules(ctx context.Context) error {
 		return err
 	}
 	return n.canWrite(ctx)
-}
-
-func (n *node) deletingTenants() (list []series.Tenant) {
-	for _, t := range n.auth.Tenants() {
-		if t.Deleting {
-			list = append(list, t.Name)
-		}
-	}
-	return list
 }
 
 // rules are the routes that manage rules. The query API serves their state.

@@ -50,12 +50,9 @@ func (l *lane) discard() (bytes int64, err error) {
 	return bytes, err
 }
 
-// Deleting is the value in the argument of DiscardDeleted for a tenant whose deletion has not finished.
-const Deleting = "deleting"
-
-// DiscardDeleted discards the samples of tenants that were deleted since the last call, also across restarts. deletions has
-// the ID of each name's last deletion, or Deleting. Calls must not overlap.
-func (f *Forwarder) DiscardDeleted(deletions map[series.Tenant]string) error {
+// DiscardDeleted discards the samples of tenants that were deleted since the last call, also across restarts. Calls must
+// not overlap.
+func (f *Forwarder) DiscardDeleted(deletions series.Deletions) error {
 	var errs []error
 	for _, q := range f.queues {
 		errs = append(errs, q.discardDeleted(deletions))
@@ -75,7 +72,7 @@ func (q *queue) discardDeleted(deletions map[series.Tenant]string) error {
 	}
 	for t, id := range deletions {
 		// Writes are rejected during a deletion, so what was queued after that belongs to the name's next owner.
-		if id == Deleting || id != seen[t] && seen[t] != Deleting {
+		if id == series.Deleting || id != seen[t] && seen[t] != series.Deleting {
 			if err := q.discard(t); err != nil {
 				return err
 			}

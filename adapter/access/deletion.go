@@ -1,0 +1,52 @@
+package access
+
+import (
+	"context"
+	"time"
+
+	"herringbone/storage/series"
+)
+
+// This file tells a node about deleted tenants, including those whose deletion it has missed entirely.
+
+// Deletions returns the deletions as last read. The caller must not modify them.
+func (g *Authenticator) Deletions() series.Deletions {
+	if k := g.snapshot.Load(); k != nil {
+		return k.deletions
+	}
+	return nil
+}
+
+// LastDeletion returns the ID of the delete request with which a previous owner of the name was deleted, or "".
+func (g *Authenticator) LastDeletion(name series.Tenant) string {
+	if k := g.snapshot.Load(); k != nil {
+		return k.deleted[name]
+	}
+	return ""
+}
+
+var errDeletionsUnknown = series.Errorf(series.ErrNotReady, "cannot check whether the tenant has been deleted because the catalog is unavailable")
+
+// ConfirmDeletions returns nil if Deletions has every deletion that has begun to erase data, and Forget has been called for it.
+// A deletion first waits for RevocationDelay, so the catalog is only read if the last read is older than that.
+func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
+	if k := g.snapshot.Load(); !g.Shared || k != nil && time.Since(k.readAt) < RevocationDelay {
+		return nil
+	}
+	if g.refresh(ctx, time.Now()) != nil { // Follow logs the cause.
+		return errDeletionsUnknown
+	}
+	return nil
+}
+
+// forgetDeleted calls Forget for the deletions that have started or finished between two reads of the catalog.
+func (g *Authenticator) forgetDeleted(before, now *snapshot) {
+	if g.Forget == nil || before == nil || before.version == now.version {
+		return
+	}
+	for name, id := range now.deletions {
+		if before.deletions[name] != id || before.deleted[name] != now.deleted[name] {
+			g.Forget(name)
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package rules
+
+import (
+	"context"
+
+	"herringbone/storage/series"
+)
+
+// This file keeps the rules of a deleted tenant from the next tenant with that name. A node that was suspended or disconnected
+// may miss the whole deletion, so a group checks its tenant whenever it has read or is about to write.
+
+// ofCurrentTenants returns copies of the groups with Group.deletion set, except those of tenants that are being deleted.
+func ofCurrentTenants(groups []*Group, deletions series.Deletions) (current []*Group) {
+	for _, g := range groups {
+		own := *g
+		if own.deletion = deletions[g.Tenant]; own.deletion != series.Deleting {
+			current = append(current, &own)
+		}
+	}
+	return current
+}
+
+// deleted reports whether the node knows that the tenant of a group has been deleted.
+func (m *Manager) deleted(g *Group) bool { return m.opts.Deletions()[g.Tenant] != g.deletion }
+
+// checkTenant returns an error if the tenant of a group has been deleted. The error is temporary if that is unknown.
+func (m *Manager) checkTenant(ctx context.Context, g *Group) error {
+	if err := m.opts.ConfirmDeletions(ctx); err != nil || !m.deleted(g) {
+		return err
+	}
+	return series.Errorf(series.ErrInvalid, "tenant %s has been deleted", g.Tenant)
+}
+
+// store writes the results of a group.
+func (m *Manager) store(ctx context.Context, g *Group, b *series.Batch) (series.Written, error) {
+	if err := m.checkTenant(ctx, g); err != nil {
+		return series.Written{}, err
+	}
+	return m.opts.Sink.Append(ctx, g.Tenant, b)
+}
+
+// DeleteTenant stops a tenant's evaluations on this node, and deletes its stored groups and all of its alert state.
+// Options.Deletions must have the tenant as series.Deleting.
+func (m *Manager) DeleteTenant(ctx context.Context, t series.Tenant) error {
+	if _, err := m.refresh(ctx); err != nil { // So that its groups are not started again.
+		return err
+	}
+	m.assigning.Lock()
+	stopped := m.stop(func(r *runner) bool { return r.group.Tenant == t })
+	m.assigning.Unlock()
+	for _, r := range stopped {
+		m.metrics.forget(r.group)
+		select {
+		case <-r.done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	m.checkpoints.discard(t)
+	if err := m.opts.Catalog.DeleteRules(ctx, t); err != nil {
+		return err
+	}
+	_, err := m.refresh(ctx)
+	return err
+}
