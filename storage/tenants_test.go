@@ -62,7 +62,7 @@ func TestUsageOfUnknownAndDeletedTenants(t *testing.T) {
 		t.Fatal("saving did not fail")
 	}
 	meter.RecordQuery(series.TenantSet{"deleted"}, 0, 0)
-	meter.Retire("deleted")
+	u.ConfirmDeletions = func(context.Context) error { meter.Retire("deleted"); return nil }
 	for range 2 {
 		if err := u.Store(t.Context()); err != nil {
 			t.Fatal(err)

@@ -138,6 +138,8 @@ func (s *Store) countUnflushed(tenants []series.Tenant) []*unflushedCounts {
 type Usage struct {
 	// Registered reports whether a tenant was created explicitly. It may be nil.
 	Registered func(series.Tenant) bool
+	// ConfirmDeletions returns nil once the meter has retired the usage of all deleted tenants. It may be nil.
+	ConfirmDeletions func(context.Context) error
 
 	store    *Store
 	meter    *usage.Meter
@@ -261,6 +263,11 @@ func (u *Usage) logError(err error) {
 
 // Store writes to the catalog what the meter has. It is not called while Run runs.
 func (u *Usage) Store(ctx context.Context) error {
+	if u.ConfirmDeletions != nil {
+		if err := u.ConfirmDeletions(ctx); err != nil {
+			return err
+		}
+	}
 	list, retry := u.meter.Unsaved()
 	if !retry {
 		u.token = ulid.Make().String()

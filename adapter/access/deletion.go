@@ -30,13 +30,20 @@ var errDeletionsUnknown = series.Errorf(series.ErrNotReady, "cannot check whethe
 // ConfirmDeletions returns nil if Deletions has every deletion that has begun to erase data, and Forget has been called for it.
 // A deletion first waits for RevocationDelay, so the catalog is only read if the last read is older than that.
 func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
-	if k := g.snapshot.Load(); !g.Shared || k != nil && time.Since(k.readAt) < RevocationDelay {
+	// The monotonic clock stands still while a machine is suspended, so the wall clock must agree.
+	if k := g.snapshot.Load(); !g.Shared || k != nil && max(time.Since(k.readAt), time.Since(k.readAt.Round(0))) < RevocationDelay {
 		return nil
 	}
-	if g.refresh(ctx, time.Now()) != nil { // Follow logs the cause.
-		return errDeletionsUnknown
+	read := make(chan error, 1)
+	go func() { read <- g.refresh(ctx, time.Now()) }() // It is shared with other callers, so it ignores cancellation.
+	select {
+	case <-ctx.Done():
+	case err := <-read: // Follow logs the cause of an error.
+		if err == nil {
+			return nil
+		}
 	}
-	return nil
+	return errDeletionsUnknown
 }
 
 // forgetDeleted calls Forget for the deletions that have started or finished between two reads of the catalog.

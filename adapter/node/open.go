@@ -99,7 +99,7 @@ func (n *node) open(ctx context.Context) error {
 		return fmt.Errorf("open store: %w", err)
 	}
 	n.store, n.usage = s, s.Usage(&n.meter, n.ring.Duty("usage").Held)
-	n.usage.Registered, n.meter.Exists = n.auth.Registered, n.usage.Exists
+	n.usage.Registered, n.usage.ConfirmDeletions, n.meter.Exists = n.auth.Registered, n.auth.ConfirmDeletions, n.usage.Exists
 	progress := s.Progress
 	n.life.progress.Store(&progress)
 	n.life.enter(phaseReplaying)
