@@ -25,6 +25,9 @@ func (g *Authenticator) LastDeletion(name series.Tenant) string {
 	return ""
 }
 
+// confirmTimeout limits how long a request waits for its 503 during a catalog outage.
+const confirmTimeout = 2 * time.Second
+
 var errDeletionsUnknown = series.Errorf(series.ErrNotReady, "cannot check whether the tenant has been deleted because the catalog is unavailable")
 
 // ConfirmDeletions returns nil if Deletions has every deletion that has begun to erase data, and Forget has been called for it.
@@ -38,6 +41,7 @@ func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
 	go func() { read <- g.refresh(ctx, time.Now()) }() // It is shared with other callers, so it ignores cancellation.
 	select {
 	case <-ctx.Done():
+	case <-time.After(confirmTimeout):
 	case err := <-read: // Follow logs the cause of an error.
 		if err == nil {
 			return nil
