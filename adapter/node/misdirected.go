@@ -9,23 +9,28 @@ import (
 	"strings"
 	"time"
 
-	"github.com/felixge/httpsnoop"
 	"golang.org/x/time/rate"
 
 	"herringbone/adapter/access"
 )
 
-// isRemoteWrite reports whether a request has the header of remote write.
+// isRemoteWrite reports whether a request has all headers of remote write. Some clients send those of version 1.0 for remote read too.
 func isRemoteWrite(req *http.Request) bool {
-	return req.Header.Get("X-Prometheus-Remote-Write-Version") != ""
+	version := req.Header.Get("X-Prometheus-Remote-Write-Version")
+	return version != "" && req.Header.Get("Content-Encoding") == "snappy" && strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-protobuf") &&
+		req.Header.Get("X-Prometheus-Remote-Read-Version") == "" &&
+		(canonicalPath(req.URL.Path) != "/api/v1/read" || strings.HasPrefix(version, "2.") || strings.HasPrefix(req.UserAgent(), "Prometheus/"))
 }
 
 // writePathOf returns the path that a POST to an unknown one was meant for, or "" if it does not look like a write.
 func writePathOf(req *http.Request) string {
-	switch last := path.Base(req.URL.Path); {
-	case strings.HasSuffix(req.URL.Path, "/v1/metrics") && !isRemoteWrite(req):
+	clean := path.Clean(req.URL.Path)
+	switch last := path.Base(clean); {
+	case isRemoteWrite(req):
+		return "/api/v1/write"
+	case strings.HasSuffix(clean, "/v1/metrics"), last == "otlp":
 		return "/api/v1/otlp/v1/metrics"
-	case isRemoteWrite(req), last == "receive", last == "push", strings.HasSuffix(req.URL.Path, "/v1/write"):
+	case req.Header.Get("X-Prometheus-Remote-Write-Version") != "", last == "receive", last == "push", strings.HasSuffix(clean, "/v1/write"):
 		return "/api/v1/write"
 	case last == "write":
 		return "/write"
@@ -43,18 +48,13 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			mux.ServeHTTP(w, req)
 			return
 		}
-		reject := func(w http.ResponseWriter, code int, what string) {
+		_, pattern := mux.Handler(req)
+		if pattern = canonicalPath(pattern); pattern == "" || pattern == "/api/v1/" || isRemoteWrite(req) && pattern != right {
 			wrongPath.Do(func() {
 				log.Warn("rejected a write to a wrong path; the client probably drops these samples", "path", fmt.Sprintf("%.200s", req.URL.Path), "use", right, "client", req.RemoteAddr)
 			})
-			http.Error(w, fmt.Sprintf("%.200q does not accept %s: use %s", req.URL.Path, what, right), code)
-		}
-		switch _, pattern := mux.Handler(req); {
-		case pattern == "" || canonicalPath(pattern) == "/api/v1/":
-			reject(w, http.StatusNotFound, "writes")
+			http.Error(w, fmt.Sprintf("%.200q does not accept this write: use %s", req.URL.Path, right), http.StatusNotFound)
 			return
-		case isRemoteWrite(req) && canonicalPath(pattern) != right: // A client of another protocol may send the header too.
-			w = onUndecodable(w, func(w http.ResponseWriter, code int) { reject(w, code, "remote write") })
 		}
 		if t := req.Header.Get(access.TenantHeader); t != "" && t != "default" && !r.auth.ExplicitOff && r.auth.Loaded() && r.auth.Mode() == access.Off {
 			ignoredTenant.Do(func() {
@@ -63,30 +63,5 @@ func (r *routes) reportMisdirected(mux *http.ServeMux) http.Handler {
 			})
 		}
 		mux.ServeHTTP(w, req)
-	})
-}
-
-// onUndecodable returns a writer that replaces a response with status 400 or 415.
-func onUndecodable(w http.ResponseWriter, respond func(w http.ResponseWriter, code int)) http.ResponseWriter {
-	replaced := false
-	return httpsnoop.Wrap(w, httpsnoop.Hooks{
-		WriteHeader: func(next httpsnoop.WriteHeaderFunc) httpsnoop.WriteHeaderFunc {
-			return func(code int) {
-				if replaced = code == http.StatusBadRequest || code == http.StatusUnsupportedMediaType; replaced {
-					w.Header().Del("Content-Encoding")
-					respond(w, code)
-				} else {
-					next(code)
-				}
-			}
-		},
-		Write: func(next httpsnoop.WriteFunc) httpsnoop.WriteFunc {
-			return func(p []byte) (int, error) {
-				if replaced {
-					return len(p), nil
-				}
-				return next(p)
-			}
-		},
 	})
 }

@@ -12,6 +12,7 @@ func TestAWriteToAWrongPathNamesTheRightOne(t *testing.T) {
 	for wrong, right := range map[string]string{
 		"/api/v1/receive": "/api/v1/write", "/prometheus/api/v1/receive": "/api/v1/write", "/api/prom/push": "/api/v1/write",
 		"/insert/0/prometheus/api/v1/write": "/api/v1/write", "/otel/v1/metrics": "/api/v1/otlp/v1/metrics", "/insert/0/influx/write": "/write",
+		"/api/v1/write/": "/api/v1/write", "/api/v1/otlp": "/api/v1/otlp/v1/metrics",
 	} {
 		if text := do(http.StatusNotFound, "acme", http.MethodPost, wrong, ""); !strings.Contains(text, "use "+right) {
 			t.Errorf("%s: %s", wrong, text)
@@ -20,21 +21,23 @@ func TestAWriteToAWrongPathNamesTheRightOne(t *testing.T) {
 	do(http.StatusNoContent, "acme", http.MethodPost, "/api/v1/push/influx/write", "m value=1")
 }
 
-func TestRemoteWriteToAnotherProtocolNamesTheRightPath(t *testing.T) {
+func TestRemoteWriteToAnotherRouteNamesTheRightPath(t *testing.T) {
 	h := tenantNode(t).routes.handler()
-	post := func(path, body string) *httptest.ResponseRecorder {
-		req, w := httptest.NewRequest(http.MethodPost, path, strings.NewReader(body)), httptest.NewRecorder()
-		req.Header = http.Header{"X-Prometheus-Remote-Write-Version": {"0.1.0"}, "Content-Type": {"application/x-protobuf"}, "X-Scope-Orgid": {"acme"}}
+	hinted := func(path, agent, encoding string) bool {
+		req, w := httptest.NewRequest(http.MethodPost, path, strings.NewReader("\x00")), httptest.NewRecorder()
+		req.Header = http.Header{
+			"X-Prometheus-Remote-Write-Version": {"0.1.0"}, "Content-Type": {"application/x-protobuf"}, "Content-Encoding": {encoding},
+			"User-Agent": {agent}, "X-Scope-Orgid": {"acme"},
+		}
 		h.ServeHTTP(w, req)
-		return w
+		return w.Code == http.StatusNotFound && strings.Contains(w.Body.String(), "use /api/v1/write")
 	}
-	for _, path := range []string{"/write", "/api/v1/read", "/api/v1/otlp/v1/metrics", "/api/v1/import", "/api/v1/write", "/api/v1/push"} {
-		w, want := post(path, "\xff\xff"), `"`+path+`" does not accept remote write: use /api/v1/write`+"\n"
-		if hinted := w.Body.String() == want; w.Code != http.StatusBadRequest || hinted == (canonicalPath(path) == "/api/v1/write") {
-			t.Errorf("%s: %d %q", path, w.Code, w.Body)
+	for _, path := range []string{"/write", "/api/v1/read", "/v1/metrics", "/api/v1/import", "/api/v1/labels", "/api/v1/write", "/api/v1/push"} {
+		if got := hinted(path, "Prometheus/3.0.0", "snappy"); got == (canonicalPath(path) == "/api/v1/write") {
+			t.Errorf("%s is rejected: %t", path, got)
 		}
 	}
-	if w := post("/write", "m value=1"); w.Code != http.StatusNoContent {
-		t.Errorf("line protocol with the header of remote write: %d %s", w.Code, w.Body)
+	if hinted("/write", "Telegraf", "") || hinted("/api/v1/read", "script", "snappy") {
+		t.Error("another protocol with a header of remote write is rejected")
 	}
 }
