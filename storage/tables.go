@@ -51,12 +51,17 @@ const tablesMost = 10 * time.Second
 //
 // Errors: those of View and of catalog.Catalog.Current.
 func (s *Store) Tables(t series.Tenant) ([]catalog.Table, error) {
-	union := tables{}
 	ctx, cancel := context.WithTimeout(context.Background(), tablesMost)
 	defer cancel()
 	if err := s.currentTables(ctx); err != nil {
 		return nil, err
 	}
+	return s.allTables(ctx, t)
+}
+
+// allTables is Tables after currentTables.
+func (s *Store) allTables(ctx context.Context, t series.Tenant) ([]catalog.Table, error) {
+	union := tables{}
 	view, err := s.viewWithOthers(ctx, t, func() ([]*head.Generation, error) {
 		theirs, err := s.opts.Others.Tables(ctx, t)
 		for _, list := range theirs {
@@ -97,7 +102,7 @@ func (s *Store) Table(t series.Tenant, metric string) (_ catalog.Table, ok bool,
 	if !s.AsksOthers(t) {
 		return s.localTable(t, metric)
 	}
-	all, err := s.Tables(t)
+	all, err := s.allTables(ctx, t)
 	i, ok := slices.BinarySearchFunc(all, metric, func(t catalog.Table, m string) int { return cmp.Compare(t.Metric, m) })
 	if err != nil || !ok {
 		return catalog.Table{}, false, err
