@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"math"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -329,6 +331,29 @@ func TestMissedDeleteIsNotDisplaced(t *testing.T) {
 		b.deleteOrForget("x", a)
 		if dropped, err := b.catalog.LastDroppedReceipt(t.Context(), series.DefaultTenant); dropped.Seq == 0 || err != nil {
 			t.Errorf("the requests are still listed after the node has applied them: %v", err)
+		}
+	})
+}
+
+func TestForgetDisk(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		forget := func(want int) {
+			t.Helper()
+			w := httptest.NewRecorder()
+			if b.ring.ServeForget(w, httptest.NewRequest(http.MethodPost, "/?disk="+a.ring.self.ID, nil)); w.Code != want {
+				t.Errorf("status %d, want %d: %s", w.Code, want, w.Body)
+			}
+		}
+		time.Sleep(time.Second)
+		forget(http.StatusBadRequest)
+		a.crash()
+		b.overflowRequests(a)
+		forget(http.StatusNoContent)
+		forget(http.StatusBadRequest)
+		b.deleteOrForget("x", a)
+		if dropped, err := b.catalog.LastDroppedReceipt(t.Context(), series.DefaultTenant); dropped.Seq == 0 || err != nil {
+			t.Errorf("the requests are still kept: %v", err)
 		}
 	})
 }

@@ -281,6 +281,8 @@ func (c *client) announce(ctx context.Context, to []Node) {
 func (r *Ring) ServeForget(w http.ResponseWriter, req *http.Request) {
 	name := req.FormValue("node")
 	switch {
+	case r.Member.catalog != nil && name == "" && req.FormValue("disk") != "":
+		respond(w, r.forgetDisk(req.Context(), req.FormValue("disk")))
 	case r.keeps():
 		respond(w, r.forget(req.Context(), name))
 	case r.Member.catalog != nil:

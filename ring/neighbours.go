@@ -290,3 +290,19 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 	}
 	return series.Errorf(series.ErrInvalid, "there is no node named %.100q with unflushed samples", name)
 }
+
+// forgetDisk stops keeping delete requests for the return of the data directory with an ID.
+func (m *Member) forgetDisk(ctx context.Context, id string) error {
+	running, err := m.catalog.Leases(ctx, namePrefix)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(running, func(l catalog.Lease) bool { return l.Holder == id }) {
+		return series.Errorf(series.ErrInvalid, "the node with disk %.100q is running, or was running less than 30 seconds ago", id)
+	}
+	found, err := m.catalog.ForgetAppliedDeletes(ctx, id)
+	if err == nil && !found {
+		return series.Errorf(series.ErrInvalid, "no delete requests are kept for disk %.100q", id)
+	}
+	return err
+}

@@ -65,6 +65,16 @@ func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version
 	return nil
 }
 
+// ForgetAppliedDeletes stops keeping requests for a node, and reports whether any were kept for it.
+func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found bool, err error) {
+	err = c.marked(ctx, func(t *transaction) error {
+		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, appliedPrefix+node))
+		found = found || n > 0
+		return err
+	})
+	return found, err
+}
+
 func readAppliedDeletes(ctx context.Context, t *transaction) (reports []appliedDeletes, err error) {
 	err = each(ctx, t, "applied delete requests", func(row scanner) error {
 		var name, text string
@@ -110,7 +120,8 @@ func (c *Catalog) CheckUnapplied(ctx context.Context, tenant series.Tenant) erro
 		if err != nil || size < maxUnappliedBytes {
 			return err
 		}
-		return series.Errorf(series.ErrLimit, "node %s has not applied the last %s of delete requests of tenant %s: retry when it is running and has applied them, or after %s",
+		return series.Errorf(series.ErrLimit, "node %s has not applied the last %s of delete requests of tenant %s: retry when it has, or after %s. "+
+			"If its disk is permanently lost, an administrator can forget it (POST /-/replicas/forget?disk=%[1]s)",
 			least.node, human.Bytes(maxUnappliedBytes), tenant, time.UnixMilli(least.Expires).UTC().Format(time.RFC3339))
 	})
 }

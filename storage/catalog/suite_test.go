@@ -2045,6 +2045,14 @@ func unappliedReceipts(t *testing.T, open Open) {
 	if text, err := c.BucketProperty(ctx, appliedPrefix+"away"); text != "" || err != nil {
 		t.Errorf("the expired report is %q: %v", text, err)
 	}
+	add(maxUnappliedBytes)
+	expect(3, series.ErrLimit)
+	for _, node := range []string{"slo", "slow"} {
+		if found, err := c.ForgetAppliedDeletes(ctx, node); found != (node == "slow") || err != nil {
+			t.Errorf("node %s was found: %t, %v", node, found, err)
+		}
+	}
+	expect(3, nil)
 }
 
 func forgottenReceipts(t *testing.T, open Open) {
