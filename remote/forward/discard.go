@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"time"
 
 	"herringbone/storage/fsys"
 	"herringbone/storage/human"
@@ -16,36 +17,40 @@ import (
 func (f *Forwarder) Discard(t series.Tenant) error {
 	var errs []error
 	for _, q := range f.queues {
-		errs = append(errs, q.discard(t))
+		errs = append(errs, q.discard(t, nil))
 	}
 	return errors.Join(errs...)
 }
 
-func (q *queue) discard(t series.Tenant) error {
+// discard spares the segments that were opened after the tenant's entry in deletions. A node that has missed the deletion may have some.
+func (q *queue) discard(t series.Tenant, deletions series.Deletions) error {
 	q.mu.Lock()
 	l := q.lanes[filepath.Join(q.dir, tenantLanesDir, string(t))]
 	q.mu.Unlock()
 	if l == nil {
 		return nil
 	}
-	size, err := l.discard()
+	size, err := l.discard(func(at time.Time) bool { return deletions.Before(t, at) })
 	if size > 0 {
 		q.log.Info("discarded the forwarding queue of a deleted tenant", "tenant", t, "size", human.Bytes(size))
 	}
 	return err
 }
 
-// discard removes all segments unsent, and returns their size.
-func (l *lane) discard() (bytes int64, err error) {
+// discard removes segments unsent, up to the first that was opened after the deletion, and returns their size.
+func (l *lane) discard(afterDeletion func(time.Time) bool) (bytes int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_ = l.closeSegment() // The writers see the error.
-	if l.cancel != nil {
-		l.cancel()
-	}
-	for len(l.closed) > 0 {
+	for len(l.closed) > 0 && !afterDeletion(l.closed[0].opened) {
+		if l.cancel != nil {
+			l.cancel()
+		}
+		mixed := afterDeletion(l.closed[0].written)
 		size, removeErr := l.removeOldest()
-		bytes, err = bytes+size, errors.Join(err, removeErr)
+		if bytes, err = bytes+size, errors.Join(err, removeErr); mixed {
+			l.queue.lose(size, "they share a segment with samples of a deleted tenant that had the same name", removeErr)
+		}
 	}
 	return bytes, err
 }
@@ -60,7 +65,7 @@ func (f *Forwarder) DiscardDeleted(deletions series.Deletions) error {
 	return errors.Join(errs...)
 }
 
-func (q *queue) discardDeleted(deletions map[series.Tenant]string) error {
+func (q *queue) discardDeleted(deletions series.Deletions) error {
 	name := filepath.Join(q.dir, queueDeletionsFile)
 	text, err := os.ReadFile(name)
 	if series.Exhausted(err) {
@@ -71,9 +76,9 @@ func (q *queue) discardDeleted(deletions map[series.Tenant]string) error {
 		seen = nil // Without a record, any deletion may be newer than the queued samples.
 	}
 	for t, id := range deletions {
-		// Writes are rejected during a deletion, so what was queued after that belongs to the name's next owner.
+		// A node that sees a deletion in progress rejects writes, so what was queued after that belongs to the name's next owner.
 		if id == series.Deleting || id != seen[t] && seen[t] != series.Deleting {
-			if err := q.discard(t); err != nil {
+			if err := q.discard(t, deletions); err != nil {
 				return err
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/golang/snappy"
+	"github.com/oklog/ulid/v2"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/prompb"
@@ -474,6 +475,36 @@ func TestDeletedTenantIsNotForwarded(t *testing.T) {
 		slices.Sort(lines)
 		if got := strings.Join(lines, ", "); got != "a __name__=new_owner, b __name__=other" || f.queues[0].bytes.Load() != 0 {
 			t.Errorf("delivered %s; %d bytes are queued", got, f.queues[0].bytes.Load())
+		}
+	})
+}
+
+// A node that has missed a deletion keeps the segments that it has opened since, and counts a mixed one as lost.
+func TestMissedDeletionSparesTheNextOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &fakeReceiver{status: func(string, int64) int { return http.StatusServiceUnavailable }}
+		f := startForwarder(t, forwardTo(t, noAddress, ""), to)
+		f.Forward("a", agedBatch(0, "old_owner"))
+		f.Forward("mixed", agedBatch(0, "old_owner"))
+		to.after(time.Minute)
+		f.Forward("mixed", agedBatch(0, "old_owner"))
+		id := ulid.Make().String()
+		to.after(time.Second)
+		f.Forward("a", agedBatch(0, "new_owner"))
+		f.Forward("mixed", agedBatch(0, "new_owner"))
+		for _, deletions := range []series.Deletions{{"a": id}, {"a": id, "mixed": id}} {
+			if err := f.DiscardDeleted(deletions); err != nil {
+				t.Fatal(err)
+			}
+			if lost := testutil.ToFloat64(f.queues[0].dropped); lost > 0 != (len(deletions) == 2) {
+				t.Errorf("%v: %v bytes count as lost", deletions, lost)
+			}
+		}
+		to.mu.Lock()
+		to.status = nil
+		to.mu.Unlock()
+		if lines, _ := to.after(time.Minute); strings.Join(lines, ", ") != "a __name__=new_owner" {
+			t.Errorf("delivered %v", lines)
 		}
 	})
 }

@@ -228,18 +228,20 @@ type lane struct {
 	dir   string
 	bytes atomic.Int64 // Changed only while mu is held.
 
-	mu     sync.Mutex
-	open   *wal.Segment // Or nil.
-	opened time.Time    // When open was created.
-	next   uint64       // Number of the next segment.
-	closed []segment    // Oldest first.
-	cancel func()       // Stops sending closed[0]; nil if it is not being sent.
+	mu      sync.Mutex
+	open    *wal.Segment // Or nil.
+	opened  time.Time    // When open was created.
+	written time.Time    // When a record was last added to it.
+	next    uint64       // Number of the next segment.
+	closed  []segment    // Oldest first.
+	cancel  func()       // Stops sending closed[0]; nil if it is not being sent.
 }
 
 type segment struct {
-	number uint64
-	bytes  int64
-	opened time.Time // Zero if an earlier run has left it.
+	number  uint64
+	bytes   int64
+	opened  time.Time // Zero if an earlier run has left it.
+	written time.Time
 }
 
 // load finds the segments that an earlier run has left.
@@ -253,7 +255,11 @@ func (l *lane) load() error {
 		if err != nil {
 			return err
 		}
-		l.closed, l.next = append(l.closed, segment{number: number, bytes: size}), number+1
+		info, err := os.Stat(filepath.Join(l.dir, wal.Name(number)))
+		if err != nil {
+			return err
+		}
+		l.closed, l.next = append(l.closed, segment{number: number, bytes: size, written: info.ModTime()}), number+1
 	}
 	l.updateSize()
 	return nil
@@ -275,6 +281,7 @@ func (l *lane) updateSize() {
 func (l *lane) add(records [][]byte) error {
 	l.mu.Lock()
 	s, err := l.openSegment()
+	l.written = time.Now()
 	var end int64
 	for _, r := range records {
 		if err == nil {
@@ -316,7 +323,7 @@ func (l *lane) closeSegment() error {
 		return nil
 	}
 	s := l.open
-	l.open, l.closed = nil, append(l.closed, segment{s.Seq(), s.Size(), l.opened})
+	l.open, l.closed = nil, append(l.closed, segment{s.Seq(), s.Size(), l.opened, l.written})
 	return s.Close()
 }
 

@@ -284,9 +284,3 @@ func ParseTenant(s string) (Tenant, error) {
 func isAlphanumeric(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 }
-
-// Deletions tell the successive owners of tenant names apart. A name has the ID of its last deletion, Deleting, or no entry.
-type Deletions map[Tenant]string
-
-// Deleting stands for a deletion that has not finished.
-const Deleting = "deleting"
