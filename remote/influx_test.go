@@ -97,6 +97,8 @@ func TestShowDatabases(t *testing.T) {
 	o, tenant := testOptions(&sampleLog{}), series.Tenant("a")
 	o.Tenant = func(*http.Request) (series.Tenant, error) { return tenant, nil }
 	o.Influx.Databases = []string{"configured"}
+	unconfirmed := false
+	o.Unconfirmed = func(context.Context) bool { return unconfirmed }
 	h := testHandler(t, o)
 	query := func(q string) string {
 		return sendTo(h, InfluxQueryPath, "application/x-www-form-urlencoded", "", []byte(url.Values{"q": {q}}.Encode())).Body.String()
@@ -112,7 +114,11 @@ func TestShowDatabases(t *testing.T) {
 	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
 		t.Errorf("another tenant sees %s", got)
 	}
-	tenant = "a"
+	tenant, unconfirmed = "a", true
+	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
+		t.Errorf("a tenant that may have been re-created sees %s", got)
+	}
+	unconfirmed = false
 	h.forgetTenant(tenant)
 	if got := query("SHOW DATABASES"); !strings.Contains(got, `"values":[["configured"]]`) {
 		t.Errorf("a re-created tenant sees %s", got)

@@ -83,7 +83,8 @@ func (h *handler) serveInfluxQuery(w http.ResponseWriter, r *http.Request) {
 		names := []string{r.FormValue("db")}
 		// Database names become label values, so those of other clients are hidden from a restricted one.
 		proxied := slices.ContainsFunc(slices.Collect(maps.Keys(r.Form)), func(name string) bool { return strings.HasPrefix(name, "extra_") })
-		if f, err := h.opts.Filter(r.Context()); err == nil && !f.Restricts() && !proxied {
+		unconfirmed := h.opts.Unconfirmed != nil && h.opts.Unconfirmed(r.Context())
+		if f, err := h.opts.Filter(r.Context()); err == nil && !f.Restricts() && !proxied && !unconfirmed {
 			names = append(names, h.databases.list(tenant)...)
 		}
 		names = append(names, h.opts.Influx.Databases...)

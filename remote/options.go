@@ -23,6 +23,8 @@ type Options struct {
 	Tenant func(*http.Request) (series.Tenant, error)
 	// Filter returns the series that the request may write. If it is nil, all are allowed.
 	Filter func(context.Context) (restrict.Filter, error)
+	// Unconfirmed, if not nil, reports whether what the handler remembers of a request's tenant may be that of a deleted one.
+	Unconfirmed func(context.Context) bool
 	// MaySkipRelabel returns an error unless a request may use RelabelHeader. If it is nil, no request may.
 	MaySkipRelabel func(*http.Request) error
 	// Registerer takes the handler's metrics; nil: they are not registered.

@@ -48,6 +48,8 @@ type Options struct {
 	AddShardsAfter time.Duration
 	// LimitsSeries reports whether a tenant has a limit on active series. It may be nil.
 	LimitsSeries func(series.Tenant) bool
+	// ConfirmDeletions returns an error unless this node knows which tenants have been deleted. See Disconnected.
+	ConfirmDeletions func(context.Context) error
 	// Files has the node's data directory, Dir. Limits are those of its store.
 	Files  fsys.FS
 	Dir    string

@@ -36,6 +36,7 @@ func (r *Ring) handler() http.Handler {
 	mux.HandleFunc("POST "+pathPrefix+"claim", r.serveAnyone(r.serveClaim))
 	mux.HandleFunc("POST "+pathPrefix+"fence", r.serveAnyone(r.serveFence))
 	mux.HandleFunc("GET "+pathPrefix+"epoch", r.serveAnyone(r.serveEpoch))
+	mux.HandleFunc("GET "+pathPrefix+"deletions", r.serveAnyone(r.serveDeletions))
 	mux.HandleFunc("POST "+pathPrefix+"leave", r.serveAnyone(r.serveLeave))
 	mux.Handle("/gossip/", r.gossip.handler())
 	if r.opts.Handler != nil {

@@ -41,7 +41,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	}
 	loops.Go(func() {
 		for sleep(ctx, pollEvery/2) {
-			m.renewAll()
+			m.renewAll(ctx)
 		}
 	})
 	loops.Go(func() {

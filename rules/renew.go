@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -13,7 +14,8 @@ const maxRenewal = 24 * time.Hour
 
 // renewAll keeps firing alerts from expiring in the Alertmanager while their rules cannot be evaluated. It needs neither
 // the store nor the catalog.
-func (m *Manager) renewAll() {
+func (m *Manager) renewAll(ctx context.Context) {
+	_ = m.opts.ConfirmDeletions(ctx) // During a catalog outage, tenants are assumed to exist.
 	v, p := m.view.Load(), m.peers.Load()
 	m.mu.Lock()
 	maps.DeleteFunc(m.suspended, func(id string, r *runner) bool {

@@ -39,6 +39,8 @@ type API struct {
 	Settle time.Duration
 	// Behind, if not nil, returns the nodes that may still accept tokens from before a version. See Authenticator.Report.
 	Behind func(ctx context.Context, version int64) ([]string, error)
+	// Disconnected, if not nil, returns the nodes that are running but fail Authenticator.ConfirmDeletions.
+	Disconnected func(context.Context) ([]string, error)
 }
 
 // TenantView is a tenant as the API shows it.
@@ -449,19 +451,24 @@ func (a *API) revokeAccess(ctx context.Context, name series.Tenant) error {
 // laggingNodeTimeout limits how long a deletion waits for other nodes after Settle.
 const laggingNodeTimeout = 15 * time.Second
 
-// awaitNodes waits until every node that accepts writes has read the version in which the tenant is marked.
+// awaitNodes waits until every node that accepts writes has read the version in which the tenant is marked. In header mode,
+// a node accepts them for the whole of an outage, so only those that are known to be running are waited for.
 func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64) error {
-	if a.Behind == nil || a.Gate.Mode() != ByToken {
+	lagging, message := a.Disconnected, "tenant %s was not deleted because these nodes are running without the catalog: %s. Run the delete again when they are connected or stopped"
+	if a.Gate.Mode() == ByToken && a.Behind != nil {
+		lagging = func(ctx context.Context) ([]string, error) { return a.Behind(ctx, version) }
+		message = "tenant %s was not deleted because these nodes may still accept its tokens: %s. Run the delete again when they are connected to the catalog, or one hour after they lost the connection"
+	}
+	if lagging == nil || a.Gate.Mode() == Off {
 		return nil
 	}
 	for began := time.Now(); ; {
-		nodes, err := a.Behind(ctx, version)
+		nodes, err := lagging(ctx)
 		if err != nil || len(nodes) == 0 {
 			return err
 		}
 		if time.Since(began) >= laggingNodeTimeout {
-			return httpErrorf(http.StatusServiceUnavailable, "tenant %s was not deleted because these nodes may still accept its tokens: %s. Run the delete again when they are connected to the catalog, or one hour after they lost the connection",
-				name, strings.Join(nodes, ", "))
+			return httpErrorf(http.StatusServiceUnavailable, message, name, strings.Join(nodes, ", "))
 		}
 		select {
 		case <-ctx.Done():

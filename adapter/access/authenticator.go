@@ -102,7 +102,9 @@ type Authenticator struct {
 	reading        sync.Mutex                // Held throughout Read.
 	running        inFlight
 	warnUnrecorded sync.Once
-	reported       atomic.Pointer[report] // The last successful Report, or nil.
+	reported       atomic.Pointer[report]    // The last successful Report, or nil.
+	started        time.Time                 // When Connect was called.
+	failedRead     atomic.Pointer[time.Time] // When the last read that failed began, or nil.
 
 	applied struct { // See OnChange.
 		sync.Mutex
@@ -143,7 +145,10 @@ type snapshot struct {
 }
 
 // Connect gives g the catalog. Until then, and until it was read, no token is known.
-func (g *Authenticator) Connect(n Store) { g.store.Store(&n) }
+func (g *Authenticator) Connect(n Store) {
+	g.started = time.Now()
+	g.store.Store(&n)
+}
 
 // Read loads changes from the catalog, adopts its mode, and cancels requests that are no longer allowed.
 func (g *Authenticator) Read(ctx context.Context) error {
@@ -235,6 +240,7 @@ func (g *Authenticator) load(ctx context.Context, before *snapshot) (*snapshot, 
 	at := time.Now()
 	a, err := (*g.store.Load()).Access(ctx, version)
 	if err != nil {
+		g.failedRead.Store(&at)
 		return nil, err
 	}
 	if a.Notes == nil {
@@ -518,10 +524,8 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 	if err != nil {
 		return nil, nil, err
 	}
-	if !i.operator && !i.tokenMode && need.Right != Write { // The name may have a new owner, who would see the old one's data.
-		if err := g.ConfirmDeletions(r.Context()); err != nil {
-			return nil, nil, err
-		}
+	if err := g.confirmOwner(r.Context(), i, need); err != nil {
+		return nil, nil, err
 	}
 	if g.snapshot.Load().deleting(i.requested) {
 		// The tenant may have been created again, and clients do not retry a 403. After an error, the snapshot decides.

@@ -31,10 +31,8 @@ const confirmTimeout = 2 * time.Second
 var errDeletionsUnknown = series.Errorf(series.ErrNotReady, "cannot check whether the tenant has been deleted because the catalog is unavailable")
 
 // ConfirmDeletions returns nil if Deletions has every deletion that has begun to erase data, and Forget has been called for it.
-// A deletion first waits for RevocationDelay, so the catalog is only read if the last read is older than that.
 func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
-	// The monotonic clock stands still while a machine is suspended, so the wall clock must agree.
-	if k := g.snapshot.Load(); !g.Shared || k != nil && max(time.Since(k.readAt), time.Since(k.readAt.Round(0))) < RevocationDelay {
+	if g.knowsDeletions() {
 		return nil
 	}
 	read := make(chan error, 1)
@@ -50,13 +48,44 @@ func (g *Authenticator) ConfirmDeletions(ctx context.Context) error {
 	return errDeletionsUnknown
 }
 
-// forgetDeleted calls Forget for the deletions that have started or finished between two reads of the catalog.
+// knowsDeletions is ConfirmDeletions without a read. A deletion waits for RevocationDelay before it erases anything.
+func (g *Authenticator) knowsDeletions() bool {
+	k := g.snapshot.Load()
+	return !g.Shared || k != nil && age(k.readAt) < RevocationDelay
+}
+
+// age is time.Since, including time during which the machine was suspended and the monotonic clock stood still.
+func age(t time.Time) time.Duration { return max(time.Since(t), time.Since(t.Round(0))) }
+
+// confirmOwner keeps what the node remembers of a name in the tenant header from the name's next owner. Writes continue
+// during a catalog outage, and do not wait for the catalog then.
+func (g *Authenticator) confirmOwner(ctx context.Context, i *identity, need Requirement) error {
+	if i.operator || i.tokenMode || g.knowsDeletions() {
+		return nil
+	}
+	if need.Right != Write {
+		return g.ConfirmDeletions(ctx)
+	}
+	failed := g.failedRead.Load()
+	i.unconfirmed = failed != nil && age(*failed) < modeValidity || g.ConfirmDeletions(ctx) != nil
+	return nil
+}
+
+// Unconfirmed reports whether the node may have missed a deletion of the tenant that a request writes to.
+func Unconfirmed(ctx context.Context) bool {
+	i, err := identityFrom(ctx)
+	return err != nil || i.unconfirmed
+}
+
+// forgetDeleted calls Forget for the deletions that have started or finished since the previous read of the catalog. Without
+// one, those are the deletions since the node started.
 func (g *Authenticator) forgetDeleted(before, now *snapshot) {
-	if g.Forget == nil || before == nil || before.version == now.version {
+	if g.Forget == nil || before != nil && before.version == now.version {
 		return
 	}
 	for name, id := range now.deletions {
-		if before.deletions[name] != id || before.deleted[name] != now.deleted[name] {
+		if before == nil && !now.deletions.Before(name, g.started) ||
+			before != nil && (before.deletions[name] != id || before.deleted[name] != now.deleted[name]) {
 			g.Forget(name)
 		}
 	}

@@ -5,9 +5,13 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/oklog/ulid/v2"
 
 	"herringbone/adapter/access/accesstest"
 	"herringbone/storage/series"
@@ -127,5 +131,56 @@ func TestMissedDeletionCancelsRequests(t *testing.T) {
 		if running["a"].Err() == nil || running["b"].Err() != nil {
 			t.Errorf("the deleted tenant's request: %v; another one: %v", running["a"].Err(), running["b"].Err())
 		}
+	})
+}
+
+func TestDeletionInHeaderModeWaitsForDisconnectedNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disconnected := []string{"other"}
+		api := &API{
+			Gate:         start(t, &Authenticator{Configured: ByHeader}, &accesstest.Store{}),
+			Disconnected: func(context.Context) ([]string, error) { return disconnected, nil },
+		}
+		if err := api.revokeAccess(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "without the catalog: other") {
+			t.Errorf("got %v", err)
+		}
+		disconnected = nil
+		must(t, api.revokeAccess(t.Context(), "a"))
+	})
+}
+
+// A write first learns of a missed deletion if it can, and otherwise proceeds without waiting.
+func TestWriteAfterMissedDeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		notes := &accesstest.Store{}
+		var forgotten []series.Tenant
+		g := &Authenticator{Configured: ByHeader, Shared: true, Forget: func(name series.Tenant) { forgotten = append(forgotten, name) }}
+		remove := func(name string) {
+			time.Sleep(time.Second)
+			must(t, notes.UpdateAccess(t.Context(), deletedKeyPrefix+name, func(string) (string, error) { return `{"request":"` + ulid.Make().String() + `"}`, nil }))
+			time.Sleep(time.Minute)
+		}
+		write := func(unconfirmed bool, want ...series.Tenant) {
+			t.Helper()
+			r := httptest.NewRequest(http.MethodPost, "/", nil)
+			r.Header.Set(TenantHeader, "a")
+			r, end, err := g.admit(r, writing)
+			must(t, err)
+			defer end()
+			if Unconfirmed(r.Context()) != unconfirmed || !slices.Equal(forgotten, want) {
+				t.Errorf("unconfirmed: %t, forgotten: %v", Unconfirmed(r.Context()), forgotten)
+			}
+		}
+		remove("before-start")
+		g.Connect(notes)
+		remove("during-outage")
+		notes.Away = errors.New("cut off")
+		_ = g.Read(t.Context())
+		notes.Away = nil
+		write(true)
+		must(t, g.Read(t.Context()))
+		write(false, "during-outage")
+		remove("while-suspended")
+		write(false, "during-outage", "while-suspended")
 	})
 }

@@ -59,10 +59,11 @@ type identity struct {
 	tenants     []series.Tenant // The tenants that the caller may access. Unused for operators.
 	permissions []Permission
 	// requested holds the tenants of this request, or nil if none was specified.
-	requested series.TenantSet
-	all       bool // An operator, who has named none.
-	filter    restrict.Filter
-	anonymous bool // Multi-tenancy is off.
+	requested   series.TenantSet
+	all         bool // An operator, who has named none.
+	filter      restrict.Filter
+	anonymous   bool // Multi-tenancy is off.
+	unconfirmed bool // See Unconfirmed.
 }
 
 var defaultTenant = series.TenantSet{series.DefaultTenant}

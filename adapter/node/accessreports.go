@@ -21,6 +21,7 @@ func (n *node) connectReports() error {
 	n.routes.access.Behind = func(ctx context.Context, version int64) ([]string, error) {
 		return nodesBehind(ctx, n.dir.Catalog, version)
 	}
+	n.routes.access.Disconnected = func(ctx context.Context) ([]string, error) { return n.ring.Disconnected(ctx) }
 	if !n.cfg.Roles.Has(config.Ingest) { // Queries fail without the catalog.
 		return nil
 	}

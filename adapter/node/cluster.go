@@ -34,9 +34,10 @@ func (n *node) openRing(ctx context.Context, limits series.Limits) (err error) {
 			FileFormat: block.LatestFormat, StoreFormat: series.LatestFormat, AllowedFormat: n.cfg.Storage.Format(),
 		},
 		Self: ring.Node{ID: n.dir.Node, Address: c.Address(), Size: c.Replicas, Zone: c.Zone, Assigned: c.AssignedShard()}, Cluster: hex.EncodeToString(bucket[:]),
-		AddShardsAfter: time.Duration(c.AddShardsAfter),
-		LimitsSeries:   func(t series.Tenant) bool { return n.tenantLimits.Load().of(t).BoundsActiveSeries() },
-		Files:          n.dir.FS, Dir: n.options.DataDir, Limits: limits, Registerer: n.registry, Logger: n.log,
+		ConfirmDeletions: n.auth.ConfirmDeletions,
+		AddShardsAfter:   time.Duration(c.AddShardsAfter),
+		LimitsSeries:     func(t series.Tenant) bool { return n.tenantLimits.Load().of(t).BoundsActiveSeries() },
+		Files:            n.dir.FS, Dir: n.options.DataDir, Limits: limits, Registerer: n.registry, Logger: n.log,
 	}
 	for _, r := range n.cfg.Roles {
 		o.About.Roles = append(o.About.Roles, string(r))

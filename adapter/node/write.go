@@ -20,6 +20,7 @@ func (n *node) openWrite() (http.Handler, error) {
 		return nil, err
 	}
 	o.Pipeline, o.Tenant, o.Filter, o.Registerer, o.Logger = n.pipeline, access.TenantID, access.Filter, n.registry, n.log
+	o.Unconfirmed = access.Unconfirmed
 	if n.write, err = remote.NewWriteHandler(o); err != nil {
 		return nil, fmt.Errorf("open remote write: %w", err)
 	}
