@@ -335,6 +335,23 @@ func TestMissedDeleteIsNotDisplaced(t *testing.T) {
 	})
 }
 
+func TestFlushNeighbours(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		a, b := newNeighbours(t)
+		a.append("unflushed", 1)
+		time.Sleep(time.Second)
+		if absent, err := b.store.FlushNeighbours(t.Context()); absent || err != nil {
+			t.Errorf("a running node is absent: %t, %v", absent, err)
+		}
+		b.expect(map[string]map[int64]float64{"unflushed": {1: 1}})
+		a.crash()
+		b.deleteOrForget("x", a)
+		if absent, err := b.store.FlushNeighbours(t.Context()); !absent || err != nil {
+			t.Errorf("a forgotten node is absent: %t, %v", absent, err)
+		}
+	})
+}
+
 func TestForgetDisk(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		a, b := newNeighbours(t)

@@ -293,11 +293,11 @@ func (m *Member) forgetUnflushed(ctx context.Context, name string) error {
 
 // forgetDisk stops keeping delete requests for the return of the data directory with an ID.
 func (m *Member) forgetDisk(ctx context.Context, id string) error {
-	running, err := m.catalog.Leases(ctx, namePrefix)
-	if err != nil {
+	if err := m.catalog.Current(ctx); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(running, func(l catalog.Lease) bool { return l.Holder == id }) {
+	writes := func(h catalog.Holder) bool { return h.ID == id && h.Up && strings.HasPrefix(h.Lease, namePrefix) } // Not in another role.
+	if slices.ContainsFunc(m.catalog.Holders(), writes) {
 		return series.Errorf(series.ErrInvalid, "the node with disk %.100q is running, or was running less than 30 seconds ago", id)
 	}
 	found, err := m.catalog.ForgetAppliedDeletes(ctx, id)

@@ -186,12 +186,20 @@ func (s *Store) flushShardsOf(ctx context.Context, t series.Tenant) error {
 
 // flushOthers sends a flush request to the tenant's other shards and then to the Neighbours.
 func (s *Store) flushOthers(ctx context.Context, t series.Tenant, q question) error {
-	ignore := func(int) func([]byte) error { return noAnswer() }
-	if err := each(ctx, s.opts.Others(t), q, ignore); err != nil || s.opts.Neighbours == nil {
+	if err := each(ctx, s.opts.Others(t), q, ignoreAnswers); err != nil {
 		return err
 	}
-	return each(ctx, []AskedNodes{s.opts.Neighbours}, q, ignore)
+	return s.flushNeighbours(ctx, q)
 }
+
+func (s *Store) flushNeighbours(ctx context.Context, q question) error {
+	if s.opts.Neighbours == nil {
+		return nil
+	}
+	return each(ctx, []AskedNodes{s.opts.Neighbours}, q, ignoreAnswers)
+}
+
+func ignoreAnswers(int) func([]byte) error { return noAnswer() }
 
 const (
 	// maxHold is how long a flush waits for compaction at most: less than a write

@@ -38,7 +38,15 @@ func (s *Store) Iceberg(t series.Tenant) bool { return s.tuned().Iceberg[t] }
 // IcebergTenants returns the tenants that have the iceberg setting, sorted. It does no I/O.
 func (s *Store) IcebergTenants() []series.Tenant { return slices.Sorted(maps.Keys(s.tuned().Iceberg)) }
 
-// HasTenant reports whether any node has samples, names or metadata of a tenant.
+// FlushNeighbours makes the samples of Neighbours visible, and reports whether one of them is absent and may return with more.
+func (s *Store) FlushNeighbours(ctx context.Context) (absent bool, err error) {
+	if err := s.flushNeighbours(ctx, flushAllQuestion); err != nil {
+		return false, err
+	}
+	return s.catalog.AnyAbsent(ctx)
+}
+
+// HasTenant reports whether a tenant has samples, names or metadata, other than unflushed ones on Neighbours.
 func (s *Store) HasTenant(ctx context.Context, t series.Tenant) (bool, error) {
 	if tables, err := s.Tables(t); err != nil || len(tables) > 0 {
 		return err == nil, err

@@ -25,8 +25,10 @@ type API struct {
 	Check func(settings json.RawMessage) error
 	// Stored returns the tenants that have files or unflushed samples on this node, whether they were created or not.
 	Stored func() []series.Tenant
-	// HasData, if not nil, is a slower lookup for a tenant that Stored does not return. It covers all nodes.
+	// HasData, if not nil, is a slower lookup for a tenant that Stored does not return. It covers all nodes of a cluster.
 	HasData func(ctx context.Context, t series.Tenant) (bool, error)
+	// FlushNeighbours, if not nil, flushes the nodes that HasData cannot query, and reports whether one of them is absent.
+	FlushNeighbours func(context.Context) (absent bool, err error)
 	// WouldExpire, if not nil, reports whether settings could delete samples that the tenant already has.
 	WouldExpire func(ctx context.Context, t series.Tenant, settings json.RawMessage) (bool, error)
 	// CheckChange, if not nil, returns an error if replacing a tenant's settings would delete too much of its data.
@@ -367,39 +369,61 @@ func updateTenant(ctx context.Context, store Store, name series.Tenant, f func(o
 	})
 }
 
-// DeleteTenant shuts out a tenant's clients, erases its data and removes its settings.
+// DeleteTenant shuts out a tenant's clients, erases its data and removes its settings. After a 404, no node has its samples either.
 func (a *API) DeleteTenant() http.Handler {
 	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
-		ctx := r.Context()
-		v, err := a.find(r, i)
-		if err != nil {
-			return nil, err
-		}
-		if err := a.revokeAccess(ctx, v.Name); err != nil {
-			return nil, err
-		}
-		if v.Receipt, err = a.Delete(ctx, v.Name); err != nil {
-			return nil, err
-		}
-		err = (*a.Gate.store.Load()).UpdateAccess(ctx, deletedKeyPrefix+string(v.Name), func(string) (string, error) {
-			text, err := json.Marshal(deletion{Request: v.Receipt})
-			return string(text), err
-		})
-		if err != nil {
-			return nil, err
-		}
-		err = a.update(ctx, v.Name, func(old *Tenant) (*Tenant, error) {
-			if old != nil && old.Deleting {
-				return nil, nil
+		name := series.Tenant(r.PathValue("name"))
+		v, missing := a.find(r, i)
+		_, invalid := series.ParseTenant(string(name))
+		if notFound(missing) && invalid == nil && a.FlushNeighbours != nil {
+			absent, err := a.FlushNeighbours(r.Context())
+			if err != nil {
+				return nil, err
 			}
-			return old, nil // A concurrent delete has finished, and the name may have a new owner.
-		})
-		if err != nil {
-			return nil, err
+			if v, missing = a.find(r, i); notFound(missing) && absent { // The erasure covers what such a node brings back.
+				_, err := a.erase(r.Context(), name)
+				return nil, cmp.Or(err, missing)
+			}
 		}
-		v.Deleting = false
-		return v, a.Gate.Read(ctx)
+		if missing != nil {
+			return nil, missing
+		}
+		receipt, err := a.erase(r.Context(), name)
+		v.Receipt, v.Deleting = receipt, false
+		return v, err
 	})
+}
+
+func notFound(err error) bool {
+	var own *httpError
+	return errors.As(err, &own) && own.status == http.StatusNotFound
+}
+
+// erase deletes a tenant, and returns the ID of the delete request.
+func (a *API) erase(ctx context.Context, name series.Tenant) (receipt string, err error) {
+	if err := a.revokeAccess(ctx, name); err != nil {
+		return "", err
+	}
+	if receipt, err = a.Delete(ctx, name); err != nil {
+		return "", err
+	}
+	err = (*a.Gate.store.Load()).UpdateAccess(ctx, deletedKeyPrefix+string(name), func(string) (string, error) {
+		text, err := json.Marshal(deletion{Request: receipt})
+		return string(text), err
+	})
+	if err != nil {
+		return "", err
+	}
+	err = a.update(ctx, name, func(old *Tenant) (*Tenant, error) {
+		if old != nil && old.Deleting {
+			return nil, nil
+		}
+		return old, nil // A concurrent delete has finished, and the name may have a new owner.
+	})
+	if err != nil {
+		return "", err
+	}
+	return receipt, a.Gate.Read(ctx)
 }
 
 // revokeAccess marks a tenant as being deleted, revokes its tokens, and waits for its requests to end on all
@@ -468,7 +492,7 @@ func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64)
 			return err
 		}
 		if time.Since(began) >= laggingNodeTimeout {
-			return httpErrorf(http.StatusServiceUnavailable, message, name, strings.Join(nodes, ", "))
+			return httpErrorf(http.StatusServiceUnavailable, message+". Until then, the tenant's requests return 403", name, strings.Join(nodes, ", "))
 		}
 		select {
 		case <-ctx.Done():

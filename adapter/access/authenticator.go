@@ -303,7 +303,7 @@ func (g *Authenticator) fresh(k *snapshot) bool {
 	if last := g.reported.Load(); g.Report != nil && g.Mode() == ByToken && (last == nil || time.Since(last.at) > MaxStaleness) {
 		return false
 	}
-	return k != nil && time.Since(k.readAt) <= MaxStaleness
+	return k != nil && age(k.readAt) <= MaxStaleness
 }
 
 // Loaded reports whether the catalog has been read at least once.

@@ -57,10 +57,10 @@ func (g *Authenticator) knowsDeletions() bool {
 // age is time.Since, including time during which the machine was suspended and the monotonic clock stood still.
 func age(t time.Time) time.Duration { return max(time.Since(t), time.Since(t.Round(0))) }
 
-// confirmOwner keeps what the node remembers of a name in the tenant header from the name's next owner. Writes continue
-// during a catalog outage, and do not wait for the catalog then.
+// confirmOwner keeps a name's previous owner and its next one from each other's data, on a node that has missed the deletion.
+// Writes continue during a catalog outage, and do not wait for the catalog then.
 func (g *Authenticator) confirmOwner(ctx context.Context, i *identity, need Requirement) error {
-	if i.operator || i.tokenMode || g.knowsDeletions() {
+	if i.operator || g.knowsDeletions() {
 		return nil
 	}
 	if need.Right != Write {

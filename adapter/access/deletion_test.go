@@ -184,3 +184,33 @@ func TestWriteAfterMissedDeletion(t *testing.T) {
 		write(false, "during-outage", "while-suspended")
 	})
 }
+
+// A deletion does not wait for a query node, which must therefore read the catalog before it accepts a token again.
+func TestMissedDeletionRevokesTokens(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		notes := &accesstest.Store{}
+		s, op := withTenant(t, notes)
+		token := s.create(op, `{"name":"old","tenants":["a"],"rights":["read","delete"]}`).Text
+		away := start(t, &Authenticator{Shared: true}, notes)
+		s.api.Settle = RevocationDelay
+		s.do(op, "DELETE", "/tenants/a", "", 200, "receipt")
+		s.do(op, "POST", "/tenants", `{"name":"a"}`, 200, "")
+		if got := statusOf(away, Requirement{Right: Delete}, "Authorization", "Bearer "+token); got != 401 {
+			t.Errorf("the previous owner's token gets %d", got)
+		}
+	})
+}
+
+func TestDeletionOfATenantThatOnlyAnotherNodeHas(t *testing.T) {
+	s, op := withTenant(t, &accesstest.Store{})
+	flushed, absent := false, false
+	s.api.FlushNeighbours = func(context.Context) (bool, error) { flushed = true; return absent, nil }
+	s.api.HasData = func(_ context.Context, name series.Tenant) (bool, error) { return flushed && name == "unflushed", nil }
+	s.do(op, "DELETE", "/tenants/unflushed", "", 200, "receipt")
+	s.do(op, "DELETE", "/tenants/typo", "", 404, "does not exist")
+	absent = true
+	s.do(op, "DELETE", "/tenants/unknown", "", 404, "does not exist")
+	if !slices.Equal(s.gone, []series.Tenant{"unflushed", "unknown"}) {
+		t.Errorf("erased %v", s.gone)
+	}
+}

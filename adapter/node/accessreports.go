@@ -22,7 +22,7 @@ func (n *node) connectReports() error {
 		return nodesBehind(ctx, n.dir.Catalog, version)
 	}
 	n.routes.access.Disconnected = func(ctx context.Context) ([]string, error) { return n.ring.Disconnected(ctx) }
-	if !n.cfg.Roles.Has(config.Ingest) { // Queries fail without the catalog.
+	if !n.cfg.Roles.Has(config.Ingest) { // All other requests need access.Authenticator.ConfirmDeletions.
 		return nil
 	}
 	name, err := n.cfg.Catalog.Name()

@@ -21,14 +21,15 @@ import (
 // accessAPI makes tenants and tokens. It is not called before the store is open.
 func (n *node) accessAPI() *access.API {
 	return &access.API{
-		Gate:        n.auth,
-		Check:       n.checkTenantSettings,
-		Stored:      func() []series.Tenant { return slices.Concat(n.store.Tenants(), n.rules.Tenants()) },
-		HasData:     func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
-		WouldExpire: n.wouldExpire,
-		CheckChange: n.checkRetentionChange,
-		Outdated:    n.outdatedNodes,
-		Delete:      n.eraseTenant,
+		Gate:            n.auth,
+		Check:           n.checkTenantSettings,
+		Stored:          func() []series.Tenant { return slices.Concat(n.store.Tenants(), n.rules.Tenants()) },
+		HasData:         func(ctx context.Context, t series.Tenant) (bool, error) { return n.store.HasTenant(ctx, t) },
+		FlushNeighbours: func(ctx context.Context) (bool, error) { return n.store.FlushNeighbours(ctx) },
+		WouldExpire:     n.wouldExpire,
+		CheckChange:     n.checkRetentionChange,
+		Outdated:        n.outdatedNodes,
+		Delete:          n.eraseTenant,
 	}
 }
 

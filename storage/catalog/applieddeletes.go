@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,11 +69,24 @@ func (c *Catalog) ReportAppliedDeletes(ctx context.Context, node string, version
 // ForgetAppliedDeletes stops keeping requests for a node, and reports whether any were kept for it.
 func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found bool, err error) {
 	err = c.marked(ctx, func(t *transaction) error {
-		n, err := affectedRows(t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, appliedPrefix+node))
-		found = found || n > 0
+		reports, err := readAppliedDeletes(ctx, t)
+		if err != nil || !slices.ContainsFunc(reports, func(r appliedDeletes) bool { return r.node == node }) {
+			return err
+		}
+		found = true
+		_, err = t.Exec(ctx, `DELETE FROM bucket WHERE name = ?`, appliedPrefix+node)
 		return err
 	})
 	return found, err
+}
+
+// AnyAbsent reports whether requests are kept for a node that deletes do not wait for, because it has stopped or was forgotten.
+func (c *Catalog) AnyAbsent(ctx context.Context) (absent bool, err error) {
+	err = c.look(ctx, func(t *transaction) error {
+		return t.QueryRow(ctx, `SELECT count(*) > 0 FROM bucket WHERE name LIKE ? AND substr(name, ?) NOT IN (SELECT holder FROM leases WHERE `+awaitedNodes+`)`,
+			appliedPrefix+"%", len(appliedPrefix)+1).Scan(&absent)
+	})
+	return absent, err
 }
 
 func readAppliedDeletes(ctx context.Context, t *transaction) (reports []appliedDeletes, err error) {

@@ -2047,7 +2047,10 @@ func unappliedReceipts(t *testing.T, open Open) {
 	}
 	add(maxUnappliedBytes)
 	expect(3, series.ErrLimit)
-	for _, node := range []string{"slo", "slow"} {
+	if absent, err := c.AnyAbsent(ctx); !absent || err != nil {
+		t.Errorf("a node without a lease is absent: %t, %v", absent, err)
+	}
+	for _, node := range []string{"slo", "\x00", "slow"} {
 		if found, err := c.ForgetAppliedDeletes(ctx, node); found != (node == "slow") || err != nil {
 			t.Errorf("node %s was found: %t, %v", node, found, err)
 		}
