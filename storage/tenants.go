@@ -40,10 +40,10 @@ func (s *Store) IcebergTenants() []series.Tenant { return slices.Sorted(maps.Key
 
 // FlushNeighbours makes the samples of Neighbours visible, and reports whether one of them is absent and may return with more.
 func (s *Store) FlushNeighbours(ctx context.Context) (absent bool, err error) {
-	if err := s.flushNeighbours(ctx, flushAllQuestion); err != nil {
+	if absent, err = s.catalog.AnyAbsent(ctx); err != nil { // First, because it may return in between.
 		return false, err
 	}
-	return s.catalog.AnyAbsent(ctx)
+	return absent, s.flushNeighbours(ctx, flushAllQuestion)
 }
 
 // HasTenant reports whether a tenant has samples, names or metadata, other than unflushed ones on Neighbours.

@@ -369,7 +369,7 @@ func updateTenant(ctx context.Context, store Store, name series.Tenant, f func(o
 	})
 }
 
-// DeleteTenant shuts out a tenant's clients, erases its data and removes its settings. After a 404, no node has its samples either.
+// DeleteTenant shuts out a tenant's clients, erases its data and removes its settings.
 func (a *API) DeleteTenant() http.Handler {
 	return jsonHandler(func(r *http.Request, i *identity) (any, error) {
 		name := series.Tenant(r.PathValue("name"))
@@ -478,10 +478,10 @@ const laggingNodeTimeout = 15 * time.Second
 // awaitNodes waits until every node that accepts writes has read the version in which the tenant is marked. In header mode,
 // a node accepts them for the whole of an outage, so only those that are known to be running are waited for.
 func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64) error {
-	lagging, message := a.Disconnected, "tenant %s was not deleted because these nodes are running without the catalog: %s. Run the delete again when they are connected or stopped"
+	lagging, problem, when := a.Disconnected, "are running without the catalog", "they are connected or stopped"
 	if a.Gate.Mode() == ByToken && a.Behind != nil {
 		lagging = func(ctx context.Context) ([]string, error) { return a.Behind(ctx, version) }
-		message = "tenant %s was not deleted because these nodes may still accept its tokens: %s. Run the delete again when they are connected to the catalog, or one hour after they lost the connection"
+		problem, when = "may still accept its tokens", "they are connected to the catalog, or one hour after they lost the connection"
 	}
 	if lagging == nil || a.Gate.Mode() == Off {
 		return nil
@@ -492,7 +492,8 @@ func (a *API) awaitNodes(ctx context.Context, name series.Tenant, version int64)
 			return err
 		}
 		if time.Since(began) >= laggingNodeTimeout {
-			return httpErrorf(http.StatusServiceUnavailable, message+". Until then, the tenant's requests return 403", name, strings.Join(nodes, ", "))
+			return httpErrorf(http.StatusServiceUnavailable, "tenant %s is locked, but was not deleted because these nodes %s: %s. Run the delete again when %s",
+				name, problem, strings.Join(nodes, ", "), when)
 		}
 		select {
 		case <-ctx.Done():

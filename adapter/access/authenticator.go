@@ -511,6 +511,7 @@ func (g *Authenticator) Guard(need Requirement, next http.Handler) http.Handler 
 
 // admit returns r with its identity if it has what a route needs. The caller must call end.
 func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Request, end func(), err error) {
+	version := g.Version()
 	i, err := g.identify(r, need)
 	if err == nil {
 		err = i.authorize(need)
@@ -530,6 +531,9 @@ func (g *Authenticator) admit(r *http.Request, need Requirement) (_ *http.Reques
 	if g.snapshot.Load().deleting(i.requested) {
 		// The tenant may have been created again, and clients do not retry a 403. After an error, the snapshot decides.
 		_ = g.refresh(r.Context(), time.Now())
+	}
+	if g.Version() != version { // The identity may have lost tenants.
+		return g.admit(r, need)
 	}
 	r, tracked := g.running.begin(r, i, need, g.Deletions())
 	if err := g.snapshot.Load().stillAllows(i, need); err != nil { // After begin, so that no change is missed.

@@ -191,12 +191,17 @@ func TestMissedDeletionRevokesTokens(t *testing.T) {
 		notes := &accesstest.Store{}
 		s, op := withTenant(t, notes)
 		token := s.create(op, `{"name":"old","tenants":["a"],"rights":["read","delete"]}`).Text
-		away := start(t, &Authenticator{Shared: true}, notes)
+		s.do(op, "POST", "/tenants", `{"name":"b"}`, 200, "")
+		both := s.create(op, `{"name":"both","tenants":["a","b"],"rights":["admin"]}`).Text
+		away, other := start(t, &Authenticator{Shared: true}, notes), start(t, &Authenticator{Shared: true}, notes)
 		s.api.Settle = RevocationDelay
 		s.do(op, "DELETE", "/tenants/a", "", 200, "receipt")
 		s.do(op, "POST", "/tenants", `{"name":"a"}`, 200, "")
 		if got := statusOf(away, Requirement{Right: Delete}, "Authorization", "Bearer "+token); got != 401 {
 			t.Errorf("the previous owner's token gets %d", got)
+		}
+		if got := statusOf(other, Requirement{Right: Admin, OfAll: true}, "Authorization", "Bearer "+both, TenantHeader, "a"); got != 403 {
+			t.Errorf("a token that has lost the tenant gets %d", got)
 		}
 	})
 }
