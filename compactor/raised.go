@@ -19,13 +19,10 @@ type raisedSettings struct {
 	Sizes   map[series.Tenant]int64     `json:"sizes,omitempty"` // 0 is no limit.
 }
 
-// RaiseRecorder stores raised settings for the next retention run, on whichever node. It applies nothing, but accepts
-// the size limit of a tenant without data, because that run may find an import and take the limit for a loss.
+// RaiseRecorder stores raised settings for the next retention run, on whichever node. It applies nothing.
 type RaiseRecorder struct {
 	Catalog  *catalog.Catalog
 	Previous *Options // As Options.Previous.
-	// HasData reports whether a tenant has samples, including unflushed ones. If it is nil, all tenants do.
-	HasData func(context.Context, series.Tenant) (bool, error)
 
 	mu      sync.Mutex
 	last    appliedRetention
@@ -42,7 +39,6 @@ func (r *RaiseRecorder) Record(ctx context.Context, o Options) error {
 	if len(r.pending) == 0 {
 		return nil
 	}
-	empty := r.emptyWithLowerLimit(ctx)
 	err := updateRecord(ctx, r.Catalog, func(a appliedRetention) appliedRetention {
 		if a.Format == 0 {
 			a = firstRecord(r.Previous, o)
@@ -50,38 +46,12 @@ func (r *RaiseRecorder) Record(ctx context.Context, o Options) error {
 		for _, next := range r.pending {
 			a.noteRaised(next)
 		}
-		for _, t := range empty {
-			put(&a.Sizes, t, r.last.Sizes[t])
-			delete(a.Raised.Sizes, t)
-		}
 		return a
 	})
 	if err == nil {
 		r.pending = nil
 	}
 	return err
-}
-
-// emptyWithLowerLimit returns the tenants that have no data, and a lower limit than the accepted one. After an error, the next
-// retention run checks the limit.
-func (r *RaiseRecorder) emptyWithLowerLimit(ctx context.Context) (empty []series.Tenant) {
-	accepted, _, err := readRecord(ctx, r.Catalog)
-	if err != nil || r.HasData == nil {
-		return nil
-	}
-	for t, limit := range r.last.Sizes {
-		if t == WholeStore || !lowered(accepted.Sizes[t], limit) || len(r.Catalog.Snapshot().Kinds(t)) > 0 {
-			continue
-		}
-		found, err := r.HasData(ctx, t)
-		if err != nil {
-			break
-		}
-		if !found {
-			empty = append(empty, t)
-		}
-	}
-	return empty
 }
 
 func (a *appliedRetention) noteRaised(next appliedRetention) {

@@ -169,7 +169,7 @@ func (n *node) openCompactor() (*compactor.Compactor, error) {
 	if !n.cfg.Roles.Has(config.Compact) {
 		return nil, nil
 	}
-	n.raises = &compactor.RaiseRecorder{Catalog: n.dir.Catalog, Previous: n.previousRetention(), HasData: n.store.HasTenant}
+	n.raises = &compactor.RaiseRecorder{Catalog: n.dir.Catalog, Previous: n.previousRetention()}
 	if !n.cfg.Compaction.Enabled {
 		n.log.Warn("compaction, retention and garbage collection are disabled because compaction.enabled is false")
 		return nil, nil

@@ -69,25 +69,6 @@ func TestUnflushedImportUnderARaisedPeriodIsGuarded(t *testing.T) {
 	do(http.StatusConflict, "", http.MethodPost, "/-/expire", "")
 }
 
-// A limit that precedes a tenant's data lowers nothing, even if an import precedes the next retention run.
-func TestSizeLimitOfAnEmptyTenantIsAccepted(t *testing.T) {
-	n := tenantNode(t)
-	do := requester(t, n)
-	do(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
-	var lines strings.Builder
-	for i := range time.Duration(30 * 720) {
-		fmt.Fprintf(&lines, "m value=%v %d\n", math.Sin(float64(i)), time.Now().Add(-2*i*time.Minute).UnixNano())
-	}
-	do(http.StatusOK, "", http.MethodPost, "/api/v1/admin/tenants", `{"name": "acme", "settings": {"retention_size": "50KB"}}`)
-	do(http.StatusNoContent, "acme", http.MethodPost, "/write", lines.String())
-	do(http.StatusNoContent, "", http.MethodPost, "/-/flush", "")
-	do(http.StatusNoContent, "", http.MethodPost, "/-/expire", "")
-
-	do(http.StatusNoContent, "unflushed", http.MethodPost, "/write", lines.String())
-	do(http.StatusOK, "", http.MethodPatch, "/api/v1/admin/tenants/unflushed", `{"settings": {"retention_size": "50KB"}}`)
-	do(http.StatusConflict, "", http.MethodPost, "/-/expire", "")
-}
-
 // tenantWithHistory stores 30 days of one metric, and returns a function that changes the tenant's settings.
 func tenantWithHistory(t *testing.T, n *node) func(status int, settings string) {
 	do := requester(t, n)
