@@ -281,7 +281,9 @@ func (c *client) announce(ctx context.Context, to []Node) {
 func (r *Ring) ServeForget(w http.ResponseWriter, req *http.Request) {
 	name := req.FormValue("node")
 	switch {
-	case r.Member.catalog != nil && name == "" && req.FormValue("disk") != "":
+	case name != "" && req.FormValue("disk") != "":
+		http.Error(w, "specify either node or disk, not both", http.StatusBadRequest)
+	case r.Member.catalog != nil && req.FormValue("disk") != "":
 		respond(w, r.forgetDisk(req.Context(), req.FormValue("disk")))
 	case r.keeps():
 		respond(w, r.forget(req.Context(), name))

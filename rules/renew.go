@@ -12,8 +12,8 @@ import (
 // maxRenewal is the age at which saved state says nothing about the present, as after the restore of an old backup.
 const maxRenewal = 24 * time.Hour
 
-// renewAll keeps firing alerts from expiring in the Alertmanager while their rules cannot be evaluated. It needs neither
-// the store nor the catalog.
+// renewAll keeps firing alerts from expiring in the Alertmanager while their rules cannot be evaluated. It also works
+// without the store and the catalog.
 func (m *Manager) renewAll(ctx context.Context) {
 	_ = m.opts.ConfirmDeletions(ctx) // During a catalog outage, tenants are assumed to exist.
 	v, p := m.view.Load(), m.peers.Load()

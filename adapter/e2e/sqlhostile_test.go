@@ -121,7 +121,7 @@ func (n *runningNode) listing() string {
 		if e.IsDir() && name == filepath.Join(n.dir, "sql") {
 			return filepath.SkipDir
 		}
-		if !e.IsDir() {
+		if !e.IsDir() && !strings.HasSuffix(name, ".new") { // The node may be replacing one of its files.
 			b.WriteString(name + "\n")
 		}
 		return nil

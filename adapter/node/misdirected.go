@@ -28,7 +28,7 @@ func writePathOf(req *http.Request) string {
 	switch last := path.Base(clean); {
 	case isRemoteWrite(req):
 		return "/api/v1/write"
-	case strings.HasSuffix(clean, "/v1/metrics"), last == "otlp":
+	case strings.HasSuffix(req.URL.Path, "/v1/metrics"), last == "otlp": // With a trailing slash, a redirect leads to the right route.
 		return "/api/v1/otlp/v1/metrics"
 	case req.Header.Get("X-Prometheus-Remote-Write-Version") != "", last == "receive", last == "push", strings.HasSuffix(clean, "/v1/write"):
 		return "/api/v1/write"

@@ -18,6 +18,7 @@ func TestAWriteToAWrongPathNamesTheRightOne(t *testing.T) {
 			t.Errorf("%s: %s", wrong, text)
 		}
 	}
+	do(http.StatusTemporaryRedirect, "", http.MethodPost, "/api/v1/otlp/v1/metrics/", "")
 	do(http.StatusNoContent, "acme", http.MethodPost, "/api/v1/push/influx/write", "m value=1")
 }
 

@@ -83,8 +83,17 @@ func (c *Catalog) ForgetAppliedDeletes(ctx context.Context, node string) (found 
 // AnyAbsent reports whether requests are kept for a node that deletes do not wait for, because it has stopped or was forgotten.
 func (c *Catalog) AnyAbsent(ctx context.Context) (absent bool, err error) {
 	err = c.look(ctx, func(t *transaction) error {
-		return t.QueryRow(ctx, `SELECT count(*) > 0 FROM bucket WHERE name LIKE ? AND substr(name, ?) NOT IN (SELECT holder FROM leases WHERE `+awaitedNodes+`)`,
-			appliedPrefix+"%", len(appliedPrefix)+1).Scan(&absent)
+		now, err := c.clock(ctx, t)
+		if err != nil {
+			return err
+		}
+		reports, err := readAppliedDeletes(ctx, t)
+		for _, r := range reports {
+			if err == nil && !absent && r.Expires >= now {
+				err = t.QueryRow(ctx, `SELECT count(*) = 0 FROM leases WHERE holder = ? AND `+awaitedNodes, r.node).Scan(&absent)
+			}
+		}
+		return err
 	})
 	return absent, err
 }

@@ -2056,6 +2056,11 @@ func unappliedReceipts(t *testing.T, open Open) {
 		}
 	}
 	expect(3, nil)
+	report("gone", 0)
+	now = now.Add(2 * MaxAbsence)
+	if absent, err := c.AnyAbsent(ctx); absent || err != nil {
+		t.Errorf("a node whose report has expired is absent: %t, %v", absent, err)
+	}
 }
 
 func forgottenReceipts(t *testing.T, open Open) {
