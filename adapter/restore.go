@@ -103,7 +103,8 @@ func (b *backupCommands) restoreUnflushed(ctx context.Context, cfg config.Config
 		return err
 	}
 	fmt.Fprintf(stdout, "Copied the WAL into %s. Within seconds, or at its next start, the node adds the missing samples and logs \"recovered samples from an old WAL\".\n"+
-		"It does not restore exemplars, metadata, samples that were deleted later, or samples for which the store has another value.\n", dir)
+		"It does not restore exemplars, metadata, samples that were deleted later, or samples for which the store has another value.\n"+
+		"If a tenant's list of delete requests no longer goes back to this WAL, the node leaves its samples out, logs a warning and keeps the files.\n", dir)
 	return printFindings(stdout, "", s.Findings())
 }
 
