@@ -405,7 +405,7 @@ func (a *API) erase(ctx context.Context, name series.Tenant) (receipt string, er
 		return "", err
 	}
 	if receipt, err = a.Delete(ctx, name); err != nil {
-		return "", err
+		return "", fmt.Errorf("tenant %s is locked until you run the delete again: %w", name, err)
 	}
 	err = (*a.Gate.store.Load()).UpdateAccess(ctx, deletedKeyPrefix+string(name), func(string) (string, error) {
 		text, err := json.Marshal(deletion{Request: receipt})

@@ -41,6 +41,16 @@ func TestRequireHeaderWithoutModeWarns(t *testing.T) {
 	}
 }
 
+func TestBackupURLUnderTheWrongKeyWarns(t *testing.T) {
+	for to, want := range map[string]int{"": 1, "s3://backups": 0} {
+		c := Default()
+		c.Backup.To, c.Backup.Bucket = to, &BucketConfig{URL: "s3://backups"}
+		if got := c.Warnings(); len(got) != want {
+			t.Errorf("backup.to %q: %q", to, got)
+		}
+	}
+}
+
 func TestTenantSettingErrorsNameTheSetting(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"retention":"1m"}`: "retention is 1m",

@@ -19,6 +19,9 @@ func (c Config) Warnings() (warnings []string) {
 	if b, defaults := c.Backup, Default().Backup; b.To == "" && (b.Every != defaults.Every || b.Keep != defaults.Keep) {
 		warnings = append(warnings, "backup.every or backup.keep is set, but continuous backup is disabled: set backup.to")
 	}
+	if b := c.Backup; b.To == "" && b.Bucket != nil && b.Bucket.URL != "" {
+		warnings = append(warnings, "backup.bucket.url has no effect, and continuous backup is disabled: set backup.to")
+	}
 	if c.Tenants.RequireHeader && c.Tenants.Mode == "" {
 		warnings = append(warnings, "tenants.require_header is set without tenants.mode, so it has no effect unless the store is already in header mode: set tenants.mode")
 	}
