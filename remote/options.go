@@ -23,7 +23,7 @@ type Options struct {
 	Tenant func(*http.Request) (series.Tenant, error)
 	// Filter returns the series that the request may write. If it is nil, all are allowed.
 	Filter func(context.Context) (restrict.Filter, error)
-	// Unconfirmed, if not nil, reports whether what the handler remembers of a request's tenant may be that of a deleted one.
+	// Unconfirmed, if not nil, reports whether the cached state of a request's tenant may belong to a deleted tenant.
 	Unconfirmed func(context.Context) bool
 	// MaySkipRelabel returns an error unless a request may use RelabelHeader. If it is nil, no request may.
 	MaySkipRelabel func(*http.Request) error

@@ -6,7 +6,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file keeps the rules of a deleted tenant from the next tenant with that name. A node that was suspended or disconnected
+// This file isolates the rules of a deleted tenant from a new tenant with that name. A node that was suspended or disconnected
 // may miss the whole deletion, so a group checks its tenant whenever it has read or is about to write.
 
 // ofCurrentTenants returns copies of the groups with Group.deletion set, except those of tenants that are being deleted.

@@ -57,7 +57,7 @@ func (g *Authenticator) knowsDeletions() bool {
 // age is time.Since, including time during which the machine was suspended and the monotonic clock stood still.
 func age(t time.Time) time.Duration { return max(time.Since(t), time.Since(t.Round(0))) }
 
-// confirmOwner keeps a name's previous owner and its next one from each other's data, on a node that has missed the deletion.
+// confirmOwner isolates a deleted tenant from a new tenant with the same name, even if the node has missed the deletion.
 // Writes continue during a catalog outage, and do not wait for the catalog then.
 func (g *Authenticator) confirmOwner(ctx context.Context, i *identity, need Requirement) error {
 	if i.operator || g.knowsDeletions() {
