@@ -107,12 +107,7 @@ func (c *Compactor) leased(ctx context.Context) context.Context {
 }
 
 // Poke says that something has changed, so that Run looks now.
-func (c *Compactor) Poke() {
-	select {
-	case c.poke <- struct{}{}:
-	default:
-	}
-}
+func (c *Compactor) Poke() { signal(c.poke) }
 
 // noted notes the success of a step if err is nil. It returns err.
 func (c *Compactor) noted(step string, err error) error {
@@ -374,10 +369,12 @@ func (c *Compactor) Run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { c.compactLoop(ctx); return nil })
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
-	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, c.retain)
-	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, c.Collect)
+	retain, collect := make(chan struct{}, 1), make(chan struct{}, 1)
+	g.Go(func() error { c.watchGrowth(ctx, retain, collect, c.poke); return nil })
+	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, retain, c.retain)
+	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, collect, c.Collect)
 	if c.opts.Orphans.Interval > 0 {
-		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, c.CollectOrphans)
+		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, nil, c.CollectOrphans)
 	}
 	if c.opts.Scrub.BytesPerSecond > 0 {
 		g.Go(func() error { c.scrubLoop(ctx); return nil })
@@ -385,13 +382,13 @@ func (c *Compactor) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// loop takes a step at once and then in intervals. If it failed because something
+// loop takes a step at once and then in intervals, or when woken. If it failed because something
 // was used up, the next try comes sooner.
-func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, every time.Duration, step func(context.Context, time.Time) error) {
+func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, every time.Duration, wake <-chan struct{}, step func(context.Context, time.Time) error) {
 	tries := c.retry(name)
 	g.Go(func() error {
 		for ctx.Err() == nil {
-			pause := every
+			pause, began := every, time.Now()
 			err := guarded(name, func() error {
 				if !c.leads() {
 					return nil
@@ -407,7 +404,9 @@ func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, ev
 					pause = min(every, again)
 				}
 			}
-			wait(ctx, pause, nil)
+			rest := min(pause, restFactor*time.Since(began))
+			wait(ctx, rest, nil)
+			wait(ctx, pause-rest, wake)
 		}
 		return nil
 	})

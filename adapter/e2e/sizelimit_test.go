@@ -22,13 +22,11 @@ import (
 	"herringbone/storage/fsys/fsystest"
 )
 
-// sizeLimitConfig runs all maintenance in milliseconds instead of hours.
+// sizeLimitConfig shortens only the grace period, and the timeouts that must be below it.
 const sizeLimitConfig = `
 query: {timeout: 10ms}
 sql: {enabled: false, timeout: 10ms, max_timeout: 10ms}
-compaction: {interval: 200ms, settle: 0s, duty_under_load: 1}
-retention: {interval: 100ms}
-collection: {interval: 200ms, grace: 20ms}
+collection: {grace: 20ms}
 `
 
 // A node with a size limit ingests three times the capacity of its disk, and retains the newest samples without gaps.
@@ -61,10 +59,6 @@ func TestSizeLimitOnASmallDisk(t *testing.T) {
 			at, first = at+perBatch*step, append(first, batch[0].points...)
 			n.mustSend(protocolOne, batch)
 			peak = max(peak, dataBytes(n.dir))
-			// A batch stands for 17 hours, so each maintenance step gets one turn, regardless of the space that is used.
-			for _, step := range []string{"expire", "compact", "collect"} {
-				n.mustDo(http.MethodPost, "/-/"+step, "", "")
-			}
 		}
 		t.Logf("files and WAL used at most %.1f MiB; %.1f MiB of the disk are free", float64(peak)/(1<<20), metric("disk_free_bytes")/(1<<20))
 		if failed := metric("storage_flush_failures_total"); failed > 0 {

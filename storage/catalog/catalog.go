@@ -56,7 +56,9 @@ type Catalog struct {
 
 	rounds     work.SharedCall
 	writing    sync.Mutex // Queues transactions that lock the state. Never held during a request to the bucket.
-	publishing sync.Mutex // Guards changes of current.
+	publishing sync.Mutex // Guards changes of current, and next.
+
+	next chan struct{} // See NextSnapshot; nil if nobody waits.
 
 	log      *bucketLog // nil without Options.Log.
 	own      ownHistory
@@ -88,6 +90,16 @@ func (c *Catalog) Snapshot() *Snapshot {
 	return &Snapshot{}
 }
 
+// NextSnapshot returns a channel that is closed when Snapshot changes.
+func (c *Catalog) NextSnapshot() <-chan struct{} {
+	c.publishing.Lock()
+	defer c.publishing.Unlock()
+	if c.next == nil {
+		c.next = make(chan struct{})
+	}
+	return c.next
+}
+
 // publish makes s the snapshot, unless there is a later one: refreshes and commits do not
 // wait for each other. instead, if not nil, is a snapshot of another history that s takes
 // the place of.
@@ -97,7 +109,10 @@ func (c *Catalog) publish(s, instead *Snapshot) {
 	if now := c.current.Load(); now != nil && now != instead && now.Version() > s.Version() {
 		return
 	}
-	c.current.Store(s)
+	if c.current.Swap(s) != s && c.next != nil {
+		close(c.next)
+		c.next = nil
+	}
 	c.metrics.files.Set(float64(s.Len()))
 	c.metrics.version.Set(float64(s.Version()))
 	c.metrics.tombstones.Set(float64(s.TombstonesState().Live))
