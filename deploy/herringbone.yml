@@ -17,8 +17,8 @@ storage:
     memory: 0B
     # Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL
     # reaches this size, writes fail with 503. A flush starts no later than at 25% of this size.
-    # 0B means 10% of the disk, but at least 1GiB, or 10% of storage.retention_size if that is
-    # less.
+    # 0B means 10% of the disk, but at least 1GiB. The default is at most the disk's size and
+    # 10% of storage.retention_size.
     max_log: 0B
     # Maximum age of the in-memory write buffer before it is flushed, regardless of its size.
     # Must be at least 1s.

@@ -151,7 +151,7 @@ type StorageConfig struct {
 	MemoryPerGeneration Size `yaml:"memory_per_generation" rare:"yes"`
 	// Maximum WAL size, at least 1MiB. If the catalog or object store is down and the WAL reaches this
 	// size, writes fail with 503. A flush starts no later than at 25% of this size. 0B means 10% of the
-	// disk, but at least 1GiB, or 10% of storage.retention_size if that is less.
+	// disk, but at least 1GiB. The default is at most the disk's size and 10% of storage.retention_size.
 	MaxLog Size `yaml:"max_log"`
 	// How long a series stays active, and in memory, after its last sample. It also stays active until
 	// that sample is flushed. A series that returns later costs as much as a new series. Must be at least
@@ -703,7 +703,8 @@ type CompactionConfig struct {
 
 // RetentionConfig is the section retention.
 type RetentionConfig struct {
-	// How often retention is enforced. Must be greater than 0.
+	// How often retention is enforced. It also runs whenever 1% of a size limit has been written. Must be
+	// greater than 0.
 	Interval Duration `yaml:"interval" reload:"no" rare:"yes"`
 	// Safety limit: the largest fraction of a tenant's data that a shorter retention period or a lower size
 	// limit can expire. It also blocks a run in which that much expires by age in more than
@@ -713,7 +714,8 @@ type RetentionConfig struct {
 
 // CollectionConfig is the section collection.
 type CollectionConfig struct {
-	// How often garbage collection runs. Must be greater than 0.
+	// How often garbage collection runs. It also runs whenever 1% of a size limit has been written. Must be
+	// greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
 	// Delay between removing a file from the catalog and deleting its object. Must be longer than
 	// query.timeout and sql.max_timeout, so that running queries can still read their files.

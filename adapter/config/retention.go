@@ -47,9 +47,9 @@ func (c Config) sizeLimits() map[series.Tenant]int64 {
 	return limits
 }
 
-// CapWAL lowers the default size limit of the WAL to its part of storage.retention_size.
-func (s StorageConfig) CapWAL(bytes int64) int64 {
-	return min(bytes, cmp.Or(int64(s.RetentionSize)/10, bytes))
+// CapWAL lowers the default size limit of the WAL to the size of its disk, and to its part of storage.retention_size.
+func (s StorageConfig) CapWAL(bytes, disk int64) int64 {
+	return min(bytes, cmp.Or(disk, bytes), cmp.Or(int64(s.RetentionSize)/10, bytes))
 }
 
 // retentionWarnings describes size limits and downsampling rules that are probably mistakes.

@@ -138,3 +138,11 @@ func TestInvalidBucketName(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestDefaultWALLimitFitsTheDiskAndTheSizeLimit(t *testing.T) {
+	for _, c := range []struct{ disk, limit, want int64 }{{5000, 0, 1000}, {300, 0, 300}, {0, 0, 1000}, {300, 2000, 200}} {
+		if got := (StorageConfig{RetentionSize: Size(c.limit)}).CapWAL(1000, c.disk); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"herringbone/adapter/telemetry"
 	"herringbone/storage/catalog"
 	"herringbone/storage/instrument"
+	"herringbone/storage/work"
 )
 
 // walBytes returns the size of the WAL directories. Files that disappear meanwhile do not count.
@@ -47,33 +47,44 @@ func (n *node) mayBackfill() error {
 	return n.compactor.MayBackfill()
 }
 
+// diskUsage measures the data directory's file system. The files of an object store are not on it.
+func (n *node) diskUsage(ctx context.Context) (u telemetry.DiskUsage, err error) {
+	if !n.dir.Objects.Remote {
+		totals, err := n.dir.Catalog.Totals(ctx)
+		if err != nil {
+			return u, err
+		}
+		u.Files = totals.LiveBytes + totals.RemovedBytes
+	}
+	u.WAL = n.walBytes()
+	u.Free, _, err = n.diskSpace()
+	return u, err
+}
+
 // forecastDisk registers the time until the disk is full, and returns the loop that observes the disk.
 func (n *node) forecastDisk() func(context.Context) error {
 	var forecast telemetry.DiskForecast
 	instrument.New(n.registry, "herringbone_disk_").GaugeFunc("time_until_full_seconds",
-		"Predicted time until the filesystem that holds the data directory is full, from up to 24 hours since startup. +Inf if it is not filling or storage.retention_size is reached first, otherwise NaN for the first 10 minutes.",
+		"Predicted time until the filesystem that holds the data directory is full, from up to 24 hours since startup. The data files count only until they reach storage.retention_size. +Inf if it is not filling. NaN for the first 10 minutes, and until a growing WAL is first flushed.",
 		func() float64 {
-			free, _, err := n.diskSpace()
-			if err != nil {
-				return math.NaN()
+			if n.compactor == nil || n.dir.Objects.Remote {
+				return forecast.SecondsLeft(0)
 			}
-			maxGrowth := int64(math.MaxInt64)
-			if n.compactor != nil && !n.dir.Objects.Remote {
-				if size := n.compactor.StoreSize(); size.LimitBytes > size.UsedBytes {
-					maxGrowth = size.LimitBytes - size.UsedBytes
-				}
-			}
-			return forecast.SecondsLeft(free, maxGrowth)
+			return forecast.SecondsLeft(n.compactor.StoreSize().LimitBytes)
 		})
 	return func(ctx context.Context) error {
+		retry := work.Retry{What: "measuring disk usage", Log: n.log}
 		for tick := time.Tick(time.Minute); ; {
+			if usage, err := n.diskUsage(ctx); err == nil {
+				forecast.Observe(time.Now(), usage)
+				retry.Succeeded()
+			} else if ctx.Err() == nil {
+				retry.Failed(err)
+			}
 			select {
 			case <-ctx.Done():
 				return nil
-			case now := <-tick:
-				if free, _, err := n.diskSpace(); err == nil {
-					forecast.Observe(now, free+n.walBytes()) // The WAL's growth is undone by every flush.
-				}
+			case <-tick:
 			}
 		}
 	}

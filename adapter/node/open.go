@@ -42,7 +42,8 @@ func (n *node) storageOptions(c config.Config) (storage.Options, error) {
 	o.Iceberg = config.IcebergTenants(settings)
 	if o.MaxLogBytes == 0 {
 		o.MaxLogBytes, err = defaultWALLimit(n.options.DataDir)
-		o.MaxLogBytes = c.Storage.CapWAL(o.MaxLogBytes)
+		_, disk, diskErr := n.diskSpace()
+		o.MaxLogBytes, err = c.Storage.CapWAL(o.MaxLogBytes, disk), errors.Join(err, diskErr)
 	}
 	return o, err
 }

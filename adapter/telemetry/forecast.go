@@ -12,43 +12,81 @@ const (
 	minForecast    = 10             // Observations.
 )
 
+// DiskUsage is the state of a disk, in bytes.
+type DiskUsage struct {
+	Free  int64
+	WAL   int64
+	Files int64 // The store's data files, including those that await deletion.
+}
+
 // DiskForecast predicts when a disk will be full. The zero value is ready, and it is safe for concurrent use.
+//
+// It follows three users of the disk. The WAL returns to its peak before every flush. The data files grow with each flush, up to a
+// size limit. Everything else, including other programs, grows without a limit.
 type DiskForecast struct {
 	mu   sync.Mutex
-	seen []freeSpace
+	seen []observation
 }
 
-type freeSpace struct {
-	at    time.Time
-	bytes float64
+type observation struct {
+	DiskUsage
+	at time.Time
 }
 
-// Observe records the free space at a time.
-func (f *DiskForecast) Observe(now time.Time, free int64) {
+// Observe records the usage at a time.
+func (f *DiskForecast) Observe(now time.Time, u DiskUsage) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.seen = append(slices.DeleteFunc(f.seen, func(s freeSpace) bool { return now.Sub(s.at) > forecastWindow }), freeSpace{now, float64(free)})
+	f.seen = append(slices.DeleteFunc(f.seen, func(o observation) bool { return now.Sub(o.at) > forecastWindow }), observation{u, now})
 }
 
-// SecondsLeft returns how long the free space lasts, by linear regression. It is +Inf if the disk is not filling or usage stops
-// growing after maxGrowth bytes, and NaN if there are too few observations.
-func (f *DiskForecast) SecondsLeft(free, maxGrowth int64) float64 {
+// SecondsLeft returns how long after the last observation the disk will be full, if the files and the WAL stay within sizeLimit
+// (0 for none). It is +Inf if the disk is not filling, and NaN if that is unknown.
+func (f *DiskForecast) SecondsLeft(sizeLimit int64) float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if maxGrowth < free {
-		return math.Inf(1)
-	}
 	if len(f.seen) < minForecast {
 		return math.NaN()
 	}
+	first, last := f.seen[0], f.seen[len(f.seen)-1]
+	settled := []observation{first} // While the WAL grows, the files lag behind the data.
+	peakWAL, flushed := first.WAL, false
+	for i, o := range f.seen[1:] {
+		previous := f.seen[i]
+		peakWAL, flushed = max(peakWAL, o.WAL), flushed || o.WAL < previous.WAL
+		if o.WAL <= previous.WAL {
+			settled = append(settled, o)
+		}
+	}
+	if !flushed && last.WAL > first.WAL { // Only a flush shows how much of it will stay.
+		return math.NaN()
+	}
+	filesRate := slope(settled, func(o observation) int64 { return o.Files })
+	othersRate := slope(f.seen, func(o observation) int64 { return -o.Free - o.WAL - o.Files })
+	free := float64(last.Free + last.WAL - peakWAL)
+	seconds := lasts(free, filesRate+othersRate)
+	// A limit that is exceeded promises nothing.
+	if room := float64(max(sizeLimit-last.Files-peakWAL, 0)); sizeLimit > last.Files+last.WAL && filesRate*seconds > room {
+		return lasts(free-room, othersRate)
+	}
+	return seconds
+}
+
+// lasts returns the seconds until some bytes are used at a rate.
+func lasts(bytes, perSecond float64) float64 {
+	if perSecond <= 0 {
+		return math.Inf(1)
+	}
+	return max(bytes, 0) / perSecond
+}
+
+// slope returns the growth of a value per second, by linear regression.
+func slope(seen []observation, value func(observation) int64) float64 {
 	var sumX, sumY, sumXY, sumXX float64
-	for _, s := range f.seen {
-		x, y := s.at.Sub(f.seen[0].at).Seconds(), f.seen[0].bytes-s.bytes
+	for _, o := range seen {
+		x, y := o.at.Sub(seen[0].at).Seconds(), float64(value(o)-value(seen[0]))
 		sumX, sumY, sumXY, sumXX = sumX+x, sumY+y, sumXY+x*y, sumXX+x*x
 	}
-	n := float64(len(f.seen))
-	if rate := (n*sumXY - sumX*sumY) / (n*sumXX - sumX*sumX); rate > 0 {
-		return float64(free) / rate
-	}
-	return math.Inf(1)
+	n := float64(len(seen))
+	return (n*sumXY - sumX*sumY) / (n*sumXX - sumX*sumX)
 }
