@@ -30,6 +30,8 @@ func writePathOf(req *http.Request) string {
 		return "/api/v1/write"
 	case strings.HasSuffix(req.URL.Path, "/v1/metrics"), last == "otlp": // With a trailing slash, a redirect leads to the right route.
 		return "/api/v1/otlp/v1/metrics"
+	case strings.HasSuffix(req.URL.Path, "/") && canonicalPath(clean) == "/api/v1/write" && last == "write" && req.Header.Get("Content-Encoding") != "snappy":
+		return "" // Line protocol, which a redirect leads to /write.
 	case req.Header.Get("X-Prometheus-Remote-Write-Version") != "", last == "receive", last == "push", strings.HasSuffix(clean, "/v1/write"):
 		return "/api/v1/write"
 	case last == "write":

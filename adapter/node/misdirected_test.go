@@ -12,13 +12,14 @@ func TestAWriteToAWrongPathNamesTheRightOne(t *testing.T) {
 	for wrong, right := range map[string]string{
 		"/api/v1/receive": "/api/v1/write", "/prometheus/api/v1/receive": "/api/v1/write", "/api/prom/push": "/api/v1/write",
 		"/insert/0/prometheus/api/v1/write": "/api/v1/write", "/otel/v1/metrics": "/api/v1/otlp/v1/metrics", "/insert/0/influx/write": "/write",
-		"/api/v1/write/": "/api/v1/write", "/api/v1/otlp": "/api/v1/otlp/v1/metrics",
+		"/api/v1/push/": "/api/v1/write", "/api/v1/otlp": "/api/v1/otlp/v1/metrics",
 	} {
 		if text := do(http.StatusNotFound, "acme", http.MethodPost, wrong, ""); !strings.Contains(text, "use "+right) {
 			t.Errorf("%s: %s", wrong, text)
 		}
 	}
 	do(http.StatusTemporaryRedirect, "", http.MethodPost, "/api/v1/otlp/v1/metrics/", "")
+	do(http.StatusTemporaryRedirect, "", http.MethodPost, "/api/v1/write/", "m value=1")
 	do(http.StatusNoContent, "acme", http.MethodPost, "/api/v1/push/influx/write", "m value=1")
 }
 
@@ -33,7 +34,7 @@ func TestRemoteWriteToAnotherRouteNamesTheRightPath(t *testing.T) {
 		h.ServeHTTP(w, req)
 		return w.Code == http.StatusNotFound && strings.Contains(w.Body.String(), "use /api/v1/write")
 	}
-	for _, path := range []string{"/write", "/api/v1/read", "/v1/metrics", "/api/v1/import", "/api/v1/labels", "/api/v1/write", "/api/v1/push"} {
+	for _, path := range []string{"/write", "/api/v1/read", "/v1/metrics", "/api/v1/import", "/api/v1/labels", "/api/v1/write", "/api/v1/write/", "/api/v1/push"} {
 		if got := hinted(path, "Prometheus/3.0.0", "snappy"); got == (canonicalPath(path) == "/api/v1/write") {
 			t.Errorf("%s is rejected: %t", path, got)
 		}
