@@ -370,7 +370,7 @@ func (c *Compactor) Run(ctx context.Context) error {
 	g.Go(func() error { c.compactLoop(ctx); return nil })
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
 	retain, collect := make(chan struct{}, 1), make(chan struct{}, 1)
-	g.Go(func() error { c.watchGrowth(ctx, retain, collect, c.poke); return nil })
+	g.Go(func() error { c.paceBySize(ctx, retain, collect); return nil })
 	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, retain, c.retain)
 	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, collect, c.Collect)
 	if c.opts.Orphans.Interval > 0 {
@@ -388,7 +388,7 @@ func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, ev
 	tries := c.retry(name)
 	g.Go(func() error {
 		for ctx.Err() == nil {
-			pause, began := every, time.Now()
+			pause := every
 			err := guarded(name, func() error {
 				if !c.leads() {
 					return nil
@@ -404,9 +404,7 @@ func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, ev
 					pause = min(every, again)
 				}
 			}
-			rest := min(pause, restFactor*time.Since(began))
-			wait(ctx, rest, nil)
-			wait(ctx, pause-rest, wake)
+			wait(ctx, pause, wake)
 		}
 		return nil
 	})

@@ -8,30 +8,38 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file paces maintenance by the bytes that arrive, because a size limit leaves no room to wait for an interval.
+// This file starts maintenance ahead of its intervals, because a size limit leaves no room to wait for them.
 
 const (
-	// growthSteps is how many times maintenance runs while a whole size limit is written.
+	// growthSteps is how many times retention runs while a whole size limit is written.
 	growthSteps = 100
-	// restFactor times its duration is the shortest pause after a run. It bounds what a small, busy tenant costs a large store.
-	restFactor = 4
+	// collectionsPerGrace is what the default settings give without a size limit.
+	collectionsPerGrace = 6
+	minCollectionPause  = 100 * time.Millisecond
+	// restFactor times the duration of a look at the files is the shortest pause until the next one.
+	restFactor = 10
 )
 
-// watchGrowth signals the channels whenever the files of the store or of a tenant have grown by one step of its size limit.
-func (c *Compactor) watchGrowth(ctx context.Context, wake ...chan<- struct{}) {
+// paceBySize starts retention and compaction whenever the files of the store or of a tenant have grown by one step of its size
+// limit. While there is any limit, it also starts garbage collection often enough to add little to the grace period.
+func (c *Compactor) paceBySize(ctx context.Context, retain, collect chan<- struct{}) {
 	var lowest storedBytes
+	tick := time.Tick(max(c.opts.Collect.Grace/collectionsPerGrace, minCollectionPause))
 	for ctx.Err() == nil {
 		next, began := c.opts.Catalog.NextSnapshot(), time.Now()
 		var grown bool
 		if lowest, grown = lowest.follow(c.opts.Catalog.Snapshot(), c.tuned().SizeLimits); grown {
-			for _, ch := range wake {
-				signal(ch)
-			}
+			signal(retain)
+			c.Poke()
 		}
 		wait(ctx, restFactor*time.Since(began), nil)
 		select {
 		case <-ctx.Done():
 		case <-next:
+		case <-tick:
+			if len(c.tuned().SizeLimits) > 0 {
+				signal(collect)
+			}
 		}
 	}
 }

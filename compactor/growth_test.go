@@ -11,6 +11,38 @@ import (
 	"herringbone/storage/series"
 )
 
+func (y *testNode) runWithoutJobs(t *testing.T) (stop func()) {
+	y.plan = func(plan.State) []plan.Job { return nil }
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- y.Run(ctx) }()
+	return func() { cancel(); y.must(<-done) }
+}
+
+// Paused backfills wait for garbage collection, so it must not wait for writes.
+func TestSizeLimitCollectsGarbageSoonAfterTheGracePeriod(t *testing.T) {
+	for limited, want := range map[bool]float64{true: 1, false: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			y := newTestNode(t, func(o *Options) {
+				o.Scrub, o.Orphans, o.Collect.Interval = ScrubOptions{}, OrphanOptions{}, 24*time.Hour
+				if limited {
+					o.SizeLimits = map[series.Tenant]int64{WholeStore: 1 << 30}
+				}
+				start, now := time.Now(), o.Now()
+				o.Now = func() time.Time { return now.Add(time.Since(start)) }
+			})
+			files := y.add(nil)
+			y.rig.Edit(catalog.Edit{Token: "remove", Base: y.catalog.Snapshot().Version(), Remove: []string{files[0].ID}})
+			stop := y.runWithoutJobs(t)
+			time.Sleep(75 * time.Minute) // Simulated.
+			stop()
+			if got := y.metric("herringbone_compactor_collected_files_total"); got != want {
+				t.Errorf("%v files were deleted, want %v", got, want)
+			}
+		})
+	}
+}
+
 // Only growth by 1% of a limit starts a retention run before its interval.
 func TestGrowthStartsRetention(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -29,17 +61,13 @@ func TestGrowthStartsRetention(t *testing.T) {
 					o.SizeLimits, o.Scrub, o.Orphans = c.limits, ScrubOptions{}, OrphanOptions{}
 					o.BeforeExpire = func(context.Context) error { runs++; return nil }
 				})
-				y.plan = func(plan.State) []plan.Job { return nil }
-				ctx, cancel := context.WithCancel(t.Context())
-				done := make(chan error)
-				go func() { done <- y.Run(ctx) }()
+				stop := y.runWithoutJobs(t)
 				for range 10 { // Of 100 bytes each.
 					synctest.Wait()
 					y.add(func(f *catalog.File) { f.Tenant = "a" })
 				}
 				time.Sleep(time.Minute) // Simulated.
-				cancel()
-				y.must(<-done)
+				stop()
 				if runs != c.runs {
 					t.Errorf("retention ran %d times early, want %d", runs, c.runs)
 				}

@@ -714,7 +714,7 @@ type RetentionConfig struct {
 
 // CollectionConfig is the section collection.
 type CollectionConfig struct {
-	// How often garbage collection runs. It also runs whenever 1% of a size limit has been written. Must be
+	// How often garbage collection runs. With a size limit, it also runs six times per grace period. Must be
 	// greater than 0.
 	Interval Duration `yaml:"interval" rare:"yes"`
 	// Delay between removing a file from the catalog and deleting its object. Must be longer than
