@@ -140,7 +140,11 @@ func (s *Store) warnOfPressure() {
 	p := s.pressure()
 	switch {
 	case p > 1 && !s.pressed:
-		s.log.Warn("memory pressure: too many active series for storage.memory, so flushes happen early and writes may be delayed; increase storage.memory or send fewer series",
+		setting := "storage.memory"
+		if s.generationLimit() == s.tuned().MaxLogBytes/segmentsPerLog {
+			setting = "storage.max_log (by default at most 10% of storage.retention_size)"
+		}
+		s.log.Warn("memory pressure: too many active series for "+setting+", so flushes happen early and writes may be delayed; increase it or send fewer series",
 			"series", s.known.Len(), "series_memory", human.Bytes(s.known.Bytes()), "memtable_limit", human.Bytes(s.generationLimit()), "pressure", p)
 	case p < 0.9 && s.pressed:
 		s.log.Info("memory pressure resolved", "series", s.known.Len(), "pressure", p)

@@ -120,6 +120,15 @@ func TestPressureIsSaid(t *testing.T) {
 	}
 }
 
+func TestPressureNamesTheWALLimit(t *testing.T) {
+	in, log := open(t, func(o *Options) { o.GenerationBytes, o.MaxLogBytes = 100<<20, 4<<20 })
+	write(t, in, 5000)
+	in.maintain()
+	if !strings.Contains(log.String(), "too many active series for storage.max_log") {
+		t.Errorf("log: %s", log)
+	}
+}
+
 // Samples take about as much memory newest first or in no order as in the order of their times, within a
 // request and from one to the next.
 func TestMemoryOfAnyOrder(t *testing.T) {
