@@ -572,7 +572,7 @@ func (l *life) refuse(w http.ResponseWriter, _ *http.Request) {
 	if r.Waits != "" {
 		msg += " and waiting for the catalog: " + r.Waits
 	}
-	if r.Total > 0 {
+	if r.Total > 0 && l.now() == phaseReplaying {
 		msg = fmt.Sprintf("%s (%s of %s of the WAL)", msg, human.Bytes(r.Done), human.Bytes(r.Total))
 	}
 	w.Header().Set("Retry-After", retryAfter)

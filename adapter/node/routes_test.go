@@ -108,7 +108,8 @@ func TestRoutesThroughLife(t *testing.T) {
 		}
 		for _, p := range paths {
 			w := ask(h, "POST", p)
-			if w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), status) {
+			if w.Code != 503 || w.Header().Get("Retry-After") == "" || !strings.Contains(w.Body.String(), status) ||
+				strings.Contains(w.Body.String(), "of the WAL") != (status == "replaying") {
 				t.Errorf("%s while %s: %d %v %s", p, status, w.Code, w.Header(), w.Body)
 			}
 		}
