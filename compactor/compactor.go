@@ -55,8 +55,11 @@ type Compactor struct {
 	groups     groupCache
 	probes     probeCache
 
-	expiring sync.Mutex // Held throughout a retention run.
-	sizes    sizeStatus
+	expiring  sync.Mutex // Held throughout a retention run. Guards the last result of flushForChange.
+	flushErr  error
+	flushedAt time.Time
+
+	sizes sizeStatus
 }
 
 // New returns a compactor. It starts nothing.
@@ -371,7 +374,10 @@ func (c *Compactor) Run(ctx context.Context) error {
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
 	retain, collect := make(chan struct{}, 1), make(chan struct{}, 1)
 	g.Go(func() error { c.paceBySize(ctx, retain, collect); return nil })
-	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, retain, c.retain)
+	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, retain, func(ctx context.Context, now time.Time) error {
+		// A failed flush may have written files on some nodes. Their growth starts the next run, which must not flush again.
+		return c.retain(ctx, now, c.opts.RetentionInterval)
+	})
 	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, collect, c.Collect)
 	if c.opts.Orphans.Interval > 0 {
 		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, nil, c.CollectOrphans)
@@ -441,8 +447,8 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 }
 
 // retain applies retention and ends the deletes that are done.
-func (c *Compactor) retain(ctx context.Context, now time.Time) error {
-	return errors.Join(c.Expire(ctx, now), c.LiftDone(ctx))
+func (c *Compactor) retain(ctx context.Context, now time.Time, flushPause time.Duration) error {
+	return errors.Join(c.expire(ctx, now, flushPause), c.LiftDone(ctx))
 }
 
 // Collect deletes the objects of files that were removed long enough before now;
@@ -486,7 +492,7 @@ func (c *Compactor) RunOnce(ctx context.Context, o OnceOptions) error {
 			errs = append(errs, guarded(name, do))
 		}
 	}
-	step(o.Expire, "retention", func() error { return c.retain(ctx, at()) })
+	step(o.Expire, "retention", func() error { return c.retain(ctx, at(), 0) })
 	step(o.Compact, "compaction", func() error { return c.settle(ctx, at, o.CleanAll, o.Jobs) })
 	step(o.Collect, "collection", func() error { return c.Collect(ctx, at()) })
 	step(o.Orphans, "collection of orphans", func() error { return c.CollectOrphans(ctx, at()) })

@@ -19,7 +19,10 @@ import (
 // Expire applies retention once: tombstones for rows that are older than their
 // series' rules or a size limit allow, and files that are old as a whole removed. One tenant's
 // error does not hold up the periods of the others, but may postpone size limits.
-func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
+func (c *Compactor) Expire(ctx context.Context, now time.Time) error { return c.expire(ctx, now, 0) }
+
+// expire is Expire, but does not retry a flush that has failed within flushPause.
+func (c *Compactor) expire(ctx context.Context, now time.Time, flushPause time.Duration) error {
 	c.expiring.Lock()
 	defer c.expiring.Unlock()
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
@@ -44,7 +47,10 @@ func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
 	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
 	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
 	if checked && c.opts.Flush != nil && check.needsFlush() {
-		err = c.flushForChange(ctx)
+		if c.flushErr == nil || time.Since(c.flushedAt) >= flushPause {
+			c.flushErr, c.flushedAt = c.flushForChange(ctx), time.Now()
+		}
+		err = c.flushErr
 	}
 	f := forecast{c.surveyor(c.opts.Catalog.Snapshot()), tuned.Rules, c.walBytes(), now, plan.Guard{Share: tuned.MaxExpireShare, Files: c.opts.Collect.MinFiles}}
 	check.old = previous.withRaised(check.next, f.snapshot.Tenants())

@@ -43,6 +43,45 @@ func TestSizeLimitCollectsGarbageSoonAfterTheGracePeriod(t *testing.T) {
 	}
 }
 
+// If one node is down, the flush before a change fails, but writes files on the others.
+func TestFailedFlushDoesNotRestartItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var y *testNode
+		flushes := 0
+		y = newTestNode(t, func(o *Options) {
+			o.SizeLimits, o.Scrub, o.Orphans = map[series.Tenant]int64{WholeStore: 5000}, ScrubOptions{}, OrphanOptions{}
+			o.Flush = func(context.Context) error {
+				if flushes++; flushes < 10 {
+					y.add(nil)
+				}
+				return errTest
+			}
+		})
+		stop := y.runWithoutJobs(t)
+		time.Sleep(25 * time.Minute) // Simulated.
+		stop()
+		if flushes != 3 {
+			t.Errorf("%d flushes in 2.5 intervals", flushes)
+		}
+		if err := y.RunOnce(t.Context(), OnceOptions{Expire: true}); err == nil || flushes != 4 {
+			t.Errorf("a manual run did not retry the flush: %v", err)
+		}
+	})
+}
+
+func TestGrowthCountsFromTheLowestSize(t *testing.T) {
+	y := newTestNode(t, nil)
+	limits := map[series.Tenant]int64{WholeStore: 15_000}
+	lowest := storedBytes{WholeStore: 1000} // Before expiry.
+	for _, want := range []bool{false, false, true, false, true} {
+		y.add(nil)
+		var grown bool
+		if lowest, grown = lowest.follow(y.catalog.Snapshot(), limits); grown != want {
+			t.Fatalf("with %d files: grown is %t", y.catalog.Snapshot().Len(), grown)
+		}
+	}
+}
+
 // Only growth by 1% of a limit starts a retention run before its interval.
 func TestGrowthStartsRetention(t *testing.T) {
 	for name, c := range map[string]struct {

@@ -703,7 +703,7 @@ type CompactionConfig struct {
 
 // RetentionConfig is the section retention.
 type RetentionConfig struct {
-	// How often retention is enforced. It also runs whenever 1% of a size limit has been written. Must be
+	// How often retention is enforced. It also runs whenever the files grow by 1% of a size limit. Must be
 	// greater than 0.
 	Interval Duration `yaml:"interval" reload:"no" rare:"yes"`
 	// Safety limit: the largest fraction of a tenant's data that a shorter retention period or a lower size
