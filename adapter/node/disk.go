@@ -12,7 +12,6 @@ import (
 	"herringbone/adapter/telemetry"
 	"herringbone/storage/catalog"
 	"herringbone/storage/instrument"
-	"herringbone/storage/work"
 )
 
 // walBytes returns the size of the WAL directories. Files that disappear meanwhile do not count.
@@ -47,25 +46,22 @@ func (n *node) mayBackfill() error {
 	return n.compactor.MayBackfill()
 }
 
-// diskUsage measures the data directory's file system. The files of an object store are not on it.
-func (n *node) diskUsage(ctx context.Context) (u telemetry.DiskUsage, err error) {
-	if !n.dir.Objects.Remote {
-		totals, err := n.dir.Catalog.Totals(ctx)
-		if err != nil {
-			return u, err
-		}
-		u.Files = totals.LiveBytes + totals.RemovedBytes
+// localFileBytes returns the size of the data files in the data directory, including those that await deletion.
+func (n *node) localFileBytes(ctx context.Context) (int64, error) {
+	if n.dir.Objects.Remote {
+		return 0, nil
 	}
-	u.WAL = n.walBytes()
-	u.Free, _, err = n.diskSpace()
-	return u, err
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	totals, err := n.dir.Catalog.Totals(ctx)
+	return totals.LiveBytes + totals.RemovedBytes, err
 }
 
 // forecastDisk registers the time until the disk is full, and returns the loop that observes the disk.
 func (n *node) forecastDisk() func(context.Context) error {
 	var forecast telemetry.DiskForecast
 	instrument.New(n.registry, "herringbone_disk_").GaugeFunc("time_until_full_seconds",
-		"Predicted time until the filesystem that holds the data directory is full, from up to 24 hours since startup. The data files count only until they reach storage.retention_size. +Inf if it is not filling. NaN for the first 10 minutes, and until a growing WAL is first flushed.",
+		"Predicted time until the filesystem that holds the data directory is full, from up to 24 hours since startup. The data files count only until they reach storage.retention_size. +Inf if it is not filling. NaN for the first 10 minutes, and until the first flush if the WAL causes most of the growth.",
 		func() float64 {
 			if n.compactor == nil || n.dir.Objects.Remote {
 				return forecast.SecondsLeft(0)
@@ -73,13 +69,13 @@ func (n *node) forecastDisk() func(context.Context) error {
 			return forecast.SecondsLeft(n.compactor.StoreSize().LimitBytes)
 		})
 	return func(ctx context.Context) error {
-		retry := work.Retry{What: "measuring disk usage", Log: n.log}
+		files := int64(-1) // Unknown.
 		for tick := time.Tick(time.Minute); ; {
-			if usage, err := n.diskUsage(ctx); err == nil {
-				forecast.Observe(time.Now(), usage)
-				retry.Succeeded()
-			} else if ctx.Err() == nil {
-				retry.Failed(err)
+			if bytes, err := n.localFileBytes(ctx); err == nil { // The files cannot change while the catalog is unavailable.
+				files = bytes
+			}
+			if free, _, err := n.diskSpace(); err == nil && files >= 0 {
+				forecast.Observe(time.Now(), telemetry.DiskUsage{Free: free, WAL: n.walBytes(), Files: files})
 			}
 			select {
 			case <-ctx.Done():

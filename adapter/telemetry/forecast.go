@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -48,21 +49,13 @@ func (f *DiskForecast) SecondsLeft(sizeLimit int64) float64 {
 	if len(f.seen) < minForecast {
 		return math.NaN()
 	}
-	first, last := f.seen[0], f.seen[len(f.seen)-1]
-	settled := []observation{first} // While the WAL grows, the files lag behind the data.
-	peakWAL, flushed := first.WAL, false
-	for i, o := range f.seen[1:] {
-		previous := f.seen[i]
-		peakWAL, flushed = max(peakWAL, o.WAL), flushed || o.WAL < previous.WAL
-		if o.WAL <= previous.WAL {
-			settled = append(settled, o)
-		}
-	}
-	if !flushed && last.WAL > first.WAL { // Only a flush shows how much of it will stay.
+	filesRate, uncertain := f.filesRate()
+	othersRate := slope(f.seen, func(o observation) int64 { return -o.Free - o.WAL - o.Files })
+	if uncertain > max(filesRate+othersRate, 0)/2 {
 		return math.NaN()
 	}
-	filesRate := slope(settled, func(o observation) int64 { return o.Files })
-	othersRate := slope(f.seen, func(o observation) int64 { return -o.Free - o.WAL - o.Files })
+	last := f.seen[len(f.seen)-1]
+	peakWAL := slices.MaxFunc(f.seen, func(a, b observation) int { return cmp.Compare(a.WAL, b.WAL) }).WAL
 	free := float64(last.Free + last.WAL - peakWAL)
 	seconds := lasts(free, filesRate+othersRate)
 	// A limit that is exceeded promises nothing.
@@ -70,6 +63,23 @@ func (f *DiskForecast) SecondsLeft(sizeLimit int64) float64 {
 		return lasts(free-room, othersRate)
 	}
 	return seconds
+}
+
+// filesRate returns the growth of the files per second. Until a flush has shown how much of the WAL stays, it includes the
+// WAL's growth, which is also returned as uncertain.
+func (f *DiskForecast) filesRate() (rate, uncertain float64) {
+	files := func(o observation) int64 { return o.Files }
+	settled, flushed := []observation{f.seen[0]}, false // While the WAL grows, the files lag behind the data.
+	for i, o := range f.seen[1:] {
+		if previous := f.seen[i]; o.WAL <= previous.WAL {
+			settled, flushed = append(settled, o), flushed || o.WAL < previous.WAL
+		}
+	}
+	if flushed {
+		return slope(settled, files), 0
+	}
+	uncertain = slope(f.seen, func(o observation) int64 { return o.WAL })
+	return slope(f.seen, files) + uncertain, uncertain
 }
 
 // lasts returns the seconds until some bytes are used at a rate.

@@ -59,10 +59,10 @@ func TestDiskForecastMatchesASimulatedDisk(t *testing.T) {
 }
 
 func TestDiskForecastIsUnknownAtFirst(t *testing.T) {
-	for walRate, known := range map[int64]int64{0: 9, 1000: 60} {
+	for walRate, known := range map[int64]int64{0: 9, 5: 9, 1000: 60} {
 		var f DiskForecast
 		for minute := range int64(70) {
-			observe(&f, minute, simulatedDisk{size: 1e6, walRate: walRate, othersRate: 1}.at(minute))
+			observe(&f, minute, simulatedDisk{size: 1e6, walRate: walRate, othersRate: 10}.at(minute))
 			if got := f.SecondsLeft(0); math.IsNaN(got) != (minute < known) {
 				t.Fatalf("WAL rate %d, after %d minutes: %v", walRate, minute, got)
 			}
@@ -85,6 +85,27 @@ func TestDiskForecastForgetsOldRatesAndExceededLimits(t *testing.T) {
 		if got := math.Round(f.SecondsLeft(limit)); got != float64(u.Free) {
 			t.Errorf("limit %d: %v seconds are left for %d bytes at 1 per second", limit, got, u.Free)
 		}
+	}
+}
+
+func TestDiskForecastIsZeroIfTheWALNoLongerFits(t *testing.T) {
+	var f DiskForecast
+	for minute := range int64(121) {
+		observe(&f, minute, simulatedDisk{size: 7e4, walRate: 1000, othersRate: 100}.at(minute))
+	}
+	if got := f.SecondsLeft(0); got != 0 {
+		t.Errorf("%v seconds are left", got)
+	}
+}
+
+// If the flush period divides a minute, no observation sees the WAL shrink.
+func TestDiskForecastWithUnseenFlushes(t *testing.T) {
+	var f DiskForecast
+	for minute := range int64(20) {
+		observe(&f, minute, DiskUsage{Free: 1e6 - 6000*minute, WAL: min(minute, 1) * 100, Files: 6000 * minute})
+	}
+	if got, want := f.SecondsLeft(0), (1e6-6000*19)/100; !(math.Abs(got-want) < want/100) {
+		t.Errorf("%v seconds are left, want %v", got, want)
 	}
 }
 

@@ -142,8 +142,8 @@ interface Runtime {
 function untilFull(seconds: number): string {
   if (Number.isNaN(seconds)) return 'no forecast yet';
   if (seconds === Infinity) return 'not expected to fill up';
-  const hours = Math.ceil(seconds / 3600);
-  return `full in about ${hours < 48 ? count(hours, 'hour') : count(Math.round(hours / 24), 'day')} at the current rate`;
+  const [length, unit] = seconds < 2 * 3600 ? [60, 'minute'] : seconds < 2 * 86400 ? [3600, 'hour'] : [86400, 'day'];
+  return `full in about ${count(Math.floor(seconds / length), unit)} at the current rate`;
 }
 
 function Node() {
