@@ -25,12 +25,13 @@ func isRemoteWrite(req *http.Request) bool {
 // writePathOf returns the path that a POST to an unknown one was meant for, or "" if it does not look like a write.
 func writePathOf(req *http.Request) string {
 	clean := path.Clean(req.URL.Path)
+	protobuf := req.Header.Get("Content-Encoding") == "snappy" || strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-protobuf")
 	switch last := path.Base(clean); {
 	case isRemoteWrite(req):
 		return "/api/v1/write"
 	case strings.HasSuffix(req.URL.Path, "/v1/metrics"), last == "otlp": // With a trailing slash, a redirect leads to the right route.
 		return "/api/v1/otlp/v1/metrics"
-	case strings.HasSuffix(req.URL.Path, "/") && canonicalPath(clean) == "/api/v1/write" && last == "write" && req.Header.Get("Content-Encoding") != "snappy":
+	case strings.HasSuffix(req.URL.Path, "/") && canonicalPath(clean) == "/api/v1/write" && last == "write" && !protobuf:
 		return "" // Line protocol, which a redirect leads to /write.
 	case req.Header.Get("X-Prometheus-Remote-Write-Version") != "", last == "receive", last == "push", strings.HasSuffix(clean, "/v1/write"):
 		return "/api/v1/write"

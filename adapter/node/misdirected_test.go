@@ -39,6 +39,9 @@ func TestRemoteWriteToAnotherRouteNamesTheRightPath(t *testing.T) {
 			t.Errorf("%s is rejected: %t", path, got)
 		}
 	}
+	if !hinted("/api/v1/write/", "vmagent", "zstd") {
+		t.Error("remote write with zstd is redirected to line protocol")
+	}
 	if hinted("/write", "Telegraf", "") || hinted("/api/v1/read", "script", "snappy") {
 		t.Error("another protocol with a header of remote write is rejected")
 	}
