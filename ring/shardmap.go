@@ -150,7 +150,7 @@ func (r *Ring) changeLayout(ctx context.Context, edit func(next *catalog.Assignm
 		}
 		r.recordDrained(change)
 		if err := r.flushShards(ctx, change.Affected()); err != nil {
-			return fmt.Errorf("the layout was not changed: start any stopped nodes of the active shards, and try again: %w", err)
+			return fmt.Errorf("the layout was not changed, because the affected shards must be running and able to flush: %w", err)
 		}
 		r.logStep("prepared", change)
 		if err := r.setLayout(ctx, change); err != nil {

@@ -24,7 +24,7 @@ func (s *Store) generationLimit() int64 {
 		limit = min(limit, max(min(o.GenerationBytes, minGeneration), s.share()))
 	}
 	if o.MaxLogBytes > 0 { // It is for outages: what is flushed in time never fills it.
-		limit = min(limit, o.MaxLogBytes/4)
+		limit = min(limit, o.MaxLogBytes/segmentsPerLog)
 	}
 	return limit
 }
@@ -142,7 +142,7 @@ func (s *Store) warnOfPressure() {
 	case p > 1 && !s.pressed:
 		setting := "storage.memory"
 		if s.generationLimit() == s.tuned().MaxLogBytes/segmentsPerLog {
-			setting = "storage.max_log (by default at most 10% of storage.retention_size)"
+			setting = "storage.max_log"
 		}
 		s.log.Warn("memory pressure: too many active series for "+setting+", so flushes happen early and writes may be delayed; increase it or send fewer series",
 			"series", s.known.Len(), "series_memory", human.Bytes(s.known.Bytes()), "memtable_limit", human.Bytes(s.generationLimit()), "pressure", p)

@@ -117,7 +117,7 @@ groups:
         for: 1h
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $labels.instance }} has more active series than storage.memory is sized for."
+          summary: "{{ $labels.instance }} has more active series than storage.memory or storage.max_log is sized for."
           runbook: docs/runbook.md#herringbonetoomanyseries
 
   - name: herringbone-files

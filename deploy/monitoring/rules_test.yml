@@ -237,7 +237,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, job: herringbone, instance: "a:9201" }
             exp_annotations:
-              summary: "a:9201 has more active series than storage.memory is sized for."
+              summary: "a:9201 has more active series than storage.memory or storage.max_log is sized for."
               runbook: docs/runbook.md#herringbonetoomanyseries
 
   - name: HerringboneDiskFull
