@@ -10,7 +10,7 @@ import (
 
 const (
 	forecastWindow = 24 * time.Hour // One cycle of compaction.
-	minForecast    = 10             // Observations.
+	minForecast    = 11             // Observations, which span 10 minutes.
 )
 
 // DiskUsage is the state of a disk, in bytes.
@@ -69,17 +69,31 @@ func (f *DiskForecast) SecondsLeft(sizeLimit int64) float64 {
 // WAL's growth, which is also returned as uncertain.
 func (f *DiskForecast) filesRate() (rate, uncertain float64) {
 	files := func(o observation) int64 { return o.Files }
-	settled, flushed := []observation{f.seen[0]}, false // While the WAL grows, the files lag behind the data.
-	for i, o := range f.seen[1:] {
-		if previous := f.seen[i]; o.WAL <= previous.WAL {
-			settled, flushed = append(settled, o), flushed || o.WAL < previous.WAL
+	seen := f.seen
+	if i := nextFlush(seen); i > 0 && seen[i].WAL < seen[0].WAL { // It includes data from before the first observation.
+		seen = seen[i:]
+	}
+	if nextFlush(seen) == 0 {
+		uncertain = slope(seen, func(o observation) int64 { return o.WAL })
+		return slope(seen, files) + uncertain, uncertain
+	}
+	settled := []observation{seen[0]} // While the WAL grows, the files lag behind the data.
+	for i, o := range seen[1:] {
+		if o.WAL <= seen[i].WAL {
+			settled = append(settled, o)
 		}
 	}
-	if flushed {
-		return slope(settled, files), 0
+	return slope(settled, files), 0
+}
+
+// nextFlush returns the index of the first observation at which the WAL has shrunk, or 0.
+func nextFlush(seen []observation) int {
+	for i := 1; i < len(seen); i++ {
+		if seen[i].WAL < seen[i-1].WAL {
+			return i
+		}
 	}
-	uncertain = slope(f.seen, func(o observation) int64 { return o.WAL })
-	return slope(f.seen, files) + uncertain, uncertain
+	return 0
 }
 
 // lasts returns the seconds until some bytes are used at a rate.
@@ -90,7 +104,7 @@ func lasts(bytes, perSecond float64) float64 {
 	return max(bytes, 0) / perSecond
 }
 
-// slope returns the growth of a value per second, by linear regression.
+// slope returns the growth of a value per second, by linear regression. It is NaN for one observation.
 func slope(seen []observation, value func(observation) int64) float64 {
 	var sumX, sumY, sumXY, sumXX float64
 	for _, o := range seen {

@@ -59,7 +59,7 @@ func TestDiskForecastMatchesASimulatedDisk(t *testing.T) {
 }
 
 func TestDiskForecastIsUnknownAtFirst(t *testing.T) {
-	for walRate, known := range map[int64]int64{0: 9, 5: 9, 1000: 60} {
+	for walRate, known := range map[int64]int64{0: 10, 5: 10, 1000: 60} {
 		var f DiskForecast
 		for minute := range int64(70) {
 			observe(&f, minute, simulatedDisk{size: 1e6, walRate: walRate, othersRate: 10}.at(minute))
@@ -106,6 +106,18 @@ func TestDiskForecastWithUnseenFlushes(t *testing.T) {
 	}
 	if got, want := f.SecondsLeft(0), (1e6-6000*19)/100; !(math.Abs(got-want) < want/100) {
 		t.Errorf("%v seconds are left, want %v", got, want)
+	}
+}
+
+func TestDiskForecastAfterARestartWithAFullWAL(t *testing.T) {
+	var f DiskForecast
+	d := simulatedDisk{size: 1e6, walRate: 1000, filesRate: 100}
+	for minute := int64(59); minute < 200; minute++ {
+		observe(&f, minute, d.at(minute))
+		got, want := f.SecondsLeft(0)/3600, d.hoursLeft(minute)
+		if math.Abs(got-want) > 2 || math.IsNaN(got) && minute >= 120 {
+			t.Fatalf("after %d minutes: %.1f hours are left, but the forecast is %.1f", minute, want, got)
+		}
 	}
 }
 
