@@ -391,7 +391,7 @@ func TestStoreLimitWaitsForAFailedTenantLimit(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	m.counting.Bucket = racingBucket{m.bucket, cancel} // Every commit fails, and names its tenant.
-	err := m.expireBySize(ctx, m.tuned(), appliedRetention{Sizes: map[series.Tenant]int64{"a": 10, WholeStore: large.Size}}, m.now)
+	err := m.expireBySize(ctx, m.tuned(), appliedRetention{Sizes: map[series.Tenant]int64{"a": 10, WholeStore: large.Size}}, m.now, false)
 	if text := fmt.Sprint(err); !strings.Contains(text, "tenant a") || strings.Contains(text, "tenant b") {
 		t.Errorf("want an attempt for tenant a only, got %v", err)
 	}

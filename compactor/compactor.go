@@ -55,11 +55,9 @@ type Compactor struct {
 	groups     groupCache
 	probes     probeCache
 
-	expiring  sync.Mutex // Held throughout a retention run. Guards the last result of flushForChange.
-	flushErr  error
-	flushedAt time.Time
-
-	sizes sizeStatus
+	expiring sync.Mutex // Held throughout a retention run. Guards flushErr.
+	flushErr error      // Of flushForChange in this interval.
+	sizes    sizeStatus
 }
 
 // New returns a compactor. It starts nothing.
@@ -374,13 +372,10 @@ func (c *Compactor) Run(ctx context.Context) error {
 	g.Go(func() error { c.partitioningLoop(ctx); return nil })
 	retain, collect := make(chan struct{}, 1), make(chan struct{}, 1)
 	g.Go(func() error { c.paceBySize(ctx, retain, collect); return nil })
-	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, retain, func(ctx context.Context, now time.Time) error {
-		// A failed flush may have written files on some nodes. Their growth starts the next run, which must not flush again.
-		return c.retain(ctx, now, c.opts.RetentionInterval)
-	})
-	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, collect, c.Collect)
+	c.loop(ctx, &g, "retention", c.opts.RetentionInterval, retain, func(ctx context.Context, early bool) error { return c.retain(ctx, c.now(), early) })
+	c.loop(ctx, &g, "collection", c.opts.Collect.Interval, collect, func(ctx context.Context, _ bool) error { return c.Collect(ctx, c.now()) })
 	if c.opts.Orphans.Interval > 0 {
-		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, nil, c.CollectOrphans)
+		c.loop(ctx, &g, "collection of orphans", c.opts.Orphans.Interval, nil, func(ctx context.Context, _ bool) error { return c.CollectOrphans(ctx, c.now()) })
 	}
 	if c.opts.Scrub.BytesPerSecond > 0 {
 		g.Go(func() error { c.scrubLoop(ctx); return nil })
@@ -388,18 +383,19 @@ func (c *Compactor) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// loop takes a step at once and then in intervals, or when woken. If it failed because something
+// loop takes a step at once and then in intervals. When woken, it takes an extra, early one. If it failed because something
 // was used up, the next try comes sooner.
-func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, every time.Duration, wake <-chan struct{}, step func(context.Context, time.Time) error) {
+func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, every time.Duration, wake <-chan struct{}, step func(ctx context.Context, early bool) error) {
 	tries := c.retry(name)
 	g.Go(func() error {
+		var due time.Time
 		for ctx.Err() == nil {
-			pause := every
+			pause, early := every, time.Now().Before(due)
 			err := guarded(name, func() error {
 				if !c.leads() {
 					return nil
 				}
-				return step(c.leased(ctx), c.now())
+				return step(c.leased(ctx), early)
 			})
 			switch {
 			case err == nil, errors.Is(err, catalog.ErrLost) && c.lost(err): // Others do it now.
@@ -410,7 +406,10 @@ func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, ev
 					pause = min(every, again)
 				}
 			}
-			wait(ctx, pause, wake)
+			if !early {
+				due = time.Now().Add(pause)
+			}
+			wait(ctx, time.Until(due), wake)
 		}
 		return nil
 	})
@@ -447,8 +446,8 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 }
 
 // retain applies retention and ends the deletes that are done.
-func (c *Compactor) retain(ctx context.Context, now time.Time, flushPause time.Duration) error {
-	return errors.Join(c.expire(ctx, now, flushPause), c.LiftDone(ctx))
+func (c *Compactor) retain(ctx context.Context, now time.Time, early bool) error {
+	return errors.Join(c.expire(ctx, now, early), c.LiftDone(ctx))
 }
 
 // Collect deletes the objects of files that were removed long enough before now;
@@ -492,7 +491,7 @@ func (c *Compactor) RunOnce(ctx context.Context, o OnceOptions) error {
 			errs = append(errs, guarded(name, do))
 		}
 	}
-	step(o.Expire, "retention", func() error { return c.retain(ctx, at(), 0) })
+	step(o.Expire, "retention", func() error { return c.retain(ctx, at(), false) })
 	step(o.Compact, "compaction", func() error { return c.settle(ctx, at, o.CleanAll, o.Jobs) })
 	step(o.Collect, "collection", func() error { return c.Collect(ctx, at()) })
 	step(o.Orphans, "collection of orphans", func() error { return c.CollectOrphans(ctx, at()) })

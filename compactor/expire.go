@@ -19,12 +19,18 @@ import (
 // Expire applies retention once: tombstones for rows that are older than their
 // series' rules or a size limit allow, and files that are old as a whole removed. One tenant's
 // error does not hold up the periods of the others, but may postpone size limits.
-func (c *Compactor) Expire(ctx context.Context, now time.Time) error { return c.expire(ctx, now, 0) }
+func (c *Compactor) Expire(ctx context.Context, now time.Time) error {
+	return c.expire(ctx, now, false)
+}
 
-// expire is Expire, but does not retry a flush that has failed within flushPause.
-func (c *Compactor) expire(ctx context.Context, now time.Time, flushPause time.Duration) error {
+// expire is Expire, but early runs, which growth starts between the intervals, do not act on failures. They do not retry a
+// failed flush, whose files on other nodes would start the next run, and their read errors do not count towards a quarantine.
+func (c *Compactor) expire(ctx context.Context, now time.Time, early bool) error {
 	c.expiring.Lock()
 	defer c.expiring.Unlock()
+	if !early {
+		c.flushErr = nil
+	}
 	if err := c.opts.Catalog.Refresh(ctx); err != nil {
 		return fmt.Errorf("apply retention: %w", err)
 	}
@@ -47,8 +53,8 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, flushPause time.D
 	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
 	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
 	if checked && c.opts.Flush != nil && check.needsFlush() {
-		if c.flushErr == nil || time.Since(c.flushedAt) >= flushPause {
-			c.flushErr, c.flushedAt = c.flushForChange(ctx), time.Now()
+		if c.flushErr == nil {
+			c.flushErr = c.flushForChange(ctx)
 		}
 		err = c.flushErr
 	}
@@ -76,7 +82,7 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, flushPause time.D
 	if failed != nil && len(check.next.Sizes) > 0 { // They would expire other data instead.
 		return errors.Join(append(errs, errors.New("the size limits wait for the next run"))...)
 	}
-	return c.noted(stepExpire, errors.Join(append(errs, c.expireBySize(ctx, tuned, check.next, now))...))
+	return c.noted(stepExpire, errors.Join(append(errs, c.expireBySize(ctx, tuned, check.next, now, early))...))
 }
 
 // flushTimeout keeps a failing flush from holding up the expiry that may free space for it.

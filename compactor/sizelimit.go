@@ -26,7 +26,7 @@ import (
 //
 //   - expired, deleted and repeated rows in live files. Beyond the margin, those files are rewritten.
 //   - files that await deletion. Beyond the margin, compaction waits if space is short.
-//   - the output of a running job. Windows, days and longer units that exceed the margin are not merged.
+//   - the output of a running job, and aggregates that are about to replace their samples. Windows, days and longer units that exceed the margin are not merged.
 //   - the data that arrives during one grace period.
 
 // WholeStore is the key of the store's limit in Options.SizeLimits.
@@ -120,7 +120,7 @@ func scopeName(scope series.Tenant) string {
 
 // expireBySize applies the tenants' limits, and then the store's limit to what is left. Rows that only a refused change keeps do not
 // count, so that they cannot displace rows that the accepted settings keep.
-func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied appliedRetention, now time.Time) error {
+func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied appliedRetention, now time.Time, early bool) error {
 	limits, accepted := applied.Sizes, map[series.Tenant]catalog.Mask{}
 	for t, r := range applied.Refused {
 		if len(r.Longer) > 0 {
@@ -150,11 +150,15 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		by.periods[underOld], by.quarantined = accepted, quarantined
 		var err error
 		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
+			replacing := plan.Replacing(plan.State{
+				Files: slices.Values(files), Mask: s.Mask, Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: tuned.Rules,
+			})
+			files = slices.DeleteFunc(files, func(f *catalog.File) bool { return replacing[f.ID] }) // Their raw samples count.
 			err = by.findRepeats(ctx, files)
 			return by.survey(ctx, files, allReads)
 		})
 		if err != nil {
-			if unreadable := (fileError{}); errors.As(err, &unreadable) && errors.Is(err, syscall.EIO) { // It must not hold up the limit forever.
+			if unreadable := (fileError{}); !early && errors.As(err, &unreadable) && errors.Is(err, syscall.EIO) { // It must not hold up the limit forever.
 				err = c.scrubber.Unreadable(ctx, unreadable.file, err)
 			}
 			errs = append(errs, fmt.Errorf("apply the size limit of %s: %w", scopeName(scope), err))

@@ -56,17 +56,19 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 			}
 		}
 	}
-	tiers, most := 0, int64(math.MaxInt64)
-	if p.crowded(sh, u) {
+	tiers, most, crowded := 0, int64(math.MaxInt64), p.crowded(sh, u)
+	if crowded {
 		most = p.maxBytes(sh)
 	}
 	for _, w := range slices.Sorted(maps.Keys(inside)) {
-		n := len(p.Levels.runs(slices.DeleteFunc(slices.Clone(inside[w]), (*catalog.File).Flushed)))
+		merged := slices.DeleteFunc(slices.Clone(inside[w]), (*catalog.File).Flushed)
+		n := len(p.Levels.runs(merged))
 		tiers = max(tiers, n)
 		if p.closesAt(w) <= p.Now && !incomplete[w] {
 			p.closeWindow(sh, u, inside[w])
 		}
-		if n >= maxTiers {
+		// A crowded window is not merged as a whole, but its small tiers are, because each repeats the labels of all series.
+		if batch := p.Levels.Level0Files; n >= maxTiers || crowded && n >= batch && size(merged)/int64(n) <= most/int64(batch) {
 			p.addTiers(sh, u.Unit, inside[w], most, "many tiers")
 		}
 	}
