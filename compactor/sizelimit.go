@@ -26,7 +26,7 @@ import (
 //
 //   - expired, deleted and repeated rows in live files. Beyond the margin, those files are rewritten.
 //   - files that await deletion. Beyond the margin, compaction waits if space is short.
-//   - the output of a running job, and aggregates that are about to replace their samples. Windows, days and longer units that exceed the margin are not merged.
+//   - the output of a running job. Windows, days and longer units that exceed the margin are not merged.
 //   - the data that arrives during one grace period.
 
 // WholeStore is the key of the store's limit in Options.SizeLimits.
@@ -150,10 +150,6 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		by.periods[underOld], by.quarantined = accepted, quarantined
 		var err error
 		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
-			replacing := plan.Replacing(plan.State{
-				Files: slices.Values(files), Mask: s.Mask, Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: tuned.Rules,
-			})
-			files = slices.DeleteFunc(files, func(f *catalog.File) bool { return replacing[f.ID] }) // Their raw samples count.
 			err = by.findRepeats(ctx, files)
 			return by.survey(ctx, files, allReads)
 		})

@@ -336,23 +336,3 @@ func TestRefusedPeriodOutlastsNewDataAfterALabelExplosion(t *testing.T) {
 		y.rig.Add(recent, plan.LevelDay, randomSeries(rng, recent.First(), 40_000, 2000))
 	}
 }
-
-// A rule that shrinks a full store expires nothing, although both copies are stored for a while.
-func TestDownsamplingAFullStoreExpiresNothing(t *testing.T) {
-	y, setLimit := newLimitedNode(t)
-	r, today := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())
-	for day := today - 30; day < today-10; day++ {
-		y.importAs(series.UnitDay, 1, randomSeries(r, day*series.DayMillis, 120_000, 720), day, day+1)
-	}
-	before := y.usedBytes()
-	limit := before * 5 / 4 * 101 / 100
-	setLimit(limit, func(o *Options) { o.Rules = []plan.Rule{{Tenant: "default", Resolution: 1_800_000}} })
-	for range 50 {
-		if y.maintain(1); y.usedBytes() > limit {
-			t.Fatalf("%d of %d bytes are used", y.usedBytes(), limit)
-		}
-	}
-	if raw := y.rig.Live(catalog.Samples); len(raw) > 0 || y.usedBytes() >= before {
-		t.Errorf("%d raw files and %d of %d bytes are left", len(raw), y.usedBytes(), before)
-	}
-}

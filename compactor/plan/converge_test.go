@@ -166,12 +166,6 @@ func (h *history) end() {
 		h.wait(200 * WholeDay)
 		h.settle()
 	}
-	for h.in.MaxUnitBytes != nil { // A few units are downsampled at a time.
-		if h.wait(h.in.Levels.Settle); len(Make(h.input())) == 0 {
-			break
-		}
-		h.settle()
-	}
 	h.check()
 	h.checkDisjoint()
 	if !damaged {

@@ -21,14 +21,10 @@ import (
 //
 // Once samples of a unit were dropped, no aggregates are made of its samples any more:
 // those that are left belong to no rule, or came too late.
-//
-// It returns the aggregates that are about to replace their samples.
-func (p *planner) downsample(sh *partitionFiles) (replacing []*catalog.File) {
+func (p *planner) downsample(sh *partitionFiles) {
 	if sh.kind != catalog.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
-		return nil
+		return
 	}
-	// Samples are stored twice until they are dropped, and a size limit leaves space for only a few units of that.
-	var doubled int64
 	for _, u := range topUnits(sh.files) {
 		rules := p.due(sh, u.Unit)
 		if len(rules) == 0 || !p.calm(u) || len(p.samplesDropped(sh, u.Unit)) > 0 {
@@ -39,35 +35,11 @@ func (p *planner) downsample(sh *partitionFiles) (replacing []*catalog.File) {
 			if slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) {
 				continue
 			}
-			if len(p.dropping(sh, u.Unit)) > 0 {
-				if doubled > 0 && size(u.lower) > p.maxBytes(sh)-doubled {
-					continue
-				}
-				doubled += size(u.lower)
-			}
 			p.add(j)
 			continue
 		}
-		if aggregates := p.dropSamples(sh, u); len(aggregates) > 0 {
-			doubled, replacing = doubled+size(u.lower), append(replacing, aggregates...)
-		}
+		p.dropSamples(sh, u)
 	}
-	return replacing
-}
-
-// Replacing returns the IDs of the aggregates that are about to replace their raw samples.
-func Replacing(in State) map[string]bool {
-	ids := map[string]bool{}
-	if len(in.Rules) == 0 {
-		return ids
-	}
-	p := newPlanner(in)
-	for _, sh := range p.partitions {
-		for _, f := range p.downsample(sh) {
-			ids[f.ID] = true
-		}
-	}
-	return ids
 }
 
 // splitOpenUnits takes apart the files of a year, decade or century that has not ended, since no rule would be due until then.
@@ -231,14 +203,14 @@ func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rule
 	if sh.kind != catalog.Samples || len(p.samplesDropped(sh, u)) > 0 {
 		return nil, nil
 	}
-	replaced, paced := map[catalog.Kind]bool{}, p.maxBytes(sh) < math.MaxInt64 && len(p.dropping(sh, u)) > 0 // By downsample.
+	replaced := map[catalog.Kind]bool{}
 	for i := range p.Rules {
 		r := &p.Rules[i]
 		if !p.concerns(r, sh) {
 			continue
 		}
 		files := p.aggregates(sh, r.Kind(), u)
-		if (paced || !r.due(u, p.Now)) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
+		if !r.due(u, p.Now) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
 			continue
 		}
 		rules = append(rules, r)
@@ -262,8 +234,8 @@ func (p *planner) whole(sh *partitionFiles, u Unit, files []*catalog.File) bool 
 	return n == len(files)
 }
 
-// dropSamples plans that samples go of which there are aggregates, once those have settled. It returns the aggregates.
-func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) (aggregates []*catalog.File) {
+// dropSamples plans that samples go of which there are aggregates.
+func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) {
 	j := Job{
 		Kind: DropSamples, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: u.level, Unit: u.Unit,
 		Inputs: inputs(union(u.lower, nil), true),
@@ -275,17 +247,17 @@ func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) (aggregates []*c
 		if !p.fresh(old, u, rules) {
 			continue // Not there: none of the samples is for the rules.
 		}
+		if _, newest := created(old); !p.aged(newest, p.Levels.Settle) || slices.ContainsFunc(old, func(f *catalog.File) bool { return p.taken[f.ID] }) {
+			return
+		}
 		j.Inputs, j.Rules = append(j.Inputs, inputs(old, true)...), append(j.Rules, rules...)
-		kinds, aggregates = append(kinds, string(kind)), append(aggregates, old...)
+		kinds = append(kinds, string(kind))
 	}
 	j.Why = strings.Join(kinds, " and ") + " replace the raw samples"
 	if len(kinds) == 0 || p.foreign(sh, u.Unit) || p.NoOps[j.ID()] {
-		return nil
+		return
 	}
-	if _, newest := created(aggregates); p.aged(newest, p.Levels.Settle) && !slices.ContainsFunc(aggregates, func(f *catalog.File) bool { return p.taken[f.ID] }) {
-		p.add(j)
-	}
-	return aggregates
+	p.add(j)
 }
 
 // dropping returns the rules of each resolution of which some drop samples, all are due, and
