@@ -22,6 +22,7 @@ func (h *history) limitSize() {
 	}
 	limit := live * int64(70+h.rng.IntN(40)) / 100
 	setLimit(fmt.Sprintf(`"%dB"`, limit))
+	setLimit(`"1TiB"`) // Until then, an early retention run can advance the cutoff.
 	_, after := h.sizeStatus()
 	if after.ExpiredAt.After(before.ExpiredAt) { // Otherwise enough had expired before.
 		h.note("limit %d bytes to %d: %d samples expire up to %d", live, limit, h.model.remove(0, after.Cutoff.UnixMilli(), everything), after.Cutoff.UnixMilli())
