@@ -61,7 +61,7 @@ func (n *node) localFileBytes(ctx context.Context) (int64, error) {
 func (n *node) forecastDisk() func(context.Context) error {
 	var forecast telemetry.DiskForecast
 	instrument.New(n.registry, "herringbone_disk_").GaugeFunc("time_until_full_seconds",
-		"Predicted time until the filesystem that holds the data directory is full, from up to 24 hours since startup. It assumes that flushes succeed, and that the data files stop growing at storage.retention_size. +Inf if it is not filling. NaN for the first 10 minutes, and until the first flush if the WAL causes most of the growth.",
+		"Predicted time until the filesystem that holds the data directory is full, from up to 24 hours since startup. It assumes that flushes succeed, and that the data files stop growing at storage.retention_size. +Inf if it is not filling. NaN for the first 10 minutes, and until it has seen a whole flush cycle if the WAL causes most of the growth.",
 		func() float64 {
 			if n.compactor == nil || n.dir.Objects.Remote {
 				return forecast.SecondsLeft(0)

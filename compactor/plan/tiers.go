@@ -68,7 +68,7 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 			p.closeWindow(sh, u, inside[w])
 		}
 		// A crowded window is not merged as a whole, but its small tiers are, because each repeats the labels of all series.
-		if batch := p.Levels.Level0Files; n >= maxTiers || crowded && n >= batch && size(merged)/int64(n) <= most/int64(batch) {
+		if n >= maxTiers || crowded && n >= p.Levels.Level0Files && size(merged)/int64(n) <= most/2 {
 			p.addTiers(sh, u.Unit, inside[w], most, "many tiers")
 		}
 	}
