@@ -16,7 +16,7 @@ import (
 )
 
 func (y *testNode) runWithoutJobs(t *testing.T) (stop func()) {
-	y.plan = func(plan.State) []plan.Job { return nil }
+	y.plan = func(plan.State) []plan.Job { y.plans++; return nil }
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- y.Run(ctx) }()
@@ -129,7 +129,7 @@ func TestGrowthCountsFromTheLowestSize(t *testing.T) {
 	}
 }
 
-// Only growth by 1% of a limit starts a retention run before its interval.
+// Only growth by 1% of a limit starts retention and compaction before their intervals.
 func TestGrowthStartsRetention(t *testing.T) {
 	for name, c := range map[string]struct {
 		limits map[series.Tenant]int64
@@ -145,6 +145,7 @@ func TestGrowthStartsRetention(t *testing.T) {
 				runs := -1 // Run starts with one.
 				y := newTestNode(t, func(o *Options) {
 					o.SizeLimits, o.Scrub, o.Orphans = c.limits, ScrubOptions{}, OrphanOptions{}
+					o.Interval = time.Hour
 					o.BeforeExpire = func(context.Context) error { runs++; return nil }
 				})
 				stop := y.runWithoutJobs(t)
@@ -154,8 +155,8 @@ func TestGrowthStartsRetention(t *testing.T) {
 				}
 				time.Sleep(time.Minute) // Simulated.
 				stop()
-				if runs != c.runs {
-					t.Errorf("retention ran %d times early, want %d", runs, c.runs)
+				if runs != c.runs || y.plans-1 != c.runs {
+					t.Errorf("retention ran %d times early and compaction %d times, want %d", runs, y.plans-1, c.runs)
 				}
 			})
 		})

@@ -37,6 +37,7 @@ type testNode struct {
 	bucket  *bucket.Directory
 	metrics *prometheus.Registry
 	jobs    *fakeJobs
+	plans   int // Made by runWithoutJobs.
 }
 
 func newTestNode(t *testing.T, change func(*Options)) *testNode {

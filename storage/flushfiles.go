@@ -84,7 +84,7 @@ func (s *Store) writeTenant(ctx context.Context, m *head.Tenant, counted *sample
 		o.Spellings, o.BlockSeries = spellings, cmp.Or(s.opts.BlockSeries, o.BlockSeries)
 		f, err := s.writePartition(ctx, m.ID, p, o, counted)
 		if err != nil {
-			return files, fmt.Errorf("write partition %s of %v: %w", p.key, p.unit, err)
+			return files, fmt.Errorf("write partition %q of %v: %w", p.key, p.unit, err)
 		}
 		if f != nil {
 			files = append(files, *f)

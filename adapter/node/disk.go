@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -51,8 +50,6 @@ func (n *node) localFileBytes(ctx context.Context) (int64, error) {
 	if n.dir.Objects.Remote {
 		return 0, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
 	totals, err := n.dir.Catalog.Totals(ctx)
 	return totals.LiveBytes + totals.RemovedBytes, err
 }
@@ -69,19 +66,6 @@ func (n *node) forecastDisk() func(context.Context) error {
 			return forecast.SecondsLeft(n.compactor.StoreSize().LimitBytes)
 		})
 	return func(ctx context.Context) error {
-		files := int64(-1) // Unknown.
-		for tick := time.Tick(time.Minute); ; {
-			if bytes, err := n.localFileBytes(ctx); err == nil { // The files cannot change while the catalog is unavailable.
-				files = bytes
-			}
-			if free, _, err := n.diskSpace(); err == nil && files >= 0 {
-				forecast.Observe(time.Now(), telemetry.DiskUsage{Free: free, WAL: n.walBytes(), Files: files})
-			}
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-tick:
-			}
-		}
+		return forecast.Run(ctx, telemetry.Disk{Space: n.diskSpace, WALBytes: n.walBytes, FileBytes: n.localFileBytes}, n.log)
 	}
 }

@@ -2,10 +2,15 @@ package telemetry
 
 import (
 	"cmp"
+	"context"
+	"errors"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
 	"time"
+
+	"herringbone/storage/work"
 )
 
 const (
@@ -32,6 +37,40 @@ type DiskForecast struct {
 type observation struct {
 	DiskUsage
 	at time.Time
+}
+
+// Disk has the measurements that make up a DiskUsage.
+type Disk struct {
+	Space     func() (free, total int64, err error)
+	WALBytes  func() int64
+	FileBytes func(context.Context) (int64, error)
+}
+
+// Run observes a disk every minute until ctx ends. If the size of the files is unavailable, it uses the last one, because they
+// cannot change without the catalog.
+func (f *DiskForecast) Run(ctx context.Context, d Disk, log *slog.Logger) error {
+	failures, files := work.Retry{What: "measuring the disk for the forecast", Log: log}, int64(-1)
+	for tick := time.Tick(time.Minute); ; {
+		limited, cancel := context.WithTimeout(ctx, 20*time.Second)
+		bytes, filesErr := d.FileBytes(limited)
+		if cancel(); filesErr == nil {
+			files = bytes
+		}
+		free, _, err := d.Space()
+		if err == nil && files >= 0 {
+			f.Observe(time.Now(), DiskUsage{Free: free, WAL: d.WALBytes(), Files: files})
+		}
+		if err = errors.Join(filesErr, err); err == nil {
+			failures.Succeeded()
+		} else if ctx.Err() == nil {
+			failures.Failed(err)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick:
+		}
+	}
 }
 
 // Observe records the usage at a time.

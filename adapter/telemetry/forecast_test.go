@@ -1,8 +1,14 @@
 package telemetry
 
 import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
 	"math"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -134,4 +140,28 @@ func TestDiskForecastAfterAnImport(t *testing.T) {
 	if hours := f.SecondsLeft(0) / 3600; !(hours > 9*20) { // A tenth of the disk was used in 20 hours.
 		t.Errorf("%.1f hours are left", hours)
 	}
+}
+
+// Without the catalog, the forecast goes on and the failure is logged once.
+func TestForecastOutlastsACatalogOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f DiskForecast
+		var logged bytes.Buffer
+		free := int64(6000)
+		ctx, cancel := context.WithTimeout(t.Context(), 14*time.Minute+time.Second)
+		defer cancel()
+		err := f.Run(ctx, Disk{
+			Space:    func() (int64, int64, error) { free -= 60; return free, 0, nil },
+			WALBytes: func() int64 { return 0 },
+			FileBytes: func(context.Context) (int64, error) {
+				if free < 5600 {
+					return 0, errors.New("no catalog")
+				}
+				return 1000, nil
+			},
+		}, slog.New(slog.NewTextHandler(&logged, nil)))
+		if got := f.SecondsLeft(0); err != nil || !(math.Abs(got-float64(free)) < 1) || strings.Count(logged.String(), "no catalog") != 1 {
+			t.Errorf("%v seconds are left, want %d; error %v; log:\n%s", got, free, err, &logged)
+		}
+	})
 }
