@@ -32,6 +32,8 @@ type appliedRetention struct {
 	Sizes   map[series.Tenant]int64   `json:"sizes,omitempty"`   // As Options.SizeLimits.
 	Refused map[series.Tenant]refusal `json:"refusals,omitempty"`
 	Raised  raisedSettings            `json:"raised,omitzero"`
+
+	Downsampling map[series.Tenant]downsamplingRules `json:"downsampling,omitempty"`
 }
 
 // periods are the retention rules of a tenant, followed by its default period.

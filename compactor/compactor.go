@@ -49,15 +49,20 @@ type Compactor struct {
 	working    chan struct{}         // Holds one while a round is under way.
 	turns      map[series.Tenant]int // When each tenant with jobs had its last one. Of the round that is under way.
 	noOps      *noOpJobs
-	oldIndexes fileFacts
+	oldIndexes fileFacts[bool]
+	labels     fileFacts[plan.Labels]
 	rewritten  rewrittenBytes
-	expired    fileFacts
+	expired    fileFacts[bool]
 	groups     groupCache
 	probes     probeCache
 
-	expiring sync.Mutex // Held throughout a retention run. Guards flushErr.
-	flushErr error      // Of flushForChange in this interval.
+	expiring sync.Mutex                            // Held throughout a retention run. Guards flushErr and replaced.
+	flushErr error                                 // Of flushForChange in this interval.
+	replaced map[series.Tenant]*fileFacts[float64] // By scope. See replaceable.
 	sizes    sizeStatus
+
+	awaitingBytes atomic.Int64 // What downsampling is due to free in a store that exceeds its budget.
+	roundBytes    atomic.Int64 // What the jobs of the current round have written.
 }
 
 // New returns a compactor. It starts nothing.
@@ -67,7 +72,7 @@ func New(o Options) (*Compactor, error) {
 	}
 	o.Levels.MemoryBytes = o.levelsMemory()
 	c := &Compactor{
-		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(),
+		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), replaced: map[series.Tenant]*fileFacts[float64]{},
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute},
 	}
 	c.current.Store(newTunable(o))

@@ -12,14 +12,28 @@ import (
 )
 
 // fileFacts caches a property of files that the planner needs and the catalog does not record.
-type fileFacts struct {
+type fileFacts[T any] struct {
 	mu    sync.Mutex
-	facts map[string]fileFact // By fileCheck.key.
+	facts map[string]fileFact[T] // By fileCheck.key.
 }
 
-type fileFact struct {
-	known, holds bool
-	failures     int
+type fileFact[T any] struct {
+	known    bool
+	value    T
+	failures int
+}
+
+// known returns the results by key.
+func (c *fileFacts[T]) known() map[string]T {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	results := map[string]T{}
+	for key, fact := range c.facts {
+		if fact.known {
+			results[key] = fact.value
+		}
+	}
+	return results
 }
 
 // fileCheck is a file to read. Its key changes whenever the result may change.
@@ -31,11 +45,11 @@ type fileCheck struct {
 // update reads up to limit unknown files, and returns the known results by file ID. It forgets files that are not in checks.
 //
 // It stops at the first error, so that an outage does not delay the plan. A file that has failed goes behind all others. Corrupt
-// and missing files yield false without an error, because reporting them is the scrubber's job.
-func (c *fileFacts) update(ctx context.Context, checks []fileCheck, limit int, read func(*catalog.File) (bool, error)) (_ map[string]bool, failed error) {
+// and missing files yield the zero value without an error, because reporting them is the scrubber's job.
+func (c *fileFacts[T]) update(ctx context.Context, checks []fileCheck, limit int, read func(*catalog.File) (T, error)) (_ map[string]T, failed error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	facts := make(map[string]fileFact, len(checks))
+	facts := make(map[string]fileFact[T], len(checks))
 	var unknown []fileCheck
 	for _, f := range checks {
 		if facts[f.key] = c.facts[f.key]; !facts[f.key].known {
@@ -47,7 +61,7 @@ func (c *fileFacts) update(ctx context.Context, checks []fileCheck, limit int, r
 		return cmp.Or(cmp.Compare(facts[a.key].failures, facts[b.key].failures), cmp.Compare(a.Level, b.Level), cmp.Compare(b.Series, a.Series))
 	})
 	for _, f := range unknown[:min(limit, len(unknown))] {
-		holds, err := read(f.File)
+		value, err := read(f.File)
 		if ctx.Err() != nil {
 			break
 		}
@@ -55,15 +69,17 @@ func (c *fileFacts) update(ctx context.Context, checks []fileCheck, limit int, r
 			if facts[f.key].failures == 0 { // Each file is reported once.
 				failed = err
 			}
-			facts[f.key] = fileFact{failures: facts[f.key].failures + 1}
+			facts[f.key] = fileFact[T]{failures: facts[f.key].failures + 1}
 			break
 		}
-		facts[f.key] = fileFact{known: true, holds: holds && err == nil}
+		if facts[f.key] = (fileFact[T]{known: true}); err == nil {
+			facts[f.key] = fileFact[T]{known: true, value: value}
+		}
 	}
-	results := map[string]bool{}
+	results := map[string]T{}
 	for _, f := range checks {
 		if fact := facts[f.key]; fact.known {
-			results[f.ID] = fact.holds
+			results[f.ID] = fact.value
 		}
 	}
 	return results, failed

@@ -71,7 +71,7 @@ func TestUnreadableFileDoesNotStopTheSearch(t *testing.T) {
 		}
 		return true, nil
 	}
-	var facts fileFacts
+	var facts fileFacts[bool]
 	if _, err := facts.update(t.Context(), checks, 1, read); err == nil {
 		t.Error("the unreadable file was not reported")
 	}

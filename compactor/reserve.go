@@ -1,7 +1,10 @@
 package compactor
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"math"
 	"syscall"
 
 	"herringbone/storage/human"
@@ -9,6 +12,23 @@ import (
 )
 
 // This file reserves the last part of a local disk for live writes and compaction while a size limit applies.
+
+func reserve(diskBytes, limit int64) int64 { return min(diskBytes/10, limit/5) }
+
+// roomForFiles returns the bytes that files may take on the disk without using the reserved space. It is math.MaxInt64 for an object
+// store, and after an error.
+func (c *Compactor) roomForFiles(ctx context.Context, limit int64) (int64, error) {
+	if c.opts.DiskSpace == nil {
+		return math.MaxInt64, nil
+	}
+	temporary := c.roundBytes.Load() + c.walBytes()
+	files, err := c.opts.Catalog.Totals(ctx)
+	free, total, diskErr := c.opts.DiskSpace() // Last, so that it includes whatever garbage collection has taken from the totals.
+	if err = errors.Join(diskErr, err); err != nil {
+		return math.MaxInt64, fmt.Errorf("measure the disk space for samples that await downsampling: %w", err)
+	}
+	return free + temporary + files.LiveBytes + files.RemovedBytes - reserve(total, limit), nil
+}
 
 // endangeredReserve returns the reserved space, divided by parts, if a write of some bytes would leave less. Otherwise it
 // returns 0. Nothing is reserved without a size limit, or while the files use at most half of it.
@@ -18,7 +38,7 @@ func (c *Compactor) endangeredReserve(bytes, parts int64) int64 {
 		return 0
 	}
 	free, total, err := c.opts.DiskSpace()
-	reserved := min(total/10, size.LimitBytes/5) / parts
+	reserved := reserve(total, size.LimitBytes) / parts
 	if err != nil || free-bytes >= reserved { // If the disk has failed, the write reports it.
 		return 0
 	}
@@ -31,13 +51,20 @@ func (c *Compactor) endangeredReserve(bytes, parts int64) int64 {
 	return 0
 }
 
-// MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space. The error wraps series.ErrBackfillPaused.
+// MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space. While their samples await
+// downsampling, it stops them up to a tenth of the limit earlier, which leaves space for the aggregates. The error wraps
+// series.ErrBackfillPaused.
 func (c *Compactor) MayBackfill() error {
-	reserved := c.endangeredReserve(0, 1)
+	aggregates := min(c.awaitingBytes.Load(), c.StoreSize().LimitBytes/10)
+	reserved := c.endangeredReserve(aggregates, 1)
 	if reserved == 0 {
 		return nil
 	}
-	err := fmt.Errorf("%w while less than %s of disk space is free; add space if garbage collection does not free any within collection.grace", series.ErrBackfillPaused, human.Bytes(reserved))
+	advice := "add space if garbage collection does not free any within collection.grace"
+	if aggregates > 0 {
+		advice = "downsampling is due to free space after compaction.settle and collection.grace"
+	}
+	err := fmt.Errorf("%w while less than %s of disk space is free; %s", series.ErrBackfillPaused, human.Bytes(reserved+aggregates), advice)
 	c.pauseWarning.Do(func() { c.opts.log().Warn("the disk is almost full", "err", err) })
 	return err
 }
@@ -47,5 +74,6 @@ func (c *Compactor) mayWrite(bytes int) error {
 	if reserved := c.endangeredReserve(int64(bytes), 4); reserved > 0 {
 		return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), syscall.ENOSPC)
 	}
+	c.roundBytes.Add(int64(bytes))
 	return nil
 }

@@ -67,6 +67,7 @@ func (c *Compactor) round(ctx context.Context, r round) (tally, error) {
 	r.tries.sweep(c.now())
 	first := c.pick(jobs, r)
 	errs := c.workAll(ctx, snapshot, first)
+	c.roundBytes.Store(0)
 	first = first[:len(errs)]
 	c.takeTurns(jobs, first)
 	t := tally{ran: len(first)}
@@ -159,7 +160,8 @@ func (c *Compactor) planned(ctx context.Context, r *round) ([]plan.Job, *catalog
 		}
 		c.describeIndexes(ctx, s, &state)
 		limits.constrain(&state)
-		jobs, blocked = c.plan(state), c.blockedJobs(state)
+		jobs = c.planWithLabels(ctx, &state)
+		blocked = c.blockedJobs(state)
 		return nil
 	})
 	if err != nil {
@@ -260,7 +262,7 @@ func (c *Compactor) work(ctx context.Context, s *catalog.Snapshot, j plan.Job) e
 	if err != nil {
 		return err
 	}
-	if j.Why == plan.WhyRetention || j.Kind == plan.Deduplicate {
+	if j.Why == plan.WhyRetention || j.Shrinks {
 		c.addRewritten(res.OutputBytes)
 	}
 	if isNoOp(j, res) {

@@ -38,6 +38,7 @@ type quota struct {
 	limit, budget, garbage, wal int64
 	rewritten                   int64 // By recent jobs that free space.
 	partitions                  int
+	rulesSince                  map[series.Tenant]int64 // See plan.State.
 }
 
 func tenantsOf(s *catalog.Snapshot, scope series.Tenant) []series.Tenant {
@@ -149,8 +150,9 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		by := c.surveyor(s)
 		by.periods[underOld], by.quarantined = accepted, quarantined
 		var err error
+		var replaceable map[*catalog.File]float64
 		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
-			err = by.findRepeats(ctx, files)
+			err, replaceable = by.findRepeats(ctx, files), c.replaceable(ctx, by, scope, files, tuned, now)
 			return by.survey(ctx, files, allReads)
 		})
 		if err != nil {
@@ -165,7 +167,15 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
-		cutoff := q.cutoff(underOld, q.budget, doubt, now)
+		downsampled := q.without(replaceable)
+		cutoff := downsampled.cutoff(underOld, q.budget, doubt, now)
+		if scope == WholeStore { // Raw samples can await downsampling only as long as the disk holds them.
+			awaiting := retained(q.extents, underOld, cutoff) - retained(downsampled.extents, underOld, cutoff)
+			if c.awaitingBytes.Store(int64(awaiting)); awaiting > 0 {
+				room, err := c.roomForFiles(ctx, q.limit)
+				cutoff, errs = max(cutoff, q.cutoff(underOld, max(room, q.budget), doubt, now)), append(errs, err)
+			}
+		}
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
@@ -228,10 +238,14 @@ func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapsho
 		if err != nil {
 			return nil, nil, err
 		}
-		by := c.surveyor(s)
+		by, rulesSince := c.surveyor(s), map[series.Tenant]int64{}
 		by.repeats = c.probes.repeats()
+		for t, rules := range applied.downsamplingSince(c.tuned().Rules, c.now()) {
+			rulesSince[t] = rules.Since
+		}
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
 			q := c.measure(s, scope, applied.Sizes[scope], garbage, func(files []*catalog.File) *survey { return by.survey(ctx, files, expiryChecksPerPlan) })
+			q.rulesSince = rulesSince
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
 		}
 	}
@@ -268,6 +282,7 @@ func (all quotas) constrain(state *plan.State) {
 	maps.Copy(rewrite, state.Expired)
 	state.Expired, state.Duplicates = rewrite, map[string]plan.Duplicate{}
 	for _, q := range all {
+		state.RulesSince = q.rulesSince
 		excess := float64(q.live-q.margin()) + q.unproven + q.changed - q.unreadable - retained(q.extents, current, math.MinInt64)
 		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
 			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))
@@ -287,11 +302,11 @@ func (all quotas) constrain(state *plan.State) {
 }
 
 // admit reports whether a job may start, and if so counts its inputs as garbage. A job waits only for space that garbage
-// collection is going to free, so it cannot wait forever. Deduplication often writes nothing, so only its output holds it back.
+// collection is going to free, so it cannot wait forever. Jobs that shrink their inputs are held back only by their recent outputs.
 func (all quotas) admit(j plan.Job, flushesUrgent bool) bool {
 	bytes := totalSize(j.FilesRead())
 	full := func(q *quota) bool {
-		return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() && (j.Kind != plan.Deduplicate || q.rewritten > q.margin())
+		return q.garbage > q.margin() && q.used()+bytes > q.limit-2*q.margin() && (!j.Shrinks || q.rewritten > q.margin())
 	}
 	urgent := flushesUrgent && slices.ContainsFunc(j.FilesRead(), (*catalog.File).Flushed)
 	if !urgent && slices.ContainsFunc(all.of(j.Tenant), full) {

@@ -678,7 +678,7 @@ type CompactionConfig struct {
 	Window Duration `yaml:"window" rare:"yes"`
 	// How long a window or day stays open for late samples after it ends. 0s closes it immediately.
 	Lateness Duration `yaml:"lateness" rare:"yes"`
-	// Compact a closed day once it has received no samples for this long. 0s means no delay.
+	// Compact a closed day once it has received no samples for this long. Also delays dropping raw samples. 0s means no delay.
 	Settle Duration `yaml:"settle" rare:"yes"`
 	// Compact a closed day, even if it still receives samples, once its oldest uncompacted file is this
 	// old. Must be at least compaction.settle. 0s means no delay.

@@ -170,19 +170,11 @@ type dropper struct {
 }
 
 func (w *task) dropSamples() error {
-	all, err := w.openAll(anyFile)
+	sources, err := w.openAll(anyFile)
 	if err != nil {
 		return err
 	}
-	var sources, aggregates []*source
-	for _, s := range all {
-		if s.Kind == catalog.Samples {
-			sources = append(sources, s)
-		} else {
-			aggregates = append(aggregates, s)
-		}
-	}
-	if drops, err := w.drops(aggregates); err != nil || len(aggregates) > 0 && !drops {
+	if drops, err := w.drops(sources); err != nil || !drops {
 		w.idle = true
 		return err
 	}
@@ -206,13 +198,13 @@ func (w *task) dropSamples() error {
 	if err := d.keep.finish(); err != nil {
 		return err
 	}
+	w.idle = w.rows.dropped+w.rows.hidden == 0 // The series have histograms.
 	return slices.Concat(d.beside, d.alone).finish()
 }
 
-// drops reports whether some series that has aggregates, and so no histograms, is to lose
-// its samples.
-func (w *task) drops(aggregates []*source) (bool, error) {
-	for walk := newWalk(w, aggregates); ; {
+// drops reports whether the rules drop the samples of any series, unless it has histograms.
+func (w *task) drops(sources []*source) (bool, error) {
+	for walk := newWalk(w, sources); ; {
 		parts, err := walk.next()
 		if len(parts) == 0 {
 			return false, err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"herringbone/storage/catalog"
 	"herringbone/storage/series"
@@ -30,15 +29,17 @@ func (p *planner) downsample(sh *partitionFiles) {
 		if len(rules) == 0 || !p.calm(u) || len(p.samplesDropped(sh, u.Unit)) > 0 {
 			continue
 		}
-		j := p.aggregate(sh, u, rules)
-		if len(j.Rules) > 0 {
-			if slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) {
+		if p.limited(sh) {
+			if j, ok := p.replacement(sh, u); ok {
+				p.replace(sh, u, j)
 				continue
 			}
-			p.add(j)
-			continue
 		}
-		p.dropSamples(sh, u)
+		if j := p.aggregate(sh, u, rules); len(j.Rules) > 0 {
+			p.addIfFree(j)
+		} else {
+			p.dropSamples(sh, u)
+		}
 	}
 }
 
@@ -210,7 +211,7 @@ func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rule
 			continue
 		}
 		files := p.aggregates(sh, r.Kind(), u)
-		if !r.due(u, p.Now) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
+		if (!r.due(u, p.Now) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
 			continue
 		}
 		rules = append(rules, r)
@@ -236,28 +237,20 @@ func (p *planner) whole(sh *partitionFiles, u Unit, files []*catalog.File) bool 
 
 // dropSamples plans that samples go of which there are aggregates.
 func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) {
-	j := Job{
-		Kind: DropSamples, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: u.level, Unit: u.Unit,
-		Inputs: inputs(union(u.lower, nil), true),
-	}
-	var kinds []string
+	var dropping [][]*Rule
 	for _, rules := range p.dropping(sh, u.Unit) {
-		kind := rules[0].Kind()
-		old := p.aggregates(sh, kind, u.Unit)
+		old := p.aggregates(sh, rules[0].Kind(), u.Unit)
 		if !p.fresh(old, u, rules) {
 			continue // Not there: none of the samples is for the rules.
 		}
-		if _, newest := created(old); !p.aged(newest, p.Levels.Settle) || slices.ContainsFunc(old, func(f *catalog.File) bool { return p.taken[f.ID] }) {
+		if _, newest := created(old); !p.aged(newest, p.Levels.Settle) {
 			return
 		}
-		j.Inputs, j.Rules = append(j.Inputs, inputs(old, true)...), append(j.Rules, rules...)
-		kinds = append(kinds, string(kind))
+		dropping = append(dropping, rules)
 	}
-	j.Why = strings.Join(kinds, " and ") + " replace the raw samples"
-	if len(kinds) == 0 || p.foreign(sh, u.Unit) || p.NoOps[j.ID()] {
-		return
+	if j, ok := p.dropJob(sh, u, dropping); ok {
+		p.addIfFree(j)
 	}
-	p.add(j)
 }
 
 // dropping returns the rules of each resolution of which some drop samples, all are due, and

@@ -39,6 +39,7 @@ func Make(in State) []Job {
 	p := newPlanner(in)
 	for _, sh := range p.partitions { // First, because a merge of the same files may have to wait for space.
 		p.deduplicate(sh)
+		p.replaceFirst(sh)
 	}
 	for _, sh := range p.partitions {
 		p.mergeUnits(sh, false)
@@ -131,8 +132,13 @@ type State struct {
 	Expired map[string]bool
 	// Duplicates has the files that are deduplicated, by ID.
 	Duplicates map[string]Duplicate
-	// MaxUnitBytes returns how much of a partition may be merged into one window, day or longer unit. It may be nil.
+	// MaxUnitBytes returns how much of a partition may be merged into one window, day or longer unit: math.MaxInt64 for a tenant
+	// without a size limit. It may be nil.
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
+	// Labels is called for files that are too large to merge unless they share labels. It may be nil.
+	Labels func(*catalog.File) Labels
+	// RulesSince has, for tenants under a size limit, the time since which their Rules are unchanged. It defaults to Now.
+	RulesSince map[series.Tenant]int64
 }
 
 // planner is a plan that is being made.
@@ -225,7 +231,18 @@ func (p *planner) add(j Job) {
 	read := j.FilesRead()
 	_, j.InputMemory = p.cost(p.Levels.runs(slices.Concat(read, j.Compared)))
 	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
+	j.Shrinks = j.Kind == Deduplicate || j.Kind == Downsample || j.Kind == DropSamples
+	if most := p.maxBytes(p.byKey[partitionKey{j.Tenant, j.Inputs[0].Kind, j.Partition}]); j.Kind == Merge && size(read) > most {
+		j.Shrinks = p.freesLabels(read, most)
+	}
 	p.jobs = append(p.jobs, j)
+}
+
+// addIfFree adds a job unless another one has any of its inputs.
+func (p *planner) addIfFree(j Job) {
+	if !slices.ContainsFunc(j.Inputs, func(f Input) bool { return p.taken[f.ID] }) {
+		p.add(j)
+	}
 }
 
 // queue records files that are due, but may have to wait for the job that was added last.
@@ -294,8 +311,8 @@ const (
 	Downsample Kind = "downsample"
 	// Coarsen makes aggregates of finer aggregates, which stay.
 	Coarsen Kind = "coarsen"
-	// DropSamples removes samples of which there are aggregates, and tells these
-	// that they are all that is left.
+	// DropSamples replaces samples with aggregates, which it makes anew and marks
+	// as all that is left.
 	DropSamples Kind = "drop_samples"
 	// Convert copies each input to a file in the tenant's current format. It keeps all rows, even hidden ones.
 	Convert Kind = "convert"
@@ -322,7 +339,7 @@ type Job struct {
 	Split bool
 	// Inputs are in the order of writing, aggregates that outputs replace after
 	// them. Those with Remove go when the outputs come, the others are only read.
-	// Aggregates among the inputs of Merge of samples and of Downsample are not read,
+	// Aggregates among the inputs of Merge of samples, Downsample and DropSamples are not read,
 	// nor are those of Coarsen's own resolution: the outputs replace them. A Merge
 	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
@@ -337,6 +354,8 @@ type Job struct {
 	Why   string // For people: what made the planner want it.
 	// Iceberg selects the Iceberg-compatible format for outputs other than exemplars.
 	Iceberg bool
+	// Shrinks is set if the job often writes much less than it reads.
+	Shrinks bool
 
 	// MaxSeries is the number of series at which outputs are cut. 0 means no limit.
 	MaxSeries int64
@@ -374,7 +393,7 @@ func (j *Job) Check() error {
 		if in.Tenant != j.Tenant || in.Partition != j.Partition {
 			return invalid("input " + in.ID + " belongs to another tenant or partition")
 		}
-		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == catalog.Samples) {
+		if in.SamplesDropped && in.Remove && (j.Kind == Downsample || j.Kind == DropSamples || j.Kind == Deduplicate || j.Kind == Merge && j.Rows == catalog.Samples) {
 			return invalid("input " + in.ID + " is the only remaining copy of its data")
 		}
 	}
@@ -384,9 +403,9 @@ func (j *Job) Check() error {
 // Reads reports whether a job reads a file of its inputs, or only replaces it.
 func (j *Job) Reads(f *catalog.File) bool {
 	switch j.Kind {
-	case Clean, Convert, DropSamples:
+	case Clean, Convert:
 		return true
-	case Downsample:
+	case Downsample, DropSamples:
 		return f.Kind == catalog.Samples
 	case Coarsen:
 		return f.Kind != j.Rows
@@ -416,7 +435,7 @@ type Rule struct {
 	Resolution int64    // Milliseconds; divides the day.
 	After      int64    // Age in milliseconds at which aggregates are made.
 	// KeepSamples: the samples stay as long as retention lets them. If it is false,
-	// they go once the aggregates are there and have settled.
+	// they go once the aggregates are there and have settled, or as in replace.go.
 	KeepSamples bool
 	// KeepSamplesOf selects series whose samples stay even if KeepSamples is false.
 	KeepSamplesOf []Selector

@@ -67,9 +67,10 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 		if p.closesAt(w) <= p.Now && !incomplete[w] {
 			p.closeWindow(sh, u, inside[w])
 		}
-		// A crowded window is not merged as a whole, but its small tiers are, because each repeats the labels of all series.
-		if n >= maxTiers || crowded && n >= p.Levels.Level0Files && size(merged)/int64(n) <= most/2 {
-			p.addTiers(sh, u.Unit, inside[w], most, "many tiers")
+		if n >= maxTiers {
+			p.addTiers(sh, u.Unit, inside[w], most, p.combines, "many tiers")
+		} else if crowded {
+			p.addTiers(sh, u.Unit, inside[w], most, p.freesLabels, "repeated labels")
 		}
 	}
 	flushes := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.free(f) || isTier(f) && !p.straddles(f) })
@@ -77,9 +78,9 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 	// number of outputs, so that a merge does not add files.
 	batch := max(p.Levels.Level0Files, min(max(tiers, int(p.outputs(flushes))), maxTierFlushes))
 	if why := p.whyLevel0(u.Unit, flushes, batch); why != "" {
-		p.addTiers(sh, u.Unit, flushes, most, why)
+		p.addTiers(sh, u.Unit, flushes, most, p.combines, why)
 	} else if len(incomplete) > 0 {
-		p.addTiers(sh, u.Unit, flushes, most, "closed window")
+		p.addTiers(sh, u.Unit, flushes, most, p.combines, "closed window")
 	}
 }
 
@@ -98,14 +99,14 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*catalog
 	touch := func(lower []*catalog.File) []*catalog.File { return p.touchedWindows(lower, u.own) }
 	own := touch(files)
 	due := size(files) >= size(own) || p.settled(files) && p.late(files, own)
-	if !due || size(files)+size(own) > p.maxBytes(sh) || p.whyLevel0(u.Unit, files, p.Levels.Level0Files) == "" {
+	if !due || p.oversized(sh, slices.Concat(own, files)) || p.whyLevel0(u.Unit, files, p.Levels.Level0Files) == "" {
 		return
 	}
 	if !p.fits(files, own) {
 		// Flushes go first, because in the old format only a few of them fit in a job.
 		flushes := slices.DeleteFunc(slices.Clone(files), isTier)
 		const why = "too many L0 for one job"
-		if p.addTiers(sh, u.Unit, flushes, math.MaxInt64, why) || p.addTiers(sh, u.Unit, files, math.MaxInt64, why) {
+		if p.addTiers(sh, u.Unit, flushes, math.MaxInt64, p.combines, why) || p.addTiers(sh, u.Unit, files, math.MaxInt64, p.combines, why) {
 			p.queue(slices.Concat(files, own))
 			return
 		}
@@ -115,20 +116,19 @@ func (p *planner) closeWindow(sh *partitionFiles, u *unitFiles, files []*catalog
 	}
 }
 
-// addTiers merges files into tiers with as many jobs as that needs, and reports whether it planned any. A job reads at most
-// maxBytes, or one run.
-func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*catalog.File, maxBytes int64, why string) (planned bool) {
+// combines reports whether a merge into tiers changes anything.
+func (p *planner) combines(files []*catalog.File, maxBytes int64) bool {
+	return len(p.Levels.runs(files)) > 1 || slices.ContainsFunc(files, p.straddles) ||
+		maxBytes < math.MaxInt64 && slices.ContainsFunc(files, (*catalog.File).Flushed) // Otherwise flushes would pile up and stall.
+}
+
+// addTiers plans the worthwhile merges of files into tiers, each within maxBytes or of one run, and reports whether there are any.
+func (p *planner) addTiers(sh *partitionFiles, u Unit, files []*catalog.File, maxBytes int64, worthwhile func([]*catalog.File, int64) bool, why string) (planned bool) {
 	nothing := func([]*catalog.File) []*catalog.File { return nil }
-	worth := func(lower, _ []*catalog.File) bool {
-		return len(p.Levels.runs(lower)) > 1 || slices.ContainsFunc(lower, p.straddles) ||
-			maxBytes < math.MaxInt64 && slices.ContainsFunc(lower, (*catalog.File).Flushed) // Otherwise flushes would pile up and stall.
-	}
+	worth := func(lower, _ []*catalog.File) bool { return worthwhile(lower, maxBytes) }
 	runs := p.Levels.runs(slices.DeleteFunc(slices.Clone(files), p.unavailable))
 	for len(runs) > 0 {
-		n, bytes := 1, size(runs[0])
-		for ; n < len(runs) && size(runs[n]) <= maxBytes-bytes; n++ {
-			bytes += size(runs[n])
-		}
+		n, _ := p.boundedMerge(runs, maxBytes)
 		batch := p.fitting(runs[:n], nothing)
 		lower, _ := p.arrange(sh, batch, nothing, worth)
 		if len(lower) == 0 { // The last run may still be merged with those after it.

@@ -183,11 +183,13 @@ func (p *planner) maxBytes(sh *partitionFiles) int64 {
 	return p.MaxUnitBytes(sh.tenant, sh.bytes)
 }
 
+func (p *planner) limited(sh *partitionFiles) bool { return p.maxBytes(sh) < math.MaxInt64 }
+
 // mergeable reports whether a unit may be merged now, and leaves in lower only what
 // may be. all: that is whatever is in the unit, so smaller units have nothing to do.
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
-	overShare := size(u.lower) > p.maxBytes(sh)
+	overShare := p.oversized(sh, u.lower)
 	huge := (overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes) && (overShare && !u.piledUp() || !u.blocks())
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
@@ -229,7 +231,8 @@ func (p *planner) sparse(sh *partitionFiles, u *unitFiles) bool {
 		return false
 	}
 	over := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.closed(UnitOfFile(f)) })
-	if rows(over)+rows(u.own) > p.Levels.SparseRows || len(u.own) == 0 && len(over) < p.Levels.SparseFiles {
+	if rows(over)+rows(u.own) > p.Levels.SparseRows || len(u.own) == 0 && len(over) < p.Levels.SparseFiles ||
+		p.oversized(sh, slices.Concat(u.own, over)) {
 		return false
 	}
 	u.lower = over

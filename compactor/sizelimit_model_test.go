@@ -1,0 +1,324 @@
+package compactor
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/histogram"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
+
+// scrape returns count random samples for each of some series. Series named h have histograms.
+func scrape(r *rand.Rand, names []string, from, step, count int64) (all []compacttest.Series) {
+	for _, name := range names {
+		var samples series.Samples
+		for t := from; t < from+count*step; t += step {
+			if name[0] == 'h' {
+				samples.AppendHistogram(series.Histogram{T: t, FH: &histogram.FloatHistogram{Sum: r.NormFloat64()}})
+			} else {
+				samples.AppendFloat(t, r.NormFloat64(), 0)
+			}
+		}
+		all = append(all, compacttest.Series{Labels: compacttest.ParseLabels(name), Samples: &samples})
+	}
+	return all
+}
+
+func (y *testNode) expiredBySize() bool {
+	return slices.ContainsFunc(y.catalog.Snapshot().Tombstones("default"), plan.IsSizeTombstone)
+}
+
+// Labels are most of each flush. The flushes add up to more than the limit, but fit once they are merged. Nothing may
+// expire unless series churn, and no file may grow much beyond a margin and one copy of the labels.
+func TestSizeLimitWithLargeLabelsModel(t *testing.T) {
+	const limit, margin, flushes, perFlush = 1 << 20, 1 << 20 / 20, 80, 8
+	for world := range worlds(8) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			labelBytes := margin * (0.3 + 0.7*r.Float64())
+			sampleBytes := 0.55 * limit / (1 + 7*labelBytes/margin) // At worst, the days of a week stay apart for one margin of samples.
+			active := int(sampleBytes / flushes / perFlush / 8.5)
+			churn := []int{0, 0, active / 8, active}[world%4]
+			every, overwrites := oneOf(r, time.Minute, 20*time.Minute, time.Hour, 6*time.Hour), r.IntN(2) == 0
+			t.Logf("labels of %.0f bytes, %d new series in a flush every %v, overwrites %v", labelBytes, churn, every, overwrites)
+			y, setLimit := newLimitedNode(t)
+			y.must(y.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
+			start := func() {
+				setLimit(limit, func(o *Options) { o.Collect.Grace, o.LongestQuery = every-time.Second, time.Second })
+			}
+			start()
+			names, want := make([]string, active), compacttest.Flat{}
+			var flushed, written float64
+			for flush := range flushes {
+				for i := range names {
+					if names[i] == "" || i < churn {
+						value := make([]byte, int(labelBytes)/active/4) // It is stored as hex, in the index and in a column.
+						_, _ = rand.NewChaCha8([32]byte{byte(flush), byte(i)}).Read(value)
+						names[i] = fmt.Sprintf("m i=%x", value)
+					}
+				}
+				from, step, count := y.now.UnixMilli(), every.Milliseconds()/perFlush, int64(perFlush)
+				if y.now = y.now.Add(every); overwrites && flush%5 == 4 {
+					from, count = from-2*step, count+2
+				}
+				all, before := scrape(r, names, from, step, count), y.usedBytes()
+				y.importAs(series.UnitDay, 1, all, series.Day(from), series.Day(y.now.UnixMilli())+1)
+				flushed += float64(y.usedBytes() - before)
+				for _, s := range all {
+					if want[s.Labels.String()] == nil {
+						want[s.Labels.String()] = map[int64]string{}
+					}
+					for i, at := range s.Samples.Times {
+						want[s.Labels.String()][at] = compacttest.Text(s.Samples, i)
+					}
+				}
+				if r.IntN(20) == 0 {
+					written += y.metric("herringbone_compactor_written_bytes_total")
+					start()
+				}
+				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+				if churn == 0 && y.expiredBySize() {
+					t.Fatalf("flush %d: samples expired", flush)
+				}
+				for _, f := range y.rig.Live(catalog.Samples) {
+					if float64(f.Size) > limit/15+2*labelBytes {
+						t.Fatalf("flush %d: a file has %d bytes", flush, f.Size)
+					}
+				}
+				if used := y.usedBytes(); float64(used) > limit+3*labelBytes {
+					t.Fatalf("flush %d: %d bytes are used", flush, used)
+				}
+			}
+			written += y.metric("herringbone_compactor_written_bytes_total")
+			t.Logf("flushed %.0f, written %.0f, live %d", flushed, written, totalSize(y.rig.Live(catalog.Samples)))
+			if written > 4*flushed {
+				t.Errorf("compaction wrote %.0f bytes for %.0f flushed ones", written, flushed)
+			}
+			if churn == 0 && !reflect.DeepEqual(y.rig.Visible(), want) {
+				t.Error("the samples have changed")
+			}
+		})
+	}
+}
+
+// downsamplingWorld is a history that is stored in a limited store, of which the rules replace most or nothing.
+type downsamplingWorld struct {
+	*testNode
+	r       *rand.Rand
+	names   []string
+	limit   int64
+	scope   series.Tenant
+	rules   []plan.Rule
+	disk    int64      // 0 for an object store.
+	worker  *Compactor // In a cluster, it runs the jobs, and the test node only applies retention.
+	cluster bool
+	failing bool  // All jobs fail.
+	written int64 // Samples.
+}
+
+const (
+	worldStep    = 120_000
+	worldPerDay  = series.DayMillis / worldStep
+	worldDayRows = 8 * worldPerDay
+)
+
+// newDownsamplingWorld returns a store whose limit holds 12 days of raw samples, after the working space.
+func newDownsamplingWorld(t *testing.T, r *rand.Rand, metrics ...string) *downsamplingWorld {
+	y, _ := newLimitedNode(t)
+	y.now = y.now.Add(time.Duration(r.IntN(31*24)) * time.Hour)
+	w := &downsamplingWorld{testNode: y, r: r, limit: 12 * worldDayRows * 9 * 5 / 4}
+	for i := range 8 {
+		w.names = append(w.names, fmt.Sprintf("%s i=%d", metrics[min(i, len(metrics)-1)], i))
+	}
+	switch r.IntN(3) {
+	case 0:
+		w.disk = w.limit * 100 / 85
+	case 1:
+		w.cluster = true
+	default:
+		w.scope = "default"
+	}
+	t.Logf("series %v, disk %d, cluster %v, limit for %s", w.names, w.disk, w.cluster, scopeName(w.scope))
+	w.start()
+	return w
+}
+
+func (w *downsamplingWorld) start() {
+	node := func(owns bool) *Compactor {
+		w.rebuild(func(o *Options) {
+			o.SizeLimits, o.Rules, o.DutyUnderLoad = map[series.Tenant]int64{w.scope: w.limit}, w.rules, 1
+			o.Owns = func(series.Tenant, string) bool { return owns }
+			if w.disk > 0 {
+				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.usedBytes(), w.disk, nil }
+			}
+		})
+		if w.executor, w.plan = w.merger, plan.Make; w.failing {
+			w.executor = &fakeJobs{fail: func(plan.Job) error { return syscall.ENOSPC }}
+		}
+		return w.Compactor
+	}
+	if w.worker = node(true); w.cluster {
+		node(false)
+	}
+}
+
+// step runs all maintenance. Nodes restart at random.
+func (w *downsamplingWorld) step(d time.Duration) {
+	w.t.Helper()
+	if w.now = w.now.Add(d); w.r.IntN(10) == 0 {
+		w.start()
+	}
+	w.must(w.RunOnce(w.t.Context(), OnceOptions{Expire: true, Collect: true}))
+	if err := w.worker.Settle(w.t.Context()); !errors.Is(err, syscall.ENOSPC) { // Such jobs are retried.
+		w.must(err)
+	}
+	if used := w.usedBytes(); w.disk > 0 && used > w.disk {
+		w.t.Fatalf("%d bytes are stored on a disk of %d", used, w.disk)
+	}
+}
+
+// backfill writes the days before today in order, a minute apart, and waits while backfills are paused.
+func (w *downsamplingWorld) backfill(days int64, check func()) {
+	w.t.Helper()
+	today := series.Day(w.now.UnixMilli())
+	for day, pauses := today-days, 0; day < today; check() {
+		if w.MayBackfill() != nil {
+			if w.step(31 * time.Minute); pauses == 200 {
+				w.t.Fatal("backfills stay paused")
+			}
+			pauses++
+			continue
+		}
+		w.importAs(series.UnitDay, 2, scrape(w.r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
+		day, w.written = day+1, w.written+worldDayRows
+		w.step(time.Minute)
+	}
+}
+
+// stored counts the raw samples, and those that aggregates have replaced.
+func (w *downsamplingWorld) stored() (n int64) {
+	for f := range w.catalog.Snapshot().All() {
+		if f.Kind == catalog.Samples {
+			n += f.Rows
+		} else if f.SamplesDropped {
+			for _, b := range w.rig.ReadBuckets(f) {
+				for _, count := range b.Counts {
+					n += count
+				}
+			}
+		}
+	}
+	return n
+}
+
+func dropRule(resolution time.Duration, match plan.Selector) plan.Rule {
+	return plan.Rule{Tenant: "default", Matchers: match, Resolution: resolution.Milliseconds(), After: series.DayMillis}
+}
+
+// A full store gets a rule, or more than the limit is imported under one. The result fits, so nothing may expire.
+func TestSizeLimitKeepsWhatFitsAfterDownsamplingModel(t *testing.T) {
+	for world := range worlds(8) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			w := newDownsamplingWorld(t, r, oneOf(r, "m", "h", "kept"), "m")
+			rules := []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
+			check := func() {
+				t.Helper()
+				if w.expiredBySize() {
+					t.Fatal("samples expired")
+				}
+			}
+			days := 16 + r.Int64N(5)
+			if world%2 == 0 {
+				days, rules[0].Resolution = 11, oneOf(r, time.Hour, 2*time.Hour).Milliseconds()
+				w.backfill(days, check)
+				w.step(2 * time.Hour)
+			}
+			if r.IntN(2) == 0 {
+				rules = append(rules, plan.Rule{Tenant: "default", Resolution: series.DayMillis, After: series.DayMillis, KeepSamples: true})
+			}
+			w.rules = rules
+			if w.start(); world%2 == 1 {
+				w.backfill(days, check)
+			}
+			for range 24 {
+				w.step(61 * time.Minute)
+				check()
+			}
+			if used := w.usedBytes(); used > w.limit*4/5 || w.stored() != w.written {
+				t.Errorf("%d of %d bytes hold %d of %d samples", used, w.limit, w.stored(), w.written)
+			}
+		})
+	}
+}
+
+// The rule frees little or nothing, so the limit must expire data, and usage must return to it.
+func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
+	for world := range worlds(6) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			w := newDownsamplingWorld(t, r, [][]string{{"h"}, {"kept"}, {"m", "kept"}, {"m"}, {"m", "h"}, {"m"}}[world%6]...)
+			w.rules = []plan.Rule{dropRule([]time.Duration{time.Hour, time.Hour, time.Hour, 10 * time.Minute, time.Hour, 4 * time.Minute}[world%6], compacttest.Selector(t, "__name__", "m|h"))}
+			w.start()
+			w.backfill(24, func() {})
+			for range 36 {
+				w.step(61 * time.Minute)
+			}
+			if used := w.usedBytes(); used > w.limit || used < w.limit/2 {
+				t.Errorf("%d of %d bytes are used", used, w.limit)
+			}
+		})
+	}
+}
+
+// Samples that cannot be downsampled expire before they fill the disk.
+func TestFailingDownsamplingDoesNotFillTheDisk(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.disk, w.cluster, w.scope, w.rules = w.limit*100/85, false, WholeStore, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.failing = true
+	w.start()
+	for range 30 {
+		day := series.Day(w.now.UnixMilli())
+		w.now = w.now.Add(wholeDay)
+		w.importAs(series.UnitDay, 2, scrape(r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
+		w.step(0)
+		w.step(2 * time.Hour)
+	}
+}
+
+// A mistaken rule can be undone for the settling time, which a restart does not begin again.
+func TestNewRuleWaitsUnderASizeLimit(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.backfill(4, func() {})
+	w.step(2 * time.Hour)
+	w.step(2 * time.Hour)
+	for _, resolution := range []time.Duration{6 * time.Hour, time.Hour} {
+		w.rules = []plan.Rule{dropRule(resolution, nil)}
+		for range 2 {
+			w.start()
+			if w.step(40 * time.Minute); len(w.catalog.Snapshot().Kinds("default")) != 1 {
+				t.Fatalf("a rule for %v was applied too early", resolution)
+			}
+		}
+	}
+	if w.step(40 * time.Minute); len(w.rig.Live(catalog.Aggregates(time.Hour.Milliseconds()))) == 0 {
+		t.Error("the rule was not applied")
+	}
+}
