@@ -14,21 +14,26 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file estimates what downsampling is about to free, so that a size limit does not expire data for it. The estimate draws
-// samples from the files, so it is 0 wherever the job would drop nothing, whichever node runs it.
+// This file keeps a size limit from expiring data for the space that downsampling is about to free. It estimates that space by
+// drawing samples, so the estimate is 0 wherever the job would drop nothing, whichever node runs it. In case the job does not run,
+// files count in full again after Levels.MaxWait, and as far as a local disk has no space for them and the job's output.
 
-// samplesPerAggregate is a low estimate of how many raw samples take the space of one aggregate. If it is too low, expiry is only late.
-const samplesPerAggregate = 4
+// awaiting describes the raw samples of one scope that are due to be replaced.
+type awaiting struct {
+	shares map[*catalog.File]float64 // What the replacement frees of each file. It is 1 until the file has been read.
+	output int64                     // Of the largest job.
+}
 
-// replaceable returns the share of each of a scope's files that downsampling is due to free. It is 1 until a file has been read.
-func (c *Compactor) replaceable(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, tuned *tunable, now time.Time) map[*catalog.File]float64 {
+func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State) awaiting {
+	state.Files = slices.Values(files)
+	jobs, all := plan.Replacements(state), totalSize(files)
+	a, rules := awaiting{shares: map[*catalog.File]float64{}}, map[*catalog.File][]*plan.Rule{}
 	var checks []fileCheck
-	rules, all := map[*catalog.File][]*plan.Rule{}, totalSize(files)
-	for _, j := range plan.Replacements(plan.State{
-		Files: slices.Values(files), Quarantined: by.quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: tuned.Rules,
-	}) {
+	for _, j := range jobs {
 		for _, f := range j.FilesRead() {
-			rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
+			if max(f.Created, state.RulesSince[f.Tenant]) > state.Now-(state.Levels.MaxWait+2*state.Levels.Settle).Milliseconds() {
+				rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
+			}
 		}
 	}
 	if c.replaced[scope] == nil {
@@ -40,15 +45,38 @@ func (c *Compactor) replaceable(ctx context.Context, by surveyor, scope series.T
 	if err != nil {
 		c.opts.log().Warn("could not estimate the size of a file after downsampling, will retry", "err", err)
 	}
-	shares := map[*catalog.File]float64{}
-	for f := range rules {
-		if share, found := known[f.ID]; found {
-			shares[f] = share
-		} else {
-			shares[f] = 1
+	for _, j := range jobs {
+		var freed, output float64
+		for _, f := range j.FilesRead() {
+			share, found := known[f.ID]
+			if rules[f] != nil && !found {
+				share = 1
+			}
+			a.shares[f], freed, output = share, freed+share*float64(f.Size), output+(1-share)*float64(f.Size)
+		}
+		if freed > 0 {
+			a.output = max(a.output, int64(output))
 		}
 	}
-	return shares
+	return a
+}
+
+// cutoffAfterDownsampling returns the cutoff of a quota. If it keeps more than the budget on a local disk, it also returns how much
+// free space backfills must leave, so that they stop before the disk forces more to expire.
+func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Tenant, q *quota, a awaiting, doubt float64, now time.Time) (cutoff, keepFree int64, err error) {
+	cutoff = q.without(a.shares).cutoff(underOld, q.budget, doubt, now)
+	excess := func() int64 { return int64(retained(q.extents, underOld, cutoff)+doubt) - q.budget }
+	if c.opts.DiskSpace == nil || len(a.shares) == 0 || excess() <= 0 {
+		return cutoff, 0, nil
+	}
+	room, reserved, err := c.roomForFiles(ctx, scope)
+	if err != nil {
+		return cutoff, 0, err
+	}
+	if cutoff = max(cutoff, q.cutoff(underOld, max(room-a.output, q.budget), doubt, now)); excess() > 0 {
+		keepFree = reserved + a.output + min(excess(), reserved)
+	}
+	return cutoff, keepFree, nil
 }
 
 func (s surveyor) replacedShare(ctx context.Context, f *catalog.File, rules []*plan.Rule, draws int64) (share float64, err error) {
@@ -57,7 +85,7 @@ func (s surveyor) replacedShare(ctx context.Context, f *catalog.File, rules []*p
 			resolution, last := plan.KeptInstead(rules, ls), samples.Len()-1
 			if resolution > 0 && last > 0 && samples.HistogramAt(i) == nil {
 				interval := float64(samples.Times[last]-samples.Times[0]) / float64(last)
-				share += max(1-samplesPerAggregate*interval/float64(resolution), 0) / float64(draws)
+				share += max(1-plan.SamplesPerAggregate*interval/float64(resolution), 0) / float64(draws)
 			}
 		})
 	})
@@ -92,4 +120,13 @@ func (a appliedRetention) downsamplingSince(rules []plan.Rule, now time.Time) ma
 		}
 	}
 	return all
+}
+
+// rulesSince returns plan.State.RulesSince.
+func (a appliedRetention) rulesSince(rules []plan.Rule, now time.Time) map[series.Tenant]int64 {
+	since := map[series.Tenant]int64{}
+	for t, recorded := range a.downsamplingSince(rules, now) {
+		since[t] = recorded.Since
+	}
+	return since
 }

@@ -58,11 +58,11 @@ type Compactor struct {
 
 	expiring sync.Mutex                            // Held throughout a retention run. Guards flushErr and replaced.
 	flushErr error                                 // Of flushForChange in this interval.
-	replaced map[series.Tenant]*fileFacts[float64] // By scope. See replaceable.
+	replaced map[series.Tenant]*fileFacts[float64] // By scope. See findAwaiting.
 	sizes    sizeStatus
 
-	awaitingBytes atomic.Int64 // What downsampling is due to free in a store that exceeds its budget.
-	roundBytes    atomic.Int64 // What the jobs of the current round have written.
+	keepFree   atomic.Int64 // The disk space that backfills must leave while raw samples await downsampling, or 0.
+	roundBytes atomic.Int64 // What the jobs of the current round have written.
 }
 
 // New returns a compactor. It starts nothing.

@@ -76,7 +76,8 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool) error
 		maps.DeleteFunc(check.next.Refused, func(_ series.Tenant, r refusal) bool { return r.Share <= check.maxShare })
 		maps.Copy(record.Refused, check.next.Refused)
 	}
-	if record.Downsampling = previous.downsamplingSince(tuned.Rules, now); !tuned.RetentionTemporary {
+	check.next.Downsampling = previous.downsamplingSince(tuned.Rules, now)
+	if record.Downsampling = check.next.Downsampling; !tuned.RetentionTemporary {
 		errs = append(errs, c.saveApplied(ctx, tuned, record, previous, text))
 	}
 	if failed != nil && len(check.next.Sizes) > 0 { // They would expire other data instead.

@@ -1,10 +1,10 @@
 package compactor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"syscall"
 
 	"herringbone/storage/human"
@@ -13,21 +13,25 @@ import (
 
 // This file reserves the last part of a local disk for live writes and compaction while a size limit applies.
 
-func reserve(diskBytes, limit int64) int64 { return min(diskBytes/10, limit/5) }
+func (c *Compactor) reserve(diskBytes int64) int64 {
+	return min(diskBytes/10, cmp.Or(c.StoreSize().LimitBytes/5, diskBytes))
+}
 
-// roomForFiles returns the bytes that files may take on the disk without using the reserved space. It is math.MaxInt64 for an object
-// store, and after an error.
-func (c *Compactor) roomForFiles(ctx context.Context, limit int64) (int64, error) {
-	if c.opts.DiskSpace == nil {
-		return math.MaxInt64, nil
-	}
-	temporary := c.roundBytes.Load() + c.walBytes()
+// roomForFiles returns the bytes that the files of a tenant or of WholeStore may take on the local disk, and the reserved space
+// that this leaves.
+func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room, reserved int64, err error) {
+	room = c.roundBytes.Load() + c.walBytes()
 	files, err := c.opts.Catalog.Totals(ctx)
-	free, total, diskErr := c.opts.DiskSpace() // Last, so that it includes whatever garbage collection has taken from the totals.
+	free, total, diskErr := c.opts.DiskSpace() // After the totals, so that it includes whatever garbage collection has taken from them.
 	if err = errors.Join(diskErr, err); err != nil {
-		return math.MaxInt64, fmt.Errorf("measure the disk space for samples that await downsampling: %w", err)
+		return 0, 0, fmt.Errorf("measure the disk space for samples that await downsampling: %w", err)
 	}
-	return free + temporary + files.LiveBytes + files.RemovedBytes - reserve(total, limit), nil
+	for f := range c.opts.Catalog.Snapshot().All() {
+		if scope != WholeStore && f.Tenant != scope {
+			room -= f.Size
+		}
+	}
+	return room + free + files.LiveBytes + files.RemovedBytes - c.reserve(total), c.reserve(total), nil
 }
 
 // endangeredReserve returns the reserved space, divided by parts, if a write of some bytes would leave less. Otherwise it
@@ -38,7 +42,7 @@ func (c *Compactor) endangeredReserve(bytes, parts int64) int64 {
 		return 0
 	}
 	free, total, err := c.opts.DiskSpace()
-	reserved := reserve(total, size.LimitBytes) / parts
+	reserved := c.reserve(total) / parts
 	if err != nil || free-bytes >= reserved { // If the disk has failed, the write reports it.
 		return 0
 	}
@@ -51,20 +55,19 @@ func (c *Compactor) endangeredReserve(bytes, parts int64) int64 {
 	return 0
 }
 
-// MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space. While their samples await
-// downsampling, it stops them up to a tenth of the limit earlier, which leaves space for the aggregates. The error wraps
-// series.ErrBackfillPaused.
+// MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space, and out of the space that
+// downsampling needs. The error wraps series.ErrBackfillPaused.
 func (c *Compactor) MayBackfill() error {
-	aggregates := min(c.awaitingBytes.Load(), c.StoreSize().LimitBytes/10)
-	reserved := c.endangeredReserve(aggregates, 1)
+	reserved, advice := c.endangeredReserve(0, 1), "add space if garbage collection does not free any within collection.grace"
+	if needed := c.keepFree.Load(); needed > 0 {
+		if free, _, err := c.opts.DiskSpace(); err == nil && free < needed {
+			reserved, advice = needed, "downsampling is due to free space after compaction.settle and collection.grace"
+		}
+	}
 	if reserved == 0 {
 		return nil
 	}
-	advice := "add space if garbage collection does not free any within collection.grace"
-	if aggregates > 0 {
-		advice = "downsampling is due to free space after compaction.settle and collection.grace"
-	}
-	err := fmt.Errorf("%w while less than %s of disk space is free; %s", series.ErrBackfillPaused, human.Bytes(reserved+aggregates), advice)
+	err := fmt.Errorf("%w while less than %s of disk space is free; %s", series.ErrBackfillPaused, human.Bytes(reserved), advice)
 	c.pauseWarning.Do(func() { c.opts.log().Warn("the disk is almost full", "err", err) })
 	return err
 }

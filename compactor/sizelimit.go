@@ -137,7 +137,12 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		return fmt.Errorf("apply size limits: %w", err)
 	}
 	c.probes.sweep(c.opts.Catalog.Snapshot())
+	maps.DeleteFunc(c.replaced, func(scope series.Tenant, _ *fileFacts[float64]) bool { return limits[scope] == 0 })
+	state := plan.State{
+		Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: tuned.Rules, RulesSince: applied.rulesSince(tuned.Rules, now),
+	}
 	var errs []error
+	var keepFree int64
 	for _, scope := range append(c.opts.Catalog.Snapshot().Tenants(), WholeStore) {
 		if scope != WholeStore && limits[scope] == 0 { // The store's pass also ends the tombstones of removed limits.
 			continue
@@ -150,9 +155,9 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		by := c.surveyor(s)
 		by.periods[underOld], by.quarantined = accepted, quarantined
 		var err error
-		var replaceable map[*catalog.File]float64
+		var due awaiting
 		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
-			err, replaceable = by.findRepeats(ctx, files), c.replaceable(ctx, by, scope, files, tuned, now)
+			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state)
 			return by.survey(ctx, files, allReads)
 		})
 		if err != nil {
@@ -167,15 +172,8 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 			c.opts.log().Warn("unreadable files with deleted or expired rows do not count towards the size limit of "+scopeName(scope), "err", cmp.Or(q.err, series.ErrCorrupt))
 		}
 		doubt := min(float64(q.margin())-q.sampling-q.unproven, 0) - q.changed // Doubt beyond a margin waits for rewrites.
-		downsampled := q.without(replaceable)
-		cutoff := downsampled.cutoff(underOld, q.budget, doubt, now)
-		if scope == WholeStore { // Raw samples can await downsampling only as long as the disk holds them.
-			awaiting := retained(q.extents, underOld, cutoff) - retained(downsampled.extents, underOld, cutoff)
-			if c.awaitingBytes.Store(int64(awaiting)); awaiting > 0 {
-				room, err := c.roomForFiles(ctx, q.limit)
-				cutoff, errs = max(cutoff, q.cutoff(underOld, max(room, q.budget), doubt, now)), append(errs, err)
-			}
-		}
+		cutoff, free, err := c.cutoffAfterDownsampling(ctx, scope, q, due, doubt, now)
+		keepFree, errs = max(keepFree, free), append(errs, err)
 		for _, t := range tenantsOf(s, scope) {
 			err := c.applyExpiry(ctx, s, t, human.Bytes(q.limit)+" for "+scopeName(scope), func(s *catalog.Snapshot) plan.Expiry {
 				e := tuned.policy.SizeExpiry(s, t, cutoff, garbage[t], now)
@@ -185,6 +183,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 			errs = append(errs, err)
 		}
 	}
+	c.keepFree.Store(keepFree)
 	_, _, err = c.measureQuotas(ctx) // For the status.
 	return errors.Join(append(errs, err)...)
 }
@@ -238,11 +237,8 @@ func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapsho
 		if err != nil {
 			return nil, nil, err
 		}
-		by, rulesSince := c.surveyor(s), map[series.Tenant]int64{}
+		by, rulesSince := c.surveyor(s), applied.rulesSince(c.tuned().Rules, c.now())
 		by.repeats = c.probes.repeats()
-		for t, rules := range applied.downsamplingSince(c.tuned().Rules, c.now()) {
-			rulesSince[t] = rules.Since
-		}
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
 			q := c.measure(s, scope, applied.Sizes[scope], garbage, func(files []*catalog.File) *survey { return by.survey(ctx, files, expiryChecksPerPlan) })
 			q.rulesSince = rulesSince

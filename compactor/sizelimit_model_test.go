@@ -3,7 +3,9 @@ package compactor
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"syscall"
@@ -144,13 +146,8 @@ func newDownsamplingWorld(t *testing.T, r *rand.Rand, metrics ...string) *downsa
 	for i := range 8 {
 		w.names = append(w.names, fmt.Sprintf("%s i=%d", metrics[min(i, len(metrics)-1)], i))
 	}
-	switch r.IntN(3) {
-	case 0:
+	if w.scope, w.cluster = oneOf(r, WholeStore, "default"), r.IntN(3) == 0; !w.cluster {
 		w.disk = w.limit * 100 / 85
-	case 1:
-		w.cluster = true
-	default:
-		w.scope = "default"
 	}
 	t.Logf("series %v, disk %d, cluster %v, limit for %s", w.names, w.disk, w.cluster, scopeName(w.scope))
 	w.start()
@@ -163,7 +160,7 @@ func (w *downsamplingWorld) start() {
 			o.SizeLimits, o.Rules, o.DutyUnderLoad = map[series.Tenant]int64{w.scope: w.limit}, w.rules, 1
 			o.Owns = func(series.Tenant, string) bool { return owns }
 			if w.disk > 0 {
-				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.usedBytes(), w.disk, nil }
+				o.DiskSpace = func() (int64, int64, error) { return w.disk - w.diskBytes(), w.disk, nil }
 			}
 		})
 		if w.executor, w.plan = w.merger, plan.Make; w.failing {
@@ -174,6 +171,19 @@ func (w *downsamplingWorld) start() {
 	if w.worker = node(true); w.cluster {
 		node(false)
 	}
+}
+
+// diskBytes includes the outputs of running jobs.
+func (w *downsamplingWorld) diskBytes() (bytes int64) {
+	_ = filepath.WalkDir(filepath.Dir(w.path("file")), func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			if info, err := entry.Info(); err == nil {
+				bytes += info.Size()
+			}
+		}
+		return nil
+	})
+	return bytes
 }
 
 // step runs all maintenance. Nodes restart at random.
@@ -275,6 +285,9 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 			r := seed.Rand(t)
 			w := newDownsamplingWorld(t, r, [][]string{{"h"}, {"kept"}, {"m", "kept"}, {"m"}, {"m", "h"}, {"m"}}[world%6]...)
 			w.rules = []plan.Rule{dropRule([]time.Duration{time.Hour, time.Hour, time.Hour, 10 * time.Minute, time.Hour, 4 * time.Minute}[world%6], compacttest.Selector(t, "__name__", "m|h"))}
+			if w.scope != WholeStore { // Only the store's limit keeps garbage from filling the disk.
+				w.disk = 0
+			}
 			w.start()
 			w.backfill(24, func() {})
 			for range 36 {
@@ -287,19 +300,84 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 	}
 }
 
-// Samples that cannot be downsampled expire before they fill the disk.
-func TestFailingDownsamplingDoesNotFillTheDisk(t *testing.T) {
+// A backfill sends one series after another, over weeks or a month, and exceeds the disk. It must finish, with any rule. Live
+// writes must then go on without filling the disk, which takes files that can be rewritten.
+func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
+	for world := range worlds(4) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			w := newDownsamplingWorld(t, r, "m")
+			w.limit *= 4
+			w.disk, w.cluster, w.scope = w.limit*100/85, false, WholeStore
+			if world%2 == 1 {
+				w.rules = []plan.Rule{dropRule(6*time.Hour, compacttest.Selector(t, "__name__", "m"))}
+			}
+			w.must(w.catalog.RaiseFormat(t.Context(), series.SplitIndexFormat))
+			w.start()
+			month, unit, dropped := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70), oneOf(r, series.UnitWeek, series.UnitMonth), 1+r.IntN(4)
+			for i, pauses := 0, 0; i < 100; {
+				if w.MayBackfill() != nil {
+					if w.step(31 * time.Minute); pauses == 300 {
+						t.Fatalf("backfills stay paused at series %d", i)
+					}
+					pauses++
+					continue
+				}
+				name := fmt.Sprintf("%s i=%d", map[bool]string{true: "m", false: "kept"}[i%4 < dropped], i)
+				w.importAs(unit, 1, scrape(r, []string{name}, month.First(), 480_000, 28*180), month.Day, month.Day+28)
+				if i++; i%3 == 0 {
+					w.step(20 * time.Minute)
+				}
+			}
+			for range 48 { // 1.5% of the limit per grace period.
+				from := w.now.UnixMilli()
+				w.now = w.now.Add(61 * time.Minute)
+				w.importAs(series.UnitDay, 1, scrape(r, w.names, from, 5000, 700), series.Day(from), series.Day(w.now.UnixMilli())+1)
+				w.step(0)
+			}
+			if used := w.usedBytes(); used > w.limit*21/20 {
+				t.Errorf("%d of %d bytes are used", used, w.limit)
+			}
+		})
+	}
+}
+
+// Late samples keep a unit from settling, so its samples count in full after a day.
+func TestSizeLimitAppliesToSamplesThatNeverSettle(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	w := newDownsamplingWorld(t, r, "m")
-	w.disk, w.cluster, w.scope, w.rules = w.limit*100/85, false, WholeStore, []plan.Rule{dropRule(6*time.Hour, nil)}
-	w.failing = true
+	w.disk, w.rules = 0, []plan.Rule{dropRule(6*time.Hour, nil)}
 	w.start()
-	for range 30 {
-		day := series.Day(w.now.UnixMilli())
-		w.now = w.now.Add(wholeDay)
-		w.importAs(series.UnitDay, 2, scrape(r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
-		w.step(0)
-		w.step(2 * time.Hour)
+	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
+	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 28*worldPerDay), month.Day, month.Day+28)
+	for i := range int64(56) {
+		if w.step(30 * time.Minute); i < 48 && w.expiredBySize() {
+			t.Fatalf("samples expired after %d steps", i)
+		}
+		w.importAs(series.UnitMonth, 1, scrape(r, w.names[:1], month.First()+27*series.DayMillis+i+1, 1, 1), month.Day, month.Day+28)
+	}
+	if live := totalSize(w.rig.Live(catalog.Samples)); live > w.limit {
+		t.Errorf("%d of %d bytes are live", live, w.limit)
+	}
+}
+
+// Samples that cannot be downsampled expire before they fill the disk.
+func TestFailingDownsamplingDoesNotFillTheDisk(t *testing.T) {
+	for _, scope := range []series.Tenant{WholeStore, "default"} {
+		r := rand.New(rand.NewPCG(1, 1))
+		w := newDownsamplingWorld(t, r, "m")
+		w.disk, w.cluster, w.scope, w.failing, w.rules = w.limit*100/85, false, scope, true, []plan.Rule{dropRule(6*time.Hour, nil)}
+		w.start()
+		for i := range int64(20) { // They are not paused, like the samples of a replica.
+			day := series.Day(w.now.UnixMilli()) - 30 + i
+			w.importAs(series.UnitDay, 2, scrape(r, w.names, day*series.DayMillis, worldStep, worldPerDay), day, day+1)
+			w.step(0)
+			w.step(61 * time.Minute)
+		}
+		if w.MayBackfill() == nil {
+			t.Errorf("backfills are not paused under a limit for %s", scopeName(scope))
+		}
 	}
 }
 

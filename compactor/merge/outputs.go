@@ -89,6 +89,11 @@ func (w *task) newOutputs(t target, from []*source) *outputs {
 		}
 	}
 	o.rowBytes = float64(bytes) / float64(max(rows, 1))
+	if w.job.MaxFileBytes > 0 {
+		if o.maxBytes = min(o.maxBytes, w.job.MaxFileBytes); t.kind != catalog.Samples {
+			o.rowBytes *= plan.SamplesPerAggregate
+		}
+	}
 	return o
 }
 

@@ -74,6 +74,22 @@ func (p *planner) oversized(sh *partitionFiles, files []*catalog.File) bool {
 	return n == 1 || n < len(runs)
 }
 
+// minCutBytes keeps the outputs of a job from being mostly footers.
+const minCutBytes = 256 << 10
+
+// applyLimit sets the fields of a job that depend on a size limit. Downsampling takes a whole unit, so its outputs are cut into
+// files that can be rewritten one at a time.
+func (p *planner) applyLimit(j *Job) {
+	most, read := p.maxBytes(p.byKey[partitionKey{j.Tenant, j.Inputs[0].Kind, j.Partition}]), j.FilesRead()
+	switch {
+	case most == math.MaxInt64:
+	case j.Kind == Downsample || j.Kind == DropSamples:
+		j.Shrinks, j.MaxFileBytes = true, max(most, minCutBytes)
+	default:
+		j.Shrinks = j.Kind == Deduplicate || j.Kind == Merge && size(read) > most && p.freesLabels(read, most)
+	}
+}
+
 // freesLabels reports whether a merge is worthwhile for the labels that it frees. They must be a quarter of its inputs, so that all
 // such merges together write at most three times what was flushed.
 func (p *planner) freesLabels(files []*catalog.File, maxBytes int64) bool {

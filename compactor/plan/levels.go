@@ -331,10 +331,11 @@ func (p *planner) worthWindow(lower, own []*catalog.File) bool {
 }
 
 func (p *planner) addWindowMerge(sh *partitionFiles, level int, u Unit, files []*catalog.File, why string) {
-	p.add(Job{
-		Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: level, Unit: u,
-		Window: p.Levels.Window.Milliseconds(), Inputs: inputs(files, true), Why: why,
-	})
+	j := Job{Kind: Merge, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: level, Unit: u, Inputs: inputs(files, true), Why: why}
+	if u.Days == 1 {
+		j.Window = p.Levels.Window.Milliseconds()
+	}
+	p.add(j)
 }
 
 // whyLevel0 says why level 0 files of a day should be merged now, or "" if they should not. Fewer than enough runs in a closed
@@ -420,7 +421,7 @@ const WhyRetention = "retention"
 // waits while an original is quarantined.
 func (p *planner) clean(sh *partitionFiles) {
 	for _, f := range sh.files {
-		if !p.free(f) || !p.deleted(f) && !p.Expired[f.ID] {
+		if !p.free(f) || !p.dirty(f) {
 			continue
 		}
 		j := Job{
@@ -448,6 +449,9 @@ func (p *planner) clean(sh *partitionFiles) {
 		p.add(j)
 	}
 }
+
+// dirty reports whether f is due to be rewritten without its hidden rows.
+func (p *planner) dirty(f *catalog.File) bool { return p.Expired[f.ID] || p.deleted(f) }
 
 // deleted reports whether f has rows that a delete hides, and it is time to
 // carry that out.

@@ -45,6 +45,7 @@ func Make(in State) []Job {
 		p.mergeUnits(sh, false)
 		p.mergeWindows(sh)
 		p.mergeUnits(sh, true)
+		p.mergeLeftovers(sh)
 	}
 	for _, sh := range p.partitions {
 		p.clean(sh)
@@ -231,10 +232,7 @@ func (p *planner) add(j Job) {
 	read := j.FilesRead()
 	_, j.InputMemory = p.cost(p.Levels.runs(slices.Concat(read, j.Compared)))
 	j.MaxSeries, j.Ranges = p.Levels.maxFileSeries(), int(p.outputs(read))
-	j.Shrinks = j.Kind == Deduplicate || j.Kind == Downsample || j.Kind == DropSamples
-	if most := p.maxBytes(p.byKey[partitionKey{j.Tenant, j.Inputs[0].Kind, j.Partition}]); j.Kind == Merge && size(read) > most {
-		j.Shrinks = p.freesLabels(read, most)
-	}
+	p.applyLimit(&j)
 	p.jobs = append(p.jobs, j)
 }
 
@@ -354,8 +352,10 @@ type Job struct {
 	Why   string // For people: what made the planner want it.
 	// Iceberg selects the Iceberg-compatible format for outputs other than exemplars.
 	Iceberg bool
-	// Shrinks is set if the job often writes much less than it reads.
+	// Shrinks is set under a size limit if the job often writes much less than it reads.
 	Shrinks bool
+	// MaxFileBytes, if not 0, lowers the size at which outputs are cut.
+	MaxFileBytes int64
 
 	// MaxSeries is the number of series at which outputs are cut. 0 means no limit.
 	MaxSeries int64

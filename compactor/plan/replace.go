@@ -11,6 +11,9 @@ import (
 // This file plans downsampling under a size limit, which has no space for raw samples and their aggregates at once. One job
 // replaces the samples of a unit with aggregates. It takes precedence over merges, which may have to wait for space.
 
+// SamplesPerAggregate is a low estimate of how many raw samples take the space of one aggregate.
+const SamplesPerAggregate = 4
+
 // Replacements returns the jobs that are due to replace raw samples under a size limit, including those that must still wait.
 func Replacements(in State) (jobs []Job) {
 	p := newPlanner(in)
@@ -52,13 +55,14 @@ func (p *planner) dropJob(sh *partitionFiles, u *unitFiles, dropping [][]*Rule) 
 	return j, len(kinds) > 0 && !p.foreign(sh, u.Unit) && !p.NoOps[j.ID()]
 }
 
-// replaceFirst plans the replacements that need no merge to make their inputs fit in a job.
+// replaceFirst plans the replacements that need no merge to make their inputs fit in a job. Rewrites of single files go before
+// them, because a replacement may lack the space that they free.
 func (p *planner) replaceFirst(sh *partitionFiles) {
 	if sh.kind != catalog.Samples || !p.limited(sh) || !p.drops(sh.tenant) {
 		return
 	}
 	for _, u := range topUnits(sh.files) {
-		if j, ok := p.replacement(sh, u); ok && p.calm(u) && p.fits(u.lower, nil) {
+		if j, ok := p.replacement(sh, u); ok && p.calm(u) && p.fits(u.lower, nil) && !slices.ContainsFunc(u.lower, p.dirty) {
 			p.replace(sh, u, j)
 		}
 	}

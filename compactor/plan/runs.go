@@ -20,7 +20,7 @@ type runKey struct {
 	dropped   bool
 	level     int
 	unit      Unit
-	windows   span  // Below LevelDay.
+	windows   span  // Within a day, below LevelDay.
 	seq       int64 // At level 0.
 }
 
@@ -35,7 +35,7 @@ func (l Levels) runs(files []*catalog.File) (runs [][]*catalog.File) {
 			continue
 		}
 		key := runKey{partition: f.Partition, kind: f.Kind, dropped: f.SamplesDropped, level: f.Level, unit: UnitOfFile(f)}
-		if f.Level < LevelDay {
+		if f.Level < LevelDay && f.Days == 1 {
 			key.windows = l.windows(f)
 		}
 		if f.Level == LevelFlushed {

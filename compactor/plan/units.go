@@ -68,20 +68,6 @@ func (u *unitFiles) blocks() bool {
 	})
 }
 
-// UrgentFlushes is the number of flushes of one unit at which their merge no longer waits for space. Writes stall at twice that.
-const UrgentFlushes = 24
-
-// piledUp reports whether the unit or one within it has UrgentFlushes.
-func (u *unitFiles) piledUp() bool {
-	flushes := map[Unit]int{}
-	return slices.ContainsFunc(u.lower, func(f *catalog.File) bool {
-		if f.Flushed() {
-			flushes[UnitOfFile(f)]++
-		}
-		return flushes[UnitOfFile(f)] >= UrgentFlushes
-	})
-}
-
 // unitsOf sorts files into the units of a level, the oldest unit first.
 func unitsOf(level int, files []*catalog.File) []*unitFiles {
 	units := map[Unit]*unitFiles{}
@@ -189,12 +175,12 @@ func (p *planner) limited(sh *partitionFiles) bool { return p.maxBytes(sh) < mat
 // may be. all: that is whatever is in the unit, so smaller units have nothing to do.
 func (p *planner) mergeable(sh *partitionFiles, u *unitFiles, isUsed bool) (all, ok bool) {
 	closed, flushed := p.closed(u.Unit), u.flushed()
-	overShare := p.oversized(sh, u.lower)
-	huge := (overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes) && (overShare && !u.piledUp() || !u.blocks())
+	overShare := p.oversized(sh, slices.Concat(u.own, u.lower))
+	huge := overShare || u.level > LevelDay && size(u.lower) > maxUnitBytes && !u.blocks()
 	switch {
 	case closed && !huge && (isUsed || len(u.own)+len(flushed) > 0), !closed && !overShare && isUsed && p.sparse(sh, u):
 		return true, true
-	case len(flushed) >= p.Levels.Level0Files:
+	case len(flushed) >= p.Levels.Level0Files && !p.oversized(sh, slices.Concat(u.own, flushed)):
 		u.lower = flushed
 		return false, true
 	}
@@ -231,8 +217,7 @@ func (p *planner) sparse(sh *partitionFiles, u *unitFiles) bool {
 		return false
 	}
 	over := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.closed(UnitOfFile(f)) })
-	if rows(over)+rows(u.own) > p.Levels.SparseRows || len(u.own) == 0 && len(over) < p.Levels.SparseFiles ||
-		p.oversized(sh, slices.Concat(u.own, over)) {
+	if rows(over)+rows(u.own) > p.Levels.SparseRows || len(u.own) == 0 && len(over) < p.Levels.SparseFiles {
 		return false
 	}
 	u.lower = over
