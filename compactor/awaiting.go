@@ -11,12 +11,13 @@ import (
 	"herringbone/compactor/plan"
 	"herringbone/storage"
 	"herringbone/storage/catalog"
+	"herringbone/storage/human"
 	"herringbone/storage/series"
 )
 
 // This file keeps a size limit from expiring data for the space that downsampling is about to free. It estimates that space by
 // drawing samples, so the estimate is 0 wherever the job would drop nothing, whichever node runs it. In case the job does not run,
-// files count in full again after Levels.MaxWait, and as far as a local disk has no space for them and the job's output.
+// files count in full again after about Levels.MaxWait of uptime, and as far as a local disk has no space for them and the job's output.
 
 // awaiting describes the raw samples of one scope that are due to be replaced.
 type awaiting struct {
@@ -31,7 +32,7 @@ func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.
 	var checks []fileCheck
 	for _, j := range jobs {
 		for _, f := range j.FilesRead() {
-			if max(f.Created, state.RulesSince[f.Tenant]) > state.Now-(state.Levels.MaxWait+2*state.Levels.Settle).Milliseconds() {
+			if max(f.Created, state.RulesSince[f.Tenant], c.started.UnixMilli()) > state.Now-(state.Levels.MaxWait+2*state.Levels.Settle).Milliseconds() {
 				rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
 			}
 		}
@@ -73,7 +74,11 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 	if err != nil {
 		return cutoff, 0, err
 	}
-	if cutoff = max(cutoff, q.cutoff(underOld, max(room-a.output, q.budget), doubt, now)); excess() > 0 {
+	if forced := q.cutoff(underOld, max(room-a.output, q.budget), doubt, now); forced > cutoff {
+		cutoff = forced
+		c.opts.log().Warn("samples expire before they are downsampled, because the disk is too full", "limit_of", scopeName(scope), "needed_free", human.Bytes(reserved+a.output))
+	}
+	if excess() > 0 {
 		keepFree = reserved + a.output + min(excess(), reserved)
 	}
 	return cutoff, keepFree, nil

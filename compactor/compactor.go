@@ -42,6 +42,7 @@ type Compactor struct {
 	collector *Collector
 	scrubber  *Scrubber
 	journal   *journal
+	started   time.Time
 
 	pauseWarning rate.Sometimes // See MayBackfill.
 
@@ -75,6 +76,7 @@ func New(o Options) (*Compactor, error) {
 		opts: o, plan: plan.Make, journal: newJournal(), noOps: newNoOpJobs(), replaced: map[series.Tenant]*fileFacts[float64]{},
 		poke: make(chan struct{}, 1), working: make(chan struct{}, 1), pauseWarning: rate.Sometimes{Interval: time.Minute},
 	}
+	c.started = c.now()
 	c.current.Store(newTunable(o))
 	c.merger = merge.New(merge.Options{
 		Bucket: o.Bucket, Catalog: o.Catalog, Node: o.Node, MemoryBytes: o.MemoryBytes, MaxFileBytes: o.Levels.MaxFileBytes,
@@ -425,6 +427,7 @@ func (c *Compactor) loop(ctx context.Context, g *errgroup.Group, name string, ev
 // that all need, it pauses in any case.
 func (c *Compactor) compactLoop(ctx context.Context) {
 	tries := newBackoff()
+	tries.mostExhausted = min(backoffExhausted, c.collectionPause())
 	rounds := c.retry("compaction")
 	for ctx.Err() == nil {
 		t, err := c.round(ctx, round{tries: tries})
@@ -440,7 +443,7 @@ func (c *Compactor) compactLoop(ctx context.Context) {
 		}
 		switch err = cmp.Or(err, t.exhausted); {
 		case err != nil:
-			wait(ctx, rounds.Failed(err), nil)
+			wait(ctx, min(rounds.Failed(err), max(tries.mostExhausted, time.Second)), nil)
 			continue
 		case t.ran == 0:
 			wait(ctx, c.tuned().Interval, c.poke)
@@ -565,7 +568,10 @@ const (
 
 // backoff remembers jobs that did not work out, so that each is tried less and
 // less often and none holds up the others. It is for one goroutine at a time.
-type backoff struct{ jobs map[string]trouble }
+type backoff struct {
+	jobs          map[string]trouble
+	mostExhausted time.Duration // At most backoffExhausted.
+}
 
 type trouble struct {
 	failures int
@@ -573,7 +579,9 @@ type trouble struct {
 	until    time.Time // Not to be tried before.
 }
 
-func newBackoff() *backoff { return &backoff{jobs: map[string]trouble{}} }
+func newBackoff() *backoff {
+	return &backoff{jobs: map[string]trouble{}, mostExhausted: backoffExhausted}
+}
 
 // jobKey is the same for a job of the next plan with the same purpose, whatever its
 // inputs are then.
@@ -592,7 +600,7 @@ func (b *backoff) failed(j plan.Job, now time.Time) {
 
 func (b *backoff) exhausted(j plan.Job, now time.Time) {
 	t := b.jobs[jobKey(j)]
-	t.until = now.Add(min(pause(t.failures), backoffExhausted))
+	t.until = now.Add(min(pause(t.failures), b.mostExhausted))
 	t.failures++
 	b.jobs[jobKey(j)] = t
 }

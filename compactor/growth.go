@@ -20,11 +20,16 @@ const (
 	restFactor = 10
 )
 
+// collectionPause is the time between garbage collections under a size limit. Jobs that lack space do not wait longer.
+func (c *Compactor) collectionPause() time.Duration {
+	return max(c.opts.Collect.Grace/collectionsPerGrace, minCollectionPause)
+}
+
 // paceBySize starts retention and compaction whenever the files of the store or of a tenant have grown by one step of its size
 // limit. While there is any limit, it also starts garbage collection often enough to add little to the grace period.
 func (c *Compactor) paceBySize(ctx context.Context, retain, collect chan<- struct{}) {
 	var lowest storedBytes
-	tick := time.Tick(max(c.opts.Collect.Grace/collectionsPerGrace, minCollectionPause))
+	tick := time.Tick(c.collectionPause())
 	for ctx.Err() == nil {
 		next, began := c.opts.Catalog.NextSnapshot(), time.Now()
 		var grown bool

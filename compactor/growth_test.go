@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -112,6 +113,24 @@ func TestEarlyRunsDoNotQuarantine(t *testing.T) {
 		stop()
 		if slices.ContainsFunc(y.catalog.Snapshot().Tombstones("default"), plan.IsSizeTombstone) {
 			t.Error("four seconds of read errors have expired samples")
+		}
+	})
+}
+
+// A limit's working space lasts for about one grace period, however short that is.
+func TestJobWithoutSpaceIsRetriedWithinTheGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		y := newTestNode(t, func(o *Options) {
+			o.Scrub, o.Orphans, o.Collect.Grace, o.LongestQuery = ScrubOptions{}, OrphanOptions{}, time.Minute, time.Second
+			start, now := time.Now(), o.Now()
+			o.Now = func() time.Time { return now.Add(time.Since(start)) }
+		})
+		y.add(nil, nil)
+		y.jobs.fail = func(plan.Job) error { return syscall.ENOSPC }
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		if y.must(y.Run(ctx)); len(y.jobs.partitions()) < 20 {
+			t.Errorf("the job was tried %d times in 10 grace periods", len(y.jobs.partitions()))
 		}
 	})
 }

@@ -129,6 +129,7 @@ type downsamplingWorld struct {
 	worker  *Compactor // In a cluster, it runs the jobs, and the test node only applies retention.
 	cluster bool
 	failing bool  // All jobs fail.
+	steady  bool  // No node restarts.
 	written int64 // Samples.
 }
 
@@ -189,7 +190,7 @@ func (w *downsamplingWorld) diskBytes() (bytes int64) {
 // step runs all maintenance. Nodes restart at random.
 func (w *downsamplingWorld) step(d time.Duration) {
 	w.t.Helper()
-	if w.now = w.now.Add(d); w.r.IntN(10) == 0 {
+	if w.now = w.now.Add(d); w.r.IntN(10) == 0 && !w.steady {
 		w.start()
 	}
 	w.must(w.RunOnce(w.t.Context(), OnceOptions{Expire: true, Collect: true}))
@@ -330,10 +331,10 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 					w.step(20 * time.Minute)
 				}
 			}
-			for range 48 { // 1.5% of the limit per grace period.
+			for range 24 { // 4% of the limit per grace period.
 				from := w.now.UnixMilli()
 				w.now = w.now.Add(61 * time.Minute)
-				w.importAs(series.UnitDay, 1, scrape(r, w.names, from, 5000, 700), series.Day(from), series.Day(w.now.UnixMilli())+1)
+				w.importAs(series.UnitDay, 1, scrape(r, w.names, from, 2000, 1800), series.Day(from), series.Day(w.now.UnixMilli())+1)
 				w.step(0)
 			}
 			if used := w.usedBytes(); used > w.limit*21/20 {
@@ -347,7 +348,7 @@ func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 func TestSizeLimitAppliesToSamplesThatNeverSettle(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	w := newDownsamplingWorld(t, r, "m")
-	w.disk, w.rules = 0, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.disk, w.steady, w.rules = 0, true, []plan.Rule{dropRule(6*time.Hour, nil)}
 	w.start()
 	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
 	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 28*worldPerDay), month.Day, month.Day+28)
@@ -359,6 +360,71 @@ func TestSizeLimitAppliesToSamplesThatNeverSettle(t *testing.T) {
 	}
 	if live := totalSize(w.rig.Live(catalog.Samples)); live > w.limit {
 		t.Errorf("%d of %d bytes are live", live, w.limit)
+	}
+}
+
+// Without a limit, old aggregates of other series do not let a new rule skip the settling time.
+func TestNewRuleDoesNotDropSamplesWithoutAggregates(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m", "kept")
+	w.limit, w.disk, w.rules = 0, 0, []plan.Rule{dropRule(time.Hour, compacttest.Selector(t, "__name__", "kept"))}
+	w.rules[0].KeepSamples = true
+	w.start()
+	w.backfill(4, func() {})
+	w.step(2 * time.Hour)
+	w.step(2 * time.Hour)
+	w.rules = append(w.rules, dropRule(time.Hour, compacttest.Selector(t, "__name__", "m")))
+	w.start()
+	if w.step(0); totalRows(w.rig.Live(catalog.Samples)) != w.written {
+		t.Error("raw samples were dropped at once")
+	}
+}
+
+func TestImportAwaitsDownsamplingAfterDowntime(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.disk, w.rules = 0, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	w.backfill(20, func() {})
+	w.now = w.now.Add(3 * wholeDay)
+	w.start()
+	if w.step(0); w.expiredBySize() || w.stored() != w.written {
+		t.Errorf("%d of %d samples are left", w.stored(), w.written)
+	}
+}
+
+// Backlogs of days, weeks and months overlap in a month that is too large to merge. They must not stay one file each, the last
+// value must win, and the month's aggregates must not be made again for each.
+func TestLateDataInAnOversizedUnitModel(t *testing.T) {
+	for world := range worlds(2) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			w := newDownsamplingWorld(t, r, "m")
+			w.limit, w.disk, w.steady, w.cluster = 8<<20, 0, true, false
+			w.rules = []plan.Rule{{Tenant: "default", Resolution: series.DayMillis, KeepSamples: true}}
+			w.start()
+			month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
+			w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 28*worldPerDay), month.Day, month.Day+28)
+			w.step(2 * time.Hour)
+			want, first := w.rig.Visible(), w.rig.Live(catalog.Aggregates(series.DayMillis))
+			for i := range 100 {
+				days := oneOf[int64](r, 1, 3, 20)
+				day := month.Day + r.Int64N(28-days)
+				late := scrape(r, w.names[:1], day*series.DayMillis, series.DayMillis/2, 2*days)
+				w.importAs(oneOf(r, series.UnitDay, series.UnitWeek, series.UnitMonth), 1, late, day, day+days)
+				for k, at := range late[0].Samples.Times {
+					want[late[0].Labels.String()][at] = compacttest.Text(late[0].Samples, k)
+				}
+				if w.step(oneOf(r, time.Minute, 20*time.Minute)); i < 3 {
+					w.step(2 * time.Hour)
+					if !reflect.DeepEqual(w.rig.Live(catalog.Aggregates(series.DayMillis)), first) {
+						t.Fatal("the aggregates were made again")
+					}
+				}
+			}
+			if files := len(w.rig.Live(catalog.Samples)); files > 50 || !reflect.DeepEqual(w.rig.Visible(), want) {
+				t.Errorf("%d files are left, or the samples have changed", files)
+			}
+		})
 	}
 }
 

@@ -79,10 +79,7 @@ func (d downsamplers) add(s *series.Samples) {
 	if !slices.ContainsFunc(d, func(one *downsampler) bool { return one.wanted && !one.histogram }) {
 		return
 	}
-	histogram := false
-	for i := range s.Histograms {
-		histogram = histogram || s.HistogramAt(i) != nil
-	}
+	histogram := hasHistogram(s)
 	real := countReal(s.Values)
 	for _, one := range d {
 		switch {
@@ -174,7 +171,14 @@ func (w *task) dropSamples() error {
 	if err != nil {
 		return err
 	}
-	if drops, err := w.drops(sources); err != nil || !drops {
+	candidates := sources
+	aggregates := slices.DeleteFunc(slices.Clone(w.job.Inputs), func(in plan.Input) bool { return w.job.Reads(in.File) })
+	if !w.job.Direct && len(aggregates) > 0 {
+		if candidates, err = w.openInputs(aggregates); err != nil {
+			return err
+		}
+	}
+	if drops, err := w.drops(candidates); err != nil || !drops {
 		w.idle = true
 		return err
 	}
@@ -198,21 +202,35 @@ func (w *task) dropSamples() error {
 	if err := d.keep.finish(); err != nil {
 		return err
 	}
-	w.idle = w.rows.dropped+w.rows.hidden == 0 // The series have histograms.
 	return slices.Concat(d.beside, d.alone).finish()
 }
 
-// drops reports whether the rules drop the samples of any series, unless it has histograms.
+// drops reports whether the rules drop the samples of any series of the sources. Those with histograms keep theirs, and have no aggregates.
 func (w *task) drops(sources []*source) (bool, error) {
-	for walk := newWalk(w, sources); ; {
+	defer func(uncounted ledger) { w.rows = uncounted }(w.rows.clone())
+	for walk, m := newWalk(w, sources), newMerger(w); ; {
 		parts, err := walk.next()
 		if len(parts) == 0 {
 			return false, err
 		}
-		if plan.KeptInstead(w.job.Rules, parts[0].ref.Labels()) > 0 {
-			return true, nil
+		if plan.KeptInstead(w.job.Rules, parts[0].ref.Labels()) == 0 {
+			continue
+		}
+		histograms := false
+		if parts[0].Kind == catalog.Samples {
+			err = m.stream(parts, func(s *series.Samples) error { histograms = histograms || hasHistogram(s); return nil })
+		}
+		if err != nil || !histograms {
+			return err == nil, err
 		}
 	}
+}
+
+func hasHistogram(s *series.Samples) (found bool) {
+	for i := range s.Histograms {
+		found = found || s.HistogramAt(i) != nil
+	}
+	return found
 }
 
 // series takes the samples of one series. If it turns out to have histograms, they are read

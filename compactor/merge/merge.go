@@ -243,9 +243,6 @@ func (w *task) run() error {
 
 // result says what was done, after the commit.
 func (w *task) result() Result {
-	if w.idle {
-		return Result{}
-	}
 	r := Result{Files: w.made, Outputs: len(w.made), Purged: w.purges(), Ranges: w.splits + 1}
 	for _, f := range w.inputs() {
 		r.Inputs++

@@ -33,6 +33,8 @@ func (p *planner) downsample(sh *partitionFiles) {
 			if j, ok := p.replacement(sh, u); ok {
 				p.replace(sh, u, j)
 				continue
+			} else if p.awaitsMoreLateData(sh, u) {
+				continue
 			}
 		}
 		if j := p.aggregate(sh, u, rules); len(j.Rules) > 0 {

@@ -86,7 +86,7 @@ func (p *planner) applyLimit(j *Job) {
 	case j.Kind == Downsample || j.Kind == DropSamples:
 		j.Shrinks, j.MaxFileBytes = true, max(most, minCutBytes)
 	default:
-		j.Shrinks = j.Kind == Deduplicate || j.Kind == Merge && size(read) > most && p.freesLabels(read, most)
+		j.Shrinks = j.Kind == Deduplicate || j.Why == WhyRetention || j.Kind == Merge && size(read) > most && p.freesLabels(read, most)
 	}
 }
 

@@ -335,6 +335,8 @@ type Job struct {
 	Window int64
 	// Split makes a Clean job of samples write level 0 files of the next smaller units: see SplitUnit.
 	Split bool
+	// Direct makes DropSamples drop samples although none of their series has aggregates yet.
+	Direct bool
 	// Inputs are in the order of writing, aggregates that outputs replace after
 	// them. Those with Remove go when the outputs come, the others are only read.
 	// Aggregates among the inputs of Merge of samples, Downsample and DropSamples are not read,

@@ -79,6 +79,7 @@ func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
 		return
 	}
 	others := slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { return slices.Contains(j.Rules, r) })
+	j.Direct = true
 	if first := p.aggregate(sh, u, others); len(first.Rules) > 0 {
 		j = first
 	}

@@ -56,15 +56,22 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 			}
 		}
 	}
-	tiers, most := 0, int64(math.MaxInt64)
-	if p.crowded(sh, u) {
+	tiers, most, crowded := 0, int64(math.MaxInt64), p.crowded(sh, u)
+	if crowded {
 		most = p.maxBytes(sh)
 	}
 	for _, w := range slices.Sorted(maps.Keys(inside)) {
+		merged := slices.DeleteFunc(slices.Clone(inside[w]), (*catalog.File).Flushed)
+		n := len(p.Levels.runs(merged))
+		tiers = max(tiers, n)
 		if p.closesAt(w) <= p.Now && !incomplete[w] {
 			p.closeWindow(sh, u, inside[w])
 		}
-		tiers = max(tiers, p.mergeAgain(sh, u.Unit, inside[w], most))
+		if n >= maxTiers {
+			p.addTiers(sh, u.Unit, inside[w], most, p.combines, "many tiers")
+		} else if crowded {
+			p.addTiers(sh, u.Unit, inside[w], most, p.freesLabels, "repeated labels")
+		}
 	}
 	flushes := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return !p.free(f) || isTier(f) && !p.straddles(f) })
 	// Batches grow with the number of tiers, so that frequent flushes do not need a second round of merges, and with the
@@ -74,43 +81,6 @@ func (p *planner) mergeTiers(sh *partitionFiles, u *unitFiles) {
 		p.addTiers(sh, u.Unit, flushes, most, p.combines, why)
 	} else if len(incomplete) > 0 {
 		p.addTiers(sh, u.Unit, flushes, most, p.combines, "closed window")
-	}
-}
-
-// mergeAgain merges level 0 files that are not due, if they have many tiers, or repeat labels under a size limit. It returns the
-// number of tiers.
-func (p *planner) mergeAgain(sh *partitionFiles, u Unit, files []*catalog.File, maxBytes int64) int {
-	n := len(p.Levels.runs(slices.DeleteFunc(slices.Clone(files), (*catalog.File).Flushed)))
-	if n >= maxTiers {
-		p.addTiers(sh, u, files, maxBytes, p.combines, "many tiers")
-	} else if maxBytes < math.MaxInt64 {
-		p.addTiers(sh, u, files, maxBytes, p.freesLabels, "repeated labels")
-	}
-	return n
-}
-
-// UrgentFlushes is the number of flushes of one unit at which their merge no longer waits for space. Writes stall at twice that.
-const UrgentFlushes = 24
-
-// mergeLeftovers makes tiers of the flushes that only an oversized merge could take, before they stall writes. Those are backfills
-// of several days, and flushes that were written in between.
-func (p *planner) mergeLeftovers(sh *partitionFiles) {
-	if sh.kind != catalog.Samples || !p.limited(sh) {
-		return
-	}
-	byUnit := map[Unit][]*catalog.File{}
-	for _, f := range sh.files {
-		if f.Level == LevelFlushed && p.free(f) {
-			byUnit[UnitOfFile(f)] = append(byUnit[UnitOfFile(f)], f)
-		}
-	}
-	for u, files := range byUnit {
-		if u.Days > 1 {
-			p.mergeAgain(sh, u, files, p.maxBytes(sh))
-		}
-		if files = slices.DeleteFunc(files, func(f *catalog.File) bool { return !f.Flushed() }); len(files) >= UrgentFlushes {
-			p.addTiers(sh, u, files, p.maxBytes(sh), p.combines, "many flushes")
-		}
 	}
 }
 
