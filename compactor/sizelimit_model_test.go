@@ -421,10 +421,33 @@ func TestLateDataInAnOversizedUnitModel(t *testing.T) {
 					}
 				}
 			}
+			w.step(wholeDay)
+			if w.step(2 * time.Hour); reflect.DeepEqual(w.rig.Live(catalog.Aggregates(series.DayMillis)), first) {
+				t.Error("the aggregates were never made again")
+			}
 			if files := len(w.rig.Live(catalog.Samples)); files > 50 || !reflect.DeepEqual(w.rig.Visible(), want) {
 				t.Errorf("%d files are left, or the samples have changed", files)
 			}
 		})
+	}
+}
+
+// One sparse flush spans the year of a long import.
+func TestImportIsNotRewrittenAgainAndAgain(t *testing.T) {
+	for _, limit := range []int64{1 << 30, 20 << 20} {
+		r := rand.New(rand.NewPCG(1, 1))
+		w := newDownsamplingWorld(t, r, "m")
+		w.limit, w.disk, w.steady, w.cluster = limit, 0, true, false
+		w.start()
+		year := series.UnitOf(series.UnitYear, series.Day(w.now.UnixMilli())-400)
+		w.importAs(series.UnitYear, 1, sparseSeries(r, 1, year.Day, 360), year.Day, year.Day+360)
+		for day := year.Day; day < year.Day+180; day++ {
+			w.importAs(series.UnitDay, 1, scrape(r, w.names[:2], day*series.DayMillis, worldStep, worldPerDay), day, day+1)
+			w.step(time.Second)
+		}
+		if written, live := w.metric("herringbone_compactor_written_bytes_total"), totalSize(w.rig.Live(catalog.Samples)); written > 3*float64(live) {
+			t.Errorf("limit %d: compaction wrote %.0f bytes for %d", limit, written, live)
+		}
 	}
 }
 

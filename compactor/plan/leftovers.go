@@ -19,11 +19,15 @@ func (p *planner) mergeLeftovers(sh *partitionFiles) {
 	}
 	long := slices.DeleteFunc(slices.Clone(sh.files), func(f *catalog.File) bool { return f.Level > LevelFlushed || f.Days == 1 })
 	for _, u := range topUnits(long) {
-		since := slices.Clone(sh.files[written(sh.files, slices.MinFunc(u.lower, compareWritten)):])
-		since = slices.DeleteFunc(since, func(f *catalog.File) bool { return !u.Contains(UnitOfFile(f)) })
-		p.addTiers(sh, u.Unit, since, p.maxBytes(sh), func(files []*catalog.File, maxBytes int64) bool {
-			return len(p.Levels.runs(files)) >= min(maxTierFlushes, p.Levels.MaxInputs) || p.freesLabels(files, maxBytes)
-		}, "backfill")
+		files := slices.DeleteFunc(slices.Clone(sh.files), func(f *catalog.File) bool { return !u.Contains(UnitOfFile(f)) })
+		if !p.oversized(sh, files) {
+			continue
+		}
+		for _, group := range p.comparableRuns(files[written(files, slices.MinFunc(u.lower, compareWritten)):]) {
+			p.addTiers(sh, u.Unit, group, p.maxBytes(sh), func(files []*catalog.File, maxBytes int64) bool {
+				return len(p.Levels.runs(files)) >= min(maxTierFlushes, p.Levels.MaxInputs) || p.freesLabels(files, maxBytes)
+			}, "backfill")
+		}
 	}
 	flushes := map[Unit][]*catalog.File{}
 	for _, f := range sh.files {
@@ -38,12 +42,28 @@ func (p *planner) mergeLeftovers(sh *partitionFiles) {
 	}
 }
 
-// awaitsMoreLateData reports whether too little has changed in a unit to make its aggregates again. Without a size limit, they
-// wait for the merge of the late data instead.
+// comparableRuns splits files, which are in the order of writes, after each run that is more than twice as large as the rest of
+// its group would be. A large run is therefore rewritten only to grow by half.
+func (p *planner) comparableRuns(files []*catalog.File) (groups [][]*catalog.File) {
+	var bytes int64
+	for _, run := range slices.Backward(p.Levels.runs(files)) {
+		if size(run) > 2*bytes {
+			groups, bytes = append(groups, nil), 0
+		}
+		groups[len(groups)-1], bytes = append(groups[len(groups)-1], run...), bytes+size(run)
+	}
+	for _, group := range groups {
+		slices.SortFunc(group, compareWritten)
+	}
+	return groups
+}
+
+// awaitsMoreLateData reports whether a unit's aggregates are too new, and miss too little, to be made again. Without a size limit,
+// they wait for the merge of the late data instead.
 func (p *planner) awaitsMoreLateData(sh *partitionFiles, u *unitFiles) bool {
-	aggregates := p.aggregatesIn(sh, u.Unit)
+	recent := slices.DeleteFunc(p.aggregatesIn(sh, u.Unit), func(a *catalog.File) bool { return p.aged(a.Created, p.Levels.LateAge) })
 	late := slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool {
-		return slices.ContainsFunc(aggregates, func(a *catalog.File) bool { return a.MayReplace(f) })
+		return slices.ContainsFunc(recent, func(a *catalog.File) bool { return a.MayReplace(f) })
 	})
-	return len(late) > 0 && len(late) < len(u.lower) && !p.late(late, u.lower)
+	return len(late) > 0 && len(late) < len(u.lower) && float64(size(late)) < p.Levels.LateShare*float64(size(u.lower))
 }
