@@ -13,6 +13,7 @@ import (
 
 // This file reserves the last part of a local disk for live writes and compaction while a size limit applies.
 
+// reserve returns the reserved space of a disk. Only the store's limit lowers it.
 func (c *Compactor) reserve(diskBytes int64) int64 {
 	return min(diskBytes/10, cmp.Or(c.StoreSize().LimitBytes/5, diskBytes))
 }
@@ -60,7 +61,7 @@ func (c *Compactor) endangeredReserve(bytes, parts int64) int64 {
 func (c *Compactor) MayBackfill() error {
 	reserved, advice := c.endangeredReserve(0, 1), "add space if garbage collection does not free any within collection.grace"
 	if needed := c.keepFree.Load(); needed > 0 {
-		if free, _, err := c.opts.DiskSpace(); err == nil && free < needed {
+		if free, _, err := c.opts.DiskSpace(); err == nil && free < needed { // If the disk has failed, the write reports it.
 			reserved, advice = needed, "downsampling is due to free space after compaction.settle and collection.grace"
 		}
 	}

@@ -302,7 +302,7 @@ func TestSizeLimitHoldsWithFutileDownsamplingModel(t *testing.T) {
 }
 
 // A backfill sends one series after another, over weeks or a month, and exceeds the disk. It must finish, with any rule. Live
-// writes must then go on without filling the disk, which takes files that can be rewritten.
+// writes must then continue without filling the disk, which requires files small enough to rewrite.
 func TestSizeLimitWithBackfillInSeriesOrderModel(t *testing.T) {
 	for world := range worlds(4) {
 		t.Run(fmt.Sprint(world), func(t *testing.T) {

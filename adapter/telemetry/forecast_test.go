@@ -142,7 +142,7 @@ func TestDiskForecastAfterAnImport(t *testing.T) {
 	}
 }
 
-// Without the catalog, the forecast goes on and the failure is logged once.
+// Without the catalog, the forecast continues and the failure is logged once.
 func TestForecastOutlastsACatalogOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f DiskForecast

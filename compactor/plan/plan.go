@@ -309,8 +309,8 @@ const (
 	Downsample Kind = "downsample"
 	// Coarsen makes aggregates of finer aggregates, which stay.
 	Coarsen Kind = "coarsen"
-	// DropSamples replaces samples with aggregates, which it makes anew and marks
-	// as all that is left.
+	// DropSamples replaces samples with aggregates, which it recomputes and marks
+	// as the only copy.
 	DropSamples Kind = "drop_samples"
 	// Convert copies each input to a file in the tenant's current format. It keeps all rows, even hidden ones.
 	Convert Kind = "convert"
@@ -437,7 +437,7 @@ type Rule struct {
 	Resolution int64    // Milliseconds; divides the day.
 	After      int64    // Age in milliseconds at which aggregates are made.
 	// KeepSamples: the samples stay as long as retention lets them. If it is false,
-	// they go once the aggregates are there and have settled, or as in replace.go.
+	// they are dropped once the aggregates have settled, or at the same time under a size limit.
 	KeepSamples bool
 	// KeepSamplesOf selects series whose samples stay even if KeepSamples is false.
 	KeepSamplesOf []Selector
