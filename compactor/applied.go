@@ -96,15 +96,25 @@ func (list periods) replaceIn(o Options) (_ Options, err error) {
 			o.DefaultKeep = p.Keep
 			continue
 		}
-		rule := plan.RetentionRule{Matchers: make(plan.Selector, len(p.Match)), Keep: p.Keep}
-		for i, m := range p.Match {
-			if rule.Matchers[i], err = labels.NewMatcher(m.Type, m.Name, m.Value); err != nil {
-				return o, err
-			}
+		rule := plan.RetentionRule{Keep: p.Keep}
+		if rule.Matchers, err = compiled(p.Match); err != nil {
+			return o, err
 		}
 		o.Retention = append(o.Retention, rule)
 	}
 	return o, nil
+}
+
+// compiled returns a usable copy of a selector that was read from JSON.
+func compiled(s plan.Selector) (own plan.Selector, _ error) {
+	for _, m := range s {
+		m, err := labels.NewMatcher(m.Type, m.Name, m.Value)
+		if err != nil {
+			return nil, err
+		}
+		own = append(own, m)
+	}
+	return own, nil
 }
 
 // policy returns the policy of these periods for all tenants.

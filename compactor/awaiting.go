@@ -27,7 +27,7 @@ type awaiting struct {
 
 func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State) awaiting {
 	state.Files = slices.Values(files)
-	jobs, all := plan.Replacements(state), totalSize(files)
+	jobs, all := slices.DeleteFunc(plan.Pending(state), func(j plan.Job) bool { return j.Kind != plan.DropSamples }), totalSize(files)
 	a, rules := awaiting{shares: map[*catalog.File]float64{}}, map[*catalog.File][]*plan.Rule{}
 	var checks []fileCheck
 	for _, j := range jobs {
@@ -41,7 +41,8 @@ func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.
 		c.replaced[scope] = new(fileFacts[float64])
 	}
 	known, err := c.replaced[scope].update(ctx, checks, maxStrata, func(f *catalog.File) (float64, error) {
-		return by.replacedShare(ctx, f, rules[f], max(allProbeRows*f.Size/all, minProbeRows))
+		share, err := by.freedShare(ctx, f, rules[f], max(allProbeRows*f.Size/all, minProbeRows), plan.SamplesPerAggregate)
+		return max(share, 0), err
 	})
 	if err != nil {
 		c.opts.log().Warn("could not estimate the size of a file after downsampling, will retry", "err", err)
@@ -84,13 +85,23 @@ func (c *Compactor) cutoffAfterDownsampling(ctx context.Context, scope series.Te
 	return cutoff, keepFree, nil
 }
 
-func (s surveyor) replacedShare(ctx context.Context, f *catalog.File, rules []*plan.Rule, draws int64) (share float64, err error) {
+// freedShare estimates the share of a raw file that some rules free, if an aggregate takes the space of perAggregate samples.
+func (s surveyor) freedShare(ctx context.Context, f *catalog.File, rules []*plan.Rule, draws int64, perAggregate float64) (share float64, err error) {
 	err = eachWithFile(ctx, s, f, [][]int64{drawRows(f.Size, draws)}, func(index *storage.OpenFile, positions []int64) error {
 		return index.Reader.SamplesAt(ctx, f.Size, positions, func(ls labels.Labels, samples *series.Samples, i int) {
-			resolution, last := plan.KeptInstead(rules, ls), samples.Len()-1
-			if resolution > 0 && last > 0 && samples.HistogramAt(i) == nil {
-				interval := float64(samples.Times[last]-samples.Times[0]) / float64(last)
-				share += max(1-plan.SamplesPerAggregate*interval/float64(resolution), 0) / float64(draws)
+			last, made := samples.Len()-1, map[int64]bool{}
+			if last == 0 || samples.HistogramAt(i) != nil {
+				return
+			}
+			if plan.KeptInstead(rules, ls) > 0 {
+				share += 1 / float64(draws)
+			}
+			interval := float64(samples.Times[last]-samples.Times[0]) / float64(last)
+			for _, r := range rules {
+				if !made[r.Resolution] && r.Matchers.Matches(ls) {
+					made[r.Resolution] = true
+					share -= perAggregate * min(interval/float64(r.Resolution), 1) / float64(draws)
+				}
 			}
 		})
 	})
@@ -100,38 +111,17 @@ func (s surveyor) replacedShare(ctx context.Context, f *catalog.File, rules []*p
 // without returns the survey of files that have lost some shares of their bytes.
 func (v *survey) without(shares map[*catalog.File]float64) *survey {
 	rest := *v
-	rest.extents = slices.Clone(v.extents)
+	rest.extents, rest.live = slices.Clone(v.extents), v.live+addedBytes(shares)
 	for i := range rest.extents {
 		rest.extents[i].perMilli *= 1 - shares[rest.extents[i].file]
 	}
 	return &rest
 }
 
-// downsamplingRules are a tenant's rules, and the time in milliseconds since which retention runs have seen them.
-type downsamplingRules struct {
-	Rules []string `json:"rules"`
-	Since int64    `json:"since"`
-}
-
-// downsamplingSince returns the record of some rules. It has the recorded time where they are unchanged, and otherwise now.
-func (a appliedRetention) downsamplingSince(rules []plan.Rule, now time.Time) map[series.Tenant]downsamplingRules {
-	all := map[series.Tenant]downsamplingRules{}
-	for i, r := range rules {
-		all[r.Tenant] = downsamplingRules{append(all[r.Tenant].Rules, rules[i].String()), now.UnixMilli()}
+// addedBytes returns the bytes that the negative shares add.
+func addedBytes(shares map[*catalog.File]float64) (bytes int64) {
+	for f, share := range shares {
+		bytes -= int64(min(share, 0) * float64(f.Size))
 	}
-	for t, old := range a.Downsampling {
-		if slices.Equal(old.Rules, all[t].Rules) && old.Since < all[t].Since {
-			all[t] = old
-		}
-	}
-	return all
-}
-
-// rulesSince returns plan.State.RulesSince.
-func (a appliedRetention) rulesSince(rules []plan.Rule, now time.Time) map[series.Tenant]int64 {
-	since := map[series.Tenant]int64{}
-	for t, recorded := range a.downsamplingSince(rules, now) {
-		since[t] = recorded.Since
-	}
-	return since
+	return bytes
 }

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/prometheus/model/labels"
 
@@ -26,6 +27,7 @@ type changeCheck struct {
 	maxShare  float64
 	old, next appliedRetention
 	limits    map[series.Tenant]int64 // As configured.
+	now       time.Time
 	refusals  map[series.Tenant]error
 }
 
@@ -54,16 +56,31 @@ func (c *changeCheck) change(scope series.Tenant) string {
 	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
 		parts = append(parts, "a size limit of "+human.Bytes(c.next.Sizes[scope]))
 	}
+	if c.changesRules(scope) {
+		parts = append(parts, "changing the downsampling rules under a size limit")
+	}
 	return strings.Join(parts, " with ")
 }
 
-// settings lists the parts of a change: a lowered limit, new periods and removed rules.
+func (c *changeCheck) limited(scope series.Tenant) bool {
+	return c.limits[scope] > 0 || c.limits[WholeStore] > 0
+}
+
+// changesRules reports whether a tenant has other downsampling rules, and a size limit that may expire data for them.
+func (c *changeCheck) changesRules(t series.Tenant) bool {
+	return c.limited(t) && !c.old.sameRules(c.next, t)
+}
+
+// settings lists the parts of a change: a lowered limit, downsampling rules, new periods and removed rules.
 func (c *changeCheck) settings(scope series.Tenant, from periods) (list []string) {
 	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
 		list = append(list, fmt.Sprintf("a limit of %d bytes", c.next.Sizes[scope]))
 	}
 	if scope == WholeStore {
 		return list
+	}
+	if c.changesRules(scope) {
+		list = append(list, "the downsampling rules "+c.next.Downsampling[scope].Rules.String())
 	}
 	for _, p := range c.next.of(scope) {
 		if !from.has(p) {
@@ -98,10 +115,10 @@ func (c *changeCheck) remaining(scope series.Tenant) refusal {
 
 // needsFlush reports whether a change that the last run has not refused may expire anything, also for tenants without files.
 func (c *changeCheck) needsFlush() bool {
-	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)))
+	scopes := slices.Concat(slices.Collect(maps.Keys(c.old.Tenants)), slices.Collect(maps.Keys(c.next.Tenants)), slices.Collect(maps.Keys(c.next.Sizes)),
+		slices.Collect(maps.Keys(c.old.Downsampling)), slices.Collect(maps.Keys(c.next.Downsampling)))
 	return c.old.Raised.loweredBy(c.next) || !reflect.DeepEqual(c.old.Default, c.next.Default) || slices.ContainsFunc(scopes, func(scope series.Tenant) bool {
-		limited := c.limits[scope] > 0 || c.limits[WholeStore] > 0
-		return c.change(scope) != "" && !c.repeated(scope) && (limited || len(c.old.Refused[scope].Longer) > 0 || !c.next.of(scope).covers(c.old.of(scope)))
+		return c.change(scope) != "" && !c.repeated(scope) && (c.limited(scope) || len(c.old.Refused[scope].Longer) > 0 || !c.next.of(scope).covers(c.old.of(scope)))
 	})
 }
 
@@ -115,9 +132,13 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 		first.Sizes = maps.Clone(first.Sizes)
 		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
 	}
-	losses, losing := f.losses(ctx, c.old, first, tenants), []series.Tenant{WholeStore}
+	scopes := tenants
+	if first.Sizes[WholeStore] > 0 && slices.ContainsFunc(tenants, c.changesRules) { // Aggregates can displace other tenants' data.
+		scopes = append(slices.Clip(tenants), WholeStore)
+	}
+	losses, losing := f.losses(ctx, c.old, first, scopes), []series.Tenant{WholeStore}
 	for _, t := range tenants {
-		if c.allows(t, t, losses[t]) && losses[t].found {
+		if c.allows(t, t, losses[t]) && (!c.changesRules(t) || c.allows(t, WholeStore, losses[WholeStore])) && losses[t].found {
 			losing = append(losing, t)
 		}
 	}
@@ -178,7 +199,7 @@ func (c *changeCheck) refuse(scope series.Tenant, share float64, err error) {
 	c.postpone(scope, share)
 }
 
-// postpone puts back the old periods of a scope, and its old limit if that was higher.
+// postpone puts back the old periods and downsampling rules of a scope, and its old limit if that was higher.
 func (c *changeCheck) postpone(scope series.Tenant, share float64) {
 	if c.change(scope) == "" {
 		return
@@ -192,6 +213,9 @@ func (c *changeCheck) postpone(scope series.Tenant, share float64) {
 	}
 	if scope != WholeStore {
 		r.Longer, c.next.Tenants[scope] = addLonger(r.Longer, from, to), from
+	}
+	if c.changesRules(scope) {
+		c.next.Downsampling[scope] = downsamplingRules{c.old.Downsampling[scope].Rules, c.now.UnixMilli()}
 	}
 	c.next.Refused[scope] = r
 	if limit := c.old.Sizes[scope]; limit == 0 {

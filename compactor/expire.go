@@ -50,7 +50,8 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool) error
 		return fmt.Errorf("apply retention: %w", err)
 	}
 	tuned := c.tuned()
-	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, refusals: map[series.Tenant]error{}}
+	check := &changeCheck{maxShare: tuned.MaxExpireShare, old: previous, next: configuredSettings(tuned), limits: tuned.SizeLimits, now: now, refusals: map[series.Tenant]error{}}
+	check.next.Downsampling = previous.withRules(tuned.Rules, now)
 	checked := !tuned.RetentionConfirmed && tuned.MaxExpireShare < 1
 	if checked && c.opts.Flush != nil && check.needsFlush() {
 		if c.flushErr == nil {
@@ -76,8 +77,7 @@ func (c *Compactor) expire(ctx context.Context, now time.Time, early bool) error
 		maps.DeleteFunc(check.next.Refused, func(_ series.Tenant, r refusal) bool { return r.Share <= check.maxShare })
 		maps.Copy(record.Refused, check.next.Refused)
 	}
-	check.next.Downsampling = previous.downsamplingSince(tuned.Rules, now)
-	if record.Downsampling = check.next.Downsampling; !tuned.RetentionTemporary {
+	if !tuned.RetentionTemporary {
 		errs = append(errs, c.saveApplied(ctx, tuned, record, previous, text))
 	}
 	if failed != nil && len(check.next.Sizes) > 0 { // They would expire other data instead.

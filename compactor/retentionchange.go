@@ -3,6 +3,7 @@ package compactor
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"reflect"
 	"time"
@@ -13,7 +14,7 @@ import (
 	"herringbone/storage/series"
 )
 
-// loss is what a change of settings costs: of the visible samples that the old periods, rules and size limits together would keep,
+// loss is what a change of settings costs: of the visible samples that the old periods, rules, size limits and downsampling together would keep,
 // the share that the new ones would hide. Samples and aggregates count, and exemplars do not.
 type loss struct {
 	share, doubt float64 // The share includes the doubt that sampling and unreadable files leave.
@@ -78,7 +79,8 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 		}
 		reach[t] = plan.NewlyExpiredUntil(horizons[underOld], horizons[underNew])
 	}
-	surveys, cutoffs := f.applyLimits(ctx, old, next, all, changed)
+	freed, err := f.freedByRules(ctx, old, next, all)
+	surveys, cutoffs := f.applyLimits(ctx, old, next, all, changed, freed)
 	for _, t := range all {
 		c := cutoffs.of(t)
 		if c[underNew] > c[underOld] {
@@ -100,6 +102,7 @@ func (f forecast) losses(ctx context.Context, old, next appliedRetention, scopes
 		if v := cmp.Or(surveys[t], surveys[WholeStore]); v != nil {
 			l.err = cmp.Or(l.err, v.err)
 		}
+		l.err = cmp.Or(l.err, err)
 		losses[t] = l
 	}
 	return losses
@@ -120,22 +123,28 @@ func (all sizeCutoffs) of(t series.Tenant) [3]int64 {
 }
 
 // applyLimits applies both settings to surveys as a retention run would: periods, then tenant limits, then the store limit.
-func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, scopes []series.Tenant, changed map[series.Tenant]bool) (map[series.Tenant]*survey, sizeCutoffs) {
+func (f forecast) applyLimits(ctx context.Context, old, next appliedRetention, scopes []series.Tenant, changed map[series.Tenant]bool,
+	freed [3]map[*catalog.File]float64,
+) (map[series.Tenant]*survey, sizeCutoffs) {
 	surveys, cutoffs := map[series.Tenant]*survey{}, sizeCutoffs{}
 	for _, t := range scopes {
 		files, from, to := plan.FilesOf(f.snapshot, tenantsOf(f.snapshot, t)...), budget(t, old.Sizes[t], f.wal), budget(t, next.Sizes[t], f.wal)
-		if totalSize(files) <= min(from, to) {
+		if totalSize(files)+addedBytes(freed[underNew]) <= min(from, to) {
 			continue
 		}
 		err := f.findRepeats(ctx, files)
 		v := f.survey(ctx, files, allReads)
 		v.keepHidden(changed)
 		v.expire(cutoffs)
-		var doubt float64
-		if v.err = cmp.Or(v.err, err); lowered(old.Sizes[t], next.Sizes[t]) {
+		doubt, shares := 0.0, maps.Clone(freed[underNew])
+		if v.err = cmp.Or(v.err, err); lowered(old.Sizes[t], next.Sizes[t]) { // The disk may be too full to wait for downsampling.
 			doubt = v.sampling + v.unreadable
+			maps.DeleteFunc(shares, func(_ *catalog.File, share float64) bool { return share > 0 })
 		}
-		surveys[t], cutoffs[t] = v, [3]int64{underOld: v.cutoff(underOld, from, 0, f.now), underNew: v.cutoff(underNew, to, doubt, f.now)}
+		surveys[t], cutoffs[t] = v, [3]int64{
+			underOld: v.without(freed[underOld]).cutoff(underOld, from, 0, f.now),
+			underNew: v.without(shares).cutoff(underNew, to, doubt, f.now),
+		}
 		v.expire(cutoffs)
 	}
 	return surveys, cutoffs

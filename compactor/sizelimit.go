@@ -139,7 +139,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 	c.probes.sweep(c.opts.Catalog.Snapshot())
 	maps.DeleteFunc(c.replaced, func(scope series.Tenant, _ *fileFacts[float64]) bool { return limits[scope] == 0 })
 	state := plan.State{
-		Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: tuned.Rules, RulesSince: applied.rulesSince(tuned.Rules, now),
+		Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: applied.rules(), RulesSince: applied.rulesSince(applied.rules(), now),
 	}
 	var errs []error
 	var keepFree int64

@@ -141,7 +141,7 @@ func (s surveyor) survey(ctx context.Context, files []*catalog.File, reads int) 
 	}
 	var sampled, visible, widest float64
 	for _, stratum := range stratify(selected) {
-		f := slices.MinFunc(stratum, func(a, b *catalog.File) int { return cmp.Compare(drawOrder(a), drawOrder(b)) })
+		f := drawFile(stratum)
 		masks, bytes := s.masks(f), s.distinctBytes(stratum...)
 		groups, err := s.cache.groups(ctx, s.bucket, f, slices.Concat(masks[:]...), v.live, &reads)
 		if err != nil {
@@ -234,6 +234,10 @@ func stratify(files []*catalog.File) (strata [][]*catalog.File) {
 		strata[len(strata)-1], room = append(strata[len(strata)-1], f), room-f.Size
 	}
 	return strata
+}
+
+func drawFile(stratum []*catalog.File) *catalog.File {
+	return slices.MinFunc(stratum, func(a, b *catalog.File) int { return cmp.Compare(drawOrder(a), drawOrder(b)) })
 }
 
 // drawOrder is lowest for a file with a probability in proportion to its size. It is constant, so that surveys reuse the cache.

@@ -2,6 +2,7 @@ package merge
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 
@@ -166,6 +167,14 @@ type dropper struct {
 	beside, alone downsamplers
 }
 
+func (w *task) newDropper(sources []*source) *dropper {
+	d := &dropper{w: w, m: newMerger(w), beside: w.newDownsamplers(sources), alone: w.newDownsamplers(sources)}
+	for _, one := range d.alone {
+		one.to.samplesDropped = true
+	}
+	return d
+}
+
 func (w *task) dropSamples() error {
 	sources, err := w.openAll(anyFile)
 	if err != nil {
@@ -182,22 +191,10 @@ func (w *task) dropSamples() error {
 		w.idle = true
 		return err
 	}
-	d := &dropper{w: w, m: newMerger(w), beside: w.newDownsamplers(sources), alone: w.newDownsamplers(sources)}
-	for _, one := range d.alone {
-		one.to.samplesDropped = true
-	}
+	d := w.newDropper(sources)
 	d.keep = w.newOutputs(w.target(catalog.Samples, filesOf(sources)), sources)
-	for walk := newWalk(w, sources); ; {
-		parts, err := walk.next()
-		if err != nil {
-			return err
-		}
-		if len(parts) == 0 {
-			break
-		}
-		if err := d.series(parts); err != nil {
-			return err
-		}
+	if err := w.eachSeries(sources, d.series); err != nil {
+		return err
 	}
 	if err := d.keep.finish(); err != nil {
 		return err
@@ -237,10 +234,20 @@ func hasHistogram(s *series.Samples) (found bool) {
 // a second time, to be kept.
 func (d *dropper) series(parts []part) error {
 	ls := parts[0].ref.Labels()
-	instead := plan.KeptInstead(d.w.job.Rules, ls)
-	if instead == 0 {
-		return d.w.mergeSeries(d.m, parts, d.keep, d.beside)
+	if instead := plan.KeptInstead(d.w.job.Rules, ls); instead > 0 {
+		if down, err := d.aggregate(parts, instead); err != nil {
+			return err
+		} else if down != nil {
+			return down.end(ls)
+		}
 	}
+	return d.w.mergeSeries(d.m, parts, d.keep, d.beside)
+}
+
+// aggregate reads the samples of a series that one resolution replaces, and returns its aggregates unwritten. It returns nil
+// if the series has histograms.
+func (d *dropper) aggregate(parts []part, instead int64) (downsamplers, error) {
+	ls := parts[0].ref.Labels()
 	for _, one := range d.alone {
 		one.begin(one.resolution == instead)
 	}
@@ -254,14 +261,11 @@ func (d *dropper) series(parts []part) error {
 		d.w.rows.dropped += int64(s.Len())
 		return nil
 	})
-	if err != nil {
-		return err
+	if err != nil || down.histograms() {
+		d.w.rows = before
+		return nil, err
 	}
-	if !down.histograms() {
-		return down.end(ls)
-	}
-	d.w.rows = before
-	return d.w.mergeSeries(d.m, parts, d.keep, d.beside)
+	return down, nil
 }
 
 // mergeBuckets runs Merge of aggregates and Coarsen. Both are for aggregates
@@ -289,7 +293,6 @@ func (w *task) cleanBuckets(in plan.Input, t target) error {
 	if err != nil {
 		return err
 	}
-	t.samplesDropped = in.SamplesDropped
 	return w.writeBuckets([]*source{s}, t)
 }
 
@@ -333,44 +336,66 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 	}
 }
 
-// combine makes the aggregates of one series out of its parts, which are of
-// different times. Two parts of one bucket, cut where two files meet, become one.
+// combine makes the aggregates of one series out of its parts, whose rows are of different times. Two parts of one bucket, cut
+// where two files meet, become one.
 func (w *task) combine(dst, scratch *aggregate.Buckets, parts []part, resolution int64) error {
 	dst.Reset()
+	scratch.Reset()
 	slices.SortFunc(parts, func(a, b part) int { return cmp.Compare(a.ref.MinT, b.ref.MinT) })
-	rows, samples := int64(0), int64(0)
+	interleaved := false
 	for i := range parts {
-		p := &parts[i]
-		if i > 0 && p.ref.MinT <= parts[i-1].ref.MaxT {
-			return series.Errorf(series.ErrInvalid, "inputs %s and %s both contain downsampled data for %v at %d", parts[i-1].ID, p.ID, p.ref.Labels(), p.ref.MinT)
-		}
-		scratch.Reset()
+		p, from := &parts[i], scratch.Len()
+		interleaved = interleaved || i > 0 && p.ref.MinT <= parts[i-1].ref.MaxT
 		if err := p.buckets.Read(p.ref, math.MinInt64, math.MaxInt64, scratch); err != nil {
 			return damaged(p.File, err)
 		}
-		if int64(scratch.Len()) != p.ref.Rows {
-			return differ("input %s has %d intervals in %d rows for %v", p.ID, scratch.Len(), p.ref.Rows, p.ref.Labels())
+		if n := scratch.Len() - from; int64(n) != p.ref.Rows {
+			return differ("input %s has %d intervals in %d rows for %v", p.ID, n, p.ref.Rows, p.ref.Labels())
 		}
 		w.buckets.in += p.ref.Rows
-		w.buckets.cutBuckets(&p.Input, p.mask, scratch)
-		rows, samples = rows+int64(scratch.Len()), samples+totalOf(scratch.Counts)
-		aggregate.Coarsen(dst, scratch, resolution)
+		w.buckets.cutBuckets(&p.Input, p.mask, scratch, from)
 	}
-	if n := totalOf(dst.Counts); n != samples {
+	if interleaved {
+		if err := sortRows(scratch); err != nil {
+			return fmt.Errorf("combine the downsampled data for %v: %w", parts[0].ref.Labels(), err)
+		}
+	}
+	aggregate.Coarsen(dst, scratch, resolution)
+	if n, samples := totalOf(dst.Counts), totalOf(scratch.Counts); n != samples {
 		return differ("downsampled data for %v covers %d samples, expected %d", parts[0].ref.Labels(), n, samples)
 	}
-	w.buckets.duplicates += rows - int64(dst.Len())
+	w.buckets.duplicates += int64(scratch.Len() - dst.Len())
 	return nil
 }
 
-// cutBuckets drops buckets that have a hidden time between their first and their
+// sortRows sorts rows by time. They must not overlap.
+func sortRows(a *aggregate.Buckets) error {
+	rows := make([][3]int64, a.Len()) // First and last time, and index.
+	for i := range rows {
+		first, last := a.Times(i)
+		rows[i] = [3]int64{first, last, int64(i)}
+	}
+	slices.SortFunc(rows, func(x, y [3]int64) int { return cmp.Compare(x[0], y[0]) })
+	var sorted aggregate.Buckets
+	for i, row := range rows {
+		if i > 0 && row[0] <= rows[i-1][1] {
+			return series.Errorf(series.ErrInvalid, "two inputs both contain the time %d", row[0])
+		}
+		sorted.AppendRange(a, int(row[2]), int(row[2])+1)
+	}
+	*a = sorted
+	return nil
+}
+
+// cutBuckets drops the buckets from an index on that have a hidden time between their first and their
 // last: of what they are made of nobody knows any more which part is hidden.
-func (t *ledger) cutBuckets(in *plan.Input, mask catalog.Mask, a *aggregate.Buckets) {
+func (t *ledger) cutBuckets(in *plan.Input, mask catalog.Mask, a *aggregate.Buckets, from int) {
 	if len(mask) == 0 {
 		return
 	}
 	var kept aggregate.Buckets
-	for i := range a.Len() {
+	kept.AppendRange(a, 0, from)
+	for i := from; i < a.Len(); i++ {
 		first, last := a.Times(i)
 		at := slices.IndexFunc(mask, func(by *catalog.Tombstone) bool { return by.MinT <= last && by.MaxT >= first })
 		if at < 0 {

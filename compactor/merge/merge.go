@@ -103,8 +103,7 @@ func (w *task) mergeSeries(m *merger, parts []part, to *outputs, down downsample
 // writing.
 func (w *task) clean() error {
 	for _, in := range w.job.Inputs {
-		t := w.target(in.Kind, []*catalog.File{in.File})
-		t.level, t.unit, t.window = in.Level, plan.Unit{Day: in.Day, Days: in.Days}, 0
+		t := w.inPlace(in.File)
 		if w.job.Split {
 			t.level = w.job.Level
 		}
@@ -125,16 +124,23 @@ func (w *task) clean() error {
 	return nil
 }
 
+// inPlace returns the target of a file that takes the place of f.
+func (w *task) inPlace(f *catalog.File) target {
+	t := w.target(f.Kind, []*catalog.File{f})
+	t.level, t.unit, t.window, t.samplesDropped = f.Level, plan.UnitOfFile(f), 0, f.SamplesDropped
+	return t
+}
+
 func (w *task) cleanSamples(in plan.Input, t target) error {
 	s, err := w.openSource(in)
 	if err != nil {
 		return err
 	}
-	return w.rewriteSamples(s, t)
+	return w.rewriteSamples(s, t, nil)
 }
 
-// rewriteSamples writes the samples of s that its mask does not hide.
-func (w *task) rewriteSamples(s *source, t target) error {
+// rewriteSamples writes the samples of s that its mask does not hide. omitted, which may be nil, marks series by their number.
+func (w *task) rewriteSamples(s *source, t target, omitted []bool) error {
 	sources := []*source{s}
 	m := newMerger(w)
 	to := w.newOutputs(t, sources)
@@ -142,18 +148,16 @@ func (w *task) rewriteSamples(s *source, t target) error {
 	if w.job.Kind == plan.Convert && s.Flushed() {
 		to.maxSeries = 0 // Each part would count as a flush.
 	}
-	for walk := newWalk(w, sources); ; {
-		parts, err := walk.next()
-		if err != nil {
-			return err
+	err := w.eachSeries(sources, func(parts []part) error {
+		if omitted != nil && omitted[parts[0].ref.Number] {
+			return nil
 		}
-		if len(parts) == 0 {
-			return to.finish()
-		}
-		if err := w.mergeSeries(m, parts, to, nil); err != nil {
-			return err
-		}
+		return w.mergeSeries(m, parts, to, nil)
+	})
+	if err != nil {
+		return err
 	}
+	return to.finish()
 }
 
 // Result says what a job did. Bytes are of objects, rows of samples, buckets or
@@ -228,6 +232,8 @@ func (w *task) run() error {
 		err = w.deduplicate()
 	case w.job.Rows == catalog.Exemplars:
 		err = w.mergeExemplars(w.inputs(), w.target(w.job.Rows, w.inputs()))
+	case w.job.Extends():
+		err = w.extendAggregates()
 	case w.job.Kind == plan.DropSamples:
 		err = w.dropSamples()
 	case w.job.Kind == plan.Coarsen, w.job.Kind == plan.Merge && w.job.Rows.Resolution() > 0:

@@ -58,19 +58,41 @@ func (r *remaker) series(own, originals []part) (*aggregate.Buckets, error) {
 			return result, err
 		}
 	}
-	return result, r.w.combine(result, &r.scratch, own, r.down.resolution)
+	return result, r.combine(own, originals)
+}
+
+// combine makes the result of aggregates. If those have replaced their samples, it adds any raw samples among the originals,
+// because queries may use the result instead of them too.
+func (r *remaker) combine(aggregates, originals []part) error {
+	result := &r.down.buckets
+	samples := slices.DeleteFunc(slices.Clone(originals), func(p part) bool { return p.Kind != catalog.Samples })
+	if len(aggregates) == 0 || len(samples) == 0 || !aggregates[0].SamplesDropped {
+		return r.w.combine(result, &r.scratch, aggregates, r.down.resolution)
+	}
+	var fine aggregate.Buckets
+	if err := r.w.combine(&fine, &r.scratch, aggregates, aggregates[0].Kind.Resolution()); err != nil {
+		return err
+	}
+	histograms, err := r.merger.fold(result, &fine, samples, r.w.job.Unit, r.down.resolution)
+	if histograms {
+		result.Reset()
+		aggregate.Coarsen(result, &fine, r.down.resolution)
+	}
+	r.w.buckets.duplicates += int64(fine.Len())
+	r.w.buckets.in += int64(result.Len())
+	return err
 }
 
 // remake uses the coarsest kind of the originals, if it can. Any others are late samples, or from the time of another rule.
-func (r *remaker) remake(originals []part) error {
-	kind := slices.MaxFunc(originals, func(a, b part) int { return cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()) }).Kind
-	originals = slices.DeleteFunc(originals, func(p part) bool { return p.Kind != kind })
+func (r *remaker) remake(all []part) error {
+	kind := slices.MaxFunc(all, func(a, b part) int { return cmp.Compare(a.Kind.Resolution(), b.Kind.Resolution()) }).Kind
+	originals := slices.DeleteFunc(slices.Clone(all), func(p part) bool { return p.Kind != kind })
 	r.down.begin(true)
 	switch {
 	case slices.ContainsFunc(originals, func(p part) bool { return r.w.job.CannotUse(p.File) }):
 		return nil
 	case kind != catalog.Samples:
-		return r.w.combine(&r.down.buckets, &r.scratch, originals, r.down.resolution)
+		return r.combine(originals, all)
 	}
 	err := r.merger.stream(originals, func(s *series.Samples) error {
 		r.w.rows.aggregated += int64(s.Len())

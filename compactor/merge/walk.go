@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/prometheus/prometheus/model/labels"
@@ -28,6 +29,19 @@ type position struct {
 func newWalk(t *task, sources []*source) *walk {
 	byFirst := func(a, b *source) int { return series.Compare(a.first, b.first) }
 	return &walk{task: t, pending: slices.SortedStableFunc(slices.Values(sources), byFirst)}
+}
+
+// eachSeries calls fn with the parts of each series, which are valid until it returns.
+func (w *task) eachSeries(sources []*source, fn func([]part) error) error {
+	for walk := newWalk(w, sources); ; {
+		parts, err := walk.next()
+		if len(parts) == 0 {
+			return err
+		}
+		if err := cmp.Or(fn(parts), w.pace.Step()); err != nil {
+			return err
+		}
+	}
 }
 
 // next returns what the sources have of the next series, in no particular order. The result is valid until the next call, and

@@ -79,7 +79,7 @@ func (m *model) checkDisjoint() {
 	}
 	at := map[place][]*modelFile{}
 	for _, f := range m.live {
-		if f.Level > LevelFlushed {
+		if f.Level > LevelFlushed && (!f.SamplesDropped || m.in.MaxUnitBytes == nil) { // Late samples get files of their own.
 			p := place{f.Tenant, f.Kind, f.Partition, f.Level}
 			at[p] = append(at[p], f)
 		}

@@ -18,15 +18,14 @@ import (
 // them, so they are never older than what they were made of. Only what is all that is left is
 // merged from aggregates.
 //
-// Once samples of a unit were dropped, no aggregates are made of its samples any more:
-// those that are left belong to no rule, or came too late.
+// Once samples of a unit were dropped, only a size limit has more of them dropped: see replace.go.
 func (p *planner) downsample(sh *partitionFiles) {
 	if sh.kind != catalog.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 		return
 	}
 	for _, u := range topUnits(sh.files) {
 		rules := p.due(sh, u.Unit)
-		if len(rules) == 0 || !p.calm(u) || len(p.samplesDropped(sh, u.Unit)) > 0 {
+		if len(rules) == 0 || !p.calm(u) {
 			continue
 		}
 		if p.limited(sh) {
@@ -36,6 +35,9 @@ func (p *planner) downsample(sh *partitionFiles) {
 			} else if p.awaitsMoreLateData(sh, u) {
 				continue
 			}
+		}
+		if len(p.samplesDropped(sh, u.Unit)) > 0 {
+			continue
 		}
 		if j := p.aggregate(sh, u, rules); len(j.Rules) > 0 {
 			p.addIfFree(j)
@@ -58,12 +60,16 @@ func (p *planner) splitOpenUnits(sh *partitionFiles) {
 			continue
 		}
 		if len(p.due(sh, unitOf(LevelMonth, series.Day(f.MinT)))) > 0 {
-			p.add(Job{
-				Kind: Clean, Tenant: sh.tenant, Rows: sh.kind, Partition: sh.partition, Level: LevelFlushed, Unit: u, Split: true,
-				Inputs: inputs([]*catalog.File{f}, true), Why: "split for downsampling",
-			})
+			p.split(f)
 		}
 	}
+}
+
+func (p *planner) split(f *catalog.File) {
+	p.add(Job{
+		Kind: Clean, Tenant: f.Tenant, Rows: f.Kind, Partition: f.Partition, Level: LevelFlushed, Unit: UnitOfFile(f), Split: true,
+		Inputs: inputs([]*catalog.File{f}, true), Why: "split for downsampling",
+	})
 }
 
 // SplitUnit returns the unit of the output that a Split job writes a timestamp to.
@@ -91,7 +97,7 @@ func topUnits(files []*catalog.File) []*unitFiles {
 func (p *planner) due(sh *partitionFiles, u Unit) (rules []*Rule) {
 	for i := range p.Rules {
 		r := &p.Rules[i]
-		if p.concerns(r, sh) && r.due(u, p.Now) {
+		if p.concerns(r, sh) && r.due(u, p.Now) && p.accepted(sh) {
 			rules = append(rules, r)
 		}
 	}
@@ -213,7 +219,7 @@ func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rule
 			continue
 		}
 		files := p.aggregates(sh, r.Kind(), u)
-		if (!r.due(u, p.Now) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
+		if (!r.due(u, p.Now) || !p.accepted(sh) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
 			continue
 		}
 		rules = append(rules, r)
@@ -300,15 +306,25 @@ func (p *planner) drops(t series.Tenant) bool {
 	return slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == t && !r.KeepSamples })
 }
 
-// coarsen plans coarser aggregates where the samples for them were dropped.
+// coarsen plans coarser aggregates where the samples for them were dropped. They have the series of all resolutions, and so the
+// longest unit of any.
 func (p *planner) coarsen(sh *partitionFiles) {
 	if sh.kind.Resolution() == 0 {
 		return
 	}
-	dropped := slices.DeleteFunc(slices.Clone(sh.files), func(f *catalog.File) bool { return !f.SamplesDropped })
-	for _, u := range topUnits(dropped) {
+	var dropped []*catalog.File
+	for _, of := range p.aggregated[sh.tenant] {
+		if of.partition == sh.partition {
+			dropped = append(dropped, of.files...)
+		}
+	}
+	for _, u := range topUnits(slices.DeleteFunc(dropped, func(f *catalog.File) bool { return !f.SamplesDropped })) {
+		if slices.ContainsFunc(u.lower, p.isExtended) {
+			continue
+		}
+		u.lower = slices.DeleteFunc(u.lower, func(f *catalog.File) bool { return f.Kind != sh.kind })
 		for _, r := range p.due(sh, u.Unit) {
-			if p.coarsest(sh, r, u.Unit) && p.calm(u) {
+			if len(u.lower) > 0 && p.coarsest(sh, r, u.Unit) && p.calm(u) {
 				p.addCoarsen(sh, u, r)
 			}
 		}
@@ -336,7 +352,7 @@ func (p *planner) addCoarsen(sh *partitionFiles, u *unitFiles, r *Rule) {
 	}
 	j := Job{
 		Kind: Coarsen, Tenant: sh.tenant, Rows: r.Kind(), Partition: sh.partition, Level: u.level, Unit: u.Unit,
-		Inputs: append(inputs(union(u.lower, nil), false), inputs(old, true)...), Rules: []*Rule{r},
+		Inputs: append(inputs(union(u.lower, nil), false), inputs(old, true)...), Rules: alike(p.due(sh, u.Unit), r.Kind()),
 		Compared: slices.DeleteFunc(p.originals(sh, u.Unit), func(f *catalog.File) bool { return f.Kind == sh.kind }),
 		Why:      fmt.Sprintf("%s due, samples dropped", r.Kind()),
 	}
@@ -395,7 +411,7 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File
 	if sh.kind.Resolution() == 0 {
 		return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *catalog.File) bool { return !UnitOfFile(f).Contains(u) })
 	}
-	if u.Days > maxCovered {
+	if u.Days > maxCovered || slices.ContainsFunc(slices.Concat(lower, own), p.isExtended) {
 		return false
 	}
 	days := map[int64]bool{}

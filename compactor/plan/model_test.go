@@ -188,10 +188,11 @@ func (m *model) plan() ([]Job, snapshot) {
 			if m.bad[f.ID] && f.Kind.Resolution() == 0 {
 				m.t.Fatalf("%v: damaged input %s", j, f.ID)
 			}
-			if f.Tenant != j.Tenant || f.Partition != j.Partition || !j.Unit.Contains(UnitOfFile(f.File)) {
+			extended := j.Extends() && f.SamplesDropped && UnitOfFile(f.File).Contains(j.Unit)
+			if f.Tenant != j.Tenant || f.Partition != j.Partition || !j.Unit.Contains(UnitOfFile(f.File)) && (!j.Extends() || !Overlap(j.Unit, UnitOfFile(f.File))) {
 				m.t.Fatalf("%v: input %s does not belong", j, f.ID)
 			}
-			if f.SamplesDropped && j.Rows != f.Kind && j.Kind != Coarsen {
+			if f.SamplesDropped && j.Rows != f.Kind && j.Kind != Coarsen && !extended {
 				m.t.Fatalf("%v: would lose %s, which is all that is left", j, f.ID)
 			}
 			seen[f.ID] = true
@@ -217,6 +218,10 @@ func (m *model) run(j Job, s snapshot) {
 	m.version++
 	before := m.ids
 	samples, rest := m.merged(j, s)
+	if j.Extends() {
+		m.extend(j, s, samples, rest)
+		return
+	}
 	if j.Kind == DropSamples {
 		instead := func(r row) int64 { return KeptInstead(j.Rules, r.labels()) }
 		kept := slices.DeleteFunc(slices.Clone(samples), func(r row) bool { return instead(r) > 0 })
@@ -266,6 +271,33 @@ func (m *model) run(j Job, s snapshot) {
 	}
 	if !removes && m.ids == before {
 		m.noOps[j.ID()] = true
+	}
+}
+
+// extend writes the dropped rows that no aggregates have, and rewrites the raw files without them.
+func (m *model) extend(j Job, s snapshot, samples []row, aggregates map[catalog.Kind][]row) {
+	dropped := func(r row) bool { return KeptInstead(j.Rules, r.labels()) > 0 }
+	if !slices.ContainsFunc(samples, dropped) {
+		m.noOps[j.ID()] = true
+		return
+	}
+	added := map[catalog.Kind][]row{}
+	for _, r := range samples {
+		kind := catalog.Aggregates(KeptInstead(j.Rules, r.labels()))
+		if _, found := slices.BinarySearchFunc(aggregates[kind], r, compareRows); dropped(r) && !found {
+			added[kind] = append(added[kind], r)
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(added)) {
+		m.output(j, s, kind, added[kind], true)
+	}
+	for _, f := range j.FilesRead() {
+		if rows := slices.DeleteFunc(slices.Clone(m.live[f.ID].rows), dropped); len(rows) < len(m.live[f.ID].rows) {
+			if delete(m.live, f.ID); len(rows) > 0 {
+				rewritten := *f
+				m.add(&rewritten, rows)
+			}
+		}
 	}
 }
 

@@ -138,7 +138,7 @@ type State struct {
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
 	// Labels is called for files that are too large to merge unless they share labels. It may be nil.
 	Labels func(*catalog.File) Labels
-	// RulesSince has, for tenants under a size limit, the time since which their Rules are unchanged. It defaults to Now.
+	// RulesSince has the time since which a tenant's Rules have been accepted. Under a size limit, others are not applied.
 	RulesSince map[series.Tenant]int64
 }
 
@@ -151,6 +151,7 @@ type planner struct {
 	aggregated map[series.Tenant][]*partitionFiles // Those of aggregates, of all resolutions.
 	taken      map[string]bool                     // IDs of files that a job of the plan has.
 	waiting    map[string]bool                     // IDs of files that a merge will have, but not yet.
+	extended   map[string]bool                     // IDs of aggregates that late samples are due to be added to.
 	queued     map[*catalog.File]int               // Files that are due, with the index of the job that they wait for.
 	jobs       []Job
 }
@@ -161,6 +162,8 @@ type partitionFiles struct {
 	template string          // What all keys made by one template have in common.
 	files    []*catalog.File // In the order of writing.
 	bytes    int64
+	// lateBytes is the size of the raw files that are due to be dropped, and that arrived after others of their days were.
+	lateBytes int64
 }
 
 type partitionKey struct {
@@ -178,7 +181,7 @@ func newPlanner(in State) *planner {
 	p := &planner{
 		State: in, byKey: map[partitionKey]*partitionFiles{}, siblings: map[siblingKey][]*partitionFiles{},
 		aggregated: map[series.Tenant][]*partitionFiles{},
-		taken:      map[string]bool{}, waiting: map[string]bool{}, queued: map[*catalog.File]int{},
+		taken:      map[string]bool{}, waiting: map[string]bool{}, extended: map[string]bool{}, queued: map[*catalog.File]int{},
 	}
 	if in.Files == nil {
 		return p
@@ -349,7 +352,7 @@ type Job struct {
 	From, To int64
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
 	// is made, a Merge of old samples makes them on the way, so that they never
-	// seem older than the samples they were made of. Coarsen has one rule.
+	// seem older than the samples they were made of. Those of Coarsen have one resolution.
 	Rules []*Rule
 	Why   string // For people: what made the planner want it.
 	// Iceberg selects the Iceberg-compatible format for outputs other than exemplars.
@@ -414,6 +417,12 @@ func (j *Job) Reads(f *catalog.File) bool {
 	default:
 		return f.Kind == j.Rows
 	}
+}
+
+// Extends reports whether the job drops raw samples where others have been dropped. Its inputs include all aggregates that overlap
+// its unit, and the executor replaces only the inputs that change.
+func (j *Job) Extends() bool {
+	return j.Kind == DropSamples && slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped })
 }
 
 // FilesRead are the inputs that the job reads.

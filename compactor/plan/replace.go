@@ -10,19 +10,31 @@ import (
 
 // This file plans downsampling under a size limit, which has no space for raw samples and their aggregates at once. One job
 // replaces the samples of a unit with aggregates. It takes precedence over merges, which may have to wait for space.
+//
+// A limit pauses imports for that job, so more samples may follow in the same days. Raw files that are newer than the aggregates
+// which replaced the others are late, and another job extends the aggregates with them. Until then those are not merged, which would
+// make them seem newer.
 
 // SamplesPerAggregate is a low estimate of how many raw samples take the space of one aggregate.
 const SamplesPerAggregate = 4
 
-// Replacements returns the jobs that are due to replace raw samples under a size limit, including those that must still wait.
-func Replacements(in State) (jobs []Job) {
+// Pending returns one job for each unit of raw samples that a size limit has yet to downsample, including those that must still
+// wait. It has the rules of all missing aggregates, and is of kind DropSamples if it drops any samples.
+func Pending(in State) (jobs []Job) {
 	p := newPlanner(in)
 	for _, sh := range p.partitions {
-		if sh.kind != catalog.Samples || !p.drops(sh.tenant) {
+		if sh.kind != catalog.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 			continue
 		}
 		for _, u := range topUnits(sh.files) {
-			if j, ok := p.replacement(sh, u); ok {
+			j, ok := p.replacement(sh, u)
+			if !ok {
+				j = Job{Kind: Downsample, Inputs: inputs(u.lower, false)}
+			}
+			if len(p.samplesDropped(sh, u.Unit)) == 0 {
+				j.addAggregates(slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { return len(p.aggregates(sh, r.Kind(), u.Unit)) > 0 }))
+			}
+			if len(j.Rules) > 0 {
 				jobs = append(jobs, j)
 			}
 		}
@@ -30,14 +42,45 @@ func Replacements(in State) (jobs []Job) {
 	return jobs
 }
 
+// addAggregates makes the job write the aggregates of more rules, without dropping samples for them.
+func (j *Job) addAggregates(rules []*Rule) {
+	for _, r := range rules {
+		if !slices.Contains(j.Rules, r) {
+			keeping := *r
+			keeping.KeepSamples, j.Rules = true, append(j.Rules, &keeping)
+		}
+	}
+}
+
+// accepted reports whether the tenant's rules may be applied.
+func (p *planner) accepted(sh *partitionFiles) bool {
+	_, found := p.RulesSince[sh.tenant]
+	return found || !p.limited(sh)
+}
+
 // replacement returns the job that replaces the samples of a unit, if there is one.
 func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 	dropping := p.dropping(sh, u.Unit)
-	if len(dropping) == 0 || !p.closed(u.Unit) || slices.ContainsFunc(u.lower, p.damaged) || len(p.samplesDropped(sh, u.Unit)) > 0 {
+	if len(dropping) == 0 || !p.closed(u.Unit) || slices.ContainsFunc(u.lower, p.damaged) {
 		return Job{}, false
 	}
-	return p.dropJob(sh, u, dropping)
+	j, ok := p.dropJob(sh, u, dropping)
+	if len(p.samplesDropped(sh, u.Unit)) == 0 {
+		return j, ok
+	}
+	aggregates := p.aggregatesIn(sh, u.Unit)
+	j.Inputs = slices.Concat(inputs(union(u.lower, nil), true), inputs(aggregates, false))
+	j.addAggregates(p.due(sh, u.Unit))
+	return j, ok && len(p.lateFiles(sh, u)) > 0 && !slices.ContainsFunc(aggregates, p.damaged) && !p.NoOps[j.ID()]
 }
+
+// lateFiles returns the raw files of a unit that are newer than all aggregates which have replaced samples in it.
+func (p *planner) lateFiles(sh *partitionFiles, u *unitFiles) []*catalog.File {
+	newest := slices.MaxFunc(p.samplesDropped(sh, u.Unit), compareWritten)
+	return slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return f.Seq <= newest.Seq })
+}
+
+func (p *planner) isExtended(f *catalog.File) bool { return p.extended[f.ID] }
 
 // dropJob returns the job that drops a unit's samples by the rules of some resolutions, and whether it can achieve anything.
 func (p *planner) dropJob(sh *partitionFiles, u *unitFiles, dropping [][]*Rule) (Job, bool) {
@@ -61,8 +104,21 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 	if sh.kind != catalog.Samples || !p.limited(sh) || !p.drops(sh.tenant) {
 		return
 	}
-	for _, u := range topUnits(sh.files) {
-		if j, ok := p.replacement(sh, u); ok && p.calm(u) && p.fits(u.lower, nil) && !slices.ContainsFunc(u.lower, p.dirty) {
+	units, jobs := topUnits(sh.files), map[*unitFiles]Job{}
+	for _, u := range units {
+		j, ok := p.replacement(sh, u)
+		if ok {
+			jobs[u] = j
+		}
+		if ok && j.Extends() {
+			sh.lateBytes += size(p.lateFiles(sh, u))
+			for _, in := range j.Inputs {
+				p.extended[in.ID] = true
+			}
+		}
+	}
+	for _, u := range units {
+		if j, ok := jobs[u]; ok && p.calm(u) && p.fits(u.lower, nil) && !slices.ContainsFunc(u.lower, p.dirty) {
 			p.replace(sh, u, j)
 		}
 	}
@@ -71,11 +127,11 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 // replace plans a replacement, or first the aggregates of other resolutions, which need the samples. It waits until the files and
 // the rules have been unchanged for Levels.Settle, so that an import can finish and a mistaken rule can be undone.
 func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
-	since, found := p.RulesSince[sh.tenant]
-	if !found {
-		since = p.Now
+	if _, newest := created(u.lower); !p.accepted(sh) || !p.aged(max(newest, p.RulesSince[sh.tenant]), p.Levels.Settle) {
+		return
 	}
-	if _, newest := created(u.lower); !p.aged(max(newest, since), p.Levels.Settle) {
+	if j.Extends() {
+		p.extend(sh, u, j)
 		return
 	}
 	others := slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { return slices.Contains(j.Rules, r) })
@@ -84,6 +140,23 @@ func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
 		j = first
 	}
 	p.addIfFree(j)
+}
+
+// extend plans a job that Extends. Few late samples wait, as they do for a merge. Each sample must lie in the unit of any file that
+// may have its interval, so a flush that raced with the replacement of a smaller unit is split first.
+func (p *planner) extend(sh *partitionFiles, u *unitFiles, j Job) {
+	oldest, _ := created(p.lateFiles(sh, u))
+	switch {
+	case float64(sh.lateBytes) < p.Levels.LateShare*float64(size(p.aggregatesIn(sh, u.Unit))) && !p.aged(oldest, p.Levels.LateAge):
+	case p.covered(sh, u.Unit, nil, nil):
+		p.addIfFree(j)
+	default:
+		for _, f := range u.lower {
+			if UnitOfFile(f) == u.Unit {
+				p.split(f)
+			}
+		}
+	}
 }
 
 // replacedDirectly reports whether the aggregates of a rule are left to a replacement.

@@ -87,10 +87,21 @@ func (w *rebuilder) withParts(ctx context.Context, f *foundFile, others []*found
 	return open(0)
 }
 
-// sharesSeries reports whether one of others holds a series of f for an overlapping time.
+// sharesSeries reports whether one of others has an interval of a series that overlaps one in f. A file of late samples can lie
+// between the intervals of an older one.
 func (w *rebuilder) sharesSeries(ctx context.Context, f *foundFile, others []*foundFile) (shared bool, err error) {
-	err = w.withParts(ctx, f, others, func(_ part, parts []part) error {
-		shared = shared || len(parts) > 0
+	err = w.withParts(ctx, f, others, func(own part, parts []part) error {
+		for _, p := range parts {
+			if shared {
+				break
+			}
+			ours, err := own.spans()
+			theirs, otherErr := p.spans()
+			if err := errors.Join(err, otherErr); err != nil {
+				return err
+			}
+			shared = slices.ContainsFunc(ours, func(s span) bool { return s.total(theirs).count > 0 })
+		}
 		return nil
 	})
 	return shared, err

@@ -1,0 +1,136 @@
+package compactor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"herringbone/compactor/plan"
+	"herringbone/storage/catalog"
+	"herringbone/storage/series"
+)
+
+// This file lets changeCheck guard downsampling rules, which decide how much fits in a size limit. A new rule can make aggregates
+// that are larger than their samples, and a removed one leaves samples that the limit expected to shrink. While a change is refused,
+// the limit counts by the accepted rules, and neither set of rules is applied.
+
+// downsamplingRules are a tenant's accepted rules. Since is when they were accepted, or a change to them was last refused, in
+// milliseconds.
+type downsamplingRules struct {
+	Rules ruleList `json:"accepted"`
+	Since int64    `json:"since"`
+}
+
+type ruleList []plan.Rule
+
+func (list ruleList) String() string {
+	texts := make([]string, len(list))
+	for i := range list {
+		texts[i] = list[i].String()
+	}
+	return "[" + strings.Join(texts, "; ") + "]"
+}
+
+// UnmarshalJSON compiles the selectors.
+func (list *ruleList) UnmarshalJSON(text []byte) error {
+	err := json.Unmarshal(text, (*[]plan.Rule)(list))
+	for _, r := range *list {
+		for _, s := range append([]plan.Selector{r.Matchers}, r.KeepSamplesOf...) {
+			own, invalid := compiled(s)
+			copy(s, own)
+			err = cmp.Or(err, invalid, r.Validate())
+		}
+	}
+	return err
+}
+
+// withRules returns the record of some rules. It has the recorded time where they are unchanged, and otherwise now.
+func (a appliedRetention) withRules(rules []plan.Rule, now time.Time) map[series.Tenant]downsamplingRules {
+	all := map[series.Tenant]downsamplingRules{}
+	for _, r := range rules {
+		all[r.Tenant] = downsamplingRules{append(all[r.Tenant].Rules, r), now.UnixMilli()}
+	}
+	for t, old := range a.Downsampling {
+		if old.Rules.String() == all[t].Rules.String() && old.Since < all[t].Since {
+			all[t] = old
+		}
+	}
+	return all
+}
+
+func (a appliedRetention) sameRules(other appliedRetention, t series.Tenant) bool {
+	return a.Downsampling[t].Rules.String() == other.Downsampling[t].Rules.String()
+}
+
+// rules returns the accepted rules of all tenants.
+func (a appliedRetention) rules() (all []plan.Rule) {
+	for _, recorded := range a.Downsampling {
+		all = append(all, recorded.Rules...)
+	}
+	return all
+}
+
+// rulesSince returns plan.State.RulesSince for some configured rules.
+func (a appliedRetention) rulesSince(rules []plan.Rule, now time.Time) map[series.Tenant]int64 {
+	since, configured := map[series.Tenant]int64{}, appliedRetention{Downsampling: a.withRules(rules, now)}
+	for t, recorded := range configured.Downsampling {
+		if a.sameRules(configured, t) {
+			since[t] = recorded.Since
+		}
+	}
+	return since
+}
+
+// largeAggregate is a high estimate of how many raw samples take the space of one aggregate, which has ten columns of values.
+const largeAggregate = 10
+
+// freedByRules estimates, by state, the share of each file that downsampling will free. It is negative if the file's aggregates
+// are larger. Tenants whose rules stay the same are left out.
+func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, tenants []series.Tenant) (freed [3]map[*catalog.File]float64, err error) {
+	for state, a := range map[int]appliedRetention{underOld: old, underNew: next} {
+		freed[state] = map[*catalog.File]float64{}
+		for _, t := range tenants {
+			if old.sameRules(next, t) || next.Sizes[t] == 0 && next.Sizes[WholeStore] == 0 {
+				continue
+			}
+			in := plan.State{Files: slices.Values(plan.FilesOf(f.snapshot, t)), Now: f.now.UnixMilli(), Rules: a.Downsampling[t].Rules}
+			shares, err := f.freedBy(ctx, plan.Pending(in))
+			if err != nil {
+				return freed, fmt.Errorf("estimate the size of tenant %s after downsampling: %w", t, err)
+			}
+			maps.Copy(freed[state], shares)
+		}
+	}
+	return freed, nil
+}
+
+// freedBy reads one file for each stratum of those to which the jobs apply the same rules.
+func (s surveyor) freedBy(ctx context.Context, jobs []plan.Job) (map[*catalog.File]float64, error) {
+	shares, files, rules := map[*catalog.File]float64{}, map[string][]*catalog.File{}, map[string][]*plan.Rule{}
+	for _, j := range jobs {
+		key := fmt.Sprint(j.Rules)
+		files[key], rules[key] = append(files[key], j.FilesRead()...), j.Rules
+		for _, in := range j.Inputs {
+			if in.Remove { // Aggregates are made again.
+				shares[in.File] = 1
+			}
+		}
+	}
+	for key, all := range files {
+		for _, stratum := range stratify(all) {
+			share, err := s.freedShare(ctx, drawFile(stratum), rules[key], max(allProbeRows*totalSize(stratum)/totalSize(all), minProbeRows), largeAggregate)
+			if err != nil {
+				return nil, err
+			}
+			for _, f := range stratum {
+				shares[f] = share
+			}
+		}
+	}
+	return shares, nil
+}

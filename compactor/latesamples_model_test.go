@@ -1,0 +1,211 @@
+package compactor
+
+import (
+	"fmt"
+	"log/slog"
+	"math"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/prometheus/prometheus/model/histogram"
+	"github.com/prometheus/prometheus/model/value"
+
+	"herringbone/compactor/compacttest"
+	"herringbone/compactor/plan"
+	"herringbone/storage"
+	"herringbone/storage/aggregate"
+	"herringbone/storage/catalog"
+	"herringbone/storage/fsys"
+	"herringbone/storage/seed"
+	"herringbone/storage/series"
+)
+
+// queried returns what PromQL gets for whole intervals: by series, a summary of each interval and the times of histograms.
+func queried(t *testing.T, store *storage.Store, minT, maxT, resolution int64) map[string][]string {
+	t.Helper()
+	set, err := store.SelectAggregates(t.Context(), "default", aggregate.Query{Query: series.Query{MinT: minT + 1, MaxT: maxT}, Resolution: resolution, Columns: aggregate.AllColumns})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer set.Close()
+	all := map[string][]string{}
+	for set.Next() {
+		var samples series.Samples
+		var rows, joined aggregate.Buckets
+		if err := set.At().Read(&samples, &rows); err != nil {
+			t.Fatal(err)
+		}
+		name, next := set.At().Labels().String(), 0
+		addRows := func(before int64) {
+			for ; next < rows.Len() && max(rows.LastTimes[next], rows.Stales[next]) < before; next++ {
+				row := rows.Slice(next, next+1)
+				aggregate.Coarsen(&joined, &row, resolution)
+			}
+		}
+		for i, at := range samples.Times {
+			if addRows(at); samples.HistogramAt(i) != nil {
+				all[name] = append(all[name], fmt.Sprint(at))
+			} else {
+				aggregate.Append(&joined, &series.Samples{Times: samples.Times[i : i+1], Values: samples.Values[i : i+1]}, resolution)
+			}
+		}
+		addRows(math.MaxInt64)
+		for i := range joined.Len() {
+			if joined.Counts[i] > 0 {
+				all[name] = append(all[name], fmt.Sprint(joined.Slice(i, i+1)))
+			}
+		}
+	}
+	if err := set.Err(); err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// lateSamples returns integers, whose sums are exact, and some staleness markers.
+func lateSamples(r *rand.Rand, name string, from, to, step int64) compacttest.Series {
+	var samples series.Samples
+	for at := from; at < to; at += step {
+		switch {
+		case name[0] == 'h':
+			samples.AppendHistogram(series.Histogram{T: at, FH: &histogram.FloatHistogram{Sum: 1}})
+		case r.IntN(40) == 0:
+			samples.AppendFloat(at, math.Float64frombits(value.StaleNaN), 0)
+		default:
+			samples.AppendFloat(at, float64(r.IntN(100)), 0)
+		}
+	}
+	return compacttest.Series{Labels: compacttest.ParseLabels(name), Samples: &samples}
+}
+
+// Pieces of a history arrive in any order, with downsampling and merges between them. Maintenance must never change what a query
+// returns, and must finally drop all samples that the rules drop.
+func TestLateSamplesAreDownsampledModel(t *testing.T) {
+	const hour, step, days = 3_600_000, 1_200_000, 12
+	names := []string{"m i=0", "m i=1", "m i=2", "n i=3", "kept i=4", "h i=5"}
+	for world := range worlds(8) {
+		t.Run(fmt.Sprint(world), func(t *testing.T) {
+			t.Parallel()
+			r := seed.Rand(t)
+			y, setLimit := newLimitedNode(t)
+			rules := []plan.Rule{dropRule(2*time.Hour, compacttest.Selector(t, "__name__", "m|h"))}
+			rules = append(rules, dropRule(oneOf(r, 2*time.Hour, 6*time.Hour), compacttest.Selector(t, "__name__", "n")))
+			for _, resolution := range []int64{hour, 3 * hour, 12 * hour} {
+				if r.IntN(2) == 0 {
+					rules = append(rules, plan.Rule{Tenant: "default", Resolution: resolution, KeepSamples: true})
+				}
+			}
+			limit, overlaps := oneOf[int64](r, 1<<20, 1<<30), world%2 == 1
+			start := func() { setLimit(limit, func(o *Options) { o.Rules = rules }) }
+			start()
+			t.Logf("limit %d, rules %v", limit, ruleList(rules))
+			o := storage.DefaultOptions()
+			o.Dir, o.Node = t.TempDir(), "n"
+			store, err := storage.Open(t.Context(), fsys.OS, y.bucket, y.catalog, o, nil, slog.New(slog.DiscardHandler))
+			y.must(err)
+			defer store.Close()
+			y.must(store.Replay(t.Context()))
+
+			first := (series.Day(y.now.UnixMilli()) - oneOf[int64](r, 60, 400) - r.Int64N(30)) * series.DayMillis
+			maintain := func(wait time.Duration) {
+				t.Helper()
+				ranges := [][3]int64{{first - series.DayMillis, first + days*series.DayMillis, 6 * hour}}
+				for range 4 {
+					from := first + r.Int64N(2*days)*12*hour
+					ranges = append(ranges, [3]int64{from, from + (1+r.Int64N(4))*12*hour, 12 * hour})
+				}
+				var before []map[string][]string
+				for _, q := range ranges {
+					before = append(before, queried(t, store, q[0], q[1], q[2]))
+				}
+				if y.now = y.now.Add(wait); r.IntN(5) == 0 {
+					start()
+				}
+				y.must(y.RunOnce(t.Context(), OnceOptions{Expire: true, Compact: true, Collect: true}))
+				for i, q := range ranges {
+					if after := queried(t, store, q[0], q[1], q[2]); !reflect.DeepEqual(before[i], after) {
+						for _, name := range names {
+							if name = compacttest.ParseLabels(name).String(); !slices.Equal(before[i][name], after[name]) {
+								t.Fatalf("%s in %v was\n%v\nand is\n%v", name, q, before[i][name], after[name])
+							}
+						}
+					}
+				}
+			}
+
+			// Without overlaps, the pieces are longer than any interval, so none arrives between two parts of one.
+			type piece struct {
+				name     string
+				from, to int64
+			}
+			var pieces []piece
+			var written int64
+			for _, name := range names {
+				for from := first; from < first+days*series.DayMillis; {
+					to := min(from+(19+r.Int64N(oneOf[int64](r, 50, 400)))*step, first+days*series.DayMillis)
+					if pieces, from = append(pieces, piece{name, from, to}), to; overlaps {
+						from -= r.Int64N(19) * step / 2 * min(first+days*series.DayMillis-to, 1)
+					}
+				}
+			}
+			if r.IntN(2) == 0 {
+				r.Shuffle(len(pieces), func(i, k int) { pieces[i], pieces[k] = pieces[k], pieces[i] })
+			} else if r.IntN(2) == 0 {
+				slices.SortFunc(pieces, func(a, b piece) int { return int(a.from - b.from) })
+			}
+			for _, p := range pieces {
+				s := lateSamples(r, p.name, p.from, p.to, step)
+				y.importAs(oneOf(r, series.UnitDay, series.UnitDay, series.UnitWeek, series.UnitMonth), 1, []compacttest.Series{s}, series.Day(p.from), series.Day(p.to)+1)
+				for _, v := range s.Samples.Values {
+					if p.name[0] == 'm' && !math.IsNaN(v) {
+						written++
+					}
+				}
+				if overlaps && r.IntN(15) == 0 {
+					at := first + r.Int64N(days*series.DayMillis)/(12*hour)*12*hour
+					y.rig.AddTombstone(at+1, at+12*hour, compacttest.Selector(t, "i", fmt.Sprint(r.IntN(5)))...)
+				}
+				if r.IntN(4) == 0 {
+					maintain(oneOf(r, time.Minute, 61*time.Minute, 61*time.Minute, 25*time.Hour))
+				}
+			}
+			for version := int64(-1); version != y.catalog.Snapshot().Version(); {
+				version = y.catalog.Snapshot().Version()
+				maintain(25 * time.Hour)
+				maintain(25 * time.Hour)
+			}
+
+			counts, holders := map[catalog.Kind]int64{}, map[string]bool{}
+			for f := range y.catalog.Snapshot().All() {
+				if f.Kind == catalog.Samples {
+					for _, s := range y.rig.Samples(f) {
+						if name := s.Labels.Get("__name__"); name == "m" || name == "n" {
+							t.Errorf("%v has raw samples in %v", s.Labels, plan.UnitOfFile(f))
+						}
+					}
+					continue
+				}
+				for name, rows := range y.rig.ReadBuckets(f) {
+					for i, end := range rows.Ends {
+						at, _ := rows.Times(i)
+						key := fmt.Sprint(f.Kind, name, end, series.Day(at))
+						if holders[key] {
+							t.Errorf("two files have the interval %s", key)
+						}
+						if holders[key] = true; name[:len(`{__name__="m"`)] == `{__name__="m"` {
+							counts[f.Kind] += rows.Counts[i]
+						}
+					}
+				}
+			}
+			for _, rule := range rules {
+				if got := counts[rule.Kind()]; !overlaps && len(rule.Matchers) == 0 && got != written || !overlaps && counts[rules[0].Kind()] != written {
+					t.Errorf("%s covers %d of %d samples; all resolutions: %v", rule.Kind(), got, written, counts)
+				}
+			}
+		})
+	}
+}
