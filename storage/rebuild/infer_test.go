@@ -1,6 +1,7 @@
 package rebuild
 
 import (
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -8,8 +9,10 @@ import (
 
 	"github.com/prometheus/prometheus/model/labels"
 
+	"herringbone/storage/aggregate"
 	"herringbone/storage/block"
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 	"herringbone/storage/storagetest"
 )
 
@@ -172,5 +175,30 @@ func TestOrderSurvivesASecondRebuild(t *testing.T) {
 	}
 	if report, _, files := r.run(); !report.Copy.IsZero() || !slices.Equal(names(files), []string{merged, overwrite}) {
 		t.Errorf("order of writes: %q, report %+v", names(files), report)
+	}
+}
+
+// A file of late samples can fill a gap in an older one, which it does not replace.
+func TestAggregatesInTheGapOfOthers(t *testing.T) {
+	r := newRig(t)
+	for minute, hours := range [][]int64{{1, 3}, {2}} {
+		r.put(catalog.Aggregates(300_000), "k", 2, minute+1, func(w io.Writer) error {
+			b, err := block.NewAggregateWriter(w, block.AggregateOptions{Resolution: 300_000, Options: block.Options{Level: 2, Sequence: 1}})
+			if err != nil {
+				return err
+			}
+			var samples series.Samples
+			for _, hour := range hours {
+				samples.AppendFloat(day*series.DayMillis+hour*3_600_000, 1, 0)
+			}
+			var rows aggregate.Buckets
+			aggregate.Append(&rows, &samples, 300_000)
+			err = b.Append(labels.FromStrings("__name__", "a"), &rows)
+			_, closeErr := b.Close()
+			return errors.Join(err, closeErr)
+		})
+	}
+	if report, _, files := r.run(); len(files) != 2 || !files[0].SamplesDropped || !files[1].SamplesDropped || len(report.Uncertain) > 0 {
+		t.Errorf("%v, %+v", names(files), report)
 	}
 }
