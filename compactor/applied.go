@@ -205,7 +205,7 @@ func AppliedOptions(ctx context.Context, c *catalog.Catalog, t series.Tenant, o 
 	if err != nil || text == "" {
 		return o, err
 	}
-	o.SizeLimits = a.Sizes
+	o.SizeLimits, o.Rules = a.Sizes, a.rules()
 	return a.of(t).replaceIn(o)
 }
 

@@ -27,7 +27,7 @@ type awaiting struct {
 
 func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State) awaiting {
 	state.Files = slices.Values(files)
-	jobs, all := slices.DeleteFunc(plan.Pending(state), func(j plan.Job) bool { return j.Kind != plan.DropSamples }), totalSize(files)
+	jobs, all := plan.Replacements(state), totalSize(files)
 	a, rules := awaiting{shares: map[*catalog.File]float64{}}, map[*catalog.File][]*plan.Rule{}
 	var checks []fileCheck
 	for _, j := range jobs {

@@ -71,6 +71,8 @@ func (c *changeCheck) changesRules(t series.Tenant) bool {
 	return c.limited(t) && !c.old.sameRules(c.next, t)
 }
 
+const rulesSetting = "the downsampling rules "
+
 // settings lists the parts of a change: a lowered limit, downsampling rules, new periods and removed rules.
 func (c *changeCheck) settings(scope series.Tenant, from periods) (list []string) {
 	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
@@ -80,7 +82,7 @@ func (c *changeCheck) settings(scope series.Tenant, from periods) (list []string
 		return list
 	}
 	if c.changesRules(scope) {
-		list = append(list, "the downsampling rules "+c.next.Downsampling[scope].Rules.String())
+		list = append(list, rulesSetting+c.next.Downsampling[scope].Rules.String())
 	}
 	for _, p := range c.next.of(scope) {
 		if !from.has(p) {
@@ -127,21 +129,14 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 	settled := func(scope series.Tenant) bool {
 		return c.change(scope) == "" || c.repeated(scope) && c.refuseAgain(scope)
 	}
-	tenants, first := slices.DeleteFunc(f.snapshot.Tenants(), settled), c.next
-	if c.change(WholeStore) != "" {
-		first.Sizes = maps.Clone(first.Sizes)
-		first.Sizes[WholeStore] = c.old.Sizes[WholeStore]
-	}
-	scopes := tenants
-	if first.Sizes[WholeStore] > 0 && slices.ContainsFunc(tenants, c.changesRules) { // Aggregates can displace other tenants' data.
-		scopes = append(slices.Clip(tenants), WholeStore)
-	}
-	losses, losing := f.losses(ctx, c.old, first, scopes), []series.Tenant{WholeStore}
+	tenants := slices.DeleteFunc(f.snapshot.Tenants(), settled)
+	losses, losing := f.losses(ctx, c.old, c.withOldStoreLimit(), tenants), []series.Tenant{WholeStore}
 	for _, t := range tenants {
-		if c.allows(t, t, losses[t]) && (!c.changesRules(t) || c.allows(t, WholeStore, losses[WholeStore])) && losses[t].found {
+		if c.allows(t, t, losses[t]) && losses[t].found {
 			losing = append(losing, t)
 		}
 	}
+	c.checkRulesInStore(ctx, f, tenants, c.withOldStoreLimit())
 	if settled(WholeStore) {
 		return
 	}
@@ -157,6 +152,16 @@ func (c *changeCheck) run(ctx context.Context, f forecast) {
 	if waits {
 		c.waitFor(slices.Min(slices.Collect(maps.Keys(c.refusals))))
 	}
+}
+
+// withOldStoreLimit returns the next settings without a lower limit for the store.
+func (c *changeCheck) withOldStoreLimit() appliedRetention {
+	next := c.next
+	if c.change(WholeStore) != "" {
+		next.Sizes = maps.Clone(next.Sizes)
+		next.Sizes[WholeStore] = c.old.Sizes[WholeStore]
+	}
+	return next
 }
 
 // waitFor holds back a lower limit for the store, which may rely on the space that a tenant's change frees.
@@ -210,6 +215,8 @@ func (c *changeCheck) postpone(scope series.Tenant, share float64) {
 		if r.Settings, r.Share = r.Change, share; len(r.Change) == 0 { // It undoes a longer period.
 			r.Settings = c.settings(scope, nil)
 		}
+		// Rules are checked again in every run, because their loss also depends on other tenants.
+		r.Settings = slices.DeleteFunc(slices.Clone(r.Settings), func(s string) bool { return strings.HasPrefix(s, rulesSetting) })
 	}
 	if scope != WholeStore {
 		r.Longer, c.next.Tenants[scope] = addLonger(r.Longer, from, to), from

@@ -86,6 +86,20 @@ func (a appliedRetention) rulesSince(rules []plan.Rule, now time.Time) map[serie
 	return since
 }
 
+// checkRulesInStore checks the changes of rules that have passed for their tenants, because aggregates can displace the data of others.
+func (c *changeCheck) checkRulesInStore(ctx context.Context, f forecast, tenants []series.Tenant, next appliedRetention) {
+	tenants = slices.DeleteFunc(slices.Clone(tenants), func(t series.Tenant) bool { return !c.changesRules(t) })
+	if len(tenants) == 0 || next.Sizes[WholeStore] == 0 {
+		return
+	}
+	old := next
+	old.Downsampling = c.old.Downsampling
+	l := f.losses(ctx, old, next, []series.Tenant{WholeStore})[WholeStore]
+	for _, t := range tenants {
+		c.allows(t, WholeStore, l)
+	}
+}
+
 // largeAggregate is a high estimate of how many raw samples take the space of one aggregate, which has ten columns of values.
 const largeAggregate = 10
 
@@ -99,7 +113,7 @@ func (f forecast) freedByRules(ctx context.Context, old, next appliedRetention, 
 				continue
 			}
 			in := plan.State{Files: slices.Values(plan.FilesOf(f.snapshot, t)), Now: f.now.UnixMilli(), Rules: a.Downsampling[t].Rules}
-			shares, err := f.freedBy(ctx, plan.Pending(in))
+			shares, err := f.freedBy(ctx, plan.Outcomes(in))
 			if err != nil {
 				return freed, fmt.Errorf("estimate the size of tenant %s after downsampling: %w", t, err)
 			}

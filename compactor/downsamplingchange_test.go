@@ -3,6 +3,7 @@ package compactor
 import (
 	"errors"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -75,6 +76,71 @@ func TestRuleWithLargeAggregatesIsGuarded(t *testing.T) {
 		}
 		if len(w.rig.Live(rule.Kind())) == 0 || w.expiredBySize() {
 			t.Error("the rule was not applied under a higher limit")
+		}
+	}
+}
+
+// Aggregates of a few series exist. They must not hide the cost of a wider rule, and merges must not apply it.
+func TestWideningARuleIsGuarded(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "a", "m")
+	w.disk, w.steady, w.scope, w.limit = 0, true, WholeStore, 4*w.limit
+	w.rules = []plan.Rule{{Tenant: "default", Matchers: compacttest.Selector(t, "__name__", "a"), Resolution: worldStep, KeepSamples: true}}
+	w.start()
+	w.backfill(20, func() {})
+	w.step(2 * time.Hour)
+	w.rules = []plan.Rule{{Tenant: "default", Resolution: worldStep, KeepSamples: true}}
+	w.start()
+	for day := series.Day(w.now.UnixMilli()) - 20; day < series.Day(w.now.UnixMilli())-10; day++ {
+		w.importAs(series.UnitDay, 2, scrape(r, w.names, day*series.DayMillis+1, 1, 1), day, day+1)
+	}
+	for range 3 {
+		w.now = w.now.Add(wholeDay)
+		if err := w.Expire(t.Context(), w.now); !errors.Is(err, plan.ErrRefused) {
+			t.Fatalf("got %v", err)
+		}
+		w.must(w.worker.Settle(t.Context()))
+	}
+	for _, f := range w.rig.Live(w.rules[0].Kind()) {
+		if f.Series > 1 {
+			t.Fatalf("%s has aggregates of %d series", f.Name, f.Series)
+		}
+	}
+
+	old := w.opts
+	old.Rules, old.SizeLimits = nil, map[series.Tenant]int64{"default": w.limit}
+	next := old
+	next.Rules = w.rules
+	if share, err := ExpiredByChange(t.Context(), w.bucket, w.catalog.Snapshot(), "default", old, next, w.now); err != nil || share < 0.5 {
+		t.Errorf("the check in advance found a loss of %v: %v", share, err)
+	}
+}
+
+// One tenant's rule must not expire most of the store, and another's refused period must not block a harmless rule.
+func TestRulesAreCheckedAgainstTheStore(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.disk, w.steady, w.cluster, w.scope = 0, true, false, WholeStore
+	w.start()
+	today := series.Day(w.now.UnixMilli())
+	w.importAs(series.UnitDay, 1, scrape(r, w.names, (today-3)*series.DayMillis, worldStep, worldPerDay), today-3, today-2)
+	for day := today - 30; day < today-20; day++ {
+		f := w.rig.Add(series.UnitOf(series.UnitDay, day), plan.LevelFlushed, scrape(r, w.names, day*series.DayMillis, worldStep, worldPerDay))
+		other := *f
+		other.ID, other.Name, other.Tenant = f.ID+"b", f.Name+"b", "b"
+		body, err := os.ReadFile(w.path(f.Name))
+		w.must(err)
+		w.rig.Put(other.Name, body)
+		w.rig.Edit(catalog.Edit{Token: other.ID, Add: []catalog.File{other}, Remove: []string{f.ID}})
+	}
+	w.must(w.Expire(t.Context(), w.now))
+	for resolution, refused := range map[time.Duration]bool{2 * time.Minute: true, 6 * time.Hour: false} {
+		w.rebuild(func(o *Options) {
+			o.SizeLimits, o.Rules = map[series.Tenant]int64{WholeStore: w.limit}, []plan.Rule{dropRule(resolution, nil)}
+			o.TenantKeep = map[series.Tenant]time.Duration{"b": wholeDay}
+		})
+		if err := w.Expire(t.Context(), w.now); !errors.Is(err, plan.ErrRefused) || strings.Contains(err.Error(), "downsampling rules") != refused {
+			t.Errorf("resolution %v: %v", resolution, err)
 		}
 	}
 }

@@ -25,7 +25,9 @@ type loss struct {
 // ExpiredByChange estimates the loss of a tenant if its retention settings in next replaced those in old.
 func ExpiredByChange(ctx context.Context, b bucket.Bucket, s *catalog.Snapshot, t series.Tenant, old, next Options, now time.Time) (float64, error) {
 	of := func(o Options) appliedRetention {
-		return appliedRetention{Default: periodsOf(newTunable(o).policy, t), Sizes: map[series.Tenant]int64{t: o.SizeLimits[t]}}
+		a := appliedRetention{Default: periodsOf(newTunable(o).policy, t), Sizes: map[series.Tenant]int64{t: o.SizeLimits[t]}}
+		a.Downsampling = a.withRules(o.Rules, now)
+		return a
 	}
 	guard := plan.Guard{Share: next.MaxExpireShare, Files: next.Collect.MinFiles}
 	l := forecast{surveyor{bucket: b, snapshot: s, cache: new(groupCache), probes: new(probeCache)}, next.Rules, 0, now, guard}.losses(ctx, of(old), of(next), []series.Tenant{t})[t]

@@ -109,8 +109,8 @@ func (n *node) beforeExpire(ctx context.Context) error {
 	return n.recordRaises(ctx)
 }
 
-// checkRetentionChange rejects tenant settings whose retention period, rules or size limit would expire more than retention.max_share of
-// the tenant's data. The compactor would refuse them too, but only at its next run.
+// checkRetentionChange rejects tenant settings whose retention period, rules, size limit or downsampling would expire more than
+// retention.max_share of the tenant's data. The compactor would refuse them too, but only at its next run.
 func (n *node) checkRetentionChange(ctx context.Context, t series.Tenant, old, next json.RawMessage) error {
 	c, err := n.retentionConfig(ctx)
 	if err == nil {

@@ -306,19 +306,12 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 	all := slices.Concat(sources, originals)
 	to := w.newOutputs(t, all)
 	r := remaker{w: w, merger: newMerger(w), down: downsampler{resolution: t.kind.Resolution()}}
-	for walk := newWalk(w, all); ; {
-		parts, err := walk.next()
-		if err != nil {
-			return err
-		}
-		if len(parts) == 0 {
-			return to.finish()
-		}
+	err = w.eachSeries(all, func(parts []part) error {
 		ls := parts[0].ref.Labels()
 		own, others := splitParts(parts, sources)
 		if w.job.Kind == plan.Coarsen && !matchesAny(w.job.Rules, ls) || w.job.Kind != plan.Coarsen && len(own) == 0 {
 			w.buckets.skip(own)
-			continue
+			return nil
 		}
 		combined, err := r.series(own, others)
 		if err != nil {
@@ -327,13 +320,12 @@ func (w *task) writeBuckets(sources []*source, t target) error {
 		if err := to.begin(); err != nil {
 			return err
 		}
-		if err := to.addBuckets(ls, combined); err != nil {
-			return err
-		}
-		if err := w.pace.Step(); err != nil {
-			return err
-		}
+		return to.addBuckets(ls, combined)
+	})
+	if err != nil {
+		return err
 	}
+	return to.finish()
 }
 
 // combine makes the aggregates of one series out of its parts, whose rows are of different times. Two parts of one bucket, cut

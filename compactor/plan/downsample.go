@@ -209,7 +209,7 @@ func lastDue(u Unit, rules []*Rule) int64 {
 // way, and the aggregates that it replaces: those that are due, and those of
 // which there are aggregates, which would seem older than the merged samples.
 func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rules []*Rule) {
-	if sh.kind != catalog.Samples || len(p.samplesDropped(sh, u)) > 0 {
+	if sh.kind != catalog.Samples || len(p.samplesDropped(sh, u)) > 0 || !p.accepted(sh) {
 		return nil, nil
 	}
 	replaced := map[catalog.Kind]bool{}
@@ -219,7 +219,7 @@ func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rule
 			continue
 		}
 		files := p.aggregates(sh, r.Kind(), u)
-		if (!r.due(u, p.Now) || !p.accepted(sh) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
+		if (!r.due(u, p.Now) || p.replacedDirectly(sh, u, r)) && len(files) == 0 || slices.ContainsFunc(files, func(f *catalog.File) bool { return p.taken[f.ID] }) {
 			continue
 		}
 		rules = append(rules, r)
@@ -331,17 +331,19 @@ func (p *planner) coarsen(sh *partitionFiles) {
 	}
 }
 
+// coarser reports whether the rule's aggregates can be made of those of a kind.
+func (r *Rule) coarser(kind catalog.Kind) bool {
+	return r.Resolution > kind.Resolution() && r.Resolution%kind.Resolution() == 0
+}
+
 // coarsest reports whether a rule's aggregates are to be made of these: no coarser ones
 // whose samples were dropped would do.
 func (p *planner) coarsest(sh *partitionFiles, r *Rule, u Unit) bool {
-	finer := func(kind catalog.Kind) bool {
-		return r.Resolution > kind.Resolution() && r.Resolution%kind.Resolution() == 0
-	}
-	if !finer(sh.kind) {
+	if !r.coarser(sh.kind) {
 		return false
 	}
 	return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *catalog.File) bool {
-		return finer(f.Kind) && f.Kind.Resolution() > sh.kind.Resolution() || f.Kind == r.Kind()
+		return r.coarser(f.Kind) && f.Kind.Resolution() > sh.kind.Resolution() || f.Kind == r.Kind()
 	})
 }
 
@@ -411,7 +413,7 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File
 	if sh.kind.Resolution() == 0 {
 		return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *catalog.File) bool { return !UnitOfFile(f).Contains(u) })
 	}
-	if u.Days > maxCovered || slices.ContainsFunc(slices.Concat(lower, own), p.isExtended) {
+	if u.Days > maxCovered || p.drops(sh.tenant) && !p.accepted(sh) || slices.ContainsFunc(slices.Concat(lower, own), p.isExtended) {
 		return false
 	}
 	days := map[int64]bool{}

@@ -18,23 +18,35 @@ import (
 // SamplesPerAggregate is a low estimate of how many raw samples take the space of one aggregate.
 const SamplesPerAggregate = 4
 
-// Pending returns one job for each unit of raw samples that a size limit has yet to downsample, including those that must still
-// wait. It has the rules of all missing aggregates, and is of kind DropSamples if it drops any samples.
-func Pending(in State) (jobs []Job) {
-	p := newPlanner(in)
+// Replacements returns the jobs that are due to replace raw samples under a size limit, including those that must still wait.
+func Replacements(in State) []Job { return newPlanner(in).unitJobs((*planner).replacement) }
+
+// Outcomes returns, for each unit of raw samples, a job that stands for all that the due rules can make of it. It removes the
+// aggregates that exist, because they may have been made by other rules, and are made again after any change to the unit.
+func Outcomes(in State) []Job {
+	return newPlanner(in).unitJobs(func(p *planner, sh *partitionFiles, u *unitFiles) (Job, bool) {
+		j, drops := p.replacement(sh, u)
+		if !drops {
+			j = Job{Kind: Downsample, Inputs: inputs(u.lower, false)}
+		}
+		dropped := p.samplesDropped(sh, u.Unit)
+		j.addAggregates(slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { // Only coarser ones can follow dropped samples.
+			return len(dropped) > 0 && !slices.ContainsFunc(dropped, func(f *catalog.File) bool { return r.coarser(f.Kind) })
+		}))
+		for _, r := range j.Rules {
+			j.Inputs = append(j.Inputs, inputs(p.aggregates(sh, r.Kind(), u.Unit), true)...)
+		}
+		return j, len(j.Rules) > 0
+	})
+}
+
+func (p *planner) unitJobs(job func(*planner, *partitionFiles, *unitFiles) (Job, bool)) (jobs []Job) {
 	for _, sh := range p.partitions {
 		if sh.kind != catalog.Samples || !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Tenant == sh.tenant }) {
 			continue
 		}
 		for _, u := range topUnits(sh.files) {
-			j, ok := p.replacement(sh, u)
-			if !ok {
-				j = Job{Kind: Downsample, Inputs: inputs(u.lower, false)}
-			}
-			if len(p.samplesDropped(sh, u.Unit)) == 0 {
-				j.addAggregates(slices.DeleteFunc(p.due(sh, u.Unit), func(r *Rule) bool { return len(p.aggregates(sh, r.Kind(), u.Unit)) > 0 }))
-			}
-			if len(j.Rules) > 0 {
+			if j, ok := job(p, sh, u); ok {
 				jobs = append(jobs, j)
 			}
 		}
@@ -142,8 +154,8 @@ func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
 	p.addIfFree(j)
 }
 
-// extend plans a job that Extends. Few late samples wait, as they do for a merge. Each sample must lie in the unit of any file that
-// may have its interval, so a flush that raced with the replacement of a smaller unit is split first.
+// extend plans a job that Extends. It waits while the whole partition has few late samples, as a merge does. Each sample must
+// lie in the unit of any file that may have its interval, so a flush that raced with the replacement of a smaller unit is split first.
 func (p *planner) extend(sh *partitionFiles, u *unitFiles, j Job) {
 	oldest, _ := created(p.lateFiles(sh, u))
 	switch {
