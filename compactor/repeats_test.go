@@ -613,6 +613,11 @@ func TestSizeLimitWithoutSpaceToDeduplicate(t *testing.T) {
 	if err := y.MayBackfill(); !errors.Is(err, series.ErrBackfillPaused) {
 		t.Errorf("backfills on a full disk: %v", err)
 	}
+	for _, free = range []int64{0, limit / 50} { // Compaction stops before live writes do.
+		if err := y.MayIngest(); errors.Is(err, series.ErrNotReady) != (free == 0) {
+			t.Errorf("live writes with %d bytes free: %v", free, err)
+		}
+	}
 	free = limit
 	if y.maintain(8); y.usedBytes() > limit {
 		t.Errorf("%d of %d bytes are used", y.usedBytes(), limit)

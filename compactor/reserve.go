@@ -35,15 +35,15 @@ func (c *Compactor) roomForFiles(ctx context.Context, scope series.Tenant) (room
 	return room + free + files.LiveBytes + files.RemovedBytes - c.reserve(total), c.reserve(total), nil
 }
 
-// endangeredReserve returns the reserved space, divided by parts, if a write of some bytes would leave less. Otherwise it
+// endangeredReserve returns a part of the reserved space if a write of some bytes would leave less. Otherwise it
 // returns 0. Nothing is reserved without a size limit, or while the files use at most half of it.
-func (c *Compactor) endangeredReserve(bytes, parts int64) int64 {
+func (c *Compactor) endangeredReserve(bytes int64, part func(all int64) int64) int64 {
 	size := c.StoreSize()
 	if c.opts.DiskSpace == nil || size.LimitBytes == 0 {
 		return 0
 	}
 	free, total, err := c.opts.DiskSpace()
-	reserved := c.reserve(total) / parts
+	reserved := part(c.reserve(total))
 	if err != nil || free-bytes >= reserved { // If the disk has failed, the write reports it.
 		return 0
 	}
@@ -59,10 +59,10 @@ func (c *Compactor) endangeredReserve(bytes, parts int64) int64 {
 // MayBackfill keeps backfills, which can outrun garbage collection, out of the reserved space, and out of the space that
 // downsampling needs. The error wraps series.ErrBackfillPaused.
 func (c *Compactor) MayBackfill() error {
-	reserved, advice := c.endangeredReserve(0, 1), "add space if garbage collection does not free any within collection.grace"
+	reserved, advice := c.endangeredReserve(0, func(all int64) int64 { return all }), "add space if garbage collection does not free any within collection.grace"
 	if needed := c.keepFree.Load(); needed > 0 {
 		if free, _, err := c.opts.DiskSpace(); err == nil && free < needed { // If the disk has failed, the write reports it.
-			reserved, advice = needed, "downsampling is due to free space after compaction.settle and collection.grace"
+			reserved, advice = needed, "downsampling is due to free space after compaction.settle and collection.grace, unless a change to its rules was refused"
 		}
 	}
 	if reserved == 0 {
@@ -73,9 +73,21 @@ func (c *Compactor) MayBackfill() error {
 	return err
 }
 
+// maxCatalogReserve is enough for the catalog and its log on any disk.
+const maxCatalogReserve = 64 << 20
+
+// MayIngest keeps all writes out of the last eighth of the reserved space, because expiry must commit before anything is freed.
+// The error wraps series.ErrNotReady.
+func (c *Compactor) MayIngest() error {
+	if reserved := c.endangeredReserve(0, func(all int64) int64 { return min(all/8, maxCatalogReserve) }); reserved > 0 {
+		return series.Errorf(series.ErrNotReady, "writes are paused until the size limit has freed disk space, because less than %s is left", human.Bytes(reserved))
+	}
+	return nil
+}
+
 // mayWrite leaves a quarter of the reserved space to live writes. The rest is more than the largest unit that compaction makes.
 func (c *Compactor) mayWrite(bytes int) error {
-	if reserved := c.endangeredReserve(int64(bytes), 4); reserved > 0 {
+	if reserved := c.endangeredReserve(int64(bytes), func(all int64) int64 { return all / 4 }); reserved > 0 {
 		return fmt.Errorf("the last %s are reserved for live writes; add space if this persists: %w", human.Bytes(reserved), syscall.ENOSPC)
 	}
 	c.roundBytes.Add(int64(bytes))

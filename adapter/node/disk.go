@@ -37,12 +37,14 @@ func (n *node) diskSpace() (free, total int64, err error) {
 	return int64(disk.Bavail) * disk.Bsize, int64(disk.Blocks) * disk.Bsize, err
 }
 
-// mayBackfill applies the compactor's reserve of disk space. The pipeline is opened before the compactor.
-func (n *node) mayBackfill() error {
+// checkSpace applies the compactor's reserve of disk space. The pipeline is opened before the compactor.
+func (n *node) checkSpace(backfill bool) error {
 	if n.compactor == nil {
 		return nil
+	} else if backfill {
+		return n.compactor.MayBackfill()
 	}
-	return n.compactor.MayBackfill()
+	return n.compactor.MayIngest()
 }
 
 // localFileBytes returns the size of the data files in the data directory, including those that await deletion.

@@ -84,7 +84,7 @@ func (n *node) openPipeline(store series.Sink) (err error) {
 		return err
 	}
 	n.pipeline = pipeline.New(pipeline.Options{
-		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, MayBackfill: n.mayBackfill, Forward: n.stored,
+		Store: store, Limits: n.limits, Meter: &n.meter, Elect: n.dir.Catalog.Elect, CheckSpace: n.checkSpace, Forward: n.stored,
 		Registerer: n.registry, Logger: n.log,
 	})
 	return n.configurePipeline(n.cfg)

@@ -33,8 +33,8 @@ type Options struct {
 	Meter *usage.Meter
 	// Elect is the catalog's election. HA deduplication requires it.
 	Elect election.ElectFunc
-	// MayBackfill returns an error while old samples must be rejected.
-	MayBackfill func() error
+	// CheckSpace returns an error while there is no disk space for old samples, or for any.
+	CheckSpace func(backfill bool) error
 	// Forward receives the samples that were stored. It must not keep or modify the batch.
 	Forward    func(series.Tenant, *series.Batch)
 	Registerer prometheus.Registerer
@@ -199,8 +199,8 @@ func (p *Pipeline) run(ctx context.Context, w *pendingWrite) error {
 	if err := w.checkTimes(p.opts.Now()); err != nil {
 		return err
 	}
-	if origin == series.OriginLive && allBefore(w.batch, p.opts.Now().Add(-backfillAge).UnixMilli()) {
-		if err := p.MayBackfill(); err != nil {
+	if origin == series.OriginLive && p.opts.CheckSpace != nil {
+		if err := p.opts.CheckSpace(allBefore(w.batch, p.opts.Now().Add(-backfillAge).UnixMilli())); err != nil {
 			return err
 		}
 	}
@@ -308,10 +308,10 @@ func allBefore(b *series.Batch, t int64) bool {
 // MayBackfill returns an error while old samples are paused. Write applies it only to live batches. Importers call it before each
 // part of their input, so that they hold nothing while they wait.
 func (p *Pipeline) MayBackfill() error {
-	if p.opts.MayBackfill == nil {
+	if p.opts.CheckSpace == nil {
 		return nil
 	}
-	return p.opts.MayBackfill()
+	return p.opts.CheckSpace(true)
 }
 
 // Overloaded reports that a write was turned away before it reached the pipeline. It may have come from an elected
