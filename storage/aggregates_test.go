@@ -521,3 +521,20 @@ func TestInnerBuckets(t *testing.T) {
 		t.Errorf("inner of all time is %d to %d", first, last)
 	}
 }
+
+func TestPartitionsRemainAfterAllSamplesWereDropped(t *testing.T) {
+	r := newRig(t, func(o *Options) { o.Templates = nil })
+	for _, count := range []int{smallTenantSeries + 1, 1} {
+		b := &series.Batch{}
+		for i := range count {
+			b.Entries = append(b.Entries, series.Entry{Key: series.AppendKeyLabel(nil, "__name__", fmt.Sprint("m", i)), Samples: 1})
+			b.Samples = append(b.Samples, series.Sample{T: firstDay*series.DayMillis + int64(count)})
+		}
+		r.append(b)
+		r.flush()
+		if files := r.liveFiles(); slices.ContainsFunc(files, func(f *catalog.File) bool { return f.Partition == "" }) {
+			t.Fatalf("a flush of %d series has no partition", count)
+		}
+		r.aggregate(firstDay, 1, 5*minute, true, func() {})
+	}
+}

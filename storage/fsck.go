@@ -372,7 +372,18 @@ func (f *checker) cutFiles() map[catalog.File][]*catalog.File {
 // checkPair reports how many series are in both files at the same time, and
 // names the first.
 func (f *checker) checkPair(ctx context.Context, a, b *catalog.File) error {
-	left, right, err := f.seriesOfPair(ctx, a, b)
+	var pair [2]*OpenFile
+	for i, file := range []*catalog.File{a, b} {
+		o, err := f.bucket.Open(ctx, file.Name)
+		if err != nil {
+			return fmt.Errorf("open %s: %w", file.Name, err)
+		}
+		defer o.Close()
+		if pair[i], err = OpenObject(o, file); err != nil {
+			return err
+		}
+	}
+	left, right, err := seriesOfPair(ctx, pair)
 	if err != nil {
 		return err
 	}
@@ -385,7 +396,9 @@ func (f *checker) checkPair(ctx context.Context, a, b *catalog.File) error {
 		case c > 0:
 			right = right[1:]
 		default:
-			if left[0].MinT <= right[0].MaxT && left[0].MaxT >= right[0].MinT {
+			if overlap, err := partsOverlap(pair, left[0], right[0]); err != nil {
+				return err
+			} else if overlap {
 				if count == 0 {
 					first = left[0].Labels()
 				}
@@ -401,26 +414,23 @@ func (f *checker) checkPair(ctx context.Context, a, b *catalog.File) error {
 }
 
 // seriesOfPair returns the series of two files in the order of series.Compare, or none if their ranges are disjoint.
-func (f *checker) seriesOfPair(ctx context.Context, a, b *catalog.File) (left, right []block.Ref, err error) {
-	var indexes [2]*block.File
-	for i, file := range []*catalog.File{a, b} {
-		o, err := f.bucket.Open(ctx, file.Name)
-		if err != nil {
-			return nil, nil, fmt.Errorf("open %s: %w", file.Name, err)
-		}
-		defer o.Close()
-		opened, err := OpenObject(o, file)
-		if err != nil {
-			return nil, nil, err
-		}
-		indexes[i] = opened.File
-	}
-	if overlap, err := block.SeriesRangesOverlap(ctx, indexes[0], indexes[1]); err != nil || !overlap {
+func seriesOfPair(ctx context.Context, pair [2]*OpenFile) (left, right []block.Ref, err error) {
+	if overlap, err := block.SeriesRangesOverlap(ctx, pair[0].File, pair[1].File); err != nil || !overlap {
 		return nil, nil, err
 	}
 	all := &series.Query{MinT: math.MinInt64, MaxT: math.MaxInt64}
-	if left, err = indexes[0].Select(ctx, all); err == nil {
-		right, err = indexes[1].Select(ctx, all)
+	if left, err = pair[0].Select(ctx, all); err == nil {
+		right, err = pair[1].Select(ctx, all)
 	}
 	return left, right, err
+}
+
+// partsOverlap reports whether two files have a series at the same time. Aggregates of late samples may lie between older ones.
+func partsOverlap(pair [2]*OpenFile, left, right block.Ref) (bool, error) {
+	if overlap := left.MinT <= right.MaxT && left.MaxT >= right.MinT; !overlap || pair[0].Aggregates == nil {
+		return overlap, nil
+	}
+	var a, b aggregate.Buckets
+	err := errors.Join(pair[0].Aggregates.Read(left, math.MinInt64, math.MaxInt64, &a), pair[1].Aggregates.Read(right, math.MinInt64, math.MaxInt64, &b))
+	return slices.ContainsFunc(a.Ends, func(end int64) bool { _, found := slices.BinarySearch(b.Ends, end); return found }), err
 }

@@ -101,13 +101,16 @@ func (s *Store) byKey(m *head.Tenant) (keys []*keyed, seen spread) {
 
 // template is how a memory's series are shared out. Unless a tenant has chosen tags, few series have one partition:
 // eight files cost eight times as much, and make no query faster. Who has had more stays with tags: only files of the
-// same ones are merged, and samples are dropped only where there are no others.
+// same ones are merged, and others can keep samples from being dropped.
 func (s *Store) template(m *head.Tenant) series.Template {
 	if tags, chosen := s.tuned().Templates[m.ID]; chosen {
 		return tags
 	}
-	tagged := func(f *catalog.File) bool { return f.Partition != "" }
-	if len(m.All()) > smallTenantSeries || slices.ContainsFunc(s.catalog.Snapshot().Files(m.ID, catalog.Samples, math.MinInt64, math.MaxInt64), tagged) {
+	snapshot := s.catalog.Snapshot()
+	tagged := func(kind catalog.Kind) bool {
+		return slices.ContainsFunc(snapshot.Files(m.ID, kind, math.MinInt64, math.MaxInt64), func(f *catalog.File) bool { return f.Partition != "" })
+	}
+	if len(m.All()) > smallTenantSeries || slices.ContainsFunc(snapshot.Kinds(m.ID), tagged) {
 		return series.DefaultTemplate()
 	}
 	return nil
