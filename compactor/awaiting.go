@@ -16,7 +16,7 @@ import (
 )
 
 // This file keeps a size limit from expiring data for the space that downsampling is about to free. It estimates that space by
-// drawing samples, so the estimate is 0 wherever the job would drop nothing, whichever node runs it. In case the job does not run,
+// drawing samples, so the estimate is 0 wherever the rules drop nothing, whichever node runs the job. In case the job does not run,
 // files count in full again after about Levels.MaxWait of uptime, and as far as a local disk has no space for them and the job's output.
 
 // awaiting describes the raw samples of one scope that are due to be replaced.
@@ -25,14 +25,14 @@ type awaiting struct {
 	output int64                     // Of the largest job.
 }
 
-func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State) awaiting {
+func (c *Compactor) findAwaiting(ctx context.Context, by surveyor, scope series.Tenant, files []*catalog.File, state plan.State, applied appliedRetention) awaiting {
 	state.Files = slices.Values(files)
 	jobs, all := plan.Replacements(state), totalSize(files)
 	a, rules := awaiting{shares: map[*catalog.File]float64{}}, map[*catalog.File][]*plan.Rule{}
 	var checks []fileCheck
 	for _, j := range jobs {
 		for _, f := range j.FilesRead() {
-			if max(f.Created, state.RulesSince[f.Tenant], c.started.UnixMilli()) > state.Now-(state.Levels.MaxWait+2*state.Levels.Settle).Milliseconds() {
+			if r := applied.Downsampling[f.Tenant]; max(f.Created, r.Since, r.Refused, c.started.UnixMilli()) > state.Now-(state.Levels.MaxWait+2*state.Levels.Settle).Milliseconds() {
 				rules[f], checks = j.Rules, append(checks, fileCheck{f, fmt.Sprint(f.ID, j.Rules)})
 			}
 		}

@@ -71,8 +71,6 @@ func (c *changeCheck) changesRules(t series.Tenant) bool {
 	return c.limited(t) && !c.old.sameRules(c.next, t)
 }
 
-const rulesSetting = "the downsampling rules "
-
 // settings lists the parts of a change: a lowered limit, downsampling rules, new periods and removed rules.
 func (c *changeCheck) settings(scope series.Tenant, from periods) (list []string) {
 	if lowered(c.old.Sizes[scope], c.next.Sizes[scope]) {
@@ -82,7 +80,7 @@ func (c *changeCheck) settings(scope series.Tenant, from periods) (list []string
 		return list
 	}
 	if c.changesRules(scope) {
-		list = append(list, rulesSetting+c.next.Downsampling[scope].Rules.String())
+		list = append(list, "the downsampling rules "+c.next.Downsampling[scope].Rules.String())
 	}
 	for _, p := range c.next.of(scope) {
 		if !from.has(p) {
@@ -126,8 +124,8 @@ func (c *changeCheck) needsFlush() bool {
 
 // run checks each tenant's settings as a whole. It then checks a lower limit for the store together with those that passed.
 func (c *changeCheck) run(ctx context.Context, f forecast) {
-	settled := func(scope series.Tenant) bool {
-		return c.change(scope) == "" || c.repeated(scope) && c.refuseAgain(scope)
+	settled := func(scope series.Tenant) bool { // Downsampling rules may come to expire nothing, as when another tenant's are undone.
+		return c.change(scope) == "" || c.repeated(scope) && !c.changesRules(scope) && c.refuseAgain(scope)
 	}
 	tenants := slices.DeleteFunc(f.snapshot.Tenants(), settled)
 	losses, losing := f.losses(ctx, c.old, c.withOldStoreLimit(), tenants), []series.Tenant{WholeStore}
@@ -215,14 +213,14 @@ func (c *changeCheck) postpone(scope series.Tenant, share float64) {
 		if r.Settings, r.Share = r.Change, share; len(r.Change) == 0 { // It undoes a longer period.
 			r.Settings = c.settings(scope, nil)
 		}
-		// Rules are checked again in every run, because their loss also depends on other tenants.
-		r.Settings = slices.DeleteFunc(slices.Clone(r.Settings), func(s string) bool { return strings.HasPrefix(s, rulesSetting) })
 	}
 	if scope != WholeStore {
 		r.Longer, c.next.Tenants[scope] = addLonger(r.Longer, from, to), from
 	}
 	if c.changesRules(scope) {
-		c.next.Downsampling[scope] = downsamplingRules{c.old.Downsampling[scope].Rules, c.now.UnixMilli()}
+		accepted := c.old.Downsampling[scope]
+		accepted.Refused = c.now.UnixMilli()
+		c.next.Downsampling[scope] = accepted
 	}
 	c.next.Refused[scope] = r
 	if limit := c.old.Sizes[scope]; limit == 0 {

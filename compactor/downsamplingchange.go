@@ -17,13 +17,13 @@ import (
 
 // This file lets changeCheck guard downsampling rules, which decide how much fits in a size limit. A new rule can make aggregates
 // that are larger than their samples, and a removed one leaves samples that the limit expected to shrink. While a change is refused,
-// the limit counts by the accepted rules, and neither set of rules is applied.
+// the limit counts by the accepted rules.
 
-// downsamplingRules are a tenant's accepted rules. Since is when they were accepted, or a change to them was last refused, in
-// milliseconds.
+// downsamplingRules are a tenant's accepted rules. Times are in milliseconds.
 type downsamplingRules struct {
-	Rules ruleList `json:"accepted"`
-	Since int64    `json:"since"`
+	Rules   ruleList `json:"accepted"`
+	Since   int64    `json:"since"`
+	Refused int64    `json:"refused,omitempty"` // When a change was last refused.
 }
 
 type ruleList []plan.Rule
@@ -53,7 +53,7 @@ func (list *ruleList) UnmarshalJSON(text []byte) error {
 func (a appliedRetention) withRules(rules []plan.Rule, now time.Time) map[series.Tenant]downsamplingRules {
 	all := map[series.Tenant]downsamplingRules{}
 	for _, r := range rules {
-		all[r.Tenant] = downsamplingRules{append(all[r.Tenant].Rules, r), now.UnixMilli()}
+		all[r.Tenant] = downsamplingRules{Rules: append(all[r.Tenant].Rules, r), Since: now.UnixMilli()}
 	}
 	for t, old := range a.Downsampling {
 		if old.Rules.String() == all[t].Rules.String() && old.Since < all[t].Since {
@@ -75,15 +75,21 @@ func (a appliedRetention) rules() (all []plan.Rule) {
 	return all
 }
 
-// rulesSince returns plan.State.RulesSince for some configured rules.
-func (a appliedRetention) rulesSince(rules []plan.Rule, now time.Time) map[series.Tenant]int64 {
-	since, configured := map[series.Tenant]int64{}, appliedRetention{Downsampling: a.withRules(rules, now)}
-	for t, recorded := range configured.Downsampling {
-		if a.sameRules(configured, t) {
-			since[t] = recorded.Since
+// restrict replaces the configured rules of tenants under a size limit with the accepted ones. Those are left out too if the
+// configuration changes one of their resolutions, because they might drop samples that it keeps.
+func (a appliedRetention) restrict(state *plan.State) {
+	limited := func(r plan.Rule) bool { return a.Sizes[r.Tenant]+a.Sizes[WholeStore] > 0 }
+	configured := a.withRules(state.Rules, time.Time{})
+	state.Rules = slices.DeleteFunc(slices.Clone(state.Rules), limited)
+	state.RulesSince = map[series.Tenant]int64{}
+	for t, accepted := range a.Downsampling {
+		same := slices.DeleteFunc(slices.Clone(configured[t].Rules), func(r plan.Rule) bool {
+			return !slices.ContainsFunc(accepted.Rules, func(o plan.Rule) bool { return o.Resolution == r.Resolution })
+		})
+		if len(same) > 0 && limited(same[0]) && same.String() == accepted.Rules.String() {
+			state.Rules, state.RulesSince[t] = append(state.Rules, same...), accepted.Since
 		}
 	}
-	return since
 }
 
 // checkRulesInStore checks the changes of rules that have passed for their tenants, because aggregates can displace the data of others.

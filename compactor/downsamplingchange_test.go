@@ -144,3 +144,20 @@ func TestRulesAreCheckedAgainstTheStore(t *testing.T) {
 		}
 	}
 }
+
+func TestStandingRuleContinuesWhileAnAdditionIsRefused(t *testing.T) {
+	w := newDownsamplingWorld(t, rand.New(rand.NewPCG(1, 1)), "m")
+	w.disk, w.steady, w.rules = 0, true, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	w.backfill(10, func() {})
+	w.rules = append(w.rules, dropRule(2*time.Minute, nil))
+	w.start()
+	if err := w.Expire(t.Context(), w.now); !errors.Is(err, plan.ErrRefused) {
+		t.Fatalf("got %v", err)
+	}
+	w.now = w.now.Add(2 * time.Hour)
+	w.must(w.worker.Settle(t.Context()))
+	if len(w.rig.Live(w.rules[0].Kind())) == 0 || len(w.rig.Live(w.rules[1].Kind())) > 0 {
+		t.Errorf("the store has %v", w.catalog.Snapshot().Kinds("default"))
+	}
+}

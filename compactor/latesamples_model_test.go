@@ -1,12 +1,14 @@
 package compactor
 
 import (
+	"bytes"
 	"fmt"
 	"log/slog"
 	"math"
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -99,7 +101,9 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 				}
 			}
 			limit, overlaps := oneOf[int64](r, 1<<20, 1<<30), world%2 == 1
-			start := func() { setLimit(limit, func(o *Options) { o.Rules = rules }) }
+			var log bytes.Buffer
+			logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			start := func() { setLimit(limit, func(o *Options) { o.Rules, o.Log = rules, logger }) }
 			start()
 			t.Logf("limit %d, rules %v", limit, ruleList(rules))
 			o := storage.DefaultOptions()
@@ -156,9 +160,13 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 			} else if r.IntN(2) == 0 {
 				slices.SortFunc(pieces, func(a, b piece) int { return int(a.from - b.from) })
 			}
+			partitions, repartitions := 1, world%8 >= 6
 			for _, p := range pieces {
+				if repartitions && r.IntN(8) == 0 {
+					partitions = 3 - partitions
+				}
 				s := lateSamples(r, p.name, p.from, p.to, step)
-				y.importAs(oneOf(r, series.UnitDay, series.UnitDay, series.UnitWeek, series.UnitMonth), 1, []compacttest.Series{s}, series.Day(p.from), series.Day(p.to)+1)
+				y.importAs(oneOf(r, series.UnitDay, series.UnitDay, series.UnitWeek, series.UnitMonth), partitions, []compacttest.Series{s}, series.Day(p.from), series.Day(p.to)+1)
 				for _, v := range s.Samples.Values {
 					if p.name[0] == 'm' && !math.IsNaN(v) {
 						written++
@@ -177,7 +185,17 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 				maintain(25 * time.Hour)
 				maintain(25 * time.Hour)
 			}
-
+			y.must(storage.CheckFiles(t.Context(), fsys.OS, y.bucket, y.catalog, t.TempDir(), storage.CheckOptions{}, func(f storage.Finding) {
+				if strings.Contains(f.What, "overlap") {
+					t.Error(f.What)
+				}
+			}))
+			if repartitions { // Series that span a change stay raw.
+				return
+			}
+			if !overlaps && strings.Contains(log.String(), "removed late samples") {
+				t.Errorf("no sample was sent twice, but the log has %s", &log)
+			}
 			counts, holders := map[catalog.Kind]int64{}, map[string]bool{}
 			for f := range y.catalog.Snapshot().All() {
 				if f.Kind == catalog.Samples {
@@ -195,7 +213,7 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 						if holders[key] {
 							t.Errorf("two files have the interval %s", key)
 						}
-						if holders[key] = true; name[:len(`{__name__="m"`)] == `{__name__="m"` {
+						if holders[key] = true; strings.HasPrefix(name, `{__name__="m"`) {
 							counts[f.Kind] += rows.Counts[i]
 						}
 					}
@@ -207,5 +225,21 @@ func TestLateSamplesAreDownsampledModel(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestIgnoredLateSamplesAreLogged(t *testing.T) {
+	y, setLimit := newLimitedNode(t)
+	var log bytes.Buffer
+	setLimit(1<<30, func(o *Options) {
+		o.Rules, o.Log = []plan.Rule{dropRule(6*time.Hour, nil)}, slog.New(slog.NewTextHandler(&log, nil))
+	})
+	r, day := rand.New(rand.NewPCG(1, 1)), series.Day(y.now.UnixMilli())-10
+	for _, from := range []int64{1, 70_000} { // The second 50 samples begin after 7 of the first.
+		y.importAs(series.UnitDay, 1, scrape(r, []string{"m i=0"}, day*series.DayMillis+from, 10_000, 50), day, day+1)
+		y.maintain(4)
+	}
+	if !strings.Contains(log.String(), "samples=43") {
+		t.Errorf("the log has %s", &log)
 	}
 }

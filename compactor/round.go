@@ -265,6 +265,10 @@ func (c *Compactor) work(ctx context.Context, s *catalog.Snapshot, j plan.Job) e
 	if j.Why == plan.WhyRetention || j.Shrinks {
 		c.addRewritten(res.OutputBytes)
 	}
+	if res.Ignored > 0 {
+		c.opts.log().Warn("removed late samples that fall within existing aggregates; unless they were sent before, the aggregates lack them",
+			"tenant", j.Tenant, "days", j.Unit.String(), "samples", res.Ignored)
+	}
 	if isNoOp(j, res) {
 		c.noOps.add(j)
 	}

@@ -38,7 +38,7 @@ type quota struct {
 	limit, budget, garbage, wal int64
 	rewritten                   int64 // By recent jobs that free space.
 	partitions                  int
-	rulesSince                  map[series.Tenant]int64 // See plan.State.
+	applied                     *appliedRetention // The record that has the limit.
 }
 
 func tenantsOf(s *catalog.Snapshot, scope series.Tenant) []series.Tenant {
@@ -139,7 +139,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 	c.probes.sweep(c.opts.Catalog.Snapshot())
 	maps.DeleteFunc(c.replaced, func(scope series.Tenant, _ *fileFacts[float64]) bool { return limits[scope] == 0 })
 	state := plan.State{
-		Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: applied.rules(), RulesSince: applied.rulesSince(applied.rules(), now),
+		Quarantined: quarantined, NoOps: c.noOps.set(), Now: now.UnixMilli(), Levels: tuned.Levels, Rules: applied.rules(),
 	}
 	var errs []error
 	var keepFree int64
@@ -157,7 +157,7 @@ func (c *Compactor) expireBySize(ctx context.Context, tuned *tunable, applied ap
 		var err error
 		var due awaiting
 		q := c.measure(s, scope, limits[scope], nil, func(files []*catalog.File) *survey {
-			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state)
+			err, due = by.findRepeats(ctx, files), c.findAwaiting(ctx, by, scope, files, state, applied)
 			return by.survey(ctx, files, allReads)
 		})
 		if err != nil {
@@ -237,11 +237,11 @@ func (c *Compactor) measureQuotas(ctx context.Context) (quotas, *catalog.Snapsho
 		if err != nil {
 			return nil, nil, err
 		}
-		by, rulesSince := c.surveyor(s), applied.rulesSince(c.tuned().Rules, c.now())
+		by := c.surveyor(s)
 		by.repeats = c.probes.repeats()
 		for _, scope := range slices.Sorted(maps.Keys(applied.Sizes)) {
 			q := c.measure(s, scope, applied.Sizes[scope], garbage, func(files []*catalog.File) *survey { return by.survey(ctx, files, expiryChecksPerPlan) })
-			q.rulesSince = rulesSince
+			q.applied = &applied
 			all[scope], records = q, append(records, SizeRecord{string(scope), q.limit, q.used(), q.garbage, q.wal})
 		}
 	}
@@ -261,7 +261,7 @@ func (all quotas) of(t series.Tenant) []*quota {
 	return slices.DeleteFunc([]*quota{all[t], all[WholeStore]}, func(q *quota) bool { return q == nil })
 }
 
-// constrain tells the planner how large units may be, and which files to rewrite: those that may shrink the most.
+// constrain tells the planner how large units may be, which rules apply, and which files to rewrite: those that may shrink the most.
 func (all quotas) constrain(state *plan.State) {
 	if len(all) == 0 {
 		return
@@ -274,11 +274,11 @@ func (all quotas) constrain(state *plan.State) {
 		}
 		return bytes
 	}
+	slices.Collect(maps.Values(all))[0].applied.restrict(state)
 	rewrite := map[string]bool{}
 	maps.Copy(rewrite, state.Expired)
 	state.Expired, state.Duplicates = rewrite, map[string]plan.Duplicate{}
 	for _, q := range all {
-		state.RulesSince = q.rulesSince
 		excess := float64(q.live-q.margin()) + q.unproven + q.changed - q.unreadable - retained(q.extents, current, math.MinInt64)
 		for _, f := range slices.SortedFunc(maps.Keys(q.hidden), func(a, b *catalog.File) int {
 			return cmp.Or(cmp.Compare(q.hidden[b], q.hidden[a]), cmp.Compare(a.ID, b.ID))

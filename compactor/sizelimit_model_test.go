@@ -500,3 +500,34 @@ func TestNewRuleWaitsUnderASizeLimit(t *testing.T) {
 		t.Error("the rule was not applied")
 	}
 }
+
+// A tenant gets more partitions as it grows. The first flush of an import must not keep the rest of its month raw.
+func TestImportAcrossAChangeOfPartitionsIsDownsampled(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.disk, w.steady, w.rules = 0, true, []plan.Rule{dropRule(6*time.Hour, nil)}
+	w.start()
+	month := series.UnitOf(series.UnitMonth, series.Day(w.now.UnixMilli())-70)
+	w.importAs(series.UnitMonth, 1, scrape(r, w.names, month.First(), worldStep, 30), month.Day, month.Day+1)
+	for day := month.Day; day < month.Day+24; day++ {
+		w.importAs(series.UnitDay, 2, scrape(r, w.names, day*series.DayMillis+30*worldStep, worldStep, worldPerDay-30), day, day+1)
+		w.step(20 * time.Minute)
+	}
+	if w.expiredBySize() || w.stored() != 8*(30+24*(worldPerDay-30)) {
+		t.Errorf("%d samples are left", w.stored())
+	}
+}
+
+// Only aggregates must expire in whole intervals.
+func TestSizeLimitExpiresRawSamplesWithinAnInterval(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	w := newDownsamplingWorld(t, r, "m")
+	w.disk, w.rules = 0, []plan.Rule{dropRule(wholeDay, nil)}
+	w.start()
+	today := series.Day(w.now.UnixMilli()) + 1
+	w.now = time.UnixMilli(today * series.DayMillis).Add(12 * time.Hour)
+	w.importAs(series.UnitDay, 1, scrape(r, w.names, today*series.DayMillis+1, 2000, 20_000), today, today+1)
+	if w.step(0); !w.expiredBySize() {
+		t.Error("nothing expired")
+	}
+}

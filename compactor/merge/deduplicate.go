@@ -56,6 +56,7 @@ func (w *task) deduplicate() error {
 			return err
 		}
 	}
+	w.ignored = d.ignored
 	return to.finish()
 }
 
@@ -65,6 +66,7 @@ type deduplicator struct {
 	others              []lookup   // In the order of writes.
 	older               int        // How many of them were written before the file.
 	aggregated          [][2]int64 // The times of the first and last samples of aggregates, sorted.
+	ignored             int64      // Samples within those times.
 	before, after, kept series.Samples
 }
 
@@ -124,6 +126,7 @@ func (d *deduplicator) filter(s *series.Samples) (*series.Samples, error) {
 				continue
 			}
 		} else if s.HistogramAt(i) == nil && d.isAggregated(t) {
+			d.ignored++
 			continue
 		}
 		d.kept.AppendRange(&d.after, i, i+1)

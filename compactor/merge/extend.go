@@ -11,8 +11,8 @@ import (
 	"herringbone/storage/series"
 )
 
-// This file drops raw samples that arrived after others of their unit were dropped. It rewrites only the files that change, each
-// in its own unit:
+// This file drops raw samples that arrived after others of their unit were dropped, or that overlap files of another partitioning.
+// It rewrites only the files that change, and each keeps its unit and its place in the order of writes:
 //
 //  1. Intervals that no file has yet are written to new files.
 //  2. An interval that a file has stays there, and gets the samples before its first and after its last. PromQL ignores the others.
@@ -44,7 +44,11 @@ func (w *task) extendAggregates() error {
 	for _, one := range x.beside {
 		one.to.seq = outdatedSeq
 	}
-	if err := w.eachSeries(sources, x.addIntervals); err != nil {
+	foreign, err := w.openOriginals()
+	if err != nil {
+		return err
+	}
+	if err := w.eachSeries(slices.Concat(sources, foreign), x.addIntervals); err != nil {
 		return err
 	}
 	if err := slices.Concat(x.beside, x.alone).finish(); err != nil {
@@ -68,15 +72,26 @@ func (w *task) extendAggregates() error {
 	return nil
 }
 
-// addIntervals writes the new intervals of a series, and notes the files that it changes. A series stays raw if it has been reduced
-// to another resolution.
+// staysRaw reports whether another part of a series keeps some samples from being reduced to a resolution: it has been reduced to
+// a different one, or it is in another partition and may have the same intervals.
+func (x *extender) staysRaw(samples []part, other part, resolution int64) bool {
+	if other.Partition == x.w.job.Partition {
+		return other.SamplesDropped && other.Kind.Resolution() != resolution
+	}
+	return slices.ContainsFunc(samples, func(p part) bool {
+		return p.ref.MinT-resolution < other.ref.MaxT && other.ref.MinT-resolution < p.ref.MaxT
+	})
+}
+
+// addIntervals writes the new intervals of a series, and notes the files that it changes.
 func (x *extender) addIntervals(parts []part) error {
 	ls := parts[0].ref.Labels()
 	samples, aggregates := splitParts(parts, x.raw)
 	instead := plan.KeptInstead(x.w.job.Rules, ls)
-	if len(samples) == 0 || instead == 0 || slices.ContainsFunc(aggregates, func(p part) bool { return p.SamplesDropped && p.Kind.Resolution() != instead }) {
+	if len(samples) == 0 || instead == 0 || slices.ContainsFunc(aggregates, func(p part) bool { return x.staysRaw(samples, p, instead) }) {
 		return nil
 	}
+	aggregates = slices.DeleteFunc(aggregates, func(p part) bool { return p.Partition != x.w.job.Partition })
 	down, err := x.aggregate(samples, instead)
 	if down == nil {
 		return err
@@ -104,7 +119,11 @@ func (x *extender) addIntervals(parts []part) error {
 				if p.SamplesDropped && exceeds(&one.buckets, &x.old) {
 					x.changed[p.source], news = true, true
 				}
-				one.buckets = intervals(&one.buckets, x.old.Ends, false)
+				rest := intervals(&one.buckets, x.old.Ends, false)
+				if p.SamplesDropped { // Until amend adds some of them.
+					x.w.ignored += totalOf(one.buckets.Counts) - totalOf(rest.Counts)
+				}
+				one.buckets = rest
 			}
 		}
 		if n > 0 && !p.SamplesDropped {
@@ -156,6 +175,9 @@ func (x *extender) amend(s *source) error {
 		rows := intervals(&all, x.old.Ends, true)
 		if replaced {
 			rows = intervals(&x.old, all.Ends, false)
+		}
+		if s.SamplesDropped {
+			w.ignored -= totalOf(rows.Counts) - totalOf(x.old.Counts)
 		}
 		w.buckets.dropped += int64(x.old.Len() - rows.Len())
 		return to.addBuckets(ls, &rows)

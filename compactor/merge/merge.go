@@ -169,6 +169,7 @@ type Result struct {
 	Duplicates              int64 // Rows that a later written one replaced, or that became one bucket with another.
 	Hidden                  int64 // Rows that tombstones hid.
 	Dropped                 int64 // Samples that only aggregates are left of.
+	Ignored                 int64 // Of Duplicates and Dropped, the samples between the first and the last of an existing aggregate.
 	Aggregated              int64 // Samples that stay: they went into aggregates, or no rule wanted them there.
 
 	Ranges int             // Of series, which were merged separately.
@@ -261,7 +262,7 @@ func (w *task) result() Result {
 	}
 	r.Duplicates = w.rows.duplicates + w.buckets.duplicates
 	r.Hidden = w.rows.hidden + w.buckets.hidden
-	r.Dropped, r.Aggregated = w.rows.dropped, w.rows.aggregated
+	r.Dropped, r.Ignored, r.Aggregated = w.rows.dropped, w.ignored, w.rows.aggregated
 	return r
 }
 
@@ -405,6 +406,8 @@ type task struct {
 	made    []catalog.File  // Outputs whose objects are there.
 	keep    bool            // Objects stay: they are committed, or may be.
 	idle    bool            // There is nothing to do: the inputs stay as well.
+
+	ignored int64 // See Result.Ignored.
 
 	rows ledger // Of samples or exemplars.
 	// buckets is the ledger of aggregates that were read.

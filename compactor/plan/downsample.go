@@ -97,7 +97,7 @@ func topUnits(files []*catalog.File) []*unitFiles {
 func (p *planner) due(sh *partitionFiles, u Unit) (rules []*Rule) {
 	for i := range p.Rules {
 		r := &p.Rules[i]
-		if p.concerns(r, sh) && r.due(u, p.Now) && p.accepted(sh) {
+		if p.concerns(r, sh) && r.due(u, p.Now) {
 			rules = append(rules, r)
 		}
 	}
@@ -209,7 +209,7 @@ func lastDue(u Unit, rules []*Rule) int64 {
 // way, and the aggregates that it replaces: those that are due, and those of
 // which there are aggregates, which would seem older than the merged samples.
 func (p *planner) carried(sh *partitionFiles, u Unit) (old []*catalog.File, rules []*Rule) {
-	if sh.kind != catalog.Samples || len(p.samplesDropped(sh, u)) > 0 || !p.accepted(sh) {
+	if sh.kind != catalog.Samples || len(p.samplesDropped(sh, u)) > 0 {
 		return nil, nil
 	}
 	replaced := map[catalog.Kind]bool{}
@@ -256,7 +256,7 @@ func (p *planner) dropSamples(sh *partitionFiles, u *unitFiles) {
 		}
 		dropping = append(dropping, rules)
 	}
-	if j, ok := p.dropJob(sh, u, dropping); ok {
+	if j, ok := p.dropJob(sh, u, dropping); ok && len(p.foreign(sh, u.Unit)) == 0 {
 		p.addIfFree(j)
 	}
 }
@@ -284,21 +284,21 @@ func (p *planner) dropping(sh *partitionFiles, u Unit) (found [][]*Rule) {
 	return found
 }
 
-// foreign reports whether another template of partition keys has samples in a
-// unit's days, or aggregates that are all that is left of them: then a series may be
+// foreign returns the samples that other templates of partition keys have in a
+// unit's days, and aggregates that are all that is left of them: a series may be
 // in both, and the aggregates of either are not all of it.
-func (p *planner) foreign(sh *partitionFiles, u Unit) bool {
+func (p *planner) foreign(sh *partitionFiles, u Unit) (found []*catalog.File) {
 	for _, other := range slices.Concat(p.siblings[siblingKey{sh.tenant, sh.kind}], p.aggregated[sh.tenant]) {
 		if other.template == sh.template {
 			continue
 		}
 		for _, f := range other.files {
 			if (f.Kind == sh.kind || f.SamplesDropped) && Overlap(UnitOfFile(f), u) {
-				return true
+				found = append(found, f)
 			}
 		}
 	}
-	return false
+	return found
 }
 
 // drops reports whether a rule of the tenant lets samples go.
@@ -413,7 +413,7 @@ func (p *planner) covered(sh *partitionFiles, u Unit, lower, own []*catalog.File
 	if sh.kind.Resolution() == 0 {
 		return !slices.ContainsFunc(p.samplesDropped(sh, u), func(f *catalog.File) bool { return !UnitOfFile(f).Contains(u) })
 	}
-	if u.Days > maxCovered || p.drops(sh.tenant) && !p.accepted(sh) || slices.ContainsFunc(slices.Concat(lower, own), p.isExtended) {
+	if u.Days > maxCovered || slices.ContainsFunc(slices.Concat(lower, own), p.isExtended) {
 		return false
 	}
 	days := map[int64]bool{}

@@ -219,7 +219,7 @@ func (m *model) run(j Job, s snapshot) {
 	before := m.ids
 	samples, rest := m.merged(j, s)
 	if j.Extends() {
-		m.extend(j, s, samples, rest)
+		m.extend(j, s, samples)
 		return
 	}
 	if j.Kind == DropSamples {
@@ -275,7 +275,8 @@ func (m *model) run(j Job, s snapshot) {
 }
 
 // extend writes the dropped rows that no aggregates have, and rewrites the raw files without them.
-func (m *model) extend(j Job, s snapshot, samples []row, aggregates map[catalog.Kind][]row) {
+func (m *model) extend(j Job, s snapshot, samples []row) {
+	_, aggregates := m.merged(Job{Inputs: slices.DeleteFunc(slices.Clone(j.Inputs), func(in Input) bool { return !in.SamplesDropped })}, s)
 	dropped := func(r row) bool { return KeptInstead(j.Rules, r.labels()) > 0 }
 	if !slices.ContainsFunc(samples, dropped) {
 		m.noOps[j.ID()] = true

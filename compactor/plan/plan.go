@@ -138,7 +138,7 @@ type State struct {
 	MaxUnitBytes func(t series.Tenant, partitionBytes int64) int64
 	// Labels is called for files that are too large to merge unless they share labels. It may be nil.
 	Labels func(*catalog.File) Labels
-	// RulesSince has the time since which a tenant's Rules have been accepted. Under a size limit, others are not applied.
+	// RulesSince has the time since which the Rules of a tenant under a size limit have been accepted.
 	RulesSince map[series.Tenant]int64
 }
 
@@ -347,7 +347,8 @@ type Job struct {
 	// of samples without samples takes aggregates away, to be made again.
 	Inputs []Input
 	// Compared has, for Deduplicate, the files that are searched for the input's samples between From and To. For Coarsen and
-	// for Clean of aggregates, it has the originals from which single series are made again. Several jobs of a plan may read them.
+	// for Clean of aggregates, it has the originals from which single series are made again. For DropSamples, it has files of other
+	// partitionings, and a series stays raw if they have it for the same intervals. Several jobs of a plan may read them.
 	Compared []*catalog.File
 	From, To int64
 	// Rules are what aggregates to make of the samples: of Downsample nothing else
@@ -419,10 +420,10 @@ func (j *Job) Reads(f *catalog.File) bool {
 	}
 }
 
-// Extends reports whether the job drops raw samples where others have been dropped. Its inputs include all aggregates that overlap
-// its unit, and the executor replaces only the inputs that change.
+// Extends reports whether the job drops raw samples where others have been dropped, or where another partitioning has some. Its
+// inputs include all aggregates that overlap its unit, and the executor replaces only the inputs that change.
 func (j *Job) Extends() bool {
-	return j.Kind == DropSamples && slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped })
+	return j.Kind == DropSamples && (len(j.Compared) > 0 || slices.ContainsFunc(j.Inputs, func(in Input) bool { return in.SamplesDropped }))
 }
 
 // FilesRead are the inputs that the job reads.

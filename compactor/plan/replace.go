@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"herringbone/storage/catalog"
+	"herringbone/storage/series"
 )
 
 // This file plans downsampling under a size limit, which has no space for raw samples and their aggregates at once. One job
@@ -64,12 +65,6 @@ func (j *Job) addAggregates(rules []*Rule) {
 	}
 }
 
-// accepted reports whether the tenant's rules may be applied.
-func (p *planner) accepted(sh *partitionFiles) bool {
-	_, found := p.RulesSince[sh.tenant]
-	return found || !p.limited(sh)
-}
-
 // replacement returns the job that replaces the samples of a unit, if there is one.
 func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 	dropping := p.dropping(sh, u.Unit)
@@ -77,7 +72,12 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 		return Job{}, false
 	}
 	j, ok := p.dropJob(sh, u, dropping)
-	if len(p.samplesDropped(sh, u.Unit)) == 0 {
+	minT, maxT := times(u.lower)
+	j.Compared = slices.DeleteFunc(p.foreign(sh, u.Unit), func(f *catalog.File) bool {
+		return f.MaxT < minT-series.DayMillis || f.MinT > maxT+series.DayMillis || !namesOf(f).overlap(hull(u.lower))
+	})
+	ok = ok && !slices.ContainsFunc(j.Compared, p.damaged) && p.fits(j.Compared, nil)
+	if len(p.samplesDropped(sh, u.Unit))+len(j.Compared) == 0 {
 		return j, ok
 	}
 	aggregates := p.aggregatesIn(sh, u.Unit)
@@ -88,8 +88,11 @@ func (p *planner) replacement(sh *partitionFiles, u *unitFiles) (Job, bool) {
 
 // lateFiles returns the raw files of a unit that are newer than all aggregates which have replaced samples in it.
 func (p *planner) lateFiles(sh *partitionFiles, u *unitFiles) []*catalog.File {
-	newest := slices.MaxFunc(p.samplesDropped(sh, u.Unit), compareWritten)
-	return slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return f.Seq <= newest.Seq })
+	var newest int64
+	for _, a := range p.samplesDropped(sh, u.Unit) {
+		newest = max(newest, a.Seq)
+	}
+	return slices.DeleteFunc(slices.Clone(u.lower), func(f *catalog.File) bool { return f.Seq <= newest })
 }
 
 func (p *planner) isExtended(f *catalog.File) bool { return p.extended[f.ID] }
@@ -107,7 +110,7 @@ func (p *planner) dropJob(sh *partitionFiles, u *unitFiles, dropping [][]*Rule) 
 		kinds = append(kinds, string(kind))
 	}
 	j.Why = fmt.Sprintf("%s replace the raw samples", strings.Join(kinds, " and "))
-	return j, len(kinds) > 0 && !p.foreign(sh, u.Unit) && !p.NoOps[j.ID()]
+	return j, len(kinds) > 0 && !p.NoOps[j.ID()]
 }
 
 // replaceFirst plans the replacements that need no merge to make their inputs fit in a job. Rewrites of single files go before
@@ -139,7 +142,7 @@ func (p *planner) replaceFirst(sh *partitionFiles) {
 // replace plans a replacement, or first the aggregates of other resolutions, which need the samples. It waits until the files and
 // the rules have been unchanged for Levels.Settle, so that an import can finish and a mistaken rule can be undone.
 func (p *planner) replace(sh *partitionFiles, u *unitFiles, j Job) {
-	if _, newest := created(u.lower); !p.accepted(sh) || !p.aged(max(newest, p.RulesSince[sh.tenant]), p.Levels.Settle) {
+	if _, newest := created(u.lower); !p.aged(max(newest, p.RulesSince[sh.tenant]), p.Levels.Settle) {
 		return
 	}
 	if j.Extends() {

@@ -37,13 +37,14 @@ func FilesOf(s *catalog.Snapshot, tenants ...series.Tenant) (files []*catalog.Fi
 func (p *Policy) SizeExpiry(s *catalog.Snapshot, t series.Tenant, cutoff int64, garbage []*catalog.File, now time.Time) Expiry {
 	e := Expiry{base: s.Version()}
 	old := slices.DeleteFunc(slices.Clone(s.Tombstones(t)), func(ts *catalog.Tombstone) bool { return !IsSizeTombstone(ts) })
-	if cutoff != math.MinInt64 { // Aggregates expire in whole intervals.
-		step := max(p.step[t], 1)
-		cutoff -= (cutoff%step + step) % step
-	} else if len(old) == 0 {
+	if cutoff == math.MinInt64 && len(old) == 0 {
 		return e
 	}
 	files, advances := FilesOf(s, t), false
+	if slices.ContainsFunc(files, func(f *catalog.File) bool { return f.Kind.Resolution() > 0 && f.MinT <= cutoff && cutoff < f.MaxT }) {
+		step := max(p.step[t], 1) // Aggregates expire in whole intervals.
+		cutoff -= (cutoff%step + step) % step
+	}
 	for _, f := range files {
 		expired := int64(math.MinInt64)
 		for _, ts := range old {
